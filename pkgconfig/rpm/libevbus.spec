@@ -1,5 +1,5 @@
 Name:           libevbus
-Version:        0.1.0
+Version:        0.2.0
 Release:        1%{?dist}
 Summary:        Event bus for C programs, local and through Redis
 License:        MIT
@@ -75,5 +75,8 @@ rm %{buildroot}%{_libdir}/libevbus.a
 %{_mandir}/man5/*
 
 %changelog
+* Fri Dec 25 2026 The libevbus authors <packages@libevbus.invalid> - 0.2.0-1
+- New release
+
 * Wed Dec 23 2026 The libevbus authors <packages@libevbus.invalid> - 0.1.0-1
 - New release

@@ -1,6 +1,6 @@
 rockspec_format = "3.0"
 package = "evbus"
-version = "0.1.0-1"
+version = "0.2.0-1"
 source = { url = "." }
 description = {
     summary = "An event bus for this process and, through Redis, for others",
