@@ -97,7 +97,7 @@ help:
 	@echo '                  brought from its Debian release, nothing is installed; SERVERS="valkey-9" for one'
 	@echo 'make lint         linters on what is new since the released version; lib/ without warnings'
 	@echo 'make check-san    the tests under ASan+UBSan, then under TSan'
-	@echo 'make man          man/evbus_config.5 anew, after a change of lib/config/config_table.h'
+	@echo 'make man          regenerates the guides after a change to man/*.md, man/*.in or lib/config/config_table.h'
 	@echo 'make html         the manual for browsers, in build/html; check-html: its links'
 	@echo 'make soak         numbered events through faults, judged from outside: SOAK_EVENTS, SOAK_FAULTS, SOAK_SEED, SOAK_FORMATS'
 	@echo 'make soak-failover  the same while Sentinels replace the master: SOAK_FAULTS, SOAK_SEED, SOAK_RATE'
@@ -208,9 +208,11 @@ $(B)/gen/config5: man/config5.c $(B)/libevbus.a Makefile
 	@mkdir -p $(@D)
 	$(call say,LD)$(CC) $(LIB_CFLAGS) $(PROGRAM_LINK) $(LDFLAGS) -MMD -MP -MT $@ -MF $@.d -o $@ $< $(B)/libevbus.a $(PKG_LIBS) -pthread
 
+# The roff form of the guides is committed: only this target needs pandoc.
 man: $(B)/gen/config5
-	$(B)/gen/config5 man/evbus_config.5.in >$(B)/evbus_config.5
-	mv $(B)/evbus_config.5 man/evbus_config.5
+	$(B)/gen/config5 man/evbus_config.5.in >$(B)/evbus_config.5.md
+	mv $(B)/evbus_config.5.md man/evbus_config.5.md
+	@man/roff.sh
 
 demo: | $(AFTER_DEPS)
 	+@$(MAKE_ALL) $(B)/evbus

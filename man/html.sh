@@ -11,10 +11,33 @@ tmp=$(mktemp -d)
 trap 'rm -rf "$tmp"' EXIT
 
 # mandoc refers to pages that are in this folder by the first form, and to others by the second: no links here.
-for page in *.[1-9]; do
-    mandoc -T html -I os="libevbus $version" -O 'man=%N.%S.html;#,style=html.css,toc' "$page" |
+render() {
+    mandoc -T html -I os="libevbus $version" -O 'man=%N.%S.html;#,style=html.css,toc' "$@" |
         sed -E 's|<a class="Xr" href="#">([^<]*)</a>|\1|g; s|<html>|<html lang="en">|
-            s|(<td class="head-vol">)[^<]*|\1<a href="index.html">libevbus</a>|' >"$out/$page.html"
+            s|(<td class="head-vol">)[^<]*|\1<a href="index.html">libevbus</a>|'
+}
+
+# A guide is man(7), which has fonts but no meanings. This gives it the markup and the table of contents of mdoc(7).
+render_guide() {
+    sed 's/\\fB/\\f(CR/g; s/^\.IP \\\[bu\]/.IP \\(bu/' "$1" | render | sed -zE '
+        s|<span class="Li">(evbus[a-z0-9_-]*)</span>\(([1357])\)|<a class="Xr" href="\1.\2.html">\1(\2)</a>|g
+        s|<span class="Li">(evbus_[a-z0-9_]+)\(\)</span>|<code class="Fn">\1</code>()|g
+        s|<span class="Li">([a-z]+(\.[a-z]+)+)</span>|<code class="Cm">\1</code>|g
+        s|(<dt id="[^>]*><a [^>]*>)<span class="Li">([a-z]+)</span>|\1<code class="Cm">\2</code>|g
+        s|<dt>([0-9]+\.)</dt>|<dt class="number">\1</dt>|g
+        s|<span class="Li">([^<]*)</span>|<code class="Li">\1</code>|g' >"$tmp/guide"
+    {
+        echo '<h1 class="Sh">TABLE OF CONTENTS</h1><ul class="Bl-compact">'
+        tr '\n' ' ' <"$tmp/guide" | grep -oE '<h[12] class="S[hs]"[^>]*><a [^>]*>[^<]*</a>' | sed -E '1d
+            s|^<h1[^>]*><a class="permalink"(.*)|<li><a\1</li>|; s|^<h2[^>]*><a class="permalink"(.*)|<li class="Ss"><a\1</li>|'
+        echo '</ul>'
+    } >"$tmp/contents"
+    awk 'NR == FNR { contents = contents $0 "\n"; next } { print } /^<\/section>/ && !done++ { printf "%s", contents }' \
+        "$tmp/contents" "$tmp/guide"
+}
+
+for page in *.[1-9]; do
+    if [ -e "$page.md" ]; then render_guide "$page"; else render "$page"; fi >"$out/$page.html"
 done
 cp html.css "$out"
 
@@ -35,7 +58,7 @@ settings() { # NAME PAGE#ID
 
 headings() { # an item for each, without those that most pages have, and without questions
     awk -v RS='</h[12]>' -v usual='^(NAME|SYNOPSIS|DESCRIPTION|RETURN VALUES|E[A-Z]*S|EXIT STATUS|SEE ALSO|SETTINGS|STANDARDS)$' '
-        BEGIN { proper = split("Redis,Sentinel,Cluster,HTTP,SIGTERM,in Go,Python,TypeScript", word, ",") }
+        BEGIN { proper = split("Redis,Sentinel,Cluster,HTTP,API,WebSocket,Sent Events,SIGTERM,in Go,Python,TypeScript", word, ",") }
         match($0, /<h[12] class="S[hs]" id="[^"]*">/) {
             id = text = substr($0, RSTART)
             gsub(/^[^"]*"S[hs]" id="|">.*/, "", id)
@@ -45,7 +68,8 @@ headings() { # an item for each, without those that most pages have, and without
             if (substr(text, 1, 9) == toupper(substr(text, 1, 9))) {
                 text = substr(text, 1, 1) tolower(substr(text, 2))
                 for (i = 1; i <= proper; i++)
-                    sub(tolower(word[i]), word[i], text)
+                    if (match(tolower(text), "(^|[ -])" tolower(word[i])))
+                        text = substr(text, 1, RSTART + RLENGTH - length(word[i]) - 1) word[i] substr(text, RSTART + RLENGTH)
             }
             page = FILENAME; sub(/.*\//, "", page)
             name = page; sub(/\.html$/, ")", name); sub(/\./, "(", name)
@@ -57,7 +81,7 @@ headings() { # an item for each, without those that most pages have, and without
 # shellcheck disable=SC2016
 pages() { # README.md's table
     sed -nE '/^\| \[.*\(man\//{ s/&/\&amp;/g; s/</\&lt;/g
-        s/\[`([^`]*)`\]\(man\/([^)]*)\)/<a href="\2.html">\1<\/a>/g; s/`([^`]*)`/<code>\1<\/code>/g
+        s/\[`?([^]`]*)`?\]\(man\/([^)]*\.[1-9])(\.md)?\)/<a href="\2.html">\1<\/a>/g; s/`([^`]*)`/<code>\1<\/code>/g
         s/^\| (.*) \| (.*) \|$/<dt>\1<\/dt><dd>\2<\/dd>/p; }' ../README.md
 }
 

@@ -108,6 +108,7 @@ find_missing() {
 		need libclang-rt-dev sanitizes clang
 		need clang-format command -v clang-format
 		need clang-tidy command -v clang-tidy
+		need pandoc command -v pandoc # for "make man"
 		need shellcheck command -v shellcheck
 		need flake8 command -v flake8
 		need valgrind command -v valgrind
@@ -162,7 +163,7 @@ find_missing() {
 }
 
 other_system() {
-	heavy="clang clang-tools-extra compiler-rt shellcheck flake8 valgrind nodejs npm curl" # what --all adds
+	heavy="clang clang-tools-extra compiler-rt pandoc shellcheck flake8 valgrind nodejs npm curl" # what --all adds
 	redigo=", and github.com/gomodule/redigo in GOPATH"
 	heavy="$heavy chromium"
 	if command -v dnf; then
@@ -188,7 +189,7 @@ other_system() {
 			"hiredis >= $hiredis_min, check, Lua 5.1, Redis with Sentinel, Python 3 with redis-py" \
 			"and mandoc, by your own means"
 		heavy="(and clang with its sanitizers, clang-format and clang-tidy, shellcheck, flake8, valgrind,"
-		heavy="$heavy node, npm, curl, Chromium, Prometheus, PyYAML, and Go with redigo)"
+		heavy="$heavy pandoc, node, npm, curl, Chromium, Prometheus, PyYAML, and Go with redigo)"
 	fi >/dev/null
 	! $all || set -- "$*${heavy:+ $heavy}"
 	die "this script installs on Debian and Ubuntu only; here it takes: $*"

@@ -1,10 +1,11 @@
 #!/usr/bin/env bash
 # Buses whose user has the rights that the manual lists, and no others, do what they do with all rights.
+# shellcheck disable=SC2016 # backquotes are Markdown
 set -u
 B=${B:-build}
 
 # The first list; that for Sentinels begins in the same way.
-rules=$(sed -n '/^ACL SETUSER app /,/^\.Ed/{/^\.Ed/q;p}' man/evbus_acl.7 | tr '\n' ' ')
+rules=$(sed -n '/^ACL SETUSER app /,/^```/{/^```/q;p}' man/evbus_acl.7.md | tr '\n' ' ')
 rules=${rules#ACL SETUSER app on >secret }
 
 # As the manual has it for patterns: word for word, as they go over the wire.
@@ -27,7 +28,7 @@ done
 CK_RUN_CASE=accounts_of_every_policy EVB_TEST_ACL=$commands "$B/it_outbox" || exit 1
 EVB_TEST_ACL=$commands CK_RUN_CASE=keys "$B/it_claim" || exit 1
 
-cluster=$(sed -n '/^    +spublish/,/^\.Ed/{/^\.Ed/q;p}' man/evbus_acl.7 | tr '\n' ' ')
+cluster=$(sed -n '/^    +spublish/,/^```/{/^```/q;p}' man/evbus_acl.7.md | tr '\n' ' ')
 CK_RUN_CASE=sharded EVB_TEST_ACL="$rules $cluster" "$B/it_sharded" || exit 1
 # Not through a failover: there Sentinels change the master as the same user.
 for name in put_back_as_it_was dies_again two_operators answer_is_lost groups refused in_a_cluster; do

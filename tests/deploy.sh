@@ -69,7 +69,8 @@ settings_exist() {
 
 rights_are_those_of_the_manual() {
     local rules
-    rules=$(sed -n '/^ACL SETUSER app /,/^\.Ed/{/^\.Ed/q;p}' man/evbus_acl.7 | xargs)
+    # shellcheck disable=SC2016 # backquotes are Markdown
+    rules=$(sed -n '/^ACL SETUSER app /,/^```/{/^```/q;p}' man/evbus_acl.7.md | xargs)
     grep -xF -e "user app on >APP-PASSWORD ${rules#ACL SETUSER app on >secret }" $folder/users.acl
 }
 
@@ -79,7 +80,7 @@ next_steps_exist() { # the sections and commands that the alerts name
     while IFS= read -r name; do
         case $name in
         'evbus '*) eval "$B/$name --help" | grep -qw -e "${name##* }" || { echo "no $name" && bad=1; } ;;
-        [A-Z]*) sed -n 's/^\.Ss //p' man/evbus_troubleshooting.7 | sed 's/^\\&//' | grep -qxF -e "$name" ||
+        [A-Z]*) sed -n 's/^### //p' man/evbus_troubleshooting.7.md | grep -qxF -e "$name" ||
             { echo "evbus_troubleshooting(7) has no section \"$name\"" && bad=1; } ;;
         esac
     done < <(grep -oE '"[^"{}]+"' <<<"$text" | tr -d '"' | sort -u)

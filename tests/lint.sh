@@ -77,7 +77,7 @@ check 'clang-format' clang-format --dry-run --Werror "${sources[@]}" "${headers[
 check 'clang-tidy' tidy
 [ ${#scripts[@]} = 0 ] || check 'shellcheck' shellcheck -x "${scripts[@]}"
 [ ${#python[@]} = 0 ] || check 'flake8' flake8 --max-line-length=119 "${python[@]}"
-check 'luacheck' luacheck --no-color -q lib/testing
+check 'luacheck' luacheck --no-color -q lib/testing man/roff.lua
 [ ${#go[@]} = 0 ] || check 'gofmt and go vet' go_vet "${go[@]}"
 check 'eslint' eslint
 check 'lib/ has no warnings: gcc' without_warnings gcc

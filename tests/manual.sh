@@ -2,13 +2,14 @@
 # The manual against headers, code and itself. A literal block that begins with #include is a program, and
 # the next block is what it prints; "..." there stands for any text. In section 3 programs are in EXAMPLES
 # and run without Redis; a third block is what they print with one that EVBUS_REDIS_URL names. In section 7
-# they are anywhere and run with it. B is the build folder; CC, CPPFLAGS, CFLAGS and LDFLAGS are those of
-# the library.
+# they are fenced blocks anywhere in the Markdown and run with it. B is the build folder; CC, CPPFLAGS, CFLAGS
+# and LDFLAGS are those of the library.
 set -u
 B=${B:-build}
 CC=${CC:-cc}
 limit=60 # seconds that an example may run
 . tests/harness/check.sh
+. tests/harness/markdown.sh
 tmp=$(mktemp -d) || exit 1
 server=
 
@@ -59,7 +60,8 @@ names_agree() {
 }
 
 functions_exist() { # on all pages
-    ! grep -onE '\bF[no] "?evbus_[a-z0-9_]+' man/*.[0-9] |
+    ! { grep -onE '\bF[no] "?evbus_[a-z0-9_]+' man/*.3
+        grep -onE '`evbus_[a-z0-9_]+\(([^0-9]|$)' man/*.md | sed 's/`/ /; s/(.*//'; } |
         awk 'NR == FNR { known[$1]; next } !($NF in known)' "$tmp/declared" - | grep .
 }
 
@@ -138,7 +140,24 @@ references_exist() {
     local at name section bad=0
     while read -r at name section; do
         [ -e "man/$name.$section" ] || { echo "$at $name($section)"; bad=1; }
-    done < <(grep -onE '\bXr evbus[a-z0-9_]* [0-9]' man/*.[0-9])
+    done < <(grep -onE '\bXr evbus[a-z0-9_]* [0-9]' man/*.3
+        grep -onE '\bevbus[a-z0-9_-]*\([1357]\)' man/*.md | sed -E 's/:evbus/: evbus/; s/\((.)\)/ \1/')
+    return "$bad"
+}
+
+links_exist() { # in the guides, as a forge follows them
+    local page target file bad=0
+    for page in man/*.md; do
+        while read -r target; do
+            file=man/${target%%#*}
+            [ "$file" != man/ ] || file=$page
+            if [ ! -e "$file" ] || [ -e "$file.md" ] ||
+                { [[ $target == *#* ]] && ! anchors "$file" | grep -qxF -e "${target#*#}"; }; then
+                echo "$page: $target"
+                bad=1
+            fi
+        done < <(prose "$page" | grep -oE '\]\([^) ]+\)' | sed 's/^](//; s/)$//' | grep -vE '^https?:')
+    done
     return "$bad"
 }
 
@@ -154,8 +173,9 @@ sections_there() {
 
 waiting_listed() { # bindings go by this list: what has a timeout may wait
     ! sed -nE '/_async /d; s/^([a-z_]+) .*int timeout_ms.*/\1/p' "$tmp/declared" |
-        awk 'NR == FNR { if (/^\.Sh/) on = /MAY WAIT/; if (on) for (i = 1; i <= NF; i++) known[$i]; next }
-            !($1 in known)' man/evbus_languages.7 - | grep .
+        awk 'NR == FNR { if (/^## /) on = /may wait/; gsub(/[^a-z_]/, " ")
+                if (on) for (i = 1; i <= NF; i++) known[$i]; next }
+            !($1 in known)' man/evbus_languages.7.md - | grep .
 }
 
 health_described() { # every key of what the example of evbus_health.3 has printed
@@ -176,13 +196,17 @@ gold=$($CC -fuse-ld=gold -Wl,--version >/dev/null 2>&1 && echo '-fuse-ld=gold -W
 read -ra link <<<"$B/libevbus-test.a $B/libevbus.a $gold ${LDFLAGS-} $(pkg-config --libs $packages $(cat "$B/lua.name"))"
 
 unpack() { # unpack PAGE FOLDER: program N and the blocks behind it as FOLDER/N/1.c, 2, 3
-    awk -v folder="$2" -v anywhere="$([ "$1" = "${1%.7}" ] || echo 1)" '
-        /^\.Sh/ { on = anywhere || $2 == "EXAMPLES" }
-        on && /^\.Bd -literal/ { first = 1; next }
-        /^\.Ed/ { file = ""; first = 0 }
+    awk -v folder="$2" '
+        FILENAME ~ /\.md$/ && /^```/ { inside = first = !inside; file = ""; next }
+        FILENAME ~ /\.3$/ {
+            if (/^\.Sh/) on = $2 == "EXAMPLES"
+            if (on && /^\.Bd -literal/) { first = 1; next }
+            if (/^\.Ed/) { file = ""; first = 0 }
+            sub(/^\\&/, ""); gsub(/\\e/, "\\")
+        }
         first && /^#include/ { program = folder "/" ++n; block = 0; system("mkdir " program) }
         first { first = 0; file = program ? program "/" ++block (block == 1 ? ".c" : "") : "" }
-        file { sub(/^\\&/, ""); gsub(/\\e/, "\\"); print > file }' "$1"
+        file { print > file }' "$1"
     [ -s "$2/1/1.c" ] || echo 'there is no program'
 }
 
@@ -220,7 +244,7 @@ try() { # try PAGE: what is wrong with its programs, to FOLDER/wrong
             "${compile[@]}" -std=c11 -pthread -Wall -Wextra -Werror -Iinclude -o "$program/program" \
                 "$program/1.c" "${link[@]}" || continue
             case $1 in
-            *.7) run "$program" 2 "$redis" ;;
+            *.md) run "$program" 2 "$redis" ;;
             *)
                 run "$program" 2
                 [ ! -e "$program/3" ] || run "$program" 3 "$redis"
@@ -289,10 +313,12 @@ check 'statistics are those of the code' statistics_agree
 check 'errors are those of the code' errors_agree
 check 'metrics are those that Prometheus gets' metrics_agree
 check 'pages referred to exist' references_exist
+check 'links of the guides lead somewhere' links_exist
+check 'the roff form of the guides is up to date' man/roff.sh --check
 check 'pages have their sections' sections_there
 check 'functions that may wait are listed' waiting_listed
 
-mapfile -t with_programs < <(ls man/*.3; grep -l '^#include <evbus' man/*.7)
+mapfile -t with_programs < <(ls man/*.3; grep -l '^#include <evbus' man/*.7.md)
 start_redis
 check 'a redis-server for the examples' redis-cli -s "$tmp/redis" ping
 try_all

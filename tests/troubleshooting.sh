@@ -3,13 +3,14 @@
 # printed by the runs below, what else it quotes stands in the code. B is the build folder.
 set -u
 B=$(cd "${B:-build}" && pwd)
-page=man/evbus_troubleshooting.7
+page=man/evbus_troubleshooting.7.md
 work=$(mktemp -d) || exit 1
 trap 'exec 2>/dev/null; kill -9 $(jobs -p); wait; rm -rf "$work"' EXIT
 seen=$work/seen # every line that a run printed, normalised
 unset "${!EVBUS_@}" "${!REDIS_@}" REDISCLI_AUTH ENABLE_REDIS_EVENTS EVENT_CHANNEL_PREFIX SERVICE_NAME LOG_LEVEL OTEL_SERVICE_NAME
 
 . tests/harness/check.sh
+. tests/harness/markdown.sh
 
 # Times, ids, numbers, addresses, and which connection fails first differ from run to run.
 normalise() {
@@ -68,15 +69,12 @@ end_sub() {
 
 # ---- what the page shows ----
 
-blocks() { # the lines of its literal blocks
-    awk '/^\.Bd -literal/ { on = 1; next } /^\.Ed/ { on = 0 } on' $page | sed 's/^\\&//; s/\\e/\\/g'
-}
+blocks() { fenced $page; }
 
 commands() { # each on a line, without "$ "
     {
         blocks | awk 'more || /^\$ / { printf "%s", $0; more = /\\$/; if (!more) print "" }' | sed 's/\\ */ /g'
-        sed -n 's/^\.Dl //p' $page | grep '^\$ '
-        sed -nE 's/^\.(Pq )?Ql (evbus [a-z].*[a-z])( [.,;:])?$/$ \2/p' $page
+        spans $page | sed -n 's/^evbus [a-z-]/$ &/p'
     } | sed 's/^\$ //'
 }
 
@@ -90,9 +88,8 @@ outputs() { # lines of the blocks that are neither commands nor their continuati
     blocks | sed -n 's/^TLS: /reason LINK connection: &/p'
 }
 
-sentences() { # the library's, shown without a command
-    sed -n 's/^\.Dl //p' $page | grep -v '^\$ '
-    awk '/^\.Ss/ { on = /Connection refused|password is refused|TLS fails/ } on && /^\.It [A-Za-z]/' $page | sed 's/^\.It //; s/, /\n/g'
+sentences() { # the library's, shown without a command: code spans in double quotes
+    spans $page | sed -n 's/^"\(.*\)"$/\1/p'
 }
 
 code() { # every file as one line, literals joined
@@ -133,13 +130,16 @@ sentences_exist() {
     return $bad
 }
 
-names_exist() { # fields and counters (.Va), functions (.Fn), errors (.Dv)
+# Lower-case words in code spans are fields or counters, except for these options, values and names in Redis.
+others='bind|cause|claim|done|flushed|memory|off|omem|outage|owner|seq|size|trimmed|unixsocket|unkept'
+
+names_exist() { # fields and counters, functions, errors
     local name bad=0
-    for name in $(sed -nE 's/.*\.?Va ([a-z_]+).*/\1/p' $page | sort -u); do
+    for name in $(spans $page | grep -xE '[a-z_]+' | grep -vxE "$others" | sort -u); do
         grep -qE "\"$name\"|X\($name," lib/bus/report.c lib/base/metrics.h lib/features/*.c ||
             { echo "no field or counter $name" && bad=1; }
     done
-    for name in $(sed -nE 's/.*\.?(Fn|Dv) (evbus_[a-z_]+|EVBUS_[A-Z_]+).*/\2/p' $page | sort -u); do
+    for name in $(spans $page | grep -oE '^(evbus_[a-z_]+\(|EVBUS_[A-Z_]+$)' | tr -d '(' | sort -u); do
         grep -qw "$name" include/evbus.h || { echo "no $name in evbus.h" && bad=1; }
     done
     return $bad

@@ -26,7 +26,7 @@ groups:
             {{ $labels.bus }} ({{ $labels.instance }}) has lost about {{ printf "%.0f" $value }}
             events in 5 minutes. Place: {{ $labels.where }}, reason: {{ $labels.reason }}. See
             {{ if eq $labels.where "subscription" }}"A slow subscriber"
-            {{- else if eq $labels.reason "refused" }}"No right to a channel"
+            {{- else if eq $labels.reason "refused" }}"Channel permission denied"
             {{- else }}"Events were lost in an outage"{{ end }}.
 
       - alert: EvbusOutboxFills
@@ -48,7 +48,7 @@ groups:
           summary: >-
             {{ $labels.bus }} ({{ $labels.instance }}) may have missed events of other processes.
             Cause: {{ $labels.cause }}; its log has the time, before "may be missing:". See "A gap
-            is announced".
+            is reported".
 
       - alert: EvbusDeadLetters
         expr: increase(evbus_group_settled_total{result="dead"}[5m]) > 0
@@ -77,7 +77,7 @@ groups:
           summary: >-
             Redis has refused a subscription of {{ $labels.bus }} ({{ $labels.instance }}), which
             therefore gets no events of other processes. Its log names the missing right. See
-            "No right to a channel".
+            "Channel permission denied".
 
       # With http.listen the loop itself answers Prometheus, so a handler that holds it shows as a
       # slow scrape. evbus_loop_lag_seconds shows it where the program serves the metrics.
@@ -91,7 +91,7 @@ groups:
           summary: >-
             Handlers hold the loop of {{ $labels.instance }} for more than a second, again and again,
             and all its other events wait. The log says "a handler held the loop for". Give these
-            handlers deliver=workers; see "Events come late".
+            handlers deliver=workers; see "Events arrive late".
 
       # Only processes that have served these metrics within a day.
       - alert: EvbusNoAnswer
@@ -101,7 +101,7 @@ groups:
         annotations:
           summary: >-
             {{ $labels.instance }} does not answer Prometheus. The process has ended, or a handler
-            holds its loop for good. See "The process does not end, close takes long" for the
+            holds its loop for good. See "Shutdown is slow or hangs" for the
             command that shows where the loop is.
 
       # path="redis" compares the clocks of two machines. Events that wait in a group or an outbox
@@ -115,4 +115,4 @@ groups:
         annotations:
           summary: >-
             One event in a hundred takes {{ printf "%.1f" $value }} s or more until a handler of
-            {{ $labels.bus }} ({{ $labels.instance }}) gets it. See "Events come late".
+            {{ $labels.bus }} ({{ $labels.instance }}) gets it. See "Events arrive late".

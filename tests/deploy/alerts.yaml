@@ -81,7 +81,7 @@ tests:
             exp_annotations:
               summary: >-
                 shop (a) has lost about 20 events in 5 minutes. Place: redis, reason: refused. See
-                "No right to a channel".
+                "Channel permission denied".
           - exp_labels: {severity: page, instance: a, bus: shop, where: outbox, reason: age}
             exp_annotations:
               summary: >-

@@ -335,15 +335,15 @@ END_TEST
 /* Adds the rules of evbus_acl(7) from that text to the end of its block. Returns their number. */
 static int read_page(const char *begin, char *rules[PAGE_RIGHTS], int count)
 {
-    static char texts[2][8000];
+    static char texts[2][32000];
     char *text = texts[count > 0], *rest = NULL;
-    FILE *file = fopen("man/evbus_acl.7", "re");
+    FILE *file = fopen("man/evbus_acl.7.md", "re");
     ck_assert_ptr_nonnull(file);
     text[fread(text, 1, sizeof texts[0] - 1, file)] = '\0';
     fclose(file);
     char *at = strstr(text, begin);
     ck_assert_ptr_nonnull(at);
-    *strstr(at, "\n.Ed") = '\0';
+    *strstr(at, "\n```") = '\0';
     for (char *word = strtok_r(at, " \n", &rest); word; word = strtok_r(NULL, " \n", &rest)) {
         ck_assert_int_lt(count, PAGE_RIGHTS);
         rules[count++] = word;
