@@ -11,7 +11,7 @@ SRC := $(addprefix lib/base/, err.c alloc.c pool.c clock.c fork.c ending.c rand.
 		stream.c key_lease.c name_lease.c group_index.c cursor.c reader.c recovery.c heart.c shard.c \
 		shard_pump.c shard_server.c group_stream.c blocking.c) \
 	$(addprefix lib/bus/, partition.c bus.c waiter.c sub_options.c feature.c interest.c deliver.c publish.c receive.c recover.c tell.c \
-		subscribe.c report.c metrics_text.c close.c open.c default.c) \
+		subscribe.c report.c metrics_text.c connect.c flush.c close.c open.c default.c) \
 	$(addprefix lib/features/, features.c poll.c claim_event.c claim_key.c claim.c batch_join.c batch.c durable.c lease.c leader.c \
 		replay_last.c replay.c request.c reply.c query.c history.c history_redis.c group_hand.c group_read.c group.c)
 # A new feature needs no row above unless another one uses it.

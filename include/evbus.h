@@ -181,7 +181,9 @@ const char *evbus_config_help(int index);
 evbus *evbus_open(const evbus_config *config);
 /* The shared bus of the process, opened from the environment by the first call, closed at exit. */
 evbus *evbus_default(void);
-/* Refuses new events, waits until all events are sent and handled, and disconnects.
+/* Graceful shutdown: waits until all events are sent and handled, and disconnects. Meanwhile
+ * handlers, and threads that process an event from a queue, can still publish and reply; other
+ * callers get EVBUS_ECLOSED.
  * EVBUS_ETIMEDOUT: closing continues; call again, or evbus_free(). */
 int evbus_close(evbus *bus, int timeout_ms);
 int evbus_close_async(evbus *bus, int timeout_ms, evbus_done_fn fn, void *user);
@@ -192,7 +194,8 @@ void evbus_free(evbus *bus);
  * EVBUS_EREMOTE: some were dropped or refused; the message has their number. */
 int evbus_flush(evbus *bus, int timeout_ms);
 int evbus_flush_async(evbus *bus, evbus_done_fn fn, void *user);
-/* Waits until the bus is connected and Redis has confirmed or refused all subscriptions. */
+/* Waits until the bus is connected and Redis has confirmed or refused all subscriptions,
+ * groups included. */
 int evbus_wait_connected(evbus *bus, int timeout_ms);
 /* Connects now, even if the bus has given up. If it is connected, asks again for subscriptions that
  * the access list refused. */

@@ -26,6 +26,8 @@ static void thread_gone(void *record)
         atomic_store(&thread->hazard[i], NULL);
     thread->hazards = thread->callbacks = thread->handled = 0;
     thread->delivering = false;
+    thread->handling = NULL;
+    atomic_store(&thread->pulled.queue, NULL);
     evb_thread_known = NULL;
     atomic_fetch_add(&thread->life, 1);
     atomic_store(&thread->used, 0);
@@ -41,6 +43,8 @@ static void forked(void)
             atomic_store(&t->hazard[i], NULL);
         t->hazards = t->callbacks = t->handled = 0;
         t->delivering = false;
+        t->handling = NULL;
+        atomic_store(&t->pulled.queue, NULL);
         t->deferred = NULL;
         t->deferred_end = &t->deferred;
         t->deferred_count = t->deferred_bytes = 0;
@@ -135,6 +139,19 @@ int evb_thread_start(pthread_t *thread, const pthread_attr_t *attributes, const 
 bool evb_thread_in_callback(void)
 {
     return (evb_thread_known && evb_thread_known->callbacks > 0) || evb_log_is_calling();
+}
+
+struct evb_thread *evb_thread_first(void)
+{
+    return atomic_load(&records);
+}
+
+void evb_thread_count_pulled(const void *event, int change)
+{
+    struct evb_pulled *pulled = evb_thread_known ? &evb_thread_known->pulled : NULL;
+    int refs = pulled && pulled->event == event ? atomic_load(&pulled->refs) : 0;
+    if (refs > 0)
+        atomic_store_explicit(&pulled->refs, refs + change, memory_order_release);
 }
 
 bool evb_thread_samples(struct evb_thread *thread)

@@ -15,6 +15,7 @@
 #define EVB_HAZARDS 9
 
 struct evb_deferred;
+struct evb_handling;
 
 /* The last event type that came here, if it was short: see evb_type_check_next(). */
 struct evb_last_type {
@@ -23,17 +24,29 @@ struct evb_last_type {
     uint32_t hash; /* half of its evb_hash() */
 };
 
+/* What a thread last took from a pull queue (local/queue.c). The pointers are only compared. */
+struct evb_pulled {
+    const void *_Atomic queue; /* NULL: nothing is in progress; any thread may clear it */
+    atomic_int refs;           /* the thread's references to `event`; read by any thread */
+    atomic_bool polled;        /* taken with a timeout of 0; read by any thread */
+    /* own thread only */
+    const void *bus, *event; /* the queue's bus; the last event of those taken */
+    unsigned hops;           /* the largest among those events */
+};
+
 struct evb_thread {
     struct evb_thread *next; /* fixed after init */
     atomic_int used;
     atomic_uint life;                        /* how many threads that had it have ended */
     const void *_Atomic hazard[EVB_HAZARDS]; /* written by its thread, read by all */
+    struct evb_pulled pulled;
 
     /* own thread only */
     unsigned hazards;   /* slots in use */
     unsigned callbacks; /* depth of callbacks of any bus */
     unsigned handled;   /* handler calls not counted yet */
     bool delivering;    /* a snapshot is being walked: further deliveries wait behind it */
+    const struct evb_handling *handling; /* the innermost handler call (local/sub.h), or NULL */
     struct evb_deferred *deferred, **deferred_end;
     size_t deferred_count, deferred_bytes;
     struct evb_last_type type; /* that it published last */
@@ -50,6 +63,8 @@ static inline struct evb_thread *evb_thread_self(void)
 }
 
 bool evb_thread_in_callback(void);
+struct evb_thread *evb_thread_first(void); /* of all records, which `next` links */
+void evb_thread_count_pulled(const void *event, int change); /* if it is pulled.event */
 
 /* Is this event's time to be measured? Of those that come fast, one in 16; of others, each. */
 bool evb_thread_samples(struct evb_thread *thread);

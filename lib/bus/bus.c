@@ -40,6 +40,46 @@ void evb_bus_unref(void *memory)
     evb_free(bus);
 }
 
+/* The innermost handler call of this bus on this thread, or NULL. */
+static const struct evb_handling *handling_of(const struct evbus *bus)
+{
+    const struct evb_handling *handling = evb_thread_known ? evb_thread_known->handling : NULL;
+    while (handling && handling->bus != bus)
+        handling = handling->outer;
+    return handling;
+}
+
+/* The hops of the event that this thread is working on; -1: there is none. */
+static int hops_of_work(const struct evbus *bus)
+{
+    const struct evb_handling *handling = handling_of(bus);
+    const struct evb_thread *thread = evb_thread_known;
+    if (handling)
+        return handling->event->hops;
+    return thread && atomic_load(&thread->pulled.queue) && thread->pulled.bus == bus
+               ? (int)thread->pulled.hops
+               : -1;
+}
+
+EVB_AWAY bool evb_bus_admits(const struct evbus *bus)
+{
+    int hops = hops_of_work(bus);
+    if (hops < 0 || hops >= EVB_HOPS_MOST || atomic_load(&bus->state) >= EVB_BUS_SEALED)
+        return false;
+    atomic_fetch_add((atomic_uint *)&bus->admitted, 1);
+    return true;
+}
+
+/* An event of the type that is being handled is a cycle for certain, and ends the chain at once. */
+uint8_t evb_bus_hops(const struct evbus *bus, const evbus_event *event)
+{
+    const struct evb_handling *handling = handling_of(bus);
+    int hops = hops_of_work(bus);
+    if (hops < 0 || (handling && strcmp(handling->event->type.ptr, event->type.ptr) == 0))
+        return EVB_HOPS_MOST;
+    return (uint8_t)(hops + 1);
+}
+
 /* Answers constants: a compiler that sees through it knows that no bus (NULL) passes. */
 int evb_bus_refuse(const struct evbus *bus)
 {
@@ -51,14 +91,18 @@ int evb_bus_refuse(const struct evbus *bus)
         evb_fail(EVBUS_EFORK, "the bus belongs to the parent process: open one after fork()");
         return EVBUS_EFORK;
     }
-    evb_fail(EVBUS_ECLOSED, "the bus is closed");
+    if (hops_of_work(bus) >= EVB_HOPS_MOST && atomic_load(&bus->state) < EVB_BUS_SEALED)
+        evb_fail(EVBUS_ECLOSED, "the bus is closing, and its handlers publish to each other in a "
+                                "cycle, which ends here");
+    else
+        evb_fail(EVBUS_ECLOSED, "the bus is closed");
     return EVBUS_ECLOSED;
 }
 
 int evbus_set_trace(evbus *bus, evbus_trace_fn fn, void *user)
 {
     struct evb_metrics *metrics = bus ? &bus->metrics : NULL;
-    int rc = evb_bus_check(bus, false);
+    int rc = evb_bus_check_open(bus);
     if (rc != 0)
         return rc;
     if (!fn || metrics->tracer.fn)

@@ -15,7 +15,23 @@
 struct evb_waiter;
 
 enum { EVB_PARTS_MOST = 12 }; /* features */
-enum { EVB_BUS_OPEN, EVB_BUS_CLOSING, EVB_BUS_CLOSED };
+enum {                        /* in this order; close.c has the steps */
+       EVB_BUS_OPEN,
+       EVB_BUS_CLOSING,  /* only work in progress may use the bus */
+       EVB_BUS_DRAINING, /* and nothing more is delivered from Redis */
+       EVB_BUS_SEALED,   /* every call is refused */
+       EVB_BUS_CLOSED
+};
+/* The longest chain of events that handlers can publish to each other while the bus closes. */
+enum { EVB_HOPS_MOST = 8 };
+
+struct evb_closing { /* the progress of close.c; loop only */
+    size_t step;
+    struct evb_waiter *waiter;  /* borrowed: runs the steps; NULL unless one of them waits */
+    int pause_ms;               /* before the step is tried again */
+    int flushes;                /* started, and without their result */
+    int64_t consumers_until_ms; /* monotonic; set by the thread that begins closing */
+};
 
 struct evbus {
     atomic_int
@@ -24,6 +40,7 @@ struct evbus {
     atomic_int mode;        /* EVBUS_MODE_* */
     atomic_int free_posted; /* the job of an evbus_free() inside a callback is on its way */
     atomic_int posting;     /* threads in evb_bus_post() without memory for their records */
+    atomic_uint admitted;   /* calls that were admitted after closing began */
     atomic_bool warned;     /* the log has what is amiss with the settings */
 
     /* fixed after open */
@@ -77,7 +94,7 @@ struct evbus {
     bool left_out;                     /* there was no memory for one of them */
     struct evb_node waiters;           /* for the connection */
     struct evb_node closers;
-    struct evb_waiter *busy_closer; /* borrowed: goes on when a feature is busy no more; NULL */
+    struct evb_closing closing;
     int64_t untold_from_us, untold_to_us; /* gaps for which there was no memory; 0: none */
     int64_t complained_ms;                /* when the last bad frame was logged */
     int64_t complaints;                   /* since then */
@@ -85,14 +102,37 @@ struct evbus {
 
 void evb_bus_ref(struct evbus *bus);
 void evb_bus_unref(void *bus);
-int evb_bus_refuse(const struct evbus *bus); /* what evb_bus_check() found amiss */
+int evb_bus_refuse(const struct evbus *bus); /* the error for a call that is not admitted */
+/* Whether this thread may use a bus that is closing: it runs one of its handlers, or is processing
+ * an event from one of its queues. */
+bool evb_bus_admits(const struct evbus *bus);
+/* The `hops` of an event that such a thread publishes. */
+uint8_t evb_bus_hops(const struct evbus *bus, const evbus_event *event);
+
+static inline bool evb_bus_is_open(const struct evbus *bus)
+{
+    return atomic_load_explicit(&bus->state, memory_order_acquire) == EVB_BUS_OPEN;
+}
+
+/* Whether closing has stopped deliveries from Redis and polls. */
+static inline bool evb_bus_is_draining(const struct evbus *bus)
+{
+    return atomic_load_explicit(&bus->state, memory_order_relaxed) >= EVB_BUS_DRAINING;
+}
+
 /* The door of every call: EVBUS_EINVAL (NULL), EVBUS_EFORK, EVBUS_ECLOSED (unless `closed_too`). */
 static inline int evb_bus_check(const struct evbus *bus, bool closed_too)
 {
     if (bus && bus->generation == evb_fork_generation() &&
-        (closed_too || atomic_load_explicit(&bus->state, memory_order_acquire) == EVB_BUS_OPEN))
+        (closed_too || evb_bus_is_open(bus) || evb_bus_admits(bus)))
         return 0;
     return evb_bus_refuse(bus);
+}
+
+/* The same for calls that start something new, which a closing bus refuses to every thread. */
+static inline int evb_bus_check_open(const struct evbus *bus)
+{
+    return evb_bus_check(bus, true) == 0 && evb_bus_is_open(bus) ? 0 : evb_bus_refuse(bus);
 }
 /* ... and of calls that wait: EVBUS_EDEADLK on the bus's own loop, unless timeout_ms is 0. */
 int evb_bus_may_wait(const struct evbus *bus, const char *call, int timeout_ms);

@@ -1,221 +1,38 @@
 /*
- * close.c - waiting for a bus, flushing it, ending it. Any thread; jobs: loop.
+ * close.c - closing and freeing a bus. Any thread; jobs: loop.
  *
- * Closing, in order; the features' phases are in feature.h:
- *   close_with()     CLOSING: nothing is accepted any more
- *   stopping_job()   evbus.stopping, phase STOP, then the outbox is flushed
- *   drain_job()      all reports are given: phase CALLS, handlers empty their queues, phase SETTLE
- *   finish()         phase FAIL, Redis is left, every subscription ends, CLOSED, phase DROP
- *   wait_handlers()  on the caller's thread, for handlers that still run elsewhere
- * evbus_free() begins with finish().
+ * The steps of closing; the features' phases are in feature.h:
+ *   CLOSING    only work in progress is admitted; evbus.stopping, phase STOP, a flush
+ *   DRAINING   Redis delivers no more; phase CALLS; handlers and queue consumers finish
+ *   SEALED     every call is refused; a flush of what that work published; phase SETTLE
+ *   finish()   phase FAIL, Redis is left, every subscription ends, CLOSED, phase DROP
+ * Leases are released after the second flush, so that what the next holder publishes follows what
+ * this one did. evbus_free() begins with finish().
  */
 #include "bus/close.h"
 #include "base/alloc.h"
+#include "base/clock.h"
 #include "base/err.h"
 #include "base/fork.h"
-#include "base/pool.h"
 #include "base/wait.h"
 #include "bus/deliver.h"
 #include "bus/feature.h"
+#include "bus/flush.h"
 #include "bus/interest.h"
 #include "bus/subscribe.h"
 #include "bus/waiter.h"
+#include "local/queue.h"
 #include "local/tally.h"
 #include <sched.h>
 #include <stdlib.h>
 
 /* A worker's handler may have begun to wait for the loop just before that came to its end. */
 enum { REST_MS = 10 };
-
-/* ---- waiting for the connection ---- */
-
-static void connected_job(struct evb_job *job)
-{
-    struct evb_waiter *waiter = evb_waiter_of(job);
-    struct evbus *bus = waiter->bus;
-    if (atomic_load(&bus->state) == EVB_BUS_CLOSED)
-        evb_waiter_end(waiter, EVBUS_ECLOSED);
-    else if (evb_bus_connected(bus))
-        evb_waiter_end(waiter, 0);
-    else
-        evb_waiter_add(waiter, &bus->waiters);
-}
-
-int evbus_wait_connected(evbus *bus, int timeout_ms)
-{
-    char why[EVB_FAULT_TEXT];
-    int rc = evb_bus_check(bus, false);
-    if (rc == 0)
-        rc = evb_bus_may_wait(bus, "evbus_wait_connected", timeout_ms);
-    if (rc == 0 && !bus->wants_redis)
-        rc = evb_fail(EVBUS_ENOTSUP, "the bus has no Redis to wait for: set redis.url");
-    if (rc != 0)
-        return rc;
-    if (timeout_ms == 0 && evb_bus_is_ready(bus) && !evb_registry_is_pending(&bus->registry))
-        return 0;
-    struct evb_wait *wait = evb_wait_new();
-    struct evb_waiter *waiter =
-        wait ? evb_waiter_new(bus, connected_job, evb_wait_done, wait) : NULL;
-    if (!waiter) {
-        if (wait)
-            evb_wait_cancel(wait);
-        return EVBUS_ENOMEM;
-    }
-    evb_waiter_post(waiter);
-    rc = evb_wait_for(wait, timeout_ms);
-    if (rc == EVBUS_ECLOSED)
-        return evb_fail(rc, "the bus was closed meanwhile");
-    if (rc != EVBUS_ETIMEDOUT)
-        return rc;
-    if (evb_bus_away(bus, why))
-        return evb_fail(rc, "no connection to Redis within %d ms: %s", timeout_ms, why);
-    return evb_fail(rc, "Redis has not confirmed every subscription within %d ms (%s)", timeout_ms,
-                    why);
-}
-
-static void reconnect_job(struct evb_job *job)
-{
-    struct evb_waiter *waiter = evb_waiter_of(job);
-    struct evbus *bus = waiter->bus;
-    if (atomic_load(&bus->state) == EVB_BUS_OPEN) {
-        evb_interest_again(bus);
-        EVB_PARTITIONS(bus, part) {
-            evb_backoff_reset(&part->redis.backoff);
-            evb_redis_start(&part->redis);
-        }
-    }
-    evb_waiter_end(waiter, 0);
-}
-
-int evbus_reconnect(evbus *bus)
-{
-    int rc = evb_bus_check(bus, false);
-    if (rc == 0 && !bus->wants_redis)
-        rc = evb_fail(EVBUS_ENOTSUP, "the bus has no Redis to reconnect to: set redis.url");
-    if (rc != 0)
-        return rc;
-    struct evb_waiter *waiter = evb_waiter_new(bus, reconnect_job, NULL, NULL);
-    if (!waiter)
-        return EVBUS_ENOMEM;
-    evb_waiter_post(waiter);
-    return 0;
-}
-
-/* ---- flush ---- */
-
-struct flush {
-    struct evb_job job;
-    struct evbus *bus; /* borrowed: its loop has the job and the marks before it ends */
-    evbus_done_fn fn;
-    void *user;
-    bool tells;
-    int left; /* marks without their end */
-    int result;
-    struct evb_item *mark[]; /* owned until they are posted: one for each partition */
+enum {
+    LOOK_MS = 20,         /* the longest pause between two checks of a step */
+    CONSUMERS_MS = 30000, /* the wait for queue consumers, if closing has no timeout */
+    RESERVE_MS = 1000     /* of a timeout, for the steps after that wait */
 };
-
-static void on_mark(int result, void *user)
-{
-    struct flush *flush = user;
-    flush->result = flush->result ? flush->result : result;
-    if (--flush->left > 0)
-        return;
-    if (!flush->result && flush->tells)
-        flush->result = evb_account_fail_lost(&flush->bus->account);
-    flush->fn(flush->result, flush->user);
-    evb_free(flush);
-}
-
-static void mark_job(struct evb_job *job)
-{
-    struct flush *flush = evb_container(job, struct flush, job);
-    struct evbus *bus = flush->bus;
-    for (int i = 0, count = flush->left; i < count; i++) /* the last one may free it */
-        evb_outbox_take(&bus->partition[i].redis.outbox, flush->mark[i]);
-}
-
-/* What features have put off goes first; the marks then stand behind what they posted. */
-static void flush_job(struct evb_job *job)
-{
-    struct evbus *bus = evb_container(job, struct flush, job)->bus;
-    bool posted = false;
-    EVB_FEATURES(flush, feature)
-        posted = feature->flush(bus) || posted;
-    if (!posted) {
-        mark_job(job);
-        return;
-    }
-    job->run = mark_job;
-    evb_loop_post(&bus->loop, job);
-}
-
-static void flush_free(struct flush *flush)
-{
-    for (int i = 0; i < flush->left; i++)
-        evb_item_free(flush->mark[i]);
-    evb_free(flush);
-}
-
-/* `tells`: its result says what was lost before it. Who waits for it with a timeout asks for that
- * afterwards: nobody would hear a result that comes too late. */
-static int flush(struct evbus *bus, evbus_done_fn fn, void *user, bool tells)
-{
-    size_t marks = (size_t)bus->partition->count * sizeof(struct evb_item *);
-    struct flush *flush = evb_calloc(1, sizeof *flush + marks);
-    if (!flush)
-        return evb_fail_memory();
-    *flush =
-        (struct flush){.job.run = flush_job, .bus = bus, .fn = fn, .user = user, .tells = tells};
-    for (; flush->left < bus->partition->count; flush->left++) {
-        struct evb_item *item = evb_pool_take(sizeof *item, NULL);
-        if (!item) {
-            flush_free(flush);
-            return evb_fail_memory();
-        }
-        evb_item_init(item);
-        item->mark = on_mark;
-        item->user = flush;
-        flush->mark[flush->left] = item;
-    }
-    evb_loop_post(&bus->loop, &flush->job);
-    return 0;
-}
-
-int evbus_flush_async(evbus *bus, evbus_done_fn fn, void *user)
-{
-    int rc = evb_bus_check(bus, false);
-    if (rc == 0 && !fn)
-        rc = evb_fail(EVBUS_EINVAL, "evbus_flush_async: no function to call (NULL)");
-    return rc != 0 ? rc : flush(bus, fn, user, true);
-}
-
-int evbus_flush(evbus *bus, int timeout_ms)
-{
-    int rc = evb_bus_check(bus, false);
-    if (rc == 0)
-        rc = evb_bus_may_wait(bus, "evbus_flush", timeout_ms);
-    if (rc != 0)
-        return rc;
-    if (timeout_ms == 0 && evb_account_events(&bus->account) == 0)
-        return evb_account_fail_lost(&bus->account);
-    struct evb_wait *wait = evb_wait_new();
-    if (!wait || flush(bus, evb_wait_done, wait, false) != 0) {
-        if (wait)
-            evb_wait_cancel(wait);
-        return EVBUS_ENOMEM;
-    }
-    rc = evb_wait_for(wait, timeout_ms);
-    if (rc == EVBUS_ETIMEDOUT) {
-        char why[EVB_FAULT_TEXT];
-        evb_bus_away(bus, why);
-        return evb_fail(rc, "%lld events still wait for Redis after %d ms (%s)",
-                        (long long)atomic_load(&bus->account.owed.events), timeout_ms, why);
-    }
-    return rc == 0 ? evb_account_fail_lost(&bus->account)
-                   : evb_fail(rc, "the bus was closed before all was sent");
-}
-
-/* ---- the end ---- */
 
 /* What the end drops is told once, with its number. A group's other members get what is its. */
 static void tell_unhandled(struct evbus *bus, evbus_sub *const *subs, size_t count)
@@ -248,21 +65,19 @@ static void tell_lost(struct evbus *bus)
         evb_log(&bus->log, EVBUS_LOG_WARNING, "%s", text);
 }
 
-/* False: a feature is busy; `waiter` goes on when that calls evb_bus_close_again(). */
-static bool close_features(struct evbus *bus, enum evb_close_phase phase, struct evb_waiter *waiter)
+/* False: a feature is busy. */
+static bool close_features(struct evbus *bus, enum evb_close_phase phase)
 {
     EVB_FEATURES(close, feature)
-        if (!feature->close(bus, phase)) {
-            bus->busy_closer = waiter;
+        if (!feature->close(bus, phase))
             return false;
-        }
     return true;
 }
 
 void evb_bus_close_again(struct evbus *bus)
 {
-    struct evb_waiter *waiter = bus->busy_closer;
-    bus->busy_closer = NULL;
+    struct evb_waiter *waiter = bus->closing.waiter;
+    bus->closing.waiter = NULL;
     if (waiter)
         evb_waiter_post(waiter);
 }
@@ -272,7 +87,7 @@ static void finish(struct evbus *bus)
 {
     if (atomic_load(&bus->state) == EVB_BUS_CLOSED)
         return;
-    close_features(bus, EVB_CLOSE_FAIL, NULL); /* the bus is what they lack, not the link */
+    close_features(bus, EVB_CLOSE_FAIL); /* the bus is what they lack, not the link */
     EVB_PARTITIONS(bus, part) {
         if (bus->wants_redis)
             evb_redis_stop(&part->redis);
@@ -294,87 +109,161 @@ static void finish(struct evbus *bus)
     atomic_store(&bus->state, EVB_BUS_CLOSED);
     evb_log(&bus->log, EVBUS_LOG_INFO, "closed");
     evb_waiter_end_all(&bus->waiters, EVBUS_ECLOSED);
-    close_features(bus, EVB_CLOSE_DROP, NULL);
+    close_features(bus, EVB_CLOSE_DROP);
     evb_waiter_end_all(&bus->closers, 0);
     evb_bus_close_again(bus); /* who waits for a feature needs not wait any more */
 }
 
-/* False: some run or have events; `waiter` goes on later. */
-static bool handlers_are_done(struct evbus *bus, struct evb_waiter *waiter)
+/* ---- the steps: each returns false to be called again ---- */
+
+static bool has_no_publisher(const struct evbus *bus)
 {
-    bool idle = true, told = false; /* told: the last worker will post the waiter */
-    size_t count = 0;
-    evbus_sub **subs = evb_registry_list(&bus->registry, &count);
-    for (size_t i = 0; i < count; i++) {
-        if (subs[i]->deliver == EVB_DELIVER_WORKERS)
-            told = evb_sub_drain(subs[i], told ? NULL : &waiter->job) || told;
-        else
-            idle = evb_sub_idle(subs[i]) && idle;
-        evb_sub_unref(subs[i]);
-    }
-    evb_free(subs);
-    if (told)
+    return !evb_hazard_held(&bus->state); /* publish.c holds it while it posts */
+}
+
+static void on_flushed(int result, void *user)
+{
+    struct evbus *bus = user;
+    (void)result;
+    bus->closing.flushes--;
+    evb_bus_close_again(bus);
+}
+
+/* With outbox.file, what an unreachable Redis cannot take is left to the next process. */
+static bool is_flushed(struct evbus *bus)
+{
+    return bus->closing.flushes == 0 || (bus->partition->redis.outbox.spool.path &&
+                                         atomic_load(&bus->mode) == EVBUS_MODE_DEGRADED);
+}
+
+static bool start_flush(struct evbus *bus)
+{
+    if (!has_no_publisher(bus))
         return false;
-    if (!idle && atomic_load(&bus->state) != EVB_BUS_CLOSED) {
-        evb_waiter_post(waiter);
-        return false;
-    }
+    bus->closing.flushes += evb_flush(bus, on_flushed, bus, false) == 0;
     return true;
 }
 
-/* All reports are given: what handlers have not had yet comes first, in its order. The features'
- * last events, such as "evbus.leader", come after it. */
-static void drain_job(struct evb_job *job)
+static bool refuse_new_work(struct evbus *bus)
+{
+    (void)bus;
+    evb_hazard_barrier(); /* every thread that reads the state from now on sees CLOSING */
+    return true;
+}
+
+static bool announce(struct evbus *bus)
+{
+    if (!has_no_publisher(bus))
+        return false;
+    evb_deliver_system(bus, "evbus.stopping", "{}");
+    return close_features(bus, EVB_CLOSE_STOP);
+}
+
+static bool wake_queue(evbus_queue *queue)
+{
+    evb_queue_wake(queue);
+    return evb_queue_is_busy(queue);
+}
+
+static bool stop_deliveries(struct evbus *bus)
+{
+    atomic_store(&bus->state, EVB_BUS_DRAINING);
+    return true;
+}
+
+/* A thread that has stopped pulling looks like one that is still working, so this wait ends. */
+static bool consumers_are_idle(struct evbus *bus)
+{
+    return evb_clock_mono_ms() >= bus->closing.consumers_until_ms ||
+           !evb_queues_any(bus, wake_queue);
+}
+
+static bool handlers_are_idle(struct evbus *bus)
+{
+    size_t count = 0;
+    evbus_sub **subs = evb_registry_list(&bus->registry, &count);
+    bool idle = evb_workers_wait_idle(&bus->workers, 0);
+    for (size_t i = 0; i < count; i++) {
+        idle = idle && evb_sub_idle(subs[i]);
+        evb_sub_unref(subs[i]);
+    }
+    evb_free(subs);
+    return idle;
+}
+
+/* Work that is checked late could publish to a subscription that was checked early. The checks
+ * therefore count only if no publish was under way before them, and none was admitted meanwhile. A
+ * publisher holds the bus while it calls inline handlers. */
+static bool finish_work(struct evbus *bus)
+{
+    unsigned admitted = atomic_load(&bus->admitted);
+    evb_hazard_barrier();
+    return close_features(bus, EVB_CLOSE_CALLS) && has_no_publisher(bus) && !evb_hazard_held(bus) &&
+           handlers_are_idle(bus) && consumers_are_idle(bus) &&
+           admitted == atomic_load(&bus->admitted);
+}
+
+static bool seal_queue(evbus_queue *queue)
+{
+    atomic_store(&queue->sealed, true);
+    return evb_queue_is_busy(queue);
+}
+
+static bool seal(struct evbus *bus)
+{
+    if (evb_queues_any(bus, seal_queue))
+        evb_log(&bus->log, EVBUS_LOG_WARNING,
+                "closing no longer waits for events taken from a queue: keep calling "
+                "evbus_queue_next() until it returns EVBUS_ECLOSED, or raise the timeout of "
+                "evbus_close()");
+    atomic_store(&bus->state, EVB_BUS_SEALED);
+    evb_hazard_barrier();
+    return true;
+}
+
+static bool settle(struct evbus *bus)
+{
+    return close_features(bus, EVB_CLOSE_SETTLE);
+}
+
+/* Batches of the last flush, and the features' last events such as evbus.leader, reach handlers. */
+static bool (*const steps[])(struct evbus *bus) = {
+    refuse_new_work, announce,   start_flush,       is_flushed, stop_deliveries,  finish_work, seal,
+    start_flush,     is_flushed, handlers_are_idle, settle,     handlers_are_idle};
+
+/* Runs when closing begins, after evb_bus_close_again(), and at growing intervals in between. */
+static void steps_job(struct evb_job *job)
 {
     struct evb_waiter *waiter = evb_waiter_of(job);
     struct evbus *bus = waiter->bus;
-    if (!close_features(bus, EVB_CLOSE_CALLS, waiter) || !handlers_are_done(bus, waiter) ||
-        !close_features(bus, EVB_CLOSE_SETTLE, waiter) || !handlers_are_done(bus, waiter))
-        return;
+    struct evb_closing *closing = &bus->closing;
+    while (closing->step < EVB_COUNT(steps) && atomic_load(&bus->state) != EVB_BUS_CLOSED) {
+        if (!steps[closing->step](bus)) {
+            closing->pause_ms += closing->pause_ms < LOOK_MS;
+            closing->waiter = waiter;
+            evb_timer_set(&waiter->timer, closing->pause_ms);
+            return;
+        }
+        closing->step++;
+        closing->pause_ms = 0;
+    }
     finish(bus);
     tell_lost(bus);
     evb_waiter_end(waiter, 0);
 }
 
-static void on_flushed(int result, void *user)
+static void on_pause_over(void *bus)
 {
-    struct evb_waiter *waiter = user;
-    (void)result;
-    waiter->job.run = drain_job;
-    evb_waiter_post(waiter);
+    evb_bus_close_again(bus);
 }
 
-/* What waits for Redis can wait for the next process. */
-static bool is_kept_and_away(const struct evbus *bus)
-{
-    return bus->partition->redis.outbox.spool.path &&
-           atomic_load(&bus->mode) == EVBUS_MODE_DEGRADED;
-}
+/* ---- the calls ---- */
 
-/* When no publish is half-way any more (publish.c: it holds the state while it posts). */
-static void stopping_job(struct evb_job *job)
+static int64_t consumers_ms(int timeout_ms)
 {
-    struct evb_waiter *waiter = evb_waiter_of(job);
-    if (evb_hazard_held(&waiter->bus->state)) {
-        sched_yield();
-        evb_waiter_post(waiter);
-        return;
-    }
-    evb_deliver_system(waiter->bus, "evbus.stopping", "{}");
-    close_features(waiter->bus, EVB_CLOSE_STOP, NULL);
-    if (is_kept_and_away(waiter->bus)) {
-        on_flushed(0, waiter);
-        return;
-    }
-    if (flush(waiter->bus, on_flushed, waiter, false) != 0)
-        on_flushed(EVBUS_ENOMEM, waiter);
-}
-
-static void closing_job(struct evb_job *job)
-{
-    evb_hazard_barrier(); /* who looks at the state from now on sees that it is CLOSING */
-    evb_waiter_of(job)->job.run = stopping_job;
-    stopping_job(job);
+    if (timeout_ms <= 0)
+        return CONSUMERS_MS;
+    return timeout_ms > 2 * RESERVE_MS ? timeout_ms - RESERVE_MS : timeout_ms / 2;
 }
 
 static void join_closers_job(struct evb_job *job)
@@ -386,12 +275,15 @@ static void join_closers_job(struct evb_job *job)
         evb_waiter_add(waiter, &waiter->bus->closers);
 }
 
-static int close_with(struct evbus *bus, int timeout_ms, evbus_done_fn fn, void *user)
+/* `fn` gets EVBUS_ETIMEDOUT after `fn_timeout_ms`; the caller waits for `timeout_ms`. */
+static int close_with(struct evbus *bus, int timeout_ms, evbus_done_fn fn, void *user,
+                      int fn_timeout_ms)
 {
     int open = EVB_BUS_OPEN;
     struct evb_waiter *closer = evb_waiter_new(bus, join_closers_job, fn, user);
-    struct evb_waiter *closing = evb_waiter_new(bus, closing_job, NULL, NULL);
-    if (!closer || !closing) {
+    struct evb_waiter *closing = evb_waiter_new(bus, steps_job, NULL, NULL);
+    if (!closer || !closing ||
+        evb_timer_init(&closing->timer, &bus->loop, on_pause_over, bus) != 0) {
         if (closer) {
             closer->fn = NULL;
             evb_waiter_end(closer, 0);
@@ -400,12 +292,16 @@ static int close_with(struct evbus *bus, int timeout_ms, evbus_done_fn fn, void 
             evb_waiter_end(closing, 0);
         return EVBUS_ENOMEM;
     }
-    closer->timeout_ms = timeout_ms;
+    if (evb_thread_known && evb_thread_known->pulled.bus == bus) /* it cannot wait for itself */
+        atomic_store(&evb_thread_known->pulled.queue, NULL);
+    closer->timeout_ms = fn_timeout_ms;
     evb_waiter_post(closer);
-    if (atomic_compare_exchange_strong(&bus->state, &open, EVB_BUS_CLOSING))
-        evb_waiter_post(closing);
-    else
+    if (!atomic_compare_exchange_strong(&bus->state, &open, EVB_BUS_CLOSING)) {
         evb_waiter_end(closing, 0);
+        return 0;
+    }
+    bus->closing.consumers_until_ms = evb_clock_mono_ms() + consumers_ms(timeout_ms);
+    evb_waiter_post(closing);
     return 0;
 }
 
@@ -414,7 +310,7 @@ int evbus_close_async(evbus *bus, int timeout_ms, evbus_done_fn fn, void *user)
     int rc = evb_bus_check(bus, true);
     if (rc == 0 && !fn)
         rc = evb_fail(EVBUS_EINVAL, "evbus_close_async: no function to call (NULL)");
-    return rc != 0 ? rc : close_with(bus, timeout_ms, fn, user);
+    return rc != 0 ? rc : close_with(bus, timeout_ms, fn, user, timeout_ms);
 }
 
 /* Handlers that run on other threads return in their own time. */
@@ -433,7 +329,7 @@ int evbus_close(evbus *bus, int timeout_ms)
     int64_t deadline_ms = evb_deadline_ms(timeout_ms);
     int rc = evb_bus_check(bus, true);
     if (rc == 0 && evb_thread_in_callback())
-        return close_with(bus, -1, NULL, NULL);
+        return close_with(bus, timeout_ms, NULL, NULL, -1);
     if (rc == 0 && atomic_load(&bus->state) == EVB_BUS_CLOSED)
         return wait_handlers(bus, deadline_ms);
     if (rc == 0)
@@ -441,7 +337,7 @@ int evbus_close(evbus *bus, int timeout_ms)
     if (rc != 0)
         return rc;
     struct evb_wait *wait = evb_wait_new();
-    if (!wait || close_with(bus, -1, evb_wait_done, wait) != 0) {
+    if (!wait || close_with(bus, timeout_ms, evb_wait_done, wait, -1) != 0) {
         if (wait)
             evb_wait_cancel(wait);
         return EVBUS_ENOMEM;

@@ -176,7 +176,7 @@ EVB_HOT int evb_deliver(struct evbus *bus, struct evb_thread *thread, evbus_even
 bool evb_deliver_offer(struct evbus *bus, evbus_sub *sub, evbus_event *event, unsigned how)
 {
     struct evb_thread *thread = evb_thread_self();
-    if (!thread)
+    if (!thread || evb_bus_is_draining(bus))
         return false;
     bool outer = !thread->delivering;
     thread->delivering = true;

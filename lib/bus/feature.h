@@ -10,9 +10,9 @@
 
 /* The steps of closing, in order. After each one, all features have answered true. */
 enum evb_close_phase {
-    EVB_CLOSE_STOP,   /* nothing is published any more, reports are still to come */
-    EVB_CLOSE_CALLS,  /* all reports are given: which events will still get a handler call? */
-    EVB_CLOSE_SETTLE, /* no handler runs: what Redis is to know is said */
+    EVB_CLOSE_STOP,   /* only work in progress can still publish */
+    EVB_CLOSE_CALLS,  /* Redis delivers no more: which events will still get a handler call? */
+    EVB_CLOSE_SETTLE, /* no handler runs, and Redis has what they published: positions are saved */
     /* These two come in any case; where the bus is freed without closing, they come alone. */
     EVB_CLOSE_FAIL, /* Redis is about to be left: calls that wait for it fail */
     EVB_CLOSE_DROP  /* the bus is CLOSED: all is given back, without a word to Redis */

@@ -420,14 +420,29 @@ EVB_HOT int evb_publish_post(struct evbus *bus, evbus_event *event, int targets,
 
 /* ---- deliver here ---- */
 
+/* The hops limit how long handlers that publish to each other keep the bus from closing. */
+static EVB_AWAY int post_closing(struct evbus *bus, evbus_event *event, int targets, int flags,
+                                 struct evb_publish *publish)
+{
+    bool promised = extra_of(publish)->promised;
+    int rc = promised ? 0 : evb_bus_check(bus, false);
+    if (rc == 0)
+        rc = evb_publish_post(bus, event, targets, flags, publish);
+    if (rc == 0 && promised) /* a batch, whose members have no common cause */
+        event->hops = evb_bus_is_draining(bus) ? EVB_HOPS_MOST : 0;
+    else if (rc == 0)
+        event->hops = evb_bus_hops(bus, event);
+    return rc;
+}
+
 /* `given`: EVB_GIVEN, then the caller's reference is taken, or 0. */
 static inline int post_and_deliver(struct evbus *bus, struct evb_thread *thread, evbus_event *event,
                                    int targets, int flags, struct evb_publish *publish,
                                    unsigned given)
 {
-    int rc = extra_of(publish)->promised ? 0 : evb_bus_check(bus, false);
-    if (rc == 0)
-        rc = evb_publish_post(bus, event, targets, flags, publish);
+    int rc = bus->generation == evb_fork_generation() && evb_bus_is_open(bus)
+                 ? evb_publish_post(bus, event, targets, flags, publish)
+                 : post_closing(bus, event, targets, flags, publish);
     evb_hazard_set(thread, thread->hazards - 1, bus); /* the event's own handler may free the bus */
     if (rc != 0 || !(targets & EVB_FROM_LOCAL)) {
         evb_deliver_give_back(event, given);

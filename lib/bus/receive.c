@@ -158,7 +158,7 @@ static enum evb_taken offer_repeat(struct evb_partition *part, struct evb_thread
                                    evbus_event *event, unsigned how, const struct evb_via *only)
 {
     struct evbus *bus = part->bus;
-    if (!bus->readers || evb_position_is_none(event->position))
+    if (!bus->readers || evb_position_is_none(event->position) || evb_bus_is_draining(bus))
         return EVB_TAKEN;
     how |= EVB_FROM_REDIS | EVB_POSITIONED | EVB_REPEAT | evb_receive_from_self(bus, event);
     return evb_deliver(bus, thread, event, how, only) == 0 ? EVB_TAKEN : EVB_NO_MEMORY;
@@ -179,6 +179,10 @@ static int deliver(struct evb_partition *part, struct evb_thread *thread, evbus_
                    unsigned how, const struct evb_via *only)
 {
     struct evbus *bus = part->bus;
+    if (evb_bus_is_draining(bus)) { /* as if it had come after the bus closed */
+        evbus_event_unref(event);
+        return 0;
+    }
     if (event->exchange && !evb_bus_take_deadline(part, event)) {
         evb_count(&bus->metrics, EVB_COUNT_late_requests, 1);
         evbus_event_unref(event);

@@ -185,7 +185,7 @@ static evbus_sub *sub_add(struct evbus *bus, evbus_sub *sub, const char *pattern
 
 static int check_subscribe(const struct evbus *bus, const char *pattern)
 {
-    int rc = evb_bus_check(bus, false);
+    int rc = evb_bus_check_open(bus);
     if (rc == 0 && !pattern)
         rc = evb_fail(EVBUS_EINVAL, "no pattern (NULL): \"task.created\" or \"task.*\", say");
     if (rc == 0 && (rc = evb_pattern_check(pattern, strlen(pattern))) > 0)
@@ -316,7 +316,7 @@ static void queue_gone(void *keeper)
 evbus_queue *evbus_queue_open(evbus *bus, const char *text)
 {
     struct evb_sub_options options;
-    if (evb_bus_check(bus, false) != 0)
+    if (evb_bus_check_open(bus) != 0)
         return evb_none(EVB_NO_QUEUE | EVB_NO_SUB);
     if (evb_sub_options_read(&options, bus, EVB_DOOR_QUEUE, text) != 0)
         return evb_none(EVB_NO_QUEUE | EVB_NO_SUB);
@@ -334,7 +334,7 @@ evbus_queue *evbus_queue_open(evbus *bus, const char *text)
     pthread_mutex_lock(&bus->queues_lock);
     evb_list_push(&bus->queues, &queue->node);
     pthread_mutex_unlock(&bus->queues_lock);
-    if (evb_bus_check(bus, false) == 0)
+    if (evb_bus_check_open(bus) == 0)
         return queue;
     evbus_queue_free(queue); /* closed meanwhile, maybe without having seen this queue */
     return evb_none(EVB_NO_QUEUE | EVB_NO_SUB);
@@ -440,6 +440,19 @@ static evbus_queue **list_queues(const struct evbus *bus, size_t *count)
         }
     pthread_mutex_unlock(lock);
     return queues;
+}
+
+bool evb_queues_any(struct evbus *bus, bool (*test)(evbus_queue *queue))
+{
+    size_t count;
+    evbus_queue **queues = list_queues(bus, &count);
+    bool any = !queues;
+    for (size_t i = 0; i < count; i++) {
+        any = test(queues[i]) || any;
+        evb_queue_unref(queues[i]);
+    }
+    evb_free(queues);
+    return any;
 }
 
 int64_t evb_bus_queued(const struct evbus *bus)

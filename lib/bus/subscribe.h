@@ -20,6 +20,8 @@ int evb_decision_wait(evbus_sub *sub, const struct evb_decision *decision, const
 
 /* Closes the queues of a bus: what waits in them stays. */
 void evb_queues_close(struct evbus *bus);
+/* Calls `test` for each queue. True: it returned true for one, or there was no memory. */
+bool evb_queues_any(struct evbus *bus, bool (*test)(evbus_queue *queue));
 /* Events that wait for handlers and in queues; -1: no memory to count them. */
 int64_t evb_bus_queued(const struct evbus *bus);
 /* Subscriptions by EVB_SCOPE_*. False: no memory to count them. */

@@ -299,6 +299,7 @@ void evb_event_thaw(evbus_event *event)
 
 evbus_event *evbus_event_ref(evbus_event *event)
 {
+    evb_event_count_pulled(event, 1);
     if (event)
         atomic_fetch_add_explicit(&event->refs, 1, memory_order_relaxed);
     return event;
@@ -306,6 +307,7 @@ evbus_event *evbus_event_ref(evbus_event *event)
 
 EVB_HOT void evbus_event_unref(evbus_event *event)
 {
+    evb_event_count_pulled(event, -1);
     /* Who holds the only reference needs no locked instruction to give it back. */
     if (!event || (atomic_load_explicit(&event->refs, memory_order_acquire) != 1 &&
                    atomic_fetch_sub_explicit(&event->refs, 1, memory_order_acq_rel) != 1))
@@ -462,7 +464,7 @@ static void make_uuid(const evbus_event *event, char out[EVB_ID_TEXT])
 static void write_texts(const evbus_event *shared)
 {
     evbus_event *event = (evbus_event *)shared;
-    int state = EVB_TEXT_NONE;
+    unsigned char state = EVB_TEXT_NONE;
     if (atomic_load_explicit(&event->text_state, memory_order_acquire) == EVB_TEXT_THERE)
         return;
     if (atomic_compare_exchange_strong(&event->text_state, &state, EVB_TEXT_BEING_WRITTEN)) {

@@ -6,6 +6,7 @@
 #define EVB_EVENT_H
 #include "base/clock.h"
 #include "base/map.h"
+#include "base/thread.h"
 #include "event/position.h"
 #include <evbus.h>
 #include <stdatomic.h>
@@ -84,7 +85,11 @@ struct evbus_event {
 
     /* atomic */
     const char *_Atomic position_text; /* NULL: none known; lives as long as the event */
-    atomic_int text_state;             /* id_text and time_text: EVB_TEXT_* */
+    atomic_uchar text_state;           /* id_text and time_text: EVB_TEXT_* */
+    atomic_bool pulled;                /* a thread has taken it from a pull queue */
+    /* Length of the chain of events, published while the bus closes, that ends with this one. Set
+     * before its local delivery. */
+    uint8_t hops;
 
     /* fixed once frozen */
     uint32_t size;       /* bytes of memory that the event holds, and its setters' pieces */
@@ -116,6 +121,13 @@ static inline uint32_t evb_event_type_hash(const evbus_event *event)
 {
     return event->type_hash ? event->type_hash
                             : (uint32_t)evb_hash(event->type.ptr, event->type.length);
+}
+
+/* Counts this thread's references to the event that it last took from a queue. */
+static inline void evb_event_count_pulled(const evbus_event *event, int change)
+{
+    if (event && atomic_load_explicit(&event->pulled, memory_order_relaxed))
+        evb_thread_count_pulled(event, change);
 }
 
 /* A building event with type and data copied behind it (data NULL: none). The type must be good. */

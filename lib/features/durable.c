@@ -4,6 +4,7 @@
 #include "base/clock.h"
 #include "base/err.h"
 #include "base/timer.h"
+#include "bus/recover.h"
 #include "bus/subscribe.h"
 #include "local/tally.h"
 #include <stdio.h>
@@ -203,15 +204,6 @@ static bool is_ready(const struct evb_durable *durable)
     return evb_partition_is_ready(durable->part) && evb_stream_is_on(&durable->part->redis.stream);
 }
 
-/* What was never for it is behind it, too, as far as the bus has heard. */
-static void pass_others(struct evb_durable *durable)
-{
-    struct evb_recovery *recovery = &durable->part->redis.recovery;
-    if (durable->begun && !atomic_load(&durable->sub->extra->replaying) && !recovery->waiting &&
-        !evb_recovery_running(recovery) && recovery->cursor.exact)
-        evb_tally_pass(durable->sub->extra->tally, evb_cursor_end(&recovery->cursor));
-}
-
 /* What is asked for may be granted yet. */
 static void leave(struct evb_durable *durable)
 {
@@ -252,7 +244,8 @@ static void look_at(struct evb_durable *durable, bool due)
                (durable->state == EVB_DURABLE_REFUSED && due)) {
         ask(durable, false);
     } else if (holds(durable) && due) {
-        pass_others(durable);
+        if (durable->begun)
+            evb_recover_pass_others(durable->part, durable->sub);
         ask(durable, false);
     } else if (holds(durable) && durable->begun) {
         evb_timer_within(&durable->timer, SAVE_MS); /* something moved */

@@ -6,6 +6,7 @@
 #include "base/err.h"
 #include "base/json.h"
 #include "base/wait.h"
+#include "bus/recover.h"
 #include "features/poll.h"
 #include <errno.h>
 #include <stdio.h>
@@ -298,16 +299,6 @@ static void turn(struct evb_lease_member *member, enum evb_lease_turn turn)
 
 /* ---- places ---- */
 
-/* What is not for it is behind it, too, as far as the bus has heard. */
-static void pass_others(const struct evb_leader *leader)
-{
-    const evbus_sub *sub = leader->member.sub;
-    struct evb_recovery *recovery = &leader->part->redis.recovery;
-    if (!atomic_load(&sub->extra->replaying) && !recovery->waiting &&
-        !evb_recovery_running(recovery) && recovery->cursor.exact)
-        evb_tally_pass(sub->extra->tally, evb_cursor_end(&recovery->cursor));
-}
-
 static bool place(struct evb_lease_member *member, char *out, size_t room)
 {
     struct evb_leader *leader = leader_of(member);
@@ -315,7 +306,7 @@ static bool place(struct evb_lease_member *member, char *out, size_t room)
     char text[EVB_POSITION_TEXT];
     if (!leader->begun)
         return false;
-    pass_others(leader);
+    evb_recover_pass_others(leader->part, member->sub);
     evb_tally_read(member->sub->extra->tally, &handled);
     evb_position_write(handled, text);
     snprintf(out, room, "%s %s", text, leader->part->redis.stream.facts.epoch);

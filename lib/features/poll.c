@@ -125,7 +125,7 @@ static void let_go(struct evb_poll *poll)
 
 static bool is_over(const struct evb_poll *poll)
 {
-    return atomic_load(&poll->sub->state) != EVB_SUB_LIVE;
+    return atomic_load(&poll->sub->state) != EVB_SUB_LIVE || evb_bus_is_draining(bus_of(poll));
 }
 
 static bool is_about(const struct evb_poll *poll, const struct evb_partition *part)
@@ -271,7 +271,7 @@ static void begin_job(struct evb_job *job)
 {
     struct evb_poll *poll = evb_container(job, struct evb_poll, job);
     struct evbus *bus = bus_of(poll);
-    if (is_over(poll) || atomic_load(&bus->state) == EVB_BUS_CLOSED) {
+    if (is_over(poll)) {
         evb_sub_unref(poll->sub); /* the job's */
         return;
     }
@@ -307,7 +307,7 @@ static int open_polls(struct evbus *bus)
 
 static bool close_polls(struct evbus *bus, enum evb_close_phase phase)
 {
-    if (phase == EVB_CLOSE_DROP)
+    if (phase >= EVB_CLOSE_CALLS)
         EVB_LIST_EACH(polls_of(bus), node)
             let_go(evb_container(node, struct evb_poll, node));
     return true;

@@ -84,7 +84,7 @@ static struct evb_node *replays_of(const struct evbus *bus)
 
 static bool is_over(const struct evb_replay *replay)
 {
-    return atomic_load(&replay->sub->state) != EVB_SUB_LIVE;
+    return atomic_load(&replay->sub->state) != EVB_SUB_LIVE || evb_bus_is_draining(bus_of(replay));
 }
 
 /* ---- what the reader brings ---- */

@@ -59,6 +59,14 @@ static bool is_own(const struct evbus *bus, const char *channel)
     return strcmp(channel, evb_partition_of_inbox(bus->partition, channel)->inbox) == 0;
 }
 
+/* A request is work in progress, whichever thread answers it. */
+static int check_bus(const struct evbus *bus)
+{
+    return evb_bus_check(bus, true) == 0 && atomic_load(&bus->state) < EVB_BUS_SEALED
+               ? 0
+               : evb_bus_refuse(bus);
+}
+
 /* Holds the state while it posts, as publishing does. */
 static int send(struct evbus *bus, const evbus_event *request, evbus_event *reply, int64_t left_ms)
 {
@@ -66,7 +74,7 @@ static int send(struct evbus *bus, const evbus_event *request, evbus_event *repl
     if (!thread)
         return EVBUS_ENOMEM;
     evb_hazard_hold(thread, &bus->state);
-    int rc = evb_bus_check(bus, false);
+    int rc = check_bus(bus);
     if (rc == 0)
         rc = is_own(bus, request->exchange->reply_to.ptr) ? send_here(bus, reply)
                                                           : send_away(bus, request, reply, left_ms);
@@ -144,7 +152,7 @@ static int answer(struct evbus *bus, const evbus_event *request, evbus_event *re
  * bus may publish is no business of whoever sent it. */
 static int check_request(const struct evbus *bus, const evbus_event *request, int64_t *left_ms)
 {
-    int rc = evb_bus_check(bus, false);
+    int rc = check_bus(bus);
     if (rc != 0)
         return rc;
     if (!request)

@@ -249,8 +249,7 @@ static void drop_oldest(struct evb_lanes *lanes)
 
 static bool fits(const struct evb_lanes *lanes, int64_t size)
 {
-    return !lanes->closed && lanes->count < lanes->max_events &&
-           lanes->bytes + size <= lanes->max_bytes;
+    return lanes->count < lanes->max_events && lanes->bytes + size <= lanes->max_bytes;
 }
 
 /* True: it is the first of its key. */
@@ -284,7 +283,7 @@ int evb_lanes_push(struct evb_lanes *lanes, evbus_event *event, uint64_t key, bo
     struct evb_lane_item *item = NULL;
     int dropped = 0;
     *ready = false;
-    if (lanes->full == EVB_FULL_DROP_OLDEST && size <= lanes->max_bytes && !lanes->closed)
+    if (lanes->full == EVB_FULL_DROP_OLDEST && size <= lanes->max_bytes)
         for (; !fits(lanes, size) && lanes->count > 0; dropped++)
             drop_oldest(lanes);
     if (fits(lanes, size) && (item = item_new(lanes))) {
@@ -300,7 +299,7 @@ int evb_lanes_push(struct evb_lanes *lanes, evbus_event *event, uint64_t key, bo
 
 bool evb_lanes_push_alone(struct evb_lanes *lanes, evbus_event *event)
 {
-    struct evb_lane_item *item = lanes->closed ? NULL : item_new(lanes);
+    struct evb_lane_item *item = item_new(lanes);
     if (!item) {
         evbus_event_unref(event);
         return false;

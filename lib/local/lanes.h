@@ -38,14 +38,12 @@ struct evb_lanes {
     struct evb_lane_item *alone; /* waits or is in hand, and nothing is taken beside it; or NULL */
     bool alone_waits;            /* else it is in hand */
     int64_t count, bytes, peak;  /* of what waits, but for `alone` */
-    bool closed;                 /* whatever comes is dropped */
 
-    /* the workers that handle the events; helpers and when_idle change, the rest is fixed */
+    /* the workers that handle the events; helpers changes, the rest is fixed */
     evbus_sub *sub;              /* borrowed: whose they are */
     struct evb_workers *workers; /* borrowed */
     struct evb_work work;
-    int helpers;               /* workers that have `work`, or were asked to */
-    struct evb_job *when_idle; /* borrowed: posted when the last of them goes */
+    int helpers; /* workers that have `work`, or were asked to */
 };
 
 #define EVB_LANE_KEYS "type, correlation, source, attr:NAME, all (one key) or none (no order)"
@@ -61,8 +59,8 @@ uint64_t evb_lanes_key(const struct evb_lanes *lanes, const evbus_event *event);
  * Answers how many were dropped; *ready: one more can be taken than before. */
 int evb_lanes_push(struct evb_lanes *lanes, evbus_event *event, uint64_t key, bool *ready);
 /* Where nothing waits or is in hand: it is taken next, and all that comes waits until it is done.
- * It has no part in the bounds, and is never dropped for others. Takes the reference; false:
- * closed, or no memory. */
+ * It has no part in the bounds, and is never dropped for others. Takes the reference; false: no
+ * memory. */
 bool evb_lanes_push_alone(struct evb_lanes *lanes, evbus_event *event);
 /* The next event whose key is free, keys in turn; its key is busy until evb_lanes_done(). The
  * event's reference is the caller's. NULL: none. */

@@ -88,6 +88,55 @@ static void queue_remember(evbus_queue *queue, evbus_sub *sub, evbus_event *even
     pthread_mutex_unlock(&queue->lock);
 }
 
+/* ---- work in progress, which closing the bus waits for ---- */
+
+/* Records what this thread took, which ends its work on what it took before. Lock held. */
+static void note_pulled(evbus_queue *queue, struct evb_thread *thread,
+                        const struct evb_fifo_item *items, int count)
+{
+    struct evb_pulled *pulled = &thread->pulled;
+    if (count == 0 || !items->sub) { /* answers are no work */
+        if (atomic_load_explicit(&pulled->queue, memory_order_relaxed) == queue)
+            atomic_store_explicit(&pulled->queue, NULL, memory_order_relaxed);
+        return;
+    }
+    evbus_event *last = items[count - 1].event;
+    atomic_store_explicit(&last->pulled, true, memory_order_relaxed);
+    pulled->bus = queue->keeper;
+    pulled->event = last;
+    pulled->hops = 0;
+    for (int i = 0; i < count; i++)
+        pulled->hops = items[i].event->hops > pulled->hops ? items[i].event->hops : pulled->hops;
+    atomic_store_explicit(&pulled->refs, 1, memory_order_relaxed);
+    atomic_store_explicit(&pulled->polled, queue->poller == thread, memory_order_relaxed);
+    atomic_store_explicit(&pulled->queue, queue, memory_order_relaxed);
+}
+
+static void forget_pulled(const evbus_queue *queue)
+{
+    for (struct evb_thread *thread = evb_thread_first(); thread; thread = thread->next) {
+        const void *expected = queue;
+        atomic_compare_exchange_strong(&thread->pulled.queue, &expected, NULL);
+    }
+}
+
+/* Threads that pull with a timeout of 0 count as one consumer: an event loop or a coroutine may
+ * come back on another thread. */
+bool evb_queue_is_busy(evbus_queue *queue)
+{
+    pthread_mutex_lock(&queue->lock);
+    bool busy = queue->waiting > 0 && queue->fifo.count > 0;
+    bool unfinished = queue->fifo.count > 0 || queue->in_hand;
+    for (const struct evb_thread *thread = evb_thread_first(); thread; thread = thread->next) {
+        const struct evb_pulled *pulled = &thread->pulled;
+        if (atomic_load(&pulled->queue) == queue &&
+            (!atomic_load(&pulled->polled) || thread == queue->poller))
+            busy = busy || unfinished || atomic_load(&pulled->refs) > 0;
+    }
+    pthread_mutex_unlock(&queue->lock);
+    return busy;
+}
+
 /* ---- answers ---- */
 
 /* Up to `max`, as items without a subscription. Lock held. */
@@ -168,6 +217,7 @@ void evb_queue_unref(evbus_queue *queue)
 {
     if (atomic_fetch_sub(&queue->refs, 1) != 1)
         return;
+    forget_pulled(queue);
     evb_fifo_fini(&queue->fifo);
     drop_answers(queue);
     evb_queue_drop(queue);
@@ -190,9 +240,10 @@ static void signal_set(evbus_queue *queue)
 
 static void signal_clear(evbus_queue *queue)
 {
-    char byte;
+    char bytes[2]; /* an event's and that of evb_queue_wake() */
+    queue->woken = false;
     if (queue->fds[0] >= 0)
-        (void)!recv(queue->fds[0], &byte, 1, 0);
+        (void)!recv(queue->fds[0], bytes, sizeof bytes, 0);
 }
 
 static bool is_empty(const evbus_queue *queue)
@@ -356,6 +407,16 @@ void evb_queue_close(evbus_queue *queue)
     pthread_cond_broadcast(&queue->filled);
 }
 
+void evb_queue_wake(evbus_queue *queue)
+{
+    pthread_mutex_lock(&queue->lock);
+    if (queue->in_hand && is_empty(queue) && !queue->woken) {
+        queue->woken = true;
+        signal_set(queue);
+    }
+    pthread_mutex_unlock(&queue->lock);
+}
+
 void evb_queue_clear(evbus_queue *queue)
 {
     struct evb_fifo_item item;
@@ -480,21 +541,30 @@ static int wait_live(evbus_queue *queue, int timeout_ms, struct evb_fifo_item *i
 {
     int64_t deadline_ms = evb_deadline_ms(timeout_ms);
     int n = 0, rc = 0;
+    queue->waiting++;
     while (n == 0 && !queue->closed && rc != ETIMEDOUT) {
         rc = evb_cond_wait(&queue->filled, &queue->lock, deadline_ms);
         n = take_live(queue, items, max);
     }
+    queue->waiting--;
     return n;
 }
 
-static int pull(evbus_queue *queue, int timeout_ms, struct evb_fifo_item *items, int max)
+static int pull(evbus_queue *queue, struct evb_thread *thread, int timeout_ms,
+                struct evb_fifo_item *items, int max)
 {
     pthread_mutex_lock(&queue->lock);
+    if (queue->woken && is_empty(queue) && !queue->closed)
+        signal_clear(queue);
+    if (timeout_ms == 0 || queue->poller == thread)
+        queue->poller = timeout_ms == 0 ? thread : NULL;
     int n = take_live(queue, items, max);
+    note_pulled(queue, thread, items, n);
     bool waits = n == 0 && timeout_ms != 0;
     if (waits) { /* it may be freed meanwhile */
         evb_queue_ref(queue);
         n = wait_live(queue, timeout_ms, items, max);
+        note_pulled(queue, thread, items, n);
     }
     bool edge = queue->slow && evb_slow_taken(queue->slow, fill_of(queue));
     struct evb_fill fill = fill_of(queue);
@@ -529,9 +599,9 @@ int evbus_queue_next_many(evbus_queue *queue, int timeout_ms, evbus_event **even
                         "itself: use timeout 0 there");
     if (!thread)
         return EVBUS_ENOMEM;
-    if (queue->handled)
+    if (queue->handled && !atomic_load(&queue->sealed))
         queue_settle(queue, thread);
-    int n = pull(queue, timeout_ms, items, max < PULL_MOST ? max : PULL_MOST);
+    int n = pull(queue, thread, timeout_ms, items, max < PULL_MOST ? max : PULL_MOST);
     if (n == EVBUS_ECLOSED)
         return evb_fail(EVBUS_ECLOSED, "the queue's bus is closed and nothing is left in it");
     if (n > 0) /* while what was pulled still keeps the queue */

@@ -18,6 +18,9 @@ struct evb_answered {
 struct evbus_queue {
     atomic_int refs; /* the handle, its subscriptions, and questions without an answer */
 
+    /* The bus refuses what consumers publish, so a pull no longer marks events as handled. */
+    atomic_bool sealed;
+
     struct evb_node node; /* among the bus's; under the bus's lock of queues */
 
     /* fixed after init */
@@ -38,6 +41,9 @@ struct evbus_queue {
                   */
     bool closed; /* nothing will be pushed any more, but by who was half-way */
     bool freed;  /* and that is dropped */
+    bool woken;  /* the descriptor was made readable without an event */
+    int waiting; /* threads that wait for an event */
+    const struct evb_thread *poller; /* the last thread that pulled with a timeout of 0 */
     evbus_sub **subs; /* owned array of refs: what evbus_queue_free() ends */
     int sub_count, sub_room;
 
@@ -57,6 +63,11 @@ void evb_queue_unref(evbus_queue *queue);
 extern const struct evb_sub_queue evb_queue_door; /* for its subscriptions */
 void evb_queue_close(evbus_queue *queue);         /* what waits stays; then pulling says ECLOSED */
 void evb_queue_clear(evbus_queue *queue);         /* drops what waits, and what still comes */
+/* Whether a consumer is processing an event, or is about to take one. An event is in progress until
+ * its thread pulls again, ends, or releases it with nothing left to take or to acknowledge. */
+bool evb_queue_is_busy(evbus_queue *queue);
+/* If the next pull would acknowledge an event, makes the descriptor readable once. */
+void evb_queue_wake(evbus_queue *queue);
 /* Any thread: takes the event's reference. */
 void evb_queue_answer(evbus_queue *queue, struct evb_answered *answer);
 int evb_queue_add_sub(evbus_queue *queue, evbus_sub *sub);       /* takes a reference */

@@ -241,15 +241,20 @@ struct caller {
     int watches;
 };
 
+/* `handling` is separate because its address escapes, which would keep the caller out of
+ * registers. */
 static inline struct caller caller_begin(const evbus_sub *sub, evbus_event *event,
-                                         struct evb_thread *thread)
+                                         struct evb_thread *thread, struct evb_handling *handling)
 {
+    *handling = (struct evb_handling){event, sub->keeper, thread->handling};
+    thread->handling = handling;
     return (struct caller){event, thread, evb_hazard_hold(thread, NULL),
                            evb_metrics_watches(sub->metrics)};
 }
 
-static inline void caller_end(const struct caller *caller)
+static inline void caller_end(const struct caller *caller, const struct evb_handling *handling)
 {
+    caller->thread->handling = handling->outer;
     evb_hazard_release(caller->thread);
 }
 
@@ -277,9 +282,10 @@ static inline __attribute__((always_inline)) void call(evbus_sub *sub, const str
 
 static void sub_call(evbus_sub *sub, evbus_event *event, struct evb_thread *thread)
 {
-    struct caller by = caller_begin(sub, event, thread);
+    struct evb_handling handling;
+    struct caller by = caller_begin(sub, event, thread, &handling);
     call(sub, &by);
-    caller_end(&by);
+    caller_end(&by, &handling);
 }
 
 /* The fn of those that have a limit. It ends with the last call, when those that began before have
@@ -584,8 +590,8 @@ static bool push_lane(evbus_sub *sub, evbus_event *event, unsigned how)
     if (how & EVB_MAY_LAG && !has_room(sub, event, how, &edge))
         return refuse(sub, event, edge);
     int dropped = evb_lanes_push(sub->lanes, event, key, &ready);
-    bool again = !sub->lanes->closed && comes_again(how, fits, &dropped);
-    edge = dropped && !sub->lanes->closed && became_slow(sub, dropped, how);
+    bool again = comes_again(how, fits, &dropped);
+    edge = dropped && became_slow(sub, dropped, how);
     bool more = ready && sub->lanes->helpers < sub->lanes->workers->count;
     sub->lanes->helpers += more;
     pthread_mutex_unlock(&sub->lock);
@@ -602,7 +608,6 @@ static bool push_lane(evbus_sub *sub, evbus_event *event, unsigned how)
 static struct evb_lane_item *next_item(evbus_sub *sub, struct evb_lane_item *used, bool *again)
 {
     struct evb_lane_item *item = NULL;
-    struct evb_job *when_idle = NULL;
     int more = 0;
     pthread_mutex_lock(&sub->lock);
     if (used && evb_lanes_done(sub->lanes, used))
@@ -610,10 +615,8 @@ static struct evb_lane_item *next_item(evbus_sub *sub, struct evb_lane_item *use
     sub->lanes->helpers += more;
     *again =
         used && !evb_list_empty(&sub->lanes->ready) && evb_workers_crowded(sub->lanes->workers);
-    if (!*again && !(item = evb_lanes_take(sub->lanes)) && --sub->lanes->helpers == 0) {
-        when_idle = sub->lanes->when_idle;
-        sub->lanes->when_idle = NULL;
-    }
+    if (!*again && !(item = evb_lanes_take(sub->lanes)))
+        sub->lanes->helpers--;
     bool edge = sub->slow && evb_slow_taken(sub->slow, evb_sub_fill(sub));
     bool roomy = sub->starved && well_again(sub);
     pthread_mutex_unlock(&sub->lock);
@@ -621,8 +624,6 @@ static struct evb_lane_item *next_item(evbus_sub *sub, struct evb_lane_item *use
         tell_edge(sub);
     if (roomy)
         sub->roomy(sub->keeper);
-    if (when_idle)
-        evb_loop_post(sub->loop, when_idle);
     ask(sub, more);
     return item;
 }
@@ -646,17 +647,6 @@ void evb_sub_run_work(struct evb_work *work)
     } while (again && !evb_workers_ask(sub->lanes->workers, work));
     if (!again)
         evb_sub_unref(sub);
-}
-
-bool evb_sub_drain(evbus_sub *sub, struct evb_job *job)
-{
-    pthread_mutex_lock(&sub->lock);
-    bool busy = sub->lanes->helpers > 0;
-    sub->lanes->closed = true;
-    if (busy && job)
-        sub->lanes->when_idle = job;
-    pthread_mutex_unlock(&sub->lock);
-    return busy;
 }
 
 bool evb_sub_put(evbus_sub *sub, evbus_event *event, unsigned how)
@@ -761,10 +751,13 @@ static bool queue_up(evbus_sub *sub, evbus_event *event, unsigned how)
 static EVB_AWAY bool deliver_on(evbus_sub *sub, evbus_event *event, unsigned how,
                                 struct evb_thread *thread)
 {
-    if (sub->deliver != EVB_DELIVER_LOOP || !may_call_now(sub, event, how, thread))
-        return queue_up(sub, event, how);
-    sub_call(sub, event, thread);
-    return false;
+    if (sub->deliver == EVB_DELIVER_LOOP && may_call_now(sub, event, how, thread)) {
+        sub_call(sub, event, thread);
+        return false;
+    }
+    if (how & EVB_GIVEN) /* the last subscriber takes the event, which may be freed at once */
+        thread->handling = thread->handling->outer;
+    return queue_up(sub, event, how);
 }
 
 static inline bool wants(const evbus_sub *sub, unsigned how)
@@ -789,11 +782,12 @@ EVB_HOT bool evb_sub_deliver_all(evbus_sub *const subs[], size_t count, evbus_ev
 {
     if (count == 0)
         return false;
-    struct caller by = caller_begin(*subs, event, thread);
+    struct evb_handling handling;
+    struct caller by = caller_begin(*subs, event, thread, &handling);
     for (; count > 1; count--)
         deliver(*subs++, how & ~(unsigned)EVB_GIVEN, &by);
     bool kept = deliver(*subs, how, &by);
-    caller_end(&by);
+    caller_end(&by, &handling);
     return kept;
 }
 

@@ -149,6 +149,13 @@ struct evbus_sub {
     struct evb_sub_waiter *waiters;  /* borrowed: of evb_sub_wait() */
 };
 
+/* The event whose handlers a thread is calling; on that thread's stack. */
+struct evb_handling {
+    const evbus_event *event;
+    const void *bus;                  /* the subscriptions' keeper */
+    const struct evb_handling *outer; /* the call that this one is nested in, or NULL */
+};
+
 enum { EVB_LINE = 64 };              /* bytes of a cache line */
 _Static_assert(sizeof(void *) < 8 || /* slower there, and no less right */
                    (offsetof(evbus_sub, delivered_there) - offsetof(evbus_sub, hold) >= EVB_LINE &&
@@ -213,9 +220,6 @@ static inline void evb_sub_flush_count(struct evb_metrics *metrics, struct evb_t
 /* Lock held, or before its first event. NULL: no memory. */
 struct evb_sub_backlog *evb_sub_backlog(evbus_sub *sub);
 bool evb_sub_idle(evbus_sub *sub); /* nothing waits for the loop or a worker */
-/* EVB_DELIVER_WORKERS: what waits is handled, what comes from now on is dropped. True: a worker is
- * still at it, and the last one posts `job` (unless NULL; one at a time) to the loop. */
-bool evb_sub_drain(evbus_sub *sub, struct evb_job *job);
 
 /* ---- for queues, claims and tests ---- */
 

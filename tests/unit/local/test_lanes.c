@@ -257,22 +257,6 @@ START_TEST(counts_bytes)
 }
 END_TEST
 
-START_TEST(closed)
-{
-    struct evb_lane_item *item;
-    open_lanes("type", 2, EVB_FULL_DROP_OLDEST);
-    push(1, 'a');
-    push(2, 'b');
-    lanes->closed = true;
-    ck_assert_int_eq(push(3, 'c'), 1); /* none of those that wait */
-    ck_assert_int_eq(take(&item), 1);
-    ck_assert_int_eq(push(4, 'c'), 1);
-    done(item);
-    ck_assert_int_eq(lanes->count, 1);
-    close_lanes();
-}
-END_TEST
-
 /* ---- against a model: an array of what waits, and the keys in hand ---- */
 
 struct model {
@@ -392,16 +376,6 @@ START_TEST(alone)
 }
 END_TEST
 
-START_TEST(alone_when_closed)
-{
-    open_lanes("type", 2, EVB_FULL_DROP_OLDEST);
-    lanes->closed = true;
-    ck_assert(!push_alone(1));
-    ck_assert_ptr_null(lanes->alone);
-    close_lanes();
-}
-END_TEST
-
 /* ---- memory ---- */
 
 static evbus_event *shared;
@@ -465,10 +439,8 @@ int main(void)
     tcase_add_test(tests, drops_the_oldest);
     tcase_add_test(tests, drops_the_newest);
     tcase_add_test(tests, counts_bytes);
-    tcase_add_test(tests, closed);
     tcase_add_loop_test(tests, as_the_model, 0, 6);
     tcase_add_test(tests, alone);
-    tcase_add_test(tests, alone_when_closed);
     tcase_add_test(tests, no_memory);
     return unit_run(suite);
 }

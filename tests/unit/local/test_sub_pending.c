@@ -375,35 +375,6 @@ START_TEST(others_have_their_turn)
 }
 END_TEST
 
-/* At the end: what waits is handled, what comes is dropped, and the last worker says it goes. */
-START_TEST(drains)
-{
-    struct evb_job mark = {.run = on_mark};
-    evbus_sub *sub = without_order(4);
-    deliver_numbers(sub, 0, 3);
-    ck_assert(evb_sub_drain(sub, _i ? &mark : NULL));
-    ck_assert(evb_sub_drain(sub, NULL)); /* who asked before is told all the same */
-    deliver_numbers(sub, 3, 5);
-    ck_assert_int_eq(evbus_sub_stat(sub, "dropped"), 2);
-    ck_assert_int_eq(evbus_sub_stat(sub, "slow"), 0);
-    for (int worker = 0; worker < 2; worker++) {
-        turn();
-        expect("");
-        evb_sub_ref(sub);
-        evb_sub_run_work(&sub->lanes->work);
-        ck_assert_int_eq(atomic_load(&got_count), 3);
-        ck_assert_int_eq(evb_sub_idle(sub), worker == 1);
-    }
-    turn();
-    expect(_i ? "mark:3 " : "");
-    ck_assert(!evb_sub_drain(sub, &mark)); /* it is idle: nobody posts that any more */
-    hand_over(sub);
-    expect("");
-    end(sub);
-    close_base();
-}
-END_TEST
-
 /* ---- when idle ---- */
 
 enum { ALONE = 1000 };
@@ -907,7 +878,6 @@ int main(void)
     tcase_add_test(tests, too_late_and_without_memory);
     tcase_add_test(tests, crowded_when_all_leave);
     tcase_add_test(tests, others_have_their_turn);
-    tcase_add_loop_test(tests, drains, 0, 2);
     tcase_add_loop_test(tests, when_idle, 0, 2);
     tcase_add_test(tests, side_by_side_again);
     tcase_add_test(tests, alone_on_workers);

@@ -1,0 +1,106 @@
+/* connect.c - waiting for the connection, and reconnecting on request. Any thread; jobs: loop. */
+#include "base/alloc.h"
+#include "base/err.h"
+#include "base/wait.h"
+#include "bus/interest.h"
+#include "bus/waiter.h"
+
+static void connected_job(struct evb_job *job)
+{
+    struct evb_waiter *waiter = evb_waiter_of(job);
+    struct evbus *bus = waiter->bus;
+    if (atomic_load(&bus->state) == EVB_BUS_CLOSED)
+        evb_waiter_end(waiter, EVBUS_ECLOSED);
+    else if (evb_bus_connected(bus))
+        evb_waiter_end(waiter, 0);
+    else
+        evb_waiter_add(waiter, &bus->waiters);
+}
+
+static int wait_for_channels(struct evbus *bus, int timeout_ms)
+{
+    char why[EVB_FAULT_TEXT];
+    if (timeout_ms == 0 && evb_bus_is_ready(bus) && !evb_registry_is_pending(&bus->registry))
+        return 0;
+    struct evb_wait *wait = evb_wait_new();
+    struct evb_waiter *waiter =
+        wait ? evb_waiter_new(bus, connected_job, evb_wait_done, wait) : NULL;
+    if (!waiter) {
+        if (wait)
+            evb_wait_cancel(wait);
+        return EVBUS_ENOMEM;
+    }
+    evb_waiter_post(waiter);
+    int rc = evb_wait_for(wait, timeout_ms);
+    if (rc == EVBUS_ECLOSED)
+        return evb_fail(rc, "the bus was closed meanwhile");
+    if (rc != EVBUS_ETIMEDOUT)
+        return rc;
+    if (evb_bus_away(bus, why))
+        return evb_fail(rc, "no connection to Redis within %d ms: %s", timeout_ms, why);
+    return evb_fail(rc, "Redis has not confirmed every subscription within %d ms (%s)", timeout_ms,
+                    why);
+}
+
+/* Groups, durable subscriptions and leaders get the events that are published after Redis has
+ * stored where they begin. One that Redis refuses is decided, as a refused channel is. */
+static int wait_for_stored(struct evbus *bus, int64_t deadline_ms)
+{
+    size_t count = 0;
+    evbus_sub **subs = evb_registry_list(&bus->registry, &count);
+    int rc = subs ? 0 : evb_fail_memory();
+    for (size_t i = 0; i < count; i++) {
+        if (rc == 0 && subs[i]->source != EVB_SOURCE_BUS &&
+            evbus_sub_wait(subs[i], evb_time_left_ms(deadline_ms)) == EVBUS_ETIMEDOUT)
+            rc = EVBUS_ETIMEDOUT;
+        evb_sub_unref(subs[i]);
+    }
+    evb_free(subs);
+    return rc;
+}
+
+int evbus_wait_connected(evbus *bus, int timeout_ms)
+{
+    int64_t deadline_ms = evb_deadline_ms(timeout_ms);
+    int rc = evb_bus_check_open(bus);
+    if (rc == 0)
+        rc = evb_bus_may_wait(bus, "evbus_wait_connected", timeout_ms);
+    if (rc == 0 && !bus->wants_redis)
+        rc = evb_fail(EVBUS_ENOTSUP, "the bus has no Redis to wait for: set redis.url");
+    if (rc != 0)
+        return rc;
+    evb_bus_ref(bus); /* a handler may free it meanwhile */
+    rc = wait_for_channels(bus, timeout_ms);
+    if (rc == 0)
+        rc = wait_for_stored(bus, deadline_ms);
+    evb_bus_unref(bus);
+    return rc;
+}
+
+static void reconnect_job(struct evb_job *job)
+{
+    struct evb_waiter *waiter = evb_waiter_of(job);
+    struct evbus *bus = waiter->bus;
+    if (atomic_load(&bus->state) == EVB_BUS_OPEN) {
+        evb_interest_again(bus);
+        EVB_PARTITIONS(bus, part) {
+            evb_backoff_reset(&part->redis.backoff);
+            evb_redis_start(&part->redis);
+        }
+    }
+    evb_waiter_end(waiter, 0);
+}
+
+int evbus_reconnect(evbus *bus)
+{
+    int rc = evb_bus_check_open(bus);
+    if (rc == 0 && !bus->wants_redis)
+        rc = evb_fail(EVBUS_ENOTSUP, "the bus has no Redis to reconnect to: set redis.url");
+    if (rc != 0)
+        return rc;
+    struct evb_waiter *waiter = evb_waiter_new(bus, reconnect_job, NULL, NULL);
+    if (!waiter)
+        return EVBUS_ENOMEM;
+    evb_waiter_post(waiter);
+    return 0;
+}
