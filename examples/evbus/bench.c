@@ -128,6 +128,22 @@ static void report(const struct cli *cli, struct bench *bench, int64_t spent_us)
     printf(cli->json ? "}\n" : "\n");
 }
 
+/* Keys and channels of its own: otherwise its events would push those of services out of the
+ * history, and reach their patterns. They lie below "inbox:" because the usual ACL allows both
+ * keys and channels there. */
+static int isolate(struct cli *cli)
+{
+    char keys[200], channels[220];
+    snprintf(keys, sizeof keys, "%sinbox:bench:", evbus_config_get(cli->config, "key.prefix"));
+    snprintf(channels, sizeof channels, "%sevents:", keys);
+    if (evbus_config_set(cli->config, "key.prefix", keys) == 0 &&
+        evbus_config_set(cli->config, "channel.prefix", channels) == 0 &&
+        evbus_config_set(cli->config, "history.ttl", "10m") == 0)
+        return CLI_OK;
+    cli_error("%s", evbus_last_error());
+    return CLI_ERROR;
+}
+
 static int prepare(struct cli *cli, struct bench *bench)
 {
     enum { CONNECT_MS = 5000 };
@@ -171,7 +187,9 @@ static int run(struct cli *cli, int argc, char **argv)
         return cli_usage("bench", "bench takes no \"%s\"", cli->words[0]);
     sem_init(&bench.done, 0, 0);
     cli_default(cli, "outbox.full", "reject");
-    int status = prepare(cli, &bench);
+    int status = isolate(cli);
+    if (status == CLI_OK)
+        status = prepare(cli, &bench);
     int64_t begun_us = now_us();
     if (status == CLI_OK)
         status = publish_all(&bench);

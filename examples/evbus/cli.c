@@ -180,6 +180,7 @@ static int set_pair(struct cli *cli, char *pair)
     }
     *equals = '\0';
     cli->listens = cli->listens || strcmp(pair, "http.listen") == 0;
+    cli->owns_outbox = cli->owns_outbox || strcmp(pair, "outbox.file") == 0;
     int rc = evbus_config_set(cli->config, pair, equals + 1);
     if (rc != 0)
         cli_error("%s", evbus_last_error());
@@ -365,6 +366,7 @@ int cli_parse(struct cli *cli, const struct cli_command *command, int argc, char
         rc = index >= tables.own ? take(state, letter, optarg)
                                  : take_shared(cli, command, tables.flag[index], optarg);
     }
+    cli->inspects = command && command->inspects;
     cli->words = argv + optind;
     cli->count = argc - optind;
     cli->status = rc < 0 ? CLI_USAGE : CLI_OK;

@@ -35,7 +35,8 @@ struct cli {
     evbus_config *config;   /* owned */
     const char *env_prefix; /* of variables that are read, too; NULL: none; borrowed from argv */
     bool json, quiet, colour;
-    bool listens; /* -X http.listen: else that is for the program with these settings */
+    bool listens, owns_outbox; /* -X gave http.listen, outbox.file: else these are a service's */
+    bool inspects;             /* the command must change nothing in Redis */
     int verbose;
     char **words; /* after cli_parse(): what is no flag; borrowed from argv */
     int count;
@@ -51,6 +52,7 @@ struct cli_command {
     const struct cli_flag *flags;
     int (*run)(struct cli *cli, int argc, char **argv); /* answers the exit code */
     bool connects; /* its settings come from the environment, too */
+    bool inspects; /* it changes nothing in Redis */
     bool hidden;
 };
 
@@ -83,6 +85,8 @@ int64_t cli_duration(const char *text);
 int64_t cli_number(const char *text); /* a whole number from 0, or -1 */
 int64_t cli_now_ms(void);             /* monotonic */
 
+/* Sets bus.role, and drops the settings that name a service's own resources. 0, or EVBUS_E*. */
+int cli_leave_services_alone(struct cli *cli);
 evbus *cli_open(struct cli *cli); /* NULL: said on stderr, stop with cli->status */
 /* Waits for Redis. CLI_OK, or the exit code after saying why. */
 int cli_connect(evbus *bus, int64_t wait_ms);

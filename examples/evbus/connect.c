@@ -25,6 +25,17 @@ static int status_of(int code)
     return code == EVBUS_EINVAL ? CLI_USAGE : code == EVBUS_ETLS ? CLI_REFUSED : CLI_ERROR;
 }
 
+/* The tool often runs with a service's environment or settings file. */
+int cli_leave_services_alone(struct cli *cli)
+{
+    int rc = evbus_config_set(cli->config, "bus.role", cli->inspects ? "observer" : "guest");
+    if (rc == 0 && !cli->listens)
+        rc = evbus_config_set(cli->config, "http.listen", "");
+    if (rc == 0 && (!cli->owns_outbox || cli->inspects))
+        rc = evbus_config_set(cli->config, "outbox.file", "");
+    return rc;
+}
+
 evbus *cli_open(struct cli *cli)
 {
     /* A tool on the command line is there to talk to others. With any redis.* set a bus is hybrid,
@@ -33,10 +44,8 @@ evbus *cli_open(struct cli *cli)
     char host[256];
     snprintf(host, sizeof host, "%s", evbus_config_get(cli->config, "redis.host"));
     evbus *bus = NULL;
-    /* The history is cut to the shortest history.ttl: that of others counts, not the tool's. */
-    cli_default(cli, "history.ttl", "365d");
-    if (!cli->listens)
-        evbus_config_set(cli->config, "http.listen", "");
+    if (cli_leave_services_alone(cli) != 0)
+        goto fail;
     if (strcmp(mode, "local-only") == 0 && evbus_config_set(cli->config, "redis.host", host) != 0)
         goto fail;
     evbus_set_log(NULL, log_level(cli), log_line, NULL);

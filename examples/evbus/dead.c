@@ -349,6 +349,7 @@ static int run(struct cli *cli, int argc, char **argv)
     int status = check(cli, &dead, verb);
     if (status != CLI_OK)
         return status;
+    cli->inspects = strcmp(verb, "list") == 0 || strcmp(verb, "show") == 0;
     dead.bus = cli_open(cli);
     status = dead.bus ? go(cli, &dead, verb) : cli->status;
     evbus_free(dead.bus);

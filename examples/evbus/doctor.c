@@ -197,9 +197,8 @@ static void name_target(const struct doctor *doctor, char *out, size_t room)
 /* Opening a bus finds contradictory settings and unreadable files. */
 static bool open_bus(struct doctor *doctor)
 {
-    if (!doctor->cli->listens) /* that is for the program with these settings */
-        evbus_config_set(doctor->cli->config, "http.listen", "");
-    doctor->bus = evbus_open(doctor->cli->config);
+    if (cli_leave_services_alone(doctor->cli) == 0)
+        doctor->bus = evbus_open(doctor->cli->config);
     int code = doctor->bus ? 0 : evbus_last_code();
     if (!doctor->bus)
         doctor_say(doctor, "configuration", code == EVBUS_ETLS ? DOCTOR_REFUSED : DOCTOR_WRONG,
@@ -345,4 +344,5 @@ const struct cli_command cli_doctor = {
              "Exit: 0 all right or warnings, 3 no Redis, 4 refused, 1 another failure.\n",
     .flags = flags,
     .run = run,
+    .inspects = true,
 };

@@ -134,4 +134,5 @@ const struct cli_command cli_groups = {
     .flags = flags,
     .run = run,
     .connects = true,
+    .inspects = true,
 };

@@ -130,4 +130,5 @@ const struct cli_command cli_health = {
     .flags = flags,
     .run = run,
     .connects = true,
+    .inspects = true,
 };

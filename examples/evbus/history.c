@@ -211,4 +211,5 @@ const struct cli_command cli_history = {
     .flags = flags,
     .run = run,
     .connects = true,
+    .inspects = true,
 };

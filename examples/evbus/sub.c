@@ -449,6 +449,7 @@ const struct cli_command cli_tail = {
     .flags = tail_flags,
     .run = run_tail,
     .connects = true,
+    .inspects = true,
 };
 
 const struct cli_command cli_sub = {

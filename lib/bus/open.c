@@ -270,16 +270,20 @@ static int64_t share(const struct evb_partition *part, enum evb_cfg id)
 static struct evb_stream_settings stream_settings(const struct evb_partition *part)
 {
     const struct evbus *bus = part->bus;
-    return (struct evb_stream_settings){.enabled = bus->keeps_history,
-                                        .sharded = bus->cluster != NULL,
-                                        .bundles = number(bus, EVB_CFG_PUBLISH_COALESCE),
-                                        .key_prefix =
-                                            bus->wants_redis ? text(bus, EVB_CFG_KEY_PREFIX) : NULL,
-                                        .node = bus->node,
-                                        .tag = part->tag,
-                                        .ttl_ms = number(bus, EVB_CFG_HISTORY_TTL),
-                                        .max_events = share(part, EVB_CFG_HISTORY_MAX_EVENTS),
-                                        .max_bytes = share(part, EVB_CFG_HISTORY_MAX_BYTES)};
+    return (struct evb_stream_settings){
+        .enabled = bus->keeps_history,
+        .sharded = bus->cluster != NULL,
+        .bundles = number(bus, EVB_CFG_PUBLISH_COALESCE),
+        .key_prefix = bus->wants_redis ? text(bus, EVB_CFG_KEY_PREFIX) : NULL,
+        .node = bus->node,
+        .tag = part->tag,
+        .ttl_ms = number(bus, EVB_CFG_HISTORY_TTL),
+        .max_events = share(part, EVB_CFG_HISTORY_MAX_EVENTS),
+        .max_bytes = share(part, EVB_CFG_HISTORY_MAX_BYTES),
+        .role = (int)number(bus, EVB_CFG_BUS_ROLE),
+        .ttl_given = evb_config_is_set(bus->config, EVB_CFG_HISTORY_TTL),
+        .events_given = evb_config_is_set(bus->config, EVB_CFG_HISTORY_MAX_EVENTS),
+        .bytes_given = evb_config_is_set(bus->config, EVB_CFG_HISTORY_MAX_BYTES)};
 }
 
 static struct evb_recovery_settings recovery_settings(const struct evbus *bus)

@@ -14,6 +14,10 @@ X(BUS_MODE, "bus.mode", CHOICE, "auto|hybrid|local-only|redis-only", 0, 0, "auto
   "ENABLE_REDIS_EVENTS REDIS_ENABLED",
   "auto: hybrid if cluster.nodes or any effective redis.* or sentinel.* setting is set, otherwise "
   "local-only; yes means hybrid, no local-only")
+X(BUS_ROLE, "bus.role", CHOICE, "service|guest|observer", 0, 0, "service", false, "",
+  "for tools that share Redis with services; guest: does not apply default history limits to a "
+  "service's history and never shortens its expiry; observer: a guest that also does no "
+  "maintenance and publishes no scheduled events, so that reading changes nothing")
 X(KEY_PREFIX, "key.prefix", TEXT, NULL, 0, 128, "evbus:", false, "",
   "prefix of all the library's keys and channels")
 

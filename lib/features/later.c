@@ -147,7 +147,7 @@ static void ask(struct later_part *later)
                            EVB_NUMBER(LEASE_MS + later->away_ms),
                            settled ? "1" : "0"};
     if (later->asked || later->refused || !evb_partition_is_ready(later->part) ||
-        !evb_stream_is_on(&redis->stream))
+        !evb_stream_is_on(&redis->stream) || redis->stream.set.role == EVB_ROLE_OBSERVER)
         return;
     later->asked =
         evb_asks_call(&redis->asks, EVB_SCRIPT_DUE, words, EVB_COUNT(words), on_due, later);

@@ -4,6 +4,7 @@
 #include "base/clock.h"
 #include "base/err.h"
 #include "config/acl.h"
+#include "config/config.h"
 #include <evbus.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -377,7 +378,7 @@ void evb_grouped_beat(struct evb_grouped *grouped)
         evb_grouped_read(grouped);
     int64_t now_ms = evb_clock_us() / 1000;
     if (grouped->forgetting || now_ms - LATE_MS < grouped->types.soonest_ms ||
-        grouped->stream->no_script)
+        grouped->stream->no_script || grouped->stream->set.role == EVB_ROLE_OBSERVER)
         return;
     grouped->forgetting = forget(grouped, NULL, on_due);
 }

@@ -4,6 +4,7 @@
 #include "base/clock.h"
 #include "base/err.h"
 #include "config/acl.h"
+#include "config/config.h"
 #include "redis/outbox.h"
 #include <evbus.h>
 #include <inttypes.h>
@@ -13,6 +14,10 @@
 #include <string.h>
 
 enum { DAY_MS = 86400000, READ_BYTES = 1 << 20, LETTERS_LOOK = 1024 };
+enum { GUEST_IDLE_MS = DAY_MS / 2 }; /* guest.lua takes a longer expiry for a service's */
+
+static const char *const roles[] = {
+    [EVB_ROLE_SERVICE] = "service", [EVB_ROLE_GUEST] = "guest", [EVB_ROLE_OBSERVER] = "observer"};
 
 static const struct {
     const char *kind, *tail; /* the tag stands between them */
@@ -41,6 +46,11 @@ int evb_stream_init(struct evb_stream *stream, const struct evb_stream_settings 
     evb_scripts_init(&stream->scripts, settings->sharded);
     int64_t twice = settings->ttl_ms < INT64_MAX / 2 ? settings->ttl_ms * 2 : settings->ttl_ms;
     stream->idle_ms = twice > DAY_MS ? twice : DAY_MS;
+    if (settings->role != EVB_ROLE_SERVICE) {
+        stream->idle_ms = settings->ttl_ms > GUEST_IDLE_MS ? settings->ttl_ms : GUEST_IDLE_MS;
+        if (!settings->ttl_given) /* it does not trim by age */
+            stream->set.ttl_ms = INT64_MAX;
+    }
     for (size_t i = 0; i < EVB_STREAM_KEYS; i++) {
         struct evb_buf key;
         evb_buf_init(&key);
@@ -210,6 +220,31 @@ static void put_keys(const struct evb_stream *stream, struct evb_buf *words,
         evb_script_word(words, settled->key[i], strlen(settled->key[i]));
 }
 
+static void put_limit(struct evb_buf *words, int64_t limit, bool firm)
+{
+    char text[24];
+    if (firm)
+        evb_script_number(words, limit);
+    else
+        evb_script_word(words, text, (size_t)snprintf(text, sizeof text, "?%" PRId64, limit));
+}
+
+/* The lifetimes and limits, as append.lua describes them. */
+static void put_retention(const struct evb_stream *stream, struct evb_buf *words)
+{
+    const struct evb_stream_settings *set = &stream->set;
+    bool is_service = set->role == EVB_ROLE_SERVICE;
+    char text[48];
+    if (is_service)
+        evb_script_number(words, stream->idle_ms);
+    else
+        evb_script_word(
+            words, text,
+            (size_t)snprintf(text, sizeof text, "%d %" PRId64, DAY_MS, stream->idle_ms));
+    put_limit(words, set->max_events, is_service || set->events_given);
+    put_limit(words, set->max_bytes, is_service || set->bytes_given);
+}
+
 void evb_stream_speak_for(struct evb_stream *stream, const char *node)
 {
     char *key = stream->keys[EVB_KEY_MARK], *name = key + strlen(key) - EVB_NODE_LENGTH;
@@ -248,9 +283,7 @@ void evb_stream_append(struct evb_stream *stream, struct evb_link *link,
     evb_script_number(&words, stream->alone ? 0 : (int64_t)stream->sent_seq);
     evb_script_number(&words, (int64_t)items[0]->seq);
     evb_script_number(&words, (int64_t)told);
-    evb_script_number(&words, stream->idle_ms);
-    evb_script_number(&words, set->max_events);
-    evb_script_number(&words, set->max_bytes);
+    put_retention(stream, &words);
     evb_script_number(&words, (int64_t)special);
     for (size_t i = 0, message = 0; special && i < count; i++) {
         message += items[i]->bundle > 0;
@@ -327,7 +360,8 @@ bool evb_stream_fence(struct evb_stream *stream, struct evb_asks *asks, const ch
                            channel,
                            text,
                            EVB_NUMBER(stream->set.ttl_ms),
-                           EVB_NUMBER(stream->idle_ms)};
+                           EVB_NUMBER(stream->idle_ms),
+                           roles[stream->set.role]};
     stream->asked_ms = evb_clock_mono_ms();
     return evb_asks_call(asks, EVB_SCRIPT_FENCE, words, EVB_COUNT(words), fn, user);
 }
@@ -399,7 +433,8 @@ bool evb_stream_read(struct evb_stream *stream, struct evb_asks *asks, const cha
                            back ? "-1" : "1",
                            till,
                            EVB_NUMBER(most),
-                           EVB_NUMBER(READ_BYTES)};
+                           EVB_NUMBER(READ_BYTES),
+                           roles[stream->set.role]};
     return evb_asks_call(asks, EVB_SCRIPT_READ, words, EVB_COUNT(words), fn, user);
 }
 

@@ -129,20 +129,6 @@ START_TEST(all_at_once)
 }
 END_TEST
 
-/* The tool's own history.ttl is an hour, unless it says otherwise: services may keep more. */
-START_TEST(looking_removes_nothing)
-{
-    long long ms = now_wall_us() / 1000 - 7200000;
-    server = server_start(NULL);
-    ck_assert_int_eq(
-        server_command(server, "XADD evbus:history:{0} %lld-1 c evbus:events:x e {}", ms), 0);
-    says(run(0, "dead", "list", NULL), "", "no dead letters");
-    says(run(0, "groups", NULL), "", "no groups");
-    ck_assert_int_eq(server_command(server, "XLEN evbus:history:{0}"), 1);
-    server_free(server);
-}
-END_TEST
-
 static const struct {
     const char *words[4], *says;
 } wrong[] = {
@@ -172,7 +158,6 @@ int main(int argc, char **argv)
     tcase_add_test(tests, letter_by_letter);
     tcase_add_test(tests, all_at_once);
     suite_add_tcase(suite, tests);
-    suite_add(suite, "looking_removes_nothing", looking_removes_nothing, 60);
     tests = tcase_create("usage");
     tcase_add_checked_fixture(tests, begin, end);
     tcase_set_timeout(tests, 60);

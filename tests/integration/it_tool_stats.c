@@ -111,24 +111,6 @@ START_TEST(tail_on_a_terminal)
 }
 END_TEST
 
-static long long left_after(const char *ttl)
-{
-    server_command(server, "DEL evbus:history:{0} evbus:history:{0}:state");
-    server_command(server, "XADD evbus:history:{0} %lld-1 c evbus:events:old e {}",
-                   (long long)(time(NULL) - 2 * 3600) * 1000);
-    program_free(ttl ? run(0, "-s", server->socket, "-X", ttl, "history", NULL)
-                     : run(0, "-s", server->socket, "history", NULL));
-    return server_command(server, "XLEN evbus:history:{0}");
-}
-
-/* The history is cut to the shortest history.ttl of all: a look with the tool does not count. */
-START_TEST(keeps_old_events)
-{
-    ck_assert_int_eq(left_after("history.ttl=90m"), 0);
-    ck_assert_int_eq(left_after(NULL), 1);
-}
-END_TEST
-
 int main(int argc, char **argv)
 {
     Suite *suite = suite_create("tool: stats");
@@ -138,7 +120,6 @@ int main(int argc, char **argv)
     tcase_add_test(tests, stats);
     tcase_add_test(tests, bench);
     tcase_add_loop_test(tests, tail_on_a_terminal, 0, 2);
-    tcase_add_test(tests, keeps_old_events);
     suite_add_tcase(suite, tests);
     return suite_run(suite, argc, argv);
 }

@@ -10,6 +10,9 @@
 --        or, for an event that waits for its time: {which, "@" and that time (ms), the number of the
 --        first key where it waits, its id}: see due.lua
 --        {channel, envelope without its last brace}...
+--        A service's history lives as long as its mark. A guest (guest.lua) adds a space and the
+--        history's least time to live to that of the mark, and puts "?" before each limit that
+--        applies only if no service uses the history.
 -- reply  {ms, n, result...}; n is the number of the entry before the first one that was added.
 --        A result is
 --          the receivers, and the groups that have it
@@ -46,7 +49,7 @@
 --          go by their position, which parts have behind a second colon
 
 local stream, state, mark, latest = KEYS[1], KEYS[2], KEYS[3], KEYS[4]
--- with newest, line
+-- with newest, line, guest
 local after, first, told = tonumber(ARGV[1]), tonumber(ARGV[2]), tonumber(ARGV[3])
 local base, more = 6 + 4 * ARGV[7], nil
 local count = (#ARGV - base - 1) / 2
@@ -112,9 +115,20 @@ local now = clock[1] * 1000 + math.floor(clock[2] / 1000)
 if now > tonumber(ms) then ms = string.format('%.0f', now) end
 n = tonumber(n)
 
+local mark_ms, most_events, most_bytes, extend = ARGV[4], ARGV[5], ARGV[6], nil
+if not tonumber(mark_ms) then
+  local lifetime, has_service
+  mark_ms, lifetime = string.match(mark_ms, '^(%d+) (%d+)$')
+  has_service, extend = as_guest(lifetime)
+  local function limit(given)
+    return tonumber(given) or has_service and 2 ^ 50 or string.sub(given, 2)
+  end
+  most_events, most_bytes = limit(most_events), limit(most_bytes)
+end
+
 -- The first write. With it a node's first call keeps the keys from living for ever if no fence
 -- follows.
-redis.call('SET', mark, mark_of(done), 'PX', ARGV[4])
+redis.call('SET', mark, mark_of(done), 'PX', mark_ms)
 local reply, fresh, before, failed, spent = {ms, n}, {}, n, nil, nil
 if surplus and redis.call('XLEN', stream) == 0 and redis.pcall('XINFO', 'STREAM', stream).err then
   surplus = 0 -- the stream was deleted
@@ -235,7 +249,7 @@ end
 -- that it had written when it starts a second time. Events that are there twice can be told apart;
 -- events that only the mark knows of would be lost.
 if number > done then
-  redis.pcall('SET', mark, mark_of(number), 'PX', ARGV[4])
+  redis.pcall('SET', mark, mark_of(number), 'PX', mark_ms)
 end
 
 -- The number before the first entry. A stream with bundles is asked for it.
@@ -275,7 +289,7 @@ end
 
 -- Entries go up to the end of a part.
 local function trim(from, parts)
-  local upto, last = math.max(cut, n - ARGV[5]), nil
+  local upto, last = math.max(cut, n - most_events), nil
   for _, part in ipairs(parts) do
     if part[2] <= upto and part[4] ~= '' then last = part end
   end
@@ -291,8 +305,8 @@ if n > before or spent then
   for channel, id in pairs(fresh) do redis.pcall('HSET', latest, channel, id) end
   last = spent or string.format(shape, n)
   n = tonumber(string.match(last, '%d+$'))
-  local most, due = tonumber(ARGV[6]), math.floor(n / 16) > math.floor(before / 16)
-  local step = math.max(1, math.floor(ARGV[5] / 32))
+  local most, due = tonumber(most_bytes), math.floor(n / 16) > math.floor(before / 16)
+  local step = math.max(1, math.floor(most_events / 32))
   if not counted or bytes >= most / 32 or
       bundled and math.floor(n / step) > math.floor(before / step) then
     local from = before_first()
@@ -311,16 +325,19 @@ if n > before or spent then
     if bundled then trim(from, parts) end
   end
   if due and not bundled then
-    redis.pcall('XTRIM', stream, 'MAXLEN', '~', math.max(0, math.min(tonumber(ARGV[5]), n - cut)))
+    local length = math.min(tonumber(most_events), n - cut)
+    redis.pcall('XTRIM', stream, 'MAXLEN', '~', math.max(0, length))
   end
   if lifted > 0 then
     redis.pcall('HSET', state, 'bundled', string.format('%.0f %.0f', n, (surplus or 0) + lifted))
   end
   redis.pcall('HSET', state, 'last', last, 'added', 0,
               'count', string.format('%.0f %.0f %.0f %.0f', n, bytes, filled, cut))
-  if done == 0 then
+  if extend then
+    extend()
+  elseif done == 0 then
     for _, key in ipairs({stream, state, latest}) do
-      redis.pcall('PEXPIRE', key, ARGV[4])
+      redis.pcall('PEXPIRE', key, mark_ms)
     end
   end
 end

@@ -1,16 +1,16 @@
 -- Publishes a fence and tells what the history has.
 --
 -- KEYS   stream, state, latest of each channel
--- ARGV   channel, text, oldest age (ms), time to live of idle keys (ms)
+-- ARGV   channel, text, oldest age (ms), time to live of idle keys (ms), bus.role
 -- reply  {receivers or why it was refused, epoch, last position, first position or "", length or -1
 --        (no stream), server's time (ms), entries before this stream was made, position of the
 --        newest entry that was trimmed: its time may be that of the entry behind it}
 --
 -- It also trims by age, keeps the keys alive, and forgets the latest of channels whose event is
--- gone.
+-- gone. For an observer it writes nothing, and the epoch is "" until another bus has set it.
 
 local stream, state, latest, note = KEYS[1], KEYS[2], KEYS[3], nil
--- with newest, oldest
+-- with newest, oldest, guest
 
 -- What is refused later goes unnoticed. Redis can tell beforehand since 7.0.
 for _, need in ipairs(redis.acl_check_cmd and {
@@ -32,17 +32,19 @@ end
 
 local clock = redis.call('TIME')
 local now = clock[1] * 1000 + math.floor(clock[2] / 1000)
-redis.pcall('HSETNX', state, 'epoch', clock[1] .. '.' .. clock[2])
+local read_only, extend = ARGV[5] == 'observer', ARGV[5] == 'guest' and select(2, as_guest(ARGV[4]))
+local write = read_only and function() end or redis.pcall
+write('HSETNX', state, 'epoch', clock[1] .. '.' .. clock[2])
 local known = redis.call('HMGET', state, 'epoch', 'last', 'gone', 'oldest', 'scan')
 local last, gone = newest(known[2]), known[3] or '0-0'
-if last ~= (known[2] or '0-0') then redis.pcall('HSET', state, 'last', last) end
+if last ~= (known[2] or '0-0') then write('HSET', state, 'last', last) end
 note = known[4]
 local total = number_of(last)
-local first, length, begun = oldest(total)
+local first, length, begun = oldest(total, read_only)
 
 -- Some 100,000 entries at a time. Redis finds the newest entry before a time quickly if there is
 -- one; otherwise it looks through the whole stream.
-if first ~= '' and time_of(first) < now - ARGV[3] then
+if not read_only and first ~= '' and time_of(first) < now - ARGV[3] then
   local limit = string.format('%.0f-0', now - ARGV[3])
   local old = redis.pcall('XREVRANGE', stream, '(' .. limit, '-', 'COUNT', 1)[1]
   local some = redis.pcall('XTRIM', stream, 'MINID', '~', limit, 'LIMIT', 100000)
@@ -61,7 +63,7 @@ end
 
 -- There may be as many types as events: 64 at a time, as long as a quarter of them is old.
 local since, cursor = first == '' and math.huge or time_of(first), known[5] or '0'
-for _ = 1, 64 do
+for _ = 1, read_only and 0 or 64 do
   local some, old = redis.pcall('HSCAN', latest, cursor, 'COUNT', 64), {}
   if not some[2] then break end
   cursor = some[1]
@@ -73,9 +75,13 @@ for _ = 1, 64 do
   for _, channel in ipairs(old) do redis.pcall('HDEL', latest, channel) end
   if cursor == '0' or 4 * #old <= #some[2] then break end
 end
-redis.pcall('HSET', state, 'scan', cursor)
+write('HSET', state, 'scan', cursor)
 
-for _, key in ipairs(KEYS) do redis.pcall('PEXPIRE', key, ARGV[4]) end
+if extend then
+  extend()
+else
+  for _, key in ipairs(KEYS) do write('PEXPIRE', key, ARGV[4]) end
+end
 local heard = redis.pcall(publish, ARGV[1], ARGV[2])
 if type(heard) == 'table' then heard = heard.err end
 return {heard, known[1] or '', last, first, length, now, begun, gone}

@@ -57,6 +57,6 @@ for i = 1, #(some[2] or ''), 2 do
 end
 redis.pcall('HSET', settled, '', some[1] or '0')
 local left = redis.pcall('PTTL', stream)
-left = type(left) == 'number' and left or 0
+left = type(left) == 'number' and math.max(left, redis.call('PTTL', settled)) or 0
 redis.pcall('PEXPIRE', settled, string.format('%.0f', math.max(left, ARGV[3])))
 return 1

@@ -1,5 +1,5 @@
--- oldest(total): the position of the oldest event ("": none), how many entries there are (-1: no
--- stream), and how many events came before this stream was made.
+-- oldest(total, read_only): the position of the oldest event ("": none), how many entries there are
+-- (-1: no stream), and how many events came before this stream was made.
 --
 -- Redis tells a position only together with the event, which may have megabytes, and XINFO STREAM
 -- copies the events of both ends. So the answer is noted in the state:
@@ -14,7 +14,7 @@ local function first_of(entry)
   if entry[1] == '' or not entry[2][6] then return entry[1] end
   return string.format('%.0f-%.0f', time_of(entry[1]), number_of(entry[1]) - entry[2][6] + 1)
 end
-local function oldest(total)
+local function oldest(total, read_only)
   local length = tonumber(redis.pcall('XLEN', stream)) or 0
   local less, first, begun, upto = string.match(note or '', '^(%S+) (%S+) (%d+) (%d+)$')
   if length > 0 and tonumber(less) == total - length then
@@ -33,7 +33,7 @@ local function oldest(total)
   local first = first_of(top)
   if first ~= '' then
     note = string.format('%.0f %s %.0f %.0f', total - length, first, begun, total)
-    redis.pcall('HSET', state, 'oldest', note)
+    if not read_only then redis.pcall('HSET', state, 'oldest', note) end
   end
   return first, length, tonumber(begun)
 end

@@ -1,7 +1,8 @@
 -- Reads entries from a position on, or back from it.
 --
 -- KEYS   stream, state
--- ARGV   position to begin with, -1 (back) or 1, position to end with, most entries, most bytes
+-- ARGV   position to begin with, -1 (back) or 1, position to end with, most entries, most bytes,
+--        bus.role
 -- reply  {"more" or "end", epoch, last position, entries before this stream was made (only where
 --        the first entry is not the next), position, channel, envelope, position, ...}
 --        Reading back, the three after the first are empty.
@@ -11,6 +12,7 @@
 
 local stream, state, note = KEYS[1], KEYS[2], nil
 local from, back, till = ARGV[1], tonumber(ARGV[2]) < 0, ARGV[3]
+local read_only = ARGV[6] == 'observer'
 -- with oldest, unfold
 
 local most, room = tonumber(ARGV[4]), tonumber(ARGV[5])
@@ -21,7 +23,7 @@ local total, before = number_of(last), tonumber(string.match(from, '%d+$') or '0
 if string.sub(from, 1, 1) ~= '(' then before = math.max(0, before - 1) end
 local reply = back and {'end', '', '0-0', 0} or {'end', epoch, last, 0}
 note = known[3]
-local first = back and not known.err and oldest(total) or ''
+local first = back and not known.err and oldest(total, read_only) or ''
 
 -- Reading back, nothing is asked for that lies before the first entry: Redis would look through the
 -- whole stream. It does so for users who may only read back, for they may not know the first entry.
@@ -92,7 +94,7 @@ until false
 
 local follows = reply[5] and number_of(reply[5]) or total + 1
 if not back and follows ~= before + 1 then
-  local _, _, begun = oldest(total)
+  local _, _, begun = oldest(total, read_only)
   reply[4] = begun
 end
 return reply

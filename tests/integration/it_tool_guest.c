@@ -1,0 +1,390 @@
+/* it_tool_guest.c - the evbus tool leaves the history, keys and outbox file of services alone. */
+#include "harness/bus.h"
+#include "harness/program.h"
+#include "harness/suite.h"
+#include "harness/until.h"
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#define STREAM "evbus:history:{0}"
+
+enum { SOON = 15000, WORDS = 16, HOUR_MS = 3600000, DAY_MS = 24 * HOUR_MS };
+
+static struct server *server;
+
+static void setup(void)
+{
+    server = server_start(NULL);
+}
+
+static void teardown(void)
+{
+    server_free(server);
+}
+
+/* `words` ends with NULL. */
+static void run_words(const char *const *words)
+{
+    char *argv[WORDS] = {(char *)program_built("evbus"), "-s", server->socket};
+    for (int i = 0; words[i]; i++)
+        argv[3 + i] = (char *)words[i];
+    struct program *program = program_start(NULL, argv);
+    if (program_end(program) != 0)
+        ck_abort_msg("%s: exit %d; out: %.1500s\nerr: %.1500s", words[0], program->status,
+                     program->out, program->err);
+    program_free(program);
+}
+#define RUN(...) run_words((const char *const[]){__VA_ARGS__, NULL})
+
+static long long length(void)
+{
+    return server_command(server, "XLEN " STREAM);
+}
+
+/* Name, value and expiry time of each key that matches. The caller frees. */
+static char *snapshot(const char *pattern, bool values)
+{
+    static const char script[] =
+        "local keys = redis.call('KEYS', ARGV[1]) table.sort(keys) "
+        "for i, key in ipairs(keys) do keys[i] = string.format('%s %.0f %s', key, "
+        "redis.call('PEXPIRETIME', key), "
+        "ARGV[2] == '1' and redis.sha1hex(redis.call('DUMP', key)) or '') end return keys";
+    char *text = server_text(server, "EVAL %s 0 %s %d", script, pattern, values);
+    ck_assert_msg(text != NULL, "%s", server_error());
+    return text;
+}
+
+static void expect_snapshot(const char *before, const char *pattern, bool values, const char *what)
+{
+    char *after = snapshot(pattern, values);
+    ck_assert_msg(strcmp(before, after) == 0, "%s changed\n%.1500s\nto\n%.1500s", what, before,
+                  after);
+    free(after);
+}
+
+/* Counts every write, also one that stores the same value again. */
+static long long writes(void)
+{
+    static const char field[] = "rdb_changes_since_last_save:";
+    char *info = server_text(server, "INFO persistence");
+    long long count = atoll(strstr(info, field) + strlen(field));
+    free(info);
+    return count;
+}
+
+static void publish_many(evbus *bus, int count)
+{
+    for (int i = 0; i < count; i++)
+        bus_publish(bus, "doc.saved", "{}");
+    ck_assert_int_eq(evbus_flush(bus, suite_patience(SOON)), 0);
+}
+
+/* The history of a service that has stopped. */
+static void leave_history(const char *ttl, int events)
+{
+    evbus *bus = server_bus(server, "history.ttl", ttl, NULL);
+    expect_connected(bus, SOON);
+    publish_many(bus, events);
+    bus_end(bus);
+}
+
+/* ---- inspecting ---- */
+
+static int fail_event(evbus_sub *sub, evbus_event *event, void *user)
+{
+    (void)sub, (void)event, (void)user;
+    return -1;
+}
+
+static void wait_for_letter(evbus *bus, char id[64])
+{
+    id[0] = '\0';
+    for (struct wait w = wait_for(SOON); !id[0] && wait_more(&w);) {
+        evbus_list *list = evbus_history(bus, "dead=yes", suite_patience(SOON));
+        if (evbus_list_count(list) > 0)
+            snprintf(id, 64, "%s", evbus_event_id(evbus_list_at(list, 0)));
+        evbus_list_free(list);
+    }
+    ck_assert_msg(id[0], "no dead letter");
+}
+
+/* Everything that a service would tidy up or act on: an old event, a scheduled event that is due,
+ * an expired group, and no cached position of the oldest event. */
+static void leave_work(char letter[64])
+{
+    server_command(server, "XADD " STREAM " %lld-1 c evbus:events:old e {}",
+                   (long long)(now_wall_us() / 1000 - 2 * HOUR_MS));
+    evbus *bus = server_bus(server, "history.ttl", "30d", NULL);
+    evbus_sub *sub = bus_subscribe(bus, "job.new", "group=g retries=0", fail_event, NULL);
+    ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), 0);
+    bus_publish(bus, "job.new", "{}");
+    wait_for_letter(bus, letter);
+    evbus_event *event = evbus_event_new("job.later");
+    ck_assert_int_eq(evbus_event_set_delay(event, HOUR_MS), 0);
+    ck_assert_int_ge(evbus_publish_event(bus, event, 0), 0);
+    ck_assert_int_eq(evbus_flush(bus, suite_patience(SOON)), 0);
+    bus_end(bus);
+    ck_assert_int_eq(server_command(server, "ZADD evbus:later:{0} CH 1 %s", evbus_event_id(event)),
+                     1);
+    evbus_event_unref(event);
+    server_command(server, "HSET evbus:group:{0} evbus:events:job.gone h=1");
+    server_command(server, "HDEL " STREAM ":state oldest");
+}
+
+static void expect_no_change(const char *const *words)
+{
+    char *before = snapshot("*", true);
+    long long count = writes();
+    run_words(words);
+    expect_snapshot(before, "*", true, words[0]);
+    ck_assert_msg(writes() == count, "%s wrote to Redis", words[0]);
+    free(before);
+}
+
+static void inspect(const char *letter)
+{
+    const char *const commands[][8] = {
+        {"health"},
+        {"doctor"},
+        {"doctor", "--user", "plain", "-a", "secret"}, /* without ACL DRYRUN it runs each command */
+        {"history"},
+        {"history", "--since", "all", "--limit", "1"},
+        {"history", "--waiting"},
+        {"history", "--trace", "none"},
+        {"groups"},
+        {"dead", "list"},
+        {"config", "dump"},
+        {letter ? "dead" : NULL, "show", letter},
+        {letter ? "tail" : NULL, "--since", "all", "-C", "2"},
+    };
+    server_command(server, "ACL SETUSER plain on >secret ~* &* +@all -@admin");
+    for (size_t i = 0; i < sizeof commands / sizeof commands[0] && commands[i][0]; i++)
+        expect_no_change(commands[i]);
+}
+
+/* With the tool's defaults, and with settings that would make a service trim. */
+START_TEST(inspecting_changes_nothing)
+{
+    char letter[64];
+    leave_work(letter);
+    if (_i) {
+        setenv("EVBUS_HISTORY_TTL", "1s", 1);
+        setenv("EVBUS_HISTORY_MAX_EVENTS", "1", 1);
+    }
+    inspect(letter);
+}
+END_TEST
+
+START_TEST(inspecting_creates_no_keys)
+{
+    inspect(NULL);
+}
+END_TEST
+
+static long long pings(void)
+{
+    static const char field[] = "cmdstat_ping:calls=";
+    char *info = server_text(server, "INFO commandstats"), *at = strstr(info, field);
+    long long count = at ? atoll(at + strlen(field)) : 0;
+    free(info);
+    return count;
+}
+
+/* Scheduled events and expired groups are checked at heartbeats. */
+START_TEST(tail_changes_nothing_at_heartbeats)
+{
+    char letter[64];
+    leave_work(letter);
+    char *before = snapshot("*", true);
+    char *argv[] = {(char *)program_built("evbus"),
+                    "-s",
+                    server->socket,
+                    "-X",
+                    "redis.ping.interval=10ms",
+                    "tail",
+                    NULL};
+    long long enough = pings() + 30;
+    struct program *tail = program_start(NULL, argv);
+    for (struct wait w = wait_for(SOON); pings() < enough && wait_more(&w);)
+        continue;
+    ck_assert_int_ge(pings(), enough);
+    expect_snapshot(before, "*", true, "tail");
+    program_free(tail);
+    free(before);
+}
+END_TEST
+
+/* ---- publishing ---- */
+
+/* The script counts bytes instead of measuring them, so a false count stands for a large history.
+ * It corrects the count by measuring only up to 20,000 events. */
+static void leave_large_history(void)
+{
+    enum { EVENTS = 21000 };
+    leave_history("1h", EVENTS);
+    server_command(server, "HSET " STREAM ":state count %s parts %s", "21000 1000000000 4096 0",
+                   "0:0");
+}
+
+START_TEST(default_limits_do_not_trim_for_a_service)
+{
+    leave_large_history();
+    long long before = length();
+    RUN("pub", "--count", "40", "cache.flush");
+    ck_assert_int_eq(length(), before + 40);
+}
+END_TEST
+
+START_TEST(default_limits_trim_without_a_service)
+{
+    leave_large_history();
+    long long before = length();
+    server_command(server, "PEXPIRE " STREAM " %d", HOUR_MS);
+    server_command(server, "PEXPIRE " STREAM ":state %d", HOUR_MS);
+    RUN("pub", "cache.flush");
+    ck_assert_int_lt(length(), before);
+}
+END_TEST
+
+START_TEST(given_limits_trim)
+{
+    server_command(server, "XADD " STREAM " %lld-1 c evbus:events:old e {}",
+                   (long long)(now_wall_us() / 1000 - 2 * HOUR_MS));
+    leave_history("30d", 500);
+    RUN("pub", "a.b");
+    ck_assert_int_eq(length(), 502);
+    RUN("-X", "history.ttl=90m", "pub", "a.b");
+    ck_assert_int_eq(length(), 502);
+    RUN("-X", "history.max.events=100", "pub", "--count", "32", "a.b");
+    ck_assert_int_lt(length(), 250);
+}
+END_TEST
+
+START_TEST(shared_keys_keep_their_expiry)
+{
+    static const char *const keys[] = {STREAM, STREAM ":state", STREAM ":latest"};
+    char *before[3];
+    leave_history(_i ? "30d" : "1h", 1);
+    for (int i = 0; i < 3; i++)
+        before[i] = snapshot(keys[i], false);
+    RUN("pub", "a.b");
+    RUN("-X", "history.ttl=2h", "pub", "a.b");
+    for (int i = 0; i < 3; i++) {
+        expect_snapshot(before[i], keys[i], false, "pub");
+        free(before[i]);
+    }
+}
+END_TEST
+
+/* A service is connected but has not published, so the tool creates the stream. */
+START_TEST(new_stream_expires_with_the_state)
+{
+    leave_history("30d", 0);
+    RUN("pub", "a.b");
+    ck_assert_int_gt(server_command(server, "PTTL " STREAM), 59LL * DAY_MS);
+    ck_assert_int_le(server_command(server, "PTTL " STREAM), 60LL * DAY_MS);
+}
+END_TEST
+
+START_TEST(dead_drop_keeps_the_expiry_of_settled_letters)
+{
+    char letter[64];
+    leave_work(letter);
+    server_command(server, "HSET evbus:dead:{0} x y");
+    server_command(server, "PEXPIRE evbus:dead:{0} %lld", 100LL * DAY_MS);
+    RUN("dead", "drop", letter);
+    ck_assert_int_gt(server_command(server, "PTTL evbus:dead:{0}"), 99LL * DAY_MS);
+    ck_assert_int_le(server_command(server, "PTTL evbus:dead:{0}"), 100LL * DAY_MS);
+}
+END_TEST
+
+/* Also for a user without permission for PTTL. */
+START_TEST(own_keys_expire_within_a_day)
+{
+    server_command(server, "ACL SETUSER tool on >secret ~* &* +@all %s", _i ? "-pttl" : "+pttl");
+    RUN("--user", "tool", "-a", "secret", "pub", "a.b");
+    RUN("--user", "tool", "-a", "secret", "pub", "a.b");
+    char *keys = server_text(server, "KEYS *"), *rest = NULL;
+    int count = 0;
+    for (char *key = strtok_r(keys, "\n", &rest); key; key = strtok_r(NULL, "\n", &rest), count++) {
+        long long left = server_command(server, "PTTL %s", key);
+        ck_assert_msg(left > 11 * HOUR_MS && left <= DAY_MS, "%s expires in %lld ms", key, left);
+    }
+    ck_assert_int_eq(count, 5); /* stream, state, latest, and a mark for each run */
+    free(keys);
+}
+END_TEST
+
+START_TEST(bench_has_a_history_of_its_own)
+{
+    leave_history("1h", 10);
+    char *before = snapshot(STREAM "*", true);
+    setenv("EVBUS_HISTORY_MAX_EVENTS", "100", 1);
+    RUN("bench", "--events", "500");
+    expect_snapshot(before, STREAM "*", true, "bench");
+    free(before);
+}
+END_TEST
+
+/* ---- the outbox file ---- */
+
+/* The service is running (0) or has stopped (1); its setting is in the environment or a file. */
+START_TEST(outbox_file_stays_with_its_service)
+{
+    static const char *const commands[][4] = {{"health"},
+                                              {"doctor"},
+                                              {"history"},
+                                              {"groups"},
+                                              {"dead", "list"},
+                                              {"pub", "a.b"},
+                                              {"bench", "--events", "10"}};
+    char path[200], settings[200], nowhere[200];
+    bool stopped = _i & 1, in_file = _i & 2;
+    snprintf(path, sizeof path, "%s/outbox-%d", suite_folder(), _i);
+    snprintf(settings, sizeof settings, "%s/settings-%d", suite_folder(), _i);
+    snprintf(nowhere, sizeof nowhere, "%s/no.sock", suite_folder());
+    evbus *bus = bus_with("redis.path", nowhere, "outbox.file", path, "outbox.bytes", "1MiB", NULL);
+    bus_publish(bus, "order.paid", "{}");
+    if (stopped)
+        bus_end(bus);
+    FILE *file = fopen(settings, "w");
+    fprintf(file, "outbox.bytes = 1MiB\noutbox.file = %s\n", in_file ? path : "");
+    fclose(file);
+    if (!in_file)
+        setenv("EVBUS_OUTBOX_FILE", path, 1);
+    for (size_t i = 0; i < sizeof commands / sizeof commands[0]; i++)
+        RUN("--config", settings, commands[i][0], commands[i][1], commands[i][2]);
+    ck_assert_int_eq(length(), 1);
+    if (!stopped)
+        bus_end(bus);
+    char pair[220];
+    snprintf(pair, sizeof pair, "outbox.file=%s", path);
+    RUN("--config", settings, "-X", pair, "health");
+    ck_assert_int_eq(length(), 1);
+    RUN("--config", settings, "-X", pair, "pub", "a.b"); /* asked for, so it sends the event */
+    ck_assert_int_eq(length(), 3);
+}
+END_TEST
+
+int main(int argc, char **argv)
+{
+    Suite *suite = suite_create("tool_guest");
+    TCase *tests = tcase_create("guest");
+    tcase_add_checked_fixture(tests, setup, teardown);
+    tcase_set_timeout(tests, suite_patience(60));
+    tcase_add_loop_test(tests, inspecting_changes_nothing, 0, 2);
+    tcase_add_test(tests, inspecting_creates_no_keys);
+    tcase_add_test(tests, tail_changes_nothing_at_heartbeats);
+    tcase_add_test(tests, default_limits_do_not_trim_for_a_service);
+    tcase_add_test(tests, default_limits_trim_without_a_service);
+    tcase_add_test(tests, given_limits_trim);
+    tcase_add_loop_test(tests, shared_keys_keep_their_expiry, 0, 2);
+    tcase_add_test(tests, new_stream_expires_with_the_state);
+    tcase_add_test(tests, dead_drop_keeps_the_expiry_of_settled_letters);
+    tcase_add_loop_test(tests, own_keys_expire_within_a_day, 0, 2);
+    tcase_add_test(tests, bench_has_a_history_of_its_own);
+    tcase_add_loop_test(tests, outbox_file_stays_with_its_service, 0, 4);
+    suite_add_tcase(suite, tests);
+    return suite_run(suite, argc, argv);
+}
