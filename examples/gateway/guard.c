@@ -21,9 +21,15 @@ static const char *host_of(const char *origin)
 
 static bool is_loopback(const char *host)
 {
-    size_t length = *host == '[' ? strcspn(host, "]") + 1 : strcspn(host, ":");
-    return (length == 9 && strncasecmp(host, "localhost", length) == 0) ||
-           (length == 5 && memcmp(host, "[::1]", length) == 0) || strncmp(host, "127.", 4) == 0;
+    char name[ORIGIN_ROOM];
+    bool bracket = *host == '[';
+    size_t length = strcspn(host + bracket, bracket ? "]" : ":");
+    const char *rest = host + bracket + length;
+    if (bracket && *rest++ != ']')
+        return false;
+    snprintf(name, sizeof name, "%.*s", (int)length, host + bracket);
+    return (!*rest || *rest == ':') &&
+           (strcasecmp(name, "localhost") == 0 || settings_is_loopback(name));
 }
 
 static bool is_named(const struct settings *settings, const char *text, bool host_only)
@@ -70,7 +76,7 @@ static void read_token(struct lws *wsi, char *token, size_t room)
     const char *value = NULL;
     int length = lws_hdr_copy(wsi, header, sizeof header, WSI_TOKEN_HTTP_AUTHORIZATION);
     if (length > 7 && strncasecmp(header, "Bearer ", 7) == 0)
-        value = header + 7;
+        value = header + 7 + strspn(header + 7, " ");
     else
         value = lws_get_urlarg_by_name(wsi, "access_token=", header, sizeof header);
     snprintf(token, room, "%s", value ? value : "");

@@ -8,6 +8,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <strings.h>
 
 enum {
     HEAD_ROOM = 2048,
@@ -432,7 +433,8 @@ int http_callback(struct lws *wsi, enum lws_callback_reasons reason, void *user,
             on_timer((struct request *)session);
         return 0;
     case LWS_CALLBACK_HTTP_CONFIRM_UPGRADE:
-        return strcmp(in, "websocket") == 0 ? on_upgrade(gateway, wsi) : 0;
+        /* After h2c, each request is checked by itself. Any other upgrade is checked here. */
+        return strcasecmp(in, "h2c") == 0 ? 0 : on_upgrade(gateway, wsi);
     case LWS_CALLBACK_ESTABLISHED:
         if (is_client)
             on_established((struct client *)session, wsi);

@@ -1,5 +1,6 @@
 /* settings.c - the command line. */
 #include "settings.h"
+#include <arpa/inet.h>
 #include <limits.h>
 #include <stddef.h>
 #include <stdio.h>
@@ -19,9 +20,16 @@ struct option {
     int least, most;
 };
 
+/* A URL with a password may have been given in the wrong place. */
+static const char *shown(const char *word)
+{
+    const char *rest = strstr(word, "://");
+    return rest && strchr(rest, '@') ? "URL" : word;
+}
+
 static void complain(const char *name, const char *value, const char *remedy)
 {
-    fprintf(stderr, "evbus-gateway: --%s %s: %s\n", name, value, remedy);
+    fprintf(stderr, "evbus-gateway: --%s %s: %s\n", name, shown(value), remedy);
 }
 
 /* ---- values ---- */
@@ -77,7 +85,8 @@ static bool take_listen(struct settings *settings, const struct option *option, 
     char *end;
     long number = strtol(port, &end, 10);
     size_t length = colon ? (size_t)(colon - value) : 0;
-    if (end == port || *end || number < 0 || number > 65535 || length >= sizeof settings->address) {
+    if (strchr(value, '@') || end == port || *end || number < 0 || number > 65535 ||
+        length >= sizeof settings->address) {
         complain(option->name, value, "give ADDRESS:PORT, such as 127.0.0.1:8080");
         return false;
     }
@@ -89,7 +98,7 @@ static bool take_listen(struct settings *settings, const struct option *option, 
         length -= 2;
     }
     snprintf(settings->address, sizeof settings->address, "%.*s", (int)length, value);
-    if (strcmp(settings->address, "localhost") == 0)
+    if (strcasecmp(settings->address, "localhost") == 0)
         strcpy(settings->address, "127.0.0.1"); /* libwebsockets takes addresses only */
     return true;
 }
@@ -132,11 +141,13 @@ static bool take_set(struct settings *settings, const struct option *option, con
     char key[64];
     const char *equals = strchr(value, '=');
     if (!equals || (size_t)(equals - value) >= sizeof key) {
-        complain(option->name, value, "give KEY=VALUE; \"evbus config\" lists the keys");
+        complain(option->name, "...", "give KEY=VALUE; \"evbus config\" lists the keys");
         return false;
     }
     snprintf(key, sizeof key, "%.*s", (int)(equals - value), value);
-    return is_set(option->name, key, evbus_config_set(settings->config, key, equals + 1));
+    bool is_plain = !strpbrk(key, ": "); /* else a password may follow the key */
+    return is_set(option->name, is_plain ? key : "...",
+                  evbus_config_set(settings->config, key, equals + 1));
 }
 
 #define AT(member) offsetof(struct settings, member)
@@ -189,6 +200,20 @@ static const struct option *find_option(const char *word, size_t length)
     return NULL;
 }
 
+/* ps(1) shows the command line to every user. */
+static void hide_password(char *value)
+{
+    char *from = strstr(value, "password="), *to = value + strlen(value);
+    if (from) {
+        from += strlen("password=");
+        memset(from, '*', (size_t)(to - from));
+    }
+    from = strstr(value, "://");
+    to = from ? strrchr(from, '@') : NULL;
+    if (to)
+        memset(from + 3, '*', (size_t)(to - from - 3));
+}
+
 /* --NAME VALUE or --NAME=VALUE: how many words it took, or 0. */
 static int parse_option(struct settings *settings, char **words)
 {
@@ -197,17 +222,29 @@ static int parse_option(struct settings *settings, char **words)
         find_option(word, equals ? (size_t)(equals - word) : strlen(word));
     if (!option)
         return 0;
-    const char *value = equals ? equals + 1 : words[1];
+    char *value = equals ? strchr(words[0], '=') + 1 : words[1];
     if (!value) {
         fprintf(stderr, "evbus-gateway: --%s needs a value: %s\n", option->name, option->value);
         return 0;
     }
-    return option->take(settings, option, value) ? (equals ? 1 : 2) : 0;
+    bool taken = option->take(settings, option, value);
+    if (option->take == take_url || option->take == take_set)
+        hide_password(value);
+    return taken ? (equals ? 1 : 2) : 0;
+}
+
+bool settings_is_loopback(const char *address)
+{
+    struct in_addr v4;
+    struct in6_addr v6;
+    if (inet_pton(AF_INET, address, &v4) == 1)
+        return ntohl(v4.s_addr) >> 24 == IN_LOOPBACKNET;
+    return inet_pton(AF_INET6, address, &v6) == 1 && IN6_IS_ADDR_LOOPBACK(&v6);
 }
 
 bool settings_are_local(const struct settings *settings)
 {
-    return strncmp(settings->address, "127.", 4) == 0 || strcmp(settings->address, "::1") == 0;
+    return settings_is_loopback(settings->address);
 }
 
 static int check(const struct settings *settings)
@@ -261,7 +298,7 @@ int settings_parse(struct settings *settings, int argc, char **argv)
         else
             taken = 0;
         if (!taken && strncmp(argv[i], "--", 2) != 0)
-            fprintf(stderr, "evbus-gateway: \"%s\" is no option: try --help\n", argv[i]);
+            fprintf(stderr, "evbus-gateway: \"%s\" is no option: try --help\n", shown(argv[i]));
         if (!taken)
             return EXIT_USAGE;
     }

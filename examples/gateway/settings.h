@@ -23,6 +23,7 @@ struct settings {
 enum { SETTINGS_GO = -1 }; /* else the exit status */
 int settings_parse(struct settings *settings, int argc, char **argv);
 void settings_fini(struct settings *settings);
+bool settings_is_loopback(const char *address);           /* numeric; false for any name */
 bool settings_are_local(const struct settings *settings); /* listens on this machine only */
 
 #endif

@@ -119,7 +119,7 @@ static bool add_line(struct tokens *tokens, char *line, char *error, size_t room
         snprintf(error, room,
                  "\"%s\" is no scope: behind the token stand one or more of "
                  "publish,read,history,admin",
-                 bad);
+                 strlen(bad) < TOKEN_LEAST ? bad : "..."); /* a long word may be a token */
         return false;
     }
     struct token *token = calloc(1, sizeof *token + strlen(text) + 1);

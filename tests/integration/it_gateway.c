@@ -658,6 +658,80 @@ START_TEST(ends_in_order)
 }
 END_TEST
 
+START_TEST(loopback_is_an_address_or_localhost)
+{
+    static const char *const hosts[][2] = {{"Host: 127.0.0.2:80", "200"},
+                                           {"Host: LocalHost", "200"},
+                                           {"Host: [::1]:80", "200"},
+                                           {"Host: 127.example.test", "403"},
+                                           {"Host: 127.0.0.1.example.test", "403"},
+                                           {"Host: localhost.example.test", "403"},
+                                           {"Host: [::1].example.test", "403"}};
+    start(NULL);
+    for (size_t i = 0; i < sizeof hosts / sizeof hosts[0]; i++)
+        answers(curl("/stats", "-H", hosts[i][0], NULL), hosts[i][1], "");
+    refuses_to_start("--tokens", "--listen", "127.example.test:0", NULL);
+}
+END_TEST
+
+static const char *write_file(const char *name, const char *text)
+{
+    static char path[200];
+    snprintf(path, sizeof path, "%s/%s", suite_folder(), name);
+    FILE *file = fopen(path, "w");
+    ck_assert_ptr_nonnull(file);
+    fputs(text, file);
+    fclose(file);
+    return path;
+}
+
+START_TEST(header_tokens_ignore_case)
+{
+#define UPGRADE                                                                                    \
+    "UPGRADE: WebSocket\r\nconnection: keep-alive, UPGRADE\r\nSec-WebSocket-Version: "             \
+    "13\r\nSec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA==\r\n"
+    start("--tokens", write_file("case-tokens", "0123456789abcdef read\n"), NULL);
+    struct web *web = web_get(port, "/ws", UPGRADE);
+    answers(web_read(web, "\r\n"), "HTTP/1.1 401", "");
+    web_free(web);
+    web = web_get(port, "/ws", UPGRADE "AUTHORIZATION: bEARER  0123456789abcdef\r\n");
+    answers(web_read(web, "\r\n\r\n"), "HTTP/1.1 101", "");
+    web_say(web, "{}");
+    ck_assert_ptr_nonnull(web_hear(web));
+    web_free(web);
+    answers(curl("/events?access_token=0123456789abcdef", "-H", "LAST-EVENT-ID: x", NULL), "400",
+            "Last-Event-ID");
+}
+END_TEST
+
+START_TEST(errors_and_ps_show_no_secrets)
+{
+    char path[64], line[1024] = "";
+    const char *const wrong[][2] = {
+        {"redis://:hunter2@127.0.0.1", NULL},
+        {"--listen", "redis://:hunter2@127.0.0.1"},
+        {"--set", "redis.password:hunter2"},
+        {"--tokens", write_file("swapped", "publish,read,history hunter2-0123456789\n")}};
+    for (size_t i = 0; i < sizeof wrong / sizeof wrong[0]; i++) {
+        char *argv[] = {(char *)program_built("evbus-gateway"), (char *)wrong[i][0],
+                        (char *)wrong[i][1], NULL};
+        struct program *program = program_start(NULL, argv);
+        ck_assert_int_ne(program_end(program), 0);
+        ck_assert_msg(!strstr(program->err, "hunter2"), "%s", program->err);
+        program_free(program);
+    }
+    start("--url", "redis://:hunter2@127.0.0.1", "--set", "redis.password=hunter2", "--set",
+          "bus.mode=local-only", NULL);
+    snprintf(path, sizeof path, "/proc/%d/cmdline", (int)gateway->pid);
+    FILE *file = fopen(path, "r");
+    ck_assert_ptr_nonnull(file);
+    size_t length = fread(line, 1, sizeof line, file);
+    fclose(file);
+    ck_assert_ptr_nonnull(memmem(line, length, "--url", 5));
+    ck_assert_ptr_null(memmem(line, length, "hunter2", 7));
+}
+END_TEST
+
 static void add(Suite *suite, const char *name, const TTest *test)
 {
     TCase *tcase = tcase_create(name);
@@ -690,6 +764,9 @@ int main(int argc, char **argv)
     add(suite, "tokens_change_while_it_runs", tokens_change_while_it_runs);
     add(suite, "does_not_start_unsafely", does_not_start_unsafely);
     add(suite, "listens_on_its_address_alone", listens_on_its_address_alone);
+    add(suite, "loopback_is_an_address_or_localhost", loopback_is_an_address_or_localhost);
+    add(suite, "header_tokens_ignore_case", header_tokens_ignore_case);
+    add(suite, "errors_and_ps_show_no_secrets", errors_and_ps_show_no_secrets);
     add(suite, "over_tls", over_tls);
     add(suite, "ends_in_order", ends_in_order);
     return suite_run(suite, argc, argv);
