@@ -1,5 +1,6 @@
 /* cli.c - flags and help. Main thread. */
 #include "cli.h"
+#include "print.h"
 #include <errno.h>
 #include <getopt.h>
 #include <stdarg.h>
@@ -74,14 +75,8 @@ void cli_fini(struct cli *cli)
 __attribute__((format(printf, 1, 0))) static void say(const char *format, va_list args)
 {
     char line[1024];
-    int length = vsnprintf(line, sizeof line, format, args);
-    for (int i = 0; i < length && line[i]; i++) { /* words of others may not drive the terminal */
-        unsigned char byte = (unsigned char)line[i], next = (unsigned char)line[i + 1];
-        if (byte == 0xc2 && next >= 0x80 && next < 0xa0)
-            line[i] = line[i + 1] = '?';
-        else if (byte < ' ' || byte == 0x7f)
-            line[i] = '?';
-    }
+    vsnprintf(line, sizeof line, format, args);
+    print_scrub(line);
     fprintf(stderr, "evbus: %s\n", line);
 }
 
@@ -344,6 +339,20 @@ int cli_default(struct cli *cli, const char *key, const char *value)
     return 0;
 }
 
+/* A URL that has lost its flag would be taken for a type, an ID or an address, and be printed with
+ * its password. Only the data of an event may be such a URL. */
+static int check_for_urls(const struct cli *cli, const struct cli_command *command)
+{
+    bool has_data = command == &cli_pub || command == &cli_request;
+    for (int i = 0; i < cli->count; i++) {
+        const char *rest = strstr(cli->words[i], "://");
+        if (rest && strchr(rest, '@') && !(has_data && i == 1))
+            return cli_usage(command->name, "an argument is a URL with a user name or password: "
+                                            "give the URL of Redis with --url");
+    }
+    return CLI_OK;
+}
+
 int cli_parse(struct cli *cli, const struct cli_command *command, int argc, char **argv,
               cli_flag_fn take, void *state)
 {
@@ -370,6 +379,8 @@ int cli_parse(struct cli *cli, const struct cli_command *command, int argc, char
     cli->words = argv + optind;
     cli->count = argc - optind;
     cli->status = rc < 0 ? CLI_USAGE : CLI_OK;
+    if (rc == 0 && command)
+        rc = cli->status = check_for_urls(cli, command);
     if (rc == 0 && command && command->connects)
         rc = cli->status = cli_settle(cli);
     return rc == 0 ? 0 : -1;
@@ -385,20 +396,33 @@ int64_t cli_number(const char *text)
     return errno || end == text || *end || number < 0 ? -1 : (int64_t)number;
 }
 
-int64_t cli_duration(const char *text)
+/* Milliseconds, or -1. */
+static int64_t read_duration(const char *text)
 {
     static const struct {
         const char *unit;
         double ms;
-    } units[] = {{"", 1000}, {"ms", 1}, {"s", 1000}, {"m", 60000}, {"h", 3600000}};
+    } units[] = {{"", 1000}, {"ms", 1}, {"s", 1000}, {"m", 60000}, {"h", 3600000}, {"d", 86400000}};
     char *end;
     double number = strtod(text, &end);
-    if (end == text || !(number >= 0 && number < 1e9))
+    if (end == text || !(number >= 0 && number < 1e9) || strpbrk(text, "xX"))
         return -1;
     for (size_t i = 0; i < sizeof units / sizeof units[0]; i++)
         if (strcmp(end, units[i].unit) == 0)
             return (int64_t)(number * units[i].ms);
     return -1;
+}
+
+int cli_duration(const char *text, int64_t least_ms, int64_t most_ms, int64_t *ms)
+{
+    *ms = read_duration(text);
+    if (*ms < 0)
+        cli_error("\"%s\" is not a duration: use a form such as 250ms, 2s, 5m, 1h or 2d", text);
+    else if (*ms < least_ms)
+        cli_error("\"%s\" is too short: the minimum is %lldms", text, (long long)least_ms);
+    else if (*ms > most_ms)
+        cli_error("\"%s\" is too long: the maximum is %lldh", text, (long long)most_ms / 3600000);
+    return *ms >= least_ms && *ms <= most_ms ? 0 : -1;
 }
 
 int64_t cli_now_ms(void)

@@ -80,8 +80,8 @@ void cli_error(const char *format, ...) __attribute__((format(printf, 1, 2)));
 void cli_note(const struct cli *cli, const char *format, ...) __attribute__((format(printf, 2, 3)));
 int cli_usage(const char *command, const char *format, ...) __attribute__((format(printf, 2, 3)));
 
-/* "250ms" "2s" "5m" "1h"; a bare number is seconds, "0.5" too. Milliseconds, or -1. */
-int64_t cli_duration(const char *text);
+/* "250ms" "2s" "5m" "1h" "2d"; a bare number is seconds, "0.5" too. 0, or -1 after cli_error(). */
+int cli_duration(const char *text, int64_t least_ms, int64_t most_ms, int64_t *ms);
 int64_t cli_number(const char *text); /* a whole number from 0, or -1 */
 int64_t cli_now_ms(void);             /* monotonic */
 

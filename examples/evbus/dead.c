@@ -8,6 +8,7 @@
 #include <string.h>
 
 enum { FLAG_TYPE = CLI_OWN, FLAG_GROUP, FLAG_SINCE, FLAG_LIMIT, FLAG_ALL };
+enum { TYPE_ROOM = 256 };
 
 struct dead {
     const char *type, *group, *since, *limit;
@@ -38,11 +39,7 @@ static int take(void *state, int letter, char *value)
         *texts[letter - CLI_OWN] = value;
         return 0;
     }
-    dead->wait_ms = cli_duration(value);
-    if (dead->wait_ms >= 1 && dead->wait_ms <= INT32_MAX)
-        return 0;
-    cli_error("\"%s\" is no time from 1ms (2s, 250ms)", value);
-    return -1;
+    return cli_duration(value, 1, INT32_MAX, &dead->wait_ms);
 }
 
 static int fail(void)
@@ -99,35 +96,43 @@ static const char *note_of(const evbus_event *letter, const char *name)
     return value && value[0] ? value : "-";
 }
 
-static int type_length(const evbus_event *letter)
+/* The type of the event that failed: the letter's without ".dead". */
+static const char *type_of(const evbus_event *letter, char out[TYPE_ROOM])
 {
-    return (int)(strlen(evbus_event_type(letter)) - strlen(".dead"));
+    const char *type = evbus_event_type(letter);
+    snprintf(out, TYPE_ROOM, "%.*s", (int)(strlen(type) - strlen(".dead")), type);
+    return out;
 }
 
 /* ---- list and show ---- */
 
-static int wider(int width, int length)
+static int wider(int width, const char *text)
 {
-    return length > width ? length : width;
+    return print_text_width(text) > width ? print_text_width(text) : width;
 }
 
 /* Oldest first, as a log is read. */
 static void print_table(const evbus_list *list)
 {
+    char name[TYPE_ROOM];
     int count = evbus_list_count(list), id = 36, type = 4, group = 5;
     for (int i = 0; i < count; i++) {
         const evbus_event *letter = evbus_list_at(list, i);
-        id = wider(id, (int)strlen(evbus_event_id(letter)));
-        type = wider(type, type_length(letter));
-        group = wider(group, (int)strlen(note_of(letter, "dead.group")));
+        id = wider(id, evbus_event_id(letter));
+        type = wider(type, type_of(letter, name));
+        group = wider(group, note_of(letter, "dead.group"));
     }
     printf("%-*s  %-24s  %-*s  %-*s  TRIED  REASON\n", id, "ID", "DIED", type, "TYPE", group,
            "GROUP");
     for (int i = count - 1; i >= 0; i--) {
         const evbus_event *letter = evbus_list_at(list, i);
-        printf("%-*s  %-24s  %-*.*s  %-*s  %5s  ", id, evbus_event_id(letter),
-               evbus_event_timestamp(letter), type, type_length(letter), evbus_event_type(letter),
-               group, note_of(letter, "dead.group"), note_of(letter, "dead.attempts"));
+        const char *attempts = note_of(letter, "dead.attempts");
+        print_column(stdout, evbus_event_id(letter), id);
+        print_column(stdout, evbus_event_timestamp(letter), 24);
+        print_column(stdout, type_of(letter, name), type);
+        print_column(stdout, note_of(letter, "dead.group"), group);
+        printf("%*s", wider(5, attempts) - print_text_width(attempts), "");
+        print_column(stdout, attempts, 0);
         print_text(stdout, note_of(letter, "dead.reason"));
         putchar('\n');
     }
@@ -169,7 +174,7 @@ static void print_letter(evbus_event *letter)
                 {"published", "dead.time"},    {"source", "dead.source"}};
     print_field("letter", evbus_event_id(letter));
     print_field("died", evbus_event_timestamp(letter));
-    printf("%-12s%.*s\n", "type", type_length(letter), evbus_event_type(letter));
+    print_field("type", type_of(letter, (char[TYPE_ROOM]){0}));
     for (size_t i = 0; i < sizeof rows / sizeof rows[0]; i++)
         print_field(rows[i].name, note_of(letter, rows[i].note));
     print_field("correlation", evbus_event_correlation(letter));
@@ -233,10 +238,15 @@ static void print_result(const struct cli *cli, const evbus_event *letter, const
         json_decref(row);
         return;
     }
-    printf("%s %s: %.*s", result, evbus_event_id(letter), type_length(letter),
-           evbus_event_type(letter));
-    if (strcmp(result, "retried") == 0)
-        printf(" is with the group %s again", note_of(letter, "dead.group"));
+    printf("%s ", result);
+    print_text(stdout, evbus_event_id(letter));
+    printf(": ");
+    print_text(stdout, type_of(letter, (char[TYPE_ROOM]){0}));
+    if (strcmp(result, "retried") == 0) {
+        printf(" is with the group ");
+        print_text(stdout, note_of(letter, "dead.group"));
+        printf(" again");
+    }
     putchar('\n');
 }
 

@@ -17,12 +17,10 @@ static const struct cli_flag flags[] = {
 static int take(void *state, int letter, char *value)
 {
     struct doctor *doctor = state;
-    int64_t wait_ms = cli_duration(value);
+    int64_t wait_ms;
     (void)letter;
-    if (wait_ms <= 0 || wait_ms > 3600000) {
-        cli_error("\"%s\" is no time up to an hour (2s, 250ms)", value);
+    if (cli_duration(value, 1, 3600000, &wait_ms) != 0)
         return -1;
-    }
     doctor->wait_ms = (int)wait_ms;
     return 0;
 }

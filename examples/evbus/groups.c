@@ -14,11 +14,7 @@ static int take(void *state, int letter, char *value)
 {
     int64_t *wait_ms = state;
     (void)letter;
-    *wait_ms = cli_duration(value);
-    if (*wait_ms >= 1 && *wait_ms <= INT32_MAX)
-        return 0;
-    cli_error("\"%s\" is no time from 1ms (2s, 250ms)", value);
-    return -1;
+    return cli_duration(value, 1, INT32_MAX, wait_ms);
 }
 
 static int fail(void)
@@ -45,11 +41,12 @@ static long long number_of(json_t *group, const char *key)
 
 static int width_of(json_t *groups, const char *key)
 {
-    size_t i, width = 5;
-    json_t *group;
-    json_array_foreach(groups, i, group) width =
-        strlen(text_of(group, key)) > width ? strlen(text_of(group, key)) : width;
-    return (int)width;
+    int width = 5;
+    for (size_t i = 0; i < json_array_size(groups); i++) {
+        int used = print_text_width(text_of(json_array_get(groups, i), key));
+        width = used > width ? used : width;
+    }
+    return width;
 }
 
 static void print_table(json_t *groups)
@@ -59,10 +56,13 @@ static void print_table(json_t *groups)
     json_t *group;
     printf("%-*s  %-*s  MEMBERS  WAITING  IN HAND  AGAIN   DEAD\n", type, "TYPE", name, "GROUP");
     json_array_foreach(groups, i, group)
-        printf("%-*s  %-*s  %7zu  %7lld  %7lld  %5lld  %5lld\n", type, text_of(group, "type"), name,
-               text_of(group, "group"), json_array_size(json_object_get(group, "members")),
-               number_of(group, "waiting"), number_of(group, "in_hand"), number_of(group, "again"),
-               number_of(group, "dead"));
+    {
+        print_column(stdout, text_of(group, "type"), type);
+        print_column(stdout, text_of(group, "group"), name);
+        printf("%7zu  %7lld  %7lld  %5lld  %5lld\n",
+               json_array_size(json_object_get(group, "members")), number_of(group, "waiting"),
+               number_of(group, "in_hand"), number_of(group, "again"), number_of(group, "dead"));
+    }
 }
 
 /* What an operator would do next. */

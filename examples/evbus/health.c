@@ -14,10 +14,7 @@ static int take(void *state, int letter, char *value)
 {
     int64_t *wait_ms = state;
     (void)letter;
-    *wait_ms = cli_duration(value);
-    if (*wait_ms < 0)
-        cli_error("\"%s\" is no time (2s, 250ms)", value);
-    return *wait_ms < 0 ? -1 : 0;
+    return cli_duration(value, 0, INT64_MAX, wait_ms);
 }
 
 static const char *text_of(json_t *object, const char *key)
@@ -43,11 +40,14 @@ static void print_readable(const struct cli *cli, json_t *health, const char *wh
     printf("status   %s%s%s\n", cli->colour ? tint : "", status, cli->colour ? "\033[0m" : "");
     printf("mode     %s\n", text_of(health, "mode"));
     bool is_local = strcmp(text_of(health, "mode"), "local-only") == 0;
-    if (is_local)
-        printf("redis    none: the settings say local-only (bus.mode)");
-    else
-        printf("redis    %s, %s", text_of(redis, "address"),
-               json_is_true(json_object_get(redis, "connected")) ? "connected" : "not connected");
+    printf("redis    ");
+    if (is_local) {
+        printf("none: the settings say local-only (bus.mode)");
+    } else {
+        print_text(stdout, text_of(redis, "address")); /* it may come from a Sentinel */
+        printf(json_is_true(json_object_get(redis, "connected")) ? ", connected"
+                                                                 : ", not connected");
+    }
     if (json_is_true(json_object_get(redis, "tls")))
         printf(", TLS%s", tls_words(text_of(redis, "tls_verify")));
     if (json_is_number(latency))

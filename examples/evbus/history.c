@@ -52,10 +52,7 @@ static int take(void *state, int letter, char *value)
         *texts[letter - CLI_OWN] = value;
         return 0;
     }
-    history->wait_ms = cli_duration(value);
-    if (history->wait_ms < 0)
-        cli_error("\"%s\" is no time (2s, 250ms)", value);
-    return history->wait_ms < 0 ? -1 : 0;
+    return cli_duration(value, 0, INT32_MAX, &history->wait_ms);
 }
 
 /* Adds key='value' to the query; NULL values are not given. */

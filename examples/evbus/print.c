@@ -14,7 +14,8 @@ static size_t wide(const unsigned char *text, size_t length)
                   : text[0] >= 0xe0 && text[0] < 0xf0 ? 3
                   : text[0] >= 0xf0 && text[0] < 0xf5 ? 4
                                                       : 0;
-    if (size > length || (text[0] == 0xc2 && text[1] < 0xa0))
+    if (size == 0 || size > length || ((text[0] == 0xc2 || text[0] == 0xe0) && text[1] < 0xa0) ||
+        (text[0] == 0xf0 && text[1] < 0x90)) /* C1, or an overlong encoding */
         return 0;
     for (size_t i = 1; i < size; i++)
         if ((text[i] & 0xc0) != 0x80)
@@ -46,6 +47,46 @@ void print_text(FILE *out, const char *text)
 {
     text = text && text[0] ? text : "-";
     put_safe(out, text, strlen(text), false);
+}
+
+int print_text_width(const char *text)
+{
+    const unsigned char *bytes = (const unsigned char *)text;
+    size_t length = strlen(text), size;
+    int width = 0;
+    for (size_t i = 0; i < length; i += size ? size : 1) {
+        size = bytes[i] >= ' ' && bytes[i] < 0x7f ? 1 : wide(bytes + i, length - i);
+        width += size ? 1 : (int)strlen("\\x00");
+    }
+    return length ? width : 1;
+}
+
+void print_column(FILE *out, const char *text, int width)
+{
+    int used = print_text_width(text);
+    print_text(out, text);
+    fprintf(out, "%*s  ", used < width ? width - used : 0, "");
+}
+
+void print_lines(FILE *out, const char *text, size_t length)
+{
+    for (const char *end; (end = memchr(text, '\n', length)) != NULL; text = end + 1) {
+        put_safe(out, text, (size_t)(end - text), false);
+        putc('\n', out);
+        length -= (size_t)(end - text) + 1;
+    }
+    put_safe(out, text, length, false);
+}
+
+void print_scrub(char *text)
+{
+    unsigned char *bytes = (unsigned char *)text;
+    size_t length = strlen(text), size;
+    for (size_t i = 0; i < length; i += size ? size : 1) {
+        size = bytes[i] >= ' ' && bytes[i] < 0x7f ? 1 : wide(bytes + i, length - i);
+        if (size == 0)
+            bytes[i] = '?';
+    }
 }
 
 static void put_data(FILE *out, evbus_event *event)
@@ -199,10 +240,15 @@ void print_watched(FILE *out, evbus_event *event, int width, bool colour)
 /* Only strings hold DEL and C1, U+0080 to U+009F, and there an escape says the same. */
 void print_json_text(FILE *out, const char *json)
 {
-    const unsigned char *p = (const unsigned char *)json;
-    for (; *p; p++) {
-        if (p[0] == 0xc2 && p[1] < 0xa0)
+    const unsigned char *p = (const unsigned char *)json, *end = p + strlen(json);
+    for (size_t size; p < end; p += size ? size : 1) {
+        size = wide(p, (size_t)(end - p));
+        if (size > 0)
+            fwrite(p, 1, size, out);
+        else if (p[0] == 0xc2 && p[1] >= 0x80 && p[1] < 0xa0)
             fprintf(out, "\\u%04x", *++p);
+        else if (*p >= 0x80) /* not UTF-8 */
+            fputs("\\ufffd", out);
         else if (*p == 0x7f)
             fputs("\\u007f", out);
         else

@@ -20,4 +20,11 @@ void print_json_text(FILE *out, const char *json);
 void print_text(FILE *out, const char *text);                /* the same for words; "-" for none */
 const char *print_origin(const evbus_event *event);          /* "local", "redis" */
 
+int print_text_width(const char *text); /* how many characters print_text() writes */
+/* print_text() as a table's cell: padded to `width`, then two spaces. */
+void print_column(FILE *out, const char *text, int width);
+/* Escapes every control character except the line feed. */
+void print_lines(FILE *out, const char *text, size_t length);
+void print_scrub(char *text); /* replaces control characters and invalid UTF-8 with '?' */
+
 #endif

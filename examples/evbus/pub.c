@@ -65,20 +65,6 @@ static const struct cli_flag flags[] = {
     {0, NULL, NULL, NULL, NULL},
 };
 
-static int take_amount(struct pub *pub, int letter, const char *value)
-{
-    int64_t amount = letter == FLAG_COUNT ? cli_number(value) : cli_duration(value);
-    if (amount < 0) {
-        cli_error("\"%s\" is no %s", value, letter == FLAG_COUNT ? "number" : "time (2s, 250ms)");
-        return -1;
-    }
-    *(letter == FLAG_COUNT      ? &pub->count
-      : letter == FLAG_INTERVAL ? &pub->interval_ms
-      : letter == FLAG_DELAY    ? &pub->delay_ms
-                                : &pub->wait_ms) = amount;
-    return 0;
-}
-
 static int take(void *state, int letter, char *value)
 {
     struct pub *pub = state;
@@ -107,8 +93,17 @@ static int take(void *state, int letter, char *value)
     case FLAG_ATTR:
     case FLAG_ATTR_JSON:
         return attrs_take(&pub->attrs, value, letter == FLAG_ATTR_JSON);
+    case FLAG_COUNT:
+        pub->count = cli_number(value);
+        if (pub->count < 0)
+            cli_error("\"%s\" is no number", value);
+        return pub->count < 0 ? -1 : 0;
+    case FLAG_INTERVAL:
+        return cli_duration(value, 0, INT64_MAX, &pub->interval_ms);
+    case FLAG_DELAY:
+        return cli_duration(value, 0, INT64_MAX, &pub->delay_ms);
     default:
-        return take_amount(pub, letter, value);
+        return cli_duration(value, 0, INT64_MAX, &pub->wait_ms);
     }
 }
 

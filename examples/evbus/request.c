@@ -5,6 +5,7 @@
 #include "print.h"
 #include <stdio.h>
 #include <string.h>
+#include <unistd.h>
 
 enum { FLAG_BYTES = CLI_OWN, FLAG_CORRELATION, FLAG_ATTR, FLAG_ATTR_JSON };
 
@@ -37,11 +38,7 @@ static int take(void *state, int letter, char *value)
     case FLAG_ATTR_JSON:
         return attrs_take(&request->attrs, value, letter == FLAG_ATTR_JSON);
     default:
-        request->wait_ms = cli_duration(value);
-        if (request->wait_ms >= 1 && request->wait_ms <= INT32_MAX)
-            return 0;
-        cli_error("\"%s\" is no time from 1ms (2s, 250ms)", value);
-        return -1;
+        return cli_duration(value, 1, INT32_MAX, &request->wait_ms);
     }
 }
 
@@ -92,6 +89,8 @@ static void print(const struct cli *cli, evbus_event *reply)
         print_json(stdout, reply);
     else if (evbus_event_is_json(reply) == 1)
         print_format(stdout, "%d", reply);
+    else if (data && isatty(STDOUT_FILENO))
+        print_lines(stdout, data, length);
     else if (data)
         fwrite(data, 1, length, stdout); /* bytes, as they are */
 }

@@ -191,8 +191,9 @@ static void print_readable(struct stats *stats, json_t *now)
 {
     int64_t now_ms = cli_now_ms(), rtt_us = number(now, "rtt_us");
     print_text(stdout, json_string_value(json_object_get(now, "bus")));
-    printf(": %s, up %lld s", json_string_value(json_object_get(now, "mode")),
-           (long long)number(now, "uptime_ms") / 1000);
+    printf(": ");
+    print_text(stdout, json_string_value(json_object_get(now, "mode")));
+    printf(", up %lld s", (long long)number(now, "uptime_ms") / 1000);
     if (rtt_us >= 0)
         printf(", Redis answers in %.1f ms", (double)rtt_us / 1000);
     if (number(now, "retry_in_ms") > 0)
@@ -213,7 +214,7 @@ static int look(struct cli *cli, struct stats *stats)
     json_t *now = stats->prometheus || cli->json ? NULL : json_loads(text, 0, NULL);
     int status = CLI_OK;
     if (stats->prometheus) {
-        fputs(text, stdout);
+        print_lines(stdout, text, strlen(text));
     } else if (cli->json) {
         print_json_text(stdout, text);
     } else if (now) {

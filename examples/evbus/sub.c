@@ -90,9 +90,7 @@ static int take(void *state, int letter, char *value)
         bad = sub->limit < 1 ? "number from 1" : NULL;
         break;
     case 'W':
-        sub->wait_ms = cli_duration(value);
-        bad = sub->wait_ms < 0 ? "time (2s, 250ms)" : NULL;
-        break;
+        return cli_duration(value, 0, INT64_MAX, &sub->wait_ms);
     case FLAG_EXEC:
         sub->command = value;
         break;

@@ -110,7 +110,7 @@ static const struct {
     {{"pub", "--frob", "a"}, "unknown flag --frob"},
     {{"pub", "-Z", "a"}, "unknown flag -Z"},
     {{"pub", "a", "-W"}, "--timeout wants TIME"},
-    {{"pub", "a", "-W", "soon"}, "\"soon\" is no time"},
+    {{"pub", "a", "-W", "soon"}, "\"soon\" is not a duration"},
     {{"pub", "--count", "-1", "a"}, "\"-1\" is no number"},
     {{"pub", "--attr", "x", "a"}, "KEY=VALUE"},
     {{"pub", "-l", "a", "1"}, "not from two"},

@@ -176,7 +176,7 @@ static const struct {
     {{"history", "--trace", "c", "--correlation", "c"}, "no --correlation with it"},
     {{"history", "--file", "log"}, "--file goes with --trace"},
     {{"history", "--trace", "c", "--file=log", "--limit=1"}, "--file goes with --trace alone"},
-    {{"history", "-W", "soon"}, "\"soon\" is no time"},
+    {{"history", "-W", "soon"}, "\"soon\" is not a duration"},
     {{"tail", "a..b"}, "empty word"},
     {{"tail", "--exec", "true"}, "unknown flag --exec"},
     {{"sub", "--grep", "x", "a"}, "unknown flag --grep"},

@@ -229,7 +229,7 @@ static const struct {
     {{"request"}, "request wants a TYPE"},
     {{"request", "a", "{", "}"}, "one word too many: \"}\""},
     {{"request", "a..b"}, "empty word"},
-    {{"request", "-W", "0", "a"}, "is no time"},
+    {{"request", "-W", "0", "a"}, "is too short"},
     {{"request", "--attr", "x", "a"}, "--attr wants KEY=VALUE"},
     {{"request", "--exec", "true", "a"}, "unknown flag --exec"},
     {{"reply", "a"}, "reply wants --exec CMD"},
