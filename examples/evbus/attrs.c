@@ -7,7 +7,7 @@
 int attrs_take(struct attrs *attrs, char *pair, bool json)
 {
     if (!strchr(pair, '=') || pair[0] == '=' || attrs->count == ATTRS_MAX) {
-        cli_error("--attr%s wants KEY=%s (%d at most), not \"%s\"", json ? "-json" : "",
+        cli_error("--attr%s requires KEY=%s (%d at most), not \"%s\"", json ? "-json" : "",
                   json ? "JSON" : "VALUE", ATTRS_MAX, pair);
         return -1;
     }

@@ -13,9 +13,9 @@ struct attrs {
 };
 
 #define ATTR_FLAGS(attr, attr_json)                                                                \
-    {attr, "attr", "KEY=VALUE", "attribute; again for more", NULL},                                \
+    {attr, "attr", "KEY=VALUE", "add an attribute (repeatable)", NULL},                            \
     {                                                                                              \
-        attr_json, "attr-json", "KEY=JSON", "the same, a number, true, false, {...} or [...]",     \
+        attr_json, "attr-json", "KEY=JSON", "add a number, boolean, object or array attribute",    \
             NULL                                                                                   \
     }
 

@@ -12,9 +12,9 @@
 enum { FLAG_EVENTS = CLI_OWN, FLAG_SIZE, FLAG_RATE, DATA_MOST = 1 << 20, EVENTS_MOST = 10000000 };
 
 static const struct cli_flag flags[] = {
-    {FLAG_EVENTS, "events", "N", "how many, 100000", NULL},
-    {FLAG_SIZE, "size", "BYTES", "of data in each, 128", NULL},
-    {FLAG_RATE, "rate", "N", "so many a second; else as many as pass", NULL},
+    {FLAG_EVENTS, "events", "N", "number of events (default 100000)", NULL},
+    {FLAG_SIZE, "size", "BYTES", "size of each event's data (default 128)", NULL},
+    {FLAG_RATE, "rate", "N", "events per second (default: unlimited)", NULL},
     {0, NULL, NULL, NULL, NULL},
 };
 
@@ -35,7 +35,7 @@ static int take(void *state, int letter, char *value)
     int64_t number = cli_number(value);
     int64_t most = letter == FLAG_SIZE ? DATA_MOST : EVENTS_MOST;
     if (number < 1 || number > most) {
-        cli_error("\"%s\" is no number from 1 to %lld", value, (long long)most);
+        cli_error("\"%s\" is not a number from 1 to %lld", value, (long long)most);
         return -1;
     }
     *(letter == FLAG_EVENTS ? &bench->events
@@ -184,7 +184,7 @@ static int run(struct cli *cli, int argc, char **argv)
     if (cli_parse(cli, &cli_bench, argc, argv, take, &bench) != 0)
         return cli->status;
     if (cli->count > 0)
-        return cli_usage("bench", "bench takes no \"%s\"", cli->words[0]);
+        return cli_usage("bench", "unexpected argument \"%s\"", cli->words[0]);
     sem_init(&bench.done, 0, 0);
     cli_default(cli, "outbox.full", "reject");
     int status = isolate(cli);
@@ -213,9 +213,10 @@ static int run(struct cli *cli, int argc, char **argv)
 const struct cli_command cli_bench = {
     .name = "bench",
     .words = "[FLAG]...",
-    .summary = "Measures how fast events pass through this Redis",
-    .notes = "The events have a type of their own. The history keeps them as any others, so on a\n"
-             "server in use set -X history.enabled=no.\n",
+    .summary = "Measure throughput and latency through Redis",
+    .notes = "The benchmark has its own channels and history, so services do not see its\n"
+             "events. That history uses memory in Redis for 12 hours, up to history.max.bytes.\n"
+             "To measure without a history, add -X history.enabled=no.\n",
     .flags = flags,
     .run = run,
     .connects = true,

@@ -29,25 +29,27 @@ enum { FLAGS_MAX = 48, PREFIX_MAX = 64 };
 /* The letters are redis-cli's. */
 static const struct cli_flag shared[] = {
     {'u', "url", "URL", "redis[s]://[user:password@]host[:port][/db] or unix:///path", "redis.url"},
-    {'h', "host", "HOST", "Redis server, 127.0.0.1 if nothing else says", "redis.host"},
-    {'p', "port", "PORT", "its port", "redis.port"},
-    {'s', "socket", "PATH", "its Unix socket", "redis.path"},
-    {'a', "password", "PASSWORD", "better: REDISCLI_AUTH in the environment", "redis.password"},
-    {FLAG_USER, "user", "NAME", "user name in Redis", "redis.username"},
-    {'n', "db", "NUMBER", "database", "redis.db"},
-    {FLAG_TLS, "tls", NULL, "TLS, as rediss:// says too", "tls.enabled"},
-    {FLAG_CACERT, "cacert", "FILE", "trusted certificates, instead of the system's", "tls.ca.file"},
-    {FLAG_CERT, "cert", "FILE", "own certificate", "tls.cert.file"},
-    {FLAG_KEY, "key", "FILE", "its private key", "tls.key.file"},
-    {FLAG_SNI, "sni", "NAME", "name in the server's certificate", "tls.server.name"},
-    {FLAG_INSECURE, "insecure", NULL, "TLS without verifying the server, for tests", "tls.verify"},
-    {'X', "set", "KEY=VALUE", "any setting, such as key.prefix=app:", NULL},
-    {FLAG_CONFIG, "config", "FILE", "settings, one key = value a line", NULL},
-    {FLAG_ENV_PREFIX, "env-prefix", "PREFIX", "a program's own variables too, such as SHOP_", NULL},
-    {FLAG_JSON, "json", NULL, "JSON on stdout", NULL},
-    {'q', "quiet", NULL, "errors only", NULL},
-    {'v', "verbose", NULL, "say more; given twice, everything", NULL},
-    {FLAG_HELP, "help", NULL, "this text", NULL},
+    {'h', "host", "HOST", "Redis host (default 127.0.0.1)", "redis.host"},
+    {'p', "port", "PORT", "Redis port (default 6379)", "redis.port"},
+    {'s', "socket", "PATH", "Redis Unix socket", "redis.path"},
+    {'a', "password", "PASSWORD", "Redis password; REDISCLI_AUTH is safer", "redis.password"},
+    {FLAG_USER, "user", "NAME", "Redis ACL user name", "redis.username"},
+    {'n', "db", "NUMBER", "Redis database number", "redis.db"},
+    {FLAG_TLS, "tls", NULL, "use TLS (same as rediss://)", "tls.enabled"},
+    {FLAG_CACERT, "cacert", "FILE", "trust these CA certificates, not the system's", "tls.ca.file"},
+    {FLAG_CERT, "cert", "FILE", "client certificate", "tls.cert.file"},
+    {FLAG_KEY, "key", "FILE", "private key of the client certificate", "tls.key.file"},
+    {FLAG_SNI, "sni", "NAME", "name that the server's certificate must have", "tls.server.name"},
+    {FLAG_INSECURE, "insecure", NULL, "do not verify the server's certificate (for tests)",
+     "tls.verify"},
+    {'X', "set", "KEY=VALUE", "set any setting, such as key.prefix=app:", NULL},
+    {FLAG_CONFIG, "config", "FILE", "read settings from FILE (key = value lines)", NULL},
+    {FLAG_ENV_PREFIX, "env-prefix", "PREFIX", "also read variables with this prefix, such as SHOP_",
+     NULL},
+    {FLAG_JSON, "json", NULL, "print JSON", NULL},
+    {'q', "quiet", NULL, "print only errors", NULL},
+    {'v', "verbose", NULL, "print the library's log; -vv adds debug messages", NULL},
+    {FLAG_HELP, "help", NULL, "print this help", NULL},
     {0, NULL, NULL, NULL, NULL},
 };
 
@@ -150,7 +152,7 @@ void cli_help_command(const struct cli_command *command)
     if (command->notes)
         printf("%s", command->notes);
     if (command->flags)
-        printf("\n");
+        printf("\nOptions:\n");
     cli_help_flags(command->flags);
     cli_help_shared();
 }
@@ -170,7 +172,7 @@ static int set_pair(struct cli *cli, char *pair)
 {
     char *equals = strchr(pair, '=');
     if (!equals) {
-        cli_error("-X wants KEY=VALUE, such as key.prefix=app:");
+        cli_error("-X requires KEY=VALUE, such as key.prefix=app:");
         return -1;
     }
     *equals = '\0';
@@ -278,7 +280,7 @@ static int bad_flag(const struct getopt_tables *tables, const char *command, int
     int index = optopt ? find(tables, optopt) : -1;
     const struct cli_flag *flag = index >= 0 ? tables->flag[index] : NULL;
     if (letter == ':' && flag)
-        return cli_usage(command, "--%s wants %s", flag->name, flag->value);
+        return cli_usage(command, "--%s requires %s", flag->name, flag->value);
     if (flag)
         return cli_usage(command, "--%s takes no value", flag->name);
     if (optopt && optopt < CLI_LONG)

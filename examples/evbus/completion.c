@@ -142,7 +142,8 @@ static void put_zsh_commands(const struct completion *tables)
         put_quoted(tables->commands[i]->summary, ":\\");
         printf("'\n");
     }
-    printf("        'help:Explains a command'\n    )\n    _describe command commands\n}\n\n");
+    printf(
+        "        'help:Print the help of a command'\n    )\n    _describe command commands\n}\n\n");
 }
 
 static void put_zsh_settings(void)

@@ -259,7 +259,7 @@ static int run(struct cli *cli, int argc, char **argv)
     if (cli_parse(cli, &cli_config, argc, argv, NULL, NULL) != 0)
         return cli->status;
     if (cli->count > 1)
-        return cli_usage("config", "one word too many: \"%s\"", cli->words[1]);
+        return cli_usage("config", "unexpected argument \"%s\"", cli->words[1]);
     if (cli->count == 0)
         return print_table(cli);
     if (strcmp(cli->words[0], "dump") == 0)
@@ -271,10 +271,12 @@ static int run(struct cli *cli, int argc, char **argv)
 const struct cli_command cli_config = {
     .name = "config",
     .words = "[FLAG]... [dump | KEY]",
-    .summary = "Lists all settings, or shows those in effect",
-    .notes = "Without a word: all settings, their defaults and environment variables.\n"
-             "dump: the values in effect, and where each came from; secrets are masked.\n"
-             "KEY: one setting. evbus_config(5) has them all in full.\n"
+    .summary = "List all settings or print their effective values",
+    .notes = "Without an argument, the command lists every setting with its default and its\n"
+             "environment variable. dump prints the effective values and their origins, with\n"
+             "secrets masked. KEY describes one setting. See also evbus_config(5).\n"
+             "\n"
+             "Examples:\n"
              "  evbus config outbox.full\n"
              "  evbus --config app.conf config dump | grep -v '# default$'\n",
     .run = run,

@@ -18,12 +18,12 @@ struct dead {
 };
 
 static const struct cli_flag flags[] = {
-    {FLAG_TYPE, "type", "PATTERN", "letters of events of this type: order.paid, 'order.>'", NULL},
-    {FLAG_GROUP, "group", "NAME", "letters of this group", NULL},
-    {FLAG_SINCE, "since", "WHEN", "letters since 10m (ago), a time, a position", NULL},
-    {FLAG_LIMIT, "limit", "N", "the newest N; list: 50", NULL},
-    {FLAG_ALL, "all", NULL, "retry, drop: all letters that the flags above choose", NULL},
-    {'W', "timeout", "TIME", "longest wait for Redis, and then for each answer, 5s", NULL},
+    {FLAG_TYPE, "type", "PATTERN", "select by event type, such as 'order.>'", NULL},
+    {FLAG_GROUP, "group", "NAME", "select by consumer group", NULL},
+    {FLAG_SINCE, "since", "WHEN", "select dead letters from WHEN on", NULL},
+    {FLAG_LIMIT, "limit", "N", "select the newest N (default for list: 50)", NULL},
+    {FLAG_ALL, "all", NULL, "retry or drop all selected dead letters", NULL},
+    {'W', "timeout", "TIME", "time to wait for Redis and for each reply (default 5s)", NULL},
     {0, NULL, NULL, NULL, NULL},
 };
 
@@ -319,20 +319,20 @@ static int check(const struct cli *cli, struct dead *dead, const char *verb)
 {
     bool lists = strcmp(verb, "list") == 0, shows = strcmp(verb, "show") == 0;
     if (!lists && !shows && strcmp(verb, "retry") != 0 && strcmp(verb, "drop") != 0)
-        return cli_usage("dead", "dead has no \"%s\": list, show, retry or drop", verb);
+        return cli_usage("dead", "unknown subcommand \"%s\": use list, show, retry or drop", verb);
     if (lists && cli->count == 2 && !dead->type)
         dead->type = cli->words[1];
     else if (lists && cli->count > 1)
         return cli_usage("dead", "dead list takes one TYPE");
     if (dead->all && (lists || shows))
-        return cli_usage("dead", "--all is for retry and drop");
+        return cli_usage("dead", "--all applies only to retry and drop");
     if (dead->all && cli->count > 1)
-        return cli_usage("dead", "--all, or the ID of each letter");
+        return cli_usage("dead", "--all cannot be combined with an ID");
     if (dead->all && !dead->type && !dead->group)
-        return cli_usage("dead", "--all of which? --type TYPE or --group NAME (--type '>': of all "
+        return cli_usage("dead", "--all requires --type or --group (--type '>' selects all "
                                  "types)");
     if (!lists && !dead->all && (cli->count < 2 || (shows && cli->count > 2)))
-        return cli_usage("dead", "dead %s wants an ID: evbus dead list prints them", verb);
+        return cli_usage("dead", "dead %s requires an ID: evbus dead list prints them", verb);
     return CLI_OK;
 }
 
@@ -354,7 +354,7 @@ static int run(struct cli *cli, int argc, char **argv)
     if (cli_parse(cli, &cli_dead, argc, argv, take, &dead) != 0)
         return cli->status;
     if (cli->count < 1)
-        return cli_usage("dead", "dead wants a verb: list, show, retry or drop");
+        return cli_usage("dead", "dead requires a subcommand: list, show, retry or drop");
     const char *verb = cli->words[0];
     int status = check(cli, &dead, verb);
     if (status != CLI_OK)
@@ -369,8 +369,13 @@ static int run(struct cli *cli, int argc, char **argv)
 const struct cli_command cli_dead = {
     .name = "dead",
     .words = "[FLAG]... list [TYPE] | show ID | retry ID... | drop ID...",
-    .summary = "Finds events that a group gave up, and puts them back",
-    .notes = "ID: that of the dead letter, or of the event that failed.\n"
+    .summary = "List, show, retry or drop dead letters",
+    .notes = "A dead letter is an event that a consumer group failed to handle after all\n"
+             "retries. retry redelivers it to that group; drop discards it.\n"
+             "ID is the ID of the dead letter or of the event that failed.\n"
+             "WHEN is an age (10m, 2d), an RFC 3339 time, a history position, or all.\n"
+             "\n"
+             "Examples:\n"
              "  evbus dead list order.paid --group invoices\n"
              "  evbus dead retry 01a1fbfa-311d-778c-92af-a6ba5d7e6473\n"
              "  evbus dead retry --all --group invoices --since 1h\n",

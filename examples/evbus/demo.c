@@ -307,7 +307,7 @@ static int run(struct cli *cli, int argc, char **argv)
     if (cli_parse(cli, &cli_demo, argc, argv, NULL, NULL) != 0)
         return cli->status;
     if (cli->count > 0)
-        return cli_usage("demo", "demo takes no \"%s\"", cli->words[0]);
+        return cli_usage("demo", "unexpected argument \"%s\"", cli->words[0]);
     setlocale(LC_CTYPE, ""); /* which bars the terminal can show */
     demo.watch.cli = cli;
     demo.watch.peer = &demo.peer;
@@ -331,6 +331,6 @@ static int run(struct cli *cli, int argc, char **argv)
 const struct cli_command cli_demo = {
     .name = "demo",
     .words = "",
-    .summary = "Shows the bus at work in ten seconds, with a Redis of its own",
+    .summary = "Run a ten-second demo with a private Redis server",
     .run = run,
 };

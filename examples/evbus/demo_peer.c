@@ -182,6 +182,6 @@ static int run(struct cli *cli, int argc, char **argv)
 
 const struct cli_command cli_demo_peer = {.name = "demo-peer",
                                           .words = "SOCKET",
-                                          .summary = "The demo's second process",
+                                          .summary = "Run the second process of the demo",
                                           .run = run,
                                           .hidden = true};

@@ -10,7 +10,7 @@
 enum { TEXT = 2048, WAIT_MS = 2000 };
 
 static const struct cli_flag flags[] = {
-    {'W', "timeout", "TIME", "longest wait for a connection or an answer, 2s", NULL},
+    {'W', "timeout", "TIME", "time to wait for each connection or reply (default 2s)", NULL},
     {0, NULL, NULL, NULL, NULL},
 };
 
@@ -335,11 +335,11 @@ static int run(struct cli *cli, int argc, char **argv)
 const struct cli_command cli_doctor = {
     .name = "doctor",
     .words = "[FLAG]... [PATTERN]...",
-    .summary = "Finds out why a bus does not work, and what to do",
-    .notes = "Each line is ok, a warning, FAILED, or a hint about what could not be checked.\n"
-             "-q prints only warnings and failures.\n"
-             "PATTERN: types that the program uses, if its user may not use all of them.\n"
-             "Exit: 0 all right or warnings, 3 no Redis, 4 refused, 1 another failure.\n",
+    .summary = "Diagnose the settings, the connection and Redis",
+    .notes = "Each check reports ok, warning, FAILED, or a hint if it could not run.\n"
+             "-q prints only warnings and failures. If the ACL allows only some event types,\n"
+             "give the program's types as PATTERN.\n"
+             "Exit status: 0 no failure, 3 Redis unreachable, 4 access denied, 1 other failure.\n",
     .flags = flags,
     .run = run,
     .inspects = true,

@@ -6,7 +6,7 @@
 #include <string.h>
 
 static const struct cli_flag flags[] = {
-    {'W', "timeout", "TIME", "longest wait for Redis, and then for the answer, 5s", NULL},
+    {'W', "timeout", "TIME", "time to wait for Redis and for the reply (default 5s)", NULL},
     {0, NULL, NULL, NULL, NULL},
 };
 
@@ -128,8 +128,11 @@ static int run(struct cli *cli, int argc, char **argv)
 const struct cli_command cli_groups = {
     .name = "groups",
     .words = "[FLAG]... [TYPE]",
-    .summary = "Prints groups: members, and events that wait or are dead",
-    .notes = "AGAIN: of the events that wait or are in hand, those that were given out before.\n"
+    .summary = "List consumer groups with their members and backlog",
+    .notes = "WAITING is the backlog, and IN HAND counts events in flight. AGAIN counts those\n"
+             "of both that were delivered before. DEAD counts dead letters.\n"
+             "\n"
+             "Example:\n"
              "  evbus groups 'order.>'\n",
     .flags = flags,
     .run = run,

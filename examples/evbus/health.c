@@ -6,7 +6,7 @@
 #include <string.h>
 
 static const struct cli_flag flags[] = {
-    {'W', "timeout", "TIME", "longest wait for Redis, 2s", NULL},
+    {'W', "timeout", "TIME", "time to wait for Redis (default 2s)", NULL},
     {0, NULL, NULL, NULL, NULL},
 };
 
@@ -111,7 +111,7 @@ static int run(struct cli *cli, int argc, char **argv)
     if (cli_parse(cli, &cli_health, argc, argv, take, &wait_ms) != 0)
         return cli->status;
     if (cli->count > 0)
-        return cli_usage("health", "health takes no \"%s\"", cli->words[0]);
+        return cli_usage("health", "unexpected argument \"%s\"", cli->words[0]);
     evbus *bus = cli_open(cli);
     if (!bus)
         return cli->status;
@@ -125,8 +125,8 @@ static int run(struct cli *cli, int argc, char **argv)
 const struct cli_command cli_health = {
     .name = "health",
     .words = "[FLAG]...",
-    .summary = "Tells whether a bus with these settings reaches Redis",
-    .notes = "Exit: 0 it does, 3 it does not, 4 Redis refused.\n",
+    .summary = "Check that a bus with these settings can reach Redis",
+    .notes = "Exit status: 0 connected, 3 Redis unreachable, 4 access denied.\n",
     .flags = flags,
     .run = run,
     .connects = true,

@@ -25,16 +25,15 @@ struct history {
 };
 
 static const struct cli_flag flags[] = {
-    {FLAG_TYPE, "type", "PATTERN", "task.created, 'task.*', 'task.>'; else all types", NULL},
-    {FLAG_LIMIT, "limit", "N", "the newest N, 50", NULL},
-    {FLAG_SINCE, "since", "WHEN", "10m (ago), a time, a position, all", NULL},
-    {FLAG_UNTIL, "until", "WHEN", "the same", NULL},
-    {FLAG_CORRELATION, "correlation", "ID", "events with this correlation id", NULL},
-    {FLAG_TRACE, "trace", "ID", "its events, oldest first, with their distances in time", NULL},
-    {FLAG_FILE, "file", "FILE", "with --trace: in what --json wrote, instead of Redis; - is stdin",
-     NULL},
-    {FLAG_WAITING, "waiting", NULL, "events that are published later, instead of past ones", NULL},
-    {'W', "timeout", "TIME", "longest wait for Redis, and then for the answer, 5s", NULL},
+    {FLAG_TYPE, "type", "PATTERN", "select types, such as task.created or 'task.*'", NULL},
+    {FLAG_LIMIT, "limit", "N", "print the newest N events (default 50)", NULL},
+    {FLAG_SINCE, "since", "WHEN", "select events from WHEN on", NULL},
+    {FLAG_UNTIL, "until", "WHEN", "select events up to WHEN", NULL},
+    {FLAG_CORRELATION, "correlation", "ID", "select events with this correlation ID", NULL},
+    {FLAG_TRACE, "trace", "ID", "print a timeline of one correlation ID", NULL},
+    {FLAG_FILE, "file", "FILE", "with --trace: read saved --json output (- for stdin)", NULL},
+    {FLAG_WAITING, "waiting", NULL, "list scheduled events instead of past events", NULL},
+    {'W', "timeout", "TIME", "time to wait for Redis and for the reply (default 5s)", NULL},
     {0, NULL, NULL, NULL, NULL},
 };
 
@@ -181,13 +180,13 @@ static int run(struct cli *cli, int argc, char **argv)
     if (cli_parse(cli, &cli_history, argc, argv, take, &history) != 0)
         return cli->status;
     if (cli->count > 0)
-        return cli_usage("history", "history takes no \"%s\": --type %s, perhaps", cli->words[0],
-                         cli->words[0]);
+        return cli_usage("history", "unexpected argument \"%s\": did you mean --type %s?",
+                         cli->words[0], cli->words[0]);
     if (history.trace && history.correlation)
-        return cli_usage("history", "--trace has the correlation id: no --correlation with it");
+        return cli_usage("history", "--trace cannot be combined with --correlation");
     if (history.file &&
         (!history.trace || history.type || history.limit || history.since || history.until))
-        return cli_usage("history", "--file goes with --trace alone");
+        return cli_usage("history", "--file requires --trace and allows no other filter");
     if (history.file)
         return trace_file(cli, &history);
     char *query = query_text(&history);
@@ -201,8 +200,11 @@ static int run(struct cli *cli, int argc, char **argv)
 const struct cli_command cli_history = {
     .name = "history",
     .words = "[FLAG]...",
-    .summary = "Prints past events: the newest N, oldest first",
-    .notes = "  evbus history --type 'task.*' --since 1h\n"
+    .summary = "Print events from the history, oldest first",
+    .notes = "WHEN is an age (10m, 2d), an RFC 3339 time, a history position, or all.\n"
+             "\n"
+             "Examples:\n"
+             "  evbus history --type 'task.*' --since 1h\n"
              "  evbus history --trace 01a1fbfa-311d-778c-92af-a6ba5d7e6473\n"
              "  evbus sub --json '>' >log; evbus history --trace order-7 --file log\n",
     .flags = flags,

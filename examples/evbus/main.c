@@ -22,16 +22,17 @@ static const struct cli_command *find(const char *name)
 static void help(void)
 {
     printf("usage: evbus [FLAG]... COMMAND [ARGUMENT]...\n\n"
-           "Publishes and receives events of a libevbus bus.\n\nCommands:\n");
+           "Publish, receive and inspect the events of a libevbus bus.\n\nCommands:\n");
     for (size_t i = 0; i < sizeof commands / sizeof commands[0]; i++)
         if (!commands[i]->hidden)
             printf("  %-10s %s\n", commands[i]->name, commands[i]->summary);
-    printf("  %-10s %s\n", "help", "Explains a command");
+    printf("  %-10s %s\n", "help", "Print the help of a command");
     cli_help_shared();
-    printf("      --version            version\n\n"
-           "Exit: 0 ok, 1 error, 2 usage, 3 no Redis, 4 refused by Redis,\n"
-           "5 no responder, 27 timeout.\n"
-           "Try 'evbus demo' first.\n");
+    printf("      --version            print the version\n"
+           "\n"
+           "Exit status: 0 success, 1 error, 2 usage error, 3 Redis unreachable,\n"
+           "4 access denied, 5 no responder, 27 timeout.\n"
+           "To get started, run 'evbus demo'.\n");
 }
 
 static int complete(struct cli *cli, int argc, char **argv)
@@ -42,16 +43,16 @@ static int complete(struct cli *cli, int argc, char **argv)
         return cli->status;
     if (cli->count == 1 && completion_print(cli->words[0], &tables))
         return CLI_OK;
-    return cli_usage("completion", "completion wants a shell: bash or zsh");
+    return cli_usage("completion", "completion requires a shell: bash or zsh");
 }
 
 const struct cli_command cli_completion = {
     .name = "completion",
     .words = "bash | zsh",
-    .summary = "Prints a script that completes command lines",
-    .notes =
-        "For this shell: source <(evbus completion bash)\n"
-        "For all: put that line into ~/.bashrc, or with zsh, behind compinit, into ~/.zshrc.\n",
+    .summary = "Print a shell completion script",
+    .notes = "To enable completion in this shell, run: source <(evbus completion bash)\n"
+             "To enable it permanently, add that line to ~/.bashrc. For zsh, replace bash with\n"
+             "zsh and add the line to ~/.zshrc after compinit.\n",
     .run = complete,
 };
 
@@ -59,7 +60,7 @@ static int help_for(int count, char **words)
 {
     const struct cli_command *command = count > 0 ? find(words[0]) : NULL;
     if (count > 0 && !command)
-        return cli_usage(NULL, "no command \"%s\"", words[0]);
+        return cli_usage(NULL, "unknown command \"%s\"", words[0]);
     if (command)
         cli_help_command(command);
     else
@@ -85,7 +86,7 @@ static int dispatch(struct cli *cli, int argc, char **argv)
         return help_for(cli->count - 1, cli->words + 1);
     const struct cli_command *command = find(cli->words[0]);
     if (!command)
-        return cli_usage(NULL, "no command \"%s\"", cli->words[0]);
+        return cli_usage(NULL, "unknown command \"%s\"", cli->words[0]);
     return command->run(cli, cli->count, cli->words);
 }
 

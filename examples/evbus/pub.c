@@ -50,18 +50,18 @@ struct pub {
 };
 
 static const struct cli_flag flags[] = {
-    {'l', "lines", NULL, "an event per line of stdin (or --file): its data", NULL},
-    {FLAG_FILE, "file", "FILE", "data from FILE, - is stdin", NULL},
-    {FLAG_BYTES, "bytes", NULL, "data is bytes, no JSON", NULL},
-    {FLAG_BATCH, "batch", NULL, "in batches: events of type TYPE.batch", NULL},
-    {FLAG_CORRELATION, "correlation", "ID", "correlation id", NULL},
-    {FLAG_SOURCE, "source", "NAME", "source, else bus.name", NULL},
+    {'l', "lines", NULL, "publish one event per line of stdin or --file", NULL},
+    {FLAG_FILE, "file", "FILE", "read the data from FILE (- for stdin)", NULL},
+    {FLAG_BYTES, "bytes", NULL, "treat the data as binary, not JSON", NULL},
+    {FLAG_BATCH, "batch", NULL, "publish batches, as events of type TYPE.batch", NULL},
+    {FLAG_CORRELATION, "correlation", "ID", "set the correlation ID", NULL},
+    {FLAG_SOURCE, "source", "NAME", "set the source (default: bus.name)", NULL},
     ATTR_FLAGS(FLAG_ATTR, FLAG_ATTR_JSON),
-    {FLAG_COUNT, "count", "N", "publish it N times", NULL},
+    {FLAG_COUNT, "count", "N", "publish the event N times", NULL},
     {FLAG_INTERVAL, "interval", "TIME", "pause between events, such as 250ms", NULL},
-    {FLAG_DELAY, "delay", "TIME", "published so much later, such as 5m", NULL},
-    {FLAG_WAIT, "wait", NULL, "show each event's report: outcome, receivers, id", NULL},
-    {'W', "timeout", "TIME", "longest wait for Redis, 5s", NULL},
+    {FLAG_DELAY, "delay", "TIME", "schedule the event for later, such as 5m or 2d", NULL},
+    {FLAG_WAIT, "wait", NULL, "print each event's outcome, receiver count and ID", NULL},
+    {'W', "timeout", "TIME", "time to wait for Redis (default 5s)", NULL},
     {0, NULL, NULL, NULL, NULL},
 };
 
@@ -96,7 +96,7 @@ static int take(void *state, int letter, char *value)
     case FLAG_COUNT:
         pub->count = cli_number(value);
         if (pub->count < 0)
-            cli_error("\"%s\" is no number", value);
+            cli_error("\"%s\" is not a number", value);
         return pub->count < 0 ? -1 : 0;
     case FLAG_INTERVAL:
         return cli_duration(value, 0, INT64_MAX, &pub->interval_ms);
@@ -411,13 +411,13 @@ static int check_words(struct pub *pub)
 {
     struct cli *cli = pub->cli;
     if (cli->count < 1)
-        return cli_usage("pub", "pub wants a TYPE");
+        return cli_usage("pub", "pub requires a TYPE");
     if (cli->count > 2)
-        return cli_usage("pub", "one word too many: \"%s\" (quote the JSON)", cli->words[2]);
+        return cli_usage("pub", "unexpected argument \"%s\" (quote the JSON)", cli->words[2]);
     if (cli->count == 2 && (pub->lines || pub->file))
-        return cli_usage("pub", "the data comes from the command line, -l or --file: not from two");
+        return cli_usage("pub", "a data argument cannot be combined with -l or --file");
     if (pub->wait && pub->publish_flags & EVBUS_BATCH)
-        return cli_usage("pub", "--wait would wait for one event, --batch for more: not both");
+        return cli_usage("pub", "--wait cannot be combined with --batch");
     pub->type = cli->words[0];
     evbus_event *probe = evbus_event_new(pub->type);
     if (!probe)
@@ -456,8 +456,10 @@ static int run(struct cli *cli, int argc, char **argv)
 const struct cli_command cli_pub = {
     .name = "pub",
     .words = "[FLAG]... TYPE [JSON]",
-    .summary = "Publishes an event",
-    .notes = "Ends when Redis has answered for every event.\n"
+    .summary = "Publish an event",
+    .notes = "The command exits when Redis has acknowledged every event.\n"
+             "\n"
+             "Examples:\n"
              "  evbus pub task.created '{\"id\":7}'\n"
              "  evbus pub --wait --attr userId=42 user.login\n"
              "  jq -c '.[]' orders.json | evbus pub -l order.imported\n"

@@ -17,9 +17,9 @@ struct request {
 };
 
 static const struct cli_flag flags[] = {
-    {'W', "timeout", "TIME", "longest wait for Redis, and then for the answer, 5s", NULL},
-    {FLAG_BYTES, "bytes", NULL, "data is bytes, no JSON", NULL},
-    {FLAG_CORRELATION, "correlation", "ID", "correlation id", NULL},
+    {'W', "timeout", "TIME", "time to wait for Redis and for the reply (default 5s)", NULL},
+    {FLAG_BYTES, "bytes", NULL, "treat the data as binary, not JSON", NULL},
+    {FLAG_CORRELATION, "correlation", "ID", "set the correlation ID", NULL},
     ATTR_FLAGS(FLAG_ATTR, FLAG_ATTR_JSON),
     {0, NULL, NULL, NULL, NULL},
 };
@@ -114,9 +114,9 @@ static int run(struct cli *cli, int argc, char **argv)
     if (cli_parse(cli, &cli_request, argc, argv, take, &request) != 0)
         return cli->status;
     if (cli->count < 1)
-        return cli_usage("request", "request wants a TYPE");
+        return cli_usage("request", "request requires a TYPE");
     if (cli->count > 2)
-        return cli_usage("request", "one word too many: \"%s\" (quote the JSON)", cli->words[2]);
+        return cli_usage("request", "unexpected argument \"%s\" (quote the JSON)", cli->words[2]);
     const char *data = cli->count == 2 ? input_begin(cli->words[1]) : NULL;
     evbus_event *event = build(&request, cli->words[0], data);
     if (!event)
@@ -131,8 +131,10 @@ static int run(struct cli *cli, int argc, char **argv)
 const struct cli_command cli_request = {
     .name = "request",
     .words = "[FLAG]... TYPE [JSON]",
-    .summary = "Asks, and prints the data of the first reply",
-    .notes = "Exit 5: nobody listens to TYPE; 1: a responder refused; 27: no reply in time.\n"
+    .summary = "Send a request and print the first reply",
+    .notes = "Exit status: 1 error reply, 5 no responder, 27 timeout.\n"
+             "\n"
+             "Examples:\n"
              "  evbus request price.get '\"tea\"'\n"
              "  evbus request -W 500ms --json health.check\n",
     .flags = flags,

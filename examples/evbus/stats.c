@@ -16,8 +16,8 @@
 enum { FLAG_PROMETHEUS = CLI_OWN, FLAG_WATCH, ANSWER_MOST = 16 << 20, PATIENCE_S = 3 };
 
 static const struct cli_flag flags[] = {
-    {FLAG_WATCH, "watch", NULL, "again every second, with the changes, until Ctrl-C", NULL},
-    {FLAG_PROMETHEUS, "prometheus", NULL, "the text that Prometheus gets", NULL},
+    {FLAG_WATCH, "watch", NULL, "refresh every second and show rates", NULL},
+    {FLAG_PROMETHEUS, "prometheus", NULL, "print the metrics in Prometheus format", NULL},
     {0, NULL, NULL, NULL, NULL},
 };
 
@@ -48,7 +48,7 @@ static int dial(const char *address)
     int fd = -1;
     bool bracket = address[0] == '[';
     if (!colon || colon == address) {
-        cli_error("\"%s\" is no address and port, such as 127.0.0.1:9100", address);
+        cli_error("\"%s\" is not an address and port, such as 127.0.0.1:9100", address);
         return -1;
     }
     snprintf(host, sizeof host, "%.*s", (int)(colon - address) - 2 * bracket, address + bracket);
@@ -237,7 +237,7 @@ static int run(struct cli *cli, int argc, char **argv)
         return cli->status;
     stats.address = cli->count ? cli->words[0] : evbus_config_get(cli->config, "http.listen");
     if (cli->count > 1 || !stats.address[0])
-        return cli_usage("stats", "stats wants the address of a program's http.listen, or a "
+        return cli_usage("stats", "stats requires the address of a program's http.listen, or a "
                                   "--config with that setting");
     if (stats.watch && signals_init() != 0) {
         cli_error("no signals: %s", strerror(errno));
@@ -257,8 +257,11 @@ static int run(struct cli *cli, int argc, char **argv)
 const struct cli_command cli_stats = {
     .name = "stats",
     .words = "[FLAG]... [ADDRESS:PORT]",
-    .summary = "Shows what a running program's bus does",
-    .notes = "The program has the setting http.listen:\n"
+    .summary = "Print the statistics of a running program",
+    .notes = "The program must have http.listen set. Without ADDRESS:PORT, the command uses\n"
+             "the value of that setting.\n"
+             "\n"
+             "Examples:\n"
              "  evbus stats 127.0.0.1:9100\n"
              "  evbus --config shop.conf stats --watch\n",
     .flags = flags,

@@ -51,32 +51,29 @@ struct sub {
 };
 
 static const struct cli_flag flags[] = {
-    {'C', "count", "N", "end after N events", NULL},
-    {'W', "timeout", "TIME", "end after so long, with exit code 27", NULL},
-    {FLAG_EXEC, "exec", "CMD", "run CMD by sh for each: envelope on stdin, EVBUS_TYPE ... set",
-     NULL},
-    {FLAG_FORMAT, "format", "TEXT", "how to print an event, see above", NULL},
+    {'C', "count", "N", "exit after N events", NULL},
+    {'W', "timeout", "TIME", "exit with status 27 after this time", NULL},
+    {FLAG_EXEC, "exec", "CMD", "run the shell command CMD for each event", NULL},
+    {FLAG_FORMAT, "format", "TEXT", "print each event in this format", NULL},
     {0, NULL, NULL, NULL, NULL},
 };
 
 static const struct cli_flag tail_flags[] = {
-    {FLAG_SINCE, "since", "WHEN", "first what history has: 10m (ago), a time, a position, all",
-     NULL},
-    {FLAG_GREP, "grep", "TEXT", "only events with TEXT in type or data", NULL},
-    {FLAG_CORRELATION, "correlation", "ID", "only events with this correlation id", NULL},
-    {FLAG_FULL, "full", NULL, "all data on a terminal, too, where lines are cut", NULL},
-    {'C', "count", "N", "end after N events", NULL},
-    {'W', "timeout", "TIME", "end after so long, with exit code 27", NULL},
+    {FLAG_SINCE, "since", "WHEN", "replay the history from WHEN first", NULL},
+    {FLAG_GREP, "grep", "TEXT", "print only events with TEXT in their type or data", NULL},
+    {FLAG_CORRELATION, "correlation", "ID", "print only events with this correlation ID", NULL},
+    {FLAG_FULL, "full", NULL, "do not truncate lines on a terminal", NULL},
+    {'C', "count", "N", "exit after N events", NULL},
+    {'W', "timeout", "TIME", "exit with status 27 after this time", NULL},
     {0, NULL, NULL, NULL, NULL},
 };
 
 static const struct cli_flag reply_flags[] = {
-    {FLAG_EXEC, "exec", "CMD", "run CMD by sh for each request: data on stdin, reply on stdout",
-     NULL},
-    {FLAG_TYPE, "type", "TYPE", "type of the replies, reply", NULL},
-    {FLAG_BYTES, "bytes", NULL, "what CMD writes is bytes, no JSON", NULL},
-    {'C', "count", "N", "end after N requests", NULL},
-    {'W', "timeout", "TIME", "end after so long, with exit code 27", NULL},
+    {FLAG_EXEC, "exec", "CMD", "run the shell command CMD for each request", NULL},
+    {FLAG_TYPE, "type", "TYPE", "event type of the replies (default: reply)", NULL},
+    {FLAG_BYTES, "bytes", NULL, "treat the output of CMD as binary, not JSON", NULL},
+    {'C', "count", "N", "exit after N requests", NULL},
+    {'W', "timeout", "TIME", "exit with status 27 after this time", NULL},
     {0, NULL, NULL, NULL, NULL},
 };
 
@@ -114,11 +111,11 @@ static int take(void *state, int letter, char *value)
         break;
     default:
         sub->format = value;
-        bad =
-            print_format_check(value) ? "format: % is followed by one of t d i s c T n o %" : NULL;
+        bad = print_format_check(value) ? "format: % must be followed by one of t d i s c T n o %"
+                                        : NULL;
     }
     if (bad)
-        cli_error("\"%s\" is no %s", value, bad);
+        cli_error("\"%s\" is not a %s", value, bad);
     return bad ? -1 : 0;
 }
 
@@ -363,7 +360,7 @@ static void tear_down(struct sub *sub)
 static int check_reply(struct sub *sub)
 {
     if (!sub->command)
-        return cli_usage("reply", "reply wants --exec CMD: what answers");
+        return cli_usage("reply", "reply requires --exec CMD, the command that writes the reply");
     sub->reply.command = sub->command;
     sub->reply.type = sub->reply.type ? sub->reply.type : "reply";
     evbus_event *probe = evbus_event_new(sub->reply.type);
@@ -381,7 +378,7 @@ static int follow(struct cli *cli, const struct cli_command *command, int argc, 
     sub.answers = command == &cli_reply;
     sub.watched = command == &cli_tail && isatty(STDOUT_FILENO) && !sub.full;
     if (cli->count < 1 && command != &cli_tail)
-        return cli_usage(command->name, "%s wants a PATTERN, such as 'task.*'%s", command->name,
+        return cli_usage(command->name, "%s requires a PATTERN, such as 'task.*'%s", command->name,
                          sub.answers ? "" : " or '>'");
     if (sub.answers && check_reply(&sub) != CLI_OK)
         return CLI_USAGE;
@@ -426,12 +423,14 @@ static int run_reply(struct cli *cli, int argc, char **argv)
 const struct cli_command cli_reply = {
     .name = "reply",
     .words = "--exec CMD [FLAG]... PATTERN...",
-    .summary = "Answers requests by running a command",
-    .notes =
-        "What CMD writes is the reply: JSON, or else bytes. If it fails, the asker is told its\n"
-        "exit code and the first line that it wrote to stderr. One request at a time.\n"
-        "  evbus reply --exec 'jq .x*2' math.double\n"
-        "  evbus reply --exec 'df --output=avail / | tail -1' disk.free\n",
+    .summary = "Reply to requests by running a command",
+    .notes = "CMD reads the request's data on stdin and writes the reply to stdout. Output\n"
+             "that is not JSON is sent as binary data. If CMD fails, the requester gets its\n"
+             "exit status and the first line of its stderr. Requests run one at a time.\n"
+             "\n"
+             "Examples:\n"
+             "  evbus reply --exec 'jq .x*2' math.double\n"
+             "  evbus reply --exec 'df --output=avail / | tail -1' disk.free\n",
     .flags = reply_flags,
     .run = run_reply,
     .connects = true,
@@ -440,8 +439,12 @@ const struct cli_command cli_reply = {
 const struct cli_command cli_tail = {
     .name = "tail",
     .words = "[FLAG]... [PATTERN]...",
-    .summary = "Prints new events, of all types or of some",
-    .notes = "  evbus tail\n"
+    .summary = "Watch events as they are published",
+    .notes = "Without a PATTERN, the command prints events of all types.\n"
+             "WHEN is an age (10m, 2d), an RFC 3339 time, a history position, or all.\n"
+             "\n"
+             "Examples:\n"
+             "  evbus tail\n"
              "  evbus tail --grep order-7 'order.>' 'payment.>'\n"
              "  evbus tail --since 10m --correlation order-7\n",
     .flags = tail_flags,
@@ -453,14 +456,17 @@ const struct cli_command cli_tail = {
 const struct cli_command cli_sub = {
     .name = "sub",
     .words = "[FLAG]... PATTERN...",
-    .summary = "Prints the events that match",
-    .notes =
-        "PATTERN: task.created, 'task.*' (one word), 'task.>' (one or more), '>' (all).\n"
-        "TEXT of --format: %t type, %d data, %i id, %s source, %c correlation, %T time, %n node,\n"
-        "%o origin, %%; \\n and \\t.\n"
-        "  evbus sub 'task.*'\n"
-        "  evbus sub -C 1 -W 10 --json order.paid\n"
-        "  evbus sub --exec 'jq -r .data.id >>ids' '>'\n",
+    .summary = "Subscribe to events and print them or run a command",
+    .notes = "PATTERN is a type (task.created) or has wildcards: 'task.*' matches one more\n"
+             "word, 'task.>' one or more, and '>' every type.\n"
+             "--exec passes the envelope on stdin and sets variables such as EVBUS_TYPE.\n"
+             "--format expands %t (type), %d (data), %i (ID), %s (source), %c (correlation\n"
+             "ID), %T (time), %n (node), %o (origin), %%, \\n and \\t.\n"
+             "\n"
+             "Examples:\n"
+             "  evbus sub 'task.*'\n"
+             "  evbus sub -C 1 -W 10 --json order.paid\n"
+             "  evbus sub --exec 'jq -r .data.id >>ids' '>'\n",
     .flags = flags,
     .run = run,
     .connects = true,

@@ -152,42 +152,48 @@ static bool take_set(struct settings *settings, const struct option *option, con
 
 #define AT(member) offsetof(struct settings, member)
 static const struct option options[] = {
-    {"listen", "ADDRESS:PORT", "where to listen (127.0.0.1:8080)", take_listen, 0, 0, 0},
-    {"tokens", "FILE", "who may do what; needed for other addresses", take_text, AT(tokens), 0, 0},
-    {"cert", "FILE", "certificate for TLS, in PEM format", take_text, AT(cert), 0, 0},
-    {"key", "FILE", "its private key", take_text, AT(key), 0, 0},
-    {"origin", "URL", "other pages that may use the gateway; \"*\": all", take_origin, 0, 0, 0},
-    {"url", "URL", "the Redis server", take_url, 0, 0, 0},
-    {"config", "FILE", "settings of the bus, a line \"key = value\" each", take_file, 0, 0, 0},
-    {"set", "KEY=VALUE", "one setting of the bus", take_set, 0, 0, 0},
-    {"clients", "N", "WebSocket and event-stream clients at a time (10000)", take_number,
-     AT(clients), 1, 1000000},
-    {"subscriptions", "N", "subscriptions of one client (100)", take_number, AT(subscriptions), 1,
-     100000},
-    {"queue-events", "N", "messages that may wait for a client (256)", take_number,
+    {"listen", "ADDRESS:PORT", "listen address (default 127.0.0.1:8080)", take_listen, 0, 0, 0},
+    {"tokens", "FILE", "access tokens; required unless listening on loopback", take_text,
+     AT(tokens), 0, 0},
+    {"cert", "FILE", "TLS certificate (PEM)", take_text, AT(cert), 0, 0},
+    {"key", "FILE", "private key of the TLS certificate", take_text, AT(key), 0, 0},
+    {"origin", "URL", "allow this CORS origin (repeatable; \"*\" allows all)", take_origin, 0, 0,
+     0},
+    {"url", "URL", "URL of the Redis server", take_url, 0, 0, 0},
+    {"config", "FILE", "read bus settings from FILE (key = value lines)", take_file, 0, 0, 0},
+    {"set", "KEY=VALUE", "set one bus setting", take_set, 0, 0, 0},
+    {"clients", "N", "maximum WebSocket and SSE clients (default 10000)", take_number, AT(clients),
+     1, 1000000},
+    {"subscriptions", "N", "maximum subscriptions per client (default 100)", take_number,
+     AT(subscriptions), 1, 100000},
+    {"queue-events", "N", "maximum queued messages per client (default 256)", take_number,
      AT(queue_events), 2, 65536},
-    {"queue-bytes", "SIZE", "and their size (1MiB)", take_number, AT(queue_bytes), 1024, INT_MAX},
-    {"body-bytes", "SIZE", "largest body of a request (1MiB)", take_number, AT(body_bytes), 64,
-     INT_MAX},
-    {"slow", "SECONDS", "a client that reads nothing for so long is closed (10)", take_seconds,
+    {"queue-bytes", "SIZE", "maximum queued bytes per client (default 1MiB)", take_number,
+     AT(queue_bytes), 1024, INT_MAX},
+    {"body-bytes", "SIZE", "maximum size of a request body (default 1MiB)", take_number,
+     AT(body_bytes), 64, INT_MAX},
+    {"slow", "SECONDS", "disconnect a client that stalls this long (default 10)", take_seconds,
      AT(slow_ms), 100, 3600000},
-    {"drain", "SECONDS", "how long to wait for clients and Redis at the end (5)", take_seconds,
-     AT(drain_ms), 0, 3600000},
+    {"drain", "SECONDS", "time limit for graceful shutdown (default 5)", take_seconds, AT(drain_ms),
+     0, 3600000},
 };
 enum { OPTIONS = sizeof options / sizeof options[0] };
 
 static void print_help(void)
 {
     printf("usage: evbus-gateway [OPTION]...\n\n"
-           "Serves a libevbus event bus over HTTP, WebSocket and Server-Sent Events.\n\n");
+           "Serve a libevbus event bus over HTTP, WebSocket and Server-Sent Events.\n\n");
     for (size_t i = 0; i < OPTIONS; i++) {
         char words[40];
         snprintf(words, sizeof words, "--%s %s", options[i].name, options[i].value);
         printf("  %-24s %s\n", words, options[i].help);
     }
     printf("  %-24s %s\n  %-24s %s\n  %-24s %s\n", "--quiet", "print only warnings and errors",
-           "--help", "this text", "--version", "version");
-    printf("\nThe environment may name the Redis server, too: see evbus_config(5).\n");
+           "--help", "print this help", "--version", "print the version");
+    printf("\n"
+           "Bus settings also come from the environment: see evbus_config(5). The gateway is\n"
+           "a service: give it the same history.* settings as your other services, and an\n"
+           "outbox.file of its own, if any.\n");
 }
 
 /* NULL: there is none, which has been said. */
@@ -196,7 +202,7 @@ static const struct option *find_option(const char *word, size_t length)
     for (size_t i = 0; i < OPTIONS; i++)
         if (strlen(options[i].name) == length && memcmp(options[i].name, word, length) == 0)
             return &options[i];
-    fprintf(stderr, "evbus-gateway: there is no option --%.*s: try --help\n", (int)length, word);
+    fprintf(stderr, "evbus-gateway: unknown option --%.*s: try --help\n", (int)length, word);
     return NULL;
 }
 
@@ -256,7 +262,7 @@ static int check(const struct settings *settings)
     if (!settings->tokens && !settings_are_local(settings)) {
         fprintf(stderr,
                 "evbus-gateway: --listen %s would let everyone publish and read: "
-                "say with --tokens who may, or listen on 127.0.0.1\n",
+                "restrict access with --tokens, or listen on 127.0.0.1\n",
                 settings->address[0] ? settings->address : "(all addresses)");
         return EXIT_USAGE;
     }
@@ -298,7 +304,8 @@ int settings_parse(struct settings *settings, int argc, char **argv)
         else
             taken = 0;
         if (!taken && strncmp(argv[i], "--", 2) != 0)
-            fprintf(stderr, "evbus-gateway: \"%s\" is no option: try --help\n", shown(argv[i]));
+            fprintf(stderr, "evbus-gateway: unexpected argument \"%s\": try --help\n",
+                    shown(argv[i]));
         if (!taken)
             return EXIT_USAGE;
     }

@@ -607,7 +607,7 @@ START_TEST(does_not_start_unsafely)
                      write_tokens("operator-1234567 read,write\n"), NULL);
     refuses_to_start("there is no token", "--tokens", write_tokens("# none\n"), NULL);
     refuses_to_start("both --cert and --key", "--cert", "file", NULL);
-    refuses_to_start("no option --nothing", "--nothing", NULL);
+    refuses_to_start("unknown option --nothing", "--nothing", NULL);
     refuses_to_start("from 1 to", "--clients", "0", NULL);
 }
 END_TEST

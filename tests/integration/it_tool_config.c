@@ -324,7 +324,7 @@ START_TEST(wrong_words)
     contains(program->err, "evbus help config");
     program_free(program);
     program = run(2, "config", "dump", "outbox.full", NULL);
-    contains(program->err, "one word too many: \"outbox.full\"");
+    contains(program->err, "unexpected argument \"outbox.full\"");
     program_free(program);
     program = run(2, "config", "-X", "outbox.evnts=1", NULL);
     contains(program->err, "outbox.events");

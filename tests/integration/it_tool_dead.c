@@ -132,11 +132,11 @@ END_TEST
 static const struct {
     const char *words[4], *says;
 } wrong[] = {
-    {{"dead"}, "wants a verb"},
-    {{"dead", "find"}, "dead has no \"find\""},
-    {{"dead", "show"}, "dead show wants an ID"},
-    {{"dead", "retry", "--all"}, "--all of which?"},
-    {{"dead", "drop", "--all", "x"}, "--all, or the ID"},
+    {{"dead"}, "requires a subcommand"},
+    {{"dead", "find"}, "unknown subcommand \"find\""},
+    {{"dead", "show"}, "dead show requires an ID"},
+    {{"dead", "retry", "--all"}, "--all requires"},
+    {{"dead", "drop", "--all", "x"}, "combined with an ID"},
     {{"dead", "list", "--limit", "x"}, "limit"},
     {{"dead", "list", "a..b"}, "empty word"},
     {{"groups", "a", "b"}, "takes one TYPE"},

@@ -169,7 +169,7 @@ END_TEST
 static const struct {
     const char *words[6], *says;
 } wrong[] = {
-    {{"history", "task.*"}, "history takes no \"task.*\": --type task.*"},
+    {{"history", "task.*"}, "unexpected argument \"task.*\": did you mean --type task.*"},
     {{"history", "--limit", "0"}, "limit: \"0\" is not a whole number from 1 to 100000"},
     {{"history", "--since", "soon"}, "since: \"soon\" is no point in history"},
     {{"history", "--type", "a..b"}, "empty word"},

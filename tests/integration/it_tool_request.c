@@ -226,14 +226,14 @@ END_TEST
 static const struct {
     const char *words[6], *says;
 } wrong[] = {
-    {{"request"}, "request wants a TYPE"},
-    {{"request", "a", "{", "}"}, "one word too many: \"}\""},
+    {{"request"}, "request requires a TYPE"},
+    {{"request", "a", "{", "}"}, "unexpected argument \"}\""},
     {{"request", "a..b"}, "empty word"},
     {{"request", "-W", "0", "a"}, "is too short"},
-    {{"request", "--attr", "x", "a"}, "--attr wants KEY=VALUE"},
+    {{"request", "--attr", "x", "a"}, "--attr requires KEY=VALUE"},
     {{"request", "--exec", "true", "a"}, "unknown flag --exec"},
-    {{"reply", "a"}, "reply wants --exec CMD"},
-    {{"reply", "--exec", "true"}, "reply wants a PATTERN"},
+    {{"reply", "a"}, "reply requires --exec CMD"},
+    {{"reply", "--exec", "true"}, "reply requires a PATTERN"},
     {{"reply", "--exec", "true", "--type", "a..b", "x"}, "empty word"},
     {{"reply", "--exec", "true", "a..b"}, "empty word"},
     {{"sub", "--type", "a", "x"}, "unknown flag --type"},
@@ -252,7 +252,7 @@ START_TEST(wrong_command_lines)
     contains(program->out, "--exec CMD");
     program_free(program);
     program = run(0, "request", "--help", NULL);
-    contains(program->out, "Exit 5");
+    contains(program->out, "5 no responder");
     program_free(program);
 }
 END_TEST

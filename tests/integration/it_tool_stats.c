@@ -70,7 +70,7 @@ START_TEST(stats)
     bus_end(bus);
     expect(run(3, "stats", address, NULL), "http.listen");
     expect(run(2, "stats", NULL), "http.listen");
-    expect(run(3, "stats", "no-port", NULL), "no address and port");
+    expect(run(3, "stats", "no-port", NULL), "not an address and port");
 }
 END_TEST
 
@@ -85,7 +85,7 @@ START_TEST(bench)
                   program->out);
     json_decref(json);
     program_free(program);
-    expect(run(2, "bench", "--events", "0", NULL), "no number");
+    expect(run(2, "bench", "--events", "0", NULL), "not a number");
 }
 END_TEST
 
