@@ -16,8 +16,8 @@
 enum { DAY_MS = 86400000, READ_BYTES = 1 << 20, LETTERS_LOOK = 1024 };
 enum { GUEST_IDLE_MS = DAY_MS / 2 }; /* guest.lua takes a longer expiry for a service's */
 
-static const char *const roles[] = {
-    [EVB_ROLE_SERVICE] = "service", [EVB_ROLE_GUEST] = "guest", [EVB_ROLE_OBSERVER] = "observer"};
+/* The last argument of fence.lua and read.lua; a service leaves it out. */
+static const char *const roles[] = {[EVB_ROLE_GUEST] = "guest", [EVB_ROLE_OBSERVER] = "observer"};
 
 static const struct {
     const char *kind, *tail; /* the tag stands between them */
@@ -363,7 +363,8 @@ bool evb_stream_fence(struct evb_stream *stream, struct evb_asks *asks, const ch
                            EVB_NUMBER(stream->idle_ms),
                            roles[stream->set.role]};
     stream->asked_ms = evb_clock_mono_ms();
-    return evb_asks_call(asks, EVB_SCRIPT_FENCE, words, EVB_COUNT(words), fn, user);
+    size_t count = EVB_COUNT(words) - !roles[stream->set.role];
+    return evb_asks_call(asks, EVB_SCRIPT_FENCE, words, count, fn, user);
 }
 
 static bool is_text(const struct evb_reply *reply)
@@ -435,7 +436,8 @@ bool evb_stream_read(struct evb_stream *stream, struct evb_asks *asks, const cha
                            EVB_NUMBER(most),
                            EVB_NUMBER(READ_BYTES),
                            roles[stream->set.role]};
-    return evb_asks_call(asks, EVB_SCRIPT_READ, words, EVB_COUNT(words), fn, user);
+    size_t count = EVB_COUNT(words) - !roles[stream->set.role];
+    return evb_asks_call(asks, EVB_SCRIPT_READ, words, count, fn, user);
 }
 
 bool evb_stream_letters(struct evb_stream *stream, struct evb_asks *asks,

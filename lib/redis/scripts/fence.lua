@@ -1,7 +1,7 @@
 -- Publishes a fence and tells what the history has.
 --
 -- KEYS   stream, state, latest of each channel
--- ARGV   channel, text, oldest age (ms), time to live of idle keys (ms), bus.role
+-- ARGV   channel, text, oldest age (ms), time to live of idle keys (ms), optional bus.role
 -- reply  {receivers or why it was refused, epoch, last position, first position or "", length or -1
 --        (no stream), server's time (ms), entries before this stream was made, position of the
 --        newest entry that was trimmed: its time may be that of the entry behind it}

@@ -2,7 +2,7 @@
 --
 -- KEYS   stream, state
 -- ARGV   position to begin with, -1 (back) or 1, position to end with, most entries, most bytes,
---        bus.role
+--        optional bus.role
 -- reply  {"more" or "end", epoch, last position, entries before this stream was made (only where
 --        the first entry is not the next), position, channel, envelope, position, ...}
 --        Reading back, the three after the first are empty.
