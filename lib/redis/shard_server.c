@@ -2,6 +2,7 @@
  * of a Redis Cluster, what it lacks of the events that were acknowledged, which commands it does
  * not have. Loop only. */
 #include "config/acl.h"
+#include "config/config.h"
 #include "redis/shard.h"
 #include <evbus.h>
 #include <stdio.h>
@@ -114,7 +115,9 @@ static void ask_partitions(struct evb_redis *redis)
     struct evb_buf key;
     evb_buf_init(&key);
     evb_buf_printf(&key, "%s:partitions", redis->stream.keys[EVB_KEY_STREAM]);
-    const char *words[] = {"SET", key.data, EVB_NUMBER(EVB_RIDERS), "NX", "GET", NULL};
+    const char *claim[] = {"SET", key.data, EVB_NUMBER(EVB_RIDERS), "NX", "GET", NULL};
+    const char *look[] = {"GET", key.data, NULL}; /* only a service leaves a permanent key */
+    const char **words = redis->stream.set.role == EVB_ROLE_SERVICE ? claim : look;
     redis->cluster = EVB_CLUSTER_ASKED;
     if (key.failed)
         redis->publisher.gate.error = evb_gate_no_memory;

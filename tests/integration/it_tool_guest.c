@@ -1,5 +1,6 @@
 /* it_tool_guest.c - the evbus tool leaves the history, keys and outbox file of services alone. */
 #include "harness/bus.h"
+#include "harness/cluster.h"
 #include "harness/program.h"
 #include "harness/suite.h"
 #include "harness/until.h"
@@ -299,20 +300,45 @@ START_TEST(dead_drop_keeps_the_expiry_of_settled_letters)
 }
 END_TEST
 
-/* Also for a user without permission for PTTL. */
-START_TEST(own_keys_expire_within_a_day)
+/* Every key must expire within a day. Returns how many there are. */
+static int count_expiring_keys(void)
 {
-    server_command(server, "ACL SETUSER tool on >secret ~* &* +@all %s", _i ? "-pttl" : "+pttl");
-    RUN("--user", "tool", "-a", "secret", "pub", "a.b");
-    RUN("--user", "tool", "-a", "secret", "pub", "a.b");
     char *keys = server_text(server, "KEYS *"), *rest = NULL;
     int count = 0;
     for (char *key = strtok_r(keys, "\n", &rest); key; key = strtok_r(NULL, "\n", &rest), count++) {
         long long left = server_command(server, "PTTL %s", key);
         ck_assert_msg(left > 11 * HOUR_MS && left <= DAY_MS, "%s expires in %lld ms", key, left);
     }
-    ck_assert_int_eq(count, 5); /* stream, state, latest, and a mark for each run */
     free(keys);
+    return count;
+}
+
+/* Also for a user without permission for PTTL. */
+START_TEST(own_keys_expire_within_a_day)
+{
+    server_command(server, "ACL SETUSER tool on >secret ~* &* +@all %s", _i ? "-pttl" : "+pttl");
+    RUN("--user", "tool", "-a", "secret", "pub", "a.b");
+    RUN("--user", "tool", "-a", "secret", "pub", "a.b");
+    ck_assert_int_eq(count_expiring_keys(), 5); /* stream, state, latest, and a mark for each run */
+}
+END_TEST
+
+START_TEST(cluster_gets_no_permanent_keys)
+{
+    struct cluster cluster;
+    char nodes[64];
+    server_free(server);
+    cluster_start(&cluster, 1, false);
+    server = cluster.node[0];
+    snprintf(nodes, sizeof nodes, "cluster.nodes=127.0.0.1:%d", server->port);
+    static const char *const commands[] = {"health", "doctor", "history", "groups"};
+    for (size_t i = 0; i < sizeof commands / sizeof commands[0]; i++)
+        RUN("-X", "redis.path=", "-X", nodes, commands[i]);
+    ck_assert_int_eq(server_command(server, "DBSIZE"), 0);
+    RUN("-X", "redis.path=", "-X", nodes, "pub", "a.b");
+    ck_assert_int_gt(count_expiring_keys(), 0);
+    cluster_free(&cluster);
+    server = server_plan(false, NULL);
 }
 END_TEST
 
@@ -383,6 +409,7 @@ int main(int argc, char **argv)
     tcase_add_test(tests, new_stream_expires_with_the_state);
     tcase_add_test(tests, dead_drop_keeps_the_expiry_of_settled_letters);
     tcase_add_loop_test(tests, own_keys_expire_within_a_day, 0, 2);
+    tcase_add_test(tests, cluster_gets_no_permanent_keys);
     tcase_add_test(tests, bench_has_a_history_of_its_own);
     tcase_add_loop_test(tests, outbox_file_stays_with_its_service, 0, 4);
     suite_add_tcase(suite, tests);
