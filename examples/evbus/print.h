@@ -14,11 +14,11 @@ int print_width(void);                                       /* of the terminal;
 void print_cut(FILE *out, const char *format, evbus_event *event, int width, bool pad);
 /* For somebody who watches: local time, source, type and as much of the data as fits. */
 void print_watched(FILE *out, evbus_event *event, int width, bool colour);
-void print_json(FILE *out, evbus_event *event);              /* its envelope */
+void print_json(FILE *out, evbus_event *event); /* its envelope */
 /* JSON that was written elsewhere, and a line end: nothing in it drives a terminal. */
 void print_json_text(FILE *out, const char *json);
-void print_text(FILE *out, const char *text);                /* the same for words; "-" for none */
-const char *print_origin(const evbus_event *event);          /* "local", "redis" */
+void print_text(FILE *out, const char *text);       /* the same for words; "-" for none */
+const char *print_origin(const evbus_event *event); /* "local", "redis" */
 
 int print_text_width(const char *text); /* how many characters print_text() writes */
 /* print_text() as a table's cell: padded to `width`, then two spaces. */

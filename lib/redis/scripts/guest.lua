@@ -10,13 +10,13 @@
 local function as_guest(lifetime)
   local left = redis.pcall('PTTL', state)
   if left == -2 then left = redis.pcall('PTTL', stream) end
-  local known = type(left) == 'number'
+  local known, least = type(left) == 'number', tonumber(lifetime)
   local function extend(key)
     if not known then -- these options exist since Redis 7.0
       redis.pcall('PEXPIRE', key, lifetime, 'NX')
       redis.pcall('PEXPIRE', key, lifetime, 'GT')
-    elseif left ~= -1 and (tonumber(redis.pcall('PTTL', key)) or math.huge) < tonumber(lifetime) then
-      redis.pcall('PEXPIRE', key, string.format('%.0f', math.max(left, tonumber(lifetime))))
+    elseif left ~= -1 and (tonumber(redis.pcall('PTTL', key)) or math.huge) < least then
+      redis.pcall('PEXPIRE', key, string.format('%.0f', math.max(left, least)))
     end
   end
   return not known or left == -1 or left > 43200000, function()
