@@ -1,7 +1,7 @@
 # libevbus. `make help` lists the targets. The order of SRC is the layering of the house: a file includes
 # only headers of files that stand before it (make check-structure), and it is the order to read them in.
 
-SRC := $(addprefix lib/base/, err.c alloc.c pool.c clock.c fork.c ending.c rand.c buf.c json.c json_path.c log.c map.c \
+SRC := $(addprefix lib/base/, ascii.c err.c alloc.c pool.c clock.c fork.c ending.c rand.c buf.c json.c json_path.c log.c map.c \
 		pending.c histogram.c metrics.c thread.c loop.c timer.c wait.c workers.c ahead.c) \
 	$(addprefix lib/event/, match.c position.c event.c codec_scan.c codec_cloud.c codec_write.c codec_own.c codec.c bundle.c seen.c) \
 	$(addprefix lib/config/, acl.c option.c moment.c encoding.c url.c hosts.c config.c form.c config_load.c) \

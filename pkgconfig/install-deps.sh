@@ -74,6 +74,9 @@ has_lua() {
 	return 1
 }
 
+# A test compiles a locale of its own from them. Only glibc has such locales.
+has_locale_sources() { ! getconf GNU_LIBC_VERSION || test -e /usr/share/i18n/locales/tr_TR; }
+
 has_browser() { command -v chromium || command -v chromium-browser || command -v google-chrome; }
 
 # need PACKAGE PROBE...: PACKAGE, by its Debian name, is what makes PROBE succeed.
@@ -103,6 +106,7 @@ find_missing() {
 	need python3 command -v python3
 	need python3-redis imports_redis
 	need mandoc command -v mandoc
+	need locales has_locale_sources
 	if $all; then
 		need clang command -v clang
 		need libclang-rt-dev sanitizes clang
@@ -169,7 +173,7 @@ other_system() {
 	if command -v dnf; then
 		set -- "dnf install gcc gcc-c++ make pkgconf-pkg-config libevent-devel jansson-devel openssl" \
 			"openssl-devel hiredis-devel check-devel compat-lua-devel valkey valkey-compat-redis python3" \
-			"python3-redis mandoc"
+			"python3-redis mandoc glibc-locale-source"
 		heavy="$heavy libasan libubsan libtsan libwebsockets-devel glibc-devel.i686 musl-gcc python3-pyyaml /usr/bin/promtool golang$redigo"
 		heavy="$heavy cargo rust clippy rustfmt bindgen-cli luajit lua-cjson luarocks doctest-devel python3-mypy black python3-cffi"
 	elif command -v apk; then

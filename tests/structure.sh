@@ -42,6 +42,10 @@ nothing_forbidden() { # what a library has no business calling
         grep -vE '^[^:]+:[0-9]+: ?(\*|/\*)'
 }
 
+nothing_by_locale() { # base/ascii.h has what to use instead
+    ! grep -nE '(^|[^_[:alnum:]>.])(strn?casecmp|strcasestr|tolower|toupper|isalpha|isalnum|strtod|strtof|atof|strftime)\(' "${files[@]}"
+}
+
 lint_manual() { # style remarks are about pages that are not installed yet
     ! mandoc -Tlint -W warning man/*.[0-9] 2>&1 | grep .
 }
@@ -84,5 +88,6 @@ check 'exports are what the headers declare' exports
 check 'no writable globals but those of tests/globals.txt' writable_globals
 check 'each of them says why' globals_explained
 check 'no call that a library must not make' nothing_forbidden
+check 'no call that depends on the locale' nothing_by_locale
 check 'the manual is lint-clean' lint_manual
 summary

@@ -1,9 +1,9 @@
 /* buf.c - a growing byte buffer. One owner. */
 #include "base/buf.h"
 #include "base/alloc.h"
+#include "base/ascii.h"
 #include <stdarg.h>
 #include <stdint.h>
-#include <stdio.h>
 #include <string.h>
 
 void evb_buf_init(struct evb_buf *buf)
@@ -64,12 +64,12 @@ void evb_buf_printf(struct evb_buf *buf, const char *format, ...)
     va_list args, again;
     va_start(args, format);
     va_copy(again, args);
-    int n = vsnprintf(NULL, 0, format, args);
+    int n = evb_ascii_vformat(NULL, 0, format, args);
     va_end(args);
     if (n < 0)
         buf->failed = true;
     else if (evb_buf_reserve(buf, (size_t)n)) {
-        vsnprintf(buf->data + buf->length, (size_t)n + 1, format, again);
+        evb_ascii_vformat(buf->data + buf->length, (size_t)n + 1, format, again);
         buf->length += (size_t)n;
     }
     va_end(again);

@@ -1,6 +1,7 @@
 /* log.c - lines go to the caller's function, or nowhere. Any thread. */
 #include "base/log.h"
 #include "base/alloc.h"
+#include "base/ascii.h"
 #include "base/clock.h"
 #include "base/err.h"
 #include "base/json.h"
@@ -78,7 +79,7 @@ void evb_log(struct evb_log *log, int level, const char *format, ...)
     int n = snprintf(line, sizeof line, "%s: ", log->name);
     va_list args;
     va_start(args, format);
-    vsnprintf(line + n, sizeof line - (size_t)n, format, args);
+    evb_ascii_vformat(line + n, sizeof line - (size_t)n, format, args);
     va_end(args);
     evb_text_tame(line); /* words of peers must not forge lines, nor drive a terminal */
     calling++;

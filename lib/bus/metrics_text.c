@@ -2,6 +2,7 @@
  * (prometheus.io/docs/instrumenting/exposition_formats). Any thread. */
 #include "bus/metrics_text.h"
 #include "base/alloc.h"
+#include "base/ascii.h"
 #include "base/err.h"
 #include "bus/feature.h"
 #include "bus/subscribe.h"
@@ -350,7 +351,7 @@ static void write_histogram(struct writer *writer, const char *metric, const cha
         char bound[32] = "+Inf";
         count += atomic_load(&histogram->count[i]);
         if (i < EVB_BUCKETS)
-            snprintf(bound, sizeof bound, "%g", (double)evb_bucket_us[i] / 1e6);
+            evb_ascii_format(bound, sizeof bound, "%g", (double)evb_bucket_us[i] / 1e6);
         snprintf(with_bound, sizeof with_bound, "%s%sle=\"%s\"", label, label[0] ? "," : "", bound);
         write_sample(writer, name, bus, with_bound);
         evb_buf_printf(&writer->out, "%lld\n", (long long)count);

@@ -1,7 +1,7 @@
 /* acl.c - rights and commands by name. */
 #include "config/acl.h"
+#include "base/ascii.h"
 #include "base/buf.h"
-#include <ctype.h>
 #include <string.h>
 
 /* The server itself; its scripts: "Unknown Redis command called from script", where others put
@@ -17,8 +17,8 @@ void evb_acl_unknown(const char *error, char name[32])
     const char *at = strstr(error, "unknown command");
     size_t length = 0;
     at = at ? strpbrk(at, "'`") : NULL;
-    while (at && length < 31 && isalpha((unsigned char)at[length + 1])) {
-        name[length] = (char)toupper((unsigned char)at[length + 1]);
+    while (at && length < 31 && evb_ascii_is_letter(at[length + 1])) {
+        name[length] = evb_ascii_upper(at[length + 1]);
         length++;
     }
     name[length] = '\0';
@@ -61,7 +61,7 @@ static void add_rule(struct evb_buf *out, const struct evb_need *need)
 static void add_command(struct evb_buf *out, const char *command)
 {
     for (; *command; command++)
-        evb_buf_char(out, *command == '|' ? ' ' : (char)toupper((unsigned char)*command));
+        evb_buf_char(out, *command == '|' ? ' ' : evb_ascii_upper(*command));
 }
 
 void evb_acl_name(char *out, size_t room, const struct evb_need *need)

@@ -6,11 +6,11 @@
  */
 #include "local/lanes.h"
 #include "base/alloc.h"
+#include "base/ascii.h"
 #include "base/err.h"
 #include "base/map.h"
 #include "config/config.h"
 #include <string.h>
-#include <strings.h>
 
 enum { SLAB_ITEMS = 28 /* two KiB */, BUCKETS = 16 };
 
@@ -64,10 +64,10 @@ static int read_key(struct evb_lanes *lanes, const char *key)
         lanes->key_of = of_type;
         return 0;
     }
-    if (strncasecmp(key, attr_prefix, sizeof attr_prefix - 1) == 0)
+    if (evb_ascii_equal_n(key, attr_prefix, sizeof attr_prefix - 1))
         return read_attr(lanes, key + sizeof attr_prefix - 1);
     for (size_t i = 0; i < EVB_COUNT(keys); i++)
-        if (strcasecmp(key, keys[i].name) == 0) {
+        if (evb_ascii_equal(key, keys[i].name)) {
             lanes->key_of = keys[i].key_of;
             return 0;
         }

@@ -1,0 +1,36 @@
+/* ascii.c - case and number formats that do not depend on the program's locale. Any thread. */
+#include "base/ascii.h"
+#include <locale.h>
+#include <stdint.h>
+#include <stdio.h>
+
+bool evb_ascii_equal(const char *a, const char *b)
+{
+    return evb_ascii_equal_n(a, b, SIZE_MAX);
+}
+
+bool evb_ascii_equal_n(const char *a, const char *b, size_t length)
+{
+    for (size_t i = 0; i < length && (a[i] || b[i]); i++)
+        if (evb_ascii_lower(a[i]) != evb_ascii_lower(b[i]))
+            return false;
+    return true;
+}
+
+/* The locale "C" is built in, not allocated, and uselocale(3) affects only this thread. */
+int evb_ascii_vformat(char *out, size_t room, const char *format, va_list args)
+{
+    locale_t before = uselocale(newlocale(LC_ALL_MASK, "C", (locale_t)0));
+    int length = vsnprintf(out, room, format, args);
+    uselocale(before);
+    return length;
+}
+
+int evb_ascii_format(char *out, size_t room, const char *format, ...)
+{
+    va_list args;
+    va_start(args, format);
+    int length = evb_ascii_vformat(out, room, format, args);
+    va_end(args);
+    return length;
+}
