@@ -201,10 +201,10 @@ static inline const char *digits_end(const char *p, const char *end)
 /* RFC 8259 section 6, of any size. */
 static const char *number_end(const char *p, const char *end, struct fault *fault)
 {
-    const char *first = p += p < end && *p == '-';
+    const char *begin = p, *first = p += p < end && *p == '-';
     p = digits_end(p, end);
     if (p == first || (*first == '0' && p - first > 1))
-        return fail(fault, first, "bad number");
+        return fail(fault, first, p == begin ? "not a JSON value" : "bad number");
     if (p < end && *p == '.') {
         first = ++p;
         p = digits_end(p, end);

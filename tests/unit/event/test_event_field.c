@@ -104,7 +104,7 @@ static const struct {
     {"{\"a\":1}]", "a", EVBUS_EPARSE, "data is not JSON: more behind the value at byte 7"},
     {"{\"a\":1,\"b\":\"\\", "a", EVBUS_EPARSE,
      "data is not JSON: bad escape in a string at byte 12"},
-    {"{\"a\":[1,}", "a.0", EVBUS_EPARSE, "data is not JSON: bad number at byte 8"},
+    {"{\"a\":[1,}", "a.0", EVBUS_EPARSE, "data is not JSON: not a JSON value at byte 8"},
     {"", "a", EVBUS_EPARSE, "data is not JSON: a value is missing at byte 0"},
 };
 
