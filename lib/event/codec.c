@@ -448,6 +448,7 @@ static int take_envelope(struct evb_scan *scan)
     struct evb_scan_value *slots = scan->slots;
     evbus_event *event = scan->event;
     int error = 0;
+    event->cloud = scan->cloud;
     if (slots[EVB_SLOT_ID].kind && slots[EVB_SLOT_TYPE].kind && !slots[EVB_SLOT_EVENT_ID].kind)
         error = take_text(scan, EVB_SLOT_ID, &event->id);
     else
@@ -504,6 +505,7 @@ static int read_object(struct evb_scan *scan)
         return 0;
     scan_start(scan);
     int error = evb_scan_object(scan);
+    error = error ? error : evb_scan_cloud(scan);
     scan->broken = error != 0;
     if (!error && !scan->typed)
         error = take_type(scan);

@@ -84,6 +84,9 @@ enum {
  * and known ones that do not say here what they say in a bus's envelope, such as a node that is no
  * evbus node's, or a type that is not the channel's.
  *
+ * In a CloudEvent (specversion, id and type) timestamp, ttl, payload, metadata and eventId are
+ * extension attributes, unless they are objects or arrays.
+ *
  * replyTo makes a request, inReplyTo a reply; deadline counts beside the one, error beside the
  * other. Elsewhere, or where they cannot be what they say, they are as unknown keys.
  */

@@ -5,9 +5,11 @@
  * What the specification has no attribute for stands in extension attributes. Their names have
  * lower-case letters and digits alone, and their values are texts without control characters,
  * booleans and 32-bit integers. Other attributes of an event go together into one, evbusattrs, as
- * an object inside a string; a source that is no URI reference stands as it is in evbussource.
+ * an object inside a string. So do a subject, dataschema or datacontenttype that the specification
+ * does not allow. A source that is no URI reference stands as it is in evbussource.
  */
 #include "event/codec_cloud.h"
+#include "base/ascii.h"
 #include "base/json.h"
 #include "event/codec_scan.h"
 #include <ctype.h>
@@ -26,11 +28,6 @@ static void put_pair(struct evb_buf *out, const char *key, struct evb_text value
 
 /* ---- the source ---- */
 
-static bool is_letter(char c)
-{
-    return (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z');
-}
-
 static bool is_digit(char c)
 {
     return c >= '0' && c <= '9';
@@ -40,9 +37,9 @@ static bool is_digit(char c)
 static bool has_good_scheme(const char *text)
 {
     size_t end = strcspn(text, ":/?#");
-    bool good = text[end] != ':' || is_letter(*text);
+    bool good = text[end] != ':' || evb_ascii_is_letter(*text);
     for (size_t i = 1; i < end && text[end] == ':' && good; i++)
-        good = is_letter(text[i]) || is_digit(text[i]) || strchr("+-.", text[i]);
+        good = evb_ascii_is_letter(text[i]) || is_digit(text[i]) || strchr("+-.", text[i]);
     return good;
 }
 
@@ -52,8 +49,9 @@ static bool is_uri_reference(const char *text)
     if (!*text || !has_good_scheme(text) || (fragment && strchr(fragment + 1, '#')))
         return false;
     for (const char *p = text; *p; p++)
-        if (*p == '%' ? !isxdigit((unsigned char)p[1]) || !isxdigit((unsigned char)p[2])
-                      : !is_letter(*p) && !is_digit(*p) && !strchr("-._~:/?#@!$&'()*+,;=", *p))
+        if (*p == '%'
+                ? !isxdigit((unsigned char)p[1]) || !isxdigit((unsigned char)p[2])
+                : !evb_ascii_is_letter(*p) && !is_digit(*p) && !strchr("-._~:/?#@!$&'()*+,;=", *p))
             return false;
     return true;
 }
@@ -61,7 +59,7 @@ static bool is_uri_reference(const char *text)
 static void put_encoded(struct evb_buf *out, const char *text)
 {
     for (; *text; text++)
-        if (is_letter(*text) || is_digit(*text) || strchr("-._~/", *text))
+        if (evb_ascii_is_letter(*text) || is_digit(*text) || strchr("-._~/", *text))
             evb_buf_char(out, *text);
         else
             evb_buf_printf(out, "%%%02X", (unsigned char)*text);
@@ -110,13 +108,52 @@ static bool is_printable(struct evb_text text)
     return text.length > 0;
 }
 
-static bool is_extension(const struct evb_attr *attr)
+static bool is_absolute_uri(const char *text)
 {
-    const char *value = attr->value.ptr;
+    return is_uri_reference(text) && text[strcspn(text, ":/?#")] == ':';
+}
+
+/* RFC 2045 section 5.1. */
+static size_t token_length(const char *text)
+{
+    size_t n = 0;
+    while (text[n] > ' ' && text[n] < 0x7f && !strchr("()<>@,;:\\\"/[]?=", text[n]))
+        n++;
+    return n;
+}
+
+/* The JSON format, section 3.1: unless the media type is JSON, `data` must be a string. */
+static bool is_content_type_of(const evbus_event *event, const char *text)
+{
+    size_t type = token_length(text);
+    size_t subtype = type && text[type] == '/' ? token_length(text + type + 1) : 0;
+    if (!subtype)
+        return false;
+    const char *end = text + type + 1 + subtype, *rest = end + strspn(end, " ");
+    if (*rest && *rest != ';')
+        return false;
+    if (subtype >= 4 &&
+        (evb_ascii_equal_n(end - 5, "/json", 5) || evb_ascii_equal_n(end - 5, "+json", 5)))
+        return true;
+    const char *data = event->data.ptr;
+    return !data || !event->is_json || *evb_json_space(data, data + event->data.length) == '"';
+}
+
+/* Can it be an attribute of the CloudEvent? The specification gives three names a type. */
+static bool is_attribute(const evbus_event *event, const struct evb_attr *attr)
+{
+    const char *name = attr->name.ptr, *value = attr->value.ptr;
     if (!is_extension_name(attr->name))
         return false;
+    bool is_string = !attr->is_json && is_printable(attr->value);
+    if (!strcmp(name, "subject"))
+        return is_string;
+    if (!strcmp(name, "dataschema"))
+        return is_string && is_absolute_uri(value);
+    if (!strcmp(name, EVB_CONTENT_TYPE))
+        return is_string && is_content_type_of(event, value);
     return attr->is_json ? !strcmp(value, "true") || !strcmp(value, "false") || is_int32(value)
-                         : is_printable(attr->value);
+                         : is_string;
 }
 
 static void put_attr(struct evb_buf *out, const struct evb_attr *attr)
@@ -135,7 +172,7 @@ static void put_attrs(struct evb_buf *out, const evbus_event *event)
     evb_buf_init(&packed);
     for (uint32_t i = 0; i < event->attr_count; i++) {
         const struct evb_attr *attr = &event->attrs[i];
-        bool extension = is_extension(attr);
+        bool extension = is_attribute(event, attr);
         struct evb_buf *to = extension ? out : &packed;
         evb_buf_char(to, extension || packed.length ? ',' : '{');
         put_attr(to, attr);

@@ -1,9 +1,9 @@
 /* codec_scan.c - an envelope's members, by a table of the known keys. Called by codec.c. */
 #include "event/codec_scan.h"
+#include "base/ascii.h"
 #include "base/json.h"
 #include "base/list.h"
 #include <string.h>
-#include <strings.h>
 
 #define NAMED(text) text, sizeof text - 1
 
@@ -63,10 +63,10 @@ struct evb_text evb_scan_key(const struct evb_scan *scan, enum evb_scan_slot slo
 bool evb_scan_is_known(struct evb_text name)
 {
     const size_t own = sizeof EVB_OWN_KEY - 1;
-    if (name.length >= own && !strncasecmp(name.ptr, EVB_OWN_KEY, own))
+    if (name.length >= own && evb_ascii_equal_n(name.ptr, EVB_OWN_KEY, own))
         return true;
     for (size_t i = 0; i < EVB_COUNT(keys); i++)
-        if (keys[i].length == name.length && !strncasecmp(keys[i].name, name.ptr, name.length))
+        if (keys[i].length == name.length && evb_ascii_equal_n(keys[i].name, name.ptr, name.length))
             return true;
     return false;
 }
@@ -166,12 +166,23 @@ static size_t find_key(struct evb_scan *scan, const struct evb_scan_value *name)
     return EVB_COUNT(keys);
 }
 
+/* In a CloudEvent, is it a mere extension attribute? No extension is an object or an array. */
+static bool is_extension(size_t key, const struct evb_scan_value *value)
+{
+    static const char *const names[] = {"timestamp", "ttl",     "payload",
+                                        "metadata",  "eventId", "event_id"};
+    for (size_t i = 0; i < EVB_COUNT(names); i++)
+        if (strcmp(keys[key].name, names[i]) == 0)
+            return !(value->kind & (EVB_KIND_OBJECT | EVB_KIND_ARRAY));
+    return false;
+}
+
 /* A slot that another spelling of its name has taken stays as it is. */
 static void note(struct evb_scan *scan, size_t key, const struct evb_scan_value *name,
                  const struct evb_scan_value *value)
 {
     struct evb_scan_value *slot = key < EVB_COUNT(keys) ? &scan->slots[keys[key].slot] : NULL;
-    if (slot && (!slot->kind || slot->key == key)) {
+    if (slot && (!slot->kind || slot->key == key) && !(scan->cloud && is_extension(key, value))) {
         scan->twice = scan->twice || slot->kind;
         *slot = *value;
         slot->key = (unsigned char)key;
@@ -232,4 +243,26 @@ int evb_scan_object(struct evb_scan *scan)
     if (!error && skip_space(scan, scan->p) != scan->end)
         return evb_scan_fail(scan, "more behind the object");
     return error;
+}
+
+/* specversion may be the last key, so the rare event with such an extension is scanned twice. */
+int evb_scan_cloud(struct evb_scan *scan)
+{
+    static const enum evb_scan_slot shared[] = {EVB_SLOT_TIME, EVB_SLOT_TTL, EVB_SLOT_PAYLOAD,
+                                                EVB_SLOT_METADATA, EVB_SLOT_EVENT_ID};
+    bool again = false;
+    scan->cloud = scan->slots[EVB_SLOT_SPEC].kind == EVB_KIND_STRING &&
+                  scan->slots[EVB_SLOT_ID].kind && scan->slots[EVB_SLOT_TYPE].kind;
+    for (size_t i = 0; i < EVB_COUNT(shared) && scan->cloud && !again; i++) {
+        const struct evb_scan_value *value = &scan->slots[shared[i]];
+        again = value->kind && is_extension(value->key, value);
+    }
+    if (!again)
+        return 0;
+    memset(scan->slots, 0, sizeof scan->slots);
+    scan->p = scan->begin + 1;
+    scan->first = true;
+    scan->twice = scan->many = false;
+    scan->foreign_count = 0;
+    return evb_scan_object(scan);
 }

@@ -78,6 +78,7 @@ struct evb_scan {
     bool broken; /* the text is no JSON object */
     bool ours;   /* a bus has written it */
     bool typed;  /* the channel has the event's type */
+    bool cloud;  /* it is known to be a CloudEvent */
     bool many;   /* there were more unknown keys than EVB_ATTR_MAX */
     size_t next_key;
     size_t foreign_count;
@@ -87,6 +88,9 @@ struct evb_scan {
 
 /* Reads a whole object that fills begin..end: 0 with p behind it, or EVBUS_EPARSE. */
 int evb_scan_object(struct evb_scan *scan);
+/* After evb_scan_object(). If the object is a CloudEvent, keys that only other envelopes give a
+ * meaning become unknown keys: they are extension attributes. 0, or EVBUS_EPARSE. */
+int evb_scan_cloud(struct evb_scan *scan);
 /* The next member's name, p on its value: 1, 0 behind the object, or EVBUS_EPARSE. */
 int evb_scan_name(struct evb_scan *scan, struct evb_scan_value *name);
 int evb_scan_value(struct evb_scan *scan, struct evb_scan_value *value);

@@ -98,6 +98,7 @@ struct evbus_event {
     bool echo;                    /* of a received one: own, delivered here when published */
     bool bus_source;              /* source was not given, and is the bus's */
     bool later;                   /* it is published at its time, not now */
+    bool cloud;                   /* it was received as a CloudEvent */
     uint32_t type_hash;           /* 0: see evb_event_type_hash() */
     uint64_t seq;                 /* of a received event; 0: none */
     struct evb_position position; /* loop only; none without history */

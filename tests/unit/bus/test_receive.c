@@ -140,6 +140,34 @@ START_TEST(doubles_in_a_row)
 }
 END_TEST
 
+/* CloudEvents 1.0, "id": source and id together identify an event. */
+START_TEST(cloud_events_are_deduplicated_by_source_and_id)
+{
+    static const struct {
+        const char *source, *id;
+        int width; /* above 255 bytes a source is kept as an attribute */
+    } sent[] = {{"/a", "1", 0},   {"/b", "1", 0},   {"/a", "1", 0},
+                {"/a", "11", 0},  {"/a1", "1", 0},  {"/b", "1", 0},
+                {"/a", "1", 300}, {"/b", "1", 300}, {"/a", "1", 300}};
+    char text[500], source[400];
+    bus = open_on(true, NULL);
+    evbus_sub *sub = subscribe(">", NULL, "");
+    await_mode(EVBUS_MODE_HYBRID);
+    for (size_t i = 0; i < EVB_COUNT(sent); i++) {
+        snprintf(source, sizeof source, "%*s", sent[i].width, sent[i].source);
+        snprintf(text, sizeof text,
+                 "{\"specversion\":\"1.0\",\"type\":\"t\",\"source\":\"%s\",\"id\":\"%s\"}", source,
+                 sent[i].id);
+        scripted_publish(server, "evbus:events:t", text, strlen(text));
+    }
+    scripted_publish(server, "evbus:events:end", "{\"data\":1}", 10);
+    await("end ");
+    ck_assert_int_eq(evbus_stat(bus, "duplicates"), 3);
+    ck_assert_int_eq(evbus_stat(bus, "received"), 7);
+    evbus_unsubscribe(sub);
+}
+END_TEST
+
 int main(void)
 {
     Suite *suite = suite_create("receive");
@@ -152,5 +180,6 @@ int main(void)
     tcase_add_test(tests, own_mark);
     tcase_add_loop_test(tests, two_names_one_event, 0, 2);
     tcase_add_test(tests, doubles_in_a_row);
+    tcase_add_test(tests, cloud_events_are_deduplicated_by_source_and_id);
     return run(suite);
 }

@@ -176,6 +176,75 @@ START_TEST(cloud_event_is_good)
 }
 END_TEST
 
+static const struct {
+    const char *name, *value, *data;
+    bool is_attribute; /* of the CloudEvent; otherwise it is in evbusattrs */
+} typed[] = {
+    {"subject", "\"s\"", "{}", true},
+    {"subject", "5", "{}", false},
+    {"subject", "true", "{}", false},
+    {"dataschema", "\"https://example.com/a#b\"", "{}", true},
+    {"dataschema", "\"no uri\"", "{}", false},
+    {"dataschema", "\"/relative\"", "{}", false},
+    {"datacontenttype", "\"application/json\"", "{}", true},
+    {"datacontenttype", "\"Application/LD+JSON; charset=utf-8\"", "{}", true},
+    {"datacontenttype", "\"text/plain\"", "\"text\"", true},
+    {"datacontenttype", "\"text/plain\"", "{}", false},
+    {"datacontenttype", "\"application/jsonl\"", "1", false},
+    {"datacontenttype", "\"json\"", "\"text\"", false},
+    {"datacontenttype", "\"a b/c\"", "\"text\"", false},
+    {"datacontenttype", "7", "{}", false},
+};
+
+START_TEST(cloud_attributes_have_the_specified_types)
+{
+    evbus_event *event = evbus_event_new("task.created"), *back;
+    struct evb_buf out;
+    ck_assert_int_eq(evbus_event_set_attr_json(event, typed[_i].name, typed[_i].value), 0);
+    ck_assert_int_eq(evbus_event_set_json(event, typed[_i].data, strlen(typed[_i].data)), 0);
+    ck_assert_int_eq(evb_event_freeze(event, NODE, "billing"), 0);
+    json_t *json = write_form(&out, event, (struct evb_form){.cloud = true});
+    ck_assert_msg(!json_object_get(json, typed[_i].name) != typed[_i].is_attribute, "%s", out.data);
+    back = read_good(out.data);
+    event_equal(event, back);
+    evbus_event_unref(back);
+    json_decref(json);
+    evb_buf_fini(&out);
+    evbus_event_unref(event);
+}
+END_TEST
+
+#define CLOUD                                                                                      \
+    "\"specversion\":\"1.0\",\"type\":\"task.created\",\"source\":\"/a\",\"id\":\"a\","            \
+    "\"time\":\"2018-04-05T17:31:00Z\""
+
+/* Other envelopes give these names a meaning. */
+START_TEST(cloud_extensions_are_only_attributes)
+{
+    static const char *const names[] = {"timestamp", "metadata", "payload", "ttl", "eventId"};
+    const char *name = names[_i / 2];
+    char text[300];
+    snprintf(text, sizeof text, _i % 2 ? "{\"%s\":5," CLOUD "}" : "{" CLOUD ",\"%s\":5}", name);
+    evbus_event *event = read_good(text);
+    ck_assert_str_eq(evbus_event_id(event), "a");
+    ck_assert_str_eq(evbus_event_timestamp(event), "2018-04-05T17:31:00.000Z");
+    ck_assert_ptr_null(event->data.ptr);
+    ck_assert_int_eq(event->ttl_ms, 0);
+    ck_assert_uint_eq(event->attr_count, 1);
+    ck_assert_pstr_eq(evbus_event_attr(event, name), "5");
+    evbus_event_unref(event);
+}
+END_TEST
+
+/* No extension can be an object. */
+START_TEST(cloud_payload_object_is_the_data)
+{
+    evbus_event *event = read_good("{" CLOUD ",\"payload\":{\"a\":1}}");
+    ck_assert_pstr_eq(event->data.ptr, "{\"a\":1}");
+    evbus_event_unref(event);
+}
+END_TEST
+
 int main(void)
 {
     Suite *suite = suite_create("codec_form");
@@ -186,6 +255,9 @@ int main(void)
     tcase_add_test(tests, time_as_a_number);
     tcase_add_test(tests, attributes_beside_the_data);
     tcase_add_loop_test(tests, cloud_event_is_good, 0, SHAPES + 3);
+    tcase_add_loop_test(tests, cloud_attributes_have_the_specified_types, 0, (int)EVB_COUNT(typed));
+    tcase_add_loop_test(tests, cloud_extensions_are_only_attributes, 0, 10);
+    tcase_add_test(tests, cloud_payload_object_is_the_data);
     SRunner *runner = srunner_create(suite);
     srunner_run_all(runner, CK_NORMAL);
     int failed = srunner_ntests_failed(runner);
