@@ -466,8 +466,8 @@ static bool push(evbus_sub *sub, evbus_event *event, unsigned how)
     return !again && (!(how & (EVB_ALLOWED | EVB_WHEN_IDLE)) || dropped == 0);
 }
 
-/* What a step of the job hands over: a chunk; or one event, where the handler is known to be slow:
- * what is taken is handled, however long that takes. */
+/* What a step of the job hands over: a chunk; or one event, where the handler is known to be slow.
+ * What is taken is handled, if need be in several turns. */
 struct step {
     struct evb_chunk *chunk; /* NULL: the one */
     struct evb_fifo_item one;
@@ -478,12 +478,14 @@ struct step {
 /* Lock held. False: there is nothing. */
 static bool take_step(evbus_sub *sub, struct step *step)
 {
-    if (sub->takes_long) {
+    struct evb_sub_backlog *backlog = sub->backlog;
+    if (sub->takes_long && !backlog->rest) {
         *step = (struct step){.items = &step->one};
-        step->count = (unsigned)evb_fifo_pop(&sub->backlog->fifo, &step->one, 1);
+        step->count = (unsigned)evb_fifo_pop(&backlog->fifo, &step->one, 1);
         return step->count > 0;
     }
-    step->chunk = evb_fifo_take(&sub->backlog->fifo);
+    step->chunk = backlog->rest ? backlog->rest : evb_fifo_take(&backlog->fifo);
+    backlog->rest = NULL;
     if (!step->chunk)
         return false;
     step->items = step->chunk->items + step->chunk->first;
@@ -510,21 +512,38 @@ static bool next_step(evbus_sub *sub, struct step *step)
 }
 
 /* A request that waited here for longer than its asker does is nobody's. */
-static void call_in_time(evbus_sub *sub, evbus_event *event, struct evb_thread *thread)
+static bool is_expired(evbus_sub *sub, const evbus_event *event)
 {
-    if (event->exchange && evb_event_time_left_ms(event) == 0)
-        evb_count(sub->metrics, EVB_COUNT_late_requests, 1);
-    else
-        sub_call(sub, event, thread);
+    if (!event->exchange || evb_event_time_left_ms(event) != 0)
+        return false;
+    evb_count(sub->metrics, EVB_COUNT_late_requests, 1);
+    return true;
 }
 
-static void call_all(evbus_sub *sub, const struct step *step, struct evb_thread *thread)
+/* Stops as soon as sockets and timers have waited too long, and keeps the rest for the next turn:
+ * any call may be the slow one. Returns the number of events that it has handed over. */
+static unsigned call_step(evbus_sub *sub, const struct step *step, struct evb_thread *thread)
 {
-    for (unsigned i = 0; i < step->count; i++) {
-        call_in_time(sub, step->items[i].event, thread);
-        evbus_event_unref(step->items[i].event);
+    struct evb_handling handling;
+    struct caller by = caller_begin(sub, NULL, thread, &handling);
+    unsigned done = 0;
+    do {
+        handling.event = by.event = step->items[done].event;
+        by.watches = evb_metrics_watches(sub->metrics);
+        thread->handling = &handling;
+        if (!is_expired(sub, by.event))
+            call(sub, &by);
+        thread->handling = handling.outer; /* the event may be freed now */
+        evbus_event_unref(by.event);
+    } while (++done < step->count && !evb_loop_is_late(sub->loop));
+    caller_end(&by, &handling);
+    if (done < step->count) {
+        step->chunk->first += done;
+        sub->backlog->rest = step->chunk;
+    } else {
+        evb_fifo_give(step->chunk);
     }
-    evb_fifo_give(step->chunk);
+    return done;
 }
 
 /* On the loop: hands over what waits, a turn's worth. */
@@ -541,8 +560,7 @@ void evb_sub_run_job(struct evb_job *job)
         return;
     }
     while (turn < DRAIN_A_TURN && (more = next_step(sub, &step))) {
-        call_all(sub, &step, thread);
-        turn += step.count;
+        turn += call_step(sub, &step, thread);
         if (evb_loop_is_late(sub->loop))
             break;
     }
@@ -639,7 +657,8 @@ void evb_sub_run_work(struct evb_work *work)
     do {
         while ((item = next_item(sub, item, &again))) {
             if (thread) { /* without memory for its record nobody is called any more */
-                call_in_time(sub, item->event, thread);
+                if (!is_expired(sub, item->event))
+                    sub_call(sub, item->event, thread);
                 evb_sub_flush_count(sub->metrics, thread);
             }
             evbus_event_unref(item->event);

@@ -84,7 +84,8 @@ struct evb_sub_extra { /* what only features need: most subscriptions have none 
 struct evb_sub_backlog { /* EVB_DELIVER_LOOP: what waits. Made by the first event that has to. */
     struct evb_fifo fifo;
     struct evb_job job;
-    evbus_sub *sub; /* whose it is */
+    evbus_sub *sub;         /* whose it is */
+    struct evb_chunk *rest; /* loop only: taken from `fifo`; the job is posted and goes on here */
 };
 
 struct evbus_sub {

@@ -256,7 +256,7 @@ START_TEST(stops_when_the_loop_is_late)
     deliver_numbers(sub, 0, 90);
     evb_loop_post(&sub_loop, &mark);
     hand_over(sub);
-    expect("mark:30 "); /* a chunk is what is taken at a time */
+    expect("mark:1 ");
     ck_assert_int_eq(atomic_load(&got_count), 90);
     for (uint64_t i = 0; i < 90; i++)
         ck_assert_uint_eq(got[i], i);
