@@ -13,7 +13,8 @@ SRC := $(addprefix lib/base/, ascii.c err.c alloc.c pool.c clock.c fork.c ending
 	$(addprefix lib/bus/, partition.c bus.c waiter.c sub_options.c feature.c interest.c deliver.c publish.c receive.c recover.c tell.c \
 		subscribe.c report.c metrics_text.c connect.c flush.c close.c open.c default.c) \
 	$(addprefix lib/features/, features.c poll.c claim_event.c claim_key.c claim.c batch_join.c batch.c durable.c lease.c leader.c \
-		replay_last.c replay.c request.c reply.c query.c history.c history_redis.c group_hand.c group_read.c group.c)
+		replay_last.c replay.c request.c reply.c query.c history.c history_redis.c group_hand.c group_read.c group.c \
+		http_server.c http.c)
 # A new feature needs no row above unless another one uses it.
 SRC += $(filter-out $(SRC),$(wildcard lib/features/*.c))
 

@@ -8,22 +8,22 @@
 #include "bus/feature.h"
 #include "config/hosts.h"
 #include "features/features.h"
+#include "features/http_server.h"
 #include <errno.h>
-#include <event2/buffer.h>
-#include <event2/http.h>
 #include <netdb.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
-enum { IDLE_S = 10, HEADERS_MOST = 8192, WAITING_MOST = 64 };
+enum { WAITING_MOST = 64 };
+enum { HTTP_OK = 200, HTTP_NOTFOUND = 404, HTTP_SERVUNAVAIL = 503 };
 
 struct evb_http {
     struct evb_job job; /* attaches the socket to the loop */
     struct evbus *bus;
-    struct evhttp *server; /* owned; NULL: not attached */
-    int fd;                /* owned until it is attached; -1: none */
+    struct evb_http_server *server; /* owned; NULL: not attached */
+    int fd;                         /* owned; -1: none */
 };
 
 static struct evb_http *http_of(const struct evbus *bus)
@@ -75,36 +75,16 @@ static const char no_page[] =
     "{\"error\":\"no such page: /health, /health/live, /health/ready, /metrics and /stats are "
     "here\"}\n";
 
-static const struct page *find_page(struct evhttp_request *request)
+static struct evb_http_answer answer_path(const char *path, void *bus)
 {
-    const struct evhttp_uri *uri = evhttp_request_get_evhttp_uri(request);
-    const char *path = uri ? evhttp_uri_get_path(uri) : NULL;
-    for (size_t i = 0; path && i < EVB_COUNT(pages); i++)
-        if (strcmp(pages[i].path, path) == 0)
-            return &pages[i];
-    return NULL;
-}
-
-/* No round of the loop: its jobs may free the server, which is at work here. */
-static void on_request(struct evhttp_request *request, void *user)
-{
-    const struct evbus *bus = ((struct evb_http *)user)->bus;
-    if (evb_loop_is_forked(&bus->loop))
-        return;
-    const struct page *page = find_page(request);
-    struct evkeyvalq *headers = evhttp_request_get_output_headers(request);
-    struct evbuffer *body = evbuffer_new();
-    int status = HTTP_NOTFOUND;
-    char *text = page ? page->text(bus, &status) : evb_strdup(no_page);
-    evhttp_add_header(headers, "Content-Type", page ? page->type : json);
-    evhttp_add_header(headers, "Cache-Control", "no-store");
-    if (text && body && evbuffer_add(body, text, strlen(text)) == 0)
-        evhttp_send_reply(request, status, NULL, body);
-    else
-        evhttp_send_reply(request, HTTP_INTERNAL, NULL, NULL);
-    if (body)
-        evbuffer_free(body);
-    evbus_string_free(text);
+    for (size_t i = 0; i < EVB_COUNT(pages); i++) {
+        if (strcmp(pages[i].path, path) != 0)
+            continue;
+        int status;
+        char *body = pages[i].text(bus, &status);
+        return (struct evb_http_answer){status, pages[i].type, body};
+    }
+    return (struct evb_http_answer){HTTP_NOTFOUND, json, evb_strdup(no_page)};
 }
 
 /* ---- begin and end ---- */
@@ -114,19 +94,10 @@ static void attach(struct evb_job *job)
     struct evb_http *http = evb_container(job, struct evb_http, job);
     if (http->fd < 0)
         return;
-    http->server = evhttp_new(http->bus->loop.base);
-    if (http->server && evhttp_accept_socket(http->server, http->fd) == 0) {
-        evhttp_set_timeout(http->server, IDLE_S);
-        evhttp_set_max_headers_size(http->server, HEADERS_MOST);
-        evhttp_set_max_body_size(http->server, 0);
-        evhttp_set_allowed_methods(http->server, EVHTTP_REQ_GET | EVHTTP_REQ_HEAD);
-        evhttp_set_gencb(http->server, on_request, http);
-        return;
-    }
-    if (http->server)
-        evhttp_free(http->server);
-    http->server = NULL;
-    evb_log(&http->bus->log, EVBUS_LOG_ERROR, "http.listen: no memory");
+    struct evbus *bus = http->bus;
+    http->server = evb_http_server_new(&bus->loop, &bus->log, http->fd, answer_path, bus);
+    if (!http->server)
+        evb_log(&bus->log, EVBUS_LOG_ERROR, "http.listen: no memory");
 }
 
 static int bind_socket(const struct evb_host *host, int *out)
@@ -147,7 +118,7 @@ static int bind_socket(const struct evb_host *host, int *out)
     *out = fd;
     return bound ? 0
                  : evb_fail(EVBUS_ESYS, "http.listen: %s:%d: %s", host->name, host->port,
-                            strerror(error));
+                            evb_errno_text(error));
 }
 
 static int open_http(struct evbus *bus)
@@ -174,11 +145,9 @@ static int open_http(struct evbus *bus)
 
 static void stop(struct evb_http *http)
 {
+    evb_http_server_free(http->server);
+    evb_fork_disown(http->fd);
     if (http->fd >= 0)
-        evb_fork_disown(http->fd);
-    if (http->server)
-        evhttp_free(http->server);
-    else if (http->fd >= 0)
         close(http->fd);
     http->server = NULL;
     http->fd = -1;
