@@ -162,7 +162,8 @@ int evbus_config_set(evbus_config *config, const char *key, const char *value);
 /* Passwords are masked. Valid until the settings change. */
 const char *evbus_config_get(const evbus_config *config, const char *key);
 /* Reads EVBUS_<KEY>, <prefix><KEY> unless prefix is NULL, and names that other software uses. If a
- * value is bad, no variable takes effect. */
+ * value is bad, no variable takes effect; but a bad LOG_LEVEL, POLL_INTERVAL or other unprefixed
+ * variable that does not concern the connection is ignored, with a warning in the log. */
 int evbus_config_load_env(evbus_config *config, const char *prefix);
 int evbus_config_load_file(evbus_config *config, const char *path); /* lines "key = value" */
 /* For passwords that expire: `fn` is called on the bus's loop before each connection, instead of

@@ -124,17 +124,16 @@ int evb_bus_may_wait(const struct evbus *bus, const char *call, int timeout_ms)
 void evb_bus_warn(struct evbus *bus)
 {
     const char *refused = evb_config_warning(bus->config, EVB_WARNING_REFUSED);
-    const char *unknown = evb_config_warning(bus->config, EVB_WARNING_UNKNOWN);
-    const char *shared = evb_config_warning(bus->config, EVB_WARNING_SHARED);
     if (!evb_log_takes(&bus->log, EVBUS_LOG_WARNING) || atomic_exchange(&bus->warned, true))
         return;
     if (refused)
         evb_log(&bus->log, EVBUS_LOG_WARNING, "nothing of the environment is in effect: %s",
                 refused);
-    if (unknown)
-        evb_log(&bus->log, EVBUS_LOG_WARNING, "%s", unknown);
-    if (shared)
-        evb_log(&bus->log, EVBUS_LOG_WARNING, "%s", shared);
+    for (int i = EVB_WARNING_REFUSED + 1; i < EVB_WARNING_COUNT; i++) {
+        const char *warning = evb_config_warning(bus->config, (enum evb_cfg_warning)i);
+        if (warning)
+            evb_log(&bus->log, EVBUS_LOG_WARNING, "%s", warning);
+    }
 }
 
 bool evb_bus_post(struct evbus *bus, struct evb_job *job)

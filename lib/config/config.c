@@ -4,9 +4,11 @@
  */
 #include "config/config.h"
 #include "base/alloc.h"
+#include "base/ascii.h"
 #include "base/buf.h"
 #include "base/err.h"
 #include "base/list.h"
+#include "config/encoding.h"
 #include "config/hosts.h"
 #include "config/option.h"
 #include "config/url.h"
@@ -14,7 +16,6 @@
 #include <errno.h>
 #include <stdio.h>
 #include <string.h>
-#include <strings.h>
 
 #define MASK "****"
 
@@ -82,6 +83,12 @@ struct value {
     int rank;       /* 2 * layer, + 1 when named by its own key and not by redis.url */
     bool given;     /* false with a rank: a redis.url left it out, or it was given empty */
     bool masked;    /* may be a password: never shown */
+    struct implied {
+        int port; /* redis.host was "host:port"; 0: it was not */
+        char port_text[8];
+        bool tls;      /* redis.url asks for TLS */
+        unsigned asks; /* redis.url: EVB_URL_* */
+    } implied;
 };
 
 struct evbus_config {
@@ -182,7 +189,7 @@ static int number_assign(evbus_config *config, enum evb_cfg id, const char *labe
     int64_t number;
 
     for (size_t i = 0; i < EVB_COUNT(synonyms); i++)
-        if (synonyms[i].id == id && strcasecmp(text, synonyms[i].said) == 0)
+        if (synonyms[i].id == id && evb_ascii_equal(text, synonyms[i].said))
             text = synonyms[i].meant;
     int error = evb_value_check(label, &row->option, text, &number);
     if (error)
@@ -209,17 +216,45 @@ static int hosts_check(const char *label, const char *text)
     return count < 0 ? count : 0;
 }
 
+/* The port is kept with the host, so that it is overridden together with it. */
+static int host_assign(evbus_config *config, const char *label, const char *origin, int rank,
+                       const char *text)
+{
+    struct implied *implied = &config->values[EVB_CFG_REDIS_HOST].implied;
+    struct evb_host host;
+    int error = evb_host_read(label, text, strlen(text), 0, &host);
+
+    if (!error)
+        error = value_store(config, EVB_CFG_REDIS_HOST, rank, origin, host.name, 0);
+    if (error)
+        return error;
+    implied->port = host.port;
+    snprintf(implied->port_text, sizeof implied->port_text, "%d", host.port);
+    return 0;
+}
+
+/* The values of these settings appear in the dump, in logs and in error messages. */
+static bool must_hold_no_secret(enum evb_cfg id)
+{
+    return id > EVB_CFG_REDIS_URL && id <= EVB_CFG_TLS_MIN_VERSION && !rows[id].secret;
+}
+
 static int text_assign(evbus_config *config, enum evb_cfg id, const char *label, const char *origin,
                        int rank, const char *text)
 {
     int error = text_check(&rows[id], label, text);
 
-    if (!error && id == EVB_CFG_REDIS_HOST && strpbrk(text, "/@")) /* it may hold a password */
-        error = evb_fail(EVBUS_EINVAL, "%s: a host has no '/' or '@'; a URL is redis.url's", label);
-    if (!error && id == EVB_CFG_REDIS_PATH && strstr(text, "://")) /* so may this */
+    if (!error && id == EVB_CFG_REDIS_HOST)
+        return host_assign(config, label, origin, rank, text);
+    if (!error && id == EVB_CFG_REDIS_PATH && strstr(text, "://")) /* it may hold a password */
         error = evb_fail(EVBUS_EINVAL, "%s: a path has no \"://\"; a URL is redis.url's", label);
     if (!error && (id == EVB_CFG_SENTINEL_HOSTS || id == EVB_CFG_CLUSTER_NODES))
         error = hosts_check(label, text);
+    if (!error && must_hold_no_secret(id) && evb_secret_find(text, strlen(text)))
+        error = evb_fail(EVBUS_EINVAL,
+                         "%s: the value contains a password or a private key; use redis.url, "
+                         "redis.password or the path of a file",
+                         label);
     if (error)
         return error;
     /* empty is a value only where the default is another one */
@@ -236,6 +271,9 @@ static int url_part(evbus_config *config, enum evb_cfg id, const struct evb_cfg_
         return 0;
     /* redis:// takes TLS away from an address below, not from whoever asked for TLS by its name */
     if (id == EVB_CFG_TLS_ENABLED && !text && said % 2)
+        return 0;
+    /* the same for other settings of TLS, which few URLs have */
+    if (id > EVB_CFG_TLS_ENABLED && !text && (said % 2 || !said))
         return 0;
     if (number >= 0)
         snprintf(digits, sizeof digits, "%lld", (long long)number);
@@ -273,14 +311,37 @@ static int url_assign(evbus_config *config, const struct evb_cfg_source *source,
         {EVB_CFG_REDIS_USERNAME, url.username, -1},
         {EVB_CFG_REDIS_PASSWORD, url.password, -1},
         {EVB_CFG_TLS_ENABLED, url.tls ? "yes" : NULL, -1},
+        {EVB_CFG_TLS_CA_FILE, url.ca_file, -1},
+        {EVB_CFG_TLS_CA_DIR, url.ca_dir, -1},
+        {EVB_CFG_TLS_CERT_FILE, url.cert_file, -1},
+        {EVB_CFG_TLS_KEY_FILE, url.key_file, -1},
+        {EVB_CFG_TLS_VERIFY, url.asks & EVB_URL_VERIFY ? "full" : NULL, -1},
     };
     for (size_t i = 0; i < EVB_COUNT(parts) && !error; i++)
         error = url_part(config, parts[i].id, source, parts[i].text, parts[i].number);
     struct value *user = &config->values[EVB_CFG_REDIS_USERNAME];
     if (!error && user->rank == (int)source->layer * 2) /* it is this URL's */
         user->masked = url.lone_word;
+    config->values[EVB_CFG_REDIS_URL].implied = (struct implied){.tls = url.tls, .asks = url.asks};
     evb_url_fini(&url);
     return error;
+}
+
+static int assign(evbus_config *draft, enum evb_cfg id, const struct evb_cfg_source *source,
+                  int rank, const char *text)
+{
+    if (id == EVB_CFG_REDIS_URL)
+        return url_assign(draft, source, text);
+    if (is_text(id))
+        return text_assign(draft, id, source->label, source->origin, rank, text);
+    return number_assign(draft, id, source->label, source->origin, rank, text);
+}
+
+/* Quotes and blanks around these cannot be part of the value, as they can be of a password. */
+static bool is_address(enum evb_cfg id)
+{
+    return id == EVB_CFG_REDIS_URL || id == EVB_CFG_REDIS_HOST || id == EVB_CFG_REDIS_PORT ||
+           id == EVB_CFG_REDIS_DB || id == EVB_CFG_SENTINEL_HOSTS || id == EVB_CFG_CLUSTER_NODES;
 }
 
 int evb_config_assign(evbus_config *draft, enum evb_cfg id, const struct evb_cfg_source *source,
@@ -290,11 +351,12 @@ int evb_config_assign(evbus_config *draft, enum evb_cfg id, const struct evb_cfg
 
     if (draft->values[id].rank > rank)
         return 0;
-    if (id == EVB_CFG_REDIS_URL)
-        return url_assign(draft, source, text);
-    if (is_text(id))
-        return text_assign(draft, id, source->label, source->origin, rank, text);
-    return number_assign(draft, id, source->label, source->origin, rank, text);
+    if (!is_address(id))
+        return assign(draft, id, source, rank, text);
+    char *bare = evb_unwrap(text);
+    int error = bare ? assign(draft, id, source, rank, bare) : evb_fail_memory();
+    evb_wipe_free(bare);
+    return error;
 }
 
 int evb_config_find(const char *label, const char *key)
@@ -314,6 +376,11 @@ int evb_config_find(const char *label, const char *key)
         return evb_fail(EVBUS_EINVAL, "%ssetting \"%s%s\" is unknown; the nearest is \"%s\"", label,
                         shown, more, nearest);
     return evb_fail(EVBUS_EINVAL, "%ssetting \"%s%s\" is unknown", label, shown, more);
+}
+
+bool evb_config_is_local(const evbus_config *config)
+{
+    return config->values[EVB_CFG_BUS_MODE].number == EVB_MODE_LOCAL;
 }
 
 const char *evb_config_aliases(enum evb_cfg id)
@@ -352,6 +419,16 @@ static bool counts(const evbus_config *config, enum evb_cfg id)
             return false;
     }
     return config->values[id].given;
+}
+
+/* For redis.port: the value of redis.host, if the port is taken from there. Otherwise NULL. */
+static const struct value *host_with_port(const evbus_config *config, enum evb_cfg id)
+{
+    const struct value *host = &config->values[EVB_CFG_REDIS_HOST];
+
+    return id == EVB_CFG_REDIS_PORT && host->implied.port && host->rank > config->values[id].rank
+               ? host
+               : NULL;
 }
 
 static bool is_ignored(enum evb_cfg id)
@@ -421,6 +498,8 @@ const char *evb_config_text(const evbus_config *config, enum evb_cfg id)
 
     if (id == EVB_CFG_BUS_MODE)
         return modes[mode_resolve(config)];
+    if (host_with_port(config, id))
+        return host_with_port(config, id)->implied.port_text;
     if (counts(config, id))
         return config->values[id].text;
     if (id == EVB_CFG_BUS_NAME)
@@ -438,12 +517,14 @@ const char *evb_config_text(const evbus_config *config, enum evb_cfg id)
 
 int64_t evb_config_number(const evbus_config *config, enum evb_cfg id)
 {
+    if (host_with_port(config, id))
+        return host_with_port(config, id)->implied.port;
     return id == EVB_CFG_BUS_MODE ? mode_resolve(config) : config->values[id].number;
 }
 
 bool evb_config_is_set(const evbus_config *config, enum evb_cfg id)
 {
-    return counts(config, id);
+    return counts(config, id) || host_with_port(config, id);
 }
 
 bool evb_config_wants_redis(const evbus_config *config)
@@ -466,12 +547,28 @@ evbus_password_fn evb_config_password_fn(const evbus_config *config, void **user
     return config->password_fn;
 }
 
+static bool url_asks(const evbus_config *config, unsigned what)
+{
+    return config->values[EVB_CFG_REDIS_URL].implied.asks & what;
+}
+
+/* A URL is often shared with other programs: what they go without is not given up here. */
+static const char *verify_warning(const evbus_config *config)
+{
+    if (!url_asks(config, EVB_URL_NO_VERIFY) || config->values[EVB_CFG_TLS_VERIFY].rank % 2)
+        return NULL;
+    return "redis.url: a parameter that turns certificate verification off is ignored; set "
+           "tls.ca.file for a private CA, or set tls.verify to ca or none";
+}
+
 const char *evb_config_warning(const evbus_config *config, enum evb_cfg_warning which)
 {
     /* With channels of its own, a system is meant to be apart from others on this Redis. */
     bool parted = config->values[EVB_CFG_CHANNEL_PREFIX].given &&
                   !config->values[EVB_CFG_KEY_PREFIX].given &&
                   !format_default(config, EVB_CFG_KEY_PREFIX) && evb_config_wants_redis(config);
+    if (which == EVB_WARNING_VERIFY)
+        return verify_warning(config);
     if (which != EVB_WARNING_SHARED)
         return config->warnings[which];
     return parted ? "channel.prefix without key.prefix: the history, groups and leaders are shared "
@@ -516,6 +613,7 @@ evbus_config *evb_config_copy(const evbus_config *config)
             return NULL;
         }
         copy->values[i].masked = from->masked;
+        copy->values[i].implied = from->implied;
     }
     return copy;
 }
@@ -529,6 +627,9 @@ const char *evb_config_ignored(const evbus_config *config, int index)
     for (size_t i = 0; i < EVB_COUNT(ignored); i++)
         if (config->values[ignored[i]].given && index-- == 0)
             return rows[ignored[i]].help;
+    if (url_asks(config, EVB_URL_TUNING) && index-- == 0)
+        return "redis.url: other clients' parameters for timeouts, pools and the like have no "
+               "effect";
     return index == 0 && user_is_doubtful(config) ? doubtful_user : NULL;
 }
 
@@ -611,7 +712,8 @@ int evbus_config_set_password_source(evbus_config *config, evbus_password_fn fn,
 /* "default", "set". */
 static const char *config_origin(const evbus_config *config, enum evb_cfg id)
 {
-    const char *origin = config->values[id].origin;
+    const struct value *host = host_with_port(config, id);
+    const char *origin = host ? host->origin : config->values[id].origin;
 
     return origin ? origin : format_default(config, id) ? "wire.format" : "default";
 }
@@ -625,7 +727,10 @@ static int config_layer(const evbus_config *config, enum evb_cfg id)
 static const char *public_text(const evbus_config *config, enum evb_cfg id)
 {
     const char *text = evb_config_text(config, id);
+    bool is_user = id == EVB_CFG_REDIS_USERNAME || id == EVB_CFG_SENTINEL_USERNAME;
 
+    if (is_user && strchr(text, ':')) /* perhaps user:password */
+        return MASK;
     return (rows[id].secret || config->values[id].masked) && *text ? MASK : text;
 }
 
@@ -701,12 +806,11 @@ char *evbus_config_dump(const evbus_config *config)
         out.failed |= !value;
         evb_free(value);
     }
-    const char *unknown = evb_config_warning(config, EVB_WARNING_UNKNOWN),
-               *shared = evb_config_warning(config, EVB_WARNING_SHARED);
-    if (unknown)
-        evb_buf_printf(&out, "# %s\n", unknown);
-    if (shared)
-        evb_buf_printf(&out, "# %s\n", shared);
+    for (int i = EVB_WARNING_REFUSED + 1; i < EVB_WARNING_COUNT; i++) {
+        const char *warning = evb_config_warning(config, (enum evb_cfg_warning)i);
+        if (warning)
+            evb_buf_printf(&out, "# %s\n", warning);
+    }
     if (user_is_doubtful(config))
         evb_buf_printf(&out, "# %s\n", doubtful_user);
     if (config->password_fn)
@@ -724,20 +828,24 @@ static int tls_check(const evbus_config *config)
 {
     bool on = evb_config_number(config, EVB_CFG_TLS_ENABLED);
     bool said = evb_config_is_set(config, EVB_CFG_TLS_ENABLED);
-    const char *url = evb_config_text(config, EVB_CFG_REDIS_URL);
     bool sentinels = evb_config_text(config, EVB_CFG_SENTINEL_HOSTS)[0];
     bool cluster = evb_config_text(config, EVB_CFG_CLUSTER_NODES)[0];
 
     if (on && !sentinels && !cluster && evb_config_text(config, EVB_CFG_REDIS_PATH)[0])
         return evb_fail(EVBUS_EINVAL, "tls.enabled with redis.path: Redis has no TLS on a Unix "
                                       "socket; name a host, or set tls.enabled=no");
-    if (!on && strncmp(url, "rediss", 6) == 0 &&
+    if (!on && config->values[EVB_CFG_REDIS_URL].implied.tls &&
         config_layer(config, EVB_CFG_TLS_ENABLED) == config_layer(config, EVB_CFG_REDIS_URL))
         return evb_fail(EVBUS_EINVAL,
                         "redis.url says rediss:// and tls.enabled says no (%s): drop one of them",
                         config_origin(config, EVB_CFG_TLS_ENABLED));
     if (sentinels && evb_config_number(config, EVB_CFG_SENTINEL_TLS) == EVB_SENTINEL_TLS_YES)
         said = true; /* the others are for the Sentinels */
+    if (!said && url_asks(config, EVB_URL_VERIFY | EVB_URL_NO_VERIFY))
+        return evb_fail(EVBUS_EINVAL,
+                        "redis.url (%s) has a parameter about certificates, but TLS is off: use "
+                        "rediss://, or set tls.enabled=no if that is meant",
+                        config_origin(config, EVB_CFG_REDIS_URL));
     for (int i = EVB_CFG_TLS_ENABLED + 1; i <= EVB_CFG_TLS_MIN_VERSION && !said; i++)
         if (evb_config_is_set(config, (enum evb_cfg)i))
             return evb_fail(EVBUS_EINVAL,
@@ -749,6 +857,19 @@ static int tls_check(const evbus_config *config)
         return evb_fail(EVBUS_EINVAL, "tls.key.file without tls.cert.file: the certificate that "
                                       "the key belongs to is missing");
     return 0;
+}
+
+static int port_check(const evbus_config *config)
+{
+    const struct value *host = &config->values[EVB_CFG_REDIS_HOST],
+                       *port = &config->values[EVB_CFG_REDIS_PORT];
+
+    if (!host->implied.port || host->rank != port->rank || host->implied.port == port->number)
+        return 0;
+    return evb_fail(EVBUS_EINVAL,
+                    "redis.host (%s) and redis.port (%s) name different ports, %d and %s: remove "
+                    "one of them",
+                    host->origin, port->origin, host->implied.port, port->text);
 }
 
 /* A setting of the Sentinels, and nothing that says where they are. */
@@ -824,6 +945,8 @@ int evb_config_check(const evbus_config *config)
     if (rc != 0 || !evb_config_wants_redis(config))
         return rc;
     rc = outbox_check(config);
+    if (rc == 0)
+        rc = port_check(config);
     if (rc == 0)
         rc = sentinel_check(config);
     if (rc == 0)

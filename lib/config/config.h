@@ -56,6 +56,8 @@ enum evb_cfg_warning {
     EVB_WARNING_REFUSED, /* the environment was, and its settings are not in effect */
     EVB_WARNING_UNKNOWN, /* variables of EVBUS_ that are no settings */
     EVB_WARNING_SHARED,  /* keys that others' buses may use as well */
+    EVB_WARNING_FOREIGN, /* unprefixed variables whose values cannot be used */
+    EVB_WARNING_VERIFY,  /* the URL asks for less verification than there is */
     EVB_WARNING_COUNT
 };
 const char *evb_config_warning(const evbus_config *config,
@@ -79,7 +81,8 @@ struct evb_cfg_source {
 
 /* The key's id, or EVBUS_EINVAL; `label` ("" or "file:3: ") begins the sentence. */
 int evb_config_find(const char *label, const char *key);
-const char *evb_config_aliases(enum evb_cfg id); /* separated by spaces */
+bool evb_config_is_local(const evbus_config *config); /* bus.mode is set to local-only, not auto */
+const char *evb_config_aliases(enum evb_cfg id);      /* separated by spaces */
 /* Reads one value into `draft`, a copy to be thrown away on an error; a value that a higher layer
  * has already is not even looked at. */
 int evb_config_assign(evbus_config *draft, enum evb_cfg id, const struct evb_cfg_source *source,

@@ -84,7 +84,38 @@ static const char *in_unit(enum evb_cfg id, const char *name, const char *value,
     return text;
 }
 
-static int env_load(evbus_config *draft, const struct env_layer *layer)
+/* An unprefixed variable may be the host program's, with its own syntax. Can the bus do without
+ * it? Not where it would then use another server or other channels, or lose a password or TLS. */
+static bool is_dispensable(const evbus_config *draft, enum evb_cfg id)
+{
+    switch (id) {
+    case EVB_CFG_BUS_NAME:
+    case EVB_CFG_BATCH_EVENTS:
+    case EVB_CFG_BATCH_INTERVAL:
+    case EVB_CFG_HISTORY_TTL:
+    case EVB_CFG_POLL_INTERVAL:
+    case EVB_CFG_LOG_LEVEL:
+        return true;
+    case EVB_CFG_REDIS_HOST:
+    case EVB_CFG_SENTINEL_HOSTS:
+    case EVB_CFG_CLUSTER_NODES:
+        return evb_config_is_local(draft);
+    default:
+        return false;
+    }
+}
+
+/* Adds the last error to the warning, once: the prefix "" has a variable read twice. */
+static void foreign_add(struct evb_buf *warning)
+{
+    if (warning->length && strstr(warning->data, evbus_last_error()))
+        return;
+    evb_buf_printf(
+        warning, "%s%s",
+        warning->length ? "; " : "environment variables that are ignored: ", evbus_last_error());
+}
+
+static int env_load(evbus_config *draft, const struct env_layer *layer, struct evb_buf *foreign)
 {
     for (int i = 0; i < EVB_CFG_COUNT; i++) {
         enum evb_cfg id = (enum evb_cfg)i;
@@ -98,10 +129,12 @@ static int env_load(evbus_config *draft, const struct env_layer *layer)
             struct evb_cfg_source source = {layer->layer, name, name};
             char text[32];
             int error = evb_config_assign(draft, id, &source, in_unit(id, name, value, text));
-            if (error)
+            if (error == EVBUS_EINVAL && !*layer->prefix && is_dispensable(draft, id))
+                foreign_add(foreign);
+            else if (error)
                 return error;
             /* of two variables about TLS a "no" must not hide a "yes" */
-            value = id == EVB_CFG_TLS_ENABLED && !evb_config_number(draft, id)
+            value = error || (id == EVB_CFG_TLS_ENABLED && !evb_config_number(draft, id))
                         ? env_by_alias(id, layer->prefix, &alias, name)
                         : NULL;
         }
@@ -242,6 +275,8 @@ static int load_env(evbus_config *config, const char *prefix)
         {EVB_LAYER_PREFIX, prefix, true, true},
         {EVB_LAYER_ALIAS, "", false, true},
     };
+    struct evb_failure before = evb_failure_keep();
+    struct evb_buf foreign;
     evbus_config *draft;
     int error = 0;
 
@@ -255,9 +290,13 @@ static int load_env(evbus_config *config, const char *prefix)
     draft = evb_config_copy(config);
     if (!draft)
         return EVBUS_ENOMEM;
+    evb_buf_init(&foreign);
     for (size_t i = 0; i < EVB_COUNT(layers) && !error; i++)
         if (layers[i].prefix)
-            error = env_load(draft, &layers[i]);
+            error = env_load(draft, &layers[i], &foreign);
+    evb_config_warn(draft, EVB_WARNING_FOREIGN, foreign.data);
+    if (!error && foreign.failed)
+        error = evb_fail_memory();
     error = error ? error : unknown_look(draft, prefix);
     if (error) {
         evbus_config_free(draft);
@@ -265,6 +304,7 @@ static int load_env(evbus_config *config, const char *prefix)
     }
     evb_config_warn(draft, EVB_WARNING_REFUSED, NULL);
     evb_config_replace(config, draft);
+    evb_failure_restore(&before);
     return 0;
 }
 

@@ -119,3 +119,27 @@ size_t evb_blank_before(const char *text, size_t length)
     }
     return 0;
 }
+
+static size_t padding_at(const char *text)
+{
+    return *text == '\r' || *text == '\n' ? 1 : evb_blank_at(text);
+}
+
+static size_t padding_before(const char *text, size_t length)
+{
+    return length && strchr("\r\n", text[length - 1]) ? 1 : evb_blank_before(text, length);
+}
+
+char *evb_unwrap(const char *text)
+{
+    const char *begin = text;
+    size_t length, padding;
+
+    while ((padding = padding_at(begin)))
+        begin += padding;
+    for (length = strlen(begin); (padding = padding_before(begin, length));)
+        length -= padding;
+    if (length > 2 && strchr("\"'", *begin) && begin[length - 1] == *begin)
+        return evb_strndup(begin + 1, length - 2);
+    return length ? evb_strndup(begin, length) : evb_strdup(text);
+}

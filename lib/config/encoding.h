@@ -1,4 +1,4 @@
-/* encoding.h - a text file as editors save it. Pure; any thread. Called by config_load.c. */
+/* encoding.h - a text file as editors save it. Pure; any thread. Called by config*.c. */
 #ifndef EVB_ENCODING_H
 #define EVB_ENCODING_H
 #include <stdbool.h>
@@ -14,5 +14,9 @@ int evb_utf8_from_file(const char *path, char **text, size_t *length);
  * space, a tab, or one of the spaces that are typed and pasted unseen, such as U+00A0. 0: none. */
 size_t evb_blank_at(const char *text);
 size_t evb_blank_before(const char *text, size_t length);
+
+/* A copy of `text` without the blanks, line ends and pair of quotes that env files and secret
+ * stores leave around a value; unchanged if nothing else is there. NULL: no memory. */
+char *evb_unwrap(const char *text);
 
 #endif

@@ -1,5 +1,6 @@
 /* hosts.c - a list of hosts with ports. Pure; any thread. */
 #include "config/hosts.h"
+#include "base/ascii.h"
 #include "base/err.h"
 #include <evbus.h>
 #include <stdbool.h>
@@ -35,8 +36,23 @@ static bool port_read(const char *text, const char *end, int *port)
     return *port >= 1 && *port <= 65535;
 }
 
-static int host_read(const char *label, const char *text, size_t length, int usual,
-                     struct evb_host *out)
+/* Hosts are shown in logs and sent to name servers, so nothing else may pass for one: connection
+ * strings such as "host,password=..." have the password there. */
+static bool is_host(const char *text, size_t length)
+{
+    const char *zone = memchr(text, '%', length);
+    size_t address = memchr(text, ':', length) ? (zone ? (size_t)(zone - text) : length) : 0;
+    if (strspn(text, "0123456789abcdefABCDEF:.") < address)
+        return false;
+    for (size_t i = address + (address && zone); i < length; i++)
+        if (!evb_ascii_is_letter(text[i]) && !strchr("0123456789.-_", text[i]) &&
+            (unsigned char)text[i] < 0x80)
+            return false;
+    return true;
+}
+
+int evb_host_read(const char *label, const char *text, size_t length, int usual,
+                  struct evb_host *out)
 {
     const char *end, *port, *stop = text + length;
     if (memchr(text, '/', length) || memchr(text, '@', length))
@@ -48,6 +64,11 @@ static int host_read(const char *label, const char *text, size_t length, int usu
     if (size == 0 || size >= sizeof out->name)
         return evb_fail(EVBUS_EINVAL, "%s: a host has from 1 to %d bytes", label,
                         EVB_HOST_ROOM - 1);
+    if (!is_host(text, size))
+        return evb_fail(EVBUS_EINVAL,
+                        "%s: expected a host name or an IP address, with an optional :port; a "
+                        "password and TLS have their own settings",
+                        label);
     out->port = usual;
     if (port && !port_read(port, stop, &out->port))
         return evb_fail(EVBUS_EINVAL, "%s: a port must be a whole number from 1 to 65535", label);
@@ -64,7 +85,7 @@ int evb_hosts_read(const char *label, const char *text, int port,
         size_t length = strcspn(text, separators);
         if (count == EVB_HOSTS_MOST)
             return evb_fail(EVBUS_EINVAL, "%s: more than %d hosts", label, EVB_HOSTS_MOST);
-        int rc = host_read(label, text, length, port, &out[count]);
+        int rc = evb_host_read(label, text, length, port, &out[count]);
         if (rc != 0)
             return rc;
         count++;

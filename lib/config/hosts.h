@@ -13,6 +13,9 @@ struct evb_host {
     int port;
 };
 
+/* One host, with `usual` as its port if it has none. 0, or EVBUS_EINVAL as below. */
+int evb_host_read(const char *label, const char *text, size_t length, int usual,
+                  struct evb_host *out);
 /* How many there are, from 0 to EVB_HOSTS_MOST, with `port` where the list has none; or
  * EVBUS_EINVAL with a sentence that begins with `label` and quotes nothing of the list: a
  * password may have got into it. */

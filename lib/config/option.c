@@ -4,6 +4,7 @@
  */
 #include "config/option.h"
 #include "base/alloc.h"
+#include "base/ascii.h"
 #include "base/buf.h"
 #include "base/err.h"
 #include "base/list.h"
@@ -13,7 +14,6 @@
 #include <stdbool.h>
 #include <stdio.h>
 #include <string.h>
-#include <strings.h>
 
 struct unit {
     const char *name;
@@ -86,7 +86,7 @@ static bool unit_read(const struct unit *units, size_t count, const char *text, 
 static bool truth_read(const char *text, int64_t *out)
 {
     for (size_t i = 0; i < EVB_COUNT(truths); i++) {
-        if (strcasecmp(text, truths[i].name) != 0)
+        if (!evb_ascii_equal(text, truths[i].name))
             continue;
         *out = truths[i].factor;
         return true;
@@ -101,7 +101,7 @@ static bool choice_read(const char *choices, const char *text, size_t length, in
     while (length > 0 && choices) {
         const char *bar = strchrnul(choices, '|');
 
-        if ((size_t)(bar - choices) == length && strncasecmp(choices, text, length) == 0) {
+        if ((size_t)(bar - choices) == length && evb_ascii_equal_n(choices, text, length)) {
             *out = index;
             return true;
         }
@@ -235,6 +235,23 @@ static void rule_text(char *out, size_t room, const struct evb_option *row)
              examples[row->kind] ? examples[row->kind] : "");
 }
 
+const char *evb_secret_find(const char *text, size_t length)
+{
+    static const char *const marks[] = {"password=", "pwd=", "private key-"};
+    const char *last_at = memrchr(text, '@', length);
+
+    for (size_t at = 0; at < length; at++) {
+        const char *p = text + at;
+        size_t left = length - at;
+        if (last_at && last_at - p > 3 && memcmp(p, "://", 3) == 0)
+            return p + 3;
+        for (size_t i = 0; i < EVB_COUNT(marks); i++)
+            if (left > strlen(marks[i]) && evb_ascii_equal_n(p, marks[i], strlen(marks[i])))
+                return p + strlen(marks[i]);
+    }
+    return NULL;
+}
+
 void evb_shown(char out[EVB_SHOWN], const char *text, size_t length)
 {
     size_t keep = length < EVB_SHOWN ? length : EVB_SHOWN - 4;
@@ -242,6 +259,12 @@ void evb_shown(char out[EVB_SHOWN], const char *text, size_t length)
 
     if (mark && (size_t)(mark - text) + 3 < length)
         keep = (size_t)(mark - text) + 3;
+    const char *secret = evb_secret_find(text, length);
+    if (secret && (size_t)(secret - text) < keep)
+        keep = (size_t)(secret - text);
+    const char *colon = memchr(text, ':', keep); /* user:password@host */
+    if (colon && colon != mark && memchr(colon, '@', length - (size_t)(colon - text)))
+        keep = (size_t)(colon - text) + 1;
     if (keep < length && keep > EVB_SHOWN - 4)
         keep = EVB_SHOWN - 4;
     while (keep < length && keep > 0 && ((unsigned char)text[keep] & 0xc0) == 0x80)

@@ -1,15 +1,16 @@
 /* url.c - takes a Redis URL apart. Called by config.c, on the caller's thread. */
 #include "config/url.h"
 #include "base/alloc.h"
+#include "base/ascii.h"
+#include "base/buf.h"
 #include "base/err.h"
 #include "base/list.h"
 #include "config/option.h"
 #include <evbus.h>
-#include <stdio.h>
+#include <stddef.h>
 #include <string.h>
-#include <strings.h>
 
-#define MASK "****@"
+#define MASK "****"
 
 enum place { HOST, SOCKET, SENTINELS, CLUSTER };
 
@@ -31,6 +32,19 @@ static const struct scheme schemes[] = {
     {"redis+cluster://", CLUSTER, false},
     {"rediss-cluster://", CLUSTER, true},
     {"rediss+cluster://", CLUSTER, true},
+    {"redis+unix://", SOCKET, false},
+    {"redis+socket://", SOCKET, false},
+    {"valkey://", HOST, false},
+    {"valkeys://", HOST, true},
+    {"valkey+unix://", SOCKET, false},
+    {"valkey-sentinel://", SENTINELS, false},
+    {"valkey+sentinel://", SENTINELS, false},
+    {"valkeys-sentinel://", SENTINELS, true},
+    {"valkeys+sentinel://", SENTINELS, true},
+    {"valkey-cluster://", CLUSTER, false},
+    {"valkey+cluster://", CLUSTER, false},
+    {"valkeys-cluster://", CLUSTER, true},
+    {"valkeys+cluster://", CLUSTER, true},
 };
 
 static int hex_digit(char c)
@@ -143,30 +157,140 @@ static int master_take(const char *label, const char *text, size_t length, struc
     return length ? decode(label, text, length, &url->master) : 0;
 }
 
-static int query_take(const char *label, const struct scheme *scheme, const char *query,
-                      struct evb_url *url)
+/* ---- parameters ---- */
+
+enum meaning { DB, MASTER, TEXT, TLS, VERIFY, SKIP_VERIFY, TUNING };
+
+/* Those of redis-py, ioredis, go-redis, Lettuce, Predis and Celery. Any other is refused: it may be
+ * about TLS or about which server is meant. */
+static const struct parameter {
+    const char *names; /* in lower case and without '_', each between spaces */
+    enum meaning meaning;
+    const char *what; /* TEXT: for error messages */
+    size_t field;     /* TEXT: where it goes in struct evb_url */
+} parameters[] = {
+    {" db database virtualhost ", DB, NULL, 0},
+    {" sentinelmasterid mastername ", MASTER, NULL, 0},
+    {" username user ", TEXT, "user", offsetof(struct evb_url, username)},
+    {" password ", TEXT, "password", offsetof(struct evb_url, password)},
+    {" sslcacerts ", TEXT, "CA file", offsetof(struct evb_url, ca_file)},
+    {" sslcapath ", TEXT, "CA directory", offsetof(struct evb_url, ca_dir)},
+    {" sslcertfile ", TEXT, "certificate", offsetof(struct evb_url, cert_file)},
+    {" sslkeyfile ", TEXT, "key", offsetof(struct evb_url, key_file)},
+    {" ssl tls ", TLS, NULL, 0},
+    {" sslcertreqs sslcheckhostname verifypeer rejectunauthorized ", VERIFY, NULL, 0},
+    {" skipverify insecure ", SKIP_VERIFY, NULL, 0},
+    {" family protocol clientname connectionname libname libversion libraryname libraryversion"
+     " encoding encodingerrors decoderesponses persistent lazyconnect keepalive nodelay"
+     " timeout connecttimeout commandtimeout dialtimeout readtimeout writetimeout readwritetimeout"
+     " sockettimeout socketconnecttimeout socketkeepalive healthcheckinterval retryontimeout"
+     " maxretries maxretriesperrequest minretrybackoff maxretrybackoff maxredirects"
+     " maxconnections poolsize pooltimeout poolfifo minidleconns maxidleconns maxactiveconns"
+     " idletimeout connmaxidletime connmaxlifetime ",
+     TUNING, NULL, 0},
+};
+
+/* The parameter that `text`, "name=value", begins with; NULL: unknown. */
+static const struct parameter *parameter_find(const char *text)
 {
-    static const char master[] = "sentinelMasterId="; /* Lettuce's */
-    bool sentinels = scheme->place == SENTINELS;
+    char name[40] = " ";
+    size_t used = 1;
 
-    while (*query) {
-        size_t length = strcspn(query, "&");
-        int error;
+    for (; used < sizeof name - 2 && (evb_ascii_is_letter(*text) || *text == '_'); text++)
+        if (*text != '_')
+            name[used++] = evb_ascii_lower(*text);
+    name[used] = ' ';
+    for (size_t i = 0; i < EVB_COUNT(parameters) && *text == '='; i++)
+        if (strstr(parameters[i].names, name))
+            return &parameters[i];
+    return NULL;
+}
 
-        if (strncmp(query, "db=", 3) == 0)
-            error = db_take(label, query + 3, length - 3, url);
-        else if (sentinels && strncmp(query, master, sizeof master - 1) == 0)
-            error = master_take(label, query + sizeof master - 1, length - sizeof master + 1, url);
-        else
-            error = evb_fail(EVBUS_EINVAL, "%s: only db=%s known behind the URL's '?'", label,
-                             sentinels ? " and sentinelMasterId= are" : " is");
+/* 1: yes; 0: no; -1: neither. */
+static int switch_read(const char *text, size_t length, enum meaning meaning)
+{
+    char word[16] = "";
+    int64_t value;
+
+    if (length < sizeof word)
+        memcpy(word, text, length);
+    if (evb_value_read(EVB_VALUE_BOOL, NULL, word, &value) == 0)
+        return (int)value;
+    if (meaning == VERIFY &&
+        evb_value_read(EVB_VALUE_CHOICE,
+                       "required|cert_required|full|ca|none|cert_none|optional|"
+                       "cert_optional",
+                       word, &value) == 0)
+        return value < 3;
+    return -1;
+}
+
+static int switch_take(const char *label, enum meaning meaning, const char *text, size_t length,
+                       struct evb_url *url)
+{
+    int yes = switch_read(text, length, meaning);
+
+    if (yes < 0)
+        return evb_fail(EVBUS_EINVAL, "%s: a TLS parameter of the URL must be true or false%s",
+                        label, meaning == VERIFY ? ", required or none" : "");
+    if (meaning != TLS)
+        url->asks |= yes == (meaning == VERIFY) ? EVB_URL_VERIFY : EVB_URL_NO_VERIFY;
+    else if (yes)
+        url->tls = true;
+    else
+        url->asks |= EVB_URL_NO_TLS;
+    if (url->tls && url->asks & EVB_URL_NO_TLS)
+        return evb_fail(EVBUS_EINVAL, "%s: the URL turns TLS both on and off; remove one", label);
+    return 0;
+}
+
+static int parameter_take(const char *label, const struct parameter *parameter, const char *text,
+                          size_t length, struct evb_url *url)
+{
+    switch (parameter->meaning) {
+    case DB:
+        return db_take(label, text, length, url);
+    case MASTER:
+        return master_take(label, text, length, url);
+    case TEXT: {
+        char **field = (char **)((char *)url + parameter->field);
+        if (*field)
+            return evb_fail(EVBUS_EINVAL, "%s: the URL names its %s twice", label, parameter->what);
+        return length ? decode(label, text, length, field) : 0;
+    }
+    case TUNING:
+        url->asks |= EVB_URL_TUNING;
+        return 0;
+    default:
+        return switch_take(label, parameter->meaning, text, length, url);
+    }
+}
+
+/* Appends to `shown` what may be shown of it: free text is masked. */
+static int query_take(const char *label, const struct scheme *scheme, const char *query,
+                      struct evb_url *url, struct evb_buf *shown)
+{
+    evb_buf_char(shown, '?');
+    for (int number = 1; *query; number++) {
+        const struct parameter *parameter = parameter_find(query);
+        if (!parameter || (parameter->meaning == MASTER && scheme->place != SENTINELS))
+            return evb_fail(EVBUS_EINVAL,
+                            "%s: the URL's parameter number %d is not supported; remove it, and "
+                            "see evbus_config(5) for a setting that does the same",
+                            label, number);
+        const char *value = strchr(query, '=') + 1, *end = strchrnul(value, '&');
+        int error = parameter_take(label, parameter, value, (size_t)(end - value), url);
         if (error)
             return error;
-        query += length;
-        query += *query == '&';
+        bool masked = parameter->meaning == TEXT || parameter->meaning == TUNING;
+        evb_buf_add(shown, query, (size_t)((masked ? value : end) - query));
+        evb_buf_printf(shown, "%s%.1s", masked ? MASK : "", end);
+        query = end + (*end == '&');
     }
     return 0;
 }
+
+/* ---- address and path ---- */
 
 /* "/master", "/master/db", or "/db", which Lettuce has there. */
 static int sentinel_path_take(const char *label, const char *path, size_t length,
@@ -213,51 +337,44 @@ static int place_take(const char *label, const struct scheme *scheme, const char
                                       : db_take(label, path + 1, behind, url);
 }
 
-/* `rest` stands behind the scheme; what is before *at is the userinfo. */
+/* `rest` stands behind the scheme. */
 static int parts_take(const char *label, const struct scheme *scheme, const char *rest,
-                      const char **at, struct evb_url *url)
+                      struct evb_url *url, struct evb_buf *shown)
 {
     size_t length = strcspn(rest, "/?#");
-    const char *path = rest + length, *host;
+    const char *path = rest + length, *at = memrchr(rest, '@', length), *host = at ? at + 1 : rest;
     size_t path_length = strcspn(path, "?#");
     const char *tail = path + path_length;
     int error = 0;
 
-    *at = memrchr(rest, '@', length);
-    host = *at ? *at + 1 : rest;
     if (strchr(tail, '#'))
         return evb_fail(EVBUS_EINVAL, "%s: a '#' in the URL must be written as %%23", label);
-    if (*at)
-        error = userinfo_take(label, rest, (size_t)(*at - rest), url);
+    if (at)
+        error = userinfo_take(label, rest, (size_t)(at - rest), url);
     if (!error)
         error = place_take(label, scheme, host, path, path_length, url);
-    if (!error && *tail)
-        error = query_take(label, scheme, tail + 1, url);
-    return error;
-}
-
-static int shown_write(const struct scheme *scheme, const char *rest, const char *at,
-                       struct evb_url *url)
-{
-    const char *open = at ? at + 1 : rest;
-    size_t room = strlen(scheme->mark) + sizeof MASK + strlen(open);
-
-    url->shown = evb_alloc(room);
-    if (!url->shown)
-        return evb_fail_memory();
-    snprintf(url->shown, room, "%s%s%s", scheme->mark, at ? MASK : "", open);
-    return 0;
+    /* A password with a '/' would be taken for a Sentinel and its master, and shown as such. */
+    if (!error && scheme->place != SOCKET && memchr(path, '@', path_length))
+        error = evb_fail(EVBUS_EINVAL,
+                         "%s: the URL has an '@' after a '/'; write a '/' in a password as %%2F, "
+                         "and an '@' in a master's name as %%40",
+                         label);
+    if (error)
+        return error;
+    evb_buf_printf(shown, "%s%s", scheme->mark, at ? MASK "@" : "");
+    evb_buf_add(shown, host, (size_t)(tail - host));
+    return *tail ? query_take(label, scheme, tail + 1, url, shown) : 0;
 }
 
 int evb_url_parse(const char *label, const char *text, struct evb_url *url)
 {
     const struct scheme *scheme = NULL;
-    const char *rest, *at;
+    struct evb_buf shown;
     int error;
 
     *url = (struct evb_url){.port = -1, .db = -1};
     for (size_t i = 0; i < EVB_COUNT(schemes); i++)
-        if (strncasecmp(text, schemes[i].mark, strlen(schemes[i].mark)) == 0)
+        if (evb_ascii_equal_n(text, schemes[i].mark, strlen(schemes[i].mark)))
             scheme = &schemes[i];
     if (!scheme)
         return evb_fail(EVBUS_EINVAL,
@@ -265,10 +382,11 @@ int evb_url_parse(const char *label, const char *text, struct evb_url *url)
                         "redis-sentinel:// or redis-cluster://",
                         label);
     url->tls = scheme->tls;
-    rest = text + strlen(scheme->mark);
-    error = parts_take(label, scheme, rest, &at, url);
-    if (!error)
-        error = shown_write(scheme, rest, at, url);
+    evb_buf_init(&shown);
+    error = parts_take(label, scheme, text + strlen(scheme->mark), url, &shown);
+    if (!error && !(url->shown = evb_buf_take(&shown)))
+        error = evb_fail_memory();
+    evb_buf_fini(&shown);
     if (error)
         evb_url_fini(url);
     return error;
@@ -283,6 +401,10 @@ void evb_url_fini(struct evb_url *url)
     evb_wipe_free(url->master);
     evb_wipe_free(url->username);
     evb_wipe_free(url->password);
+    evb_wipe_free(url->ca_file);
+    evb_wipe_free(url->ca_dir);
+    evb_wipe_free(url->cert_file);
+    evb_wipe_free(url->key_file);
     evb_wipe_free(url->shown);
     *url = (struct evb_url){.port = -1, .db = -1};
 }

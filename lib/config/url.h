@@ -7,6 +7,13 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+enum {                        /* what a URL's parameters ask for */
+       EVB_URL_NO_TLS = 1,    /* ssl=false */
+       EVB_URL_VERIFY = 2,    /* that the server's certificate is verified */
+       EVB_URL_NO_VERIFY = 4, /* that it is not, or not fully */
+       EVB_URL_TUNING = 8     /* timeouts, pools and the like of another client */
+};
+
 struct evb_url {     /* texts owned, percent-decoded; NULL or -1: the URL does not say */
     char *host;      /* without brackets */
     char *path;      /* of a Unix socket */
@@ -15,10 +22,12 @@ struct evb_url {     /* texts owned, percent-decoded; NULL or -1: the URL does n
     char *master;    /* its name there */
     char *username;
     char *password;
+    char *ca_file, *ca_dir, *cert_file, *key_file;
     char *shown; /* the URL with **** for user and password */
     int64_t port;
     int64_t db;
-    bool tls;       /* rediss:// */
+    unsigned asks;  /* EVB_URL_* */
+    bool tls;       /* rediss://, valkeys:// or ssl=true */
     bool lone_word; /* redis://word@host: `username` may be a password, as redis-cli reads it */
 };
 

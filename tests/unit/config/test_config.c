@@ -197,7 +197,7 @@ static const struct {
     {"publish.resend", "maybe", EVBUS_EINVAL, "publish.resend: \"maybe\" is not yes or no"},
     {"redis.host", "", EVBUS_EINVAL, "redis.host: is 0 bytes long, must be 1 to 255"},
     {"bus.name", "a\nb", EVBUS_EINVAL, "bus.name: holds a control character, byte 0x0a"},
-    {"redis.url", "redis://h\n", EVBUS_EINVAL, "redis.url: holds a control character, byte 0x0a"},
+    {"redis.url", "redis://h\n/0", EVBUS_EINVAL, "redis.url: holds a control character, byte 0x0a"},
     {"redis.hots", "h", EVBUS_EINVAL,
      "setting \"redis.hots\" is unknown; the nearest is \"redis.host\""},
     {"Redis.Host", "h", EVBUS_EINVAL,
@@ -377,7 +377,7 @@ START_TEST(secrets_stay_secret)
     static const char *const urls[] = {("redis://u:" CANARY "@h"), ("unix://:" CANARY "@/s")};
     static const char *const broken[] = {("redis://u:" CANARY "@h:x"), ("redis://u:" CANARY "/@h"),
                                          CANARY, ("rediss://:" CANARY "@h:x"),
-                                         ("redis://h?password=" CANARY)};
+                                         ("redis://h?secret=" CANARY)};
 
     for (size_t i = 0; i <= EVB_COUNT(urls); i++) {
         evbus_config *c = evbus_config_new();
@@ -715,7 +715,7 @@ END_TEST
 START_TEST(can_be_read_back)
 {
     static const char *const values[][2] = {{"bus.name", "it's # mine"},
-                                            {"redis.host", "'h"},
+                                            {"group.consumer", "'h"},
                                             {"redis.password.file", "/run/a b"},
                                             {"outbox.age", "90s"},
                                             {"redis.password", "CANARY"}};
