@@ -47,9 +47,15 @@ int64_t evb_clock_boot_ms(void)
     return mono_us(CLOCK_BOOTTIME) / 1000;
 }
 
+/* Read after every queued handler call, hence without the detour through microseconds. */
 int64_t evb_clock_rough_ms(void)
 {
-    return mono_us(CLOCK_MONOTONIC_COARSE) / 1000;
+    int64_t (*own)(void) = atomic_load_explicit(&mono_clock, memory_order_relaxed);
+    struct timespec now;
+    if (own)
+        return own() / 1000;
+    clock_gettime(CLOCK_MONOTONIC_COARSE, &now);
+    return (int64_t)now.tv_sec * 1000 + (uint32_t)now.tv_nsec / 1000000;
 }
 
 int64_t evb_clock_boot_us(void)
