@@ -150,6 +150,9 @@ const char *evbus_last_error(void);    /* message of this thread's last failure,
 int evbus_last_code(void);             /* its code, or 0 */
 void evbus_string_free(char *text);    /* accepts NULL */
 char *evbus_quote(const char *text);   /* text as the value of an option: 'it''s' */
+/* For wrappers such as evbus_jansson.h: stores a negative code and a message as this thread's last
+ * failure. Returns the code. */
+int evbus_set_error(int code, const char *message);
 /* Replaces malloc(), realloc() and free() in this library; three NULLs restore them. Must be called
  * before any other function. */
 int evbus_set_allocator(void *(*alloc)(size_t), void *(*resize)(void *, size_t),

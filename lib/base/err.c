@@ -125,3 +125,13 @@ int evbus_last_code(void)
 {
     return last.code;
 }
+
+int evbus_set_error(int code, const char *message)
+{
+    if (code >= 0 || !message)
+        return evb_fail(EVBUS_EINVAL, "evbus_set_error: needs a negative code and a message");
+    struct evb_failure failure = {.code = code}; /* a copy: `message` may point into `last` */
+    snprintf(failure.text, sizeof failure.text, "%s", message);
+    last = failure;
+    return code;
+}

@@ -102,6 +102,17 @@ START_TEST(long_sentences_are_cut)
 }
 END_TEST
 
+START_TEST(set_error_stores_code_and_message)
+{
+    ck_assert_int_eq(evbus_set_error(EVBUS_EPARSE, "100%s wrong"), EVBUS_EPARSE);
+    ck_assert_int_eq(evbus_last_code(), EVBUS_EPARSE);
+    ck_assert_int_eq(evbus_set_error(EVBUS_EFULL, evbus_last_error()), EVBUS_EFULL);
+    ck_assert_str_eq(evbus_last_error(), "100%s wrong");
+    ck_assert_int_eq(evbus_set_error(0, "no failure"), EVBUS_EINVAL);
+    ck_assert_int_eq(evbus_set_error(EVBUS_EFULL, NULL), EVBUS_EINVAL);
+}
+END_TEST
+
 static void *fails_alone(void *arg)
 {
     ck_assert_int_eq(evbus_last_code(), 0);
@@ -132,6 +143,7 @@ int main(void)
     tcase_add_test(tests, names_the_system_call);
     tcase_add_test(tests, words_of_an_errno);
     tcase_add_test(tests, long_sentences_are_cut);
+    tcase_add_test(tests, set_error_stores_code_and_message);
     tcase_add_test(tests, a_threads_own);
     return unit_run(suite);
 }

@@ -121,6 +121,7 @@ extern "C" {
     pub fn evbus_strerror(error: c_int) -> *const c_char;
     pub fn evbus_last_error() -> *const c_char;
     pub fn evbus_last_code() -> c_int;
+    pub fn evbus_set_error(code: c_int, message: *const c_char) -> c_int;
     pub fn evbus_string_free(text: *mut c_char);
     pub fn evbus_quote(text: *const c_char) -> *mut c_char;
     pub fn evbus_set_allocator(
