@@ -33,7 +33,7 @@ built() { find "$B/lib" "$B/examples" "$B/evbus" "$B"/libevbus* -printf '%p %T@ 
 expected() { # expected LIBDIR, under a prefix
     local file
     {
-        printf '%s\n' bin/evbus include/evbus{.h,_libevent.h,_test.h,-ffi.h,.hpp} "$1"/pkgconfig/evbus{,-test}.pc \
+        printf '%s\n' bin/evbus include/evbus{.h,_jansson.h,_libevent.h,_test.h,-ffi.h,.hpp} "$1"/pkgconfig/evbus{,-test}.pc \
             "$1"/libevbus{-test.a,.a,.so,.so.0,.so."$version"}
         [ ! -e "$B/evbus-gateway" ] || echo bin/evbus-gateway
         for file in $(pages); do echo "share/man/man${file##*.}/${file##*/}"; done
@@ -166,6 +166,7 @@ counts() { builds "$1" "$here/tests/install/$2" && says "100 by $version" "$1-$2
 example() { # example HOW NAME WHAT [INPUT]
     local packages=()
     [ "$2" != own_loop ] || packages=(libevent)
+    [ "$2" != cache_invalidation ] || packages=(jansson)
     builds "$1" "$prefix/share/doc/libevbus/examples/$2.c" "${packages[@]}" && says "$3" "$1-$2.c" "${4-}"
 }
 
@@ -302,6 +303,7 @@ if has_static_dependencies; then
 else
     echo "SKIPPED: programs linked with -static: libevbus's dependencies are not all here as archives"
 fi
+check 'cache_invalidation.c, with evbus_jansson.h' example shared cache_invalidation ready
 check 'the tool runs' same "evbus $version" "$("$prefix/bin/evbus" --version)"
 check 'a test of a service, with libevbus-test' tests_a_service
 check 'dlclose() while a bus runs' unloads

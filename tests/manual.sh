@@ -29,6 +29,7 @@ tight() { sed -E 's/[[:space:]]+/ /g; s/ *([*(),;]) */\1/g; s/^ //'; }
 declared() { # NAME PROTOTYPE
     printf '#include <%s>\n' evbus_libevent.h evbus_test.h | "$CC" -E -P -Iinclude -x c - | grep -v '^#' | tr '\n' ' ' |
         sed 's/;/;\n/g' | tight | grep -v '^typedef' | sed -nE 's/^(.*[ *](evbus_[a-z0-9_]+)\(.*\));$/\2 \1/p'
+    sed -n 's/^static inline //p' include/evbus_jansson.h | tight | sed -E 's/^.*[ *](evbus_[a-z_]+)\(.*/\1 &/'
 }
 
 synopses() { # NAME PROTOTYPE PAGE, one for each that a page has
@@ -187,7 +188,7 @@ health_described() { # every key of what the example of evbus_health.3 has print
 
 # ---- examples ----
 
-packages=$(sed -n 's/^PKGS := //p' Makefile)
+packages="$(sed -n 's/^PKGS := //p' Makefile) jansson"
 # shellcheck disable=SC2086
 read -ra compile <<<"$CC ${CPPFLAGS-} ${CFLAGS--O1} $(pkg-config --cflags $packages)"
 # The quicker linker, and without what only a debugger reads.

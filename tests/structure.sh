@@ -7,16 +7,17 @@ mapfile -t files < <(find lib -name '*.[ch]' | sort)
 B=${B:-build}
 CC=${CC:-cc}
 CXX=${CXX:-c++}
+read -ra jansson < <(pkg-config --cflags jansson)
 . tests/harness/check.sh
 
-compiles() { # compiles COMPILER STANDARD LANGUAGE HEADER
+compiles() { # compiles COMPILER STANDARD LANGUAGE HEADER [FLAG...]
     printf '#include <%s>\n' "$4" |
-        "$1" -std="$2" -x "$3" -Wall -Wextra -Wpedantic -Werror -Iinclude -fsyntax-only -
+        "$1" -std="$2" -x "$3" -Wall -Wextra -Wpedantic -Werror -Iinclude "${@:5}" -fsyntax-only -
 }
 
 exports() {
     local declared exported
-    declared=$(grep -ohE '\bevbus_[a-z0-9_]+\(' include/*.h | tr -d '(' | sort -u | grep -vE '_fn$|^evbus_test_')
+    declared=$(grep -ohE '\bevbus_[a-z0-9_]+\(' include/*.h | tr -d '(' | sort -u | grep -vE '_fn$|^evbus_(test|jansson)_')
     exported=$(nm -D --defined-only "$B/libevbus.so" | awk '$2 == "T" {sub(/@.*/, "", $3); print $3}' | sort -u)
     diff <(printf '%s\n' "$declared") <(printf '%s\n' "$exported")
 }
@@ -82,6 +83,8 @@ check 'evbus.h alone is C11' compiles "$CC" c11 c evbus.h
 check 'evbus.h alone is C++11' compiles "$CXX" c++11 c++ evbus.h
 check 'evbus_libevent.h alone is C11' compiles "$CC" c11 c evbus_libevent.h
 check 'evbus_libevent.h alone is C++11' compiles "$CXX" c++11 c++ evbus_libevent.h
+check 'evbus_jansson.h alone is C11' compiles "$CC" c11 c evbus_jansson.h "${jansson[@]}"
+check 'evbus_jansson.h alone is C++11' compiles "$CXX" c++11 c++ evbus_jansson.h "${jansson[@]}"
 check 'evbus_test.h alone is C11' compiles "$CC" c11 c evbus_test.h
 check 'evbus_test.h alone is C++11' compiles "$CXX" c++11 c++ evbus_test.h
 check 'exports are what the headers declare' exports

@@ -24,6 +24,7 @@ it missed from a history in Redis, and announces what is lost.
 %package devel
 Summary:        Headers, manual and examples of libevbus
 Requires:       %{name}%{?_isa} = %{version}-%{release}
+Suggests:       pkgconfig(jansson)
 
 %description devel
 What it takes to build programs that use libevbus.
