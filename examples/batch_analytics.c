@@ -6,30 +6,23 @@
  *   ./batch_analytics                    a batch of all, when the bus is closed
  *   EVENT_BUS_BATCH_SIZE=2 REDIS_URL=redis://localhost ./batch_analytics
  */
-#include <evbus.h>
-#include <jansson.h>
+#include <evbus_jansson.h>
 #include <stdio.h>
-#include <stdlib.h>
-#include <string.h>
 
 /* Fire and forget: what fails here must not fail the request. */
 static void record(evbus *bus, const char *user, const char *action)
 {
-    json_t *data = json_pack("{s:s, s:s}", "user", user, "action", action);
-    char *text = data ? json_dumps(data, JSON_COMPACT) : NULL;
     evbus_event *event = evbus_event_new("analytics.events");
-    if (!text || evbus_event_set_json(event, text, strlen(text)) < 0 ||
+    if (evbus_jansson_set_new(event, json_pack("{s:s, s:s}", "user", user, "action", action)) < 0 ||
         evbus_publish_event(bus, event, EVBUS_BATCH) < 0)
         fprintf(stderr, "not recorded: %s\n", evbus_last_error());
     evbus_event_unref(event);
-    free(text);
-    json_decref(data);
 }
 
 /* The data of a batch is {"events":[...],"count":n}; each of them is an event's whole envelope. */
 static int on_batch(evbus_sub *sub, evbus_event *batch, void *user)
 {
-    json_t *data = json_loads(evbus_event_data(batch, NULL), 0, NULL), *event;
+    json_t *data = evbus_jansson_load(batch), *event;
     json_int_t count = 0;
     size_t i;
     (void)sub;

@@ -8,11 +8,9 @@
  * Locks of other software, SET <prefix><event id> 1 NX EX 300, are honoured when claim.prefix is
  * theirs: EVBUS_CLAIM_PREFIX=aiponge:locks:
  */
-#include <evbus.h>
-#include <jansson.h>
+#include <evbus_jansson.h>
 #include <pthread.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 
 enum { ROOM = 500, TEXT = 200 };
@@ -51,12 +49,8 @@ static void cache_print(const char *id)
 /* The data is {"templateId":...,"text":...}. */
 static int publish(evbus *bus, const char *type, const char *id, const char *text)
 {
-    json_t *json = json_pack("{s:s, s:s*}", "templateId", id, "text", text);
-    char *data = json ? json_dumps(json, JSON_COMPACT) : NULL;
-    int rc = data ? evbus_publish(bus, type, data) : EVBUS_ENOMEM;
-    free(data);
-    json_decref(json);
-    return rc;
+    return evbus_jansson_publish_new(bus, type,
+                                     json_pack("{s:s, s:s*}", "templateId", id, "text", text));
 }
 
 /* Everywhere, in this process before the publish call returns: dropping twice does no harm. */
