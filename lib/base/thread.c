@@ -27,7 +27,7 @@ static void thread_gone(void *record)
     thread->hazards = thread->callbacks = thread->handled = 0;
     thread->delivering = false;
     thread->handling = NULL;
-    atomic_store(&thread->pulled.queue, NULL);
+    evb_thread_forget_pulled(thread, NULL);
     evb_thread_known = NULL;
     atomic_fetch_add(&thread->life, 1);
     atomic_store(&thread->used, 0);
@@ -44,7 +44,7 @@ static void forked(void)
         t->hazards = t->callbacks = t->handled = 0;
         t->delivering = false;
         t->handling = NULL;
-        atomic_store(&t->pulled.queue, NULL);
+        evb_thread_forget_pulled(t, NULL);
         t->deferred = NULL;
         t->deferred_end = &t->deferred;
         t->deferred_count = t->deferred_bytes = 0;
@@ -148,10 +148,21 @@ struct evb_thread *evb_thread_first(void)
 
 void evb_thread_count_pulled(const void *event, int change)
 {
-    struct evb_pulled *pulled = evb_thread_known ? &evb_thread_known->pulled : NULL;
-    int refs = pulled && pulled->event == event ? atomic_load(&pulled->refs) : 0;
-    if (refs > 0)
-        atomic_store_explicit(&pulled->refs, refs + change, memory_order_release);
+    for (int i = 0; evb_thread_known && i < EVB_PULLED_SLOTS; i++) {
+        struct evb_pulled *pulled = &evb_thread_known->pulled[i];
+        int refs = pulled->event == event ? atomic_load(&pulled->refs) : 0;
+        if (refs > 0) {
+            atomic_store_explicit(&pulled->refs, refs + change, memory_order_release);
+            return;
+        }
+    }
+}
+
+void evb_thread_forget_pulled(struct evb_thread *thread, const void *bus)
+{
+    for (int i = 0; i < EVB_PULLED_SLOTS; i++)
+        if (!bus || thread->pulled[i].bus == bus)
+            atomic_store(&thread->pulled[i].queue, NULL);
 }
 
 bool evb_thread_samples(struct evb_thread *thread)

@@ -13,6 +13,7 @@
 #include <stdint.h>
 
 #define EVB_HAZARDS 9
+enum { EVB_PULLED_SLOTS = 8 };
 
 struct evb_deferred;
 struct evb_handling;
@@ -24,14 +25,15 @@ struct evb_last_type {
     uint32_t hash; /* half of its evb_hash() */
 };
 
-/* What a thread last took from a pull queue (local/queue.c). The pointers are only compared. */
+/* A thread as the consumer of one pull queue (local/queue.c). The pointers are only compared. */
 struct evb_pulled {
-    const void *_Atomic queue; /* NULL: nothing is in progress; any thread may clear it */
+    const void *_Atomic queue; /* NULL: the slot is free; any thread may clear it */
     atomic_int refs;           /* the thread's references to `event`; read by any thread */
-    atomic_bool polled;        /* taken with a timeout of 0; read by any thread */
+    atomic_bool polled;        /* it pulled with a timeout of 0; read by any thread */
     /* own thread only */
-    const void *bus, *event; /* the queue's bus; the last event of those taken */
-    unsigned hops;           /* the largest among those events */
+    const void *bus;   /* the queue's */
+    const void *event; /* the last of those that its last pull took; NULL: it took none */
+    unsigned hops;     /* the largest among those events */
 };
 
 struct evb_thread {
@@ -39,7 +41,7 @@ struct evb_thread {
     atomic_int used;
     atomic_uint life;                        /* how many threads that had it have ended */
     const void *_Atomic hazard[EVB_HAZARDS]; /* written by its thread, read by all */
-    struct evb_pulled pulled;
+    struct evb_pulled pulled[EVB_PULLED_SLOTS];
 
     /* own thread only */
     unsigned hazards;   /* slots in use */
@@ -64,7 +66,10 @@ static inline struct evb_thread *evb_thread_self(void)
 
 bool evb_thread_in_callback(void);
 struct evb_thread *evb_thread_first(void); /* of all records, which `next` links */
-void evb_thread_count_pulled(const void *event, int change); /* if it is pulled.event */
+/* Counts this thread's references to an event that it has taken from a queue. */
+void evb_thread_count_pulled(const void *event, int change);
+/* The thread no longer counts as a consumer of this bus's queues; NULL: of any. */
+void evb_thread_forget_pulled(struct evb_thread *thread, const void *bus);
 
 /* Is this event's time to be measured? Of those that come fast, one in 16; of others, each. */
 bool evb_thread_samples(struct evb_thread *thread);

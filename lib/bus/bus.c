@@ -53,12 +53,16 @@ static const struct evb_handling *handling_of(const struct evbus *bus)
 static int hops_of_work(const struct evbus *bus)
 {
     const struct evb_handling *handling = handling_of(bus);
-    const struct evb_thread *thread = evb_thread_known;
+    int hops = -1;
     if (handling)
         return handling->event->hops;
-    return thread && atomic_load(&thread->pulled.queue) && thread->pulled.bus == bus
-               ? (int)thread->pulled.hops
-               : -1;
+    for (int i = 0; evb_thread_known && i < EVB_PULLED_SLOTS; i++) {
+        const struct evb_pulled *pulled = &evb_thread_known->pulled[i];
+        if (atomic_load(&pulled->queue) && pulled->bus == bus && pulled->event &&
+            (hops < 0 || (int)pulled->hops < hops))
+            hops = (int)pulled->hops;
+    }
+    return hops;
 }
 
 EVB_AWAY bool evb_bus_admits(const struct evbus *bus)

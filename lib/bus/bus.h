@@ -30,7 +30,6 @@ struct evb_closing { /* the progress of close.c; loop only */
     struct evb_waiter *waiter;  /* borrowed: runs the steps; NULL unless one of them waits */
     int pause_ms;               /* before the step is tried again */
     int flushes;                /* started, and without their result */
-    int64_t consumers_until_ms; /* monotonic; set by the thread that begins closing */
 };
 
 struct evbus {
@@ -40,8 +39,12 @@ struct evbus {
     atomic_int mode;        /* EVBUS_MODE_* */
     atomic_int free_posted; /* the job of an evbus_free() inside a callback is on its way */
     atomic_int posting;     /* threads in evb_bus_post() without memory for their records */
-    atomic_uint admitted;   /* calls that were admitted after closing began */
     atomic_bool warned;     /* the log has what is amiss with the settings */
+
+    /* atomic, of closing */
+    atomic_uint admitted;               /* calls that were admitted since it began */
+    atomic_uchar batch_hops;            /* the most hops of an event that has joined a batch */
+    _Atomic int64_t consumers_until_ms; /* monotonic: the end of the wait for queue consumers */
 
     /* fixed after open */
     unsigned generation; /* of forks */

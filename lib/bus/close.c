@@ -28,11 +28,10 @@
 
 /* A worker's handler may have begun to wait for the loop just before that came to its end. */
 enum { REST_MS = 10 };
-enum {
-    LOOK_MS = 20,         /* the longest pause between two checks of a step */
-    CONSUMERS_MS = 30000, /* the wait for queue consumers, if closing has no timeout */
-    RESERVE_MS = 1000     /* of a timeout, for the steps after that wait */
-};
+enum { LOOK_MS = 20 }; /* the longest pause between two checks of a step */
+/* The wait for queue consumers: with a timeout of -1; with 0, where the caller's limit is unknown;
+ * and the part of any other timeout that is left for the later steps. */
+enum { UNLIMITED_MS = 30000, UNKNOWN_MS = 3000, RESERVE_MS = 1000 };
 
 /* What the end drops is told once, with its number. A group's other members get what is its. */
 static void tell_unhandled(struct evbus *bus, evbus_sub *const *subs, size_t count)
@@ -171,10 +170,10 @@ static bool stop_deliveries(struct evbus *bus)
     return true;
 }
 
-/* A thread that has stopped pulling looks like one that is still working, so this wait ends. */
+/* A thread that keeps an event for good looks like one that is still working, so this wait ends. */
 static bool consumers_are_idle(struct evbus *bus)
 {
-    return evb_clock_mono_ms() >= bus->closing.consumers_until_ms ||
+    return evb_clock_mono_ms() >= atomic_load(&bus->consumers_until_ms) ||
            !evb_queues_any(bus, wake_queue);
 }
 
@@ -213,9 +212,8 @@ static bool seal(struct evbus *bus)
 {
     if (evb_queues_any(bus, seal_queue))
         evb_log(&bus->log, EVBUS_LOG_WARNING,
-                "closing no longer waits for events taken from a queue: keep calling "
-                "evbus_queue_next() until it returns EVBUS_ECLOSED, or raise the timeout of "
-                "evbus_close()");
+                "closing no longer waits for events taken from a queue: release them when they "
+                "are done, or give the first call of evbus_close() a longer timeout");
     atomic_store(&bus->state, EVB_BUS_SEALED);
     evb_hazard_barrier();
     return true;
@@ -262,7 +260,7 @@ static void on_pause_over(void *bus)
 static int64_t consumers_ms(int timeout_ms)
 {
     if (timeout_ms <= 0)
-        return CONSUMERS_MS;
+        return timeout_ms < 0 ? UNLIMITED_MS : UNKNOWN_MS;
     return timeout_ms > 2 * RESERVE_MS ? timeout_ms - RESERVE_MS : timeout_ms / 2;
 }
 
@@ -292,16 +290,16 @@ static int close_with(struct evbus *bus, int timeout_ms, evbus_done_fn fn, void 
             evb_waiter_end(closing, 0);
         return EVBUS_ENOMEM;
     }
-    if (evb_thread_known && evb_thread_known->pulled.bus == bus) /* it cannot wait for itself */
-        atomic_store(&evb_thread_known->pulled.queue, NULL);
+    if (evb_thread_known) /* it cannot wait for itself */
+        evb_thread_forget_pulled(evb_thread_known, bus);
+    if (timeout_ms != 0 || evb_bus_is_open(bus))
+        atomic_store(&bus->consumers_until_ms, evb_clock_mono_ms() + consumers_ms(timeout_ms));
     closer->timeout_ms = fn_timeout_ms;
     evb_waiter_post(closer);
-    if (!atomic_compare_exchange_strong(&bus->state, &open, EVB_BUS_CLOSING)) {
+    if (atomic_compare_exchange_strong(&bus->state, &open, EVB_BUS_CLOSING))
+        evb_waiter_post(closing);
+    else
         evb_waiter_end(closing, 0);
-        return 0;
-    }
-    bus->closing.consumers_until_ms = evb_clock_mono_ms() + consumers_ms(timeout_ms);
-    evb_waiter_post(closing);
     return 0;
 }
 

@@ -43,9 +43,9 @@ int evb_publish_check_data(const struct evbus *bus, const evbus_event *event, bo
 
 static inline int targets_of(const struct evbus *bus)
 {
-    return bus->redis_only    ? EVB_FROM_REDIS
-           : bus->wants_redis ? EVB_FROM_LOCAL | EVB_FROM_REDIS
-                              : EVB_FROM_LOCAL;
+    if (bus->redis_only) /* once Redis delivers no more, own events take the local way */
+        return evb_bus_is_draining(bus) ? EVB_FROM_LOCAL | EVB_FROM_REDIS : EVB_FROM_REDIS;
+    return bus->wants_redis ? EVB_FROM_LOCAL | EVB_FROM_REDIS : EVB_FROM_LOCAL;
 }
 
 /* EVB_FROM_LOCAL | EVB_FROM_REDIS, or an error. */
@@ -428,10 +428,8 @@ static EVB_AWAY int post_closing(struct evbus *bus, evbus_event *event, int targ
     int rc = promised ? 0 : evb_bus_check(bus, false);
     if (rc == 0)
         rc = evb_publish_post(bus, event, targets, flags, publish);
-    if (rc == 0 && promised) /* a batch, whose members have no common cause */
-        event->hops = evb_bus_is_draining(bus) ? EVB_HOPS_MOST : 0;
-    else if (rc == 0)
-        event->hops = evb_bus_hops(bus, event);
+    if (rc == 0)
+        event->hops = promised ? atomic_load(&bus->batch_hops) : evb_bus_hops(bus, event);
     return rc;
 }
 
@@ -464,6 +462,9 @@ static inline int post_and_deliver(struct evbus *bus, struct evb_thread *thread,
 static EVB_AWAY int join_batch(struct evbus *bus, evbus_event *event, int flags,
                                const struct evb_publish *publish)
 {
+    if (!evb_bus_is_open(bus) && evb_bus_admits(bus) &&
+        evb_bus_hops(bus, event) > atomic_load(&bus->batch_hops))
+        atomic_store(&bus->batch_hops, evb_bus_hops(bus, event));
     EVB_FEATURES(batch, feature) {
         int rc = feature->batch(bus, event, flags, publish->report, publish->user);
         if (rc > 0 && evb_log_takes_events(&bus->log))

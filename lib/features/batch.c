@@ -148,12 +148,12 @@ static bool flush(struct evbus *bus)
     return evb_batches_of(bus)->any;
 }
 
-/* Nothing joins a batch any more. */
+/* A batch that work in progress has filled is work for its local handlers. */
 static bool close_batches(struct evbus *bus, enum evb_close_phase phase)
 {
     if (phase == EVB_CLOSE_FAIL)
         publish_all(bus, true);
-    return true;
+    return phase != EVB_CLOSE_CALLS || atomic_load(&evb_batches_of(bus)->open.waiting) == 0;
 }
 
 /* ---- the look ---- */

@@ -91,8 +91,10 @@ static int add(struct evbus *bus, evbus_event *event, int flags, struct evb_batc
 {
     struct evb_batches *batches = evb_batches_of(bus);
     bool look;
-    int rc = evb_accumulator_add(&batches->open, event->type, flags & ~EVBUS_BATCH, member,
-                                 evb_clock_mono_ms(), &look);
+    /* While the bus closes, a batch is due at once: the position of its cause may be saved. */
+    int64_t now_ms = evb_clock_mono_ms() - (evb_bus_is_open(bus) ? 0 : batches->open.interval_ms);
+    int rc = evb_accumulator_add(&batches->open, event->type, flags & ~EVBUS_BATCH, member, now_ms,
+                                 &look);
     if (look)
         evb_loop_post(&bus->loop, &batches->look);
     return rc;

@@ -117,10 +117,9 @@ static bool close_claims(struct evbus *bus, enum evb_close_phase phase)
     if ((phase != EVB_CLOSE_CALLS && phase != EVB_CLOSE_SETTLE) ||
         atomic_load(&bus->state) == EVB_BUS_CLOSED)
         return true;
-    atomic_store(&claims->closing, true);
+    claims->phase = phase;
     EVB_LIST_EACH(&claims->subs, node)
         evb_claim_sub_look(node);
-    claims->phase = phase;
     return !is_busy(bus, phase);
 }
 

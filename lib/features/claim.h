@@ -16,7 +16,6 @@ struct evb_claims {
     bool told;                  /* that Redis refuses, on this connection */
 
     /* any thread */
-    atomic_bool closing;      /* no more events are taken */
     _Atomic uint64_t numbers; /* of owners of this bus */
     atomic_int calling;       /* how many `calls` there are, those on their way included */
     pthread_mutex_t lock;     /* a leaf */

@@ -188,7 +188,7 @@ static bool make_room(struct evb_claim_sub *claims, int64_t size, unsigned how,
 {
     const evbus_sub *sub = claims->sub;
     struct evb_claim *old;
-    if (atomic_load(&evb_claims_of(bus_of(claims))->closing) || size > evb_sub_fill(sub).max_bytes)
+    if (atomic_load(&bus_of(claims)->state) >= EVB_BUS_SEALED || size > evb_sub_fill(sub).max_bytes)
         return false;
     bool evicts = sub->full == EVB_FULL_DROP_OLDEST && !(how & EVB_MAY_LAG);
     while (!fits(sub, size) && evicts && (old = oldest(claims))) {
@@ -480,7 +480,7 @@ static bool is_live(const struct evb_claim_sub *claims)
 
 static bool is_closing(const struct evb_claim_sub *claims)
 {
-    return atomic_load(&evb_claims_of(bus_of(claims))->closing);
+    return evb_claims_of(bus_of(claims))->phase != 0;
 }
 
 static void count_metric(const struct evb_claim_sub *claims, enum evb_counter counter)

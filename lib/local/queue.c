@@ -1,6 +1,7 @@
 /* queue.c - the pull queue. Pushed on any thread (evb_sub_deliver), pulled on any thread. */
 #include "local/queue.h"
 #include "base/alloc.h"
+#include "base/clock.h"
 #include "base/err.h"
 #include "base/fork.h"
 #include "base/wait.h"
@@ -90,49 +91,71 @@ static void queue_remember(evbus_queue *queue, evbus_sub *sub, evbus_event *even
 
 /* ---- work in progress, which closing the bus waits for ---- */
 
+enum { COME_BACK_MS = 500 }; /* a consumer that has not pulled for so long has stopped */
+
+/* With more queues than slots, the thread forgets one that it is not working for, if it can. */
+static struct evb_pulled *slot_of(struct evb_thread *thread, const evbus_queue *queue)
+{
+    struct evb_pulled *unused = NULL, *idle = thread->pulled;
+    for (struct evb_pulled *slot = idle; slot < thread->pulled + EVB_PULLED_SLOTS; slot++) {
+        const void *of = atomic_load_explicit(&slot->queue, memory_order_relaxed);
+        if (of == queue)
+            return slot;
+        unused = unused || of ? unused : slot;
+        idle = slot->event ? idle : slot;
+    }
+    return unused ? unused : idle;
+}
+
 /* Records what this thread took, which ends its work on what it took before. Lock held. */
 static void note_pulled(evbus_queue *queue, struct evb_thread *thread,
                         const struct evb_fifo_item *items, int count)
 {
-    struct evb_pulled *pulled = &thread->pulled;
-    if (count == 0 || !items->sub) { /* answers are no work */
-        if (atomic_load_explicit(&pulled->queue, memory_order_relaxed) == queue)
-            atomic_store_explicit(&pulled->queue, NULL, memory_order_relaxed);
-        return;
-    }
-    evbus_event *last = items[count - 1].event;
-    atomic_store_explicit(&last->pulled, true, memory_order_relaxed);
+    struct evb_pulled *pulled = slot_of(thread, queue);
+    evbus_event *last = count > 0 && items->sub ? items[count - 1].event : NULL; /* no answer */
+    queue->pulled = queue->pulled || last;
     pulled->bus = queue->keeper;
     pulled->event = last;
     pulled->hops = 0;
     for (int i = 0; i < count; i++)
         pulled->hops = items[i].event->hops > pulled->hops ? items[i].event->hops : pulled->hops;
-    atomic_store_explicit(&pulled->refs, 1, memory_order_relaxed);
+    if (last)
+        atomic_store_explicit(&last->pulled, true, memory_order_relaxed);
+    atomic_store_explicit(&pulled->refs, last != NULL, memory_order_relaxed);
     atomic_store_explicit(&pulled->polled, queue->poller == thread, memory_order_relaxed);
     atomic_store_explicit(&pulled->queue, queue, memory_order_relaxed);
 }
 
 static void forget_pulled(const evbus_queue *queue)
 {
-    for (struct evb_thread *thread = evb_thread_first(); thread; thread = thread->next) {
-        const void *expected = queue;
-        atomic_compare_exchange_strong(&thread->pulled.queue, &expected, NULL);
-    }
+    for (struct evb_thread *thread = evb_thread_first(); thread; thread = thread->next)
+        for (int i = 0; i < EVB_PULLED_SLOTS; i++) {
+            const void *expected = queue;
+            atomic_compare_exchange_strong(&thread->pulled[i].queue, &expected, NULL);
+        }
 }
 
 /* Threads that pull with a timeout of 0 count as one consumer: an event loop or a coroutine may
  * come back on another thread. */
 bool evb_queue_is_busy(evbus_queue *queue)
 {
+    bool has_consumer = false, held = false;
+    int64_t now_ms = evb_clock_mono_ms();
     pthread_mutex_lock(&queue->lock);
-    bool busy = queue->waiting > 0 && queue->fifo.count > 0;
-    bool unfinished = queue->fifo.count > 0 || queue->in_hand;
-    for (const struct evb_thread *thread = evb_thread_first(); thread; thread = thread->next) {
-        const struct evb_pulled *pulled = &thread->pulled;
-        if (atomic_load(&pulled->queue) == queue &&
-            (!atomic_load(&pulled->polled) || thread == queue->poller))
-            busy = busy || unfinished || atomic_load(&pulled->refs) > 0;
-    }
+    for (const struct evb_thread *thread = evb_thread_first(); thread; thread = thread->next)
+        for (int i = 0; i < EVB_PULLED_SLOTS; i++) {
+            const struct evb_pulled *pulled = &thread->pulled[i];
+            if (atomic_load(&pulled->queue) != queue ||
+                (atomic_load(&pulled->polled) && thread != queue->poller))
+                continue;
+            has_consumer = true;
+            held = held || atomic_load(&pulled->refs) > 0;
+        }
+    bool expected = has_consumer && (queue->fifo.count > 0 || queue->in_hand);
+    if (held || !expected || queue->pulled || !queue->active_ms)
+        queue->active_ms = now_ms;
+    queue->pulled = false;
+    bool busy = held || (expected && now_ms - queue->active_ms < COME_BACK_MS);
     pthread_mutex_unlock(&queue->lock);
     return busy;
 }
@@ -541,12 +564,10 @@ static int wait_live(evbus_queue *queue, int timeout_ms, struct evb_fifo_item *i
 {
     int64_t deadline_ms = evb_deadline_ms(timeout_ms);
     int n = 0, rc = 0;
-    queue->waiting++;
     while (n == 0 && !queue->closed && rc != ETIMEDOUT) {
         rc = evb_cond_wait(&queue->filled, &queue->lock, deadline_ms);
         n = take_live(queue, items, max);
     }
-    queue->waiting--;
     return n;
 }
 

@@ -42,8 +42,9 @@ struct evbus_queue {
     bool closed; /* nothing will be pushed any more, but by who was half-way */
     bool freed;  /* and that is dropped */
     bool woken;  /* the descriptor was made readable without an event */
-    int waiting; /* threads that wait for an event */
     const struct evb_thread *poller; /* the last thread that pulled with a timeout of 0 */
+    bool pulled;                     /* an event was, since evb_queue_is_busy() */
+    int64_t active_ms; /* monotonic: when that last found no consumer overdue; 0: never asked */
     evbus_sub **subs; /* owned array of refs: what evbus_queue_free() ends */
     int sub_count, sub_room;
 
@@ -63,8 +64,8 @@ void evb_queue_unref(evbus_queue *queue);
 extern const struct evb_sub_queue evb_queue_door; /* for its subscriptions */
 void evb_queue_close(evbus_queue *queue);         /* what waits stays; then pulling says ECLOSED */
 void evb_queue_clear(evbus_queue *queue);         /* drops what waits, and what still comes */
-/* Whether a consumer is processing an event, or is about to take one. An event is in progress until
- * its thread pulls again, ends, or releases it with nothing left to take or to acknowledge. */
+/* Whether a consumer holds an event that it took, or is expected to come back for what is left to
+ * take or to acknowledge. Call it repeatedly: one that stays away is given up. */
 bool evb_queue_is_busy(evbus_queue *queue);
 /* If the next pull would acknowledge an event, makes the descriptor readable once. */
 void evb_queue_wake(evbus_queue *queue);

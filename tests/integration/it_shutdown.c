@@ -15,7 +15,7 @@ static evbus *bus;  /* the one that closes */
 static evbus *peer; /* publishes its input and receives its output */
 static evbus_queue *queue;
 static evbus_sub *queue_sub;
-static atomic_int started, refused, results, result_of[EVENTS];
+static atomic_int started, refused, done, warnings, results, result_of[EVENTS];
 
 static evbus *open_connected(void)
 {
@@ -187,6 +187,135 @@ START_TEST(local_pipeline_drains)
     publish_input(bus, "a", EVENTS);
     close_when_started(1);
     ck_assert_int_eq(results, EVENTS);
+    bus_end(bus);
+}
+END_TEST
+
+static int forward_in_batch(evbus_sub *sub, evbus_event *event, void *user)
+{
+    evbus_event *next = evbus_event_new("middle");
+    (void)sub, (void)event, (void)user;
+    work_into_close();
+    atomic_fetch_add(&refused, evbus_publish_event(bus, next, EVBUS_BATCH) < 0);
+    evbus_event_unref(next);
+    return 0;
+}
+
+static int publish_result(evbus_sub *sub, evbus_event *event, void *user)
+{
+    (void)sub, (void)event, (void)user;
+    atomic_fetch_add(&refused, evbus_publish(bus, "result", "0") < 0);
+    return 0;
+}
+
+static void *poll_now_and_then(void *unused)
+{
+    evbus_event *event;
+    (void)unused;
+    for (int rc = 0; rc >= 0; nap_us(20000)) {
+        while ((rc = evbus_queue_next(queue, 0, &event, NULL)) == 1) {
+            publish_result(NULL, event, NULL);
+            evbus_event_unref(event);
+        }
+        atomic_fetch_add(&done, 1);
+    }
+    return NULL;
+}
+
+static const struct second_stage {
+    const char *mode, *pattern, *options; /* no options: a queue */
+} second_stages[] = {
+    {"redis-only", "middle", "deliver=loop"},
+    {"hybrid", "middle", "claim=c"},
+    {"hybrid", "middle", "from=1s"},
+    {"hybrid", "middle", NULL},
+    {"hybrid", "middle.batch", "deliver=loop"},
+};
+
+START_TEST(event_published_during_close_reaches_a_local_stage)
+{
+    const struct second_stage *stage = &second_stages[_i];
+    atomic_int caught_up = 0;
+    pthread_t thread;
+    start_peer();
+    bus = server_bus(server, "bus.mode", stage->mode, NULL);
+    queue = evbus_queue_open(bus, NULL);
+    evbus_sub *sub =
+        stage->options ? evbus_subscribe(bus, stage->pattern, stage->options, publish_result, NULL)
+                       : evbus_queue_subscribe(queue, stage->pattern, NULL, 0);
+    bus_subscribe(bus, "input", "durable=d deliver=workers",
+                  strstr(stage->pattern, "batch") ? forward_in_batch : forward, "middle");
+    bus_subscribe(bus, "marker", "from=1s", handle_count, &caught_up);
+    ck_assert_int_eq(pthread_create(&thread, NULL, poll_now_and_then, NULL), 0);
+    expect_connected(bus, SOON);
+    bus_publish(peer, "marker", NULL);
+    expect_count(&caught_up, 1, SOON);
+    expect_count(&done, 1, SOON);
+    bus_publish(peer, "input", "0");
+    close_when_started(1);
+    pthread_join(thread, NULL);
+    ck_assert_int_eq(refused, 0);
+    expect_count(&results, 1, SOON);
+    evbus_unsubscribe(sub);
+    evbus_queue_free(queue);
+    bus_end(bus);
+    stop_peer();
+}
+END_TEST
+
+static int batch_and_stay(evbus_sub *sub, evbus_event *event, void *batches)
+{
+    forward_in_batch(sub, event, NULL);
+    expect_count(batches, 1, SOON);
+    return 0;
+}
+
+/* Positions are still saved meanwhile, and closing may be cut short by evbus_free(). */
+START_TEST(batch_is_sent_while_handlers_still_run)
+{
+    atomic_int batches = 0;
+    start_peer();
+    bus_subscribe(peer, "middle.batch", NULL, handle_count, &batches);
+    expect_connected(peer, SOON);
+    bus = server_bus(server, "batch.interval", "1h", NULL);
+    bus_subscribe(bus, "input", "deliver=workers", batch_and_stay, &batches);
+    bus_publish(bus, "input", NULL);
+    close_when_started(1);
+    bus_end(bus);
+    stop_peer();
+}
+END_TEST
+
+static void *use_two_queues(void *second)
+{
+    evbus_event *event, *other;
+    ck_assert_int_eq(evbus_queue_next(queue, SOON, &event, NULL), 1);
+    while (evbus_queue_next(second, 0, &other, NULL) == 1)
+        evbus_event_unref(other);
+    forward(NULL, event, "result");
+    evbus_event_unref(event);
+    return NULL;
+}
+
+START_TEST(consumer_of_two_queues_can_publish)
+{
+    pthread_t thread;
+    bus = bus_with(NULL);
+    queue = evbus_queue_open(bus, NULL);
+    evbus_queue *second = evbus_queue_open(bus, NULL);
+    evbus_sub *subs[] = {evbus_queue_subscribe(queue, "input", NULL, 0),
+                         evbus_queue_subscribe(second, "other", NULL, 0)};
+    bus_subscribe(bus, "result", NULL, on_result, NULL);
+    bus_publish(bus, "other", NULL);
+    bus_publish(bus, "input", "0");
+    ck_assert_int_eq(pthread_create(&thread, NULL, use_two_queues, second), 0);
+    close_when_started(1);
+    pthread_join(thread, NULL);
+    ck_assert_int_eq(results, 1);
+    evbus_unsubscribe(subs[0]);
+    evbus_unsubscribe(subs[1]);
+    evbus_queue_free(second);
+    evbus_queue_free(queue);
     bus_end(bus);
 }
 END_TEST
@@ -370,8 +499,6 @@ static void count_warning(int level, const char *message, void *count)
     atomic_fetch_add((atomic_int *)count, strstr(message, "taken from a queue") != NULL);
 }
 
-static atomic_int warnings, done;
-
 static evbus_sub *open_queue(const char *pattern, const char *options)
 {
     ck_assert_int_eq(evbus_set_log(bus, EVBUS_LOG_WARNING, count_warning, &warnings), 0);
@@ -424,8 +551,9 @@ START_TEST(idle_consumer_does_not_make_close_fail)
     bus = bus_with(NULL);
     evbus_sub *sub = open_queue("input", NULL);
     ck_assert_int_eq(pthread_create(&thread, NULL, take_one_and_idle, keeps ? "yes" : NULL), 0);
-    bus_publish(bus, "input", NULL);
+    publish_input(bus, "input", _i == 2 ? 2 : 1); /* 2: it leaves one in the queue */
     expect_count(&started, 1, SOON);
+    evbus_close(bus, 0);
     ck_assert_int_eq(evbus_close(bus, keeps ? 3000 : SOON), 0);
     ck_assert_int_eq(warnings, keeps);
     end_queue(sub, thread);
@@ -548,13 +676,17 @@ int main(int argc, char **argv)
     tcase_set_timeout(tests, 120);
     tcase_add_loop_test(tests, pipeline_survives_a_restart, 0, sizeof stages / sizeof *stages);
     tcase_add_loop_test(tests, local_pipeline_drains, 0, 2);
+    tcase_add_loop_test(tests, event_published_during_close_reaches_a_local_stage, 0,
+                        sizeof second_stages / sizeof *second_stages);
+    tcase_add_test(tests, batch_is_sent_while_handlers_still_run);
+    tcase_add_test(tests, consumer_of_two_queues_can_publish);
     tcase_add_test(tests, inline_handler_on_another_thread_can_publish);
     tcase_add_loop_test(tests, request_in_progress_is_answered, 0, 3);
     tcase_add_test(tests, handler_can_request_claim_batch_and_schedule);
     tcase_add_loop_test(tests, handler_that_publishes_to_itself_does_not_block_close, 0,
                         sizeof cycles / sizeof *cycles);
     tcase_add_test(tests, consumer_that_publishes_to_itself_does_not_block_close);
-    tcase_add_loop_test(tests, idle_consumer_does_not_make_close_fail, 0, 2);
+    tcase_add_loop_test(tests, idle_consumer_does_not_make_close_fail, 0, 3);
     tcase_add_test(tests, polling_consumer_is_woken_to_finish);
     tcase_add_test(tests, handler_of_another_bus_is_refused);
     tcase_add_test(tests, close_does_not_wait_for_redis_with_an_outbox_file);
