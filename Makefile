@@ -7,11 +7,12 @@ SRC := $(addprefix lib/base/, ascii.c err.c alloc.c pool.c clock.c fork.c ending
 	$(addprefix lib/config/, acl.c option.c moment.c encoding.c url.c hosts.c config.c form.c config_load.c) \
 	$(addprefix lib/local/, fifo.c accumulator.c recent.c lanes.c tally.c sub.c queue.c shapes.c snapshot.c registry.c) \
 	$(addprefix lib/redis/, resp.c intake.c tls.c socket.c link.c dns.c hello.c fault.c slot.c trunk.c cluster.c \
-		sentinel_link.c sentinel.c target.c subs.c script.c asks.c item.c window.c account.c tail.c spool.c outbox.c \
+		sentinel_link.c sentinel.c target.c subs.c script.c asks.c item.c window.c account.c tail.c \
+		ring_record.c ring_file.c ring_scan.c ring.c ring_open.c spool.c outbox.c \
 		stream.c key_lease.c name_lease.c group_index.c cursor.c reader.c recovery.c heart.c shard.c \
 		shard_pump.c shard_server.c group_stream.c blocking.c) \
 	$(addprefix lib/bus/, partition.c bus.c waiter.c sub_options.c feature.c interest.c deliver.c publish.c receive.c recover.c tell.c \
-		subscribe.c report.c metrics_text.c connect.c flush.c close.c open.c default.c) \
+		subscribe.c report.c metrics_text.c connect.c flush.c close.c restore.c open.c default.c) \
 	$(addprefix lib/features/, features.c poll.c claim_event.c claim_key.c claim.c batch_join.c batch.c durable.c lease.c leader.c \
 		replay_last.c replay.c request.c reply.c query.c history.c history_redis.c group_hand.c group_read.c group.c \
 		http_server.c http.c)

@@ -72,6 +72,7 @@ struct evbus {
     struct evb_account account;      /* of reports without Redis, too */
     struct evb_partition *partition; /* owned array, also without Redis; fixed after open */
     struct evb_cluster *cluster;     /* owned, fixed after open; NULL: none */
+    struct evb_spool *spool;         /* owned, fixed after open: outbox.file; NULL: none */
 
     /* under queues_lock (a leaf) */
     pthread_mutex_t queues_lock;

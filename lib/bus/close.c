@@ -131,8 +131,8 @@ static void on_flushed(int result, void *user)
 /* With outbox.file, what an unreachable Redis cannot take is left to the next process. */
 static bool is_flushed(struct evbus *bus)
 {
-    return bus->closing.flushes == 0 || (bus->partition->redis.outbox.spool.path &&
-                                         atomic_load(&bus->mode) == EVBUS_MODE_DEGRADED);
+    return bus->closing.flushes == 0 ||
+           (bus->spool && atomic_load(&bus->mode) == EVBUS_MODE_DEGRADED);
 }
 
 static bool start_flush(struct evbus *bus)
@@ -375,10 +375,9 @@ void evb_bus_teardown(struct evbus *bus)
     bus->ended = NULL;
     bus->ended_count = 0;
     evb_interest_fini(bus);
-    EVB_PARTITIONS(bus, part) {
+    EVB_PARTITIONS(bus, part)
         evb_redis_fini(&part->redis);
-        evb_spool_close(&part->redis.outbox.spool);
-    }
+    evb_spool_close(bus->spool);
     if (bus->cluster)
         evb_cluster_fini(bus->cluster);
     evb_features_free(bus);

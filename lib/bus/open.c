@@ -16,6 +16,7 @@
 #include "bus/receive.h"
 #include "bus/waiter.h"
 #include "bus/recover.h"
+#include "bus/restore.h"
 #include <evbus_libevent.h>
 #include <stdio.h>
 #include <string.h>
@@ -298,29 +299,6 @@ static size_t max_frame(const struct evbus *bus)
     return frame < (16u << 20) ? 16u << 20 : frame;
 }
 
-/* In a Cluster each partition has its own file: PATH.0, PATH.1, ... Publishers with drop-oldest may
- * be ahead of the loop by an eighth. */
-static int open_spool(struct evb_partition *part)
-{
-    const struct evbus *bus = part->bus;
-    struct evb_outbox *outbox = &part->redis.outbox;
-    char path[4096 + 16];
-    const char *file = text(bus, EVB_CFG_OUTBOX_FILE);
-    if (!*file)
-        return 0;
-    snprintf(path, sizeof path, part->count > 1 ? "%s.%d" : "%s", file, part->number);
-    int64_t room = share(part, EVB_CFG_OUTBOX_BYTES);
-    struct evb_spool_settings set = {.path = path,
-                                     .room = (size_t)(room + room / 8),
-                                     .sync = (enum evb_spool_sync)number(bus, EVB_CFG_OUTBOX_SYNC),
-                                     .sharded = bus->cluster != NULL};
-    struct evb_node left;
-    evb_list_init(&left);
-    int rc = evb_spool_open(&outbox->spool, &set, &part->bus->log, &left);
-    evb_outbox_adopt(outbox, &left);
-    return rc;
-}
-
 static int open_redis(struct evb_partition *part)
 {
     const struct evbus *bus = part->bus;
@@ -359,8 +337,7 @@ static int open_redis(struct evb_partition *part)
     int rc = evb_redis_init(&part->redis, &set, &part->bus->loop, &part->bus->log,
                             &part->bus->metrics, &bus->hooks, part);
     bool loads = bus->wants_redis && !bus->cluster; /* which has done so */
-    rc = rc == 0 && loads ? evb_redis_load(&part->redis) : rc;
-    return rc == 0 && bus->wants_redis ? open_spool(part) : rc;
+    return rc == 0 && loads ? evb_redis_load(&part->redis) : rc;
 }
 
 static int open_cluster(struct evbus *bus)
@@ -484,7 +461,7 @@ static evbus *open_bus(struct event_base *base, const evbus_config *config)
     bus->loop.user = bus;
     if (evb_ahead_join(&bus->ahead, &bus->loop, &bus->workers) != 0 ||
         evb_recent_init(&bus->recent, (uint32_t)number(bus, EVB_CFG_HISTORY_LOCAL_EVENTS)) != 0 ||
-        open_partitions(bus) != 0 || evb_features_open(bus) != 0 ||
+        open_partitions(bus) != 0 || evb_features_open(bus) != 0 || evb_restore_open(bus) != 0 ||
         !(bus->free_waiter = evb_waiter_new(bus, NULL, NULL, NULL)) ||
         !(starter = evb_waiter_new(bus, start_job, NULL, NULL)))
         goto fail;

@@ -9,8 +9,8 @@
 
 /* Hash tags whose slots lie at equal distances, so that masters with equal shares of the slots have
  * equal shares of the partitions. The first is that of a plain server. */
-static const char *const tags[EVB_PARTITIONS_MOST] = {"0",   "654", "10",  "36",  "193", "634",
-                                                      "737", "522", "102", "440", "408", "496"};
+const char *const evb_partition_tags[EVB_PARTITIONS_MOST] = {
+    "0", "654", "10", "36", "193", "634", "737", "522", "102", "440", "408", "496"};
 
 static char *join(const char *prefix, const char *more, const char *tag, const char *end)
 {
@@ -44,7 +44,7 @@ struct evb_partition *evb_partitions_new(const struct evb_partition_settings *se
         all[i].bus = settings->bus;
         all[i].number = i;
         all[i].count = count;
-        all[i].tag = tags[i];
+        all[i].tag = evb_partition_tags[i];
         evb_fault_init(&all[i].redis.fault);
         evb_fault_init(&all[i].redis.no_history);
         evb_fault_init(&all[i].redis.missing);

@@ -14,6 +14,8 @@ struct evbus;
 
 enum { EVB_PARTITIONS_MOST = EVB_RIDERS }; /* what a Cluster has: recorded there */
 
+extern const char *const evb_partition_tags[EVB_PARTITIONS_MOST]; /* their hash tags */
+
 #define EVB_DEAD_SUFFIX ".dead" /* of the type of dead letters */
 
 struct evb_partition {

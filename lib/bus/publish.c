@@ -267,21 +267,28 @@ static bool join(struct evbus *bus, const evbus_event *event, bool local,
     return true;
 }
 
-/* It waits in Redis under its id (append.lua). False: no memory. */
-static bool put_off(struct evb_item *item, const evbus_event *event)
+/* It waits in Redis under its id (append.lua). */
+bool evb_publish_schedule(struct evb_item *item, const char *id, int64_t due_ms)
 {
     const char *key = evb_container(item->outbox, struct evb_partition, redis.outbox)
                           ->redis.stream.keys[EVB_KEY_LATER];
-    struct evb_text id = evb_event_id(event);
-    size_t length = strlen(key) + 1;
-    item->settles = evb_alloc(length + id.length + 1);
+    size_t length = strlen(key) + 1, more = strlen(id) + 1;
+    item->settles = evb_alloc(length + more);
     if (!item->settles)
         return false;
     memcpy(item->settles, key, length);
-    memcpy(item->settles + length, id.ptr, id.length + 1);
-    item->due_ms = event->time_us / 1000;
+    memcpy(item->settles + length, id, more);
+    item->due_ms = due_ms;
     item->history = false;
     return true;
+}
+
+void evb_publish_restored(struct evbus *bus, struct evb_item *item)
+{
+    evb_account_admit_promised(&bus->account, item->size, true);
+    evb_count(&bus->metrics, EVB_COUNT_published_redis, 1);
+    item->job.run = item->due_ms ? take_later_job : take_job;
+    evb_loop_post(&bus->loop, &item->job);
 }
 
 /* Is it for the next process if this one ends? Requests and answers are not, nor what settles a
@@ -311,7 +318,8 @@ static int post(struct evbus *bus, evbus_event *event, bool local, struct evb_pu
         item->settles = publish->extra->settles;
         publish->extra->settles = NULL;
     }
-    if (publish->later && !put_off(item, event)) {
+    if (publish->later &&
+        !evb_publish_schedule(item, evb_event_id(event).ptr, event->time_us / 1000)) {
         evb_item_free(item);
         return evb_fail_memory();
     }
@@ -329,9 +337,9 @@ static int post(struct evbus *bus, evbus_event *event, bool local, struct evb_pu
     item->job.run = publish->route != EVB_ROUTE_OUTBOX ? report_job
                     : publish->later                   ? take_later_job
                                                        : take_job;
-    struct evb_spool *spool = &item->outbox->spool;
-    bool numbered = spool->path && publish->route == EVB_ROUTE_OUTBOX;
-    int rc = numbered ? evb_spool_begin(spool, item, outlives(event, item)) : 0;
+    bool numbered = bus->spool && publish->route == EVB_ROUTE_OUTBOX;
+    uint64_t *seq = &item->outbox->accepted_seq;
+    int rc = numbered ? evb_spool_begin(bus->spool, item, seq, outlives(event, item)) : 0;
     if (rc != 0) {
         evb_item_free(item);
         return rc;
@@ -340,7 +348,7 @@ static int post(struct evbus *bus, evbus_event *event, bool local, struct evb_pu
     if (extra_of(publish)->before)
         evb_loop_post(&bus->loop, extra_of(publish)->before);
     if (numbered)
-        evb_spool_post(spool, &bus->loop, item);
+        evb_spool_post(bus->spool, &bus->loop, item);
     else if (publish->route == EVB_ROUTE_OUTBOX)
         evb_tail_post(&item->outbox->tail, &bus->loop, item,
                       publish->report || publish->extra ? NULL : event, local, publish->history);

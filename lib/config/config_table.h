@@ -130,7 +130,7 @@ X(OUTBOX_FULL, "outbox.full", CHOICE, "drop-oldest|drop-newest|reject|off", 0, 0
   "Redis is unreachable")
 X(OUTBOX_FILE, "outbox.file", TEXT, NULL, 0, 4096, "", false, "",
   "file that persists the outbox, so that the next process sends what this one could not; "
-  "preallocated to outbox.bytes; a Cluster uses several files")
+  "preallocated to outbox.bytes")
 X(OUTBOX_SYNC, "outbox.sync", CHOICE, "none|interval|always", 0, 0, "interval", false, "",
   "when outbox.file is synced to survive a power failure; interval: within a second; always: "
   "before publishing returns; it always survives a process crash")

@@ -83,17 +83,18 @@ static struct evb_item *encode(struct evb_text prefix, struct evb_text type, boo
     return NULL;
 }
 
-struct evb_item *evb_item_restore(struct evb_text channel, bool sharded, const char *envelope,
-                                  size_t length)
+struct evb_item *evb_item_restore(struct evb_text prefix, struct evb_text type, bool sharded,
+                                  struct evb_text envelope)
 {
-    size_t gap = sizeof(struct evb_item) + 64 + channel.length, room = gap + length + 8;
+    size_t gap = sizeof(struct evb_item) + 64 + prefix.length + type.length;
+    size_t room = gap + envelope.length + 8;
     struct evb_item *item = evb_pool_take(room, NULL);
     struct evb_buf buf = {.data = (char *)item, .length = gap, .room = room, .fixed = true};
     if (!item)
         return NULL;
     evb_item_init(item);
-    evb_buf_add(&buf, envelope, length);
-    frame(item, &buf, gap, channel, (struct evb_text){"", 0}, sharded);
+    evb_buf_add(&buf, envelope.ptr, envelope.length);
+    frame(item, &buf, gap, prefix, type, sharded);
     item->size = evb_pool_room(room);
     return item;
 }
@@ -110,14 +111,9 @@ static void add_words(const struct evb_item *item, const char *envelope, size_t 
     evb_buf_add(out, "\r\n", 2);
 }
 
-static size_t envelope_length(const struct evb_item *item)
-{
-    return (size_t)(item->bytes + item->length - item->envelope.text) - 2; /* "\r\n" */
-}
-
 void evb_item_add_words(const struct evb_item *item, struct evb_buf *out)
 {
-    add_words(item, item->envelope.text, envelope_length(item) - 1, out);
+    add_words(item, item->envelope.text, evb_item_envelope(item).length - 1, out);
 }
 
 /* ---- bundles ---- */
@@ -193,8 +189,9 @@ void evb_items_add_words(struct evb_item *const items[], size_t count, bool clos
 static struct evb_item *copy_with(const struct evb_item *like, const struct evb_buf *envelope)
 {
     bool sharded = !memcmp(like->bytes, sharded_head, sizeof sharded_head - 1);
+    struct evb_text text = {envelope->data, (uint32_t)envelope->length};
     struct evb_item *item =
-        evb_item_restore(like->channel, sharded, envelope->data, envelope->length);
+        evb_item_restore(like->channel, (struct evb_text){"", 0}, sharded, text);
     if (!item)
         return NULL;
     item->outbox = like->outbox;

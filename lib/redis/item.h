@@ -13,12 +13,13 @@
 #include <evbus.h>
 
 struct evb_outbox;
+struct evb_slot;
 
 /* Most in one command, or one event. */
 enum { EVB_CALL_EVENTS = 64, EVB_CALL_BYTES = 64 * 1024 };
 
 enum evb_item_sent {
-    EVB_ITEM_UNSENT,  /* never written, or refused: Redis has not executed it */
+    EVB_ITEM_UNSENT,  /* never written by this process, or refused */
     EVB_ITEM_SENT,    /* written on this connection */
     EVB_ITEM_IN_DOUBT /* unanswered when a connection ended: Redis may have executed it */
 };
@@ -29,6 +30,7 @@ struct evb_item {
 
     /* fixed when it is posted */
     struct evb_outbox *outbox; /* borrowed: for `job` */
+    struct evb_slot *slot;     /* borrowed: its record in the outbox file (ring.h); NULL: none */
     evbus_event *event;        /* ref; only with a report */
     size_t size;               /* bytes reserved */
     int64_t accepted_ms;       /* monotonic */
@@ -39,7 +41,6 @@ struct evb_item {
     char *settles;       /* owned: a group's stream, NUL, the entry that it settles; of a group with
                           * a pattern ">" and that entry, NUL, what waits there; NULL: none */
     uint32_t silent;     /* events in it without a report: a flush tells of their loss */
-    uint64_t place;      /* in the outbox's file (spool.h); 0: none */
     uint32_t more;       /* events that joined it on its way (tail.h); they are in `rows` */
     struct evb_buf rows; /* owned: see bundle.h */
     int outcome;         /* EVBUS_LOCAL_DONE or EVBUS_EVICTED, if it never enters the outbox */
@@ -95,6 +96,12 @@ static inline size_t evb_item_length(const struct evb_item *item)
     return item->length + item->rows.length;
 }
 
+static inline struct evb_text evb_item_envelope(const struct evb_item *item)
+{
+    const char *end = item->bytes + item->length - 2; /* "\r\n" */
+    return (struct evb_text){item->envelope.text, (uint32_t)(end - item->envelope.text)};
+}
+
 static inline const char *evb_item_node(const struct evb_item *item)
 { /* EVB_NODE_LENGTH bytes: an envelope begins with them */
     return item->envelope.text + sizeof "{\"node\":\"" - 1;
@@ -120,9 +127,9 @@ void evb_items_add_words(struct evb_item *const items[], size_t count, bool clos
  * memory. */
 struct evb_item *evb_item_encode(const char *prefix, size_t prefix_length, bool sharded,
                                  evbus_event *event, bool local, struct evb_form form);
-/* From an envelope that has its number. NULL: no memory. */
-struct evb_item *evb_item_restore(struct evb_text channel, bool sharded, const char *envelope,
-                                  size_t length);
+/* From an envelope that has its number, for the channel `prefix` + `type`. NULL: no memory. */
+struct evb_item *evb_item_restore(struct evb_text prefix, struct evb_text type, bool sharded,
+                                  struct evb_text envelope);
 /* As evb_item_encode() for a channel of at most EVB_TEXT_MAX bytes, on which buses alone listen. */
 struct evb_item *evb_item_encode_to(struct evb_text channel, bool sharded, evbus_event *event,
                                     bool local);

@@ -55,7 +55,7 @@ static const enum evb_counter outcome_counter[] = {
 static const char *explain(const struct evb_outbox *outbox, const struct evb_item *item,
                            int outcome, int error)
 {
-    if (item->place && error == EVBUS_ECLOSED)
+    if (item->slot && error == EVBUS_ECLOSED)
         return "the bus was closed: the next one sends it from outbox.file";
     switch (outcome) {
     case EVBUS_EXPIRED:
@@ -97,12 +97,12 @@ static void note_loss(struct evb_outbox *outbox, const struct evb_item *item, in
                       int error)
 {
     struct evb_losses *lost = &outbox->account->lost;
-    if (item->place && error == EVBUS_ECLOSED)
+    if (item->slot && error == EVBUS_ECLOSED)
         return; /* it is kept */
     if (error == EVBUS_ECLOSED) {
         atomic_fetch_add(outcome == EVBUS_FAILED ? &lost->unsent : &lost->unanswered,
                          evb_item_events(item));
-    } else if (outcome == EVBUS_EXPIRED && outbox->max_age_ms > 0 &&
+    } else if (outcome == EVBUS_EXPIRED && outbox->max_age_ms > 0 && !item->slot &&
                item->expires_ms >= item->accepted_ms + outbox->max_age_ms) {
         atomic_fetch_add(&lost->too_old, item->silent);
     } else if (outcome == EVBUS_EVICTED || outcome == EVBUS_FAILED) {
@@ -173,8 +173,9 @@ static void outbox_finish(struct evb_outbox *outbox, struct evb_item *item, int 
     }
     outbox->doubtful = item->sent == EVB_ITEM_IN_DOUBT;
     report(outbox, item, outcome, error, receivers);
-    if (error != EVBUS_ECLOSED)
-        evb_spool_done(&outbox->spool, item);
+    if (item->slot && error != EVBUS_ECLOSED)
+        evb_spool_done(outbox->spool, item->slot);
+    item->slot = NULL;
     if (item->mark || outcome != EVBUS_ACKED || outbox->past ||
         !evb_window_keep(&outbox->window, item))
         evb_item_free(item);
@@ -217,6 +218,14 @@ static struct evb_item *oldest_unwritten(struct evb_outbox *outbox)
     return NULL;
 }
 
+/* Restored events are all accepted at once; the file has their order. */
+static bool is_older(const struct evb_item *item, const struct evb_item *other)
+{
+    if (item->slot && other->slot && item->slot->ring == other->slot->ring)
+        return item->slot->place < other->slot->place;
+    return item->accepted_ms < other->accepted_ms;
+}
+
 /* Drops the oldest of all outboxes. False: there is none that may go. */
 static bool evict(struct evb_account *account)
 {
@@ -225,7 +234,7 @@ static bool evict(struct evb_account *account)
     EVB_LIST_EACH(&account->outboxes, node) {
         struct evb_outbox *outbox = evb_container(node, struct evb_outbox, node);
         struct evb_item *item = oldest_unwritten(outbox);
-        if (item && (!oldest || item->accepted_ms < oldest->accepted_ms)) {
+        if (item && (!oldest || is_older(item, oldest))) {
             oldest = item;
             from = outbox;
         }
@@ -244,7 +253,7 @@ static int64_t end_of(const struct evb_outbox *outbox, const struct evb_item *it
 {
     if (item->sent != EVB_ITEM_UNSENT || item->mark)
         return INT64_MAX;
-    bool ages = outbox->max_age_ms > 0 && !item->place;
+    bool ages = outbox->max_age_ms > 0 && !item->slot;
     int64_t by_age = ages ? item->accepted_ms + outbox->max_age_ms : INT64_MAX;
     return item->expires_ms < by_age ? item->expires_ms : by_age;
 }
@@ -360,7 +369,7 @@ static bool is_over(struct evb_outbox *outbox, struct evb_item *item)
 /* Older ones may stand behind it: evb_outbox_expire() must not stop at it. */
 static void own_end(struct evb_outbox *outbox, struct evb_item *item)
 {
-    if (item->expires_ms != INT64_MAX || outbox->max_age_ms <= 0 || item->place)
+    if (item->expires_ms != INT64_MAX || outbox->max_age_ms <= 0 || item->slot)
         return;
     item->expires_ms = item->accepted_ms + outbox->max_age_ms;
     outbox->with_ttl++;
@@ -369,7 +378,7 @@ static void own_end(struct evb_outbox *outbox, struct evb_item *item)
 /* It gets a new number, unless its own stands in the outbox's file. */
 static void renumber(const struct evb_outbox *outbox, struct evb_item *item)
 {
-    if (!outbox->spool.path)
+    if (!outbox->spool)
         item->seq = 0;
 }
 
@@ -450,8 +459,10 @@ static void write_one(struct evb_outbox *outbox, struct evb_item *item)
         outbox->seq = evb_item_last_seq(item);
         note_numbers(outbox, item);
     }
-    item->maybe_old =
-        item->sent == EVB_ITEM_IN_DOUBT && !scripted && outbox->seq - item->seq >= EVB_SEEN_LATE;
+    if (outbox->past && item->seq > outbox->speaker_seq)
+        outbox->speaker_seq = item->seq;
+    uint64_t behind = (outbox->past ? outbox->speaker_seq : outbox->seq) - item->seq;
+    item->maybe_old = item->sent == EVB_ITEM_IN_DOUBT && !scripted && behind >= EVB_SEEN_LATE;
     if (item->sent == EVB_ITEM_UNSENT)
         item->sent = EVB_ITEM_SENT;
     else
@@ -470,7 +481,7 @@ static bool joins(const struct evb_outbox *outbox, struct evb_item *const items[
                   struct evb_item *item)
 {
     const struct evb_item *last = items[count - 1];
-    bool numbered = item->seq && (item->scripted || outbox->spool.path);
+    bool numbered = item->seq && (item->scripted || outbox->spool);
     uint64_t seq = numbered ? item->seq : outbox->seq + 1;
     if (by_script(outbox, item) != last->scripted || seq != evb_item_last_seq(last) + 1 ||
         (outbox->past && memcmp(evb_item_node(item), outbox->speaker, EVB_NODE_LENGTH) != 0))
@@ -523,7 +534,7 @@ static bool may_speak(struct evb_outbox *outbox, const struct evb_item *item)
     if (!evb_outbox_settled(outbox) || !evb_list_empty(&outbox->unsure))
         return false;
     memcpy(outbox->speaker, node, EVB_NODE_LENGTH);
-    outbox->told_seq = 0;
+    outbox->told_seq = outbox->speaker_seq = 0;
     outbox->past = memcmp(node, outbox->own, EVB_NODE_LENGTH) != 0;
     return true;
 }
@@ -625,23 +636,6 @@ void evb_outbox_link_lost(struct evb_outbox *outbox)
     put_back(outbox);
 }
 
-void evb_outbox_adopt(struct evb_outbox *outbox, struct evb_node *left)
-{
-    int64_t now_ms = evb_clock_mono_ms();
-    outbox->past = !evb_list_empty(left);
-    EVB_LIST_EACH(left, node) {
-        struct evb_item *item = evb_container(node, struct evb_item, node);
-        bool over = item->expires_ms <= now_ms;
-        item->outbox = outbox;
-        item->expires_ms = INT64_MAX; /* once it may have been written, it is */
-        evb_account_admit_promised(outbox->account, item->size, true);
-        evb_list_remove(node);
-        evb_list_push(&outbox->resend, node);
-        if (over)
-            outbox_finish(outbox, item, EVBUS_EXPIRED, EVBUS_ETIMEDOUT, -1);
-    }
-}
-
 void evb_outbox_restore(struct evb_outbox *outbox, uint64_t mark, bool moved)
 {
     struct evb_node lost;
@@ -665,7 +659,7 @@ void evb_outbox_abandon(struct evb_outbox *outbox, int error)
     evb_list_prepend(&outbox->waiting, &outbox->unsure);
     evb_list_prepend(&outbox->waiting, &outbox->again);
     while ((item = first(&outbox->waiting))) {
-        bool failed = item->sent == EVB_ITEM_UNSENT && !item->place;
+        bool failed = item->sent == EVB_ITEM_UNSENT && !item->slot;
         int outcome = failed ? EVBUS_FAILED : EVBUS_UNKNOWN;
         outbox_finish(outbox, item, outcome, error, -1);
     }

@@ -34,10 +34,11 @@ struct evb_outbox {
     struct evb_account *account; /* borrowed: the bus's */
     int64_t max_age_ms;
     bool may_resend;
-    int replicas;    /* so many must have an event before it is acknowledged */
-    bool sharded;    /* of a Cluster: all events go by the script, which patterns need */
-    bool bundles;    /* events that can go as one message do, without the script, too */
-    const char *own; /* borrowed: the id of the bus's node */
+    int replicas;            /* so many must have an event before it is acknowledged */
+    bool sharded;            /* of a Cluster: all events go by the script, which patterns need */
+    bool bundles;            /* events that can go as one message do, without the script, too */
+    const char *own;         /* borrowed: the id of the bus's node */
+    struct evb_spool *spool; /* borrowed: numbers events when they are accepted; NULL: no file */
     struct evb_metrics *metrics;
     struct evb_log *log; /* NULL: silent */
     /* How many groups does its type have? With any, it goes by the script alone. NULL: none. */
@@ -46,7 +47,7 @@ struct evb_outbox {
 
     /* any thread */
     struct evb_tail tail;
-    struct evb_spool spool;   /* numbers events when they are accepted, if there is one */
+    uint64_t accepted_seq;    /* under the lock of `spool`: the last number that it gave */
     atomic_int up;            /* the link is READY */
     struct evb_window window; /* acknowledged; gives way to what is owed */
 
@@ -67,6 +68,7 @@ struct evb_outbox {
     int64_t with_ttl;   /* items that bring an end of their own */
     bool past;          /* events of earlier processes may be left, from the outbox's file */
     char speaker[EVB_NODE_LENGTH];            /* then: the node whose events are sent now */
+    uint64_t speaker_seq;                     /* then: the highest of its numbers written */
     uint64_t seq;                             /* the last given */
     uint64_t told_seq;                        /* of the last event whose call was answered */
     uint64_t to_keep[EVB_NUMBERS_KNOWN / 64]; /* a bit for each of the last numbers */
@@ -98,8 +100,6 @@ bool evb_outbox_was_to_keep(const struct evb_outbox *outbox, uint64_t seq);
 /* Up to which number the answers to calls have come, when a call that begins with `first` is
  * written. */
 uint64_t evb_outbox_told(const struct evb_outbox *outbox, const struct evb_item *first);
-/* Before the first connection: what earlier processes have left in the outbox's file goes first. */
-void evb_outbox_adopt(struct evb_outbox *outbox, struct evb_node *left);
 /* A new connection, before its first event: what the server lacks of the events that were
  * acknowledged lately goes again, before all others (see evb_window_take()). */
 void evb_outbox_restore(struct evb_outbox *outbox, uint64_t mark, bool moved);

@@ -24,7 +24,7 @@ static void write_command(struct evb_redis *redis, struct evb_item *const items[
 {
     if (items[0]->scripted) {
         struct evb_keys groups = {.count = 0};
-        if (redis->outbox.spool.path)
+        if (redis->outbox.spool)
             evb_stream_speak_for(&redis->stream, evb_item_node(items[0]));
         evb_grouped_declare(&redis->grouped, items, count, &groups);
         evb_stream_append(&redis->stream, &redis->publisher, items, count, &groups,

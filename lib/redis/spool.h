@@ -1,67 +1,52 @@
 /*
- * spool.h - the outbox's file (outbox.file): what publishing has accepted outlives its process. A
- * ring of records in a file that is mapped into memory, so that adding one takes a copy and no
- * system call.
+ * spool.h - a bus's outbox file (outbox.file): events that publishing has accepted outlive their
+ * process. All partitions share one ring (ring.h), so any of them can use the whole capacity.
  *
- * Events get their numbers when they are added, and a record has the event's envelope with the node
- * and that number. The next process sends what is left as that node's, before anything of its own:
- * the mark that Redis has of the node tells what was done (append.lua).
+ * An event gets its sequence number when it is added, and its record has the envelope with the node
+ * and that number. The next process sends what is left under that node's name (bus/restore.h): the
+ * mark that Redis keeps for the node shows which events it already has (append.lua).
  *
- * The file: 4096 bytes that begin with "libevbus outbox 1\n" and the ring's length, and then the
- * ring. Numbers are as the machine has them. A record begins at a multiple of 64 bytes. What a
- * crash of the machine has torn is skipped, for each record has its own place and a checksum.
+ * Earlier releases kept one file for each partition of a Cluster: PATH.0, PATH.1, and so on. Their
+ * events are sent from where they are, and each file is removed when it has none left.
  */
 #ifndef EVB_REDIS_SPOOL_H
 #define EVB_REDIS_SPOOL_H
 #include "base/log.h"
 #include "redis/item.h"
+#include "redis/ring.h"
 #include <pthread.h>
 
 enum evb_spool_sync {
-    EVB_SPOOL_NONE, /* the system writes when it likes: a process may die, the machine may not */
+    EVB_SPOOL_NONE,     /* left to the system: safe from a crash, but not from a power failure */
     EVB_SPOOL_INTERVAL, /* each second, by a thread of its own */
     EVB_SPOOL_ALWAYS    /* before publishing returns */
 };
 
-struct evb_spool {
-    /* fixed after init */
-    char *path; /* owned; NULL: there is no file */
-    struct evb_log *log;
-    enum evb_spool_sync sync;
-    bool sharded;
-    int fd;
-    char *map;   /* owned: the whole file */
-    size_t room; /* of the ring */
-
-    pthread_mutex_t lock;
-    /* under the lock; places count on for ever, and the ring has them modulo its room */
-    uint64_t head, tail; /* of the oldest record that is needed; behind the newest */
-    uint64_t seq;        /* the last number given */
-
-    pthread_t syncer;
-    pthread_cond_t ended;
-    bool syncs, ends; /* there is such a thread; under the lock: it is to end */
-};
-
 struct evb_spool_settings {
     const char *path;
-    size_t room; /* bytes for records */
+    uint64_t room; /* bytes for records */
     enum evb_spool_sync sync;
-    bool sharded; /* its events go to a Cluster */
+    bool sharded;            /* the bus uses a Cluster */
+    const char *const *tags; /* the hash tags of a Cluster's partitions */
+    int tag_count;
 };
 
-/* What an earlier process has left, as items of the outbox in their order, goes to `left`. 0, or an
- * error whose sentence names the file: evb_spool_close() is due all the same. */
-int evb_spool_open(struct evb_spool *spool, const struct evb_spool_settings *settings,
-                   struct evb_log *log, struct evb_node *left);
-/* No record is added any more. Those that were not sent stay. */
-void evb_spool_close(struct evb_spool *spool);
+struct evb_spool;
 
-/* Gives the item its number and, if `keep`, room in the file. 0: evb_spool_post() has to follow,
- * which unlocks. EVBUS_EFULL: nothing has happened. Any thread, as the next one. */
-int evb_spool_begin(struct evb_spool *spool, struct evb_item *item, bool keep);
+/* Returns 0 and `*spool`, or an error whose message names the file. */
+int evb_spool_open(struct evb_spool **spool, const struct evb_spool_settings *settings,
+                   struct evb_log *log);
+/* Records that are not done stay in the file, and all slots end. NULL is fine. */
+void evb_spool_close(struct evb_spool *spool);
+/* Before any event is added: calls `fn` for what earlier processes left, oldest first. */
+int evb_spool_each(struct evb_spool *spool, evb_record_fn fn, void *user);
+
+/* Gives the item the number after `*seq` and, if `keep`, writes it to the file. 0: the spool is
+ * locked, and evb_spool_post() has to follow. After an error nothing has changed. Any thread. */
+int evb_spool_begin(struct evb_spool *spool, struct evb_item *item, uint64_t *seq, bool keep);
+/* Posts the item, in the order of the numbers, and unlocks. */
 void evb_spool_post(struct evb_spool *spool, struct evb_loop *loop, struct evb_item *item);
-/* The item has its outcome. Loop only. */
-void evb_spool_done(struct evb_spool *spool, struct evb_item *item);
+/* The event has its final outcome, and the slot ends. Loop only, or before the loop starts. */
+void evb_spool_done(struct evb_spool *spool, struct evb_slot *slot);
 
 #endif

@@ -1,0 +1,240 @@
+/* restore.c - from records of the outbox file to items of the outbox. The opening thread. */
+#include "bus/restore.h"
+#include "base/alloc.h"
+#include "base/clock.h"
+#include "base/err.h"
+#include "bus/publish.h"
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+struct restore {
+    struct evbus *bus;
+    struct evb_node items; /* in the order to send them */
+    /* The latest events of one node, by the partition that numbered them: see separate(). */
+    struct evb_node held[EVB_PARTITIONS_MOST];
+    char node[EVB_NODE_LENGTH];
+    size_t count, moved, unreadable;
+};
+
+/* ---- the type of a record ---- */
+
+static bool is_type(struct evb_text text)
+{
+    return text.ptr && evb_type_check(text.ptr, text.length) == 0;
+}
+
+static struct evb_text suffix(struct evb_text text, size_t length)
+{
+    return (struct evb_text){text.ptr + text.length - length, (uint32_t)length};
+}
+
+/* What follows the first `marker`; NULL: it has none. */
+static struct evb_text after(struct evb_text text, const char *marker)
+{
+    const char *at = memmem(text.ptr, text.length, marker, strlen(marker));
+    return at ? suffix(text, text.length - (size_t)(at - text.ptr) - strlen(marker))
+              : (struct evb_text){NULL, 0};
+}
+
+/* The type, if the channel has a current prefix or a Cluster's hash tag. */
+static struct evb_text type_by_channel(const struct evbus *bus, struct evb_text channel)
+{
+    EVB_PARTITIONS(bus, part)
+        if (channel.length > part->prefix_length &&
+            !memcmp(channel.ptr, part->prefix, part->prefix_length) &&
+            is_type(suffix(channel, channel.length - part->prefix_length)))
+            return suffix(channel, channel.length - part->prefix_length);
+    struct evb_text type = after(channel, "}:");
+    return is_type(type) ? type : (struct evb_text){NULL, 0};
+}
+
+/* Sets `*type` if the channel ends with the envelope's type. 0, or EVBUS_ENOMEM. */
+static int type_by_envelope(const struct evb_record *record, struct evb_text *type)
+{
+    evbus_event *event = NULL;
+    const char *why;
+    int error = evb_codec_read(record->envelope.ptr, record->envelope.length, NULL, 0,
+                               record->envelope.length, EVB_READ_TYPE, &event, &why);
+    if (error)
+        return error == EVBUS_ENOMEM ? evb_fail_memory() : 0;
+    size_t length = event->type.length;
+    if (length <= record->channel.length &&
+        !memcmp(suffix(record->channel, length).ptr, event->type.ptr, length))
+        *type = suffix(record->channel, length);
+    evbus_event_unref(event);
+    return 0;
+}
+
+/* A record does not say where its channel's prefix ends, and that prefix may have changed. The
+ * envelope decides, unless an attribute can stand in for its type (wire.attributes=beside). */
+static int find_type(const struct evbus *bus, const struct evb_record *record,
+                     struct evb_text *type)
+{
+    *type = type_by_channel(bus, record->channel);
+    if (type->ptr && evb_forms_of(&bus->forms, type->ptr, type->length).beside)
+        return 0;
+    int error = type_by_envelope(record, type);
+    if (!type->ptr)
+        *type = after(record->channel, "events:"); /* the end of the default prefix */
+    if (!type->ptr)
+        *type = record->channel;
+    return error;
+}
+
+/* ---- items ---- */
+
+/* The partition of a Cluster whose hash tag ends the prefix; 0 without one. */
+static int partition_before(struct evb_text channel, struct evb_text type)
+{
+    struct evb_text prefix = {channel.ptr, channel.length - type.length};
+    for (int i = 1; i < EVB_PARTITIONS_MOST; i++) {
+        char tag[16];
+        size_t length = (size_t)snprintf(tag, sizeof tag, "{%s}:", evb_partition_tags[i]);
+        if (length <= prefix.length && !memcmp(suffix(prefix, length).ptr, tag, length))
+            return i;
+    }
+    return 0;
+}
+
+/* In a Cluster a node numbers its events for each partition. One server would take the lower
+ * numbers for duplicates, so each partition's events get a node of their own. Every process
+ * derives the same one. */
+static void separate(struct evb_item *item, int partition)
+{
+    char *node = (char *)evb_item_node(item), text[EVB_NODE_LENGTH + 1] = "";
+    memcpy(text, node, EVB_NODE_LENGTH);
+    snprintf(text, sizeof text, "%016llx", strtoull(text, NULL, 16) + (unsigned)partition);
+    memcpy(node, text, EVB_NODE_LENGTH);
+}
+
+/* The outbox waits for all answers whenever the node changes, so those of one node stay together.
+ * A Cluster keeps no order between partitions either. */
+static void release_held(struct restore *restore)
+{
+    for (int i = 0; i < EVB_PARTITIONS_MOST; i++)
+        EVB_LIST_EACH(&restore->held[i], node) {
+            evb_list_remove(node);
+            evb_list_push(&restore->items, node);
+        }
+}
+
+static int64_t expiry_of(const struct evb_record *record, int64_t now_ms)
+{
+    int64_t unix_ms = evb_clock_us() / 1000;
+    if (!record->expires_ms || record->expires_ms > INT64_MAX / 2)
+        return INT64_MAX;
+    return record->expires_ms <= unix_ms ? 0 : now_ms + record->expires_ms - unix_ms;
+}
+
+static struct evb_item *make_item(struct evb_partition *part, const struct evb_record *record,
+                                  struct evb_text type)
+{
+    struct evb_text prefix = {part->prefix, (uint32_t)part->prefix_length};
+    struct evb_item *item = evb_item_restore(prefix, type, part->count > 1, record->envelope);
+    if (!item)
+        return NULL;
+    item->outbox = &part->redis.outbox;
+    item->seq = record->seq;
+    item->history = record->history;
+    item->silent = 1;
+    item->accepted_ms = evb_clock_rough_ms();
+    item->expires_ms = expiry_of(record, evb_clock_mono_ms());
+    if (!record->due_ms || evb_publish_schedule(item, record->id, record->due_ms))
+        return item;
+    evb_item_free(item);
+    return NULL;
+}
+
+static int take_record(const struct evb_record *record, struct evb_slot *slot, void *user)
+{
+    struct restore *restore = user;
+    struct evbus *bus = restore->bus;
+    struct evb_text type;
+    int error = find_type(bus, record, &type);
+    if (error)
+        return error;
+    if (!is_type(type)) {
+        restore->unreadable++;
+        evb_ring_done(slot);
+        return 0;
+    }
+    struct evb_partition *part = evb_partition_of(bus->partition, type.ptr, type.length);
+    struct evb_item *item = make_item(part, record, type);
+    if (!item)
+        return evb_fail_memory();
+    item->slot = slot;
+    if (memcmp(restore->node, evb_item_node(item), EVB_NODE_LENGTH) != 0)
+        release_held(restore);
+    memcpy(restore->node, evb_item_node(item), EVB_NODE_LENGTH);
+    bool moved = item->channel.length != record->channel.length ||
+                 memcmp(item->channel.ptr, record->channel.ptr, item->channel.length) != 0;
+    int before = moved && part->count == 1 ? partition_before(record->channel, type) : 0;
+    if (before)
+        separate(item, before);
+    evb_list_push(&restore->held[before], &item->node);
+    restore->count++;
+    restore->moved += moved;
+    return 0;
+}
+
+static void report(const struct restore *restore, const char *path)
+{
+    struct evb_log *log = &restore->bus->log;
+    if (restore->count)
+        evb_log(log, EVBUS_LOG_INFO, "%s: %zu events of an earlier process are sent first", path,
+                restore->count);
+    if (restore->moved)
+        evb_log(log, EVBUS_LOG_WARNING,
+                "%s: %zu events were published with another key.prefix, channel.prefix or "
+                "topology: they are sent by the current settings",
+                path, restore->moved);
+    if (restore->unreadable)
+        evb_log(log, EVBUS_LOG_WARNING,
+                "%s: %zu events are damaged and cannot be sent: their type is unknown", path,
+                restore->unreadable);
+}
+
+static int restore_all(struct evbus *bus, const char *path)
+{
+    struct restore restore = {.bus = bus};
+    evb_list_init(&restore.items);
+    for (int i = 0; i < EVB_PARTITIONS_MOST; i++)
+        evb_list_init(&restore.held[i]);
+    int error = evb_spool_each(bus->spool, take_record, &restore);
+    release_held(&restore);
+    EVB_LIST_EACH(&restore.items, node) {
+        struct evb_item *item = evb_container(node, struct evb_item, node);
+        evb_list_remove(node);
+        if (error) {
+            evb_item_free(item);
+            continue;
+        }
+        item->outbox->past = true;
+        evb_publish_restored(bus, item);
+    }
+    if (!error)
+        report(&restore, path);
+    return error;
+}
+
+int evb_restore_open(struct evbus *bus)
+{
+    /* With drop-oldest, publishers may be ahead of the loop by an eighth of the limit. */
+    uint64_t bytes = (uint64_t)evb_config_number(bus->config, EVB_CFG_OUTBOX_BYTES);
+    struct evb_spool_settings set = {
+        .path = evb_config_text(bus->config, EVB_CFG_OUTBOX_FILE),
+        .room = bytes + bytes / 8,
+        .sync = (enum evb_spool_sync)evb_config_number(bus->config, EVB_CFG_OUTBOX_SYNC),
+        .sharded = bus->cluster != NULL,
+        .tags = evb_partition_tags,
+        .tag_count = EVB_PARTITIONS_MOST};
+    if (!bus->wants_redis || !set.path[0])
+        return 0;
+    int error = evb_spool_open(&bus->spool, &set, &bus->log);
+    if (error)
+        return error;
+    EVB_PARTITIONS(bus, part)
+        part->redis.outbox.spool = bus->spool;
+    return restore_all(bus, set.path);
+}

@@ -1,0 +1,70 @@
+/*
+ * ring_record.h - the bytes of the outbox file: its header and its records. Pure; any thread.
+ *
+ * The file is a header of 4096 bytes and a ring of records. Numbers are in the machine's byte
+ * order. A record begins at a multiple of 64 bytes and does not wrap. Its `place` grows for ever,
+ * starting at the ring's length, and it is stored at that place modulo the length. Each record has
+ * a checksum, so damage to one hides no other.
+ */
+#ifndef EVB_REDIS_RING_RECORD_H
+#define EVB_REDIS_RING_RECORD_H
+#include "base/buf.h"
+#include "event/event.h"
+
+enum {
+    EVB_RING_START = 4096, /* offset of the ring in the file */
+    EVB_HEADER_BYTES = 64, /* that are used of the header */
+    EVB_RECORD_ALIGN = 64, /* also the size of the smallest record */
+    EVB_RECORD_STATE = 4   /* offset of the state (32 bits) in a record */
+};
+
+/* States of a record. The checksum does not cover them. */
+enum { EVB_RECORD_PENDING = 1, EVB_RECORD_DONE = 3 };
+
+struct evb_ring_header {
+    /* 1, or 2 while a pending record is more than one lap old. Readers that know only version 1
+     * would discard such a record; they refuse version 2. */
+    int version;
+    uint64_t room; /* bytes of the ring */
+
+    /* Optional, with a checksum of their own: earlier releases neither write nor read them. */
+    bool extended;    /* they are present */
+    uint64_t tail;    /* at the last checkpoint: the place after the newest record */
+    uint64_t pending; /* at the last checkpoint: the number of pending records */
+    uint64_t skipped; /* the place at which a pending record was last skipped; 0: never */
+};
+
+enum evb_header_kind { EVB_HEADER_OK, EVB_HEADER_FOREIGN, EVB_HEADER_NEWER, EVB_HEADER_DAMAGED };
+
+void evb_header_write(char bytes[EVB_HEADER_BYTES], const struct evb_ring_header *header);
+enum evb_header_kind evb_header_read(const char *bytes, size_t length,
+                                     struct evb_ring_header *header);
+
+struct evb_record { /* texts are borrowed */
+    uint64_t place;
+    uint32_t size;      /* in the ring */
+    uint64_t seq;       /* the event's sequence number; 0: a filler, which has no event */
+    int64_t expires_ms; /* Unix time; 0: never */
+    int64_t due_ms;     /* Unix time of a scheduled event; 0: it is not scheduled */
+    const char *key;    /* of a scheduled event: where Redis keeps it, */
+    const char *id;     /* and under which id */
+    bool history;       /* the history is to keep it */
+    struct evb_text channel, envelope;
+};
+
+/* What record->size has to be for its event. */
+size_t evb_record_size(const struct evb_record *record);
+/* Writes record->size bytes; of a filler only EVB_RECORD_ALIGN. */
+void evb_record_write(char *bytes, const struct evb_record *record);
+
+/* The bytes needed to read what begins with these EVB_RECORD_ALIGN bytes, at offset `at` of a ring
+ * of `room` bytes. 0: no valid record begins there. */
+size_t evb_record_length(const char *bytes, uint64_t at, uint64_t room);
+/* Reads evb_record_length() bytes. False: the checksum or the contents are wrong. */
+bool evb_record_read(const char *bytes, struct evb_record *record);
+/* Do these EVB_RECORD_ALIGN bytes claim to begin a pending record, valid or not? */
+bool evb_record_is_pending(const char *bytes);
+/* Corrects the checksum of evb_record_length() bytes. */
+void evb_record_seal(char *bytes);
+
+#endif

@@ -1,0 +1,319 @@
+/*
+ * it_outbox_restore.c - events from outbox.file behave like fresh ones, under changed settings too,
+ * and the file has the stated capacity.
+ */
+#include "harness/bus.h"
+#include "harness/cluster.h"
+#include "harness/recorder.h"
+#include "harness/suite.h"
+#include "harness/until.h"
+#include <stdio.h>
+#include <string.h>
+#include <unistd.h>
+
+enum { SOON = 10000, TYPES = 6, EACH = 20 };
+
+static const char *const types[TYPES] = {"a.b", "b", "shop:order", "c.d", "e/f", "events:g"};
+static char file[200], nowhere[200], no_cluster[64];
+static struct recorder seen;
+static atomic_int warnings;
+
+static void on_log(int level, const char *line, void *word)
+{
+    atomic_fetch_add(&warnings, level <= EVBUS_LOG_WARNING && strstr(line, word));
+}
+
+static void begin(void)
+{
+    snprintf(file, sizeof file, "%s/outbox-%d", suite_folder(), (int)getpid());
+    snprintf(nowhere, sizeof nowhere, "unix://%s/nowhere", suite_folder());
+    snprintf(no_cluster, sizeof no_cluster, "redis-cluster://127.0.0.1:%d", server_free_port());
+    recorder_init(&seen);
+}
+
+static void end(void)
+{
+    recorder_fini(&seen);
+    unlink(file);
+}
+
+/* A bus with the file, whose Redis is unreachable. */
+#define OFFLINE(url, ...)                                                                          \
+    bus_with("redis.url", url, "outbox.file", file, "outbox.sync", "none", __VA_ARGS__)
+
+static void publish(evbus *bus, int type, int from, int to)
+{
+    for (int n = from; n <= to; n++)
+        ck_assert_msg(publish_numbered(bus, types[type], type, n) > 0, "event %d: %s", n,
+                      evbus_last_error());
+}
+
+static void expect_all(int type_count, int each)
+{
+    int last[TYPES];
+    for (int i = 0; i < type_count; i++)
+        last[i] = each;
+    for (struct wait w = wait_for(SOON);
+         recorder_received(&seen) < (long)type_count * each && wait_more(&w);)
+        continue;
+    recorder_expect_perfect(&seen, "the subscriber", type_count, last);
+}
+
+START_TEST(group_gets_events_without_history)
+{
+    struct server *server = server_start(NULL);
+    evbus *to = server_bus(server, NULL);
+    bus_subscribe(to, types[0], "group=g", recorder_handle, &seen);
+    expect_connected(to, SOON);
+    evbus *from = OFFLINE(nowhere, "history.exclude", types[0], NULL);
+    publish(from, 0, 1, EACH);
+    bus_end(from);
+    from = server_bus(server, "outbox.file", file, NULL);
+    expect_all(1, EACH);
+    ck_assert_int_eq(evbus_flush(from, SOON), 0);
+    ck_assert_int_eq(evbus_stat(from, "acked"), EACH);
+    expect_accounts(from);
+    bus_end(from);
+    bus_end(to);
+    server_free(server);
+}
+END_TEST
+
+START_TEST(ttl_ends_after_restart)
+{
+    evbus *bus = OFFLINE(nowhere, NULL);
+    for (int n = 1; n <= 3; n++) {
+        evbus_event *event = event_numbered(types[0], 0, n, 10);
+        ck_assert_int_eq(evbus_event_set_ttl(event, n == 2 ? 3600000 : 1500), 0);
+        ck_assert_int_gt(evbus_publish_event(bus, event, 0), 0);
+        evbus_event_unref(event);
+    }
+    int64_t expired = evbus_stat(bus, "expired"); /* on a very slow machine */
+    bus_end(bus);
+    bus = OFFLINE(nowhere, "outbox.age", "1ms", NULL);
+    expect_stat(bus, "expired", 2 - expired, SOON);
+    bus_end(bus);
+    bus = OFFLINE(nowhere, NULL);
+    ck_assert_int_eq(evbus_stat(bus, "outbox_events"), 1);
+    bus_end(bus);
+}
+END_TEST
+
+START_TEST(drop_oldest_drops_restored_events_first)
+{
+    struct server *server = server_plan(false, NULL);
+    evbus *from = OFFLINE(nowhere, NULL);
+    publish(from, 1, 1, EACH);
+    bus_end(from);
+    from = OFFLINE(nowhere, "outbox.events", "20", NULL);
+    for (int n = 1; n <= EACH; n++) {
+        publish(from, 0, n, n);
+        expect_stat(from, "evicted", n, SOON);
+    }
+    bus_end(from);
+    server_run(server);
+    evbus *to = server_bus(server, NULL);
+    bus_subscribe(to, ">", NULL, recorder_handle, &seen);
+    expect_connected(to, SOON);
+    from = server_bus(server, "outbox.file", file, NULL);
+    expect_all(1, EACH);
+    ck_assert(!recorder_has(&seen, 1, EACH));
+    bus_end(from);
+    bus_end(to);
+    server_free(server);
+}
+END_TEST
+
+/* Without the permission to run scripts, fresh events are sent by PUBLISH. */
+START_TEST(sent_without_scripts)
+{
+    struct server *server = server_start(NULL);
+    ck_assert_int_ge(server_command(server, "ACL SETUSER plain on >pw ~* &* +@all -@scripting"), 0);
+    evbus *to = server_bus(server, NULL);
+    bus_subscribe(to, types[0], NULL, recorder_handle, &seen);
+    expect_connected(to, SOON);
+    evbus *from = OFFLINE(nowhere, NULL);
+    publish(from, 0, 1, EACH);
+    bus_end(from);
+    from = server_bus(server, "outbox.file", file, "redis.username", "plain", "redis.password",
+                      "pw", NULL);
+    expect_all(1, EACH);
+    expect_stat(from, "acked", EACH, SOON);
+    bus_end(from);
+    bus_end(to);
+    ck_assert_int_ge(server_command(server, "ACL LOG RESET"), 0);
+    server_free(server);
+}
+END_TEST
+
+static const struct change {
+    bool from_cluster, to_cluster;
+    const char *key, *before, *after;
+} changes[] = {
+    {false, false, "key.prefix", "evbus:", "new:"},
+    {false, false, "channel.prefix", "evbus:events:", ""},
+    {false, false, "channel.prefix", "", "shop:"},
+    {false, true, "key.prefix", "evbus:", "evbus:"},
+    {true, false, "key.prefix", "evbus:", "evbus:"},
+    {true, true, "key.prefix", "evbus:", "new:"},
+};
+
+/* Two processes leave events of several types; the last of each type is scheduled. */
+static void leave_events(const struct change *change)
+{
+    for (int half = 0; half < 2; half++) {
+        evbus *bus =
+            OFFLINE(change->from_cluster ? no_cluster : nowhere, change->key, change->before, NULL);
+        for (int n = half * EACH / 2 + 1; n <= (half + 1) * EACH / 2; n++)
+            for (int type = 0; type < TYPES; type++) {
+                evbus_event *event = event_numbered(types[type], type, n, 10);
+                if (n == EACH)
+                    ck_assert_int_eq(evbus_event_set_delay(event, 300), 0);
+                ck_assert_int_gt(evbus_publish_event(bus, event, 0), 0);
+                evbus_event_unref(event);
+            }
+        bus_end(bus);
+    }
+}
+
+START_TEST(sent_by_changed_settings)
+{
+    const struct change *change = &changes[_i];
+    struct cluster cluster;
+    struct server *server = NULL;
+    char url[200];
+    if (change->to_cluster) {
+        cluster_start(&cluster, 1, false);
+        snprintf(url, sizeof url, "%s", cluster.url);
+    } else {
+        server = server_start(NULL);
+        snprintf(url, sizeof url, "unix://%s", server->socket);
+    }
+    leave_events(change);
+    evbus *to = bus_with("redis.url", url, change->key, change->after, NULL);
+    for (int type = 0; type < TYPES; type++)
+        bus_subscribe(to, types[type], type % 2 ? "group=g" : NULL, recorder_handle, &seen);
+    expect_connected(to, SOON);
+    evbus_set_log(NULL, EVBUS_LOG_WARNING, on_log, "120 events were published with another");
+    evbus *from = bus_with("redis.url", url, "outbox.file", file, change->key, change->after, NULL);
+    expect_all(TYPES, EACH);
+    ck_assert_int_eq(warnings, 1);
+    bus_end(from);
+    bus_end(to);
+    if (server)
+        server_free(server);
+    else
+        cluster_free(&cluster);
+}
+END_TEST
+
+/* The envelope then has the attribute where the type would be. */
+START_TEST(type_attribute_does_not_change_the_channel)
+{
+    struct server *server = server_start(NULL);
+    evbus *to = server_bus(server, NULL);
+    bus_subscribe(to, "a.b", NULL, recorder_handle, &seen);
+    expect_connected(to, SOON);
+    evbus *from = OFFLINE(nowhere, "wire.attributes", "beside", NULL);
+    evbus_event *event = event_numbered("a.b", 0, 1, 10);
+    ck_assert_int_eq(evbus_event_set_attr(event, "type", "b"), 0);
+    ck_assert_int_gt(evbus_publish_event(from, event, 0), 0);
+    evbus_event_unref(event);
+    bus_end(from);
+    from = server_bus(server, "outbox.file", file, "wire.attributes", "beside", NULL);
+    expect_all(1, 1);
+    bus_end(from);
+    bus_end(to);
+    server_free(server);
+}
+END_TEST
+
+START_TEST(one_type_in_a_cluster_has_the_whole_capacity)
+{
+    evbus *bus = OFFLINE(no_cluster, "outbox.bytes", "4MiB", "outbox.full", "reject", NULL);
+    int count = 0;
+    while (publish_numbered(bus, types[0], 0, count + 1) > 0)
+        count++;
+    ck_assert_msg(strstr(evbus_last_error(), "the outbox is full"), "%s", evbus_last_error());
+    bus_end(bus);
+    bus = OFFLINE(no_cluster, "outbox.bytes", "4MiB", NULL);
+    ck_assert_int_eq(evbus_stat(bus, "outbox_events"), count);
+    bus_end(bus);
+}
+END_TEST
+
+/* Events in flight when the connection breaks are never dropped, and stay the file's oldest. */
+START_TEST(unanswered_events_do_not_block_drop_oldest)
+{
+    struct server *server = server_start(NULL);
+    evbus *bus = server_bus(server, "outbox.file", file, "outbox.bytes", "64KiB", "outbox.events",
+                            "16", NULL);
+    expect_connected(bus, SOON);
+    server_stop(server);
+    int64_t written = evbus_stat(bus, "bytes_out");
+    publish(bus, 0, 1, 1);
+    expect_stat(bus, "bytes_out", written + 200, SOON);
+    server_kill(server);
+    expect_mode(bus, EVBUS_MODE_DEGRADED, SOON);
+    for (int n = 2; n <= 600; n++) {
+        publish(bus, 0, n, n);
+        expect_stat(bus, "evicted", n - 16, SOON);
+    }
+    bus_end(bus);
+    server_run(server);
+    evbus *to = server_bus(server, NULL);
+    bus_subscribe(to, types[0], NULL, recorder_handle, &seen);
+    expect_connected(to, SOON);
+    bus = server_bus(server, "outbox.file", file, NULL);
+    for (struct wait w = wait_for(SOON); !recorder_has(&seen, 0, 600) && wait_more(&w);)
+        continue;
+    ck_assert(recorder_has(&seen, 0, 1) && recorder_has(&seen, 0, 600));
+    bus_end(bus);
+    bus_end(to);
+    ck_assert_int_eq(seen.reordered, 0);
+    server_free(server);
+}
+END_TEST
+
+START_TEST(truncated_while_open)
+{
+    evbus_set_log(NULL, EVBUS_LOG_WARNING, on_log, "truncated the file");
+    evbus *bus = OFFLINE(nowhere, "outbox.sync", _i ? "interval" : "none", NULL);
+    publish(bus, 0, 1, EACH);
+    ck_assert_int_eq(truncate(file, 0), 0);
+    publish(bus, 0, EACH + 1, 2 * EACH);
+    if (_i)
+        expect_count(&warnings, 1, SOON);
+    bus_end(bus);
+    ck_assert_int_eq(warnings, 1);
+    evbus_set_log(NULL, EVBUS_LOG_WARNING, on_log, "about 20 events are damaged");
+    bus = OFFLINE(nowhere, NULL);
+    ck_assert_int_eq(evbus_stat(bus, "outbox_events"), EACH);
+    ck_assert_int_eq(warnings, 2);
+    bus_end(bus);
+}
+END_TEST
+
+static void add(Suite *suite, const TTest *test, int loops)
+{
+    TCase *tests = tcase_create(test->name);
+    tcase_set_timeout(tests, suite_patience(90));
+    tcase_add_checked_fixture(tests, begin, end);
+    tcase_add_loop_test(tests, test, 0, loops);
+    suite_add_tcase(suite, tests);
+}
+
+int main(int argc, char **argv)
+{
+    Suite *suite = suite_create("outbox restore");
+    add(suite, group_gets_events_without_history, 1);
+    add(suite, ttl_ends_after_restart, 1);
+    add(suite, drop_oldest_drops_restored_events_first, 1);
+    add(suite, sent_without_scripts, 1);
+    add(suite, sent_by_changed_settings, sizeof changes / sizeof changes[0]);
+    add(suite, type_attribute_does_not_change_the_channel, 1);
+    add(suite, one_type_in_a_cluster_has_the_whole_capacity, 1);
+    add(suite, unanswered_events_do_not_block_drop_oldest, 1);
+    add(suite, truncated_while_open, 2);
+    return suite_run(suite, argc, argv);
+}
