@@ -168,14 +168,16 @@ static void outbox_finish(struct evb_outbox *outbox, struct evb_item *item, int 
         if (item->accepted_us && outcome == EVBUS_ACKED)
             evb_histogram_add(&outbox->metrics->takes[EVB_TAKES_PUBLISH],
                               evb_clock_mono_us() - item->accepted_us);
+        /* First, so that a publisher who gets room in the account finds it in the file, too. */
+        if (item->slot && error != EVBUS_ECLOSED) {
+            evb_spool_done(outbox->spool, item->slot);
+            item->slot = NULL;
+        }
         release(outbox, item);
         outbox->with_ttl -= item->expires_ms != INT64_MAX;
     }
     outbox->doubtful = item->sent == EVB_ITEM_IN_DOUBT;
     report(outbox, item, outcome, error, receivers);
-    if (item->slot && error != EVBUS_ECLOSED)
-        evb_spool_done(outbox->spool, item->slot);
-    item->slot = NULL;
     if (item->mark || outcome != EVBUS_ACKED || outbox->past ||
         !evb_window_keep(&outbox->window, item))
         evb_item_free(item);
