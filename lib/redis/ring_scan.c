@@ -70,7 +70,8 @@ static int view(struct scan *scan, uint64_t at, size_t length, const char **byte
             return error;
         chunk->length = size;
         scan->chunk_at = at;
-        scan->result->any_data |= chunk->data[0] || memcmp(chunk->data, chunk->data + 1, size - 1);
+        if (chunk->data[0] || memcmp(chunk->data, chunk->data + 1, size - 1) != 0)
+            scan->result->any_data = true;
     }
     *bytes = chunk->data + (at - scan->chunk_at);
     return 0;
