@@ -33,6 +33,7 @@ struct scan {
     uint64_t end;         /* of the ring, as far as the file has it */
     struct evb_buf chunk; /* the ring's bytes from `chunk_at` on */
     uint64_t chunk_at;
+    bool blank;          /* the chunk is all zeros, as most of a file usually is */
     struct evb_buf runs; /* struct run, by offset */
     uint64_t torn;       /* since the last run */
 };
@@ -70,8 +71,8 @@ static int view(struct scan *scan, uint64_t at, size_t length, const char **byte
             return error;
         chunk->length = size;
         scan->chunk_at = at;
-        if (chunk->data[0] || memcmp(chunk->data, chunk->data + 1, size - 1) != 0)
-            scan->result->any_data = true;
+        scan->blank = !chunk->data[0] && memcmp(chunk->data, chunk->data + 1, size - 1) == 0;
+        scan->result->any_data |= !scan->blank;
     }
     *bytes = chunk->data + (at - scan->chunk_at);
     return 0;
@@ -120,6 +121,10 @@ static int visit(struct scan *scan, uint64_t at, uint64_t *step)
     int error = view(scan, at, EVB_RECORD_ALIGN, &bytes);
     if (error)
         return error;
+    if (scan->blank) {
+        *step = scan->chunk_at + scan->chunk.length - at;
+        return 0;
+    }
     bool pending = evb_record_is_pending(bytes);
     size_t length = evb_record_length(bytes, at, scan->header->room);
     bool whole = length > 0 && length <= scan->end - at;
