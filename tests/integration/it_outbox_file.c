@@ -212,6 +212,7 @@ START_TEST(published_later)
         continue;
     ck_assert_int_eq(recorder_lost(&seen, 0, last), 0);
     ck_assert_int_eq(seen.doubled, 0);
+    ck_assert_int_eq(evbus_flush(from, SOON), 0); /* it may be the bus that published them */
     ck_assert_int_eq(evbus_stat(from, "outbox_events"), 0);
     bus_end(from);
     bus_end(to);
