@@ -19,8 +19,8 @@ SRC := $(addprefix lib/base/, ascii.c err.c alloc.c pool.c clock.c fork.c ending
 # A new feature needs no row above unless another one uses it.
 SRC += $(filter-out $(SRC),$(wildcard lib/features/*.c))
 
-# A short line a file; V=1 shows the commands.
-say = $(if $V,,@printf '  %-4s %s\n' $1 '$(or $2,$@)'; )
+# A short line a file, none with make -s; V=1 shows the commands.
+say = $(if $V,,@$(if $(findstring s,$(firstword -$(MAKEFLAGS))),,printf '  %-4s %s\n' $1 '$(or $2,$@)'; ))
 
 PKG_CONFIG ?= pkg-config
 OBJCOPY ?= objcopy
@@ -312,9 +312,10 @@ BUILT_WITH = SRC="$(strip $(SRC))" AID_SRC="$(AID_SRC)" B=$(B) CC="$(CC)" CXX="$
 check: | $(AFTER_DEPS)
 	@command -v redis-server >/dev/null || { \
 	echo 'The tests start redis-server, which is not installed: run "make deps".' >&2; exit 1; }
-	+@$(MAKE_ALL) check-programs
+	@echo 'Building the library and its tests; V=1 shows the commands and the output of every test.'
+	+@$(MAKE_ALL) $(if $V,,-s) check-programs
 	@$(BUILT_WITH) EVB_TEST_SCALE=$${EVB_TEST_SCALE-30} \
-	tests/run.sh structure install manual html_links config5 troubleshooting $(TESTS)
+	tests/run.sh structure runner install manual html_links config5 troubleshooting $(TESTS)
 
 # The long form: three times the events, rounds and faults; once more with no other rights in Redis than needed; with the
 # files of examples/deploy/; with the Redis for users' tests; under valgrind; beside processes of the released version and of other event buses; and with

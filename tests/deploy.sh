@@ -172,12 +172,12 @@ check 'users.acl has the rights of evbus_acl(7)' rights_are_those_of_the_manual
 if command -v systemd-analyze >/dev/null; then
     check 'systemd understands the unit' unit_is_understood
 else
-    echo 'SKIPPED: systemd-analyze is not installed: evbus-example.service is not checked'
+    skip 'systemd understands the unit' 'systemd-analyze is not installed'
 fi
 if [ "$(id -u)" = 0 ] && command -v systemd-nspawn >/dev/null && [ -e /lib/systemd/system/redis-server.service ]; then
     check 'Redis and the service run under systemd by the commands of README.md' tests/deploy/systemd.sh "$B"
 else
-    echo 'SKIPPED: the unit does not run: that takes root, systemd-container and the redis-server of Debian'
+    skip 'the service runs under systemd' 'needs root, systemd-container and the redis-server of Debian'
 fi
 
 start_redis

@@ -301,7 +301,7 @@ programs shared archive
 if has_static_dependencies; then
     programs static
 else
-    echo "SKIPPED: programs linked with -static: libevbus's dependencies are not all here as archives"
+    skip 'programs linked with -static' "libevbus's dependencies are not all here as archives"
 fi
 check 'cache_invalidation.c, with evbus_jansson.h' example shared cache_invalidation ready
 check 'the tool runs' same "evbus $version" "$("$prefix/bin/evbus" --version)"
@@ -325,7 +325,7 @@ check 'a host with a json_object() of its own' stands_beside 'silent {' "$B"
 if [ -e "$(pkg-config --variable=libdir hiredis)/libhiredis.a" ] || $CC -print-file-name=libhiredis.a | grep -q /; then
     check 'HIREDIS=static: a host with functions of hiredis' hides_hiredis
 else
-    echo 'SKIPPED: HIREDIS=static: there is no libhiredis.a here'
+    skip HIREDIS=static 'there is no libhiredis.a here'
 fi
 check 'make uninstall' uninstalls
 summary

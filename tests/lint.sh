@@ -85,7 +85,7 @@ check 'lib/ has no warnings: clang' without_warnings clang
 if [ "$(uname -m)" = x86_64 ]; then
     check 'compiles for 32 bits' understood gcc -m32 -idirafter "/usr/include/$(gcc -print-multiarch)"
 else
-    echo "SKIPPED: compiles for 32 bits: gcc does that on x86_64 only"
+    skip 'compiles for 32 bits' 'gcc does that on x86_64 only'
 fi
 check 'compiles with musl' understood_with_musl
 summary

@@ -1,9 +1,13 @@
 #!/usr/bin/env bash
-# Runs test programs: B=build tests/run.sh NAME... Each is build/NAME, a Check program, or tests/NAME.sh, a
-# script that ends with such a line itself. At the end what failed is said once more, and one line: "N passed, N
-# failed". A program that crashes, hangs or reports nothing counts as one failed test.
-# EVB_TEST_TIMEOUT: seconds a program may take (300). EVB_TEST_JOBS: so many run at a time (four for each core), for
-# most of them wait most of the time; what each prints stands together.
+# Runs test programs: B=build tests/run.sh NAME... Each is build/NAME, a Check program, or a script, tests/NAME.sh or
+# tests/packaging/NAME.sh, that prints "N passed, N failed" (tests/harness/check.sh). A line "SKIPPED: TEST: REASON"
+# is a skipped test. A program that crashes, hangs or reports nothing counts as one failed test.
+#
+# Prints one line for each program, then the output of those that failed, the skipped tests, and the totals.
+#
+# V=1               print the output of every program
+# EVB_TEST_TIMEOUT  seconds that a program may take (300)
+# EVB_TEST_JOBS     programs that run at a time (four for each core, because most of them mostly wait)
 set -u
 
 B=${B:-build}
@@ -13,12 +17,14 @@ logs=$(mktemp -d) || exit 1
 trap 'rm -rf "$logs"' EXIT
 passed=0
 failed=0
+skipped=0
 bad=''
 
 run() { # NAME, in a shell of its own: what it prints; status and milliseconds
     local program=$B/$1 start pid status
     start=$(date +%s%N)
     [ -e "$program" ] || program=tests/$1.sh
+    [ -e "$program" ] || [ ! -e "tests/packaging/$1.sh" ] || program=tests/packaging/$1.sh
     timeout --kill-after=10 "$limit" "$program" </dev/null >"$logs/$1" 2>&1 &
     pid=$!
     trap 'kill "$pid" 2>/dev/null' TERM
@@ -28,31 +34,46 @@ run() { # NAME, in a shell of its own: what it prints; status and milliseconds
     mv "$logs/$1.over" "$logs/$1.end"
 }
 
+count() { # count LOG STATUS: prints the numbers of passed, failed and skipped tests
+    awk -v status="$2" '
+        /^[0-9]+%: Checks: [0-9]+, Failures: [0-9]+, Errors: [0-9]+$/ { by_check += $3 - $5 - $7; failed += $5 + $7 }
+        /^[0-9]+ passed, [0-9]+ failed(, [0-9]+ skipped)?$/ { passed += $1; failed += $3 }
+        /^SKIPPED: / { skipped++ }
+        END {
+            passed += by_check > skipped ? by_check - skipped : 0 # Check counts a skipped test as passed
+            if (!failed && (status || !(passed + skipped)))
+                failed = 1
+            print passed + 0, failed + 0, skipped + 0
+        }' "$1"
+}
+
+show_output() { # show_output NAME
+    echo "== $1"
+    awk 1 "$logs/$1" # ends an unfinished last line
+}
+
 judge() { # NAME, whose run is over
-    local name=$1 log=$logs/$1 status took counts checks wrong
+    local name=$1 log=$logs/$1 verdict=ok status took passes failures skips counts
     read -r status took <"$log.end"
-    counts=$(sed -nE 's/^[0-9]+%: Checks: ([0-9]+), Failures: ([0-9]+), Errors: ([0-9]+)$/\1 \2 \3/p
-        s/^([0-9]+) passed, ([0-9]+) failed$/\1 \2 sum/p' "$log" |
-        awk '$3 == "sum" { print $1 + $2, $2, 0; next } { print }' |
-        awk '{ n += $1; bad += $2 + $3 } END { if (NR) print n, bad }')
-    checks=${counts% *}
-    wrong=${counts#* }
-    if [ -z "$counts" ]; then
-        checks=1
-        wrong=1
-    elif [ "$status" -ne 0 ] && [ "$wrong" -eq 0 ]; then
-        checks=$((checks + 1))
-        wrong=1
-    fi
-    echo "== $name"
-    cat "$log"
-    if [ "$wrong" -ne 0 ] || [ "$status" -ne 0 ]; then
+    read -r passes failures skips < <(count "$log" "$status")
+    counts="$passes passed"
+    [ "$passes" -gt 0 ] || verdict=skip
+    if [ "$failures" -gt 0 ]; then
+        verdict=FAIL
+        counts+=", $failures failed"
         bad="$bad $name"
-        [ "$status" -eq 124 ] || [ "$status" -eq 137 ] && echo "== $name: stopped after $limit s"
+        case $status in
+        124 | 137) printf '\n== %s: stopped after %d s\n' "$name" $((took / 1000)) ;;
+        *) printf '== %s: exit status %d\n' "$name" "$status" ;;
+        esac >>"$log"
+    elif [ -n "${V-}" ]; then
+        show_output "$name"
     fi
-    passed=$((passed + checks - wrong))
-    failed=$((failed + wrong))
-    printf '== %s: %d.%03d s, exit %d\n' "$name" $((took / 1000)) $((took % 1000)) "$status"
+    [ "$skips" -eq 0 ] || counts+=", $skips skipped"
+    printf '%-4s %-26s %4d.%d s  %s\n' "$verdict" "$name" $((took / 1000)) $((took % 1000 / 100)) "$counts"
+    passed=$((passed + passes))
+    failed=$((failed + failures))
+    skipped=$((skipped + skips))
 }
 
 judge_all() { # whose runs are over
@@ -83,12 +104,12 @@ done
 wait
 judge_all
 
-if [ -n "$bad" ]; then
-    for name in $bad; do
-        echo "== $name"
-        grep -E '^[^ ]+:[0-9]+:[FE]:|^FAILED' "$logs/$name" || tail -n 20 "$logs/$name"
-    done
-    echo "failed:$bad"
-fi
-echo "$passed passed, $failed failed"
-[ "$failed" -eq 0 ] && [ "$passed" -gt 0 ]
+for name in $bad; do
+    show_output "$name"
+done
+for name in "$@"; do
+    sed -n "s/^SKIPPED: /skipped: $name: /p" "$logs/$name"
+done
+[ -z "$bad" ] || echo "failed:$bad"
+echo "$passed passed, $failed failed, $skipped skipped"
+[ "$failed" -eq 0 ] && [ $# -gt 0 ]

@@ -5,6 +5,7 @@
 #include <errno.h>
 #include <ftw.h>
 #include <limits.h>
+#include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -101,6 +102,17 @@ void suite_add(Suite *suite, const char *name, const TTest *test, int seconds)
     tcase_set_timeout(tcase, suite_patience(seconds));
     tcase_add_test(tcase, test);
     suite_add_tcase(suite, tcase);
+}
+
+/* tests/run.sh counts these lines. Unbuffered, because the caller may end with _exit(). */
+void suite_skip(const char *format, ...)
+{
+    char reason[256];
+    va_list arguments;
+    va_start(arguments, format);
+    vsnprintf(reason, sizeof reason, format, arguments);
+    va_end(arguments);
+    dprintf(STDOUT_FILENO, "SKIPPED: %s: %s\n", tcase_name(), reason);
 }
 
 static int remove_one(const char *path, const struct stat *status, int kind, struct FTW *walk)

@@ -529,7 +529,7 @@ static bool have(const char *name)
     bool found = program->out[0] != '\0';
     program_free(program);
     if (!found)
-        fprintf(stderr, "SKIPPED: %s is not installed\n", name);
+        suite_skip("%s is not installed", name);
     return found;
 }
 

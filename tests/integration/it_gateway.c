@@ -745,8 +745,7 @@ int main(int argc, char **argv)
 {
     Suite *suite = suite_create("gateway");
     if (access(program_built("evbus-gateway"), X_OK) != 0 || access("/usr/bin/curl", X_OK) != 0) {
-        printf("SKIPPED: evbus-gateway needs libwebsockets, and its tests curl: run \"make "
-               "deps-all\"\n1 passed, 0 failed\n");
+        puts("SKIPPED: all tests: they need libwebsockets and curl: run \"make deps-all\"");
         return 0;
     }
     add(suite, "publishes_and_finds", publishes_and_finds);

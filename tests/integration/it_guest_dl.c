@@ -49,7 +49,7 @@ static bool is_built(void)
 {
     if (!suite_sanitized() && access(program_built("libevbus.so"), R_OK) == 0)
         return true;
-    printf("SKIPPED: there is no %s to open\n", program_built("libevbus.so"));
+    suite_skip("there is no %s to open", program_built("libevbus.so"));
     ck_assert(suite_sanitized());
     return false;
 }

@@ -217,7 +217,7 @@ START_TEST(amid_traffic)
 {
     int rounds = suite_rounds(100);
     if (suite_sanitized()) {
-        printf("SKIPPED: amid_traffic: sanitizers' allocators do not survive such a fork()\n");
+        suite_skip("sanitizers' allocators do not survive such a fork()");
         return;
     }
     unsetenv("EVBUS_REDIS_URL");
@@ -261,7 +261,7 @@ START_TEST(while_another_thread_opens)
     void *opened;
     ck_assert_int_eq(evbus_set_allocator(slow_alloc, realloc, free), 0);
     if (suite_sanitized()) {
-        printf("SKIPPED: while_another_thread_opens: no thread starts after such a fork()\n");
+        suite_skip("no thread starts after such a fork()");
         return;
     }
     atomic_store(&hold, 1);
@@ -312,7 +312,7 @@ START_TEST(in_a_handler)
 {
     static const char *const options[] = {"deliver=inline", "deliver=loop"};
     if (suite_sanitized()) {
-        printf("SKIPPED: in_a_handler: sanitizers do not survive fork() and exit() there\n");
+        suite_skip("sanitizers do not survive fork() and exit() there");
         return;
     }
     for (int i = 0; i < 10; i++) {
@@ -486,7 +486,7 @@ static int count_own(void)
 START_TEST(statistics_begin_anew)
 {
     if (!suite_forks_whole()) {
-        printf("SKIPPED: statistics_begin_anew: no thread starts after a fork() here\n");
+        suite_skip("no thread starts after a fork() here");
         return;
     }
     atomic_int seen = 0;

@@ -35,7 +35,7 @@ static void expect_growth(const char *what, long before_kib, int limit_mib)
     printf("figure: %d MB, %s: RSS grew by %.1f MiB at most, %.1f allowed\n",
            suite_scaled(EVENTS) / 1000, what, growth, allowed);
     if (suite_sanitized())
-        printf("SKIPPED: %s: memory is not judged under a sanitizer\n", what);
+        suite_skip("%s: memory is not judged under a sanitizer", what);
     else
         ck_assert_msg(growth <= allowed, "%s: RSS grew by %.1f MiB, %.1f allowed", what, growth,
                       allowed);

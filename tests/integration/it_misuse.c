@@ -483,7 +483,7 @@ START_TEST(in_a_forked_child)
 {
     int status = 0;
     if (!suite_forks_whole())
-        printf("SKIPPED: a bus of the child's own: this sanitizer starts no thread after fork()\n");
+        suite_skip("a bus of the child's own: this sanitizer starts no thread after fork()");
     open_all();
     evbus *parents_default = evbus_default();
     ck_assert_ptr_nonnull(parents_default);

@@ -161,7 +161,7 @@ static bool move_in(const char *resolv_conf)
     pthread_t thread;
     if (unshare(CLONE_NEWNS | CLONE_NEWNET) != 0 ||
         mount("", "/", "", MS_REC | MS_PRIVATE, NULL) != 0) {
-        fprintf(stderr, "SKIPPED: a network of the test's own takes root\n");
+        suite_skip("a network of the test's own takes root");
         return false;
     }
     int fd = socket(AF_INET, SOCK_DGRAM | SOCK_CLOEXEC, 0);

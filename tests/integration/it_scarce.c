@@ -26,7 +26,7 @@ START_TEST(system_calls)
     if (calls_fail())
         run_some(SCARCE_CALLS, 80);
     else
-        printf("SKIPPED: under a sanitizer no system call fails\n");
+        suite_skip("under a sanitizer no system call fails");
 }
 END_TEST
 

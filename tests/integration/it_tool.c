@@ -588,7 +588,7 @@ static void expect_no_children(pid_t pid)
     snprintf(path, sizeof path, "/proc/%d/task/%d/children", (int)pid, (int)pid);
     FILE *file = fopen(path, "re");
     if (!file) {
-        fprintf(stderr, "SKIPPED: this kernel does not list children in %s\n", path);
+        suite_skip("this kernel does not list children in %s", path);
         return;
     }
     struct wait wait = wait_for(5000);

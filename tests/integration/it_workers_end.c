@@ -373,7 +373,7 @@ START_TEST(in_a_forked_child)
             expect_count(&act.result, 1, SOON);
             bus_end(own);
         } else {
-            printf("SKIPPED: a bus of the child's own: this sanitizer starts no thread there\n");
+            suite_skip("a bus of the child's own: this sanitizer starts no thread there");
         }
         _exit(0);
     }

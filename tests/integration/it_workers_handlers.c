@@ -193,7 +193,7 @@ START_TEST(threads_that_do_not_start)
     struct rlimit was, tight;
     atomic_int calls = 0;
     if (suite_sanitized()) {
-        printf("SKIPPED: a sanitizer has taken the address space that this test limits\n");
+        suite_skip("a sanitizer has taken the address space that this test limits");
         return;
     }
     evbus *bus = bus_with("workers", "1000", NULL);

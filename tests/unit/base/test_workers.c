@@ -2,6 +2,7 @@
 #include "base/wait.h"
 #include "base/workers.h"
 #include "fixtures/unit.h"
+#include "harness/suite.h"
 #include <evbus.h>
 #include <signal.h>
 #include <stdio.h>
@@ -253,7 +254,7 @@ END_TEST
 START_TEST(a_thread_does_not_start)
 {
 #ifdef UNIT_SLOW
-    fprintf(stderr, "skipped: a sanitizer has taken the address space that this test limits\n");
+    suite_skip("a sanitizer has taken the address space that this test limits");
 #else
     struct rlimit was, tight;
     ck_assert_int_eq(getrlimit(RLIMIT_AS, &was), 0);

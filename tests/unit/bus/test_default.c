@@ -1,5 +1,6 @@
 /* test_default.c - the process's bus: one, from the environment, forgotten when freed, fresh in a child. */
 #include "fixtures/unit.h"
+#include "harness/suite.h"
 #include <evbus.h>
 #include <stdio.h>
 #include <sys/wait.h>
@@ -54,7 +55,7 @@ START_TEST(fresh_in_a_child)
         bool good = evbus_publish(bus, "t", NULL) == EVBUS_EFORK;
 #if defined(__has_feature)
 #if __has_feature(thread_sanitizer)
-        fprintf(stderr, "skipped: no thread starts after a fork under the thread sanitizer\n");
+        suite_skip("no thread starts after a fork under the thread sanitizer");
         _exit(good ? 0 : 1);
 #endif
 #endif

@@ -1,5 +1,6 @@
 /* test_redis_socket.c - where it connects, what it refuses, and that no other program gets it. */
 #include "fixtures/unit.h"
+#include "harness/suite.h"
 #include "redis/socket.h"
 #include <arpa/inet.h>
 #include <evbus.h>
@@ -60,7 +61,7 @@ START_TEST(tcp)
     struct evb_address address;
     int listener = listen_on(_i ? AF_INET6 : AF_INET, &address);
     if (listener < 0 && _i) {
-        fprintf(stderr, "SKIPPED: this machine has no IPv6 loopback\n");
+        suite_skip("this machine has no IPv6 loopback");
         return;
     }
     ck_assert_int_ge(listener, 0);

@@ -315,8 +315,7 @@ START_TEST(answers_as_redis_does)
     bool comparable = strstr(about, "redis_version:7.0.") != NULL;
     free(about);
     if (!comparable) {
-        fprintf(stderr, "skipped: the Redis inside tests answers as version 7.0 does, and this is "
-                        "another one\n");
+        suite_skip("libevbus-test replies like Redis 7.0, and redis-server is another version");
         server_free(server);
         return;
     }
