@@ -94,9 +94,12 @@ help:
 	@echo 'make deps-all     and what check-all and check-san need'
 	@echo 'make demo         the main job in ten seconds'
 	@echo 'make check        all tests (a real redis-server is started by them)'
+	@echo 'make check-only ONLY="test_tls manual"  only these test programs'
 	@echo 'make check-all    those with Redis at length, and under access lists; under valgrind'
 	@echo 'make check-servers  the tests with Redis 6.0 to 8, Redict, Valkey 8 and 9, and a table of what passes; each is'
 	@echo '                  brought from its Debian release, nothing is installed; SERVERS="valkey-9" for one'
+	@echo 'make check-distros  "make deps demo" and "make deps check" in clean chroots (needs root): DISTROS="12 13",'
+	@echo '                  DISTRO_USERS="root user", DISTRO_TESTS="test_tls ...", DISTRO_CACHE=FOLDER'
 	@echo 'make lint         linters on what is new since the released version; lib/ without warnings'
 	@echo 'make check-san    the tests under ASan+UBSan, then under TSan'
 	@echo 'make man          regenerates the guides after a change to man/*.md, man/*.in or lib/config/config_table.h'
@@ -364,6 +367,7 @@ include tests/languages/languages.mk
 include tests/scarce/scarce.mk
 include tests/servers/servers.mk
 include pkgconfig/packages.mk
+include tests/packaging/packaging.mk
 
 .SECONDARY:
 .DELETE_ON_ERROR:
