@@ -100,6 +100,7 @@ help:
 	@echo '                  brought from its Debian release, nothing is installed; SERVERS="valkey-9" for one'
 	@echo 'make check-distros  "make deps demo" and "make deps check" in clean chroots (needs root): DISTROS="12 13",'
 	@echo '                  DISTRO_USERS="root user", DISTRO_TESTS="test_tls ...", DISTRO_CACHE=FOLDER'
+	@echo 'make check-arm64  the unit tests, cross-compiled in a chroot and run under qemu-user (needs root)'
 	@echo 'make lint         linters on what is new since the released version; lib/ without warnings'
 	@echo 'make check-san    the tests under ASan+UBSan, then under TSan'
 	@echo 'make man          regenerates the guides after a change to man/*.md, man/*.in or lib/config/config_table.h'

@@ -8,6 +8,7 @@
 # V=1               print the output of every program
 # EVB_TEST_TIMEOUT  seconds that a program may take (300)
 # EVB_TEST_JOBS     programs that run at a time (four for each core, because most of them mostly wait)
+# EVB_TEST_EMULATOR runs programs that were built for another processor, for example qemu-aarch64
 set -u
 
 B=${B:-build}
@@ -25,7 +26,7 @@ run() { # NAME, in a shell of its own: what it prints; status and milliseconds
     start=$(date +%s%N)
     [ -e "$program" ] || program=tests/$1.sh
     [ -e "$program" ] || [ ! -e "tests/packaging/$1.sh" ] || program=tests/packaging/$1.sh
-    timeout --kill-after=10 "$limit" "$program" </dev/null >"$logs/$1" 2>&1 &
+    timeout --kill-after=10 "$limit" ${EVB_TEST_EMULATOR:+"$EVB_TEST_EMULATOR"} "$program" </dev/null >"$logs/$1" 2>&1 &
     pid=$!
     trap 'kill "$pid" 2>/dev/null' TERM
     wait "$pid"

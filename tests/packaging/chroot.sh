@@ -60,8 +60,8 @@ chroot_download() ( # chroot_download CODENAME: base.tar, unless it is cached
 )
 
 chroot_create() { # chroot_create CODENAME ROOT: a minimal system, in place of whatever ROOT was
-    local codename=$1 root=$2 security file
-    chroot_download "$codename" && rm -rf --one-file-system "$root" && mkdir -p "$root" &&
+    local codename=$1 root=$2 security file files=(/etc/hosts /etc/resolv.conf)
+    chroot_download "$codename" && rm -rf --one-file-system "$root" "$root.index" && mkdir -p "$root" &&
         tar -C "$root" --numeric-owner -xf "$chroot_cache/$codename/base.tar" || return
     security=$(host_mirror Debian-Security)
     {
@@ -70,10 +70,17 @@ chroot_create() { # chroot_create CODENAME ROOT: a minimal system, in place of w
     } >"$root/etc/apt/sources.list"
     host_apt_settings >"$root/etc/apt/apt.conf.d/90host"
     echo force-unsafe-io >"$root/etc/dpkg/dpkg.cfg.d/unsafe-io"
-    for file in /etc/hosts /etc/resolv.conf /etc/ssl/certs/ca-certificates.crt; do
-        [ ! -e $file ] || install -D -m 644 $file "$root$file" || return
+    ! grep -q https: "$root/etc/apt/sources.list" || files+=(/etc/ssl/certs/ca-certificates.crt)
+    for file in "${files[@]}"; do
+        [ ! -e "$file" ] || install -D -m 644 "$file" "$root$file" || return
     done
     cp -r "$chroot_cache/$codename/debs/." "$root/var/cache/apt/archives"
+}
+
+# With the index ROOT.index, git rewrites only the files that changed, so a reused chroot rebuilds only those.
+chroot_check_out() { # chroot_check_out ROOT FOLDER COMMIT
+    mkdir -p "$1$2" && GIT_INDEX_FILE=$1.index git -c core.checkStat=minimal -c core.trustctime=false \
+        --work-tree="$1$2" read-tree -u --reset "$3"
 }
 
 chroot_keep_packages() { # chroot_keep_packages CODENAME ROOT: the next chroot need not download them

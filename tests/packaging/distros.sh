@@ -27,7 +27,6 @@ refuse() {
 
 # All that a reader of the README has before its first command: make, and for an ordinary user sudo.
 create() { # create CODENAME ROOT USER
-    rm -f "$2.index"
     chroot_create "$1" "$2" &&
         chroot_run "$2" sh -ec 'apt-get -q update; apt-get -qy install --no-install-recommends make' || return
     [ "$3" = root ] || chroot_run "$2" sh -ec '
@@ -36,20 +35,11 @@ create() { # create CODENAME ROOT USER
         echo "user ALL=(ALL) NOPASSWD: ALL" >/etc/sudoers.d/user'
 }
 
-# With an index of its own, git rewrites only the files that changed, so a reused chroot rebuilds only those.
-check_out() { # check_out ROOT USER
-    local tree=${homes[$2]}/libevbus
-    mkdir -p "$1$tree" &&
-        GIT_INDEX_FILE=$1.index git -c core.checkStat=minimal -c core.trustctime=false --work-tree="$1$tree" \
-            read-tree -u --reset "$commit" &&
-        chroot_run "$1" chown -R "$2:" "$tree"
-}
-
 prepare() { # prepare CODENAME ROOT USER
     if [ -z "${DISTRO_TESTS-}" ] || [ ! -e "$2.index" ]; then
         create "$@" || return
     fi
-    check_out "$2" "$3"
+    chroot_check_out "$2" "${homes[$3]}/libevbus" "$commit" && chroot_run "$2" chown -R "$3:" "${homes[$3]}/libevbus"
 }
 
 run_as() { # run_as ROOT USER COMMAND...: in the tree, with the environment of a login

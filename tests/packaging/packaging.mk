@@ -10,4 +10,12 @@ check-only: | $(AFTER_DEPS)
 check-distros:
 	@tests/packaging/distros.sh
 
-.PHONY: check-only check-distros
+check-arm64:
+	@UNIT='$(or $(ONLY),$(UNIT))' tests/packaging/arm64.sh
+
+check-containerfile:
+	@tests/packaging/containerfile.sh
+
+check-packages check-packages-all: check-containerfile
+
+.PHONY: check-only check-distros check-arm64 check-containerfile
