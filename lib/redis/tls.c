@@ -145,11 +145,24 @@ static const char *alert_remedy(int reason)
     return NULL;
 }
 
-/* OpenSSL's words for what failed last, with a remedy where one is known. */
-static void explain(SSL *ssl, int result, bool shaking_hands, char *why, size_t room)
+/* Empties OpenSSL's error queue and returns the cause: libssl's first error, or else libcrypto's
+ * last. What follows it is a consequence, such as OpenSSL 3.5's EPIPE for an alert that it could
+ * not send. 0: the connection ended, or a system call failed and errno has the cause. */
+static unsigned long take_cause(void)
+{
+    unsigned long cause = 0, code;
+    while ((code = ERR_get_error()) != 0)
+        if (ERR_GET_LIB(cause) != ERR_LIB_SSL && !ERR_SYSTEM_ERROR(code))
+            cause = code;
+    return cause;
+}
+
+/* OpenSSL's words for what failed last, with a remedy where one is known. True if the connection
+ * was closed, which redis-server does without an alert; false for an error of TLS itself. */
+static bool explain(SSL *ssl, int result, bool shaking_hands, char *why, size_t room)
 {
     int error = errno, kind = SSL_get_error(ssl, result);
-    unsigned long code = ERR_peek_last_error();
+    unsigned long code = take_cause();
     int reason = ERR_GET_LIB(code) == ERR_LIB_SSL ? ERR_GET_REASON(code) : 0;
     bool refused = reason == SSL_R_CERTIFICATE_VERIFY_FAILED;
     bool cut = !code || reason == SSL_R_UNEXPECTED_EOF_WHILE_READING;
@@ -166,18 +179,15 @@ static void explain(SSL *ssl, int result, bool shaking_hands, char *why, size_t 
         remedy = "does this port speak TLS? If it does, see the server's log; else use redis://";
     snprintf(why, room, "TLS: %s%s%s%s%s", refused ? "the server's certificate is refused: " : "",
              what ? what : "failed", remedy ? " (" : "", remedy ? remedy : "", remedy ? ")" : "");
+    return cut;
 }
 
 /* ---- hiredis's input and output ---- */
 
 static int fail_context(redisContext *context, SSL *ssl, int result)
 {
-    int kind = SSL_get_error(ssl, result);
-    bool over = kind == SSL_ERROR_ZERO_RETURN || (kind == SSL_ERROR_SYSCALL && !ERR_peek_error());
-    if (ERR_GET_REASON(ERR_peek_last_error()) == SSL_R_UNEXPECTED_EOF_WHILE_READING)
-        over = true; /* redis-server ends so */
-    context->err = over ? REDIS_ERR_EOF : REDIS_ERR_OTHER;
-    explain(ssl, result, false, context->errstr, sizeof context->errstr);
+    bool closed = explain(ssl, result, false, context->errstr, sizeof context->errstr);
+    context->err = closed ? REDIS_ERR_EOF : REDIS_ERR_OTHER;
     return -1;
 }
 

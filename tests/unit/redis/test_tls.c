@@ -456,8 +456,31 @@ START_TEST(peer_goes)
     while (evb_tls_read(pair.context, &byte, 1) == 0)
         continue;
     ck_assert_int_eq(pair.context->err, REDIS_ERR_EOF);
-    pair.context->err = 0;
-    ck_assert_int_eq(evb_tls_write(pair.context, "PING\r\n", 6), -1);
+    ck_assert_str_eq(pair.context->errstr, "TLS: closed by the server");
+    /* The write fails, or leaves the error to the next read: that depends on OpenSSL's version. */
+    ck_assert_int_le(evb_tls_write(pair.context, "PING\r\n", 6), 0);
+    ck_assert_int_eq(evb_tls_read(pair.context, &byte, 1), -1);
+    pair_close(&pair);
+}
+END_TEST
+
+/* The alert about it cannot be sent any more, and that must not hide the cause. */
+START_TEST(damaged_record_is_named_after_the_peer_has_gone)
+{
+    static const char record[5 + 32] = {SSL3_RT_APPLICATION_DATA, 3, 3, 0, 32};
+    struct pair pair;
+    struct evb_tls_settings set = settings();
+    char byte;
+    struct cert server = cert_make(
+        "server", (struct cert_wish){.name = "s", .alt = "DNS:redis.test", .issuer = &ca});
+    pair_open(&pair, &set, &server, TLS1_3_VERSION);
+    ck_assert_int_eq(handshake(&pair), 1);
+    ck_assert_int_eq(write(SSL_get_fd(pair.server), record, sizeof record), sizeof record);
+    shutdown(SSL_get_fd(pair.server), SHUT_RDWR);
+    while (evb_tls_read(pair.context, &byte, 1) == 0)
+        continue;
+    ck_assert_int_eq(pair.context->err, REDIS_ERR_OTHER);
+    ck_assert_str_eq(pair.context->errstr, "TLS: decryption failed or bad record mac");
     pair_close(&pair);
 }
 END_TEST
@@ -499,6 +522,7 @@ int main(int argc, char **argv)
     tcase_add_test(tests, bytes_both_ways);
     tcase_add_test(tests, short_records);
     tcase_add_loop_test(tests, peer_goes, 0, 2);
+    tcase_add_test(tests, damaged_record_is_named_after_the_peer_has_gone);
     tcase_add_test(tests, last_words);
     suite_add_tcase(suite, tests);
     return suite_run(suite, argc, argv);
