@@ -13,8 +13,10 @@ unset "${!EVBUS_@}" "${!REDIS_@}" REDISCLI_AUTH ENABLE_REDIS_EVENTS EVENT_CHANNE
 . tests/harness/markdown.sh
 
 # Times, ids, numbers, addresses, and which connection fails first differ from run to run.
+# Redis words its ACL errors differently since 7.2; both wordings become that of 7.0.
 normalise() {
-    sed -E 's/[0-9]{4}-[0-9]{2}-[0-9T:.-]+Z/TIME/g; s/[0-9a-f]{8}-[0-9a-f-]{27}|\b[0-9a-f]{16}\b/ID/g
+    sed -E -e 's/^User [^ ]+ has no permissions/This user has no permissions/' \
+        -e 's/[0-9]{4}-[0-9]{2}-[0-9T:.-]+Z/TIME/g; s/[0-9a-f]{8}-[0-9a-f-]{27}|\b[0-9a-f]{16}\b/ID/g
         s/^(redis +)[^,]+, /\1ADDRESS, /; s/(publisher|subscriber) connection/LINK connection/; s/[0-9]+(\.[0-9]+)?/N/g; s/[ \t\r]+/ /g; s/ $//'
 }
 
