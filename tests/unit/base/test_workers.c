@@ -263,6 +263,11 @@ START_TEST(a_thread_does_not_start)
     workers.count = 1024;
     long before = atomic_load(&memory_live);
     ck_assert_int_eq(setrlimit(RLIMIT_AS, &tight), 0);
+    ck_assert_int_eq(getrlimit(RLIMIT_AS, &tight), 0);
+    if (tight.rlim_cur == was.rlim_cur) {
+        suite_skip("RLIMIT_AS has no effect, as under qemu-user");
+        return;
+    }
     int rc = evb_workers_start(&workers, "many");
     ck_assert_int_eq(setrlimit(RLIMIT_AS, &was), 0);
     ck_assert_int_eq(rc, EVBUS_ESYS);
