@@ -59,7 +59,10 @@ step() { # step TITLE LOG COMMAND...: one line, and what failed or was skipped
         return 0
     fi
     failed=$((failed + 1))
-    { grep -v '^ok ' "$log" | tail -n 40; echo "The whole output is in $log"; } | sed 's/^/     /'
+    {
+        grep -E '^(FAIL|skipped: |[^ ]+:[0-9]+:[FE]:)' "$log" || tail -n 20 "$log"
+        echo "The whole output is in $log"
+    } | sed 's/^/     /'
     return 1
 }
 
