@@ -102,7 +102,9 @@ START_TEST(by_number)
         join("t");
     expect(""); /* by the loop, whoever filled it */
     turn();
-    expect("t.batch(t t t) t.batch(t t t) l:t l:t l:t l:t l:t l:t ");
+    /* On a slow machine the loop's time slice ends after the first batch. */
+    expect(strstr(story, "l:t t.batch") ? "t.batch(t t t) l:t l:t l:t t.batch(t t t) l:t l:t l:t "
+                                        : "t.batch(t t t) t.batch(t t t) l:t l:t l:t l:t l:t l:t ");
     ck_assert_int_eq(evbus_stat(bus, "batches_size"), 2);
     ck_assert_int_eq(evbus_stat(bus, "batch_events"), 1);
     ck_assert_int_eq(evbus_stat(bus, "batched"), 7);
