@@ -5,10 +5,12 @@
 #include <errno.h>
 #include <ftw.h>
 #include <limits.h>
+#include <linux/seccomp.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/syscall.h>
 #include <unistd.h>
 
 #ifndef __has_feature
@@ -113,6 +115,14 @@ void suite_skip(const char *format, ...)
     vsnprintf(reason, sizeof reason, format, arguments);
     va_end(arguments);
     dprintf(STDOUT_FILENO, "SKIPPED: %s: %s\n", tcase_name(), reason);
+}
+
+bool suite_skip_without_seccomp(void)
+{
+    if (syscall(SYS_seccomp, SECCOMP_SET_MODE_FILTER, 0, NULL) == 0 || errno != ENOSYS)
+        return false;
+    suite_skip("seccomp(2) is not available, as under qemu-user");
+    return true;
 }
 
 static int remove_one(const char *path, const struct stat *status, int kind, struct FTW *walk)

@@ -14,6 +14,7 @@ void suite_add(Suite *suite, const char *name, const TTest *test, int seconds);
 int suite_run(Suite *suite, int argc, char **argv);
 /* Reports the running test as skipped, with the reason. The caller then returns from the test. */
 void suite_skip(const char *format, ...) __attribute__((format(printf, 1, 2)));
+bool suite_skip_without_seccomp(void); /* true if it has skipped the test */
 
 const char *suite_folder(void); /* for sockets and files of this program's run */
 /* count times EVB_TEST_SCALE percent, at least 1. Without the variable: 100, less under a

@@ -115,10 +115,8 @@ START_TEST(nothing_is_freed_that_is_held)
 {
     pthread_t threads[4];
     struct thing *retired = NULL;
-    if (_i && syscall(SYS_seccomp, SECCOMP_SET_MODE_FILTER, 0, NULL) != 0 && errno == ENOSYS) {
-        suite_skip("seccomp(2) is not available, as under qemu-user");
+    if (_i && suite_skip_without_seccomp())
         return;
-    }
     atomic_store(&shared, thing_new(thing_new(NULL)));
     for (int i = 0; i < 4; i++)
         threads[i] = thread_start(read_all, NULL);

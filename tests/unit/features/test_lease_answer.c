@@ -308,6 +308,7 @@ START_TEST(the_bus_closes)
     without_timers();
     hold();
     await_answer(0);
+    await_told("evbus.poll ");
     expect("gained:self:1} evbus.poll ");
     await_question();
     ck_assert_int_eq(evbus_close_async(bus, 10000, on_closed, NULL), 0);
@@ -329,6 +330,7 @@ START_TEST(all_unsubscribe)
     without_timers();
     hold();
     await_answer(0);
+    await_told("evbus.poll ");
     expect("gained:self:1} evbus.poll ");
     await_question();
     evbus_unsubscribe(sub);

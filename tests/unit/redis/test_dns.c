@@ -7,6 +7,7 @@
 #include "fixtures/unit.h"
 #include "harness/failing.h"
 #include "harness/scripted.h"
+#include "harness/suite.h"
 #include "redis/dns.h"
 #include <arpa/inet.h>
 #include <errno.h>
@@ -394,6 +395,8 @@ static int start_without_a_thread(void)
 START_TEST(no_thread)
 {
     int status;
+    if (suite_skip_without_seccomp())
+        return;
     pid_t pid = fork();
     if (pid == 0)
         _exit(start_without_a_thread());
