@@ -17,6 +17,12 @@ struct message {
 
 enum found { FOUND_WHOLE, FOUND_PART, FOUND_OTHER };
 
+/* As hiredis reads numbers: at least one digit, and no leading zero. */
+static bool is_number(const char *first, const char *end)
+{
+    return end - first == 1 || (end > first && *first != '0');
+}
+
 /* "$<length>\r\n<bytes>\r\n" from *p on, which moves behind it. */
 static enum found read_word(char **p, const char *end, size_t longest, struct evb_reply *word)
 {
@@ -30,7 +36,7 @@ static enum found read_word(char **p, const char *end, size_t longest, struct ev
         length = length * 10 + (size_t)(*at++ - '0');
     if (end - at < 2)
         return FOUND_PART;
-    if (at[-1] == '$' || at[0] != '\r' || at[1] != '\n' || length > longest)
+    if (!is_number(*p + 1, at) || at[0] != '\r' || at[1] != '\n' || length > longest)
         return FOUND_OTHER;
     at += 2;
     if ((size_t)(end - at) < length + 2)
@@ -89,7 +95,7 @@ static enum found read_number(char **p, const char *end, struct evb_reply *reply
         number = number * 10 + (*at++ - '0');
     if (end - at < 2)
         return FOUND_PART;
-    if (at[-1] == ':' || at[0] != '\r' || at[1] != '\n')
+    if (!is_number(*p + 1, at) || at[0] != '\r' || at[1] != '\n')
         return FOUND_OTHER;
     *reply = (struct evb_reply){.kind = EVB_REPLY_INTEGER, .integer = number, .text = ""};
     *p = at + 2;
@@ -162,7 +168,7 @@ char *evb_intake_room(struct evb_gate *gate)
         gate->input->rest = 0;
     if (!gate->input)
         gate->error = evb_gate_no_memory;
-    return gate->input ? gate->input->bytes : NULL;
+    return gate->input ? gate->input->bytes + EVB_INTAKE_REST : NULL;
 }
 
 void evb_intake_end(struct evb_gate *gate)
@@ -177,7 +183,7 @@ bool evb_intake(struct evb_gate *gate, redisReader *reader, size_t length, evb_i
                 void *user)
 {
     struct evb_input *input = gate->input;
-    char *p = input->bytes - input->rest, *end = input->bytes + length;
+    char *room = input->bytes + EVB_INTAKE_REST, *p = room - input->rest, *end = room + length;
     struct message message;
     input->rest = 0;
     while (p < end && !gate->error) {
@@ -187,7 +193,7 @@ bool evb_intake(struct evb_gate *gate, redisReader *reader, size_t length, evb_i
                 return false;
         } else if (found == FOUND_PART && end - p <= EVB_INTAKE_REST) {
             input->rest = (size_t)(end - p);
-            memmove(input->bytes - input->rest, p, input->rest);
+            memmove(room - input->rest, p, input->rest);
             break;
         } else {
             size_t size = piece(gate, reader, p, (size_t)(end - p));

@@ -19,9 +19,8 @@ enum {
 };
 
 struct evb_input {
-    size_t rest;                  /* bytes at the end of `before` */
-    char before[EVB_INTAKE_REST]; /* the beginning of a message whose end has not come */
-    char bytes[EVB_INTAKE];
+    size_t rest; /* length of an incomplete message, which ends where the next read begins */
+    char bytes[EVB_INTAKE_REST + EVB_INTAKE]; /* reads go to the last EVB_INTAKE bytes */
 };
 
 /* False: the connection may be gone, with gate and reader. */

@@ -160,6 +160,37 @@ START_TEST(stops_when_told)
 }
 END_TEST
 
+static bool take_inside_buffer(const struct evb_reply *reply, void *user)
+{
+    uintptr_t first = (uintptr_t)gate.input->bytes, text = (uintptr_t)reply->item[0]->text;
+    ck_assert(text >= first && text < first + sizeof gate.input->bytes);
+    ++*(int *)user;
+    return true;
+}
+
+/* Pointers into a message that came in two reads must not leave the array that they belong to. */
+START_TEST(split_message_lies_in_one_array)
+{
+    const size_t split = 20, rest = sizeof MESSAGE - 1 - split;
+    int taken = 0;
+    begin(true);
+    ck_assert(bring(MESSAGE, split));
+    memcpy(evb_intake_room(&gate), &MESSAGE[split], rest);
+    ck_assert(evb_intake(&gate, reader, rest, take_inside_buffer, &taken));
+    ck_assert_int_eq(taken, 1);
+    end();
+}
+END_TEST
+
+START_TEST(rejects_leading_zeros_as_hiredis_does)
+{
+    static const char *const bad[] = {":07\r\n", "*3\r\n$7\r\nmessage\r\n$01\r\nc\r\n$0\r\n\r\n"};
+    begin(_i == 1);
+    ck_assert(!bring(bad[_i], strlen(bad[_i])) && reader->err);
+    end();
+}
+END_TEST
+
 /* hiredis judges what is no message, and the gate a number where messages come. */
 START_TEST(faults)
 {
@@ -186,6 +217,8 @@ int main(void)
     first_seed = suite_seed("intake");
     tcase_add_loop_test(tests, any_cut, 0, 30);
     tcase_add_test(tests, stops_when_told);
+    tcase_add_test(tests, split_message_lies_in_one_array);
+    tcase_add_loop_test(tests, rejects_leading_zeros_as_hiredis_does, 0, 2);
     tcase_add_test(tests, faults);
     return unit_run(suite);
 }
