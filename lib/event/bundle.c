@@ -3,6 +3,7 @@
 #include "base/json.h"
 #include "base/map.h"
 #include "event/codec.h"
+#include "event/codec_own.h"
 #include <string.h>
 
 enum {
@@ -11,6 +12,8 @@ enum {
     ID_MOST = 6 * EVB_TEXT_MAX,
     COMMON_MOST = 4096 /* bytes that each event repeats */
 };
+
+#define SEQ_MOST UINT64_C(9999999999999999) /* EVB_SEQ_WIDTH digits */
 
 static const char list[] = "\"eventId\":[";
 static const char correlation[] = "\"correlationId\":";
@@ -30,7 +33,7 @@ static const char *plain(const char *p, const char *end)
     return quote && !memchr(p, '\\', (size_t)(quote - p)) ? quote + 1 : NULL;
 }
 
-/* A number of at most 9 digits, and the comma behind it. */
+/* A number of at most 9 digits, which something follows. */
 static const char *number(const char *p, const char *end, uint32_t *value)
 {
     uint32_t sum = 0;
@@ -40,7 +43,7 @@ static const char *number(const char *p, const char *end, uint32_t *value)
     while (p < most && (unsigned)(*p - '0') < 10)
         sum = sum * 10 + (uint32_t)(*p++ - '0');
     *value = sum;
-    return p > first && p < most && *p == ',' ? p + 1 : NULL;
+    return p > first && p < most ? p : NULL;
 }
 
 /* From the comma behind eventId's value to what is each event's own. */
@@ -54,7 +57,7 @@ static const char *skip_common(const char *p, const char *end, const char **time
         return NULL;
     p += TIME + 1;
     const char *with_ttl = number(lead(p, end, ",\"ttl\":"), end, &ttl);
-    p = with_ttl ? with_ttl - 1 : p;
+    p = with_ttl ? with_ttl : p;
     const char *with_source = lead(p, end, ",\"source\":\"");
     return with_source ? plain(with_source, end) : p;
 }
@@ -186,7 +189,8 @@ static const char *read_row(const char *text, const char *p, const char *end,
 {
     uint32_t length, ms;
     const char *id_end = plain(lead(p, end, "\""), end);
-    const char *own = number(number(lead(id_end, end, ","), end, &ms), end, &length);
+    const char *ms_end = number(lead(id_end, end, ","), end, &ms);
+    const char *own = lead(number(lead(ms_end, end, ","), end, &length), end, ",");
     if (!own || id_end - p > ID_MOST || ms >= 60000 || length < 2 || (size_t)(end - own) < length ||
         *own != '{' || own[length - 1] != '}')
         return NULL;
@@ -315,6 +319,18 @@ static bool take_string(const char **p, const char *end, const char *lead_in, st
     return text->length <= EVB_TEXT_MAX && evb_text_good(text->ptr, text->length, false);
 }
 
+/* evb_bundle_read() only locates the part before the list. Is it exactly what a bus writes, in the
+ * envelope of each event? */
+static bool has_plain_head(const struct evb_bundle *bundle)
+{
+    const char *node = bundle->text + sizeof "{\"node\":\"" - 1, *p = node + EVB_NODE_LENGTH;
+    const char *slot = bundle->text + bundle->body - 1 - EVB_SEQ_WIDTH;
+    return evb_is_node(node) &&
+           (lead(p, slot, "\",\"local\":true,\"seq\":") == slot ||
+            lead(p, slot, "\",\"local\":false,\"seq\":") == slot) &&
+           *slot != '0' && slot[EVB_SEQ_WIDTH] == ',' && bundle->seq + bundle->left - 1 <= SEQ_MOST;
+}
+
 static uint32_t add_common(struct evb_bundle_common *common, uint32_t *length, struct evb_text text)
 {
     memcpy(common->text + *length, text.ptr, text.length);
@@ -330,8 +346,8 @@ void evb_bundle_common(const struct evb_bundle *bundle, struct evb_text type,
     struct evb_text said, version, source = {"", 0};
     uint32_t length = 0;
     common->plain = false;
-    if (!take_string(&p, end, ",\"type\":\"", &said) || said.length != type.length ||
-        memcmp(said.ptr, type.ptr, type.length) != 0 ||
+    if (!has_plain_head(bundle) || !take_string(&p, end, ",\"type\":\"", &said) ||
+        said.length != type.length || memcmp(said.ptr, type.ptr, type.length) != 0 ||
         !take_string(&p, end, ",\"version\":\"", &version) || version.length == 0 ||
         evb_time_read(bundle->time, TIME, &common->minute_us) != 0)
         return;
@@ -365,6 +381,12 @@ static void keep_common(evbus_event *event, const struct evb_bundle_common *comm
         event->source = (struct evb_text){text, common->source};
 }
 
+/* The envelope reader would drop white space around the data. */
+static bool is_trimmed(const char *data, size_t length)
+{
+    return (unsigned char)data[0] > ' ' && (unsigned char)data[length - 1] > ' ';
+}
+
 evbus_event *evb_bundle_take(struct evb_bundle *bundle, const struct evb_bundle_common *common,
                              size_t max_data, bool check)
 {
@@ -376,8 +398,8 @@ evbus_event *evb_bundle_take(struct evb_bundle *bundle, const struct evb_bundle_
     const char *id = bundle->text + row->id + 1, *own = bundle->text + row->own;
     const char *data = lead(own, own + row->own_length, lead_in);
     size_t id_length = row->id_length - 2, length = data ? row->own_length - sizeof lead_in : 0;
-    if (length == 0 || length > max_data || id_length == 0 || id_length > EVB_TEXT_MAX ||
-        evb_json_plain(id, id + id_length) != id + id_length ||
+    if (length == 0 || length > max_data || !is_trimmed(data, length) || id_length == 0 ||
+        id_length > EVB_TEXT_MAX || evb_json_plain(id, id + id_length) != id + id_length ||
         (check && evb_json_check(data, length, NULL)))
         return NULL;
     size_t at_length = evb_position_write(bundle->position, position);

@@ -193,6 +193,9 @@ static const struct {
 } others[] = {
     {HEAD SLOT ROW REST "}", 1},
     {HEAD SLOT ROW REST AFTER, 1},
+    {HEAD SLOT ROW REST ",\"ttl\":5}", 1}, /* no source and no position after it */
+    {HEAD SLOT ROW REST ",\"ttl\":5" AFTER, 1},
+    {HEAD SLOT ROW REST ",\"ttl\":}", -1},
     {HEAD SLOT ROW "," ROW REST AFTER, -1}, /* two events, and the first position */
     {HEAD SLOT REST "}", -1},
     {HEAD SLOT ROW "," REST "}", -1},
@@ -216,6 +219,54 @@ START_TEST(of_others)
     memcpy(exact, others[_i].text, length);
     ck_assert_int_eq(evb_bundle_read(&bundle, exact, length), others[_i].is);
     free(exact);
+}
+END_TEST
+
+/* Each row replaces the first occurrence of a text in a valid bundle. */
+static const char *const edits[][2] = {
+    {"\"local\"", "\"lo\"al\""},
+    {"true", "trux"},
+    {"\"seq\"", "\"sek\""},
+    {"\"node\":\"0", "\"node\":\"x"},
+    {"\"node\":\"0", "\"node\":\"\""},
+    {"7,\"eventId", "7;\"eventId"},
+    {"               7", "0000000000000007"},
+    {"               7", "9999999999999999"},
+    {"{\"data\":123}", "{\"data\": 23}"},
+    {"{\"data\":123}", "{\"data\":12 }"},
+    {"13:20.123Z", "13:20,123Z"},
+    {"13:20.123Z", "13:20.123z"},
+    {"13:20.123Z", "13:60.123Z"},
+    {"13:20.123Z", "13:20+0100"},
+};
+
+START_TEST(fast_path_agrees_with_envelope_reader)
+{
+    static const char valid[] =
+        "{\"node\":\"0123456789abcdef\",\"local\":true,\"seq\":" SLOT
+        "\"a\",1,12,{\"data\":123},\"b\",2,10,{\"data\":4}],\"type\":\"task.created\","
+        "\"version\":\"1\",\"timestamp\":\"2023-11-14T22:13:20.123Z\"}";
+    char text[sizeof valid];
+    struct evb_bundle bundle, before;
+    struct evb_bundle_common common;
+    struct evb_buf one;
+    memcpy(text, valid, sizeof valid);
+    memcpy(strstr(text, edits[_i][0]), edits[_i][1], strlen(edits[_i][1]));
+    ck_assert_int_eq(evb_bundle_read(&bundle, text, sizeof text - 1), 1);
+    evb_bundle_common(&bundle, (struct evb_text){"task.created", 12}, &common);
+    evb_buf_init(&one);
+    for (before = bundle; evb_bundle_next(&bundle, &one); before = bundle, one.length = 0) {
+        evbus_event *read, *taken = evb_bundle_take(&before, &common, 100, true);
+        if (!taken)
+            continue;
+        ck_assert_int_eq(read_bytes(one.data, one.length, EVB_READ_CHECK, &read), 0);
+        event_equal(taken, read);
+        text_equal(taken->node, read->node);
+        ck_assert_uint_eq(taken->seq, read->seq);
+        evbus_event_unref(taken);
+        evbus_event_unref(read);
+    }
+    evb_buf_fini(&one);
 }
 END_TEST
 
@@ -305,6 +356,7 @@ int main(void)
     tcase_add_test(tc, goes_alone);
     tcase_add_test(tc, no_bundle);
     tcase_add_loop_test(tc, of_others, 0, EVB_COUNT(others));
+    tcase_add_loop_test(tc, fast_path_agrees_with_envelope_reader, 0, EVB_COUNT(edits));
     tcase_add_test(tc, too_much);
     tcase_add_test(tc, damaged);
     suite_add_tcase(suite, tc);
