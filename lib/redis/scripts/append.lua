@@ -205,7 +205,7 @@ for i = 1, count do
         numbers, why = numbers .. string.format('%.0f,', one), result
       end
     else
-      local heard, missed, got = all and call(publish, all, channel .. '\n' .. event), nil, 0
+      local heard, missed, got = all and call(publish, all, channel .. '\n' .. event)
       if heard and type(heard) == 'number' then result = result + heard end
       if known then
         missed, got = hand_out(channel, event)

@@ -30,7 +30,7 @@ local function oldest(total, read_only)
     local more = info['length'] and type(bundled) == 'string' and string.match(bundled, '%d+$') or 0
     begun = math.max(0, total - more - (info['entries-added'] or info['length'] and total or 0))
   end
-  local first = first_of(top)
+  first = first_of(top)
   if first ~= '' then
     note = string.format('%.0f %s %.0f %.0f', total - length, first, begun, total)
     if not read_only then redis.pcall('HSET', state, 'oldest', note) end

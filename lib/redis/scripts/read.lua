@@ -54,7 +54,7 @@ end
 
 -- As many entries at once as are likely to fit; two where large events may come.
 local large = tonumber(known[4] or 0) > (first == '' and before or number_of(first) - 1)
-local at, page, spent, seen, entries = 4, 1, 0, 0, nil
+local at, page, spent, seen, entries = 4, 1, 0, 0
 
 -- False: there is no room for more.
 local function tell(entry)

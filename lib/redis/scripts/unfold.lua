@@ -4,7 +4,7 @@
 local function events_of(id, text, low, high)
   local ms, last = string.match(id, '^(%d+)%-(%d+)$')
   local head, seq, at = string.match(text, '^({"node":"%x+","local":%a+,"seq":)( *%d+),"eventId":%[()')
-  local rows, separator = {}, nil
+  local rows, separator = {}
   repeat
     local name, time, size, from = string.match(text, '^("[^"]*"),(%d+),(%d+),{()', at)
     rows[#rows + 1] = {name, time + 0, string.sub(text, from, from + size - 3)}
