@@ -1,0 +1,22 @@
+# make fuzz: each tests/fuzz/fuzz_NAME.c under libFuzzer, with ASan and UBSan. FUZZERS=json selects one; run.sh
+# describes FUZZ_SECONDS and FUZZ_SEED.
+FUZZERS := $(patsubst tests/fuzz/fuzz_%.c,%,$(wildcard tests/fuzz/fuzz_*.c))
+
+fuzz: | $(AFTER_DEPS)
+	@command -v clang >/dev/null || { echo 'fuzz needs clang and its sanitizers: run "make deps-all".' >&2; exit 1; }
+	+@$(MAKE_ALL) B=$(B)/fuzz CC=clang CFLAGS="-O1 -g -gdwarf-4 -fno-omit-frame-pointer" \
+		CPPFLAGS="$(ASAN) -fsanitize=fuzzer-no-link" LDFLAGS="$(ASAN) -fsanitize=fuzzer" fuzz-programs
+	@B=$(B)/fuzz tests/fuzz/run.sh $(FUZZERS)
+
+fuzz-programs: $(FUZZERS:%=$(B)/fuzz_%)
+	@:
+
+# The parsers are in the lower layers, which use nothing of the others.
+$(B)/libparsers.a: $(filter-out $(B)/lib/bus/% $(B)/lib/features/%,$(OBJ))
+	@rm -f $@
+	$(call say,AR)$(AR) rcs $@ $^
+
+$(B)/fuzz_%: $(B)/tests/fuzz/fuzz_%.o $(B)/libparsers.a
+	$(call say,LD)$(CC) $(CFLAGS) $(LDFLAGS) -o $@ $^ $(PKG_LIBS) $(JSON_LIBS) -pthread
+
+.PHONY: fuzz fuzz-programs
