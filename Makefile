@@ -101,8 +101,10 @@ help:
 	@echo 'make check-distros  "make deps demo" and "make deps check" in clean chroots (needs root): DISTROS="12 13",'
 	@echo '                  DISTRO_USERS="root user", DISTRO_TESTS="test_tls ...", DISTRO_CACHE=FOLDER'
 	@echo 'make check-arm64  the unit tests, cross-compiled in a chroot and run under qemu-user (needs root)'
-	@echo 'make lint         linters on what is new since the released version; lib/ without warnings'
+	@echo 'make lint         linters on what is new since their baseline; lib/ without warnings'
 	@echo 'make check-san    the tests under ASan+UBSan, then under TSan'
+	@echo 'make check-compat  this tree beside each release: its processes, what it stored, its bindings'
+	@echo 'make fuzz         the parsers under libFuzzer: FUZZ_SECONDS, FUZZ_SEED; FUZZERS=json for one'
 	@echo 'make man          regenerates the guides after a change to man/*.md, man/*.in or lib/config/config_table.h'
 	@echo 'make html         the manual for browsers, in build/html; check-html: its links'
 	@echo 'make soak         numbered events through faults, judged from outside: SOAK_EVENTS, SOAK_FAULTS, SOAK_SEED, SOAK_FORMATS'
@@ -116,7 +118,7 @@ help:
 	@echo '                  DOCDIR for other folders. Compiles nothing that is built.'
 	@echo 'make uninstall    removes what install put there; with the same settings'
 	@echo 'make dist         the archive of a release; make deb, make rpm: packages from it (pkgconfig/README.md)'
-	@echo 'make abicheck     a comparison with the released library: functions may be added, none may change or go'
+	@echo 'make abicheck     a comparison with each released library: functions may be added, none may change or go'
 	@echo 'make check-packages  tests of the Debian packages, and of CMake and Meson projects with the library inside'
 	@echo 'make clean        removes the build folder'
 
@@ -325,15 +327,16 @@ check: | $(AFTER_DEPS)
 # files of examples/deploy/; with the Redis for users' tests; under valgrind; beside processes of the released version and of other event buses; and with
 # the packages for other languages.
 check-all: | $(AFTER_DEPS)
-	+@$(MAKE_ALL) check-programs $(B)/bin/redis-server $(B)/beside_released $(B)/beside_others $(B)/beside_dashboard $(LANGUAGE_TESTS:%=$(B)/%)
-	@$(BUILT_WITH) tests/run.sh acl coalesce inside deploy valgrind beside_released beside_others beside_dashboard protocol ffi_header \
-	$(LANGUAGE_TESTS) $(INTEGRATION)
+	+@$(MAKE_ALL) check-programs $(B)/bin/redis-server $(B)/beside_others $(B)/beside_dashboard \
+	$(LANGUAGE_TESTS:%=$(B)/%) $(COMPAT_TESTS:%=$(B)/%)
+	@$(BUILT_WITH) tests/run.sh acl coalesce inside deploy valgrind beside_others beside_dashboard protocol ffi_header \
+	$(LANGUAGE_TESTS) $(COMPAT_TESTS) $(INTEGRATION)
 
 check-programs: all html $(B)/gen/config5 $(TESTS:%=$(B)/%)
 
 # New and rewritten files by the usual linters; lib/ by two compilers that take warnings for errors.
 lint: | $(B)/jansson.ok
-	+@RELEASED=$(RELEASED) B=$(B) LINT_CFLAGS="$(filter-out -W%,$(TEST_CFLAGS)) $(LUA_CFLAGS)" tests/lint.sh
+	+@RELEASED=$(FIRST_RELEASE) B=$(B) LINT_CFLAGS="$(filter-out -W%,$(TEST_CFLAGS)) $(LUA_CFLAGS)" tests/lint.sh
 
 check-structure check-install check-manual: check-%: all
 	@$(BUILT_WITH) tests/$*.sh
@@ -362,9 +365,10 @@ include lib/testing/testing.mk
 include tests/bench/bench.mk
 include tests/soak/soak.mk
 include tests/share/share.mk
-include tests/released/released.mk
 include tests/beside/beside.mk
 include tests/languages/languages.mk
+include tests/released/released.mk
+include tests/fuzz/fuzz.mk
 include tests/scarce/scarce.mk
 include tests/servers/servers.mk
 include pkgconfig/packages.mk

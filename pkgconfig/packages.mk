@@ -50,17 +50,16 @@ rpm: $(PACKAGES)/$(DIST).tar.gz
 	$(apart) rpmbuild -ta $(if $(wildcard /etc/debian_version),--nodeps) -D '_topdir $(abspath $(PACKAGES))/rpm' $<
 	@ls $(PACKAGES)/rpm/RPMS/*/*.rpm $(PACKAGES)/rpm/SRPMS/*.rpm
 
-# ABI: the released library is the measure. What is new may be there, what was there must be as it was.
-$(RB)/$(RELEASED)/build/libevbus.so: $(RB)/$(RELEASED)/build/libevbus.a
-	$(MAKE) --no-print-directory -C $(RB)/$(RELEASED) B=build CFLAGS="-O1 -g" CPPFLAGS= LDFLAGS= LTO= build/libevbus.so >/dev/null
-
+# ABI: each released library is the measure. What is new may be there, what was there must be as it was.
 ABI_OF = $(B)/libevbus.so
-abicheck: $(RB)/$(RELEASED)/build/libevbus.so $(ABI_OF)
-	abidiff --no-added-syms --headers-dir1 $(RB)/$(RELEASED)/include --headers-dir2 include --drop-private-types $^
+abicheck: $(RELEASES:%=abicheck-%)
+
+$(RELEASES:%=abicheck-%): abicheck-%: $(RB)/%/build/libevbus.so $(ABI_OF)
+	abidiff --no-added-syms --headers-dir1 $(RB)/$*/include --headers-dir2 include --drop-private-types $^
 
 # ---- tests ----
 check-packages check-packages-all: deb all abicheck
 	@$(BUILT_WITH) VERSION=$(VERSION) tests/packages.sh $(if $(filter %-all,$@),all)
 	@$(BUILT_WITH) tests/packages/subprojects.sh
 
-.PHONY: shared install-shared dist deb rpm abicheck check-packages check-packages-all
+.PHONY: shared install-shared dist deb rpm abicheck $(RELEASES:%=abicheck-%) check-packages check-packages-all

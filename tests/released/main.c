@@ -1,22 +1,16 @@
 /*
  * main.c - processes of the released version and of this one share a Redis, each in each role:
  * what one publishes the other gets, what one leaves the other goes on with. A third kind of member
- * is a program that was compiled against the released header and runs on today's library.
+ * is a program that was compiled against the released header and runs on today's library. The name
+ * under which this program is called selects the release: beside_COMMIT.
  */
-#include "harness/child.h"
 #include "harness/server.h"
 #include "harness/suite.h"
 #include "harness/until.h"
-#include <stdarg.h>
+#include "released/members.h"
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-
-enum { FAST_MS = 20000 };
-
-#define SETTINGS                                                                                   \
-    "bus.name=member redis.ping.interval=500ms lease.ttl=1s group.reclaim=1s "                     \
-    "group.retry.delay=10ms group.retries=2"
 
 /* A word behind a "+" is today's wire.format. */
 static const char *const pairs[][2] = {
@@ -24,88 +18,19 @@ static const char *const pairs[][2] = {
     {"released", "carried"}, {"today+zazzle", "released"}, {"today+cloudevents", "released"}};
 enum { PAIRS = sizeof pairs / sizeof pairs[0] };
 
-static char folder[200]; /* of the members: where this program is */
+static const char *release;
 static struct server *server;
-
-/* One command, one answer; an error ends the test. */
-static const char *tell(struct child *member, const char *format, ...)
-{
-    va_list args;
-    va_start(args, format);
-    vfprintf(member->to, format, args);
-    va_end(args);
-    fprintf(member->to, "\n");
-    fflush(member->to);
-    const char *answer = child_line(member);
-    ck_assert_msg(answer && strncmp(answer, "error", 5) != 0, "%s: %s", format,
-                  answer ? answer : "it is gone");
-    return answer;
-}
 
 static void start(struct child *member, const char *kind)
 {
-    char path[256];
-    int length = (int)strcspn(kind, "+");
-    snprintf(path, sizeof path, "%s/member-%.*s", folder, length, kind);
-    child_start(member, (const char *const[]){path, NULL});
-    if (kind[length])
+    const char *format = strchr(kind, '+');
+    member_start(member, kind);
+    if (format)
         tell(member,
              "open redis.path=%s %s wire.format=%s key.prefix=evbus: channel.prefix=evbus:events:",
-             server->socket, SETTINGS, kind + length + 1);
+             server->socket, MEMBER_SETTINGS, format + 1);
     else
-        tell(member, "open redis.path=%s %s", server->socket, SETTINGS);
-}
-
-static void finish(struct child *member)
-{
-    tell(member, "close");
-    fclose(member->to);
-    member->to = fopen("/dev/null", "we"); /* child_wait() closes it */
-    ck_assert_int_eq(child_wait(member), 0);
-}
-
-struct marks {
-    int came[2048], least, most; /* how often each number came, to both together */
-    int reordered;
-    long long fence;
-};
-
-static void add_marks(struct marks *marks, struct child *member, const char *tag, int count)
-{
-    int reordered = 0;
-    long long fence = 0;
-    const char *text = tell(member, "marks %s %d", tag, count);
-    sscanf(text + count, " %d %lld", &reordered, &fence);
-    marks->reordered += reordered;
-    marks->fence = fence > marks->fence ? fence : marks->fence;
-    for (int n = 0; n < count; n++)
-        marks->came[n] += text[n] - '0';
-}
-
-/* Waits until each of from..to came to at least one of them; `other` may be NULL. */
-static struct marks await(struct child *one, struct child *other, const char *tag, int from, int to)
-{
-    struct marks marks;
-    struct wait wait = wait_for(FAST_MS);
-    do {
-        memset(&marks, 0, sizeof marks);
-        add_marks(&marks, one, tag, to);
-        if (other)
-            add_marks(&marks, other, tag, to);
-        marks.least = marks.most = marks.came[from - 1];
-        for (int n = from - 1; n < to; n++) {
-            marks.least = marks.came[n] < marks.least ? marks.came[n] : marks.least;
-            marks.most = marks.came[n] > marks.most ? marks.came[n] : marks.most;
-        }
-    } while (marks.least == 0 && wait_more(&wait));
-    ck_assert_msg(marks.least > 0, "%s: some of %d..%d never came", tag, from, to);
-    return marks;
-}
-
-static void expect_once(struct child *one, struct child *other, const char *tag, int from, int to)
-{
-    struct marks marks = await(one, other, tag, from, to);
-    ck_assert_msg(marks.most == 1, "%s: some of %d..%d came %d times", tag, from, to, marks.most);
+        tell(member, "open redis.path=%s %s", server->socket, MEMBER_SETTINGS);
 }
 
 static void setup(struct child members[2], int i)
@@ -150,7 +75,8 @@ START_TEST(live)
     for (struct wait w = wait_for(FAST_MS); !*tell(&m[1], "last rich") && wait_more(&w);)
         continue;
     snprintf(first, sizeof first, "%s", tell(&m[1], "last rich"));
-    if (strstr(pairs[_i][0], "cloudevents")) /* whose sources are URI references */
+    /* A CloudEvent's source is a URI reference; later releases find the original beside it. */
+    if (strstr(pairs[_i][0], "cloudevents") && !strcmp(release, "8b23cc4"))
         replace(sent, "caf\xc3\xa9", "caf%C3%A9");
     ck_assert_str_eq(first, sent);
     ck_assert_ptr_nonnull(strstr(first, "trace-9|1700000000123000|0|blue/\\green|\x01\xff*"));
@@ -327,9 +253,7 @@ static void add(Suite *suite, const char *name, const TTest *test)
 
 int main(int argc, char **argv)
 {
-    const char *slash = strrchr(argv[0], '/');
-    snprintf(folder, sizeof folder, "%.*s/released", slash ? (int)(slash - argv[0]) : 1,
-             slash ? argv[0] : ".");
+    release = members_locate(argv[0]);
     Suite *suite = suite_create("beside the released version");
     add(suite, "live", live);
     add(suite, "history", history);

@@ -16,10 +16,14 @@
  *   unsub TAG
  *   claim KEY, release KEY       their results
  *   ask TYPE N                   the data of the reply
+ *   offline                      from now on open, publish, rich and schedule do not wait for Redis
+ *   schedule TYPE N DELAY_MS     a scheduled event with data {"n":N} and the id N
+ *   cancel TYPE N                its result
  *   close                        ends the bus
  */
 #include <evbus.h>
 #include <pthread.h>
+#include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -38,6 +42,7 @@ struct record {
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; /* guards the records */
 static struct record records[SUBS];
 static evbus *bus;
+static bool offline;
 
 static int number_of(const evbus_event *event)
 {
@@ -111,6 +116,11 @@ static void say_result(int rc)
         printf("%d\n", rc);
 }
 
+static void say_flushed(int rc)
+{
+    say_result(rc < 0 || offline ? rc : evbus_flush(bus, WAIT_MS));
+}
+
 static void open_bus(char *words)
 {
     evbus_config *config = evbus_config_new();
@@ -123,7 +133,7 @@ static void open_bus(char *words)
     }
     bus = rc == 0 ? evbus_open(config) : NULL;
     evbus_config_free(config);
-    say_result(bus ? evbus_wait_connected(bus, WAIT_MS) : evbus_last_code());
+    say_result(!bus ? evbus_last_code() : offline ? 0 : evbus_wait_connected(bus, WAIT_MS));
 }
 
 static void publish(const char *words)
@@ -138,7 +148,7 @@ static void publish(const char *words)
         rc = evbus_publish_event(bus, event, flags);
         evbus_event_unref(event);
     }
-    say_result(rc < 0 ? rc : evbus_flush(bus, WAIT_MS));
+    say_flushed(rc);
 }
 
 static void publish_rich(const char *type)
@@ -153,8 +163,32 @@ static void publish_rich(const char *type)
     evbus_event_set_bytes(event, "\x01\xff*", 3);
     int rc = evbus_publish_event(bus, event, 0);
     evbus_event_unref(event);
-    say_result(rc < 0 ? rc : evbus_flush(bus, WAIT_MS));
+    say_flushed(rc);
 }
+
+#ifndef FIRST_RELEASE /* which has no scheduled events */
+static void schedule(const char *words)
+{
+    char type[64] = "", id[16] = "", text[32];
+    int delay_ms = 0;
+    sscanf(words, "%63s %15s %d", type, id, &delay_ms);
+    evbus_event *event = evbus_event_new(type);
+    snprintf(text, sizeof text, "{\"n\":%s}", id);
+    evbus_event_set_json(event, text, strlen(text));
+    evbus_event_set_id(event, id);
+    evbus_event_set_delay(event, delay_ms);
+    int rc = evbus_publish_event(bus, event, 0);
+    evbus_event_unref(event);
+    say_flushed(rc);
+}
+
+static void cancel(const char *words)
+{
+    char type[64] = "", id[16] = "";
+    sscanf(words, "%63s %15s", type, id);
+    say_result(evbus_cancel(bus, type, id, WAIT_MS));
+}
+#endif
 
 static void subscribe(const char *words)
 {
@@ -252,6 +286,14 @@ int main(void)
             say_result(evbus_release(bus, rest));
         else if (!strcmp(verb, "ask"))
             ask(rest);
+        else if (!strcmp(verb, "offline"))
+            say_result(offline = true);
+#ifndef FIRST_RELEASE
+        else if (!strcmp(verb, "schedule"))
+            schedule(rest);
+        else if (!strcmp(verb, "cancel"))
+            cancel(rest);
+#endif
         else if (!strcmp(verb, "close"))
             close_bus();
         else

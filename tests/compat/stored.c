@@ -1,0 +1,311 @@
+/*
+ * stored.c - what one version stores, the other continues with: format 2 in Redis (coalesced
+ * entries, pattern groups, scheduled events, the keys of a Cluster) in both directions, and the
+ * outbox file of a release. The name under which this program is called selects the release:
+ * stored_COMMIT.
+ */
+#include "harness/cluster.h"
+#include "harness/stream.h"
+#include "harness/suite.h"
+#include "harness/until.h"
+#include "released/members.h"
+#include <stdlib.h>
+#include <string.h>
+
+enum { HOUR_MS = 3600000, TYPES = 40 /* enough for all partitions of a Cluster */ };
+
+static const char *const directions[][2] = {{"released", "today"}, {"today", "released"}};
+
+static struct server *server; /* NULL: the test has a Cluster */
+static struct cluster cluster;
+static char address[200];                    /* the settings that lead to either */
+static const char *first_kind, *second_kind; /* the first stores, the second continues */
+
+static void start(struct child *member, const char *kind, const char *settings)
+{
+    member_start(member, kind);
+    tell(member, "open %s %s %s", address, MEMBER_SETTINGS, settings);
+}
+
+static void setup(int direction, bool clustered)
+{
+    first_kind = directions[direction][0];
+    second_kind = directions[direction][1];
+    server = clustered ? NULL : server_start("appendonly yes\nappendfsync always");
+    if (server) {
+        snprintf(address, sizeof address, "redis.path=%s", server->socket);
+        return;
+    }
+    cluster_start(&cluster, 3, false);
+    snprintf(address, sizeof address, "cluster.nodes=127.0.0.1:%d cluster.patterns=yes",
+             cluster.node[0]->port);
+}
+
+static void teardown(void)
+{
+    if (server)
+        server_free(server);
+    else
+        cluster_free(&cluster);
+}
+
+static void expect_in_order(struct child *member, const char *tag, int from, int to)
+{
+    expect_once(member, NULL, tag, from, to);
+    ck_assert_int_eq(await(member, NULL, tag, from, to).reordered, 0);
+}
+
+/* ---- scenarios for one server and for a Cluster ---- */
+
+/* Live, from the history, and from a saved position that lies inside an entry. */
+static void share_coalesced_events(void)
+{
+    struct child first, second;
+    start(&first, first_kind, "publish.coalesce=yes");
+    start(&second, second_kind, "publish.coalesce=yes");
+    tell(&second, "sub live ok tick");
+    tell(&first, "sub saved ok tick durable=reports limit=333");
+    tell(&first, "publish tick 1 1000 0");
+    expect_in_order(&second, "live", 1, 1000);
+    expect_in_order(&first, "saved", 1, 333);
+    tell(&first, "unsub saved");
+    finish(&first);
+    if (server)
+        ck_assert_int_lt(server_command(server, "XLEN " STREAM_KEY), 1000);
+
+    tell(&second, "sub last ok tick from=last");
+    expect_once(&second, NULL, "last", 1000, 1000);
+    tell(&second, "sub saved ok tick durable=reports");
+    tell(&second, "publish tick 1001 2000 0");
+    expect_in_order(&second, "saved", 334, 2000);
+    ck_assert_int_eq(await(&second, NULL, "saved", 334, 2000).came[0], 0);
+    tell(&second, "sub all ok tick from=all");
+    expect_in_order(&second, "all", 1, 2000);
+    finish(&second);
+}
+
+/* The first version is gone when its events are due; the second also cancels and replaces some. */
+static void share_scheduled_events(void)
+{
+    struct child first, second;
+    start(&first, first_kind, "");
+    tell(&first, "sub work ok remind group=mailers");
+    tell(&first, "unsub work");
+    tell(&first, "schedule remind 11 %d", HOUR_MS);
+    tell(&first, "schedule remind 12 %d", HOUR_MS);
+    for (int n = 1; n <= 10; n++)
+        tell(&first, "schedule remind %d 1500", n);
+    finish(&first);
+
+    start(&second, second_kind, "");
+    tell(&second, "sub all ok remind from=all");
+    tell(&second, "sub work ok remind group=mailers");
+    expect_once(&second, NULL, "all", 1, 10);
+    tell(&second, "schedule remind 11 1");
+    expect_once(&second, NULL, "all", 1, 11);
+    expect_once(&second, NULL, "work", 1, 11);
+    ck_assert_str_eq(tell(&second, "cancel remind 11"), "0");
+    ck_assert_str_eq(tell(&second, "cancel remind 12"), "1");
+    finish(&second);
+}
+
+START_TEST(coalesced_entries)
+{
+    setup(_i, false);
+    share_coalesced_events();
+    teardown();
+}
+END_TEST
+
+START_TEST(scheduled_events)
+{
+    setup(_i, false);
+    share_scheduled_events();
+    teardown();
+}
+END_TEST
+
+/* ---- pattern groups ---- */
+
+START_TEST(pattern_group_backlog_and_sharing)
+{
+    struct child first, second;
+    setup(_i, false);
+    start(&first, first_kind, "publish.coalesce=yes");
+    tell(&first, "sub work ok order.* group=orders");
+    tell(&first, "publish order.new 1 100 0");
+    expect_once(&first, NULL, "work", 1, 100);
+    finish(&first);
+    start(&first, first_kind, "publish.coalesce=yes");
+    tell(&first, "publish order.paid 101 200 0");
+
+    start(&second, second_kind, "");
+    tell(&second, "sub work ok order.* group=orders");
+    expect_once(&second, NULL, "work", 101, 200);
+    tell(&first, "sub work ok order.* group=orders");
+    tell(&first, "publish order.new 201 400 0");
+    tell(&second, "publish order.paid 401 600 0");
+    expect_once(&first, &second, "work", 101, 600);
+    struct marks marks = await(&first, &second, "work", 101, 600);
+    for (int n = 0; n < 100; n++)
+        ck_assert_int_eq(marks.came[n], 0);
+    finish(&first);
+    finish(&second);
+    teardown();
+}
+END_TEST
+
+/* One event of a key is in flight when its member dies; the others wait behind it. */
+START_TEST(pattern_group_takeover_keeps_key_order)
+{
+    struct child first, second;
+    setup(_i, false);
+    start(&first, first_kind, "");
+    start(&second, second_kind, "");
+    tell(&first, "sub work later order.* group=orders key=all");
+    tell(&first, "publish order.new 1 10 0");
+    tell(&second, "publish order.paid 11 20 0");
+    await(&first, NULL, "work", 1, 1);
+    child_kill(&first);
+    tell(&second, "sub work ok order.* group=orders key=all");
+    expect_in_order(&second, "work", 1, 20);
+    finish(&second);
+    teardown();
+}
+END_TEST
+
+/* ---- a Cluster ---- */
+
+static void share_partitions(struct child *first, struct child *second)
+{
+    tell(second, "sub live ok part.*");
+    for (int n = 1; n <= TYPES; n++)
+        tell(first, "publish part.%d %d %d 0", n, n, n);
+    expect_once(second, NULL, "live", 1, TYPES);
+    for (int n = 1; n <= TYPES; n++) {
+        tell(second, "sub kept ok part.%d from=all", n);
+        expect_once(second, NULL, "kept", n, n);
+        tell(second, "unsub kept");
+    }
+    tell(second, "sub answer reply ask");
+    ck_assert_str_eq(tell(first, "ask ask 21"), "{\"n\":42}");
+}
+
+/* Kills the first member. */
+static void take_over_work(struct child *first, struct child *second)
+{
+    ck_assert_str_eq(tell(first, "claim key"), "1");
+    ck_assert_str_eq(tell(second, "claim key"), "0");
+    tell(first, "sub work later job group=workers");
+    tell(first, "sub lead ok report leader=chief");
+    tell(second, "sub lead ok report leader=chief");
+    tell(second, "publish job 1 20 0");
+    tell(second, "publish report 1 20 0");
+    await(first, NULL, "work", 1, 20);
+    long long token = await(first, NULL, "lead", 1, 20).fence;
+    child_kill(first);
+    tell(second, "sub work ok job group=workers");
+    tell(second, "publish report 21 40 0");
+    expect_once(second, NULL, "work", 1, 20);
+    ck_assert_int_gt(await(second, NULL, "lead", 21, 40).fence, token);
+}
+
+START_TEST(cluster_keys)
+{
+    struct child first, second;
+    setup(_i, true);
+    start(&first, first_kind, "");
+    start(&second, second_kind, "");
+    share_partitions(&first, &second);
+    take_over_work(&first, &second);
+    finish(&second);
+    share_coalesced_events();
+    share_scheduled_events();
+    teardown();
+}
+END_TEST
+
+/* ---- the outbox file ---- */
+
+static const struct {
+    const char *settings;
+    bool clustered, killed;
+} outboxes[] = {
+    {"outbox.bytes=256KiB", false, true}, /* the ring has wrapped */
+    {"", false, false},
+    {"publish.coalesce=yes", false, true},
+    {"", true, true},
+};
+
+static const char *await_last(struct child *member, const char *tag)
+{
+    for (struct wait w = wait_for(FAST_MS); !*tell(member, "last %s", tag);)
+        ck_assert_msg(wait_more(&w), "%s never came", tag);
+    return tell(member, "last %s", tag);
+}
+
+static void set_running(bool running)
+{
+    for (int i = 0; i < (server ? 1 : cluster.nodes); i++)
+        (running ? server_run : server_kill)(server ? server : cluster.node[i]);
+}
+
+/* The release leaves sent and unsent records; only the latter are sent, before anything new. */
+START_TEST(outbox_file)
+{
+    struct child writer, reader;
+    char settings[200], rich[1100];
+    snprintf(settings, sizeof settings, "outbox.file=%s/outbox-%d outbox.full=reject %s",
+             suite_folder(), _i, outboxes[_i].settings);
+    setup(0, outboxes[_i].clustered);
+    start(&writer, "released", settings);
+    for (int n = 0; n < 1500; n += 100)
+        tell(&writer, "publish task %d %d 0", n + 1, n + 100);
+    tell(&writer, "sub rich ok rich");
+    set_running(false);
+    tell(&writer, "offline");
+    tell(&writer, "publish task 1501 1700 0");
+    tell(&writer, "rich rich");
+    tell(&writer, "schedule remind 1 1");
+    tell(&writer, "schedule remind 2 %d", HOUR_MS);
+    snprintf(rich, sizeof rich, "%s", await_last(&writer, "rich"));
+    (outboxes[_i].killed ? child_kill : finish)(&writer);
+
+    set_running(true);
+    start(&reader, "today", "");
+    tell(&reader, "sub task ok task from=all");
+    tell(&reader, "sub rich ok rich");
+    tell(&reader, "sub remind ok remind");
+    int first = server ? 1 : 1501; /* the nodes of the Cluster have no persistence */
+    start(&writer, "today", settings);
+    tell(&writer, "publish task 1701 1800 0");
+    expect_in_order(&reader, "task", first, 1800);
+    ck_assert_str_eq(await_last(&reader, "rich"), rich);
+    expect_once(&reader, NULL, "remind", 1, 1);
+    ck_assert_str_eq(tell(&reader, "cancel remind 2"), "1");
+    finish(&writer);
+    finish(&reader);
+    teardown();
+}
+END_TEST
+
+static void add(Suite *suite, const char *name, const TTest *test, int count)
+{
+    TCase *tcase = tcase_create(name);
+    tcase_set_timeout(tcase, suite_patience(60));
+    tcase_add_loop_test(tcase, test, 0, count);
+    suite_add_tcase(suite, tcase);
+}
+
+int main(int argc, char **argv)
+{
+    members_locate(argv[0]);
+    Suite *suite = suite_create("what a release stores");
+    add(suite, "coalesced_entries", coalesced_entries, 2);
+    add(suite, "scheduled_events", scheduled_events, 2);
+    add(suite, "pattern_group_backlog", pattern_group_backlog_and_sharing, 2);
+    add(suite, "pattern_group_takeover", pattern_group_takeover_keeps_key_order, 2);
+    add(suite, "cluster_keys", cluster_keys, 2);
+    add(suite, "outbox_file", outbox_file, sizeof outboxes / sizeof outboxes[0]);
+    return suite_run(suite, argc, argv);
+}

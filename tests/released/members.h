@@ -1,0 +1,33 @@
+/*
+ * members.h - processes of one release and of this tree (member.c), driven by a test. Main thread
+ * only. Failures end the test.
+ */
+#ifndef RELEASED_MEMBERS_H
+#define RELEASED_MEMBERS_H
+#include "harness/child.h"
+
+enum { FAST_MS = 20000 };
+
+#define MEMBER_SETTINGS                                                                            \
+    "bus.name=member redis.ping.interval=500ms lease.ttl=1s group.reclaim=1s "                     \
+    "group.retry.delay=10ms group.retries=2"
+
+struct marks {
+    int came[2048], least, most; /* how often each number came, to both together */
+    int reordered;
+    long long fence;
+};
+
+/* `program` is argv[0], which ends with _COMMIT: the release whose members are started. Returns it. */
+const char *members_locate(const char *program);
+/* One command, one answer; an error ends the test. */
+const char *tell(struct child *member, const char *format, ...);
+/* `kind`, up to a "+": "released", "today", or "carried" (the release's header, today's library).
+ * The member has no bus yet. */
+void member_start(struct child *member, const char *kind);
+void finish(struct child *member); /* closes its bus and waits for its exit */
+/* Waits until each of from..to came to at least one of them; `other` may be NULL. */
+struct marks await(struct child *one, struct child *other, const char *tag, int from, int to);
+void expect_once(struct child *one, struct child *other, const char *tag, int from, int to);
+
+#endif
