@@ -5,22 +5,23 @@ updates, and drops a task update that does not name its task. main.c tells the l
 import datetime
 import json
 import sys
+from typing import Any, Optional
 
 import redis
 
 client = redis.Redis(unix_socket_path=sys.argv[1])
 pubsub = client.pubsub()
-heard = []
+heard: list[str] = []
 
 
-def publish(channel, number):
-    message = {"type": "general_update", "data": {"status": "in_progress", "progress": number}}
+def publish(channel: str, number: int) -> None:
+    message: dict[str, Any] = {"type": "general_update", "data": {"status": "in_progress", "progress": number}}
     if channel == "task_updates":
         message.update(type="task_update", task_id=f"task-{number}")
     client.publish(channel, json.dumps({**message, "timestamp": 1734863400.12}))
 
 
-def decode(channel, text):
+def decode(channel: bytes, text: bytes) -> str:
     message = json.loads(text)
     datetime.datetime.fromtimestamp(message["timestamp"])  # a number, or it raises
     told = {key: message[key] for key in ("type", "data", "timestamp")}
@@ -31,7 +32,7 @@ def decode(channel, text):
     return json.dumps(told, separators=(",", ":"))
 
 
-def hear(timeout):
+def hear(timeout: Optional[float]) -> Any:
     """Keeps what came, if anything did; its kind."""
     message = pubsub.get_message(timeout=timeout)
     if message and message["type"] == "message":
@@ -42,7 +43,7 @@ def hear(timeout):
     return message and message["type"]
 
 
-def answer(verb, channel="", first="0", last="0", *_):
+def answer(verb: str, channel: str = "", first: str = "0", last: str = "0", *_: str) -> str:
     if verb == "sub":
         pubsub.subscribe(channel)
         while hear(None) != "subscribe":

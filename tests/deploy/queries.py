@@ -5,6 +5,7 @@ queries.py ADDRESS FILE...: prints the queries without an answer. Exit status 1 
 import json
 import re
 import sys
+import urllib.error
 import urllib.parse
 import urllib.request
 
@@ -13,7 +14,7 @@ SELECTOR = re.compile(r'\bevbus_[a-z_]+\b(?!\()(?:\{[^}]*\})?')
 VARIABLES = {'$__rate_interval': '10s', '$__range': '10s', '$bus': '.*', '$instance': '.*'}
 
 
-def has_answer(address, query):
+def has_answer(address: str, query: str) -> bool:
     for name, value in VARIABLES.items():
         query = query.replace(name, value)
     data = urllib.parse.urlencode({'query': query}).encode()
@@ -24,8 +25,9 @@ def has_answer(address, query):
         return False
 
 
-def main():
-    address, queries = sys.argv[1], set()
+def main() -> int:
+    address = sys.argv[1]
+    queries: set[str] = set()
     for path in sys.argv[2:]:
         with open(path, encoding='utf-8') as file:
             text = file.read()

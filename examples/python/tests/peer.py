@@ -2,22 +2,24 @@
 
 import sys
 from pathlib import Path
+from typing import Optional
 
 import evbus
 
 name, url, folder = sys.argv[1:]
 
 
-def say(*words):
+def say(*words: object) -> None:
     print(*words, flush=True)
 
 
-def keep(type, data):
+def keep(type: str, data: Optional[bytes]) -> int:
+    assert data is not None
     Path(folder, f"{name}.{type}").write_bytes(data)
     return len(data)
 
 
-def ask(type, data):
+def ask(type: str, data: bytes) -> None:
     try:
         reply = bus.request(evbus.Event(type, json=data)).result()
         say("reply", type, keep(type, reply.raw))
@@ -28,12 +30,12 @@ def ask(type, data):
 with evbus.Bus(url, bus_name=name) as bus:
 
     @bus.on("peer.>", echo=False)
-    def hear(event):
+    def hear(event: evbus.Event) -> None:
         length = keep(event.type, event.raw)
         say("event", event.type, event.source, "json" if event.is_json else "bytes", length)
 
     @bus.on(f"ask.{name}")
-    def answer(event):
+    def answer(event: evbus.Event) -> None:
         event.reply(json=event.raw)
 
     bus.wait(10)

@@ -5,6 +5,7 @@ import subprocess
 import sys
 import time
 import unittest
+from typing import Optional
 
 from support import WithRedis, environment, run
 
@@ -12,14 +13,16 @@ OPEN = "import asyncio, evbus, os, signal, sys, threading, time\nbus = evbus.Bus
 
 
 class Exit(WithRedis):
-    def check(self, program, output="", status=0, url=None, errors=""):
+    def check(
+        self, program: str, output: str = "", status: int = 0, url: Optional[str] = None, errors: str = ""
+    ) -> None:
         done = run(OPEN + program, self.redis.url if url is None else url)
         self.assertEqual((done.returncode, done.stdout), (status, output), done.stderr)
         self.assertIn(errors, done.stderr)
         for word in ("Fatal", "Exception ignored", "Segmentation"):
             self.assertNotIn(word, done.stderr)
 
-    def test_a_forgotten_bus_is_closed_when_its_events_are_handled(self):
+    def test_a_forgotten_bus_is_closed_when_its_events_are_handled(self) -> None:
         self.check(
             """
 bus.subscribe("n", lambda event: (time.sleep(0.01), print(event.data, end=" ")))
@@ -29,16 +32,16 @@ for n in range(20):
             " ".join(map(str, range(20))) + " ",
         )
 
-    def test_an_error_in_the_program(self):
+    def test_an_error_in_the_program(self) -> None:
         self.check("bus.publish('n')\nraise ValueError('x')", status=1, errors="ValueError")
 
-    def test_a_handler_that_does_not_end(self):
+    def test_a_handler_that_does_not_end(self) -> None:
         self.check("bus.subscribe('n', lambda event: time.sleep(60))\nbus.publish('n')\ntime.sleep(0.1)")
 
-    def test_a_redis_that_is_away(self):
+    def test_a_redis_that_is_away(self) -> None:
         self.check("bus.publish('n')", url="unix:///nonexistent", errors="at exit")
 
-    def test_a_thread_that_goes_on_publishing(self):
+    def test_a_thread_that_goes_on_publishing(self) -> None:
         for url in ("", "unix:///nonexistent"):
             self.check(
                 """
@@ -55,7 +58,7 @@ time.sleep(0.1)
                 url=url,
             )
 
-    def test_answers_that_are_on_their_way(self):
+    def test_answers_that_are_on_their_way(self) -> None:
         self.check(
             """
 bus.subscribe("silent", lambda event: None)
@@ -65,7 +68,7 @@ answer.add_done_callback(lambda answer: print(answer.exception()))
             "the bus was closed before a reply came (ECLOSED)\n",
         )
 
-    def test_an_event_loop_that_ends_before_the_bus(self):
+    def test_an_event_loop_that_ends_before_the_bus(self) -> None:
         self.check(
             """
 async def main():
@@ -82,7 +85,7 @@ asyncio.run(main())
             "end\n",
         )
 
-    def test_a_child_process_opens_a_bus_of_its_own(self):
+    def test_a_child_process_opens_a_bus_of_its_own(self) -> None:
         self.check(
             """
 events = bus.events("n")
@@ -103,7 +106,7 @@ print(os.waitpid(child, 0)[1], events.get(5).data)
             "EFORK\n0 from the child\n",
         )
 
-    def test_multiprocessing(self):
+    def test_multiprocessing(self) -> None:
         for method in ("fork", "spawn"):
             self.check(
                 f"""
@@ -116,7 +119,7 @@ if __name__ == "__main__":
                 "[-1, -2, -3]\n",
             )
 
-    def test_a_bus_that_is_dropped_while_the_log_is_locked(self):
+    def test_a_bus_that_is_dropped_while_the_log_is_locked(self) -> None:
         self.check(
             """
 import logging
@@ -131,7 +134,7 @@ print("end")
             "end\n",
         )
 
-    def test_many_buses_that_are_dropped(self):
+    def test_many_buses_that_are_dropped(self) -> None:
         self.check(
             """
 def count():
@@ -154,11 +157,12 @@ print(count() == before)
 class Interrupt(WithRedis):
     """Ctrl-C is heard wherever the main thread waits."""
 
-    def check(self, waiting):
+    def check(self, waiting: str) -> None:
         program = OPEN + f"signal.signal(signal.SIGINT, signal.default_int_handler)\nprint(flush=True)\n{waiting}"
         command = [sys.executable, "-c", program, self.redis.url]
-        pipes = {"stdout": subprocess.PIPE, "stderr": subprocess.PIPE, "text": True}
-        with subprocess.Popen(command, env=environment(), **pipes) as child:
+        pipe = subprocess.PIPE
+        with subprocess.Popen(command, env=environment(), stdout=pipe, stderr=pipe, text=True) as child:
+            assert child.stdout
             child.stdout.readline()
             time.sleep(0.3)
             child.send_signal(signal.SIGINT)
@@ -169,7 +173,7 @@ class Interrupt(WithRedis):
         self.assertEqual(child.returncode, -signal.SIGINT, errors)
         self.assertIn("KeyboardInterrupt", errors)
 
-    def test_in_all_that_waits(self):
+    def test_in_all_that_waits(self) -> None:
         silent = "bus.subscribe('silent', lambda event: None)\n"
         for waiting in (
             "bus.events('n').get()",
@@ -181,7 +185,7 @@ class Interrupt(WithRedis):
             with self.subTest(waiting):
                 self.check(waiting)
 
-    def test_in_a_handler_on_the_main_thread(self):
+    def test_in_a_handler_on_the_main_thread(self) -> None:
         self.check("bus.subscribe('n', lambda event: time.sleep(60), deliver='inline')\nbus.publish('n')")
 
 

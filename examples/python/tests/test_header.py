@@ -3,6 +3,7 @@
 import ctypes
 import re
 import unittest
+from typing import Any
 
 import evbus
 from evbus import _lib
@@ -10,7 +11,7 @@ from support import ROOT
 
 HEADER = re.sub(r"/\*.*?\*/", "", (ROOT / "include/evbus.h").read_text(), flags=re.DOTALL)
 VALUES = {"void": None, "int": ctypes.c_int, "int64_t": ctypes.c_int64, "size_t": ctypes.c_size_t}
-CALLBACKS = {
+CALLBACKS: dict[str, Any] = {
     "evbus_event_fn": _lib.EVENT_FN,
     "evbus_free_fn": _lib.FREE_FN,
     "evbus_reply_fn": _lib.REPLY_FN,
@@ -20,7 +21,7 @@ CALLBACKS = {
 }
 
 
-def fits(text, declared):
+def fits(text: str, declared: Any) -> bool:
     """Whether a type of C, such as "const char *name", is what ctypes was told."""
     base, stars = re.sub(r"\bconst\b", "", text).split()[0].strip("*"), text.count("*")
     if base in CALLBACKS:
@@ -35,7 +36,7 @@ def fits(text, declared):
 
 
 class Header(unittest.TestCase):
-    def test_functions(self):
+    def test_functions(self) -> None:
         found = re.findall(r"^([\w ]+?[ *]+)(evbus_\w+)\(([^()]*)\);", HEADER, re.MULTILINE)
         functions = {name: (result, *arguments.split(",")) for result, name, arguments in found}
         for name, (result, *arguments) in _lib.FUNCTIONS.items():
@@ -46,23 +47,23 @@ class Header(unittest.TestCase):
                 for text, one in zip(texts, declared):
                     self.assertTrue(fits(text, one), f"{text} is declared as {one}")
 
-    def test_callbacks(self):
+    def test_callbacks(self) -> None:
         for name, declared in CALLBACKS.items():
             with self.subTest(name):
-                result, arguments = re.search(rf"typedef (\w+) \(\*{name}\)\(([^()]*)\);", HEADER).groups()
+                result, arguments = re.findall(rf"typedef (\w+) \(\*{name}\)\(([^()]*)\);", HEADER)[0]
                 texts = [result, *arguments.split(",")]
                 types = [declared._restype_, *declared._argtypes_]
                 self.assertEqual(len(texts), len(types))
                 self.assertTrue(all(map(fits, texts, types)), (texts, types))
 
-    def test_constants(self):
+    def test_constants(self) -> None:
         constants = {name: int(value) for name, value in re.findall(r"EVBUS_(\w+) = (-?\d+)", HEADER)}
         errors = {name: value for name, value in constants.items() if value < 0}
         self.assertEqual(errors, {code.name: code.value for code in evbus.Code})
         for flag in evbus.Flag:
             self.assertEqual(constants[flag.name], flag.value)
 
-    def test_version(self):
+    def test_version(self) -> None:
         project = (ROOT / "examples/python/pyproject.toml").read_text()
         version = ctypes.CDLL(evbus.lib._name).evbus_version
         version.restype = ctypes.c_char_p

@@ -3,6 +3,7 @@
 import asyncio
 import logging
 import unittest
+from typing import Any
 
 import evbus
 from support import WithRedis, run, until
@@ -16,7 +17,7 @@ with evbus.Bus(sys.argv[1], key_prefix=sys.argv[2], bus_name="other") as bus:
 
 
 class Remote(WithRedis):
-    def test_events_of_another_process(self):
+    def test_events_of_another_process(self) -> None:
         bus = self.open()
         events = bus.events("task.*")
         bus.wait(5)
@@ -26,7 +27,7 @@ class Remote(WithRedis):
         self.assertEqual((first.data, first.source), ({"id": 7}, "other"))
         self.assertEqual(second.data, bytes(range(256)))
 
-    def test_events_of_an_outage_arrive_afterwards(self):
+    def test_events_of_an_outage_arrive_afterwards(self) -> None:
         here, there = self.open(), self.open()
         events = there.events("n")
         there.wait(5)
@@ -41,7 +42,7 @@ class Remote(WithRedis):
         here.flush(10)
         self.assertEqual([events.get(10).data, events.get(10).data], [1, 2])
 
-    def test_requests_to_another_bus(self):
+    def test_requests_to_another_bus(self) -> None:
         here, there = self.open(), self.open()
         there.subscribe("add", lambda event: event.reply(sum(event.data))).wait(5)
         self.assertEqual(here.request("add", [1, 2]).result(5).data, 3)
@@ -50,7 +51,7 @@ class Remote(WithRedis):
             here.request("nobody").result(5)
         self.assertEqual(caught.exception.code, evbus.Code.ENORESPONDER)
 
-    def test_history(self):
+    def test_history(self) -> None:
         bus = self.open()
         for number in range(5):
             bus.publish("n", number)
@@ -61,7 +62,7 @@ class Remote(WithRedis):
         past = bus.events("n", from_="all")
         self.assertEqual([past.get(5).data for _ in range(5)], list(range(5)))
 
-    def test_one_of_two_handles_what_they_claim(self):
+    def test_one_of_two_handles_what_they_claim(self) -> None:
         here, there, seen = self.open(), self.open(), []
         for bus in (here, there):
             bus.subscribe("n", lambda event: seen.append(event.data), claim="crew")
@@ -72,7 +73,7 @@ class Remote(WithRedis):
         there.close(10)
         self.assertEqual(sorted(seen), list(range(50)))
 
-    def test_events_wait_for_their_time_unless_they_are_taken_back(self):
+    def test_events_wait_for_their_time_unless_they_are_taken_back(self) -> None:
         here, there = self.open(), self.open()
         events = there.events("n")
         there.wait(5)
@@ -82,7 +83,7 @@ class Remote(WithRedis):
         self.assertEqual((there.cancel("n", "one").result(5), here.cancel("n", "one").result(5)), (True, False))
         self.assertEqual(events.get(5).data, 2)
 
-    def test_claims(self):
+    def test_claims(self) -> None:
         here, there = self.open(), self.open()
         here.wait(5)
         there.wait(5)
@@ -94,18 +95,18 @@ class Remote(WithRedis):
 class Group(WithRedis):
     """An event of a group comes again unless it was handled."""
 
-    def open(self):
-        return super().open(group_retry_delay="10ms")
+    def open(self, **settings: Any) -> evbus.Bus:
+        return super().open(group_retry_delay="10ms", **settings)
 
-    def settled(self, bus):
+    def settled(self, bus: evbus.Bus) -> Any:
         """How many events Redis has taken off the group's list."""
         bus.flush(5)
         return bus.stats()["group_acks"]
 
-    def test_after_an_exception_in_a_handler(self):
+    def test_after_an_exception_in_a_handler(self) -> None:
         bus, attempts = self.open(), []
 
-        def work(event):
+        def work(event: evbus.Event) -> None:
             attempts.append(event.attempt)
             if event.attempt == 1:
                 raise ValueError("once")
@@ -120,15 +121,15 @@ class Group(WithRedis):
         self.assertIn("ValueError: once", logs.output[0])
         self.assertIn("SystemExit", logs.output[1])
 
-    def test_even_if_the_log_fails(self):
+    def test_even_if_the_log_fails(self) -> None:
         """Nothing may raise through ctypes, which returns 0 then: the event would count as handled."""
         bus, attempts = self.open(), []
 
-        def work(event):
+        def work(event: evbus.Event) -> float:
             attempts.append(event.attempt)
             return 1 / (event.attempt - 1)
 
-        def refuse(record):
+        def refuse(record: logging.LogRecord) -> bool:
             raise RuntimeError("no log")
 
         bus.subscribe("job", work, group="crew").wait(5)
@@ -139,10 +140,10 @@ class Group(WithRedis):
         until(lambda: self.settled(bus) == 1)
         self.assertEqual(attempts, [1, 2])
 
-    def test_a_dead_letter_is_retried_by_a_function_of_the_library(self):
+    def test_a_dead_letter_is_retried_by_a_function_of_the_library(self) -> None:
         bus, attempts = self.open(), []
 
-        def work(event):
+        def work(event: evbus.Event) -> float:
             attempts.append(event.attempt)
             return 1 / (len(attempts) - 1)
 
@@ -153,7 +154,7 @@ class Group(WithRedis):
         self.assertEqual(evbus.lib.evbus_dead_retry(bus.handle, letter.handle, 5000), 1)
         until(lambda: attempts == [1, 1])
 
-    def test_after_an_exception_in_a_loop(self):
+    def test_after_an_exception_in_a_loop(self) -> None:
         bus, attempts = self.open(), []
         jobs = bus.events("job", group="crew")
         jobs.wait(5)
@@ -169,7 +170,7 @@ class Group(WithRedis):
         until(lambda: self.settled(bus) == 1)
         self.assertEqual(attempts, [1, 2])
 
-    def test_a_loop_handles_what_it_has_passed(self):
+    def test_a_loop_handles_what_it_has_passed(self) -> None:
         bus = self.open()
         jobs = bus.events("job", group="crew")
         jobs.wait(5)
@@ -180,7 +181,7 @@ class Group(WithRedis):
                 break
         until(lambda: self.settled(bus) == 2)
 
-    def test_unless_it_was_acknowledged_by_a_call(self):
+    def test_unless_it_was_acknowledged_by_a_call(self) -> None:
         bus = self.open()
         jobs = bus.events("job", group="crew", ack="call")
         jobs.wait(5)
@@ -193,14 +194,14 @@ class Group(WithRedis):
         with self.assertRaises(evbus.Error):
             job.ack()
 
-    def test_after_an_exception_in_a_coroutine(self):
+    def test_after_an_exception_in_a_coroutine(self) -> None:
         attempts = []
 
-        async def main():
+        async def main() -> Any:
             async with self.open() as bus:
 
                 @bus.on("job", group="crew")
-                async def work(event):
+                async def work(event: evbus.Event) -> None:
                     attempts.append(event.attempt)
                     if event.attempt == 1:
                         raise ValueError("once")
