@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# The usual linters, on files that are new or rewritten since the released version and on no others; the library
+# The usual linters, on files that are new or rewritten since the first release and on no others; the library
 # without a warning of either compiler; and what users compile, for 32 bits and with musl. Called by `make lint`, which
 # sets RELEASED, LINT_CFLAGS and B.
 set -u
@@ -57,6 +57,15 @@ eslint() {
         (cd "$B/beside" && node_modules/.bin/eslint peer.mjs dashboard.mjs dashboard)
 }
 
+# One at a time, for several have the same name. Debian's redis-py has no type information.
+mypy_strict() {
+    local file status=0
+    for file; do
+        mypy --strict --disable-error-code import --cache-dir="$B/lint-mypy" "$file" || status=1
+    done
+    return "$status"
+}
+
 go_vet() {
     [ -z "$(gofmt -l "$@")" ] || { gofmt -d "$@" && return 1; }
     GO111MODULE=off GOFLAGS='' GOPATH="/usr/share/gocode:$(go env GOPATH)" go vet "$@"
@@ -70,14 +79,19 @@ mapfile -t sources < <(since_released '*.c')
 mapfile -t headers < <(since_released '*.h')
 mapfile -t scripts < <(since_released '*.sh' .ci/run)
 mapfile -t python < <(since_released '*.py')
-mapfile -t go < <(since_released 'tests/*.go') # those of examples/go: tests/languages/go.sh
+# The bindings have their linters in tests/languages/.
+mapfile -t programs < <(since_released '*.py' ':!examples/python')
+mapfile -t lua < <(since_released '*.lua' ':!lib/redis/scripts' ':!examples/lua' ':!tests/languages')
+mapfile -t go < <(since_released 'tests/*.go')
 echo "since $RELEASED: ${#sources[@]} sources, ${#headers[@]} headers, ${#scripts[@]} scripts are new or rewritten"
 
 check 'clang-format' clang-format --dry-run --Werror "${sources[@]}" "${headers[@]}"
 check 'clang-tidy' tidy
 [ ${#scripts[@]} = 0 ] || check 'shellcheck' shellcheck -x "${scripts[@]}"
 [ ${#python[@]} = 0 ] || check 'flake8' flake8 --max-line-length=119 "${python[@]}"
-check 'luacheck' luacheck --no-color -q lib/testing man/roff.lua
+[ ${#programs[@]} = 0 ] || check 'mypy' mypy_strict "${programs[@]}"
+[ ${#lua[@]} = 0 ] || check 'luacheck' luacheck --no-color -q "${lua[@]}"
+check 'luacheck: the scripts that run in Redis' tests/lint_scripts.sh
 [ ${#go[@]} = 0 ] || check 'gofmt and go vet' go_vet "${go[@]}"
 check 'eslint' eslint
 check 'lib/ has no warnings: gcc' without_warnings gcc

@@ -1,6 +1,7 @@
 -- Stands before each script of the library in the tests that the Makefile names DECLARED: an error
 -- where a script touches a key that is not among KEYS, or gets more words than hosted servers take.
 -- A server of one's own allows both.
+-- luacheck: read globals redis KEYS ARGV, ignore 211/redis
 
 if 1 + #KEYS + #ARGV > 3999 then
   return redis.error_reply('UNDECLARED: ' .. 1 + #KEYS + #ARGV .. ' words behind the script')

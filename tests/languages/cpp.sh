@@ -27,6 +27,7 @@ lint) lint ;;
         # shellcheck disable=SC2086
         check "no warning of $compiler" $compiler "${flags[@]}" -fsyntax-only $folder/peer.cpp
     done
+    check 'clang-format and clang-tidy' lint
     check 'the tests compile' compile test
     check 'the tests' "$programs/test"
     check 'the program of the README' tests/harness/readme.sh cpp

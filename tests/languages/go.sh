@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# The Go package, examples/go: go.sh builds the peer, lints and tests. Or one of these: go.sh build, go.sh lint, and
-# go.sh race, the tests under Go's race detector. B is the build folder.
+# The Go package, examples/go: go.sh builds the peer, lints, and tests without and with the race detector. Or one of
+# these: go.sh build, go.sh lint, go.sh race. B is the build folder.
 set -u
 . tests/harness/check.sh
 B=$(realpath "${B:-build}")
@@ -23,6 +23,8 @@ formatted() {
     [ -z "$(gofmt -l "$package")" ] || { gofmt -d "$package" && return 1; }
 }
 
+race() { in_package go test -race -count=1 .; }
+
 lint() {
     local status=0
     formatted || status=1
@@ -32,12 +34,12 @@ lint() {
 }
 
 case ${1-} in
-build | lint) "$1" ;;
-race) in_package go test -race -count=1 . ;;
+build | lint | race) "$1" ;;
 '')
     check 'the peer is built' build
     check 'gofmt, go vet, staticcheck' lint
     check 'the tests of the package' in_package go test -count=1 .
+    check 'the same under the race detector' race
     check 'the program of the README' env GOCACHE="$(go env GOCACHE)" tests/harness/readme.sh go
     summary
     ;;

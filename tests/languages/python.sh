@@ -24,7 +24,8 @@ lint() (
     bad=0
     black --quiet --check --diff . || bad=1
     flake8 --max-line-length=119 . || bad=1
-    mypy --cache-dir=/dev/null evbus build_wheel.py || bad=1
+    mypy --cache-dir="$B/languages/mypy" evbus build_wheel.py || bad=1
+    MYPYPATH=tests mypy --cache-dir="$B/languages/mypy" --follow-imports=silent --no-warn-return-any tests/*.py || bad=1
     exit $bad
 )
 

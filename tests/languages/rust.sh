@@ -43,6 +43,7 @@ lint) lint ;;
 '')
     check 'the version is that of evbus.h' same_version
     check 'the declarations are those of evbus.h' same_as_in_c
+    check 'rustfmt and clippy' lint
     check 'the tests' in_folder cargo test --quiet --locked
     check 'the documentation' in_folder cargo doc --quiet --locked --no-deps
     check 'the program of the README' tests/harness/readme.sh rust
