@@ -159,6 +159,7 @@ function reachText({ redisAvailable, memorySince }) {
     return `Without Redis, only events in this gateway's memory can be found${reach}. `;
 }
 
+/** @param {{ events: any[], metadata?: any, hasMore?: boolean }} search as findMore() has filled it in */
 function showPast({ events, metadata, hasMore }) {
     const [newest, oldest] = [events[0], events.at(-1)].map((event) => event && time(event.timestamp));
     const found = events.length ? `${plural(events.length, 'event')}, ${oldest} to ${newest}.` : 'No event found.';

@@ -26,7 +26,7 @@ export function askForToken(why) {
             sessionStorage.setItem(KEY, input.value.replace(/[^\x21-\x7e]/g, ''));
             input.value = '';
             asking = null;
-            resolve();
+            resolve(undefined);
         }, { once: true });
         dialog.showModal();
     });
@@ -41,7 +41,8 @@ async function reason(response) {
 // For JSON.parse(): numbers that JavaScript would round keep their digits, where the browser can do that.
 export function exact(key, value, context) {
     const isChanged = typeof value === 'number' && context?.source && String(value) !== context.source;
-    return isChanged && JSON.rawJSON ? JSON.rawJSON(context.source) : value;
+    const { rawJSON } = /** @type {JSON & { rawJSON?: (text: string) => unknown }} */ (JSON);
+    return isChanged && rawJSON ? rawJSON(context.source) : value;
 }
 
 // The answer's body. Throws a Refusal, or another error if there is no contact.

@@ -20,6 +20,7 @@ function nextAttempt(redis, passed) {
 // The limit that is reached first if as many events are published as now, and in how long.
 function firstLimit({ events, limit, bytes, bytes_limit: bytesLimit }, { age, waiting_ms: waiting }, rate) {
     const perEvent = bytes / events;
+    /** @type {[string, number][]} */
     const limits = [
         ['outbox.age', settingMs(age) - waiting],
         ['outbox.events', (1000 * (limit - events)) / rate],

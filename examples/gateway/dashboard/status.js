@@ -163,6 +163,7 @@ const outboxLimit = () => (state.outbox.reached === 'outbox.bytes'
     ? raise('outbox.bytes', size(state.health.outbox.bytes_limit))
     : raise('outbox.events', count(state.health.outbox.limit)));
 
+/** @type {[key: string, name: string, advice: any, unit?: string][]} */
 const losses = [
     ['evicted', 'Outbox full', outboxLimit],
     ['expired', 'Waited too long in the outbox', () => raise('outbox.age', state.outbox.age)],

@@ -1,8 +1,10 @@
 // text.js - numbers with their units, times, and elements. All text goes in as text, never as markup.
 
 const grouped = new Intl.NumberFormat('en');
+/** @type {Intl.DateTimeFormatOptions} */
 const clock = { hour: '2-digit', minute: '2-digit', second: '2-digit', hourCycle: 'h23' };
 
+/** @type {(id: string) => any} The kind of element depends on the id. */
 export const byId = (id) => document.getElementById(id);
 
 // Children are elements or text.
@@ -54,7 +56,7 @@ const units = { ms: 1, s: 1000, m: 60000, h: 3600000, d: 86400000 };
 // Of a setting: "90s".
 export function settingMs(text) {
     const [, number, unit] = /^(\d+)([a-z]*)$/.exec(text) ?? [];
-    return number * (units[unit] ?? 1);
+    return Number(number) * (units[unit] ?? 1);
 }
 
 // Of this browser's clock and time zone; with the day if it is not today.
