@@ -54,7 +54,7 @@ static enum found read_message(char **p, const char *end, const struct evb_gate 
     static const char usual[] = "*3\r\n$7\r\nmessage\r\n";
     char *at = *p;
     if (end - at < 4)
-        return FOUND_PART;
+        return *at == '*' ? FOUND_PART : FOUND_OTHER;
     size_t count = (size_t)(at[1] - '0'), bytes = 0, first = 0;
     if (at[0] != '*' || count < 3 || count > WORDS || at[2] != '\r' || at[3] != '\n')
         return FOUND_OTHER;

@@ -191,6 +191,15 @@ START_TEST(rejects_leading_zeros_as_hiredis_does)
 }
 END_TEST
 
+START_TEST(short_reply_among_messages_is_not_held_back)
+{
+    begin(true);
+    ck_assert(bring("-\r\n", 3));
+    ck_assert_uint_gt(got.length, 0);
+    end();
+}
+END_TEST
+
 /* hiredis judges what is no message, and the gate a number where messages come. */
 START_TEST(faults)
 {
@@ -219,6 +228,7 @@ int main(void)
     tcase_add_test(tests, stops_when_told);
     tcase_add_test(tests, split_message_lies_in_one_array);
     tcase_add_loop_test(tests, rejects_leading_zeros_as_hiredis_does, 0, 2);
+    tcase_add_test(tests, short_reply_among_messages_is_not_held_back);
     tcase_add_test(tests, faults);
     return unit_run(suite);
 }
