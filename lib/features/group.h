@@ -66,6 +66,7 @@ struct evb_feed {
     struct evbus_queue *queue; /* owned: what is to be brought; NULL: another bus does it */
     struct evbus_sub *sub;     /* owned */
     struct event *ready;       /* owned: there is some */
+    struct evb_timer pause;    /* runs while Redis takes no events for the group */
     bool asked;                /* an answer is to come */
     bool noticed;              /* since it was asked, the bus that brings them may have ended */
     bool listed;               /* Redis knows that this bus would bring them */
@@ -120,6 +121,7 @@ struct evb_groups { /* of a bus, in one partition */
     bool rung;                                                  /* who reads is about to be woken */
     int errors;                                                 /* to reading, in a row */
     int64_t largest;                                            /* bytes of an entry, of late */
+    int64_t window;             /* most entries of each stream in the next read */
     struct evb_hold *trial;     /* borrowed: what a dead member had, and is handled now; or NULL */
     struct evb_group *reserves; /* a place, for one that may come; NULL: none does */
     int64_t patient_till_ms;    /* monotonic: silent members may still come back */

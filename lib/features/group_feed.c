@@ -17,7 +17,8 @@
 
 enum {
     AT_ONCE = 256, /* events in one call */
-    BYTES_AT_ONCE = 1 << 20
+    BYTES_AT_ONCE = 1 << 20,
+    PAUSE_MS = 20 /* between two calls without events, while the script asks for none */
 };
 
 struct batch { /* a call's */
@@ -133,7 +134,7 @@ static void open_queue(struct evb_feed *feed, const char *at)
 
 static bool is_answer(const struct evb_reply *reply)
 {
-    return reply->kind == EVB_REPLY_ARRAY && reply->count == 4 &&
+    return reply->kind == EVB_REPLY_ARRAY && (reply->count == 4 || reply->count == 5) &&
            reply->item[0]->kind == EVB_REPLY_INTEGER && reply->item[1]->kind == EVB_REPLY_STRING &&
            reply->item[2]->kind == EVB_REPLY_INTEGER && reply->item[3]->kind == EVB_REPLY_INTEGER;
 }
@@ -152,12 +153,13 @@ static void stand_by(struct evb_feed *feed, int64_t left_ms)
 }
 
 /* {1: this bus brings them, up to where the group has its events, how many wait, how long the other
- * bus may be silent} */
+ * bus may be silent, and perhaps: send no events yet} */
 static void take_answer(struct evb_feed *feed, const struct evb_reply *reply)
 {
     struct evb_group *group = feed->group;
     bool mine = reply->item[0]->integer == 1;
     feed->waiting = reply->item[2]->integer;
+    evb_timer_stop(&feed->pause);
     if (!feed->known) {
         feed->known = true;
         evb_group_enter(group, group->state, group->error, NULL);
@@ -166,6 +168,8 @@ static void take_answer(struct evb_feed *feed, const struct evb_reply *reply)
         evb_feed_stop(feed, true);
     else if (!mine)
         stand_by(feed, reply->item[3]->integer);
+    else if (reply->count == 5)
+        evb_timer_set(&feed->pause, PAUSE_MS);
     else if (!feed->queue)
         open_queue(feed, reply->item[1]->text);
     else
@@ -233,7 +237,7 @@ static void pump(struct evb_feed *feed)
     evbus_event *event;
     bool good = true;
     int rc = 0;
-    if (feed->asked || !feed->queue)
+    if (feed->asked || !feed->queue || feed->pause.at_ms)
         return;
     while (good && batch.count < AT_ONCE && batch.bytes < BYTES_AT_ONCE &&
            (rc = evbus_queue_next(feed->queue, 0, &event, NULL)) > 0) {
@@ -270,6 +274,11 @@ void evb_feed_beat(struct evb_feed *feed)
     ask(feed, NULL, lease_ms(feed), place);
 }
 
+static void on_pause_over(void *feed)
+{
+    evb_feed_beat(feed);
+}
+
 void evb_feed_notice(struct evb_feed *feed)
 {
     feed->noticed = feed->asked;
@@ -280,6 +289,7 @@ void evb_feed_notice(struct evb_feed *feed)
 void evb_feed_stop(struct evb_feed *feed, bool tell)
 {
     close_queue(feed);
+    evb_timer_stop(&feed->pause);
     feed->listed = feed->listed && tell;
     if (feed->listed && !feed->asked && evb_group_is_ready(feed->group->all))
         ask(feed, NULL, 0, "");
@@ -308,7 +318,8 @@ struct evb_feed *evb_feed_new(struct evb_group *group, const char *key)
         feed->state = key_of(group, "feed");
         feed->line = key_of(group, "line");
     }
-    if (!feed || !feed->state || !feed->line)
+    if (!feed || !feed->state || !feed->line ||
+        evb_timer_init(&feed->pause, &group->all->bus->loop, on_pause_over, feed) != 0)
         evb_fail_memory();
     else if (!key || (feed->key = evb_lanes_new(key, 1, 1, 0)))
         return feed;
@@ -321,6 +332,8 @@ void evb_feed_free(struct evb_feed *feed)
     if (!feed)
         return;
     close_queue(feed);
+    evb_timer_stop(&feed->pause);
+    evb_timer_fini(&feed->pause);
     evb_lanes_free(feed->key);
     evb_free(feed->state);
     evb_free(feed->line);

@@ -318,23 +318,29 @@ static void leave_member(struct evb_hold *hold)
 
 /* ---- telling Redis ---- */
 
-/* The answer to the first command of those that are told. */
+/* The answer to the first command of those that are told. -k: the script had the budget for the
+ * first k entries only. */
 static void on_told(struct evb_group *group, const struct evb_reply *reply, struct evb_node *told,
                     struct evb_node *again)
 {
     bool settled = reply && reply->kind == EVB_REPLY_INTEGER;
     bool over =
         settled || (reply && group->all->settling); /* who closes does not wait for a right */
+    bool partial = settled && reply->integer < 0;
     int64_t count = 0;
     group->asks--;
-    for (bool last = false; !last && !evb_list_empty(told); count++) {
+    for (bool last = false; !last && !evb_list_empty(told);) {
         struct evb_hold *hold = first(told);
         last = hold->last;
-        if (over)
+        if (over && (!partial || count + reply->integer < 0)) {
             let_go(hold);
-        else
+            count++;
+        } else {
             move(hold, again);
+        }
     }
+    if (partial)
+        evb_group_send_soon(group->all);
     if (settled && told == &group->told_acks)
         evb_count(&group->all->bus->metrics, EVB_COUNT_group_acks, count);
     if (reply && reply->kind == EVB_REPLY_ERROR)
@@ -924,6 +930,8 @@ static void read_own(struct evb_group *group, const struct evb_reply *reply)
         snprintf(hand.id, sizeof hand.id, "%s", row->item[0]->text);
         evb_group_return(group, &hand, how);
     }
+    if (!group->looked) /* it may have a backlog, of any size */
+        group->all->window = 1;
     group->looked = true;
     group->looked_once = group->looked_once || reply->count < EVB_GROUP_OWN;
     evb_group_send(group);

@@ -8,6 +8,7 @@ enum {
     READ_STREAMS = 128, /* most in one command */
     READ_ENTRIES = 256, /* most of each */
     GUESS = 16 * 1024,  /* bytes of an entry, as long as none is known */
+    GROWTH = 4,         /* a read asks for so many times the entries that the last one brought */
     ROTATE_MS = 100,    /* how long some wait for their turn, where not all are asked */
     ERRORS_AT_ONCE = 1  /* then the next beat asks again */
 };
@@ -67,6 +68,7 @@ static void make_plan(struct evb_groups *all, struct plan *plan)
     }
     if (plan->count && plan->most > affordable / (int64_t)plan->count)
         plan->most = affordable / (int64_t)plan->count;
+    plan->most = plan->most > all->window ? all->window : plan->most;
     plan->most = plan->most < 1 ? 1 : plan->most;
     plan->all = skip == 0;
     for (; skip && passed; passed--) { /* those who had their turn stand behind the others */
@@ -199,22 +201,24 @@ static void note_size(struct evb_groups *all, const struct evb_reply *entries)
     all->largest = largest < GUESS ? GUESS : largest;
 }
 
-static void take_stream(struct evb_groups *all, const struct evb_reply *stream)
+/* The number of a group's entries in it. */
+static size_t take_stream(struct evb_groups *all, const struct evb_reply *stream)
 {
     if (stream->kind != EVB_REPLY_ARRAY || stream->count != 2 ||
         stream->item[0]->kind != EVB_REPLY_STRING || stream->item[1]->kind != EVB_REPLY_ARRAY)
-        return;
+        return 0;
     const struct evb_reply *entries = stream->item[1];
     if (!strcmp(stream->item[0]->text, all->wire.bell)) {
         settle_bell(all, entries);
-        return;
+        return 0;
     }
     struct evb_group *group = group_of(all, stream->item[0]->text);
     if (!group)
-        return;
+        return 0;
     note_size(all, entries);
     for (size_t i = 0; i < entries->count; i++)
         evb_group_take(group, entries->item[i]);
+    return entries->count;
 }
 
 /* NOGROUP: somebody has removed a stream, or all. Then each announces itself anew, reads when that
@@ -245,8 +249,13 @@ static void on_answer(const struct evb_reply *reply, void *user)
     }
     bool soon = evb_clock_mono_ms() - all->link.asked_ms < ROTATE_MS / 2;
     all->errors = reply->count || !soon ? 0 : all->errors + 1; /* it does not wait for entries */
-    for (size_t i = 0; reply->kind == EVB_REPLY_ARRAY && i < reply->count; i++)
-        take_stream(all, reply->item[i]);
+    size_t most = 0;
+    for (size_t i = 0; reply->kind == EVB_REPLY_ARRAY && i < reply->count; i++) {
+        size_t count = take_stream(all, reply->item[i]);
+        most = count > most ? count : most;
+    }
+    if (most > 0) /* XREADGROUP has no limit in bytes, and sizes are known only afterwards */
+        all->window = GROWTH * (int64_t)most;
     evb_group_go(all);
 }
 

@@ -485,6 +485,8 @@ static bool joins(const struct evb_outbox *outbox, struct evb_item *const items[
     const struct evb_item *last = items[count - 1];
     bool numbered = item->seq && (item->scripted || outbox->spool);
     uint64_t seq = numbered ? item->seq : outbox->seq + 1;
+    if (evb_item_frees_key(last))
+        return false;
     if (by_script(outbox, item) != last->scripted || seq != evb_item_last_seq(last) + 1 ||
         (outbox->past && memcmp(evb_item_node(item), outbox->speaker, EVB_NODE_LENGTH) != 0))
         return false;

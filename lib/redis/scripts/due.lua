@@ -21,42 +21,50 @@ local clock = redis.call('TIME')
 local now = clock[1] * 1000 + math.floor(clock[2] / 1000)
 local reply, most, lease = {-1, 0}, tonumber(ARGV[2]), tonumber(ARGV[3])
 
+-- with budget, listens
 local function give(entries)
   for _, entry in ipairs(entries) do
     if entry and entry[2] then
       reply[#reply + 1] = entry[1]
       reply[#reply + 1] = entry[2][2]
       reply[#reply + 1] = entry[2][4]
+      budget = budget - #entry[2][4]
     end
   end
 end
 
--- with listens
+local function has_room() return budget > 0 and #reply < 2 + 3 * most end
+
+local function claim(pending, idle)
+  for _, row in ipairs(pending) do
+    if not has_room() then return end
+    give(redis.call('XCLAIM', taken, 'evbus', ARGV[1], idle, row[1]))
+  end
+end
+
 -- The sum of what waits in the stream is small: it is there for a moment.
 local held = ARGV[4] == '1' and redis.pcall('XPENDING', taken, 'evbus') or {}
 for _, bus in ipairs(held[4] or {}) do
   if bus[1] ~= ARGV[1] and listens(bus[1]) == false then
-    for _, entry in ipairs(redis.call('XPENDING', taken, 'evbus', '-', '+', most, bus[1])) do
-      give(redis.call('XCLAIM', taken, 'evbus', ARGV[1], 0, entry[1]))
-    end
+    claim(redis.call('XPENDING', taken, 'evbus', '-', '+', most, bus[1]), 0)
   end
 end
-local old = redis.pcall('XPENDING', taken, 'evbus', 'IDLE', lease, '-', '+', most)
-for i = 1, #old do
-  give(redis.call('XCLAIM', taken, 'evbus', ARGV[1], lease, old[i][1]))
-end
+claim(redis.pcall('XPENDING', taken, 'evbus', 'IDLE', lease, '-', '+', most), lease)
 
-local due = redis.call('ZRANGE', waiting, '-inf', now, 'BYSCORE', 'LIMIT', 0, most)
+local due = has_room() and redis.call('ZRANGE', waiting, '-inf', now, 'BYSCORE', 'LIMIT', 0, most) or {}
+local moved = 0
 if #due > 0 then redis.pcall('XGROUP', 'CREATE', taken, 'evbus', '0', 'MKSTREAM') end
 for _, id in ipairs(due) do
+  if budget <= 0 then break end
   local channel, event = string.match(redis.call('HGET', events, id) or '', '^([^\n]*)\n(.*)$')
   if channel then redis.call('XADD', taken, '*', 'c', channel, 'e', event) end
   redis.call('HDEL', events, id)
   redis.call('ZADD', waiting, 0, id)
+  moved, budget = moved + 1, budget - #(event or '')
 end
 if #due > 0 then
   redis.call('ZREMRANGEBYSCORE', waiting, 0, 0)
-  local read = redis.call('XREADGROUP', 'GROUP', 'evbus', ARGV[1], 'COUNT', #due, 'STREAMS', taken, '>')
+  local read = redis.call('XREADGROUP', 'GROUP', 'evbus', ARGV[1], 'COUNT', moved, 'STREAMS', taken, '>')
   if read then give(read[1][2]) end
 end
 
@@ -67,6 +75,7 @@ if not rest then redis.call('PEXPIRE', taken, 0) end -- with the names of all wh
 if next_one then reply[1] = math.max(0, next_one - now) end
 local look = math.min(lease, 1000)
 if rest and (reply[1] < 0 or reply[1] > look) then reply[1] = look end
+if not has_room() then reply[1] = 0 end
 if not next_one and not rest then
   redis.call('HDEL', events, '')
 elseif #reply > 2 then

@@ -6,15 +6,18 @@
 --        keys (ms), "" or a position up to which it has brought all that there are,
 --        {position, key or "", event}...
 -- reply  {1 (it brings them) or 0 (another bus does), up to which position the group was given events, how
---        many wait for their key, how long the other bus may be silent from now on (ms)}
+--        many wait for their key, how long the other bus may be silent from now on (ms)}, and a fifth item, 1,
+--        if the bus must send no events until a later call replies without it
 --
 -- The state is a hash: at (that position), by (the bus: its channel), till (when another one may do it, in ms),
 -- heard (1: Redis knew then that the bus listens), and next (the channels of up to eight others, the latest
--- first: one of them hears of it when the bus ends).
+-- first: one of them hears of it when the bus ends). It has orphans while keys of a deleted stream are still
+-- to be freed.
 
--- with clock, line, listens
+-- with budget, clock, line, listens
 local stream, state, line = KEYS[1], KEYS[2], KEYS[3]
-local known, lease = redis.call('HMGET', state, 'at', 'by', 'till', 'heard', 'next'), tonumber(ARGV[2])
+local known = redis.call('HMGET', state, 'at', 'by', 'till', 'heard', 'next', 'orphans')
+local lease = tonumber(ARGV[2])
 local at, till = known[1] or redis.call('HGET', KEYS[4], 'last') or '0-0', tonumber(known[3] or 0)
 local left = till - now
 
@@ -56,16 +59,24 @@ for channel in string.gmatch(mine and lease == 0 and others or '', '%S+') do
   if type(heard) == 'number' and heard > 0 then break end
 end
 
--- The stream was deleted: no event is in hand that others wait for.
+-- The stream was deleted: no event is in hand that others wait for. If the budget does not cover all keys, the
+-- rest are freed when the stream is empty again.
+local orphans = known[6]
 if #ARGV == 4 and redis.call('XLEN', stream) == 0 then
   local from = '-'
   repeat
     local one = redis.call('ZRANGE', line, from, '+', 'BYLEX', 'LIMIT', 0, 1)[1]
-    if one then
-      free(stream, line, string.sub(one, 1, 16))
+    orphans = one and budget <= 0
+    if one and not orphans then
+      budget = budget - 1024 - free(stream, line, string.sub(one, 1, 16))
       from = '(' .. string.sub(one, 1, 16) .. ':'
     end
-  until not one
+  until not one or orphans
+  if orphans then
+    redis.call('HSET', state, 'orphans', 1)
+  elseif known[6] then
+    redis.call('HDEL', state, 'orphans')
+  end
 end
 
 redis.call('PEXPIRE', state, ARGV[3])
@@ -73,4 +84,4 @@ redis.call('PEXPIRE', line, ARGV[3])
 local waiting = redis.pcall('ZCARD', line)
 waiting = type(waiting) == 'number' and waiting or 0
 if waiting > 0 then waiting = math.max(0, waiting - redis.call('XLEN', stream)) end
-return {mine and lease > 0 and 1 or 0, at, waiting, mine and 0 or left}
+return {mine and lease > 0 and 1 or 0, at, waiting, mine and 0 or left, orphans and 1 or nil}

@@ -8,6 +8,7 @@
 -- Only a look at an entry tells whether it was given out before, so that number is of the first
 -- 1000 entries, or of those in the first MiB.
 
+-- with budget
 local key, length = KEYS[1], redis.call('XLEN', KEYS[1])
 local reply, in_hand, again, times = {length, 0, 0}, 0, 0, {}
 local consumers = redis.pcall('XINFO', 'CONSUMERS', key, 'evbus')
@@ -32,15 +33,14 @@ end
 for _, one in ipairs(redis.call('XPENDING', key, 'evbus', '-', '+', 1000)) do
   times[one[1]] = one[4]
 end
-local from, seen, bytes = '-', 0, 0
-repeat
-  local entries = redis.call('XRANGE', key, from, '+', 'COUNT', 8)
-  for _, entry in ipairs(entries) do
-    local id, fields = entry[1], entry[2]
-    if tonumber(fields[4] or 0) > 0 or (times[id] or 0) > 1 then again = again + 1 end
-    from, seen, bytes = '(' .. id, seen + 1, bytes + #fields[2]
-  end
-until #entries < 8 or seen >= 1000 or bytes >= 1048576
+local from = '-'
+for _ = 1, 1000 do
+  local entry = budget > 0 and redis.call('XRANGE', key, from, '+', 'COUNT', 1)[1]
+  if not entry then break end
+  local id, fields = entry[1], entry[2]
+  if tonumber(fields[4] or 0) > 0 or (times[id] or 0) > 1 then again = again + 1 end
+  from, budget = '(' .. id, budget - #fields[2]
+end
 
 -- Beside each event that waits for its key, `line` has one row for each key of the stream's entries.
 local waits = KEYS[2] and redis.pcall('ZCARD', KEYS[2])

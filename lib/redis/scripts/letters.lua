@@ -24,7 +24,7 @@ local function take(at, channel, event)
   reply[n + 1], reply[n + 2], reply[n + 3] = at, channel, ARGV[6] == 'brief' and group or event
 end
 
--- Large events may come: as many at once as are likely to fit.
+-- Large events may come: as many at once as are likely to fit, and no more than four.
 repeat
   page = math.min(page, most - seen)
   local entries = redis.call('XREVRANGE', KEYS[1], from, till, 'COUNT', page)
@@ -32,9 +32,10 @@ repeat
     local at, channel, event = entry[1], entry[2][2] or '', entry[2][4] or ''
     take(at, channel, event)
     reply[3], from, seen, spent = at, '(' .. at, seen + 1, spent + #event + 64
+    if spent >= room then break end
   end
-  if #entries < page then return reply end
-  page = math.max(1, math.min(16, math.floor((room - spent) * seen / spent)))
+  if #entries < page and spent < room then return reply end
+  page = math.max(1, math.min(4, math.floor((room - spent) * seen / spent)))
 until seen >= most or spent >= room
 reply[1] = 'more'
 return reply

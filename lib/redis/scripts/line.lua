@@ -1,6 +1,7 @@
 -- give(stream, line, key, event, number): the group of this stream gets an event. One with a key waits while
 -- the group has another one of that key.
--- free(stream, line, key): it has no such event any more, and gets the next one of the key.
+-- free(stream, line, key): it has no such event any more, and gets the next one of the key. Returns the bytes
+-- that it copied.
 --
 -- `line` is a sorted set whose members all have the score 0, and so stand in the order of their bytes: a key
 -- (16 digits) alone while the stream has an event of it; and the events that wait, each as its key, its number
@@ -23,4 +24,5 @@ local function free(stream, line, key)
   redis.call('ZADD', line, -1, next_one or key)
   redis.call('ZREMRANGEBYSCORE', line, -1, -1)
   if next_one then add(stream, key, string.sub(next_one, 33)) end
+  return #(next_one or '')
 end

@@ -5,7 +5,8 @@
 --          how    enum evb_group_back; or a name that says what there was no room for: "(>1048576)"
 --          times  how often it was given out, this time included
 --          idle   for how long it is to have been idle (ms) if it stays in hand
--- reply  how many were pending, and not given to another member since
+-- reply  how many were pending, and not given to another member since. Or -k: the byte budget was
+--        spent after the first k entries, and the rest have to be sent again
 --
 -- An entry goes to the next reader as a new entry. One that was given out alone, or that its member
 -- has no room for, stays in the list of those in hand, for a member that looks for such. It stands
@@ -15,6 +16,7 @@
 local n = 0
 
 for i = 1, #ARGV, 4 do
+  if budget <= 0 then return (1 - i) / 4 end
   local id, how, times = ARGV[i], ARGV[i + 1], tonumber(ARGV[i + 2])
   local held = redis.call('XPENDING', KEYS[1], 'evbus', id, id, 1)[1]
   if held and held[4] == times then

@@ -25,11 +25,13 @@ local function lost(at, last)
   for i = 1, #held + 1 do
     if i > page then return at end
     local till = held[i] and '(' .. held[i][1] or last
-    for _, entry in ipairs(redis.call('XRANGE', KEYS[1], at, till, 'COUNT', page)) do
+    while true do
+      local entry = redis.call('XRANGE', KEYS[1], at, till, 'COUNT', 1)[1]
+      if not entry then break end
       anew(entry, tried(entry, 0))
       n = n + 1
+      if n >= page or budget <= 0 then return at end
     end
-    if n >= page then return at end
     at = till
   end
 end

@@ -43,6 +43,7 @@ static struct evb_groups *join_many(int count, const char *const sizes[], int ki
     }
     ck_assert(run_until(base, has_looked, &count, suite_patience(20000)));
     evb_group_part_of(bus->partition)->groups->stopping = false;
+    evb_group_part_of(bus->partition)->groups->window = INT64_MAX;
     return evb_group_part_of(bus->partition)->groups;
 }
 

@@ -1,0 +1,172 @@
+/* test_script_bytes.c - one call of a script reads, copies and returns a bounded number of bytes,
+ * however many large events there are, and always gets past at least one. */
+#include "fixtures/script.h"
+
+enum { EVENTS = 12, SIZE = 600000, PER_CALL = 2 /* the second one exceeds 1 MiB */ };
+
+/* Runs `lua` for each i of the events, with a large text in `e`, and an id and a key for it. */
+static void for_each_event(const char *lua)
+{
+    char script[600];
+    snprintf(script, sizeof script,
+             "local e = string.rep('x', %d) for i = 1, %d do "
+             "local id, key = i .. '-1', string.format('%%016d', i) %s end return 1",
+             SIZE, EVENTS, lua);
+    ck_assert_msg(server_command(server, "EVAL %s 0", script) == 1, "%s", server_error());
+}
+
+/* The number of items in the script's reply, which is too long to be kept here. */
+static int reply_length(enum evb_script script, const char *keys, const char *args)
+{
+    struct evb_buf text;
+    evb_buf_init(&text);
+    evb_buf_printf(&text, "local publish, KEYS, ARGV = 'PUBLISH', {%s}, {%s}\n", keys, args);
+    evb_buf_printf(&text, "return #(function() %s end)()", evb_script_texts[script]);
+    long long length = server_command(server, "EVAL %s 0", text.data);
+    ck_assert_msg(length >= 0, "%s", server_error());
+    evb_buf_fini(&text);
+    return (int)length;
+}
+
+static int calls_of(const char *command)
+{
+    char name[40], *stats = server_text(server, "INFO commandstats");
+    snprintf(name, sizeof name, "cmdstat_%s:calls=", command);
+    const char *line = strstr(stats, name);
+    int calls = line ? atoi(line + strlen(name)) : 0;
+    free(stats);
+    return calls;
+}
+
+static int take_due(const char *args)
+{
+    return reply_length(EVB_SCRIPT_DUE, "'w', 'e', 't'", args) / 3;
+}
+
+static void schedule_all(void)
+{
+    for_each_event(
+        "redis.call('HSET', 'e', '', 1, id, 'c\\n' .. e) redis.call('ZADD', 'w', i, id)");
+}
+
+START_TEST(due_events)
+{
+    schedule_all();
+    for (int left = EVENTS; left > 0; left -= PER_CALL) {
+        ck_assert_int_eq(server_command(server, "ZCARD w"), left);
+        ck_assert_int_eq(take_due("'one', '256', '60000', '0'"), PER_CALL);
+    }
+    ck_assert_int_eq(take_due("'one', '256', '60000', '0'"), 0);
+}
+END_TEST
+
+/* Their lease is over, or their bus has died. */
+START_TEST(due_events_of_another_bus)
+{
+    static const char *const args[] = {"'two', '256', '0', '0'", "'two', '256', '60000', '1'"};
+    schedule_all();
+    while (take_due("'one', '256', '60000', '0'"))
+        continue;
+    ck_assert_int_eq(take_due(args[_i]), PER_CALL);
+}
+END_TEST
+
+static void deliver_all(void)
+{
+    server_command(server, "XGROUP CREATE g evbus 0 MKSTREAM");
+    for_each_event("redis.call('XADD', 'g', id, 'e', e, 'a', 0, 'd', 0, 'k', key) "
+                   "redis.call('XREADGROUP', 'GROUP', 'evbus', 'me', 'STREAMS', 'g', '>')");
+}
+
+static void fill_line(void)
+{
+    for_each_event("redis.call('ZADD', 'l', 0, key, 0, key .. key .. e)");
+}
+
+START_TEST(requeued_entries)
+{
+    deliver_all();
+    ck_assert_str_eq(run(EVB_SCRIPT_REQUEUE, "1", "g", "1-1", "1", "1", "0", "2-1", "1", "1", "0",
+                         "3-1", "1", "1", "0", NULL),
+                     "-2");
+    ck_assert_str_eq(run(EVB_SCRIPT_REQUEUE, "1", "g", "3-1", "1", "1", "0", NULL), "1");
+}
+END_TEST
+
+/* Each entry is read, and the next event of its key is copied. */
+START_TEST(acknowledged_entries_with_keys)
+{
+    deliver_all();
+    fill_line();
+    ck_assert_str_eq(run(EVB_SCRIPT_FREED, "2", "g", "l", "me", "1-1", "2-1", NULL), "-1");
+    ck_assert_str_eq(run(EVB_SCRIPT_FREED, "2", "g", "l", "me", "2-1", NULL), "1");
+}
+END_TEST
+
+START_TEST(entries_of_a_deleted_consumer)
+{
+    char from[64] = "";
+    deliver_all();
+    server_command(server, "XGROUP DELCONSUMER g evbus me");
+    for (int found = 0, moved; found < EVENTS; found += moved) {
+        run(EVB_SCRIPT_TAKEOVER, "1", "g", "60000", from, "other", "", "0", "1000", NULL);
+        ck_assert_int_eq(sscanf(story, "{%d %*d %60s", &moved, from), 2);
+        ck_assert_int_eq(moved, PER_CALL);
+    }
+}
+END_TEST
+
+/* The reply has a fifth item while the feed has to wait. */
+START_TEST(keys_of_a_deleted_stream)
+{
+    static const char keys[] = "'g', 'f', 'l', 't'", args[] = "'me', '9000', '60000', ''";
+    fill_line();
+    for (int freed = 0; freed < EVENTS; freed += PER_CALL) {
+        ck_assert_int_eq(reply_length(EVB_SCRIPT_FEED, keys, args), 5);
+        ck_assert_int_eq(server_command(server, "XLEN g"), PER_CALL);
+        ck_assert_int_eq(reply_length(EVB_SCRIPT_FEED, keys, args), 5);
+        for (int i = 1; i <= PER_CALL; i++) /* handled */
+            ck_assert_int_eq(server_command(server, "ZREM l %016d", freed + i), 1);
+        server_command(server, "XTRIM g MAXLEN 0");
+    }
+    ck_assert_int_eq(reply_length(EVB_SCRIPT_FEED, keys, args), 4);
+}
+END_TEST
+
+START_TEST(dead_letters_behind_small_events)
+{
+    for_each_event("redis.call('XADD', 's', id, 'c', 'a.dead', 'e', '\"dead.group\":\"g\"' .. e)");
+    server_command(server, "XADD s 99-1 c a e {}");
+    int length =
+        reply_length(EVB_SCRIPT_LETTERS, "'s', 'd'", "'+', '-', '1024', '1048576', '', 'whole'");
+    ck_assert_int_eq((length - 4) / 3, PER_CALL);
+}
+END_TEST
+
+/* Only the entries that it reads can be counted as redelivered. */
+START_TEST(group_statistics)
+{
+    server_command(server, "XGROUP CREATE g evbus 0 MKSTREAM");
+    for_each_event("redis.call('XADD', 'g', id, 'e', e, 'a', 1, 'd', 0)");
+    ck_assert_str_eq(run(EVB_SCRIPT_GROUP, "1", "g", "1000", NULL), "{12 0 2}");
+    ck_assert_int_eq(calls_of("xrange"), PER_CALL);
+}
+END_TEST
+
+int main(int argc, char **argv)
+{
+    Suite *suite = suite_create("redis script bytes");
+    TCase *tests = tcase_create("redis script bytes");
+    suite_add_tcase(suite, tests);
+    tcase_set_timeout(tests, suite_patience(60));
+    tcase_add_checked_fixture(tests, setup, teardown);
+    tcase_add_test(tests, due_events);
+    tcase_add_loop_test(tests, due_events_of_another_bus, 0, 2);
+    tcase_add_test(tests, requeued_entries);
+    tcase_add_test(tests, acknowledged_entries_with_keys);
+    tcase_add_test(tests, entries_of_a_deleted_consumer);
+    tcase_add_test(tests, keys_of_a_deleted_stream);
+    tcase_add_test(tests, dead_letters_behind_small_events);
+    tcase_add_test(tests, group_statistics);
+    return suite_run(suite, argc, argv);
+}
