@@ -244,7 +244,7 @@ bool evb_bus_connected(const struct evbus *bus)
 {
     bool decided = true;
     EVB_PARTITIONS(bus, part)
-        decided = decided && part->redis.subs.pending == 0;
+        decided = decided && evb_subs_are_answered(&part->redis.subs);
     return decided && evb_bus_is_ready(bus);
 }
 

@@ -309,6 +309,14 @@ static void find_address(const struct evbus *bus, char *address, char *sentinel,
     }
 }
 
+static bool is_redis_full(const struct evbus *bus)
+{
+    EVB_PARTITIONS(bus, part)
+        if (evb_partition_is_ready(part) && atomic_load(&part->redis.stream.full))
+            return true;
+    return false;
+}
+
 static void write_redis(struct evb_buf *out, const struct evbus *bus)
 {
     static const char *const verify[] = {"full", "ca", "none"};
@@ -324,6 +332,10 @@ static void write_redis(struct evb_buf *out, const struct evbus *bus)
         snprintf(latency_ms, sizeof latency_ms, "%lld.%03d", (long long)rtt_us / 1000,
                  (int)(rtt_us % 1000));
     int code = evb_fault_read((struct evb_fault *)&redis->fault, error, sizeof error);
+    if (connected && is_redis_full(bus)) {
+        code = EVBUS_EREMOTE;
+        snprintf(error, sizeof error, EVB_FULL_TEXT);
+    }
     evb_fault_read((struct evb_fault *)&redis->missing, missing, sizeof missing);
     struct member members[] = {
         {"connected", .json = truth(connected)},
@@ -384,12 +396,12 @@ int evbus_ready(const evbus *bus)
             !evb_config_number(bus->config, EVB_CFG_HEALTH_REQUIRE_REDIS));
 }
 
-static const char *status_name(int mode, bool ready)
+static const char *status_name(int mode, bool ready, bool full)
 {
-    return mode == EVBUS_MODE_CLOSED     ? "unhealthy"
-           : mode != EVBUS_MODE_DEGRADED ? "healthy"
-           : ready                       ? "degraded"
-                                         : "unhealthy";
+    return mode == EVBUS_MODE_CLOSED              ? "unhealthy"
+           : mode != EVBUS_MODE_DEGRADED && !full ? "healthy"
+           : ready                                ? "degraded"
+                                                  : "unhealthy";
 }
 
 enum { REDIS, HISTORY, SCOPES, OUTBOX, FEATURES, PARTS = FEATURES + EVB_PARTS_MOST };
@@ -428,7 +440,7 @@ char *evbus_health_json(const evbus *bus)
     write_parts(part, bus, local, remote);
     evb_buf_init(&out);
     struct member members[12 + EVB_PARTS_MOST] = {
-        {"status", .text = status_name(mode, ready)},
+        {"status", .text = status_name(mode, ready, is_redis_full(bus))},
         {"live", .json = truth(mode != EVBUS_MODE_CLOSED)},
         {"ready", .json = truth(ready)},
         {"mode", .text = evbus_mode_name(mode)},

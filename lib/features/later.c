@@ -149,6 +149,10 @@ static void ask(struct later_part *later)
     if (later->asked || later->refused || !evb_partition_is_ready(later->part) ||
         !evb_stream_is_on(&redis->stream) || redis->stream.set.role == EVB_ROLE_OBSERVER)
         return;
+    if (evb_stream_is_blocked(&redis->stream)) { /* they would pile up behind the refused ones */
+        evb_timer_within(&later->timer, AGAIN_MS);
+        return;
+    }
     later->asked =
         evb_asks_call(&redis->asks, EVB_SCRIPT_DUE, words, EVB_COUNT(words), on_due, later);
 }

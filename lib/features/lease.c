@@ -133,13 +133,18 @@ static void end_here(struct evb_lease *lease)
     evb_lease_tell_lost(lease, "", atomic_load(&lease->fence), true);
 }
 
-/* One that Redis does not bring its events to must not lead. */
+/* One that Redis does not bring its events to must not lead. If a full Redis refuses all
+ * subscriptions, the history brings them. */
 static bool may_lead(const struct evb_lease *lease)
 {
     EVB_LIST_EACH(&lease->members, node) {
         const evbus_sub *sub = evb_container(node, struct evb_lease_member, node)->sub;
         const struct evb_via *via = sub->entry->via;
         if (!(atomic_load(&sub->scope) & EVB_FROM_REDIS) || (via && via->wire == EVB_WIRE_LIVE))
+            return true;
+        const struct evb_redis *redis = via && via->part ? &via->part->redis : NULL;
+        if (redis && via->wire == EVB_WIRE_PENDING && redis->subs.starved &&
+            evb_stream_is_on(&redis->stream))
             return true;
     }
     return false;

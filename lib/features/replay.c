@@ -495,7 +495,9 @@ static void look_at_joined(struct evb_replay *replay)
 {
     const struct evb_redis *redis = &replay->part->redis;
     bool lost = evb_seen_is_lost(&replay->part->seen, EVB_SEEN_KEPT, evb_clock_mono_ms());
-    if (replay->link != redis->publisher.epoch) {
+    bool unheard = redis->subs.starved && /* nothing comes live: each fence may show more to read */
+                   evb_position_compare(redis->stream.facts.last, replay->cursor.at) > 0;
+    if (replay->link != redis->publisher.epoch || unheard) {
         look_after(replay);
         read_on(replay);
     } else if ((redis->recovery.proofs - replay->joined >= 2 && !lost) ||
@@ -530,7 +532,7 @@ static void look_at(struct evb_replay *replay)
     } else if (ready && replay->latest) {
         replay->phase = PHASE_LATEST;
         evb_last_start(replay->latest);
-    } else if (ready && evb_interest_is_live(via, replay->part)) {
+    } else if (ready && (evb_interest_is_live(via, replay->part) || redis->subs.starved)) {
         start(replay);
     }
 }

@@ -182,8 +182,8 @@ bool evb_group_own(const struct evb_group_wire *wire, const char *key, int64_t i
 
 bool evb_group_ring(const struct evb_group_wire *wire, evb_ask_fn fn, void *user)
 {
-    const char *words[] = {"XADD", wire->bell, "MAXLEN", "1", "*", "e", "", NULL};
-    return evb_asks_send(wire->asks, words, fn, user);
+    const char *words[] = {"1", wire->bell};
+    return evb_asks_call(wire->asks, EVB_SCRIPT_RING, words, EVB_COUNT(words), fn, user);
 }
 
 bool evb_group_unbell(const struct evb_group_wire *wire, evb_ask_fn fn, void *user)

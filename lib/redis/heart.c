@@ -61,7 +61,8 @@ void evb_heart_beat(struct evb_heart *heart, struct evb_asks *asks, struct evb_s
                     const struct evb_login *login)
 {
     evb_heart_probe(heart, asks, subs, login);
-    if (!heart->fence.no_inbox && asks->count < ASKS_MOST)
+    bool full = atomic_load(&heart->stream->full); /* a fence trims, and finds out when it ends */
+    if ((!heart->fence.no_inbox || full) && asks->count < ASKS_MOST)
         evb_heart_fence(heart, asks);
 }
 

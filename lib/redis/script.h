@@ -34,6 +34,7 @@ enum evb_script {
     EVB_SCRIPT_FEED,
     EVB_SCRIPT_FREED,
     EVB_SCRIPT_HELD,
+    EVB_SCRIPT_RING,
     EVB_SCRIPTS
 };
 

@@ -288,7 +288,7 @@ void evb_pair_maybe_ready(struct evb_redis *redis)
 {
     struct evb_fence *fence = &redis->heart.fence;
     if (evb_pair_state(redis) != EVB_REDIS_HANDSHAKE || redis->publisher_hello.left ||
-        redis->subscriber_hello.left || !redis->subs.link || redis->subs.pending ||
+        redis->subscriber_hello.left || !redis->subs.link || !evb_subs_are_answered(&redis->subs) ||
         !evb_shard_knows_cluster(redis))
         return;
     if (!evb_server_is(&redis->server, 6, 2))
@@ -328,6 +328,8 @@ void evb_pair_maybe_ready(struct evb_redis *redis)
 static void maybe_proven(struct evb_redis *redis)
 {
     const struct evb_fence *fence = &redis->heart.fence;
+    if (redis->subs.starved && fence->answered && redis->subs.pongs == redis->subs.pings)
+        evb_timer_stop(&redis->deadline); /* both have answered, and no fence can arrive */
     if (!fence->arrived || !fence->answered)
         return;
     evb_timer_stop(&redis->deadline);
@@ -346,7 +348,8 @@ static void await_answers(struct evb_redis *redis)
 /* On a shared connection one heartbeat speaks for all shards that have nothing to prove. */
 static bool rests(struct evb_redis *redis)
 {
-    bool busy = redis->busy || atomic_load(&redis->outbox.window.events) > 0;
+    bool busy = redis->busy || atomic_load(&redis->outbox.window.events) > 0 ||
+                atomic_load(&redis->stream.full);
     redis->busy = false;
     return redis->set.cluster && !busy && redis->heart.fence.arrived &&
            !evb_trunk_is_turn(&redis->publisher, redis->set.ping_interval_ms);
@@ -450,7 +453,13 @@ static void on_fence_reply(const struct evb_reply *reply, void *user)
         return;
     int rc = evb_heart_answered(&redis->heart, reply, why, sizeof why);
     const struct evb_fence *fence = &redis->heart.fence;
-    if (fence->with_history && !fence->put_off && !fence->anew && evb_stream_is_on(&redis->stream))
+    bool facts =
+        fence->with_history && !fence->put_off && !fence->anew && evb_stream_is_on(&redis->stream);
+    if (!fence->put_off)
+        evb_stream_set_full(&redis->stream, (facts && redis->stream.facts.full) ||
+                                                redis->subs.starved ||
+                                                evb_stream_is_blocked(&redis->stream));
+    if (facts)
         evb_recovery_facts(&redis->recovery);
     if (rc == 0 && fence->put_off && evb_pair_state(redis) == EVB_REDIS_HANDSHAKE) {
         rc = EVBUS_EAWAY; /* no heartbeat brings another one yet: a server that still loads, say */
@@ -606,6 +615,20 @@ static void on_message(struct evb_redis *redis, const struct evb_reply *channel,
         redis->hooks->message(channel, payload, NULL, redis->user);
 }
 
+/* Consumers must drain Redis without any subscription. No fence arrives, so what is published from
+ * now on counts as missed, and the next connection recovers it. */
+static void do_without_subscriptions(struct evb_redis *redis)
+{
+    struct evb_fence *fence = &redis->heart.fence;
+    fence->no_inbox = redis->grouped.deaf = true;
+    if (!fence->proven_us) {
+        fence->proven_us = evb_clock_us();
+        fence->proven_mono_us = evb_clock_mono_us();
+    }
+    evb_stream_set_full(&redis->stream, true);
+    maybe_proven(redis);
+}
+
 static void subscriber_reply(struct evb_link *link, const struct evb_reply *reply, void *user)
 {
     struct evb_redis *redis = user;
@@ -631,6 +654,8 @@ static void subscriber_reply(struct evb_link *link, const struct evb_reply *repl
         rc = evb_subs_reply(&redis->subs, reply, why, sizeof why);
         if (rc == EVBUS_EAWAY) /* before it is READY no heartbeat asks again */
             rc = evb_pair_state(redis) == EVB_REDIS_READY ? 0 : EVBUS_EREMOTE;
+        if (rc == 0 && redis->subs.starved)
+            do_without_subscriptions(redis);
     }
     if (rc != 0)
         lose_subscriber(redis, rc, why);

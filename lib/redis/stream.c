@@ -14,6 +14,7 @@
 #include <string.h>
 
 enum { DAY_MS = 86400000, READ_BYTES = 1 << 20, LETTERS_LOOK = 1024 };
+enum { BLOCKED_MS = 1000 }; /* refused events are sent again several times within this time */
 enum { GUEST_IDLE_MS = DAY_MS / 2 }; /* guest.lua takes a longer expiry for a service's */
 
 /* The last argument of fence.lua and read.lua; a service leaves it out. */
@@ -132,6 +133,21 @@ void evb_stream_lacks(struct evb_stream *stream, const char *error)
             "redis: no history: %s%s: what other processes miss during an outage cannot be "
             "recovered (history.enabled=no says that this is meant)",
             error, is_denied(error) ? " (the user needs what evbus_acl(7) lists)" : "");
+}
+
+void evb_stream_set_full(struct evb_stream *stream, bool full)
+{
+    if (atomic_exchange(&stream->full, full) == full)
+        return;
+    if (full)
+        evb_log(stream->log, EVBUS_LOG_WARNING, "redis: " EVB_FULL_TEXT);
+    else
+        evb_log(stream->log, EVBUS_LOG_INFO, "redis: Redis has free memory again");
+}
+
+bool evb_stream_is_blocked(const struct evb_stream *stream)
+{
+    return stream->oom_ms && evb_clock_mono_ms() - stream->oom_ms < BLOCKED_MS;
 }
 
 /* ---- words ---- */
@@ -326,11 +342,21 @@ static bool begins(const char *text, const char *prefix)
 }
 
 /* Before Redis 7.0 a script's error has its code in the middle: "user_script: 21: -OOM command". */
-bool evb_stream_passes(const char *error)
+static bool has_code(const char *error, const char *code)
 {
     const char *inner = strstr(error, ": -");
+    return begins(error, code) || (inner && begins(inner + 3, code));
+}
+
+bool evb_stream_is_oom(const char *error)
+{
+    return has_code(error, "OOM");
+}
+
+bool evb_stream_passes(const char *error)
+{
     for (size_t i = 0; i < EVB_COUNT(passing); i++)
-        if (begins(error, passing[i]) || (inner && begins(inner + 3, passing[i])))
+        if (has_code(error, passing[i]))
             return true;
     return false;
 }
@@ -341,6 +367,10 @@ bool evb_stream_refused(struct evb_stream *stream, const char *error)
     stream->alone = true; /* and with the text: NOSCRIPT asks for it */
     if (evb_script_is_unknown(error) || begins(error, "ORDER"))
         return true;
+    if (evb_stream_is_oom(error)) {
+        stream->oom_ms = evb_clock_mono_ms();
+        evb_stream_set_full(stream, true);
+    }
     if (evb_stream_passes(error))
         return false;
     stream->no_script = true;
@@ -372,11 +402,13 @@ static bool is_text(const struct evb_reply *reply)
     return reply->kind == EVB_REPLY_STRING || reply->kind == EVB_REPLY_STATUS;
 }
 
-/* {receivers or text, epoch, last, first or "", length, server's time, begun, gone} */
+/* {receivers or text, epoch, last, first or "", length, server's time, begun, gone, perhaps full} */
 static bool read_facts(struct evb_stream_facts *facts, const struct evb_reply *reply)
 {
     struct evb_reply **item = reply->item;
-    if (reply->kind != EVB_REPLY_ARRAY || reply->count != 8 ||
+    bool full = reply->kind == EVB_REPLY_ARRAY && reply->count == 9 &&
+                item[8]->kind == EVB_REPLY_INTEGER && item[8]->integer == 1;
+    if (reply->kind != EVB_REPLY_ARRAY || (reply->count != 8 && !full) ||
         (item[0]->kind != EVB_REPLY_INTEGER && !is_text(item[0])))
         return false;
     for (size_t i = 1; i < 8; i++)
@@ -386,6 +418,7 @@ static bool read_facts(struct evb_stream_facts *facts, const struct evb_reply *r
         return false;
     memset(facts, 0, sizeof *facts);
     memcpy(facts->epoch, item[1]->text, item[1]->length);
+    facts->full = full;
     facts->length = item[4]->integer;
     facts->server_ms = item[5]->integer;
     facts->begun = (uint64_t)item[6]->integer;

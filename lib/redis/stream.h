@@ -13,6 +13,12 @@
 #include "redis/fault.h"
 #include "redis/item.h"
 #include "redis/script.h"
+#include <stdatomic.h>
+
+/* The cause and the remedy, for the log and the health report. */
+#define EVB_FULL_TEXT                                                                              \
+    "Redis is out of memory (OOM) and refuses new events: raise maxmemory, run the consumers of "  \
+    "groups that have a backlog, or lower history.max.bytes or history.ttl"
 
 enum evb_stream_state {
     EVB_STREAM_OFF,   /* not wanted */
@@ -43,6 +49,7 @@ struct evb_stream_facts { /* what a fence tells, as of its place among all that 
     uint64_t begun; /* entries before the stream that is there; 0, too, if the server cannot tell */
     int64_t server_ms;
     int64_t asked_ms; /* monotonic: when it was asked; 0: not known */
+    bool full;        /* Redis was at maxmemory */
 };
 
 enum evb_stream_key {
@@ -69,6 +76,7 @@ struct evb_stream {
     int64_t idle_ms;             /* a key that nobody touches lives so long */
 
     _Atomic int state; /* EVB_STREAM_*; read by any thread */
+    atomic_bool full;  /* Redis is at maxmemory; read by any thread */
 
     /* loop only, of this connection */
     bool alone;        /* the next call must not be followed before its answer */
@@ -78,6 +86,7 @@ struct evb_stream {
     int undeclared;    /* calls in a row that lacked streams of groups */
     struct evb_stream_facts facts;
     int64_t asked_ms; /* monotonic: when the last fence was sent */
+    int64_t oom_ms;   /* monotonic: when a call was last refused at maxmemory; 0: never */
     bool told;        /* that it is lacking, in the log */
 };
 
@@ -94,6 +103,10 @@ void evb_stream_link_up(struct evb_stream *stream);   /* a new connection: all i
 void evb_stream_link_lost(struct evb_stream *stream); /* not known until the next one */
 /* The script cannot be run: from now on, on this connection, events are published alone. */
 void evb_stream_lacks(struct evb_stream *stream, const char *error);
+
+/* Records whether Redis is at maxmemory, and logs a change. */
+void evb_stream_set_full(struct evb_stream *stream, bool full);
+bool evb_stream_is_blocked(const struct evb_stream *stream); /* do its events wait for memory? */
 
 struct evb_keys {         /* further ones of a call */
     struct evb_buf words; /* owned: as words of the command */
@@ -138,6 +151,7 @@ bool evb_stream_waiting(struct evb_stream *stream, struct evb_asks *asks, const 
 /* Is it such a page: a head, and three texts for each entry? */
 enum { EVB_PAGE_HEAD = 4 };
 bool evb_stream_passes(const char *error); /* is it one that passes, as BUSY does? */
+bool evb_stream_is_oom(const char *error); /* is it the refusal at maxmemory? */
 bool evb_stream_is_page(const struct evb_reply *reply);
 
 #endif

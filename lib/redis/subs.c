@@ -219,6 +219,11 @@ int64_t evb_subs_matching(struct evb_subs *subs, const char *channel, size_t len
     return count.found;
 }
 
+bool evb_subs_are_answered(const struct evb_subs *subs)
+{
+    return subs->pending == 0 || subs->starved;
+}
+
 static void start_topic(const char *key, size_t length, void *value, void *user)
 {
     struct evb_subs *subs = user;
@@ -271,7 +276,7 @@ void evb_subs_reset(struct evb_subs *subs)
 {
     subs->link = NULL;
     subs->pings = subs->pongs = 0;
-    subs->put_off = false;
+    subs->put_off = subs->confirmed = subs->starved = false;
     subs->changes++;
     subs->pending = 0;
     clear_asks(subs);
@@ -350,7 +355,16 @@ int evb_subs_reply(struct evb_subs *subs, const struct evb_reply *reply, char *w
         return EVBUS_EPARSE;
     }
     bool refused = is_error && evb_acl_refuses(reply->text);
-    bool put_off = entry->kind == ASK_SUBSCRIBE && is_error && !strncmp(reply->text, "BUSY", 4);
+    bool subscribes = entry->kind == ASK_SUBSCRIBE;
+    bool oom = subscribes && is_error && !strncmp(reply->text, "OOM", 3);
+    bool put_off = oom || (subscribes && is_error && !strncmp(reply->text, "BUSY", 4));
+    if (subscribes && !is_error && subs->starved) {
+        snprintf(why, room,
+                 "Redis accepts subscriptions again: reconnecting to recover missed events");
+        return EVBUS_EREMOTE;
+    }
+    subs->confirmed = subs->confirmed || (subscribes && !is_error);
+    subs->starved = subs->starved || (oom && !subs->confirmed);
     bool broken = is_error && !refused && breaks(entry->kind, reply->text);
     if (broken)
         snprintf(why, room, "%s refused: %s", commands[entry->kind][0], reply->text);
@@ -374,7 +388,7 @@ int evb_subs_reply(struct evb_subs *subs, const struct evb_reply *reply, char *w
     if (put_off) {
         subs->put_off = true;
         forget_if_done(subs, topic);
-        return EVBUS_EAWAY;
+        return oom && subs->starved ? 0 : EVBUS_EAWAY;
     }
     if (topic)
         decide(subs, topic, refused ? reply->text : NULL);

@@ -29,6 +29,8 @@ struct evb_subs {
     uint64_t changes;                  /* counts what may change evb_subs_matching() */
     size_t pending;                    /* wanted and neither confirmed nor refused */
     bool put_off;                      /* some were refused for now, and are to be asked again */
+    bool confirmed;                    /* on this link Redis has confirmed a subscription */
+    bool starved;                      /* it has confirmed none, and refuses them at maxmemory */
     struct evb_link *link;             /* borrowed; NULL: not signed in */
     uint64_t pings, pongs;             /* on this link: asked, answered */
     void (*decided)(const struct evb_topic *topic, void *user); /* LIVE or REFUSED */
@@ -49,6 +51,8 @@ void evb_subs_remove(struct evb_subs *subs, const char *name, size_t length, boo
 /* How many of them Redis counts as receivers of what is published on this channel: the channel, and
  * each pattern that matches. Exact for a command between two moments with the same `changes`. */
 int64_t evb_subs_matching(struct evb_subs *subs, const char *channel, size_t length);
+/* Has Redis answered all that is wanted, or does it refuse all of it at maxmemory? */
+bool evb_subs_are_answered(const struct evb_subs *subs);
 void evb_subs_start(struct evb_subs *subs, struct evb_link *link); /* asks for all that is wanted */
 void evb_subs_again(struct evb_subs *subs); /* asks once more for what was refused */
 void evb_subs_reset(struct evb_subs *subs); /* the link is gone: all is open again */
@@ -57,7 +61,8 @@ int evb_subs_ping(struct evb_subs *subs);   /* and asks once more for what was r
  * server has. Fewer than there are end the connection. */
 void evb_subs_check(struct evb_subs *subs, const char *name);
 /* A reply that is no message. 0, or an error with a sentence: the connection cannot be trusted.
- * EVBUS_EAWAY: a subscription was refused for now, which may wait. */
+ * EVBUS_EAWAY: a subscription was refused for now, which may wait. The first one that is
+ * confirmed on a starved link is an error: only a new connection recovers what was missed. */
 int evb_subs_reply(struct evb_subs *subs, const struct evb_reply *reply, char *why, size_t room);
 
 #endif

@@ -49,15 +49,16 @@
 --          go by their position, which parts have behind a second colon
 
 local stream, state, mark, latest = KEYS[1], KEYS[2], KEYS[3], KEYS[4]
--- with newest, line, guest
+-- with newest, line, guest, oom
 local after, first, told = tonumber(ARGV[1]), tonumber(ARGV[2]), tonumber(ARGV[3])
 local base, more = 6 + 4 * ARGV[7], nil
 local count = (#ARGV - base - 1) / 2
-local keeps, events = count, count
+local keeps, events, settles = count, count, 0
 for i = 8, base + 1, 4 do
   more = more or {}
   more[tonumber(ARGV[i])] = i
   if ARGV[i + 1] == 'no' or string.find(ARGV[i + 1], '^@') then keeps = keeps - 1 end
+  if ARGV[i + 2] ~= '' and not string.find(ARGV[i + 1], '^@') then settles = settles + 1 end
   events = events + (tonumber(ARGV[i + 1]) or 1) - 1
 end
 
@@ -127,8 +128,16 @@ if not tonumber(mark_ms) then
 end
 
 -- The first write. With it a node's first call keeps the keys from living for ever if no fence
--- follows.
-redis.call('SET', mark, mark_of(done), 'PX', mark_ms)
+-- follows. At maxmemory dead letters and due events pass, for each replaces an entry. Any other call is
+-- refused, but still trims the history to its limits: that may be the only way to free memory.
+if settles == count then allow_oom(state) end
+local refusal = redis.pcall('SET', mark, mark_of(done), 'PX', mark_ms)
+local full = is_oom(refusal) and past[1]
+if refusal.err and not full then return refusal end
+if full then
+  allow_oom(state)
+  count, first, ms = 0, 0, string.match(last, '^%d+')
+end
 local reply, fresh, before, failed, spent = {ms, n}, {}, n, nil, nil
 if surplus and redis.call('XLEN', stream) == 0 and redis.pcall('XINFO', 'STREAM', stream).err then
   surplus = 0 -- the stream was deleted
@@ -301,14 +310,15 @@ local function trim(from, parts)
   end
 end
 
-if n > before or spent then
+if n > before or spent or full then
   for channel, id in pairs(fresh) do redis.pcall('HSET', latest, channel, id) end
   last = spent or string.format(shape, n)
   n = tonumber(string.match(last, '%d+$'))
   local most, due = tonumber(most_bytes), math.floor(n / 16) > math.floor(before / 16)
   local step = math.max(1, math.floor(most_events / 32))
-  if not counted or bytes >= most / 32 or
-      bundled and math.floor(n / step) > math.floor(before / step) then
+  local part_ends = not counted or bytes >= most / 32 or
+      bundled and math.floor(n / step) > math.floor(before / step)
+  if part_ends or full then
     local from = before_first()
     local parts, sum = parts_of(from)
     local text, much = string.format('%.0f:0', from), sum - most * 31 / 32 + 4096
@@ -320,8 +330,11 @@ if n > before or spent then
       text, much = string.format('%s %.0f:%.0f', text, number, size), much - size
       if part[4] ~= '' then text = text .. ':' .. part[4] end
     end
-    redis.pcall('HSET', state, 'parts', text)
-    bytes, due = 0, true
+    if part_ends then
+      redis.pcall('HSET', state, 'parts', text)
+      bytes = 0
+    end
+    due = true
     if bundled then trim(from, parts) end
   end
   if due and not bundled then
@@ -341,4 +354,4 @@ if n > before or spent then
     end
   end
 end
-return reply
+return full and refusal or reply

@@ -7,13 +7,14 @@
 --
 -- The field `length` names the `until` that it belongs to, for older processes renew without it.
 
--- with clock
+-- with clock, oom
 local key, owner, place, epoch = KEYS[1], ARGV[1], ARGV[2], ARGV[3]
 local function lease(holder, length)
   local ends = text(now + length)
   redis.call('HSET', key, 'owner', holder, 'until', ends, 'length', length .. ' ' .. ends)
 end
 
+allow_oom(key)
 local known = redis.call('HMGET', key, 'owner', 'until', 'length', 'place', 'epoch')
 local left = tonumber(known[2] or '0') - now
 if known[1] and known[1] ~= owner and left > 0 then

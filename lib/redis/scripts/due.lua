@@ -21,7 +21,9 @@ local clock = redis.call('TIME')
 local now = clock[1] * 1000 + math.floor(clock[2] / 1000)
 local reply, most, lease = {-1, 0}, tonumber(ARGV[2]), tonumber(ARGV[3])
 
--- with budget, listens
+-- with budget, listens, oom
+allow_oom(events)
+
 local function give(entries)
   for _, entry in ipairs(entries) do
     if entry and entry[2] then

@@ -14,12 +14,14 @@
 -- first: one of them hears of it when the bus ends). It has orphans while keys of a deleted stream are still
 -- to be freed.
 
--- with budget, clock, line, listens
+-- with budget, clock, line, listens, oom
 local stream, state, line = KEYS[1], KEYS[2], KEYS[3]
 local known = redis.call('HMGET', state, 'at', 'by', 'till', 'heard', 'next', 'orphans')
 local lease = tonumber(ARGV[2])
 local at, till = known[1] or redis.call('HGET', KEYS[4], 'last') or '0-0', tonumber(known[3] or 0)
 local left = till - now
+local full = is_oom(redis.pcall('HSETNX', state, 'at', at))
+if full then allow_oom(state) end
 
 local function parts(position)
   local ms, n = string.match(position, '^(%d+)%-(%d+)$')
@@ -84,4 +86,10 @@ redis.call('PEXPIRE', line, ARGV[3])
 local waiting = redis.pcall('ZCARD', line)
 waiting = type(waiting) == 'number' and waiting or 0
 if waiting > 0 then waiting = math.max(0, waiting - redis.call('XLEN', stream)) end
-return {mine and lease > 0 and 1 or 0, at, waiting, mine and 0 or left, orphans and 1 or nil}
+
+-- These events are copies of those in the history. A full Redis gets more only when the members have taken all.
+local pause = orphans
+if full and not pause then
+  pause = waiting + redis.call('XLEN', stream) > (redis.pcall('XPENDING', stream, 'evbus')[1] or 0)
+end
+return {mine and lease > 0 and 1 or 0, at, waiting, mine and 0 or left, pause and 1 or nil}

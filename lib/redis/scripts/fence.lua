@@ -4,13 +4,14 @@
 -- ARGV   channel, text, oldest age (ms), time to live of idle keys (ms), optional bus.role
 -- reply  {receivers or why it was refused, epoch, last position, first position or "", length or -1
 --        (no stream), server's time (ms), entries before this stream was made, position of the
---        newest entry that was trimmed: its time may be that of the entry behind it}
+--        newest entry that was trimmed: its time may be that of the entry behind it}, and a ninth
+--        item, 1, if Redis is at maxmemory
 --
 -- It also trims by age, keeps the keys alive, and forgets the latest of channels whose event is
 -- gone. For an observer it writes nothing, and the epoch is "" until another bus has set it.
 
 local stream, state, latest, note = KEYS[1], KEYS[2], KEYS[3], nil
--- with newest, oldest, guest
+-- with newest, oldest, guest, oom
 
 -- What is refused later goes unnoticed. Redis can tell beforehand since 7.0.
 for _, need in ipairs(redis.acl_check_cmd and {
@@ -34,7 +35,14 @@ local clock = redis.call('TIME')
 local now = clock[1] * 1000 + math.floor(clock[2] / 1000)
 local read_only, extend = ARGV[5] == 'observer', ARGV[5] == 'guest' and select(2, as_guest(ARGV[4]))
 local write = read_only and function() end or redis.pcall
-write('HSETNX', state, 'epoch', clock[1] .. '.' .. clock[2])
+
+-- HSETNX shows whether Redis is full. An observer calls it only where it changes nothing.
+local function set_epoch() return redis.pcall('HSETNX', state, 'epoch', clock[1] .. '.' .. clock[2]) end
+local full = (not read_only or redis.call('HGET', state, 'epoch')) and is_oom(set_epoch())
+if full and not read_only then
+  allow_oom(state)
+  set_epoch()
+end
 local known = redis.call('HMGET', state, 'epoch', 'last', 'gone', 'oldest', 'scan')
 local last, gone = newest(known[2]), known[3] or '0-0'
 if last ~= (known[2] or '0-0') then write('HSET', state, 'last', last) end
@@ -84,4 +92,4 @@ else
 end
 local heard = redis.pcall(publish, ARGV[1], ARGV[2])
 if type(heard) == 'table' then heard = heard.err end
-return {heard, known[1] or '', last, first, length, now, begun, gone}
+return {heard, known[1] or '', last, first, length, now, begun, gone, full and 1 or nil}

@@ -14,9 +14,10 @@
 -- caller knows replace it. The previous holder goes on then. Others that have heard of a holder
 -- wait (careful), for the holder's lease may still last.
 
--- with clock
+-- with clock, oom
 local lease, waiting, owner, mode = KEYS[1], KEYS[2], ARGV[1], ARGV[2]
 local ttl = tonumber(ARGV[3])
+allow_oom(lease)
 local known = redis.call('HMGET', lease, 'owner', 'until', 'fence', 'renewed')
 local holder, left = known[1], tonumber(known[2] or '0') - now
 local fence, ago = tonumber(known[3] or '0'), now - tonumber(known[4] or now)

@@ -16,6 +16,7 @@ if there and there ~= owner then
   local length = #there == 33 and string.match(there, '^%x+%-(%x%x%x%x%x%x)%x+$')
   length = length and tonumber(length, 16) or left
   if left > length then
+    redis.pcall('PEXPIRE', key, length) -- as below
     redis.call('SET', key, there, 'PX', length)
     left = length
   end
@@ -25,6 +26,7 @@ end
 if verb == 'release' then
   if there then redis.call('DEL', key) end
 else
+  redis.pcall('PEXPIRE', key, ms) -- lets SET run at maxmemory (oom.lua)
   redis.call('SET', key, verb == 'done' and 'done' or owner, 'PX', ms)
 end
 return {1, there or '', 0}

@@ -13,7 +13,7 @@
 -- count what is missing there. The same call may come twice, if its answer was lost.
 
 local settled, stream, state, note = KEYS[1], KEYS[2], KEYS[3], nil
--- with oldest, line
+-- with oldest, line, oom
 
 local before = redis.call('HGET', settled, ARGV[1])
 if before then return string.match(before, '%S+$') == ARGV[2] and 1 or 0 end
@@ -31,7 +31,8 @@ if event then
   if event == '' then return -2 end
 end
 
--- If a right or memory is missing, that shows here, before anything has happened.
+-- If a right is missing, that shows here, before anything has happened.
+allow_oom(settled)
 redis.call('HSET', settled, '', redis.call('HGET', settled, '') or '0')
 if event then
   give(KEYS[4], KEYS[6], ARGV[9], event, string.match(at, '%d+$') or 0)

@@ -44,6 +44,8 @@ for _, name in ipairs(redis.acl_check_cmd and {'GET', 'SET', 'HMGET', 'HSCAN'} o
   end
 end
 
+-- with oom
+allow_oom(registry)
 local clock = redis.call('TIME')
 local now = clock[1] * 1000 + math.floor(clock[2] / 1000)
 local all, there = {}, 0

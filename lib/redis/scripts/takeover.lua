@@ -28,6 +28,7 @@ local function lost(at, last)
     while true do
       local entry = redis.call('XRANGE', KEYS[1], at, till, 'COUNT', 1)[1]
       if not entry then break end
+      redis.call('XACK', KEYS[1], 'evbus', entry[1]) -- lets XADD run at maxmemory (oom.lua)
       anew(entry, tried(entry, 0))
       n = n + 1
       if n >= page or budget <= 0 then return at end

@@ -150,7 +150,7 @@ END_TEST
 
 static bool has_rung(void *times)
 {
-    return scripted_count(server, "XADD") >= *(int *)times;
+    return rings >= *(int *)times;
 }
 
 static const struct {
@@ -165,7 +165,7 @@ START_TEST(closes_while_it_reads)
 {
     int closed = 0, once = 1;
     join_queue(NULL, "group=g");
-    scripted_answer(server, "XADD", last_ones[_i].ring, 0);
+    answer_script(RING, last_ones[_i].ring, 0);
     scripted_answer(server, "XPENDING", last_ones[_i].pending, 1);
     ck_assert_int_eq(evbus_close_async(bus, -1, on_closed, &closed), 0);
     ck_assert(run_until(base, has_rung, &once, suite_patience(20000)));

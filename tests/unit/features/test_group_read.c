@@ -155,14 +155,13 @@ END_TEST
 
 static bool has_rung(void *times)
 {
-    return scripted_count(server, "XADD") >= *(int *)times;
+    return rings >= *(int *)times;
 }
 
 /* One that the command under way does not know of: it is woken once. */
-START_TEST(rings)
+START_TEST(rings_once)
 {
     static const char *const sizes[] = {"10"};
-    char want[200];
     int once = 1;
     struct evb_groups *all = join_many(3, sizes, 1);
     group_at(1)->looked = group_at(2)->looked = false;
@@ -176,11 +175,9 @@ START_TEST(rings)
     evb_group_go(all);
     go_round();
     ck_assert(run_until(base, has_rung, &once, suite_patience(20000)));
-    snprintf(want, sizeof want, "XADD evbus:group:{0}@%s MAXLEN 1 * e ", evbus_node(bus));
-    ck_assert_str_eq(scripted_last(server, "XADD"), want);
     ck_assert_str_eq(command(all), "t0 t1 t2 10 5000");
     ck_assert(!all->rung);
-    ck_assert_int_eq(scripted_count(server, "XADD"), 1);
+    ck_assert_int_eq(rings, 1);
 }
 END_TEST
 
@@ -206,7 +203,7 @@ START_TEST(stops_reading)
     group_at(1)->looked = true;
     ck_assert_str_eq(command(all), "t1 10 5000");
     ck_assert(evb_group_stop_reading(group_at(0)));
-    ck_assert_int_eq(scripted_count(server, "XADD"), 1);
+    ck_assert_int_eq(rings, 1);
 }
 END_TEST
 
@@ -450,7 +447,7 @@ int main(void)
     tcase_add_loop_test(all, no_more_than_there_is_room_for, 0, (int)EVB_COUNT(counts));
     tcase_add_test(all, only_those_that_may);
     tcase_add_test(all, in_turn);
-    tcase_add_test(all, rings);
+    tcase_add_test(all, rings_once);
     tcase_add_test(all, stops_reading);
     tcase_add_test(all, does_not_ring);
     tcase_add_test(all, bells_are_settled);

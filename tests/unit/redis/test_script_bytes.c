@@ -122,14 +122,15 @@ START_TEST(keys_of_a_deleted_stream)
     static const char keys[] = "'g', 'f', 'l', 't'", args[] = "'me', '9000', '60000', ''";
     fill_line();
     for (int freed = 0; freed < EVENTS; freed += PER_CALL) {
-        ck_assert_int_eq(reply_length(EVB_SCRIPT_FEED, keys, args), 5);
-        ck_assert_int_eq(server_command(server, "XLEN g"), PER_CALL);
-        ck_assert_int_eq(reply_length(EVB_SCRIPT_FEED, keys, args), 5);
+        for (int call = 0; call < 2; call++) { /* the second one finds the stream in use */
+            int length = reply_length(EVB_SCRIPT_FEED, keys, args);
+            ck_assert_int_eq(server_command(server, "XLEN g"), PER_CALL);
+            ck_assert_int_eq(length, freed + PER_CALL < EVENTS ? 5 : 4);
+        }
         for (int i = 1; i <= PER_CALL; i++) /* handled */
             ck_assert_int_eq(server_command(server, "ZREM l %016d", freed + i), 1);
         server_command(server, "XTRIM g MAXLEN 0");
     }
-    ck_assert_int_eq(reply_length(EVB_SCRIPT_FEED, keys, args), 4);
 }
 END_TEST
 

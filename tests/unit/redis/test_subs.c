@@ -357,6 +357,39 @@ START_TEST(pings_are_refused_for_now)
 }
 END_TEST
 
+/* Newer servers refuse SUBSCRIBE at maxmemory. The link stays up until one succeeds. */
+START_TEST(all_refused_at_maxmemory)
+{
+    scripted_answer(server, "SUBSCRIBE", "-OOM command not allowed\r\n", 2);
+    add("a", false);
+    come_up();
+    settle("");
+    ck_assert(subs.starved && evb_subs_are_answered(&subs));
+    evb_subs_ping(&subs);
+    settle("");
+    ck_assert_int_eq(last_rc, 0);
+    evb_subs_ping(&subs);
+    settle("down ");
+    ck_assert_ptr_nonnull(strstr(why, "reconnecting"));
+    come_up();
+    settle("+a ");
+    ck_assert(!subs.starved);
+}
+END_TEST
+
+/* EVBUS_EAWAY: a connection that is in use keeps its other subscriptions, and asks again. */
+START_TEST(one_refused_at_maxmemory)
+{
+    add("a", false);
+    come_up();
+    settle("+a ");
+    scripted_answer(server, "SUBSCRIBE", "-OOM command not allowed\r\n", 1);
+    add("b", false);
+    settle("down ");
+    ck_assert_int_eq(last_rc, EVBUS_EAWAY);
+}
+END_TEST
+
 /* A refusal is an answer: the connection lives on, and it is told what is missing. */
 START_TEST(rights_that_are_missing)
 {
@@ -506,6 +539,8 @@ int main(void)
     tcase_add_loop_test(tests, hostile_answers, 0, (int)EVB_COUNT(hostile));
     tcase_add_test(tests, pong_without_subscriptions);
     tcase_add_loop_test(tests, pings_are_refused_for_now, 0, 3);
+    tcase_add_test(tests, all_refused_at_maxmemory);
+    tcase_add_test(tests, one_refused_at_maxmemory);
     tcase_add_test(tests, matching);
     tcase_add_test(tests, rights_that_are_missing);
     tcase_add_loop_test(tests, refused_is_asked_for_again, 0, (int)EVB_COUNT(refusals));

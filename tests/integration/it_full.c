@@ -1,0 +1,332 @@
+/* it_full.c - a Redis at maxmemory with noeviction: consumers start and drain it with the ACL of
+ * the manual, publishers wait, and log and health name the cause. Newer servers also refuse
+ * SUBSCRIBE in this state; `make check-servers` covers them. */
+#include "base/list.h"
+#include "fixtures/acl.h"
+#include "harness/recorder.h"
+
+enum { EVENTS = 400, PADDING = 6000 };
+
+#define HISTORY "evbus:history:{0}"
+
+static struct recorder seen;
+
+static evbus *open_with(const char *key, const char *value)
+{
+    evbus_set_log(NULL, EVBUS_LOG_INFO, on_log, NULL);
+    return server_bus(server, "redis.username", "app", "redis.password", "secret",
+                      "redis.ping.interval", "100ms", "redis.ping.timeout", "30s",
+                      "reconnect.backoff", "10ms", "group.retry.delay", "1ms", key, value, NULL);
+}
+
+/* Redis 6.2 has no permissions for the subcommands of the manual's ACL. */
+static void start(void)
+{
+    server = server_start("maxmemory-policy noeviction");
+    if (server_command(server, manual_rules("app")) != 0)
+        set_user("app", "on >secret allkeys resetchannels &evbus:* +@all");
+    set_user("app", "&evbus:events:job.*");
+    recorder_init(&seen);
+}
+
+static void stop(void)
+{
+    bus_end(bus);
+    expect_nothing_denied();
+    server_free(server);
+    recorder_fini(&seen);
+}
+
+static long long used_memory(void)
+{
+    char *info = server_text(server, "INFO memory");
+    long long used = atoll(strstr(info, "used_memory:") + strlen("used_memory:"));
+    free(info);
+    return used;
+}
+
+/* 1: full whatever is freed; 0: no limit. */
+static void set_maxmemory(long long bytes)
+{
+    ck_assert_int_eq(server_command(server, "CONFIG SET maxmemory %lld", bytes), 0);
+}
+
+static void publish_backlog(const char *type, int count, int64_t delay_ms)
+{
+    evbus *publisher = open_with(NULL, NULL);
+    expect_connected(publisher, SOON);
+    for (int n = 1; n <= count; n++) {
+        evbus_event *event = event_numbered(type, 0, n, PADDING);
+        if (delay_ms)
+            ck_assert_int_eq(evbus_event_set_delay(event, delay_ms), 0);
+        ck_assert_int_gt(evbus_publish_event(publisher, event, 0), 0);
+        evbus_event_unref(event);
+    }
+    ck_assert_int_eq(evbus_flush(publisher, suite_patience(SOON)), 0);
+    bus_end(publisher);
+}
+
+/* The group, saved position or lease exists afterwards, and has no process. */
+static void register_consumer(const char *pattern, const char *options)
+{
+    evbus *first = open_with(NULL, NULL);
+    evbus_sub *sub = bus_subscribe(first, pattern, options, recorder_handle, &seen);
+    ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), 0);
+    bus_end(first);
+}
+
+static void expect_received(int count)
+{
+    for (struct wait w = wait_for(SOON); recorder_lost(&seen, 0, count) && wait_more(&w);)
+        continue;
+    ck_assert_msg(recorder_received(&seen) == count && !recorder_lost(&seen, 0, count),
+                  "%ld of %d events; log: %.1500s", recorder_received(&seen), count, logged.text);
+}
+
+static void expect_integer(const char *command, long long wanted)
+{
+    for (struct wait w = wait_for(SOON);
+         server_command(server, command) != wanted && wait_more(&w);)
+        continue;
+    ck_assert_int_eq(server_command(server, command), wanted);
+}
+
+static const struct {
+    const char *pattern, *options;
+    bool registered;
+} consumers[] = {
+    {"job.a", "group=g", true},
+    {"job.*", "group=g", true},
+    {"job.*", "group=g key=type", true},
+    {"job.a", "durable=d from=all", false},
+    {"job.a", "leader=l from=all", false},
+    {"job.a", "claim=c from=all", false},
+};
+
+START_TEST(consumer_starts_and_drains)
+{
+    if (consumers[_i].registered)
+        register_consumer(consumers[_i].pattern, consumers[_i].options);
+    publish_backlog("job.a", EVENTS, 0);
+    set_maxmemory(1);
+    bus = open_with(NULL, NULL);
+    bus_subscribe(bus, consumers[_i].pattern, consumers[_i].options, recorder_handle, &seen);
+    expect_connected(bus, SOON);
+    expect_received(EVENTS);
+    expect_last_error("\"status\":\"degraded\"");
+    set_maxmemory(0);
+    expect_last_error("\"status\":\"healthy\"");
+}
+END_TEST
+
+START_TEST(acknowledging_frees_memory)
+{
+    register_consumer("job.a", "group=g");
+    publish_backlog("job.a", EVENTS, 0);
+    set_maxmemory(used_memory() - EVENTS * PADDING / 4);
+    bus = open_with(NULL, NULL);
+    expect_logged("maxmemory");
+    bus_subscribe(bus, "job.a", "group=g", recorder_handle, &seen);
+    expect_received(EVENTS);
+    expect_last_error("\"status\":\"healthy\"");
+    expect_published("other", NULL);
+}
+END_TEST
+
+/* The read that blocks on the idle group has to be woken for each batch of the other one. */
+START_TEST(idle_group_does_not_delay_another)
+{
+    register_consumer("job.a", "group=g");
+    publish_backlog("job.a", EVENTS, 0);
+    set_maxmemory(1);
+    bus = open_with("redis.ping.interval", "10m");
+    evbus_sub *idle = bus_subscribe(bus, "idle", "group=g", recorder_handle, &seen);
+    ck_assert_int_eq(evbus_sub_wait(idle, suite_patience(SOON)), 0);
+    bus_subscribe(bus, "job.a", "group=g", recorder_handle, &seen);
+    expect_received(EVENTS);
+}
+END_TEST
+
+/* Otherwise the whole history would be copied into a Redis that has no room for it. */
+START_TEST(pattern_group_is_fed_as_it_drains)
+{
+    static const char length[] = "XLEN evbus:group:{0}:g:evbus:events:job.*";
+    evbus_event *event;
+    register_consumer("job.*", "group=g");
+    publish_backlog("job.a", EVENTS, 0);
+    set_maxmemory(1);
+    bus = open_with(NULL, NULL);
+    evbus_queue *queue = evbus_queue_open(bus, "size=1");
+    evbus_sub *sub = evbus_queue_subscribe(queue, "job.*", "group=g", 0);
+    ck_assert_int_eq(evbus_queue_next(queue, suite_patience(SOON), &event, NULL), 1);
+    expect_heartbeats(3);
+    ck_assert_int_le(server_command(server, length), 256);
+    set_maxmemory(0);
+    expect_integer(length, EVENTS);
+    evbus_event_unref(event);
+    evbus_unsubscribe(sub);
+    evbus_queue_free(queue);
+}
+END_TEST
+
+START_TEST(scheduled_events_are_published)
+{
+    enum { SOME = 300 };
+    publish_backlog("job.a", SOME, 3600000);
+    set_maxmemory(1);
+    bus = open_with(NULL, NULL);
+    bus_subscribe(bus, "job.a", "durable=d from=all", recorder_handle, &seen);
+    expect_connected(bus, SOON);
+    static const char make_due[] = "redis.call('DEL', 'none')\n"
+                                   "for i, id in ipairs(redis.call('ZRANGE', KEYS[1], 0, -1)) do\n"
+                                   "  redis.call('ZADD', KEYS[1], i, id)\n"
+                                   "end return 1";
+    ck_assert_int_eq(server_command(server, "EVAL %s 1 evbus:later:{0}", make_due), 1);
+    expect_received(SOME);
+    expect_integer("EXISTS evbus:later:{0}", 0);
+}
+END_TEST
+
+/* Behind a refused event they could not be published, and would pile up in the process. */
+START_TEST(blocked_publisher_leaves_scheduled_events)
+{
+    publish_backlog("job.a", 10, 3600000);
+    set_maxmemory(1);
+    bus = open_with(NULL, NULL);
+    expect_connected(bus, SOON);
+    bus_publish(bus, "other", "{}");
+    expect_logged("history refused");
+    static const char make_due[] = "redis.call('DEL', 'none')\n"
+                                   "return redis.call('ZADD', KEYS[1], 1, "
+                                   "redis.call('ZRANGE', KEYS[1], 0, 0)[1])";
+    ck_assert_int_eq(server_command(server, "EVAL %s 1 evbus:later:{0}", make_due), 0);
+    expect_heartbeats(14); /* every twelfth one looks for scheduled events */
+    ck_assert_int_eq(evbus_stat(bus, "outbox_events"), 1);
+    set_maxmemory(0);
+    expect_integer("XLEN " HISTORY, 2);
+}
+END_TEST
+
+static atomic_int failing;
+
+static int fail_or_record(evbus_sub *sub, evbus_event *event, void *user)
+{
+    return atomic_load(&failing) ? -1 : recorder_handle(sub, event, user);
+}
+
+START_TEST(dead_letters_are_written_and_settled)
+{
+    register_consumer("job.a", "group=g");
+    publish_backlog("job.a", 2, 0);
+    set_maxmemory(1);
+    atomic_store(&failing, 1);
+    bus = open_with(NULL, NULL);
+    bus_subscribe(bus, "job.a", "group=g retries=1", fail_or_record, &seen);
+    expect_stat(bus, "group_dead", 2, SOON);
+    atomic_store(&failing, 0);
+    int timeout_ms = suite_patience(SOON);
+    evbus_list *letters = evbus_history(bus, "type=job.a dead=yes", timeout_ms);
+    ck_assert_int_eq(evbus_list_count(letters), 2);
+    bool swapped = event_number(evbus_list_at(letters, 0)) != 1;
+    ck_assert_int_eq(evbus_dead_retry(bus, evbus_list_at(letters, swapped), timeout_ms), 1);
+    ck_assert_int_eq(evbus_dead_drop(bus, evbus_list_at(letters, !swapped), timeout_ms), 1);
+    evbus_list_free(letters);
+    expect_received(1);
+}
+END_TEST
+
+START_TEST(keys_can_be_claimed)
+{
+    set_maxmemory(1);
+    bus = open_with(NULL, NULL);
+    expect_connected(bus, SOON);
+    ck_assert_int_eq(evbus_claim(bus, "order-1", 60000, suite_patience(SOON)), 1);
+}
+END_TEST
+
+static const struct {
+    const char *key, *value;
+} limits[] = {{"history.max.bytes", "128KiB"}, {"history.max.events", "20"}, {"history.ttl", "1s"}};
+
+/* No append succeeds until the history has been trimmed. */
+START_TEST(lower_history_limit_frees_memory)
+{
+    publish_backlog("job.a", EVENTS, 0);
+    set_maxmemory(used_memory() - EVENTS * PADDING / 4);
+    bus = open_with(limits[_i].key, limits[_i].value);
+    expect_published("other", NULL);
+    ck_assert_int_lt(server_command(server, "XLEN " HISTORY), EVENTS);
+    expect_last_error("\"status\":\"healthy\"");
+}
+END_TEST
+
+static const char *const history_settings[] = {"yes", "no"};
+
+START_TEST(log_and_health_name_cause_and_remedy)
+{
+    register_consumer("job.a", "group=g");
+    publish_backlog("job.a", EVENTS, 0);
+    bus = open_with("history.enabled", history_settings[_i]);
+    expect_connected(bus, SOON);
+    expect_last_error("\"status\":\"healthy\"");
+    set_maxmemory(1);
+    bus_publish(bus, "job.a", "{}");
+    expect_logged("Redis is out of memory");
+    expect_logged("raise maxmemory");
+    expect_last_error("\"status\":\"degraded\"");
+    expect_last_error("\"last_error\":\"Redis is out of memory");
+    ck_assert_int_eq(evbus_ready(bus), 1);
+    expect_heartbeats(3);
+    ck_assert_int_eq(evbus_stat(bus, "acked"), 0);
+    ck_assert_int_eq(server_command(server, "XLEN " HISTORY), EVENTS); /* within its limits */
+    set_maxmemory(0);
+    expect_stat(bus, "acked", 1, SOON);
+    expect_logged("Redis has free memory again");
+    expect_last_error("\"status\":\"healthy\"");
+    expect_last_error("\"last_error\":null");
+    ck_assert_int_eq(evbus_stat(bus, "disconnects"), 0);
+}
+END_TEST
+
+/* One subscribes before Redis is full and one while it is, or both connect while it is. */
+START_TEST(subscriptions_miss_nothing)
+{
+    atomic_int early = 0;
+    set_maxmemory(_i);
+    bus = open_with(NULL, NULL);
+    bus_subscribe(bus, "job.a", NULL, handle_count, &early);
+    expect_connected(bus, SOON);
+    set_maxmemory(1);
+    evbus_sub *late = bus_subscribe(bus, "job.b", NULL, recorder_handle, &seen);
+    expect_heartbeats(2);
+    ck_assert_int_eq(evbus_stat(bus, "disconnects"), 0);
+    set_maxmemory(0);
+    publish_backlog("job.a", 5, 0);
+    expect_count(&early, 5, SOON);
+    ck_assert_int_eq(evbus_sub_wait(late, suite_patience(SOON)), 0);
+    publish_backlog("job.b", 5, 0);
+    expect_received(5);
+    ck_assert_int_eq(early, 5);
+}
+END_TEST
+
+int main(int argc, char **argv)
+{
+    Suite *suite = suite_create("full");
+    TCase *tests = tcase_create("full");
+    suite_add_tcase(suite, tests);
+    tcase_set_timeout(tests, suite_patience(60));
+    tcase_add_checked_fixture(tests, start, stop);
+    tcase_add_loop_test(tests, consumer_starts_and_drains, 0, (int)EVB_COUNT(consumers));
+    tcase_add_test(tests, acknowledging_frees_memory);
+    tcase_add_test(tests, idle_group_does_not_delay_another);
+    tcase_add_test(tests, pattern_group_is_fed_as_it_drains);
+    tcase_add_test(tests, scheduled_events_are_published);
+    tcase_add_test(tests, blocked_publisher_leaves_scheduled_events);
+    tcase_add_test(tests, dead_letters_are_written_and_settled);
+    tcase_add_test(tests, keys_can_be_claimed);
+    tcase_add_loop_test(tests, lower_history_limit_frees_memory, 0, (int)EVB_COUNT(limits));
+    tcase_add_loop_test(tests, log_and_health_name_cause_and_remedy, 0, 2);
+    tcase_add_loop_test(tests, subscriptions_miss_nothing, 0, 2);
+    return suite_run(suite, argc, argv);
+}
