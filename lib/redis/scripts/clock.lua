@@ -4,7 +4,8 @@
 
 for _, name in ipairs(redis.acl_check_cmd and
     {'TIME', 'HGET', 'HMGET', 'HSET', 'HDEL', 'PEXPIRE'} or {}) do
-  local checked, why = pcall(redis.acl_check_cmd, name)
+  -- Valkey 9.1.0 crashes if it has to check a key that is not there.
+  local checked, why = pcall(redis.acl_check_cmd, name, KEYS[1])
   if not checked and string.find(tostring(why), 'Invalid command') then
     return redis.error_reply('ERR the server has no ' .. name)
   end

@@ -38,7 +38,7 @@ end
 
 -- Publishers reach the group by a script that needs these.
 for _, name in ipairs(redis.acl_check_cmd and {'GET', 'SET', 'HMGET', 'HSCAN'} or {}) do
-  local checked, why = pcall(redis.acl_check_cmd, name)
+  local checked, why = pcall(redis.acl_check_cmd, name, registry) -- with a key: see clock.lua
   if not checked and string.find(tostring(why), 'Invalid command') then
     return redis.error_reply('ERR the server has no ' .. name)
   end
