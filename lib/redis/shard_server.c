@@ -89,6 +89,8 @@ static void on_cluster(const struct evb_reply *reply, void *user)
     evb_pair_maybe_ready(redis);
 }
 
+static void ask_partitions(struct evb_redis *redis, bool read_only);
+
 /* With cluster.nodes: how many partitions the events are divided among stands with each of them. */
 static void on_partitions(const struct evb_reply *reply, void *user)
 {
@@ -96,6 +98,10 @@ static void on_partitions(const struct evb_reply *reply, void *user)
     char why[200];
     if (!reply)
         return;
+    if (reply->kind == EVB_REPLY_ERROR && evb_stream_is_oom(reply->text)) {
+        ask_partitions(redis, true); /* a later connection writes it if it is missing */
+        return;
+    }
     bool same = reply->kind == EVB_REPLY_NIL ||
                 (reply->kind == EVB_REPLY_STRING && atoi(reply->text) == EVB_RIDERS);
     if (same) {
@@ -110,14 +116,14 @@ static void on_partitions(const struct evb_reply *reply, void *user)
     evb_pair_lose(redis, error ? EVBUS_EAWAY : EVBUS_ENOTSUP, why);
 }
 
-static void ask_partitions(struct evb_redis *redis)
+static void ask_partitions(struct evb_redis *redis, bool read_only)
 {
     struct evb_buf key;
     evb_buf_init(&key);
     evb_buf_printf(&key, "%s:partitions", redis->stream.keys[EVB_KEY_STREAM]);
     const char *claim[] = {"SET", key.data, EVB_NUMBER(EVB_RIDERS), "NX", "GET", NULL};
     const char *look[] = {"GET", key.data, NULL}; /* only a service leaves a permanent key */
-    const char **words = redis->stream.set.role == EVB_ROLE_SERVICE ? claim : look;
+    const char **words = redis->stream.set.role == EVB_ROLE_SERVICE && !read_only ? claim : look;
     redis->cluster = EVB_CLUSTER_ASKED;
     if (key.failed)
         redis->publisher.gate.error = evb_gate_no_memory;
@@ -131,7 +137,7 @@ bool evb_shard_knows_cluster(struct evb_redis *redis)
 {
     static const char *const words[] = {"CLUSTER", "INFO", NULL};
     if (redis->cluster == EVB_CLUSTER_NONE && redis->set.cluster)
-        ask_partitions(redis);
+        ask_partitions(redis, false);
     if (redis->cluster == EVB_CLUSTER_NONE && strcmp(redis->server.mode, "cluster") != 0)
         return true;
     if (redis->cluster == EVB_CLUSTER_NONE) {

@@ -3,6 +3,7 @@
  * SUBSCRIBE in this state; `make check-servers` covers them. */
 #include "base/list.h"
 #include "fixtures/acl.h"
+#include "harness/cluster.h"
 #include "harness/recorder.h"
 
 enum { EVENTS = 400, PADDING = 6000 };
@@ -310,6 +311,40 @@ START_TEST(subscriptions_miss_nothing)
 }
 END_TEST
 
+static void set_cluster_maxmemory(const struct cluster *cluster, int bytes)
+{
+    for (int i = 0; i < cluster->nodes; i++)
+        ck_assert_int_eq(server_command(cluster->node[i], "CONFIG SET maxmemory %d", bytes), 0);
+}
+
+START_TEST(member_drains_a_cluster)
+{
+    struct cluster cluster;
+    cluster_start(&cluster, 3, false);
+    evbus_set_log(NULL, EVBUS_LOG_INFO, on_log, NULL);
+    bus = bus_with("redis.url", cluster.url, NULL);
+    evbus_sub *sub = bus_subscribe(bus, "job.a", "group=g", recorder_handle, &seen);
+    ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), 0);
+    bus_end(bus);
+    bus = bus_with("redis.url", cluster.url, NULL);
+    expect_connected(bus, SOON);
+    for (int n = 1; n <= EVENTS; n++)
+        ck_assert_int_gt(publish_numbered(bus, "job.a", 0, n), 0);
+    ck_assert_int_eq(evbus_flush(bus, suite_patience(SOON)), 0);
+    bus_end(bus);
+
+    set_cluster_maxmemory(&cluster, 1);
+    bus = bus_with("redis.url", cluster.url, "redis.ping.interval", "100ms", NULL);
+    bus_subscribe(bus, "job.a", "group=g", recorder_handle, &seen);
+    expect_received(EVENTS);
+    expect_last_error("Redis is out of memory");
+    set_cluster_maxmemory(&cluster, 0);
+    expect_last_error("\"status\":\"healthy\"");
+    expect_published("job.b", NULL);
+    cluster_free(&cluster);
+}
+END_TEST
+
 int main(int argc, char **argv)
 {
     Suite *suite = suite_create("full");
@@ -328,5 +363,11 @@ int main(int argc, char **argv)
     tcase_add_loop_test(tests, lower_history_limit_frees_memory, 0, (int)EVB_COUNT(limits));
     tcase_add_loop_test(tests, log_and_health_name_cause_and_remedy, 0, 2);
     tcase_add_loop_test(tests, subscriptions_miss_nothing, 0, 2);
+
+    tests = tcase_create("cluster");
+    suite_add_tcase(suite, tests);
+    tcase_set_timeout(tests, suite_patience(60));
+    tcase_add_checked_fixture(tests, start, stop);
+    tcase_add_test(tests, member_drains_a_cluster);
     return suite_run(suite, argc, argv);
 }

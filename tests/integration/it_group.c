@@ -415,11 +415,8 @@ START_TEST(large_ones_wait)
     expect_drained();
     ck_assert_int_eq(recorder_received(&done), COUNT); /* in any order */
     ck_assert_int_eq(done.doubled, 0);
-    ck_assert_int_ge(evbus_stat(bus, "protocol_errors"), 1); /* the first answer, of them all */
-    if (!suite_sanitized()) { /* a slow build's link may break once more, amid the second */
-        ck_assert_int_eq(evbus_stat(bus, "protocol_errors"), 1);
-        ck_assert_int_eq(evbus_stat(bus, "group_redeliveries"), 0); /* nobody saw them before */
-    }
+    ck_assert_int_eq(evbus_stat(bus, "protocol_errors"), 0);
+    ck_assert_int_eq(evbus_stat(bus, "group_redeliveries"), 0);
     recorder_fini(&done);
     end();
 }

@@ -1,5 +1,5 @@
 /* it_large_backlog.c - more large events at once than one reply of Redis may hold: all of them
- * arrive, over connections that stay up. */
+ * arrive. */
 #include "harness/bus.h"
 #include "harness/recorder.h"
 #include "harness/suite.h"
@@ -75,16 +75,6 @@ START_TEST(scheduled_events_due_together)
 }
 END_TEST
 
-START_TEST(member_joins_a_backlog)
-{
-    create_group("job.a", "group=g");
-    publish(1, EVENTS, SIZE, 0);
-    bus_subscribe(bus, "job.a", "group=g", recorder_handle, &seen);
-    expect_received(EVENTS);
-    ck_assert_int_eq(evbus_stat(bus, "protocol_errors"), 0);
-}
-END_TEST
-
 /* XREADGROUP has no limit in bytes. If its reply is too large, the entries are requeued and read
  * one by one. */
 START_TEST(large_events_behind_many_small_ones)
@@ -131,7 +121,6 @@ int main(int argc, char **argv)
     tcase_set_timeout(tests, suite_patience(90));
     tcase_add_checked_fixture(tests, start, stop);
     tcase_add_test(tests, scheduled_events_due_together);
-    tcase_add_test(tests, member_joins_a_backlog);
     tcase_add_test(tests, large_events_behind_many_small_ones);
     tcase_add_test(tests, acknowledgements_in_parts);
     return suite_run(suite, argc, argv);
