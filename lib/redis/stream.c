@@ -402,7 +402,7 @@ static bool is_text(const struct evb_reply *reply)
     return reply->kind == EVB_REPLY_STRING || reply->kind == EVB_REPLY_STATUS;
 }
 
-/* {receivers or text, epoch, last, first or "", length, server's time, begun, gone, perhaps full} */
+/* {receivers or text, epoch, last, first or "", length, server's time, begun, gone[, full]} */
 static bool read_facts(struct evb_stream_facts *facts, const struct evb_reply *reply)
 {
     struct evb_reply **item = reply->item;

@@ -289,6 +289,17 @@ START_TEST(log_and_health_name_cause_and_remedy)
 }
 END_TEST
 
+/* As `evbus health` connects. */
+START_TEST(observer_reports_it)
+{
+    publish_backlog("job.a", 1, 0);
+    set_maxmemory(1);
+    bus = open_with("bus.role", "observer");
+    expect_connected(bus, SOON);
+    ck_assert(is_in_health((void *)(uintptr_t) "Redis is out of memory"));
+}
+END_TEST
+
 /* One subscribes before Redis is full and one while it is, or both connect while it is. */
 START_TEST(subscriptions_miss_nothing)
 {
@@ -362,6 +373,7 @@ int main(int argc, char **argv)
     tcase_add_test(tests, keys_can_be_claimed);
     tcase_add_loop_test(tests, lower_history_limit_frees_memory, 0, (int)EVB_COUNT(limits));
     tcase_add_loop_test(tests, log_and_health_name_cause_and_remedy, 0, 2);
+    tcase_add_test(tests, observer_reports_it);
     tcase_add_loop_test(tests, subscriptions_miss_nothing, 0, 2);
 
     tests = tcase_create("cluster");
