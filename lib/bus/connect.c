@@ -2,6 +2,7 @@
 #include "base/alloc.h"
 #include "base/err.h"
 #include "base/wait.h"
+#include "bus/feature.h"
 #include "bus/interest.h"
 #include "bus/waiter.h"
 
@@ -42,6 +43,19 @@ static int wait_for_channels(struct evbus *bus, int timeout_ms)
                     why);
 }
 
+/* Unlike evbus_sub_wait() this does not wait for the channel: a full Redis may put that off, and
+ * the subscription reads the history meanwhile. */
+static int wait_for_features(evbus_sub *sub, int64_t deadline_ms)
+{
+    int rc = 0;
+    if (atomic_load(&sub->state) != EVB_SUB_LIVE ||
+        (sub->scope & EVB_FROM_REDIS && evb_entry_wait(sub->entry, 0) == EVB_WIRE_REFUSED))
+        return 0;
+    EVB_FEATURES(wait, feature)
+        rc = rc ? rc : feature->wait(sub, evb_time_left_ms(deadline_ms));
+    return rc;
+}
+
 /* Groups, durable subscriptions and leaders get the events that are published after Redis has
  * stored where they begin. One that Redis refuses is decided, as a refused channel is. */
 static int wait_for_stored(struct evbus *bus, int64_t deadline_ms)
@@ -51,7 +65,7 @@ static int wait_for_stored(struct evbus *bus, int64_t deadline_ms)
     int rc = subs ? 0 : evb_fail_memory();
     for (size_t i = 0; i < count; i++) {
         if (rc == 0 && subs[i]->source != EVB_SOURCE_BUS &&
-            evbus_sub_wait(subs[i], evb_time_left_ms(deadline_ms)) == EVBUS_ETIMEDOUT)
+            wait_for_features(subs[i], deadline_ms) == EVBUS_ETIMEDOUT)
             rc = EVBUS_ETIMEDOUT;
         evb_sub_unref(subs[i]);
     }

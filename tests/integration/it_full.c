@@ -376,7 +376,7 @@ int main(int argc, char **argv)
     tcase_add_test(tests, observer_reports_it);
     tcase_add_loop_test(tests, subscriptions_miss_nothing, 0, 2);
 
-    tests = tcase_create("cluster");
+    tests = tcase_create("member_drains_a_cluster");
     suite_add_tcase(suite, tests);
     tcase_set_timeout(tests, suite_patience(60));
     tcase_add_checked_fixture(tests, start, stop);
