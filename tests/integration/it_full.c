@@ -12,11 +12,15 @@ enum { EVENTS = 400, PADDING = 6000 };
 
 static struct recorder seen;
 
+/* A heartbeat behind many pending commands has no fence, and the next one follows only after the
+ * timeout, which must therefore be well below SOON. */
 static evbus *open_with(const char *key, const char *value)
 {
+    char timeout[16];
+    snprintf(timeout, sizeof timeout, "%dms", suite_patience(SOON / 4));
     evbus_set_log(NULL, EVBUS_LOG_INFO, on_log, NULL);
     return server_bus(server, "redis.username", "app", "redis.password", "secret",
-                      "redis.ping.interval", "100ms", "redis.ping.timeout", "30s",
+                      "redis.ping.interval", "100ms", "redis.ping.timeout", timeout,
                       "reconnect.backoff", "10ms", "group.retry.delay", "1ms", key, value, NULL);
 }
 
