@@ -6,18 +6,25 @@ SRC := $(addprefix lib/base/, ascii.c err.c alloc.c pool.c clock.c fork.c ending
 	$(addprefix lib/event/, match.c position.c event.c codec_scan.c codec_cloud.c codec_write.c codec_own.c codec.c bundle.c seen.c) \
 	$(addprefix lib/config/, acl.c option.c moment.c encoding.c url.c hosts.c config.c form.c config_load.c) \
 	$(addprefix lib/local/, fifo.c accumulator.c recent.c lanes.c tally.c sub.c queue.c shapes.c snapshot.c registry.c) \
-	$(addprefix lib/redis/, resp.c intake.c tls.c socket.c link.c dns.c hello.c fault.c slot.c trunk.c cluster.c \
-		sentinel_link.c sentinel.c target.c subs.c script.c asks.c item.c window.c account.c tail.c \
-		ring_record.c ring_file.c ring_scan.c ring.c ring_open.c spool.c outbox.c \
-		stream.c key_lease.c name_lease.c group_index.c cursor.c reader.c recovery.c heart.c shard.c \
-		shard_pump.c shard_server.c group_stream.c blocking.c) \
+	$(addprefix lib/redis/conn/, resp.c intake.c tls.c socket.c link.c dns.c hello.c fault.c subs.c script.c asks.c) \
+	$(addprefix lib/redis/topology/, slot.c trunk.c cluster.c sentinel_link.c sentinel.c target.c) \
+	$(addprefix lib/redis/outbox/, item.c window.c account.c tail.c ring_record.c ring_file.c ring_scan.c ring.c \
+		ring_open.c spool.c outbox.c) \
+	$(addprefix lib/redis/history/, stream.c cursor.c reader.c recovery.c) \
+	$(addprefix lib/redis/, group_index.c heart.c shard.c shard_pump.c shard_server.c) \
 	$(addprefix lib/bus/, partition.c bus.c waiter.c sub_options.c feature.c interest.c deliver.c publish.c receive.c recover.c tell.c \
 		subscribe.c report.c metrics_text.c connect.c flush.c close.c restore.c open.c default.c) \
-	$(addprefix lib/features/, features.c poll.c claim_event.c claim_key.c claim.c batch_join.c batch.c durable.c lease.c leader.c \
-		replay_last.c replay.c request.c reply.c query.c history.c history_redis.c group_hand.c group_read.c group.c \
-		http_server.c http.c)
+	$(addprefix lib/features/, features.c poll.c) \
+	$(addprefix lib/features/claim/, key_lease.c claim_event.c claim_key.c claim.c) \
+	$(addprefix lib/features/batch/, batch_join.c batch.c) \
+	$(addprefix lib/features/replay/, name_lease.c durable.c lease.c leader.c replay_last.c replay.c) \
+	$(addprefix lib/features/request/, request.c reply.c) \
+	$(addprefix lib/features/query/, query.c history.c history_redis.c) \
+	$(addprefix lib/features/group/, group_stream.c blocking.c group_hand.c group_read.c group.c group_feed.c) \
+	$(addprefix lib/features/admin/, admin.c admin_dead.c admin_groups.c) \
+	$(addprefix lib/features/, http_server.c http.c)
 # A new feature needs no row above unless another one uses it.
-SRC += $(filter-out $(SRC),$(wildcard lib/features/*.c))
+SRC += $(filter-out $(SRC),$(wildcard lib/features/*.c lib/features/*/*.c))
 
 # A short line a file, none with make -s; V=1 shows the commands.
 say = $(if $V,,@$(if $(findstring s,$(firstword -$(MAKEFLAGS))),,printf '  %-4s %s\n' $1 '$(or $2,$@)'; ))
@@ -72,7 +79,7 @@ LIB_LINK := $(LINK) -Wl,-z,defs -Wl,-z,nodelete -shared -Wl,-soname,$(SONAME) \
 PROGRAM_LINK := $(LINK) -pie
 
 OBJ := $(SRC:%.c=$(B)/%.o) $(B)/gen/scripts.o
-UNIT_SRC := $(wildcard tests/unit/*/test_*.c)
+UNIT_SRC := $(wildcard tests/unit/*/test_*.c tests/unit/*/*/test_*.c)
 INTEGRATION_SRC := $(wildcard tests/integration/it_*.c)
 UNIT := $(notdir $(UNIT_SRC:.c=))
 INTEGRATION := $(notdir $(INTEGRATION_SRC:.c=))
@@ -152,9 +159,9 @@ $(B)/lib/%.o: lib/%.c Makefile | $(B)/deps.ok
 	$(call say,CC,$<)$(CC) $(LIB_CFLAGS) -MMD -MP -c $< -o $@
 
 # The scripts that run in Redis become one C file.
-$(B)/gen/scripts.c: lib/redis/scripts/embed.awk lib/redis/script.h $(wildcard lib/redis/scripts/*.lua) Makefile
+$(B)/gen/scripts.c: lib/redis/scripts/embed.awk lib/redis/conn/script.h $(wildcard lib/redis/scripts/*.lua) Makefile
 	@mkdir -p $(@D)
-	$(call say,GEN)awk -f $< lib/redis/script.h >$@
+	$(call say,GEN)awk -f $< lib/redis/conn/script.h >$@
 
 $(B)/gen/scripts.o $(B)/gen/scripts_declared.o: %.o: %.c | $(B)/deps.ok
 	$(call say,CC,$<)$(CC) $(LIB_CFLAGS) -MMD -MP -c $< -o $@
@@ -309,7 +316,7 @@ DECLARED := test_script test_script_trim test_script_letters it_group it_dead it
 	it_missing it_replay_last
 $(DECLARED:%=$(B)/%): $(B)/gen/scripts_declared.o
 $(B)/gen/scripts_declared.c: tests/harness/declared.lua $(B)/gen/scripts.c
-	$(call say,GEN)awk -v first=$< -f lib/redis/scripts/embed.awk lib/redis/script.h >$@
+	$(call say,GEN)awk -v first=$< -f lib/redis/scripts/embed.awk lib/redis/conn/script.h >$@
 
 TESTS := $(INTEGRATION) $(UNIT)
 
@@ -381,4 +388,4 @@ include tests/packaging/packaging.mk
 clean:
 	rm -rf $(B)
 
--include $(OBJ:.o=.d) $(wildcard $(B)/gen/*.d $(B)/tests/*/*.d $(B)/tests/*/*/*.d $(B)/examples/*.d $(B)/examples/*/*.d)
+-include $(OBJ:.o=.d) $(wildcard $(B)/gen/*.d $(foreach depth,* */* */*/* */*/*/*,$(B)/tests/$(depth).d $(B)/examples/$(depth).d))

@@ -13,12 +13,12 @@ math(EXPR minor 0x${CMAKE_MATCH_2})
 math(EXPR patch 0x${CMAKE_MATCH_3})
 
 # All of lib/ but testing/ is SRC of the Makefile: `make check-structure` compares them.
-file(GLOB sources CONFIGURE_DEPENDS ${top}/lib/*/*.c)
+file(GLOB_RECURSE sources CONFIGURE_DEPENDS ${top}/lib/*.c)
 list(FILTER sources EXCLUDE REGEX /lib/testing/)
 file(GLOB scripts CONFIGURE_DEPENDS ${top}/lib/redis/scripts/*)
 set(embedded ${CMAKE_CURRENT_BINARY_DIR}/scripts.c)
-add_custom_command(OUTPUT ${embedded} DEPENDS ${scripts} ${top}/lib/redis/script.h WORKING_DIRECTORY ${top}
-    COMMAND awk -f lib/redis/scripts/embed.awk lib/redis/script.h > ${embedded} VERBATIM)
+add_custom_command(OUTPUT ${embedded} DEPENDS ${scripts} ${top}/lib/redis/conn/script.h WORKING_DIRECTORY ${top}
+    COMMAND awk -f lib/redis/scripts/embed.awk lib/redis/conn/script.h > ${embedded} VERBATIM)
 
 add_library(evbus STATIC ${sources} ${embedded})
 set_target_properties(evbus PROPERTIES C_STANDARD 11 C_VISIBILITY_PRESET hidden POSITION_INDEPENDENT_CODE ON)

@@ -16,7 +16,7 @@ sources = run_command('find', top / 'lib', '-name', '*.c', '-not', '-path', '*/t
 scripts = custom_target('scripts.c',
   output: 'scripts.c',
   capture: true,
-  command: ['sh', '-c', 'cd "$1" && awk -f lib/redis/scripts/embed.awk lib/redis/script.h', '-', top])
+  command: ['sh', '-c', 'cd "$1" && awk -f lib/redis/scripts/embed.awk lib/redis/conn/script.h', '-', top])
 
 evbus = static_library('evbus', sources, scripts,
   c_args: ['-D_GNU_SOURCE', '-DEVB_VERSION="@0@"'.format(version), '-iquote', top / 'lib'],

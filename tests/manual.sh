@@ -128,7 +128,7 @@ statistics_agree() {
     awk '/^\.S[hs]/ { on = $2 == "Statistics" } on && /^\.It Cm/ { print $3 }' man/evbus_health.3 |
         same evbus_health.3 'the tables' "$(sed -nE 's/^    X\(([a-z_]+),.*/\1/p' lib/base/metrics.h
             sed -nE 's/^    \{"([a-z_]+)", gauge_.*/\1/p' lib/bus/report.c
-            sed -nE 's/^static const struct evb_gauge .*\{\{"([a-z_]+)", .*/\1/p' lib/features/*.c)"
+            sed -nE 's/^static const struct evb_gauge .*\{\{"([a-z_]+)", .*/\1/p' lib/features/*.c lib/features/*/*.c)"
 }
 
 errors_agree() {
@@ -308,8 +308,8 @@ check 'options of subscriptions' options_agree evbus_subscribe.3 Options of_subs
 check 'options of queues' options_agree evbus_queue.3 'Options of a queue' of_subs QUEUE
 check "options of queues' subscriptions" \
     options_agree evbus_queue.3 'Options of its subscriptions' of_subs QUEUE_SUB
-check 'options of queries' options_agree evbus_history.3 Query of_table lib/features/query.c
-check 'options of requests' options_agree evbus_request.3 Options of_table lib/features/request.c
+check 'options of queries' options_agree evbus_history.3 Query of_table lib/features/query/query.c
+check 'options of requests' options_agree evbus_request.3 Options of_table lib/features/request/request.c
 check 'statistics are those of the code' statistics_agree
 check 'errors are those of the code' errors_agree
 check 'metrics are those that Prometheus gets' metrics_agree

@@ -1,6 +1,6 @@
 # The order of SRC in the Makefile is the layering: a file includes only headers of what stands before it.
 # A file X_y.c may include X.h, which its family shares. A header X.h belongs to X.c, to the first X_*.c, or (config_table.h) to the file it is a part of.
-# usage: awk -v src="lib/base/err.c ..." -f tests/structure.awk lib/*/*.c lib/*/*.h
+# usage: awk -v src="lib/base/err.c ..." -f tests/structure.awk FILE...
 function own(name,    i) {
     if (name in rank)
         return rank[name]
@@ -31,7 +31,7 @@ length($0) > 100 { say("longer than 100 columns") }
     if (inc != me && inc !~ /^base\/(list|way)$/ && index(me, inc "_") != 1 && (!own(inc) || !own(me) || own(inc) > own(me)))
         say(me " may not include " inc)
 }
-/^#include <hiredis/ && me !~ /^redis\/(link|tls|resp|intake)$/ { say(me " may not know hiredis") }
+/^#include <hiredis/ && me !~ /^redis\/conn\/(link|tls|resp|intake)$/ { say(me " may not know hiredis") }
 /^#if(def|ndef)? / && !/_H$/ && me !~ /^base\// { say("conditional code above the ground floor") }
 /^{/ { start = FNR }
 /^}/ { if (start && FNR - start > 61) say("a function longer than 60 lines"); start = 0 }

@@ -55,16 +55,18 @@ sources_listed() {
     diff <(printf '%s\n' "${order[@]}" | sort) <(find lib -name '*.c' | sort)
 }
 
+has_test() { find tests/unit -name "test_$1.c" | grep -q .; }
+
 # A module may have parts, X_y.c beside X.c: one test program is enough for it. A table without functions needs none.
 tests_for_each() {
     local name module missing=0
     for name in $(grep -l '^{' "${order[@]}" | xargs basename -a -s .c); do
         module=$name
-        until compgen -G "tests/unit/*/test_$module.c" >/dev/null || [ "$module" = "${module%_*}" ]; do
+        until has_test "$module" || [ "$module" = "${module%_*}" ]; do
             module=${module%_*}
         done
-        compgen -G "tests/unit/*/test_$module.c" >/dev/null && continue
-        echo "no tests/unit/*/test_$name.c"
+        has_test "$module" && continue
+        echo "no test_$name.c in tests/unit"
         missing=1
     done
     return "$missing"

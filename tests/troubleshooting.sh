@@ -95,7 +95,7 @@ sentences() { # the library's, shown without a command: code spans in double quo
 }
 
 code() { # every file as one line, literals joined
-    cat lib/*/*.c lib/*/*.h examples/evbus/*.c | tr '\n' ' ' | sed 's/" *"//g'
+    cat lib/*/*.[ch] lib/*/*/*.[ch] examples/evbus/*.c | tr '\n' ' ' | sed 's/" *"//g'
 }
 
 # ---- checks ----
@@ -138,7 +138,7 @@ others='bind|cause|claim|done|flushed|memory|off|omem|outage|owner|seq|size|trim
 names_exist() { # fields and counters, functions, errors
     local name bad=0
     for name in $(spans $page | grep -xE '[a-z_]+' | grep -vxE "$others" | sort -u); do
-        grep -qE "\"$name\"|X\($name," lib/bus/report.c lib/base/metrics.h lib/features/*.c ||
+        grep -qE "\"$name\"|X\($name," lib/bus/report.c lib/base/metrics.h lib/features/*.c lib/features/*/*.c ||
             { echo "no field or counter $name" && bad=1; }
     done
     for name in $(spans $page | grep -oE '^(evbus_[a-z_]+\(|EVBUS_[A-Z_]+$)' | tr -d '(' | sort -u); do

@@ -4,7 +4,7 @@
 #include "base/err.h"
 #include "config/config.h"
 #include "event/match.h"
-#include "redis/slot.h"
+#include "redis/topology/slot.h"
 #include <string.h>
 
 /* Hash tags whose slots lie at equal distances, so that masters with equal shares of the slots have

@@ -1,4 +1,4 @@
-/* recover.c - what an outage cost: has it read from the history (redis/recovery.c), or announces
+/* recover.c - what an outage cost: has it read from the history (redis/history/recovery.c), or announces
  * that it is lost. Loop only. */
 #include "bus/recover.h"
 #include "base/alloc.h"

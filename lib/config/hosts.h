@@ -1,6 +1,6 @@
 /*
  * hosts.h - a list of hosts with ports: "h1:26379,h2,[::1]:26380". Pure; any thread. Called by
- * config.c, which checks it, by redis/sentinel.c and redis/cluster.c.
+ * config.c, which checks it, by redis/topology/sentinel.c and redis/topology/cluster.c.
  */
 #ifndef EVB_HOSTS_H
 #define EVB_HOSTS_H

@@ -10,7 +10,7 @@
 #include "base/rand.h"
 #include "base/timer.h"
 #include "bus/publish.h"
-#include "features/admin.h"
+#include "features/admin/admin.h"
 #include <string.h>
 
 enum {

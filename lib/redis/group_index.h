@@ -7,7 +7,7 @@
 #ifndef EVB_REDIS_GROUPED_H
 #define EVB_REDIS_GROUPED_H
 #include "base/map.h"
-#include "redis/stream.h"
+#include "redis/history/stream.h"
 
 struct evb_lost_group { /* borrowed texts; nobody has been a member of it for group.ttl */
     const char *channel, *name;

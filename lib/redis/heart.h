@@ -6,9 +6,9 @@
  */
 #ifndef EVB_REDIS_HEART_H
 #define EVB_REDIS_HEART_H
-#include "redis/hello.h"
-#include "redis/stream.h"
-#include "redis/subs.h"
+#include "redis/conn/hello.h"
+#include "redis/history/stream.h"
+#include "redis/conn/subs.h"
 
 struct evb_fence {
     uint64_t number; /* of the last one published */

@@ -3,7 +3,7 @@
 #include "base/clock.h"
 #include "base/err.h"
 #include "base/rand.h"
-#include "redis/outbox.h"
+#include "redis/outbox/outbox.h"
 #include <evbus.h>
 #include <stdio.h>
 #include <stdlib.h>

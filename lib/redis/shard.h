@@ -10,14 +10,14 @@
 #define EVB_REDIS_H
 #include "base/log.h"
 #include "base/timer.h"
-#include "redis/fault.h"
+#include "redis/conn/fault.h"
 #include "redis/group_index.h"
 #include "redis/heart.h"
-#include "redis/hello.h"
-#include "redis/outbox.h"
-#include "redis/recovery.h"
-#include "redis/subs.h"
-#include "redis/target.h"
+#include "redis/conn/hello.h"
+#include "redis/outbox/outbox.h"
+#include "redis/history/recovery.h"
+#include "redis/conn/subs.h"
+#include "redis/topology/target.h"
 #include <stdbool.h>
 
 /* The states of a shard and the legal ways between them. Pure; any thread. */

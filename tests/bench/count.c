@@ -6,7 +6,7 @@
 #include "event/bundle.h"
 #include "event/codec.h"
 #include "probe.h"
-#include "redis/item.h"
+#include "redis/outbox/item.h"
 #include <evbus.h>
 #include <semaphore.h>
 #include <stdio.h>

@@ -3,7 +3,7 @@
  *
  * The first byte selects the kind of connection, the second one the size of the reads. */
 #include "fuzz/fuzz.h"
-#include "redis/intake.h"
+#include "redis/conn/intake.h"
 #include <hiredis/hiredis.h>
 
 enum { LONGEST = 40, FRAME_MOST = 4096 };

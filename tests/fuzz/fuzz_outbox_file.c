@@ -7,8 +7,8 @@
  * correctly, then changed in one byte, and then usually given a correct checksum again.
  */
 #include "base/map.h"
-#include "redis/item.h"
-#include "redis/ring.h"
+#include "redis/outbox/item.h"
+#include "redis/outbox/ring.h"
 #include <evbus.h>
 #include <stdio.h>
 #include <stdlib.h>

@@ -5,7 +5,7 @@
 #include "harness/cluster.h"
 #include "harness/suite.h"
 #include "harness/until.h"
-#include "redis/slot.h"
+#include "redis/topology/slot.h"
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>

@@ -2,7 +2,7 @@
 #include "soak/run.h"
 #include "harness/check.h"
 #include "harness/until.h"
-#include "redis/slot.h"
+#include "redis/topology/slot.h"
 #include <stdlib.h>
 #include <string.h>
 

@@ -1,7 +1,7 @@
 # Makes the C file that holds the scripts, in the order of enum evb_script: EVB_SCRIPT_APPEND is append.lua. A line
 # "-- with newest, oldest" takes in other files at that place. Comments on lines of their own, indentation and empty
 # lines are not sent to Redis.
-# usage: awk [-v first=FILE.lua] -f lib/redis/scripts/embed.awk lib/redis/script.h >scripts.c
+# usage: awk [-v first=FILE.lua] -f lib/redis/scripts/embed.awk lib/redis/conn/script.h >scripts.c
 # first: stands before each script (tests)
 function add(file,    line, found, parts, n, i) {
     while ((found = (getline line <file)) > 0) {
@@ -22,7 +22,7 @@ function add(file,    line, found, parts, n, i) {
     }
 }
 function path(name) { return "lib/redis/scripts/" name ".lua" }
-BEGIN { print "#include \"redis/script.h\"\nconst char *const evb_script_texts[EVB_SCRIPTS] = {" }
+BEGIN { print "#include \"redis/conn/script.h\"\nconst char *const evb_script_texts[EVB_SCRIPTS] = {" }
 /^    EVB_SCRIPT_[A-Z_]+,/ {
     sub(/,.*/, ""); sub(/^ */, "")
     printf "[%s] =", $0

@@ -1,4 +1,4 @@
--- A key that holds its owner for a time, or the word "done" (redis/key_lease.h).
+-- A key that holds its owner for a time, or the word "done" (features/claim/key_lease.h).
 --
 -- KEYS   the key
 -- ARGV   "take" (taken again, it has the whole time anew), "done" or "release", owner, ms
@@ -7,7 +7,7 @@
 --
 -- Redis itself keeps the end of the key, by the clock that may be set back (see clock.lua). The
 -- owner of an event's claim ends with 16 digits; the first six are the length in milliseconds
--- (features/claim_event.c).
+-- (features/claim/claim_event.c).
 
 local key, verb, owner, ms = KEYS[1], ARGV[1], ARGV[2], ARGV[3]
 local there = redis.call('GET', key)

@@ -2,7 +2,7 @@
 #include "bus/partition.h"
 #include "base/list.h"
 #include "harness/check.h"
-#include "redis/slot.h"
+#include "redis/topology/slot.h"
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>

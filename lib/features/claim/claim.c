@@ -1,0 +1,156 @@
+/* claim.c - what the claims of one bus share: the timer, the link's coming and going, its end. Loop
+ * only. */
+#include "features/claim/claim.h"
+#include "base/alloc.h"
+#include "base/clock.h"
+#include "base/err.h"
+#include "features/claim/claim_key.h"
+#include "features/claim/claim_event.h"
+#include <stdio.h>
+
+void evb_claims_name_rights(const struct evbus *bus, char *out, size_t room)
+{
+    snprintf(out, room, "+eval +evalsha +get +set +pttl +del and ~%s*",
+             evb_config_text(bus->config, EVB_CFG_CLAIM_PREFIX));
+}
+
+void evb_claims_refused(struct evbus *bus, const char *error)
+{
+    struct evb_claims *claims = evb_claims_of(bus);
+    char rights[400];
+    if (claims->told)
+        return;
+    claims->told = true;
+    evb_claims_name_rights(bus, rights, sizeof rights);
+    if (atomic_load(&bus->partition->redis.several))
+        evb_log(&bus->log, EVBUS_LOG_WARNING,
+                "redis: claims are refused, and events that wait for one are not handled: %s",
+                error);
+    else
+        evb_log(&bus->log, EVBUS_LOG_WARNING,
+                "redis: claims are refused: %s (the user needs %s); claim.away says what becomes "
+                "of the events",
+                error, rights);
+}
+
+void evb_claims_put_prefix(struct evb_buf *out, const struct evb_partition *part)
+{
+    evb_buf_text(out, evb_config_text(part->bus->config, EVB_CFG_CLAIM_PREFIX));
+    if (part->bus->cluster)
+        evb_buf_printf(out, "{%s}:", part->tag);
+}
+
+static bool is_busy(const struct evbus *bus, enum evb_close_phase phase)
+{
+    const struct evb_claims *claims = evb_claims_of(bus);
+    EVB_LIST_EACH(&claims->subs, node)
+        if (evb_claim_sub_busy(node, phase))
+            return true;
+    return phase == EVB_CLOSE_SETTLE && evb_bus_is_ready(bus) && !evb_list_empty(&claims->calls);
+}
+
+void evb_claims_moved(struct evbus *bus)
+{
+    struct evb_claims *claims = evb_claims_of(bus);
+    if (claims->phase && !is_busy(bus, claims->phase))
+        evb_bus_close_again(bus);
+}
+
+static void look_at_all(struct evbus *bus)
+{
+    EVB_LIST_EACH(&evb_claims_of(bus)->subs, node)
+        evb_claim_sub_look(node);
+    evb_claims_moved(bus);
+}
+
+void evb_claims_arm(struct evbus *bus, int64_t at_ms)
+{
+    int64_t in_ms = at_ms - evb_clock_boot_ms();
+    evb_timer_within(&evb_claims_of(bus)->timer, in_ms < 1 ? 1 : in_ms);
+}
+
+static void on_timer(void *user)
+{
+    evb_claim_keys_look(user);
+    look_at_all(user);
+}
+
+static int open_claims(struct evbus *bus)
+{
+    struct evb_claims *claims = evb_claims_of(bus);
+    evb_list_init(&claims->subs);
+    evb_list_init(&claims->calls);
+    evb_map_init(&claims->held);
+    pthread_mutex_init(&claims->lock, NULL);
+    return evb_timer_init(&claims->timer, &bus->loop, on_timer, bus);
+}
+
+static void free_claims(struct evbus *bus)
+{
+    struct evb_claims *claims = evb_claims_of(bus);
+    evb_timer_stop(&claims->timer);
+    evb_timer_fini(&claims->timer);
+    evb_map_fini(&claims->held, evb_free);
+    pthread_mutex_destroy(&claims->lock);
+}
+
+/* What was handled, and what may be ours, before anything new. */
+static void claims_ready(struct evbus *bus)
+{
+    struct evb_claims *claims = evb_claims_of(bus);
+    claims->told = false;
+    look_at_all(bus);
+    evb_claim_keys_again(bus);
+}
+
+static void end_all(struct evbus *bus)
+{
+    evb_claim_keys_end_all(bus);
+    look_at_all(bus);
+}
+
+static bool close_claims(struct evbus *bus, enum evb_close_phase phase)
+{
+    struct evb_claims *claims = evb_claims_of(bus);
+    if (phase == EVB_CLOSE_DROP)
+        end_all(bus);
+    if ((phase != EVB_CLOSE_CALLS && phase != EVB_CLOSE_SETTLE) ||
+        atomic_load(&bus->state) == EVB_BUS_CLOSED)
+        return true;
+    claims->phase = phase;
+    EVB_LIST_EACH(&claims->subs, node)
+        evb_claim_sub_look(node);
+    return !is_busy(bus, phase);
+}
+
+static void on_link_up(struct evb_partition *part, int64_t away_us)
+{
+    (void)away_us;
+    claims_ready(part->bus);
+}
+
+static void on_link_down(struct evb_partition *part)
+{
+    look_at_all(part->bus);
+}
+
+static int wait(evbus_sub *sub, int timeout_ms)
+{
+    const struct evbus *bus = sub->keeper;
+    (void)timeout_ms;
+    if (!sub->extra->part[EVB_PART_claim] || !atomic_load(&bus->partition->redis.several))
+        return 0;
+    return evb_fail(EVBUS_ENOTSUP, "claim: this is a Redis Cluster with several masters: none can "
+                                   "say who was first");
+}
+
+const struct evb_feature evb_feature_claim = {.state = sizeof(struct evb_claims),
+                                              .open = open_claims,
+                                              .link_up = on_link_up,
+                                              .link_down = on_link_down,
+                                              .close = close_claims,
+                                              .free = free_claims,
+                                              .attach = evb_claim_sub_attach,
+                                              .wait = wait,
+                                              .ended = evb_claim_sub_ended,
+                                              .detach = evb_claim_sub_detach};

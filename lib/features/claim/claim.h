@@ -1,0 +1,38 @@
+/*
+ * claim.h - what the claims of one bus share, be it keys (claim_key.h) or a subscription's events
+ * (claim_sub.h). Loop only, but for what says otherwise.
+ */
+#ifndef EVB_CLAIM_H
+#define EVB_CLAIM_H
+#include "base/timer.h"
+#include "features/features.h"
+#include "features/claim/key_lease.h"
+
+struct evb_claims {
+    struct evb_timer timer;
+    struct evb_node subs;       /* those that have events to claim */
+    struct evb_node calls;      /* of evbus_claim() and evbus_release(), without their answer */
+    enum evb_close_phase phase; /* of closing, that waits for them; 0: none */
+    bool told;                  /* that Redis refuses, on this connection */
+
+    /* any thread */
+    _Atomic uint64_t numbers; /* of owners of this bus */
+    atomic_int calling;       /* how many `calls` there are, those on their way included */
+    pthread_mutex_t lock;     /* a leaf */
+    struct evb_map held;      /* under lock: key -> owned, of evbus_claim() */
+};
+
+static inline struct evb_claims *evb_claims_of(const struct evbus *bus)
+{
+    return bus->part[EVB_PART_claim];
+}
+
+/* ---- for its family ---- */
+/* What the keys of claims begin with; in a Cluster it has the partition's tag. Any thread. */
+void evb_claims_put_prefix(struct evb_buf *out, const struct evb_partition *part);
+void evb_claims_arm(struct evbus *bus, int64_t at_ms);         /* looks again then, at the latest */
+void evb_claims_refused(struct evbus *bus, const char *error); /* tells it, once a connection */
+void evb_claims_name_rights(const struct evbus *bus, char *out, size_t room); /* any thread */
+void evb_claims_moved(struct evbus *bus); /* something came to its end */
+
+#endif

@@ -1,0 +1,919 @@
+/* group.c - groups of a bus: how they come to stand in Redis, live, and go. Loop only. */
+#include "features/group/group.h"
+#include "base/alloc.h"
+#include "base/clock.h"
+#include "base/err.h"
+#include "base/wait.h"
+#include "features/group/group_hand.h"
+#include "bus/recover.h"
+#include "local/queue.h"
+#include <errno.h>
+#include <evbus.h>
+#include <event2/event.h>
+#include <stdio.h>
+#include <string.h>
+
+enum { FIRST_LARGEST = 16 * 1024 };
+
+/* ---- members ---- */
+
+static struct evb_groups *groups_of(const struct evb_partition *part) /* NULL: it has no members */
+{
+    return evb_group_part_of(part)->groups;
+}
+
+/* ---- its handler ---- */
+
+static void group_announce_one(struct evb_group *group);
+
+static int call_member(evbus_sub *sub, evbus_event *event, void *user)
+{
+    const struct evb_delivery_door *door = event->delivery ? event->delivery->door : NULL;
+    if (!door || !door->begin(event->delivery))
+        return EVB_CALL_NONE;
+    int rc = evb_member_of(sub)->fn(sub, event, user);
+    if (rc == EVBUS_LATER) {
+        struct evb_hold *hold = evb_container(event->delivery, struct evb_hold, base);
+        if (hold->entry.times > 1) { /* others may wait for its end */
+            atomic_store(&hold->kept, true);
+            evb_bus_progress(sub->keeper);
+        }
+        return 0;
+    }
+    if (rc == EVB_CALL_NONE && sub->limit)
+        door->answer(event, EVB_ANSWER_NOT_CALLED, 0);
+    else
+        door->answer(event, rc == 0 ? EVB_ANSWER_HANDLED : EVB_ANSWER_FAILED, -1);
+    return rc == 0 || (rc == EVB_CALL_NONE && sub->limit) ? rc : EVB_CALL_FAILED;
+}
+
+static int check_name(const char *group)
+{
+    static const char good[] = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-";
+    if (strspn(group, good) == strlen(group))
+        return 0;
+    return evb_fail(EVBUS_EINVAL,
+                    "subscription option group=%.64s: letters, digits and . _ - make its name",
+                    group);
+}
+
+static void group_remove(struct evb_group *group)
+{
+    evb_group_drop_all(group);
+    evb_list_remove(&group->node);
+    evb_feed_free(group->feed);
+    evb_group_name_fini(&group->name);
+    evb_free(group);
+}
+
+/* Without groups. */
+static void groups_free(struct evb_groups *all)
+{
+    if (!all)
+        return;
+    if (all->link.redis)
+        evb_blocking_fini(&all->link);
+    evb_timer_stop(&all->timer);
+    evb_timer_fini(&all->timer);
+    evb_group_wire_fini(&all->wire);
+    evb_free(all);
+}
+
+/* Redis itself may have been away, and everybody silent: whoever lives has time to come back and
+ * say so before it is taken for dead. */
+static void wait_for_others(struct evb_groups *all)
+{
+    all->patient_till_ms =
+        evb_clock_mono_ms() + all->reclaim_ms + 2 * all->part->redis.set.backoff_max_ms;
+}
+
+/* Any thread; NULL: no memory. */
+static struct evb_groups *groups_new(struct evb_partition *part)
+{
+    struct evb_redis *redis = &part->redis;
+    struct evbus *bus = part->bus;
+    struct evb_groups *all = evb_calloc(1, sizeof *all);
+    if (!all)
+        return NULL;
+    const char *consumer = evb_config_text(bus->config, EVB_CFG_GROUP_CONSUMER);
+    all->bus = bus;
+    all->part = part;
+    evb_list_init(&all->list);
+    all->reclaim_ms = evb_config_number(bus->config, EVB_CFG_GROUP_RECLAIM);
+    all->delay_ms = evb_config_number(bus->config, EVB_CFG_GROUP_RETRY_DELAY);
+    all->wire.ttl_ms = evb_config_number(bus->config, EVB_CFG_GROUP_TTL);
+    all->wire.beat_ms = redis->set.ping_interval_ms;
+    all->wire.idle_ms = all->reclaim_ms;
+    all->wire.max_data = bus->max_data;
+    all->wire.control = redis->grouped.control;
+    all->wire.consumer = strcmp(consumer, "node") != 0 ? consumer : bus->node;
+    all->beat_at_ms = evb_clock_mono_ms() + all->wire.beat_ms;
+    all->renew_at_ms = evb_clock_mono_ms() + all->reclaim_ms / 3;
+    all->takeover_at_ms = evb_clock_mono_ms() + all->reclaim_ms / 2;
+    wait_for_others(all);
+    all->due_at_ms = INT64_MAX;
+    all->largest = FIRST_LARGEST;
+    if (evb_timer_init(&all->timer, &bus->loop, evb_group_on_timer, all) == 0 &&
+        evb_group_wire_init(&all->wire, &redis->stream, &redis->asks, bus->node) == 0 &&
+        evb_blocking_init(&all->link, redis, &evb_group_link_hooks, all) == 0)
+        return all;
+    groups_free(all);
+    return NULL;
+}
+
+/* In no list yet; its names are those of a bus like that of `all`. `key`: of one with a pattern.
+ * Any thread; NULL: an error with a sentence. */
+static struct evb_group *group_new(struct evb_groups *all, const char *type, const char *name,
+                                   const char *key)
+{
+    struct evb_buf channel;
+    struct evb_group *group = evb_calloc(1, sizeof *group);
+    if (!group)
+        return NULL;
+    evb_buf_init(&channel);
+    evb_buf_printf(&channel, "%s%s", all->part->prefix, type);
+    int rc = channel.failed ? EVBUS_ENOMEM
+                            : evb_group_name_init(&group->name, &all->wire, channel.data, name);
+    evb_buf_fini(&channel);
+    if (rc != 0) {
+        evb_free(group);
+        evb_fail_memory();
+        return NULL;
+    }
+    group->all = all;
+    group->type = group->name.channel + all->part->prefix_length;
+    struct evb_node *lists[] = {&group->node,  &group->members,   &group->hand,      &group->acks,
+                                &group->backs, &group->told_acks, &group->told_backs};
+    for (size_t i = 0; i < EVB_COUNT(lists); i++)
+        evb_list_init(lists[i]);
+    if (evb_pattern_check(type, strlen(type)) == EVB_PATTERN_EXACT ||
+        (group->feed = evb_feed_new(group, key)))
+        return group;
+    group_remove(group);
+    return NULL;
+}
+
+/* What it has brought in vain. */
+static void member_drop_made(struct evb_member *member)
+{
+    if (member->made)
+        group_remove(member->made);
+    groups_free(member->made_all);
+    member->made = NULL;
+    member->made_all = NULL;
+}
+
+static void free_member(struct evb_member *member)
+{
+    if (!member)
+        return;
+    member_drop_made(member);
+    evb_free(member->group);
+    evb_free(member);
+}
+
+/* `type`: or a pattern. */
+static int plan(evbus_sub *sub, const char *type, const struct evb_sub_options *options,
+                int64_t size)
+{
+    const struct evbus *bus = sub->keeper;
+    const char *group = options->group;
+    bool exact = evb_pattern_check(type, strlen(type)) == EVB_PATTERN_EXACT;
+    int rc = check_name(group);
+    if (rc == 0 && evb_type_is_system(type, strlen(type)))
+        rc =
+            evb_fail(EVBUS_EINVAL, "subscription option group: %s never leaves this process", type);
+    if (rc == 0 && !exact && !bus->keeps_history)
+        rc = evb_fail(EVBUS_ENOTSUP,
+                      "subscription option group with the pattern %s: its events come from the "
+                      "history, and this bus has none (history.enabled)",
+                      type);
+    if (rc == 0 && exact && strlen(type) + strlen(EVB_DEAD_SUFFIX) > EVB_TYPE_MAX)
+        rc = evb_fail(EVBUS_EINVAL,
+                      "subscription option group: the type is too long for its dead letters (it "
+                      "and " EVB_DEAD_SUFFIX " have %d bytes at most)",
+                      EVB_TYPE_MAX);
+    if (rc != 0)
+        return rc;
+    struct evb_member *member = evb_calloc(1, sizeof *member);
+    if (!member || !(member->group = evb_strdup(group)) ||
+        !(member->made_all = groups_new(evb_partition_of(bus->partition, type, strlen(type))))) {
+        free_member(member);
+        return evb_fail_memory();
+    }
+    member->made = group_new(member->made_all, type, group, options->key);
+    if (!member->made) {
+        free_member(member);
+        return evbus_last_code();
+    }
+    evb_list_init(&member->node);
+    for (int i = 0; i < EVB_GROUP_LOADS; i++)
+        atomic_init(&member->load[i], -1);
+    member->sub = sub;
+    member->retries = options->retries;
+    member->size = size;
+    member->by_hand = options->by_hand;
+    member->fn = sub->fn;
+    if (sub->fn)
+        sub->fn = call_member;
+    sub->scope = EVB_FROM_GROUP;
+    sub->source = EVB_SOURCE_GROUP;
+    sub->extra->part[EVB_PART_group] = member;
+    sub->guarded = true;
+    return 0;
+}
+
+/* ---- who waits ---- */
+
+/* Its group's state. */
+static void member_show(struct evb_member *member)
+{
+    const struct evb_group *group = member->of;
+    bool stands = group->state == EVB_GROUP_STANDS && (!group->feed || group->feed->known);
+    evb_decision_set(member->sub, &member->decision,
+                     stands                              ? EVB_DECISION_GOOD
+                     : group->state == EVB_GROUP_REFUSED ? group->error
+                                                         : EVB_DECISION_OPEN,
+                     group->why);
+}
+
+static int wait(evbus_sub *sub, int timeout_ms)
+{
+    const struct evb_member *member = evb_member_of(sub);
+    char what[EVB_GROUP_NAME + EVB_TYPE_MAX + 16];
+    if (!member)
+        return 0;
+    snprintf(what, sizeof what, "group %s of %s", member->group, sub->entry->pattern);
+    return evb_decision_wait(sub, &member->decision, what, timeout_ms);
+}
+
+/* ---- from time to time ---- */
+
+static struct evb_group *group_at(struct evb_node *node)
+{
+    return evb_container(node, struct evb_group, node);
+}
+
+/* ---- what dead members had ---- */
+
+static void note(struct evb_group *group, const struct evb_group_found *found)
+{
+    struct evbus *bus = group->all->bus;
+    int64_t count = found->moved + (*found->hand.id != '\0');
+    snprintf(group->from, sizeof group->from, "%s", found->next);
+    group->found = found->hand;
+    group->waits = found->waits || *found->hand.id; /* then there may be more */
+    group->looks = group->waits || *found->next;
+    evb_count(&bus->metrics, EVB_COUNT_group_takeovers, count);
+    if (count)
+        evb_log(&bus->log, EVBUS_LOG_INFO, "%s: group %s: %lld events of members that are gone",
+                group->type, group->name.group, (long long)count);
+}
+
+/* The place that was kept for one is free, or has it. `on`: the link is up. */
+static void end_look(struct evb_group *group, bool on)
+{
+    struct evb_groups *all = group->all;
+    group->asked = false;
+    group->found.id[0] = '\0';
+    if (all->reserves == group)
+        all->reserves = NULL;
+    if (on)
+        evb_group_reclaim(all);
+    evb_group_arm(all);
+}
+
+static void on_fetched(const struct evb_reply *reply, void *user)
+{
+    struct evb_group *group = user;
+    group->asks--;
+    if (reply)
+        evb_group_inherit(group, &group->found, reply);
+    end_look(group, reply != NULL);
+}
+
+static void on_found(const struct evb_reply *reply, void *user)
+{
+    struct evb_group *group = user;
+    struct evb_groups *all = group->all;
+    struct evb_group_found found;
+    group->asks--;
+    if (reply && evb_group_found_read(&found, reply)) {
+        note(group, &found);
+        if (*found.hand.id &&
+            evb_group_fetch(&all->wire, group->name.key, group->found.id, on_fetched, group)) {
+            group->asks++;
+            return;
+        }
+    } else {
+        group->looks = group->waits = false; /* until it is time again */
+    }
+    end_look(group, reply != NULL);
+}
+
+static void look(struct evb_group *group)
+{
+    struct evb_groups *all = group->all;
+    if (!group->looks || group->asked || group->state != EVB_GROUP_STANDS || all->stopping)
+        return;
+    bool room = !all->trial && !all->reserves && evb_group_room(group) > 0;
+    if (group->waits && !room)
+        return;
+    bool patient = evb_clock_mono_ms() < all->patient_till_ms;
+    group->asked = evb_group_takeover(&all->wire, group->name.key, group->from, room, patient,
+                                      on_found, group);
+    group->asks += group->asked;
+    group->found_ms = evb_clock_mono_ms();
+    all->reserves = group->asked && room ? group : all->reserves;
+}
+
+void evb_group_reclaim(struct evb_groups *all)
+{
+    if (all->trial && atomic_load(&all->trial->kept))
+        all->trial = NULL;
+    EVB_LIST_EACH(&all->list, node)
+        look(group_at(node));
+}
+
+void evb_group_look_anew(struct evb_group *group)
+{
+    if (group->asked)
+        return;
+    group->from[0] = '\0';
+    group->waits = false;
+    group->looks = true;
+}
+
+static void clear_full(struct evb_group *group)
+{
+    EVB_LIST_EACH(&group->members, node)
+        evb_container(node, struct evb_member, node)->full = false;
+}
+
+static void beat(struct evb_group *group)
+{
+    clear_full(group);
+    group_announce_one(group);
+    if (group->feed && group->state == EVB_GROUP_STANDS && !evb_list_empty(&group->members))
+        evb_feed_beat(group->feed);
+    if (group->state == EVB_GROUP_STANDS && (!group->looked || group->missed) && !group->looking)
+        evb_group_look(group, 0); /* it was refused for a while */
+}
+
+/* Something may have been given to a connection of this process that could not bring it. */
+static void renew(struct evb_group *group)
+{
+    struct evb_groups *all = group->all;
+    int64_t idle_ms = 2 * (all->wire.beat_ms + all->part->redis.set.ping_timeout_ms);
+    evb_group_renew_all(group);
+    if (group->looked)
+        evb_group_look(group, idle_ms > all->reclaim_ms / 3 ? idle_ms : all->reclaim_ms / 3);
+}
+
+static bool is_due(int64_t *at_ms, int64_t now_ms, int64_t every_ms)
+{
+    if (now_ms < *at_ms)
+        return false;
+    *at_ms = now_ms + every_ms;
+    return true;
+}
+
+void evb_group_on_left(const struct evb_reply *reply, void *user)
+{
+    struct evb_group *group = user;
+    struct evb_groups *all = group->all;
+    group->asks--;
+    if (evb_list_empty(&group->members) && evb_group_is_empty(group) && group->asks == 0 &&
+        !all->settling)
+        group_remove(group);
+    else
+        group->leaving = all->stopping;
+    if (reply)
+        evb_group_go(all); /* who has come meanwhile waits for it */
+    evb_group_arm(all);
+}
+
+/* The consumer is to go, if it has nothing in hand. */
+static void say_so(struct evb_group *group)
+{
+    group->leaving = evb_group_leave(&group->all->wire, group->name.key, evb_group_on_left, group);
+    if (group->leaving)
+        group->asks++;
+}
+
+/* Without members here, and when nothing comes any more: what Redis gave to a consumer that is gone
+ * would wait until somebody takes it over. */
+static void leave(struct evb_group *group)
+{
+    if (group->feed && evb_list_empty(&group->members))
+        evb_feed_stop(group->feed, true);
+    if (!group->leaving && evb_list_empty(&group->members) && evb_group_is_empty(group) &&
+        !group->asks && evb_group_stop_reading(group))
+        say_so(group);
+}
+
+static void tick(struct evb_groups *all)
+{
+    int64_t now_ms = evb_clock_mono_ms();
+    bool beats = is_due(&all->beat_at_ms, now_ms, all->wire.beat_ms);
+    bool renews = is_due(&all->renew_at_ms, now_ms, all->reclaim_ms / 3);
+    bool takes = is_due(&all->takeover_at_ms, now_ms, all->reclaim_ms / 2);
+    if (beats)
+        all->errors = 0;
+    all->due_at_ms = INT64_MAX;
+    EVB_LIST_EACH(&all->list, node) {
+        struct evb_group *group = group_at(node);
+        evb_group_due(group, now_ms);
+        evb_group_send(group);
+        if (!evb_group_is_ready(all))
+            continue;
+        if (beats)
+            beat(group);
+        if (renews)
+            renew(group);
+        if (takes)
+            evb_group_look_anew(group);
+        leave(group);
+    }
+    if (evb_group_is_ready(all))
+        evb_group_reclaim(all);
+    evb_group_go(all);
+    evb_group_arm(all);
+}
+
+void evb_group_on_timer(void *groups)
+{
+    tick(groups);
+}
+
+void evb_group_maybe_done(struct evb_groups *all)
+{
+    bool waits = all->link.state == EVB_BLOCKING_READING;
+    if (!all->settling || all->settled)
+        return;
+    EVB_LIST_EACH(&all->list, node)
+        waits = waits || group_at(node)->asks || !evb_group_is_empty(group_at(node));
+    EVB_LIST_EACH(&all->list, node)
+        if (!waits && evb_group_is_ready(all) && !group_at(node)->leaving)
+            say_so(group_at(node));
+    EVB_LIST_EACH(&all->list, node)
+        waits = waits || group_at(node)->asks;
+    if (waits && evb_group_is_ready(all))
+        return;
+    all->settled = true;
+    evb_bus_close_again(all->bus);
+}
+
+void evb_group_arm(struct evb_groups *all)
+{
+    int64_t at_ms = all->beat_at_ms;
+    at_ms = all->renew_at_ms < at_ms ? all->renew_at_ms : at_ms;
+    at_ms = all->takeover_at_ms < at_ms ? all->takeover_at_ms : at_ms;
+    at_ms = all->due_at_ms < at_ms ? all->due_at_ms : at_ms;
+    evb_timer_within(&all->timer, at_ms - evb_clock_mono_ms());
+    if (all->settling) /* by a job, for nobody here must find them gone */
+        evb_group_send_soon(all);
+}
+
+/* ---- how a group comes, lives and goes ---- */
+
+bool evb_group_is_ready(const struct evb_groups *all)
+{
+    return evb_partition_is_ready(all->part);
+}
+
+void evb_group_enter(struct evb_group *group, enum evb_group_state state, int error,
+                     const char *why)
+{
+    group->state = state;
+    group->error = error;
+    snprintf(group->why, sizeof group->why, "%s", why ? why : "");
+    EVB_LIST_EACH(&group->members, node)
+        member_show(evb_container(node, struct evb_member, node));
+}
+
+/* It stays as it is, and is tried again with the next beat. */
+void evb_group_error(struct evb_group *group, const char *what, const char *error)
+{
+    struct evbus *bus = group->all->bus;
+    char why[240];
+    bool denied = evb_acl_refuses(error) || strstr(error, "NOPERM");
+    if (evb_stream_passes(error)) {
+        evb_log(&bus->log, EVBUS_LOG_INFO, "%s: group %s: %s: %s", group->type, group->name.group,
+                what, error);
+        return;
+    }
+    snprintf(why, sizeof why, "%s is refused: %.120s", what, error);
+    if (denied)
+        snprintf(why + strlen(why), sizeof why - strlen(why),
+                 " (~%.40s* and what evbus_acl(7) lists)",
+                 group->all->wire.stream->keys[EVB_KEY_GROUPS]);
+    if (group->state != EVB_GROUP_REFUSED || strcmp(why, group->why) != 0)
+        evb_log(&bus->log, EVBUS_LOG_WARNING, "%s: group %s: %s", group->type, group->name.group,
+                why);
+    evb_group_enter(group, EVB_GROUP_REFUSED, denied ? EVBUS_EDENIED : EVBUS_EREMOTE, why);
+}
+
+/* ---- standing in Redis ---- */
+
+/* What was published while it did not stand has passed it by, and what it had is gone. */
+static void tell_loss(struct evb_group *group)
+{
+    char reason[200];
+    int64_t now_ms = evb_clock_us() / 1000;
+    snprintf(reason, sizeof reason, "the group %.64s was gone from Redis, with what waited for it",
+             group->name.group);
+    evb_recover_gap(group->all->bus,
+                    &(struct evb_gap){EVB_LOSS_FLUSHED, reason, group->stood_us / 1000, now_ms, -1,
+                                      group->type});
+}
+
+/* Redis came back with older data. */
+static void tell_roll_back(struct evb_group *group, int64_t added)
+{
+    int64_t now_ms = evb_clock_us() / 1000;
+    int64_t count = added >= 0 && group->added > added ? group->added - added : -1;
+    evb_recover_gap(group->all->bus,
+                    &(struct evb_gap){EVB_LOSS_ROLLED_BACK,
+                                      "Redis lost the newest events of a group",
+                                      group->stood_us / 1000, now_ms, count, group->type});
+}
+
+/* {known, made, last entry ever, entries ever, waiting, in hand} */
+static bool is_announced(const struct evb_reply *reply, struct evb_position *last)
+{
+    return reply->kind == EVB_REPLY_ARRAY && reply->count == 6 &&
+           reply->item[0]->kind == EVB_REPLY_INTEGER && reply->item[1]->kind == EVB_REPLY_INTEGER &&
+           reply->item[2]->kind == EVB_REPLY_STRING && reply->item[3]->kind == EVB_REPLY_INTEGER &&
+           reply->item[4]->kind == EVB_REPLY_INTEGER && reply->item[5]->kind == EVB_REPLY_INTEGER &&
+           evb_position_read(reply->item[2]->text, reply->item[2]->length, last);
+}
+
+static void note_load(struct evb_group *group, int64_t waiting, int64_t in_hand)
+{
+    const int64_t load[] = {waiting, in_hand, group->again, group->dead};
+    EVB_LIST_EACH(&group->members, node)
+        for (int i = 0; i < EVB_GROUP_LOADS; i++)
+            atomic_store(&evb_container(node, struct evb_member, node)->load[i], load[i]);
+}
+
+static void stand(struct evb_group *group, const struct evb_reply *reply, struct evb_position last)
+{
+    bool lost = reply->item[0]->integer == 0 || reply->item[1]->integer == 1;
+    int64_t added = reply->item[3]->integer;
+    if (lost && group->stood_us)
+        tell_loss(group);
+    else if (group->stood_us &&
+             (evb_position_compare(last, group->last) < 0 || (added >= 0 && added < group->added)))
+        tell_roll_back(group, added);
+    int64_t waiting = reply->item[4]->integer;
+    if (waiting >= 0 && group->feed)
+        waiting += group->feed->waiting;
+    note_load(group, waiting, reply->item[5]->integer);
+    group->last = last;
+    group->added = added;
+    group->stood_us = evb_clock_us();
+    evb_grouped_add(&group->all->part->redis.grouped, group->name.channel, group->name.group);
+    if (group->state != EVB_GROUP_STANDS) {
+        evb_log(&group->all->bus->log, EVBUS_LOG_DEBUG, "Subscribed to events: %s (group %s)",
+                group->type, group->name.group);
+        evb_group_enter(group, EVB_GROUP_STANDS, 0, NULL);
+        group->looked = false;
+        evb_group_send(group);
+        evb_group_look(group, 0);
+        if (group->feed)
+            evb_feed_beat(group->feed);
+    }
+}
+
+static void on_announced(const struct evb_reply *reply, void *user)
+{
+    struct evb_group *group = user;
+    struct evb_position last;
+    group->asks--;
+    if (!reply)
+        return;
+    if (reply->kind == EVB_REPLY_ERROR)
+        evb_group_error(group, "the group", reply->text);
+    else if (is_announced(reply, &last))
+        stand(group, reply, last);
+    else
+        evb_group_error(group, "the group", "no answer of the script");
+    evb_group_arm(group->all);
+}
+
+static void group_announce_one(struct evb_group *group)
+{
+    if (evb_list_empty(&group->members) || !evb_group_is_ready(group->all))
+        return;
+    if (!evb_server_is(&group->all->part->redis.server, 6, 2)) {
+        evb_group_enter(group, EVB_GROUP_REFUSED, EVBUS_ENOTSUP, "groups need Redis 6.2 or later");
+        return;
+    }
+    if (group->state == EVB_GROUP_OPEN)
+        group->state = EVB_GROUP_ASKED;
+    if (evb_group_announce(&group->all->wire, &group->name, on_announced, group))
+        group->asks++;
+}
+
+void evb_group_announce_all(struct evb_groups *all)
+{
+    EVB_LIST_EACH(&all->list, node)
+        group_announce_one(group_at(node));
+}
+
+/* ---- coming and going ---- */
+
+/* The bus's, or the one that the member has brought. */
+static struct evb_group *group_of(struct evb_groups *all, struct evb_member *member)
+{
+    struct evb_group *made = member->made;
+    EVB_LIST_EACH(&all->list, node) {
+        struct evb_group *group = group_at(node);
+        if (!strcmp(group->type, made->type) && !strcmp(group->name.group, member->group))
+            return group;
+    }
+    member->made = NULL;
+    made->all = all;
+    evb_list_push(&all->list, &made->node);
+    return made;
+}
+
+/* The job of a new member. */
+static void join(struct evb_job *job)
+{
+    struct evb_member *member = evb_container(job, struct evb_member, job);
+    evbus_sub *sub = member->sub;
+    const struct evbus *bus = sub->keeper;
+    const struct evb_partition *part = member->made_all->part;
+    if (atomic_load(&bus->state) != EVB_BUS_OPEN || atomic_load(&sub->state) != EVB_SUB_LIVE) {
+        evb_sub_unref(sub);
+        return;
+    }
+    if (!groups_of(part)) {
+        evb_group_part_of(part)->groups = member->made_all;
+        member->made_all = NULL;
+    }
+    struct evb_group *group = group_of(groups_of(part), member);
+    member_drop_made(member);
+    member->of = group;
+    evb_list_push(&group->members, &member->node);
+    member_show(member);
+    if (evb_group_is_ready(groups_of(part)))
+        evb_blocking_open(&groups_of(part)->link);
+    if (group->state != EVB_GROUP_STANDS)
+        group_announce_one(group);
+    evb_group_go(groups_of(part));
+    evb_group_arm(groups_of(part));
+}
+
+static void start(evbus_sub *sub)
+{
+    if (!evb_member_of(sub))
+        return;
+    struct evbus *bus = sub->keeper;
+    evb_member_of(sub)->job.run = join;
+    evb_sub_ref(sub); /* the group's */
+    if (!evb_bus_post(bus, &evb_member_of(sub)->job))
+        evb_sub_unref(sub);
+}
+
+static void leave_group(struct evb_group *group, struct evb_member *member)
+{
+    evb_group_give_back(group, member, false);
+    evb_list_remove(&member->node);
+    member->of = NULL;
+    evb_sub_unref(member->sub);
+}
+
+static void part_ended(struct evb_groups *all)
+{
+    EVB_LIST_EACH(&all->list, node)
+        EVB_LIST_EACH(&group_at(node)->members, at) {
+            struct evb_member *member = evb_container(at, struct evb_member, node);
+            member->full = false;
+            if (atomic_load(&member->sub->state) != EVB_SUB_LIVE)
+                leave_group(group_at(node), member);
+        }
+}
+
+static void progress(struct evbus *bus)
+{
+    EVB_PARTITIONS(bus, part) {
+        if (!groups_of(part))
+            continue;
+        part_ended(groups_of(part));
+        evb_group_send_soon(groups_of(part));
+    }
+}
+
+static void on_link_up(struct evb_partition *part, int64_t away_us)
+{
+    (void)away_us;
+    struct evb_groups *all = groups_of(part);
+    if (!all)
+        return;
+    all->errors = 0;
+    wait_for_others(all);
+    EVB_LIST_EACH(&all->list, node) {
+        evb_group_send(group_at(node));
+        evb_group_renew_all(group_at(node));
+    }
+    evb_group_announce_all(all);
+    if (!all->stopping)
+        evb_blocking_open(&all->link);
+    evb_group_arm(all);
+}
+
+static void on_link_down(struct evb_partition *part)
+{
+    struct evb_groups *all = groups_of(part);
+    if (!all)
+        return;
+    evb_blocking_close(&all->link);
+    all->rung = false;
+    EVB_LIST_EACH(&all->list, node) {
+        group_at(node)->looked = group_at(node)->leaving = false;
+        group_at(node)->looks = group_at(node)->waits = false;
+        if (group_at(node)->feed)
+            evb_feed_stop(group_at(node)->feed, false);
+        evb_group_enter(group_at(node), EVB_GROUP_OPEN, 0, NULL);
+    }
+    evb_group_arm(all);
+}
+
+/* "feed <stream>", from feed.lua */
+static bool on_inbox(struct evbus *bus, const struct evb_reply *payload)
+{
+    static const char notice[] = "feed ";
+    const size_t length = sizeof notice - 1;
+    if (strncmp(payload->text, notice, length) != 0)
+        return false;
+    EVB_PARTITIONS(bus, part) {
+        if (!groups_of(part))
+            continue;
+        EVB_LIST_EACH(&groups_of(part)->list, node)
+            if (group_at(node)->feed && !strcmp(group_at(node)->name.key, payload->text + length))
+                evb_feed_notice(group_at(node)->feed);
+    }
+    return true;
+}
+
+/* ---- the end ---- */
+
+static void stop(struct evb_groups *all)
+{
+    all->stopping = true;
+    EVB_LIST_EACH(&all->list, node)
+        EVB_LIST_EACH(&group_at(node)->members, at)
+            evb_sub_end(evb_container(at, struct evb_member, node)->sub);
+    part_ended(all);
+    EVB_LIST_EACH(&all->list, node)
+        if (group_at(node)->feed)
+            evb_feed_stop(group_at(node)->feed, true);
+    evb_group_end_reading(all);
+    evb_group_send_soon(all);
+}
+
+static void on_bell(const struct evb_reply *reply, void *user)
+{
+    (void)reply;
+    (void)user;
+}
+
+/* No handler runs: the rest is given back. True: Redis has answered, or cannot. */
+static bool settle(struct evb_groups *all)
+{
+    if (all->settling)
+        return all->settled;
+    EVB_LIST_EACH(&all->list, node) {
+        evb_group_give_back(group_at(node), NULL, true);
+        evb_group_send(group_at(node));
+    }
+    all->settling = true;
+    if (evb_group_is_ready(all))
+        evb_group_unbell(&all->wire, on_bell, all);
+    evb_group_send_soon(all);
+    return false;
+}
+
+static void end_all(struct evb_groups *all)
+{
+    evb_group_part_of(all->part)->groups = NULL;
+    evb_asks_forget(&all->part->redis.asks, all);
+    EVB_LIST_EACH(&all->list, node) {
+        struct evb_group *group = group_at(node);
+        evb_group_drop_all(group);
+        EVB_LIST_EACH(&group->members, at) {
+            struct evb_member *member = evb_container(at, struct evb_member, node);
+            evb_list_remove(at);
+            member->of = NULL;
+            evb_sub_unref(member->sub);
+        }
+        group_remove(group);
+    }
+    groups_free(all);
+}
+
+/* group=: its events come from the group's stream alone. */
+static int attach(evbus_sub *sub, const struct evb_sub_options *options, const char *pattern)
+{
+    const struct evbus *bus = sub->keeper;
+    if (!options->group)
+        return 0;
+    if (!bus->wants_redis)
+        return evb_fail(EVBUS_ENOTSUP, "subscription option group: groups live in Redis, and this "
+                                       "bus has none (redis.url, bus.mode)");
+    if (sub->deliver == EVB_DELIVER_INLINE) /* nothing is published where it is handled */
+        sub->deliver = EVB_DELIVER_LOOP;
+    int64_t size = sub->queue ? sub->queue->fifo.max_events : options->size;
+    return plan(sub, pattern, options, size);
+}
+
+static void on_ended(evbus_sub *sub)
+{
+    if (evb_member_of(sub))
+        evb_bus_progress(sub->keeper);
+}
+
+static void detach(evbus_sub *sub)
+{
+    free_member(evb_member_of(sub));
+}
+
+/* Its events are lost, to a group that has nobody. */
+static void on_gone(const struct evb_lost_group *group, void *user)
+{
+    const struct evb_partition *part = user;
+    struct evbus *bus = part->bus;
+    char reason[200];
+    const char *type = group->channel;
+    int64_t now_ms = evb_clock_us() / 1000;
+    if (strncmp(type, part->prefix, part->prefix_length) == 0)
+        type += part->prefix_length;
+    evb_log(&bus->log, EVBUS_LOG_INFO, "the group %.64s of %.255s has had no member for group.ttl",
+            group->name, type);
+    if (group->entries == 0)
+        return;
+    snprintf(reason, sizeof reason, "the group %.64s had no member for group.ttl and was removed",
+             group->name);
+    evb_recover_gap(
+        bus, &(struct evb_gap){EVB_LOSS_GROUP, reason, now_ms, now_ms, group->entries, type});
+}
+
+static int open_groups(struct evbus *bus)
+{
+    EVB_PARTITIONS(bus, part)
+        evb_group_part_of(part)->bus = bus;
+    bus->hooks.gone = on_gone;
+    return 0;
+}
+
+static bool close_groups(struct evbus *bus, enum evb_close_phase phase)
+{
+    bool settled = true;
+    EVB_PARTITIONS(bus, part) {
+        struct evb_groups *all = groups_of(part);
+        if (all && phase == EVB_CLOSE_STOP)
+            stop(all);
+        if (all && phase == EVB_CLOSE_DROP)
+            end_all(all);
+        if (all && phase == EVB_CLOSE_SETTLE)
+            settled = settle(all) && settled;
+    }
+    return settled;
+}
+
+static int64_t read_load(const evbus_sub *sub, int which, char *label, size_t room)
+{
+    const struct evb_member *member = evb_member_of(sub);
+    if (!member)
+        return -1;
+    snprintf(label, room, "group=\"%s\",type=\"%s\"", member->group, sub->entry->pattern);
+    return atomic_load(&member->load[which]);
+}
+
+static const struct evb_labelled labelled[] = {
+    {"group_waiting_events", "Events that wait for a member of the group", read_load,
+     EVB_GROUP_WAITING},
+    {"group_in_hand_events", "Events that members of the group have in hand", read_load,
+     EVB_GROUP_IN_HAND},
+    {"group_again_total", "Events of the group that came here again", read_load, EVB_GROUP_AGAIN},
+    {"group_dead_total", "Events of the group that this process gave up", read_load,
+     EVB_GROUP_DEAD},
+    {NULL, NULL, NULL, 0}};
+
+const struct evb_feature evb_feature_group = {.labelled = labelled,
+                                              .state = EVB_PARTITIONS_MOST *
+                                                       sizeof(struct evb_group_part),
+                                              .open = open_groups,
+                                              .link_up = on_link_up,
+                                              .link_down = on_link_down,
+                                              .progress = progress,
+                                              .inbox = on_inbox,
+                                              .close = close_groups,
+                                              .attach = attach,
+                                              .start = start,
+                                              .wait = wait,
+                                              .ended = on_ended,
+                                              .detach = detach};

@@ -1,0 +1,341 @@
+/*
+ * group_feed.c - the events of a group with a pattern. One bus at a time subscribes to the pattern,
+ * as a program would, from the place up to which the group has its events, and puts what comes into
+ * the group's stream. The script that does so (feed.lua) moves the place in the same step, so that
+ * nothing is lost or doubled if this bus ends, and another one goes on from there. Loop only.
+ */
+#include "base/alloc.h"
+#include "base/clock.h"
+#include "base/err.h"
+#include "event/codec.h"
+#include "features/group/group.h"
+#include "local/lanes.h"
+#include <event2/event.h>
+#include <evbus.h>
+#include <stdio.h>
+#include <string.h>
+
+enum {
+    AT_ONCE = 256, /* events in one call */
+    BYTES_AT_ONCE = 1 << 20,
+    PAUSE_MS = 20 /* between two calls without events, while the script asks for none */
+};
+
+struct batch { /* a call's */
+    char position[AT_ONCE][EVB_POSITION_TEXT], key[AT_ONCE][EVB_FEED_KEY];
+    char *event[AT_ONCE]; /* owned */
+    size_t count, bytes;
+};
+
+static void pump(struct evb_feed *feed);
+
+/* ---- what is brought ---- */
+
+/* The same in all processes and versions (FNV-1a). Two keys with the same one only wait for each
+ * other. */
+void evb_feed_key(const struct evb_feed *feed, const evbus_event *event, char out[EVB_FEED_KEY])
+{
+    struct evb_text text;
+    uint64_t hash = UINT64_C(0xcbf29ce484222325);
+    *out = '\0';
+    if (!feed->key || !evb_lanes_key_text(feed->key, event, &text))
+        return;
+    for (uint32_t i = 0; i < text.length; i++)
+        hash = (hash ^ (unsigned char)text.ptr[i]) * UINT64_C(0x100000001b3);
+    snprintf(out, EVB_FEED_KEY, "%016llx", (unsigned long long)hash);
+}
+
+static bool ends_in_dead(const char *type)
+{
+    const size_t length = strlen(type), suffix = strlen(EVB_DEAD_SUFFIX);
+    return length > suffix && !strcmp(type + length - suffix, EVB_DEAD_SUFFIX);
+}
+
+/* Those that the group has buried itself would match "order.>" as well. */
+static bool is_wanted(const struct evb_feed *feed, const evbus_event *event)
+{
+    return evbus_event_position(event) && event->node.ptr &&
+           (!ends_in_dead(evbus_event_type(event)) || ends_in_dead(feed->group->type));
+}
+
+/* The envelope, with the position at its end, as groups of exact types have it. NULL: no memory. */
+static char *write_event(evbus_event *event)
+{
+    struct evb_buf out;
+    struct evb_layout layout;
+    evb_buf_init(&out);
+    evb_codec_write(&out, event, (struct evb_form){0}, false, &layout);
+    if (!out.failed) {
+        evb_codec_write_seq(out.data + layout.seq, event->seq);
+        out.length = layout.end;
+        evb_buf_printf(&out, ",\"position\":\"%s\"}", evbus_event_position(event));
+    }
+    return evb_buf_take(&out);
+}
+
+/* False: no memory. */
+static bool add(const struct evb_feed *feed, struct batch *batch, evbus_event *event)
+{
+    size_t at = batch->count;
+    if (!(batch->event[at] = write_event(event)))
+        return false;
+    snprintf(batch->position[at], sizeof batch->position[at], "%s", evbus_event_position(event));
+    evb_feed_key(feed, event, batch->key[at]);
+    batch->bytes += strlen(batch->event[at]);
+    batch->count++;
+    return true;
+}
+
+/* ---- asking ---- */
+
+static void close_queue(struct evb_feed *feed)
+{
+    if (feed->ready)
+        event_free(feed->ready);
+    if (feed->sub)
+        evbus_unsubscribe(feed->sub);
+    evbus_queue_free(feed->queue);
+    feed->ready = NULL;
+    feed->sub = NULL;
+    feed->queue = NULL;
+}
+
+static void on_ready(evutil_socket_t fd, short what, void *user)
+{
+    struct evb_feed *feed = user;
+    struct evb_loop *loop = &feed->group->all->bus->loop;
+    (void)fd;
+    (void)what;
+    evb_loop_begin(loop);
+    pump(feed);
+    evb_loop_end(loop);
+}
+
+/* Without success it is tried again with the next beat. */
+static void open_queue(struct evb_feed *feed, const char *at)
+{
+    struct evbus *bus = feed->group->all->bus;
+    char options[EVB_POSITION_TEXT + 8];
+    snprintf(options, sizeof options, "from=%s", at);
+    feed->queue = evbus_queue_open(bus, "full=lag");
+    if (feed->queue)
+        feed->sub = evbus_queue_subscribe(feed->queue, feed->group->type, options, 0);
+    if (feed->sub) /* it reads from now on, though the job that begins it has yet to run */
+        atomic_fetch_or(&feed->sub->extra->replaying, evb_partition_bit(feed->group->all->part));
+    int fd = feed->sub ? evbus_queue_fd(feed->queue) : -1;
+    if (fd >= 0)
+        feed->ready = event_new(bus->loop.base, fd, EV_READ, on_ready, feed);
+    if (feed->ready && event_add(feed->ready, NULL) == 0)
+        return;
+    evb_log(&bus->log, EVBUS_LOG_WARNING, "%s: group %s gets no events yet: %s", feed->group->type,
+            feed->group->name.group, evbus_last_error());
+    close_queue(feed);
+}
+
+static bool is_answer(const struct evb_reply *reply)
+{
+    return reply->kind == EVB_REPLY_ARRAY && (reply->count == 4 || reply->count == 5) &&
+           reply->item[0]->kind == EVB_REPLY_INTEGER && reply->item[1]->kind == EVB_REPLY_STRING &&
+           reply->item[2]->kind == EVB_REPLY_INTEGER && reply->item[3]->kind == EVB_REPLY_INTEGER;
+}
+
+/* Another bus brings them. If it is late to say so, this one asks when its time is over, and not
+ * with the next beat. */
+static void stand_by(struct evb_feed *feed, int64_t left_ms)
+{
+    struct evb_groups *all = feed->group->all;
+    int64_t over_ms = evb_clock_mono_ms() + left_ms + 1;
+    close_queue(feed);
+    if (feed->noticed)
+        evb_feed_beat(feed);
+    else if (left_ms < all->wire.beat_ms / 2 && over_ms < all->beat_at_ms)
+        all->beat_at_ms = over_ms;
+}
+
+/* {1: this bus brings them, up to where the group has its events, how many wait, how long the other
+ * bus may be silent, and perhaps: send no events yet} */
+static void take_answer(struct evb_feed *feed, const struct evb_reply *reply)
+{
+    struct evb_group *group = feed->group;
+    bool mine = reply->item[0]->integer == 1;
+    feed->waiting = reply->item[2]->integer;
+    evb_timer_stop(&feed->pause);
+    if (!feed->known) {
+        feed->known = true;
+        evb_group_enter(group, group->state, group->error, NULL);
+    }
+    if (group->all->stopping || evb_list_empty(&group->members))
+        evb_feed_stop(feed, true);
+    else if (!mine)
+        stand_by(feed, reply->item[3]->integer);
+    else if (reply->count == 5)
+        evb_timer_set(&feed->pause, PAUSE_MS);
+    else if (!feed->queue)
+        open_queue(feed, reply->item[1]->text);
+    else
+        pump(feed);
+}
+
+/* What is not known to have arrived is read again, from where the group has its events. */
+static void on_answer(const struct evb_reply *reply, void *user)
+{
+    struct evb_feed *feed = user;
+    struct evb_group *group = feed->group;
+    feed->asked = false;
+    group->asks--;
+    if (reply && is_answer(reply)) {
+        take_answer(feed, reply);
+    } else {
+        close_queue(feed);
+        if (reply)
+            evb_group_error(group, "feeding the group",
+                            reply->kind == EVB_REPLY_ERROR ? reply->text
+                                                           : "no answer of the script");
+    }
+    evb_group_arm(group->all);
+}
+
+static void ask(struct evb_feed *feed, const struct batch *batch, int64_t lease_ms,
+                const char *upto)
+{
+    struct evb_group *group = feed->group;
+    const struct evb_group_wire *wire = &group->all->wire;
+    const char *words[9 + 3 * AT_ONCE] = {"4",
+                                          group->name.key,
+                                          feed->state,
+                                          feed->line,
+                                          wire->stream->keys[EVB_KEY_STATE],
+                                          group->all->part->inbox,
+                                          EVB_NUMBER(lease_ms),
+                                          EVB_NUMBER(wire->ttl_ms),
+                                          upto};
+    size_t count = 9;
+    for (size_t i = 0; batch && i < batch->count; i++) {
+        words[count++] = batch->position[i];
+        words[count++] = batch->key[i];
+        words[count++] = batch->event[i];
+    }
+    feed->noticed = false;
+    feed->listed = lease_ms > 0;
+    feed->asked = evb_asks_call(wire->asks, EVB_SCRIPT_FEED, words, count, on_answer, feed);
+    group->asks += feed->asked;
+    if (!feed->asked)
+        close_queue(feed);
+}
+
+/* So long does another bus wait for this one. If this one still goes on then, nothing is
+ * doubled. */
+static int64_t lease_ms(const struct evb_feed *feed)
+{
+    return feed->group->all->wire.beat_ms * 3 / 2;
+}
+
+/* Brings what is there, and waits for more. */
+static void pump(struct evb_feed *feed)
+{
+    struct batch batch = {.count = 0};
+    evbus_event *event;
+    bool good = true;
+    int rc = 0;
+    if (feed->asked || !feed->queue || feed->pause.at_ms)
+        return;
+    while (good && batch.count < AT_ONCE && batch.bytes < BYTES_AT_ONCE &&
+           (rc = evbus_queue_next(feed->queue, 0, &event, NULL)) > 0) {
+        good = !is_wanted(feed, event) || add(feed, &batch, event);
+        evbus_event_unref(event);
+    }
+    if (!good || rc < 0) /* what was taken is read again; or the bus closes */
+        close_queue(feed);
+    else if (batch.count > 0)
+        ask(feed, &batch, lease_ms(feed), "");
+    else
+        event_add(feed->ready, NULL);
+    for (size_t i = 0; i < batch.count; i++)
+        evb_free(batch.event[i]);
+}
+
+/* Up to there this bus has brought all that there is, if it is not about to bring some. */
+static void write_place(const struct evb_feed *feed, char out[EVB_POSITION_TEXT])
+{
+    const struct evb_recovery *recovery = &feed->group->all->part->redis.recovery;
+    *out = '\0';
+    if (feed->queue && !evb_recovery_reads(recovery) && recovery->cursor.known &&
+        recovery->cursor.exact && !atomic_load(&feed->sub->extra->replaying) &&
+        evbus_queue_stat(feed->queue, "queued") == 0)
+        evb_position_write(recovery->cursor.at, out);
+}
+
+void evb_feed_beat(struct evb_feed *feed)
+{
+    char place[EVB_POSITION_TEXT];
+    if (feed->asked || !evb_group_is_ready(feed->group->all))
+        return;
+    write_place(feed, place);
+    ask(feed, NULL, lease_ms(feed), place);
+}
+
+static void on_pause_over(void *feed)
+{
+    evb_feed_beat(feed);
+}
+
+void evb_feed_notice(struct evb_feed *feed)
+{
+    feed->noticed = feed->asked;
+    evb_feed_beat(feed);
+}
+
+/* If an answer is to come, it ends here, too. */
+void evb_feed_stop(struct evb_feed *feed, bool tell)
+{
+    close_queue(feed);
+    evb_timer_stop(&feed->pause);
+    feed->listed = feed->listed && tell;
+    if (feed->listed && !feed->asked && evb_group_is_ready(feed->group->all))
+        ask(feed, NULL, 0, "");
+}
+
+/* ---- its memory; any thread ---- */
+
+static char *key_of(const struct evb_group *group, const char *kind)
+{
+    struct evb_buf key, name;
+    evb_buf_init(&key);
+    evb_buf_init(&name);
+    evb_buf_printf(&name, "%s:%s", group->name.group, group->name.channel);
+    if (!name.failed)
+        evb_stream_key(group->all->wire.stream, &key, kind, name.data);
+    key.failed = key.failed || name.failed;
+    evb_buf_fini(&name);
+    return evb_buf_take(&key);
+}
+
+struct evb_feed *evb_feed_new(struct evb_group *group, const char *key)
+{
+    struct evb_feed *feed = evb_calloc(1, sizeof *feed);
+    if (feed) {
+        feed->group = group;
+        feed->state = key_of(group, "feed");
+        feed->line = key_of(group, "line");
+    }
+    if (!feed || !feed->state || !feed->line ||
+        evb_timer_init(&feed->pause, &group->all->bus->loop, on_pause_over, feed) != 0)
+        evb_fail_memory();
+    else if (!key || (feed->key = evb_lanes_new(key, 1, 1, 0)))
+        return feed;
+    evb_feed_free(feed);
+    return NULL;
+}
+
+void evb_feed_free(struct evb_feed *feed)
+{
+    if (!feed)
+        return;
+    close_queue(feed);
+    evb_timer_stop(&feed->pause);
+    evb_timer_fini(&feed->pause);
+    evb_lanes_free(feed->key);
+    evb_free(feed->state);
+    evb_free(feed->line);
+    evb_free(feed);
+}

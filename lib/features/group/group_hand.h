@@ -1,0 +1,76 @@
+/*
+ * group_hand.h - an event given to one member of a group, until that has answered: whoever answers
+ * first, on whatever thread, after the bus's end even. Loop only, but for what says otherwise.
+ */
+#ifndef EVB_GROUP_HAND_H
+#define EVB_GROUP_HAND_H
+#include "bus/bus.h"
+#include "features/group/group_stream.h"
+
+struct evb_group;
+struct evb_member;
+
+struct evb_hold {
+    struct evb_delivery base;
+    struct evb_job job; /* its answer, on the way to the loop */
+    /* fixed after init */
+    struct evbus *bus;                       /* ref */
+    void (*answered)(struct evb_hold *hold); /* on the loop; once, if the bus lives */
+    struct evb_group_hand entry;
+    int doubt; /* attempts before this one that perhaps never began */
+
+    atomic_int refs;  /* the event, the loop's list; what is on its way is the list's */
+    atomic_int state; /* see group_hand.c */
+    atomic_bool kept; /* its handler has returned, and the answer comes later */
+    /* Monotonic: until then no other member takes it over. Only where it matters whether two of one
+     * key are handled at a time; else INT64_MAX. */
+    _Atomic int64_t until_ms;
+
+    /* written by who answers, then the loop's */
+    enum evb_answer answer;
+    int64_t delay_ms;
+    evbus_event *event; /* ref; of one that failed */
+
+    /* loop only */
+    struct evb_node node;      /* in a list of its group; alone: nobody waits for it */
+    struct evb_group *group;   /* borrowed, while it is in a list */
+    struct evb_member *member; /* borrowed: whom it was given to; NULL: nobody any more */
+    int64_t asked_ms;          /* monotonic: when Redis was told last that it is in hand */
+    int64_t due_ms;            /* monotonic: when it is given back; 0: it is in hand */
+    enum evb_group_back back;  /* how, when it is */
+    bool dead;                 /* a dead letter is under way, and settles it */
+    bool last;                 /* of those that one command to Redis names */
+};
+
+/* The event's delivery from now on; the caller has the other reference. NULL: no memory. */
+struct evb_hold *evb_hold_new(struct evbus *bus, evbus_event *event,
+                              const struct evb_group_hand *entry, int attempt,
+                              void (*answered)(struct evb_hold *hold));
+/* Without an event: an entry that is only told of. NULL: no memory. */
+struct evb_hold *evb_hold_of(struct evbus *bus, const struct evb_group_hand *entry);
+void evb_hold_unref(struct evb_hold *hold); /* any thread */
+/* Takes it back from who has not begun, or, `begun` too, not answered: no answer counts any more.
+ * False: the answer is there, or on its way. */
+bool evb_hold_take_back(struct evb_hold *hold, bool begun);
+bool evb_hold_has_begun(const struct evb_hold *hold);
+
+/* dead letters: what becomes of an event that no member of a group could handle. Loop
+ * only. */
+
+struct evb_dead { /* borrowed texts */
+    const char *group, *reason;
+    int attempts;
+    const char *stream, *entry; /* what it settles */
+    const char *line;           /* what waits for its key there; NULL: the group has no pattern */
+    const char *type;           /* of the event, where that is not known */
+    const char *pattern;        /* of the group; NULL: it has none */
+    const char *key;            /* for which others wait there; "": none do */
+    bool without_data;          /* nobody has room for them */
+};
+
+/* Publishes `<type>.dead` through Redis alone, in one step with the settling of the entry; the
+ * report tells. `event` NULL: one that could not be read here. 0, or an error: nothing happened. */
+int evb_dead_send(struct evbus *bus, const evbus_event *event, const struct evb_dead *dead,
+                  evbus_report_fn fn, void *user);
+
+#endif

@@ -1,0 +1,407 @@
+/* durable.c - places in Redis, and the leases on them. Loop only, but for planning and waiting. */
+#include "features/replay/durable.h"
+#include "base/alloc.h"
+#include "base/clock.h"
+#include "base/err.h"
+#include "base/timer.h"
+#include "bus/recover.h"
+#include "bus/subscribe.h"
+#include "local/tally.h"
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+enum { SAVE_MS = 500, AGAIN_MS = 50, PASSING_MS = 200, IDLE_MS = 7 * 86400000 };
+
+struct evb_durable {
+    /* fixed after init */
+    evbus_sub *sub;                /* borrowed: it owns this */
+    struct evb_partition *part;    /* borrowed: of its types */
+    char *key, *owner;             /* owned */
+    evbus_event_fn fn;             /* the handler, for which the subscription's own keeps count */
+    void (*pause)(evbus_sub *sub); /* nothing is to be delivered until it may begin again */
+
+    /* loop only */
+    struct evb_node node; /* among the bus's, which holds a reference to the subscription then */
+    struct evb_timer timer;
+    struct evb_place place;
+    bool begun;       /* it reads, or is live */
+    bool leaving;     /* the last word to Redis is under way */
+    int asked;        /* questions without their answer, the last word included */
+    int64_t sent_ms;  /* CLOCK_BOOTTIME: when it asked */
+    int64_t until_ms; /* and what was granted lasts so long */
+    enum evb_durable_state state;
+
+    struct evb_decision decision; /* good: HELD */
+};
+
+static struct evb_node *durables_of(const struct evbus *bus)
+{
+    return bus->part[EVB_PART_durable];
+}
+
+static struct evbus *bus_of(const struct evb_durable *durable)
+{
+    return durable->sub->keeper;
+}
+
+static void enter(struct evb_durable *durable, enum evb_durable_state state, const char *why)
+{
+    durable->state = state;
+    evb_decision_set(durable->sub, &durable->decision,
+                     state == EVB_DURABLE_HELD      ? EVB_DECISION_GOOD
+                     : state == EVB_DURABLE_REFUSED ? EVBUS_EDENIED
+                                                    : EVB_DECISION_OPEN,
+                     why);
+}
+
+/* ---- what handlers tell ---- */
+
+static int call_counted(evbus_sub *sub, evbus_event *event, void *user)
+{
+    struct evb_position at = event->position;
+    int rc = evb_durable_of(sub)->fn(sub, event, user);
+    evb_sub_handled(sub, at);
+    return rc;
+}
+
+/* ---- the lease ---- */
+
+static void ask(struct evb_durable *durable, bool leave);
+
+static bool holds(const struct evb_durable *durable)
+{
+    return durable->state == EVB_DURABLE_GRANTED || durable->state == EVB_DURABLE_HELD;
+}
+
+static int64_t lease_ms(const struct evb_durable *durable)
+{
+    return evb_config_number(bus_of(durable)->config, EVB_CFG_LEASE_TTL);
+}
+
+/* Have all places been given back? */
+static bool have_left(const struct evbus *bus)
+{
+    EVB_LIST_EACH(durables_of(bus), node)
+        if (evb_container(node, struct evb_durable, node)->leaving)
+            return false;
+    return true;
+}
+
+static void let_go(struct evb_durable *durable)
+{
+    struct evbus *bus = bus_of(durable);
+    evb_asks_forget(&durable->part->redis.asks, durable);
+    evb_timer_stop(&durable->timer);
+    evb_list_remove(&durable->node);
+    evb_sub_unref(durable->sub);
+    if (have_left(bus))
+        evb_bus_close_again(bus);
+}
+
+static void refuse(struct evb_durable *durable, const char *why, int64_t again_ms)
+{
+    bool first = durable->state != EVB_DURABLE_REFUSED;
+    enter(durable, EVB_DURABLE_REFUSED, why);
+    if (first)
+        evb_log(&bus_of(durable)->log, EVBUS_LOG_WARNING, "%s: durable: %s",
+                durable->sub->entry->pattern, why);
+    evb_timer_within(&durable->timer, again_ms);
+    if (durable->begun)
+        durable->pause(durable->sub);
+    durable->begun = false;
+}
+
+static void hold(struct evb_durable *durable, const struct evb_reply *reply)
+{
+    struct evb_place *place = &durable->place;
+    bool placed = durable->begun; /* then the question said where it is */
+    if (!placed) {
+        snprintf(place->epoch, sizeof place->epoch, "%s", reply->item[2]->text);
+        place->known = evb_position_read(reply->item[1]->text, reply->item[1]->length, &place->at);
+        placed = place->known;
+    }
+    durable->until_ms = durable->sent_ms + lease_ms(durable);
+    enter(durable, placed ? EVB_DURABLE_HELD : EVB_DURABLE_GRANTED, NULL);
+    evb_timer_within(&durable->timer, lease_ms(durable) / 3);
+    if (!durable->begun)
+        durable->sub->roomy(bus_of(durable));
+}
+
+/* Redis will not right now (BUSY, ...): what it granted before lasts as long as it said. */
+static void ask_again(struct evb_durable *durable, const char *why)
+{
+    bool lasts = holds(durable) && evb_clock_boot_ms() < durable->until_ms;
+    if (lasts || durable->state == EVB_DURABLE_ASKED)
+        evb_timer_within(&durable->timer, PASSING_MS);
+    else
+        refuse(durable, why, PASSING_MS);
+}
+
+/* {1, place or "", epoch or ""} or {0, owner, ms left} */
+static bool is_cursor(const struct evb_reply *reply)
+{
+    return reply->kind == EVB_REPLY_ARRAY && reply->count == 3 &&
+           reply->item[0]->kind == EVB_REPLY_INTEGER && reply->item[1]->kind == EVB_REPLY_STRING &&
+           reply->item[2]->kind == EVB_REPLY_STRING;
+}
+
+static void on_answer(const struct evb_reply *reply, void *user)
+{
+    struct evb_durable *durable = user;
+    bool error = reply && reply->kind == EVB_REPLY_ERROR;
+    char why[200];
+    durable->asked--;
+    if (durable->leaving) {
+        if (durable->asked == 0)
+            let_go(durable);
+    } else if (!reply) {
+        return; /* on_link_down() follows */
+    } else if (error && evb_stream_passes(reply->text)) {
+        ask_again(durable, reply->text);
+    } else if (!is_cursor(reply)) {
+        refuse(durable, error ? reply->text : "no answer of the script", lease_ms(durable));
+    } else if (reply->item[0]->integer == 1) {
+        hold(durable, reply);
+    } else {
+        snprintf(why, sizeof why, "%.64s holds it for another %.20s ms", reply->item[1]->text,
+                 reply->item[2]->text);
+        refuse(durable, why, strtoll(reply->item[2]->text, NULL, 10) + AGAIN_MS);
+    }
+}
+
+static void ask(struct evb_durable *durable, bool leave)
+{
+    struct evb_redis *redis = &durable->part->redis;
+    struct evb_position handled = {0, 0};
+    char place[EVB_POSITION_TEXT] = "";
+    if (durable->begun) {
+        evb_tally_read(durable->sub->extra->tally, &handled);
+        evb_position_write(handled, place);
+    }
+    const char *words[] = {"1",
+                           durable->key,
+                           durable->owner,
+                           place,
+                           durable->begun ? redis->stream.facts.epoch : "",
+                           leave ? "leave" : "stay",
+                           EVB_NUMBER(lease_ms(durable)),
+                           EVB_NUMBER(IDLE_MS)};
+    if (durable->state == EVB_DURABLE_OPEN)
+        enter(durable, EVB_DURABLE_ASKED, NULL);
+    if (durable->asked == 0)
+        durable->sent_ms = evb_clock_boot_ms();
+    bool sent =
+        evb_asks_call(&redis->asks, EVB_SCRIPT_CURSOR, words, EVB_COUNT(words), on_answer, durable);
+    durable->leaving = sent && leave;
+    durable->asked += sent;
+}
+
+/* ---- looking ---- */
+
+static bool is_ready(const struct evb_durable *durable)
+{
+    return evb_partition_is_ready(durable->part) && evb_stream_is_on(&durable->part->redis.stream);
+}
+
+/* What is asked for may be granted yet. */
+static void leave(struct evb_durable *durable)
+{
+    bool last_word = (holds(durable) || durable->asked > 0) && is_ready(durable);
+    if (durable->leaving)
+        return;
+    if (last_word)
+        ask(durable, true);
+    if (!durable->leaving)
+        let_go(durable);
+    else if (durable->begun)
+        durable->pause(durable->sub); /* what comes now goes to the next holder */
+}
+
+/* It gets what comes live, and its place is not kept. */
+static void lack_history(struct evb_durable *durable)
+{
+    struct evb_redis *redis = &durable->part->redis;
+    char reason[EVB_FAULT_TEXT], why[EVB_FAULT_TEXT + 40];
+    evb_fault_read(&redis->no_history, reason, sizeof reason);
+    snprintf(why, sizeof why, "Redis keeps no history: %s", reason);
+    enter(durable, EVB_DURABLE_REFUSED, why);
+}
+
+static void look_at(struct evb_durable *durable, bool due)
+{
+    const struct evb_redis *redis = &durable->part->redis;
+    if (atomic_load(&durable->sub->state) == EVB_SUB_ENDED) {
+        leave(durable);
+    } else if (atomic_load(&redis->state) == EVB_REDIS_READY &&
+               atomic_load(&redis->stream.state) == EVB_STREAM_LACKING) {
+        if (durable->state != EVB_DURABLE_REFUSED)
+            lack_history(durable);
+    } else if (!is_ready(durable) || durable->leaving) {
+        return;
+    } else if (durable->state == EVB_DURABLE_OPEN ||
+               (durable->state == EVB_DURABLE_ASKED && durable->asked == 0 && due) ||
+               (durable->state == EVB_DURABLE_REFUSED && due)) {
+        ask(durable, false);
+    } else if (holds(durable) && due) {
+        if (durable->begun)
+            evb_recover_pass_others(durable->part, durable->sub);
+        ask(durable, false);
+    } else if (holds(durable) && durable->begun) {
+        evb_timer_within(&durable->timer, SAVE_MS); /* something moved */
+    }
+}
+
+static void on_timer(void *user)
+{
+    look_at(user, true);
+}
+
+void evb_durable_look(struct evbus *bus)
+{
+    EVB_LIST_EACH(durables_of(bus), node)
+        look_at(evb_container(node, struct evb_durable, node), false);
+}
+
+static void on_link_down(struct evb_partition *part)
+{
+    EVB_LIST_EACH(durables_of(part->bus), node) {
+        struct evb_durable *durable = evb_container(node, struct evb_durable, node);
+        if (durable->part != part)
+            continue;
+        if (durable->leaving) {
+            let_go(durable);
+            continue;
+        }
+        evb_timer_stop(&durable->timer);
+        enter(durable, EVB_DURABLE_OPEN, NULL);
+        if (durable->begun)
+            durable->pause(durable->sub);
+        durable->begun = false;
+    }
+}
+
+/* ---- beginning ---- */
+
+int evb_durable_plan(evbus_sub *sub, struct evb_partition *part, const char *name,
+                     void (*pause)(evbus_sub *sub))
+{
+    static atomic_ulong number;
+    struct evbus *bus = sub->keeper;
+    struct evb_durable *durable = evb_calloc(1, sizeof *durable);
+    struct evb_buf key, owner;
+    if (!durable)
+        return evb_fail_memory();
+    evb_buf_init(&key);
+    evb_buf_init(&owner);
+    evb_stream_key(&part->redis.stream, &key, "durable", name);
+    evb_buf_printf(&owner, "%s-%lu", bus->node, atomic_fetch_add(&number, 1) + 1);
+    evb_list_init(&durable->node);
+    durable->sub = sub;
+    durable->part = part;
+    durable->pause = pause;
+    durable->key = evb_buf_take(&key);
+    durable->owner = evb_buf_take(&owner);
+    sub->extra->part[EVB_PART_durable] = durable;
+    sub->source = EVB_SOURCE_HISTORY;
+    sub->extra->tally = evb_tally_new();
+    if (!durable->key || !durable->owner || !sub->extra->tally ||
+        evb_timer_init(&durable->timer, &bus->loop, on_timer, durable) != 0)
+        return evb_fail_memory(); /* the subscription frees it */
+    durable->fn = sub->fn;
+    if (sub->fn && !sub->extra->part[EVB_PART_claim]) /* which tell themselves what is handled */
+        sub->fn = call_counted;
+    return 0;
+}
+
+static void free_durable(struct evb_durable *durable)
+{
+    if (!durable)
+        return;
+    evb_timer_fini(&durable->timer);
+    evb_free(durable->key);
+    evb_free(durable->owner);
+    evb_free(durable);
+}
+
+void evb_durable_begin(evbus_sub *sub)
+{
+    struct evb_durable *durable = evb_durable_of(sub);
+    evb_sub_ref(sub);
+    evb_list_push(durables_of(sub->keeper), &durable->node);
+    look_at(durable, false);
+}
+
+const struct evb_place *evb_durable_place(const struct evb_durable *durable)
+{
+    return holds(durable) && !durable->leaving ? &durable->place : NULL;
+}
+
+void evb_durable_resumed(struct evb_durable *durable)
+{
+    durable->begun = true;
+    if (!evb_list_empty(&durable->node)) /* else it is given back */
+        evb_timer_within(&durable->timer, 0);
+}
+
+/* Where it begins is kept at once: after a restart it goes on from there, even if nothing came. */
+void evb_durable_began(struct evb_durable *durable, struct evb_position at)
+{
+    evb_tally_start(durable->sub->extra->tally, at);
+    evb_durable_resumed(durable);
+}
+
+/* ---- the end ---- */
+
+/* Places are saved, and leases given back, while Redis can be told. */
+static bool close_all(struct evbus *bus, enum evb_close_phase phase)
+{
+    EVB_LIST_EACH(durables_of(bus), node) {
+        struct evb_durable *durable = evb_container(node, struct evb_durable, node);
+        if (phase == EVB_CLOSE_SETTLE)
+            leave(durable);
+        else if (phase == EVB_CLOSE_DROP)
+            let_go(durable);
+    }
+    return phase != EVB_CLOSE_SETTLE || have_left(bus);
+}
+
+static int wait(evbus_sub *sub, int timeout_ms)
+{
+    struct evb_durable *durable = evb_durable_of(sub);
+    return durable ? evb_decision_wait(sub, &durable->decision, "durable", timeout_ms) : 0;
+}
+
+static int open_durables(struct evbus *bus)
+{
+    evb_list_init(durables_of(bus));
+    return 0;
+}
+
+static void on_link_up(struct evb_partition *part, int64_t away_us)
+{
+    (void)away_us;
+    evb_durable_look(part->bus);
+}
+
+static void on_ended(evbus_sub *sub)
+{
+    if (evb_durable_of(sub))
+        evb_bus_progress(sub->keeper);
+}
+
+static void detach(evbus_sub *sub)
+{
+    free_durable(evb_durable_of(sub));
+}
+
+const struct evb_feature evb_feature_durable = {.state = sizeof(struct evb_node),
+                                                .open = open_durables,
+                                                .link_up = on_link_up,
+                                                .link_down = on_link_down,
+                                                .heartbeat = evb_durable_look,
+                                                .progress = evb_durable_look,
+                                                .close = close_all,
+                                                .wait = wait,
+                                                .ended = on_ended,
+                                                .detach = detach};

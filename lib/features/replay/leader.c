@@ -1,0 +1,511 @@
+/* leader.c - what stands before a leader's handler, and where it goes on. Handlers: their threads;
+ * turns and places: loop. */
+#include "features/replay/leader.h"
+#include "base/alloc.h"
+#include "base/clock.h"
+#include "base/err.h"
+#include "base/json.h"
+#include "base/wait.h"
+#include "bus/recover.h"
+#include "features/poll.h"
+#include <errno.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+enum { OWN_MOST = 100000 }; /* own events remembered, if as many may wait for Redis */
+enum start { /* where the term begins */ START_ONWARD, START_AGAIN, START_AT_PLACE };
+enum role {
+    ROLE_OPEN,
+    ROLE_BEGINS, /* it leads, and Redis does not know yet where it begins */
+    ROLE_LEADS,
+    ROLE_FOLLOWS,
+    ROLE_REFUSED
+};
+
+struct evb_leader {
+    /* fixed after init */
+    struct evb_job job;         /* begins it */
+    struct evb_partition *part; /* borrowed: of its types */
+    evbus_event_fn fn;          /* the handler, before which this one's own stands */
+    void (*pause)(evbus_sub *sub);
+    bool away_last;
+
+    /* any thread */
+    struct evb_lease *_Atomic lease; /* ref; NULL: not joined yet */
+    _Atomic uint64_t term;           /* of what is given now; never 0 */
+    atomic_bool torn;                /* one of this term was let go: so is all behind it */
+    atomic_bool remembers;           /* `own` is there */
+
+    /* under own_lock (a leaf) */
+    pthread_mutex_t own_lock;
+    struct evb_seen own; /* ids of own events that were handled: they may come by two ways */
+
+    /* loop only */
+    struct evb_lease_member member;
+    struct evb_lease *candidate; /* owned, until it joins */
+    bool begun;                  /* it is given events of the term */
+    bool said;                   /* the last question to Redis told where that was */
+    bool placed;                 /* and had its answer; or Redis need not know */
+    enum start start;
+    bool known; /* AT_PLACE: `place` is one */
+    struct evb_position place;
+    char epoch[EVB_EPOCH_TEXT];
+
+    struct evb_decision decision; /* good: it is known who leads */
+};
+
+static struct evb_leader *leader_of(struct evb_lease_member *member)
+{
+    return evb_container(member, struct evb_leader, member);
+}
+
+static struct evbus *bus_of(const struct evb_leader *leader)
+{
+    return leader->member.sub->keeper;
+}
+
+/* ---- before a handler ---- */
+
+static int not_leading(const evbus_sub *sub)
+{
+    evb_count(sub->metrics, EVB_COUNT_not_leading, 1);
+    return EVB_CALL_NONE;
+}
+
+/* The first of the two ways that an own event comes after an outage (away=last) is the one. */
+static bool comes_first(struct evb_leader *leader, const evbus_event *event)
+{
+    const struct evbus *bus = bus_of(leader);
+    if (!atomic_load(&leader->remembers) || !event->node.ptr ||
+        strcmp(event->node.ptr, bus->node) != 0 || evb_poll_is(event))
+        return true;
+    const char *id = evbus_event_id(event);
+    pthread_mutex_lock(&leader->own_lock);
+    bool first = evb_seen_id(&leader->own, id, strlen(id), evb_clock_rough_ms());
+    pthread_mutex_unlock(&leader->own_lock);
+    return first;
+}
+
+static void handled(evbus_sub *sub, struct evb_position at)
+{
+    if (evb_tally_done(sub->extra->tally, at))
+        sub->roomy(sub->keeper);
+}
+
+/* What follows one that was let go is let go, too, and all of it given again, in order. */
+static void tear(evbus_sub *sub, struct evb_position at)
+{
+    evb_tally_unbegin(sub->extra->tally, at);
+    if (!atomic_exchange(&evb_leader_of(sub)->torn, true))
+        sub->roomy(sub->keeper);
+}
+
+/* Given by evb_leader_view(). */
+static int call_in_term(evbus_sub *sub, evbus_event *event, void *user)
+{
+    struct evb_leader *leader = evb_leader_of(sub);
+    struct evb_position at = event->position;
+    int rc = EVB_CALL_NONE;
+    if (event->term != atomic_load(&leader->term) || atomic_load(&leader->torn))
+        return not_leading(sub);
+    if (!evb_tally_begin(sub->extra->tally, at))
+        return EVB_CALL_NONE;
+    if (!evb_lease_live(atomic_load(&leader->lease))) {
+        tear(sub, at);
+        return not_leading(sub);
+    }
+    if (comes_first(leader, event))
+        rc = leader->fn(sub, event, user);
+    handled(sub, at);
+    return rc;
+}
+
+static bool may_begin(const struct evb_leader *leader, const struct evb_lease *lease)
+{
+    return evb_lease_live(lease) || (leader->away_last && atomic_load(&lease->last_holder));
+}
+
+static evbus_event *view(const struct evb_lease *lease, evbus_event *event, uint64_t term)
+{
+    char fence[24];
+    snprintf(fence, sizeof fence, "%lld", (long long)atomic_load(&lease->fence));
+    return evb_event_view(event, EVB_ATTR_FENCE, fence, term);
+}
+
+/* One without a place in the history: it is handled by who leads when it comes, or by nobody. */
+static int call_now(evbus_sub *sub, evbus_event *event, void *user)
+{
+    struct evb_leader *leader = evb_leader_of(sub);
+    const struct evb_lease *lease = atomic_load(&leader->lease);
+    int rc = EVB_CALL_NONE;
+    if (!lease || !may_begin(leader, lease))
+        return not_leading(sub);
+    evbus_event *own = view(lease, event, 0);
+    if (!own) {
+        evb_count(sub->metrics, EVB_COUNT_dropped, 1);
+        return EVB_CALL_NONE;
+    }
+    if (!may_begin(leader, lease))
+        rc = not_leading(sub);
+    else if (comes_first(leader, event))
+        rc = leader->fn(sub, own, user);
+    evbus_event_unref(own);
+    return rc;
+}
+
+/* The fn of those that have a leader's name. */
+static int call_led(evbus_sub *sub, evbus_event *event, void *user)
+{
+    return event->term ? call_in_term(sub, event, user) : call_now(sub, event, user);
+}
+
+evbus_event *evb_leader_view(struct evb_leader *leader, evbus_event *event)
+{
+    return view(atomic_load(&leader->lease), event, atomic_load(&leader->term));
+}
+
+/* ---- turns ---- */
+
+static void enter(struct evb_leader *leader, enum role role)
+{
+    evbus_sub *sub = leader->member.sub;
+    const struct evb_lease *lease = atomic_load(&leader->lease);
+    bool leads = role == ROLE_BEGINS || role == ROLE_LEADS;
+    atomic_store(&sub->extra->leading, leads ? atomic_load(&lease->fence) : 0);
+    evb_decision_set(sub, &leader->decision,
+                     role == ROLE_REFUSED  ? EVBUS_EDENIED
+                     : role <= ROLE_BEGINS ? EVB_DECISION_OPEN
+                                           : EVB_DECISION_GOOD,
+                     role == ROLE_REFUSED ? lease->why : NULL);
+}
+
+static void take_own(struct evb_leader *leader, bool on)
+{
+    evbus_sub *sub = leader->member.sub;
+    if (on)
+        atomic_fetch_or(&sub->scope, EVB_FROM_KEPT);
+    else if (sub->by_position)
+        atomic_fetch_and(&sub->scope, ~EVB_FROM_KEPT);
+}
+
+/* This process's events come at once now, and by their position later. */
+static void go_on_alone(struct evb_leader *leader)
+{
+    struct evbus *bus = bus_of(leader);
+    size_t window = (size_t)evb_config_number(bus->config, EVB_CFG_OUTBOX_EVENTS);
+    if (!leader->away_last || !leader->member.sub->by_position)
+        return;
+    if (!atomic_load(&leader->remembers)) {
+        window = window < OWN_MOST ? window : OWN_MOST;
+        if (evb_seen_init(&leader->own, window, INT64_MAX) != 0) {
+            evb_log(&bus->log, EVBUS_LOG_ERROR, "%s: away=last: out of memory",
+                    leader->member.sub->entry->pattern);
+            return;
+        }
+        atomic_store(&leader->remembers, true);
+    }
+    take_own(leader, true);
+}
+
+static void pause_it(struct evb_leader *leader)
+{
+    leader->begun = leader->said = false;
+    if (leader->pause)
+        leader->pause(leader->member.sub);
+}
+
+/* What is left over from the term is handled no more. */
+static void end_term(struct evb_leader *leader)
+{
+    atomic_fetch_add(&leader->term, 1);
+    atomic_store(&leader->torn, false);
+    pause_it(leader);
+}
+
+static bool reads(const struct evb_leader *leader)
+{
+    return leader->pause && evb_stream_is_on(&leader->part->redis.stream);
+}
+
+static void gain(struct evb_leader *leader)
+{
+    const char *placed = leader->member.placed, *space = strchr(placed, ' ');
+    int64_t before_us = atomic_load(&leader->lease)->before_us;
+    size_t length = space ? (size_t)(space - placed) : 0;
+    leader->start = START_AT_PLACE;
+    leader->known = evb_position_read(placed, length, &leader->place);
+    snprintf(leader->epoch, sizeof leader->epoch, "%s", leader->known ? space + 1 : "");
+    leader->placed = leader->known || !reads(leader);
+    take_own(leader, false);
+    enter(leader, leader->placed ? ROLE_LEADS : ROLE_BEGINS);
+    if (leader->pause)
+        leader->member.sub->roomy(bus_of(leader));
+    evb_poll_leads(leader->member.sub, !reads(leader), before_us ? before_us : evb_clock_us());
+}
+
+static void go_on(struct evb_leader *leader)
+{
+    evbus_sub *sub = leader->member.sub;
+    if (atomic_load(&leader->torn)) {
+        end_term(leader);
+        leader->start = leader->start == START_AT_PLACE ? START_AT_PLACE : START_AGAIN;
+    }
+    take_own(leader, false);
+    enter(leader, leader->placed ? ROLE_LEADS : ROLE_BEGINS);
+    if (!leader->begun && leader->pause)
+        sub->roomy(sub->keeper);
+    evb_poll_leads(sub, false, 0);
+}
+
+static void turn(struct evb_lease_member *member, enum evb_lease_turn turn)
+{
+    struct evb_leader *leader = leader_of(member);
+    const struct evb_lease *lease = atomic_load(&leader->lease);
+    switch (turn) {
+    case EVB_TURN_GAINING:
+        end_term(leader);
+        break;
+    case EVB_TURN_GAINED:
+        gain(leader);
+        break;
+    case EVB_TURN_GOES_ON:
+        leader->placed = leader->placed || leader->said || !reads(leader);
+        if (!leader->placed && leader->begun) /* since that was asked */
+            evb_lease_save(atomic_load(&leader->lease));
+        go_on(leader);
+        break;
+    case EVB_TURN_FOLLOWS:
+    case EVB_TURN_REFUSED:
+        end_term(leader);
+        take_own(leader, false);
+        evb_poll_follows(member->sub);
+        enter(leader, turn == EVB_TURN_FOLLOWS ? ROLE_FOLLOWS : ROLE_REFUSED);
+        break;
+    case EVB_TURN_AWAY:
+        pause_it(leader);
+        if (atomic_load(&lease->last_holder))
+            go_on_alone(leader);
+        if (!evb_lease_live(lease))
+            enter(leader, ROLE_OPEN);
+        break;
+    case EVB_TURN_ENDED:
+        if (atomic_load(&lease->last_holder)) /* there may have been no memory when it was left */
+            go_on_alone(leader);
+        enter(leader, ROLE_OPEN);
+        break;
+    }
+}
+
+/* ---- places ---- */
+
+static bool place(struct evb_lease_member *member, char *out, size_t room)
+{
+    struct evb_leader *leader = leader_of(member);
+    struct evb_position handled;
+    char text[EVB_POSITION_TEXT];
+    if (!leader->begun)
+        return false;
+    evb_recover_pass_others(leader->part, member->sub);
+    evb_tally_read(member->sub->extra->tally, &handled);
+    evb_position_write(handled, text);
+    snprintf(out, room, "%s %s", text, leader->part->redis.stream.facts.epoch);
+    leader->said = true;
+    return true;
+}
+
+enum evb_leader_place evb_leader_place(struct evb_leader *leader, struct evb_position *at,
+                                       const char **epoch)
+{
+    const struct evb_lease *lease = atomic_load(&leader->lease);
+    if (!lease || lease->state != EVB_LEASE_LEADS || leader->begun || !leader->member.leads)
+        return EVB_PLACE_NONE;
+    if (leader->start == START_ONWARD)
+        return EVB_PLACE_ONWARD;
+    *at = leader->place;
+    *epoch = leader->epoch;
+    if (leader->start == START_AT_PLACE)
+        return leader->known ? EVB_PLACE_KEPT : EVB_PLACE_NEW;
+    evb_tally_read(leader->member.sub->extra->tally, at);
+    *epoch = "";
+    return EVB_PLACE_KEPT;
+}
+
+/* Where it begins is kept at once: whoever comes next goes on from there, even if nothing came. */
+void evb_leader_began(struct evb_leader *leader, struct evb_position at)
+{
+    if (leader->start == START_AT_PLACE)
+        evb_tally_start(leader->member.sub->extra->tally, at);
+    leader->start = START_ONWARD;
+    leader->begun = true;
+    evb_lease_save(atomic_load(&leader->lease));
+}
+
+bool evb_leader_has_begun(const struct evb_leader *leader)
+{
+    return leader->begun;
+}
+
+/* Let go when the lease had ended, and it is renewed since. */
+static void look_at(struct evb_leader *leader)
+{
+    const struct evb_lease *lease = atomic_load(&leader->lease);
+    if (atomic_load(&leader->torn) && leader->member.leads && evb_lease_live(lease))
+        go_on(leader);
+}
+
+/* Those that were cut off in their term begin again. */
+static void look(struct evbus *bus)
+{
+    evb_lease_look(bus);
+    EVB_LIST_EACH(evb_leases_of(bus), lease)
+        EVB_LIST_EACH(&evb_container(lease, struct evb_lease, node)->members, node)
+            look_at(leader_of(evb_container(node, struct evb_lease_member, node)));
+}
+
+/* ---- beginning and end ---- */
+
+int evb_leader_plan(evbus_sub *sub, struct evb_partition *part, const char *name, bool away_last,
+                    void (*pause)(evbus_sub *))
+{
+    struct evb_leader *leader = evb_calloc(1, sizeof *leader);
+    if (!leader)
+        return evb_fail_memory();
+    pthread_mutex_init(&leader->own_lock, NULL);
+    atomic_init(&leader->term, 1);
+    evb_list_init(&leader->member.node);
+    leader->part = part;
+    leader->member.sub = sub;
+    leader->member.turn = turn;
+    leader->member.place = place;
+    leader->pause = pause;
+    leader->away_last = away_last;
+    leader->candidate = evb_lease_new(sub->keeper, name);
+    sub->extra->part[EVB_PART_leader] = leader;
+    sub->extra->tally = pause ? evb_tally_new() : NULL;
+    if (pause)
+        sub->source = EVB_SOURCE_HISTORY;
+    if (!leader->candidate || (pause && !sub->extra->tally))
+        return evb_fail_memory(); /* the subscription frees it */
+    leader->fn = sub->fn;
+    sub->fn = call_led;
+    sub->guarded = true;
+    return 0;
+}
+
+static void detach(evbus_sub *sub)
+{
+    struct evb_leader *leader = evb_leader_of(sub);
+    if (!leader)
+        return;
+    if (atomic_load(&leader->remembers))
+        evb_seen_fini(&leader->own);
+    pthread_mutex_destroy(&leader->own_lock);
+    evb_lease_unref(atomic_load(&leader->lease));
+    evb_lease_unref(leader->candidate);
+    evb_free(leader);
+}
+
+static void begin_job(struct evb_job *job)
+{
+    struct evb_leader *leader = evb_container(job, struct evb_leader, job);
+    struct evbus *bus = bus_of(leader);
+    evbus_sub *sub = leader->member.sub;
+    if (atomic_load(&sub->state) == EVB_SUB_LIVE && atomic_load(&bus->state) != EVB_BUS_CLOSED) {
+        struct evb_lease *lease = evb_lease_join(leader->candidate, &leader->member);
+        leader->candidate = NULL;
+        atomic_store(&leader->lease, lease);
+        evb_lease_joined(lease, &leader->member);
+    }
+    evb_sub_unref(sub); /* the job's */
+}
+
+static void start(evbus_sub *sub)
+{
+    if (!evb_leader_of(sub))
+        return;
+    evb_leader_of(sub)->job.run = begin_job;
+    evb_sub_ref(sub);
+    if (!evb_bus_post(sub->keeper, &evb_leader_of(sub)->job))
+        evb_sub_unref(sub);
+}
+
+static int wait(evbus_sub *sub, int timeout_ms)
+{
+    struct evb_leader *leader = evb_leader_of(sub);
+    return leader ? evb_decision_wait(sub, &leader->decision, "leader", timeout_ms) : 0;
+}
+
+static int open_leases(struct evbus *bus)
+{
+    evb_list_init(evb_leases_of(bus));
+    return 0;
+}
+
+static void on_link_up(struct evb_partition *part, int64_t away_us)
+{
+    (void)away_us;
+    evb_lease_ready(part);
+}
+
+static bool close_leases(struct evbus *bus, enum evb_close_phase phase)
+{
+    if (phase == EVB_CLOSE_SETTLE)
+        return evb_lease_close(bus);
+    if (phase == EVB_CLOSE_DROP)
+        evb_lease_end_all(bus);
+    return true;
+}
+
+static int64_t gauge_leading(const struct evbus *bus)
+{
+    size_t count;
+    int64_t leads = 0;
+    evbus_sub **subs = evb_registry_list((struct evb_registry *)&bus->registry, &count);
+    for (size_t i = 0; subs && i < count; i++) {
+        leads += evbus_sub_stat(subs[i], "leading") > 0;
+        evb_sub_unref(subs[i]);
+    }
+    evb_free(subs);
+    return leads;
+}
+
+static const struct evb_gauge gauges[] = {{"leading", gauge_leading}, {NULL, NULL}};
+
+/* {"is_leader":true,"of":["coordinator"]} */
+static void health(const struct evbus *bus, struct evb_buf *out)
+{
+    size_t count, names = 0;
+    struct evb_buf of;
+    evbus_sub **subs = evb_registry_list((struct evb_registry *)&bus->registry, &count);
+    evb_buf_init(&of);
+    for (size_t i = 0; subs && i < count; i++) {
+        const struct evb_leader *leader = evb_leader_of(subs[i]);
+        const struct evb_lease *lease = leader ? atomic_load(&leader->lease) : NULL;
+        if (lease && evbus_sub_stat(subs[i], "leading") > 0) {
+            evb_buf_text(&of, names++ ? "," : "");
+            evb_json_quote(&of, lease->name, strlen(lease->name));
+        }
+        evb_sub_unref(subs[i]);
+    }
+    evb_buf_char(&of, ']');
+    out->failed = out->failed || of.failed || !subs;
+    if (!out->failed)
+        evb_buf_printf(out, "{\"is_leader\":%s,\"of\":[%s}", names ? "true" : "false", of.data);
+    evb_buf_fini(&of);
+    evb_free(subs);
+}
+
+const struct evb_feature evb_feature_leader = {.name = "leader",
+                                               .health = health,
+                                               .gauges = gauges,
+                                               .state = sizeof(struct evb_node),
+                                               .open = open_leases,
+                                               .link_up = on_link_up,
+                                               .link_down = evb_lease_lost,
+                                               .progress = look,
+                                               .inbox = evb_lease_inbox,
+                                               .close = close_leases,
+                                               .start = start,
+                                               .wait = wait,
+                                               .detach = detach};

@@ -1,0 +1,659 @@
+/* lease.c - who leads: asking, renewing, waiting, leaving. Loop only, but for what handlers ask. */
+#include "features/replay/lease.h"
+#include "base/alloc.h"
+#include "base/clock.h"
+#include "base/json.h"
+#include "base/rand.h"
+#include "bus/deliver.h"
+#include "bus/interest.h"
+#include "features/replay/name_lease.h"
+#include <stdio.h>
+#include <string.h>
+
+enum { SAVE_MS = 50 }; /* a place that moved is kept so much later */
+
+static void on_timer(void *user);
+
+static void lease_answered(const struct evb_reply *reply, void *lease);
+static void lease_begin_member(struct evb_lease_member *member, const struct evb_reply *reply,
+                               bool anew);
+static int64_t lease_ttl_ms(const struct evb_lease *lease);
+
+struct evb_lease *evb_lease_new(struct evbus *bus, const char *name)
+{
+    struct evb_lease *lease = evb_calloc(1, sizeof *lease);
+    if (!lease)
+        return NULL;
+    struct evb_buf key, waiting, notice;
+    evb_buf_init(&key);
+    evb_buf_init(&waiting);
+    evb_buf_init(&notice);
+    lease->part = evb_partition_of_name(bus->partition, name);
+    evb_stream_key(&lease->part->redis.stream, &key, "leader", name);
+    evb_stream_key(&lease->part->redis.stream, &waiting, "leader-waiting", name);
+    evb_buf_printf(&notice, EVB_LEASE_NOTICE "%s", name);
+    atomic_init(&lease->refs, 1);
+    evb_list_init(&lease->node);
+    evb_list_init(&lease->members);
+    lease->bus = bus;
+    lease->name = evb_strdup(name);
+    lease->key = evb_buf_take(&key);
+    lease->waiting = evb_buf_take(&waiting);
+    lease->notice = evb_buf_take(&notice);
+    if (lease->name && lease->key && lease->waiting && lease->notice &&
+        evb_timer_init(&lease->timer, &bus->loop, on_timer, lease) == 0)
+        return lease;
+    evb_lease_unref(lease);
+    return NULL;
+}
+
+static struct evb_lease *lease_ref(struct evb_lease *lease)
+{
+    atomic_fetch_add(&lease->refs, 1);
+    return lease;
+}
+
+void evb_lease_unref(struct evb_lease *lease)
+{
+    if (!lease || atomic_fetch_sub(&lease->refs, 1) != 1)
+        return;
+    evb_free(lease->name);
+    evb_free(lease->key);
+    evb_free(lease->waiting);
+    evb_free(lease->notice);
+    evb_timer_fini(&lease->timer);
+    evb_free(lease);
+}
+
+int64_t evb_lease_live(const struct evb_lease *lease)
+{
+    int64_t until_us = atomic_load(&lease->until_us);
+    return evb_clock_boot_us() < until_us ? atomic_load(&lease->fence) : 0;
+}
+
+/* ---- the end of one ---- */
+
+static void lease_drop(struct evb_lease *lease, struct evb_lease_member *member)
+{
+    lease->member_count--;
+    evb_list_remove(&member->node);
+    evb_sub_unref(member->sub);
+}
+
+/* Without a word. */
+static void lease_let_go(struct evb_lease *lease)
+{
+    struct evbus *bus = lease->bus;
+    atomic_store(&lease->until_us, 0);
+    atomic_store(&lease->last_holder, false);
+    evb_asks_forget(&lease->part->redis.asks, lease);
+    evb_timer_stop(&lease->timer);
+    evb_list_remove(&lease->node);
+    evb_lease_tell_members(lease, EVB_TURN_ENDED);
+    evb_lease_tell_lost(lease, "", 0, false);
+    EVB_LIST_EACH(&lease->members, node)
+        lease_drop(lease, evb_container(node, struct evb_lease_member, node));
+    evb_lease_unref(lease);
+    if (evb_list_empty(evb_leases_of(bus)))
+        evb_bus_close_again(bus);
+}
+
+static void lease_leave(struct evb_lease *lease)
+{
+    if (lease->leaving)
+        return;
+    atomic_store(&lease->until_us, 0);
+    atomic_store(&lease->last_holder, false);
+    if (evb_lease_is_ready(lease) && lease->asked)
+        return; /* it may hold it when that is answered: then it comes here again */
+    if (lease->holds)
+        evb_lease_question(lease, true);
+    if (!lease->leaving)
+        lease_let_go(lease);
+}
+
+/* All of its subscriptions ended. */
+static bool lease_is_deserted(const struct evb_lease *lease)
+{
+    EVB_LIST_EACH(&lease->members, node)
+        if (atomic_load(&evb_container(node, struct evb_lease_member, node)->sub->state) !=
+            EVB_SUB_ENDED)
+            return false;
+    return true;
+}
+
+/* ---- looking ---- */
+
+/* Its time is up, and nobody knows who leads. */
+static void end_here(struct evb_lease *lease)
+{
+    if (lease->state == EVB_LEASE_LEADS)
+        lease->state = EVB_LEASE_OPEN;
+    evb_lease_tell_members(lease, EVB_TURN_ENDED);
+    evb_lease_tell_lost(lease, "", atomic_load(&lease->fence), true);
+}
+
+/* One that Redis does not bring its events to must not lead. If a full Redis refuses all
+ * subscriptions, the history brings them. */
+static bool may_lead(const struct evb_lease *lease)
+{
+    EVB_LIST_EACH(&lease->members, node) {
+        const evbus_sub *sub = evb_container(node, struct evb_lease_member, node)->sub;
+        const struct evb_via *via = sub->entry->via;
+        if (!(atomic_load(&sub->scope) & EVB_FROM_REDIS) || (via && via->wire == EVB_WIRE_LIVE))
+            return true;
+        const struct evb_redis *redis = via && via->part ? &via->part->redis : NULL;
+        if (redis && via->wire == EVB_WIRE_PENDING && redis->subs.starved &&
+            evb_stream_is_on(&redis->stream))
+            return true;
+    }
+    return false;
+}
+
+/* Those that have ended go; with a last word, if they have one. True: one of them does. */
+static bool drop_ended(struct evb_lease *lease)
+{
+    bool wants_word = false;
+    char text[EVB_LEASE_PLACE_ROOM];
+    EVB_LIST_EACH(&lease->members, node) {
+        struct evb_lease_member *member = evb_container(node, struct evb_lease_member, node);
+        if (atomic_load(&member->sub->state) != EVB_SUB_ENDED)
+            continue;
+        if (lease->state == EVB_LEASE_LEADS && evb_lease_is_ready(lease) && member->leads &&
+            member->place(member, text, sizeof text))
+            wants_word = true;
+        else if (!lease->asked)
+            lease_drop(lease, member);
+    }
+    return wants_word;
+}
+
+/* What is due: a question, or the end of what has ended. */
+static void lease_look_at(struct evb_lease *lease, bool due)
+{
+    if (lease->closing || lease_is_deserted(lease)) {
+        lease_leave(lease);
+        return;
+    }
+    bool wants_word = drop_ended(lease);
+    if (!evb_lease_is_ready(lease) || lease->leaving || lease->asked)
+        return;
+    if (lease->state == EVB_LEASE_LEADS) {
+        if (due || wants_word)
+            evb_lease_question(lease, false);
+    } else if (due || lease->state == EVB_LEASE_OPEN) {
+        if (may_lead(lease))
+            evb_lease_question(lease, false);
+        else
+            evb_timer_within(&lease->timer, lease_ttl_ms(lease));
+    }
+}
+
+/* Among the bus's. */
+static bool is_listed(const struct evb_lease *lease)
+{
+    return !evb_list_empty(&lease->node);
+}
+
+static int64_t lease_ttl_ms(const struct evb_lease *lease)
+{
+    return evb_config_number(lease->bus->config, EVB_CFG_LEASE_TTL);
+}
+
+static void on_timer(void *user)
+{
+    struct evb_lease *lease = lease_ref(user);
+    if (lease->told && !lease->leaving && !evb_lease_live(lease))
+        end_here(lease);
+    if (is_listed(lease))
+        lease_look_at(lease, true);
+    if (is_listed(lease) && lease->holds && (lease->told || evb_lease_is_ready(lease)))
+        evb_lease_arm_holder(lease);
+    evb_lease_unref(lease);
+}
+
+void evb_lease_save(struct evb_lease *lease)
+{
+    if (is_listed(lease))
+        evb_timer_within(&lease->timer, 0);
+}
+
+void evb_lease_look(struct evbus *bus)
+{
+    EVB_LIST_EACH(evb_leases_of(bus), node) {
+        struct evb_lease *lease = evb_container(node, struct evb_lease, node);
+        if (lease->state == EVB_LEASE_LEADS && evb_lease_is_ready(lease))
+            evb_timer_within(&lease->timer, SAVE_MS);
+        lease_look_at(lease, false);
+    }
+}
+
+/* ---- the link ---- */
+
+static void lose_link(struct evb_lease *lease)
+{
+    lease->asked = false;
+    lease->holds = lease->holds && !lease->leaving;
+    lease->leaving = false;
+    if (lease->closing || lease_is_deserted(lease)) {
+        lease_let_go(lease);
+        return;
+    }
+    lease->state = EVB_LEASE_OPEN;
+    atomic_store(&lease->last_holder, lease->holds);
+    evb_timer_stop(&lease->timer);
+    if (lease->told)
+        evb_lease_arm_holder(lease);
+    EVB_LIST_EACH(&lease->members, node) {
+        struct evb_lease_member *member = evb_container(node, struct evb_lease_member, node);
+        member->turn(member, EVB_TURN_AWAY);
+    }
+}
+
+void evb_lease_lost(struct evb_partition *part)
+{
+    EVB_LIST_EACH(evb_leases_of(part->bus), node)
+        if (evb_container(node, struct evb_lease, node)->part == part)
+            lose_link(evb_container(node, struct evb_lease, node));
+}
+
+/* Who held it comes first, if it comes: what it handled meanwhile, it alone knows. */
+void evb_lease_ready(struct evb_partition *part)
+{
+    EVB_LIST_EACH(evb_leases_of(part->bus), node) {
+        struct evb_lease *lease = evb_container(node, struct evb_lease, node);
+        if (lease->part != part)
+            continue;
+        lease->looks = !lease->holds && lease->above > 0;
+        lease_look_at(lease, true);
+    }
+}
+
+bool evb_lease_inbox(struct evbus *bus, const struct evb_reply *payload)
+{
+    if (strncmp(payload->text, EVB_LEASE_NOTICE, sizeof EVB_LEASE_NOTICE - 1) != 0)
+        return false;
+    EVB_LIST_EACH(evb_leases_of(bus), node) {
+        struct evb_lease *lease = evb_container(node, struct evb_lease, node);
+        if (strcmp(lease->notice, payload->text) != 0)
+            continue;
+        lease->noticed = lease->asked; /* perhaps it was answered before that */
+        if (lease->state == EVB_LEASE_FOLLOWS)
+            lease_look_at(lease, true);
+    }
+    return true;
+}
+
+/* ---- joining and closing ---- */
+
+static bool has_place(const struct evb_lease *lease, const char *pattern, int number)
+{
+    EVB_LIST_EACH(&lease->members, node) {
+        const struct evb_lease_member *member = evb_container(node, struct evb_lease_member, node);
+        if (member->number == number && !strcmp(member->sub->entry->pattern, pattern))
+            return true;
+    }
+    return false;
+}
+
+static struct evb_lease *find(const struct evbus *bus, const char *name)
+{
+    EVB_LIST_EACH(evb_leases_of(bus), node) {
+        struct evb_lease *lease = evb_container(node, struct evb_lease, node);
+        if (!strcmp(lease->name, name) && !lease->closing)
+            return lease;
+    }
+    return NULL;
+}
+
+/* A bus without Redis has nobody to ask, and nobody to fear. */
+static void lead_alone(struct evb_lease *lease, struct evb_lease_member *member)
+{
+    int64_t now_ms = evb_clock_us() / 1000;
+    if (!lease->holds)
+        atomic_store(&lease->fence, now_ms);
+    lease->holds = true;
+    lease->state = EVB_LEASE_LEADS;
+    atomic_store(&lease->until_us, INT64_MAX);
+    member->asked = 0;
+    evb_lease_tell_gained(lease, atomic_load(&lease->fence));
+    lease_begin_member(member, NULL, true);
+}
+
+struct evb_lease *evb_lease_join(struct evb_lease *lease, struct evb_lease_member *member)
+{
+    struct evb_lease *there = find(lease->bus, lease->name);
+    if (there) {
+        evb_lease_unref(lease);
+        lease = lease_ref(there);
+    } else {
+        evb_list_push(evb_leases_of(lease->bus), &lease_ref(lease)->node);
+    }
+    member->asked = -1;
+    member->number = 1; /* or the lowest that no other place of this pattern has */
+    while (has_place(lease, member->sub->entry->pattern, member->number))
+        member->number++;
+    evb_sub_ref(member->sub);
+    evb_list_push(&lease->members, &member->node);
+    lease->member_count++;
+    return lease;
+}
+
+void evb_lease_joined(struct evb_lease *lease, struct evb_lease_member *member)
+{
+    if (!lease->bus->wants_redis)
+        lead_alone(lease, member);
+    else if (lease->state == EVB_LEASE_FOLLOWS)
+        member->turn(member, EVB_TURN_FOLLOWS);
+    else if (lease->state == EVB_LEASE_REFUSED)
+        member->turn(member, EVB_TURN_REFUSED);
+    lease_look_at(lease, lease->state == EVB_LEASE_LEADS);
+}
+
+bool evb_lease_close(struct evbus *bus)
+{
+    EVB_LIST_EACH(evb_leases_of(bus), node) {
+        struct evb_lease *lease = evb_container(node, struct evb_lease, node);
+        lease->closing = true;
+        lease_leave(lease);
+    }
+    return evb_list_empty(evb_leases_of(bus));
+}
+
+void evb_lease_end_all(struct evbus *bus)
+{
+    EVB_LIST_EACH(evb_leases_of(bus), node)
+        lease_let_go(evb_container(node, struct evb_lease, node));
+}
+
+/* ---- evbus.leader ---- */
+
+void evb_lease_tell(struct evb_lease *lease, const char *change, const char *node, int64_t fence)
+{
+    struct evb_buf json;
+    evb_buf_init(&json);
+    evb_buf_text(&json, "{\"name\":");
+    evb_json_quote(&json, lease->name, strlen(lease->name));
+    evb_buf_printf(&json, ",\"change\":\"%s\",\"node\":", change);
+    if (node[0])
+        evb_json_quote(&json, node, strlen(node));
+    else
+        evb_buf_text(&json, "null");
+    evb_buf_printf(&json, ",\"fence\":%lld}", (long long)fence);
+    evb_log(&lease->bus->log, EVBUS_LOG_INFO, "leader %s: %s; %s leads, number %lld", lease->name,
+            change, node[0] ? node : "nobody", (long long)fence);
+    if (!json.failed)
+        evb_deliver_system(lease->bus, "evbus.leader", json.data);
+    evb_buf_fini(&json);
+}
+
+void evb_lease_tell_members(struct evb_lease *lease, enum evb_lease_turn turn)
+{
+    EVB_LIST_EACH(&lease->members, node) {
+        struct evb_lease_member *member = evb_container(node, struct evb_lease_member, node);
+        member->leads = member->leads && turn == EVB_TURN_ENDED;
+        member->turn(member, turn);
+    }
+}
+
+void evb_lease_tell_lost(struct evb_lease *lease, const char *node, int64_t fence, bool counted)
+{
+    if (!lease->told)
+        return;
+    lease->told = false;
+    if (counted)
+        evb_count(&lease->bus->metrics, EVB_COUNT_leases_lost, 1);
+    evb_lease_tell(lease, "lost", node, fence);
+}
+
+void evb_lease_tell_gained(struct evb_lease *lease, int64_t before)
+{
+    struct evbus *bus = lease->bus;
+    int64_t fence = atomic_load(&lease->fence);
+    bool first = !lease->told;
+    snprintf(lease->holder, sizeof lease->holder, "%s", bus->node);
+    lease->holder_fence = fence;
+    lease->told = true;
+    if (first)
+        evb_count(&bus->metrics, EVB_COUNT_leases_gained, 1);
+    if (first || fence != before)
+        evb_lease_tell(lease, first ? "gained" : "changed", bus->node, fence);
+}
+
+/* ---- asking ---- */
+
+enum {
+    AGAIN_MS = 100, /* after want of memory */
+    IDLE_MS = 7 * 86400000,
+    NAME_ROOM = EVB_TYPE_MAX + 24 /* "glob:", a pattern, a number */
+};
+
+bool evb_lease_is_ready(const struct evb_lease *lease)
+{
+    return lease->bus->wants_redis && evb_partition_is_ready(lease->part);
+}
+
+/* To be renewed; and where that fails, it ends in time. */
+void evb_lease_arm_holder(struct evb_lease *lease)
+{
+    int64_t left_ms = (atomic_load(&lease->until_us) - evb_clock_boot_us()) / 1000 + 1;
+    int64_t third_ms = lease_ttl_ms(lease) / 3;
+    evb_timer_within(&lease->timer, left_ms > 0 && left_ms < third_ms ? left_ms : third_ms);
+}
+
+struct pairs {
+    const char **words; /* owned */
+    struct {
+        char name[NAME_ROOM], place[EVB_LEASE_PLACE_ROOM];
+    } * texts; /* owned */
+    size_t count;
+};
+
+/* The first place of a pattern bears its name. */
+static void write_name(const struct evb_lease_member *member, char out[NAME_ROOM])
+{
+    const char *pattern = member->sub->entry->pattern;
+    if (member->number == 1)
+        snprintf(out, NAME_ROOM, "%s", pattern);
+    else
+        snprintf(out, NAME_ROOM, "%s %d", pattern, member->number);
+}
+
+static bool pairs_of(struct evb_lease *lease, struct pairs *pairs)
+{
+    size_t most = lease->member_count + 1;
+    *pairs = (struct pairs){.words = evb_calloc(EVB_LEASE_WORDS + 2 * most, sizeof *pairs->words),
+                            .texts = evb_calloc(most, sizeof *pairs->texts)};
+    EVB_LIST_EACH(&lease->members, node) {
+        struct evb_lease_member *member = evb_container(node, struct evb_lease_member, node);
+        if (!pairs->words || !pairs->texts)
+            break;
+        char *name = pairs->texts[pairs->count].name, *place = pairs->texts[pairs->count].place;
+        write_name(member, name);
+        if (!member->leads || !member->place(member, place, EVB_LEASE_PLACE_ROOM))
+            place[0] = '\0';
+        pairs->words[EVB_LEASE_WORDS + 2 * pairs->count] = name;
+        pairs->words[EVB_LEASE_WORDS + 2 * pairs->count + 1] = place;
+        member->over = atomic_load(&member->sub->state) == EVB_SUB_ENDED;
+        member->asked = (int)pairs->count++;
+    }
+    return pairs->words && pairs->texts;
+}
+
+void evb_lease_question(struct evb_lease *lease, bool leave)
+{
+    struct evbus *bus = lease->bus;
+    struct pairs pairs;
+    if (lease->asked || !evb_lease_is_ready(lease))
+        return;
+    bool good = pairs_of(lease, &pairs);
+    struct evb_lease_ask words = {.lease = lease->key,
+                                  .waiting = lease->waiting,
+                                  .owner = bus->node,
+                                  .mode = leave                                ? "leave"
+                                          : lease->holds                       ? "stay"
+                                          : lease->looks                       ? "look"
+                                          : lease->above > 0 && !lease->waited ? "careful"
+                                                                               : "take",
+                                  .channel = lease->part->inbox,
+                                  .notice = lease->notice,
+                                  .ttl_ms = lease_ttl_ms(lease),
+                                  .idle_ms = IDLE_MS,
+                                  .above = lease->above,
+                                  .words = pairs.words,
+                                  .place_count = pairs.count};
+    lease->sent_us = evb_clock_boot_us();
+    if (good)
+        lease->asked = evb_lease_send(&lease->part->redis.asks, &words, lease_answered, lease);
+    else
+        evb_timer_within(&lease->timer, AGAIN_MS);
+    lease->leaving = leave && lease->asked;
+    lease->asked_count = pairs.count;
+    evb_free(pairs.words);
+    evb_free(pairs.texts);
+}
+
+/* ---- answers ---- */
+
+enum {
+    JITTER_MS = 20, /* between those that wait for the same end */
+    PASSES_MS = 100 /* after an error that passes */
+};
+
+/* Those that ended before it was asked have said their last word. */
+static void drop_over(struct evb_lease *lease)
+{
+    EVB_LIST_EACH(&lease->members, node) {
+        struct evb_lease_member *member = evb_container(node, struct evb_lease_member, node);
+        if (member->asked >= 0 && member->over)
+            lease_drop(lease, member);
+    }
+}
+
+static void lease_begin_member(struct evb_lease_member *member, const struct evb_reply *reply,
+                               bool anew)
+{
+    if (member->asked < 0)
+        return;
+    member->placed = reply ? evb_lease_place(reply, (size_t)member->asked)->text : "";
+    bool first = anew || !member->leads;
+    member->leads = true;
+    member->turn(member, first ? EVB_TURN_GAINED : EVB_TURN_GOES_ON);
+    member->placed = NULL;
+}
+
+/* It is live before any handler is called for it, and nothing of before is in hand then. */
+static void hold(struct evb_lease *lease, const struct evb_reply *reply, int64_t until_us,
+                 int64_t fence_before)
+{
+    bool anew = lease->anew;
+    lease->anew = false;
+    if (anew)
+        evb_lease_tell_members(lease, EVB_TURN_GAINING);
+    lease->state = EVB_LEASE_LEADS;
+    atomic_store(&lease->until_us, until_us);
+    evb_lease_tell_gained(lease, fence_before);
+    EVB_LIST_EACH(&lease->members, node)
+        lease_begin_member(evb_container(node, struct evb_lease_member, node), reply, anew);
+    atomic_store(&lease->last_holder, false);
+}
+
+static void on_held(struct evb_lease *lease, const struct evb_reply *reply,
+                    const struct evb_lease_answer *answer)
+{
+    int64_t until_us = lease->sent_us + lease_ttl_ms(lease) * 1000;
+    int64_t before = atomic_exchange(&lease->fence, answer->fence);
+    lease->anew = lease->anew || answer->outcome == EVB_LEASE_GAINED || !lease->holds;
+    if (answer->outcome == EVB_LEASE_GAINED)
+        lease->before_us = answer->ago_ms > 0 ? evb_clock_us() - answer->ago_ms * 1000 : 0;
+    lease->holds = true;
+    lease->waited = false;
+    if (evb_clock_boot_us() >= until_us) { /* the answer took too long */
+        evb_lease_question(lease, false);
+        evb_lease_arm_holder(lease);
+        return;
+    }
+    hold(lease, reply, until_us, before);
+    evb_lease_arm_holder(lease);
+    bool all = lease->asked_count == lease->member_count; /* nobody joined meanwhile */
+    drop_over(lease);
+    lease_look_at(lease, !all);
+}
+
+static void on_others(struct evb_lease *lease, const struct evb_lease_answer *answer)
+{
+    bool changed = strcmp(lease->holder, answer->holder) != 0 ||
+                   (answer->holder[0] && lease->holder_fence != answer->fence);
+    bool led = lease->told, noticed = lease->noticed;
+    lease->noticed = false;
+    atomic_store(&lease->until_us, 0);
+    atomic_store(&lease->last_holder, false);
+    lease->state = EVB_LEASE_FOLLOWS;
+    lease->holds = lease->anew = false;
+    lease->waited = !answer->holder[0];
+    snprintf(lease->holder, sizeof lease->holder, "%s", answer->holder);
+    lease->holder_fence = answer->fence;
+    evb_timer_stop(&lease->timer);
+    evb_timer_within(&lease->timer, answer->left_ms + 1 + (int64_t)evb_rand_below(JITTER_MS));
+    evb_lease_tell_members(lease, EVB_TURN_FOLLOWS);
+    evb_lease_tell_lost(lease, answer->holder, answer->fence, true);
+    if (!led && changed && answer->holder[0])
+        evb_lease_tell(lease, "changed", answer->holder, answer->fence);
+    lease_look_at(lease, noticed);
+}
+
+static void on_refused(struct evb_lease *lease, const char *why)
+{
+    bool passes = evb_stream_passes(why);
+    if (!passes && lease->state != EVB_LEASE_REFUSED) {
+        snprintf(lease->why, sizeof lease->why, "%s", why);
+        lease->state = EVB_LEASE_REFUSED;
+        evb_log(&lease->bus->log, EVBUS_LOG_WARNING, "leader %s: %s", lease->name, why);
+        evb_lease_tell_members(lease, EVB_TURN_REFUSED);
+    }
+    evb_timer_stop(&lease->timer);
+    evb_timer_within(&lease->timer, passes ? PASSES_MS : lease_ttl_ms(lease));
+    if (lease->closing || lease_is_deserted(lease))
+        lease_leave(lease);
+}
+
+/* The last word is said; or there is somebody new who wants it again. */
+static void on_left(struct evb_lease *lease)
+{
+    drop_over(lease);
+    if (lease->closing || evb_list_empty(&lease->members)) {
+        lease_let_go(lease);
+        return;
+    }
+    lease->leaving = lease->holds = false;
+    lease->state = EVB_LEASE_OPEN;
+    evb_lease_tell_lost(lease, "", 0, false);
+    lease_look_at(lease, true);
+}
+
+static void lease_answered(const struct evb_reply *reply, void *user)
+{
+    struct evb_lease *lease = user;
+    struct evb_lease_answer answer;
+    lease->asked = false;
+    if (!reply)
+        return; /* evb_lease_lost() follows */
+    bool error = reply->kind == EVB_REPLY_ERROR;
+    if (lease->leaving) {
+        on_left(lease);
+    } else if (error || !evb_lease_read(reply, lease->asked_count, &answer)) {
+        on_refused(lease, error ? reply->text : "no answer of the script");
+    } else {
+        lease->above = answer.fence > lease->above ? answer.fence : lease->above;
+        lease->looks = false;
+        if (lease->closing || lease_is_deserted(lease)) {
+            lease->holds = answer.outcome != EVB_LEASE_OTHERS;
+            if (answer.outcome == EVB_LEASE_GAINED) /* their places are of before */
+                evb_lease_tell_members(lease, EVB_TURN_GAINING);
+            lease_leave(lease);
+        } else if (answer.outcome == EVB_LEASE_OTHERS)
+            on_others(lease, &answer);
+        else
+            on_held(lease, reply, &answer);
+    }
+}

@@ -1,0 +1,166 @@
+/* asks.c - questions to Redis among the events. Loop only. */
+#include "redis/conn/asks.h"
+#include "base/alloc.h"
+#include <string.h>
+
+struct ask {
+    struct evb_node node;
+    uint64_t after; /* commands for events before it */
+    evb_ask_fn fn;  /* NULL: nobody wants to know any more */
+    void *user;
+
+    /* of a script that may have to be called again */
+    struct evb_buf command; /* as it was sent; data NULL: there is none */
+    size_t head, count;     /* bytes before its words, and how many these are */
+    enum evb_script script;
+    bool follows; /* one before it was called again, and so is this one */
+};
+
+void evb_asks_init(struct evb_asks *asks, struct evb_link *link, const uint64_t *written,
+                   const struct evb_scripts *scripts)
+{
+    *asks = (struct evb_asks){.link = link, .written = written, .scripts = scripts};
+    evb_list_init(&asks->list);
+}
+
+/* Its reply comes behind those to all that is written. */
+static void push(struct evb_asks *asks, struct ask *ask)
+{
+    ask->after = *asks->written;
+    evb_list_push(&asks->list, &ask->node);
+    asks->count++;
+}
+
+static struct ask *expect(struct evb_asks *asks, evb_ask_fn fn, void *user)
+{
+    if (asks->link->stage != EVB_LINK_UP)
+        return NULL;
+    struct ask *ask = evb_calloc(1, sizeof *ask);
+    if (!ask) {
+        asks->link->gate.error = evb_gate_no_memory;
+        return NULL;
+    }
+    ask->fn = fn;
+    ask->user = user;
+    push(asks, ask);
+    return ask;
+}
+
+bool evb_asks_expect(struct evb_asks *asks, evb_ask_fn fn, void *user)
+{
+    return expect(asks, fn, user) != NULL;
+}
+
+bool evb_asks_send(struct evb_asks *asks, const char *const *words, evb_ask_fn fn, void *user)
+{
+    if (!evb_asks_expect(asks, fn, user))
+        return false;
+    evb_link_command(asks->link, words);
+    return true;
+}
+
+/* The server answers in the script's place, so that replies stay in order. */
+static bool refuse(struct evb_asks *asks, evb_ask_fn fn, void *user)
+{
+    const char *words[] = {"EVAL", "return redis.error_reply(ARGV[1])", "0", asks->barred, NULL};
+    return evb_asks_send(asks, words, fn, user);
+}
+
+bool evb_asks_call(struct evb_asks *asks, enum evb_script script, const char *const words[],
+                   size_t count, evb_ask_fn fn, void *user)
+{
+    struct evb_buf out;
+    if (asks->barred[0])
+        return refuse(asks, fn, user);
+    if (asks->link->stage != EVB_LINK_UP)
+        return false;
+    evb_buf_init(&out);
+    evb_script_begin(asks->scripts, &out, script, !asks->known[script], count);
+    size_t head = out.length;
+    for (size_t i = 0; i < count; i++)
+        evb_script_word(&out, words[i], strlen(words[i]));
+    struct ask *ask = out.failed ? NULL : expect(asks, fn, user);
+    if (!ask) {
+        asks->link->gate.error = evb_gate_no_memory;
+        evb_buf_fini(&out);
+        return false;
+    }
+    evb_link_send(asks->link, out.data, out.length);
+    ask->command = out;
+    ask->head = head;
+    ask->count = count;
+    ask->script = script;
+    asks->known[script] = true;
+    return true;
+}
+
+static struct ask *first(const struct evb_asks *asks)
+{
+    return evb_container(asks->list.next, struct ask, node);
+}
+
+bool evb_asks_expects(const struct evb_asks *asks, uint64_t answered)
+{
+    return !evb_list_empty(&asks->list) && first(asks)->after == answered;
+}
+
+/* With the text. What follows for the same function and user is called again, too, so that it stays
+ * in order, even if another process has brought the text in between. Scripts bear a repetition, for
+ * an answer may be lost with the connection. */
+static void call_again(struct evb_asks *asks, struct ask *ask)
+{
+    struct evb_buf out;
+    EVB_LIST_EACH(&asks->list, node) {
+        struct ask *other = evb_container(node, struct ask, node);
+        other->follows = other->follows || (other->fn == ask->fn && other->user == ask->user);
+    }
+    evb_buf_init(&out);
+    evb_script_begin(asks->scripts, &out, ask->script, true, ask->count);
+    evb_buf_add(&out, ask->command.data + ask->head, ask->command.length - ask->head);
+    if (out.failed)
+        asks->link->gate.error = evb_gate_no_memory;
+    else
+        evb_link_send(asks->link, out.data, out.length);
+    evb_buf_fini(&out);
+    evb_buf_fini(&ask->command);
+    push(asks, ask);
+    asks->known[ask->script] = true;
+}
+
+void evb_asks_answer(struct evb_asks *asks, const struct evb_reply *reply)
+{
+    struct ask *ask = first(asks);
+    bool error = reply && reply->kind == EVB_REPLY_ERROR;
+    bool unknown = error && evb_script_is_unknown(reply->text);
+    evb_list_remove(&ask->node);
+    asks->count--;
+    if (error && ask->command.data) /* BUSY, say: it may have been the call with the text */
+        asks->known[ask->script] = false;
+    if (reply && ask->fn && ask->command.data && (unknown || ask->follows)) {
+        call_again(asks, ask);
+        return;
+    }
+    evb_ask_fn fn = ask->fn;
+    void *user = ask->user;
+    evb_buf_fini(&ask->command);
+    evb_free(ask);
+    if (fn)
+        fn(reply, user);
+}
+
+void evb_asks_lost(struct evb_asks *asks)
+{
+    memset(asks->known, 0, sizeof asks->known);
+    asks->barred[0] = '\0';
+    while (!evb_list_empty(&asks->list))
+        evb_asks_answer(asks, NULL);
+}
+
+void evb_asks_forget(struct evb_asks *asks, const void *user)
+{
+    EVB_LIST_EACH(&asks->list, node) {
+        struct ask *ask = evb_container(node, struct ask, node);
+        if (ask->user == user)
+            ask->fn = NULL;
+    }
+}

@@ -1,0 +1,48 @@
+/*
+ * asks.h - the commands between the events on the publishing connection, and who gets each
+ * reply. Redis answers in order: a command's place is told by how many commands for events were
+ * written before it. Loop only.
+ *
+ * Scripts are called by their digest. A server that has forgotten the text (SCRIPT FLUSH; Redis 7.4
+ * drops old ones) gets the call once more, with the text, and the caller does not hear of it.
+ */
+#ifndef EVB_REDIS_ASKS_H
+#define EVB_REDIS_ASKS_H
+#include "base/list.h"
+#include "redis/conn/link.h"
+#include "redis/conn/script.h"
+#include <stdint.h>
+
+/* `reply` NULL: the connection is gone, and with it the answer. An error: Redis refuses, for now if
+ * evb_stream_passes() says so. */
+typedef void (*evb_ask_fn)(const struct evb_reply *reply, void *user);
+
+struct evb_asks {
+    struct evb_link *link;   /* fixed after init, borrowed */
+    const uint64_t *written; /* fixed after init, borrowed: commands for events on this link */
+    const struct evb_scripts *scripts; /* fixed after init, borrowed */
+    struct evb_node list;              /* in the order of their replies */
+    size_t count;
+    bool known[EVB_SCRIPTS]; /* the server has the text, or it is on its way */
+    char barred[200];        /* why no script is called on this connection; "": they are */
+};
+
+void evb_asks_init(struct evb_asks *asks, struct evb_link *link, const uint64_t *written,
+                   const struct evb_scripts *scripts);
+void evb_asks_lost(struct evb_asks *asks); /* the connection is gone: each is told, in order */
+/* The command that follows on the link (or the last one there) has its reply brought to fn. Want of
+ * memory ends the connection: replies could not be told apart. False: the link is not up. */
+bool evb_asks_expect(struct evb_asks *asks, evb_ask_fn fn, void *user);
+/* The same with the command; the words end with NULL. */
+bool evb_asks_send(struct evb_asks *asks, const char *const *words, evb_ask_fn fn, void *user);
+/* The same with a script; `words` from the number of keys on. Where scripts are barred the reply is
+ * an error with the reason. */
+bool evb_asks_call(struct evb_asks *asks, enum evb_script script, const char *const words[],
+                   size_t count, evb_ask_fn fn, void *user);
+/* Does the next reply belong to one of these, after `answered` commands for events? */
+bool evb_asks_expects(const struct evb_asks *asks, uint64_t answered);
+void evb_asks_answer(struct evb_asks *asks, const struct evb_reply *reply); /* brings it */
+/* Forgets what was asked for `user`: the replies go to nobody. */
+void evb_asks_forget(struct evb_asks *asks, const void *user);
+
+#endif

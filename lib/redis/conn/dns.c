@@ -1,0 +1,279 @@
+/* dns.c - names to addresses. Loop only, except lookup_main() and what it calls. */
+#include "redis/conn/dns.h"
+#include "base/alloc.h"
+#include "base/clock.h"
+#include "base/err.h"
+#include "base/list.h"
+#include "base/thread.h"
+#include <arpa/inet.h>
+#include <dlfcn.h>
+#include <errno.h>
+#include <evbus.h>
+#include <netdb.h>
+#include <sched.h>
+#include <stdio.h>
+#include <string.h>
+
+enum {
+    STACK_BYTES = 512 * 1024, /* the system's modules for names need more than the least */
+    ABANDONED_MOST = 16,      /* lookups of this process that nobody waits for */
+    PIN_MS = 1000,            /* longest wait for a thread to begin */
+    STUCK_MS = 60000,         /* longer than a resolver tries: another lookup may do better */
+    FRESH_MS = 30000          /* an answer that came while nobody waited is used so long */
+};
+
+struct evb_lookup {
+    atomic_int refs; /* the thread's, the bus's, the posted job's */
+    atomic_bool begun;
+    /* fixed after init */
+    int port;
+    int64_t asked_ms;
+    /* written by the thread before `answered` */
+    struct evb_address addresses[EVB_ADDRESSES];
+    int count;
+    char why[160];
+    int64_t answered_ms;
+
+    pthread_mutex_t lock;
+    /* under lock */
+    bool answered, abandoned, posted;
+    struct evb_loop *loop; /* waits for the answer; NULL: none does */
+
+    struct evb_job job;  /* brings the answer to the loop; `posted`: it is in its inbox */
+    struct evb_dns *dns; /* loop only; NULL: the bus has ended */
+    char host[];
+};
+
+static atomic_int abandoned_count;
+static pthread_key_t pin; /* a handle of the library itself, closed when the thread has ended */
+
+/* The threads are not there in the child. */
+static void forked(void)
+{
+    atomic_store(&abandoned_count, 0);
+}
+
+__attribute__((constructor)) static void dns_load(void)
+{
+    void (*close_it)(void) = (void (*)(void))dlclose; /* its result does not matter */
+    pthread_key_create(&pin, (void (*)(void *))close_it);
+    pthread_atfork(NULL, NULL, forked);
+}
+
+__attribute__((destructor)) static void dns_unload(void)
+{
+    pthread_key_delete(pin);
+}
+
+static void lookup_unref(struct evb_lookup *lookup)
+{
+    if (atomic_fetch_sub(&lookup->refs, 1) > 1)
+        return;
+    pthread_mutex_destroy(&lookup->lock);
+    evb_free(lookup);
+}
+
+/* ---- on the lookup's thread ---- */
+
+/* A plugin with this library inside may be closed while the resolver works: its code stays until
+ * the thread has ended. The system closes the handle then, so that nothing returns to here. */
+static void pin_code(void)
+{
+    Dl_info here;
+    void *self =
+        dladdr(&abandoned_count, &here) ? dlopen(here.dli_fname, RTLD_LAZY | RTLD_NOLOAD) : NULL;
+    if (self && pthread_setspecific(pin, self) != 0)
+        dlclose(self);
+}
+
+static bool to_address(const struct addrinfo *info, int port, struct evb_address *out)
+{
+    memset(out, 0, sizeof *out);
+    out->port = port;
+    return getnameinfo(info->ai_addr, info->ai_addrlen, out->host, sizeof out->host, NULL, 0,
+                       NI_NUMERICHOST) == 0;
+}
+
+static void look_up(struct evb_lookup *lookup)
+{
+    struct addrinfo hints = {.ai_socktype = SOCK_STREAM}, *list = NULL;
+    int rc = getaddrinfo(lookup->host, NULL, &hints, &list);
+    const char *why = rc == 0            ? "no address"
+                      : rc == EAI_SYSTEM ? evb_errno_text(errno)
+                                         : gai_strerror(rc);
+    snprintf(lookup->why, sizeof lookup->why, "%s", why);
+    for (struct addrinfo *i = rc == 0 ? list : NULL; i && lookup->count < EVB_ADDRESSES;
+         i = i->ai_next)
+        lookup->count += to_address(i, lookup->port, &lookup->addresses[lookup->count]);
+    if (rc == 0)
+        freeaddrinfo(list);
+    lookup->answered_ms = evb_clock_mono_ms();
+}
+
+/* Lock held: it keeps the loop from ending. Posting takes no lock and never waits. */
+static void post_answer(struct evb_lookup *lookup, struct evb_loop *loop)
+{
+    if (lookup->posted)
+        return;
+    lookup->posted = true;
+    atomic_fetch_add(&lookup->refs, 1);
+    evb_loop_post(loop, &lookup->job);
+}
+
+static void *lookup_main(void *arg)
+{
+    struct evb_lookup *lookup = arg;
+    pin_code();
+    atomic_store(&lookup->begun, true);
+    look_up(lookup);
+    pthread_mutex_lock(&lookup->lock);
+    lookup->answered = true;
+    if (lookup->abandoned)
+        atomic_fetch_sub(&abandoned_count, 1);
+    if (lookup->loop)
+        post_answer(lookup, lookup->loop);
+    pthread_mutex_unlock(&lookup->lock);
+    lookup_unref(lookup);
+    return NULL;
+}
+
+/* ---- on the loop ---- */
+
+void evb_dns_init(struct evb_dns *dns, struct evb_loop *loop,
+                  void (*done)(const struct evb_address *, int, const char *, void *), void *user)
+{
+    *dns = (struct evb_dns){.loop = loop, .done = done, .user = user};
+}
+
+bool evb_dns_is_numeric(const char *host)
+{
+    struct in6_addr address;
+    return inet_pton(AF_INET, host, &address) == 1 || inet_pton(AF_INET6, host, &address) == 1;
+}
+
+static void answer_job(struct evb_job *job)
+{
+    struct evb_lookup *lookup = evb_container(job, struct evb_lookup, job);
+    struct evb_dns *dns = lookup->dns;
+    pthread_mutex_lock(&lookup->lock);
+    lookup->posted = false;
+    pthread_mutex_unlock(&lookup->lock);
+    if (dns && dns->waits) {
+        dns->waits = false;
+        dns->lookup = NULL; /* done() may start another one */
+        dns->done(lookup->addresses, lookup->count, lookup->why, dns->user);
+        lookup_unref(lookup);
+    }
+    lookup_unref(lookup);
+}
+
+static struct evb_lookup *lookup_new(struct evb_dns *dns, const char *host, int port)
+{
+    size_t length = strlen(host);
+    struct evb_lookup *lookup = evb_calloc(1, sizeof *lookup + length + 1);
+    if (!lookup)
+        return NULL;
+    memcpy(lookup->host, host, length);
+    atomic_init(&lookup->refs, 2);
+    pthread_mutex_init(&lookup->lock, NULL);
+    lookup->port = port;
+    lookup->asked_ms = evb_clock_mono_ms();
+    lookup->job.run = answer_job;
+    lookup->loop = dns->loop;
+    lookup->dns = dns;
+    return lookup;
+}
+
+static int lookup_start(struct evb_lookup *lookup)
+{
+    pthread_attr_t attributes;
+    pthread_t thread;
+    int rc = pthread_attr_init(&attributes);
+    if (rc != 0)
+        return rc;
+    pthread_attr_setstacksize(&attributes, STACK_BYTES);
+    rc = evb_thread_start(&thread, &attributes, "evbus-resolver", lookup_main, lookup);
+    pthread_attr_destroy(&attributes);
+    if (rc == 0)
+        pthread_detach(thread);
+    return rc;
+}
+
+/* Is the last lookup good for this start, too? */
+static bool wait_again(struct evb_dns *dns)
+{
+    struct evb_lookup *lookup = dns->lookup;
+    int64_t now_ms = evb_clock_mono_ms();
+    if (!lookup)
+        return false;
+    pthread_mutex_lock(&lookup->lock);
+    bool good = lookup->answered ? lookup->count && now_ms - lookup->answered_ms < FRESH_MS
+                                 : now_ms - lookup->asked_ms < STUCK_MS;
+    if (good && lookup->answered)
+        post_answer(lookup, dns->loop);
+    else if (good)
+        lookup->loop = dns->loop;
+    pthread_mutex_unlock(&lookup->lock);
+    return good;
+}
+
+int evb_dns_start(struct evb_dns *dns, const char *host, int port)
+{
+    dns->waits = wait_again(dns);
+    if (dns->waits)
+        return 0;
+    evb_dns_fini(dns);
+    if (atomic_load(&abandoned_count) >= ABANDONED_MOST)
+        return evb_fail(EVBUS_ETIMEDOUT,
+                        "cannot resolve %s: the resolver still owes %d earlier answers", host,
+                        ABANDONED_MOST);
+    struct evb_lookup *lookup = lookup_new(dns, host, port);
+    if (!lookup)
+        return evb_fail_memory();
+    int rc = lookup_start(lookup);
+    if (rc != 0) {
+        lookup_unref(lookup);
+        lookup_unref(lookup);
+        return evb_fail(EVBUS_ESYS, "cannot resolve %s: no thread for it: %s", host,
+                        evb_errno_text(rc));
+    }
+    dns->lookup = lookup;
+    dns->waits = true;
+    return 0;
+}
+
+void evb_dns_stop(struct evb_dns *dns)
+{
+    dns->waits = false;
+    if (!dns->lookup)
+        return;
+    pthread_mutex_lock(&dns->lookup->lock);
+    dns->lookup->loop = NULL;
+    pthread_mutex_unlock(&dns->lookup->lock);
+}
+
+/* Until then nothing keeps its code loaded. Not for ever: where a plugin's own constructor or
+ * destructor called, this thread holds the loader's lock, which the other one needs. */
+static void await_begin(const struct evb_lookup *lookup)
+{
+    int64_t until_ms = evb_clock_mono_ms() + PIN_MS;
+    while (!atomic_load(&lookup->begun) && evb_clock_mono_ms() < until_ms)
+        sched_yield();
+}
+
+void evb_dns_fini(struct evb_dns *dns)
+{
+    struct evb_lookup *lookup = dns->lookup;
+    evb_dns_stop(dns);
+    dns->lookup = NULL;
+    if (!lookup)
+        return;
+    await_begin(lookup);
+    lookup->dns = NULL;
+    pthread_mutex_lock(&lookup->lock);
+    lookup->abandoned = !lookup->answered;
+    if (lookup->abandoned)
+        atomic_fetch_add(&abandoned_count, 1);
+    pthread_mutex_unlock(&lookup->lock);
+    lookup_unref(lookup);
+}

@@ -1,0 +1,403 @@
+/* hello.c - signing in. Loop only. */
+#include "redis/conn/hello.h"
+#include "base/alloc.h"
+#include "base/clock.h"
+#include "base/err.h"
+#include "base/list.h"
+#include "base/thread.h"
+#include "config/acl.h"
+#include "config/encoding.h"
+#include <errno.h>
+#include <evbus.h>
+#include <fcntl.h>
+#include <stdio.h>
+#include <string.h>
+#include <unistd.h>
+
+/* ---- user and password ---- */
+
+enum {
+    PASSWORD_MOST = 65536, /* bytes, of the file too */
+    LOOK_MS = 1000         /* between two looks at the file, after a refused password */
+};
+
+static ssize_t read_all(int fd, char *out, size_t room)
+{
+    size_t length = 0;
+    while (length < room) {
+        ssize_t n = read(fd, out + length, room - length);
+        if (n < 0 && errno == EINTR)
+            continue;
+        if (n < 0)
+            return -1;
+        if (n == 0)
+            break;
+        length += (size_t)n;
+    }
+    return (ssize_t)length;
+}
+
+/* As echo and editors write it: the line's end is not part of it. */
+static size_t trimmed(const char *text, size_t length)
+{
+    if (length && text[length - 1] == '\n')
+        length--;
+    if (length && text[length - 1] == '\r')
+        length--;
+    return length;
+}
+
+static int file_fail(const struct evb_login *login, const char *why)
+{
+    return evb_fail(EVBUS_ESYS, "redis.password.file: %s: %s", login->password_file, why);
+}
+
+/* The password in what was read, or an error; *text is owned and may be replaced. */
+static int decode(const struct evb_login *login, char **text, size_t *length)
+{
+    if (*length > PASSWORD_MOST)
+        return file_fail(login, "larger than 64 KiB, that is no password");
+    int rc = evb_utf8_from_file(login->password_file, text, length);
+    if (rc == EVBUS_ENOMEM)
+        return rc;
+    if (rc != 0)
+        return file_fail(login, "holds a NUL byte, or broken UTF-16: save it as text in UTF-8");
+    size_t end = trimmed(*text, *length);
+    (*text)[end] = '\0';
+    return end ? 0 : file_fail(login, "empty");
+}
+
+/* *password is owned by the caller, who wipes it. 0, or EVBUS_ESYS or EVBUS_ENOMEM. */
+static int read_password(const struct evb_login *login, char **password)
+{
+    int fd = open(login->password_file, O_RDONLY | O_CLOEXEC | O_NONBLOCK); /* no FIFO holds it */
+    if (fd < 0)
+        return file_fail(login, evb_errno_text(errno));
+    char *text = evb_calloc(1, PASSWORD_MOST + 2);
+    if (!text) {
+        close(fd);
+        return evb_fail_memory();
+    }
+    ssize_t got = read_all(fd, text, PASSWORD_MOST + 1);
+    int error = errno;
+    close(fd);
+    size_t length = got > 0 ? (size_t)got : 0, used = length;
+    int rc = got < 0 ? file_fail(login, evb_errno_text(error)) : decode(login, &text, &length);
+    *password = rc == 0 ? evb_strdup(text) : NULL;
+    if (rc == 0 && !*password)
+        rc = evb_fail_memory();
+    explicit_bzero(text, used > length ? used : length); /* a mark or UTF-16 has changed it */
+    evb_free(text);
+    return rc;
+}
+
+int evb_login_load(struct evb_login *login)
+{
+    char *password = NULL;
+    if (login->fn || !login->password_file[0])
+        return 0;
+    int rc = read_password(login, &password);
+    if (rc != 0)
+        return rc;
+    evb_wipe_free(login->loaded);
+    login->loaded = password;
+    return 0;
+}
+
+static int check_given(const char *password, int result)
+{
+    if (result < 0)
+        return evb_fail(EVBUS_ENOENT,
+                        "the program's password function has none now (it returned %d)", result);
+    if (result > PASSWORD_MOST || password[PASSWORD_MOST])
+        return evb_fail(EVBUS_ETOOBIG,
+                        "the program's password function gave one that is larger than 64 KiB");
+    if (!password[0])
+        return evb_fail(EVBUS_ENOENT, "the program's password function gave an empty one");
+    return 0;
+}
+
+int evb_login_ask(struct evb_login *login)
+{
+    if (!login->fn)
+        return 0;
+    struct evb_thread *thread = evb_thread_self();
+    char *text = thread ? evb_calloc(1, PASSWORD_MOST + 1) : NULL;
+    if (!text)
+        return evb_fail_memory();
+    thread->callbacks++;
+    int result = login->fn(text, PASSWORD_MOST + 1, login->user);
+    thread->callbacks--;
+    int rc = check_given(text, result);
+    evb_login_forget(login);
+    if (rc == 0 && !(login->loaded = evb_strdup(text)))
+        rc = evb_fail_memory();
+    explicit_bzero(text, PASSWORD_MOST + 1);
+    evb_free(text);
+    return rc;
+}
+
+void evb_login_forget(struct evb_login *login)
+{
+    if (login->fn)
+        evb_login_fini(login);
+}
+
+/* Does the file hold another password than the one that was sent? */
+static bool is_renewed(const struct evb_login *login)
+{
+    struct evb_failure kept = evb_failure_keep();
+    char *password = NULL;
+    bool renewed = read_password(login, &password) == 0 &&
+                   (!login->loaded || strcmp(password, login->loaded) != 0);
+    evb_wipe_free(password);
+    evb_failure_restore(&kept);
+    return renewed;
+}
+
+int64_t evb_login_wait_ms(const struct evb_login *login, int64_t until_ms)
+{
+    int64_t left_ms = until_ms - evb_clock_mono_ms();
+    if (left_ms <= 0)
+        return 0;
+    if (login->fn || !login->password_file[0])
+        return left_ms;
+    if (is_renewed(login))
+        return 0;
+    return left_ms < LOOK_MS ? left_ms : LOOK_MS;
+}
+
+void evb_login_fini(struct evb_login *login)
+{
+    evb_wipe_free(login->loaded);
+    login->loaded = NULL;
+}
+
+const char *evb_login_password(const struct evb_login *login)
+{
+    if (login->fn || login->password_file[0])
+        return login->loaded ? login->loaded : "";
+    return login->password;
+}
+
+/* Nobody else's wire lies between. */
+static bool is_here(const struct evb_address *address)
+{
+    return address->path || !strncmp(address->host, "127.", 4) || !strcmp(address->host, "::1") ||
+           !strncmp(address->host, "::ffff:127.", 11);
+}
+
+int evb_login_check(struct evb_login *login, const struct evb_address *address, bool tls,
+                    struct evb_log *log)
+{
+    if (tls || is_here(address) || !evb_login_password(login)[0])
+        return 0;
+    if (!login->plaintext)
+        return evb_fail(EVBUS_EAUTH,
+                        "auth.plaintext=no: the password is not sent to %s without TLS (rediss://)",
+                        address->host);
+    if (!login->warned)
+        evb_log(log, EVBUS_LOG_WARNING,
+                "redis: the password goes to %s unencrypted: use rediss://, or forbid it by "
+                "auth.plaintext=no",
+                address->host);
+    login->warned = true;
+    return 0;
+}
+
+/* ---- the first words ---- */
+
+static void say(struct evb_hello *hello, struct evb_link *link, enum evb_hello_step step,
+                const char *const words[])
+{
+    hello->said[hello->count++] = step;
+    evb_link_command(link, words);
+}
+
+static void sign_in(struct evb_hello *hello, struct evb_link *link)
+{
+    const struct evb_login *login = hello->login;
+    const char *user = login->username[0] ? login->username : "default";
+    const char *password = evb_login_password(login);
+    bool known = password[0] || login->username[0];
+    const char *greet[] = {"HELLO", "2", known ? "AUTH" : NULL, user, password, NULL};
+    const char *both[] = {"AUTH", user, password, NULL}, *one[] = {"AUTH", password, NULL};
+    if (!login->no_hello) {
+        say(hello, link, EVB_SAY_HELLO, greet);
+        return;
+    }
+    if (known) /* servers without HELLO may have no users either */
+        say(hello, link, EVB_SAY_AUTH, login->username[0] ? both : one);
+    say(hello, link, EVB_SAY_ROLE, evb_role_words(login));
+}
+
+void evb_hello_send(struct evb_hello *hello, struct evb_link *link, struct evb_login *login)
+{
+    const char *name[] = {"CLIENT", "SETNAME", login->client_name, NULL};
+    char database[16];
+    const char *select[] = {"SELECT", database, NULL};
+    *hello = (struct evb_hello){.login = login};
+    sign_in(hello, link);
+    say(hello, link, EVB_SAY_NAME, name);
+    snprintf(database, sizeof database, "%d", login->database);
+    if (login->database)
+        say(hello, link, EVB_SAY_SELECT, select);
+    hello->left = hello->count;
+    evb_link_flush(link);
+}
+
+static const struct {
+    const char *prefix;
+    int error;
+    const char *remedy;
+    bool fixed; /* the words are the server's own; others may repeat what the command said */
+} refusals[] = {
+    {"WRONGPASS", EVBUS_EAUTH, "check redis.username and redis.password", true},
+    {"NOAUTH", EVBUS_EAUTH, "set redis.password", true},
+    {"ERR max number of clients", EVBUS_EAWAY, "raise maxclients", true},
+    {"LOADING", EVBUS_EAWAY, "the server still reads its data", true},
+    {"", EVBUS_EREMOTE, "see the server's log", false},
+};
+
+/* Redis quotes the words of a command that it does not know, and cuts them off somewhere. */
+static bool may_repeat(const char *text, const char *password)
+{
+    char head[9];
+    snprintf(head, sizeof head, "%s", password);
+    return password[0] && (strstr(text, head) || strstr(text, "with args"));
+}
+
+static const struct {
+    const char *name, *right;
+} steps[EVB_HELLO_STEPS] = {[EVB_SAY_HELLO] = {"HELLO", "hello"},
+                            [EVB_SAY_AUTH] = {"AUTH", "auth"},
+                            [EVB_SAY_ROLE] = {"ROLE", "role"},
+                            [EVB_SAY_NAME] = {"CLIENT SETNAME", "client|setname"},
+                            [EVB_SAY_SELECT] = {"SELECT", "select"}};
+
+static int refused(const struct evb_login *login, enum evb_hello_step step,
+                   const struct evb_reply *reply, char *why, size_t room)
+{
+    bool secret = step == EVB_SAY_HELLO || step == EVB_SAY_AUTH;
+    char words[EVB_RIGHT_TEXT];
+    enum evb_right right = evb_acl_right(reply->text);
+    struct evb_need need = {.right = right == EVB_RIGHT_MISSING ? right : EVB_RIGHT_COMMAND,
+                            .command = steps[step].right};
+    size_t i = 0;
+    while (strncmp(reply->text, refusals[i].prefix, strlen(refusals[i].prefix)) != 0)
+        i++;
+    bool hide = secret && !refusals[i].fixed && may_repeat(reply->text, evb_login_password(login));
+    const char *remedy = login->fn && refusals[i].error == EVBUS_EAUTH
+                             ? "check redis.username and the program's password function"
+                             : refusals[i].remedy;
+    evb_acl_name(words, sizeof words, &need);
+    bool denied = evb_acl_refuses(reply->text);
+    snprintf(why, room, "%s refused (%s): %s", steps[step].name, denied ? words : remedy,
+             hide ? "its words may repeat the password" : reply->text);
+    if (hide)
+        explicit_bzero((char *)reply->text, reply->length);
+    return !denied ? refusals[i].error : right == EVB_RIGHT_MISSING ? EVBUS_ENOTSUP : EVBUS_EDENIED;
+}
+
+static void copy(char *out, size_t room, const struct evb_reply *value)
+{
+    if (value->kind == EVB_REPLY_STRING || value->kind == EVB_REPLY_STATUS)
+        snprintf(out, room, "%s", value->text);
+}
+
+static int check_role(const struct evb_server *server, char *why, size_t room)
+{
+    if (!strcmp(server->mode, "sentinel")) {
+        snprintf(why, room, "this is a Sentinel, not a Redis server: name it in sentinel.hosts");
+        return EVBUS_ENOTSUP;
+    }
+    if (strcmp(server->role, "master") != 0) {
+        snprintf(why, room, "the server is a %s, events go through the master",
+                 server->role[0] ? server->role : "server without a role");
+        return EVBUS_EAWAY;
+    }
+    return 0;
+}
+
+static int read_hello(const struct evb_reply *reply, struct evb_server *server, char *why,
+                      size_t room)
+{
+    if (reply->kind != EVB_REPLY_ARRAY || reply->count % 2 != 0) {
+        snprintf(why, room, "protocol error: the answer to HELLO is no list of pairs");
+        return EVBUS_EPARSE;
+    }
+    memset(server, 0, sizeof *server);
+    for (size_t i = 0; i < reply->count; i += 2) {
+        const char *key = reply->item[i]->text;
+        if (!strcmp(key, "version"))
+            copy(server->version, sizeof server->version, reply->item[i + 1]);
+        else if (!strcmp(key, "role"))
+            copy(server->role, sizeof server->role, reply->item[i + 1]);
+        else if (!strcmp(key, "mode"))
+            copy(server->mode, sizeof server->mode, reply->item[i + 1]);
+    }
+    return check_role(server, why, room);
+}
+
+/* {"master", ...}, {"slave", ...} or {"sentinel", ...} (redis.io/commands/role) */
+static int read_role(const struct evb_reply *reply, struct evb_server *server, char *why,
+                     size_t room)
+{
+    if (reply->kind != EVB_REPLY_ARRAY || reply->count == 0) {
+        snprintf(why, room, "protocol error: the answer to ROLE is no list");
+        return EVBUS_EPARSE;
+    }
+    memset(server, 0, sizeof *server);
+    copy(server->role, sizeof server->role, reply->item[0]);
+    copy(server->mode, sizeof server->mode, reply->item[0]);
+    return check_role(server, why, room);
+}
+
+const char *const *evb_role_words(const struct evb_login *login)
+{
+    static const char *const hello[] = {"HELLO", "2", NULL}, *const role[] = {"ROLE", NULL};
+    return login->no_hello ? role : hello;
+}
+
+int evb_role_read(const struct evb_login *login, const struct evb_reply *reply,
+                  struct evb_server *server, struct evb_lacks *lacks, char *why, size_t room)
+{
+    bool error = reply->kind == EVB_REPLY_ERROR;
+    if (error && evb_acl_refuses(reply->text)) {
+        if (lacks)
+            evb_lacks_refused(lacks, EVB_LACK_ROLE, reply->text);
+        return 0;
+    }
+    if (error)
+        return refused(login, login->no_hello ? EVB_SAY_ROLE : EVB_SAY_HELLO, reply, why, room);
+    return login->no_hello ? read_role(reply, server, why, room)
+                           : read_hello(reply, server, why, room);
+}
+
+bool evb_server_is(const struct evb_server *server, int major, int minor)
+{
+    int have_major, have_minor;
+    if (sscanf(server->version, "%d.%d", &have_major, &have_minor) != 2)
+        return true;
+    return have_major > major || (have_major == major && have_minor >= minor);
+}
+
+int evb_hello_reply(struct evb_hello *hello, const struct evb_reply *reply,
+                    struct evb_server *server, struct evb_lacks *lacks, char *why, size_t room)
+{
+    struct evb_login *login = hello->login;
+    enum evb_hello_step step = hello->said[hello->count - hello->left--];
+    bool error = reply->kind == EVB_REPLY_ERROR;
+    if (step == EVB_SAY_ROLE)
+        return evb_role_read(login, reply, server, lacks, why, room);
+    if (step == EVB_SAY_NAME) { /* a refused one is only a pity */
+        if (lacks && error && evb_acl_refuses(reply->text))
+            evb_lacks_refused(lacks, EVB_LACK_NAME, reply->text);
+        return 0;
+    }
+    if (!error)
+        return step == EVB_SAY_HELLO ? read_hello(reply, server, why, room) : 0;
+    int rc = refused(login, step, reply, why, room);
+    login->no_hello = login->no_hello || (step == EVB_SAY_HELLO && rc == EVBUS_ENOTSUP);
+    return rc;
+}

@@ -1,0 +1,84 @@
+/*
+ * hello.h - the first words on a connection: HELLO 2 with AUTH, CLIENT SETNAME, SELECT, and
+ * what the server says of itself (redis.io/commands/hello, Redis 6.0 and later). A server without
+ * HELLO is asked by AUTH and ROLE. Loop only.
+ */
+#ifndef EVB_REDIS_HELLO_H
+#define EVB_REDIS_HELLO_H
+#include "base/log.h"
+#include "config/acl.h"
+#include "redis/conn/link.h"
+#include <evbus.h>
+
+/*
+ * user and password of a connection: where the password comes from, and whether it
+ * may go there. Loop only.
+ */
+
+struct evb_login {
+    /* fixed after init; borrowed texts, "" for none */
+    const char *username, *password, *password_file, *client_name;
+    int database;
+    bool plaintext;       /* auth.plaintext: the password may go unencrypted to another host */
+    evbus_password_fn fn; /* of the program; NULL: the texts above count */
+    void *user;
+
+    char *loaded;  /* owned: what password_file held when it was last read, or fn gave */
+    bool warned;   /* that the password goes unencrypted */
+    bool no_hello; /* the server does not have HELLO */
+};
+
+/* A refused password that is sent again and again locks accounts and fills logs. */
+enum { EVB_LOGIN_PAUSE_MS = 30000 };
+
+/* Reads the password's file, if there is one. 0, or EVBUS_ESYS or EVBUS_ENOMEM with a sentence. */
+int evb_login_load(struct evb_login *login);
+/* Calls the program's function, if there is one. 0, or an error with a sentence. */
+int evb_login_ask(struct evb_login *login);
+/* Wipes what the function gave: the connections are signed in, or lost. */
+void evb_login_forget(struct evb_login *login);
+/* After a refused password, which may be sent again at `until_ms` (monotonic): how long to wait
+ * before the next call. 0: connect now, for the time is up or the file has another password. */
+int64_t evb_login_wait_ms(const struct evb_login *login, int64_t until_ms);
+void evb_login_fini(struct evb_login *login);                  /* wipes */
+const char *evb_login_password(const struct evb_login *login); /* "": none */
+/* May the password go there? A password that others on the way can read is warned of once, or
+ * refused: EVBUS_EAUTH with a sentence. */
+int evb_login_check(struct evb_login *login, const struct evb_address *address, bool tls,
+                    struct evb_log *log);
+
+struct evb_server {
+    char version[32];
+    char role[16]; /* "master", "replica" */
+    char mode[16]; /* "standalone", "sentinel", "cluster" */
+};
+
+enum evb_hello_step {
+    EVB_SAY_HELLO,
+    EVB_SAY_AUTH,
+    EVB_SAY_ROLE,
+    EVB_SAY_NAME,
+    EVB_SAY_SELECT,
+    EVB_HELLO_STEPS
+};
+
+struct evb_hello {           /* one connection's */
+    struct evb_login *login; /* borrowed: what was sent */
+    enum evb_hello_step said[EVB_HELLO_STEPS];
+    int count, left; /* of those; replies still to come, 0: signed in */
+};
+
+void evb_hello_send(struct evb_hello *hello, struct evb_link *link, struct evb_login *login);
+/* The next reply: 0, or the error that ends this connection, with a sentence in `why`. `lacks`
+ * (may be NULL) is told what is refused and not needed. */
+int evb_hello_reply(struct evb_hello *hello, const struct evb_reply *reply,
+                    struct evb_server *server, struct evb_lacks *lacks, char *why, size_t room);
+/* Is it that version of Redis, or a later one? True where it tells none. */
+bool evb_server_is(const struct evb_server *server, int major, int minor);
+/* Asks for the role again; the reply is one for evb_role_read(). */
+const char *const *evb_role_words(const struct evb_login *login);
+/* 0, or an error as of evb_hello_reply(). */
+int evb_role_read(const struct evb_login *login, const struct evb_reply *reply,
+                  struct evb_server *server, struct evb_lacks *lacks, char *why, size_t room);
+
+#endif

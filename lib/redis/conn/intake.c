@@ -1,0 +1,206 @@
+/* intake.c - whole messages at once, the rest through hiredis. Loop only. */
+#include "redis/conn/intake.h"
+#include "base/alloc.h"
+#include <hiredis/hiredis.h>
+#include <string.h>
+
+enum { PIECE = 4 * 1024, WORDS = 4 };
+
+#define NUMBER_MOST 100000000000000000 /* what follows one more digit fits */
+
+/* ---- where it stands ---- */
+
+struct message {
+    struct evb_reply reply, word[WORDS], *item[WORDS];
+    char *end[WORDS];
+};
+
+enum found { FOUND_WHOLE, FOUND_PART, FOUND_OTHER };
+
+/* As hiredis reads numbers: at least one digit, and no leading zero. */
+static bool is_number(const char *first, const char *end)
+{
+    return end - first == 1 || (end > first && *first != '0');
+}
+
+/* "$<length>\r\n<bytes>\r\n" from *p on, which moves behind it. */
+static enum found read_word(char **p, const char *end, size_t longest, struct evb_reply *word)
+{
+    char *at = *p;
+    size_t length = 0;
+    if (at == end)
+        return FOUND_PART;
+    if (*at++ != '$')
+        return FOUND_OTHER;
+    while (at < end && *at >= '0' && *at <= '9' && length <= longest)
+        length = length * 10 + (size_t)(*at++ - '0');
+    if (end - at < 2)
+        return FOUND_PART;
+    if (!is_number(*p + 1, at) || at[0] != '\r' || at[1] != '\n' || length > longest)
+        return FOUND_OTHER;
+    at += 2;
+    if ((size_t)(end - at) < length + 2)
+        return FOUND_PART;
+    *word = (struct evb_reply){.kind = EVB_REPLY_STRING, .text = at, .length = length};
+    *p = at + length + 2;
+    return at[length] == '\r' && at[length + 1] == '\n' ? FOUND_WHOLE : FOUND_OTHER;
+}
+
+/* An array of three or four strings: "message", "pmessage", "smessage". Its strings get their NUL
+ * in place of the line's end. */
+static enum found read_message(char **p, const char *end, const struct evb_gate *gate,
+                               struct message *message)
+{
+    static const char usual[] = "*3\r\n$7\r\nmessage\r\n";
+    char *at = *p;
+    if (end - at < 4)
+        return *at == '*' ? FOUND_PART : FOUND_OTHER;
+    size_t count = (size_t)(at[1] - '0'), bytes = 0, first = 0;
+    if (at[0] != '*' || count < 3 || count > WORDS || at[2] != '\r' || at[3] != '\n')
+        return FOUND_OTHER;
+    if ((size_t)(end - at) >= sizeof usual && !memcmp(at, usual, sizeof usual - 1)) {
+        message->word[0] =
+            (struct evb_reply){.kind = EVB_REPLY_STRING, .text = at + 8, .length = 7};
+        at += sizeof usual - 1;
+        message->item[0] = &message->word[0];
+        message->end[0] = at - 2;
+        first = 1;
+    } else {
+        at += 4;
+    }
+    for (size_t i = first; i < count; i++) {
+        enum found found = read_word(&at, end, gate->longest, &message->word[i]);
+        if (found != FOUND_WHOLE)
+            return found;
+        message->item[i] = &message->word[i];
+        message->end[i] = at - 2;
+        bytes += message->word[i].length;
+    }
+    if (bytes > gate->max_bytes)
+        return FOUND_OTHER;
+    for (size_t i = 0; i < count; i++)
+        *message->end[i] = '\0';
+    message->reply = (struct evb_reply){
+        .kind = EVB_REPLY_ARRAY, .text = "", .count = count, .item = message->item};
+    *p = at;
+    return FOUND_WHOLE;
+}
+
+/* ":<number>\r\n", as PUBLISH is answered. */
+static enum found read_number(char **p, const char *end, struct evb_reply *reply)
+{
+    char *at = *p + 1;
+    long long number = 0;
+    while (at < end && *at >= '0' && *at <= '9' && number < NUMBER_MOST)
+        number = number * 10 + (*at++ - '0');
+    if (end - at < 2)
+        return FOUND_PART;
+    if (!is_number(*p + 1, at) || at[0] != '\r' || at[1] != '\n')
+        return FOUND_OTHER;
+    *reply = (struct evb_reply){.kind = EVB_REPLY_INTEGER, .integer = number, .text = ""};
+    *p = at + 2;
+    return FOUND_WHOLE;
+}
+
+/* What begins at *p, if a reply ends there and another begins. */
+static enum found read_here(char **p, const char *end, const struct evb_gate *gate,
+                            const redisReader *reader, struct message *message)
+{
+    if (gate->skip || reader->ridx >= 0 || reader->pos != reader->len)
+        return FOUND_OTHER;
+    if (gate->pushes)
+        return read_message(p, end, gate, message);
+    return **p == ':' ? read_number(p, end, &message->reply) : FOUND_OTHER;
+}
+
+/* ---- through the reader ---- */
+
+/* Hands out what the reader holds. */
+static bool hand_out(struct evb_gate *gate, redisReader *reader, evb_intake_fn *take, void *user)
+{
+    for (;;) {
+        void *reply = NULL;
+        if (redisReaderGetReply(reader, &reply) != REDIS_OK)
+            return false;
+        if (!reply)
+            return true;
+        if (!take(reply, user))
+            return false;
+        evb_gate_reset(gate);
+    }
+}
+
+/* Without strings that are too long. */
+static bool feed(struct evb_gate *gate, redisReader *reader, const char *bytes, size_t length,
+                 evb_intake_fn *take, void *user)
+{
+    size_t skipped = length < gate->skip ? length : gate->skip;
+    gate->skip -= skipped;
+    if (redisReaderFeed(reader, bytes + skipped, length - skipped) != REDIS_OK)
+        gate->error = evb_gate_no_memory;
+    while (!gate->error && gate->skip == 0) {
+        if (!hand_out(gate, reader, take, user))
+            return false;
+        if (!evb_gate_line(gate, reader) || !evb_gate_cut(gate, reader, gate->longest))
+            break;
+    }
+    if (!gate->error && reader->len - reader->pos > gate->longest + EVB_INTAKE)
+        gate->error = "a frame is larger than this bus takes"; /* a string of RESP3 is not cut */
+    return !gate->error;
+}
+
+/* With each KiB of replies hiredis moves all that is behind it: pieces are small. Among messages,
+ * and where a number may end, they end with a line, so that the next reply begins outside. */
+static size_t piece(const struct evb_gate *gate, const redisReader *reader, const char *p,
+                    size_t length)
+{
+    bool lines = gate->pushes || reader->ridx == 0;
+    length = length < PIECE ? length : PIECE;
+    const char *line = lines ? memchr(p, '\n', length) : NULL;
+    return line ? (size_t)(line + 1 - p) : length;
+}
+
+/* ---- both ---- */
+
+char *evb_intake_room(struct evb_gate *gate)
+{
+    if (!gate->input && (gate->input = evb_alloc(sizeof *gate->input)))
+        gate->input->rest = 0;
+    if (!gate->input)
+        gate->error = evb_gate_no_memory;
+    return gate->input ? gate->input->bytes + EVB_INTAKE_REST : NULL;
+}
+
+void evb_intake_end(struct evb_gate *gate)
+{
+    if (gate->input)
+        explicit_bzero(gate->input, sizeof *gate->input);
+    evb_free(gate->input);
+    gate->input = NULL;
+}
+
+bool evb_intake(struct evb_gate *gate, redisReader *reader, size_t length, evb_intake_fn *take,
+                void *user)
+{
+    struct evb_input *input = gate->input;
+    char *room = input->bytes + EVB_INTAKE_REST, *p = room - input->rest, *end = room + length;
+    struct message message;
+    input->rest = 0;
+    while (p < end && !gate->error) {
+        enum found found = read_here(&p, end, gate, reader, &message);
+        if (found == FOUND_WHOLE) {
+            if (!take(&message.reply, user))
+                return false;
+        } else if (found == FOUND_PART && end - p <= EVB_INTAKE_REST) {
+            input->rest = (size_t)(end - p);
+            memmove(room - input->rest, p, input->rest);
+            break;
+        } else {
+            size_t size = piece(gate, reader, p, (size_t)(end - p));
+            if (!feed(gate, reader, p, size, take, user))
+                return false;
+            p += size;
+        }
+    }
+    return !gate->error;
+}

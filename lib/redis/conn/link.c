@@ -1,0 +1,492 @@
+/* link.c - one connection. Loop only. */
+#include "redis/conn/link.h"
+#include "base/clock.h"
+#include "base/err.h"
+#include "redis/conn/intake.h"
+#include <errno.h>
+#include <evbus.h>
+#include <event2/event.h>
+#include <hiredis/hiredis.h>
+#include <stdbool.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/ioctl.h>
+#include <sys/socket.h>
+#include <unistd.h>
+
+#define TLS_PORT " (does this port speak TLS? Then use rediss:// or tls.enabled)"
+
+enum {
+    READS_A_TURN = 16, /* then others have their turn */
+    SLOW_MS = 10,      /* or after a read whose handlers took so long */
+    SECRET_ROOM = 1024 /* for what follows a password in the same write */
+};
+
+void evb_link_init(struct evb_link *link, struct evb_loop *loop, struct evb_metrics *metrics,
+                   const char *name, size_t max_frame, const struct evb_link_hooks *hooks,
+                   void *user)
+{
+    *link = (struct evb_link){.loop = loop,
+                              .metrics = metrics,
+                              .name = name,
+                              .max_frame = max_frame,
+                              .hooks = hooks,
+                              .user = user};
+}
+
+/* ---- writing: hiredis does it with SIGPIPE, and leaves passwords in memory ---- */
+
+static ssize_t write_plain(redisContext *context, const char *bytes, size_t length)
+{
+    ssize_t n = send(context->fd, bytes, length, MSG_NOSIGNAL);
+    if (n >= 0)
+        return n;
+    if (errno == EAGAIN || errno == EINTR)
+        return 0;
+    context->err = REDIS_ERR_IO;
+    snprintf(context->errstr, sizeof context->errstr, "%s", evb_errno_text(errno));
+    return -1;
+}
+
+static void forget(struct evb_link *link)
+{
+    if (link->secret && link->out.data)
+        explicit_bzero(link->out.data, link->out.room);
+    link->secret = false;
+    link->taken = 0;
+    evb_buf_fini(&link->out);
+}
+
+/* What is left moves to the front, and leaves nothing behind it. */
+static void drop_written(struct evb_link *link, size_t n)
+{
+    struct evb_buf *out = &link->out;
+    if (link->secret)
+        explicit_bzero(out->data + link->taken, n);
+    link->written += n;
+    link->taken += n;
+    if (2 * link->taken < out->length) /* else each byte of a large command would be moved often */
+        return;
+    out->length -= link->taken;
+    memmove(out->data, out->data + link->taken, out->length);
+    if (link->secret)
+        explicit_bzero(out->data + out->length, link->taken);
+    link->taken = 0;
+    link->secret = link->secret && out->length > 0;
+    if (out->length == 0 && out->room > 2 * EVB_LINK_FULL)
+        evb_buf_fini(out);
+}
+
+/* ---- the end ---- */
+
+/* A child that was forked just when this began may hold a copy of the socket: the connection ends
+ * all the same. */
+static void hang_up(redisContext *context)
+{
+    shutdown(context->fd, SHUT_RDWR);
+    evb_fork_disown(context->fd);
+    redisFree(context);
+}
+
+void evb_link_close(struct evb_link *link)
+{
+    link->epoch++;
+    if (link->door) {
+        link->door->leave(link);
+        link->door = NULL;
+        link->stage = EVB_LINK_CLOSED;
+    }
+    if (link->secured)
+        evb_tls_detach(link->context, link->stage == EVB_LINK_UP);
+    link->stage = EVB_LINK_CLOSED;
+    link->secured = link->writable_added = link->heard = link->handing_out = false;
+    if (link->readable)
+        event_free(link->readable);
+    if (link->writable)
+        event_free(link->writable);
+    link->readable = link->writable = NULL;
+    forget(link);
+    if (!link->context)
+        return;
+    hang_up(link->context);
+    link->context = NULL;
+    evb_intake_end(&link->gate);
+    evb_gate_fini(&link->gate);
+}
+
+void evb_link_fail(struct evb_link *link, int error, const char *why)
+{
+    char text[320];
+    snprintf(text, sizeof text, "%s connection: %s", link->name, why);
+    evb_link_close(link);
+    link->hooks->down(link, error, text, link->user);
+}
+
+/* To a plaintext Redis a ClientHello is a line whose end it waits for. */
+const char *evb_link_silence(const struct evb_link *link)
+{
+    return link->stage == EVB_LINK_SECURING
+               ? ": no answer to TLS (does this port speak TLS? Else use redis://)"
+               : "";
+}
+
+/* Its first byte is that of a TLS alert (RFC 8446, section 5.1). */
+static bool speaks_tls(const redisReader *reader)
+{
+    return strstr(reader->errstr, "\"\\x15\"") != NULL;
+}
+
+static void fail_from_hiredis(struct evb_link *link)
+{
+    char why[240];
+    const redisContext *context = link->context;
+    bool memory =
+        link->gate.error ? link->gate.error == evb_gate_no_memory : context->err == REDIS_ERR_OOM;
+    bool protocol = !memory && (link->gate.error || context->err == REDIS_ERR_PROTOCOL);
+    bool tls = link->secured && context->err == REDIS_ERR_OTHER;
+    snprintf(why, sizeof why, "%s%s%s", protocol ? "protocol error: " : "",
+             link->gate.error                ? link->gate.error
+             : context->err == REDIS_ERR_EOF ? "closed by the server"
+             : context->errstr[0]            ? context->errstr
+                                             : "input or output failed",
+             !link->secured && (protocol ? speaks_tls(context->reader) : !link->heard) ? TLS_PORT
+                                                                                       : "");
+    evb_link_fail(link,
+                  memory     ? EVBUS_ENOMEM
+                  : protocol ? EVBUS_EPARSE
+                  : tls      ? EVBUS_ETLS
+                             : EVBUS_ESYS,
+                  why);
+}
+
+/* Where the kernel has no memory for the change, this is the end, and false: a new connection is
+ * tried later. One that went on telling of room to write would keep the loop from sleeping. */
+static bool want_write(struct evb_link *link, bool on)
+{
+    if (on == link->writable_added)
+        return true;
+    link->writable_added = on;
+    if ((on ? event_add(link->writable, NULL) : event_del(link->writable)) == 0)
+        return true;
+    evb_link_fail(link, EVBUS_ENOMEM, evb_gate_no_memory);
+    return false;
+}
+
+size_t evb_link_backlog(const struct evb_link *link)
+{
+    if (link->door)
+        return link->door->backlog(link);
+    return link->out.length - link->taken;
+}
+
+void evb_link_send(struct evb_link *link, const char *bytes, size_t length)
+{
+    if (link->door) {
+        link->door->send(link, bytes, length);
+        return;
+    }
+    if (!link->context)
+        return;
+    evb_buf_add(&link->out, bytes, length);
+    if (link->out.failed)
+        link->gate.error = evb_gate_no_memory; /* told at the next read or write */
+}
+
+void evb_link_command(struct evb_link *link, const char *const *words)
+{
+    struct evb_buf buf;
+    int count = 0;
+    while (words[count])
+        count++;
+    evb_buf_init(&buf);
+    evb_buf_printf(&buf, "*%d\r\n", count);
+    for (int i = 0; i < count; i++)
+        evb_buf_printf(&buf, "$%zu\r\n%s\r\n", strlen(words[i]), words[i]);
+    if (link->door && !buf.failed) {
+        evb_link_send(link, buf.data, buf.length);
+    } else if (link->context && !buf.failed) {
+        if (!link->secret) /* so much that it does not move, and leave a copy behind */
+            evb_buf_reserve(&link->out, buf.length + SECRET_ROOM);
+        link->secret = true;
+        evb_link_send(link, buf.data, buf.length);
+    }
+    if (buf.failed)
+        link->gate.error = evb_gate_no_memory;
+    if (buf.data)
+        explicit_bzero(buf.data, buf.length); /* AUTH goes this way */
+    evb_buf_fini(&buf);
+}
+
+/* False: the hook closed or reopened the link. */
+static bool on_reply(const struct evb_reply *reply, void *user)
+{
+    struct evb_link *link = user;
+    unsigned epoch = link->epoch;
+    link->handing_out = true;
+    link->hooks->reply(link, reply, link->user);
+    if (link->epoch != epoch)
+        return false;
+    link->handing_out = false;
+    return true;
+}
+
+/* False: the link is not what it was, or has failed. */
+static bool take_in(struct evb_link *link, size_t length)
+{
+    redisContext *context = link->context;
+    unsigned epoch = link->epoch;
+    if (evb_intake(&link->gate, context->reader, length, on_reply, link))
+        return true;
+    if (link->epoch != epoch)
+        return false;
+    if (context->reader->err) {
+        context->err = context->reader->err;
+        snprintf(context->errstr, sizeof context->errstr, "%s", context->reader->errstr);
+    }
+    fail_from_hiredis(link);
+    return false;
+}
+
+static ssize_t receive(struct evb_link *link)
+{
+    char *room = evb_intake_room(&link->gate);
+    return !room           ? -1
+           : link->secured ? evb_tls_read(link->context, room, EVB_INTAKE)
+                           : link->context->funcs->read(link->context, room, EVB_INTAKE);
+}
+
+/* True: there may be more. */
+static bool read_once(struct evb_link *link)
+{
+    ssize_t got = receive(link);
+    if (got < 0)
+        fail_from_hiredis(link);
+    if (got <= 0)
+        return false;
+    link->heard = true;
+    link->last_read_us = evb_clock_mono_us();
+    evb_count(link->metrics, EVB_COUNT_bytes_in, (int64_t)got);
+    return take_in(link, (size_t)got) &&
+           (link->secured || got == EVB_INTAKE); /* TLS has records of any size */
+}
+
+/* What TLS holds decrypted, no socket tells; and what it has to write itself waits for room. */
+static void read_on(struct evb_link *link)
+{
+    if (evb_tls_has_pending(link->context))
+        event_active(link->readable, EV_READ, 0);
+    if (evb_tls_wants_write(link->context))
+        want_write(link, true);
+}
+
+/* Reading is quick, for handlers wait once the turn is over; but those called inline do not. */
+void evb_link_read(struct evb_link *link)
+{
+    if (link->door) {
+        link->door->read(link);
+        return;
+    }
+    unsigned epoch = link->epoch;
+    int64_t took_ms = 0;
+    for (int i = 0; link->stage == EVB_LINK_UP && i < READS_A_TURN && took_ms < SLOW_MS; i++) {
+        int64_t begun_ms = evb_clock_rough_ms();
+        if (!read_once(link) || link->loop->crowded)
+            break;
+        took_ms = i == 0 ? 0 : evb_clock_rough_ms() - begun_ms;
+    }
+    if (link->epoch == epoch && link->context && link->gate.error)
+        fail_from_hiredis(link);
+    else if (link->epoch == epoch && link->stage == EVB_LINK_UP && link->secured)
+        read_on(link);
+}
+
+/* The peer is gone. What it said before is still there, and counts. */
+static void fail_to_write(struct evb_link *link)
+{
+    redisContext *context = link->context;
+    unsigned epoch = link->epoch;
+    int error = context->err;
+    char why[sizeof context->errstr];
+    snprintf(why, sizeof why, "%s", context->errstr);
+    context->err = 0;
+    for (int i = 0; !link->secured && !link->handing_out && i < READS_A_TURN; i++) {
+        ssize_t got = receive(link);
+        if (got <= 0 || !take_in(link, (size_t)got))
+            break;
+    }
+    if (link->epoch != epoch)
+        return;
+    context->err = error;
+    snprintf(context->errstr, sizeof context->errstr, "%s", why);
+    fail_from_hiredis(link);
+}
+
+void evb_link_flush(struct evb_link *link)
+{
+    struct evb_buf *out = &link->out;
+    if (link->door) {
+        link->door->flush(link);
+        return;
+    }
+    if (link->stage != EVB_LINK_UP || evb_loop_is_forked(link->loop))
+        return;
+    if (link->gate.error) { /* a command is missing: no later one may go */
+        fail_from_hiredis(link);
+        return;
+    }
+    if (out->length == 0)
+        return;
+    const char *bytes = out->data + link->taken;
+    size_t length = out->length - link->taken;
+    ssize_t n = link->secured ? evb_tls_write(link->context, bytes, length)
+                              : write_plain(link->context, bytes, length);
+    if (n < 0) {
+        fail_to_write(link);
+        return;
+    }
+    if (link->gate.pushes && n > 0)
+        evb_socket_listens(link->context->fd);
+    drop_written(link, (size_t)n);
+    evb_count(link->metrics, EVB_COUNT_bytes_out, n);
+    want_write(link, out->length > 0 && !(link->secured && evb_tls_wants_read(link->context)));
+}
+
+uint64_t evb_link_delivered(const struct evb_link *link)
+{
+    int waiting = 0;
+    if (link->door)
+        return link->door->delivered(link);
+    if (link->stage != EVB_LINK_UP || ioctl(link->context->fd, TIOCOUTQ, &waiting) != 0)
+        return 0;
+    return link->written > (uint64_t)waiting ? link->written - (uint64_t)waiting : 0;
+}
+
+static void become_up(struct evb_link *link)
+{
+    if (!want_write(link, false))
+        return;
+    link->stage = EVB_LINK_UP;
+    link->written = 0;
+    link->last_read_us = evb_clock_mono_us();
+    link->hooks->up(link, link->user);
+}
+
+static void secure(struct evb_link *link)
+{
+    char why[200];
+    int rc = evb_tls_handshake(link->context, why, sizeof why);
+    if (rc == 1)
+        become_up(link);
+    else if (rc == 0)
+        want_write(link, evb_tls_wants_write(link->context));
+    else
+        evb_link_fail(link, rc, why);
+}
+
+/* connect(2): a socket that becomes writable has SO_ERROR to tell. */
+static void finish_connect(struct evb_link *link)
+{
+    int error = 0;
+    socklen_t length = sizeof error;
+    if (getsockopt(link->context->fd, SOL_SOCKET, SO_ERROR, &error, &length) != 0)
+        error = errno;
+    if (error != 0) {
+        char text[240];
+        evb_socket_why(&link->address, error, text, sizeof text);
+        evb_link_fail(link, EVBUS_ESYS, text);
+        return;
+    }
+    if (event_add(link->readable, NULL) != 0) {
+        evb_link_fail(link, EVBUS_ENOMEM, evb_gate_no_memory);
+    } else if (!link->tls) {
+        become_up(link);
+    } else if (evb_tls_attach(link->tls, link->context) != 0) {
+        evb_link_fail(link, EVBUS_ENOMEM, evbus_last_error());
+    } else {
+        link->secured = true;
+        link->stage = EVB_LINK_SECURING;
+        secure(link);
+    }
+}
+
+static void on_readable(evutil_socket_t fd, short what, void *arg)
+{
+    struct evb_link *link = arg;
+    struct evb_loop *loop = link->loop;
+    (void)fd;
+    (void)what;
+    if (evb_loop_is_forked(loop))
+        return;
+    evb_loop_begin(loop);
+    if (link->stage == EVB_LINK_SECURING)
+        secure(link);
+    else
+        evb_link_read(link);
+    evb_loop_end(loop);
+}
+
+/* TLS had something of its own to write, which it does when it is asked for data. */
+static void write_for_tls(struct evb_link *link)
+{
+    if (want_write(link, false))
+        evb_link_read(link);
+}
+
+static void on_writable(evutil_socket_t fd, short what, void *arg)
+{
+    struct evb_link *link = arg;
+    struct evb_loop *loop = link->loop;
+    (void)fd;
+    (void)what;
+    if (evb_loop_is_forked(loop))
+        return;
+    evb_loop_begin(loop);
+    if (link->stage == EVB_LINK_CONNECTING)
+        finish_connect(link);
+    else if (link->stage == EVB_LINK_SECURING)
+        secure(link);
+    else if (link->secured && evb_link_backlog(link) == 0)
+        write_for_tls(link);
+    else
+        evb_link_flush(link);
+    evb_loop_end(loop);
+}
+
+static redisContext *context_on(int fd)
+{
+    redisOptions options = {.options = REDIS_OPT_NONBLOCK, .type = REDIS_CONN_USERFD};
+    options.endpoint.fd = fd;
+    redisContext *context = redisConnectWithOptions(&options);
+    if (!context)
+        close(fd);
+    return context;
+}
+
+int evb_link_open(struct evb_link *link, const struct evb_address *address,
+                  const struct evb_tls *tls)
+{
+    char label[64];
+    evb_link_close(link);
+    snprintf(label, sizeof label, "%s connection", link->name);
+    int fd = evb_socket_open(label, address);
+    if (fd < 0)
+        return fd;
+    link->context = context_on(fd);
+    if (!link->context)
+        return evb_fail_memory();
+    evb_fork_own(fd, !link->loop->own);
+    evb_gate_init(&link->gate, link->max_frame + link->max_frame / 4); /* a page has more */
+    link->gate.longest = link->max_frame;
+    evb_gate_attach(&link->gate, link->context->reader);
+    link->readable = event_new(link->loop->base, fd, EV_READ | EV_PERSIST, on_readable, link);
+    link->writable = event_new(link->loop->base, fd, EV_WRITE | EV_PERSIST, on_writable, link);
+    if (!link->readable || !link->writable || event_add(link->writable, NULL) != 0) {
+        evb_link_close(link);
+        return evb_fail_memory();
+    }
+    link->writable_added = true;
+    link->address = *address;
+    link->tls = tls;
+    link->stage = EVB_LINK_CONNECTING;
+    return 0;
+}

@@ -1,0 +1,374 @@
+/* reader.c - from a cursor to what is live. Loop only. */
+#include "redis/history/reader.h"
+#include "base/alloc.h"
+#include "event/codec.h"
+#include "event/event.h"
+#include <stdio.h>
+#include <string.h>
+
+enum { HELD_BYTES = 4 << 20, HELD_EVENTS = 65536, AROUND_MS = 60000 };
+
+static void on_page(const struct evb_reply *reply, void *user);
+
+void evb_reader_init(struct evb_reader *reader, struct evb_stream *stream, struct evb_asks *asks,
+                     struct evb_cursor *cursor, const struct evb_reader_hooks *hooks, void *user)
+{
+    *reader = (struct evb_reader){
+        .stream = stream, .asks = asks, .cursor = cursor, .hooks = hooks, .user = user};
+}
+
+static void drop_held(struct evb_reader *reader)
+{
+    for (size_t i = 0; i < reader->held_count; i++)
+        evbus_event_unref(reader->held[i]);
+    evb_free(reader->held);
+    reader->held = NULL;
+    reader->held_count = reader->held_room = 0;
+    reader->held_bytes = 0;
+    reader->overflow = false;
+}
+
+/* ---- asking ---- */
+
+static void seek(struct evb_reader *reader)
+{
+    reader->step_count = evb_cursor_steps(reader->cursor, reader->steps);
+    reader->step = 0;
+    reader->stage = reader->step_count ? EVB_READER_SEEKS : EVB_READER_READS;
+    reader->at = reader->cursor->at;
+    reader->exact = reader->cursor->exact;
+    reader->itself = reader->cursor->missed;
+    reader->inside = false;
+}
+
+/* From the step's own entry on; or what is behind `at`. */
+void evb_reader_go(struct evb_reader *reader)
+{
+    char from[EVB_POSITION_TEXT + 1] = "(";
+    int64_t room = reader->running && !reader->asked ? reader->hooks->room(reader->user) : 0;
+    if (room <= 0)
+        return;
+    drop_held(reader);
+    if (reader->inside && reader->link != reader->asks->link->epoch) /* another server, perhaps */
+        seek(reader);
+    bool seeks = reader->stage == EVB_READER_SEEKS;
+    evb_position_write(seeks ? reader->steps[reader->step].at : reader->at, from + 1);
+    reader->asked = evb_stream_read(reader->stream, reader->asks, from + seeks, "+", false,
+                                    room + seeks, on_page, reader);
+}
+
+/* The newest entry that is older than the step, if there is one. */
+static void probe(struct evb_reader *reader)
+{
+    char from[EVB_POSITION_TEXT];
+    reader->stage = EVB_READER_PROBES;
+    evb_position_write(reader->steps[reader->step].at, from);
+    reader->asked =
+        evb_stream_read(reader->stream, reader->asks, from, "-", true, 1, on_page, reader);
+}
+
+void evb_reader_start(struct evb_reader *reader)
+{
+    evb_reader_stop(reader);
+    if (reader->cursor->proven_ms > reader->stream->facts.server_ms)
+        reader->cursor->proven_ms = 0; /* the server's clock was set back */
+    seek(reader);
+    reader->running = true;
+    evb_reader_go(reader);
+}
+
+void evb_reader_stop(struct evb_reader *reader)
+{
+    if (reader->asked)
+        evb_asks_forget(reader->asks, reader);
+    drop_held(reader);
+    reader->run++;
+    reader->running = reader->asked = false;
+}
+
+/* ---- what comes live meanwhile ---- */
+
+void evb_reader_hold(struct evb_reader *reader, evbus_event *event)
+{
+    if (!reader->asked || reader->overflow)
+        return; /* the next page has it */
+    if (reader->held_count == reader->held_room) {
+        size_t room = reader->held_room ? reader->held_room * 2 : 64;
+        evbus_event **held = evb_resize(reader->held, room * sizeof(evbus_event *));
+        reader->overflow = !held;
+        if (!held)
+            return;
+        reader->held = held;
+        reader->held_room = room;
+    }
+    reader->held_bytes += event->size;
+    reader->overflow = reader->held_bytes > HELD_BYTES || reader->held_count == HELD_EVENTS;
+    if (!reader->overflow)
+        reader->held[reader->held_count++] = evbus_event_ref(event);
+}
+
+/* The page was the last: what came meanwhile is next. Whatever it says of its place, what comes
+ * after it is not judged by that. */
+static void join(struct evb_reader *reader)
+{
+    evbus_event **held = reader->held;
+    size_t count = reader->held_count;
+    unsigned run = reader->run;
+    enum evb_taken taken = EVB_TAKEN;
+    reader->held = NULL;
+    reader->held_count = reader->held_room = 0;
+    for (size_t i = 0; i < count; i++) {
+        const struct evbus_event *event = held[i];
+        if (reader->run == run && taken == EVB_TAKEN &&
+            evb_position_compare(event->position, reader->at) > 0 &&
+            (taken = reader->hooks->held(held[i], reader->user)) == EVB_TAKEN)
+            evb_cursor_hear(reader->cursor, event->position,
+                            event->node.ptr ? evb_print(event->node.ptr, event->seq) : 0);
+        evbus_event_unref(held[i]);
+    }
+    evb_free(held);
+    if (reader->run != run)
+        return;
+    if (taken == EVB_TAKEN) {
+        reader->running = false;
+        reader->hooks->live(reader->user);
+        return;
+    }
+    seek(reader); /* the others are read */
+    if (taken == EVB_NO_ROOM)
+        evb_reader_go(reader);
+}
+
+void evb_reader_skip(struct evb_reader *reader)
+{
+    if (reader->asked)
+        evb_asks_forget(reader->asks, reader);
+    reader->asked = false;
+    reader->run++;
+    if (!reader->inside) /* it was to begin there, wherever that is */
+        reader->at = (struct evb_position){0, 0};
+    join(reader);
+}
+
+/* ---- what is lost ---- */
+
+/* False: a hook stopped the reader. */
+static bool tell_lost(struct evb_reader *reader, const struct evb_lost *lost)
+{
+    unsigned run = reader->run;
+    reader->hooks->lost(lost, reader->user);
+    return reader->run == run;
+}
+
+/* What the server has in place of what it lost may be older than the last proof, which came from
+ * another master: then the entry counts that both have. */
+static int64_t lost_since(const struct evb_reader *reader, enum evb_loss loss,
+                          struct evb_position at)
+{
+    return loss == EVB_LOSS_ROLLED_BACK && at.ms ? (int64_t)at.ms
+                                                 : evb_cursor_time(reader->cursor, at);
+}
+
+/* Nobody knows what of it was had: all that is there is read; where the history only lost its
+ * end, from a while before the oldest step. */
+static void begin_anew(struct evb_reader *reader, enum evb_loss loss, const char *epoch)
+{
+    bool reads = reader->stage == EVB_READER_READS;
+    struct evb_position from = reads ? reader->at : reader->steps[0].at;
+    uint64_t oldest_ms = reads ? 0 : reader->steps[reader->step_count - 1].at.ms;
+    bool within = loss == EVB_LOSS_ROLLED_BACK && oldest_ms <= reader->end.ms;
+    int64_t since_ms = within && oldest_ms > AROUND_MS ? (int64_t)oldest_ms - AROUND_MS : 0;
+    char text[EVB_EPOCH_TEXT];
+    snprintf(text, sizeof text, "%s", epoch);
+    if (!tell_lost(reader, &(struct evb_lost){loss, text, lost_since(reader, loss, from), 0, -1}))
+        return;
+    evb_cursor_set_time(reader->cursor, text, since_ms);
+    seek(reader);
+    evb_reader_go(reader);
+}
+
+/* Is the next entry there, or are some missing? Within a stream the count may have gone back, where
+ * Redis was killed in the midst of a call and ran a part of it later: nothing is missing there.
+ * False: a hook stopped the reader. */
+static bool check_next(struct evb_reader *reader, const struct evb_reply *page,
+                       struct evb_position next)
+{
+    struct evb_lost lost = {.epoch = page->item[1]->text};
+    if (!reader->exact || next.n == reader->at.n + 1 || (reader->inside && next.n <= reader->at.n))
+        return true;
+    lost.loss =
+        evb_loss_between(reader->at, "", next, "", (uint64_t)page->item[3]->integer, &lost.count);
+    lost.from_ms = lost_since(reader, lost.loss, reader->at);
+    lost.to_ms = lost.loss == EVB_LOSS_TRIMMED ? (int64_t)next.ms : 0;
+    if (lost.to_ms && lost.to_ms < lost.from_ms) /* another master had it before the last proof */
+        lost.from_ms = (int64_t)reader->at.ms;
+    return tell_lost(reader, &lost);
+}
+
+/* ---- pages ---- */
+
+/* The event of an entry is the one that was heard there: two servers that both took events may have
+ * given the same position twice. */
+static bool is_heard(const struct evb_step *step, const struct evb_reply *channel,
+                     const struct evb_reply *envelope)
+{
+    evbus_event *event;
+    const char *why;
+    if (!step->print || envelope->cut ||
+        evb_codec_read(envelope->text, envelope->length, channel->text, channel->length, SIZE_MAX,
+                       0, &event, &why) != 0)
+        return true;
+    bool same = event->node.ptr && evb_print(event->node.ptr, event->seq) == step->print;
+    evbus_event_unref(event);
+    return same;
+}
+
+static bool is_another(const struct evb_reader *reader, const struct evb_reply *page)
+{
+    const char *epoch = reader->cursor->epoch;
+    return epoch[0] && strcmp(epoch, page->item[1]->text) != 0;
+}
+
+/* Does the page begin with the step? Or was that the last, and is let go. */
+static bool has_step(const struct evb_reader *reader, const struct evb_reply *page)
+{
+    const struct evb_step *step = &reader->steps[reader->step];
+    bool entry = page->count > EVB_PAGE_HEAD;
+    const struct evb_reply *first = page->item[entry ? EVB_PAGE_HEAD : 2];
+    struct evb_position at;
+    if (!evb_position_read(first->text, first->length, &at) ||
+        evb_position_compare(at, step->at) != 0 || (!step->print && is_another(reader, page)))
+        return false;
+    return !entry || is_heard(step, page->item[EVB_PAGE_HEAD + 1], page->item[EVB_PAGE_HEAD + 2]);
+}
+
+/* What is there since is read. False: a hook stopped the reader. */
+static bool begin_at_step(struct evb_reader *reader, const struct evb_reply *page)
+{
+    struct evb_position at = reader->steps[reader->step].at;
+    struct evb_lost lost = {EVB_LOSS_ROLLED_BACK, page->item[1]->text, (int64_t)at.ms, 0, -1};
+    bool again = reader->step > 0;
+    if (again && !tell_lost(reader, &lost))
+        return false;
+    if (again) { /* what was heard behind it is nowhere, and the proof was another master's */
+        evb_cursor_move(reader->cursor, at);
+        reader->cursor->proven_ms = 0;
+    }
+    reader->itself = reader->itself && !again && page->count > EVB_PAGE_HEAD;
+    reader->at = (struct evb_position){at.ms, at.n - reader->itself};
+    reader->stage = EVB_READER_READS;
+    reader->exact = reader->inside = true;
+    reader->link = reader->asks->link->epoch;
+    return true;
+}
+
+/* Nothing older is there: the step was let go, and those behind it are counted. Else it has never
+ * been there, or is lost: the next step, or all that there is. */
+static void on_probe(struct evb_reader *reader, const struct evb_reply *page)
+{
+    if (page->count == EVB_PAGE_HEAD) {
+        struct evb_position at = reader->steps[0].at;
+        reader->stage = EVB_READER_READS;
+        reader->at = (struct evb_position){at.ms, at.n - reader->itself};
+        reader->exact = true;
+        evb_reader_go(reader);
+    } else if (++reader->step < reader->step_count) {
+        reader->stage = EVB_READER_SEEKS;
+        evb_reader_go(reader);
+    } else {
+        begin_anew(reader, EVB_LOSS_ROLLED_BACK, reader->cursor->epoch);
+    }
+}
+
+/* False: that was all for now. */
+static bool hand_out(struct evb_reader *reader, const struct evb_reply *page)
+{
+    unsigned run = reader->run;
+    for (size_t i = EVB_PAGE_HEAD; i < page->count; i += 3) {
+        struct evb_position at;
+        if (!evb_position_read(page->item[i]->text, page->item[i]->length, &at) ||
+            evb_position_compare(at, reader->at) <= 0)
+            continue; /* nothing of ours; or the step */
+        if (!check_next(reader, page, at))
+            return false;
+        enum evb_taken taken =
+            reader->hooks->entry(at, page->item[i + 1], page->item[i + 2], reader->user);
+        if (reader->run != run)
+            return false;
+        if (taken != EVB_TAKEN) {
+            if (taken == EVB_NO_ROOM)
+                evb_reader_go(reader);
+            return false;
+        }
+        reader->at = at;
+        reader->exact = reader->inside = true;
+        reader->link = reader->asks->link->epoch;
+        evb_cursor_move(reader->cursor, at);
+    }
+    return true;
+}
+
+/* What was there may have gone while nothing of it was read; or something else is there in its
+ * place. False: a hook stopped the reader. */
+static bool check_end(struct evb_reader *reader, const struct evb_reply *page)
+{
+    struct evb_position last;
+    if (!evb_position_read(page->item[2]->text, page->item[2]->length, &last))
+        return true;
+    struct evb_position next = {last.ms, last.n + 1};
+    bool other = last.n == reader->at.n && last.n > 0 && last.ms != reader->at.ms;
+    if (reader->exact && other)
+        next.n = last.n;
+    if (!check_next(reader, page, next))
+        return false;
+    if (!reader->inside || evb_position_compare(last, reader->at) > 0)
+        reader->at = last;
+    reader->exact = true;
+    evb_cursor_move(reader->cursor, reader->at);
+    return true;
+}
+
+static void take_page(struct evb_reader *reader, const struct evb_reply *page)
+{
+    bool seeks = reader->stage == EVB_READER_SEEKS;
+    bool there = seeks && has_step(reader, page);
+    if (!there && is_another(reader, page)) {
+        begin_anew(reader, EVB_LOSS_FLUSHED, page->item[1]->text);
+        return;
+    }
+    if (seeks && !there) {
+        evb_position_read(page->item[2]->text, page->item[2]->length, &reader->end);
+        probe(reader);
+        return;
+    }
+    snprintf(reader->cursor->epoch, sizeof reader->cursor->epoch, "%s", page->item[1]->text);
+    bool last = strcmp(page->item[0]->text, "end") == 0;
+    if ((seeks && !begin_at_step(reader, page)) || !hand_out(reader, page) ||
+        (last && !check_end(reader, page)))
+        return;
+    if (last && !reader->overflow)
+        join(reader);
+    else
+        evb_reader_go(reader);
+}
+
+static void on_page(const struct evb_reply *reply, void *user)
+{
+    struct evb_reader *reader = user;
+    bool error = reply && reply->kind == EVB_REPLY_ERROR;
+    reader->asked = false;
+    if (reader->stage == EVB_READER_PROBES &&
+        (!reply || error)) /* asked once more, from the step */
+        reader->stage = EVB_READER_SEEKS;
+    if (!reply) { /* the link is gone: whoever brings another one says go */
+        drop_held(reader);
+    } else if (error && evb_stream_passes(reply->text)) {
+        drop_held(reader); /* the next fence that is answered says go */
+    } else if (error || !evb_stream_is_page(reply)) {
+        reader->hooks->failed(error ? reply->text : "no page of entries", reader->user);
+    } else if (reader->stage == EVB_READER_PROBES) {
+        on_probe(reader, reply);
+    } else {
+        take_page(reader, reply);
+    }
+}

@@ -1,0 +1,85 @@
+/*
+ * reader.h - reads the history from where a cursor stands, until nothing is left, and
+ * joins what comes live without a hole or a double: what arrives while a page is asked for is
+ * held back, and belongs behind the page if that was the last one.
+ *
+ * It begins at the newest place of the cursor that the history has. Where that is not the newest
+ * one there was, the history lost its end, or another server has its own: what it has since that
+ * place is read, and some of it may have come before. From there on entries are counted in their
+ * positions, so that a jump tells that some are missing. Loop only.
+ */
+#ifndef EVB_REDIS_READER_H
+#define EVB_REDIS_READER_H
+#include "redis/history/cursor.h"
+
+struct evb_lost { /* between what was handed out and what is there */
+    enum evb_loss loss;
+    const char *epoch; /* of the history that is there */
+    int64_t from_ms;
+    int64_t to_ms; /* 0: nothing that is left bounds it */
+    int64_t count; /* at most so many entries of all types; -1: not known */
+};
+
+enum evb_taken {
+    EVB_TAKEN,
+    EVB_NO_ROOM,  /* it comes again when there is room */
+    EVB_NO_MEMORY /* it comes again with the next evb_reader_go() */
+};
+
+struct evb_reader_hooks { /* each may stop the reader, or start it elsewhere */
+    /* An entry, in the order of positions. */
+    enum evb_taken (*entry)(struct evb_position at, const struct evb_reply *channel,
+                            const struct evb_reply *envelope, void *user);
+    enum evb_taken (*held)(evbus_event *event, void *user); /* that was held back; borrowed */
+    /* How many entries may come next; 0: none until evb_reader_go(). */
+    int64_t (*room)(void *user);
+    void (*lost)(const struct evb_lost *lost, void *user); /* it goes on with what there is */
+    void (*live)(void *user);                              /* from now on what arrives is next */
+    /* Redis refuses to be read: to be skipped or stopped. */
+    void (*failed)(const char *error, void *user);
+};
+
+enum evb_reader_stage {
+    EVB_READER_SEEKS,  /* is the step there? */
+    EVB_READER_PROBES, /* it is not: is anything older there? */
+    EVB_READER_READS
+};
+
+struct evb_reader {
+    /* fixed after init */
+    struct evb_stream *stream;
+    struct evb_asks *asks;
+    struct evb_cursor *cursor; /* borrowed: moves with what is handed out */
+    const struct evb_reader_hooks *hooks;
+    void *user;
+
+    enum evb_reader_stage stage;
+    struct evb_step steps[EVB_STEPS]; /* to begin at, the newest first */
+    size_t step_count, step;
+    bool itself;             /* the newest step's own entry was not had: it is handed out, too */
+    struct evb_position end; /* of the history, when a step was not there */
+
+    struct evb_position at; /* up to here all was handed out */
+    bool exact;             /* the next entry is the next number; else `at` is only a time */
+    bool inside;            /* `at` was read on the connection `link`: what follows is next */
+    unsigned link;
+    bool running;       /* from start to live, failed or stop */
+    bool asked;         /* a page is under way */
+    unsigned run;       /* counts starts and stops */
+    evbus_event **held; /* owned array of refs, in the order they came */
+    size_t held_count, held_room;
+    int64_t held_bytes;
+    bool overflow; /* more came than may be held: another page will bring it */
+};
+
+void evb_reader_init(struct evb_reader *reader, struct evb_stream *stream, struct evb_asks *asks,
+                     struct evb_cursor *cursor, const struct evb_reader_hooks *hooks, void *user);
+void evb_reader_start(struct evb_reader *reader); /* behind the cursor, and what that missed */
+void evb_reader_go(struct evb_reader *reader);    /* there is room again, or a link again */
+void evb_reader_stop(struct evb_reader *reader);  /* no hook is called any more */
+/* Reads no more: what was held back comes, then live(). */
+void evb_reader_skip(struct evb_reader *reader);
+/* A positioned event arrived while it runs: it comes by `held`, or as an entry. */
+void evb_reader_hold(struct evb_reader *reader, evbus_event *event);
+
+#endif

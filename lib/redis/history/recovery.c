@@ -1,0 +1,274 @@
+/* recovery.c - recovery after a reconnect. Loop only. */
+#include "redis/history/recovery.h"
+#include "base/clock.h"
+#include "config/acl.h"
+#include <evbus.h>
+#include <stdio.h>
+#include <string.h>
+
+enum { PAGE = 256, CLOCK_SLACK_MS = 1000 };
+
+static int64_t page_room(void *user)
+{
+    (void)user;
+    return PAGE;
+}
+
+static void tell_gap(struct evb_recovery *recovery, enum evb_loss cause, const char *reason,
+                     int64_t from_ms, int64_t to_ms, int64_t count)
+{
+    struct evb_gap gap = {cause, reason, from_ms, to_ms > from_ms ? to_ms : from_ms + 1,
+                          count, NULL};
+    recovery->hooks->gap(&gap, recovery->user);
+}
+
+/* It looked at its clock after it was asked. */
+int64_t evb_recovery_now_ms(const struct evb_recovery *recovery)
+{
+    const struct evb_stream_facts *facts = &recovery->stream->facts;
+    int64_t mono_ms = evb_clock_mono_ms(), ms = evb_recovery_server_ms(recovery, mono_ms);
+    if (!ms)
+        return evb_clock_us() / 1000;
+    return facts->asked_ms ? facts->server_ms + mono_ms - facts->asked_ms + 1 : ms;
+}
+
+/* What is behind `from` is lost; from here on live. */
+static void give_up(struct evb_recovery *recovery, struct evb_position from, enum evb_loss cause,
+                    const char *reason)
+{
+    tell_gap(recovery, cause, reason, evb_cursor_time(&recovery->cursor, from),
+             evb_recovery_now_ms(recovery), -1);
+    evb_cursor_prove(&recovery->cursor, &recovery->stream->facts);
+    evb_reader_skip(&recovery->reader);
+}
+
+/* Asked when there is one more entry: what was the last is no gap. */
+static bool beyond_limits(struct evb_recovery *recovery)
+{
+    char why[160];
+    int64_t took_ms = evb_clock_mono_ms() - recovery->started_ms;
+    bool events = recovery->entries >= recovery->set.max_events;
+    if (!events && took_ms < recovery->set.max_ms)
+        return false;
+    if (events)
+        snprintf(why, sizeof why, "more than recovery.max.events (%lld) were missed",
+                 (long long)recovery->set.max_events);
+    else
+        snprintf(why, sizeof why, "reading them took longer than recovery.max.time (%lld ms)",
+                 (long long)recovery->set.max_ms);
+    give_up(recovery, evb_cursor_end(&recovery->cursor), EVB_LOSS_LIMIT, why);
+    return true;
+}
+
+static enum evb_taken on_entry(struct evb_position at, const struct evb_reply *channel,
+                               const struct evb_reply *envelope, void *user)
+{
+    struct evb_recovery *recovery = user;
+    if (beyond_limits(recovery))
+        return EVB_TAKEN;
+    enum evb_taken taken = recovery->hooks->entry(at, channel, envelope, recovery->user);
+    recovery->entries += taken == EVB_TAKEN;
+    return taken;
+}
+
+static enum evb_taken on_held(evbus_event *event, void *user)
+{
+    struct evb_recovery *recovery = user;
+    return recovery->hooks->held(event, recovery->user);
+}
+
+static void on_lost(const struct evb_lost *lost, void *user)
+{
+    struct evb_recovery *recovery = user;
+    tell_gap(recovery, lost->loss, evb_loss_words(lost->loss), lost->from_ms,
+             lost->to_ms ? lost->to_ms : evb_recovery_now_ms(recovery), lost->count);
+}
+
+static void on_live(void *user)
+{
+    struct evb_recovery *recovery = user;
+    recovery->hooks->live(recovery->user);
+}
+
+/* The newest that was heard, if it was of no time to come. */
+static struct evb_position heard(const struct evb_recovery *recovery)
+{
+    struct evb_step steps[EVB_STEPS];
+    bool any = evb_cursor_steps(&recovery->cursor, steps) > 0;
+    return any && evb_recovery_believes(recovery, steps[0].at) ? steps[0].at
+                                                               : evb_cursor_end(&recovery->cursor);
+}
+
+static void on_failed(const char *error, void *user)
+{
+    struct evb_recovery *recovery = user;
+    char why[300];
+    snprintf(why, sizeof why, "the history cannot be read: %.200s%s", error,
+             evb_acl_refuses(error) ? " (see evbus_acl(7))" : "");
+    give_up(recovery, heard(recovery), EVB_LOSS_REFUSED, why);
+}
+
+static const struct evb_reader_hooks reader_hooks = {on_entry, on_held, page_room,
+                                                     on_lost,  on_live, on_failed};
+
+void evb_recovery_init(struct evb_recovery *recovery, struct evb_stream *stream,
+                       struct evb_asks *asks, const struct evb_recovery_settings *settings,
+                       const struct evb_recovery_hooks *hooks, void *user)
+{
+    *recovery = (struct evb_recovery){.set = *settings,
+                                      .hooks = hooks,
+                                      .user = user,
+                                      .stream = stream,
+                                      .offset_ms = INT64_MIN,
+                                      .before_ms = INT64_MAX};
+    evb_reader_init(&recovery->reader, stream, asks, &recovery->cursor, &reader_hooks, recovery);
+}
+
+void evb_recovery_fini(struct evb_recovery *recovery)
+{
+    evb_reader_stop(&recovery->reader);
+}
+
+bool evb_recovery_knows(const struct evb_recovery *recovery)
+{
+    return recovery->cursor.known;
+}
+
+bool evb_recovery_running(const struct evb_recovery *recovery)
+{
+    return recovery->reader.running;
+}
+
+bool evb_recovery_reads(const struct evb_recovery *recovery)
+{
+    return recovery->waiting || recovery->reader.running;
+}
+
+/* While the link was down this machine may have slept, when the monotonic clock stands still, or
+ * somebody have set the server's clock: what is still to be read is older than that. */
+int64_t evb_recovery_server_ms(const struct evb_recovery *recovery, int64_t mono_ms)
+{
+    int64_t offset_ms = recovery->offset_ms;
+    if (offset_ms == INT64_MIN)
+        return 0;
+    return mono_ms + (offset_ms < recovery->before_ms ? offset_ms : recovery->before_ms);
+}
+
+/* The reply came after the server looked at its clock, and both clocks cut off what is less than a
+ * millisecond: the estimate may be early, never late. */
+void evb_recovery_facts(struct evb_recovery *recovery)
+{
+    recovery->offset_ms = recovery->stream->facts.server_ms - evb_clock_mono_ms() - 1;
+    evb_reader_go(&recovery->reader);
+    recovery->hooks->answers(recovery->user);
+}
+
+void evb_recovery_proven(struct evb_recovery *recovery)
+{
+    if (evb_recovery_running(recovery))
+        return;
+    evb_cursor_prove(&recovery->cursor, &recovery->stream->facts);
+    recovery->proofs++;
+}
+
+/* Where the server's clock was set back, positions go on from the time that it had. */
+bool evb_recovery_believes(const struct evb_recovery *recovery, struct evb_position position)
+{
+    uint64_t now_ms = (uint64_t)evb_recovery_now_ms(recovery);
+    uint64_t last_ms = recovery->stream->facts.last.ms;
+    return position.ms <= (now_ms > last_ms ? now_ms : last_ms) + CLOCK_SLACK_MS;
+}
+
+/* Then there is nothing to read, which the user may have no right to do. */
+static bool missed_nothing(const struct evb_recovery *recovery)
+{
+    const struct evb_stream_facts *facts = &recovery->stream->facts;
+    return evb_cursor_is_at_end(&recovery->cursor, facts) &&
+           evb_position_compare(recovery->noted, facts->last) <= 0;
+}
+
+static void start(struct evb_recovery *recovery)
+{
+    recovery->entries = 0;
+    recovery->started_ms = evb_clock_mono_ms();
+    evb_reader_start(&recovery->reader);
+}
+
+static void pass(struct evb_recovery *recovery)
+{
+    recovery->entries = 0;
+    evb_cursor_prove(&recovery->cursor, &recovery->stream->facts);
+    recovery->hooks->live(recovery->user);
+}
+
+void evb_recovery_ready(struct evb_recovery *recovery, int64_t since_ms, bool needed)
+{
+    const struct evb_stream_facts *facts = &recovery->stream->facts;
+    struct evb_cursor *cursor = &recovery->cursor;
+    recovery->waiting = false;
+    if (!cursor->known && since_ms)
+        evb_cursor_set_time(cursor, facts->epoch, evb_recovery_server_ms(recovery, since_ms));
+    if (!cursor->known || !needed || missed_nothing(recovery)) {
+        pass(recovery);
+        return;
+    }
+    enum evb_loss loss =
+        cursor->exact ? EVB_LOSS_NONE : evb_loss_since(evb_cursor_end(cursor), facts);
+    if (loss != EVB_LOSS_NONE)
+        tell_gap(recovery, loss, evb_loss_words(loss),
+                 evb_cursor_time(cursor, evb_cursor_end(cursor)),
+                 facts->length > 0 ? (int64_t)facts->first.ms : facts->server_ms, -1);
+    start(recovery);
+}
+
+/* What was held back does not have it. */
+bool evb_recovery_again(struct evb_recovery *recovery, bool itself)
+{
+    if (!evb_stream_is_on(recovery->stream))
+        return false;
+    if (evb_recovery_running(recovery)) {
+        recovery->reader.overflow = true;
+    } else if (!recovery->waiting) {
+        if (itself)
+            evb_cursor_miss(&recovery->cursor);
+        start(recovery);
+    }
+    return true;
+}
+
+void evb_recovery_lost(struct evb_recovery *recovery)
+{
+    if (!recovery->waiting && !evb_recovery_running(recovery) && recovery->offset_ms != INT64_MIN)
+        recovery->before_ms = recovery->offset_ms;
+    evb_reader_stop(&recovery->reader);
+    recovery->waiting = recovery->waiting || recovery->cursor.known;
+    recovery->noted = (struct evb_position){0, 0};
+    memset(recovery->cursor.fresh, 0, sizeof recovery->cursor.fresh); /* the next proof is later */
+}
+
+void evb_recovery_away(struct evb_recovery *recovery)
+{
+    recovery->waiting = recovery->stream->set.enabled;
+}
+
+bool evb_recovery_takes(struct evb_recovery *recovery, evbus_event *event)
+{
+    if (recovery->waiting) {
+        if (evb_position_compare(event->position, recovery->noted) > 0)
+            recovery->noted = event->position;
+        return true;
+    }
+    if (evb_recovery_running(recovery)) {
+        evb_reader_hold(&recovery->reader, event);
+        return true;
+    }
+    evb_recovery_saw(recovery, event->position,
+                     event->node.ptr ? evb_print(event->node.ptr, event->seq) : 0);
+    return false;
+}
+
+void evb_recovery_saw(struct evb_recovery *recovery, struct evb_position position, uint64_t print)
+{
+    if (!recovery->waiting && !evb_recovery_running(recovery))
+        evb_cursor_hear(&recovery->cursor, position, print);
+}

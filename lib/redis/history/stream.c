@@ -1,0 +1,512 @@
+/* stream.c - the history's keys, calls and fences. Loop only, except the state. */
+#include "redis/history/stream.h"
+#include "base/alloc.h"
+#include "base/clock.h"
+#include "base/err.h"
+#include "config/acl.h"
+#include "config/config.h"
+#include "redis/outbox/outbox.h"
+#include <evbus.h>
+#include <inttypes.h>
+#include <stdatomic.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+enum { DAY_MS = 86400000, READ_BYTES = 1 << 20, LETTERS_LOOK = 1024 };
+enum { BLOCKED_MS = 1000 }; /* refused events are sent again several times within this time */
+enum { GUEST_IDLE_MS = DAY_MS / 2 }; /* guest.lua takes a longer expiry for a service's */
+
+/* The last argument of fence.lua and read.lua; a service leaves it out. */
+static const char *const roles[] = {[EVB_ROLE_GUEST] = "guest", [EVB_ROLE_OBSERVER] = "observer"};
+
+static const struct {
+    const char *kind, *tail; /* the tag stands between them */
+} key_names[EVB_STREAM_KEYS] = {
+    [EVB_KEY_STREAM] = {"history", ""},
+    [EVB_KEY_STATE] = {"history", ":state"},
+    [EVB_KEY_MARK] = {"history", ":mark:"},
+    [EVB_KEY_LATEST] = {"history", ":latest"},
+    [EVB_KEY_GROUPS] = {"group", ""},
+    [EVB_KEY_DEAD] = {"dead", ""},
+    [EVB_KEY_LATER] = {"later", ""},
+    [EVB_KEY_LATER_EVENTS] = {"later", ":events"},
+    [EVB_KEY_LATER_TAKEN] = {"later", ":taken"},
+};
+
+int evb_stream_init(struct evb_stream *stream, const struct evb_stream_settings *settings,
+                    struct evb_log *log)
+{
+    memset(stream, 0, sizeof *stream);
+    stream->set = *settings;
+    if (!settings->tag)
+        stream->set.tag = "0";
+    stream->log = log;
+    if (!settings->key_prefix) /* without Redis */
+        return 0;
+    evb_scripts_init(&stream->scripts, settings->sharded);
+    int64_t twice = settings->ttl_ms < INT64_MAX / 2 ? settings->ttl_ms * 2 : settings->ttl_ms;
+    stream->idle_ms = twice > DAY_MS ? twice : DAY_MS;
+    if (settings->role != EVB_ROLE_SERVICE) {
+        stream->idle_ms = settings->ttl_ms > GUEST_IDLE_MS ? settings->ttl_ms : GUEST_IDLE_MS;
+        if (!settings->ttl_given) /* it does not trim by age */
+            stream->set.ttl_ms = INT64_MAX;
+    }
+    for (size_t i = 0; i < EVB_STREAM_KEYS; i++) {
+        struct evb_buf key;
+        evb_buf_init(&key);
+        evb_buf_printf(&key, "%s%s:{%s}%s%s", settings->key_prefix, key_names[i].kind,
+                       stream->set.tag, key_names[i].tail, i == EVB_KEY_MARK ? settings->node : "");
+        if (!(stream->keys[i] = evb_buf_take(&key)))
+            return evb_fail_memory();
+    }
+    atomic_store(&stream->state, settings->enabled ? EVB_STREAM_ASKED : EVB_STREAM_OFF);
+    return 0;
+}
+
+void evb_stream_key(const struct evb_stream *stream, struct evb_buf *out, const char *kind,
+                    const char *name)
+{
+    const char *prefix = stream->set.key_prefix;
+    evb_buf_printf(out, "%s%s:{%s}:%s", prefix ? prefix : "", kind, stream->set.tag, name);
+}
+
+void evb_stream_fini(struct evb_stream *stream)
+{
+    for (size_t i = 0; i < EVB_STREAM_KEYS; i++) {
+        evb_free(stream->keys[i]);
+        stream->keys[i] = NULL;
+    }
+}
+
+bool evb_stream_may_be(const struct evb_stream *stream)
+{
+    int state = atomic_load_explicit(&stream->state, memory_order_relaxed);
+    return state == EVB_STREAM_ON || state == EVB_STREAM_ASKED;
+}
+
+bool evb_stream_is_on(const struct evb_stream *stream)
+{
+    return atomic_load_explicit(&stream->state, memory_order_relaxed) == EVB_STREAM_ON;
+}
+
+const char *evb_stream_state_name(const struct evb_stream *stream)
+{
+    static const char *const names[] = {[EVB_STREAM_OFF] = "off",
+                                        [EVB_STREAM_ASKED] = "asked",
+                                        [EVB_STREAM_ON] = "on",
+                                        [EVB_STREAM_LACKING] = "lacking"};
+    return names[atomic_load(&stream->state)];
+}
+
+void evb_stream_link_up(struct evb_stream *stream)
+{
+    stream->alone = true;
+    stream->awaited = stream->told = stream->no_script = false;
+    stream->undeclared = 0;
+    if (stream->set.enabled)
+        atomic_store(&stream->state, EVB_STREAM_ASKED);
+}
+
+void evb_stream_link_lost(struct evb_stream *stream)
+{
+    if (stream->set.enabled)
+        atomic_store(&stream->state, EVB_STREAM_ASKED);
+}
+
+static bool is_denied(const char *error)
+{
+    return evb_acl_refuses(error) && evb_acl_right(error) != EVB_RIGHT_MISSING;
+}
+
+void evb_stream_lacks(struct evb_stream *stream, const char *error)
+{
+    if (!stream->set.enabled)
+        return;
+    if (stream->fault)
+        evb_fault_set(stream->fault, EVBUS_ENOTSUP, error);
+    atomic_store(&stream->state, EVB_STREAM_LACKING);
+    if (stream->told)
+        return;
+    stream->told = true;
+    evb_log(stream->log, EVBUS_LOG_WARNING,
+            "redis: no history: %s%s: what other processes miss during an outage cannot be "
+            "recovered (history.enabled=no says that this is meant)",
+            error, is_denied(error) ? " (the user needs what evbus_acl(7) lists)" : "");
+}
+
+void evb_stream_set_full(struct evb_stream *stream, bool full)
+{
+    if (atomic_exchange(&stream->full, full) == full)
+        return;
+    if (full)
+        evb_log(stream->log, EVBUS_LOG_WARNING, "redis: " EVB_FULL_TEXT);
+    else
+        evb_log(stream->log, EVBUS_LOG_INFO, "redis: Redis has free memory again");
+}
+
+bool evb_stream_is_blocked(const struct evb_stream *stream)
+{
+    return stream->oom_ms && evb_clock_mono_ms() - stream->oom_ms < BLOCKED_MS;
+}
+
+/* ---- words ---- */
+
+static void put_key(const struct evb_stream *stream, struct evb_buf *out, enum evb_stream_key key)
+{
+    evb_script_word(out, stream->keys[key], strlen(stream->keys[key]));
+}
+
+static void send_words(struct evb_link *link, struct evb_buf *words)
+{
+    if (words->failed)
+        link->gate.error = evb_gate_no_memory;
+    else
+        evb_link_send(link, words->data, words->length);
+    evb_buf_fini(words);
+}
+
+/* ---- events ---- */
+
+enum { APPEND_WORDS = 13, SPECIAL_WORDS = 4 }; /* always; for an event that is special */
+
+/* It is not kept as others of a call are, settles an entry of a group, or begins a bundle. */
+static bool is_special(const struct evb_item *item)
+{
+    return !item->kept || item->settles || item->together > 1;
+}
+
+struct settled { /* streams of groups where entries are settled, each once */
+    const char *key[2 * EVB_CALL_EVENTS]; /* some have a second one right behind them */
+    size_t count;
+};
+
+static size_t place_of(struct settled *settled, const char *key)
+{
+    size_t i = 0;
+    while (i < settled->count && strcmp(settled->key[i], key) != 0)
+        i++;
+    if (i == settled->count)
+        settled->key[settled->count++] = key;
+    return i;
+}
+
+/* The key behind that of item->settles; NULL: it needs none. */
+static const char *second_key(const struct evb_stream *stream, const struct evb_item *item)
+{
+    const char *entry = item->settles + strlen(item->settles) + 1;
+    return item->due_ms    ? stream->keys[EVB_KEY_LATER_EVENTS]
+           : *entry == '>' ? entry + strlen(entry) + 1
+                           : NULL;
+}
+
+/* `message`: which one of the call; `keys`: how many stand before those that are settled. */
+static void put_special(struct evb_buf *words, const struct evb_item *item, size_t message,
+                        struct settled *settled, size_t keys)
+{
+    const char *entry = item->settles ? item->settles + strlen(item->settles) + 1 : "";
+    char due[24];
+    evb_script_number(words, (int64_t)message);
+    if (item->together > 1)
+        evb_script_number(words, item->together);
+    else if (item->due_ms)
+        evb_script_word(words, due, (size_t)snprintf(due, sizeof due, "@%" PRId64, item->due_ms));
+    else
+        evb_script_word(words, item->kept ? "yes" : "no", item->kept ? 3 : 2);
+    if (item->settles)
+        evb_script_number(words, (int64_t)(keys + place_of(settled, item->settles) + 1));
+    else
+        evb_script_word(words, "", 0);
+    evb_script_word(words, entry, strlen(entry));
+}
+
+static void put_keys(const struct evb_stream *stream, struct evb_buf *words,
+                     const struct evb_keys *groups, const struct settled *settled)
+{
+    evb_script_number(words, (int64_t)(EVB_APPEND_KEYS + groups->count + settled->count));
+    put_key(stream, words, EVB_KEY_STREAM);
+    put_key(stream, words, EVB_KEY_STATE);
+    put_key(stream, words, EVB_KEY_MARK);
+    put_key(stream, words, EVB_KEY_LATEST);
+    put_key(stream, words, EVB_KEY_GROUPS);
+    if (groups->count)
+        evb_buf_add(words, groups->words.data, groups->words.length);
+    words->failed = words->failed || groups->words.failed;
+    for (size_t i = 0; i < settled->count; i++)
+        evb_script_word(words, settled->key[i], strlen(settled->key[i]));
+}
+
+static void put_limit(struct evb_buf *words, int64_t limit, bool firm)
+{
+    char text[24];
+    if (firm)
+        evb_script_number(words, limit);
+    else
+        evb_script_word(words, text, (size_t)snprintf(text, sizeof text, "?%" PRId64, limit));
+}
+
+/* The lifetimes and limits, as append.lua describes them. */
+static void put_retention(const struct evb_stream *stream, struct evb_buf *words)
+{
+    const struct evb_stream_settings *set = &stream->set;
+    bool is_service = set->role == EVB_ROLE_SERVICE;
+    char text[48];
+    if (is_service)
+        evb_script_number(words, stream->idle_ms);
+    else
+        evb_script_word(
+            words, text,
+            (size_t)snprintf(text, sizeof text, "%d %" PRId64, DAY_MS, stream->idle_ms));
+    put_limit(words, set->max_events, is_service || set->events_given);
+    put_limit(words, set->max_bytes, is_service || set->bytes_given);
+}
+
+void evb_stream_speak_for(struct evb_stream *stream, const char *node)
+{
+    char *key = stream->keys[EVB_KEY_MARK], *name = key + strlen(key) - EVB_NODE_LENGTH;
+    if (!memcmp(name, node, EVB_NODE_LENGTH))
+        return;
+    memcpy(name, node, EVB_NODE_LENGTH);
+    stream->alone = true;
+    stream->sent_seq = 0;
+}
+
+/* Not by evb_asks_call(): events must not be repeated behind later ones. The outbox sends all that
+ * were refused again, in order. */
+void evb_stream_append(struct evb_stream *stream, struct evb_link *link,
+                       struct evb_item *const items[], size_t count, const struct evb_keys *groups,
+                       uint64_t told)
+{
+    const struct evb_stream_settings *set = &stream->set;
+    struct evb_buf words;
+    struct settled settled;
+    size_t special = 0, messages = count;
+    settled.count = 0;
+    if (set->bundles)
+        items[0]->messages = (uint32_t)(messages = evb_items_bundle(items, count));
+    for (size_t i = 0; i < count; i++) {
+        special += is_special(items[i]);
+        if (items[i]->settles)
+            place_of(&settled, items[i]->settles);
+        if (items[i]->settles && second_key(stream, items[i]))
+            place_of(&settled, second_key(stream, items[i]));
+    }
+    evb_buf_init(&words);
+    evb_script_begin(&stream->scripts, &words, EVB_SCRIPT_APPEND, stream->alone,
+                     APPEND_WORDS + groups->count + settled.count + SPECIAL_WORDS * special +
+                         2 * messages);
+    put_keys(stream, &words, groups, &settled);
+    evb_script_number(&words, stream->alone ? 0 : (int64_t)stream->sent_seq);
+    evb_script_number(&words, (int64_t)items[0]->seq);
+    evb_script_number(&words, (int64_t)told);
+    put_retention(stream, &words);
+    evb_script_number(&words, (int64_t)special);
+    for (size_t i = 0, message = 0; special && i < count; i++) {
+        message += items[i]->bundle > 0;
+        if (is_special(items[i]))
+            put_special(&words, items[i], message, &settled, EVB_APPEND_KEYS + groups->count);
+    }
+    for (size_t i = 0; i < count; i += items[i]->bundle)
+        if (items[i]->together > 1)
+            evb_items_add_words(items + i, items[i]->bundle, false, &words);
+        else
+            evb_item_add_words(items[i], &words);
+    send_words(link, &words);
+    stream->sent_seq = evb_item_last_seq(items[count - 1]);
+    stream->awaited = stream->awaited || stream->alone;
+    stream->alone = false;
+}
+
+void evb_stream_appended(struct evb_stream *stream)
+{
+    stream->awaited = false;
+    stream->undeclared = 0;
+}
+
+/* The answer had all groups of these types. That they have changed again since is so rare that it
+ * need not go quickly; and if there was no memory to note them, there may be some later. */
+bool evb_stream_undeclared(struct evb_stream *stream)
+{
+    stream->awaited = false;
+    stream->alone = true;
+    return stream->undeclared++ == 0;
+}
+
+static const char *const passing[] = {"BUSY",       "LOADING",  "MASTERDOWN", "CLUSTERDOWN",
+                                      "OOM",        "MISCONF",  "TRYAGAIN",   "NOREPLICAS",
+                                      "UNKILLABLE", "READONLY", "ASK",        "MOVED"};
+
+static bool begins(const char *text, const char *prefix)
+{
+    return strncmp(text, prefix, strlen(prefix)) == 0;
+}
+
+/* Before Redis 7.0 a script's error has its code in the middle: "user_script: 21: -OOM command". */
+static bool has_code(const char *error, const char *code)
+{
+    const char *inner = strstr(error, ": -");
+    return begins(error, code) || (inner && begins(inner + 3, code));
+}
+
+bool evb_stream_is_oom(const char *error)
+{
+    return has_code(error, "OOM");
+}
+
+bool evb_stream_passes(const char *error)
+{
+    for (size_t i = 0; i < EVB_COUNT(passing); i++)
+        if (has_code(error, passing[i]))
+            return true;
+    return false;
+}
+
+bool evb_stream_refused(struct evb_stream *stream, const char *error)
+{
+    stream->awaited = false;
+    stream->alone = true; /* and with the text: NOSCRIPT asks for it */
+    if (evb_script_is_unknown(error) || begins(error, "ORDER"))
+        return true;
+    if (evb_stream_is_oom(error)) {
+        stream->oom_ms = evb_clock_mono_ms();
+        evb_stream_set_full(stream, true);
+    }
+    if (evb_stream_passes(error))
+        return false;
+    stream->no_script = true;
+    evb_stream_lacks(stream, error);
+    return true;
+}
+
+/* ---- fences ---- */
+
+bool evb_stream_fence(struct evb_stream *stream, struct evb_asks *asks, const char *channel,
+                      const char *text, evb_ask_fn fn, void *user)
+{
+    const char *words[] = {"3",
+                           stream->keys[EVB_KEY_STREAM],
+                           stream->keys[EVB_KEY_STATE],
+                           stream->keys[EVB_KEY_LATEST],
+                           channel,
+                           text,
+                           EVB_NUMBER(stream->set.ttl_ms),
+                           EVB_NUMBER(stream->idle_ms),
+                           roles[stream->set.role]};
+    stream->asked_ms = evb_clock_mono_ms();
+    size_t count = EVB_COUNT(words) - !roles[stream->set.role];
+    return evb_asks_call(asks, EVB_SCRIPT_FENCE, words, count, fn, user);
+}
+
+static bool is_text(const struct evb_reply *reply)
+{
+    return reply->kind == EVB_REPLY_STRING || reply->kind == EVB_REPLY_STATUS;
+}
+
+/* {receivers or text, epoch, last, first or "", length, server's time, begun, gone[, full]} */
+static bool read_facts(struct evb_stream_facts *facts, const struct evb_reply *reply)
+{
+    struct evb_reply **item = reply->item;
+    bool full = reply->kind == EVB_REPLY_ARRAY && reply->count == 9 &&
+                item[8]->kind == EVB_REPLY_INTEGER && item[8]->integer == 1;
+    if (reply->kind != EVB_REPLY_ARRAY || (reply->count != 8 && !full) ||
+        (item[0]->kind != EVB_REPLY_INTEGER && !is_text(item[0])))
+        return false;
+    for (size_t i = 1; i < 8; i++)
+        if (i < 4 || i == 7 ? !is_text(item[i]) : item[i]->kind != EVB_REPLY_INTEGER)
+            return false;
+    if (item[1]->length >= sizeof facts->epoch)
+        return false;
+    memset(facts, 0, sizeof *facts);
+    memcpy(facts->epoch, item[1]->text, item[1]->length);
+    facts->full = full;
+    facts->length = item[4]->integer;
+    facts->server_ms = item[5]->integer;
+    facts->begun = (uint64_t)item[6]->integer;
+    return evb_position_read(item[2]->text, item[2]->length, &facts->last) &&
+           evb_position_read(item[7]->text, item[7]->length, &facts->gone) &&
+           (item[3]->length == 0 ||
+            evb_position_read(item[3]->text, item[3]->length, &facts->first));
+}
+
+static int fence_error(struct evb_stream *stream, const char *error)
+{
+    if (evb_stream_passes(error))
+        return EVBUS_EAWAY;
+    evb_stream_lacks(stream, error);
+    return EVBUS_ENOTSUP;
+}
+
+int evb_stream_fenced(struct evb_stream *stream, const struct evb_reply *reply, int64_t *receivers,
+                      const char **refusal)
+{
+    *receivers = -1;
+    if (reply->kind == EVB_REPLY_ERROR)
+        return fence_error(stream, reply->text);
+    if (!read_facts(&stream->facts, reply))
+        return EVBUS_EPARSE;
+    stream->facts.asked_ms = stream->asked_ms;
+    if (atomic_load(&stream->state) == EVB_STREAM_ASKED) /* not after a call was refused */
+        atomic_store(&stream->state, EVB_STREAM_ON);
+    if (reply->item[0]->kind == EVB_REPLY_INTEGER) {
+        *receivers = reply->item[0]->integer;
+        return 0;
+    }
+    *refusal = reply->item[0]->text;
+    return EVBUS_EDENIED;
+}
+
+/* ---- reading ---- */
+
+bool evb_stream_read(struct evb_stream *stream, struct evb_asks *asks, const char *from,
+                     const char *till, bool back, int64_t most, evb_ask_fn fn, void *user)
+{
+    const char *words[] = {"2",
+                           stream->keys[EVB_KEY_STREAM],
+                           stream->keys[EVB_KEY_STATE],
+                           from,
+                           back ? "-1" : "1",
+                           till,
+                           EVB_NUMBER(most),
+                           EVB_NUMBER(READ_BYTES),
+                           roles[stream->set.role]};
+    size_t count = EVB_COUNT(words) - !roles[stream->set.role];
+    return evb_asks_call(asks, EVB_SCRIPT_READ, words, count, fn, user);
+}
+
+bool evb_stream_letters(struct evb_stream *stream, struct evb_asks *asks,
+                        const struct evb_letters *letters, evb_ask_fn fn, void *user)
+{
+    const char *words[] = {"2",
+                           stream->keys[EVB_KEY_STREAM],
+                           stream->keys[EVB_KEY_DEAD],
+                           letters->from,
+                           letters->till,
+                           EVB_NUMBER(LETTERS_LOOK),
+                           EVB_NUMBER(READ_BYTES),
+                           letters->group,
+                           letters->brief ? "brief" : "whole"};
+    return evb_asks_call(asks, EVB_SCRIPT_LETTERS, words, EVB_COUNT(words), fn, user);
+}
+
+bool evb_stream_waiting(struct evb_stream *stream, struct evb_asks *asks, const char *from,
+                        const char *till, int64_t most, evb_ask_fn fn, void *user)
+{
+    const char *words[] = {"2",
+                           stream->keys[EVB_KEY_LATER],
+                           stream->keys[EVB_KEY_LATER_EVENTS],
+                           from,
+                           till,
+                           EVB_NUMBER(most),
+                           EVB_NUMBER(READ_BYTES)};
+    return evb_asks_call(asks, EVB_SCRIPT_WAITING, words, EVB_COUNT(words), fn, user);
+}
+
+bool evb_stream_is_page(const struct evb_reply *reply)
+{
+    if (reply->kind != EVB_REPLY_ARRAY || reply->count % 3 != EVB_PAGE_HEAD % 3)
+        return false;
+    for (size_t i = 0; i < reply->count; i++)
+        if (reply->item[i]->kind != (i == 3 ? EVB_REPLY_INTEGER : EVB_REPLY_STRING))
+            return false;
+    return reply->count >= EVB_PAGE_HEAD;
+}

@@ -1,0 +1,157 @@
+/*
+ * stream.h - a shard's history in Redis: its keys, whether this user may keep it, the
+ * commands that publish and keep several events at once, the fence that tells what it holds.
+ *
+ * One stream a shard.
+ * Loop only, except the state.
+ */
+#ifndef EVB_REDIS_STREAM_H
+#define EVB_REDIS_STREAM_H
+#include "base/log.h"
+#include "event/position.h"
+#include "redis/conn/asks.h"
+#include "redis/conn/fault.h"
+#include "redis/outbox/item.h"
+#include "redis/conn/script.h"
+#include <stdatomic.h>
+
+/* The cause and the remedy, for the log and the health report. */
+#define EVB_FULL_TEXT                                                                              \
+    "Redis is out of memory (OOM) and refuses new events: raise maxmemory, run the consumers of "  \
+    "groups that have a backlog, or lower history.max.bytes or history.ttl"
+
+enum evb_stream_state {
+    EVB_STREAM_OFF,   /* not wanted */
+    EVB_STREAM_ASKED, /* not known on this connection yet */
+    EVB_STREAM_ON,
+    EVB_STREAM_LACKING /* a right is missing, or the server refuses: events are published alone */
+};
+
+struct evb_stream_settings {       /* borrowed texts live as long as the shard */
+    bool enabled;                  /* the history; the scripts serve groups without it, too */
+    bool sharded;                  /* in a Cluster, on sharded channels */
+    bool bundles;                  /* events that can go as one message do (publish.coalesce) */
+    const char *key_prefix, *node; /* key_prefix NULL: without Redis, no keys */
+    const char *tag;               /* of its keys, which lie in one slot of a Cluster; NULL: "0" */
+    int64_t ttl_ms, max_events, max_bytes;
+    int role;                                  /* EVB_ROLE_* */
+    bool ttl_given, events_given, bytes_given; /* false: that limit is only the default */
+};
+
+enum { EVB_EPOCH_TEXT = 48 };
+
+struct evb_stream_facts { /* what a fence tells, as of its place among all that is published */
+    char epoch[EVB_EPOCH_TEXT]; /* of the history's beginning; "": not known */
+    struct evb_position last;   /* of the newest entry there ever was */
+    struct evb_position first;  /* of the oldest that is there */
+    struct evb_position gone;   /* of the newest that was trimmed, or behind it by its time */
+    int64_t length;             /* -1: there is no stream */
+    uint64_t begun; /* entries before the stream that is there; 0, too, if the server cannot tell */
+    int64_t server_ms;
+    int64_t asked_ms; /* monotonic: when it was asked; 0: not known */
+    bool full;        /* Redis was at maxmemory */
+};
+
+enum evb_stream_key {
+    EVB_KEY_STREAM,
+    EVB_KEY_STATE,
+    EVB_KEY_MARK,
+    EVB_KEY_LATEST,
+    EVB_KEY_GROUPS,                 /* who has groups */
+    EVB_APPEND_KEYS,                /* so many are keys of the script append */
+    EVB_KEY_DEAD = EVB_APPEND_KEYS, /* dead letters that are settled */
+    EVB_KEY_LATER,                  /* events that wait for their time: see due.lua */
+    EVB_KEY_LATER_EVENTS,
+    EVB_KEY_LATER_TAKEN,
+    EVB_STREAM_KEYS
+};
+
+struct evb_stream {
+    /* fixed after init */
+    struct evb_stream_settings set;
+    struct evb_log *log;
+    struct evb_scripts scripts;
+    char *keys[EVB_STREAM_KEYS]; /* owned */
+    struct evb_fault *fault;     /* borrowed: why it is lacking; NULL: nobody asks */
+    int64_t idle_ms;             /* a key that nobody touches lives so long */
+
+    _Atomic int state; /* EVB_STREAM_*; read by any thread */
+    atomic_bool full;  /* Redis is at maxmemory; read by any thread */
+
+    /* loop only, of this connection */
+    bool alone;        /* the next call must not be followed before its answer */
+    bool awaited;      /* such a call is under way */
+    bool no_script;    /* it cannot be run at all */
+    uint64_t sent_seq; /* of the last event in a call */
+    int undeclared;    /* calls in a row that lacked streams of groups */
+    struct evb_stream_facts facts;
+    int64_t asked_ms; /* monotonic: when the last fence was sent */
+    int64_t oom_ms;   /* monotonic: when a call was last refused at maxmemory; 0: never */
+    bool told;        /* that it is lacking, in the log */
+};
+
+int evb_stream_init(struct evb_stream *stream, const struct evb_stream_settings *settings,
+                    struct evb_log *log); /* 0, or EVBUS_ENOMEM */
+void evb_stream_fini(struct evb_stream *stream);
+/* Adds the name of a key that lies in the slot of the history: "evbus:durable:{0}:name". */
+void evb_stream_key(const struct evb_stream *stream, struct evb_buf *out, const char *kind,
+                    const char *name);
+bool evb_stream_may_be(const struct evb_stream *stream);            /* on, or not known yet */
+bool evb_stream_is_on(const struct evb_stream *stream);             /* any thread */
+const char *evb_stream_state_name(const struct evb_stream *stream); /* "on"; any thread */
+void evb_stream_link_up(struct evb_stream *stream);   /* a new connection: all is open */
+void evb_stream_link_lost(struct evb_stream *stream); /* not known until the next one */
+/* The script cannot be run: from now on, on this connection, events are published alone. */
+void evb_stream_lacks(struct evb_stream *stream, const char *error);
+
+/* Records whether Redis is at maxmemory, and logs a change. */
+void evb_stream_set_full(struct evb_stream *stream, bool full);
+bool evb_stream_is_blocked(const struct evb_stream *stream); /* do its events wait for memory? */
+
+struct evb_keys {         /* further ones of a call */
+    struct evb_buf words; /* owned: as words of the command */
+    size_t count;
+};
+
+/* The next events are of this node: the bus's, or that of an earlier process whose outbox it sends.
+ * Each has a mark of its own. */
+void evb_stream_speak_for(struct evb_stream *stream, const char *node);
+/* One command that publishes and keeps these, numbered without a gap, and gives them to `groups`.
+ * Up to the number `told` the answers to calls have come. */
+void evb_stream_append(struct evb_stream *stream, struct evb_link *link,
+                       struct evb_item *const items[], size_t count, const struct evb_keys *groups,
+                       uint64_t told);
+/* Its reply: an error that is no event's. True: what it held may go again at once. */
+bool evb_stream_refused(struct evb_stream *stream, const char *error);
+/* Its reply: the types have other groups. True: what it held may go again at once. */
+bool evb_stream_undeclared(struct evb_stream *stream);
+void evb_stream_appended(struct evb_stream *stream); /* its reply: a result for each */
+
+/* A fence on the channel. False: the link is not up. */
+bool evb_stream_fence(struct evb_stream *stream, struct evb_asks *asks, const char *channel,
+                      const char *text, evb_ask_fn fn, void *user);
+/* Its reply: takes the facts; *receivers is set. 0; or what to do else: EVBUS_EPARSE (no such
+ * reply), EVBUS_EDENIED (`*refusal`: the channel is refused), EVBUS_EAWAY (passes: later),
+ * EVBUS_ENOTSUP (it lacks the history now: a plain fence). */
+int evb_stream_fenced(struct evb_stream *stream, const struct evb_reply *reply, int64_t *receivers,
+                      const char **refusal);
+/* Reads entries of the stream: see redis/scripts/read.lua. */
+bool evb_stream_read(struct evb_stream *stream, struct evb_asks *asks, const char *from,
+                     const char *till, bool back, int64_t most, evb_ask_fn fn, void *user);
+struct evb_letters {                 /* which dead letters; borrowed texts */
+    const char *from, *till, *group; /* group "": of all */
+    bool brief;                      /* the group's name instead of the envelope */
+};
+/* Reads back those that are still to be settled, as such a page: see redis/scripts/letters.lua. */
+bool evb_stream_letters(struct evb_stream *stream, struct evb_asks *asks,
+                        const struct evb_letters *letters, evb_ask_fn fn, void *user);
+/* Reads back those that wait for their time, as such a page: see redis/scripts/waiting.lua. */
+bool evb_stream_waiting(struct evb_stream *stream, struct evb_asks *asks, const char *from,
+                        const char *till, int64_t most, evb_ask_fn fn, void *user);
+/* Is it such a page: a head, and three texts for each entry? */
+enum { EVB_PAGE_HEAD = 4 };
+bool evb_stream_passes(const char *error); /* is it one that passes, as BUSY does? */
+bool evb_stream_is_oom(const char *error); /* is it the refusal at maxmemory? */
+bool evb_stream_is_page(const struct evb_reply *reply);
+
+#endif

@@ -1,0 +1,175 @@
+/* account.c - room for events, and the sums of what was dropped. */
+#include "redis/outbox/account.h"
+#include "base/buf.h"
+#include "base/err.h"
+#include "base/list.h"
+#include "config/config.h"
+#include <evbus.h>
+#include <stdio.h>
+
+/* ---- admission ---- */
+
+/* Room for the reports of what an outbox that is full drops, however small it is. */
+enum { REPORTS_AT_LEAST = 1024, REPORT_BYTES_AT_LEAST = 1 << 20 };
+enum { LARGE = 4096 };
+
+/* With drop-oldest a publisher may run ahead of the loop, which evicts, by an eighth of the limit.
+ */
+static int64_t with_slack(const struct evb_account *account, int64_t limit)
+{
+    return account->full == EVB_FULL_DROP_OLDEST ? limit + limit / 8 : limit;
+}
+
+static void uncount(struct evb_room *room, int64_t events, size_t size)
+{
+    atomic_fetch_sub(&room->events, events);
+    atomic_fetch_sub(&room->bytes, (int64_t)size);
+}
+
+/* Counted first, then looked at: of two that come to room for one, one at least sees the other.
+ * What is large is looked at before, too: others would be refused, or evicted, because of it. */
+static bool count(struct evb_account *account, struct evb_room *room, size_t size,
+                  int64_t most_events, int64_t most_bytes)
+{
+    if (size > LARGE && evb_account_bytes(account) > most_bytes - (int64_t)size)
+        return false;
+    atomic_fetch_add(&room->events, 1);
+    atomic_fetch_add(&room->bytes, (int64_t)size);
+    if (evb_account_events(account) <= most_events && evb_account_bytes(account) <= most_bytes)
+        return true;
+    uncount(room, 1, size);
+    return false;
+}
+
+bool evb_account_admit(struct evb_account *account, size_t size)
+{
+    return count(account, &account->owed, size, with_slack(account, account->max_events),
+                 with_slack(account, account->max_bytes));
+}
+
+bool evb_account_admit_report(struct evb_account *account, size_t size)
+{
+    int64_t more_events = account->max_events / 8, more_bytes = account->max_bytes / 8;
+    more_events = more_events < REPORTS_AT_LEAST ? REPORTS_AT_LEAST : more_events;
+    more_bytes = more_bytes < REPORT_BYTES_AT_LEAST ? REPORT_BYTES_AT_LEAST : more_bytes;
+    return count(account, &account->reports, size, account->max_events + more_events,
+                 account->max_bytes + more_bytes);
+}
+
+void evb_account_admit_promised(struct evb_account *account, size_t size, bool owed)
+{
+    count(account, owed ? &account->owed : &account->reports, size, INT64_MAX, INT64_MAX);
+}
+
+void evb_account_release_reports(struct evb_account *account, int64_t count, size_t size)
+{
+    uncount(&account->reports, count, size);
+}
+
+void evb_account_release(struct evb_account *account, int64_t count, size_t size)
+{
+    uncount(&account->owed, count, size);
+}
+
+/* ---- sums ---- */
+
+void evb_account_init(struct evb_account *account, void (*water)(bool high, void *user), void *user)
+{
+    account->water = water;
+    account->user = user;
+    evb_list_init(&account->outboxes);
+}
+
+int64_t evb_account_events(const struct evb_account *account)
+{
+    int64_t reports = atomic_load(&account->reports.events); /* first: some is owed afterwards */
+    return reports + atomic_load(&account->owed.events);
+}
+
+int64_t evb_account_bytes(const struct evb_account *account)
+{
+    int64_t reports = atomic_load(&account->reports.bytes);
+    return reports + atomic_load(&account->owed.bytes);
+}
+
+bool evb_account_is_over(const struct evb_account *account)
+{
+    return atomic_load(&account->owed.events) > account->max_events ||
+           atomic_load(&account->owed.bytes) > account->max_bytes;
+}
+
+void evb_account_check_water(struct evb_account *account)
+{
+    int64_t events = atomic_load(&account->owed.events), bytes = atomic_load(&account->owed.bytes);
+    bool above = events * 5 >= account->max_events * 4 || bytes / 4 >= account->max_bytes / 5;
+    bool below = events * 2 <= account->max_events && bytes <= account->max_bytes / 2;
+    if (account->high ? !below : !above)
+        return;
+    account->high = !account->high;
+    account->water(account->high, account->user);
+}
+
+int evb_account_fail_full(const struct evb_account *account, size_t size)
+{
+    if ((int64_t)size > account->max_bytes)
+        return evb_fail(EVBUS_EFULL, "the event takes %zu bytes in the outbox: outbox.bytes=%lld",
+                        size, (long long)account->max_bytes);
+    return evb_fail(EVBUS_EFULL,
+                    "the outbox is full: %lld events (outbox.events=%lld) with %lld bytes "
+                    "(outbox.bytes=%lld) wait",
+                    (long long)evb_account_events(account), (long long)account->max_events,
+                    (long long)evb_account_bytes(account), (long long)account->max_bytes);
+}
+
+/* ---- what was dropped ---- */
+
+void evb_account_lose(struct evb_account *account, int64_t events, int error)
+{
+    struct evb_losses *lost = &account->lost;
+    if (events == 0)
+        return;
+    if (error != EVBUS_EFULL)
+        atomic_store(&lost->refusal, error);
+    atomic_fetch_add(error == EVBUS_EFULL ? &lost->no_room : &lost->refused, events);
+}
+
+int evb_account_lost(struct evb_account *account, char text[EVB_LOST_TEXT])
+{
+    struct evb_losses *lost = &account->lost;
+    const int refusal = atomic_load(&lost->refusal);
+    const struct {
+        _Atomic int64_t *events;
+        const char *cause, *more;
+        int code;
+    } rows[] = {
+        {&lost->no_room, "found no room in the outbox",
+         " (raise outbox.events or outbox.bytes, or set outbox.full=reject)", EVBUS_EFULL},
+        {&lost->too_old, "waited for Redis longer than outbox.age", "", EVBUS_EFULL},
+        {&lost->refused, "were refused: ", evbus_strerror(refusal), refusal},
+        {&lost->unsent, "waited for Redis when the bus ended", "", EVBUS_ECLOSED},
+        {&lost->unanswered, "had no answer yet when the bus ended, and may have arrived", "",
+         EVBUS_ECLOSED},
+    };
+    char causes[EVB_LOST_TEXT - 50] = "";
+    struct evb_buf out = {.data = causes, .room = sizeof causes, .fixed = true};
+    int64_t all = 0;
+    int code = 0;
+    for (size_t i = 0; i < EVB_COUNT(rows); i++) {
+        int64_t events = atomic_exchange(rows[i].events, 0);
+        if (events == 0)
+            continue;
+        evb_buf_printf(&out, "%s%lld %s%s", all ? ", " : "", (long long)events, rows[i].cause,
+                       rows[i].more);
+        all += events;
+        code = code ? code : rows[i].code;
+    }
+    snprintf(text, EVB_LOST_TEXT, "%lld events were dropped: %s", (long long)all, causes);
+    return code;
+}
+
+int evb_account_fail_lost(struct evb_account *account)
+{
+    char text[EVB_LOST_TEXT];
+    int code = evb_account_lost(account, text);
+    return code ? evb_fail(code, "%s", text) : 0;
+}

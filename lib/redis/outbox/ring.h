@@ -1,0 +1,73 @@
+/*
+ * ring.h - one outbox file: a ring of records that are added in order and finished in any order.
+ * The writer skips records that are still pending when it comes round again, so that one event
+ * which waits long does not block the space of the others.
+ *
+ * The caller serializes all calls, except evb_ring_done(). Errors have a message that names the
+ * file.
+ */
+#ifndef EVB_REDIS_RING_H
+#define EVB_REDIS_RING_H
+#include "base/list.h"
+#include "base/log.h"
+#include "redis/outbox/ring_file.h"
+#include "redis/outbox/ring_record.h"
+#include "redis/outbox/ring_scan.h"
+#include <stdatomic.h>
+
+struct evb_slot { /* of a pending record; owned by its ring */
+    struct evb_node node;
+    struct evb_slot *next_done;
+    struct evb_ring *ring;
+    uint64_t place;
+    uint32_t size;
+    bool skipped; /* it is more than a lap old */
+};
+
+struct evb_ring {
+    struct evb_file file;
+    struct evb_ring_header header; /* as it is in the file */
+    uint64_t length;               /* of the file, unless somebody truncates it */
+    struct evb_ring_scan scan;     /* from evb_ring_read() until evb_ring_repair() */
+
+    uint64_t tail;                            /* the place after the newest record */
+    struct evb_node slots;                    /* in the order in which the tail will reach them */
+    uint64_t pending, pending_bytes, skipped; /* of these */
+    struct evb_buf record;                    /* the one that is being read or written */
+
+    struct evb_slot *_Atomic done; /* still among `slots` */
+};
+
+/* Opening takes three steps, of which only the last changes the contents of the file.
+ * evb_ring_close() is due after the first, whatever its result. */
+
+/* Opens the file and reads its header. EVBUS_EINVAL: it is not ours. */
+int evb_ring_open(struct evb_ring *ring, const char *path, bool create);
+/* Locks it and finds its pending records. `room`: bytes of a new ring. */
+int evb_ring_read(struct evb_ring *ring, uint64_t room);
+/* Logs and repairs damage, and makes the file private. With `room` it prepares the file for
+ * evb_ring_add(); a ring with pending records keeps its size. */
+int evb_ring_repair(struct evb_ring *ring, uint64_t room, struct evb_log *log);
+void evb_ring_close(struct evb_ring *ring);
+
+/* Calls `fn` for each pending record, oldest first, until it returns something other than 0. */
+typedef int (*evb_record_fn)(const struct evb_record *record, struct evb_slot *slot, void *user);
+int evb_ring_each(struct evb_ring *ring, evb_record_fn fn, void *user);
+
+/* Writes a record, and sets its place and size. EVBUS_EFULL: the ring or the disk is full. */
+int evb_ring_add(struct evb_ring *ring, struct evb_record *record, struct evb_slot **slot);
+/* Marks the record as done. The slot is released even if that fails. Any thread. */
+int evb_ring_done(struct evb_slot *slot);
+uint64_t evb_ring_pending(struct evb_ring *ring);
+/* Updates the header. 1: there is something new to sync, 0: there is not, or an error.
+ * `*truncated`: somebody has truncated the file, and its pending records may be gone. */
+int evb_ring_checkpoint(struct evb_ring *ring, bool *truncated);
+
+/* Shared by ring.c and ring_open.c. */
+int evb_ring_write_header(struct evb_ring *ring);
+/* How much of the way from `place` to `end` one filler can cover. */
+uint64_t evb_ring_filler_size(const struct evb_ring *ring, uint64_t place, uint64_t end);
+int evb_ring_fill(const struct evb_ring *ring, uint64_t place, uint64_t size);
+void evb_ring_push(struct evb_ring *ring, struct evb_slot *slot, uint64_t place, uint32_t size);
+
+#endif

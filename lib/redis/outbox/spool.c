@@ -1,0 +1,265 @@
+/* spool.c - a bus's outbox file. Publishers' threads add records, the loop marks them as done. */
+#include "redis/outbox/spool.h"
+#include "base/alloc.h"
+#include "base/clock.h"
+#include "base/err.h"
+#include "base/thread.h"
+#include "base/wait.h"
+#include <evbus.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+enum { SYNC_MS = 1000 };
+
+struct evb_spool {
+    /* fixed after open */
+    struct evb_log *log;
+    enum evb_spool_sync sync;
+    pthread_t syncer;
+    bool syncs; /* that thread runs */
+
+    pthread_mutex_t lock;
+    pthread_cond_t ended;
+    /* under the lock */
+    struct evb_ring ring;
+    bool ends; /* the syncer is to end */
+
+    /* loop only */
+    bool failing; /* the last record could not be marked as done */
+    int part_count;
+    struct evb_ring parts[]; /* files of an earlier release that have events */
+};
+
+/* ---- files of partitions, from an earlier release ---- */
+
+static int lacks_tag(const struct evb_record *record, struct evb_slot *slot, void *tag)
+{
+    (void)slot;
+    return !memmem(record->channel.ptr, record->channel.length, tag, strlen(tag));
+}
+
+/* PATH.N may also be a backup, or the outbox file of another service. 1: it is the file of that
+ * partition, 0: it is not, or an error. */
+static int read_part(struct evb_ring *part, const char *path, int number,
+                     const struct evb_spool_settings *set)
+{
+    struct stat facts;
+    char tag[16];
+    if (stat(path, &facts) != 0 || !S_ISREG(facts.st_mode) || facts.st_size == 0)
+        return 0;
+    int error = evb_ring_open(part, path, false);
+    if (error == EVBUS_EINVAL || (!error && part->header.extended))
+        return 0;
+    bool headless = !error && !part->header.version;
+    error = error ? error : evb_ring_read(part, set->room);
+    if (error)
+        return error == EVBUS_ENOMEM || (set->sharded && !headless) ? error : 0;
+    snprintf(tag, sizeof tag, "{%s}:", set->tags[number]);
+    if ((error = evb_ring_each(part, lacks_tag, tag)) != 0)
+        return error < 0 ? error : 0;
+    return part->pending || (set->sharded && !headless);
+}
+
+static void close_part(struct evb_ring *part)
+{
+    if (!evb_ring_pending(part))
+        unlink(part->file.path);
+    evb_ring_close(part);
+}
+
+static int open_parts(struct evb_spool *spool, const struct evb_spool_settings *set)
+{
+    for (int i = 0; i < set->tag_count; i++) {
+        struct evb_ring *part = &spool->parts[spool->part_count];
+        char path[4096 + 16];
+        snprintf(path, sizeof path, "%s.%d", set->path, i);
+        int found = read_part(part, path, i, set);
+        if (found <= 0) {
+            evb_ring_close(part);
+            if (found < 0)
+                return found;
+            continue;
+        }
+        evb_ring_repair(part, 0, spool->log);
+        if (part->pending)
+            spool->part_count++;
+        else
+            close_part(part);
+    }
+    return 0;
+}
+
+/* ---- syncing ---- */
+
+static void report_unsafe(const struct evb_spool *spool, int error)
+{
+    if (error < 0)
+        evb_log(spool->log, EVBUS_LOG_ERROR, "%s: events are not safe from a power failure",
+                evbus_last_error());
+}
+
+static void checkpoint(struct evb_spool *spool)
+{
+    bool truncated;
+    pthread_mutex_lock(&spool->lock);
+    int result = evb_ring_checkpoint(&spool->ring, &truncated);
+    pthread_mutex_unlock(&spool->lock);
+    if (result > 0 && spool->sync != EVB_SPOOL_NONE)
+        result = evb_file_sync(&spool->ring.file);
+    report_unsafe(spool, result);
+    if (truncated)
+        evb_log(spool->log, EVBUS_LOG_ERROR,
+                "%s: another program truncated the file: events accepted before that are lost "
+                "unless this process sends them",
+                spool->ring.file.path);
+}
+
+static void *sync_main(void *user)
+{
+    struct evb_spool *spool = user;
+    pthread_mutex_lock(&spool->lock);
+    while (!spool->ends) {
+        evb_cond_wait(&spool->ended, &spool->lock, evb_deadline_ms(SYNC_MS));
+        pthread_mutex_unlock(&spool->lock);
+        checkpoint(spool);
+        pthread_mutex_lock(&spool->lock);
+    }
+    pthread_mutex_unlock(&spool->lock);
+    return NULL;
+}
+
+static int start_syncer(struct evb_spool *spool)
+{
+    int error = evb_thread_start(&spool->syncer, NULL, "evbus-outbox", sync_main, spool);
+    spool->syncs = !error;
+    return error ? evb_fail(EVBUS_ESYS, "outbox.file: %s: cannot start a thread to sync it: %s",
+                            spool->ring.file.path, evb_errno_text(error))
+                 : 0;
+}
+
+static void stop_syncer(struct evb_spool *spool)
+{
+    if (!spool->syncs)
+        return;
+    pthread_mutex_lock(&spool->lock);
+    spool->ends = true;
+    pthread_cond_signal(&spool->ended);
+    pthread_mutex_unlock(&spool->lock);
+    pthread_join(spool->syncer, NULL);
+}
+
+/* ---- opening and closing ---- */
+
+static void spool_free(struct evb_spool *spool)
+{
+    for (int i = 0; i < spool->part_count; i++)
+        close_part(&spool->parts[i]);
+    evb_ring_close(&spool->ring);
+    pthread_cond_destroy(&spool->ended);
+    pthread_mutex_destroy(&spool->lock);
+    evb_free(spool);
+}
+
+int evb_spool_open(struct evb_spool **out, const struct evb_spool_settings *settings,
+                   struct evb_log *log)
+{
+    struct evb_spool_settings set = *settings;
+    struct evb_spool *spool =
+        evb_calloc(1, sizeof *spool + (size_t)set.tag_count * sizeof *spool->parts);
+    if (!spool)
+        return evb_fail_memory();
+    spool->log = log;
+    spool->sync = set.sync;
+    evb_lock_init(&spool->lock);
+    evb_cond_init(&spool->ended);
+    set.room = (set.room + EVB_RING_START - 1) / EVB_RING_START * EVB_RING_START;
+    int error = evb_ring_open(&spool->ring, set.path, true);
+    error = error ? error : evb_ring_read(&spool->ring, set.room);
+    error = error ? error : open_parts(spool, &set); /* empty ones free their disk space first */
+    error = error ? error : evb_ring_repair(&spool->ring, set.room, log);
+    if (!error && set.sync == EVB_SPOOL_INTERVAL)
+        error = start_syncer(spool);
+    if (error)
+        spool_free(spool);
+    else
+        *out = spool;
+    return error;
+}
+
+void evb_spool_close(struct evb_spool *spool)
+{
+    if (!spool)
+        return;
+    stop_syncer(spool);
+    checkpoint(spool);
+    spool_free(spool);
+}
+
+int evb_spool_each(struct evb_spool *spool, evb_record_fn fn, void *user)
+{
+    int result = 0;
+    for (int i = 0; !result && i < spool->part_count; i++)
+        result = evb_ring_each(&spool->parts[i], fn, user);
+    pthread_mutex_lock(&spool->lock); /* the syncer runs already */
+    result = result ? result : evb_ring_each(&spool->ring, fn, user);
+    pthread_mutex_unlock(&spool->lock);
+    return result;
+}
+
+/* ---- events ---- */
+
+static int add(struct evb_spool *spool, struct evb_item *item)
+{
+    struct evb_record record = {.seq = item->seq,
+                                .due_ms = item->due_ms,
+                                .history = item->history,
+                                .channel = item->channel,
+                                .envelope = evb_item_envelope(item)};
+    int cancel;
+    if (item->expires_ms < INT64_MAX / 2)
+        record.expires_ms = evb_clock_us() / 1000 + item->expires_ms - evb_clock_mono_ms();
+    if (item->due_ms) {
+        record.key = item->settles;
+        record.id = item->settles + strlen(item->settles) + 1;
+    }
+    /* Writing is a cancellation point, and the host's thread holds the lock. */
+    pthread_setcancelstate(PTHREAD_CANCEL_DISABLE, &cancel);
+    int error = evb_ring_add(&spool->ring, &record, &item->slot);
+    pthread_setcancelstate(cancel, &cancel);
+    return error;
+}
+
+int evb_spool_begin(struct evb_spool *spool, struct evb_item *item, uint64_t *seq, bool keep)
+{
+    pthread_mutex_lock(&spool->lock);
+    item->seq = *seq + 1;
+    evb_codec_write_seq(item->seq_slot, item->seq);
+    int error = keep ? add(spool, item) : 0;
+    if (error)
+        pthread_mutex_unlock(&spool->lock);
+    else
+        ++*seq;
+    return error;
+}
+
+void evb_spool_post(struct evb_spool *spool, struct evb_loop *loop, struct evb_item *item)
+{
+    bool syncs = item->slot && spool->sync == EVB_SPOOL_ALWAYS; /* the loop may free the item */
+    bool sleeps = evb_loop_push(loop, &item->job);
+    pthread_mutex_unlock(&spool->lock);
+    if (sleeps)
+        evb_loop_wake(loop);
+    if (syncs)
+        report_unsafe(spool, evb_file_sync(&spool->ring.file));
+}
+
+void evb_spool_done(struct evb_spool *spool, struct evb_slot *slot)
+{
+    bool failed = evb_ring_done(slot) != 0;
+    if (failed && !spool->failing)
+        evb_log(spool->log, EVBUS_LOG_WARNING, "%s: the next process may send events again",
+                evbus_last_error());
+    spool->failing = failed;
+}

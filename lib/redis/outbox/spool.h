@@ -1,0 +1,52 @@
+/*
+ * spool.h - a bus's outbox file (outbox.file): events that publishing has accepted outlive their
+ * process. All partitions share one ring (ring.h), so any of them can use the whole capacity.
+ *
+ * An event gets its sequence number when it is added, and its record has the envelope with the node
+ * and that number. The next process sends what is left under that node's name (bus/restore.h): the
+ * mark that Redis keeps for the node shows which events it already has (append.lua).
+ *
+ * Earlier releases kept one file for each partition of a Cluster: PATH.0, PATH.1, and so on. Their
+ * events are sent from where they are, and each file is removed when it has none left.
+ */
+#ifndef EVB_REDIS_SPOOL_H
+#define EVB_REDIS_SPOOL_H
+#include "base/log.h"
+#include "redis/outbox/item.h"
+#include "redis/outbox/ring.h"
+#include <pthread.h>
+
+enum evb_spool_sync {
+    EVB_SPOOL_NONE,     /* left to the system: safe from a crash, but not from a power failure */
+    EVB_SPOOL_INTERVAL, /* each second, by a thread of its own */
+    EVB_SPOOL_ALWAYS    /* before publishing returns */
+};
+
+struct evb_spool_settings {
+    const char *path;
+    uint64_t room; /* bytes for records */
+    enum evb_spool_sync sync;
+    bool sharded;            /* the bus uses a Cluster */
+    const char *const *tags; /* the hash tags of a Cluster's partitions */
+    int tag_count;
+};
+
+struct evb_spool;
+
+/* Returns 0 and `*spool`, or an error whose message names the file. */
+int evb_spool_open(struct evb_spool **spool, const struct evb_spool_settings *settings,
+                   struct evb_log *log);
+/* Records that are not done stay in the file, and all slots end. NULL is fine. */
+void evb_spool_close(struct evb_spool *spool);
+/* Before any event is added: calls `fn` for what earlier processes left, oldest first. */
+int evb_spool_each(struct evb_spool *spool, evb_record_fn fn, void *user);
+
+/* Gives the item the number after `*seq` and, if `keep`, writes it to the file. 0: the spool is
+ * locked, and evb_spool_post() has to follow. After an error nothing has changed. Any thread. */
+int evb_spool_begin(struct evb_spool *spool, struct evb_item *item, uint64_t *seq, bool keep);
+/* Posts the item, in the order of the numbers, and unlocks. */
+void evb_spool_post(struct evb_spool *spool, struct evb_loop *loop, struct evb_item *item);
+/* The event has its final outcome, and the slot ends. Loop only, or before the loop starts. */
+void evb_spool_done(struct evb_spool *spool, struct evb_slot *slot);
+
+#endif

@@ -1,0 +1,496 @@
+/* sentinel.c - the search for the master, and the watch over it. Loop only. */
+#include "redis/topology/sentinel.h"
+#include "base/alloc.h"
+#include "base/clock.h"
+#include "base/err.h"
+#include <evbus.h>
+#include <stdio.h>
+#include <string.h>
+
+enum {
+    STEP_MS = 250,     /* without an answer for so long, the next one is asked, too */
+    SILENT_MS = 2000,  /* this one is given up */
+    ASK_MS = 500,      /* between two questions to the watched one, */
+    HASTE_MS = 200,    /* or so long while a failover may be near */
+    REFRESH_MS = 10000 /* between two questions for the other Sentinels */
+};
+
+/* ---- the list ---- */
+
+static struct evb_sentry *find(const struct evb_sentinel *sentinel, const struct evb_host *host)
+{
+    for (int i = 0; i < sentinel->count; i++)
+        if (sentinel->sentry[i]->host.port == host->port &&
+            !strcmp(sentinel->sentry[i]->host.name, host->name))
+            return sentinel->sentry[i];
+    return NULL;
+}
+
+static void forget(struct evb_sentinel *sentinel, int i)
+{
+    evb_sentry_fini(sentinel->sentry[i]);
+    evb_free(sentinel->sentry[i]);
+    sentinel->count--;
+    for (; i < sentinel->count; i++)
+        sentinel->sentry[i] = sentinel->sentry[i + 1];
+    sentinel->tried = 0;
+}
+
+/* Those that were learned, and that no other Sentinel has named for a while. */
+static void forget_old(struct evb_sentinel *sentinel)
+{
+    int64_t before_ms = evb_clock_mono_ms() - 3 * REFRESH_MS;
+    for (int i = sentinel->count - 1; i >= sentinel->configured; i--)
+        if (sentinel->sentry[i]->state == EVB_SENTRY_CLOSED &&
+            sentinel->sentry[i]->learned_ms < before_ms)
+            forget(sentinel, i);
+}
+
+/* False: no memory. Without room it is left out. */
+static bool add(struct evb_sentinel *sentinel, const struct evb_host *host, const char *server_name)
+{
+    struct evb_sentry *sentry = find(sentinel, host);
+    if (!sentry && sentinel->count == EVB_HOSTS_MOST)
+        return true;
+    if (!sentry) {
+        sentry = evb_calloc(1, sizeof *sentry);
+        if (!sentry)
+            return false;
+        evb_sentry_init(sentry, &sentinel->all, host, server_name);
+        sentinel->sentry[sentinel->count++] = sentry;
+    }
+    sentry->learned_ms = evb_clock_mono_ms();
+    return true;
+}
+
+static void learn(struct evb_sentinel *sentinel, const char *name, int port, const char *server)
+{
+    struct evb_host host = {.port = port};
+    snprintf(host.name, sizeof host.name, "%s", name);
+    add(sentinel, &host, server); /* without memory it is learned another time */
+}
+
+/* ---- the search ---- */
+
+static void show(const struct evb_sentry *sentry, char *out, size_t room)
+{
+    evb_host_show(sentry->host.name, sentry->host.port, out, room);
+}
+
+static bool is_network(int error)
+{
+    return error == EVBUS_ESYS || error == EVBUS_ETIMEDOUT;
+}
+
+/* Keeps the first failure of a search, but an answer tells more than a connection that failed. */
+static void note(struct evb_sentinel *sentinel, const struct evb_sentry *sentry, int error,
+                 const char *why)
+{
+    static const char label[] = "sentinel connection: ";
+    char host[EVB_HOST_ROOM + 10], text[EVB_FAULT_TEXT];
+    show(sentry, host, sizeof host);
+    why += strncmp(why, label, sizeof label - 1) == 0 ? sizeof label - 1 : 0;
+    bool named = strstr(why, host) != NULL;
+    snprintf(text, sizeof text, "sentinel %s%s%s", named ? "" : host, named ? "" : ": ", why);
+    evb_log(sentinel->all.log, EVBUS_LOG_DEBUG, "redis: %s", text);
+    if (sentinel->error && (is_network(error) || !is_network(sentinel->error)))
+        return;
+    sentinel->error = error;
+    memcpy(sentinel->why, text, sizeof text);
+}
+
+static bool is_waiting(const struct evb_sentry *sentry)
+{
+    return sentry->state == EVB_SENTRY_OPENING || sentry->state == EVB_SENTRY_ASKED;
+}
+
+/* Certificates may have changed. Connections that are on their way use the new ones, too. */
+static void load(struct evb_sentinel *sentinel)
+{
+    evb_tls_load(&sentinel->all.tls, sentinel->all.log); /* else those from before stay in use */
+    for (int i = 0; i < sentinel->count; i++)
+        sentinel->sentry[i]->tls.context = sentinel->all.tls.context;
+    sentinel->ear.tls.context = sentinel->all.tls.context;
+}
+
+static void search(struct evb_sentinel *sentinel)
+{
+    sentinel->searching = true;
+    sentinel->tried = 0;
+    sentinel->behind = 0;
+    sentinel->error = 0;
+    evb_timer_set(&sentinel->timer, 0);
+    if (sentinel->wanted || sentinel->all.tls.set.verify != EVB_TLS_NONE) /* which is warned of */
+        load(sentinel);
+}
+
+/* Begins with the next one that this search has not asked. False: there is none. */
+static bool try_next(struct evb_sentinel *sentinel)
+{
+    for (int n = 0; n < sentinel->count; n++) {
+        int i = (sentinel->next + n) % sentinel->count;
+        struct evb_sentry *sentry = sentinel->sentry[i];
+        if (sentinel->tried & 1u << i)
+            continue;
+        sentinel->tried |= 1u << i;
+        if (is_waiting(sentry))
+            continue;
+        evb_sentry_close(sentry);
+        int rc = evb_sentry_open(sentry);
+        if (rc == 0) {
+            sentinel->next = (i + 1) % sentinel->count;
+            return true;
+        }
+        note(sentinel, sentry, rc, evbus_last_error());
+    }
+    return false;
+}
+
+/* The caller that waits for an answer gets this one and asks again. Without a master, one of an
+ * earlier epoch is better than none. */
+static void tell_failure(struct evb_sentinel *sentinel, int error, const char *why)
+{
+    sentinel->wanted = false;
+    sentinel->master.epoch = -1;
+    sentinel->hooks->found(error, why, sentinel->user);
+}
+
+/* All have failed. The watch tries again by itself, but does not send a password that was refused
+ * every second. */
+static void give_up(struct evb_sentinel *sentinel)
+{
+    char why[EVB_FAULT_TEXT];
+    int error = sentinel->error ? sentinel->error : EVBUS_ETIMEDOUT;
+    snprintf(why, sizeof why, "%s", sentinel->error ? sentinel->why : "no sentinel answers");
+    sentinel->searching = false;
+    sentinel->watched = NULL;
+    if (sentinel->wanted) {
+        tell_failure(sentinel, error, why);
+        return;
+    }
+    if (sentinel->behind >= sentinel->count) { /* all: they were configured anew, from epoch 0 on */
+        sentinel->master.epoch = -1;
+        evb_timer_set(&sentinel->timer, 0);
+        return;
+    }
+    evb_timer_set(&sentinel->timer, error == EVBUS_EAUTH ? EVB_LOGIN_PAUSE_MS : ASK_MS);
+    if (!sentinel->silent)
+        evb_log(sentinel->all.log, EVBUS_LOG_WARNING,
+                "redis: no sentinel tells of a failover any more: %s", why);
+    sentinel->silent = true;
+}
+
+/* ---- the watch ---- */
+
+/* Reads first: a loop that was held up must not call a living peer silent. */
+static void drop_silent(struct evb_sentinel *sentinel)
+{
+    int64_t now_ms = evb_clock_mono_ms();
+    for (int i = 0; i < sentinel->count; i++) {
+        struct evb_sentry *sentry = sentinel->sentry[i];
+        if (is_waiting(sentry))
+            evb_link_read(&sentry->link);
+        if (!is_waiting(sentry) || now_ms - sentry->since_ms < SILENT_MS)
+            continue;
+        evb_sentry_close(sentry);
+        note(sentinel, sentry, EVBUS_ETIMEDOUT, "no answer in time");
+        if (sentinel->watched == sentry)
+            sentinel->watched = NULL;
+    }
+}
+
+/* Another one than the watched, for that one may be cut off together with the old master. With each
+ * refresh it is the next one, so that all have their say. */
+static struct evb_sentry *pick_for_ear(struct evb_sentinel *sentinel)
+{
+    for (int n = 0; n < sentinel->count; n++) {
+        struct evb_sentry *sentry = sentinel->sentry[(sentinel->next + n) % sentinel->count];
+        if (sentry != sentinel->watched && evb_dns_is_numeric(sentry->host.name))
+            return sentry;
+    }
+    return sentinel->watched;
+}
+
+static bool is_heard(const struct evb_sentry *ear)
+{
+    int64_t now_ms = evb_clock_mono_ms();
+    if (ear->state == EVB_SENTRY_LISTENING)
+        return now_ms - ear->link.last_read_us / 1000 <= SILENT_MS + ASK_MS;
+    return ear->state != EVB_SENTRY_CLOSED && now_ms - ear->since_ms <= SILENT_MS;
+}
+
+static void keep_ear(struct evb_sentinel *sentinel)
+{
+    struct evb_sentry *ear = &sentinel->ear;
+    bool rests = evb_clock_mono_ms() < sentinel->refresh_ms;
+    if (rests && (sentinel->deaf || is_heard(ear))) {
+        if (ear->state == EVB_SENTRY_LISTENING)
+            evb_sentry_ping(ear);
+        return;
+    }
+    const struct evb_sentry *from = pick_for_ear(sentinel);
+    struct evb_host host = from->host;
+    sentinel->deaf = false;
+    evb_sentry_fini(ear);
+    evb_sentry_init(ear, &sentinel->all, &host, from->server_name);
+    sentinel->next = (sentinel->next + 1) % sentinel->count; /* another one, if this one fails */
+    if (evb_sentry_open(ear) != 0)
+        evb_sentry_close(ear);
+}
+
+static void ask_watched(struct evb_sentinel *sentinel)
+{
+    int64_t now_ms = evb_clock_mono_ms();
+    sentinel->watched->asks_others = now_ms >= sentinel->refresh_ms;
+    if (sentinel->watched->asks_others) {
+        sentinel->refresh_ms = now_ms + REFRESH_MS;
+        forget_old(sentinel);
+    }
+    evb_timer_set(&sentinel->timer, STEP_MS);
+    evb_sentry_ask(sentinel->watched);
+}
+
+static void on_timer(void *user)
+{
+    struct evb_sentinel *sentinel = user;
+    drop_silent(sentinel);
+    evb_link_read(&sentinel->ear.link);
+    if (!sentinel->on || sentinel->timer.at_ms)
+        return; /* by what was read all is decided */
+    if (!sentinel->searching && sentinel->watched && sentinel->watched->state == EVB_SENTRY_IDLE) {
+        keep_ear(sentinel);
+        ask_watched(sentinel);
+        return;
+    }
+    if (!sentinel->searching)
+        search(sentinel);
+    bool waits = try_next(sentinel);
+    for (int i = 0; i < sentinel->count; i++)
+        waits = waits || is_waiting(sentinel->sentry[i]);
+    if (waits)
+        evb_timer_set(&sentinel->timer, STEP_MS);
+    else
+        give_up(sentinel);
+}
+
+/* ---- answers ---- */
+
+static void on_found(struct evb_sentry *sentry, const struct evb_address *more, int count,
+                     void *user)
+{
+    for (int i = 0; i < count; i++)
+        learn(user, more[i].host, more[i].port, sentry->server_name);
+}
+
+static void on_other(struct evb_sentry *sentry, const char *host, int port, void *user)
+{
+    (void)sentry;
+    learn(user, host, port, NULL);
+}
+
+static void on_down(struct evb_sentry *sentry, int error, const char *why, void *user)
+{
+    struct evb_sentinel *sentinel = user;
+    if (sentry == &sentinel->ear) { /* the next question brings it back */
+        sentinel->deaf = error == EVBUS_EDENIED;
+        return;
+    }
+    note(sentinel, sentry, error, why);
+    if (sentinel->watched == sentry)
+        sentinel->watched = NULL;
+    evb_timer_set(&sentinel->timer, 0);
+}
+
+static void on_hinted(struct evb_sentry *sentry, void *user)
+{
+    evb_sentry_close(sentry); /* it is asked by a new connection, for this one only listens */
+    if (evb_sentry_open(sentry) != 0)
+        evb_sentry_close(sentry);
+    evb_sentinel_look(user);
+}
+
+/* This one is watched from now on; the others have been asked for nothing. */
+static void watch(struct evb_sentinel *sentinel, struct evb_sentry *sentry, bool shaky)
+{
+    if (sentinel->silent)
+        evb_log(sentinel->all.log, EVBUS_LOG_INFO, "redis: a sentinel answers again");
+    sentinel->searching = sentinel->silent = false;
+    if (sentinel->watched != sentry)
+        sentinel->refresh_ms = 0;
+    sentinel->watched = sentry;
+    for (int i = 0; i < sentinel->count; i++)
+        if (sentinel->sentry[i] != sentry)
+            evb_sentry_close(sentinel->sentry[i]);
+    int64_t pause_ms = shaky ? HASTE_MS : ASK_MS;
+    evb_timer_set(&sentinel->timer, sentinel->refresh_ms ? pause_ms : 0);
+}
+
+/* The address that reports show is the connection's: a new master's shows once the old connection
+ * is given up. */
+static void hand_out(struct evb_sentinel *sentinel, const char *sentry, bool moved)
+{
+    char master[EVB_HOST_ROOM + 10], why[EVB_HOST_ROOM + 60];
+    bool wanted = sentinel->wanted, breaks = moved && !wanted;
+    evb_host_show(sentinel->master.host, sentinel->master.port, master, sizeof master);
+    evb_fault_set(&sentinel->asked, 0, sentry);
+    if (wanted || moved)
+        evb_log(sentinel->all.log, EVBUS_LOG_INFO, "redis: sentinel %s: the master %s is %s",
+                sentry, sentinel->all.master, master);
+    sentinel->fresh = breaks || (sentinel->fresh && !wanted);
+    sentinel->wanted = false;
+    snprintf(why, sizeof why, "failover: %s is the master now", master);
+    if (breaks)
+        sentinel->hooks->moved(why, sentinel->user);
+    evb_fault_set(&sentinel->named, 0, master);
+    if (wanted)
+        sentinel->hooks->found(0, NULL, sentinel->user);
+}
+
+/* While there is a master, only a later epoch brings another one: Sentinels may also know the same
+ * one by different names. */
+static bool is_behind(const struct evb_sentinel *sentinel, const struct evb_master *master)
+{
+    const struct evb_master *last = &sentinel->master;
+    return master->epoch >= 0 &&
+           (sentinel->wanted ? master->epoch < last->epoch : master->epoch <= last->epoch);
+}
+
+static void on_named(struct evb_sentry *sentry, const struct evb_master *master, void *user)
+{
+    struct evb_sentinel *sentinel = user;
+    const struct evb_master *last = &sentinel->master;
+    bool ear = sentry == &sentinel->ear;
+    bool same = last->port == master->port && !strcmp(last->host, master->host);
+    char host[EVB_HOST_ROOM + 10], why[2 * EVB_HOST_ROOM];
+    show(sentry, host, sizeof host);
+    if (!same && is_behind(sentinel, master)) {
+        snprintf(why, sizeof why, "it is behind the others and still names %s:%d", master->host,
+                 master->port);
+        sentinel->behind += !ear;
+        evb_sentry_close(sentry);
+        if (!ear)
+            on_down(sentry, EVBUS_EAWAY, why, sentinel);
+        return;
+    }
+    if (ear)
+        evb_sentry_listen(sentry);
+    else
+        watch(sentinel, sentry, master->shaky);
+    bool moved = !same && last->port;
+    evb_count(sentinel->all.metrics, EVB_COUNT_failovers, moved);
+    int64_t epoch = master->epoch >= 0 ? master->epoch : last->epoch;
+    sentinel->master = *master;
+    sentinel->master.epoch = epoch;
+    hand_out(sentinel, host, moved);
+}
+
+static const struct evb_sentry_hooks hooks = {on_found, on_named, on_other, on_hinted, on_down};
+
+/* ---- the target's side ---- */
+
+int evb_sentinel_find(struct evb_sentinel *sentinel)
+{
+    if (sentinel->fresh) {
+        sentinel->fresh = false;
+        return 1;
+    }
+    sentinel->on = sentinel->wanted = true;
+    if (sentinel->watched && sentinel->watched->state == EVB_SENTRY_IDLE)
+        evb_timer_set(&sentinel->timer, 0);
+    else
+        search(sentinel);
+    return 0;
+}
+
+void evb_sentinel_stop_finding(struct evb_sentinel *sentinel)
+{
+    sentinel->wanted = false;
+}
+
+void evb_sentinel_doubt(struct evb_sentinel *sentinel)
+{
+    if (sentinel->watched)
+        evb_sentry_close(sentinel->watched);
+    sentinel->watched = NULL;
+}
+
+void evb_sentinel_look(struct evb_sentinel *sentinel)
+{
+    struct evb_sentry *watched = sentinel->watched;
+    if (!sentinel->searching && watched && watched->state == EVB_SENTRY_IDLE)
+        evb_timer_within(&sentinel->timer, watched->since_ms + HASTE_MS - evb_clock_mono_ms());
+}
+
+void evb_sentinel_stop(struct evb_sentinel *sentinel)
+{
+    evb_timer_stop(&sentinel->timer);
+    for (int i = 0; i < sentinel->count; i++)
+        evb_sentry_close(sentinel->sentry[i]);
+    evb_sentry_close(&sentinel->ear);
+    sentinel->watched = NULL;
+    sentinel->on = sentinel->searching = sentinel->wanted = sentinel->fresh = false;
+}
+
+static int add_configured(struct evb_sentinel *sentinel, const char *text)
+{
+    struct evb_host hosts[EVB_HOSTS_MOST];
+    int count = evb_hosts_read("sentinel.hosts", text, EVB_SENTINEL_PORT, hosts);
+    if (count == 0)
+        return evb_fail(EVBUS_EINVAL, "sentinel.hosts names no Sentinel");
+    for (int i = 0; i < count; i++)
+        if (!add(sentinel, &hosts[i], NULL))
+            return evb_fail_memory();
+    sentinel->configured = sentinel->count;
+    return count < 0 ? count : 0;
+}
+
+struct evb_sentinel *evb_sentinel_new(const struct evb_sentinel_settings *settings,
+                                      struct evb_loop *loop, struct evb_log *log,
+                                      struct evb_metrics *metrics,
+                                      const struct evb_sentinel_hooks *own, void *user)
+{
+    struct evb_sentinel *sentinel = evb_calloc(1, sizeof *sentinel);
+    if (!sentinel) {
+        evb_fail_memory();
+        return NULL;
+    }
+    sentinel->all = (struct evb_sentries){.loop = loop,
+                                          .log = log,
+                                          .metrics = metrics,
+                                          .master = settings->master,
+                                          .login = settings->login,
+                                          .hooks = &hooks,
+                                          .user = sentinel};
+    sentinel->hooks = own;
+    sentinel->user = user;
+    sentinel->master.epoch = -1;
+    evb_fault_init(&sentinel->asked);
+    evb_fault_init(&sentinel->named);
+    evb_tls_init(&sentinel->all.tls, &settings->tls);
+    evb_sentry_init(&sentinel->ear, &sentinel->all, &(struct evb_host){.port = 0}, NULL);
+    evb_fault_set(&sentinel->named, 0, settings->master); /* until its address is known */
+    if (evb_timer_init(&sentinel->timer, loop, on_timer, sentinel) == 0 &&
+        add_configured(sentinel, settings->hosts) == 0 &&
+        evb_tls_load(&sentinel->all.tls, log) == 0)
+        return sentinel;
+    evb_sentinel_free(sentinel);
+    return NULL;
+}
+
+void evb_sentinel_free(struct evb_sentinel *sentinel)
+{
+    if (!sentinel)
+        return;
+    evb_timer_stop(&sentinel->timer);
+    evb_timer_fini(&sentinel->timer);
+    for (int i = 0; i < sentinel->count; i++) {
+        evb_sentry_fini(sentinel->sentry[i]);
+        evb_free(sentinel->sentry[i]);
+    }
+    evb_sentry_fini(&sentinel->ear);
+    evb_tls_fini(&sentinel->all.tls);
+    evb_login_fini(&sentinel->all.login);
+    evb_fault_fini(&sentinel->asked);
+    evb_fault_fini(&sentinel->named);
+    evb_free(sentinel);
+}

@@ -1,0 +1,298 @@
+/* sentinel_link.c - one Sentinel and its connection. Loop only. */
+#include "redis/topology/sentinel_link.h"
+#include "base/clock.h"
+#include "base/err.h"
+#include <evbus.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+enum { FRAME_MOST = 1 << 20 };
+
+static const char channel[] = "+switch-master";
+
+void evb_host_show(const char *host, int port, char *out, size_t room)
+{
+    bool colons = strchr(host, ':') != NULL;
+    snprintf(out, room, "%s%s%s:%d", colons ? "[" : "", host, colons ? "]" : "", port);
+}
+
+/* ---- questions ---- */
+
+static void say(struct evb_sentry *sentry, enum evb_sentry_say what, const char *const words[])
+{
+    sentry->said[sentry->count++] = what;
+    sentry->left++;
+    evb_link_command(&sentry->link, words);
+}
+
+static void ask(struct evb_sentry *sentry)
+{
+    const char *name = sentry->all->master;
+    const char *master[] = {"SENTINEL", "MASTER", name, NULL};
+    const char *address[] = {"SENTINEL", "GET-MASTER-ADDR-BY-NAME", name, NULL};
+    const char *others[] = {"SENTINEL", "SENTINELS", name, NULL};
+    /* In this order an epoch is never newer than the address that it is taken for. */
+    say(sentry, EVB_SENTRY_SAY_MASTER, master);
+    if (sentry->asks_others)
+        say(sentry, EVB_SENTRY_SAY_OTHERS, others);
+    say(sentry, EVB_SENTRY_SAY_ADDRESS, address);
+    sentry->asks_others = false;
+    sentry->state = EVB_SENTRY_ASKED;
+    evb_link_flush(&sentry->link);
+}
+
+void evb_sentry_ask(struct evb_sentry *sentry)
+{
+    sentry->since_ms = evb_clock_mono_ms();
+    sentry->count = sentry->left = 0;
+    ask(sentry);
+}
+
+void evb_sentry_listen(struct evb_sentry *sentry)
+{
+    static const char *const words[] = {"SUBSCRIBE", channel, NULL};
+    sentry->since_ms = evb_clock_mono_ms();
+    sentry->state = EVB_SENTRY_LISTENING;
+    sentry->link.gate.pushes = true;
+    evb_link_command(&sentry->link, words);
+    evb_link_flush(&sentry->link);
+}
+
+void evb_sentry_ping(struct evb_sentry *sentry)
+{
+    static const char *const words[] = {"PING", NULL};
+    evb_link_command(&sentry->link, words);
+    evb_link_flush(&sentry->link);
+}
+
+/* ---- answers ---- */
+
+static const struct {
+    const char *prefix;
+    int error;
+    const char *remedy;
+} refusals[] = {
+    {"WRONGPASS", EVBUS_EAUTH, "check sentinel.username and sentinel.password"},
+    {"NOAUTH", EVBUS_EAUTH, "set sentinel.password"},
+    {"NOPERM", EVBUS_EDENIED, "its user needs the rights that evbus_acl(7) lists"},
+    {"ERR unknown command", EVBUS_ENOTSUP,
+     "this is no Sentinel: sentinel.hosts is for Sentinels, redis.host for a Redis server"},
+    {"ERR No such master", EVBUS_ENOENT, "it knows no master of that name: check sentinel.master"},
+    {"", EVBUS_EREMOTE, "see the Sentinel's log"},
+};
+
+/* Ends the connection. The Sentinel's own words may repeat the command, and with it a password. */
+static void refuse(struct evb_sentry *sentry, const char *text)
+{
+    size_t i = 0;
+    char why[300];
+    while (strncmp(text, refusals[i].prefix, strlen(refusals[i].prefix)) != 0)
+        i++;
+    bool told = strncmp(text, "ERR", 3) != 0 && refusals[i].prefix[0];
+    snprintf(why, sizeof why, "%.*s%s%s", told ? (int)strcspn(text, " ") : 0, text,
+             told ? ": " : "", refusals[i].remedy);
+    evb_link_fail(&sentry->link, refusals[i].error, why);
+}
+
+static bool is_text(const struct evb_reply *reply)
+{
+    return reply->kind == EVB_REPLY_STRING || reply->kind == EVB_REPLY_STATUS;
+}
+
+/* Of "name", "a", "port", "1", ...; NULL: it is not there. */
+static const char *field(const struct evb_reply *pairs, const char *name)
+{
+    for (size_t i = 0; pairs->kind == EVB_REPLY_ARRAY && i + 1 < pairs->count; i += 2)
+        if (is_text(pairs->item[i]) && is_text(pairs->item[i + 1]) &&
+            !strcmp(pairs->item[i]->text, name))
+            return pairs->item[i + 1]->text;
+    return NULL;
+}
+
+static int port_of(const char *text)
+{
+    long port = text ? strtol(text, NULL, 10) : 0;
+    return port > 0 && port <= 65535 ? (int)port : 0;
+}
+
+static void on_master(struct evb_sentry *sentry, const struct evb_reply *reply)
+{
+    const char *epoch = field(reply, "config-epoch"), *flags = field(reply, "flags");
+    sentry->epoch = epoch ? strtoll(epoch, NULL, 10) : -1;
+    sentry->shaky = flags && (strstr(flags, "down") || strstr(flags, "failover"));
+}
+
+static void on_address(struct evb_sentry *sentry, const struct evb_reply *reply)
+{
+    struct evb_master master = {.epoch = sentry->epoch, .shaky = sentry->shaky};
+    if (reply->kind == EVB_REPLY_NIL) {
+        refuse(sentry, "ERR No such master");
+        return;
+    }
+    if (reply->kind == EVB_REPLY_ARRAY && reply->count == 2 && is_text(reply->item[0]) &&
+        is_text(reply->item[1]) && reply->item[0]->length < sizeof master.host)
+        master.port = port_of(reply->item[1]->text);
+    if (!master.port || !reply->item[0]->text[0]) {
+        evb_link_fail(&sentry->link, EVBUS_EPARSE,
+                      "protocol error: not the answer to the question for the master");
+        return;
+    }
+    memcpy(master.host, reply->item[0]->text, reply->item[0]->length + 1);
+    sentry->state = EVB_SENTRY_IDLE;
+    sentry->all->hooks->named(sentry, &master, sentry->all->user);
+}
+
+static void on_others(struct evb_sentry *sentry, const struct evb_reply *reply)
+{
+    unsigned epoch = sentry->link.epoch;
+    for (size_t i = 0; reply->kind == EVB_REPLY_ARRAY && i < reply->count; i++) {
+        const char *host = field(reply->item[i], "ip");
+        int port = port_of(field(reply->item[i], "port"));
+        if (host && host[0] && strlen(host) < EVB_HOST_ROOM && port)
+            sentry->all->hooks->other(sentry, host, port, sentry->all->user);
+        if (sentry->link.epoch != epoch)
+            return;
+    }
+}
+
+/* "+switch-master" has "name old-ip old-port new-ip new-port"; other masters are no matter. */
+static void on_push(struct evb_sentry *sentry, const struct evb_reply *reply)
+{
+    const char *name = sentry->all->master;
+    size_t length = strlen(name);
+    if (evb_reply_is_message(reply) && !strncmp(reply->item[2]->text, name, length) &&
+        reply->item[2]->text[length] == ' ')
+        sentry->all->hooks->hinted(sentry, sentry->all->user);
+}
+
+/* A Sentinel without password is content with any: some may have one already, others not yet. */
+static bool wants_none(const char *error)
+{
+    return strstr(error, "no password is set") || strstr(error, "without any password");
+}
+
+static void on_reply(struct evb_link *link, const struct evb_reply *reply, void *user)
+{
+    struct evb_sentry *sentry = user;
+    bool error = reply->kind == EVB_REPLY_ERROR;
+    if (sentry->state == EVB_SENTRY_LISTENING) {
+        if (error)
+            refuse(sentry, reply->text);
+        else
+            on_push(sentry, reply);
+        return;
+    }
+    if (sentry->left == 0) {
+        evb_link_fail(link, EVBUS_EPARSE, "protocol error: an answer without a question");
+        return;
+    }
+    enum evb_sentry_say step = sentry->said[sentry->count - sentry->left--];
+    /* The epoch and the others are of use, but not needed. */
+    bool needed = step == EVB_SENTRY_SAY_ADDRESS ||
+                  (step == EVB_SENTRY_SAY_AUTH && error && !wants_none(reply->text));
+    if (error && needed) {
+        char head[24]; /* what follows may repeat the password */
+        snprintf(head, sizeof head, "%s", reply->text);
+        explicit_bzero((char *)reply->text, reply->length);
+        refuse(sentry, head);
+    } else if (step == EVB_SENTRY_SAY_MASTER) {
+        on_master(sentry, reply);
+    } else if (step == EVB_SENTRY_SAY_ADDRESS) {
+        on_address(sentry, reply);
+    } else if (step == EVB_SENTRY_SAY_OTHERS) {
+        on_others(sentry, reply);
+    }
+}
+
+/* ---- the connection ---- */
+
+static void on_up(struct evb_link *link, void *user)
+{
+    struct evb_sentry *sentry = user;
+    const struct evb_login *login = &sentry->all->login;
+    const char *password = evb_login_password(login);
+    const char *both[] = {"AUTH", login->username, password, NULL},
+               *one[] = {"AUTH", password, NULL};
+    (void)link;
+    sentry->count = sentry->left = 0;
+    if (password[0] || login->username[0])
+        say(sentry, EVB_SENTRY_SAY_AUTH, login->username[0] ? both : one);
+    ask(sentry);
+}
+
+static void on_down(struct evb_link *link, int error, const char *why, void *user)
+{
+    struct evb_sentry *sentry = user;
+    (void)link;
+    sentry->state = EVB_SENTRY_CLOSED;
+    sentry->all->hooks->down(sentry, error, why, sentry->all->user);
+}
+
+static const struct evb_link_hooks hooks = {on_up, on_reply, on_down};
+
+static int dial(struct evb_sentry *sentry, const struct evb_address *address)
+{
+    struct evb_sentries *all = sentry->all;
+    bool secure = all->tls.set.enabled;
+    int rc = evb_login_check(&all->login, address, secure, all->log);
+    sentry->tls = all->tls;
+    if (!sentry->tls.set.server_name[0])
+        sentry->tls.set.server_name = sentry->server_name;
+    return rc == 0 ? evb_link_open(&sentry->link, address, secure ? &sentry->tls : NULL) : rc;
+}
+
+static void on_resolved(const struct evb_address *addresses, int count, const char *why, void *user)
+{
+    struct evb_sentry *sentry = user;
+    char text[400];
+    if (count == 0) {
+        snprintf(text, sizeof text, "cannot resolve its name: %s", why);
+        on_down(&sentry->link, EVBUS_ENOENT, text, sentry);
+        return;
+    }
+    int rc = dial(sentry, &addresses[0]);
+    if (count > 1)
+        sentry->all->hooks->found(sentry, &addresses[1], count - 1, sentry->all->user);
+    if (rc != 0)
+        on_down(&sentry->link, rc, evbus_last_error(), sentry);
+}
+
+void evb_sentry_init(struct evb_sentry *sentry, struct evb_sentries *all,
+                     const struct evb_host *host, const char *server_name)
+{
+    *sentry = (struct evb_sentry){.all = all, .host = *host, .epoch = -1};
+    snprintf(sentry->server_name, sizeof sentry->server_name, "%s",
+             server_name ? server_name : host->name);
+    evb_dns_init(&sentry->dns, all->loop, on_resolved, sentry);
+    evb_link_init(&sentry->link, all->loop, all->metrics, "sentinel", FRAME_MOST, &hooks, sentry);
+}
+
+void evb_sentry_fini(struct evb_sentry *sentry)
+{
+    evb_sentry_close(sentry);
+    evb_dns_fini(&sentry->dns);
+}
+
+int evb_sentry_open(struct evb_sentry *sentry)
+{
+    struct evb_address address = {.port = sentry->host.port};
+    sentry->since_ms = evb_clock_mono_ms();
+    sentry->state = EVB_SENTRY_OPENING;
+    bool numeric =
+        strlen(sentry->host.name) < sizeof address.host && evb_dns_is_numeric(sentry->host.name);
+    if (numeric)
+        memcpy(address.host, sentry->host.name, strlen(sentry->host.name) + 1);
+    int rc = numeric ? dial(sentry, &address)
+                     : evb_dns_start(&sentry->dns, sentry->host.name, sentry->host.port);
+    if (rc != 0)
+        sentry->state = EVB_SENTRY_CLOSED;
+    return rc;
+}
+
+void evb_sentry_close(struct evb_sentry *sentry)
+{
+    evb_dns_stop(&sentry->dns);
+    evb_link_close(&sentry->link);
+    sentry->state = EVB_SENTRY_CLOSED;
+}

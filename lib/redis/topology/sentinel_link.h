@@ -1,0 +1,88 @@
+/*
+ * sentinel_link.h - one Sentinel, and a connection on which it is asked where the master is
+ * (redis.io/docs/latest/operate/oss_and_stack/management/sentinel). Loop only.
+ */
+#ifndef EVB_REDIS_SENTINEL_LINK_H
+#define EVB_REDIS_SENTINEL_LINK_H
+#include "config/hosts.h"
+#include "redis/conn/dns.h"
+#include "redis/conn/hello.h"
+
+struct evb_sentry;
+
+struct evb_master { /* as a Sentinel names it */
+    char host[EVB_HOST_ROOM];
+    int port;
+    int64_t epoch; /* of the configuration: a higher one replaces it everywhere; -1: not told */
+    bool shaky;    /* the Sentinel does not reach it, or is about to replace it */
+};
+
+struct evb_sentry_hooks { /* a hook may close the connection */
+    /* Where the host's name leads, besides its first address. */
+    void (*found)(struct evb_sentry *sentry, const struct evb_address *more, int count, void *user);
+    void (*named)(struct evb_sentry *sentry, const struct evb_master *master, void *user);
+    void (*other)(struct evb_sentry *sentry, const char *host, int port, void *user);
+    void (*hinted)(struct evb_sentry *sentry, void *user); /* the master has changed */
+    void (*down)(struct evb_sentry *sentry, int error, const char *why, void *user);
+};
+
+struct evb_sentries { /* what all of them have in common; borrowed */
+    struct evb_loop *loop;
+    struct evb_log *log;
+    struct evb_metrics *metrics;
+    const char *master; /* its name */
+    struct evb_login login;
+    struct evb_tls tls; /* loaded, if it is enabled */
+    const struct evb_sentry_hooks *hooks;
+    void *user;
+};
+
+enum evb_sentry_state {
+    EVB_SENTRY_CLOSED,
+    EVB_SENTRY_OPENING,
+    EVB_SENTRY_ASKED,    /* answers are to come */
+    EVB_SENTRY_IDLE,     /* it has answered */
+    EVB_SENTRY_LISTENING /* it tells by itself when the master changes */
+};
+
+enum evb_sentry_say {
+    EVB_SENTRY_SAY_AUTH,
+    EVB_SENTRY_SAY_MASTER,
+    EVB_SENTRY_SAY_OTHERS,
+    EVB_SENTRY_SAY_ADDRESS, /* always the last */
+    EVB_SENTRY_SAYS
+};
+
+struct evb_sentry {
+    /* fixed after init */
+    struct evb_sentries *all; /* borrowed */
+    struct evb_host host;
+    char server_name[EVB_HOST_ROOM]; /* that its certificate must have */
+
+    int64_t learned_ms; /* monotonic: the owner's */
+    enum evb_sentry_state state;
+    int64_t since_ms; /* monotonic: when the connection was opened or the question asked */
+    struct evb_dns dns;
+    struct evb_link link;
+    struct evb_tls tls; /* the common one with this server's name: owns nothing */
+    enum evb_sentry_say said[EVB_SENTRY_SAYS];
+    int count, left;  /* of those; replies still to come */
+    int64_t epoch;    /* of the answer that is being read */
+    bool shaky;       /* likewise */
+    bool asks_others; /* with the next question */
+};
+
+/* `server_name` NULL: the host itself. */
+void evb_sentry_init(struct evb_sentry *sentry, struct evb_sentries *all,
+                     const struct evb_host *host, const char *server_name);
+void evb_sentry_fini(struct evb_sentry *sentry);
+/* Connects, signs in and asks: named() or down() follows. 0, or an error with its sentence. */
+int evb_sentry_open(struct evb_sentry *sentry);
+void evb_sentry_close(struct evb_sentry *sentry);  /* no hook is called; closed is fine */
+void evb_sentry_ask(struct evb_sentry *sentry);    /* from IDLE: named() or down() follows */
+void evb_sentry_listen(struct evb_sentry *sentry); /* from IDLE: hinted() from now on */
+void evb_sentry_ping(struct evb_sentry *sentry);   /* LISTENING: something will be heard */
+/* "127.0.0.1:26379", "[::1]:26379" */
+void evb_host_show(const char *host, int port, char *out, size_t room);
+
+#endif

@@ -1,0 +1,189 @@
+/* target.c - addresses of a server. Loop only. */
+#include "redis/topology/target.h"
+#include "base/err.h"
+#include <evbus.h>
+#include <stdio.h>
+#include <string.h>
+
+static void on_resolved(const struct evb_address *addresses, int count, const char *why, void *user)
+{
+    struct evb_target *target = user;
+    char text[500];
+    if (count == 0) {
+        snprintf(text, sizeof text, "cannot resolve %s: %s", target->host, why);
+        target->error = EVBUS_ENOENT;
+        target->found(text, target->user);
+        return;
+    }
+    memcpy(target->addresses, addresses, (size_t)count * sizeof *addresses);
+    target->count = count;
+    target->found(NULL, target->user);
+}
+
+void evb_target_init(struct evb_target *target, struct evb_loop *loop, const char *host,
+                     const char *path, int port, void (*found)(const char *why, void *user),
+                     void *user)
+{
+    *target = (struct evb_target){.host = host,
+                                  .path = path,
+                                  .port = port,
+                                  .found = found,
+                                  .user = user,
+                                  .error = EVBUS_ENOENT};
+    evb_dns_init(&target->dns, loop, on_resolved, target);
+}
+
+/* ---- Sentinels ---- */
+
+/* The name of a master may lead to another host than last time, and a lookup knows but one. */
+static int find_named(struct evb_target *target)
+{
+    struct evb_address *first = &target->addresses[0];
+    target->port = target->cluster ? target->seat.host.port : target->sentinel->master.port;
+    target->index = 0;
+    if (!evb_dns_is_numeric(target->host)) {
+        evb_dns_fini(&target->dns);
+        evb_dns_init(&target->dns, target->dns.loop, on_resolved, target);
+        return evb_dns_start(&target->dns, target->host, target->port);
+    }
+    *first = (struct evb_address){.port = target->port};
+    memcpy(first->host, target->host, sizeof first->host - 1); /* a numeric one is shorter */
+    target->count = 1;
+    return 1;
+}
+
+static void on_named(int error, const char *why, void *user)
+{
+    struct evb_target *target = user;
+    char text[EVB_FAULT_TEXT];
+    int rc = error ? error : find_named(target);
+    if (rc == 0)
+        return;
+    if (rc < 0) {
+        target->error = rc;
+        snprintf(text, sizeof text, "%s", why ? why : evbus_last_error());
+        why = text;
+    }
+    target->found(why, target->user);
+}
+
+static void on_moved(const char *why, void *user)
+{
+    struct evb_target *target = user;
+    evb_target_end(target); /* its other addresses are no use either */
+    target->moved(why, target->user);
+}
+
+static const struct evb_sentinel_hooks hooks = {on_named, on_moved};
+
+int evb_target_follow(struct evb_target *target, const struct evb_sentinel_settings *settings,
+                      struct evb_log *log, struct evb_metrics *metrics,
+                      void (*moved)(const char *why, void *user))
+{
+    target->moved = moved;
+    target->sentinel = evb_sentinel_new(settings, target->dns.loop, log, metrics, &hooks, target);
+    if (!target->sentinel)
+        return evb_failure_keep().code;
+    target->host = target->sentinel->master.host;
+    target->path = "";
+    return 0;
+}
+
+void evb_target_sit(struct evb_target *target, struct evb_cluster *cluster, int slot)
+{
+    target->cluster = cluster;
+    target->seat.slot = slot;
+    target->seat.found = on_named;
+    target->seat.user = target;
+    target->host = target->seat.host.name;
+    target->path = "";
+    evb_cluster_join(cluster, &target->seat);
+}
+
+void evb_target_doubt(struct evb_target *target, bool sure)
+{
+    if (target->cluster)
+        evb_cluster_doubt(target->cluster);
+    if (target->sentinel && sure)
+        evb_sentinel_doubt(target->sentinel);
+    else if (target->sentinel)
+        evb_sentinel_look(target->sentinel);
+}
+
+void evb_target_rest(struct evb_target *target)
+{
+    if (target->sentinel)
+        evb_sentinel_stop(target->sentinel);
+}
+
+/* ---- the address ---- */
+
+void evb_target_explain(const struct evb_target *target, char *out, size_t room)
+{
+    if (target->sentinel && target->sentinel->wanted)
+        snprintf(out, room, "no answer from the sentinels for the master %s",
+                 target->sentinel->all.master);
+    else if (target->cluster && target->seat.waits)
+        snprintf(out, room, "no answer from the nodes of the cluster");
+    else
+        snprintf(out, room, "no answer from the resolver for %s", target->host);
+}
+
+bool evb_target_is_known(const struct evb_target *target)
+{
+    if (target->sentinel || target->cluster)
+        return false;
+    return target->path[0] || evb_dns_is_numeric(target->host);
+}
+
+int evb_target_find(struct evb_target *target)
+{
+    struct evb_address *first = &target->addresses[0];
+    target->index = 0;
+    if (target->sentinel)
+        return evb_sentinel_find(target->sentinel) == 1 ? find_named(target) : 0;
+    if (target->cluster)
+        return evb_cluster_find(target->cluster, &target->seat) == 1 ? find_named(target) : 0;
+    if (!evb_target_is_known(target))
+        return evb_dns_start(&target->dns, target->host, target->port);
+    *first = (struct evb_address){.port = target->port};
+    if (target->path[0])
+        first->path = target->path;
+    else
+        snprintf(first->host, sizeof first->host, "%s", target->host);
+    target->count = 1;
+    return 1;
+}
+
+const struct evb_address *evb_target_now(const struct evb_target *target)
+{
+    return &target->addresses[target->index];
+}
+
+bool evb_target_next(struct evb_target *target)
+{
+    if (target->index + 1 >= target->count)
+        return false;
+    target->index++;
+    return true;
+}
+
+void evb_target_end(struct evb_target *target)
+{
+    target->count = target->index + 1;
+}
+
+void evb_target_stop(struct evb_target *target)
+{
+    evb_dns_stop(&target->dns);
+    target->seat.waits = false;
+    if (target->sentinel)
+        evb_sentinel_stop_finding(target->sentinel);
+}
+
+void evb_target_fini(struct evb_target *target)
+{
+    evb_dns_fini(&target->dns);
+    evb_sentinel_free(target->sentinel);
+    target->sentinel = NULL;
+}

@@ -1,0 +1,51 @@
+/*
+ * trunk.h - connections that several shards share: to each master of a Cluster one for publishing
+ * and one for subscribing. Each shard has links of its own, which ride on them: what they send goes
+ * out in the order in which it was sent, and each gets the replies to its own commands. Loop only.
+ */
+#ifndef EVB_REDIS_TRUNK_H
+#define EVB_REDIS_TRUNK_H
+#include "base/list.h"
+#include "config/hosts.h"
+#include "redis/conn/fault.h"
+#include "redis/conn/hello.h"
+
+enum { EVB_RIDERS = 12, EVB_TAGS = 1000 };
+
+struct evb_trunks {
+    /* fixed after init */
+    struct evb_loop *loop;
+    struct evb_log *log;
+    struct evb_metrics *metrics;
+    size_t max_frame;
+    uint8_t rider_of[EVB_TAGS]; /* hash tag, a number, -> rider; EVB_RIDERS: none */
+
+    struct evb_login login;
+    struct evb_tls tls; /* server_name "": each server's host */
+    struct evb_node list;
+    bool corked;               /* what is sent goes out with evb_trunks_uncork() */
+    char told[EVB_FAULT_TEXT]; /* the log's last warning of why a shard is away; "": all is well */
+};
+
+void evb_trunks_init(struct evb_trunks *all, const struct evb_login *login,
+                     const struct evb_tls_settings *tls, size_t max_frame, struct evb_loop *loop,
+                     struct evb_log *log, struct evb_metrics *metrics);
+void evb_trunks_fini(struct evb_trunks *all); /* after the last link has left */
+/* Reads password and certificates, and asks for the program's password. 0, or an error with its
+ * sentence. */
+int evb_trunks_prepare(struct evb_trunks *all);
+/* As evb_link_open(), on a shared connection, signed in. `host` is the server's name. The
+ * channels of `rider` have the hash tag `tag`. */
+int evb_trunks_ride(struct evb_trunks *all, struct evb_link *link, bool subscribes, int rider,
+                    const char *tag, const struct evb_address *address, const char *host);
+/* What the server of a link that is up has said of itself. */
+const struct evb_server *evb_trunk_server(const struct evb_link *link);
+/* Those that share a connection take turns: is it this one's in this period? */
+bool evb_trunk_is_turn(const struct evb_link *link, int64_t period_ms);
+/* The server is at fault, for all that share the connection. */
+void evb_trunk_fail(struct evb_link *link, int error, const char *why);
+/* Around a round of writing: all that is sent in between goes out at its end. */
+void evb_trunks_cork(struct evb_trunks *all);
+void evb_trunks_uncork(struct evb_trunks *all);
+
+#endif
