@@ -85,8 +85,8 @@ UNIT := $(notdir $(UNIT_SRC:.c=))
 INTEGRATION := $(notdir $(INTEGRATION_SRC:.c=))
 HARNESS := $(patsubst %.c,$(B)/%.o,$(wildcard tests/harness/*.c))
 EXAMPLES := $(patsubst examples/%.c,$(B)/%,$(wildcard examples/*.c))
-TOOL_OBJ := $(patsubst %.c,$(B)/%.o,$(wildcard examples/evbus/*.c))
-GATEWAY_OBJ := $(patsubst %.c,$(B)/%.o,$(wildcard examples/gateway/*.c))
+TOOL_OBJ := $(patsubst %.c,$(B)/%.o,$(wildcard examples/tools/evbus/*.c examples/tools/evbus/*/*.c))
+GATEWAY_OBJ := $(patsubst %.c,$(B)/%.o,$(wildcard examples/tools/gateway/*.c))
 
 all: lib $(if $(TOOL_OBJ),$(B)/evbus) $(EXAMPLES) gateway testing $(B)/man.ok
 
@@ -193,7 +193,7 @@ $(B)/examples/%.o: examples/%.c Makefile | $(B)/jansson.ok
 	$(call say,CC,$<)$(CC) $(PROGRAM_CFLAGS) $(JSON_CFLAGS) -MMD -MP -c $< -o $@
 
 # evbus doctor speaks to Redis by itself.
-$(B)/examples/evbus/doctor%.o: PROGRAM_CFLAGS += $(PKG_CFLAGS)
+$(B)/examples/tools/evbus/doctor/%.o: PROGRAM_CFLAGS += $(PKG_CFLAGS)
 
 $(B)/evbus: $(TOOL_OBJ) $(B)/libevbus.a
 	$(call say,LD)$(CC) $(CFLAGS) $(PROGRAM_LINK) $(LDFLAGS) -o $@ $^ $(PKG_LIBS) $(JSON_LIBS) -pthread
@@ -367,7 +367,7 @@ san-tests: $(SAN_TESTS:%=$(B)/%) $(B)/evbus $(EXAMPLES) gateway testing $(B)/man
 	EVB_TEST_SCALE=$${EVB_TEST_SCALE-20} EVB_TEST_JOBS=$${EVB_TEST_JOBS-$$((2 * $$(nproc)))} tests/run.sh manual $(SAN_TESTS)
 
 include man/html.mk
-include examples/gateway/dashboard/dashboard.mk
+include examples/tools/gateway/dashboard/dashboard.mk
 include lib/testing/testing.mk
 include tests/bench/bench.mk
 include tests/soak/soak.mk

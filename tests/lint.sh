@@ -34,7 +34,7 @@ understood() {
     }
     # shellcheck disable=SC2086
     "$@" $LINT_CFLAGS -DEVB_VERSION='""' -Wall -Wextra -Wformat=2 -Werror -fsyntax-only \
-        lib/*/*.c lib/*/*/*.c examples/*.c examples/evbus/*.c
+        lib/*/*.c lib/*/*/*.c examples/*.c examples/tools/evbus/*.c examples/tools/evbus/*/*.c
 }
 
 # With the headers of other libraries and of the kernel, but without those of the C library beside them.

@@ -95,7 +95,7 @@ sentences() { # the library's, shown without a command: code spans in double quo
 }
 
 code() { # every file as one line, literals joined
-    cat lib/*/*.[ch] lib/*/*/*.[ch] examples/evbus/*.c | tr '\n' ' ' | sed 's/" *"//g'
+    cat lib/*/*.[ch] lib/*/*/*.[ch] examples/tools/evbus/*.c examples/tools/evbus/*/*.c | tr '\n' ' ' | sed 's/" *"//g'
 }
 
 # ---- checks ----

@@ -39,7 +39,7 @@ $(B)/beside_others: $(B)/tests/beside/main.o $(HARNESS) $(B)/libevbus.a \
 	$(call say,LD)$(TEST_LINK) -o $@ $(filter %.o %libevbus.a,$^) $(TEST_LIBS)
 
 # For ESLint.
-$(BB)/dashboard.ok: $(wildcard examples/gateway/dashboard/*.js)
+$(BB)/dashboard.ok: $(wildcard examples/tools/gateway/dashboard/*.js)
 	@mkdir -p $(BB)/dashboard
 	@install -m 644 $^ $(BB)/dashboard
 	@touch $@

@@ -33,7 +33,7 @@ build) build ;;
 lint) lint ;;
 *)
     check 'prettier, eslint and tsc' lint
-    check 'tsc on the dashboard of evbus-gateway' "$here/node_modules/.bin/tsc" -p examples/gateway/dashboard
+    check 'tsc on the dashboard of evbus-gateway' "$here/node_modules/.bin/tsc" -p examples/tools/gateway/dashboard
     check 'its own tests' npm --prefix "$here/evbus" test
     check 'the program of the README' tests/harness/readme.sh node
     summary

@@ -1,6 +1,6 @@
 /* demo.c - evbus demo: what the bus does without Redis, with it, and while it dies. Main thread. */
 #include "demo.h"
-#include "signals.h"
+#include "../signals.h"
 #include <errno.h>
 #include <inttypes.h>
 #include <locale.h>

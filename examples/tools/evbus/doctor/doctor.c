@@ -1,6 +1,6 @@
 /* doctor.c - evbus doctor: the order of the checks, and the lines that they print. Main thread. */
 #include "doctor.h"
-#include "print.h"
+#include "../print.h"
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>

@@ -5,7 +5,7 @@
  */
 #ifndef DEMO_H
 #define DEMO_H
-#include "cli.h"
+#include "../cli.h"
 #include <stdatomic.h>
 #include <sys/types.h>
 

@@ -1,7 +1,7 @@
 /* demo_watch.c - what happens during the demo: this bus's queue, the peer's lines, signals; and the
  * screen. Main thread. */
 #include "demo.h"
-#include "signals.h"
+#include "../signals.h"
 #include <errno.h>
 #include <inttypes.h>
 #include <jansson.h>

@@ -4,7 +4,7 @@
  */
 #ifndef DOCTOR_H
 #define DOCTOR_H
-#include "cli.h"
+#include "../cli.h"
 #include "doctor_wire.h"
 #include <jansson.h>
 

@@ -1,5 +1,5 @@
 # Makes the C file that holds the files of the dashboard. index.html is "/", others are "/dashboard/NAME".
-# usage: awk -f examples/gateway/dashboard/embed.awk FILE... >files.c
+# usage: awk -f examples/tools/gateway/dashboard/embed.awk FILE... >files.c
 BEGIN {
     type["html"] = "text/html; charset=utf-8"
     type["css"] = "text/css; charset=utf-8"
