@@ -343,10 +343,10 @@ check-programs: all html $(B)/gen/config5 $(TESTS:%=$(B)/%)
 
 # New and rewritten files by the usual linters; lib/ by two compilers that take warnings for errors.
 lint: | $(B)/jansson.ok
-	+@RELEASED=$(FIRST_RELEASE) B=$(B) LINT_CFLAGS="$(filter-out -W%,$(TEST_CFLAGS)) $(LUA_CFLAGS)" tests/lint.sh
+	+@RELEASED=$(FIRST_RELEASE) B=$(B) LINT_CFLAGS="$(filter-out -W%,$(TEST_CFLAGS)) $(LUA_CFLAGS)" tests/static/lint.sh
 
 check-structure check-install check-manual: check-%: all
-	@$(BUILT_WITH) tests/$*.sh
+	@$(BUILT_WITH) tests/*/$*.sh
 
 # Everything again, built with sanitizers: memory and undefined behaviour, then data races. SAN_TESTS='$(UNIT)': those
 # of units alone, in a third of the time.
@@ -371,13 +371,13 @@ include examples/tools/gateway/dashboard/dashboard.mk
 include lib/testing/testing.mk
 include tests/bench/bench.mk
 include tests/soak/soak.mk
-include tests/share/share.mk
-include tests/beside/beside.mk
-include tests/languages/languages.mk
-include tests/released/released.mk
+include tests/soak/share/share.mk
+include tests/compat/interop/beside.mk
+include tests/bindings/languages.mk
+include tests/compat/released/released.mk
 include tests/fuzz/fuzz.mk
-include tests/scarce/scarce.mk
-include tests/servers/servers.mk
+include tests/soak/scarce/scarce.mk
+include tests/variants/servers/servers.mk
 include pkgconfig/packages.mk
 include tests/packaging/packaging.mk
 

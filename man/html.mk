@@ -6,6 +6,6 @@ $(B)/html/index.html: README.md $(wildcard man/*.[1-9] man/html.*)
 	$(call say,HTML)man/html.sh $(VERSION) $(@D)
 
 check-html: html
-	@$(BUILT_WITH) tests/html_links.sh
+	@$(BUILT_WITH) tests/docs/html_links.sh
 
 .PHONY: html check-html

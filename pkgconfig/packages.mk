@@ -59,7 +59,7 @@ $(RELEASES:%=abicheck-%): abicheck-%: $(RB)/%/build/libevbus.so $(ABI_OF)
 
 # ---- tests ----
 check-packages check-packages-all: deb all abicheck
-	@$(BUILT_WITH) VERSION=$(VERSION) tests/packages.sh $(if $(filter %-all,$@),all)
-	@$(BUILT_WITH) tests/packages/subprojects.sh
+	@$(BUILT_WITH) VERSION=$(VERSION) tests/packaging/packages.sh $(if $(filter %-all,$@),all)
+	@$(BUILT_WITH) tests/packaging/packages/subprojects.sh
 
 .PHONY: shared install-shared dist deb rpm abicheck $(RELEASES:%=abicheck-%) check-packages check-packages-all

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Runs test programs: B=build tests/run.sh NAME... Each is build/NAME, a Check program, or a script, tests/NAME.sh or
-# tests/packaging/NAME.sh, that prints "N passed, N failed" (tests/harness/check.sh). A line "SKIPPED: TEST: REASON"
+# Runs test programs: B=build tests/run.sh NAME... Each is build/NAME, a Check program, or a script,
+# tests/*/NAME.sh, that prints "N passed, N failed" (tests/harness/check.sh). A line "SKIPPED: TEST: REASON"
 # is a skipped test. A program that crashes, hangs or reports nothing counts as one failed test.
 #
 # Prints one line for each program, then the output of those that failed, the skipped tests, and the totals.
@@ -24,8 +24,7 @@ bad=''
 run() { # NAME, in a shell of its own: what it prints; status and milliseconds
     local program=$B/$1 start pid status
     start=$(date +%s%N)
-    [ -e "$program" ] || program=tests/$1.sh
-    [ -e "$program" ] || [ ! -e "tests/packaging/$1.sh" ] || program=tests/packaging/$1.sh
+    [ -e "$program" ] || program=$(compgen -G "tests/*/$1.sh")
     timeout --kill-after=10 "$limit" ${EVB_TEST_EMULATOR:+"$EVB_TEST_EMULATOR"} "$program" </dev/null >"$logs/$1" 2>&1 &
     pid=$!
     trap 'kill "$pid" 2>/dev/null' TERM

@@ -45,7 +45,7 @@ $(AID_TESTS): $(B)/libevbus-test.a
 $(AID_TESTS): HARNESS += $(B)/libevbus-test.a
 $(AID_TESTS): TEST_LIBS += $(LUA_LIBS)
 
-$(B)/bin/redis-server: $(B)/tests/inside/redis-server.o $(B)/libevbus-test.a $(B)/libevbus.a
+$(B)/bin/redis-server: $(B)/tests/variants/inside/redis-server.o $(B)/libevbus-test.a $(B)/libevbus.a
 	@mkdir -p $(@D)
 	$(call say,LD)$(CC) $(CFLAGS) $(LDFLAGS) -o $@ $^ $(LUA_LIBS) $(PKG_LIBS) -pthread
 

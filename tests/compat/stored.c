@@ -8,7 +8,7 @@
 #include "harness/stream.h"
 #include "harness/suite.h"
 #include "harness/until.h"
-#include "released/members.h"
+#include "compat/released/members.h"
 #include <stdlib.h>
 #include <string.h>
 

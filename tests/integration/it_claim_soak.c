@@ -3,7 +3,7 @@
  * that show that it sees each thing that it is there to see.
  */
 #include "harness/suite.h"
-#include "share/claim.h"
+#include "soak/share/claim.h"
 #include <stdlib.h>
 #include <string.h>
 

@@ -1,5 +1,5 @@
 /* it_coalesce.c - publish.coalesce: events that wait together go as one message, and arrive as if each
- * had come alone. tests/coalesce.sh runs other programs with that setting. */
+ * had come alone. tests/variants/coalesce.sh runs other programs with that setting. */
 #include "harness/bus.h"
 #include "harness/recorder.h"
 #include "harness/stream.h"

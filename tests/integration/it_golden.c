@@ -1,6 +1,6 @@
 /*
  * it_golden.c - what programs and other processes rely on: settings, options, statistics, system
- * events, the envelope, and what is left in Redis. Every line of tests/golden/released.txt, which
+ * events, the envelope, and what is left in Redis. Every line of tests/compat/golden/released.txt, which
  * this program wrote with the released version (EVB_GOLDEN=FILE writes it), must still be true.
  * Lines may be added, never changed.
  */
@@ -419,7 +419,7 @@ START_TEST(as_released)
     if (path)
         write_lines(path);
     else
-        compare_lines("tests/golden/released.txt");
+        compare_lines("tests/compat/golden/released.txt");
 }
 END_TEST
 

@@ -3,9 +3,9 @@
  * books that show that its checker sees each thing that it is there to see.
  */
 #include "harness/suite.h"
-#include "share/group_check.h"
-#include "share/group_member.h"
-#include "share/group_run.h"
+#include "soak/share/group_check.h"
+#include "soak/share/group_member.h"
+#include "soak/share/group_run.h"
 #include "harness/check.h"
 #include <stdio.h>
 #include <string.h>

@@ -3,9 +3,9 @@
  * books that show that the judge sees each thing that it is there to see.
  */
 #include "harness/suite.h"
-#include "share/leader_book.h"
-#include "share/leader_member.h"
-#include "share/leader_run.h"
+#include "soak/share/leader_book.h"
+#include "soak/share/leader_member.h"
+#include "soak/share/leader_run.h"
 #include <stdio.h>
 #include <string.h>
 

@@ -4,8 +4,8 @@
  * EVB_TEST_SEED says otherwise; `make soak-scarce` takes them all.
  */
 #include "harness/suite.h"
-#include "scarce/calls.h"
-#include "scarce/run.h"
+#include "soak/scarce/calls.h"
+#include "soak/scarce/run.h"
 #include <limits.h>
 #include <stdio.h>
 

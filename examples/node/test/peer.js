@@ -1,6 +1,6 @@
 #!/usr/bin/env node
 // peer.js NAME URL FOLDER - this language's part in the test that lets every language talk to every other; the test,
-// tests/languages/main.c, describes it.
+// tests/bindings/main.c, describes it.
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';

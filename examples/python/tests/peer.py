@@ -1,4 +1,4 @@
-"""Python in the test in which every language talks to every other. tests/languages/main.c tells the line protocol."""
+"""Python in the test in which every language talks to every other. tests/bindings/main.c tells the line protocol."""
 
 import sys
 from pathlib import Path

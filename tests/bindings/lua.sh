@@ -1,0 +1,59 @@
+#!/usr/bin/env bash
+# The Lua module, examples/lua: lua.sh makes the peer, lints and tests. Or one of these: lua.sh build, lua.sh lint. B is
+# the build folder.
+set -u
+. tests/harness/check.sh
+B=$(realpath "${B:-build}")
+module=$PWD/examples/lua
+unset "${!EVBUS_@}" "${!REDIS_@}" # of whoever runs this
+export EVBUS_LIBRARY=$B/libevbus.so.0
+
+build() {
+    mkdir -p "$B/languages/lua"
+    cat >"$B/languages/lua/peer" <<END
+#!/bin/sh
+export EVBUS_LIBRARY='$EVBUS_LIBRARY' LUA_PATH='$module/?.lua;;'
+exec luajit '$PWD/tests/bindings/peer.lua' "\$@"
+END
+    chmod +x "$B/languages/lua/peer"
+}
+
+# What evbus.lua has of the header stands there, too: declarations line by line, codes and flags by name.
+declared() {
+    local status=0 name
+    ! sed -n '/^ffi.cdef/,/^]]/{//!p}' "$module/evbus.lua" | grep -vxFf <(sed 's/unsigned long/size_t/g; s/long long/int64_t/g' "$B/evbus-ffi.h") ||
+        status=1
+    while read -r name; do
+        grep -qE "\<EVBUS_$name\>" "$B/evbus-ffi.h" || { echo "evbus-ffi.h has another value: $name" && status=1; }
+    done < <(sed -nE 's/^local flags = //p; /^local codes/,/^}/p' "$module/evbus.lua" |
+        grep -oE '\[-[0-9]+\] = "\w+"|\w+ = [0-9]+' |
+        sed -E 's/\[(.*)\] = "(.*)"/\2 = \1/; s/.*/\U&/')
+    grep -q "^version = \"$(luajit -e 'print(require("evbus").version)')-" "$module"/*.rockspec || {
+        echo "the rockspec has another version than the library" && status=1
+    }
+    return "$status"
+}
+
+lint() {
+    local status=0
+    luacheck --quiet --std luajit+busted "$module" tests/bindings/peer.lua || status=1
+    LUA_PATH="$module/?.lua;;" declared || status=1
+    return "$status"
+}
+
+tests() { (cd "$module" && busted --lua=luajit --lpath='./?.lua'); }
+
+case ${1-} in
+build | lint) "$1" ;;
+'')
+    check 'the peer is built' build
+    check 'luacheck, and the declarations' lint
+    check 'the tests of the module' tests
+    check 'the program of the README' tests/harness/readme.sh lua
+    summary
+    ;;
+*)
+    echo "usage: $0 [build | lint]" >&2
+    false
+    ;;
+esac

@@ -1,0 +1,41 @@
+#!/usr/bin/env bash
+# The package for Node.js: `build` makes its program for beside_languages, `lint` looks at the source, and without an
+# argument both are done, and its own tests. B is the build folder; what npm brings is kept there.
+set -u
+. tests/harness/check.sh
+B=$(realpath "${B:-build}")
+here=$B/languages/node
+tools=(eslint@9.9.1 @eslint/js@9.9.1 prettier@3.10.3 typescript@7.1.2 @types/node@20.9.5)
+export EVBUS_LIBRARY=$B/libevbus.so.0 EVBUS_FFI_H=$B/evbus-ffi.h
+
+install_once() { # install_once FOLDER FILE [PACKAGE...]: again when the file has changed
+    [ "$1/npm.ok" -nt "$2" ] ||
+        npm install --prefix "$1" --no-save --no-package-lock --no-audit --no-fund --loglevel=error "${@:3}" &&
+        touch "$1/npm.ok"
+}
+
+build() { # another test may be using it: what has not changed stays as it is
+    mkdir -p "$here/evbus" && cp -ru examples/node/. "$here/evbus" &&
+        install_once "$here/evbus" "$here/evbus/package.json" &&
+        printf '#!/bin/sh\nEVBUS_LIBRARY="%s" exec node "%s" "$@"\n' "$EVBUS_LIBRARY" "$here/evbus/test/peer.js" \
+            >"$here/peer.new" && chmod +x "$here/peer.new" && mv "$here/peer.new" "$here/peer"
+}
+
+lint() {
+    # shellcheck disable=SC2016
+    build && install_once "$here" tests/bindings/node.sh "${tools[@]}" &&
+        sed -n '/^```js$/,/^```$/{//!p}' examples/node/README.md >"$here/evbus/readme.ts" &&
+        (cd "$here/evbus" && PATH=$here/node_modules/.bin:$PATH && prettier --check . && eslint . && tsc)
+}
+
+case ${1-} in
+build) build ;;
+lint) lint ;;
+*)
+    check 'prettier, eslint and tsc' lint
+    check 'tsc on the dashboard of evbus-gateway' "$here/node_modules/.bin/tsc" -p examples/tools/gateway/dashboard
+    check 'its own tests' npm --prefix "$here/evbus" test
+    check 'the program of the README' tests/harness/readme.sh node
+    summary
+    ;;
+esac

@@ -1,0 +1,57 @@
+# Programs with event buses of their own beside this library. Each is built or copied to where its packages are.
+BB := $(B)/beside
+BESIDE_NPM := ioredis@5.4.1 cloudevents@8.0.3 eslint@9.9.1 @eslint/js@9.9.1 playwright-core@1.64.1
+
+$(BB)/member: tests/compat/interop/member.c $(B)/libevbus.a | $(B)/jansson.ok
+	@mkdir -p $(@D)
+	$(call say,LD)$(CC) $(TEST_CFLAGS) $(LDFLAGS) -o $@ $^ $(PKG_LIBS) $(JSON_LIBS) -pthread
+
+# redigo comes from the system's package manager: no module is downloaded.
+BESIDE_GO = GO111MODULE=off GOFLAGS= GOPATH="/usr/share/gocode:$$(go env GOPATH)" GOCACHE=$(abspath $(BB))/go-cache go
+
+$(BB)/peer-go: tests/compat/interop/peer.go
+	@mkdir -p $(@D)
+	@$(BESIDE_GO) list github.com/gomodule/redigo/redis >/dev/null 2>&1 || { \
+	echo 'A test beside programs in Go needs Go and redigo: run "make deps-all".' >&2; exit 1; }
+	$(call say,GO)$(BESIDE_GO) build -o $@ $<
+
+$(BB)/peer.py: tests/compat/interop/peer.py
+	@mkdir -p $(@D)
+	@install -m 755 $< $@
+
+$(BB)/peer.mjs: tests/compat/interop/peer.mjs $(BB)/npm.ok
+	@install -m 755 $< $@
+
+$(BB)/eslint.config.mjs: tests/compat/interop/eslint.config.mjs
+	@mkdir -p $(@D)
+	@install -m 644 $< $@
+
+$(BB)/npm.ok: tests/compat/interop/beside.mk
+	@mkdir -p $(@D)
+	@command -v node >/dev/null && command -v npm >/dev/null || { \
+	echo 'A test beside programs in JavaScript needs node and npm: run "make deps-all".' >&2; exit 1; }
+	$(call say,NPM)npm install --prefix $(BB) --loglevel=error --no-save --no-package-lock --no-audit --no-fund \
+	$(BESIDE_NPM) >/dev/null
+	@touch $@
+
+$(B)/beside_others: $(B)/tests/compat/interop/main.o $(HARNESS) $(B)/libevbus.a \
+	$(addprefix $(BB)/,member peer-go peer.py peer.mjs)
+	$(call say,LD)$(TEST_LINK) -o $@ $(filter %.o %libevbus.a,$^) $(TEST_LIBS)
+
+# For ESLint.
+$(BB)/dashboard.ok: $(wildcard examples/tools/gateway/dashboard/*.js)
+	@mkdir -p $(BB)/dashboard
+	@install -m 644 $^ $(BB)/dashboard
+	@touch $@
+
+# The dashboard of evbus-gateway in a browser.
+$(BB)/dashboard.mjs: tests/compat/interop/dashboard.mjs $(BB)/npm.ok
+	@install -m 755 $< $@
+
+$(B)/beside_dashboard: $(BB)/dashboard.mjs $(B)/evbus-gateway $(B)/evbus $(B)/work_queue
+	@ln -sf beside/dashboard.mjs $@
+
+check-beside: | $(AFTER_DEPS)
+	+@$(MAKE_ALL) $(B)/beside_others $(B)/beside_dashboard
+	@$(BUILT_WITH) tests/run.sh beside_others beside_dashboard
+.PHONY: check-beside

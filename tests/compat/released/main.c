@@ -1,0 +1,268 @@
+/*
+ * main.c - processes of the released version and of this one share a Redis, each in each role:
+ * what one publishes the other gets, what one leaves the other goes on with. A third kind of member
+ * is a program that was compiled against the released header and runs on today's library. The name
+ * under which this program is called selects the release: beside_COMMIT.
+ */
+#include "harness/server.h"
+#include "harness/suite.h"
+#include "harness/until.h"
+#include "compat/released/members.h"
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+/* A word behind a "+" is today's wire.format. */
+static const char *const pairs[][2] = {
+    {"released", "today"},   {"today", "released"},        {"carried", "released"},
+    {"released", "carried"}, {"today+zazzle", "released"}, {"today+cloudevents", "released"}};
+enum { PAIRS = sizeof pairs / sizeof pairs[0] };
+
+static const char *release;
+static struct server *server;
+
+static void start(struct child *member, const char *kind)
+{
+    const char *format = strchr(kind, '+');
+    member_start(member, kind);
+    if (format)
+        tell(member,
+             "open redis.path=%s %s wire.format=%s key.prefix=evbus: channel.prefix=evbus:events:",
+             server->socket, MEMBER_SETTINGS, format + 1);
+    else
+        tell(member, "open redis.path=%s %s", server->socket, MEMBER_SETTINGS);
+}
+
+static void setup(struct child members[2], int i)
+{
+    server = server_start("appendonly yes\nappendfsync always");
+    start(&members[0], pairs[i][0]);
+    start(&members[1], pairs[i][1]);
+}
+
+static void teardown(struct child members[2])
+{
+    finish(&members[0]);
+    finish(&members[1]);
+    server_free(server);
+}
+
+/* Once; `text` has room. */
+static void replace(char *text, const char *from, const char *to)
+{
+    char *at = strstr(text, from);
+    ck_assert_ptr_nonnull(at);
+    memmove(at + strlen(to), at + strlen(from), strlen(at + strlen(from)) + 1);
+    memcpy(at, to, strlen(to));
+}
+
+/* Every field of the envelope, text that needs quoting, bytes; and plain numbers both ways. */
+START_TEST(live)
+{
+    struct child m[2];
+    char sent[1100], first[1100];
+    setup(m, _i);
+    for (int i = 0; i < 2; i++) {
+        tell(&m[i], "sub live ok task.*");
+        tell(&m[i], "sub rich ok rich");
+    }
+    tell(&m[0], "publish task.a 1 200 0");
+    tell(&m[1], "publish task.b 201 400 0");
+    for (int i = 0; i < 2; i++)
+        expect_once(&m[i], NULL, "live", 1, 400);
+    tell(&m[0], "rich rich");
+    snprintf(sent, sizeof sent, "%s", tell(&m[0], "last rich"));
+    for (struct wait w = wait_for(FAST_MS); !*tell(&m[1], "last rich") && wait_more(&w);)
+        continue;
+    snprintf(first, sizeof first, "%s", tell(&m[1], "last rich"));
+    /* A CloudEvent's source is a URI reference; later releases find the original beside it. */
+    if (strstr(pairs[_i][0], "cloudevents") && !strcmp(release, "8b23cc4"))
+        replace(sent, "caf\xc3\xa9", "caf%C3%A9");
+    ck_assert_str_eq(first, sent);
+    ck_assert_ptr_nonnull(strstr(first, "trace-9|1700000000123000|0|blue/\\green|\x01\xff*"));
+    teardown(m);
+}
+END_TEST
+
+/* What waits in the history is read by whoever comes later, and once only by who was there. */
+START_TEST(history)
+{
+    struct child m[2], late;
+    setup(m, _i);
+    tell(&m[0], "publish task.a 1 300 0");
+    finish(&m[0]);
+    tell(&m[1], "sub all ok task.* from=all");
+    ck_assert_int_eq(await(&m[1], NULL, "all", 1, 300).reordered, 0);
+    tell(&m[1], "publish task.a 301 600 0");
+    start(&late, pairs[_i][0]);
+    tell(&late, "sub all ok task.* from=all");
+    ck_assert_int_eq(await(&late, NULL, "all", 1, 600).reordered, 0);
+    tell(&late, "sub last ok task.* from=last");
+    expect_once(&late, NULL, "last", 600, 600);
+    expect_once(&m[1], NULL, "all", 1, 600);
+    expect_once(&late, NULL, "all", 1, 600);
+    m[0] = late;
+    teardown(m);
+}
+END_TEST
+
+/* An outage with a restart: both read what they missed. */
+START_TEST(outage)
+{
+    struct child m[2];
+    setup(m, _i);
+    for (int i = 0; i < 2; i++)
+        tell(&m[i], "sub all ok task.*");
+    tell(&m[0], "publish task.a 1 100 0");
+    expect_once(&m[1], NULL, "all", 1, 100);
+    server_kill(server);
+    server_run(server);
+    tell(&m[0], "publish task.a 101 200 0");
+    tell(&m[1], "publish task.b 201 300 0");
+    for (int i = 0; i < 2; i++)
+        expect_once(&m[i], NULL, "all", 1, 300);
+    teardown(m);
+}
+END_TEST
+
+/* The place of a durable subscription goes from one version to the other and back. */
+START_TEST(durable)
+{
+    struct child m[2];
+    setup(m, _i);
+    for (int round = 0; round < 4; round++) {
+        struct child *holder = &m[round % 2], *other = &m[(round + 1) % 2];
+        int from = round * 100 + 1;
+        tell(holder, "sub place ok task.* durable=reports");
+        if (round > 0) /* published while nobody held it */
+            expect_once(holder, NULL, "place", from - 50, from - 1);
+        tell(other, "publish task.a %d %d 0", from, from + 49);
+        expect_once(holder, NULL, "place", from, from + 49);
+        tell(holder, "unsub place");
+        tell(holder, "publish task.a %d %d 0", from + 50, from + 99);
+    }
+    teardown(m);
+}
+END_TEST
+
+/* Members of both versions share jobs; one dies with jobs in hand, and the other has them. */
+START_TEST(group)
+{
+    struct child m[2];
+    setup(m, _i);
+    tell(&m[0], "sub work ok job group=workers");
+    tell(&m[1], "sub work ok job group=workers");
+    tell(&m[0], "publish job 1 200 0");
+    tell(&m[1], "publish job 201 400 0");
+    expect_once(&m[0], &m[1], "work", 1, 400);
+
+    tell(&m[0], "unsub work");
+    tell(&m[1], "sub hold later held group=holders");
+    tell(&m[0], "publish held 1 20 0");
+    expect_once(&m[1], NULL, "hold", 1, 20);
+    child_kill(&m[1]);
+    tell(&m[0], "sub hold ok held group=holders");
+    expect_once(&m[0], NULL, "hold", 1, 20);
+    start(&m[1], pairs[_i][1]);
+
+    tell(&m[0], "sub letters ok bad.dead");
+    tell(&m[1], "sub bad fail bad group=failing");
+    tell(&m[0], "publish bad 1 1 0");
+    expect_once(&m[0], NULL, "letters", 1, 1);
+    teardown(m);
+}
+END_TEST
+
+/* Each event is handled by one of both; a key is one bus's at a time. */
+START_TEST(claim)
+{
+    struct child m[2];
+    setup(m, _i);
+    tell(&m[0], "sub once ok job claim=caches");
+    tell(&m[1], "sub once ok job claim=caches");
+    tell(&m[0], "publish job 1 200 0");
+    tell(&m[1], "publish job 201 400 0");
+    expect_once(&m[0], &m[1], "once", 1, 400);
+    ck_assert_str_eq(tell(&m[0], "claim key"), "1");
+    ck_assert_str_eq(tell(&m[1], "claim key"), "0");
+    tell(&m[0], "release key");
+    for (struct wait w = wait_for(FAST_MS); atoi(tell(&m[1], "claim key")) != 1;)
+        ck_assert(wait_more(&w));
+    ck_assert_str_eq(tell(&m[0], "claim key"), "0");
+    teardown(m);
+}
+END_TEST
+
+/* One leads; when it dies, the other goes on where it was, with a higher number. */
+START_TEST(leader)
+{
+    struct child m[2];
+    setup(m, _i);
+    for (int round = 0; round < 3; round++) {
+        struct child *holder = &m[round % 2], *next = &m[(round + 1) % 2];
+        int from = round * 100 + 1;
+        if (round == 0)
+            tell(holder, "sub lead ok task.* leader=chief");
+        tell(next, "sub lead ok task.* leader=chief");
+        tell(next, "publish task.a %d %d 0", from, from + 49);
+        long long before = await(holder, NULL, "lead", from, from + 49).fence;
+        ck_assert_int_gt(before, 0);
+        child_kill(holder);
+        tell(next, "publish task.a %d %d 0", from + 50, from + 99);
+        ck_assert_int_gt(await(next, NULL, "lead", from + 50, from + 99).fence, before);
+        start(holder, pairs[_i][round % 2]);
+    }
+    teardown(m);
+}
+END_TEST
+
+START_TEST(request)
+{
+    struct child m[2];
+    setup(m, _i);
+    for (int i = 0; i < 2; i++) {
+        tell(&m[i], "sub ask%d reply ask.%d", i, i);
+        for (int n = 1; n <= 20; n++)
+            ck_assert_int_eq(atoi(tell(&m[!i], "ask ask.%d %d", i, n) + 5), 2 * n);
+    }
+    teardown(m);
+}
+END_TEST
+
+/* Batches are one event of another type, and their members' envelopes stand in its data. */
+START_TEST(batch)
+{
+    struct child m[2];
+    setup(m, _i);
+    tell(&m[1], "sub batch ok tick.batch");
+    tell(&m[0], "publish tick 1 20 8");
+    for (struct wait w = wait_for(FAST_MS); strlen(tell(&m[1], "last batch")) == 0;)
+        ck_assert(wait_more(&w));
+    ck_assert_ptr_nonnull(strstr(tell(&m[1], "last batch"), "|{\"events\":[{\"eventId\":"));
+    teardown(m);
+}
+END_TEST
+
+static void add(Suite *suite, const char *name, const TTest *test)
+{
+    TCase *tcase = tcase_create(name);
+    tcase_set_timeout(tcase, suite_patience(60));
+    tcase_add_loop_test(tcase, test, 0, PAIRS);
+    suite_add_tcase(suite, tcase);
+}
+
+int main(int argc, char **argv)
+{
+    release = members_locate(argv[0]);
+    Suite *suite = suite_create("beside the released version");
+    add(suite, "live", live);
+    add(suite, "history", history);
+    add(suite, "outage", outage);
+    add(suite, "durable", durable);
+    add(suite, "group", group);
+    add(suite, "claim", claim);
+    add(suite, "leader", leader);
+    add(suite, "request", request);
+    add(suite, "batch", batch);
+    return suite_run(suite, argc, argv);
+}

@@ -1,0 +1,55 @@
+# Compatibility with the releases, each of which is built from the repository's history. A commit that is added to
+# RELEASES gets all tests here and `make abicheck`.
+RELEASES := 8b23cc4 ca1d585
+# The baseline of the linters. It has no format 2, no outbox file and no bindings.
+FIRST_RELEASE := $(firstword $(RELEASES))
+LATER_RELEASES := $(filter-out $(FIRST_RELEASE),$(RELEASES))
+RB := $(B)/released
+
+# Each of these takes the release from its own name.
+BESIDE_TESTS := $(RELEASES:%=beside_%)
+STORED_TESTS := $(LATER_RELEASES:%=stored_%)
+BINDING_TESTS := $(foreach r,$(LATER_RELEASES),$(LANGUAGES:%=binding_%_$r))
+COMPAT_TESTS := $(BESIDE_TESTS) $(STORED_TESTS) $(BINDING_TESTS)
+
+$(RB)/%/Makefile:
+	@git cat-file -e $*^{commit} 2>/dev/null || { \
+	echo 'The release $* is not in this clone: run "git fetch --unshallow".' >&2; exit 1; }
+	@rm -rf $(@D) && mkdir -p $(@D)
+	$(call say,GIT,$*)git archive $* | tar -x -m -C $(@D)
+
+# Without optimization, which would take most of the time.
+$(RB)/%/build/libevbus.so: $(RB)/%/Makefile | $(B)/deps.ok
+	+$(call say,MAKE)$(MAKE) -C $(RB)/$* B=build CFLAGS="-O0 -g" CPPFLAGS= LDFLAGS= LTO= build/libevbus.so >/dev/null
+
+# released_member HEADERS,LIBRARY: two folders; all members have the same source.
+released_member = $(call say,LD)$(CC) $(STD) $(WARN) $(CFLAGS) $(TEST_FAST) $(CPPFLAGS) $(LDFLAGS) \
+	$(if $(filter $(FIRST_RELEASE),$*),-DFIRST_RELEASE) -I$1 -o $@ $< -L$2 -levbus \
+	-Wl,--disable-new-dtags,-rpath,$(abspath $2)
+
+$(RB)/%/member-released: tests/compat/released/member.c $(RB)/%/build/libevbus.so
+	$(call released_member,$(@D)/include,$(@D)/build)
+
+$(RB)/%/member-today: tests/compat/released/member.c $(RB)/%/Makefile $(B)/libevbus.so
+	$(call released_member,include,$(B))
+
+# Compiled then, run now.
+$(RB)/%/member-carried: tests/compat/released/member.c $(RB)/%/Makefile $(B)/libevbus.so
+	$(call released_member,$(@D)/include,$(B))
+
+MEMBER_DRIVER := $(B)/tests/compat/released/members.o $(HARNESS) $(B)/libevbus.a \
+	$(addprefix $(RB)/%/member-,released today carried)
+
+$(BESIDE_TESTS:%=$(B)/%): $(B)/beside_%: $(B)/tests/compat/released/main.o $(MEMBER_DRIVER)
+	$(call say,LD)$(TEST_LINK) -o $@ $(filter %.o %libevbus.a,$^) $(TEST_LIBS)
+
+$(STORED_TESTS:%=$(B)/%): $(B)/stored_%: $(B)/tests/compat/stored.o $(MEMBER_DRIVER)
+	$(call say,LD)$(TEST_LINK) -o $@ $(filter %.o %libevbus.a,$^) $(TEST_LIBS)
+
+$(BINDING_TESTS:%=$(B)/%): tests/compat/binding.sh $(LATER_RELEASES:%=$(RB)/%/Makefile) | lib
+	@ln -sf $(abspath $<) $@
+
+check-compat: | $(AFTER_DEPS)
+	+@$(MAKE_ALL) $(COMPAT_TESTS:%=$(B)/%)
+	@$(BUILT_WITH) tests/run.sh $(COMPAT_TESTS)
+.PHONY: check-compat

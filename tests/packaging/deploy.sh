@@ -1,0 +1,198 @@
+#!/usr/bin/env bash
+# The files of examples/deploy/ work as they are: Redis, Prometheus and the service of the example run with them here.
+# B is the build folder.
+set -u
+B=$(cd "${B:-build}" && pwd)
+folder=examples/deploy
+work=$(mktemp -d) || exit 1
+trap 'exec 2>/dev/null; kill -9 $(jobs -p); wait; rm -rf "$work"' EXIT
+unset "${!EVBUS_@}" "${!REDIS_@}" REDISCLI_AUTH ENABLE_REDIS_EVENTS EVENT_CHANNEL_PREFIX SERVICE_NAME LOG_LEVEL OTEL_SERVICE_NAME
+
+. tests/harness/check.sh
+
+for program in promtool prometheus curl; do
+    command -v $program >/dev/null || {
+        echo "FAILED: $program is missing: run \"make deps-all\"."
+        failed=$((failed + 1))
+    }
+done
+[ "$failed" = 0 ] || {
+    summary
+    exit 1
+}
+
+until_true() { # until_true COMMAND...: at most 15 s
+    local end=$((SECONDS + 15))
+    until "$@" >/dev/null 2>&1; do
+        [ $SECONDS -lt $end ] || { echo "not within 15 s: $*" && return 1; }
+        sleep 0.1
+    done
+}
+
+free_ports() { # free_ports COUNT: of 127.0.0.1, on one line
+    python3 -c 'import socket, sys
+held = [socket.create_server(("127.0.0.1", 0)) for _ in range(int(sys.argv[1]))]
+print(*(one.getsockname()[1] for one in held))' "$1"
+}
+
+words() { # every word that matches the pattern, in all files of the folder
+    grep -rhoE -e "$1" $folder | sort -u
+}
+
+# ---- what needs no server ----
+
+yaml_parses() { # Debian's python3-yaml is for Debian's python3, not for another one in PATH
+    local python=python3
+    $python -c 'import yaml' 2>/dev/null || python=/usr/bin/python3
+    $python -c 'import sys, yaml
+for path in sys.argv[1:]:
+    assert all(isinstance(part, dict) for part in yaml.safe_load_all(open(path))), path' $folder/*.y*ml
+}
+
+mounted_files_exist() {
+    local file bad=0
+    while IFS= read -r file; do
+        [ -f "$folder/$file" ] || { echo "compose.yaml names $file" && bad=1; }
+    done < <(sed -nE 's/^ +(- |file: )\.\/([^:]+).*/\2/p' $folder/compose.yaml)
+    return $bad
+}
+
+settings_exist() {
+    local name key bad=0
+    for name in $(words 'EVBUS_[A-Z_]+'); do
+        key=${name#EVBUS_}
+        key=${key//_/.}
+        "$B/evbus" config "${key,,}" >/dev/null || bad=1
+    done
+    return $bad
+}
+
+rights_are_those_of_the_manual() {
+    local rules
+    # shellcheck disable=SC2016 # backquotes are Markdown
+    rules=$(sed -n '/^ACL SETUSER app /,/^```/{/^```/q;p}' man/evbus_acl.7.md | xargs)
+    grep -xF -e "user app on >APP-PASSWORD ${rules#ACL SETUSER app on >secret }" $folder/users.acl
+}
+
+next_steps_exist() { # the sections and commands that the alerts name
+    local text name bad=0
+    text=$(tr -s ' \n' ' ' <$folder/alerts.yaml)
+    while IFS= read -r name; do
+        case $name in
+        'evbus '*) eval "$B/$name --help" | grep -qw -e "${name##* }" || { echo "no $name" && bad=1; } ;;
+        [A-Z]*) sed -n 's/^### //p' man/evbus_troubleshooting.7.md | grep -qxF -e "$name" ||
+            { echo "evbus_troubleshooting(7) has no section \"$name\"" && bad=1; } ;;
+        esac
+    done < <(grep -oE '"[^"{}]+"' <<<"$text" | tr -d '"' | sort -u)
+    return $bad
+}
+
+unit_is_understood() {
+    sed "s|^ExecStart=[^ ]*|ExecStart=$B/work_queue|" $folder/evbus-example.service >"$work/evbus-example.service"
+    systemd-analyze verify --man=no "$work/evbus-example.service" 2>&1 | grep -F evbus-example && return 1 || return 0
+}
+
+# ---- what runs ----
+
+# The servers start in this shell, which ends them; a check runs in another one.
+
+start_redis() {
+    redis-server $folder/redis.conf --aclfile "$PWD/$folder/users.acl" --port 0 --unixsocket "$work/redis" \
+        --dir "$work" >"$work/redis.log" 2>&1 &
+}
+
+redis_answers() { # as the health check of compose.yaml asks
+    until_true sh -c "redis-cli -s '$work/redis' --user probe --pass any --no-auth-warning ping | grep PONG" ||
+        { cat "$work/redis.log" && return 1; }
+}
+
+start_service() {
+    "$B/work_queue" work >"$work/service.log" 2>&1 &
+    service=$!
+}
+
+service_is_ready() {
+    until_true grep -x ready "$work/service.log" || { cat "$work/service.log" && return 1; }
+}
+
+start_prometheus() {
+    printf '%s\n' 'global: {scrape_interval: 500ms, scrape_timeout: 500ms}' 'scrape_configs:' \
+        "  - {job_name: evbus, static_configs: [{targets: ['$EVBUS_HTTP_LISTEN']}]}" >"$work/prometheus.yml"
+    prometheus --config.file="$work/prometheus.yml" --storage.tsdb.path="$work/tsdb" \
+        --web.listen-address="$prometheus" >"$work/prometheus.log" 2>&1 &
+}
+
+prometheus_has_rates() { # it takes two looks at the bus
+    until_true sh -c "curl -s '$prometheus/api/v1/query' --data-urlencode \
+        'query=rate(evbus_connects_total[10s])' | grep '\"value\"'" || { cat "$work/prometheus.log" && return 1; }
+}
+
+pages_answer() {
+    local page bad=0
+    for page in /metrics $(words '/health/[a-z]+'); do
+        curl -fsS -m 5 -o "$work/page" "http://$EVBUS_HTTP_LISTEN$page" || { echo "no $page" && bad=1; }
+    done
+    return $bad
+}
+
+metrics_are_clean() { # promtool also says what is against the conventions of Prometheus
+    curl -fsS -m 5 "http://$EVBUS_HTTP_LISTEN/metrics" >"$work/metrics" && promtool check metrics <"$work/metrics"
+}
+
+doctor_is_content() { # -q prints what could be better
+    local advice
+    advice=$(EVBUS_HTTP_LISTEN='' EVBUS_REDIS_PASSWORD_FILE='' EVBUS_REDIS_PASSWORD=ADMIN-PASSWORD \
+        "$B/evbus" --user admin -q doctor 2>&1) && [ -z "$advice" ] && return
+    echo "$advice"
+    return 1
+}
+
+job_is_done() {
+    "$B/evbus" pub --wait job '{"n":1}' && until_true grep -F 'done {"n":1}' "$work/service.log"
+}
+
+nothing_was_refused() {
+    local refused
+    refused=$(redis-cli -s "$work/redis" --user admin --pass ADMIN-PASSWORD --no-auth-warning acl log)
+    [ -z "$refused" ] || { echo "$refused" && return 1; }
+}
+
+read -r port other < <(free_ports 2)
+prometheus=127.0.0.1:$other
+export EVBUS_REDIS_PATH=$work/redis EVBUS_REDIS_USERNAME=app EVBUS_REDIS_PASSWORD_FILE=$folder/redis-password \
+    EVBUS_HTTP_LISTEN=127.0.0.1:$port
+
+check 'Prometheus understands its configuration and the alerts' promtool check config $folder/prometheus.yml
+check 'each alert fires on its fault, and none on a healthy bus' promtool test rules tests/packaging/deploy/alerts.yaml
+check 'the alerts name sections and commands that exist' next_steps_exist
+check 'the YAML files can be read' yaml_parses
+check 'compose.yaml mounts files that exist' mounted_files_exist
+check 'all variables are settings' settings_exist
+check 'users.acl has the rights of evbus_acl(7)' rights_are_those_of_the_manual
+if command -v systemd-analyze >/dev/null; then
+    check 'systemd understands the unit' unit_is_understood
+else
+    skip 'systemd understands the unit' 'systemd-analyze is not installed'
+fi
+if [ "$(id -u)" = 0 ] && command -v systemd-nspawn >/dev/null && [ -e /lib/systemd/system/redis-server.service ]; then
+    check 'Redis and the service run under systemd by the commands of README.md' tests/packaging/deploy/systemd.sh "$B"
+else
+    skip 'the service runs under systemd' 'needs root, systemd-container and the redis-server of Debian'
+fi
+
+start_redis
+check 'Redis starts with redis.conf and users.acl' redis_answers
+start_service
+check 'the service starts with the rights of users.acl' service_is_ready
+start_prometheus
+check 'evbus doctor finds nothing to improve in redis.conf' doctor_is_content
+check 'a job reaches the service' job_is_done
+check 'Redis has refused nothing' nothing_was_refused
+check 'the pages of the probes answer' pages_answer
+check 'promtool finds nothing amiss in the metrics' metrics_are_clean
+check 'Prometheus reads the metrics' prometheus_has_rates
+check 'every query has an answer' python3 tests/packaging/deploy/queries.py "$prometheus" $folder/*
+kill "$service"
+wait "$service"
+check 'the service ends well on SIGTERM' [ $? = 0 ]
+summary

@@ -1,0 +1,144 @@
+# For promtool: each rule of examples/deploy/alerts.yaml fires on its fault, and none on a healthy bus.
+rule_files: [../../../examples/deploy/alerts.yaml]
+evaluation_interval: 15s
+
+tests:
+  - name: a healthy bus, with a restart of Redis that takes a minute, and another program that is down
+    interval: 15s
+    input_series:
+      - {series: 'up{job="evbus",instance="a"}', values: 1x120}
+      - {series: 'up{job="other",instance="b"}', values: 0x120}
+      - {series: 'scrape_duration_seconds{job="evbus",instance="a"}', values: 0.01x120}
+      - {series: 'scrape_duration_seconds{job="other",instance="b"}', values: 9x120}
+      - {series: 'evbus_build_info{job="evbus",instance="a",bus="shop"}', values: 1x120}
+      - {series: 'evbus_mode{job="evbus",instance="a",bus="shop",mode="degraded"}', values: 0x50 1x3 0x65}
+      - {series: 'evbus_mode{job="evbus",instance="a",bus="shop",mode="hybrid"}', values: 1x50 0x3 1x65}
+      - {series: 'evbus_connection_status{job="evbus",instance="a",bus="shop"}', values: 1x50 0x3 1x65}
+      - {series: 'evbus_events_dropped_total{job="evbus",instance="a",bus="shop",where="outbox",reason="age"}', values: 0x120}
+      - {series: 'evbus_events_dropped_total{job="evbus",instance="a",bus="shop",where="wire",reason="foreign"}', values: 0+5x120}
+      - {series: 'evbus_outbox_events{job="evbus",instance="a",bus="shop"}', values: 10x50 3000+3000x3 10x65}
+      - {series: 'evbus_outbox_events_limit{job="evbus",instance="a",bus="shop"}', values: 100000x120}
+      - {series: 'evbus_outbox_bytes{job="evbus",instance="a",bus="shop"}', values: 6000x120}
+      - {series: 'evbus_outbox_bytes_limit{job="evbus",instance="a",bus="shop"}', values: 67108864x120}
+      - {series: 'evbus_gaps_by_cause_total{job="evbus",instance="a",bus="shop",cause="trimmed"}', values: 0x120}
+      - {series: 'evbus_group_settled_total{job="evbus",instance="a",bus="shop",result="handled"}', values: 0+100x120}
+      - {series: 'evbus_group_waiting_events{job="evbus",instance="a",bus="shop",group="g",type="t"}', values: 5x50 5000x3 5x65}
+      - {series: 'evbus_group_settled_total{job="evbus",instance="a",bus="shop",result="dead"}', values: 0x120}
+      - {series: 'evbus_subscribe_errors_total{job="evbus",instance="a",bus="shop",reason="refused"}', values: 0x120}
+      - {series: 'evbus_subscribe_errors_total{job="evbus",instance="a",bus="shop",reason="handler"}', values: 0+1x120}
+      - {series: 'evbus_loop_lag_seconds{job="evbus",instance="a",bus="shop"}', values: 0.001x120}
+      - {series: 'evbus_delivery_seconds_bucket{job="evbus",instance="a",bus="shop",path="redis",le="0.001"}', values: 0+990x120}
+      - {series: 'evbus_delivery_seconds_bucket{job="evbus",instance="a",bus="shop",path="redis",le="0.1"}', values: 0+1000x120}
+      - {series: 'evbus_delivery_seconds_bucket{job="evbus",instance="a",bus="shop",path="redis",le="+Inf"}', values: 0+1000x120}
+      # No event has come on this path yet.
+      - {series: 'evbus_delivery_seconds_bucket{job="evbus",instance="a",bus="shop",path="local",le="0.1"}', values: 0x120}
+      - {series: 'evbus_delivery_seconds_bucket{job="evbus",instance="a",bus="shop",path="local",le="+Inf"}', values: 0x120}
+    promql_expr_test:
+      - {expr: 'count_over_time(ALERTS{alertstate="firing"}[30m])', eval_time: 30m, exp_samples: []}
+
+  - name: without Redis, and the outbox fills
+    interval: 15s
+    input_series:
+      - {series: 'evbus_mode{instance="a",bus="shop",mode="degraded"}', values: 0x10 1x30}
+      - {series: 'evbus_outbox_events{instance="a",bus="shop"}', values: 0x10 2000+2000x30}
+      - {series: 'evbus_outbox_events_limit{instance="a",bus="shop"}', values: 100000x50}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 4m15s, exp_samples: []}
+      - expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
+        eval_time: 10m
+        exp_samples:
+          - {labels: '{alertname="EvbusWithoutRedis",severity="page"}', value: 1}
+          - {labels: '{alertname="EvbusOutboxFills",severity="page"}', value: 1}
+
+  - name: the outbox has few events, but large ones
+    interval: 15s
+    input_series:
+      - {series: 'evbus_outbox_events{instance="a",bus="shop"}', values: 100x10}
+      - {series: 'evbus_outbox_events_limit{instance="a",bus="shop"}', values: 100000x10}
+      - {series: 'evbus_outbox_bytes{instance="a",bus="shop"}', values: 60000000x10}
+      - {series: 'evbus_outbox_bytes_limit{instance="a",bus="shop"}', values: 67108864x10}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 2m
+        exp_samples: [{labels: '{alertname="EvbusOutboxFills"}', value: 1}]
+
+  - name: events are lost, and each reason leads to its section
+    interval: 15s
+    input_series:
+      - {series: 'evbus_events_dropped_total{instance="a",bus="shop",where="subscription",reason="full"}', values: 0x10 20x20}
+      - {series: 'evbus_events_dropped_total{instance="a",bus="shop",where="redis",reason="refused"}', values: 0x10 20x20}
+      - {series: 'evbus_events_dropped_total{instance="a",bus="shop",where="outbox",reason="age"}', values: 0x10 20x20}
+    alert_rule_test:
+      - alertname: EvbusEventsLost
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: {severity: page, instance: a, bus: shop, where: subscription, reason: full}
+            exp_annotations:
+              summary: >-
+                shop (a) has lost about 20 events in 5 minutes. Place: subscription, reason: full. See
+                "A slow subscriber".
+          - exp_labels: {severity: page, instance: a, bus: shop, where: redis, reason: refused}
+            exp_annotations:
+              summary: >-
+                shop (a) has lost about 20 events in 5 minutes. Place: redis, reason: refused. See
+                "Channel permission denied".
+          - exp_labels: {severity: page, instance: a, bus: shop, where: outbox, reason: age}
+            exp_annotations:
+              summary: >-
+                shop (a) has lost about 20 events in 5 minutes. Place: outbox, reason: age. See
+                "Events were lost in an outage".
+
+  - name: a gap, a dead letter, a refused subscription
+    interval: 15s
+    input_series:
+      - {series: 'evbus_gaps_by_cause_total{instance="a",bus="shop",cause="trimmed"}', values: 0x10 1x60}
+      - {series: 'evbus_group_settled_total{instance="a",bus="shop",result="dead"}', values: 0x10 1x60}
+      - {series: 'evbus_subscribe_errors_total{instance="a",bus="shop",reason="refused"}', values: 0x10 1x60}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 4m
+        exp_samples:
+          - {labels: '{alertname="EvbusGap"}', value: 1}
+          - {labels: '{alertname="EvbusDeadLetters"}', value: 1}
+          - {labels: '{alertname="EvbusSubscriptionRefused"}', value: 1}
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 15m, exp_samples: []}
+
+  - name: a group falls behind, and two of its members say so
+    interval: 15s
+    input_series:
+      - {series: 'evbus_group_waiting_events{instance="a",bus="shop",group="g",type="t"}', values: 2000x30}
+      - {series: 'evbus_group_waiting_events{instance="b",bus="shop",group="g",type="t"}', values: 2010x30}
+    promql_expr_test:
+      - expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
+        eval_time: 6m
+        exp_samples: [{labels: '{alertname="EvbusGroupBehind",severity="ticket"}', value: 1}]
+
+  - name: a handler holds the loop, which answers Prometheus late, or not at all, or not itself
+    interval: 15s
+    input_series:
+      - {series: 'up{job="evbus",instance="late"}', values: 1x40}
+      - {series: 'scrape_duration_seconds{job="evbus",instance="late"}', values: 3x40}
+      - {series: 'evbus_build_info{job="evbus",instance="late",bus="shop"}', values: 1x40}
+      - {series: 'up{job="evbus",instance="never"}', values: 1x10 0x30}
+      - {series: 'scrape_duration_seconds{job="evbus",instance="never"}', values: 0.01x10 10x30}
+      - {series: 'evbus_build_info{job="evbus",instance="never",bus="shop"}', values: 1x10 stale}
+      - {series: 'evbus_loop_lag_seconds{job="evbus",instance="another server",bus="shop"}', values: 3x40}
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 9m
+        exp_samples:
+          - {labels: '{alertname="EvbusLoopHeld",instance="late"}', value: 1}
+          - {labels: '{alertname="EvbusLoopHeld",instance="another server"}', value: 1}
+          - {labels: '{alertname="EvbusNoAnswer",instance="never"}', value: 1}
+
+  - name: two events in a hundred take longer than 100 ms
+    interval: 15s
+    input_series:
+      - {series: 'evbus_delivery_seconds_bucket{instance="a",bus="shop",path="redis",le="0.1"}', values: 0+98x80}
+      - {series: 'evbus_delivery_seconds_bucket{instance="a",bus="shop",path="redis",le="0.25"}', values: 0+100x80}
+      - {series: 'evbus_delivery_seconds_bucket{instance="a",bus="shop",path="redis",le="+Inf"}', values: 0+100x80}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 9m, exp_samples: []}
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 15m
+        exp_samples: [{labels: '{alertname="EvbusSlow"}', value: 1}]

@@ -1,0 +1,331 @@
+#!/usr/bin/env bash
+# What `make install` installs, whether a stranger's program can be built from that alone, and how the library and
+# the program were linked. B is the build folder, with everything built in it by CC, CFLAGS and CPPFLAGS.
+set -uo pipefail
+B=$(realpath "${B:-build}")
+CC=${CC:-cc}
+CXX=${CXX:-c++}
+. tests/harness/check.sh
+unset MAKEFLAGS MFLAGS MAKEOVERRIDES MAKELEVEL
+unset DESTDIR PREFIX BINDIR INCLUDEDIR LIBDIR PKGCONFIGDIR MANDIR DOCDIR PKG_CONFIG_PATH LD_LIBRARY_PATH
+
+here=$PWD
+tmp=$(realpath "$(mktemp -d)") || exit 1
+trap 'chmod -R u+w "$tmp"; rm -rf "$tmp"' EXIT
+chmod 755 "$tmp"
+dest="$tmp/a folder"
+prefix=$tmp/prefix
+multiarch=/usr/lib/x86_64-linux-gnu
+number=$(awk '/define EVBUS_VERSION_NUMBER/ { print $3 }' include/evbus.h)
+version=$((number >> 16)).$((number >> 8 & 255)).$((number & 255))
+
+# A make with which nothing can be compiled, nor a package asked for.
+make_only() { make -s B="$B" CC=false AR=false PKG_CONFIG=false "$@"; }
+into_dest() { make_only "$@" DESTDIR="$dest" PREFIX=/usr LIBDIR=$multiarch; }
+into_prefix() { make_only "$@" PREFIX="$prefix"; }
+
+same() { diff <(printf '%s\n' "$1") <(printf '%s\n' "$2"); }
+files() { (cd "$1" && find . ! -type d -printf '%P\n' | sort); }
+folders() { find "$1" -type d -printf '%P %m\n' | sort; }
+pages() { ls man/*.[1-9] "$B"/man/*.[1-9] 2>/dev/null; }
+built() { find "$B/lib" "$B/examples" "$B/evbus" "$B"/libevbus* -printf '%p %T@ %s\n' | sort; }
+
+expected() { # expected LIBDIR, under a prefix
+    local file
+    {
+        printf '%s\n' bin/evbus include/evbus{.h,_jansson.h,_libevent.h,_test.h,-ffi.h,.hpp} "$1"/pkgconfig/evbus{,-test}.pc \
+            "$1"/libevbus{-test.a,.a,.so,.so.0,.so."$version"}
+        [ ! -e "$B/evbus-gateway" ] || echo bin/evbus-gateway
+        for file in $(pages); do echo "share/man/man${file##*.}/${file##*/}"; done
+        for file in examples/*.c; do echo "share/doc/libevbus/$file"; done
+    } | sort
+}
+
+# ---- installing ----
+
+installs() { # installs ROOT LIBDIR COMMAND...: the files that ought to be there are, and may be read
+    local root=$1 libdir=$2
+    shift 2
+    (umask 077 && "$@" install) && same "$(expected "$libdir")" "$(files "$root")" || return
+    same "$(readlink "$root/$libdir"/libevbus.so{,.0})" libevbus.so.0$'\n'"libevbus.so.$version" || return
+    ! find "$root" \( -type d ! -perm 755 -o -type f ! -perm 644 ! -perm 755 \) -printf '%p %m\n' | grep .
+}
+
+installs_again() { # over what is there, and with no opinion about folders that were there
+    local before
+    chmod 2775 "$prefix/lib" && before=$(folders "$prefix") && into_prefix install &&
+        same "$before" "$(folders "$prefix")" && same "$(expected lib)" "$(files "$prefix")"
+}
+
+builds_nothing() {
+    local before
+    before=$(built)
+    installs "$dest/usr" "${multiarch#/usr/}" into_dest && installs "$prefix" lib into_prefix &&
+        same "$before" "$(built)"
+}
+
+sums() { cksum "$@" | sed -E 's: [^ ]*/: :' | sort; }
+contents() {
+    # shellcheck disable=SC2046
+    same "$(sums "$B"/libevbus{-test.a,.a,.so} "$B/evbus" include/*.h "$B/evbus-ffi.h" examples/cpp/evbus.hpp $(pages) examples/*.c)" \
+        "$(sums "$prefix"/lib/libevbus{-test.a,.a,.so} "$prefix"/{bin/evbus,include/*.h*,share/man/man?/*,share/doc/libevbus/examples/*})"
+}
+
+manual_links() { # a page ".so man3/other.3" leads somewhere
+    # shellcheck disable=SC2038
+    (cd "$prefix/share/man" && find . -type f -exec sed -ns '1s/^\.so //p' {} + | xargs -rd '\n' ls)
+}
+
+uninstalls() { # what is other people's stays, and so does what follows by another name
+    touch "$prefix/lib/libother.so" "$prefix/share/doc/libevbus/NOTES" "$prefix/share/man/man7/evbus.7.gz"
+    into_prefix uninstall && into_dest uninstall || return
+    same "$(printf '%s\n' lib/libother.so share/doc/libevbus/NOTES share/man/man7/evbus.7.gz)" "$(files "$prefix")" &&
+        same '' "$(files "$dest")" && [ ! -e "$dest/usr/share/doc/libevbus" ]
+}
+
+refuses() { # refuses SETTING: with a sentence that names it, and nothing is written
+    local out
+    out=$(make_only "$1" DESTDIR="$tmp/refused" install 2>&1) && return 1
+    [[ $out == *"${1%%=*}=${1#*=}: give an absolute path without spaces"* ]] || same 'a sentence' "$out" || return
+    [ ! -e "$tmp/refused" ]
+}
+
+# Another user than the one who built; the tree is not theirs to write in.
+read_only_tree() {
+    local as=() before
+    shopt -s nullglob # there may be no page that is built
+    mkdir "$tmp/tree" "$tmp/far" &&
+        cp -a --parents Makefile include lib man pkgconfig examples tests/*/*.mk tests/*/*/*.mk "$tmp/tree" &&
+        mkdir "$tmp/tree/build" && cp -a "$B"/{lib,examples,evbus,evbus-ffi.h,libevbus*,deps.ok,lua.name,gen,man*} "$tmp/tree/build" || return
+    chmod -R a+rX,a-w "$tmp/tree" && chmod 777 "$tmp/far"
+    before=$(find "$tmp/tree" -printf '%p %T@ %m\n' | sort)
+    [ "$(id -u)" != 0 ] || as=(setpriv --reuid=65534 --regid=65534 --clear-groups)
+    (cd "$tmp/tree" && "${as[@]}" make -s CC=false AR=false PKG_CONFIG=false install PREFIX="$tmp/far/prefix" \
+        LIBDIR="$tmp/far/lib64" INCLUDEDIR="$tmp/far/headers") &&
+        same "$before" "$(find "$tmp/tree" -printf '%p %T@ %m\n' | sort)"
+}
+
+# ---- pkg-config ----
+
+answers() { # answers FOLDER ANSWER OPTION...
+    same "$2" "$(PKG_CONFIG_PATH=$1 pkg-config "${@:3}" evbus 2>&1 | sed 's/ *$//')"
+}
+
+variables() {
+    local ours=$prefix/lib/pkgconfig far=$tmp/far/lib64/pkgconfig there=--define-variable=prefix=/elsewhere
+    answers "$ours" "$version" --modversion && answers "$ours" "-L$prefix/lib -levbus" --libs &&
+        answers "$ours" "$prefix/lib" --variable=libdir && answers "$ours" "$prefix/include" --variable=includedir &&
+        answers "$ours" /elsewhere/lib $there --variable=libdir &&
+        answers "$ours" /elsewhere/include $there --variable=includedir &&
+        answers "$dest$multiarch/pkgconfig" $multiarch --variable=libdir &&
+        answers "$far" "$tmp/far/prefix" --variable=prefix && answers "$far" "-L$tmp/far/lib64 -levbus" --libs &&
+        answers "$far" "$tmp/far/headers" --variable=includedir && ! grep -r '@[A-Z]*@' "$ours"
+}
+
+# Where hiredis, libevent and OpenSSL have no .pc files.
+stands_alone() {
+    same "-I$prefix/include -L$prefix/lib -levbus" \
+        "$(PKG_CONFIG_LIBDIR=$prefix/lib/pkgconfig pkg-config --cflags --libs evbus 2>&1 | sed 's/ *$//')"
+}
+
+# ---- a stranger's programs ----
+
+# Archives are linked by the quicker linker, and without what only a debugger reads.
+gold=$($CC -fuse-ld=gold -Wl,--version >/dev/null 2>&1 && echo '-fuse-ld=gold -Wl,-S')
+
+builds() { # builds HOW SOURCE [PACKAGE...]: shared, static (all of it) or archive (libevbus only)
+    local loaded how=$1 source=$2 compiler="$CC -std=c11" flags program
+    program=$tmp/$how-$(basename "$source")
+    shift 2
+    [[ $source != *.cc ]] || compiler="$CXX -std=c++11"
+    [ "$how" != static ] || set -- --static "$@"
+    flags=$(PKG_CONFIG_PATH=$prefix/lib/pkgconfig pkg-config --cflags --libs "$@" evbus) || return
+    case $how in
+    static) compiler="$compiler -static $gold" ;;
+    archive) flags="$gold ${flags/-levbus/-l:libevbus.a} $(pkg-config --libs hiredis libevent openssl)" ;;
+    esac
+    # shellcheck disable=SC2086
+    (cd "$tmp" && $compiler -Wall -Wextra -Wpedantic -Werror -pthread "$source" $flags -o "$program") || return
+    case $how in
+    shared)
+        loaded=$(LD_LIBRARY_PATH=$prefix/lib ldd "$program" | awk '/libevbus/ { print $3 }')
+        same "$prefix/lib/libevbus.so.0" "$loaded"
+        ;;
+    archive) ! needed "$program" | grep libevbus ;;
+    static) ! needed "$program" | grep . ;;
+    esac
+}
+
+says() { # says WHAT PROGRAM [INPUT]: its output, with no setting of whoever runs the tests
+    local out
+    out=$(printf '%s' "${3-}" | env -i LD_LIBRARY_PATH="$prefix/lib" timeout 60 "$tmp/$2") &&
+        same "$1" "$out"
+}
+
+counts() { builds "$1" "$here/tests/packaging/install/$2" && says "100 by $version" "$1-$2"; }
+example() { # example HOW NAME WHAT [INPUT]
+    local packages=()
+    [ "$2" != own_loop ] || packages=(libevent)
+    [ "$2" != cache_invalidation ] || packages=(jansson)
+    builds "$1" "$prefix/share/doc/libevbus/examples/$2.c" "${packages[@]}" && says "$3" "$1-$2.c" "${4-}"
+}
+
+tests_a_service() { # with what is installed, and the flags that pkg-config has for it
+    local flags
+    flags=$(PKG_CONFIG_PATH=$prefix/lib/pkgconfig pkg-config --cflags --libs evbus-test) &&
+        (cd examples/testing && $CC -std=c11 -Wall -Wextra -Werror -pthread reminders.c test_reminders.c $flags -o "$tmp/service") &&
+        same 'Dear customer, basket anna is still waiting.' "$(LD_LIBRARY_PATH=$prefix/lib timeout 100 "$tmp/service")"
+}
+
+unloads() { # dlclose() does not take the code away from under a running bus
+    # shellcheck disable=SC2046
+    $CC -std=c11 -D_GNU_SOURCE -Wall -Wextra -pthread tests/packaging/install/unload.c -o "$tmp/unload" \
+        $(PKG_CONFIG_PATH=$prefix/lib/pkgconfig pkg-config --cflags evbus) -ldl &&
+        timeout 60 "$tmp/unload" "$prefix/lib/libevbus.so.0"
+}
+
+closes_a_plugin() { # that holds the archive, before its threads end
+    # shellcheck disable=SC2046
+    $CC -std=c11 -Wall -Wextra -fPIC -shared -Iinclude tests/packaging/install/plugin.c -o "$tmp/plugin.so" \
+        -Wl,--exclude-libs,ALL "$prefix/lib/libevbus.a" $(pkg-config --libs hiredis libevent openssl) -pthread &&
+        $CC -std=c11 -D_GNU_SOURCE -Wall -Wextra -pthread -rdynamic tests/packaging/install/reload.c -o "$tmp/reload" -ldl &&
+        timeout 60 "$tmp/reload" "$tmp/plugin.so"
+}
+
+# A host whose functions have the names of jansson's and hiredis's. HIREDIS=static only links.
+stands_beside() { # stands_beside SAYS FOLDER
+    $CC -std=c11 -D_GNU_SOURCE -Wall -Wextra -Iinclude -rdynamic tests/packaging/install/exports.c -o "$tmp/exports" \
+        -L"$2" -levbus &&
+        same "$1" "$(env -i LD_LIBRARY_PATH="$2" timeout 60 "$tmp/exports")"
+}
+
+hides_hiredis() {
+    mkdir "$tmp/hidden" && cp -a "$B/lib" "$B/deps.ok" "$tmp/hidden" &&
+        make -s B="$tmp/hidden" CC="$CC" LTO=-fno-lto HIREDIS=static "$tmp/hidden/libevbus.so" &&
+        needed "$tmp/hidden/libevbus.so" | has_not 'libhiredis' && exports "$tmp/hidden/libevbus.so" &&
+        segments "$tmp/hidden/libevbus.so" && stands_beside 'speaks {' "$tmp/hidden"
+}
+
+programs() {
+    local how
+    for how in "$@"; do
+        check "C, $how" counts "$how" count.c
+        check "C++, $how" counts "$how" count.cc
+        check "hello.c, $how" example "$how" hello 'task.created 7'
+        check "own_loop.c, $how" example "$how" own_loop \
+            "$(printf 'clock.tick {"n":%d}\n' 1 2 3 && echo closed: no error)"
+        check "queue_poll.c, $how" example "$how" queue_poll 'a.b {"x":1}' $'a.b {"x":1}\n'
+    done
+}
+
+has_static_dependencies() {
+    # shellcheck disable=SC2046
+    echo 'int main(void) { return 0; }' | $CC -static -x c - -x none -o "$tmp/probe" \
+        $(pkg-config --static --libs hiredis libevent openssl) 2>/dev/null
+}
+
+# ---- how they are linked ----
+
+has() { grep -E -e "$@" || { echo "no $1"; false; }; }
+has_not() { ! grep -E "$@"; }
+needed() { readelf -dW "$1" | sed -nE 's/.*\(NEEDED\).*\[(.*)\]/\1/p'; }
+
+needs() { # only what is meant, and that for a reason
+    local ours='libhiredis|libevent[-0-9.]*|libjansson|libssl|libcrypto'
+    [[ $1 != *.so ]] || ours=${ours/libjansson|/}
+    needed "$1" | has_not -v "^($ours|libc|libpthread|libdl|ld-linux[-_a-z0-9]*)\.so" &&
+        has_not '^\s' < <(ldd -u "$1")
+}
+
+segments() {
+    readelf -lW "$1" >"$tmp/segments" && readelf -dW "$1" >"$tmp/dynamic" || return
+    has GNU_RELRO <"$tmp/segments" && has 'GNU_STACK .* RW ' <"$tmp/segments" && has_not ' RWE ' <"$tmp/segments" &&
+        has 'Flags:.* NOW' <"$tmp/dynamic" && has_not 'TEXTREL|RPATH|RUNPATH' <"$tmp/dynamic"
+}
+
+fortified() { # only what is compiled with optimization, and not against a builder's own word
+    local imports
+    imports=$(nm -D --undefined-only "$1")
+    has '__stack_chk_fail' <<<"$imports" || return
+    # shellcheck disable=SC2086
+    $CC ${CPPFLAGS-} ${CFLAGS--O2} -dM -E -x c /dev/null | grep __OPTIMIZE__ >/dev/null || return 0
+    [[ "${CPPFLAGS-} ${CFLAGS-}" == *FORTIFY* ]] || has '__[a-z]+_chk(@|$)' <<<"$imports"
+}
+
+named() {
+    readelf -dW "$1" >"$tmp/dynamic" && has 'SONAME.*\[libevbus\.so\.0\]' <"$tmp/dynamic" &&
+        has NODELETE <"$tmp/dynamic"
+}
+
+position_independent() { readelf -hW "$1" | has 'Type: *DYN' && readelf -dW "$1" | has 'Flags:.* PIE'; }
+
+exports() {
+    nm -D --defined-only "$1" >"$tmp/symbols" && has ' T evbus_open@@LIBEVBUS_0$' <"$tmp/symbols" &&
+        has_not -v ' T evbus_[a-z0-9_]+@@LIBEVBUS_0$| A LIBEVBUS_0$' <"$tmp/symbols"
+}
+
+archived() { nm -g --defined-only "$1" | grep ' [A-Z] ' | has_not -v ' evb(us)?_[a-z0-9_]+$'; }
+
+# ---- how they are compiled ----
+
+flags() { # flags SETTING...: one file's command line
+    make -n B="$tmp/none" CC="$CC" LTO= PREFETCH= "$@" "$tmp/none/lib/base/err.o" | grep -e '-c lib/base/err.c'
+}
+
+hardens() {
+    local line
+    line=$(flags CFLAGS=-O2 CPPFLAGS=) && has '-D_FORTIFY_SOURCE=[23]' <<<"$line" &&
+        has '-fstack-protector-strong' <<<"$line" || return
+    [ "$(uname -m)" != x86_64 ] || has '-fstack-clash-protection .*-fcf-protection' <<<"$line" || return
+    flags CFLAGS='-O2 -DTHEIRS' | has '-O2 -DTHEIRS' &&
+        flags CPPFLAGS=-fsanitize=address | has_not 'FORTIFY|stack-prot|fcf'
+}
+
+compiles() { make -s B="$tmp/own" CC="$CC" LTO= PREFETCH= WARN='-Wall -Wextra -Werror' "$@" -B "$tmp/own/lib/base/err.o"; }
+
+respects() { # respects LEVEL SETTING...: a builder's word about fortification is the last, and no warning comes of it
+    same "$1" "$(flags "${@:2}" | sed -E 's/.*_FORTIFY_SOURCE=(.).*/\1/')" && compiles "${@:2}"
+}
+
+check 'make install builds nothing' builds_nothing
+check 'and installs what it found' contents
+check 'again, over it' installs_again
+check 'manual pages that are links' manual_links
+check 'from a tree that is read-only' read_only_tree
+check 'a relative PREFIX is refused' refuses PREFIX=usr
+check 'a PREFIX with a space is refused' refuses 'PREFIX=/opt/my software'
+check 'so is such a LIBDIR' refuses 'LIBDIR=/opt/my lib'
+check 'evbus.pc' variables
+check 'evbus.pc needs no other .pc file' stands_alone
+programs shared archive
+if has_static_dependencies; then
+    programs static
+else
+    skip 'programs linked with -static' "libevbus's dependencies are not all here as archives"
+fi
+check 'cache_invalidation.c, with evbus_jansson.h' example shared cache_invalidation ready
+check 'the tool runs' same "evbus $version" "$("$prefix/bin/evbus" --version)"
+check 'a test of a service, with libevbus-test' tests_a_service
+check 'dlclose() while a bus runs' unloads
+check 'dlclose() of a plugin with the archive inside' closes_a_plugin
+for elf in lib/libevbus.so bin/evbus; do
+    check "$elf needs what it uses" needs "$prefix/$elf"
+    check "$elf: relro, bind now, no executable stack or text relocation" segments "$prefix/$elf"
+    check "$elf: stack protector, fortified calls" fortified "$prefix/$elf"
+done
+check 'libevbus.so: SONAME, nodelete' named "$prefix/lib/libevbus.so"
+check 'libevbus.so exports evbus_* only' exports "$prefix/lib/libevbus.so"
+check 'libevbus.a defines evb_* and evbus_* only' archived "$prefix/lib/libevbus.a"
+check 'evbus is position-independent' position_independent "$prefix/bin/evbus"
+check 'hardening by default, sanitizers without' hardens
+check 'no warning without optimization' compiles CFLAGS=-O0 CPPFLAGS=
+check 'fortification from CPPFLAGS' respects 1 CFLAGS=-O2 CPPFLAGS=-D_FORTIFY_SOURCE=1
+check 'fortification from CFLAGS' respects 2 CFLAGS='-O2 -U_FORTIFY_SOURCE -D_FORTIFY_SOURCE=2' CPPFLAGS=
+check 'a host with a json_object() of its own' stands_beside 'silent {' "$B"
+if [ -e "$(pkg-config --variable=libdir hiredis)/libhiredis.a" ] || $CC -print-file-name=libhiredis.a | grep -q /; then
+    check 'HIREDIS=static: a host with functions of hiredis' hides_hiredis
+else
+    skip HIREDIS=static 'there is no libhiredis.a here'
+fi
+check 'make uninstall' uninstalls
+summary

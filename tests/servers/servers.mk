@@ -1,9 +1,0 @@
-# The tests that start a Redis server, with other servers than the system's: SERVERS='valkey-9' for one, all without it.
-SERVER_TESTS = $(basename $(notdir $(shell grep -lE '(server|sentinels)_(start|plan)|fixtures/(script|replay_last).h' \
-	$(INTEGRATION_SRC) $(UNIT_SRC))))
-
-check-servers: | $(AFTER_DEPS)
-	+@$(MAKE_ALL) -s $(SERVER_TESTS:%=$(B)/%) $(B)/evbus $(EXAMPLES)
-	@$(BUILT_WITH) EVB_TEST_SCALE=$${EVB_TEST_SCALE-10} tests/servers.sh $(SERVER_TESTS)
-
-.PHONY: check-servers

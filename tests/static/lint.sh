@@ -1,0 +1,105 @@
+#!/usr/bin/env bash
+# The usual linters, on files that are new or rewritten since the first release and on no others; the library
+# without a warning of either compiler; and what users compile, for 32 bits and with musl. Called by `make lint`, which
+# sets RELEASED, LINT_CFLAGS and B.
+set -u
+. tests/harness/check.sh
+
+tidy_checks='-*,bugprone-infinite-loop,bugprone-posix-return,bugprone-signal-handler,bugprone-string-*,
+bugprone-suspicious-*,bugprone-too-small-loop-variable,bugprone-unused-return-value,cert-env33-c,cert-msc*,
+clang-analyzer-core.uninitialized.*,clang-analyzer-core.StackAddressEscape,clang-analyzer-deadcode.*,
+clang-analyzer-unix.*'
+
+since_released() { # since_released PATTERN...: what git takes for a new file, or for another one of the same name
+    git diff --name-only --diff-filter=AB -B50%/50% -M -l5000 "$RELEASED" -- "$@"
+    git ls-files --others --exclude-standard -- "$@"
+}
+
+tidy() {
+    printf '%s\n' "${sources[@]}" | xargs -P "$(nproc)" -I{} sh -c \
+        "clang-tidy --quiet --warnings-as-errors='*' --checks='${tidy_checks//$'\n'/}' {} -- $LINT_CFLAGS -DEVB_VERSION=0 2>&1 |
+         grep -vE '^[0-9]+ warnings? (generated|treated as errors?)' | grep . && exit 1 || exit 0"
+}
+
+without_warnings() { # without_warnings COMPILER
+    make -s -j"$(nproc)" B="$B/lint-$1" CC="$1" LTO= CPPFLAGS=-Werror lib
+}
+
+# understood COMPILER...: lib/ and the examples, without a warning. Nothing is linked, so headers are enough. Those of
+# libwebsockets want more of the system than is there for these compilers.
+understood() {
+    printf '#include <stdio.h>\n' | "$@" -fsyntax-only -x c - || {
+        echo "\"$*\" is missing, or its headers are: run \"make deps-all\"."
+        return 1
+    }
+    # shellcheck disable=SC2086
+    "$@" $LINT_CFLAGS -DEVB_VERSION='""' -Wall -Wextra -Wformat=2 -Werror -fsyntax-only \
+        lib/*/*.c lib/*/*/*.c examples/*.c examples/tools/evbus/*.c examples/tools/evbus/*/*.c
+}
+
+# With the headers of other libraries and of the kernel, but without those of the C library beside them.
+understood_with_musl() {
+    local links=$B/lint-musl folder name options=()
+    rm -rf "$links"
+    for folder in "$(gcc -print-multiarch)" .; do
+        mkdir -p "$links/$folder"
+        for name in event2 hiredis openssl lua5.1 lua5.1-deb-multiarch.h jansson.h jansson_config.h linux asm asm-generic; do
+            [ ! -e "/usr/include/$folder/$name" ] || ln -s "/usr/include/$folder/$name" "$links/$folder/"
+        done
+        options+=(-isystem "$links/$folder")
+    done
+    understood musl-gcc "${options[@]}"
+}
+
+# Where its packages are.
+eslint() {
+    make -s B="$B" "$B"/beside/{peer.mjs,dashboard.mjs,dashboard.ok,eslint.config.mjs} &&
+        (cd "$B/beside" && node_modules/.bin/eslint peer.mjs dashboard.mjs dashboard)
+}
+
+# One at a time, for several have the same name. Debian's redis-py has no type information.
+mypy_strict() {
+    local file status=0
+    for file; do
+        mypy --strict --disable-error-code import --cache-dir="$B/lint-mypy" "$file" || status=1
+    done
+    return "$status"
+}
+
+go_vet() {
+    [ -z "$(gofmt -l "$@")" ] || { gofmt -d "$@" && return 1; }
+    GO111MODULE=off GOFLAGS='' GOPATH="/usr/share/gocode:$(go env GOPATH)" go vet "$@"
+}
+
+git cat-file -e "$RELEASED^{commit}" 2>/dev/null || {
+    echo "The released version ($RELEASED) is not in this clone: run \"git fetch --unshallow\"." >&2
+    exit 1
+}
+mapfile -t sources < <(since_released '*.c')
+mapfile -t headers < <(since_released '*.h')
+mapfile -t scripts < <(since_released '*.sh' .ci/run)
+mapfile -t python < <(since_released '*.py')
+# The bindings have their linters in tests/bindings/.
+mapfile -t programs < <(since_released '*.py' ':!examples/python')
+mapfile -t lua < <(since_released '*.lua' ':!lib/redis/scripts' ':!examples/lua' ':!tests/bindings')
+mapfile -t go < <(since_released 'tests/*.go')
+echo "since $RELEASED: ${#sources[@]} sources, ${#headers[@]} headers, ${#scripts[@]} scripts are new or rewritten"
+
+check 'clang-format' clang-format --dry-run --Werror "${sources[@]}" "${headers[@]}"
+check 'clang-tidy' tidy
+[ ${#scripts[@]} = 0 ] || check 'shellcheck' shellcheck -x "${scripts[@]}"
+[ ${#python[@]} = 0 ] || check 'flake8' flake8 --max-line-length=119 "${python[@]}"
+[ ${#programs[@]} = 0 ] || check 'mypy' mypy_strict "${programs[@]}"
+[ ${#lua[@]} = 0 ] || check 'luacheck' luacheck --no-color -q "${lua[@]}"
+check 'luacheck: the scripts that run in Redis' tests/static/lint_scripts.sh
+[ ${#go[@]} = 0 ] || check 'gofmt and go vet' go_vet "${go[@]}"
+check 'eslint' eslint
+check 'lib/ has no warnings: gcc' without_warnings gcc
+check 'lib/ has no warnings: clang' without_warnings clang
+if [ "$(uname -m)" = x86_64 ]; then
+    check 'compiles for 32 bits' understood gcc -m32 -idirafter "/usr/include/$(gcc -print-multiarch)"
+else
+    skip 'compiles for 32 bits' 'gcc does that on x86_64 only'
+fi
+check 'compiles with musl' understood_with_musl
+summary

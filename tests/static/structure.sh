@@ -1,0 +1,98 @@
+#!/usr/bin/env bash
+# The house rules that a machine can hold: layering, lengths, header, exports. B is the build folder, SRC the Makefile's.
+set -u
+SRC=${SRC:?"set by make: run \"make check-structure\""}
+read -ra order <<<"$SRC ${AID_SRC-}"
+mapfile -t files < <(find lib -name '*.[ch]' | sort)
+B=${B:-build}
+CC=${CC:-cc}
+CXX=${CXX:-c++}
+read -ra jansson < <(pkg-config --cflags jansson)
+. tests/harness/check.sh
+
+compiles() { # compiles COMPILER STANDARD LANGUAGE HEADER [FLAG...]
+    printf '#include <%s>\n' "$4" |
+        "$1" -std="$2" -x "$3" -Wall -Wextra -Wpedantic -Werror -Iinclude "${@:5}" -fsyntax-only -
+}
+
+exports() {
+    local declared exported
+    declared=$(grep -ohE '\bevbus_[a-z0-9_]+\(' include/*.h | tr -d '(' | sort -u | grep -vE '_fn$|^evbus_(test|jansson)_')
+    exported=$(nm -D --defined-only "$B/libevbus.so" | awk '$2 == "T" {sub(/@.*/, "", $3); print $3}' | sort -u)
+    diff <(printf '%s\n' "$declared") <(printf '%s\n' "$exported")
+}
+
+writable_globals() { # of the archive: sections .data, .bss and their thread-local kin
+    local there
+    there=$(objdump -t "$B/libevbus.a" | awk '
+        / file format / { file = $1; sub(/\.o:$/, "", file); next }
+        { sub(/ \.hidden /, " ") }
+        NF > 3 && $(NF - 2) ~ /^(\.t?(data|bss)|\*COM\*)/ && $(NF - 2) !~ /^\.data\.rel\.ro/ &&
+        $NF != $(NF - 2) && $(NF - 1) !~ /^0+$/ {
+            name = $NF; sub(/\.[0-9]+$/, "", name); sub(/.*\./, "", name)
+            print file ".c", name }' | sort -u)
+    diff <(awk '!/^#/ { print $1, $2 }' tests/static/globals.txt | sort) <(printf '%s\n' "$there")
+}
+
+globals_explained() {
+    ! awk '!/^#/ && NF < 4' tests/static/globals.txt | grep .
+}
+
+nothing_forbidden() { # what a library has no business calling
+    ! grep -nE '(^|[^_[:alnum:]>.])(usleep|nanosleep|sleep|abort|exit|printf|puts|signal|sigaction|strcpy|strcat|sprintf|gets|rand|localtime|system)[[:space:]]*\(' "${files[@]}" |
+        grep -vE '^[^:]+:[0-9]+: ?(\*|/\*)'
+}
+
+nothing_by_locale() { # base/ascii.h has what to use instead
+    ! grep -nE '(^|[^_[:alnum:]>.])(strn?casecmp|strcasestr|tolower|toupper|isalpha|isalnum|strtod|strtof|atof|strftime)\(' "${files[@]}"
+}
+
+lint_manual() { # style remarks are about pages that are not installed yet
+    ! mandoc -Tlint -W warning man/*.[0-9] 2>&1 | grep .
+}
+
+sources_listed() {
+    diff <(printf '%s\n' "${order[@]}" | sort) <(find lib -name '*.c' | sort)
+}
+
+has_test() { find tests/unit -name "test_$1.c" | grep -q .; }
+
+# A module may have parts, X_y.c beside X.c: one test program is enough for it. A table without functions needs none.
+tests_for_each() {
+    local name module missing=0
+    for name in $(grep -l '^{' "${order[@]}" | xargs basename -a -s .c); do
+        module=$name
+        until has_test "$module" || [ "$module" = "${module%_*}" ]; do
+            module=${module%_*}
+        done
+        has_test "$module" && continue
+        echo "no test_$name.c in tests/unit"
+        missing=1
+    done
+    return "$missing"
+}
+
+# An archive may be unpacked into one folder.
+names_differ() {
+    ! basename -a "${order[@]}" | sort | uniq -d | grep .
+}
+
+check 'layering, lengths, who knows hiredis' awk -v src="${order[*]}" -f tests/static/structure.awk "${files[@]}"
+check 'every file of lib/ stands in SRC' sources_listed
+check 'no two of them have the same name' names_differ
+check 'a test for every module of lib/' tests_for_each
+check 'evbus.h alone is C11' compiles "$CC" c11 c evbus.h
+check 'evbus.h alone is C++11' compiles "$CXX" c++11 c++ evbus.h
+check 'evbus_libevent.h alone is C11' compiles "$CC" c11 c evbus_libevent.h
+check 'evbus_libevent.h alone is C++11' compiles "$CXX" c++11 c++ evbus_libevent.h
+check 'evbus_jansson.h alone is C11' compiles "$CC" c11 c evbus_jansson.h "${jansson[@]}"
+check 'evbus_jansson.h alone is C++11' compiles "$CXX" c++11 c++ evbus_jansson.h "${jansson[@]}"
+check 'evbus_test.h alone is C11' compiles "$CC" c11 c evbus_test.h
+check 'evbus_test.h alone is C++11' compiles "$CXX" c++11 c++ evbus_test.h
+check 'exports are what the headers declare' exports
+check 'no writable globals but those of tests/static/globals.txt' writable_globals
+check 'each of them says why' globals_explained
+check 'no call that a library must not make' nothing_forbidden
+check 'no call that depends on the locale' nothing_by_locale
+check 'the manual is lint-clean' lint_manual
+summary
