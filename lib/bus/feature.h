@@ -58,8 +58,8 @@ struct evb_feature {
     void (*later)(struct evb_partition *part, int64_t due_ms);
     /* Publishes what it has put off. True: something may be on its way to the outbox. */
     bool (*flush)(struct evbus *bus);
-    /* False, in CALLS and SETTLE alone: it is still busy, and calls evb_bus_close_again() later.
-     * Then all are asked again. */
+    /* False, in CALLS and SETTLE alone: it is still busy. All are asked again after a short pause,
+     * or as soon as it calls evb_bus_close_again(). */
     bool (*close)(struct evbus *bus, enum evb_close_phase phase);
     /* Any thread: writes a JSON value, which health shows under the feature's `name`. */
     void (*health)(const struct evbus *bus, struct evb_buf *out);

@@ -3,8 +3,8 @@
  *
  *   check      the flags, and the event's size and data
  *   reserve    room in the outbox: a refusal changes nothing
- *   hand over  the event is frozen, encoded (redis/outbox/item.c) and posted to the loop, which keeps it
- *              in redis/outbox/outbox.c and writes it in redis/shard.c
+ *   hand over  the event is frozen, encoded (redis/outbox/item.c) and posted to the loop, which
+ *              keeps it in redis/outbox/outbox.c and writes it in redis/shard.c
  *   deliver    to the subscribers in this process (deliver.c, local/sub.c)
  *
  * Redis comes first: what a local handler publishes then follows its cause there, too.

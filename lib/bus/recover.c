@@ -1,5 +1,5 @@
-/* recover.c - what an outage cost: has it read from the history (redis/history/recovery.c), or announces
- * that it is lost. Loop only. */
+/* recover.c - what an outage cost: has it read from the history (redis/history/recovery.c), or
+ * announces that it is lost. Loop only. */
 #include "bus/recover.h"
 #include "base/alloc.h"
 #include "base/clock.h"

@@ -68,8 +68,10 @@ static bool on_flush(struct evbus *of)
 static bool close_first(struct evbus *of, enum evb_close_phase phase)
 {
     (void)of;
+    if (phase == EVB_CLOSE_SETTLE && busy)
+        return false;
     tell("first:%d ", phase);
-    return phase != EVB_CLOSE_SETTLE || busy-- == 0;
+    return true;
 }
 
 static bool close_second(struct evbus *of, enum evb_close_phase phase)
@@ -205,7 +207,7 @@ static void on_closed(int result, void *user)
     tell("closed ");
 }
 
-/* One that is busy holds the others up until it says so, and all are asked again. */
+/* A busy feature delays the others until it is done. */
 START_TEST(of_closing)
 {
     bus = open_on(false, NULL);
@@ -213,20 +215,20 @@ START_TEST(of_closing)
     busy = _i;
     ck_assert_int_eq(evbus_close_async(bus, -1, on_closed, NULL), 0);
     turn();
-    for (int i = 0; i < _i; i++) {
-        expect(i ? "first:1 second:1 first:2 "
-                 : "first:0 second:0 flush first:1 second:1 first:2 ");
-        turn();
+    if (busy) {
+        expect("first:0 second:0 flush first:1 second:1 flush ");
+        run_for(base, 10);
         expect("");
+        busy = 0;
         evb_loop_begin(&bus->loop);
         evb_bus_close_again(bus);
         evb_bus_close_again(bus); /* one too many does no harm */
         evb_loop_end(&bus->loop);
         turn();
     }
-    expect(_i ? "first:1 second:1 first:2 second:2 first:3 second:3 first:4 second:4 closed "
-              : "first:0 second:0 flush first:1 second:1 first:2 second:2 first:3 second:3 first:4 "
-                "second:4 closed ");
+    expect(_i ? "first:2 second:2 first:3 second:3 first:4 second:4 closed "
+              : "first:0 second:0 flush first:1 second:1 flush first:2 second:2 first:3 second:3 "
+                "first:4 second:4 closed ");
 }
 END_TEST
 
@@ -240,7 +242,7 @@ int main(void)
     tcase_add_test(tests, one_cannot_open);
     tcase_add_test(tests, of_a_subscription);
     tcase_add_test(tests, of_the_link);
-    tcase_add_loop_test(tests, of_closing, 0, 3);
+    tcase_add_loop_test(tests, of_closing, 0, 2);
     suite_add_tcase(suite, tests);
     return run(suite);
 }
