@@ -432,6 +432,8 @@ START_TEST(handler_can_request_claim_batch_and_schedule)
     bus_publish(bus, "input", NULL);
     close_when_started(1);
     expect_count(&batches, 1, SOON);
+    bus_end(bus);
+    bus = open_connected(); /* a bus looks for scheduled events when it connects */
     expect_count(&results, 1, SOON);
     bus_end(bus);
     stop_peer();
