@@ -1,44 +1,9 @@
 /* claim.c - what the claims of one bus share: the timer, the link's coming and going, its end. Loop
  * only. */
-#include "features/claim/claim.h"
 #include "base/alloc.h"
-#include "base/clock.h"
 #include "base/err.h"
 #include "features/claim/claim_key.h"
 #include "features/claim/claim_event.h"
-#include <stdio.h>
-
-void evb_claims_name_rights(const struct evbus *bus, char *out, size_t room)
-{
-    snprintf(out, room, "+eval +evalsha +get +set +pttl +del and ~%s*",
-             evb_config_text(bus->config, EVB_CFG_CLAIM_PREFIX));
-}
-
-void evb_claims_refused(struct evbus *bus, const char *error)
-{
-    struct evb_claims *claims = evb_claims_of(bus);
-    char rights[400];
-    if (claims->told)
-        return;
-    claims->told = true;
-    evb_claims_name_rights(bus, rights, sizeof rights);
-    if (atomic_load(&bus->partition->redis.several))
-        evb_log(&bus->log, EVBUS_LOG_WARNING,
-                "redis: claims are refused, and events that wait for one are not handled: %s",
-                error);
-    else
-        evb_log(&bus->log, EVBUS_LOG_WARNING,
-                "redis: claims are refused: %s (the user needs %s); claim.away says what becomes "
-                "of the events",
-                error, rights);
-}
-
-void evb_claims_put_prefix(struct evb_buf *out, const struct evb_partition *part)
-{
-    evb_buf_text(out, evb_config_text(part->bus->config, EVB_CFG_CLAIM_PREFIX));
-    if (part->bus->cluster)
-        evb_buf_printf(out, "{%s}:", part->tag);
-}
 
 static bool is_busy(const struct evbus *bus, enum evb_close_phase phase)
 {
@@ -49,24 +14,11 @@ static bool is_busy(const struct evbus *bus, enum evb_close_phase phase)
     return phase == EVB_CLOSE_SETTLE && evb_bus_is_ready(bus) && !evb_list_empty(&claims->calls);
 }
 
-void evb_claims_moved(struct evbus *bus)
-{
-    struct evb_claims *claims = evb_claims_of(bus);
-    if (claims->phase && !is_busy(bus, claims->phase))
-        evb_bus_close_again(bus);
-}
-
 static void look_at_all(struct evbus *bus)
 {
     EVB_LIST_EACH(&evb_claims_of(bus)->subs, node)
         evb_claim_sub_look(node);
     evb_claims_moved(bus);
-}
-
-void evb_claims_arm(struct evbus *bus, int64_t at_ms)
-{
-    int64_t in_ms = at_ms - evb_clock_boot_ms();
-    evb_timer_within(&evb_claims_of(bus)->timer, in_ms < 1 ? 1 : in_ms);
 }
 
 static void on_timer(void *user)
@@ -78,6 +30,7 @@ static void on_timer(void *user)
 static int open_claims(struct evbus *bus)
 {
     struct evb_claims *claims = evb_claims_of(bus);
+    claims->is_busy = is_busy;
     evb_list_init(&claims->subs);
     evb_list_init(&claims->calls);
     evb_map_init(&claims->held);

@@ -6,7 +6,7 @@
  */
 #ifndef EVB_CLAIM_EVENT_H
 #define EVB_CLAIM_EVENT_H
-#include "features/claim/claim.h"
+#include "features/claim/claim_state.h"
 
 enum { EVB_CLAIM_LEVELS = 8 }; /* of waiting: each longer than the one before */
 enum { EVB_CLAIM_LATE = 3 };   /* not called either: too little of the lease was left */

@@ -4,7 +4,7 @@
  */
 #ifndef EVB_CLAIM_KEY_H
 #define EVB_CLAIM_KEY_H
-#include "features/claim/claim.h"
+#include "features/claim/claim_state.h"
 
 void evb_claim_keys_again(struct evbus *bus);   /* Redis is back: what was not answered is asked */
 void evb_claim_keys_look(struct evbus *bus);    /* gives those up whose time is, says what is due */

@@ -1,6 +1,6 @@
 /* test_claim.c - what claims share: the end of a bus that has some, and what is told once. */
 #include "bus/bus.h"
-#include "features/claim/claim.h"
+#include "features/claim/claim_state.h"
 #include "fixtures/claim.h"
 
 static evbus_sub *sub;

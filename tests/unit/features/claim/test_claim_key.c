@@ -1,5 +1,5 @@
 /* test_claim_key.c - evbus_claim() and evbus_release(): answers, refusals, what this bus holds. */
-#include "features/claim/claim.h"
+#include "features/claim/claim_state.h"
 #include "fixtures/claim.h"
 #include <pthread.h>
 

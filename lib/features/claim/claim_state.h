@@ -1,9 +1,9 @@
 /*
- * claim.h - what the claims of one bus share, be it keys (claim_key.h) or a subscription's events
- * (claim_sub.h). Loop only, but for what says otherwise.
+ * claim_state.h - what the claims of one bus share, be it keys (claim_key.h) or a subscription's
+ * events (claim_event.h). Loop only, but for what says otherwise.
  */
-#ifndef EVB_CLAIM_H
-#define EVB_CLAIM_H
+#ifndef EVB_CLAIM_STATE_H
+#define EVB_CLAIM_STATE_H
 #include "base/timer.h"
 #include "features/features.h"
 #include "features/claim/key_lease.h"
@@ -14,6 +14,7 @@ struct evb_claims {
     struct evb_node calls;      /* of evbus_claim() and evbus_release(), without their answer */
     enum evb_close_phase phase; /* of closing, that waits for them; 0: none */
     bool told;                  /* that Redis refuses, on this connection */
+    bool (*is_busy)(const struct evbus *bus, enum evb_close_phase phase); /* closing must wait */
 
     /* any thread */
     _Atomic uint64_t numbers; /* of owners of this bus */
@@ -27,7 +28,6 @@ static inline struct evb_claims *evb_claims_of(const struct evbus *bus)
     return bus->part[EVB_PART_claim];
 }
 
-/* ---- for its family ---- */
 /* What the keys of claims begin with; in a Cluster it has the partition's tag. Any thread. */
 void evb_claims_put_prefix(struct evb_buf *out, const struct evb_partition *part);
 void evb_claims_arm(struct evbus *bus, int64_t at_ms);         /* looks again then, at the latest */
