@@ -284,7 +284,8 @@ void evb_redis_stop(struct evb_redis *redis)
 
 enum { RETRY_PAUSE_MS = 100 };
 
-void evb_pair_maybe_ready(struct evb_redis *redis)
+/* READY, if nothing is missing any more. */
+static void maybe_ready(struct evb_redis *redis)
 {
     struct evb_fence *fence = &redis->heart.fence;
     if (evb_pair_state(redis) != EVB_REDIS_HANDSHAKE || redis->publisher_hello.left ||
@@ -322,6 +323,14 @@ void evb_pair_maybe_ready(struct evb_redis *redis)
     if (redis->set.cluster)
         redis->set.cluster->trunks.told[0] = '\0';
     evb_pair_enter(redis, EVB_REDIS_READY, "connected");
+}
+
+static void proceed(struct evb_redis *redis, int error, const char *why)
+{
+    if (error)
+        evb_pair_lose(redis, error, why);
+    else
+        maybe_ready(redis);
 }
 
 /* The fence came back, and so did the answer to its PUBLISH: there is nothing left to judge. */
@@ -414,7 +423,7 @@ static void go_on(struct evb_redis *redis, int rc, const char *why)
     if (rc != 0)
         evb_pair_lose(redis, rc, why);
     else
-        evb_pair_maybe_ready(redis);
+        maybe_ready(redis);
 }
 
 static void on_hello(const struct evb_reply *reply, void *user)
@@ -539,7 +548,7 @@ static void publisher_reply(struct evb_link *link, const struct evb_reply *reply
 
 static void on_groups_known(void *user)
 {
-    evb_pair_maybe_ready(user);
+    maybe_ready(user);
 }
 
 static void on_groups_failed(int error, const char *why, void *user)
@@ -660,7 +669,7 @@ static void subscriber_reply(struct evb_link *link, const struct evb_reply *repl
     if (rc != 0)
         lose_subscriber(redis, rc, why);
     else
-        evb_pair_maybe_ready(redis);
+        maybe_ready(redis);
 }
 
 /* ---- connections come and go ---- */
@@ -678,7 +687,7 @@ static void join_cluster(struct evb_redis *redis)
         return;
     }
     evb_subs_start(&redis->subs, &redis->subscriber);
-    evb_pair_maybe_ready(redis);
+    maybe_ready(redis);
 }
 
 static void link_up(struct evb_link *link, void *user)
@@ -802,6 +811,7 @@ int evb_redis_init(struct evb_redis *redis, const struct evb_redis_settings *set
     redis->metrics = metrics;
     redis->hooks = hooks;
     redis->user = user;
+    redis->proceed = proceed;
     atomic_init(&redis->rtt_us, -1);
     evb_outbox_init(&redis->outbox, settings->account, metrics);
     evb_link_init(&redis->publisher, loop, metrics, "publisher", settings->max_frame,

@@ -74,6 +74,8 @@ struct evb_redis {
     struct evb_metrics *metrics;
     const struct evb_redis_hooks *hooks;
     void *user;
+    /* For the files below shard.c: 0 continues the handshake, an error ends the connections. */
+    void (*proceed)(struct evb_redis *redis, int error, const char *why);
 
     struct evb_outbox outbox;
 
@@ -136,7 +138,6 @@ enum evb_redis_state evb_pair_state(const struct evb_redis *redis);
 void evb_pair_enter(struct evb_redis *redis, enum evb_redis_state to, const char *why);
 /* The one way out of connections that failed, whatever their state. */
 void evb_pair_lose(struct evb_redis *redis, int error, const char *why);
-void evb_pair_maybe_ready(struct evb_redis *redis); /* READY, if nothing is missing any more */
 /* The target's hook: its addresses are known, or `why` not. */
 void evb_pair_found(const char *why, void *redis);
 

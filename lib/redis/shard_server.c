@@ -38,7 +38,7 @@ static void on_mark(const struct evb_reply *reply, void *user)
                 "redis: %lld events that the last master had acknowledged go again",
                 (long long)events);
     redis->kept = EVB_KEPT_KNOWN;
-    evb_pair_maybe_ready(redis);
+    redis->proceed(redis, 0, NULL);
 }
 
 bool evb_shard_restore(struct evb_redis *redis)
@@ -86,7 +86,7 @@ static void on_cluster(const struct evb_reply *reply, void *user)
         evb_lacks_refused(&redis->lacks, EVB_LACK_CLUSTER, reply->text);
     if (masters > 1)
         bar_scripts(redis, EVB_NUMBER(masters));
-    evb_pair_maybe_ready(redis);
+    redis->proceed(redis, 0, NULL);
 }
 
 static void ask_partitions(struct evb_redis *redis, bool read_only);
@@ -106,14 +106,14 @@ static void on_partitions(const struct evb_reply *reply, void *user)
                 (reply->kind == EVB_REPLY_STRING && atoi(reply->text) == EVB_RIDERS);
     if (same) {
         redis->cluster = EVB_CLUSTER_KNOWN;
-        evb_pair_maybe_ready(redis);
+        redis->proceed(redis, 0, NULL);
         return;
     }
     bool error = reply->kind == EVB_REPLY_ERROR;
     snprintf(why, sizeof why,
              error ? "%.150s" : "the events lie in %.20s partitions, and this version has %d",
              reply->text, EVB_RIDERS);
-    evb_pair_lose(redis, error ? EVBUS_EAWAY : EVBUS_ENOTSUP, why);
+    redis->proceed(redis, error ? EVBUS_EAWAY : EVBUS_ENOTSUP, why);
 }
 
 static void ask_partitions(struct evb_redis *redis, bool read_only)
