@@ -1,15 +1,83 @@
 /*
- * history.c - queries of history: the doors (any thread), and their way over the sources (loop).
+ * history.c - queries of history: the doors (any thread), and their way over the sources (loop). A
+ * source (this process's ring; a stream in Redis) brings its events newest first, page by page.
  */
-#include "features/query/history.h"
 #include "base/alloc.h"
+#include "base/clock.h"
 #include "base/err.h"
 #include "base/wait.h"
+#include "bus/receive.h"
+#include "config/acl.h"
+#include "features/features.h"
+#include "features/query/query.h"
 #include <stdio.h>
 #include <string.h>
 
 enum { WAITING_MOST = 10000 };         /* queries of one bus */
 enum { PAGE = 64, PAGES_A_TURN = 32 }; /* then the loop does something else */
+
+struct evb_redis_page {         /* the one that is read next */
+    struct evb_node turn;       /* in the bus's list while another query's is under way */
+    struct evb_partition *part; /* borrowed */
+    struct evb_position from;   /* from there back; none: from the newest on */
+};
+
+struct evb_queries {  /* of a bus */
+    atomic_int count; /* without an answer yet */
+    /* loop only */
+    struct evb_node list;  /* those that wait for an answer */
+    struct evb_node turns; /* those of them that wait for their turn to read the stream */
+    bool reads;            /* a page is under way */
+};
+
+static struct evb_queries *queries_of(const struct evbus *bus)
+{
+    return bus->part[EVB_PART_history];
+}
+
+struct evb_history { /* one query on its way */
+    struct evb_job job;
+    struct evb_node node; /* in the bus's list, once the loop has it */
+    struct evbus *bus;    /* ref */
+
+    /* fixed after init */
+    struct evb_query query;
+    evbus_list_fn fn;
+    void *user;
+    const atomic_int *given_up; /* borrowed until fn; not 0: nobody waits any more. NULL: async */
+
+    /* loop only */
+    unsigned source, asked; /* the one that is asked; how many have been */
+    bool busy;              /* the loop's inbox, or the source, comes back to it */
+    bool over;              /* fn was called */
+    struct evb_found found;
+    struct evb_recent_cursor cursor; /* of the local source */
+    struct evb_redis_page redis;     /* of the Redis source */
+};
+
+struct evb_history_source {
+    enum evb_query_source name;
+    /* Why this bus, by its settings, has none, and the remedy; NULL: it has. Any thread. */
+    const char *(*lacks)(const struct evbus *bus);
+    /* Starts to bring a page. It answers by history_take() for each event, then
+     * history_page(), at once or later, also when the bus is closed meanwhile. */
+    void (*ask)(struct evb_history *history);
+};
+
+static void history_page(struct evb_history *history, int error, bool last);
+static void history_go(struct evb_history *history);
+
+/* The event's reference goes with it; `at`: its position, NULL without one. 0, EVBUS_ENOMEM or
+ * EVBUS_ETOOBIG. */
+static int history_take(struct evb_history *history, evbus_event *event,
+                        const struct evb_moment *at)
+{
+    if (history->over || !evb_query_wants(&history->query, event, at)) {
+        evbus_event_unref(event);
+        return 0;
+    }
+    return evb_found_add(&history->found, event, history->query.limit);
+}
 
 /* ---- this process's ring ---- */
 
@@ -27,7 +95,7 @@ static int local_page(struct evb_history *history)
     int rc = 0, count = evb_recent_read(&history->bus->recent, &history->cursor, events, PAGE);
     for (int i = 0; i < count; i++) {
         if (rc == 0)
-            rc = evb_history_take(history, events[i], NULL);
+            rc = history_take(history, events[i], NULL);
         else
             evbus_event_unref(events[i]);
     }
@@ -39,13 +107,230 @@ static void local_ask(struct evb_history *history)
     int rc = 1;
     for (int i = 0; i < PAGES_A_TURN && rc > 0; i++)
         rc = local_page(history);
-    evb_history_page(history, rc < 0 ? rc : 0, rc == 0);
+    history_page(history, rc < 0 ? rc : 0, rc == 0);
+}
+
+/* ---- the stream in Redis ---- */
+
+/* It is read back from its newest entry, in pages, on the publishing connection. One page of a bus
+ * is under way at a time, so that many queries fill no buffer of Redis. The first few take turns,
+ * the others wait for one of these to end. */
+enum { REDIS_PAGE = 512, TURNS = 8 };
+/* A position has the server's time, an event its publisher's, a bound this machine's. An event gets
+ * its position then or later, for it may wait in an outbox: so it is not newer, but for what the
+ * clocks differ. */
+enum { SINCE_SKEW_MS = 60000, NEWEST_SKEW_MS = 1000 };
+
+static const char *redis_lacks(const struct evbus *bus)
+{
+    if (!bus->wants_redis)
+        return "no history is stored in Redis: this bus has none (redis.url, bus.mode)";
+    return bus->keeps_history ? NULL : "no history is stored in Redis: history.enabled=no";
+}
+
+static const char *hint(const struct evbus *bus)
+{
+    return bus->recent.limit ? "; source=local asks this process alone" : "";
+}
+
+static int away(struct evbus *bus)
+{
+    char why[EVB_FAULT_TEXT];
+    evb_bus_away(bus, why);
+    return evb_fail(EVBUS_EAWAY, "the history cannot be read while Redis is away (%s)%s", why,
+                    hint(bus));
+}
+
+/* 1: the query goes on without it, for this process keeps events, too. */
+static int refused(const struct evb_history *history, const char *error)
+{
+    const struct evbus *bus = history->bus;
+    if (evb_acl_refuses(error) && history->asked > 1)
+        return 1;
+    if (!evb_acl_refuses(error))
+        return evb_fail(EVBUS_EREMOTE, "Redis does not let the history be read: %.200s%s", error,
+                        hint(bus));
+    return evb_fail(EVBUS_EDENIED,
+                    "the history may not be read: the user needs +eval +evalsha +xrevrange%s "
+                    "and ~%s* (%.200s)%s",
+                    history->query.dead      ? " +hget"
+                    : history->query.waiting ? " +hget +zrange"
+                                             : "",
+                    bus->partition->redis.set.stream.key_prefix, error, hint(bus));
+}
+
+static void on_page(const struct evb_reply *reply, void *user);
+
+static void put_bound(char out[EVB_POSITION_TEXT], int64_t ms, uint64_t n)
+{
+    evb_position_write((struct evb_position){ms > 0 ? (uint64_t)ms : 0, n}, out);
+}
+
+/* True: it is on its way. */
+static bool read_page(struct evb_history *history)
+{
+    struct evb_redis *redis = &history->redis.part->redis;
+    const struct evb_moment *since = &history->query.since, *until = &history->query.until;
+    int64_t ahead_ms = evb_clock_us() / 1000 - evb_recovery_now_ms(&redis->recovery);
+    char from[EVB_POSITION_TEXT] = "+", till[EVB_POSITION_TEXT] = "-";
+    if (!evb_position_is_none(history->redis.from))
+        evb_position_write(history->redis.from, from);
+    else if (until->kind == EVB_MOMENT_POSITION)
+        put_bound(from, until->ms, history->query.waiting ? UINT32_MAX : until->n);
+    if (since->kind == EVB_MOMENT_POSITION)
+        put_bound(till, since->ms, since->n);
+    else if (since->kind == EVB_MOMENT_TIME)
+        put_bound(till, since->ms - ahead_ms - SINCE_SKEW_MS, 0);
+    history->query.ahead_ms = ahead_ms;
+    if (atomic_load(&redis->state) != EVB_REDIS_READY)
+        return false;
+    if (history->query.waiting)
+        return evb_stream_waiting(&redis->stream, &redis->asks, from, till, REDIS_PAGE, on_page,
+                                  history);
+    const struct evb_letters letters = {
+        .from = from, .till = till, .group = history->query.group ? history->query.group : ""};
+    return history->query.dead
+               ? evb_stream_letters(&redis->stream, &redis->asks, &letters, on_page, history)
+               : evb_stream_read(&redis->stream, &redis->asks, from, till, true, REDIS_PAGE,
+                                 on_page, history);
+}
+
+/* One that has begun is among the next again. */
+static void wait_for_turn(struct evb_history *history)
+{
+    struct evb_node *list = &queries_of(history->bus)->turns, *behind = list;
+    if (!evb_position_is_none(history->redis.from)) {
+        behind = list->next;
+        for (int i = 1; i < TURNS && behind != list; i++)
+            behind = behind->next;
+    }
+    evb_list_insert(behind, &history->redis.turn);
+}
+
+static void redis_ask(struct evb_history *history)
+{
+    struct evbus *bus = history->bus;
+    struct evb_queries *queries = queries_of(bus);
+    if (queries->reads)
+        wait_for_turn(history);
+    else if (read_page(history))
+        queries->reads = true;
+    else
+        history_page(history, away(bus), true);
+}
+
+/* Whose turn it is now. Some need no page any more. */
+static void next_turn(struct evbus *bus)
+{
+    struct evb_queries *queries = queries_of(bus);
+    queries->reads = false;
+    while (!queries->reads && !evb_list_empty(&queries->turns)) {
+        struct evb_history *next =
+            evb_container(queries->turns.next, struct evb_history, redis.turn);
+        evb_list_remove(&next->redis.turn);
+        history_go(next);
+    }
+}
+
+static int take(struct evb_history *history, const struct evb_reply *const entry[3],
+                struct evb_position at)
+{
+    const struct evb_moment moment = {.kind = EVB_MOMENT_POSITION, .ms = (int64_t)at.ms, .n = at.n};
+    size_t prefix = history->redis.part->prefix_length;
+    if (entry[1]->length <= prefix ||
+        !evb_query_wants_type(&history->query, entry[1]->text + prefix, entry[1]->length - prefix))
+        return 0;
+    evbus_event *event;
+    bool waits = history->query.waiting; /* it has no position yet */
+    int rc = waits ? evb_receive_decode(history->redis.part, entry[1], entry[2], &event)
+                   : evb_receive_decode_entry(history->redis.part, at, entry[1], entry[2], &event);
+    return event                ? history_take(history, event, waits ? NULL : &moment)
+           : rc == EVBUS_ENOMEM ? rc
+                                : 0;
+}
+
+static struct evb_position before(struct evb_position at)
+{
+    return at.n ? (struct evb_position){at.ms, at.n - 1}
+                : (struct evb_position){at.ms - 1, UINT64_MAX};
+}
+
+/* The entries of a page. 1: it was the last; 0, or an error. */
+static int take_page(struct evb_history *history, const struct evb_reply *reply)
+{
+    struct evb_position *from = &history->redis.from, at = *from;
+    bool older = false; /* than the page before it: a page that gets no further is the last */
+    for (size_t i = EVB_PAGE_HEAD; i < reply->count; i += 3) {
+        const struct evb_reply *const entry[] = {reply->item[i], reply->item[i + 1],
+                                                 reply->item[i + 2]};
+        if (!evb_position_read(entry[0]->text, entry[0]->length, &at) || evb_position_is_none(at) ||
+            (!evb_position_is_none(*from) && evb_position_compare(at, *from) > 0))
+            continue;
+        *from = before(at);
+        older = true;
+        int rc = take(history, entry, at);
+        if (rc != 0)
+            return rc;
+    }
+    struct evb_position looked; /* so far: a page of dead letters tells it */
+    if (history->query.dead &&
+        evb_position_read(reply->item[2]->text, reply->item[2]->length, &looked) &&
+        !evb_position_is_none(looked)) {
+        at = looked;
+        *from = before(at);
+        older = true;
+    }
+    return !older || strcmp(reply->item[0]->text, "more") != 0 ||
+           evb_found_has(&history->found, history->query.limit,
+                         ((int64_t)at.ms + NEWEST_SKEW_MS) * 1000);
+}
+
+/* Of a query for all types, the next partition's events are asked for. False: that was the last. */
+static bool go_to_next(struct evb_history *history)
+{
+    const struct evbus *bus = history->bus;
+    const char *pattern = history->query.pattern;
+    struct evb_redis_page *page = &history->redis;
+    if ((pattern && evb_partition_of_pattern(bus->partition, pattern, strlen(pattern))) ||
+        page->part + 1 == bus->partition + bus->partition->count)
+        return false;
+    page->part++;
+    page->from = (struct evb_position){0, 0};
+    evb_found_next(&history->found);
+    return true;
+}
+
+static void read_reply(struct evb_history *history, const struct evb_reply *reply)
+{
+    struct evbus *bus = history->bus;
+    int rc = 0;
+    if (!reply) {
+        rc = away(bus);
+    } else if (history->over) {
+        rc = 0;
+    } else if (reply->kind == EVB_REPLY_ERROR) {
+        rc = refused(history, reply->text);
+    } else if (!evb_stream_is_page(reply)) {
+        rc = refused(history, "the reply is no page of entries");
+    } else {
+        rc = take_page(history, reply);
+    }
+    history_page(history, rc < 0 ? rc : 0, rc == 1 && !go_to_next(history));
+}
+
+static void on_page(const struct evb_reply *reply, void *user)
+{
+    struct evb_history *history = user;
+    struct evbus *bus = history->bus;
+    read_reply(history, reply);
+    next_turn(bus);
 }
 
 /* ---- the sources, in the order in which they are asked ---- */
 
 static const struct evb_history_source local = {EVB_SOURCE_LOCAL, local_lacks, local_ask};
-static const struct evb_history_source *const sources[] = {&local, &evb_history_redis};
+static const struct evb_history_source stored = {EVB_SOURCE_REDIS, redis_lacks, redis_ask};
+static const struct evb_history_source *const sources[] = {&local, &stored};
 
 static bool is_named(const struct evb_history *history, unsigned i)
 {
@@ -76,20 +361,11 @@ static int check_sources(const struct evb_history *history)
 
 /* ---- a query's way ---- */
 
-int evb_history_take(struct evb_history *history, evbus_event *event, const struct evb_moment *at)
-{
-    if (history->over || !evb_query_wants(&history->query, event, at)) {
-        evbus_event_unref(event);
-        return 0;
-    }
-    return evb_found_add(&history->found, event, history->query.limit);
-}
-
 static void history_free(struct evb_history *history)
 {
     evb_found_fini(&history->found);
     evb_query_fini(&history->query);
-    atomic_fetch_sub(&evb_queries_of(history->bus)->count, 1);
+    atomic_fetch_sub(&queries_of(history->bus)->count, 1);
     evb_bus_unref(history->bus);
     evb_free(history);
 }
@@ -125,7 +401,8 @@ static void ask(struct evb_history *history)
     sources[history->source]->ask(history);
 }
 
-void evb_history_go(struct evb_history *history)
+/* Asks the source, if there still is a use. */
+static void history_go(struct evb_history *history)
 {
     history->busy = false;
     if (history->over)
@@ -141,18 +418,20 @@ void evb_history_go(struct evb_history *history)
 /* On the loop, a turn each: the first page, the next one, the next source, the end. */
 static void go_on(struct evb_job *job)
 {
-    evb_history_go(evb_container(job, struct evb_history, job));
+    history_go(evb_container(job, struct evb_history, job));
 }
 
 static void begin(struct evb_job *job)
 {
     struct evb_history *history = evb_container(job, struct evb_history, job);
-    evb_list_push(&evb_queries_of(history->bus)->list, &history->node);
+    evb_list_push(&queries_of(history->bus)->list, &history->node);
     job->run = go_on;
-    evb_history_go(history);
+    history_go(history);
 }
 
-void evb_history_page(struct evb_history *history, int error, bool last)
+/* The page is over: `error` (its sentence is set), or 0 and whether it was the last. The query may
+ * be gone then. */
+static void history_page(struct evb_history *history, int error, bool last)
 {
     history->busy = false;
     if (history->over) {
@@ -180,14 +459,14 @@ void evb_history_page(struct evb_history *history, int error, bool last)
 
 static int open_queries(struct evbus *bus)
 {
-    evb_list_init(&evb_queries_of(bus)->list);
-    evb_list_init(&evb_queries_of(bus)->turns);
+    evb_list_init(&queries_of(bus)->list);
+    evb_list_init(&queries_of(bus)->turns);
     return 0;
 }
 
 static bool close_queries(struct evbus *bus, enum evb_close_phase phase)
 {
-    const struct evb_node *list = &evb_queries_of(bus)->list;
+    const struct evb_node *list = &queries_of(bus)->list;
     while (phase == EVB_CLOSE_FAIL && !evb_list_empty(list))
         end(evb_container(list->next, struct evb_history, node), closed());
     return true;
@@ -210,7 +489,7 @@ static struct evb_history *history_new(struct evbus *bus, const char *text, evbu
     evb_list_init(&history->redis.turn);
     evb_bus_ref(bus);
     history->bus = bus;
-    bool full = atomic_fetch_add(&evb_queries_of(bus)->count, 1) >= WAITING_MOST;
+    bool full = atomic_fetch_add(&queries_of(bus)->count, 1) >= WAITING_MOST;
     history->job.run = begin;
     history->busy = true;
     history->fn = fn;
