@@ -54,23 +54,4 @@ void evb_hold_unref(struct evb_hold *hold); /* any thread */
 bool evb_hold_take_back(struct evb_hold *hold, bool begun);
 bool evb_hold_has_begun(const struct evb_hold *hold);
 
-/* dead letters: what becomes of an event that no member of a group could handle. Loop
- * only. */
-
-struct evb_dead { /* borrowed texts */
-    const char *group, *reason;
-    int attempts;
-    const char *stream, *entry; /* what it settles */
-    const char *line;           /* what waits for its key there; NULL: the group has no pattern */
-    const char *type;           /* of the event, where that is not known */
-    const char *pattern;        /* of the group; NULL: it has none */
-    const char *key;            /* for which others wait there; "": none do */
-    bool without_data;          /* nobody has room for them */
-};
-
-/* Publishes `<type>.dead` through Redis alone, in one step with the settling of the entry; the
- * report tells. `event` NULL: one that could not be read here. 0, or an error: nothing happened. */
-int evb_dead_send(struct evbus *bus, const evbus_event *event, const struct evb_dead *dead,
-                  evbus_report_fn fn, void *user);
-
 #endif

@@ -1,6 +1,7 @@
 /* test_group_hand.c - what becomes of each entry that a member is given, and of each answer; what
  * Redis is told of them; dead letters. */
 #include "features/group/group_hand.h"
+#include "features/group/group_dead_letter.h"
 #include "fixtures/group.h"
 #include "local/queue.h"
 

@@ -1,0 +1,95 @@
+/* group_dead_letter.c - makes a dead letter and publishes it. Loop only. */
+#include "features/group/group_dead_letter.h"
+#include "base/alloc.h"
+#include "base/err.h"
+#include "bus/publish.h"
+#include <stdio.h>
+#include <string.h>
+
+static int explain(evbus_event *letter, const evbus_event *event, const struct evb_dead *dead)
+{
+    char attempts[12], reason[512];
+    snprintf(attempts, sizeof attempts, "%d", dead->attempts);
+    snprintf(reason, sizeof reason, "%s", dead->reason);
+    int rc = evbus_event_set_attr(letter, "dead.reason", reason);
+    rc = rc ? rc : evbus_event_set_attr(letter, "dead.group", dead->group);
+    rc = rc ? rc : evbus_event_set_attr(letter, "dead.attempts", attempts);
+    if (!rc && dead->pattern)
+        rc = evbus_event_set_attr(letter, "dead.pattern", dead->pattern);
+    if (!rc && dead->key && *dead->key)
+        rc = evbus_event_set_attr(letter, "dead.key", dead->key);
+    if (rc || !event)
+        return rc;
+    const char *position = evbus_event_position(event);
+    rc = evbus_event_set_attr(letter, "dead.id", evbus_event_id(event));
+    rc = rc ? rc : evbus_event_set_attr(letter, "dead.time", evbus_event_timestamp(event));
+    if (!rc && position)
+        rc = evbus_event_set_attr(letter, "dead.position", position);
+    if (!rc && event->source.length)
+        rc = evbus_event_set_attr(letter, "dead.source", event->source.ptr);
+    return rc;
+}
+
+/* Groups of exact types have none that is too long. Of a group with a pattern, an event that cannot
+ * be read has no type but the pattern: "_" stands for what no type has. */
+static void write_type(char type[EVB_TYPE_MAX + 1], const char *of)
+{
+    const int most = EVB_TYPE_MAX - (int)strlen(EVB_DEAD_SUFFIX);
+    size_t length = (size_t)snprintf(type, EVB_TYPE_MAX + 1, "%.*s", most, of);
+    for (size_t i = 0; i < length; i++)
+        if (evb_type_check(type + i, 1) != 0 && type[i] != '.')
+            type[i] = '_';
+    while (length > 0 && type[length - 1] == '.')
+        length--;
+    memcpy(type + length, EVB_DEAD_SUFFIX, sizeof EVB_DEAD_SUFFIX);
+}
+
+static evbus_event *letter_of(const evbus_event *event, const struct evb_dead *dead)
+{
+    char type[EVB_TYPE_MAX + 1];
+    write_type(type, event ? event->type.ptr : dead->type);
+    struct evb_text data = event && !dead->without_data ? event->data : (struct evb_text){0};
+    evbus_event *letter =
+        evb_event_make(type, strlen(type), data.ptr, data.length, !event || event->is_json);
+    if (!letter)
+        return NULL;
+    int rc = explain(letter, event, dead);
+    if (rc == 0 && event && event->version.length)
+        rc = evbus_event_set_version(letter, event->version.ptr);
+    if (rc == 0 && event)
+        rc = evbus_event_set_cause(letter, event);
+    if (rc == 0 && event)
+        rc = evb_event_copy_attrs(letter, event);
+    if (rc == 0)
+        return letter;
+    evbus_event_unref(letter);
+    return NULL;
+}
+
+/* See struct evb_item. */
+static char *settles(const struct evb_dead *dead)
+{
+    struct evb_buf words;
+    evb_buf_init(&words);
+    evb_buf_add(&words, dead->stream, strlen(dead->stream) + 1);
+    evb_buf_text(&words, dead->line ? ">" : "");
+    evb_buf_add(&words, dead->entry, strlen(dead->entry) + 1);
+    if (dead->line)
+        evb_buf_add(&words, dead->line, strlen(dead->line) + 1);
+    return evb_buf_take(&words);
+}
+
+int evb_dead_send(struct evbus *bus, const evbus_event *event, const struct evb_dead *dead,
+                  evbus_report_fn fn, void *user)
+{
+    struct evb_publish_extra extra = {0};
+    struct evb_publish publish = {.report = fn, .user = user, .extra = &extra};
+    evbus_event *letter = letter_of(event, dead);
+    extra.settles = letter ? settles(dead) : NULL;
+    int rc = extra.settles ? evb_publish_post(bus, letter, EVB_FROM_REDIS, 0, &publish)
+                           : evb_fail_memory();
+    if (rc != 0)
+        evb_free(extra.settles);
+    evbus_event_unref(letter);
+    return rc;
+}
