@@ -11,7 +11,7 @@ SRC := $(addprefix lib/base/, ascii.c err.c alloc.c pool.c clock.c fork.c ending
 	$(addprefix lib/redis/outbox/, item.c window.c account.c tail.c ring_record.c ring_file.c ring_scan.c ring.c \
 		ring_open.c spool.c outbox.c) \
 	$(addprefix lib/redis/history/, stream.c cursor.c reader.c recovery.c) \
-	$(addprefix lib/redis/, group_index.c heart.c shard_server.c shard.c shard_pump.c) \
+	$(addprefix lib/redis/, group_index.c heart.c shard_redirect.c shard_server.c shard.c shard_pump.c) \
 	$(addprefix lib/bus/, partition.c bus.c waiter.c sub_options.c feature.c interest.c deliver.c publish.c receive.c recover.c tell.c \
 		subscribe.c report.c metrics_text.c connect.c flush.c close.c restore.c open.c default.c) \
 	$(addprefix lib/features/, features.c poll.c) \

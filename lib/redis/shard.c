@@ -521,12 +521,8 @@ static void publisher_reply(struct evb_link *link, const struct evb_reply *reply
 {
     struct evb_redis *redis = user;
     struct evb_outbox *outbox = &redis->outbox;
-    (void)link;
-    if (reply->kind == EVB_REPLY_ERROR && redis->set.cluster &&
-        !strncmp(reply->text, "MOVED ", 6)) {
-        evb_pair_lose(redis, EVBUS_EAWAY, "publisher connection: its slot has another master now");
+    if (reply->kind == EVB_REPLY_ERROR && evb_shard_redirect(redis, link, reply->text))
         return;
-    }
     if (reply->kind == EVB_REPLY_ERROR)
         evb_shard_note_missing(redis, (char *)reply->text);
     if (reply->kind == EVB_REPLY_ERROR &&
@@ -643,7 +639,7 @@ static void subscriber_reply(struct evb_link *link, const struct evb_reply *repl
     struct evb_redis *redis = user;
     char why[EVB_FAULT_TEXT];
     int rc = 0;
-    if (reply->kind == EVB_REPLY_ERROR)
+    if (reply->kind == EVB_REPLY_ERROR && !evb_shard_redirect(redis, link, reply->text))
         evb_shard_note_missing(redis, (char *)reply->text);
     if (redis->subscriber_hello.left) {
         rc =

@@ -141,6 +141,10 @@ void evb_pair_lose(struct evb_redis *redis, int error, const char *why);
 /* The target's hook: its addresses are known, or `why` not. */
 void evb_pair_found(const char *why, void *redis);
 
+/* shard_redirect.c. Takes any error reply; true: it was MOVED, and has ended the connections. */
+bool evb_shard_redirect(struct evb_redis *redis, const struct evb_link *link, const char *error);
+void evb_shard_bar_scripts(struct evb_redis *redis, const char *masters);
+
 /* shard_server.c: what it learns of its server. The first two are false until that is known. */
 bool evb_shard_knows_cluster(struct evb_redis *redis);
 bool evb_shard_restore(struct evb_redis *redis); /* what it lacks goes again */

@@ -56,22 +56,6 @@ bool evb_shard_restore(struct evb_redis *redis)
 
 /* ---- a node of a Redis Cluster ---- */
 
-/* Published events reach the subscribers of all nodes. Keys do not: each master has its own. */
-static void bar_scripts(struct evb_redis *redis, const char *masters)
-{
-    if (redis->asks.barred[0])
-        return;
-    snprintf(redis->asks.barred, sizeof redis->asks.barred,
-             "ERR this is a Redis Cluster with %s masters: history, groups, claims and leaders "
-             "need cluster.nodes instead of redis.host",
-             masters);
-    atomic_store(&redis->several, true);
-    redis->stream.no_script = true;
-    evb_log(redis->log, EVBUS_LOG_WARNING, "redis: %s", redis->asks.barred + 4);
-    if (redis->stream.set.enabled)
-        evb_stream_lacks(&redis->stream, redis->asks.barred + 4);
-}
-
 /* "cluster_state:ok\r\n...cluster_size:3\r\n..." */
 static void on_cluster(const struct evb_reply *reply, void *user)
 {
@@ -85,7 +69,7 @@ static void on_cluster(const struct evb_reply *reply, void *user)
     if (reply->kind == EVB_REPLY_ERROR && evb_acl_refuses(reply->text))
         evb_lacks_refused(&redis->lacks, EVB_LACK_CLUSTER, reply->text);
     if (masters > 1)
-        bar_scripts(redis, EVB_NUMBER(masters));
+        evb_shard_bar_scripts(redis, EVB_NUMBER(masters));
     redis->proceed(redis, 0, NULL);
 }
 
@@ -172,8 +156,6 @@ void evb_shard_note_missing(struct evb_redis *redis, char *error)
         "HDEL",     "HSCAN",   "XADD",       "XLEN", "XRANGE", "XREVRANGE",
         "XTRIM",    "XINFO",   "XREADGROUP", "XACK", "XDEL",   "XCLAIM",
         "XPENDING", "XGROUP",  "MEMORY",     "ZADD", "ZRANGE", "ZREMRANGEBYSCORE"};
-    if (!redis->set.cluster && !strncmp(error, "MOVED ", 6)) /* it had one master before */
-        bar_scripts(redis, "several");
     char name[32], *words_of_it = strstr(error, ", with args");
     evb_acl_unknown(error, name);
     if (name[0] && words_of_it)
