@@ -2,8 +2,8 @@
  * all others, and has to come to the same result. */
 #include "event/codec_own.h"
 #include "base/json.h"
-#include "event/codec.h"
 #include "event/codec_scan.h"
+#include "event/codec_write.h"
 #include <string.h>
 
 enum { TIME = EVB_TIME_TEXT - 1 };

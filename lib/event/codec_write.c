@@ -1,10 +1,10 @@
 /* codec_write.c - the envelope's writer and the look at its first bytes; codec_cloud.c writes
  * CloudEvents. Written on the publisher's thread; echoes are looked for on the loop. */
+#include "event/codec_write.h"
 #include "base/err.h"
 #include "base/json.h"
 #include "base/list.h"
 #include "base/map.h"
-#include "event/codec.h"
 #include "event/codec_cloud.h"
 #include "event/codec_scan.h"
 #include <assert.h>
