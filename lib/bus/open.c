@@ -16,7 +16,7 @@
 #include "bus/receive.h"
 #include "bus/waiter.h"
 #include "bus/recover.h"
-#include "bus/restore.h"
+#include "bus/restore_outbox.h"
 #include <evbus_libevent.h>
 #include <stdio.h>
 #include <string.h>

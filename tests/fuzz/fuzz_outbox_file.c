@@ -8,7 +8,7 @@
  */
 #include "base/map.h"
 #include "redis/outbox/item.h"
-#include "redis/outbox/ring.h"
+#include "redis/outbox_file/ring.h"
 #include <evbus.h>
 #include <stdio.h>
 #include <stdlib.h>

@@ -3,8 +3,8 @@
  * process. All partitions share one ring (ring.h), so any of them can use the whole capacity.
  *
  * An event gets its sequence number when it is added, and its record has the envelope with the node
- * and that number. The next process sends what is left under that node's name (bus/restore.h): the
- * mark that Redis keeps for the node shows which events it already has (append.lua).
+ * and that number. The next process sends what is left under that node's name (restore_outbox.h):
+ * the mark that Redis keeps for the node shows which events it already has (append.lua).
  *
  * Earlier releases kept one file for each partition of a Cluster: PATH.0, PATH.1, and so on. Their
  * events are sent from where they are, and each file is removed when it has none left.
@@ -13,7 +13,7 @@
 #define EVB_REDIS_SPOOL_H
 #include "base/log.h"
 #include "redis/outbox/item.h"
-#include "redis/outbox/ring.h"
+#include "redis/outbox_file/ring.h"
 #include <pthread.h>
 
 enum evb_spool_sync {

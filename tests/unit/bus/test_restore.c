@@ -1,5 +1,5 @@
 /* test_restore.c - which partition, channel and node a record of the outbox file gets. */
-#include "bus/restore.h"
+#include "bus/restore_outbox.h"
 #include "fixtures/ring.h"
 #include "harness/bus.h"
 #include "harness/suite.h"

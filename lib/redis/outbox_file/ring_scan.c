@@ -4,7 +4,7 @@
  * The writer covers every byte that it passes with a record or a filler. A part of the last lap
  * that has neither was therefore lost, even if it now holds zeros or records of an earlier lap.
  */
-#include "redis/outbox/ring_scan.h"
+#include "redis/outbox_file/ring_scan.h"
 #include "base/err.h"
 #include "base/map.h"
 #include <evbus.h>

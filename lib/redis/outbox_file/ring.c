@@ -1,5 +1,5 @@
 /* ring.c - adds records to the outbox file and frees their space. ring_open.c opens the file. */
-#include "redis/outbox/ring.h"
+#include "redis/outbox_file/ring.h"
 #include "base/err.h"
 #include "base/pool.h"
 #include <evbus.h>

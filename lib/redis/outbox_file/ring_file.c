@@ -1,5 +1,5 @@
 /* ring_file.c - the system calls of the outbox file. Any thread. */
-#include "redis/outbox/ring_file.h"
+#include "redis/outbox_file/ring_file.h"
 #include "base/alloc.h"
 #include "base/err.h"
 #include "base/fork.h"

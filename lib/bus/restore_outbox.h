@@ -1,6 +1,6 @@
 /*
- * restore.h - events that earlier processes left in the outbox file. They enter the outbox like
- * fresh ones, addressed by the current settings, before anything that this process publishes.
+ * restore_outbox.h - events that earlier processes left in the outbox file. They enter the outbox
+ * like fresh ones, addressed by the current settings, before anything that this process publishes.
  */
 #ifndef EVB_RESTORE_H
 #define EVB_RESTORE_H

@@ -4,8 +4,8 @@
  */
 #ifndef EVB_REDIS_RING_SCAN_H
 #define EVB_REDIS_RING_SCAN_H
-#include "redis/outbox/ring_file.h"
-#include "redis/outbox/ring_record.h"
+#include "redis/outbox_file/ring_file.h"
+#include "redis/outbox_file/ring_record.h"
 
 struct evb_extent {
     uint64_t place, size;

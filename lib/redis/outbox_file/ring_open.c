@@ -1,5 +1,5 @@
 /* ring_open.c - recognizes, creates, repairs and closes an outbox file. One thread at a time. */
-#include "redis/outbox/ring.h"
+#include "redis/outbox_file/ring.h"
 #include "base/alloc.h"
 #include "base/err.h"
 #include "base/pool.h"

@@ -1,5 +1,5 @@
 /* ring_record.c - encodes and validates the header and the records of the outbox file. Pure. */
-#include "redis/outbox/ring_record.h"
+#include "redis/outbox_file/ring_record.h"
 #include "base/map_fold.h"
 #include <string.h>
 

@@ -10,9 +10,9 @@
 #define EVB_REDIS_RING_H
 #include "base/list.h"
 #include "base/log.h"
-#include "redis/outbox/ring_file.h"
-#include "redis/outbox/ring_record.h"
-#include "redis/outbox/ring_scan.h"
+#include "redis/outbox_file/ring_file.h"
+#include "redis/outbox_file/ring_record.h"
+#include "redis/outbox_file/ring_scan.h"
 #include <stdatomic.h>
 
 struct evb_slot { /* of a pending record; owned by its ring */
