@@ -1,5 +1,5 @@
-# libevbus. `make help` lists the targets. The order of SRC is the layering of the house: a file includes
-# only headers of files that stand before it (make check-structure), and it is the order to read them in.
+# libevbus. `make help` lists the targets. The order of SRC is the layering of the house: a file uses only
+# headers and symbols of files that stand before it (make check-structure), and it is the order to read them in.
 
 SRC := $(addprefix lib/base/, ascii.c err.c alloc.c pool.c clock.c fork.c ending.c rand.c buf.c json.c json_path.c log.c map.c \
 		pending.c histogram.c metrics.c thread.c loop.c timer.c wait.c workers.c ahead.c) \

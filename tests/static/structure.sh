@@ -51,6 +51,13 @@ lint_manual() { # style remarks are about pages that are not installed yet
     ! mandoc -Tlint -W warning man/*.[0-9] 2>&1 | grep .
 }
 
+symbols_in_order() {
+    local sources objects
+    read -ra sources <<<"$SRC"
+    objects=("${sources[@]/%.c/.o}")
+    (set -o pipefail && nm -A -P -g "${objects[@]/#/$B/}" | awk -f tests/static/symbols.awk)
+}
+
 sources_listed() {
     diff <(printf '%s\n' "${order[@]}" | sort) <(find lib -name '*.c' | sort)
 }
@@ -78,6 +85,7 @@ names_differ() {
 }
 
 check 'layering, lengths, who knows hiredis' awk -v src="${order[*]}" -f tests/static/structure.awk "${files[@]}"
+check 'an object uses only symbols of the objects before it' symbols_in_order
 check 'every file of lib/ stands in SRC' sources_listed
 check 'no two of them have the same name' names_differ
 check 'a test for every module of lib/' tests_for_each
