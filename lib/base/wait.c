@@ -6,7 +6,6 @@
 #include <errno.h>
 #include <evbus.h>
 #include <limits.h>
-#include <stdatomic.h>
 #include <stdbool.h>
 #include <time.h>
 
@@ -117,4 +116,16 @@ void evb_wait_cancel(struct evb_wait *wait)
 {
     wait_unref(wait);
     wait_unref(wait);
+}
+
+void *evb_wait_answer_new(size_t size)
+{
+    struct evb_wait_head *head = evb_calloc(1, size);
+    if (!head || !(head->wait = evb_wait_new())) {
+        evb_free(head);
+        evb_fail_memory();
+        return NULL;
+    }
+    atomic_init(&head->refs, 2);
+    return head;
 }

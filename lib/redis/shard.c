@@ -420,10 +420,7 @@ static void judge(void *user)
 static void go_on(struct evb_redis *redis, int rc, const char *why)
 {
     atomic_store(&redis->rtt_us, redis->heart.rtt_us);
-    if (rc != 0)
-        evb_pair_lose(redis, rc, why);
-    else
-        maybe_ready(redis);
+    proceed(redis, rc, why);
 }
 
 static void on_hello(const struct evb_reply *reply, void *user)

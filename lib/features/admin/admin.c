@@ -15,10 +15,9 @@ struct admins {       /* of a bus */
 };
 
 struct evb_admin_answer { /* from the loop to the thread that waits */
-    atomic_int refs;
+    struct evb_wait_head head;
     atomic_bool given_up; /* that thread has left */
-    struct evb_wait *wait;
-    char *text; /* owned; written before `wait` is done, as is `why` */
+    char *text;           /* owned; written before `wait` is done, as is `why` */
     char why[400];
 };
 
@@ -31,7 +30,7 @@ static struct admins *admins_of(const struct evbus *bus)
 
 static void answer_unref(struct evb_admin_answer *answer)
 {
-    if (!answer || atomic_fetch_sub(&answer->refs, 1) != 1)
+    if (!answer || atomic_fetch_sub(&answer->head.refs, 1) != 1)
         return;
     evb_free(answer->text);
     evb_free(answer);
@@ -52,7 +51,7 @@ static void bring(struct evb_admin_answer *answer, int result, char *text)
     if (result < 0)
         snprintf(answer->why, sizeof answer->why, "%s", evbus_last_error());
     answer->text = text;
-    evb_wait_done(result, answer->wait);
+    evb_wait_done(result, answer->head.wait);
 }
 
 static void tell(const struct evb_admin *call, int result, const char *text)
@@ -215,23 +214,11 @@ int evb_admin_post(struct evb_admin *call)
     return rc;
 }
 
-static struct evb_admin_answer *answer_new(void)
-{
-    struct evb_admin_answer *answer = evb_calloc(1, sizeof *answer);
-    if (answer && (answer->wait = evb_wait_new())) {
-        atomic_init(&answer->refs, 2);
-        return answer;
-    }
-    evb_free(answer);
-    evb_fail_memory();
-    return NULL;
-}
-
 static int wait_for(const struct evbus *bus, struct evb_admin_answer *answer, int timeout_ms,
                     char **text)
 {
     char why[EVB_FAULT_TEXT];
-    int rc = evb_wait_for(answer->wait, timeout_ms);
+    int rc = evb_wait_for(answer->head.wait, timeout_ms);
     if (rc == EVBUS_ETIMEDOUT) {
         atomic_store(&answer->given_up, true);
         evb_bus_away(bus, why);
@@ -253,7 +240,7 @@ int evb_admin_wait(struct evb_admin *call, const char *name, int timeout_ms, cha
     int rc = evb_bus_may_wait(bus, name, timeout_ms);
     if (rc == 0 && timeout_ms == 0)
         rc = evb_fail(EVBUS_ETIMEDOUT, "Redis cannot be asked within 0 ms: %s_async()", name);
-    struct evb_admin_answer *answer = rc == 0 ? answer_new() : NULL;
+    struct evb_admin_answer *answer = rc == 0 ? evb_wait_answer_new(sizeof *answer) : NULL;
     if (!answer) {
         evb_admin_free(call);
         return rc != 0 ? rc : EVBUS_ENOMEM;
@@ -264,7 +251,7 @@ int evb_admin_wait(struct evb_admin *call, const char *name, int timeout_ms, cha
     if (rc == 0) {
         rc = wait_for(bus, answer, timeout_ms, text);
     } else {
-        evb_wait_cancel(answer->wait);
+        evb_wait_cancel(answer->head.wait);
         answer_unref(answer);
     }
     evb_bus_unref(bus);

@@ -14,10 +14,9 @@ enum { SAY_AGAIN_MS = 200 };
 enum { ASKED, ANSWERED, GIVEN_UP };
 
 struct answer { /* from the loop to who waits for it */
-    atomic_int refs;
+    struct evb_wait_head head;
     atomic_int state; /* ASKED, then whoever is first */
-    struct evb_wait *wait;
-    int result; /* written before ANSWERED */
+    int result;       /* written before ANSWERED */
     char why[300];
 };
 
@@ -117,7 +116,7 @@ static bool is_wanted(struct evbus *bus, const char *key)
 
 static void answer_unref(struct answer *answer)
 {
-    if (!answer || atomic_fetch_sub(&answer->refs, 1) != 1)
+    if (!answer || atomic_fetch_sub(&answer->head.refs, 1) != 1)
         return;
     evb_free(answer);
 }
@@ -138,7 +137,7 @@ static bool bring(struct answer *answer, int result)
     if (result < 0)
         snprintf(answer->why, sizeof answer->why, "%s", evbus_last_error());
     bool first = atomic_compare_exchange_strong(&answer->state, &asked, ANSWERED);
-    evb_wait_done(result, answer->wait);
+    evb_wait_done(result, answer->head.wait);
     return first;
 }
 
@@ -407,25 +406,10 @@ int evbus_claim_async(evbus *bus, const char *key, int64_t ttl_ms, evbus_done_fn
     return post(call);
 }
 
-static struct answer *answer_new(void)
-{
-    struct answer *answer = evb_calloc(1, sizeof *answer);
-    if (!answer) {
-        evb_fail_memory();
-        return NULL;
-    }
-    atomic_init(&answer->refs, 2);
-    answer->wait = evb_wait_new();
-    if (answer->wait)
-        return answer;
-    evb_free(answer);
-    return NULL;
-}
-
 static int wait_for(const struct evbus *bus, struct answer *answer, int timeout_ms)
 {
     char why[EVB_FAULT_TEXT];
-    int asked = ASKED, rc = evb_wait_for(answer->wait, timeout_ms);
+    int asked = ASKED, rc = evb_wait_for(answer->head.wait, timeout_ms);
     if (rc == EVBUS_ETIMEDOUT && !atomic_compare_exchange_strong(&answer->state, &asked, GIVEN_UP))
         rc = answer->result;
     if (rc == EVBUS_ETIMEDOUT) {
@@ -451,7 +435,7 @@ int evbus_claim(evbus *bus, const char *key, int64_t ttl_ms, int timeout_ms)
     struct call *call = rc == 0 ? claim_new(bus, key, ttl_ms) : NULL;
     if (!call)
         return rc != 0 ? rc : evbus_last_code();
-    struct answer *answer = answer_new();
+    struct answer *answer = evb_wait_answer_new(sizeof *answer);
     call->answer = answer;
     if (!answer) {
         call_free(call);
@@ -459,7 +443,7 @@ int evbus_claim(evbus *bus, const char *key, int64_t ttl_ms, int timeout_ms)
     }
     if ((rc = post(call)) == 0)
         return wait_for(bus, answer, timeout_ms);
-    evb_wait_cancel(answer->wait);
+    evb_wait_cancel(answer->head.wait);
     answer_unref(answer);
     return rc;
 }

@@ -530,32 +530,15 @@ int evbus_history_async(evbus *bus, const char *query, evbus_list_fn fn, void *u
 }
 
 struct answer { /* from the loop to who waits for it */
-    atomic_int refs;
+    struct evb_wait_head head;
     atomic_int given_up;
-    struct evb_wait *wait;
     evbus_list *list; /* owned; written before `wait` is done */
     char why[256];
 };
 
-static struct answer *answer_new(void)
-{
-    struct answer *answer = evb_calloc(1, sizeof *answer);
-    if (!answer) {
-        evb_fail_memory();
-        return NULL;
-    }
-    atomic_init(&answer->refs, 2);
-    atomic_init(&answer->given_up, 0);
-    answer->wait = evb_wait_new();
-    if (answer->wait)
-        return answer;
-    evb_free(answer);
-    return NULL;
-}
-
 static void answer_unref(struct answer *answer)
 {
-    if (atomic_fetch_sub(&answer->refs, 1) != 1)
+    if (atomic_fetch_sub(&answer->head.refs, 1) != 1)
         return;
     evbus_list_free(answer->list);
     evb_free(answer);
@@ -567,7 +550,7 @@ static void on_answer(evbus_list *list, int error, void *user)
     answer->list = list;
     if (error != 0)
         snprintf(answer->why, sizeof answer->why, "%s", evbus_last_error());
-    evb_wait_done(error, answer->wait);
+    evb_wait_done(error, answer->head.wait);
     answer_unref(answer);
 }
 
@@ -575,7 +558,7 @@ static evbus_list *wait_for(const struct evbus *bus, struct answer *answer, int 
 {
     char why[EVB_FAULT_TEXT];
     evbus_list *list = NULL;
-    int rc = evb_wait_for(answer->wait, timeout_ms);
+    int rc = evb_wait_for(answer->head.wait, timeout_ms);
     if (rc == 0) {
         list = answer->list;
         answer->list = NULL;
@@ -613,7 +596,7 @@ static evbus_list *ask_and_wait(struct evbus *bus, const char *query, int timeou
     struct evb_history *history = history_new(bus, query, on_answer, NULL);
     if (!history || timeout_ms == 0)
         return history ? look_once(history) : NULL;
-    struct answer *answer = answer_new();
+    struct answer *answer = evb_wait_answer_new(sizeof *answer);
     if (!answer) {
         history_free(history);
         return NULL;
@@ -622,7 +605,7 @@ static evbus_list *ask_and_wait(struct evbus *bus, const char *query, int timeou
     history->given_up = &answer->given_up;
     if (post(history) == 0)
         return wait_for(bus, answer, timeout_ms);
-    evb_wait_cancel(answer->wait);
+    evb_wait_cancel(answer->head.wait);
     evb_free(answer);
     return NULL;
 }

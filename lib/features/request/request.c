@@ -420,15 +420,14 @@ int evbus_request_async(evbus *bus, evbus_event *event, const char *options, evb
 }
 
 struct answer { /* from the loop to who waits for it */
-    atomic_int refs;
-    struct evb_wait *wait;
+    struct evb_wait_head head;
     evbus_event *reply; /* owned; written before `wait` is done */
     char why[512];
 };
 
 static void answer_unref(struct answer *answer)
 {
-    if (atomic_fetch_sub(&answer->refs, 1) != 1)
+    if (atomic_fetch_sub(&answer->head.refs, 1) != 1)
         return;
     evbus_event_unref(answer->reply);
     evb_free(answer);
@@ -440,7 +439,7 @@ static void on_answer(evbus_event *reply, int error, void *user)
     answer->reply = evbus_event_ref(reply);
     if (error != 0)
         snprintf(answer->why, sizeof answer->why, "%s", evbus_last_error());
-    evb_wait_done(error, answer->wait);
+    evb_wait_done(error, answer->head.wait);
     answer_unref(answer);
 }
 
@@ -448,7 +447,7 @@ static evbus_event *wait_for(const struct evbus *bus, struct answer *answer, int
 {
     char within[40];
     evbus_event *reply = NULL;
-    int rc = evb_wait_for(answer->wait, timeout_ms);
+    int rc = evb_wait_for(answer->head.wait, timeout_ms);
     if (rc == 0) {
         reply = answer->reply;
         answer->reply = NULL;
@@ -482,16 +481,12 @@ static evbus_event *request_and_wait(struct evbus *bus, evbus_event *event, int 
 {
     if (check_wait(bus, timeout_ms) != 0)
         return NULL;
-    struct answer *answer = evb_calloc(1, sizeof *answer);
-    if (!answer || !(answer->wait = evb_wait_new())) {
-        evb_free(answer);
-        evb_fail_memory();
+    struct answer *answer = evb_wait_answer_new(sizeof *answer);
+    if (!answer)
         return NULL;
-    }
-    atomic_init(&answer->refs, 2);
     if (ask(bus, event, timeout_ms < 0 ? -1 : timeout_ms, on_answer, answer) == 0)
         return wait_for(bus, answer, timeout_ms);
-    evb_wait_cancel(answer->wait);
+    evb_wait_cancel(answer->head.wait);
     evb_free(answer);
     return NULL;
 }
