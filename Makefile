@@ -103,7 +103,7 @@ help:
 	@echo 'make demo         the main job in ten seconds'
 	@echo 'make check        all tests (a real redis-server is started by them)'
 	@echo 'make check-only ONLY="test_tls manual"  only these test programs'
-	@echo 'make check-all    those with Redis at length, and under access lists; under valgrind'
+	@echo 'make check-all    the Redis tests at full length, with ACLs, and under valgrind'
 	@echo 'make check-servers  the tests with Redis 6.0 to 8, Redict, Valkey 8 and 9, and a table of what passes; each is'
 	@echo '                  brought from its Debian release, nothing is installed; SERVERS="valkey-9" for one'
 	@echo 'make check-distros  "make deps demo" and "make deps check" in clean chroots (needs root): DISTROS="12 13",'
