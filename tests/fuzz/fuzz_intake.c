@@ -41,11 +41,10 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     struct evb_gate gate;
     if (size < 3)
         return 0;
-    redisReader *reader = redisReaderCreate(), *reference = redisReaderCreate();
+    redisReader *reader = evb_gate_reader_new(&gate), *reference = redisReaderCreate();
     evb_gate_init(&gate, FRAME_MOST);
     gate.longest = LONGEST;
     gate.pushes = data[0] % 2;
-    evb_gate_attach(&gate, reader);
     reference->maxelements = FRAME_MOST;
     redisReaderFeed(reference, (const char *)data + 2, size - 2);
 
@@ -58,7 +57,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     void *withheld = NULL;
     if (open)
         redisReaderGetReply(reference, &withheld);
-    REQUIRE(open ? !withheld : gate.error || reader->err);
+    REQUIRE(open ? !withheld : gate.error != NULL);
 
     redisReaderFree(reference);
     redisReaderFree(reader);

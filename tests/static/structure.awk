@@ -46,7 +46,7 @@ length($0) > 100 { say("longer than 100 columns") }
     else
         say(me " may not include " inc)
 }
-/^#include <hiredis/ && me !~ /^redis\/conn\/(link|tls|resp|intake)$/ { say(me " may not know hiredis") }
+/^#include <hiredis/ && FILENAME != "lib/redis/conn/resp.c" { say("only lib/redis/conn/resp.c may include hiredis") }
 /^#if(def|ndef)? / && !/_H$/ && me !~ /^base\// { say("conditional code above the ground floor") }
 /^{/ { start = FNR }
 /^}/ { if (start && FNR - start > 61) say("a function longer than 60 lines"); start = 0 }

@@ -1,7 +1,6 @@
 /* intake.c - whole messages at once, the rest through hiredis. Loop only. */
 #include "redis/conn/intake.h"
 #include "base/alloc.h"
-#include <hiredis/hiredis.h>
 #include <string.h>
 
 enum { PIECE = 4 * 1024, WORDS = 4 };
@@ -104,9 +103,9 @@ static enum found read_number(char **p, const char *end, struct evb_reply *reply
 
 /* What begins at *p, if a reply ends there and another begins. */
 static enum found read_here(char **p, const char *end, const struct evb_gate *gate,
-                            const redisReader *reader, struct message *message)
+                            struct message *message)
 {
-    if (gate->skip || reader->ridx >= 0 || reader->pos != reader->len)
+    if (gate->level > 0)
         return FOUND_OTHER;
     if (gate->pushes)
         return read_message(p, end, gate, message);
@@ -115,46 +114,11 @@ static enum found read_here(char **p, const char *end, const struct evb_gate *ga
 
 /* ---- through the reader ---- */
 
-/* Hands out what the reader holds. */
-static bool hand_out(struct evb_gate *gate, redisReader *reader, evb_intake_fn *take, void *user)
-{
-    for (;;) {
-        void *reply = NULL;
-        if (redisReaderGetReply(reader, &reply) != REDIS_OK)
-            return false;
-        if (!reply)
-            return true;
-        if (!take(reply, user))
-            return false;
-        evb_gate_reset(gate);
-    }
-}
-
-/* Without strings that are too long. */
-static bool feed(struct evb_gate *gate, redisReader *reader, const char *bytes, size_t length,
-                 evb_intake_fn *take, void *user)
-{
-    size_t skipped = length < gate->skip ? length : gate->skip;
-    gate->skip -= skipped;
-    if (redisReaderFeed(reader, bytes + skipped, length - skipped) != REDIS_OK)
-        gate->error = evb_gate_no_memory;
-    while (!gate->error && gate->skip == 0) {
-        if (!hand_out(gate, reader, take, user))
-            return false;
-        if (!evb_gate_line(gate, reader) || !evb_gate_cut(gate, reader, gate->longest))
-            break;
-    }
-    if (!gate->error && reader->len - reader->pos > gate->longest + EVB_INTAKE)
-        gate->error = "a frame is larger than this bus takes"; /* a string of RESP3 is not cut */
-    return !gate->error;
-}
-
 /* With each KiB of replies hiredis moves all that is behind it: pieces are small. Among messages,
  * and where a number may end, they end with a line, so that the next reply begins outside. */
-static size_t piece(const struct evb_gate *gate, const redisReader *reader, const char *p,
-                    size_t length)
+static size_t piece(const struct evb_gate *gate, const char *p, size_t length)
 {
-    bool lines = gate->pushes || reader->ridx == 0;
+    bool lines = gate->pushes || gate->level == 1;
     length = length < PIECE ? length : PIECE;
     const char *line = lines ? memchr(p, '\n', length) : NULL;
     return line ? (size_t)(line + 1 - p) : length;
@@ -179,15 +143,15 @@ void evb_intake_end(struct evb_gate *gate)
     gate->input = NULL;
 }
 
-bool evb_intake(struct evb_gate *gate, redisReader *reader, size_t length, evb_intake_fn *take,
-                void *user)
+bool evb_intake(struct evb_gate *gate, struct redisReader *reader, size_t length,
+                evb_reply_fn *take, void *user)
 {
     struct evb_input *input = gate->input;
     char *room = input->bytes + EVB_INTAKE_REST, *p = room - input->rest, *end = room + length;
     struct message message;
     input->rest = 0;
     while (p < end && !gate->error) {
-        enum found found = read_here(&p, end, gate, reader, &message);
+        enum found found = read_here(&p, end, gate, &message);
         if (found == FOUND_WHOLE) {
             if (!take(&message.reply, user))
                 return false;
@@ -196,8 +160,8 @@ bool evb_intake(struct evb_gate *gate, redisReader *reader, size_t length, evb_i
             memmove(room - input->rest, p, input->rest);
             break;
         } else {
-            size_t size = piece(gate, reader, p, (size_t)(end - p));
-            if (!feed(gate, reader, p, size, take, user))
+            size_t size = piece(gate, p, (size_t)(end - p));
+            if (!evb_gate_feed(gate, reader, p, size, take, user))
                 return false;
             p += size;
         }

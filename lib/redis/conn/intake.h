@@ -10,21 +10,12 @@
 #include <stdbool.h>
 #include <stddef.h>
 
-struct redisReader;
-
-enum {
-    EVB_INTAKE = 16 * 1024,      /* bytes of a read; more would overrun the bound of a subscription
-                               before its handler has a turn */
-    EVB_INTAKE_REST = 80 * 1024, /* longer beginnings go through the reader; no bundle has one */
-};
+enum { EVB_INTAKE_REST = 80 * 1024 }; /* longer beginnings go to the reader; no bundle has one */
 
 struct evb_input {
     size_t rest; /* length of an incomplete message, which ends where the next read begins */
     char bytes[EVB_INTAKE_REST + EVB_INTAKE]; /* reads go to the last EVB_INTAKE bytes */
 };
-
-/* False: the connection may be gone, with gate and reader. */
-typedef bool evb_intake_fn(const struct evb_reply *reply, void *user);
 
 /* Where the next EVB_INTAKE bytes go; NULL: no memory, an error of the gate. */
 char *evb_intake_room(struct evb_gate *gate);
@@ -32,8 +23,8 @@ char *evb_intake_room(struct evb_gate *gate);
  * told. */
 void evb_intake_end(struct evb_gate *gate);
 /* Hands out the replies that end within the `length` bytes that came there; they are changed.
- * False: take() said so, or the gate or the reader has an error. */
+ * False: take() said so, or the gate has an error. */
 bool evb_intake(struct evb_gate *gate, struct redisReader *reader, size_t length,
-                evb_intake_fn *take, void *user);
+                evb_reply_fn *take, void *user);
 
 #endif

@@ -6,7 +6,6 @@
 #include <errno.h>
 #include <evbus.h>
 #include <event2/event.h>
-#include <hiredis/hiredis.h>
 #include <stdbool.h>
 #include <stdio.h>
 #include <string.h>
@@ -34,17 +33,17 @@ void evb_link_init(struct evb_link *link, struct evb_loop *loop, struct evb_metr
                               .user = user};
 }
 
-/* ---- writing: hiredis does it with SIGPIPE, and leaves passwords in memory ---- */
+/* ---- the socket ---- */
 
-static ssize_t write_plain(redisContext *context, const char *bytes, size_t length)
+/* Maps the result of send() or recv() to that of evb_tls_write() and evb_tls_read(). */
+static ssize_t plain_result(struct evb_io *io, ssize_t n)
 {
-    ssize_t n = send(context->fd, bytes, length, MSG_NOSIGNAL);
-    if (n >= 0)
+    if (n > 0)
         return n;
-    if (errno == EAGAIN || errno == EINTR)
+    if (n < 0 && (errno == EAGAIN || errno == EINTR))
         return 0;
-    context->err = REDIS_ERR_IO;
-    snprintf(context->errstr, sizeof context->errstr, "%s", evb_errno_text(errno));
+    io->error = n == 0 ? EVB_IO_CLOSED : EVB_IO_SYSTEM;
+    snprintf(io->why, sizeof io->why, "%s", n == 0 ? "" : evb_errno_text(errno));
     return -1;
 }
 
@@ -81,11 +80,11 @@ static void drop_written(struct evb_link *link, size_t n)
 
 /* A child that was forked just when this began may hold a copy of the socket: the connection ends
  * all the same. */
-static void hang_up(redisContext *context)
+static void hang_up(int fd)
 {
-    shutdown(context->fd, SHUT_RDWR);
-    evb_fork_disown(context->fd);
-    redisFree(context);
+    shutdown(fd, SHUT_RDWR);
+    evb_fork_disown(fd);
+    close(fd);
 }
 
 void evb_link_close(struct evb_link *link)
@@ -96,20 +95,21 @@ void evb_link_close(struct evb_link *link)
         link->door = NULL;
         link->stage = EVB_LINK_CLOSED;
     }
-    if (link->secured)
-        evb_tls_detach(link->context, link->stage == EVB_LINK_UP);
+    if (link->io.ssl)
+        evb_tls_detach(&link->io, link->stage == EVB_LINK_UP);
     link->stage = EVB_LINK_CLOSED;
-    link->secured = link->writable_added = link->heard = link->handing_out = false;
+    link->writable_added = link->heard = link->handing_out = false;
     if (link->readable)
         event_free(link->readable);
     if (link->writable)
         event_free(link->writable);
     link->readable = link->writable = NULL;
     forget(link);
-    if (!link->context)
+    if (!link->reader)
         return;
-    hang_up(link->context);
-    link->context = NULL;
+    hang_up(link->io.fd);
+    evb_gate_reader_free(link->reader);
+    link->reader = NULL;
     evb_intake_end(&link->gate);
     evb_gate_fini(&link->gate);
 }
@@ -130,27 +130,18 @@ const char *evb_link_silence(const struct evb_link *link)
                : "";
 }
 
-/* Its first byte is that of a TLS alert (RFC 8446, section 5.1). */
-static bool speaks_tls(const redisReader *reader)
-{
-    return strstr(reader->errstr, "\"\\x15\"") != NULL;
-}
-
-static void fail_from_hiredis(struct evb_link *link)
+static void fail_from_io(struct evb_link *link)
 {
     char why[240];
-    const redisContext *context = link->context;
-    bool memory =
-        link->gate.error ? link->gate.error == evb_gate_no_memory : context->err == REDIS_ERR_OOM;
-    bool protocol = !memory && (link->gate.error || context->err == REDIS_ERR_PROTOCOL);
-    bool tls = link->secured && context->err == REDIS_ERR_OTHER;
+    bool memory = link->gate.error == evb_gate_no_memory;
+    bool protocol = !memory && link->gate.error;
+    bool tls = link->io.error == EVB_IO_TLS;
+    bool wrong_port = !link->io.ssl && (protocol ? evb_gate_saw_tls(&link->gate) : !link->heard);
     snprintf(why, sizeof why, "%s%s%s", protocol ? "protocol error: " : "",
-             link->gate.error                ? link->gate.error
-             : context->err == REDIS_ERR_EOF ? "closed by the server"
-             : context->errstr[0]            ? context->errstr
-                                             : "input or output failed",
-             !link->secured && (protocol ? speaks_tls(context->reader) : !link->heard) ? TLS_PORT
-                                                                                       : "");
+             link->gate.error                  ? link->gate.error
+             : link->io.error == EVB_IO_CLOSED ? "closed by the server"
+                                               : link->io.why,
+             wrong_port ? TLS_PORT : "");
     evb_link_fail(link,
                   memory     ? EVBUS_ENOMEM
                   : protocol ? EVBUS_EPARSE
@@ -185,7 +176,7 @@ void evb_link_send(struct evb_link *link, const char *bytes, size_t length)
         link->door->send(link, bytes, length);
         return;
     }
-    if (!link->context)
+    if (!link->reader)
         return;
     evb_buf_add(&link->out, bytes, length);
     if (link->out.failed)
@@ -204,7 +195,7 @@ void evb_link_command(struct evb_link *link, const char *const *words)
         evb_buf_printf(&buf, "$%zu\r\n%s\r\n", strlen(words[i]), words[i]);
     if (link->door && !buf.failed) {
         evb_link_send(link, buf.data, buf.length);
-    } else if (link->context && !buf.failed) {
+    } else if (link->reader && !buf.failed) {
         if (!link->secret) /* so much that it does not move, and leave a copy behind */
             evb_buf_reserve(&link->out, buf.length + SECRET_ROOM);
         link->secret = true;
@@ -233,26 +224,20 @@ static bool on_reply(const struct evb_reply *reply, void *user)
 /* False: the link is not what it was, or has failed. */
 static bool take_in(struct evb_link *link, size_t length)
 {
-    redisContext *context = link->context;
     unsigned epoch = link->epoch;
-    if (evb_intake(&link->gate, context->reader, length, on_reply, link))
+    if (evb_intake(&link->gate, link->reader, length, on_reply, link))
         return true;
-    if (link->epoch != epoch)
-        return false;
-    if (context->reader->err) {
-        context->err = context->reader->err;
-        snprintf(context->errstr, sizeof context->errstr, "%s", context->reader->errstr);
-    }
-    fail_from_hiredis(link);
+    if (link->epoch == epoch)
+        fail_from_io(link);
     return false;
 }
 
 static ssize_t receive(struct evb_link *link)
 {
     char *room = evb_intake_room(&link->gate);
-    return !room           ? -1
-           : link->secured ? evb_tls_read(link->context, room, EVB_INTAKE)
-                           : link->context->funcs->read(link->context, room, EVB_INTAKE);
+    return !room          ? -1
+           : link->io.ssl ? evb_tls_read(&link->io, room, EVB_INTAKE)
+                          : plain_result(&link->io, recv(link->io.fd, room, EVB_INTAKE, 0));
 }
 
 /* True: there may be more. */
@@ -260,22 +245,22 @@ static bool read_once(struct evb_link *link)
 {
     ssize_t got = receive(link);
     if (got < 0)
-        fail_from_hiredis(link);
+        fail_from_io(link);
     if (got <= 0)
         return false;
     link->heard = true;
     link->last_read_us = evb_clock_mono_us();
     evb_count(link->metrics, EVB_COUNT_bytes_in, (int64_t)got);
     return take_in(link, (size_t)got) &&
-           (link->secured || got == EVB_INTAKE); /* TLS has records of any size */
+           (link->io.ssl || got == EVB_INTAKE); /* TLS has records of any size */
 }
 
 /* What TLS holds decrypted, no socket tells; and what it has to write itself waits for room. */
 static void read_on(struct evb_link *link)
 {
-    if (evb_tls_has_pending(link->context))
+    if (evb_tls_has_pending(&link->io))
         event_active(link->readable, EV_READ, 0);
-    if (evb_tls_wants_write(link->context))
+    if (evb_tls_wants_write(&link->io))
         want_write(link, true);
 }
 
@@ -294,31 +279,26 @@ void evb_link_read(struct evb_link *link)
             break;
         took_ms = i == 0 ? 0 : evb_clock_rough_ms() - begun_ms;
     }
-    if (link->epoch == epoch && link->context && link->gate.error)
-        fail_from_hiredis(link);
-    else if (link->epoch == epoch && link->stage == EVB_LINK_UP && link->secured)
+    if (link->epoch == epoch && link->reader && link->gate.error)
+        fail_from_io(link);
+    else if (link->epoch == epoch && link->stage == EVB_LINK_UP && link->io.ssl)
         read_on(link);
 }
 
 /* The peer is gone. What it said before is still there, and counts. */
 static void fail_to_write(struct evb_link *link)
 {
-    redisContext *context = link->context;
     unsigned epoch = link->epoch;
-    int error = context->err;
-    char why[sizeof context->errstr];
-    snprintf(why, sizeof why, "%s", context->errstr);
-    context->err = 0;
-    for (int i = 0; !link->secured && !link->handing_out && i < READS_A_TURN; i++) {
+    struct evb_io failed = link->io;
+    for (int i = 0; !link->io.ssl && !link->handing_out && i < READS_A_TURN; i++) {
         ssize_t got = receive(link);
         if (got <= 0 || !take_in(link, (size_t)got))
             break;
     }
     if (link->epoch != epoch)
         return;
-    context->err = error;
-    snprintf(context->errstr, sizeof context->errstr, "%s", why);
-    fail_from_hiredis(link);
+    link->io = failed;
+    fail_from_io(link);
 }
 
 void evb_link_flush(struct evb_link *link)
@@ -331,24 +311,25 @@ void evb_link_flush(struct evb_link *link)
     if (link->stage != EVB_LINK_UP || evb_loop_is_forked(link->loop))
         return;
     if (link->gate.error) { /* a command is missing: no later one may go */
-        fail_from_hiredis(link);
+        fail_from_io(link);
         return;
     }
     if (out->length == 0)
         return;
     const char *bytes = out->data + link->taken;
     size_t length = out->length - link->taken;
-    ssize_t n = link->secured ? evb_tls_write(link->context, bytes, length)
-                              : write_plain(link->context, bytes, length);
+    ssize_t n = link->io.ssl
+                    ? evb_tls_write(&link->io, bytes, length)
+                    : plain_result(&link->io, send(link->io.fd, bytes, length, MSG_NOSIGNAL));
     if (n < 0) {
         fail_to_write(link);
         return;
     }
     if (link->gate.pushes && n > 0)
-        evb_socket_listens(link->context->fd);
+        evb_socket_listens(link->io.fd);
     drop_written(link, (size_t)n);
     evb_count(link->metrics, EVB_COUNT_bytes_out, n);
-    want_write(link, out->length > 0 && !(link->secured && evb_tls_wants_read(link->context)));
+    want_write(link, out->length > 0 && !(link->io.ssl && evb_tls_wants_read(&link->io)));
 }
 
 uint64_t evb_link_delivered(const struct evb_link *link)
@@ -356,7 +337,7 @@ uint64_t evb_link_delivered(const struct evb_link *link)
     int waiting = 0;
     if (link->door)
         return link->door->delivered(link);
-    if (link->stage != EVB_LINK_UP || ioctl(link->context->fd, TIOCOUTQ, &waiting) != 0)
+    if (link->stage != EVB_LINK_UP || ioctl(link->io.fd, TIOCOUTQ, &waiting) != 0)
         return 0;
     return link->written > (uint64_t)waiting ? link->written - (uint64_t)waiting : 0;
 }
@@ -374,11 +355,11 @@ static void become_up(struct evb_link *link)
 static void secure(struct evb_link *link)
 {
     char why[200];
-    int rc = evb_tls_handshake(link->context, why, sizeof why);
+    int rc = evb_tls_handshake(&link->io, why, sizeof why);
     if (rc == 1)
         become_up(link);
     else if (rc == 0)
-        want_write(link, evb_tls_wants_write(link->context));
+        want_write(link, evb_tls_wants_write(&link->io));
     else
         evb_link_fail(link, rc, why);
 }
@@ -388,7 +369,7 @@ static void finish_connect(struct evb_link *link)
 {
     int error = 0;
     socklen_t length = sizeof error;
-    if (getsockopt(link->context->fd, SOL_SOCKET, SO_ERROR, &error, &length) != 0)
+    if (getsockopt(link->io.fd, SOL_SOCKET, SO_ERROR, &error, &length) != 0)
         error = errno;
     if (error != 0) {
         char text[240];
@@ -400,10 +381,9 @@ static void finish_connect(struct evb_link *link)
         evb_link_fail(link, EVBUS_ENOMEM, evb_gate_no_memory);
     } else if (!link->tls) {
         become_up(link);
-    } else if (evb_tls_attach(link->tls, link->context) != 0) {
+    } else if (evb_tls_attach(link->tls, &link->io) != 0) {
         evb_link_fail(link, EVBUS_ENOMEM, evbus_last_error());
     } else {
-        link->secured = true;
         link->stage = EVB_LINK_SECURING;
         secure(link);
     }
@@ -445,21 +425,11 @@ static void on_writable(evutil_socket_t fd, short what, void *arg)
         finish_connect(link);
     else if (link->stage == EVB_LINK_SECURING)
         secure(link);
-    else if (link->secured && evb_link_backlog(link) == 0)
+    else if (link->io.ssl && evb_link_backlog(link) == 0)
         write_for_tls(link);
     else
         evb_link_flush(link);
     evb_loop_end(loop);
-}
-
-static redisContext *context_on(int fd)
-{
-    redisOptions options = {.options = REDIS_OPT_NONBLOCK, .type = REDIS_CONN_USERFD};
-    options.endpoint.fd = fd;
-    redisContext *context = redisConnectWithOptions(&options);
-    if (!context)
-        close(fd);
-    return context;
 }
 
 int evb_link_open(struct evb_link *link, const struct evb_address *address,
@@ -471,13 +441,15 @@ int evb_link_open(struct evb_link *link, const struct evb_address *address,
     int fd = evb_socket_open(label, address);
     if (fd < 0)
         return fd;
-    link->context = context_on(fd);
-    if (!link->context)
+    link->reader = evb_gate_reader_new(&link->gate);
+    if (!link->reader) {
+        close(fd);
         return evb_fail_memory();
+    }
+    link->io = (struct evb_io){.fd = fd};
     evb_fork_own(fd, !link->loop->own);
     evb_gate_init(&link->gate, link->max_frame + link->max_frame / 4); /* a page has more */
     link->gate.longest = link->max_frame;
-    evb_gate_attach(&link->gate, link->context->reader);
     link->readable = event_new(link->loop->base, fd, EV_READ | EV_PERSIST, on_readable, link);
     link->writable = event_new(link->loop->base, fd, EV_WRITE | EV_PERSIST, on_writable, link);
     if (!link->readable || !link->writable || event_add(link->writable, NULL) != 0) {

@@ -1,11 +1,10 @@
 /*
- * link.h - one connection to Redis: hiredis without blocking, on the bus's loop, with this
- * library's own glue to libevent. What is written and what the replies mean is its owner's. Loop
- * only.
+ * link.h - one non-blocking connection to Redis, on the bus's loop. What is written and what the
+ * replies mean is its owner's. Loop only.
  *
- * It stands on hiredis's redisContext, not on redisAsyncContext: the latter drops the connection
- * when one SUBSCRIBE is refused, asserts on frames that a peer may send, and allocates for every
- * command and message; the order of replies, all that it adds, the owner knows better.
+ * Of hiredis it uses only the reader (resp.h). redisContext writes with SIGPIPE and leaves
+ * passwords in memory. redisAsyncContext also drops the connection when one SUBSCRIBE is refused,
+ * asserts on frames that a peer may send, and allocates for every command and message.
  */
 #ifndef EVB_REDIS_LINK_H
 #define EVB_REDIS_LINK_H
@@ -21,8 +20,6 @@
 /* Bytes that wait, beyond which the owner holds back. With what comes last, as much as Redis takes
  * in four reads: a short one more would cost it as much as a full one. */
 #define EVB_LINK_FULL (63 * 1024)
-
-struct redisContext;
 
 enum evb_link_stage { EVB_LINK_CLOSED, EVB_LINK_CONNECTING, EVB_LINK_SECURING, EVB_LINK_UP };
 
@@ -58,14 +55,14 @@ struct evb_link {
     struct evb_address address;       /* of this opening */
     const struct evb_tls *tls;        /* borrowed, of this opening; NULL: plaintext */
 
-    struct redisContext *context;      /* owned; NULL: closed */
+    struct redisReader *reader;        /* owned; NULL: closed */
+    struct evb_io io;                  /* owned while there is a reader */
     struct event *readable, *writable; /* owned */
     struct evb_buf out;                /* what is written; */
     size_t taken;                      /* of it the kernel has these bytes already */
     uint64_t written;                  /* bytes since it is up */
     struct evb_gate gate;
     enum evb_link_stage stage;
-    bool secured; /* TLS is under the context */
     bool writable_added;
     bool heard;           /* a byte came */
     bool handing_out;     /* a reply, to the hook */

@@ -1,4 +1,5 @@
-/* resp.c - arena and gate. Called by hiredis's reader, on the loop. */
+/* resp.c - the only file that uses hiredis. It relies on internals of the reader, which
+ * test_resp_hiredis.c checks one by one. Loop only. */
 #include "redis/conn/resp.h"
 #include "base/alloc.h"
 #include "base/list.h"
@@ -287,9 +288,57 @@ bool evb_gate_line(struct evb_gate *gate, const redisReader *reader)
     return false;
 }
 
-void evb_gate_attach(struct evb_gate *gate, redisReader *reader)
+redisReader *evb_gate_reader_new(struct evb_gate *gate)
 {
-    reader->fn = &functions;
-    reader->privdata = gate;
-    reader->maxelements = COUNT_MOST;
+    redisReader *reader = redisReaderCreateWithFunctions(&functions);
+    if (reader) {
+        reader->privdata = gate;
+        reader->maxelements = COUNT_MOST;
+    }
+    return reader;
+}
+
+void evb_gate_reader_free(redisReader *reader)
+{
+    redisReaderFree(reader);
+}
+
+/* Passes on every complete reply that the reader holds. */
+static bool hand_out(struct evb_gate *gate, redisReader *reader, evb_reply_fn *handle, void *user)
+{
+    void *reply;
+    while (redisReaderGetReply(reader, &reply) == REDIS_OK) {
+        if (!reply)
+            return true;
+        if (!handle(reply, user))
+            return false;
+        evb_gate_reset(gate);
+    }
+    refuse(gate, reader->err == REDIS_ERR_OOM ? evb_gate_no_memory : reader->errstr);
+    return false;
+}
+
+bool evb_gate_feed(struct evb_gate *gate, redisReader *reader, const char *bytes, size_t length,
+                   evb_reply_fn *handle, void *user)
+{
+    size_t skipped = length < gate->skip ? length : gate->skip;
+    gate->skip -= skipped;
+    if (redisReaderFeed(reader, bytes + skipped, length - skipped) != REDIS_OK)
+        gate->error = evb_gate_no_memory;
+    while (!gate->error && gate->skip == 0) {
+        if (!hand_out(gate, reader, handle, user))
+            return false;
+        if (!evb_gate_line(gate, reader) || !evb_gate_cut(gate, reader, gate->longest))
+            break;
+    }
+    if (reader->len - reader->pos > gate->longest + EVB_INTAKE)
+        refuse(gate, "a frame is larger than this bus takes"); /* a string of RESP3 is not cut */
+    gate->level = reader->ridx + 1;
+    return !gate->error;
+}
+
+/* hiredis quotes the byte that it did not expect; 0x15 begins an alert (RFC 8446, section 5.1). */
+bool evb_gate_saw_tls(const struct evb_gate *gate)
+{
+    return gate->error && strstr(gate->error, "\"\\x15\"");
 }

@@ -33,29 +33,42 @@ struct evb_reply { /* lives until the next one is read */
 
 struct evb_arena_block;
 
-enum { EVB_GATE_DEPTH = 4 };
+enum {
+    EVB_GATE_DEPTH = 4,
+    EVB_INTAKE = 16 * 1024, /* bytes of a read; more would overrun the bound of a subscription
+                               before its handler has a turn */
+};
+
+/* False: the connection may be gone, with gate and reader. */
+typedef bool evb_reply_fn(const struct evb_reply *reply, void *user);
 
 struct evb_input;
 
 struct evb_gate {
-    bool pushes;             /* a subscribing connection: arrays are pushes of a known shape */
-    size_t max_bytes;        /* of one frame */
-    size_t longest;          /* string that is kept; what is longer is cut */
-    size_t max_depth;        /* of nested arrays; EVB_GATE_DEPTH unless its owner sets another */
-    const char *error;       /* what the peer broke, static text; NULL: nothing */
-    size_t frame_bytes;      /* kept of the frame that is being read */
-    size_t skip;             /* bytes still to come of a string that is cut: not for the reader */
-    size_t cut;              /* length of that string, for the reply that stands for it */
-    struct evb_input *input; /* owned by intake.c: what came last; NULL: nothing yet */
-    size_t used;             /* in the newest block */
+    bool pushes;        /* a subscribing connection: arrays are pushes of a known shape */
+    size_t max_bytes;   /* of one frame */
+    size_t longest;     /* string that is kept; what is longer is cut */
+    size_t max_depth;   /* of nested arrays; EVB_GATE_DEPTH unless its owner sets another */
+    const char *error;  /* what the peer broke; lives as long as the reader; or NULL */
+    int level;          /* of the reader: 0 idle, 1 at or in a top-level item, more inside arrays */
+    size_t frame_bytes; /* kept of the frame that is being read */
+    size_t skip;        /* bytes still to come of a string that is cut: not for the reader */
+    size_t cut;         /* length of that string, for the reply that stands for it */
+    struct evb_input *input;       /* owned by intake.c: what came last; NULL: nothing yet */
+    size_t used;                   /* in the newest block */
     struct evb_arena_block *block; /* owned, newest first */
 };
 
 extern const char evb_gate_no_memory[]; /* gate.error when no frame is to blame */
 void evb_gate_init(struct evb_gate *gate, size_t max_bytes);
 void evb_gate_fini(struct evb_gate *gate);
-void evb_gate_attach(struct evb_gate *gate, struct redisReader *reader);
-void evb_gate_reset(struct evb_gate *gate); /* after each reply: its objects are gone */
+struct redisReader *evb_gate_reader_new(struct evb_gate *gate); /* NULL: out of memory */
+void evb_gate_reader_free(struct redisReader *reader);
+/* Parses up to EVB_INTAKE bytes. False: handle() returned false, or gate.error is set. */
+bool evb_gate_feed(struct evb_gate *gate, struct redisReader *reader, const char *bytes,
+                   size_t length, evb_reply_fn *handle, void *user);
+bool evb_gate_saw_tls(const struct evb_gate *gate); /* gate.error was caused by a TLS alert */
+void evb_gate_reset(struct evb_gate *gate);         /* after each reply: its objects are gone */
 /* When the reader waits for a string of more than `longest` bytes, it is given an empty one
  * instead. True: it has more to read, once gate.skip bytes of the input have been dropped. A length
  * above what Redis sends is an error of the gate. */

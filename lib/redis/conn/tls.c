@@ -1,11 +1,10 @@
-/* tls.c - OpenSSL 3 and hiredis's input and output. Loop only. */
+/* tls.c - OpenSSL 3 on a non-blocking socket. Loop only. */
 #include "redis/conn/tls.h"
 #include "base/ending.h"
 #include "base/err.h"
 #include "base/list.h"
 #include <errno.h>
 #include <evbus.h>
-#include <hiredis/hiredis.h>
 #include <openssl/err.h>
 #include <openssl/ssl.h>
 #include <openssl/x509v3.h>
@@ -182,12 +181,12 @@ static bool explain(SSL *ssl, int result, bool shaking_hands, char *why, size_t 
     return cut;
 }
 
-/* ---- hiredis's input and output ---- */
+/* ---- input and output ---- */
 
-static int fail_context(redisContext *context, SSL *ssl, int result)
+static int fail_io(struct evb_io *io, SSL *ssl, int result)
 {
-    bool closed = explain(ssl, result, false, context->errstr, sizeof context->errstr);
-    context->err = closed ? REDIS_ERR_EOF : REDIS_ERR_OTHER;
+    bool closed = explain(ssl, result, false, io->why, sizeof io->why);
+    io->error = closed ? EVB_IO_CLOSED : EVB_IO_TLS;
     return -1;
 }
 
@@ -199,15 +198,15 @@ static bool must_wait(SSL *ssl, int result)
 
 /* Once the process ends these two do as if nothing could be done now: what a failure would free is
  * not to be touched any more. */
-ssize_t evb_tls_read(redisContext *context, char *bytes, size_t room)
+ssize_t evb_tls_read(struct evb_io *io, char *bytes, size_t room)
 {
-    SSL *ssl = context->privctx;
+    SSL *ssl = io->ssl;
     if (!evb_ending_enter())
         return 0;
     ERR_clear_error();
     ssize_t n = SSL_read(ssl, bytes, (int)room);
     if (n <= 0)
-        n = must_wait(ssl, (int)n) ? 0 : fail_context(context, ssl, (int)n);
+        n = must_wait(ssl, (int)n) ? 0 : fail_io(io, ssl, (int)n);
     evb_ending_leave();
     return n;
 }
@@ -221,9 +220,9 @@ static bool peer_is_gone(SSL *ssl, int result)
 }
 
 /* All that the kernel takes now, a record at a time. */
-static ssize_t write_records(redisContext *context, const char *bytes, size_t length)
+static ssize_t write_records(struct evb_io *io, const char *bytes, size_t length)
 {
-    SSL *ssl = context->privctx;
+    SSL *ssl = io->ssl;
     size_t done = 0;
     while (done < length) {
         size_t n = 0;
@@ -231,25 +230,25 @@ static ssize_t write_records(redisContext *context, const char *bytes, size_t le
         int rc = SSL_write_ex(ssl, bytes + done, length - done, &n);
         if (rc <= 0)
             return must_wait(ssl, rc) || peer_is_gone(ssl, rc) ? (ssize_t)done
-                                                               : fail_context(context, ssl, rc);
+                                                               : fail_io(io, ssl, rc);
         done += n;
     }
     return (ssize_t)done;
 }
 
-ssize_t evb_tls_write(redisContext *context, const char *bytes, size_t length)
+ssize_t evb_tls_write(struct evb_io *io, const char *bytes, size_t length)
 {
     if (!evb_ending_enter())
         return 0;
-    ssize_t n = write_records(context, bytes, length);
+    ssize_t n = write_records(io, bytes, length);
     evb_ending_leave();
     return n;
 }
 
-void evb_tls_detach(redisContext *context, bool bye)
+void evb_tls_detach(struct evb_io *io, bool bye)
 {
-    SSL *ssl = context->privctx;
-    context->privctx = NULL; /* hiredis knows nothing of it */
+    SSL *ssl = io->ssl;
+    io->ssl = NULL;
     if (!evb_ending_enter())
         return;
     if (bye)
@@ -259,20 +258,20 @@ void evb_tls_detach(redisContext *context, bool bye)
     evb_ending_leave();
 }
 
-bool evb_tls_wants_write(struct redisContext *context)
+bool evb_tls_wants_write(struct evb_io *io)
 {
-    return SSL_want_write((SSL *)context->privctx);
+    return SSL_want_write(io->ssl);
 }
 
-bool evb_tls_wants_read(struct redisContext *context)
+bool evb_tls_wants_read(struct evb_io *io)
 {
-    return SSL_want_read((SSL *)context->privctx);
+    return SSL_want_read(io->ssl);
 }
 
 /* Who wants to read has no whole record left. */
-bool evb_tls_has_pending(struct redisContext *context)
+bool evb_tls_has_pending(struct evb_io *io)
 {
-    SSL *ssl = context->privctx;
+    SSL *ssl = io->ssl;
     return SSL_has_pending(ssl) && !SSL_want_read(ssl);
 }
 
@@ -306,7 +305,7 @@ static bool name_peer(SSL *ssl, const struct evb_tls_settings *set)
                     : X509_VERIFY_PARAM_set1_host(param, name, 0)) == 1;
 }
 
-static int attach(const struct evb_tls *tls, redisContext *context)
+static int attach(const struct evb_tls *tls, struct evb_io *io)
 {
     SSL *ssl = SSL_new(tls->context);
     BIO *bio = ssl ? BIO_new(method) : NULL;
@@ -315,26 +314,26 @@ static int attach(const struct evb_tls *tls, redisContext *context)
         SSL_free(ssl);
         return evb_fail_memory();
     }
-    BIO_set_data(bio, &context->fd);
+    BIO_set_data(bio, &io->fd);
     BIO_set_init(bio, 1);
     SSL_set_bio(ssl, bio, bio);
     SSL_set_connect_state(ssl);
-    context->privctx = ssl;
+    io->ssl = ssl;
     return 0;
 }
 
-int evb_tls_attach(const struct evb_tls *tls, redisContext *context)
+int evb_tls_attach(const struct evb_tls *tls, struct evb_io *io)
 {
     if (!evb_ending_enter())
         return evb_fail(EVBUS_ECLOSED, TOO_LATE);
-    int rc = attach(tls, context);
+    int rc = attach(tls, io);
     evb_ending_leave();
     return rc;
 }
 
-int evb_tls_handshake(struct redisContext *context, char *why, size_t room)
+int evb_tls_handshake(struct evb_io *io, char *why, size_t room)
 {
-    SSL *ssl = context->privctx;
+    SSL *ssl = io->ssl;
     if (!evb_ending_enter())
         return 0;
     ERR_clear_error();

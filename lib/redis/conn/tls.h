@@ -1,5 +1,5 @@
 /*
- * tls.h - TLS on a connection: OpenSSL in place of hiredis's input and output. Chain and
+ * tls.h - TLS on a connection: OpenSSL on the link's socket. Chain and
  * name are verified before the first byte of ours is sent (hiredis alone checks no name, writes
  * with SIGPIPE and hides what it waits for; hence not hiredis_ssl). Loop only.
  */
@@ -15,8 +15,17 @@ enum { EVB_TLS_FULL, EVB_TLS_CA, EVB_TLS_NONE }; /* tls.verify */
 enum { EVB_TLS_1_2, EVB_TLS_1_3 };               /* tls.min.version */
 enum { EVB_TLS_FILES = 3 };                      /* CA, certificate, key */
 
-struct redisContext;
 struct ssl_ctx_st;
+struct ssl_st;
+
+enum evb_io_error { EVB_IO_OK, EVB_IO_CLOSED, EVB_IO_SYSTEM, EVB_IO_TLS };
+
+struct evb_io { /* a socket, with or without TLS */
+    int fd;
+    struct ssl_st *ssl;      /* owned; NULL: plaintext */
+    enum evb_io_error error; /* of the last read or write that failed */
+    char why[128];
+};
 
 struct evb_tls_settings { /* borrowed texts, "" for none */
     bool enabled;
@@ -37,17 +46,17 @@ void evb_tls_fini(struct evb_tls *tls);
  * EVBUS_ETLS / EVBUS_ENOMEM with a sentence that names the setting. What was loaded before stays in
  * use when that fails, and the log says so. */
 int evb_tls_load(struct evb_tls *tls, struct evb_log *log);
-/* Puts TLS under a connected context. After evb_tls_load(). */
-int evb_tls_attach(const struct evb_tls *tls, struct redisContext *context);
+/* Puts TLS on a connected socket. After evb_tls_load(). */
+int evb_tls_attach(const struct evb_tls *tls, struct evb_io *io);
 /* Frees what evb_tls_attach() made; with `bye` the peer is told of the end, if there is room. */
-void evb_tls_detach(struct redisContext *context, bool bye);
+void evb_tls_detach(struct evb_io *io, bool bye);
 /* One step: 1: done, and verified; 0: more is to come; EVBUS_ETLS with a sentence in `why`. */
-int evb_tls_handshake(struct redisContext *context, char *why, size_t room);
-/* How many bytes, 0: none now; or -1, and the context says why. */
-ssize_t evb_tls_read(struct redisContext *context, char *bytes, size_t room);
-ssize_t evb_tls_write(struct redisContext *context, const char *bytes, size_t length);
-bool evb_tls_wants_write(struct redisContext *context); /* what it does now waits for room */
-bool evb_tls_wants_read(struct redisContext *context); /* ... for the peer, though it is to write */
-bool evb_tls_has_pending(struct redisContext *context); /* came already, and was not read */
+int evb_tls_handshake(struct evb_io *io, char *why, size_t room);
+/* How many bytes, 0: none now; or -1, and `io` says why. */
+ssize_t evb_tls_read(struct evb_io *io, char *bytes, size_t room);
+ssize_t evb_tls_write(struct evb_io *io, const char *bytes, size_t length);
+bool evb_tls_wants_write(struct evb_io *io); /* what it does now waits for room */
+bool evb_tls_wants_read(struct evb_io *io);  /* ... for the peer, though it is to write */
+bool evb_tls_has_pending(struct evb_io *io); /* came already, and was not read */
 
 #endif

@@ -371,8 +371,8 @@ START_TEST(dials_in_vain)
     ck_assert_str_eq(story, "dialing backoff ");
     expect_fault(obstacles[_i].error, obstacles[_i].why);
     ck_assert_msg(strstr(last_why, obstacles[_i].why) != NULL, "%s", last_why);
-    ck_assert_ptr_null(redis.publisher.context);
-    ck_assert_ptr_null(redis.subscriber.context);
+    ck_assert_ptr_null(redis.publisher.reader);
+    ck_assert_ptr_null(redis.subscriber.reader);
 }
 END_TEST
 
@@ -490,8 +490,8 @@ START_TEST(no_memory_to_dial)
         start();
         failed = failing_hiredis_off();
         ck_assert_str_eq(story, failed ? "dialing backoff off " : "dialing ");
-        ck_assert_int_eq(redis.publisher.context != NULL, !failed);
-        ck_assert_int_eq(redis.subscriber.context != NULL, !failed);
+        ck_assert_int_eq(redis.publisher.reader != NULL, !failed);
+        ck_assert_int_eq(redis.subscriber.reader != NULL, !failed);
         if (failed) {
             expect_fault(EVBUS_ENOMEM, "");
             run_for(base, 1); /* the server lets go of it, too */

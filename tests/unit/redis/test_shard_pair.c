@@ -325,8 +325,8 @@ START_TEST(nothing_is_left)
     ck_assert(!is_pending(redis.pause) && !is_pending(redis.expiry));
     evb_loop_end(&loop);
     ck_assert_str_eq(story, _i ? "backoff closing off " : "closing off ");
-    ck_assert_ptr_null(redis.publisher.context);
-    ck_assert_ptr_null(redis.subscriber.context);
+    ck_assert_ptr_null(redis.publisher.reader);
+    ck_assert_ptr_null(redis.subscriber.reader);
     ck_assert_ptr_null(redis.subs.link);
     ck_assert_int_eq(redis.publisher_hello.left + redis.subscriber_hello.left, 0);
     ck_assert_int_eq(redis.lacks.told, 0);

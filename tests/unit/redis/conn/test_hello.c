@@ -71,9 +71,8 @@ START_TEST(hello_read)
     struct evb_gate gate;
     struct evb_server server = {.version = "old", .role = "master"};
     char why[200] = "";
-    redisReader *reader = redisReaderCreate();
+    redisReader *reader = evb_gate_reader_new(&gate);
     evb_gate_init(&gate, 10000);
-    evb_gate_attach(&gate, reader);
     struct evb_reply *reply = parse(reader, reads[_i].reply);
     ck_assert_int_eq(evb_role_read(&nobody, reply, &server, NULL, why, sizeof why), reads[_i].code);
     if (reads[_i].why)
@@ -148,9 +147,8 @@ START_TEST(dialogue)
     hello.count = hello.left = dialogues[_i].how == PLAIN ? 2 : 3;
     char why[200] = "";
     int code = 0;
-    redisReader *reader = redisReaderCreate();
+    redisReader *reader = evb_gate_reader_new(&gate);
     evb_gate_init(&gate, 10000);
-    evb_gate_attach(&gate, reader);
     for (int i = 0; dialogues[_i].replies[i]; i++) {
         ck_assert_int_eq(code, 0);
         code = evb_hello_reply(&hello, parse(reader, dialogues[_i].replies[i]), &server, &lacks,

@@ -20,8 +20,7 @@ static void begin(bool pushes)
     evb_gate_init(&gate, LONGEST + LONGEST / 4);
     gate.longest = LONGEST;
     gate.pushes = pushes;
-    reader = redisReaderCreate();
-    evb_gate_attach(&gate, reader);
+    reader = evb_gate_reader_new(&gate);
     got.length = want.length = 0;
     in_place = 0;
     stop_after = INT32_MAX;

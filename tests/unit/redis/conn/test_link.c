@@ -222,7 +222,7 @@ START_TEST(refused)
     ck_assert_int_eq(rc == 0 ? last_error : rc, EVBUS_ESYS);
     ck_assert_msg(strstr(rc == 0 ? last_why : evbus_last_error(), "refused") != NULL, "%s",
                   last_why);
-    ck_assert_ptr_null(conn.context);
+    ck_assert_ptr_null(conn.reader);
     address = (struct evb_address){.host = "no number", .port = 1};
     ck_assert_int_ne(evb_link_open(&conn, &address, NULL), 0);
     ck_assert_int_eq(ups, 0);
@@ -271,7 +271,7 @@ static bool acks_at_once(void)
 {
     int at_once = -1;
     socklen_t length = sizeof at_once;
-    ck_assert_int_eq(getsockopt(conn.context->fd, IPPROTO_TCP, TCP_QUICKACK, &at_once, &length), 0);
+    ck_assert_int_eq(getsockopt(conn.io.fd, IPPROTO_TCP, TCP_QUICKACK, &at_once, &length), 0);
     return at_once == 1;
 }
 
@@ -317,7 +317,7 @@ START_TEST(breaks_the_protocol)
     wait_one(&downs);
     ck_assert_int_eq(last_error, broken[_i].error);
     ck_assert_msg(strstr(last_why, broken[_i].why) != NULL, "%s", last_why);
-    ck_assert_ptr_null(conn.context);
+    ck_assert_ptr_null(conn.reader);
     run_for(base, 5);
     ck_assert_int_eq(downs, 1);
     come_up(); /* and is good again */

@@ -28,9 +28,8 @@ static void feed_init(struct feed *feed, bool pushes)
 {
     evb_gate_init(&feed->gate, MAX);
     feed->gate.pushes = pushes;
-    feed->reader = redisReaderCreate();
+    feed->reader = evb_gate_reader_new(&feed->gate);
     ck_assert_ptr_nonnull(feed->reader);
-    evb_gate_attach(&feed->gate, feed->reader);
 }
 
 static void feed_fini(struct feed *feed)

@@ -466,8 +466,8 @@ START_TEST(no_memory)
         failed = failing_off();
         ck_assert(rc == 0 || rc == EVBUS_ENOMEM);
         ck_assert(failed || (rc == 0 && rc2 == 0));
-        ck_assert_uint_eq(subs.pending, (size_t)((rc == 0) + (rc2 == 0) + !conn.context));
-        if (!conn.context)
+        ck_assert_uint_eq(subs.pending, (size_t)((rc == 0) + (rc2 == 0) + !conn.reader));
+        if (!conn.reader)
             come_up();
         if (rc != 0)
             add("a", false); /* the second try is like a first one */

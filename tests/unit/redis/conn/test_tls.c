@@ -7,7 +7,6 @@
 #include "redis/conn/tls.h"
 #include <evbus.h>
 #include <fcntl.h>
-#include <hiredis/hiredis.h>
 #include <openssl/err.h>
 #include <openssl/pem.h>
 #include <openssl/ssl.h>
@@ -131,7 +130,7 @@ END_TEST
 
 struct pair {
     struct evb_tls tls;
-    redisContext *context;
+    struct evb_io io;
     SSL_CTX *server_context;
     SSL *server;
     char why[256];
@@ -146,10 +145,8 @@ static void pair_open(struct pair *pair, const struct evb_tls_settings *set,
     evb_tls_init(&pair->tls, set);
     ck_assert_int_eq(evb_tls_load(&pair->tls, &logger), 0); /* when it is opened */
     ck_assert_int_eq(evb_tls_load(&pair->tls, &logger), 0); /* when it connects */
-    pair->context = redisConnectFd(fds[0]);
-    ck_assert_ptr_nonnull(pair->context);
-    pair->context->flags &= ~REDIS_BLOCK;
-    ck_assert_int_eq(evb_tls_attach(&pair->tls, pair->context), 0);
+    pair->io.fd = fds[0];
+    ck_assert_int_eq(evb_tls_attach(&pair->tls, &pair->io), 0);
     pair->server_context = SSL_CTX_new(TLS_server_method());
     SSL_CTX_set_security_level(pair->server_context, 0);
     SSL_CTX_set_min_proto_version(pair->server_context, TLS1_VERSION);
@@ -167,8 +164,8 @@ static void pair_close(struct pair *pair)
     SSL_free(pair->server);
     SSL_CTX_free(pair->server_context);
     close(fd);
-    evb_tls_detach(pair->context, true);
-    redisFree(pair->context);
+    evb_tls_detach(&pair->io, true);
+    close(pair->io.fd);
     evb_tls_fini(&pair->tls);
 }
 
@@ -176,7 +173,7 @@ static int handshake(struct pair *pair)
 {
     int rc = 0;
     for (int i = 0; i < 100 && rc == 0; i++) {
-        rc = evb_tls_handshake(pair->context, pair->why, sizeof pair->why);
+        rc = evb_tls_handshake(&pair->io, pair->why, sizeof pair->why);
         ERR_clear_error();
         SSL_do_handshake(pair->server);
     }
@@ -383,7 +380,7 @@ START_TEST(bytes_both_ways)
     pair_open(&pair, &set, &server, TLS1_3_VERSION);
     ck_assert_int_eq(handshake(&pair), 1);
     while (there < BYTES) {
-        ssize_t m = evb_tls_write(pair.context, bytes + written, BYTES - written);
+        ssize_t m = evb_tls_write(&pair.io, bytes + written, BYTES - written);
         ck_assert_int_ge(m, 0);
         written += (size_t)m;
         int n = SSL_read(pair.server, got + there, 7000);
@@ -396,7 +393,7 @@ START_TEST(bytes_both_ways)
         size_t part = BYTES - sent < 9000 ? BYTES - sent : 9000;
         int n = part ? SSL_write(pair.server, bytes + sent, (int)part) : 0;
         sent += n > 0 ? (size_t)n : 0;
-        ssize_t m = evb_tls_read(pair.context, got + back, BYTES - back);
+        ssize_t m = evb_tls_read(&pair.io, got + back, BYTES - back);
         ck_assert_int_ge(m, 0);
         back += (size_t)m;
     }
@@ -427,15 +424,15 @@ START_TEST(short_records)
     int fd = SSL_get_fd(pair.server);
     ck_assert_int_eq(write(fd, record, (size_t)half), half);
     for (int i = 0; i < WHOLE; i++) {
-        ck_assert_int_eq(evb_tls_read(pair.context, bytes, sizeof bytes), 4);
-        ck_assert(evb_tls_has_pending(pair.context));
+        ck_assert_int_eq(evb_tls_read(&pair.io, bytes, sizeof bytes), 4);
+        ck_assert(evb_tls_has_pending(&pair.io));
     }
-    ck_assert_int_eq(evb_tls_read(pair.context, bytes, sizeof bytes), 0);
-    ck_assert(!evb_tls_has_pending(pair.context));
+    ck_assert_int_eq(evb_tls_read(&pair.io, bytes, sizeof bytes), 0);
+    ck_assert(!evb_tls_has_pending(&pair.io));
     ck_assert_int_eq(write(fd, record + half, (size_t)(length - half)), length - half);
-    ck_assert_int_eq(evb_tls_read(pair.context, bytes, sizeof bytes), 4);
+    ck_assert_int_eq(evb_tls_read(&pair.io, bytes, sizeof bytes), 4);
     ck_assert_int_eq(memcmp(bytes, ":2\r\n", 4), 0);
-    ck_assert(!evb_tls_has_pending(pair.context));
+    ck_assert(!evb_tls_has_pending(&pair.io));
     pair_close(&pair);
 }
 END_TEST
@@ -453,13 +450,13 @@ START_TEST(peer_goes)
     if (_i)
         SSL_shutdown(pair.server);
     shutdown(SSL_get_fd(pair.server), SHUT_RDWR);
-    while (evb_tls_read(pair.context, &byte, 1) == 0)
+    while (evb_tls_read(&pair.io, &byte, 1) == 0)
         continue;
-    ck_assert_int_eq(pair.context->err, REDIS_ERR_EOF);
-    ck_assert_str_eq(pair.context->errstr, "TLS: closed by the server");
+    ck_assert_int_eq(pair.io.error, EVB_IO_CLOSED);
+    ck_assert_str_eq(pair.io.why, "TLS: closed by the server");
     /* The write fails, or leaves the error to the next read: that depends on OpenSSL's version. */
-    ck_assert_int_le(evb_tls_write(pair.context, "PING\r\n", 6), 0);
-    ck_assert_int_eq(evb_tls_read(pair.context, &byte, 1), -1);
+    ck_assert_int_le(evb_tls_write(&pair.io, "PING\r\n", 6), 0);
+    ck_assert_int_eq(evb_tls_read(&pair.io, &byte, 1), -1);
     pair_close(&pair);
 }
 END_TEST
@@ -477,10 +474,10 @@ START_TEST(damaged_record_is_named_after_the_peer_has_gone)
     ck_assert_int_eq(handshake(&pair), 1);
     ck_assert_int_eq(write(SSL_get_fd(pair.server), record, sizeof record), sizeof record);
     shutdown(SSL_get_fd(pair.server), SHUT_RDWR);
-    while (evb_tls_read(pair.context, &byte, 1) == 0)
+    while (evb_tls_read(&pair.io, &byte, 1) == 0)
         continue;
-    ck_assert_int_eq(pair.context->err, REDIS_ERR_OTHER);
-    ck_assert_str_eq(pair.context->errstr, "TLS: decryption failed or bad record mac");
+    ck_assert_int_eq(pair.io.error, EVB_IO_TLS);
+    ck_assert_str_eq(pair.io.why, "TLS: decryption failed or bad record mac");
     pair_close(&pair);
 }
 END_TEST
@@ -499,11 +496,11 @@ START_TEST(last_words)
     SSL_shutdown(pair.server);
     shutdown(SSL_get_fd(pair.server), SHUT_RDWR);
     for (int i = 0; i < 2; i++)
-        ck_assert_int_eq(evb_tls_write(pair.context, "PING\r\n", 6), 0);
-    ck_assert_int_eq(evb_tls_read(pair.context, bytes, sizeof bytes), 4);
+        ck_assert_int_eq(evb_tls_write(&pair.io, "PING\r\n", 6), 0);
+    ck_assert_int_eq(evb_tls_read(&pair.io, bytes, sizeof bytes), 4);
     ck_assert_int_eq(memcmp(bytes, ":1\r\n", 4), 0);
-    ck_assert_int_eq(evb_tls_read(pair.context, bytes, sizeof bytes), -1);
-    ck_assert_int_eq(pair.context->err, REDIS_ERR_EOF);
+    ck_assert_int_eq(evb_tls_read(&pair.io, bytes, sizeof bytes), -1);
+    ck_assert_int_eq(pair.io.error, EVB_IO_CLOSED);
     pair_close(&pair);
 }
 END_TEST

@@ -1,0 +1,177 @@
+/* test_resp_hiredis.c - what lib/redis/conn/resp.c assumes about the internals of hiredis's reader,
+ * which hiredis does not promise. If a test here fails with a new hiredis, adapt the function that
+ * its comment names. */
+#include "base/list.h"
+#include "harness/suite.h"
+#include "redis/conn/resp.h"
+#include <hiredis/hiredis.h>
+#include <stdio.h>
+#include <string.h>
+
+static struct evb_gate gate;
+static redisReader *reader;
+
+static void setup(void)
+{
+    evb_gate_init(&gate, 1 << 20);
+    gate.longest = 1 << 16;
+    reader = evb_gate_reader_new(&gate);
+    ck_assert_ptr_nonnull(reader);
+}
+
+static void teardown(void)
+{
+    evb_gate_reader_free(reader);
+    evb_gate_fini(&gate);
+}
+
+/* Returns the next reply, or NULL if it is incomplete. */
+static const struct evb_reply *parse(const char *bytes)
+{
+    void *reply = NULL;
+    ck_assert_int_eq(redisReaderFeed(reader, bytes, strlen(bytes)), REDIS_OK);
+    ck_assert_int_eq(redisReaderGetReply(reader, &reply), REDIS_OK);
+    return reply;
+}
+
+static bool count_reply(const struct evb_reply *reply, void *count)
+{
+    (void)reply;
+    ++*(int *)count;
+    return true;
+}
+
+/* All of resp.c: the library that is loaded has the layout of the header. */
+START_TEST(layout_matches_header)
+{
+    redisReader *stock = redisReaderCreate();
+    ck_assert_int_eq(stock->ridx, -1);
+    ck_assert_uint_eq(stock->pos, 0);
+    ck_assert_uint_eq(stock->len, 0);
+    ck_assert_uint_eq(stock->maxbuf, REDIS_READER_MAX_BUF);
+    ck_assert_int_eq(stock->maxelements, REDIS_READER_MAX_ARRAY_ELEMENTS);
+    ck_assert_ptr_null(stock->privdata);
+    ck_assert(stock->fn->freeObject == freeReplyObject);
+    redisReaderFree(stock);
+}
+END_TEST
+
+static const struct {
+    const char *bytes;
+    int ridx, type;
+    const char *unread;
+} partial[] = {
+    {"$", 0, REDIS_REPLY_STRING, ""},
+    {"$12", 0, REDIS_REPLY_STRING, "12"},
+    {"$12\r\nabc", 0, REDIS_REPLY_STRING, "12\r\nabc"},
+    {"$3\r\nabc\r", 0, REDIS_REPLY_STRING, "3\r\nabc\r"},
+    {"*2\r\n:1\r\n*1\r\n$5\r\nab", 2, REDIS_REPLY_STRING, "5\r\nab"},
+    {"*12", 0, REDIS_REPLY_ARRAY, "12"},
+    {":12", 0, REDIS_REPLY_INTEGER, "12"},
+    {"+OK\r", 0, REDIS_REPLY_STATUS, "OK\r"},
+    {"*1\r\n-ERR", 1, REDIS_REPLY_ERROR, "ERR"},
+    {"*2\r\n$1\r\na\r\n", 1, -1, ""},
+};
+
+/* evb_gate_cut(), evb_gate_line(): of an incomplete item only the type byte is consumed. The
+ * buffer ends with a NUL, which stops strtoull(). */
+START_TEST(incomplete_item_stays_in_buffer)
+{
+    ck_assert_ptr_null(parse(partial[_i].bytes));
+    ck_assert_int_eq(reader->ridx, partial[_i].ridx);
+    ck_assert_int_eq(reader->task[reader->ridx]->type, partial[_i].type);
+    ck_assert_uint_eq(reader->len - reader->pos, strlen(partial[_i].unread));
+    ck_assert_str_eq(reader->buf + reader->pos, partial[_i].unread);
+}
+END_TEST
+
+/* evb_gate_cut(): the reader does not remember a length, and continues at a changed position. */
+START_TEST(string_length_is_parsed_again)
+{
+    ck_assert_ptr_null(parse("*2\r\n$1000\r\nabcdef"));
+    reader->pos = reader->len - 5;
+    memcpy(reader->buf + reader->pos, "0\r\n\r\n", 5);
+    const struct evb_reply *reply = parse(":7\r\n");
+    ck_assert_ptr_nonnull(reply);
+    ck_assert_uint_eq(reply->item[0]->length, 0);
+    ck_assert_int_eq(reply->item[1]->integer, 7);
+}
+END_TEST
+
+/* evb_gate_feed(): the reader becomes idle within 1 KiB of replies. Until then, intake.c cannot
+ * bypass it. An idle reader holds no bytes, or later replies would overtake them. */
+START_TEST(reader_becomes_idle)
+{
+    int count = 0, fed = 0;
+    do {
+        ck_assert(evb_gate_feed(&gate, reader, ":1", 2, count_reply, &count));
+        ck_assert_int_eq(gate.level, 1);
+        ck_assert(evb_gate_feed(&gate, reader, "\r\n", 2, count_reply, &count));
+    } while (++fed < 1024 / 4 && gate.level > 0);
+    ck_assert_int_eq(count, fed);
+    ck_assert_int_eq(gate.level, 0);
+    ck_assert_uint_eq(reader->pos, reader->len);
+}
+END_TEST
+
+/* make(), depth(): each task has the reader's privdata, its parent's object and its own index. */
+START_TEST(tasks_link_items_to_parents)
+{
+    const struct evb_reply *reply = parse("*3\r\n:1\r\n*2\r\n$-1\r\n+a\r\n-b\r\n");
+    ck_assert_ptr_nonnull(reply);
+    ck_assert_int_eq(reply->item[0]->integer, 1);
+    ck_assert_int_eq(reply->item[1]->item[0]->kind, EVB_REPLY_NIL);
+    ck_assert_int_eq(reply->item[1]->item[1]->kind, EVB_REPLY_STATUS);
+    ck_assert_int_eq(reply->item[2]->kind, EVB_REPLY_ERROR);
+}
+END_TEST
+
+/* refuse(): a NULL object stops the reader for good. */
+START_TEST(null_object_stops_reader)
+{
+    void *reply = NULL;
+    redisReaderFeed(reader, "#t\r\n:1\r\n", 8);
+    for (int i = 0; i < 2; i++)
+        ck_assert_int_eq(redisReaderGetReply(reader, &reply), REDIS_ERR);
+    ck_assert_ptr_null(reply);
+}
+END_TEST
+
+/* evb_gate_reader_new(): maxelements is enforced before an array is created. */
+START_TEST(maxelements_is_enforced)
+{
+    char bytes[32];
+    int count = 0, length = snprintf(bytes, sizeof bytes, "*%lld\r\n", reader->maxelements + 1);
+    ck_assert(!evb_gate_feed(&gate, reader, bytes, (size_t)length, count_reply, &count));
+    ck_assert_int_eq(reader->err, REDIS_ERR_PROTOCOL);
+    ck_assert_ptr_eq(gate.error, reader->errstr);
+}
+END_TEST
+
+/* evb_gate_saw_tls(): the error message quotes the unexpected byte. */
+START_TEST(error_quotes_unexpected_byte)
+{
+    int count = 0;
+    ck_assert(!evb_gate_feed(&gate, reader, _i ? "\x15\x03" : "HT", 2, count_reply, &count));
+    ck_assert_msg(evb_gate_saw_tls(&gate) == _i, "%s", gate.error);
+}
+END_TEST
+
+int main(int argc, char **argv)
+{
+    Suite *suite = suite_create("hiredis internals");
+    TCase *tests = tcase_create("hiredis internals");
+
+    suite_add_tcase(suite, tests);
+    tcase_set_timeout(tests, suite_patience(10));
+    tcase_add_checked_fixture(tests, setup, teardown);
+    tcase_add_test(tests, layout_matches_header);
+    tcase_add_loop_test(tests, incomplete_item_stays_in_buffer, 0, (int)EVB_COUNT(partial));
+    tcase_add_test(tests, string_length_is_parsed_again);
+    tcase_add_test(tests, reader_becomes_idle);
+    tcase_add_test(tests, tasks_link_items_to_parents);
+    tcase_add_test(tests, null_object_stops_reader);
+    tcase_add_test(tests, maxelements_is_enforced);
+    tcase_add_loop_test(tests, error_quotes_unexpected_byte, 0, 2);
+    return suite_run(suite, argc, argv);
+}
