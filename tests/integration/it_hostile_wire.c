@@ -25,10 +25,12 @@ static void open_bus(const char *key, const char *value)
     bus_subscribe(bus, "t", "scope=redis", handle_count, &seen);
 }
 
+/* Without heartbeats: the server would answer one in the middle of a frame that a test sends in
+ * parts, or the bus would take a scripted reply for the answer to one. */
 static void open_all(void)
 {
     rude = rude_start();
-    open_bus("bus.name", "rude");
+    open_bus("redis.ping.interval", "3600s");
     expect_connected(bus, SOON);
 }
 
@@ -115,6 +117,7 @@ static const struct {
 static void break_link(int i, int (*send)(struct rude *, int, const void *, size_t))
 {
     int64_t breaks = evbus_stat(bus, "disconnects"), errors = evbus_stat(bus, "protocol_errors");
+    int64_t connects = evbus_stat(bus, "connects");
     /* Byte by byte the link may be gone before the last one. */
     (void)!send(rude, frames[i].to, frames[i].bytes, strlen(frames[i].bytes));
     struct wait wait = wait_for(SOON);
@@ -122,8 +125,12 @@ static void break_link(int i, int (*send)(struct rude *, int, const void *, size
         ;
     ck_assert_msg(evbus_stat(bus, "disconnects") > breaks, "the link lives after %s",
                   frames[i].bytes);
+    while (evbus_stat(bus, "protocol_errors") == errors && wait_more(&wait))
+        ;
     if (evbus_stat(bus, "protocol_errors") == errors)
         ck_abort_msg("not counted in protocol_errors: %s", frames[i].bytes);
+    /* The counters change before the mode, which may still be that of the old connection. */
+    expect_stat(bus, "connects", connects + 1, SOON);
     expect_next_good();
 }
 
