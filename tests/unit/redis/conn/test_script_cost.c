@@ -85,16 +85,35 @@ static void call(int i, int count)
     ck_assert_msg(*story == '{', "%s: %s", calls[i].name, story);
 }
 
-/* Microseconds of the server's for the one script since CONFIG RESETSTAT. */
-static double used_since(void)
+static double server_cpu_us(void)
 {
-    double used = -1;
+    char *info = server_text(server, "INFO cpu");
+    const char *sys = strstr(info, "used_cpu_sys:"), *user = strstr(info, "used_cpu_user:");
+    ck_assert(sys && user);
+    double seconds = strtod(strchr(sys, ':') + 1, NULL) + strtod(strchr(user, ':') + 1, NULL);
+    free(info);
+    return seconds * 1e6;
+}
+
+/* Returns the argument for used_since(). */
+static double start_measuring(void)
+{
+    server_command(server, "CONFIG RESETSTAT");
+    return server_cpu_us();
+}
+
+/* Microseconds for the one script since start_measuring(): the lower of two upper bounds. The
+ * command's duration includes time in which the server was preempted; the server's CPU time includes
+ * its input and output, and is 0 where the kernel counts in ticks. */
+static double used_since(double cpu_before_us)
+{
+    double used = -1, cpu_us = server_cpu_us() - cpu_before_us;
     char *stats = server_text(server, "INFO commandstats");
     const char *line = strstr(stats, "cmdstat_eval");
     ck_assert_ptr_nonnull(line);
     ck_assert_int_eq(sscanf(line, "cmdstat_eval%*[sha:]calls=1,usec=%lf", &used), 1);
     free(stats);
-    return used;
+    return cpu_us > 0 && cpu_us < used ? cpu_us : used;
 }
 
 /* Of the quickest call. */
@@ -102,9 +121,9 @@ static double cost(int i, int count)
 {
     double least = 1e9;
     for (int n = 0; n < RUNS; n++) {
-        server_command(server, "CONFIG RESETSTAT");
+        double cpu_us = start_measuring();
         call(i, count);
-        double used = used_since();
+        double used = used_since(cpu_us);
         least = used < least ? used : least;
     }
     return least;
@@ -147,11 +166,11 @@ static double cost_of_page(const char *from)
 {
     double least = 1e9;
     for (int n = 0; n < RUNS; n++) {
-        server_command(server, "CONFIG RESETSTAT");
+        double cpu_us = start_measuring();
         ck_assert_int_eq(server_command(server, "EVALSHA %s 2 s t %s 1 + 256 1048576",
                                         scripts.digest[EVB_SCRIPT_READ], from),
                          0);
-        double used = used_since();
+        double used = used_since(cpu_us);
         least = used < least ? used : least;
     }
     return least;
