@@ -9,7 +9,7 @@
 #include <stdio.h>
 #include <string.h>
 
-enum { BOOKS = 3, EDITS = 2, NOTHING = -1 };
+enum { BOOKS = 3, EDITS = 4, NOTHING = -1 };
 
 /*
  * A run in which all is well. The book's number stands first; "publish NUMBER TYPE AT", "report
@@ -79,6 +79,19 @@ static const char *const story[] = {
 /* Event 3 comes all the same. */
 #define AFTER_ALL "1 receive 4 4 0", "1 receive 4 3 0;1 receive 4 4 0;1 receive 5 3 0"
 
+/* A rollback whose gap starts well before the tail; then event 3, which was stored at 301. */
+#define ROLLBACK                                                                                   \
+    "1 gap 290 360 closed by the server", "1 gap 101 360 Redis lost the end of the history"
+#define RECEIVES_3 ";1 receive 4 3 0;1 receive 5 3 0"
+#define RESTART(tail)                                                                              \
+    "2 fault kill-pubsub 292 320 2", "2 fault restart 305 320 0;2 tail " tail " 305 320"
+#define PUBLISHER_ROLLBACK(tail)                                                                   \
+    {"0 stat gaps 0",                                                                              \
+     "0 stat gaps 1;0 gap 101 460 Redis lost the end of the history;2 tail " tail},                \
+    {                                                                                              \
+        "0 stat disconnects 0", "0 stat disconnects 1;0 mode 300 degraded;0 mode 460 hybrid"       \
+    }
+
 /* Lines of it, and what stands there instead: any number, with semicolons between them; those in
  * place of no line come at the end. */
 static const struct {
@@ -115,19 +128,38 @@ static const struct {
      NOTHING,
      0,
      false,
-     {{"1 gap 290 360 closed by the server", "1 gap 290 360 Redis lost the end of the history (.."},
-      {"2 fault kill-pubsub 292 320 2", "2 fault restart 292 320 0;2 tail 280 292 320"}}},
+     {{ROLLBACK RECEIVES_3}, {RESTART("201 2")}}},
     {"the server has what it is said to have lost",
      CHECK_GAP,
      1,
      false,
-     {{"1 gap 290 360 closed by the server", "1 gap 290 360 Redis lost the end of the history (.."},
-      {"2 fault kill-pubsub 292 320 2", "2 fault restart 292 320 0;2 tail 291 292 320"}}},
+     {{ROLLBACK RECEIVES_3}, {RESTART("301 3")}}},
+    {"a rollback of what the process never received",
+     CHECK_GAP,
+     1,
+     false,
+     {{ROLLBACK}, {RESTART("201 2")}}},
+    {"a rollback does not excuse a loss",
+     CHECK_LOST,
+     2,
+     false,
+     {{ROLLBACK RECEIVES_3}, {RESTART("201 2")}, {"1 receive 4 2 1", ""}, {"1 receive 5 2 1", ""}}},
+    {"the server lost a publisher's own event",
+     NOTHING,
+     0,
+     false,
+     {PUBLISHER_ROLLBACK("201 2 305 320")}},
+    {"a rollback at a publisher with nothing in flight",
+     CHECK_GAP,
+     1,
+     false,
+     {PUBLISHER_ROLLBACK("301 3 360 390")}},
     {"the server lost what it had sent, and somebody says something else",
      CHECK_GAP,
      1,
      false,
-     {{"2 fault kill-pubsub 292 320 2", "2 fault restart 292 320 0;2 tail 280 292 320"}}},
+     {{"1 gap 290 360 closed by the server", "1 gap 290 360 closed by the server" RECEIVES_3},
+      {RESTART("201 2")}}},
     {"nobody heard it", CHECK_LOST, 2, false, {{"1 receive 4 2 1", ""}, {"1 receive 5 2 1", ""}}},
     {"a local subscriber misses one", CHECK_LOCAL, 1, false, {{"0 receive 0 2 1", ""}}},
     {"and one that was evicted", CHECK_LOCAL, 1, false, {{"0 receive 0 6 0", ""}}},
@@ -231,6 +263,8 @@ static bool read_record(const char *line, struct ledger_record *record)
                                          .stream = (uint8_t)(received ? a : 0),
                                          .number = (uint32_t)(received ? b : a),
                                          .what = (uint8_t)(received ? c : b),
+                                         .stored_us = received ? b * 100 + 1 : 0,
+                                         .entry = received ? b : 0,
                                          .at_us = received ? 1 : c};
         return true;
     }

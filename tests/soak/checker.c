@@ -158,11 +158,11 @@ static bool add_fault(struct check *check, const char *line)
 
 static bool add_tail(struct check *check, const char *line)
 {
-    long long at, start, end;
-    if (sscanf(line, "tail %lld %lld %lld", &at, &start, &end) != 3)
+    long long at, entry, start, end;
+    if (sscanf(line, "tail %lld %lld %lld %lld", &at, &entry, &start, &end) != 4)
         return false;
     check->tails = more(check->tails, check->tail_count, &check->tail_room, sizeof *check->tails);
-    check->tails[check->tail_count++] = (struct check_tail){at, {start, end}};
+    check->tails[check->tail_count++] = (struct check_tail){at, entry, {start, end}, 0};
     return true;
 }
 
@@ -274,6 +274,16 @@ static bool note_fact(struct check *check, const struct ledger_record *record)
     return record->what < CHECK_OUTCOMES;
 }
 
+static void note_beyond_tails(struct check *check, int process, const struct ledger_record *record)
+{
+    for (size_t i = 0; i < check->tail_count; i++) {
+        struct check_tail *tail = &check->tails[i];
+        if (record->entry > tail->entry && record->stored_us >= tail->at_us &&
+            record->stored_us <= tail->window.to_us)
+            tail->ahead |= 1U << process;
+    }
+}
+
 static bool note_received(struct check *check, const struct ledger_record *record)
 {
     const struct check_lane *lane = &check->lanes[record->lane];
@@ -313,6 +323,7 @@ static bool note_received(struct check *check, const struct ledger_record *recor
     uint8_t **came = &process->came[record->lane];
     *came = reach(*came, record->number, &process->room[record->lane], 1);
     (*came)[record->number] = 1;
+    note_beyond_tails(check, stream->process, record);
     if (lane->process != stream->process)
         check_note_ahead(check, stream->process, lane->facts[record->number].published_us,
                          record->at_us);

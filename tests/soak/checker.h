@@ -92,8 +92,9 @@ struct check_fault {
 };
 
 struct check_tail { /* of the history, when a server that was killed had come back */
-    int64_t at_us;
+    int64_t at_us, entry;
     struct check_window window;
+    unsigned ahead; /* a bit for each process that received a later entry, which the kill lost */
 };
 
 struct check_failover {

@@ -84,12 +84,14 @@ static unsigned stop_server(struct soak *soak)
     return SOAK_EVERYBODY;
 }
 
-/* Where the history ends now, for the judge. */
-static void note_tail(struct soak *soak, int64_t killed_us)
+/* Notes the last entry from before the restart: publishers may already have added new ones. */
+static void note_tail(struct soak *soak, int64_t killed_us, int64_t down_us)
 {
-    char *last = server_text(soak->server, "XREVRANGE %s + - COUNT 1", "evbus:history:{0}");
-    ledger_note(&soak->ledger, "tail %lld %lld %lld", strtoll(last, NULL, 10) * 1000,
-                (long long)killed_us, (long long)now_wall_us());
+    char *last = server_text(soak->server, "XREVRANGE %s %lld - COUNT 1", "evbus:history:{0}",
+                             (long long)down_us / 1000);
+    const char *dash = strchr(last, '-');
+    ledger_note(&soak->ledger, "tail %lld %lld %lld %lld", strtoll(last, NULL, 10) * 1000,
+                dash ? strtoll(dash + 1, NULL, 10) : 0, (long long)killed_us, (long long)down_us);
     free(last);
 }
 
@@ -98,9 +100,10 @@ static unsigned restart_server(struct soak *soak)
     int64_t killed_us = now_wall_us();
     server_kill(soak->server);
     nap_us(dice_roll(&soak->dice, AWAY_MS) * INT64_C(1000));
+    int64_t down_us = now_wall_us();
     server_run(soak->server);
     if (soak->plan->history)
-        note_tail(soak, killed_us);
+        note_tail(soak, killed_us, down_us);
     return SOAK_EVERYBODY;
 }
 

@@ -10,18 +10,54 @@ static int by_start(const void *a, const void *b)
     return (x->from_us > y->from_us) - (x->from_us < y->from_us);
 }
 
-/* As rising, separate windows: those of gaps in a row begin alike. */
-static void merge_windows(struct check_process *process)
+/* Was an event of this process unacknowledged when the server was killed? */
+static bool had_in_flight(const struct check *check, int process, const struct check_tail *tail)
 {
-    size_t kept = 0;
+    for (int lane = 0; lane < LEDGER_LANES; lane++) {
+        const struct check_lane *self = &check->lanes[lane];
+        for (uint32_t n = 1; self->process == process && n <= self->count; n++)
+            if (self->facts[n].accepted && self->facts[n].published_us <= tail->window.to_us &&
+                self->facts[n].reported_us >= tail->window.from_us)
+                return true;
+    }
+    return false;
+}
+
+/* Redis may send an event to a slow client before it writes it to disk. If Redis is killed in
+ * between, that client reports a rollback, and the publisher resends the event. The gap starts at a
+ * saved position of the client, which may be well before the tail, so its start proves nothing: the
+ * client must have received a lost entry. No handler sees the echo of a client's own event; there
+ * an unacknowledged event is the evidence. */
+static bool is_rolled_back(const struct check *check, int process, const struct check_gap *gap)
+{
+    static const char reason[] = "Redis lost the end of the history";
+    if (strncmp(gap->reason, reason, sizeof reason - 1) != 0)
+        return false;
+    for (size_t i = 0; i < check->tail_count; i++) {
+        const struct check_tail *tail = &check->tails[i];
+        if (gap->window.from_us <= tail->window.to_us &&
+            gap->window.to_us >= tail->window.from_us &&
+            (tail->ahead >> process & 1 || had_in_flight(check, process, tail)))
+            return true;
+    }
+    return false;
+}
+
+/* The gaps that excuse a lost event, as rising, separate windows: those of gaps in a row begin
+ * alike. A rollback by a kill excuses none, because nothing that was acknowledged is lost. */
+static void merge_windows(const struct check *check, int index, struct check_process *process)
+{
+    size_t kept = 0, count = 0;
     process->windows = calloc(process->gap_count + 1, sizeof *process->windows);
     if (!process->windows)
         abort();
     struct check_window *windows = process->windows;
     for (size_t i = 0; i < process->gap_count; i++)
-        windows[i] = process->gaps[i].window;
-    qsort(windows, process->gap_count, sizeof *windows, by_start);
-    for (size_t i = 0; i < process->gap_count; i++)
+        if (check_explained(check, index, &process->gaps[i].window) ||
+            !is_rolled_back(check, index, &process->gaps[i]))
+            windows[count++] = process->gaps[i].window;
+    qsort(windows, count, sizeof *windows, by_start);
+    for (size_t i = 0; i < count; i++)
         if (kept && windows[i].from_us <= windows[kept - 1].to_us) {
             if (windows[i].to_us > windows[kept - 1].to_us)
                 windows[kept - 1].to_us = windows[i].to_us;
@@ -168,29 +204,12 @@ static void judge_accounts(struct check *check, const struct check_process *proc
 
 /* ---- gaps ---- */
 
-/* Redis writes to a client that was slow before it writes to its file: who is killed in between has
- * sent what it does not have any more, and who has received that says so. It is not acknowledged,
- * and sent again. */
-static bool is_rolled_back(const struct check *check, const struct check_gap *gap)
-{
-    static const char reason[] = "Redis lost the end of the history";
-    if (strncmp(gap->reason, reason, sizeof reason - 1) != 0)
-        return false;
-    for (size_t i = 0; i < check->tail_count; i++) {
-        const struct check_tail *tail = &check->tails[i];
-        if (gap->window.from_us >= tail->at_us && gap->window.from_us <= tail->window.to_us &&
-            gap->window.to_us >= tail->window.from_us)
-            return true;
-    }
-    return false;
-}
-
 static void judge_gaps(struct check *check, int index)
 {
     const struct check_process *process = &check->processes[index];
     for (size_t i = 0; i < process->gap_count; i++) {
         const struct check_gap *gap = &process->gaps[i];
-        if (!check_explained(check, index, &gap->window) && !is_rolled_back(check, gap))
+        if (!check_explained(check, index, &gap->window) && !is_rolled_back(check, index, gap))
             check_blame(check, CHECK_GAP, 1, "%s: %lld to %lld: %s", process->name,
                         (long long)gap->window.from_us, (long long)gap->window.to_us, gap->reason);
     }
@@ -205,7 +224,7 @@ bool check_judge(struct check *check)
 {
     long long broken = 0;
     for (int i = 0; i < LEDGER_PROCESSES; i++)
-        merge_windows(&check->processes[i]);
+        merge_windows(check, i, &check->processes[i]);
     for (int i = 0; i < LEDGER_STREAMS; i++)
         if (check->streams[i].there)
             judge_stream(check, &check->streams[i]);

@@ -10,7 +10,8 @@
  *   mode AT_US NAME                             the bus's mode from then on
  *   stat NAME VALUE                             a counter of the bus, at the end
  *   fault KIND START_US END_US PROCESSES        may break the links of those of a bit mask
- *   tail AT_US START_US END_US                  where the history of a server ended that was killed
+ *   tail AT_US ENTRY START_US END_US            time and number of the last history entry that
+ *                                               survived a kill; the server was down by END_US
  *   failover LAG_US PROMOTED_US END_US          since LAG_US (0: never) no replica had the master's
  *                                               events; all buses were at the new one at END_US
  *   stuck PROCESS WHAT                          what it did not do in time
@@ -36,6 +37,7 @@ enum ledger_kind {
 
 struct ledger_record {
     int64_t at_us;
+    int64_t stored_us, entry; /* LEDGER_RECEIVED: its position in the history; 0: none */
     uint32_t number;
     uint8_t lane, stream, what, kind; /* enum ledger_kind */
 };

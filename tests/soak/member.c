@@ -35,6 +35,11 @@ void member_note(struct member_stream *stream, const evbus_event *event)
     record.lane = (uint8_t)lane;
     record.number = (uint32_t)number;
     record.what = (uint8_t)type;
+    const char *position = evbus_event_position(event);
+    if (position) {
+        record.stored_us = strtoll(position, NULL, 10) * 1000;
+        record.entry = strtoll(strchr(position, '-') + 1, NULL, 10);
+    }
     ledger_put(&member->ledger, &record);
     if (evbus_event_attr(event, "mark"))
         atomic_fetch_add(&stream->marks, 1);
