@@ -157,12 +157,12 @@ find_missing() {
 		need cmake command -v cmake
 		need meson command -v meson
 	fi
-	if $bench; then
+	if $bench || $all; then # "make lint" reads the benchmarks
 		need libglib2.0-dev pkg-config --exists glib-2.0
 		need libzmq3-dev pkg-config --exists libzmq
 		need libnats-dev has_header nats/nats.h
-		need nats-server command -v nats-server
 	fi
+	! $bench || need nats-server command -v nats-server
 	missing=${missing# }
 }
 
