@@ -27,9 +27,9 @@ enum { EVB_HOPS_MOST = 8 };
 
 struct evb_closing { /* the progress of close.c; loop only */
     size_t step;
-    struct evb_waiter *waiter;  /* borrowed: runs the steps; NULL unless one of them waits */
-    int pause_ms;               /* before the step is tried again */
-    int flushes;                /* started, and without their result */
+    struct evb_waiter *waiter; /* borrowed: runs the steps; NULL unless one of them waits */
+    int pause_ms;              /* before the step is tried again */
+    int flushes;               /* started, and without their result */
 };
 
 struct evbus {

@@ -25,10 +25,10 @@ function path(name) { return "lib/redis/scripts/" name ".lua" }
 BEGIN { print "#include \"redis/conn/script.h\"\nconst char *const evb_script_texts[EVB_SCRIPTS] = {" }
 /^    EVB_SCRIPT_[A-Z_]+,/ {
     sub(/,.*/, ""); sub(/^ */, "")
-    printf "[%s] =", $0
+    printf "[%s] = (", $0
     if (first)
         add(first)
     add(path(tolower(substr($0, 12))))
-    print ","
+    print "),"
 }
 END { print "};" }
