@@ -213,6 +213,7 @@ static int restore_all(struct evbus *bus, const char *path)
         item->outbox->past = true;
         evb_publish_restored(bus, item);
     }
+    evb_account_keep_backlog(&bus->account);
     if (!error)
         report(&restore, path);
     return error;
@@ -229,8 +230,17 @@ int evb_restore_open(struct evbus *bus)
         .sharded = bus->cluster != NULL,
         .tags = evb_partition_tags,
         .tag_count = EVB_PARTITIONS_MOST};
-    if (!bus->wants_redis || !set.path[0])
+    if (!set.path[0])
         return 0;
+    if (!bus->wants_redis) {
+        size_t left = evb_ring_peek(set.path);
+        if (left)
+            evb_log(&bus->log, EVBUS_LOG_WARNING,
+                    "%s: %zu events are not sent by this bus, which does not use Redis (bus.mode, "
+                    "redis.url): they stay in the file",
+                    set.path, left);
+        return 0;
+    }
     int error = evb_spool_open(&bus->spool, &set, &bus->log);
     if (error)
         return error;

@@ -124,6 +124,88 @@ START_TEST(drop_oldest_drops_restored_events_first)
 }
 END_TEST
 
+static const char *const lower_limits[][2] = {{"outbox.events", "20"}, {"outbox.bytes", "64KiB"}};
+enum { BACKLOG = 500 };
+
+static void leave_backlog(void)
+{
+    evbus *bus = OFFLINE(nowhere, NULL);
+    publish(bus, 0, 1, BACKLOG);
+    bus_end(bus);
+}
+
+START_TEST(backlog_above_a_lowered_limit_is_sent_whole)
+{
+    struct server *server = server_start(NULL);
+    evbus *to = server_bus(server, NULL);
+    bus_subscribe(to, types[0], NULL, recorder_handle, &seen);
+    expect_connected(to, SOON);
+    leave_backlog();
+    evbus *from =
+        server_bus(server, "outbox.file", file, lower_limits[_i][0], lower_limits[_i][1], NULL);
+    ck_assert_int_eq(evbus_flush(from, SOON), 0);
+    expect_all(1, BACKLOG);
+    bus_end(to);
+
+    /* From now on the lower limit applies. */
+    server_kill(server);
+    expect_mode(from, EVBUS_MODE_DEGRADED, SOON);
+    for (int n = 1; n <= BACKLOG / 2; n++)
+        ck_assert_int_ge(publish_numbered(from, types[0], 0, n), 0);
+    expect_stat(from, "evicted", 1, SOON);
+    bus_end(from);
+    server_free(server);
+}
+END_TEST
+
+START_TEST(new_events_displace_a_large_backlog_one_by_one)
+{
+    leave_backlog();
+    evbus *bus = OFFLINE(nowhere, "outbox.events", "20", NULL);
+    publish(bus, 1, 1, 2 * EACH);
+    expect_stat(bus, "evicted", 2 * EACH, SOON);
+    bus_end(bus);
+    bus = OFFLINE(nowhere, NULL);
+    ck_assert_int_eq(evbus_stat(bus, "outbox_events"), BACKLOG);
+    bus_end(bus);
+}
+END_TEST
+
+START_TEST(raised_limit_applies_despite_a_backlog)
+{
+    evbus *bus = OFFLINE(nowhere, "outbox.bytes", "64KiB", NULL);
+    publish(bus, 0, 1, EACH);
+    bus_end(bus);
+    bus = OFFLINE(nowhere, "outbox.bytes", "4MiB", NULL);
+    publish(bus, 0, EACH + 1, BACKLOG);
+    bus_end(bus);
+    struct server *server = server_start(NULL);
+    evbus *to = server_bus(server, NULL);
+    bus_subscribe(to, types[0], NULL, recorder_handle, &seen);
+    expect_connected(to, SOON);
+    bus = server_bus(server, "outbox.file", file, NULL);
+    expect_all(1, BACKLOG);
+    bus_end(bus);
+    bus_end(to);
+    server_free(server);
+}
+END_TEST
+
+/* Without a file, with a drained one, and with a backlog whose owner holds the lock. */
+START_TEST(local_only_bus_warns_of_a_backlog)
+{
+    evbus_set_log(NULL, EVBUS_LOG_WARNING, on_log, "events are not sent");
+    evbus *owner = _i ? OFFLINE(nowhere, NULL) : NULL;
+    if (_i == 2)
+        publish(owner, 0, 1, EACH);
+    bus_end(OFFLINE(nowhere, "bus.mode", "local-only", NULL));
+    ck_assert_int_eq(warnings, _i == 2);
+    ck_assert_int_eq(access(file, F_OK), _i ? 0 : -1);
+    if (owner)
+        bus_end(owner);
+}
+END_TEST
+
 /* Without the permission to run scripts, fresh events are sent by PUBLISH. */
 START_TEST(sent_without_scripts)
 {
@@ -309,6 +391,10 @@ int main(int argc, char **argv)
     add(suite, group_gets_events_without_history, 1);
     add(suite, ttl_ends_after_restart, 1);
     add(suite, drop_oldest_drops_restored_events_first, 1);
+    add(suite, backlog_above_a_lowered_limit_is_sent_whole, 2);
+    add(suite, new_events_displace_a_large_backlog_one_by_one, 1);
+    add(suite, raised_limit_applies_despite_a_backlog, 1);
+    add(suite, local_only_bus_warns_of_a_backlog, 3);
     add(suite, sent_without_scripts, 1);
     add(suite, sent_by_changed_settings, sizeof changes / sizeof changes[0]);
     add(suite, type_attribute_does_not_change_the_channel, 1);

@@ -13,6 +13,18 @@
 enum { REPORTS_AT_LEAST = 1024, REPORT_BYTES_AT_LEAST = 1 << 20 };
 enum { LARGE = 4096 };
 
+static int64_t event_limit(const struct evb_account *account)
+{
+    int64_t backlog = atomic_load(&account->backlog.events);
+    return backlog > account->max_events ? backlog : account->max_events;
+}
+
+static int64_t byte_limit(const struct evb_account *account)
+{
+    int64_t backlog = atomic_load(&account->backlog.bytes);
+    return backlog > account->max_bytes ? backlog : account->max_bytes;
+}
+
 /* With drop-oldest a publisher may run ahead of the loop, which evicts, by an eighth of the limit.
  */
 static int64_t with_slack(const struct evb_account *account, int64_t limit)
@@ -43,8 +55,8 @@ static bool count(struct evb_account *account, struct evb_room *room, size_t siz
 
 bool evb_account_admit(struct evb_account *account, size_t size)
 {
-    return count(account, &account->owed, size, with_slack(account, account->max_events),
-                 with_slack(account, account->max_bytes));
+    return count(account, &account->owed, size, with_slack(account, event_limit(account)),
+                 with_slack(account, byte_limit(account)));
 }
 
 bool evb_account_admit_report(struct evb_account *account, size_t size)
@@ -52,13 +64,19 @@ bool evb_account_admit_report(struct evb_account *account, size_t size)
     int64_t more_events = account->max_events / 8, more_bytes = account->max_bytes / 8;
     more_events = more_events < REPORTS_AT_LEAST ? REPORTS_AT_LEAST : more_events;
     more_bytes = more_bytes < REPORT_BYTES_AT_LEAST ? REPORT_BYTES_AT_LEAST : more_bytes;
-    return count(account, &account->reports, size, account->max_events + more_events,
-                 account->max_bytes + more_bytes);
+    return count(account, &account->reports, size, event_limit(account) + more_events,
+                 byte_limit(account) + more_bytes);
 }
 
 void evb_account_admit_promised(struct evb_account *account, size_t size, bool owed)
 {
     count(account, owed ? &account->owed : &account->reports, size, INT64_MAX, INT64_MAX);
+}
+
+void evb_account_keep_backlog(struct evb_account *account)
+{
+    atomic_store(&account->backlog.events, atomic_load(&account->owed.events));
+    atomic_store(&account->backlog.bytes, atomic_load(&account->owed.bytes));
 }
 
 void evb_account_release_reports(struct evb_account *account, int64_t count, size_t size)
@@ -94,8 +112,8 @@ int64_t evb_account_bytes(const struct evb_account *account)
 
 bool evb_account_is_over(const struct evb_account *account)
 {
-    return atomic_load(&account->owed.events) > account->max_events ||
-           atomic_load(&account->owed.bytes) > account->max_bytes;
+    return atomic_load(&account->owed.events) > event_limit(account) ||
+           atomic_load(&account->owed.bytes) > byte_limit(account);
 }
 
 void evb_account_check_water(struct evb_account *account)
@@ -106,6 +124,10 @@ void evb_account_check_water(struct evb_account *account)
     if (account->high ? !below : !above)
         return;
     account->high = !account->high;
+    if (!account->high) {
+        atomic_store(&account->backlog.events, 0);
+        atomic_store(&account->backlog.bytes, 0);
+    }
     account->water(account->high, account->user);
 }
 

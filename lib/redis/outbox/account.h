@@ -36,6 +36,7 @@ struct evb_account {
     struct evb_room owed;    /* to Redis; for a moment also what is being refused */
     struct evb_room reports; /* of what does not go to Redis */
     struct evb_losses lost;
+    struct evb_room backlog; /* replaces a limit that is lower: see evb_account_keep_backlog() */
 
     /* loop only */
     struct evb_node outboxes;
@@ -56,6 +57,9 @@ bool evb_account_admit_report(struct evb_account *account, size_t size);
 /* Room for what the caller has accounted for before: always granted; of a report alone it is,
  * unless `owed`. */
 void evb_account_admit_promised(struct evb_account *account, size_t size, bool owed);
+/* Before the loop starts: what is owed now was accepted under an earlier process's limits. It
+ * counts as the limit where it is more, until the outbox has drained to its low-water mark. */
+void evb_account_keep_backlog(struct evb_account *account);
 /* Of so many reports, `size` bytes in all. */
 void evb_account_release_reports(struct evb_account *account, int64_t count, size_t size);
 void evb_account_release(struct evb_account *account, int64_t count, size_t size); /* of events */

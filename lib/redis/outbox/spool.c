@@ -258,6 +258,11 @@ void evb_spool_post(struct evb_spool *spool, struct evb_loop *loop, struct evb_i
 void evb_spool_done(struct evb_spool *spool, struct evb_slot *slot)
 {
     bool failed = evb_ring_done(slot) != 0;
+    if (!failed && atomic_load(&spool->ring.version_2)) {
+        pthread_mutex_lock(&spool->lock);
+        failed = evb_ring_lower_version(&spool->ring) != 0;
+        pthread_mutex_unlock(&spool->lock);
+    }
     if (failed && !spool->failing)
         evb_log(spool->log, EVBUS_LOG_WARNING, "%s: the next process may send events again",
                 evbus_last_error());

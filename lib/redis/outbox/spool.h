@@ -46,7 +46,7 @@ int evb_spool_each(struct evb_spool *spool, evb_record_fn fn, void *user);
 int evb_spool_begin(struct evb_spool *spool, struct evb_item *item, uint64_t *seq, bool keep);
 /* Posts the item, in the order of the numbers, and unlocks. */
 void evb_spool_post(struct evb_spool *spool, struct evb_loop *loop, struct evb_item *item);
-/* The event has its final outcome, and the slot ends. Loop only, or before the loop starts. */
+/* The event has its final outcome, and the slot ends. Loop only; may take the lock. */
 void evb_spool_done(struct evb_spool *spool, struct evb_slot *slot);
 
 #endif

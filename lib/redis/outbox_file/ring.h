@@ -36,6 +36,7 @@ struct evb_ring {
     struct evb_buf record;                    /* the one that is being read or written */
 
     struct evb_slot *_Atomic done; /* still among `slots` */
+    atomic_bool version_2;         /* as in `header`, for any thread */
 };
 
 /* Opening takes three steps, of which only the last changes the contents of the file.
@@ -46,9 +47,11 @@ int evb_ring_open(struct evb_ring *ring, const char *path, bool create);
 /* Locks it and finds its pending records. `room`: bytes of a new ring. */
 int evb_ring_read(struct evb_ring *ring, uint64_t room);
 /* Logs and repairs damage, and makes the file private. With `room` it prepares the file for
- * evb_ring_add(); a ring with pending records keeps its size. */
+ * evb_ring_add(); a ring with pending records grows, but does not shrink. */
 int evb_ring_repair(struct evb_ring *ring, uint64_t room, struct evb_log *log);
 void evb_ring_close(struct evb_ring *ring);
+/* Counts a file's pending records without locking or changing it. 0 also if it is unreadable. */
+size_t evb_ring_peek(const char *path);
 
 /* Calls `fn` for each pending record, oldest first, until it returns something other than 0. */
 typedef int (*evb_record_fn)(const struct evb_record *record, struct evb_slot *slot, void *user);
@@ -59,6 +62,8 @@ int evb_ring_add(struct evb_ring *ring, struct evb_record *record, struct evb_sl
 /* Marks the record as done. The slot is released even if that fails. Any thread. */
 int evb_ring_done(struct evb_slot *slot);
 uint64_t evb_ring_pending(struct evb_ring *ring);
+/* Returns the file to version 1 if no pending record needs version 2 any more. */
+int evb_ring_lower_version(struct evb_ring *ring);
 /* Updates the header. 1: there is something new to sync, 0: there is not, or an error.
  * `*truncated`: somebody has truncated the file, and its pending records may be gone. */
 int evb_ring_checkpoint(struct evb_ring *ring, bool *truncated);

@@ -106,6 +106,16 @@ int evb_ring_read(struct evb_ring *ring, uint64_t room)
     return error ? error : make_slots(ring);
 }
 
+size_t evb_ring_peek(const char *path)
+{
+    struct evb_ring ring;
+    bool read = evb_ring_open(&ring, path, false) == 0 && ring.header.version &&
+                scan_as(&ring, ring.header.room) == 0;
+    size_t count = read ? evb_extent_count(&ring.scan.pending) : 0;
+    evb_ring_close(&ring);
+    return count;
+}
+
 /* ---- repairing ---- */
 
 static void warn(struct evb_log *log, int error, const char *consequence)
@@ -210,11 +220,59 @@ static void continue_ring(struct evb_ring *ring, uint64_t room, struct evb_log *
     warn(log, error, "the file may not survive a power failure");
 }
 
+/* Appends the record that was just read to the ring that `user` describes. */
+static int copy_record(const struct evb_record *record, struct evb_slot *slot, void *user)
+{
+    struct evb_ring_header *wider = user;
+    char *bytes = slot->ring->record.data;
+    const uint64_t at = wider->tail % wider->room;
+    evb_record_move(bytes, wider->tail);
+    wider->tail += record->size;
+    return evb_file_write(&slot->ring->file, bytes, evb_record_length(bytes, at, wider->room),
+                          EVB_RING_START + at);
+}
+
+/* A record's offset depends on the ring's size. So the pending records are copied past the end of
+ * the old ring, and one write of the header switches to the copies: a crash loses none. The ring
+ * gets more than `room` if the copies need it. */
+static int grow(struct evb_ring *ring, uint64_t room, struct evb_log *log)
+{
+    const uint64_t old = ring->header.room, end = EVB_RING_START + old;
+    const uint64_t needed = ((old + ring->pending_bytes) / EVB_RING_START + 1) * EVB_RING_START;
+    struct evb_ring_header wider = {.version = 1,
+                                    .room = room > needed ? room : needed,
+                                    .extended = true,
+                                    .pending = ring->pending};
+    char bytes[EVB_HEADER_BYTES];
+    wider.tail = (ring->tail / wider.room + 1) * wider.room + old;
+    ring->length = ring->length < end ? ring->length : end;
+    int error = evb_file_truncate(&ring->file, ring->length); /* copies of an interrupted attempt */
+    error = error ? error : evb_file_allocate(&ring->file, EVB_RING_START + wider.room);
+    error = error ? error : evb_ring_each(ring, copy_record, &wider);
+    error = error ? error : evb_file_sync(&ring->file);
+    if (error) {
+        warn(log, error, "the file keeps its size until the bus opens again");
+        evb_file_truncate(&ring->file, ring->length);
+        return 0;
+    }
+    evb_header_write(bytes, &wider);
+    error = evb_file_write(&ring->file, bytes, sizeof bytes, 0);
+    error = error ? error : evb_file_sync(&ring->file);
+    EVB_LIST_EACH(&ring->slots, node)
+        error = error ? error : evb_ring_done(evb_container(node, struct evb_slot, node));
+    if (!error && !ring->header.extended) /* as in continue_ring() */
+        warn(log, evb_file_sync_directory(&ring->file), "the file may not survive a power failure");
+    evb_ring_pending(ring); /* releases the slots of the originals */
+    return error ? error : evb_ring_read(ring, wider.room);
+}
+
 int evb_ring_repair(struct evb_ring *ring, uint64_t room, struct evb_log *log)
 {
     int error = 0;
     report_damage(ring, log);
     warn(log, evb_file_make_private(&ring->file), "other users may be able to read the events");
+    if (ring->pending && room > ring->header.room && (error = grow(ring, room, log)) != 0)
+        return error;
     bool intact = ring->header.version && ring->length >= EVB_RING_START + ring->header.room;
     if (!room)
         warn(log, cover_damage(ring), "the damage will be reported again");

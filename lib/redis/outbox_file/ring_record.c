@@ -225,6 +225,12 @@ bool evb_record_is_pending(const char *bytes)
     return stored.magic == MAGIC && stored.state == EVB_RECORD_PENDING;
 }
 
+void evb_record_move(char *bytes, uint64_t place)
+{
+    memcpy(bytes + offsetof(struct stored_record, place), &place, sizeof place);
+    evb_record_seal(bytes);
+}
+
 void evb_record_seal(char *bytes)
 {
     uint64_t sum = record_sum(bytes);

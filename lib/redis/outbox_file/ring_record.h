@@ -64,6 +64,8 @@ size_t evb_record_length(const char *bytes, uint64_t at, uint64_t room);
 bool evb_record_read(const char *bytes, struct evb_record *record);
 /* Do these EVB_RECORD_ALIGN bytes claim to begin a pending record, valid or not? */
 bool evb_record_is_pending(const char *bytes);
+/* Gives a valid record another place. */
+void evb_record_move(char *bytes, uint64_t place);
 /* Corrects the checksum of evb_record_length() bytes. */
 void evb_record_seal(char *bytes);
 

@@ -172,6 +172,41 @@ START_TEST(ring_matches_model)
 }
 END_TEST
 
+/* Whatever the laps of its records, and also if the old size divides the new one. */
+START_TEST(ring_grows_with_pending_records)
+{
+    unsigned seed = suite_seed("test_ring");
+    uint64_t seq = 0;
+    for (int round = 0; round < 60; round++) {
+        const uint64_t room = ROOM + HEAD * (uint64_t)(1 + round % 12);
+        unlink(path);
+        model_count = 0;
+        open_ring(ROOM);
+        for (int step = rand_r(&seed) % 600; step >= 0; step--) {
+            if (model_count > 1 && rand_r(&seed) % 100 < 50 + round)
+                model_done((size_t)round % 2);
+            model_add(ROOM, ++seq, 128 + 64 * ((size_t)rand_r(&seed) % 4));
+        }
+        evb_ring_close(&ring);
+        open_ring(room);
+        ck_assert_uint_ge(ring.header.room, room);
+        ck_assert_int_eq(version_in_file(), '1');
+        for (int again = 0; again < 2; again++) {
+            compared = 0;
+            ck_assert_int_eq(evb_ring_each(&ring, compare_with_model, NULL), 0);
+            ck_assert_uint_eq(compared, model_count);
+            for (struct evb_slot *slot; (slot = add(++seq, SIZE));)
+                model[model_count++] = (struct entry){seq, slot->place, SIZE, slot};
+            ck_assert_uint_gt(ring.pending_bytes + UINT64_C(2) * SIZE, room);
+            evb_ring_close(&ring);
+            open_ring(room);
+        }
+        evb_ring_close(&ring);
+        ck_assert_str_eq(logged, "");
+    }
+}
+END_TEST
+
 START_TEST(capacity_does_not_depend_on_earlier_events)
 {
     const uint64_t room = 1 << 20;
@@ -310,6 +345,23 @@ START_TEST(failed_write_is_an_error_and_loses_nothing)
 }
 END_TEST
 
+START_TEST(ring_that_cannot_grow_keeps_its_records)
+{
+    struct rlimit usual;
+    leave(3);
+    signal(SIGXFSZ, SIG_IGN);
+    getrlimit(RLIMIT_FSIZE, &usual);
+    setrlimit(RLIMIT_FSIZE, &(struct rlimit){HEAD + ROOM + SIZE, usual.rlim_max});
+    int error = try_open(2 * ROOM);
+    setrlimit(RLIMIT_FSIZE, &usual);
+    ck_assert_int_eq(error, 0);
+    expect_logged("keeps its size");
+    evb_ring_close(&ring);
+    ck_assert_int_eq(file_facts(path).st_size, HEAD + ROOM);
+    expect_pending(3);
+}
+END_TEST
+
 /* The checksum is right, but the body is too short for a time, a key and an id. */
 START_TEST(short_scheduled_record_is_damaged)
 {
@@ -396,16 +448,16 @@ static int finish(const struct evb_record *record, struct evb_slot *slot, void *
     return evb_ring_done(slot);
 }
 
-START_TEST(size_changes_when_empty)
+START_TEST(ring_shrinks_when_empty)
 {
     leave(1);
-    open_ring(2 * ROOM);
+    open_ring(ROOM / 2);
     ck_assert_int_eq(file_facts(path).st_size, HEAD + ROOM);
     ck_assert_int_eq(evb_ring_each(&ring, finish, NULL), 0);
     evb_ring_close(&ring);
-    open_ring(2 * ROOM);
-    ck_assert_int_eq(file_facts(path).st_size, HEAD + 2 * ROOM);
-    ck_assert_int_ge(file_facts(path).st_blocks * 512, HEAD + 2 * ROOM);
+    open_ring(ROOM / 2);
+    ck_assert_int_eq(file_facts(path).st_size, HEAD + ROOM / 2);
+    ck_assert_int_ge(file_facts(path).st_blocks * 512, HEAD + ROOM / 2);
     evb_ring_close(&ring);
 }
 END_TEST
@@ -427,6 +479,8 @@ int main(int argc, char **argv)
     tcase_add_loop_test(tests, foreign_file_is_untouched, 0, (int)EVB_COUNT(foreign));
     tcase_add_loop_test(tests, existing_file_becomes_private, 0, 3);
     tcase_add_test(tests, one_bus_at_a_time);
-    tcase_add_test(tests, size_changes_when_empty);
+    tcase_add_test(tests, ring_grows_with_pending_records);
+    tcase_add_test(tests, ring_that_cannot_grow_keeps_its_records);
+    tcase_add_test(tests, ring_shrinks_when_empty);
     return suite_run(suite, argc, argv);
 }
