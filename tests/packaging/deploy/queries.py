@@ -9,8 +9,8 @@ import urllib.error
 import urllib.parse
 import urllib.request
 
-# A metric with its labels. Pages and functions, such as evbus_acl(7), end with a parenthesis.
-SELECTOR = re.compile(r'\bevbus_[a-z_]+\b(?!\()(?:\{[^}]*\})?')
+# A metric with its labels. Pages and functions, such as evbus_acl(7), end with a parenthesis or a section.
+SELECTOR = re.compile(r'\bevbus_[a-z_]+\b(?!\(|\.\d)(?:\{[^}]*\})?')
 VARIABLES = {'$__rate_interval': '10s', '$__range': '10s', '$bus': '.*', '$instance': '.*'}
 
 
