@@ -223,6 +223,8 @@ bool evb_bus_away(const struct evbus *bus, char why[EVB_FAULT_TEXT])
     EVB_PARTITIONS(bus, part) {
         enum evb_redis_state state = (enum evb_redis_state)atomic_load(&part->redis.state);
         char fault[EVB_FAULT_TEXT];
+        if (evb_fault_read(&part->redis.refusal, fault, sizeof fault))
+            snprintf(why, EVB_FAULT_TEXT, "%s", fault);
         evb_fault_read(&part->redis.fault, fault, sizeof fault);
         if (!fault[0] && state == EVB_REDIS_READY)
             continue;

@@ -164,7 +164,7 @@ void evb_bus_set_deadline(const struct evb_partition *part, struct evb_exchange 
  * False: it has passed. */
 bool evb_bus_take_deadline(const struct evb_partition *part, const evbus_event *request);
 /* Is Redis wanted and away, in one partition at least? `why` gets the last failure, or what the
- * connection is at ("dialing"); else the bus's mode. Any thread. */
+ * connection is at ("dialing"); else a recent refusal, or the bus's mode. Any thread. */
 bool evb_bus_away(const struct evbus *bus, char why[EVB_FAULT_TEXT]);
 bool evb_bus_is_ready(const struct evbus *bus); /* each partition is; any thread */
 /* Loop only: READY, and every subscription decided. */

@@ -47,6 +47,7 @@ struct evb_partition *evb_partitions_new(const struct evb_partition_settings *se
         all[i].tag = evb_partition_tags[i];
         evb_fault_init(&all[i].redis.fault);
         evb_fault_init(&all[i].redis.no_history);
+        evb_fault_init(&all[i].redis.refusal);
         evb_fault_init(&all[i].redis.missing);
         good = name_channels(&all[i], settings) && good;
     }
@@ -65,6 +66,7 @@ void evb_partitions_free(struct evb_partition *all)
         evb_free(all[i].all);
         evb_fault_fini(&all[i].redis.fault);
         evb_fault_fini(&all[i].redis.no_history);
+        evb_fault_fini(&all[i].redis.refusal);
         evb_fault_fini(&all[i].redis.missing);
     }
     evb_free(all);

@@ -332,6 +332,9 @@ static void write_redis(struct evb_buf *out, const struct evbus *bus)
         snprintf(latency_ms, sizeof latency_ms, "%lld.%03d", (long long)rtt_us / 1000,
                  (int)(rtt_us % 1000));
     int code = evb_fault_read((struct evb_fault *)&redis->fault, error, sizeof error);
+    EVB_PARTITIONS(bus, part)
+        if (connected && !code)
+            code = evb_fault_read(&part->redis.refusal, error, sizeof error);
     if (connected && is_redis_full(bus)) {
         code = EVBUS_EREMOTE;
         snprintf(error, sizeof error, EVB_FULL_TEXT);

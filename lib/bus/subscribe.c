@@ -240,8 +240,8 @@ int evb_decision_wait(evbus_sub *sub, const struct evb_decision *decision, const
     if (given.result < 0)
         return evb_fail(given.result, "%s: %s", what, given.why);
     evb_bus_away(sub->keeper, why);
-    return evb_fail(EVBUS_ETIMEDOUT, "%s: no answer of Redis within %d ms (%s)", what, timeout_ms,
-                    why);
+    return evb_fail(EVBUS_ETIMEDOUT, "%s: not confirmed by Redis within %d ms (%s)", what,
+                    timeout_ms, why);
 }
 
 int evbus_sub_wait(evbus_sub *sub, int timeout_ms)

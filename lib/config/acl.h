@@ -1,13 +1,11 @@
 /*
  * acl.h - what a user lacks by Redis's access list
- * (redis.io/docs/latest/operate/oss_and_stack/management/security/acl), read from a refusal and
- * named as the rule that grants it; and commands that a server does not have (rename-command,
- * hosted servers, proxies).
+ * (redis.io/docs/latest/operate/oss_and_stack/management/security/acl), named as the rule that
+ * grants it; and commands that a server does not have (rename-command, hosted servers, proxies).
  */
 #ifndef EVB_ACL_H
 #define EVB_ACL_H
 #include "base/log.h"
-#include <stdbool.h>
 #include <stddef.h>
 
 enum { EVB_RIGHT_TEXT = 400 }; /* room for a right's name */
@@ -34,12 +32,6 @@ struct evb_need { /* of a command with a channel; borrowed texts */
 };
 
 /* Pure; any thread. */
-/* Will the server not run this command for as long as its administrator changes nothing? */
-bool evb_acl_refuses(const char *error);
-/* Which right a refusal is about; its words differ between versions of Redis. */
-enum evb_right evb_acl_right(const char *error);
-/* Of the server's "unknown command 'X', ...": X; "": it names none. */
-void evb_acl_unknown(const char *error, char name[32]);
 /* "the user needs +publish and &evbus:events:a", "the server has no PUBLISH"; cut to the room. */
 void evb_acl_name(char *out, size_t room, const struct evb_need *need);
 
@@ -64,7 +56,5 @@ struct evb_lacks { /* one pair of connections'; loop only */
 
 /* Logs, once, what is missing and what is lost without it. `words`: from evb_acl_name(). */
 void evb_lacks_tell(struct evb_lacks *lacks, enum evb_lack lack, const char *words);
-/* The same for the command of the table, which the server refused with that error. */
-void evb_lacks_refused(struct evb_lacks *lacks, enum evb_lack lack, const char *error);
 
 #endif

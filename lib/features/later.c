@@ -19,7 +19,6 @@ enum {
     BEHIND_MS = 20,  /* so much later asks who has found nothing, */
     MOST_BEHIND = 7, /* the second time in a row, and twice as much with each further one, */
     DEPUTY = 3,      /* except for one of them */
-    AGAIN_MS = 1000, /* Redis was busy */
     WAIT_MS = 500,   /* for the replicas: the connection stands still meanwhile */
     BEATS = 12       /* heartbeats between two looks for what others have put away */
 };
@@ -150,7 +149,7 @@ static void ask(struct later_part *later)
         !evb_stream_is_on(&redis->stream) || redis->stream.set.role == EVB_ROLE_OBSERVER)
         return;
     if (evb_stream_is_blocked(&redis->stream)) { /* they would pile up behind the refused ones */
-        evb_timer_within(&later->timer, AGAIN_MS);
+        evb_timer_within(&later->timer, EVB_RETRY_SLOW_MS);
         return;
     }
     later->asked =
@@ -191,9 +190,9 @@ static void on_due(const struct evb_reply *reply, void *user)
     if (!reply) /* on_link_up() asks again */
         return;
     if (!is_answer(reply)) {
-        later->refused = reply->kind != EVB_REPLY_ERROR || !evb_stream_passes(reply->text);
+        later->refused = !evb_reply_is_error(reply, EVB_ERROR_RETRY);
         if (!later->refused)
-            evb_timer_within(&later->timer, AGAIN_MS);
+            evb_timer_within(&later->timer, EVB_RETRY_SLOW_MS);
         return;
     }
     size_t count = reply->count / 3;

@@ -3,7 +3,6 @@
 #include "base/alloc.h"
 #include "base/clock.h"
 #include "base/err.h"
-#include "config/acl.h"
 #include "config/config.h"
 #include <evbus.h>
 #include <stdio.h>
@@ -272,7 +271,7 @@ static bool is_page(const struct evb_reply *reply)
 static void refuse(struct evb_grouped *grouped, const char *error)
 {
     char text[EVB_RIGHT_TEXT];
-    if (evb_stream_passes(error)) {
+    if (evb_error_is(error, EVB_ERROR_RETRY)) {
         snprintf(text, sizeof text, "who has groups cannot be read: %.200s", error);
         grouped->anew = true; /* with the next heartbeat */
         if (!grouped->known)
@@ -281,11 +280,11 @@ static void refuse(struct evb_grouped *grouped, const char *error)
     }
     bool first = !grouped->known;
     grouped->known = true;
-    if (evb_acl_right(error) == EVB_RIGHT_MISSING)
+    if (evb_error_is(error, EVB_ERROR_MISSING))
         snprintf(text, sizeof text, "the server has no HSCAN");
     else
         snprintf(text, sizeof text, "the user needs +hscan and ~%s", key_of(grouped));
-    grouped->hooks.lacks(text, grouped->hooks.user);
+    evb_lacks_tell(grouped->hooks.lacks, EVB_LACK_GROUPS, text);
     if (first)
         grouped->hooks.known(grouped->hooks.user);
 }

@@ -17,7 +17,7 @@ struct evb_lost_group { /* borrowed texts; nobody has been a member of it for gr
 struct evb_grouped_hooks {
     void (*known)(void *user); /* the registry is read, or cannot be */
     void (*failed)(int error, const char *why, void *user);
-    void (*lacks)(const char *right, void *user);
+    struct evb_lacks *lacks;
     void (*gone)(const struct evb_lost_group *group, void *user); /* removed, by this node */
     void *user;
 };

@@ -84,36 +84,26 @@ void evb_heart_tell(const struct evb_heart *heart, struct evb_lacks *lacks, cons
     evb_lacks_tell(lacks, EVB_LACK_FENCE, name);
 }
 
-/* BUSY and its like pass. */
-static int plain_answer(const struct evb_reply *reply, int64_t *receivers, const char **refusal)
-{
-    *receivers = reply->integer;
-    *refusal = reply->text;
-    return reply->kind == EVB_REPLY_INTEGER ? 0
-           : reply->kind == EVB_REPLY_ERROR ? EVBUS_EDENIED
-                                            : EVBUS_EPARSE;
-}
-
 int evb_heart_answered(struct evb_heart *heart, const struct evb_reply *reply, char *why,
                        size_t room)
 {
     heart->fence.answered = true;
     if (heart->rtt_us < 0)
         heart->rtt_us = evb_clock_mono_us() - heart->fence.sent_mono_us;
-    int64_t receivers = 0;
-    const char *refusal = NULL;
-    int rc = heart->fence.with_history
-                 ? evb_stream_fenced(heart->stream, reply, &receivers, &refusal)
-                 : plain_answer(reply, &receivers, &refusal);
+    bool scripted = heart->fence.with_history;
+    int rc = scripted ? evb_stream_fenced(heart->stream, reply) : 0;
+    const struct evb_reply *heard = scripted && rc == 0 ? reply->item[0] : reply; /* to PUBLISH */
+    if (rc == 0 && heard->kind != EVB_REPLY_INTEGER)
+        rc = scripted || heard->kind == EVB_REPLY_ERROR ? EVBUS_EDENIED : EVBUS_EPARSE;
     if (rc == EVBUS_EPARSE)
         snprintf(why, room, "protocol error: not the answer to a fence");
-    heart->fence.refused = rc == EVBUS_EDENIED && evb_acl_refuses(refusal);
+    heart->fence.refused = rc == EVBUS_EDENIED && evb_error_is(heard->text, EVB_ERROR_DENIED);
     heart->fence.put_off = rc == EVBUS_EAWAY || (rc == EVBUS_EDENIED && !heart->fence.refused);
     heart->fence.anew = rc == EVBUS_ENOTSUP;
-    heart->fence.right = heart->fence.refused ? evb_acl_right(refusal) : EVB_RIGHT_BOTH;
+    heart->fence.right = heart->fence.refused ? evb_error_right(heard->text) : EVB_RIGHT_BOTH;
     if (rc != 0)
         return rc == EVBUS_EPARSE ? rc : 0;
-    if (receivers > 0 || heart->fence.no_inbox)
+    if (heard->integer > 0 || heart->fence.no_inbox)
         return 0;
     snprintf(why, room,
              "nobody hears this node's own channel: both connections do not lead to the "

@@ -282,8 +282,6 @@ void evb_redis_stop(struct evb_redis *redis)
 
 /* ---- readiness ---- */
 
-enum { RETRY_PAUSE_MS = 100 };
-
 /* READY, if nothing is missing any more. */
 static void maybe_ready(struct evb_redis *redis)
 {
@@ -491,11 +489,12 @@ static bool on_call(struct evb_redis *redis, const struct evb_reply *reply)
     bool known = true;
     if (reply->kind == EVB_REPLY_ERROR) {
         /* It was sent behind one whose types had other groups, which is no fault. */
-        bool follows = redis->stream.undeclared && !strncmp(reply->text, "ORDER", 5);
-        redis->pause_ms = evb_stream_refused(&redis->stream, reply->text) ? 0 : RETRY_PAUSE_MS;
+        bool follows =
+            redis->stream.undeclared && evb_error_is(reply->text, EVB_ERROR_OUT_OF_ORDER);
+        redis->pause_ms = evb_stream_refused(&redis->stream, reply->text) ? 0 : EVB_RETRY_MS;
         evb_answer_refused(&redis->outbox, follows ? NULL : reply->text);
     } else if (evb_grouped_learn(&redis->grouped, reply)) {
-        redis->pause_ms = evb_stream_undeclared(&redis->stream) ? 0 : RETRY_PAUSE_MS;
+        redis->pause_ms = evb_stream_undeclared(&redis->stream) ? 0 : EVB_RETRY_MS;
         evb_answer_refused(&redis->outbox, NULL);
     } else {
         known = evb_answer_call(&redis->outbox, reply, &keep);
@@ -510,7 +509,7 @@ static bool on_publish(struct evb_redis *redis, const struct evb_reply *reply)
 {
     if (reply->kind == EVB_REPLY_INTEGER)
         return evb_answer_ok(&redis->outbox, reply->integer);
-    redis->pause_ms = RETRY_PAUSE_MS;
+    redis->pause_ms = EVB_RETRY_MS;
     return reply->kind == EVB_REPLY_ERROR && evb_answer_error(&redis->outbox, reply->text);
 }
 
@@ -520,10 +519,14 @@ static void publisher_reply(struct evb_link *link, const struct evb_reply *reply
     struct evb_outbox *outbox = &redis->outbox;
     if (reply->kind == EVB_REPLY_ERROR && evb_shard_redirect(redis, link, reply->text))
         return;
-    if (reply->kind == EVB_REPLY_ERROR)
-        evb_shard_note_missing(redis, (char *)reply->text);
-    if (reply->kind == EVB_REPLY_ERROR &&
-        (strstr(reply->text, "READONLY") || strstr(reply->text, "MASTERDOWN")))
+    if (reply->kind == EVB_REPLY_ERROR) {
+        evb_shard_note_error(redis, (char *)reply->text);
+    } else if (redis->refused_ms &&
+               evb_clock_mono_ms() - redis->refused_ms > 2 * EVB_RETRY_SLOW_MS) {
+        redis->refused_ms = 0; /* a retry would have been refused by now */
+        evb_fault_set(&redis->refusal, 0, "");
+    }
+    if (evb_reply_is_error(reply, EVB_ERROR_REPLICA))
         evb_target_doubt(&redis->target, false);
     if (evb_asks_expects(&redis->asks, outbox->answered_count)) {
         evb_asks_answer(&redis->asks, reply);
@@ -547,12 +550,6 @@ static void on_groups_known(void *user)
 static void on_groups_failed(int error, const char *why, void *user)
 {
     evb_pair_lose(user, error, why);
-}
-
-static void on_groups_lack(const char *right, void *user)
-{
-    struct evb_redis *redis = user;
-    evb_lacks_tell(&redis->lacks, EVB_LACK_GROUPS, right);
 }
 
 static void on_group_gone(const struct evb_lost_group *group, void *user)
@@ -637,7 +634,7 @@ static void subscriber_reply(struct evb_link *link, const struct evb_reply *repl
     char why[EVB_FAULT_TEXT];
     int rc = 0;
     if (reply->kind == EVB_REPLY_ERROR && !evb_shard_redirect(redis, link, reply->text))
-        evb_shard_note_missing(redis, (char *)reply->text);
+        evb_shard_note_error(redis, (char *)reply->text);
     if (redis->subscriber_hello.left) {
         rc =
             evb_hello_reply(&redis->subscriber_hello, reply, &redis->server, NULL, why, sizeof why);
@@ -743,12 +740,6 @@ static void on_decided(const struct evb_topic *topic, void *user)
         evb_heart_tell(&redis->heart, &redis->lacks, "subscribe", topic->lacks);
 }
 
-static void on_lack(enum evb_lack lack, const char *error, void *user)
-{
-    struct evb_redis *redis = user;
-    evb_lacks_refused(&redis->lacks, lack, error);
-}
-
 /* ---- timers ---- */
 
 static void on_timer(void *user)
@@ -786,6 +777,12 @@ static void retry(void *user)
     evb_outbox_retry(&redis->outbox);
 }
 
+static void allow_wait(void *user)
+{
+    struct evb_redis *redis = user;
+    redis->waits = false;
+}
+
 static void expire(void *user)
 {
     struct evb_redis *redis = user;
@@ -814,7 +811,7 @@ int evb_redis_init(struct evb_redis *redis, const struct evb_redis_settings *set
     evb_asks_init(&redis->asks, &redis->publisher, &redis->outbox.written_count,
                   &redis->stream.scripts);
     evb_heart_init(&redis->heart, settings->inbox, &redis->stream, on_role, on_fence_reply, redis);
-    evb_subs_init(&redis->subs, settings->cluster != NULL, on_decided, on_lack, redis);
+    evb_subs_init(&redis->subs, settings->cluster != NULL, on_decided, &redis->lacks, redis);
     evb_target_init(&redis->target, loop, settings->host, settings->path, settings->port,
                     evb_pair_found, redis);
     if (settings->sentinel.hosts && settings->sentinel.hosts[0]) {
@@ -836,7 +833,7 @@ int evb_redis_init(struct evb_redis *redis, const struct evb_redis_settings *set
     if (evb_stream_init(&redis->stream, &settings->stream, log) != 0)
         return EVBUS_ENOMEM;
     redis->stream.fault = &redis->no_history;
-    struct evb_grouped_hooks groups = {on_groups_known, on_groups_failed, on_groups_lack,
+    struct evb_grouped_hooks groups = {on_groups_known, on_groups_failed, &redis->lacks,
                                        on_group_gone, redis};
     if (evb_grouped_init(&redis->grouped, &redis->stream, &redis->asks, log, &groups) != 0)
         return EVBUS_ENOMEM;
@@ -845,6 +842,7 @@ int evb_redis_init(struct evb_redis *redis, const struct evb_redis_settings *set
     if (evb_timer_init(&redis->timer, loop, on_timer, redis) != 0 ||
         evb_timer_init(&redis->deadline, loop, judge, redis) != 0 ||
         evb_timer_init(&redis->pause, loop, retry, redis) != 0 ||
+        evb_timer_init(&redis->wait_pause, loop, allow_wait, redis) != 0 ||
         evb_timer_init(&redis->expiry, loop, expire, redis) != 0)
         return EVBUS_ENOMEM;
     const char *control = redis->grouped.control;
@@ -856,7 +854,8 @@ void evb_redis_fini(struct evb_redis *redis)
 {
     if (!redis->loop)
         return;
-    struct evb_timer *timers[] = {&redis->timer, &redis->deadline, &redis->pause, &redis->expiry};
+    struct evb_timer *timers[] = {&redis->timer, &redis->deadline, &redis->pause,
+                                  &redis->wait_pause, &redis->expiry};
     evb_target_fini(&redis->target);
     evb_link_close(&redis->publisher);
     evb_link_close(&redis->subscriber);

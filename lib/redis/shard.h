@@ -100,21 +100,23 @@ struct evb_redis {
     int64_t pause_ms;          /* before what was refused goes again */
     char told[EVB_FAULT_TEXT]; /* the last warning in the log: why it is away */
     struct evb_lacks lacks;
-    struct evb_timer timer, deadline, pause, expiry;
+    struct evb_timer timer, deadline, pause, wait_pause, expiry;
     enum { EVB_CLUSTER_NONE, EVB_CLUSTER_ASKED, EVB_CLUSTER_KNOWN } cluster; /* loop only */
     atomic_bool several; /* it is a node of a Redis Cluster with more masters */
     bool moves;          /* to another master: no failed attempt */
     enum { EVB_KEPT_UNKNOWN, EVB_KEPT_ASKED, EVB_KEPT_KNOWN } kept; /* see restore() */
     char served[EVB_HOST_ROOM + 10]; /* the address of the last server that was ready; "": none */
     bool asked_missing;              /* on this connection, which commands scripts do not find */
-    bool waits;                      /* for the replicas */
+    bool waits;                      /* a WAIT is in flight, or `wait_pause` runs */
     bool replicas_missing;           /* there were not enough of them */
     uint64_t waited_for;             /* commands for events before the last WAIT */
+    int64_t refused_ms;              /* monotonic: when `refusal` was set; 0: it is empty */
     bool busy;                       /* there were events since the last heartbeat */
 
     /* any thread */
     struct evb_fault fault;      /* why it is away */
     struct evb_fault no_history; /* why the history is lacking */
+    struct evb_fault refusal;    /* of a command that is being retried, with the remedy */
     struct evb_fault missing;    /* commands that the server does not have */
 };
 
@@ -148,7 +150,8 @@ void evb_shard_bar_scripts(struct evb_redis *redis, const char *masters);
 /* shard_server.c: what it learns of its server. The first two are false until that is known. */
 bool evb_shard_knows_cluster(struct evb_redis *redis);
 bool evb_shard_restore(struct evb_redis *redis); /* what it lacks goes again */
-void evb_shard_note_missing(struct evb_redis *redis, char *error);
+void evb_shard_note_error(struct evb_redis *redis, char *error);
+void evb_shard_note_refusal(struct evb_redis *redis, const char *error, const char *command);
 void evb_shard_show_server(const struct evb_redis *redis, char *out, size_t room);
 
 #endif

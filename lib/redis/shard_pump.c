@@ -51,13 +51,19 @@ static void on_replicas(const struct evb_reply *reply, void *user)
         evb_outbox_secured(&redis->outbox);
         return;
     }
+    bool lasts = evb_reply_is_error(reply, EVB_ERROR_DENIED | EVB_ERROR_FATAL);
+    redis->waits = true; /* after too few replicas as well: not every server blocks */
+    evb_timer_set(&redis->wait_pause, lasts ? EVB_RETRY_SLOW_MS : EVB_RETRY_MS);
+    if (reply->kind == EVB_REPLY_ERROR)
+        evb_shard_note_refusal(redis, reply->text, "wait");
     if (!redis->replicas_missing && reply->kind == EVB_REPLY_INTEGER)
         evb_log(redis->log, EVBUS_LOG_WARNING,
                 "redis: %lld of publish.replicas=%d replicas keep up: events wait for the others",
                 reply->integer, redis->outbox.replicas);
     else if (!redis->replicas_missing)
         evb_log(redis->log, EVBUS_LOG_WARNING,
-                "redis: publish.replicas: events wait, for WAIT is refused: %s", reply->text);
+                "redis: publish.replicas: events wait, for WAIT is refused: %s (%s)", reply->text,
+                EVB_REMEDY(reply->text, "wait"));
     redis->replicas_missing = true;
 }
 

@@ -2,7 +2,6 @@
 #include "redis/shard.h"
 #include <evbus.h>
 #include <stdio.h>
-#include <string.h>
 
 /* Published events reach the subscribers of all nodes. Keys do not: each master has its own. */
 void evb_shard_bar_scripts(struct evb_redis *redis, const char *masters)
@@ -23,7 +22,7 @@ void evb_shard_bar_scripts(struct evb_redis *redis, const char *masters)
 /* The address in the reply is not used: the next attempt looks the slot up (topology/cluster.c). */
 bool evb_shard_redirect(struct evb_redis *redis, const struct evb_link *link, const char *error)
 {
-    if (strncmp(error, "MOVED ", 6) != 0)
+    if (!evb_error_is(error, EVB_ERROR_MOVED))
         return false;
     if (!redis->set.cluster) /* it had one master before */
         evb_shard_bar_scripts(redis, "several");

@@ -1,7 +1,7 @@
 /* shard_server.c - what a shard learns of its server before it is ready: whether that is a node
  * of a Redis Cluster, what it lacks of the events that were acknowledged, which commands it does
  * not have. Loop only. */
-#include "config/acl.h"
+#include "base/clock.h"
 #include "config/config.h"
 #include "redis/shard.h"
 #include <evbus.h>
@@ -66,8 +66,8 @@ static void on_cluster(const struct evb_reply *reply, void *user)
         reply->kind == EVB_REPLY_STRING ? strstr(reply->text, "cluster_size:") : NULL;
     int masters = size ? atoi(size + sizeof "cluster_size:" - 1) : 1;
     redis->cluster = EVB_CLUSTER_KNOWN;
-    if (reply->kind == EVB_REPLY_ERROR && evb_acl_refuses(reply->text))
-        evb_lacks_refused(&redis->lacks, EVB_LACK_CLUSTER, reply->text);
+    if (evb_reply_is_error(reply, EVB_ERROR_DENIED))
+        evb_lacks_tell(&redis->lacks, EVB_LACK_CLUSTER, EVB_REMEDY(reply->text, "cluster|info"));
     if (masters > 1)
         evb_shard_bar_scripts(redis, EVB_NUMBER(masters));
     redis->proceed(redis, 0, NULL);
@@ -82,7 +82,7 @@ static void on_partitions(const struct evb_reply *reply, void *user)
     char why[200];
     if (!reply)
         return;
-    if (reply->kind == EVB_REPLY_ERROR && evb_stream_is_oom(reply->text)) {
+    if (evb_reply_is_error(reply, EVB_ERROR_OOM)) {
         ask_partitions(redis, true); /* a later connection writes it if it is missing */
         return;
     }
@@ -132,7 +132,7 @@ bool evb_shard_knows_cluster(struct evb_redis *redis)
     return redis->cluster == EVB_CLUSTER_KNOWN;
 }
 
-/* ---- commands that the server does not have ---- */
+/* ---- commands that the server refuses, or does not have ---- */
 
 static void on_missing(const struct evb_reply *reply, void *user)
 {
@@ -146,9 +146,18 @@ static void on_missing(const struct evb_reply *reply, void *user)
     }
 }
 
+void evb_shard_note_refusal(struct evb_redis *redis, const char *error, const char *command)
+{
+    char text[EVB_FAULT_TEXT];
+    bool denied = evb_error_is(error, EVB_ERROR_DENIED);
+    snprintf(text, sizeof text, "refused (%s): %s", EVB_REMEDY(error, command), error);
+    evb_fault_set(&redis->refusal, denied ? EVBUS_EDENIED : EVBUS_EREMOTE, text);
+    redis->refused_ms = evb_clock_mono_ms();
+}
+
 /* Health names them. A script's error does not: then the server is asked. What the server repeats
  * of the command's words may be long, or secret. */
-void evb_shard_note_missing(struct evb_redis *redis, char *error)
+void evb_shard_note_error(struct evb_redis *redis, char *error)
 {
     static const char *const words[] = {
         "0",        "PUBLISH", "TIME",       "GET",  "SET",    "DEL",
@@ -156,15 +165,16 @@ void evb_shard_note_missing(struct evb_redis *redis, char *error)
         "HDEL",     "HSCAN",   "XADD",       "XLEN", "XRANGE", "XREVRANGE",
         "XTRIM",    "XINFO",   "XREADGROUP", "XACK", "XDEL",   "XCLAIM",
         "XPENDING", "XGROUP",  "MEMORY",     "ZADD", "ZRANGE", "ZREMRANGEBYSCORE"};
-    char name[32], *words_of_it = strstr(error, ", with args");
-    evb_acl_unknown(error, name);
+    char name[32], *words_of_it = (char *)evb_error_command(error, name);
     if (name[0] && words_of_it)
         explicit_bzero(words_of_it, strlen(words_of_it));
     if (name[0])
         evb_fault_add(&redis->missing, name);
+    if (evb_error_is(error, EVB_ERROR_RETRY))
+        evb_shard_note_refusal(redis, error, NULL);
     if (!strcmp(name, "EVALSHA"))
         redis->stream.scripts.no_evalsha = true;
-    if (!name[0] && !redis->asked_missing && evb_acl_right(error) == EVB_RIGHT_MISSING)
+    if (!name[0] && !redis->asked_missing && evb_error_is(error, EVB_ERROR_MISSING))
         redis->asked_missing = evb_asks_call(&redis->asks, EVB_SCRIPT_MISSING, words,
                                              EVB_COUNT(words), on_missing, redis);
 }

@@ -47,6 +47,15 @@ nothing_by_locale() { # base/ascii.h has what to use instead
     ! grep -nE '(^|[^_[:alnum:]>.])(strn?casecmp|strcasestr|tolower|toupper|isalpha|isalnum|strtod|strtof|atof|strftime)\(' "${files[@]}"
 }
 
+# Error words stand in the classifier alone. Comments may name them; lib/testing is a server, and sends them.
+errors_classified_once() {
+    local codes='ASK|BUSY[A-Z]*|CLUSTERDOWN|CROSSSLOT|EXECABORT|LOADING|MASTERDOWN|MISCONF|MOVED|NOAUTH|NOGROUP|NOPERM'
+    codes+='|NOREPLICAS|NOSCRIPT|OOM|ORDER|READONLY|REDIRECT|TRYAGAIN|UNBLOCKED|UNKILLABLE|WRONGPASS|WRONGTYPE'
+    local phrases='[Uu]nknown (sub)?command|no permissions|ACL failure|executing the script|with args|max number of'
+    ! grep -nE "\"(-|ERR )?($codes)\\b|\"[^\"]*($phrases)|(strstr|strn?cmp|memcmp)\\((error|refusal)," "${files[@]}" |
+        grep -vE '^lib/(testing/|redis/conn/error\.c:)|^[^:]+:[0-9]+: *(\*|/\*)'
+}
+
 lint_manual() { # style remarks are about pages that are not installed yet
     ! mandoc -Tlint -W warning man/*.[0-9] 2>&1 | grep .
 }
@@ -102,5 +111,6 @@ check 'no writable globals but those of tests/static/globals.txt' writable_globa
 check 'each of them says why' globals_explained
 check 'no call that a library must not make' nothing_forbidden
 check 'no call that depends on the locale' nothing_by_locale
+check 'only redis/conn/error.c interprets the text of errors' errors_classified_once
 check 'the manual is lint-clean' lint_manual
 summary

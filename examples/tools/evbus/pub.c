@@ -134,16 +134,16 @@ static void on_report(evbus_event *event, int outcome, int error, int64_t receiv
     pthread_mutex_unlock(&pub->lock);
 }
 
-/* Redis has not answered for wait_ms. */
+/* Redis has not acknowledged them for wait_ms. */
 static int give_up(struct pub *pub, int64_t waiting)
 {
     char why[512];
+    int status = cli_why_away(pub->bus, why, sizeof why);
     if (evbus_mode(pub->bus) != EVBUS_MODE_DEGRADED) {
-        cli_error("%" PRId64 " events without an answer for %g s", waiting,
-                  (double)pub->wait_ms / 1000);
+        cli_error("%" PRId64 " events unconfirmed after %g s: %s", waiting,
+                  (double)pub->wait_ms / 1000, why);
         return CLI_TIMEOUT;
     }
-    int status = cli_why_away(pub->bus, why, sizeof why);
     cli_error("%" PRId64 " events given up, Redis is away: %s", waiting, why);
     return status;
 }

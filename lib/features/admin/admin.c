@@ -3,7 +3,6 @@
 #include "base/alloc.h"
 #include "base/err.h"
 #include "base/wait.h"
-#include "config/acl.h"
 #include <stdio.h>
 
 enum { CALLS_MOST = 10000 };
@@ -94,9 +93,9 @@ static int refused(const struct evb_admin *call, const char *error)
 {
     if (atomic_load(&call->part->redis.several))
         return evb_fail(EVBUS_ENOTSUP, "%s: %.200s", call->what, error);
-    if (evb_stream_passes(error))
+    if (evb_error_is(error, EVB_ERROR_RETRY))
         return evb_fail(EVBUS_EAWAY, "%s right now: %.200s", call->what, error);
-    if (evb_acl_refuses(error))
+    if (evb_error_is(error, EVB_ERROR_DENIED))
         return evb_fail(EVBUS_EDENIED, "%s: the user needs +eval +evalsha %s and ~%s* (%.200s)",
                         call->what, call->rights, call->part->redis.set.stream.key_prefix, error);
     return evb_fail(EVBUS_EREMOTE, "%s: %.200s", call->what, error);

@@ -466,7 +466,7 @@ enum { AHEAD = 64 };
 enum { FIRST_MS = 40 };                 /* looked at again after 40, 80, ... 5120 ms */
 enum { PASSING_LEVEL = 3 };             /* when Redis will not right now: 320 ms */
 enum { TRIES_MOST = 3, TRY_LEVEL = 4 }; /* of one event whose handler fails: after 1.3, 2.6 s */
-enum { SAY_AGAIN_MS = 200, COMPLAIN_MS = 1000 };
+enum { COMPLAIN_MS = 1000 };
 
 static struct evb_claim_sub *sub_of(const struct evb_node *node)
 {
@@ -562,7 +562,7 @@ static void settled(struct evb_claim *claim, const struct evb_key_lease_answer *
 {
     bool ours = answer->result == EVB_KEY_LEASE_OK && !answer->was_free;
     if (answer->result == EVB_KEY_LEASE_PASSES) {
-        claim->due_ms = evb_clock_boot_ms() + SAY_AGAIN_MS;
+        claim->due_ms = evb_clock_boot_ms() + EVB_RETRY_MS;
         return;
     }
     if (answer->result == EVB_KEY_LEASE_LOST) {
@@ -682,7 +682,7 @@ static void renewed(struct evb_claim *claim, const struct evb_key_lease_answer *
     claim->unclaimed = claim->unclaimed && !ours;
     if (claim->unclaimed && (passes || answer->result == EVB_KEY_LEASE_LOST)) {
         claim->asked = false;
-        claim->due_ms = passes ? evb_clock_boot_ms() + SAY_AGAIN_MS : 0;
+        claim->due_ms = passes ? evb_clock_boot_ms() + EVB_RETRY_MS : 0;
     }
 }
 

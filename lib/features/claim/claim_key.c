@@ -8,7 +8,6 @@
 #include <string.h>
 
 enum { CALLS_MOST = 10000, HELD_MOST = 10000, KEY_MOST = 512, LOST_MOST_MS = 10000 };
-enum { SAY_AGAIN_MS = 200 };
 #define TTL_MOST_MS INT64_C(31536000000)
 
 enum { ASKED, ANSWERED, GIVEN_UP };
@@ -184,7 +183,7 @@ static int refused(const struct evbus *bus, const char *error)
     evb_claims_name_rights(bus, rights, sizeof rights);
     if (atomic_load(&bus->partition->redis.several))
         return evb_fail(EVBUS_ENOTSUP, "nothing can be claimed: %.200s", error);
-    if (evb_acl_refuses(error))
+    if (evb_error_is(error, EVB_ERROR_DENIED))
         return evb_fail(EVBUS_EDENIED, "Redis refuses claims: the user needs %s (%.200s)", rights,
                         error);
     return evb_fail(EVBUS_EREMOTE, "Redis refuses the claim: %.200s", error);
@@ -249,7 +248,7 @@ static void taken(struct call *call, const struct evb_key_lease_answer *answer)
 static void say_again(struct call *call)
 {
     keep(call);
-    call->again_ms = evb_clock_boot_ms() + SAY_AGAIN_MS;
+    call->again_ms = evb_clock_boot_ms() + EVB_RETRY_MS;
     evb_claims_arm(call->bus, call->again_ms);
 }
 
@@ -415,7 +414,7 @@ static int wait_for(const struct evbus *bus, struct answer *answer, int timeout_
     if (rc == EVBUS_ETIMEDOUT) {
         evb_bus_away(bus, why);
         evb_fail(rc,
-                 "Redis has not answered the claim within %d ms (%s): if it is won yet, it is "
+                 "Redis has not decided the claim within %d ms (%s): if it is won yet, it is "
                  "given back",
                  timeout_ms, why);
     }

@@ -30,8 +30,8 @@ static void read_answer(struct evb_key_lease_answer *answer, const struct evb_re
     if (!reply) {
         answer->result = EVB_KEY_LEASE_LOST;
     } else if (reply->kind == EVB_REPLY_ERROR) {
-        answer->result =
-            evb_stream_passes(reply->text) ? EVB_KEY_LEASE_PASSES : EVB_KEY_LEASE_REFUSED;
+        answer->result = evb_error_is(reply->text, EVB_ERROR_RETRY) ? EVB_KEY_LEASE_PASSES
+                                                                    : EVB_KEY_LEASE_REFUSED;
         answer->error = reply->text;
     } else if (!is_lease(reply)) {
         answer->result = EVB_KEY_LEASE_REFUSED;

@@ -497,8 +497,8 @@ void evb_group_error(struct evb_group *group, const char *what, const char *erro
 {
     struct evbus *bus = group->all->bus;
     char why[240];
-    bool denied = evb_acl_refuses(error) || strstr(error, "NOPERM");
-    if (evb_stream_passes(error)) {
+    bool denied = evb_error_is(error, EVB_ERROR_DENIED);
+    if (evb_error_is(error, EVB_ERROR_RETRY)) {
         evb_log(&bus->log, EVBUS_LOG_INFO, "%s: group %s: %s: %s", group->type, group->name.group,
                 what, error);
         return;

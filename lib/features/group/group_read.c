@@ -225,7 +225,7 @@ static size_t take_stream(struct evb_groups *all, const struct evb_reply *stream
  * is done, and tells what it cost. */
 static void on_error(struct evb_groups *all, const char *error)
 {
-    bool gone = !strncmp(error, "NOGROUP", 7) || !strncmp(error, "UNBLOCKED", 9);
+    bool gone = evb_error_is(error, EVB_ERROR_NO_GROUP);
     all->errors++;
     EVB_LIST_EACH(&all->list, node) {
         struct evb_group *group = evb_container(node, struct evb_group, node);

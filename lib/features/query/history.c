@@ -7,7 +7,6 @@
 #include "base/err.h"
 #include "base/wait.h"
 #include "bus/receive.h"
-#include "config/acl.h"
 #include "features/features.h"
 #include "features/query/query.h"
 #include <stdio.h>
@@ -145,9 +144,9 @@ static int away(struct evbus *bus)
 static int refused(const struct evb_history *history, const char *error)
 {
     const struct evbus *bus = history->bus;
-    if (evb_acl_refuses(error) && history->asked > 1)
+    if (evb_error_is(error, EVB_ERROR_DENIED) && history->asked > 1)
         return 1;
-    if (!evb_acl_refuses(error))
+    if (!evb_error_is(error, EVB_ERROR_DENIED))
         return evb_fail(EVBUS_EREMOTE, "Redis does not let the history be read: %.200s%s", error,
                         hint(bus));
     return evb_fail(EVBUS_EDENIED,

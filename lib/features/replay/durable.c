@@ -11,7 +11,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum { SAVE_MS = 500, AGAIN_MS = 50, PASSING_MS = 200, IDLE_MS = 7 * 86400000 };
+enum { SAVE_MS = 500, AGAIN_MS = 50, IDLE_MS = 7 * 86400000 };
 
 struct evb_durable {
     /* fixed after init */
@@ -133,9 +133,9 @@ static void ask_again(struct evb_durable *durable, const char *why)
 {
     bool lasts = holds(durable) && evb_clock_boot_ms() < durable->until_ms;
     if (lasts || durable->state == EVB_DURABLE_ASKED)
-        evb_timer_within(&durable->timer, PASSING_MS);
+        evb_timer_within(&durable->timer, EVB_RETRY_MS);
     else
-        refuse(durable, why, PASSING_MS);
+        refuse(durable, why, EVB_RETRY_MS);
 }
 
 /* {1, place or "", epoch or ""} or {0, owner, ms left} */
@@ -157,7 +157,7 @@ static void on_answer(const struct evb_reply *reply, void *user)
             let_go(durable);
     } else if (!reply) {
         return; /* on_link_down() follows */
-    } else if (error && evb_stream_passes(reply->text)) {
+    } else if (evb_reply_is_error(reply, EVB_ERROR_RETRY)) {
         ask_again(durable, reply->text);
     } else if (!is_cursor(reply)) {
         refuse(durable, error ? reply->text : "no answer of the script", lease_ms(durable));

@@ -515,10 +515,7 @@ void evb_lease_question(struct evb_lease *lease, bool leave)
 
 /* ---- answers ---- */
 
-enum {
-    JITTER_MS = 20, /* between those that wait for the same end */
-    PASSES_MS = 100 /* after an error that passes */
-};
+enum { JITTER_MS = 20 }; /* between those that wait for the same end */
 
 /* Those that ended before it was asked have said their last word. */
 static void drop_over(struct evb_lease *lease)
@@ -604,7 +601,7 @@ static void on_others(struct evb_lease *lease, const struct evb_lease_answer *an
 
 static void on_refused(struct evb_lease *lease, const char *why)
 {
-    bool passes = evb_stream_passes(why);
+    bool passes = evb_error_is(why, EVB_ERROR_RETRY);
     if (!passes && lease->state != EVB_LEASE_REFUSED) {
         snprintf(lease->why, sizeof lease->why, "%s", why);
         lease->state = EVB_LEASE_REFUSED;
@@ -612,7 +609,7 @@ static void on_refused(struct evb_lease *lease, const char *why)
         evb_lease_tell_members(lease, EVB_TURN_REFUSED);
     }
     evb_timer_stop(&lease->timer);
-    evb_timer_within(&lease->timer, passes ? PASSES_MS : lease_ttl_ms(lease));
+    evb_timer_within(&lease->timer, passes ? EVB_RETRY_MS : lease_ttl_ms(lease));
     if (lease->closing || lease_is_deserted(lease))
         lease_leave(lease);
 }

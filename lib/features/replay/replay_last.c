@@ -100,7 +100,7 @@ static bool is_page(const struct evb_reply *reply)
 /* Redis will not right now (BUSY, ...): the next fence that is answered says go. */
 static bool passes(struct evb_last *last, const struct evb_reply *reply)
 {
-    if (reply->kind != EVB_REPLY_ERROR || !evb_stream_passes(reply->text))
+    if (!evb_reply_is_error(reply, EVB_ERROR_RETRY))
         return false;
     forget_asked(last);
     return true;

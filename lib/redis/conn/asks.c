@@ -131,7 +131,7 @@ void evb_asks_answer(struct evb_asks *asks, const struct evb_reply *reply)
 {
     struct ask *ask = first(asks);
     bool error = reply && reply->kind == EVB_REPLY_ERROR;
-    bool unknown = error && evb_script_is_unknown(reply->text);
+    bool unknown = error && evb_error_wants_script(reply->text);
     evb_list_remove(&ask->node);
     asks->count--;
     if (error && ask->command.data) /* BUSY, say: it may have been the call with the text */

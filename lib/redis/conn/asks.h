@@ -9,12 +9,12 @@
 #ifndef EVB_REDIS_ASKS_H
 #define EVB_REDIS_ASKS_H
 #include "base/list.h"
+#include "redis/conn/error.h"
 #include "redis/conn/link.h"
 #include "redis/conn/script.h"
 #include <stdint.h>
 
-/* `reply` NULL: the connection is gone, and with it the answer. An error: Redis refuses, for now if
- * evb_stream_passes() says so. */
+/* `reply` NULL: the connection is gone, and with it the answer. For errors see error.h. */
 typedef void (*evb_ask_fn)(const struct evb_reply *reply, void *user);
 
 struct evb_asks {

@@ -5,7 +5,6 @@
 #include "base/err.h"
 #include "base/list.h"
 #include "base/thread.h"
-#include "config/acl.h"
 #include "config/encoding.h"
 #include <errno.h>
 #include <evbus.h>
@@ -246,25 +245,12 @@ void evb_hello_send(struct evb_hello *hello, struct evb_link *link, struct evb_l
     evb_link_flush(link);
 }
 
-static const struct {
-    const char *prefix;
-    int error;
-    const char *remedy;
-    bool fixed; /* the words are the server's own; others may repeat what the command said */
-} refusals[] = {
-    {"WRONGPASS", EVBUS_EAUTH, "check redis.username and redis.password", true},
-    {"NOAUTH", EVBUS_EAUTH, "set redis.password", true},
-    {"ERR max number of clients", EVBUS_EAWAY, "raise maxclients", true},
-    {"LOADING", EVBUS_EAWAY, "the server still reads its data", true},
-    {"", EVBUS_EREMOTE, "see the server's log", false},
-};
-
 /* Redis quotes the words of a command that it does not know, and cuts them off somewhere. */
 static bool may_repeat(const char *text, const char *password)
 {
-    char head[9];
+    char head[9], name[32];
     snprintf(head, sizeof head, "%s", password);
-    return password[0] && (strstr(text, head) || strstr(text, "with args"));
+    return password[0] && (strstr(text, head) || evb_error_command(text, name));
 }
 
 static const struct {
@@ -279,24 +265,16 @@ static int refused(const struct evb_login *login, enum evb_hello_step step,
                    const struct evb_reply *reply, char *why, size_t room)
 {
     bool secret = step == EVB_SAY_HELLO || step == EVB_SAY_AUTH;
-    char words[EVB_RIGHT_TEXT];
-    enum evb_right right = evb_acl_right(reply->text);
-    struct evb_need need = {.right = right == EVB_RIGHT_MISSING ? right : EVB_RIGHT_COMMAND,
-                            .command = steps[step].right};
-    size_t i = 0;
-    while (strncmp(reply->text, refusals[i].prefix, strlen(refusals[i].prefix)) != 0)
-        i++;
-    bool hide = secret && !refusals[i].fixed && may_repeat(reply->text, evb_login_password(login));
-    const char *remedy = login->fn && refusals[i].error == EVBUS_EAUTH
+    int code = evb_error_code(reply->text);
+    bool hide = secret && code != EVBUS_EAUTH && may_repeat(reply->text, evb_login_password(login));
+    const char *remedy = login->fn && code == EVBUS_EAUTH
                              ? "check redis.username and the program's password function"
-                             : refusals[i].remedy;
-    evb_acl_name(words, sizeof words, &need);
-    bool denied = evb_acl_refuses(reply->text);
-    snprintf(why, room, "%s refused (%s): %s", steps[step].name, denied ? words : remedy,
+                             : EVB_REMEDY(reply->text, steps[step].right);
+    snprintf(why, room, "%s refused (%s): %s", steps[step].name, remedy,
              hide ? "its words may repeat the password" : reply->text);
     if (hide)
         explicit_bzero((char *)reply->text, reply->length);
-    return !denied ? refusals[i].error : right == EVB_RIGHT_MISSING ? EVBUS_ENOTSUP : EVBUS_EDENIED;
+    return code;
 }
 
 static void copy(char *out, size_t room, const struct evb_reply *value)
@@ -362,13 +340,12 @@ const char *const *evb_role_words(const struct evb_login *login)
 int evb_role_read(const struct evb_login *login, const struct evb_reply *reply,
                   struct evb_server *server, struct evb_lacks *lacks, char *why, size_t room)
 {
-    bool error = reply->kind == EVB_REPLY_ERROR;
-    if (error && evb_acl_refuses(reply->text)) {
+    if (evb_reply_is_error(reply, EVB_ERROR_DENIED)) {
         if (lacks)
-            evb_lacks_refused(lacks, EVB_LACK_ROLE, reply->text);
+            evb_lacks_tell(lacks, EVB_LACK_ROLE, EVB_REMEDY(reply->text, "hello"));
         return 0;
     }
-    if (error)
+    if (reply->kind == EVB_REPLY_ERROR)
         return refused(login, login->no_hello ? EVB_SAY_ROLE : EVB_SAY_HELLO, reply, why, room);
     return login->no_hello ? read_role(reply, server, why, room)
                            : read_hello(reply, server, why, room);
@@ -387,15 +364,14 @@ int evb_hello_reply(struct evb_hello *hello, const struct evb_reply *reply,
 {
     struct evb_login *login = hello->login;
     enum evb_hello_step step = hello->said[hello->count - hello->left--];
-    bool error = reply->kind == EVB_REPLY_ERROR;
     if (step == EVB_SAY_ROLE)
         return evb_role_read(login, reply, server, lacks, why, room);
     if (step == EVB_SAY_NAME) { /* a refused one is only a pity */
-        if (lacks && error && evb_acl_refuses(reply->text))
-            evb_lacks_refused(lacks, EVB_LACK_NAME, reply->text);
+        if (lacks && evb_reply_is_error(reply, EVB_ERROR_DENIED))
+            evb_lacks_tell(lacks, EVB_LACK_NAME, EVB_REMEDY(reply->text, steps[step].right));
         return 0;
     }
-    if (!error)
+    if (reply->kind != EVB_REPLY_ERROR)
         return step == EVB_SAY_HELLO ? read_hello(reply, server, why, room) : 0;
     int rc = refused(login, step, reply, why, room);
     login->no_hello = login->no_hello || (step == EVB_SAY_HELLO && rc == EVBUS_ENOTSUP);

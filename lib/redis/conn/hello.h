@@ -6,7 +6,7 @@
 #ifndef EVB_REDIS_HELLO_H
 #define EVB_REDIS_HELLO_H
 #include "base/log.h"
-#include "config/acl.h"
+#include "redis/conn/error.h"
 #include "redis/conn/link.h"
 #include <evbus.h>
 

@@ -1,6 +1,5 @@
 /* script.c - the digests of the scripts, and the words of a command. Loop only. */
 #include "redis/conn/script.h"
-#include "config/acl.h"
 #include <openssl/evp.h>
 #include <stdio.h>
 #include <string.h>
@@ -26,13 +25,6 @@ void evb_scripts_init(struct evb_scripts *all, bool sharded)
             for (unsigned i = 0; i < 20; i++)
                 snprintf(all->digest[n] + 2 * i, 3, "%02x", digest[i]);
     EVP_MD_CTX_free(context);
-}
-
-bool evb_script_is_unknown(const char *error)
-{
-    char name[32];
-    evb_acl_unknown(error, name);
-    return strncmp(error, "NOSCRIPT", 8) == 0 || strcmp(name, "EVALSHA") == 0;
 }
 
 /* How long what follows is: `kind` is '*' for words, '$' for the bytes of one. */

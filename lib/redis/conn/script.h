@@ -49,8 +49,6 @@ void evb_scripts_init(struct evb_scripts *scripts, bool sharded);
  * the first is the number of keys. */
 void evb_script_begin(const struct evb_scripts *scripts, struct evb_buf *out,
                       enum evb_script script, bool whole, size_t args);
-/* Is the script to be sent again as a text? */
-bool evb_script_is_unknown(const char *error);
 void evb_script_word(struct evb_buf *out, const char *text, size_t length);
 void evb_script_number(struct evb_buf *out, int64_t number);
 /* A number as a text that lives as long as the block. */

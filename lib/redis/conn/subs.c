@@ -33,7 +33,7 @@ static const char *command_of(const struct evb_subs *subs, enum ask_kind kind,
 
 void evb_subs_init(struct evb_subs *subs, bool sharded,
                    void (*decided)(const struct evb_topic *topic, void *user),
-                   void (*lacks)(enum evb_lack lack, const char *error, void *user), void *user)
+                   struct evb_lacks *lacks, void *user)
 {
     memset(subs, 0, sizeof *subs);
     subs->sharded = sharded;
@@ -304,7 +304,7 @@ static void decide(struct evb_subs *subs, struct evb_topic *topic, const char *r
     if (topic->asked == 0 && topic->wanted && topic->state == EVB_TOPIC_NEW) {
         topic->state = refusal ? EVB_TOPIC_REFUSED : EVB_TOPIC_LIVE;
         subs->changes++;
-        topic->lacks = refusal ? evb_acl_right(refusal) : EVB_RIGHT_BOTH;
+        topic->lacks = refusal ? evb_error_right(refusal) : EVB_RIGHT_BOTH;
         subs->pending--;
         subs->decided(topic, subs->user);
     }
@@ -323,22 +323,18 @@ void evb_topic_lacks(const struct evb_subs *subs, const struct evb_topic *topic,
 static void tell_lack(struct evb_subs *subs, const struct ask *entry, const char *error)
 {
     if (entry->kind == ASK_PING)
-        subs->lacks(EVB_LACK_PING, error, subs->user);
+        evb_lacks_tell(subs->lacks, EVB_LACK_PING, EVB_REMEDY(error, "ping"));
     else if (entry->kind == ASK_UNSUBSCRIBE)
-        subs->lacks(entry->topic->pattern ? EVB_LACK_PUNSUBSCRIBE : EVB_LACK_UNSUBSCRIBE, error,
-                    subs->user);
-}
-
-static bool is_signed_out(const char *error)
-{
-    return strncmp(error, "NOAUTH", 6) == 0;
+        evb_lacks_tell(subs->lacks,
+                       entry->topic->pattern ? EVB_LACK_PUNSUBSCRIBE : EVB_LACK_UNSUBSCRIBE,
+                       EVB_REMEDY(error, command_of(subs, entry->kind, entry->topic)));
 }
 
 /* Does this error end the connection? To a PING most are as good an answer as PONG: a server that
  * is busy, or cannot save, says so to it and passes events on. */
 static bool breaks(enum ask_kind kind, const char *error)
 {
-    return kind == ASK_SUBSCRIBE || (kind == ASK_PING && is_signed_out(error));
+    return kind == ASK_SUBSCRIBE || (kind == ASK_PING && evb_error_is(error, EVB_ERROR_LOGIN));
 }
 
 int evb_subs_reply(struct evb_subs *subs, const struct evb_reply *reply, char *why, size_t room)
@@ -354,10 +350,10 @@ int evb_subs_reply(struct evb_subs *subs, const struct evb_reply *reply, char *w
         snprintf(why, room, "protocol error: not the answer to what was asked");
         return EVBUS_EPARSE;
     }
-    bool refused = is_error && evb_acl_refuses(reply->text);
+    bool refused = evb_reply_is_error(reply, EVB_ERROR_DENIED);
     bool subscribes = entry->kind == ASK_SUBSCRIBE;
-    bool oom = subscribes && is_error && !strncmp(reply->text, "OOM", 3);
-    bool put_off = oom || (subscribes && is_error && !strncmp(reply->text, "BUSY", 4));
+    bool oom = subscribes && evb_reply_is_error(reply, EVB_ERROR_OOM);
+    bool put_off = oom || (subscribes && evb_reply_is_error(reply, EVB_ERROR_BUSY));
     if (subscribes && !is_error && subs->starved) {
         snprintf(why, room,
                  "Redis accepts subscriptions again: reconnecting to recover missed events");
@@ -369,7 +365,7 @@ int evb_subs_reply(struct evb_subs *subs, const struct evb_reply *reply, char *w
     if (broken)
         snprintf(why, room, "%s refused: %s", commands[entry->kind][0], reply->text);
     if (broken && !put_off)
-        return is_signed_out(reply->text) ? EVBUS_EAUTH : EVBUS_EREMOTE;
+        return evb_error_is(reply->text, EVB_ERROR_LOGIN) ? EVBUS_EAUTH : EVBUS_EREMOTE;
     if (refused)
         tell_lack(subs, entry, reply->text);
     struct evb_topic *topic = entry->topic;

@@ -7,7 +7,7 @@
 #define EVB_REDIS_SUBS_H
 #include "base/list.h"
 #include "base/map.h"
-#include "config/acl.h"
+#include "redis/conn/error.h"
 #include "redis/conn/link.h"
 
 enum evb_topic_state { EVB_TOPIC_NEW, EVB_TOPIC_LIVE, EVB_TOPIC_REFUSED };
@@ -35,13 +35,13 @@ struct evb_subs {
     uint64_t pings, pongs;             /* on this link: asked, answered */
     void (*decided)(const struct evb_topic *topic, void *user); /* LIVE or REFUSED */
     /* It was refused for good, with that error. */
-    void (*lacks)(enum evb_lack lack, const char *error, void *user);
+    struct evb_lacks *lacks;
     void *user;
 };
 
 void evb_subs_init(struct evb_subs *subs, bool sharded,
                    void (*decided)(const struct evb_topic *topic, void *user),
-                   void (*lacks)(enum evb_lack lack, const char *error, void *user), void *user);
+                   struct evb_lacks *lacks, void *user);
 /* What a refused one lacks, in words. */
 void evb_topic_lacks(const struct evb_subs *subs, const struct evb_topic *topic, char *out,
                      size_t room);

@@ -360,10 +360,8 @@ static void on_page(const struct evb_reply *reply, void *user)
     if (reader->stage == EVB_READER_PROBES &&
         (!reply || error)) /* asked once more, from the step */
         reader->stage = EVB_READER_SEEKS;
-    if (!reply) { /* the link is gone: whoever brings another one says go */
-        drop_held(reader);
-    } else if (error && evb_stream_passes(reply->text)) {
-        drop_held(reader); /* the next fence that is answered says go */
+    if (!reply || evb_reply_is_error(reply, EVB_ERROR_RETRY)) {
+        drop_held(reader); /* the next link, or the next fence that is answered, says go */
     } else if (error || !evb_stream_is_page(reply)) {
         reader->hooks->failed(error ? reply->text : "no page of entries", reader->user);
     } else if (reader->stage == EVB_READER_PROBES) {

@@ -1,7 +1,6 @@
 /* recovery.c - recovery after a reconnect. Loop only. */
 #include "redis/history/recovery.h"
 #include "base/clock.h"
-#include "config/acl.h"
 #include <evbus.h>
 #include <stdio.h>
 #include <string.h>
@@ -104,7 +103,7 @@ static void on_failed(const char *error, void *user)
     struct evb_recovery *recovery = user;
     char why[300];
     snprintf(why, sizeof why, "the history cannot be read: %.200s%s", error,
-             evb_acl_refuses(error) ? " (see evbus_acl(7))" : "");
+             evb_error_is(error, EVB_ERROR_DENIED) ? " (see evbus_acl(7))" : "");
     give_up(recovery, heard(recovery), EVB_LOSS_REFUSED, why);
 }
 

@@ -3,7 +3,6 @@
 #include "base/alloc.h"
 #include "base/clock.h"
 #include "base/err.h"
-#include "config/acl.h"
 #include "config/config.h"
 #include "redis/outbox/outbox.h"
 #include <evbus.h>
@@ -114,11 +113,6 @@ void evb_stream_link_lost(struct evb_stream *stream)
         atomic_store(&stream->state, EVB_STREAM_ASKED);
 }
 
-static bool is_denied(const char *error)
-{
-    return evb_acl_refuses(error) && evb_acl_right(error) != EVB_RIGHT_MISSING;
-}
-
 void evb_stream_lacks(struct evb_stream *stream, const char *error)
 {
     if (!stream->set.enabled)
@@ -132,7 +126,9 @@ void evb_stream_lacks(struct evb_stream *stream, const char *error)
     evb_log(stream->log, EVBUS_LOG_WARNING,
             "redis: no history: %s%s: what other processes miss during an outage cannot be "
             "recovered (history.enabled=no says that this is meant)",
-            error, is_denied(error) ? " (the user needs what evbus_acl(7) lists)" : "");
+            error,
+            evb_error_is(error, EVB_ERROR_PERMISSION) ? " (the user needs what evbus_acl(7) lists)"
+                                                      : "");
 }
 
 void evb_stream_set_full(struct evb_stream *stream, bool full)
@@ -332,46 +328,17 @@ bool evb_stream_undeclared(struct evb_stream *stream)
     return stream->undeclared++ == 0;
 }
 
-static const char *const passing[] = {"BUSY",       "LOADING",  "MASTERDOWN", "CLUSTERDOWN",
-                                      "OOM",        "MISCONF",  "TRYAGAIN",   "NOREPLICAS",
-                                      "UNKILLABLE", "READONLY", "ASK",        "MOVED"};
-
-static bool begins(const char *text, const char *prefix)
-{
-    return strncmp(text, prefix, strlen(prefix)) == 0;
-}
-
-/* Before Redis 7.0 a script's error has its code in the middle: "user_script: 21: -OOM command". */
-static bool has_code(const char *error, const char *code)
-{
-    const char *inner = strstr(error, ": -");
-    return begins(error, code) || (inner && begins(inner + 3, code));
-}
-
-bool evb_stream_is_oom(const char *error)
-{
-    return has_code(error, "OOM");
-}
-
-bool evb_stream_passes(const char *error)
-{
-    for (size_t i = 0; i < EVB_COUNT(passing); i++)
-        if (has_code(error, passing[i]))
-            return true;
-    return false;
-}
-
 bool evb_stream_refused(struct evb_stream *stream, const char *error)
 {
     stream->awaited = false;
     stream->alone = true; /* and with the text: NOSCRIPT asks for it */
-    if (evb_script_is_unknown(error) || begins(error, "ORDER"))
+    if (evb_error_wants_script(error) || evb_error_is(error, EVB_ERROR_OUT_OF_ORDER))
         return true;
-    if (evb_stream_is_oom(error)) {
+    if (evb_error_is(error, EVB_ERROR_OOM)) {
         stream->oom_ms = evb_clock_mono_ms();
         evb_stream_set_full(stream, true);
     }
-    if (evb_stream_passes(error))
+    if (evb_error_is(error, EVB_ERROR_RETRY))
         return false;
     stream->no_script = true;
     evb_stream_lacks(stream, error);
@@ -428,31 +395,20 @@ static bool read_facts(struct evb_stream_facts *facts, const struct evb_reply *r
             evb_position_read(item[3]->text, item[3]->length, &facts->first));
 }
 
-static int fence_error(struct evb_stream *stream, const char *error)
+int evb_stream_fenced(struct evb_stream *stream, const struct evb_reply *reply)
 {
-    if (evb_stream_passes(error))
+    if (evb_reply_is_error(reply, EVB_ERROR_RETRY))
         return EVBUS_EAWAY;
-    evb_stream_lacks(stream, error);
-    return EVBUS_ENOTSUP;
-}
-
-int evb_stream_fenced(struct evb_stream *stream, const struct evb_reply *reply, int64_t *receivers,
-                      const char **refusal)
-{
-    *receivers = -1;
-    if (reply->kind == EVB_REPLY_ERROR)
-        return fence_error(stream, reply->text);
+    if (reply->kind == EVB_REPLY_ERROR) {
+        evb_stream_lacks(stream, reply->text);
+        return EVBUS_ENOTSUP;
+    }
     if (!read_facts(&stream->facts, reply))
         return EVBUS_EPARSE;
     stream->facts.asked_ms = stream->asked_ms;
     if (atomic_load(&stream->state) == EVB_STREAM_ASKED) /* not after a call was refused */
         atomic_store(&stream->state, EVB_STREAM_ON);
-    if (reply->item[0]->kind == EVB_REPLY_INTEGER) {
-        *receivers = reply->item[0]->integer;
-        return 0;
-    }
-    *refusal = reply->item[0]->text;
-    return EVBUS_EDENIED;
+    return 0;
 }
 
 /* ---- reading ---- */

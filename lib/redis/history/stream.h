@@ -130,11 +130,9 @@ void evb_stream_appended(struct evb_stream *stream); /* its reply: a result for 
 /* A fence on the channel. False: the link is not up. */
 bool evb_stream_fence(struct evb_stream *stream, struct evb_asks *asks, const char *channel,
                       const char *text, evb_ask_fn fn, void *user);
-/* Its reply: takes the facts; *receivers is set. 0; or what to do else: EVBUS_EPARSE (no such
- * reply), EVBUS_EDENIED (`*refusal`: the channel is refused), EVBUS_EAWAY (passes: later),
- * EVBUS_ENOTSUP (it lacks the history now: a plain fence). */
-int evb_stream_fenced(struct evb_stream *stream, const struct evb_reply *reply, int64_t *receivers,
-                      const char **refusal);
+/* Takes the facts from its reply. 0: its first item is what PUBLISH returned. Else EVBUS_EPARSE,
+ * EVBUS_EAWAY (retry later) or EVBUS_ENOTSUP (it lacks the history now: send a plain fence). */
+int evb_stream_fenced(struct evb_stream *stream, const struct evb_reply *reply);
 /* Reads entries of the stream: see redis/scripts/read.lua. */
 bool evb_stream_read(struct evb_stream *stream, struct evb_asks *asks, const char *from,
                      const char *till, bool back, int64_t most, evb_ask_fn fn, void *user);
@@ -150,8 +148,6 @@ bool evb_stream_waiting(struct evb_stream *stream, struct evb_asks *asks, const 
                         const char *till, int64_t most, evb_ask_fn fn, void *user);
 /* Is it such a page: a head, and three texts for each entry? */
 enum { EVB_PAGE_HEAD = 4 };
-bool evb_stream_passes(const char *error); /* is it one that passes, as BUSY does? */
-bool evb_stream_is_oom(const char *error); /* is it the refusal at maxmemory? */
 bool evb_stream_is_page(const struct evb_reply *reply);
 
 #endif

@@ -169,7 +169,7 @@ int evb_account_lost(struct evb_account *account, char text[EVB_LOST_TEXT])
         {&lost->too_old, "waited for Redis longer than outbox.age", "", EVBUS_EFULL},
         {&lost->refused, "were refused: ", evbus_strerror(refusal), refusal},
         {&lost->unsent, "waited for Redis when the bus ended", "", EVBUS_ECLOSED},
-        {&lost->unanswered, "had no answer yet when the bus ended, and may have arrived", "",
+        {&lost->unanswered, "were unconfirmed when the bus ended, and may have arrived", "",
          EVBUS_ECLOSED},
     };
     char causes[EVB_LOST_TEXT - 50] = "";

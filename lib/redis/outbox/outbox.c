@@ -4,7 +4,7 @@
 #include "base/clock.h"
 #include "base/err.h"
 #include "base/thread.h"
-#include "config/acl.h"
+#include "redis/conn/error.h"
 #include "config/config.h"
 #include "event/codec.h"
 #include "event/seen.h"
@@ -691,26 +691,6 @@ void evb_outbox_secured(struct evb_outbox *outbox)
     outbox_finish_marks(outbox);
 }
 
-/* Errors of PUBLISH: none of them was executed. Those that may pass are tried again, in order. */
-static const struct {
-    const char *prefix;
-    bool again;
-    int error;
-} publish_errors[] = {
-    {"NOPERM", false, EVBUS_EDENIED},
-    {"LOADING", true, 0},
-    {"BUSY", true, 0},
-    {"OOM", true, 0},
-    {"MISCONF", true, 0},
-    {"MASTERDOWN", true, 0},
-    {"CLUSTERDOWN", true, 0},
-    {"TRYAGAIN", true, 0},
-    {"NOREPLICAS", true, 0},
-    {"READONLY", true, 0},
-    {"ASK ", true, 0},
-    {"", false, EVBUS_EREMOTE},
-};
-
 /* The oldest written one. Marks may stand in front of it while something was refused for now. */
 static struct evb_item *oldest(const struct evb_outbox *outbox)
 {
@@ -756,9 +736,9 @@ bool evb_answer_ok(struct evb_outbox *outbox, int64_t receivers)
 static void note_refusal(struct evb_outbox *outbox, const struct evb_item *item, const char *error)
 {
     char right[EVB_RIGHT_TEXT];
-    struct evb_need need = {evb_acl_right(error), "publish", EVB_CHANNEL_EXACT, item->channel.ptr,
+    struct evb_need need = {evb_error_right(error), "publish", EVB_CHANNEL_EXACT, item->channel.ptr,
                             item->channel.length};
-    if (!evb_acl_refuses(error)) {
+    if (!evb_error_is(error, EVB_ERROR_DENIED)) {
         snprintf(outbox->refusal, sizeof outbox->refusal, "PUBLISH refused: %s", error);
         return;
     }
@@ -778,18 +758,9 @@ static void complain(struct evb_outbox *outbox)
     outbox->complaints = 0;
 }
 
-static size_t find_error(const char *error)
+static void fail(struct evb_outbox *outbox, struct evb_item *item, const char *refusal)
 {
-    size_t i = 0;
-    if (evb_acl_refuses(error)) /* scripts say it in other words */
-        return 0;
-    while (strncmp(error, publish_errors[i].prefix, strlen(publish_errors[i].prefix)) != 0)
-        i++;
-    return i;
-}
-
-static void fail(struct evb_outbox *outbox, struct evb_item *item, int error)
-{
+    int error = evb_error_is(refusal, EVB_ERROR_DENIED) ? EVBUS_EDENIED : EVBUS_EREMOTE;
     evb_fail(error, "%s", outbox->refusal); /* for the report */
     outbox_finish(outbox, item, EVBUS_FAILED, error, -1);
 }
@@ -805,22 +776,22 @@ static void put_off(struct evb_outbox *outbox, struct evb_item *item)
 bool evb_answer_error(struct evb_outbox *outbox, const char *error)
 {
     struct evb_item *item = oldest(outbox);
-    size_t i = find_error(error);
+    bool again = evb_error_is(error, EVB_ERROR_RETRY); /* it was not executed in any case */
     outbox->answered_count++;
     if (!item)
         return false;
     note_refusal(outbox, item, error);
     complain(outbox);
     for (size_t left = item->call; left > 0 && (item = oldest(outbox)); left--) {
-        if (!publish_errors[i].again) {
-            fail(outbox, item, publish_errors[i].error);
+        if (!again) {
+            fail(outbox, item, error);
             continue;
         }
         put_off(outbox, item);
         if (item->sent != EVB_ITEM_IN_DOUBT)
             renumber(outbox, item); /* not executed: as a new one, for later ones may have been */
     }
-    if (!publish_errors[i].again)
+    if (!again)
         outbox_finish_marks(outbox);
     return true;
 }
@@ -848,7 +819,7 @@ static void miss(struct evb_outbox *outbox, struct evb_item *item, const char *e
     snprintf(outbox->refusal, sizeof outbox->refusal,
              "published, but a group of its type did not get it: %s", error);
     complain(outbox);
-    fail(outbox, item, evb_acl_refuses(error) ? EVBUS_EDENIED : EVBUS_EREMOTE);
+    fail(outbox, item, error);
 }
 
 /* What a text for a result says: the event was published without being kept, or was refused. */
@@ -866,8 +837,7 @@ static void take_refusal(struct evb_outbox *outbox, struct evb_item *item, const
     }
     note_refusal(outbox, item, text);
     complain(outbox);
-    int error = publish_errors[find_error(text)].error;
-    fail(outbox, item, error ? error : EVBUS_EREMOTE);
+    fail(outbox, item, text);
 }
 
 /* `position` is of the event before it, and moves on if this one has got one. */

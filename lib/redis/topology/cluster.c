@@ -223,16 +223,9 @@ static void on_reply(struct evb_link *link, const struct evb_reply *reply, void 
         return;
     }
     if (reply->kind == EVB_REPLY_ERROR) {
-        bool none = strstr(reply->text, "cluster support disabled") != NULL;
-        snprintf(why, sizeof why, "%s%.200s",
-                 none ? "this is no node of a Redis Cluster (redis.host is for a single server): "
-                      : "",
+        snprintf(why, sizeof why, "%s: %.200s", EVB_REMEDY(reply->text, "cluster|slots"),
                  reply->text);
-        fail(cluster,
-             none                           ? EVBUS_ENOTSUP
-             : evb_acl_refuses(reply->text) ? EVBUS_EDENIED
-                                            : EVBUS_EREMOTE,
-             why);
+        fail(cluster, evb_error_code(reply->text), why);
     } else if (!read_slots(cluster, reply)) {
         fail(cluster, EVBUS_EPARSE, "protocol error: not the answer to CLUSTER SLOTS");
     } else {

@@ -69,30 +69,30 @@ void evb_sentry_ping(struct evb_sentry *sentry)
 /* ---- answers ---- */
 
 static const struct {
-    const char *prefix;
-    int error;
+    unsigned is;
     const char *remedy;
 } refusals[] = {
-    {"WRONGPASS", EVBUS_EAUTH, "check sentinel.username and sentinel.password"},
-    {"NOAUTH", EVBUS_EAUTH, "set sentinel.password"},
-    {"NOPERM", EVBUS_EDENIED, "its user needs the rights that evbus_acl(7) lists"},
-    {"ERR unknown command", EVBUS_ENOTSUP,
+    {EVB_ERROR_BAD_LOGIN, "check sentinel.username and sentinel.password"},
+    {EVB_ERROR_NO_LOGIN, "set sentinel.password"},
+    {EVB_ERROR_PERMISSION, "its user needs the rights that evbus_acl(7) lists"},
+    {EVB_ERROR_MISSING,
      "this is no Sentinel: sentinel.hosts is for Sentinels, redis.host for a Redis server"},
-    {"ERR No such master", EVBUS_ENOENT, "it knows no master of that name: check sentinel.master"},
-    {"", EVBUS_EREMOTE, "see the Sentinel's log"},
+    {~0U, "see the Sentinel's log"},
 };
 
 /* Ends the connection. The Sentinel's own words may repeat the command, and with it a password. */
-static void refuse(struct evb_sentry *sentry, const char *text)
+static void refuse(struct evb_sentry *sentry, const struct evb_reply *reply)
 {
     size_t i = 0;
     char why[300];
-    while (strncmp(text, refusals[i].prefix, strlen(refusals[i].prefix)) != 0)
+    int code = evb_error_code(reply->text);
+    while (!evb_error_is(reply->text, refusals[i].is))
         i++;
-    bool told = strncmp(text, "ERR", 3) != 0 && refusals[i].prefix[0];
-    snprintf(why, sizeof why, "%.*s%s%s", told ? (int)strcspn(text, " ") : 0, text,
+    bool told = code == EVBUS_EAUTH || code == EVBUS_EDENIED;
+    snprintf(why, sizeof why, "%.*s%s%s", told ? (int)strcspn(reply->text, " ") : 0, reply->text,
              told ? ": " : "", refusals[i].remedy);
-    evb_link_fail(&sentry->link, refusals[i].error, why);
+    explicit_bzero((char *)reply->text, reply->length);
+    evb_link_fail(&sentry->link, code, why);
 }
 
 static bool is_text(const struct evb_reply *reply)
@@ -127,7 +127,8 @@ static void on_address(struct evb_sentry *sentry, const struct evb_reply *reply)
 {
     struct evb_master master = {.epoch = sentry->epoch, .shaky = sentry->shaky};
     if (reply->kind == EVB_REPLY_NIL) {
-        refuse(sentry, "ERR No such master");
+        evb_link_fail(&sentry->link, EVBUS_ENOENT,
+                      "it knows no master of that name: check sentinel.master");
         return;
     }
     if (reply->kind == EVB_REPLY_ARRAY && reply->count == 2 && is_text(reply->item[0]) &&
@@ -166,19 +167,13 @@ static void on_push(struct evb_sentry *sentry, const struct evb_reply *reply)
         sentry->all->hooks->hinted(sentry, sentry->all->user);
 }
 
-/* A Sentinel without password is content with any: some may have one already, others not yet. */
-static bool wants_none(const char *error)
-{
-    return strstr(error, "no password is set") || strstr(error, "without any password");
-}
-
 static void on_reply(struct evb_link *link, const struct evb_reply *reply, void *user)
 {
     struct evb_sentry *sentry = user;
     bool error = reply->kind == EVB_REPLY_ERROR;
     if (sentry->state == EVB_SENTRY_LISTENING) {
         if (error)
-            refuse(sentry, reply->text);
+            refuse(sentry, reply);
         else
             on_push(sentry, reply);
         return;
@@ -188,14 +183,10 @@ static void on_reply(struct evb_link *link, const struct evb_reply *reply, void 
         return;
     }
     enum evb_sentry_say step = sentry->said[sentry->count - sentry->left--];
-    /* The epoch and the others are of use, but not needed. */
-    bool needed = step == EVB_SENTRY_SAY_ADDRESS ||
-                  (step == EVB_SENTRY_SAY_AUTH && error && !wants_none(reply->text));
-    if (error && needed) {
-        char head[24]; /* what follows may repeat the password */
-        snprintf(head, sizeof head, "%s", reply->text);
-        explicit_bzero((char *)reply->text, reply->length);
-        refuse(sentry, head);
+    /* The epoch and the others are optional. Some Sentinels may have no password yet. */
+    bool needed = step == EVB_SENTRY_SAY_ADDRESS || step == EVB_SENTRY_SAY_AUTH;
+    if (error && needed && !evb_error_is(reply->text, EVB_ERROR_NEEDLESS_LOGIN)) {
+        refuse(sentry, reply);
     } else if (step == EVB_SENTRY_SAY_MASTER) {
         on_master(sentry, reply);
     } else if (step == EVB_SENTRY_SAY_ADDRESS) {

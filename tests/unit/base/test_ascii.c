@@ -2,7 +2,7 @@
  * decimal comma, and an 'I' whose lower case is not 'i'. */
 #include "base/log.h"
 #include "bus/bus.h"
-#include "config/acl.h"
+#include "redis/conn/error.h"
 #include "event/codec_scan.h"
 #include "harness/bus.h"
 #include "harness/child.h"
@@ -96,7 +96,7 @@ START_TEST(envelope_keys_and_commands_ignore_case)
 {
     char name[32];
     ck_assert(evb_scan_is_known((struct evb_text){"ID", 2}));
-    evb_acl_unknown("ERR unknown command 'xinfo'", name);
+    evb_error_command("ERR unknown command 'xinfo'", name);
     ck_assert_str_eq(name, "XINFO");
 }
 END_TEST

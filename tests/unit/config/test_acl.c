@@ -1,81 +1,10 @@
-/* test_acl.c - rights by name: from Redis's refusals, for channels of every kind. */
+/* test_acl.c - rights by name, for channels of every kind. */
 #include "base/list.h"
 #include "config/acl.h"
 #include "harness/check.h"
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-
-static const struct {
-    const char *error;
-    bool refuses;
-    enum evb_right right;
-} refusals[] = {
-    /* 6.0, 6.2, 7.0, 7.2 */
-    {"NOPERM this user has no permissions to run the 'publish' command or its subcommand", true,
-     EVB_RIGHT_COMMAND},
-    {"NOPERM this user has no permissions to access one of the channels used as arguments", true,
-     EVB_RIGHT_CHANNEL},
-    {"NOPERM User channel has no permissions to run the 'client|setname' command", true,
-     EVB_RIGHT_COMMAND},
-    {"NOPERM No permissions to access a channel", true, EVB_RIGHT_CHANNEL},
-    {"NOPERM", true, EVB_RIGHT_BOTH},
-    {"NOPERM something new", true, EVB_RIGHT_BOTH},
-    /* of commands in a script: 6.2, 7.0, 7.2 */
-    {"@user_script: 18: The user executing the script can't run this command or subcommand", true,
-     EVB_RIGHT_COMMAND},
-    {"ERR The user executing the script can't run this command or subcommand", true,
-     EVB_RIGHT_COMMAND},
-    {"ERR The user executing the script can't run this command or subcommand script: f_01, on "
-     "@user_script:18.",
-     true, EVB_RIGHT_COMMAND},
-    {"ERR The user executing the script can't publish to the channel mentioned in the command",
-     true, EVB_RIGHT_CHANNEL},
-    {"ERR The user executing the script can't access at least one of the keys mentioned in the "
-     "command arguments",
-     true, EVB_RIGHT_BOTH},
-    {"NOPERM ACL failure in script: User x has no permissions to run the 'publish' command", true,
-     EVB_RIGHT_COMMAND},
-    {"ERR ACL failure in script: No permissions to access a channel", true, EVB_RIGHT_CHANNEL},
-    {"ERR unknown command 'PUBLISH', with args beginning with: 'a'", true, EVB_RIGHT_MISSING},
-    {"ERR unknown command `PUBLISH`", true, EVB_RIGHT_MISSING},
-    {"ERR Unknown Redis command called from script script: f00d, on @user_script:1.", true,
-     EVB_RIGHT_MISSING},
-    {"ERR Unknown Redis command called from Lua script", true, EVB_RIGHT_MISSING}, /* 6.2 */
-    {"ERR Unknown command called from script", true, EVB_RIGHT_MISSING},           /* Valkey */
-    {"ERR Unknown Redict command called from script", true, EVB_RIGHT_MISSING},
-    {"ERR Wrong number of args calling Redis command from script", false, EVB_RIGHT_BOTH},
-    {"ERR the server has no XADD", true, EVB_RIGHT_MISSING},
-    {"ERR user_script:18: Script attempted to access nonexistent global variable", false,
-     EVB_RIGHT_BOTH},
-    {"NOAUTH Authentication required.", false, EVB_RIGHT_BOTH},
-    {"ERR NOPERM", false, EVB_RIGHT_BOTH},
-    {"", false, EVB_RIGHT_BOTH},
-};
-
-START_TEST(unknown_commands)
-{
-    char name[32];
-    evb_acl_unknown("ERR unknown command 'PUBLISH', with args beginning with: 'a'", name);
-    ck_assert_str_eq(name, "PUBLISH");
-    evb_acl_unknown("ERR unknown command `psubscribe`", name);
-    ck_assert_str_eq(name, "PSUBSCRIBE");
-    evb_acl_unknown("ERR unknown command", name);
-    ck_assert_str_eq(name, "");
-    evb_acl_unknown("ERR unknown command '0123456789012345678901234567890123456789'", name);
-    ck_assert_str_eq(name, "");
-    evb_acl_unknown("ERR unknown command 'abcdefghijklmnopqrstuvwxyzabcdefghijklmnopqrstuvwxyz",
-                    name);
-    ck_assert_uint_eq(strlen(name), 31);
-}
-END_TEST
-
-START_TEST(from_refusals)
-{
-    ck_assert_int_eq(evb_acl_refuses(refusals[_i].error), refusals[_i].refuses);
-    ck_assert_int_eq(evb_acl_right(refusals[_i].error), refusals[_i].right);
-}
-END_TEST
 
 #define BOTH    EVB_RIGHT_BOTH
 #define COMMAND EVB_RIGHT_COMMAND
@@ -124,11 +53,6 @@ static void on_log(int level, const char *line, void *user)
     snprintf(logged + strlen(logged), sizeof logged - strlen(logged), "%s\n", line);
 }
 
-static const char *const lacks_say[EVB_LACKS] = {
-    "+client|setname", "+ping", "+hello", "+unsubscribe", "+punsubscribe",
-    "+word",           "+word", "+word",  "+word",
-};
-
 START_TEST(told_once)
 {
     struct evb_log log;
@@ -138,11 +62,8 @@ START_TEST(told_once)
     for (int lack = 0; lack < EVB_LACKS; lack++) {
         logged[0] = '\0';
         for (int again = 0; again < 2; again++)
-            if (lack >= EVB_LACK_FENCE)
-                evb_lacks_tell(&lacks, (enum evb_lack)lack, "the user needs +word");
-            else
-                evb_lacks_refused(&lacks, (enum evb_lack)lack, "NOPERM x");
-        char *say = strstr(logged, lacks_say[lack]);
+            evb_lacks_tell(&lacks, (enum evb_lack)lack, "the user needs +word");
+        char *say = strstr(logged, "+word");
         ck_assert_msg(say && strstr(say, "; without it "), "%s", logged);
         ck_assert_uint_eq(strchr(logged, '\n') - logged + 1, strlen(logged)); /* one line */
     }
@@ -154,8 +75,6 @@ int main(void)
 {
     Suite *suite = suite_create("acl");
     TCase *tests = tcase_create("rights");
-    tcase_add_loop_test(tests, from_refusals, 0, (int)EVB_COUNT(refusals));
-    tcase_add_test(tests, unknown_commands);
     tcase_add_loop_test(tests, by_name, 0, (int)EVB_COUNT(needs));
     tcase_add_test(tests, told_once);
     suite_add_tcase(suite, tests);

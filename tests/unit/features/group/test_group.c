@@ -411,9 +411,9 @@ static const struct {
 } waits[] = {
     {EVB_GROUP_STANDS, 0, NULL, 0, NULL},
     {EVB_GROUP_OPEN, 0, NULL, EVBUS_ETIMEDOUT,
-     "group g of job: no answer of Redis within 0 ms (hybrid)"},
+     "group g of job: not confirmed by Redis within 0 ms (hybrid)"},
     {EVB_GROUP_ASKED, 0, NULL, EVBUS_ETIMEDOUT,
-     "group g of job: no answer of Redis within 0 ms (hybrid)"},
+     "group g of job: not confirmed by Redis within 0 ms (hybrid)"},
     {EVB_GROUP_REFUSED, EVBUS_EDENIED, "NOPERM x", EVBUS_EDENIED, "group g of job: NOPERM x"},
     {EVB_GROUP_REFUSED, EVBUS_ENOTSUP, "y", EVBUS_ENOTSUP, "group g of job: y"},
 };

@@ -1,7 +1,7 @@
 /* test_script.c - the server-side scripts, run by a real redis-server: what they do, answer, refuse
  * and let go. */
 #include "base/list.h"
-#include "config/acl.h"
+#include "redis/conn/error.h"
 #include "fixtures/script.h"
 #include "harness/until.h"
 
@@ -165,8 +165,8 @@ static void allow_a_only(void)
     server_command(server, "ACL SETUSER default resetchannels &a");
     snprintf(refusal, sizeof refusal, "%s",
              ask("EVAL %s 0", "return redis.pcall('PUBLISH', 'b', '')"));
-    ck_assert_msg(evb_acl_refuses(refusal), "%s", refusal);
-    ck_assert_int_eq(evb_acl_right(refusal), EVB_RIGHT_CHANNEL);
+    ck_assert_msg(evb_error_is(refusal, EVB_ERROR_PERMISSION), "%s", refusal);
+    ck_assert_int_eq(evb_error_right(refusal), EVB_RIGHT_CHANNEL);
 }
 
 /* The text with the refusal in place of each '?'. */
@@ -248,7 +248,7 @@ START_TEST(lacks_a_right)
     snprintf(rules, sizeof rules, "ACL SETUSER default %s", denied[_i]);
     ck_assert_str_eq(ask(rules, NULL), "OK");
     const char *reply = APPEND("0", "1", "a", "{1");
-    ck_assert_msg(*reply == '!' && evb_acl_refuses(reply + 1), "%s", reply);
+    ck_assert_msg(*reply == '!' && evb_error_is(reply + 1, EVB_ERROR_PERMISSION), "%s", reply);
     close(wire);
     server_command(server, "ACL SETUSER default allkeys +@all");
     dial();
@@ -354,8 +354,8 @@ END_TEST
 START_TEST(fence_is_refused)
 {
     server_command(server, "ACL SETUSER default resetchannels");
-    ck_assert_msg(evb_acl_refuses(FENCE("1000") + 1), "%s", story);
-    ck_assert_int_eq(evb_acl_right(story), EVB_RIGHT_CHANNEL);
+    ck_assert_msg(evb_error_is(FENCE("1000") + 1, EVB_ERROR_PERMISSION), "%s", story);
+    ck_assert_int_eq(evb_error_right(story), EVB_RIGHT_CHANNEL);
     static const char *const needed[] = {"xadd", "set", "get", "xinfo|stream", "memory|usage"};
     for (size_t i = 0; i < EVB_COUNT(needed); i++) {
         char rules[100], want[100];

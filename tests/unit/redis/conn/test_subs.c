@@ -18,7 +18,9 @@ static struct evb_loop loop;
 static struct evb_metrics metrics;
 static struct evb_link conn;
 static struct evb_subs subs;
-static char story[2000]; /* "+a" live, "-a" refused, "!1" lacks 1 */
+static struct evb_log logger;
+static struct evb_lacks lacks;
+static char story[2000]; /* "+a" live, "-a" refused */
 static char why[200];
 static int last_rc;
 static int messages;
@@ -38,13 +40,6 @@ static void on_decided(const struct evb_topic *topic, void *user)
     ck_assert(topic->state != EVB_TOPIC_NEW && topic->wanted);
     tell("%c%s%s ", topic->state == EVB_TOPIC_LIVE ? '+' : '-', topic->pattern ? "p:" : "",
          topic->name);
-}
-
-static void on_lack(enum evb_lack lack, const char *error, void *user)
-{
-    ck_assert_ptr_nonnull(strstr(error, "NOPERM"));
-    ck_assert_ptr_eq(user, &subs);
-    tell("!%d ", (int)lack);
 }
 
 static void on_up(struct evb_link *link, void *user)
@@ -106,7 +101,9 @@ static void setup(void)
     server = scripted_start(base);
     ck_assert_int_eq(evb_loop_init(&loop, base), 0);
     evb_metrics_init(&metrics);
-    evb_subs_init(&subs, false, on_decided, on_lack, &subs);
+    evb_log_init(&logger, "test", EVBUS_LOG_ERROR);
+    lacks = (struct evb_lacks){.log = &logger};
+    evb_subs_init(&subs, false, on_decided, &lacks, &subs);
     evb_link_init(&conn, &loop, &metrics, "subscriber", 1 << 20, &hooks, &subs);
 }
 
@@ -114,6 +111,7 @@ static void teardown(void)
 {
     evb_link_close(&conn);
     evb_subs_fini(&subs);
+    evb_log_fini(&logger);
     scripted_free(server);
     evb_loop_fini(&loop);
     event_base_free(base);
@@ -226,7 +224,8 @@ START_TEST(changed_while_asked)
     settle("+c ");
     scripted_answer(server, "UNSUBSCRIBE", "-NOPERM x\r\n", 1);
     drop("c", false);
-    settle("!3 ");
+    settle("");
+    ck_assert_uint_eq(lacks.told, 1U << EVB_LACK_UNSUBSCRIBE);
     ck_assert_uint_eq(subs.channels.count, 1);
 }
 END_TEST
@@ -393,7 +392,6 @@ END_TEST
 /* A refusal is an answer: the connection lives on, and it is told what is missing. */
 START_TEST(rights_that_are_missing)
 {
-    char want[40];
     add("a", false);
     add("p", true);
     come_up();
@@ -404,9 +402,9 @@ START_TEST(rights_that_are_missing)
     evb_subs_ping(&subs);
     evb_subs_remove(&subs, "a", 1, false);
     evb_subs_remove(&subs, "p", 1, true);
-    snprintf(want, sizeof want, "!%d !%d !%d ", EVB_LACK_PING, EVB_LACK_UNSUBSCRIBE,
-             EVB_LACK_PUNSUBSCRIBE);
-    settle(want);
+    settle("");
+    ck_assert_uint_eq(lacks.told, 1U << EVB_LACK_PING | 1U << EVB_LACK_UNSUBSCRIBE |
+                                      1U << EVB_LACK_PUNSUBSCRIBE);
     ck_assert_int_eq(last_rc, 0);
 }
 END_TEST

@@ -70,30 +70,22 @@ static void expect_state(int state)
 
 #define GOOD "i1;s5.6;s1000-7;s990-3;i5;i1001;i2;s980-2"
 
-static int fenced(const struct evb_reply *reply, int64_t *receivers, const char **refusal)
-{
-    const char *ignored;
-    int64_t none;
-    return evb_stream_fenced(&stream, reply, receivers ? receivers : &none,
-                             refusal ? refusal : &ignored);
-}
-
 START_TEST(states)
 {
     begin(true);
     expect_state(EVB_STREAM_ASKED);
-    ck_assert_int_eq(fenced(array_of(GOOD), NULL, NULL), 0);
+    ck_assert_int_eq(evb_stream_fenced(&stream, array_of(GOOD)), 0);
     expect_state(EVB_STREAM_ON);
     evb_stream_link_up(&stream); /* another server, another user, perhaps */
     expect_state(EVB_STREAM_ASKED);
-    ck_assert_int_eq(fenced(error_of("NOPERM no"), NULL, NULL), EVBUS_ENOTSUP);
+    ck_assert_int_eq(evb_stream_fenced(&stream, error_of("NOPERM no")), EVBUS_ENOTSUP);
     expect_state(EVB_STREAM_LACKING);
     evb_stream_lacks(&stream, "NOPERM again");
     ck_assert_ptr_nonnull(strstr(logged, "no history: NOPERM no (the user needs what evbus_acl(7) "
                                          "lists): what other"));
     ck_assert_msg(strchr(logged, '\n') == logged + strlen(logged) - 1, "%s", logged);
     /* an answer that was under way does not bring it back */
-    ck_assert_int_eq(fenced(array_of(GOOD), NULL, NULL), 0);
+    ck_assert_int_eq(evb_stream_fenced(&stream, array_of(GOOD)), 0);
     expect_state(EVB_STREAM_LACKING);
     logged[0] = '\0';
     evb_stream_link_up(&stream);
@@ -117,10 +109,8 @@ END_TEST
 
 START_TEST(facts)
 {
-    int64_t receivers;
     begin(true);
-    ck_assert_int_eq(fenced(array_of(GOOD), &receivers, NULL), 0);
-    ck_assert_int_eq(receivers, 1);
+    ck_assert_int_eq(evb_stream_fenced(&stream, array_of(GOOD)), 0);
     ck_assert_str_eq(stream.facts.epoch, "5.6");
     ck_assert_uint_eq(stream.facts.last.ms, 1000);
     ck_assert_uint_eq(stream.facts.last.n, 7);
@@ -131,8 +121,7 @@ START_TEST(facts)
     ck_assert_uint_eq(stream.facts.begun, 2);
     ck_assert_uint_eq(stream.facts.gone.ms, 980);
     ck_assert_uint_eq(stream.facts.gone.n, 2);
-    ck_assert_int_eq(fenced(array_of("i0;s5.6;s0-0;s;i-1;i1001;i0;s0-0"), &receivers, NULL), 0);
-    ck_assert_int_eq(receivers, 0);
+    ck_assert_int_eq(evb_stream_fenced(&stream, array_of("i0;s5.6;s0-0;s;i-1;i1001;i0;s0-0")), 0);
     ck_assert(evb_position_is_none(stream.facts.first) && evb_position_is_none(stream.facts.last));
     ck_assert_int_eq(stream.facts.length, -1);
     end();
@@ -152,7 +141,7 @@ static const struct {
     {"NOREPLICAS x", NULL, EVBUS_EAWAY, EVB_STREAM_ASKED},
     {"NOPERM x", NULL, EVBUS_ENOTSUP, EVB_STREAM_LACKING},
     {"ERR unknown command 'EVAL'", NULL, EVBUS_ENOTSUP, EVB_STREAM_LACKING},
-    {NULL, "sNOPERM channel;s5.6;s1-7;s1-3;i5;i1;i2;s1-2", EVBUS_EDENIED, EVB_STREAM_ON},
+    {NULL, "sNOPERM channel;s5.6;s1-7;s1-3;i5;i1;i2;s1-2", 0, EVB_STREAM_ON},
     {NULL, "", EVBUS_EPARSE, EVB_STREAM_ASKED},
     {NULL, "i1;s5.6;s1-7;s1-3;i5;i1;i2", EVBUS_EPARSE, EVB_STREAM_ASKED},
     {NULL, "i1;s5.6;s1-7;s1-3;i5;i1;i2;s1-2;i3", EVBUS_EPARSE, EVB_STREAM_ASKED},
@@ -175,16 +164,11 @@ static const struct {
 
 START_TEST(answers_to_a_fence)
 {
-    const char *refusal = NULL;
-    int64_t receivers = 77;
     begin(true);
-    int code = fenced(fences[_i].error ? error_of(fences[_i].error) : array_of(fences[_i].array),
-                      &receivers, &refusal);
+    int code = evb_stream_fenced(&stream, fences[_i].error ? error_of(fences[_i].error)
+                                                           : array_of(fences[_i].array));
     ck_assert_int_eq(code, fences[_i].code);
-    ck_assert_int_eq(receivers, -1);
     expect_state(fences[_i].state);
-    if (code == EVBUS_EDENIED)
-        ck_assert_str_eq(refusal, "NOPERM channel");
     end();
 }
 END_TEST
@@ -196,14 +180,14 @@ static const struct {
     {"NOSCRIPT x", true, false},    {"ORDER x", true, false},       {"BUSY x", false, false},
     {"LOADING x", false, false},    {"MASTERDOWN x", false, false}, {"CLUSTERDOWN x", false, false},
     {"OOM x", false, false},        {"MISCONF x", false, false},    {"TRYAGAIN x", false, false},
-    {"NOREPLICAS x", false, false}, {"UNKILLABLE x", false, false}, {"READONLY x", false, false},
+    {"NOREPLICAS x", false, false}, {"MOVED 1 a:1", false, false},  {"READONLY x", false, false},
     {"NOPERM x", true, true},       {"ERR x", true, true},          {"", true, true},
 };
 
 START_TEST(refused)
 {
     begin(true);
-    fenced(array_of(GOOD), NULL, NULL);
+    evb_stream_fenced(&stream, array_of(GOOD));
     stream.alone = false;
     stream.awaited = true;
     ck_assert_int_eq(evb_stream_refused(&stream, refusals[_i].error), refusals[_i].at_once);

@@ -1,0 +1,132 @@
+/* error.c - the table of the errors of Redis 6.2 to 8, Valkey, proxies and our scripts. */
+#include "redis/conn/error.h"
+#include "base/ascii.h"
+#include <stdio.h>
+#include <string.h>
+
+/* The first match counts. A row matches whole words at the start or, after '*', any part. */
+static const struct row {
+    const char *text;
+    unsigned is;
+    const char *remedy;
+} table[] = {
+    {"BUSY", EVB_ERROR_TRANSIENT | EVB_ERROR_BUSY, "wait for the running script, or kill it"},
+    {"LOADING", EVB_ERROR_TRANSIENT, "the server still reads its data"},
+    {"MISCONF", EVB_ERROR_TRANSIENT, "the server cannot save its data: see its log"},
+    {"NOREPLICAS", EVB_ERROR_TRANSIENT, "restore the replicas, or lower min-replicas-to-write"},
+    {"READONLY", EVB_ERROR_TRANSIENT | EVB_ERROR_REPLICA, "connect to the master"},
+    {"MASTERDOWN", EVB_ERROR_TRANSIENT | EVB_ERROR_REPLICA, "connect to the master"},
+    {"CLUSTERDOWN", EVB_ERROR_TRANSIENT, "check CLUSTER INFO"},
+    {"TRYAGAIN", EVB_ERROR_TRANSIENT, "wait for the slot migration"},
+    {"max number of clients", EVB_ERROR_TRANSIENT, "raise maxclients"},
+    {"ASK", EVB_ERROR_REDIRECT, "wait for the slot migration"},
+    {"MOVED", EVB_ERROR_REDIRECT | EVB_ERROR_MOVED, "set cluster.nodes"},
+    {"OOM", EVB_ERROR_OOM, "raise maxmemory"},
+    {"NOPERM", EVB_ERROR_PERMISSION, NULL},
+    {"The user executing the script", EVB_ERROR_PERMISSION, NULL}, /* up to 7.0 */
+    {"ACL failure in script", EVB_ERROR_PERMISSION, NULL},
+    {"NOAUTH", EVB_ERROR_FATAL | EVB_ERROR_NO_LOGIN, "set redis.password"},
+    {"WRONGPASS", EVB_ERROR_FATAL | EVB_ERROR_BAD_LOGIN, "check redis.username and redis.password"},
+    {"NOSCRIPT", EVB_ERROR_FATAL | EVB_ERROR_NO_SCRIPT, NULL},
+    {"ORDER", EVB_ERROR_FATAL | EVB_ERROR_OUT_OF_ORDER, NULL}, /* append.lua */
+    {"NOGROUP", EVB_ERROR_FATAL | EVB_ERROR_NO_GROUP, NULL},
+    {"UNBLOCKED", EVB_ERROR_FATAL | EVB_ERROR_NO_GROUP, NULL},
+    {"the server has no", EVB_ERROR_MISSING, NULL},     /* our scripts */
+    {"unsupported command", EVB_ERROR_MISSING, NULL},   /* Envoy */
+    {"*unknown command", EVB_ERROR_MISSING, NULL},      /* before the others: it quotes arguments */
+    {"*nknown subcommand", EVB_ERROR_MISSING, NULL},    /* capitalized in 6.2 */
+    {"*command called from ", EVB_ERROR_MISSING, NULL}, /* each fork puts its own name in front */
+    {"*while the cluster is down", EVB_ERROR_TRANSIENT, "check CLUSTER INFO"}, /* in a script */
+    {"*cluster support disabled", EVB_ERROR_FATAL | EVB_ERROR_NO_CLUSTER,
+     "this is no node of a Redis Cluster (redis.host is for a single server)"},
+    {"*without any password", EVB_ERROR_FATAL | EVB_ERROR_NEEDLESS_LOGIN, NULL},
+    {"*no password is set", EVB_ERROR_FATAL | EVB_ERROR_NEEDLESS_LOGIN, NULL},
+    {"*", EVB_ERROR_FATAL, NULL},
+};
+
+/* Skips what is put before an error of a script. 6.2: "ERR Error running script (call to f_1):
+ * @user_script:1: @user_script: 1: -OOM ..."; since 7.0, if the script raises it: "ERR OOM ...". */
+static const char *unwrap(const char *error)
+{
+    for (int length = 1; length > 0; error += length) {
+        length = *error == '-' || *error == '@' || *error == ' ';
+        sscanf(error, "ERR%*1[ ]%n", &length);
+        sscanf(error, "Error running script (%*[^)]):%n", &length);
+        sscanf(error, "user_script:%*9d:%n", &length);
+    }
+    return error;
+}
+
+static bool matches(const char *error, const char *text)
+{
+    size_t length = strlen(text);
+    if (text[0] == '*')
+        return strstr(error, text + 1) != NULL;
+    return strncmp(error, text, length) == 0 && !evb_ascii_is_letter(error[length]);
+}
+
+static const struct row *row_of(const char *error)
+{
+    const struct row *row = table;
+    for (error = unwrap(error); !matches(error, row->text);)
+        row++;
+    return row;
+}
+
+bool evb_error_is(const char *error, unsigned any_of)
+{
+    return (row_of(error)->is & any_of) != 0;
+}
+
+bool evb_reply_is_error(const struct evb_reply *reply, unsigned any_of)
+{
+    return reply && reply->kind == EVB_REPLY_ERROR && evb_error_is(reply->text, any_of);
+}
+
+int evb_error_code(const char *error)
+{
+    unsigned is = row_of(error)->is;
+    return is & EVB_ERROR_RETRY                              ? EVBUS_EAWAY
+           : is & EVB_ERROR_PERMISSION                       ? EVBUS_EDENIED
+           : is & EVB_ERROR_LOGIN                            ? EVBUS_EAUTH
+           : is & (EVB_ERROR_MISSING | EVB_ERROR_NO_CLUSTER) ? EVBUS_ENOTSUP
+                                                             : EVBUS_EREMOTE;
+}
+
+/* Commands first: "User channel has no permissions to run the 'publish' command". */
+enum evb_right evb_error_right(const char *error)
+{
+    if (evb_error_is(error, EVB_ERROR_MISSING))
+        return EVB_RIGHT_MISSING;
+    if (strstr(error, "' command") || strstr(error, "this command"))
+        return EVB_RIGHT_COMMAND;
+    return strstr(error, "channel") ? EVB_RIGHT_CHANNEL : EVB_RIGHT_BOTH;
+}
+
+const char *evb_error_remedy(const char *error, const char *command, char out[EVB_RIGHT_TEXT])
+{
+    const struct row *row = row_of(error);
+    if (!command || !(row->is & EVB_ERROR_DENIED))
+        return row->remedy ? row->remedy : "see the server's log";
+    enum evb_right right = row->is & EVB_ERROR_MISSING ? EVB_RIGHT_MISSING : EVB_RIGHT_COMMAND;
+    evb_acl_name(out, EVB_RIGHT_TEXT, &(struct evb_need){.right = right, .command = command});
+    return out;
+}
+
+const char *evb_error_command(const char *error, char name[32])
+{
+    const char *at = evb_error_is(error, EVB_ERROR_MISSING) ? strstr(error, " command ") : NULL;
+    size_t length = 0;
+    at = at ? strpbrk(at, "'`") : NULL;
+    for (; at && length < 31 && evb_ascii_is_letter(at[length + 1]); length++)
+        name[length] = evb_ascii_upper(at[length + 1]);
+    name[length] = '\0';
+    return strstr(error, ", with args");
+}
+
+bool evb_error_wants_script(const char *error)
+{
+    char name[32];
+    evb_error_command(error, name);
+    return evb_error_is(error, EVB_ERROR_NO_SCRIPT) || strcmp(name, "EVALSHA") == 0;
+}
