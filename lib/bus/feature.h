@@ -53,8 +53,7 @@ struct evb_feature {
      * a sentence: nothing happened. `report` NULL: nobody asks. */
     int (*batch)(struct evbus *bus, evbus_event *event, int flags, evbus_report_fn report,
                  void *user);
-    /* An event that is to be published then (Unix time in ms) is on its way to Redis, which keeps
-     * it. */
+    /* Redis has stored an event of this bus that is due then (Unix time in ms). */
     void (*later)(struct evb_partition *part, int64_t due_ms);
     /* Publishes what it has put off. True: something may be on its way to the outbox. */
     bool (*flush)(struct evbus *bus);

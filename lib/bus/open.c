@@ -138,6 +138,12 @@ static void on_decided(const struct evb_topic *topic, void *user)
         evb_waiter_end_all(&bus->waiters, 0);
 }
 
+static void on_scheduled(struct evb_outbox *outbox, int64_t due_ms)
+{
+    EVB_FEATURES(later, feature)
+        feature->later(evb_container(outbox, struct evb_partition, redis.outbox), due_ms);
+}
+
 static void on_water(bool high, void *user)
 {
     struct evbus *bus = user;
@@ -324,6 +330,7 @@ static int open_redis(struct evb_partition *part)
                                      .recovery = recovery_settings(bus),
                                      .max_frame = max_frame(bus)};
     struct evb_outbox *outbox = &part->redis.outbox;
+    outbox->scheduled = on_scheduled;
     outbox->max_age_ms = number(bus, EVB_CFG_OUTBOX_AGE);
     outbox->may_resend = number(bus, EVB_CFG_PUBLISH_RESEND);
     outbox->bundles = number(bus, EVB_CFG_PUBLISH_COALESCE);

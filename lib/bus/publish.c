@@ -184,16 +184,6 @@ static void take_job(struct evb_job *job)
     evb_outbox_take(item->outbox, item);
 }
 
-/* The same for one that is published later. */
-static void take_later_job(struct evb_job *job)
-{
-    struct evb_item *item = evb_container(job, struct evb_item, job);
-    struct evb_partition *part = evb_container(item->outbox, struct evb_partition, redis.outbox);
-    EVB_FEATURES(later, feature)
-        feature->later(part, item->due_ms);
-    take_job(job);
-}
-
 /* On the loop: the event does not go to Redis, and its publisher is told so. */
 static void report_job(struct evb_job *job)
 {
@@ -287,7 +277,7 @@ void evb_publish_restored(struct evbus *bus, struct evb_item *item)
 {
     evb_account_admit_promised(&bus->account, item->size, true);
     evb_count(&bus->metrics, EVB_COUNT_published_redis, 1);
-    item->job.run = item->due_ms ? take_later_job : take_job;
+    item->job.run = take_job;
     evb_loop_post(&bus->loop, &item->job);
 }
 
@@ -334,9 +324,7 @@ static int post(struct evbus *bus, evbus_event *event, bool local, struct evb_pu
         item->accepted_us = evb_clock_mono_us();
     set_expiry(item, event->ttl_ms, extra_of(publish)->ttl_ms);
     item->outcome = publish->route == EVB_ROUTE_REPORT ? EVBUS_LOCAL_DONE : EVBUS_EVICTED;
-    item->job.run = publish->route != EVB_ROUTE_OUTBOX ? report_job
-                    : publish->later                   ? take_later_job
-                                                       : take_job;
+    item->job.run = publish->route != EVB_ROUTE_OUTBOX ? report_job : take_job;
     bool numbered = bus->spool && publish->route == EVB_ROUTE_OUTBOX;
     uint64_t *seq = &item->outbox->accepted_seq;
     int rc = numbered ? evb_spool_begin(bus->spool, item, seq, outlives(event, item)) : 0;

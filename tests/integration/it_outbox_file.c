@@ -198,17 +198,20 @@ START_TEST(published_later)
     evbus *from = server_bus(server, "outbox.file", file, NULL);
     for (int n = 1; n <= last; n++) {
         evbus_event *event = event_numbered("t", 0, n, 10);
-        ck_assert_int_eq(evbus_event_set_delay(event, n == last ? 0 : 500 + n), 0);
+        ck_assert_int_eq(evbus_event_set_delay(event, n == last ? 0 : 20 + n), 0);
         ck_assert_int_gt(evbus_publish_event(from, event, 0), 0);
         evbus_event_unref(event);
     }
     bus_end(from);
     server_run(server);
-    evbus *to = server_bus(server, NULL);
+    evbus *to = server_bus(server, "redis.ping.interval", "1m", NULL); /* it does not look again */
     bus_subscribe(to, "t", NULL, recorder_handle, &seen);
     expect_connected(to, SOON);
-    from = server_bus(server, "outbox.file", file, NULL);
-    for (struct wait w = wait_for(SOON); recorder_received(&seen) < last && wait_more(&w);)
+    server_stop(server); /* the events are overdue when the bus connects */
+    from = server_bus(server, "outbox.file", file, "redis.ping.interval", "1m", NULL);
+    ck_assert_int_eq(evbus_wait_connected(from, 50), EVBUS_ETIMEDOUT);
+    server_continue(server);
+    for (struct wait w = wait_for(5000); recorder_received(&seen) < last && wait_more(&w);)
         continue;
     ck_assert_int_eq(recorder_lost(&seen, 0, last), 0);
     ck_assert_int_eq(seen.doubled, 0);

@@ -173,6 +173,8 @@ static void outbox_finish(struct evb_outbox *outbox, struct evb_item *item, int 
             evb_spool_done(outbox->spool, item->slot);
             item->slot = NULL;
         }
+        if (item->due_ms && outcome == EVBUS_ACKED && outbox->scheduled)
+            outbox->scheduled(outbox, item->due_ms);
         release(outbox, item);
         outbox->with_ttl -= item->expires_ms != INT64_MAX;
     }
