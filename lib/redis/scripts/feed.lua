@@ -87,9 +87,17 @@ local waiting = redis.pcall('ZCARD', line)
 waiting = type(waiting) == 'number' and waiting or 0
 if waiting > 0 then waiting = math.max(0, waiting - redis.call('XLEN', stream)) end
 
--- These events are copies of those in the history. A full Redis gets more only when the members have taken all.
+-- These events are copies of those in the history. A full Redis gets more only when the members have taken all
+-- that they can. Events that wait for their key are soon taken, unless no key has advanced for a second: such
+-- keys are blocked, by a retry for example, and up to 8 MiB may wait for them while the other keys go on.
 local pause = orphans
 if full and not pause then
-  pause = waiting + redis.call('XLEN', stream) > (redis.pcall('XPENDING', stream, 'evbus')[1] or 0)
+  local held = redis.pcall('XPENDING', stream, 'evbus')
+  pause = redis.call('XLEN', stream) > (held[1] or 0)
+  if not pause and waiting > 0 then
+    local age = now - string.match(held[3] or '0', '^%d+')
+    pause = age >= 0 and age < 1000 or
+        (tonumber(redis.pcall('MEMORY', 'USAGE', line, 'SAMPLES', 1000)) or math.huge) >= 8388608
+  end
 end
 return {mine and lease > 0 and 1 or 0, at, waiting, mine and 0 or left, pause and 1 or nil}
