@@ -681,6 +681,19 @@ START_TEST(a_reader_that_goes_away)
 }
 END_TEST
 
+START_TEST(full_redis_is_named)
+{
+    program_free(run(0, NULL, "pub", "x", NULL));
+    ck_assert_int_eq(server_command(server, "CONFIG SET maxmemory 1"), 0);
+    struct program *program = run(1, NULL, "doctor", NULL);
+    contains(program->out, "FAILED   connected, but Redis is out of memory");
+    program_free(program);
+    program = run(27, NULL, "pub", "-W", "2s", "x", NULL);
+    contains(program->err, "2 s: Redis is out of memory");
+    program_free(program);
+}
+END_TEST
+
 START_TEST(redis_goes_and_comes)
 {
     struct program *sub = start(NULL, "sub", "-v", "-C", "1", "x", NULL);
@@ -758,6 +771,7 @@ int main(int argc, char **argv)
     add(suite, "exec_that_fails", exec_that_fails, start_server);
     add(suite, "exec_ends_with_the_tool", exec_ends_with_the_tool, start_server);
     add(suite, "a_reader_that_goes_away", a_reader_that_goes_away, start_server);
+    add(suite, "full_redis_is_named", full_redis_is_named, start_server);
     add(suite, "redis_goes_and_comes", redis_goes_and_comes, start_server);
     add(suite, "ends_by_signals", ends_by_signals, start_server);
     return suite_run(suite, argc, argv);

@@ -249,13 +249,15 @@ static bool read_logins(struct doctor *doctor)
 static void check_bus(struct doctor *doctor)
 {
     char why[400];
-    if (evbus_wait_connected(doctor->bus, doctor->wait_ms) == 0) {
-        doctor_say(doctor, "bus", DOCTOR_OK, "connected");
-        return;
-    }
+    bool connected = evbus_wait_connected(doctor->bus, doctor->wait_ms) == 0;
     bool refused = cli_why_away(doctor->bus, why, sizeof why) == CLI_REFUSED;
-    doctor_say(doctor, "bus", refused ? DOCTOR_REFUSED : DOCTOR_AWAY,
-               "not connected: %s\n'evbus -v health' shows what the library logs", why);
+    if (connected && strstr(why, "(OOM)"))
+        doctor_say(doctor, "bus", DOCTOR_WRONG, "connected, but %s", why);
+    else if (connected)
+        doctor_say(doctor, "bus", DOCTOR_OK, "connected");
+    else
+        doctor_say(doctor, "bus", refused ? DOCTOR_REFUSED : DOCTOR_AWAY,
+                   "not connected: %s\n'evbus -v health' shows what the library logs", why);
 }
 
 /* ---- the order ---- */
