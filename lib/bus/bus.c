@@ -242,14 +242,6 @@ bool evb_bus_is_ready(const struct evbus *bus)
     return ready;
 }
 
-bool evb_bus_connected(const struct evbus *bus)
-{
-    bool decided = true;
-    EVB_PARTITIONS(bus, part)
-        decided = decided && evb_subs_are_answered(&part->redis.subs);
-    return decided && evb_bus_is_ready(bus);
-}
-
 const char *evbus_version(void)
 {
     return EVB_VERSION;

@@ -167,7 +167,5 @@ bool evb_bus_take_deadline(const struct evb_partition *part, const evbus_event *
  * connection is at ("dialing"); else a recent refusal, or the bus's mode. Any thread. */
 bool evb_bus_away(const struct evbus *bus, char why[EVB_FAULT_TEXT]);
 bool evb_bus_is_ready(const struct evbus *bus); /* each partition is; any thread */
-/* Loop only: READY, and every subscription decided. */
-bool evb_bus_connected(const struct evbus *bus);
 
 #endif

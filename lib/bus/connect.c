@@ -4,6 +4,7 @@
 #include "base/wait.h"
 #include "bus/feature.h"
 #include "bus/interest.h"
+#include "bus/recover.h"
 #include "bus/waiter.h"
 
 static void connected_job(struct evb_job *job)
@@ -12,7 +13,7 @@ static void connected_job(struct evb_job *job)
     struct evbus *bus = waiter->bus;
     if (atomic_load(&bus->state) == EVB_BUS_CLOSED)
         evb_waiter_end(waiter, EVBUS_ECLOSED);
-    else if (evb_bus_connected(bus))
+    else if (evb_recover_is_connected(bus))
         evb_waiter_end(waiter, 0);
     else
         evb_waiter_add(waiter, &bus->waiters);

@@ -165,6 +165,16 @@ static void set_all(struct evbus *bus, struct evb_via *via)
         show(via, evb_container(node, struct evb_entry, via_node));
 }
 
+static void set_state(struct evb_via *via, const struct evb_partition *part,
+                      enum evb_topic_state state)
+{
+    uint64_t bit = evb_partition_bit(part);
+    via->live = (via->live & ~bit) | (state == EVB_TOPIC_LIVE ? bit : 0);
+    via->refused = (via->refused & ~bit) | (state == EVB_TOPIC_REFUSED ? bit : 0);
+    via->starved = (via->starved & ~bit) | (state == EVB_TOPIC_STARVED ? bit : 0);
+    set_all(part->bus, via);
+}
+
 struct evb_via *evb_interest_of(struct evb_partition *part, const char *name, size_t length,
                                 bool pattern)
 {
@@ -179,16 +189,18 @@ struct evb_via *evb_interest_decided(struct evb_partition *part, const struct ev
     if (!via)
         return NULL;
     via->lacks = topic->lacks;
-    via->live &= ~evb_partition_bit(part);
-    via->refused &= ~evb_partition_bit(part);
-    *(topic->state == EVB_TOPIC_LIVE ? &via->live : &via->refused) |= evb_partition_bit(part);
-    set_all(part->bus, via);
+    set_state(via, part, topic->state);
     return via->wire == EVB_WIRE_PENDING ? NULL : via;
 }
 
 bool evb_interest_is_live(const struct evb_via *via, const struct evb_partition *part)
 {
     return via && via->live & evb_partition_bit(part);
+}
+
+bool evb_interest_is_starved(const struct evb_via *via, const struct evb_partition *part)
+{
+    return via && via->starved & evb_partition_bit(part);
 }
 
 void evb_interest_lacks(const struct evbus *bus, struct evb_entry *entry, char *out, size_t room)
@@ -237,9 +249,7 @@ static void lost_one(const char *key, size_t length, void *value, void *user)
     (void)length;
     if (via->part && via->part != part)
         return;
-    via->live &= ~evb_partition_bit(part);
-    via->refused &= ~evb_partition_bit(part);
-    set_all(part->bus, via);
+    set_state(via, part, EVB_TOPIC_NEW);
 }
 
 void evb_interest_lost(struct evb_partition *part)

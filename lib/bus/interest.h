@@ -10,6 +10,7 @@ struct evb_via { /* one channel or pattern on the wire */
     bool pattern;
     struct evb_partition *part; /* that of its types; NULL: it has topics in all */
     uint64_t live, refused;     /* bits: in which partitions it is so */
+    uint64_t starved;           /* bits: refused at maxmemory, and still pending */
     int wire;                   /* EVB_WIRE_* */
     enum evb_right lacks;       /* REFUSED: what is missing */
     struct evb_node entries;
@@ -23,6 +24,8 @@ void evb_interest_changed(struct evb_entry *entry, void *bus); /* the registry's
 struct evb_via *evb_interest_decided(struct evb_partition *part, const struct evb_topic *topic);
 /* Do events of that partition come by it? `via` NULL: no. */
 bool evb_interest_is_live(const struct evb_via *via, const struct evb_partition *part);
+/* Does that partition refuse it at maxmemory? `via` NULL: no. */
+bool evb_interest_is_starved(const struct evb_via *via, const struct evb_partition *part);
 void evb_interest_retry(struct evbus *bus);         /* of those for which there was no memory */
 void evb_interest_again(struct evbus *bus);         /* asks once more for what Redis refused */
 void evb_interest_lost(struct evb_partition *part); /* its link is gone: all are open again */

@@ -59,7 +59,7 @@ static void on_link_up(struct evb_partition *part)
     evb_recover_ready(part);
     EVB_FEATURES(link_up, feature)
         feature->link_up(part, away_us);
-    if (evb_bus_connected(bus))
+    if (evb_recover_is_connected(bus))
         evb_waiter_end_all(&bus->waiters, 0);
 }
 
@@ -134,7 +134,7 @@ static void on_decided(const struct evb_topic *topic, void *user)
         feature->progress(bus);
     if (via)
         tell_pattern(bus, via, refused ? refusal : NULL);
-    if (evb_bus_connected(bus))
+    if (evb_recover_is_connected(bus))
         evb_waiter_end_all(&bus->waiters, 0);
 }
 

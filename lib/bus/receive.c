@@ -483,7 +483,8 @@ int evb_receive_decode_entry(struct evb_partition *part, struct evb_position at,
 bool evb_receive_reads_for(const struct evb_partition *part, const evbus_sub *sub)
 {
     const struct evb_via *via = sub->entry->via;
-    return atomic_load(&sub->scope) & EVB_FROM_REDIS && evb_interest_is_live(via, part) &&
+    return atomic_load(&sub->scope) & EVB_FROM_REDIS &&
+           (evb_interest_is_live(via, part) || evb_interest_is_starved(via, part)) &&
            sub->source == EVB_SOURCE_BUS &&
            !(atomic_load(&sub->extra->replaying) & evb_partition_bit(part));
 }

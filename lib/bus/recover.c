@@ -5,6 +5,7 @@
 #include "base/clock.h"
 #include "base/json.h"
 #include "bus/deliver.h"
+#include "bus/interest.h"
 #include "bus/receive.h"
 #include <stdio.h>
 #include <string.h>
@@ -116,8 +117,9 @@ void evb_recover_away(struct evb_partition *part, const char *why)
         evb_recovery_away(&part->redis.recovery);
 }
 
-/* On want of memory: perhaps. */
-static bool is_needed(struct evb_partition *part)
+/* Does a subscription rely on the bus's recovery? `starved`: one that Redis refuses at maxmemory.
+ * Without memory: yes. */
+static bool is_needed(const struct evb_partition *part, bool starved)
 {
     struct evbus *bus = part->bus;
     size_t count = 0;
@@ -126,11 +128,23 @@ static bool is_needed(struct evb_partition *part)
     bool needed = !subs && bus->registry.sub_count > 0;
     pthread_mutex_unlock(&bus->registry.lock);
     for (size_t i = 0; i < count; i++) {
-        needed = needed || evb_receive_reads_for(part, subs[i]);
+        needed = needed || (evb_receive_reads_for(part, subs[i]) &&
+                            (!starved || evb_interest_is_starved(subs[i]->entry->via, part)));
         evb_sub_unref(subs[i]);
     }
     evb_free(subs);
     return needed;
+}
+
+bool evb_recover_is_connected(const struct evbus *bus)
+{
+    bool connected = evb_bus_is_ready(bus);
+    EVB_PARTITIONS(bus, part) {
+        const struct evb_subs *subs = &part->redis.subs;
+        connected = connected && !subs->pending &&
+                    (!subs->starved || evb_subs_are_deaf(subs) || !is_needed(part, true));
+    }
+    return connected;
 }
 
 /* With history the window is no gap: what is kept will be read. But for events that nobody keeps;
@@ -155,8 +169,9 @@ void evb_recover_ready(struct evb_partition *part)
     else if (from_us && part->heard_unkept)
         announce_window(part, from_us, EVB_LOSS_UNKEPT,
                         "the link was down, and not all that is published here is kept");
-    evb_recovery_ready(&redis->recovery, from_us && since_opened ? part->unheard_ms : 0,
-                       is_needed(part));
+    evb_recovery_place(&redis->recovery, from_us && since_opened ? part->unheard_ms : 0);
+    if (!evb_subs_are_deaf(&redis->subs)) /* else the outage lasts until the next connection */
+        evb_recovery_ready(&redis->recovery, is_needed(part, false));
 }
 
 /* ---- what the history brings ---- */

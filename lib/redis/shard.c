@@ -134,11 +134,12 @@ static void log_loss(struct evb_redis *redis, enum evb_redis_state was, bool las
     char *told = trunks ? trunks->told : redis->told;
     bool begins = !trunks && (was == EVB_REDIS_READY || redis->backoff.attempts == 0);
     bool news = begins || (last && strcmp(text, told) != 0);
+    bool named = error == EVBUS_EREMOTE; /* its description is about requests */
     evb_log(redis->log,
             news     ? EVBUS_LOG_WARNING
             : trunks ? EVBUS_LOG_DEBUG
                      : EVBUS_LOG_INFO,
-            "redis: %s (%s)", text, evbus_strerror(error));
+            named ? "redis: %s" : "redis: %s (%s)", text, evbus_strerror(error));
     if (news)
         snprintf(told, EVB_FAULT_TEXT, "%s", text);
 }
@@ -287,7 +288,7 @@ static void maybe_ready(struct evb_redis *redis)
 {
     struct evb_fence *fence = &redis->heart.fence;
     if (evb_pair_state(redis) != EVB_REDIS_HANDSHAKE || redis->publisher_hello.left ||
-        redis->subscriber_hello.left || !redis->subs.link || !evb_subs_are_answered(&redis->subs) ||
+        redis->subscriber_hello.left || !redis->subs.link || redis->subs.pending ||
         !evb_shard_knows_cluster(redis))
         return;
     if (!evb_server_is(&redis->server, 6, 2))
@@ -335,7 +336,8 @@ static void proceed(struct evb_redis *redis, int error, const char *why)
 static void maybe_proven(struct evb_redis *redis)
 {
     const struct evb_fence *fence = &redis->heart.fence;
-    if (redis->subs.starved && fence->answered && redis->subs.pongs == redis->subs.pings)
+    if (evb_subs_are_deaf(&redis->subs) && fence->answered &&
+        redis->subs.pongs == redis->subs.pings)
         evb_timer_stop(&redis->deadline); /* both have answered, and no fence can arrive */
     if (!fence->arrived || !fence->answered)
         return;
@@ -356,7 +358,7 @@ static void await_answers(struct evb_redis *redis)
 static bool rests(struct evb_redis *redis)
 {
     bool busy = redis->busy || atomic_load(&redis->outbox.window.events) > 0 ||
-                atomic_load(&redis->stream.full);
+                atomic_load(&redis->stream.full) || redis->subs.put_off;
     redis->busy = false;
     return redis->set.cluster && !busy && redis->heart.fence.arrived &&
            !evb_trunk_is_turn(&redis->publisher, redis->set.ping_interval_ms);
@@ -461,7 +463,7 @@ static void on_fence_reply(const struct evb_reply *reply, void *user)
         fence->with_history && !fence->put_off && !fence->anew && evb_stream_is_on(&redis->stream);
     if (!fence->put_off)
         evb_stream_set_full(&redis->stream, (facts && redis->stream.facts.full) ||
-                                                redis->subs.starved ||
+                                                evb_subs_are_deaf(&redis->subs) ||
                                                 evb_stream_is_blocked(&redis->stream));
     if (facts)
         evb_recovery_facts(&redis->recovery);
@@ -563,12 +565,14 @@ static bool is_control(const struct evb_redis *redis, const char *channel)
     return redis->grouped.control && !strcmp(channel, redis->grouped.control);
 }
 
+/* A shared connection may still have the inbox from before a refusal. A fence that arrives there
+ * proves nothing about the other channels. */
 static void on_inbox(struct evb_redis *redis, const struct evb_reply *payload)
 {
     if (!evb_heart_is_fence(payload)) {
         if (redis->hooks->inbox)
             redis->hooks->inbox(payload, redis->user);
-    } else if (evb_heart_arrived(&redis->heart, payload)) {
+    } else if (!evb_subs_are_deaf(&redis->subs) && evb_heart_arrived(&redis->heart, payload)) {
         maybe_proven(redis);
     }
 }
@@ -653,7 +657,7 @@ static void subscriber_reply(struct evb_link *link, const struct evb_reply *repl
         rc = evb_subs_reply(&redis->subs, reply, why, sizeof why);
         if (rc == EVBUS_EAWAY) /* before it is READY no heartbeat asks again */
             rc = evb_pair_state(redis) == EVB_REDIS_READY ? 0 : EVBUS_EREMOTE;
-        if (rc == 0 && redis->subs.starved)
+        if (rc == 0 && evb_subs_are_deaf(&redis->subs))
             do_without_subscriptions(redis);
     }
     if (rc != 0)

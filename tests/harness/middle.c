@@ -44,6 +44,7 @@ struct middle {
     pthread_mutex_t lock;
     /* under lock */
     bool stop;
+    enum middle_refusal refusal;
     struct middle_act acts[2];
     int accepted, no_tls;
     struct pair pairs[PAIRS_MOST];
@@ -103,6 +104,40 @@ static void flip(unsigned char *bytes, size_t length, size_t before, size_t at)
 {
     if (at > before && at <= before + length)
         bytes[at - before - 1] ^= 0x40;
+}
+
+/* Both texts have the same length. */
+static void replace(unsigned char *bytes, size_t length, const char *from, const char *to)
+{
+    size_t size = strlen(from);
+    for (unsigned char *at; (at = memmem(bytes, length, from, size));)
+        memcpy(at, to, size);
+}
+
+/* The server gets a command that it does not know, and its error becomes OOM. */
+static void spoil_subscriptions(unsigned char *bytes, size_t length)
+{
+    replace(bytes, length, "\nsubscribe\r", "\noomscribe\r");
+    replace(bytes, length, "\npsubscribe\r", "\noomscribes\r");
+}
+
+static void rewrite_refusals(unsigned char *bytes, size_t length)
+{
+    replace(bytes, length, "-ERR unknown command 'oom", "-OOM command refused 'oom");
+    replace(bytes, length, "-ERR unknown command `oom", "-OOM command refused `oom");
+}
+
+/* The six lines of a confirmation become one error of the same length. */
+static void rewrite_confirmations(unsigned char *bytes, size_t length)
+{
+    static const char head[] = "*3\r\n$9\r\nsubscribe\r\n", error[] = "-OOM ";
+    for (unsigned char *at; (at = memmem(bytes, length, head, sizeof head - 1));) {
+        unsigned char *end = at;
+        for (int lines = 0; lines < 6 && end < bytes + length;)
+            lines += *end++ == '\n';
+        memset(at, '.', (size_t)(end - at) - 2);
+        memcpy(at, error, sizeof error - 1);
+    }
 }
 
 /* False: that was all for this connection. */
@@ -207,6 +242,8 @@ static bool from_bus(struct middle *middle, struct pair *pair)
     scan(middle, pair, bytes, length);
     flip(bytes, length, pair->came, pair->act.flip_in_at);
     pair->came += length;
+    if (middle->refusal == MIDDLE_REFUSES)
+        spoil_subscriptions(bytes, length);
     if (pair->swallows)
         return true;
     if (pair->act.kind == MIDDLE_TLS)
@@ -219,7 +256,7 @@ static bool from_bus(struct middle *middle, struct pair *pair)
     return false;
 }
 
-static bool from_server(struct pair *pair)
+static bool from_server(const struct middle *middle, struct pair *pair)
 {
     unsigned char bytes[PART];
     ssize_t n = recv(pair->server, bytes, sizeof bytes, MSG_DONTWAIT);
@@ -227,6 +264,9 @@ static bool from_server(struct pair *pair)
         return n > 0;
     if (pair->mute)
         return true;
+    rewrite_refusals(bytes, (size_t)n);
+    if (middle->refusal == MIDDLE_REFUSES_BUT_DELIVERS)
+        rewrite_confirmations(bytes, (size_t)n);
     if (!pair->ssl)
         return to_bus(pair, bytes, (size_t)n);
     ERR_clear_error();
@@ -294,7 +334,7 @@ static void serve(struct middle *middle, struct pair *pair, const struct pollfd 
     if (polls[0].revents)
         more = from_bus(middle, pair);
     if (more && polls[1].revents)
-        more = from_server(pair);
+        more = from_server(middle, pair);
     if (!more)
         hang_up(middle, pair);
 }
@@ -432,6 +472,13 @@ void middle_mute(struct middle *middle)
     pthread_mutex_lock(&middle->lock);
     for (int i = 0; i < PAIRS_MOST; i++)
         middle->pairs[i].mute = true;
+    pthread_mutex_unlock(&middle->lock);
+}
+
+void middle_refuse_subscriptions(struct middle *middle, enum middle_refusal refusal)
+{
+    pthread_mutex_lock(&middle->lock);
+    middle->refusal = refusal;
     pthread_mutex_unlock(&middle->lock);
 }
 

@@ -16,6 +16,14 @@ enum middle_kind {
     MIDDLE_ANSWER /* answers the first bytes by `says` and hangs up; NULL: silence for ever */
 };
 
+enum middle_refusal {
+    MIDDLE_ACCEPTS,
+    MIDDLE_REFUSES,
+    /* Messages arrive although SUBSCRIBE is refused, as on a shared connection to a Cluster that
+     * had the channel before. Patterns are accepted. */
+    MIDDLE_REFUSES_BUT_DELIVERS
+};
+
 struct middle_act { /* what becomes of a connection, from its beginning on */
     enum middle_kind kind;
     const char *path; /* the server behind: its Unix socket, */
@@ -47,6 +55,8 @@ void middle_cut_after(struct middle *middle, size_t bytes, bool reset);
 void middle_swallow(struct middle *middle); /* those that are open pass on nothing any more */
 /* From now on, until it hangs up: what the server says is swallowed. */
 void middle_mute(struct middle *middle);
+/* Answers SUBSCRIBE and PSUBSCRIBE with OOM, as recent servers do at maxmemory. MIDDLE_PASS only. */
+void middle_refuse_subscriptions(struct middle *middle, enum middle_refusal refusal);
 int middle_accepted(struct middle *middle);
 int middle_no_tls(struct middle *middle); /* connections that brought what is no TLS record */
 bool middle_got(struct middle *middle, const char *text);  /* as it came on the wire */

@@ -1,9 +1,10 @@
 /* it_full.c - a Redis at maxmemory with noeviction: consumers start and drain it with the ACL of
  * the manual, publishers wait, and log and health name the cause. Newer servers also refuse
- * SUBSCRIBE in this state; `make check-servers` covers them. */
+ * SUBSCRIBE in this state; a proxy does so for the older ones. */
 #include "base/list.h"
 #include "fixtures/acl.h"
 #include "harness/cluster.h"
+#include "harness/middle.h"
 #include "harness/recorder.h"
 
 enum { EVENTS = 400, PADDING = 6000 };
@@ -56,11 +57,11 @@ static void set_maxmemory(long long bytes)
     ck_assert_int_eq(server_command(server, "CONFIG SET maxmemory %lld", bytes), 0);
 }
 
-static void publish_backlog(const char *type, int count, int64_t delay_ms)
+static void publish_range(const char *type, int first, int last, int64_t delay_ms)
 {
     evbus *publisher = open_with(NULL, NULL);
     expect_connected(publisher, SOON);
-    for (int n = 1; n <= count; n++) {
+    for (int n = first; n <= last; n++) {
         evbus_event *event = event_numbered(type, 0, n, PADDING);
         if (delay_ms)
             ck_assert_int_eq(evbus_event_set_delay(event, delay_ms), 0);
@@ -69,6 +70,11 @@ static void publish_backlog(const char *type, int count, int64_t delay_ms)
     }
     ck_assert_int_eq(evbus_flush(publisher, suite_patience(SOON)), 0);
     bus_end(publisher);
+}
+
+static void publish_backlog(const char *type, int count, int64_t delay_ms)
+{
+    publish_range(type, 1, count, delay_ms);
 }
 
 /* The group, saved position or lease exists afterwards, and has no process. */
@@ -171,6 +177,43 @@ START_TEST(pattern_group_is_fed_as_it_drains)
     evbus_event_unref(event);
     evbus_unsubscribe(sub);
     evbus_queue_free(queue);
+}
+END_TEST
+
+static int fail_job_b(evbus_sub *sub, evbus_event *event, void *user)
+{
+    return strcmp(evbus_event_type(event), "job.b") ? recorder_handle(sub, event, user) : -1;
+}
+
+/* The first job.b awaits its retry, and the others wait behind it. */
+static void start_with_blocked_key(int blocked)
+{
+    register_consumer("job.*", "group=g key=type");
+    publish_backlog("job.b", blocked, 0);
+    publish_backlog("job.a", EVENTS, 0);
+    set_maxmemory(1);
+    bus = open_with("group.retry.delay", "10m");
+    bus_subscribe(bus, "job.*", "group=g key=type", fail_job_b, &seen);
+}
+
+START_TEST(blocked_key_does_not_stop_the_others)
+{
+    start_with_blocked_key(10);
+    expect_received(EVENTS);
+}
+END_TEST
+
+START_TEST(copies_behind_a_blocked_key_are_limited)
+{
+    static const char size[] = "MEMORY USAGE evbus:line:{0}:g:evbus:events:job.* SAMPLES 0";
+    start_with_blocked_key((13 << 20) / PADDING);
+    for (struct wait w = wait_for(SOON); server_command(server, size) < 7 << 20 && wait_more(&w);)
+        continue;
+    expect_heartbeats(5);
+    ck_assert_int_ge(server_command(server, size), 7 << 20);
+    ck_assert_int_le(server_command(server, size), 10 << 20);
+    set_maxmemory(0);
+    expect_received(EVENTS);
 }
 END_TEST
 
@@ -326,6 +369,116 @@ START_TEST(subscriptions_miss_nothing)
 }
 END_TEST
 
+static void pass_on(struct middle *middle)
+{
+    middle_become(middle, &(struct middle_act){.kind = MIDDLE_PASS, .path = server->socket}, NULL);
+}
+
+static struct middle *connect_through_proxy(void)
+{
+    char port[8];
+    struct middle *middle = middle_start();
+    pass_on(middle);
+    snprintf(port, sizeof port, "%d", middle_port(middle));
+    evbus_set_log(NULL, EVBUS_LOG_INFO, on_log, NULL);
+    bus = bus_with("redis.port", port, "redis.username", "app", "redis.password", "secret",
+                   "redis.ping.interval", "100ms", "reconnect.backoff", "10ms",
+                   "reconnect.backoff.max", "50ms", NULL);
+    expect_connected(bus, SOON);
+    return middle;
+}
+
+static void end_with_proxy(struct middle *middle)
+{
+    ck_assert_int_eq(evbus_stat(bus, "gaps"), 0);
+    bus_end(bus);
+    bus = NULL;
+    middle_free(middle);
+}
+
+static const struct {
+    const char *pattern, *options;
+    enum middle_refusal refusal;
+} subscribers[] = {
+    {"job.a", NULL, MIDDLE_REFUSES},
+    {"job.a", "claim=c", MIDDLE_REFUSES},
+    {"job.a", "from=all", MIDDLE_REFUSES},
+    {"job.a", "durable=d", MIDDLE_REFUSES},
+    {"job.a", "leader=l", MIDDLE_REFUSES},
+    {"job.*", "group=g", MIDDLE_REFUSES},
+    {"job.a", NULL, MIDDLE_REFUSES_BUT_DELIVERS},
+    {"job.a", "durable=d", MIDDLE_REFUSES_BUT_DELIVERS},
+};
+
+START_TEST(reconnecting_without_subscriptions_loses_nothing)
+{
+    struct middle *middle = connect_through_proxy();
+    bus_subscribe(bus, subscribers[_i].pattern, subscribers[_i].options, recorder_handle, &seen);
+    expect_connected(bus, SOON);
+    publish_range("job.a", 1, 5, 0);
+    expect_received(5);
+    expect_heartbeats(3);
+    middle_become(middle, &(struct middle_act){.kind = MIDDLE_ANSWER, .says = "-ERR\r\n"}, NULL);
+    publish_range("job.a", 6, 10, 0);
+    middle_refuse_subscriptions(middle, subscribers[_i].refusal);
+    pass_on(middle);
+    expect_stat(bus, "connects", 2, SOON);
+    publish_range("job.a", 11, 15, 0);
+    expect_heartbeats(3);
+    middle_refuse_subscriptions(middle, MIDDLE_ACCEPTS);
+    expect_received(15);
+    expect_logged("reconnecting to recover missed events");
+    ck_assert_ptr_null(strstr(logged.text, "responder"));
+    end_with_proxy(middle);
+}
+END_TEST
+
+/* The other subscription stays live, and hears events that the consumer has yet to read. */
+START_TEST(connected_bus_starts_a_consumer)
+{
+    atomic_int heard = 0;
+    const char *other = strcmp(consumers[_i].pattern, "job.a") ? "job.a" : "job.*";
+    if (consumers[_i].registered)
+        register_consumer(consumers[_i].pattern, consumers[_i].options);
+    publish_range("job.a", 1, 5, 0);
+    struct middle *middle = connect_through_proxy();
+    bus_subscribe(bus, other, NULL, handle_count, &heard);
+    expect_connected(bus, SOON);
+    middle_refuse_subscriptions(middle, MIDDLE_REFUSES);
+    set_maxmemory(1);
+    bus_subscribe(bus, consumers[_i].pattern, consumers[_i].options, recorder_handle, &seen);
+    expect_connected(bus, SOON);
+    expect_received(5);
+    set_maxmemory(0);
+    publish_range("job.a", 6, 10, 0);
+    expect_received(10);
+    middle_refuse_subscriptions(middle, MIDDLE_ACCEPTS);
+    publish_range("job.a", 11, 15, 0);
+    expect_heartbeats(4);
+    publish_range("job.a", 16, 20, 0);
+    expect_received(20);
+    expect_count(&heard, 15, SOON);
+    ck_assert_int_eq(evbus_stat(bus, "disconnects"), 0);
+    end_with_proxy(middle);
+}
+END_TEST
+
+/* Nothing would recover the events that it misses until Redis accepts it. */
+START_TEST(connected_bus_waits_for_a_plain_subscription)
+{
+    struct middle *middle = connect_through_proxy();
+    middle_refuse_subscriptions(middle, MIDDLE_REFUSES);
+    bus_subscribe(bus, "job.a", NULL, recorder_handle, &seen);
+    expect_heartbeats(2);
+    ck_assert_int_eq(evbus_wait_connected(bus, 50), EVBUS_ETIMEDOUT);
+    middle_refuse_subscriptions(middle, MIDDLE_ACCEPTS);
+    expect_connected(bus, SOON);
+    publish_backlog("job.a", 5, 0);
+    expect_received(5);
+    end_with_proxy(middle);
+}
+END_TEST
+
 static void set_cluster_maxmemory(const struct cluster *cluster, int bytes)
 {
     for (int i = 0; i < cluster->nodes; i++)
@@ -379,6 +532,22 @@ int main(int argc, char **argv)
     tcase_add_loop_test(tests, log_and_health_name_cause_and_remedy, 0, 2);
     tcase_add_test(tests, observer_reports_it);
     tcase_add_loop_test(tests, subscriptions_miss_nothing, 0, 2);
+
+    tests = tcase_create("blocked_key");
+    suite_add_tcase(suite, tests);
+    tcase_set_timeout(tests, suite_patience(60));
+    tcase_add_checked_fixture(tests, start, stop);
+    tcase_add_test(tests, blocked_key_does_not_stop_the_others);
+    tcase_add_test(tests, copies_behind_a_blocked_key_are_limited);
+
+    tests = tcase_create("refused_subscriptions");
+    suite_add_tcase(suite, tests);
+    tcase_set_timeout(tests, suite_patience(60));
+    tcase_add_checked_fixture(tests, start, stop);
+    tcase_add_loop_test(tests, reconnecting_without_subscriptions_loses_nothing, 0,
+                        (int)EVB_COUNT(subscribers));
+    tcase_add_loop_test(tests, connected_bus_starts_a_consumer, 0, (int)EVB_COUNT(consumers));
+    tcase_add_test(tests, connected_bus_waits_for_a_plain_subscription);
 
     tests = tcase_create("member_drains_a_cluster");
     suite_add_tcase(suite, tests);

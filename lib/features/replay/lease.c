@@ -133,8 +133,8 @@ static void end_here(struct evb_lease *lease)
     evb_lease_tell_lost(lease, "", atomic_load(&lease->fence), true);
 }
 
-/* One that Redis does not bring its events to must not lead. If a full Redis refuses all
- * subscriptions, the history brings them. */
+/* One that Redis does not bring its events to must not lead. If a full Redis refuses the
+ * subscription, the history brings them. */
 static bool may_lead(const struct evb_lease *lease)
 {
     EVB_LIST_EACH(&lease->members, node) {
@@ -142,9 +142,8 @@ static bool may_lead(const struct evb_lease *lease)
         const struct evb_via *via = sub->entry->via;
         if (!(atomic_load(&sub->scope) & EVB_FROM_REDIS) || (via && via->wire == EVB_WIRE_LIVE))
             return true;
-        const struct evb_redis *redis = via && via->part ? &via->part->redis : NULL;
-        if (redis && via->wire == EVB_WIRE_PENDING && redis->subs.starved &&
-            evb_stream_is_on(&redis->stream))
+        if (via && via->part && evb_interest_is_starved(via, via->part) &&
+            evb_stream_is_on(&via->part->redis.stream))
             return true;
     }
     return false;

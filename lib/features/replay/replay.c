@@ -37,6 +37,7 @@ struct evb_replay {
     bool planned; /* fixed after init: it begins there, and not live */
     enum phase phase;
     bool lags;                /* the subscription was told so */
+    bool polls;               /* Redis refuses its channel at maxmemory: it only reads */
     bool was_live;            /* before it fell behind: it had all that the bus had */
     unsigned stage;           /* of what the bus has seen: the one that began then */
     uint64_t behind;          /* evb_print() of the event that it fell behind with */
@@ -89,8 +90,14 @@ static bool is_over(const struct evb_replay *replay)
 
 /* ---- what the reader brings ---- */
 
+static bool is_starved(const struct evb_replay *replay)
+{
+    return evb_interest_is_starved(replay->sub->entry->via, replay->part);
+}
+
 static void read_on(struct evb_replay *replay)
 {
+    replay->polls = is_starved(replay);
     if (!replay->seen.most_bytes) {
         evb_seen_init(&replay->seen, 0, 0);
         replay->seen.most_bytes = SEEN_BYTES;
@@ -245,11 +252,12 @@ static void on_live(void *user)
     replay->phase = PHASE_JOINED;
     replay->joined = replay->part->redis.recovery.proofs;
     replay->link = replay->part->redis.publisher.epoch;
+    replay->polls = replay->polls || is_starved(replay);
     bool lagged = replay->lags;
     replay->lags = false;
     if (lagged && !lags(replay->sub))
         evb_sub_lag(replay->sub, false);
-    if (replay->sub->extra->tally) /* what is not for it may pass */
+    if (replay->sub->extra->tally && !replay->polls) /* what is not for it may pass */
         atomic_fetch_and(&replay->sub->extra->replaying, ~evb_partition_bit(replay->part));
     evb_bus_progress(bus_of(replay));
 }
@@ -258,6 +266,7 @@ static void on_live(void *user)
 static void read_no_more(struct evb_replay *replay)
 {
     evb_reader_skip(&replay->reader);
+    replay->polls = false;
     if (replay->phase == PHASE_JOINED)
         replay->phase = PHASE_IDLE;
 }
@@ -490,20 +499,21 @@ static void start(struct evb_replay *replay)
 }
 
 /* What it has read has arrived, the bus is as far, and nothing is sent again that the bus alone has
- * had. If the connection was lost before, it goes on by itself. */
+ * had. If the connection was lost before, it goes on by itself. One that polls reads when a fence
+ * shows more, and a last time when its channel is confirmed. */
 static void look_at_joined(struct evb_replay *replay)
 {
     const struct evb_redis *redis = &replay->part->redis;
     bool lost = evb_seen_is_lost(&replay->part->seen, EVB_SEEN_KEPT, evb_clock_mono_ms());
-    bool unheard = redis->subs.starved && /* nothing comes live: each fence may show more to read */
-                   evb_position_compare(redis->stream.facts.last, replay->cursor.at) > 0;
-    if (replay->link != redis->publisher.epoch || unheard) {
+    bool more = evb_position_compare(redis->stream.facts.last, replay->cursor.at) > 0;
+    if (replay->link != redis->publisher.epoch ||
+        (replay->polls && (more || !is_starved(replay)))) {
         look_after(replay);
         read_on(replay);
-    } else if ((redis->recovery.proofs - replay->joined >= 2 && !lost) ||
+    } else if ((redis->recovery.proofs - replay->joined >= 2 && !lost && !replay->polls) ||
                !evb_stream_is_on(&redis->stream)) {
         replay->phase = PHASE_IDLE;
-        replay->was_live = replay->lost = false;
+        replay->was_live = replay->lost = replay->polls = false;
         evb_seen_fini(&replay->seen);
         let_go(replay);
     }
@@ -532,7 +542,7 @@ static void look_at(struct evb_replay *replay)
     } else if (ready && replay->latest) {
         replay->phase = PHASE_LATEST;
         evb_last_start(replay->latest);
-    } else if (ready && (evb_interest_is_live(via, replay->part) || redis->subs.starved)) {
+    } else if (ready && (evb_interest_is_live(via, replay->part) || is_starved(replay))) {
         start(replay);
     }
 }
@@ -589,6 +599,8 @@ static bool take(evbus_sub *sub, evbus_event *event, unsigned how, struct evb_th
     const struct evb_partition *part =
         evb_partition_of(bus->partition, event->type.ptr, event->type.length);
     struct evb_replay *replay = replay_in(sub, part);
+    if (replay && replay->polls) /* it came by another channel, and earlier ones may be unread */
+        return false;
     if (how & EVB_REPEAT && !lacks(replay, event))
         return false;
     how &= ~(unsigned)EVB_REPEAT;

@@ -288,8 +288,8 @@ static bool ask_where(struct evb_last *last)
 {
     const struct evb_via *via = last->sub->entry->via;
     const char *key = stream_of(last)->keys[EVB_KEY_LATEST];
-    if (!evb_interest_is_live(via, last->part)) /* what comes behind the place is not heard yet */
-        return false;
+    if (!evb_interest_is_live(via, last->part) && !evb_interest_is_starved(via, last->part))
+        return false; /* what comes behind the place would be neither heard nor read */
     const char *one[] = {"HGET", key, via->name, NULL};
     const char *some[] = {"1", key, last->cursor, via->name};
     return via->pattern ? evb_asks_call(asks_of(last), EVB_SCRIPT_LATEST, some, EVB_COUNT(some),

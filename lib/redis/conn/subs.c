@@ -99,12 +99,18 @@ static int ask(struct evb_subs *subs, enum ask_kind kind, struct evb_topic *topi
     return 0;
 }
 
+static bool is_open(const struct evb_topic *topic)
+{
+    return topic->wanted && !topic->asked &&
+           (topic->state == EVB_TOPIC_NEW || topic->state == EVB_TOPIC_STARVED);
+}
+
 static void ask_put_off(const char *key, size_t length, void *value, void *user)
 {
     struct evb_topic *topic = value;
     (void)key;
     (void)length;
-    if (topic->wanted && topic->state == EVB_TOPIC_NEW && !topic->asked)
+    if (is_open(topic))
         ask(user, ASK_SUBSCRIBE, topic);
 }
 
@@ -219,9 +225,9 @@ int64_t evb_subs_matching(struct evb_subs *subs, const char *channel, size_t len
     return count.found;
 }
 
-bool evb_subs_are_answered(const struct evb_subs *subs)
+bool evb_subs_are_deaf(const struct evb_subs *subs)
 {
-    return subs->pending == 0 || subs->starved;
+    return subs->starved && !subs->confirmed;
 }
 
 static void start_topic(const char *key, size_t length, void *value, void *user)
@@ -298,14 +304,15 @@ static bool answers(const struct evb_subs *subs, const struct ask *entry,
            memcmp(reply->item[1]->text, topic->name, topic->length) == 0;
 }
 
-/* `refusal`: what Redis said, NULL: yes. */
-static void decide(struct evb_subs *subs, struct evb_topic *topic, const char *refusal)
+/* `refusal`: what Redis said if the state is REFUSED, else NULL. */
+static void decide(struct evb_subs *subs, struct evb_topic *topic, enum evb_topic_state state,
+                   const char *refusal)
 {
-    if (topic->asked == 0 && topic->wanted && topic->state == EVB_TOPIC_NEW) {
-        topic->state = refusal ? EVB_TOPIC_REFUSED : EVB_TOPIC_LIVE;
+    if (is_open(topic) && topic->state != state) {
+        subs->pending -= topic->state == EVB_TOPIC_NEW;
+        topic->state = state;
         subs->changes++;
         topic->lacks = refusal ? evb_error_right(refusal) : EVB_RIGHT_BOTH;
-        subs->pending--;
         subs->decided(topic, subs->user);
     }
     forget_if_done(subs, topic);
@@ -354,13 +361,13 @@ int evb_subs_reply(struct evb_subs *subs, const struct evb_reply *reply, char *w
     bool subscribes = entry->kind == ASK_SUBSCRIBE;
     bool oom = subscribes && evb_reply_is_error(reply, EVB_ERROR_OOM);
     bool put_off = oom || (subscribes && evb_reply_is_error(reply, EVB_ERROR_BUSY));
-    if (subscribes && !is_error && subs->starved) {
+    if (subscribes && !is_error && evb_subs_are_deaf(subs)) {
         snprintf(why, room,
                  "Redis accepts subscriptions again: reconnecting to recover missed events");
         return EVBUS_EREMOTE;
     }
     subs->confirmed = subs->confirmed || (subscribes && !is_error);
-    subs->starved = subs->starved || (oom && !subs->confirmed);
+    subs->starved = subs->starved || oom;
     bool broken = is_error && !refused && breaks(entry->kind, reply->text);
     if (broken)
         snprintf(why, room, "%s refused: %s", commands[entry->kind][0], reply->text);
@@ -383,10 +390,11 @@ int evb_subs_reply(struct evb_subs *subs, const struct evb_reply *reply, char *w
     }
     if (put_off) {
         subs->put_off = true;
-        forget_if_done(subs, topic);
-        return oom && subs->starved ? 0 : EVBUS_EAWAY;
+        decide(subs, topic, oom ? EVB_TOPIC_STARVED : topic->state, NULL);
+        return oom && evb_subs_are_deaf(subs) ? 0 : EVBUS_EAWAY;
     }
     if (topic)
-        decide(subs, topic, refused ? reply->text : NULL);
+        decide(subs, topic, refused ? EVB_TOPIC_REFUSED : EVB_TOPIC_LIVE,
+               refused ? reply->text : NULL);
     return 0;
 }

@@ -10,7 +10,8 @@
 #include "redis/conn/error.h"
 #include "redis/conn/link.h"
 
-enum evb_topic_state { EVB_TOPIC_NEW, EVB_TOPIC_LIVE, EVB_TOPIC_REFUSED };
+/* STARVED: refused at maxmemory. It is asked for again with each PING. */
+enum evb_topic_state { EVB_TOPIC_NEW, EVB_TOPIC_LIVE, EVB_TOPIC_REFUSED, EVB_TOPIC_STARVED };
 
 struct evb_topic { /* one channel or pattern */
     bool pattern;
@@ -30,10 +31,10 @@ struct evb_subs {
     size_t pending;                    /* wanted and neither confirmed nor refused */
     bool put_off;                      /* some were refused for now, and are to be asked again */
     bool confirmed;                    /* on this link Redis has confirmed a subscription */
-    bool starved;                      /* it has confirmed none, and refuses them at maxmemory */
+    bool starved;                      /* on this link it has refused one at maxmemory */
     struct evb_link *link;             /* borrowed; NULL: not signed in */
     uint64_t pings, pongs;             /* on this link: asked, answered */
-    void (*decided)(const struct evb_topic *topic, void *user); /* LIVE or REFUSED */
+    void (*decided)(const struct evb_topic *topic, void *user); /* it is no longer NEW */
     /* It was refused for good, with that error. */
     struct evb_lacks *lacks;
     void *user;
@@ -51,8 +52,8 @@ void evb_subs_remove(struct evb_subs *subs, const char *name, size_t length, boo
 /* How many of them Redis counts as receivers of what is published on this channel: the channel, and
  * each pattern that matches. Exact for a command between two moments with the same `changes`. */
 int64_t evb_subs_matching(struct evb_subs *subs, const char *channel, size_t length);
-/* Has Redis answered all that is wanted, or does it refuse all of it at maxmemory? */
-bool evb_subs_are_answered(const struct evb_subs *subs);
+/* Has Redis refused every subscription of this link at maxmemory? */
+bool evb_subs_are_deaf(const struct evb_subs *subs);
 void evb_subs_start(struct evb_subs *subs, struct evb_link *link); /* asks for all that is wanted */
 void evb_subs_again(struct evb_subs *subs); /* asks once more for what was refused */
 void evb_subs_reset(struct evb_subs *subs); /* the link is gone: all is open again */
@@ -62,7 +63,7 @@ int evb_subs_ping(struct evb_subs *subs);   /* and asks once more for what was r
 void evb_subs_check(struct evb_subs *subs, const char *name);
 /* A reply that is no message. 0, or an error with a sentence: the connection cannot be trusted.
  * EVBUS_EAWAY: a subscription was refused for now, which may wait. The first one that is
- * confirmed on a starved link is an error: only a new connection recovers what was missed. */
+ * confirmed on a deaf link is an error: only a new connection recovers what was missed. */
 int evb_subs_reply(struct evb_subs *subs, const struct evb_reply *reply, char *why, size_t room);
 
 #endif

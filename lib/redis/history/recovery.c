@@ -200,14 +200,25 @@ static void pass(struct evb_recovery *recovery)
     recovery->hooks->live(recovery->user);
 }
 
-void evb_recovery_ready(struct evb_recovery *recovery, int64_t since_ms, bool needed)
+void evb_recovery_place(struct evb_recovery *recovery, int64_t since_ms)
+{
+    const struct evb_stream_facts *facts = &recovery->stream->facts;
+    struct evb_cursor *cursor = &recovery->cursor;
+    recovery->waiting = true;
+    if (!cursor->known && since_ms)
+        evb_cursor_set_time(cursor, facts->epoch, evb_recovery_server_ms(recovery, since_ms));
+    if (!cursor->known) {
+        evb_cursor_prove(cursor, facts);
+        recovery->noted = (struct evb_position){0, 0};
+    }
+}
+
+void evb_recovery_ready(struct evb_recovery *recovery, bool needed)
 {
     const struct evb_stream_facts *facts = &recovery->stream->facts;
     struct evb_cursor *cursor = &recovery->cursor;
     recovery->waiting = false;
-    if (!cursor->known && since_ms)
-        evb_cursor_set_time(cursor, facts->epoch, evb_recovery_server_ms(recovery, since_ms));
-    if (!cursor->known || !needed || missed_nothing(recovery)) {
+    if (!needed || missed_nothing(recovery)) {
         pass(recovery);
         return;
     }

@@ -55,10 +55,12 @@ bool evb_recovery_running(const struct evb_recovery *recovery);
 /* What arrives now is read from the history, too. */
 bool evb_recovery_reads(const struct evb_recovery *recovery);
 /* Both connections are up, and the history's facts are new. Without a place to go on from: from
- * `since_ms` (monotonic) on; 0: from now on. Nothing is read, nor told, unless it is `needed`. */
-void evb_recovery_ready(struct evb_recovery *recovery, int64_t since_ms, bool needed);
+ * `since_ms` (monotonic) on; 0: from now on. It waits there for evb_recovery_ready(). */
+void evb_recovery_place(struct evb_recovery *recovery, int64_t since_ms);
+/* Events arrive live again. Nothing is read, nor told, unless it is `needed`. */
+void evb_recovery_ready(struct evb_recovery *recovery, bool needed);
 void evb_recovery_lost(struct evb_recovery *recovery); /* the connections are gone */
-/* The first connection does not come at once: evb_recovery_ready() will say since when. */
+/* The first connection does not come at once: evb_recovery_place() will say since when. */
 void evb_recovery_away(struct evb_recovery *recovery);
 void evb_recovery_proven(struct evb_recovery *recovery); /* a fence came back */
 void evb_recovery_facts(struct evb_recovery *recovery);  /* its facts came */

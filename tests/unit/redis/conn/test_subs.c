@@ -36,10 +36,11 @@ __attribute__((format(printf, 1, 2))) static void tell(const char *format, ...)
 
 static void on_decided(const struct evb_topic *topic, void *user)
 {
+    static const char marks[] = {
+        [EVB_TOPIC_LIVE] = '+', [EVB_TOPIC_REFUSED] = '-', [EVB_TOPIC_STARVED] = '~'};
     ck_assert_ptr_eq(user, &subs);
     ck_assert(topic->state != EVB_TOPIC_NEW && topic->wanted);
-    tell("%c%s%s ", topic->state == EVB_TOPIC_LIVE ? '+' : '-', topic->pattern ? "p:" : "",
-         topic->name);
+    tell("%c%s%s ", marks[topic->state], topic->pattern ? "p:" : "", topic->name);
 }
 
 static void on_up(struct evb_link *link, void *user)
@@ -362,8 +363,8 @@ START_TEST(all_refused_at_maxmemory)
     scripted_answer(server, "SUBSCRIBE", "-OOM command not allowed\r\n", 2);
     add("a", false);
     come_up();
-    settle("");
-    ck_assert(subs.starved && evb_subs_are_answered(&subs));
+    settle("~a ");
+    ck_assert(evb_subs_are_deaf(&subs) && !subs.pending);
     evb_subs_ping(&subs);
     settle("");
     ck_assert_int_eq(last_rc, 0);
@@ -384,7 +385,7 @@ START_TEST(one_refused_at_maxmemory)
     settle("+a ");
     scripted_answer(server, "SUBSCRIBE", "-OOM command not allowed\r\n", 1);
     add("b", false);
-    settle("down ");
+    settle("~b down ");
     ck_assert_int_eq(last_rc, EVBUS_EAWAY);
 }
 END_TEST
