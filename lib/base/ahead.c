@@ -95,7 +95,7 @@ int evb_ahead_join(struct evb_ahead *ahead, struct evb_loop *loop, struct evb_wo
 
 void evb_ahead_leave(struct evb_ahead *ahead)
 {
-    if (ahead->node.next && !evb_loop_is_forked(ahead->loop)) {
+    if (ahead->timer.event && !evb_loop_is_forked(ahead->loop)) {
         pthread_mutex_lock(&lock);
         evb_list_remove(&ahead->node);
         pthread_mutex_unlock(&lock);
