@@ -56,7 +56,9 @@ static int hops_of_work(const struct evbus *bus)
     int hops = -1;
     if (handling)
         return handling->event->hops;
-    for (int i = 0; evb_thread_known && i < EVB_PULLED_SLOTS; i++) {
+    if (!evb_thread_known || atomic_load(&bus->consumers_refused))
+        return -1;
+    for (int i = 0; i < EVB_PULLED_SLOTS; i++) {
         const struct evb_pulled *pulled = &evb_thread_known->pulled[i];
         if (atomic_load(&pulled->queue) && pulled->bus == bus && pulled->event &&
             (hops < 0 || (int)pulled->hops < hops))
@@ -82,6 +84,20 @@ uint8_t evb_bus_hops(const struct evbus *bus, const evbus_event *event)
     if (hops < 0 || (handling && strcmp(handling->event->type.ptr, event->type.ptr) == 0))
         return EVB_HOPS_MOST;
     return (uint8_t)(hops + 1);
+}
+
+uint8_t evb_bus_type_hops(struct evbus *bus, struct evb_text type, uint8_t hops)
+{
+    uint64_t hash = evb_hash(type.ptr, type.length);
+    struct evb_type_hops *row = bus->type_hops, *end = row + EVB_HOP_TYPES;
+    pthread_mutex_lock(&bus->queues_lock);
+    while (row < end && row->hops && row->hash != hash)
+        row++;
+    if (row < end && hops > row->hops)
+        *row = (struct evb_type_hops){hash, hops};
+    hops = row < end ? row->hops : EVB_HOPS_MOST;
+    pthread_mutex_unlock(&bus->queues_lock);
+    return hops;
 }
 
 /* Answers constants: a compiler that sees through it knows that no bus (NULL) passes. */

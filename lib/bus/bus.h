@@ -18,18 +18,28 @@ enum { EVB_PARTS_MOST = 12 }; /* features */
 enum {                        /* in this order; close.c has the steps */
        EVB_BUS_OPEN,
        EVB_BUS_CLOSING,  /* only work in progress may use the bus */
-       EVB_BUS_DRAINING, /* and nothing more is delivered from Redis */
+       EVB_BUS_DRAINING, /* and Redis delivers only its own events */
        EVB_BUS_SEALED,   /* every call is refused */
        EVB_BUS_CLOSED
 };
 /* The longest chain of events that handlers can publish to each other while the bus closes. */
 enum { EVB_HOPS_MOST = 8 };
 
+/* The most hops of the events of one type that were published while the bus closes. An event that
+ * comes back from Redis, or in a batch, gets them from here. */
+struct evb_type_hops {
+    uint64_t hash; /* of the type */
+    uint8_t hops;  /* 0: the row is unused */
+};
+enum { EVB_HOP_TYPES = 64 };
+
 struct evb_closing { /* the progress of close.c; loop only */
     size_t step;
     struct evb_waiter *waiter; /* borrowed: runs the steps; NULL unless one of them waits */
     int pause_ms;              /* before the step is tried again */
     int flushes;               /* started, and without their result */
+    uint64_t ping[EVB_PARTITIONS_MOST]; /* the PING that it waits for in each; 0: none */
+    unsigned admitted;                  /* the bus's count when the last flush started */
 };
 
 struct evbus {
@@ -43,7 +53,7 @@ struct evbus {
 
     /* atomic, of closing */
     atomic_uint admitted;               /* calls that were admitted since it began */
-    atomic_uchar batch_hops;            /* the most hops of an event that has joined a batch */
+    atomic_bool consumers_refused;      /* the wait for queue consumers is over */
     _Atomic int64_t consumers_until_ms; /* monotonic: the end of the wait for queue consumers */
 
     /* fixed after open */
@@ -77,6 +87,7 @@ struct evbus {
     /* under queues_lock (a leaf) */
     pthread_mutex_t queues_lock;
     struct evb_node queues;
+    struct evb_type_hops type_hops[EVB_HOP_TYPES];
 
     struct evb_job progress_job;
     atomic_bool progress_posted; /* it is in the loop's inbox */
@@ -112,6 +123,8 @@ int evb_bus_refuse(const struct evbus *bus); /* the error for a call that is not
 bool evb_bus_admits(const struct evbus *bus);
 /* The `hops` of an event that such a thread publishes. */
 uint8_t evb_bus_hops(const struct evbus *bus, const evbus_event *event);
+/* Raises the hops of the type to `hops` if it has fewer, and returns them. */
+uint8_t evb_bus_type_hops(struct evbus *bus, struct evb_text type, uint8_t hops);
 
 static inline bool evb_bus_is_open(const struct evbus *bus)
 {

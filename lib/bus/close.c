@@ -3,7 +3,7 @@
  *
  * The steps of closing; the features' phases are in feature.h:
  *   CLOSING    only work in progress is admitted; evbus.stopping, phase STOP, a flush
- *   DRAINING   Redis delivers no more; phase CALLS; handlers and queue consumers finish
+ *   DRAINING   Redis delivers only own events; phase CALLS; handlers and queue consumers finish
  *   SEALED     every call is refused; a flush of what that work published; phase SETTLE
  *   finish()   phase FAIL, Redis is left, every subscription ends, CLOSED, phase DROP
  * Leases are released after the second flush, so that what the next holder publishes follows what
@@ -137,9 +137,50 @@ static bool is_flushed(struct evbus *bus)
 
 static bool start_flush(struct evbus *bus)
 {
+    unsigned admitted = atomic_load(&bus->admitted);
+    evb_hazard_barrier();
     if (!has_no_publisher(bus))
         return false;
+    bus->closing.admitted = admitted;
     bus->closing.flushes += evb_flush(bus, on_flushed, bus, false) == 0;
+    return true;
+}
+
+/* Do subscriptions without a saved position receive this bus's own events through Redis? */
+static bool has_echo(struct evbus *bus)
+{
+    size_t count = 0;
+    evbus_sub **subs = evb_registry_list(&bus->registry, &count);
+    bool any = false;
+    for (size_t i = 0; i < count; i++) {
+        any = any || (subs[i]->source == EVB_SOURCE_BUS && subs[i]->scope & EVB_FROM_REDIS &&
+                      (bus->redis_only || subs[i]->by_position));
+        evb_sub_unref(subs[i]);
+    }
+    evb_free(subs);
+    return any;
+}
+
+/* Redis answers a PING after the messages of all events that it has acknowledged before. */
+static bool ask_for_echo(struct evbus *bus)
+{
+    bool wanted = has_echo(bus);
+    EVB_PARTITIONS(bus, part) {
+        bool asked =
+            wanted && evb_partition_is_ready(part) && evb_subs_ping(&part->redis.subs) == 0;
+        bus->closing.ping[part->number] = asked ? part->redis.subs.pings : 0;
+    }
+    return true;
+}
+
+static bool has_heard_echo(struct evbus *bus)
+{
+    EVB_PARTITIONS(bus, part) {
+        const struct evb_subs *subs = &part->redis.subs;
+        if (evb_partition_is_ready(part) && subs->pongs < subs->pings &&
+            subs->pongs < bus->closing.ping[part->number])
+            return false;
+    }
     return true;
 }
 
@@ -170,11 +211,20 @@ static bool stop_deliveries(struct evbus *bus)
     return true;
 }
 
-/* A thread that keeps an event for good looks like one that is still working, so this wait ends. */
-static bool consumers_are_idle(struct evbus *bus)
+static bool seal_queue(evbus_queue *queue)
 {
-    return evb_clock_mono_ms() >= atomic_load(&bus->consumers_until_ms) ||
-           !evb_queues_any(bus, wake_queue);
+    atomic_store(&queue->sealed, true);
+    return evb_queue_is_busy(queue);
+}
+
+/* The queues first: an event whose follow-up is refused must not be acknowledged. */
+static void refuse_consumers(struct evbus *bus)
+{
+    if (!atomic_load(&bus->consumers_refused) && evb_queues_any(bus, seal_queue))
+        evb_log(&bus->log, EVBUS_LOG_WARNING,
+                "closing no longer waits for events taken from a queue: release them when they "
+                "are done, or give the first call of evbus_close() a longer timeout");
+    atomic_store(&bus->consumers_refused, true);
 }
 
 static bool handlers_are_idle(struct evbus *bus)
@@ -195,25 +245,20 @@ static bool handlers_are_idle(struct evbus *bus)
  * publisher holds the bus while it calls inline handlers. */
 static bool finish_work(struct evbus *bus)
 {
+    /* A thread that keeps an event for good looks like one that is still working. */
+    if (evb_clock_mono_ms() >= atomic_load(&bus->consumers_until_ms))
+        refuse_consumers(bus);
     unsigned admitted = atomic_load(&bus->admitted);
     evb_hazard_barrier();
     return close_features(bus, EVB_CLOSE_CALLS) && has_no_publisher(bus) && !evb_hazard_held(bus) &&
-           handlers_are_idle(bus) && consumers_are_idle(bus) &&
+           handlers_are_idle(bus) &&
+           (atomic_load(&bus->consumers_refused) || !evb_queues_any(bus, wake_queue)) &&
            admitted == atomic_load(&bus->admitted);
-}
-
-static bool seal_queue(evbus_queue *queue)
-{
-    atomic_store(&queue->sealed, true);
-    return evb_queue_is_busy(queue);
 }
 
 static bool seal(struct evbus *bus)
 {
-    if (evb_queues_any(bus, seal_queue))
-        evb_log(&bus->log, EVBUS_LOG_WARNING,
-                "closing no longer waits for events taken from a queue: release them when they "
-                "are done, or give the first call of evbus_close() a longer timeout");
+    refuse_consumers(bus);
     atomic_store(&bus->state, EVB_BUS_SEALED);
     evb_hazard_barrier();
     return true;
@@ -226,8 +271,19 @@ static bool settle(struct evbus *bus)
 
 /* Batches of the last flush, and the features' last events such as evbus.leader, reach handlers. */
 static bool (*const steps[])(struct evbus *bus) = {
-    refuse_new_work, announce,   start_flush,       is_flushed, stop_deliveries,  finish_work, seal,
-    start_flush,     is_flushed, handlers_are_idle, settle,     handlers_are_idle};
+    refuse_new_work, announce,         start_flush, is_flushed,  stop_deliveries, ask_for_echo,
+    has_heard_echo,  finish_work,      seal,        start_flush, is_flushed,      handlers_are_idle,
+    settle,          handlers_are_idle};
+enum { FIRST_FLUSH = 2 };
+
+/* What the finished work has published may come back through Redis, and be more work. */
+static size_t next_step(struct evbus *bus)
+{
+    const struct evb_closing *closing = &bus->closing;
+    bool again = steps[closing->step] == finish_work &&
+                 closing->admitted != atomic_load(&bus->admitted) && has_echo(bus);
+    return again ? FIRST_FLUSH : closing->step + 1;
+}
 
 /* Runs when closing begins, after evb_bus_close_again(), and at growing intervals in between. */
 static void steps_job(struct evb_job *job)
@@ -242,7 +298,7 @@ static void steps_job(struct evb_job *job)
             evb_timer_set(&waiter->timer, closing->pause_ms);
             return;
         }
-        closing->step++;
+        closing->step = next_step(bus);
         closing->pause_ms = 0;
     }
     finish(bus);

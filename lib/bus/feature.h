@@ -11,7 +11,7 @@
 /* The steps of closing, in order. After each one, all features have answered true. */
 enum evb_close_phase {
     EVB_CLOSE_STOP,   /* only work in progress can still publish */
-    EVB_CLOSE_CALLS,  /* Redis delivers no more: which events will still get a handler call? */
+    EVB_CLOSE_CALLS,  /* other buses deliver no more: which events will still get a handler call? */
     EVB_CLOSE_SETTLE, /* no handler runs, and Redis has what they published: positions are saved */
     /* These two come in any case; where the bus is freed without closing, they come alone. */
     EVB_CLOSE_FAIL, /* Redis is about to be left: calls that wait for it fail */

@@ -22,6 +22,7 @@
 #include "bus/deliver.h"
 #include "bus/feature.h"
 #include "config/config.h"
+#include "local/accumulator.h"
 #include <string.h>
 
 /* ---- check ---- */
@@ -43,9 +44,9 @@ int evb_publish_check_data(const struct evbus *bus, const evbus_event *event, bo
 
 static inline int targets_of(const struct evbus *bus)
 {
-    if (bus->redis_only) /* once Redis delivers no more, own events take the local way */
-        return evb_bus_is_draining(bus) ? EVB_FROM_LOCAL | EVB_FROM_REDIS : EVB_FROM_REDIS;
-    return bus->wants_redis ? EVB_FROM_LOCAL | EVB_FROM_REDIS : EVB_FROM_LOCAL;
+    return bus->redis_only    ? EVB_FROM_REDIS
+           : bus->wants_redis ? EVB_FROM_LOCAL | EVB_FROM_REDIS
+                              : EVB_FROM_LOCAL;
 }
 
 /* EVB_FROM_LOCAL | EVB_FROM_REDIS, or an error. */
@@ -420,12 +421,15 @@ EVB_HOT int evb_publish_post(struct evbus *bus, evbus_event *event, int targets,
 static EVB_AWAY int post_closing(struct evbus *bus, evbus_event *event, int targets, int flags,
                                  struct evb_publish *publish)
 {
-    bool promised = extra_of(publish)->promised;
-    int rc = promised ? 0 : evb_bus_check(bus, false);
-    if (rc == 0)
-        rc = evb_publish_post(bus, event, targets, flags, publish);
-    if (rc == 0)
-        event->hops = promised ? atomic_load(&bus->batch_hops) : evb_bus_hops(bus, event);
+    bool batch = extra_of(publish)->promised;
+    int rc = batch ? 0 : evb_bus_check(bus, false);
+    if (rc != 0)
+        return rc;
+    struct evb_text members = {event->type.ptr, event->type.length - (sizeof EVB_BATCH_SUFFIX - 1)};
+    uint8_t hops = batch ? evb_bus_type_hops(bus, members, 0) : evb_bus_hops(bus, event);
+    evb_bus_type_hops(bus, event->type, hops); /* before it can come back */
+    if ((rc = evb_publish_post(bus, event, targets, flags, publish)) == 0)
+        event->hops = hops;
     return rc;
 }
 
@@ -458,9 +462,8 @@ static inline int post_and_deliver(struct evbus *bus, struct evb_thread *thread,
 static EVB_AWAY int join_batch(struct evbus *bus, evbus_event *event, int flags,
                                const struct evb_publish *publish)
 {
-    if (!evb_bus_is_open(bus) && evb_bus_admits(bus) &&
-        evb_bus_hops(bus, event) > atomic_load(&bus->batch_hops))
-        atomic_store(&bus->batch_hops, evb_bus_hops(bus, event));
+    if (!evb_bus_is_open(bus) && evb_bus_admits(bus))
+        evb_bus_type_hops(bus, event->type, evb_bus_hops(bus, event));
     EVB_FEATURES(batch, feature) {
         int rc = feature->batch(bus, event, flags, publish->report, publish->user);
         if (rc > 0 && evb_log_takes_events(&bus->log))

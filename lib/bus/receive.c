@@ -190,12 +190,21 @@ void evb_receive_log(struct evbus *bus, const evbus_event *event)
                 event->node.ptr ? event->node.ptr : "");
 }
 
+/* A closing bus still delivers what it has published itself: that is work in progress. */
+static bool comes_back(struct evbus *bus, evbus_event *event)
+{
+    if (atomic_load(&bus->state) != EVB_BUS_DRAINING || !evb_receive_from_self(bus, event))
+        return false;
+    event->hops = evb_bus_type_hops(bus, event->type, 0);
+    return true;
+}
+
 /* Takes the caller's reference. `only` NULL: to all subscribers. 0, or EVBUS_ENOMEM. */
 static int deliver(struct evb_partition *part, struct evb_thread *thread, evbus_event *event,
                    unsigned how, const struct evb_via *only)
 {
     struct evbus *bus = part->bus;
-    if (evb_bus_is_draining(bus)) { /* as if it had come after the bus closed */
+    if (evb_bus_is_draining(bus) && !comes_back(bus, event)) { /* too late, as after closing */
         evbus_event_unref(event);
         return 0;
     }

@@ -263,6 +263,50 @@ START_TEST(event_published_during_close_reaches_a_local_stage)
 }
 END_TEST
 
+static int forward_at_once(evbus_sub *sub, evbus_event *event, void *type)
+{
+    (void)sub;
+    atomic_fetch_add(&started, 1);
+    nap_us(500);
+    atomic_fetch_add(&refused, evbus_publish(bus, type, evbus_event_data(event, NULL)) < 0);
+    return 0;
+}
+
+static int count_in_order(evbus_sub *sub, evbus_event *event, void *user)
+{
+    (void)sub, (void)user;
+    ck_assert_int_eq(atoi(evbus_event_data(event, NULL)), atomic_fetch_add(&results, 1));
+    return 0;
+}
+
+/* The later stages receive their own bus's events through Redis, so some are always in transit. */
+START_TEST(own_events_in_transit_arrive_in_order)
+{
+    const char *options = _i % 2 ? "from=1m" : "deliver=loop";
+    char first[64];
+    snprintf(first, sizeof first, "durable=d %s", deliveries[_i / 2]);
+    server = server_start(NULL);
+    peer = open_connected();
+    bus = server_bus(server, "bus.mode", _i % 2 ? "hybrid" : "redis-only", NULL);
+    bus_subscribe(bus, "input", first, forward_at_once, "middle");
+    bus_subscribe(bus, "middle", options, forward_at_once, "last");
+    bus_subscribe(bus, "last", options, count_in_order, NULL);
+    expect_connected(bus, SOON);
+    bus_publish(peer, "input", "0");
+    expect_count(&results, 1, SOON);
+    for (int n = 1; n < EVENTS; n++) {
+        char data[16];
+        snprintf(data, sizeof data, "%d", n);
+        bus_publish(peer, "input", data);
+    }
+    close_when_started(20);
+    ck_assert_int_eq(refused, 0);
+    ck_assert_int_eq(2 * results, started);
+    bus_end(bus);
+    stop_peer();
+}
+END_TEST
+
 static int batch_and_stay(evbus_sub *sub, evbus_event *event, void *batches)
 {
     forward_in_batch(sub, event, NULL);
@@ -476,6 +520,7 @@ static const struct cycle {
     {"tick.1", "deliver=workers", 0},
     {"tick.1", "deliver=workers", EVBUS_BATCH},
     {"tick.1", "deliver=workers", EVBUS_REDIS_ONLY},
+    {"tick.1", "deliver=workers from=1m", 0},
     {"tick.1", "deliver=workers durable=d", 0},
     {"tick.1", "deliver=workers leader=l", 0},
     {"tick.1", "deliver=workers claim=c", 0},
@@ -485,10 +530,12 @@ static const struct cycle {
 START_TEST(handler_that_publishes_to_itself_does_not_block_close)
 {
     server = server_start(NULL);
-    bus = server_bus(server, "batch.events", "1", NULL);
-    bus_subscribe(bus, "tick.>", cycles[_i].options, publish_again, (void *)&cycles[_i].flags);
+    const struct cycle *cycle = &cycles[_i / 2];
+    bus =
+        server_bus(server, "batch.events", "1", "bus.mode", _i % 2 ? "redis-only" : "hybrid", NULL);
+    bus_subscribe(bus, "tick.>", cycle->options, publish_again, (void *)&cycle->flags);
     expect_connected(bus, SOON);
-    bus_publish(bus, cycles[_i].first, NULL);
+    bus_publish(bus, cycle->first, NULL);
     close_when_started(20);
     bus_end(bus);
     server_free(server);
@@ -559,6 +606,35 @@ START_TEST(idle_consumer_does_not_make_close_fail)
     ck_assert_int_eq(evbus_close(bus, keeps ? 3000 : SOON), 0);
     ck_assert_int_eq(warnings, keeps);
     end_queue(sub, thread);
+}
+END_TEST
+
+static void *keep_one_and_publish(void *unused)
+{
+    evbus_event *event;
+    (void)unused;
+    ck_assert_int_eq(evbus_queue_next(queue, SOON, &event, NULL), 1);
+    atomic_fetch_add(&started, 1);
+    while (evbus_publish(bus, "other", NULL) != EVBUS_ECLOSED)
+        nap_us(50);
+    evbus_event_unref(event);
+    return NULL;
+}
+
+START_TEST(consumer_that_never_stops_publishing_is_refused)
+{
+    pthread_t thread;
+    server = server_start(NULL);
+    bus = server_bus(server, "bus.mode", "redis-only", NULL);
+    evbus_sub *sub = open_queue("input", NULL);
+    ck_assert_int_eq(pthread_create(&thread, NULL, keep_one_and_publish, NULL), 0);
+    bus_publish(bus, "input", NULL);
+    expect_count(&started, 1, SOON);
+    evbus_close(bus, 200);
+    expect_mode(bus, EVBUS_MODE_CLOSED, SOON);
+    ck_assert_int_eq(warnings, 1);
+    end_queue(sub, thread);
+    server_free(server);
 }
 END_TEST
 
@@ -680,15 +756,17 @@ int main(int argc, char **argv)
     tcase_add_loop_test(tests, local_pipeline_drains, 0, 2);
     tcase_add_loop_test(tests, event_published_during_close_reaches_a_local_stage, 0,
                         sizeof second_stages / sizeof *second_stages);
+    tcase_add_loop_test(tests, own_events_in_transit_arrive_in_order, 0, 4);
     tcase_add_test(tests, batch_is_sent_while_handlers_still_run);
     tcase_add_test(tests, consumer_of_two_queues_can_publish);
     tcase_add_test(tests, inline_handler_on_another_thread_can_publish);
     tcase_add_loop_test(tests, request_in_progress_is_answered, 0, 3);
     tcase_add_test(tests, handler_can_request_claim_batch_and_schedule);
     tcase_add_loop_test(tests, handler_that_publishes_to_itself_does_not_block_close, 0,
-                        sizeof cycles / sizeof *cycles);
+                        2 * sizeof cycles / sizeof *cycles);
     tcase_add_test(tests, consumer_that_publishes_to_itself_does_not_block_close);
     tcase_add_loop_test(tests, idle_consumer_does_not_make_close_fail, 0, 3);
+    tcase_add_test(tests, consumer_that_never_stops_publishing_is_refused);
     tcase_add_test(tests, polling_consumer_is_woken_to_finish);
     tcase_add_test(tests, handler_of_another_bus_is_refused);
     tcase_add_test(tests, close_does_not_wait_for_redis_with_an_outbox_file);

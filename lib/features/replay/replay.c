@@ -601,6 +601,8 @@ static bool take(evbus_sub *sub, evbus_event *event, unsigned how, struct evb_th
     struct evb_replay *replay = replay_in(sub, part);
     if (replay && replay->polls) /* it came by another channel, and earlier ones may be unread */
         return false;
+    if (sub->extra->tally && evb_bus_is_draining(bus)) /* the next process reads it */
+        return false;
     if (how & EVB_REPEAT && !lacks(replay, event))
         return false;
     how &= ~(unsigned)EVB_REPEAT;
@@ -737,27 +739,8 @@ static void on_link_up(struct evb_partition *part, int64_t away_us)
     look(part->bus);
 }
 
-/* Redis delivers no more, so subscriptions that began with from= and have caught up take own events
- * locally. Those with a saved position leave them to the next process. */
-static void take_own_locally(struct evbus *bus)
-{
-    size_t count = 0;
-    evbus_sub **subs = evb_registry_list(&bus->registry, &count);
-    for (size_t i = 0; i < count; i++) {
-        bool live = subs[i]->by_position && !subs[i]->extra->tally;
-        EACH_REPLAY(subs[i], replay)
-            live = live && (replay->phase == PHASE_IDLE || replay->phase == PHASE_JOINED);
-        if (live)
-            atomic_fetch_or(&subs[i]->scope, EVB_FROM_KEPT);
-        evb_sub_unref(subs[i]);
-    }
-    evb_free(subs);
-}
-
 static bool close_replays(struct evbus *bus, enum evb_close_phase phase)
 {
-    if (phase == EVB_CLOSE_CALLS)
-        take_own_locally(bus);
     if (phase == EVB_CLOSE_DROP)
         EVB_LIST_EACH(replays_of(bus), node)
             let_go(evb_container(node, struct evb_replay, node));
