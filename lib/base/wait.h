@@ -23,7 +23,7 @@ struct evb_wait_head { /* the first member of an answer that is more than an int
     struct evb_wait *wait;
 };
 
-void *evb_wait_answer_new(size_t size); /* zeroed but for its head; NULL: no memory */
+void *evb_wait_answer_new(size_t size); /* zeroed except its head; NULL: no memory */
 
 void evb_lock_init(pthread_mutex_t *lock); /* one held for so short that waiting spins first */
 void evb_cond_init(pthread_cond_t *cond);  /* on CLOCK_MONOTONIC */

@@ -2,7 +2,7 @@
  * http_server.h - a minimal HTTP/1.1 server for GET and HEAD (RFC 9112), one request per
  * connection. Loop only, unless a function says otherwise.
  *
- * libevent's evhttp is not fit for a process that belongs to somebody else: it accepts connections
+ * libevent's evhttp is not fit for a library inside a host process: it accepts connections
  * without a limit, spins and writes to stderr when descriptors run out, and raises SIGPIPE.
  */
 #ifndef EVB_HTTP_SERVER_H

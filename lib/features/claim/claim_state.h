@@ -1,6 +1,6 @@
 /*
  * claim_state.h - what the claims of one bus share, be it keys (claim_key.h) or a subscription's
- * events (claim_event.h). Loop only, but for what says otherwise.
+ * events (claim_event.h). Loop only, unless stated otherwise.
  */
 #ifndef EVB_CLAIM_STATE_H
 #define EVB_CLAIM_STATE_H

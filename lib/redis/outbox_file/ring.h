@@ -27,7 +27,7 @@ struct evb_slot { /* of a pending record; owned by its ring */
 struct evb_ring {
     struct evb_file file;
     struct evb_ring_header header; /* as it is in the file */
-    uint64_t length;               /* of the file, unless somebody truncates it */
+    uint64_t length;               /* of the file, unless it was truncated */
     struct evb_ring_scan scan;     /* from evb_ring_read() until evb_ring_repair() */
 
     uint64_t tail;                            /* the place after the newest record */
@@ -65,7 +65,7 @@ uint64_t evb_ring_pending(struct evb_ring *ring);
 /* Returns the file to version 1 if no pending record needs version 2 any more. */
 int evb_ring_lower_version(struct evb_ring *ring);
 /* Updates the header. 1: there is something new to sync, 0: there is not, or an error.
- * `*truncated`: somebody has truncated the file, and its pending records may be gone. */
+ * `*truncated`: the file was truncated, and its pending records may be gone. */
 int evb_ring_checkpoint(struct evb_ring *ring, bool *truncated);
 
 /* Shared by ring.c and ring_open.c. */

@@ -61,7 +61,7 @@ for channel in string.gmatch(mine and lease == 0 and others or '', '%S+') do
   if type(heard) == 'number' and heard > 0 then break end
 end
 
--- The stream was deleted: no event is in hand that others wait for. If the budget does not cover all keys, the
+-- The stream was deleted: no event is in flight that others wait for. If the budget does not cover all keys, the
 -- rest are freed when the stream is empty again.
 local orphans = known[6]
 if #ARGV == 4 and redis.call('XLEN', stream) == 0 then
