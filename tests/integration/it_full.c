@@ -83,6 +83,7 @@ static void register_consumer(const char *pattern, const char *options)
     evbus *first = open_with(NULL, NULL);
     evbus_sub *sub = bus_subscribe(first, pattern, options, recorder_handle, &seen);
     ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), 0);
+    ck_assert_int_eq(evbus_close(first, suite_patience(SOON)), 0);
     bus_end(first);
 }
 
@@ -493,6 +494,7 @@ START_TEST(member_drains_a_cluster)
     bus = bus_with("redis.url", cluster.url, NULL);
     evbus_sub *sub = bus_subscribe(bus, "job.a", "group=g", recorder_handle, &seen);
     ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), 0);
+    ck_assert_int_eq(evbus_close(bus, suite_patience(SOON)), 0);
     bus_end(bus);
     bus = bus_with("redis.url", cluster.url, NULL);
     expect_connected(bus, SOON);

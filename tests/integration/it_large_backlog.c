@@ -57,6 +57,8 @@ static void create_group(const char *pattern, const char *options)
     evbus *first = open_bus();
     evbus_sub *sub = bus_subscribe(first, pattern, options, recorder_handle, &seen);
     ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), 0);
+    /* Redis could give the next event to the read of a member that was only freed. */
+    ck_assert_int_eq(evbus_close(first, suite_patience(SOON)), 0);
     bus_end(first);
 }
 
