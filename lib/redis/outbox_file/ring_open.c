@@ -332,7 +332,7 @@ int evb_ring_each(struct evb_ring *ring, evb_record_fn fn, void *user)
         slots[count++] = evb_container(node, struct evb_slot, node);
     qsort(slots, count, sizeof(struct evb_slot *), by_place);
     for (size_t i = 0; !result && i < count; i++) {
-        struct evb_record record;
+        struct evb_record record = {0};
         result = read_slot(ring, slots[i], &record);
         result = result ? result : fn(&record, slots[i], user);
     }
