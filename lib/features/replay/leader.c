@@ -101,22 +101,41 @@ static void tear(evbus_sub *sub, struct evb_position at)
         sub->roomy(sub->keeper);
 }
 
+static evbus_event *view(int64_t token, evbus_event *event, uint64_t term)
+{
+    char fence[24];
+    snprintf(fence, sizeof fence, "%lld", (long long)token);
+    return evb_event_view(event, EVB_ATTR_FENCE, fence, term);
+}
+
+/* The token may have increased while the event was queued. A reference; NULL: no memory. */
+static evbus_event *with_token(int64_t token, evbus_event *event)
+{
+    bool is_current = strtoll(evbus_event_attr(event, EVB_ATTR_FENCE), NULL, 10) == token;
+    return is_current ? evbus_event_ref(event) : view(token, event, event->term);
+}
+
 /* Given by evb_leader_view(). */
 static int call_in_term(evbus_sub *sub, evbus_event *event, void *user)
 {
     struct evb_leader *leader = evb_leader_of(sub);
     struct evb_position at = event->position;
+    const struct evb_lease *lease = atomic_load(&leader->lease);
+    int64_t token = atomic_load(&lease->fence); /* read before the term, so not of a later one */
     int rc = EVB_CALL_NONE;
     if (event->term != atomic_load(&leader->term) || atomic_load(&leader->torn))
         return not_leading(sub);
     if (!evb_tally_begin(sub->extra->tally, at))
         return EVB_CALL_NONE;
-    if (!evb_lease_live(atomic_load(&leader->lease))) {
+    evbus_event *own = with_token(token, event);
+    if (!own || !evb_lease_live(lease)) {
+        evbus_event_unref(own);
         tear(sub, at);
         return not_leading(sub);
     }
     if (comes_first(leader, event))
-        rc = leader->fn(sub, event, user);
+        rc = leader->fn(sub, own, user);
+    evbus_event_unref(own);
     handled(sub, at);
     return rc;
 }
@@ -124,13 +143,6 @@ static int call_in_term(evbus_sub *sub, evbus_event *event, void *user)
 static bool may_begin(const struct evb_leader *leader, const struct evb_lease *lease)
 {
     return evb_lease_live(lease) || (leader->away_last && atomic_load(&lease->last_holder));
-}
-
-static evbus_event *view(const struct evb_lease *lease, evbus_event *event, uint64_t term)
-{
-    char fence[24];
-    snprintf(fence, sizeof fence, "%lld", (long long)atomic_load(&lease->fence));
-    return evb_event_view(event, EVB_ATTR_FENCE, fence, term);
 }
 
 /* One without a place in the history: it is handled by who leads when it comes, or by nobody. */
@@ -141,7 +153,7 @@ static int call_now(evbus_sub *sub, evbus_event *event, void *user)
     int rc = EVB_CALL_NONE;
     if (!lease || !may_begin(leader, lease))
         return not_leading(sub);
-    evbus_event *own = view(lease, event, 0);
+    evbus_event *own = view(atomic_load(&lease->fence), event, 0);
     if (!own) {
         evb_count(sub->metrics, EVB_COUNT_dropped, 1);
         return EVB_CALL_NONE;
@@ -162,7 +174,8 @@ static int call_led(evbus_sub *sub, evbus_event *event, void *user)
 
 evbus_event *evb_leader_view(struct evb_leader *leader, evbus_event *event)
 {
-    return view(atomic_load(&leader->lease), event, atomic_load(&leader->term));
+    const struct evb_lease *lease = atomic_load(&leader->lease);
+    return view(atomic_load(&lease->fence), event, atomic_load(&leader->term));
 }
 
 /* ---- turns ---- */
@@ -499,7 +512,7 @@ static void health(const struct evbus *bus, struct evb_buf *out)
 const struct evb_feature evb_feature_leader = {.name = "leader",
                                                .health = health,
                                                .gauges = gauges,
-                                               .state = sizeof(struct evb_node),
+                                               .state = sizeof(struct evb_leases),
                                                .open = open_leases,
                                                .link_up = on_link_up,
                                                .link_down = evb_lease_lost,

@@ -3,6 +3,7 @@
 #include "base/alloc.h"
 #include "base/clock.h"
 #include "base/json.h"
+#include "base/map.h"
 #include "base/rand.h"
 #include "bus/deliver.h"
 #include "bus/interest.h"
@@ -71,6 +72,39 @@ int64_t evb_lease_live(const struct evb_lease *lease)
     return evb_clock_boot_us() < until_us ? atomic_load(&lease->fence) : 0;
 }
 
+/* ---- tokens of leases that have ended ---- */
+
+/* The entry of this name, or else the one to replace. */
+static struct evb_past_lease *find_past(const struct evb_lease *lease, uint64_t name_hash)
+{
+    struct evb_leases *leases = lease->bus->part[EVB_PART_leader];
+    struct evb_past_lease *lowest = leases->past;
+    for (size_t i = 0; i < EVB_LEASES_REMEMBERED; i++) {
+        if (leases->past[i].name_hash == name_hash)
+            return &leases->past[i];
+        if (leases->past[i].token < lowest->token)
+            lowest = &leases->past[i];
+    }
+    return lowest;
+}
+
+static void remember_token(const struct evb_lease *lease)
+{
+    uint64_t name_hash = evb_hash(lease->name, strlen(lease->name));
+    if (lease->above > 0)
+        *find_past(lease, name_hash) = (struct evb_past_lease){name_hash, lease->above};
+}
+
+static void recall_token(struct evb_lease *lease)
+{
+    uint64_t name_hash = evb_hash(lease->name, strlen(lease->name));
+    const struct evb_past_lease *past = find_past(lease, name_hash);
+    if (past->name_hash != name_hash)
+        return;
+    lease->above = past->token;
+    lease->waited = true; /* it knows of no current holder to wait for */
+}
+
 /* ---- the end of one ---- */
 
 static void lease_drop(struct evb_lease *lease, struct evb_lease_member *member)
@@ -89,6 +123,7 @@ static void lease_let_go(struct evb_lease *lease)
     evb_asks_forget(&lease->part->redis.asks, lease);
     evb_timer_stop(&lease->timer);
     evb_list_remove(&lease->node);
+    remember_token(lease);
     evb_lease_tell_members(lease, EVB_TURN_ENDED);
     evb_lease_tell_lost(lease, "", 0, false);
     EVB_LIST_EACH(&lease->members, node)
@@ -309,8 +344,10 @@ static struct evb_lease *find(const struct evbus *bus, const char *name)
 static void lead_alone(struct evb_lease *lease, struct evb_lease_member *member)
 {
     int64_t now_ms = evb_clock_us() / 1000;
-    if (!lease->holds)
-        atomic_store(&lease->fence, now_ms);
+    if (!lease->holds) {
+        lease->above = now_ms > lease->above ? now_ms : lease->above + 1;
+        atomic_store(&lease->fence, lease->above);
+    }
     lease->holds = true;
     lease->state = EVB_LEASE_LEADS;
     atomic_store(&lease->until_us, INT64_MAX);
@@ -326,6 +363,7 @@ struct evb_lease *evb_lease_join(struct evb_lease *lease, struct evb_lease_membe
         evb_lease_unref(lease);
         lease = lease_ref(there);
     } else {
+        recall_token(lease);
         evb_list_push(evb_leases_of(lease->bus), &lease_ref(lease)->node);
     }
     member->asked = -1;
@@ -540,13 +578,15 @@ static void lease_begin_member(struct evb_lease_member *member, const struct evb
 
 /* It is live before any handler is called for it, and nothing of before is in hand then. */
 static void hold(struct evb_lease *lease, const struct evb_reply *reply, int64_t until_us,
-                 int64_t fence_before)
+                 int64_t fence)
 {
     bool anew = lease->anew;
     lease->anew = false;
     if (anew)
         evb_lease_tell_members(lease, EVB_TURN_GAINING);
     lease->state = EVB_LEASE_LEADS;
+    /* After GAINING: no event of the previous term gets the new token. */
+    int64_t fence_before = atomic_exchange(&lease->fence, fence);
     atomic_store(&lease->until_us, until_us);
     evb_lease_tell_gained(lease, fence_before);
     EVB_LIST_EACH(&lease->members, node)
@@ -558,7 +598,6 @@ static void on_held(struct evb_lease *lease, const struct evb_reply *reply,
                     const struct evb_lease_answer *answer)
 {
     int64_t until_us = lease->sent_us + lease_ttl_ms(lease) * 1000;
-    int64_t before = atomic_exchange(&lease->fence, answer->fence);
     lease->anew = lease->anew || answer->outcome == EVB_LEASE_GAINED || !lease->holds;
     if (answer->outcome == EVB_LEASE_GAINED)
         lease->before_us = answer->ago_ms > 0 ? evb_clock_us() - answer->ago_ms * 1000 : 0;
@@ -569,7 +608,7 @@ static void on_held(struct evb_lease *lease, const struct evb_reply *reply,
         evb_lease_arm_holder(lease);
         return;
     }
-    hold(lease, reply, until_us, before);
+    hold(lease, reply, until_us, answer->fence);
     evb_lease_arm_holder(lease);
     bool all = lease->asked_count == lease->member_count; /* nobody joined meanwhile */
     drop_over(lease);

@@ -78,9 +78,19 @@ struct evb_lease {
     char why[200]; /* REFUSED */
 };
 
+enum { EVB_LEASES_REMEMBERED = 256 };
+
+struct evb_leases { /* of a bus; loop only */
+    struct evb_node list;
+    struct evb_past_lease { /* the highest token seen for a name that has no subscription now */
+        uint64_t name_hash;
+        int64_t token;
+    } past[EVB_LEASES_REMEMBERED]; /* the lowest token, which is the oldest, is replaced first */
+};
+
 static inline struct evb_node *evb_leases_of(const struct evbus *bus)
 {
-    return bus->part[EVB_PART_leader];
+    return &((struct evb_leases *)bus->part[EVB_PART_leader])->list;
 }
 
 /* With all memory that joining needs. NULL: there is none. Any thread. */

@@ -4,7 +4,7 @@
 -- ARGV   owner,
 --        "stay" (it holds the lease, as far as it knows), "take", "careful" (takes a lease that was
 --        there before, no new one), "look" (takes none) or "leave",
---        lease (ms), time to live of the key (ms), a number that the next holder's is above,
+--        lease (ms), time to live of the key (ms), the highest token that the caller has seen,
 --        own channel, what is published there when the holder leaves,
 --        {name of a place, what is to be kept there or "" (leaves it as it is)}...
 -- reply  {1 (goes on) or 2 (is the holder now), fencing number, how long ago the last holder before
@@ -13,6 +13,10 @@
 -- The number outlives the lease, so that it rises. Where it was flushed, the clock and what the
 -- caller knows replace it. The previous holder goes on then. Others that have heard of a holder
 -- wait (careful), for the holder's lease may still last.
+--
+-- A failover can roll the key back to an earlier term. A caller that has seen a later token raises
+-- the stored one, and the holder reads it with its next renewal. Nobody may have seen the later
+-- term, so a holder keeps its token only if it renews the lease before that expires.
 
 -- with clock, oom
 local lease, waiting, owner, mode = KEYS[1], KEYS[2], ARGV[1], ARGV[2]
@@ -32,6 +36,18 @@ if left > 0 and ago < 0 then
   end
 end
 
+local seen = tonumber(ARGV[5])
+local function next_token() return math.max(fence + 1, now, seen + 1) end
+local rolled_back = known[3] and (fence < seen or fence == seen and mode == 'stay' and holder ~= owner)
+if rolled_back then
+  fence = next_token()
+  redis.call('HSET', lease, 'fence', text(fence))
+  if holder == owner and (mode == 'look' or mode == 'careful') then -- it knows of a later holder
+    redis.call('HDEL', lease, 'owner', 'until')
+    holder = nil
+  end
+end
+
 if holder and holder ~= owner and left > 0 then
   redis.call('ZREMRANGEBYSCORE', waiting, '-inf', now)
   redis.call('ZADD', waiting, now + left + ttl, ARGV[6])
@@ -40,10 +56,11 @@ if holder and holder ~= owner and left > 0 then
 end
 if mode == 'leave' and holder ~= owner then return {0, '', fence, 0} end
 if mode == 'look' and holder ~= owner then return {0, '', fence, ttl} end
-if mode == 'careful' and not known[3] then return {0, '', 0, ttl} end
+if mode == 'careful' and (rolled_back or not known[3]) then return {0, '', fence, ttl} end
 
 local goes_on = holder == owner or mode == 'stay' and not known[3]
-if holder ~= owner then fence = math.max(fence + 1, now, ARGV[5] + 1) end
+local keeps_token = holder == owner and (mode == 'leave' or mode == 'stay' and left > 0)
+if not keeps_token then fence = next_token() end
 local reply = {goes_on and 1 or 2, fence, goes_on and 0 or ago}
 if mode == 'leave' then
   redis.call('HDEL', lease, 'owner', 'until')

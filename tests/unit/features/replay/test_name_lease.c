@@ -84,7 +84,7 @@ START_TEST(ended)
     outcome(LEASE("a", "take", "0", ""), &fence);
     expire_lease();
     ck_assert_int_eq(outcome(LEASE("a", "stay", "0", "6-6 e"), &again), EVB_LEASE_GOES_ON);
-    ck_assert_int_eq(again, fence);
+    ck_assert_int_gt(again, fence); /* a rollback may have erased a term in between */
     expire_lease();
     outcome(LEASE("b", "take", "0", ""), &again);
     expire_lease();
@@ -146,6 +146,31 @@ START_TEST(flushed)
     server_command(server, "FLUSHALL");
     ck_assert_int_eq(outcome(LEASE("b", "take", "0", ""), &next), EVB_LEASE_GAINED);
     ck_assert_int_ge(next, fence);
+}
+END_TEST
+
+/* The key names "a" with token 7 again, and the caller has seen a later one. */
+static const struct {
+    const char *caller, *mode, *seen, *reply;
+} rollbacks[] = {
+    {"a", "stay", "9000000000000", "{1 9000000000001 "},
+    {"a", "look", "9000000000000", "{0  9000000000001 60000}"},
+    {"a", "careful", "9000000000000", "{0  9000000000001 60000}"},
+    {"a", "take", "9000000000000", "{1 9000000000002 "},
+    {"b", "stay", "9000000000000", "{0 a 9000000000001 "},
+    {"b", "look", "9000000000000", "{0 a 9000000000001 "},
+    {"b", "look", "7", "{0 a 7 "},
+    {"b", "stay", "7", "{0 a 1"}, /* both were given 7: now the server's time */
+};
+
+START_TEST(rollback_raises_the_token)
+{
+    LEASE("a", "take", "0", "");
+    server_command(server, "HSET lease fence 7");
+    const char *reply =
+        run(EVB_SCRIPT_LEADER, "2", "lease", "waiting", rollbacks[_i].caller, rollbacks[_i].mode,
+            "60000", "86400000", rollbacks[_i].seen, "inbox", "gone", NULL);
+    ck_assert_msg(!strncmp(reply, rollbacks[_i].reply, strlen(rollbacks[_i].reply)), "%s", reply);
 }
 END_TEST
 
@@ -271,6 +296,7 @@ int main(int argc, char **argv)
     tcase_add_test(tests, leaves);
     tcase_add_test(tests, looks);
     tcase_add_test(tests, flushed);
+    tcase_add_loop_test(tests, rollback_raises_the_token, 0, (int)EVB_COUNT(rollbacks));
     tcase_add_test(tests, leader_of_the_future);
     tcase_add_test(tests, place_of_the_future);
     tcase_add_test(tests, claim_of_the_future);
