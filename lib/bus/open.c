@@ -172,6 +172,7 @@ static void on_answers(void *user)
 {
     struct evb_partition *part = user;
     evb_bus_compare_clocks(part);
+    evb_recover_unstored(part);
     EVB_FEATURES(heartbeat, feature)
         feature->heartbeat(part->bus);
 }

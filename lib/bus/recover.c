@@ -224,3 +224,33 @@ void evb_recover_pass_others(struct evb_partition *part, const evbus_sub *sub)
         !recovery->waiting && !evb_recovery_running(recovery) && recovery->cursor.exact)
         evb_tally_pass(sub->extra->tally, evb_cursor_end(&recovery->cursor));
 }
+
+/* A group with a pattern is fed from the history. */
+static bool depends_on_history(const evbus_sub *sub)
+{
+    return sub->source == EVB_SOURCE_HISTORY ||
+           (sub->source == EVB_SOURCE_GROUP && sub->entry->kind != EVB_PATTERN_EXACT);
+}
+
+void evb_recover_unstored(struct evb_partition *part)
+{
+    struct evb_stream *stream = &part->redis.stream;
+    const struct evb_unstored *unstored = &stream->facts.unstored;
+    size_t count = 0;
+    if (!stream->unstored_news)
+        return;
+    stream->unstored_news = false;
+    evbus_sub **subs = evb_registry_list(&part->bus->registry, &count);
+    pthread_mutex_lock(&part->bus->registry.lock);
+    bool affected = !subs && part->bus->registry.sub_count > 0; /* no memory to find out */
+    pthread_mutex_unlock(&part->bus->registry.lock);
+    for (size_t i = 0; i < count; i++) {
+        affected = affected || depends_on_history(subs[i]);
+        evb_sub_unref(subs[i]);
+    }
+    evb_free(subs);
+    if (affected && unstored->to_ms)
+        evb_recover_gap(part->bus,
+                        &(struct evb_gap){EVB_LOSS_UNKEPT, evb_loss_words(EVB_LOSS_UNKEPT),
+                                          unstored->from_ms, unstored->to_ms, -1, NULL});
+}

@@ -13,6 +13,9 @@ void evb_recover_retry(struct evbus *bus); /* what there was no memory to announ
 void evb_recover_lost(struct evb_partition *part, const char *why); /* the link went down */
 void evb_recover_away(struct evb_partition *part, const char *why); /* an attempt failed */
 void evb_recover_ready(struct evb_partition *part);                 /* the link is up */
+/* After a fence: announces events that a publisher has newly reported as not stored, if a
+ * subscription reads the history. */
+void evb_recover_unstored(struct evb_partition *part);
 /* Is the bus ready, and has Redis answered every subscription? One that it refuses at maxmemory
  * counts only if its events will be read or recovered. */
 bool evb_recover_is_connected(const struct evbus *bus);

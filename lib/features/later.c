@@ -38,7 +38,8 @@ struct later_part { /* of a partition */
     bool asked;      /* an answer is to come */
     bool expected;   /* something was due when it was asked */
     int behind;      /* times in a row that another bus was quicker */
-    bool refused;    /* on this connection */
+    bool refused;    /* the last call was, and that is logged */
+    bool closed;     /* nothing is taken any more */
 };
 
 struct later {
@@ -145,7 +146,7 @@ static void ask(struct later_part *later)
                            EVB_NUMBER(AT_ONCE),
                            EVB_NUMBER(LEASE_MS + later->away_ms),
                            settled ? "1" : "0"};
-    if (later->asked || later->refused || !evb_partition_is_ready(later->part) ||
+    if (later->asked || later->closed || !evb_partition_is_ready(later->part) ||
         !evb_stream_is_on(&redis->stream) || redis->stream.set.role == EVB_ROLE_OBSERVER)
         return;
     if (evb_stream_is_blocked(&redis->stream)) { /* they would pile up behind the refused ones */
@@ -183,6 +184,19 @@ static bool is_answer(const struct evb_reply *reply)
     return true;
 }
 
+static void on_refused(struct later_part *later, const struct evb_reply *reply)
+{
+    if (!later->refused && !evb_reply_is_error(reply, EVB_ERROR_RETRY)) {
+        later->refused = true;
+        evb_log(&later->part->bus->log, EVBUS_LOG_WARNING,
+                "scheduled events are not published by this bus until Redis allows it: %s%s",
+                reply->kind == EVB_REPLY_ERROR ? reply->text : "unexpected reply",
+                evb_reply_is_error(reply, EVB_ERROR_DENIED) ? " (see evbus_acl(7))" : "");
+    }
+    if (!later->closed)
+        evb_timer_within(&later->timer, EVB_RETRY_SLOW_MS);
+}
+
 static void on_due(const struct evb_reply *reply, void *user)
 {
     struct later_part *later = user;
@@ -190,11 +204,12 @@ static void on_due(const struct evb_reply *reply, void *user)
     if (!reply) /* on_link_up() asks again */
         return;
     if (!is_answer(reply)) {
-        later->refused = !evb_reply_is_error(reply, EVB_ERROR_RETRY);
-        if (!later->refused)
-            evb_timer_within(&later->timer, EVB_RETRY_SLOW_MS);
+        on_refused(later, reply);
         return;
     }
+    if (later->refused)
+        evb_log(&later->part->bus->log, EVBUS_LOG_INFO, "scheduled events are published again");
+    later->refused = false;
     size_t count = reply->count / 3;
     if (count > 0)
         later->behind = 0;
@@ -276,7 +291,7 @@ static bool close_later(struct evbus *bus, enum evb_close_phase phase)
 {
     struct later *later = later_of(bus);
     for (int i = 0; later->parts && i < bus->partition->count; i++) {
-        later->parts[i].refused = true; /* nothing is taken any more */
+        later->parts[i].closed = true;
         evb_timer_stop(&later->parts[i].timer);
         if (phase == EVB_CLOSE_STOP)
             publish_taken(&later->parts[i]);

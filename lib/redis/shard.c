@@ -358,7 +358,8 @@ static void await_answers(struct evb_redis *redis)
 static bool rests(struct evb_redis *redis)
 {
     bool busy = redis->busy || atomic_load(&redis->outbox.window.events) > 0 ||
-                atomic_load(&redis->stream.full) || redis->subs.put_off;
+                atomic_load(&redis->stream.full) || redis->subs.put_off ||
+                redis->stream.fence_denied_ms;
     redis->busy = false;
     return redis->set.cluster && !busy && redis->heart.fence.arrived &&
            !evb_trunk_is_turn(&redis->publisher, redis->set.ping_interval_ms);
@@ -370,6 +371,7 @@ static void beat(struct evb_redis *redis)
     if (redis->deadline.at_ms)
         return; /* the last one is not judged yet: another would put its judgement off */
     evb_outbox_trim(&redis->outbox);
+    evb_shard_probe(redis);
     if (rests(redis))
         return;
     evb_heart_beat(&redis->heart, &redis->asks, &redis->subs, &redis->login);
@@ -501,8 +503,10 @@ static bool on_call(struct evb_redis *redis, const struct evb_reply *reply)
     } else {
         known = evb_answer_call(&redis->outbox, reply, &keep);
         evb_stream_appended(&redis->stream);
-        if (keep)
+        if (keep) {
+            evb_stream_note_unstored(&redis->stream, redis->stream.facts.asked_ms);
             evb_stream_lacks(&redis->stream, keep);
+        }
     }
     return known;
 }
@@ -523,6 +527,7 @@ static void publisher_reply(struct evb_link *link, const struct evb_reply *reply
         return;
     if (reply->kind == EVB_REPLY_ERROR) {
         evb_shard_note_error(redis, (char *)reply->text);
+        redis->stream.hold_ms = evb_shard_hold_ms(redis);
     } else if (redis->refused_ms &&
                evb_clock_mono_ms() - redis->refused_ms > 2 * EVB_RETRY_SLOW_MS) {
         redis->refused_ms = 0; /* a retry would have been refused by now */
@@ -729,6 +734,8 @@ static void on_decided(const struct evb_topic *topic, void *user)
     struct evb_redis *redis = user;
     if (is_control(redis, topic->name)) {
         char right[EVB_RIGHT_TEXT];
+        if (redis->grouped.deaf && topic->state == EVB_TOPIC_LIVE)
+            redis->grouped.anew = true; /* groups may have changed since they were last read */
         redis->grouped.deaf = topic->state == EVB_TOPIC_REFUSED;
         evb_topic_lacks(&redis->subs, topic, right, sizeof right);
         if (redis->grouped.deaf)
@@ -739,6 +746,8 @@ static void on_decided(const struct evb_topic *topic, void *user)
         redis->hooks->decided(topic, redis->user);
         return;
     }
+    if (redis->heart.fence.no_inbox && evb_pair_state(redis) == EVB_REDIS_READY)
+        redis->heart.fence.put_off = true; /* the last one could not arrive */
     redis->heart.fence.no_inbox = topic->state == EVB_TOPIC_REFUSED;
     if (redis->heart.fence.no_inbox)
         evb_heart_tell(&redis->heart, &redis->lacks, "subscribe", topic->lacks);

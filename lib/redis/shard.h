@@ -103,7 +103,11 @@ struct evb_redis {
     struct evb_timer timer, deadline, pause, wait_pause, expiry;
     enum { EVB_CLUSTER_NONE, EVB_CLUSTER_ASKED, EVB_CLUSTER_KNOWN } cluster; /* loop only */
     atomic_bool several; /* it is a node of a Redis Cluster with more masters */
-    bool moves;          /* to another master: no failed attempt */
+    bool moves;          /* it reconnects on purpose: no failed attempt */
+    struct {
+        bool asked;
+        int skip, pause; /* heartbeats without a probe: from now on; after the next reconnect */
+    } probe;             /* see evb_shard_probe() */
     enum { EVB_KEPT_UNKNOWN, EVB_KEPT_ASKED, EVB_KEPT_KNOWN } kept; /* see restore() */
     char served[EVB_HOST_ROOM + 10]; /* the address of the last server that was ready; "": none */
     bool asked_missing;              /* on this connection, which commands scripts do not find */
@@ -152,6 +156,8 @@ bool evb_shard_knows_cluster(struct evb_redis *redis);
 bool evb_shard_restore(struct evb_redis *redis); /* what it lacks goes again */
 void evb_shard_note_error(struct evb_redis *redis, char *error);
 void evb_shard_note_refusal(struct evb_redis *redis, const char *error, const char *command);
+int64_t evb_shard_hold_ms(const struct evb_redis *redis); /* see evb_stream.hold_ms */
+void evb_shard_probe(struct evb_redis *redis); /* with each heartbeat: has a refusal ended? */
 void evb_shard_show_server(const struct evb_redis *redis, char *out, size_t room);
 
 #endif

@@ -22,6 +22,9 @@ static void publish_bundle(struct evb_link *link, struct evb_item *const items[]
 
 static void write_command(struct evb_redis *redis, struct evb_item *const items[], size_t count)
 {
+    for (size_t i = 0; i < count; i++)
+        if (items[i]->history && !items[i]->kept)
+            evb_stream_note_unstored(&redis->stream, items[i]->accepted_ms);
     if (items[0]->scripted) {
         struct evb_keys groups = {.count = 0};
         if (redis->outbox.spool)

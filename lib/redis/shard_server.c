@@ -1,6 +1,6 @@
 /* shard_server.c - what a shard learns of its server before it is ready: whether that is a node
  * of a Redis Cluster, what it lacks of the events that were acknowledged, which commands it does
- * not have. Loop only. */
+ * not have; and afterwards, whether a refusal has ended. Loop only. */
 #include "base/clock.h"
 #include "config/config.h"
 #include "redis/shard.h"
@@ -177,4 +177,51 @@ void evb_shard_note_error(struct evb_redis *redis, char *error)
     if (!name[0] && !redis->asked_missing && evb_error_is(error, EVB_ERROR_MISSING))
         redis->asked_missing = evb_asks_call(&redis->asks, EVB_SCRIPT_MISSING, words,
                                              EVB_COUNT(words), on_missing, redis);
+}
+
+/* ---- the end of a refusal ---- */
+
+enum { PROBE_PAUSE_MOST = 64 }; /* heartbeats */
+
+/* Waiting must not cost events that a plain PUBLISH would have delivered. */
+int64_t evb_shard_hold_ms(const struct evb_redis *redis)
+{
+    int64_t age_ms = redis->outbox.max_age_ms;
+    if (redis->set.account->high)
+        return 0;
+    return age_ms > 0 && age_ms / 2 < EVB_DENIED_HOLD_MS ? age_ms / 2 : EVB_DENIED_HOLD_MS;
+}
+
+/* Recovery and the features decide for each connection whether they have the history, so a new
+ * connection starts them all. A refusal that no probe has seen may be one that probes cannot see,
+ * and may return: each such reconnect doubles the pause before the next. */
+static void on_probe(const struct evb_reply *reply, void *user)
+{
+    struct evb_redis *redis = user;
+    redis->probe.asked = false;
+    if (!reply || evb_reply_is_error(reply, EVB_ERROR_RETRY))
+        return;
+    if (reply->kind != EVB_REPLY_INTEGER) {
+        redis->probe.pause = 0;
+        return;
+    }
+    redis->probe.skip = redis->probe.pause;
+    if (redis->probe.pause < PROBE_PAUSE_MOST)
+        redis->probe.pause = redis->probe.pause ? 2 * redis->probe.pause : 1;
+    redis->moves = true; /* no failure: reconnect.max.retries does not apply */
+    redis->proceed(redis, EVBUS_EREMOTE,
+                   "Redis allows the history and scripts again: reconnecting");
+    redis->moves = false;
+}
+
+void evb_shard_probe(struct evb_redis *redis)
+{
+    if (!evb_stream_is_refused(&redis->stream) || redis->probe.asked || redis->asks.barred[0] ||
+        !evb_server_is(&redis->server, 6, 2))
+        return;
+    if (redis->probe.skip > 0) {
+        redis->probe.skip--;
+        return;
+    }
+    redis->probe.asked = evb_stream_probe(&redis->stream, &redis->asks, on_probe, redis);
 }

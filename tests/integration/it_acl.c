@@ -208,9 +208,6 @@ START_TEST(a_channel_is_taken_and_granted)
     expect_foreign("ok", &others);
     set_user("app", "&evbus:events:t");
     expect_published("t", NULL); /* at once */
-    expect_heartbeats(2);
-    expect_subscribed(sub, "&evbus:events:t"); /* not asked again by itself */
-    ck_assert_int_eq(evbus_reconnect(bus), 0);
     struct wait wait = wait_for(SOON);
     while (evbus_sub_wait(sub, 0) != 0 && wait_more(&wait))
         ;

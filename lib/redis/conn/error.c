@@ -22,7 +22,9 @@ static const struct row {
     {"ASK", EVB_ERROR_REDIRECT, "wait for the slot migration"},
     {"MOVED", EVB_ERROR_REDIRECT | EVB_ERROR_MOVED, "set cluster.nodes"},
     {"OOM", EVB_ERROR_OOM, "raise maxmemory"},
-    {"NOPERM", EVB_ERROR_PERMISSION, NULL},
+    {"NOPERM events cannot be stored", /* append.lua */
+     EVB_ERROR_PERMISSION | EVB_ERROR_NOT_RUN | EVB_ERROR_NO_STORE, NULL},
+    {"NOPERM", EVB_ERROR_PERMISSION | EVB_ERROR_NOT_RUN, NULL},
     {"The user executing the script", EVB_ERROR_PERMISSION, NULL}, /* up to 7.0 */
     {"ACL failure in script", EVB_ERROR_PERMISSION, NULL},
     {"NOAUTH", EVB_ERROR_FATAL | EVB_ERROR_NO_LOGIN, "set redis.password"},

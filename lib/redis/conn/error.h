@@ -24,6 +24,8 @@ enum {
     EVB_ERROR_OUT_OF_ORDER = 1 << 13,
     EVB_ERROR_NO_GROUP = 1 << 14,
     EVB_ERROR_NO_CLUSTER = 1 << 15,
+    EVB_ERROR_NOT_RUN = 1 << 16,  /* denied before the script has done anything */
+    EVB_ERROR_NO_STORE = 1 << 17, /* the script runs, but may not store events */
 
     EVB_ERROR_LOGIN = EVB_ERROR_NO_LOGIN | EVB_ERROR_BAD_LOGIN,
     EVB_ERROR_DENIED = EVB_ERROR_PERMISSION | EVB_ERROR_MISSING, /* until an operator acts */
@@ -32,8 +34,9 @@ enum {
 
 /* The retry policy. After EVB_ERROR_RETRY, a command is sent again in EVB_RETRY_MS or with the next
  * heartbeat. Any other error fails the operation; what cannot fail tries again in
- * EVB_RETRY_SLOW_MS, or with its next heartbeat, lease period or connection. */
-enum { EVB_RETRY_MS = 100, EVB_RETRY_SLOW_MS = 1000 };
+ * EVB_RETRY_SLOW_MS, or with its next heartbeat, lease period or connection. A bus that loses the
+ * permission for its history treats that as EVB_ERROR_RETRY for EVB_DENIED_HOLD_MS. */
+enum { EVB_RETRY_MS = 100, EVB_RETRY_SLOW_MS = 1000, EVB_DENIED_HOLD_MS = 3000 };
 
 bool evb_error_is(const char *error, unsigned any_of);
 bool evb_reply_is_error(const struct evb_reply *reply, unsigned any_of); /* accepts NULL */

@@ -101,8 +101,7 @@ static int ask(struct evb_subs *subs, enum ask_kind kind, struct evb_topic *topi
 
 static bool is_open(const struct evb_topic *topic)
 {
-    return topic->wanted && !topic->asked &&
-           (topic->state == EVB_TOPIC_NEW || topic->state == EVB_TOPIC_STARVED);
+    return topic->wanted && !topic->asked && topic->state != EVB_TOPIC_LIVE;
 }
 
 static void ask_put_off(const char *key, size_t length, void *value, void *user)
@@ -393,6 +392,8 @@ int evb_subs_reply(struct evb_subs *subs, const struct evb_reply *reply, char *w
         decide(subs, topic, oom ? EVB_TOPIC_STARVED : topic->state, NULL);
         return oom && evb_subs_are_deaf(subs) ? 0 : EVBUS_EAWAY;
     }
+    if (subscribes && evb_reply_is_error(reply, EVB_ERROR_PERMISSION))
+        subs->put_off = true;
     if (topic)
         decide(subs, topic, refused ? EVB_TOPIC_REFUSED : EVB_TOPIC_LIVE,
                refused ? reply->text : NULL);

@@ -10,7 +10,7 @@
 #include "redis/conn/error.h"
 #include "redis/conn/link.h"
 
-/* STARVED: refused at maxmemory. It is asked for again with each PING. */
+/* REFUSED: denied. STARVED: refused at maxmemory. Both are asked for again with each PING. */
 enum evb_topic_state { EVB_TOPIC_NEW, EVB_TOPIC_LIVE, EVB_TOPIC_REFUSED, EVB_TOPIC_STARVED };
 
 struct evb_topic { /* one channel or pattern */

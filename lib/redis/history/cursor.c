@@ -23,7 +23,8 @@ static const struct {
     [EVB_LOSS_LIMIT] = {"limit", NULL},
     [EVB_LOSS_MEMORY] = {"memory", NULL},
     [EVB_LOSS_REFUSED] = {"refused", NULL},
-    [EVB_LOSS_UNKEPT] = {"unkept", NULL},
+    [EVB_LOSS_UNKEPT] = {"unkept", "a publisher was refused the history, and published events "
+                                   "without storing them (see its log)"},
     [EVB_LOSS_OUTAGE] = {"outage", NULL},
     [EVB_LOSS_GROUP] = {"group", NULL},
 };

@@ -24,7 +24,7 @@ enum evb_loss {
     EVB_LOSS_LIMIT,     /* recovery.max.events, recovery.max.time */
     EVB_LOSS_MEMORY,
     EVB_LOSS_REFUSED, /* the history cannot be read */
-    EVB_LOSS_UNKEPT,  /* an outage, and not all events are kept */
+    EVB_LOSS_UNKEPT,  /* events were published without being stored */
     EVB_LOSS_OUTAGE,  /* an outage without history */
     EVB_LOSS_GROUP,   /* a group had no member for group.ttl */
     EVB_LOSSES

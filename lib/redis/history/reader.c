@@ -67,6 +67,22 @@ static void probe(struct evb_reader *reader)
         evb_stream_read(reader->stream, reader->asks, from, "-", true, 1, on_page, reader);
 }
 
+static bool tell_lost(struct evb_reader *reader, const struct evb_lost *lost);
+
+/* Reports unstored events that lie ahead of the cursor. False: a hook stopped the reader. */
+static bool check_unstored(struct evb_reader *reader)
+{
+    const struct evb_stream_facts *facts = &reader->stream->facts;
+    const struct evb_unstored *unstored = &facts->unstored;
+    const struct evb_cursor *cursor = reader->cursor;
+    bool ahead = cursor->exact ? evb_position_compare(cursor->at, unstored->at) <= 0
+                               : (int64_t)cursor->at.ms <= unstored->to_ms;
+    bool is_new = unstored->to_ms && unstored->to_ms != reader->unstored_ms;
+    struct evb_lost lost = {EVB_LOSS_UNKEPT, facts->epoch, unstored->from_ms, unstored->to_ms, -1};
+    reader->unstored_ms = unstored->to_ms;
+    return !ahead || !is_new || tell_lost(reader, &lost);
+}
+
 void evb_reader_start(struct evb_reader *reader)
 {
     evb_reader_stop(reader);
@@ -74,7 +90,8 @@ void evb_reader_start(struct evb_reader *reader)
         reader->cursor->proven_ms = 0; /* the server's clock was set back */
     seek(reader);
     reader->running = true;
-    evb_reader_go(reader);
+    if (check_unstored(reader))
+        evb_reader_go(reader);
 }
 
 void evb_reader_stop(struct evb_reader *reader)

@@ -69,6 +69,7 @@ struct evb_reader {
     evbus_event **held; /* owned array of refs, in the order they came */
     size_t held_count, held_room;
     int64_t held_bytes;
+    int64_t unstored_ms; /* facts.unstored.to_ms that it has last started with */
     bool overflow; /* more came than may be held: another page will bring it */
 };
 

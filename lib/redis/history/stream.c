@@ -103,6 +103,7 @@ void evb_stream_link_up(struct evb_stream *stream)
     stream->alone = true;
     stream->awaited = stream->told = stream->no_script = false;
     stream->undeclared = 0;
+    stream->call_denied_ms = stream->fence_denied_ms = 0;
     if (stream->set.enabled)
         atomic_store(&stream->state, EVB_STREAM_ASKED);
 }
@@ -129,6 +130,29 @@ void evb_stream_lacks(struct evb_stream *stream, const char *error)
             error,
             evb_error_is(error, EVB_ERROR_PERMISSION) ? " (the user needs what evbus_acl(7) lists)"
                                                       : "");
+}
+
+void evb_stream_note_unstored(struct evb_stream *stream, int64_t since_ms)
+{
+    if (!stream->set.enabled)
+        return;
+    if (!stream->unstored_ms || since_ms < stream->unstored_ms)
+        stream->unstored_ms = since_ms;
+    stream->unstored_sent = false;
+}
+
+bool evb_stream_is_refused(const struct evb_stream *stream)
+{
+    return stream->no_script || atomic_load(&stream->state) == EVB_STREAM_LACKING;
+}
+
+/* Does a denial still count as temporary? Only for a bus that has had the history. */
+static bool holds_on(const struct evb_stream *stream, int64_t *denied_ms)
+{
+    int64_t now_ms = evb_clock_mono_ms();
+    if (!*denied_ms)
+        *denied_ms = now_ms;
+    return evb_stream_is_on(stream) && now_ms - *denied_ms < stream->hold_ms;
 }
 
 void evb_stream_set_full(struct evb_stream *stream, bool full)
@@ -317,6 +341,7 @@ void evb_stream_appended(struct evb_stream *stream)
 {
     stream->awaited = false;
     stream->undeclared = 0;
+    stream->call_denied_ms = 0;
 }
 
 /* The answer had all groups of these types. That they have changed again since is so rare that it
@@ -340,7 +365,9 @@ bool evb_stream_refused(struct evb_stream *stream, const char *error)
     }
     if (evb_error_is(error, EVB_ERROR_RETRY))
         return false;
-    stream->no_script = true;
+    if (evb_error_is(error, EVB_ERROR_NOT_RUN) && holds_on(stream, &stream->call_denied_ms))
+        return false;
+    stream->no_script = stream->no_script || !evb_error_is(error, EVB_ERROR_NO_STORE);
     evb_stream_lacks(stream, error);
     return true;
 }
@@ -350,6 +377,9 @@ bool evb_stream_refused(struct evb_stream *stream, const char *error)
 bool evb_stream_fence(struct evb_stream *stream, struct evb_asks *asks, const char *channel,
                       const char *text, evb_ask_fn fn, void *user)
 {
+    const char *role = roles[stream->set.role];
+    stream->asked_ms = evb_clock_mono_ms();
+    stream->unstored_sent = stream->unstored_ms != 0;
     const char *words[] = {"3",
                            stream->keys[EVB_KEY_STREAM],
                            stream->keys[EVB_KEY_STATE],
@@ -358,10 +388,24 @@ bool evb_stream_fence(struct evb_stream *stream, struct evb_asks *asks, const ch
                            text,
                            EVB_NUMBER(stream->set.ttl_ms),
                            EVB_NUMBER(stream->idle_ms),
-                           roles[stream->set.role]};
-    stream->asked_ms = evb_clock_mono_ms();
-    size_t count = EVB_COUNT(words) - !roles[stream->set.role];
+                           role ? role : "",
+                           EVB_NUMBER(stream->asked_ms - stream->unstored_ms)};
+    size_t count = EVB_COUNT(words) - (stream->unstored_sent ? 0 : role ? 1 : 2);
     return evb_asks_call(asks, EVB_SCRIPT_FENCE, words, count, fn, user);
+}
+
+bool evb_stream_probe(struct evb_stream *stream, struct evb_asks *asks, evb_ask_fn fn, void *user)
+{
+    const char *words[] = {"3",
+                           stream->keys[EVB_KEY_STREAM],
+                           stream->keys[EVB_KEY_STATE],
+                           stream->keys[EVB_KEY_LATEST],
+                           "",
+                           "",
+                           "0",
+                           "0",
+                           stream->set.enabled ? "probe" : "probe-script"};
+    return evb_asks_call(asks, EVB_SCRIPT_FENCE, words, EVB_COUNT(words), fn, user);
 }
 
 static bool is_text(const struct evb_reply *reply)
@@ -369,13 +413,27 @@ static bool is_text(const struct evb_reply *reply)
     return reply->kind == EVB_REPLY_STRING || reply->kind == EVB_REPLY_STATUS;
 }
 
-/* {receivers or text, epoch, last, first or "", length, server's time, begun, gone[, full]} */
+/* "from to position". Any client can write it, so other text counts as none. */
+static struct evb_unstored read_unstored(const char *text)
+{
+    struct evb_unstored unstored;
+    int head = 0;
+    bool good = sscanf(text, "%15" SCNd64 " %15" SCNd64 " %n", &unstored.from_ms, &unstored.to_ms,
+                       &head) == 2 &&
+                unstored.from_ms > 0 && unstored.to_ms >= unstored.from_ms &&
+                evb_position_read(text + head, strlen(text + head), &unstored.at);
+    return good ? unstored : (struct evb_unstored){0};
+}
+
+/* {receivers or text, epoch, last, first or "", length, server's time, begun, gone[, full[,
+ * unstored]]} */
 static bool read_facts(struct evb_stream_facts *facts, const struct evb_reply *reply)
 {
     struct evb_reply **item = reply->item;
-    bool full = reply->kind == EVB_REPLY_ARRAY && reply->count == 9 &&
-                item[8]->kind == EVB_REPLY_INTEGER && item[8]->integer == 1;
-    if (reply->kind != EVB_REPLY_ARRAY || (reply->count != 8 && !full) ||
+    if (reply->kind != EVB_REPLY_ARRAY || reply->count < 8 || reply->count > 10)
+        return false;
+    bool full = reply->count > 8 && item[8]->kind == EVB_REPLY_INTEGER && item[8]->integer == 1;
+    if ((reply->count == 9 && !full) || (reply->count == 10 && !is_text(item[9])) ||
         (item[0]->kind != EVB_REPLY_INTEGER && !is_text(item[0])))
         return false;
     for (size_t i = 1; i < 8; i++)
@@ -386,6 +444,8 @@ static bool read_facts(struct evb_stream_facts *facts, const struct evb_reply *r
     memset(facts, 0, sizeof *facts);
     memcpy(facts->epoch, item[1]->text, item[1]->length);
     facts->full = full;
+    if (reply->count == 10)
+        facts->unstored = read_unstored(item[9]->text);
     facts->length = item[4]->integer;
     facts->server_ms = item[5]->integer;
     facts->begun = (uint64_t)item[6]->integer;
@@ -397,7 +457,10 @@ static bool read_facts(struct evb_stream_facts *facts, const struct evb_reply *r
 
 int evb_stream_fenced(struct evb_stream *stream, const struct evb_reply *reply)
 {
-    if (evb_reply_is_error(reply, EVB_ERROR_RETRY))
+    const struct evb_stream_facts before = stream->facts;
+    if (evb_reply_is_error(reply, EVB_ERROR_RETRY) ||
+        (evb_reply_is_error(reply, EVB_ERROR_PERMISSION) &&
+         holds_on(stream, &stream->fence_denied_ms)))
         return EVBUS_EAWAY;
     if (reply->kind == EVB_REPLY_ERROR) {
         evb_stream_lacks(stream, reply->text);
@@ -406,6 +469,12 @@ int evb_stream_fenced(struct evb_stream *stream, const struct evb_reply *reply)
     if (!read_facts(&stream->facts, reply))
         return EVBUS_EPARSE;
     stream->facts.asked_ms = stream->asked_ms;
+    stream->fence_denied_ms = 0;
+    if (stream->unstored_sent)
+        stream->unstored_ms = 0;
+    int64_t unstored_to_ms = stream->facts.unstored.to_ms;
+    if (before.server_ms && unstored_to_ms && unstored_to_ms != before.unstored.to_ms)
+        stream->unstored_news = true;
     if (atomic_load(&stream->state) == EVB_STREAM_ASKED) /* not after a call was refused */
         atomic_store(&stream->state, EVB_STREAM_ON);
     return 0;

@@ -24,7 +24,7 @@ enum evb_stream_state {
     EVB_STREAM_OFF,   /* not wanted */
     EVB_STREAM_ASKED, /* not known on this connection yet */
     EVB_STREAM_ON,
-    EVB_STREAM_LACKING /* a right is missing, or the server refuses: events are published alone */
+    EVB_STREAM_LACKING /* refused: events are published alone, and each heartbeat probes */
 };
 
 struct evb_stream_settings {       /* borrowed texts live as long as the shard */
@@ -40,6 +40,11 @@ struct evb_stream_settings {       /* borrowed texts live as long as the shard *
 
 enum { EVB_EPOCH_TEXT = 48 };
 
+struct evb_unstored {       /* events that were published while their bus was refused the history */
+    int64_t from_ms, to_ms; /* Unix time of the server; 0: there are none */
+    struct evb_position at; /* they are missing before the entry that follows this one */
+};
+
 struct evb_stream_facts { /* what a fence tells, as of its place among all that is published */
     char epoch[EVB_EPOCH_TEXT]; /* of the history's beginning; "": not known */
     struct evb_position last;   /* of the newest entry there ever was */
@@ -50,6 +55,7 @@ struct evb_stream_facts { /* what a fence tells, as of its place among all that 
     int64_t server_ms;
     int64_t asked_ms; /* monotonic: when it was asked; 0: not known */
     bool full;        /* Redis was at maxmemory */
+    struct evb_unstored unstored;
 };
 
 enum evb_stream_key {
@@ -88,6 +94,13 @@ struct evb_stream {
     int64_t asked_ms; /* monotonic: when the last fence was sent */
     int64_t oom_ms;   /* monotonic: when a call was last refused at maxmemory; 0: never */
     bool told;        /* that it is lacking, in the log */
+    int64_t hold_ms;  /* how long a lost permission counts as a temporary refusal */
+    int64_t call_denied_ms, fence_denied_ms; /* monotonic: since when; 0: the last one ran */
+
+    /* loop only, across connections */
+    int64_t unstored_ms; /* monotonic: of this bus's first event that no fence has reported */
+    bool unstored_sent;  /* a fence that reports them all is under way */
+    bool unstored_news;  /* facts.unstored has changed while this bus was running */
 };
 
 int evb_stream_init(struct evb_stream *stream, const struct evb_stream_settings *settings,
@@ -103,6 +116,12 @@ void evb_stream_link_up(struct evb_stream *stream);   /* a new connection: all i
 void evb_stream_link_lost(struct evb_stream *stream); /* not known until the next one */
 /* The script cannot be run: from now on, on this connection, events are published alone. */
 void evb_stream_lacks(struct evb_stream *stream, const char *error);
+/* An event of that time (monotonic) was published without being stored, which was not intended.
+ * The next fence that succeeds records it in Redis. */
+void evb_stream_note_unstored(struct evb_stream *stream, int64_t since_ms);
+bool evb_stream_is_refused(const struct evb_stream *stream); /* the history, or all scripts */
+/* Asks whether it still is: the reply is an error, or the integer 1. False: the link is not up. */
+bool evb_stream_probe(struct evb_stream *stream, struct evb_asks *asks, evb_ask_fn fn, void *user);
 
 /* Records whether Redis is at maxmemory, and logs a change. */
 void evb_stream_set_full(struct evb_stream *stream, bool full);

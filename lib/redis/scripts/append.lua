@@ -62,6 +62,14 @@ for i = 8, base + 1, 4 do
   events = events + (tonumber(ARGV[i + 1]) or 1) - 1
 end
 
+-- An event is published before it is stored. Since 7.0 Redis can tell beforehand whether it may be.
+if keeps > 0 and redis.acl_check_cmd then
+  local checked, allowed = pcall(redis.acl_check_cmd, 'XADD', stream, '1-1', 'c', 'e')
+  if checked and not allowed then
+    return redis.error_reply('NOPERM events cannot be stored: the user needs +xadd for ' .. stream)
+  end
+end
+
 -- The mark is the number of the last event that was done, or "number|refused,refused,|why". Refused
 -- numbers stay until their answer has come: if it was lost, the next call tells the same.
 local text = redis.call('GET', mark) or '0'

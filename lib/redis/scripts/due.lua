@@ -55,7 +55,12 @@ claim(redis.pcall('XPENDING', taken, 'evbus', 'IDLE', lease, '-', '+', most), le
 
 local due = has_room() and redis.call('ZRANGE', waiting, '-inf', now, 'BYSCORE', 'LIMIT', 0, most) or {}
 local moved = 0
-if #due > 0 then redis.pcall('XGROUP', 'CREATE', taken, 'evbus', '0', 'MKSTREAM') end
+-- A denied command ends the script, and the next call must find each event once: HDEL is tried
+-- before anything is copied, and the ids stay in the sorted set until their events were read.
+if #due > 0 then
+  redis.call('HDEL', events, '\n')
+  redis.pcall('XGROUP', 'CREATE', taken, 'evbus', '0', 'MKSTREAM')
+end
 for _, id in ipairs(due) do
   if budget <= 0 then break end
   local channel, event = string.match(redis.call('HGET', events, id) or '', '^([^\n]*)\n(.*)$')
@@ -65,8 +70,8 @@ for _, id in ipairs(due) do
   moved, budget = moved + 1, budget - #(event or '')
 end
 if #due > 0 then
-  redis.call('ZREMRANGEBYSCORE', waiting, 0, 0)
   local read = redis.call('XREADGROUP', 'GROUP', 'evbus', ARGV[1], 'COUNT', moved, 'STREAMS', taken, '>')
+  redis.call('ZREMRANGEBYSCORE', waiting, 0, 0)
   if read then give(read[1][2]) end
 end
 

@@ -1,15 +1,23 @@
 -- Publishes a fence and tells what the history has.
 --
 -- KEYS   stream, state, latest of each channel
--- ARGV   channel, text, oldest age (ms), time to live of idle keys (ms), optional bus.role
+-- ARGV   channel, text, oldest age (ms), time to live of idle keys (ms), optional bus.role ("" is a
+--        service), optional age (ms) of the first event that the caller published without storing it
 -- reply  {receivers or why it was refused, epoch, last position, first position or "", length or -1
 --        (no stream), server's time (ms), entries before this stream was made, position of the
 --        newest entry that was trimmed: its time may be that of the entry behind it}, and a ninth
---        item, 1, if Redis is at maxmemory
+--        item, 1, if Redis is at maxmemory, and a tenth if the state has `unstored`
 --
 -- It also trims by age, keeps the keys alive, and forgets the latest of channels whose event is
 -- gone. For an observer it writes nothing, and the epoch is "" until another bus has set it.
+--
+-- The field `unstored` of the state is "from to position": between these times (ms) events were
+-- published that the history lacks, and it ended at that position when that was last reported.
+--
+-- Two more roles change nothing, and reply 1 or an error: "probe" checks whether the user may keep
+-- the history, and "probe-script" only whether it may run scripts.
 
+if ARGV[5] == 'probe-script' then return 1 end
 local stream, state, latest, note = KEYS[1], KEYS[2], KEYS[3], nil
 -- with newest, oldest, guest, oom
 
@@ -32,6 +40,13 @@ for _, need in ipairs(redis.acl_check_cmd and {
 end
 
 local clock = redis.call('TIME')
+if ARGV[5] == 'probe' then
+  redis.call('HGET', state, 'epoch')
+  redis.call('XLEN', stream)
+  -- Before 7.0 only an attempt tells. Redis rejects this id after it has checked the permission.
+  local added = not redis.acl_check_cmd and redis.pcall('XADD', stream, '0-0', 'c', 'e')
+  return added and not string.find(added.err, '0-0', 1, true) and added or 1
+end
 local now = clock[1] * 1000 + math.floor(clock[2] / 1000)
 local read_only, extend = ARGV[5] == 'observer', ARGV[5] == 'guest' and select(2, as_guest(ARGV[4]))
 local write = read_only and function() end or redis.pcall
@@ -43,10 +58,22 @@ if full and not read_only then
   allow_oom(state)
   set_epoch()
 end
-local known = redis.call('HMGET', state, 'epoch', 'last', 'gone', 'oldest', 'scan')
+local known = redis.call('HMGET', state, 'epoch', 'last', 'gone', 'oldest', 'scan', 'unstored')
 local last, gone = newest(known[2]), known[3] or '0-0'
 if last ~= (known[2] or '0-0') then write('HSET', state, 'last', last) end
 note = known[4]
+
+local unstored = known[6]
+local from, to = string.match(unstored or '', '^(%d+) (%d+) ')
+if to and tonumber(to) < now - ARGV[3] then
+  unstored, from = nil, nil
+  write('HDEL', state, 'unstored')
+end
+if ARGV[6] then
+  unstored = string.format('%.0f %.0f %s', math.min(tonumber(from or now), now - ARGV[6]), now, last)
+  write('HSET', state, 'unstored', unstored)
+end
+
 local total = number_of(last)
 local first, length, begun = oldest(total, read_only)
 
@@ -92,4 +119,5 @@ else
 end
 local heard = redis.pcall(publish, ARGV[1], ARGV[2])
 if type(heard) == 'table' then heard = heard.err end
-return {heard, known[1] or '', last, first, length, now, begun, gone, full and 1 or nil}
+return {heard, known[1] or '', last, first, length, now, begun, gone,
+        full and 1 or unstored and 0 or nil, unstored or nil}

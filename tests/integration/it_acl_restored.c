@@ -1,0 +1,241 @@
+/* it_acl_restored.c - a refusal by Redis lasts no longer than its cause: a permission is removed
+ * from a running bus and granted again, and the program does nothing. */
+#include "fixtures/acl.h"
+
+static evbus *other; /* has every permission */
+static atomic_int handled, gaps;
+
+static int on_gap(evbus_sub *sub, evbus_event *event, void *user)
+{
+    (void)sub;
+    (void)user;
+    gaps += strstr(evbus_event_data(event, NULL), "\"cause\":\"unkept\"") != NULL;
+    return 0;
+}
+
+static int on_event(evbus_sub *sub, evbus_event *event, void *user)
+{
+    (void)sub;
+    (void)user;
+    handled += strcmp(evbus_event_type(event), "t.a") == 0;
+    return 0;
+}
+
+static void open_other(void)
+{
+    other = server_bus(server, "redis.ping.interval", "50ms", NULL);
+    bus_subscribe(other, "evbus.gap", NULL, on_gap, NULL);
+    expect_connected(other, SOON);
+}
+
+static void open_app(const char *rules, const char *key, const char *value)
+{
+    set_user("app", rules);
+    bus = open_as("app", key, value);
+    expect_connected(bus, SOON);
+}
+
+static void setup(void)
+{
+    handled = gaps = 0;
+    logged.text[0] = '\0';
+    server = server_start(NULL);
+    set_user("app", "on >secret ~* &* +@all");
+    open_other();
+}
+
+static void teardown(void)
+{
+    bus_end(other);
+    end();
+}
+
+static void subscribe(evbus *on, const char *options)
+{
+    expect_subscribed(bus_subscribe(on, "t.*", options, on_event, NULL), NULL);
+}
+
+static void expect_history(const char *state)
+{
+    char words[60];
+    snprintf(words, sizeof words, "\"state\":\"%s\"}", state);
+    expect_last_error(words);
+}
+
+static void publish_from_other(void)
+{
+    bus_publish(other, "t.a", "1");
+    ck_assert_int_eq(evbus_flush(other, suite_patience(SOON)), 0);
+}
+
+static bool has_denied(void *unused)
+{
+    char *denied = server_text(server, "ACL LOG");
+    bool any = denied[0];
+    (void)unused;
+    free(denied);
+    return any;
+}
+
+static const char *const denials[] = {"-xadd", "-eval -evalsha", "resetkeys"};
+static const char *const readers[] = {"group=g", "durable=d", "leader=l"};
+
+START_TEST(events_wait_for_a_brief_denial)
+{
+    subscribe(other, "group=g");
+    open_app("on", "bus.name", "app");
+    set_user("app", denials[_i]);
+    for (int i = 0; i < 20; i++)
+        bus_publish(bus, "t.a", "1");
+    expect_logged("history refused");
+    set_user("app", "+@all ~*");
+    expect_count(&handled, 20, SOON);
+    ck_assert_int_eq(evbus_flush(bus, suite_patience(SOON)), 0);
+    ck_assert_int_eq(evbus_stat(bus, "kept"), 20);
+    ck_assert_int_eq(evbus_stat(bus, "disconnects"), 0);
+    ck_assert_int_eq(gaps, 0);
+}
+END_TEST
+
+START_TEST(events_are_published_after_a_lasting_denial)
+{
+    subscribe(other, NULL);
+    open_app("on", "bus.name", "app");
+    set_user("app", "-xadd");
+    expect_published("t.a", NULL);
+    expect_history("lacking");
+    expect_count(&handled, 1, SOON);
+    expect_heartbeats(10);
+    ck_assert_int_eq(evbus_stat(bus, "disconnects"), 0);
+    set_user("app", "+xadd");
+    expect_history("on");
+    expect_published("t.a", NULL);
+    expect_count(&handled, 2, SOON);
+    expect_heartbeats(4);
+    ck_assert_int_eq(gaps, 0); /* a live subscription has missed nothing */
+}
+END_TEST
+
+START_TEST(unstored_events_are_reported_to_a_running_reader)
+{
+    subscribe(other, readers[_i]);
+    open_app(denials[_i], "reconnect.max.retries", "0");
+    expect_published("t.a", NULL);
+    set_user("app", "+@all ~*");
+    expect_count(&gaps, 1, SOON);
+    expect_history("on");
+    int before = handled;
+    expect_published("t.a", NULL);
+    expect_count(&handled, before + 1, SOON);
+    ck_assert_int_eq(evbus_stat(bus, "kept"), 1);
+}
+END_TEST
+
+START_TEST(unstored_events_are_reported_to_a_stopped_reader)
+{
+    subscribe(other, readers[_i]);
+    publish_from_other();
+    expect_count(&handled, 1, SOON);
+    ck_assert_int_eq(evbus_close(other, suite_patience(SOON)), 0);
+    bus_end(other);
+    open_app("-xadd", "bus.name", "app");
+    expect_published("t.a", NULL);
+    set_user("app", "+xadd");
+    expect_history("on");
+    expect_published("t.a", NULL);
+    for (int start = 1; start <= 2; start++) { /* only the first start crosses the gap */
+        if (start == 2)
+            bus_end(other);
+        open_other();
+        subscribe(other, readers[_i]);
+        expect_published("t.a", NULL);
+        expect_count(&handled, 2 + start, SOON);
+        ck_assert_int_eq(evbus_close(other, suite_patience(SOON)), 0);
+        ck_assert_int_eq(gaps, 1);
+    }
+}
+END_TEST
+
+START_TEST(reader_resumes_when_its_channels_are_restored)
+{
+    open_app("on", "lease.ttl", "1s");
+    subscribe(bus, readers[_i]);
+    set_user("app", "resetchannels");
+    expect_stat(bus, "connects", 2, SOON);
+    publish_from_other();
+    expect_heartbeats(10);
+    ck_assert_int_le(evbus_stat(bus, "refused_subscriptions"), 1); /* retries are silent */
+    set_user("app", "&*");
+    expect_count(&handled, 1, SOON);
+    publish_from_other();
+    expect_count(&handled, 2, SOON);
+    expect_heartbeats(4);
+    ck_assert_int_eq(evbus_stat(bus, "disconnects"), 1);
+}
+END_TEST
+
+START_TEST(reader_resumes_when_the_history_is_restored)
+{
+    open_app("on", "lease.ttl", "1s");
+    subscribe(bus, readers[_i]);
+    set_user("app", "-eval -evalsha");
+    server_command(server, "CLIENT KILL USER app");
+    expect_history("lacking");
+    set_user("app", "+@all");
+    expect_history("on");
+    publish_from_other();
+    expect_count(&handled, 1, SOON);
+}
+END_TEST
+
+START_TEST(groups_are_reached_again_without_the_history)
+{
+    expect_subscribed(bus_subscribe(other, "t.a", "group=g", on_event, NULL), NULL);
+    open_app("-eval -evalsha", "history.enabled", "no");
+    expect_published("t.a", "+eval");
+    set_user("app", "+@all");
+    expect_stat(bus, "connects", 2, SOON);
+    expect_published("t.a", NULL);
+    expect_count(&handled, 1, SOON);
+}
+END_TEST
+
+START_TEST(scheduled_events_resume)
+{
+    static const char *const rules[] = {"-zrange", "-xreadgroup"};
+    ck_assert_int_eq(evbus_close(other, suite_patience(SOON)), 0);
+    open_app(rules[_i], "bus.name", "app");
+    subscribe(bus, NULL);
+    evbus_event *event = evbus_event_new("t.a");
+    ck_assert_int_eq(evbus_event_set_delay(event, 100), 0);
+    ck_assert_int_gt(evbus_publish_report(bus, event, 0, on_report, NULL), 0);
+    evbus_event_unref(event);
+    ck_assert(until(has_denied, NULL, SOON));
+    expect_logged("scheduled events are not published");
+    set_user("app", "+@all");
+    expect_count(&handled, 1, SOON);
+}
+END_TEST
+
+static void add(Suite *suite, const char *name, const TTest *test, int count)
+{
+    TCase *tests = tcase_create(name);
+    tcase_set_timeout(tests, suite_patience(60));
+    tcase_add_checked_fixture(tests, setup, teardown);
+    tcase_add_loop_test(tests, test, 0, count);
+    suite_add_tcase(suite, tests);
+}
+
+int main(int argc, char **argv)
+{
+    Suite *suite = suite_create("restored permissions");
+    add(suite, "brief", events_wait_for_a_brief_denial, 3);
+    add(suite, "lasting", events_are_published_after_a_lasting_denial, 1);
+    add(suite, "running", unstored_events_are_reported_to_a_running_reader, 3);
+    add(suite, "stopped", unstored_events_are_reported_to_a_stopped_reader, 3);
+    add(suite, "channels", reader_resumes_when_its_channels_are_restored, 3);
+    add(suite, "history", reader_resumes_when_the_history_is_restored, 3);
+    add(suite, "groups", groups_are_reached_again_without_the_history, 1);
+    add(suite, "scheduled", scheduled_events_resume, 2);
+    return suite_run(suite, argc, argv);
+}
