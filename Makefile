@@ -5,7 +5,7 @@ SRC := $(addprefix lib/base/, ascii.c err.c alloc.c pool.c clock.c fork.c ending
 		pending.c histogram.c metrics.c thread.c loop.c timer.c wait.c workers.c ahead.c) \
 	$(addprefix lib/event/, match.c position.c event.c codec_scan.c codec_cloud.c codec_write.c codec_own.c codec.c bundle.c seen.c) \
 	$(addprefix lib/config/, acl.c option.c moment.c encoding.c url.c hosts.c config.c form.c config_load.c) \
-	$(addprefix lib/local/, fifo.c accumulator.c recent.c lanes.c tally.c sub.c queue.c shapes.c snapshot.c registry.c) \
+	$(addprefix lib/local/, fifo.c accumulator.c recent.c lanes.c sub.c queue.c shapes.c snapshot.c registry.c) \
 	$(addprefix lib/redis/conn/, resp.c error.c intake.c tls.c socket.c link.c dns.c hello.c fault.c subs.c script.c asks.c) \
 	$(addprefix lib/redis/topology/, slot.c trunk.c cluster.c sentinel_link.c sentinel.c target.c) \
 	$(addprefix lib/redis/outbox_file/, ring_record.c ring_file.c ring_scan.c ring.c ring_open.c) \
@@ -17,7 +17,7 @@ SRC := $(addprefix lib/base/, ascii.c err.c alloc.c pool.c clock.c fork.c ending
 	$(addprefix lib/features/, features.c poll.c) \
 	$(addprefix lib/features/claim/, key_lease.c claim_state.c claim_event.c claim_key.c claim.c) \
 	$(addprefix lib/features/batch/, batch_join.c batch.c) \
-	$(addprefix lib/features/replay/, name_lease.c durable.c lease.c leader.c replay_last.c replay.c) \
+	$(addprefix lib/features/replay/, progress.c name_lease.c durable.c lease.c leader.c replay_last.c replay.c) \
 	$(addprefix lib/features/request/, request.c reply.c) \
 	$(addprefix lib/features/query/, query.c history.c) \
 	$(addprefix lib/features/group/, group_stream.c blocking.c group_dead_letter.c group_hand.c group_read.c \

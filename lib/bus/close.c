@@ -22,7 +22,6 @@
 #include "bus/subscribe.h"
 #include "bus/waiter.h"
 #include "local/queue.h"
-#include "local/tally.h"
 #include <sched.h>
 #include <stdlib.h>
 
@@ -43,18 +42,6 @@ static void tell_unhandled(struct evbus *bus, evbus_sub *const *subs, size_t cou
         evb_log(&bus->log, EVBUS_LOG_WARNING,
                 "%lld events that waited for handlers were dropped: evbus_close() waits for them",
                 (long long)waiting);
-}
-
-/* Places of durable= and leader= that Redis has not got. */
-static void tell_unsaved(struct evbus *bus, evbus_sub *const *subs, size_t count)
-{
-    struct evb_position handled;
-    for (size_t i = 0; i < count; i++)
-        if (bus->wants_redis && subs[i]->extra->tally &&
-            evb_tally_read(subs[i]->extra->tally, &handled))
-            evb_log(&bus->log, EVBUS_LOG_WARNING,
-                    "%s: Redis did not hear of what was handled last: it is delivered again",
-                    subs[i]->entry->pattern);
 }
 
 static void tell_lost(struct evbus *bus)
@@ -97,7 +84,6 @@ static void finish(struct evbus *bus)
     evb_queues_close(
         bus); /* before their subscriptions end: what waits in them is still to be had */
     tell_unhandled(bus, subs, count);
-    tell_unsaved(bus, subs, count);
     for (size_t i = 0; i < count; i++) {
         evb_registry_remove(&bus->registry, subs[i]);
         evb_sub_end(subs[i]);

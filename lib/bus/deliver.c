@@ -42,7 +42,7 @@ static bool deliver_special(const struct evbus *bus, evbus_sub *sub, evbus_event
         return false;
     if (how & EVB_POSITIONED && sub->take)
         return sub->take(sub, event, how, thread);
-    return !(how & EVB_REPEAT) && evb_sub_deliver(sub, event, how, thread);
+    return !event->repeat && evb_sub_deliver(sub, event, how, thread);
 }
 
 static EVB_AWAY bool deliver_all_special(const struct evbus *bus,

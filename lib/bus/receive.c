@@ -21,8 +21,7 @@
 #include <string.h>
 
 enum {
-    PRUNE_EVERY = 0x10000,   /* messages, a power of two */
-    NODES_IDLE_MS = 3600000, /* then a node is forgotten */
+    PRUNE_EVERY = 0x10000, /* messages, a power of two */
     REPEATS_TOLD = 1000
 };
 
@@ -174,9 +173,10 @@ static enum evb_taken offer_repeat(struct evb_partition *part, struct evb_thread
                                    evbus_event *event, unsigned how, const struct evb_via *only)
 {
     struct evbus *bus = part->bus;
-    if (!bus->readers || evb_position_is_none(event->position) || evb_bus_is_draining(bus))
+    if (!bus->has_readers || evb_position_is_none(event->position) || evb_bus_is_draining(bus))
         return EVB_TAKEN;
-    how |= EVB_FROM_REDIS | EVB_POSITIONED | EVB_REPEAT | evb_receive_from_self(bus, event);
+    event->repeat = true;
+    how |= EVB_FROM_REDIS | EVB_POSITIONED | evb_receive_from_self(bus, event);
     return evb_deliver(bus, thread, event, how, only) == 0 ? EVB_TAKEN : EVB_NO_MEMORY;
 }
 
@@ -230,7 +230,7 @@ static enum evb_taken deliver_once(struct evb_partition *part, evbus_event *even
     uint32_t mark = seq ? evb_seen_mark(event) : 0;
     char node[EVB_NODE_LENGTH];
     if (++part->messages % PRUNE_EVERY == 0)
-        evb_seen_prune(&part->seen, evb_clock_mono_ms(), NODES_IDLE_MS);
+        evb_seen_prune(&part->seen, evb_clock_mono_ms(), EVB_SEEN_IDLE_MS);
     if (!thread) {
         evbus_event_unref(event);
         return EVB_NO_MEMORY;

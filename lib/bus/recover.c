@@ -217,14 +217,6 @@ static void on_answers(void *user)
 const struct evb_recovery_hooks evb_recover_hooks = {on_entry, on_held, on_gap, on_live,
                                                      on_answers};
 
-void evb_recover_pass_others(struct evb_partition *part, const evbus_sub *sub)
-{
-    struct evb_recovery *recovery = &part->redis.recovery;
-    if (!evb_bus_is_draining(part->bus) && !atomic_load(&sub->extra->replaying) &&
-        !recovery->waiting && !evb_recovery_running(recovery) && recovery->cursor.exact)
-        evb_tally_pass(sub->extra->tally, evb_cursor_end(&recovery->cursor));
-}
-
 /* A group with a pattern is fed from the history. */
 static bool depends_on_history(const evbus_sub *sub)
 {

@@ -19,8 +19,5 @@ void evb_recover_unstored(struct evb_partition *part);
 /* Is the bus ready, and has Redis answered every subscription? One that it refuses at maxmemory
  * counts only if its events will be read or recovered. */
 bool evb_recover_is_connected(const struct evbus *bus);
-/* Moves the saved position of a durable subscription or a leader past the events that were not for
- * it, as far as the bus has received and delivered them. */
-void evb_recover_pass_others(struct evb_partition *part, const evbus_sub *sub);
 
 #endif

@@ -325,7 +325,6 @@ evbus_queue *evbus_queue_open(evbus *bus, const char *text)
         return evb_none(EVB_NO_QUEUE | EVB_NO_SUB);
     queue->slow_edge = evb_tell_queue;
     queue->roomy = evb_bus_progress;
-    queue->handled = evb_sub_handled;
     queue->metrics = &bus->metrics;
     queue->loop = &bus->loop;
     queue->keeper = bus;

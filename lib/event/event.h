@@ -90,6 +90,7 @@ struct evbus_event {
     /* Length of the chain of events, published while the bus closes, that ends with this one. Set
      * before its local delivery. */
     uint8_t hops;
+    bool repeat; /* loop only: the bus has received it before, but a subscription may lack it */
 
     /* fixed once frozen */
     uint32_t size;       /* bytes of memory that the event holds, and its setters' pieces */

@@ -9,7 +9,7 @@
 /* Events stand in small groups, the newest first, which the number chooses: numbers that follow
  * each other, or leap by the same width, fill all groups alike. A few in a row share a group, which
  * is in the processor's cache then. */
-enum { GROUP = 8, IN_A_ROW = 4, AGAIN = 16384 /* events at most that a publisher sends again */ };
+enum { GROUP = 8, IN_A_ROW = 4 };
 enum { STRICT_MS = 60000 };
 
 struct evb_seen_group {
@@ -18,11 +18,9 @@ struct evb_seen_group {
 
 struct evb_seen_node {
     struct evb_node idle;
-    uint64_t top;                     /* the highest number that came */
-    uint64_t last[EVB_SEEN_KINDS];    /* the same of each kind */
-    uint64_t before[EVB_SEEN_STAGES]; /* the highest number when these stages began */
-    unsigned stage;                   /* the last that `before` knows of */
-    struct evb_seen_group *groups;    /* owned; NULL: `only` */
+    uint64_t top;                  /* the highest number that came */
+    uint64_t last[EVB_SEEN_KINDS]; /* the last of each kind */
+    struct evb_seen_group *groups; /* owned; NULL: `only` */
     struct evb_seen_group only;
     unsigned bits;  /* there are 2^bits groups */
     unsigned count; /* noted, up to EVB_SEEN_EVENTS */
@@ -72,6 +70,27 @@ uint32_t evb_seen_mark(const evbus_event *event)
     uint64_t id = event->id.ptr ? evb_hash(event->id.ptr, event->id.length) : 0;
     uint64_t both = type ^ (id << 1 | id >> 63);
     return (uint32_t)(both ^ both >> 32);
+}
+
+uint64_t evb_print(const char *node, uint64_t seq)
+{
+    uint64_t half[2];
+    memcpy(half, node, sizeof half);
+    return (half[0] ^ (half[1] << 1 | half[1] >> 63) ^ seq * UINT64_C(0x9e3779b97f4a7c15)) | 1;
+}
+
+uint64_t evb_seen_print(const evbus_event *event)
+{
+    return event->node.ptr ? evb_print(event->node.ptr, event->seq) : 0;
+}
+
+uint64_t evb_seen_key(const evbus_event *event)
+{
+    if (event->origin == EVBUS_ORIGIN_LOCAL || evb_position_is_none(event->position))
+        return 0;
+    if (event->node.ptr && event->seq)
+        return evb_print(event->node.ptr, event->seq);
+    return (event->position.ms << 32 ^ event->position.n) << 2 | 2;
 }
 
 static uint64_t event_of(uint64_t seq, uint32_t mark)
@@ -136,12 +155,8 @@ static bool note_seq(struct evb_seen *seen, struct evb_seen_node *node, uint64_t
                      enum evb_seen_kind kind)
 {
     uint64_t event = event_of(seq, mark);
-    for (int i = 0; node->stage != seen->stage && i < EVB_SEEN_STAGES; i++)
-        if (seen->begun[i] > node->stage)
-            node->before[i] = node->top;
-    node->stage = seen->stage;
     bool strict = node->heard_ms < seen->strict_ms[kind];
-    bool again = strict && seq < node->last[kind] && node->last[kind] - seq < AGAIN;
+    bool again = strict && seq < node->last[kind];
     if (again || (seq <= node->top && find(node, event))) {
         seen->run = ++node->run;
         return false;
@@ -150,7 +165,7 @@ static bool note_seq(struct evb_seen *seen, struct evb_seen_node *node, uint64_t
         grow(seen, node);
     put(node, event);
     node->top = seq > node->top ? seq : node->top;
-    node->last[kind] = seq > node->last[kind] ? seq : node->last[kind];
+    node->last[kind] = seq; /* not the highest: a forged one must not stay */
     seen->run = node->run = 0;
     return true;
 }
@@ -219,35 +234,9 @@ bool evb_seen_seq(struct evb_seen *seen, const char *name, uint64_t seq, uint32_
     return note_seq(seen, node, seq, mark, kind);
 }
 
-unsigned evb_seen_stage(struct evb_seen *seen, unsigned last)
-{
-    int place = 0; /* the caller's own, a free one, or that of the oldest */
-    for (int i = 0; i < EVB_SEEN_STAGES; i++)
-        if ((last && seen->begun[i] == last) ||
-            (seen->begun[i] < seen->begun[place] && !(last && seen->begun[place] == last)))
-            place = i;
-    return seen->begun[place] = ++seen->stage;
-}
-
-bool evb_seen_before(struct evb_seen *seen, const char *name, uint64_t seq, uint32_t mark,
-                     unsigned stage)
-{
-    struct evb_seen_node *node = seq && seen->most_bytes ? find_node(seen, name) : NULL;
-    for (int i = 0; node && stage && i < EVB_SEEN_STAGES; i++)
-        if (seen->begun[i] == stage)
-            return seq <= (stage > node->stage ? node->top : node->before[i]) &&
-                   find(node, event_of(seq, mark));
-    return false;
-}
-
 void evb_seen_lost(struct evb_seen *seen, enum evb_seen_kind kind, int64_t now_ms)
 {
     seen->strict_ms[kind] = now_ms + STRICT_MS;
-}
-
-bool evb_seen_is_lost(const struct evb_seen *seen, enum evb_seen_kind kind, int64_t now_ms)
-{
-    return now_ms < seen->strict_ms[kind];
 }
 
 void evb_seen_take_back(struct evb_seen *seen, const char *name, uint64_t seq, uint32_t mark)

@@ -13,15 +13,14 @@
 #include <stdint.h>
 
 /* Beyond, the node longest not heard of is forgotten. */
-#define EVB_SEEN_NODES  65536
-#define EVB_SEEN_EVENTS 32768     /* of one node */
-#define EVB_SEEN_BYTES  (8 << 20) /* for events of all nodes; beyond, each keeps what it has */
+#define EVB_SEEN_NODES   65536
+#define EVB_SEEN_IDLE_MS 3600000   /* a node that is silent for so long is forgotten, too */
+#define EVB_SEEN_EVENTS  32768     /* of one node */
+#define EVB_SEEN_BYTES   (8 << 20) /* for events of all nodes; beyond, each keeps what it has */
 
 /* Receivers of format 1 may take an event without a position that is so far below its node's
  * highest number for one that they had: version 0.1.0 does. */
 #define EVB_SEEN_LATE 65472
-
-enum { EVB_SEEN_STAGES = 8 }; /* subscriptions that have fallen behind, at the same time */
 
 struct evbus_event;
 struct evb_seen_id;
@@ -35,8 +34,6 @@ struct evb_seen {
     struct evb_node idle;              /* the same, longest not heard of first */
     size_t bytes, most_bytes;          /* of their events; fixed after init */
     int64_t strict_ms[EVB_SEEN_KINDS]; /* until then events of that kind have to come in order */
-    unsigned stage;                    /* the last one; see evb_seen_stage() */
-    unsigned begun[EVB_SEEN_STAGES];   /* those that can be asked about; 0: none */
     unsigned run;             /* so many events of the last node in a row had come before */
     bool unnoted;             /* there was no memory to note the last one of a node */
     struct evb_map ids;       /* id -> struct evb_seen_id in the ring */
@@ -50,22 +47,19 @@ struct evb_seen {
 int evb_seen_init(struct evb_seen *seen, size_t window, int64_t age_ms);
 void evb_seen_fini(struct evb_seen *seen);
 uint32_t evb_seen_mark(const struct evbus_event *event);
+/* What tells an event from another one at the same position: its node and number. Not 0. */
+uint64_t evb_print(const char *node, uint64_t seq);
+uint64_t evb_seen_print(const struct evbus_event *event); /* 0: it has no node */
+/* Identifies a stored event that came from Redis, also if it is resent; else 0. Any thread. */
+uint64_t evb_seen_key(const struct evbus_event *event);
 /* true: new, and now noted, or `unnoted`: what can come again is not to be taken then. `node` has
  * EVB_NODE_LENGTH bytes; seq 0 (none) is always new. */
 bool evb_seen_seq(struct evb_seen *seen, const char *node, uint64_t seq, uint32_t mark,
                   enum evb_seen_kind kind, int64_t now_ms);
-/* A new stage begins: its number. It takes the place of the caller's last one; 0: there is none. */
-unsigned evb_seen_stage(struct evb_seen *seen, unsigned last);
-/* Had it come when that stage began? False, too, if too many others have begun since. Notes
- * nothing. */
-bool evb_seen_before(struct evb_seen *seen, const char *node, uint64_t seq, uint32_t mark,
-                     unsigned stage);
 /* Events of that kind were lost, and that is told: the history, or what nothing keeps. Publishers
  * that have had no answer yet send again what was lost: for a minute, what is older than the last
  * that came of them counts as had, or it would come out of order. */
 void evb_seen_lost(struct evb_seen *seen, enum evb_seen_kind kind, int64_t now_ms);
-bool evb_seen_is_lost(const struct evb_seen *seen, enum evb_seen_kind kind,
-                      int64_t now_ms); /* within that minute */
 /* It was noted, and could not be delivered. */
 void evb_seen_take_back(struct evb_seen *seen, const char *node, uint64_t seq, uint32_t mark);
 bool evb_seen_id(struct evb_seen *seen, const char *id, size_t length, int64_t now_ms);

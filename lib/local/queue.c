@@ -5,6 +5,7 @@
 #include "base/err.h"
 #include "base/fork.h"
 #include "base/wait.h"
+#include "event/seen.h"
 #include <errno.h>
 #include <fcntl.h>
 #include <string.h>
@@ -16,8 +17,8 @@
 struct evb_in_hand {
     struct evb_in_hand *next;
     evbus_sub *sub; /* ref */
-    struct evb_position at;
-    evbus_event *event; /* ref; NULL: `at` is all that is told */
+    uint64_t key;
+    evbus_event *event; /* ref; NULL: `key` is all that is told */
     const struct evb_thread *thread;
     unsigned life; /* of its record */
 };
@@ -47,10 +48,10 @@ static struct evb_in_hand *take_in_hand(evbus_queue *queue, const struct evb_thr
     return all;
 }
 
-static void tell_handled(evbus_queue *queue, const struct evb_in_hand *one)
+static void tell_handled(const struct evb_in_hand *one)
 {
     if (!one->event)
-        queue->handled(one->sub, one->at);
+        one->sub->extra->handled(one->sub, one->key);
     else
         one->event->delivery->door->answer(one->event, EVB_ANSWER_HANDLED, 0);
 }
@@ -62,7 +63,7 @@ static void queue_settle(evbus_queue *queue, const struct evb_thread *thread)
     for (; all; all = next) {
         next = all->next;
         if (thread && !is_abandoned(all))
-            tell_handled(queue, all);
+            tell_handled(all);
         evbus_event_unref(all->event);
         evb_sub_unref(all->sub);
         evb_free(all);
@@ -81,7 +82,7 @@ static void queue_remember(evbus_queue *queue, evbus_sub *sub, evbus_event *even
     pthread_mutex_lock(&queue->lock);
     *one = (struct evb_in_hand){.next = queue->in_hand,
                                 .sub = sub,
-                                .at = event->position,
+                                .key = evb_seen_key(event),
                                 .event = kept,
                                 .thread = thread,
                                 .life = atomic_load(&thread->life)};
@@ -620,7 +621,7 @@ int evbus_queue_next_many(evbus_queue *queue, int timeout_ms, evbus_event **even
                         "itself: use timeout 0 there");
     if (!thread)
         return EVBUS_ENOMEM;
-    if (queue->handled && !atomic_load(&queue->sealed))
+    if (!atomic_load(&queue->sealed))
         queue_settle(queue, thread);
     int n = pull(queue, thread, timeout_ms, items, max < PULL_MOST ? max : PULL_MOST);
     if (n == EVBUS_ECLOSED)
@@ -640,7 +641,7 @@ int evbus_queue_next_many(evbus_queue *queue, int timeout_ms, evbus_event **even
         if (tags)
             tags[i] = items[i].sub->tag;
         evb_sub_count(items[i].sub, thread);
-        if (items[i].sub->extra->tally || (events[i]->delivery && !events[i]->delivery->by_hand))
+        if (items[i].sub->extra->handled || (events[i]->delivery && !events[i]->delivery->by_hand))
             queue_remember(queue, items[i].sub, events[i], thread);
         evb_sub_unref(items[i].sub);
     }

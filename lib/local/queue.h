@@ -52,8 +52,6 @@ struct evbus_queue {
     bool starved;                /* a subscription waits for room */
     void (*roomy)(void *keeper); /* fixed after init: there is some; no lock is held */
 
-    /* Of durable subscriptions: what was pulled counts as handled at the next pull. */
-    void (*handled)(evbus_sub *sub, struct evb_position at); /* fixed after init; no lock is held */
     struct evb_in_hand *in_hand;                             /* owned; under lock */
 };
 

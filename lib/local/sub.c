@@ -39,8 +39,7 @@ void evb_sub_trim_extra(evbus_sub *sub)
     for (int i = 0; i < EVB_SUB_PARTS; i++)
         if (sub->extra->part[i])
             return;
-    if (!sub->extra->tally)
-        set_extra(sub, NULL);
+    set_extra(sub, NULL);
 }
 
 evbus_sub *evb_sub_new(void)
@@ -83,7 +82,6 @@ void evb_sub_unref(evbus_sub *sub)
     evb_free(sub->backlog);
     evb_lanes_free(sub->lanes);
     evb_slow_free(sub->slow);
-    evb_tally_free(sub->extra->tally);
     evb_free(sub->limit);
     pthread_mutex_destroy(&sub->lock);
     if (sub->release)
@@ -301,12 +299,6 @@ static int call_limited(evbus_sub *sub, evbus_event *event, void *user)
     if (atomic_fetch_add(&limit->done, 1) + 1 == limit->most)
         evb_sub_end(sub);
     return rc;
-}
-
-void evb_sub_handled(evbus_sub *sub, struct evb_position at)
-{
-    if (!evb_position_is_none(at) && evb_tally_done(sub->extra->tally, at))
-        sub->roomy(sub->keeper);
 }
 
 int evb_sub_set_limit(evbus_sub *sub, int64_t most, void (*leave)(evbus_sub *sub))

@@ -16,7 +16,6 @@
 #include "base/workers.h"
 #include "local/fifo.h"
 #include "local/lanes.h"
-#include "local/tally.h"
 #include <evbus.h>
 
 /* how an event comes: bits */
@@ -33,8 +32,7 @@ enum {
     EVB_MAY_LAG = 512,     /* where there is no room, the history brings it again */
     EVB_ALLOWED = 1024,    /* hold() has let it go on */
     EVB_FROM_GROUP = 2048, /* given to this subscription alone */
-    EVB_WHEN_IDLE = 4096,  /* only where nothing runs or waits; and nothing runs beside it */
-    EVB_REPEAT = 8192      /* it has come before: for `take` of those that may lack it */
+    EVB_WHEN_IDLE = 4096   /* only where nothing runs or waits; and nothing runs beside it */
 };
 /* What the fn of those with `guarded` answers, but for 0. */
 enum { EVB_CALL_FAILED = -1, EVB_CALL_NONE = 2 /* or counted elsewhere */ };
@@ -73,7 +71,8 @@ struct evb_sub_extra { /* what only features need: most subscriptions have none 
     /* What each feature keeps for it, which that one owns: features/features.h has the places.
      * Fixed after init; NULL: its options ask for nothing of that feature. */
     void *part[EVB_SUB_PARTS];
-    struct evb_tally *tally;    /* owned; of those whose place is kept */
+    /* With a checkpoint: the event with this evb_seen_key() is handled. Any thread. Else NULL. */
+    void (*handled)(evbus_sub *sub, uint64_t key);
     _Atomic uint64_t replaying; /* bits: partitions whose history it reads for itself now */
     _Atomic int64_t polled;
     _Atomic int64_t leading;         /* its fencing number while it leads; 0: it does not */
@@ -198,8 +197,6 @@ int evb_sub_wait_ended(evbus_sub *sub, int timeout_ms);
 /* It reaches the program now. */
 void evb_time_delivery(struct evb_metrics *metrics, const evbus_event *event);
 void evb_sub_count_shared(evbus_sub *sub, struct evb_thread *thread);
-/* An event with that place was handled: it need not come again. Any thread. */
-void evb_sub_handled(evbus_sub *sub, struct evb_position at);
 /* One delivered. In place: link-time optimization would make a call of it. */
 static inline __attribute__((always_inline)) void evb_sub_count(evbus_sub *sub,
                                                                 struct evb_thread *thread)

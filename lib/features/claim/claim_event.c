@@ -1,6 +1,7 @@
 /* claim_event.c - claim=NAME: events that wait for their claim, what Redis answers, and the call of
  * their handler. */
 #include "features/claim/claim_event.h"
+#include "event/seen.h"
 #include "base/alloc.h"
 #include "base/clock.h"
 #include "base/err.h"
@@ -137,8 +138,7 @@ static struct evb_claim *claim_new(struct evb_claim_sub *claims, evbus_event *ev
     evb_list_init(&claim->node);
     claim->claims = claims;
     claim->event = event;
-    if (how & EVB_FROM_REDIS) /* others' positions are the loop's */
-        claim->position = event->position;
+    claim->progress_key = evb_seen_key(event);
     claim->how = (how & ~(unsigned)(EVB_GIVEN | EVB_MAY_LAG)) | EVB_ALLOWED;
     claim->number = atomic_fetch_add(&evb_claims_of(bus)->numbers, 1) + 1;
     snprintf(claim->key, key, "%s%s", claims->prefix, id);
@@ -159,10 +159,10 @@ static void claim_free(struct evb_claim *claim)
 }
 
 /* The place of a durable subscription may move on. */
-static void pass(evbus_sub *sub, struct evb_position at)
+static void pass(evbus_sub *sub, uint64_t key)
 {
-    if (sub->extra->tally && !evb_position_is_none(at) && evb_tally_done(sub->extra->tally, at))
-        sub->roomy(sub->keeper);
+    if (sub->extra->handled)
+        sub->extra->handled(sub, key);
 }
 
 /* What somebody else has in progress gives way first, then what came first. Lock held. NULL: all
@@ -213,7 +213,7 @@ static int drop_all(evbus_sub *sub, struct evb_node *gone)
     for (; !evb_list_empty(gone); n++) {
         struct evb_claim *claim = claim_of(gone->next);
         evb_list_remove(&claim->node);
-        pass(sub, claim->position);
+        pass(sub, claim->progress_key);
         claim_free(claim);
     }
     return n;
@@ -446,7 +446,7 @@ static void claim_finish(struct evb_claim *claim, bool passed)
     leave(claim);
     unlock(claims);
     if (passed)
-        pass(claims->sub, claim->position);
+        pass(claims->sub, claim->progress_key);
     claim_free(claim);
 }
 

@@ -25,7 +25,7 @@ enum evb_claim_state {
 struct evb_claim {
     /* fixed after init */
     struct evb_claim_sub *claims;
-    struct evb_position position;
+    uint64_t progress_key; /* evb_seen_key() of the event */
     unsigned how;
     uint64_t number;
 

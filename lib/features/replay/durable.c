@@ -4,9 +4,7 @@
 #include "base/clock.h"
 #include "base/err.h"
 #include "base/timer.h"
-#include "bus/recover.h"
 #include "bus/subscribe.h"
-#include "local/tally.h"
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -19,13 +17,11 @@ struct evb_durable {
     struct evb_partition *part;    /* borrowed: of its types */
     char *key, *owner;             /* owned */
     evbus_event_fn fn;             /* the handler, for which the subscription's own keeps count */
-    void (*pause)(evbus_sub *sub); /* nothing is to be delivered until it may begin again */
+    struct evb_progress *progress; /* borrowed: paused while the lease may be another bus's */
 
     /* loop only */
     struct evb_node node; /* among the bus's, which holds a reference to the subscription then */
     struct evb_timer timer;
-    struct evb_place place;
-    bool begun;       /* it reads, or is live */
     bool leaving;     /* the last word to Redis is under way */
     int asked;        /* questions without their answer, the last word included */
     int64_t sent_ms;  /* CLOCK_BOOTTIME: when it asked */
@@ -59,9 +55,9 @@ static void enter(struct evb_durable *durable, enum evb_durable_state state, con
 
 static int call_counted(evbus_sub *sub, evbus_event *event, void *user)
 {
-    struct evb_position at = event->position;
+    uint64_t key = evb_seen_key(event);
     int rc = evb_durable_of(sub)->fn(sub, event, user);
-    evb_sub_handled(sub, at);
+    sub->extra->handled(sub, key);
     return rc;
 }
 
@@ -107,25 +103,20 @@ static void refuse(struct evb_durable *durable, const char *why, int64_t again_m
         evb_log(&bus_of(durable)->log, EVBUS_LOG_WARNING, "%s: durable: %s",
                 durable->sub->entry->pattern, why);
     evb_timer_within(&durable->timer, again_ms);
-    if (durable->begun)
-        durable->pause(durable->sub);
-    durable->begun = false;
+    evb_progress_pause(durable->progress);
 }
 
 static void hold(struct evb_durable *durable, const struct evb_reply *reply)
 {
-    struct evb_place *place = &durable->place;
-    bool placed = durable->begun; /* then the question said where it is */
-    if (!placed) {
-        snprintf(place->epoch, sizeof place->epoch, "%s", reply->item[2]->text);
-        place->known = evb_position_read(reply->item[1]->text, reply->item[1]->length, &place->at);
-        placed = place->known;
-    }
+    struct evb_checkpoint saved = {.epoch = reply->item[2]->text};
+    bool placed = evb_position_read(reply->item[1]->text, reply->item[1]->length, &saved.at);
+    bool paused = durable->progress->state == EVB_PROGRESS_PAUSED;
     durable->until_ms = durable->sent_ms + lease_ms(durable);
     enter(durable, placed ? EVB_DURABLE_HELD : EVB_DURABLE_GRANTED, NULL);
     evb_timer_within(&durable->timer, lease_ms(durable) / 3);
-    if (!durable->begun)
-        durable->sub->roomy(bus_of(durable));
+    evb_progress_resume(durable->progress, placed ? &saved : NULL);
+    if (paused || !placed)
+        evb_bus_progress(bus_of(durable));
 }
 
 /* Redis will not right now (BUSY, ...): what it granted before lasts as long as it said. */
@@ -175,15 +166,13 @@ static void ask(struct evb_durable *durable, bool leave)
     struct evb_redis *redis = &durable->part->redis;
     struct evb_position handled = {0, 0};
     char place[EVB_POSITION_TEXT] = "";
-    if (durable->begun) {
-        evb_tally_read(durable->sub->extra->tally, &handled);
+    if (evb_progress_checkpoint(durable->progress, &handled))
         evb_position_write(handled, place);
-    }
     const char *words[] = {"1",
                            durable->key,
                            durable->owner,
                            place,
-                           durable->begun ? redis->stream.facts.epoch : "",
+                           place[0] ? redis->stream.facts.epoch : "",
                            leave ? "leave" : "stay",
                            EVB_NUMBER(lease_ms(durable)),
                            EVB_NUMBER(IDLE_MS)};
@@ -212,10 +201,9 @@ static void leave(struct evb_durable *durable)
         return;
     if (last_word)
         ask(durable, true);
+    evb_progress_pause(durable->progress); /* what comes now goes to the next holder */
     if (!durable->leaving)
         let_go(durable);
-    else if (durable->begun)
-        durable->pause(durable->sub); /* what comes now goes to the next holder */
 }
 
 /* It gets what comes live, and its place is not kept. */
@@ -237,6 +225,7 @@ static void look_at(struct evb_durable *durable, bool due)
                atomic_load(&redis->stream.state) == EVB_STREAM_LACKING) {
         if (durable->state != EVB_DURABLE_REFUSED)
             lack_history(durable);
+        evb_timer_within(&durable->timer, lease_ms(durable) / 3); /* the history may return */
     } else if (!is_ready(durable) || durable->leaving) {
         return;
     } else if (durable->state == EVB_DURABLE_OPEN ||
@@ -244,11 +233,11 @@ static void look_at(struct evb_durable *durable, bool due)
                (durable->state == EVB_DURABLE_REFUSED && due)) {
         ask(durable, false);
     } else if (holds(durable) && due) {
-        if (durable->begun)
-            evb_recover_pass_others(durable->part, durable->sub);
         ask(durable, false);
-    } else if (holds(durable) && durable->begun) {
-        evb_timer_within(&durable->timer, SAVE_MS); /* something moved */
+    } else if (holds(durable) && evb_progress_has_checkpoint(durable->progress)) {
+        /* The first one is saved at once: a restart resumes there even if nothing came. */
+        bool first = durable->state == EVB_DURABLE_GRANTED && durable->asked == 0;
+        evb_timer_within(&durable->timer, first ? 0 : SAVE_MS);
     }
 }
 
@@ -275,16 +264,14 @@ static void on_link_down(struct evb_partition *part)
         }
         evb_timer_stop(&durable->timer);
         enter(durable, EVB_DURABLE_OPEN, NULL);
-        if (durable->begun)
-            durable->pause(durable->sub);
-        durable->begun = false;
+        evb_progress_pause(durable->progress);
     }
 }
 
 /* ---- beginning ---- */
 
 int evb_durable_plan(evbus_sub *sub, struct evb_partition *part, const char *name,
-                     void (*pause)(evbus_sub *sub))
+                     struct evb_progress *progress)
 {
     static atomic_ulong number;
     struct evbus *bus = sub->keeper;
@@ -299,13 +286,11 @@ int evb_durable_plan(evbus_sub *sub, struct evb_partition *part, const char *nam
     evb_list_init(&durable->node);
     durable->sub = sub;
     durable->part = part;
-    durable->pause = pause;
+    durable->progress = progress;
     durable->key = evb_buf_take(&key);
     durable->owner = evb_buf_take(&owner);
     sub->extra->part[EVB_PART_durable] = durable;
-    sub->source = EVB_SOURCE_HISTORY;
-    sub->extra->tally = evb_tally_new();
-    if (!durable->key || !durable->owner || !sub->extra->tally ||
+    if (!durable->key || !durable->owner ||
         evb_timer_init(&durable->timer, &bus->loop, on_timer, durable) != 0)
         return evb_fail_memory(); /* the subscription frees it */
     durable->fn = sub->fn;
@@ -330,25 +315,6 @@ void evb_durable_begin(evbus_sub *sub)
     evb_sub_ref(sub);
     evb_list_push(durables_of(sub->keeper), &durable->node);
     look_at(durable, false);
-}
-
-const struct evb_place *evb_durable_place(const struct evb_durable *durable)
-{
-    return holds(durable) && !durable->leaving ? &durable->place : NULL;
-}
-
-void evb_durable_resumed(struct evb_durable *durable)
-{
-    durable->begun = true;
-    if (!evb_list_empty(&durable->node)) /* else it is given back */
-        evb_timer_within(&durable->timer, 0);
-}
-
-/* Where it begins is kept at once: after a restart it goes on from there, even if nothing came. */
-void evb_durable_began(struct evb_durable *durable, struct evb_position at)
-{
-    evb_tally_start(durable->sub->extra->tally, at);
-    evb_durable_resumed(durable);
 }
 
 /* ---- the end ---- */

@@ -5,6 +5,7 @@
 #ifndef EVB_DURABLE_H
 #define EVB_DURABLE_H
 #include "features/features.h"
+#include "features/replay/progress.h"
 
 enum evb_durable_state {
     EVB_DURABLE_OPEN, /* not asked yet, or the link is down */
@@ -14,12 +15,6 @@ enum evb_durable_state {
     EVB_DURABLE_REFUSED  /* another process holds it, or Redis refuses */
 };
 
-struct evb_place { /* what Redis has */
-    bool known;    /* false: it has never been anywhere */
-    struct evb_position at;
-    char epoch[EVB_EPOCH_TEXT];
-};
-
 struct evb_durable;
 
 static inline struct evb_durable *evb_durable_of(const evbus_sub *sub) /* NULL: no durable= */
@@ -27,18 +22,12 @@ static inline struct evb_durable *evb_durable_of(const evbus_sub *sub) /* NULL: 
     return sub->extra->part[EVB_PART_durable];
 }
 
-/* Before the subscription's first event, when its handler is set. `pause` is called where the
- * lease may be another bus's: nothing is to be delivered until it may begin again. `part` has
- * its types. Any thread. 0, or EVBUS_ENOMEM. */
+/* Before the subscription's first event, when its handler is set. `part` has its types. Any thread.
+ * 0, or EVBUS_ENOMEM. */
 int evb_durable_plan(evbus_sub *sub, struct evb_partition *part, const char *name,
-                     void (*pause)(evbus_sub *sub));
+                     struct evb_progress *progress);
 void evb_durable_begin(evbus_sub *sub); /* it is registered */
 /* Asks for the lease where it is not held, saves what moved, gives back what has ended. */
 void evb_durable_look(struct evbus *bus);
-/* Where it may begin; NULL: it may not yet. */
-const struct evb_place *evb_durable_place(const struct evb_durable *durable);
-void evb_durable_began(struct evb_durable *durable, struct evb_position at);
-/* Or it goes on where it was given what it has not handled yet. */
-void evb_durable_resumed(struct evb_durable *durable);
 
 #endif

@@ -6,7 +6,6 @@
 #include "base/err.h"
 #include "base/json.h"
 #include "base/wait.h"
-#include "bus/recover.h"
 #include "features/poll.h"
 #include <errno.h>
 #include <stdio.h>
@@ -14,7 +13,6 @@
 #include <string.h>
 
 enum { OWN_MOST = 100000 }; /* own events remembered, if as many may wait for Redis */
-enum start { /* where the term begins */ START_ONWARD, START_AGAIN, START_AT_PLACE };
 enum role {
     ROLE_OPEN,
     ROLE_BEGINS, /* it leads, and Redis does not know yet where it begins */
@@ -25,10 +23,10 @@ enum role {
 
 struct evb_leader {
     /* fixed after init */
-    struct evb_job job;         /* begins it */
-    struct evb_partition *part; /* borrowed: of its types */
-    evbus_event_fn fn;          /* the handler, before which this one's own stands */
-    void (*pause)(evbus_sub *sub);
+    struct evb_job job;            /* begins it */
+    struct evb_partition *part;    /* borrowed: of its types */
+    evbus_event_fn fn;             /* the handler, before which this one's own stands */
+    struct evb_progress *progress; /* borrowed; NULL: it does not read the history */
     bool away_last;
 
     /* any thread */
@@ -44,13 +42,7 @@ struct evb_leader {
     /* loop only */
     struct evb_lease_member member;
     struct evb_lease *candidate; /* owned, until it joins */
-    bool begun;                  /* it is given events of the term */
-    bool said;                   /* the last question to Redis told where that was */
-    bool placed;                 /* and had its answer; or Redis need not know */
-    enum start start;
-    bool known; /* AT_PLACE: `place` is one */
-    struct evb_position place;
-    char epoch[EVB_EPOCH_TEXT];
+    bool placed;                 /* Redis has a checkpoint, or needs none */
 
     struct evb_decision decision; /* good: it is known who leads */
 };
@@ -87,16 +79,9 @@ static bool comes_first(struct evb_leader *leader, const evbus_event *event)
     return first;
 }
 
-static void handled(evbus_sub *sub, struct evb_position at)
-{
-    if (evb_tally_done(sub->extra->tally, at))
-        sub->roomy(sub->keeper);
-}
-
 /* What follows one that was let go is let go, too, and all of it given again, in order. */
-static void tear(evbus_sub *sub, struct evb_position at)
+static void tear(evbus_sub *sub)
 {
-    evb_tally_unbegin(sub->extra->tally, at);
     if (!atomic_exchange(&evb_leader_of(sub)->torn, true))
         sub->roomy(sub->keeper);
 }
@@ -119,24 +104,24 @@ static evbus_event *with_token(int64_t token, evbus_event *event)
 static int call_in_term(evbus_sub *sub, evbus_event *event, void *user)
 {
     struct evb_leader *leader = evb_leader_of(sub);
-    struct evb_position at = event->position;
+    uint64_t key = evb_seen_key(event);
     const struct evb_lease *lease = atomic_load(&leader->lease);
     int64_t token = atomic_load(&lease->fence); /* read before the term, so not of a later one */
     int rc = EVB_CALL_NONE;
     if (event->term != atomic_load(&leader->term) || atomic_load(&leader->torn))
         return not_leading(sub);
-    if (!evb_tally_begin(sub->extra->tally, at))
-        return EVB_CALL_NONE;
     evbus_event *own = with_token(token, event);
     if (!own || !evb_lease_live(lease)) {
         evbus_event_unref(own);
-        tear(sub, at);
+        tear(sub);
         return not_leading(sub);
     }
-    if (comes_first(leader, event))
-        rc = leader->fn(sub, own, user);
+    if (evb_progress_begin(leader->progress, key)) {
+        if (comes_first(leader, event))
+            rc = leader->fn(sub, own, user);
+        sub->extra->handled(sub, key);
+    }
     evbus_event_unref(own);
-    handled(sub, at);
     return rc;
 }
 
@@ -176,6 +161,11 @@ evbus_event *evb_leader_view(struct evb_leader *leader, evbus_event *event)
 {
     const struct evb_lease *lease = atomic_load(&leader->lease);
     return view(atomic_load(&lease->fence), event, atomic_load(&leader->term));
+}
+
+struct evb_progress *evb_leader_progress(const struct evb_leader *leader)
+{
+    return leader->progress;
 }
 
 /* ---- turns ---- */
@@ -223,9 +213,8 @@ static void go_on_alone(struct evb_leader *leader)
 
 static void pause_it(struct evb_leader *leader)
 {
-    leader->begun = leader->said = false;
-    if (leader->pause)
-        leader->pause(leader->member.sub);
+    if (leader->progress)
+        evb_progress_pause(leader->progress);
 }
 
 /* What is left over from the term is handled no more. */
@@ -234,41 +223,33 @@ static void end_term(struct evb_leader *leader)
     atomic_fetch_add(&leader->term, 1);
     atomic_store(&leader->torn, false);
     pause_it(leader);
+    if (leader->progress)
+        evb_progress_recall(leader->progress);
 }
 
 static bool reads(const struct evb_leader *leader)
 {
-    return leader->pause && evb_stream_is_on(&leader->part->redis.stream);
+    return leader->progress && evb_stream_is_on(&leader->part->redis.stream);
 }
 
-static void gain(struct evb_leader *leader)
+/* `text`: the checkpoint in Redis, as "position epoch"; NULL: Redis was not asked. */
+static void lead(struct evb_leader *leader, const char *text)
 {
-    const char *placed = leader->member.placed, *space = strchr(placed, ' ');
-    int64_t before_us = atomic_load(&leader->lease)->before_us;
-    size_t length = space ? (size_t)(space - placed) : 0;
-    leader->start = START_AT_PLACE;
-    leader->known = evb_position_read(placed, length, &leader->place);
-    snprintf(leader->epoch, sizeof leader->epoch, "%s", leader->known ? space + 1 : "");
-    leader->placed = leader->known || !reads(leader);
-    take_own(leader, false);
-    enter(leader, leader->placed ? ROLE_LEADS : ROLE_BEGINS);
-    if (leader->pause)
-        leader->member.sub->roomy(bus_of(leader));
-    evb_poll_leads(leader->member.sub, !reads(leader), before_us ? before_us : evb_clock_us());
-}
-
-static void go_on(struct evb_leader *leader)
-{
-    evbus_sub *sub = leader->member.sub;
-    if (atomic_load(&leader->torn)) {
+    const char *space = text ? strchr(text, ' ') : NULL;
+    struct evb_checkpoint saved = {.epoch = space ? space + 1 : ""};
+    bool known = space && evb_position_read(text, (size_t)(space - text), &saved.at);
+    if (atomic_load(&leader->torn))
         end_term(leader);
-        leader->start = leader->start == START_AT_PLACE ? START_AT_PLACE : START_AGAIN;
-    }
+    if (text)
+        leader->placed = known || !reads(leader);
     take_own(leader, false);
     enter(leader, leader->placed ? ROLE_LEADS : ROLE_BEGINS);
-    if (!leader->begun && leader->pause)
-        sub->roomy(sub->keeper);
-    evb_poll_leads(sub, false, 0);
+    if (!leader->progress)
+        return;
+    bool paused = leader->progress->state == EVB_PROGRESS_PAUSED;
+    evb_progress_resume(leader->progress, known ? &saved : NULL);
+    if (paused || (!leader->placed && evb_progress_has_checkpoint(leader->progress)))
+        evb_bus_progress(bus_of(leader));
 }
 
 static void turn(struct evb_lease_member *member, enum evb_lease_turn turn)
@@ -280,13 +261,13 @@ static void turn(struct evb_lease_member *member, enum evb_lease_turn turn)
         end_term(leader);
         break;
     case EVB_TURN_GAINED:
-        gain(leader);
+        lead(leader, member->placed);
+        evb_poll_leads(member->sub, !reads(leader),
+                       lease->before_us ? lease->before_us : evb_clock_us());
         break;
     case EVB_TURN_GOES_ON:
-        leader->placed = leader->placed || leader->said || !reads(leader);
-        if (!leader->placed && leader->begun) /* since that was asked */
-            evb_lease_save(atomic_load(&leader->lease));
-        go_on(leader);
+        lead(leader, member->placed);
+        evb_poll_leads(member->sub, false, 0);
         break;
     case EVB_TURN_FOLLOWS:
     case EVB_TURN_REFUSED:
@@ -317,54 +298,25 @@ static bool place(struct evb_lease_member *member, char *out, size_t room)
     struct evb_leader *leader = leader_of(member);
     struct evb_position handled;
     char text[EVB_POSITION_TEXT];
-    if (!leader->begun)
+    if (!leader->progress || !evb_progress_checkpoint(leader->progress, &handled))
         return false;
-    evb_recover_pass_others(leader->part, member->sub);
-    evb_tally_read(member->sub->extra->tally, &handled);
     evb_position_write(handled, text);
     snprintf(out, room, "%s %s", text, leader->part->redis.stream.facts.epoch);
-    leader->said = true;
     return true;
 }
 
-enum evb_leader_place evb_leader_place(struct evb_leader *leader, struct evb_position *at,
-                                       const char **epoch)
-{
-    const struct evb_lease *lease = atomic_load(&leader->lease);
-    if (!lease || lease->state != EVB_LEASE_LEADS || leader->begun || !leader->member.leads)
-        return EVB_PLACE_NONE;
-    if (leader->start == START_ONWARD)
-        return EVB_PLACE_ONWARD;
-    *at = leader->place;
-    *epoch = leader->epoch;
-    if (leader->start == START_AT_PLACE)
-        return leader->known ? EVB_PLACE_KEPT : EVB_PLACE_NEW;
-    evb_tally_read(leader->member.sub->extra->tally, at);
-    *epoch = "";
-    return EVB_PLACE_KEPT;
-}
-
-/* Where it begins is kept at once: whoever comes next goes on from there, even if nothing came. */
-void evb_leader_began(struct evb_leader *leader, struct evb_position at)
-{
-    if (leader->start == START_AT_PLACE)
-        evb_tally_start(leader->member.sub->extra->tally, at);
-    leader->start = START_ONWARD;
-    leader->begun = true;
-    evb_lease_save(atomic_load(&leader->lease));
-}
-
-bool evb_leader_has_begun(const struct evb_leader *leader)
-{
-    return leader->begun;
-}
-
-/* Let go when the lease had ended, and it is renewed since. */
 static void look_at(struct evb_leader *leader)
 {
-    const struct evb_lease *lease = atomic_load(&leader->lease);
-    if (atomic_load(&leader->torn) && leader->member.leads && evb_lease_live(lease))
-        go_on(leader);
+    struct evb_lease *lease = atomic_load(&leader->lease);
+    if (!leader->member.leads || lease->state != EVB_LEASE_LEADS || !evb_lease_live(lease))
+        return;
+    if (atomic_load(&leader->torn)) { /* the lease had expired, and has been renewed */
+        lead(leader, NULL);
+        evb_poll_leads(leader->member.sub, false, 0);
+    }
+    /* The first checkpoint is saved at once: a successor resumes there even if nothing came. */
+    if (!leader->placed && evb_progress_has_checkpoint(leader->progress))
+        evb_lease_save(lease);
 }
 
 /* Those that were cut off in their term begin again. */
@@ -379,7 +331,7 @@ static void look(struct evbus *bus)
 /* ---- beginning and end ---- */
 
 int evb_leader_plan(evbus_sub *sub, struct evb_partition *part, const char *name, bool away_last,
-                    void (*pause)(evbus_sub *))
+                    struct evb_progress *progress)
 {
     struct evb_leader *leader = evb_calloc(1, sizeof *leader);
     if (!leader)
@@ -391,14 +343,11 @@ int evb_leader_plan(evbus_sub *sub, struct evb_partition *part, const char *name
     leader->member.sub = sub;
     leader->member.turn = turn;
     leader->member.place = place;
-    leader->pause = pause;
+    leader->progress = progress;
     leader->away_last = away_last;
     leader->candidate = evb_lease_new(sub->keeper, name);
     sub->extra->part[EVB_PART_leader] = leader;
-    sub->extra->tally = pause ? evb_tally_new() : NULL;
-    if (pause)
-        sub->source = EVB_SOURCE_HISTORY;
-    if (!leader->candidate || (pause && !sub->extra->tally))
+    if (!leader->candidate)
         return evb_fail_memory(); /* the subscription frees it */
     leader->fn = sub->fn;
     sub->fn = call_led;

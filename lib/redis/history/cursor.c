@@ -39,13 +39,6 @@ const char *evb_loss_words(enum evb_loss loss)
     return losses[loss].words;
 }
 
-uint64_t evb_print(const char *node, uint64_t seq)
-{
-    uint64_t half[2];
-    memcpy(half, node, sizeof half);
-    return (half[0] ^ (half[1] << 1 | half[1] >> 63) ^ seq * UINT64_C(0x9e3779b97f4a7c15)) | 1;
-}
-
 void evb_cursor_set(struct evb_cursor *cursor, const char *epoch, struct evb_position at)
 {
     char text[EVB_EPOCH_TEXT]; /* it may be the cursor's own */
@@ -165,16 +158,23 @@ static size_t insert(struct evb_step steps[EVB_STEPS], size_t count, struct evb_
     return count + 1;
 }
 
+static size_t insert_older(struct evb_step steps[EVB_STEPS], size_t count, struct evb_position at,
+                           uint64_t print)
+{
+    bool older = count && evb_position_compare(at, steps[0].at) < 0;
+    return older ? insert(steps, count, (struct evb_step){at, print}) : count;
+}
+
 size_t evb_cursor_steps(const struct evb_cursor *cursor, struct evb_step steps[EVB_STEPS])
 {
     size_t count = insert(steps, 0, cursor->last[0]);
     count = insert(steps, count, cursor->last[1]);
     if (cursor->exact)
         count = insert(steps, count, (struct evb_step){cursor->at, 0});
-    for (size_t i = 0; count && i < EVB_STEPS_PAST; i++)
-        if (evb_position_compare(cursor->past[i].at, steps[0].at) < 0)
-            count = insert(steps, count, cursor->past[i]);
-    return count;
+    for (size_t i = 0; i < EVB_STEPS_PAST; i++)
+        count = insert_older(steps, count, cursor->past[i].at, cursor->past[i].print);
+    count = insert_older(steps, count, cursor->origin, 0);
+    return insert_older(steps, count, cursor->saved, 0);
 }
 
 bool evb_cursor_is_at_end(const struct evb_cursor *cursor, const struct evb_stream_facts *facts)

@@ -11,6 +11,7 @@
  */
 #ifndef EVB_REDIS_CURSOR_H
 #define EVB_REDIS_CURSOR_H
+#include "event/seen.h"
 #include "redis/history/stream.h"
 
 enum evb_loss {
@@ -35,7 +36,7 @@ struct evb_step { /* an entry that was heard or read */
     uint64_t print; /* evb_print() of its event; 0: not known */
 };
 
-enum { EVB_STEPS_PAST = 16, EVB_STEPS = EVB_STEPS_PAST + 3 };
+enum { EVB_STEPS_PAST = 16, EVB_STEPS = EVB_STEPS_PAST + 5 };
 
 struct evb_cursor {
     char epoch[EVB_EPOCH_TEXT]; /* of `at`; "": not known */
@@ -47,11 +48,10 @@ struct evb_cursor {
     struct evb_step last[2];  /* heard since, by their messages; the newest first */
     struct evb_step fresh[2]; /* the same of those that were heard since the last proof */
     struct evb_step past[EVB_STEPS_PAST]; /* each half as often replaced as the one before it */
-    uint32_t noted, kept;                 /* steps since it began; and those that went to `past` */
+    /* Further steps, so that a rollback repeats nothing that another process has handled. */
+    struct evb_position origin, saved;
+    uint32_t noted, kept; /* steps since it began; and those that went to `past` */
 };
-
-/* What tells an event from another one at the same position: its node and number. Not 0. */
-uint64_t evb_print(const char *node, uint64_t seq);
 
 /* Begins at an entry, or before the first (0-0). */
 void evb_cursor_set(struct evb_cursor *cursor, const char *epoch, struct evb_position at);

@@ -78,7 +78,8 @@ static bool check_unstored(struct evb_reader *reader)
     bool ahead = cursor->exact ? evb_position_compare(cursor->at, unstored->at) <= 0
                                : (int64_t)cursor->at.ms <= unstored->to_ms;
     bool is_new = unstored->to_ms && unstored->to_ms != reader->unstored_ms;
-    struct evb_lost lost = {EVB_LOSS_UNKEPT, facts->epoch, unstored->from_ms, unstored->to_ms, -1};
+    struct evb_lost lost = {EVB_LOSS_UNKEPT, facts->epoch, unstored->from_ms,
+                            unstored->to_ms, -1,           cursor->at};
     reader->unstored_ms = unstored->to_ms;
     return !ahead || !is_new || tell_lost(reader, &lost);
 }
@@ -139,8 +140,7 @@ static void join(struct evb_reader *reader)
         if (reader->run == run && taken == EVB_TAKEN &&
             evb_position_compare(event->position, reader->at) > 0 &&
             (taken = reader->hooks->held(held[i], reader->user)) == EVB_TAKEN)
-            evb_cursor_hear(reader->cursor, event->position,
-                            event->node.ptr ? evb_print(event->node.ptr, event->seq) : 0);
+            evb_cursor_hear(reader->cursor, event->position, evb_seen_print(event));
         evbus_event_unref(held[i]);
     }
     evb_free(held);
@@ -194,12 +194,13 @@ static void begin_anew(struct evb_reader *reader, enum evb_loss loss, const char
     struct evb_position from = reads ? reader->at : reader->steps[0].at;
     uint64_t oldest_ms = reads ? 0 : reader->steps[reader->step_count - 1].at.ms;
     bool within = loss == EVB_LOSS_ROLLED_BACK && oldest_ms <= reader->end.ms;
-    int64_t since_ms = within && oldest_ms > AROUND_MS ? (int64_t)oldest_ms - AROUND_MS : 0;
+    uint64_t since_ms = within && oldest_ms > AROUND_MS ? oldest_ms - AROUND_MS : 0;
     char text[EVB_EPOCH_TEXT];
     snprintf(text, sizeof text, "%s", epoch);
-    if (!tell_lost(reader, &(struct evb_lost){loss, text, lost_since(reader, loss, from), 0, -1}))
+    struct evb_lost lost = {loss, text, lost_since(reader, loss, from), 0, -1, {since_ms, 0}};
+    if (!tell_lost(reader, &lost))
         return;
-    evb_cursor_set_time(reader->cursor, text, since_ms);
+    evb_cursor_set_time(reader->cursor, text, (int64_t)since_ms);
     seek(reader);
     evb_reader_go(reader);
 }
@@ -210,7 +211,7 @@ static void begin_anew(struct evb_reader *reader, enum evb_loss loss, const char
 static bool check_next(struct evb_reader *reader, const struct evb_reply *page,
                        struct evb_position next)
 {
-    struct evb_lost lost = {.epoch = page->item[1]->text};
+    struct evb_lost lost = {.epoch = page->item[1]->text, .resume = reader->cursor->at};
     if (!reader->exact || next.n == reader->at.n + 1 || (reader->inside && next.n <= reader->at.n))
         return true;
     lost.loss =
@@ -235,7 +236,7 @@ static bool is_heard(const struct evb_step *step, const struct evb_reply *channe
         evb_codec_read(envelope->text, envelope->length, channel->text, channel->length, SIZE_MAX,
                        0, &event, &why) != 0)
         return true;
-    bool same = event->node.ptr && evb_print(event->node.ptr, event->seq) == step->print;
+    bool same = evb_seen_print(event) == step->print;
     evbus_event_unref(event);
     return same;
 }
@@ -263,7 +264,7 @@ static bool has_step(const struct evb_reader *reader, const struct evb_reply *pa
 static bool begin_at_step(struct evb_reader *reader, const struct evb_reply *page)
 {
     struct evb_position at = reader->steps[reader->step].at;
-    struct evb_lost lost = {EVB_LOSS_ROLLED_BACK, page->item[1]->text, (int64_t)at.ms, 0, -1};
+    struct evb_lost lost = {EVB_LOSS_ROLLED_BACK, page->item[1]->text, (int64_t)at.ms, 0, -1, at};
     bool again = reader->step > 0;
     if (again && !tell_lost(reader, &lost))
         return false;

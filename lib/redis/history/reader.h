@@ -16,8 +16,9 @@ struct evb_lost { /* between what was handed out and what is there */
     enum evb_loss loss;
     const char *epoch; /* of the history that is there */
     int64_t from_ms;
-    int64_t to_ms; /* 0: nothing that is left bounds it */
-    int64_t count; /* at most so many entries of all types; -1: not known */
+    int64_t to_ms;              /* 0: nothing that is left bounds it */
+    int64_t count;              /* at most so many entries of all types; -1: not known */
+    struct evb_position resume; /* reading continues after this position */
 };
 
 enum evb_taken {

@@ -18,6 +18,7 @@ static void tell_gap(struct evb_recovery *recovery, enum evb_loss cause, const c
 {
     struct evb_gap gap = {cause, reason, from_ms, to_ms > from_ms ? to_ms : from_ms + 1,
                           count, NULL};
+    recovery->gaps++;
     recovery->hooks->gap(&gap, recovery->user);
 }
 
@@ -272,8 +273,7 @@ bool evb_recovery_takes(struct evb_recovery *recovery, evbus_event *event)
         evb_reader_hold(&recovery->reader, event);
         return true;
     }
-    evb_recovery_saw(recovery, event->position,
-                     event->node.ptr ? evb_print(event->node.ptr, event->seq) : 0);
+    evb_recovery_saw(recovery, event->position, evb_seen_print(event));
     return false;
 }
 

@@ -44,6 +44,7 @@ struct evb_recovery {
     int64_t started_ms; /* monotonic */
     int64_t entries;    /* read since */
     unsigned proofs;    /* fences that came back while all was heard live */
+    unsigned gaps;      /* that it has reported */
 };
 
 void evb_recovery_init(struct evb_recovery *recovery, struct evb_stream *stream,

@@ -130,15 +130,16 @@ END_TEST
  * comes no more. What has no position may come late. */
 START_TEST(sent_again)
 {
-    ck_assert(evb_seen_seq(&seen, A, 100000, 1, EVB_SEEN_KEPT, 0));
+    ck_assert(evb_seen_seq(&seen, A, UINT64_MAX, 1, EVB_SEEN_KEPT, 0)); /* forged */
     ck_assert(evb_seen_seq(&seen, A, 99998, 1, EVB_SEEN_KEPT, 0));
+    ck_assert(evb_seen_seq(&seen, A, 100000, 1, EVB_SEEN_KEPT, 0));
     ck_assert(evb_seen_seq(&seen, A, 100002, 1, EVB_SEEN_OTHER, 0));
     evb_seen_lost(&seen, EVB_SEEN_KEPT, 0);
     ck_assert(!evb_seen_seq(&seen, A, 99999, 1, EVB_SEEN_KEPT, 0));
     ck_assert(!evb_seen_seq(&seen, A, 100000, 1, EVB_SEEN_KEPT, 0));
     ck_assert(evb_seen_seq(&seen, A, 99997, 1, EVB_SEEN_OTHER, 0));
     ck_assert(evb_seen_seq(&seen, A, 100001, 1, EVB_SEEN_KEPT, 0));
-    ck_assert(evb_seen_seq(&seen, A, 5, 1, EVB_SEEN_KEPT, 0)); /* nobody sends so many again */
+    ck_assert(!evb_seen_seq(&seen, A, 5, 1, EVB_SEEN_KEPT, 0)); /* however many are resent */
     ck_assert(evb_seen_seq(&seen, B, 5, 1, EVB_SEEN_KEPT, 0));
     ck_assert(!evb_seen_seq(&seen, A, 99996, 1, EVB_SEEN_KEPT, 59999));
     ck_assert(evb_seen_seq(&seen, A, 99996, 1, EVB_SEEN_KEPT, 60000));
@@ -280,34 +281,6 @@ START_TEST(no_memory)
 }
 END_TEST
 
-START_TEST(stages)
-{
-    ck_assert(seq(A, 5, 0));
-    ck_assert(!evb_seen_before(&seen, A, 5, 35, 7)); /* no stage has begun */
-    unsigned stage = evb_seen_stage(&seen, 0);
-    ck_assert(seq(A, 6, 0));
-    ck_assert(seq(B, 1, 0));
-    ck_assert(evb_seen_before(&seen, A, 5, 35, stage));
-    ck_assert(!evb_seen_before(&seen, A, 4, 28, stage)); /* never came */
-    ck_assert(!evb_seen_before(&seen, A, 6, 42, stage));
-    ck_assert(!evb_seen_before(&seen, B, 1, 7, stage));
-    ck_assert(!evb_seen_before(&seen, "cccccccccccccccc", 1, 7, stage));
-    unsigned next = evb_seen_stage(&seen, 0);
-    ck_assert(evb_seen_before(&seen, A, 5, 35, stage));
-    ck_assert(!evb_seen_before(&seen, A, 6, 42, stage));
-    ck_assert(evb_seen_before(&seen, A, 6, 42, next)); /* of a node that is silent since, too */
-    ck_assert(evb_seen_before(&seen, B, 1, 7, next));
-    for (int i = 0; i < 3 * EVB_SEEN_STAGES; i++, ck_assert(seq(A, (uint64_t)(6 + i), 0)))
-        next = evb_seen_stage(&seen, next);
-    ck_assert(evb_seen_before(&seen, A, 5, 35, stage)); /* others begin anew in their own places */
-    ck_assert(!evb_seen_before(&seen, A, 7, 49, stage));
-    ck_assert(evb_seen_before(&seen, A, 7, 49, next));
-    for (int i = 0; i < EVB_SEEN_STAGES; i++)
-        evb_seen_stage(&seen, 0);
-    ck_assert(!evb_seen_before(&seen, A, 5, 35, stage)); /* too many */
-}
-END_TEST
-
 int main(void)
 {
     Suite *suite = suite_create("seen");
@@ -324,7 +297,6 @@ int main(void)
     tcase_add_test(tests, memory_is_bounded);
     tcase_add_test(tests, taken_back);
     tcase_add_test(tests, sent_again);
-    tcase_add_test(tests, stages);
     tcase_add_test(tests, runs_are_counted);
     tcase_add_test(tests, no_seq_is_new);
     tcase_add_test(tests, prune_idle);

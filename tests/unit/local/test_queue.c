@@ -3,7 +3,6 @@
 #include "base/alloc.h"
 #include "fixtures/sub.h"
 #include "local/queue.h"
-#include "local/tally.h"
 #include <evbus.h>
 #include <fcntl.h>
 #include <poll.h>
@@ -440,10 +439,10 @@ static void tell(uint64_t number)
         told[at] = number;
 }
 
-static void on_handled(evbus_sub *one, struct evb_position at)
+static void on_handled(evbus_sub *one, uint64_t key)
 {
     atomic_fetch_add(&answered_wrong, one != sub);
-    tell(at.n);
+    tell(key >> 2 & UINT32_MAX); /* the number in its position */
 }
 
 static bool on_begin(struct evb_delivery *delivery)
@@ -471,7 +470,6 @@ static const struct evb_delivery_door door = {on_begin, on_answer, on_gone};
 static void begin(void)
 {
     setup();
-    queue->handled = on_handled;
     atomic_store(&told_count, 0);
     atomic_store(&answered_wrong, 0);
     atomic_store(&begun, 0);
@@ -493,6 +491,7 @@ static evbus_event *numbered(int kind, uint64_t number)
 {
     evbus_event *event = event_of("t", 0);
     event->seq = number;
+    event->origin = EVBUS_ORIGIN_REDIS;
     event->position = (struct evb_position){1000, number};
     if (kind == OF_GROUP) {
         event->delivery = calloc(1, sizeof *event->delivery);
@@ -511,7 +510,7 @@ static void deliver(evbus_event *event)
 static void deliver_all(int kind, uint64_t count)
 {
     if (kind == DURABLE)
-        sub->extra->tally = evb_tally_new();
+        sub->extra->handled = on_handled;
     for (uint64_t number = 1; number <= count; number++)
         deliver(numbered(kind, number));
 }

@@ -314,15 +314,21 @@ START_TEST(ends_and_somebody_led)
 }
 END_TEST
 
+static bool keep_view(evbus_event *event, void *view)
+{
+    *(evbus_event **)view = evb_leader_view(evb_leader_of(sub), event);
+    return true;
+}
+
 /* As the loop gives it, before it waits in a queue. */
 static evbus_event *given(uint64_t n)
 {
-    struct evb_position at = {9000000 + n, n};
-    evbus_event *event = evb_event_make("t", 1, "0", 1, true);
+    evbus_event *event = evb_event_make("t", 1, "0", 1, true), *view = NULL;
     event->origin = EVBUS_ORIGIN_REDIS;
-    evb_event_set_position(event, at);
-    ck_assert_int_eq(evb_tally_give(sub->extra->tally, at), EVB_TALLY_GIVEN);
-    evbus_event *view = evb_leader_view(evb_leader_of(sub), event);
+    evb_event_set_position(event, (struct evb_position){9000000 + n, n});
+    evb_progress_offer(evb_leader_progress(evb_leader_of(sub)), event, EVB_PROGRESS_FRESH,
+                       keep_view, &view);
+    ck_assert_ptr_nonnull(view);
     evbus_event_unref(event);
     return view;
 }

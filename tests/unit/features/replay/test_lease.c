@@ -325,18 +325,14 @@ END_TEST
 /* Each says its own, and who has ended is noted. */
 START_TEST(places)
 {
-    char words[100], want[100];
-    long long ms;
+    char words[100];
     hold();
     await_answer(0);
-    await_said("-0 1.5"); /* when it began: the server's time, and what has gone since */
-    ck_assert_int_eq(sscanf(strstr(last(), " c t "), " c t %lld-0 1.5", &ms), 1);
-    ck_assert_int_ge(ms, KEEPER_MS - 1);
+    await_said(" c t 0-0 1.5"); /* the end of the empty history */
     evbus_sub *second = evbus_subscribe(bus, "u", "leader=c", on_t, NULL);
     await_said(" u ");
     snprintf(words, sizeof words, "%s", strstr(last(), " c t "));
-    snprintf(want, sizeof want, " c t %lld-0 1.5 u ", ms);
-    ck_assert_str_eq(words, want);
+    ck_assert_str_eq(words, " c t 0-0 1.5 u ");
     struct evb_lease *lease = lease_now();
     ck_assert_uint_eq(lease->asked_count, 2);
     while (lease->asked)

@@ -1,0 +1,449 @@
+/* progress.c - the state machine of one subscription's progress. */
+#include "features/replay/progress.h"
+#include "base/alloc.h"
+#include "event/event.h"
+
+struct publisher {
+    struct evb_map_slot slot;
+    struct evb_node node;
+    uint64_t seq, ms; /* of its last delivered event; `ms` is from the position */
+    unsigned losses;  /* evb_progress.losses at that time */
+    bool stored;      /* that event was read from the history, so it is not a forged message */
+    char name[EVB_NODE_LENGTH];
+};
+
+enum stage { DELIVERED, BEGUN, RECALLED };
+
+struct pending {
+    struct evb_map_slot slot;
+    struct evb_node node;
+    uint64_t key;
+    struct evb_position at, before; /* its position, and the frontier before it */
+    enum stage stage;
+    bool placed;
+};
+
+void evb_progress_init(struct evb_progress *progress, enum evb_progress_state state,
+                       const struct evb_cursor *bus_cursor, const struct evb_progress_hooks *hooks)
+{
+    *progress = (struct evb_progress){.hooks = hooks,
+                                      .bus_cursor = bus_cursor,
+                                      .checkpoints = state == EVB_PROGRESS_PAUSED,
+                                      .state = state};
+    evb_list_init(&progress->by_age);
+    evb_list_init(&progress->placed);
+    evb_list_init(&progress->unplaced);
+    pthread_mutex_init(&progress->lock, NULL);
+}
+
+void evb_progress_fini(struct evb_progress *progress)
+{
+    evb_map_fini(&progress->publishers, NULL); /* frees the slots, which begin their values */
+    evb_map_fini(&progress->pending, NULL);
+    pthread_mutex_destroy(&progress->lock);
+}
+
+/* ---- publishers ---- */
+
+static struct publisher *publisher_of(struct evb_node *node)
+{
+    return evb_container(node, struct publisher, node);
+}
+
+static void forget_publishers(struct evb_progress *progress, uint64_t now_ms)
+{
+    EVB_LIST_EACH(&progress->by_age, node) {
+        struct publisher *oldest = publisher_of(node);
+        if (progress->publishers.count < EVB_SEEN_NODES && oldest->ms + EVB_SEEN_IDLE_MS > now_ms)
+            break;
+        evb_list_remove(node);
+        evb_map_unlink(&progress->publishers, &oldest->slot);
+        evb_free(oldest);
+    }
+}
+
+static struct publisher *add_publisher(struct evb_progress *progress, const evbus_event *event)
+{
+    forget_publishers(progress, event->position.ms);
+    struct publisher *publisher = evb_calloc(1, sizeof *publisher);
+    if (!publisher)
+        return NULL;
+    memcpy(publisher->name, event->node.ptr, EVB_NODE_LENGTH);
+    publisher->ms = event->position.ms;
+    publisher->slot = (struct evb_map_slot){
+        .value = publisher, .key = publisher->name, .length = EVB_NODE_LENGTH};
+    if (evb_map_link(&progress->publishers, &publisher->slot) != 0) {
+        evb_free(publisher);
+        return NULL;
+    }
+    evb_list_push(&progress->by_age, &publisher->node);
+    return publisher;
+}
+
+/* Adds it if it is new. NULL: no memory. */
+static struct publisher *find_publisher(struct evb_progress *progress, const evbus_event *event)
+{
+    struct evb_node *list = &progress->by_age;
+    if (!evb_list_empty(list) &&
+        evb_same(publisher_of(list->prev)->name, event->node.ptr, EVB_NODE_LENGTH))
+        return publisher_of(list->prev);
+    struct publisher *known = evb_map_get(&progress->publishers, event->node.ptr, EVB_NODE_LENGTH);
+    if (!known)
+        return add_publisher(progress, event);
+    evb_list_remove(&known->node);
+    evb_list_push(list, &known->node);
+    return known;
+}
+
+/* Anybody can forge a live message with a high number. Such a number therefore hides other events
+ * only when duplicates are expected. */
+static bool is_duplicate(const struct evb_progress *progress, const struct publisher *publisher,
+                         const evbus_event *event, enum evb_progress_source source)
+{
+    bool expected = publisher->stored || publisher->losses != progress->losses;
+    bool recent = event->position.ms <= publisher->ms + EVB_SEEN_IDLE_MS;
+    return event->seq <= publisher->seq && (source == EVB_PROGRESS_REPEAT || (expected && recent));
+}
+
+/* ---- pending events; the caller holds the lock ---- */
+
+static struct pending *pending_of(struct evb_node *node)
+{
+    return evb_container(node, struct pending, node);
+}
+
+static struct pending *find_pending(const struct evb_progress *progress, uint64_t key)
+{
+    return evb_map_get(&progress->pending, (const char *)&key, sizeof key);
+}
+
+static struct pending *add_pending(struct evb_progress *progress, uint64_t key)
+{
+    struct pending *event = evb_alloc(sizeof *event);
+    if (!event)
+        return NULL;
+    *event = (struct pending){
+        .slot = {.value = event, .key = (const char *)&event->key, .length = sizeof key},
+        .key = key,
+        .stage = RECALLED};
+    evb_list_init(&event->node);
+    if (evb_map_link(&progress->pending, &event->slot) == 0)
+        return event;
+    evb_free(event);
+    return NULL;
+}
+
+static void remove_pending(struct evb_progress *progress, struct pending *event)
+{
+    evb_list_remove(&event->node);
+    evb_map_unlink(&progress->pending, &event->slot);
+    evb_free(event);
+}
+
+static void set_placed(struct evb_progress *progress, struct pending *event, bool placed)
+{
+    event->placed = placed;
+    evb_list_remove(&event->node);
+    evb_list_push(placed ? &progress->placed : &progress->unplaced, &event->node);
+}
+
+/* Pending events after `at` lose their position. */
+static void rewind_to(struct evb_progress *progress, struct evb_position at)
+{
+    EVB_LIST_EACH(&progress->placed, node)
+        if (evb_position_compare(pending_of(node)->at, at) > 0)
+            set_placed(progress, pending_of(node), false);
+    progress->frontier = at;
+}
+
+/* ---- transitions ---- */
+
+static struct evb_position newest(const struct evb_cursor *cursor)
+{
+    struct evb_step steps[EVB_STEPS];
+    return evb_cursor_steps(cursor, steps) ? steps[0].at : cursor->at;
+}
+
+/* The bus's cursor also passes the events of other types, so a live subscription needs none. */
+static void enter(struct evb_progress *progress, enum evb_progress_state state)
+{
+    progress->hooks->stop_reading(progress);
+    if (progress->state == EVB_PROGRESS_LIVE) {
+        progress->cursor = *progress->bus_cursor;
+        progress->cursor.origin = progress->origin;
+    }
+    progress->state = state;
+    progress->has_read = true;
+}
+
+static bool is_time(struct evb_position at)
+{
+    return at.n == 0 && at.ms > 0;
+}
+
+void evb_progress_start(struct evb_progress *progress, const struct evb_checkpoint *from)
+{
+    enter(progress, EVB_PROGRESS_SEEKING);
+    evb_cursor_set(&progress->cursor, from->epoch, from->at);
+    progress->cursor.exact = !is_time(from->at);
+    progress->cursor.origin = progress->origin = from->at;
+    progress->confirmed = true;
+    pthread_mutex_lock(&progress->lock);
+    rewind_to(progress, (struct evb_position){0, 0});
+    progress->frontier = from->at;
+    EVB_LIST_EACH(&progress->unplaced, node) { /* others have handled them, or they are lost */
+        struct pending *event = pending_of(node);
+        if (event->stage == RECALLED && event->at.ms + EVB_SEEN_IDLE_MS < from->at.ms)
+            remove_pending(progress, event);
+    }
+    pthread_mutex_unlock(&progress->lock);
+}
+
+void evb_progress_resume(struct evb_progress *progress, const struct evb_checkpoint *saved)
+{
+    struct evb_cursor *cursor = &progress->cursor;
+    if (progress->state != EVB_PROGRESS_PAUSED)
+        return;
+    progress->state = EVB_PROGRESS_SEEKING;
+    if (saved && (!cursor->known || evb_position_compare(saved->at, newest(cursor)) > 0))
+        evb_progress_start(progress, saved);
+    else if (saved)
+        cursor->saved = saved->at;
+}
+
+void evb_progress_pause(struct evb_progress *progress)
+{
+    enter(progress, EVB_PROGRESS_PAUSED);
+}
+
+void evb_progress_recall(struct evb_progress *progress)
+{
+    struct evb_cursor *cursor = &progress->cursor;
+    const struct pending *first = NULL;
+    pthread_mutex_lock(&progress->lock);
+    EVB_LIST_EACH(&progress->unplaced, node)
+        if (pending_of(node)->stage == DELIVERED)
+            pending_of(node)->stage = RECALLED;
+    EVB_LIST_EACH(&progress->placed, node) {
+        struct pending *event = pending_of(node);
+        if (event->stage == DELIVERED) {
+            event->stage = RECALLED;
+            first = first ? first : event;
+        }
+        if (first)
+            set_placed(progress, event, false);
+    }
+    if (first) {
+        progress->frontier = first->before;
+        evb_cursor_move(cursor, first->before);
+        cursor->exact = !is_time(first->before);
+        cursor->proven_ms = 0;
+    }
+    pthread_mutex_unlock(&progress->lock);
+}
+
+void evb_progress_disconnect(struct evb_progress *progress)
+{
+    progress->confirmed = false;
+    if (progress->state != EVB_PROGRESS_PAUSED)
+        enter(progress, EVB_PROGRESS_SEEKING);
+}
+
+static void hear(struct evb_cursor *cursor, const evbus_event *event)
+{
+    evb_cursor_hear(cursor, event->position, evb_seen_print(event));
+}
+
+void evb_progress_fall_behind(struct evb_progress *progress, const evbus_event *event)
+{
+    enter(progress, EVB_PROGRESS_CATCHING_UP);
+    if (!event)
+        return;
+    if (event->origin == EVBUS_ORIGIN_REPLAY)
+        evb_cursor_move(&progress->cursor, event->position);
+    else
+        hear(&progress->cursor, event);
+    evb_cursor_miss(&progress->cursor);
+}
+
+void evb_progress_expect_resends(struct evb_progress *progress)
+{
+    progress->losses++;
+}
+
+void evb_progress_roll_back(struct evb_progress *progress, struct evb_position at)
+{
+    progress->state = EVB_PROGRESS_ROLLED_BACK;
+    progress->confirmed = true;
+    evb_progress_expect_resends(progress);
+    pthread_mutex_lock(&progress->lock);
+    rewind_to(progress, at);
+    pthread_mutex_unlock(&progress->lock);
+}
+
+/* The reader has found its position. */
+static void confirm(struct evb_progress *progress)
+{
+    progress->confirmed = true;
+    if (progress->state == EVB_PROGRESS_SEEKING)
+        progress->state = EVB_PROGRESS_CATCHING_UP;
+}
+
+void evb_progress_skip(struct evb_progress *progress, struct evb_position at)
+{
+    confirm(progress);
+    if (!progress->checkpoints)
+        return;
+    pthread_mutex_lock(&progress->lock);
+    progress->frontier = at;
+    pthread_mutex_unlock(&progress->lock);
+}
+
+void evb_progress_join(struct evb_progress *progress, struct evb_position end)
+{
+    if (progress->cursor.known)
+        evb_progress_skip(progress, newest(&progress->cursor));
+    progress->joined = end;
+    progress->state = EVB_PROGRESS_JOINED;
+}
+
+void evb_progress_follow_bus(struct evb_progress *progress)
+{
+    progress->state = EVB_PROGRESS_LIVE;
+}
+
+/* ---- events ---- */
+
+enum verdict { DELIVER, DELIVER_AGAIN, DROP, NO_MEMORY };
+
+/* Moves the frontier past the event, which becomes pending unless it is a completed duplicate. */
+static enum verdict place(struct evb_progress *progress, const evbus_event *event, bool duplicate)
+{
+    uint64_t key = evb_seen_key(event);
+    pthread_mutex_lock(&progress->lock);
+    struct pending *pending = find_pending(progress, key);
+    enum verdict verdict = pending && pending->stage == RECALLED ? DELIVER_AGAIN : DROP;
+    if (!pending && !duplicate) {
+        pending = add_pending(progress, key);
+        verdict = pending ? DELIVER : NO_MEMORY;
+    }
+    if (pending && !pending->placed) {
+        pending->at = event->position;
+        pending->before = progress->frontier;
+        pending->stage = verdict == DROP ? pending->stage : DELIVERED;
+        set_placed(progress, pending, true);
+    }
+    if (verdict != NO_MEMORY)
+        progress->frontier = event->position;
+    pthread_mutex_unlock(&progress->lock);
+    return verdict;
+}
+
+/* Undoes place() for an event that could not be delivered. */
+static void withdraw(struct evb_progress *progress, const evbus_event *event, enum verdict verdict)
+{
+    pthread_mutex_lock(&progress->lock);
+    struct pending *pending = find_pending(progress, evb_seen_key(event));
+    if (pending) {
+        progress->frontier = pending->before;
+        pending->stage = RECALLED;
+        set_placed(progress, pending, false);
+    }
+    if (pending && verdict == DELIVER)
+        remove_pending(progress, pending);
+    pthread_mutex_unlock(&progress->lock);
+}
+
+enum evb_taken evb_progress_offer(struct evb_progress *progress, evbus_event *event,
+                                  enum evb_progress_source source,
+                                  bool (*deliver)(evbus_event *event, void *user), void *user)
+{
+    bool joined = progress->state == EVB_PROGRESS_JOINED, numbered = event->node.ptr && event->seq;
+    if ((source == EVB_PROGRESS_REPEAT && (!numbered || !progress->has_read)) ||
+        (joined && evb_position_compare(event->position, progress->joined) <= 0))
+        return EVB_TAKEN;
+    if (progress->state == EVB_PROGRESS_ROLLED_BACK && is_time(progress->origin) &&
+        event->position.ms < progress->origin.ms) {
+        evb_progress_skip(progress, event->position);
+        return EVB_TAKEN;
+    }
+    confirm(progress);
+    struct publisher *publisher = numbered ? find_publisher(progress, event) : NULL;
+    if (numbered && !publisher)
+        return EVB_NO_MEMORY;
+    bool duplicate = numbered && is_duplicate(progress, publisher, event, source);
+    enum verdict verdict = duplicate ? DROP : DELIVER;
+    if (progress->checkpoints && (verdict = place(progress, event, duplicate)) == NO_MEMORY)
+        return EVB_NO_MEMORY;
+    if (verdict != DROP && progress->state == EVB_PROGRESS_ROLLED_BACK)
+        progress->state = EVB_PROGRESS_CATCHING_UP;
+    if (verdict != DROP && !deliver(event, user)) {
+        if (progress->checkpoints)
+            withdraw(progress, event, verdict);
+        return EVB_NO_ROOM;
+    }
+    if (numbered && verdict == DELIVER) {
+        publisher->seq = event->seq;
+        publisher->ms = event->position.ms;
+        publisher->losses = progress->losses;
+        publisher->stored = source == EVB_PROGRESS_STORED;
+    }
+    if (joined)
+        hear(&progress->cursor, event);
+    return EVB_TAKEN;
+}
+
+bool evb_progress_begin(struct evb_progress *progress, uint64_t key)
+{
+    pthread_mutex_lock(&progress->lock);
+    struct pending *event = find_pending(progress, key);
+    bool may = event && event->stage == DELIVERED;
+    if (may)
+        event->stage = BEGUN;
+    pthread_mutex_unlock(&progress->lock);
+    return may;
+}
+
+bool evb_progress_complete(struct evb_progress *progress, uint64_t key)
+{
+    pthread_mutex_lock(&progress->lock);
+    struct pending *event = find_pending(progress, key);
+    bool first_move = event && &event->node == progress->placed.next && !progress->moved;
+    progress->moved = progress->moved || first_move;
+    if (event)
+        remove_pending(progress, event);
+    pthread_mutex_unlock(&progress->lock);
+    return first_move;
+}
+
+/* ---- the checkpoint ---- */
+
+bool evb_progress_has_checkpoint(const struct evb_progress *progress)
+{
+    return progress->confirmed && progress->state != EVB_PROGRESS_PAUSED;
+}
+
+bool evb_progress_checkpoint(struct evb_progress *progress, struct evb_position *at)
+{
+    if (!evb_progress_has_checkpoint(progress))
+        return false;
+    const struct evb_cursor *bus = progress->bus_cursor;
+    struct evb_node *placed = &progress->placed;
+    bool passes =
+        evb_progress_is_live(progress) && bus->exact && progress->hooks->has_bus_events(progress);
+    pthread_mutex_lock(&progress->lock);
+    if (passes && evb_position_compare(bus->at, progress->frontier) > 0)
+        progress->frontier = bus->at;
+    *at = evb_list_empty(placed) ? progress->frontier : pending_of(placed->next)->before;
+    progress->moved = false;
+    pthread_mutex_unlock(&progress->lock);
+    return true;
+}
+
+bool evb_progress_is_unsaved(struct evb_progress *progress)
+{
+    pthread_mutex_lock(&progress->lock);
+    bool moved = progress->moved;
+    pthread_mutex_unlock(&progress->lock);
+    return moved;
+}

@@ -1,0 +1,139 @@
+/*
+ * progress.h - what one subscription has received from one history, what it has handled, and where
+ * its successor must resume. A state machine without I/O, for lagging, from=, durable= and leader=
+ * subscriptions alike. Loop only, except evb_progress_begin() and evb_progress_complete().
+ *
+ *   PAUSED --resume--> SEEKING --> CATCHING_UP <--> JOINED --> LIVE
+ *                         |            ^   ^                     |
+ *                         v            |   +--- no room ---------+
+ *                     ROLLED_BACK -----+
+ *
+ * A lost connection leads to SEEKING and a lost lease to PAUSED, from any state.
+ *
+ * Positions say where to read, but a rollback invalidates them: publishers resend, and an event
+ * gets a second position. An event is therefore identified by its publisher and sequence number.
+ * The history stores each publisher's events in sequence, also when they are resent, so the last
+ * number delivered from each publisher identifies every duplicate.
+ *
+ * With checkpoints, each event is pending from its delivery until its completion. The checkpoint is
+ * the position before the first pending event. A pending event that a rollback has removed has no
+ * position until it is read again; it can only reappear after what has been read so far.
+ */
+#ifndef EVB_PROGRESS_H
+#define EVB_PROGRESS_H
+#include "base/list.h"
+#include "base/map.h"
+#include "redis/history/reader.h"
+#include <pthread.h>
+
+enum evb_progress_state {
+    EVB_PROGRESS_PAUSED,      /* another process may hold the lease */
+    EVB_PROGRESS_SEEKING,     /* the server has not confirmed the position yet */
+    EVB_PROGRESS_ROLLED_BACK, /* rereads events that it has received */
+    EVB_PROGRESS_CATCHING_UP, /* reads events that it has not received */
+    EVB_PROGRESS_JOINED,      /* receives live events, and may be ahead of the bus */
+    EVB_PROGRESS_LIVE         /* receives what the bus receives or recovers */
+};
+
+enum evb_progress_source {
+    EVB_PROGRESS_STORED, /* this subscription read it from the history */
+    EVB_PROGRESS_FRESH,  /* the bus receives it for the first time */
+    EVB_PROGRESS_REPEAT  /* the bus has received it before */
+};
+
+struct evb_checkpoint {
+    struct evb_position at;
+    const char *epoch; /* of its history; "": unknown */
+};
+
+struct evb_progress;
+
+struct evb_progress_hooks {
+    void (*stop_reading)(struct evb_progress *progress); /* before the cursor changes */
+    /* Has the subscription been offered every event up to the bus's cursor? Asked while live. */
+    bool (*has_bus_events)(struct evb_progress *progress);
+};
+
+struct evb_progress {
+    /* fixed after init */
+    const struct evb_progress_hooks *hooks;
+    const struct evb_cursor *bus_cursor; /* borrowed */
+    bool checkpoints;                    /* durable= or leader= */
+
+    /* loop only */
+    enum evb_progress_state state;
+    struct evb_cursor cursor;   /* where reading continues; LIVE: `bus_cursor` applies instead */
+    struct evb_position origin; /* where it started or last took over: nothing earlier is for it */
+    struct evb_position joined; /* JOINED: it has read the history up to here */
+    struct evb_map publishers;  /* node -> its last delivered event; owned */
+    struct evb_node by_age;     /* the same, least recent first */
+    unsigned losses;            /* calls of evb_progress_expect_resends() */
+    bool has_read;              /* it has been out of step with the bus */
+    bool confirmed;             /* the current server has the checkpoint's position */
+
+    /* under lock (a leaf) */
+    pthread_mutex_t lock;
+    struct evb_map pending;       /* key -> event; owned */
+    struct evb_node placed;       /* pending events, in the order of the history */
+    struct evb_node unplaced;     /* pending events without a position */
+    struct evb_position frontier; /* all events up to here are delivered, or for others */
+    bool moved;                   /* a completion has moved the checkpoint since it was read */
+};
+
+/* `state` is PAUSED with checkpoints, SEEKING for from=, and otherwise LIVE. Any thread. */
+void evb_progress_init(struct evb_progress *progress, enum evb_progress_state state,
+                       const struct evb_cursor *bus_cursor, const struct evb_progress_hooks *hooks);
+void evb_progress_fini(struct evb_progress *progress);
+
+/* ---- transitions ---- */
+
+/* It may read, once it has a position. `saved` is the checkpoint in Redis, or NULL. It continues at
+ * its own position unless `saved` is later. Does nothing unless PAUSED. */
+void evb_progress_resume(struct evb_progress *progress, const struct evb_checkpoint *saved);
+/* Sets the position. One with the number 0 is a time. */
+void evb_progress_start(struct evb_progress *progress, const struct evb_checkpoint *from);
+void evb_progress_pause(struct evb_progress *progress);
+/* PAUSED: delivered events whose handler has not begun are void, and will be delivered again. */
+void evb_progress_recall(struct evb_progress *progress);
+/* The connection is lost, and the next server may have another history. */
+void evb_progress_disconnect(struct evb_progress *progress);
+/* The subscription must read the history, from this event on; NULL: after the last event. */
+void evb_progress_fall_behind(struct evb_progress *progress, const evbus_event *event);
+/* The history has lost its end. Reading continues after `at`. */
+void evb_progress_roll_back(struct evb_progress *progress, struct evb_position at);
+/* Redis has lost events, so publishers may resend some that were delivered. */
+void evb_progress_expect_resends(struct evb_progress *progress);
+/* It has read the history to its end, which is `end`. */
+void evb_progress_join(struct evb_progress *progress, struct evb_position end);
+/* JOINED: the bus has caught up with it. */
+void evb_progress_follow_bus(struct evb_progress *progress);
+
+/* ---- events ---- */
+
+static inline bool evb_progress_is_live(const struct evb_progress *progress)
+{
+    return progress->state >= EVB_PROGRESS_JOINED;
+}
+
+/* Calls deliver() unless the event is a duplicate. It returns false if there is no room, and may
+ * complete the event. Unless the result is EVB_TAKEN, the event must be offered again. */
+enum evb_taken evb_progress_offer(struct evb_progress *progress, evbus_event *event,
+                                  enum evb_progress_source source,
+                                  bool (*deliver)(evbus_event *event, void *user), void *user);
+/* The entry that was read at this position is not for the subscription. */
+void evb_progress_skip(struct evb_progress *progress, struct evb_position at);
+/* The handler for the event with this evb_seen_key() is about to run. False: it must not, because
+ * the event was recalled or has begun already. Any thread. */
+bool evb_progress_begin(struct evb_progress *progress, uint64_t key);
+/* The event is handled; unknown keys are ignored. True: the checkpoint has moved, for the first
+ * time since it was read. Any thread. */
+bool evb_progress_complete(struct evb_progress *progress, uint64_t key);
+
+/* ---- the checkpoint ---- */
+
+bool evb_progress_has_checkpoint(const struct evb_progress *progress);
+/* False: there is none to save now, and the one in Redis must stay. */
+bool evb_progress_checkpoint(struct evb_progress *progress, struct evb_position *at);
+bool evb_progress_is_unsaved(struct evb_progress *progress);
+
+#endif
