@@ -7,6 +7,7 @@ struct publisher {
     struct evb_map_slot slot;
     struct evb_node node;
     uint64_t seq, ms; /* of its last delivered event; `ms` is from the position */
+    uint64_t floor;   /* a recalled event up to this number would now be out of order */
     unsigned losses;  /* evb_progress.losses at that time */
     bool stored;      /* that event was read from the history, so it is not a forged message */
     char name[EVB_NODE_LENGTH];
@@ -17,7 +18,8 @@ enum stage { DELIVERED, BEGUN, RECALLED };
 struct pending {
     struct evb_map_slot slot;
     struct evb_node node;
-    uint64_t key;
+    uint64_t key, seq;
+    char publisher[EVB_NODE_LENGTH];
     struct evb_position at, before; /* its position, and the frontier before it */
     enum stage stage;
     bool placed;
@@ -117,8 +119,9 @@ static struct pending *find_pending(const struct evb_progress *progress, uint64_
     return evb_map_get(&progress->pending, (const char *)&key, sizeof key);
 }
 
-static struct pending *add_pending(struct evb_progress *progress, uint64_t key)
+static struct pending *add_pending(struct evb_progress *progress, const evbus_event *from)
 {
+    uint64_t key = evb_seen_key(from);
     struct pending *event = evb_alloc(sizeof *event);
     if (!event)
         return NULL;
@@ -126,6 +129,10 @@ static struct pending *add_pending(struct evb_progress *progress, uint64_t key)
         .slot = {.value = event, .key = (const char *)&event->key, .length = sizeof key},
         .key = key,
         .stage = RECALLED};
+    if (from->node.ptr) {
+        memcpy(event->publisher, from->node.ptr, EVB_NODE_LENGTH);
+        event->seq = from->seq;
+    }
     evb_list_init(&event->node);
     if (evb_map_link(&progress->pending, &event->slot) == 0)
         return event;
@@ -145,6 +152,18 @@ static void set_placed(struct evb_progress *progress, struct pending *event, boo
     event->placed = placed;
     evb_list_remove(&event->node);
     evb_list_push(placed ? &progress->placed : &progress->unplaced, &event->node);
+}
+
+/* True: its handler had not begun. */
+static bool recall(struct evb_progress *progress, struct pending *event)
+{
+    if (event->stage != DELIVERED)
+        return false;
+    struct publisher *from = evb_map_get(&progress->publishers, event->publisher, EVB_NODE_LENGTH);
+    if (from && event->seq && event->seq <= from->floor)
+        from->floor = event->seq - 1;
+    event->stage = RECALLED;
+    return true;
 }
 
 /* Pending events after `at` lose their position. */
@@ -170,7 +189,8 @@ static void enter(struct evb_progress *progress, enum evb_progress_state state)
     progress->hooks->stop_reading(progress);
     if (progress->state == EVB_PROGRESS_LIVE) {
         progress->cursor = *progress->bus_cursor;
-        progress->cursor.origin = progress->origin;
+        if (progress->origin.n > 0)
+            progress->cursor.origin = progress->origin;
     }
     progress->state = state;
     progress->has_read = true;
@@ -186,7 +206,7 @@ void evb_progress_start(struct evb_progress *progress, const struct evb_checkpoi
     enter(progress, EVB_PROGRESS_SEEKING);
     evb_cursor_set(&progress->cursor, from->epoch, from->at);
     progress->cursor.exact = !is_time(from->at);
-    progress->cursor.origin = progress->origin = from->at;
+    progress->origin = from->at;
     progress->confirmed = true;
     pthread_mutex_lock(&progress->lock);
     rewind_to(progress, (struct evb_position){0, 0});
@@ -222,14 +242,11 @@ void evb_progress_recall(struct evb_progress *progress)
     const struct pending *first = NULL;
     pthread_mutex_lock(&progress->lock);
     EVB_LIST_EACH(&progress->unplaced, node)
-        if (pending_of(node)->stage == DELIVERED)
-            pending_of(node)->stage = RECALLED;
+        recall(progress, pending_of(node));
     EVB_LIST_EACH(&progress->placed, node) {
         struct pending *event = pending_of(node);
-        if (event->stage == DELIVERED) {
-            event->stage = RECALLED;
-            first = first ? first : event;
-        }
+        if (recall(progress, event) && !first)
+            first = event;
         if (first)
             set_placed(progress, event, false);
     }
@@ -259,7 +276,7 @@ void evb_progress_fall_behind(struct evb_progress *progress, const evbus_event *
     enter(progress, EVB_PROGRESS_CATCHING_UP);
     if (!event)
         return;
-    if (event->origin == EVBUS_ORIGIN_REPLAY)
+    if (event->origin == EVBUS_ORIGIN_REPLAY || !progress->cursor.known)
         evb_cursor_move(&progress->cursor, event->position);
     else
         hear(&progress->cursor, event);
@@ -317,14 +334,18 @@ void evb_progress_follow_bus(struct evb_progress *progress)
 enum verdict { DELIVER, DELIVER_AGAIN, DROP, NO_MEMORY };
 
 /* Moves the frontier past the event, which becomes pending unless it is a completed duplicate. */
-static enum verdict place(struct evb_progress *progress, const evbus_event *event, bool duplicate)
+static enum verdict place(struct evb_progress *progress, const evbus_event *event, bool duplicate,
+                          uint64_t floor)
 {
-    uint64_t key = evb_seen_key(event);
     pthread_mutex_lock(&progress->lock);
-    struct pending *pending = find_pending(progress, key);
+    struct pending *pending = find_pending(progress, evb_seen_key(event));
+    if (pending && pending->stage == RECALLED && duplicate && event->seq <= floor) {
+        remove_pending(progress, pending); /* a gap has covered it, or another process handled it */
+        pending = NULL;
+    }
     enum verdict verdict = pending && pending->stage == RECALLED ? DELIVER_AGAIN : DROP;
     if (!pending && !duplicate) {
-        pending = add_pending(progress, key);
+        pending = add_pending(progress, event);
         verdict = pending ? DELIVER : NO_MEMORY;
     }
     if (pending && !pending->placed) {
@@ -373,7 +394,9 @@ enum evb_taken evb_progress_offer(struct evb_progress *progress, evbus_event *ev
         return EVB_NO_MEMORY;
     bool duplicate = numbered && is_duplicate(progress, publisher, event, source);
     enum verdict verdict = duplicate ? DROP : DELIVER;
-    if (progress->checkpoints && (verdict = place(progress, event, duplicate)) == NO_MEMORY)
+    if (progress->checkpoints)
+        verdict = place(progress, event, duplicate, numbered ? publisher->floor : 0);
+    if (verdict == NO_MEMORY)
         return EVB_NO_MEMORY;
     if (verdict != DROP && progress->state == EVB_PROGRESS_ROLLED_BACK)
         progress->state = EVB_PROGRESS_CATCHING_UP;
@@ -382,6 +405,8 @@ enum evb_taken evb_progress_offer(struct evb_progress *progress, evbus_event *ev
             withdraw(progress, event, verdict);
         return EVB_NO_ROOM;
     }
+    if (numbered && verdict != DROP)
+        publisher->floor = event->seq;
     if (numbered && verdict == DELIVER) {
         publisher->seq = event->seq;
         publisher->ms = event->position.ms;

@@ -173,7 +173,7 @@ static void tell_unread(struct evb_replay *replay, enum evb_loss cause, const ch
     tell_gap(replay, (struct evb_gap){cause, why, from_ms, to_ms, -1, NULL});
 }
 
-/* True: the bus has reported a gap since the last call. */
+/* True: the bus has found a loss or skipped entries since the last call. */
 static bool notice_bus_gaps(struct evb_replay *replay)
 {
     bool any = replay->gaps != recovery_of(replay)->gaps;
@@ -460,6 +460,9 @@ static void on_link_down(struct evb_partition *part)
         struct evb_replay *replay = evb_container(node, struct evb_replay, node);
         if (replay->part != part)
             continue;
+        if (atomic_load(&replay->sub->extra->replaying) & evb_partition_bit(part) &&
+            replay->progress.cursor.known)
+            recovery_of(replay)->had_backlog = true;
         evb_progress_disconnect(&replay->progress);
         set_replaying(replay, true);
     }

@@ -48,7 +48,8 @@ struct evb_cursor {
     struct evb_step last[2];  /* heard since, by their messages; the newest first */
     struct evb_step fresh[2]; /* the same of those that were heard since the last proof */
     struct evb_step past[EVB_STEPS_PAST]; /* each half as often replaced as the one before it */
-    /* Further steps, so that a rollback repeats nothing that another process has handled. */
+    /* Two steps that later ones do not replace: where it began, and the last that Redis confirmed
+     * after a rollback or kept as a checkpoint. */
     struct evb_position origin, saved;
     uint32_t noted, kept; /* steps since it began; and those that went to `past` */
 };

@@ -186,15 +186,19 @@ static int64_t lost_since(const struct evb_reader *reader, enum evb_loss loss,
                                                  : evb_cursor_time(reader->cursor, at);
 }
 
-/* Nobody knows what of it was had: all that is there is read; where the history only lost its
- * end, from a while before the oldest step. */
+/* No step is there, so all that is there is read. If it is the same history without its end, reading
+ * starts a minute before the oldest step or that end: two masters may have accepted events at once. */
 static void begin_anew(struct evb_reader *reader, enum evb_loss loss, const char *epoch)
 {
     bool reads = reader->stage == EVB_READER_READS;
     struct evb_position from = reads ? reader->at : reader->steps[0].at;
     uint64_t oldest_ms = reads ? 0 : reader->steps[reader->step_count - 1].at.ms;
-    bool within = loss == EVB_LOSS_ROLLED_BACK && oldest_ms <= reader->end.ms;
-    uint64_t since_ms = within && oldest_ms > AROUND_MS ? oldest_ms - AROUND_MS : 0;
+    bool within = oldest_ms <= reader->end.ms;
+    bool same = loss == EVB_LOSS_ROLLED_BACK &&
+                (within || (epoch[0] && (int64_t)oldest_ms <= reader->stream->facts.server_ms));
+    uint64_t fork_ms = within ? oldest_ms : reader->end.ms;
+    uint64_t since_ms = same && fork_ms > AROUND_MS ? fork_ms - AROUND_MS : 0;
+    from.ms = since_ms ? since_ms : from.ms;
     char text[EVB_EPOCH_TEXT];
     snprintf(text, sizeof text, "%s", epoch);
     struct evb_lost lost = {loss, text, lost_since(reader, loss, from), 0, -1, {since_ms, 0}};
@@ -271,6 +275,7 @@ static bool begin_at_step(struct evb_reader *reader, const struct evb_reply *pag
     if (again) { /* what was heard behind it is nowhere, and the proof was another master's */
         evb_cursor_move(reader->cursor, at);
         reader->cursor->proven_ms = 0;
+        reader->cursor->saved = at; /* most other steps may be gone after the next rollback */
     }
     reader->itself = reader->itself && !again && page->count > EVB_PAGE_HEAD;
     reader->at = (struct evb_position){at.ms, at.n - reader->itself};

@@ -9,8 +9,8 @@ enum { PAGE = 256, CLOCK_SLACK_MS = 1000 };
 
 static int64_t page_room(void *user)
 {
-    (void)user;
-    return PAGE;
+    const struct evb_recovery *recovery = user;
+    return recovery->only_verifies ? 1 : PAGE;
 }
 
 static void tell_gap(struct evb_recovery *recovery, enum evb_loss cause, const char *reason,
@@ -18,6 +18,8 @@ static void tell_gap(struct evb_recovery *recovery, enum evb_loss cause, const c
 {
     struct evb_gap gap = {cause, reason, from_ms, to_ms > from_ms ? to_ms : from_ms + 1,
                           count, NULL};
+    if (recovery->only_verifies && cause != EVB_LOSS_ROLLED_BACK)
+        return;
     recovery->gaps++;
     recovery->hooks->gap(&gap, recovery->user);
 }
@@ -32,14 +34,20 @@ int64_t evb_recovery_now_ms(const struct evb_recovery *recovery)
     return facts->asked_ms ? facts->server_ms + mono_ms - facts->asked_ms + 1 : ms;
 }
 
+static void skip_rest(struct evb_recovery *recovery)
+{
+    recovery->gaps++;
+    evb_cursor_prove(&recovery->cursor, &recovery->stream->facts);
+    evb_reader_skip(&recovery->reader);
+}
+
 /* What is behind `from` is lost; from here on live. */
 static void give_up(struct evb_recovery *recovery, struct evb_position from, enum evb_loss cause,
                     const char *reason)
 {
     tell_gap(recovery, cause, reason, evb_cursor_time(&recovery->cursor, from),
              evb_recovery_now_ms(recovery), -1);
-    evb_cursor_prove(&recovery->cursor, &recovery->stream->facts);
-    evb_reader_skip(&recovery->reader);
+    skip_rest(recovery);
 }
 
 /* Asked when there is one more entry: what was the last is no gap. */
@@ -64,7 +72,9 @@ static enum evb_taken on_entry(struct evb_position at, const struct evb_reply *c
                                const struct evb_reply *envelope, void *user)
 {
     struct evb_recovery *recovery = user;
-    if (beyond_limits(recovery))
+    if (recovery->only_verifies)
+        skip_rest(recovery);
+    if (!evb_recovery_running(recovery) || beyond_limits(recovery))
         return EVB_TAKEN;
     enum evb_taken taken = recovery->hooks->entry(at, channel, envelope, recovery->user);
     recovery->entries += taken == EVB_TAKEN;
@@ -87,6 +97,7 @@ static void on_lost(const struct evb_lost *lost, void *user)
 static void on_live(void *user)
 {
     struct evb_recovery *recovery = user;
+    recovery->had_backlog = recovery->only_verifies = false;
     recovery->hooks->live(recovery->user);
 }
 
@@ -198,7 +209,7 @@ static void pass(struct evb_recovery *recovery)
 {
     recovery->entries = 0;
     evb_cursor_prove(&recovery->cursor, &recovery->stream->facts);
-    recovery->hooks->live(recovery->user);
+    on_live(recovery);
 }
 
 void evb_recovery_place(struct evb_recovery *recovery, int64_t since_ms)
@@ -219,7 +230,8 @@ void evb_recovery_ready(struct evb_recovery *recovery, bool needed)
     const struct evb_stream_facts *facts = &recovery->stream->facts;
     struct evb_cursor *cursor = &recovery->cursor;
     recovery->waiting = false;
-    if (!needed || missed_nothing(recovery)) {
+    recovery->only_verifies = !needed;
+    if ((!needed && !recovery->had_backlog) || missed_nothing(recovery)) {
         pass(recovery);
         return;
     }

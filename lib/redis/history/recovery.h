@@ -37,6 +37,10 @@ struct evb_recovery {
     struct evb_stream *stream; /* borrowed */
     struct evb_cursor cursor;
     bool waiting;              /* what arrives now is read later: what is before it comes first */
+    /* A subscription was behind the bus when the connection broke. It may lack events that only the
+     * bus has seen, so a rollback is reported even if there is nothing to recover. */
+    bool had_backlog;
+    bool only_verifies; /* the reader runs for that alone */
     struct evb_position noted; /* of the newest that arrived then */
     struct evb_reader reader;
     int64_t offset_ms;  /* server's time - monotonic, INT64_MIN: not known; never too late */
@@ -44,7 +48,7 @@ struct evb_recovery {
     int64_t started_ms; /* monotonic */
     int64_t entries;    /* read since */
     unsigned proofs;    /* fences that came back while all was heard live */
-    unsigned gaps;      /* that it has reported */
+    unsigned gaps;      /* counts up whenever it finds a loss or skips entries */
 };
 
 void evb_recovery_init(struct evb_recovery *recovery, struct evb_stream *stream,

@@ -366,6 +366,43 @@ START_TEST(flushed_while_live)
 }
 END_TEST
 
+/* The time of its first start is all that Redis has, and the history was trimmed since. */
+START_TEST(a_saved_time_reports_trimmed_events)
+{
+    char fifth[] = "t5 ";
+    evbus_free(bus);
+    put(5);
+    keeper_trim(keeper, 2);
+    keeper_place(keeper, "1000000-0", "1.5");
+    connect_again();
+    evbus_sub *gaps = evbus_subscribe(bus, "evbus.gap", "deliver=inline", on_gap, NULL);
+    hold("durable=d");
+    await(fifth);
+    expect("gap:\"trimmed\" t4 t5 ");
+    evbus_unsubscribe(gaps);
+}
+END_TEST
+
+/* The previous holder has handled events that this bus's subscribing connection brings later. */
+START_TEST(late_messages_before_the_checkpoint_are_not_delivered)
+{
+    static const char late[] = "{\"node\":\"fedcba9876543210\",\"seq\":3,\"eventId\":\"x3\","
+                               "\"type\":\"t\",\"data\":1,\"position\":\"1000003-3\"}";
+    char fourth[] = "t4 ";
+    put(3);
+    keeper_place(keeper, "1000003-3", "1.5");
+    hold("durable=d");
+    await_answer(0);
+    while (evbus_stat(bus, "history_lag_ms") || !keeper_count(keeper, KEEPER_READ))
+        event_base_loop(base, EVLOOP_ONCE);
+    run_for(base, 5);
+    scripted_publish(server, "evbus:events:t", late, sizeof late - 1);
+    put_or_add(1, true);
+    await(fourth);
+    expect("t4 ");
+}
+END_TEST
+
 static void on_closed(int result, void *user)
 {
     (void)user;
@@ -454,6 +491,8 @@ int main(void)
     tcase_add_test(tests, a_fence_is_answered_late);
     tcase_add_test(tests, what_waits_is_not_passed);
     tcase_add_loop_test(tests, flushed_while_live, 0, 2);
+    tcase_add_test(tests, a_saved_time_reports_trimmed_events);
+    tcase_add_test(tests, late_messages_before_the_checkpoint_are_not_delivered);
     tcase_add_loop_test(tests, leaves, 0, 2);
     tcase_add_loop_test(tests, ends_before_it_is_held, 0, 2);
     tcase_add_loop_test(tests, no_memory, 0, 2);

@@ -67,6 +67,11 @@ static struct fact *fact_of(struct entry entry)
     return &w.facts[entry.publisher][entry.seq];
 }
 
+static bool is_settled(const struct fact *fact)
+{
+    return !fact->wanted || fact->handled || fact->excused;
+}
+
 static evbus_event event_of(struct entry entry, int origin)
 {
     static const char *const nodes[] = {"aaaaaaaaaaaaaaaa", "bbbbbbbbbbbbbbbb", "cccccccccccccccc"};
@@ -110,8 +115,9 @@ static void disconnect(void)
 static void fail_over(void)
 {
     disconnect();
-    for (int fork = w.end - below(30); w.end > fork && w.end > w.first + 1; w.end--)
+    for (int fork = w.end - below(30); w.end > fork && w.end > 1; w.end--)
         w.sent[w.history[w.end - 1].publisher] = w.history[w.end - 1].seq - 1;
+    w.first = w.first < w.end ? w.first : w.end - 1; /* trimming is rolled back, too */
     for (int i = 0; i < PUBLISHERS; i++) {
         if (w.sent[i] < w.published[i] && w.sent[i] >= w.forgotten[i] && below(4) == 0)
             w.forgotten[i] = w.sent[i] + 1;
@@ -225,7 +231,7 @@ static void save(void)
         return;
     MUST(index < w.end && w.history[index].at.ms == at.ms); /* never a rolled-back position */
     for (int i = w.first; i <= index; i++)
-        MUST(!fact_of(w.history[i])->wanted || fact_of(w.history[i])->handled);
+        MUST(is_settled(fact_of(w.history[i])));
 }
 
 static void acquire(void)
@@ -396,10 +402,8 @@ static void run_history(enum kind kind, unsigned seed)
         MUST(i < 100 * STEPS);
         act(false);
     }
-    for (int i = 0; i < w.end; i++) {
-        const struct fact *fact = fact_of(w.history[i]);
-        MUST(!fact->wanted || fact->handled || fact->excused);
-    }
+    for (int i = 0; i < w.end; i++)
+        MUST(is_settled(fact_of(w.history[i])));
     heartbeat();
     save();
     MUST(!w.progress.checkpoints || w.saved[w.end].n == (uint64_t)w.end); /* nothing to repeat */
@@ -436,6 +440,31 @@ START_TEST(a_forged_number_hides_nothing)
 }
 END_TEST
 
+static bool refuse(evbus_event *event, void *user)
+{
+    (void)event;
+    (void)user;
+    return false;
+}
+
+/* Messages can arrive before the bus has learned where the history ends. */
+START_TEST(falling_behind_first_reads_from_that_event)
+{
+    struct evb_step steps[EVB_STEPS];
+    w = (struct world){.kind = LAGGING};
+    publish(0);
+    start_process();
+    w.bus_cursor = (struct evb_cursor){0};
+    evbus_event event = event_of((struct entry){{2000, 120}, 0, 9}, EVBUS_ORIGIN_REDIS);
+    ck_assert_int_eq(evb_progress_offer(&w.progress, &event, EVB_PROGRESS_FRESH, refuse, NULL),
+                     EVB_NO_ROOM);
+    evb_progress_fall_behind(&w.progress, &event);
+    ck_assert_uint_eq(evb_cursor_steps(&w.progress.cursor, steps), 1);
+    ck_assert_uint_eq(steps[0].at.n, 120);
+    evb_progress_fini(&w.progress);
+}
+END_TEST
+
 START_TEST(silent_publishers_are_forgotten)
 {
     int delivered = 0;
@@ -460,6 +489,7 @@ int main(int argc, char **argv)
     tcase_set_timeout(tests, suite_patience(60));
     tcase_add_loop_test(tests, no_loss_no_duplicate_and_a_safe_checkpoint, 0, KINDS);
     tcase_add_test(tests, a_forged_number_hides_nothing);
+    tcase_add_test(tests, falling_behind_first_reads_from_that_event);
     tcase_add_test(tests, silent_publishers_are_forgotten);
     suite_add_tcase(suite, tests);
     return suite_run(suite, argc, argv);

@@ -319,6 +319,49 @@ START_TEST(flushed_while_it_lags)
 }
 END_TEST
 
+static bool has_received(void *count)
+{
+    return evbus_stat(bus, "received") == *(int *)count;
+}
+
+static evbus_queue *lag_after_three_of(int count)
+{
+    evbus_queue *queue = evbus_queue_open(bus, "size=3");
+    sub = evbus_queue_subscribe(queue, "t", NULL, 0);
+    while (evbus_sub_wait(sub, 0) != 0)
+        event_base_loop(base, EVLOOP_ONCE);
+    put(count, true);
+    ck_assert(run_until(base, has_received, &count, suite_patience(10000)));
+    return queue;
+}
+
+/* The subscription's own position survives, so only the bus can know that events are gone. */
+START_TEST(a_rollback_ahead_of_a_lagging_subscription_is_reported)
+{
+    char told[] = "gap:rolled-back:-1 ";
+    evbus_queue *queue = lag_after_three_of(8);
+    keeper_roll_back(keeper, 2);
+    scripted_close(server, SCRIPTED_PUBLISHER | SCRIPTED_SUBSCRIBER);
+    await(told);
+    pull_until(queue, "r6 ");
+    expect("gap:rolled-back:-1 t1 t2 t3 r4 r5 r6 ");
+    evbus_queue_free(queue);
+}
+END_TEST
+
+/* Nobody knows how much was lost before its position: the gap covers the minute that is reread. */
+START_TEST(a_gap_covers_the_rollback_when_no_step_is_left)
+{
+    char told[] = "gap:";
+    put(5, false);
+    keeper_roll_back(keeper, 3);
+    put(3, false);
+    hold("from=1000005-5");
+    await(told);
+    ck_assert_msg(strstr(last_gap, "\"from\":\"1970-01-01T00:15:40.005Z"), "%s", last_gap);
+}
+END_TEST
+
 /* An end while it reads: nothing more comes, nothing is left. */
 START_TEST(ends_while_it_reads)
 {
@@ -505,6 +548,8 @@ int main(void)
     tcase_add_test(tests, begins_in_the_future);
     tcase_add_test(tests, flushed_while_it_reads);
     tcase_add_test(tests, flushed_while_it_lags);
+    tcase_add_test(tests, a_rollback_ahead_of_a_lagging_subscription_is_reported);
+    tcase_add_test(tests, a_gap_covers_the_rollback_when_no_step_is_left);
     tcase_add_loop_test(tests, ends_while_it_reads, 0, 2);
     tcase_add_loop_test(tests, refused_memory, 0, 8);
     tcase_add_test(tests, refused_memory_to_know_it);

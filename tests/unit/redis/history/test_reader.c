@@ -198,7 +198,7 @@ static const struct {
      "r4 p1",
      {{3, 3, 3}, {4, 4, 4}},
      false,
-     "lost:rolled-back:4:-1 e1 e2 live "},
+     "lost:rolled-back:-59998:-1 e1 e2 live "}, /* from a minute before the end */
     {"let go", "t1", {{3, 3, 3}, {4, 4, 4}}, false, "e5 live "},
     {"let go with one more", "p1 t1", {{3, 3, 3}, {4, 4, 4}}, false, "lost:trimmed:4:1 e6 live "},
 };
@@ -320,7 +320,7 @@ static const struct {
     {"f p6", 5, true, "lost:rolled-back:5:-1 e1 e2 e3 e4 e5 e6 live "},
     {"r4", 2, true, "lost:rolled-back:2:-1 e1 live "},
     {"r1 p1", 5, true,
-     "lost:rolled-back:5:-1 e1 e2 e3 e4 e5 live "}, /* the same number, another entry */
+     "lost:rolled-back:-59995:-1 e1 e2 e3 e4 e5 live "}, /* the same number, another entry */
     {"r1 p1 t0", 5, true, "lost:rolled-back:5:-1 live "},
     {"r1 p1", 4, true, "e5 live "},
 };
