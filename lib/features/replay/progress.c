@@ -251,6 +251,7 @@ void evb_progress_recall(struct evb_progress *progress)
             set_placed(progress, event, false);
     }
     if (first) {
+        evb_progress_expect_duplicates(progress); /* it rereads events that it has had */
         progress->frontier = first->before;
         evb_cursor_move(cursor, first->before);
         cursor->exact = !is_time(first->before);
@@ -283,7 +284,7 @@ void evb_progress_fall_behind(struct evb_progress *progress, const evbus_event *
     evb_cursor_miss(&progress->cursor);
 }
 
-void evb_progress_expect_resends(struct evb_progress *progress)
+void evb_progress_expect_duplicates(struct evb_progress *progress)
 {
     progress->losses++;
 }
@@ -292,7 +293,7 @@ void evb_progress_roll_back(struct evb_progress *progress, struct evb_position a
 {
     progress->state = EVB_PROGRESS_ROLLED_BACK;
     progress->confirmed = true;
-    evb_progress_expect_resends(progress);
+    evb_progress_expect_duplicates(progress);
     pthread_mutex_lock(&progress->lock);
     rewind_to(progress, at);
     pthread_mutex_unlock(&progress->lock);

@@ -67,7 +67,7 @@ struct evb_progress {
     struct evb_position joined; /* JOINED: it has read the history up to here */
     struct evb_map publishers;  /* node -> its last delivered event; owned */
     struct evb_node by_age;     /* the same, least recent first */
-    unsigned losses;            /* calls of evb_progress_expect_resends() */
+    unsigned losses;            /* calls of evb_progress_expect_duplicates() */
     bool has_read;              /* it has been out of step with the bus */
     bool confirmed;             /* the current server has the checkpoint's position */
 
@@ -101,8 +101,8 @@ void evb_progress_disconnect(struct evb_progress *progress);
 void evb_progress_fall_behind(struct evb_progress *progress, const evbus_event *event);
 /* The history has lost its end. Reading continues after `at`. */
 void evb_progress_roll_back(struct evb_progress *progress, struct evb_position at);
-/* Redis has lost events, so publishers may resend some that were delivered. */
-void evb_progress_expect_resends(struct evb_progress *progress);
+/* Events that were delivered may come again, because Redis has lost them or they are reread. */
+void evb_progress_expect_duplicates(struct evb_progress *progress);
 /* It has read the history to its end, which is `end`. */
 void evb_progress_join(struct evb_progress *progress, struct evb_position end);
 /* JOINED: the bus has caught up with it. */

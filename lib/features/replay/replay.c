@@ -179,7 +179,7 @@ static bool notice_bus_gaps(struct evb_replay *replay)
     bool any = replay->gaps != recovery_of(replay)->gaps;
     replay->gaps = recovery_of(replay)->gaps;
     if (any)
-        evb_progress_expect_resends(&replay->progress);
+        evb_progress_expect_duplicates(&replay->progress);
     return any;
 }
 
@@ -235,7 +235,7 @@ static void on_lost(const struct evb_lost *lost, void *user)
     if (lost->loss == EVB_LOSS_FLUSHED || lost->loss == EVB_LOSS_ROLLED_BACK)
         evb_progress_roll_back(&replay->progress, lost->resume);
     else
-        evb_progress_expect_resends(&replay->progress); /* trimming can hide a rollback */
+        evb_progress_expect_duplicates(&replay->progress); /* trimming can hide a rollback */
     tell_gap(replay,
              (struct evb_gap){lost->loss, NULL, lost->from_ms, lost->to_ms, lost->count, NULL});
     evb_bus_progress(bus_of(replay));

@@ -201,7 +201,7 @@ static void read_one(void)
         if (rolled_back)
             evb_progress_roll_back(progress, progress->cursor.at);
         else if (w.reading == w.first && w.first > 0)
-            evb_progress_expect_resends(progress);
+            evb_progress_expect_duplicates(progress);
     }
     w.reading = w.reading < w.first ? w.first : w.reading;
     if (w.reading == w.end) {
@@ -300,7 +300,7 @@ static void reconnect(void)
     w.bus_next = seek(&w.bus_cursor, &rolled_back);
     w.bus_recovers_to = w.end;
     if (rolled_back || w.bus_next == w.first)
-        evb_progress_expect_resends(&w.progress);
+        evb_progress_expect_duplicates(&w.progress);
 }
 
 /* A second matching pattern brings a second copy. */
@@ -365,6 +365,18 @@ static void publish_any(void)
     publish(below(PUBLISHERS));
 }
 
+/* Everything that is possible without new events, so that the subscription is often live. */
+static void settle(void)
+{
+    reconnect();
+    acquire();
+    for (int i = 0; i < 50 && !evb_progress_is_live(&w.progress); i++) {
+        read_one();
+        begin_handler();
+        finish_handler();
+    }
+}
+
 static void act(bool faults)
 {
     static const struct {
@@ -373,8 +385,8 @@ static void act(bool faults)
     } acts[] = {{receive, 40},     {read_one, 50}, {begin_handler, 30}, {finish_handler, 50},
                 {reconnect, 8},    {acquire, 8},   {heartbeat, 6},      {save, 8}, /* 200 */
                 {publish_any, 45}, {fail_over, 3}, {disconnect, 2},     {trim, 1},
-                {lose_lease, 3},   {crash, 1}};
-    int lot = below(faults ? 255 : 200);
+                {lose_lease, 3},   {crash, 1},     {settle, 10}};
+    int lot = below(faults ? 265 : 200);
     size_t i = 0;
     while ((lot -= acts[i].weight) >= 0)
         i++;
