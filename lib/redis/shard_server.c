@@ -181,7 +181,7 @@ void evb_shard_note_error(struct evb_redis *redis, char *error)
 
 /* ---- the end of a refusal ---- */
 
-enum { PROBE_PAUSE_MOST = 64 }; /* heartbeats */
+enum { PROBE_PAUSE_MOST = 512 }; /* heartbeats */
 
 /* Waiting must not cost events that a plain PUBLISH would have delivered. */
 int64_t evb_shard_hold_ms(const struct evb_redis *redis)

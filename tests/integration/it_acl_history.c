@@ -45,9 +45,7 @@ static void take_history(int i)
     expect_logged(rows[i].named);
     expect_logged("evbus_acl(7)");
     expect_logged("cannot be recovered (history.enabled=no says that this is meant)");
-    server_command(server, "ACL LOG RESET");
-    expect_heartbeats(2);
-    expect_nothing_denied(); /* it is tried once a connection */
+    expect_heartbeats(3); /* each one probes in vain */
     ck_assert_int_eq(evbus_stat(bus, "disconnects") + evbus_stat(bus, "connect_errors"), 0);
     bus_end(bus);
 }

@@ -84,6 +84,7 @@ START_TEST(events_wait_for_a_brief_denial)
 {
     subscribe(other, "group=g");
     open_app("on", "bus.name", "app");
+    expect_published("first", NULL);
     set_user("app", denials[_i]);
     for (int i = 0; i < 20; i++)
         bus_publish(bus, "t.a", "1");
@@ -91,7 +92,7 @@ START_TEST(events_wait_for_a_brief_denial)
     set_user("app", "+@all ~*");
     expect_count(&handled, 20, SOON);
     ck_assert_int_eq(evbus_flush(bus, suite_patience(SOON)), 0);
-    ck_assert_int_eq(evbus_stat(bus, "kept"), 20);
+    ck_assert_int_eq(evbus_stat(bus, "kept"), 21);
     ck_assert_int_eq(evbus_stat(bus, "disconnects"), 0);
     ck_assert_int_eq(gaps, 0);
 }
@@ -113,6 +114,19 @@ START_TEST(events_are_published_after_a_lasting_denial)
     expect_count(&handled, 2, SOON);
     expect_heartbeats(4);
     ck_assert_int_eq(gaps, 0); /* a live subscription has missed nothing */
+}
+END_TEST
+
+/* These keys are enough for a heartbeat, but not for storing an event. */
+START_TEST(user_that_never_could_store_neither_waits_nor_reconnects)
+{
+    open_app("resetkeys ~evbus:history:*", "bus.name", "app");
+    int64_t began_us = now_us();
+    expect_published("t.a", NULL);
+    ck_assert_int_lt(now_us() - began_us, 2900000);
+    expect_history("lacking");
+    expect_heartbeats(10);
+    ck_assert_int_eq(evbus_stat(bus, "disconnects"), 0);
 }
 END_TEST
 
@@ -231,6 +245,7 @@ int main(int argc, char **argv)
     Suite *suite = suite_create("restored permissions");
     add(suite, "brief", events_wait_for_a_brief_denial, 3);
     add(suite, "lasting", events_are_published_after_a_lasting_denial, 1);
+    add(suite, "never", user_that_never_could_store_neither_waits_nor_reconnects, 1);
     add(suite, "running", unstored_events_are_reported_to_a_running_reader, 3);
     add(suite, "stopped", unstored_events_are_reported_to_a_stopped_reader, 3);
     add(suite, "channels", reader_resumes_when_its_channels_are_restored, 3);

@@ -342,6 +342,7 @@ void evb_stream_appended(struct evb_stream *stream)
     stream->awaited = false;
     stream->undeclared = 0;
     stream->call_denied_ms = 0;
+    stream->has_appended = true;
 }
 
 /* The answer had all groups of these types. That they have changed again since is so rare that it
@@ -351,6 +352,15 @@ bool evb_stream_undeclared(struct evb_stream *stream)
     stream->awaited = false;
     stream->alone = true;
     return stream->undeclared++ == 0;
+}
+
+/* Is the call denied what this bus was allowed before? A fence proves that for the commands, but
+ * has fewer keys. */
+static bool was_allowed(const struct evb_stream *stream, const char *error)
+{
+    return evb_error_is(error, EVB_ERROR_NOT_RUN) &&
+           (stream->has_appended || evb_error_is(error, EVB_ERROR_NO_STORE) ||
+            evb_error_right(error) == EVB_RIGHT_COMMAND);
 }
 
 bool evb_stream_refused(struct evb_stream *stream, const char *error)
@@ -365,8 +375,10 @@ bool evb_stream_refused(struct evb_stream *stream, const char *error)
     }
     if (evb_error_is(error, EVB_ERROR_RETRY))
         return false;
-    if (evb_error_is(error, EVB_ERROR_NOT_RUN) && holds_on(stream, &stream->call_denied_ms))
-        return false;
+    bool is_first =
+        !stream->call_denied_ms; /* it may concern EVALSHA alone: EVAL follows at once */
+    if (was_allowed(stream, error) && holds_on(stream, &stream->call_denied_ms))
+        return is_first;
     stream->no_script = stream->no_script || !evb_error_is(error, EVB_ERROR_NO_STORE);
     evb_stream_lacks(stream, error);
     return true;
@@ -396,10 +408,12 @@ bool evb_stream_fence(struct evb_stream *stream, struct evb_asks *asks, const ch
 
 bool evb_stream_probe(struct evb_stream *stream, struct evb_asks *asks, evb_ask_fn fn, void *user)
 {
-    const char *words[] = {"3",
+    const char *words[] = {"5",
                            stream->keys[EVB_KEY_STREAM],
                            stream->keys[EVB_KEY_STATE],
                            stream->keys[EVB_KEY_LATEST],
+                           stream->keys[EVB_KEY_MARK],
+                           stream->keys[EVB_KEY_GROUPS],
                            "",
                            "",
                            "0",

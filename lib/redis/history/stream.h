@@ -98,6 +98,7 @@ struct evb_stream {
     int64_t call_denied_ms, fence_denied_ms; /* monotonic: since when; 0: the last one ran */
 
     /* loop only, across connections */
+    bool has_appended;
     int64_t unstored_ms; /* monotonic: of this bus's first event that no fence has reported */
     bool unstored_sent;  /* a fence that reports them all is under way */
     bool unstored_news;  /* facts.unstored has changed while this bus was running */

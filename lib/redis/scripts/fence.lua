@@ -15,7 +15,8 @@
 -- published that the history lacks, and it ended at that position when that was last reported.
 --
 -- Two more roles change nothing, and reply 1 or an error: "probe" checks whether the user may keep
--- the history, and "probe-script" only whether it may run scripts.
+-- the history, and "probe-script" only whether it may run scripts. Both get the other keys of
+-- append.lua too, which Redis checks before the script runs.
 
 if ARGV[5] == 'probe-script' then return 1 end
 local stream, state, latest, note = KEYS[1], KEYS[2], KEYS[3], nil

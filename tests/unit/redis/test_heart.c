@@ -180,14 +180,12 @@ END_TEST
 
 START_TEST(inbox_is_granted_later)
 {
-    scripted_answer(server, "SUBSCRIBE", "-NOPERM x\r\n", 1);
+    scripted_answer(server, "SUBSCRIBE", "-NOPERM x\r\n", 0);
     come_up_fast(20, 5000);
     await_beats(3);
     ck_assert(redis.heart.fence.no_inbox);
     ck_assert_int_eq(redis.heart.fence.proven_us, 0);
-    evb_loop_begin(&loop);
-    evb_subs_again(&redis.subs);
-    evb_loop_end(&loop);
+    scripted_answer(server, "SUBSCRIBE", NULL, 0);
     await_beats(8);
     ck_assert(!redis.heart.fence.no_inbox);
     ck_assert_int_ne(redis.heart.fence.proven_us, 0);
