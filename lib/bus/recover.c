@@ -169,6 +169,8 @@ void evb_recover_ready(struct evb_partition *part)
     else if (from_us && part->heard_unkept)
         announce_window(part, from_us, EVB_LOSS_UNKEPT,
                         "the link was down, and not all that is published here is kept");
+    if (part->heard_unkept) /* that gap covers them */
+        redis->recovery.reader.unstored_ms = redis->stream.facts.unstored.to_ms;
     evb_recovery_place(&redis->recovery, from_us && since_opened ? part->unheard_ms : 0);
     if (!evb_subs_are_deaf(&redis->subs)) /* else the outage lasts until the next connection */
         evb_recovery_ready(&redis->recovery, is_needed(part, false));

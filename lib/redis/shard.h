@@ -105,7 +105,7 @@ struct evb_redis {
     atomic_bool several; /* it is a node of a Redis Cluster with more masters */
     bool moves;          /* it reconnects on purpose: no failed attempt */
     struct {
-        bool asked;
+        bool asked, confirms; /* one is under way; it follows one that succeeded */
         int skip, pause; /* heartbeats without a probe: from now on; after the next reconnect */
     } probe;             /* see evb_shard_probe() */
     enum { EVB_KEPT_UNKNOWN, EVB_KEPT_ASKED, EVB_KEPT_KNOWN } kept; /* see restore() */

@@ -198,11 +198,17 @@ int64_t evb_shard_hold_ms(const struct evb_redis *redis)
 static void on_probe(const struct evb_reply *reply, void *user)
 {
     struct evb_redis *redis = user;
-    redis->probe.asked = false;
+    bool confirms = redis->probe.confirms;
+    redis->probe.asked = redis->probe.confirms = false;
     if (!reply || evb_reply_is_error(reply, EVB_ERROR_RETRY))
         return;
     if (reply->kind != EVB_REPLY_INTEGER) {
         redis->probe.pause = 0;
+        return;
+    }
+    if (!confirms) { /* that was EVAL, and the next is EVALSHA */
+        redis->probe.asked = redis->probe.confirms =
+            evb_stream_probe(&redis->stream, &redis->asks, on_probe, redis);
         return;
     }
     redis->probe.skip = redis->probe.pause;

@@ -171,6 +171,7 @@ static void take_scripts_away(void)
     command("ACL SETUSER default -evalsha -eval");
     let_be_acked(100);
     expect_history("lacking");
+    ck_assert_int_eq(evbus_flush(bus, suite_patience(SOON)), 0); /* the events that were held */
     command("ACL SETUSER default +evalsha +eval");
     let_be_acked(100);
     kill_clients();

@@ -472,9 +472,10 @@ static bool read_facts(struct evb_stream_facts *facts, const struct evb_reply *r
 int evb_stream_fenced(struct evb_stream *stream, const struct evb_reply *reply)
 {
     const struct evb_stream_facts before = stream->facts;
+    bool follows_denial = stream->fence_denied;
+    stream->fence_denied = evb_reply_is_error(reply, EVB_ERROR_PERMISSION);
     if (evb_reply_is_error(reply, EVB_ERROR_RETRY) ||
-        (evb_reply_is_error(reply, EVB_ERROR_PERMISSION) &&
-         holds_on(stream, &stream->fence_denied_ms)))
+        (stream->fence_denied && holds_on(stream, &stream->fence_denied_ms)))
         return EVBUS_EAWAY;
     if (reply->kind == EVB_REPLY_ERROR) {
         evb_stream_lacks(stream, reply->text);
@@ -483,7 +484,8 @@ int evb_stream_fenced(struct evb_stream *stream, const struct evb_reply *reply)
     if (!read_facts(&stream->facts, reply))
         return EVBUS_EPARSE;
     stream->facts.asked_ms = stream->asked_ms;
-    stream->fence_denied_ms = 0;
+    if (!follows_denial) /* else it was sent with EVAL, and EVALSHA may still be denied */
+        stream->fence_denied_ms = 0;
     if (stream->unstored_sent)
         stream->unstored_ms = 0;
     int64_t unstored_to_ms = stream->facts.unstored.to_ms;

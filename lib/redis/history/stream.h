@@ -94,8 +94,9 @@ struct evb_stream {
     int64_t asked_ms; /* monotonic: when the last fence was sent */
     int64_t oom_ms;   /* monotonic: when a call was last refused at maxmemory; 0: never */
     bool told;        /* that it is lacking, in the log */
+    bool fence_denied; /* the last one was */
     int64_t hold_ms;  /* how long a lost permission counts as a temporary refusal */
-    int64_t call_denied_ms, fence_denied_ms; /* monotonic: since when; 0: the last one ran */
+    int64_t call_denied_ms, fence_denied_ms; /* monotonic: since when; 0: they run */
 
     /* loop only, across connections */
     bool has_appended;
