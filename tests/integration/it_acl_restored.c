@@ -1,6 +1,7 @@
 /* it_acl_restored.c - a refusal by Redis lasts no longer than its cause: a permission is removed
  * from a running bus and granted again, and the program does nothing. */
 #include "fixtures/acl.h"
+#include "harness/cluster.h"
 
 static evbus *other; /* has every permission */
 static atomic_int handled, gaps;
@@ -77,6 +78,14 @@ static bool has_denied(void *unused)
     return any;
 }
 
+static bool is_redis_6(void)
+{
+    char *info = server_text(server, "INFO server");
+    bool found = strstr(info, "redis_version:6.") != NULL;
+    free(info);
+    return found;
+}
+
 static const char *const denials[] = {"-xadd", "-eval -evalsha", "resetkeys"};
 static const char *const readers[] = {"group=g", "durable=d", "leader=l"};
 
@@ -85,7 +94,8 @@ START_TEST(events_wait_for_a_brief_denial)
     subscribe(other, "group=g");
     open_app("on", "bus.name", "app");
     expect_published("first", NULL);
-    set_user("app", denials[_i]);
+    /* Redis 6.2 cannot deny XADD before the event is published. */
+    set_user("app", _i == 0 && is_redis_6() ? "-eval -evalsha -xadd" : denials[_i]);
     for (int i = 0; i < 20; i++)
         bus_publish(bus, "t.a", "1");
     expect_logged("history refused");
@@ -175,16 +185,18 @@ START_TEST(reader_resumes_when_its_channels_are_restored)
     open_app("on", "lease.ttl", "1s");
     subscribe(bus, readers[_i]);
     set_user("app", "resetchannels");
+    server_command(server, "CLIENT KILL USER app"); /* Redis 6.2 does not always do that */
     expect_stat(bus, "connects", 2, SOON);
     publish_from_other();
     expect_heartbeats(10);
-    ck_assert_int_le(evbus_stat(bus, "refused_subscriptions"), 1); /* retries are silent */
+    int64_t disconnects = evbus_stat(bus, "disconnects");
+    ck_assert_int_le(evbus_stat(bus, "refused_subscriptions"), disconnects); /* not each retry */
     set_user("app", "&*");
     expect_count(&handled, 1, SOON);
     publish_from_other();
     expect_count(&handled, 2, SOON);
     expect_heartbeats(4);
-    ck_assert_int_eq(evbus_stat(bus, "disconnects"), 1);
+    ck_assert_int_eq(evbus_stat(bus, "disconnects"), disconnects);
 }
 END_TEST
 
@@ -231,6 +243,34 @@ START_TEST(scheduled_events_resume)
 }
 END_TEST
 
+START_TEST(cluster_regains_channels_and_history)
+{
+    struct cluster cluster;
+    struct server *standalone = server;
+    cluster_start(&cluster, 1, false);
+    server = cluster.node[0];
+    set_user("app", "on >secret ~* &* +@all -xadd -ssubscribe");
+    bus = bus_with("redis.url", cluster.url, "redis.username", "app", "redis.password", "secret",
+                   "redis.ping.interval", "50ms", NULL);
+    evbus_sub *sub = bus_subscribe(bus, "t.a", "scope=redis", on_event, NULL);
+    ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), EVBUS_EDENIED);
+    expect_history("lacking");
+    set_user("app", "+ssubscribe");
+    struct wait wait = wait_for(SOON);
+    while (evbus_sub_wait(sub, 0) != 0 && wait_more(&wait))
+        ;
+    expect_subscribed(sub, NULL);
+    set_user("app", "+xadd");
+    expect_history("on");
+    expect_published("t.a", NULL);
+    ck_assert_int_eq(evbus_stat(bus, "kept"), 1);
+    bus_end(bus);
+    cluster_free(&cluster);
+    server = standalone;
+    bus = server_bus(server, NULL); /* for teardown() */
+}
+END_TEST
+
 static void add(Suite *suite, const char *name, const TTest *test, int count)
 {
     TCase *tests = tcase_create(name);
@@ -252,5 +292,6 @@ int main(int argc, char **argv)
     add(suite, "history", reader_resumes_when_the_history_is_restored, 3);
     add(suite, "groups", groups_are_reached_again_without_the_history, 1);
     add(suite, "scheduled", scheduled_events_resume, 2);
+    add(suite, "cluster", cluster_regains_channels_and_history, 1);
     return suite_run(suite, argc, argv);
 }
