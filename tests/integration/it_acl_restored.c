@@ -38,7 +38,8 @@ static void open_app(const char *rules, const char *key, const char *value)
 
 static void setup(void)
 {
-    handled = gaps = 0;
+    handled = 0;
+    gaps = 0;
     logged.text[0] = '\0';
     server = server_start(NULL);
     set_user("app", "on >secret ~* &* +@all");

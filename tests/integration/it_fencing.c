@@ -57,7 +57,9 @@ static void subscribe(void)
 
 static void begin(void)
 {
-    highest = decreases = handled = 0;
+    highest = 0;
+    decreases = 0;
+    handled = 0;
     server = server_start("");
     bus = server_bus(server, "lease.ttl", "1s", "workers", "1", NULL);
     bus_subscribe(bus, "evbus.leader", NULL, on_change, NULL);
