@@ -376,6 +376,7 @@ include tests/soak/share/share.mk
 include tests/compat/interop/beside.mk
 include tests/bindings/languages.mk
 include tests/compat/released/released.mk
+include tests/chaos/chaos.mk
 include tests/fuzz/fuzz.mk
 include tests/soak/scarce/scarce.mk
 include tests/variants/servers/servers.mk

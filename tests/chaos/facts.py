@@ -1,0 +1,148 @@
+"""What the rules conclude from the logs: which events Redis lost, and when a process could not do its work."""
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable
+from dataclasses import dataclass
+from math import inf
+
+from logs import ACKED, UNKNOWN, Call, Event, Failover, Gap, Process, Run, Span, Subscription
+
+CLOCK_TOLERANCE = 0.005  # Positions and gaps have whole milliseconds.
+WINDOW_MARGIN = 0.3
+
+
+@dataclass
+class Finding:
+    text: str
+    blamed: list[Process]  # whose library may be at fault
+    event: Event | None = None
+    circumstance: str = ""  # selects an expected failure
+
+
+def overlaps(spans: Iterable[Span], first: float, last: float) -> bool:
+    return any(begin <= last and first <= end for begin, end in spans)
+
+
+def survived(run: Run, process: Process) -> bool:
+    """Whether it ran from the end of the faults until the backlog had drained."""
+    return process.started < run.healed and min(process.closing, process.ended) >= run.settled
+
+
+def has_file(process: Process) -> bool:
+    return "outbox.file" in process.settings
+
+
+def is_promised(event: Event) -> bool:
+    """Whether Redis acknowledged the event, or an outbox file took it."""
+    return event.outcome == ACKED or event.accepted and has_file(event.publisher) and event.outcome in (None, UNKNOWN)
+
+
+def published_events(run: Run, kind: str = "event") -> list[Event]:
+    """Those that the last snapshot of the history can know."""
+    return [event for event in run.events.values() if event.kind == kind and event.at < run.snapshot]
+
+
+def rollbacks(run: Run, event: Event) -> list[tuple[Failover, float]]:
+    """The failovers that removed the event from Redis, each with the time at which the old master had stored it."""
+    partition = run.partitions[event.type]
+    return [(failover, run.time_of(position)) for failover in run.failovers for position in event.positions
+            if partition in failover.kept and position > failover.kept[partition]
+            and run.time_of(position) <= failover.end and position not in run.stored.get(event.id, ())]
+
+
+def rollback_spans(run: Run, afterwards: float = 0) -> list[Span]:
+    return [(failover.cut, failover.end + afterwards) for failover in run.failovers]
+
+
+def was_trimmed(run: Run, event: Event, by: float = inf) -> bool:
+    """Whether retention had passed the event by that time, or by the test's next look at the history."""
+    trims = run.trims[run.partitions[event.type]]
+    if event.id in run.stored or not trims:
+        return False
+    oldest = max([position for at, position in trims if at <= by] + [position for at, position in trims if at > by][:1])
+    return min(event.positions) < oldest if event.positions else event.at < run.time_of(oldest)
+
+
+def could_resend(run: Run, event: Event, failover: Failover) -> bool:
+    """Whether the publisher lived to reach the new master."""
+    return survived(run, event.publisher) or any(
+        later.publisher is event.publisher and later.type == event.type and later.outcome == ACKED
+        and later.at > failover.end for later in run.events.values())
+
+
+def may_be_lost(run: Run, event: Event) -> bool:
+    """Whether a rollback removed the event while none of the documented protections applied."""
+    settings = event.publisher.settings
+    if "publish.replicas" in settings:
+        return False
+    # A small outbox has no free space for the window.
+    window = 0 if "outbox.events" in settings else int(settings.get("failover.window", "3s").rstrip("s"))
+    return any(min(failover.silent, failover.end) - stored > window - WINDOW_MARGIN or not window
+               or not (has_file(event.publisher) or could_resend(run, event, failover))
+               for failover, stored in rollbacks(run, event))
+
+
+def covers(run: Run, gap: Gap, sub: Subscription, event: Event) -> bool:
+    if gap.pattern not in (None, sub.pattern, event.type):
+        return False
+    times = [run.time_of(position) for position in event.positions]
+    if not times or rollbacks(run, event) and gap.cause == "trimmed":  # It had a position that nobody saw.
+        return event.at <= gap.last + CLOCK_TOLERANCE
+    return any(gap.first - CLOCK_TOLERANCE <= at <= gap.last + CLOCK_TOLERANCE for at in times)
+
+
+def is_loss_excused(run: Run, subs: list[Subscription], event: Event) -> bool:
+    """A gap excuses only an event that it covers and that Redis really lost."""
+    if event.id in run.stored:
+        return False
+    gaps = [gap for sub in subs for gap in sub.process.gaps if covers(run, gap, sub, event)]
+    if rollbacks(run, event):
+        # Only a process that received the event, and reached the new master, can know that it is gone.
+        return bool(gaps) or not any(call.process is sub.process is not event.publisher and survived(run, sub.process)
+                                     for call in event.calls for sub in subs)
+    if not run.trims[run.partitions[event.type]]:
+        return True  # It vanished without a fault, which acknowledged-is-kept reports.
+    return any(was_trimmed(run, event, gap.at) for gap in gaps)
+
+
+def is_owed(run: Run, event: Event) -> bool:
+    """Whether the event was, or should have been, in Redis."""
+    if event.kind == "scheduled":
+        return event.id in run.stored
+    return event.kind == "event" and event.at < run.snapshot and (event.id in run.stored or is_promised(event))
+
+
+def stream_of(sub: Subscription, event: Event) -> tuple[str, ...]:
+    """Events with the same result are delivered in publishing order. An outbox file extends that across restarts."""
+    publisher = event.publisher
+    return (publisher.role if has_file(publisher) and publisher is not sub.process and publisher.role != sub.process.role
+            else publisher.name, event.thread, event.type, event.key if sub.options.get("key") == "attr:k" else "")
+
+
+def teams(run: Run, *kinds: str) -> list[list[Subscription]]:
+    """The subscriptions that share each name."""
+    by_name = defaultdict(list)
+    for sub in run.subs:
+        if sub.kind in kinds:
+            by_name[sub.kind, sub.options[sub.kind]].append(sub)
+    return list(by_name.values())
+
+
+def calls_of(team: list[Subscription]) -> list[Call]:
+    return sorted((call for sub in team for call in sub.calls), key=lambda call: call.begin)
+
+
+def members(team: list[Subscription]) -> list[Process]:
+    return [sub.process for sub in team]
+
+
+def stalls_of(process: Process) -> list[Span]:
+    """Includes the time from its last tick on, if it was killed."""
+    last = process.ticks[-1] if process.ticks else process.started
+    return process.stalls + [(last, process.ended)] * (process.closed == inf)
+
+
+def troubles_of(run: Run, process: Process) -> list[Span]:
+    """When the process may have been unable to write to Redis for good."""
+    return run.outages + stalls_of(process) + process.disconnections

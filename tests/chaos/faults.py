@@ -1,0 +1,209 @@
+"""Injects the faults of a plan. Each fault is repaired before the next begins; its extras overlap with it."""
+from __future__ import annotations
+
+import signal
+import time
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
+
+from fleet import Fleet
+from history import History
+from plan import Fault
+from servers import HOST, Cluster, Shard, slot_of
+from system import require, wait_for
+
+PROCESS_FAULTS = ("kill", "restart", "stop")
+
+
+class Injector:
+    def __init__(self, fleet: Fleet, history: History) -> None:
+        self.fleet, self.history = fleet, history
+        self.topology, self.journal = history.topology, history.journal
+
+    def sleep(self, seconds: float) -> None:
+        deadline = time.monotonic() + seconds
+        while (left := deadline - time.monotonic()) > 0:
+            time.sleep(min(left, 0.25))
+            if "small-history" in self.fleet.plan.features:
+                self.history.record_trimming()
+
+    def inject(self, fault: Fault) -> None:
+        self.journal.write("fault", fault)
+        if fault.kind == "absent":  # Its subscriptions have seen only an empty history.
+            self.fleet.close(fault.target)
+        self.fleet.set_flowing(fault.kind != "idle")
+        if fault.kind in PROCESS_FAULTS:
+            with self.process_fault(fault):
+                self.sleep(fault.seconds if fault.kind == "stop" else 0)
+        elif fault.kind == "unsubscribe":
+            self.fleet.send(fault.target, "unsubscribe brief")
+            return
+        elif fault.kind in ("calm", "idle", "absent"):
+            self.sleep(fault.seconds)
+            if fault.kind == "absent":
+                self.fleet.start(fault.target)
+            return
+        else:
+            self.server_fault(fault)
+        self.sleep(0.5)
+
+    @contextmanager
+    def process_fault(self, fault: Fault) -> Iterator[None]:
+        """A stopped process resumes after the block. Others are replaced before it if they end in time."""
+        role = fault.target
+        if fault.kind == "stop":
+            self.fleet.suspend(role)
+            yield
+            self.fleet.resume(role)
+            return
+        if fault.kind == "kill":
+            self.fleet.kill(role)
+        else:
+            self.fleet.send(role, "close")
+            if not wait_for(lambda: self.fleet.has_exited(role), 0.6):  # It may be waiting for Redis.
+                yield
+                self.fleet.await_exit(role)
+                self.fleet.start(role)
+                return
+            self.fleet.await_exit(role)
+        self.sleep(fault.seconds)
+        self.fleet.start(role)
+        yield
+
+    def server_fault(self, fault: Fault) -> None:
+        shard = self.topology.shard_of(self.topology.partition_of(fault.target))
+        with ExitStack() as overlapping:
+            def begin_extras() -> None:
+                for extra in fault.extras:
+                    if extra.kind in PROCESS_FAULTS:
+                        overlapping.enter_context(self.process_fault(extra))
+
+            self.journal.write("outage")
+            actions = {"failover": self.failover, "maxmemory": self.maxmemory, "disconnect": self.disconnect,
+                       "stop-server": self.stop_server, "kill-server": self.restart_server, "lag": self.lag,
+                       "restart-server": self.restart_server, "move-slot": self.move_slot, "switchover": self.switchover}
+            with actions[fault.kind](fault, shard):
+                begin_extras()
+            self.topology.await_agreement()
+            self.journal.write("repaired")
+            if any(extra.kind == "stop" for extra in fault.extras):
+                self.sleep(0.7)  # The other processes reconnect first.
+
+    # Each of the following yields at the moment for the faults of processes.
+
+    @contextmanager
+    def maxmemory(self, fault: Fault, shard: Shard) -> Iterator[None]:
+        shard.master.configure("maxmemory", 1)
+        self.sleep(fault.seconds)
+        yield
+        shard.master.configure("maxmemory", 0)
+
+    @contextmanager
+    def disconnect(self, fault: Fault, shard: Shard) -> Iterator[None]:
+        shard.master.disconnect_clients()
+        yield
+        self.sleep(fault.seconds / 4)
+        shard.master.disconnect_clients()
+
+    @contextmanager
+    def stop_server(self, fault: Fault, shard: Shard) -> Iterator[None]:
+        shard.master.suspend()
+        self.sleep(fault.seconds)
+        yield
+        shard.master.resume()
+
+    @contextmanager
+    def restart_server(self, fault: Fault, shard: Shard) -> Iterator[None]:
+        shard.master.end(signal.SIGKILL if fault.kind == "kill-server" else signal.SIGTERM)
+        self.sleep(fault.seconds)
+        yield
+        shard.master.start()
+
+    @contextmanager
+    def lag(self, fault: Fault, shard: Shard) -> Iterator[None]:
+        shard.cut_replication()
+        self.sleep(fault.seconds)
+        yield
+        shard.allow_replication()
+
+    @contextmanager
+    def switchover(self, fault: Fault, shard: Shard) -> Iterator[None]:
+        """The Cluster's coordinated failover, which loses nothing."""
+        def promoted() -> bool:
+            if shard.replica.call("ROLE")[0] != "master":
+                shard.replica.call("CLUSTER", "FAILOVER")
+            return wait_for(lambda: shard.replica.call("ROLE")[0] == "master", 7)
+
+        yield
+        require("CLUSTER FAILOVER", promoted)
+        shard.master, shard.replica = shard.replica, shard.master
+
+    @contextmanager
+    def move_slot(self, fault: Fault, source: Shard) -> Iterator[None]:
+        cluster = self.topology
+        assert isinstance(cluster, Cluster)
+        partition = cluster.partition_of(fault.target)
+        slot, target = slot_of(partition), cluster.shards[cluster.shards.index(source) - 1]
+        yield
+        target.master.call("CLUSTER", "SETSLOT", slot, "IMPORTING", cluster.ids[source.master])
+        source.master.call("CLUSTER", "SETSLOT", slot, "MIGRATING", cluster.ids[target.master])
+        count = 2  # The slot stays split for a while.
+        while keys := source.master.call("CLUSTER", "GETKEYSINSLOT", slot, count):
+            source.master.call("MIGRATE", HOST, target.master.port, "", 0, 20000, "KEYS", *keys)
+            time.sleep(fault.seconds / 2 if count == 2 else 0)
+            count = 1000
+        for shard in [target, source] + cluster.shards:
+            shard.master.call("CLUSTER", "SETSLOT", slot, "NODE", cluster.ids[target.master])
+        cluster.owners[partition] = target
+
+    @contextmanager
+    def failover(self, fault: Fault, shard: Shard) -> Iterator[None]:
+        old, extras = shard.master, {extra.kind: extra for extra in fault.extras}
+        restored = extras.get("restore")
+        if restored:  # A publisher dies with a backlog in its file, and its successor sends that during the lag.
+            old.configure("min-replicas-to-write", 9)
+            self.sleep(restored.seconds)
+            self.fleet.kill(restored.target)
+        shard.await_replication()
+        self.journal.write("cut")
+        shard.cut_replication()
+        kept = {partition: self.history.newest(shard.replica, partition) for partition in self.history.partitions_on(shard)}
+        if restored:
+            old.configure("min-replicas-to-write", 0)
+            self.fleet.start(restored.target)
+        self.sleep(fault.lag * 0.7)
+        yield
+        self.sleep(fault.lag * 0.3)
+        if "idle" in extras:
+            self.fleet.set_flowing(False)
+        for partition, position in kept.items():
+            self.journal.write("kept", partition, position)
+            self.history.record_entries("unreplicated", partition, position)
+        if "no-replicas" in extras:  # As after min-replicas-max-lag. The master fails right after a refusal.
+            self.await_refusal(shard)
+        self.replace_master(fault, shard)
+
+    def await_refusal(self, shard: Shard) -> None:
+        def refusals() -> str:
+            return shard.master.info("errorstats").get("errorstat_NOREPLICAS", "")
+
+        shard.master.configure("min-replicas-to-write", 1)
+        self.sleep(0.3)
+        before = refusals()
+        wait_for(lambda: refusals() != before, 1, 0.01)
+
+    def replace_master(self, fault: Fault, shard: Shard) -> None:
+        old = shard.master
+        if fault.how != "planned":
+            old.end() if fault.how == "kill" else old.suspend()
+            self.journal.write("silent")
+            self.sleep(fault.seconds)
+        self.topology.promote(shard)
+        shard.allow_replication()
+        shard.master, shard.replica = shard.replica, old
+        if fault.how != "kill":
+            old.resume()
+            self.sleep(fault.seconds / 2)  # Two masters accept events, unless this is a Cluster.
+        self.topology.rejoin(shard)
+        old.configure("min-replicas-to-write", 0)
+        self.journal.write("replaced", fault.how)

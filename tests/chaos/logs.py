@@ -1,0 +1,368 @@
+"""Writes the test's journal, and reads it and the processes' logs into the facts that the rules judge.
+
+A line is the time in microseconds of CLOCK_MONOTONIC, a word, and the arguments of the method `on_WORD` below:
+ProcessReader for a process's NAME.log, JournalReader for the file `journal`. Other words are for people.
+"""
+from __future__ import annotations
+
+import json
+import time
+from collections import defaultdict
+from dataclasses import dataclass, field
+from datetime import datetime
+from fnmatch import fnmatchcase
+from math import inf
+from pathlib import Path
+from typing import Any
+
+Position = tuple[int, int]
+Span = tuple[float, float]
+
+ACKED, EXPIRED, EVICTED, FAILED, UNKNOWN = 1, 3, 4, 5, 6
+CONNECTED_MODE = 2
+STALL_SECONDS = 0.4  # without a tick; a process ticks ten times a second
+SHARED_KINDS = ("durable", "leader", "group", "claim")
+
+
+class Journal:
+    def __init__(self, folder: Path) -> None:
+        self.folder = folder
+        self.file = open(folder / "journal", "a", buffering=1)
+        self.write("clock", time.time_ns() // 1000 - time.monotonic_ns() // 1000)
+
+    def write(self, *words: object) -> None:
+        print(time.monotonic_ns() // 1000, *words, file=self.file)
+
+
+@dataclass
+class Gap:
+    at: float
+    first: float
+    last: float
+    cause: str
+    pattern: str | None
+
+
+@dataclass(eq=False)
+class Process:
+    name: str
+    released: bool
+    started: float
+    closing: float = inf
+    closed: float = inf
+    ended: float = inf
+    status: str = ""  # its exit status, or "killed"
+    errors: str = ""  # its standard error
+    settings: dict[str, str] = field(default_factory=dict)
+    subs: dict[str, Subscription] = field(default_factory=dict)
+    gaps: list[Gap] = field(default_factory=list)
+    leader_changes: list[tuple[float, dict[str, Any]]] = field(default_factory=list)
+    refusals: list[str] = field(default_factory=list)
+    ticks: list[float] = field(default_factory=list)
+    stalls: list[Span] = field(default_factory=list)  # it was stopped, or got no CPU time
+    disconnections: list[Span] = field(default_factory=list)
+    outbox_peak: int = 0
+
+    @property
+    def role(self) -> str:
+        return self.name.split(".")[0]
+
+
+@dataclass(eq=False)
+class Event:
+    id: str
+    publisher: Process
+    at: float
+    kind: str  # event, scheduled or request
+    type: str
+    key: str
+    thread: str
+    delay: float
+    result: int | None = None  # of the publish call
+    returned: float = inf
+    reports: list[tuple[float, int]] = field(default_factory=list)
+    replies: list[tuple[int, str]] = field(default_factory=list)
+    cancelling: bool = False
+    cancelled: bool = False
+    positions: set[Position] = field(default_factory=set)  # all that it has had
+    calls: list[Call] = field(default_factory=list)
+
+    @property
+    def accepted(self) -> bool:
+        return self.result is not None and self.result >= 0
+
+    @property
+    def outcome(self) -> int | None:
+        return self.reports[0][1] if self.reports else None
+
+
+@dataclass(eq=False)
+class Subscription:
+    process: Process
+    name: str
+    pattern: str
+    options: dict[str, str]
+    is_queue: bool
+    created: float
+    confirmed: float = inf
+    refused: bool = False
+    unsubscribed: float = inf
+    dropped: int | None = None
+    peak: int = 0
+    calls: list[Call] = field(default_factory=list)
+
+    @property
+    def kind(self) -> str:
+        return next((kind for kind in (*SHARED_KINDS, "from") if kind in self.options), "plain")
+
+    def matches(self, event: Event) -> bool:
+        return fnmatchcase(event.type, self.pattern)
+
+    def __str__(self) -> str:
+        return f"{self.process.name}/{self.name}"
+
+
+@dataclass(eq=False)
+class Call:
+    """A handler call, or the processing of an event from a queue."""
+
+    sub: Subscription
+    event: Event
+    begin: float
+    position: Position | None
+    fence: int
+    end: float = inf
+    succeeded: bool = False
+
+    @property
+    def process(self) -> Process:
+        return self.sub.process
+
+
+@dataclass
+class Failover:
+    cut: float  # from then on, the replica received nothing
+    silent: float = inf  # the old master was killed or stopped
+    end: float = inf  # it could no longer accept events
+    kept: dict[str, Position] = field(default_factory=dict)  # the replica's newest position in each partition
+
+
+@dataclass
+class Run:
+    clock: float = 0  # Unix time minus monotonic time
+    processes: dict[str, Process] = field(default_factory=dict)
+    events: dict[str, Event] = field(default_factory=dict)
+    partitions: dict[str, str] = field(default_factory=dict)  # by type
+    stored: dict[str, list[Position]] = field(default_factory=dict)  # the last snapshot of the history, by id
+    snapshot: float = inf
+    trims: dict[str, list[tuple[float, Position]]] = field(default_factory=lambda: defaultdict(list))
+    failovers: list[Failover] = field(default_factory=list)
+    outages: list[Span] = field(default_factory=list)  # all faults of servers
+    healed: float = inf
+    probing: float = inf
+    stalled: bool = False  # the backlog did not drain before the probes
+    settled: float = inf
+    hangs: list[tuple[Process, str]] = field(default_factory=list)
+    corrupt: list[tuple[Process, str]] = field(default_factory=list)
+
+    @property
+    def subs(self) -> list[Subscription]:
+        return [sub for process in self.processes.values() for sub in process.subs.values()]
+
+    def time_of(self, position: Position) -> float:
+        return position[0] / 1000 - self.clock
+
+
+def parse_position(text: str) -> Position | None:
+    milliseconds, _, number = text.partition("-")
+    return (int(milliseconds), int(number)) if number else None
+
+
+class Reader:
+    at = 0.0
+
+    def __init__(self, run: Run) -> None:
+        self.run = run
+
+    def read(self, lines: list[list[str]]) -> None:
+        for stamp, word, *arguments in lines:
+            method = getattr(self, f"on_{word}", None)
+            if method:
+                self.at = int(stamp) / 1e6
+                method(*arguments)
+
+    def add_position(self, event_id: str, text: str) -> Position | None:
+        position = parse_position(text)
+        if position and event_id in self.run.events:
+            self.run.events[event_id].positions.add(position)
+        return position
+
+
+class JournalReader(Reader):
+    def on_clock(self, microseconds: str) -> None:
+        self.run.clock = int(microseconds) / 1e6
+
+    def on_partition(self, event_type: str, partition: str) -> None:
+        self.run.partitions[event_type] = partition
+
+    def on_start(self, name: str, library: str) -> None:
+        self.run.processes[name] = Process(name, library == "released", self.at)
+
+    def on_exit(self, name: str, status: str) -> None:
+        self.run.processes[name].ended, self.run.processes[name].status = self.at, status
+
+    def on_hung(self, name: str, *words: str) -> None:
+        self.run.hangs.append((self.run.processes[name], " ".join(words)))
+
+    def on_outage(self) -> None:
+        self.run.outages.append((self.at, inf))
+
+    def on_repaired(self) -> None:
+        self.run.outages[-1] = (self.run.outages[-1][0], self.at)
+
+    def on_cut(self) -> None:
+        self.run.failovers.append(Failover(self.at))
+
+    def on_kept(self, partition: str, position: str) -> None:
+        self.run.failovers[-1].kept[partition] = parse_position(position) or (0, 0)
+
+    def on_unreplicated(self, event_id: str, position: str) -> None:
+        self.add_position(event_id, position)
+
+    def on_silent(self) -> None:
+        self.run.failovers[-1].silent = self.at
+
+    def on_replaced(self, how: str) -> None:
+        failover = self.run.failovers[-1]
+        failover.end = failover.silent if how == "kill" else self.at
+
+    def on_trimmed(self, partition: str, oldest: str) -> None:
+        self.run.trims[partition].append((self.at, parse_position(oldest) or (0, 0)))
+
+    def on_snapshot(self) -> None:
+        self.run.snapshot, self.run.stored = self.at, {}
+
+    def on_stored(self, event_id: str, position: str) -> None:
+        self.run.stored.setdefault(event_id, []).append(self.add_position(event_id, position) or (0, 0))
+
+    def on_healed(self) -> None:
+        self.run.healed = self.at
+
+    def on_probing(self, state: str) -> None:
+        self.run.probing, self.run.stalled = self.at, state == "stalled"
+
+    def on_settled(self) -> None:
+        self.run.settled = self.at
+
+
+class ProcessReader(Reader):
+    def __init__(self, run: Run, process: Process) -> None:
+        super().__init__(run)
+        self.process = process
+        self.running: dict[tuple[str, str], list[Call]] = defaultdict(list)
+
+    def on_setting(self, key: str, value: str) -> None:
+        self.process.settings[key] = value
+
+    def on_tick(self, mode: str, outbox_events: str) -> None:
+        process = self.process
+        previous = process.ticks[-1] if process.ticks else self.at
+        if self.at - previous > STALL_SECONDS:
+            process.stalls.append((previous, self.at))
+        if int(mode) not in (0, CONNECTED_MODE):
+            process.disconnections.append((previous, self.at + 0.1))
+        process.ticks.append(self.at)
+        process.outbox_peak = max(process.outbox_peak, int(outbox_events))
+
+    def on_subscribe(self, name: str, pattern: str, _delay_ms: str, _action: str, queue: str, *options: str) -> None:
+        pairs = dict(word.split("=", 1) for word in (*options, *queue.split(",")) if "=" in word)
+        self.process.subs[name] = Subscription(self.process, name, pattern, pairs, queue != "-", self.at)
+
+    def on_confirmed(self, name: str) -> None:
+        self.process.subs[name].confirmed = self.at
+
+    def on_refused(self, name: str) -> None:
+        self.process.subs[name].refused = True
+
+    def on_unsubscribed(self, name: str) -> None:
+        self.process.subs[name].unsubscribed = self.at
+
+    def on_counters(self, name: str, dropped: str, peak: str) -> None:
+        self.process.subs[name].dropped, self.process.subs[name].peak = int(dropped), int(peak)
+
+    def on_publish(self, event_id: str, kind: str, event_type: str, key: str, thread: str, delay_ms: str) -> None:
+        self.run.events[event_id] = Event(event_id, self.process, self.at, kind, event_type, key, thread,
+                                          int(delay_ms) / 1000)
+
+    def on_published(self, event_id: str, result: str) -> None:
+        self.run.events[event_id].result, self.run.events[event_id].returned = int(result), self.at
+
+    def on_report(self, event_id: str, outcome: str, _error: str, position: str) -> None:
+        self.run.events[event_id].reports.append((self.at, int(outcome)))
+        self.add_position(event_id, position)
+
+    def on_reply(self, event_id: str, error: str, answers: str) -> None:
+        self.run.events[event_id].replies.append((int(error), answers))
+
+    def on_cancel(self, event_id: str) -> None:
+        self.run.events[event_id].cancelling = True
+
+    def on_cancelled(self, event_id: str, result: str) -> None:
+        self.run.events[event_id].cancelled = result == "1"
+
+    def on_begin(self, name: str, event_id: str, event_type: str, position: str, fence: str, intact: str) -> None:
+        sub, event = self.process.subs[name], self.run.events.get(event_id)
+        if not event or event.type != event_type or intact != "1" or not sub.matches(event):
+            self.run.corrupt.append((self.process, f"{sub} received {event_id} as {event_type}, intact: {intact}"))
+            return
+        call = Call(sub, event, self.at, self.add_position(event_id, position), 0 if fence == "-" else int(fence))
+        for calls in sub.calls, event.calls, self.running[name, event_id]:
+            calls.append(call)
+
+    def on_end(self, name: str, event_id: str, result: str) -> None:
+        if self.running[name, event_id]:
+            call = self.running[name, event_id].pop(0)
+            call.end, call.succeeded = self.at, result == "0"
+
+    def on_system(self, event_type: str, *words: str) -> None:
+        if event_type not in ("evbus.gap", "evbus.leader", "evbus.refused"):
+            return
+        data = json.loads(" ".join(words))
+        if event_type == "evbus.leader":
+            self.process.leader_changes.append((self.at, data))
+        elif event_type == "evbus.refused":
+            self.process.refusals.append(data["pattern"])
+        else:
+            first, last = (datetime.fromisoformat(data[key].replace("Z", "+00:00")).timestamp() - self.run.clock
+                           for key in ("from", "to"))
+            self.process.gaps.append(Gap(self.at, first, last, data["cause"], data.get("pattern")))
+
+    def on_closing(self) -> None:
+        self.process.closing = self.at
+
+    def on_closed(self, result: str) -> None:
+        self.process.closed = self.at if result == "0" else inf
+
+
+def parse_run(files: dict[str, str]) -> Run:
+    """Takes the text of each file by its name. Ignores an unfinished last line."""
+    def lines(name: str, *words: str, other: bool = False) -> list[list[str]]:
+        return [line for line in split.get(name, []) if (line[1] in words) != other]
+
+    split = {name: [line.split(" ") for line in text.split("\n")[:-1]] for name, text in files.items()}
+    run = Run()
+    JournalReader(run).read(lines("journal", "start", "clock"))
+    readers = {f"{name}.log": ProcessReader(run, process) for name, process in run.processes.items()}
+    for name, reader in readers.items():  # Events first, because all other lines refer to them.
+        reader.read(lines(name, "publish"))
+    for name, reader in readers.items():
+        reader.read(lines(name, "publish", other=True))
+        reader.process.errors = files.get(f"{reader.process.name}.err", "")
+    JournalReader(run).read(lines("journal", "start", "clock", other=True))
+    run.events = dict(sorted(run.events.items(), key=lambda item: item[1].at))
+    return run
+
+
+def read_run(folder: Path) -> Run:
+    paths = [folder / "journal", *folder.glob("*.log"), *folder.glob("*.err")]
+    return parse_run({path.name: path.read_text(errors="replace") for path in paths})

@@ -1,0 +1,253 @@
+"""Turns a seed into a plan: the topology, the processes with their settings and subscriptions, and the faults."""
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from random import Random
+
+TOPOLOGIES = ("single", "sentinel", "cluster")
+PAID, SENT, RELAYED, DUE, QUERY = "order.paid", "order.sent", "order.relayed", "timer.due", "query.price"
+TYPES = (PAID, SENT, RELAYED, DUE, QUERY)
+PATTERN, FORBIDDEN_PATTERN = "order.*", "secret.*"
+PUBLISHERS, CONSUMERS = ("p1", "p2", "p3"), ("c1", "c2", "c3")
+FAULT_SECONDS = 9
+
+# The probability of each feature.
+FEATURES = {
+    "lagging": 0.8, "dropping": 0.3, "crowd": 0.2, "replay": 0.6, "durable": 0.8, "leader": 0.8, "group": 0.7,
+    "ordered-group": 0.5, "claim": 0.4, "relay": 0.4, "scheduled": 0.35, "requests": 0.6, "coalescing": 0.3,
+    "outbox-file": 0.6, "replicas": 0.4, "small-history": 0.2, "small-outbox": 0.2, "mixed-sizes": 0.4,
+    "released": 0.25, "acl": 0.3,
+}
+
+
+@dataclass
+class Role:
+    """A process and its successors."""
+
+    settings: dict[str, str]
+    commands: list[str] = field(default_factory=list)
+    released_starts: int = 0  # how many of its starts use the released library
+
+
+@dataclass
+class Fault:
+    kind: str
+    target: str = ""  # a role, or the type whose master is hit
+    seconds: float = 0
+    # For a failover:
+    how: str = ""
+    lag: float = 0
+    extras: list[Fault] = field(default_factory=list)
+
+    def __str__(self) -> str:
+        words = [self.kind, self.how, self.target, f"{self.seconds} s", f"lag {self.lag} s" if self.lag else ""]
+        return " ".join(filter(None, words)) + "".join(f" + {extra}" for extra in self.extras)
+
+
+@dataclass
+class Plan:
+    seed: int
+    topology: str
+    features: list[str]
+    roles: dict[str, Role]
+    faults: list[Fault]
+
+    def __str__(self) -> str:
+        lines = [f"seed {self.seed}, {self.topology}: {' '.join(self.features)}"]
+        for name, role in self.roles.items():
+            release = f" (released library in {role.released_starts} starts)" if role.released_starts else ""
+            lines.append(f"  {name}{release}: " + " ".join(f"{key}={value}" for key, value in role.settings.items()))
+            lines += [f"      {command}" for command in role.commands]
+        return "\n".join(lines + [f"  fault: {fault}" for fault in self.faults])
+
+
+def topology_of(seed: int) -> str:
+    return TOPOLOGIES[seed % len(TOPOLOGIES)]
+
+
+class Planner:
+    def __init__(self, seed: int) -> None:
+        self.seed, self.random, self.topology = seed, Random(seed), topology_of(seed)
+        impossible = {"single": "replicas", "cluster": "ordered-group"}.get(self.topology)
+        self.features = [name for name, p in FEATURES.items() if self.chance(p) and name != impossible]
+        self.roles: dict[str, Role] = {}
+
+    def chance(self, probability: float) -> bool:
+        return self.random.random() < probability
+
+    def pick(self, *choices: str) -> str:
+        return self.random.choice(choices)
+
+    def seconds(self, least: float, most: float) -> float:
+        return round(self.random.uniform(least, most), 1)
+
+    def plan(self) -> Plan:
+        self.add_roles()
+        for name in PUBLISHERS:
+            self.add_publisher(name)
+        self.add_broadcast_subscriptions()
+        self.add_shared_subscriptions()
+        return Plan(self.seed, self.topology, self.features, self.roles, self.faults())
+
+    def add_roles(self) -> None:
+        shared = {
+            "redis.ping.interval": self.pick("300ms", "1s", "1s", "5s"), "lease.ttl": self.pick("1s", "1s", "2s", "3s"),
+            "reconnect.backoff.max": self.pick("200ms", "1s"), "group.reclaim": "1500ms", "group.retry.delay": "40ms",
+            "outbox.age": "10m", "workers": "24" if "crowd" in self.features else "10",
+        }
+        if "small-history" in self.features:
+            shared["history.max.events"] = "720" if self.topology == "cluster" else "150"
+        for name in PUBLISHERS + CONSUMERS:
+            self.roles[name] = role = Role(dict(shared))
+            if self.chance(0.6):
+                role.settings["group.consumer"] = name
+            if self.topology != "single":
+                role.settings["failover.window"] = self.pick("0", "3s", "3s", "3s", "20s", "20s", "20s")
+        if "released" in self.features:
+            for name in self.random.sample(sorted(self.roles), 2):
+                self.roles[name].released_starts = self.random.choice((1, 99))
+
+    def add_publisher(self, name: str) -> None:
+        role = self.roles[name]
+        if "outbox-file" in self.features and self.chance(0.7):
+            role.settings.update({"outbox.file": f"{name}.outbox", "outbox.bytes": "16MiB", "outbox.sync": "none"})
+        if "replicas" in self.features and self.chance(0.7):
+            role.settings["publish.replicas"] = "1"
+        if "small-outbox" in self.features and self.chance(0.6):
+            policies = ["reject"] if "outbox.file" in role.settings else ["reject", "drop-oldest", "drop-newest"]
+            role.settings.update({"outbox.events": "24", "outbox.full": self.pick(*policies)})
+        burst = self.random.choice((1, 1, 3))
+        if "coalescing" in self.features and self.chance(0.7):
+            role.settings["publish.coalesce"], burst = "yes", 5
+        large_every = 25 if "mixed-sizes" in self.features else 0
+        for event_type in PAID, SENT:
+            role.commands.append(f"flow event {event_type} {burst * self.random.randint(45, 90)} {burst} {large_every}")
+        if "scheduled" in self.features and name != "p3":
+            role.commands.append(f"flow scheduled {DUE} 150 1 0")
+        if "requests" in self.features and name != "p1":
+            role.commands.append(f"flow request {QUERY} {self.pick('20', '100')} 1 0")
+        if self.chance(0.5):
+            self.subscribe([name], "local", self.any_pattern(), f"deliver={self.pick('loop', 'inline', 'workers')}")
+        if "replay" in self.features and self.chance(0.2):
+            self.subscribe([name], "own", PAID, self.pick("from=all", f"durable=own-{name}"))
+
+    def any_pattern(self) -> str:
+        return self.pick(PAID, SENT, PATTERN)
+
+    def shared_pattern(self) -> str:
+        return self.pick(PAID, SENT) if self.topology == "cluster" else self.any_pattern()
+
+    def consumers(self, *counts: int) -> list[str]:
+        return self.random.sample(CONSUMERS, self.random.choice(counts))
+
+    def subscribe(self, names: list[str], sub: str, pattern: str, options: str, delay_ms: int = 0,
+                  action: str = "none", queue: str = "-") -> None:
+        for name in names:
+            self.roles[name].commands.append(f"subscribe {sub} {pattern} {delay_ms} {action} {queue} {options}".strip())
+
+    def subscribe_slowly(self, names: list[str], sub: str, pattern: str, options: str, limits: str = "",
+                         queues: bool = True) -> None:
+        """One event at a time, a little slower than they are published."""
+        delay_ms = self.random.randint(10, 18) * (1 if pattern == PATTERN else 2)
+        limits = limits or f"size={self.pick('8', '20', '60')}"
+        if queues and self.chance(0.3):
+            self.subscribe(names, sub, pattern, options, delay_ms, queue=limits.replace(" ", ","))
+        else:
+            self.subscribe(names, sub, pattern, f"{options} deliver=workers key=all {limits}".strip(), delay_ms)
+
+    def add_broadcast_subscriptions(self) -> None:
+        for name in CONSUMERS:
+            delivery = self.pick("loop", "inline", "workers", "workers key=attr:k")
+            self.subscribe([name], "plain", self.any_pattern(), f"deliver={delivery}")
+        self.subscribe(["c3"], "brief", PAID, "deliver=workers", 5)
+        if "lagging" in self.features:
+            for name in self.consumers(1, 2):
+                self.subscribe_slowly([name], "lagging", self.any_pattern(), "")
+        if "crowd" in self.features:
+            names = self.consumers(1)
+            for index in range(11):
+                self.subscribe_slowly(names, f"crowd{index}", PAID, "", queues=False)
+        if "dropping" in self.features:
+            limits = f"size=10 full={self.pick('drop-oldest', 'drop-newest')}"
+            self.subscribe_slowly(self.consumers(1), "dropping", self.any_pattern(), "", limits)
+        if "replay" in self.features:
+            self.subscribe(self.consumers(1, 2), "replay", self.any_pattern(), "from=all")
+            self.subscribe_slowly(self.consumers(1), "slow-replay", self.any_pattern(), "from=now")
+        if "relay" in self.features:
+            self.subscribe(self.consumers(1), "relay", PAID, self.pick("deliver=loop", "deliver=workers"), 0, "relay")
+        if "scheduled" in self.features:
+            self.subscribe(self.consumers(2), "timer", DUE, "")
+        if "requests" in self.features:
+            self.subscribe(self.consumers(1, 2, 3), "responder", QUERY, "", 0, "reply")
+        if "acl" in self.features and self.topology != "cluster":
+            self.subscribe(self.consumers(1), "forbidden", FORBIDDEN_PATTERN, "")
+
+    def add_shared_subscriptions(self) -> None:
+        for kind in "durable", "leader":
+            if kind in self.features:
+                quick, slow = (f"{kind}-{self.random.randrange(100)}{speed}" for speed in ("q", "s"))
+                self.subscribe(self.consumers(1, 1, 2), quick, self.shared_pattern(), f"{kind}={quick}")
+                self.subscribe_slowly(self.consumers(1, 2), slow, self.shared_pattern(), f"{kind}={slow}",
+                                      queues=kind == "durable")
+        if "group" in self.features:
+            pattern = self.pick(PAID, SENT)
+            for name in self.consumers(1, 2, 3):
+                if self.chance(0.3):
+                    self.subscribe([name], "group", pattern, "group=group retries=3", 25, "flaky", "size=4")
+                else:
+                    self.subscribe([name], "group", pattern, "group=group retries=3 deliver=workers key=none size=3",
+                                   90, "flaky")
+        if "ordered-group" in self.features:
+            self.subscribe(self.consumers(2, 3), "ordered", PATTERN,
+                           "group=ordered retries=3 deliver=workers key=attr:k size=4", 35, "flaky")
+        if "claim" in self.features:
+            self.subscribe(self.consumers(2, 3), "claim", self.pick(PAID, SENT), "claim=claim deliver=workers key=none", 8)
+
+    def process_fault(self, *names: str) -> Fault:
+        kind = self.pick("kill", "restart", "stop")
+        return Fault(kind, self.pick(*names), self.seconds(0.8, 2.5) if kind == "stop" else self.seconds(0, 0.6))
+
+    def failover(self) -> Fault:
+        fault = Fault("failover", self.pick(PAID, SENT), self.seconds(0.2, 1.6), self.pick("kill", "kill", "stop", "planned"),
+                      self.seconds(0.5, 1.4) if self.chance(0.85) else 0)
+        with_file = [name for name in PUBLISHERS if "outbox.file" in self.roles[name].settings]
+        if with_file and self.chance(0.3):
+            fault.extras.append(Fault("restore", self.pick(*with_file), 0.5))
+        elif self.chance(0.6):
+            fault.extras.append(self.process_fault(*PUBLISHERS, *with_file))
+        if self.chance(0.5):
+            fault.extras.append(self.process_fault(*CONSUMERS))
+        if self.chance(0.6 if "replicas" in self.features else 0.1):
+            fault.extras.append(Fault("no-replicas"))
+        elif self.chance(0.2):
+            fault.extras.append(Fault("idle"))
+        return fault
+
+    def other_fault(self) -> Fault:
+        kinds = ["process"] * 4 + ["maxmemory", "idle", "disconnect", "stop-server"] + {
+            "single": ["kill-server", "kill-server", "restart-server", "restart-server", "process"],
+            "sentinel": ["lag"],
+            "cluster": ["lag", "move-slot", "move-slot", "move-slot", "move-slot", "switchover"],
+        }[self.topology]
+        kind = self.pick(*kinds)
+        if kind == "process":
+            return self.process_fault(*PUBLISHERS, *CONSUMERS, *CONSUMERS)
+        fault = Fault(kind, self.pick(PAID, SENT), self.seconds(0.3, 2.8 if kind in ("stop-server", "idle") else 1.2))
+        if kind != "idle" and self.chance(0.5):
+            fault.extras.append(self.process_fault(*PUBLISHERS, *CONSUMERS, *CONSUMERS))
+        return fault
+
+    def faults(self) -> list[Fault]:
+        count = 0 if self.topology == "single" else self.random.choice((1, 2, 2))
+        faults = [self.failover() for _ in range(count)] + [self.other_fault()]
+        while sum(0.6 + fault.seconds + fault.lag + bool(fault.how) for fault in faults) < FAULT_SECONDS - 1:
+            faults.append(self.other_fault())
+        self.random.shuffle(faults)
+        faults.insert(self.random.randint(1, len(faults)), Fault("unsubscribe", "c3"))
+        if self.chance(0.6 if "small-history" in self.features else 0.1):
+            return [Fault("absent", self.pick(*CONSUMERS), 2.5)] + faults
+        return [Fault("calm", seconds=self.seconds(0.5, 1.5))] + faults
+
+
+def make_plan(seed: int) -> Plan:
+    return Planner(seed).plan()

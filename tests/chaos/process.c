@@ -1,0 +1,419 @@
+/*
+ * process.c - one process of the chaos test: "process KEY=VALUE..." opens a bus with these
+ * settings, takes commands from standard input and logs what happens to standard output. It uses
+ * only the public API, so it also links against releases. logs.py describes the log. Commands:
+ *   subscribe NAME PATTERN DELAY_MS ACTION QUEUE OPTIONS...
+ *                 ACTION: none, relay (publish RELAY_TYPE), reply or flaky (fail some events)
+ *                 QUEUE: "-" for a handler, or the options of a queue, separated by commas
+ *   unsubscribe NAME
+ *   flow KIND TYPE PERIOD_MS BURST LARGE_EVERY
+ *                 KIND: event, scheduled or request; flows start paused
+ *   resume, pause
+ *   probe         each flow of events or requests publishes once
+ *   hurry         handlers no longer sleep
+ *   close         also at the end of the input
+ */
+#include <evbus.h>
+#include <poll.h>
+#include <pthread.h>
+#include <stdarg.h>
+#include <stdatomic.h>
+#include <stdbool.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/syscall.h>
+#include <time.h>
+#include <unistd.h>
+
+#define RELAY_TYPE "order.relayed"
+
+enum { MAX_SUBS = 40, MAX_FLOWS = 8, KEYS = 5, TICK_MS = 100, CLOSE_MS = 40000 };
+enum { POISON_EVERY = 101, FLAKY_EVERY = 13, CANCEL_EVERY = 4 };
+
+struct subscription {
+    char name[32], action[16];
+    int delay_ms;
+    bool confirmed, refused;
+    evbus_sub *sub;
+    evbus_queue *queue;
+    pthread_t consumer;
+};
+
+struct flow {
+    char kind[16], type[32];
+    int period_ms, burst, large_every, count;
+    long long due_us;
+};
+
+static evbus *bus;
+static const char *self;
+static struct subscription subs[MAX_SUBS];
+static struct flow flows[MAX_FLOWS];
+static int sub_count, flow_count;
+static bool flowing;
+static atomic_int last_number;
+static atomic_bool hurried, finished;
+
+static long long now_us(void)
+{
+    struct timespec now;
+    clock_gettime(CLOCK_MONOTONIC, &now);
+    return now.tv_sec * 1000000LL + now.tv_nsec / 1000;
+}
+
+/* One write for each line, so that threads do not mix their lines and SIGKILL loses none. */
+__attribute__((format(printf, 1, 2))) static void record(const char *format, ...)
+{
+    char line[1024];
+    va_list arguments;
+    int length = snprintf(line, sizeof line, "%lld ", now_us());
+    va_start(arguments, format);
+    vsnprintf(line + length, sizeof line - (size_t)length - 1, format, arguments);
+    va_end(arguments);
+    size_t size = strlen(line);
+    line[size++] = '\n';
+    if (write(STDOUT_FILENO, line, size) != (ssize_t)size)
+        _exit(3);
+}
+
+static void require(bool ok, const char *what)
+{
+    if (ok)
+        return;
+    fprintf(stderr, "%s: %s\n", what, evbus_last_error());
+    _exit(2);
+}
+
+static const char *or_dash(const char *text)
+{
+    return text && *text ? text : "-";
+}
+
+static int number_of(const evbus_event *event)
+{
+    const char *colon = strrchr(evbus_event_id(event), ':');
+    return colon ? atoi(colon + 1) : 0;
+}
+
+/* The data is a JSON string of one letter, which depends on the event's number. */
+static evbus_event *new_event(const char *type, size_t size)
+{
+    char text[64];
+    int number = ++last_number;
+    evbus_event *event = evbus_event_new(type);
+    char *data = malloc(size);
+    require(event && data, "allocating an event");
+    memset(data, 'a' + number % 26, size);
+    data[0] = data[size - 1] = '"';
+    require(evbus_event_set_json(event, data, size) == 0, "setting data");
+    free(data);
+    snprintf(text, sizeof text, "%s:%d", self, number);
+    evbus_event_set_id(event, text);
+    snprintf(text, sizeof text, "%zu", size);
+    evbus_event_set_attr(event, "size", text);
+    snprintf(text, sizeof text, "%d", number % KEYS);
+    evbus_event_set_attr(event, "k", text);
+    return event;
+}
+
+static bool is_intact(const evbus_event *event)
+{
+    size_t size = 0;
+    const char *data = evbus_event_data(event, &size), *expected = evbus_event_attr(event, "size");
+    char letter[] = {(char)('a' + number_of(event) % 26), 0};
+    return data && expected && size == strtoul(expected, NULL, 10) &&
+           strspn(data + 1, letter) == size - 2;
+}
+
+static void on_report(evbus_event *event, int outcome, int error, int64_t receivers, void *user)
+{
+    (void)receivers, (void)user;
+    record("report %s %d %d %s", evbus_event_id(event), outcome, error,
+           or_dash(evbus_event_position(event)));
+}
+
+static void on_reply(evbus_event *reply, int error, void *id)
+{
+    record("reply %s %d %s", (char *)id, error,
+           or_dash(reply ? evbus_event_attr(reply, "answers") : NULL));
+    free(id);
+}
+
+static void on_cancelled(int result, void *id)
+{
+    record("cancelled %s %d", (char *)id, result);
+    free(id);
+}
+
+static void cancel(const evbus_event *event)
+{
+    char *id = strdup(evbus_event_id(event));
+    record("cancel %s", id);
+    if (evbus_cancel_async(bus, evbus_event_type(event), id, on_cancelled, id) < 0)
+        free(id);
+}
+
+static void publish(const char *kind, const char *type, size_t size)
+{
+    evbus_event *event = new_event(type, size);
+    int result, number = number_of(event);
+    int delay_ms = strcmp(kind, "scheduled") ? 0 : 300 + number * 389 % 2000;
+    long thread = syscall(SYS_gettid);
+    record("publish %s %s %s %d %ld %d", evbus_event_id(event), kind, type, number % KEYS,
+           thread == getpid() ? 0 : thread, delay_ms);
+    if (delay_ms)
+        evbus_event_set_delay(event, delay_ms);
+    if (strcmp(kind, "request")) {
+        result = evbus_publish_report(bus, event, 0, on_report, NULL);
+    } else {
+        char *id = strdup(evbus_event_id(event));
+        result = evbus_request_async(bus, event, flowing ? "timeout=1s" : "timeout=20s", on_reply,
+                                     id);
+        if (result < 0)
+            free(id);
+    }
+    record("published %s %d", evbus_event_id(event), result);
+    if (delay_ms && result >= 0 && number % CANCEL_EVERY == 0)
+        cancel(event);
+    evbus_event_unref(event);
+}
+
+static void reply_to(const evbus_event *request)
+{
+    evbus_event *reply = evbus_event_new("query.answer");
+    evbus_event_set_attr(reply, "answers", evbus_event_id(request));
+    evbus_reply(bus, request, reply);
+    evbus_event_unref(reply);
+}
+
+static int on_event(evbus_sub *sub, evbus_event *event, void *user)
+{
+    const struct subscription *s = user;
+    int result = 0, number = number_of(event);
+    (void)sub;
+    if (!strcmp(evbus_event_type(event), "evbus.poll"))
+        return 0;
+    record("begin %s %s %s %s %s %d", s->name, evbus_event_id(event), evbus_event_type(event),
+           or_dash(evbus_event_position(event)), or_dash(evbus_event_attr(event, "evbus.fence")),
+           is_intact(event));
+    if (s->delay_ms && !hurried)
+        poll(NULL, 0, s->delay_ms);
+    if (!strcmp(s->action, "relay") && number % 3 == 0)
+        publish("event", RELAY_TYPE, 16);
+    else if (!strcmp(s->action, "reply"))
+        reply_to(event);
+    else if (!strcmp(s->action, "flaky"))
+        result = -(number % POISON_EVERY == 0 ||
+                   (number % FLAKY_EVERY == 0 && evbus_event_attempt(event) == 1));
+    record("end %s %s %d", s->name, evbus_event_id(event), result);
+    return result;
+}
+
+static int on_system_event(evbus_sub *sub, evbus_event *event, void *user)
+{
+    (void)sub, (void)user;
+    record("system %s %s", evbus_event_type(event), or_dash(evbus_event_data(event, NULL)));
+    return 0;
+}
+
+static void on_log(int level, const char *line, void *user)
+{
+    (void)user;
+    record("log %d %s", level, line);
+}
+
+static void *consume(void *user)
+{
+    struct subscription *s = user;
+    evbus_event *event;
+    while (evbus_queue_next(s->queue, -1, &event, NULL) == 1) {
+        if (on_event(NULL, event, s) != 0)
+            evbus_event_nack(event, -1);
+        evbus_event_unref(event);
+    }
+    return NULL;
+}
+
+/* Missing ticks show the rules when this process did not run. */
+static void *tick(void *user)
+{
+    (void)user;
+    while (!finished) {
+        record("tick %d %lld", evbus_mode(bus), (long long)evbus_stat(bus, "outbox_events"));
+        poll(NULL, 0, TICK_MS);
+    }
+    return NULL;
+}
+
+static void subscribe(const char *words)
+{
+    char pattern[32], queue[80];
+    int used = 0;
+    require(sub_count < MAX_SUBS, "too many subscriptions");
+    struct subscription *s = &subs[sub_count++];
+    require(sscanf(words, "%31s %31s %d %15s %79s %n", s->name, pattern, &s->delay_ms, s->action,
+                   queue, &used) == 5,
+            words);
+    record("subscribe %s", words);
+    if (!strcmp(queue, "-")) {
+        s->sub = evbus_subscribe(bus, pattern, words + used, on_event, s);
+        require(s->sub, words);
+        return;
+    }
+    for (char *comma; (comma = strchr(queue, ','));)
+        *comma = ' ';
+    s->queue = evbus_queue_open(bus, queue);
+    s->sub = evbus_queue_subscribe(s->queue, pattern, words + used, 0);
+    require(s->sub && pthread_create(&s->consumer, NULL, consume, s) == 0, words);
+}
+
+static void record_counters(const struct subscription *s)
+{
+    record("counters %s %lld %lld", s->name,
+           (long long)(s->queue ? evbus_queue_stat(s->queue, "dropped")
+                                : evbus_sub_stat(s->sub, "dropped")),
+           (long long)(s->queue ? evbus_queue_stat(s->queue, "peak")
+                                : evbus_sub_stat(s->sub, "peak")));
+}
+
+static void unsubscribe(const char *name)
+{
+    for (struct subscription *s = subs; s < subs + sub_count; s++) {
+        if (!s->sub || strcmp(s->name, name))
+            continue;
+        require(evbus_unsubscribe(s->sub) == 0, "unsubscribing");
+        s->sub = NULL;
+        record("unsubscribed %s", name);
+    }
+}
+
+static void record_confirmations(void)
+{
+    for (struct subscription *s = subs; s < subs + sub_count; s++) {
+        int result = s->sub && !s->confirmed ? evbus_sub_wait(s->sub, 0) : EVBUS_ETIMEDOUT;
+        if (result == 0) {
+            s->confirmed = true;
+            record("confirmed %s", s->name);
+        } else if (result == EVBUS_EDENIED && !s->refused) {
+            s->refused = true;
+            record("refused %s", s->name);
+        }
+    }
+}
+
+static void add_flow(const char *words)
+{
+    require(flow_count < MAX_FLOWS, "too many flows");
+    struct flow *flow = &flows[flow_count++];
+    require(sscanf(words, "%15s %31s %d %d %d", flow->kind, flow->type, &flow->period_ms,
+                   &flow->burst, &flow->large_every) == 5,
+            words);
+}
+
+static size_t next_size(struct flow *flow)
+{
+    int count = ++flow->count;
+    if (!flow->large_every || count % flow->large_every)
+        return 8 + (size_t)count % 200;
+    return count % (8 * flow->large_every) ? 20000 : 300000;
+}
+
+static void run_flows(void)
+{
+    for (struct flow *flow = flows; flowing && flow < flows + flow_count; flow++) {
+        if (now_us() < flow->due_us)
+            continue;
+        flow->due_us = now_us() + flow->period_ms * 1000LL;
+        for (int i = 0; i < flow->burst; i++)
+            publish(flow->kind, flow->type, next_size(flow));
+    }
+}
+
+static void probe(void)
+{
+    for (const struct flow *flow = flows; flow < flows + flow_count; flow++)
+        if (strcmp(flow->kind, "scheduled"))
+            publish(flow->kind, flow->type, 8);
+}
+
+/* Returns false when the process is to end. */
+static bool run_command(void)
+{
+    char line[400], verb[16];
+    int used = 0;
+    if (!fgets(line, sizeof line, stdin))
+        return false;
+    line[strcspn(line, "\n")] = 0;
+    require(sscanf(line, "%15s %n", verb, &used) == 1, "empty command");
+    if (!strcmp(verb, "subscribe"))
+        subscribe(line + used);
+    else if (!strcmp(verb, "unsubscribe"))
+        unsubscribe(line + used);
+    else if (!strcmp(verb, "flow"))
+        add_flow(line + used);
+    else if (!strcmp(verb, "resume") || !strcmp(verb, "pause"))
+        flowing = !strcmp(verb, "resume");
+    else if (!strcmp(verb, "probe"))
+        probe();
+    else if (!strcmp(verb, "hurry"))
+        hurried = true;
+    else
+        require(!strcmp(verb, "close"), line);
+    record("done %s", verb);
+    return strcmp(verb, "close") != 0;
+}
+
+static void open_bus(char **settings)
+{
+    evbus_config *config = evbus_config_new();
+    for (; *settings; settings++) {
+        char *value = strchr(*settings, '=');
+        require(value, *settings);
+        *value++ = 0;
+        require(evbus_config_set(config, *settings, value) == 0, *settings);
+        if (!strstr(*settings, "password"))
+            record("setting %s %s", *settings, value);
+        if (!strcmp(*settings, "bus.name"))
+            self = value;
+    }
+    require(self, "bus.name is missing");
+    evbus_set_log(NULL, EVBUS_LOG_INFO, on_log, NULL);
+    bus = evbus_open(config);
+    require(bus, "opening the bus");
+    evbus_config_free(config);
+}
+
+int main(int argc, char **argv)
+{
+    pthread_t ticker;
+    struct pollfd input = {.fd = STDIN_FILENO, .events = POLLIN};
+    (void)argc;
+    setvbuf(stdin, NULL, _IONBF, 0);
+    open_bus(argv + 1);
+    evbus_sub *system_events = evbus_subscribe(bus, "evbus.>", NULL, on_system_event, NULL);
+    require(system_events && pthread_create(&ticker, NULL, tick, NULL) == 0, "starting");
+    while (poll(&input, 1, flowing ? 10 : 50) <= 0 || run_command()) {
+        record_confirmations();
+        run_flows();
+    }
+    record("closing");
+    int result = evbus_close(bus, CLOSE_MS);
+    record("closed %d", result);
+    require(result == 0, "closing the bus");
+    for (struct subscription *s = subs; s < subs + sub_count; s++) {
+        if (s->queue)
+            pthread_join(s->consumer, NULL);
+        if (s->sub) {
+            record_counters(s);
+            evbus_unsubscribe(s->sub);
+        }
+        if (s->queue)
+            evbus_queue_free(s->queue);
+    }
+    finished = true;
+    pthread_join(ticker, NULL);
+    evbus_unsubscribe(system_events);
+    evbus_free(bus);
+    return 0;
+}

@@ -1,0 +1,250 @@
+"""Rules for publishers, for subscriptions that do not share work, and for the processes themselves."""
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator
+from math import inf
+
+from facts import (CLOCK_TOLERANCE, Finding, calls_of, has_file, is_loss_excused, is_owed, is_promised, may_be_lost,
+                   overlaps, published_events, rollback_spans, stream_of, survived, teams, was_trimmed)
+from logs import ACKED, EVICTED, UNKNOWN, Call, Event, Run, Subscription
+from plan import FORBIDDEN_PATTERN
+
+EFULL = -5
+BLOCKED_TICKS = 30
+
+
+def unshared(run: Run) -> list[Subscription]:
+    return [sub for sub in run.subs if sub.kind in ("plain", "from")]
+
+
+def is_local(sub: Subscription, event: Event) -> bool:
+    return sub.kind == "plain" and event.publisher is sub.process and event.kind == "event"
+
+
+def may_drop(sub: Subscription, event: Event) -> bool:
+    return sub.options.get("full", "lag") != "lag" or is_local(sub, event) and "size" in sub.options
+
+
+def missed_events(run: Run, sub: Subscription) -> Iterator[Event]:
+    """A subscription that ended early missed only the events that it skipped."""
+    received = {call.event for call in sub.calls if call.begin < run.settled}
+    newest = {stream_of(sub, call.event): call.event.at for call in sub.calls if call.event.kind == "event"}
+    complete = survived(run, sub.process) and sub.unsubscribed == inf
+    for event in run.events.values():
+        if event in received or not sub.matches(event):
+            continue
+        if is_local(sub, event):
+            owed = event.accepted and sub.created < event.at < run.snapshot
+        else:
+            replayed = sub.options.get("from") == "all" and event.id in run.stored
+            owed = is_owed(run, event) and (event.at > sub.confirmed or replayed)
+        if owed and (complete or event.at < newest.get(stream_of(sub, event), 0)):
+            yield event
+
+
+def local_delivery(run: Run) -> Iterator[Finding]:
+    """A local subscriber receives each accepted event, whatever the state of Redis."""
+    for sub in unshared(run):
+        for event in missed_events(run, sub):
+            if is_local(sub, event) and not may_drop(sub, event):
+                yield Finding(f"{sub} missed {event.id}", [sub.process], event)
+
+
+def remote_delivery(run: Run) -> Iterator[Finding]:
+    """A plain, lagging or from= subscription receives each stored event, or a gap reports a real loss."""
+    for sub in unshared(run):
+        for event in missed_events(run, sub):
+            if not is_local(sub, event) and not may_drop(sub, event) and not is_loss_excused(run, [sub], event):
+                yield Finding(f"{sub} missed {event.id}", [sub.process], event)
+
+
+def drops_are_counted(run: Run) -> Iterator[Finding]:
+    """A full subscription counts each event that it drops."""
+    for sub in unshared(run):
+        missed = [event for event in missed_events(run, sub)
+                  if may_drop(sub, event) and (is_local(sub, event) or event.id in run.stored)]
+        if sub.dropped is not None and len(missed) > sub.dropped:
+            yield Finding(f"{sub} missed {len(missed)} events and counted {sub.dropped}", [sub.process], missed[0])
+
+
+def no_duplicates(run: Run) -> Iterator[Finding]:
+    """A subscription that does not share work receives no event twice."""
+    for sub in unshared(run):
+        for event, count in Counter(call.event for call in sub.calls).items():
+            if count > 1 and event.kind != "scheduled":
+                yield Finding(f"{sub} received {event.id} {count} times", [sub.process], event)
+
+
+def order(run: Run) -> Iterator[Finding]:
+    """Events of one thread and type are first delivered in publishing order; in an ordered group, those of one key."""
+    ordered_groups = [team for team in teams(run, "group") if team[0].options.get("key") == "attr:k"]
+    for team in [[sub] for sub in unshared(run)] + teams(run, "durable", "leader") + ordered_groups:
+        seen: set[Event] = set()
+        newest: dict[tuple[str, ...], Call] = {}
+        for call in calls_of(team):
+            if call.event in seen or call.event.kind != "event":
+                continue
+            seen.add(call.event)
+            stream = stream_of(call.sub, call.event)
+            before = newest.setdefault(stream, call)
+            if call.event.at >= before.event.at:
+                newest[stream] = call
+            else:
+                yield Finding(f"{call.sub} received {call.event.id} after {before.event.id}",
+                              [call.process, before.process, call.event.publisher, before.event.publisher], call.event)
+
+
+def acknowledged_is_kept(run: Run) -> Iterator[Finding]:
+    """Redis keeps an event that was acknowledged or in an outbox file, unless an unprotected rollback removes it."""
+    for event in published_events(run):
+        if is_promised(event) and event.id not in run.stored and not was_trimmed(run, event) \
+                and not may_be_lost(run, event):
+            senders = [process for process in run.processes.values() if process is event.publisher
+                       or has_file(process) and process.role == event.publisher.role and process.started > event.at]
+            yield Finding(f"the history lacks {event.id}", senders, event)
+
+
+def stored_once(run: Run) -> Iterator[Finding]:
+    """Resending never stores an event twice."""
+    for event in published_events(run):
+        if len(run.stored.get(event.id, ())) > 1:
+            yield Finding(f"the history has {event.id} more than once", [event.publisher], event)
+
+
+def outcomes_are_reported(run: Run) -> Iterator[Finding]:
+    """Each accepted event gets one true report. Only a full outbox drops or rejects one, even during shutdown."""
+    for event in run.events.values():
+        publisher, problem = event.publisher, ""
+        policy = publisher.settings.get("outbox.full", "")
+        if event.kind == "request" or event.result is None:
+            continue
+        if not event.accepted:
+            if event.result != EFULL or not policy or event.reports:
+                problem = f"was refused with {event.result}"
+        elif len(event.reports) > 1 or not event.reports and publisher.closed < inf:
+            problem = f"has {len(event.reports)} reports"
+        elif event.outcome == EVICTED and policy.startswith("drop"):
+            problem = "was reported as dropped, but Redis has it" if event.id in run.stored else ""
+        elif event.outcome == UNKNOWN and (policy.startswith("drop") or event.reports[0][0] > publisher.closing):
+            continue
+        elif event.outcome not in (None, ACKED):
+            problem = f"has the outcome {event.outcome}"
+        if problem:
+            yield Finding(f"{event.id} {problem}", [publisher], event)
+
+
+def gaps_have_a_cause(run: Run) -> Iterator[Finding]:
+    """A gap names something that happened."""
+    first_outage = min((begin for begin, _ in run.outages), default=inf)
+    for process in run.processes.values():
+        for gap in process.gaps:
+            # "outage" also covers the time before the first connection.
+            possible = {"trimmed": any(run.trims.values()), "rolled-back": first_outage < gap.at, "outage": True}
+            if not possible.get(gap.cause):
+                yield Finding(f"{process.name} reported a gap with the cause {gap.cause}", [process])
+
+
+def publishing_never_blocks(run: Run) -> Iterator[Finding]:
+    """A publish call does not last three seconds in which the process runs."""
+    for event in run.events.values():
+        if event.returned - event.at > 1 and \
+                sum(event.at < at < event.returned for at in event.publisher.ticks) >= BLOCKED_TICKS:
+            yield Finding(f"publishing {event.id} blocked", [event.publisher], event)
+
+
+def scheduled_once(run: Run) -> Iterator[Finding]:
+    """A scheduled event is published once and never early; a cancelled one is not published."""
+    for event in published_events(run, "scheduled"):
+        copies = max([len(run.stored.get(event.id, ())), *Counter(call.sub for call in event.calls).values()])
+        everyone = list(run.processes.values())  # Any bus may publish it.
+        if any(call.begin < event.at + event.delay - CLOCK_TOLERANCE for call in event.calls):
+            yield Finding(f"{event.id} came early", everyone, event)
+        if copies > 1:
+            problem = "was published twice"
+        elif copies and event.cancelled:
+            problem = "was published although it was cancelled"
+        elif not copies and is_promised(event) and not event.cancelling and not was_trimmed(run, event):
+            problem = "was never published"
+        else:
+            continue
+        last = max([event.at + event.delay, *(at for at, _ in event.reports), *map(run.time_of, event.positions)])
+        if not overlaps(rollback_spans(run), event.at, last):
+            yield Finding(f"{event.id} {problem}", everyone, event)
+        elif all("publish.replicas" in process.settings for process in everyone):
+            yield Finding(f"{event.id} {problem}", everyone, event, "failover")
+        elif not copies and survived(run, event.publisher) and "publish.replicas" in event.publisher.settings:
+            yield Finding(f"{event.id} {problem}", everyone, event, "failover")
+
+
+def requests_complete_once(run: Run) -> Iterator[Finding]:
+    """Each request completes once, with its own reply or an error."""
+    for event in run.events.values():
+        if event.kind != "request" or event.result is None:
+            continue
+        count = len(event.replies)
+        if count > event.accepted or count < event.accepted and event.publisher.closed < inf:
+            yield Finding(f"{event.id} completed {count} times", [event.publisher], event)
+        elif any(error == 0 and answers != event.id for error, answers in event.replies):
+            yield Finding(f"{event.id} got the reply to another request", [event.publisher], event)
+
+
+def no_handler_after_close(run: Run) -> Iterator[Finding]:
+    """No handler runs after evbus_unsubscribe() or evbus_close() has returned."""
+    for sub in run.subs:
+        limit = min(sub.unsubscribed, sub.process.closed)
+        for call in sub.calls:
+            if call.end > limit and not sub.is_queue:
+                yield Finding(f"{sub} handled {call.event.id} after it had ended", [sub.process], call.event)
+
+
+def memory_is_bounded(run: Run) -> Iterator[Finding]:
+    """No backlog exceeds its limit."""
+    for sub in run.subs:
+        if sub.peak > int(sub.options.get("size", 1000)):
+            yield Finding(f"{sub} queued {sub.peak} events", [sub.process])
+    for process in run.processes.values():
+        if process.outbox_peak > int(process.settings.get("outbox.events", 100000)):
+            yield Finding(f"the outbox of {process.name} held {process.outbox_peak} events", [process])
+
+
+def refusals_are_reported(run: Run) -> Iterator[Finding]:
+    """The subscription that the ACL forbids is reported as refused. No other one is."""
+    for sub in unshared(run):
+        forbidden, reports = sub.pattern == FORBIDDEN_PATTERN, [sub.refused, sub.pattern in sub.process.refusals]
+        if (survived(run, sub.process) and not all(reports)) if forbidden else any(reports):
+            yield Finding(f"{sub} was {'not ' * forbidden}reported as refused", [sub.process])
+
+
+def events_are_intact(run: Run) -> Iterator[Finding]:
+    """A subscription receives only matching events that were published, with their type and data."""
+    for process, text in run.corrupt:
+        yield Finding(text, [process])
+
+
+def no_crash(run: Run) -> Iterator[Finding]:
+    """No process crashes, hangs, fails to close or gets a sanitizer report."""
+    for process in run.processes.values():
+        if process.status not in ("", "0", "killed") or process.errors:
+            yield Finding(f"{process.name} ended with status {process.status}: {process.errors[:3000]}", [process])
+    for process, text in run.hangs:
+        yield Finding(f"{process.name} {text}", [process])
+
+
+def progress(run: Run) -> Iterator[Finding]:
+    """Once the faults stop, buses reconnect, subscriptions are confirmed, outboxes drain and requests succeed."""
+    for sub in run.subs:
+        if survived(run, sub.process) and min(sub.confirmed, sub.unsubscribed) == inf and not sub.refused:
+            yield Finding(f"{sub} was never confirmed", [sub.process])
+    for process in run.processes.values():
+        ticks = [at for at in process.ticks if at < run.settled]
+        if survived(run, process) and ticks and overlaps(process.disconnections, ticks[-1] + 0.05, ticks[-1] + 0.05):
+            yield Finding(f"{process.name} did not reconnect", [process])
+    for event in run.events.values():
+        if not survived(run, event.publisher) or event.at > run.settled:
+            continue
+        if event.kind != "request":
+            if event.accepted and not any(at < run.settled for at, _ in event.reports):
+                yield Finding(f"{event.id} is still in the outbox", [event.publisher], event)
+        elif event.at > run.probing and [error for error, _ in event.replies] != [0]:
+            yield Finding(f"the request {event.id} got no reply", [event.publisher], event)

@@ -1,0 +1,199 @@
+"""Rules for subscriptions that share a name: durable subscriptions, leaders, groups and claims."""
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterator
+from math import inf
+
+from facts import (Finding, calls_of, is_loss_excused, is_owed, may_be_lost, members, overlaps, rollback_spans,
+                   rollbacks, stalls_of, survived, teams, troubles_of, was_trimmed)
+from logs import Call, Event, Run, Subscription
+
+CHECKPOINT_TICKS = 25  # five times as long as saving a checkpoint should take
+PREFETCH_SECONDS = 3  # how long a process may work on what it had fetched before a fault
+ATTEMPTS = 4  # retries=3
+
+
+def dead_letters(run: Run, team: list[Subscription], event: Event) -> int:
+    return len(run.stored.get(f"dead/{team[0].options.get('group')}/{event.id}", ()))
+
+
+def unhandled_events(run: Run, team: list[Subscription], since: float) -> Iterator[Event]:
+    handled = {call.event for call in calls_of(team) if call.succeeded and call.begin < run.settled}
+    for event in run.events.values():
+        if event not in handled and event.at > since and team[0].matches(event) and is_owed(run, event):
+            yield event
+
+
+def failures(team: list[Subscription], event: Event) -> int:
+    return sum(call.sub in team and call.end < inf and not call.succeeded for call in event.calls)
+
+
+def at_least_once(run: Run, kind: str) -> Iterator[Finding]:
+    for team in teams(run, kind):
+        for event in unhandled_events(run, team, min(sub.confirmed for sub in team)):
+            if not is_loss_excused(run, team, event):
+                yield Finding(f"{team[0].name} never handled {event.id}", members(team), event)
+
+
+def durable_delivery(run: Run) -> Iterator[Finding]:
+    """A durable subscription handles each stored event, or a gap reports a real loss."""
+    return at_least_once(run, "durable")
+
+
+def leader_delivery(run: Run) -> Iterator[Finding]:
+    """A leader handles each stored event, or a gap reports a real loss."""
+    return at_least_once(run, "leader")
+
+
+def claim_delivery(run: Run) -> Iterator[Finding]:
+    """Each event that a running subscription with claim= should have received is handled by some process."""
+    for team in teams(run, "claim"):
+        survivors = [sub for sub in team if survived(run, sub.process)]
+        for event in unhandled_events(run, team, min((sub.confirmed for sub in survivors), default=inf)):
+            if not is_loss_excused(run, survivors, event):
+                yield Finding(f"{team[0].name} never handled {event.id}", members(team), event)
+
+
+def group_delivery(run: Run) -> Iterator[Finding]:
+    """A group keeps each event until it is handled or becomes one dead letter."""
+    for team in teams(run, "group"):
+        for event in unhandled_events(run, team, min(sub.confirmed for sub in team)):
+            letters, failed = dead_letters(run, team, event), failures(team, event)
+            if letters == 1 or event.id not in run.stored and may_be_lost(run, event):
+                continue
+            circumstance = ""
+            if not letters and was_trimmed(run, event):
+                if failed >= ATTEMPTS - 1:
+                    circumstance = "dead letter trimmed"
+                elif team[0].pattern.endswith("*") and not failed:
+                    circumstance = "backlog trimmed"
+            yield Finding(f"{team[0].name} never handled {event.id}, which has {letters} dead letters",
+                          members(team) + [event.publisher], event, circumstance)
+
+
+def repeated_calls(team: list[Subscription]) -> Iterator[tuple[Call, Call]]:
+    """Each call for an event that an earlier call had not failed, with that call."""
+    latest: dict[Event, Call] = {}
+    for call in calls_of(team):
+        previous = latest.get(call.event)
+        if previous and (previous.succeeded or previous.end > call.begin):
+            yield previous, call
+        latest[call.event] = call
+
+
+def superseded(team: list[Subscription], call: Call) -> float:
+    """When another process first held the name after this call."""
+    others = [sub for sub in team if sub is not call.sub]
+    times = [other.begin for sub in others for other in sub.calls]
+    times += [at for sub in others for at, change in sub.process.leader_changes
+              if change["name"] == sub.options.get("leader") and change["change"] == "gained"]
+    times += [sub.confirmed for sub in others if sub.kind == "durable"]
+    return min((at for at in times if at > call.begin), default=inf)
+
+
+def saveable_from(run: Run, call: Call) -> float:
+    """When a checkpoint could first pass the event. After a rollback, the holder must pass its new position."""
+    rolled_back = max((failover.end for failover, _ in rollbacks(run, call.event)), default=0)
+    if not rolled_back:
+        return call.end
+    newest = max(call.event.positions)
+    return min((later.end for later in call.sub.calls if later.position and later.position >= newest
+                and later.event.type == call.event.type and later.event.publisher is call.event.publisher
+                and run.time_of(later.position) > rolled_back), default=inf)
+
+
+def checkpoint_problem(run: Run, team: list[Subscription], previous: Call, call: Call) -> str:
+    holder, replaced = previous.process, superseded(team, previous)
+    if call.process is holder and replaced > call.begin:
+        return "while it kept the name"
+    if overlaps(stalls_of(holder), previous.begin - 0.2, previous.begin):
+        return ""  # That call may have been logged after the lease had expired.
+    saveable, troubles = saveable_from(run, previous), troubles_of(run, holder)
+    if saveable < holder.closed < inf and holder.closing < replaced and \
+            not overlaps(troubles, holder.closing - 1, holder.closed):
+        return f"after {holder.name} had closed cleanly"
+    if sum(saveable < at < replaced and not overlaps(troubles, at, at) for at in holder.ticks) >= CHECKPOINT_TICKS:
+        return f"although {holder.name} had time to save its checkpoint"
+    return ""
+
+
+def checkpoint_duplicates(run: Run) -> Iterator[Finding]:
+    """A durable subscription or leader repeats only what a previous holder could not save in its checkpoint."""
+    for team in teams(run, "durable", "leader"):
+        for previous, call in repeated_calls(team):
+            if problem := checkpoint_problem(run, team, previous, call):
+                blamed = [sub.process for sub in team if sub.created < call.begin]
+                yield Finding(f"{call.sub} received {call.event.id} again {problem}", blamed, call.event)
+
+
+def work_duplicates(run: Run) -> Iterator[Finding]:
+    """A group or claim repeats an event only after a rollback, or if its process died, stalled or lost Redis."""
+    for team in teams(run, "group", "claim"):
+        for previous, call in repeated_calls(team):
+            first, last = previous.begin - PREFETCH_SECONDS, min(call.begin, previous.end + PREFETCH_SECONDS)
+            if not rollbacks(run, call.event) and not any(
+                    overlaps(troubles_of(run, process), first, last) for process in (previous.process, call.process)):
+                yield Finding(f"{call.sub} received {call.event.id} after {previous.sub}", members(team), call.event)
+
+
+def concurrent_calls(run: Run, calls: list[Call]) -> Iterator[tuple[Call, Call]]:
+    """Calls that overlap, unless a rollback removed a lease or a handler outlived it in a stalled process."""
+    running: list[Call] = []
+    for call in calls:
+        running = [other for other in running if min(other.end, other.process.ended) > call.begin]
+        for other in running:
+            stalled = any(overlaps(stalls_of(each.process), each.begin - 0.2, call.begin) for each in (other, call))
+            if not stalled and not overlaps(rollback_spans(run, PREFETCH_SECONDS), other.begin, call.begin):
+                yield other, call
+        running.append(call)
+
+
+def key_exclusivity(run: Run) -> Iterator[Finding]:
+    """An ordered group handles one event of a key at a time, except after a rollback."""
+    for team in teams(run, "group"):
+        by_key = defaultdict(list)
+        for call in calls_of(team):
+            if call.sub.options.get("key") == "attr:k":
+                by_key[call.event.key].append(call)
+        for calls in by_key.values():
+            for other, call in concurrent_calls(run, calls):
+                yield Finding(f"{call.sub} began {call.event.id} while {other.sub} handled {other.event.id}",
+                              members(team), call.event)
+
+
+def one_holder(run: Run) -> Iterator[Finding]:
+    """One process at a time leads, or holds the claim on an event, except after a rollback."""
+    exclusive = [calls_of(team) for team in teams(run, "leader")]
+    exclusive += [list(pair) for team in teams(run, "claim") for pair in repeated_calls(team)]
+    for calls in exclusive:
+        for other, call in concurrent_calls(run, calls):
+            yield Finding(f"{call.sub} began {call.event.id} while {other.sub} handled {other.event.id}",
+                          [call.process, other.process], call.event)
+
+
+def fencing_tokens(run: Run) -> Iterator[Finding]:
+    """Each leader has its own token, which is never lower than one that its process has seen."""
+    for team in teams(run, "leader"):
+        owners: dict[int, Subscription] = {}
+        highest = 0
+        for call in calls_of(team):
+            late = overlaps(stalls_of(call.process) + rollback_spans(run, inf), call.begin - 0.2, call.begin)
+            if not call.fence or owners.setdefault(call.fence, call.sub) is not call.sub or \
+                    call.fence < highest and not late:
+                yield Finding(f"{call.sub} had the token {call.fence} after {highest}", members(team), call.event)
+            highest = max(highest, call.fence)
+        for sub in team:
+            yield from decreasing_tokens(sub)
+
+
+def decreasing_tokens(sub: Subscription) -> Iterator[Finding]:
+    changes = [(at, change) for at, change in sub.process.leader_changes if change["name"] == sub.options["leader"]]
+    seen = [(at, change.get("fence") or 0) for at, change in changes]
+    own = [(at, change["fence"]) for at, change in changes if change["change"] == "gained"]
+    # A worker logs its call a moment after the bus has checked the lease.
+    own += [(call.begin - 0.2, call.fence) for call in sub.calls
+            if not overlaps(sub.process.stalls, call.begin - 0.2, call.begin)]
+    lower = {token: higher for at, token in own for when, higher in seen if when < at and higher > token}
+    for token, higher in lower.items():
+        yield Finding(f"{sub} led with the token {token} after it had seen {higher}", [sub.process])

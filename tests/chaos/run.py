@@ -1,0 +1,85 @@
+"""Runs one plan: starts everything, injects the faults, waits for the backlog, and shuts down."""
+from __future__ import annotations
+
+import time
+from pathlib import Path
+
+from faults import Injector
+from fleet import Fleet
+from history import History
+from logs import Journal, read_run
+from plan import CONSUMERS, PUBLISHERS, Plan
+from servers import TOPOLOGY_CLASSES
+from verdict import is_drained
+
+# The longest legitimate silence is a group's takeover after a reconnect, or two heartbeats for a group's feeder.
+PATIENCE_SECONDS = 20
+DRAIN_SECONDS = 120
+
+
+def drain(fleet: Fleet, history: History, patience: float) -> bool:
+    """Waits until nothing is owed. Gives up when nothing has happened for `patience` seconds."""
+    deadline, activity, quiet_rounds, pause = time.monotonic() + DRAIN_SECONDS, -1, 0, 0.25
+    while quiet_rounds * pause < patience and time.monotonic() < deadline:
+        time.sleep(pause)
+        logs = [fleet.log(role) for role in fleet.children]
+        before, activity = activity, sum(log.count(word) for log in logs for word in (b" end ", b" report "))
+        quiet_rounds = quiet_rounds + 1 if activity == before else 0
+        if quiet_rounds in (1, 4) or quiet_rounds % 8 == 7:
+            history.record_all()
+            if is_drained(read_run(history.journal.folder)):
+                return True
+    history.record_all()
+    return is_drained(read_run(history.journal.folder))
+
+
+def hand_over(fleet: Fleet) -> None:
+    """After a clean shutdown, a new process takes over every durable subscription and leadership."""
+    fleet.close(*CONSUMERS)
+    commands = sorted({command for name in CONSUMERS for command in fleet.plan.roles[name].commands
+                       if " durable=" in command or " leader=" in command})
+    if not commands:
+        return
+    fleet.start("c1", ["hurry"] + commands)
+    fleet.send("p1", "probe")
+    fleet.await_line("p1", b" done probe\n", count=2)
+    probes = [line.split()[2] for line in fleet.log("p1").splitlines() if b" event order." in line][-2:]
+    for command in commands:
+        fleet.await_line("c1", *(b" end %s %s " % (command.split()[1].encode(), probe) for probe in probes))
+
+
+def exercise(fleet: Fleet, history: History) -> None:
+    journal = history.journal
+    for role in CONSUMERS + PUBLISHERS:
+        fleet.start(role)
+    for role in CONSUMERS + PUBLISHERS:
+        fleet.await_subscriptions(role)
+    injector = Injector(fleet, history)
+    for fault in fleet.plan.faults:
+        injector.inject(fault)
+    injector.sleep(0.5)
+    fleet.flowing = False
+    fleet.broadcast("pause")
+    fleet.broadcast("hurry")
+    journal.write("healed")
+    drained = drain(fleet, history, PATIENCE_SECONDS)
+    journal.write("probing", "drained" if drained else "stalled")
+    fleet.broadcast("probe")
+    drained = drain(fleet, history, PATIENCE_SECONDS if drained else PATIENCE_SECONDS / 4)
+    journal.write("settled")
+    if drained:
+        hand_over(fleet)
+    fleet.close(*fleet.children)
+
+
+def run_plan(plan: Plan, folder: Path, current: Path, released: Path) -> None:
+    journal = Journal(folder)
+    topology = TOPOLOGY_CLASSES[plan.topology](folder, "acl" in plan.features)
+    fleet = Fleet(plan, journal, topology.settings, current, released)
+    try:
+        topology.start("+wait" if "replicas" in plan.features else "")
+        exercise(fleet, History(topology, journal))
+    finally:
+        for role in list(fleet.children):
+            fleet.kill(role)
+        topology.stop()

@@ -1,0 +1,251 @@
+"""Redis servers and the three topologies. Only the test starts failovers, so a busy machine causes none."""
+from __future__ import annotations
+
+import binascii
+import re
+import signal
+import socket
+from pathlib import Path
+from typing import IO, Any
+
+from plan import PATTERN
+from system import Ports, require, spawn
+
+HOST = "127.0.0.1"
+PARTITION_TAGS = "0 654 10 36 193 634 737 522 102 440 408 496".split()  # evbus_protocol(7)
+ACL_MANUAL = Path(__file__).resolve().parents[2] / "man/evbus_acl.7.md"
+REPLICATION = ["user replica on >replica +@all ~* &*", "masteruser replica", "masterauth replica",
+               "repl-diskless-sync no", "repl-ping-replica-period 1"]
+
+
+class ReplyError(OSError):
+    """An error reply from Redis."""
+
+
+def documented_acl(beginning: str) -> str:
+    """The rules in the code block of evbus_acl(7) that begins with these words."""
+    blocks = (" ".join(block.split()) for block in re.findall(r"```text\n(.*?)```", ACL_MANUAL.read_text(), re.S))
+    return next(block for block in blocks if block.startswith(beginning)).removeprefix("ACL SETUSER ")
+
+
+def read_reply(stream: IO[bytes]) -> Any:
+    line = stream.readline()
+    kind, text = line[:1], line[1:-2].decode()
+    if kind in (b"-", b""):
+        raise ReplyError(text or "connection closed")
+    if kind == b"+":
+        return text
+    if kind == b":":
+        return int(text)
+    if text == "-1":
+        return None
+    if kind == b"$":
+        return stream.read(int(text) + 2)[:-2].decode(errors="replace")
+    return [read_reply(stream) for _ in range(int(text))]
+
+
+class Server:
+    def __init__(self, folder: Path, port: int, config: list[str], *arguments: str) -> None:
+        self.folder, self.port, self.config, self.arguments = folder / f"redis-{port}", port, config, arguments
+        self.folder.mkdir()
+        self.start()
+
+    def start(self, *more_config: str) -> None:
+        lines = [f"port {self.port}", f"bind {HOST}", *self.config, *more_config]
+        (self.folder / "redis.conf").write_text("\n".join(lines) + "\n")
+        with open(self.folder / "output", "ab") as output:
+            self.child = spawn(["redis-server", "./redis.conf", *self.arguments], self.folder, output, output)
+        self.responsive = True
+        require(f"the server in {self.folder}", lambda: self.call("PING"))
+
+    def call(self, *words: object, readonly: bool = False) -> Any:
+        request = f"*{len(words)}\r\n" + "".join(f"${len(str(word).encode())}\r\n{word}\r\n" for word in words)
+        with socket.create_connection((HOST, self.port), 20) as connection, connection.makefile("rb") as stream:
+            if readonly and "cluster-enabled yes" in self.config:
+                connection.sendall(b"READONLY\r\n")
+                read_reply(stream)
+            connection.sendall(request.encode())
+            return read_reply(stream)
+
+    def info(self, section: str) -> dict[str, str]:
+        return dict(line.split(":", 1) for line in self.call("INFO", section).splitlines() if ":" in line)
+
+    def configure(self, name: str, value: object) -> None:
+        self.call("CONFIG", "SET", name, value)
+
+    def end(self, how: signal.Signals = signal.SIGKILL) -> None:
+        self.responsive = False
+        self.child.send_signal(how)
+        self.child.wait(60)
+
+    def suspend(self) -> None:
+        self.responsive = False
+        self.child.send_signal(signal.SIGSTOP)
+
+    def resume(self) -> None:
+        self.child.send_signal(signal.SIGCONT)
+        self.responsive = True
+
+    def disconnect_clients(self) -> None:
+        for kind in "normal", "pubsub":
+            self.call("CLIENT", "KILL", "TYPE", kind)
+
+
+class Shard:
+    """A master and its replica, if it has one."""
+
+    def __init__(self, *servers: Server) -> None:
+        self.master, self.replica = servers[0], servers[-1]
+
+    def await_replication(self) -> None:
+        def linked() -> bool:
+            info = self.replica.info("replication")
+            return info.get("master_link_status") == "up" and info["master_port"] == str(self.master.port)
+
+        require("the replication link", linked)
+        offset = int(self.master.info("replication")["master_repl_offset"])
+        require("the replica", lambda: int(self.replica.info("replication")["slave_repl_offset"]) >= offset)
+
+    def cut_replication(self) -> None:
+        """From now on the replica receives nothing, because it cannot log in again."""
+        self.await_replication()
+        self.replica.configure("masterauth", "wrong")
+        self.replica.call("CLIENT", "KILL", "TYPE", "master")
+
+    def allow_replication(self) -> None:
+        self.replica.configure("masterauth", "replica")
+
+
+class Topology:
+    """One server with an append-only file. The other topologies extend it."""
+
+    def __init__(self, folder: Path, acl: bool) -> None:
+        self.folder, self.acl, self.ports = folder, acl, Ports()
+        self.servers: list[Server] = []
+        self.shards: list[Shard] = []
+        self.settings = {"redis.username": "app", "redis.password": "secret"} if acl else {}
+
+    def add_server(self, *config: str, permissions: str = "") -> Server:
+        user = documented_acl("ACL SETUSER app on >secret resetkeys") + f" &evbus:events:{PATTERN} {permissions}"
+        lines = ['save ""', *config] + [f"user {user}"] * self.acl
+        self.servers.append(Server(self.folder, self.ports.take(), lines))
+        return self.servers[-1]
+
+    def start(self, wait_permission: str) -> None:
+        self.shards = [Shard(self.add_server("appendonly yes", "appendfsync no"))]
+        self.settings.update({"redis.host": HOST, "redis.port": str(self.servers[0].port)})
+
+    def stop(self) -> None:
+        for server in self.servers:
+            server.end()
+
+    def partition_of(self, event_type: str) -> str:
+        return "0"
+
+    def shard_of(self, partition: str) -> Shard:
+        return self.shards[0]
+
+    def promote(self, shard: Shard) -> None:
+        """Makes the replica the master, whatever it lacks."""
+        raise NotImplementedError
+
+    def rejoin(self, shard: Shard) -> None:
+        """Makes the old master, which may be dead, a replica."""
+        raise NotImplementedError
+
+    def await_agreement(self) -> None:
+        """Waits until all servers know their roles and each other's."""
+
+
+class Sentinel(Topology):
+    def start(self, wait_permission: str) -> None:
+        master, replica = (self.add_server(*REPLICATION, permissions=wait_permission) for _ in range(2))
+        replica.call("REPLICAOF", HOST, master.port)
+        self.shards = [Shard(master, replica)]
+        config = [f"sentinel monitor mymaster {HOST} {master.port} 1", "sentinel down-after-milliseconds mymaster 600000",
+                  f"sentinel known-replica mymaster {HOST} {replica.port}"]
+        if self.acl:
+            config.append("user " + documented_acl("ACL SETUSER app on >secret resetchannels &+switch-master"))
+            self.settings.update({"sentinel.username": "app", "sentinel.password": "secret"})
+        self.sentinel = Server(self.folder, self.ports.take(), config, "--sentinel")
+        self.servers.append(self.sentinel)
+        self.settings["sentinel.hosts"] = f"{HOST}:{self.sentinel.port}"
+        self.await_agreement()
+
+    def promote(self, shard: Shard) -> None:
+        require("SENTINEL FAILOVER", lambda: self.sentinel.call("SENTINEL", "FAILOVER", "mymaster"))
+        require("the Sentinel to name the new master",
+                lambda: int(self.sentinel.call("SENTINEL", "GET-MASTER-ADDR-BY-NAME", "mymaster")[1]) == shard.replica.port)
+
+    def rejoin(self, shard: Shard) -> None:
+        if shard.replica.child.poll() is None:
+            shard.replica.call("REPLICAOF", HOST, shard.master.port)
+            shard.replica.disconnect_clients()
+        else:
+            (shard.replica.folder / "dump.rdb").unlink(missing_ok=True)
+            shard.replica.start(f"replicaof {HOST} {shard.master.port}")
+
+    def await_agreement(self) -> None:
+        self.shards[0].await_replication()
+
+
+def slot_of(partition: str) -> int:
+    return binascii.crc_hqx(partition.encode(), 0) % 16384
+
+
+class Cluster(Topology):
+    def start(self, wait_permission: str) -> None:
+        permissions = f"{documented_acl('+spublish')} {wait_permission}"
+        for _ in range(6):
+            bus_port = self.ports.take()
+            self.add_server(*REPLICATION, "cluster-enabled yes", f"cluster-port {bus_port}", "cluster-node-timeout 2000",
+                            "cluster-replica-no-failover yes", "cluster-allow-replica-migration no",
+                            "cluster-require-full-coverage no", permissions=permissions)
+        self.ids = {server: server.call("CLUSTER", "MYID") for server in self.servers}
+        self.shards = [Shard(*self.servers[index::3]) for index in range(3)]
+        self.owners = {tag: self.shards[slot_of(tag) * 3 // 16384] for tag in PARTITION_TAGS}
+        for index, shard in enumerate(self.shards):
+            shard.master.call("CLUSTER", "ADDSLOTSRANGE", -(-index * 16384 // 3), -(-(index + 1) * 16384 // 3) - 1)
+        for index, server in enumerate(self.servers):
+            server.call("CLUSTER", "SET-CONFIG-EPOCH", index + 1)
+        for index, server in enumerate(self.servers):
+            for other in self.servers[:index]:
+                server.call("CLUSTER", "MEET", HOST, other.port, other.port - 1)
+        for shard in self.shards:
+            require("CLUSTER REPLICATE", lambda: shard.replica.call("CLUSTER", "REPLICATE", self.ids[shard.master]))
+        self.settings.update({"cluster.nodes": ",".join(f"{HOST}:{server.port}" for server in self.servers),
+                              "cluster.patterns": "yes"})
+        self.await_agreement()
+        require("the Cluster", lambda: all("state:ok" in server.call("CLUSTER", "INFO") for server in self.servers))
+
+    def partition_of(self, event_type: str) -> str:
+        return PARTITION_TAGS[binascii.crc_hqx(event_type.encode(), 0) % len(PARTITION_TAGS)]
+
+    def shard_of(self, partition: str) -> Shard:
+        return self.owners[partition]
+
+    def promote(self, shard: Shard) -> None:
+        shard.replica.call("CLUSTER", "FAILOVER", "TAKEOVER")
+
+    def rejoin(self, shard: Shard) -> None:
+        if shard.replica.child.poll() is not None:
+            (shard.replica.folder / "dump.rdb").unlink(missing_ok=True)
+            shard.replica.start()
+        require("the old master to step down", lambda: shard.replica.call("ROLE")[0] == "slave")
+
+    def await_agreement(self) -> None:
+        def view(server: Server) -> tuple[object, ...]:
+            owners = sorted((first, last, master[1]) for first, last, master, *_ in server.call("CLUSTER", "SLOTS"))
+            return server.call("CLUSTER", "NODES").count("slave"), re.findall(
+                r"current_epoch:\d+", server.call("CLUSTER", "INFO")), owners
+
+        def agreed() -> bool:
+            views = [view(server) for server in self.servers]
+            return views[0][0] == len(self.shards) and all(other == views[0] for other in views)
+
+        for shard in self.shards:
+            shard.await_replication()
+        require("the nodes to agree", agreed)
+
+
+TOPOLOGY_CLASSES = {"single": Topology, "sentinel": Sentinel, "cluster": Cluster}

@@ -1,0 +1,73 @@
+"""Child processes, ports and deadlines."""
+from __future__ import annotations
+
+import ctypes
+import os
+import signal
+import socket
+import subprocess
+import time
+from collections.abc import Callable
+from pathlib import Path
+from typing import IO
+
+PR_SET_PDEATHSIG = 1
+PORTS_PER_RUN, PORT_BLOCKS = 12, 40
+LIBC = ctypes.CDLL(None)
+
+
+class SetupError(Exception):
+    """The test could not do what it planned, so there is no verdict on the library."""
+
+
+def spawn(command: list[str], folder: Path, stdout: IO[bytes], stderr: IO[bytes]) -> subprocess.Popen[bytes]:
+    """Starts a child that the kernel kills when this process ends, however it ends."""
+    parent = os.getpid()
+
+    def die_with_parent() -> None:
+        LIBC.prctl(PR_SET_PDEATHSIG, int(signal.SIGKILL))
+        if os.getppid() != parent:
+            os._exit(1)
+
+    return subprocess.Popen(command, cwd=folder, stdin=subprocess.PIPE, stdout=stdout, stderr=stderr, bufsize=0,
+                            preexec_fn=die_with_parent, start_new_session=True)
+
+
+def wait_for(condition: Callable[[], object], seconds: float = 60, interval: float = 0.03) -> bool:
+    """A condition that raises OSError, as a server that is not ready does, counts as false."""
+    deadline = time.monotonic() + seconds
+    while True:
+        try:
+            if condition():
+                return True
+        except OSError:
+            pass
+        if time.monotonic() > deadline:
+            return False
+        time.sleep(interval)
+
+
+def require(what: str, condition: Callable[[], object]) -> None:
+    if not wait_for(condition):
+        raise SetupError(f"timed out waiting for {what}")
+
+
+class Ports:
+    """Reserves a block of ports against all other runs on this machine, until this process ends."""
+
+    def __init__(self) -> None:
+        base = int(os.environ.get("PORT_BASE", "14000"))
+        for first in range(base, base + PORT_BLOCKS * PORTS_PER_RUN, PORTS_PER_RUN):
+            self.lock = socket.socket(socket.AF_UNIX)
+            self.free = list(range(first, first + PORTS_PER_RUN))
+            try:
+                self.lock.bind(f"\0evbus-chaos-{first}")
+                for port in self.free:
+                    socket.create_server(("127.0.0.1", port)).close()
+                return
+            except OSError:
+                self.lock.close()
+        raise SetupError(f"no free block of ports from {base} on: lower JOBS or set PORT_BASE")
+
+    def take(self) -> int:
+        return self.free.pop(0)

@@ -1,0 +1,110 @@
+"""The list of rules, the failures that are tolerated, and the report on a run."""
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass, field
+
+import rules_delivery as delivery
+import rules_shared as shared
+from facts import Finding, rollbacks
+from logs import Event, Run
+
+Rule = Callable[[Run], Iterator[Finding]]
+
+# A run waits for these before it ends.
+EVENTUAL_RULES: list[Rule] = [
+    delivery.progress, delivery.acknowledged_is_kept, delivery.local_delivery, delivery.remote_delivery,
+    shared.durable_delivery, shared.leader_delivery, shared.group_delivery, shared.claim_delivery,
+    delivery.scheduled_once,
+]
+
+
+def drains_when_idle(run: Run) -> Iterator[Finding]:
+    """The backlog drains without the help of new events."""
+    if run.stalled and is_drained(run):
+        yield Finding("the backlog drained only after new events were published", list(run.processes.values()))
+
+
+RULES: dict[str, Rule] = {rule.__name__.replace("_", "-"): rule for rule in [
+    *EVENTUAL_RULES, drains_when_idle, delivery.no_duplicates, delivery.order, delivery.stored_once,
+    delivery.outcomes_are_reported, delivery.drops_are_counted, delivery.gaps_have_a_cause,
+    delivery.publishing_never_blocks, delivery.requests_complete_once, delivery.no_handler_after_close,
+    delivery.memory_is_bounded, delivery.refusals_are_reported, delivery.events_are_intact, delivery.no_crash,
+    shared.checkpoint_duplicates, shared.work_duplicates, shared.key_exclusivity, shared.one_holder,
+    shared.fencing_tokens,
+]}
+
+# What the library does not guarantee yet, by rule and circumstance. Every run lists those that it met.
+EXPECTED_FAILURES = {
+    ("scheduled-once", "failover"):
+        "a failover can double or undo a scheduled event or its cancellation, despite publish.replicas",
+    ("group-delivery", "backlog trimmed"): "a pattern group's backlog is in the history, where retention removes it",
+    ("group-delivery", "dead letter trimmed"): "dead letters are in the history, where retention removes them",
+}
+
+# Known faults of the released library. They excuse a finding that blames a process which runs it.
+RELEASED_FAULTS = {
+    "acknowledged-is-kept": "refused and restored events, and those of a previous process, are not resent",
+    "remote-delivery": "a slow subscription skips events after a failover",
+    "no-duplicates": "slow subscriptions repeat events after a failover",
+    "durable-delivery": "a durable subscription that began on an empty history does not report trimming",
+    "leader-delivery": "in a Cluster, a leader misses events while the partition of its type reconnects",
+    "group-delivery": "a group misses the events that a publisher does not resend",
+    "checkpoint-duplicates": "a failover repeats events, and rewinds or freezes the checkpoint",
+    "fencing-tokens": "a failover can bring back an older token",
+}
+
+
+@dataclass
+class Verdict:
+    broken: dict[str, list[Finding]] = field(default_factory=dict)
+    tolerated: Counter[str] = field(default_factory=Counter)
+
+
+def excuse(name: str, finding: Finding) -> str:
+    if expected := EXPECTED_FAILURES.get((name, finding.circumstance)):
+        return f"expected failure of {name}: {expected}"
+    if name in RELEASED_FAULTS and any(process.released for process in finding.blamed):
+        return f"known fault of the release in {name}: {RELEASED_FAULTS[name]}"
+    return ""
+
+
+def is_drained(run: Run) -> bool:
+    return all(excuse(name, finding) for name, rule in RULES.items() if rule in EVENTUAL_RULES for finding in rule(run))
+
+
+def judge(run: Run) -> Verdict:
+    verdict = Verdict()
+    for name, rule in RULES.items():
+        for finding in rule(run):
+            if reason := excuse(name, finding):
+                verdict.tolerated[reason] += 1
+            else:
+                verdict.broken.setdefault(name, []).append(finding)
+    return verdict
+
+
+def story(run: Run, event: Event, about: str) -> list[str]:
+    """What happened to an event, in the subscriptions that the text `about` names."""
+    steps = [(event.at, f"{event.publisher.name} published it as {event.type}, result {event.result}")]
+    steps += [(at, f"reported with outcome {outcome}") for at, outcome in event.reports]
+    steps += [(run.time_of(position), "stored at %d-%d" % position +
+               (", still there at the end" if position in run.stored.get(event.id, ()) else ""))
+              for position in event.positions]
+    steps += {(failover.end, "removed by a rollback") for failover, _ in rollbacks(run, event)}
+    steps += [(call.begin, f"{call.sub} handled it" + ("" if call.succeeded else " without success"))
+              for call in event.calls if call.sub.name in about]
+    return [f"{at:.3f} {text}" for at, text in sorted(steps)]
+
+
+def describe(run: Run, verdict: Verdict) -> list[str]:
+    lines = []
+    for name, findings in verdict.broken.items():
+        lines.append(f"BROKEN {name} ({len(findings)} times): {RULES[name].__doc__}")
+        for index in sorted({0, len(findings) // 2, len(findings) - 1}):
+            finding = findings[index]
+            lines.append(f"    {finding.text}")
+            if finding.event:
+                lines += [f"        {step}" for step in story(run, finding.event, finding.text)]
+    return lines
