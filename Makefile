@@ -115,10 +115,8 @@ help:
 	@echo 'make fuzz         the parsers under libFuzzer: FUZZ_SECONDS, FUZZ_SEED; FUZZERS=json for one'
 	@echo 'make man          regenerates the guides after a change to man/*.md, man/*.in or lib/config/config_table.h'
 	@echo 'make html         the manual for browsers, in build/html; check-html: its links'
-	@echo 'make soak         numbered events through faults, judged from outside: SOAK_EVENTS, SOAK_FAULTS, SOAK_SEED, SOAK_FORMATS'
-	@echo 'make soak-failover  the same while Sentinels replace the master: SOAK_FAULTS, SOAK_SEED, SOAK_RATE'
-	@echo 'make soak-cluster   the same while slots of a Redis Cluster move and masters die'
-	@echo 'make soak-claim   work that processes share, killed in its midst: claims; soak-group, soak-leader: SHARE_SEED, ...'
+	@echo 'make chaos        all features together under random faults, judged from logs: SEED, SEEDS, TOPOLOGY, JOBS, WITH'
+	@echo 'make check-chaos  its self-test and a fixed seed for each topology, one with the address sanitizer'
 	@echo 'make soak-scarce  memory, system calls and descriptors run out, everywhere in turn: SCARCE_SEED'
 	@echo 'make bench        ratios against peers in one run; BENCH_JSON=FILE keeps them; bench-plots: one page of plots'
 	@echo 'make bench-check  instructions of the pure paths against a baseline; bench-baseline: renews it'
@@ -319,6 +317,11 @@ $(DECLARED:%=$(B)/%): $(B)/gen/scripts_declared.o
 $(B)/gen/scripts_declared.c: tests/harness/declared.lua $(B)/gen/scripts.c
 	$(call say,GEN)awk -v first=$< -f lib/redis/scripts/embed.awk lib/redis/conn/script.h >$@
 
+# Preloaded into other programs, so it is built without sanitizers.
+$(B)/clock_ahead.so: tests/fixtures/clock_ahead.c
+	$(call say,LD)$(CC) $(STD) $(WARN) -O1 -fPIC -shared -o $@ $<
+$(B)/it_clock: $(B)/clock_ahead.so
+
 TESTS := $(INTEGRATION) $(UNIT)
 
 BUILT_WITH = SRC="$(strip $(SRC))" AID_SRC="$(AID_SRC)" B=$(B) CC="$(CC)" CXX="$(CXX)" CFLAGS="$(CFLAGS)" CPPFLAGS="$(CPPFLAGS)" LDFLAGS="$(LDFLAGS)"
@@ -329,7 +332,7 @@ check: | $(AFTER_DEPS)
 	@echo 'Building the library and its tests; V=1 shows the commands and the output of every test.'
 	+@$(MAKE_ALL) $(if $V,,-s) check-programs
 	@$(BUILT_WITH) EVB_TEST_SCALE=$${EVB_TEST_SCALE-30} \
-	tests/run.sh structure runner install manual html_links config5 troubleshooting $(TESTS)
+	tests/run.sh structure runner chaos_rules install manual html_links config5 troubleshooting $(TESTS)
 
 # The long form: three times the events, rounds and faults; once more with no other rights in Redis than needed; with the
 # files of examples/deploy/; with the Redis for users' tests; under valgrind; beside processes of the released version and of other event buses; and with
@@ -371,8 +374,6 @@ include man/html.mk
 include examples/tools/gateway/dashboard/dashboard.mk
 include lib/testing/testing.mk
 include tests/bench/bench.mk
-include tests/soak/soak.mk
-include tests/soak/share/share.mk
 include tests/compat/interop/beside.mk
 include tests/bindings/languages.mk
 include tests/compat/released/released.mk

@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from math import inf
 
-from logs import ACKED, UNKNOWN, Call, Event, Failover, Gap, Process, Run, Span, Subscription
+from logs import ACKED, SHARED_KINDS, UNKNOWN, Call, Event, Failover, Gap, Process, Run, Span, Subscription
 
 CLOCK_TOLERANCE = 0.005  # Positions and gaps have whole milliseconds.
 WINDOW_MARGIN = 0.3
@@ -31,6 +31,10 @@ def survived(run: Run, process: Process) -> bool:
 
 def has_file(process: Process) -> bool:
     return "outbox.file" in process.settings
+
+
+def has_history(process: Process) -> bool:
+    return process.settings.get("history.enabled") != "no"
 
 
 def is_promised(event: Event) -> bool:
@@ -60,7 +64,7 @@ def was_trimmed(run: Run, event: Event, by: float = inf) -> bool:
     trims = run.trims[run.partitions[event.type]]
     if event.id in run.stored or not trims:
         return False
-    oldest = max([position for at, position in trims if at <= by] + [position for at, position in trims if at > by][:1])
+    oldest = max(position for _, position in trims[:sum(at <= by for at, _ in trims) + 1])
     return min(event.positions) < oldest if event.positions else event.at < run.time_of(oldest)
 
 
@@ -87,9 +91,20 @@ def covers(run: Run, gap: Gap, sub: Subscription, event: Event) -> bool:
     if gap.pattern not in (None, sub.pattern, event.type):
         return False
     times = [run.time_of(position) for position in event.positions]
+    if not has_history(sub.process):  # It went out between the publish call and the report.
+        sent = max((at for at, _ in event.reports), default=inf)
+        return event.at <= gap.last + CLOCK_TOLERANCE and gap.first - CLOCK_TOLERANCE <= sent
     if not times or rollbacks(run, event) and gap.cause == "trimmed":  # It had a position that nobody saw.
         return event.at <= gap.last + CLOCK_TOLERANCE
     return any(gap.first - CLOCK_TOLERANCE <= at <= gap.last + CLOCK_TOLERANCE for at in times)
+
+
+def must_notice_rollback(run: Run, sub: Subscription, event: Event) -> bool:
+    """Only a process that received an event and reached the new master can know that it is gone."""
+    end = max(failover.end for failover, _ in rollbacks(run, event))
+    active = sub.kind not in SHARED_KINDS or any(event.at < call.begin < end for call in sub.calls)
+    return active and survived(run, sub.process) and sub.process is not event.publisher and any(
+        call.process is sub.process and call.sub.kind != "group" for call in event.calls)
 
 
 def is_loss_excused(run: Run, subs: list[Subscription], event: Event) -> bool:
@@ -97,10 +112,10 @@ def is_loss_excused(run: Run, subs: list[Subscription], event: Event) -> bool:
     if event.id in run.stored:
         return False
     gaps = [gap for sub in subs for gap in sub.process.gaps if covers(run, gap, sub, event)]
+    if not has_history(event.publisher):
+        return bool(gaps)
     if rollbacks(run, event):
-        # Only a process that received the event, and reached the new master, can know that it is gone.
-        return bool(gaps) or not any(call.process is sub.process is not event.publisher and survived(run, sub.process)
-                                     for call in event.calls for sub in subs)
+        return bool(gaps) or not any(must_notice_rollback(run, sub, event) for sub in subs)
     if not run.trims[run.partitions[event.type]]:
         return True  # It vanished without a fault, which acknowledged-is-kept reports.
     return any(was_trimmed(run, event, gap.at) for gap in gaps)
@@ -116,8 +131,8 @@ def is_owed(run: Run, event: Event) -> bool:
 def stream_of(sub: Subscription, event: Event) -> tuple[str, ...]:
     """Events with the same result are delivered in publishing order. An outbox file extends that across restarts."""
     publisher = event.publisher
-    return (publisher.role if has_file(publisher) and publisher is not sub.process and publisher.role != sub.process.role
-            else publisher.name, event.thread, event.type, event.key if sub.options.get("key") == "attr:k" else "")
+    source = publisher.role if has_file(publisher) and publisher.role != sub.process.role else publisher.name
+    return source, event.thread, event.type, event.key if sub.options.get("key") == "attr:k" else ""
 
 
 def teams(run: Run, *kinds: str) -> list[list[Subscription]]:

@@ -8,11 +8,12 @@ from contextlib import ExitStack, contextmanager
 
 from fleet import Fleet
 from history import History
-from plan import Fault
-from servers import HOST, Cluster, Shard, slot_of
+from plan import CONSUMERS, Fault
+from servers import HOST, Cluster, Sentinel, Shard, slot_of
 from system import require, wait_for
 
 PROCESS_FAULTS = ("kill", "restart", "stop")
+LINGER_SECONDS = 2.6  # longer than a bus may stay with an old master
 
 
 class Injector:
@@ -81,7 +82,8 @@ class Injector:
             self.journal.write("outage")
             actions = {"failover": self.failover, "maxmemory": self.maxmemory, "disconnect": self.disconnect,
                        "stop-server": self.stop_server, "kill-server": self.restart_server, "lag": self.lag,
-                       "restart-server": self.restart_server, "move-slot": self.move_slot, "switchover": self.switchover}
+                       "restart-server": self.restart_server, "move-slot": self.move_slot,
+                       "switchover": self.switchover}
             with actions[fault.kind](fault, shard):
                 begin_extras()
             self.topology.await_agreement()
@@ -100,10 +102,12 @@ class Injector:
 
     @contextmanager
     def disconnect(self, fault: Fault, shard: Shard) -> Iterator[None]:
-        shard.master.disconnect_clients()
+        """Twice, so that the second time may hit a recovery. Redis can also forget its scripts."""
+        command = ("SCRIPT", "FLUSH") if fault.how == "scripts" else ("CLIENT", "KILL", "TYPE", fault.how)
+        shard.master.call(*command)
         yield
         self.sleep(fault.seconds / 4)
-        shard.master.disconnect_clients()
+        shard.master.call(*command)
 
     @contextmanager
     def stop_server(self, fault: Fault, shard: Shard) -> Iterator[None]:
@@ -167,10 +171,13 @@ class Injector:
         shard.await_replication()
         self.journal.write("cut")
         shard.cut_replication()
-        kept = {partition: self.history.newest(shard.replica, partition) for partition in self.history.partitions_on(shard)}
+        kept = {partition: self.history.newest(shard.replica, partition)
+                for partition in self.history.partitions_on(shard)}
         if restored:
             old.configure("min-replicas-to-write", 0)
             self.fleet.start(restored.target)
+        if "leader-change" in extras:
+            self.change_leader()
         self.sleep(fault.lag * 0.7)
         yield
         self.sleep(fault.lag * 0.3)
@@ -178,10 +185,26 @@ class Injector:
             self.fleet.set_flowing(False)
         for partition, position in kept.items():
             self.journal.write("kept", partition, position)
-            self.history.record_entries("unreplicated", partition, position)
+            self.history.record_entries("unreplicated", old, partition, position)
         if "no-replicas" in extras:  # As after min-replicas-max-lag. The master fails right after a refusal.
             self.await_refusal(shard)
-        self.replace_master(fault, shard)
+        self.replace_master(fault, shard, kept)
+
+    def change_leader(self) -> None:
+        """A leader is stopped until it is replaced, and learns of its successor, which then dies."""
+        def gains() -> dict[str, int]:
+            return {role: self.fleet.log(role).count(b'"change":"gained"') for role in CONSUMERS}
+
+        before = gains()
+        leader = max(before, key=before.__getitem__)
+        self.fleet.suspend(leader)
+        wait_for(lambda: gains() != before, 3.5, 0.1)
+        successors = [role for role, count in gains().items() if count > before[role]]
+        self.fleet.resume(leader)
+        self.sleep(0.4)
+        for role in successors[:1]:
+            self.fleet.kill(role)
+            self.fleet.start(role)
 
     def await_refusal(self, shard: Shard) -> None:
         def refusals() -> str:
@@ -192,18 +215,22 @@ class Injector:
         before = refusals()
         wait_for(lambda: refusals() != before, 1, 0.01)
 
-    def replace_master(self, fault: Fault, shard: Shard) -> None:
+    def replace_master(self, fault: Fault, shard: Shard, kept: dict[str, str]) -> None:
         old = shard.master
         if fault.how != "planned":
-            old.end() if fault.how == "kill" else old.suspend()
+            (old.end if fault.how == "kill" else old.suspend)()
             self.journal.write("silent")
             self.sleep(fault.seconds)
         self.topology.promote(shard)
+        self.journal.write("promoted")
         shard.allow_replication()
         shard.master, shard.replica = shard.replica, old
         if fault.how != "kill":
             old.resume()
-            self.sleep(fault.seconds / 2)  # Two masters accept events, unless this is a Cluster.
+            if isinstance(self.topology, Sentinel):  # The old master accepts events until it is demoted.
+                linger = any(extra.kind == "linger" for extra in fault.extras)
+                self.sleep(LINGER_SECONDS if linger else fault.seconds / 2)
+                self.history.record_entries("stale", old, "0", kept["0"])
         self.topology.rejoin(shard)
         old.configure("min-replicas-to-write", 0)
         self.journal.write("replaced", fault.how)

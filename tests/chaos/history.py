@@ -8,6 +8,10 @@ from plan import TYPES
 from servers import Server, Shard, Topology
 
 
+def key_of(partition: str) -> str:
+    return f"evbus:history:{{{partition}}}"
+
+
 class History:
     def __init__(self, topology: Topology, journal: Journal) -> None:
         self.topology, self.journal = topology, journal
@@ -21,13 +25,12 @@ class History:
 
     def newest(self, server: Server, partition: str) -> str:
         """Also works on a replica in a Cluster, which redirects plain reads."""
-        return str(server.call("HGET", f"evbus:history:{{{partition}}}:state", "last", readonly=True) or "0-0")
+        return str(server.call("HGET", f"{key_of(partition)}:state", "last", readonly=True) or "0-0")
 
-    def record_entries(self, word: str, partition: str, after: str = "0-0") -> None:
-        master = self.topology.shard_of(partition).master
-        for position, fields in master.call("XRANGE", f"evbus:history:{{{partition}}}", f"({after}", "+"):
+    def record_entries(self, word: str, master: Server, partition: str, after: str = "0-0") -> None:
+        for position, fields in master.call("XRANGE", key_of(partition), f"({after}", "+"):
             envelope = json.loads(fields[fields.index("e") + 1])
-            attributes, ids = envelope.get("attrs", {}), envelope["eventId"]
+            attributes, ids = envelope.get("attrs", {}), envelope.get("eventId") or envelope["id"]
             if "dead.id" in attributes:
                 ids = f"dead/{attributes['dead.group']}/{attributes['dead.id']}"
             ids = [ids] if isinstance(ids, str) else ids[::4]
@@ -38,7 +41,7 @@ class History:
     def record_trimming(self) -> None:
         for partition in self.partitions:
             master = self.topology.shard_of(partition).master
-            entries = master.responsive and master.call("XRANGE", f"evbus:history:{{{partition}}}", "-", "+", "COUNT", 1)
+            entries = master.responsive and master.call("XRANGE", key_of(partition), "-", "+", "COUNT", 1)
             if not entries or self.oldest.get(partition) == entries[0][0]:
                 continue
             position, fields = entries[0]
@@ -51,5 +54,5 @@ class History:
     def record_all(self) -> None:
         self.journal.write("snapshot")
         for partition in self.partitions:
-            self.record_entries("stored", partition)
+            self.record_entries("stored", self.topology.shard_of(partition).master, partition)
         self.record_trimming()

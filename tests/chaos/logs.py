@@ -62,6 +62,7 @@ class Process:
     stalls: list[Span] = field(default_factory=list)  # it was stopped, or got no CPU time
     disconnections: list[Span] = field(default_factory=list)
     outbox_peak: int = 0
+    statistics: dict[str, int] = field(default_factory=dict)  # after closing
 
     @property
     def role(self) -> str:
@@ -143,7 +144,9 @@ class Call:
 class Failover:
     cut: float  # from then on, the replica received nothing
     silent: float = inf  # the old master was killed or stopped
-    end: float = inf  # it could no longer accept events
+    promoted: float = inf
+    end: float = inf  # the old master could no longer accept events
+    stale: list[Event] = field(default_factory=list)  # what only the old master had when it was demoted
     kept: dict[str, Position] = field(default_factory=dict)  # the replica's newest position in each partition
 
 
@@ -228,6 +231,14 @@ class JournalReader(Reader):
 
     def on_unreplicated(self, event_id: str, position: str) -> None:
         self.add_position(event_id, position)
+
+    def on_stale(self, event_id: str, position: str) -> None:
+        if event_id in self.run.events:
+            self.add_position(event_id, position)
+            self.run.failovers[-1].stale.append(self.run.events[event_id])
+
+    def on_promoted(self) -> None:
+        self.run.failovers[-1].promoted = self.at
 
     def on_silent(self) -> None:
         self.run.failovers[-1].silent = self.at
@@ -336,6 +347,9 @@ class ProcessReader(Reader):
             first, last = (datetime.fromisoformat(data[key].replace("Z", "+00:00")).timestamp() - self.run.clock
                            for key in ("from", "to"))
             self.process.gaps.append(Gap(self.at, first, last, data["cause"], data.get("pattern")))
+
+    def on_statistic(self, name: str, value: str) -> None:
+        self.process.statistics[name] = int(value)
 
     def on_closing(self) -> None:
         self.process.closing = self.at

@@ -31,8 +31,9 @@ def report(folder: Path) -> bool:
     verdict, plan = judge(run), (folder / "plan").read_text()
     rolled_back = sum(bool(rollbacks(run, event)) for event in run.events.values())
     seconds = run.settled - min(process.started for process in run.processes.values())
-    print(f"{'FAIL' if verdict.broken else 'ok  '} {plan.split(':')[0]}: {len(run.events)} events, {rolled_back} rolled back,"
-          f" {sum(len(sub.calls) for sub in run.subs)} deliveries, {seconds:.0f} s", *verdict.broken)
+    print("FAIL" if verdict.broken else "ok  ", f"{plan.split(':')[0]}: {len(run.events)} events,",
+          f"{rolled_back} rolled back, {sum(len(sub.calls) for sub in run.subs)} deliveries, {seconds:.0f} s",
+          *verdict.broken)
     for reason, count in verdict.tolerated.items():
         print(f"     {count} times: {reason}")
     if verdict.broken:

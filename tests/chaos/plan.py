@@ -9,15 +9,19 @@ PAID, SENT, RELAYED, DUE, QUERY = "order.paid", "order.sent", "order.relayed", "
 TYPES = (PAID, SENT, RELAYED, DUE, QUERY)
 PATTERN, FORBIDDEN_PATTERN = "order.*", "secret.*"
 PUBLISHERS, CONSUMERS = ("p1", "p2", "p3"), ("c1", "c2", "c3")
-FAULT_SECONDS = 9
+FAULT_SECONDS = 8
 
 # The probability of each feature.
 FEATURES = {
     "lagging": 0.8, "dropping": 0.3, "crowd": 0.2, "replay": 0.6, "durable": 0.8, "leader": 0.8, "group": 0.7,
     "ordered-group": 0.5, "claim": 0.4, "relay": 0.4, "scheduled": 0.35, "requests": 0.6, "coalescing": 0.3,
     "outbox-file": 0.6, "replicas": 0.4, "small-history": 0.2, "small-outbox": 0.2, "mixed-sizes": 0.4,
-    "released": 0.25, "acl": 0.3,
+    "released": 0.25, "acl": 0.3, "wire-formats": 0.2,
 }
+# Some runs on one server have no history, and then only these features.
+WITHOUT_HISTORY = ("dropping", "relay", "requests", "coalescing", "small-outbox", "mixed-sizes", "acl", "wire-formats")
+WIRE_FORMATS = ({"wire.format": "cloudevents"}, {"wire.time": "unix", "wire.data": "payload"},
+                {"wire.attributes": "beside", "wire.time": "unix-float"})
 
 
 @dataclass
@@ -34,13 +38,13 @@ class Fault:
     kind: str
     target: str = ""  # a role, or the type whose master is hit
     seconds: float = 0
-    # For a failover:
     how: str = ""
-    lag: float = 0
+    lag: float = 0  # how long the replica receives nothing before a failover
     extras: list[Fault] = field(default_factory=list)
 
     def __str__(self) -> str:
-        words = [self.kind, self.how, self.target, f"{self.seconds} s", f"lag {self.lag} s" if self.lag else ""]
+        words = [self.kind, self.how, self.target, f"{self.seconds} s" if self.seconds else "",
+                 f"lag {self.lag} s" if self.lag else ""]
         return " ".join(filter(None, words)) + "".join(f" + {extra}" for extra in self.extras)
 
 
@@ -70,6 +74,8 @@ class Planner:
         self.seed, self.random, self.topology = seed, Random(seed), topology_of(seed)
         impossible = {"single": "replicas", "cluster": "ordered-group"}.get(self.topology)
         self.features = [name for name, p in FEATURES.items() if self.chance(p) and name != impossible]
+        if self.topology == "single" and self.chance(0.12):
+            self.features = ["no-history"] + [name for name in self.features if name in WITHOUT_HISTORY]
         self.roles: dict[str, Role] = {}
 
     def chance(self, probability: float) -> bool:
@@ -91,12 +97,15 @@ class Planner:
 
     def add_roles(self) -> None:
         shared = {
-            "redis.ping.interval": self.pick("300ms", "1s", "1s", "5s"), "lease.ttl": self.pick("1s", "1s", "2s", "3s"),
+            "redis.ping.interval": self.pick("300ms", "1s", "1s", "5s"),
+            "lease.ttl": self.pick("1s", "1s", "2s", "3s"),
             "reconnect.backoff.max": self.pick("200ms", "1s"), "group.reclaim": "1500ms", "group.retry.delay": "40ms",
             "outbox.age": "10m", "workers": "24" if "crowd" in self.features else "10",
         }
         if "small-history" in self.features:
             shared["history.max.events"] = "720" if self.topology == "cluster" else "150"
+        if "no-history" in self.features:
+            shared["history.enabled"] = "no"
         for name in PUBLISHERS + CONSUMERS:
             self.roles[name] = role = Role(dict(shared))
             if self.chance(0.6):
@@ -119,9 +128,12 @@ class Planner:
         burst = self.random.choice((1, 1, 3))
         if "coalescing" in self.features and self.chance(0.7):
             role.settings["publish.coalesce"], burst = "yes", 5
+        elif "wire-formats" in self.features:
+            role.settings.update(self.random.choice(WIRE_FORMATS))
         large_every = 25 if "mixed-sizes" in self.features else 0
         for event_type in PAID, SENT:
-            role.commands.append(f"flow event {event_type} {burst * self.random.randint(45, 90)} {burst} {large_every}")
+            period_ms = burst * self.random.randint(45, 90)
+            role.commands.append(f"flow event {event_type} {period_ms} {burst} {large_every}")
         if "scheduled" in self.features and name != "p3":
             role.commands.append(f"flow scheduled {DUE} 150 1 0")
         if "requests" in self.features and name != "p1":
@@ -142,8 +154,9 @@ class Planner:
 
     def subscribe(self, names: list[str], sub: str, pattern: str, options: str, delay_ms: int = 0,
                   action: str = "none", queue: str = "-") -> None:
+        command = f"subscribe {sub} {pattern} {delay_ms} {action} {queue} {options}".strip()
         for name in names:
-            self.roles[name].commands.append(f"subscribe {sub} {pattern} {delay_ms} {action} {queue} {options}".strip())
+            self.roles[name].commands.append(command)
 
     def subscribe_slowly(self, names: list[str], sub: str, pattern: str, options: str, limits: str = "",
                          queues: bool = True) -> None:
@@ -201,30 +214,35 @@ class Planner:
             self.subscribe(self.consumers(2, 3), "ordered", PATTERN,
                            "group=ordered retries=3 deliver=workers key=attr:k size=4", 35, "flaky")
         if "claim" in self.features:
-            self.subscribe(self.consumers(2, 3), "claim", self.pick(PAID, SENT), "claim=claim deliver=workers key=none", 8)
+            self.subscribe(self.consumers(2, 3), "claim", self.pick(PAID, SENT),
+                           "claim=claim deliver=workers key=none", 8)
 
     def process_fault(self, *names: str) -> Fault:
         kind = self.pick("kill", "restart", "stop")
         return Fault(kind, self.pick(*names), self.seconds(0.8, 2.5) if kind == "stop" else self.seconds(0, 0.6))
 
     def failover(self) -> Fault:
-        fault = Fault("failover", self.pick(PAID, SENT), self.seconds(0.2, 1.6), self.pick("kill", "kill", "stop", "planned"),
-                      self.seconds(0.5, 1.4) if self.chance(0.85) else 0)
+        fault = Fault("failover", self.pick(PAID, SENT), self.seconds(0.2, 1.6),
+                      self.pick("kill", "kill", "stop", "planned"), self.seconds(0.5, 1.4) if self.chance(0.85) else 0)
         with_file = [name for name in PUBLISHERS if "outbox.file" in self.roles[name].settings]
         if with_file and self.chance(0.3):
             fault.extras.append(Fault("restore", self.pick(*with_file), 0.5))
         elif self.chance(0.6):
             fault.extras.append(self.process_fault(*PUBLISHERS, *with_file))
-        if self.chance(0.5):
+        if "leader" in self.features and self.chance(0.25):
+            fault.extras.append(Fault("leader-change"))
+        elif self.chance(0.5):
             fault.extras.append(self.process_fault(*CONSUMERS))
         if self.chance(0.6 if "replicas" in self.features else 0.1):
             fault.extras.append(Fault("no-replicas"))
         elif self.chance(0.2):
             fault.extras.append(Fault("idle"))
+        if self.topology == "sentinel" and fault.how == "planned" and self.chance(0.4):
+            fault.extras.append(Fault("linger"))
         return fault
 
     def other_fault(self) -> Fault:
-        kinds = ["process"] * 4 + ["maxmemory", "idle", "disconnect", "stop-server"] + {
+        kinds = ["process"] * 4 + ["maxmemory", "idle", "disconnect", "disconnect", "stop-server"] + {
             "single": ["kill-server", "kill-server", "restart-server", "restart-server", "process"],
             "sentinel": ["lag"],
             "cluster": ["lag", "move-slot", "move-slot", "move-slot", "move-slot", "switchover"],
@@ -233,14 +251,18 @@ class Planner:
         if kind == "process":
             return self.process_fault(*PUBLISHERS, *CONSUMERS, *CONSUMERS)
         fault = Fault(kind, self.pick(PAID, SENT), self.seconds(0.3, 2.8 if kind in ("stop-server", "idle") else 1.2))
-        if kind != "idle" and self.chance(0.5):
+        if kind == "disconnect":
+            fault.how = self.pick("normal", "pubsub", "scripts")
+        if kind in ("move-slot", "switchover") and self.chance(0.5):  # Publishers reach the new master first.
+            fault.extras.append(Fault("stop", self.pick(*CONSUMERS)))
+        elif kind != "idle" and self.chance(0.5):
             fault.extras.append(self.process_fault(*PUBLISHERS, *CONSUMERS, *CONSUMERS))
         return fault
 
     def faults(self) -> list[Fault]:
         count = 0 if self.topology == "single" else self.random.choice((1, 2, 2))
         faults = [self.failover() for _ in range(count)] + [self.other_fault()]
-        while sum(0.6 + fault.seconds + fault.lag + bool(fault.how) for fault in faults) < FAULT_SECONDS - 1:
+        while sum(0.6 + fault.seconds + fault.lag + (fault.kind == "failover") for fault in faults) < FAULT_SECONDS:
             faults.append(self.other_fault())
         self.random.shuffle(faults)
         faults.insert(self.random.randint(1, len(faults)), Fault("unsubscribe", "c3"))

@@ -168,8 +168,8 @@ static void publish(const char *kind, const char *type, size_t size)
         result = evbus_publish_report(bus, event, 0, on_report, NULL);
     } else {
         char *id = strdup(evbus_event_id(event));
-        result = evbus_request_async(bus, event, flowing ? "timeout=1s" : "timeout=20s", on_reply,
-                                     id);
+        result =
+            evbus_request_async(bus, event, flowing ? "timeout=1s" : "timeout=20s", on_reply, id);
         if (result < 0)
             free(id);
     }
@@ -411,6 +411,9 @@ int main(int argc, char **argv)
         if (s->queue)
             evbus_queue_free(s->queue);
     }
+    static const char *const statistics[] = {"evicted", "gaps", "outbox_events"};
+    for (size_t i = 0; i < sizeof statistics / sizeof statistics[0]; i++)
+        record("statistic %s %lld", statistics[i], (long long)evbus_stat(bus, statistics[i]));
     finished = true;
     pthread_join(ticker, NULL);
     evbus_unsubscribe(system_events);

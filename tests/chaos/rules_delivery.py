@@ -5,13 +5,15 @@ from collections import Counter
 from collections.abc import Iterator
 from math import inf
 
-from facts import (CLOCK_TOLERANCE, Finding, calls_of, has_file, is_loss_excused, is_owed, is_promised, may_be_lost,
-                   overlaps, published_events, rollback_spans, stream_of, survived, teams, was_trimmed)
+from facts import (CLOCK_TOLERANCE, Finding, calls_of, has_file, has_history, is_loss_excused, is_owed,
+                   is_promised, may_be_lost, overlaps, published_events, rollback_spans, stream_of, survived, teams,
+                   was_trimmed)
 from logs import ACKED, EVICTED, UNKNOWN, Call, Event, Run, Subscription
 from plan import FORBIDDEN_PATTERN
 
 EFULL = -5
 BLOCKED_TICKS = 30
+LEAVING_TICKS = 20
 
 
 def unshared(run: Run) -> list[Subscription]:
@@ -90,7 +92,7 @@ def order(run: Run) -> Iterator[Finding]:
             before = newest.setdefault(stream, call)
             if call.event.at >= before.event.at:
                 newest[stream] = call
-            else:
+            elif call.sub is before.sub or call.event.id in run.stored:  # else a former holder had what Redis lost
                 yield Finding(f"{call.sub} received {call.event.id} after {before.event.id}",
                               [call.process, before.process, call.event.publisher, before.event.publisher], call.event)
 
@@ -98,8 +100,8 @@ def order(run: Run) -> Iterator[Finding]:
 def acknowledged_is_kept(run: Run) -> Iterator[Finding]:
     """Redis keeps an event that was acknowledged or in an outbox file, unless an unprotected rollback removes it."""
     for event in published_events(run):
-        if is_promised(event) and event.id not in run.stored and not was_trimmed(run, event) \
-                and not may_be_lost(run, event):
+        if is_promised(event) and has_history(event.publisher) and event.id not in run.stored \
+                and not was_trimmed(run, event) and not may_be_lost(run, event):
             senders = [process for process in run.processes.values() if process is event.publisher
                        or has_file(process) and process.role == event.publisher.role and process.started > event.at]
             yield Finding(f"the history lacks {event.id}", senders, event)
@@ -134,6 +136,15 @@ def outcomes_are_reported(run: Run) -> Iterator[Finding]:
             yield Finding(f"{event.id} {problem}", [publisher], event)
 
 
+def counters_agree(run: Run) -> Iterator[Finding]:
+    """The bus's statistics agree with its delivery reports and gap events."""
+    for process in run.processes.values():
+        outcomes = Counter(event.outcome for event in run.events.values() if event.publisher is process)
+        for name, count in ("evicted", outcomes[EVICTED]), ("gaps", len(process.gaps)), ("outbox_events", 0):
+            if process.statistics.get(name, count) != count:
+                yield Finding(f"{process.name} counted {process.statistics[name]} {name}, not {count}", [process])
+
+
 def gaps_have_a_cause(run: Run) -> Iterator[Finding]:
     """A gap names something that happened."""
     first_outage = min((begin for begin, _ in run.outages), default=inf)
@@ -151,6 +162,14 @@ def publishing_never_blocks(run: Run) -> Iterator[Finding]:
         if event.returned - event.at > 1 and \
                 sum(event.at < at < event.returned for at in event.publisher.ticks) >= BLOCKED_TICKS:
             yield Finding(f"publishing {event.id} blocked", [event.publisher], event)
+
+
+def leaves_old_master(run: Run) -> Iterator[Finding]:
+    """A bus that has run for two seconds since the Sentinel named a new master sends nothing to the old one."""
+    for failover in run.failovers:
+        for event in failover.stale:
+            if sum(failover.promoted < at < event.at for at in event.publisher.ticks) >= LEAVING_TICKS:
+                yield Finding(f"{event.id} went to the old master", [event.publisher], event)
 
 
 def scheduled_once(run: Run) -> Iterator[Finding]:
@@ -241,7 +260,7 @@ def progress(run: Run) -> Iterator[Finding]:
         if survived(run, process) and ticks and overlaps(process.disconnections, ticks[-1] + 0.05, ticks[-1] + 0.05):
             yield Finding(f"{process.name} did not reconnect", [process])
     for event in run.events.values():
-        if not survived(run, event.publisher) or event.at > run.settled:
+        if not survived(run, event.publisher) or event.at > run.snapshot:
             continue
         if event.kind != "request":
             if event.accepted and not any(at < run.settled for at, _ in event.reports):

@@ -62,6 +62,8 @@ def group_delivery(run: Run) -> Iterator[Finding]:
             letters, failed = dead_letters(run, team, event), failures(team, event)
             if letters == 1 or event.id not in run.stored and may_be_lost(run, event):
                 continue
+            if letters > 1 and any(failover.end > event.at for failover in run.failovers):
+                continue  # A rollback can bring back a settled event.
             circumstance = ""
             if not letters and was_trimmed(run, event):
                 if failed >= ATTEMPTS - 1:
@@ -109,6 +111,9 @@ def checkpoint_problem(run: Run, team: list[Subscription], previous: Call, call:
         return "while it kept the name"
     if overlaps(stalls_of(holder), previous.begin - 0.2, previous.begin):
         return ""  # That call may have been logged after the lease had expired.
+    if call.sub.kind == "durable" and call.sub.confirmed < previous.begin and overlaps(
+            call.process.stalls + call.process.disconnections, call.begin - PREFETCH_SECONDS, call.begin):
+        return ""  # A former holder finishes what it had received.
     saveable, troubles = saveable_from(run, previous), troubles_of(run, holder)
     if saveable < holder.closed < inf and holder.closing < replaced and \
             not overlaps(troubles, holder.closing - 1, holder.closed):

@@ -162,7 +162,8 @@ class Sentinel(Topology):
         master, replica = (self.add_server(*REPLICATION, permissions=wait_permission) for _ in range(2))
         replica.call("REPLICAOF", HOST, master.port)
         self.shards = [Shard(master, replica)]
-        config = [f"sentinel monitor mymaster {HOST} {master.port} 1", "sentinel down-after-milliseconds mymaster 600000",
+        config = [f"sentinel monitor mymaster {HOST} {master.port} 1",
+                  "sentinel down-after-milliseconds mymaster 600000",
                   f"sentinel known-replica mymaster {HOST} {replica.port}"]
         if self.acl:
             config.append("user " + documented_acl("ACL SETUSER app on >secret resetchannels &+switch-master"))
@@ -174,8 +175,8 @@ class Sentinel(Topology):
 
     def promote(self, shard: Shard) -> None:
         require("SENTINEL FAILOVER", lambda: self.sentinel.call("SENTINEL", "FAILOVER", "mymaster"))
-        require("the Sentinel to name the new master",
-                lambda: int(self.sentinel.call("SENTINEL", "GET-MASTER-ADDR-BY-NAME", "mymaster")[1]) == shard.replica.port)
+        require("the Sentinel to name the new master", lambda: self.sentinel.call(
+            "SENTINEL", "GET-MASTER-ADDR-BY-NAME", "mymaster") == [HOST, str(shard.replica.port)])
 
     def rejoin(self, shard: Shard) -> None:
         if shard.replica.child.poll() is None:
@@ -198,9 +199,10 @@ class Cluster(Topology):
         permissions = f"{documented_acl('+spublish')} {wait_permission}"
         for _ in range(6):
             bus_port = self.ports.take()
-            self.add_server(*REPLICATION, "cluster-enabled yes", f"cluster-port {bus_port}", "cluster-node-timeout 2000",
-                            "cluster-replica-no-failover yes", "cluster-allow-replica-migration no",
-                            "cluster-require-full-coverage no", permissions=permissions)
+            self.add_server(*REPLICATION, "cluster-enabled yes", f"cluster-port {bus_port}",
+                            "cluster-node-timeout 2000", "cluster-replica-no-failover yes",
+                            "cluster-allow-replica-migration no", "cluster-require-full-coverage no",
+                            permissions=permissions)
         self.ids = {server: server.call("CLUSTER", "MYID") for server in self.servers}
         self.shards = [Shard(*self.servers[index::3]) for index in range(3)]
         self.owners = {tag: self.shards[slot_of(tag) * 3 // 16384] for tag in PARTITION_TAGS}

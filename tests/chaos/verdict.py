@@ -29,6 +29,7 @@ def drains_when_idle(run: Run) -> Iterator[Finding]:
 RULES: dict[str, Rule] = {rule.__name__.replace("_", "-"): rule for rule in [
     *EVENTUAL_RULES, drains_when_idle, delivery.no_duplicates, delivery.order, delivery.stored_once,
     delivery.outcomes_are_reported, delivery.drops_are_counted, delivery.gaps_have_a_cause,
+    delivery.counters_agree, delivery.leaves_old_master,
     delivery.publishing_never_blocks, delivery.requests_complete_once, delivery.no_handler_after_close,
     delivery.memory_is_bounded, delivery.refusals_are_reported, delivery.events_are_intact, delivery.no_crash,
     shared.checkpoint_duplicates, shared.work_duplicates, shared.key_exclusivity, shared.one_holder,
@@ -71,7 +72,8 @@ def excuse(name: str, finding: Finding) -> str:
 
 
 def is_drained(run: Run) -> bool:
-    return all(excuse(name, finding) for name, rule in RULES.items() if rule in EVENTUAL_RULES for finding in rule(run))
+    return all(excuse(name, finding) for name, rule in RULES.items() if rule in EVENTUAL_RULES
+               for finding in rule(run))
 
 
 def judge(run: Run) -> Verdict:

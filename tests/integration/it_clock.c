@@ -4,8 +4,8 @@
 #include "harness/recorder.h"
 #include "harness/suite.h"
 #include "harness/until.h"
-#include "soak/share/leader_book.h"
-#include "soak/share/leader_member.h"
+#include "harness/leader_book.h"
+#include "harness/leader_member.h"
 #include <fcntl.h>
 #include <signal.h>
 #include <stdio.h>

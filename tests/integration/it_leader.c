@@ -3,8 +3,8 @@
 #include "harness/recorder.h"
 #include "harness/suite.h"
 #include "harness/until.h"
-#include "soak/share/leader_book.h"
-#include "soak/share/leader_member.h"
+#include "harness/leader_book.h"
+#include "harness/leader_member.h"
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>

@@ -14,4 +14,4 @@ export -f run
 
 # Four at a time, for they wait most of the time.
 printf '%s\n' it_redis it_outbox it_history_recovery it_history_gaps it_history_kept it_history_faults it_history_query \
-    it_replay it_replay_last it_durable it_request it_soak it_away | xargs -P 4 -I{} bash -c 'run {}'
+    it_replay it_replay_last it_durable it_request it_away | xargs -P 4 -I{} bash -c 'run {}'

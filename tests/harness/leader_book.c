@@ -1,5 +1,5 @@
 /* leader_book.c - books read and judged. */
-#include "soak/share/leader_book.h"
+#include "harness/leader_book.h"
 #include "harness/check.h"
 #include <stdio.h>
 #include <stdlib.h>

@@ -1,5 +1,5 @@
 /* leader_member.c - both sides of a process that may lead. */
-#include "soak/share/leader_member.h"
+#include "harness/leader_member.h"
 #include "harness/recorder.h"
 #include "harness/suite.h"
 #include "harness/until.h"

@@ -1,0 +1,177 @@
+"""Shows with small synthetic logs that each rule can fail, and that each excuse is as narrow as it should be."""
+from __future__ import annotations
+
+import json
+import sys
+from collections import defaultdict
+from datetime import datetime, timezone
+
+from logs import parse_run
+from plan import make_plan
+from verdict import EXPECTED_FAILURES, RULES, judge
+
+# Each line is the log's name, the time in seconds, and the rest of the line. Monotonic and Unix time are equal here.
+# Publisher p.1 sends two events, which c.1 receives in a subscription of each kind. d.1 stands by.
+SUBSCRIPTIONS = {"plain": "", "durable": "durable=d", "leader": "leader=l", "group": "group=g key=attr:k",
+                 "claim": "claim=c"}
+BASE = """
+journal 0 clock 0
+journal 0 partition t.a 0
+journal 0 start p.1 current
+journal 0 start c.1 current
+journal 0 start d.1 current
+p.1 2 publish p.1:1 event t.a 0 0 0
+p.1 2.01 published p.1:1 3
+p.1 2.02 report p.1:1 1 0 2000-1
+p.1 3 publish p.1:2 event t.a 0 0 0
+p.1 3.01 published p.1:2 3
+p.1 3.02 report p.1:2 1 0 3000-2
+journal 15 healed
+journal 16 probing drained
+journal 17 snapshot
+journal 17.1 stored p.1:1 2000-1
+journal 17.1 stored p.1:2 3000-2
+journal 18 settled
+""".strip().splitlines()
+
+
+def call(process: str, at: float, sub: str, number: int, fence: object = "-", result: int = 0) -> list[str]:
+    return [f"{process} {at} begin {sub} p.1:{number} t.a {number + 1}000-{number} {fence} 1",
+            f"{process} {at + 0.1} end {sub} p.1:{number} {result}"]
+
+
+def subscribe(process: str, sub: str, options: str = "", pattern: str = "t.*") -> list[str]:
+    return [f"{process} 1 subscribe {sub} {pattern} 0 none - {options}".strip(), f"{process} 1.1 confirmed {sub}"]
+
+
+def gap(first: float, last: float, cause: str, **more: str) -> str:
+    times = {key: datetime.fromtimestamp(at, timezone.utc).isoformat() for key, at in (("from", first), ("to", last))}
+    return f"c.1 6 system evbus.gap {json.dumps({**times, 'cause': cause, **more})}"
+
+
+def gained(at: float, fence: int, change: str = "gained") -> str:
+    return f"c.1 {at} system evbus.leader {json.dumps({'name': 'l', 'change': change, 'fence': fence})}"
+
+
+def killed(process: str, at: float) -> list[str]:
+    return [f"journal {at} exit {process} killed"]
+
+
+def closed(process: str, at: float) -> list[str]:
+    return [f"{process} {at} closing", f"{process} {at + 0.1} closed 0", f"journal {at + 0.2} exit {process} 0"]
+
+
+for name, options in SUBSCRIPTIONS.items():
+    token = 7 if name == "leader" else "-"
+    BASE += subscribe("c.1", name, options) + call("c.1", 2.1, name, 1, token) + call("c.1", 3.1, name, 2, token)
+    if options:
+        BASE += subscribe("d.1", name, options)
+BASE[BASE.index("d.1 1.1 confirmed durable")] = "d.1 1.1 refused durable"
+
+# An edit that begins with "-" removes the lines that contain the rest. Any other edit adds a line.
+ROLLBACK = ["journal 2.5 outage", "journal 2.5 cut", "journal 3.5 kept 0 2000-1", "journal 3.6 silent",
+            "journal 4 replaced kill", "journal 4.5 repaired"]
+LOST = ROLLBACK + ["-stored p.1:2"]
+NO_WINDOW = ["p.1 0 setting failover.window 0"]
+TRIMMED = ["-stored p.1:1", "journal 5 trimmed 0 3000-2"]
+SCHEDULED = ["journal 0 partition s 0", "p.1 2 publish p.1:3 scheduled s 0 0 1000", "p.1 2 published p.1:3 2",
+             "p.1 2.1 report p.1:3 1 0 -", "journal 17.1 stored p.1:3 3001-3"]
+TWICE = SCHEDULED + ["journal 17.1 stored p.1:3 3002-4"]
+REQUEST = ["journal 0 partition q 0", "p.1 16.5 publish p.1:3 request q 0 0 0", "p.1 16.5 published p.1:3 0"]
+DROPPING = subscribe("c.1", "small", "size=1 full=drop-oldest") + call("c.1", 3.1, "small", 2)
+
+CASES: list[tuple[str, list[str], str]] = [
+    ("a good run", [], ""),
+    ("a missed event", ["-plain p.1:2"], "remote-delivery"),
+    ("a killed process misses the rest", ["-plain p.1:2"] + killed("c.1", 9), ""),
+    ("a killed process skipped one", ["-plain p.1:1"] + killed("c.1", 9), "remote-delivery"),
+    ("a gap for an event that Redis has", ["-plain p.1:2", gap(1, 4, "rolled-back")] + ROLLBACK, "remote-delivery"),
+    ("a reported trim", ["-plain p.1:1", gap(1, 2.5, "trimmed")] + TRIMMED, ""),
+    ("a silent trim", ["-plain p.1:1"] + TRIMMED, "remote-delivery"),
+    ("a gap for another time", ["-plain p.1:1", gap(2.5, 4, "trimmed")] + TRIMMED, "remote-delivery"),
+    ("a gap for another pattern", ["-plain p.1:1", gap(1, 4, "trimmed", pattern="x")] + TRIMMED, "remote-delivery"),
+    ("a gap without a fault", [gap(1, 4, "trimmed")], "gaps-have-a-cause"),
+    ("a rollback within the window", LOST, "acknowledged-is-kept"),
+    ("a rollback without a window", LOST + NO_WINDOW, ""),
+    ("a rollback despite replicas", LOST + NO_WINDOW + ["p.1 0 setting publish.replicas 1"], "acknowledged-is-kept"),
+    ("the window ends with the process", LOST + killed("p.1", 3.4), ""),
+    ("the window stays in the file", LOST + killed("p.1", 3.4) + ["p.1 0 setting outbox.file f"],
+     "acknowledged-is-kept"),
+    ("a silent rollback", LOST + NO_WINDOW + ["-plain p.1:2"], "remote-delivery"),
+    ("a reported rollback", LOST + NO_WINDOW + ["-plain p.1:2", gap(2, 4, "rolled-back")], ""),
+    ("a known fault of the release", LOST + ["-start p.1", "journal 0 start p.1 released"], ""),
+    ("the release is not to blame", LOST + ["-start d.1", "journal 0 start d.1 released"], "acknowledged-is-kept"),
+    ("a missed local event", subscribe("p.1", "local") + call("p.1", 2.1, "local", 1), "local-delivery"),
+    ("a duplicate", call("c.1", 5, "plain", 2), "no-duplicates"),
+    ("a late event", ["-plain p.1:1"] + call("c.1", 5, "plain", 1), "order"),
+    ("a second entry", ["journal 17.1 stored p.1:2 3001-3"], "stored-once"),
+    ("a second report", ["p.1 4 report p.1:2 1 0 -"], "outcomes-are-reported"),
+    ("a drop from a roomy outbox", ["-report p.1:2", "p.1 4 report p.1:2 4 -5 -"], "outcomes-are-reported"),
+    ("no report", ["-report p.1:2"], "progress"),
+    ("no reconnect", ["d.1 17.95 tick 4 0"], "progress"),
+    ("a stalled backlog", ["-probing", "journal 16 probing stalled"], "drains-when-idle"),
+    ("a counted drop", DROPPING + ["c.1 19 counters small 1 1"], ""),
+    ("an uncounted drop", DROPPING + ["c.1 19 counters small 0 1"], "drops-are-counted"),
+    ("a long queue", DROPPING + ["c.1 19 counters small 1 2"], "memory-is-bounded"),
+    ("a wrong counter", ["p.1 19 statistic evicted 1"], "counters-agree"),
+    ("a blocked publisher", ["-published p.1:2", "p.1 9 published p.1:2 3"], "publishing-never-blocks"),
+    ("a bus stays with the old master", ["journal 0.1 cut", "journal 0.5 promoted", "journal 4 stale p.1:2 3000-2"],
+     "leaves-old-master"),
+    ("a request", REQUEST + ["p.1 16.6 reply p.1:3 0 p.1:3"], ""),
+    ("a request without a reply", REQUEST + ["p.1 16.6 reply p.1:3 -3 -"], "progress"),
+    ("a wrong reply", REQUEST + ["p.1 16.6 reply p.1:3 0 p.1:9"], "requests-complete-once"),
+    ("a handler after unsubscribing", ["c.1 3.15 unsubscribed plain"], "no-handler-after-close"),
+    ("a silent refusal", subscribe("c.1", "forbidden", "", "secret.*"), "refusals-are-reported"),
+    ("an unknown event", call("c.1", 5, "plain", 9), "events-are-intact"),
+    ("a crash", ["journal 19 exit d.1 -11"], "no-crash"),
+    ("a scheduled event", SCHEDULED, ""),
+    ("a doubled scheduled event", TWICE, "scheduled-once"),
+    ("a scheduled event doubled by a failover", TWICE + ROLLBACK, ""),
+    ("an ignored cancellation", SCHEDULED + ["p.1 2.2 cancelled p.1:3 1"], "scheduled-once"),
+    *((f"a {kind} misses an event", [f"-{kind} p.1:2"], f"{kind}-delivery") for kind in list(SUBSCRIPTIONS)[1:]),
+    ("a dead letter", ["-group p.1:2", "journal 17.1 stored dead/g/p.1:2 4000-3"], ""),
+    ("a pattern group's trimmed backlog", ["-group p.1:1"] + TRIMMED, ""),
+    ("a running durable repeats", ROLLBACK + call("c.1", 5, "durable", 2), "checkpoint-duplicates"),
+    ("a repeat after a kill", killed("c.1", 3.6) + call("d.1", 9, "durable", 2), ""),
+    ("a repeat long after a checkpoint", killed("c.1", 8) + call("d.1", 9, "durable", 2), "checkpoint-duplicates"),
+    ("a repeat after closing", closed("c.1", 3.5) + call("d.1", 9, "durable", 2), "checkpoint-duplicates"),
+    ("a group repeats", call("d.1", 5, "group", 2), "work-duplicates"),
+    ("a group repeats after a kill", killed("c.1", 3.6) + call("d.1", 5, "group", 2), ""),
+    ("one key in two members", ["-group p.1:2"] + call("d.1", 2.15, "group", 2), "key-exclusivity"),
+    ("two leaders", ["-leader p.1:2"] + call("d.1", 2.15, "leader", 2, 8), "one-holder"),
+    ("a shared token", ["-leader p.1:2"] + call("d.1", 3.1, "leader", 2, 7), "fencing-tokens"),
+    ("a token goes back", ROLLBACK + [gained(3.4, 8, "changed"), gained(5, 7)], "fencing-tokens"),
+]
+
+
+def logs_of(edits: list[str]) -> dict[str, str]:
+    lines = [line for line in BASE if not any(edit[1:] in line for edit in edits if edit.startswith("-"))]
+    lines += [edit for edit in edits if not edit.startswith("-")]
+    for process in "p.1", "c.1", "d.1":
+        end = next((float(line.split()[1]) for line in lines if f" exit {process} " in line), 20)
+        lines += [f"{process} {tenth / 10} tick 2 0" for tenth in range(int(end * 10))]
+    files: dict[str, str] = defaultdict(str)
+    for log, at, rest in sorted((line.split(" ", 2) for line in lines), key=lambda words: float(words[1])):
+        files[log if log == "journal" else f"{log}.log"] += f"{round(float(at) * 1e6)} {rest}\n"
+    return files
+
+
+def main() -> bool:
+    results = {
+        "every rule has a case": {rule for _, _, rule in CASES} == {"", *RULES},
+        "expected failures name rules": all(rule in RULES for rule, _ in EXPECTED_FAILURES),
+        "a seed always gives the same plan": all(make_plan(seed) == make_plan(seed) for seed in range(300)),
+        "most seeds run no release": sum("released" in make_plan(seed).features for seed in range(300)) < 120,
+    }
+    for title, edits, rule in CASES:
+        broken = list(judge(parse_run(logs_of(edits))).broken)
+        results[f"{title}: expected {rule or 'no failure'}, got {broken}"] = broken == rule.split()
+    failed = [title for title, passed in results.items() if not passed]
+    for title in failed:
+        print("FAIL", title)
+    print(f"{len(results) - len(failed)} passed, {len(failed)} failed")
+    return not failed
+
+
+if __name__ == "__main__":
+    sys.exit(0 if main() else 1)
