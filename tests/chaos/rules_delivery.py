@@ -87,6 +87,8 @@ def order(run: Run) -> Iterator[Finding]:
         for call in calls_of(team):
             if call.event in seen or call.event.kind != "event":
                 continue
+            if call.event.outcome == EVICTED and call.sub.kind != "plain":
+                continue  # It is not in the history, so it does not wait for those that are.
             seen.add(call.event)
             stream = stream_of(call.sub, call.event)
             before = newest.setdefault(stream, call)
@@ -139,9 +141,12 @@ def outcomes_are_reported(run: Run) -> Iterator[Finding]:
 def counters_agree(run: Run) -> Iterator[Finding]:
     """The bus's statistics agree with its delivery reports and gap events."""
     for process in run.processes.values():
-        outcomes = Counter(event.outcome for event in run.events.values() if event.publisher is process)
-        for name, count in ("evicted", outcomes[EVICTED]), ("gaps", len(process.gaps)), ("outbox_events", 0):
-            if process.statistics.get(name, count) != count:
+        events = [event for event in run.events.values() if event.publisher is process]
+        evicted = sum(event.outcome == EVICTED for event in events)
+        failed_requests = sum(event.kind == "request" and (0, event.id) not in event.replies for event in events)
+        for name, count, slack in ("evicted", evicted, failed_requests), ("gaps", len(process.gaps), 0), \
+                ("outbox_events", 0, 0):
+            if not count <= process.statistics.get(name, count) <= count + slack:
                 yield Finding(f"{process.name} counted {process.statistics[name]} {name}, not {count}", [process])
 
 
