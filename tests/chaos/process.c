@@ -164,7 +164,7 @@ static void publish(const char *kind, const char *type, size_t size)
            thread == getpid() ? 0 : thread, delay_ms);
     if (delay_ms)
         evbus_event_set_delay(event, delay_ms);
-    if (strcmp(kind, "request")) {
+    if (strcmp(kind, "request") != 0) {
         result = evbus_publish_report(bus, event, 0, on_report, NULL);
     } else {
         char *id = strdup(evbus_event_id(event));
@@ -280,7 +280,7 @@ static void record_counters(const struct subscription *s)
 static void unsubscribe(const char *name)
 {
     for (struct subscription *s = subs; s < subs + sub_count; s++) {
-        if (!s->sub || strcmp(s->name, name))
+        if (!s->sub || strcmp(s->name, name) != 0)
             continue;
         require(evbus_unsubscribe(s->sub) == 0, "unsubscribing");
         s->sub = NULL;
@@ -333,7 +333,7 @@ static void run_flows(void)
 static void probe(void)
 {
     for (const struct flow *flow = flows; flow < flows + flow_count; flow++)
-        if (strcmp(flow->kind, "scheduled"))
+        if (strcmp(flow->kind, "scheduled") != 0)
             publish(flow->kind, flow->type, 8);
 }
 

@@ -227,8 +227,9 @@ def memory_is_bounded(run: Run) -> Iterator[Finding]:
     for sub in run.subs:
         if sub.peak > int(sub.options.get("size", 1000)):
             yield Finding(f"{sub} queued {sub.peak} events", [sub.process])
+    due = len(published_events(run, "scheduled"))  # A bus publishes those even if its outbox is full.
     for process in run.processes.values():
-        if process.outbox_peak > int(process.settings.get("outbox.events", 100000)):
+        if process.outbox_peak > int(process.settings.get("outbox.events", 100000)) + due:
             yield Finding(f"the outbox of {process.name} held {process.outbox_peak} events", [process])
 
 

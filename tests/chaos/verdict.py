@@ -44,13 +44,15 @@ EXPECTED_FAILURES = {
     ("group-delivery", "dead letter trimmed"): "dead letters are in the history, where retention removes them",
 }
 
-# Known faults of the released library. They excuse a finding that blames a process which runs it.
+# Known faults of the released library. They excuse a finding that blames a process which runs it, and only in a run
+# with a failover or a trimmed history.
 RELEASED_FAULTS = {
     "acknowledged-is-kept": "refused and restored events, and those of a previous process, are not resent",
     "remote-delivery": "a slow subscription skips events after a failover",
     "no-duplicates": "slow subscriptions repeat events after a failover",
+    "order": "a slow subscription receives resent events from before it began",
     "durable-delivery": "a durable subscription that began on an empty history does not report trimming",
-    "leader-delivery": "in a Cluster, a leader misses events while the partition of its type reconnects",
+    "leader-delivery": "a leader does not report that either, and misses events while a Cluster partition reconnects",
     "group-delivery": "a group misses the events that a publisher does not resend",
     "checkpoint-duplicates": "a failover repeats events, and rewinds or freezes the checkpoint",
     "fencing-tokens": "a failover can bring back an older token",
@@ -63,16 +65,17 @@ class Verdict:
     tolerated: Counter[str] = field(default_factory=Counter)
 
 
-def excuse(name: str, finding: Finding) -> str:
+def excuse(run: Run, name: str, finding: Finding) -> str:
     if expected := EXPECTED_FAILURES.get((name, finding.circumstance)):
         return f"expected failure of {name}: {expected}"
-    if name in RELEASED_FAULTS and any(process.released for process in finding.blamed):
+    occasion = run.failovers or name in ("durable-delivery", "leader-delivery") and any(run.trims.values())
+    if name in RELEASED_FAULTS and occasion and any(process.released for process in finding.blamed):
         return f"known fault of the release in {name}: {RELEASED_FAULTS[name]}"
     return ""
 
 
 def is_drained(run: Run) -> bool:
-    return all(excuse(name, finding) for name, rule in RULES.items() if rule in EVENTUAL_RULES
+    return all(excuse(run, name, finding) for name, rule in RULES.items() if rule in EVENTUAL_RULES
                for finding in rule(run))
 
 
@@ -80,7 +83,7 @@ def judge(run: Run) -> Verdict:
     verdict = Verdict()
     for name, rule in RULES.items():
         for finding in rule(run):
-            if reason := excuse(name, finding):
+            if reason := excuse(run, name, finding):
                 verdict.tolerated[reason] += 1
             else:
                 verdict.broken.setdefault(name, []).append(finding)
