@@ -59,11 +59,16 @@ def rollback_spans(run: Run, afterwards: float = 0) -> list[Span]:
     return [(failover.cut, failover.end + afterwards) for failover in run.failovers]
 
 
-def was_trimmed(run: Run, event: Event, by: float = inf) -> bool:
-    """Whether retention had passed the event by that time, or by the test's next look at the history."""
+def was_trimmed(run: Run, event: Event) -> bool:
+    return event.id not in run.stored and retention_passed(run, event, inf)
+
+
+def retention_passed(run: Run, event: Event, by: float) -> bool:
+    """By that time, or by the test's next look at the history. During a failover it sees only one of the masters."""
     trims = run.trims[run.partitions[event.type]]
-    if event.id in run.stored or not trims:
+    if not trims:
         return False
+    by = max([by] + [failover.end for failover in run.failovers if failover.cut < by])
     oldest = max(position for _, position in trims[:sum(at <= by for at, _ in trims) + 1])
     return min(event.positions) < oldest if event.positions else event.at < run.time_of(oldest)
 
@@ -109,16 +114,17 @@ def must_notice_rollback(run: Run, sub: Subscription, event: Event) -> bool:
 
 def is_loss_excused(run: Run, subs: list[Subscription], event: Event) -> bool:
     """A gap excuses only an event that it covers and that Redis really lost."""
-    if event.id in run.stored:
-        return False
     gaps = [gap for sub in subs for gap in sub.process.gaps if covers(run, gap, sub, event)]
+    if event.id in run.stored:  # If it was trimmed and then resent, it stays part of the gap, to preserve the order.
+        return any(gap.cause == "trimmed" and gap.at < failover.end and retention_passed(run, event, gap.at)
+                   for gap in gaps for failover, _ in rollbacks(run, event))
     if not has_history(event.publisher):
         return bool(gaps)
     if rollbacks(run, event):
         return bool(gaps) or not any(must_notice_rollback(run, sub, event) for sub in subs)
     if not run.trims[run.partitions[event.type]]:
         return True  # It vanished without a fault, which acknowledged-is-kept reports.
-    return any(was_trimmed(run, event, gap.at) for gap in gaps)
+    return any(retention_passed(run, event, gap.at) for gap in gaps)
 
 
 def is_owed(run: Run, event: Event) -> bool:

@@ -6,8 +6,8 @@ from collections.abc import Iterator
 from math import inf
 
 from facts import (CLOCK_TOLERANCE, Finding, calls_of, has_file, has_history, is_loss_excused, is_owed,
-                   is_promised, may_be_lost, overlaps, published_events, rollback_spans, stream_of, survived, teams,
-                   was_trimmed)
+                   is_promised, may_be_lost, overlaps, published_events, rollback_spans, rollbacks, stream_of,
+                   survived, teams, was_trimmed)
 from logs import ACKED, EVICTED, UNKNOWN, Call, Event, Run, Subscription
 from plan import FORBIDDEN_PATTERN
 
@@ -25,7 +25,8 @@ def is_local(sub: Subscription, event: Event) -> bool:
 
 
 def may_drop(sub: Subscription, event: Event) -> bool:
-    return sub.options.get("full", "lag") != "lag" or is_local(sub, event) and "size" in sub.options
+    """With full=lag, only the process's own events."""
+    return sub.options.get("full", "lag") != "lag" or event.publisher is sub.process and "size" in sub.options
 
 
 def missed_events(run: Run, sub: Subscription) -> Iterator[Event]:
@@ -78,6 +79,14 @@ def no_duplicates(run: Run) -> Iterator[Finding]:
                 yield Finding(f"{sub} received {event.id} {count} times", [sub.process], event)
 
 
+def may_be_late(run: Run, call: Call, before: Call) -> bool:
+    if call.sub is not before.sub:
+        return call.event.id not in run.stored  # A former holder had received what Redis lost.
+    # A new subscription cannot know that a resent event precedes those of the publisher's successor.
+    return call.event.publisher is not before.event.publisher and any(
+        stored < call.sub.confirmed for _, stored in rollbacks(run, call.event))
+
+
 def order(run: Run) -> Iterator[Finding]:
     """Events of one thread and type are first delivered in publishing order; in an ordered group, those of one key."""
     ordered_groups = [team for team in teams(run, "group") if team[0].options.get("key") == "attr:k"]
@@ -94,7 +103,7 @@ def order(run: Run) -> Iterator[Finding]:
             before = newest.setdefault(stream, call)
             if call.event.at >= before.event.at:
                 newest[stream] = call
-            elif call.sub is before.sub or call.event.id in run.stored:  # else a former holder had what Redis lost
+            elif not may_be_late(run, call, before):
                 yield Finding(f"{call.sub} received {call.event.id} after {before.event.id}",
                               [call.process, before.process, call.event.publisher, before.event.publisher], call.event)
 

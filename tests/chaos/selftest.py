@@ -44,9 +44,10 @@ def subscribe(process: str, sub: str, options: str = "", pattern: str = "t.*") -
     return [f"{process} 1 subscribe {sub} {pattern} 0 none - {options}".strip(), f"{process} 1.1 confirmed {sub}"]
 
 
-def gap(first: float, last: float, cause: str, **more: str) -> str:
-    times = {key: datetime.fromtimestamp(at, timezone.utc).isoformat() for key, at in (("from", first), ("to", last))}
-    return f"c.1 6 system evbus.gap {json.dumps({**times, 'cause': cause, **more})}"
+def gap(first: float, last: float, cause: str, at: float = 6, **more: str) -> str:
+    times = {key: datetime.fromtimestamp(time, timezone.utc).isoformat()
+             for key, time in (("from", first), ("to", last))}
+    return f"c.1 {at} system evbus.gap {json.dumps({**times, 'cause': cause, **more})}"
 
 
 def gained(at: float, fence: int, change: str = "gained") -> str:
@@ -90,6 +91,8 @@ CASES: list[tuple[str, list[str], str]] = [
     ("a silent trim", ["-plain p.1:1"] + TRIMMED, "remote-delivery"),
     ("a gap for another time", ["-plain p.1:1", gap(2.5, 4, "trimmed")] + TRIMMED, "remote-delivery"),
     ("a gap for another pattern", ["-plain p.1:1", gap(1, 4, "trimmed", pattern="x")] + TRIMMED, "remote-delivery"),
+    ("a trimmed event is resent", ["-plain p.1:2", "-stored p.1:2", "journal 17.1 stored p.1:2 5000-2",
+                                   "journal 3.2 trimmed 0 3100-3", gap(2.5, 3.1, "trimmed", at=3.3)] + ROLLBACK, ""),
     ("a gap without a fault", [gap(1, 4, "trimmed")], "gaps-have-a-cause"),
     ("a rollback within the window", LOST, "acknowledged-is-kept"),
     ("a rollback without a window", LOST + NO_WINDOW, ""),
