@@ -79,6 +79,15 @@ def no_duplicates(run: Run) -> Iterator[Finding]:
                 yield Finding(f"{sub} received {event.id} {count} times", [sub.process], event)
 
 
+def nothing_from_before(run: Run) -> Iterator[Finding]:
+    """A subscription that asked for no past events receives none that Redis stored before it was created."""
+    for sub in unshared(run):
+        for call in sub.calls:
+            if sub.options.get("from") != "all" and call.position and \
+                    run.time_of(call.position) < sub.created - CLOCK_TOLERANCE:
+                yield Finding(f"{sub} received {call.event.id}", [sub.process], call.event)
+
+
 def may_be_late(run: Run, call: Call, before: Call) -> bool:
     if call.sub is not before.sub:
         return call.event.id not in run.stored  # A former holder had received what Redis lost.

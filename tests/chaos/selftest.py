@@ -107,6 +107,8 @@ CASES: list[tuple[str, list[str], str]] = [
     ("a missed local event", subscribe("p.1", "local") + call("p.1", 2.1, "local", 1), "local-delivery"),
     ("a duplicate", call("c.1", 5, "plain", 2), "no-duplicates"),
     ("a late event", ["-plain p.1:1"] + call("c.1", 5, "plain", 1), "order"),
+    ("a past event", ["c.1 2.5 subscribe new t.* 0 none -", "c.1 3.5 confirmed new"] + call("c.1", 4, "new", 1),
+     "nothing-from-before"),
     ("a second entry", ["journal 17.1 stored p.1:2 3001-3"], "stored-once"),
     ("a second report", ["p.1 4 report p.1:2 1 0 -"], "outcomes-are-reported"),
     ("a drop from a roomy outbox", ["-report p.1:2", "p.1 4 report p.1:2 4 -5 -"], "outcomes-are-reported"),

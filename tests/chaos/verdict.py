@@ -29,7 +29,7 @@ def drains_when_idle(run: Run) -> Iterator[Finding]:
 RULES: dict[str, Rule] = {rule.__name__.replace("_", "-"): rule for rule in [
     *EVENTUAL_RULES, drains_when_idle, delivery.no_duplicates, delivery.order, delivery.stored_once,
     delivery.outcomes_are_reported, delivery.drops_are_counted, delivery.gaps_have_a_cause,
-    delivery.counters_agree, delivery.leaves_old_master,
+    delivery.counters_agree, delivery.leaves_old_master, delivery.nothing_from_before,
     delivery.publishing_never_blocks, delivery.requests_complete_once, delivery.no_handler_after_close,
     delivery.memory_is_bounded, delivery.refusals_are_reported, delivery.events_are_intact, delivery.no_crash,
     shared.checkpoint_duplicates, shared.work_duplicates, shared.key_exclusivity, shared.one_holder,
