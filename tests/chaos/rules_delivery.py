@@ -143,7 +143,7 @@ def outcomes_are_reported(run: Run) -> Iterator[Finding]:
             continue
         if not event.accepted:
             if event.result != EFULL or not policy or event.reports:
-                problem = f"was refused with {event.result}"
+                yield Finding(f"{event.id} was refused with {event.result}", [publisher], event, "refused")
         elif len(event.reports) > 1 or not event.reports and publisher.closed < inf:
             problem = f"has {len(event.reports)} reports"
         elif event.outcome == EVICTED and policy.startswith("drop"):

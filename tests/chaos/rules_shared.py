@@ -137,8 +137,8 @@ def work_duplicates(run: Run) -> Iterator[Finding]:
     for team in teams(run, "group", "claim"):
         for previous, call in repeated_calls(team):
             first, last = previous.begin - PREFETCH_SECONDS, min(call.begin, previous.end + PREFETCH_SECONDS)
-            if not rollbacks(run, call.event) and not any(
-                    overlaps(troubles_of(run, process), first, last) for process in (previous.process, call.process)):
+            troubles = troubles_of(run, previous.process) + call.process.stalls
+            if not rollbacks(run, call.event) and not overlaps(troubles, first, last):
                 yield Finding(f"{call.sub} received {call.event.id} after {previous.sub}", members(team), call.event)
 
 

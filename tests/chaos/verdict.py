@@ -44,8 +44,8 @@ EXPECTED_FAILURES = {
     ("group-delivery", "dead letter trimmed"): "dead letters are in the history, where retention removes them",
 }
 
-# Known faults of the released library. They excuse a finding that blames a process which runs it, and only in a run
-# with a failover or a trimmed history.
+# Known faults of the released library. They excuse a finding that blames a process which runs it, and only where they
+# can occur: see can_occur_in_release().
 RELEASED_FAULTS = {
     "acknowledged-is-kept": "refused and restored events, and those of a previous process, are not resent",
     "remote-delivery": "a slow subscription skips events after a failover",
@@ -55,6 +55,7 @@ RELEASED_FAULTS = {
     "leader-delivery": "a leader does not report that either, and misses events while a Cluster partition reconnects",
     "group-delivery": "a group misses the events that a publisher does not resend",
     "checkpoint-duplicates": "a failover repeats events, and rewinds or freezes the checkpoint",
+    "outcomes-are-reported": "publishing fails in a handler during shutdown, or for a large event in an outbox file",
     "fencing-tokens": "a failover can bring back an older token",
 }
 
@@ -65,11 +66,18 @@ class Verdict:
     tolerated: Counter[str] = field(default_factory=Counter)
 
 
+def can_occur_in_release(run: Run, name: str, finding: Finding) -> bool:
+    if name == "outcomes-are-reported":
+        return finding.circumstance == "refused"
+    if name in ("durable-delivery", "leader-delivery") and any(run.trims.values()):
+        return True
+    return name in RELEASED_FAULTS and bool(run.failovers)
+
+
 def excuse(run: Run, name: str, finding: Finding) -> str:
     if expected := EXPECTED_FAILURES.get((name, finding.circumstance)):
         return f"expected failure of {name}: {expected}"
-    occasion = run.failovers or name in ("durable-delivery", "leader-delivery") and any(run.trims.values())
-    if name in RELEASED_FAULTS and occasion and any(process.released for process in finding.blamed):
+    if can_occur_in_release(run, name, finding) and any(process.released for process in finding.blamed):
         return f"known fault of the release in {name}: {RELEASED_FAULTS[name]}"
     return ""
 
