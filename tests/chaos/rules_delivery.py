@@ -5,7 +5,7 @@ from collections import Counter
 from collections.abc import Iterator
 from math import inf
 
-from facts import (CLOCK_TOLERANCE, Finding, calls_of, has_file, has_history, is_loss_excused, is_owed,
+from facts import (CLOCK_TOLERANCE, Finding, calls_of, covers, has_file, has_history, is_loss_excused, is_owed,
                    is_promised, may_be_lost, overlaps, published_events, rollback_spans, rollbacks, stream_of,
                    survived, teams, was_trimmed)
 from logs import ACKED, EVICTED, UNKNOWN, Call, Event, Run, Subscription
@@ -166,6 +166,18 @@ def counters_agree(run: Run) -> Iterator[Finding]:
                 ("outbox_events", 0, 0):
             if not count <= process.statistics.get(name, count) <= count + slack:
                 yield Finding(f"{process.name} counted {process.statistics[name]} {name}, not {count}", [process])
+
+
+def rollbacks_are_reported(run: Run) -> Iterator[Finding]:
+    """A process that received an event which a rollback removed for good reports a gap that covers it."""
+    for sub in unshared(run):
+        for call in sub.calls:
+            event = call.event
+            if event.kind != "event" or is_local(sub, event) or event.id in run.stored or was_trimmed(run, event):
+                continue
+            if survived(run, sub.process) and sub.unsubscribed == inf and rollbacks(run, event) and \
+                    not any(covers(run, gap, sub, event) for gap in sub.process.gaps):
+                yield Finding(f"no gap covers {event.id}, which {sub} had received", [sub.process], event)
 
 
 def gaps_have_a_cause(run: Run) -> Iterator[Finding]:

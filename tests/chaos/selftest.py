@@ -72,7 +72,8 @@ BASE[BASE.index("d.1 1.1 confirmed durable")] = "d.1 1.1 refused durable"
 # An edit that begins with "-" removes the lines that contain the rest. Any other edit adds a line.
 ROLLBACK = ["journal 2.5 outage", "journal 2.5 cut", "journal 3.5 kept 0 2000-1", "journal 3.6 silent",
             "journal 4 replaced kill", "journal 4.5 repaired"]
-LOST = ROLLBACK + ["-stored p.1:2"]
+SILENTLY_LOST = ROLLBACK + ["-stored p.1:2"]
+LOST = SILENTLY_LOST + [gap(2, 4, "rolled-back")]
 NO_WINDOW = ["p.1 0 setting failover.window 0"]
 TRIMMED = ["-stored p.1:1", "journal 5 trimmed 0 3000-2"]
 SCHEDULED = ["journal 0 partition s 0", "p.1 2 publish p.1:3 scheduled s 0 0 1000", "p.1 2 published p.1:3 2",
@@ -100,8 +101,9 @@ CASES: list[tuple[str, list[str], str]] = [
     ("the window ends with the process", LOST + killed("p.1", 3.4), ""),
     ("the window stays in the file", LOST + killed("p.1", 3.4) + ["p.1 0 setting outbox.file f"],
      "acknowledged-is-kept"),
-    ("a silent rollback", LOST + NO_WINDOW + ["-plain p.1:2"], "remote-delivery"),
-    ("a reported rollback", LOST + NO_WINDOW + ["-plain p.1:2", gap(2, 4, "rolled-back")], ""),
+    ("a silent rollback", SILENTLY_LOST + NO_WINDOW, "rollbacks-are-reported"),
+    ("an event missed in a silent rollback", SILENTLY_LOST + NO_WINDOW + ["-plain p.1:2"], "remote-delivery"),
+    ("an event missed in a reported rollback", LOST + NO_WINDOW + ["-plain p.1:2"], ""),
     ("a known fault of the release", LOST + ["-start p.1", "journal 0 start p.1 released"], ""),
     ("the release is not to blame", LOST + ["-start d.1", "journal 0 start d.1 released"], "acknowledged-is-kept"),
     ("a missed local event", subscribe("p.1", "local") + call("p.1", 2.1, "local", 1), "local-delivery"),

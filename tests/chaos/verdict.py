@@ -29,7 +29,7 @@ def drains_when_idle(run: Run) -> Iterator[Finding]:
 RULES: dict[str, Rule] = {rule.__name__.replace("_", "-"): rule for rule in [
     *EVENTUAL_RULES, drains_when_idle, delivery.no_duplicates, delivery.order, delivery.stored_once,
     delivery.outcomes_are_reported, delivery.drops_are_counted, delivery.gaps_have_a_cause,
-    delivery.counters_agree, delivery.leaves_old_master, delivery.nothing_from_before,
+    delivery.counters_agree, delivery.leaves_old_master, delivery.nothing_from_before, delivery.rollbacks_are_reported,
     delivery.publishing_never_blocks, delivery.requests_complete_once, delivery.no_handler_after_close,
     delivery.memory_is_bounded, delivery.refusals_are_reported, delivery.events_are_intact, delivery.no_crash,
     shared.checkpoint_duplicates, shared.work_duplicates, shared.key_exclusivity, shared.one_holder,
@@ -50,6 +50,7 @@ RELEASED_FAULTS = {
     "acknowledged-is-kept": "refused and restored events, and those of a previous process, are not resent",
     "remote-delivery": "a slow subscription skips events after a failover",
     "no-duplicates": "slow subscriptions repeat events after a failover",
+    "rollbacks-are-reported": "a gap begins after the first event that was rolled back",
     "order": "a slow subscription receives resent events from before it began",
     "durable-delivery": "a durable subscription that began on an empty history does not report trimming",
     "leader-delivery": "a leader does not report that either, and misses events while a Cluster partition reconnects",
