@@ -9,7 +9,8 @@ SRC := $(addprefix lib/base/, ascii.c err.c alloc.c pool.c clock.c fork.c ending
 	$(addprefix lib/redis/conn/, resp.c error.c intake.c tls.c socket.c link.c dns.c hello.c fault.c subs.c script.c asks.c) \
 	$(addprefix lib/redis/topology/, slot.c trunk.c cluster.c sentinel_link.c sentinel.c target.c) \
 	$(addprefix lib/redis/outbox_file/, ring_record.c ring_file.c ring_scan.c ring.c ring_open.c) \
-	$(addprefix lib/redis/outbox/, item.c window.c account.c tail.c spool.c outbox.c) \
+	$(addprefix lib/redis/outbox/, item.c window.c account.c tail.c spool.c outbox.c \
+		outbox_write.c outbox_rewind.c outbox_reply.c) \
 	$(addprefix lib/redis/history/, stream.c cursor.c reader.c recovery.c) \
 	$(addprefix lib/redis/, group_index.c heart.c shard_redirect.c shard_server.c shard.c shard_pump.c) \
 	$(addprefix lib/bus/, partition.c bus.c waiter.c sub_options.c feature.c interest.c deliver.c publish.c receive.c recover.c tell.c \

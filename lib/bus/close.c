@@ -74,6 +74,7 @@ static void finish(struct evbus *bus)
     if (atomic_load(&bus->state) == EVB_BUS_CLOSED)
         return;
     close_features(bus, EVB_CLOSE_FAIL); /* the bus is what they lack, not the link */
+    evb_outbox_save_window(&bus->partition->redis.outbox);
     EVB_PARTITIONS(bus, part) {
         if (bus->wants_redis)
             evb_redis_stop(&part->redis);

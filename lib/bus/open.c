@@ -196,6 +196,8 @@ static bool on_idle(void *user)
     bus->turn++; /* those that come first find the most room */
     for (int i = 0; i < bus->partition->count; i++)
         wrote = evb_redis_idle(&of_turn(bus, i)->redis) || wrote;
+    EVB_PARTITIONS(bus, part)
+        evb_redis_await_replicas(&part->redis);
     evb_trunks_uncork(&bus->cluster->trunks);
     return wrote;
 }
@@ -338,7 +340,6 @@ static int open_redis(struct evb_partition *part)
     outbox->tail.on =
         outbox->bundles && !text(bus, EVB_CFG_OUTBOX_FILE)[0]; /* or all are singled out
                                                                               again after a crash */
-    outbox->own = bus->node;
     outbox->replicas = (int)number(bus, EVB_CFG_PUBLISH_REPLICAS);
     if ((text(bus, EVB_CFG_SENTINEL_HOSTS)[0] || bus->cluster) && outbox->may_resend)
         outbox->window.length_ms = number(bus, EVB_CFG_FAILOVER_WINDOW);

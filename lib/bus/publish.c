@@ -276,8 +276,10 @@ bool evb_publish_schedule(struct evb_item *item, const char *id, int64_t due_ms)
 
 void evb_publish_restored(struct evbus *bus, struct evb_item *item)
 {
-    evb_account_admit_promised(&bus->account, item->size, true);
-    evb_count(&bus->metrics, EVB_COUNT_published_redis, 1);
+    if (!evb_item_is_in_window(item)) {
+        evb_account_admit_promised(&bus->account, item->size, true);
+        evb_count(&bus->metrics, EVB_COUNT_published_redis, 1);
+    }
     item->job.run = take_job;
     evb_loop_post(&bus->loop, &item->job);
 }

@@ -137,6 +137,7 @@ static struct evb_item *make_item(struct evb_partition *part, const struct evb_r
     item->outbox = &part->redis.outbox;
     item->seq = record->seq;
     item->history = record->history;
+    item->past = true;
     item->silent = 1;
     item->accepted_ms = evb_clock_rough_ms();
     item->expires_ms = expiry_of(record, evb_clock_mono_ms());
@@ -144,6 +145,21 @@ static struct evb_item *make_item(struct evb_partition *part, const struct evb_r
         return item;
     evb_item_free(item);
     return NULL;
+}
+
+/* An acknowledged record enters the window, unless it has expired or its mark is in another
+ * history. False: it does not. */
+static bool enter_window(struct evb_item *item, const struct evb_record *record, bool moved)
+{
+    int64_t age_ms = evb_clock_us() / 1000 - record->acked_ms;
+    if (moved || item->outbox->window.length_ms <= 0 || item->expires_ms == 0)
+        return false;
+    item->state = EVB_ITEM_UNCHECKED;
+    item->sent = EVB_ITEM_IN_DOUBT;
+    item->scripted = true;
+    item->place = record->place;
+    item->accepted_ms -= age_ms < 0 ? -age_ms : age_ms; /* the clock may have been set back */
+    return true;
 }
 
 static int take_record(const struct evb_record *record, struct evb_slot *slot, void *user)
@@ -163,18 +179,26 @@ static int take_record(const struct evb_record *record, struct evb_slot *slot, v
     struct evb_item *item = make_item(part, record, type);
     if (!item)
         return evb_fail_memory();
-    item->slot = slot;
     if (memcmp(restore->node, evb_item_node(item), EVB_NODE_LENGTH) != 0)
         release_held(restore);
     memcpy(restore->node, evb_item_node(item), EVB_NODE_LENGTH);
     bool moved = item->channel.length != record->channel.length ||
                  memcmp(item->channel.ptr, record->channel.ptr, item->channel.length) != 0;
+    if (!record->acked_ms) {
+        item->slot = slot;
+        restore->count++;
+        restore->moved += moved;
+    } else if (enter_window(item, record, moved)) {
+        evb_ring_release(slot);
+    } else {
+        evb_ring_done(slot);
+        evb_item_free(item);
+        return 0;
+    }
     int before = moved && part->count == 1 ? partition_before(record->channel, type) : 0;
     if (before)
         separate(item, before);
     evb_list_push(&restore->held[before], &item->node);
-    restore->count++;
-    restore->moved += moved;
     return 0;
 }
 
@@ -210,7 +234,6 @@ static int restore_all(struct evbus *bus, const char *path)
             evb_item_free(item);
             continue;
         }
-        item->outbox->past = true;
         evb_publish_restored(bus, item);
     }
     evb_account_keep_backlog(&bus->account);

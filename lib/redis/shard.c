@@ -81,7 +81,7 @@ static void hang_up(struct evb_redis *redis)
     evb_login_forget(&redis->login);
     redis->lacks.told = 0;
     redis->publisher_hello.left = redis->subscriber_hello.left = 0;
-    redis->kept = EVB_KEPT_UNKNOWN;
+    redis->asks_mark = false;
     redis->waited_for = 0;
     atomic_store(&redis->rtt_us, -1);
 }
@@ -372,6 +372,7 @@ static void beat(struct evb_redis *redis)
         return; /* the last one is not judged yet: another would put its judgement off */
     evb_outbox_trim(&redis->outbox);
     evb_shard_probe(redis);
+    evb_outbox_save_window(&redis->outbox);
     if (rests(redis))
         return;
     evb_heart_beat(&redis->heart, &redis->asks, &redis->subs, &redis->login);
@@ -381,7 +382,7 @@ static void beat(struct evb_redis *redis)
 
 /* Redis may be at a large event, which it is given a second a MiB for. Otherwise the event would go
  * again and again, and everything behind it would wait for ever. */
-static bool is_at_large(const struct evb_redis *redis)
+static bool is_at_large(struct evb_redis *redis)
 {
     int64_t large_ms = (int64_t)(evb_outbox_oldest_length(&redis->outbox) >> 20) * 1000;
     int64_t silent_us = evb_clock_mono_us() - redis->publisher.last_read_us;
@@ -543,7 +544,7 @@ static void publisher_reply(struct evb_link *link, const struct evb_reply *reply
     if (!known)
         evb_pair_lose(redis, EVBUS_EPARSE,
                       "publisher connection: protocol error: not the answer to what was asked");
-    else if (!evb_list_empty(&outbox->again) && evb_outbox_settled(outbox) && !redis->pause.at_ms)
+    else if (outbox->refused && evb_outbox_settled(outbox) && !redis->pause.at_ms)
         evb_timer_set(&redis->pause, redis->pause_ms);
 }
 

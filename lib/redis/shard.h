@@ -108,7 +108,7 @@ struct evb_redis {
         bool asked, confirms; /* one is under way; it follows one that succeeded */
         int skip, pause; /* heartbeats without a probe: from now on; after the next reconnect */
     } probe;             /* see evb_shard_probe() */
-    enum { EVB_KEPT_UNKNOWN, EVB_KEPT_ASKED, EVB_KEPT_KNOWN } kept; /* see restore() */
+    bool asks_mark;      /* see evb_shard_restore() */
     char served[EVB_HOST_ROOM + 10]; /* the address of the last server that was ready; "": none */
     bool asked_missing;              /* on this connection, which commands scripts do not find */
     bool waits;                      /* a WAIT is in flight, or `wait_pause` runs */
@@ -137,6 +137,9 @@ void evb_redis_start(struct evb_redis *redis); /* from OFF or BACKOFF: try now *
 void evb_redis_stop(struct evb_redis *redis);  /* closes both; the outbox keeps what it has */
 /* After a round of the loop: writes what waits. True: there was something. */
 bool evb_redis_idle(struct evb_redis *redis);
+/* Sends a WAIT if one is due. evb_redis_idle() does so itself, except in a Cluster: there it follows
+ * the writes of all shards, so that it covers all that share the connection. */
+void evb_redis_await_replicas(struct evb_redis *redis);
 
 /* Its state machine. */
 enum evb_redis_state evb_pair_state(const struct evb_redis *redis);

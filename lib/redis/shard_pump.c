@@ -43,17 +43,18 @@ static void write_command(struct evb_redis *redis, struct evb_item *const items[
 
 enum { WAIT_MS = 500 }; /* the connection stands still meanwhile */
 
-static void on_replicas(const struct evb_reply *reply, void *user)
+/* The shards whose events go through this one's connection, itself included. */
+static size_t sharers(struct evb_redis *redis, struct evb_redis *shards[EVB_RIDERS])
 {
-    struct evb_redis *redis = user;
-    redis->waits = false;
-    if (!reply)
-        return;
-    if (reply->kind == EVB_REPLY_INTEGER && reply->integer >= redis->outbox.replicas) {
-        redis->replicas_missing = false;
-        evb_outbox_secured(&redis->outbox);
-        return;
-    }
+    struct evb_link *links[EVB_RIDERS] = {&redis->publisher};
+    size_t count = redis->set.cluster ? evb_trunk_links(&redis->publisher, links) : 1;
+    for (size_t i = 0; i < count; i++)
+        shards[i] = evb_container(links[i], struct evb_redis, publisher);
+    return count;
+}
+
+static void note_missing_replicas(struct evb_redis *redis, const struct evb_reply *reply)
+{
     bool lasts = evb_reply_is_error(reply, EVB_ERROR_DENIED | EVB_ERROR_FATAL);
     redis->waits = true; /* after too few replicas as well: not every server blocks */
     evb_timer_set(&redis->wait_pause, lasts ? EVB_RETRY_SLOW_MS : EVB_RETRY_MS);
@@ -67,18 +68,41 @@ static void on_replicas(const struct evb_reply *reply, void *user)
         evb_log(redis->log, EVBUS_LOG_WARNING,
                 "redis: publish.replicas: events wait, for WAIT is refused: %s (%s)", reply->text,
                 EVB_REMEDY(reply->text, "wait"));
-    redis->replicas_missing = true;
 }
 
-/* One WAIT for all that was written (redis.io/commands/wait); the next one when it is answered. */
-static void await_replicas(struct evb_redis *redis)
+/* Replies come in order, so all that any shard has had answered was written before the WAIT. */
+static void on_replicas(const struct evb_reply *reply, void *user)
+{
+    struct evb_redis *redis = user, *shards[EVB_RIDERS];
+    redis->waits = false;
+    if (!reply)
+        return;
+    bool enough = reply->kind == EVB_REPLY_INTEGER && reply->integer >= redis->outbox.replicas;
+    if (!enough)
+        note_missing_replicas(redis, reply);
+    for (size_t i = 0, count = sharers(redis, shards); i < count; i++) {
+        shards[i]->replicas_missing = !enough;
+        if (enough)
+            evb_outbox_secured(&shards[i]->outbox);
+    }
+}
+
+/* WAIT covers all earlier writes of a connection and blocks it (redis.io/commands/wait), so a
+ * connection has one at a time. */
+void evb_redis_await_replicas(struct evb_redis *redis)
 {
     const struct evb_outbox *outbox = &redis->outbox;
-    const char *words[] = {"WAIT", EVB_NUMBER(outbox->replicas), EVB_NUMBER(WAIT_MS), NULL};
-    bool due = redis->waited_for != outbox->written_count || !evb_list_empty(&outbox->unsure);
-    if (!outbox->replicas || redis->waits || !due)
+    struct evb_redis *shards[EVB_RIDERS];
+    if (!outbox->replicas || evb_pair_state(redis) != EVB_REDIS_READY ||
+        (redis->waited_for == outbox->written_count && !outbox->stored))
         return;
-    redis->waited_for = outbox->written_count;
+    size_t count = sharers(redis, shards);
+    for (size_t i = 0; i < count; i++)
+        if (shards[i]->waits)
+            return;
+    for (size_t i = 0; i < count; i++)
+        shards[i]->waited_for = shards[i]->outbox.written_count;
+    const char *words[] = {"WAIT", EVB_NUMBER(outbox->replicas), EVB_NUMBER(WAIT_MS), NULL};
     redis->waits = evb_asks_send(&redis->asks, words, on_replicas, redis);
     evb_link_flush(&redis->publisher);
 }
@@ -101,7 +125,8 @@ static bool pump(struct evb_redis *redis)
             write_command(redis, items, count);
         evb_link_flush(link);
     } while (count && evb_link_backlog(link) == 0);
-    await_replicas(redis);
+    if (!redis->set.cluster)
+        evb_redis_await_replicas(redis);
     redis->busy = redis->busy || redis->outbox.written_count != before;
     return redis->outbox.written_count != before;
 }

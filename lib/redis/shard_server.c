@@ -20,7 +20,8 @@ void evb_shard_show_server(const struct evb_redis *redis, char *out, size_t room
         evb_host_show(address->host, address->port, out, room);
 }
 
-/* The mark of this node: the number of its last event that the server has (append.lua). */
+/* A publisher's mark: the number of its last event that the server has (append.lua). After an error
+ * all its events go again, and the script skips those that it has. */
 static void on_mark(const struct evb_reply *reply, void *user)
 {
     struct evb_redis *redis = user;
@@ -28,29 +29,26 @@ static void on_mark(const struct evb_reply *reply, void *user)
     if (!reply)
         return;
     uint64_t mark = reply->kind == EVB_REPLY_STRING ? strtoull(reply->text, NULL, 10) : 0;
-    const struct evb_account *account = redis->set.account;
-    int64_t before = atomic_load(&account->owed.events);
     evb_shard_show_server(redis, server, sizeof server);
-    evb_outbox_restore(&redis->outbox, mark, strcmp(server, redis->served) != 0);
-    int64_t events = atomic_load(&account->owed.events) - before;
+    int64_t events = evb_outbox_check(&redis->outbox, mark, strcmp(server, redis->served) != 0);
     if (events > 0)
         evb_log(redis->log, EVBUS_LOG_INFO,
                 "redis: %lld events that the last master had acknowledged go again",
                 (long long)events);
-    redis->kept = EVB_KEPT_KNOWN;
+    redis->asks_mark = false;
     redis->proceed(redis, 0, NULL);
 }
 
 bool evb_shard_restore(struct evb_redis *redis)
 {
     const char *words[] = {"GET", redis->stream.keys[EVB_KEY_MARK], NULL};
-    if (redis->kept == EVB_KEPT_KNOWN || !atomic_load(&redis->outbox.window.events))
-        return true;
-    if (redis->kept == EVB_KEPT_UNKNOWN) {
-        redis->kept = EVB_KEPT_ASKED;
-        evb_asks_send(&redis->asks, words, on_mark, redis);
-        evb_link_flush(&redis->publisher);
-    }
+    const char *node = redis->asks_mark ? NULL : evb_outbox_unchecked(&redis->outbox);
+    if (!node)
+        return !redis->asks_mark;
+    evb_stream_speak_for(&redis->stream, node);
+    redis->asks_mark = true;
+    evb_asks_send(&redis->asks, words, on_mark, redis);
+    evb_link_flush(&redis->publisher);
     return false;
 }
 

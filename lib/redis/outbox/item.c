@@ -206,6 +206,8 @@ static struct evb_item *copy_with(const struct evb_item *like, const struct evb_
     item->scripted = like->scripted;
     item->kept = like->kept;
     item->sent = like->sent;
+    item->again = like->again;
+    item->plain = like->plain;
     item->envelope.at = like->envelope.at;
     item->envelope.at.end = (uint32_t)envelope->length - 1;
     item->seq_slot += item->envelope.at.seq;

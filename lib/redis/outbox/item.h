@@ -24,16 +24,26 @@ enum evb_item_sent {
     EVB_ITEM_IN_DOUBT /* unanswered when a connection ended: Redis may have executed it */
 };
 
+enum evb_item_state {
+    EVB_ITEM_QUEUED,    /* to be written */
+    EVB_ITEM_REFUSED,   /* for now: the outbox writes nothing until evb_outbox_retry() */
+    EVB_ITEM_WRITTEN,   /* the reply is pending */
+    EVB_ITEM_STORED,    /* the master has it; publish.replicas is not met yet */
+    EVB_ITEM_FLUSH,     /* no event: see `mark` */
+    EVB_ITEM_ACKED,     /* in the failover window */
+    EVB_ITEM_UNCHECKED, /* the same, but acknowledged on an earlier connection */
+};
+
 struct evb_item {
     struct evb_job job;   /* its way to the loop */
-    struct evb_node node; /* in one of the outbox's lists */
+    struct evb_node node; /* in the outbox's sequence */
 
     /* fixed when it is posted */
     struct evb_outbox *outbox; /* borrowed: for `job` */
     struct evb_slot *slot;     /* borrowed: its record in the outbox file (ring.h); NULL: none */
     evbus_event *event;        /* ref; only with a report */
     size_t size;               /* bytes reserved */
-    int64_t accepted_ms;       /* monotonic */
+    int64_t accepted_ms;       /* monotonic; from the acknowledgement on, the time of that */
     int64_t accepted_us;       /* the same exactly; 0: not measured */
     evbus_report_fn report;
     evbus_done_fn mark;  /* not NULL: no event, but a flush that waits for all events before it */
@@ -47,6 +57,7 @@ struct evb_item {
     int64_t due_ms;      /* Unix time: Redis keeps it until then, where `settles` says; 0: no */
     bool history;        /* the history is to keep it */
     bool direct;         /* it goes to one bus */
+    bool past;           /* an earlier process published it */
 
     /* loop only, as those at the end */
     bool scripted;  /* its last command was a call of the script, not PUBLISH */
@@ -68,13 +79,18 @@ struct evb_item {
     /* loop only */
     int64_t expires_ms; /* monotonic; INT64_MAX: its own time to live sets no end */
     uint64_t seq;       /* 0: not numbered yet; those that joined it have the next ones */
-    enum evb_item_sent sent;
-    uint32_t call;     /* items in its last command, if it is the first of them; else 0 */
-    uint32_t messages; /* that these went as, if it is the first of them */
-    uint32_t bundle;   /* items in its message, if it is the first of them; else 0 */
-    uint32_t together; /* events in these; 0 as well */
-    int64_t receivers; /* that Redis counted, while the replicas are waited for */
-    int64_t acked_ms;  /* how long Redis had worked when it acknowledged it: see window.h */
+    uint64_t place;     /* of its record in the outbox file, once that has no slot; 0: none */
+    uint8_t state;      /* enum evb_item_state */
+    uint8_t sent;       /* enum evb_item_sent */
+    bool plain;         /* its number is out of order among those of calls: PUBLISH only */
+    uint32_t call;      /* items in its last command, if it is the first of them; else 0 */
+    uint32_t messages;  /* that these went as, if it is the first of them */
+    uint32_t bundle;    /* items in its message, if it is the first of them; else 0 */
+    uint32_t together;  /* events in these; 0 as well */
+    union {
+        int64_t receivers; /* EVB_ITEM_STORED: that Redis counted */
+        int64_t acked_ms;  /* in the window: its clock at the acknowledgement (window.h) */
+    };
 };
 
 /* In memory of evb_pool_take(): not numbered, no report, no command. */
@@ -83,6 +99,16 @@ void evb_item_free(struct evb_item *item);
 /* Does it settle an entry of a pattern group? The script then reads that entry and copies the next
  * event of its key, which may both be large: such an item is the last one of its call. */
 bool evb_item_frees_key(const struct evb_item *item);
+
+static inline struct evb_item *evb_item_of(const struct evb_node *node)
+{
+    return evb_container(node, struct evb_item, node);
+}
+
+static inline bool evb_item_is_in_window(const struct evb_item *item)
+{
+    return item->state >= EVB_ITEM_ACKED;
+}
 
 static inline uint32_t evb_item_events(const struct evb_item *item)
 {

@@ -1,9 +1,15 @@
 /*
- * outbox.h - what the bus owes Redis: events accepted for it and not yet answered, in the
- * order of the wire, bounded in events, bytes and age.
+ * outbox.h - a shard's outgoing events: one sequence in publishing order, bounded in events, bytes
+ * and age. An item never changes its position, only its state (item.h):
  *
- * An item's way: admitted (publisher's thread: room is reserved) -> inbox of the loop -> waiting ->
- * written -> answered. Exactly one final outcome each. Admission: any thread; all else: loop only.
+ *     QUEUED -> WRITTEN -> STORED -> ACKED -> UNCHECKED -> ACKED, until the window ends
+ *                  `-> REFUSED
+ *
+ * Resending is rewinding: whatever Redis may lack becomes QUEUED again, and the oldest QUEUED item
+ * is always written next. So append.lua sees a publisher's numbers in rising order on any master,
+ * and its mark never passes an event that is still to be stored.
+ *
+ * Each event gets one outcome. Admission: any thread; all else: loop only.
  */
 #ifndef EVB_REDIS_OUTBOX_H
 #define EVB_REDIS_OUTBOX_H
@@ -18,6 +24,7 @@
 #include <evbus.h>
 #include <stdatomic.h>
 #include <stdint.h>
+#include <string.h>
 
 /* Hosted servers take 3,999 words behind a script: 13 are there always, an event has seven at most,
  * and each group of the events' types has one. */
@@ -29,6 +36,16 @@ enum { EVB_CALLS_AHEAD = 16 };
 
 enum { EVB_NUMBERS_KNOWN = 65536 }; /* the last ones: by far more than echoes are late */
 
+/* Each finds the oldest item of a kind without walking the sequence again. */
+enum evb_outbox_cursor {
+    EVB_FIND_WINDOW,  /* in the failover window */
+    EVB_FIND_OWED,    /* not in the window */
+    EVB_FIND_WRITTEN, /* valid while a reply is pending */
+    EVB_FIND_QUEUED,
+    EVB_FIND_UNSENT, /* queued, and Redis cannot have it */
+    EVB_OUTBOX_CURSORS
+};
+
 struct evb_outbox {
     /* fixed after init */
     struct evb_account *account; /* borrowed: the bus's */
@@ -37,7 +54,6 @@ struct evb_outbox {
     int replicas;            /* so many must have an event before it is acknowledged */
     bool sharded;            /* of a Cluster: all events go by the script, which patterns need */
     bool bundles;            /* events that can go as one message do, without the script, too */
-    const char *own;         /* borrowed: the id of the bus's node */
     struct evb_spool *spool; /* borrowed: numbers events when they are accepted; NULL: no file */
     struct evb_metrics *metrics;
     struct evb_log *log; /* NULL: silent */
@@ -53,24 +69,27 @@ struct evb_outbox {
     struct evb_window window; /* acknowledged; gives way to what is owed */
 
     /* loop only */
-    struct evb_node node;    /* among the account's */
-    struct evb_node waiting; /* never written, or refused for now */
-    struct evb_node resend;  /* written on an earlier connection: goes before what waits */
-    struct evb_node written;
-    struct evb_node unsure; /* answered, and not known to be on the replicas */
-    struct evb_node again;  /* refused for now, until all that was written is answered */
-    bool history;           /* the script can be run: what is to be kept goes by it */
-    bool no_script;         /* it cannot: what is for groups fails */
-    bool hold;              /* a call of the script is under way that no other may follow */
-    bool answering;         /* the events of one answer are being finished: */
-    int64_t freed_events;   /* of these, not given back to the account yet */
+    struct evb_node node;  /* among the account's */
+    struct evb_node items; /* the sequence */
+    struct evb_node
+        *passed[EVB_OUTBOX_CURSORS]; /* no item up to this one is of the cursor's kind */
+    size_t refused, stored;          /* items in these states */
+    bool checked;                    /* evb_outbox_check() was called on this connection */
+    bool history;                    /* the script can be run: what is to be kept goes by it */
+    bool no_script;                  /* it cannot: what is for groups fails */
+    bool hold;            /* a call of the script is under way that no other may follow */
+    bool answering;       /* the events of one answer are being finished: */
+    int64_t freed_events; /* of these, not given back to the account yet */
     size_t freed_bytes;
     int64_t soonest_ms; /* monotonic: nothing expires before; INT64_MAX: nothing expires */
     int64_t with_ttl;   /* items that bring an end of their own */
-    bool past;          /* events of earlier processes may be left, from the outbox's file */
-    char speaker[EVB_NODE_LENGTH];            /* then: the node whose events are sent now */
-    uint64_t speaker_seq;                     /* then: the highest of its numbers written */
+    /* The speaker is the publisher whose events are written now. */
+    bool past;                                /* it is an earlier process, */
+    char speaker[EVB_NODE_LENGTH];            /* with this node id, */
+    uint64_t speaker_seq;                     /* and this is the highest number written */
+    uint64_t script_seq;                      /* the speaker's highest number in a call */
     uint64_t seq;                             /* the last given */
+    uint64_t published_seq;                   /* the highest that a PUBLISH was accepted with */
     uint64_t told_seq;                        /* of the last event whose call was answered */
     uint64_t to_keep[EVB_NUMBERS_KNOWN / 64]; /* a bit for each of the last numbers */
     uint64_t written_count, answered_count;   /* commands on this connection */
@@ -89,42 +108,53 @@ void evb_outbox_init(struct evb_outbox *outbox, struct evb_account *account,
  * one. EVB_ADMIT_REFUSE: policy reject. EVB_ADMIT_AWAY: policy off, and Redis is away. */
 enum evb_admission evb_outbox_admit(struct evb_outbox *outbox, size_t size);
 
-void evb_outbox_take(struct evb_outbox *outbox,
-                     struct evb_item *item); /* from the inbox; owned now */
-void evb_outbox_report(struct evb_outbox *outbox,
-                       struct evb_item *item); /* its outcome; owned now */
-/* The events of the next command, numbered without a gap and now among the written: for a call of
- * the script, if `scripted`, or for PUBLISH, some in a bundle; 0: none. Expires what is too old. */
+/* Both own the item from now on. One that is EVB_ITEM_UNCHECKED enters the window. */
+void evb_outbox_take(struct evb_outbox *outbox, struct evb_item *item);
+void evb_outbox_report(struct evb_outbox *outbox, struct evb_item *item); /* has its outcome */
+/* Drops from the window what is old enough, and then the oldest until the rest fits the free room. */
+void evb_outbox_trim(struct evb_outbox *outbox);
+/* Records in the outbox file where the window of all the account's outboxes begins. */
+void evb_outbox_save_window(struct evb_outbox *outbox);
+void evb_outbox_expire(struct evb_outbox *outbox);
+int64_t evb_outbox_next_expiry_ms(const struct evb_outbox *outbox); /* monotonic; INT64_MAX: none */
+void evb_outbox_abandon(struct evb_outbox *outbox, int error); /* the bus ends: FAILED or UNKNOWN */
+
+static inline bool evb_outbox_settled(const struct evb_outbox *outbox)
+{ /* no reply is pending */
+    return outbox->written_count == outbox->answered_count;
+}
+
+/* ---- outbox_write.c: commands ---- */
+
+/* The events of the next command, numbered without a gap and now WRITTEN: for a call of the script,
+ * if `scripted`, or for PUBLISH, some in a bundle; 0: none. Expires what is too old. */
 size_t evb_outbox_next(struct evb_outbox *outbox, struct evb_item *items[], size_t most);
 /* Was the event of that number to be kept, whether or not it could be? One of the last. */
 bool evb_outbox_was_to_keep(const struct evb_outbox *outbox, uint64_t seq);
 /* Up to which number the answers to calls have come, when a call that begins with `first` is
  * written. */
 uint64_t evb_outbox_told(const struct evb_outbox *outbox, const struct evb_item *first);
-/* A new connection, before its first event: what the server lacks of the events that were
- * acknowledged lately goes again, before all others (see evb_window_take()). */
-void evb_outbox_restore(struct evb_outbox *outbox, uint64_t mark, bool moved);
-/* Lets go of what was acknowledged long enough ago. */
-void evb_outbox_trim(struct evb_outbox *outbox);
-size_t evb_outbox_oldest_length(const struct evb_outbox *outbox); /* that is unanswered; or 0 */
-bool evb_outbox_settled(const struct evb_outbox *outbox); /* nothing is written and unanswered */
+
+/* ---- outbox_rewind.c: resending ---- */
+
+/* Queues what was refused. No reply may be pending. */
+void evb_outbox_retry(struct evb_outbox *outbox);
+/* Queues all that is not acknowledged; without `may_resend`, what Redis may have is UNKNOWN. */
+void evb_outbox_link_lost(struct evb_outbox *outbox);
+/* Before the first event of a connection, the window is checked publisher by publisher. Returns the
+ * node id (EVB_NODE_LENGTH bytes, borrowed) whose mark is needed next; NULL: all are checked. */
+const char *evb_outbox_unchecked(struct evb_outbox *outbox);
+/* Queues that publisher's events which the server lacks: those above its `mark` (0: it has none),
+ * and those without a mark if the server is another one (`moved`). Returns how many. */
+int64_t evb_outbox_check(struct evb_outbox *outbox, uint64_t mark, bool moved);
+
+/* ---- outbox_reply.c: replies, which come in the order of the commands ---- */
+
+size_t evb_outbox_oldest_length(struct evb_outbox *outbox); /* that is unanswered; or 0 */
 /* What was answered so far is on enough replicas. */
 void evb_outbox_secured(struct evb_outbox *outbox);
-void evb_outbox_retry(
-    struct evb_outbox *outbox); /* what was refused for now waits again, in front */
-void evb_outbox_link_lost(
-    struct evb_outbox *outbox); /* what was in flight: in front again, or UNKNOWN */
-void evb_outbox_expire(struct evb_outbox *outbox);
-int64_t evb_outbox_next_expiry_ms(const struct evb_outbox *outbox); /* monotonic; INT64_MAX: none */
-void evb_outbox_abandon(struct evb_outbox *outbox, int error); /* the bus ends: FAILED or UNKNOWN */
-
-/*
- * what Redis's replies to the written events mean for them. Replies come in the
- * order of the commands; each function takes that to the oldest one. Loop only.
- */
-
 /* Is the oldest command a call of the history's script? */
-bool evb_answer_is_call(const struct evb_outbox *outbox);
+bool evb_answer_is_call(struct evb_outbox *outbox);
 /* To PUBLISH: the receivers, or an error; those that may pass put it back, until
  * evb_outbox_retry(). False: nothing was written. */
 bool evb_answer_ok(struct evb_outbox *outbox, int64_t receivers);
@@ -135,5 +165,60 @@ bool evb_answer_call(struct evb_outbox *outbox, const struct evb_reply *reply, c
 /* A call was refused as a whole and did nothing: its events wait for evb_outbox_retry(). `error`
  * NULL: that is no fault, and not logged. */
 void evb_answer_refused(struct evb_outbox *outbox, const char *error);
+
+/* ---- shared by the outbox's files ---- */
+
+/* Gives an item its outcome. An acknowledged one may stay, in the window; any other is freed. */
+void evb_outbox_finish(struct evb_outbox *outbox, struct evb_item *item, int outcome, int error,
+                       int64_t receivers);
+/* After one or more outcomes: ends `answering`, and completes the flushes that are due. */
+void evb_outbox_finish_flushes(struct evb_outbox *outbox);
+void evb_outbox_drop(struct evb_outbox *outbox, struct evb_item *item); /* from the window */
+/* When it expires: monotonic; INT64_MAX: never. */
+int64_t evb_outbox_end_ms(const struct evb_outbox *outbox, const struct evb_item *item);
+void evb_outbox_reset_cursors(struct evb_outbox *outbox);
+/* Makes the item's publisher the speaker. No reply may be pending. */
+void evb_outbox_speak_for(struct evb_outbox *outbox, const struct evb_item *item);
+
+static inline bool evb_outbox_speaks_for(const struct evb_outbox *outbox,
+                                         const struct evb_item *item)
+{
+    return item->past == outbox->past &&
+           (!item->past || !memcmp(evb_item_node(item), outbox->speaker, EVB_NODE_LENGTH));
+}
+
+static inline bool evb_outbox_stops_at(enum evb_outbox_cursor cursor, const struct evb_item *item)
+{
+    switch (cursor) {
+    case EVB_FIND_WINDOW:
+        return evb_item_is_in_window(item);
+    case EVB_FIND_OWED:
+        return !evb_item_is_in_window(item);
+    case EVB_FIND_WRITTEN:
+        return item->state == EVB_ITEM_WRITTEN;
+    case EVB_FIND_QUEUED:
+        return item->state == EVB_ITEM_QUEUED;
+    default:
+        return item->state == EVB_ITEM_QUEUED && item->sent == EVB_ITEM_UNSENT;
+    }
+}
+
+/* The oldest item of that kind; NULL: none. */
+static inline struct evb_item *evb_outbox_find(struct evb_outbox *outbox,
+                                               enum evb_outbox_cursor cursor)
+{
+    struct evb_node *node;
+    while ((node = outbox->passed[cursor]->next) != &outbox->items) {
+        if (evb_outbox_stops_at(cursor, evb_item_of(node)))
+            return evb_item_of(node);
+        outbox->passed[cursor] = node;
+    }
+    return NULL;
+}
+
+/* The nodes that a cursor has not passed. The body may free the current item. */
+#define EVB_OUTBOX_EACH(outbox, cursor, node)                                                      \
+    for (struct evb_node *node = (outbox)->passed[cursor]->next, *node##_next = node->next;        \
+         node != &(outbox)->items; node = node##_next, node##_next = node->next)
 
 #endif

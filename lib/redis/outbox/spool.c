@@ -204,6 +204,7 @@ int evb_spool_each(struct evb_spool *spool, evb_record_fn fn, void *user)
         result = evb_ring_each(&spool->parts[i], fn, user);
     pthread_mutex_lock(&spool->lock); /* the syncer runs already */
     result = result ? result : evb_ring_each(&spool->ring, fn, user);
+    evb_ring_lower_version(&spool->ring); /* records of the window may have raised it */
     pthread_mutex_unlock(&spool->lock);
     return result;
 }
@@ -255,9 +256,9 @@ void evb_spool_post(struct evb_spool *spool, struct evb_loop *loop, struct evb_i
         report_unsafe(spool, evb_file_sync(&spool->ring.file));
 }
 
-void evb_spool_done(struct evb_spool *spool, struct evb_slot *slot)
+/* After a change of a record's state. */
+static void note_change(struct evb_spool *spool, bool failed)
 {
-    bool failed = evb_ring_done(slot) != 0;
     if (!failed && atomic_load(&spool->ring.version_2)) {
         pthread_mutex_lock(&spool->lock);
         failed = evb_ring_lower_version(&spool->ring) != 0;
@@ -267,4 +268,40 @@ void evb_spool_done(struct evb_spool *spool, struct evb_slot *slot)
         evb_log(spool->log, EVBUS_LOG_WARNING, "%s: the next process may send events again",
                 evbus_last_error());
     spool->failing = failed;
+}
+
+void evb_spool_done(struct evb_spool *spool, struct evb_slot *slot)
+{
+    note_change(spool, evb_ring_done(slot) != 0);
+}
+
+void evb_spool_finish(struct evb_spool *spool, struct evb_item *item, bool window)
+{
+    struct evb_slot *slot = item->slot;
+    int error = 0;
+    if (slot) {
+        bool own = slot->ring == &spool->ring; /* a partition's file is about to be removed */
+        item->place = own ? slot->place : 0;
+        item->slot = NULL;
+        error = own && window ? evb_ring_ack(slot, evb_clock_us() / 1000) : evb_ring_done(slot);
+    } else if (item->place && window) {
+        pthread_mutex_lock(&spool->lock);
+        error = evb_ring_ack_again(&spool->ring, item->place, evb_clock_us() / 1000);
+        pthread_mutex_unlock(&spool->lock);
+    } else {
+        return;
+    }
+    note_change(spool, error != 0);
+}
+
+uint64_t evb_spool_place(const struct evb_spool *spool, const struct evb_item *item)
+{
+    if (!item->slot)
+        return item->place;
+    return item->slot->ring == &spool->ring ? item->slot->place : 1; /* older than all others */
+}
+
+void evb_spool_start_window(struct evb_spool *spool, uint64_t place)
+{
+    evb_ring_start_window(&spool->ring, place); /* a failure only leaves the window longer */
 }

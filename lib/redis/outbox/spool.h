@@ -38,7 +38,8 @@ int evb_spool_open(struct evb_spool **spool, const struct evb_spool_settings *se
                    struct evb_log *log);
 /* Records that are not done stay in the file, and all slots end. NULL is fine. */
 void evb_spool_close(struct evb_spool *spool);
-/* Before any event is added: calls `fn` for what earlier processes left, oldest first. */
+/* Before any event is added: calls `fn` for what earlier processes left, oldest first, as
+ * evb_ring_each() does. */
 int evb_spool_each(struct evb_spool *spool, evb_record_fn fn, void *user);
 
 /* Gives the item the number after `*seq` and, if `keep`, writes it to the file. 0: the spool is
@@ -48,5 +49,12 @@ int evb_spool_begin(struct evb_spool *spool, struct evb_item *item, uint64_t *se
 void evb_spool_post(struct evb_spool *spool, struct evb_loop *loop, struct evb_item *item);
 /* The event has its final outcome, and the slot ends. Loop only; may take the lock. */
 void evb_spool_done(struct evb_spool *spool, struct evb_slot *slot);
+/* The same for an item, if it has a record. With `window`, the record stays readable as part of
+ * the failover window; that may be repeated after a resend. */
+void evb_spool_finish(struct evb_spool *spool, struct evb_item *item, bool window);
+/* The place of the item's record; 0: it has none. Loop only, as the next. */
+uint64_t evb_spool_place(const struct evb_spool *spool, const struct evb_item *item);
+/* Records before that place have left the window. */
+void evb_spool_start_window(struct evb_spool *spool, uint64_t place);
 
 #endif

@@ -6,8 +6,8 @@
 #include <inttypes.h>
 
 enum {
-    /* Past this offset an empty ring starts again at 0: a bus that keeps up with its events
-     * rewrites a few pages instead of the whole file. */
+    /* Past this offset a ring without a backlog or a window starts again at 0: a bus that keeps up
+     * with its events rewrites a few pages instead of the whole file. */
     RESTART = 256 * 1024,
     FILLER_MOST = 1 << 30
 };
@@ -59,9 +59,11 @@ static uint64_t find_place(struct evb_ring *ring, uint64_t size)
     uint64_t place = ring->tail;
     if (size > room - ring->pending_bytes)
         return 0;
-    if (!ring->pending)
-        return place % room > RESTART || place + size > lap_end(ring, place) ? lap_end(ring, place)
-                                                                             : place;
+    if (!ring->pending) {
+        bool restarts =
+            place % room > RESTART && atomic_load(&ring->window) >= atomic_load(&ring->window_end);
+        return restarts || place + size > lap_end(ring, place) ? lap_end(ring, place) : place;
+    }
     for (struct evb_node *node = ring->slots.next; place <= ring->tail + room;) {
         uint64_t taken = place + distance(ring, place, slot_of(node)), end = lap_end(ring, place);
         if (place + size <= least(taken, end))
@@ -134,16 +136,54 @@ int evb_ring_add(struct evb_ring *ring, struct evb_record *record, struct evb_sl
     return 0;
 }
 
-int evb_ring_done(struct evb_slot *slot)
+static int set_state(const struct evb_ring *ring, uint64_t place, uint32_t state)
+{
+    return write_at(ring, &state, sizeof state, place + EVB_RECORD_STATE);
+}
+
+static void release(struct evb_slot *slot)
 {
     struct evb_ring *ring = slot->ring;
-    const uint32_t state = EVB_RECORD_DONE;
-    int error = write_at(ring, &state, sizeof state, slot->place + EVB_RECORD_STATE);
     struct evb_slot *top = atomic_load(&ring->done);
     do
         slot->next_done = top;
     while (!atomic_compare_exchange_weak(&ring->done, &top, slot));
+}
+
+int evb_ring_done(struct evb_slot *slot)
+{
+    int error = set_state(slot->ring, slot->place, EVB_RECORD_DONE);
+    release(slot);
     return error;
+}
+
+int evb_ring_ack(struct evb_slot *slot, int64_t unix_ms)
+{
+    int error = set_state(slot->ring, slot->place, evb_record_acked_state(unix_ms));
+    evb_ring_release(slot);
+    return error;
+}
+
+void evb_ring_release(struct evb_slot *slot)
+{
+    if (slot->place + slot->size > atomic_load(&slot->ring->window_end))
+        atomic_store(&slot->ring->window_end, slot->place + slot->size);
+    release(slot);
+}
+
+int evb_ring_start_window(struct evb_ring *ring, uint64_t place)
+{
+    place = least(place, atomic_load(&ring->window_end));
+    if (place <= atomic_load(&ring->window))
+        return 0;
+    atomic_store(&ring->window, place);
+    return evb_file_write(&ring->file, &place, sizeof place, EVB_HEADER_WINDOW);
+}
+
+int evb_ring_ack_again(struct evb_ring *ring, uint64_t place, int64_t unix_ms)
+{
+    bool intact = ring->tail <= place + ring->header.room;
+    return intact ? set_state(ring, place, evb_record_acked_state(unix_ms)) : 0;
 }
 
 uint64_t evb_ring_pending(struct evb_ring *ring)

@@ -3,7 +3,10 @@
  * The writer skips records that are still pending when it comes round again, so that one event
  * which waits long does not block the space of the others.
  *
- * The caller serializes all calls, except evb_ring_done(). Errors have a message that names the
+ * The failover window takes no room: its records count as free space, and stay readable until the
+ * writer comes round to them.
+ *
+ * The caller serializes all calls, except those for any thread. Errors have a message that names the
  * file.
  */
 #ifndef EVB_REDIS_RING_H
@@ -35,8 +38,9 @@ struct evb_ring {
     uint64_t pending, pending_bytes, skipped; /* of these */
     struct evb_buf record;                    /* the one that is being read or written */
 
-    struct evb_slot *_Atomic done; /* still among `slots` */
-    atomic_bool version_2;         /* as in `header`, for any thread */
+    struct evb_slot *_Atomic done;       /* still among `slots` */
+    _Atomic uint64_t window, window_end; /* places of the window's records; one thread writes */
+    atomic_bool version_2;               /* as in `header`, for any thread */
 };
 
 /* Opening takes three steps, of which only the last changes the contents of the file.
@@ -53,7 +57,8 @@ void evb_ring_close(struct evb_ring *ring);
 /* Counts a file's pending records without locking or changing it. 0 also if it is unreadable. */
 size_t evb_ring_peek(const char *path);
 
-/* Calls `fn` for each pending record, oldest first, until it returns something other than 0. */
+/* Calls `fn` for each pending record, oldest first, until it returns something other than 0. Those
+ * of the window (`acked_ms`) are among them until evb_ring_release() or evb_ring_done(). */
 typedef int (*evb_record_fn)(const struct evb_record *record, struct evb_slot *slot, void *user);
 int evb_ring_each(struct evb_ring *ring, evb_record_fn fn, void *user);
 
@@ -61,6 +66,14 @@ int evb_ring_each(struct evb_ring *ring, evb_record_fn fn, void *user);
 int evb_ring_add(struct evb_ring *ring, struct evb_record *record, struct evb_slot **slot);
 /* Marks the record as done. The slot is released even if that fails. Any thread. */
 int evb_ring_done(struct evb_slot *slot);
+/* The same, but the record enters the failover window. Any thread, as the next two. */
+int evb_ring_ack(struct evb_slot *slot, int64_t unix_ms);
+/* Releases the slot of a record that is in the window already. */
+void evb_ring_release(struct evb_slot *slot);
+/* Records before that place leave the window. */
+int evb_ring_start_window(struct evb_ring *ring, uint64_t place);
+/* Renews the time of a record in the window, unless it was overwritten. */
+int evb_ring_ack_again(struct evb_ring *ring, uint64_t place, int64_t unix_ms);
 uint64_t evb_ring_pending(struct evb_ring *ring);
 /* Returns the file to version 1 if no pending record needs version 2 any more. */
 int evb_ring_lower_version(struct evb_ring *ring);

@@ -69,6 +69,7 @@ static int make_slots(struct evb_ring *ring)
     const uint64_t room = ring->header.room;
     size_t count = evb_extent_count(found), first = 0;
     ring->tail = ring->scan.tail;
+    atomic_store(&ring->window, ring->header.window <= ring->tail ? ring->header.window : 0);
     uint64_t offset = ring->tail % room;
     for (; first < count && evb_extent_at(found, first)->place % room < offset; first++) {
         uint64_t end =
@@ -111,7 +112,7 @@ size_t evb_ring_peek(const char *path)
     struct evb_ring ring;
     bool read = evb_ring_open(&ring, path, false) == 0 && ring.header.version &&
                 scan_as(&ring, ring.header.room) == 0;
-    size_t count = read ? evb_extent_count(&ring.scan.pending) : 0;
+    size_t count = read ? evb_extent_count(&ring.scan.pending) - (size_t)ring.scan.acked : 0;
     evb_ring_close(&ring);
     return count;
 }
@@ -136,7 +137,7 @@ static void report_damage(const struct evb_ring *ring, struct evb_log *log)
         evb_log(log, EVBUS_LOG_WARNING,
                 "%s: about %" PRIu64 " events are damaged and cannot be sent, %" PRIu64
                 " are intact (did the machine lose power?)",
-                ring->file.path, ring->scan.damaged, ring->pending);
+                ring->file.path, ring->scan.damaged, ring->pending - ring->scan.acked);
 }
 
 /* Does a pending record lie there? Gaps can hold those of an earlier lap. */
@@ -186,8 +187,12 @@ static int cover_damage(const struct evb_ring *ring)
 /* The header comes first, so that the file is recognized whenever the process dies. */
 static int start_empty(struct evb_ring *ring, uint64_t room, struct evb_log *log)
 {
+    EVB_LIST_EACH(&ring->slots, node) /* of the window */
+        evb_ring_done(evb_container(node, struct evb_slot, node));
+    evb_ring_pending(ring);
     ring->header = (struct evb_ring_header){.room = room};
     ring->tail = room;
+    atomic_store(&ring->window, 0);
     int error = evb_file_truncate(&ring->file, 0);
     ring->length = EVB_RING_START + room;
     if (error || (error = evb_ring_write_header(ring)) != 0 ||
@@ -271,12 +276,13 @@ int evb_ring_repair(struct evb_ring *ring, uint64_t room, struct evb_log *log)
     int error = 0;
     report_damage(ring, log);
     warn(log, evb_file_make_private(&ring->file), "other users may be able to read the events");
-    if (ring->pending && room > ring->header.room && (error = grow(ring, room, log)) != 0)
+    bool grows = ring->pending && room > ring->header.room;
+    if (grows && (error = grow(ring, room, log)) != 0)
         return error;
     bool intact = ring->header.version && ring->length >= EVB_RING_START + ring->header.room;
     if (!room)
         warn(log, cover_damage(ring), "the damage will be reported again");
-    else if (ring->pending || (intact && ring->header.room == room))
+    else if (grows || ring->pending > ring->scan.acked || (intact && ring->header.room == room))
         continue_ring(ring, room, log);
     else
         error = start_empty(ring, room, log);

@@ -26,6 +26,7 @@ _Static_assert(sizeof(struct stored_record) == 56, "a record has no padding");
 _Static_assert(offsetof(struct stored_record, state) == EVB_RECORD_STATE, "as the header says");
 
 enum { MAGIC = 0x31627665, HISTORY = 1, SCHEDULED = 2, VERSION_MOST = 2 };
+enum { STATE_BITS = 3, ACKED_UNIT_MS = 10000 };
 
 /* Far above any real value, and low enough that sums do not overflow. */
 #define PLACE_MOST  (UINT64_C(1) << 62)
@@ -87,6 +88,8 @@ enum evb_header_kind evb_header_read(const char *bytes, size_t length,
         stored.room % EVB_RECORD_ALIGN || stored.room > (uint64_t)NUMBER_MOST)
         return EVB_HEADER_DAMAGED;
     *header = (struct evb_ring_header){.version = version, .room = stored.room};
+    if (length >= EVB_HEADER_WINDOW + sizeof header->window)
+        memcpy(&header->window, bytes + EVB_HEADER_WINDOW, sizeof header->window);
     if (stored.sum != header_sum(&stored) || stored.tail > PLACE_MOST ||
         stored.tail % EVB_RECORD_ALIGN || stored.skipped > PLACE_MOST)
         return EVB_HEADER_OK;
@@ -104,6 +107,12 @@ static struct stored_record load(const char *bytes)
     struct stored_record stored;
     memcpy(&stored, bytes, sizeof stored);
     return stored;
+}
+
+static int64_t acked_ms_of(uint32_t state)
+{
+    bool acked = state % (1 << STATE_BITS) == EVB_RECORD_ACKED;
+    return acked ? (int64_t)(state >> STATE_BITS) * ACKED_UNIT_MS : 0;
 }
 
 static uint64_t record_sum(const char *bytes)
@@ -189,8 +198,8 @@ size_t evb_record_length(const char *bytes, uint64_t at, uint64_t room)
 {
     struct stored_record stored = load(bytes);
     uint64_t length = sizeof stored + (uint64_t)stored.channel + stored.body;
-    if (stored.magic != MAGIC ||
-        (stored.state != EVB_RECORD_PENDING && stored.state != EVB_RECORD_DONE))
+    if (stored.magic != MAGIC || (stored.state != EVB_RECORD_PENDING &&
+                                  stored.state != EVB_RECORD_DONE && !acked_ms_of(stored.state)))
         return 0;
     bool valid = stored.place >= room && stored.place <= PLACE_MOST && stored.place % room == at &&
                  stored.size % EVB_RECORD_ALIGN == 0 && stored.size <= room - at &&
@@ -208,6 +217,7 @@ bool evb_record_read(const char *bytes, struct evb_record *record)
                                   .size = stored.size,
                                   .seq = stored.seq,
                                   .expires_ms = stored.expires_ms,
+                                  .acked_ms = acked_ms_of(stored.state),
                                   .history = stored.flags & HISTORY,
                                   .channel = {channel, stored.channel},
                                   .envelope = {channel + stored.channel, stored.body}};
@@ -223,6 +233,12 @@ bool evb_record_is_pending(const char *bytes)
 {
     struct stored_record stored = load(bytes);
     return stored.magic == MAGIC && stored.state == EVB_RECORD_PENDING;
+}
+
+uint32_t evb_record_acked_state(int64_t unix_ms)
+{
+    uint32_t time = unix_ms > ACKED_UNIT_MS ? (uint32_t)(unix_ms / ACKED_UNIT_MS) : 1;
+    return time << STATE_BITS | EVB_RECORD_ACKED;
 }
 
 void evb_record_move(char *bytes, uint64_t place)

@@ -12,14 +12,16 @@
 #include "event/event.h"
 
 enum {
-    EVB_RING_START = 4096, /* offset of the ring in the file */
-    EVB_HEADER_BYTES = 64, /* that are used of the header */
-    EVB_RECORD_ALIGN = 64, /* also the size of the smallest record */
-    EVB_RECORD_STATE = 4   /* offset of the state (32 bits) in a record */
+    EVB_RING_START = 4096,  /* offset of the ring in the file */
+    EVB_HEADER_BYTES = 64,  /* that are used of the header */
+    EVB_HEADER_WINDOW = 64, /* offset of `window` (64 bits), which is written by itself */
+    EVB_RECORD_ALIGN = 64,  /* also the size of the smallest record */
+    EVB_RECORD_STATE = 4    /* offset of the state (32 bits) in a record */
 };
 
-/* States of a record. The checksum does not cover them. */
-enum { EVB_RECORD_PENDING = 1, EVB_RECORD_DONE = 3 };
+/* States of a record. The checksum does not cover them. EVB_RECORD_ACKED has the time of the
+ * acknowledgement in its upper bits; version 0.1.0 takes it for done. */
+enum { EVB_RECORD_PENDING = 1, EVB_RECORD_DONE = 3, EVB_RECORD_ACKED = 7 };
 
 struct evb_ring_header {
     /* 1, or 2 while a pending record is more than one lap old. Readers that know only version 1
@@ -32,6 +34,8 @@ struct evb_ring_header {
     uint64_t tail;    /* at the last checkpoint: the place after the newest record */
     uint64_t pending; /* at the last checkpoint: the number of pending records */
     uint64_t skipped; /* the place at which a pending record was last skipped; 0: never */
+
+    uint64_t window; /* acknowledged records from this place on are in the failover window */
 };
 
 enum evb_header_kind { EVB_HEADER_OK, EVB_HEADER_FOREIGN, EVB_HEADER_NEWER, EVB_HEADER_DAMAGED };
@@ -46,6 +50,7 @@ struct evb_record { /* texts are borrowed */
     uint64_t seq;       /* the event's sequence number; 0: a filler, which has no event */
     int64_t expires_ms; /* Unix time; 0: never */
     int64_t due_ms;     /* Unix time of a scheduled event; 0: it is not scheduled */
+    int64_t acked_ms;   /* Unix time, rounded down, in state EVB_RECORD_ACKED; else 0 */
     const char *key;    /* of a scheduled event: where Redis keeps it, */
     const char *id;     /* and under which id */
     bool history;       /* the history is to keep it */
@@ -64,6 +69,8 @@ size_t evb_record_length(const char *bytes, uint64_t at, uint64_t room);
 bool evb_record_read(const char *bytes, struct evb_record *record);
 /* Do these EVB_RECORD_ALIGN bytes claim to begin a pending record, valid or not? */
 bool evb_record_is_pending(const char *bytes);
+/* The state of a record that was acknowledged at this Unix time. */
+uint32_t evb_record_acked_state(int64_t unix_ms);
 /* Gives a valid record another place. */
 void evb_record_move(char *bytes, uint64_t place);
 /* Corrects the checksum of evb_record_length() bytes. */

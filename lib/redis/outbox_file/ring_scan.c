@@ -105,7 +105,9 @@ static void note_record(struct scan *scan, const struct evb_record *record, bool
         run->last = (struct neighbor){record->seq, series_of(record), record->size, pending};
     if (!run->first.seq)
         run->first = run->last;
-    if (pending)
+    bool acked = record->acked_ms && record->place >= scan->header->window;
+    result->acked += acked;
+    if (pending || acked)
         add_extent(&result->pending, record->place, record->size);
     if (record->place + record->size > result->tail)
         result->tail = record->place + record->size;

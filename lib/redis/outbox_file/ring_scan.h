@@ -14,6 +14,7 @@ struct evb_extent {
 struct evb_ring_scan {
     uint64_t tail;    /* the place after the newest record */
     uint64_t damaged; /* lost events; an estimate where not even their record headers are left */
+    uint64_t acked;   /* how many of `pending` are in the failover window instead */
     bool any_record;  /* a valid one, pending or done */
     bool any_data;    /* a byte that is not zero */
 

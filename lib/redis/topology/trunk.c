@@ -261,6 +261,16 @@ void evb_trunk_fail(struct evb_link *link, int error, const char *why)
     on_down(&trunk->link, error, why, trunk);
 }
 
+size_t evb_trunk_links(const struct evb_link *link, struct evb_link *links[EVB_RIDERS])
+{
+    const struct evb_trunk *trunk = trunk_of(link);
+    size_t count = 0;
+    for (int i = 0; i < EVB_RIDERS; i++)
+        if (trunk->rider[i])
+            links[count++] = trunk->rider[i];
+    return count;
+}
+
 bool evb_trunk_is_turn(const struct evb_link *link, int64_t period_ms)
 {
     const struct evb_trunk *trunk = trunk_of(link);

@@ -42,6 +42,8 @@ int evb_trunks_ride(struct evb_trunks *all, struct evb_link *link, bool subscrib
 const struct evb_server *evb_trunk_server(const struct evb_link *link);
 /* Those that share a connection take turns: is it this one's in this period? */
 bool evb_trunk_is_turn(const struct evb_link *link, int64_t period_ms);
+/* Sets `links` to all that share the link's connection, itself included. Returns how many. */
+size_t evb_trunk_links(const struct evb_link *link, struct evb_link *links[EVB_RIDERS]);
 /* The server is at fault, for all that share the connection. */
 void evb_trunk_fail(struct evb_link *link, int error, const char *why);
 /* Around a round of writing: all that is sent in between goes out at its end. */

@@ -88,7 +88,7 @@ static void expect_acked(int count)
 {
     ck_assert(run_until(base, are_acked, &count, 20000));
     ck_assert_int_eq(strncmp(story, "a1 a2 a3 a4 a5 a6 a7 a8 a9 a10 ", 31), 0);
-    ck_assert(evb_list_empty(&redis.outbox.waiting) && evb_outbox_settled(&redis.outbox));
+    ck_assert(!evb_outbox_find(&redis.outbox, EVB_FIND_QUEUED) && evb_outbox_settled(&redis.outbox));
 }
 
 /* The kernel takes what it has room for, the connection a little more; the rest waits. */
@@ -107,7 +107,7 @@ START_TEST(holds_back)
     backlog = evb_link_backlog(&redis.publisher);
     ck_assert(backlog >= EVB_LINK_FULL && backlog < EVB_LINK_FULL + COMMAND);
     ck_assert(!evb_redis_idle(&redis));
-    ck_assert(!evb_list_empty(&redis.outbox.waiting));
+    ck_assert(evb_outbox_find(&redis.outbox, EVB_FIND_QUEUED));
     evb_loop_end(&loop);
     scripted_deafen(server, SCRIPTED_PUBLISHER, false);
     expect_acked(MANY);

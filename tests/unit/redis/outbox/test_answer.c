@@ -258,8 +258,8 @@ START_TEST(refused_among_others)
     ck_assert(evb_answer_ok(&outbox, 1));
     expect("a4 ");
     evb_outbox_retry(&outbox);
-    ck_assert_str_eq(commands(9), "[1:1] [3:3] 2:5 "); /* 1 and 3 do not join: 2 stood between */
-    end("u1 u3 u2 ");
+    ck_assert_str_eq(commands(9), "[1:1] 2:5 [3:3] ");
+    end("u1 u2 u3 ");
 }
 END_TEST
 
@@ -355,10 +355,10 @@ START_TEST(refused_then_without_history)
     ck_assert_str_eq(commands(9), "[1:1 2:2] 3:3 ");
     evb_answer_refused(&outbox, "NOPERM x");
     outbox.history = false;
-    if (_i) { /* with the link, and 3 in doubt: receivers must hear its lower number first */
+    if (_i) { /* with the link, and 3 in doubt */
         evb_outbox_link_lost(&outbox);
-        ck_assert_str_eq(commands(9), "3:3 1:4 2:5 ");
-        end("u3 u1 u2 ");
+        ck_assert_str_eq(commands(9), "1:1 2:2 3:3 ");
+        end("u1 u2 u3 ");
         return;
     }
     ck_assert(evb_answer_ok(&outbox, 1));
@@ -368,8 +368,7 @@ START_TEST(refused_then_without_history)
 }
 END_TEST
 
-/* The next connection refuses the history, the one after it does not: what the script knows is in
- * doubt, with a higher number than what was refused had. */
+/* The next connection refuses the history, the one after it does not. */
 START_TEST(history_comes_back)
 {
     keep(1, 1);
@@ -379,13 +378,13 @@ START_TEST(history_comes_back)
     outbox.history = false;
     outbox.hold = true;
     take(2, 2);
-    ck_assert_str_eq(commands(1), "1:2 2:3 ");
+    ck_assert_str_eq(commands(1), "1:1 2:2 ");
     ck_assert(evb_answer_error(&outbox, "BUSY x"));
     outbox.hold = false;
     outbox.history = true;
     ck_assert(evb_answer_ok(&outbox, 1));
     evb_outbox_retry(&outbox);
-    ck_assert_str_eq(commands(1), "[1:4] ");
+    ck_assert_str_eq(commands(1), "[1:1] ");
     end("a2 u1 ");
 }
 END_TEST
@@ -449,7 +448,7 @@ START_TEST(calls_are_bounded)
     keep(1, 4);
     size_t length = (size_t)EVB_CALL_BYTES / 2;
     int i = 0;
-    EVB_LIST_EACH(&outbox.waiting, node) {
+    EVB_LIST_EACH(&outbox.items, node) {
         struct evb_item *item = evb_container(node, struct evb_item, node);
         item->length = i++ == 2 ? 3 * length : length; /* one alone may be larger */
     }
@@ -472,7 +471,7 @@ START_TEST(calls_are_bounded_by_groups)
     outbox.grouped = has_groups;
     outbox.groups = &groups;
     keep(1, 12);
-    EVB_LIST_EACH(&outbox.waiting, node) {
+    EVB_LIST_EACH(&outbox.items, node) {
         struct evb_item *item = evb_container(node, struct evb_item, node);
         item->channel = (struct evb_text){types + i++ / 2 % 3, 1};
     }

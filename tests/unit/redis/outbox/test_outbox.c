@@ -578,18 +578,17 @@ START_TEST(link_lost)
 }
 END_TEST
 
-/* On one connection they rise, whatever was refused before the link dropped. */
-START_TEST(numbers_rise_after_a_refusal_and_a_drop)
+START_TEST(order_survives_a_refusal_and_a_drop)
 {
     take(1, 3);
     ck_assert_str_eq(wire(-1), "1:1 2:2 3:3 ");
     evb_answer_error(&outbox, "BUSY");
     mark(4);
     evb_outbox_link_lost(&outbox);
-    ck_assert_str_eq(wire(-1), "2:2 3:3 1:4 ");
+    ck_assert_str_eq(wire(-1), "1:1 2:2 3:3 ");
     for (int i = 0; i < 3; i++)
         evb_answer_ok(&outbox, 1);
-    expect("a2 a3 a1 m4 "); /* 2 may have been refused, too, and comes late to who heard 3 */
+    expect("a1 a2 a3 m4 ");
     end("");
 }
 END_TEST
@@ -597,26 +596,23 @@ END_TEST
 /* What may have been executed keeps its number, so that receivers know it again, as long as they can. */
 START_TEST(in_doubt_keeps_its_number)
 {
-    take(1, 3);
+    take(1, 2);
     wire(-1);
-    evb_answer_error(&outbox, "BUSY");
     evb_outbox_link_lost(&outbox);
-    ck_assert_str_eq(wire(-1), "2:2 3:3 1:4 ");
+    ck_assert_str_eq(wire(-1), "1:1 2:2 ");
     evb_answer_error(&outbox, "BUSY");
     evb_answer_ok(&outbox, 1);
-    evb_answer_ok(&outbox, 1);
-    expect("a3 a1 ");
-    outbox.seq = 2 + EVB_SEEN_LATE - (_i == 0);
+    expect("a2 ");
+    outbox.seq = 1 + EVB_SEEN_LATE - (_i == 0);
     evb_outbox_retry(&outbox);
-    ck_assert_str_eq(wire(-1), "2:2 ");
+    ck_assert_str_eq(wire(-1), "1:1 ");
     evb_answer_ok(&outbox, 1);
-    expect(_i ? "u2 " : "a2 ");
+    expect(_i ? "u1 " : "a1 ");
     end("");
 }
 END_TEST
 
-/* The same when the next connection refuses the first of those in flight. */
-START_TEST(numbers_rise_after_a_drop_and_a_refusal)
+START_TEST(order_survives_a_drop_and_a_refusal)
 {
     take(1, 3);
     ck_assert_str_eq(wire(-1), "1:1 2:2 3:3 ");
@@ -626,10 +622,10 @@ START_TEST(numbers_rise_after_a_drop_and_a_refusal)
     ck_assert_str_eq(wire(1), "1:1 ");
     evb_answer_error(&outbox, "BUSY");
     evb_outbox_retry(&outbox);
-    ck_assert_str_eq(wire(-1), "2:2 3:3 1:1 5:4 ");
+    ck_assert_str_eq(wire(-1), "1:1 2:2 3:3 5:4 ");
     for (int i = 0; i < 4; i++)
         evb_answer_ok(&outbox, 1);
-    expect("a2 a3 a1 m4 a5 ");
+    expect("a1 a2 a3 m4 a5 ");
     end("");
 }
 END_TEST
@@ -787,9 +783,9 @@ int main(void)
     tcase_add_test(tests, retry_keeps_the_order);
     tcase_add_test(tests, dead_letter_of_a_pattern_group_ends_its_call);
     tcase_add_loop_test(tests, link_lost, 0, 2);
-    tcase_add_test(tests, numbers_rise_after_a_refusal_and_a_drop);
+    tcase_add_test(tests, order_survives_a_refusal_and_a_drop);
     tcase_add_loop_test(tests, in_doubt_keeps_its_number, 0, 2);
-    tcase_add_test(tests, numbers_rise_after_a_drop_and_a_refusal);
+    tcase_add_test(tests, order_survives_a_drop_and_a_refusal);
     tcase_add_test(tests, marks);
     tcase_add_test(tests, marks_and_refusals);
     tcase_add_loop_test(tests, marks_and_refusals_and_drops, 0, 2);

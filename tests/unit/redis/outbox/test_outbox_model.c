@@ -385,7 +385,7 @@ static void expire(void)
 
 static void retry(void)
 {
-    if (evb_list_empty(&outbox.again) || !evb_outbox_settled(&outbox))
+    if (!outbox.refused || !evb_outbox_settled(&outbox))
         return;
     evb_outbox_retry(&outbox);
     game.last_seq = 0; /* a call keeps its numbers */
@@ -468,8 +468,7 @@ static void play(int number)
     MUST(atomic_load(&account.owed.events) == 0);
     MUST(evb_account_bytes(&account) == 0);
     MUST(outbox.with_ttl == 0);
-    MUST(evb_list_empty(&outbox.resend) && evb_list_empty(&outbox.waiting) &&
-         evb_list_empty(&outbox.written) && evb_list_empty(&outbox.again));
+    MUST(evb_list_empty(&outbox.items));
     evb_seen_fini(&game.seen);
 }
 

@@ -82,6 +82,101 @@ START_TEST(pending_events_come_back)
 }
 END_TEST
 
+/* Adds an event that enters the window. Returns its place. */
+static uint64_t add_acked(uint64_t *seq)
+{
+    struct evb_item item = {.slot = add(seq, true)};
+    ck_assert_ptr_nonnull(item.slot);
+    evb_spool_finish(spool, &item, true);
+    return item.place;
+}
+
+static int note_state(const struct evb_record *record, struct evb_slot *slot, void *unused)
+{
+    (void)unused;
+    snprintf(found + strlen(found), sizeof found - strlen(found), "%d%s ", (int)record->seq,
+             record->acked_ms ? "w" : "");
+    if (record->acked_ms)
+        evb_ring_release(slot);
+    return 0;
+}
+
+static void expect_states(uint64_t room, const char *want)
+{
+    struct evb_spool_settings set = {.path = path, .room = room};
+    found[0] = '\0';
+    ck_assert_int_eq(evb_spool_open(&spool, &set, &test_log), 0);
+    ck_assert_int_eq(evb_spool_each(spool, note_state, NULL), 0);
+    evb_spool_close(spool);
+    ck_assert_str_eq(found, want);
+    ck_assert_str_eq(logged, "");
+}
+
+START_TEST(window_comes_back_in_order_with_the_backlog)
+{
+    uint64_t seq = 0;
+    char title[19] = "";
+    open_spool(false);
+    add_acked(&seq);
+    evb_spool_start_window(spool, add_acked(&seq));
+    add(&seq, true);
+    add_acked(&seq);
+    evb_spool_close(spool);
+    ck_assert_uint_eq(evb_ring_peek(path), 1);
+    file_get(path, title, sizeof title - 1, 0);
+    ck_assert_str_eq(title, "libevbus outbox 1\n");
+    expect_states(16384, "2w 3 4w ");
+    expect_states(65536, "2w 3 4w ");
+    expect_states(8192, "2w 3 4w ");
+}
+END_TEST
+
+START_TEST(window_does_not_keep_the_file_from_shrinking)
+{
+    uint64_t seq = 0;
+    open_spool(false);
+    add_acked(&seq);
+    evb_spool_close(spool);
+    expect_states(65536, "1w ");
+    expect_states(8192, "");
+    ck_assert_int_eq(file_facts(path).st_size, EVB_RING_START + 8192);
+}
+END_TEST
+
+START_TEST(window_takes_no_room_in_the_file)
+{
+    uint64_t seq = 0, counts[2] = {0, 0};
+    for (int i = 0; i < 2; i++) {
+        unlink(path);
+        open_spool(false);
+        struct evb_item first = {.place = i ? add_acked(&seq) : 0};
+        for (int n = 0; n < 30 * i; n++)
+            add_acked(&seq);
+        while (add(&seq, true))
+            counts[i]++;
+        evb_spool_finish(spool, &first, true); /* resent, after its record was overwritten */
+        evb_spool_close(spool);
+        ck_assert_uint_eq(evb_ring_peek(path), counts[i]);
+    }
+    ck_assert_uint_eq(counts[1], counts[0]);
+}
+END_TEST
+
+/* Without a window, the writer returns to the start after 256 KiB. */
+START_TEST(window_is_not_overwritten_while_there_is_room)
+{
+    struct evb_spool_settings set = {.path = path, .room = 1 << 20};
+    uint64_t seq = 0;
+    ck_assert_int_eq(evb_spool_open(&spool, &set, &test_log), 0);
+    uint64_t first = add_acked(&seq), last = first;
+    while (seq < 1500)
+        last = add_acked(&seq);
+    ck_assert_uint_gt(last - first, 300000);
+    ck_assert_uint_lt(last - first, set.room);
+    evb_spool_close(spool);
+}
+END_TEST
+
 START_TEST(refused_event_takes_no_number)
 {
     uint64_t seq = 0, count = 0;
@@ -192,6 +287,10 @@ int main(int argc, char **argv)
     Suite *suite = suite_create("spool");
     TCase *tests = cases_with_folder(suite, "spool");
     tcase_add_test(tests, pending_events_come_back);
+    tcase_add_test(tests, window_comes_back_in_order_with_the_backlog);
+    tcase_add_test(tests, window_does_not_keep_the_file_from_shrinking);
+    tcase_add_test(tests, window_takes_no_room_in_the_file);
+    tcase_add_test(tests, window_is_not_overwritten_while_there_is_room);
     tcase_add_test(tests, refused_event_takes_no_number);
     tcase_add_test(tests, new_file_and_directory_are_synced);
     tcase_add_loop_test(tests, version_1_returns_with_the_last_skipped_event, 0, 2);

@@ -260,6 +260,29 @@ START_TEST(in_doubt_each_goes_alone)
 }
 END_TEST
 
+START_TEST(resent_from_the_window_they_count_once)
+{
+    struct evb_item *items[EVB_CALL_EVENTS];
+    open_tail();
+    outbox.window.length_ms = 3000;
+    publish_many(false);
+    ck_assert_uint_eq(evb_outbox_next(&outbox, items, EVB_CALL_EVENTS), 1);
+    ck_assert(evb_answer_ok(&outbox, 1));
+    evb_outbox_link_lost(&outbox);
+    ck_assert_int_eq(evb_outbox_check(&outbox, 0, true), MANY);
+    ck_assert_int_eq(atomic_load(&account.owed.events), MANY);
+    for (int i = 0; i < MANY; i++) {
+        ck_assert_uint_eq(evb_outbox_next(&outbox, items, 1), 1);
+        expect_alone(items[0], i, (uint64_t)i + 1);
+        ck_assert(evb_answer_ok(&outbox, 1));
+    }
+    ck_assert_int_eq(evb_metrics_read(&metrics, EVB_COUNT_acked), MANY);
+    ck_assert_int_eq(atomic_load(&outbox.window.events), MANY);
+    forget_many();
+    end("");
+}
+END_TEST
+
 /* The oldest gives way, not all that went with it. */
 START_TEST(evicted_one_by_one)
 {
@@ -331,6 +354,7 @@ int main(void)
     tcase_add_test(tests, one_command_and_numbers_for_all);
     tcase_add_test(tests, several_in_one_message);
     tcase_add_loop_test(tests, in_doubt_each_goes_alone, 0, 2);
+    tcase_add_test(tests, resent_from_the_window_they_count_once);
     tcase_add_test(tests, evicted_one_by_one);
     tcase_add_test(tests, groups_get_each_alone);
     tcase_add_loop_test(tests, lost_without_memory, 0, 3);

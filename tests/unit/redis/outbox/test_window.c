@@ -18,8 +18,16 @@ static void acknowledge(int count)
 /* As numbers of the history's script, or of PUBLISH. */
 static void be_scripted(bool scripted)
 {
-    EVB_LIST_EACH(&outbox.window.items, node)
+    EVB_LIST_EACH(&outbox.items, node)
         evb_container(node, struct evb_item, node)->scripted = scripted;
+}
+
+static void reconnect(uint64_t mark, bool moved)
+{
+    evb_outbox_link_lost(&outbox);
+    ck_assert_ptr_nonnull(evb_outbox_unchecked(&outbox));
+    evb_outbox_check(&outbox, mark, moved);
+    ck_assert_ptr_null(evb_outbox_unchecked(&outbox));
 }
 
 START_TEST(what_the_server_lacks)
@@ -27,8 +35,7 @@ START_TEST(what_the_server_lacks)
     acknowledge(5);
     be_scripted(true);
     outbox.history = true;
-    evb_outbox_link_lost(&outbox);
-    evb_outbox_restore(&outbox, 3, false);
+    reconnect(3, false);
     ck_assert_int_eq(atomic_load(&outbox.window.events), 3); /* its replicas may lack them */
     ck_assert_int_eq(atomic_load(&account.owed.events), 2);
     struct evb_item *items[EVB_CALL_EVENTS];
@@ -40,10 +47,41 @@ START_TEST(what_the_server_lacks)
 }
 END_TEST
 
+/* A day later, only a mark that is still there shows that the server lacks events. */
+START_TEST(expired_mark_causes_no_resend)
+{
+    acknowledge(5);
+    be_scripted(true);
+    now_ms += INT64_C(24) * 3600 * 1000;
+    reconnect(_i, true);
+    ck_assert_int_eq(atomic_load(&account.owed.events), _i ? 4 : 0);
+    ck_assert_int_eq(atomic_load(&outbox.window.events), _i);
+    end("");
+}
+END_TEST
+
+START_TEST(old_restored_event_gets_no_new_window)
+{
+    outbox.window.length_ms = 3000;
+    for (int id = 1; id <= 2; id++) {
+        struct evb_item *made = item(id, 10);
+        made->state = EVB_ITEM_UNCHECKED;
+        made->accepted_ms -= id == 1 ? 600000 : 20000;
+        evb_outbox_take(&outbox, made);
+    }
+    ck_assert_int_eq(atomic_load(&outbox.window.events), 2);
+    reconnect(0, false);
+    evb_window_hear(&outbox.window);
+    evb_outbox_trim(&outbox);
+    ck_assert_int_eq(atomic_load(&outbox.window.events), 1);
+    end("");
+}
+END_TEST
+
 START_TEST(without_history)
 {
     acknowledge(3);
-    evb_outbox_restore(&outbox, 0, false); /* the same server */
+    reconnect(0, false); /* the same server */
     ck_assert_int_eq(atomic_load(&account.owed.events), 0);
     end("");
 }
@@ -52,8 +90,7 @@ END_TEST
 START_TEST(another_server)
 {
     acknowledge(3);
-    evb_outbox_link_lost(&outbox);
-    evb_outbox_restore(&outbox, 0, true);
+    reconnect(0, true);
     take(4, 4);
     ck_assert_str_eq(wire(-1), "1:1 2:2 3:3 4:4 ");
     for (int i = 0; i < 4; i++)
@@ -107,6 +144,8 @@ int main(void)
     suite_add_tcase(suite, tests);
     tcase_add_checked_fixture(tests, setup, NULL);
     tcase_add_test(tests, what_the_server_lacks);
+    tcase_add_loop_test(tests, expired_mark_causes_no_resend, 0, 2);
+    tcase_add_test(tests, old_restored_event_gets_no_new_window);
     tcase_add_test(tests, without_history);
     tcase_add_test(tests, another_server);
     tcase_add_test(tests, for_so_long);

@@ -1,0 +1,223 @@
+/* outbox_reply.c - what the replies of Redis mean for the written events. Loop only. */
+#include "base/clock.h"
+#include "base/err.h"
+#include "redis/conn/error.h"
+#include "redis/outbox/outbox.h"
+#include <inttypes.h>
+#include <stdio.h>
+
+/* Redis has it. */
+static void acknowledge(struct evb_outbox *outbox, struct evb_item *item, int64_t receivers)
+{
+    if (outbox->replicas == 0) {
+        evb_outbox_finish(outbox, item, EVBUS_ACKED, 0, receivers);
+        return;
+    }
+    item->receivers = receivers;
+    item->state = EVB_ITEM_STORED;
+    outbox->stored++;
+}
+
+void evb_outbox_secured(struct evb_outbox *outbox)
+{
+    EVB_OUTBOX_EACH(outbox, EVB_FIND_OWED, node) {
+        struct evb_item *item = evb_item_of(node);
+        if (outbox->stored == 0)
+            break;
+        if (item->state != EVB_ITEM_STORED)
+            continue;
+        outbox->stored--;
+        evb_outbox_finish(outbox, item, EVBUS_ACKED, 0, item->receivers);
+    }
+    evb_outbox_finish_flushes(outbox);
+}
+
+static struct evb_item *oldest(struct evb_outbox *outbox)
+{
+    return evb_outbox_find(outbox, EVB_FIND_WRITTEN);
+}
+
+size_t evb_outbox_oldest_length(struct evb_outbox *outbox)
+{
+    const struct evb_item *item = oldest(outbox);
+    return item ? evb_item_length(item) : 0;
+}
+
+bool evb_answer_is_call(struct evb_outbox *outbox)
+{
+    const struct evb_item *item = oldest(outbox);
+    return item && item->scripted;
+}
+
+bool evb_answer_ok(struct evb_outbox *outbox, int64_t receivers)
+{
+    struct evb_item *item = oldest(outbox);
+    outbox->answered_count++;
+    if (!item)
+        return false;
+    outbox->answering = true;
+    if (item->seq > outbox->published_seq)
+        outbox->published_seq = item->seq;
+    for (size_t left = item->call; left > 0 && (item = oldest(outbox)); left--)
+        if (item->maybe_old)
+            evb_outbox_finish(outbox, item, EVBUS_UNKNOWN, EVBUS_EAWAY, receivers);
+        else
+            acknowledge(outbox, item, receivers);
+    evb_outbox_finish_flushes(outbox);
+    return true;
+}
+
+static void note_refusal(struct evb_outbox *outbox, const struct evb_item *item, const char *error)
+{
+    char right[EVB_RIGHT_TEXT];
+    struct evb_need need = {evb_error_right(error), "publish", EVB_CHANNEL_EXACT, item->channel.ptr,
+                            item->channel.length};
+    if (!evb_error_is(error, EVB_ERROR_DENIED)) {
+        snprintf(outbox->refusal, sizeof outbox->refusal, "PUBLISH refused: %s", error);
+        return;
+    }
+    evb_acl_name(right, sizeof right, &need);
+    snprintf(outbox->refusal, sizeof outbox->refusal, "PUBLISH refused: %s (%s)", right, error);
+}
+
+static void complain(struct evb_outbox *outbox)
+{
+    int64_t now_ms = evb_clock_mono_ms();
+    outbox->complaints++;
+    if (!outbox->log || (outbox->complained_ms && now_ms - outbox->complained_ms < 1000))
+        return; /* a line a second: a right that is missing must not fill a disk */
+    evb_log(outbox->log, EVBUS_LOG_WARNING, "redis: %lld x %s", (long long)outbox->complaints,
+            outbox->refusal);
+    outbox->complained_ms = now_ms;
+    outbox->complaints = 0;
+}
+
+static void fail(struct evb_outbox *outbox, struct evb_item *item, const char *refusal)
+{
+    int error = evb_error_is(refusal, EVB_ERROR_DENIED) ? EVBUS_EDENIED : EVBUS_EREMOTE;
+    evb_fail(error, "%s", outbox->refusal); /* for the report */
+    evb_outbox_finish(outbox, item, EVBUS_FAILED, error, -1);
+}
+
+static void put_off(struct evb_outbox *outbox, struct evb_item *item)
+{
+    item->state = EVB_ITEM_REFUSED;
+    outbox->refused++;
+    if (!item->scripted && item->seq < outbox->script_seq)
+        item->plain = true; /* the script would take it for a duplicate */
+    if (item->sent == EVB_ITEM_SENT)
+        item->sent = EVB_ITEM_UNSENT;
+}
+
+bool evb_answer_error(struct evb_outbox *outbox, const char *error)
+{
+    struct evb_item *item = oldest(outbox);
+    bool again = evb_error_is(error, EVB_ERROR_RETRY); /* it was not executed in any case */
+    outbox->answered_count++;
+    if (!item)
+        return false;
+    note_refusal(outbox, item, error);
+    complain(outbox);
+    for (size_t left = item->call; left > 0 && (item = oldest(outbox)); left--)
+        if (again)
+            put_off(outbox, item);
+        else
+            fail(outbox, item, error);
+    evb_outbox_finish_flushes(outbox);
+    return true;
+}
+
+/* ---- calls of the history's script ---- */
+
+#define GROUP_MISSED "GROUP " /* begins a result: kept, published, but not all groups have it */
+
+static bool is_call_reply(const struct evb_reply *reply, size_t count)
+{
+    uint64_t ms;
+    if (reply->kind != EVB_REPLY_ARRAY || reply->count != count + 2 ||
+        reply->item[0]->kind != EVB_REPLY_STRING || reply->item[1]->kind != EVB_REPLY_INTEGER ||
+        sscanf(reply->item[0]->text, "%" SCNu64, &ms) != 1)
+        return false;
+    for (size_t i = 2; i < reply->count; i++)
+        if (reply->item[i]->kind != EVB_REPLY_INTEGER && reply->item[i]->kind != EVB_REPLY_STRING)
+            return false;
+    return true;
+}
+
+/* It was published, but a group of its type has not got it. */
+static void miss(struct evb_outbox *outbox, struct evb_item *item, const char *error)
+{
+    snprintf(outbox->refusal, sizeof outbox->refusal,
+             "published, but a group of its type did not get it: %s", error);
+    complain(outbox);
+    fail(outbox, item, error);
+}
+
+/* What a text for a result says: the event was published without being kept, or was refused. */
+static void take_refusal(struct evb_outbox *outbox, struct evb_item *item, const char *text,
+                         const char **keep)
+{
+    if (strncmp(text, "KEEP ", 5) == 0) {
+        *keep = text + 5;
+        acknowledge(outbox, item, -1);
+        return;
+    }
+    if (strncmp(text, GROUP_MISSED, strlen(GROUP_MISSED)) == 0 || strncmp(text, "LOST ", 5) == 0) {
+        miss(outbox, item, strchr(text, ' ') + 1);
+        return;
+    }
+    note_refusal(outbox, item, text);
+    complain(outbox);
+    fail(outbox, item, text);
+}
+
+/* `position` is of the event before it, and moves on if this one has got one. */
+static void take_result(struct evb_outbox *outbox, struct evb_item *item,
+                        const struct evb_reply *result, struct evb_position *position,
+                        const char **keep)
+{
+    outbox->told_seq = evb_item_last_seq(item);
+    if (result->kind == EVB_REPLY_STRING) {
+        if (item->kept && !strncmp(result->text, GROUP_MISSED, strlen(GROUP_MISSED)))
+            position->n += evb_item_events(item);
+        take_refusal(outbox, item, result->text, keep);
+        return;
+    }
+    if (item->kept) {
+        evb_count(outbox->metrics, EVB_COUNT_kept, evb_item_events(item));
+        position->n += result->integer >= 0 ? evb_item_events(item) : 0;
+    }
+    if (item->event && item->kept && result->integer >= 0)
+        evb_event_set_position(item->event, *position);
+    acknowledge(outbox, item, result->integer);
+}
+
+bool evb_answer_call(struct evb_outbox *outbox, const struct evb_reply *reply, const char **keep)
+{
+    struct evb_item *item = oldest(outbox);
+    struct evb_position position = {0, 0};
+    *keep = NULL;
+    if (!item || !is_call_reply(reply, item->messages))
+        return false;
+    outbox->answered_count++;
+    sscanf(reply->item[0]->text, "%" SCNu64, &position.ms);
+    position.n = (uint64_t)reply->item[1]->integer;
+    for (size_t i = 2; i < reply->count && (item = oldest(outbox)); i++)
+        for (size_t left = item->bundle; left > 0 && (item = oldest(outbox)); left--)
+            take_result(outbox, item, reply->item[i], &position, keep);
+    evb_outbox_finish_flushes(outbox);
+    return true;
+}
+
+void evb_answer_refused(struct evb_outbox *outbox, const char *error)
+{
+    struct evb_item *item = oldest(outbox);
+    size_t count = item ? item->call : 0;
+    outbox->answered_count++;
+    if (error) {
+        snprintf(outbox->refusal, sizeof outbox->refusal, "history refused: %s", error);
+        complain(outbox);
+    }
+    for (size_t i = 0; i < count && (item = oldest(outbox)); i++)
+        put_off(outbox, item);
+}

@@ -1,0 +1,98 @@
+/* outbox_rewind.c - resending: events that Redis may lack are queued again, where they are in the
+ * sequence. Loop only. */
+#include "base/clock.h"
+#include "redis/outbox/outbox.h"
+
+/* A mark lives for at least a day after its last event (stream.c). Half of that allows for clocks. */
+enum { MARK_LIVES_MS = 12 * 3600 * 1000 };
+
+static void retry_item(struct evb_outbox *outbox, struct evb_item *item)
+{
+    item->state = EVB_ITEM_QUEUED;
+    outbox->refused--;
+    outbox->soonest_ms = 0; /* it may expire: the next look tells when */
+}
+
+void evb_outbox_retry(struct evb_outbox *outbox)
+{
+    EVB_OUTBOX_EACH(outbox, EVB_FIND_OWED, node) {
+        if (outbox->refused == 0)
+            break;
+        if (evb_item_of(node)->state == EVB_ITEM_REFUSED)
+            retry_item(outbox, evb_item_of(node));
+    }
+    outbox->passed[EVB_FIND_QUEUED] = outbox->passed[EVB_FIND_OWED];
+    outbox->passed[EVB_FIND_UNSENT] = outbox->passed[EVB_FIND_OWED];
+}
+
+static void rewind_item(struct evb_outbox *outbox, struct evb_item *item)
+{
+    if (item->state == EVB_ITEM_REFUSED) {
+        retry_item(outbox, item);
+    } else if (item->state == EVB_ITEM_ACKED) {
+        item->state = EVB_ITEM_UNCHECKED;
+    } else if (item->state == EVB_ITEM_WRITTEN || item->state == EVB_ITEM_STORED) {
+        item->state = EVB_ITEM_QUEUED;
+        item->sent = EVB_ITEM_IN_DOUBT;
+        if (!outbox->may_resend)
+            evb_outbox_finish(outbox, item, EVBUS_UNKNOWN, EVBUS_EAWAY, -1);
+    }
+}
+
+void evb_outbox_link_lost(struct evb_outbox *outbox)
+{
+    if (outbox->written_count == 0 && !outbox->checked)
+        return; /* nothing has changed since the last time */
+    EVB_LIST_EACH(&outbox->items, node)
+        rewind_item(outbox, evb_item_of(node));
+    outbox->written_count = outbox->answered_count = 0;
+    outbox->stored = 0;
+    outbox->checked = false;
+    evb_outbox_reset_cursors(outbox);
+    evb_outbox_finish_flushes(outbox);
+}
+
+const char *evb_outbox_unchecked(struct evb_outbox *outbox)
+{
+    if (atomic_load(&outbox->window.events) == 0)
+        return NULL;
+    EVB_LIST_EACH(&outbox->items, node) {
+        const struct evb_item *item = evb_item_of(node);
+        if (item->state == EVB_ITEM_UNCHECKED) {
+            evb_outbox_speak_for(outbox, item);
+            return evb_item_node(item);
+        }
+    }
+    return NULL;
+}
+
+static void requeue(struct evb_outbox *outbox, struct evb_item *item)
+{
+    evb_window_remove(&outbox->window, item);
+    item->state = EVB_ITEM_QUEUED;
+    item->sent = EVB_ITEM_IN_DOUBT;
+    item->again = true;
+    for (uint32_t i = 0; i < evb_item_events(item); i++)
+        evb_account_admit_promised(outbox->account, i ? 0 : item->size, true);
+}
+
+int64_t evb_outbox_check(struct evb_outbox *outbox, uint64_t mark, bool moved)
+{
+    int64_t now_ms = evb_clock_rough_ms(), lacking = 0;
+    EVB_LIST_EACH(&outbox->items, node) {
+        struct evb_item *item = evb_item_of(node);
+        if (item->state != EVB_ITEM_UNCHECKED || !evb_outbox_speaks_for(outbox, item))
+            continue;
+        if (item->scripted ? evb_item_last_seq(item) <= mark : !moved) {
+            item->state = EVB_ITEM_ACKED; /* it stays, for the replicas may still lack it */
+        } else if (mark == 0 && now_ms - item->accepted_ms > MARK_LIVES_MS) {
+            evb_outbox_drop(outbox, item); /* the mark may have expired while Redis has the event */
+        } else {
+            lacking += evb_item_events(item);
+            requeue(outbox, item);
+        }
+    }
+    outbox->checked = true;
+    evb_outbox_reset_cursors(outbox);
+    return lacking;
+}

@@ -1,0 +1,259 @@
+/* outbox_write.c - turns the oldest queued events into commands: their route, their numbers, and
+ * which go together. Loop only. */
+#include "base/clock.h"
+#include "base/err.h"
+#include "event/seen.h"
+#include "redis/outbox/outbox.h"
+#include <stdio.h>
+
+static bool is_grouped(const struct evb_outbox *outbox, const struct evb_item *item)
+{
+    return item->settles || (outbox->grouped && outbox->grouped(item, outbox->groups));
+}
+
+/* Once written, an event goes the same way again: a script does not know what PUBLISH has done, nor
+ * the other way round. */
+static bool by_script(const struct evb_outbox *outbox, const struct evb_item *item)
+{
+    if (item->sent == EVB_ITEM_IN_DOUBT || item->plain)
+        return item->scripted;
+    return (item->history && outbox->history) || is_grouped(outbox, item) ||
+           (outbox->sharded && !outbox->no_script && !item->direct);
+}
+
+/* True: events that joined the item go with it in one message. */
+static bool goes_whole(const struct evb_outbox *outbox, const struct evb_item *item)
+{
+    return item->sent != EVB_ITEM_IN_DOUBT && !is_grouped(outbox, item) &&
+           (!by_script(outbox, item) || (item->history && outbox->history));
+}
+
+/* Gives each of them its own item; without memory for that they are lost. */
+static void split(struct evb_outbox *outbox, struct evb_item *item)
+{
+    if (evb_item_split(item))
+        return;
+    bool unsure = item->sent == EVB_ITEM_IN_DOUBT;
+    evb_outbox_finish(outbox, item, unsure ? EVBUS_UNKNOWN : EVBUS_FAILED, EVBUS_ENOMEM, -1);
+}
+
+/* True: it is for groups, which only the script reaches, and has failed. */
+static bool is_out_of_reach(struct evb_outbox *outbox, struct evb_item *item)
+{
+    if (!outbox->no_script || item->sent == EVB_ITEM_IN_DOUBT || !is_grouped(outbox, item))
+        return false;
+    snprintf(outbox->refusal, sizeof outbox->refusal,
+             "its type has groups, which only the library's script reaches: the user needs +eval "
+             "+evalsha and what evbus_acl(7) lists");
+    evb_fail(EVBUS_EDENIED, "%s", outbox->refusal);
+    evb_outbox_finish(outbox, item, EVBUS_FAILED, EVBUS_EDENIED, -1);
+    return true;
+}
+
+/* True: it is not to be written, and has its outcome. */
+static bool is_over(struct evb_outbox *outbox, struct evb_item *item)
+{
+    if (outbox->max_age_ms <= 0 && item->expires_ms == INT64_MAX)
+        return false;
+    if (evb_outbox_end_ms(outbox, item) > evb_clock_rough_ms())
+        return false;
+    evb_outbox_finish(outbox, item, EVBUS_EXPIRED, EVBUS_ETIMEDOUT, -1);
+    return true;
+}
+
+/* The script has gone. What it refused goes by PUBLISH; what it may have done, nobody can ask. */
+static void without_script(struct evb_outbox *outbox, struct evb_item *item)
+{
+    if (item->sent == EVB_ITEM_IN_DOUBT)
+        evb_outbox_finish(outbox, item, EVBUS_UNKNOWN, EVBUS_EDENIED, -1);
+    else
+        item->scripted = false;
+}
+
+/* Was it refused, while a later PUBLISH was accepted? After a reported loss, receivers skip an event
+ * outside the history that is older than the last one they had. So it gets a new number, unless its
+ * own is in the outbox file. */
+static bool is_overtaken(const struct evb_outbox *outbox, const struct evb_item *item)
+{
+    return item->seq && item->seq < outbox->published_seq && item->sent == EVB_ITEM_UNSENT &&
+           !outbox->spool && !by_script(outbox, item);
+}
+
+static void renumber(struct evb_outbox *outbox, struct evb_item *item)
+{
+    item->seq = 0;
+    item->scripted = false;
+    item->plain = true;
+    outbox->published_seq = outbox->seq + 1; /* those behind it follow */
+}
+
+/* The next one to write; NULL: none. */
+static struct evb_item *peek(struct evb_outbox *outbox)
+{
+    struct evb_item *item;
+    while ((item = evb_outbox_find(outbox, EVB_FIND_QUEUED))) {
+        if (item->scripted && !outbox->history && (outbox->no_script || item->kept))
+            without_script(outbox, item);
+        else if (is_overtaken(outbox, item))
+            renumber(outbox, item);
+        else if (item->more && !goes_whole(outbox, item))
+            split(outbox, item);
+        else if (!is_out_of_reach(outbox, item) && !is_over(outbox, item))
+            return item;
+        evb_outbox_finish_flushes(outbox);
+    }
+    return NULL;
+}
+
+static void note_numbers(struct evb_outbox *outbox, const struct evb_item *item)
+{
+    for (uint64_t seq = item->seq; seq <= evb_item_last_seq(item); seq++) {
+        uint64_t *word = &outbox->to_keep[seq / 64 % EVB_COUNT(outbox->to_keep)];
+        uint64_t bit = UINT64_C(1) << seq % 64;
+        *word = item->history ? *word | bit : *word & ~bit;
+    }
+}
+
+bool evb_outbox_was_to_keep(const struct evb_outbox *outbox, uint64_t seq)
+{
+    return outbox->to_keep[seq / 64 % EVB_COUNT(outbox->to_keep)] >> seq % 64 & 1;
+}
+
+static void write_one(struct evb_outbox *outbox, struct evb_item *item)
+{
+    item->state = EVB_ITEM_WRITTEN;
+    item->scripted = by_script(outbox, item);
+    item->kept = item->scripted && item->history && outbox->history;
+    item->call = 0;
+    item->bundle = 1;
+    item->together = evb_item_events(item);
+    if (!item->seq) {
+        item->seq = outbox->seq + 1;
+        evb_codec_write_seq(item->seq_slot, item->seq);
+    }
+    if (evb_item_last_seq(item) > outbox->seq && !item->past) {
+        outbox->seq = evb_item_last_seq(item);
+        note_numbers(outbox, item);
+    }
+    if (item->past && item->seq > outbox->speaker_seq)
+        outbox->speaker_seq = item->seq;
+    uint64_t behind = (item->past ? outbox->speaker_seq : outbox->seq) - item->seq;
+    item->maybe_old = !item->scripted && behind >= EVB_SEEN_LATE && item->sent == EVB_ITEM_IN_DOUBT;
+    if (item->sent == EVB_ITEM_UNSENT)
+        item->sent = EVB_ITEM_SENT;
+    else
+        evb_count(outbox->metrics, EVB_COUNT_resent, 1);
+}
+
+/* A PUBLISH has one event, or a bundle. */
+static bool takes_more(const struct evb_outbox *outbox, struct evb_item *const items[],
+                       size_t count)
+{
+    return count == 0 || items[0]->scripted || outbox->bundles;
+}
+
+/* May it go in one command with those before it? */
+static bool joins(const struct evb_outbox *outbox, struct evb_item *const items[], size_t count,
+                  struct evb_item *item)
+{
+    const struct evb_item *last = items[count - 1];
+    uint64_t seq = item->seq ? item->seq : outbox->seq + 1;
+    if (evb_item_frees_key(last) || by_script(outbox, item) != last->scripted ||
+        seq != evb_item_last_seq(last) + 1 || !evb_outbox_speaks_for(outbox, item))
+        return false;
+    return last->scripted || (item->sent == EVB_ITEM_UNSENT && items[0]->sent == EVB_ITEM_SENT &&
+                              evb_item_joins(items[0], item));
+}
+
+static bool has_channel(const struct evb_item *item, struct evb_text channel)
+{
+    return item->channel.length == channel.length &&
+           !memcmp(item->channel.ptr, channel.ptr, channel.length);
+}
+
+/* The groups that it adds to a command with these. */
+static size_t groups_more(const struct evb_outbox *outbox, struct evb_item *const items[],
+                          size_t count, const struct evb_item *item)
+{
+    size_t groups = outbox->grouped ? outbox->grouped(item, outbox->groups) : 0;
+    while (groups && count--)
+        if (has_channel(items[count], item->channel))
+            groups = 0;
+    return groups;
+}
+
+/* Is there more to come for a call? The next answer tells to look again. */
+static bool gathers(const struct evb_outbox *outbox, size_t most)
+{
+    if (outbox->written_count - outbox->answered_count < EVB_CALLS_AHEAD)
+        return false;
+    size_t bytes = 0, events = 0;
+    EVB_OUTBOX_EACH(outbox, EVB_FIND_QUEUED, node) {
+        const struct evb_item *item = evb_item_of(node);
+        if (item->state != EVB_ITEM_QUEUED)
+            continue;
+        bytes += evb_item_length(item);
+        events += evb_item_events(item);
+        if (events >= most || bytes >= EVB_CALL_BYTES)
+            return false;
+    }
+    return true;
+}
+
+void evb_outbox_speak_for(struct evb_outbox *outbox, const struct evb_item *item)
+{
+    if (evb_outbox_speaks_for(outbox, item))
+        return;
+    outbox->past = item->past;
+    if (item->past)
+        memcpy(outbox->speaker, evb_item_node(item), EVB_NODE_LENGTH);
+    outbox->told_seq = outbox->speaker_seq = outbox->script_seq = 0;
+}
+
+/* The script keeps the order within one publisher's calls. So the events of one are answered before
+ * those of the next one begin. */
+static bool may_speak(struct evb_outbox *outbox, const struct evb_item *item)
+{
+    if (evb_outbox_settled(outbox))
+        evb_outbox_speak_for(outbox, item);
+    return evb_outbox_speaks_for(outbox, item);
+}
+
+size_t evb_outbox_next(struct evb_outbox *outbox, struct evb_item *items[], size_t most)
+{
+    struct evb_item *item;
+    size_t count = 0, events = 0, bytes = 0, groups = 0;
+    if (outbox->refused)
+        return 0; /* those that failed go first, when their pause is over */
+    while (events < most && takes_more(outbox, items, count) && (item = peek(outbox))) {
+        if (count == 0
+                ? !may_speak(outbox, item) ||
+                      (by_script(outbox, item) && (outbox->hold || gathers(outbox, most)))
+                : !joins(outbox, items, count, item) || events + evb_item_events(item) > most ||
+                      bytes + evb_item_length(item) > EVB_CALL_BYTES)
+            break;
+        size_t more = groups_more(outbox, items, count, item);
+        if (count > 0 && more > 0 && groups + more > EVB_CALL_GROUPS)
+            break;
+        groups += more;
+        write_one(outbox, item);
+        items[count++] = item;
+        events += evb_item_events(item);
+        bytes += evb_item_length(item);
+    }
+    if (count == 0)
+        return 0;
+    items[0]->call = items[0]->messages = (uint32_t)count;
+    if (items[0]->scripted && items[count - 1]->seq > outbox->script_seq)
+        outbox->script_seq = items[count - 1]->seq;
+    if (evb_outbox_settled(outbox))
+        outbox->passed[EVB_FIND_WRITTEN] = items[0]->node.prev;
+    outbox->written_count++;
+    return count;
+}
+
+/* A call may have been put off, and the one behind it, which had been done before, answered. */
+uint64_t evb_outbox_told(const struct evb_outbox *outbox, const struct evb_item *first)
+{
+    return outbox->told_seq < first->seq ? outbox->told_seq : first->seq - 1;
+}
