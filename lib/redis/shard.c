@@ -445,7 +445,8 @@ static void on_role(const struct evb_reply *reply, void *user)
         return;
     evb_heart_round_trip(&redis->heart);
     evb_histogram_add(&redis->metrics->takes[EVB_TAKES_ROUND_TRIP], redis->heart.rtt_us);
-    if (evb_pair_state(redis) == EVB_REDIS_READY) /* before, another master may lack all of it */
+    /* Before READY, the server may lack the window. One that refuses writes may be cut off. */
+    if (evb_pair_state(redis) == EVB_REDIS_READY && !redis->refused_ms)
         evb_window_hear(&redis->outbox.window);
     int rc = evb_role_read(&redis->login, reply, &redis->server, &redis->lacks, why, sizeof why);
     if (rc != 0 && redis->set.cluster)

@@ -141,6 +141,34 @@ START_TEST(restored_events_get_the_window)
 }
 END_TEST
 
+static long calls_of(struct server *server, const char *command)
+{
+    char name[40], *stats = server_text(server, "INFO commandstats");
+    int length = snprintf(name, sizeof name, "cmdstat_%s:calls=", command);
+    const char *found = strstr(stats, name);
+    long calls = found ? strtol(found + length, NULL, 10) : 0;
+    free(stats);
+    return calls;
+}
+
+/* A master without replicas refuses writes, and still answers 30 heartbeats of 100 ms. */
+START_TEST(window_stands_still_while_the_master_refuses)
+{
+    evbus *bus = open_with_file("2s");
+    publish(bus, 1, 10);
+    flush(bus);
+    ck_assert_int_eq(server_command(master, "CONFIG SET min-replicas-to-write 1"), 0);
+    publish(bus, 11, 11);
+    long beats = calls_of(master, "hello") + 30;
+    for (struct wait w = wait_for(SOON); calls_of(master, "hello") < beats;)
+        ck_assert(wait_more(&w));
+    roll_back();
+    flush(bus);
+    expect_history(11);
+    bus_end(bus);
+}
+END_TEST
+
 /* Runs a process that has its events acknowledged, and then closes its bus or is killed. */
 static void run_publisher(int from, int to, bool killed)
 {
@@ -226,10 +254,7 @@ START_TEST(partitions_share_one_wait)
     }
     ck_assert_int_eq(evbus_flush(bus, 200), EVBUS_ETIMEDOUT);
     ck_assert_int_ge(evbus_claim(bus, "key", 20000, suite_patience(SOON)), 0);
-    char *stats = server_text(cluster.node[0], "INFO commandstats");
-    const char *calls = strstr(stats, "cmdstat_wait:calls=");
-    ck_assert_int_le(calls ? strtol(strchr(calls, '=') + 1, NULL, 10) : 0, 6);
-    free(stats);
+    ck_assert_int_le(calls_of(cluster.node[0], "wait"), 6);
     evbus_close(bus, 0);
     bus_end(bus);
     cluster_free(&cluster);
@@ -244,6 +269,7 @@ int main(int argc, char **argv)
     tcase_set_timeout(tests, 120);
     tcase_add_test(tests, refused_events_stay_behind_unreplicated_ones);
     tcase_add_test(tests, restored_events_get_the_window);
+    tcase_add_test(tests, window_stands_still_while_the_master_refuses);
     tcase_add_loop_test(tests, next_process_resends_the_window, 0, 2);
     tcase_add_test(tests, window_in_the_file_is_no_backlog);
     suite_add_tcase(suite, tests);

@@ -1,7 +1,8 @@
 /*
  * window.h - the clock and the size of the failover window. A failover loses what the old master
  * had not replicated, so acknowledged events stay in the outbox for a while. The clock runs only
- * while Redis answers: a silent master may have replicated nothing. Loop only, except the sums.
+ * while Redis works: a master that is silent or refuses writes may have replicated nothing.
+ * Loop only, except the sums.
  */
 #ifndef EVB_REDIS_WINDOW_H
 #define EVB_REDIS_WINDOW_H
