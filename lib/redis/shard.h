@@ -137,8 +137,8 @@ void evb_redis_start(struct evb_redis *redis); /* from OFF or BACKOFF: try now *
 void evb_redis_stop(struct evb_redis *redis);  /* closes both; the outbox keeps what it has */
 /* After a round of the loop: writes what waits. True: there was something. */
 bool evb_redis_idle(struct evb_redis *redis);
-/* Sends a WAIT if one is due. evb_redis_idle() does so itself, except in a Cluster: there it follows
- * the writes of all shards, so that it covers all that share the connection. */
+/* Sends a WAIT if one is due. evb_redis_idle() does so itself, except in a Cluster: there it
+ * follows the writes of all shards, so that it covers all that share the connection. */
 void evb_redis_await_replicas(struct evb_redis *redis);
 
 /* Its state machine. */

@@ -111,7 +111,7 @@ enum evb_admission evb_outbox_admit(struct evb_outbox *outbox, size_t size);
 /* Both own the item from now on. One that is EVB_ITEM_UNCHECKED enters the window. */
 void evb_outbox_take(struct evb_outbox *outbox, struct evb_item *item);
 void evb_outbox_report(struct evb_outbox *outbox, struct evb_item *item); /* has its outcome */
-/* Drops from the window what is old enough, and then the oldest until the rest fits the free room. */
+/* Drops from the window what is old, and then the oldest until the rest fits the free room. */
 void evb_outbox_trim(struct evb_outbox *outbox);
 /* Records in the outbox file where the window of all the account's outboxes begins. */
 void evb_outbox_save_window(struct evb_outbox *outbox);

@@ -3,7 +3,7 @@
 #include "base/clock.h"
 #include "redis/outbox/outbox.h"
 
-/* A mark lives for at least a day after its last event (stream.c). Half of that allows for clocks. */
+/* A mark lives for at least a day after its last event (stream.c). Half allows for clock skew. */
 enum { MARK_LIVES_MS = 12 * 3600 * 1000 };
 
 static void retry_item(struct evb_outbox *outbox, struct evb_item *item)

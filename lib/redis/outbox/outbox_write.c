@@ -70,9 +70,9 @@ static void without_script(struct evb_outbox *outbox, struct evb_item *item)
         item->scripted = false;
 }
 
-/* Was it refused, while a later PUBLISH was accepted? After a reported loss, receivers skip an event
- * outside the history that is older than the last one they had. So it gets a new number, unless its
- * own is in the outbox file. */
+/* Was it refused, while a later PUBLISH was accepted? After a reported loss, receivers skip an
+ * event outside the history that is older than the last one they had. So it gets a new number,
+ * unless its own is in the outbox file. */
 static bool is_overtaken(const struct evb_outbox *outbox, const struct evb_item *item)
 {
     return item->seq && item->seq < outbox->published_seq && item->sent == EVB_ITEM_UNSENT &&

@@ -6,8 +6,8 @@
  * The failover window takes no room: its records count as free space, and stay readable until the
  * writer comes round to them.
  *
- * The caller serializes all calls, except those for any thread. Errors have a message that names the
- * file.
+ * The caller serializes all calls, except those for any thread. Errors have a message that names
+ * the file.
  */
 #ifndef EVB_REDIS_RING_H
 #define EVB_REDIS_RING_H
