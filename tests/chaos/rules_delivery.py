@@ -161,8 +161,11 @@ def counters_agree(run: Run) -> Iterator[Finding]:
     for process in run.processes.values():
         events = [event for event in run.events.values() if event.publisher is process]
         evicted = sum(event.outcome == EVICTED for event in events)
-        failed_requests = sum(event.kind == "request" and (0, event.id) not in event.replies for event in events)
-        for name, count, slack in ("evicted", evicted, failed_requests), ("gaps", len(process.gaps), 0), \
+        # Requests, and due events that the bus has taken, have no delivery report.
+        unreported = sum(event.kind == "request" and (0, event.id) not in event.replies for event in events)
+        if process.settings.get("outbox.full") == "drop-oldest":
+            unreported += len(published_events(run, "scheduled"))
+        for name, count, slack in ("evicted", evicted, unreported), ("gaps", len(process.gaps), 0), \
                 ("outbox_events", 0, 0):
             if not count <= process.statistics.get(name, count) <= count + slack:
                 yield Finding(f"{process.name} counted {process.statistics[name]} {name}, not {count}", [process])
