@@ -218,7 +218,10 @@ class Injector:
     def replace_master(self, fault: Fault, shard: Shard, kept: dict[str, str]) -> None:
         old = shard.master
         if fault.how != "planned":
-            (old.end if fault.how == "kill" else old.suspend)()
+            if fault.how == "kill":
+                old.end()
+            else:
+                old.suspend()
             self.journal.write("silent")
             self.sleep(fault.seconds)
         self.topology.promote(shard)
