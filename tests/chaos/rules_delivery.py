@@ -6,8 +6,8 @@ from collections.abc import Iterator
 from math import inf
 
 from facts import (CLOCK_TOLERANCE, Finding, calls_of, covers, has_file, has_history, is_loss_excused, is_owed,
-                   is_promised, may_be_lost, overlaps, published_events, rollback_spans, rollbacks, stream_of,
-                   survived, teams, was_trimmed)
+                   is_promised, may_be_lost, overlaps, published_events, retention_passed, rollback_spans, rollbacks,
+                   stream_of, survived, teams, was_trimmed)
 from logs import ACKED, EVICTED, UNKNOWN, Call, Event, Run, Subscription
 from plan import FORBIDDEN_PATTERN
 
@@ -89,8 +89,8 @@ def nothing_from_before(run: Run) -> Iterator[Finding]:
 
 
 def may_be_late(run: Run, call: Call, before: Call) -> bool:
-    if call.sub is not before.sub:
-        return call.event.id not in run.stored  # A former holder had received what Redis lost.
+    if call.sub is not before.sub:  # One holder of the name had to skip what another still gets.
+        return call.event.id not in run.stored or retention_passed(run, call.event, before.begin)
     # A new subscription cannot know that a resent event precedes those of the publisher's successor.
     return call.event.publisher is not before.event.publisher and any(
         stored < call.sub.confirmed for _, stored in rollbacks(run, call.event))
