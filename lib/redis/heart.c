@@ -32,7 +32,8 @@ void evb_heart_fence(struct evb_heart *heart, struct evb_asks *asks)
 {
     struct evb_fence *fence = &heart->fence;
     char payload[32];
-    const char *words[] = {"PUBLISH", heart->inbox, payload, NULL};
+    const char *words[] = {heart->stream->set.sharded ? "SPUBLISH" : "PUBLISH", heart->inbox,
+                           payload, NULL};
     snprintf(payload, sizeof payload, "fence:%llu", (unsigned long long)++fence->number);
     fence->sent_us = evb_clock_us();
     fence->sent_mono_us = evb_clock_mono_us();

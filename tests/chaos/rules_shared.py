@@ -11,6 +11,7 @@ from logs import Call, Event, Run, Subscription
 
 CHECKPOINT_TICKS = 25  # five times as long as saving a checkpoint should take
 PREFETCH_SECONDS = 3  # how long a process may work on what it had fetched before a fault
+REREAD_SECONDS = 60  # before a checkpoint whose position is gone
 ATTEMPTS = 4  # retries=3
 
 
@@ -114,6 +115,10 @@ def checkpoint_problem(run: Run, team: list[Subscription], previous: Call, call:
     if call.sub.kind == "durable" and call.sub.confirmed < previous.begin and overlaps(
             call.process.stalls + call.process.disconnections, call.begin - PREFETCH_SECONDS, call.begin):
         return ""  # A former holder finishes what it had received.
+    if call.sub.kind == "leader" and len(set(run.partitions.values())) > 1 and any(
+            gap.cause == "rolled-back" and gap.pattern == call.sub.pattern and gap.last - gap.first >= REREAD_SECONDS
+            and previous.end < gap.at < call.begin for gap in call.process.gaps):
+        return ""  # evbus_groups(7): the checkpoint was on another master, and a rollback removed its position.
     saveable, troubles = saveable_from(run, previous), troubles_of(run, holder)
     if saveable < holder.closed < inf and holder.closing < replaced and \
             not overlaps(troubles, holder.closing - 1, holder.closed):

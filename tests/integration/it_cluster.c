@@ -151,6 +151,25 @@ START_TEST(several_masters)
 }
 END_TEST
 
+/* Its inbox is a sharded channel, which a plain PUBLISH does not reach. */
+START_TEST(a_sharded_bus_connects_without_history)
+{
+    char nodes[40];
+    atomic_int received = 0;
+    form(1);
+    snprintf(nodes, sizeof nodes, "127.0.0.1:%d", node[0]->port);
+    evbus *sender = bus_with("cluster.nodes", nodes, "history.enabled", "no", NULL);
+    evbus *receiver = bus_with("cluster.nodes", nodes, "history.enabled", "no", NULL);
+    bus_subscribe(receiver, "t", NULL, handle_count, &received);
+    expect_connected(receiver, SOON);
+    bus_publish(sender, "t", "{}");
+    expect_count(&received, 1, SOON);
+    bus_end(sender);
+    bus_end(receiver);
+    part(1);
+}
+END_TEST
+
 int main(int argc, char **argv)
 {
     Suite *suite = suite_create("cluster");
@@ -158,6 +177,7 @@ int main(int argc, char **argv)
     tcase_set_timeout(tests, 200);
     tcase_add_test(tests, one_master);
     tcase_add_test(tests, several_masters);
+    tcase_add_test(tests, a_sharded_bus_connects_without_history);
     suite_add_tcase(suite, tests);
     return suite_run(suite, argc, argv);
 }

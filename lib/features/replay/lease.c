@@ -320,11 +320,13 @@ bool evb_lease_inbox(struct evbus *bus, const struct evb_reply *payload)
 
 /* ---- joining and closing ---- */
 
+/* A subscription that is ending passes its checkpoint on: both are saved and read in one call. */
 static bool has_place(const struct evb_lease *lease, const char *pattern, int number)
 {
     EVB_LIST_EACH(&lease->members, node) {
         const struct evb_lease_member *member = evb_container(node, struct evb_lease_member, node);
-        if (member->number == number && !strcmp(member->sub->entry->pattern, pattern))
+        if (member->number == number && atomic_load(&member->sub->state) == EVB_SUB_LIVE &&
+            !strcmp(member->sub->entry->pattern, pattern))
             return true;
     }
     return false;

@@ -1,6 +1,7 @@
 /* reader.c - from a cursor to what is live. Loop only. */
 #include "redis/history/reader.h"
 #include "base/alloc.h"
+#include "base/clock.h"
 #include "event/codec.h"
 #include "event/event.h"
 #include <stdio.h>
@@ -186,8 +187,9 @@ static int64_t lost_since(const struct evb_reader *reader, enum evb_loss loss,
                                                  : evb_cursor_time(reader->cursor, at);
 }
 
-/* No step is there, so all that is there is read. If it is the same history without its end, reading
- * starts a minute before the oldest step or that end: two masters may have accepted events at once. */
+/* No step is there, so all that is there is read. If it is the same history without its end,
+ * reading starts a minute before the oldest step or that end: two masters may have accepted events
+ * at the same time. */
 static void begin_anew(struct evb_reader *reader, enum evb_loss loss, const char *epoch)
 {
     bool reads = reader->stage == EVB_READER_READS;
@@ -375,6 +377,16 @@ static void take_page(struct evb_reader *reader, const struct evb_reply *page)
         evb_reader_go(reader);
 }
 
+/* A permission that the user had may return in a moment, and skipping cannot be undone. */
+static bool is_briefly_denied(struct evb_reader *reader, const struct evb_reply *reply)
+{
+    bool denied = evb_reply_is_error(reply, EVB_ERROR_PERMISSION);
+    int64_t now_ms = evb_clock_mono_ms();
+    reader->has_read = reader->has_read || evb_stream_is_page(reply);
+    reader->denied_ms = !denied ? 0 : reader->denied_ms ? reader->denied_ms : now_ms;
+    return denied && reader->has_read && now_ms - reader->denied_ms < EVB_DENIED_HOLD_MS;
+}
+
 static void on_page(const struct evb_reply *reply, void *user)
 {
     struct evb_reader *reader = user;
@@ -383,7 +395,7 @@ static void on_page(const struct evb_reply *reply, void *user)
     if (reader->stage == EVB_READER_PROBES &&
         (!reply || error)) /* asked once more, from the step */
         reader->stage = EVB_READER_SEEKS;
-    if (!reply || evb_reply_is_error(reply, EVB_ERROR_RETRY)) {
+    if (!reply || evb_reply_is_error(reply, EVB_ERROR_RETRY) || is_briefly_denied(reader, reply)) {
         drop_held(reader); /* the next link, or the next fence that is answered, says go */
     } else if (error || !evb_stream_is_page(reply)) {
         reader->hooks->failed(error ? reply->text : "no page of entries", reader->user);

@@ -27,10 +27,10 @@ void evb_window_add(struct evb_window *window, struct evb_item *item)
         evb_window_hear(window);
         item->state = EVB_ITEM_ACKED;
         item->accepted_ms = window->heard_ms;
-        item->acked_ms = window->worked_ms;
+        item->acked_ms = window->worked_ms + SILENT_MS; /* a silence must not shorten it */
     } else {
         bool recent = evb_clock_rough_ms() - item->accepted_ms <= RECENT_MS;
-        item->acked_ms = window->worked_ms - (recent ? 0 : window->length_ms);
+        item->acked_ms = window->worked_ms - (recent ? -SILENT_MS : window->length_ms);
     }
     atomic_fetch_add(&window->events, evb_item_events(item));
     atomic_fetch_add(&window->bytes, (int64_t)item->size);

@@ -54,11 +54,11 @@ if holder and holder ~= owner and left > 0 then
   redis.call('PEXPIRE', waiting, left + ttl)
   return {0, holder, fence, left}
 end
-if mode == 'leave' and holder ~= owner then return {0, '', fence, 0} end
+if mode == 'leave' and holder ~= owner and known[3] then return {0, '', fence, 0} end
 if mode == 'look' and holder ~= owner then return {0, '', fence, ttl} end
 if mode == 'careful' and (rolled_back or not known[3]) then return {0, '', fence, ttl} end
 
-local goes_on = holder == owner or mode == 'stay' and not known[3]
+local goes_on = holder == owner or (mode == 'stay' or mode == 'leave') and not known[3]
 local keeps_token = holder == owner and (mode == 'leave' or mode == 'stay' and left > 0)
 if not keeps_token then fence = next_token() end
 local reply = {goes_on and 1 or 2, fence, goes_on and 0 or ago}

@@ -139,7 +139,8 @@ START_TEST(flushed)
     server_command(server, "FLUSHALL");
     ck_assert_str_eq(LEASE("b", "careful", "0", ""), "{0  0 60000}");
     ck_assert_int_eq(server_command(server, "EXISTS lease"), 0);
-    ck_assert_str_eq(LEASE("b", "leave", "0", ""), "{0  0 0}");
+    ck_assert_int_eq(outcome(LEASE("a", "leave", "0", "7-7 e"), &next), EVB_LEASE_GOES_ON);
+    ck_assert_str_eq(ask("HGET lease %s", "place:t.*"), "7-7 e");
     ck_assert_int_eq(outcome(LEASE("a", "stay", far, "8-8 e"), &next), EVB_LEASE_GOES_ON);
     ck_assert_int_eq(next, fence + 1000001);
     ck_assert_str_eq(ask("HGET lease %s", "place:t.*"), "8-8 e");

@@ -104,7 +104,7 @@ END_TEST
 START_TEST(for_so_long)
 {
     acknowledge(2);
-    for (int i = 0; i < 10; i++) {
+    for (int i = 0; i < 12; i++) {
         now_ms += 250;
         evb_window_hear(&outbox.window);
     }
