@@ -22,8 +22,8 @@ function keep_together(folder, i) {
     last[folder] = i
 }
 BEGIN {
-    # These headers define a struct that the parts X_y.c below X.c work on. symbols.awk checks what the parts call.
-    shared["redis/shard"] = shared["features/group/group"] = 0
+    # This header defines a struct that the parts X_y.c below X.c work on. symbols.awk checks what the parts call.
+    shared["redis/shard"] = 0
     n = split(src, order, " ")
     for (i = 1; i <= n; i++) {
         sub(/^lib\//, "", order[i]); sub(/\.c$/, "", order[i])

@@ -6,10 +6,6 @@
 function is_feature_table(user, symbol) {
     return symbol == "evb_features" && user ~ /^bus\// || user == "features/features" && symbol ~ /^evb_feature_/
 }
-# The one exception: these files of consumer groups still call each other. Remove it when they no longer do.
-function in_group_cycle(file) {
-    return file ~ /^features\/group\/group(_hand|_read|_feed)?$/
-}
 function report(text) {
     print text
     bad = 1
@@ -27,12 +23,7 @@ END {
     for (i = 1; i <= count; i++) {
         if (!(symbols[i] in definer) || is_feature_table(users[i], symbols[i]))
             continue
-        if (in_group_cycle(users[i]) && in_group_cycle(definer[symbols[i]]))
-            exception_needed = 1
-        else
-            report("lib/" users[i] ".c uses " symbols[i] " of lib/" definer[symbols[i]] ".c, which comes later in SRC")
+        report("lib/" users[i] ".c uses " symbols[i] " of lib/" definer[symbols[i]] ".c, which comes later in SRC")
     }
-    if (!exception_needed)
-        report("the files of features/group/ are in order now: remove in_group_cycle from tests/static/symbols.awk")
     exit bad
 }

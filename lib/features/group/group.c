@@ -1,11 +1,17 @@
-/* group.c - groups of a bus: how they come to stand in Redis, live, and go. Loop only. */
+/* group.c - the feature group=: members join and leave, and a timer drives their groups. Loop only,
+ * except for subscribing and call_member(). */
 #include "features/group/group.h"
 #include "base/alloc.h"
 #include "base/clock.h"
 #include "base/err.h"
 #include "base/wait.h"
-#include "features/group/group_hand.h"
 #include "bus/recover.h"
+#include "features/group/group_announce.h"
+#include "features/group/group_feed.h"
+#include "features/group/group_pending.h"
+#include "features/group/group_read.h"
+#include "features/group/group_reclaim.h"
+#include "features/group/group_settle.h"
 #include "local/queue.h"
 #include <errno.h>
 #include <evbus.h>
@@ -23,8 +29,6 @@ static struct evb_groups *groups_of(const struct evb_partition *part) /* NULL: i
 }
 
 /* ---- its handler ---- */
-
-static void group_announce_one(struct evb_group *group);
 
 static int call_member(evbus_sub *sub, evbus_event *event, void *user)
 {
@@ -98,6 +102,7 @@ static struct evb_groups *groups_new(struct evb_partition *part)
     const char *consumer = evb_config_text(bus->config, EVB_CFG_GROUP_CONSUMER);
     all->bus = bus;
     all->part = part;
+    all->read = evb_group_go;
     evb_list_init(&all->list);
     all->reclaim_ms = evb_config_number(bus->config, EVB_CFG_GROUP_RECLAIM);
     all->delay_ms = evb_config_number(bus->config, EVB_CFG_GROUP_RETRY_DELAY);
@@ -225,18 +230,6 @@ static int plan(evbus_sub *sub, const char *type, const struct evb_sub_options *
 
 /* ---- who waits ---- */
 
-/* Its group's state. */
-static void member_show(struct evb_member *member)
-{
-    const struct evb_group *group = member->of;
-    bool stands = group->state == EVB_GROUP_STANDS && (!group->feed || group->feed->known);
-    evb_decision_set(member->sub, &member->decision,
-                     stands                              ? EVB_DECISION_GOOD
-                     : group->state == EVB_GROUP_REFUSED ? group->error
-                                                         : EVB_DECISION_OPEN,
-                     group->why);
-}
-
 static int wait(evbus_sub *sub, int timeout_ms)
 {
     const struct evb_member *member = evb_member_of(sub);
@@ -249,101 +242,6 @@ static int wait(evbus_sub *sub, int timeout_ms)
 
 /* ---- from time to time ---- */
 
-static struct evb_group *group_at(struct evb_node *node)
-{
-    return evb_container(node, struct evb_group, node);
-}
-
-/* ---- what dead members had ---- */
-
-static void note(struct evb_group *group, const struct evb_group_found *found)
-{
-    struct evbus *bus = group->all->bus;
-    int64_t count = found->moved + (*found->hand.id != '\0');
-    snprintf(group->from, sizeof group->from, "%s", found->next);
-    group->found = found->hand;
-    group->waits = found->waits || *found->hand.id; /* then there may be more */
-    group->looks = group->waits || *found->next;
-    evb_count(&bus->metrics, EVB_COUNT_group_takeovers, count);
-    if (count)
-        evb_log(&bus->log, EVBUS_LOG_INFO, "%s: group %s: %lld events of members that are gone",
-                group->type, group->name.group, (long long)count);
-}
-
-/* The place that was kept for one is free, or has it. `on`: the link is up. */
-static void end_look(struct evb_group *group, bool on)
-{
-    struct evb_groups *all = group->all;
-    group->asked = false;
-    group->found.id[0] = '\0';
-    if (all->reserves == group)
-        all->reserves = NULL;
-    if (on)
-        evb_group_reclaim(all);
-    evb_group_arm(all);
-}
-
-static void on_fetched(const struct evb_reply *reply, void *user)
-{
-    struct evb_group *group = user;
-    group->asks--;
-    if (reply)
-        evb_group_inherit(group, &group->found, reply);
-    end_look(group, reply != NULL);
-}
-
-static void on_found(const struct evb_reply *reply, void *user)
-{
-    struct evb_group *group = user;
-    struct evb_groups *all = group->all;
-    struct evb_group_found found;
-    group->asks--;
-    if (reply && evb_group_found_read(&found, reply)) {
-        note(group, &found);
-        if (*found.hand.id &&
-            evb_group_fetch(&all->wire, group->name.key, group->found.id, on_fetched, group)) {
-            group->asks++;
-            return;
-        }
-    } else {
-        group->looks = group->waits = false; /* until it is time again */
-    }
-    end_look(group, reply != NULL);
-}
-
-static void look(struct evb_group *group)
-{
-    struct evb_groups *all = group->all;
-    if (!group->looks || group->asked || group->state != EVB_GROUP_STANDS || all->stopping)
-        return;
-    bool room = !all->trial && !all->reserves && evb_group_room(group) > 0;
-    if (group->waits && !room)
-        return;
-    bool patient = evb_clock_mono_ms() < all->patient_till_ms;
-    group->asked = evb_group_takeover(&all->wire, group->name.key, group->from, room, patient,
-                                      on_found, group);
-    group->asks += group->asked;
-    group->found_ms = evb_clock_mono_ms();
-    all->reserves = group->asked && room ? group : all->reserves;
-}
-
-void evb_group_reclaim(struct evb_groups *all)
-{
-    if (all->trial && atomic_load(&all->trial->kept))
-        all->trial = NULL;
-    EVB_LIST_EACH(&all->list, node)
-        look(group_at(node));
-}
-
-void evb_group_look_anew(struct evb_group *group)
-{
-    if (group->asked)
-        return;
-    group->from[0] = '\0';
-    group->waits = false;
-    group->looks = true;
-}
-
 static void clear_full(struct evb_group *group)
 {
     EVB_LIST_EACH(&group->members, node)
@@ -353,7 +251,7 @@ static void clear_full(struct evb_group *group)
 static void beat(struct evb_group *group)
 {
     clear_full(group);
-    group_announce_one(group);
+    evb_group_announce_one(group);
     if (group->feed && group->state == EVB_GROUP_STANDS && !evb_list_empty(&group->members))
         evb_feed_beat(group->feed);
     if (group->state == EVB_GROUP_STANDS && (!group->looked || group->missed) && !group->looking)
@@ -422,7 +320,7 @@ static void tick(struct evb_groups *all)
         all->errors = 0;
     all->due_at_ms = INT64_MAX;
     EVB_LIST_EACH(&all->list, node) {
-        struct evb_group *group = group_at(node);
+        struct evb_group *group = evb_group_at(node);
         evb_group_due(group, now_ms);
         evb_group_send(group);
         if (!evb_group_is_ready(all))
@@ -452,174 +350,36 @@ void evb_group_maybe_done(struct evb_groups *all)
     if (!all->settling || all->settled)
         return;
     EVB_LIST_EACH(&all->list, node)
-        waits = waits || group_at(node)->asks || !evb_group_is_empty(group_at(node));
+        waits = waits || evb_group_at(node)->asks || !evb_group_is_empty(evb_group_at(node));
     EVB_LIST_EACH(&all->list, node)
-        if (!waits && evb_group_is_ready(all) && !group_at(node)->leaving)
-            say_so(group_at(node));
+        if (!waits && evb_group_is_ready(all) && !evb_group_at(node)->leaving)
+            say_so(evb_group_at(node));
     EVB_LIST_EACH(&all->list, node)
-        waits = waits || group_at(node)->asks;
+        waits = waits || evb_group_at(node)->asks;
     if (waits && evb_group_is_ready(all))
         return;
     all->settled = true;
     evb_bus_close_again(all->bus);
 }
 
-void evb_group_arm(struct evb_groups *all)
+/* When the round's other jobs have run: they bring more for the same commands. */
+static void send_all(struct evb_job *job)
 {
-    int64_t at_ms = all->beat_at_ms;
-    at_ms = all->renew_at_ms < at_ms ? all->renew_at_ms : at_ms;
-    at_ms = all->takeover_at_ms < at_ms ? all->takeover_at_ms : at_ms;
-    at_ms = all->due_at_ms < at_ms ? all->due_at_ms : at_ms;
-    evb_timer_within(&all->timer, at_ms - evb_clock_mono_ms());
-    if (all->settling) /* by a job, for nobody here must find them gone */
-        evb_group_send_soon(all);
-}
-
-/* ---- how a group comes, lives and goes ---- */
-
-bool evb_group_is_ready(const struct evb_groups *all)
-{
-    return evb_partition_is_ready(all->part);
-}
-
-void evb_group_enter(struct evb_group *group, enum evb_group_state state, int error,
-                     const char *why)
-{
-    group->state = state;
-    group->error = error;
-    snprintf(group->why, sizeof group->why, "%s", why ? why : "");
-    EVB_LIST_EACH(&group->members, node)
-        member_show(evb_container(node, struct evb_member, node));
-}
-
-/* It stays as it is, and is tried again with the next beat. */
-void evb_group_error(struct evb_group *group, const char *what, const char *error)
-{
-    struct evbus *bus = group->all->bus;
-    char why[240];
-    bool denied = evb_error_is(error, EVB_ERROR_DENIED);
-    if (evb_error_is(error, EVB_ERROR_RETRY)) {
-        evb_log(&bus->log, EVBUS_LOG_INFO, "%s: group %s: %s: %s", group->type, group->name.group,
-                what, error);
-        return;
+    struct evb_group_part *part = evb_container(job, struct evb_group_part, send);
+    struct evb_groups *all = part->groups;
+    part->send_posted = false;
+    if (all) {
+        EVB_LIST_EACH(&all->list, node)
+            evb_group_send(evb_container(node, struct evb_group, node));
+        if (all->settling) {
+            evb_group_maybe_done(all);
+        } else {
+            evb_group_arm(all);
+            evb_group_reclaim(all);
+            evb_group_go(all);
+        }
     }
-    snprintf(why, sizeof why, "%s is refused: %.120s", what, error);
-    if (denied)
-        snprintf(why + strlen(why), sizeof why - strlen(why),
-                 " (~%.40s* and what evbus_acl(7) lists)",
-                 group->all->wire.stream->keys[EVB_KEY_GROUPS]);
-    if (group->state != EVB_GROUP_REFUSED || strcmp(why, group->why) != 0)
-        evb_log(&bus->log, EVBUS_LOG_WARNING, "%s: group %s: %s", group->type, group->name.group,
-                why);
-    evb_group_enter(group, EVB_GROUP_REFUSED, denied ? EVBUS_EDENIED : EVBUS_EREMOTE, why);
-}
-
-/* ---- standing in Redis ---- */
-
-/* What was published while it did not stand has passed it by, and what it had is gone. */
-static void tell_loss(struct evb_group *group)
-{
-    char reason[200];
-    int64_t now_ms = evb_clock_us() / 1000;
-    snprintf(reason, sizeof reason, "the group %.64s was gone from Redis, with what waited for it",
-             group->name.group);
-    evb_recover_gap(group->all->bus,
-                    &(struct evb_gap){EVB_LOSS_FLUSHED, reason, group->stood_us / 1000, now_ms, -1,
-                                      group->type});
-}
-
-/* Redis came back with older data. */
-static void tell_roll_back(struct evb_group *group, int64_t added)
-{
-    int64_t now_ms = evb_clock_us() / 1000;
-    int64_t count = added >= 0 && group->added > added ? group->added - added : -1;
-    evb_recover_gap(group->all->bus,
-                    &(struct evb_gap){EVB_LOSS_ROLLED_BACK,
-                                      "Redis lost the newest events of a group",
-                                      group->stood_us / 1000, now_ms, count, group->type});
-}
-
-/* {known, made, last entry ever, entries ever, waiting, in hand} */
-static bool is_announced(const struct evb_reply *reply, struct evb_position *last)
-{
-    return reply->kind == EVB_REPLY_ARRAY && reply->count == 6 &&
-           reply->item[0]->kind == EVB_REPLY_INTEGER && reply->item[1]->kind == EVB_REPLY_INTEGER &&
-           reply->item[2]->kind == EVB_REPLY_STRING && reply->item[3]->kind == EVB_REPLY_INTEGER &&
-           reply->item[4]->kind == EVB_REPLY_INTEGER && reply->item[5]->kind == EVB_REPLY_INTEGER &&
-           evb_position_read(reply->item[2]->text, reply->item[2]->length, last);
-}
-
-static void note_load(struct evb_group *group, int64_t waiting, int64_t in_hand)
-{
-    const int64_t load[] = {waiting, in_hand, group->again, group->dead};
-    EVB_LIST_EACH(&group->members, node)
-        for (int i = 0; i < EVB_GROUP_LOADS; i++)
-            atomic_store(&evb_container(node, struct evb_member, node)->load[i], load[i]);
-}
-
-static void stand(struct evb_group *group, const struct evb_reply *reply, struct evb_position last)
-{
-    bool lost = reply->item[0]->integer == 0 || reply->item[1]->integer == 1;
-    int64_t added = reply->item[3]->integer;
-    if (lost && group->stood_us)
-        tell_loss(group);
-    else if (group->stood_us &&
-             (evb_position_compare(last, group->last) < 0 || (added >= 0 && added < group->added)))
-        tell_roll_back(group, added);
-    int64_t waiting = reply->item[4]->integer;
-    if (waiting >= 0 && group->feed)
-        waiting += group->feed->waiting;
-    note_load(group, waiting, reply->item[5]->integer);
-    group->last = last;
-    group->added = added;
-    group->stood_us = evb_clock_us();
-    evb_grouped_add(&group->all->part->redis.grouped, group->name.channel, group->name.group);
-    if (group->state != EVB_GROUP_STANDS) {
-        evb_log(&group->all->bus->log, EVBUS_LOG_DEBUG, "Subscribed to events: %s (group %s)",
-                group->type, group->name.group);
-        evb_group_enter(group, EVB_GROUP_STANDS, 0, NULL);
-        group->looked = false;
-        evb_group_send(group);
-        evb_group_look(group, 0);
-        if (group->feed)
-            evb_feed_beat(group->feed);
-    }
-}
-
-static void on_announced(const struct evb_reply *reply, void *user)
-{
-    struct evb_group *group = user;
-    struct evb_position last;
-    group->asks--;
-    if (!reply)
-        return;
-    if (reply->kind == EVB_REPLY_ERROR)
-        evb_group_error(group, "the group", reply->text);
-    else if (is_announced(reply, &last))
-        stand(group, reply, last);
-    else
-        evb_group_error(group, "the group", "no answer of the script");
-    evb_group_arm(group->all);
-}
-
-static void group_announce_one(struct evb_group *group)
-{
-    if (evb_list_empty(&group->members) || !evb_group_is_ready(group->all))
-        return;
-    if (!evb_server_is(&group->all->part->redis.server, 6, 2)) {
-        evb_group_enter(group, EVB_GROUP_REFUSED, EVBUS_ENOTSUP, "groups need Redis 6.2 or later");
-        return;
-    }
-    if (group->state == EVB_GROUP_OPEN)
-        group->state = EVB_GROUP_ASKED;
-    if (evb_group_announce(&group->all->wire, &group->name, on_announced, group))
-        group->asks++;
-}
-
-void evb_group_announce_all(struct evb_groups *all)
-{
-    EVB_LIST_EACH(&all->list, node)
-        group_announce_one(group_at(node));
+    evb_bus_unref(part->bus);
 }
 
 /* ---- coming and going ---- */
@@ -629,7 +389,7 @@ static struct evb_group *group_of(struct evb_groups *all, struct evb_member *mem
 {
     struct evb_group *made = member->made;
     EVB_LIST_EACH(&all->list, node) {
-        struct evb_group *group = group_at(node);
+        struct evb_group *group = evb_group_at(node);
         if (!strcmp(group->type, made->type) && !strcmp(group->name.group, member->group))
             return group;
     }
@@ -658,11 +418,11 @@ static void join(struct evb_job *job)
     member_drop_made(member);
     member->of = group;
     evb_list_push(&group->members, &member->node);
-    member_show(member);
+    evb_member_show(member);
     if (evb_group_is_ready(groups_of(part)))
         evb_blocking_open(&groups_of(part)->link);
     if (group->state != EVB_GROUP_STANDS)
-        group_announce_one(group);
+        evb_group_announce_one(group);
     evb_group_go(groups_of(part));
     evb_group_arm(groups_of(part));
 }
@@ -689,11 +449,11 @@ static void leave_group(struct evb_group *group, struct evb_member *member)
 static void part_ended(struct evb_groups *all)
 {
     EVB_LIST_EACH(&all->list, node)
-        EVB_LIST_EACH(&group_at(node)->members, at) {
+        EVB_LIST_EACH(&evb_group_at(node)->members, at) {
             struct evb_member *member = evb_container(at, struct evb_member, node);
             member->full = false;
             if (atomic_load(&member->sub->state) != EVB_SUB_LIVE)
-                leave_group(group_at(node), member);
+                leave_group(evb_group_at(node), member);
         }
 }
 
@@ -716,8 +476,8 @@ static void on_link_up(struct evb_partition *part, int64_t away_us)
     all->errors = 0;
     wait_for_others(all);
     EVB_LIST_EACH(&all->list, node) {
-        evb_group_send(group_at(node));
-        evb_group_renew_all(group_at(node));
+        evb_group_send(evb_group_at(node));
+        evb_group_renew_all(evb_group_at(node));
     }
     evb_group_announce_all(all);
     if (!all->stopping)
@@ -733,11 +493,11 @@ static void on_link_down(struct evb_partition *part)
     evb_blocking_close(&all->link);
     all->rung = false;
     EVB_LIST_EACH(&all->list, node) {
-        group_at(node)->looked = group_at(node)->leaving = false;
-        group_at(node)->looks = group_at(node)->waits = false;
-        if (group_at(node)->feed)
-            evb_feed_stop(group_at(node)->feed, false);
-        evb_group_enter(group_at(node), EVB_GROUP_OPEN, 0, NULL);
+        evb_group_at(node)->looked = evb_group_at(node)->leaving = false;
+        evb_group_at(node)->looks = evb_group_at(node)->waits = false;
+        if (evb_group_at(node)->feed)
+            evb_feed_stop(evb_group_at(node)->feed, false);
+        evb_group_enter(evb_group_at(node), EVB_GROUP_OPEN, 0, NULL);
     }
     evb_group_arm(all);
 }
@@ -753,8 +513,9 @@ static bool on_inbox(struct evbus *bus, const struct evb_reply *payload)
         if (!groups_of(part))
             continue;
         EVB_LIST_EACH(&groups_of(part)->list, node)
-            if (group_at(node)->feed && !strcmp(group_at(node)->name.key, payload->text + length))
-                evb_feed_notice(group_at(node)->feed);
+            if (evb_group_at(node)->feed &&
+                !strcmp(evb_group_at(node)->name.key, payload->text + length))
+                evb_feed_notice(evb_group_at(node)->feed);
     }
     return true;
 }
@@ -765,12 +526,12 @@ static void stop(struct evb_groups *all)
 {
     all->stopping = true;
     EVB_LIST_EACH(&all->list, node)
-        EVB_LIST_EACH(&group_at(node)->members, at)
+        EVB_LIST_EACH(&evb_group_at(node)->members, at)
             evb_sub_end(evb_container(at, struct evb_member, node)->sub);
     part_ended(all);
     EVB_LIST_EACH(&all->list, node)
-        if (group_at(node)->feed)
-            evb_feed_stop(group_at(node)->feed, true);
+        if (evb_group_at(node)->feed)
+            evb_feed_stop(evb_group_at(node)->feed, true);
     evb_group_end_reading(all);
     evb_group_send_soon(all);
 }
@@ -787,8 +548,8 @@ static bool settle(struct evb_groups *all)
     if (all->settling)
         return all->settled;
     EVB_LIST_EACH(&all->list, node) {
-        evb_group_give_back(group_at(node), NULL, true);
-        evb_group_send(group_at(node));
+        evb_group_give_back(evb_group_at(node), NULL, true);
+        evb_group_send(evb_group_at(node));
     }
     all->settling = true;
     if (evb_group_is_ready(all))
@@ -802,7 +563,7 @@ static void end_all(struct evb_groups *all)
     evb_group_part_of(all->part)->groups = NULL;
     evb_asks_forget(&all->part->redis.asks, all);
     EVB_LIST_EACH(&all->list, node) {
-        struct evb_group *group = group_at(node);
+        struct evb_group *group = evb_group_at(node);
         evb_group_drop_all(group);
         EVB_LIST_EACH(&group->members, at) {
             struct evb_member *member = evb_container(at, struct evb_member, node);
@@ -863,8 +624,10 @@ static void on_gone(const struct evb_lost_group *group, void *user)
 
 static int open_groups(struct evbus *bus)
 {
-    EVB_PARTITIONS(bus, part)
+    EVB_PARTITIONS(bus, part) {
         evb_group_part_of(part)->bus = bus;
+        evb_group_part_of(part)->send.run = send_all;
+    }
     bus->hooks.gone = on_gone;
     return 0;
 }

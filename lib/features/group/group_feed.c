@@ -4,11 +4,11 @@
  * the group's stream. The script that does so (feed.lua) moves the place in the same step, so that
  * nothing is lost or doubled if this bus ends, and another one goes on from there. Loop only.
  */
+#include "features/group/group_feed.h"
 #include "base/alloc.h"
 #include "base/clock.h"
 #include "base/err.h"
 #include "event/codec.h"
-#include "features/group/group.h"
 #include "local/lanes.h"
 #include <event2/event.h>
 #include <evbus.h>

@@ -53,5 +53,7 @@ void evb_hold_unref(struct evb_hold *hold); /* any thread */
  * False: the answer is there, or on its way. */
 bool evb_hold_take_back(struct evb_hold *hold, bool begun);
 bool evb_hold_has_begun(const struct evb_hold *hold);
+/* Another member may have it: this process was frozen or disconnected. */
+bool evb_hold_has_lapsed(const struct evb_hold *hold);
 
 #endif

@@ -1,6 +1,9 @@
 /* group_read.c - the one command that waits for entries of all groups of a bus. Loop only. */
+#include "features/group/group_read.h"
 #include "base/clock.h"
-#include "features/group/group.h"
+#include "features/group/group_announce.h"
+#include "features/group/group_deliver.h"
+#include "features/group/group_pending.h"
 #include <evbus.h>
 #include <string.h>
 

@@ -50,7 +50,7 @@ if ARGV[4] == '' and (from == '' or string.sub(from, 1, 1) == '?') then
 end
 
 -- Entries of this consumer itself are not taken over: the member looks for them
--- (features/group/group_hand.c).
+-- (features/group/group_pending.c).
 local held = ARGV[4] == '' and redis.call('XPENDING', KEYS[1], 'evbus', 'IDLE',
     ARGV[1], from, '+', 64) or {}
 for _, one in ipairs(held) do

@@ -1,0 +1,115 @@
+/* group_announce.c - registers a group in Redis, and reports what Redis has lost. Loop only. */
+#include "features/group/group_announce.h"
+#include "base/clock.h"
+#include "bus/recover.h"
+#include "features/group/group_feed.h"
+#include "features/group/group_pending.h"
+#include "features/group/group_settle.h"
+#include <evbus.h>
+#include <stdio.h>
+
+/* What was published while it did not stand has passed it by, and what it had is gone. */
+static void tell_loss(struct evb_group *group)
+{
+    char reason[200];
+    int64_t now_ms = evb_clock_us() / 1000;
+    snprintf(reason, sizeof reason, "the group %.64s was gone from Redis, with what waited for it",
+             group->name.group);
+    evb_recover_gap(group->all->bus,
+                    &(struct evb_gap){EVB_LOSS_FLUSHED, reason, group->stood_us / 1000, now_ms, -1,
+                                      group->type});
+}
+
+/* Redis came back with older data. */
+static void tell_roll_back(struct evb_group *group, int64_t added)
+{
+    int64_t now_ms = evb_clock_us() / 1000;
+    int64_t count = added >= 0 && group->added > added ? group->added - added : -1;
+    evb_recover_gap(group->all->bus,
+                    &(struct evb_gap){EVB_LOSS_ROLLED_BACK,
+                                      "Redis lost the newest events of a group",
+                                      group->stood_us / 1000, now_ms, count, group->type});
+}
+
+/* {known, made, last entry ever, entries ever, waiting, in hand} */
+static bool is_announced(const struct evb_reply *reply, struct evb_position *last)
+{
+    return reply->kind == EVB_REPLY_ARRAY && reply->count == 6 &&
+           reply->item[0]->kind == EVB_REPLY_INTEGER && reply->item[1]->kind == EVB_REPLY_INTEGER &&
+           reply->item[2]->kind == EVB_REPLY_STRING && reply->item[3]->kind == EVB_REPLY_INTEGER &&
+           reply->item[4]->kind == EVB_REPLY_INTEGER && reply->item[5]->kind == EVB_REPLY_INTEGER &&
+           evb_position_read(reply->item[2]->text, reply->item[2]->length, last);
+}
+
+static void note_load(struct evb_group *group, int64_t waiting, int64_t in_hand)
+{
+    const int64_t load[] = {waiting, in_hand, group->again, group->dead};
+    EVB_LIST_EACH(&group->members, node)
+        for (int i = 0; i < EVB_GROUP_LOADS; i++)
+            atomic_store(&evb_container(node, struct evb_member, node)->load[i], load[i]);
+}
+
+static void stand(struct evb_group *group, const struct evb_reply *reply, struct evb_position last)
+{
+    bool lost = reply->item[0]->integer == 0 || reply->item[1]->integer == 1;
+    int64_t added = reply->item[3]->integer;
+    if (lost && group->stood_us)
+        tell_loss(group);
+    else if (group->stood_us &&
+             (evb_position_compare(last, group->last) < 0 || (added >= 0 && added < group->added)))
+        tell_roll_back(group, added);
+    int64_t waiting = reply->item[4]->integer;
+    if (waiting >= 0 && group->feed)
+        waiting += group->feed->waiting;
+    note_load(group, waiting, reply->item[5]->integer);
+    group->last = last;
+    group->added = added;
+    group->stood_us = evb_clock_us();
+    evb_grouped_add(&group->all->part->redis.grouped, group->name.channel, group->name.group);
+    if (group->state != EVB_GROUP_STANDS) {
+        evb_log(&group->all->bus->log, EVBUS_LOG_DEBUG, "Subscribed to events: %s (group %s)",
+                group->type, group->name.group);
+        evb_group_enter(group, EVB_GROUP_STANDS, 0, NULL);
+        group->looked = false;
+        evb_group_send(group);
+        evb_group_look(group, 0);
+        if (group->feed)
+            evb_feed_beat(group->feed);
+    }
+}
+
+static void on_announced(const struct evb_reply *reply, void *user)
+{
+    struct evb_group *group = user;
+    struct evb_position last;
+    group->asks--;
+    if (!reply)
+        return;
+    if (reply->kind == EVB_REPLY_ERROR)
+        evb_group_error(group, "the group", reply->text);
+    else if (is_announced(reply, &last))
+        stand(group, reply, last);
+    else
+        evb_group_error(group, "the group", "no answer of the script");
+    evb_group_arm(group->all);
+}
+
+void evb_group_announce_one(struct evb_group *group)
+{
+    if (evb_list_empty(&group->members) || !evb_group_is_ready(group->all))
+        return;
+    if (!evb_server_is(&group->all->part->redis.server, 6, 2)) {
+        evb_group_enter(group, EVB_GROUP_REFUSED, EVBUS_ENOTSUP, "groups need Redis 6.2 or later");
+        return;
+    }
+    if (group->state == EVB_GROUP_OPEN)
+        group->state = EVB_GROUP_ASKED;
+    if (evb_group_announce(&group->all->wire, &group->name, on_announced, group))
+        group->asks++;
+}
+
+void evb_group_announce_all(struct evb_groups *all)
+{
+    EVB_LIST_EACH(&all->list, node)
+        evb_group_announce_one(evb_group_at(node));
+}

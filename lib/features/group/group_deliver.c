@@ -1,0 +1,200 @@
+/* group_deliver.c - decodes the entries of a group and gives each to a member. Loop only. */
+#include "features/group/group_deliver.h"
+#include "bus/deliver.h"
+#include "bus/receive.h"
+#include "event/codec.h"
+#include "features/group/group_settle.h"
+#include <stdio.h>
+#include <string.h>
+
+int64_t evb_group_room(struct evb_group *group)
+{
+    int64_t room = 0;
+    EVB_LIST_EACH(&group->members, node) {
+        struct evb_member *member = evb_container(node, struct evb_member, node);
+        int64_t left = member->size - member->in_hand;
+        if (member->full || left <= 0 || atomic_load(&member->sub->state) != EVB_SUB_LIVE)
+            continue;
+        const struct evb_limit *limit = member->sub->limit;
+        if (limit && limit->most - atomic_load(&limit->begun) - member->in_hand < left)
+            left = limit->most - atomic_load(&limit->begun) - member->in_hand;
+        left = left > 0 ? evb_sub_room(member->sub, left) : 0;
+        room += left > 0 ? left : 0;
+    }
+    return room;
+}
+
+/* Whose turn it is among those with room; NULL: nobody has any. */
+static struct evb_member *choose(struct evb_group *group)
+{
+    EVB_LIST_EACH(&group->members, node) {
+        struct evb_member *member = evb_container(node, struct evb_member, node);
+        if (member->full || member->in_hand >= member->size ||
+            atomic_load(&member->sub->state) != EVB_SUB_LIVE)
+            continue;
+        evb_list_remove(node);
+        evb_list_push(&group->members, node);
+        return member;
+    }
+    return NULL;
+}
+
+static int64_t bytes_most(const evbus_sub *sub)
+{
+    return sub->queue   ? sub->door->bytes(sub->queue)
+           : sub->lanes ? sub->lanes->max_bytes
+                        : sub->max_bytes;
+}
+
+static void count_given(struct evb_group *group, int attempt)
+{
+    struct evb_metrics *metrics = &group->all->bus->metrics;
+    evb_count(metrics, EVB_COUNT_group_deliveries, 1);
+    evb_count(metrics, EVB_COUNT_group_redeliveries, attempt > 1);
+    group->again += attempt > 1;
+}
+
+static void give(struct evb_group *group, struct evb_member *member, struct evb_hold *hold,
+                 evbus_event *event)
+{
+    struct evbus *bus = group->all->bus;
+    hold->member = member;
+    hold->base.by_hand = member->by_hand;
+    member->in_hand++;
+    evb_receive_log(bus, event);
+    if (evb_deliver_offer(bus, member->sub, event, EVB_FROM_GROUP)) {
+        count_given(group, hold->base.attempt);
+    } else if (evb_hold_take_back(hold, false)) {
+        evb_group_requeue_hold(group, hold, EVB_BACK_UNBEGUN);
+        evb_sub_room(member->sub, 1); /* it tells when there is some */
+        member->full = true;
+    }
+}
+
+/* Where the group has a pattern, the type is in the envelope. */
+static int read_envelope(const struct evb_group *group, const struct evb_reply *envelope,
+                         size_t most, evbus_event **event, const char **why)
+{
+    const char *type = group->feed ? NULL : group->type;
+    return evb_codec_read(envelope->text, envelope->length, type, type ? strlen(type) : 0, most,
+                          type ? 0 : EVB_READ_TYPE, event, why);
+}
+
+/* EVBUS_ETOOBIG: this bus has no room for it. */
+static int decode(struct evb_group *group, const struct evb_reply *envelope, evbus_event **event)
+{
+    struct evbus *bus = group->all->bus;
+    const char *why = "";
+    if (group->feed && !envelope->cut) {
+        int rc = read_envelope(group, envelope, bus->max_data, event, &why);
+        if (rc != 0)
+            evb_bus_misread(bus, rc, group->name.channel, why);
+        return rc;
+    }
+    const struct evb_reply channel = {.kind = EVB_REPLY_STRING,
+                                      .text = group->name.channel,
+                                      .length = strlen(group->name.channel)};
+    return envelope->cut ? EVBUS_ETOOBIG
+                         : evb_receive_decode(group->all->part, &channel, envelope, event);
+}
+
+/* Left to members with more room, until it is clear that there are none. Then its letter tells so,
+ * without the data. */
+static void refuse(struct evb_group *group, const struct evb_group_hand *hand,
+                   const struct evb_group_entry *entry, int attempts)
+{
+    const struct evb_reply *text = entry->envelope;
+    char reason[160];
+    const char *why;
+    evbus_event *event = NULL;
+    if (hand->idle_ms < 3 * group->all->reclaim_ms) {
+        evb_group_return(group, hand, EVB_BACK_TOO_BIG);
+        return;
+    }
+    if (!text->cut && read_envelope(group, text, SIZE_MAX, &event, &why) == EVBUS_ENOMEM)
+        return; /* it stays pending */
+    snprintf(reason, sizeof reason,
+             "%zu bytes: no member of the group takes so many (event.max.bytes, %zu here)",
+             event ? event->data.length : text->length + text->cut, group->all->bus->max_data);
+    struct evb_hold *hold = evb_group_track(group, NULL, hand, 0, 0);
+    if (hold)
+        evb_group_bury(group, hold, event, reason, attempts, true);
+    evbus_event_unref(event);
+}
+
+/* Why the member cannot have it; NULL: it can. */
+static const char *unfit(const struct evb_member *member, const evbus_event *event, int attempts,
+                         char large[100])
+{
+    int64_t most = bytes_most(member->sub);
+    if (attempts > member->retries)
+        return "it was given out as often as it may be";
+    if (event->size <= most)
+        return NULL;
+    snprintf(large, 100, "an event of %u bytes: the subscription has bytes=%lld", event->size,
+             (long long)most);
+    return large;
+}
+
+/* The member that has it now; NULL: none. */
+static struct evb_hold *give_event(struct evb_group *group, const struct evb_group_hand *hand,
+                                   evbus_event *event, int attempts, int doubt)
+{
+    struct evb_member *member = choose(group);
+    char large[100];
+    const char *reason = member ? unfit(member, event, attempts - doubt, large) : NULL;
+    struct evb_hold *hold = NULL;
+    if (!member)
+        evb_group_return(group, hand, EVB_BACK_UNBEGUN);
+    else if (!reason && (hold = evb_group_track(group, event, hand, attempts, doubt)))
+        give(group, member, hold, event);
+    else if (reason && (hold = evb_group_track(group, NULL, hand, 0, 0)))
+        evb_group_bury(group, hold, event, reason, attempts, false);
+    return hold && hold->member ? hold : NULL;
+}
+
+/* Who died with it in hand may not have begun it, if there was more: that is in doubt, and does not
+ * count. Later it was given out alone, and who died then died of it: nothing is in doubt. */
+static struct evb_hold *take(struct evb_group *group, const struct evb_group_entry *entry,
+                             const struct evb_group_hand *hand, bool good)
+{
+    evbus_event *event = NULL;
+    int deaths = hand->times - 1, attempts = entry->attempts + deaths;
+    int doubt = deaths > 1 ? 0 : entry->doubt + deaths;
+    struct evb_hold *hold = NULL;
+    int rc = good ? decode(group, entry->envelope, &event) : EVBUS_EPARSE;
+    if (event)
+        hold = give_event(group, hand, event, attempts, doubt);
+    else if (rc == EVBUS_ETOOBIG)
+        refuse(group, hand, entry, attempts);
+    else if (rc == EVBUS_ENOMEM)
+        group->missed = true;
+    else
+        evb_group_discard(group, hand); /* no member can handle it; it was counted and told */
+    evbus_event_unref(event);
+    evb_group_send_soon(group->all);
+    return hold;
+}
+
+void evb_group_take(struct evb_group *group, const struct evb_reply *reply)
+{
+    struct evb_group_entry entry;
+    group->given_ms = group->all->link.asked_ms;
+    struct evb_group_hand hand = {.times = 1};
+    bool good = evb_group_entry_read(&entry, reply);
+    if (!entry.id)
+        return;
+    snprintf(hand.id, sizeof hand.id, "%s", entry.id);
+    take(group, &entry, &hand, good);
+}
+
+void evb_group_inherit(struct evb_group *group, const struct evb_group_hand *hand,
+                       const struct evb_reply *reply)
+{
+    struct evb_group_entry entry = {0};
+    if (reply->kind != EVB_REPLY_ARRAY)
+        return; /* it stays pending, and is found again */
+    group->given_ms = group->found_ms;
+    bool good = reply->count == 1 && evb_group_entry_read(&entry, reply->item[0]);
+    group->all->trial = take(group, &entry, hand, good);
+}

@@ -1,0 +1,12 @@
+/* group_deliver.h - gives the entries that were read to members with room. Loop only. */
+#ifndef EVB_GROUP_DELIVER_H
+#define EVB_GROUP_DELIVER_H
+#include "features/group/group_state.h"
+
+int64_t evb_group_room(struct evb_group *group); /* how many it takes now */
+void evb_group_take(struct evb_group *group, const struct evb_reply *reply); /* one that was read */
+/* One that a dead member had. */
+void evb_group_inherit(struct evb_group *group, const struct evb_group_hand *hand,
+                       const struct evb_reply *reply); /* to evb_group_fetch() */
+
+#endif

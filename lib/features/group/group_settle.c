@@ -1,0 +1,341 @@
+/* group_settle.c - collects the results of jobs and sends them to Redis in batches. Loop only. */
+#include "features/group/group_settle.h"
+#include "base/clock.h"
+#include "features/group/group_dead_letter.h"
+#include "features/group/group_feed.h"
+#include <evbus.h>
+
+enum { LONGEST_DELAY_MS = 3600000, DEAD_AGAIN_MS = 5000 };
+
+static struct evb_hold *first(const struct evb_node *list)
+{
+    return evb_container(list->next, struct evb_hold, node);
+}
+
+static void move(struct evb_hold *hold, struct evb_node *list)
+{
+    evb_list_remove(&hold->node);
+    evb_list_push(list, &hold->node);
+}
+
+static void let_go(struct evb_hold *hold)
+{
+    evb_list_remove(&hold->node);
+    evb_hold_unref(hold);
+}
+
+/* The process has survived it: the next one may come. */
+static void end_trial(struct evb_hold *hold)
+{
+    if (hold->group && hold->group->all->trial == hold)
+        hold->group->all->trial = NULL;
+}
+
+/* Its place with the member is free. */
+static void leave_member(struct evb_hold *hold)
+{
+    end_trial(hold);
+    if (!hold->member)
+        return;
+    hold->member->in_hand--;
+    hold->member->full = false;
+    hold->member = NULL;
+}
+
+/* ---- telling Redis ---- */
+
+/* The answer to the first command of those that are told. -k: the script had the budget for the
+ * first k entries only. */
+static void on_told(struct evb_group *group, const struct evb_reply *reply, struct evb_node *told,
+                    struct evb_node *again)
+{
+    bool settled = reply && reply->kind == EVB_REPLY_INTEGER;
+    bool over =
+        settled || (reply && group->all->settling); /* who closes does not wait for a right */
+    bool partial = settled && reply->integer < 0;
+    int64_t count = 0;
+    group->asks--;
+    for (bool last = false; !last && !evb_list_empty(told);) {
+        struct evb_hold *hold = first(told);
+        last = hold->last;
+        if (over && (!partial || count + reply->integer < 0)) {
+            let_go(hold);
+            count++;
+        } else {
+            move(hold, again);
+        }
+    }
+    if (partial)
+        evb_group_send_soon(group->all);
+    if (settled && told == &group->told_acks)
+        evb_count(&group->all->bus->metrics, EVB_COUNT_group_acks, count);
+    if (reply && reply->kind == EVB_REPLY_ERROR)
+        evb_group_error(group, "settling", reply->text); /* again with the next beat */
+    evb_group_arm(group->all);
+}
+
+static void on_settled(const struct evb_reply *reply, void *user)
+{
+    struct evb_group *group = user;
+    on_told(group, reply, &group->told_acks, &group->acks);
+}
+
+static void on_requeued(const struct evb_reply *reply, void *user)
+{
+    struct evb_group *group = user;
+    on_told(group, reply, &group->told_backs, &group->backs);
+}
+
+/* A command's worth. False: there is none, or it cannot go now. */
+static bool tell_some(struct evb_group *group, struct evb_node *list, struct evb_node *told)
+{
+    const struct evb_group_wire *wire = &group->all->wire;
+    const char *entry[EVB_GROUP_BATCH];
+    const struct evb_group_hand *hand[EVB_GROUP_BATCH];
+    enum evb_group_back how[EVB_GROUP_BATCH];
+    size_t count = 0;
+    EVB_LIST_EACH(list, node) {
+        struct evb_hold *hold = evb_container(node, struct evb_hold, node);
+        if (count == EVB_GROUP_BATCH)
+            break;
+        entry[count] = hold->entry.id;
+        hand[count] = &hold->entry;
+        how[count++] = hold->back;
+    }
+    if (!count || !evb_group_is_ready(group->all) ||
+        !(list == &group->backs
+              ? evb_group_requeue(wire, group->name.key, hand, how, count, on_requeued, group)
+          : group->feed ? evb_group_free(wire, group->name.key, group->feed->line, entry, count,
+                                         on_settled, group)
+                        : evb_group_settle(wire, group->name.key, entry, count, on_settled, group)))
+        return false;
+    group->asks++;
+    while (count--) {
+        first(list)->last = count == 0;
+        move(first(list), told);
+    }
+    return true;
+}
+
+void evb_group_send(struct evb_group *group)
+{
+    while (tell_some(group, &group->acks, &group->told_acks))
+        continue;
+    while (tell_some(group, &group->backs, &group->told_backs))
+        continue;
+}
+
+void evb_group_requeue_hold(struct evb_group *group, struct evb_hold *hold, enum evb_group_back how)
+{
+    leave_member(hold);
+    hold->back = how;
+    move(hold, &group->backs);
+    evb_group_send_soon(group->all);
+}
+
+static void put_off(struct evb_group *group, struct evb_hold *hold, int64_t delay_ms)
+{
+    hold->due_ms = evb_clock_mono_ms() + delay_ms;
+    if (hold->due_ms < group->all->due_at_ms)
+        group->all->due_at_ms = hold->due_ms;
+    evb_group_arm(group->all);
+}
+
+/* ---- dead letters ---- */
+
+static void on_dead(evbus_event *event, int outcome, int error, int64_t receivers, void *user)
+{
+    struct evb_hold *hold = user;
+    struct evb_group *group = hold->group;
+    (void)receivers;
+    if (evb_list_empty(&hold->node)) {
+        evb_hold_unref(hold);
+        return;
+    }
+    if (outcome == EVBUS_ACKED) {
+        evb_count(&hold->bus->metrics, EVB_COUNT_group_dead, 1);
+        group->dead++;
+        let_go(hold);
+        evb_group_arm(group->all);
+    } else {
+        evb_log(&hold->bus->log, EVBUS_LOG_WARNING, "%s: the dead letter did not get to Redis: %s",
+                evbus_event_type(event), evbus_strerror(error));
+        hold->dead = false;
+        put_off(group, hold, DEAD_AGAIN_MS);
+    }
+    evb_hold_unref(hold);
+}
+
+/* The entry stays pending, and in hand, until it is settled together with the letter. */
+void evb_group_bury(struct evb_group *group, struct evb_hold *hold, const evbus_event *event,
+                    const char *reason, int attempts, bool large)
+{
+    char key[EVB_FEED_KEY] = "";
+    if (group->feed && event)
+        evb_feed_key(group->feed, event, key);
+    struct evb_dead dead = {.group = group->name.group,
+                            .reason = reason,
+                            .attempts = attempts,
+                            .stream = group->name.key,
+                            .entry = hold->entry.id,
+                            .line = group->feed ? group->feed->line : NULL,
+                            .type = group->type,
+                            .pattern = group->feed ? group->type : NULL,
+                            .key = key,
+                            .without_data = large};
+    leave_member(hold);
+    hold->dead = true;
+    atomic_fetch_add(&hold->refs, 1); /* the report's */
+    if (evb_dead_send(hold->bus, event, &dead, on_dead, hold) == 0)
+        return;
+    evb_log(&hold->bus->log, EVBUS_LOG_WARNING, "%s: no dead letter for now: %s", group->type,
+            evbus_last_error());
+    evb_hold_unref(hold);
+    hold->dead = false;
+    put_off(group, hold, DEAD_AGAIN_MS);
+}
+
+/* ---- answers ---- */
+
+static int64_t delay_of(const struct evb_group *group, const struct evb_hold *hold)
+{
+    if (hold->delay_ms >= 0)
+        return hold->delay_ms;
+    int64_t delay_ms = group->all->delay_ms;
+    for (int i = 1; i < hold->base.attempt && delay_ms < LONGEST_DELAY_MS; i++)
+        delay_ms *= 2;
+    return delay_ms < LONGEST_DELAY_MS ? delay_ms : LONGEST_DELAY_MS;
+}
+
+static void failed(struct evb_group *group, struct evb_hold *hold)
+{
+    bool last = hold->member && hold->base.attempt - hold->doubt > hold->member->retries &&
+                !evb_hold_has_lapsed(hold);
+    hold->back = EVB_BACK_FAILED;
+    if (last && hold->event && !group->all->stopping)
+        evb_group_bury(group, hold, hold->event, "its handler failed", hold->base.attempt, false);
+    else if (last || group->all->stopping || delay_of(group, hold) == 0)
+        evb_group_requeue_hold(group, hold, EVB_BACK_FAILED);
+    else
+        put_off(group, hold, delay_of(group, hold));
+}
+
+static void on_answer(struct evb_hold *hold)
+{
+    struct evb_group *group = hold->group;
+    end_trial(hold);
+    switch (hold->answer) {
+    case EVB_ANSWER_HANDLED:
+        leave_member(hold);
+        move(hold, &group->acks);
+        break;
+    case EVB_ANSWER_FAILED:
+        failed(group, hold);
+        break;
+    default:
+        evb_group_requeue_hold(group, hold, EVB_BACK_UNBEGUN);
+    }
+    evb_group_send_soon(group->all);
+}
+
+struct evb_hold *evb_group_track(struct evb_group *group, evbus_event *event,
+                                 const struct evb_group_hand *hand, int attempts, int doubt)
+{
+    struct evbus *bus = group->all->bus;
+    struct evb_hold *hold =
+        event ? evb_hold_new(bus, event, hand, attempts + 1, on_answer) : evb_hold_of(bus, hand);
+    if (!hold) { /* it stays pending, and is found again */
+        group->missed = true;
+        return NULL;
+    }
+    hold->doubt = doubt;
+    hold->group = group;
+    if (group->feed)
+        atomic_store(&hold->until_ms, group->given_ms + group->all->reclaim_ms);
+    evb_list_push(&group->hand, &hold->node);
+    return hold;
+}
+
+void evb_group_return(struct evb_group *group, const struct evb_group_hand *hand,
+                      enum evb_group_back how)
+{
+    struct evb_hold *hold = evb_group_track(group, NULL, hand, 0, 0);
+    if (hold)
+        evb_group_requeue_hold(group, hold, how);
+}
+
+void evb_group_discard(struct evb_group *group, const struct evb_group_hand *hand)
+{
+    struct evb_hold *hold = evb_group_track(group, NULL, hand, 0, 0);
+    if (hold)
+        move(hold, &group->acks);
+}
+
+void evb_group_give_back(struct evb_group *group, const struct evb_member *only, bool begun)
+{
+    EVB_LIST_EACH(&group->hand, node) {
+        struct evb_hold *hold = evb_container(node, struct evb_hold, node);
+        bool has_begun = evb_hold_has_begun(hold);
+        if ((only && hold->member != only) || hold->dead)
+            continue;
+        if (hold->due_ms)
+            evb_group_requeue_hold(group, hold, hold->back);
+        else if (evb_hold_take_back(hold, begun))
+            evb_group_requeue_hold(group, hold, has_begun ? EVB_BACK_FAILED : EVB_BACK_UNBEGUN);
+        else if (only)
+            hold->member = NULL; /* its handler runs on, and answers */
+    }
+}
+
+void evb_group_due(struct evb_group *group, int64_t now_ms)
+{
+    EVB_LIST_EACH(&group->hand, node) {
+        struct evb_hold *hold = evb_container(node, struct evb_hold, node);
+        if (hold->due_ms && hold->due_ms <= now_ms) {
+            hold->due_ms = 0;
+            evb_group_requeue_hold(group, hold, hold->back);
+        } else if (hold->due_ms && hold->due_ms < group->all->due_at_ms) {
+            group->all->due_at_ms = hold->due_ms;
+        }
+    }
+}
+
+bool evb_group_is_empty(const struct evb_group *group)
+{
+    return evb_list_empty(&group->hand) && evb_list_empty(&group->acks) &&
+           evb_list_empty(&group->backs) && evb_list_empty(&group->told_acks) &&
+           evb_list_empty(&group->told_backs);
+}
+
+static void drop_list(struct evb_node *list)
+{
+    while (!evb_list_empty(list)) {
+        struct evb_hold *hold = first(list);
+        evb_hold_take_back(hold, true);
+        leave_member(hold);
+        let_go(hold);
+    }
+}
+
+static long long length(const struct evb_node *list)
+{
+    long long count = 0;
+    EVB_LIST_EACH(list, node)
+        count++;
+    return count;
+}
+
+void evb_group_drop_all(struct evb_group *group)
+{
+    long long unheard = length(&group->acks) + length(&group->told_acks);
+    if (unheard)
+        evb_log(&group->all->bus->log, EVBUS_LOG_WARNING,
+                "%s: group %s: Redis did not hear that %lld events were handled: they are "
+                "delivered again",
+                group->type, group->name.group, unheard);
+    drop_list(&group->hand);
+    drop_list(&group->acks);
+    drop_list(&group->backs);
+    drop_list(&group->told_acks);
+    drop_list(&group->told_backs);
+}

@@ -1,0 +1,26 @@
+/* group_settle.h - the jobs in flight in this process, until Redis has their results. Loop only. */
+#ifndef EVB_GROUP_SETTLE_H
+#define EVB_GROUP_SETTLE_H
+#include "features/group/group_state.h"
+
+/* Records an entry that came to this consumer; with `event`, as a delivery. NULL: no memory. */
+struct evb_hold *evb_group_track(struct evb_group *group, evbus_event *event,
+                                 const struct evb_group_hand *hand, int attempts, int doubt);
+void evb_group_requeue_hold(struct evb_group *group, struct evb_hold *hold,
+                            enum evb_group_back how);
+/* Makes it a dead letter; `large`: without its data. */
+void evb_group_bury(struct evb_group *group, struct evb_hold *hold, const evbus_event *event,
+                    const char *reason, int attempts, bool large);
+/* Requeues an entry that is pending for this consumer and that no member has. */
+void evb_group_return(struct evb_group *group, const struct evb_group_hand *hand,
+                      enum evb_group_back how);
+/* Acknowledges an entry that no member can handle. */
+void evb_group_discard(struct evb_group *group, const struct evb_group_hand *hand);
+/* Requeues what a member (NULL: any) has not begun; with `begun`, also what it has not finished. */
+void evb_group_give_back(struct evb_group *group, const struct evb_member *only, bool begun);
+void evb_group_due(struct evb_group *group, int64_t now_ms);
+void evb_group_send(struct evb_group *group); /* the results collected so far */
+bool evb_group_is_empty(const struct evb_group *group);
+void evb_group_drop_all(struct evb_group *group);
+
+#endif

@@ -1,0 +1,84 @@
+/* group_state.c - the state of a group, and the timer and the job that drive it. Loop only. */
+#include "features/group/group_state.h"
+#include "base/clock.h"
+#include <evbus.h>
+#include <stdio.h>
+#include <string.h>
+
+bool evb_group_is_ready(const struct evb_groups *all)
+{
+    return evb_partition_is_ready(all->part);
+}
+
+void evb_member_show(struct evb_member *member)
+{
+    const struct evb_group *group = member->of;
+    bool stands = group->state == EVB_GROUP_STANDS && (!group->feed || group->feed->known);
+    evb_decision_set(member->sub, &member->decision,
+                     stands                              ? EVB_DECISION_GOOD
+                     : group->state == EVB_GROUP_REFUSED ? group->error
+                                                         : EVB_DECISION_OPEN,
+                     group->why);
+}
+
+void evb_group_enter(struct evb_group *group, enum evb_group_state state, int error,
+                     const char *why)
+{
+    group->state = state;
+    group->error = error;
+    snprintf(group->why, sizeof group->why, "%s", why ? why : "");
+    EVB_LIST_EACH(&group->members, node)
+        evb_member_show(evb_container(node, struct evb_member, node));
+}
+
+/* It stays as it is, and is tried again with the next beat. */
+void evb_group_error(struct evb_group *group, const char *what, const char *error)
+{
+    struct evbus *bus = group->all->bus;
+    char why[240];
+    bool denied = evb_error_is(error, EVB_ERROR_DENIED);
+    if (evb_error_is(error, EVB_ERROR_RETRY)) {
+        evb_log(&bus->log, EVBUS_LOG_INFO, "%s: group %s: %s: %s", group->type, group->name.group,
+                what, error);
+        return;
+    }
+    snprintf(why, sizeof why, "%s is refused: %.120s", what, error);
+    if (denied)
+        snprintf(why + strlen(why), sizeof why - strlen(why),
+                 " (~%.40s* and what evbus_acl(7) lists)",
+                 group->all->wire.stream->keys[EVB_KEY_GROUPS]);
+    if (group->state != EVB_GROUP_REFUSED || strcmp(why, group->why) != 0)
+        evb_log(&bus->log, EVBUS_LOG_WARNING, "%s: group %s: %s", group->type, group->name.group,
+                why);
+    evb_group_enter(group, EVB_GROUP_REFUSED, denied ? EVBUS_EDENIED : EVBUS_EREMOTE, why);
+}
+
+void evb_group_send_soon(struct evb_groups *all)
+{
+    struct evb_group_part *part = evb_group_part_of(all->part);
+    if (part->send_posted)
+        return;
+    part->send_posted = true;
+    evb_bus_ref(part->bus);
+    evb_loop_post(&part->bus->loop, &part->send);
+}
+
+void evb_group_arm(struct evb_groups *all)
+{
+    int64_t at_ms = all->beat_at_ms;
+    at_ms = all->renew_at_ms < at_ms ? all->renew_at_ms : at_ms;
+    at_ms = all->takeover_at_ms < at_ms ? all->takeover_at_ms : at_ms;
+    at_ms = all->due_at_ms < at_ms ? all->due_at_ms : at_ms;
+    evb_timer_within(&all->timer, at_ms - evb_clock_mono_ms());
+    if (all->settling) /* by a job, for nobody here must find them gone */
+        evb_group_send_soon(all);
+}
+
+void evb_group_look_anew(struct evb_group *group)
+{
+    if (group->asked)
+        return;
+    group->from[0] = '\0';
+    group->waits = false;
+    group->looks = true;
+}

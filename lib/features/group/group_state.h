@@ -1,0 +1,166 @@
+/*
+ * group_state.h - the groups that this bus's subscriptions are members of (group=): the state that
+ * all files of this folder share. Loop only, unless a comment says otherwise.
+ */
+#ifndef EVB_GROUP_STATE_H
+#define EVB_GROUP_STATE_H
+#include "base/timer.h"
+#include "bus/subscribe.h"
+#include "features/features.h"
+#include "features/group/blocking.h"
+#include "features/group/group_hand.h"
+#include "features/group/group_stream.h"
+
+enum {
+    EVB_GROUP_NAME = 64, /* most bytes of a group's name */
+    EVB_GROUP_FROM = 64,
+    EVB_FEED_KEY = 17 /* bytes of a key's text */
+};
+
+enum evb_group_state {
+    EVB_GROUP_OPEN, /* not announced on this connection */
+    EVB_GROUP_ASKED,
+    EVB_GROUP_STANDS,
+    EVB_GROUP_REFUSED
+};
+
+enum evb_group_load { /* events */
+                      EVB_GROUP_WAITING,
+                      EVB_GROUP_IN_HAND, /* of all members */
+                      EVB_GROUP_AGAIN,   /* given to this process, and not for the first time */
+                      EVB_GROUP_DEAD,    /* dead letters of this process */
+                      EVB_GROUP_LOADS
+};
+
+struct evb_member { /* a subscription's side */
+    /* fixed after init */
+    evbus_sub *sub;    /* borrowed: it owns this */
+    char *group;       /* owned: its name */
+    evbus_event_fn fn; /* the handler; NULL: a queue's */
+    int64_t retries, size;
+    bool by_hand; /* a queue's: only evbus_event_ack() counts */
+    struct evb_job job;
+    /* owned until it joins: what it brings, if it is the first, so that joining needs no memory */
+    struct evb_groups *made_all;
+    struct evb_group *made;
+
+    /* loop only */
+    struct evb_group *of; /* NULL: it has not joined, or has left */
+    struct evb_node node; /* in its group, which holds a reference to the subscription then */
+    int64_t in_hand;
+    bool full; /* there was no room for one: when it has answered another */
+
+    struct evb_decision decision; /* good: the group stands in Redis */
+
+    /* Any thread: what evb_group_load has of the group, as of the last beat; -1: not known. */
+    _Atomic int64_t load[EVB_GROUP_LOADS];
+};
+
+/* Of a group with a pattern. Publishers know groups of exact types alone: so one bus at a time
+ * brings the events (group_feed.c). */
+struct evb_feed {
+    struct evb_group *group;   /* borrowed: it owns this */
+    char *state, *line;        /* owned: keys in Redis, see feed.lua and line.lua */
+    struct evb_lanes *key;     /* owned: by which its events are in order; NULL: they are in none */
+    struct evbus_queue *queue; /* owned: what is to be brought; NULL: another bus does it */
+    struct evbus_sub *sub;     /* owned */
+    struct event *ready;       /* owned: there is some */
+    struct evb_timer pause;    /* runs while Redis takes no events for the group */
+    bool asked;                /* an answer is to come */
+    bool noticed;              /* since it was asked, the bus that brings them may have ended */
+    bool listed;               /* Redis knows that this bus would bring them */
+    bool known;                /* Redis knows from where on the group has events */
+    int64_t waiting;           /* events that wait for their key */
+};
+
+struct evb_group {        /* a type's and a name's */
+    struct evb_node node; /* among the bus's */
+    struct evb_groups *all;
+    struct evb_group_name name;
+    const char *type;      /* borrowed from `name`; or a pattern */
+    struct evb_feed *feed; /* owned; NULL: it has one exact type */
+    struct evb_node members;
+    enum evb_group_state state;
+    int error;
+    char why[240];
+    int64_t stood_us;         /* Unix time: when it was last seen to stand; 0: never */
+    struct evb_position last; /* of the stream, ever */
+    int64_t added;            /* entries ever; -1: not known */
+    int64_t again, dead;      /* see evb_group_load */
+    bool looked;              /* what this consumer had in hand before is given back: it may read */
+    bool looked_once, looking; /* before; an answer is to come */
+    bool missed;               /* one may have found no memory: the next beat looks for it */
+    bool listed;               /* in the command that waits */
+    bool leaving;              /* its last word to Redis is under way */
+    int asks;                  /* without an answer */
+    int64_t given_ms; /* monotonic: what comes now was given to this consumer then, or later */
+
+    /* what members that are gone had in hand */
+    char from[EVB_GROUP_FROM];   /* where the look for it goes on */
+    bool looks;                  /* it is not over */
+    bool asked;                  /* an answer is to come */
+    struct evb_group_hand found; /* what is fetched; id "": nothing */
+    int64_t found_ms;            /* monotonic: when it was asked for */
+    bool waits;                  /* there is some, for when a member has room */
+
+    struct evb_node hand;        /* given, or to be given back when it is due; dead letters */
+    struct evb_node acks, backs; /* to be told to Redis */
+    struct evb_node told_acks, told_backs; /* told, not answered */
+};
+
+struct evb_groups { /* of a bus, in one partition */
+    struct evbus *bus;
+    struct evb_partition *part;
+    struct evb_group_wire wire;
+    struct evb_blocking link;
+    void (*read)(struct evb_groups *all); /* evb_group_go(), for the files below group_read.c */
+    struct evb_node list;
+    struct evb_timer timer;
+    int64_t reclaim_ms, delay_ms;
+    int64_t beat_at_ms, renew_at_ms, takeover_at_ms, due_at_ms; /* monotonic */
+    bool rung;                                                  /* who reads is about to be woken */
+    int errors;                                                 /* to reading, in a row */
+    int64_t largest;                                            /* bytes of an entry, of late */
+    int64_t window;             /* most entries of each stream in the next read */
+    struct evb_hold *trial;     /* borrowed: what a dead member had, and is handled now; or NULL */
+    struct evb_group *reserves; /* a place, for one that may come; NULL: none does */
+    int64_t patient_till_ms;    /* monotonic: silent members may still come back */
+    bool stopping;              /* the bus closes: nothing is read */
+    bool settling, settled; /* no handler runs any more; and Redis knows all that it is to know */
+};
+
+struct evb_group_part { /* of a partition; loop only */
+    struct evbus *bus;
+    struct evb_groups *groups; /* owned; NULL: no subscription is a member of one there */
+    struct evb_job send;       /* its function is set by group.c */
+    bool send_posted;
+};
+
+static inline struct evb_group_part *evb_group_part_of(const struct evb_partition *part)
+{
+    struct evb_group_part *parts = part->bus->part[EVB_PART_group];
+    return &parts[part->number];
+}
+
+static inline struct evb_member *evb_member_of(const evbus_sub *sub) /* NULL: of no group */
+{
+    return sub->extra->part[EVB_PART_group];
+}
+
+static inline struct evb_group *evb_group_at(struct evb_node *node) /* of evb_groups.list */
+{
+    return evb_container(node, struct evb_group, node);
+}
+
+bool evb_group_is_ready(const struct evb_groups *all);
+void evb_member_show(struct evb_member *member); /* its group's state, to evbus_sub_wait() */
+void evb_group_enter(struct evb_group *group, enum evb_group_state state, int error,
+                     const char *why);
+void evb_group_error(struct evb_group *group, const char *what, const char *error);
+/* After the current round of jobs: sends results to Redis, reclaims and reads. */
+void evb_group_send_soon(struct evb_groups *all);
+void evb_group_arm(struct evb_groups *all); /* the timer, for what is due first */
+/* Dead members may have left jobs: the next evb_group_reclaim() checks. */
+void evb_group_look_anew(struct evb_group *group);
+
+#endif
