@@ -21,7 +21,8 @@ SRC := $(addprefix lib/base/, ascii.c err.c alloc.c pool.c clock.c fork.c ending
 	$(addprefix lib/features/replay/, progress.c name_lease.c durable.c lease.c leader.c replay_last.c replay.c) \
 	$(addprefix lib/features/request/, request.c reply.c) \
 	$(addprefix lib/features/query/, query.c history.c) \
-	$(addprefix lib/features/group/, group_stream.c blocking.c group_dead_letter.c group_hand.c group_state.c \
+	$(addprefix lib/features/group/, group_stream.c blocking.c group_dead_store.c \
+		group_dead_letter.c group_hand.c group_state.c \
 		group_feed.c \
 		group_settle.c group_deliver.c group_pending.c \
 		group_announce.c group_reclaim.c group_read.c \

@@ -14,7 +14,7 @@
 
 struct evb_waiter;
 
-enum { EVB_PARTS_MOST = 12 }; /* features */
+enum { EVB_PARTS_MOST = 16 }; /* features */
 enum {                        /* in this order; close.c has the steps */
        EVB_BUS_OPEN,
        EVB_BUS_CLOSING,  /* only work in progress may use the bus */

@@ -17,6 +17,8 @@ enum { EVB_PARTITIONS_MOST = EVB_RIDERS }; /* what a Cluster has: recorded there
 extern const char *const evb_partition_tags[EVB_PARTITIONS_MOST]; /* their hash tags */
 
 #define EVB_DEAD_SUFFIX ".dead" /* of the type of dead letters */
+/* Letters that are stored as they are published count from here, which no outbox reaches. */
+#define EVB_DEAD_FIRST_SEQ UINT64_C(1000000000000000)
 
 struct evb_partition {
     /* fixed after open */

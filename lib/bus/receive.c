@@ -45,11 +45,19 @@ static bool accept_echo(struct evb_partition *part, const struct evb_reply *chan
     return atomic_load(&bus->by_position) && evb_outbox_was_to_keep(&part->redis.outbox, seq);
 }
 
+/* The node of a bus's dead letters differs in its first digit (group_dead_store.c). */
+static bool is_own_letter(const struct evbus *bus, const evbus_event *event)
+{
+    return event->seq >= EVB_DEAD_FIRST_SEQ && event->node.length == EVB_NODE_LENGTH &&
+           event->node.ptr[0] != bus->node[0] &&
+           !memcmp(event->node.ptr + 1, bus->node + 1, EVB_NODE_LENGTH - 1);
+}
+
 unsigned evb_receive_from_self(const struct evbus *bus, const evbus_event *event)
 {
     bool self = event->node.length == EVB_NODE_LENGTH &&
                 !memcmp(event->node.ptr, bus->node, EVB_NODE_LENGTH);
-    return self ? EVB_FROM_SELF : 0;
+    return self || is_own_letter(bus, event) ? EVB_FROM_SELF : 0;
 }
 
 /* ---- decode ---- */
@@ -338,7 +346,8 @@ static bool accept_live(struct evb_partition *part, evbus_event *event,
     struct evbus *bus = part->bus;
     const struct evb_reply *name = pattern ? pattern : channel;
     bool self = evb_receive_from_self(bus, event);
-    if (self && (event->seq == 0 || event->seq > part->redis.outbox.seq)) {
+    if (self && !is_own_letter(bus, event) &&
+        (event->seq == 0 || event->seq > part->redis.outbox.seq)) {
         evb_bus_complain(bus, EVB_COUNT_forged, channel->text,
                          "this bus's mark on what it never sent");
         return false;

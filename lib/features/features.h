@@ -18,6 +18,7 @@
     ROW(request) /* takes what is left on the node's own channel */                                \
     ROW(history)                                                                                   \
     ROW(later)                                                                                     \
+    ROW(dead)                                                                                      \
     ROW(admin)                                                                                     \
     ROW(http)
 

@@ -7,6 +7,8 @@ from logs import Journal
 from plan import TYPES
 from servers import Server, Shard, Topology
 
+FIRST_STORED_LETTER = 10 ** 15  # the sequence numbers of dead letters that are stored when they are published
+
 
 def key_of(partition: str) -> str:
     return f"evbus:history:{{{partition}}}"
@@ -30,13 +32,24 @@ class History:
     def record_entries(self, word: str, master: Server, partition: str, after: str = "0-0") -> None:
         for position, fields in master.call("XRANGE", key_of(partition), f"({after}", "+"):
             envelope = json.loads(fields[fields.index("e") + 1])
-            attributes, ids = envelope.get("attrs", {}), envelope.get("eventId") or envelope["id"]
-            if "dead.id" in attributes:
-                ids = f"dead/{attributes['dead.group']}/{attributes['dead.id']}"
+            ids = envelope.get("eventId") or envelope["id"]
+            if "dead.id" in envelope.get("attrs", {}):
+                continue
             ids = [ids] if isinstance(ids, str) else ids[::4]
             milliseconds, last = position.split("-")
             for number, event_id in enumerate(ids, int(last) - len(ids) + 1):
                 self.journal.write(word, event_id, f"{milliseconds}-{number}")
+
+    def record_dead_letters(self, master: Server, partition: str) -> None:
+        """Those in the store, and those of released members that have not been imported yet."""
+        entries = master.call("XRANGE", key_of(partition), "-", "+")
+        published = [json.loads(fields[3]) for _, fields in entries if fields[1].endswith(".dead")]
+        envelopes = [envelope for envelope in published if envelope["seq"] < FIRST_STORED_LETTER]
+        store = master.call("HGETALL", f"evbus:dead:{{{partition}}}:letters")
+        envelopes += [json.loads(text) for field, text in zip(store[::2], store[1::2]) if field.startswith("e ")]
+        for letter in {envelope["eventId"]: envelope for envelope in envelopes}.values():
+            name = f"dead/{letter['attrs']['dead.group']}/{letter['attrs']['dead.id']}"
+            self.journal.write("stored", name, letter.get("position", "0-0"))
 
     def record_trimming(self) -> None:
         for partition in self.partitions:
@@ -55,4 +68,5 @@ class History:
         self.journal.write("snapshot")
         for partition in self.partitions:
             self.record_entries("stored", self.topology.shard_of(partition).master, partition)
+            self.record_dead_letters(self.topology.shard_of(partition).master, partition)
         self.record_trimming()

@@ -72,7 +72,8 @@ def group_delivery(run: Run) -> Iterator[Finding]:
                 elif team[0].pattern.endswith("*") and not failed:
                     circumstance = "backlog trimmed"
             yield Finding(f"{team[0].name} never handled {event.id}, which has {letters} dead letters",
-                          members(team) + [event.publisher], event, circumstance)
+                          members(team) + ([] if circumstance == "dead letter trimmed" else [event.publisher]),
+                          event, circumstance)
 
 
 def repeated_calls(team: list[Subscription]) -> Iterator[tuple[Call, Call]]:

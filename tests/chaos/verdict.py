@@ -41,7 +41,6 @@ EXPECTED_FAILURES = {
     ("scheduled-once", "failover"):
         "a failover can double or undo a scheduled event or its cancellation, despite publish.replicas",
     ("group-delivery", "backlog trimmed"): "a pattern group's backlog is in the history, where retention removes it",
-    ("group-delivery", "dead letter trimmed"): "dead letters are in the history, where retention removes them",
 }
 
 # Known faults of the released library. They excuse a finding that blames a process which runs it, and only where they
@@ -54,7 +53,7 @@ RELEASED_FAULTS = {
     "order": "a slow subscription receives resent events from before it began",
     "durable-delivery": "a durable subscription that began on an empty history does not report trimming",
     "leader-delivery": "a leader does not report that either, and misses events while a Cluster partition reconnects",
-    "group-delivery": "a group misses the events that a publisher does not resend",
+    "group-delivery": "a group misses events that a publisher does not resend, and retention removes dead letters",
     "checkpoint-duplicates": "a failover repeats events, and rewinds or freezes the checkpoint",
     "outcomes-are-reported": "publishing fails in a handler during shutdown, or for a large event in an outbox file",
     "fencing-tokens": "a failover can bring back an older token",
@@ -70,6 +69,8 @@ class Verdict:
 def can_occur_in_release(run: Run, name: str, finding: Finding) -> bool:
     if name == "outcomes-are-reported":
         return finding.circumstance == "refused"
+    if finding.circumstance == "dead letter trimmed":
+        return True
     if name in ("durable-delivery", "leader-delivery") and any(run.trims.values()):
         return True
     return name in RELEASED_FAULTS and bool(run.failovers)

@@ -193,8 +193,8 @@ static void print_letter(evbus_event *letter)
 
 static int not_found(const char *id)
 {
-    cli_error("no dead letter %s: it was retried or dropped before, or the history has let it go "
-              "(history.ttl)",
+    cli_error("no dead letter %s: it was retried or dropped before, or retention has removed it "
+              "(group.dead.ttl, group.dead.max.bytes)",
               id);
     return CLI_ERROR;
 }

@@ -54,14 +54,16 @@ static void print_table(json_t *groups)
     int type = width_of(groups, "type"), name = width_of(groups, "group");
     size_t i;
     json_t *group;
-    printf("%-*s  %-*s  MEMBERS  WAITING  IN HAND  AGAIN   DEAD\n", type, "TYPE", name, "GROUP");
+    printf("%-*s  %-*s  MEMBERS  WAITING  IN HAND  AGAIN   DEAD  RETRYING  DROPPED\n", type, "TYPE",
+           name, "GROUP");
     json_array_foreach(groups, i, group)
     {
         print_column(stdout, text_of(group, "type"), type);
         print_column(stdout, text_of(group, "group"), name);
-        printf("%7zu  %7lld  %7lld  %5lld  %5lld\n",
+        printf("%7zu  %7lld  %7lld  %5lld  %5lld  %8lld  %7lld\n",
                json_array_size(json_object_get(group, "members")), number_of(group, "waiting"),
-               number_of(group, "in_hand"), number_of(group, "again"), number_of(group, "dead"));
+               number_of(group, "in_hand"), number_of(group, "again"), number_of(group, "dead"),
+               number_of(group, "retrying"), number_of(group, "dead_dropped"));
     }
 }
 
@@ -130,7 +132,9 @@ const struct cli_command cli_groups = {
     .words = "[FLAG]... [TYPE]",
     .summary = "List consumer groups with their members and backlog",
     .notes = "WAITING is the backlog, and IN HAND counts events in flight. AGAIN counts those\n"
-             "of both that were delivered before. DEAD counts dead letters.\n"
+             "of both that were delivered before. DEAD counts dead letters. RETRYING counts\n"
+             "the waiting events that await a retry, and DROPPED the dead letters that\n"
+             "group.dead.max.bytes has removed.\n"
              "\n"
              "Example:\n"
              "  evbus groups 'order.>'\n",

@@ -14,6 +14,7 @@ enum { ID, TOKEN, STREAM, LINE, CHANNEL, GROUP, EVENT_ID, POSITION, ENVELOPE, KE
 struct settle {
     struct evb_admin base;
     bool back;
+    int64_t stored_ms;   /* the letter's time, if it was stored when it was published; else 0 */
     struct evb_buf text; /* owned: all texts, each with a NUL */
     size_t at[TEXTS];
 };
@@ -93,32 +94,24 @@ static bool ask(struct evb_admin *base)
 {
     const struct settle *call = evb_container(base, struct settle, base);
     struct evb_redis *redis = &base->part->redis;
-    char *const *keys = redis->stream.keys;
-    const char *text[TEXTS];
+    const char *text[TEXTS], *words[1 + EVB_DEAD_KEYS + 3 + 2 + TEXTS];
+    size_t count = 1 + EVB_DEAD_KEYS;
     for (int i = 0; i < TEXTS; i++)
         text[i] = call->text.data + call->at[i];
-    const char *ttl = EVB_NUMBER(redis->stream.idle_ms);
-    const char *drop[] = {
-        "3", keys[EVB_KEY_DEAD], keys[EVB_KEY_STREAM], keys[EVB_KEY_STATE], text[ID], text[TOKEN],
-        ttl};
-    const char *back[] = {"6",
-                          keys[EVB_KEY_DEAD],
-                          keys[EVB_KEY_STREAM],
-                          keys[EVB_KEY_STATE],
-                          text[STREAM],
-                          keys[EVB_KEY_GROUPS],
-                          text[LINE],
-                          text[ID],
-                          text[TOKEN],
-                          ttl,
-                          text[CHANNEL],
-                          text[GROUP],
-                          text[EVENT_ID],
-                          text[POSITION],
-                          text[ENVELOPE],
-                          text[KEY]};
-    return evb_asks_call(&redis->asks, EVB_SCRIPT_LETTER, call->back ? back : drop,
-                         call->back ? EVB_COUNT(back) : EVB_COUNT(drop), evb_admin_reply, base);
+    evb_stream_dead_keys(&redis->stream, words + 1);
+    if (call->back) {
+        words[count++] = text[STREAM];
+        words[count++] = redis->stream.keys[EVB_KEY_GROUPS];
+        words[count++] = text[LINE];
+    }
+    words[0] = EVB_NUMBER((int64_t)count - 1);
+    words[count++] = text[ID];
+    words[count++] = text[TOKEN];
+    words[count++] = EVB_NUMBER(redis->stream.idle_ms);
+    words[count++] = EVB_NUMBER(call->stored_ms);
+    for (int i = CHANNEL; call->back && i < TEXTS; i++)
+        words[count++] = text[i];
+    return evb_asks_call(&redis->asks, EVB_SCRIPT_LETTER, words, count, evb_admin_reply, base);
 }
 
 static void take(struct evb_admin *base, const struct evb_reply *reply)
@@ -132,8 +125,8 @@ static void take(struct evb_admin *base, const struct evb_reply *reply)
                       call->text.data + call->at[GROUP],
                       call->text.data + call->at[CHANNEL] + base->part->prefix_length);
     else if (result == -2)
-        rc = evb_fail(EVBUS_ENOENT, "the event was too large for its dead letter, and the history "
-                                    "has let it go: publish it anew");
+        rc = evb_fail(EVBUS_ENOENT, "the event was too large for its dead letter, and Redis no "
+                                    "longer has it: publish it anew");
     else if (result != 0 && result != 1)
         rc = evb_fail(EVBUS_EPARSE, "protocol error: not the answer to a dead letter");
     evb_admin_end(base, rc, NULL);
@@ -233,6 +226,7 @@ static struct settle *settle_new(struct evbus *bus, const evbus_event *letter, c
     char token[24];
     uint64_t random;
     call->back = back;
+    call->stored_ms = letter->seq >= EVB_DEAD_FIRST_SEQ ? letter->time_us / 1000 : 0;
     call->base.ask = ask;
     call->base.take = take;
     call->base.what = "dead letters cannot be settled";

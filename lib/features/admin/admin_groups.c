@@ -13,8 +13,9 @@
 #include <string.h>
 
 struct row {
-    int64_t waiting, in_hand, again, dead;
+    int64_t waiting, in_hand, again, retrying, dead, dead_dropped;
     struct evb_buf members; /* owned: JSON objects */
+    bool exists;            /* in the registry */
     const char *group;      /* in `name` */
     char name[];            /* "<type> <group>" */
 };
@@ -26,7 +27,7 @@ struct groups {
     char *pattern; /* owned; NULL: all types */
     struct evb_partition *last;
     enum stage stage;
-    char cursor[EVB_POSITION_TEXT + 4]; /* of the registry, or of the history */
+    char cursor[EVB_POSITION_TEXT + 40]; /* of the registry, or of tally.lua */
     struct evb_map map;                 /* name -> row, owned */
     struct row **rows;                  /* owned array of the same */
     size_t count, room;
@@ -120,9 +121,10 @@ static void put_row(struct evb_buf *out, const struct row *row)
     evb_json_quote(out, row->group, strlen(row->group));
     evb_buf_printf(out,
                    ",\"waiting\":%" PRId64 ",\"in_hand\":%" PRId64 ",\"again\":%" PRId64
-                   ",\"dead\":%" PRId64 ",\"members\":[%s]}",
-                   row->waiting, row->in_hand, row->again, row->dead,
-                   row->members.length ? row->members.data : "");
+                   ",\"dead\":%" PRId64 ",\"retrying\":%" PRId64 ",\"dead_dropped\":%" PRId64
+                   ",\"members\":[%s]}",
+                   row->waiting, row->in_hand, row->again, row->dead > 0 ? row->dead : 0,
+                   row->retrying, row->dead_dropped, row->members.length ? row->members.data : "");
     out->failed = out->failed || row->members.failed;
 }
 
@@ -134,7 +136,9 @@ static void end(struct groups *all)
         qsort(all->rows, all->count, sizeof(struct row *), by_name);
     evb_buf_char(&out, '[');
     for (size_t i = 0; i < all->count; i++) {
-        evb_buf_text(&out, i ? "," : "");
+        if (!all->rows[i]->exists && all->rows[i]->dead <= 0)
+            continue;
+        evb_buf_text(&out, out.length > 1 ? "," : "");
         put_row(&out, all->rows[i]);
     }
     evb_buf_char(&out, ']');
@@ -147,7 +151,7 @@ static void end(struct groups *all)
 static void enter(struct groups *all, enum stage stage)
 {
     all->stage = stage;
-    snprintf(all->cursor, sizeof all->cursor, "%s", stage == LETTERS ? "+" : "0");
+    snprintf(all->cursor, sizeof all->cursor, "%s", stage == LETTERS ? "" : "0");
 }
 
 /* {cursor, {channel, "group=until group=until", ...}} */
@@ -159,8 +163,10 @@ static bool take_registry(struct groups *all, const struct evb_reply *reply)
         const char *type = type_of(all, rows->item[i], &length);
         const char *at = rows->item[i + 1]->text;
         for (; type && (name = strcspn(at, "=")) && at[name]; at += strspn(at, " ")) {
-            if (!row_of(all, type, length, at, name))
+            struct row *row = row_of(all, type, length, at, name);
+            if (!row)
                 return false;
+            row->exists = true;
             at += strcspn(at, " ");
         }
     }
@@ -170,15 +176,16 @@ static bool take_registry(struct groups *all, const struct evb_reply *reply)
     return true;
 }
 
-/* {waiting, in hand, again, member, its entries, silent, ...} */
+/* {waiting, in hand, again, retrying, member, its entries, silent, ...} */
 static bool take_group(struct groups *all, const struct evb_reply *reply)
 {
     struct row *row = all->rows[all->looked++];
     row->waiting = reply->item[0]->integer;
     row->in_hand = reply->item[1]->integer;
     row->again = reply->item[2]->integer;
-    for (size_t i = 3; i + 2 < reply->count; i += 3) {
-        evb_buf_text(&row->members, i > 3 ? ",{\"name\":" : "{\"name\":");
+    row->retrying = reply->item[3]->integer;
+    for (size_t i = 4; i + 2 < reply->count; i += 3) {
+        evb_buf_text(&row->members, i > 4 ? ",{\"name\":" : "{\"name\":");
         evb_json_quote(&row->members, reply->item[i]->text, reply->item[i]->length);
         evb_buf_printf(&row->members, ",\"in_hand\":%lld,\"silent_ms\":%lld}",
                        reply->item[i + 1]->integer, reply->item[i + 2]->integer);
@@ -186,23 +193,23 @@ static bool take_group(struct groups *all, const struct evb_reply *reply)
     return !row->members.failed;
 }
 
-/* A page of evb_stream_letters(). */
+/* {cursor, {channel, group, dead, dropped}...} */
 static bool take_letters(struct groups *all, const struct evb_reply *reply)
 {
-    for (size_t i = EVB_PAGE_HEAD; i < reply->count; i += 3) {
-        struct evb_reply channel = *reply->item[i + 1];
-        const struct evb_reply *group = reply->item[i + 2];
+    for (size_t i = 1; i < reply->count; i++) {
+        struct evb_reply *const *item = reply->item[i]->item;
         size_t length;
-        channel.length -= strlen(EVB_DEAD_SUFFIX);
-        const char *type = type_of(all, &channel, &length);
-        struct row *row = type ? row_of(all, type, length, group->text, group->length) : NULL;
+        const char *type = type_of(all, item[0], &length);
+        struct row *row = type ? row_of(all, type, length, item[1]->text, item[1]->length) : NULL;
         if (type && !row)
             return false;
-        if (row)
-            row->dead++;
+        if (row) {
+            row->dead += item[2]->integer;
+            row->dead_dropped += item[3]->integer;
+        }
     }
-    if (!strcmp(reply->item[0]->text, "more")) {
-        snprintf(all->cursor, sizeof all->cursor, "(%s", reply->item[2]->text);
+    if (reply->item[0]->length) {
+        snprintf(all->cursor, sizeof all->cursor, "%s", reply->item[0]->text);
         return true;
     }
     all->looked = all->count; /* groups with nothing but dead letters */
@@ -211,19 +218,32 @@ static bool take_letters(struct groups *all, const struct evb_reply *reply)
     return true;
 }
 
+static bool is_tally(const struct evb_reply *reply)
+{
+    for (size_t i = 1; i < reply->count; i++) {
+        const struct evb_reply *row = reply->item[i];
+        if (row->kind != EVB_REPLY_ARRAY || row->count != 4)
+            return false;
+        for (size_t j = 0; j < 4; j++)
+            if (row->item[j]->kind != (j < 2 ? EVB_REPLY_STRING : EVB_REPLY_INTEGER))
+                return false;
+    }
+    return reply->count > 0 && reply->item[0]->kind == EVB_REPLY_STRING;
+}
+
 static bool is_good(const struct groups *all, const struct evb_reply *reply)
 {
-    if (all->stage == LETTERS)
-        return evb_stream_is_page(reply);
     if (reply->kind != EVB_REPLY_ARRAY)
         return false;
+    if (all->stage == LETTERS)
+        return is_tally(reply);
     if (all->stage == REGISTRY)
         return reply->count == 2 && reply->item[0]->kind == EVB_REPLY_STRING &&
                reply->item[1]->kind == EVB_REPLY_ARRAY;
     for (size_t i = 0; i < reply->count; i++)
-        if (reply->item[i]->kind != (i < 3 || i % 3 != 0 ? EVB_REPLY_INTEGER : EVB_REPLY_STRING))
+        if (reply->item[i]->kind != (i < 4 || i % 3 != 1 ? EVB_REPLY_INTEGER : EVB_REPLY_STRING))
             return false;
-    return reply->count >= 3;
+    return reply->count >= 4;
 }
 
 static void take(struct evb_admin *base, const struct evb_reply *reply)
@@ -260,8 +280,11 @@ static bool ask(struct evb_admin *base)
         return evb_asks_send(&redis->asks, words, evb_admin_reply, base);
     }
     if (all->stage == LETTERS) {
-        const struct evb_letters letters = {all->cursor, "-", "", true};
-        return evb_stream_letters(&redis->stream, &redis->asks, &letters, evb_admin_reply, base);
+        const char *words[] = {
+            EVB_NUMBER(EVB_DEAD_KEYS), [EVB_DEAD_KEYS + 1] = base->part->prefix, all->cursor};
+        evb_stream_dead_keys(&redis->stream, words + 1);
+        return evb_asks_call(&redis->asks, EVB_SCRIPT_TALLY, words, EVB_COUNT(words),
+                             evb_admin_reply, base);
     }
     const struct row *row = all->rows[all->looked];
     int64_t idle_ms = evb_config_number(base->bus->config, EVB_CFG_GROUP_RECLAIM);

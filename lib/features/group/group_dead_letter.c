@@ -1,8 +1,7 @@
 /* group_dead_letter.c - makes a dead letter and publishes it. Loop only. */
 #include "features/group/group_dead_letter.h"
-#include "base/alloc.h"
 #include "base/err.h"
-#include "bus/publish.h"
+#include "features/group/group_dead_store.h"
 #include <stdio.h>
 #include <string.h>
 
@@ -66,30 +65,17 @@ static evbus_event *letter_of(const evbus_event *event, const struct evb_dead *d
     return NULL;
 }
 
-/* See struct evb_item. */
-static char *settles(const struct evb_dead *dead)
-{
-    struct evb_buf words;
-    evb_buf_init(&words);
-    evb_buf_add(&words, dead->stream, strlen(dead->stream) + 1);
-    evb_buf_text(&words, dead->line ? ">" : "");
-    evb_buf_add(&words, dead->entry, strlen(dead->entry) + 1);
-    if (dead->line)
-        evb_buf_add(&words, dead->line, strlen(dead->line) + 1);
-    return evb_buf_take(&words);
-}
-
 int evb_dead_send(struct evbus *bus, const evbus_event *event, const struct evb_dead *dead,
                   evbus_report_fn fn, void *user)
 {
-    struct evb_publish_extra extra = {0};
-    struct evb_publish publish = {.report = fn, .user = user, .extra = &extra};
+    const struct evb_burial job = {.stream = dead->stream,
+                                   .entry = dead->entry,
+                                   .line = dead->line,
+                                   .type = dead->type,
+                                   .group = dead->group,
+                                   .keep_original = dead->without_data};
     evbus_event *letter = letter_of(event, dead);
-    extra.settles = letter ? settles(dead) : NULL;
-    int rc = extra.settles ? evb_publish_post(bus, letter, EVB_FROM_REDIS, 0, &publish)
-                           : evb_fail_memory();
-    if (rc != 0)
-        evb_free(extra.settles);
+    int rc = letter ? evb_dead_store_bury(bus, letter, &job, fn, user) : evb_fail_memory();
     evbus_event_unref(letter);
     return rc;
 }

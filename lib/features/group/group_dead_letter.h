@@ -8,14 +8,14 @@ struct evb_dead { /* borrowed texts */
     int attempts;
     const char *stream, *entry; /* what it settles */
     const char *line;           /* what waits for its key there; NULL: the group has no pattern */
-    const char *type;           /* of the event, where that is not known */
+    const char *type;           /* of the group, or its pattern */
     const char *pattern;        /* of the group; NULL: it has none */
     const char *key;            /* for which others wait there; "": none do */
     bool without_data;          /* nobody has room for them */
 };
 
-/* Publishes `<type>.dead` through Redis alone, in one step with the settling of the entry; the
- * report tells. `event` NULL: one that could not be read here. 0, or an error: nothing happened. */
+/* Publishes and stores `<type>.dead` in Redis alone, in the step that settles the entry; `fn` gets
+ * the outcome. `event` NULL: one that could not be read here. 0, or an error: nothing happened. */
 int evb_dead_send(struct evbus *bus, const evbus_event *event, const struct evb_dead *dead,
                   evbus_report_fn fn, void *user);
 

@@ -7,6 +7,8 @@
 #include "base/err.h"
 #include "base/wait.h"
 #include "bus/receive.h"
+#include "event/codec.h"
+#include "event/match.h"
 #include "features/features.h"
 #include "features/query/query.h"
 #include <stdio.h>
@@ -19,6 +21,7 @@ struct evb_redis_page {         /* the one that is read next */
     struct evb_node turn;       /* in the bus's list while another query's is under way */
     struct evb_partition *part; /* borrowed */
     struct evb_position from;   /* from there back; none: from the newest on */
+    bool stored; /* dead letters: the store is read, after those that are only in the history */
 };
 
 struct evb_queries {  /* of a bus */
@@ -57,7 +60,7 @@ struct evb_history { /* one query on its way */
 struct evb_history_source {
     enum evb_query_source name;
     /* Why this bus, by its settings, has none, and the remedy; NULL: it has. Any thread. */
-    const char *(*lacks)(const struct evbus *bus);
+    const char *(*lacks)(const struct evb_history *history);
     /* Starts to bring a page. It answers by history_take() for each event, then
      * history_page(), at once or later, also when the bus is closed meanwhile. */
     void (*ask)(struct evb_history *history);
@@ -80,8 +83,9 @@ static int history_take(struct evb_history *history, evbus_event *event,
 
 /* ---- this process's ring ---- */
 
-static const char *local_lacks(const struct evbus *bus)
+static const char *local_lacks(const struct evb_history *history)
 {
+    const struct evbus *bus = history->bus;
     return bus->recent.limit ? NULL
                              : "this process keeps no events: set history.local.events to how many "
                                "it shall keep (1000, say)";
@@ -120,11 +124,14 @@ enum { REDIS_PAGE = 512, TURNS = 8 };
  * clocks differ. */
 enum { SINCE_SKEW_MS = 60000, NEWEST_SKEW_MS = 1000 };
 
-static const char *redis_lacks(const struct evbus *bus)
+static const char *redis_lacks(const struct evb_history *history)
 {
+    const struct evbus *bus = history->bus;
     if (!bus->wants_redis)
         return "no history is stored in Redis: this bus has none (redis.url, bus.mode)";
-    return bus->keeps_history ? NULL : "no history is stored in Redis: history.enabled=no";
+    return bus->keeps_history || history->query.dead
+               ? NULL
+               : "no history is stored in Redis: history.enabled=no";
 }
 
 static const char *hint(const struct evbus *bus)
@@ -165,7 +172,29 @@ static void put_bound(char out[EVB_POSITION_TEXT], int64_t ms, uint64_t n)
     evb_position_write((struct evb_position){ms > 0 ? (uint64_t)ms : 0, n}, out);
 }
 
-/* True: it is on its way. */
+static bool read_letters(struct evb_history *history, const char *from, const char *till)
+{
+    struct evb_partition *part = history->redis.part;
+    const struct evb_query *query = &history->query;
+    const char *type = query->pattern;
+    struct evb_buf channel;
+    evb_buf_init(&channel);
+    if (type && evb_pattern_check(type, strlen(type)) == EVB_PATTERN_EXACT)
+        evb_buf_printf(&channel, "%s%s" EVB_DEAD_SUFFIX, part->prefix, type);
+    const struct evb_letters letters = {
+        .stored = history->redis.stored,
+        .from = from,
+        .till = till,
+        .group = query->group ? query->group : "",
+        .channel = channel.length && !channel.failed ? channel.data : "",
+        .id = query->id ? query->id : ""};
+    bool sent =
+        evb_stream_letters(&part->redis.stream, &part->redis.asks, &letters, on_page, history);
+    evb_buf_fini(&channel);
+    return sent;
+}
+
+/* True: it is on its way. The ids of the dead-letter store are not positions, but never older. */
 static bool read_page(struct evb_history *history)
 {
     struct evb_redis *redis = &history->redis.part->redis;
@@ -174,10 +203,10 @@ static bool read_page(struct evb_history *history)
     char from[EVB_POSITION_TEXT] = "+", till[EVB_POSITION_TEXT] = "-";
     if (!evb_position_is_none(history->redis.from))
         evb_position_write(history->redis.from, from);
-    else if (until->kind == EVB_MOMENT_POSITION)
+    else if (until->kind == EVB_MOMENT_POSITION && !history->redis.stored)
         put_bound(from, until->ms, history->query.waiting ? UINT32_MAX : until->n);
     if (since->kind == EVB_MOMENT_POSITION)
-        put_bound(till, since->ms, since->n);
+        put_bound(till, since->ms, history->redis.stored ? 0 : since->n);
     else if (since->kind == EVB_MOMENT_TIME)
         put_bound(till, since->ms - ahead_ms - SINCE_SKEW_MS, 0);
     history->query.ahead_ms = ahead_ms;
@@ -186,12 +215,9 @@ static bool read_page(struct evb_history *history)
     if (history->query.waiting)
         return evb_stream_waiting(&redis->stream, &redis->asks, from, till, REDIS_PAGE, on_page,
                                   history);
-    const struct evb_letters letters = {
-        .from = from, .till = till, .group = history->query.group ? history->query.group : ""};
-    return history->query.dead
-               ? evb_stream_letters(&redis->stream, &redis->asks, &letters, on_page, history)
-               : evb_stream_read(&redis->stream, &redis->asks, from, till, true, REDIS_PAGE,
-                                 on_page, history);
+    return history->query.dead ? read_letters(history, from, till)
+                               : evb_stream_read(&redis->stream, &redis->asks, from, till, true,
+                                                 REDIS_PAGE, on_page, history);
 }
 
 /* One that has begun is among the next again. */
@@ -241,8 +267,13 @@ static int take(struct evb_history *history, const struct evb_reply *const entry
         return 0;
     evbus_event *event;
     bool waits = history->query.waiting; /* it has no position yet */
-    int rc = waits ? evb_receive_decode(history->redis.part, entry[1], entry[2], &event)
-                   : evb_receive_decode_entry(history->redis.part, at, entry[1], entry[2], &event);
+    bool unkept =
+        history->redis.stored && !evb_codec_position(entry[2]->text, entry[2]->length, &at);
+    int rc = waits || unkept
+                 ? evb_receive_decode(history->redis.part, entry[1], entry[2], &event)
+                 : evb_receive_decode_entry(history->redis.part, at, entry[1], entry[2], &event);
+    if (event && unkept)
+        event->origin = EVBUS_ORIGIN_REPLAY;
     return event                ? history_take(history, event, waits ? NULL : &moment)
            : rc == EVBUS_ENOMEM ? rc
                                 : 0;
@@ -263,7 +294,8 @@ static int take_page(struct evb_history *history, const struct evb_reply *reply)
         const struct evb_reply *const entry[] = {reply->item[i], reply->item[i + 1],
                                                  reply->item[i + 2]};
         if (!evb_position_read(entry[0]->text, entry[0]->length, &at) || evb_position_is_none(at) ||
-            (!evb_position_is_none(*from) && evb_position_compare(at, *from) > 0))
+            (!history->query.dead && !evb_position_is_none(*from) &&
+             evb_position_compare(at, *from) > 0))
             continue;
         *from = before(at);
         older = true;
@@ -284,16 +316,19 @@ static int take_page(struct evb_history *history, const struct evb_reply *reply)
                          ((int64_t)at.ms + NEWEST_SKEW_MS) * 1000);
 }
 
-/* Of a query for all types, the next partition's events are asked for. False: that was the last. */
+/* Of a query for all types, the next partition's events are asked for. False: that was the last.
+ * Dead letters move from the history into the store, so reading the store second misses none. */
 static bool go_to_next(struct evb_history *history)
 {
     const struct evbus *bus = history->bus;
     const char *pattern = history->query.pattern;
     struct evb_redis_page *page = &history->redis;
-    if ((pattern && evb_partition_of_pattern(bus->partition, pattern, strlen(pattern))) ||
-        page->part + 1 == bus->partition + bus->partition->count)
+    page->stored = history->query.dead && !page->stored;
+    if (!page->stored &&
+        ((pattern && evb_partition_of_pattern(bus->partition, pattern, strlen(pattern))) ||
+         page->part + 1 == bus->partition + bus->partition->count))
         return false;
-    page->part++;
+    page->part += !page->stored;
     page->from = (struct evb_position){0, 0};
     evb_found_next(&history->found);
     return true;
@@ -340,7 +375,7 @@ static bool is_named(const struct evb_history *history, unsigned i)
 static unsigned next_source(const struct evb_history *history, unsigned from)
 {
     while (from < EVB_COUNT(sources) &&
-           !(is_named(history, from) && !sources[from]->lacks(history->bus)))
+           !(is_named(history, from) && !sources[from]->lacks(history)))
         from++;
     return from;
 }
@@ -354,7 +389,7 @@ static int check_sources(const struct evb_history *history)
         return 0;
     for (unsigned i = 0; i < EVB_COUNT(sources); i++)
         if (is_named(history, i))
-            lacks[count++] = sources[i]->lacks(history->bus);
+            lacks[count++] = sources[i]->lacks(history);
     return evb_fail(EVBUS_ENOTSUP, "%s%s%s", lacks[0], count > 1 ? "; " : "", lacks[1]);
 }
 
@@ -375,7 +410,8 @@ static void end(struct evb_history *history, int error)
     struct evb_thread *thread = evb_thread_self();
     evbus_list *list = NULL;
     if (error == 0)
-        list = evb_found_list(&history->found, history->query.limit, history->asked > 1);
+        list = evb_found_list(&history->found, history->query.limit,
+                              history->asked > 1 || history->query.dead);
     if (error == 0 && !list)
         error = EVBUS_ENOMEM;
     evb_list_remove(&history->node);

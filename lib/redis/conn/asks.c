@@ -66,8 +66,9 @@ static bool refuse(struct evb_asks *asks, evb_ask_fn fn, void *user)
     return evb_asks_send(asks, words, fn, user);
 }
 
-bool evb_asks_call(struct evb_asks *asks, enum evb_script script, const char *const words[],
-                   size_t count, evb_ask_fn fn, void *user)
+/* The words are in `encoded`, unless that is NULL. */
+static bool call(struct evb_asks *asks, enum evb_script script, const char *const words[],
+                 const struct evb_buf *encoded, size_t count, evb_ask_fn fn, void *user)
 {
     struct evb_buf out;
     if (asks->barred[0])
@@ -77,9 +78,11 @@ bool evb_asks_call(struct evb_asks *asks, enum evb_script script, const char *co
     evb_buf_init(&out);
     evb_script_begin(asks->scripts, &out, script, !asks->known[script], count);
     size_t head = out.length;
-    for (size_t i = 0; i < count; i++)
+    if (encoded)
+        evb_buf_add(&out, encoded->data, encoded->length);
+    for (size_t i = 0; !encoded && i < count; i++)
         evb_script_word(&out, words[i], strlen(words[i]));
-    struct ask *ask = out.failed ? NULL : expect(asks, fn, user);
+    struct ask *ask = out.failed || (encoded && encoded->failed) ? NULL : expect(asks, fn, user);
     if (!ask) {
         asks->link->gate.error = evb_gate_no_memory;
         evb_buf_fini(&out);
@@ -92,6 +95,18 @@ bool evb_asks_call(struct evb_asks *asks, enum evb_script script, const char *co
     ask->script = script;
     asks->known[script] = true;
     return true;
+}
+
+bool evb_asks_call(struct evb_asks *asks, enum evb_script script, const char *const words[],
+                   size_t count, evb_ask_fn fn, void *user)
+{
+    return call(asks, script, words, NULL, count, fn, user);
+}
+
+bool evb_asks_call_encoded(struct evb_asks *asks, enum evb_script script,
+                           const struct evb_buf *words, size_t count, evb_ask_fn fn, void *user)
+{
+    return call(asks, script, NULL, words, count, fn, user);
 }
 
 static struct ask *first(const struct evb_asks *asks)

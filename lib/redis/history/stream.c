@@ -12,7 +12,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum { DAY_MS = 86400000, READ_BYTES = 1 << 20, LETTERS_LOOK = 1024 };
+enum { DAY_MS = 86400000, READ_BYTES = 1 << 20 };
 enum { BLOCKED_MS = 1000 }; /* refused events are sent again several times within this time */
 enum { GUEST_IDLE_MS = DAY_MS / 2 }; /* guest.lua takes a longer expiry for a service's */
 
@@ -28,6 +28,10 @@ static const struct {
     [EVB_KEY_LATEST] = {"history", ":latest"},
     [EVB_KEY_GROUPS] = {"group", ""},
     [EVB_KEY_DEAD] = {"dead", ""},
+    [EVB_KEY_DEAD_ORDER] = {"dead", ":order"},
+    [EVB_KEY_DEAD_LETTERS] = {"dead", ":letters"},
+    [EVB_KEY_DEAD_STATE] = {"dead", ":state"},
+    [EVB_KEY_DEAD_MARK] = {"dead", ":mark"},
     [EVB_KEY_LATER] = {"later", ""},
     [EVB_KEY_LATER_EVENTS] = {"later", ":events"},
     [EVB_KEY_LATER_TAKEN] = {"later", ":taken"},
@@ -265,8 +269,7 @@ static void put_limit(struct evb_buf *words, int64_t limit, bool firm)
         evb_script_word(words, text, (size_t)snprintf(text, sizeof text, "?%" PRId64, limit));
 }
 
-/* The lifetimes and limits, as append.lua describes them. */
-static void put_retention(const struct evb_stream *stream, struct evb_buf *words)
+void evb_stream_put_retention(const struct evb_stream *stream, struct evb_buf *words)
 {
     const struct evb_stream_settings *set = &stream->set;
     bool is_service = set->role == EVB_ROLE_SERVICE;
@@ -319,7 +322,7 @@ void evb_stream_append(struct evb_stream *stream, struct evb_link *link,
     evb_script_number(&words, stream->alone ? 0 : (int64_t)stream->sent_seq);
     evb_script_number(&words, (int64_t)items[0]->seq);
     evb_script_number(&words, (int64_t)told);
-    put_retention(stream, &words);
+    evb_stream_put_retention(stream, &words);
     evb_script_number(&words, (int64_t)special);
     for (size_t i = 0, message = 0; special && i < count; i++) {
         message += items[i]->bundle > 0;
@@ -514,18 +517,26 @@ bool evb_stream_read(struct evb_stream *stream, struct evb_asks *asks, const cha
     return evb_asks_call(asks, EVB_SCRIPT_READ, words, count, fn, user);
 }
 
+void evb_stream_dead_keys(const struct evb_stream *stream, const char *keys[EVB_DEAD_KEYS])
+{
+    static const enum evb_stream_key which[EVB_DEAD_KEYS] = {
+        EVB_KEY_DEAD,       EVB_KEY_STREAM,       EVB_KEY_STATE,     EVB_KEY_LATEST,
+        EVB_KEY_DEAD_ORDER, EVB_KEY_DEAD_LETTERS, EVB_KEY_DEAD_STATE};
+    for (size_t i = 0; i < EVB_DEAD_KEYS; i++)
+        keys[i] = stream->keys[which[i]];
+}
+
 bool evb_stream_letters(struct evb_stream *stream, struct evb_asks *asks,
                         const struct evb_letters *letters, evb_ask_fn fn, void *user)
 {
-    const char *words[] = {"2",
-                           stream->keys[EVB_KEY_STREAM],
-                           stream->keys[EVB_KEY_DEAD],
+    const char *words[] = {EVB_NUMBER(EVB_DEAD_KEYS),
+                           [EVB_DEAD_KEYS + 1] = letters->stored ? "store" : "history",
                            letters->from,
                            letters->till,
-                           EVB_NUMBER(LETTERS_LOOK),
-                           EVB_NUMBER(READ_BYTES),
                            letters->group,
-                           letters->brief ? "brief" : "whole"};
+                           letters->channel,
+                           letters->id};
+    evb_stream_dead_keys(stream, words + 1);
     return evb_asks_call(asks, EVB_SCRIPT_LETTERS, words, EVB_COUNT(words), fn, user);
 }
 

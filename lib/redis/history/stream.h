@@ -66,6 +66,10 @@ enum evb_stream_key {
     EVB_KEY_GROUPS,                 /* who has groups */
     EVB_APPEND_KEYS,                /* so many are keys of the script append */
     EVB_KEY_DEAD = EVB_APPEND_KEYS, /* dead letters that are settled */
+    EVB_KEY_DEAD_ORDER,             /* their store: see unread.lua */
+    EVB_KEY_DEAD_LETTERS,
+    EVB_KEY_DEAD_STATE,
+    EVB_KEY_DEAD_MARK,
     EVB_KEY_LATER,                  /* events that wait for their time: see due.lua */
     EVB_KEY_LATER_EVENTS,
     EVB_KEY_LATER_TAKEN,
@@ -142,6 +146,8 @@ void evb_stream_speak_for(struct evb_stream *stream, const char *node);
 void evb_stream_append(struct evb_stream *stream, struct evb_link *link,
                        struct evb_item *const items[], size_t count, const struct evb_keys *groups,
                        uint64_t told);
+/* Adds the three arguments of append.lua that hold the lifetimes and limits. */
+void evb_stream_put_retention(const struct evb_stream *stream, struct evb_buf *words);
 /* Its reply: an error that is no event's. True: what it held may go again at once. */
 bool evb_stream_refused(struct evb_stream *stream, const char *error);
 /* Its reply: the types have other groups. True: what it held may go again at once. */
@@ -157,9 +163,12 @@ int evb_stream_fenced(struct evb_stream *stream, const struct evb_reply *reply);
 /* Reads entries of the stream: see redis/scripts/read.lua. */
 bool evb_stream_read(struct evb_stream *stream, struct evb_asks *asks, const char *from,
                      const char *till, bool back, int64_t most, evb_ask_fn fn, void *user);
-struct evb_letters {                 /* which dead letters; borrowed texts */
-    const char *from, *till, *group; /* group "": of all */
-    bool brief;                      /* the group's name instead of the envelope */
+enum { EVB_DEAD_KEYS = 7 }; /* the first keys of every script about dead letters */
+void evb_stream_dead_keys(const struct evb_stream *stream, const char *keys[EVB_DEAD_KEYS]);
+struct evb_letters { /* which dead letters; borrowed texts */
+    bool stored;     /* those in the store; else those that are only in the history */
+    const char *from, *till;
+    const char *group, *channel, *id; /* "": any */
 };
 /* Reads back those that are still to be settled, as such a page: see redis/scripts/letters.lua. */
 bool evb_stream_letters(struct evb_stream *stream, struct evb_asks *asks,

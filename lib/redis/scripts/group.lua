@@ -3,6 +3,7 @@
 -- KEYS   its stream; of a group with a pattern, too, what waits for its key (line.lua)
 -- ARGV   for how long a member may be silent before it counts as gone (ms)
 -- reply  {entries that wait, entries in the hand of members, entries that were given out before,
+--        entries among those that wait that await a retry,
 --        member, its entries, for how long it has been silent (ms), member, ...}
 --
 -- Only a look at an entry tells whether it was given out before, so that number is of the first
@@ -10,7 +11,7 @@
 
 -- with budget
 local key, length = KEYS[1], redis.call('XLEN', KEYS[1])
-local reply, in_hand, again, times = {length, 0, 0}, 0, 0, {}
+local reply, in_hand, again, times = {length, 0, 0, 0}, 0, 0, {}
 local consumers = redis.pcall('XINFO', 'CONSUMERS', key, 'evbus')
 if consumers.err then
   if string.find(consumers.err, 'NOGROUP') or string.find(consumers.err, 'no such key') then
@@ -23,6 +24,7 @@ end
 for _, about in ipairs(consumers) do
   local one = {}
   for i = 1, #about, 2 do one[about[i]] = about[i + 1] end
+  if one.name == '(retry)' then reply[4] = one.pending end
   if string.sub(one.name, 1, 1) ~= '(' and (one.pending > 0 or one.idle < tonumber(ARGV[1])) then
     local n = #reply
     reply[n + 1], reply[n + 2], reply[n + 3] = one.name, one.pending, one.idle

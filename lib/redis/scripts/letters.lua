@@ -1,41 +1,58 @@
--- Reads back from a position the dead letters that were not settled yet.
+-- Reads dead letters that are not settled, newest first: those in the store, or those only in the history.
 --
--- KEYS   the history's stream, the letters that are settled (see letter.lua)
--- ARGV   position to begin with, position to end with, most entries to look at, most bytes,
---        a group or "" (all), "whole" or "brief"
--- reply  {"more" or "end", "", position of the last entry that it looked at or "0-0", 0,
---        position, channel, envelope, position, ...}. Brief: the group instead of the envelope.
---
--- A letter is known by its channel and by its attribute dead.group. In a CloudEvent, attributes are
--- JSON within a text, so there are backslashes before the quotes. The letter's id is near the
--- beginning of the envelope, in front of all that its publisher chose.
+-- KEYS   the seven of unread.lua
+-- ARGV   "store" or "history", where to begin, where to end, and three filters that may be "": a group, a channel,
+--        and the id of a letter or of its event
+-- reply  {"more" or "end", "", the last entry that it looked at or "0-0", 0,
+--        position, channel, envelope, position, ...}. A letter without a position has its entry's id instead.
 
-local from, till, most, room = ARGV[1], ARGV[2], tonumber(ARGV[3]), tonumber(ARGV[4])
-local reply, page, seen, spent = {'end', '', '0-0', 0}, 1, 0, 0
+-- with unread
+local from, till, group, channel, id = ARGV[2], ARGV[3], ARGV[4], ARGV[5], ARGV[6]
+local reply = {'end', '', '0-0', 0}
 
-local function take(at, channel, event)
-  if string.sub(channel, -5) ~= '.dead' then return end
-  local group = string.match(event, '"dead%.group\\*":\\*"([%w._-]+)')
-  if not group or ARGV[5] ~= '' and group ~= ARGV[5] then return end
-  local head = string.sub(event, 1, 160)
-  local id = string.match(head, '"eventId":"([^"]+)"') or string.match(head, '"id":"([^"]+)"')
-  if id and redis.call('HGET', KEYS[2], id) then return end
+local function add(position, of, event)
   local n = #reply
-  reply[n + 1], reply[n + 2], reply[n + 3] = at, channel, ARGV[6] == 'brief' and group or event
+  reply[n + 1], reply[n + 2], reply[n + 3] = position, of, event
+end
+local function is_wanted(its_group, its_channel)
+  return (group == '' or its_group == group) and (channel == '' or its_channel == channel)
 end
 
--- Large events may come: as many at once as are likely to fit, and no more than four.
-repeat
-  page = math.min(page, most - seen)
-  local entries = redis.call('XREVRANGE', KEYS[1], from, till, 'COUNT', page)
+if ARGV[1] == 'history' then
+  local cursor = imported()
+  local upto = unread(cursor)
+  if not upto then return reply end
+  if from == '+' or upto ~= '+' and is_after(from, upto) then from = upto end
+  if till == '-' or not is_after(till, cursor) then till = '(' .. cursor end
+  local last, more = scan('XREVRANGE', from, till, function(position, of, event)
+    local letter, its_group = foreign_letter(of, event)
+    if letter and is_wanted(its_group, of) then add(position, of, event) end
+  end)
+  reply[1], reply[3] = more and 'more' or 'end', last or '0-0'
+  return reply
+end
+
+local exact = id ~= '' and string.match(redis.call('HGET', letters, 'i ' .. id) or '', '^%S+')
+if exact and from == '+' then from, till = exact, exact end
+
+-- An imported letter's event id was cut at its first escape. The caller checks every letter again.
+for _ = 1, 16 do
+  local entries = redis.call('XREVRANGE', order, from, till, 'COUNT', 128)
   for _, entry in ipairs(entries) do
-    local at, channel, event = entry[1], entry[2][2] or '', entry[2][4] or ''
-    take(at, channel, event)
-    reply[3], from, seen, spent = at, '(' .. at, seen + 1, spent + #event + 64
-    if spent >= room then break end
+    local fields = entry[2]
+    local letter = fields[2]
+    reply[3] = entry[1]
+    if (id == '' or letter == id or fields[12] == id or fields[12] == string.match(id, '^([^"\\]*)["\\]')) and
+        is_wanted(string.match(fields[4], ' (%S+)$'), fields[6]) and not redis.call('HGET', notes, letter) then
+      local event = redis.call('HGET', letters, 'e ' .. letter)
+      if event then add(fields[8] ~= '' and fields[8] or entry[1], fields[6], event) end
+      budget = budget - #(event or '') - 1024
+    end
+    if budget <= 0 then break end
   end
-  if #entries < page and spent < room then return reply end
-  page = math.max(1, math.min(4, math.floor((room - spent) * seen / spent)))
-until seen >= most or spent >= room
+  if budget <= 0 then break end
+  if #entries < 128 then return reply end
+  from = '(' .. reply[3]
+end
 reply[1] = 'more'
 return reply

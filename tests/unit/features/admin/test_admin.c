@@ -5,11 +5,12 @@
 #define REGISTRY                                                                                   \
     "*2\r\n$1\r\n0\r\n*4\r\n$0\r\n\r\n$1\r\n1\r\n$16\r\nevbus:events:job\r\n"                      \
     "$31\r\ng=9999999999999 h=9999999999999\r\n"
-#define GROUP "*6\r\n:3\r\n:2\r\n:1\r\n$3\r\nm\"1\r\n:2\r\n:40\r\n"
+#define GROUP "*7\r\n:3\r\n:2\r\n:1\r\n:1\r\n$3\r\nm\"1\r\n:2\r\n:40\r\n"
 #define LETTERS                                                                                    \
-    "*10\r\n$%d\r\n%s\r\n$0\r\n\r\n$3\r\n5-1\r\n:0\r\n"                                            \
-    "$3\r\n5-2\r\n$21\r\nevbus:events:job.dead\r\n$1\r\ng\r\n"                                     \
-    "$3\r\n5-1\r\n$21\r\nevbus:events:old.dead\r\n$1\r\nx\r\n"
+    "*4\r\n$%d\r\n%s\r\n"                                                                          \
+    "*4\r\n$16\r\nevbus:events:job\r\n$1\r\ng\r\n:1\r\n:4\r\n"                                     \
+    "*4\r\n$17\r\nevbus:events:gone\r\n$1\r\ng\r\n:0\r\n:4\r\n"                                    \
+    "*4\r\n$16\r\nevbus:events:old\r\n$1\r\nx\r\n:1\r\n:0\r\n"
 
 static const char *answer; /* to the script of letters; "": silence */
 static char token[2][40];  /* of the last calls */
@@ -21,12 +22,11 @@ static char *on_eval(char **word, int count, void *user)
     char *reply = NULL;
     int keys = atoi(word[2]);
     (void)user;
-    (void)count;
     if (keys == 1 && strstr(word[3], "group:{0}:")) {
         reply = strdup(GROUP);
-    } else if (keys == 2 && !strcmp(word[4], "evbus:dead:{0}")) {
-        const char *more = pages++ % 2 ? "end" : "more";
-        ck_assert_str_eq(word[5], pages % 2 ? "+" : "(5-1");
+    } else if (keys == 7 && count == 12) {
+        const char *more = pages++ % 2 ? "" : "history 0 5-1";
+        ck_assert_str_eq(word[11], pages % 2 ? "" : "history 0 5-1");
         ck_assert_int_gt(asprintf(&reply, LETTERS, (int)strlen(more), more), 0);
     } else if (!strcmp(word[3], "evbus:dead:{0}")) {
         snprintf(token[calls++ % 2], sizeof token[0], "%s", word[4 + keys]);
@@ -149,23 +149,23 @@ START_TEST(away)
 }
 END_TEST
 
-#define ROW(type, group, counts, members)                                                          \
-    "{\"type\":\"" type "\",\"group\":\"" group "\"," counts ",\"members\":[" members "]}"
-#define MEMBER "{\"name\":\"m\\\"1\",\"in_hand\":2,\"silent_ms\":40}"
+#define MEMBERS "\"members\":[{\"name\":\"m\\\"1\",\"in_hand\":2,\"silent_ms\":40}]"
+#define JOB(group, dead, dropped)                                                                  \
+    "{\"type\":\"job\",\"group\":\"" group "\",\"waiting\":3,\"in_hand\":2,\"again\":1,"           \
+    "\"dead\":" dead ",\"retrying\":1,\"dead_dropped\":" dropped "," MEMBERS "}"
+#define OLD                                                                                        \
+    "{\"type\":\"old\",\"group\":\"x\",\"waiting\":0,\"in_hand\":0,\"again\":0,\"dead\":2,"        \
+    "\"retrying\":0,\"dead_dropped\":0,\"members\":[]}"
 
 START_TEST(groups)
 {
     char done[] = "] ";
     ck_assert_int_eq(evbus_groups_json_async(bus, NULL, on_text, NULL), 0);
     await(done);
-    expect(
-        "0[" ROW("job", "g", "\"waiting\":3,\"in_hand\":2,\"again\":1,\"dead\":2", MEMBER) "," ROW(
-            "job", "h", "\"waiting\":3,\"in_hand\":2,\"again\":1,\"dead\":0",
-            MEMBER) "," ROW("old", "x", "\"waiting\":0,\"in_hand\":0,\"again\":0,\"dead\":2",
-                            "") "] ");
+    expect("0[" JOB("g", "2", "8") "," JOB("h", "0", "0") "," OLD "] ");
     ck_assert_int_eq(evbus_groups_json_async(bus, "old", on_text, NULL), 0);
     await(done);
-    expect("0[" ROW("old", "x", "\"waiting\":0,\"in_hand\":0,\"again\":0,\"dead\":2", "") "] ");
+    expect("0[" OLD "] ");
 }
 END_TEST
 

@@ -484,16 +484,12 @@ static bool is_put_off(void *group)
     return first_in(&((struct evb_group *)group)->hand)->due_ms != 0;
 }
 
-/* Refused by Redis, or no room to keep it: it goes round once more, and dies again. */
+/* Refused by Redis: it goes round once more, and dies again. */
 START_TEST(no_letter_now)
 {
     char back[] = "tell:1-1:0 ";
     int64_t now_ms;
-    if (_i) {
-        bus->account.full = EVB_FULL_REJECT;
-        bus->account.max_events = 0;
-    }
-    answer_script(LETTER, "*3\r\n$4\r\n1000\r\n:1\r\n$9\r\nNOPERM no\r\n", 1);
+    answer_script(LETTER, "-NOPERM no\r\n", 1);
     now_ms = stop_clock();
     struct evb_group *group = die(2);
     go_round();
@@ -522,7 +518,7 @@ static const struct {
 /* Nobody had it in hand meanwhile but who had when it died. */
 START_TEST(no_letter_is_no_try)
 {
-    answer_script(LETTER, "*3\r\n$4\r\n1000\r\n:1\r\n$9\r\nNOPERM no\r\n", 1);
+    answer_script(LETTER, "-NOPERM no\r\n", 1);
     struct evb_group *group = die(tries[_i].death);
     char back[20];
     snprintf(back, sizeof back, "%s", tries[_i].back);
@@ -567,10 +563,10 @@ START_TEST(no_answer_to_a_letter)
 }
 END_TEST
 
-static bool is_acked(void *unused)
+static bool is_answered(void *unused)
 {
     (void)unused;
-    return evbus_stat(bus, "acked") == 1;
+    return *called && bus->partition->redis.asks.count == 0;
 }
 
 /* The answer comes when nobody waits for it any more. */
@@ -579,7 +575,7 @@ START_TEST(answer_to_nobody)
     struct evb_group *group = die(2);
     go_round();
     evb_group_drop_all(group);
-    ck_assert(run_until(base, is_acked, NULL, suite_patience(20000)));
+    ck_assert(run_until(base, is_answered, NULL, suite_patience(20000)));
     ck_assert_str_eq(called, "letter:1-1 ");
     ck_assert_int_eq(evbus_stat(bus, "group_dead"), 0);
 }
@@ -819,8 +815,12 @@ END_TEST
 /* ---- what stands in a dead letter, and that failing to make one changes nothing ---- */
 
 static evbus_event *event, *sent;
-static const struct evb_dead dead = {
-    .group = "g", .reason = "because", .attempts = 6, .stream = "stream", .entry = "1-1"};
+static const struct evb_dead dead = {.group = "g",
+                                     .type = "job",
+                                     .reason = "because",
+                                     .attempts = 6,
+                                     .stream = "stream",
+                                     .entry = "1-1"};
 
 static void on_letter(evbus_event *of, int outcome, int error, int64_t receivers, void *user)
 {
@@ -889,7 +889,6 @@ END_TEST
 
 START_TEST(no_memory_for_a_letter)
 {
-    int64_t before = evb_account_events(&bus->account);
     for (long n = 0;; n++) {
         failing_at(n, false);
         int rc = evb_dead_send(bus, event, &dead, on_letter, (void *)&dead);
@@ -898,9 +897,7 @@ START_TEST(no_memory_for_a_letter)
         if (rc == 0)
             break;
         ck_assert_int_eq(rc, EVBUS_ENOMEM);
-        ck_assert_int_eq(evb_account_events(&bus->account), before);
     }
-    ck_assert_int_eq(evb_account_events(&bus->account), before + 1);
     evbus_free(bus);
     bus = NULL;
 }
@@ -934,7 +931,7 @@ int main(void)
     tcase_set_timeout(all, 60);
     tcase_add_checked_fixture(all, setup_group, teardown_group);
     tcase_add_loop_test(all, dies, 0, (int)EVB_COUNT(deaths));
-    tcase_add_loop_test(all, no_letter_now, 0, 2);
+    tcase_add_test(all, no_letter_now);
     tcase_add_loop_test(all, no_letter_is_no_try, 0, (int)EVB_COUNT(tries));
     tcase_add_test(all, dies_with_another);
     tcase_add_loop_test(all, no_answer_to_a_letter, 0, 2);

@@ -136,10 +136,11 @@ END_TEST
 
 START_TEST(dead_letters_behind_small_events)
 {
-    for_each_event("redis.call('XADD', 's', id, 'c', 'a.dead', 'e', '\"dead.group\":\"g\"' .. e)");
+    for_each_event("redis.call('XADD', 's', id, 'c', 'a.dead', 'e', "
+                   "'\"id\":\"i\",\"dead.group\":\"g\"' .. e)");
     server_command(server, "XADD s 99-1 c a e {}");
-    int length =
-        reply_length(EVB_SCRIPT_LETTERS, "'s', 'd'", "'+', '-', '1024', '1048576', '', 'whole'");
+    int length = reply_length(EVB_SCRIPT_LETTERS, "'d', 's', 't', 'l', 'o', 'e', 'n'",
+                              "'history', '+', '-', '', '', ''");
     ck_assert_int_eq((length - 4) / 3, PER_CALL);
 }
 END_TEST
@@ -149,7 +150,7 @@ START_TEST(group_statistics)
 {
     server_command(server, "XGROUP CREATE g evbus 0 MKSTREAM");
     for_each_event("redis.call('XADD', 'g', id, 'e', e, 'a', 1, 'd', 0)");
-    ck_assert_str_eq(run(EVB_SCRIPT_GROUP, "1", "g", "1000", NULL), "{12 0 2}");
+    ck_assert_str_eq(run(EVB_SCRIPT_GROUP, "1", "g", "1000", NULL), "{12 0 2 0}");
     ck_assert_int_eq(calls_of("xrange"), PER_CALL);
 }
 END_TEST

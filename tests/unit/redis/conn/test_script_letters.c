@@ -12,13 +12,16 @@
     "\"job.dead\",\"evbusattrs\":\"{\\\"dead.group\\\":\\\"" group                                 \
     "\\\"}\",\"data\":{\"eventId\":\"no\"}}"
 
-#define LIST(from, most, bytes, group)                                                             \
-    run(EVB_SCRIPT_LETTERS, "2", "s", "d", from, "-", most, bytes, group, "brief", NULL)
-#define DROP(id, token) run(EVB_SCRIPT_LETTER, "3", "d", "s", "t", id, token, "60000", NULL)
+#define KEYS         "d", "s", "t", "latest", "order", "letters", "totals"
+#define DROP(id, by) run(EVB_SCRIPT_LETTER, "7", KEYS, id, by, "60000", "0", NULL)
+#define UPKEEP()     run(EVB_SCRIPT_UPKEEP, "7", KEYS, "p:", "?9000000000000", "?1000000", NULL)
+#define TALLY()      run(EVB_SCRIPT_TALLY, "7", KEYS, "p:", "", NULL)
 
 static void add(const char *position, const char *channel, const char *envelope)
 {
     ck_assert_int_eq(server_command(server, "XADD s %s c %s e %s", position, channel, envelope), 0);
+    server_command(server, "HSET latest %s %s", channel, position);
+    server_command(server, "HSET t last %s", position);
 }
 
 static void fill(void)
@@ -30,18 +33,99 @@ static void fill(void)
     add("5-5", "p:job.dead", ENVELOPE("c", "g"));
 }
 
+/* The positions of the letters in "history" or "store". */
+static const char *list(const char *where, const char *group, const char *id)
+{
+    static char positions[100];
+    const char *reply =
+        run(EVB_SCRIPT_LETTERS, "7", KEYS, where, "+", "-", group, "", id, NULL);
+    ck_assert_msg(!strncmp(reply, "{end ", 5), "%s", reply);
+    positions[0] = '\0';
+    for (const char *at = reply; (at = strstr(at + 1, " p:job.dead"));) {
+        size_t used = strlen(positions);
+        snprintf(positions + used, sizeof positions - used, "%.4s", at - 3);
+    }
+    return positions;
+}
+
+/* What version 0.1.0 writes when it retries or drops a letter. */
+static void settle_as_older_tool(const char *id)
+{
+    server_command(server, "HSET d %s %s %s 0", id, "6 x", "");
+}
+
 START_TEST(what_is_a_letter)
 {
-    ck_assert_str_eq(LIST("+", "100", "1000", ""), "{end  0-0 0}");
+    ck_assert_str_eq(list("history", "", ""), "");
+    ck_assert_str_eq(UPKEEP(), "{0 0}");
+    ck_assert_int_eq(server_command(server, "DBSIZE"), 0);
     fill();
-    ck_assert_str_eq(LIST("+", "100", "100000", ""),
-                     "{end  1-1 0 5-5 p:job.dead g 3-3 p:job.dead h 1-1 p:job.dead g}");
-    ck_assert_str_eq(LIST("+", "100", "100000", "h"), "{end  1-1 0 3-3 p:job.dead h}");
-    ck_assert_str_eq(LIST("(5-5", "2", "100000", ""), "{more  3-3 0 3-3 p:job.dead h}");
-    ck_assert_str_eq(LIST("+", "100", "1", ""), "{more  5-5 0 5-5 p:job.dead g}");
+    ck_assert_str_eq(list("history", "", ""), "5-5 3-3 1-1 ");
+    ck_assert_str_eq(list("history", "h", ""), "3-3 ");
+    ck_assert_str_eq(TALLY(), "{ {p:job g 2 0} {p:job h 1 0}}");
     ck_assert_str_eq(DROP("b", "x"), "1");
     ck_assert_str_eq(DROP("a", "x"), "1");
-    ck_assert_str_eq(LIST("+", "100", "100000", ""), "{end  1-1 0 5-5 p:job.dead g}");
+    ck_assert_str_eq(list("history", "", ""), "5-5 ");
+    ck_assert_str_eq(TALLY(), "{ {p:job g 1 0}}");
+}
+END_TEST
+
+START_TEST(letters_are_imported_once)
+{
+    fill();
+    settle_as_older_tool("b");
+    ck_assert_str_eq(UPKEEP(), "{0 0}");
+    ck_assert_str_eq(UPKEEP(), "{0 0}");
+    ck_assert_str_eq(list("history", "", ""), "");
+    ck_assert_str_eq(list("store", "", ""), "5-5 1-1 ");
+    ck_assert_str_eq(list("store", "", "a"), "1-1 ");
+    ck_assert_str_eq(list("store", "h", ""), "");
+    add("6-6", "p:job.dead", ENVELOPE("d", "g"));
+    ck_assert_str_eq(list("history", "", ""), "6-6 ");
+    ck_assert_str_eq(TALLY(), "{ {p:job g 3 0}}");
+    ck_assert_str_eq(DROP("a", "x"), "1");
+    server_command(server, "XTRIM s MINID 6-6");
+    ck_assert_str_eq(DROP("c", "x"), "1");
+    ck_assert_str_eq(DROP("a", "y"), "0");
+    ck_assert_str_eq(list("store", "", ""), "");
+}
+END_TEST
+
+START_TEST(a_pattern_group_has_its_own_row)
+{
+    add("1-1", "p:job.dead", ENVELOPE("a", "g\",\"dead.attempts\":\"1\",\"dead.pattern\":\"j*"));
+    ck_assert_str_eq(TALLY(), "{ {p:j* g 1 0}}");
+    UPKEEP();
+    ck_assert_str_eq(TALLY(), "{ {p:j* g 1 0}}");
+}
+END_TEST
+
+/* The note takes effect at once, and lasts although the older tool removes it. */
+START_TEST(an_older_tool_settles_a_stored_letter)
+{
+    add("1-1", "p:job.dead", ENVELOPE("a", "g"));
+    add("2-2", "p:job.dead", ENVELOPE("b", "g"));
+    UPKEEP();
+    settle_as_older_tool("a");
+    for (int i = 0; i < 2; i++) {
+        ck_assert_str_eq(list("store", "", ""), "2-2 ");
+        ck_assert_str_eq(TALLY(), "{ {p:job g 1 0}}");
+        UPKEEP();
+        server_command(server, "DEL d");
+    }
+}
+END_TEST
+
+START_TEST(counting_does_not_read_the_history)
+{
+    fill();
+    UPKEEP();
+    add("6-6", "p:job", "{}");
+    server_command(server, "CONFIG RESETSTAT");
+    TALLY();
+    char *stats = server_text(server, "INFO commandstats");
+    ck_assert_msg(!strstr(stats, "range"), "%s", stats);
+    free(stats);
 }
 END_TEST
 
@@ -86,7 +170,7 @@ END_TEST
 START_TEST(put_back)
 {
 #define BACK(id, at, envelope, key)                                                                \
-    run(EVB_SCRIPT_LETTER, "6", "d", "s", "t", "g:g:c", "g", "l", id, "x", "60000", "c", "g", "e", \
+    run(EVB_SCRIPT_LETTER, "10", KEYS, "g:g:c", "g", "l", id, "x", "60000", "0", "c", "g", "e",    \
         at, envelope, key, NULL)
     ck_assert_str_eq(BACK("a", "", "{}", ""), "-1");
     server_command(server, "HSET g c %s", "gg=5 h=7");
@@ -114,16 +198,19 @@ END_TEST
 
 START_TEST(groups)
 {
-    ck_assert_str_eq(run(EVB_SCRIPT_GROUP, "1", "k", "1000", NULL), "{0 0 0}");
+    ck_assert_str_eq(run(EVB_SCRIPT_GROUP, "1", "k", "1000", NULL), "{0 0 0 0}");
     server_command(server, "XGROUP CREATE k evbus 0 MKSTREAM");
     server_command(server, "XADD k 1-1 e x");
     server_command(server, "XADD k 2-2 e x a 2 d 0");
     server_command(server, "XADD k 3-3 e x a 0 d 0");
-    ck_assert_str_eq(run(EVB_SCRIPT_GROUP, "1", "k", "1000", NULL), "{3 0 1}");
+    ck_assert_str_eq(run(EVB_SCRIPT_GROUP, "1", "k", "1000", NULL), "{3 0 1 0}");
     free(server_text(server, "XREADGROUP GROUP evbus m COUNT 2 STREAMS k >"));
     server_command(server, "XCLAIM k evbus (gone) 0 1-1 RETRYCOUNT 2");
     const char *reply = run(EVB_SCRIPT_GROUP, "1", "k", "100000", NULL);
-    ck_assert_msg(!strncmp(reply, "{2 1 2 m 1 ", 11), "%s", reply);
+    ck_assert_msg(!strncmp(reply, "{2 1 2 0 m 1 ", 13), "%s", reply);
+    server_command(server, "XCLAIM k evbus (retry) 0 1-1 RETRYCOUNT 2");
+    reply = run(EVB_SCRIPT_GROUP, "1", "k", "100000", NULL);
+    ck_assert_msg(!strncmp(reply, "{2 1 2 1 m 1 ", 13), "%s", reply);
 }
 END_TEST
 
@@ -134,6 +221,10 @@ int main(int argc, char **argv)
     tcase_add_checked_fixture(tests, setup, teardown);
     tcase_set_timeout(tests, 60);
     tcase_add_test(tests, what_is_a_letter);
+    tcase_add_test(tests, letters_are_imported_once);
+    tcase_add_test(tests, a_pattern_group_has_its_own_row);
+    tcase_add_test(tests, an_older_tool_settles_a_stored_letter);
+    tcase_add_test(tests, counting_does_not_read_the_history);
     tcase_add_test(tests, once);
     tcase_add_test(tests, notes_are_tidied_up);
     tcase_add_test(tests, older_than_the_history);

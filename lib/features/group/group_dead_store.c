@@ -1,0 +1,380 @@
+/* group_dead_store.c - calls bury.lua and upkeep.lua. Loop only. */
+#include "features/group/group_dead_store.h"
+#include "base/alloc.h"
+#include "base/clock.h"
+#include "base/err.h"
+#include "base/timer.h"
+#include "config/config.h"
+#include "features/features.h"
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+
+enum { LOG_EVERY_MS = 1000 };
+enum { OWN_KEYS = 4, ARGUMENTS = 14 }; /* of bury.lua, besides the store's and the declared keys */
+
+struct call { /* of bury.lua */
+    struct evb_node node;
+    evbus_event *letter;   /* ref */
+    struct evb_item *item; /* owned: the encoded letter */
+    struct evb_buf keys;   /* owned: the job's two keys, as words of the command */
+    struct evb_buf job;    /* owned: the first six arguments, likewise */
+    evbus_report_fn fn;
+    void *user;
+};
+
+struct store {                    /* of a partition */
+    struct evb_partition *part;   /* NULL: not used yet */
+    struct evb_node unsent, sent; /* calls; `sent` is in the order of the replies */
+    uint64_t letters;             /* sequence numbers used */
+    bool maintaining;             /* a call of upkeep.lua is under way */
+    bool denied;                  /* that call, on this connection */
+};
+
+struct stores { /* of a bus */
+    struct store of[EVB_PARTITIONS_MOST];
+    struct evb_timer pause; /* before refused calls are sent again */
+    int64_t dropped;        /* letters that the log has not reported yet */
+    int64_t logged_ms;      /* monotonic */
+};
+
+static struct stores *stores_of(const struct evbus *bus)
+{
+    return bus->part[EVB_PART_dead];
+}
+
+static struct store *store_of(const struct evb_partition *part)
+{
+    return &stores_of(part->bus)->of[part->number];
+}
+
+/* ---- retention ---- */
+
+/* Unless it is set, a limit is at least the history's, which used to apply to dead letters. "?"
+ * makes it yield to the limit that the store has. */
+static void write_limit(char out[24], const struct evb_partition *part, enum evb_cfg id,
+                        bool yields)
+{
+    const evbus_config *config = part->bus->config;
+    bool is_ttl = id == EVB_CFG_GROUP_DEAD_TTL, given = evb_config_is_set(config, id);
+    int64_t limit = evb_config_number(config, id);
+    int64_t history =
+        evb_config_number(config, is_ttl ? EVB_CFG_HISTORY_TTL : EVB_CFG_HISTORY_MAX_BYTES);
+    if (!given && history > limit)
+        limit = history;
+    yields = yields || (!given && part->redis.stream.set.role != EVB_ROLE_SERVICE);
+    snprintf(out, 24, "%s%" PRId64, yields ? "?" : "", is_ttl ? limit : limit / part->count);
+}
+
+static void report_drops(struct evbus *bus, int64_t more, bool now)
+{
+    struct stores *all = stores_of(bus);
+    int64_t now_ms = evb_clock_mono_ms();
+    all->dropped += more;
+    if (!all->dropped || (!now && all->logged_ms && now_ms - all->logged_ms < LOG_EVERY_MS))
+        return;
+    evb_log(&bus->log, EVBUS_LOG_WARNING,
+            "the dead-letter store is full, so its %" PRId64 " oldest letters were dropped: retry "
+            "or drop dead letters, or raise group.dead.max.bytes",
+            all->dropped);
+    all->dropped = 0;
+    all->logged_ms = now_ms;
+}
+
+/* {letters dropped for space, an item of that kind} */
+static bool is_result(const struct evb_reply *reply, enum evb_reply_kind second)
+{
+    return reply->kind == EVB_REPLY_ARRAY && reply->count == 2 &&
+           reply->item[0]->kind == EVB_REPLY_INTEGER && reply->item[1]->kind == second;
+}
+
+/* ---- burying ---- */
+
+static void call_free(struct call *call)
+{
+    evb_list_remove(&call->node);
+    if (call->item)
+        evb_item_free(call->item);
+    evbus_event_unref(call->letter);
+    evb_buf_fini(&call->keys);
+    evb_buf_fini(&call->job);
+    evb_free(call);
+}
+
+static struct call *first(const struct evb_node *list)
+{
+    return evb_container(list->next, struct call, node);
+}
+
+static void move(struct call *call, struct evb_node *list)
+{
+    evb_list_remove(&call->node);
+    evb_list_push(list, &call->node);
+}
+
+static void finish(struct call *call, int error)
+{
+    evb_list_remove(&call->node);
+    call->fn(call->letter, error ? EVBUS_FAILED : EVBUS_ACKED, error, -1, call->user);
+    call_free(call);
+}
+
+static void put(struct evb_buf *out, const char *text)
+{
+    evb_script_word(out, text, strlen(text));
+}
+
+/* Returns the number of words. */
+static size_t put_call(struct evb_buf *out, struct evb_partition *part, struct call *call)
+{
+    struct evb_redis *redis = &part->redis;
+    const evbus_event *letter = call->letter;
+    const char *keys[EVB_DEAD_KEYS];
+    char limit[24];
+    struct evb_keys groups = {.count = 0};
+    evb_grouped_declare(&redis->grouped, &call->item, 1, &groups);
+    evb_script_number(out, (int64_t)(EVB_DEAD_KEYS + OWN_KEYS + groups.count));
+    evb_stream_dead_keys(&redis->stream, keys);
+    for (size_t i = 0; i < EVB_DEAD_KEYS; i++)
+        put(out, keys[i]);
+    put(out, redis->stream.keys[EVB_KEY_DEAD_MARK]);
+    put(out, redis->stream.keys[EVB_KEY_GROUPS]);
+    evb_buf_add(out, call->keys.data, call->keys.length);
+    if (groups.count)
+        evb_buf_add(out, groups.words.data, groups.words.length);
+    out->failed = out->failed || groups.words.failed;
+    evb_buf_fini(&groups.words);
+    evb_buf_add(out, call->job.data, call->job.length);
+    write_limit(limit, part, EVB_CFG_GROUP_DEAD_TTL, false);
+    put(out, limit);
+    write_limit(limit, part, EVB_CFG_GROUP_DEAD_MAX_BYTES, false);
+    put(out, limit);
+    bool kept = evb_stream_is_on(&redis->stream) &&
+                !evb_patterns_match(part->bus->exclude, letter->type.ptr, letter->type.length);
+    put(out, kept ? "yes" : "no");
+    evb_stream_put_retention(&redis->stream, out);
+    evb_item_add_words(call->item, out);
+    return 1 + EVB_DEAD_KEYS + OWN_KEYS + groups.count + ARGUMENTS;
+}
+
+static void on_buried(const struct evb_reply *reply, void *user);
+
+/* Each attempt takes a new sequence number, so that the numbers reach Redis in order. */
+static void send_calls(struct store *store)
+{
+    bool sent = evb_partition_is_ready(store->part);
+    while (sent && !evb_list_empty(&store->unsent)) {
+        struct call *call = first(&store->unsent);
+        struct evb_buf words;
+        evb_buf_init(&words);
+        evb_codec_write_seq(call->item->seq_slot, EVB_DEAD_FIRST_SEQ + store->letters++);
+        size_t count = put_call(&words, store->part, call);
+        sent = evb_asks_call_encoded(&store->part->redis.asks, EVB_SCRIPT_BURY, &words, count,
+                                     on_buried, store);
+        evb_buf_fini(&words);
+        if (sent)
+            move(call, &store->sent);
+    }
+}
+
+static void send_all(void *user)
+{
+    struct evbus *bus = user;
+    EVB_PARTITIONS(bus, part)
+        if (store_of(part)->part)
+            send_calls(store_of(part));
+}
+
+static void fail(struct evbus *bus, struct call *call, const struct evb_reply *reply)
+{
+    bool is_error = reply->kind == EVB_REPLY_ERROR;
+    evb_log(&bus->log, EVBUS_LOG_WARNING, "%s: Redis refused the dead letter: %.200s",
+            call->letter->type.ptr, is_error ? reply->text : "unexpected reply");
+    finish(call, evb_reply_is_error(reply, EVB_ERROR_DENIED) ? EVBUS_EDENIED : EVBUS_EREMOTE);
+}
+
+static void on_buried(const struct evb_reply *reply, void *user)
+{
+    struct store *store = user;
+    struct evbus *bus = store->part->bus;
+    struct call *call = first(&store->sent);
+    if (!reply) {
+        move(call, &store->unsent);
+    } else if (evb_reply_is_error(reply, EVB_ERROR_RETRY) ||
+               evb_grouped_learn(&store->part->redis.grouped, reply)) {
+        move(call, &store->unsent);
+        evb_timer_within(&stores_of(bus)->pause, EVB_RETRY_MS);
+    } else if (is_result(reply, EVB_REPLY_STRING)) {
+        report_drops(bus, reply->item[0]->integer, false);
+        if (reply->item[1]->length)
+            evb_log(&bus->log, EVBUS_LOG_WARNING,
+                    "%s: the dead letter is stored, but the history or a group lacks it: %.200s",
+                    call->letter->type.ptr, reply->item[1]->text);
+        finish(call, 0);
+    } else {
+        fail(bus, call, reply);
+    }
+}
+
+static void put_job(struct call *call, const struct evb_partition *part,
+                    const struct evb_burial *job)
+{
+    const char *event_id = evbus_event_attr(call->letter, "dead.id");
+    struct evb_buf text;
+    put(&call->keys, job->stream);
+    put(&call->keys, job->line ? job->line : job->stream);
+    evb_buf_init(&text);
+    evb_buf_printf(&text, "%s%s", job->line ? ">" : "", job->entry);
+    size_t entry = text.length;
+    evb_buf_printf(&text, "%s%s %s", part->prefix, job->type, job->group);
+    call->job.failed = text.failed;
+    if (!text.failed) {
+        evb_script_word(&call->job, text.data, entry);
+        put(&call->job, evbus_event_id(call->letter));
+        evb_script_number(&call->job, call->letter->time_us / 1000);
+        put(&call->job, text.data + entry);
+        put(&call->job, event_id ? event_id : "");
+        put(&call->job, job->keep_original && event_id ? "original" : "");
+    }
+    evb_buf_fini(&text);
+}
+
+/* Receivers expect each node's events in the order of their numbers. Letters overtake the outbox,
+ * so they have a node of their own, which differs from the bus's in its first digit. */
+static int freeze(const struct evbus *bus, evbus_event *letter)
+{
+    char node[EVB_NODE_LENGTH + 1];
+    memcpy(node, bus->node, sizeof node);
+    node[0] = node[0] == 'd' ? 'e' : 'd';
+    return evb_event_freeze(letter, node, bus->source);
+}
+
+int evb_dead_store_bury(struct evbus *bus, evbus_event *letter, const struct evb_burial *job,
+                        evbus_report_fn fn, void *user)
+{
+    struct evb_text type = letter->type;
+    struct evb_partition *part = evb_partition_of(bus->partition, type.ptr, type.length);
+    struct call *call = evb_calloc(1, sizeof *call);
+    if (!call)
+        return evb_fail_memory();
+    *call = (struct call){.letter = evbus_event_ref(letter), .fn = fn, .user = user};
+    evb_list_init(&call->node);
+    evb_buf_init(&call->keys);
+    evb_buf_init(&call->job);
+    if (freeze(bus, letter) == 0) {
+        put_job(call, part, job);
+        call->item =
+            evb_item_encode(part->prefix, part->prefix_length, bus->cluster != NULL, letter, false,
+                            evb_forms_of(&bus->forms, type.ptr, type.length));
+    }
+    if (!call->item || call->keys.failed || call->job.failed) {
+        call_free(call);
+        return evb_fail_memory();
+    }
+    store_of(part)->part = part;
+    move(call, &store_of(part)->unsent);
+    send_calls(store_of(part));
+    return 0;
+}
+
+/* ---- maintenance ---- */
+
+static void maintain(struct store *store);
+
+static void on_maintained(const struct evb_reply *reply, void *user)
+{
+    struct store *store = user;
+    store->maintaining = false;
+    store->denied = reply && evb_reply_is_error(reply, EVB_ERROR_DENIED | EVB_ERROR_MISSING);
+    if (!reply || !is_result(reply, EVB_REPLY_INTEGER))
+        return;
+    report_drops(store->part->bus, reply->item[0]->integer, false);
+    if (reply->item[1]->integer)
+        maintain(store);
+}
+
+static void maintain(struct store *store)
+{
+    struct evb_partition *part = store->part;
+    char ttl[24], bytes[24];
+    const char *words[EVB_DEAD_KEYS + 4] = {EVB_NUMBER(EVB_DEAD_KEYS),
+                                            [EVB_DEAD_KEYS + 1] = part->prefix, ttl, bytes};
+    evb_stream_dead_keys(&part->redis.stream, words + 1);
+    write_limit(ttl, part, EVB_CFG_GROUP_DEAD_TTL, true);
+    write_limit(bytes, part, EVB_CFG_GROUP_DEAD_MAX_BYTES, true);
+    store->maintaining = evb_asks_call(&part->redis.asks, EVB_SCRIPT_UPKEEP, words,
+                                       EVB_COUNT(words), on_maintained, store);
+}
+
+/* Any bus that knows of groups does it, not only members: these may all be of an older version. */
+static bool should_maintain(const struct store *store)
+{
+    const struct evb_redis *redis = &store->part->redis;
+    const struct evb_group_types *types = &redis->grouped.types;
+    return evb_partition_is_ready(store->part) && !store->maintaining && !store->denied &&
+           redis->stream.set.role != EVB_ROLE_OBSERVER &&
+           (store->letters ||
+            (evb_stream_is_on(&redis->stream) && (types->map.count || types->all)));
+}
+
+/* ---- hooks ---- */
+
+static int open_stores(struct evbus *bus)
+{
+    struct stores *all = stores_of(bus);
+    for (size_t i = 0; i < EVB_COUNT(all->of); i++) {
+        evb_list_init(&all->of[i].unsent);
+        evb_list_init(&all->of[i].sent);
+    }
+    return evb_timer_init(&all->pause, &bus->loop, send_all, bus);
+}
+
+static void on_link_up(struct evb_partition *part, int64_t away_us)
+{
+    struct store *store = store_of(part);
+    (void)away_us;
+    store->part = part;
+    store->denied = false;
+    send_calls(store);
+    if (should_maintain(store))
+        maintain(store);
+}
+
+static void on_heartbeat(struct evbus *bus)
+{
+    report_drops(bus, 0, false);
+    EVB_PARTITIONS(bus, part)
+        if (store_of(part)->part && should_maintain(store_of(part)))
+            maintain(store_of(part));
+}
+
+static bool close_stores(struct evbus *bus, enum evb_close_phase phase)
+{
+    if (phase != EVB_CLOSE_FAIL && phase != EVB_CLOSE_DROP)
+        return true;
+    EVB_PARTITIONS(bus, part) {
+        struct store *store = store_of(part);
+        if (!store->part)
+            continue;
+        evb_asks_forget(&part->redis.asks, store);
+        while (!evb_list_empty(&store->sent))
+            finish(first(&store->sent), EVBUS_ECLOSED);
+        while (!evb_list_empty(&store->unsent))
+            finish(first(&store->unsent), EVBUS_ECLOSED);
+    }
+    report_drops(bus, 0, true);
+    evb_timer_stop(&stores_of(bus)->pause);
+    return true;
+}
+
+static void free_stores(struct evbus *bus)
+{
+    evb_timer_fini(&stores_of(bus)->pause);
+}
+
+const struct evb_feature evb_feature_dead = {.state = sizeof(struct stores),
+                                             .open = open_stores,
+                                             .free = free_stores,
+                                             .link_up = on_link_up,
+                                             .heartbeat = on_heartbeat,
+                                             .close = close_stores};

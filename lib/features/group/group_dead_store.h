@@ -1,0 +1,25 @@
+/*
+ * group_dead_store.h - writes to the dead-letter store in Redis: buries jobs, and maintains the
+ * store at each heartbeat. Loop only.
+ *
+ * Burying bypasses the outbox, where it would wait behind events that a full Redis refuses. Nothing
+ * is lost by that: the job stays pending in Redis until the call succeeds.
+ */
+#ifndef EVB_GROUP_DEAD_STORE_H
+#define EVB_GROUP_DEAD_STORE_H
+#include "bus/bus.h"
+
+struct evb_burial {             /* borrowed texts */
+    const char *stream, *entry; /* the job */
+    const char *line;           /* what waits for its key; NULL: the group has no pattern */
+    const char *type, *group;   /* the group's type or pattern, and its name */
+    bool keep_original;         /* the letter lacks the event's data */
+};
+
+/* Freezes `letter`. One script call then settles the job, publishes the letter and stores it; it is
+ * repeated until Redis replies. `fn` is called once, later, with EVBUS_ACKED or EVBUS_FAILED.
+ * 0, or EVBUS_ENOMEM: nothing happened. */
+int evb_dead_store_bury(struct evbus *bus, evbus_event *letter, const struct evb_burial *job,
+                        evbus_report_fn fn, void *user);
+
+#endif

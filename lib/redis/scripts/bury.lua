@@ -1,0 +1,67 @@
+-- Settles a group's entry, publishes its dead letter and stores the letter, all or nothing.
+--
+-- KEYS   the seven of unread.lua, a mark for append.lua, the registry of groups, the group's stream, what waits for
+--        its key there (line.lua; else the stream again), streams of the groups that receive the letter...
+-- ARGV   the entry (after ">" in a pattern group), the letter's id, its time (ms), its row, the event's id or "",
+--        "original" if the letter lacks the event's data, retention (ms), size limit (see setting() in store.lua),
+--        "yes" or "no": does the history keep it, the history's three limits as in append.lua, channel, envelope
+--        without its last brace
+-- reply  {letters dropped for space, "" or why the history or a group lacks the letter}, or the GROUPS reply of
+--        append.lua
+--
+-- A call can be repeated: it does nothing unless the entry is pending.
+
+local function append(KEYS, ARGV)
+-- with append
+end
+
+-- with store
+local mark, group, entry = KEYS[8], KEYS[10], string.match(ARGV[1], '[^>]+')
+local channel = ARGV[13]
+
+-- A failover or a flush may have taken all of the group.
+local function is_pending()
+  local held = redis.pcall('XPENDING', group, 'evbus', entry, entry, 1)
+  if held.err and not string.find(held.err, 'NOGROUP', 1, true) then error(held.err, 0) end
+  return #held > 0
+end
+if not is_pending() then return {0, ''} end
+
+-- Anything that would make storing fail must fail now, while the job is still pending.
+allow_oom(totals)
+redis.call('XLEN', order)
+redis.call('HGET', letters, '')
+local ttl, limit = setting('ttl', ARGV[7]), setting('limit', ARGV[8])
+keep_alive(ttl)
+
+local original = ARGV[6] ~= '' and redis.call('XRANGE', group, entry, entry)[1]
+original = original and #original[2][2] <= limit / 4 and original[2][2] or nil
+local hidden = redis.call('HGET', latest, channel)
+
+-- All members share the mark, and each call takes its next number.
+local done = string.match(redis.call('GET', mark) or '0', '^%d+')
+local keys = {stream, state, mark, latest}
+for i = 9, #KEYS do keys[#keys + 1] = KEYS[i] end
+local reply = append(keys, {'0', whole(done + 1), done, ARGV[10], ARGV[11], ARGV[12],
+                            '1', '1', ARGV[9], '6', ARGV[1], channel, ARGV[14]})
+if reply.err or reply[1] == 'GROUPS' then return reply end
+local problem = type(reply[3]) == 'string' and reply[3] or ''
+if is_pending() then return redis.error_reply(problem ~= '' and problem or 'ERR the job was not settled') end
+
+local position, tail = '', '}'
+if ARGV[9] == 'yes' and (problem == '' or string.find(problem, '^GROUP ')) then
+  position = reply[1] .. '-' .. whole(reply[2] + 1)
+  tail = ',"position":"' .. position .. '"}'
+  if hidden and hidden ~= redis.call('HGET', totals, 'c ' .. channel) and
+      is_after(hidden, redis.call('HGET', totals, 'upto') or '0-0') then
+    redis.call('HSET', totals, 'upto', hidden)
+  end
+  redis.call('HSET', totals, 'c ' .. channel, position)
+end
+store({id = ARGV[2], time = ARGV[3], row = ARGV[4], event_id = ARGV[5], channel = channel, position = position,
+       envelope = ARGV[14] .. tail, original = original, expiry = now + ttl})
+redis.call('HSETNX', totals, 'floor', whole(ARGV[3] - 1))
+sweep()
+local dropped = trim(limit)
+keep_alive(ttl)
+return {dropped, problem}

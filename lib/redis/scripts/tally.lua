@@ -1,0 +1,59 @@
+-- Counts the dead letters of each group. The store has the numbers; they are corrected for what older processes have
+-- done since upkeep.lua last ran.
+--
+-- KEYS   the seven of unread.lua
+-- ARGV   channel prefix, "" or the cursor from the last reply
+-- reply  {a cursor or "" (that was all), {channel, group, dead letters, letters dropped for space}...}. The caller
+--        adds up the numbers, which can be negative.
+
+-- with unread
+local stage, at, cursor = string.match(ARGV[2], '^(%a+) (%d+) (%S+)$')
+if not stage then stage, at, cursor = 'totals', '0', imported() end
+local reply, rows = {''}, {}
+
+local function add(row, column, number)
+  if not rows[row] then
+    local channel, group = string.match(row, '^(.*) (%S+)$')
+    rows[row] = {channel, group, 0, 0}
+    reply[#reply + 1] = rows[row]
+  end
+  rows[row][column] = rows[row][column] + number
+end
+local function pause()
+  reply[1] = stage .. ' ' .. at .. ' ' .. cursor
+  return reply
+end
+-- Returns whether the scan is complete.
+local function each(hash, take)
+  local some = redis.call('HSCAN', hash, at, 'COUNT', 1024)
+  for i = 1, #some[2], 2 do take(some[2][i], some[2][i + 1]) end
+  at = some[1]
+  return at == '0'
+end
+
+if stage == 'totals' then
+  local complete = each(totals, function(field, value)
+    local kind, row = string.match(field, '^([nx]) (.*)$')
+    if kind then add(row, kind == 'n' and 3 or 4, tonumber(value)) end
+  end)
+  if not complete then return pause() end
+  stage = (has_foreign_notes() or redis.call('HGET', totals, 'sweep')) and 'notes' or 'history'
+end
+
+if stage == 'notes' then
+  local complete = each(notes, function(id)
+    local row = string.match(redis.call('HGET', letters, 'i ' .. id) or '', '^%S+ %d+ %d+ (.*)$')
+    if row then add(row, 3, -1) end
+  end)
+  if not complete then return pause() end
+  stage = 'history'
+end
+
+local upto = unread(cursor)
+if not upto then return reply end
+local last, more = scan('XRANGE', '(' .. cursor, upto, function(_, channel, event)
+  local id, group, pattern = foreign_letter(channel, event)
+  if id then add(row_of(ARGV[1], channel, group, pattern), 3, 1) end
+end)
+cursor = last
+return more and pause() or reply

@@ -1,0 +1,94 @@
+-- Reading the dead-letter store, and finding the letters that are only in the history. Writes nothing.
+--
+-- The first seven keys of every script about dead letters:
+--   notes    hash: id of a retried or dropped letter -> "time call". The field "" is a cursor for removing old
+--            notes. This version writes it with a leading zero, so any other value shows that an older tool has
+--            settled letters, which may still be in the store.
+--   stream, state, latest   of the history
+--   order    stream, oldest first: i (the letter's id), r (its row), c (channel), p (position or ""), x (expiry),
+--            j (the event's id)
+--   letters  hash: "i ID" -> "entry size time row", "e ID" -> the envelope, "o ID" -> the original event, if the
+--            letter has no data. A row is the group's channel (or prefix and pattern), a space, and its name.
+--   totals   hash: "n ROW" (letters), "x ROW" (letters dropped for space), bytes, limit, ttl, and
+--              cursor       the history has been imported up to this position
+--              "c CHANNEL"  position of the channel's newest letter that was stored when it was published
+--              upto         position of the newest event that such a letter has hidden in `latest`
+--              sweep        cursor in `notes`, while letters that an older tool settled are being removed
+--              floor        no letter with a later time was removed by retention
+
+-- with budget
+local notes, stream, state, latest = KEYS[1], KEYS[2], KEYS[3], KEYS[4]
+local order, letters, totals = KEYS[5], KEYS[6], KEYS[7]
+
+local function is_after(a, b)
+  local a_ms, a_n = string.match(a, '(%d+)%-(%d+)')
+  local b_ms, b_n = string.match(b, '(%d+)%-(%d+)')
+  return a_ms + 0 > b_ms + 0 or a_ms + 0 == b_ms + 0 and a_n + 0 > b_n + 0
+end
+
+local function imported() return redis.call('HGET', totals, 'cursor') or '0-0' end
+
+local function has_foreign_notes()
+  local cursor = redis.call('HGET', notes, '')
+  return cursor and not string.find(cursor, '^0%d')
+end
+
+-- The newest position after `cursor` that may hold a letter of an older member: "+" if that is unknown, nil if there
+-- is none. `latest` answers this without reading the history.
+local function unread(cursor)
+  if redis.call('HGET', state, 'last') == cursor then return nil end
+  if redis.pcall('PTTL', latest) == -2 then return '+' end
+  local upto, at = redis.call('HGET', totals, 'upto') or cursor, '0'
+  for _ = 1, 8 do
+    local some = redis.pcall('HSCAN', latest, at, 'MATCH', '*.dead', 'COUNT', 512)
+    if some.err then break end
+    for i = 1, #some[2], 2 do
+      local channel, position = some[2][i], some[2][i + 1]
+      if string.find(position, '^%d+%-%d+$') and is_after(position, upto) and
+          redis.call('HGET', totals, 'c ' .. channel) ~= position then
+        upto = position
+      end
+    end
+    at = some[1]
+    if at == '0' then return is_after(upto, cursor) and upto or nil end
+  end
+  return '+'
+end
+
+-- The id, group and pattern of a letter that an older member published and nobody has settled. Letters that were
+-- stored when they were published have sequence numbers of 16 digits. In a CloudEvent, attributes are JSON within
+-- a string, so there are backslashes before the quotes. The id precedes everything that the publisher chose.
+local function foreign_letter(channel, event)
+  if string.sub(channel, -5) ~= '.dead' or string.find(event, '^{"node":"%x+","local":%a+,"%a*seq":"?1%d') then
+    return nil
+  end
+  local group, rest = string.match(event, '"dead%.group\\*":\\*"([%w._-]+)()')
+  local head = string.sub(event, 1, 160)
+  local id = string.match(head, '"eventId":"([^"]+)"') or string.match(head, '"id":"([^"]+)"')
+  if not group or not id or redis.call('HGET', notes, id) then return nil end
+  return id, group, string.match(event, '^[\\",]+dead%.attempts[\\":%d,]+dead%.pattern[\\":]+([^"\\]+)', rest)
+end
+
+local function row_of(prefix, channel, group, pattern)
+  local is_ours = pattern and string.sub(channel, 1, #prefix) == prefix
+  return (is_ours and prefix .. pattern or string.sub(channel, 1, -6)) .. ' ' .. group
+end
+
+-- Calls take(position, channel, event) for up to 512 entries of the history. `command` is XRANGE or XREVRANGE.
+-- Returns the last position that it read, and whether more may follow. Events may be large, so it reads only as
+-- many at once as are likely to fit the budget, and no more than four.
+local function scan(command, from, till, take)
+  local page, seen, room, last = 1, 0, budget, nil
+  repeat
+    local entries = redis.call(command, stream, from, till, 'COUNT', page)
+    for _, entry in ipairs(entries) do
+      local event = entry[2][4] or ''
+      take(entry[1], entry[2][2] or '', event)
+      last, seen, budget = entry[1], seen + 1, budget - #event - 64
+      if budget <= 0 then return last, true end
+    end
+    if #entries < page then return last, false end
+    from, page = '(' .. last, math.max(1, math.min(4, math.floor(budget * seen / (room - budget))))
+  until seen >= 512
+  return last, true
+end
