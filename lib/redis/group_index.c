@@ -11,6 +11,10 @@
 
 /* Clocks differ; and members that were cut off come first. */
 enum { CHANNELS_MOST = 65536, BYTES_MOST = 16 << 20, LATE_MS = 60000, FORGOTTEN_MOST = 256 };
+enum { PATTERNS_MOST = 256, PATTERN_KEYS = 3 }; /* see feed.lua */
+
+static const char patterns_field[] = "(patterns)";
+static const char *const pattern_keys[PATTERN_KEYS] = {"group", "feed", "line"};
 
 struct groups {           /* of a type */
     uint64_t call;        /* the last one that they were declared for */
@@ -46,6 +50,7 @@ int evb_grouped_init(struct evb_grouped *grouped, struct evb_stream *stream, str
 static void forget_types(struct evb_group_types *types)
 {
     evb_map_fini(&types->map, evb_free);
+    evb_buf_fini(&types->patterns);
     *types = (struct evb_group_types){.soonest_ms = INT64_MAX};
 }
 
@@ -59,7 +64,8 @@ void evb_grouped_fini(struct evb_grouped *grouped)
 
 void evb_grouped_lost(struct evb_grouped *grouped)
 {
-    grouped->known = grouped->anew = false;
+    grouped->known = grouped->anew = grouped->patterns_denied = false;
+    grouped->patterns_call = 0;
 }
 
 bool evb_grouped_is_known(const struct evb_grouped *grouped)
@@ -83,11 +89,65 @@ size_t evb_grouped_count(const struct evb_item *item, void *user)
     return groups ? groups->count : grouped->types.all;
 }
 
+static const char *next_string(const char *text)
+{
+    return text + strlen(text) + 1;
+}
+
+static bool any_begins_with(struct evb_item *const items[], size_t count, const char *head)
+{
+    size_t length = strlen(head);
+    for (size_t i = 0; i < count; i++)
+        if (items[i]->channel.length >= length && !memcmp(items[i]->channel.ptr, head, length))
+            return true;
+    return false;
+}
+
+/* The script does the matching. It needs no group whose pattern begins differently. */
+static void declare_patterns(struct evb_grouped *grouped, struct evb_item *const items[],
+                             size_t count, struct evb_keys *keys)
+{
+    const char *at = grouped->types.patterns.data;
+    for (size_t i = 0; i < grouped->types.pattern_count; i++) {
+        bool may_match = any_begins_with(items, count, at);
+        if (may_match && grouped->patterns_denied) {
+            evb_script_word(&keys->words, key_of(grouped), strlen(key_of(grouped)));
+            keys->count++;
+            return;
+        }
+        at = next_string(at);
+        for (int key = 0; key < PATTERN_KEYS; key++, at = next_string(at))
+            if (may_match)
+                evb_script_word(&keys->words, at, strlen(at));
+        if (may_match) {
+            keys->count += PATTERN_KEYS;
+            grouped->patterns_call = *grouped->asks->written;
+        }
+    }
+}
+
+static bool denies_keys(const struct evb_reply *reply)
+{
+    return evb_reply_is_error(reply, EVB_ERROR_NOT_RUN) &&
+           !evb_reply_is_error(reply, EVB_ERROR_NO_STORE) &&
+           evb_error_right(reply->text) != EVB_RIGHT_COMMAND;
+}
+
+bool evb_grouped_is_denied(struct evb_grouped *grouped, const struct evb_reply *reply,
+                           uint64_t answered)
+{
+    if (answered >= grouped->patterns_call || !denies_keys(reply))
+        return false;
+    grouped->patterns_denied = true;
+    return true;
+}
+
 void evb_grouped_declare(struct evb_grouped *grouped, struct evb_item *const items[], size_t count,
                          struct evb_keys *keys)
 {
     const struct evb_group_types *types = &grouped->types;
     grouped->calls++;
+    declare_patterns(grouped, items, count, keys);
     for (size_t i = 0; (types->map.count || types->all) && i < count; i++) {
         struct groups *groups = groups_of(grouped, items[i]);
         items[i]->grouped = groups || types->all;
@@ -133,10 +193,47 @@ static void add_stream(const struct evb_grouped *grouped, struct evb_buf *words,
     evb_buf_text(words, "\r\n");
 }
 
+/* Adds a field of the list of pattern groups, and returns the next one. */
+static const char *add_field(struct evb_buf *out, const char *field)
+{
+    for (; *field && *field != '\t' && *field != '\n'; field++)
+        evb_buf_char(out, (char)(*field == '\1' ? '=' : *field));
+    return *field ? field + 1 : field;
+}
+
+/* See patterns.lua. False: no memory. */
+static bool take_patterns(const struct evb_grouped *grouped, struct evb_group_types *types,
+                          const char *list)
+{
+    struct evb_buf *out = &types->patterns, name;
+    evb_buf_fini(out);
+    evb_buf_init(out);
+    evb_buf_init(&name);
+    for (types->pattern_count = 0; *list && types->pattern_count < PATTERNS_MOST;) {
+        name.length = 0;
+        list = add_field(out, add_field(&name, list));
+        evb_buf_char(out, '\0');
+        evb_buf_char(&name, ':');
+        list = add_field(&name, add_field(&name, list));
+        for (int key = 0; key < PATTERN_KEYS && !name.failed; key++) {
+            evb_stream_key(grouped->stream, out, pattern_keys[key], name.data);
+            evb_buf_char(out, '\0');
+        }
+        types->pattern_count++;
+    }
+    bool taken = !name.failed && !out->failed;
+    if (!taken)
+        types->pattern_count = 0;
+    evb_buf_fini(&name);
+    return taken;
+}
+
 /* A row of the registry: "group=until group=until". Takes for a group what append.lua does. */
 static bool take_row(const struct evb_grouped *grouped, struct evb_group_types *types,
                      const struct evb_reply *channel, const struct evb_reply *row)
 {
+    if (strcmp(channel->text, patterns_field) == 0)
+        return take_patterns(grouped, types, row->text);
     struct evb_text type = {channel->text, (uint32_t)channel->length};
     struct evb_buf words;
     size_t count = 0;
@@ -220,6 +317,44 @@ bool evb_grouped_learn(struct evb_grouped *grouped, const struct evb_reply *repl
     return true;
 }
 
+/* ---- pattern groups that lack events of the history ---- */
+
+static void refill(struct evb_grouped *grouped);
+
+/* {1 if there is more to do, how many groups are listed} */
+static void on_refilled(const struct evb_reply *reply, void *user)
+{
+    struct evb_grouped *grouped = user;
+    grouped->refilling = false;
+    grouped->patterns_denied = denies_keys(reply);
+    if (!reply || reply->kind != EVB_REPLY_ARRAY || reply->count != 2)
+        return; /* again with a heartbeat */
+    if (reply->item[1]->integer != (long long)grouped->types.pattern_count)
+        evb_grouped_read(grouped);
+    if (reply->item[0]->integer == 1)
+        refill(grouped);
+}
+
+static void refill(struct evb_grouped *grouped)
+{
+    const struct evb_stream *stream = grouped->stream;
+    if (!grouped->types.pattern_count || grouped->refilling || grouped->asks->barred[0] ||
+        !evb_stream_may_be(stream) || stream->set.role == EVB_ROLE_OBSERVER)
+        return;
+    size_t count = 4;
+    const char *at = grouped->types.patterns.data;
+    const char *words[4 + PATTERN_KEYS * PATTERNS_MOST] = {
+        EVB_NUMBER(3 + PATTERN_KEYS * (int64_t)grouped->types.pattern_count), key_of(grouped),
+        stream->keys[EVB_KEY_STREAM], stream->keys[EVB_KEY_STATE]};
+    for (size_t i = 0; i < (1 + PATTERN_KEYS) * grouped->types.pattern_count; i++) {
+        if (i % (1 + PATTERN_KEYS) != 0)
+            words[count++] = at;
+        at = next_string(at);
+    }
+    grouped->refilling =
+        evb_asks_call(grouped->asks, EVB_SCRIPT_REFILL, words, count, on_refilled, grouped);
+}
+
 /* ---- reading ---- */
 
 static void ask_page(struct evb_grouped *grouped, const char *cursor)
@@ -251,8 +386,10 @@ static void finish(struct evb_grouped *grouped)
     grouped->types = grouped->next;
     grouped->next = (struct evb_group_types){.soonest_ms = INT64_MAX};
     grouped->known = true;
-    if (first)
-        grouped->hooks.known(grouped->hooks.user);
+    if (!first)
+        return;
+    refill(grouped); /* before its own events, which may trim the history */
+    grouped->hooks.known(grouped->hooks.user);
 }
 
 /* {next cursor, {channel, groups, channel, groups}} */
@@ -347,13 +484,29 @@ static void on_forgotten(const struct evb_reply *reply, void *user)
 
 static bool forget(struct evb_grouped *grouped, const struct evb_reply *due, evb_ask_fn fn)
 {
-    size_t count = due ? due->count / 3 : 0;
-    const char *words[FORGOTTEN_MOST + 4] = {EVB_NUMBER((int64_t)count + 1), key_of(grouped)};
-    for (size_t i = 0; i < count; i++)
-        words[2 + i] = due->item[3 * i + 2]->text;
-    words[2 + count] = grouped->control;
-    words[3 + count] = EVB_NUMBER(LATE_MS);
-    return evb_asks_call(grouped->asks, EVB_SCRIPT_FORGET, words, count + 4, fn, grouped);
+    const char *words[PATTERN_KEYS * FORGOTTEN_MOST + 4] = {NULL, key_of(grouped)};
+    size_t count = 2;
+    struct evb_buf others; /* keys of pattern groups, as strings */
+    evb_buf_init(&others);
+    for (size_t i = 0; due && i < due->count; i += 3) {
+        const char *channel = due->item[i]->text;
+        bool is_pattern = strpbrk(channel, "*>") || strstr(channel, "glob:");
+        words[count++] = due->item[i + 2]->text;
+        for (int key = 1; is_pattern && key < PATTERN_KEYS; key++) {
+            evb_stream_key(grouped->stream, &others, pattern_keys[key], due->item[i + 1]->text);
+            evb_buf_printf(&others, ":%s", channel);
+            evb_buf_char(&others, '\0');
+        }
+    }
+    for (size_t at = 0; !others.failed && at < others.length; at += strlen(others.data + at) + 1)
+        words[count++] = others.data + at;
+    words[0] = EVB_NUMBER((int64_t)count - 1);
+    words[count++] = grouped->control;
+    words[count++] = EVB_NUMBER(LATE_MS);
+    bool sent = !others.failed &&
+                evb_asks_call(grouped->asks, EVB_SCRIPT_FORGET, words, count, fn, grouped);
+    evb_buf_fini(&others);
+    return sent;
 }
 
 /* Which groups are due: the next call declares their streams. */
@@ -375,6 +528,7 @@ void evb_grouped_beat(struct evb_grouped *grouped)
         return;
     if (grouped->deaf || grouped->anew)
         evb_grouped_read(grouped);
+    refill(grouped);
     int64_t now_ms = evb_clock_us() / 1000;
     if (grouped->forgetting || now_ms - LATE_MS < grouped->types.soonest_ms ||
         grouped->stream->no_script || grouped->stream->set.role == EVB_ROLE_OBSERVER)

@@ -2,7 +2,8 @@
  * group_index.h - which groups types have, as publishers know it: read from the registry in Redis
  * (redis/scripts/member.lua) before the shard is READY and whenever members tell on the channel for
  * it. A call that publishes declares the groups' streams; if the registry has others, the call does
- * nothing, and its answer tells them. Loop only.
+ * nothing, and its answer tells them. The same holds for pattern groups (scripts/patterns.lua).
+ * Loop only.
  */
 #ifndef EVB_REDIS_GROUPED_H
 #define EVB_REDIS_GROUPED_H
@@ -27,6 +28,9 @@ struct evb_group_types {
     size_t bytes;       /* of the groups' streams */
     bool all;           /* there are too many to know: each type may have some */
     int64_t soonest_ms; /* Unix time: when the first group is over; INT64_MAX */
+    /* owned: four strings for each pattern group: how its channels begin, and its three keys */
+    struct evb_buf patterns;
+    size_t pattern_count;
 };
 
 struct evb_grouped {
@@ -43,7 +47,9 @@ struct evb_grouped {
     bool known;                  /* on this connection */
     bool reading, anew;          /* a page is asked; once more after it */
     bool deaf;                   /* the channel is refused: each heartbeat reads */
-    bool forgetting;
+    bool forgetting, refilling;
+    bool patterns_denied;   /* the user may not access their keys: other buses serve them */
+    uint64_t patterns_call; /* the last command for events that declared such keys */
 };
 
 int evb_grouped_init(struct evb_grouped *grouped, struct evb_stream *stream, struct evb_asks *asks,
@@ -57,7 +63,12 @@ void evb_grouped_read(struct evb_grouped *grouped); /* once more, if it is being
 void evb_grouped_add(struct evb_grouped *grouped, const char *channel, const char *group);
 /* An answer to append.lua. True: the registry has groups that were not known. They are now. */
 bool evb_grouped_learn(struct evb_grouped *grouped, const struct evb_reply *reply);
-/* With each heartbeat: reads where nobody tells, removes groups that have no members. */
+/* An error of append.lua after `answered` other commands for events. True: it may be about the keys
+ * of pattern groups, which the next call leaves out. */
+bool evb_grouped_is_denied(struct evb_grouped *grouped, const struct evb_reply *reply,
+                           uint64_t answered);
+/* With each heartbeat: reads where nobody tells, refills pattern groups, removes groups that have
+ * no members. */
 void evb_grouped_beat(struct evb_grouped *grouped);
 /* The outbox's question: how many groups does the event's type have, as far as is known? 1 where
  * there may be some. */

@@ -87,6 +87,13 @@ static void register_consumer(const char *pattern, const char *options)
     bus_end(first);
 }
 
+/* As version 0.1.0 leaves it: publishers do not serve it, so its backlog is in the history. */
+static void register_unlisted_group(const char *options)
+{
+    register_consumer("job.*", options);
+    ck_assert_int_eq(server_command(server, "HDEL evbus:group:{0} (patterns)"), 1);
+}
+
 static void expect_received(int count)
 {
     for (struct wait w = wait_for(SOON); recorder_lost(&seen, 0, count) && wait_more(&w);)
@@ -164,7 +171,7 @@ START_TEST(pattern_group_is_fed_as_it_drains)
 {
     static const char length[] = "XLEN evbus:group:{0}:g:evbus:events:job.*";
     evbus_event *event;
-    register_consumer("job.*", "group=g");
+    register_unlisted_group("group=g");
     publish_backlog("job.a", EVENTS, 0);
     set_maxmemory(1);
     bus = open_with(NULL, NULL);
@@ -189,7 +196,7 @@ static int fail_job_b(evbus_sub *sub, evbus_event *event, void *user)
 /* The first job.b awaits its retry, and the others wait behind it. */
 static void start_with_blocked_key(int blocked)
 {
-    register_consumer("job.*", "group=g key=type");
+    register_unlisted_group("group=g key=type");
     publish_backlog("job.b", blocked, 0);
     publish_backlog("job.a", EVENTS, 0);
     set_maxmemory(1);

@@ -2,22 +2,27 @@
  * group_feed.c - the events of a group with a pattern. One bus at a time subscribes to the pattern,
  * as a program would, from the place up to which the group has its events, and puts what comes into
  * the group's stream. The script that does so (feed.lua) moves the place in the same step, so that
- * nothing is lost or doubled if this bus ends, and another one goes on from there. Loop only.
+ * nothing is lost or doubled if this bus ends, and another one goes on from there.
+ * Publishers of this version give the group their events themselves (fanout.lua) and move the same
+ * position, so this matters for those of other publishers. Loop only.
  */
 #include "features/group/group_feed.h"
 #include "base/alloc.h"
 #include "base/clock.h"
 #include "base/err.h"
+#include "bus/recover.h"
 #include "event/codec.h"
 #include "local/lanes.h"
 #include <event2/event.h>
 #include <evbus.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 enum {
     AT_ONCE = 256, /* events in one call */
     BYTES_AT_ONCE = 1 << 20,
+    CALL_WORDS = 15, /* before its events */
     PAUSE_MS = 20 /* between two calls without events, while the script asks for none */
 };
 
@@ -54,7 +59,10 @@ static bool ends_in_dead(const char *type)
 /* Those that the group has buried itself would match "order.>" as well. */
 static bool is_wanted(const struct evb_feed *feed, const evbus_event *event)
 {
-    return evbus_event_position(event) && event->node.ptr &&
+    const char *text = evbus_event_position(event);
+    struct evb_position position;
+    return text && event->node.ptr && evb_position_read(text, strlen(text), &position) &&
+           evb_position_compare(position, feed->at) > 0 &&
            (!ends_in_dead(evbus_event_type(event)) || ends_in_dead(feed->group->type));
 }
 
@@ -134,7 +142,8 @@ static void open_queue(struct evb_feed *feed, const char *at)
 
 static bool is_answer(const struct evb_reply *reply)
 {
-    return reply->kind == EVB_REPLY_ARRAY && (reply->count == 4 || reply->count == 5) &&
+    return reply->kind == EVB_REPLY_ARRAY && reply->count >= 4 && reply->count <= 6 &&
+           (reply->count < 6 || reply->item[5]->kind == EVB_REPLY_STRING) &&
            reply->item[0]->kind == EVB_REPLY_INTEGER && reply->item[1]->kind == EVB_REPLY_STRING &&
            reply->item[2]->kind == EVB_REPLY_INTEGER && reply->item[3]->kind == EVB_REPLY_INTEGER;
 }
@@ -152,13 +161,27 @@ static void stand_by(struct evb_feed *feed, int64_t left_ms)
         all->beat_at_ms = over_ms;
 }
 
+/* `times`: see refill.lua. */
+static void report_loss(const struct evb_group *group, const char *times)
+{
+    char *rest;
+    int64_t from_ms = strtoll(times, &rest, 10);
+    evb_recover_gap(group->all->bus,
+                    &(struct evb_gap){EVB_LOSS_TRIMMED,
+                                      "the history was trimmed before a group had its events",
+                                      from_ms, strtoll(rest, NULL, 10), -1, group->type});
+}
+
 /* {1: this bus brings them, up to where the group has its events, how many wait, how long the other
- * bus may be silent, and perhaps: send no events yet} */
+ * bus may be silent, and perhaps: send no events yet, what was lost} */
 static void take_answer(struct evb_feed *feed, const struct evb_reply *reply)
 {
     struct evb_group *group = feed->group;
     bool mine = reply->item[0]->integer == 1;
     feed->waiting = reply->item[2]->integer;
+    evb_position_read(reply->item[1]->text, reply->item[1]->length, &feed->at);
+    if (reply->count == 6)
+        report_loss(group, reply->item[5]->text);
     evb_timer_stop(&feed->pause);
     if (!feed->known) {
         feed->known = true;
@@ -168,7 +191,7 @@ static void take_answer(struct evb_feed *feed, const struct evb_reply *reply)
         evb_feed_stop(feed, true);
     else if (!mine)
         stand_by(feed, reply->item[3]->integer);
-    else if (reply->count == 5)
+    else if (reply->count > 4 && reply->item[4]->integer == 1)
         evb_timer_set(&feed->pause, PAUSE_MS);
     else if (!feed->queue)
         open_queue(feed, reply->item[1]->text);
@@ -200,16 +223,24 @@ static void ask(struct evb_feed *feed, const struct batch *batch, int64_t lease_
 {
     struct evb_group *group = feed->group;
     const struct evb_group_wire *wire = &group->all->wire;
-    const char *words[9 + 3 * AT_ONCE] = {"4",
-                                          group->name.key,
-                                          feed->state,
-                                          feed->line,
-                                          wire->stream->keys[EVB_KEY_STATE],
-                                          group->all->part->inbox,
-                                          EVB_NUMBER(lease_ms),
-                                          EVB_NUMBER(wire->ttl_ms),
-                                          upto};
-    size_t count = 9;
+    int64_t ttl_ms = wire->ttl_ms > 3 * wire->beat_ms ? wire->ttl_ms : 3 * wire->beat_ms;
+    const char *words[CALL_WORDS + 3 * AT_ONCE] = {
+        "5",
+        group->name.key,
+        feed->state,
+        feed->line,
+        wire->stream->keys[EVB_KEY_STATE],
+        wire->stream->keys[EVB_KEY_GROUPS],
+        group->all->part->inbox,
+        EVB_NUMBER(lease_ms),
+        EVB_NUMBER(2 * ttl_ms + 60000), /* as member.lua keeps the stream */
+        upto,
+        group->name.group,
+        group->all->part->prefix,
+        group->type,
+        feed->option,
+        wire->control};
+    size_t count = CALL_WORDS;
     for (size_t i = 0; batch && i < batch->count; i++) {
         words[count++] = batch->position[i];
         words[count++] = batch->key[i];
@@ -317,8 +348,9 @@ struct evb_feed *evb_feed_new(struct evb_group *group, const char *key)
         feed->group = group;
         feed->state = key_of(group, "feed");
         feed->line = key_of(group, "line");
+        feed->option = evb_strdup(key ? key : "none");
     }
-    if (!feed || !feed->state || !feed->line ||
+    if (!feed || !feed->state || !feed->line || !feed->option ||
         evb_timer_init(&feed->pause, &group->all->bus->loop, on_pause_over, feed) != 0)
         evb_fail_memory();
     else if (!key || (feed->key = evb_lanes_new(key, 1, 1, 0)))
@@ -337,5 +369,6 @@ void evb_feed_free(struct evb_feed *feed)
     evb_lanes_free(feed->key);
     evb_free(feed->state);
     evb_free(feed->line);
+    evb_free(feed->option);
     evb_free(feed);
 }

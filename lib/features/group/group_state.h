@@ -56,8 +56,8 @@ struct evb_member { /* a subscription's side */
     _Atomic int64_t load[EVB_GROUP_LOADS];
 };
 
-/* Of a group with a pattern. Publishers know groups of exact types alone: so one bus at a time
- * brings the events (group_feed.c). */
+/* Of a group with a pattern. One bus at a time brings it the events that their publishers have only
+ * stored (group_feed.c). */
 struct evb_feed {
     struct evb_group *group;   /* borrowed: it owns this */
     char *state, *line;        /* owned: keys in Redis, see feed.lua and line.lua */
@@ -66,6 +66,8 @@ struct evb_feed {
     struct evbus_sub *sub;     /* owned */
     struct event *ready;       /* owned: there is some */
     struct evb_timer pause;    /* runs while Redis takes no events for the group */
+    char *option;              /* owned: the text of `key`, for publishers */
+    struct evb_position at;    /* the group has its events up to here, as of the last reply */
     bool asked;                /* an answer is to come */
     bool noticed;              /* since it was asked, the bus that brings them may have ended */
     bool listed;               /* Redis knows that this bus would bring them */

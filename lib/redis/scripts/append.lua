@@ -1,7 +1,9 @@
 -- Publishes several events and adds them to the stream, once each.
 --
 -- KEYS   stream, state, mark of this node, latest of each channel, registry of groups,
---        streams of groups...: of the channels below, and where an entry is settled
+--        streams of groups...: of the channels below, and where an entry is settled; the
+--        three keys of each pattern group that may match (fanout.lua), or the registry once more if
+--        the user may not access those
 -- ARGV   after, first, told (the answers up to that number have come), time to live of the mark
 --        (ms), most events, most bytes, number of special events,
 --        {which event, "yes" or "no": is it kept, or how many events it is a bundle of, "" or the
@@ -24,11 +26,12 @@
 --        Or the error ORDER: an event before these is missing, and nothing was done.
 --        Or {"GROUPS", {channel, its groups as the registry has them}...}: streams of these are not
 --        among the keys, and nothing was done. Hosted servers refuse keys that are not declared.
+--        For pattern groups, the channel is "(patterns)".
 --
 -- The stream's entries have c (channel) and e (the envelope as published, with its position). Those
 -- of groups have the same e. An entry of a bundle (event/bundle.h) has k, too: how many events are in
 -- it. Its position is that of its last event. A bundle is never sent again as one, and its type has no
--- groups.
+-- groups but those with a pattern.
 --
 -- Redis lets a script that has written run to its end. What may be refused (memory, disk, replicas,
 -- the role of a replica) is therefore refused at the first write, before anything has happened.
@@ -97,6 +100,7 @@ end
 -- this user may not see which, the groups do not have the event.
 local groups = redis.pcall('HGET', KEYS[5], '')
 local known, hidden = groups == '1' and {} or nil, type(groups) == 'table' and groups.err
+local fan
 if known then
   local declared, others = {}, {'GROUPS'}
   for i = 6, #KEYS do declared[KEYS[i]] = true end
@@ -112,12 +116,19 @@ if known then
       if not all then others[#others + 1], others[#others + 2] = channel, names end
     end
   end
+  local patterns = keeps > 0 and not declared[KEYS[5]] and redis.call('HGET', KEYS[5], '(patterns)')
+  if patterns then
+    -- with fanout
+    fan = fan_out(KEYS[5], patterns, known, declared)
+    if not fan then others[#others + 1], others[#others + 2] = '(patterns)', patterns end
+  end
   if #others > 1 then return others end
 end
 
-local past = redis.call('HMGET', state, 'last', 'added', 'count', 'bundled')
+local past = redis.call('HMGET', state, 'last', 'added', 'count', 'bundled', 'fanned')
 local last, newest_bundled, surplus = past[1], string.match(past[4] or '', '^(%d+) (%d+)$')
 if keeps > 0 and (after == 0 or not last) then last = newest(last) end
+if fan then fan.start(past[5], last) end
 local ms, n = string.match(last or '0-0', '^(%d+)%-(%d+)$')
 local clock = redis.call('TIME')
 local now = clock[1] * 1000 + math.floor(clock[2] / 1000)
@@ -228,6 +239,7 @@ for i = 1, count do
         missed, got = hand_out(channel, event)
         result = result + got
       end
+      if fan and not failed and not stays then fan.give(channel, event, at, size_of) end
       missed = missed or stays and not key and hidden
       local kept = not stays and (failed or
           size_of == 1 and call('XADD', stream, at, 'c', channel, 'e', event) or
@@ -322,6 +334,7 @@ if n > before or spent or full then
   for channel, id in pairs(fresh) do redis.pcall('HSET', latest, channel, id) end
   last = spent or string.format(shape, n)
   n = tonumber(string.match(last, '%d+$'))
+  if fan then fan.finish(last) end
   local most, due = tonumber(most_bytes), math.floor(n / 16) > math.floor(before / 16)
   local step = math.max(1, math.floor(most_events / 32))
   local part_ends = not counted or bytes >= most / 32 or

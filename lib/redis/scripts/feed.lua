@@ -1,51 +1,70 @@
 -- Gives a group with a pattern the events that match it, each once and in order. One bus at a time brings
--- them.
+-- them. It also lists the group for publishers (patterns.lua), which are then usually first.
 --
--- KEYS   the group's stream, its state, what waits for its key (line.lua), the state of the history
+-- KEYS   the group's stream, its state, what waits for its key (line.lua), the state of the history,
+--        the registry
 -- ARGV   the bus's own channel, for how long it brings them from now on (ms; 0: no more), time to live of the
 --        keys (ms), "" or a position up to which it has brought all that there are,
+--        the group's name, the channel prefix, the pattern, its option key, the channel that notifies publishers,
 --        {position, key or "", event}...
 -- reply  {1 (it brings them) or 0 (another bus does), up to which position the group was given events, how
 --        many wait for their key, how long the other bus may be silent from now on (ms)}, and a fifth item, 1,
---        if the bus must send no events until a later call replies without it
+--        if the bus must send no events until a later call replies without it; a sixth is `lost` (refill.lua)
 --
 -- The state is a hash: at (that position), by (the bus: its channel), till (when another one may do it, in ms),
 -- heard (1: Redis knew then that the bus listens), and next (the channels of up to eight others, the latest
 -- first: one of them hears of it when the bus ends). It has orphans while keys of a deleted stream are still
 -- to be freed.
 
--- with budget, clock, line, listens, oom
+-- with budget, clock, line, listens, oom, position
 local stream, state, line = KEYS[1], KEYS[2], KEYS[3]
-local known = redis.call('HMGET', state, 'at', 'by', 'till', 'heard', 'next', 'orphans')
+local known = redis.call('HMGET', state, 'at', 'by', 'till', 'heard', 'next', 'orphans', 'skipped', 'base',
+                         'key', 'lost')
 local lease = tonumber(ARGV[2])
-local at, till = known[1] or redis.call('HGET', KEYS[4], 'last') or '0-0', tonumber(known[3] or 0)
-local left = till - now
-local full = is_oom(redis.pcall('HSETNX', state, 'at', at))
+local history = redis.call('HMGET', KEYS[4], 'last', 'fanned')
+local last, has_events = history[1] or '0-0', #ARGV > 9
+local group = {at = known[1] or last, skipped = known[7], base = tonumber(known[8] or 0)}
+local left = (known[3] or 0) - now
+local full = is_oom(redis.pcall('HSETNX', state, 'at', group.at))
 if full then allow_oom(state) end
 
-local function parts(position)
-  local ms, n = string.match(position, '^(%d+)%-(%d+)$')
-  return tonumber(ms), tonumber(n)
-end
-local function is_behind(position)
-  local ms, n = parts(position)
-  local at_ms, at_n = parts(at)
-  return ms > at_ms or ms == at_ms and n > at_n
+-- Returns false if the list has no room for the group. Publishers declare three keys for each.
+local function list_group()
+  local prefix, pattern = ARGV[6], ARGV[7]
+  local head = string.match(pattern, '^glob:([^*?[\\]*)') or string.match(pattern, '^[^*>]*')
+  local row = string.gsub(table.concat({ARGV[5], prefix .. head, prefix, pattern}, '\t'), '=', '\1') .. '\n'
+  local list = redis.call('HGET', KEYS[5], '(patterns)') or ''
+  if not string.find('\n' .. list, '\n' .. row, 1, true) then
+    if select(2, string.gsub(list, '\n', '')) >= 256 or string.find(prefix, '%c') then return false end
+    redis.call('HSET', KEYS[5], '(patterns)', list .. row)
+    redis.pcall(publish, ARGV[9], '')
+  elseif known[9] then
+    return true
+  end
+  group.skipped = last
+  redis.call('HSET', state, 'skipped', last)
+  return true
 end
 
 local mine = known[2] == ARGV[1] or left <= 0 or left > 600000 or
     known[4] == '1' and listens(known[2]) == false
+local is_listed = not has_events and list_group()
+if is_listed and (mine or not known[9]) then
+  local option = string.gsub(ARGV[8], '^%a+', string.lower)
+  redis.call('HSET', state, 'key', option, 'ttl', ARGV[3])
+end
+local lost = mine and lease > 0 and known[10]
+if lost then redis.call('HDEL', state, 'lost') end
 if mine then
-  for i = 5, #ARGV, 3 do
-    if is_behind(ARGV[i]) then
-      local _, number = parts(ARGV[i])
-      give(stream, line, ARGV[i + 1], ARGV[i + 2], number)
-      at = ARGV[i]
-    end
+  for i = 10, #ARGV, 3 do
+    if is_after(ARGV[i], group.at) then give(stream, line, ARGV[i + 1], ARGV[i + 2], move(group, ARGV[i])) end
   end
-  if ARGV[4] ~= '' and is_behind(ARGV[4]) then at = ARGV[4] end
-  redis.call('HSET', state, 'at', at, 'by', ARGV[1], 'till', text(now + lease))
-  if #ARGV == 4 then redis.call('HSET', state, 'heard', listens(ARGV[1]) and 1 or 0) end
+  if ARGV[4] ~= '' and is_after(ARGV[4], group.at) then move(group, ARGV[4]) end
+  if is_listed and is_current(group, fanned_from(history[2], last)) and is_after(last, group.at) then
+    move(group, last)
+  end
+  redis.call('HSET', state, 'at', group.at, 'base', text(group.base), 'by', ARGV[1], 'till', text(now + lease))
+  if not has_events then redis.call('HSET', state, 'heard', listens(ARGV[1]) and 1 or 0) end
 end
 
 local others, count, there = '', 0, false
@@ -64,7 +83,7 @@ end
 -- The stream was deleted: no event is in flight that others wait for. If the budget does not cover all keys, the
 -- rest are freed when the stream is empty again.
 local orphans = known[6]
-if #ARGV == 4 and redis.call('XLEN', stream) == 0 then
+if not has_events and redis.call('XLEN', stream) == 0 then
   local from = '-'
   repeat
     local one = redis.call('ZRANGE', line, from, '+', 'BYLEX', 'LIMIT', 0, 1)[1]
@@ -100,4 +119,5 @@ if full and not pause then
         (tonumber(redis.pcall('MEMORY', 'USAGE', line, 'SAMPLES', 1000)) or math.huge) >= 8388608
   end
 end
-return {mine and lease > 0 and 1 or 0, at, waiting, mine and 0 or left, pause and 1 or nil}
+return {mine and lease > 0 and 1 or 0, group.at, waiting, mine and 0 or left,
+        pause and 1 or lost and 0 or nil, lost or nil}

@@ -1,7 +1,8 @@
 -- Removes groups whose members have all gone.
 --
--- KEYS   registry, streams of groups...: those that may be removed. Without any, the script tells
---        which are due, for the next call to declare them.
+-- KEYS   registry, streams of groups...: those that may be removed, and the other keys of those
+--        with a pattern. Without any, the script tells which are due, for the next call
+--        to declare them.
 -- ARGV   channel that tells publishers, how long a group's end is past before it is removed (ms)
 -- reply  {channel, group, entries lost, channel, ...}; without streams {channel, group, stream,
 --        channel, ...}; 256 groups at most, the rest with the next calls
@@ -11,6 +12,20 @@ local clock = redis.call('TIME')
 local now = clock[1] * 1000 + math.floor(clock[2] / 1000) - ARGV[2]
 local looks, declared = #KEYS == 1, {}
 for i = 2, #KEYS do declared[KEYS[i]] = true end
+
+-- Removes a group's keys and returns its backlog. Beside the events that wait for their key, a line
+-- has one row for each entry of the stream. It may be large, so it expires outside the script.
+local before, tag = string.match(registry, '^(.*)group(:{.*)$')
+local function remove(key)
+  local tail, count = tag and tag .. string.sub(key, #registry + 1), redis.call('XLEN', key)
+  redis.call('PEXPIRE', key, 0)
+  if tail and declared[before .. 'line' .. tail] then
+    count = math.max(count, tonumber(redis.pcall('ZCARD', before .. 'line' .. tail)) or 0)
+    redis.call('PEXPIRE', before .. 'line' .. tail, 1)
+    redis.call('PEXPIRE', before .. 'feed' .. tail, 0)
+  end
+  return count
+end
 
 repeat
   local some = redis.call('HSCAN', registry, cursor, 'COUNT', 100)
@@ -22,8 +37,7 @@ repeat
       if tonumber(till) < now and #reply < most and (looks or declared[key]) then
         some_go = not looks
         reply[#reply + 1], reply[#reply + 2] = channel, name
-        reply[#reply + 1] = looks and key or redis.call('XLEN', key)
-        if not looks then redis.call('PEXPIRE', key, 0) end
+        reply[#reply + 1] = looks and key or remove(key)
       else
         left[#left + 1] = name .. '=' .. till
       end

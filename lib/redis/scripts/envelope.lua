@@ -1,0 +1,113 @@
+-- Reads envelopes that the library has written (event/codec_write.c, event/codec_cloud.c), up to
+-- their data.
+--
+-- ordering_key(option, event, event_type): what evb_feed_key() returns for a group with key=option.
+-- with_type(event, event_type): the envelope with its channel's type, which members of a pattern
+--   group read from it. With wire.attributes=beside, an attribute may have taken that place.
+
+local function string_end(text, at)
+  repeat
+    at = string.find(text, '["\\]', at + 1)
+    local escaped = string.byte(text, at) == 92
+    if escaped then at = at + 1 end
+  until not escaped
+  return at
+end
+
+-- Returns the index of the comma or brace that follows the value.
+local function value_end(text, at)
+  local depth, plain = 0, string.match(text, '^"[^"\\]*"()', at)
+  while not plain do
+    at = string.find(text, '[]["{},]', at)
+    local byte = string.byte(text, at)
+    if byte == 34 then at = string_end(text, at)
+    elseif byte == 91 or byte == 123 then depth = depth + 1
+    elseif depth == 0 then return at
+    elseif byte ~= 44 then depth = depth - 1 end
+    at = at + 1
+  end
+  return plain
+end
+
+local escapes = {b = '\b', f = '\f', n = '\n', r = '\r', t = '\t'}
+local function unquote(value)
+  if not value or string.byte(value) ~= 34 then return value end
+  value = string.sub(value, 2, -2)
+  if not string.find(value, '\\', 1, true) then return value end
+  return (string.gsub(value, '\\(.)(%x?%x?%x?%x?)', function(kind, digits)
+    return kind == 'u' and string.char(tonumber(digits, 16)) or (escapes[kind] or kind) .. digits
+  end))
+end
+
+-- Returns the JSON text of an object's member and its index. The search ends at a name in `stop`.
+local data_names = {data = 1, payload = 1, metadata = 1, dataBase64 = 1, data_base64 = 1}
+local function member(text, wanted, stop)
+  local at = 2
+  while text and string.byte(text, at) == 34 do
+    local name, from = string.match(text, '^"([^"\\]*)":()', at)
+    if not name then
+      from = string_end(text, at) + 2
+      name = unquote(string.sub(text, at, from - 2))
+    end
+    if stop and stop[name] then return end
+    at = value_end(text, from) + 1
+    if name == wanted then return string.sub(text, from, at - 2), from end
+  end
+end
+local function field(event, name) return member(event, name, data_names) end
+
+local function with_type(event, event_type)
+  local _, colon = string.find(event, ',"type":', 1, true)
+  local quoted = '"' .. event_type .. '"'
+  if not colon or string.sub(event, colon + 1, colon + #quoted) == quoted then return event end
+  local after, _, attrs = value_end(event, colon + 1), field(event, 'attrs')
+  local head, attr = string.sub(event, 1, colon) .. quoted, string.sub(event, colon - 6, after - 1)
+  if not attrs then return head .. ',"attrs":{' .. attr .. '}' .. string.sub(event, after) end
+  return head .. string.sub(event, after, attrs) .. attr .. ',' .. string.sub(event, attrs + 1)
+end
+
+-- FNV-1a in two halves of 32 bits. Not every server's Lua has bit operations.
+local two_bit_xor = {0, 1, 2, 3, 1, 0, 3, 2, 2, 3, 0, 1, 3, 2, 1, 0}
+local function hash(text)
+  local high, low = 0xcbf29ce4, 0x84222325
+  for i = 1, #text do
+    local old, byte, weight = low % 256, string.byte(text, i), 1
+    if byte == 0 then break end
+    for _ = 1, 4 do
+      local a, b = old % 4, byte % 4
+      low = low + (two_bit_xor[4 * a + b + 1] - a) * weight
+      old, byte, weight = (old - a) / 4, (byte - b) / 4, weight * 4
+    end
+    local product = low * 0x1b3
+    high = (high * 0x1b3 + low * 256 + math.floor(product / 2 ^ 32)) % 2 ^ 32
+    low = product % 2 ^ 32
+  end
+  return string.format('%08x%08x', high, low)
+end
+
+-- An attribute with one of these names is never at the top level.
+local own_names = ' node local seq eventId type version timestamp ttl source correlationId replyTo' ..
+    ' inReplyTo error deadline attrs position specversion id time correlationid evbusseq evbustime' ..
+    ' evbusttl evbussource evbusattrs '
+local function key_text(option, event, event_type)
+  local is_cloud = string.find(event, '^{"node":"%x+","local":%a+,"evbusseq"')
+  if option == 'type' then return event_type end
+  if option == 'all' then return '' end
+  if option == 'source' then
+    return unquote(is_cloud and field(event, 'evbussource') or field(event, 'source'))
+  elseif option == 'correlation' then
+    return unquote(field(event, is_cloud and 'correlationid' or 'correlationId'))
+  end
+  local name = string.sub(option, 6)
+  local value = member(unquote((field(event, is_cloud and 'evbusattrs' or 'attrs'))), name)
+  local is_own = string.find(own_names, ' ' .. name .. ' ', 1, true) and not string.find(name, ' ')
+  return unquote(value or not is_own and field(event, name))
+end
+
+local hashes = {}
+local function ordering_key(option, event, event_type)
+  if option == 'none' then return '' end
+  local text = key_text(option, event, event_type) or ''
+  hashes[text] = hashes[text] or hash(text)
+  return hashes[text]
+end

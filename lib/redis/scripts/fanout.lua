@@ -1,0 +1,54 @@
+-- The part of append.lua that gives stored events to pattern groups.
+--
+-- fan_out(registry, list, channels, declared): before the first write. Returns nil if the keys of
+-- a matching group are not declared, or a table with
+--   groups                         channel -> the groups that match it (patterns.lua)
+--   start(fanned, last)            takes these from the history's state
+--   give(channel, event, at, size) for each message that gets a position
+--   finish(last)                   saves the groups' positions, and then `fanned`
+-- A group that is not current, or that Redis refuses an event for, is left to refill.lua.
+-- Needs `state`.
+
+-- with patterns
+local function fan_out(registry, list, channels, declared)
+  local fan, all, from = {groups = {}}, {}, nil
+  for channel in pairs(channels) do fan.groups[channel] = {} end
+  for name, head, prefix, pattern in listed_groups(list) do
+    local group, exists
+    for channel, groups in pairs(fan.groups) do
+      if string.sub(channel, 1, #head) == head and matches(prefix, pattern, channel) then
+        if not group then
+          group = new_group(registry, name, prefix, pattern)
+          if not declared[group.state] then return nil end
+          exists = load_group(registry, group)
+          if exists then all[#all + 1] = group end
+        end
+        if exists then groups[#groups + 1] = group end
+      end
+    end
+  end
+
+  function fan.start(fanned, last)
+    from = fanned_from(fanned, last)
+    for _, group in ipairs(all) do group.is_current = is_current(group, from) end
+  end
+
+  function fan.give(channel, event, at, size)
+    local events
+    for _, group in ipairs(fan.groups[channel]) do
+      events = events or size > 1 and unfold(at, event, 0, math.huge) or {{at, event}}
+      for _, one in ipairs(events) do
+        group.is_current = group.is_current and pcall(deliver, group, channel, one[2], one[1])
+      end
+      group.changed, group.skipped = true, group.is_current and '0-0' or at
+    end
+  end
+
+  function fan.finish(last)
+    for _, group in ipairs(all) do
+      if group.changed and not pcall(save_group, group) then from = last end
+    end
+    redis.pcall('HSET', state, 'fanned', from .. ' ' .. last)
+  end
+  return fan
+end

@@ -1,0 +1,355 @@
+/* it_group_backlog.c - pattern groups keep their backlog without members, whatever the history
+ * retains: publishers give them their events, or any bus does so afterwards. */
+#include "harness/bus.h"
+#include "harness/recorder.h"
+#include "harness/suite.h"
+#include "harness/until.h"
+#include "event/match.h"
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+enum { SOON = 15000 };
+
+#define REGISTRY "evbus:group:{0}"
+#define STREAM   "evbus:group:{0}:g:evbus:events:order.*"
+#define LINE     "evbus:line:{0}:g:evbus:events:order.*"
+#define FEED     "evbus:feed:{0}:g:evbus:events:order.*"
+#define HISTORY  "evbus:history:{0}"
+#define COUNT(a) ((int)(sizeof(a) / sizeof *(a)))
+
+static struct server *server;
+
+/* No heartbeat comes during a test. */
+static evbus *open_with(const char *setting, const char *value)
+{
+    evbus *bus = server_bus(server, "redis.ping.interval", "60s", "bus.mode", "hybrid", "log.level",
+                            "error", setting, value, NULL);
+    expect_connected(bus, SOON);
+    return bus;
+}
+
+/* A publisher that cannot serve pattern groups, like one of version 0.1.0. */
+static evbus *open_limited(const char *rule, const char *other_rule)
+{
+    ck_assert_int_eq(server_command(server, "ACL SETUSER limited reset on >secret &* +@all %s %s",
+                                    rule, other_rule),
+                     0);
+    evbus *bus =
+        server_bus(server, "redis.ping.interval", "60s", "bus.mode", "hybrid", "redis.username",
+                   "limited", "redis.password", "secret", "publish.coalesce", "yes", NULL);
+    expect_connected(bus, SOON);
+    return bus;
+}
+
+static void close_bus(evbus *bus)
+{
+    ck_assert_int_eq(evbus_flush(bus, SOON), 0);
+    ck_assert_int_eq(evbus_close(bus, SOON), 0);
+    bus_end(bus);
+}
+
+static void create_group(const char *pattern, const char *options)
+{
+    atomic_int count = 0;
+    evbus *bus = open_with(NULL, NULL);
+    evbus_sub *sub = bus_subscribe(bus, pattern, options, handle_count, &count);
+    ck_assert_msg(evbus_sub_wait(sub, SOON) == 0, "%s", evbus_last_error());
+    close_bus(bus);
+}
+
+static void publish_range(evbus *bus, const char *type, int from, int to)
+{
+    for (int n = from; n <= to; n++)
+        ck_assert_int_gt(publish_numbered(bus, type, 0, n), 0);
+    ck_assert_int_eq(evbus_flush(bus, SOON), 0);
+}
+
+static bool has_backlog(void *count)
+{
+    return server_command(server, "ZCARD " LINE) == *(int *)count;
+}
+
+static void expect_backlog(int count)
+{
+    ck_assert_msg(until(has_backlog, &count, SOON), "%lld events instead of %d",
+                  server_command(server, "ZCARD " LINE), count);
+}
+
+/* A new member gets the events from 1 on, once and in order. Returns how many gaps it reported. */
+static int consume(int count)
+{
+    struct recorder got;
+    atomic_int gaps = 0;
+    recorder_init(&got);
+    evbus *bus = open_with(NULL, NULL);
+    bus_subscribe(bus, "evbus.gap", NULL, handle_count, &gaps);
+    evbus_sub *sub = bus_subscribe(bus, "order.*", "group=g key=all", recorder_handle, &got);
+    ck_assert_int_eq(evbus_sub_wait(sub, SOON), 0);
+    expect_backlog(0);
+    close_bus(bus);
+    recorder_expect_perfect(&got, "the group", 1, &count);
+    recorder_fini(&got);
+    return atomic_load(&gaps);
+}
+
+static void begin(void)
+{
+    server = server_start(NULL);
+    create_group("order.*", "group=g key=all");
+}
+
+START_TEST(backlog_outlives_the_history)
+{
+    server = server_start(NULL);
+    evbus *bus = open_with("publish.coalesce", _i ? "yes" : "no");
+    create_group("order.*", "group=g key=all");
+    publish_range(bus, "order.new", 1, 100);
+    publish_range(bus, "order.dead", 1, 3);
+    publish_range(bus, "order.new.draft", 1, 3);
+    publish_range(bus, "chat.said", 1, 100);
+    server_command(server, "XTRIM " HISTORY " MAXLEN 0");
+    publish_range(bus, "order.paid", 101, 120);
+    char *groups = evbus_groups_json(bus, NULL, SOON);
+    ck_assert_msg(groups && strstr(groups, "\"waiting\":120,"), "%s", groups);
+    evbus_string_free(groups);
+    close_bus(bus);
+    ck_assert_int_gt(server_command(server, "PTTL " LINE), 0);
+    ck_assert_int_eq(consume(120), 0);
+    server_free(server);
+}
+END_TEST
+
+START_TEST(order_survives_an_expired_history)
+{
+    begin();
+    for (int round = 0; round < 3; round++) {
+        evbus *bus = open_with(NULL, NULL);
+        publish_range(bus, "order.new", 10 * round + 1, 10 * round + 10);
+        close_bus(bus);
+        server_command(server, "DEL " HISTORY " " HISTORY ":state");
+    }
+    consume(30);
+    server_free(server);
+}
+END_TEST
+
+static const char *const limits[][2] = {{"~evbus:history:*", "~evbus:group:*"}, {"~*", "-zadd"}};
+
+START_TEST(a_connecting_bus_fills_in_what_others_left_out)
+{
+    begin();
+    evbus *limited = open_limited(limits[_i][0], limits[_i][1]), *bus = open_with(NULL, NULL);
+    publish_range(bus, "order.new", 1, 5);
+    publish_range(limited, "order.new", 6, 1100); /* more than one call's budget */
+    publish_range(bus, "order.new", 1101, 1105);
+    ck_assert_int_eq(server_command(server, "ZCARD " LINE), 5);
+    close_bus(limited);
+    close_bus(open_with("bus.role", "observer"));
+    ck_assert_int_eq(server_command(server, "ZCARD " LINE), 5);
+    evbus *next = open_with(NULL, NULL);
+    expect_backlog(1105);
+    close_bus(next);
+    publish_range(bus, "order.new", 1106, 1110);
+    ck_assert_int_eq(server_command(server, "ZCARD " LINE), 1110);
+    close_bus(bus);
+    ck_assert_int_eq(consume(1110), 0);
+    server_free(server);
+}
+END_TEST
+
+START_TEST(publishers_and_a_feeder_keep_the_order)
+{
+    struct recorder got;
+    const int count = 300;
+    recorder_init(&got);
+    begin();
+    evbus *limited = open_limited(limits[0][0], limits[0][1]);
+    evbus *bus = open_with("redis.ping.interval", "5ms");
+    bus_subscribe(bus, "order.*", "group=g key=all", recorder_handle, &got);
+    for (int n = 1; n < count; n += 3)
+        publish_range(n % 4 == 0 ? limited : bus, "order.new", n, n + 2);
+    for (struct wait w = wait_for(SOON); recorder_received(&got) < count && wait_more(&w);)
+        continue;
+    expect_backlog(0);
+    close_bus(limited);
+    close_bus(bus);
+    recorder_expect_perfect(&got, "the group", 1, &count);
+    recorder_fini(&got);
+    server_free(server);
+}
+END_TEST
+
+START_TEST(events_trimmed_before_a_refill_are_reported_once)
+{
+    begin();
+    evbus *bus = open_limited(limits[0][0], limits[0][1]);
+    publish_range(bus, "order.new", 1, 5);
+    close_bus(bus);
+    server_command(server, "XTRIM " HISTORY " MAXLEN 0");
+    bus = open_with(NULL, NULL);
+    publish_range(bus, "order.new", 1, 3);
+    close_bus(bus);
+    ck_assert_int_eq(server_command(server, "ZCARD " LINE), 3);
+    ck_assert_int_eq(consume(3), 1);
+    ck_assert_int_eq(consume(0), 0);
+    server_free(server);
+}
+END_TEST
+
+static int note_count(evbus_sub *sub, evbus_event *event, void *count)
+{
+    (void)sub;
+    const char *at = strstr(evbus_event_data(event, NULL), "\"count\":");
+    atomic_store((atomic_int *)count, at ? (int)strtol(at + strlen("\"count\":"), NULL, 10) : -1);
+    return 0;
+}
+
+static bool has_no_keys(void *unused)
+{
+    (void)unused;
+    return server_command(server, "EXISTS " STREAM " " LINE " " FEED) == 0 &&
+           server_command(server, "HLEN " REGISTRY) == 1;
+}
+
+START_TEST(removal_reports_the_whole_backlog)
+{
+    atomic_int lost = 0;
+    begin();
+    evbus *bus = open_with("redis.ping.interval", "20ms");
+    bus_subscribe(bus, "evbus.gap", NULL, note_count, &lost);
+    publish_range(bus, "order.new", 1, 7);
+    server_command(server, "HSET " REGISTRY " evbus:events:order.* g=1");
+    server_publish(server, "evbus:inbox:groups", "", 0);
+    expect_count(&lost, 1, SOON);
+    ck_assert_int_eq(atomic_load(&lost), 7);
+    publish_range(bus, "order.new", 8, 9);
+    ck_assert(until(has_no_keys, NULL, SOON));
+    close_bus(bus);
+    server_free(server);
+}
+END_TEST
+
+/* ---- the scripts agree with the library ---- */
+
+START_TEST(scripts_match_as_subscriptions_do)
+{
+    static const char *const patterns[] = {">",          "*",           "a.>",        "*.b-c",
+                                           "a.*.c",      "glob:*",      "glob:a?b",   "glob:*b*c",
+                                           "glob:[^a]*", "glob:[c-a]b", "glob:a\\.b", "glob:[=a].*",
+                                           "glob:a[.",   "glob:[\\]a]", "glob:a.b**"};
+    static const char *const types[] = {"a",     "b",     "a.b", "a-b", "a.b-c",
+                                        "a.b.c", "a.bbc", "bb",  "c.b", "a.b.c.d"};
+    atomic_int unused = 0;
+    server = server_start(NULL);
+    evbus *bus = open_with(NULL, NULL);
+    for (int i = 0; i < COUNT(patterns); i++)
+        ck_assert_int_eq(
+            evbus_sub_wait(bus_subscribe(bus, patterns[i], "group=g", handle_count, &unused), SOON),
+            0);
+    close_bus(bus);
+    bus = open_with(NULL, NULL);
+    for (int t = 0; t < COUNT(types); t++) {
+        publish_range(bus, types[t], 1, 1);
+        for (int i = 0; i < COUNT(patterns); i++) {
+            long long got = server_command(server, "XTRIM " REGISTRY ":g:evbus:events:%s MAXLEN 0",
+                                           patterns[i]);
+            ck_assert_msg(got == evb_pattern_matches(patterns[i], strlen(patterns[i]), types[t],
+                                                     strlen(types[t])),
+                          "%s got %lld of %s", patterns[i], got, types[t]);
+        }
+    }
+    close_bus(bus);
+    server_free(server);
+}
+END_TEST
+
+#define ODD "q\"\\u \xc3\xa4,\"data\":"
+
+static const char *const formats[][2] = {
+    {"wire.data", "payload"}, {"wire.attributes", "beside"}, {"wire.format", "cloudevents"}};
+static const char *const keys[][2] = {
+    {"Type", "order.new"},    {"all", ""},          {"source", "my shop"},
+    {"correlation", ODD},     {"attr:plain", "p"},  {"attr:Odd", ODD "\n\1"},
+    {"attr:number", "7"},     {"attr:type", "old"}, {"attr:list", "[{\"a\":\"]\"}, 2]"},
+    {"attr:source", "other"}, {"attr:version", ""}, {"attr:inside", ""}};
+
+static evbus_event *event_with_every_key(void)
+{
+    static const char data[] = "{\"a\":1,\"inside\":\"x\"}";
+    evbus_event *event = evbus_event_new("order.new");
+    ck_assert_int_eq(evbus_event_set_json(event, data, strlen(data)), 0);
+    ck_assert_int_eq(evbus_event_set_source(event, "my shop"), 0);
+    ck_assert_int_eq(evbus_event_set_correlation(event, ODD), 0);
+    ck_assert_int_eq(evbus_event_set_attr_json(event, "list", "[{\"a\":\"]\"}, 2]"), 0);
+    ck_assert_int_eq(evbus_event_set_attr(event, "Odd", ODD "\n\1"), 0);
+    ck_assert_int_eq(evbus_event_set_attr(event, "source", "other"), 0);
+    ck_assert_int_eq(evbus_event_set_attr(event, "type", "old"), 0);
+    ck_assert_int_eq(evbus_event_set_attr_json(event, "number", "7"), 0);
+    ck_assert_int_eq(evbus_event_set_attr(event, "plain", "p"), 0);
+    return event;
+}
+
+static int count_intact(evbus_sub *sub, evbus_event *event, void *count)
+{
+    ck_assert_str_eq(evbus_event_type(event), "order.new");
+    ck_assert_str_eq(evbus_event_attr(event, "type"), "old");
+    ck_assert_int_eq(evbus_event_attr_count(event), 6);
+    return handle_count(sub, event, count);
+}
+
+static void join_with_every_key(evbus *bus, atomic_int *count)
+{
+    char options[60];
+    for (int i = 0; i < COUNT(keys); i++) {
+        snprintf(options, sizeof options, "group=g%d key=%s", i, keys[i][0]);
+        ck_assert_int_eq(
+            evbus_sub_wait(bus_subscribe(bus, "order.*", options, count_intact, count), SOON), 0);
+    }
+}
+
+/* FNV-1a of the key, as in evb_feed_key(). */
+START_TEST(scripts_compute_the_feeders_keys)
+{
+    atomic_int count = 0;
+    server = server_start(NULL);
+    evbus *bus = open_with(NULL, NULL);
+    join_with_every_key(bus, &count);
+    close_bus(bus);
+    bus = open_with(formats[_i][0], formats[_i][1]);
+    evbus_event *event = event_with_every_key();
+    ck_assert_int_gt(evbus_publish_event(bus, event, 0), 0);
+    evbus_event_unref(event);
+    close_bus(bus);
+    for (int i = 0; i < COUNT(keys); i++) {
+        uint64_t hash = UINT64_C(0xcbf29ce484222325);
+        for (const char *at = keys[i][1]; *at; at++)
+            hash = (hash ^ (unsigned char)*at) * UINT64_C(0x100000001b3);
+        char *key = server_text(server, "ZRANGE evbus:line:{0}:g%d:evbus:events:order.* 0 0", i);
+        ck_assert_msg(strtoull(key, NULL, 16) == hash, "key=%s is %s", keys[i][0], key);
+        free(key);
+    }
+    bus = open_with(NULL, NULL);
+    join_with_every_key(bus, &count);
+    expect_count(&count, COUNT(keys), SOON);
+    close_bus(bus);
+    server_free(server);
+}
+END_TEST
+
+int main(int argc, char **argv)
+{
+    Suite *suite = suite_create("backlog of pattern groups");
+    TCase *loops = tcase_create("variants");
+    tcase_set_timeout(loops, 60);
+    tcase_add_loop_test(loops, backlog_outlives_the_history, 0, 2);
+    tcase_add_loop_test(loops, a_connecting_bus_fills_in_what_others_left_out, 0, COUNT(limits));
+    tcase_add_loop_test(loops, scripts_compute_the_feeders_keys, 0, COUNT(formats));
+    suite_add_tcase(suite, loops);
+    suite_add(suite, "expired_history", order_survives_an_expired_history, 60);
+    suite_add(suite, "publishers_and_feeder", publishers_and_a_feeder_keep_the_order, 60);
+    suite_add(suite, "trimmed", events_trimmed_before_a_refill_are_reported_once, 60);
+    suite_add(suite, "removal", removal_reports_the_whole_backlog, 60);
+    suite_add(suite, "matching", scripts_match_as_subscriptions_do, 60);
+    return suite_run(suite, argc, argv);
+}
