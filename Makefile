@@ -24,7 +24,7 @@ SRC := $(addprefix lib/base/, ascii.c err.c alloc.c pool.c clock.c fork.c ending
 	$(addprefix lib/features/group/, group_stream.c blocking.c group_dead_store.c \
 		group_dead_letter.c group_hand.c group_state.c \
 		group_feed.c \
-		group_settle.c group_deliver.c group_pending.c \
+		group_retry.c group_settle.c group_deliver.c group_pending.c \
 		group_announce.c group_reclaim.c group_read.c \
 		group.c) \
 	$(addprefix lib/features/admin/, admin.c admin_dead.c admin_groups.c) \
@@ -317,7 +317,7 @@ $(UNIT:%=$(B)/%) $(INTEGRATION:%=$(B)/%): $(HARNESS) $(B)/libevbus.a
 
 # These have every script check that it touches only keys that the library declared.
 DECLARED := test_script test_script_trim test_script_letters it_group it_dead it_claim it_leader it_durable it_history_kept it_history_query \
-	it_missing it_replay_last it_group_backlog
+	it_missing it_replay_last it_group_backlog it_group_retry
 $(DECLARED:%=$(B)/%): $(B)/gen/scripts_declared.o
 $(B)/gen/scripts_declared.c: tests/harness/declared.lua $(B)/gen/scripts.c
 	$(call say,GEN)awk -v first=$< -f lib/redis/scripts/embed.awk lib/redis/conn/script.h >$@

@@ -610,10 +610,17 @@ static void on_any(struct evb_redis *redis, const struct evb_reply *all,
     redis->hooks->message(&channel, &envelope, all, redis->user);
 }
 
+/* From requeue.lua, for the members of a group: the registry has not changed. */
+static bool is_retry_notice(const struct evb_redis *redis, const struct evb_reply *channel,
+                            const struct evb_reply *payload)
+{
+    return !strncmp(payload->text, "retry ", 6) && is_control(redis, channel->text);
+}
+
 static void on_message(struct evb_redis *redis, const struct evb_reply *channel,
                        const struct evb_reply *payload)
 {
-    if (!strcmp(channel->text, redis->set.inbox)) {
+    if (!strcmp(channel->text, redis->set.inbox) || is_retry_notice(redis, channel, payload)) {
         on_inbox(redis, payload);
         return;
     }

@@ -11,6 +11,7 @@
 #include "features/group/group_pending.h"
 #include "features/group/group_read.h"
 #include "features/group/group_reclaim.h"
+#include "features/group/group_retry.h"
 #include "features/group/group_settle.h"
 #include "local/queue.h"
 #include <errno.h>
@@ -321,7 +322,7 @@ static void tick(struct evb_groups *all)
     all->due_at_ms = INT64_MAX;
     EVB_LIST_EACH(&all->list, node) {
         struct evb_group *group = evb_group_at(node);
-        evb_group_due(group, now_ms);
+        evb_retry_tick(group, now_ms);
         evb_group_send(group);
         if (!evb_group_is_ready(all))
             continue;
@@ -502,13 +503,24 @@ static void on_link_down(struct evb_partition *part)
     evb_group_arm(all);
 }
 
+static bool on_retry_notice(struct evbus *bus, const char *text)
+{
+    static const char notice[] = "retry ";
+    if (strncmp(text, notice, sizeof notice - 1) != 0)
+        return false;
+    EVB_PARTITIONS(bus, part)
+        if (groups_of(part))
+            evb_retry_notice(groups_of(part), text + sizeof notice - 1);
+    return true;
+}
+
 /* "feed <stream>", from feed.lua */
 static bool on_inbox(struct evbus *bus, const struct evb_reply *payload)
 {
     static const char notice[] = "feed ";
     const size_t length = sizeof notice - 1;
     if (strncmp(payload->text, notice, length) != 0)
-        return false;
+        return on_retry_notice(bus, payload->text);
     EVB_PARTITIONS(bus, part) {
         if (!groups_of(part))
             continue;

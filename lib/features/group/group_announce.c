@@ -4,6 +4,7 @@
 #include "bus/recover.h"
 #include "features/group/group_feed.h"
 #include "features/group/group_pending.h"
+#include "features/group/group_retry.h"
 #include "features/group/group_settle.h"
 #include <evbus.h>
 #include <stdio.h>
@@ -62,6 +63,8 @@ static void stand(struct evb_group *group, const struct evb_reply *reply, struct
     if (waiting >= 0 && group->feed)
         waiting += group->feed->waiting;
     note_load(group, waiting, reply->item[5]->integer);
+    if (reply->item[5]->integer > 0) /* jobs that await a retry are pending, too */
+        evb_retry_expect(group, 0);
     group->last = last;
     group->added = added;
     group->stood_us = evb_clock_us();

@@ -60,6 +60,7 @@ static void give(struct evb_group *group, struct evb_member *member, struct evb_
     struct evbus *bus = group->all->bus;
     hold->member = member;
     hold->base.by_hand = member->by_hand;
+    hold->final = hold->base.attempt - hold->doubt > member->retries;
     member->in_hand++;
     evb_receive_log(bus, event);
     if (evb_deliver_offer(bus, member->sub, event, EVB_FROM_GROUP)) {

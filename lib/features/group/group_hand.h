@@ -35,9 +35,10 @@ struct evb_hold {
     struct evb_node node;      /* in a list of its group; alone: nobody waits for it */
     struct evb_group *group;   /* borrowed, while it is in a list */
     struct evb_member *member; /* borrowed: whom it was given to; NULL: nobody any more */
+    bool final;                /* its member allows no retry after this attempt */
     int64_t asked_ms;          /* monotonic: when Redis was told last that it is in hand */
-    int64_t due_ms;            /* monotonic: when it is given back; 0: it is in hand */
-    enum evb_group_back back;  /* how, when it is */
+    int64_t due_ms;            /* monotonic: when its retry is due, if `back` has a delay */
+    enum evb_group_back back;  /* how it is given back */
     bool dead;                 /* a dead letter is under way, and settles it */
     bool last;                 /* of those that one command to Redis names */
 };

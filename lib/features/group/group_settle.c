@@ -3,6 +3,7 @@
 #include "base/clock.h"
 #include "features/group/group_dead_letter.h"
 #include "features/group/group_feed.h"
+#include "features/group/group_retry.h"
 #include <evbus.h>
 
 enum { LONGEST_DELAY_MS = 3600000, DEAD_AGAIN_MS = 5000 };
@@ -59,6 +60,8 @@ static void on_told(struct evb_group *group, const struct evb_reply *reply, stru
         struct evb_hold *hold = first(told);
         last = hold->last;
         if (over && (!partial || count + reply->integer < 0)) {
+            if (evb_back_is_delayed(hold->back))
+                evb_retry_expect(group, hold->entry.idle_ms);
             let_go(hold);
             count++;
         } else {
@@ -98,13 +101,17 @@ static bool tell_some(struct evb_group *group, struct evb_node *list, struct evb
         struct evb_hold *hold = evb_container(node, struct evb_hold, node);
         if (count == EVB_GROUP_BATCH)
             break;
+        if (evb_back_is_delayed(hold->back)) { /* an outage may have used up some of the delay */
+            int64_t left_ms = hold->due_ms - evb_clock_mono_ms();
+            hold->entry.idle_ms = left_ms > 1 ? left_ms : 1;
+        }
         entry[count] = hold->entry.id;
         hand[count] = &hold->entry;
         how[count++] = hold->back;
     }
     if (!count || !evb_group_is_ready(group->all) ||
         !(list == &group->backs
-              ? evb_group_requeue(wire, group->name.key, hand, how, count, on_requeued, group)
+              ? evb_group_requeue(wire, &group->name, hand, how, count, on_requeued, group)
           : group->feed ? evb_group_free(wire, group->name.key, group->feed->line, entry, count,
                                          on_settled, group)
                         : evb_group_settle(wire, group->name.key, entry, count, on_settled, group)))
@@ -133,12 +140,17 @@ void evb_group_requeue_hold(struct evb_group *group, struct evb_hold *hold, enum
     evb_group_send_soon(group->all);
 }
 
-static void put_off(struct evb_group *group, struct evb_hold *hold, int64_t delay_ms)
+/* Gives it back as `back` says, to be redelivered after the delay. An unbegun job that was taken
+ * over waits for the next takeover instead, so that it is delivered alone again. */
+static void retry_after(struct evb_group *group, struct evb_hold *hold, int64_t delay_ms)
 {
+    enum evb_group_back how = hold->back;
+    if (delay_ms > 0 && how == EVB_BACK_FAILED)
+        how = EVB_BACK_FAILED_DELAYED;
+    else if (delay_ms > 0 && hold->entry.times == 1)
+        how = EVB_BACK_UNBEGUN_DELAYED;
     hold->due_ms = evb_clock_mono_ms() + delay_ms;
-    if (hold->due_ms < group->all->due_at_ms)
-        group->all->due_at_ms = hold->due_ms;
-    evb_group_arm(group->all);
+    evb_group_requeue_hold(group, hold, how);
 }
 
 /* ---- dead letters ---- */
@@ -161,7 +173,7 @@ static void on_dead(evbus_event *event, int outcome, int error, int64_t receiver
         evb_log(&hold->bus->log, EVBUS_LOG_WARNING, "%s: the dead letter did not get to Redis: %s",
                 evbus_event_type(event), evbus_strerror(error));
         hold->dead = false;
-        put_off(group, hold, DEAD_AGAIN_MS);
+        retry_after(group, hold, DEAD_AGAIN_MS);
     }
     evb_hold_unref(hold);
 }
@@ -192,7 +204,7 @@ void evb_group_bury(struct evb_group *group, struct evb_hold *hold, const evbus_
             evbus_last_error());
     evb_hold_unref(hold);
     hold->dead = false;
-    put_off(group, hold, DEAD_AGAIN_MS);
+    retry_after(group, hold, DEAD_AGAIN_MS);
 }
 
 /* ---- answers ---- */
@@ -209,15 +221,12 @@ static int64_t delay_of(const struct evb_group *group, const struct evb_hold *ho
 
 static void failed(struct evb_group *group, struct evb_hold *hold)
 {
-    bool last = hold->member && hold->base.attempt - hold->doubt > hold->member->retries &&
-                !evb_hold_has_lapsed(hold);
+    bool last = hold->final && !evb_hold_has_lapsed(hold);
     hold->back = EVB_BACK_FAILED;
-    if (last && hold->event && !group->all->stopping)
+    if (last && hold->event)
         evb_group_bury(group, hold, hold->event, "its handler failed", hold->base.attempt, false);
-    else if (last || group->all->stopping || delay_of(group, hold) == 0)
-        evb_group_requeue_hold(group, hold, EVB_BACK_FAILED);
-    else
-        put_off(group, hold, delay_of(group, hold));
+    else /* without the event, the next member makes the dead letter */
+        retry_after(group, hold, last ? 0 : delay_of(group, hold));
 }
 
 static void on_answer(struct evb_hold *hold)
@@ -278,25 +287,10 @@ void evb_group_give_back(struct evb_group *group, const struct evb_member *only,
         bool has_begun = evb_hold_has_begun(hold);
         if ((only && hold->member != only) || hold->dead)
             continue;
-        if (hold->due_ms)
-            evb_group_requeue_hold(group, hold, hold->back);
-        else if (evb_hold_take_back(hold, begun))
+        if (evb_hold_take_back(hold, begun))
             evb_group_requeue_hold(group, hold, has_begun ? EVB_BACK_FAILED : EVB_BACK_UNBEGUN);
         else if (only)
             hold->member = NULL; /* its handler runs on, and answers */
-    }
-}
-
-void evb_group_due(struct evb_group *group, int64_t now_ms)
-{
-    EVB_LIST_EACH(&group->hand, node) {
-        struct evb_hold *hold = evb_container(node, struct evb_hold, node);
-        if (hold->due_ms && hold->due_ms <= now_ms) {
-            hold->due_ms = 0;
-            evb_group_requeue_hold(group, hold, hold->back);
-        } else if (hold->due_ms && hold->due_ms < group->all->due_at_ms) {
-            group->all->due_at_ms = hold->due_ms;
-        }
     }
 }
 

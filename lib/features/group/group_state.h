@@ -97,6 +97,9 @@ struct evb_group {        /* a type's and a name's */
     int asks;                  /* without an answer */
     int64_t given_ms; /* monotonic: what comes now was given to this consumer then, or later */
 
+    int64_t retry_at_ms; /* monotonic: when to call promote.lua; 0: no retry is known */
+    bool promoting;      /* its reply is to come */
+
     /* what members that are gone had in hand */
     char from[EVB_GROUP_FROM];   /* where the look for it goes on */
     bool looks;                  /* it is not over */
@@ -105,8 +108,8 @@ struct evb_group {        /* a type's and a name's */
     int64_t found_ms;            /* monotonic: when it was asked for */
     bool waits;                  /* there is some, for when a member has room */
 
-    struct evb_node hand;        /* given, or to be given back when it is due; dead letters */
-    struct evb_node acks, backs; /* to be told to Redis */
+    struct evb_node hand;                  /* in flight; dead letters */
+    struct evb_node acks, backs;           /* to be told to Redis */
     struct evb_node told_acks, told_backs; /* told, not answered */
 };
 

@@ -36,7 +36,11 @@ int evb_group_name_init(struct evb_group_name *name, const struct evb_group_wire
     name->channel = evb_strdup(channel);
     name->group = evb_strdup(group);
     name->key = evb_buf_take(&key);
-    if (name->channel && name->group && name->key)
+    evb_buf_init(&key);
+    evb_stream_key(wire->stream, &key, "retry", group);
+    evb_buf_printf(&key, ":%s", channel);
+    name->retry = evb_buf_take(&key);
+    if (name->channel && name->group && name->key && name->retry)
         return 0;
     evb_group_name_fini(name);
     return evb_fail_memory();
@@ -47,6 +51,7 @@ void evb_group_name_fini(struct evb_group_name *name)
     evb_free(name->channel);
     evb_free(name->group);
     evb_free(name->key);
+    evb_free(name->retry);
     *name = (struct evb_group_name){0};
 }
 
@@ -83,12 +88,16 @@ bool evb_group_free(const struct evb_group_wire *wire, const char *key, const ch
     return evb_asks_call(wire->asks, EVB_SCRIPT_FREED, words, count + 4, fn, user);
 }
 
-bool evb_group_requeue(const struct evb_group_wire *wire, const char *key,
+bool evb_group_requeue(const struct evb_group_wire *wire, const struct evb_group_name *name,
                        const struct evb_group_hand *const hand[], const enum evb_group_back how[],
                        size_t count, evb_ask_fn fn, void *user)
 {
     char number[EVB_GROUP_BATCH][3][28];
-    const char *words[4 * EVB_GROUP_BATCH + 2] = {"1", key};
+    bool delays = false;
+    for (size_t i = 0; i < count; i++)
+        delays = delays || evb_back_is_delayed(how[i]);
+    const char *words[4 * EVB_GROUP_BATCH + 4] = {delays ? "2" : "1", name->key, name->retry};
+    size_t at = delays ? 3 : 2;
     for (size_t i = 0; i < count; i++) {
         int64_t idle_ms = hand[i]->idle_ms ? hand[i]->idle_ms : wire->idle_ms;
         if (how[i] == EVB_BACK_TOO_BIG)
@@ -97,11 +106,13 @@ bool evb_group_requeue(const struct evb_group_wire *wire, const char *key,
             snprintf(number[i][0], sizeof number[i][0], "%d", (int)how[i]);
         snprintf(number[i][1], sizeof number[i][1], "%d", hand[i]->times);
         snprintf(number[i][2], sizeof number[i][2], "%" PRId64, idle_ms);
-        words[2 + 4 * i] = hand[i]->id;
+        words[at++] = hand[i]->id;
         for (size_t n = 0; n < 3; n++)
-            words[3 + 4 * i + n] = number[i][n];
+            words[at++] = number[i][n];
     }
-    return evb_asks_call(wire->asks, EVB_SCRIPT_REQUEUE, words, 4 * count + 2, fn, user);
+    if (delays)
+        words[at++] = wire->control;
+    return evb_asks_call(wire->asks, EVB_SCRIPT_REQUEUE, words, at, fn, user);
 }
 
 static bool take_over(const struct evb_group_wire *wire, const char *key, const char *from,

@@ -25,7 +25,8 @@ struct evb_group_wire { /* a bus's; borrowed texts */
 
 struct evb_group_name { /* owned */
     char *channel, *group;
-    char *key; /* of the stream */
+    char *key;   /* of the stream */
+    char *retry; /* key of the due times of its retries */
 };
 
 struct evb_group_entry { /* borrowed from a reply */
@@ -36,16 +37,25 @@ struct evb_group_entry { /* borrowed from a reply */
 };
 
 enum evb_group_back { /* how an entry is given back; the numbers are those of the script */
-                      EVB_BACK_UNBEGUN,  /* it was no attempt */
-                      EVB_BACK_FAILED,   /* it was one */
-                      EVB_BACK_TOO_BIG,  /* this bus has no room for it: for one that has */
-                      EVB_BACK_INHERITED /* an earlier process of this name died with it */
+                      EVB_BACK_UNBEGUN,        /* it was no attempt */
+                      EVB_BACK_FAILED,         /* it was one */
+                      EVB_BACK_TOO_BIG,        /* this bus has no room for it: for one that has */
+                      EVB_BACK_INHERITED,      /* an earlier process of this name died with it */
+                      EVB_BACK_FAILED_DELAYED, /* as FAILED, and it awaits its retry in Redis */
+                      EVB_BACK_UNBEGUN_DELAYED /* as UNBEGUN, likewise; only if `times` is 1 */
 };
+
+static inline bool evb_back_is_delayed(enum evb_group_back how)
+{
+    return how == EVB_BACK_FAILED_DELAYED || how == EVB_BACK_UNBEGUN_DELAYED;
+}
 
 struct evb_group_hand { /* an entry in the hand of a consumer, as Redis sees it */
     char id[EVB_ENTRY_ID];
-    int times;       /* given out so often, this time included; another number: to another one */
-    int64_t idle_ms; /* members have had no room for it for so long; 0: that is not known */
+    int times; /* given out so often, this time included; another number: to another one */
+    /* Members have had no room for it for so long (0: not known); or with EVB_BACK_*_DELAYED, the
+     * delay. */
+    int64_t idle_ms;
 };
 
 struct evb_group_found {        /* what a look for the entries of dead members found */
@@ -71,7 +81,7 @@ bool evb_group_settle(const struct evb_group_wire *wire, const char *key, const 
  * another member has taken over are left alone. */
 bool evb_group_free(const struct evb_group_wire *wire, const char *key, const char *line,
                     const char *const entry[], size_t count, evb_ask_fn fn, void *user);
-bool evb_group_requeue(const struct evb_group_wire *wire, const char *key,
+bool evb_group_requeue(const struct evb_group_wire *wire, const struct evb_group_name *name,
                        const struct evb_group_hand *const hand[], const enum evb_group_back how[],
                        size_t count, evb_ask_fn fn, void *user);
 /* Looks for entries of members that are gone, from where the last answer said ("": the beginning),

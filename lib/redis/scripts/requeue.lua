@@ -1,10 +1,10 @@
 -- Gives entries back.
 --
--- KEYS   stream
--- ARGV   {entry, how, times, idle}...
+-- KEYS   stream; and if an entry has a delay, the due times (parked.lua)
+-- ARGV   {entry, how, times, idle}...; and with the second key, the channel that notifies members
 --          how    enum evb_group_back; or a name that says what there was no room for: "(>1048576)"
 --          times  how often it was given out, this time included
---          idle   for how long it is to have been idle (ms) if it stays in hand
+--          idle   for how long it is to have been idle (ms) if it stays in hand; with how 4 or 5, its delay
 -- reply  how many were pending, and not given to another member since. Or -k: the byte budget was
 --        spent after the first k entries, and the rest have to be sent again
 --
@@ -12,16 +12,35 @@
 -- has no room for, stays in the list of those in hand, for a member that looks for such. It stands
 -- there under a name in parentheses, which is no member's and says how much was too little.
 
--- with tried
-local n = 0
+--
+-- An entry with a delay stays pending, for `(retry)`. Its delivery count keeps the failed attempt, which promote.lua
+-- or the takeover of an older version adds to the entry.
 
-for i = 1, #ARGV, 4 do
-  if budget <= 0 then return (1 - i) / 4 end
+-- with tried, parked
+local n, set, now, before, soonest = 0, KEYS[2], nil, nil, math.huge
+if set then now, before = server_ms(), first_due(set) end
+
+local function park(id, count, delay)
+  -- The first write needs no memory, so that the rest runs at maxmemory (oom.lua).
+  redis.call('XCLAIM', KEYS[1], 'evbus', RETRY, 0, id, 'RETRYCOUNT', count, 'JUSTID')
+  if not before or type(redis.pcall('ZADD', set, whole(now + delay), id)) ~= 'number' then
+    redis.call('XCLAIM', KEYS[1], 'evbus', RETRY, 0, id, 'IDLE', whole(FAR - delay), 'JUSTID')
+  end
+  soonest = math.min(soonest, delay)
+end
+
+for i = 1, #ARGV - 3, 4 do
+  if budget <= 0 then
+    n = (1 - i) / 4
+    break
+  end
   local id, how, times = ARGV[i], ARGV[i + 1], tonumber(ARGV[i + 2])
   local held = redis.call('XPENDING', KEYS[1], 'evbus', id, id, 1)[1]
-  if held and held[4] == times then
+  if held and held[4] == times and held[2] ~= RETRY then
     n = n + 1
-    if how == '1' or (how == '0' and times == 1) then
+    if how == '4' or how == '5' then
+      park(id, how == '4' and times or 0, tonumber(ARGV[i + 3]))
+    elseif how == '1' or (how == '0' and times == 1) then
       local entry = redis.call('XRANGE', KEYS[1], id, id)[1]
       redis.call('XACK', KEYS[1], 'evbus', id)
       if entry then
@@ -33,6 +52,13 @@ for i = 1, #ARGV, 4 do
       redis.call('XCLAIM', KEYS[1], 'evbus', above or '(gone)', 0, id, 'IDLE',
           ARGV[i + 3], 'RETRYCOUNT', how == '3' and times or times - 1, 'JUSTID')
     end
+  end
+end
+
+if soonest < math.huge then
+  expire_with(set, KEYS[1])
+  if now + soonest < (before or math.huge) then
+    redis.pcall(publish, ARGV[#ARGV], 'retry ' .. whole(soonest) .. ' ' .. KEYS[1])
   end
 end
 return n

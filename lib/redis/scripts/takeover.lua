@@ -56,7 +56,8 @@ local held = ARGV[4] == '' and redis.call('XPENDING', KEYS[1], 'evbus', 'IDLE',
 for _, one in ipairs(held) do
   local id, owner, unseen, times = one[1], one[2], one[3], one[4]
   local above = tonumber(string.match(owner, '^%(>(%d+)%)$'))
-  if owner == ARGV[3] or above and above >= tonumber(ARGV[6]) and unseen < 3 * idle or
+  if owner == ARGV[3] or owner == '(retry)' or
+      above and above >= tonumber(ARGV[6]) and unseen < 3 * idle or
       ARGV[5] == '1' and string.sub(owner, 1, 1) ~= '(' then
     from = '(' .. id
   elseif ARGV[3] == '' then

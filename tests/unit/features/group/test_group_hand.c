@@ -201,7 +201,6 @@ START_TEST(no_memory_to_take)
         ck_assert_msg(!is_left || group->missed, "%ld: nobody looks for it", n);
         if (got)
             answer(evbus_event_ack);
-        evb_group_due(group, INT64_MAX); /* a letter that was put off */
         await_answers(group);
         ck_assert_msg(got || _i == NO_EVENT || strcmp(called, "tell:1-1 ") != 0, "%ld: lost", n);
         ck_assert_int_eq(member()->in_hand, 0);
@@ -257,25 +256,6 @@ START_TEST(drops)
 }
 END_TEST
 
-/* What is due goes back; of the others, the first one is waited for. */
-START_TEST(what_is_due)
-{
-    struct evb_group *group = join_queue(NULL, "group=g");
-    const int64_t due_ms[] = {0, 300, 100, 200, 99};
-    for (size_t i = 0; i < EVB_COUNT(due_ms); i++)
-        put_hold(&group->hand, "1-1")->due_ms = due_ms[i];
-    group->all->due_at_ms = INT64_MAX;
-    evb_group_due(group, 98);
-    ck_assert_int_eq(group->all->due_at_ms, 99);
-    ck_assert(evb_list_empty(&group->backs));
-    group->all->due_at_ms = INT64_MAX;
-    evb_group_due(group, 100);
-    ck_assert_int_eq(group->all->due_at_ms, 200);
-    ck_assert_int_eq(length_of(&group->backs), 2);
-    ck_assert_int_eq(first_in(&group->backs)->due_ms, 0);
-}
-END_TEST
-
 /* ---- answers ---- */
 
 static const struct {
@@ -300,42 +280,36 @@ static const struct {
 
 START_TEST(fails_for_a_while)
 {
-    char back[] = "tell:1-1:1 ";
+    char back[40] = "tell:1-1:1 ";
     struct evb_group *group = join_queue(NULL, "group=g retries=100 ack=call");
     group->all->delay_ms = delays[_i].setting_ms;
-    int64_t now_ms = stop_clock(), due_ms = now_ms + delays[_i].delay_ms;
+    stop_clock();
     take(delays[_i].entry);
     pull();
     ck_assert_int_eq(evbus_event_nack(pulled, delays[_i].said_ms), 0);
     evbus_event_unref(pulled);
     go_round();
-    ck_assert_int_eq(evb_list_empty(&group->hand), delays[_i].delay_ms == 0);
-    if (delays[_i].delay_ms) {
-        ck_assert_int_eq(first_in(&group->hand)->due_ms, due_ms);
-        ck_assert_int_eq(group->all->due_at_ms, due_ms);
-        ck_assert_int_eq(member()->in_hand, 1);
-        evb_group_due(group, due_ms - 1);
-        go_round();
-        ck_assert_str_eq(called, "");
-        evb_group_due(group, due_ms);
-    }
+    ck_assert(evb_list_empty(&group->hand));
+    if (delays[_i].delay_ms)
+        snprintf(back, sizeof back, "tell:1-1:4+%lld ", (long long)delays[_i].delay_ms);
     await_call(back);
     ck_assert_int_eq(member()->in_hand, 0);
 }
 END_TEST
 
-/* While the bus closes, all goes back at once. */
+/* While the bus closes, a failure keeps its delay, and the last one makes a dead letter. */
 START_TEST(fails_while_it_closes)
 {
-    char back[] = "tell:1-1:1 ";
+    char retry[] = "tell:1-1:4+1000 ", dead_letter[] = "letter:1-1 ";
+    char *back = _i ? dead_letter : retry;
     struct evb_group *group =
         join_queue(NULL, _i ? "group=g retries=0 ack=call" : "group=g retries=9 ack=call");
     group->all->delay_ms = 1000;
     take(ONE("1-1", GOOD));
     pull();
+    stop_clock();
     group->all->stopping = true;
     answer(nack);
-    ck_assert(evb_list_empty(&group->hand));
     await_call(back);
     ck_assert_str_eq(called, back);
 }
@@ -363,10 +337,10 @@ START_TEST(let_go)
 END_TEST
 
 /* A member leaves: what it has not begun goes back, others keep theirs, and what it has pulled is
- * still its to answer, if nobody's retries count any more. */
+ * still its to answer. */
 START_TEST(a_member_leaves)
 {
-    struct evb_group *group = join_queue(NULL, "group=g ack=call retries=0");
+    struct evb_group *group = join_queue(NULL, "group=g ack=call retries=1");
     struct evb_hold *dead = put_hold(&group->hand, "5-1");
     dead->dead = true;
     dead->member = member();
@@ -381,22 +355,19 @@ START_TEST(a_member_leaves)
     pull();
     evbus_event *first = pulled;
     pull();
-    member()->retries = 1;
     answer(nack); /* 2-1, for later */
-    member()->retries = 0;
     evb_group_give_back(group, member(), false);
-    ck_assert_int_eq(length_of(&group->backs), 2);
+    ck_assert_int_eq(length_of(&group->backs), 1);
     ck_assert_int_eq(length_of(&group->hand), 3);
     ck_assert_ptr_null(evb_container(dead->node.next, struct evb_hold, node)->member);
     ck_assert_int_eq(evb_member_of(other)->in_hand, 1);
     ck_assert_ptr_eq(dead->member, member());
     pulled = first;
     answer(_i ? nack : evbus_event_ack);
-    evb_group_due(group, INT64_MAX);
     await_answers(group);
-    ck_assert_ptr_nonnull(strstr(called, "2-1:1"));
+    ck_assert_ptr_nonnull(strstr(called, "2-1:4"));
     ck_assert_ptr_nonnull(strstr(called, "3-1:0"));
-    ck_assert_ptr_nonnull(strstr(called, _i ? "1-1:1" : "tell:1-1 "));
+    ck_assert_ptr_nonnull(strstr(called, _i ? "1-1:4" : "tell:1-1 "));
     ck_assert_ptr_null(strstr(called, "4-1"));
     dead->member = NULL;
     evbus_unsubscribe(other);
@@ -479,54 +450,25 @@ START_TEST(dies)
 }
 END_TEST
 
-static bool is_put_off(void *group)
-{
-    return first_in(&((struct evb_group *)group)->hand)->due_ms != 0;
-}
-
-/* Refused by Redis: it goes round once more, and dies again. */
-START_TEST(no_letter_now)
-{
-    char back[] = "tell:1-1:0 ";
-    int64_t now_ms;
-    answer_script(LETTER, "-NOPERM no\r\n", 1);
-    now_ms = stop_clock();
-    struct evb_group *group = die(2);
-    go_round();
-    ck_assert(run_until(base, is_put_off, group, suite_patience(20000)));
-    struct evb_hold *hold = first_in(&group->hand);
-    ck_assert(!hold->dead);
-    ck_assert_int_eq(hold->due_ms, now_ms + 5000);
-    ck_assert_int_eq(group->all->due_at_ms, now_ms + 5000);
-    ck_assert_int_eq(evbus_stat(bus, "group_dead"), 0);
-    called[0] = '\0';
-    evb_group_due(group, now_ms + 5000);
-    await_call(back);
-    ck_assert_str_eq(called, back);
-}
-END_TEST
-
 static const struct {
     int death;
     char back[20];
-} tries[] = {{0, "tell:1-1:1 "},
-             {1, "tell:1-1:1 "},
-             {2, "tell:1-1:0 "},
-             {3, "tell:1-1:0 "},
-             {4, "tell:1-1:0 "}};
+} tries[] = {{0, "tell:1-1:4+5000 "},
+             {1, "tell:1-1:4+5000 "},
+             {2, "tell:1-1:5+5000 "},
+             {3, "tell:1-1:5+5000 "},
+             {4, "tell:1-1:5+5000 "}};
 
-/* Nobody had it in hand meanwhile but who had when it died. */
+/* Redis refuses the dead letter: the job is retried later, and only a failure counts. */
 START_TEST(no_letter_is_no_try)
 {
     answer_script(LETTER, "-NOPERM no\r\n", 1);
-    struct evb_group *group = die(tries[_i].death);
+    stop_clock();
+    die(tries[_i].death);
     char back[20];
     snprintf(back, sizeof back, "%s", tries[_i].back);
-    go_round();
-    ck_assert(run_until(base, is_put_off, group, suite_patience(20000)));
-    called[0] = '\0';
-    evb_group_due(group, INT64_MAX);
     await_call(back);
+    ck_assert_int_eq(evbus_stat(bus, "group_dead"), 0);
 }
 END_TEST
 
@@ -919,7 +861,6 @@ int main(void)
     tcase_add_test(all, returns);
     tcase_add_loop_test(all, is_empty, 0, (int)EVB_COUNT(lists));
     tcase_add_test(all, drops);
-    tcase_add_test(all, what_is_due);
     tcase_add_loop_test(all, fails_for_a_while, 0, (int)EVB_COUNT(delays));
     tcase_add_loop_test(all, fails_while_it_closes, 0, 2);
     tcase_add_loop_test(all, let_go, 0, 2);
@@ -931,7 +872,6 @@ int main(void)
     tcase_set_timeout(all, 60);
     tcase_add_checked_fixture(all, setup_group, teardown_group);
     tcase_add_loop_test(all, dies, 0, (int)EVB_COUNT(deaths));
-    tcase_add_test(all, no_letter_now);
     tcase_add_loop_test(all, no_letter_is_no_try, 0, (int)EVB_COUNT(tries));
     tcase_add_test(all, dies_with_another);
     tcase_add_loop_test(all, no_answer_to_a_letter, 0, 2);

@@ -72,7 +72,7 @@ START_TEST(nobody_to_ask)
     ck_assert_int_eq(evb_group_name_init(&name, &wire, "c", "g"), 0);
     ck_assert(!evb_group_announce(&wire, &name, never, NULL));
     ck_assert(!evb_group_settle(&wire, "k", entry, 1, never, NULL));
-    ck_assert(!evb_group_requeue(&wire, "k", hand, how, 1, never, NULL));
+    ck_assert(!evb_group_requeue(&wire, &name, hand, how, 1, never, NULL));
     ck_assert(!evb_group_takeover(&wire, "k", "", true, false, never, NULL));
     ck_assert(!evb_group_fetch(&wire, "k", "1-1", never, NULL));
     ck_assert(!evb_group_leave(&wire, "k", never, NULL));

@@ -117,28 +117,6 @@ START_TEST(the_first_one_wakes)
 }
 END_TEST
 
-/* What is put off goes back in its time, if Redis is away even; then it is told later. */
-START_TEST(what_was_put_off)
-{
-    char back[] = "tell:1-1:1 ";
-    struct evb_group *group = begin();
-    struct evb_hold *soon = put_hold(&group->hand, "1-1"), *later = put_hold(&group->hand, "2-1");
-    soon->due_ms = 1;
-    soon->back = EVB_BACK_FAILED;
-    later->due_ms = evb_clock_mono_ms() + FAR_MS / 2;
-    if (_i)
-        cut();
-    tick(group->all);
-    ck_assert_int_eq(group->all->due_at_ms, later->due_ms);
-    ck_assert_int_eq(length_of(&group->hand), 1);
-    ck_assert_int_eq(length_of(&group->backs), _i);
-    if (_i)
-        scripted_listen(server, true);
-    await_call(back);
-    ck_assert_str_eq(called, back);
-}
-END_TEST
-
 /* ---- a beat ---- */
 
 START_TEST(a_beat_begins_anew)
@@ -548,7 +526,6 @@ int main(void)
     tcase_add_loop_test(all, what_is_due, 0, (int)EVB_COUNT(ticks));
     tcase_add_test(all, when_it_is_due_again);
     tcase_add_loop_test(all, the_first_one_wakes, 0, 8);
-    tcase_add_loop_test(all, what_was_put_off, 0, 2);
     tcase_add_test(all, a_beat_begins_anew);
     tcase_add_loop_test(all, a_beat_looks_again, 0, (int)EVB_COUNT(looks));
     tcase_add_loop_test(all, looks_for_what_is_lost, 0, (int)EVB_COUNT(renewals));

@@ -1,0 +1,67 @@
+/*
+ * group_retry.c - calls promote.lua when a retry is due. A member learns the time from that
+ * script's reply, from its own failures, and from the message that requeue.lua publishes when the
+ * earliest due time changes. In case it missed one, it also calls at each heartbeat. Loop only.
+ */
+#include "features/group/group_retry.h"
+#include "base/clock.h"
+#include <stdlib.h>
+#include <string.h>
+
+enum { LEAST_WAIT_MS = 10 }; /* retries that are due close together share a call */
+
+void evb_retry_expect(struct evb_group *group, int64_t wait_ms)
+{
+    struct evb_groups *all = group->all;
+    int64_t at_ms = evb_clock_mono_ms() + (wait_ms < INT32_MAX ? wait_ms : INT32_MAX);
+    if (!group->retry_at_ms || at_ms < group->retry_at_ms)
+        group->retry_at_ms = at_ms;
+    if (group->retry_at_ms < all->due_at_ms)
+        all->due_at_ms = group->retry_at_ms;
+    evb_group_arm(all);
+}
+
+static void on_promoted(const struct evb_reply *reply, void *user)
+{
+    struct evb_group *group = user;
+    group->asks--;
+    group->promoting = false;
+    if (reply && reply->kind == EVB_REPLY_INTEGER && reply->integer >= 0) {
+        bool soon = reply->integer > 0 && reply->integer < LEAST_WAIT_MS;
+        evb_retry_expect(group, soon ? LEAST_WAIT_MS : reply->integer);
+    } else if (group->retry_at_ms) { /* learned while the call was under way */
+        evb_retry_expect(group, INT32_MAX);
+    }
+    if (reply && reply->kind == EVB_REPLY_ERROR && !evb_error_is(reply->text, EVB_ERROR_NO_GROUP))
+        evb_group_error(group, "retrying", reply->text); /* again with the next heartbeat */
+    evb_group_arm(group->all);
+}
+
+void evb_retry_tick(struct evb_group *group, int64_t now_ms)
+{
+    struct evb_groups *all = group->all;
+    if (!group->retry_at_ms || group->promoting)
+        return;
+    if (group->retry_at_ms > now_ms) {
+        all->due_at_ms = group->retry_at_ms < all->due_at_ms ? group->retry_at_ms : all->due_at_ms;
+        return;
+    }
+    group->retry_at_ms = 0;
+    if (evb_list_empty(&group->members) || !evb_group_is_ready(all))
+        return;
+    const char *words[] = {"2", group->name.key, group->name.retry};
+    group->promoting = evb_asks_call(all->wire.asks, EVB_SCRIPT_PROMOTE, words, EVB_COUNT(words),
+                                     on_promoted, group);
+    group->asks += group->promoting;
+}
+
+void evb_retry_notice(struct evb_groups *all, const char *text)
+{
+    char *stream;
+    int64_t wait_ms = strtoll(text, &stream, 10);
+    if (wait_ms < 0 || *stream != ' ')
+        return;
+    EVB_LIST_EACH(&all->list, node)
+        if (!strcmp(evb_group_at(node)->name.key, stream + 1))
+            evb_retry_expect(evb_group_at(node), wait_ms);
+}

@@ -1,0 +1,21 @@
+-- Jobs that await a retry are pending for the consumer `(retry)`. Their due times are in a sorted set.
+--
+-- A user without permission for sorted sets records the delay in the entry's idle time instead: the job is due
+-- when that reaches FAR. Finding such jobs takes a scan, and older versions take them over at their next check.
+
+local RETRY, FAR = '(retry)', 1e12
+local function whole(number) return string.format('%.0f', number) end
+local function server_ms()
+  local clock = redis.call('TIME')
+  return clock[1] * 1000 + math.floor(clock[2] / 1000)
+end
+
+-- The earliest due time (math.huge: none), or nil if the set cannot be read.
+local function first_due(set)
+  local first = redis.pcall('ZRANGE', set, 0, 0, 'WITHSCORES')
+  if not first.err then return tonumber(first[2]) or math.huge end
+end
+local function expire_with(set, stream)
+  local left = redis.pcall('PTTL', stream)
+  if type(left) == 'number' and left > 0 then redis.call('PEXPIRE', set, whole(left)) end
+end

@@ -1,0 +1,56 @@
+-- Moves jobs whose retry is due back to waiting, and counts their failed attempt.
+--
+-- KEYS   stream, due times (parked.lua)
+-- reply  milliseconds until the next call: 0 if more jobs are due, -1 if no job awaits a retry
+
+-- with tried, parked
+local stream, set, most, now = KEYS[1], KEYS[2], 128, server_ms()
+
+-- An older version may have taken the job over or settled it. Then only its due time is left.
+local function promote(id)
+  local held = redis.call('XPENDING', stream, 'evbus', id, id, 1)[1]
+  if not held or held[2] ~= RETRY then return end
+  local entry = redis.call('XRANGE', stream, id, id)[1]
+  redis.call('XACK', stream, 'evbus', id)
+  if entry then
+    local all, doubt = tried(entry, held[4] - 1)
+    anew(entry, all + 1, doubt)
+  end
+end
+local function oldest(count, idle)
+  return redis.call('XPENDING', stream, 'evbus', 'IDLE', whole(idle), '-', '+', count, RETRY)
+end
+
+redis.call('XDEL', stream, '0-1') -- lets the rest run at maxmemory (oom.lua)
+local first = oldest(1, 0)[1]
+
+-- Without the sorted set. Jobs whose due time is only there are retried early rather than never.
+local function may(...) return type(redis.pcall(...)) == 'number' end
+if not (first_due(set) and may('ZREMRANGEBYSCORE', set, -1, -1) and may('ZADD', set, 'XX', 0, '')) then
+  if not first then return -1 end
+  local due = first[3] < FAR / 2 and {first} or oldest(most, FAR)
+  for _, one in ipairs(due) do
+    if budget > 0 then promote(one[1]) end
+  end
+  return #due > 0 and 0 or 200
+end
+
+-- Jobs without a due time, because the set was evicted for example, get one when they are the oldest.
+local function adopt(one)
+  return redis.call('ZADD', set, 'NX', whole(now + (one[3] < FAR / 2 and 0 or FAR - one[3])), one[1])
+end
+local adopted = first and adopt(first) == 1
+for _, one in ipairs(adopted and oldest(most, 0) or {}) do adopt(one) end
+
+local due = redis.call('ZRANGE', set, 0, whole(now), 'BYSCORE', 'LIMIT', 0, most)
+for _, id in ipairs(due) do
+  if budget <= 0 then break end
+  promote(id)
+  redis.call('ZADD', set, -1, id)
+end
+redis.call('ZREMRANGEBYSCORE', set, -1, -1)
+expire_with(set, stream)
+
+local wait = first_due(set) - now
+if adopted or wait <= 0 then return 0 end
+return wait == math.huge and -1 or wait

@@ -1,0 +1,213 @@
+/* it_group_retry.c - failed jobs on a real redis-server: retries, reasons and timeouts. */
+#include "harness/bus.h"
+#include "harness/recorder.h"
+#include "harness/suite.h"
+#include "harness/until.h"
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+enum { SOON = 15000, HOUR = 3600000 };
+
+#define STREAM "evbus:group:{0}:g:evbus:events:job"
+#define DUE    "evbus:retry:{0}:g:evbus:events:job"
+
+struct worker {
+    evbus *bus;
+    evbus_queue *queue;
+    evbus_sub *sub;
+};
+
+static struct server *server;
+static struct worker one, two;
+static const char *heartbeat;
+
+static void open_bus(struct worker *worker)
+{
+    worker->bus = server_bus(server, "redis.ping.interval", heartbeat, "group.retry.delay", "20ms",
+                             "workers", "2", NULL);
+    expect_connected(worker->bus, SOON);
+}
+
+static void join(struct worker *worker, const char *type, const char *options)
+{
+    if (!worker->bus)
+        open_bus(worker);
+    worker->queue = evbus_queue_open(worker->bus, "size=4");
+    worker->sub = evbus_queue_subscribe(worker->queue, type, options, 0);
+    ck_assert_msg(worker->sub && evbus_sub_wait(worker->sub, SOON) == 0, "%s", evbus_last_error());
+}
+
+static void leave(struct worker *worker)
+{
+    if (!worker->bus)
+        return;
+    ck_assert_int_eq(evbus_close(worker->bus, SOON), 0);
+    if (worker->sub)
+        evbus_unsubscribe(worker->sub);
+    evbus_queue_free(worker->queue);
+    bus_end(worker->bus);
+    *worker = (struct worker){0};
+}
+
+/* By default no heartbeat comes during a test, so none can make up for a missed timer. */
+static void setup(void)
+{
+    heartbeat = "60s";
+    server = server_start(NULL);
+}
+
+static void teardown(void)
+{
+    leave(&one);
+    leave(&two);
+    server_free(server);
+}
+
+static evbus_event *pull(struct worker *worker, int number, int attempt)
+{
+    evbus_event *event = NULL;
+    ck_assert_int_eq(evbus_queue_next(worker->queue, SOON, &event, NULL), 1);
+    ck_assert_int_eq(event_number(event), number);
+    ck_assert_int_eq(evbus_event_attempt(event), attempt);
+    return event;
+}
+
+static void ack(evbus_event *event)
+{
+    ck_assert_int_eq(evbus_event_ack(event), 0);
+    evbus_event_unref(event);
+}
+
+static void nack(evbus_event *event, int delay_ms)
+{
+    ck_assert_int_eq(evbus_event_nack(event, delay_ms), 0);
+    evbus_event_unref(event);
+}
+
+static void expect_number(const char *command, long long number)
+{
+    for (struct wait w = wait_for(SOON);
+         server_command(server, command) != number && wait_more(&w);)
+        continue;
+    ck_assert_int_eq(server_command(server, command), number);
+}
+
+START_TEST(retries_take_no_slot_and_survive_a_restart)
+{
+    join(&one, "job", "group=g ack=call");
+    for (int n = 1; n <= 10; n++) {
+        publish_numbered(one.bus, "job", 0, n);
+        nack(pull(&one, n, 1), HOUR);
+    }
+    leave(&one);
+    join(&two, "job", "group=g ack=call");
+    publish_numbered(two.bus, "job", 0, 11);
+    ack(pull(&two, 11, 1));
+    expect_number("XLEN " STREAM, 10);
+    expect_number("ZCARD " DUE, 10);
+    ck_assert_int_gt(server_command(server, "PTTL " DUE), 0);
+}
+END_TEST
+
+/* The other member is blocked in its read (0), or joins later (1). */
+START_TEST(another_member_promotes_on_time)
+{
+    join(&one, "job", "group=g ack=call");
+    publish_numbered(one.bus, "job", 0, 1);
+    evbus_event *event = pull(&one, 1, 1);
+    if (_i == 0)
+        join(&two, "job", "group=g ack=call");
+    int64_t failed_us = now_us();
+    nack(event, 300);
+    leave(&one);
+    if (_i == 1)
+        join(&two, "job", "group=g ack=call");
+    event = pull(&two, 1, 2);
+    ck_assert_int_ge(now_us() - failed_us, 298000);
+    nack(event, -1);
+    ack(pull(&two, 1, 3));
+    expect_number("EXISTS " DUE, 0);
+    expect_number("XLEN " STREAM, 0);
+}
+END_TEST
+
+START_TEST(key_stays_blocked)
+{
+    join(&one, "*", "group=g ack=call key=all");
+    publish_numbered(one.bus, "job", 0, 1);
+    publish_numbered(one.bus, "job", 0, 2);
+    nack(pull(&one, 1, 1), 100);
+    ack(pull(&one, 1, 2));
+    ack(pull(&one, 2, 1));
+}
+END_TEST
+
+/* What older versions do with such a job: take it over (0), or settle it (1). */
+START_TEST(job_taken_meanwhile_is_not_duplicated)
+{
+    heartbeat = "100ms";
+    join(&one, "job", "group=g ack=call");
+    publish_numbered(one.bus, "job", 0, 1);
+    nack(pull(&one, 1, 1), HOUR);
+    expect_number("ZCARD " DUE, 1);
+    char *id = server_text(server, "ZRANGE " DUE " 0 0");
+    id[strcspn(id, "\n")] = '\0';
+    if (_i == 0) {
+        server_command(server, "XCLAIM " STREAM " evbus old 0 %s RETRYCOUNT 2 JUSTID", id);
+    } else {
+        server_command(server, "XACK " STREAM " evbus %s", id);
+        server_command(server, "XDEL " STREAM " %s", id);
+    }
+    server_command(server, "ZADD " DUE " 1 %s", id);
+    free(id);
+    publish_numbered(one.bus, "job", 0, 2);
+    nack(pull(&one, 2, 1), 1);
+    ack(pull(&one, 2, 2));
+    expect_number("EXISTS " DUE, 0);
+    expect_number("XLEN " STREAM, _i == 0);
+}
+END_TEST
+
+START_TEST(lost_due_times_strand_nothing)
+{
+    heartbeat = "100ms";
+    join(&one, "job", "group=g ack=call");
+    publish_numbered(one.bus, "job", 0, 1);
+    nack(pull(&one, 1, 1), HOUR);
+    expect_number("ZCARD " DUE, 1);
+    server_command(server, "DEL " DUE);
+    ack(pull(&one, 1, 2));
+}
+END_TEST
+
+static const char *const obstacles[] = {"ACL SETUSER default -@sortedset",
+                                        "ACL SETUSER default -zadd", "CONFIG SET maxmemory 1"};
+
+START_TEST(delay_holds_without_sorted_sets_or_memory)
+{
+    join(&one, "job", "group=g ack=call");
+    publish_numbered(one.bus, "job", 0, 1);
+    evbus_event *event = pull(&one, 1, 1);
+    ck_assert_int_eq(server_command(server, obstacles[_i]), 0);
+    int64_t failed_us = now_us();
+    nack(event, 100);
+    ack(pull(&one, 1, 2));
+    ck_assert_int_ge(now_us() - failed_us, 98000);
+}
+END_TEST
+
+int main(int argc, char **argv)
+{
+    Suite *suite = suite_create("group retry");
+    TCase *all = tcase_create("retry");
+    tcase_add_checked_fixture(all, setup, teardown);
+    tcase_add_test(all, retries_take_no_slot_and_survive_a_restart);
+    tcase_add_loop_test(all, another_member_promotes_on_time, 0, 2);
+    tcase_add_test(all, key_stays_blocked);
+    tcase_add_loop_test(all, job_taken_meanwhile_is_not_duplicated, 0, 2);
+    tcase_add_test(all, lost_due_times_strand_nothing);
+    tcase_add_loop_test(all, delay_holds_without_sorted_sets_or_memory, 0, 3);
+    suite_add_tcase(suite, all);
+    return suite_run(suite, argc, argv);
+}
