@@ -32,7 +32,6 @@ allow_oom(totals)
 redis.call('XLEN', order)
 redis.call('HGET', letters, '')
 local ttl, limit = setting('ttl', ARGV[7]), setting('limit', ARGV[8])
-keep_alive(ttl)
 
 local original = ARGV[6] ~= '' and redis.call('XRANGE', group, entry, entry)[1]
 original = original and #original[2][2] <= limit / 4 and original[2][2] or nil
@@ -44,9 +43,12 @@ local keys = {stream, state, mark, latest}
 for i = 9, #KEYS do keys[#keys + 1] = KEYS[i] end
 local reply = append(keys, {'0', whole(done + 1), done, ARGV[10], ARGV[11], ARGV[12],
                             '1', '1', ARGV[9], '6', ARGV[1], channel, ARGV[14]})
-if reply.err or reply[1] == 'GROUPS' then return reply end
 local problem = type(reply[3]) == 'string' and reply[3] or ''
-if is_pending() then return redis.error_reply(problem ~= '' and problem or 'ERR the job was not settled') end
+if is_pending() then
+  keep_alive(ttl)
+  if reply.err or reply[1] == 'GROUPS' then return reply end
+  return redis.error_reply(problem ~= '' and problem or 'ERR the job was not settled')
+end
 
 local position, tail = '', '}'
 if ARGV[9] == 'yes' and (problem == '' or string.find(problem, '^GROUP ')) then

@@ -67,7 +67,8 @@ local function trim(limit)
       return dropped, false
     end
     local time, row = remove(oldest[2][2])
-    redis.pcall('XDEL', order, oldest[1])
+    local ms, n = string.match(oldest[1], '^(%d+)%-(%d+)$')
+    redis.call('XTRIM', order, 'MINID', ms .. '-' .. whole(n + 1))
     if time and time > (total('floor') or math.huge) then redis.call('HSET', totals, 'floor', whole(time)) end
     if time and not expired then
       count('x ' .. row, 1)
@@ -96,10 +97,12 @@ local function sweep()
 end
 
 -- The keys expire together, and not before the history, whose letters would otherwise be imported again. Older
--- tools never shorten the life of the notes.
+-- tools never shorten the life of the notes. An extra minute lets most calls skip the renewal.
 local function keep_alive(ttl)
   local function left(key) return tonumber(redis.pcall('PTTL', key)) or 0 end
-  ttl = math.max(ttl, left(stream), left(totals))
+  ttl = math.max(ttl, left(stream))
+  if left(letters) >= ttl and left(notes) >= ttl then return end
+  ttl = math.max(ttl + 60000, left(totals))
   redis.pcall('HSETNX', notes, '', '00')
   redis.pcall('PEXPIRE', notes, whole(math.max(ttl, left(notes))))
   for _, key in ipairs({order, letters, totals}) do redis.pcall('PEXPIRE', key, whole(ttl)) end

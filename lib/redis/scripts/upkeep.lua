@@ -19,6 +19,7 @@ local sweeping, last, importing = sweep(), nil, false
 local function import(position, channel, event)
   local id, group, pattern = foreign_letter(channel, event)
   if not id or redis.call('HGET', letters, 'i ' .. id) then return end
+  budget = budget - 8192
   store({id = id, time = 0, row = row_of(ARGV[1], channel, group, pattern), channel = channel,
          event_id = string.match(event, '"dead%.id\\*":\\*"([^"\\]*)') or '', position = position,
          envelope = event, expiry = string.match(position, '^%d+') + ttl})

@@ -116,6 +116,18 @@ START_TEST(an_older_tool_settles_a_stored_letter)
 }
 END_TEST
 
+/* Publishers maintain the store too, and need not have the permissions of members. */
+START_TEST(letters_expire_without_xdel)
+{
+    fill();
+    server_command(server, "ACL SETUSER default -xdel");
+    ck_assert_str_eq(run(EVB_SCRIPT_UPKEEP, "7", KEYS, "p:", "?1000", "?1000000", NULL), "{0 0}");
+    ck_assert_int_eq(server_command(server, "XLEN order"), 0);
+    ck_assert_str_eq(TALLY(), "{}");
+    ck_assert_int_gt(server_command(server, "PTTL totals"), 0);
+}
+END_TEST
+
 START_TEST(counting_does_not_read_the_history)
 {
     fill();
@@ -225,6 +237,7 @@ int main(int argc, char **argv)
     tcase_add_test(tests, a_pattern_group_has_its_own_row);
     tcase_add_test(tests, an_older_tool_settles_a_stored_letter);
     tcase_add_test(tests, counting_does_not_read_the_history);
+    tcase_add_test(tests, letters_expire_without_xdel);
     tcase_add_test(tests, once);
     tcase_add_test(tests, notes_are_tidied_up);
     tcase_add_test(tests, older_than_the_history);
