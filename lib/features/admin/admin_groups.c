@@ -280,8 +280,8 @@ static bool ask(struct evb_admin *base)
         return evb_asks_send(&redis->asks, words, evb_admin_reply, base);
     }
     if (all->stage == LETTERS) {
-        const char *words[] = {
-            EVB_NUMBER(EVB_DEAD_KEYS), [EVB_DEAD_KEYS + 1] = base->part->prefix, all->cursor};
+        const char *words[] = {EVB_NUMBER(EVB_DEAD_KEYS), [EVB_DEAD_KEYS + 1] = base->part->prefix,
+                               all->cursor};
         evb_stream_dead_keys(&redis->stream, words + 1);
         return evb_asks_call(&redis->asks, EVB_SCRIPT_TALLY, words, EVB_COUNT(words),
                              evb_admin_reply, base);

@@ -181,13 +181,13 @@ static bool read_letters(struct evb_history *history, const char *from, const ch
     evb_buf_init(&channel);
     if (type && evb_pattern_check(type, strlen(type)) == EVB_PATTERN_EXACT)
         evb_buf_printf(&channel, "%s%s" EVB_DEAD_SUFFIX, part->prefix, type);
-    const struct evb_letters letters = {
-        .stored = history->redis.stored,
-        .from = from,
-        .till = till,
-        .group = query->group ? query->group : "",
-        .channel = channel.length && !channel.failed ? channel.data : "",
-        .id = query->id ? query->id : ""};
+    const struct evb_letters letters = {.stored = history->redis.stored,
+                                        .from = from,
+                                        .till = till,
+                                        .group = query->group ? query->group : "",
+                                        .channel =
+                                            channel.length && !channel.failed ? channel.data : "",
+                                        .id = query->id ? query->id : ""};
     bool sent =
         evb_stream_letters(&part->redis.stream, &part->redis.asks, &letters, on_page, history);
     evb_buf_fini(&channel);

@@ -23,11 +23,6 @@ void evb_item_free(struct evb_item *item)
     evb_pool_give(item);
 }
 
-bool evb_item_frees_key(const struct evb_item *item)
-{
-    return item->settles && !item->due_ms && item->settles[strlen(item->settles) + 1] == '>';
-}
-
 /* An item, a gap for the command's head, the envelope, its end. */
 static size_t room_for(size_t prefix_length, const evbus_event *event, size_t guess)
 {

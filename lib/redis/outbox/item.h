@@ -96,9 +96,6 @@ struct evb_item {
 /* In memory of evb_pool_take(): not numbered, no report, no command. */
 void evb_item_init(struct evb_item *item);
 void evb_item_free(struct evb_item *item);
-/* Does it settle an entry of a pattern group? The script then reads that entry and copies the next
- * event of its key, which may both be large: such an item is the last one of its call. */
-bool evb_item_frees_key(const struct evb_item *item);
 
 static inline struct evb_item *evb_item_of(const struct evb_node *node)
 {

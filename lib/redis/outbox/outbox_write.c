@@ -158,8 +158,8 @@ static bool joins(const struct evb_outbox *outbox, struct evb_item *const items[
 {
     const struct evb_item *last = items[count - 1];
     uint64_t seq = item->seq ? item->seq : outbox->seq + 1;
-    if (evb_item_frees_key(last) || by_script(outbox, item) != last->scripted ||
-        seq != evb_item_last_seq(last) + 1 || !evb_outbox_speaks_for(outbox, item))
+    if (by_script(outbox, item) != last->scripted || seq != evb_item_last_seq(last) + 1 ||
+        !evb_outbox_speaks_for(outbox, item))
         return false;
     return last->scripted || (item->sent == EVB_ITEM_UNSENT && items[0]->sent == EVB_ITEM_SENT &&
                               evb_item_joins(items[0], item));

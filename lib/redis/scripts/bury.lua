@@ -12,7 +12,9 @@
 -- A call can be repeated: it does nothing unless the entry is pending.
 
 local function append(KEYS, ARGV)
--- with append
+  do
+    -- with append
+  end
 end
 
 -- with store

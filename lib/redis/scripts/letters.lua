@@ -8,7 +8,7 @@
 
 -- with unread
 local from, till, group, channel, id = ARGV[2], ARGV[3], ARGV[4], ARGV[5], ARGV[6]
-local reply = {'end', '', '0-0', 0}
+local order, reply = KEYS[5], {'end', '', '0-0', 0}
 
 local function add(position, of, event)
   local n = #reply

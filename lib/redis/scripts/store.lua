@@ -1,6 +1,7 @@
 -- Changing the dead-letter store (unread.lua describes its keys).
 
 -- with unread, oom
+local order = KEYS[5]
 local clock = redis.call('TIME')
 local now = clock[1] * 1000 + math.floor(clock[2] / 1000)
 local function whole(number) return string.format('%.0f', number) end

@@ -18,7 +18,7 @@
 
 -- with budget
 local notes, stream, state, latest = KEYS[1], KEYS[2], KEYS[3], KEYS[4]
-local order, letters, totals = KEYS[5], KEYS[6], KEYS[7]
+local letters, totals = KEYS[6], KEYS[7]
 
 local function is_after(a, b)
   local a_ms, a_n = string.match(a, '(%d+)%-(%d+)')

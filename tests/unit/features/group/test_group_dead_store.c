@@ -219,6 +219,21 @@ START_TEST(a_bus_recognizes_its_own_letters)
 }
 END_TEST
 
+START_TEST(groups_receive_letters)
+{
+    static const char *const types[] = {"job.dead", "*.dead"};
+    atomic_int received = 0;
+    open_bus(NULL, NULL);
+    join(bus, "job");
+    evbus *other = server_bus(server, NULL);
+    evbus_sub *sub = bus_subscribe(other, types[_i], "group=audit", handle_count, &received);
+    ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), 0);
+    bus_publish(bus, "job", "1");
+    expect_count(&received, 1, SOON);
+    bus_end(other);
+}
+END_TEST
+
 /* An older member publishes its letters like any other event. */
 START_TEST(letters_of_older_members_are_imported)
 {
@@ -251,6 +266,7 @@ int main(int argc, char **argv)
     tcase_add_test(tests, letters_expire);
     tcase_add_test(tests, burying_overtakes_refused_events);
     tcase_add_test(tests, a_bus_recognizes_its_own_letters);
+    tcase_add_loop_test(tests, groups_receive_letters, 0, 2);
     tcase_add_test(tests, letters_of_older_members_are_imported);
     suite_add_tcase(suite, tests);
     return suite_run(suite, argc, argv);

@@ -727,25 +727,6 @@ START_TEST(marks_and_refusals_and_drops)
 }
 END_TEST
 
-/* The script may read and copy two large events for each of these small ones. */
-START_TEST(dead_letter_of_a_pattern_group_ends_its_call)
-{
-    static const char settles[] = "stream\0>1-1\0line";
-    struct evb_item *call[3];
-    outbox.history = true;
-    for (int id = 1; id <= 3; id++) {
-        struct evb_item *made = item(id, 10);
-        made->history = true;
-        if (id == 2)
-            made->settles = memcpy(evb_alloc(sizeof settles), settles, sizeof settles);
-        ck_assert_int_eq(evb_outbox_admit(&outbox, 10), EVB_ADMIT);
-        evb_outbox_take(&outbox, made);
-    }
-    ck_assert_uint_eq(evb_outbox_next(&outbox, call, 3), 2);
-    end("u1 u2 f3 ");
-}
-END_TEST
-
 int main(void)
 {
     Suite *suite = suite_create("redis outbox");
@@ -781,7 +762,6 @@ int main(void)
     tcase_add_loop_test(tests, refusal, 0, (int)EVB_COUNT(answers));
     tcase_add_loop_test(tests, refusal_names_the_right, 0, (int)EVB_COUNT(refusals));
     tcase_add_test(tests, retry_keeps_the_order);
-    tcase_add_test(tests, dead_letter_of_a_pattern_group_ends_its_call);
     tcase_add_loop_test(tests, link_lost, 0, 2);
     tcase_add_test(tests, order_survives_a_refusal_and_a_drop);
     tcase_add_loop_test(tests, in_doubt_keeps_its_number, 0, 2);
