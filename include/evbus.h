@@ -102,6 +102,8 @@ enum {
     EVBUS_FAILED = 5,     /* Redis refused it, or the bus was freed before it was sent */
     EVBUS_UNKNOWN = 6     /* it was sent, but the connection broke before Redis answered */
 };
+/* `receivers` in the report of an event that publish.dedup has dropped; it counts as EVBUS_ACKED */
+enum { EVBUS_DUPLICATE = -2 };
 /* log levels */
 enum { EVBUS_LOG_ERROR = 1, EVBUS_LOG_WARNING = 2, EVBUS_LOG_INFO = 3, EVBUS_LOG_DEBUG = 4 };
 
@@ -113,7 +115,7 @@ enum { EVBUS_LATER = 1 };
 typedef int (*evbus_event_fn)(evbus_sub *sub, evbus_event *event, void *user);
 /* Receives the report of an event, once, on the bus's loop. `outcome` is EVBUS_ACKED to
  * EVBUS_UNKNOWN, `error` the code behind it or 0, and `receivers` the number of connections to
- * which Redis passed the event, and of groups that have it, or -1. */
+ * which Redis passed the event, and of groups that have it, or -1, or EVBUS_DUPLICATE. */
 typedef void (*evbus_report_fn)(evbus_event *event, int outcome, int error, int64_t receivers,
                                 void *user);
 /* The following receive the result of an `_async` function, once, on the bus's loop. After an

@@ -65,6 +65,7 @@ struct evbus {
     size_t max_data;
     int check; /* EVB_CHECK_* */
     bool wants_redis, redis_only, take_foreign, keeps_history;
+    bool dedups;                  /* publish.dedup is set, and the bus uses Redis */
     const char *exclude;          /* patterns of what history does not keep */
     struct evb_forms forms;       /* of the events for Redis */
     int64_t opened_ms, opened_us; /* monotonic; Unix time */

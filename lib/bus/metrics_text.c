@@ -38,6 +38,7 @@ static const struct row {
     {"events_deduplicated_total", "reason=\"echo\"", "echoes",
      "Events recognized as own or repeated ones"},
     {"events_deduplicated_total", "reason=\"window\"", "duplicates", ""},
+    {"events_deduplicated_total", "reason=\"publish\"", "deduplicated", ""},
     {"subscribe_errors_total", "reason=\"refused\"", "refused_subscriptions",
      "Subscriptions that Redis refused, messages that are no events, handlers that failed"},
     {"subscribe_errors_total", "reason=\"decode\"", "decode_errors", ""},

@@ -290,6 +290,7 @@ static struct evb_stream_settings stream_settings(const struct evb_partition *pa
         .ttl_ms = number(bus, EVB_CFG_HISTORY_TTL),
         .max_events = share(part, EVB_CFG_HISTORY_MAX_EVENTS),
         .max_bytes = share(part, EVB_CFG_HISTORY_MAX_BYTES),
+        .dedup_ms = number(bus, EVB_CFG_PUBLISH_DEDUP),
         .role = (int)number(bus, EVB_CFG_BUS_ROLE),
         .ttl_given = evb_config_is_set(bus->config, EVB_CFG_HISTORY_TTL),
         .events_given = evb_config_is_set(bus->config, EVB_CFG_HISTORY_MAX_EVENTS),
@@ -411,6 +412,7 @@ static int read_settings(struct evbus *bus, const evbus_config *config)
     bus->wants_redis = evb_config_wants_redis(bus->config);
     bus->redis_only = bus->wants_redis && number(bus, EVB_CFG_BUS_MODE) == EVB_MODE_REDIS;
     bus->keeps_history = bus->wants_redis && number(bus, EVB_CFG_HISTORY_ENABLED);
+    bus->dedups = bus->wants_redis && number(bus, EVB_CFG_PUBLISH_DEDUP) > 0;
     bus->exclude = text(bus, EVB_CFG_HISTORY_EXCLUDE);
     evb_forms_init(&bus->forms, bus->config);
     struct evb_partition_settings set = {bus, bus->config, bus->node,

@@ -90,6 +90,12 @@ static EVB_AWAY int find_targets_later(const struct evbus *bus, const evbus_even
     return EVB_FROM_REDIS;
 }
 
+/* Does Redis check it for a duplicate? Then subscribers in this process get it from Redis, too. */
+static inline bool is_deduplicated(const struct evbus *bus, const evbus_event *event)
+{
+    return bus->dedups && event->id.ptr && !event->exchange;
+}
+
 /* Returns the targets, or an error. */
 static int check_event(const struct evbus *bus, const struct evb_thread *thread,
                        const evbus_event *event, int flags)
@@ -97,6 +103,8 @@ static int check_event(const struct evbus *bus, const struct evb_thread *thread,
     int targets = find_targets(bus, flags), rc;
     if (targets >= 0 && is_later(event))
         targets = find_targets_later(bus, event, flags);
+    if (is_deduplicated(bus, event) && targets == (EVB_FROM_LOCAL | EVB_FROM_REDIS))
+        targets = EVB_FROM_REDIS;
     bool batched = flags & EVBUS_BATCH; /* invalid JSON would spoil the whole batch */
     if (targets < 0)
         return targets;
@@ -224,6 +232,20 @@ static void set_expiry(struct evb_item *item, int64_t ttl_ms, int64_t extra_ms)
         item->expires_ms = item->accepted_ms + ttl_ms;
 }
 
+/* Events of the library itself have `extra`, and are never duplicates. NULL: no memory. */
+static struct evb_item *encode_for_type(const struct evbus *bus, evbus_event *event, bool local,
+                                        const struct evb_publish *publish)
+{
+    struct evb_item *item = evb_item_encode(
+        publish->part->prefix, publish->part->prefix_length, bus->cluster != NULL, event, local,
+        publish->later ? (struct evb_form){0}
+                       : evb_forms_of(&bus->forms, event->type.ptr, event->type.length));
+    if (!is_deduplicated(bus, event) || publish->extra || !item || evb_item_dedup(item, event->id))
+        return item;
+    evb_item_free(item);
+    return NULL;
+}
+
 /* Encodes the event if it goes to Redis. NULL: no memory. */
 static struct evb_item *make_item(const struct evbus *bus, evbus_event *event, bool local,
                                   const struct evb_publish *publish)
@@ -232,10 +254,7 @@ static struct evb_item *make_item(const struct evbus *bus, evbus_event *event, b
     if (publish->route == EVB_ROUTE_OUTBOX && extra->channel.ptr)
         return evb_item_encode_to(extra->channel, bus->cluster != NULL, event, local);
     if (publish->route == EVB_ROUTE_OUTBOX)
-        return evb_item_encode(
-            publish->part->prefix, publish->part->prefix_length, bus->cluster != NULL, event, local,
-            publish->later ? (struct evb_form){0}
-                           : evb_forms_of(&bus->forms, event->type.ptr, event->type.length));
+        return encode_for_type(bus, event, local, publish);
     struct evb_item *item = evb_pool_take(sizeof *item, NULL);
     if (item)
         evb_item_init(item);

@@ -147,6 +147,18 @@ static struct evb_item *make_item(struct evb_partition *part, const struct evb_r
     return NULL;
 }
 
+/* False: no memory. An envelope that cannot be read is published like any other. */
+static bool restore_dedup_id(struct evb_item *item, struct evb_text envelope, struct evb_text type)
+{
+    evbus_event *event = NULL;
+    const char *why;
+    int rc = evb_codec_read(envelope.ptr, envelope.length, type.ptr, type.length, envelope.length,
+                            0, &event, &why);
+    bool done = rc == 0 ? evb_item_dedup(item, evb_event_id(event)) : rc != EVBUS_ENOMEM;
+    evbus_event_unref(event);
+    return done;
+}
+
 /* An acknowledged record enters the window, unless it has expired or its mark is in another
  * history. False: it does not. */
 static bool enter_window(struct evb_item *item, const struct evb_record *record, bool moved)
@@ -179,6 +191,10 @@ static int take_record(const struct evb_record *record, struct evb_slot *slot, v
     struct evb_item *item = make_item(part, record, type);
     if (!item)
         return evb_fail_memory();
+    if (record->dedup && bus->dedups && !restore_dedup_id(item, record->envelope, type)) {
+        evb_item_free(item);
+        return evb_fail_memory();
+    }
     if (memcmp(restore->node, evb_item_node(item), EVB_NODE_LENGTH) != 0)
         release_held(restore);
     memcpy(restore->node, evb_item_node(item), EVB_NODE_LENGTH);

@@ -140,6 +140,9 @@ X(PUBLISH_RESEND, "publish.resend", BOOL, NULL, 0, 0, "yes", false, "",
 X(PUBLISH_COALESCE, "publish.coalesce", BOOL, NULL, 0, 0, "no", false, "",
   "send queued events of one type as one message, which takes less room in the history; not every "
   "reader supports this: see evbus_scaling(7)")
+X(PUBLISH_DEDUP, "publish.dedup", DURATION, NULL, 0, 2592000000, "0", false, "",
+  "idempotent publishing: within this time Redis accepts only one event with the same type and id, "
+  "if the program has set the id; see evbus_delivery(7); 0: disabled")
 X(PUBLISH_REPLICAS, "publish.replicas", INT, NULL, 0, 100, "0", false, "",
   "replicas that must have an event before it counts as acknowledged and leaves the outbox; 0: "
   "the master alone")

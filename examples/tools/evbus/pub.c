@@ -181,6 +181,8 @@ static void print_report(struct pub *pub, const char *id)
         printf("%s", outcome_name(outcome));
         if (error)
             printf(": %s", evbus_strerror(error));
+        if (receivers == EVBUS_DUPLICATE)
+            printf(", duplicate");
         if (receivers >= 0)
             printf(", %" PRId64 " receiver%s", receivers, receivers == 1 ? "" : "s");
         printf("  %s\n", id);

@@ -245,9 +245,9 @@ static void put_special(struct evb_buf *words, const struct evb_item *item, size
 }
 
 static void put_keys(const struct evb_stream *stream, struct evb_buf *words,
-                     const struct evb_keys *groups, const struct settled *settled)
+                     const struct evb_keys *groups, const struct settled *settled, size_t more)
 {
-    evb_script_number(words, (int64_t)(EVB_APPEND_KEYS + groups->count + settled->count));
+    evb_script_number(words, (int64_t)(EVB_APPEND_KEYS + groups->count + settled->count + more));
     put_key(stream, words, EVB_KEY_STREAM);
     put_key(stream, words, EVB_KEY_STATE);
     put_key(stream, words, EVB_KEY_MARK);
@@ -258,6 +258,41 @@ static void put_keys(const struct evb_stream *stream, struct evb_buf *words,
     words->failed = words->failed || groups->words.failed;
     for (size_t i = 0; i < settled->count; i++)
         evb_script_word(words, settled->key[i], strlen(settled->key[i]));
+}
+
+/* The keys of the events with publish.dedup: see once.lua. */
+static void put_dedup_keys(const struct evb_stream *stream, struct evb_buf *words,
+                           struct evb_item *const items[], size_t count)
+{
+    struct evb_buf key;
+    evb_buf_init(&key);
+    for (size_t i = 0; i < count; i++) {
+        if (!items[i]->dedup_id)
+            continue;
+        key.length = 0;
+        evb_stream_key(stream, &key, "once", "");
+        evb_buf_printf(&key, "%.*s %s", (int)items[i]->channel.length, items[i]->channel.ptr,
+                       items[i]->dedup_id);
+        if (!key.failed)
+            evb_script_word(words, key.data, key.length);
+    }
+    words->failed = words->failed || key.failed;
+    evb_buf_fini(&key);
+}
+
+/* `told`, the window, and which messages those keys belong to. */
+static void put_dedup_word(const struct evb_stream *stream, struct evb_buf *words,
+                           struct evb_item *const items[], size_t count, uint64_t told)
+{
+    char text[48 + 4 * EVB_CALL_EVENTS];
+    struct evb_buf word = {.data = text, .room = sizeof text, .fixed = true};
+    evb_buf_printf(&word, "%" PRIu64 " %" PRId64, told, stream->set.dedup_ms);
+    for (size_t i = 0, message = 0; i < count; i++) {
+        message += items[i]->bundle > 0;
+        if (items[i]->dedup_id)
+            evb_buf_printf(&word, " %zu", message);
+    }
+    evb_script_word(words, word.data, word.length);
 }
 
 static void put_limit(struct evb_buf *words, int64_t limit, bool firm)
@@ -303,12 +338,13 @@ void evb_stream_append(struct evb_stream *stream, struct evb_link *link,
     const struct evb_stream_settings *set = &stream->set;
     struct evb_buf words;
     struct settled settled;
-    size_t special = 0, messages = count;
+    size_t special = 0, dedups = 0, messages = count;
     settled.count = 0;
     if (set->bundles)
         items[0]->messages = (uint32_t)(messages = evb_items_bundle(items, count));
     for (size_t i = 0; i < count; i++) {
         special += is_special(items[i]);
+        dedups += items[i]->dedup_id != NULL;
         if (items[i]->settles)
             place_of(&settled, items[i]->settles);
         if (items[i]->settles && second_key(stream, items[i]))
@@ -317,11 +353,16 @@ void evb_stream_append(struct evb_stream *stream, struct evb_link *link,
     evb_buf_init(&words);
     evb_script_begin(&stream->scripts, &words, EVB_SCRIPT_APPEND, stream->alone,
                      APPEND_WORDS + groups->count + settled.count + SPECIAL_WORDS * special +
-                         2 * messages);
-    put_keys(stream, &words, groups, &settled);
+                         2 * messages + dedups);
+    put_keys(stream, &words, groups, &settled, dedups);
+    if (dedups)
+        put_dedup_keys(stream, &words, items, count);
     evb_script_number(&words, stream->alone ? 0 : (int64_t)stream->sent_seq);
     evb_script_number(&words, (int64_t)items[0]->seq);
-    evb_script_number(&words, (int64_t)told);
+    if (dedups)
+        put_dedup_word(stream, &words, items, count, told);
+    else
+        evb_script_number(&words, (int64_t)told);
     evb_stream_put_retention(stream, &words);
     evb_script_number(&words, (int64_t)special);
     for (size_t i = 0, message = 0; special && i < count; i++) {

@@ -19,8 +19,18 @@ void evb_item_free(struct evb_item *item)
     if (item->event)
         evbus_event_unref(item->event);
     evb_free(item->settles);
+    if (item->dedup_id)
+        evb_free(item->dedup_id);
     evb_buf_fini(&item->rows);
     evb_pool_give(item);
+}
+
+bool evb_item_dedup(struct evb_item *item, struct evb_text id)
+{
+    item->dedup_id = evb_alloc(id.length + 1);
+    if (item->dedup_id)
+        memcpy(item->dedup_id, id.ptr, id.length + 1);
+    return item->dedup_id != NULL;
 }
 
 /* An item, a gap for the command's head, the envelope, its end. */
@@ -121,7 +131,8 @@ void evb_item_add_words(const struct evb_item *item, struct evb_buf *out)
 /* What Redis may have had goes alone, for it knows numbers one by one. */
 static bool may_join(const struct evb_item *item)
 {
-    return item->kept && !item->settles && !item->grouped && item->sent == EVB_ITEM_SENT;
+    return item->kept && !item->settles && !item->grouped && item->sent == EVB_ITEM_SENT &&
+           !item->dedup_id;
 }
 
 static bool same_channel(const struct evb_item *a, const struct evb_item *b)

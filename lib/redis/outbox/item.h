@@ -50,6 +50,7 @@ struct evb_item {
     void *user;          /* of `report` or `mark` */
     char *settles;       /* owned: a group's stream, NUL, the entry that it settles; of a group with
                           * a pattern ">" and that entry, NUL, what waits there; NULL: none */
+    char *dedup_id;      /* owned: its id, if Redis is to accept that only once; else NULL */
     uint32_t silent;     /* events in it without a report: a flush tells of their loss */
     uint32_t more;       /* events that joined it on its way (tail.h); they are in `rows` */
     struct evb_buf rows; /* owned: see bundle.h */
@@ -96,6 +97,8 @@ struct evb_item {
 /* In memory of evb_pool_take(): not numbered, no report, no command. */
 void evb_item_init(struct evb_item *item);
 void evb_item_free(struct evb_item *item);
+/* Redis is to accept only one event with its channel and this id. False: no memory. */
+bool evb_item_dedup(struct evb_item *item, struct evb_text id);
 
 static inline struct evb_item *evb_item_of(const struct evb_node *node)
 {

@@ -203,6 +203,8 @@ void evb_outbox_finish(struct evb_outbox *outbox, struct evb_item *item, int out
             count_outcome(outbox, item, outcome, error);
         else if (outcome != EVBUS_ACKED && error != EVBUS_ECLOSED)
             evb_account_lose(outbox->account, evb_item_events(item), error);
+        if (receivers == EVBUS_DUPLICATE && !item->again)
+            evb_count(outbox->metrics, EVB_COUNT_deduplicated, 1);
         /* First, so that a publisher who gets room in the account finds it in the file, too.
          * Without a mark, the next process could not tell whether Redis still has the event. */
         if (outbox->spool && error != EVBUS_ECLOSED)

@@ -183,7 +183,7 @@ static void take_result(struct evb_outbox *outbox, struct evb_item *item,
         take_refusal(outbox, item, result->text, keep);
         return;
     }
-    if (item->kept) {
+    if (item->kept && result->integer != EVBUS_DUPLICATE) {
         evb_count(outbox->metrics, EVB_COUNT_kept, evb_item_events(item));
         position->n += result->integer >= 0 ? evb_item_events(item) : 0;
     }

@@ -6,9 +6,10 @@
 #include "redis/outbox/outbox.h"
 #include <stdio.h>
 
-static bool is_grouped(const struct evb_outbox *outbox, const struct evb_item *item)
+static bool needs_script(const struct evb_outbox *outbox, const struct evb_item *item)
 {
-    return item->settles || (outbox->grouped && outbox->grouped(item, outbox->groups));
+    return item->settles || item->dedup_id ||
+           (outbox->grouped && outbox->grouped(item, outbox->groups));
 }
 
 /* Once written, an event goes the same way again: a script does not know what PUBLISH has done, nor
@@ -17,14 +18,14 @@ static bool by_script(const struct evb_outbox *outbox, const struct evb_item *it
 {
     if (item->sent == EVB_ITEM_IN_DOUBT || item->plain)
         return item->scripted;
-    return (item->history && outbox->history) || is_grouped(outbox, item) ||
+    return (item->history && outbox->history) || needs_script(outbox, item) ||
            (outbox->sharded && !outbox->no_script && !item->direct);
 }
 
 /* True: events that joined the item go with it in one message. */
 static bool goes_whole(const struct evb_outbox *outbox, const struct evb_item *item)
 {
-    return item->sent != EVB_ITEM_IN_DOUBT && !is_grouped(outbox, item) &&
+    return item->sent != EVB_ITEM_IN_DOUBT && !needs_script(outbox, item) &&
            (!by_script(outbox, item) || (item->history && outbox->history));
 }
 
@@ -37,14 +38,15 @@ static void split(struct evb_outbox *outbox, struct evb_item *item)
     evb_outbox_finish(outbox, item, unsure ? EVBUS_UNKNOWN : EVBUS_FAILED, EVBUS_ENOMEM, -1);
 }
 
-/* True: it is for groups, which only the script reaches, and has failed. */
+/* True: it needs the script, which is denied, and has failed. */
 static bool is_out_of_reach(struct evb_outbox *outbox, struct evb_item *item)
 {
-    if (!outbox->no_script || item->sent == EVB_ITEM_IN_DOUBT || !is_grouped(outbox, item))
+    if (!outbox->no_script || item->sent == EVB_ITEM_IN_DOUBT || !needs_script(outbox, item))
         return false;
     snprintf(outbox->refusal, sizeof outbox->refusal,
-             "its type has groups, which only the library's script reaches: the user needs +eval "
-             "+evalsha and what evbus_acl(7) lists");
+             "%s: the user needs +eval +evalsha and what evbus_acl(7) lists",
+             item->dedup_id ? "publish.dedup needs the library's script"
+                            : "its type has groups, which only the library's script reaches");
     evb_fail(EVBUS_EDENIED, "%s", outbox->refusal);
     evb_outbox_finish(outbox, item, EVBUS_FAILED, EVBUS_EDENIED, -1);
     return true;

@@ -216,6 +216,7 @@ static int add(struct evb_spool *spool, struct evb_item *item)
     struct evb_record record = {.seq = item->seq,
                                 .due_ms = item->due_ms,
                                 .history = item->history,
+                                .dedup = item->dedup_id != NULL,
                                 .channel = item->channel,
                                 .envelope = evb_item_envelope(item)};
     int cancel;

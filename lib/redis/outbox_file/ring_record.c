@@ -26,6 +26,7 @@ _Static_assert(sizeof(struct stored_record) == 56, "a record has no padding");
 _Static_assert(offsetof(struct stored_record, state) == EVB_RECORD_STATE, "as the header says");
 
 enum { MAGIC = 0x31627665, HISTORY = 1, SCHEDULED = 2, VERSION_MOST = 2 };
+enum { DEDUP = 16 }; /* another flag; version 0.1.0 ignores it */
 enum { STATE_BITS = 3, ACKED_UNIT_MS = 10000 };
 
 /* Far above any real value, and low enough that sums do not overflow. */
@@ -179,6 +180,7 @@ void evb_record_write(char *bytes, const struct evb_record *record)
                                    .channel = record->channel.length,
                                    .body = (uint32_t)body_length(record),
                                    .flags = (record->history ? HISTORY : 0) |
+                                            (record->dedup ? DEDUP : 0) |
                                             (record->due_ms ? SCHEDULED : 0)};
     char *to = put(bytes, &stored, sizeof stored);
     if (record->seq) {
@@ -219,6 +221,7 @@ bool evb_record_read(const char *bytes, struct evb_record *record)
                                   .expires_ms = stored.expires_ms,
                                   .acked_ms = acked_ms_of(stored.state),
                                   .history = stored.flags & HISTORY,
+                                  .dedup = stored.flags & DEDUP,
                                   .channel = {channel, stored.channel},
                                   .envelope = {channel + stored.channel, stored.body}};
     if (stored.seq == 0)

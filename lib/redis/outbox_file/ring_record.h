@@ -54,6 +54,7 @@ struct evb_record { /* texts are borrowed */
     const char *key;    /* of a scheduled event: where Redis keeps it, */
     const char *id;     /* and under which id */
     bool history;       /* the history is to keep it */
+    bool dedup;         /* it was published with publish.dedup and an id of the program's */
     struct evb_text channel, envelope;
 };
 

@@ -19,6 +19,7 @@
 --        A result is
 --          the receivers, and the groups that have it
 --          -1               it was done before, or what it settles is settled
+--          -2               a duplicate; once.lua describes what it adds to `told` and KEYS
 --          "KEEP <error>"   published, but not kept
 --          "GROUP <error>"  a group did not get it
 --          "LOST <error>"   neither kept nor given to a group
@@ -54,6 +55,11 @@
 local stream, state, mark, latest = KEYS[1], KEYS[2], KEYS[3], KEYS[4]
 -- with newest, line, guest, oom
 local after, first, told = tonumber(ARGV[1]), tonumber(ARGV[2]), tonumber(ARGV[3])
+local once
+if not told then
+  -- with once
+  told, once = open_once(ARGV[3], mark)
+end
 local base, more = 6 + 4 * ARGV[7], nil
 local count = (#ARGV - base - 1) / 2
 local keeps, events, settles = count, count, 0
@@ -210,8 +216,11 @@ for i = 1, count do
     end
   end
   number = number + size_of
+  local repeated = once and number > done and once.check(i, number)
   if number <= done then
     if refused and refused[number] then result = why end
+  elseif repeated then
+    result = repeated
   elseif key and string.find(ARGV[extra + 1], '^@') then
     local event, events = ARGV[base + 1 + 2 * i], KEYS[ARGV[extra + 2] + 1]
     event = '{' .. string.match(event, '"eventId".*') .. '}'
@@ -271,6 +280,7 @@ for i = 1, count do
       end
     end
   end
+  if once then once.record(i, number, result) end
   reply[i + 2] = result
 end
 

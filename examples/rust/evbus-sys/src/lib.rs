@@ -78,6 +78,7 @@ pub const EVBUS_LOG_WARNING: c_int = 2;
 pub const EVBUS_LOG_INFO: c_int = 3;
 pub const EVBUS_LOG_DEBUG: c_int = 4;
 
+pub const EVBUS_DUPLICATE: c_int = -2;
 pub const EVBUS_LATER: c_int = 1;
 
 pub const EVBUS_TRACE_PUBLISH: c_int = 1;
