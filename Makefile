@@ -338,7 +338,7 @@ check: | $(AFTER_DEPS)
 	@echo 'Building the library and its tests; V=1 shows the commands and the output of every test.'
 	+@$(MAKE_ALL) $(if $V,,-s) check-programs
 	@$(BUILT_WITH) EVB_TEST_SCALE=$${EVB_TEST_SCALE-30} \
-	tests/run.sh structure runner chaos_rules install manual html_links config5 troubleshooting $(TESTS)
+	tests/run.sh structure runner chaos_rules install manual recipes html_links config5 troubleshooting $(TESTS)
 
 # The long form: three times the events, rounds and faults; once more with no other rights in Redis than needed; with the
 # files of examples/deploy/; with the Redis for users' tests; under valgrind; beside processes of the released version and of other event buses; and with

@@ -99,6 +99,7 @@ find_missing() {
 	need libssl-dev pkg-config --exists libssl libcrypto
 	need libhiredis-dev pkg-config --exists "hiredis >= $hiredis_min"
 	need check pkg-config --exists check
+	need libsqlite3-dev pkg-config --exists sqlite3 # only for a recipe of the manual
 	need openssl command -v openssl
 	need redis-server command -v redis-server
 	need redis-sentinel command -v redis-sentinel
@@ -173,24 +174,24 @@ other_system() {
 	if command -v dnf; then
 		set -- "dnf install gcc gcc-c++ make pkgconf-pkg-config libevent-devel jansson-devel openssl" \
 			"openssl-devel hiredis-devel check-devel compat-lua-devel valkey valkey-compat-redis python3" \
-			"python3-redis mandoc glibc-locale-source"
+			"python3-redis sqlite-devel mandoc glibc-locale-source"
 		heavy="$heavy libasan libubsan libtsan libwebsockets-devel glibc-devel.i686 musl-gcc python3-pyyaml /usr/bin/promtool golang$redigo"
 		heavy="$heavy cargo rust clippy rustfmt bindgen-cli luajit lua-cjson luarocks doctest-devel python3-mypy black python3-cffi"
 	elif command -v apk; then
 		set -- "apk add gcc g++ musl-dev make pkgconf libevent-dev jansson-dev openssl" \
-			"openssl-dev hiredis-dev check-dev lua5.1-dev linux-headers redis python3 py3-redis mandoc"
+			"openssl-dev hiredis-dev check-dev lua5.1-dev linux-headers redis python3 py3-redis sqlite-dev mandoc"
 		heavy="$heavy libwebsockets-dev prometheus py3-yaml go$redigo"
 	elif command -v pacman; then
 		set -- "pacman -S gcc make pkgconf libevent jansson openssl hiredis check lua51 valkey" \
-			"python python-redis mandoc"
+			"python python-redis sqlite mandoc"
 		heavy="$heavy libwebsockets prometheus python-yaml go$redigo"
 	elif command -v brew; then
-		set -- "brew install pkgconf libevent jansson openssl hiredis check luajit redis mandoc" \
+		set -- "brew install pkgconf libevent jansson openssl hiredis check luajit redis sqlite mandoc" \
 			"python, and redis for that Python by pip"
 		heavy=
 	else
 		set -- "a C and a C++ compiler, make, pkg-config, libevent, jansson, OpenSSL," \
-			"hiredis >= $hiredis_min, check, Lua 5.1, Redis with Sentinel, Python 3 with redis-py" \
+			"hiredis >= $hiredis_min, check, Lua 5.1, SQLite, Redis with Sentinel, Python 3 with redis-py" \
 			"and mandoc, by your own means"
 		heavy="(and clang with its sanitizers, clang-format and clang-tidy, shellcheck, flake8, valgrind,"
 		heavy="$heavy pandoc, node, npm, curl, Chromium, Prometheus, PyYAML, and Go with redigo)"

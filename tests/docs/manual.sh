@@ -188,7 +188,7 @@ health_described() { # every key of what the example of evbus_health.3 has print
 
 # ---- examples ----
 
-packages="$(sed -n 's/^PKGS := //p' Makefile) jansson"
+packages="$(sed -n 's/^PKGS := //p' Makefile) jansson sqlite3"
 # shellcheck disable=SC2086
 read -ra compile <<<"$CC ${CPPFLAGS-} ${CFLAGS--O1} $(pkg-config --cflags $packages)"
 # The quicker linker, and without what only a debugger reads.

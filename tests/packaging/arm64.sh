@@ -16,7 +16,8 @@ create() {
         printf "#!/bin/sh\nexit 101\n" | install /dev/stdin /usr/sbin/policy-rc.d
         apt-get -q update
         apt-get -qy install --no-install-recommends make gcc-aarch64-linux-gnu qemu-user redis-server \
-            pkgconf:arm64 libc6-dev:arm64 check:arm64 libevent-dev:arm64 libhiredis-dev:arm64 libjansson-dev:arm64 \
+            pkgconf:arm64 libc6-dev:arm64 check:arm64 libsqlite3-dev:arm64 \
+            libevent-dev:arm64 libhiredis-dev:arm64 libjansson-dev:arm64 \
             liblua5.1-0-dev:arm64 libssl-dev:arm64' && chroot_keep_packages trixie "$root"
 }
 

@@ -1,0 +1,122 @@
+#!/usr/bin/env bash
+# Two programs of evbus_recipes(7), without their demo lines, keep their promises across kill -9. B is the build folder;
+# CC, CPPFLAGS, CFLAGS and LDFLAGS are those of the library.
+set -u
+B=${B:-build}
+work=$(mktemp -d) || exit 1
+trap 'exec 2>/dev/null; kill -9 $(jobs -p); wait; rm -rf "$work"' EXIT
+unset "${!EVBUS_@}" "${!REDIS_@}" REDISCLI_AUTH
+export EVBUS_REDIS_URL=unix://$work/redis
+. tests/harness/check.sh
+. tests/harness/markdown.sh
+
+redis() { redis-cli -s "$work/redis" "$@"; }
+
+within() { # within COMMAND...: 30 s
+    local end=$((SECONDS + 30))
+    until "$@" >/dev/null 2>&1; do
+        [ $SECONDS -lt $end ] || { echo "not within 30 s: $*" && "$@"; return; }
+        sleep 0.05
+    done
+}
+
+build() { # build NAME HEADING SED_SCRIPT [OPTION...]
+    local packages
+    packages="$(sed -n 's/^PKGS := //p' Makefile) sqlite3"
+    fenced <(sed -n "/^## $2/,/^It prints/p" man/evbus_recipes.7.md) c | sed "/\/\* demo/d; $3" >"$work/$1.c"
+    # shellcheck disable=SC2046,SC2086
+    ${CC:-cc} ${CPPFLAGS-} ${CFLAGS-} -pthread -Wall -Wextra -Werror -Iinclude "${@:4}" -o "$work/$1" "$work/$1.c" \
+        "$B/libevbus.a" ${LDFLAGS-} $(pkg-config --cflags --libs $packages)
+}
+
+stored() { # stored TYPE SED_PATTERN: what its group matches, for each event in the history
+    redis --raw xrange 'evbus:history:{0}' - + | sed -nE "/\"type\":\"$1\"/ s/.*$2.*/\\1/p"
+}
+
+# ---- the transactional outbox ----
+
+# The process kills itself at step KILL_AT: before each SQL statement, and before and after each event and flush.
+cat >"$work/steps.h" <<'END'
+#include <evbus.h>
+#include <signal.h>
+#include <sqlite3.h>
+#include <stdlib.h>
+static int step(int result)
+{
+    static int steps;
+    if (++steps == atoi(getenv("KILL_AT")))
+        raise(SIGKILL);
+    return result;
+}
+static int on_statement(unsigned kind, void *user, void *statement, void *sql)
+{
+    return (void)kind, (void)user, (void)statement, (void)sql, step(0);
+}
+#define sqlite3_busy_timeout(db, ms) \
+    sqlite3_exec(db, "PRAGMA synchronous=OFF", 0, 0, 0), sqlite3_trace_v2(db, SQLITE_TRACE_STMT, on_statement, 0)
+#define evbus_publish_event(...) (step(0), step(evbus_publish_event(__VA_ARGS__)))
+#define evbus_flush(...) (step(0), step(evbus_flush(__VA_ARGS__)))
+END
+
+kill_at_every_step() { # kill_at_every_step PROGRAM: each killed run is followed by one that only relays
+    local at status
+    redis flushall && rm -f "$work/db"
+    for ((at = 1; at < 100; at++)); do
+        KILL_AT=$at timeout 60 "$work/$1" "$work/db" "tea's" rice
+        status=$?
+        [ $status = 137 ] || break
+        KILL_AT=0 timeout 60 "$work/$1" "$work/db" || return
+    done
+    [ $status = 0 ] && [ $at -gt 15 ]
+}
+
+one_event_for_each_row() {
+    diff <(stored order.placed '"data":\{"id":([0-9]+)') <(python3 -c '
+import sqlite3, sys
+for row in sqlite3.connect(sys.argv[1]).execute("SELECT id FROM orders ORDER BY id"):
+    print(row[0])' "$work/db")
+}
+
+some_event_twice() { stored order.placed '"eventId":"([^"]+)' | sort | uniq -d | grep -q .; }
+
+# ---- recurring events ----
+
+start() { "$work/recurring" >>"$work/reports" & }
+
+periods() { stored report.due '"eventId":"([0-9]+)'; }
+
+has_periods() { [ "$(periods | wc -l)" -ge "$1" ]; }
+
+# A busy machine may keep all processes from running for a period, so gaps alone prove nothing.
+each_accepted_period_once() {
+    local last
+    last=$(periods | sort -n | tail -n 1)
+    diff <(periods | sort -n) <(redis --raw keys 'evbus:once:*report.due *' | cut -d ' ' -f 2 | sort -n | sed "/^$last$/q")
+}
+
+all_handled() { ! periods | grep -vxFf <(cut -d ' ' -f 4 "$work/reports"); }
+
+redis-server --port 0 --unixsocket "$work/redis" --dir "$work" --save '' --appendonly no >"$work/redis.out" 2>&1 &
+check 'a redis-server' within redis ping
+
+check 'the outbox compiles' build orders 'A transactional outbox' '' -include "$work/steps.h"
+check 'it is killed at every step' kill_at_every_step orders
+check 'each committed row has one event, in order' one_event_for_each_row
+check 'it compiles without publish.dedup' build unsafe 'A transactional outbox' /publish.dedup/d -include "$work/steps.h"
+check 'that is killed at every step' kill_at_every_step unsafe
+check 'and publishes duplicates' some_event_twice
+
+check 'recurring events compile' build recurring 'Recurring events' 's/3600000LL/100LL/'
+export EVBUS_GROUP_RECLAIM=1s
+for round in 1 2 3; do
+    pids=()
+    for _ in 1 2 3; do
+        start
+        pids+=($!)
+    done
+    check "three processes run, round $round" within has_periods $(($(periods | wc -l) + 3))
+    [ $round = 3 ] || { kill -9 "${pids[@]}" && wait "${pids[@]}"; } 2>/dev/null
+done
+check 'each period occurs once' within each_accepted_period_once
+check 'each is handled' within all_handled
+summary
