@@ -173,6 +173,29 @@ START_TEST(group)
 }
 END_TEST
 
+/* Both versions publish in turn, while each of them feeds the group and while neither does. */
+START_TEST(pattern_group)
+{
+    struct child m[2];
+    setup(m, _i);
+    for (int round = 0, next = 1; round < 4; round++) {
+        struct child *member = &m[round % 2];
+        int from = next;
+        for (int turn = 0; turn < 8; turn++, next += 10) {
+            if (turn == (round ? 4 : 0))
+                tell(member, "sub work%d ok job.* group=workers key=all", round);
+            tell(&m[turn % 2], "publish job.a %d %d 0", next, next + 9);
+        }
+        char tag[] = {'w', 'o', 'r', 'k', (char)('0' + round), '\0'};
+        ck_assert_int_eq(await(member, NULL, tag, from, next - 1).reordered, 0);
+        expect_once(member, NULL, tag, from, next - 1);
+        finish(member);
+        start(member, pairs[_i][round % 2]);
+    }
+    teardown(m);
+}
+END_TEST
+
 /* Each event is handled by one of both; a key is one bus's at a time. */
 START_TEST(claim)
 {
@@ -260,6 +283,8 @@ int main(int argc, char **argv)
     add(suite, "outage", outage);
     add(suite, "durable", durable);
     add(suite, "group", group);
+    if (strcmp(release, "8b23cc4") != 0) /* it has no such groups */
+        add(suite, "pattern_group", pattern_group);
     add(suite, "claim", claim);
     add(suite, "leader", leader);
     add(suite, "request", request);
