@@ -1,7 +1,8 @@
 -- Reads envelopes that the library has written (event/codec_write.c, event/codec_cloud.c), up to
 -- their data.
 --
--- ordering_key(option, event, event_type): what evb_feed_key() returns for a group with key=option.
+-- ordering_key(option, event, event_type): what evb_feed_key() returns for a group with key=option,
+--   and how many bytes it has hashed.
 -- with_type(event, event_type): the envelope with its channel's type, which members of a pattern
 --   group read from it. With wire.attributes=beside, an attribute may have taken that place.
 
@@ -41,8 +42,7 @@ end
 
 -- Returns the JSON text of an object's member and its index. The search ends at a name in `stop`.
 local data_names = {data = 1, payload = 1, metadata = 1, dataBase64 = 1, data_base64 = 1}
-local function member(text, wanted, stop)
-  local at = 2
+local function member(text, wanted, at, stop)
   while text and string.byte(text, at) == 34 do
     local name, from = string.match(text, '^"([^"\\]*)":()', at)
     if not name then
@@ -54,7 +54,7 @@ local function member(text, wanted, stop)
     if name == wanted then return string.sub(text, from, at - 2), from end
   end
 end
-local function field(event, name) return member(event, name, data_names) end
+local function field(event, name, at) return member(event, name, at or 2, data_names) end
 
 local function with_type(event, event_type)
   local _, colon = string.find(event, ',"type":', 1, true)
@@ -90,24 +90,28 @@ local own_names = ' node local seq eventId type version timestamp ttl source cor
     ' inReplyTo error deadline attrs position specversion id time correlationid evbusseq evbustime' ..
     ' evbusttl evbussource evbusattrs '
 local function key_text(option, event, event_type)
-  local is_cloud = string.find(event, '^{"node":"%x+","local":%a+,"evbusseq"')
   if option == 'type' then return event_type end
   if option == 'all' then return '' end
+  local is_cloud = string.find(event, '^{"node":"%x+","local":%a+,"evbusseq"')
   if option == 'source' then
     return unquote(is_cloud and field(event, 'evbussource') or field(event, 'source'))
-  elseif option == 'correlation' then
-    return unquote(field(event, is_cloud and 'correlationid' or 'correlationId'))
   end
+  -- Every envelope has a correlation id, before its attributes and its data.
+  local correlation = is_cloud and 'correlationid' or 'correlationId'
+  local at = string.find(event, ',"' .. correlation .. '":', 1, true)
+  at = at and at + 1
+  if option == 'correlation' then return unquote((field(event, correlation, at))) end
   local name = string.sub(option, 6)
-  local value = member(unquote((field(event, is_cloud and 'evbusattrs' or 'attrs'))), name)
+  local value = member(unquote((field(event, is_cloud and 'evbusattrs' or 'attrs', at))), name, 2)
+  if value then return unquote(value) end
   local is_own = string.find(own_names, ' ' .. name .. ' ', 1, true) and not string.find(name, ' ')
-  return unquote(value or not is_own and field(event, name))
+  return not is_own and unquote((field(event, name, at)))
 end
 
 local hashes = {}
 local function ordering_key(option, event, event_type)
-  if option == 'none' then return '' end
+  if option == 'none' then return '', 0 end
   local text = key_text(option, event, event_type) or ''
   hashes[text] = hashes[text] or hash(text)
-  return hashes[text]
+  return hashes[text], #text
 end

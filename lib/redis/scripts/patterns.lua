@@ -78,11 +78,14 @@ local function matches(prefix, pattern, channel)
   return string.find(event_type, '^' .. string.gsub(pattern, '[*>.-]', wildcards) .. '$') ~= nil
 end
 
--- Gives the group one event of a matching channel. Raises an error if Redis refuses it.
+-- Gives the group one event of a matching channel. Raises an error if Redis refuses it. Returns the
+-- length of its key's text.
 local function deliver(group, channel, event, position)
   local event_type = string.sub(channel, #group.prefix + 1)
   event = with_type(event, event_type)
-  local key, moved = ordering_key(group.key, event, event_type), {at = group.at, base = group.base}
+  local key, hashed = ordering_key(group.key, event, event_type)
+  local moved = {at = group.at, base = group.base}
   give(group.stream, group.line, key, event, move(moved, position))
   group.at, group.base, group.has_line = position, moved.base, group.has_line or key ~= ''
+  return hashed
 end

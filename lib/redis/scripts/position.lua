@@ -31,7 +31,7 @@ end
 
 -- Returns the event's number for line.lua.
 local function move(group, position)
-  local before, number = string.match(group.at, '%d+$') + 0, string.match(position, '%d+$') + 0
+  local before, number = string.match(group.at, '-(%d+)') + 0, string.match(position, '-(%d+)') + 0
   group.at, group.base = position, group.base + (number <= before and before or 0)
   return group.base + number
 end

@@ -32,11 +32,10 @@ local function take(group, entry)
       not note_loss(group, id) then
     return false
   end
-  budget = budget - 256 - #event
+  budget = budget - 512 - #event
   if not matches(group.prefix, group.pattern, channel) then return move(group, id) end
   for _, one in ipairs(size and unfold(id, event, ms == at_ms and at_n + 1 or 0, n) or {{id, event}}) do
-    deliver(group, channel, one[2], one[1])
-    budget = budget - 1024
+    budget = budget - 4096 - 48 * deliver(group, channel, one[2], one[1])
   end
   return true
 end
