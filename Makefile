@@ -24,7 +24,7 @@ SRC := $(addprefix lib/base/, ascii.c err.c alloc.c pool.c clock.c fork.c ending
 	$(addprefix lib/features/group/, group_stream.c blocking.c group_dead_store.c \
 		group_dead_letter.c group_hand.c group_state.c \
 		group_feed.c \
-		group_retry.c group_settle.c group_deliver.c group_pending.c \
+		group_retry.c group_settle.c group_timeout.c group_deliver.c group_pending.c \
 		group_announce.c group_reclaim.c group_read.c \
 		group.c) \
 	$(addprefix lib/features/admin/, admin.c admin_dead.c admin_groups.c) \

@@ -346,6 +346,10 @@ char *evbus_event_to_json(const evbus_event *event);
 int evbus_event_attempt(const evbus_event *event); /* 1 for the first delivery */
 int evbus_event_ack(evbus_event *event);
 int evbus_event_nack(evbus_event *event, int delay_ms); /* failed: deliver again; -1: usual delay */
+/* Like evbus_event_nack(). If this was the last attempt, `reason` becomes the dead letter's
+ * dead.reason. It is copied, up to 500 bytes, and may be NULL. */
+int evbus_event_fail(evbus_event *event, int delay_ms, const char *reason);
+int evbus_event_reject(evbus_event *event, const char *reason); /* no retry: a dead letter now */
 
 /*
  * ---- requests ----

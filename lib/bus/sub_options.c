@@ -39,6 +39,8 @@ static int check_group(const struct evb_sub_options *options)
     if (!options->group && (options->retries >= 0 || options->by_hand >= 0))
         return evb_fail(EVBUS_EINVAL, "subscription option %s: needs group=NAME",
                         options->retries >= 0 ? "retries" : "ack");
+    if (!options->group && options->timeout_ms)
+        return evb_fail(EVBUS_EINVAL, "subscription option timeout: needs group=NAME");
     for (size_t i = 0; options->group && i < EVB_COUNT(others); i++)
         if (others[i].given)
             return evb_fail(EVBUS_EINVAL, "subscription option %s with group: %s", others[i].name,
@@ -124,6 +126,7 @@ int evb_sub_options_read(struct evb_sub_options *options, const struct evbus *bu
         {SUBS, {"claim", EVB_VALUE_TEXT, NULL, 1, 200, &options->claim}},
         {SUBS, {"group", EVB_VALUE_TEXT, NULL, 1, 64, &options->group}},
         {SUBS, {"retries", EVB_VALUE_INT, NULL, 0, 1000000, &options->retries}},
+        {SUBS, {"timeout", EVB_VALUE_DURATION, NULL, 1, INT32_MAX, &options->timeout_ms}},
         {PULLED, {"ack", EVB_VALUE_CHOICE, "next|call", 0, 0, &options->by_hand}},
         {HANDLER, {"leader", EVB_VALUE_TEXT, NULL, 1, 200, &options->leader}},
         {HANDLER, {"away", EVB_VALUE_CHOICE, "none|last", 0, 0, &options->away}},

@@ -22,6 +22,7 @@ struct evb_sub_options {
     int64_t echo, size, bytes;
     int64_t limit;                              /* 0: none */
     int64_t retries, by_hand;                   /* of a group */
+    int64_t timeout_ms;                         /* of a group's jobs; 0: none */
     char *key, *from, *durable, *claim, *group; /* owned; NULL: not given */
     char *leader, *poll;                        /* the same */
     int64_t away;                               /* EVB_AWAY_*, or -1 */

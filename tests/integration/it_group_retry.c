@@ -21,6 +21,7 @@ struct worker {
 static struct server *server;
 static struct worker one, two;
 static const char *heartbeat;
+static atomic_int released, begun;
 
 static void open_bus(struct worker *worker)
 {
@@ -54,6 +55,8 @@ static void leave(struct worker *worker)
 static void setup(void)
 {
     heartbeat = "60s";
+    atomic_store(&released, 0);
+    atomic_store(&begun, 0);
     server = server_start(NULL);
 }
 
@@ -197,6 +200,158 @@ START_TEST(delay_holds_without_sorted_sets_or_memory)
 }
 END_TEST
 
+/* ---- reasons and timeouts ---- */
+
+static evbus_queue *letters;
+static evbus_sub *letters_sub;
+
+static void watch_letters(void)
+{
+    open_bus(&two);
+    letters = evbus_queue_open(two.bus, NULL);
+    letters_sub = evbus_queue_subscribe(letters, "job.dead", NULL, 0);
+    ck_assert_int_eq(evbus_sub_wait(letters_sub, SOON), 0);
+}
+
+static void expect_letter(const char *reason, const char *attempts)
+{
+    evbus_event *letter;
+    ck_assert_int_eq(evbus_queue_next(letters, SOON, &letter, NULL), 1);
+    ck_assert_str_eq(evbus_event_attr(letter, "dead.reason"), reason);
+    ck_assert_str_eq(evbus_event_attr(letter, "dead.attempts"), attempts);
+    ck_assert_ptr_nonnull(evbus_event_attr(letter, "dead.position"));
+    ck_assert_int_eq(event_number(letter), 1);
+    evbus_event_unref(letter);
+    evbus_unsubscribe(letters_sub);
+    evbus_queue_free(letters);
+    expect_number("XLEN " STREAM, 0);
+}
+
+static void subscribe(const char *options, evbus_event_fn fn)
+{
+    open_bus(&one);
+    ck_assert_int_eq(evbus_sub_wait(bus_subscribe(one.bus, "job", options, fn, NULL), SOON), 0);
+}
+
+START_TEST(dead_letter_has_the_last_reason)
+{
+    char long_one[600] = "", cut[600] = "";
+    memset(cut, 'x', 499);
+    snprintf(long_one, sizeof long_one, "%.499s\xe2\x82\xac", cut);
+    const char *reasons[][2] = {{"100%s \"a\"\n\x1b\xff\xc3\xa4", "100%s \"a\" ??\xc3\xa4"},
+                                {NULL, "its handler failed"},
+                                {long_one, cut}};
+    watch_letters();
+    join(&one, "job", "group=g retries=1");
+    publish_numbered(one.bus, "job", 0, 1);
+    for (int attempt = 1; attempt <= 2; attempt++) {
+        evbus_event *event = pull(&one, 1, attempt);
+        ck_assert_int_eq(evbus_event_fail(event, -2, "x"), EVBUS_EINVAL);
+        ck_assert_int_eq(evbus_event_fail(event, 1, attempt == 1 ? "first" : reasons[_i][0]), 0);
+        ck_assert_int_eq(evbus_event_reject(event, "too late"), EVBUS_ENOENT);
+        evbus_event_unref(event);
+    }
+    expect_letter(reasons[_i][1], "2");
+}
+END_TEST
+
+/* Rejects its job only when the bus is closing. */
+static int reject(evbus_sub *sub, evbus_event *event, void *user)
+{
+    (void)user;
+    atomic_fetch_add(&begun, 1);
+    for (struct wait w = wait_for(SOON); evbus_sub_wait(sub, 0) == 0 && wait_more(&w);)
+        continue;
+    return evbus_event_reject(event, "no such customer");
+}
+
+START_TEST(rejected_job_is_not_retried_even_during_close)
+{
+    watch_letters();
+    subscribe("group=g deliver=workers", reject);
+    publish_numbered(one.bus, "job", 0, 1);
+    expect_count(&begun, 1, SOON);
+    leave(&one);
+    expect_letter("no such customer", "1");
+    ck_assert_int_eq(evbus_event_reject(NULL, "x"), EVBUS_EINVAL);
+}
+END_TEST
+
+static int hang(evbus_sub *sub, evbus_event *event, void *user)
+{
+    (void)sub;
+    (void)event;
+    (void)user;
+    atomic_fetch_add(&begun, 1);
+    until_count(&released, 1, SOON);
+    return 0;
+}
+
+START_TEST(hung_worker_loses_its_jobs_and_recovers)
+{
+    int attempts[6] = {0};
+    subscribe("group=g deliver=workers timeout=200ms", hang);
+    for (int n = 1; n <= 5; n++)
+        publish_numbered(one.bus, "job", 0, n);
+    expect_count(&begun, 1, SOON);
+    join(&two, "job", "group=g ack=call");
+    for (int n = 1; n <= 5; n++) {
+        evbus_event *event;
+        ck_assert_int_eq(evbus_queue_next(two.queue, SOON / 2, &event, NULL), 1);
+        attempts[event_number(event)] += evbus_event_attempt(event);
+        ack(event);
+    }
+    for (int n = 1; n <= 5; n++)
+        ck_assert_int_eq(attempts[n], n == 1 ? 2 : 1);
+    leave(&two);
+    atomic_store(&released, 1);
+    publish_numbered(one.bus, "job", 0, 6);
+    expect_count(&begun, 2, SOON);
+}
+END_TEST
+
+static int block_briefly(evbus_sub *sub, evbus_event *event, void *user)
+{
+    (void)sub;
+    (void)event;
+    (void)user;
+    nap_us(60000);
+    return 0;
+}
+
+START_TEST(late_result_is_ignored)
+{
+    watch_letters();
+    if (_i == 0)
+        join(&one, "job", "group=g retries=0 timeout=50ms");
+    else
+        subscribe(_i == 1 ? "group=g retries=0 timeout=50ms"
+                          : "group=g retries=0 timeout=50ms deliver=workers",
+                  block_briefly);
+    publish_numbered(one.bus, "job", 0, 1);
+    evbus_event *event = _i == 0 ? pull(&one, 1, 1) : NULL;
+    expect_letter("its handler timed out after 50 ms (option timeout)", "1");
+    if (event)
+        ck_assert_int_eq(evbus_event_ack(event), EVBUS_ENOENT);
+    evbus_event_unref(event);
+    ck_assert_ptr_null(evbus_subscribe(one.bus, "job", "timeout=1s", hang, NULL));
+    ck_assert_str_eq(evbus_last_error(), "subscription option timeout: needs group=NAME");
+}
+END_TEST
+
+START_TEST(timed_out_job_stays_first_of_its_key)
+{
+    join(&one, "*", "group=g ack=call key=all timeout=500ms");
+    publish_numbered(one.bus, "job", 0, 1);
+    publish_numbered(one.bus, "job", 0, 2);
+    evbus_event *late = pull(&one, 1, 1), *again = pull(&one, 1, 2);
+    ck_assert_int_eq(evbus_event_ack(late), EVBUS_ENOENT);
+    evbus_event_unref(late);
+    ack(again);
+    ack(pull(&one, 2, 1));
+}
+END_TEST
+
 int main(int argc, char **argv)
 {
     Suite *suite = suite_create("group retry");
@@ -208,6 +363,11 @@ int main(int argc, char **argv)
     tcase_add_loop_test(all, job_taken_meanwhile_is_not_duplicated, 0, 2);
     tcase_add_test(all, lost_due_times_strand_nothing);
     tcase_add_loop_test(all, delay_holds_without_sorted_sets_or_memory, 0, 3);
+    tcase_add_loop_test(all, dead_letter_has_the_last_reason, 0, 3);
+    tcase_add_test(all, rejected_job_is_not_retried_even_during_close);
+    tcase_add_test(all, hung_worker_loses_its_jobs_and_recovers);
+    tcase_add_loop_test(all, late_result_is_ignored, 0, 3);
+    tcase_add_test(all, timed_out_job_stays_first_of_its_key);
     suite_add_tcase(suite, all);
     return suite_run(suite, argc, argv);
 }

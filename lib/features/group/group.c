@@ -13,6 +13,7 @@
 #include "features/group/group_reclaim.h"
 #include "features/group/group_retry.h"
 #include "features/group/group_settle.h"
+#include "features/group/group_timeout.h"
 #include "local/queue.h"
 #include <errno.h>
 #include <evbus.h>
@@ -31,12 +32,27 @@ static struct evb_groups *groups_of(const struct evb_partition *part) /* NULL: i
 
 /* ---- its handler ---- */
 
+/* Lets the loop see whether a job that has timed out still occupies its thread. */
+static int call_watched(evbus_sub *sub, evbus_event *event, void *user)
+{
+    struct evb_member *member = evb_member_of(sub);
+    struct evb_hold *hold = evb_container(event->delivery, struct evb_hold, base);
+    atomic_store(&hold->handler, EVB_HANDLER_RUNNING);
+    int rc = member->fn(sub, event, user);
+    if (atomic_exchange(&hold->handler, EVB_HANDLER_IDLE) == EVB_HANDLER_HUNG) {
+        atomic_fetch_sub(&member->hung, 1);
+        evb_bus_progress(sub->keeper);
+    }
+    return rc;
+}
+
 static int call_member(evbus_sub *sub, evbus_event *event, void *user)
 {
     const struct evb_delivery_door *door = event->delivery ? event->delivery->door : NULL;
     if (!door || !door->begin(event->delivery))
         return EVB_CALL_NONE;
-    int rc = evb_member_of(sub)->fn(sub, event, user);
+    const struct evb_member *member = evb_member_of(sub);
+    int rc = member->timeout_ms ? call_watched(sub, event, user) : member->fn(sub, event, user);
     if (rc == EVBUS_LATER) {
         struct evb_hold *hold = evb_container(event->delivery, struct evb_hold, base);
         if (hold->entry.times > 1) { /* others may wait for its end */
@@ -218,6 +234,9 @@ static int plan(evbus_sub *sub, const char *type, const struct evb_sub_options *
     member->sub = sub;
     member->retries = options->retries;
     member->size = size;
+    member->timeout_ms = options->timeout_ms;
+    const char *key = options->key ? options->key : "type";
+    member->serial = !strcmp(key, "all") || (exact && !strcmp(key, "type"));
     member->by_hand = options->by_hand;
     member->fn = sub->fn;
     if (sub->fn)
@@ -322,6 +341,7 @@ static void tick(struct evb_groups *all)
     all->due_at_ms = INT64_MAX;
     EVB_LIST_EACH(&all->list, node) {
         struct evb_group *group = evb_group_at(node);
+        evb_timeout_tick(group, now_ms);
         evb_retry_tick(group, now_ms);
         evb_group_send(group);
         if (!evb_group_is_ready(all))

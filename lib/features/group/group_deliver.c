@@ -4,6 +4,7 @@
 #include "bus/receive.h"
 #include "event/codec.h"
 #include "features/group/group_settle.h"
+#include "features/group/group_timeout.h"
 #include <stdio.h>
 #include <string.h>
 
@@ -14,6 +15,8 @@ int64_t evb_group_room(struct evb_group *group)
         struct evb_member *member = evb_container(node, struct evb_member, node);
         int64_t left = member->size - member->in_hand;
         if (member->full || left <= 0 || atomic_load(&member->sub->state) != EVB_SUB_LIVE)
+            continue;
+        if (evb_member_is_stalled(member))
             continue;
         const struct evb_limit *limit = member->sub->limit;
         if (limit && limit->most - atomic_load(&limit->begun) - member->in_hand < left)
@@ -31,6 +34,8 @@ static struct evb_member *choose(struct evb_group *group)
         struct evb_member *member = evb_container(node, struct evb_member, node);
         if (member->full || member->in_hand >= member->size ||
             atomic_load(&member->sub->state) != EVB_SUB_LIVE)
+            continue;
+        if (evb_member_is_stalled(member))
             continue;
         evb_list_remove(node);
         evb_list_push(&group->members, node);
@@ -62,6 +67,7 @@ static void give(struct evb_group *group, struct evb_member *member, struct evb_
     hold->base.by_hand = member->by_hand;
     hold->final = hold->base.attempt - hold->doubt > member->retries;
     member->in_hand++;
+    evb_timeout_watch(hold);
     evb_receive_log(bus, event);
     if (evb_deliver_offer(bus, member->sub, event, EVB_FROM_GROUP)) {
         count_given(group, hold->base.attempt);
@@ -172,6 +178,9 @@ static struct evb_hold *take(struct evb_group *group, const struct evb_group_ent
         group->missed = true;
     else
         evb_group_discard(group, hand); /* no member can handle it; it was counted and told */
+    const char *why;
+    if (hold && hold->final && hold->timeout_ms) /* a reference would hide a dropped event */
+        read_envelope(group, entry->envelope, SIZE_MAX, &hold->copy, &why);
     evbus_event_unref(event);
     evb_group_send_soon(group->all);
     return hold;

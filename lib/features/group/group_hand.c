@@ -4,9 +4,12 @@
 #include "base/clock.h"
 #include "base/err.h"
 #include "base/fork.h"
+#include "base/json.h"
+#include <string.h>
 
-/* WAITING -> BEGUN -> ANSWERED, or TAKEN_BACK from either of the first two. */
-enum { WAITING, BEGUN, ANSWERED, TAKEN_BACK };
+/* WAITING -> BEGUN -> ANSWERED, or TAKEN_BACK from either of the first two, or BEGUN ->
+ * TIMED_OUT. */
+enum { WAITING, BEGUN, ANSWERED, TAKEN_BACK, TIMED_OUT };
 
 static struct evb_hold *hold_of(struct evb_delivery *delivery)
 {
@@ -56,25 +59,61 @@ bool evb_hold_has_lapsed(const struct evb_hold *hold)
     return until_ms != INT64_MAX && evb_clock_mono_ms() >= until_ms;
 }
 
-static bool begin(struct evb_delivery *delivery)
+/* Then no result counts any more, even if the loop has yet to notice. */
+static bool is_overdue(const struct evb_hold *hold)
 {
-    return !evb_hold_has_lapsed(hold_of(delivery)) && moves(hold_of(delivery), WAITING, BEGUN);
+    int64_t deadline_ms = atomic_load(&hold->deadline_ms);
+    return deadline_ms && atomic_load(&hold->state) == BEGUN && evb_clock_mono_ms() >= deadline_ms;
 }
 
-static int answer_it(evbus_event *event, enum evb_answer answer, int64_t delay_ms)
+static bool begin(struct evb_delivery *delivery)
+{
+    struct evb_hold *hold = hold_of(delivery);
+    if (evb_hold_has_lapsed(hold) || !moves(hold, WAITING, BEGUN))
+        return false;
+    if (hold->timeout_ms)
+        atomic_store(&hold->deadline_ms, evb_clock_mono_ms() + hold->timeout_ms);
+    return true;
+}
+
+/* One line of UTF-8, cut between characters. Without memory, the failure counts without it. */
+static void keep_reason(struct evb_hold *hold, const char *reason)
+{
+    size_t length = reason ? strnlen(reason, EVB_REASON_MAX) : 0;
+    for (int i = 0; i < 3 && length == (size_t)(EVB_REASON_MAX - i); i++)
+        length -= ((unsigned char)reason[length] & 0xc0) == 0x80;
+    if (length == 0 || !(hold->reason = evb_calloc(1, length + 1)))
+        return;
+    for (size_t i = 0; i < length; i++)
+        hold->reason[i] = (char)(strchr("\t\r\n", reason[i]) ? ' ' : reason[i]);
+    evb_text_tame(hold->reason);
+}
+
+static int conclude(evbus_event *event, enum evb_answer answer, int64_t delay_ms,
+                    const char *reason, bool permanent)
 {
     struct evb_hold *hold = hold_of(event->delivery);
     if (hold->bus->generation != evb_fork_generation())
         return evb_fail(EVBUS_EFORK, "the event was given to the parent process");
     if (atomic_load(&hold->bus->state) == EVB_BUS_CLOSED)
         return evb_fail(EVBUS_ECLOSED, "the bus is closed: another member gets the event");
+    if (is_overdue(hold) || atomic_load(&hold->state) == TIMED_OUT)
+        return evb_fail(EVBUS_ENOENT,
+                        "the event has timed out (option timeout): it counts as failed");
     if (!moves(hold, BEGUN, ANSWERED) && !moves(hold, WAITING, ANSWERED))
         return evb_fail(EVBUS_ENOENT, atomic_load(&hold->state) == TAKEN_BACK
                                           ? "the event was given back: another member gets it"
                                           : "the event is answered already");
+    keep_reason(hold, reason);
+    hold->permanent = permanent;
     return post(hold, answer, delay_ms, event)
                ? 0
                : evb_fail(EVBUS_ECLOSED, "the bus is closed: another member gets the event");
+}
+
+static int answer_it(evbus_event *event, enum evb_answer answer, int64_t delay_ms)
+{
+    return conclude(event, answer, delay_ms, NULL, false);
 }
 
 /* Who lets it go without a word has not handled it. */
@@ -85,7 +124,7 @@ static void gone(struct evb_delivery *delivery)
         return;
     if (moves(hold, WAITING, ANSWERED))
         post(hold, EVB_ANSWER_NOT_CALLED, 0, NULL);
-    else if (moves(hold, BEGUN, ANSWERED))
+    else if (!is_overdue(hold) && moves(hold, BEGUN, ANSWERED))
         post(hold, EVB_ANSWER_FAILED, -1, NULL);
     evb_hold_unref(hold);
 }
@@ -129,6 +168,8 @@ void evb_hold_unref(struct evb_hold *hold)
 {
     if (atomic_fetch_sub(&hold->refs, 1) != 1)
         return;
+    evbus_event_unref(hold->copy);
+    evb_free(hold->reason);
     evb_bus_unref(hold->bus);
     evb_free(hold);
 }
@@ -136,6 +177,15 @@ void evb_hold_unref(struct evb_hold *hold)
 bool evb_hold_take_back(struct evb_hold *hold, bool begun)
 {
     return moves(hold, WAITING, TAKEN_BACK) || (begun && moves(hold, BEGUN, TAKEN_BACK));
+}
+
+bool evb_hold_time_out(struct evb_hold *hold, const char *reason)
+{
+    if (!moves(hold, BEGUN, TIMED_OUT))
+        return false;
+    hold->delay_ms = -1;
+    keep_reason(hold, reason);
+    return true;
 }
 
 bool evb_hold_has_begun(const struct evb_hold *hold)
@@ -164,12 +214,28 @@ int evbus_event_ack(evbus_event *event)
     return answer(event, EVB_ANSWER_HANDLED, 0, "evbus_event_ack");
 }
 
-int evbus_event_nack(evbus_event *event, int delay_ms)
+static int fail(evbus_event *event, int delay_ms, const char *reason, bool permanent,
+                const char *call)
 {
     if (delay_ms < -1)
-        return evb_fail(EVBUS_EINVAL,
-                        "evbus_event_nack: a delay of %d ms: 0 or more, -1 for "
-                        "group.retry.delay",
-                        delay_ms);
-    return answer(event, EVB_ANSWER_FAILED, delay_ms, "evbus_event_nack");
+        return evb_fail(EVBUS_EINVAL, "%s: a delay of %d ms: 0 or more, -1 for group.retry.delay",
+                        call, delay_ms);
+    if (!event || !event->delivery || event->delivery->door != &door)
+        return answer(event, EVB_ANSWER_FAILED, delay_ms, call); /* for its error */
+    return conclude(event, EVB_ANSWER_FAILED, delay_ms, reason, permanent);
+}
+
+int evbus_event_nack(evbus_event *event, int delay_ms)
+{
+    return fail(event, delay_ms, NULL, false, "evbus_event_nack");
+}
+
+int evbus_event_fail(evbus_event *event, int delay_ms, const char *reason)
+{
+    return fail(event, delay_ms, reason, false, "evbus_event_fail");
+}
+
+int evbus_event_reject(evbus_event *event, const char *reason)
+{
+    return fail(event, -1, reason, true, "evbus_event_reject");
 }

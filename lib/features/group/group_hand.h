@@ -10,6 +10,9 @@
 struct evb_group;
 struct evb_member;
 
+enum { EVB_REASON_MAX = 500 }; /* bytes */
+enum { EVB_HANDLER_IDLE, EVB_HANDLER_RUNNING, EVB_HANDLER_HUNG };
+
 struct evb_hold {
     struct evb_delivery base;
     struct evb_job job; /* its answer, on the way to the loop */
@@ -17,7 +20,8 @@ struct evb_hold {
     struct evbus *bus;                       /* ref */
     void (*answered)(struct evb_hold *hold); /* on the loop; once, if the bus lives */
     struct evb_group_hand entry;
-    int doubt; /* attempts before this one that perhaps never began */
+    int doubt;          /* attempts before this one that perhaps never began */
+    int64_t timeout_ms; /* 0: none */
 
     atomic_int refs;  /* the event, the loop's list; what is on its way is the list's */
     atomic_int state; /* see group_hand.c */
@@ -25,22 +29,28 @@ struct evb_hold {
     /* Monotonic: until then no other member takes it over. Only where it matters whether two of one
      * key are handled at a time; else INT64_MAX. */
     _Atomic int64_t until_ms;
+    _Atomic int64_t deadline_ms; /* monotonic: when it times out; 0: not begun, or no timeout */
+    atomic_int handler;          /* EVB_HANDLER_*, only with a timeout */
 
     /* written by who answers, then the loop's */
     enum evb_answer answer;
     int64_t delay_ms;
     evbus_event *event; /* ref; of one that failed */
+    char *reason;       /* owned: why it failed; NULL: not given */
+    bool permanent;     /* it failed, and is not to be retried */
 
     /* loop only */
     struct evb_node node;      /* in a list of its group; alone: nobody waits for it */
     struct evb_group *group;   /* borrowed, while it is in a list */
     struct evb_member *member; /* borrowed: whom it was given to; NULL: nobody any more */
     bool final;                /* its member allows no retry after this attempt */
-    int64_t asked_ms;          /* monotonic: when Redis was told last that it is in hand */
-    int64_t due_ms;            /* monotonic: when its retry is due, if `back` has a delay */
-    enum evb_group_back back;  /* how it is given back */
-    bool dead;                 /* a dead letter is under way, and settles it */
-    bool last;                 /* of those that one command to Redis names */
+    evbus_event *copy;        /* ref: for the dead letter if the final attempt times out; or NULL */
+    int64_t given_ms;         /* monotonic; only with a timeout */
+    int64_t asked_ms;         /* monotonic: when Redis was told last that it is in hand */
+    int64_t due_ms;           /* monotonic: when its retry is due, if `back` has a delay */
+    enum evb_group_back back; /* how it is given back */
+    bool dead;                /* a dead letter is under way, and settles it */
+    bool last;                /* of those that one command to Redis names */
 };
 
 /* The event's delivery from now on; the caller has the other reference. NULL: no memory. */
@@ -53,6 +63,8 @@ void evb_hold_unref(struct evb_hold *hold); /* any thread */
 /* Takes it back from who has not begun, or, `begun` too, not answered: no answer counts any more.
  * False: the answer is there, or on its way. */
 bool evb_hold_take_back(struct evb_hold *hold, bool begun);
+/* Like taking it back, for one that has begun and is to count as failed. */
+bool evb_hold_time_out(struct evb_hold *hold, const char *reason);
 bool evb_hold_has_begun(const struct evb_hold *hold);
 /* Another member may have it: this process was frozen or disconnected. */
 bool evb_hold_has_lapsed(const struct evb_hold *hold);

@@ -219,12 +219,13 @@ static int64_t delay_of(const struct evb_group *group, const struct evb_hold *ho
     return delay_ms < LONGEST_DELAY_MS ? delay_ms : LONGEST_DELAY_MS;
 }
 
-static void failed(struct evb_group *group, struct evb_hold *hold)
+void evb_group_fail(struct evb_group *group, struct evb_hold *hold, const evbus_event *event)
 {
-    bool last = hold->final && !evb_hold_has_lapsed(hold);
+    bool last = (hold->final || hold->permanent) && !evb_hold_has_lapsed(hold);
+    const char *reason = hold->reason ? hold->reason : "its handler failed";
     hold->back = EVB_BACK_FAILED;
-    if (last && hold->event)
-        evb_group_bury(group, hold, hold->event, "its handler failed", hold->base.attempt, false);
+    if (last && event)
+        evb_group_bury(group, hold, event, reason, hold->base.attempt, false);
     else /* without the event, the next member makes the dead letter */
         retry_after(group, hold, last ? 0 : delay_of(group, hold));
 }
@@ -233,13 +234,15 @@ static void on_answer(struct evb_hold *hold)
 {
     struct evb_group *group = hold->group;
     end_trial(hold);
+    if (hold->member)
+        hold->member->timed_out = false;
     switch (hold->answer) {
     case EVB_ANSWER_HANDLED:
         leave_member(hold);
         move(hold, &group->acks);
         break;
     case EVB_ANSWER_FAILED:
-        failed(group, hold);
+        evb_group_fail(group, hold, hold->event);
         break;
     default:
         evb_group_requeue_hold(group, hold, EVB_BACK_UNBEGUN);

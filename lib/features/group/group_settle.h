@@ -11,6 +11,8 @@ void evb_group_requeue_hold(struct evb_group *group, struct evb_hold *hold,
 /* Makes it a dead letter; `large`: without its data. */
 void evb_group_bury(struct evb_group *group, struct evb_hold *hold, const evbus_event *event,
                     const char *reason, int attempts, bool large);
+/* The attempt has failed: it is retried or becomes a dead letter. `event` may be NULL. */
+void evb_group_fail(struct evb_group *group, struct evb_hold *hold, const evbus_event *event);
 /* Requeues an entry that is pending for this consumer and that no member has. */
 void evb_group_return(struct evb_group *group, const struct evb_group_hand *hand,
                       enum evb_group_back how);

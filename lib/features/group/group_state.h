@@ -38,7 +38,9 @@ struct evb_member { /* a subscription's side */
     char *group;       /* owned: its name */
     evbus_event_fn fn; /* the handler; NULL: a queue's */
     int64_t retries, size;
-    bool by_hand; /* a queue's: only evbus_event_ack() counts */
+    bool by_hand;       /* a queue's: only evbus_event_ack() counts */
+    int64_t timeout_ms; /* 0: none */
+    bool serial;        /* all its jobs have the same key */
     struct evb_job job;
     /* owned until it joins: what it brings, if it is the first, so that joining needs no memory */
     struct evb_groups *made_all;
@@ -49,6 +51,10 @@ struct evb_member { /* a subscription's side */
     struct evb_node node; /* in its group, which holds a reference to the subscription then */
     int64_t in_hand;
     bool full; /* there was no room for one: when it has answered another */
+
+    bool timed_out;  /* a job has, and none has ended since */
+    bool sheds;      /* its unbegun jobs are about to be returned */
+    atomic_int hung; /* any thread: handler calls that have timed out and still run */
 
     struct evb_decision decision; /* good: the group stands in Redis */
 
@@ -98,6 +104,7 @@ struct evb_group {        /* a type's and a name's */
     int64_t given_ms; /* monotonic: what comes now was given to this consumer then, or later */
 
     int64_t retry_at_ms; /* monotonic: when to call promote.lua; 0: no retry is known */
+    bool has_timeouts;   /* a job with timeout= was delivered */
     bool promoting;      /* its reply is to come */
 
     /* what members that are gone had in hand */

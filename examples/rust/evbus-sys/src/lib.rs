@@ -287,6 +287,12 @@ extern "C" {
     pub fn evbus_event_attempt(event: *const evbus_event) -> c_int;
     pub fn evbus_event_ack(event: *mut evbus_event) -> c_int;
     pub fn evbus_event_nack(event: *mut evbus_event, delay_ms: c_int) -> c_int;
+    pub fn evbus_event_fail(
+        event: *mut evbus_event,
+        delay_ms: c_int,
+        reason: *const c_char,
+    ) -> c_int;
+    pub fn evbus_event_reject(event: *mut evbus_event, reason: *const c_char) -> c_int;
 
     // requests
     pub fn evbus_request_async(
