@@ -161,15 +161,18 @@ static void stand_by(struct evb_feed *feed, int64_t left_ms)
         all->beat_at_ms = over_ms;
 }
 
-/* `times`: see refill.lua. */
+/* `times`: see feed.lua. */
 static void report_loss(const struct evb_group *group, const char *times)
 {
-    char *rest;
-    int64_t from_ms = strtoll(times, &rest, 10);
-    evb_recover_gap(group->all->bus,
-                    &(struct evb_gap){EVB_LOSS_TRIMMED,
-                                      "the history was trimmed before a group had its events",
-                                      from_ms, strtoll(rest, NULL, 10), -1, group->type});
+    static const enum evb_loss causes[] = {EVB_LOSS_TRIMMED, EVB_LOSS_UNKEPT};
+    for (size_t i = 0; i < EVB_COUNT(causes); i++) {
+        char *rest;
+        int64_t from_ms = strtoll(times, &rest, 10), to_ms = strtoll(rest, &rest, 10);
+        if (to_ms)
+            evb_recover_gap(group->all->bus, &(struct evb_gap){causes[i], evb_loss_words(causes[i]),
+                                                               from_ms, to_ms, -1, group->type});
+        times = rest;
+    }
 }
 
 /* {1: this bus brings them, up to where the group has its events, how many wait, how long the other

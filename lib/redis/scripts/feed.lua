@@ -9,7 +9,8 @@
 --        {position, key or "", event}...
 -- reply  {1 (it brings them) or 0 (another bus does), up to which position the group was given events, how
 --        many wait for their key, how long the other bus may be silent from now on (ms)}, and a fifth item, 1,
---        if the bus must send no events until a later call replies without it; a sixth is `lost` (refill.lua)
+--        if the bus must send no events until a later call replies without it. A sixth has losses to report: the
+--        two times of `lost` (refill.lua) or "0 0", and perhaps the two of `unstored` (fence.lua)
 --
 -- The state is a hash: at (that position), by (the bus: its channel), till (when another one may do it, in ms),
 -- heard (1: Redis knew then that the bus listens), and next (the channels of up to eight others, the latest
@@ -19,9 +20,9 @@
 -- with budget, clock, line, listens, oom, position
 local stream, state, line = KEYS[1], KEYS[2], KEYS[3]
 local known = redis.call('HMGET', state, 'at', 'by', 'till', 'heard', 'next', 'orphans', 'skipped', 'base',
-                         'key', 'lost')
+                         'key', 'lost', 'unstored')
 local lease = tonumber(ARGV[2])
-local history = redis.call('HMGET', KEYS[4], 'last', 'fanned')
+local history = redis.call('HMGET', KEYS[4], 'last', 'fanned', 'unstored')
 local last, has_events = history[1] or '0-0', #ARGV > 9
 local group = {at = known[1] or last, skipped = known[7], base = tonumber(known[8] or 0)}
 local left = (known[3] or 0) - now
@@ -65,6 +66,15 @@ if mine then
   end
   redis.call('HSET', state, 'at', group.at, 'base', text(group.base), 'by', ARGV[1], 'till', text(now + lease))
   if not has_events then redis.call('HSET', state, 'heard', listens(ARGV[1]) and 1 or 0) end
+end
+
+-- A feeder reports unstored events by itself, unless the group has passed them before it began.
+local times, position = string.match(history[3] or '', '^(%d+ %d+) (%S+)$')
+if times and times ~= known[11] and mine and (lease > 0 or known[2] == ARGV[1]) then
+  redis.call('HSET', state, 'unstored', times)
+  if known[1] and known[2] ~= ARGV[1] and is_after(group.at, position) then
+    lost = (lost or '0 0') .. ' ' .. times
+  end
 end
 
 local others, count, there = '', 0, false
