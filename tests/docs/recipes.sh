@@ -89,9 +89,10 @@ has_periods() { [ "$(periods | wc -l)" -ge "$1" ]; }
 
 # A busy machine may keep all processes from running for a period, so gaps alone prove nothing.
 each_accepted_period_once() {
-    local last
-    last=$(periods | sort -n | tail -n 1)
-    diff <(periods | sort -n) <(redis --raw keys 'evbus:once:*report.due *' | cut -d ' ' -f 2 | sort -n | sed "/^$last$/q")
+    local seen
+    seen=$(periods | sort -n)
+    redis --raw keys 'evbus:once:*report.due *' | cut -d ' ' -f 2 | sort -n | sed "/^${seen##*$'\n'}\$/q" |
+        diff - <(echo "$seen")
 }
 
 all_handled() { ! periods | grep -vxFf <(cut -d ' ' -f 4 "$work/reports"); }
