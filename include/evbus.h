@@ -309,8 +309,8 @@ int evbus_event_set_attr(evbus_event *event, const char *name, const char *value
 /* The same with a number, a boolean, an object or an array: "7", "true", "{\"a\":1}". */
 int evbus_event_set_attr_json(evbus_event *event, const char *name, const char *json);
 int evbus_event_set_ttl(evbus_event *event, int64_t ttl_ms); /* longest wait for Redis; 0: none */
-/* Redis keeps the event and has it published later: so long after now, or at that time. See "man
- * evbus_later". */
+/* Redis keeps the event and has it published later: so long after now, or at that time. It replaces
+ * a scheduled event with the same type and id, also with a delay of 0. See "man evbus_later". */
 int evbus_event_set_delay(evbus_event *event, int64_t ms);
 int evbus_event_set_due_us(evbus_event *event, int64_t unix_us);
 /* Read the fields of an event. */

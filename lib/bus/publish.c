@@ -73,7 +73,20 @@ static inline int find_targets(const struct evbus *bus, int flags)
 
 static bool is_later(const evbus_event *event)
 {
-    return event->later && (!event->has_time || event->time_us > evb_clock_us());
+    return event->schedule == EVB_SCHEDULE_LATER &&
+           (!event->has_time || event->time_us > evb_clock_us());
+}
+
+/* Is it scheduled, or may it replace a scheduled event? None waits under a generated id. */
+static bool is_for_later(const evbus_event *event, const struct evb_publish *publish)
+{
+    return publish->later || (event->schedule && event->id.ptr && !event->exchange);
+}
+
+static bool has_own_form(const struct evbus *bus, const evbus_event *event, struct evb_form *form)
+{
+    *form = evb_forms_of(&bus->forms, event->type.ptr, event->type.length);
+    return form->time || form->data || form->beside || form->cloud;
 }
 
 /* Redis alone gets it, and subscribers when its time has come. */
@@ -162,6 +175,8 @@ static int reserve(struct evbus *bus, const evbus_event *event, int targets,
     size_t prefix_length =
         extra->channel.ptr ? extra->channel.length : publish->part->prefix_length;
     publish->size = evb_item_size(prefix_length, event) + report_bytes;
+    if (publish->later && has_own_form(bus, event, &(struct evb_form){0}))
+        publish->size += evb_codec_size(event);
     enum evb_admission answer = admit(outbox, publish, up);
     if (answer == EVB_ADMIT) {
         publish->route = EVB_ROUTE_OUTBOX;
@@ -266,7 +281,7 @@ static bool join(struct evbus *bus, const evbus_event *event, bool local,
                  struct evb_publish *publish)
 {
     struct evb_tail *tail = &publish->part->redis.outbox.tail;
-    if (publish->route != EVB_ROUTE_OUTBOX || publish->report || publish->extra || publish->later)
+    if (publish->route != EVB_ROUTE_OUTBOX || publish->report || publish->extra || event->schedule)
         return false;
     const struct evb_item *item = evb_tail_lock(tail, event, local, publish->history);
     if (!item)
@@ -277,20 +292,33 @@ static bool join(struct evbus *bus, const evbus_event *event, bool local,
     return true;
 }
 
-/* It waits in Redis under its id (append.lua). */
-bool evb_publish_schedule(struct evb_item *item, const char *id, int64_t due_ms)
+/* A scheduled event's own envelope has the default format, which is all that version 0.1.0 can
+ * take from Redis or from the outbox file. The publisher's format goes with it (later.lua). */
+bool evb_publish_schedule(const struct evbus *bus, struct evb_item *item, evbus_event *event,
+                          int64_t due_ms)
 {
-    const char *key = evb_container(item->outbox, struct evb_partition, redis.outbox)
-                          ->redis.stream.keys[EVB_KEY_LATER];
+    const char *id = evb_event_id(event).ptr;
+    if (!due_ms) {
+        item->replaces = true;
+        evb_buf_printf(&item->rows, "!%s", id);
+        return !item->rows.failed;
+    }
+    const struct evb_redis *redis = evb_container(item->outbox, struct evb_redis, outbox);
+    const char *key = redis->stream.keys[EVB_KEY_LATER];
     size_t length = strlen(key) + 1, more = strlen(id) + 1;
+    struct evb_form form;
     item->settles = evb_alloc(length + more);
     if (!item->settles)
         return false;
     memcpy(item->settles, key, length);
     memcpy(item->settles + length, id, more);
     item->due_ms = due_ms;
+    item->unstored = !item->history;
     item->history = false;
-    return true;
+    evb_buf_printf(&item->rows, "%c%s\n", item->unstored ? 'n' : 'y', id);
+    if (has_own_form(bus, event, &form))
+        evb_codec_write(&item->rows, event, form, false, &(struct evb_layout){0});
+    return !item->rows.failed;
 }
 
 void evb_publish_restored(struct evbus *bus, struct evb_item *item)
@@ -330,8 +358,8 @@ static int post(struct evbus *bus, evbus_event *event, bool local, struct evb_pu
         item->settles = publish->extra->settles;
         publish->extra->settles = NULL;
     }
-    if (publish->later &&
-        !evb_publish_schedule(item, evb_event_id(event).ptr, event->time_us / 1000)) {
+    if (publish->route == EVB_ROUTE_OUTBOX && is_for_later(event, publish) &&
+        !evb_publish_schedule(bus, item, event, publish->later ? event->time_us / 1000 : 0)) {
         evb_item_free(item);
         return evb_fail_memory();
     }
@@ -361,7 +389,8 @@ static int post(struct evbus *bus, evbus_event *event, bool local, struct evb_pu
         evb_spool_post(bus->spool, &bus->loop, item);
     else if (publish->route == EVB_ROUTE_OUTBOX)
         evb_tail_post(&item->outbox->tail, &bus->loop, item,
-                      publish->report || publish->extra ? NULL : event, local, publish->history);
+                      publish->report || publish->extra || event->schedule ? NULL : event, local,
+                      publish->history);
     else
         evb_loop_post(&bus->loop, &item->job);
     return 0;
@@ -385,12 +414,12 @@ static EVB_AWAY int reserve_and_post(struct evbus *bus, evbus_event *event, int 
                                      struct evb_publish *publish)
 {
     publish->part = part_of(bus, event, publish);
+    publish->later = is_later(event);
     int rc = reserve(bus, event, targets, publish);
     if (rc != 0)
         return rc;
     bool frozen = extra_of(publish)->frozen;
     publish->history = bus->keeps_history && !(flags & EVBUS_NO_HISTORY);
-    publish->later = is_later(event);
     if (frozen || (rc = freeze(bus, event)) == 0) {
         if ((rc = post(bus, event, targets & EVB_FROM_LOCAL, publish)) == 0)
             return 0;

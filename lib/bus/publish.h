@@ -53,8 +53,10 @@ int evb_publish_check_data(const struct evbus *bus, const evbus_event *event, bo
  * the loop. 0, or EVBUS_EFULL, EVBUS_EAWAY, EVBUS_ENOMEM, EVBUS_EINVAL: nothing happened. */
 int evb_publish_post(struct evbus *bus, evbus_event *event, int targets, int flags,
                      struct evb_publish *publish);
-/* Makes an item that has its outbox a scheduled event. False: no memory. */
-bool evb_publish_schedule(struct evb_item *item, const char *id, int64_t due_ms);
+/* Makes the item of a frozen event a scheduled one or, with `due_ms` 0, one that replaces a
+ * scheduled event now. The item has its outbox and `history`. False: no memory. */
+bool evb_publish_schedule(const struct evbus *bus, struct evb_item *item, evbus_event *event,
+                          int64_t due_ms);
 /* Posts an item from the outbox file, whatever the limits; owned by the loop from now on. */
 void evb_publish_restored(struct evbus *bus, struct evb_item *item);
 /* Publishes; counts a refusal. Returns what evbus_publish_event() does. */

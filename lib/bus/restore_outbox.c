@@ -127,6 +127,22 @@ static int64_t expiry_of(const struct evb_record *record, int64_t now_ms)
     return record->expires_ms <= unix_ms ? 0 : now_ms + record->expires_ms - unix_ms;
 }
 
+/* False: no memory. An envelope that cannot be read is published like any other. */
+static bool schedule(const struct evbus *bus, struct evb_item *item,
+                     const struct evb_record *record, struct evb_text type)
+{
+    evbus_event *event = NULL;
+    const char *why;
+    int rc = evb_codec_read(record->envelope.ptr, record->envelope.length, type.ptr, type.length,
+                            record->envelope.length, 0, &event, &why);
+    if (record->due_ms)
+        item->history = !record->unstored;
+    bool done = rc == 0 && event->node.ptr ? evb_publish_schedule(bus, item, event, record->due_ms)
+                                           : rc != EVBUS_ENOMEM;
+    evbus_event_unref(event);
+    return done;
+}
+
 static struct evb_item *make_item(struct evb_partition *part, const struct evb_record *record,
                                   struct evb_text type)
 {
@@ -141,7 +157,7 @@ static struct evb_item *make_item(struct evb_partition *part, const struct evb_r
     item->silent = 1;
     item->accepted_ms = evb_clock_rough_ms();
     item->expires_ms = expiry_of(record, evb_clock_mono_ms());
-    if (!record->due_ms || evb_publish_schedule(item, record->id, record->due_ms))
+    if (!(record->due_ms || record->replaces) || schedule(part->bus, item, record, type))
         return item;
     evb_item_free(item);
     return NULL;

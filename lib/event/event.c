@@ -939,7 +939,7 @@ int evbus_event_set_delay(evbus_event *event, int64_t ms)
                         (long long)ms);
     event->has_time = false;
     event->delay_us = ms * 1000;
-    event->later = ms > 0;
+    event->schedule = ms > 0 ? EVB_SCHEDULE_LATER : EVB_SCHEDULE_NOW;
     return 0;
 }
 
@@ -949,7 +949,7 @@ int evbus_event_set_due_us(evbus_event *event, int64_t unix_us)
     if (error)
         return error;
     event->delay_us = 0;
-    event->later = true;
+    event->schedule = EVB_SCHEDULE_LATER;
     return 0;
 }
 

@@ -47,6 +47,12 @@ struct evb_exchange {            /* of a request or a reply */
     int64_t elsewhere_ms; /* other machines are told so much more: see evb_bus_set_deadline() */
 };
 
+enum evb_schedule {
+    EVB_SCHEDULE_NONE,
+    EVB_SCHEDULE_NOW,  /* a delay of 0 was set */
+    EVB_SCHEDULE_LATER /* a delay or a due time was set, which may have passed */
+};
+
 struct evb_piece; /* what setters and evbus_event_field() allocated: freed with the event */
 
 enum evb_answer { /* to the delivery of an event that waits for one */
@@ -98,7 +104,7 @@ struct evbus_event {
     uint16_t attr_count, attr_room;
     bool echo;                    /* of a received one: own, delivered here when published */
     bool bus_source;              /* source was not given, and is the bus's */
-    bool later;                   /* it is published at its time, not now */
+    uint8_t schedule;             /* enum evb_schedule */
     bool cloud;                   /* it was received as a CloudEvent */
     uint32_t type_hash;           /* 0: see evb_event_type_hash() */
     uint64_t seq;                 /* of a received event; 0: none */

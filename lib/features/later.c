@@ -1,50 +1,61 @@
 /*
- * later.c - events that are published at a time of their own. Redis keeps them: append.lua puts
- * them away, and when their time has come a bus takes them (due.lua) and publishes them as its own.
- * Each bus asks when it knows of one that is due, and those that find nothing leave it to the
- * quicker one. Loop only; any thread may use the functions at the end.
+ * later.c - scheduled events. append.lua stores them in Redis (later.lua), and any bus has them
+ * published there when they are due (due.lua). Each bus keeps a timer for the first one, and those
+ * that find nothing leave it to the quicker one. Loop only; any thread may use the functions at the
+ * end.
  */
 #include "base/alloc.h"
 #include "base/clock.h"
 #include "base/err.h"
 #include "base/rand.h"
 #include "base/timer.h"
-#include "bus/publish.h"
 #include "features/admin/admin.h"
 #include <string.h>
 
 enum {
-    AT_ONCE = 256,   /* events that a bus takes */
-    LEASE_MS = 5000, /* then another bus takes them */
-    BEHIND_MS = 20,  /* so much later asks who has found nothing, */
-    MOST_BEHIND = 7, /* the second time in a row, and twice as much with each further one, */
-    DEPUTY = 3,      /* except for one of them */
-    WAIT_MS = 500,   /* for the replicas: the connection stands still meanwhile */
-    BEATS = 12       /* heartbeats between two looks for what others have put away */
+    AT_ONCE = 128,      /* events in a call */
+    LEASE_MS = 5000,    /* for which a bus of version 0.1.0 keeps the events that it has taken */
+    BEHIND_MS = 20,     /* so much later asks who has found nothing, */
+    MOST_BEHIND = 7,    /* the second time in a row, and twice as much with each further one, */
+    DEPUTY = 3,         /* except for one of them */
+    BEATS = 12,         /* heartbeats between two looks for events that were not announced */
+    ARGUMENTS = 8,      /* of due.lua */
+    UNDECLARED_MOST = 8 /* calls in a row that lack keys of groups; then a pause */
 };
 
-struct taken { /* from Redis, to be published */
-    struct evb_node node;
-    evbus_event *event; /* ref */
-    char *settles;      /* owned: see struct evb_item */
+enum { /* the items of due.lua's reply */
+       REPLY_WAIT,
+       REPLY_DEPUTY,
+       REPLY_DONE,
+       REPLY_CURSOR,
+       REPLY_PROBLEM,
+       REPLY_GROUPS,
+       REPLY_CHANNELS
 };
 
 struct later_part { /* of a partition */
     struct evb_partition *part;
     struct evb_timer timer;
-    struct evb_node taken;
-    int64_t up_ms;   /* monotonic: when it was connected */
-    int64_t away_ms; /* before that; 0: it does not matter any more */
-    bool asked;      /* an answer is to come */
-    bool expected;   /* something was due when it was asked */
-    int behind;      /* times in a row that another bus was quicker */
-    bool refused;    /* the last call was, and that is logged */
-    bool closed;     /* nothing is taken any more */
+    struct evb_buf channels; /* owned: of the last events, each with a NUL; the next may be alike */
+    size_t most;             /* events in the next call */
+    char cursor[48];         /* behind events that this bus may not publish; "": none */
+    int64_t rewind_ms;       /* monotonic: from then on they are tried again */
+    int64_t warned_ms;       /* monotonic: when a problem with an event was last logged */
+    int64_t up_ms;           /* monotonic: when it was connected */
+    int64_t away_ms;         /* before that; 0: it does not matter any more */
+    int behind;              /* times in a row that another bus was quicker */
+    int undeclared;          /* calls in a row that lacked keys of groups */
+    bool asked;              /* an answer is to come */
+    bool again;              /* the timer fired meanwhile */
+    bool expected;           /* something was due when it was asked */
+    bool refused;            /* the last call was, and that is logged */
+    bool closed;             /* nothing is published any more */
 };
 
 struct later {
     struct later_part *parts; /* owned */
     unsigned beats;
+    uint64_t cancels;
 };
 
 static struct later *later_of(const struct evbus *bus)
@@ -52,115 +63,86 @@ static struct later *later_of(const struct evbus *bus)
     return bus->part[EVB_PART_later];
 }
 
-/* ---- publishing ---- */
-
-static char *join_words(const char *stream, const char *entry)
-{
-    size_t length = strlen(stream) + 1, more = strlen(entry) + 1;
-    char *both = evb_alloc(length + more);
-    if (!both)
-        return NULL;
-    memcpy(both, stream, length);
-    memcpy(both + length, entry, more);
-    return both;
-}
-
-static void taken_free(struct taken *taken)
-{
-    evb_list_remove(&taken->node);
-    evbus_event_unref(taken->event);
-    evb_free(taken->settles);
-    evb_free(taken);
-}
-
-/* Any bus takes it again after LEASE_MS. */
-static void complain(const struct later_part *later)
-{
-    evb_log(&later->part->bus->log, EVBUS_LOG_WARNING,
-            "an event whose time has come is not published yet: %s", evbus_last_error());
-}
-
-static void take(struct later_part *later, const char *entry, const struct evb_reply *envelope)
-{
-    const char *stream = later->part->redis.stream.keys[EVB_KEY_LATER_TAKEN];
-    struct taken *taken = evb_calloc(1, sizeof *taken);
-    if (taken) {
-        evb_list_push(&later->taken, &taken->node);
-        taken->settles = join_words(stream, entry);
-        taken->event = evbus_event_from_json(envelope->text, envelope->length);
-    }
-    if (taken && taken->settles && taken->event)
-        return;
-    complain(later);
-    if (taken)
-        taken_free(taken);
-}
-
-static void publish_taken(struct later_part *later)
-{
-    EVB_LIST_EACH(&later->taken, node) {
-        struct taken *taken = evb_container(node, struct taken, node);
-        struct evb_publish_extra extra = {.promised = true, .settles = taken->settles};
-        struct evb_publish publish = {.extra = &extra};
-        if (evb_publish_post(later->part->bus, taken->event, EVB_FROM_REDIS, 0, &publish) != 0)
-            complain(later);
-        taken->settles = extra.settles;
-        taken_free(taken);
-    }
-}
-
-static void on_replicas(const struct evb_reply *reply, void *user)
-{
-    (void)reply;
-    publish_taken(user);
-}
-
-/* A master that does not know any more that they were taken has them published once more. Where
- * replicas are missing, events come in time all the same. */
-static void secure(struct later_part *later)
-{
-    struct evb_redis *redis = &later->part->redis;
-    const char *words[] = {"WAIT", EVB_NUMBER(redis->outbox.replicas), EVB_NUMBER(WAIT_MS), NULL};
-    if (!redis->outbox.replicas || redis->replicas_missing ||
-        !evb_asks_send(&redis->asks, words, on_replicas, later))
-        publish_taken(later);
-}
-
 /* ---- asking ---- */
+
+/* Declares the groups of the channels, and lowers `most` if they have too many. */
+static void declare_groups(struct later_part *later, struct evb_keys *groups)
+{
+    const struct evb_buf *channels = &later->channels;
+    struct evb_item *items[AT_ONCE];
+    struct evb_item *all = channels->length ? evb_calloc(AT_ONCE, sizeof *all) : NULL;
+    size_t count = 0;
+    for (size_t at = 0; all && at < channels->length && count < AT_ONCE; count++) {
+        items[count] = &all[count];
+        items[count]->channel.ptr = channels->data + at;
+        items[count]->channel.length = (uint32_t)strlen(channels->data + at);
+        at += items[count]->channel.length + 1;
+    }
+    evb_grouped_declare(&later->part->redis.grouped, items, count, groups);
+    while (groups->count > EVB_CALL_GROUPS && count > 1) {
+        groups->count = groups->words.length = 0;
+        later->most = count /= 2;
+        evb_grouped_declare(&later->part->redis.grouped, items, count, groups);
+    }
+    evb_free(all);
+}
+
+static void put_text(struct evb_buf *words, const char *text)
+{
+    evb_script_word(words, text, strlen(text));
+}
+
+/* The words of due.lua, from the number of keys on. Returns how many. */
+static size_t put_call(struct later_part *later, struct evb_buf *words)
+{
+    const struct evb_stream *stream = &later->part->redis.stream;
+    struct evb_keys groups = {.count = 0};
+    /* After an outage, a bus of version 0.1.0 resends what it has taken. That must come first. */
+    bool settled = evb_clock_mono_ms() - later->up_ms >= LEASE_MS;
+    later->away_ms = settled ? 0 : later->away_ms;
+    declare_groups(later, &groups);
+    size_t keys = EVB_APPEND_KEYS + groups.count + (EVB_KEY_LATER_TAKEN - EVB_KEY_LATER + 1);
+    evb_script_number(words, (int64_t)keys);
+    for (int key = 0; key < EVB_APPEND_KEYS; key++)
+        put_text(words, stream->keys[key == EVB_KEY_MARK ? EVB_KEY_LATER_MARK : key]);
+    if (groups.count)
+        evb_buf_add(words, groups.words.data, groups.words.length);
+    words->failed = words->failed || groups.words.failed;
+    evb_buf_fini(&groups.words);
+    for (int key = EVB_KEY_LATER; key <= EVB_KEY_LATER_TAKEN; key++)
+        put_text(words, stream->keys[key]);
+    put_text(words, later->part->inbox);
+    evb_script_number(words, (int64_t)later->most);
+    evb_script_number(words, LEASE_MS + later->away_ms);
+    evb_script_number(words, settled);
+    put_text(words, later->cursor);
+    evb_stream_put_retention(stream, words);
+    return 1 + keys + ARGUMENTS;
+}
 
 static void on_due(const struct evb_reply *reply, void *user);
 
 static void ask(struct later_part *later)
 {
     struct evb_redis *redis = &later->part->redis;
-    char *const *keys = redis->stream.keys;
-    /* After an outage, who has taken events sends them again. If that did not come first, another
-     * bus would publish them, too. */
-    bool settled = evb_clock_mono_ms() - later->up_ms >= LEASE_MS;
-    later->away_ms = settled ? 0 : later->away_ms;
-    const char *words[] = {"3",
-                           keys[EVB_KEY_LATER],
-                           keys[EVB_KEY_LATER_EVENTS],
-                           keys[EVB_KEY_LATER_TAKEN],
-                           later->part->inbox,
-                           EVB_NUMBER(AT_ONCE),
-                           EVB_NUMBER(LEASE_MS + later->away_ms),
-                           settled ? "1" : "0"};
+    struct evb_buf words;
     if (later->asked || later->closed || !evb_partition_is_ready(later->part) ||
         !evb_stream_is_on(&redis->stream) || redis->stream.set.role == EVB_ROLE_OBSERVER)
         return;
-    if (evb_stream_is_blocked(&redis->stream)) { /* they would pile up behind the refused ones */
-        evb_timer_within(&later->timer, EVB_RETRY_SLOW_MS);
-        return;
-    }
+    if (evb_clock_mono_ms() >= later->rewind_ms)
+        later->cursor[0] = '\0';
+    evb_buf_init(&words);
+    size_t count = put_call(later, &words);
+    later->again = false;
     later->asked =
-        evb_asks_call(&redis->asks, EVB_SCRIPT_DUE, words, EVB_COUNT(words), on_due, later);
+        evb_asks_call_encoded(&redis->asks, EVB_SCRIPT_DUE, &words, count, on_due, later);
+    evb_buf_fini(&words);
 }
 
 static void on_timer(void *user)
 {
     struct later_part *later = user;
-    later->expected = true;
+    later->expected = later->again = true;
     ask(later);
 }
 
@@ -170,18 +152,20 @@ static void wait_for(struct later_part *later, int64_t ms)
     int64_t behind_ms = later->behind > 1 ? BEHIND_MS << (later->behind - 2) : 0;
     evb_rand_bytes(&dice, 1);
     ms += behind_ms / 2 + behind_ms / 2 * dice / 256; /* not all at the same time */
-    evb_timer_within(&later->timer, ms + 1);
+    if (!later->closed)
+        evb_timer_within(&later->timer, ms + 1);
 }
 
 static bool is_answer(const struct evb_reply *reply)
 {
-    if (reply->kind != EVB_REPLY_ARRAY || reply->count % 3 != 2 ||
-        reply->item[0]->kind != EVB_REPLY_INTEGER || reply->item[1]->kind != EVB_REPLY_INTEGER)
+    if (reply->kind != EVB_REPLY_ARRAY || reply->count < REPLY_CHANNELS)
         return false;
-    for (size_t i = 2; i < reply->count; i++)
-        if (reply->item[i]->kind != EVB_REPLY_STRING)
+    for (size_t i = 0; i < reply->count; i++)
+        if (reply->item[i]->kind != (i <= REPLY_DONE     ? EVB_REPLY_INTEGER
+                                     : i == REPLY_GROUPS ? EVB_REPLY_ARRAY
+                                                         : EVB_REPLY_STRING))
             return false;
-    return true;
+    return reply->item[REPLY_CURSOR]->length < sizeof((struct later_part *)NULL)->cursor;
 }
 
 static void on_refused(struct later_part *later, const struct evb_reply *reply)
@@ -197,6 +181,47 @@ static void on_refused(struct later_part *later, const struct evb_reply *reply)
         evb_timer_within(&later->timer, EVB_RETRY_SLOW_MS);
 }
 
+static void note_channels(struct later_part *later, const struct evb_reply *reply)
+{
+    if (reply->count == REPLY_CHANNELS)
+        return;
+    evb_buf_fini(&later->channels);
+    evb_buf_init(&later->channels);
+    for (size_t i = REPLY_CHANNELS; i < reply->count; i++)
+        evb_buf_add(&later->channels, reply->item[i]->text, reply->item[i]->length + 1);
+    if (later->channels.failed)
+        later->channels.length = 0;
+}
+
+static void note_problem(struct later_part *later, const struct evb_reply *reply)
+{
+    const struct evb_reply *cursor = reply->item[REPLY_CURSOR];
+    int64_t now_ms = evb_clock_mono_ms();
+    if (strcmp(later->cursor, cursor->text) != 0)
+        later->rewind_ms = now_ms + EVB_RETRY_SLOW_MS;
+    memcpy(later->cursor, cursor->text, cursor->length + 1);
+    if (!reply->item[REPLY_PROBLEM]->length ||
+        (later->warned_ms && now_ms - later->warned_ms < LEASE_MS))
+        return;
+    later->warned_ms = now_ms;
+    evb_log(&later->part->bus->log, EVBUS_LOG_WARNING,
+            "Redis refused all or part of a scheduled event on %s (see evbus_acl(7))",
+            reply->item[REPLY_PROBLEM]->text);
+}
+
+static void note_race(struct later_part *later, const struct evb_reply *reply)
+{
+    if (reply->item[REPLY_DONE]->integer > 0 || later->cursor[0])
+        later->behind = 0;
+    else if (later->expected && later->behind < MOST_BEHIND)
+        later->behind++;
+    if (reply->item[REPLY_DEPUTY]->integer && later->behind > DEPUTY)
+        later->behind = DEPUTY;
+    if (reply->item[REPLY_WAIT]->integer < 0) /* the next event begins a new race */
+        later->behind = 0;
+    later->expected = false;
+}
+
 static void on_due(const struct evb_reply *reply, void *user)
 {
     struct later_part *later = user;
@@ -210,20 +235,19 @@ static void on_due(const struct evb_reply *reply, void *user)
     if (later->refused)
         evb_log(&later->part->bus->log, EVBUS_LOG_INFO, "scheduled events are published again");
     later->refused = false;
-    size_t count = reply->count / 3;
-    if (count > 0)
-        later->behind = 0;
-    else if (later->expected && later->behind < MOST_BEHIND)
-        later->behind++;
-    if (reply->item[1]->integer && later->behind > DEPUTY)
-        later->behind = DEPUTY;
-    later->expected = false;
-    for (size_t i = 2; i < reply->count; i += 3)
-        take(later, reply->item[i]->text, reply->item[i + 2]);
-    if (count > 0)
-        secure(later);
-    if (reply->item[0]->integer >= 0)
-        wait_for(later, reply->item[0]->integer);
+    note_channels(later, reply);
+    later->most = AT_ONCE;
+    if (evb_grouped_learn(&later->part->redis.grouped, reply->item[REPLY_GROUPS])) {
+        size_t count = reply->count - REPLY_CHANNELS; /* no more: others may have other groups */
+        later->most = count > 0 && count < AT_ONCE ? count : AT_ONCE;
+        wait_for(later, ++later->undeclared > UNDECLARED_MOST ? EVB_RETRY_SLOW_MS : 0);
+        return;
+    }
+    later->undeclared = 0;
+    note_problem(later, reply);
+    note_race(later, reply);
+    if (later->again || reply->item[REPLY_WAIT]->integer >= 0)
+        wait_for(later, later->again ? 0 : reply->item[REPLY_WAIT]->integer);
 }
 
 /* ---- hooks ---- */
@@ -239,7 +263,7 @@ static int open_later(struct evbus *bus)
     EVB_PARTITIONS(bus, part) {
         struct later_part *one = &later->parts[part->number];
         one->part = part;
-        evb_list_init(&one->taken);
+        one->most = AT_ONCE;
         if (evb_timer_init(&one->timer, &bus->loop, on_timer, one) != 0)
             return EVBUS_ENOMEM;
     }
@@ -251,8 +275,7 @@ static void free_later(struct evbus *bus)
     struct later *later = later_of(bus);
     for (int i = 0; later->parts && i < bus->partition->count; i++) {
         struct later_part *one = &later->parts[i];
-        while (one->part && !evb_list_empty(&one->taken))
-            taken_free(evb_container(one->taken.next, struct taken, node));
+        evb_buf_fini(&one->channels);
         evb_timer_fini(&one->timer);
     }
     evb_free(later->parts);
@@ -271,7 +294,7 @@ static void on_link_up(struct evb_partition *part, int64_t away_us)
     ask(later);
 }
 
-/* A bus that has put something away may have ended since. */
+/* Version 0.1.0 announces no events, nor does a bus without access to the inbox. */
 static void on_heartbeat(struct evbus *bus)
 {
     struct later *later = later_of(bus);
@@ -293,8 +316,6 @@ static bool close_later(struct evbus *bus, enum evb_close_phase phase)
     for (int i = 0; later->parts && i < bus->partition->count; i++) {
         later->parts[i].closed = true;
         evb_timer_stop(&later->parts[i].timer);
-        if (phase == EVB_CLOSE_STOP)
-            publish_taken(&later->parts[i]);
         if (phase == EVB_CLOSE_FAIL)
             evb_asks_forget(&later->parts[i].part->redis.asks, &later->parts[i]);
     }
@@ -309,26 +330,66 @@ const struct evb_feature evb_feature_later = {.state = sizeof(struct later),
                                               .later = on_later,
                                               .close = close_later};
 
-/* ---- taking back; any thread ---- */
+/* ---- cancelling; any thread ---- */
 
 struct cancel {
     struct evb_admin base;
-    char id[EVB_TEXT_MAX + 1];
+    char type[EVB_TYPE_MAX + 1], id[EVB_TEXT_MAX + 1];
+
+    /* loop only */
+    struct evb_replica_wait replicas;
+    uint64_t number; /* of its receipt (cancel.lua); 0: none yet */
+    bool cancelled;
 };
 
 static bool ask_cancel(struct evb_admin *base)
 {
+    struct cancel *call = evb_container(base, struct cancel, base);
     struct evb_redis *redis = &base->part->redis;
-    const char *words[] = {"2", redis->stream.keys[EVB_KEY_LATER],
-                           redis->stream.keys[EVB_KEY_LATER_EVENTS],
-                           evb_container(base, struct cancel, base)->id};
-    return evb_asks_call(&redis->asks, EVB_SCRIPT_CANCEL, words, EVB_COUNT(words), evb_admin_reply,
-                         base);
+    struct evb_buf channel, receipt;
+    const char *words[8] = {redis->outbox.replicas ? "5" : "4"};
+    size_t count = 1;
+    if (!call->number)
+        call->number = ++later_of(base->bus)->cancels;
+    evb_buf_init(&channel);
+    evb_buf_init(&receipt);
+    evb_buf_printf(&channel, "%s%s", base->part->prefix, call->type);
+    evb_buf_printf(&receipt, "%s:cancel:%s:%s", redis->stream.keys[EVB_KEY_LATER], base->bus->node,
+                   EVB_NUMBER((int64_t)call->number));
+    for (int key = EVB_KEY_LATER; key <= EVB_KEY_LATER_DETAILS; key++)
+        words[count++] = redis->stream.keys[key];
+    if (redis->outbox.replicas)
+        words[count++] = receipt.data;
+    words[count++] = channel.data;
+    words[count++] = call->id;
+    bool sent = !channel.failed && !receipt.failed &&
+                evb_asks_call(&redis->asks, EVB_SCRIPT_CANCEL, words, count, evb_admin_reply, base);
+    evb_buf_fini(&channel);
+    evb_buf_fini(&receipt);
+    return sent;
 }
 
+static void on_replicas(struct evb_replica_wait *wait, bool enough)
+{
+    struct cancel *call = evb_container(wait, struct cancel, replicas);
+    if (enough || evb_admin_is_given_up(&call->base))
+        evb_admin_end(&call->base, enough ? call->cancelled : EVBUS_ETIMEDOUT, NULL);
+}
+
+/* If the connection ends before the replicas have it, the next one is asked again. */
 static void take_cancelled(struct evb_admin *base, const struct evb_reply *reply)
 {
-    evb_admin_end(base, reply->kind == EVB_REPLY_INTEGER && reply->integer == 1, NULL);
+    struct cancel *call = evb_container(base, struct cancel, base);
+    call->cancelled = reply->kind == EVB_REPLY_INTEGER && reply->integer == 1;
+    if (base->part->redis.outbox.replicas)
+        evb_redis_await(&base->part->redis, &call->replicas);
+    else
+        evb_admin_end(base, call->cancelled, NULL);
+}
+
+static void cancel_fini(struct evb_admin *base)
+{
+    evb_list_remove(&evb_container(base, struct cancel, base)->replicas.node);
 }
 
 static struct cancel *cancel_new(struct evbus *bus, const char *type, const char *id)
@@ -348,11 +409,15 @@ static struct cancel *cancel_new(struct evbus *bus, const char *type, const char
     if (!call)
         return NULL;
     memcpy(call->id, id, strlen(id) + 1);
+    memcpy(call->type, type, strlen(type) + 1);
+    evb_list_init(&call->replicas.node);
+    call->replicas.fn = on_replicas;
+    call->base.fini = cancel_fini;
     call->base.part = evb_partition_of(bus->partition, type, strlen(type));
     call->base.ask = ask_cancel;
     call->base.take = take_cancelled;
     call->base.what = "an event cannot be taken back";
-    call->base.rights = "+hdel +zadd +zremrangebyscore";
+    call->base.rights = "+hget +hdel +zadd +zremrangebyscore";
     return call;
 }
 

@@ -156,6 +156,8 @@ void evb_pair_lose(struct evb_redis *redis, int error, const char *why)
         evb_target_doubt(&redis->target, true);
     hang_up(redis);
     evb_outbox_link_lost(&redis->outbox);
+    EVB_LIST_EACH(&redis->replica_waits, node)
+        evb_list_remove(node);
     if (was != EVB_REDIS_READY) {
         evb_count(redis->metrics, EVB_COUNT_connect_errors, 1);
         evb_count_cause(redis->metrics, EVB_CAUSES_CONNECT, error, 1);
@@ -617,6 +619,18 @@ static bool is_retry_notice(const struct evb_redis *redis, const struct evb_repl
     return !strncmp(payload->text, "retry ", 6) && is_control(redis, channel->text);
 }
 
+/* "due MS" is from later.lua. Anything else means that the registry of groups has changed. */
+static void on_control(struct evb_redis *redis, const struct evb_reply *payload)
+{
+    if (strncmp(payload->text, "due ", 4) != 0) {
+        evb_grouped_read(&redis->grouped);
+        return;
+    }
+    int64_t due_ms = strtoll(payload->text + 4, NULL, 10);
+    if (due_ms > 0 && due_ms < INT64_MAX / 2000 && redis->outbox.scheduled)
+        redis->outbox.scheduled(&redis->outbox, due_ms);
+}
+
 static void on_message(struct evb_redis *redis, const struct evb_reply *channel,
                        const struct evb_reply *payload)
 {
@@ -626,7 +640,7 @@ static void on_message(struct evb_redis *redis, const struct evb_reply *channel,
     }
     redis->busy = true;
     if (is_control(redis, channel->text))
-        evb_grouped_read(&redis->grouped);
+        on_control(redis, payload);
     else if (redis->set.all && !strcmp(channel->text, redis->set.all))
         on_any(redis, channel, payload);
     else
@@ -833,6 +847,7 @@ int evb_redis_init(struct evb_redis *redis, const struct evb_redis_settings *set
                   &subscriber_hooks, redis);
     evb_asks_init(&redis->asks, &redis->publisher, &redis->outbox.written_count,
                   &redis->stream.scripts);
+    evb_list_init(&redis->replica_waits);
     evb_heart_init(&redis->heart, settings->inbox, &redis->stream, on_role, on_fence_reply, redis);
     evb_subs_init(&redis->subs, settings->cluster != NULL, on_decided, &redis->lacks, redis);
     evb_target_init(&redis->target, loop, settings->host, settings->path, settings->port,

@@ -66,6 +66,12 @@ struct evb_redis_hooks { /* all on the loop */
     void (*inbox)(const struct evb_reply *payload, void *user);
 };
 
+struct evb_replica_wait { /* see evb_redis_await() */
+    struct evb_node node;
+    /* After each WAIT. With `enough`, the wait is over. It may be freed in either case. */
+    void (*fn)(struct evb_replica_wait *wait, bool enough);
+};
+
 struct evb_redis {
     /* fixed after init */
     struct evb_redis_settings set;
@@ -113,6 +119,7 @@ struct evb_redis {
     bool asked_missing;              /* on this connection, which commands scripts do not find */
     bool waits;                      /* a WAIT is in flight, or `wait_pause` runs */
     bool replicas_missing;           /* there were not enough of them */
+    struct evb_node replica_waits;   /* of this connection */
     uint64_t waited_for;             /* commands for events before the last WAIT */
     int64_t refused_ms;              /* monotonic: when `refusal` was set; 0: it is empty */
     bool busy;                       /* there were events since the last heartbeat */
@@ -137,6 +144,9 @@ void evb_redis_start(struct evb_redis *redis); /* from OFF or BACKOFF: try now *
 void evb_redis_stop(struct evb_redis *redis);  /* closes both; the outbox keeps what it has */
 /* After a round of the loop: writes what waits. True: there was something. */
 bool evb_redis_idle(struct evb_redis *redis);
+/* Waits until publish.replicas have all that was answered so far. The end of the connection removes
+ * the wait from its list without a call; so can its owner. */
+void evb_redis_await(struct evb_redis *redis, struct evb_replica_wait *wait);
 /* Sends a WAIT if one is due. evb_redis_idle() does so itself, except in a Cluster: there it
  * follows the writes of all shards, so that it covers all that share the connection. */
 void evb_redis_await_replicas(struct evb_redis *redis);

@@ -84,7 +84,18 @@ static void on_replicas(const struct evb_reply *reply, void *user)
         shards[i]->replicas_missing = !enough;
         if (enough)
             evb_outbox_secured(&shards[i]->outbox);
+        EVB_LIST_EACH(&shards[i]->replica_waits, node) {
+            struct evb_replica_wait *wait = evb_container(node, struct evb_replica_wait, node);
+            if (enough)
+                evb_list_remove(node);
+            wait->fn(wait, enough);
+        }
     }
+}
+
+void evb_redis_await(struct evb_redis *redis, struct evb_replica_wait *wait)
+{
+    evb_list_push(&redis->replica_waits, &wait->node);
 }
 
 /* WAIT covers all earlier writes of a connection and blocks it (redis.io/commands/wait), so a
@@ -94,7 +105,8 @@ void evb_redis_await_replicas(struct evb_redis *redis)
     const struct evb_outbox *outbox = &redis->outbox;
     struct evb_redis *shards[EVB_RIDERS];
     if (!outbox->replicas || evb_pair_state(redis) != EVB_REDIS_READY ||
-        (redis->waited_for == outbox->written_count && !outbox->stored))
+        (redis->waited_for == outbox->written_count && !outbox->stored &&
+         evb_list_empty(&redis->replica_waits)))
         return;
     size_t count = sharers(redis, shards);
     for (size_t i = 0; i < count; i++)

@@ -14,6 +14,7 @@ from plan import FORBIDDEN_PATTERN
 EFULL = -5
 BLOCKED_TICKS = 30
 LEAVING_TICKS = 20
+LATE_SECONDS = 1.5
 
 
 def unshared(run: Run) -> list[Subscription]:
@@ -161,9 +162,9 @@ def counters_agree(run: Run) -> Iterator[Finding]:
     for process in run.processes.values():
         events = [event for event in run.events.values() if event.publisher is process]
         evicted = sum(event.outcome == EVICTED for event in events)
-        # Requests, and due events that the bus has taken, have no delivery report.
+        # Requests, and due events that a released bus has taken, have no delivery report.
         unreported = sum(event.kind == "request" and (0, event.id) not in event.replies for event in events)
-        if process.settings.get("outbox.full") == "drop-oldest":
+        if process.released and process.settings.get("outbox.full") == "drop-oldest":
             unreported += len(published_events(run, "scheduled"))
         for name, count, slack in ("evicted", evicted, unreported), ("gaps", len(process.gaps), 0), \
                 ("outbox_events", 0, 0):
@@ -210,28 +211,53 @@ def leaves_old_master(run: Run) -> Iterator[Finding]:
                 yield Finding(f"{event.id} went to the old master", [event.publisher], event)
 
 
+def scheduled_miscounted(run: Run, event: Event) -> str:
+    """What is wrong with the number of times that it was published. Without replicas, a rollback excuses a loss."""
+    copies = max([len(run.stored.get(event.id, ())), *Counter(call.sub for call in event.calls).values()])
+    if copies > 1:
+        return "was published twice"
+    last = max([event.at + event.delay, *(at for at, _ in event.reports), *map(run.time_of, event.positions)])
+    if overlaps(rollback_spans(run), event.at, last) and "publish.replicas" not in event.publisher.settings:
+        return ""
+    if copies and event.cancelled:
+        return "was published although it was cancelled"
+    if not copies and is_promised(event) and not event.cancelling and not was_trimmed(run, event):
+        return "was never published"
+    return ""
+
+
+def scheduled_mistimed(run: Run, events: list[Event]) -> Iterator[tuple[Event, str]]:
+    """Judges the times at which the history stored them. The due time lies within the publish call, plus the delay."""
+    ahead: dict[str, Event] = {}  # of those that were stored before: the one that was due last
+    for position, _, event in sorted((run.stored[event.id][0], event.id, event) for event in events):
+        due, published = event.returned + event.delay, run.time_of(position)
+        acked = event.reports[0][0] if event.outcome == ACKED else inf
+        other = ahead.setdefault(event.type, event)
+        if event.at + event.delay > other.at + other.delay:
+            ahead[event.type] = event
+        if (other.at + other.delay > due + CLOCK_TOLERANCE and acked < other.at + other.delay
+                and not overlaps(rollback_spans(run), event.at, acked)):
+            yield event, f"came after {other.id}, which was due later"
+        since = max(due, acked)
+        if published > since + LATE_SECONDS and not overlaps(run.outages, since - LATE_SECONDS, published) and any(
+                has_history(process) and process.started + LATE_SECONDS < event.at and published < process.closing
+                and published < process.ended
+                and not overlaps(process.stalls + process.disconnections, since - LATE_SECONDS, published)
+                for process in run.processes.values()):
+            yield event, f"came {published - since:.1f} s late"
+
+
 def scheduled_once(run: Run) -> Iterator[Finding]:
-    """A scheduled event is published once and never early; a cancelled one is not published."""
-    for event in published_events(run, "scheduled"):
-        copies = max([len(run.stored.get(event.id, ())), *Counter(call.sub for call in event.calls).values()])
-        everyone = list(run.processes.values())  # Any bus may publish it.
+    """A scheduled event is published once, in order and on time; a cancelled one is not published."""
+    everyone = list(run.processes.values())  # Any bus may publish it.
+    events = published_events(run, "scheduled")
+    for event in events:
         if any(call.begin < event.at + event.delay - CLOCK_TOLERANCE for call in event.calls):
             yield Finding(f"{event.id} came early", everyone, event)
-        if copies > 1:
-            problem = "was published twice"
-        elif copies and event.cancelled:
-            problem = "was published although it was cancelled"
-        elif not copies and is_promised(event) and not event.cancelling and not was_trimmed(run, event):
-            problem = "was never published"
-        else:
-            continue
-        last = max([event.at + event.delay, *(at for at, _ in event.reports), *map(run.time_of, event.positions)])
-        if not overlaps(rollback_spans(run), event.at, last):
+        if problem := scheduled_miscounted(run, event):
             yield Finding(f"{event.id} {problem}", everyone, event)
-        elif all("publish.replicas" in process.settings for process in everyone):
-            yield Finding(f"{event.id} {problem}", everyone, event, "failover")
-        elif not copies and survived(run, event.publisher) and "publish.replicas" in event.publisher.settings:
-            yield Finding(f"{event.id} {problem}", everyone, event, "failover")
+    for event, problem in scheduled_mistimed(run, [event for event in events if event.id in run.stored]):
+        yield Finding(f"{event.id} {problem}", everyone, event, "timing")
 
 
 def requests_complete_once(run: Run) -> Iterator[Finding]:
@@ -260,8 +286,8 @@ def memory_is_bounded(run: Run) -> Iterator[Finding]:
     for sub in run.subs:
         if sub.peak > int(sub.options.get("size", 1000)):
             yield Finding(f"{sub} queued {sub.peak} events", [sub.process])
-    due = len(published_events(run, "scheduled"))  # A bus publishes those even if its outbox is full.
     for process in run.processes.values():
+        due = len(published_events(run, "scheduled")) if process.released else 0  # It adds those to a full outbox.
         if process.outbox_peak > int(process.settings.get("outbox.events", 100000)) + due:
             yield Finding(f"the outbox of {process.name} held {process.outbox_peak} events", [process])
 

@@ -79,6 +79,8 @@ TRIMMED = ["-stored p.1:1", "journal 5 trimmed 0 3000-2"]
 SCHEDULED = ["journal 0 partition s 0", "p.1 2 publish p.1:3 scheduled s 0 0 1000", "p.1 2 published p.1:3 2",
              "p.1 2.1 report p.1:3 1 0 -", "journal 17.1 stored p.1:3 3001-3"]
 TWICE = SCHEDULED + ["journal 17.1 stored p.1:3 3002-4"]
+OVERTAKING = ["p.1 2.2 publish p.1:4 scheduled s 0 0 1000", "p.1 2.2 published p.1:4 2", "p.1 2.3 report p.1:4 1 0 -",
+              "journal 17.1 stored p.1:4 3201-3", "journal 17.1 stored p.1:3 3201-4"]
 REQUEST = ["journal 0 partition q 0", "p.1 16.5 publish p.1:3 request q 0 0 0", "p.1 16.5 published p.1:3 0"]
 DROPPING = subscribe("c.1", "small", "size=1 full=drop-oldest") + call("c.1", 3.1, "small", 2)
 
@@ -133,7 +135,10 @@ CASES: list[tuple[str, list[str], str]] = [
     ("a crash", ["journal 19 exit d.1 -11"], "no-crash"),
     ("a scheduled event", SCHEDULED, ""),
     ("a doubled scheduled event", TWICE, "scheduled-once"),
-    ("a scheduled event doubled by a failover", TWICE + ROLLBACK, ""),
+    ("a scheduled event doubled by a failover", TWICE + ROLLBACK, "scheduled-once"),
+    ("a scheduled event lost without replicas", SCHEDULED[:-1] + ROLLBACK, ""),
+    ("a late scheduled event", SCHEDULED[:-1] + ["journal 17.1 stored p.1:3 6000-3"], "scheduled-once"),
+    ("an overtaken scheduled event", SCHEDULED[:-1] + OVERTAKING, "scheduled-once"),
     ("an ignored cancellation", SCHEDULED + ["p.1 2.2 cancelled p.1:3 1"], "scheduled-once"),
     *((f"a {kind} misses an event", [f"-{kind} p.1:2"], f"{kind}-delivery") for kind in list(SUBSCRIPTIONS)[1:]),
     ("a dead letter", ["-group p.1:2", "journal 17.1 stored dead/g/p.1:2 4000-3"], ""),

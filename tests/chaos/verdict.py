@@ -37,10 +37,7 @@ RULES: dict[str, Rule] = {rule.__name__.replace("_", "-"): rule for rule in [
 ]}
 
 # What the library does not guarantee yet, by rule and circumstance. Every run lists those that it met.
-EXPECTED_FAILURES = {
-    ("scheduled-once", "failover"):
-        "a failover can double or undo a scheduled event or its cancellation, despite publish.replicas",
-}
+EXPECTED_FAILURES: dict[tuple[str, str], str] = {}
 
 # Known faults of the released library. They excuse a finding that blames a process which runs it, and only where they
 # can occur: see can_occur_in_release().
@@ -55,6 +52,7 @@ RELEASED_FAULTS = {
     "group-delivery": "a group misses events that a publisher does not resend, and retention removes dead letters",
     "checkpoint-duplicates": "a failover repeats events, and rewinds or freezes the checkpoint",
     "outcomes-are-reported": "publishing fails in a handler during shutdown, or for a large event in an outbox file",
+    "scheduled-once": "a failover can double or undo a scheduled event or its cancellation; order and time are not kept",
     "fencing-tokens": "a failover can bring back an older token",
 }
 
@@ -68,7 +66,7 @@ class Verdict:
 def can_occur_in_release(run: Run, name: str, finding: Finding) -> bool:
     if name == "outcomes-are-reported":
         return finding.circumstance == "refused"
-    if finding.circumstance == "dead letter trimmed":
+    if finding.circumstance in ("dead letter trimmed", "timing"):
         return True
     if name in ("durable-delivery", "leader-delivery") and any(run.trims.values()):
         return True

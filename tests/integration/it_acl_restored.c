@@ -229,7 +229,7 @@ END_TEST
 
 START_TEST(scheduled_events_resume)
 {
-    static const char *const rules[] = {"-zrange", "-xreadgroup"};
+    static const char *const rules[] = {"-zrange", "-zremrangebyscore"};
     ck_assert_int_eq(evbus_close(other, suite_patience(SOON)), 0);
     open_app(rules[_i], "bus.name", "app");
     subscribe(bus, NULL);

@@ -243,8 +243,8 @@ START_TEST(scheduled_events_are_published)
 }
 END_TEST
 
-/* Behind a refused event they could not be published, and would pile up in the process. */
-START_TEST(blocked_publisher_leaves_scheduled_events)
+/* They do not pass through the outbox. */
+START_TEST(blocked_publisher_publishes_scheduled_events)
 {
     publish_backlog("job.a", 10, 3600000);
     set_maxmemory(1);
@@ -256,7 +256,7 @@ START_TEST(blocked_publisher_leaves_scheduled_events)
                                    "return redis.call('ZADD', KEYS[1], 1, "
                                    "redis.call('ZRANGE', KEYS[1], 0, 0)[1])";
     ck_assert_int_eq(server_command(server, "EVAL %s 1 evbus:later:{0}", make_due), 0);
-    expect_heartbeats(14); /* every twelfth one looks for scheduled events */
+    expect_integer("XLEN " HISTORY, 1); /* every twelfth heartbeat looks for scheduled events */
     ck_assert_int_eq(evbus_stat(bus, "outbox_events"), 1);
     set_maxmemory(0);
     expect_integer("XLEN " HISTORY, 2);
@@ -534,7 +534,7 @@ int main(int argc, char **argv)
     tcase_add_test(tests, idle_group_does_not_delay_another);
     tcase_add_test(tests, pattern_group_is_fed_as_it_drains);
     tcase_add_test(tests, scheduled_events_are_published);
-    tcase_add_test(tests, blocked_publisher_leaves_scheduled_events);
+    tcase_add_test(tests, blocked_publisher_publishes_scheduled_events);
     tcase_add_test(tests, dead_letters_are_written_and_settled);
     tcase_add_test(tests, keys_can_be_claimed);
     tcase_add_loop_test(tests, lower_history_limit_frees_memory, 0, (int)EVB_COUNT(limits));

@@ -211,7 +211,7 @@ static evbus_event *build(struct pub *pub, const char *data, size_t length)
         rc = evbus_event_set_correlation(event, pub->correlation);
     if (rc == 0 && pub->source)
         rc = evbus_event_set_source(event, pub->source);
-    if (rc == 0 && pub->delay_ms)
+    if (rc == 0 && pub->delay_ms >= 0)
         rc = evbus_event_set_delay(event, pub->delay_ms);
     if (rc == 0)
         rc = attrs_set(&pub->attrs, event);
@@ -430,7 +430,7 @@ static int check_words(struct pub *pub)
 
 static int run(struct cli *cli, int argc, char **argv)
 {
-    struct pub pub = {.cli = cli, .count = 1, .wait_ms = 5000};
+    struct pub pub = {.cli = cli, .count = 1, .delay_ms = -1, .wait_ms = 5000};
     pthread_condattr_t attr;
     if (cli_parse(cli, &cli_pub, argc, argv, take, &pub) != 0)
         return cli->status;

@@ -126,6 +126,11 @@ void evb_admin_reply(const struct evb_reply *reply, void *user)
         call->take(call, reply);
 }
 
+bool evb_admin_is_given_up(const struct evb_admin *call)
+{
+    return call->answer && atomic_load(&call->answer->given_up);
+}
+
 static int closed(void)
 {
     return evb_fail(EVBUS_ECLOSED, "the bus was closed before Redis answered");
@@ -157,7 +162,7 @@ static void on_link_up(struct evb_partition *part, int64_t away_us)
         struct evb_admin *call = evb_container(node, struct evb_admin, node);
         if (call->part != part || call->asked)
             continue;
-        if (call->answer && atomic_load(&call->answer->given_up))
+        if (evb_admin_is_given_up(call))
             evb_admin_end(call, EVBUS_ETIMEDOUT, NULL);
         else
             evb_admin_go(call);

@@ -42,6 +42,7 @@ int evb_admin_wait(struct evb_admin *call, const char *name, int timeout_ms, cha
 /* Loop only. */
 void evb_admin_reply(const struct evb_reply *reply, void *call); /* an evb_ask_fn */
 void evb_admin_go(struct evb_admin *call);                       /* asks, in call->part */
+bool evb_admin_is_given_up(const struct evb_admin *call);        /* its caller has timed out */
 /* Tells the result and frees the call. `text` is owned, or NULL. */
 void evb_admin_end(struct evb_admin *call, int result, char *text);
 

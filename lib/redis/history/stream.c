@@ -34,7 +34,10 @@ static const struct {
     [EVB_KEY_DEAD_MARK] = {"dead", ":mark"},
     [EVB_KEY_LATER] = {"later", ""},
     [EVB_KEY_LATER_EVENTS] = {"later", ":events"},
+    [EVB_KEY_LATER_ORDER] = {"later", ":order"},
+    [EVB_KEY_LATER_DETAILS] = {"later", ":details"},
     [EVB_KEY_LATER_TAKEN] = {"later", ":taken"},
+    [EVB_KEY_LATER_MARK] = {"later", ":mark"},
 };
 
 int evb_stream_init(struct evb_stream *stream, const struct evb_stream_settings *settings,
@@ -197,11 +200,11 @@ enum { APPEND_WORDS = 13, SPECIAL_WORDS = 4 }; /* always; for an event that is s
 /* It is not kept as others of a call are, settles an entry of a group, or begins a bundle. */
 static bool is_special(const struct evb_item *item)
 {
-    return !item->kept || item->settles || item->together > 1;
+    return !item->kept || item->settles || item->replaces || item->together > 1;
 }
 
 struct settled { /* streams of groups where entries are settled, each once */
-    const char *key[2 * EVB_CALL_EVENTS]; /* some have a second one right behind them */
+    const char *key[2 * EVB_CALL_EVENTS + 2]; /* some have more right behind them */
     size_t count;
 };
 
@@ -215,19 +218,37 @@ static size_t place_of(struct settled *settled, const char *key)
     return i;
 }
 
-/* The key behind that of item->settles; NULL: it needs none. */
-static const char *second_key(const struct evb_stream *stream, const struct evb_item *item)
+static bool is_for_later(const struct evb_item *item)
 {
-    const char *entry = item->settles + strlen(item->settles) + 1;
-    return item->due_ms    ? stream->keys[EVB_KEY_LATER_EVENTS]
-           : *entry == '>' ? entry + strlen(entry) + 1
-                           : NULL;
+    return item->due_ms || item->replaces;
+}
+
+/* Of the keys that an item adds to its call; NULL: it adds none. */
+static const char *first_key(const struct evb_stream *stream, const struct evb_item *item)
+{
+    return is_for_later(item) ? stream->keys[EVB_KEY_LATER] : item->settles;
+}
+
+static void add_keys(const struct evb_stream *stream, const struct evb_item *item,
+                     struct settled *settled)
+{
+    if (is_for_later(item)) {
+        for (int key = EVB_KEY_LATER; key <= EVB_KEY_LATER_DETAILS; key++)
+            place_of(settled, stream->keys[key]);
+    } else if (item->settles) {
+        const char *entry = item->settles + strlen(item->settles) + 1;
+        place_of(settled, item->settles);
+        if (*entry == '>')
+            place_of(settled, entry + strlen(entry) + 1);
+    }
 }
 
 /* `message`: which one of the call; `keys`: how many stand before those that are settled. */
-static void put_special(struct evb_buf *words, const struct evb_item *item, size_t message,
-                        struct settled *settled, size_t keys)
+static void put_special(const struct evb_stream *stream, struct evb_buf *words,
+                        const struct evb_item *item, size_t message, struct settled *settled,
+                        size_t keys)
 {
+    const char *key = first_key(stream, item);
     const char *entry = item->settles ? item->settles + strlen(item->settles) + 1 : "";
     char due[24];
     evb_script_number(words, (int64_t)message);
@@ -237,11 +258,14 @@ static void put_special(struct evb_buf *words, const struct evb_item *item, size
         evb_script_word(words, due, (size_t)snprintf(due, sizeof due, "@%" PRId64, item->due_ms));
     else
         evb_script_word(words, item->kept ? "yes" : "no", item->kept ? 3 : 2);
-    if (item->settles)
-        evb_script_number(words, (int64_t)(keys + place_of(settled, item->settles) + 1));
+    if (key)
+        evb_script_number(words, (int64_t)(keys + place_of(settled, key) + 1));
     else
         evb_script_word(words, "", 0);
-    evb_script_word(words, entry, strlen(entry));
+    if (is_for_later(item))
+        evb_script_word(words, item->rows.data, item->rows.length);
+    else
+        evb_script_word(words, entry, strlen(entry));
 }
 
 static void put_keys(const struct evb_stream *stream, struct evb_buf *words,
@@ -345,10 +369,7 @@ void evb_stream_append(struct evb_stream *stream, struct evb_link *link,
     for (size_t i = 0; i < count; i++) {
         special += is_special(items[i]);
         dedups += items[i]->dedup_id != NULL;
-        if (items[i]->settles)
-            place_of(&settled, items[i]->settles);
-        if (items[i]->settles && second_key(stream, items[i]))
-            place_of(&settled, second_key(stream, items[i]));
+        add_keys(stream, items[i], &settled);
     }
     evb_buf_init(&words);
     evb_script_begin(&stream->scripts, &words, EVB_SCRIPT_APPEND, stream->alone,
@@ -368,7 +389,8 @@ void evb_stream_append(struct evb_stream *stream, struct evb_link *link,
     for (size_t i = 0, message = 0; special && i < count; i++) {
         message += items[i]->bundle > 0;
         if (is_special(items[i]))
-            put_special(&words, items[i], message, &settled, EVB_APPEND_KEYS + groups->count);
+            put_special(stream, &words, items[i], message, &settled,
+                        EVB_APPEND_KEYS + groups->count);
     }
     for (size_t i = 0; i < count; i += items[i]->bundle)
         if (items[i]->together > 1)

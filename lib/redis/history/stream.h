@@ -71,9 +71,12 @@ enum evb_stream_key {
     EVB_KEY_DEAD_LETTERS,
     EVB_KEY_DEAD_STATE,
     EVB_KEY_DEAD_MARK,
-    EVB_KEY_LATER,                  /* events that wait for their time: see due.lua */
+    EVB_KEY_LATER,                  /* scheduled events: see later.lua */
     EVB_KEY_LATER_EVENTS,
-    EVB_KEY_LATER_TAKEN,
+    EVB_KEY_LATER_ORDER,
+    EVB_KEY_LATER_DETAILS,
+    EVB_KEY_LATER_TAKEN, /* see due.lua */
+    EVB_KEY_LATER_MARK,
     EVB_STREAM_KEYS
 };
 

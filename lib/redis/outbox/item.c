@@ -132,7 +132,7 @@ void evb_item_add_words(const struct evb_item *item, struct evb_buf *out)
 static bool may_join(const struct evb_item *item)
 {
     return item->kept && !item->settles && !item->grouped && item->sent == EVB_ITEM_SENT &&
-           !item->dedup_id;
+           !item->dedup_id && !item->replaces;
 }
 
 static bool same_channel(const struct evb_item *a, const struct evb_item *b)

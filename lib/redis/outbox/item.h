@@ -53,10 +53,12 @@ struct evb_item {
     char *dedup_id;      /* owned: its id, if Redis is to accept that only once; else NULL */
     uint32_t silent;     /* events in it without a report: a flush tells of their loss */
     uint32_t more;       /* events that joined it on its way (tail.h); they are in `rows` */
-    struct evb_buf rows; /* owned: see bundle.h */
+    struct evb_buf rows; /* owned: see bundle.h; or, without `more`, the word for later.lua */
     int outcome;         /* EVBUS_LOCAL_DONE or EVBUS_EVICTED, if it never enters the outbox */
     int64_t due_ms;      /* Unix time: Redis keeps it until then, where `settles` says; 0: no */
     bool history;        /* the history is to keep it */
+    bool replaces;       /* it is published now, and removes a scheduled event with its id */
+    bool unstored;       /* of a scheduled event: the history is not to keep it when it is due */
     bool direct;         /* it goes to one bus */
     bool past;           /* an earlier process published it */
 

@@ -19,7 +19,7 @@ static bool by_script(const struct evb_outbox *outbox, const struct evb_item *it
     if (item->sent == EVB_ITEM_IN_DOUBT || item->plain)
         return item->scripted;
     return (item->history && outbox->history) || needs_script(outbox, item) ||
-           (outbox->sharded && !outbox->no_script && !item->direct);
+           ((outbox->sharded || item->replaces) && !outbox->no_script && !item->direct);
 }
 
 /* True: events that joined the item go with it in one message. */

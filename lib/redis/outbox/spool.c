@@ -217,6 +217,8 @@ static int add(struct evb_spool *spool, struct evb_item *item)
                                 .due_ms = item->due_ms,
                                 .history = item->history,
                                 .dedup = item->dedup_id != NULL,
+                                .unstored = item->unstored,
+                                .replaces = item->replaces,
                                 .channel = item->channel,
                                 .envelope = evb_item_envelope(item)};
     int cancel;

@@ -26,7 +26,7 @@ _Static_assert(sizeof(struct stored_record) == 56, "a record has no padding");
 _Static_assert(offsetof(struct stored_record, state) == EVB_RECORD_STATE, "as the header says");
 
 enum { MAGIC = 0x31627665, HISTORY = 1, SCHEDULED = 2, VERSION_MOST = 2 };
-enum { DEDUP = 16 }; /* another flag; version 0.1.0 ignores it */
+enum { UNSTORED = 4, REPLACES = 8, DEDUP = 16 }; /* more flags; version 0.1.0 ignores them */
 enum { STATE_BITS = 3, ACKED_UNIT_MS = 10000 };
 
 /* Far above any real value, and low enough that sums do not overflow. */
@@ -181,7 +181,9 @@ void evb_record_write(char *bytes, const struct evb_record *record)
                                    .body = (uint32_t)body_length(record),
                                    .flags = (record->history ? HISTORY : 0) |
                                             (record->dedup ? DEDUP : 0) |
-                                            (record->due_ms ? SCHEDULED : 0)};
+                                            (record->due_ms ? SCHEDULED : 0) |
+                                            (record->unstored ? UNSTORED : 0) |
+                                            (record->replaces ? REPLACES : 0)};
     char *to = put(bytes, &stored, sizeof stored);
     if (record->seq) {
         to = put(to, record->channel.ptr, record->channel.length);
@@ -222,6 +224,8 @@ bool evb_record_read(const char *bytes, struct evb_record *record)
                                   .acked_ms = acked_ms_of(stored.state),
                                   .history = stored.flags & HISTORY,
                                   .dedup = stored.flags & DEDUP,
+                                  .unstored = stored.flags & UNSTORED,
+                                  .replaces = stored.flags & REPLACES,
                                   .channel = {channel, stored.channel},
                                   .envelope = {channel + stored.channel, stored.body}};
     if (stored.seq == 0)

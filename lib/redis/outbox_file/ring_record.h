@@ -55,6 +55,8 @@ struct evb_record { /* texts are borrowed */
     const char *id;     /* and under which id */
     bool history;       /* the history is to keep it */
     bool dedup;         /* it was published with publish.dedup and an id of the program's */
+    bool unstored;      /* of a scheduled event: the history is not to keep it when it is due */
+    bool replaces;      /* it removes a scheduled event with its id */
     struct evb_text channel, envelope;
 };
 

@@ -10,7 +10,8 @@
 --        number of the key of a group where it settles an entry, that entry}...; of a group with a
 --        pattern ">" and that entry, and the next key is what waits for its key there (line.lua),
 --        or, for an event that waits for its time: {which, "@" and that time (ms), the number of the
---        first key where it waits, its id}: see due.lua
+--        first key of later.lua, the word for later.store()}. An event that replaces a waiting one has
+--        that number too, and "!" and its id
 --        {channel, envelope without its last brace}...
 --        A service's history lives as long as its mark. A guest (guest.lua) adds a space and the
 --        history's least time to live to that of the mark, and puts "?" before each limit that
@@ -53,7 +54,7 @@
 --          go by their position, which parts have behind a second colon
 
 local stream, state, mark, latest = KEYS[1], KEYS[2], KEYS[3], KEYS[4]
--- with newest, line, guest, oom
+-- with newest, line, guest, oom, later
 local after, first, told = tonumber(ARGV[1]), tonumber(ARGV[2]), tonumber(ARGV[3])
 local once
 if not told then
@@ -67,7 +68,9 @@ for i = 8, base + 1, 4 do
   more = more or {}
   more[tonumber(ARGV[i])] = i
   if ARGV[i + 1] == 'no' or string.find(ARGV[i + 1], '^@') then keeps = keeps - 1 end
-  if ARGV[i + 2] ~= '' and not string.find(ARGV[i + 1], '^@') then settles = settles + 1 end
+  if ARGV[i + 2] ~= '' and not string.find(ARGV[i + 1], '^@') and not string.find(ARGV[i + 3], '^!') then
+    settles = settles + 1
+  end
   events = events + (tonumber(ARGV[i + 1]) or 1) - 1
 end
 
@@ -153,7 +156,7 @@ if not tonumber(mark_ms) then
 end
 
 -- The first write. With it a node's first call keeps the keys from living for ever if no fence
--- follows. At maxmemory dead letters and due events pass, for each replaces an entry. Any other call is
+-- follows. At maxmemory dead letters pass, for each replaces an entry. Any other call is
 -- refused, but still trims the history to its limits: that may be the only way to free memory.
 if settles == count then allow_oom(state) end
 local refusal = redis.pcall('SET', mark, mark_of(done), 'PX', mark_ms)
@@ -217,19 +220,16 @@ for i = 1, count do
   end
   number = number + size_of
   local repeated = once and number > done and once.check(i, number)
+  local replaces = key and string.sub(id, 1, 1) == '!' and open_later(tonumber(ARGV[extra + 2]))
+  if replaces then key = nil end
   if number <= done then
     if refused and refused[number] then result = why end
   elseif repeated then
     result = repeated
   elseif key and string.find(ARGV[extra + 1], '^@') then
-    local event, events = ARGV[base + 1 + 2 * i], KEYS[ARGV[extra + 2] + 1]
-    event = '{' .. string.match(event, '"eventId".*') .. '}'
-    result = call('HSET', events, id, ARGV[base + 2 * i] .. '\n' .. event)
-    call('HSETNX', events, '', 1)
-    if type(result) == 'number' then
-      result = call('ZADD', key, string.sub(ARGV[extra + 1], 2), id)
-    end
-    result = type(result) == 'number' and 0 or 'LOST ' .. result.err
+    local stored, problem = pcall(open_later(tonumber(ARGV[extra + 2])).store, ARGV[base + 2 * i],
+        ARGV[base + 1 + 2 * i], number, string.sub(ARGV[extra + 1], 2), id)
+    result = stored and 0 or 'LOST ' .. (type(problem) == 'table' and problem.err or problem)
   elseif not key or is_held(key, id) then
     local channel, event = ARGV[base + 2 * i], ARGV[base + 1 + 2 * i]
     local at = format(shape, n + size_of)
@@ -272,6 +272,7 @@ for i = 1, count do
         end
         result = missed and 'GROUP ' .. missed or result
       end
+      if replaces then pcall(replaces.cancel, channel, string.sub(id, 2)) end
       if key then
         local entry = waits and redis.call('XRANGE', key, id, id)[1]
         redis.call('XACK', key, 'evbus', id)

@@ -1,10 +1,21 @@
--- Takes back an event that waits for its time.
+-- Cancels a scheduled event.
 --
--- KEYS   the events that wait by their time, the same by their ids: see due.lua
--- ARGV   the event's id
+-- KEYS   the four of later.lua, and optionally a receipt of this call
+-- ARGV   the event's channel, its id
 -- reply  1, or 0: no such event waits
+--
+-- A caller that waits for replicas gives a receipt, for it repeats the call after a failover. It cannot
+-- cancel an event that is due, which an earlier master may have published.
 
-if ARGV[1] == '' or redis.call('HDEL', KEYS[2], ARGV[1]) == 0 then return 0 end
-redis.call('ZADD', KEYS[1], 0, ARGV[1])
-redis.call('ZREMRANGEBYSCORE', KEYS[1], 0, 0)
-return 1
+-- with later, oom
+local RECEIPT_MS = 600000
+local later, receipt = open_later(1), KEYS[5]
+allow_oom(KEYS[2])
+if not receipt then return later.cancel(ARGV[1], ARGV[2]) and 1 or 0 end
+
+local clock = redis.call('TIME')
+local now = clock[1] * 1000 + math.floor(clock[2] / 1000)
+local cancelled = redis.call('GET', receipt) == '1' or later.cancel(ARGV[1], ARGV[2], now)
+-- WAIT covers only what a connection has written, so this is written in any case.
+redis.call('SET', receipt, cancelled and 1 or 0, 'PX', cancelled and RECEIPT_MS or 1000)
+return cancelled and 1 or 0

@@ -1,19 +1,26 @@
 -- Reads back the events that wait for their time, the latest first.
 --
--- KEYS   the events that wait by their time, the same by their ids: see due.lua
+-- KEYS   the first two of later.lua
 -- ARGV   position to begin with or "+", position to end with or "-", most events, most bytes
 -- reply  {"more" or "end", "", "0-0", 0, position, channel, envelope, position, ...}
 --
 -- These positions are an event's time and a number that falls among events of the same time. No event is
 -- published with one.
 
+-- with rank
 local most, room, top = tonumber(ARGV[3]), tonumber(ARGV[4]), 4294967295
 local ms, n = string.match(ARGV[1], '^(%d+)%-(%d+)$')
-local skipped = n and math.max(0, top - n) or 0
-local ids = redis.call('ZRANGE', KEYS[1], ms or '+inf', string.match(ARGV[2], '^%d+') or '-inf',
-    'BYSCORE', 'REV', 'LIMIT', skipped, most, 'WITHSCORES')
+local oldest, skipped, from = tonumber(string.match(ARGV[2], '^%d+') or 0), n and math.max(0, top - n) or 0, 0
+if ms then
+  local due = tonumber(ms)
+  from = first_rank(KEYS[1], function(score) return score <= due end, 'REV') + skipped
+  -- Events that were removed meanwhile must not make it skip those of an earlier time.
+  from = math.min(from, first_rank(KEYS[1], function(score) return score < due end, 'REV'))
+end
+local ids = redis.call('ZRANGE', KEYS[1], from, from + most - 1, 'REV', 'WITHSCORES')
 local reply, time, rank = {'end', '', '0-0', 0}, ms, skipped
 for i = 1, #ids, 2 do
+  if tonumber(ids[i + 1]) < oldest then break end
   if ids[i + 1] ~= time then time, rank = ids[i + 1], 0 end
   local channel, event = string.match(redis.call('HGET', KEYS[2], ids[i]) or '', '^([^\n]+)\n(.*)$')
   if channel then
