@@ -288,7 +288,10 @@ def memory_is_bounded(run: Run) -> Iterator[Finding]:
             yield Finding(f"{sub} queued {sub.peak} events", [sub.process])
     for process in run.processes.values():
         due = len(published_events(run, "scheduled")) if process.released else 0  # It adds those to a full outbox.
-        if process.outbox_peak > int(process.settings.get("outbox.events", 100000)) + due:
+        limit = int(process.settings.get("outbox.events", 100000))
+        # With drop-oldest, publishers may add an eighth until the loop has dropped the oldest.
+        slack = limit // 8 if process.settings.get("outbox.full", "drop-oldest") == "drop-oldest" else 0
+        if process.outbox_peak > limit + slack + due:
             yield Finding(f"the outbox of {process.name} held {process.outbox_peak} events", [process])
 
 

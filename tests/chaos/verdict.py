@@ -47,6 +47,7 @@ RELEASED_FAULTS = {
     "no-duplicates": "slow subscriptions repeat events after a failover",
     "rollbacks-are-reported": "a gap begins after the first event that was rolled back",
     "order": "a slow subscription receives resent events from before it began",
+    "nothing-from-before": "a slow subscription rereads the history from before it began",
     "durable-delivery": "a durable subscription that began on an empty history does not report trimming",
     "leader-delivery": "a leader does not report that either, and misses events while a Cluster partition reconnects",
     "group-delivery": "a group misses events that a publisher does not resend, and retention removes dead letters",

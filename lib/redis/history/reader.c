@@ -187,6 +187,20 @@ static int64_t lost_since(const struct evb_reader *reader, enum evb_loss loss,
                                                  : evb_cursor_time(reader->cursor, at);
 }
 
+/* Reports a loss after `from`, and reads all that the history has since `since_ms`. */
+static void read_since(struct evb_reader *reader, enum evb_loss loss, const char *epoch,
+                       struct evb_position from, uint64_t since_ms)
+{
+    char text[EVB_EPOCH_TEXT];
+    snprintf(text, sizeof text, "%s", epoch);
+    struct evb_lost lost = {loss, text, lost_since(reader, loss, from), 0, -1, {since_ms, 0}};
+    if (!tell_lost(reader, &lost))
+        return;
+    evb_cursor_set_time(reader->cursor, text, (int64_t)since_ms);
+    seek(reader);
+    evb_reader_go(reader);
+}
+
 /* No step is there, so all that is there is read. If it is the same history without its end,
  * reading starts a minute before the oldest step or that end: two masters may have accepted events
  * at the same time. */
@@ -201,14 +215,7 @@ static void begin_anew(struct evb_reader *reader, enum evb_loss loss, const char
     uint64_t fork_ms = within ? oldest_ms : reader->end.ms;
     uint64_t since_ms = same && fork_ms > AROUND_MS ? fork_ms - AROUND_MS : 0;
     from.ms = since_ms ? since_ms : from.ms;
-    char text[EVB_EPOCH_TEXT];
-    snprintf(text, sizeof text, "%s", epoch);
-    struct evb_lost lost = {loss, text, lost_since(reader, loss, from), 0, -1, {since_ms, 0}};
-    if (!tell_lost(reader, &lost))
-        return;
-    evb_cursor_set_time(reader->cursor, text, (int64_t)since_ms);
-    seek(reader);
-    evb_reader_go(reader);
+    read_since(reader, loss, epoch, from, since_ms);
 }
 
 /* Is the next entry there, or are some missing? Within a stream the count may have gone back, where
@@ -287,11 +294,15 @@ static bool begin_at_step(struct evb_reader *reader, const struct evb_reply *pag
     return true;
 }
 
-/* Nothing older is there: the step was let go, and those behind it are counted. Else it has never
- * been there, or is lost: the next step, or all that there is. */
+/* Nothing older is there: the step was let go, and those behind it are counted, unless a rollback
+ * has removed newer steps. Else it has never been there, or is lost: the next step, or all that
+ * there is. */
 static void on_probe(struct evb_reader *reader, const struct evb_reply *page)
 {
-    if (page->count == EVB_PAGE_HEAD) {
+    if (page->count == EVB_PAGE_HEAD && reader->step > 0) {
+        struct evb_position at = reader->steps[reader->step].at;
+        read_since(reader, EVB_LOSS_ROLLED_BACK, reader->cursor->epoch, at, at.ms);
+    } else if (page->count == EVB_PAGE_HEAD) {
         struct evb_position at = reader->steps[0].at;
         reader->stage = EVB_READER_READS;
         reader->at = (struct evb_position){at.ms, at.n - reader->itself};

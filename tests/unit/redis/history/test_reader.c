@@ -199,6 +199,11 @@ static const struct {
      {{3, 3, 3}, {4, 4, 4}},
      false,
      "lost:rolled-back:-59998:-1 e1 e2 live "}, /* from a minute before the end */
+    {"the end was lost, and the step before it trimmed",
+     "r2 t1 p2",
+     {{4, 4, 4}, {5, 5, 5}},
+     false,
+     "lost:rolled-back:2:-1 e3 e4 e5 live "},
     {"let go", "t1", {{3, 3, 3}, {4, 4, 4}}, false, "e5 live "},
     {"let go with one more", "p1 t1", {{3, 3, 3}, {4, 4, 4}}, false, "lost:trimmed:4:1 e6 live "},
 };
