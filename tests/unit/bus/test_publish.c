@@ -54,7 +54,7 @@ static evbus_event *frozen(void)
 
 static struct evb_item *newest(void)
 {
-    return evb_container(bus->partition->redis.outbox.waiting.prev, struct evb_item, node);
+    return evb_container(bus->partition->redis.outbox.items.prev, struct evb_item, node);
 }
 
 /* accepted = waiting + ended, and each report comes once. */
@@ -183,7 +183,7 @@ static void run_before(struct evb_job *job)
 {
     (void)job;
     ck_assert_int_eq(atomic_load(&bus->account.owed.events), 1); /* reserved */
-    tell(evb_list_empty(&bus->partition->redis.outbox.waiting) ? "before " : "behind ");
+    tell(evb_list_empty(&bus->partition->redis.outbox.items) ? "before " : "behind ");
 }
 
 /* On a channel of its own, for a while, with a job in front of it; none of it in the history. */

@@ -50,7 +50,7 @@ START_TEST(record_is_addressed_by_current_settings)
     ck_assert_int_eq(evbus_stat(bus, "outbox_events"), row->channel != NULL);
     if (row->channel) {
         const struct evb_node *waiting =
-            &evb_partition_of(bus->partition, "a", 1)->redis.outbox.waiting;
+            &evb_partition_of(bus->partition, "a", 1)->redis.outbox.items;
         ck_assert(!evb_list_empty(waiting));
         const struct evb_item *item = evb_container(waiting->next, struct evb_item, node);
         ck_assert_uint_eq(item->channel.length, strlen(row->channel));

@@ -256,7 +256,7 @@ START_TEST(the_first_goes_alone)
     publish(2, 0);
     keep(3, 3);
     ck_assert_uint_eq(redis.outbox.written_count, 2);
-    ck_assert(!evb_list_empty(&redis.outbox.waiting));
+    ck_assert(!evb_list_empty(&redis.outbox.items));
     scripted_deafen(server, SCRIPTED_PUBLISHER, false);
     await_story(third);
     expect_story("a1 a2 a3 ");
