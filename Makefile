@@ -25,7 +25,7 @@ SRC := $(addprefix lib/base/, ascii.c err.c alloc.c pool.c clock.c fork.c ending
 		group_dead_letter.c group_hand.c group_state.c \
 		group_feed.c \
 		group_retry.c group_settle.c group_timeout.c group_deliver.c group_pending.c \
-		group_announce.c group_reclaim.c group_read.c \
+		group_conflict.c group_announce.c group_reclaim.c group_read.c group_share.c \
 		group.c) \
 	$(addprefix lib/features/admin/, admin.c admin_dead.c admin_groups.c) \
 	$(addprefix lib/features/, http_server.c http.c)
@@ -318,7 +318,7 @@ $(UNIT:%=$(B)/%) $(INTEGRATION:%=$(B)/%): $(HARNESS) $(B)/libevbus.a
 # These have every script check that it touches only keys that the library declared.
 DECLARED := test_script test_script_trim test_script_letters it_group it_dead it_claim it_leader it_durable it_history_kept it_history_query \
 	it_missing it_replay_last it_group_backlog it_group_retry
-DECLARED += it_dedup
+DECLARED += it_dedup it_group_fair
 $(DECLARED:%=$(B)/%): $(B)/gen/scripts_declared.o
 $(B)/gen/scripts_declared.c: tests/harness/declared.lua $(B)/gen/scripts.c
 	$(call say,GEN)awk -v first=$< -f lib/redis/scripts/embed.awk lib/redis/conn/script.h >$@

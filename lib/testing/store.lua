@@ -103,12 +103,13 @@ command('GET', 1, function(key)
   return entry and entry.value or false
 end)
 command('SET', 2, function(key, value, ...)
-  local how, there = options({...}, 1, {PX = 1, EX = 1, NX = 0, XX = 0, KEEPTTL = 0}), look(key)
+  local how, there = options({...}, 1, {PX = 1, EX = 1, NX = 0, XX = 0, KEEPTTL = 0, GET = 0}), look(key)
   if how.NX and there or how.XX and not there then return false end
   local ms = how.PX and integer(how.PX[1]) or how.EX and 1000 * integer(how.EX[1])
   if ms and ms <= 0 then fail("ERR invalid expire time in 'set' command") end
   local till = ms and request.now + ms or how.KEEPTTL and there and there.till or nil
   keys[key] = {kind = 'string', value = value, till = till}
+  if how.GET then return there and there.value or false end
   return OK
 end)
 

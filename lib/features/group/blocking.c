@@ -34,9 +34,11 @@ static void on_reply(struct evb_link *link, const struct evb_reply *reply, void 
         evb_link_fail(link, EVBUS_EPARSE, "protocol error: an answer without a question");
         return;
     }
-    evb_timer_stop(&blocking->timer);
-    evb_backoff_works(&blocking->backoff);
-    blocking->state = EVB_BLOCKING_IDLE;
+    if (--blocking->awaited == 0) {
+        evb_timer_stop(&blocking->timer);
+        evb_backoff_works(&blocking->backoff);
+        blocking->state = EVB_BLOCKING_IDLE;
+    }
     blocking->hooks->answer(reply, blocking->user);
 }
 
@@ -137,15 +139,18 @@ void evb_blocking_close(struct evb_blocking *blocking)
     blocking->state = EVB_BLOCKING_CLOSED;
 }
 
-void evb_blocking_ask(struct evb_blocking *blocking, const struct evb_buf *command,
-                      int64_t block_ms)
+void evb_blocking_ask(struct evb_blocking *blocking, const struct evb_buf *commands, size_t count,
+                      size_t reply_bytes, int64_t block_ms)
 {
+    size_t frame = blocking->link.max_frame;
+    blocking->link.gate.max_bytes = (reply_bytes > frame ? reply_bytes : frame) + frame / 4;
+    blocking->awaited = count;
     blocking->state = EVB_BLOCKING_READING;
     blocking->asked_ms = evb_clock_mono_ms();
     evb_timer_set(&blocking->timer, block_ms + blocking->redis->set.ping_timeout_ms);
-    if (command->failed)
+    if (commands->failed)
         blocking->link.gate.error = evb_gate_no_memory;
     else
-        evb_link_send(&blocking->link, command->data, command->length);
+        evb_link_send(&blocking->link, commands->data, commands->length);
     evb_link_flush(&blocking->link);
 }

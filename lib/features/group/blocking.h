@@ -17,7 +17,7 @@ enum evb_blocking_state {
 
 struct evb_blocking_hooks {
     void (*up)(void *user); /* nothing that an earlier connection was asked will come any more */
-    void (*answer)(const struct evb_reply *reply, void *user); /* it is IDLE again */
+    void (*answer)(const struct evb_reply *reply, void *user); /* IDLE with the last one */
     void (*down)(int error, const char *why, void *user);
 };
 
@@ -28,6 +28,7 @@ struct evb_blocking {
     void *user;
 
     enum evb_blocking_state state;
+    size_t awaited;      /* replies, while READING */
     int64_t asked_ms;    /* monotonic: the last command */
     int64_t retry_at_ms; /* monotonic: PAUSED ends then, or when there is another password */
     struct evb_link link;
@@ -42,8 +43,9 @@ int evb_blocking_init(struct evb_blocking *blocking, struct evb_redis *redis,
 void evb_blocking_fini(struct evb_blocking *blocking);
 void evb_blocking_open(struct evb_blocking *blocking); /* from CLOSED: the shard is READY */
 void evb_blocking_close(struct evb_blocking *blocking);
-/* A whole command, from IDLE; the answer is due so much later than Redis may wait with it. */
-void evb_blocking_ask(struct evb_blocking *blocking, const struct evb_buf *command,
-                      int64_t block_ms);
+/* Sends `count` commands, from IDLE. Redis may delay a reply by `block_ms`. A reply may be
+ * `reply_bytes` long, even if that is above the usual limit of a frame. */
+void evb_blocking_ask(struct evb_blocking *blocking, const struct evb_buf *commands, size_t count,
+                      size_t reply_bytes, int64_t block_ms);
 
 #endif

@@ -7,12 +7,14 @@
 #include "base/wait.h"
 #include "bus/recover.h"
 #include "features/group/group_announce.h"
+#include "features/group/group_conflict.h"
 #include "features/group/group_feed.h"
 #include "features/group/group_pending.h"
 #include "features/group/group_read.h"
 #include "features/group/group_reclaim.h"
 #include "features/group/group_retry.h"
 #include "features/group/group_settle.h"
+#include "features/group/group_share.h"
 #include "features/group/group_timeout.h"
 #include "local/queue.h"
 #include <errno.h>
@@ -20,8 +22,6 @@
 #include <event2/event.h>
 #include <stdio.h>
 #include <string.h>
-
-enum { FIRST_LARGEST = 16 * 1024 };
 
 /* ---- members ---- */
 
@@ -96,16 +96,10 @@ static void groups_free(struct evb_groups *all)
         evb_blocking_fini(&all->link);
     evb_timer_stop(&all->timer);
     evb_timer_fini(&all->timer);
+    evb_timer_stop(&all->share_timer);
+    evb_timer_fini(&all->share_timer);
     evb_group_wire_fini(&all->wire);
     evb_free(all);
-}
-
-/* Redis itself may have been away, and everybody silent: whoever lives has time to come back and
- * say so before it is taken for dead. */
-static void wait_for_others(struct evb_groups *all)
-{
-    all->patient_till_ms =
-        evb_clock_mono_ms() + all->reclaim_ms + 2 * all->part->redis.set.backoff_max_ms;
 }
 
 /* Any thread; NULL: no memory. */
@@ -132,10 +126,10 @@ static struct evb_groups *groups_new(struct evb_partition *part)
     all->beat_at_ms = evb_clock_mono_ms() + all->wire.beat_ms;
     all->renew_at_ms = evb_clock_mono_ms() + all->reclaim_ms / 3;
     all->takeover_at_ms = evb_clock_mono_ms() + all->reclaim_ms / 2;
-    wait_for_others(all);
+    all->up_ms = evb_clock_mono_ms();
     all->due_at_ms = INT64_MAX;
-    all->largest = FIRST_LARGEST;
     if (evb_timer_init(&all->timer, &bus->loop, evb_group_on_timer, all) == 0 &&
+        evb_timer_init(&all->share_timer, &bus->loop, evb_group_share_on_timer, all) == 0 &&
         evb_group_wire_init(&all->wire, &redis->stream, &redis->asks, bus->node) == 0 &&
         evb_blocking_init(&all->link, redis, &evb_group_link_hooks, all) == 0)
         return all;
@@ -163,6 +157,7 @@ static struct evb_group *group_new(struct evb_groups *all, const char *type, con
         return NULL;
     }
     group->all = all;
+    snprintf(group->key, sizeof group->key, "%s", key ? key : "none");
     group->type = group->name.channel + all->part->prefix_length;
     struct evb_node *lists[] = {&group->node,  &group->members,   &group->hand,      &group->acks,
                                 &group->backs, &group->told_acks, &group->told_backs};
@@ -436,6 +431,8 @@ static void join(struct evb_job *job)
         member->made_all = NULL;
     }
     struct evb_group *group = group_of(groups_of(part), member);
+    if (member->made)
+        evb_group_compare_key(group, member->made->key);
     member_drop_made(member);
     member->of = group;
     evb_list_push(&group->members, &member->node);
@@ -495,7 +492,8 @@ static void on_link_up(struct evb_partition *part, int64_t away_us)
     if (!all)
         return;
     all->errors = 0;
-    wait_for_others(all);
+    all->up_ms = evb_clock_mono_ms();
+    all->outage_ms = all->down_ms ? all->up_ms - all->down_ms : 0;
     EVB_LIST_EACH(&all->list, node) {
         evb_group_send(evb_group_at(node));
         evb_group_renew_all(evb_group_at(node));
@@ -513,6 +511,8 @@ static void on_link_down(struct evb_partition *part)
         return;
     evb_blocking_close(&all->link);
     all->rung = false;
+    if (!all->down_ms || all->down_ms < all->up_ms)
+        all->down_ms = evb_clock_mono_ms();
     EVB_LIST_EACH(&all->list, node) {
         evb_group_at(node)->looked = evb_group_at(node)->leaving = false;
         evb_group_at(node)->looks = evb_group_at(node)->waits = false;

@@ -2,6 +2,7 @@
 #include "features/group/group_announce.h"
 #include "base/clock.h"
 #include "bus/recover.h"
+#include "features/group/group_conflict.h"
 #include "features/group/group_feed.h"
 #include "features/group/group_pending.h"
 #include "features/group/group_retry.h"
@@ -69,13 +70,19 @@ static void stand(struct evb_group *group, const struct evb_reply *reply, struct
     group->added = added;
     group->stood_us = evb_clock_us();
     evb_grouped_add(&group->all->part->redis.grouped, group->name.channel, group->name.group);
+    evb_group_check_conflicts(group, group->state != EVB_GROUP_STANDS);
     if (group->state != EVB_GROUP_STANDS) {
         evb_log(&group->all->bus->log, EVBUS_LOG_DEBUG, "Subscribed to events: %s (group %s)",
                 group->type, group->name.group);
         evb_group_enter(group, EVB_GROUP_STANDS, 0, NULL);
         group->looked = false;
+        group->read.backlog = waiting != 0;
         evb_group_send(group);
         evb_group_look(group, 0);
+        if (reply->item[5]->integer > 0) { /* this process may not live until the next check */
+            evb_group_look_anew(group);
+            evb_group_send_soon(group->all);
+        }
         if (group->feed)
             evb_feed_beat(group->feed);
     }

@@ -8,12 +8,17 @@
 #include <stdio.h>
 #include <string.h>
 
+static int64_t prefetch_of(const struct evb_member *member)
+{
+    return member->pace > 0 && member->of->shared ? member->pace : member->size;
+}
+
 int64_t evb_group_room(struct evb_group *group)
 {
     int64_t room = 0;
     EVB_LIST_EACH(&group->members, node) {
         struct evb_member *member = evb_container(node, struct evb_member, node);
-        int64_t left = member->size - member->in_hand;
+        int64_t left = prefetch_of(member) - member->in_hand;
         if (member->full || left <= 0 || atomic_load(&member->sub->state) != EVB_SUB_LIVE)
             continue;
         if (evb_member_is_stalled(member))
@@ -28,11 +33,11 @@ int64_t evb_group_room(struct evb_group *group)
 }
 
 /* Whose turn it is among those with room; NULL: nobody has any. */
-static struct evb_member *choose(struct evb_group *group)
+static struct evb_member *next_member(struct evb_group *group, bool paced)
 {
     EVB_LIST_EACH(&group->members, node) {
         struct evb_member *member = evb_container(node, struct evb_member, node);
-        if (member->full || member->in_hand >= member->size ||
+        if (member->full || member->in_hand >= (paced ? prefetch_of(member) : member->size) ||
             atomic_load(&member->sub->state) != EVB_SUB_LIVE)
             continue;
         if (evb_member_is_stalled(member))
@@ -42,6 +47,13 @@ static struct evb_member *choose(struct evb_group *group)
         return member;
     }
     return NULL;
+}
+
+/* An entry that was requested before the pace fell is kept: returning it would change the order. */
+static struct evb_member *choose(struct evb_group *group)
+{
+    struct evb_member *member = next_member(group, true);
+    return member ? member : next_member(group, false);
 }
 
 static int64_t bytes_most(const evbus_sub *sub)

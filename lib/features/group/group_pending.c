@@ -94,8 +94,6 @@ static void read_own(struct evb_group *group, const struct evb_reply *reply)
         snprintf(hand.id, sizeof hand.id, "%s", row->item[0]->text);
         evb_group_return(group, &hand, how);
     }
-    if (!group->looked) /* it may have a backlog, of any size */
-        group->all->window = 1;
     group->looked = true;
     group->looked_once = group->looked_once || reply->count < EVB_GROUP_OWN;
     evb_group_send(group);

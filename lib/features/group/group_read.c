@@ -1,4 +1,10 @@
-/* group_read.c - the one command that waits for entries of all groups of a bus. Loop only. */
+/*
+ * group_read.c - reads the entries of all groups of a bus, in rounds. Loop only.
+ *
+ * A round is one pipeline. Groups with a backlog take turns to get commands of their own, which do
+ * not block. One more command covers all other groups, and blocks if the round has nothing else.
+ * XREADGROUP has no limit in bytes, so each command asks for few entries, or for one of each group.
+ */
 #include "features/group/group_read.h"
 #include "base/clock.h"
 #include "features/group/group_announce.h"
@@ -8,18 +14,30 @@
 #include <string.h>
 
 enum {
-    READ_STREAMS = 128, /* most in one command */
-    READ_ENTRIES = 256, /* most of each */
-    GUESS = 16 * 1024,  /* bytes of an entry, as long as none is known */
-    GROWTH = 4,         /* a read asks for so many times the entries that the last one brought */
-    ROTATE_MS = 100,    /* how long some wait for their turn, where not all are asked */
-    ERRORS_AT_ONCE = 1  /* then the next beat asks again */
+    READ_STREAMS = 1990,  /* most in one command: hosted servers accept 3,999 arguments */
+    READ_ENTRIES = 256,   /* most of one group in a round */
+    REPLY_ENTRIES = 8,    /* most in one reply, unless it covers more groups than that */
+    GUESS = 16 * 1024,    /* bytes of an entry, unless larger ones came recently */
+    GROWTH = 4,           /* a round asks for this many times the entries that the last one read */
+    ROTATE_MS = 100,      /* how long a command blocks if it cannot cover all groups */
+    STREAMS_PER_MS = 100, /* limits how often idle groups are polled beside a backlog */
+    ERRORS_AT_ONCE = 1    /* then the next beat asks again */
 };
 
-/* So that what comes is far from a frame that the link takes for an attack. */
+/* The bytes that a round is expected to return at most. */
 static int64_t budget(const struct evb_groups *all)
 {
     return (int64_t)all->link.redis->set.max_frame / 4;
+}
+
+static int64_t least(int64_t a, int64_t b)
+{
+    return a < b ? a : b;
+}
+
+static int64_t entry_bytes(const struct evb_group *group)
+{
+    return group->read.largest > GUESS ? group->read.largest : GUESS;
 }
 
 static bool may_read(struct evb_group *group)
@@ -35,67 +53,113 @@ static int64_t room_to_read(struct evb_group *group)
     return may_read(group) ? evb_group_room(group) - comes : 0;
 }
 
-struct plan {
-    const char *key[READ_STREAMS];
-    size_t count;
-    int64_t most; /* of each */
-    bool all;     /* nobody has to wait for a turn */
-    bool lapses;  /* what comes may be another member's if it comes too late */
-};
-
-static void add(struct plan *plan, struct evb_group *group, int64_t room)
+/* How many entries to ask for; 0: none. */
+static int64_t wanted(struct evb_group *group)
 {
-    plan->key[plan->count++] = group->name.key;
-    plan->most = room < plan->most ? room : plan->most;
-    plan->lapses = plan->lapses || group->feed;
-    group->listed = true;
+    int64_t room = room_to_read(group), affordable = budget(group->all) / entry_bytes(group);
+    return room > 0 ? least(room, affordable > 1 ? least(affordable, READ_ENTRIES) : 1) : 0;
 }
 
-/* The groups with room, in turn if they are too many for one answer. */
-static void make_plan(struct evb_groups *all, struct plan *plan)
+struct round {
+    struct evb_buf commands;
+    size_t count;           /* of commands */
+    size_t entries;         /* most in one reply */
+    struct evb_node served; /* groups that go to the end of the list */
+};
+
+static void enlist(struct evb_group *group, int64_t count)
 {
-    int64_t affordable = budget(all) / all->largest;
-    size_t streams = affordable < 1              ? 1
-                     : affordable > READ_STREAMS ? READ_STREAMS
-                                                 : (size_t)affordable;
-    size_t skip = 0, passed = 0;
-    *plan = (struct plan){.most = READ_ENTRIES, .all = true};
+    group->listed = true;
+    group->read.asked = count;
+    group->read.received = 0;
+}
+
+static void end_turn(struct round *round, struct evb_group *group)
+{
+    evb_list_remove(&group->node);
+    evb_list_push(&round->served, &group->node);
+}
+
+static void add_backlog(struct round *round, struct evb_group *group, int64_t count)
+{
+    const char *key = group->name.key;
+    enlist(group, count);
+    end_turn(round, group);
+    for (; count > 0; count -= REPLY_ENTRIES, round->count++)
+        evb_group_read(&group->all->wire, &round->commands, &key, 1, least(count, REPLY_ENTRIES),
+                       0);
+}
+
+static void add_backlogs(struct evb_groups *all, struct round *round)
+{
+    int64_t left = budget(all);
     EVB_LIST_EACH(&all->list, node) {
-        struct evb_group *group = evb_container(node, struct evb_group, node);
-        int64_t room = room_to_read(group);
+        struct evb_group *group = evb_group_at(node);
+        int64_t count = group->read.backlog && left > 0 ? wanted(group) : 0;
         group->listed = false;
-        if (room > 0 && plan->count < streams)
-            add(plan, group, room), passed++;
-        else if (room > 0)
-            skip++;
+        if (count == 0)
+            continue;
+        count = least(count, group->read.received > 0 ? GROWTH * group->read.received : 1);
+        left -= count * entry_bytes(group);
+        add_backlog(round, group, count);
     }
-    if (plan->count && plan->most > affordable / (int64_t)plan->count)
-        plan->most = affordable / (int64_t)plan->count;
-    plan->most = plan->most > all->window ? all->window : plan->most;
-    plan->most = plan->most < 1 ? 1 : plan->most;
-    plan->all = skip == 0;
-    for (; skip && passed; passed--) { /* those who had their turn stand behind the others */
-        struct evb_node *node = all->list.next;
-        evb_list_remove(node);
-        evb_list_push(&all->list, node);
+}
+
+/* One command for the groups without a known backlog. Returns how long it blocks. */
+static int64_t add_idle(struct evb_groups *all, struct round *round)
+{
+    const char *key[READ_STREAMS];
+    size_t count = 0;
+    int64_t most = REPLY_ENTRIES, block_ms = round->count ? 0 : all->wire.beat_ms;
+    bool rotates = false;
+    EVB_LIST_EACH(&all->list, node) {
+        struct evb_group *group = evb_group_at(node);
+        int64_t room = group->read.backlog ? 0 : wanted(group);
+        rotates = rotates || (room > 0 && count == READ_STREAMS);
+        if (room == 0 || rotates)
+            continue;
+        key[count++] = group->name.key;
+        group->listed = true;
+        most = least(most, room);
+        if (group->feed) /* what comes too late may be another member's */
+            block_ms = least(block_ms, all->reclaim_ms / 3);
     }
+    if (count == 0)
+        return 0;
+    most = least(most, count < REPLY_ENTRIES ? REPLY_ENTRIES / (int64_t)count : 1);
+    EVB_LIST_EACH(&all->list, node) {
+        if (evb_group_at(node)->listed)
+            enlist(evb_group_at(node), most);
+        if (evb_group_at(node)->listed && rotates)
+            end_turn(round, evb_group_at(node));
+    }
+    block_ms = rotates ? least(block_ms, ROTATE_MS) : block_ms;
+    evb_group_read(&all->wire, &round->commands, key, count, most, block_ms);
+    round->count++;
+    round->entries = count > round->entries ? count : round->entries;
+    all->poll_at_ms = evb_clock_mono_ms() + (int64_t)count / STREAMS_PER_MS;
+    return block_ms;
 }
 
 static void read_now(struct evb_groups *all)
 {
-    struct plan plan;
-    struct evb_buf command;
-    make_plan(all, &plan);
-    if (!plan.count)
-        return; /* whoever answers makes room, and comes back here */
-    int64_t block_ms = plan.all ? all->wire.beat_ms : ROTATE_MS;
-    if (plan.lapses && block_ms > all->reclaim_ms / 3)
-        block_ms = all->reclaim_ms / 3;
-    evb_buf_init(&command);
-    evb_group_read(&all->wire, &command, plan.key, plan.count, plan.most, block_ms);
-    all->rung = false;
-    evb_blocking_ask(&all->link, &command, block_ms);
-    evb_buf_fini(&command);
+    struct round round = {.entries = REPLY_ENTRIES};
+    evb_buf_init(&round.commands);
+    evb_list_init(&round.served);
+    add_backlogs(all, &round);
+    bool polls = round.count == 0 || evb_clock_mono_ms() >= all->poll_at_ms;
+    all->block_ms = polls ? add_idle(all, &round) : 0;
+    EVB_LIST_EACH(&round.served, node) {
+        evb_list_remove(node);
+        evb_list_push(&all->list, node);
+    }
+    if (round.count > 0) { /* else whoever makes room comes back here */
+        all->rung = all->read_failed = false;
+        /* Twice the data leaves room for its encoding and the envelope. */
+        evb_blocking_ask(&all->link, &round.commands, round.count,
+                         round.entries * 2 * all->wire.max_data, all->block_ms);
+    }
+    evb_buf_fini(&round.commands);
 }
 
 static void ignore(const struct evb_reply *reply, void *user)
@@ -104,15 +168,23 @@ static void ignore(const struct evb_reply *reply, void *user)
     (void)user;
 }
 
-/* Has one room that the command under way does not know of? */
+/* Does the command under way block a group that has room? Groups beyond READ_STREAMS wait. */
 static bool is_wanted(struct evb_groups *all)
 {
+    size_t listed = 0;
+    bool idle = false;
+    if (all->block_ms == 0)
+        return false;
     EVB_LIST_EACH(&all->list, node) {
-        struct evb_group *group = evb_container(node, struct evb_group, node);
-        if (!group->listed && room_to_read(group) > 0)
+        struct evb_group *group = evb_group_at(node);
+        listed += group->listed;
+        if (group->listed || room_to_read(group) <= 0)
+            continue;
+        if (group->read.backlog)
             return true;
+        idle = true;
     }
-    return false;
+    return idle && listed < READ_STREAMS;
 }
 
 void evb_group_go(struct evb_groups *all)
@@ -167,11 +239,10 @@ void evb_group_end_reading(struct evb_groups *all)
 
 static struct evb_group *group_of(struct evb_groups *all, const char *key)
 {
-    EVB_LIST_EACH(&all->list, node) {
-        struct evb_group *group = evb_container(node, struct evb_group, node);
-        if (!strcmp(group->name.key, key))
-            return group;
-    }
+    /* Groups with a backlog have just moved to the end. */
+    for (struct evb_node *node = all->list.prev; node != &all->list; node = node->prev)
+        if (!strcmp(evb_group_at(node)->name.key, key))
+            return evb_group_at(node);
     return NULL;
 }
 
@@ -190,10 +261,10 @@ static void settle_bell(struct evb_groups *all, const struct evb_reply *entries)
         evb_group_settle(&all->wire, all->wire.bell, entry, count, ignore, all);
 }
 
-/* Large ones are remembered for a while. */
-static void note_size(struct evb_groups *all, const struct evb_reply *entries)
+/* Large entries are remembered for a few replies. */
+static void note_size(struct evb_group *group, const struct evb_reply *entries)
 {
-    int64_t largest = all->largest - all->largest / 64;
+    int64_t largest = group->read.largest - group->read.largest / 8;
     for (size_t i = 0; i < entries->count; i++) {
         struct evb_group_entry entry;
         int64_t bytes = evb_group_entry_read(&entry, entries->item[i])
@@ -201,27 +272,27 @@ static void note_size(struct evb_groups *all, const struct evb_reply *entries)
                             : 0;
         largest = bytes > largest ? bytes : largest;
     }
-    all->largest = largest < GUESS ? GUESS : largest;
+    group->read.largest = largest;
 }
 
-/* The number of a group's entries in it. */
-static size_t take_stream(struct evb_groups *all, const struct evb_reply *stream)
+static void take_stream(struct evb_groups *all, const struct evb_reply *stream)
 {
     if (stream->kind != EVB_REPLY_ARRAY || stream->count != 2 ||
         stream->item[0]->kind != EVB_REPLY_STRING || stream->item[1]->kind != EVB_REPLY_ARRAY)
-        return 0;
+        return;
     const struct evb_reply *entries = stream->item[1];
     if (!strcmp(stream->item[0]->text, all->wire.bell)) {
         settle_bell(all, entries);
-        return 0;
+        return;
     }
     struct evb_group *group = group_of(all, stream->item[0]->text);
     if (!group)
-        return 0;
-    note_size(all, entries);
+        return;
+    note_size(group, entries);
+    group->read.received += (int64_t)entries->count;
     for (size_t i = 0; i < entries->count; i++)
         evb_group_take(group, entries->item[i]);
-    return entries->count;
+    evb_group_start_period(all);
 }
 
 /* NOGROUP: somebody has removed a stream, or all. Then each announces itself anew, reads when that
@@ -229,6 +300,9 @@ static size_t take_stream(struct evb_groups *all, const struct evb_reply *stream
 static void on_error(struct evb_groups *all, const char *error)
 {
     bool gone = evb_error_is(error, EVB_ERROR_NO_GROUP);
+    if (all->read_failed) /* the commands of a round count once */
+        return;
+    all->read_failed = true;
     all->errors++;
     EVB_LIST_EACH(&all->list, node) {
         struct evb_group *group = evb_container(node, struct evb_group, node);
@@ -241,25 +315,34 @@ static void on_error(struct evb_groups *all, const char *error)
         evb_group_announce_all(all);
 }
 
+/* A group that returned all that it was asked for probably has more. */
+static void end_round(struct evb_groups *all, bool empty)
+{
+    bool soon = evb_clock_mono_ms() - all->link.asked_ms < least(all->block_ms, ROTATE_MS) / 2;
+    EVB_LIST_EACH(&all->list, node) {
+        struct evb_group *group = evb_group_at(node);
+        if (group->listed)
+            group->read.backlog = group->read.received >= group->read.asked;
+    }
+    if (!all->read_failed)
+        all->errors = empty && soon ? all->errors + 1 : 0; /* the server does not block */
+    if (all->read_failed) /* groups may have been announced again while the round went on */
+        evb_group_send_soon(all);
+    else
+        evb_group_go(all);
+}
+
 static void on_answer(const struct evb_reply *reply, void *user)
 {
     struct evb_groups *all = user;
     if (all->stopping)
         evb_group_send_soon(all); /* who closes waits for this answer */
-    if (reply->kind == EVB_REPLY_ERROR) {
+    if (reply->kind == EVB_REPLY_ERROR)
         on_error(all, reply->text);
-        return;
-    }
-    bool soon = evb_clock_mono_ms() - all->link.asked_ms < ROTATE_MS / 2;
-    all->errors = reply->count || !soon ? 0 : all->errors + 1; /* it does not wait for entries */
-    size_t most = 0;
-    for (size_t i = 0; reply->kind == EVB_REPLY_ARRAY && i < reply->count; i++) {
-        size_t count = take_stream(all, reply->item[i]);
-        most = count > most ? count : most;
-    }
-    if (most > 0) /* XREADGROUP has no limit in bytes, and sizes are known only afterwards */
-        all->window = GROWTH * (int64_t)most;
-    evb_group_go(all);
+    for (size_t i = 0; reply->kind == EVB_REPLY_ARRAY && i < reply->count; i++)
+        take_stream(all, reply->item[i]);
+    if (all->link.state == EVB_BLOCKING_IDLE)
+        end_round(all, reply->count == 0);
 }
 
 /* What an earlier connection was given, and did not bring, goes back first. */
@@ -278,8 +361,11 @@ static void on_down(int error, const char *why, void *user)
 {
     struct evb_groups *all = user;
     (void)why;
-    if (error == EVBUS_EPARSE) /* perhaps a frame too large: one by one */
-        all->largest = budget(all);
+    EVB_LIST_EACH(&all->list, node) { /* perhaps entries far above event.max.bytes: one by one */
+        struct evb_group *group = evb_group_at(node);
+        if (error == EVBUS_EPARSE && group->listed)
+            group->read = (struct evb_group_reading){.backlog = true, .largest = 4 * budget(all)};
+    }
     if (all->stopping)
         give_up(all);
 }

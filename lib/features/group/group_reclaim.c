@@ -60,6 +60,14 @@ static void on_found(const struct evb_reply *reply, void *user)
     end_look(group, reply != NULL);
 }
 
+/* After an outage, silent members get this long to reconnect. Time in which this process could not
+ * reach Redis does not count. 0: it has been connected for that long, so no outage is the cause. */
+static int64_t grace_ms(const struct evb_groups *all)
+{
+    int64_t period_ms = all->reclaim_ms + 2 * all->part->redis.set.backoff_max_ms;
+    return evb_clock_mono_ms() - all->up_ms < period_ms ? period_ms + all->outage_ms : 0;
+}
+
 static void look(struct evb_group *group)
 {
     struct evb_groups *all = group->all;
@@ -68,8 +76,7 @@ static void look(struct evb_group *group)
     bool room = !all->trial && !all->reserves && evb_group_room(group) > 0;
     if (group->waits && !room)
         return;
-    bool patient = evb_clock_mono_ms() < all->patient_till_ms;
-    group->asked = evb_group_takeover(&all->wire, group->name.key, group->from, room, patient,
+    group->asked = evb_group_takeover(&all->wire, group->name.key, group->from, room, grace_ms(all),
                                       on_found, group);
     group->asks += group->asked;
     group->found_ms = evb_clock_mono_ms();

@@ -39,6 +39,7 @@ static void leave_member(struct evb_hold *hold)
     if (!hold->member)
         return;
     hold->member->in_hand--;
+    hold->member->finished++;
     hold->member->full = false;
     hold->member = NULL;
 }

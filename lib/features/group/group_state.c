@@ -74,6 +74,13 @@ void evb_group_arm(struct evb_groups *all)
         evb_group_send_soon(all);
 }
 
+void evb_group_start_period(struct evb_groups *all)
+{
+    enum { PERIOD_MS = 200 };
+    if (!all->share_timer.at_ms)
+        evb_timer_set(&all->share_timer, PERIOD_MS);
+}
+
 void evb_group_look_anew(struct evb_group *group)
 {
     if (group->asked)

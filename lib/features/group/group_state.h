@@ -14,7 +14,8 @@
 enum {
     EVB_GROUP_NAME = 64, /* most bytes of a group's name */
     EVB_GROUP_FROM = 64,
-    EVB_FEED_KEY = 17 /* bytes of a key's text */
+    EVB_GROUP_KEY = 128, /* bytes of key= that are compared */
+    EVB_FEED_KEY = 17    /* bytes of a key's text */
 };
 
 enum evb_group_state {
@@ -50,7 +51,10 @@ struct evb_member { /* a subscription's side */
     struct evb_group *of; /* NULL: it has not joined, or has left */
     struct evb_node node; /* in its group, which holds a reference to the subscription then */
     int64_t in_hand;
-    bool full; /* there was no room for one: when it has answered another */
+    int64_t finished; /* jobs in the current period of group_share.c */
+    int64_t pace;     /* replaces `size` while the group is shared; 0: it does not */
+    bool yields;      /* it has returned jobs in this period */
+    bool full;        /* there was no room for one: when it has answered another */
 
     bool timed_out;  /* a job has, and none has ended since */
     bool sheds;      /* its unbegun jobs are about to be returned */
@@ -81,6 +85,12 @@ struct evb_feed {
     int64_t waiting;           /* events that wait for their key */
 };
 
+struct evb_group_reading {   /* group_read.c */
+    bool backlog;            /* its stream probably has undelivered entries */
+    int64_t asked, received; /* entries, in its latest round */
+    int64_t largest;         /* bytes of a recent entry */
+};
+
 struct evb_group {        /* a type's and a name's */
     struct evb_node node; /* among the bus's */
     struct evb_groups *all;
@@ -98,7 +108,7 @@ struct evb_group {        /* a type's and a name's */
     bool looked;              /* what this consumer had in hand before is given back: it may read */
     bool looked_once, looking; /* before; an answer is to come */
     bool missed;               /* one may have found no memory: the next beat looks for it */
-    bool listed;               /* in the command that waits */
+    bool listed;               /* in the latest round of reads */
     bool leaving;              /* its last word to Redis is under way */
     int asks;                  /* without an answer */
     int64_t given_ms; /* monotonic: what comes now was given to this consumer then, or later */
@@ -106,6 +116,12 @@ struct evb_group {        /* a type's and a name's */
     int64_t retry_at_ms; /* monotonic: when to call promote.lua; 0: no retry is known */
     bool has_timeouts;   /* a job with timeout= was delivered */
     bool promoting;      /* its reply is to come */
+
+    struct evb_group_reading read;
+    bool shared;                  /* it had several members when that was last checked */
+    int64_t peers_at_ms;          /* monotonic: no such check until then */
+    char key[EVB_GROUP_KEY];      /* the key= of its first member here */
+    bool warned_key, warned_name; /* about a conflict with another member */
 
     /* what members that are gone had in hand */
     char from[EVB_GROUP_FROM];   /* where the look for it goes on */
@@ -128,15 +144,18 @@ struct evb_groups { /* of a bus, in one partition */
     void (*read)(struct evb_groups *all); /* evb_group_go(), for the files below group_read.c */
     struct evb_node list;
     struct evb_timer timer;
+    struct evb_timer share_timer; /* runs while members have jobs */
     int64_t reclaim_ms, delay_ms;
     int64_t beat_at_ms, renew_at_ms, takeover_at_ms, due_at_ms; /* monotonic */
     bool rung;                                                  /* who reads is about to be woken */
     int errors;                                                 /* to reading, in a row */
-    int64_t largest;                                            /* bytes of an entry, of late */
-    int64_t window;             /* most entries of each stream in the next read */
+    bool read_failed;           /* a command of the latest round did */
+    int64_t block_ms;           /* of the latest round; 0: it does not block */
+    int64_t poll_at_ms;         /* monotonic: when a busy round next includes the idle groups */
     struct evb_hold *trial;     /* borrowed: what a dead member had, and is handled now; or NULL */
     struct evb_group *reserves; /* a place, for one that may come; NULL: none does */
-    int64_t patient_till_ms;    /* monotonic: silent members may still come back */
+    int64_t up_ms, down_ms;     /* monotonic: the last connection, and disconnection (0: none) */
+    int64_t outage_ms;          /* between those two */
     bool stopping;              /* the bus closes: nothing is read */
     bool settling, settled; /* no handler runs any more; and Redis knows all that it is to know */
 };
@@ -172,6 +191,8 @@ void evb_group_error(struct evb_group *group, const char *what, const char *erro
 /* After the current round of jobs: sends results to Redis, reclaims and reads. */
 void evb_group_send_soon(struct evb_groups *all);
 void evb_group_arm(struct evb_groups *all); /* the timer, for what is due first */
+/* Members have jobs: group_share.c measures their pace, in a period that starts unless one runs. */
+void evb_group_start_period(struct evb_groups *all);
 /* Dead members may have left jobs: the next evb_group_reclaim() checks. */
 void evb_group_look_anew(struct evb_group *group);
 

@@ -116,24 +116,24 @@ bool evb_group_requeue(const struct evb_group_wire *wire, const struct evb_group
 }
 
 static bool take_over(const struct evb_group_wire *wire, const char *key, const char *from,
-                      const char *taker, const char *leaver, bool patient, evb_ask_fn fn,
+                      const char *taker, const char *leaver, int64_t grace_ms, evb_ask_fn fn,
                       void *user)
 {
     const char *words[] = {
         "1",   key,    EVB_NUMBER(wire->idle_ms), from,
-        taker, leaver, patient ? "1" : "0",       EVB_NUMBER((int64_t)wire->max_data)};
+        taker, leaver, EVB_NUMBER(grace_ms),      EVB_NUMBER((int64_t)wire->max_data)};
     return evb_asks_call(wire->asks, EVB_SCRIPT_TAKEOVER, words, EVB_COUNT(words), fn, user);
 }
 
 bool evb_group_takeover(const struct evb_group_wire *wire, const char *key, const char *from,
-                        bool room, bool patient, evb_ask_fn fn, void *user)
+                        bool room, int64_t grace_ms, evb_ask_fn fn, void *user)
 {
-    return take_over(wire, key, from, room ? wire->consumer : "", "", patient, fn, user);
+    return take_over(wire, key, from, room ? wire->consumer : "", "", grace_ms, fn, user);
 }
 
 bool evb_group_leave(const struct evb_group_wire *wire, const char *key, evb_ask_fn fn, void *user)
 {
-    return take_over(wire, key, "", "", wire->consumer, false, fn, user);
+    return take_over(wire, key, "", "", wire->consumer, 0, fn, user);
 }
 
 bool evb_group_found_read(struct evb_group_found *found, const struct evb_reply *reply)
@@ -211,20 +211,24 @@ static void put_word(struct evb_buf *out, const char *word)
 void evb_group_read(const struct evb_group_wire *wire, struct evb_buf *out, const char *const key[],
                     size_t count, int64_t most, int64_t block_ms)
 {
-    evb_buf_printf(out, "*%zu\r\n", 9 + 2 * (count + 1));
+    size_t streams = count + (block_ms > 0);
+    evb_buf_printf(out, "*%zu\r\n", (block_ms > 0 ? 9 : 7) + 2 * streams);
     put_word(out, "XREADGROUP");
     put_word(out, "GROUP");
     put_word(out, EVB_GROUP);
     put_word(out, wire->consumer);
     put_word(out, "COUNT");
     evb_script_number(out, most);
-    put_word(out, "BLOCK");
-    evb_script_number(out, block_ms);
+    if (block_ms > 0) {
+        put_word(out, "BLOCK");
+        evb_script_number(out, block_ms);
+    }
     put_word(out, "STREAMS");
     for (size_t i = 0; i < count; i++)
         put_word(out, key[i]);
-    put_word(out, wire->bell);
-    for (size_t i = 0; i < count + 1; i++)
+    if (block_ms > 0)
+        put_word(out, wire->bell);
+    for (size_t i = 0; i < streams; i++)
         put_word(out, ">");
 }
 

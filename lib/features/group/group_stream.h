@@ -85,9 +85,9 @@ bool evb_group_requeue(const struct evb_group_wire *wire, const struct evb_group
                        const struct evb_group_hand *const hand[], const enum evb_group_back how[],
                        size_t count, evb_ask_fn fn, void *user);
 /* Looks for entries of members that are gone, from where the last answer said ("": the beginning),
- * and takes one of them if there is `room`; `patient`: none of members that may come back. */
+ * and takes one of them if there is `room`; `grace_ms`: see takeover.lua. */
 bool evb_group_takeover(const struct evb_group_wire *wire, const char *key, const char *from,
-                        bool room, bool patient, evb_ask_fn fn, void *user);
+                        bool room, int64_t grace_ms, evb_ask_fn fn, void *user);
 bool evb_group_found_read(struct evb_group_found *found, const struct evb_reply *reply);
 bool evb_group_fetch(const struct evb_group_wire *wire, const char *key, const char *entry,
                      evb_ask_fn fn, void *user); /* {entry}, or {}: it has been deleted */
@@ -105,7 +105,7 @@ bool evb_group_own(const struct evb_group_wire *wire, const char *key, int64_t i
 bool evb_group_ring(const struct evb_group_wire *wire, evb_ask_fn fn, void *user);
 bool evb_group_unbell(const struct evb_group_wire *wire, evb_ask_fn fn, void *user);
 
-/* The command that waits for entries of these, or for the bell. */
+/* Appends a command that reads these streams. If it blocks (block_ms > 0), the bell ends it too. */
 void evb_group_read(const struct evb_group_wire *wire, struct evb_buf *out, const char *const key[],
                     size_t count, int64_t most, int64_t block_ms);
 /* {id, {"e", envelope, "a", attempts, "d", doubt}}; false: it is none. *id is set wherever there

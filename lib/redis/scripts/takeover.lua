@@ -3,11 +3,16 @@
 --
 -- KEYS   stream
 -- ARGV   idle (ms), "" or where to go on, the consumer or "" (it has no room), a consumer that is
---        to go at once (and nothing else) or "", 1 (nothing of silent members) or 0, most bytes of
---        data that the consumer takes
+--        to go at once (and nothing else) or "", the grace period (ms; see below) or 0, most
+--        bytes of data that the consumer takes
 -- reply  {entries that go to the next reader, consumers deleted, where to go on or "", 1 (an entry
 --        waits for a consumer with room) or 0}, and with an entry its id, how often it was given
 --        out, this time included, and for how long members have had no room for it (ms) or 0
+--
+-- A member may be silent only because Redis was unreachable. A caller that has been connected for
+-- a while can rule that out, and passes no grace period. For all others, Redis records when one of
+-- them first found a silent member: the consumer (watch) is created then, and its idle time counts.
+-- A member that was silent then, and still is after the grace period, is dead.
 
 -- with tried
 local idle, from, n, gone, page = tonumber(ARGV[1]), ARGV[2], 0, 0, 256
@@ -37,42 +42,77 @@ local function lost(at, last)
   end
 end
 
+-- Where to search for such entries, and whether to go on after one page. If the counts cannot tell
+-- and very many are pending, each call searches one page, at a random place.
+local function suspect(group)
+  local length, last = redis.call('XLEN', KEYS[1]), group['last-delivered-id']
+  if from ~= '' then return string.sub(from, 2), true end
+  if length == group.pending + (group.lag or 0) then return end
+  if group.lag or group.pending <= 16 * page or
+      not redis.call('XRANGE', KEYS[1], '(' .. last, '+', 'COUNT', 1)[1] then
+    return '-', true
+  end
+  local first = string.match(redis.call('XRANGE', KEYS[1], '-', '+', 'COUNT', 1)[1][1], '^%d+')
+  local span = string.match(last, '^%d+') - first
+  return string.format('%.0f', first + math.floor(span * redis.call('TIME')[2] / 1000000)), false
+end
+
 if ARGV[4] == '' and (from == '' or string.sub(from, 1, 1) == '?') then
   for _, about in ipairs(redis.call('XINFO', 'GROUPS', KEYS[1])) do
-    local group = named(about)
-    if group.name == 'evbus' and (not group.lag or
-        redis.call('XLEN', KEYS[1]) ~= group.pending + group.lag) then
-      local at = lost(from == '' and '-' or string.sub(from, 2), group['last-delivered-id'])
-      if at then return {n, gone, '?' .. at, 0} end
-    end
-  end
-  from = '-'
-end
-
--- Entries of this consumer itself are not taken over: the member looks for them
--- (features/group/group_pending.c).
-local held = ARGV[4] == '' and redis.call('XPENDING', KEYS[1], 'evbus', 'IDLE',
-    ARGV[1], from, '+', 64) or {}
-for _, one in ipairs(held) do
-  local id, owner, unseen, times = one[1], one[2], one[3], one[4]
-  local above = tonumber(string.match(owner, '^%(>(%d+)%)$'))
-  if owner == ARGV[3] or owner == '(retry)' or
-      above and above >= tonumber(ARGV[6]) and unseen < 3 * idle or
-      ARGV[5] == '1' and string.sub(owner, 1, 1) ~= '(' then
-    from = '(' .. id
-  elseif ARGV[3] == '' then
-    return {n, gone, from, 1}
-  else
-    redis.call('XCLAIM', KEYS[1], 'evbus', ARGV[3], 0, id, 'RETRYCOUNT', times + 1,
-        'JUSTID')
-    return {n, gone, '(' .. id, 0, id, times + 1, above and unseen or 0}
+    local group, at, all = named(about), nil, nil
+    if group.name == 'evbus' then at, all = suspect(group) end
+    at = at and lost(at, group['last-delivered-id'])
+    if at and all then return {n, gone, '?' .. at, 0} end
   end
 end
 
-if #held == 64 then return {n, gone, from, 0} end
-for _, about in ipairs(redis.call('XINFO', 'CONSUMERS', KEYS[1], 'evbus')) do
-  local one = named(about)
-  if one.pending == 0 and (one.idle >= 2 * idle or one.name == ARGV[4]) then
+local consumers, watched, grace = {}, nil, tonumber(ARGV[5])
+for i, about in ipairs(redis.call('XINFO', 'CONSUMERS', KEYS[1], 'evbus')) do
+  consumers[i] = named(about)
+  if consumers[i].name == '(watch)' then watched = consumers[i].idle end
+end
+
+local function oldest(name, unseen)
+  return redis.call('XPENDING', KEYS[1], 'evbus', 'IDLE', string.format('%.0f', unseen), '-', '+', 1,
+      name)[1]
+end
+local function is_before(a, b)
+  local a_ms, a_n = string.match(a, '^(%d+)%-(%d+)$')
+  local b_ms, b_n = string.match(b, '^(%d+)%-(%d+)$')
+  return tonumber(a_ms) < tonumber(b_ms) or a_ms == b_ms and tonumber(a_n) < tonumber(b_n)
+end
+
+-- Each consumer is searched by itself, so that the entries of (retry) cost nothing. The caller looks
+-- after its own entries (features/group/group_pending.c).
+local best, too_large, silent, still_silent
+for _, one in ipairs(ARGV[4] == '' and consumers or {}) do
+  local above = tonumber(string.match(one.name, '^%(>(%d+)%)$'))
+  local held = one.pending > 0 and one.name ~= ARGV[3] and one.name ~= '(retry)' and
+      oldest(one.name, above and above >= tonumber(ARGV[6]) and 3 * idle or idle)
+  if held and string.sub(one.name, 1, 1) ~= '(' then
+    local since_watched = watched and oldest(one.name, idle + watched)
+    silent, still_silent = true, still_silent or since_watched
+    if grace > 0 then held = since_watched and watched >= grace and since_watched end
+  end
+  if held and (not best or is_before(held[1], best[1])) then best, too_large = held, above end
+end
+
+if ARGV[4] == '' and not still_silent then
+  if watched then redis.call('XGROUP', 'DELCONSUMER', KEYS[1], 'evbus', '(watch)') end
+  if silent and grace > 0 then -- creates the consumer: no entry has such an id
+    redis.call('XREADGROUP', 'GROUP', 'evbus', '(watch)', 'COUNT', 1, 'STREAMS', KEYS[1],
+        '9999999999999-0')
+  end
+end
+
+if best and ARGV[3] == '' then return {n, gone, '-', 1} end
+if best then
+  redis.call('XCLAIM', KEYS[1], 'evbus', ARGV[3], 0, best[1], 'RETRYCOUNT', best[4] + 1, 'JUSTID')
+  return {n, gone, '-', 0, best[1], best[4] + 1, too_large and best[3] or 0}
+end
+
+for _, one in ipairs(consumers) do
+  if one.pending == 0 and one.name ~= '(watch)' and (one.idle >= 2 * idle or one.name == ARGV[4]) then
     redis.call('XGROUP', 'DELCONSUMER', KEYS[1], 'evbus', one.name)
     gone = gone + 1
   end

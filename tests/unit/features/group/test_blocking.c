@@ -59,7 +59,7 @@ static void ask(int64_t block_ms)
     evb_buf_init(&command);
     evb_buf_text(&command, ping);
     evb_loop_begin(&loop);
-    evb_blocking_ask(&blocking, &command, block_ms);
+    evb_blocking_ask(&blocking, &command, 1, 0, block_ms);
     evb_loop_end(&loop);
     evb_buf_fini(&command);
     ck_assert_int_eq(blocking.state, EVB_BLOCKING_READING);

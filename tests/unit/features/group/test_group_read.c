@@ -2,7 +2,7 @@
  * woken, what becomes of its answers and of its connection. */
 #include "fixtures/group.h"
 
-enum { GROUPS = 130, STREAMS = 128, GUESS = 16 * 1024 };
+enum { GROUPS = 4 };
 
 static evbus_sub *sub[GROUPS]; /* of types "t0", "t1", ... */
 
@@ -43,7 +43,6 @@ static struct evb_groups *join_many(int count, const char *const sizes[], int ki
     }
     ck_assert(run_until(base, has_looked, &count, suite_patience(20000)));
     evb_group_part_of(bus->partition)->groups->stopping = false;
-    evb_group_part_of(bus->partition)->groups->window = INT64_MAX;
     return evb_group_part_of(bus->partition)->groups;
 }
 
@@ -71,38 +70,54 @@ static const char *command(struct evb_groups *all)
 
 /* ---- for whom it asks ---- */
 
+/* The entries that the next round asks of t0, t1 and t2. */
+static const char *next_round(struct evb_groups *all)
+{
+    static char text[40];
+    int asked[3] = {0};
+    all->link.state = EVB_BLOCKING_IDLE;
+    all->poll_at_ms = 0;
+    evb_group_go(all);
+    for (int i = 0; i < 3; i++) {
+        struct evb_group *group = group_at(i);
+        asked[group->type[1] - '0'] = group->listed ? (int)group->read.asked : 0;
+        group->read.received = group->listed ? group->read.asked : group->read.received;
+    }
+    snprintf(text, sizeof text, "%d %d %d", asked[0], asked[1], asked[2]);
+    return text;
+}
+
 static const struct {
-    int64_t affordable; /* entries of the largest kind in one answer */
-    const char *first, *second, *third;
+    int64_t largest[3]; /* -1: no backlog */
+    const char *rounds[3];
 } plans[] = {
-    {256, "t0 t1 t2 10 5000", "t0 t1 t2 10 5000", "t0 t1 t2 10 5000"},
-    {20, "t0 t1 t2 6 5000", "t0 t1 t2 6 5000", "t0 t1 t2 6 5000"},
-    {3, "t0 t1 t2 1 5000", "t0 t1 t2 1 5000", "t0 t1 t2 1 5000"},
-    {2, "t0 t1 1 100", "t2 t0 1 100", "t1 t2 1 100"},
-    {1, "t0 1 100", "t1 1 100", "t2 1 100"},
-    {0, "t0 1 100", "t1 1 100", "t2 1 100"},
+    {{0, 0, 0}, {"1 1 1", "4 4 4", "16 10 16"}},
+    {{0, -1, -1}, {"1 4 4", "4 4 4", "16 4 4"}},
+    {{2 << 20, 0, -1}, {"1 1 8", "2 0 8", "2 4 8"}},
+    {{8 << 20, 8 << 20, 8 << 20}, {"1 0 0", "0 1 0", "0 0 1"}},
 };
 
-START_TEST(as_many_as_one_answer_holds)
+START_TEST(backlogs_take_turns_within_the_budget)
 {
     static const char *const sizes[] = {"300", "10", "20"};
     struct evb_groups *all = join_many(3, sizes, 3);
-    int64_t budget = (int64_t)bus->partition->redis.set.max_frame / 4;
-    all->largest = plans[_i].affordable ? budget / plans[_i].affordable : 2 * budget;
-    ck_assert_str_eq(command(all), plans[_i].first);
-    ck_assert_str_eq(command(all), plans[_i].second);
-    ck_assert_str_eq(command(all), plans[_i].third);
+    for (int i = 0; i < 3; i++)
+        group_at(i)->read = (struct evb_group_reading){.backlog = plans[_i].largest[i] >= 0,
+                                                       .largest = plans[_i].largest[i]};
+    for (int i = 0; i < 3; i++) {
+        ck_assert_str_eq(next_round(all), plans[_i].rounds[i]);
+        ck_assert_int_eq(all->block_ms, 0);
+    }
 }
 END_TEST
 
 static const struct {
     const char *size, *command;
-} counts[] = {{"1", "t0 1 5000"}, {"256", "t0 256 5000"}, {"1000", "t0 256 5000"}};
+} counts[] = {{"1", "t0 1 5000"}, {"1000", "t0 8 5000"}};
 
 START_TEST(no_more_than_there_is_room_for)
 {
     struct evb_groups *all = join_many(1, &counts[_i].size, 1);
-    all->largest = 1;
     ck_assert_str_eq(command(all), counts[_i].command);
 }
 END_TEST
@@ -115,39 +130,11 @@ START_TEST(only_those_that_may)
     evb_group_enter(group_at(0), EVB_GROUP_OPEN, 0, NULL);
     group_at(1)->looked = false;
     group_at(2)->leaving = true;
-    ck_assert_str_eq(command(all), "t3 10 5000");
+    ck_assert_str_eq(command(all), "t3 8 5000");
     evb_container(group_at(3)->members.next, struct evb_member, node)->full = true;
     all->link.state = EVB_BLOCKING_IDLE;
     evb_group_go(all);
     ck_assert_int_eq(all->link.state, EVB_BLOCKING_IDLE);
-}
-END_TEST
-
-static int listed(const struct evb_groups *all)
-{
-    int count = 0;
-    EVB_LIST_EACH(&all->list, node)
-    count += evb_container(node, struct evb_group, node)->listed;
-    return count;
-}
-
-/* More than one command has room for: those that were left out come first then. */
-START_TEST(in_turn)
-{
-    static const char *const sizes[] = {"1"};
-    struct evb_groups *all = join_many(GROUPS, sizes, 1);
-    struct evb_group *late = group_at(STREAMS), *last = group_at(GROUPS - 1);
-    scripted_deafen(server, SCRIPTED_PUBLISHER, true); /* commands are longer than it reads */
-    all->largest = 1;
-    all->link.state = EVB_BLOCKING_IDLE;
-    evb_group_go(all);
-    ck_assert_int_eq(listed(all), STREAMS);
-    ck_assert(!late->listed && !last->listed);
-    ck_assert_ptr_eq(group_at(0), late);
-    all->link.state = EVB_BLOCKING_IDLE;
-    evb_group_go(all);
-    ck_assert_int_eq(listed(all), STREAMS);
-    ck_assert(late->listed && last->listed);
 }
 END_TEST
 
@@ -165,7 +152,7 @@ START_TEST(rings_once)
     int once = 1;
     struct evb_groups *all = join_many(3, sizes, 1);
     group_at(1)->looked = group_at(2)->looked = false;
-    ck_assert_str_eq(command(all), "t0 10 5000");
+    ck_assert_str_eq(command(all), "t0 8 5000");
     evb_group_go(all);
     ck_assert(!all->rung);
     group_at(1)->looked = true;
@@ -175,7 +162,7 @@ START_TEST(rings_once)
     evb_group_go(all);
     go_round();
     ck_assert(run_until(base, has_rung, &once, suite_patience(20000)));
-    ck_assert_str_eq(command(all), "t0 t1 t2 10 5000");
+    ck_assert_str_eq(command(all), "t0 t1 t2 2 5000");
     ck_assert(!all->rung);
     ck_assert_int_eq(rings, 1);
 }
@@ -189,7 +176,7 @@ START_TEST(stops_reading)
     int once = 1;
     struct evb_groups *all = join_many(2, sizes, 1);
     group_at(1)->looked = false;
-    ck_assert_str_eq(command(all), "t0 10 5000");
+    ck_assert_str_eq(command(all), "t0 8 5000");
     ck_assert(evb_group_stop_reading(group_at(1)));
     ck_assert(!all->rung);
     ck_assert(!evb_group_stop_reading(group_at(0)));
@@ -201,7 +188,7 @@ START_TEST(stops_reading)
     ck_assert(evb_group_stop_reading(group_at(0)));
     group_at(0)->looked = false;
     group_at(1)->looked = true;
-    ck_assert_str_eq(command(all), "t1 10 5000");
+    ck_assert_str_eq(command(all), "t1 8 5000");
     ck_assert(evb_group_stop_reading(group_at(0)));
     ck_assert_int_eq(rings, 1);
 }
@@ -214,7 +201,7 @@ START_TEST(does_not_ring)
     struct evb_groups *all = join_many(2, sizes, 1);
     struct evb_member *member = evb_container(group_at(1)->members.next, struct evb_member, node);
     member->full = true;
-    ck_assert_str_eq(command(all), "t0 10 5000");
+    ck_assert_str_eq(command(all), "t0 8 5000");
     evb_group_go(all);
     ck_assert(!all->rung);
     member->full = false;
@@ -239,6 +226,7 @@ static void bring(const char *bytes)
 {
     struct evb_groups *all = evb_group_part_of(bus->partition)->groups;
     all->link.state = EVB_BLOCKING_IDLE;
+    all->read_failed = false;
     evb_group_link_hooks.answer(reply_of(bytes), all);
 }
 
@@ -323,7 +311,6 @@ START_TEST(sizes_are_remembered)
 {
     enum { LARGE = 64 * 1024 };
     struct evb_group *group = join_queue("bytes=10MiB", "group=g");
-    struct evb_groups *all = group->all;
     char *bytes = calloc(1, LARGE + 200);
     int head = sprintf(bytes,
                        "*1\r\n*2\r\n$34\r\n" KEY "\r\n*2\r\n:5\r\n*2\r\n$3\r\n1-1\r\n*2\r\n"
@@ -333,12 +320,9 @@ START_TEST(sizes_are_remembered)
     memcpy(bytes + head, "{}", 2);
     strcat(bytes, "\r\n");
     bring(bytes);
-    ck_assert_int_eq(all->largest, LARGE);
+    ck_assert_int_eq(group->read.largest, LARGE);
     bring(ENTRY("2-1", GOOD));
-    ck_assert_int_eq(all->largest, LARGE - LARGE / 64);
-    all->largest = GUESS + 1;
-    bring(ENTRY("3-1", GOOD));
-    ck_assert_int_eq(all->largest, GUESS);
+    ck_assert_int_eq(group->read.largest, LARGE - LARGE / 8);
     free(bytes);
 }
 END_TEST
@@ -413,10 +397,12 @@ START_TEST(goes_down)
 {
     static const char *const sizes[] = {"10"};
     struct evb_groups *all = join_many(2, sizes, 1);
+    group_at(0)->listed = true;
     evb_group_link_hooks.down(EVBUS_EAWAY, "x", all);
-    ck_assert_int_eq(all->largest, GUESS);
+    ck_assert(!group_at(0)->read.backlog);
     evb_group_link_hooks.down(EVBUS_EPARSE, "x", all);
-    ck_assert_str_eq(command(all), "t0 1 100");
+    ck_assert(group_at(0)->read.backlog && !group_at(1)->read.backlog);
+    ck_assert_int_ge(group_at(0)->read.largest, (int64_t)all->link.link.max_frame);
 }
 END_TEST
 
@@ -443,10 +429,9 @@ int main(void)
     TCase *all = tcase_create("read");
     tcase_set_timeout(all, 60);
     tcase_add_checked_fixture(all, setup_group, end);
-    tcase_add_loop_test(all, as_many_as_one_answer_holds, 0, (int)EVB_COUNT(plans));
+    tcase_add_loop_test(all, backlogs_take_turns_within_the_budget, 0, (int)EVB_COUNT(plans));
     tcase_add_loop_test(all, no_more_than_there_is_room_for, 0, (int)EVB_COUNT(counts));
     tcase_add_test(all, only_those_that_may);
-    tcase_add_test(all, in_turn);
     tcase_add_test(all, rings_once);
     tcase_add_test(all, stops_reading);
     tcase_add_test(all, does_not_ring);

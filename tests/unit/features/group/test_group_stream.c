@@ -73,7 +73,7 @@ START_TEST(nobody_to_ask)
     ck_assert(!evb_group_announce(&wire, &name, never, NULL));
     ck_assert(!evb_group_settle(&wire, "k", entry, 1, never, NULL));
     ck_assert(!evb_group_requeue(&wire, &name, hand, how, 1, never, NULL));
-    ck_assert(!evb_group_takeover(&wire, "k", "", true, false, never, NULL));
+    ck_assert(!evb_group_takeover(&wire, "k", "", true, 0, never, NULL));
     ck_assert(!evb_group_fetch(&wire, "k", "1-1", never, NULL));
     ck_assert(!evb_group_leave(&wire, "k", never, NULL));
     ck_assert(!evb_group_renew(&wire, "k", entry, 1, never, NULL));

@@ -730,11 +730,11 @@ START_TEST(takes_over)
     ck_assert_ptr_nonnull(take("dead"));
     ck_assert_str_eq(TAKEOVER("60000", "", "one", "", "0"), "{0 0  0}");
     ck_assert_str_eq(TAKEOVER("0", "", "", "", "0"), "{0 0 - 1}");   /* it has no room */
-    ck_assert_str_eq(TAKEOVER("0", "", "one", "", "1"), "{0 0  0}"); /* they may come back */
-    snprintf(want, sizeof want, "{0 0 (%s 0 %s 2 0}", id, id);
+    ck_assert_str_eq(TAKEOVER("0", "", "one", "", "60000"), "{0 0  0}"); /* they may come back */
+    snprintf(want, sizeof want, "{0 0 - 0 %s 2 0}", id);
     ck_assert_str_eq(TAKEOVER("0", "", "one", "", "0"), want);
     ck_assert_str_eq(BACK(id, "0", "2"), "1"); /* it was not begun after all */
-    ck_assert_str_eq(TAKEOVER("60000", "", "two", "", "1"), want);
+    ck_assert_str_eq(TAKEOVER("60000", "", "two", "", "60000"), want);
     ck_assert_str_eq(TAKEOVER("60000", "", "", "one", "0"), "{0 1  0}");
     ck_assert_str_eq(BACK(id, "1", "2"), "1");
     ck_assert_ptr_nonnull(take("three"));

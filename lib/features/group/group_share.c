@@ -1,0 +1,153 @@
+/*
+ * group_share.c - keeps slow members from hoarding jobs. Loop only.
+ *
+ * A job that has not started for a whole period is stale. While its group has other members, a
+ * member with stale jobs prefetches only as many as it finishes in a period. It returns the
+ * unstarted ones when another member is short of work. By then the stream has no undelivered
+ * entries, so the returned jobs do not fall behind newer ones.
+ */
+#include "features/group/group_share.h"
+#include "base/clock.h"
+#include "features/group/group_read.h"
+#include "features/group/group_settle.h"
+#include "local/lanes.h"
+
+enum {
+    ASK_EVERY_MS = 1000, /* for each group, while it has stale jobs */
+    SILENT_BEATS = 2     /* then another member is not counted on */
+};
+
+struct tally { /* of a member's jobs */
+    int64_t unstarted, stale;
+};
+
+static struct evb_member *member_at(struct evb_node *node)
+{
+    return evb_container(node, struct evb_member, node);
+}
+
+/* One that was taken over from a dead member must stay, to show whether it causes a crash. */
+static bool is_spare(const struct evb_hold *hold, const struct evb_member *member)
+{
+    return hold->member == member && hold->entry.times == 1 && !evb_hold_has_begun(hold);
+}
+
+/* The unstarted jobs that keep a member busy: one for each thread. */
+static int64_t reserve_of(const struct evb_member *member)
+{
+    const struct evb_lanes *lanes = member->sub->lanes;
+    return lanes && lanes->workers && lanes->workers->count > 1 ? lanes->workers->count : 1;
+}
+
+static struct tally count_jobs(const struct evb_member *member, bool period_ends)
+{
+    struct tally tally = {0};
+    EVB_LIST_EACH(&member->of->hand, node) {
+        struct evb_hold *hold = evb_container(node, struct evb_hold, node);
+        if (!is_spare(hold, member))
+            continue;
+        tally.unstarted++;
+        tally.stale += hold->periods > (period_ends ? 0 : 1);
+        hold->periods += period_ends && hold->periods < 2;
+    }
+    return tally;
+}
+
+/* Sets the member's limit for the next period. True: it has stale jobs. */
+static bool measure(struct evb_member *member)
+{
+    struct tally tally = count_jobs(member, true);
+    int64_t ahead = member->finished > reserve_of(member) ? member->finished : reserve_of(member);
+    int64_t limit = member->in_hand - tally.unstarted + ahead;
+    if (tally.stale == 0 && member->pace > limit)
+        limit = member->pace;
+    if (tally.unstarted == 0 && !member->yields &&
+        member->in_hand + member->finished >= member->pace)
+        limit *= 4; /* the limit held it back */
+    if (tally.stale > 0 || member->pace > 0)
+        member->pace = limit < member->size ? limit : 0;
+    member->finished = 0;
+    member->yields = false;
+    return tally.stale > 0;
+}
+
+/* The fewest jobs that any other member has, given that number for other processes; -1: none. */
+static int64_t fewest_beside(const struct evb_member *member, int64_t fewest)
+{
+    EVB_LIST_EACH(&member->of->members, node)
+        if (member_at(node) != member && (fewest < 0 || member_at(node)->in_hand < fewest))
+            fewest = member_at(node)->in_hand;
+    return fewest;
+}
+
+/* A busy member is offered jobs only if the difference is large, so that none go back and forth. */
+static void offer(struct evb_member *member, int64_t fewest)
+{
+    struct tally tally = count_jobs(member, false);
+    if (tally.stale == 0 || (fewest > 0 && tally.unstarted <= reserve_of(member) + 2 * fewest))
+        return;
+    evb_group_stop_reading(member->of); /* or the blocked read would get them back */
+    EVB_LIST_EACH(&member->of->hand, node) {
+        struct evb_hold *hold = evb_container(node, struct evb_hold, node);
+        if (is_spare(hold, member) && evb_hold_take_back(hold, false))
+            evb_group_requeue_hold(member->of, hold, EVB_BACK_UNBEGUN);
+    }
+    member->pace = member->in_hand > 0 ? member->in_hand : 1; /* the others read first */
+    member->yields = true;
+    member->finished = 0;
+}
+
+/* See peers.lua. */
+static void on_peers(const struct evb_reply *reply, void *user)
+{
+    struct evb_group *group = user;
+    group->asks--;
+    if (reply && reply->kind == EVB_REPLY_ARRAY && reply->count == 2 &&
+        reply->item[0]->kind == EVB_REPLY_INTEGER && reply->item[1]->kind == EVB_REPLY_INTEGER) {
+        EVB_LIST_EACH(&group->members, node) {
+            int64_t fewest = fewest_beside(member_at(node), reply->item[0]->integer);
+            group->shared = fewest >= 0;
+            if (group->shared && reply->item[1]->integer == 0)
+                offer(member_at(node), fewest);
+        }
+        evb_group_send_soon(group->all);
+    }
+    evb_group_arm(group->all);
+}
+
+static void ask_peers(struct evb_group *group)
+{
+    const struct evb_group_wire *wire = &group->all->wire;
+    const char *words[] = {"1", group->name.key, wire->consumer,
+                           EVB_NUMBER(SILENT_BEATS * wire->beat_ms)};
+    int64_t now_ms = evb_clock_mono_ms();
+    if (group->state != EVB_GROUP_STANDS || now_ms < group->peers_at_ms)
+        return;
+    group->peers_at_ms = now_ms + ASK_EVERY_MS;
+    group->asks +=
+        evb_asks_call(wire->asks, EVB_SCRIPT_PEERS, words, EVB_COUNT(words), on_peers, group);
+}
+
+void evb_group_share_on_timer(void *groups)
+{
+    struct evb_groups *all = groups;
+    bool busy = false, raised = false;
+    if (all->stopping)
+        return;
+    EVB_LIST_EACH(&all->list, node) {
+        bool stale = false;
+        EVB_LIST_EACH(&evb_group_at(node)->members, at) {
+            struct evb_member *member = member_at(at);
+            int64_t before = member->pace;
+            busy = busy || member->in_hand > 0 || member->finished > 0;
+            stale = measure(member) || stale;
+            raised = raised || (before > 0 && (member->pace == 0 || member->pace > before));
+        }
+        if (stale)
+            ask_peers(evb_group_at(node));
+    }
+    if (raised)
+        evb_group_send_soon(all);
+    if (busy)
+        evb_group_start_period(all);
+}

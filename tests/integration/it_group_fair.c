@@ -1,0 +1,301 @@
+/* it_group_fair.c - groups share a reader, members share jobs, and short-lived members reclaim. */
+#include "harness/bus.h"
+#include "harness/suite.h"
+#include "harness/until.h"
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+enum { SOON = 15000, JOBS = 20 };
+
+#define STREAM "evbus:group:{0}:g:evbus:events:job"
+
+static struct server *server;
+static evbus *bus, *other;
+
+static evbus *open_with(const char *key, const char *value)
+{
+    evbus *opened = server_bus(server, "redis.ping.interval", "100ms", "reconnect.backoff.max",
+                               "100ms", "bus.mode", "hybrid", key, value, NULL);
+    expect_connected(opened, SOON);
+    return opened;
+}
+
+static void begin(void)
+{
+    server = server_start(NULL);
+    bus = open_with(NULL, NULL);
+    other = open_with(NULL, NULL);
+}
+
+static void end(void)
+{
+    bus_end(bus);
+    bus_end(other);
+    server_free(server);
+}
+
+static evbus_sub *join(evbus *of, const char *type, const char *options, evbus_event_fn fn,
+                       void *user)
+{
+    evbus_sub *sub = bus_subscribe(of, type, options, fn, user);
+    ck_assert_int_eq(evbus_sub_wait(sub, SOON), 0);
+    return sub;
+}
+
+/* Adds entries to the stream of the group g in one step. */
+static void add_entries(const char *type, int count, int bytes)
+{
+    server_command(
+        server, "EVAL %s 0 %s %d %d",
+        "local e = '{\"x\":\"' .. string.rep('x', ARGV[3]) .. '\"}' for _ = 1, ARGV[2] do "
+        "redis.call('XADD', 'evbus:group:{0}:g:evbus:events:' .. ARGV[1], '*', 'e', e) "
+        "end return 0",
+        type, count, bytes);
+}
+
+/* ---- reading ---- */
+
+static const struct {
+    int groups, large;
+} crowds[] = {{20, 1}, {1000, 0}};
+
+START_TEST(idle_groups_do_not_slow_a_busy_one)
+{
+    atomic_int handled = 0;
+    evbus_sub *subs[1000];
+    server = server_start(NULL);
+    bus = server_bus(server, "bus.mode", "hybrid", NULL);
+    for (int i = 0; i < crowds[_i].groups; i++) {
+        char type[16];
+        snprintf(type, sizeof type, "t%d", i);
+        subs[i] = evbus_subscribe(bus, type, "group=g", handle_count, &handled);
+    }
+    for (int i = 0; i < crowds[_i].groups; i++)
+        ck_assert_int_eq(evbus_sub_wait(subs[i], SOON), 0);
+    add_entries("t2", crowds[_i].large, 1000000);
+    expect_count(&handled, crowds[_i].large, SOON);
+    add_entries("t1", 2000, 1);
+    expect_count(&handled, crowds[_i].large + 2000, SOON);
+    for (int i = 0; i < crowds[_i].groups; i++)
+        evbus_unsubscribe(subs[i]);
+    bus_end(bus);
+    server_free(server);
+}
+END_TEST
+
+static atomic_int busy_handled, busy_handled_before;
+
+static int note_progress(evbus_sub *sub, evbus_event *event, void *user)
+{
+    atomic_store(&busy_handled_before, atomic_load(&busy_handled));
+    return handle_count(sub, event, user);
+}
+
+START_TEST(backlogs_do_not_starve_a_quiet_group)
+{
+    atomic_int quiet = 0;
+    begin();
+    for (int i = 0; i < 8; i++)
+        join(bus, (char[]){(char)('a' + i), '\0'}, "group=g", handle_count, &busy_handled);
+    join(bus, "job", "group=g", note_progress, &quiet);
+    server_command(server, "EVAL %s 0",
+                   "local function add(type) redis.call('XADD', 'evbus:group:{0}:g:evbus:events:' "
+                   ".. type, '*', 'e', '{}') end for i = 0, 7999 do add(string.char(97 + i % 8)) "
+                   "end for _ = 1, 20 do add('job') end return 0");
+    expect_count(&quiet, 20, SOON);
+    ck_assert_int_lt(atomic_load(&busy_handled_before), 4000);
+    end();
+}
+END_TEST
+
+START_TEST(large_events_after_small_ones_fit_the_replies)
+{
+    atomic_int handled = 0;
+    begin();
+    join(bus, "job", "group=g", handle_count, &handled);
+    server_command(
+        server, "EVAL %s 1 " STREAM,
+        "local large = '{\"x\":\"' .. string.rep('x', 1000000) .. '\"}' for i = 1, 250 do "
+        "redis.call('XADD', KEYS[1], '*', 'e', i > 200 and large or '{}') end return 0");
+    expect_count(&handled, 250, SOON);
+    ck_assert_int_eq(evbus_stat(bus, "protocol_errors"), 0);
+    end();
+}
+END_TEST
+
+/* ---- sharing ---- */
+
+struct worker {
+    atomic_int allowed, started, done;
+    int number[2 * JOBS];
+};
+
+/* Finishes only as many jobs as it is allowed to. */
+static int work(evbus_sub *sub, evbus_event *event, void *user)
+{
+    struct worker *worker = user;
+    (void)sub;
+    int at = atomic_load(&worker->started);
+    worker->number[at] =
+        evbus_event_attempt(event) == 1 ? (int)strtol(evbus_event_field(event, "n"), NULL, 10) : -1;
+    atomic_fetch_add(&worker->started, 1);
+    until_count(&worker->allowed, at + 1, 2 * SOON);
+    atomic_fetch_add(&worker->done, 1);
+    return 0;
+}
+
+static void publish_jobs(int from, int to)
+{
+    for (int n = from; n <= to; n++) {
+        char json[32];
+        snprintf(json, sizeof json, "{\"n\":%d}", n);
+        bus_publish(bus, "job", json);
+    }
+    ck_assert_int_eq(evbus_flush(bus, SOON), 0);
+}
+
+START_TEST(unstarted_jobs_move_to_an_idle_member)
+{
+    static struct worker stuck, idle = {.allowed = JOBS};
+    server = server_start(NULL);
+    bus = open_with("redis.ping.interval", "20s"); /* its read stays blocked */
+    other = open_with("redis.ping.interval", "20s");
+    join(bus, "job", "group=g deliver=workers", work, &stuck);
+    publish_jobs(1, JOBS);
+    expect_stat(bus, "group_deliveries", JOBS, SOON);
+    join(_i ? bus : other, "job", "group=g deliver=workers", work, &idle);
+    expect_count(&idle.done, JOBS - 1, SOON);
+    ck_assert_int_eq(idle.number[0], 2);
+    for (int i = 0; i < JOBS - 1; i++)
+        ck_assert_int_gt(idle.number[i], 1); /* as a first attempt */
+    atomic_store(&stuck.allowed, JOBS);
+    end();
+    ck_assert_int_eq(atomic_load(&stuck.started), 1);
+}
+END_TEST
+
+static bool has_asked_for_peers(void *unused)
+{
+    (void)unused;
+    char *stats = server_text(server, "INFO commandstats");
+    bool asked = strstr(stats, "cmdstat_xinfo|consumers") || strstr(stats, "cmdstat_xinfo:");
+    free(stats);
+    return asked;
+}
+
+START_TEST(a_sole_member_keeps_its_jobs_in_order)
+{
+    static struct worker slow;
+    begin();
+    join(bus, "job", "group=g deliver=workers", work, &slow);
+    publish_jobs(1, JOBS);
+    ck_assert(until(has_asked_for_peers, NULL, SOON));
+    publish_jobs(JOBS + 1, 2 * JOBS);
+    expect_stat(bus, "group_deliveries", 2 * (int64_t)JOBS, SOON);
+    atomic_store(&slow.allowed, 2 * JOBS);
+    expect_count(&slow.done, 2 * JOBS, SOON);
+    for (int i = 0; i < 2 * JOBS; i++)
+        ck_assert_int_eq(slow.number[i], i + 1);
+    ck_assert_int_eq(evbus_stat(bus, "group_deliveries"), 2 * (int64_t)JOBS);
+    end();
+}
+END_TEST
+
+/* ---- reclaiming ---- */
+
+/* Each member lives for less than the grace period of 1.2 s. */
+START_TEST(short_lived_members_reclaim)
+{
+    atomic_int handled = 0;
+    server = server_start(NULL);
+    server_command(server, "XGROUP CREATE " STREAM " evbus 0 MKSTREAM");
+    add_entries("job", 1, 1);
+    server_command(server, "EVAL %s 1 " STREAM,
+                   "local id = redis.call('XREADGROUP', 'GROUP', 'evbus', 'dead', 'COUNT', 1, "
+                   "'STREAMS', KEYS[1], '>')[1][2][1][1] return #redis.call('XCLAIM', KEYS[1], "
+                   "'evbus', 'dead', 0, id, 'IDLE', 3600000, 'JUSTID')");
+    int64_t since_us = now_us();
+    for (struct wait w = wait_for(SOON); !atomic_load(&handled) && wait_more(&w);) {
+        bus = open_with("group.reclaim", "1s");
+        join(bus, "job", "group=g", handle_count, &handled);
+        nap_us(100000);
+        bus_end(bus);
+    }
+    ck_assert_int_eq(atomic_load(&handled), 1);
+    ck_assert_int_ge(now_us() - since_us, 1200000); /* it could have been an outage */
+    server_free(server);
+}
+END_TEST
+
+/* ---- conflicts ---- */
+
+static atomic_int key_warnings, name_warnings;
+
+static void on_log(int level, const char *line, void *user)
+{
+    (void)user;
+    if (level == EVBUS_LOG_WARNING && strstr(line, "the same key"))
+        atomic_fetch_add(&key_warnings, 1);
+    if (level == EVBUS_LOG_WARNING && strstr(line, "its own group.consumer"))
+        atomic_fetch_add(&name_warnings, 1);
+}
+
+static evbus *open_member(const char *consumer, const char *options)
+{
+    static atomic_int handled;
+    evbus *opened = open_with("group.consumer", consumer);
+    evbus_set_log(opened, EVBUS_LOG_WARNING, on_log, NULL);
+    join(opened, "job.*", options, handle_count, &handled);
+    return opened;
+}
+
+static bool has_key(void *key)
+{
+    return server_command(server, "EXISTS %s", key) == 1;
+}
+
+/* Waits until the member of this name has sent two more heartbeats. */
+static void await_heartbeats(const char *consumer)
+{
+    char key[100];
+    snprintf(key, sizeof key, "evbus:consumer:{0}:g:evbus:events:job.*:%s", consumer);
+    for (int i = 0; i < 2; i++) {
+        ck_assert(until(has_key, key, SOON));
+        server_command(server, "DEL %s", key);
+    }
+    ck_assert(until(has_key, key, SOON));
+}
+
+START_TEST(conflicts_are_reported_and_restarts_are_not)
+{
+    server = server_start(NULL);
+    bus_end(open_member("a", "group=g deliver=workers key=all"));
+    bus = open_member("a", "group=g deliver=workers key=attr:k");
+    other = open_member("b", "group=g deliver=workers key=attr:k");
+    await_heartbeats("b");
+    ck_assert_int_eq(atomic_load(&key_warnings) + atomic_load(&name_warnings), 0);
+    bus_end(other);
+    other = open_member(_i ? "a" : "b", _i ? "group=g deliver=workers key=attr:k"
+                                           : "group=g deliver=workers key=none");
+    expect_count(_i ? &name_warnings : &key_warnings, 2, SOON);
+    ck_assert_int_eq(atomic_load(_i ? &key_warnings : &name_warnings), 0);
+    end();
+}
+END_TEST
+
+int main(int argc, char **argv)
+{
+    Suite *suite = suite_create("group fair");
+    TCase *all = tcase_create("fair");
+    tcase_set_timeout(all, 90);
+    tcase_add_loop_test(all, idle_groups_do_not_slow_a_busy_one, 0, 2);
+    tcase_add_test(all, backlogs_do_not_starve_a_quiet_group);
+    tcase_add_test(all, large_events_after_small_ones_fit_the_replies);
+    tcase_add_loop_test(all, unstarted_jobs_move_to_an_idle_member, 0, 2);
+    tcase_add_test(all, a_sole_member_keeps_its_jobs_in_order);
+    tcase_add_test(all, short_lived_members_reclaim);
+    tcase_add_loop_test(all, conflicts_are_reported_and_restarts_are_not, 0, 2);
+    suite_add_tcase(suite, all);
+    return suite_run(suite, argc, argv);
+}
