@@ -400,6 +400,25 @@ int evbus_dead_drop(evbus *bus, const evbus_event *letter, int timeout_ms);
  * members, and how many events wait, are in hand, were given out before, and are dead. */
 int evbus_groups_json_async(evbus *bus, const char *pattern, evbus_text_fn fn, void *user);
 char *evbus_groups_json(evbus *bus, const char *pattern, int timeout_ms);
+/* Operations on the group `group` of the type or pattern `type`: see "man evbus_group_pause".
+ * Purge and delete return the number of events removed; the others return 1, or 0 if nothing
+ * changed. `events` 0 removes the backlog limit. EVBUS_ENOENT: there is no such group. */
+int evbus_group_pause_async(evbus *bus, const char *type, const char *group, evbus_done_fn fn,
+                            void *user);
+int evbus_group_pause(evbus *bus, const char *type, const char *group, int timeout_ms);
+int evbus_group_resume_async(evbus *bus, const char *type, const char *group, evbus_done_fn fn,
+                             void *user);
+int evbus_group_resume(evbus *bus, const char *type, const char *group, int timeout_ms);
+int evbus_group_purge_async(evbus *bus, const char *type, const char *group, evbus_done_fn fn,
+                            void *user);
+int evbus_group_purge(evbus *bus, const char *type, const char *group, int timeout_ms);
+int evbus_group_delete_async(evbus *bus, const char *type, const char *group, evbus_done_fn fn,
+                             void *user);
+int evbus_group_delete(evbus *bus, const char *type, const char *group, int timeout_ms);
+int evbus_group_limit_async(evbus *bus, const char *type, const char *group, int64_t events,
+                            evbus_done_fn fn, void *user);
+int evbus_group_limit(evbus *bus, const char *type, const char *group, int64_t events,
+                      int timeout_ms);
 
 /*
  * ---- claims ----

@@ -566,7 +566,14 @@ static int wait_live(evbus_queue *queue, int timeout_ms, struct evb_fifo_item *i
     int64_t deadline_ms = evb_deadline_ms(timeout_ms);
     int n = 0, rc = 0;
     while (n == 0 && !queue->closed && rc != ETIMEDOUT) {
-        rc = evb_cond_wait(&queue->filled, &queue->lock, deadline_ms);
+        if (queue->starved) { /* it held only withdrawn events, and their source awaits room */
+            queue->starved = false;
+            pthread_mutex_unlock(&queue->lock);
+            queue->roomy(queue->keeper);
+            pthread_mutex_lock(&queue->lock);
+        } else {
+            rc = evb_cond_wait(&queue->filled, &queue->lock, deadline_ms);
+        }
         n = take_live(queue, items, max);
     }
     return n;

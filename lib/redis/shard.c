@@ -612,11 +612,12 @@ static void on_any(struct evb_redis *redis, const struct evb_reply *all,
     redis->hooks->message(&channel, &envelope, all, redis->user);
 }
 
-/* From requeue.lua, for the members of a group: the registry has not changed. */
-static bool is_retry_notice(const struct evb_redis *redis, const struct evb_reply *channel,
+/* From requeue.lua or control.lua, for the members of a group: the registry has not changed. */
+static bool is_group_notice(const struct evb_redis *redis, const struct evb_reply *channel,
                             const struct evb_reply *payload)
 {
-    return !strncmp(payload->text, "retry ", 6) && is_control(redis, channel->text);
+    return (!strncmp(payload->text, "retry ", 6) || !strncmp(payload->text, "pause ", 6)) &&
+           is_control(redis, channel->text);
 }
 
 /* "due MS" is from later.lua. Anything else means that the registry of groups has changed. */
@@ -634,7 +635,7 @@ static void on_control(struct evb_redis *redis, const struct evb_reply *payload)
 static void on_message(struct evb_redis *redis, const struct evb_reply *channel,
                        const struct evb_reply *payload)
 {
-    if (!strcmp(channel->text, redis->set.inbox) || is_retry_notice(redis, channel, payload)) {
+    if (!strcmp(channel->text, redis->set.inbox) || is_group_notice(redis, channel, payload)) {
         on_inbox(redis, payload);
         return;
     }

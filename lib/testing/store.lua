@@ -76,6 +76,7 @@ command('DEL', 1, function(...)
   end
   return count
 end)
+commands.UNLINK = commands.DEL
 command('EXISTS', 1, function(key) return look(key) and 1 or 0 end)
 command('TYPE', 1, function(key) return {ok = (look(key) or {kind = 'none'}).kind} end)
 command('PEXPIRE', 2, function(key, ms) return expire(key, integer(ms)) end)

@@ -1,20 +1,31 @@
 /* groups.c - evbus groups: the groups of each type, and what they have to do. Main thread. */
 #include "cli.h"
+#include "groups_control.h"
 #include "print.h"
 #include <jansson.h>
 #include <stdio.h>
 #include <string.h>
 
+enum { FLAG_YES = CLI_OWN };
+
+struct groups {
+    int64_t wait_ms; /* 0: not given */
+    bool yes;
+};
+
 static const struct cli_flag flags[] = {
+    {FLAG_YES, "yes", NULL, "purge or delete without asking for confirmation", NULL},
     {'W', "timeout", "TIME", "time to wait for Redis and for the reply (default 5s)", NULL},
     {0, NULL, NULL, NULL, NULL},
 };
 
 static int take(void *state, int letter, char *value)
 {
-    int64_t *wait_ms = state;
-    (void)letter;
-    return cli_duration(value, 1, INT32_MAX, wait_ms);
+    struct groups *groups = state;
+    if (letter != FLAG_YES)
+        return cli_duration(value, 1, INT32_MAX, &groups->wait_ms);
+    groups->yes = true;
+    return 0;
 }
 
 static int fail(void)
@@ -54,16 +65,22 @@ static void print_table(json_t *groups)
     int type = width_of(groups, "type"), name = width_of(groups, "group");
     size_t i;
     json_t *group;
-    printf("%-*s  %-*s  MEMBERS  WAITING  IN HAND  AGAIN   DEAD  RETRYING  DROPPED\n", type, "TYPE",
-           name, "GROUP");
+    printf(
+        "%-*s  %-*s  MEMBERS  WAITING  IN HAND  AGAIN   DEAD  RETRYING  DROPPED    LIMIT  STATE\n",
+        type, "TYPE", name, "GROUP");
     json_array_foreach(groups, i, group)
     {
         print_column(stdout, text_of(group, "type"), type);
         print_column(stdout, text_of(group, "group"), name);
-        printf("%7zu  %7lld  %7lld  %5lld  %5lld  %8lld  %7lld\n",
+        printf("%7zu  %7lld  %7lld  %5lld  %5lld  %8lld  %7lld",
                json_array_size(json_object_get(group, "members")), number_of(group, "waiting"),
                number_of(group, "in_hand"), number_of(group, "again"), number_of(group, "dead"),
                number_of(group, "retrying"), number_of(group, "dead_dropped"));
+        if (number_of(group, "limit"))
+            printf("  %7lld", number_of(group, "limit"));
+        else
+            printf("  %7s", "-");
+        puts(json_is_true(json_object_get(group, "paused")) ? "  paused" : "  active");
     }
 }
 
@@ -116,28 +133,39 @@ static int ask(const struct cli *cli, evbus *bus, int64_t wait_ms)
 
 static int run(struct cli *cli, int argc, char **argv)
 {
-    int64_t wait_ms = 5000;
-    if (cli_parse(cli, &cli_groups, argc, argv, take, &wait_ms) != 0)
+    struct groups groups = {0};
+    if (cli_parse(cli, &cli_groups, argc, argv, take, &groups) != 0)
         return cli->status;
     if (cli->count > 1)
-        return cli_usage("groups", "groups takes one TYPE");
+        return groups_control(cli, groups.wait_ms, groups.yes, fail);
+    if (groups.yes)
+        return cli_usage("groups", "--yes applies only to purge TYPE GROUP and delete TYPE GROUP");
     evbus *bus = cli_open(cli);
-    int status = bus ? ask(cli, bus, wait_ms) : cli->status;
+    int status = bus ? ask(cli, bus, groups.wait_ms ? groups.wait_ms : 5000) : cli->status;
     evbus_free(bus);
     return status;
 }
 
 const struct cli_command cli_groups = {
     .name = "groups",
-    .words = "[FLAG]... [TYPE]",
-    .summary = "List consumer groups with their members and backlog",
+    .words = "[FLAG]... [TYPE] | SUBCOMMAND TYPE GROUP [N]",
+    .summary = "List, pause, resume, purge, delete or limit consumer groups",
     .notes = "WAITING is the backlog, and IN HAND counts events in flight. AGAIN counts those\n"
              "of both that were delivered before. DEAD counts dead letters. RETRYING counts\n"
              "the waiting events that await a retry, and DROPPED the dead letters that\n"
              "group.dead.max.bytes has removed.\n"
              "\n"
-             "Example:\n"
-             "  evbus groups 'order.>'\n",
+             "Subcommands:\n"
+             "  pause    keep the events, but start no more handlers\n"
+             "  resume   end a pause\n"
+             "  purge    remove the events that wait or await a retry (timeout 10m)\n"
+             "  delete   remove a group that has no live member, with its events\n"
+             "  limit    refuse new events while the group holds N; none removes the limit\n"
+             "\n"
+             "Examples:\n"
+             "  evbus groups 'order.>'\n"
+             "  evbus groups pause order.paid invoices\n"
+             "  evbus groups limit order.paid invoices 100000\n",
     .flags = flags,
     .run = run,
     .connects = true,

@@ -210,6 +210,13 @@ void *evb_admin_new(struct evbus *bus, size_t size)
     return NULL;
 }
 
+int64_t evb_admin_silence_ms(const struct evb_admin *call)
+{
+    int64_t reclaim_ms = evb_config_number(call->bus->config, EVB_CFG_GROUP_RECLAIM);
+    int64_t beats_ms = 3 * call->part->redis.set.ping_interval_ms;
+    return reclaim_ms > beats_ms ? reclaim_ms : beats_ms;
+}
+
 int evb_admin_post(struct evb_admin *call)
 {
     int rc = evb_bus_ask(call->bus, &call->job);

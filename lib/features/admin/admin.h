@@ -39,6 +39,9 @@ int evb_admin_post(struct evb_admin *call);
 /* Posts it and waits. The result; *text (may be NULL) is the caller's. */
 int evb_admin_wait(struct evb_admin *call, const char *name, int timeout_ms, char **text);
 
+/* How long a group member may be silent before it counts as dead. */
+int64_t evb_admin_silence_ms(const struct evb_admin *call);
+
 /* Loop only. */
 void evb_admin_reply(const struct evb_reply *reply, void *call); /* an evb_ask_fn */
 void evb_admin_go(struct evb_admin *call);                       /* asks, in call->part */

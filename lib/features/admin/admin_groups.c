@@ -13,7 +13,8 @@
 #include <string.h>
 
 struct row {
-    int64_t waiting, in_hand, again, retrying, dead, dead_dropped;
+    int64_t waiting, in_hand, again, retrying, dead, dead_dropped, limit;
+    bool paused;
     struct evb_buf members; /* owned: JSON objects */
     bool exists;            /* in the registry */
     const char *group;      /* in `name` */
@@ -28,8 +29,8 @@ struct groups {
     struct evb_partition *last;
     enum stage stage;
     char cursor[EVB_POSITION_TEXT + 40]; /* of the registry, or of tally.lua */
-    struct evb_map map;                 /* name -> row, owned */
-    struct row **rows;                  /* owned array of the same */
+    struct evb_map map;                  /* name -> row, owned */
+    struct row **rows;                   /* owned array of the same */
     size_t count, room;
     size_t looked; /* rows that are complete except for their dead letters */
 };
@@ -122,9 +123,10 @@ static void put_row(struct evb_buf *out, const struct row *row)
     evb_buf_printf(out,
                    ",\"waiting\":%" PRId64 ",\"in_hand\":%" PRId64 ",\"again\":%" PRId64
                    ",\"dead\":%" PRId64 ",\"retrying\":%" PRId64 ",\"dead_dropped\":%" PRId64
-                   ",\"members\":[%s]}",
+                   ",\"paused\":%s,\"limit\":%" PRId64 ",\"members\":[%s]}",
                    row->waiting, row->in_hand, row->again, row->dead > 0 ? row->dead : 0,
-                   row->retrying, row->dead_dropped, row->members.length ? row->members.data : "");
+                   row->retrying, row->dead_dropped, row->paused ? "true" : "false", row->limit,
+                   row->members.length ? row->members.data : "");
     out->failed = out->failed || row->members.failed;
 }
 
@@ -154,6 +156,24 @@ static void enter(struct groups *all, enum stage stage)
     snprintf(all->cursor, sizeof all->cursor, "%s", stage == LETTERS ? "" : "0");
 }
 
+/* The registry's fields "(paused) GROUP:CHANNEL" and "(limit) GROUP:CHANNEL". False: no memory. */
+static bool take_setting(struct groups *all, const char *field, const char *value)
+{
+    bool pauses = strncmp(field, "(paused) ", 9) == 0;
+    const char *colon = strchr(field, ':');
+    if (!colon || (!pauses && strncmp(field, "(limit) ", 8) != 0))
+        return true;
+    const struct evb_reply channel = {.text = colon + 1, .length = strlen(colon + 1)};
+    size_t length;
+    const char *group = strchr(field, ' ') + 1, *type = type_of(all, &channel, &length);
+    struct row *row = type ? row_of(all, type, length, group, (size_t)(colon - group)) : NULL;
+    if (row && pauses)
+        row->paused = true;
+    else if (row)
+        row->limit = strtoll(value, NULL, 10);
+    return row || !type;
+}
+
 /* {cursor, {channel, "group=until group=until", ...}} */
 static bool take_registry(struct groups *all, const struct evb_reply *reply)
 {
@@ -162,6 +182,8 @@ static bool take_registry(struct groups *all, const struct evb_reply *reply)
         size_t length, name;
         const char *type = type_of(all, rows->item[i], &length);
         const char *at = rows->item[i + 1]->text;
+        if (!take_setting(all, rows->item[i]->text, at))
+            return false;
         for (; type && (name = strcspn(at, "=")) && at[name]; at += strspn(at, " ")) {
             struct row *row = row_of(all, type, length, at, name);
             if (!row)
@@ -287,9 +309,7 @@ static bool ask(struct evb_admin *base)
                              evb_admin_reply, base);
     }
     const struct row *row = all->rows[all->looked];
-    int64_t idle_ms = evb_config_number(base->bus->config, EVB_CFG_GROUP_RECLAIM);
-    int64_t beats_ms = 3 * redis->set.ping_interval_ms; /* members say so often that they live */
-    idle_ms = idle_ms > beats_ms ? idle_ms : beats_ms;
+    int64_t idle_ms = evb_admin_silence_ms(base);
     size_t length = (size_t)(row->group - row->name) - 1;
     struct evb_buf name, key, line;
     evb_buf_init(&name);

@@ -385,8 +385,11 @@ static void send_all(struct evb_job *job)
     struct evb_groups *all = part->groups;
     part->send_posted = false;
     if (all) {
-        EVB_LIST_EACH(&all->list, node)
-            evb_group_send(evb_container(node, struct evb_group, node));
+        EVB_LIST_EACH(&all->list, node) {
+            if (evb_group_at(node)->paused && !all->stopping)
+                evb_group_stop_reading(evb_group_at(node));
+            evb_group_send(evb_group_at(node));
+        }
         if (all->settling) {
             evb_group_maybe_done(all);
         } else {
@@ -534,11 +537,26 @@ static bool on_retry_notice(struct evbus *bus, const char *text)
     return true;
 }
 
+/* "pause <stream>", from control.lua. The announcement's reply has the current state. */
+static bool on_pause_notice(struct evbus *bus, const char *stream)
+{
+    EVB_PARTITIONS(bus, part) {
+        if (!groups_of(part))
+            continue;
+        EVB_LIST_EACH(&groups_of(part)->list, node)
+            if (!strcmp(evb_group_at(node)->name.key, stream))
+                evb_group_announce_one(evb_group_at(node));
+    }
+    return true;
+}
+
 /* "feed <stream>", from feed.lua */
 static bool on_inbox(struct evbus *bus, const struct evb_reply *payload)
 {
     static const char notice[] = "feed ";
     const size_t length = sizeof notice - 1;
+    if (strncmp(payload->text, "pause ", 6) == 0)
+        return on_pause_notice(bus, payload->text + 6);
     if (strncmp(payload->text, notice, length) != 0)
         return on_retry_notice(bus, payload->text);
     EVB_PARTITIONS(bus, part) {

@@ -33,10 +33,10 @@ static void tell_roll_back(struct evb_group *group, int64_t added)
                                       group->stood_us / 1000, now_ms, count, group->type});
 }
 
-/* {known, made, last entry ever, entries ever, waiting, in hand} */
+/* {known, made, last entry ever, entries ever, waiting, in hand}, and 1 if paused */
 static bool is_announced(const struct evb_reply *reply, struct evb_position *last)
 {
-    return reply->kind == EVB_REPLY_ARRAY && reply->count == 6 &&
+    return reply->kind == EVB_REPLY_ARRAY && (reply->count == 6 || reply->count == 7) &&
            reply->item[0]->kind == EVB_REPLY_INTEGER && reply->item[1]->kind == EVB_REPLY_INTEGER &&
            reply->item[2]->kind == EVB_REPLY_STRING && reply->item[3]->kind == EVB_REPLY_INTEGER &&
            reply->item[4]->kind == EVB_REPLY_INTEGER && reply->item[5]->kind == EVB_REPLY_INTEGER &&
@@ -51,10 +51,24 @@ static void note_load(struct evb_group *group, int64_t waiting, int64_t in_hand)
             atomic_store(&evb_container(node, struct evb_member, node)->load[i], load[i]);
 }
 
+/* Prefetched events go back, so that they count as waiting and a purge removes them. */
+static void set_paused(struct evb_group *group, bool paused)
+{
+    if (paused == group->paused)
+        return;
+    group->paused = paused;
+    evb_log(&group->all->bus->log, EVBUS_LOG_INFO, "%s: group %s is %s", group->type,
+            group->name.group, paused ? "paused" : "resumed");
+    if (paused)
+        evb_group_give_back(group, NULL, false);
+    evb_group_send_soon(group->all);
+}
+
 static void stand(struct evb_group *group, const struct evb_reply *reply, struct evb_position last)
 {
     bool lost = reply->item[0]->integer == 0 || reply->item[1]->integer == 1;
     int64_t added = reply->item[3]->integer;
+    set_paused(group, reply->count == 7);
     if (lost && group->stood_us)
         tell_loss(group);
     else if (group->stood_us &&

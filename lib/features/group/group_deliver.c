@@ -16,6 +16,8 @@ static int64_t prefetch_of(const struct evb_member *member)
 int64_t evb_group_room(struct evb_group *group)
 {
     int64_t room = 0;
+    if (group->paused)
+        return 0;
     EVB_LIST_EACH(&group->members, node) {
         struct evb_member *member = evb_container(node, struct evb_member, node);
         int64_t left = prefetch_of(member) - member->in_hand;
@@ -35,6 +37,8 @@ int64_t evb_group_room(struct evb_group *group)
 /* Whose turn it is among those with room; NULL: nobody has any. */
 static struct evb_member *next_member(struct evb_group *group, bool paced)
 {
+    if (group->paused)
+        return NULL;
     EVB_LIST_EACH(&group->members, node) {
         struct evb_member *member = evb_container(node, struct evb_member, node);
         if (member->full || member->in_hand >= (paced ? prefetch_of(member) : member->size) ||

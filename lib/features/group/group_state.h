@@ -109,6 +109,7 @@ struct evb_group {        /* a type's and a name's */
     bool looked_once, looking; /* before; an answer is to come */
     bool missed;               /* one may have found no memory: the next beat looks for it */
     bool listed;               /* in the latest round of reads */
+    bool paused;               /* by an operator: members start no event */
     bool leaving;              /* its last word to Redis is under way */
     int asks;                  /* without an answer */
     int64_t given_ms; /* monotonic: what comes now was given to this consumer then, or later */

@@ -197,10 +197,12 @@ static void send_words(struct evb_link *link, struct evb_buf *words)
 
 enum { APPEND_WORDS = 13, SPECIAL_WORDS = 4 }; /* always; for an event that is special */
 
-/* It is not kept as others of a call are, settles an entry of a group, or begins a bundle. */
+/* It is not kept as others of a call are, settles an entry of a group, begins a bundle, or was
+ * acknowledged before a failover and so is exempt from backlog limits. */
 static bool is_special(const struct evb_item *item)
 {
-    return !item->kept || item->settles || item->replaces || item->together > 1;
+    return !item->kept || item->settles || item->replaces || item->together > 1 ||
+           (item->again && item->bundle);
 }
 
 struct settled { /* streams of groups where entries are settled, each once */
@@ -248,8 +250,8 @@ static void put_special(const struct evb_stream *stream, struct evb_buf *words,
                         const struct evb_item *item, size_t message, struct settled *settled,
                         size_t keys)
 {
-    const char *key = first_key(stream, item);
-    const char *entry = item->settles ? item->settles + strlen(item->settles) + 1 : "";
+    const char *key = first_key(stream, item), *exempt = item->again ? "+" : "";
+    const char *entry = item->settles ? item->settles + strlen(item->settles) + 1 : exempt;
     char due[24];
     evb_script_number(words, (int64_t)message);
     if (item->together > 1)

@@ -155,10 +155,35 @@ void evb_account_lose(struct evb_account *account, int64_t events, int error)
     atomic_fetch_add(error == EVBUS_EFULL ? &lost->no_room : &lost->refused, events);
 }
 
+/* The loop writes the message while it is EMPTY; the thread that moves it to TAKEN reads it. */
+enum { LIMIT_EMPTY, LIMIT_WRITTEN, LIMIT_TAKEN };
+
+void evb_account_lose_to_limit(struct evb_account *account, int64_t events, const char *message)
+{
+    struct evb_losses *lost = &account->lost;
+    if (events > 0 && atomic_load(&lost->limit_state) == LIMIT_EMPTY) {
+        snprintf(lost->limit, sizeof lost->limit, "%.199s", message);
+        atomic_store(&lost->limit_state, LIMIT_WRITTEN);
+    }
+    atomic_fetch_add(&lost->limited, events);
+}
+
+static const char *take_limit_message(struct evb_losses *lost, char *out)
+{
+    int written = LIMIT_WRITTEN;
+    if (atomic_load(&lost->limited) == 0 ||
+        !atomic_compare_exchange_strong(&lost->limit_state, &written, LIMIT_TAKEN))
+        return "a group has reached its backlog limit";
+    snprintf(out, sizeof lost->limit, "%s", lost->limit);
+    atomic_store(&lost->limit_state, LIMIT_EMPTY);
+    return out;
+}
+
 int evb_account_lost(struct evb_account *account, char text[EVB_LOST_TEXT])
 {
     struct evb_losses *lost = &account->lost;
     const int refusal = atomic_load(&lost->refusal);
+    char limit[sizeof lost->limit];
     const struct {
         _Atomic int64_t *events;
         const char *cause, *more;
@@ -168,6 +193,7 @@ int evb_account_lost(struct evb_account *account, char text[EVB_LOST_TEXT])
          " (raise outbox.events or outbox.bytes, or set outbox.full=reject)", EVBUS_EFULL},
         {&lost->too_old, "waited for Redis longer than outbox.age", "", EVBUS_EFULL},
         {&lost->refused, "were refused: ", evbus_strerror(refusal), refusal},
+        {&lost->limited, "were refused: ", take_limit_message(lost, limit), EVBUS_EFULL},
         {&lost->unsent, "waited for Redis when the bus ended", "", EVBUS_ECLOSED},
         {&lost->unanswered, "were unconfirmed when the bus ended, and may have arrived", "",
          EVBUS_ECLOSED},

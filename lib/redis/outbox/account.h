@@ -21,6 +21,9 @@ struct evb_losses {
     _Atomic int64_t too_old; /* waited longer than outbox.age */
     _Atomic int64_t refused; /* for another reason */
     atomic_int refusal;      /* EVBUS_E* of the last of these */
+    _Atomic int64_t limited; /* by a group's backlog limit */
+    atomic_int limit_state;  /* who may access `limit`: see account.c */
+    char limit[200];         /* the message for the first of these */
     /* all that the end of the bus cut off */
     _Atomic int64_t unsent, unanswered;
 };
@@ -72,6 +75,8 @@ void evb_account_check_water(struct evb_account *account);   /* loop only */
 
 /* `events` without a report were accepted, and dropped: EVBUS_EFULL, at the limit. */
 void evb_account_lose(struct evb_account *account, int64_t events, int error);
+/* The same for events that a group's backlog limit refused, with the message. Loop only. */
+void evb_account_lose_to_limit(struct evb_account *account, int64_t events, const char *message);
 /* 0: nothing was dropped since the last call. Else EVBUS_EFULL, or what else the reason was, and in
  * `text` a sentence with numbers, causes and the settings to change. */
 enum { EVB_LOST_TEXT = 500 };

@@ -160,6 +160,8 @@ static void note_loss(struct evb_outbox *outbox, const struct evb_item *item, in
     } else if (outcome == EVBUS_EXPIRED && outbox->max_age_ms > 0 && !item->slot &&
                item->expires_ms >= item->accepted_ms + outbox->max_age_ms) {
         atomic_fetch_add(&lost->too_old, item->silent);
+    } else if (outcome == EVBUS_FAILED && error == EVBUS_EFULL) {
+        evb_account_lose_to_limit(outbox->account, item->silent, outbox->refusal);
     } else if (outcome == EVBUS_EVICTED || outcome == EVBUS_FAILED) {
         evb_account_lose(outbox->account, item->silent, error);
     }

@@ -166,6 +166,13 @@ static void take_refusal(struct evb_outbox *outbox, struct evb_item *item, const
         miss(outbox, item, strchr(text, ' ') + 1);
         return;
     }
+    if (strncmp(text, "FULL ", 5) == 0) {
+        snprintf(outbox->refusal, sizeof outbox->refusal, "%s", text + 5);
+        complain(outbox);
+        evb_fail(EVBUS_EFULL, "%s", outbox->refusal); /* for the report */
+        evb_outbox_finish(outbox, item, EVBUS_FAILED, EVBUS_EFULL, -1);
+        return;
+    }
     note_refusal(outbox, item, text);
     complain(outbox);
     fail(outbox, item, text);

@@ -24,6 +24,8 @@
 --          "KEEP <error>"   published, but not kept
 --          "GROUP <error>"  a group did not get it
 --          "LOST <error>"   neither kept nor given to a group
+--          "FULL <message>" refused, because a group has reached its backlog limit (limit.lua). An
+--                           event that settles an entry, or whose entry is "+", is exempt
 --          <error>          why it is refused, or was before
 --        Or the error ORDER: an event before these is missing, and nothing was done.
 --        Or {"GROUPS", {channel, its groups as the registry has them}...}: streams of these are not
@@ -199,6 +201,8 @@ local function hand_out(channel, event)
   return missed, got
 end
 
+-- with limit
+
 -- In a Cluster patterns have one channel for all events, which get their own channel in front there.
 local all = publish == 'SPUBLISH' and string.match(ARGV[base + 2], '^[^}]*}:') .. '*'
 if all and redis.pcall('PUBSUB', 'SHARDNUMSUB', all)[2] == 0 then all = nil end
@@ -235,7 +239,9 @@ for i = 1, count do
     local at = format(shape, n + size_of)
     if failed or stays then event = event .. '}'
     else event = event .. ',"position":"' .. at .. '"}' end
-    result = call(publish, channel, event)
+    local over = known and not key and id ~= '+' and
+        over_limit(channel, size_of, fan and not stays and fan.groups[channel])
+    result = over and {err = over} or call(publish, channel, event)
     if type(result) == 'table' then
       result = result.err
       for one = number - size_of + 1, number do

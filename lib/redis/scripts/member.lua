@@ -5,7 +5,7 @@
 --        time to live of the member's own stream (ms), the member's name
 -- reply  {1: the registry had it, 1: the stream had no group, the last entry that was given out,
 --        how many entries there ever were or -1: this Redis cannot tell, how many wait or -1,
---        how many members have in hand}
+--        how many members have in hand}, and a seventh item, 1, if the group is paused
 --
 -- The registry is a hash: channel -> "group=until group=until", in milliseconds of the server's
 -- time, and "" -> "1". A group's stream is <registry>:<group>:<channel>. Its entries have e (the
@@ -56,6 +56,10 @@ end
 all[#all + 1] = name .. '=' .. string.format('%.0f', now + ARGV[3])
 redis.call('HSET', registry, '', '1', channel, table.concat(all, ' '))
 
+-- A new group inherits no settings (control.lua) from an expired one of the same name.
+local paused, limit = '(paused) ' .. name .. ':' .. channel, '(limit) ' .. name .. ':' .. channel
+if there == 0 then redis.pcall('HDEL', registry, paused, limit) end
+
 -- A group that has vanished is made anew from the stream's beginning, for publishers may have been
 -- there first.
 local made = redis.pcall('XGROUP', 'CREATE', stream, group, '0', 'MKSTREAM')
@@ -78,4 +82,5 @@ for _, about in ipairs(redis.call('XINFO', 'GROUPS', stream)) do
 end
 local read = info['entries-read'] or info['last-delivered-id'] == '0-0' and 0
 return {there, made.err and 0 or 1, info['last-delivered-id'],
-    read and info.lag and read + info.lag or -1, info.lag or -1, info.pending or 0}
+    read and info.lag and read + info.lag or -1, info.lag or -1, info.pending or 0,
+    redis.call('HGET', registry, paused) and 1 or nil}

@@ -378,6 +378,73 @@ extern "C" {
         pattern: *const c_char,
         timeout_ms: c_int,
     ) -> *mut c_char;
+    pub fn evbus_group_pause_async(
+        bus: *mut evbus,
+        type_: *const c_char,
+        group: *const c_char,
+        fn_: evbus_done_fn,
+        user: *mut c_void,
+    ) -> c_int;
+    pub fn evbus_group_pause(
+        bus: *mut evbus,
+        type_: *const c_char,
+        group: *const c_char,
+        timeout_ms: c_int,
+    ) -> c_int;
+    pub fn evbus_group_resume_async(
+        bus: *mut evbus,
+        type_: *const c_char,
+        group: *const c_char,
+        fn_: evbus_done_fn,
+        user: *mut c_void,
+    ) -> c_int;
+    pub fn evbus_group_resume(
+        bus: *mut evbus,
+        type_: *const c_char,
+        group: *const c_char,
+        timeout_ms: c_int,
+    ) -> c_int;
+    pub fn evbus_group_purge_async(
+        bus: *mut evbus,
+        type_: *const c_char,
+        group: *const c_char,
+        fn_: evbus_done_fn,
+        user: *mut c_void,
+    ) -> c_int;
+    pub fn evbus_group_purge(
+        bus: *mut evbus,
+        type_: *const c_char,
+        group: *const c_char,
+        timeout_ms: c_int,
+    ) -> c_int;
+    pub fn evbus_group_delete_async(
+        bus: *mut evbus,
+        type_: *const c_char,
+        group: *const c_char,
+        fn_: evbus_done_fn,
+        user: *mut c_void,
+    ) -> c_int;
+    pub fn evbus_group_delete(
+        bus: *mut evbus,
+        type_: *const c_char,
+        group: *const c_char,
+        timeout_ms: c_int,
+    ) -> c_int;
+    pub fn evbus_group_limit_async(
+        bus: *mut evbus,
+        type_: *const c_char,
+        group: *const c_char,
+        events: i64,
+        fn_: evbus_done_fn,
+        user: *mut c_void,
+    ) -> c_int;
+    pub fn evbus_group_limit(
+        bus: *mut evbus,
+        type_: *const c_char,
+        group: *const c_char,
+        events: i64,
+        timeout_ms: c_int,
+    ) -> c_int;
 
     // claims
     pub fn evbus_claim_async(

@@ -152,10 +152,11 @@ END_TEST
 #define MEMBERS "\"members\":[{\"name\":\"m\\\"1\",\"in_hand\":2,\"silent_ms\":40}]"
 #define JOB(group, dead, dropped)                                                                  \
     "{\"type\":\"job\",\"group\":\"" group "\",\"waiting\":3,\"in_hand\":2,\"again\":1,"           \
-    "\"dead\":" dead ",\"retrying\":1,\"dead_dropped\":" dropped "," MEMBERS "}"
+    "\"dead\":" dead ",\"retrying\":1,\"dead_dropped\":" dropped                                   \
+    ",\"paused\":false,\"limit\":0," MEMBERS "}"
 #define OLD                                                                                        \
     "{\"type\":\"old\",\"group\":\"x\",\"waiting\":0,\"in_hand\":0,\"again\":0,\"dead\":2,"        \
-    "\"retrying\":0,\"dead_dropped\":0,\"members\":[]}"
+    "\"retrying\":0,\"dead_dropped\":0,\"paused\":false,\"limit\":0,\"members\":[]}"
 
 START_TEST(groups)
 {

@@ -1,0 +1,10 @@
+/* groups_control.h - the subcommands of evbus groups that change a group. Main thread. */
+#ifndef GROUPS_CONTROL_H
+#define GROUPS_CONTROL_H
+#include "cli.h"
+
+/* Runs the subcommand in cli->words, at least two of them. `wait_ms` 0: the default. Returns the
+ * exit code, which `fail` supplies for an error of the library. */
+int groups_control(struct cli *cli, int64_t wait_ms, bool yes, int (*fail)(void));
+
+#endif

@@ -1,0 +1,260 @@
+/* admin_control.c - pauses, resumes, purges, deletes and limits a group, with control.lua. A call
+ * is prepared on the caller's thread and runs on the loop. */
+#include "base/err.h"
+#include "event/match.h"
+#include "features/admin/admin.h"
+#include <inttypes.h>
+#include <limits.h>
+#include <stdio.h>
+#include <string.h>
+
+enum command { PAUSE, RESUME, PURGE, DELETE, LIMIT };
+enum { STREAM, LINE, FEED, RETRIES, CHANNEL, GROUP, TEXTS };
+enum { NO_GROUP = -1, HAS_MEMBER = -2, NAME_MOST = 64 };
+
+static const struct {
+    const char *word, *what, *permissions;
+} commands[] = {
+    [PAUSE] = {"pause", "the group cannot be paused", "+hget +hset"},
+    [RESUME] = {"resume", "the group cannot be resumed", "+hget +hdel"},
+    [PURGE] = {"purge", "the group cannot be purged", "with a group member's permissions"},
+    [DELETE] = {"delete", "the group cannot be deleted",
+                "+unlink +hget +hset +hdel +xlen +zcard +xinfo|consumers"},
+    [LIMIT] = {"limit", "the group's limit cannot be set", "+hget +hset +hdel"},
+};
+
+struct request { /* a public function's arguments, borrowed */
+    enum command command;
+    const char *function, *type, *group;
+    int64_t limit;
+};
+
+struct control {
+    struct evb_admin base;
+    enum command command;
+    struct evb_buf text; /* owned: all texts, each with a NUL */
+    size_t at[TEXTS];
+    char argument[32]; /* the limit, the time after which a member is dead, or purge's cursor */
+    int64_t result;    /* sum of the steps */
+    int64_t sent;      /* script calls, including those whose reply was lost */
+};
+
+static struct control *control_of(struct evb_admin *base)
+{
+    return evb_container(base, struct control, base);
+}
+
+static const char *text_of(const struct control *call, int which)
+{
+    return call->text.data + call->at[which];
+}
+
+static void fini(struct evb_admin *base)
+{
+    evb_buf_fini(&control_of(base)->text);
+}
+
+/* ---- on the loop ---- */
+
+static bool ask(struct evb_admin *base)
+{
+    struct control *call = control_of(base);
+    struct evb_redis *redis = &base->part->redis;
+    const char *words[] = {"5",
+                           redis->stream.keys[EVB_KEY_GROUPS],
+                           text_of(call, STREAM),
+                           text_of(call, LINE),
+                           text_of(call, FEED),
+                           text_of(call, RETRIES),
+                           text_of(call, CHANNEL),
+                           text_of(call, GROUP),
+                           redis->grouped.control,
+                           commands[call->command].word,
+                           call->argument};
+    call->sent++;
+    return evb_asks_call(&redis->asks, EVB_SCRIPT_CONTROL, words, EVB_COUNT(words), evb_admin_reply,
+                         base);
+}
+
+static bool is_reply(const struct control *call, const struct evb_reply *reply)
+{
+    return reply->kind == EVB_REPLY_ARRAY && reply->count == 2 &&
+           reply->item[0]->kind == EVB_REPLY_INTEGER && reply->item[1]->kind == EVB_REPLY_STRING &&
+           (reply->item[0]->integer == HAS_MEMBER ||
+            (reply->item[0]->integer >= NO_GROUP && reply->item[0]->integer <= UINT32_MAX &&
+             reply->item[1]->length < sizeof call->argument));
+}
+
+static int result_of(const struct control *call, const struct evb_reply *reply)
+{
+    const char *type = text_of(call, CHANNEL) + call->base.part->prefix_length;
+    if (reply->item[0]->integer == HAS_MEMBER)
+        return evb_fail(EVBUS_EREMOTE,
+                        "the group %s of %s has a live member (%.64s), which would recreate it: "
+                        "stop all members first, or purge the group instead",
+                        text_of(call, GROUP), type, reply->item[1]->text);
+    if (reply->item[0]->integer != NO_GROUP)
+        return call->result < INT_MAX ? (int)call->result : INT_MAX;
+    if (call->command == DELETE && call->sent > 1)
+        return 0; /* the call whose reply was lost may have deleted it */
+    return evb_fail(EVBUS_ENOENT,
+                    "there is no group %s of %s: evbus groups lists the groups, each with the "
+                    "type or pattern that its members subscribe to",
+                    text_of(call, GROUP), type);
+}
+
+static void take(struct evb_admin *base, const struct evb_reply *reply)
+{
+    struct control *call = control_of(base);
+    if (!is_reply(call, reply)) {
+        evb_admin_end(base, evb_fail(EVBUS_EPARSE, "protocol error: malformed reply about a group"),
+                      NULL);
+        return;
+    }
+    call->result += reply->item[0]->integer;
+    if (call->command != PURGE || reply->item[0]->integer < 0 || reply->item[1]->length == 0) {
+        evb_admin_end(base, result_of(call, reply), NULL);
+        return;
+    }
+    snprintf(call->argument, sizeof call->argument, "%s", reply->item[1]->text);
+    evb_admin_go(base);
+}
+
+/* ---- any thread ---- */
+
+static int check(const struct request *request)
+{
+    if (!request->type || !request->group)
+        return evb_fail(EVBUS_EINVAL, "%s: no %s (NULL)", request->function,
+                        request->type ? "group" : "type");
+    if (!*request->group || strlen(request->group) > NAME_MOST)
+        return evb_fail(EVBUS_EINVAL, "%s: a group's name has 1 to %d bytes", request->function,
+                        NAME_MOST);
+    if (request->limit < 0)
+        return evb_fail(EVBUS_EINVAL, "%s: the limit is negative: use 0 for no limit",
+                        request->function);
+    int rc = evb_pattern_check(request->type, strlen(request->type));
+    return rc < 0 ? rc : 0;
+}
+
+static void put_texts(struct control *call, const struct request *request)
+{
+    static const char *const kinds[] = {
+        [STREAM] = "group", [LINE] = "line", [FEED] = "feed", [RETRIES] = "retry"};
+    const struct evb_partition *part = call->base.part;
+    for (int i = 0; i < TEXTS; i++) {
+        call->at[i] = call->text.length;
+        if (i < CHANNEL) {
+            evb_stream_key(&part->redis.stream, &call->text, kinds[i], request->group);
+            evb_buf_char(&call->text, ':');
+        }
+        if (i == GROUP)
+            evb_buf_text(&call->text, request->group);
+        else
+            evb_buf_printf(&call->text, "%s%s", part->prefix, request->type);
+        evb_buf_char(&call->text, '\0');
+    }
+}
+
+/* NULL: an error. */
+static struct evb_admin *control_new(evbus *bus, const struct request *request)
+{
+    struct control *call = evb_admin_new(bus, sizeof *call);
+    if (!call)
+        return NULL;
+    call->base.fini = fini;
+    evb_buf_init(&call->text);
+    if (check(request) != 0) {
+        evb_admin_free(&call->base);
+        return NULL;
+    }
+    call->command = request->command;
+    call->base.ask = ask;
+    call->base.take = take;
+    call->base.what = commands[call->command].what;
+    call->base.rights = commands[call->command].permissions;
+    call->base.part = evb_partition_of(bus->partition, request->type, strlen(request->type));
+    if (call->command != PURGE)
+        snprintf(call->argument, sizeof call->argument, "%" PRId64,
+                 call->command == DELETE ? evb_admin_silence_ms(&call->base) : request->limit);
+    put_texts(call, request);
+    if (!call->text.failed)
+        return &call->base;
+    evb_admin_free(&call->base);
+    evb_fail_memory();
+    return NULL;
+}
+
+static int run(evbus *bus, struct request request, int timeout_ms)
+{
+    struct evb_admin *call = control_new(bus, &request);
+    return call ? evb_admin_wait(call, request.function, timeout_ms, NULL) : evbus_last_code();
+}
+
+static int post(evbus *bus, struct request request, evbus_done_fn fn, void *user)
+{
+    if (bus && !fn)
+        return evb_fail(EVBUS_EINVAL, "%s: no function to call (NULL)", request.function);
+    struct evb_admin *call = control_new(bus, &request);
+    if (!call)
+        return evbus_last_code();
+    call->done = fn;
+    call->user = user;
+    return evb_admin_post(call);
+}
+
+int evbus_group_pause_async(evbus *bus, const char *type, const char *group, evbus_done_fn fn,
+                            void *user)
+{
+    return post(bus, (struct request){PAUSE, __func__, type, group, 0}, fn, user);
+}
+
+int evbus_group_pause(evbus *bus, const char *type, const char *group, int timeout_ms)
+{
+    return run(bus, (struct request){PAUSE, __func__, type, group, 0}, timeout_ms);
+}
+
+int evbus_group_resume_async(evbus *bus, const char *type, const char *group, evbus_done_fn fn,
+                             void *user)
+{
+    return post(bus, (struct request){RESUME, __func__, type, group, 0}, fn, user);
+}
+
+int evbus_group_resume(evbus *bus, const char *type, const char *group, int timeout_ms)
+{
+    return run(bus, (struct request){RESUME, __func__, type, group, 0}, timeout_ms);
+}
+
+int evbus_group_purge_async(evbus *bus, const char *type, const char *group, evbus_done_fn fn,
+                            void *user)
+{
+    return post(bus, (struct request){PURGE, __func__, type, group, 0}, fn, user);
+}
+
+int evbus_group_purge(evbus *bus, const char *type, const char *group, int timeout_ms)
+{
+    return run(bus, (struct request){PURGE, __func__, type, group, 0}, timeout_ms);
+}
+
+int evbus_group_delete_async(evbus *bus, const char *type, const char *group, evbus_done_fn fn,
+                             void *user)
+{
+    return post(bus, (struct request){DELETE, __func__, type, group, 0}, fn, user);
+}
+
+int evbus_group_delete(evbus *bus, const char *type, const char *group, int timeout_ms)
+{
+    return run(bus, (struct request){DELETE, __func__, type, group, 0}, timeout_ms);
+}
+
+int evbus_group_limit_async(evbus *bus, const char *type, const char *group, int64_t events,
+                            evbus_done_fn fn, void *user)
+{
+    return post(bus, (struct request){LIMIT, __func__, type, group, events}, fn, user);
+}
+
+int evbus_group_limit(evbus *bus, const char *type, const char *group, int64_t events,
+                      int timeout_ms)
+{
+    return run(bus, (struct request){LIMIT, __func__, type, group, events}, timeout_ms);
+}

@@ -1,0 +1,28 @@
+-- The part of append.lua that enforces backlog limits (control.lua).
+--
+-- over_limit(channel, events, patterns): why a group cannot take so many more events, or nil.
+-- `patterns` is the list of pattern groups that would get them, or nil. Needs `known`.
+
+local limits, none = {}, {}
+local function over_limit_of(key, line, events)
+  local most = limits[key]
+  if most == nil then
+    most = tonumber((redis.pcall('HGET', KEYS[5], '(limit) ' .. string.sub(key, #KEYS[5] + 2)))) or false
+    limits[key] = most
+  end
+  if not most then return nil end
+  local length, waiting = redis.pcall('XLEN', key), line and redis.pcall('ZCARD', line) or 0
+  if type(length) == 'table' then return length.err end
+  if type(waiting) == 'table' then return waiting.err end
+  if math.max(length, waiting) + events <= most then return nil end
+  return string.format('FULL the group %s of %s has reached its backlog limit of %.0f events',
+      string.match(key, '^([^:]*):', #KEYS[5] + 2), string.match(key, '[^:]*$'), most)
+end
+local function over_limit(channel, events, patterns)
+  local why
+  for _, key in ipairs(known[channel] or none) do why = why or over_limit_of(key, nil, events) end
+  for _, group in ipairs(patterns or none) do
+    why = why or over_limit_of(group.stream, group.line, events)
+  end
+  return why
+end

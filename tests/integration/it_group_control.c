@@ -1,0 +1,332 @@
+/* it_group_control.c - pausing, purging, deleting and limiting groups, on real servers. */
+#include "harness/bus.h"
+#include "harness/cluster.h"
+#include "harness/program.h"
+#include "harness/suite.h"
+#include "harness/until.h"
+#include <jansson.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+enum { SOON = 15000 };
+#define WAIT suite_patience(SOON)
+
+/* Heartbeats are rare, so members must learn of a pause from the notice. */
+#define SETTINGS "redis.ping.interval", "10m", "group.reclaim", "10m", "workers", "1", NULL
+
+static const struct {
+    const char *type, *options;
+    bool in_cluster;
+} kinds[] = {{"job.a", "group=g ack=call", false},
+             {"job.*", "group=g ack=call key=attr:k", false},
+             {"job.a", "group=g ack=call", true}};
+
+static struct server *server;
+static struct cluster cluster;
+static evbus *worker, *admin;
+static evbus_queue *queue;
+static evbus_sub *member;
+static const char *type;
+static atomic_int gaps;
+
+static evbus *open_bus(void)
+{
+    evbus *bus =
+        server ? server_bus(server, SETTINGS) : bus_with("redis.url", cluster.url, SETTINGS);
+    expect_connected(bus, SOON);
+    return bus;
+}
+
+static void join(int kind)
+{
+    worker = open_bus();
+    bus_subscribe(worker, "evbus.gap", NULL, handle_count, &gaps);
+    queue = evbus_queue_open(worker, "size=4");
+    member = evbus_queue_subscribe(queue, type, kinds[kind].options, 0);
+    ck_assert_msg(evbus_sub_wait(member, WAIT) == 0, "%s", evbus_last_error());
+}
+
+static void leave(void)
+{
+    evbus_unsubscribe(member);
+    evbus_queue_free(queue);
+    ck_assert_int_eq(evbus_close(worker, WAIT), 0);
+    bus_end(worker);
+    worker = NULL;
+}
+
+static void begin(int kind)
+{
+    type = kinds[kind].type;
+    server = kinds[kind].in_cluster ? NULL : server_start(NULL);
+    if (!server)
+        cluster_start(&cluster, 2, false);
+    join(kind);
+    admin = open_bus();
+}
+
+static void end(void)
+{
+    if (worker)
+        leave();
+    bus_end(admin);
+    ck_assert_int_eq(atomic_load(&gaps), 0);
+    if (server)
+        server_free(server);
+    else
+        cluster_free(&cluster);
+}
+
+static evbus_event *job(int number)
+{
+    char text[16];
+    evbus_event *event = evbus_event_new("job.a");
+    evbus_event_set_json(event, text, (size_t)snprintf(text, sizeof text, "%d", number));
+    snprintf(text, sizeof text, "k%d", number % 3);
+    evbus_event_set_attr(event, "k", text);
+    return event;
+}
+
+/* Returns the result of the flush. */
+static int publish(int first, int count)
+{
+    for (int i = first; i < first + count; i++) {
+        evbus_event *event = job(i);
+        ck_assert_int_gt(evbus_publish_event(admin, event, 0), 0);
+        evbus_event_unref(event);
+    }
+    return evbus_flush(admin, WAIT);
+}
+
+static evbus_event *next(void)
+{
+    evbus_event *event = NULL;
+    ck_assert_int_eq(evbus_queue_next(queue, WAIT, &event, NULL), 1);
+    return event;
+}
+
+static long finish(evbus_event *event)
+{
+    long number = strtol(evbus_event_data(event, NULL), NULL, 10);
+    ck_assert_int_eq(evbus_event_ack(event), 0);
+    evbus_event_unref(event);
+    return number;
+}
+
+static long long field(const char *name)
+{
+    char *text = evbus_groups_json(admin, NULL, WAIT);
+    ck_assert_msg(text != NULL, "%s", evbus_last_error());
+    json_t *groups = json_loads(text, 0, NULL);
+    json_t *value = json_object_get(json_array_get(groups, 0), name);
+    long long number = value ? json_integer_value(value) + json_is_true(value) : -1;
+    json_decref(groups);
+    evbus_string_free(text);
+    return number;
+}
+
+static void expect_field(const char *name, long long value)
+{
+    for (struct wait w = wait_for(SOON); field(name) != value && wait_more(&w);)
+        continue;
+    ck_assert_msg(field(name) == value, "%s is %lld, not %lld", name, field(name), value);
+}
+
+static void expect_error(int rc, int code, const char *text)
+{
+    ck_assert_msg(rc == code && strstr(evbus_last_error(), text), "%d: %s", rc, evbus_last_error());
+}
+
+START_TEST(pause_returns_prefetched_jobs_and_survives_a_restart)
+{
+    evbus_event *event;
+    begin(_i);
+    ck_assert_int_eq(publish(0, 3), 0);
+    expect_field("in_hand", 3);
+    evbus_event *running = next();
+    ck_assert_int_eq(evbus_group_pause(admin, type, "g", WAIT), 1);
+    ck_assert_int_eq(evbus_group_pause(admin, type, "g", WAIT), 0);
+    ck_assert_int_eq(field("paused"), 1);
+    expect_field("in_hand", 1);
+    finish(running);
+    expect_field("in_hand", 0);
+    ck_assert_int_eq(evbus_queue_next(queue, 0, &event, NULL), 0);
+    leave();
+    join(_i);
+    ck_assert_int_eq(publish(3, 3), 0);
+    ck_assert_int_eq(evbus_queue_next(queue, 100, &event, NULL), 0);
+    ck_assert_int_eq(field("waiting"), 5);
+    ck_assert_int_eq(evbus_group_resume(admin, type, "g", WAIT), 1);
+    ck_assert_int_eq(field("paused"), 0);
+    int seen = 0;
+    for (int i = 0; i < 5; i++) {
+        event = next();
+        ck_assert_int_eq(evbus_event_attempt(event), 1);
+        seen |= 1 << finish(event);
+    }
+    ck_assert_int_eq(seen, 0x3e);
+    end();
+}
+END_TEST
+
+START_TEST(purge_spares_jobs_in_flight_and_frees_keys)
+{
+    begin(_i);
+    ck_assert_int_eq(publish(0, 2), 0);
+    evbus_event *running = next(), *failed = next();
+    ck_assert_int_eq(evbus_event_nack(failed, 600000), 0);
+    evbus_event_unref(failed);
+    ck_assert_int_eq(publish(2, 1500), 0);
+    ck_assert_int_eq(evbus_group_pause(admin, type, "g", WAIT), 1);
+    expect_field("in_hand", 1);
+    ck_assert_int_eq(evbus_group_purge(admin, type, "g", WAIT), 1501);
+    ck_assert_int_eq(field("waiting"), 0);
+    ck_assert_int_eq(field("in_hand"), 1);
+    ck_assert_int_eq(evbus_group_purge(admin, type, "g", WAIT), 0);
+    ck_assert_int_eq(evbus_group_resume(admin, type, "g", WAIT), 1); /* it checks for a rollback */
+    ck_assert_int_eq(publish(3000, 3), 0);
+    finish(running);
+    for (int i = 0; i < 3; i++)
+        ck_assert_int_ge(finish(next()), 3000);
+    end();
+}
+END_TEST
+
+START_TEST(delete_refuses_live_members_and_leaves_no_keys)
+{
+    begin(_i);
+    expect_error(evbus_group_delete(admin, type, "g", WAIT), EVBUS_EREMOTE, "has a live member");
+    leave();
+    ck_assert_int_eq(publish(0, 7), 0);
+    ck_assert_int_eq(evbus_group_pause(admin, type, "g", WAIT), 1);
+    ck_assert_int_eq(evbus_group_limit(admin, type, "g", 7, WAIT), 1);
+    ck_assert_int_eq(evbus_group_delete(admin, type, "g", WAIT), 7);
+    ck_assert_int_eq(publish(7, 8), 0);
+    expect_error(evbus_group_delete(admin, type, "g", WAIT), EVBUS_ENOENT, "no group g of job.");
+    ck_assert_int_eq(field("waiting"), -1);
+    static const char *const patterns[] = {"*group:{0}:*", "*line:*", "*feed:*", "*retry:*"};
+    for (size_t i = 0; server && i < 4; i++) {
+        char *keys = server_text(server, "KEYS %s", patterns[i]);
+        ck_assert_str_eq(keys, "");
+        free(keys);
+    }
+    join(_i);
+    ck_assert_int_eq(publish(20, 8), 0);
+    ck_assert_int_eq(finish(next()), 20);
+    end();
+}
+END_TEST
+
+static void on_report(evbus_event *event, int outcome, int error, int64_t receivers, void *count)
+{
+    (void)event;
+    (void)receivers;
+    if (outcome == EVBUS_FAILED && error == EVBUS_EFULL && strstr(evbus_last_error(), "limit of 5"))
+        atomic_fetch_add((atomic_int *)count, 1);
+}
+
+START_TEST(limit_refuses_events_and_reports_them)
+{
+    atomic_int refused = 0;
+    begin(_i);
+    leave();
+    ck_assert_int_eq(evbus_group_limit(admin, type, "g", 5, WAIT), 1);
+    ck_assert_int_eq(field("limit"), 5);
+    expect_error(publish(0, 8), EVBUS_EFULL, "3 were refused: the group g of job.");
+    evbus_event *event = job(8);
+    ck_assert_int_gt(evbus_publish_report(admin, event, 0, on_report, &refused), 0);
+    evbus_event_unref(event);
+    bus_publish(admin, "other", NULL);
+    ck_assert_int_eq(evbus_flush(admin, WAIT), 0);
+    expect_count(&refused, 1, SOON);
+    ck_assert_int_eq(field("waiting"), 5);
+    ck_assert_int_eq(evbus_group_limit(admin, type, "g", 0, WAIT), 1);
+    ck_assert_int_eq(publish(9, 1), 0);
+    ck_assert_int_eq(field("waiting"), 6);
+    expect_accounts(admin);
+    end();
+}
+END_TEST
+
+/* The server loses acknowledged events, as a promoted replica may, and has a lower limit. */
+START_TEST(limit_admits_acknowledged_events_after_a_failover)
+{
+    type = kinds[0].type;
+    server = NULL;
+    cluster_start(&cluster, 1, false);
+    join(0);
+    leave();
+    admin = open_bus();
+    ck_assert_int_eq(publish(0, 3), 0);
+    ck_assert_int_eq(evbus_group_limit(admin, type, "g", 1, WAIT), 1);
+    ck_assert_int_eq(evbus_group_purge(admin, type, "g", WAIT), 3);
+    char *mark = server_text(cluster.node[0], "KEYS *:mark:*");
+    for (char *rest = mark, *key; (key = strsep(&rest, "\n")) && *key;)
+        ck_assert_int_eq(server_command(cluster.node[0], "DEL %s", key), 1);
+    free(mark);
+    int64_t connects = evbus_stat(admin, "connects");
+    server_command(cluster.node[0], "CLIENT KILL TYPE normal");
+    expect_stat(admin, "connects", connects + 1, SOON);
+    expect_connected(admin, SOON);
+    expect_error(publish(3, 1), EVBUS_EFULL, "1 events were dropped");
+    ck_assert_int_eq(field("waiting"), 3);
+    end();
+}
+END_TEST
+
+static void expect_tool(char *verb, char *group, char *more, int status, const char *text)
+{
+    char *argv[] = {(char *)program_built("evbus"),
+                    "-s",
+                    server->socket,
+                    "groups",
+                    verb,
+                    "job.a",
+                    group,
+                    more,
+                    NULL};
+    struct program *tool = program_start("", argv);
+    ck_assert_int_eq(program_end(tool), status);
+    (status ? program_expect_err : program_expect_out)(tool, text);
+    program_free(tool);
+}
+
+START_TEST(tool_and_bad_arguments)
+{
+    begin(0);
+    leave();
+    expect_error(evbus_group_pause(admin, NULL, "g", WAIT), EVBUS_EINVAL, "no type");
+    expect_error(evbus_group_purge(admin, type, "", WAIT), EVBUS_EINVAL, "1 to 64 bytes");
+    expect_error(evbus_group_limit(admin, type, "g", -1, WAIT), EVBUS_EINVAL, "negative");
+    expect_error(evbus_group_resume_async(admin, type, "g", NULL, NULL), EVBUS_EINVAL, "function");
+    ck_assert_int_eq(publish(0, 2), 0);
+    expect_tool("pause", "g", "--json", 0, "\"changed\":true");
+    expect_tool("resume", "g", NULL, 0, "group g of job.a: resumed");
+    expect_tool("pause", "h", NULL, 1, "there is no group h of job.a");
+    expect_tool("limit", "g", "many", 2, "neither a number nor none");
+    expect_tool("limit", "g", "9", 0, "backlog limited to 9");
+    expect_tool("purge", "g", NULL, 2, "confirm with --yes");
+    expect_tool("purge", "g", "--yes", 0, "purged, 2 events removed");
+    expect_tool("delete", "g", "--yes", 0, "deleted, 0 events removed");
+    end();
+}
+END_TEST
+
+int main(int argc, char **argv)
+{
+    Suite *suite = suite_create("group_control");
+    const TTest *const for_each_kind[] = {pause_returns_prefetched_jobs_and_survives_a_restart,
+                                          purge_spares_jobs_in_flight_and_frees_keys,
+                                          delete_refuses_live_members_and_leaves_no_keys,
+                                          limit_refuses_events_and_reports_them};
+    for (size_t i = 0; i < 4; i++) {
+        TCase *one = tcase_create(for_each_kind[i]->name);
+        tcase_set_timeout(one, 120);
+        tcase_add_loop_test(one, for_each_kind[i], 0, sizeof kinds / sizeof kinds[0]);
+        suite_add_tcase(suite, one);
+    }
+    suite_add(suite, "failover", limit_admits_acknowledged_events_after_a_failover, 120);
+    suite_add(suite, "tool", tool_and_bad_arguments, 60);
+    return suite_run(suite, argc, argv);
+}
