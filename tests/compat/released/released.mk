@@ -9,8 +9,9 @@ RB := $(B)/released
 # Each of these takes the release from its own name.
 BESIDE_TESTS := $(RELEASES:%=beside_%)
 STORED_TESTS := $(LATER_RELEASES:%=stored_%)
+UPGRADE_TESTS := $(LATER_RELEASES:%=upgrade_%)
 BINDING_TESTS := $(foreach r,$(LATER_RELEASES),$(LANGUAGES:%=binding_%_$r))
-COMPAT_TESTS := $(BESIDE_TESTS) $(STORED_TESTS) $(BINDING_TESTS)
+COMPAT_TESTS := $(BESIDE_TESTS) $(STORED_TESTS) $(UPGRADE_TESTS) $(BINDING_TESTS)
 
 $(RB)/%/Makefile:
 	@git cat-file -e $*^{commit} 2>/dev/null || { \
@@ -44,6 +45,18 @@ $(BESIDE_TESTS:%=$(B)/%): $(B)/beside_%: $(B)/tests/compat/released/main.o $(MEM
 	$(call say,LD)$(TEST_LINK) -o $@ $(filter %.o %libevbus.a,$^) $(TEST_LIBS)
 
 $(STORED_TESTS:%=$(B)/%): $(B)/stored_%: $(B)/tests/compat/stored.o $(MEMBER_DRIVER)
+	$(call say,LD)$(TEST_LINK) -o $@ $(filter %.o %libevbus.a,$^) $(TEST_LIBS)
+
+JOBS_MEMBER := $(addprefix tests/compat/released/jobs_member.,c h)
+
+$(RB)/%/member-jobs-released: $(JOBS_MEMBER) $(RB)/%/build/libevbus.so
+	$(call released_member,$(@D)/include,$(@D)/build) -pthread
+
+$(RB)/%/member-jobs-today: $(JOBS_MEMBER) $(RB)/%/Makefile $(B)/libevbus.so
+	$(call released_member,include,$(B)) -pthread
+
+$(UPGRADE_TESTS:%=$(B)/%): $(B)/upgrade_%: $(addprefix $(B)/tests/compat/released/,upgrade.o members.o) $(HARNESS) \
+		$(B)/libevbus.a $(addprefix $(RB)/%/member-jobs-,released today)
 	$(call say,LD)$(TEST_LINK) -o $@ $(filter %.o %libevbus.a,$^) $(TEST_LIBS)
 
 $(BINDING_TESTS:%=$(B)/%): tests/compat/binding.sh $(LATER_RELEASES:%=$(RB)/%/Makefile) | lib
