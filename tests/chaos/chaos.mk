@@ -7,7 +7,7 @@ $(B)/chaos-process: tests/chaos/process.c $(B)/libevbus.a
 	$(call say,LD)$(CC) $(PROGRAM_CFLAGS) $(PROGRAM_LINK) $(LDFLAGS) -o $@ $^ $(PKG_LIBS) -pthread
 
 $(RB)/%/chaos-process: tests/chaos/process.c $(RB)/%/build/libevbus.so
-	$(call released_member,$(@D)/include,$(@D)/build) -pthread
+	$(call released_member,$(@D)/include,$(@D)/build) -pthread -DRELEASED
 
 # With the flags of check-san, which shares the objects.
 chaos-sanitized:

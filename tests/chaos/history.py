@@ -50,6 +50,7 @@ class History:
         for letter in {envelope["eventId"]: envelope for envelope in envelopes}.values():
             name = f"dead/{letter['attrs']['dead.group']}/{letter['attrs']['dead.id']}"
             self.journal.write("stored", name, letter.get("position", "0-0"))
+            self.journal.write("letter", name, letter["attrs"]["dead.attempts"], letter["attrs"]["dead.reason"])
 
     def record_trimming(self) -> None:
         for partition in self.partitions:

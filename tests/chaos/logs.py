@@ -19,6 +19,7 @@ Position = tuple[int, int]
 Span = tuple[float, float]
 
 ACKED, EXPIRED, EVICTED, FAILED, UNKNOWN = 1, 3, 4, 5, 6
+EFULL = -5
 CONNECTED_MODE = 2
 STALL_SECONDS = 0.4  # without a tick; a process ticks ten times a second
 SHARED_KINDS = ("durable", "leader", "group", "claim")
@@ -74,7 +75,7 @@ class Event:
     id: str
     publisher: Process
     at: float
-    kind: str  # event, scheduled or request
+    kind: str  # event, job, scheduled or request
     type: str
     key: str
     thread: str
@@ -82,6 +83,7 @@ class Event:
     result: int | None = None  # of the publish call
     returned: float = inf
     reports: list[tuple[float, int]] = field(default_factory=list)
+    error: int = 0  # of its last report
     replies: list[tuple[int, str]] = field(default_factory=list)
     cancelling: bool = False
     cancelled: bool = False
@@ -95,6 +97,10 @@ class Event:
     @property
     def outcome(self) -> int | None:
         return self.reports[0][1] if self.reports else None
+
+    @property
+    def over_limit(self) -> bool:
+        return self.outcome == FAILED and self.error == EFULL
 
 
 @dataclass(eq=False)
@@ -134,10 +140,37 @@ class Call:
     fence: int
     end: float = inf
     succeeded: bool = False
+    attempt: int = 0  # only of jobs, like the next two
+    fate: str = ""  # succeed, fail, reject, hang or abandon
+    delay: float = 0  # until the retry
 
     @property
     def process(self) -> Process:
         return self.sub.process
+
+
+@dataclass
+class Operation:
+    process: Process
+    group: str
+    step: str  # pause, resume, purge or limit
+    limit: int
+    at: float
+    done: float = inf
+    result: int = -1
+
+
+@dataclass
+class Offer:
+    """One attempt to publish an id with publish.dedup."""
+
+    process: Process
+    id: str
+    type: str
+    at: float
+    reported: float = inf
+    outcome: int | None = None
+    receivers: int = -1
 
 
 @dataclass
@@ -157,7 +190,11 @@ class Run:
     events: dict[str, Event] = field(default_factory=dict)
     partitions: dict[str, str] = field(default_factory=dict)  # by type
     stored: dict[str, list[Position]] = field(default_factory=dict)  # the last snapshot of the history, by id
+    letters: dict[str, list[tuple[int, str]]] = field(default_factory=dict)  # their attempts and reasons, likewise
     snapshot: float = inf
+    operations: list[Operation] = field(default_factory=list)
+    offers: dict[str, Offer] = field(default_factory=dict)
+    counted: list[tuple[Process, str]] = field(default_factory=list)  # the offered ids that were received
     trims: dict[str, list[tuple[float, Position]]] = field(default_factory=lambda: defaultdict(list))
     failovers: list[Failover] = field(default_factory=list)
     outages: list[Span] = field(default_factory=list)  # all faults of servers
@@ -251,7 +288,10 @@ class JournalReader(Reader):
         self.run.trims[partition].append((self.at, parse_position(oldest) or (0, 0)))
 
     def on_snapshot(self) -> None:
-        self.run.snapshot, self.run.stored = self.at, {}
+        self.run.snapshot, self.run.stored, self.run.letters = self.at, {}, {}
+
+    def on_letter(self, name: str, attempts: str, *reason: str) -> None:
+        self.run.letters.setdefault(name, []).append((int(attempts), " ".join(reason)))
 
     def on_stored(self, event_id: str, position: str) -> None:
         self.run.stored.setdefault(event_id, []).append(self.add_position(event_id, position) or (0, 0))
@@ -308,7 +348,8 @@ class ProcessReader(Reader):
     def on_published(self, event_id: str, result: str) -> None:
         self.run.events[event_id].result, self.run.events[event_id].returned = int(result), self.at
 
-    def on_report(self, event_id: str, outcome: str, _error: str, position: str) -> None:
+    def on_report(self, event_id: str, outcome: str, error: str, position: str) -> None:
+        self.run.events[event_id].error = int(error)
         self.run.events[event_id].reports.append((self.at, int(outcome)))
         self.add_position(event_id, position)
 
@@ -334,6 +375,28 @@ class ProcessReader(Reader):
         if self.running[name, event_id]:
             call = self.running[name, event_id].pop(0)
             call.end, call.succeeded = self.at, result == "0"
+
+    def on_job(self, name: str, event_id: str, attempt: str, fate: str, delay_ms: str) -> None:
+        if self.running[name, event_id]:
+            call = self.running[name, event_id][0]
+            call.attempt, call.fate, call.delay = int(attempt), fate, int(delay_ms) / 1000
+
+    def on_operate(self, group: str, step: str, limit: str) -> None:
+        self.run.operations.append(Operation(self.process, group, step, int(limit), self.at))
+
+    def on_operated(self, group: str, result: str) -> None:
+        operation = next(operation for operation in reversed(self.run.operations) if operation.group == group)
+        operation.done, operation.result = self.at, int(result)
+
+    def on_offer(self, name: str, event_id: str, event_type: str) -> None:
+        self.run.offers[name] = Offer(self.process, event_id, event_type, self.at)
+
+    def on_offered(self, name: str, outcome: str, receivers: str) -> None:
+        offer = self.run.offers[name]
+        offer.reported, offer.outcome, offer.receivers = self.at, int(outcome), int(receivers)
+
+    def on_counted(self, event_id: str) -> None:
+        self.run.counted.append((self.process, event_id))
 
     def on_system(self, event_type: str, *words: str) -> None:
         if event_type not in ("evbus.gap", "evbus.leader", "evbus.refused"):
@@ -374,6 +437,7 @@ def parse_run(files: dict[str, str]) -> Run:
         reader.process.errors = files.get(f"{reader.process.name}.err", "")
     JournalReader(run).read(lines("journal", "start", "clock", other=True))
     run.events = dict(sorted(run.events.items(), key=lambda item: item[1].at))
+    run.operations.sort(key=lambda operation: operation.at)
     return run
 
 

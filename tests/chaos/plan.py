@@ -6,8 +6,10 @@ from random import Random
 
 TOPOLOGIES = ("single", "sentinel", "cluster")
 PAID, SENT, RELAYED, DUE, QUERY = "order.paid", "order.sent", "order.relayed", "timer.due", "query.price"
-TYPES = (PAID, SENT, RELAYED, DUE, QUERY)
+RETRIED, TIMED, OPERATED, LIMITED, OFFERED = "mail.send", "page.render", "row.import", "file.scan", "bill.issue"
+TYPES = (PAID, SENT, RELAYED, DUE, QUERY, RETRIED, TIMED, OPERATED, LIMITED, OFFERED)
 PATTERN, FORBIDDEN_PATTERN = "order.*", "secret.*"
+JOB_PATTERNS = {RETRIED: "mail.*", OPERATED: "row.*", LIMITED: "file.*"}
 PUBLISHERS, CONSUMERS = ("p1", "p2", "p3"), ("c1", "c2", "c3")
 FAULT_SECONDS = 8
 
@@ -18,6 +20,8 @@ FEATURES = {
     "outbox-file": 0.6, "replicas": 0.4, "small-history": 0.2, "small-outbox": 0.2, "mixed-sizes": 0.4,
     "released": 0.25, "acl": 0.3, "wire-formats": 0.2,
 }
+# Those that the release lacks. Each has its own event type, and only roles that never run the release take part.
+JOB_FEATURES = {"retries": 0.6, "timeouts": 0.35, "pause": 0.25, "purge": 0.25, "limit": 0.35, "dedup": 0.3}
 # Some runs on one server have no history, and then only these features.
 WITHOUT_HISTORY = ("dropping", "relay", "requests", "coalescing", "small-outbox", "mixed-sizes", "acl", "wire-formats")
 WIRE_FORMATS = ({"wire.format": "cloudevents"}, {"wire.time": "unix", "wire.data": "payload"},
@@ -87,13 +91,19 @@ class Planner:
     def seconds(self, least: float, most: float) -> float:
         return round(self.random.uniform(least, most), 1)
 
-    def plan(self) -> Plan:
+    def plan(self, jobs: bool) -> Plan:
         self.add_roles()
         for name in PUBLISHERS:
             self.add_publisher(name)
         self.add_broadcast_subscriptions()
         self.add_shared_subscriptions()
-        return Plan(self.seed, self.topology, self.features, self.roles, self.faults())
+        faults = self.faults()
+        if jobs and "no-history" not in self.features:
+            self.features += [name for name, p in JOB_FEATURES.items() if self.chance(p)]
+            self.add_jobs()
+            if "dedup" in self.features:
+                self.add_idempotent_publishers(faults)
+        return Plan(self.seed, self.topology, self.features, self.roles, faults)
 
     def add_roles(self) -> None:
         shared = {
@@ -217,6 +227,49 @@ class Planner:
             self.subscribe(self.consumers(2, 3), "claim", self.pick(PAID, SENT),
                            "claim=claim deliver=workers key=none", 8)
 
+    def upgraded(self, names: tuple[str, ...], most: int) -> list[str]:
+        roles = [name for name in names if not self.roles[name].released_starts]
+        return self.random.sample(roles, self.random.randint(1, min(most, len(roles))))
+
+    def add_job_group(self, name: str, kind: str, event_type: str, options: str, action: str, delay_ms: int = 5,
+                      operation: str = "") -> None:
+        pattern, key = event_type, "none"
+        if event_type in JOB_PATTERNS and self.topology != "cluster" and self.chance(0.4):
+            pattern, key = JOB_PATTERNS[event_type], "attr:k"
+        self.subscribe(self.upgraded(CONSUMERS, 3), name, pattern,
+                       f"group={name} deliver=workers key={key} {options}", delay_ms, action)
+        publishers = self.upgraded(PUBLISHERS, 2)
+        for publisher in publishers:
+            self.roles[publisher].commands.append(f"flow {kind} {event_type} {70 * len(publishers)} 1 0")
+        if operation:
+            self.roles[self.upgraded(PUBLISHERS, 1)[0]].commands.append(f"operate {operation} {pattern} {name}")
+
+    def add_jobs(self) -> None:
+        if "retries" in self.features:
+            self.add_job_group("retrying", "event", RETRIED, "retries=2 size=4", "job")
+        if "timeouts" in self.features:
+            self.add_job_group("timed", "event", TIMED, "retries=1 size=4 timeout=600ms", "hang")
+        if "pause" in self.features or "purge" in self.features:
+            self.add_job_group("operated", "job", OPERATED, "retries=2 size=4", "job", 20,
+                               "purge" if "purge" in self.features else "pause")
+        if "limit" in self.features:
+            self.add_job_group("limited", "job", LIMITED, "size=1", "none", 250, "limit")
+
+    def add_idempotent_publishers(self, faults: list[Fault]) -> None:
+        """Roles of their own, because publish.dedup would apply to all events of a role."""
+        for name in "i1", "i2":
+            settings = {key: value for key, value in self.roles["c1"].settings.items() if key != "group.consumer"}
+            settings["publish.dedup"] = "10m"
+            if self.chance(0.5):
+                settings.update({"outbox.file": f"{name}.outbox", "outbox.bytes": "1MiB", "outbox.sync": "none"})
+            if "replicas" in self.features and self.chance(0.7):
+                settings["publish.replicas"] = "1"
+            self.roles[name] = Role(settings, [f"flow offer {OFFERED} {self.random.randint(60, 110)} 1 0"])
+        self.subscribe(self.consumers(1), "once", OFFERED, "", 0, "count")
+        for fault in faults:  # Only the faults of servers have extras.
+            if fault.target in TYPES and fault.kind != "idle" and self.chance(0.3):
+                fault.extras.append(Fault("kill", self.pick("i1", "i2")))
+
     def process_fault(self, *names: str) -> Fault:
         kind = self.pick("kill", "restart", "stop")
         return Fault(kind, self.pick(*names), self.seconds(0.8, 2.5) if kind == "stop" else self.seconds(0, 0.6))
@@ -271,5 +324,5 @@ class Planner:
         return [Fault("calm", seconds=self.seconds(0.5, 1.5))] + faults
 
 
-def make_plan(seed: int) -> Plan:
-    return Planner(seed).plan()
+def make_plan(seed: int, jobs: bool = True) -> Plan:
+    return Planner(seed).plan(jobs)

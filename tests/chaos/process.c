@@ -1,16 +1,21 @@
 /*
  * process.c - one process of the chaos test: "process KEY=VALUE..." opens a bus with these
  * settings, takes commands from standard input and logs what happens to standard output. It uses
- * only the public API, so it also links against releases. logs.py describes the log. Commands:
+ * only the public API, so it also links against releases: RELEASED leaves out what they lack.
+ * logs.py describes the log. Commands:
  *   subscribe NAME PATTERN DELAY_MS ACTION QUEUE OPTIONS...
- *                 ACTION: none, relay (publish RELAY_TYPE), reply or flaky (fail some events)
+ *                 ACTION: none, relay (publish RELAY_TYPE), reply, flaky (fail some events),
+ *                 job (fail some with reasons), hang (exceed timeout=) or count (only log the id)
  *                 QUEUE: "-" for a handler, or the options of a queue, separated by commas
  *   unsubscribe NAME
  *   flow KIND TYPE PERIOD_MS BURST LARGE_EVERY
- *                 KIND: event, scheduled or request; flows start paused
+ *                 KIND: event, job (an event that may be purged or refused), scheduled, request
+ *                 or offer (ids that other processes use too); flows start paused
+ *   operate KIND TYPE GROUP
+ *                 KIND: pause (and resume, repeatedly), purge (also while paused) or limit (once)
  *   resume, pause
  *   probe         each flow of events or requests publishes once
- *   hurry         handlers no longer sleep
+ *   hurry         handlers no longer sleep, jobs succeed, and operators resume for good
  *   close         also at the end of the input
  */
 #include <evbus.h>
@@ -28,7 +33,7 @@
 
 #define RELAY_TYPE "order.relayed"
 
-enum { MAX_SUBS = 40, MAX_FLOWS = 8, KEYS = 5, TICK_MS = 100, CLOSE_MS = 40000 };
+enum { MAX_SUBS = 40, MAX_FLOWS = 12, KEYS = 5, TICK_MS = 100, CLOSE_MS = 40000 };
 enum { POISON_EVERY = 101, FLAKY_EVERY = 13, CANCEL_EVERY = 4 };
 
 struct subscription {
@@ -187,6 +192,145 @@ static void reply_to(const evbus_event *request)
     evbus_event_unref(reply);
 }
 
+#ifndef RELEASED
+enum { HANG_MS = 1000, BACKLOG_LIMIT = 8, OFFER_MS = 100, OLD_OFFER = 15, MAX_OPERATORS = 2 };
+
+struct operator_state {
+    char kind[16], type[32], group[32];
+    const char *step; /* the last one begun */
+    bool final;       /* it began after "hurry" */
+    atomic_int result;
+    atomic_llong done_us; /* 0 while a step runs */
+};
+
+static struct operator_state operators[MAX_OPERATORS];
+static int operator_count;
+
+/* What a job does in this attempt. */
+static const char *fate_of(const char *action, int number, int attempt)
+{
+    if (hurried)
+        return "succeed";
+    if (!strcmp(action, "hang"))
+        return number % 11 == 0 ? "abandon" : number % 7 == 0 && attempt == 1 ? "hang" : "succeed";
+    if (number % 17 == 0)
+        return attempt > number % 2 ? "reject" : "fail";
+    return number % 19 == 0 || (number % 7 == 0 && attempt == 1) ? "fail" : "succeed";
+}
+
+/* A job that will time out is logged as failed at once, although its handler reports success. */
+static int run_job(const struct subscription *s, evbus_event *event)
+{
+    static evbus_event *volatile abandoned[1024]; /* reachable, for the leak checker */
+    static atomic_uint abandoned_count;
+    const char *id = evbus_event_id(event);
+    int number = number_of(event), attempt = evbus_event_attempt(event);
+    const char *fate = fate_of(s->action, number, attempt);
+    int delay_ms = strcmp(fate, "fail") ? 0 : 100 + number * 389 % (attempt == 1 ? 1700 : 500);
+    char reason[80];
+    snprintf(reason, sizeof reason, "%s %s in attempt %d", fate, id, attempt);
+    record("job %s %s %d %s %d", s->name, id, attempt, fate, delay_ms);
+    record("end %s %s %d", s->name, id, -(strcmp(fate, "succeed") != 0));
+    if (!strcmp(fate, "fail"))
+        evbus_event_fail(event, delay_ms, reason);
+    else if (!strcmp(fate, "reject"))
+        evbus_event_reject(event, reason);
+    else if (!strcmp(fate, "hang"))
+        poll(NULL, 0, HANG_MS);
+    if (strcmp(fate, "abandon") != 0)
+        return 0;
+    abandoned[abandoned_count++ % 1024] = evbus_event_ref(event);
+    (void)abandoned[0];
+    return EVBUS_LATER;
+}
+
+static void on_offered(evbus_event *event, int outcome, int error, int64_t receivers, void *user)
+{
+    (void)error, (void)user;
+    record("offered %s %d %lld", evbus_event_attr(event, "offer"), outcome, (long long)receivers);
+}
+
+/* The ids come from the clock, so processes compete for new ones and repeat old ones. */
+static void offer(const char *type, int count)
+{
+    char id[32], name[64];
+    evbus_event *event = evbus_event_new(type);
+    snprintf(id, sizeof id, "once:%lld", now_us() / 1000 / OFFER_MS - (count % 3 ? 0 : OLD_OFFER));
+    snprintf(name, sizeof name, "%s:%d", self, count);
+    evbus_event_set_id(event, id);
+    evbus_event_set_attr(event, "offer", name);
+    record("offer %s %s %s", name, id, type);
+    require(evbus_publish_report(bus, event, 0, on_offered, NULL) >= 0, "offering an event");
+    evbus_event_unref(event);
+}
+
+static void add_operator(const char *words)
+{
+    require(operator_count < MAX_OPERATORS, "too many operators");
+    struct operator_state *o = &operators[operator_count++];
+    require(sscanf(words, "%15s %31s %31s", o->kind, o->type, o->group) == 3, words);
+    o->step = "";
+    o->done_us = 1;
+}
+
+static void on_operated(int result, void *user)
+{
+    struct operator_state *o = user;
+    record("operated %s %d", o->group, result);
+    o->result = result;
+    o->done_us = now_us();
+}
+
+/* NULL if no step is due. A new process resumes first, because the last may have died in a pause. */
+static const char *next_step(const struct operator_state *o)
+{
+    long long done_us = o->done_us, idle_ms = (now_us() - done_us) / 1000;
+    bool succeeded = *o->step && o->result >= 0;
+    if (!done_us || idle_ms < 100)
+        return NULL;
+    if (!strcmp(o->kind, "limit"))
+        return succeeded ? NULL : "limit";
+    if (!succeeded || hurried || !strcmp(o->step, "purge"))
+        return succeeded && o->final ? NULL : "resume";
+    if (!strcmp(o->step, "resume"))
+        return idle_ms < 900 ? NULL : "pause";
+    return idle_ms < 1300 ? NULL : !strcmp(o->kind, "purge") ? "purge" : "resume";
+}
+
+static void run_operator(struct operator_state *o)
+{
+    const char *step = next_step(o);
+    int result;
+    if (!step)
+        return;
+    o->step = step;
+    o->final = hurried;
+    o->done_us = 0;
+    record("operate %s %s %d", o->group, step, BACKLOG_LIMIT);
+    if (!strcmp(step, "pause"))
+        result = evbus_group_pause_async(bus, o->type, o->group, on_operated, o);
+    else if (!strcmp(step, "resume"))
+        result = evbus_group_resume_async(bus, o->type, o->group, on_operated, o);
+    else if (!strcmp(step, "purge"))
+        result = evbus_group_purge_async(bus, o->type, o->group, on_operated, o);
+    else
+        result = evbus_group_limit_async(bus, o->type, o->group, BACKLOG_LIMIT, on_operated, o);
+    if (result < 0)
+        on_operated(result, o);
+}
+
+static void run_operators(void)
+{
+    for (int i = 0; i < operator_count; i++)
+        run_operator(&operators[i]);
+}
+#else
+#define run_job(s, event)   (abort(), 0)
+#define offer(type, count)  abort()
+#define add_operator(words) abort()
+#define run_operators()     ((void)0)
+#endif
+
 static int on_event(evbus_sub *sub, evbus_event *event, void *user)
 {
     const struct subscription *s = user;
@@ -194,11 +338,17 @@ static int on_event(evbus_sub *sub, evbus_event *event, void *user)
     (void)sub;
     if (!strcmp(evbus_event_type(event), "evbus.poll"))
         return 0;
+    if (!strcmp(s->action, "count")) {
+        record("counted %s", evbus_event_id(event));
+        return 0;
+    }
     record("begin %s %s %s %s %s %d", s->name, evbus_event_id(event), evbus_event_type(event),
            or_dash(evbus_event_position(event)), or_dash(evbus_event_attr(event, "evbus.fence")),
            is_intact(event));
     if (s->delay_ms && !hurried)
         poll(NULL, 0, s->delay_ms);
+    if (!strcmp(s->action, "job") || !strcmp(s->action, "hang"))
+        return run_job(s, event);
     if (!strcmp(s->action, "relay") && number % 3 == 0)
         publish("event", RELAY_TYPE, 16);
     else if (!strcmp(s->action, "reply"))
@@ -325,15 +475,19 @@ static void run_flows(void)
         if (now_us() < flow->due_us)
             continue;
         flow->due_us = now_us() + flow->period_ms * 1000LL;
-        for (int i = 0; i < flow->burst; i++)
-            publish(flow->kind, flow->type, next_size(flow));
+        for (int i = 0; i < flow->burst; i++) {
+            if (!strcmp(flow->kind, "offer"))
+                offer(flow->type, ++flow->count);
+            else
+                publish(flow->kind, flow->type, next_size(flow));
+        }
     }
 }
 
 static void probe(void)
 {
     for (const struct flow *flow = flows; flow < flows + flow_count; flow++)
-        if (strcmp(flow->kind, "scheduled") != 0)
+        if (strcmp(flow->kind, "scheduled") != 0 && strcmp(flow->kind, "offer") != 0)
             publish(flow->kind, flow->type, 8);
 }
 
@@ -352,6 +506,8 @@ static bool run_command(void)
         unsubscribe(line + used);
     else if (!strcmp(verb, "flow"))
         add_flow(line + used);
+    else if (!strcmp(verb, "operate"))
+        add_operator(line + used);
     else if (!strcmp(verb, "resume") || !strcmp(verb, "pause"))
         flowing = !strcmp(verb, "resume");
     else if (!strcmp(verb, "probe"))
@@ -396,6 +552,7 @@ int main(int argc, char **argv)
     while (poll(&input, 1, flowing ? 10 : 50) <= 0 || run_command()) {
         record_confirmations();
         run_flows();
+        run_operators();
     }
     record("closing");
     int result = evbus_close(bus, CLOSE_MS);

@@ -8,10 +8,9 @@ from math import inf
 from facts import (CLOCK_TOLERANCE, Finding, calls_of, covers, has_file, has_history, is_loss_excused, is_owed,
                    is_promised, may_be_lost, overlaps, published_events, retention_passed, rollback_spans, rollbacks,
                    stream_of, survived, teams, was_trimmed)
-from logs import ACKED, EVICTED, UNKNOWN, Call, Event, Run, Subscription
+from logs import ACKED, EFULL, EVICTED, UNKNOWN, Call, Event, Run, Subscription
 from plan import FORBIDDEN_PATTERN
 
-EFULL = -5
 BLOCKED_TICKS = 30
 LEAVING_TICKS = 20
 LATE_SECONDS = 1.5
@@ -151,7 +150,7 @@ def outcomes_are_reported(run: Run) -> Iterator[Finding]:
             problem = "was reported as dropped, but Redis has it" if event.id in run.stored else ""
         elif event.outcome == UNKNOWN and (policy.startswith("drop") or event.reports[0][0] > publisher.closing):
             continue
-        elif event.outcome not in (None, ACKED):
+        elif event.outcome not in (None, ACKED) and not (event.kind == "job" and event.over_limit):
             problem = f"has the outcome {event.outcome}"
         if problem:
             yield Finding(f"{event.id} {problem}", [publisher], event)

@@ -8,13 +8,14 @@ from faults import Injector
 from fleet import Fleet
 from history import History
 from logs import Journal, read_run
-from plan import CONSUMERS, PUBLISHERS, Plan
+from plan import CONSUMERS, Plan
 from servers import TOPOLOGY_CLASSES
 from verdict import is_drained
 
 # The longest legitimate silence is a group's takeover after a reconnect, or two heartbeats for a group's feeder.
 PATIENCE_SECONDS = 20
 DRAIN_SECONDS = 120
+ACTIVITY = (b" end ", b" report ", b" offered ")
 
 
 def drain(fleet: Fleet, history: History, patience: float) -> bool:
@@ -23,7 +24,7 @@ def drain(fleet: Fleet, history: History, patience: float) -> bool:
     while quiet_rounds * pause < patience and time.monotonic() < deadline:
         time.sleep(pause)
         logs = [fleet.log(role) for role in fleet.children]
-        before, activity = activity, sum(log.count(word) for log in logs for word in (b" end ", b" report "))
+        before, activity = activity, sum(log.count(word) for log in logs for word in ACTIVITY)
         quiet_rounds = quiet_rounds + 1 if activity == before else 0
         if quiet_rounds in (1, 4) or quiet_rounds % 8 == 7:
             history.record_all()
@@ -50,9 +51,10 @@ def hand_over(fleet: Fleet) -> None:
 
 def exercise(fleet: Fleet, history: History) -> None:
     journal = history.journal
-    for role in CONSUMERS + PUBLISHERS:
+    roles = sorted(fleet.plan.roles)  # consumers first
+    for role in roles:
         fleet.start(role)
-    for role in CONSUMERS + PUBLISHERS:
+    for role in roles:
         fleet.await_subscriptions(role)
     injector = Injector(fleet, history)
     for fault in fleet.plan.faults:

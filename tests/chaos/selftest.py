@@ -8,7 +8,7 @@ from datetime import datetime, timezone
 
 from logs import parse_run
 from plan import make_plan
-from verdict import EXPECTED_FAILURES, RULES, judge
+from verdict import RULES, judge
 
 # Each line is the log's name, the time in seconds, and the rest of the line. Monotonic and Unix time are equal here.
 # Publisher p.1 sends two events, which c.1 receives in a subscription of each kind. d.1 stands by.
@@ -84,7 +84,95 @@ OVERTAKING = ["p.1 2.2 publish p.1:4 scheduled s 0 0 1000", "p.1 2.2 published p
 REQUEST = ["journal 0 partition q 0", "p.1 16.5 publish p.1:3 request q 0 0 0", "p.1 16.5 published p.1:3 0"]
 DROPPING = subscribe("c.1", "small", "size=1 full=drop-oldest") + call("c.1", 3.1, "small", 2)
 
+
+def publish(number: int, at: float, kind: str = "event", report: str = "") -> list[str]:
+    """A job of type j. Redis stores it, unless there is another report."""
+    position = f"{round(at * 1000)}-{number}"
+    return [f"p.1 {at} publish p.1:{number} {kind} j 0 0 0", f"p.1 {at} published p.1:{number} 2",
+            f"p.1 {at + 0.01} report p.1:{number} {report or '1 0 ' + position}"] + \
+        [f"journal 17.1 stored p.1:{number} {position}"] * (not report)
+
+
+def attempt(process: str, at: float, count: int, fate: str, number: int = 3, seconds: float = 0) -> list[str]:
+    """A failure asks for a delay of two seconds."""
+    return [f"{process} {at} begin jobs p.1:{number} j - - 1",
+            f"{process} {at} job jobs p.1:{number} {count} {fate} {2000 * (fate == 'fail')}",
+            f"{process} {at + seconds} end jobs p.1:{number} {-(fate != 'succeed')}"]
+
+
+def letter(attempts: int, reason: str) -> list[str]:
+    return ["journal 17.1 stored dead/j/p.1:3 9000-9", f"journal 17.1 letter dead/j/p.1:3 {attempts} {reason}"]
+
+
+def operate(at: float, step: str, result: int = 1) -> list[str]:
+    return [f"p.1 {at} operate j {step} 1", f"p.1 {at + 0.01} operated j {result}"]
+
+
+def offer(process: str, at: float, receivers: int) -> list[str]:
+    return [f"{process} {at} offer {process}:9 once:1 j", f"{process} {at + 0.01} offered {process}:9 1 {receivers}"]
+
+
+# Processes that have no other subscriptions share the group j, so that they can be killed.
+JOBS = ["journal 0 partition j 0", "journal 0 start w.1 current", "journal 0 start w.2 current"]
+for worker in "w.1", "w.2":
+    JOBS += subscribe(worker, "jobs", "group=j retries=1 key=none timeout=600ms", "j")
+JOB = JOBS + publish(3, 4)
+FAILED_ONCE = JOB + attempt("w.1", 5, 1, "fail")
+FAILED_TWICE = FAILED_ONCE + attempt("w.2", 7, 2, "fail")
+HUNG = JOB + attempt("w.1", 5, 1, "hang")
+PAUSED = JOBS + operate(4, "pause") + publish(3, 5, "job") + operate(8, "resume")
+FULL = JOBS + operate(2, "limit") + publish(3, 4, "job") + attempt("w.1", 4.1, 1, "succeed", seconds=2)
+OFFERED = JOBS + offer("w.1", 3, 1) + ["journal 17.1 stored once:1 3000-3", "c.1 3.1 counted once:1"]
+
+JOB_CASES: list[tuple[str, list[str], str]] = [
+    ("a retry", FAILED_ONCE + attempt("w.2", 7, 2, "succeed"), ""),
+    ("an early retry", FAILED_ONCE + attempt("w.2", 6.9, 2, "succeed"), "retries-keep-their-delay"),
+    ("a late retry", FAILED_ONCE + attempt("w.2", 10, 2, "succeed"), "retries-keep-their-delay"),
+    ("a restart cuts a delay", FAILED_ONCE + closed("w.1", 5.1) + attempt("w.2", 6, 2, "succeed"),
+     "retries-keep-their-delay"),
+    ("a kill cuts a delay", FAILED_ONCE + killed("w.1", 6) + attempt("w.2", 6.5, 2, "succeed"),
+     "retries-keep-their-delay"),
+    ("a kill before Redis has the failure", FAILED_ONCE + killed("w.1", 5.1) + attempt("w.2", 6.5, 2, "succeed"), ""),
+    ("a kill loses a retry", FAILED_ONCE + killed("w.1", 6), "group-delivery"),
+    ("an uncounted attempt", FAILED_ONCE + killed("w.1", 6) + attempt("w.2", 7, 1, "succeed"), "attempts-are-counted"),
+    ("a restart costs an attempt", FAILED_ONCE + closed("w.1", 6) + attempt("w.2", 7, 3, "succeed"),
+     "attempts-are-counted"),
+    ("a retry too many", FAILED_TWICE + attempt("w.1", 9, 3, "succeed"), "attempts-are-counted"),
+    ("a retry too few", FAILED_ONCE + letter(1, "fail p.1:3 in attempt 1"), "attempts-are-counted"),
+    ("a reason", FAILED_TWICE + letter(2, "fail p.1:3 in attempt 2"), ""),
+    ("an old reason", FAILED_TWICE + letter(2, "fail p.1:3 in attempt 1"), "letters-tell-why"),
+    ("a wrong count in a letter", FAILED_TWICE + letter(3, "fail p.1:3 in attempt 2"), "letters-tell-why"),
+    ("a rejection", JOB + attempt("w.1", 5, 1, "reject") + letter(1, "reject p.1:3 in attempt 1"), ""),
+    ("a rejected job is retried", JOB + attempt("w.1", 5, 1, "reject") + attempt("w.1", 6, 2, "succeed"),
+     "letters-tell-why"),
+    ("a timeout", HUNG + attempt("w.2", 5.7, 2, "abandon") + letter(2, "its handler timed out after 600 ms"), ""),
+    ("an early timeout", HUNG + attempt("w.2", 5.2, 2, "succeed"), "hung-jobs-time-out"),
+    ("a late timeout", HUNG + attempt("w.2", 9, 2, "succeed"), "hung-jobs-time-out"),
+    ("a result after the timeout counts", HUNG, "group-delivery"),
+    ("a pause", PAUSED + attempt("w.1", 8.1, 1, "succeed"), ""),
+    ("an ignored pause", PAUSED + attempt("w.1", 6, 1, "succeed"), "pause-holds"),
+    ("a missed notice", PAUSED + attempt("w.1", 6, 1, "succeed") + ["w.1 4.05 tick 4 0"], ""),
+    ("a reconnect ends a pause", PAUSED + attempt("w.1", 6, 1, "succeed") + ["w.1 5.55 tick 4 0"], "pause-holds"),
+    ("an ignored resume", PAUSED, "job-delivery"),
+    ("a purge", PAUSED + operate(7, "purge"), ""),
+    ("a purge counts too few", PAUSED + operate(7, "purge", 0), "job-delivery"),
+    ("a purge counts too many", PAUSED + operate(7, "purge", 2), "purge-removes-backlog"),
+    ("a purged job arrives", PAUSED + operate(7, "purge") + attempt("w.1", 9, 1, "succeed"), "purge-removes-backlog"),
+    ("a job is lost after a purge", PAUSED + operate(7, "purge") + publish(4, 9, "job"), "job-delivery"),
+    ("a refusal", FULL + publish(4, 5, "job", "5 -5 -"), ""),
+    ("a refusal with room", FULL + publish(4, 8, "job", "5 -5 -"), "limit-is-true"),
+    ("a refused job arrives", FULL + publish(4, 5, "job", "5 -5 -") + attempt("w.1", 7, 1, "succeed", 4),
+     "limit-is-true"),
+    ("an ignored limit", FULL + publish(4, 5, "job") + attempt("w.1", 7, 1, "succeed", 4), "limit-is-true"),
+    ("a duplicate is dropped", OFFERED + offer("w.2", 4, -2), ""),
+    ("a duplicate is accepted", OFFERED + offer("w.2", 4, 1), "published-once"),
+    ("a duplicate is stored", OFFERED + offer("w.2", 4, -2) + ["journal 17.1 stored once:1 4000-4"], "published-once"),
+    ("a duplicate is received", OFFERED + offer("w.2", 4, -2) + ["c.1 4.1 counted once:1"], "published-once"),
+    ("an original is dropped", JOBS + offer("w.1", 3, -2), "published-once"),
+]
+
 CASES: list[tuple[str, list[str], str]] = [
+    *JOB_CASES,
     ("a good run", [], ""),
     ("a missed event", ["-plain p.1:2"], "remote-delivery"),
     ("a killed process misses the rest", ["-plain p.1:2"] + killed("c.1", 9), ""),
@@ -160,7 +248,7 @@ CASES: list[tuple[str, list[str], str]] = [
 def logs_of(edits: list[str]) -> dict[str, str]:
     lines = [line for line in BASE if not any(edit[1:] in line for edit in edits if edit.startswith("-"))]
     lines += [edit for edit in edits if not edit.startswith("-")]
-    for process in "p.1", "c.1", "d.1":
+    for process in "p.1", "c.1", "d.1", "w.1", "w.2":
         end = next((float(line.split()[1]) for line in lines if f" exit {process} " in line), 20)
         lines += [f"{process} {tenth / 10} tick 2 0" for tenth in range(int(end * 10))]
     files: dict[str, str] = defaultdict(str)
@@ -172,7 +260,6 @@ def logs_of(edits: list[str]) -> dict[str, str]:
 def main() -> bool:
     results = {
         "every rule has a case": {rule for _, _, rule in CASES} == {"", *RULES},
-        "expected failures name rules": all(rule in RULES for rule, _ in EXPECTED_FAILURES),
         "a seed always gives the same plan": all(make_plan(seed) == make_plan(seed) for seed in range(300)),
         "most seeds run no release": sum("released" in make_plan(seed).features for seed in range(300)) < 120,
     }

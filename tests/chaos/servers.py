@@ -8,7 +8,7 @@ import socket
 from pathlib import Path
 from typing import IO, Any
 
-from plan import PATTERN
+from plan import JOB_PATTERNS, PATTERN
 from system import Ports, require, spawn
 
 HOST = "127.0.0.1"
@@ -126,7 +126,8 @@ class Topology:
         self.settings = {"redis.username": "app", "redis.password": "secret"} if acl else {}
 
     def add_server(self, *config: str, permissions: str = "") -> Server:
-        user = documented_acl("ACL SETUSER app on >secret resetkeys") + f" &evbus:events:{PATTERN} {permissions}"
+        channels = " ".join(f"&evbus:events:{pattern}" for pattern in (PATTERN, *JOB_PATTERNS.values()))
+        user = documented_acl("ACL SETUSER app on >secret resetkeys") + f" {channels} {permissions}"
         lines = ['save ""', *config] + [f"user {user}"] * self.acl
         self.servers.append(Server(self.folder, self.ports.take(), lines))
         return self.servers[-1]

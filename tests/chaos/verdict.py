@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 
 import rules_delivery as delivery
+import rules_jobs as jobs
 import rules_shared as shared
 from facts import Finding, rollbacks
 from logs import Event, Run
@@ -16,7 +17,7 @@ Rule = Callable[[Run], Iterator[Finding]]
 EVENTUAL_RULES: list[Rule] = [
     delivery.progress, delivery.acknowledged_is_kept, delivery.local_delivery, delivery.remote_delivery,
     shared.durable_delivery, shared.leader_delivery, shared.group_delivery, shared.claim_delivery,
-    delivery.scheduled_once,
+    delivery.scheduled_once, jobs.job_delivery, jobs.published_once,
 ]
 
 
@@ -33,11 +34,9 @@ RULES: dict[str, Rule] = {rule.__name__.replace("_", "-"): rule for rule in [
     delivery.publishing_never_blocks, delivery.requests_complete_once, delivery.no_handler_after_close,
     delivery.memory_is_bounded, delivery.refusals_are_reported, delivery.events_are_intact, delivery.no_crash,
     shared.checkpoint_duplicates, shared.work_duplicates, shared.key_exclusivity, shared.one_holder,
-    shared.fencing_tokens,
+    shared.fencing_tokens, jobs.retries_keep_their_delay, jobs.attempts_are_counted, jobs.letters_tell_why,
+    jobs.hung_jobs_time_out, jobs.pause_holds, jobs.purge_removes_backlog, jobs.limit_is_true,
 ]}
-
-# What the library does not guarantee yet, by rule and circumstance. Every run lists those that it met.
-EXPECTED_FAILURES: dict[tuple[str, str], str] = {}
 
 # Known faults of the released library. They excuse a finding that blames a process which runs it, and only where they
 # can occur: see can_occur_in_release().
@@ -75,8 +74,6 @@ def can_occur_in_release(run: Run, name: str, finding: Finding) -> bool:
 
 
 def excuse(run: Run, name: str, finding: Finding) -> str:
-    if expected := EXPECTED_FAILURES.get((name, finding.circumstance)):
-        return f"expected failure of {name}: {expected}"
     if finding.circumstance == "backlog trimmed" and any(process.released for process in run.processes.values()):
         return f"known fault of the release in {name}: a pattern group's backlog waits in the history"
     if can_occur_in_release(run, name, finding) and any(process.released for process in finding.blamed):
@@ -108,7 +105,8 @@ def story(run: Run, event: Event, about: str) -> list[str]:
                (", still there at the end" if position in run.stored.get(event.id, ()) else ""))
               for position in event.positions]
     steps += {(failover.end, "removed by a rollback") for failover, _ in rollbacks(run, event)}
-    steps += [(call.begin, f"{call.sub} handled it" + ("" if call.succeeded else " without success"))
+    steps += [(call.begin, f"{call.sub} handled it" + ("" if call.succeeded else " without success") +
+               (f" (attempt {call.attempt}: {call.fate}, delay {call.delay} s)" if call.fate else ""))
               for call in event.calls if call.sub.name in about]
     return [f"{at:.3f} {text}" for at, text in sorted(steps)]
 
