@@ -131,13 +131,6 @@ static bool is_intact(const evbus_event *event)
            strspn(data + 1, letter) == size - 2;
 }
 
-static void on_report(evbus_event *event, int outcome, int error, int64_t receivers, void *user)
-{
-    (void)receivers, (void)user;
-    record("report %s %d %d %s", evbus_event_id(event), outcome, error,
-           or_dash(evbus_event_position(event)));
-}
-
 static void on_reply(evbus_event *reply, int error, void *id)
 {
     record("reply %s %d %s", (char *)id, error,
@@ -159,6 +152,16 @@ static void cancel(const evbus_event *event)
         free(id);
 }
 
+/* A cancellation would overtake its event if it did not wait for the report. */
+static void on_report(evbus_event *event, int outcome, int error, int64_t receivers, void *cancels)
+{
+    (void)receivers;
+    record("report %s %d %d %s", evbus_event_id(event), outcome, error,
+           or_dash(evbus_event_position(event)));
+    if (cancels && outcome == EVBUS_ACKED)
+        cancel(event);
+}
+
 static void publish(const char *kind, const char *type, size_t size)
 {
     evbus_event *event = new_event(type, size);
@@ -170,7 +173,8 @@ static void publish(const char *kind, const char *type, size_t size)
     if (delay_ms)
         evbus_event_set_delay(event, delay_ms);
     if (strcmp(kind, "request") != 0) {
-        result = evbus_publish_report(bus, event, 0, on_report, NULL);
+        bool cancels = delay_ms && number % CANCEL_EVERY == 0;
+        result = evbus_publish_report(bus, event, 0, on_report, cancels ? bus : NULL);
     } else {
         char *id = strdup(evbus_event_id(event));
         result =
@@ -179,8 +183,6 @@ static void publish(const char *kind, const char *type, size_t size)
             free(id);
     }
     record("published %s %d", evbus_event_id(event), result);
-    if (delay_ms && result >= 0 && number % CANCEL_EVERY == 0)
-        cancel(event);
     evbus_event_unref(event);
 }
 

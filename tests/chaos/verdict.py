@@ -52,7 +52,7 @@ RELEASED_FAULTS = {
     "group-delivery": "a group misses events that a publisher does not resend, and retention removes dead letters",
     "checkpoint-duplicates": "a failover repeats events, and rewinds or freezes the checkpoint",
     "outcomes-are-reported": "publishing fails in a handler during shutdown, or for a large event in an outbox file",
-    "scheduled-once": "a failover can double or undo a scheduled event or its cancellation; order and time are not kept",
+    "scheduled-once": "a failover can double or undo a scheduled event or its cancellation; order and timing vary",
     "fencing-tokens": "a failover can bring back an older token",
 }
 
