@@ -343,6 +343,8 @@ static char *on_eval(char **word, int count, void *user)
     static const int by_keys[] = {KEEPER_CURSOR, KEEPER_READ, KEEPER_FENCE};
     char *reply;
     size_t length;
+    if (keys >= 1 && strstr(word[2 + keys], "later:")) /* due.lua: no event is scheduled */
+        return strdup("*6\r\n:-1\r\n:0\r\n:0\r\n$0\r\n\r\n$0\r\n\r\n*0\r\n");
     FILE *out = open_memstream(&reply, &length);
     ck_assert(out && keys >= 1 && keys != 4);
     int script = strstr(word[3], "leader:") ? KEEPER_LEASE

@@ -1,67 +1,63 @@
-/* test_later.c - the scripts about events that wait for their time, run by a real redis-server: who gets
- * which of them, and what is left behind. */
+/* test_later.c - the scripts for scheduled events on a real redis-server, with the events as
+ * version 0.1.0 stores and takes them. */
 #include "fixtures/script.h"
 #include "harness/until.h"
 
-enum { LEASE_MS = 300 };
-
-#define DUE(who, most)                                                                             \
-    run(EVB_SCRIPT_DUE, "3", "w", "e", "t", who, most, EVB_NUMBER(LEASE_MS), "0", NULL)
-#define AT_ONCE(who, most)                                                                         \
-    run(EVB_SCRIPT_DUE, "3", "w", "e", "t", who, most, EVB_NUMBER(LEASE_MS), "1", NULL)
-#define CANCEL(id) run(EVB_SCRIPT_CANCEL, "2", "w", "e", id, NULL)
+#define LATER_KEYS "w", "e", "o", "d"
+#define CALL_DUE(who, most, lease, at_once)                                                        \
+    run(EVB_SCRIPT_DUE, "10", "h", "s", "m", "l", "g", LATER_KEYS, "t", who, most, lease, at_once, \
+        "", "86400000", "1000", "1000000", NULL)
+#define DUE(who, most) CALL_DUE(who, most, "60000", "0")
+#define CANCEL(id)     run(EVB_SCRIPT_CANCEL, "4", LATER_KEYS, "p:x", id, NULL)
+#define NOTHING_WAITS  "{-1 0 0   {}}"
 
 static void put_off(const char *id, long long due_ms)
 {
     server_command(server, "HSET e %s %s", "", "1");
-    server_command(server, "HSET e %s %b", id, "p:x\n{\"a\nb\":1}", (size_t)13);
+    server_command(server, "HSET e %s p:x\n{\"eventId\":\"%s\"}", id, id);
     server_command(server, "ZADD w %lld %s", due_ms, id);
 }
 
-/* As append.lua does when the event is published. */
-static void settle(void)
+/* The ids in the history, which have one letter each. */
+static void expect_published(const char *ids)
 {
-    char *entry = server_text(server, "XRANGE t - + COUNT 1");
-    *strchr(entry, '\n') = '\0';
-    ck_assert_int_eq(server_command(server, "XACK t evbus %s", entry), 1);
-    ck_assert_int_eq(server_command(server, "XDEL t %s", entry), 1);
-    free(entry);
+    char found[16] = "", *history = server_text(server, "XRANGE h - +");
+    size_t count = 0;
+    for (const char *at = history; (at = strstr(at, "\"eventId\":\"")) && count < 15; at++)
+        found[count++] = at[strlen("\"eventId\":\"")];
+    free(history);
+    ck_assert_str_eq(found, ids);
 }
 
-static int count_taken(const char *reply)
+static bool is_deputy(const char *reply)
 {
-    int count = 0;
-    for (const char *at = reply; (at = strstr(at, " p:x {\"a\nb\":1}")); at++)
-        count++;
-    return count;
+    return strchr(reply, ' ')[1] == '1';
 }
 
-START_TEST(one_bus_at_a_time)
+START_TEST(due_events_are_published_once)
 {
-    ck_assert_str_eq(DUE("one", "9"), "{-1 0}");
+    ck_assert_str_eq(DUE("one", "9"), NOTHING_WAITS);
     put_off("a", 5);
     put_off("b", 6);
-    ck_assert_int_eq(count_taken(DUE("one", "9")), 2);
-    ck_assert_int_eq(count_taken(DUE("two", "9")), 0);
-    settle();
-    nap_us((LEASE_MS + 50) * 1000); /* the first one has died */
-    ck_assert_int_eq(count_taken(DUE("two", "9")), 1);
-    settle();
-    ck_assert_str_eq(DUE("one", "9"), "{-1 0}");
-    ck_assert_int_eq(server_command(server, "EXISTS w e t"), 0); /* nothing is left */
+    DUE("one", "9");
+    ck_assert_str_eq(DUE("two", "9"), NOTHING_WAITS);
+    expect_published("ab");
+    ck_assert_int_eq(server_command(server, "EXISTS w e o d t"), 0); /* nothing is left */
 }
 END_TEST
 
-/* Nobody listens to the channels of these. */
-START_TEST(who_has_died)
+/* Its lease is over, or nobody listens to its channel. */
+START_TEST(events_that_a_dead_bus_had_taken_are_published)
 {
-    put_off("a", 5);
-    put_off("b", 6);
-    ck_assert_int_eq(count_taken(DUE("one", "9")), 2);
-    ck_assert_int_eq(count_taken(AT_ONCE("one", "9")), 0);
-    ck_assert_int_eq(count_taken(AT_ONCE("two", "9")), 2);
-    server_command(server, "ACL SETUSER default -pubsub");
-    ck_assert_int_eq(count_taken(AT_ONCE("one", "9")), 0);
+    server_command(server, "HSET e %s %s", "", "1");
+    server_command(server, "XGROUP CREATE t evbus 0 MKSTREAM");
+    server_command(server, "XADD t * c p:x e {\"eventId\":\"a\"}");
+    server_command(server, "XREADGROUP GROUP evbus old STREAMS t >");
+    DUE("one", "9");
+    expect_published("");
+    CALL_DUE("one", "9", _i ? "0" : "60000", _i ? "0" : "1");
+    expect_published("a");
+    ck_assert_str_eq(DUE("one", "9"), NOTHING_WAITS);
 }
 END_TEST
 
@@ -69,35 +65,29 @@ END_TEST
 START_TEST(who_is_the_deputy)
 {
     put_off("a", now_wall_us() / 1000 + 100000);
-    ck_assert_str_eq(strchr(DUE("one", "9"), ' '), " 1}");
+    ck_assert(is_deputy(DUE("one", "9")));
     server_command(server, "ACL SETUSER default -pubsub");
-    ck_assert_str_eq(strchr(DUE("two", "9"), ' '), " 0}");
+    ck_assert(!is_deputy(DUE("two", "9")));
     server_command(server, "ACL SETUSER default +pubsub");
-    ck_assert_str_eq(strchr(DUE("two", "9"), ' '), " 1}");
+    ck_assert(is_deputy(DUE("two", "9")));
     put_off("b", 5);
-    ck_assert_int_eq(count_taken(DUE("two", "9")), 1);
-    settle();
-    ck_assert_str_eq(strchr(DUE("one", "9"), ' '), " 1}");
+    ck_assert(!is_deputy(DUE("two", "9")));
+    ck_assert(is_deputy(DUE("one", "9")));
 }
 END_TEST
 
 START_TEST(in_their_order)
 {
-    long long later_ms = now_wall_us() / 1000 + 100000;
     put_off("c", 7);
     put_off("a", 5);
     put_off("b", 6);
-    put_off("d", later_ms);
+    put_off("d", now_wall_us() / 1000 + 100000);
     const char *reply = DUE("one", "2");
     ck_assert_msg(!strncmp(reply, "{0 ", 3), "%s", reply); /* there are more */
-    ck_assert_int_eq(count_taken(reply), 2);
-    ck_assert_int_eq(server_command(server, "ZRANK w c"), 0);
-    reply = DUE("one", "2");
-    ck_assert_int_eq(atoi(reply + 1), LEASE_MS); /* to look after what was taken */
-    while (server_command(server, "XLEN t") > 0)
-        settle();
-    int wait_ms = atoi(DUE("one", "2") + 1);
-    ck_assert(wait_ms > 90000 && wait_ms <= 100000);
+    expect_published("ab");
+    long wait_ms = strtol(DUE("one", "2") + 1, NULL, 10);
+    expect_published("abc");
+    ck_assert(wait_ms > 0 && wait_ms <= 100000);
 }
 END_TEST
 
@@ -108,7 +98,7 @@ START_TEST(taken_back)
     ck_assert_str_eq(CANCEL(""), "0");
     ck_assert_str_eq(CANCEL("a"), "1");
     ck_assert_str_eq(CANCEL("a"), "0");
-    ck_assert_str_eq(DUE("one", "9"), "{-1 0}");
+    ck_assert_str_eq(DUE("one", "9"), NOTHING_WAITS);
     ck_assert_int_eq(server_command(server, "EXISTS w e"), 0);
 }
 END_TEST
@@ -119,8 +109,8 @@ int main(int argc, char **argv)
     TCase *tests = tcase_create("scripts");
     tcase_add_checked_fixture(tests, setup, teardown);
     tcase_set_timeout(tests, 60);
-    tcase_add_test(tests, one_bus_at_a_time);
-    tcase_add_test(tests, who_has_died);
+    tcase_add_test(tests, due_events_are_published_once);
+    tcase_add_loop_test(tests, events_that_a_dead_bus_had_taken_are_published, 0, 2);
     tcase_add_test(tests, who_is_the_deputy);
     tcase_add_test(tests, in_their_order);
     tcase_add_test(tests, taken_back);

@@ -38,15 +38,19 @@ static int calls_of(const char *command)
     return calls;
 }
 
+/* The reply has six items, and then one for each event. */
 static int take_due(const char *args)
 {
-    return reply_length(EVB_SCRIPT_DUE, "'w', 'e', 't'", args) / 3;
+    char all[100];
+    snprintf(all, sizeof all, "%s, '', '86400000', '1000', '100000000'", args);
+    return reply_length(EVB_SCRIPT_DUE, "'h', 's', 'm', 'l', 'g', 'w', 'e', 'o', 'd', 't'", all) -
+           6;
 }
 
 static void schedule_all(void)
 {
-    for_each_event(
-        "redis.call('HSET', 'e', '', 1, id, 'c\\n' .. e) redis.call('ZADD', 'w', i, id)");
+    for_each_event("redis.call('HSET', 'e', '', 1, id, 'c\\n{' .. e .. '}') "
+                   "redis.call('ZADD', 'w', i, id)");
 }
 
 START_TEST(due_events)
@@ -64,9 +68,9 @@ END_TEST
 START_TEST(due_events_of_another_bus)
 {
     static const char *const args[] = {"'two', '256', '0', '0'", "'two', '256', '60000', '1'"};
-    schedule_all();
-    while (take_due("'one', '256', '60000', '0'"))
-        continue;
+    server_command(server, "XGROUP CREATE t evbus 0 MKSTREAM");
+    for_each_event("redis.call('HSET', 'e', '', 1) redis.call('XADD', 't', id, 'c', 'c', 'e', e) "
+                   "redis.call('XREADGROUP', 'GROUP', 'evbus', 'one', 'STREAMS', 't', '>')");
     ck_assert_int_eq(take_due(args[_i]), PER_CALL);
 }
 END_TEST
