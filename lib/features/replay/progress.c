@@ -376,13 +376,23 @@ static void withdraw(struct evb_progress *progress, const evbus_event *event, en
     pthread_mutex_unlock(&progress->lock);
 }
 
+/* The bus may be behind the end of the history at which the subscription joined. A new message
+ * from before the bus's cursor belongs to another history, whose clock was set back. */
+static bool was_read(const struct evb_progress *progress, const evbus_event *event,
+                     enum evb_progress_source source)
+{
+    bool is_new = source == EVB_PROGRESS_FRESH && event->origin != EVBUS_ORIGIN_REPLAY;
+    return evb_position_compare(event->position, progress->joined) <= 0 &&
+           (!is_new || evb_position_compare(event->position, progress->bus_cursor->at) > 0);
+}
+
 enum evb_taken evb_progress_offer(struct evb_progress *progress, evbus_event *event,
                                   enum evb_progress_source source,
                                   bool (*deliver)(evbus_event *event, void *user), void *user)
 {
     bool joined = progress->state == EVB_PROGRESS_JOINED, numbered = event->node.ptr && event->seq;
     if ((source == EVB_PROGRESS_REPEAT && (!numbered || !progress->has_read)) ||
-        (joined && evb_position_compare(event->position, progress->joined) <= 0))
+        (joined && was_read(progress, event, source)))
         return EVB_TAKEN;
     if (progress->state == EVB_PROGRESS_ROLLED_BACK && is_time(progress->origin) &&
         event->position.ms < progress->origin.ms) {

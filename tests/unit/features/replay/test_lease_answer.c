@@ -273,7 +273,7 @@ START_TEST(last_word_fails)
     await_told("lost:nobody:0} ");
     turn();
     ck_assert_int_eq(evb_list_empty(evb_leases_of(bus)), !_i);
-    expect(_i ? "lost:nobody:0} t 2:gaining t 2:gained gained:self:1} evbus.poll "
+    expect(_i ? "lost:nobody:0} t:gaining t:gained gained:self:1} evbus.poll "
               : "lost:nobody:0} ");
 }
 END_TEST
