@@ -52,9 +52,9 @@ bool evb_answer_is_call(struct evb_outbox *outbox)
 bool evb_answer_ok(struct evb_outbox *outbox, int64_t receivers)
 {
     struct evb_item *item = oldest(outbox);
-    outbox->answered_count++;
     if (!item)
         return false;
+    outbox->answered_count++;
     outbox->answering = true;
     if (item->seq > outbox->published_seq)
         outbox->published_seq = item->seq;
@@ -113,9 +113,9 @@ bool evb_answer_error(struct evb_outbox *outbox, const char *error)
 {
     struct evb_item *item = oldest(outbox);
     bool again = evb_error_is(error, EVB_ERROR_RETRY); /* it was not executed in any case */
-    outbox->answered_count++;
     if (!item)
         return false;
+    outbox->answered_count++;
     note_refusal(outbox, item, error);
     complain(outbox);
     for (size_t left = item->call; left > 0 && (item = oldest(outbox)); left--)
