@@ -284,6 +284,25 @@ START_TEST(conflicts_are_reported_and_restarts_are_not)
 }
 END_TEST
 
+/* The default group.reclaim is longer than the test waits. */
+START_TEST(a_restarted_consumer_gets_its_job_at_once)
+{
+    atomic_int handled = 0;
+    server = server_start(NULL);
+    server_command(server, "XGROUP CREATE " STREAM " evbus 0 MKSTREAM");
+    add_entries("job", 1, 1);
+    server_command(server, "XREADGROUP GROUP evbus me STREAMS " STREAM " >");
+    bus = open_with("group.consumer", "me");
+    join(bus, "job", "group=g", handle_count, &handled);
+    struct wait wait = {now_us(), now_us() + 20000000};
+    while (!handled && wait_more(&wait))
+        ;
+    ck_assert_int_eq(handled, 1);
+    bus_end(bus);
+    server_free(server);
+}
+END_TEST
+
 int main(int argc, char **argv)
 {
     Suite *suite = suite_create("group fair");
@@ -296,6 +315,7 @@ int main(int argc, char **argv)
     tcase_add_test(all, a_sole_member_keeps_its_jobs_in_order);
     tcase_add_test(all, short_lived_members_reclaim);
     tcase_add_loop_test(all, conflicts_are_reported_and_restarts_are_not, 0, 2);
+    tcase_add_test(all, a_restarted_consumer_gets_its_job_at_once);
     suite_add_tcase(suite, all);
     return suite_run(suite, argc, argv);
 }

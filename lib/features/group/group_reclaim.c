@@ -25,6 +25,8 @@ static void end_look(struct evb_group *group, bool on)
     struct evb_groups *all = group->all;
     group->asked = false;
     group->found.id[0] = '\0';
+    if (group->looks_again && !group->looks)
+        evb_group_look_anew(group);
     if (all->reserves == group)
         all->reserves = NULL;
     if (on)

@@ -83,6 +83,7 @@ void evb_group_start_period(struct evb_groups *all)
 
 void evb_group_look_anew(struct evb_group *group)
 {
+    group->looks_again = group->asked;
     if (group->asked)
         return;
     group->from[0] = '\0';

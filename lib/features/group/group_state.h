@@ -127,6 +127,7 @@ struct evb_group {        /* a type's and a name's */
     /* what members that are gone had in hand */
     char from[EVB_GROUP_FROM];   /* where the look for it goes on */
     bool looks;                  /* it is not over */
+    bool looks_again;            /* the look under way may have come too early */
     bool asked;                  /* an answer is to come */
     struct evb_group_hand found; /* what is fetched; id "": nothing */
     int64_t found_ms;            /* monotonic: when it was asked for */
