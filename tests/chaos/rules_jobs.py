@@ -14,6 +14,7 @@ Team = list[Subscription]
 DUPLICATE = -2
 SEND_SECONDS = 0.5  # for a result to reach Redis, or a notice to reach a member
 RECOVERY_SECONDS = 1.5  # for all connections to return after a fault
+RECLAIM_SECONDS = 1.5  # group.reclaim
 LATE_SECONDS = 2
 HUNG = ("hang", "abandon")
 TIMEOUT_REASON = "its handler timed out"
@@ -41,9 +42,14 @@ def timeout_of(sub: Subscription) -> float:
 
 def was_recorded(run: Run, call: Call) -> bool:
     """Whether Redis must have the result of this attempt, whatever happened later."""
-    end = call.begin + timeout_of(call.sub) if call.fate in HUNG else call.end
-    calm = is_calm(run, [call.process], call.begin - SEND_SECONDS, end + SEND_SECONDS)
-    return calm and not rollbacks(run, call.event)
+    first = call.begin - SEND_SECONDS
+    last = SEND_SECONDS + (call.begin + timeout_of(call.sub) if call.fate in HUNG else call.end)
+    for begin, end in sorted(run.outages + call.process.disconnections):
+        if begin < last and first < end:  # The member sends the result afterwards, unless it is taken for dead.
+            first, last = min(first, begin), max(last, end + SEND_SECONDS)
+            if last - first > RECLAIM_SECONDS + 2 * SEND_SECONDS or call.process.closing < last:
+                return False
+    return not overlaps(stalls_of(call.process) + rollback_spans(run), first, last) and not rollbacks(run, call.event)
 
 
 def is_late(run: Run, team: Team, due: float, call: Call) -> bool:

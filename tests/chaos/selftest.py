@@ -133,6 +133,10 @@ JOB_CASES: list[tuple[str, list[str], str]] = [
     ("a kill cuts a delay", FAILED_ONCE + killed("w.1", 6) + attempt("w.2", 6.5, 2, "succeed"),
      "retries-keep-their-delay"),
     ("a kill before Redis has the failure", FAILED_ONCE + killed("w.1", 5.1) + attempt("w.2", 6.5, 2, "succeed"), ""),
+    ("a short outage cuts a delay", FAILED_ONCE + ["journal 4.9 outage", "journal 5.5 repaired"] +
+     attempt("w.2", 6, 2, "succeed"), "retries-keep-their-delay"),
+    ("a rollback cuts a delay", FAILED_ONCE + ["journal 4.9 cut", "journal 5.2 silent", "journal 5.5 replaced kill"] +
+     attempt("w.2", 6, 2, "succeed"), ""),
     ("a kill loses a retry", FAILED_ONCE + killed("w.1", 6), "group-delivery"),
     ("an uncounted attempt", FAILED_ONCE + killed("w.1", 6) + attempt("w.2", 7, 1, "succeed"), "attempts-are-counted"),
     ("a restart costs an attempt", FAILED_ONCE + closed("w.1", 6) + attempt("w.2", 7, 3, "succeed"),
