@@ -4,7 +4,10 @@
 #include "harness/recorder.h"
 #include "harness/suite.h"
 #include "harness/until.h"
+#include "event/codec.h"
 #include "event/match.h"
+#include "features/group/group_feed.h"
+#include "local/lanes.h"
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -337,6 +340,107 @@ START_TEST(scripts_compute_the_feeders_keys)
 }
 END_TEST
 
+static const char *const wires[][2] = {
+    {"wire.format", "evbus"},  {"wire.format", "cloudevents"}, {"wire.format", "zkp"},
+    {"wire.format", "zazzle"}, {"wire.format", "rishi"},       {"wire.format", "aiponge"},
+    {"wire.time", "unix"},     {"wire.attributes", "beside"},  {"publish.coalesce", "yes"}};
+
+/* The first ODD_NAMES get every value, the others the first one. */
+enum { ODD_NAMES = 3 };
+static const char names[] =
+    "type k datacontenttype Type node local seq eventId event_id id version timestamp time ttl "
+    "source correlationId correlationid correlation_id data Data payload metadata dataBase64 "
+    "data_base64 attrs position sig specversion subject dataschema replyTo inReplyTo error "
+    "deadline evbusseq evbustime evbusttl evbussource evbusattrs a.b a\\b";
+static const char *const values[] = {
+    "\"A\"",
+    "\"\"",
+    "\"application/octet-stream\"",
+    "\"q\\\"\\\\u0000 \\u00e4\\u2028\\u007f\\u0001\\n,\\\"data\\\":\"",
+    "\"a\\u0000b\"",
+    "-1.50e3",
+    " 42\n",
+    "true",
+    " {\"type\": [1, \"x}\"]} "};
+
+/* Variants: the attribute alone, beside another one and binary data, and without data. */
+static void publish_with_attr(evbus *bus, int group, const char *name, const char *value,
+                              int variant)
+{
+    static const char *const rests[] = {"},\"data\":{\"k\":1,\"type\":2}",
+                                        ",\"id\":1},\"dataBase64\":\"AAE=\"", "}"};
+    char json[300];
+    bool is_taken = variant == 1 && !strcmp(name, "id");
+    snprintf(json, sizeof json,
+             "{\"eventId\":\"e\",\"version\":\"1\",\"type\":\"n%d.x\",\"attrs\":{\"%s\":%s%s}",
+             group, strchr(name, '\\') ? "a\\\\b" : name, value, rests[is_taken ? 0 : variant]);
+    evbus_event *event = evbus_event_from_json(json, strlen(json));
+    ck_assert_msg(event, "%s: %s", json, evbus_last_error());
+    if (*value == ' ') /* only this keeps the white space */
+        ck_assert_int_eq(evbus_event_set_attr_json(event, name, value), 0);
+    ck_assert_msg(evbus_publish_event(bus, event, 0) > 0, "%s", evbus_last_error());
+    evbus_event_unref(event);
+}
+
+/* Returns how many waiting events it has compared. */
+static int compare_keys(int group, char *name)
+{
+    struct evb_lanes lanes = {.attr = name};
+    const struct evb_feed feed = {.key = &lanes};
+    char *line =
+        server_text(server, "EVAL %s 1 evbus:line:{0}:g:evbus:events:n%d.*",
+                    "return table.concat(redis.call('ZRANGE', KEYS[1], 0, -1), '\\1')", group);
+    char *rest = NULL, key[EVB_FEED_KEY];
+    int count = 0;
+    for (char *one = strtok_r(line, "\1", &rest); one; one = strtok_r(NULL, "\1", &rest)) {
+        evbus_event *event = NULL;
+        const char *why = "";
+        if (strlen(one) == 16)
+            continue;
+        ck_assert_msg(evb_codec_read(one + 32, strlen(one + 32), NULL, 0, SIZE_MAX, EVB_READ_TYPE,
+                                     &event, &why) == 0,
+                      "%s: %s", one, why);
+        evb_feed_key(&feed, event, key);
+        ck_assert_msg(!strncmp(one, key, 16), "attr:%s is %s for members: %s", name, key, one);
+        evbus_event_unref(event);
+        count++;
+    }
+    free(line);
+    return count;
+}
+
+/* Each event is published twice, so that at least one copy waits in the line with its key. */
+START_TEST(scripts_and_members_agree_on_attribute_keys)
+{
+    char text[sizeof names], *name[64], *rest = NULL, pattern[20], options[60];
+    atomic_int unused = 0;
+    int count = 0;
+    memcpy(text, names, sizeof names);
+    server = server_start(NULL);
+    evbus *bus = open_with(NULL, NULL);
+    for (; (name[count] = strtok_r(count ? NULL : text, " ", &rest)); count++) {
+        snprintf(pattern, sizeof pattern, "n%d.*", count);
+        snprintf(options, sizeof options, "group=g key=attr:%s", name[count]);
+        ck_assert_int_eq(
+            evbus_sub_wait(bus_subscribe(bus, pattern, options, handle_count, &unused), SOON), 0);
+    }
+    close_bus(bus);
+    for (int wire = 0; wire < COUNT(wires); wire++) {
+        bus = server_bus(server, "bus.mode", "hybrid", "key.prefix", "evbus:", "channel.prefix",
+                         "evbus:events:", wires[wire][0], wires[wire][1], NULL);
+        expect_connected(bus, SOON);
+        for (int i = 0; i < count; i++)
+            for (int n = 0; n < 6 * (i < ODD_NAMES ? COUNT(values) : 1); n++)
+                publish_with_attr(bus, i, name[i], values[n / 6], n % 3);
+        close_bus(bus);
+    }
+    for (int i = 0; i < count; i++)
+        ck_assert_int_ge(compare_keys(i, name[i]),
+                         3 * COUNT(wires) * (i < ODD_NAMES ? COUNT(values) : 1));
+    server_free(server);
+}
+END_TEST
+
 int main(int argc, char **argv)
 {
     Suite *suite = suite_create("backlog of pattern groups");
@@ -351,5 +455,6 @@ int main(int argc, char **argv)
     suite_add(suite, "trimmed", events_trimmed_before_a_refill_are_reported_once, 60);
     suite_add(suite, "removal", removal_reports_the_whole_backlog, 60);
     suite_add(suite, "matching", scripts_match_as_subscriptions_do, 60);
+    suite_add(suite, "attribute_keys", scripts_and_members_agree_on_attribute_keys, 60);
     return suite_run(suite, argc, argv);
 }

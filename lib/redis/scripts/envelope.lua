@@ -62,7 +62,11 @@ local function with_type(event, event_type)
   if not colon or string.sub(event, colon + 1, colon + #quoted) == quoted then return event end
   local after, _, attrs = value_end(event, colon + 1), field(event, 'attrs')
   local head, attr = string.sub(event, 1, colon) .. quoted, string.sub(event, colon - 6, after - 1)
-  if not attrs then return head .. ',"attrs":{' .. attr .. '}' .. string.sub(event, after) end
+  if not attrs then -- where the library would write them, for key_text()
+    local id, from = field(event, 'correlationId')
+    local at = id and from + #id or after
+    return head .. string.sub(event, after, at - 1) .. ',"attrs":{' .. attr .. '}' .. string.sub(event, at)
+  end
   return head .. string.sub(event, after, attrs) .. attr .. ',' .. string.sub(event, attrs + 1)
 end
 
@@ -72,7 +76,6 @@ local function hash(text)
   local high, low = 0xcbf29ce4, 0x84222325
   for i = 1, #text do
     local old, byte, weight = low % 256, string.byte(text, i), 1
-    if byte == 0 then break end
     for _ = 1, 4 do
       local a, b = old % 4, byte % 4
       low = low + (two_bit_xor[4 * a + b + 1] - a) * weight
@@ -85,7 +88,14 @@ local function hash(text)
   return string.format('%08x%08x', high, low)
 end
 
--- An attribute with one of these names is never at the top level.
+-- As event/codec.c reads it: without surrounding white space, and a string with a NUL stays JSON.
+local function attr_text(value)
+  if not value or string.byte(value) ~= 34 then return value and string.match(value, '^%s*(.*%S)') end
+  local text = unquote(value)
+  return string.find(text, '\0', 1, true) and value or text
+end
+
+-- At the top level, these names are not attributes.
 local own_names = ' node local seq eventId type version timestamp ttl source correlationId replyTo' ..
     ' inReplyTo error deadline attrs position specversion id time correlationid evbusseq evbustime' ..
     ' evbusttl evbussource evbusattrs '
@@ -103,9 +113,13 @@ local function key_text(option, event, event_type)
   if option == 'correlation' then return unquote((field(event, correlation, at))) end
   local name = string.sub(option, 6)
   local value = member(unquote((field(event, is_cloud and 'evbusattrs' or 'attrs', at))), name, 2)
-  if value then return unquote(value) end
+  if value then return attr_text(value) end
   local is_own = string.find(own_names, ' ' .. name .. ' ', 1, true) and not string.find(name, ' ')
-  return not is_own and unquote((field(event, name, at)))
+  value = not is_own and field(event, name, at)
+  -- In a CloudEvent this marks binary data, and members do not see it as an attribute.
+  local is_marker = is_cloud and name == 'datacontenttype' and value == '"application/octet-stream"' and
+      member(event, 'data_base64', at, {data = 1})
+  return not is_marker and attr_text(value)
 end
 
 local hashes = {}
