@@ -211,6 +211,43 @@ START_TEST(a_dead_letter_frees_its_key)
 }
 END_TEST
 
+static int fail_once(evbus_sub *sub, evbus_event *event, void *count)
+{
+    (void)sub;
+    (void)event;
+    return atomic_fetch_add((atomic_int *)count, 1) == 0 ? -1 : 0;
+}
+
+static bool find_second_letter(void *out)
+{
+    evbus_list **dead = out;
+    evbus_list_free(*dead);
+    *dead = evbus_history(other, "dead=yes type=order.new.dead", SOON);
+    return *dead && evbus_list_count(*dead) == 1;
+}
+
+START_TEST(a_failed_letter_returns_to_the_group_that_failed_it)
+{
+    atomic_int jobs = 0, letters = 0;
+    evbus_list *dead = NULL;
+    begin();
+    member(bus, "order.*", "group=g key=attr:customer retries=0", fail_once, &jobs);
+    member(bus, "order.new.dead", "group=g retries=0", fail_once, &letters);
+    publish(other, "order.new", 1, 1);
+    ck_assert_msg(until(find_second_letter, &dead, SOON), "%s", evbus_last_error());
+    const evbus_event *letter = evbus_list_at(dead, 0);
+    ck_assert_str_eq(evbus_event_type(letter), "order.new.dead.dead");
+    ck_assert_ptr_null(evbus_event_attr(letter, "dead.pattern"));
+    ck_assert_ptr_null(evbus_event_attr(letter, "dead.key"));
+    ck_assert_str_eq(evbus_event_attr(letter, "customer"), "1");
+    ck_assert_msg(evbus_dead_retry(other, letter, SOON) == 1, "%s", evbus_last_error());
+    expect_count(&letters, 2, SOON);
+    ck_assert_int_eq(atomic_load(&jobs), 1);
+    evbus_list_free(dead);
+    end();
+}
+END_TEST
+
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
 static atomic_int mended, released;
 
@@ -462,6 +499,7 @@ int main(int argc, char **argv)
     suite_add(suite, "a_dead_letter_frees_its_key", a_dead_letter_frees_its_key, 60);
     suite_add(suite, "a_letter_put_back_waits_for_its_key", a_letter_put_back_waits_for_its_key,
               60);
+    suite_add(suite, "failed_letter", a_failed_letter_returns_to_the_group_that_failed_it, 60);
     suite_add(suite, "another_bus_goes_on", another_bus_goes_on, 60);
     suite_add(suite, "the_next_bus_goes_on_at_once", the_next_bus_goes_on_at_once, 60);
     suite_add(suite, "nothing_is_passed_over", nothing_is_passed_over, 60);

@@ -1,6 +1,7 @@
 /* group_dead_letter.c - makes a dead letter and publishes it. Loop only. */
 #include "features/group/group_dead_letter.h"
 #include "base/err.h"
+#include "base/list.h"
 #include "features/group/group_dead_store.h"
 #include <stdio.h>
 #include <string.h>
@@ -43,6 +44,25 @@ static void write_type(char type[EVB_TYPE_MAX + 1], const char *of)
     memcpy(type + length, EVB_DEAD_SUFFIX, sizeof EVB_DEAD_SUFFIX);
 }
 
+/* The event may itself be a dead letter. What explain() sets only if it applies must not be
+ * inherited from it: a retry would go to the first letter's group. */
+static int copy_attrs(evbus_event *letter, const evbus_event *event)
+{
+    static const char *const optional[] = {"dead.pattern", "dead.key", "dead.position",
+                                           "dead.source"};
+    uint32_t kept = letter->attr_count;
+    int rc = evb_event_copy_attrs(letter, event);
+    for (uint32_t i = kept; i < letter->attr_count; i++) {
+        bool inherited = false;
+        for (size_t k = 0; k < EVB_COUNT(optional); k++)
+            inherited = inherited || !strcmp(letter->attrs[i].name.ptr, optional[k]);
+        if (!inherited)
+            letter->attrs[kept++] = letter->attrs[i];
+    }
+    letter->attr_count = kept;
+    return rc;
+}
+
 static evbus_event *letter_of(const evbus_event *event, const struct evb_dead *dead)
 {
     char type[EVB_TYPE_MAX + 1];
@@ -58,7 +78,7 @@ static evbus_event *letter_of(const evbus_event *event, const struct evb_dead *d
     if (rc == 0 && event)
         rc = evbus_event_set_cause(letter, event);
     if (rc == 0 && event)
-        rc = evb_event_copy_attrs(letter, event);
+        rc = copy_attrs(letter, event);
     if (rc == 0)
         return letter;
     evbus_event_unref(letter);
