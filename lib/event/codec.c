@@ -366,7 +366,7 @@ static int take_position(struct evb_scan *scan)
 {
     struct evb_scan_value *value = &scan->slots[EVB_SLOT_POSITION];
     evbus_event *event = scan->event;
-    if (!event->seq || !value->kind ||
+    if (!(event->seq || scan->stored) || !value->kind ||
         !evb_position_read(value->ptr, value->length, &event->position))
         return take_other(scan, EVB_SLOT_POSITION);
     value->ptr[value->length] = '\0';
@@ -580,6 +580,7 @@ int evb_codec_read(const char *text, size_t length, const char *type, size_t typ
     scan.event = event;
     scan.check = flags & EVB_READ_CHECK;
     scan.reply = flags & EVB_READ_REPLY;
+    scan.stored = flags & EVB_READ_STORED;
     scan.begin = copy + (evb_json_space(copy, copy + length) - copy);
     scan.end = copy + length;
     int error = *scan.begin == '{' ? read_object(&scan) : read_plain(&scan, copy, length);

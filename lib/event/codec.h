@@ -18,11 +18,12 @@
 bool evb_codec_position(const char *text, size_t length, struct evb_position *position);
 
 enum {
-    EVB_READ_CHECK = 1,  /* check data's JSON; without it data of evbus's own envelopes is all that
-                           stands between its key and the last brace, unseen */
-    EVB_READ_TYPE = 2,   /* the type stands inside */
-    EVB_READ_REPLY = 4,  /* an object with inReplyTo is an envelope, whatever it lacks */
-    EVB_READ_FOREIGN = 8 /* a broken JSON object becomes bytes, unless it names a bus's node */
+    EVB_READ_CHECK = 1,   /* check data's JSON; without it data of evbus's own envelopes is all that
+                            stands between its key and the last brace, unseen */
+    EVB_READ_TYPE = 2,    /* the type stands inside */
+    EVB_READ_REPLY = 4,   /* an object with inReplyTo is an envelope, whatever it lacks */
+    EVB_READ_FOREIGN = 8, /* a broken JSON object becomes bytes, unless it names a bus's node */
+    EVB_READ_STORED = 16  /* from a group's stream: the position counts even without a node */
 };
 
 /*

@@ -74,6 +74,7 @@ struct evb_scan {
     evbus_event *event;
     bool check;  /* data is looked at */
     bool reply;  /* EVB_READ_REPLY */
+    bool stored; /* EVB_READ_STORED */
     bool twice;  /* a known key came twice */
     bool broken; /* the text is no JSON object */
     bool ours;   /* a bus has written it */

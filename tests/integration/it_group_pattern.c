@@ -306,6 +306,54 @@ START_TEST(a_letter_put_back_waits_for_its_key)
 }
 END_TEST
 
+struct rounds {
+    atomic_int calls;
+    char position[48];
+};
+
+static int fail_with_same_position(evbus_sub *sub, evbus_event *event, void *user)
+{
+    struct rounds *rounds = user;
+    const char *position = evbus_event_position(event);
+    (void)sub;
+    ck_assert_ptr_nonnull(position);
+    ck_assert_int_eq(evbus_event_attr_count(event), 1);
+    if (atomic_load(&rounds->calls) == 0)
+        snprintf(rounds->position, sizeof rounds->position, "%s", position);
+    ck_assert_str_eq(position, rounds->position);
+    atomic_fetch_add(&rounds->calls, 1);
+    return -1;
+}
+
+static bool find_letter(void *out)
+{
+    evbus_list **dead = out;
+    evbus_list_free(*dead);
+    *dead = evbus_history(other, "dead=yes", SOON);
+    return *dead && evbus_list_count(*dead) == 1;
+}
+
+/* The position decides where a retried event waits among those with its key. */
+START_TEST(a_retried_event_keeps_its_position)
+{
+    struct rounds rounds = {0};
+    evbus_list *dead = NULL;
+    begin();
+    member(bus, "order.*", "group=g key=attr:customer retries=0", fail_with_same_position, &rounds);
+    publish(other, "order.new", 1, 1);
+    for (int round = 1; round <= 3; round++) {
+        expect_count(&rounds.calls, round, SOON);
+        ck_assert_msg(until(find_letter, &dead, SOON), "%s", evbus_last_error());
+        const evbus_event *letter = evbus_list_at(dead, 0);
+        ck_assert_pstr_eq(evbus_event_attr(letter, "dead.position"), rounds.position);
+        if (round < 3)
+            ck_assert_int_eq(evbus_dead_retry(other, letter, SOON), 1);
+    }
+    evbus_list_free(dead);
+    end();
+}
+END_TEST
+
 /* ---- the way of the events ---- */
 
 /* What a group has not got when the bus that brought its events ends, another one brings. */
@@ -500,6 +548,7 @@ int main(int argc, char **argv)
     suite_add(suite, "a_letter_put_back_waits_for_its_key", a_letter_put_back_waits_for_its_key,
               60);
     suite_add(suite, "failed_letter", a_failed_letter_returns_to_the_group_that_failed_it, 60);
+    suite_add(suite, "retried_position", a_retried_event_keeps_its_position, 60);
     suite_add(suite, "another_bus_goes_on", another_bus_goes_on, 60);
     suite_add(suite, "the_next_bus_goes_on_at_once", the_next_bus_goes_on_at_once, 60);
     suite_add(suite, "nothing_is_passed_over", nothing_is_passed_over, 60);

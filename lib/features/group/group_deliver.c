@@ -100,7 +100,7 @@ static int read_envelope(const struct evb_group *group, const struct evb_reply *
 {
     const char *type = group->feed ? NULL : group->type;
     return evb_codec_read(envelope->text, envelope->length, type, type ? strlen(type) : 0, most,
-                          type ? 0 : EVB_READ_TYPE, event, why);
+                          EVB_READ_STORED | (type ? 0 : EVB_READ_TYPE), event, why);
 }
 
 /* EVBUS_ETOOBIG: this bus has no room for it. */
