@@ -19,10 +19,10 @@ chaos: $(CHAOS_PROGRAMS) $(if $(filter asan,$(WITH)),chaos-sanitized)
 		$(if $(TOPOLOGY),--topology $(TOPOLOGY)) $(if $(JOBS),--jobs $(JOBS)) $(if $(WITH),--with $(WITH)) \
 		$(if $(KEEP),--keep)
 
-# Seed 3 has one server, 4 a Sentinel and 17 a Cluster.
+# Seeds 3 and 1029 have one server, 4 a Sentinel and 17 a Cluster. 1029 has all job features.
 check-chaos: $(CHAOS_PROGRAMS) chaos-sanitized
 	@python3 -B tests/chaos/selftest.py
-	@$(CHAOS) --seed 3 17
+	@$(CHAOS) --seed 3 17 1029
 	@$(CHAOS) --seed 4 --with asan
 
 .PHONY: chaos check-chaos chaos-sanitized
