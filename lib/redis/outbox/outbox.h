@@ -1,6 +1,7 @@
 /*
  * outbox.h - a shard's outgoing events: one sequence in publishing order, bounded in events, bytes
- * and age. An item never changes its position, only its state (item.h):
+ * and age. An item keeps its position, unless it needs a new number (evb_outbox_defer_overtaken()),
+ * and only changes its state (item.h):
  *
  *     QUEUED -> WRITTEN -> STORED -> ACKED -> UNCHECKED -> ACKED, until the window ends
  *                  `-> REFUSED
@@ -129,6 +130,9 @@ static inline bool evb_outbox_settled(const struct evb_outbox *outbox)
 /* The events of the next command, numbered without a gap and now WRITTEN: for a call of the script,
  * if `scripted`, or for PUBLISH, some in a bundle; 0: none. Expires what is too old. */
 size_t evb_outbox_next(struct evb_outbox *outbox, struct evb_item *items[], size_t most);
+/* After a rewind: moves the events that will get new numbers, and the flushes that wait for them,
+ * behind those that Redis may have, which keep theirs. Receivers skip a number that falls. */
+void evb_outbox_defer_overtaken(struct evb_outbox *outbox);
 /* Was the event of that number to be kept, whether or not it could be? One of the last. */
 bool evb_outbox_was_to_keep(const struct evb_outbox *outbox, uint64_t seq);
 /* Up to which number the answers to calls have come, when a call that begins with `first` is

@@ -23,6 +23,7 @@ void evb_outbox_retry(struct evb_outbox *outbox)
     }
     outbox->passed[EVB_FIND_QUEUED] = outbox->passed[EVB_FIND_OWED];
     outbox->passed[EVB_FIND_UNSENT] = outbox->passed[EVB_FIND_OWED];
+    evb_outbox_defer_overtaken(outbox);
 }
 
 static void rewind_item(struct evb_outbox *outbox, struct evb_item *item)
@@ -49,6 +50,7 @@ void evb_outbox_link_lost(struct evb_outbox *outbox)
     outbox->stored = 0;
     outbox->checked = false;
     evb_outbox_reset_cursors(outbox);
+    evb_outbox_defer_overtaken(outbox);
     evb_outbox_finish_flushes(outbox);
 }
 

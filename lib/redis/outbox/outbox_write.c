@@ -89,6 +89,44 @@ static void renumber(struct evb_outbox *outbox, struct evb_item *item)
     outbox->published_seq = outbox->seq + 1; /* those behind it follow */
 }
 
+/* Is it a PUBLISH that is to be written again? */
+static bool is_queued_plain(const struct evb_outbox *outbox, const struct evb_item *item)
+{
+    return item->state == EVB_ITEM_QUEUED && !by_script(outbox, item);
+}
+
+void evb_outbox_defer_overtaken(struct evb_outbox *outbox)
+{
+    struct evb_node *first = NULL, *last = NULL;
+    if (outbox->spool)
+        return;
+    EVB_OUTBOX_EACH(outbox, EVB_FIND_OWED, node) {
+        const struct evb_item *item = evb_item_of(node);
+        if (!item->seq && !item->mark)
+            break;
+        if (!is_queued_plain(outbox, item))
+            continue;
+        if (!first && is_overtaken(outbox, item))
+            first = node;
+        else if (first && item->sent == EVB_ITEM_IN_DOUBT)
+            last = node;
+    }
+    if (!last)
+        return;
+    struct evb_node *behind = last->next;
+    for (struct evb_node *node = first, *next; node != last; node = next) {
+        struct evb_item *item = evb_item_of(node);
+        next = node->next;
+        if (is_queued_plain(outbox, item) && item->sent == EVB_ITEM_UNSENT)
+            renumber(outbox, item); /* now, while its route is certain */
+        else if (!item->mark)
+            continue;
+        evb_list_remove(node);
+        evb_list_push(behind, node); /* in front of it */
+    }
+    evb_outbox_reset_cursors(outbox);
+}
+
 /* The next one to write; NULL: none. */
 static struct evb_item *peek(struct evb_outbox *outbox)
 {

@@ -612,6 +612,26 @@ START_TEST(in_doubt_keeps_its_number)
 }
 END_TEST
 
+/* Event 1 needs a new number and event 4 must keep its own, so 4 goes first. */
+START_TEST(numbers_rise_after_a_refusal_and_a_drop)
+{
+    take(1, 2);
+    mark(3);
+    take(4, 4);
+    ck_assert_str_eq(wire(-1), "1:1 2:2 4:3 ");
+    take(5, 5);
+    evb_answer_error(&outbox, "BUSY");
+    evb_answer_ok(&outbox, 1);
+    expect("a2 ");
+    evb_outbox_link_lost(&outbox);
+    ck_assert_str_eq(wire(-1), "4:3 1:4 5:5 ");
+    for (int i = 0; i < 3; i++)
+        evb_answer_ok(&outbox, 1);
+    expect("a4 a1 m3 a5 ");
+    end("");
+}
+END_TEST
+
 START_TEST(order_survives_a_drop_and_a_refusal)
 {
     take(1, 3);
@@ -766,6 +786,7 @@ int main(void)
     tcase_add_test(tests, order_survives_a_refusal_and_a_drop);
     tcase_add_loop_test(tests, in_doubt_keeps_its_number, 0, 2);
     tcase_add_test(tests, order_survives_a_drop_and_a_refusal);
+    tcase_add_test(tests, numbers_rise_after_a_refusal_and_a_drop);
     tcase_add_test(tests, marks);
     tcase_add_test(tests, marks_and_refusals);
     tcase_add_loop_test(tests, marks_and_refusals_and_drops, 0, 2);
