@@ -14,6 +14,7 @@ enum { SOON = 15000, CUSTOMERS = 10 };
 
 #define STREAM "evbus:group:{0}:g:evbus:events:order.*"
 #define LINE   "evbus:line:{0}:g:evbus:events:order.*"
+#define FEED   "evbus:feed:{0}:g:evbus:events:order.*"
 
 static struct server *server;
 static evbus *bus, *other;
@@ -416,6 +417,16 @@ END_TEST
  * lease end, one and a half heartbeats after the last, and is asked then. */
 static const char *const servers[] = {NULL, "rename-command PUBSUB \"\""};
 
+static bool has_other_feeder(void *former)
+{
+    char *feeder = server_text(server, "HGET " FEED " by");
+    bool differs = strcmp(feeder, former) != 0;
+    free(feeder);
+    return differs;
+}
+
+/* Publishes only afterwards: until Redis notices the death, it may give a job to the dead member,
+ * which then keeps it for group.reclaim. */
 START_TEST(a_killed_bus_is_replaced_soon)
 {
     atomic_int count = 0;
@@ -426,13 +437,16 @@ START_TEST(a_killed_bus_is_replaced_soon)
     peer_ask(first, "waited %d", SOON);
     bus = server_bus(server, "redis.ping.interval", "4s", NULL);
     member(bus, "order.*", "group=g", handle_count, &count);
+    char *feeder = server_text(server, "HGET " FEED " by");
     peer_kill(first);
     int64_t since_us = now_us();
-    bus_publish(bus, "order.new", "{}");
-    expect_count(&count, 1, SOON);
+    ck_assert(until(has_other_feeder, feeder, SOON));
     double took_ms = (double)(now_us() - since_us) / 1000;
     printf("figure: another bus goes on %.0f ms after the death of the first\n", took_ms);
     ck_assert_double_lt(took_ms, most_ms + suite_promise(500));
+    free(feeder);
+    bus_publish(bus, "order.new", "{}");
+    expect_count(&count, 1, SOON);
     bus_end(bus);
     server_free(server);
 }
