@@ -352,6 +352,31 @@ START_TEST(timed_out_job_stays_first_of_its_key)
 }
 END_TEST
 
+static bool has_refused(void *unused)
+{
+    (void)unused;
+    char *errors = server_text(server, "INFO errorstats");
+    bool refused = strstr(errors, "WRONGTYPE") != NULL;
+    free(errors);
+    return refused;
+}
+
+START_TEST(rejection_outlasts_a_refused_letter)
+{
+    watch_letters();
+    join(&one, "job", "group=g ack=call");
+    publish_numbered(one.bus, "job", 0, 1);
+    evbus_event *event = pull(&one, 1, 1);
+    server_command(server, "SET evbus:dead:{0}:order obstacle");
+    ck_assert_int_eq(evbus_event_reject(event, "no such customer"), 0);
+    evbus_event_unref(event);
+    ck_assert(until(has_refused, NULL, SOON));
+    server_command(server, "DEL evbus:dead:{0}:order");
+    expect_letter("no such customer", "1");
+    ck_assert_int_eq(evbus_stat(one.bus, "group_deliveries"), 1);
+}
+END_TEST
+
 int main(int argc, char **argv)
 {
     Suite *suite = suite_create("group retry");
@@ -368,6 +393,7 @@ int main(int argc, char **argv)
     tcase_add_test(all, hung_worker_loses_its_jobs_and_recovers);
     tcase_add_loop_test(all, late_result_is_ignored, 0, 3);
     tcase_add_test(all, timed_out_job_stays_first_of_its_key);
+    tcase_add_test(all, rejection_outlasts_a_refused_letter);
     suite_add_tcase(suite, all);
     return suite_run(suite, argc, argv);
 }

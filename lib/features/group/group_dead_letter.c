@@ -93,7 +93,8 @@ int evb_dead_send(struct evbus *bus, const evbus_event *event, const struct evb_
                                    .line = dead->line,
                                    .type = dead->type,
                                    .group = dead->group,
-                                   .keep_original = dead->without_data};
+                                   .keep_original = dead->without_data,
+                                   .insist = dead->insist};
     evbus_event *letter = letter_of(event, dead);
     int rc = letter ? evb_dead_store_bury(bus, letter, &job, fn, user) : evb_fail_memory();
     evbus_event_unref(letter);

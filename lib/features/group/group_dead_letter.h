@@ -12,6 +12,7 @@ struct evb_dead { /* borrowed texts */
     const char *pattern;        /* of the group; NULL: it has none */
     const char *key;            /* for which others wait there; "": none do */
     bool without_data;          /* nobody has room for them */
+    bool insist;                /* only this process knows why: see evb_burial */
 };
 
 /* Publishes and stores `<type>.dead` in Redis alone, in the step that settles the entry; `fn` gets

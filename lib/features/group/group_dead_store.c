@@ -10,7 +10,7 @@
 #include <stdio.h>
 #include <string.h>
 
-enum { LOG_EVERY_MS = 1000 };
+enum { LOG_EVERY_MS = 1000, INSIST_MS = 60000 };
 enum { OWN_KEYS = 4, ARGUMENTS = 14 }; /* of bury.lua, besides the store's and the declared keys */
 
 struct call { /* of bury.lua */
@@ -19,6 +19,8 @@ struct call { /* of bury.lua */
     struct evb_item *item; /* owned: the encoded letter */
     struct evb_buf keys;   /* owned: the job's two keys, as words of the command */
     struct evb_buf job;    /* owned: the first six arguments, likewise */
+    bool insist;
+    int64_t refused_ms; /* monotonic: its first refusal; 0: none */
     evbus_report_fn fn;
     void *user;
 };
@@ -26,6 +28,7 @@ struct call { /* of bury.lua */
 struct store {                    /* of a partition */
     struct evb_partition *part;   /* NULL: not used yet */
     struct evb_node unsent, sent; /* calls; `sent` is in the order of the replies */
+    struct evb_node refused;      /* calls that wait for the end of the pause */
     uint64_t letters;             /* sequence numbers used */
     bool maintaining;             /* a call of upkeep.lua is under way */
     bool denied;                  /* that call, on this connection */
@@ -180,16 +183,31 @@ static void send_calls(struct store *store)
 static void send_all(void *user)
 {
     struct evbus *bus = user;
-    EVB_PARTITIONS(bus, part)
-        if (store_of(part)->part)
-            send_calls(store_of(part));
+    EVB_PARTITIONS(bus, part) {
+        struct store *store = store_of(part);
+        while (!evb_list_empty(&store->refused))
+            move(first(&store->refused), &store->unsent);
+        if (store->part)
+            send_calls(store);
+    }
 }
 
-static void fail(struct evbus *bus, struct call *call, const struct evb_reply *reply)
+static void on_refused(struct store *store, struct call *call, const struct evb_reply *reply)
 {
-    bool is_error = reply->kind == EVB_REPLY_ERROR;
-    evb_log(&bus->log, EVBUS_LOG_WARNING, "%s: Redis refused the dead letter: %.200s",
-            call->letter->type.ptr, is_error ? reply->text : "unexpected reply");
+    struct evbus *bus = store->part->bus;
+    int64_t now_ms = evb_clock_mono_ms();
+    if (!call->refused_ms) {
+        call->refused_ms = now_ms;
+        evb_log(&bus->log, EVBUS_LOG_WARNING, "%s: Redis refused the dead letter: %.200s",
+                call->letter->type.ptr,
+                reply->kind == EVB_REPLY_ERROR ? reply->text : "unexpected reply");
+    }
+    if (call->insist && now_ms - call->refused_ms < INSIST_MS &&
+        atomic_load(&bus->state) == EVB_BUS_OPEN) {
+        move(call, &store->refused);
+        evb_timer_within(&stores_of(bus)->pause, EVB_RETRY_SLOW_MS);
+        return;
+    }
     finish(call, evb_reply_is_error(reply, EVB_ERROR_DENIED) ? EVBUS_EDENIED : EVBUS_EREMOTE);
 }
 
@@ -212,7 +230,7 @@ static void on_buried(const struct evb_reply *reply, void *user)
                     call->letter->type.ptr, reply->item[1]->text);
         finish(call, 0);
     } else {
-        fail(bus, call, reply);
+        on_refused(store, call, reply);
     }
 }
 
@@ -258,6 +276,7 @@ int evb_dead_store_bury(struct evbus *bus, evbus_event *letter, const struct evb
     if (!call)
         return evb_fail_memory();
     *call = (struct call){.letter = evbus_event_ref(letter), .fn = fn, .user = user};
+    call->insist = job->insist;
     evb_list_init(&call->node);
     evb_buf_init(&call->keys);
     evb_buf_init(&call->job);
@@ -325,6 +344,7 @@ static int open_stores(struct evbus *bus)
     for (size_t i = 0; i < EVB_COUNT(all->of); i++) {
         evb_list_init(&all->of[i].unsent);
         evb_list_init(&all->of[i].sent);
+        evb_list_init(&all->of[i].refused);
     }
     return evb_timer_init(&all->pause, &bus->loop, send_all, bus);
 }
@@ -361,6 +381,8 @@ static bool close_stores(struct evbus *bus, enum evb_close_phase phase)
             finish(first(&store->sent), EVBUS_ECLOSED);
         while (!evb_list_empty(&store->unsent))
             finish(first(&store->unsent), EVBUS_ECLOSED);
+        while (!evb_list_empty(&store->refused))
+            finish(first(&store->refused), EVBUS_ECLOSED);
     }
     report_drops(bus, 0, true);
     evb_timer_stop(&stores_of(bus)->pause);

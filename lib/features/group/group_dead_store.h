@@ -14,6 +14,7 @@ struct evb_burial {             /* borrowed texts */
     const char *line;           /* what waits for its key; NULL: the group has no pattern */
     const char *type, *group;   /* the group's type or pattern, and its name */
     bool keep_original;         /* the letter lacks the event's data */
+    bool insist;                /* a refused call is repeated for a minute, or until closing */
 };
 
 /* Freezes `letter`. One script call then settles the job, publishes the letter and stores it; it is

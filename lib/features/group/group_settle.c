@@ -195,7 +195,8 @@ void evb_group_bury(struct evb_group *group, struct evb_hold *hold, const evbus_
                             .type = group->type,
                             .pattern = group->feed ? group->type : NULL,
                             .key = key,
-                            .without_data = large};
+                            .without_data = large,
+                            .insist = hold->permanent || hold->reason};
     leave_member(hold);
     hold->dead = true;
     atomic_fetch_add(&hold->refs, 1); /* the report's */
