@@ -329,10 +329,22 @@ struct evb_lane_item *evb_lanes_take(struct evb_lanes *lanes)
     return item;
 }
 
+bool evb_lanes_release(struct evb_lanes *lanes, const evbus_event *event, uint64_t key)
+{
+    struct evb_lane_item *item = *find(lanes, key);
+    if (!item || item->event != event)
+        return false;
+    struct evb_lane_item *next = succeed(lanes, item);
+    item->last = NULL; /* no longer the first of its key */
+    if (next)
+        evb_list_push(&lanes->ready, &next->ready);
+    return next != NULL;
+}
+
 bool evb_lanes_done(struct evb_lanes *lanes, struct evb_lane_item *item)
 {
     bool alone = item == lanes->alone;
-    struct evb_lane_item *next = alone ? NULL : succeed(lanes, item);
+    struct evb_lane_item *next = alone || !item->last ? NULL : succeed(lanes, item);
     if (next)
         evb_list_push(&lanes->ready, &next->ready);
     item_free(lanes, item);

@@ -613,6 +613,16 @@ static bool push_lane(evbus_sub *sub, evbus_event *event, unsigned how)
     return !again && (!(how & EVB_ALLOWED) || dropped == 0);
 }
 
+void evb_sub_release_key(evbus_sub *sub, const evbus_event *event, uint64_t key)
+{
+    pthread_mutex_lock(&sub->lock);
+    bool more = evb_lanes_release(sub->lanes, event, key) &&
+                sub->lanes->helpers < sub->lanes->workers->count;
+    sub->lanes->helpers += more;
+    pthread_mutex_unlock(&sub->lock);
+    ask(sub, more);
+}
+
 /* The next event, when `used` is handled; NULL: the worker has done its part, or (*again) lets
  * other work go first. */
 static struct evb_lane_item *next_item(evbus_sub *sub, struct evb_lane_item *used, bool *again)

@@ -218,6 +218,8 @@ static inline void evb_sub_flush_count(struct evb_metrics *metrics, struct evb_t
 /* Lock held, or before its first event. NULL: no memory. */
 struct evb_sub_backlog *evb_sub_backlog(evbus_sub *sub);
 bool evb_sub_idle(evbus_sub *sub); /* nothing waits for the loop or a worker */
+/* With deliver=workers: later events of this key no longer wait for the handler of `event`. */
+void evb_sub_release_key(evbus_sub *sub, const evbus_event *event, uint64_t key);
 
 /* ---- for queues, claims and tests ---- */
 

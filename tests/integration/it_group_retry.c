@@ -290,10 +290,10 @@ static int hang(evbus_sub *sub, evbus_event *event, void *user)
 START_TEST(hung_worker_loses_its_jobs_and_recovers)
 {
     int attempts[6] = {0};
-    subscribe("group=g deliver=workers timeout=200ms", hang);
+    subscribe("group=g deliver=workers key=none timeout=200ms", hang);
     for (int n = 1; n <= 5; n++)
         publish_numbered(one.bus, "job", 0, n);
-    expect_count(&begun, 1, SOON);
+    expect_count(&begun, 2, SOON);
     join(&two, "job", "group=g ack=call");
     for (int n = 1; n <= 5; n++) {
         evbus_event *event;
@@ -302,11 +302,11 @@ START_TEST(hung_worker_loses_its_jobs_and_recovers)
         ack(event);
     }
     for (int n = 1; n <= 5; n++)
-        ck_assert_int_eq(attempts[n], n == 1 ? 2 : 1);
+        ck_assert_int_eq(attempts[n], n <= 2 ? 2 : 1);
     leave(&two);
     atomic_store(&released, 1);
     publish_numbered(one.bus, "job", 0, 6);
-    expect_count(&begun, 2, SOON);
+    expect_count(&begun, 3, SOON);
 }
 END_TEST
 
@@ -377,6 +377,39 @@ START_TEST(rejection_outlasts_a_refused_letter)
 }
 END_TEST
 
+static int hang_on_first(evbus_sub *sub, evbus_event *event, void *done)
+{
+    if (event_number(event) > 1)
+        return handle_count(sub, event, done);
+    atomic_fetch_add(&begun, 1);
+    until_count(&released, 1, 2 * SOON);
+    return 0;
+}
+
+static const char *const lanes[][2] = {{"*", "key=attr:k"}, {"*", "key=all"}, {"job", ""}};
+
+START_TEST(hung_handler_does_not_block_its_key)
+{
+    static atomic_int done;
+    char options[100];
+    atomic_store(&done, 0);
+    snprintf(options, sizeof options, "group=g deliver=workers retries=1 timeout=200ms %s",
+             lanes[_i][1]);
+    watch_letters();
+    one.bus = server_bus(server, "group.retry.delay", "20ms", "workers", "3", NULL);
+    evbus_sub *sub = bus_subscribe(one.bus, lanes[_i][0], options, hang_on_first, &done);
+    ck_assert_int_eq(evbus_sub_wait(sub, SOON), 0);
+    publish_numbered(one.bus, "job", 0, 1);
+    publish_numbered(one.bus, "job", 0, 2);
+    expect_letter("its handler timed out after 200 ms (option timeout)", "2");
+    expect_count(&done, 1, SOON);
+    ck_assert_int_eq(atomic_load(&begun), 2);
+    atomic_store(&released, 1);
+    publish_numbered(one.bus, "job", 0, 3);
+    expect_count(&done, 2, SOON);
+}
+END_TEST
+
 int main(int argc, char **argv)
 {
     Suite *suite = suite_create("group retry");
@@ -394,6 +427,7 @@ int main(int argc, char **argv)
     tcase_add_loop_test(all, late_result_is_ignored, 0, 3);
     tcase_add_test(all, timed_out_job_stays_first_of_its_key);
     tcase_add_test(all, rejection_outlasts_a_refused_letter);
+    tcase_add_loop_test(all, hung_handler_does_not_block_its_key, 0, 3);
     suite_add_tcase(suite, all);
     return suite_run(suite, argc, argv);
 }

@@ -37,6 +37,8 @@ static int call_watched(evbus_sub *sub, evbus_event *event, void *user)
 {
     struct evb_member *member = evb_member_of(sub);
     struct evb_hold *hold = evb_container(event->delivery, struct evb_hold, base);
+    hold->handled = event;
+    hold->lane = sub->lanes ? evb_lanes_key(sub->lanes, event) : 0;
     atomic_store(&hold->handler, EVB_HANDLER_RUNNING);
     int rc = member->fn(sub, event, user);
     if (atomic_exchange(&hold->handler, EVB_HANDLER_IDLE) == EVB_HANDLER_HUNG) {
@@ -230,8 +232,6 @@ static int plan(evbus_sub *sub, const char *type, const struct evb_sub_options *
     member->retries = options->retries;
     member->size = size;
     member->timeout_ms = options->timeout_ms;
-    const char *key = options->key ? options->key : "type";
-    member->serial = !strcmp(key, "all") || (exact && !strcmp(key, "type"));
     member->by_hand = options->by_hand;
     member->fn = sub->fn;
     if (sub->fn)

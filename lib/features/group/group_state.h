@@ -41,7 +41,6 @@ struct evb_member { /* a subscription's side */
     int64_t retries, size;
     bool by_hand;       /* a queue's: only evbus_event_ack() counts */
     int64_t timeout_ms; /* 0: none */
-    bool serial;        /* all its jobs have the same key */
     struct evb_job job;
     /* owned until it joins: what it brings, if it is the first, so that joining needs no memory */
     struct evb_groups *made_all;

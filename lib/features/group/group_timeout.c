@@ -46,8 +46,11 @@ static void expire(struct evb_group *group, struct evb_hold *hold)
     evb_log(&hold->bus->log, EVBUS_LOG_WARNING, "%s: group %s: attempt %d of a job failed: %s",
             group->type, group->name.group, hold->base.attempt, reason);
     int running = EVB_HANDLER_RUNNING;
-    if (member && atomic_compare_exchange_strong(&hold->handler, &running, EVB_HANDLER_HUNG))
+    if (member && atomic_compare_exchange_strong(&hold->handler, &running, EVB_HANDLER_HUNG)) {
         atomic_fetch_add(&member->hung, 1);
+        if (member->sub->lanes)
+            evb_sub_release_key(member->sub, hold->handled, hold->lane);
+    }
     if (member)
         member->timed_out = member->sheds = true;
     evb_group_fail(group, hold, hold->copy);
@@ -92,5 +95,5 @@ bool evb_member_is_stalled(const struct evb_member *member)
         return false;
     if (!member->fn)
         return evbus_queue_stat(member->sub->queue, "queued") > 0;
-    return member->serial || atomic_load(&member->hung) >= member->of->all->bus->workers.count;
+    return atomic_load(&member->hung) >= member->of->all->bus->workers.count;
 }
