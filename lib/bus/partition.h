@@ -16,7 +16,7 @@ enum { EVB_PARTITIONS_MOST = EVB_RIDERS }; /* what a Cluster has: recorded there
 
 extern const char *const evb_partition_tags[EVB_PARTITIONS_MOST]; /* their hash tags */
 
-#define EVB_DEAD_SUFFIX ".dead" /* of the type of dead letters */
+#define EVB_DEAD_SUFFIX    ".dead" /* of the type of dead letters */
 /* Letters that are stored as they are published count from here, which no outbox reaches. */
 #define EVB_DEAD_FIRST_SEQ UINT64_C(1000000000000000)
 

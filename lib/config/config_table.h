@@ -181,7 +181,8 @@ X(GROUP_RETRY_DELAY, "group.retry.delay", DURATION, NULL, 0, 86400000, "1s", fal
 X(GROUP_DEAD_TTL, "group.dead.ttl", DURATION, NULL, 1000, 31536000000, "14d", false, "",
   "retention time of dead letters; unless it is set, at least history.ttl")
 X(GROUP_DEAD_MAX_BYTES, "group.dead.max.bytes", SIZE, NULL, 65536, 1099511627776, "256MiB", false,
-  "", "approximate limit of all dead letters in Redis memory, beyond which the oldest are dropped; "
+  "",
+  "approximate limit of all dead letters in Redis memory, beyond which the oldest are dropped; "
   "unless it is set, at least history.max.bytes")
 X(GROUP_TTL, "group.ttl", DURATION, NULL, 1000, 31536000000, "24h", false, "",
   "a group without members for this long is removed, with its backlog")

@@ -11,6 +11,7 @@ from facts import (CLOCK_TOLERANCE, Finding, calls_of, covers, has_file, has_his
 from logs import ACKED, EFULL, EVICTED, UNKNOWN, Call, Event, Run, Subscription
 from plan import FORBIDDEN_PATTERN
 
+IN_TRANSIT_SECONDS = 0.25  # A live message on a channel that the process has already can be that old.
 BLOCKED_TICKS = 30
 LEAVING_TICKS = 20
 LATE_SECONDS = 1.5
@@ -84,7 +85,7 @@ def nothing_from_before(run: Run) -> Iterator[Finding]:
     for sub in unshared(run):
         for call in sub.calls:
             if sub.options.get("from") != "all" and call.position and \
-                    run.time_of(call.position) < sub.created - CLOCK_TOLERANCE:
+                    run.time_of(call.position) < sub.created - IN_TRANSIT_SECONDS:
                 yield Finding(f"{sub} received {call.event.id}", [sub.process], call.event)
 
 

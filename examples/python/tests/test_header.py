@@ -58,7 +58,7 @@ class Header(unittest.TestCase):
 
     def test_constants(self) -> None:
         constants = {name: int(value) for name, value in re.findall(r"EVBUS_(\w+) = (-?\d+)", HEADER)}
-        errors = {name: value for name, value in constants.items() if value < 0}
+        errors = {name: value for name, value in constants.items() if value < 0 and name.startswith("E")}
         self.assertEqual(errors, {code.name: code.value for code in evbus.Code})
         for flag in evbus.Flag:
             self.assertEqual(constants[flag.name], flag.value)

@@ -23,7 +23,7 @@ enum {
     AT_ONCE = 256, /* events in one call */
     BYTES_AT_ONCE = 1 << 20,
     CALL_WORDS = 15, /* before its events */
-    PAUSE_MS = 20 /* between two calls without events, while the script asks for none */
+    PAUSE_MS = 20    /* between two calls without events, while the script asks for none */
 };
 
 struct batch { /* a call's */

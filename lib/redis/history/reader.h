@@ -70,10 +70,10 @@ struct evb_reader {
     evbus_event **held; /* owned array of refs, in the order they came */
     size_t held_count, held_room;
     int64_t held_bytes;
-    bool has_read;     /* Redis has answered with a page, so the user had the permission */
-    int64_t denied_ms; /* monotonic: since when it is denied; 0: it is not */
+    bool has_read;       /* Redis has answered with a page, so the user had the permission */
+    int64_t denied_ms;   /* monotonic: since when it is denied; 0: it is not */
     int64_t unstored_ms; /* facts.unstored.to_ms that it has last started with */
-    bool overflow; /* more came than may be held: another page will bring it */
+    bool overflow;       /* more came than may be held: another page will bring it */
 };
 
 void evb_reader_init(struct evb_reader *reader, struct evb_stream *stream, struct evb_asks *asks,

@@ -71,7 +71,7 @@ enum evb_stream_key {
     EVB_KEY_DEAD_LETTERS,
     EVB_KEY_DEAD_STATE,
     EVB_KEY_DEAD_MARK,
-    EVB_KEY_LATER,                  /* scheduled events: see later.lua */
+    EVB_KEY_LATER, /* scheduled events: see later.lua */
     EVB_KEY_LATER_EVENTS,
     EVB_KEY_LATER_ORDER,
     EVB_KEY_LATER_DETAILS,
@@ -99,11 +99,11 @@ struct evb_stream {
     uint64_t sent_seq; /* of the last event in a call */
     int undeclared;    /* calls in a row that lacked streams of groups */
     struct evb_stream_facts facts;
-    int64_t asked_ms; /* monotonic: when the last fence was sent */
-    int64_t oom_ms;   /* monotonic: when a call was last refused at maxmemory; 0: never */
-    bool told;        /* that it is lacking, in the log */
+    int64_t asked_ms;  /* monotonic: when the last fence was sent */
+    int64_t oom_ms;    /* monotonic: when a call was last refused at maxmemory; 0: never */
+    bool told;         /* that it is lacking, in the log */
     bool fence_denied; /* the last one was */
-    int64_t hold_ms;  /* how long a lost permission counts as a temporary refusal */
+    int64_t hold_ms;   /* how long a lost permission counts as a temporary refusal */
     int64_t call_denied_ms, fence_denied_ms; /* monotonic: since when; 0: they run */
 
     /* loop only, across connections */

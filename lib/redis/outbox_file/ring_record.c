@@ -171,19 +171,18 @@ size_t evb_record_size(const struct evb_record *record)
 
 void evb_record_write(char *bytes, const struct evb_record *record)
 {
-    struct stored_record stored = {.magic = MAGIC,
-                                   .state = record->seq ? EVB_RECORD_PENDING : EVB_RECORD_DONE,
-                                   .place = record->place,
-                                   .seq = record->seq,
-                                   .expires_ms = record->expires_ms,
-                                   .size = record->size,
-                                   .channel = record->channel.length,
-                                   .body = (uint32_t)body_length(record),
-                                   .flags = (record->history ? HISTORY : 0) |
-                                            (record->dedup ? DEDUP : 0) |
-                                            (record->due_ms ? SCHEDULED : 0) |
-                                            (record->unstored ? UNSTORED : 0) |
-                                            (record->replaces ? REPLACES : 0)};
+    struct stored_record stored = {
+        .magic = MAGIC,
+        .state = record->seq ? EVB_RECORD_PENDING : EVB_RECORD_DONE,
+        .place = record->place,
+        .seq = record->seq,
+        .expires_ms = record->expires_ms,
+        .size = record->size,
+        .channel = record->channel.length,
+        .body = (uint32_t)body_length(record),
+        .flags = (record->history ? HISTORY : 0) | (record->dedup ? DEDUP : 0) |
+                 (record->due_ms ? SCHEDULED : 0) | (record->unstored ? UNSTORED : 0) |
+                 (record->replaces ? REPLACES : 0)};
     char *to = put(bytes, &stored, sizeof stored);
     if (record->seq) {
         to = put(to, record->channel.ptr, record->channel.length);

@@ -22,7 +22,9 @@ local deputy = redis.call('HGET', events, '')
 if not deputy and not redis.call('HGET', details, '') then return {-1, 0, 0, '', '', {}} end
 
 local function append(KEYS, ARGV)
--- with append
+  do
+    -- with append
+  end
 end
 -- with budget, listens, oom, later, rank
 

@@ -729,7 +729,7 @@ START_TEST(takes_over)
     snprintf(id, sizeof id, "%s", take("dead"));
     ck_assert_ptr_nonnull(take("dead"));
     ck_assert_str_eq(TAKEOVER("60000", "", "one", "", "0"), "{0 0  0}");
-    ck_assert_str_eq(TAKEOVER("0", "", "", "", "0"), "{0 0 - 1}");   /* it has no room */
+    ck_assert_str_eq(TAKEOVER("0", "", "", "", "0"), "{0 0 - 1}");       /* it has no room */
     ck_assert_str_eq(TAKEOVER("0", "", "one", "", "60000"), "{0 0  0}"); /* they may come back */
     snprintf(want, sizeof want, "{0 0 - 0 %s 2 0}", id);
     ck_assert_str_eq(TAKEOVER("0", "", "one", "", "0"), want);
