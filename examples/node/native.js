@@ -2,6 +2,7 @@
 import { setTimeout } from 'node:timers/promises';
 import { inspect } from 'node:util';
 import koffi from 'koffi';
+import { library } from './library.js';
 
 /** Lines of evbus.h. */
 export const declarations = `
@@ -77,18 +78,6 @@ int evbus_event_attempt(const evbus_event *event);
 int evbus_event_ack(evbus_event *event);
 int evbus_event_nack(evbus_event *event, int delay_ms);
 `;
-
-const library = load(process.env.EVBUS_LIBRARY ?? 'libevbus.so.0');
-
-/** @param {string} file */
-function load(file) {
-  try {
-    return koffi.load(file);
-  } catch (cause) {
-    const remedy = 'install libevbus, or name its file in the environment variable EVBUS_LIBRARY';
-    throw new Error(`${file} cannot be loaded: ${remedy}`, { cause });
-  }
-}
 
 /**
  * A function of libevbus by its line in evbus.h. Handles are addresses without a type: koffi knows each type's name

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import _thread
 import ctypes
-import os
 import threading
 from ctypes import POINTER, c_char_p, c_int, c_int64, c_size_t, c_void_p
 from enum import IntEnum
 from typing import Any, Callable, ClassVar, Dict, List, Optional, Set, Tuple
+
+from . import _library
 
 EVENT_FN = ctypes.CFUNCTYPE(c_int, c_void_p, c_void_p, c_void_p)
 FREE_FN = ctypes.CFUNCTYPE(None, c_void_p)
@@ -235,9 +236,8 @@ def _no_failure(result: Any, function: object, arguments: object) -> Any:
 
 
 def _load() -> Any:
-    path = os.environ.get("EVBUS_LIBRARY") or "libevbus.so.0"
+    loaded = _library.load()
     try:
-        loaded = ctypes.CDLL(path)
         for name, (result, *arguments) in FUNCTIONS.items():
             function = getattr(loaded, name)
             function.restype = result
