@@ -86,7 +86,8 @@ static void on_redis_state(enum evb_redis_state from, enum evb_redis_state to, c
         if (to != EVB_REDIS_CLOSING)
             set_mode(bus, EVBUS_MODE_DEGRADED, why);
     }
-    if (to == EVB_REDIS_BACKOFF)
+    /* A handshake that fails may have confirmed subscriptions, even if another address is next. */
+    if (to == EVB_REDIS_BACKOFF || (from == EVB_REDIS_HANDSHAKE && to == EVB_REDIS_DIALING))
         evb_recover_away(part, why);
     if (to == EVB_REDIS_READY) {
         evb_count(&bus->metrics, EVB_COUNT_connects, is_whole(part));

@@ -155,8 +155,11 @@ void evb_recover_ready(struct evb_partition *part)
     int64_t from_us = part->gap_from_us;
     part->gap_from_us = 0;
     part->unkept_to_us = evb_clock_us();
+    bool can_verify = evb_stream_is_on(&redis->stream) && evb_recovery_knows(&redis->recovery);
+    if (from_us && part->messages && !can_verify) /* a rollback could go unnoticed */
+        evb_seen_lost(&part->seen, EVB_SEEN_KEPT, evb_clock_mono_ms());
     if (!evb_stream_is_on(&redis->stream)) {
-        redis->recovery.cursor.known = redis->recovery.waiting = false;
+        evb_recovery_forget(&redis->recovery);
         if (from_us)
             announce_window(part, from_us, EVB_LOSS_OUTAGE, part->gap_reason);
         return;
@@ -192,10 +195,11 @@ static enum evb_taken on_held(evbus_event *event, void *user)
     return evb_receive_held(user, event);
 }
 
+/* Any gap in the recovery can hide a rollback. One with a pattern is about a single message. */
 static void on_gap(const struct evb_gap *gap, void *user)
 {
     struct evb_partition *part = user;
-    if (gap->cause == EVB_LOSS_FLUSHED || gap->cause == EVB_LOSS_ROLLED_BACK)
+    if (!gap->pattern)
         evb_seen_lost(&part->seen, EVB_SEEN_KEPT, evb_clock_mono_ms());
     evb_recover_gap(part->bus, gap);
 }

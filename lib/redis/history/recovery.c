@@ -212,29 +212,33 @@ static void pass(struct evb_recovery *recovery)
     on_live(recovery);
 }
 
+/* The cursor has a position now. */
+static void hear_early(struct evb_recovery *recovery)
+{
+    if (!evb_position_is_none(recovery->early.at))
+        evb_cursor_hear(&recovery->cursor, recovery->early.at, recovery->early.print);
+    recovery->early = (struct evb_step){0};
+}
+
 void evb_recovery_place(struct evb_recovery *recovery, int64_t since_ms)
 {
     const struct evb_stream_facts *facts = &recovery->stream->facts;
     struct evb_cursor *cursor = &recovery->cursor;
     recovery->waiting = true;
-    if (!cursor->known && since_ms)
+    if (!cursor->known && since_ms) {
         evb_cursor_set_time(cursor, facts->epoch, evb_recovery_server_ms(recovery, since_ms));
+        hear_early(recovery);
+    }
     if (!cursor->known) {
         evb_cursor_prove(cursor, facts);
         recovery->noted = (struct evb_position){0, 0};
     }
 }
 
-void evb_recovery_ready(struct evb_recovery *recovery, bool needed)
+static void read_missed(struct evb_recovery *recovery)
 {
     const struct evb_stream_facts *facts = &recovery->stream->facts;
-    struct evb_cursor *cursor = &recovery->cursor;
-    recovery->waiting = false;
-    recovery->only_verifies = !needed;
-    if ((!needed && !recovery->had_backlog) || missed_nothing(recovery)) {
-        pass(recovery);
-        return;
-    }
+    const struct evb_cursor *cursor = &recovery->cursor;
     enum evb_loss loss =
         cursor->exact ? EVB_LOSS_NONE : evb_loss_since(evb_cursor_end(cursor), facts);
     if (loss != EVB_LOSS_NONE)
@@ -242,6 +246,17 @@ void evb_recovery_ready(struct evb_recovery *recovery, bool needed)
                  evb_cursor_time(cursor, evb_cursor_end(cursor)),
                  facts->length > 0 ? (int64_t)facts->first.ms : facts->server_ms, -1);
     start(recovery);
+}
+
+void evb_recovery_ready(struct evb_recovery *recovery, bool needed)
+{
+    recovery->waiting = false;
+    recovery->only_verifies = !needed;
+    if ((!needed && !recovery->had_backlog) || missed_nothing(recovery))
+        pass(recovery);
+    else
+        read_missed(recovery);
+    hear_early(recovery); /* it came on this connection, perhaps after the barrier */
 }
 
 /* What was held back does not have it. */
@@ -269,6 +284,12 @@ void evb_recovery_lost(struct evb_recovery *recovery)
     memset(recovery->cursor.fresh, 0, sizeof recovery->cursor.fresh); /* the next proof is later */
 }
 
+void evb_recovery_forget(struct evb_recovery *recovery)
+{
+    recovery->cursor.known = recovery->waiting = false;
+    recovery->early = (struct evb_step){0};
+}
+
 void evb_recovery_away(struct evb_recovery *recovery)
 {
     recovery->waiting = recovery->stream->set.enabled;
@@ -291,6 +312,10 @@ bool evb_recovery_takes(struct evb_recovery *recovery, evbus_event *event)
 
 void evb_recovery_saw(struct evb_recovery *recovery, struct evb_position position, uint64_t print)
 {
-    if (!recovery->waiting && !evb_recovery_running(recovery))
+    if (evb_recovery_reads(recovery))
+        return;
+    if (recovery->cursor.known)
         evb_cursor_hear(&recovery->cursor, position, print);
+    else if (evb_stream_may_be(recovery->stream))
+        recovery->early = (struct evb_step){position, print};
 }

@@ -36,11 +36,14 @@ struct evb_recovery {
 
     struct evb_stream *stream; /* borrowed */
     struct evb_cursor cursor;
-    bool waiting;              /* what arrives now is read later: what is before it comes first */
+    /* The last event that was delivered during the first handshake, before the cursor had a
+     * position. It becomes a step: recovery continues after it, and notices if it is lost. */
+    struct evb_step early;
+    bool waiting; /* what arrives now is read later: what is before it comes first */
     /* A subscription was behind the bus when the connection broke. It may lack events that only the
      * bus has seen, so a rollback is reported even if there is nothing to recover. */
     bool had_backlog;
-    bool only_verifies; /* the reader runs for that alone */
+    bool only_verifies;        /* the reader runs for that alone */
     struct evb_position noted; /* of the newest that arrived then */
     struct evb_reader reader;
     int64_t offset_ms;  /* server's time - monotonic, INT64_MIN: not known; never too late */
@@ -64,7 +67,8 @@ bool evb_recovery_reads(const struct evb_recovery *recovery);
 void evb_recovery_place(struct evb_recovery *recovery, int64_t since_ms);
 /* Events arrive live again. Nothing is read, nor told, unless it is `needed`. */
 void evb_recovery_ready(struct evb_recovery *recovery, bool needed);
-void evb_recovery_lost(struct evb_recovery *recovery); /* the connections are gone */
+void evb_recovery_lost(struct evb_recovery *recovery);   /* the connections are gone */
+void evb_recovery_forget(struct evb_recovery *recovery); /* this connection has no history */
 /* The first connection does not come at once: evb_recovery_place() will say since when. */
 void evb_recovery_away(struct evb_recovery *recovery);
 void evb_recovery_proven(struct evb_recovery *recovery); /* a fence came back */

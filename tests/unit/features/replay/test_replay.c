@@ -4,21 +4,24 @@
 #include "base/list.h"
 #include "fixtures/bus.h"
 #include "harness/keeper.h"
+#include <dlfcn.h>
+#include <netdb.h>
 
 static struct keeper *keeper;
 static evbus_sub *sub, *gaps;
 static char last_gap[1000];
 
+static int last_seq; /* of the publisher's last event */
+
 static void put(int count, bool heard)
 {
-    static int seq;
     char text[200];
     while (count--) {
         snprintf(text, sizeof text,
                  "{\"node\":\"fedcba9876543210\",\"local\":true,\"seq\":%17d,\"eventId\":\"x%d\","
                  "\"type\":\"t\",\"version\":\"1.0\",\"data\":1}",
-                 seq + 1, seq + 1);
-        seq++;
+                 last_seq + 1, last_seq + 1);
+        last_seq++;
         heard ? keeper_add(keeper, "evbus:events:t", text)
               : keeper_put(keeper, "evbus:events:t", text);
     }
@@ -532,6 +535,130 @@ START_TEST(refused_memory_while_it_reads)
 }
 END_TEST
 
+/* ---- a subscription that began in the middle of a publisher's events ---- */
+
+static const struct late_start {
+    const char *history;
+    enum { CONNECTED, BEFORE_BARRIER, AFTER_BARRIER } heard; /* when event 4 arrives */
+    int lost;     /* events that a rollback removes and the publisher resends */
+    bool trimmed; /* the new master no longer has anything from before the rollback */
+    const char *gap;
+    const char *host; /* NULL: a Unix socket */
+} late_starts[] = {
+    {"yes", CONNECTED, 3, false, "gap:rolled-back:-1 ", NULL},
+    {"yes", BEFORE_BARRIER, 3, false, "gap:rolled-back:-1 ", NULL},
+    {"yes", BEFORE_BARRIER, 3, false, "gap:rolled-back:-1 ", "localhost"},
+    {"yes", BEFORE_BARRIER, 0, false, "", NULL},
+    {"yes", AFTER_BARRIER, 1, false, "gap:rolled-back:-1 ", NULL},
+    {"yes", AFTER_BARRIER, 0, false, "", NULL},
+    {"yes", CONNECTED, 3, true, "gap:trimmed:1 ", NULL},
+    {"no", CONNECTED, 3, false, "gap:outage:-1 ", NULL},
+};
+
+/* Every name has several addresses: 127.0.0.1, once for each socket type. */
+int getaddrinfo(const char *node, const char *service, const struct addrinfo *hints,
+                struct addrinfo **list)
+{
+    __typeof__(getaddrinfo) *real = (__typeof__(getaddrinfo) *)dlsym(RTLD_NEXT, "getaddrinfo");
+    (void)node;
+    (void)hints;
+    return real("127.0.0.1", service, &(struct addrinfo){.ai_family = AF_INET}, list);
+}
+
+static bool is_confirmed(void *unused)
+{
+    (void)unused;
+    return evbus_sub_wait(sub, 0) == 0;
+}
+
+static bool has_barrier(void *count)
+{
+    return keeper_count(keeper, KEEPER_FENCE) > *(int *)count;
+}
+
+static void delay_reply(void *unused)
+{
+    (void)unused;
+    scripted_deafen(server, SCRIPTED_PUBLISHER, true);
+}
+
+static bool is_back(void *connects)
+{
+    return evbus_stat(bus, "connects") > *(int64_t *)connects && !bus->partition->redis.asks.count;
+}
+
+static void pull_number(evbus_queue *queue, int number)
+{
+    evbus_event *event;
+    int64_t end_ms = evb_clock_mono_ms() + suite_patience(10000);
+    for (int last = 0; last != number; turn()) {
+        ck_assert_msg(evb_clock_mono_ms() < end_ms, "%s", story);
+        if (evbus_queue_next(queue, 0, &event, NULL) != 1)
+            continue;
+        tell("%d ", last = (int)event->seq);
+        evbus_event_unref(event);
+    }
+}
+
+/* Events 1 to 3 precede the subscription, which receives event 4. */
+static evbus_queue *start_late(const struct late_start *how, const char *options)
+{
+    char port[8];
+    evbus_unsubscribe(gaps);
+    evbus_free(bus);
+    turn();
+    int barriers = keeper_count(keeper, KEEPER_FENCE);
+    keeper_be_behind(keeper, 900);
+    put(3, false);
+    if (how->heard == BEFORE_BARRIER)
+        keeper_answer(keeper, KEEPER_FENCE, "", 1);
+    if (how->heard == AFTER_BARRIER)
+        keeper_after(keeper, KEEPER_FENCE, delay_reply, NULL);
+    snprintf(port, sizeof port, "%d", scripted_port(server));
+    bus = open_on(!how->host, "reconnect.backoff", "1ms", "history.enabled", how->history,
+                  how->host ? "redis.host" : NULL, how->host, "redis.port", port, NULL);
+    gaps = evbus_subscribe(bus, "evbus.gap", "deliver=inline", on_gap, NULL);
+    evbus_queue *queue = evbus_queue_open(bus, options);
+    sub = evbus_queue_subscribe(queue, "t", NULL, 0);
+    if (how->heard == CONNECTED)
+        await_mode(EVBUS_MODE_HYBRID);
+    else
+        ck_assert(run_until(base, has_barrier, &barriers, suite_patience(10000)));
+    ck_assert(run_until(base, is_confirmed, NULL, suite_patience(10000)));
+    put(1, true);
+    pull_number(queue, 4);
+    ck_assert_int_eq(evbus_mode(bus) == EVBUS_MODE_HYBRID, how->heard == CONNECTED);
+    scripted_deafen(server, SCRIPTED_PUBLISHER, false);
+    if (how->heard == AFTER_BARRIER)
+        await_mode(EVBUS_MODE_HYBRID);
+    expect("4 ");
+    return queue;
+}
+
+/* Older events must not follow event 4, and a lagging subscription must not read it again. */
+START_TEST(a_late_start_keeps_the_order_across_a_reconnect)
+{
+    const struct late_start *how = &late_starts[_i / 2];
+    bool lags = _i % 2 && strcmp(how->history, "yes") == 0;
+    evbus_queue *queue = start_late(how, lags ? "size=1 full=lag" : "full=drop-oldest");
+    int64_t connects = evbus_stat(bus, "connects");
+    char want[60];
+    scripted_close(server, SCRIPTED_PUBLISHER | SCRIPTED_SUBSCRIBER);
+    keeper_roll_back(keeper, how->lost);
+    last_seq -= how->lost;
+    for (int i = 0; how->trimmed && i < how->lost + 2; i++)
+        keeper_put(keeper, "other", "{}");
+    if (how->trimmed)
+        keeper_trim(keeper, 1);
+    ck_assert(run_until(base, is_back, &connects, suite_patience(10000)));
+    put(how->lost + 3, true);
+    pull_number(queue, 7);
+    snprintf(want, sizeof want, "%s5 6 7 ", how->gap);
+    expect(want);
+    evbus_queue_free(queue);
+}
+END_TEST
+
 int main(void)
 {
     Suite *suite = suite_create("replay");
@@ -550,6 +677,8 @@ int main(void)
     tcase_add_test(tests, flushed_while_it_lags);
     tcase_add_test(tests, a_rollback_ahead_of_a_lagging_subscription_is_reported);
     tcase_add_test(tests, a_gap_covers_the_rollback_when_no_step_is_left);
+    tcase_add_loop_test(tests, a_late_start_keeps_the_order_across_a_reconnect, 0,
+                        2 * (int)EVB_COUNT(late_starts));
     tcase_add_loop_test(tests, ends_while_it_reads, 0, 2);
     tcase_add_loop_test(tests, refused_memory, 0, 8);
     tcase_add_test(tests, refused_memory_to_know_it);
