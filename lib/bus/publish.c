@@ -331,11 +331,10 @@ void evb_publish_restored(struct evbus *bus, struct evb_item *item)
     evb_loop_post(&bus->loop, &item->job);
 }
 
-/* Is it for the next process if this one ends? Requests and answers are not, nor what settles a
- * job: that comes again. What Redis keeps for later is. */
+/* Is it for the next process if this one ends? Requests and answers are not. */
 static bool outlives(const evbus_event *event, const struct evb_item *item)
 {
-    return !event->exchange && !item->direct && (!item->settles || item->due_ms);
+    return !event->exchange && !item->direct;
 }
 
 /* Posts a frozen event. `local`: it is also delivered here. 0, EVBUS_ENOMEM, or EVBUS_EFULL. */
@@ -354,10 +353,6 @@ static int post(struct evbus *bus, evbus_event *event, bool local, struct evb_pu
     item->history = publish->history && !event->exchange &&
                     !evb_patterns_match(bus->exclude, event->type.ptr, event->type.length);
     publish->kept = item->history && publish->route == EVB_ROUTE_OUTBOX;
-    if (publish->extra) {
-        item->settles = publish->extra->settles;
-        publish->extra->settles = NULL;
-    }
     if (publish->route == EVB_ROUTE_OUTBOX && is_for_later(event, publish) &&
         !evb_publish_schedule(bus, item, event, publish->later ? event->time_us / 1000 : 0)) {
         evb_item_free(item);

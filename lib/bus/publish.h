@@ -24,7 +24,6 @@ struct evb_publish_extra {
     struct evb_text channel; /* some bus's own, to publish on; ptr NULL: that of the type */
     int64_t ttl_ms;          /* the event expires after this time or its own; 0: after its own */
     struct evb_job *before;  /* posted to the loop right before the event; NULL: none */
-    char *settles;           /* owned until the event is posted; see struct evb_item */
 };
 
 /* One publish. Cleared for each event, so it is small enough for a few plain stores. */

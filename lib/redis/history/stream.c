@@ -196,62 +196,24 @@ static void send_words(struct evb_link *link, struct evb_buf *words)
 /* ---- events ---- */
 
 enum { APPEND_WORDS = 13, SPECIAL_WORDS = 4 }; /* always; for an event that is special */
-
-/* It is not kept as others of a call are, settles an entry of a group, begins a bundle, or was
- * acknowledged before a failover and so is exempt from backlog limits. */
-static bool is_special(const struct evb_item *item)
-{
-    return !item->kept || item->settles || item->replaces || item->together > 1 ||
-           (item->again && item->bundle);
-}
-
-struct settled { /* streams of groups where entries are settled, each once */
-    const char *key[2 * EVB_CALL_EVENTS + 2]; /* some have more right behind them */
-    size_t count;
-};
-
-static size_t place_of(struct settled *settled, const char *key)
-{
-    size_t i = 0;
-    while (i < settled->count && strcmp(settled->key[i], key) != 0)
-        i++;
-    if (i == settled->count)
-        settled->key[settled->count++] = key;
-    return i;
-}
+enum { LATER_KEYS = EVB_KEY_LATER_DETAILS - EVB_KEY_LATER + 1 };
 
 static bool is_for_later(const struct evb_item *item)
 {
     return item->due_ms || item->replaces;
 }
 
-/* Of the keys that an item adds to its call; NULL: it adds none. */
-static const char *first_key(const struct evb_stream *stream, const struct evb_item *item)
+/* It is not kept as others of a call are, is or replaces a scheduled event, begins a bundle, or was
+ * acknowledged before a failover and so is exempt from backlog limits. */
+static bool is_special(const struct evb_item *item)
 {
-    return is_for_later(item) ? stream->keys[EVB_KEY_LATER] : item->settles;
+    return !item->kept || is_for_later(item) || item->together > 1 || (item->again && item->bundle);
 }
 
-static void add_keys(const struct evb_stream *stream, const struct evb_item *item,
-                     struct settled *settled)
-{
-    if (is_for_later(item)) {
-        for (int key = EVB_KEY_LATER; key <= EVB_KEY_LATER_DETAILS; key++)
-            place_of(settled, stream->keys[key]);
-    } else if (item->settles) {
-        const char *entry = item->settles + strlen(item->settles) + 1;
-        place_of(settled, item->settles);
-        if (*entry == '>')
-            place_of(settled, entry + strlen(entry) + 1);
-    }
-}
-
-/* `message`: which one of the call; `keys`: how many stand before those that are settled. */
-static void put_special(const struct evb_stream *stream, struct evb_buf *words,
-                        const struct evb_item *item, size_t message, struct settled *settled,
+/* `message`: which one of the call; `keys`: how many stand before those of scheduled events. */
+static void put_special(struct evb_buf *words, const struct evb_item *item, size_t message,
                         size_t keys)
 {
-    const char *key = first_key(stream, item), *exempt = item->again ? "+" : "";
-    const char *entry = item->settles ? item->settles + strlen(item->settles) + 1 : exempt;
     char due[24];
     evb_script_number(words, (int64_t)message);
     if (item->together > 1)
@@ -260,20 +222,19 @@ static void put_special(const struct evb_stream *stream, struct evb_buf *words,
         evb_script_word(words, due, (size_t)snprintf(due, sizeof due, "@%" PRId64, item->due_ms));
     else
         evb_script_word(words, item->kept ? "yes" : "no", item->kept ? 3 : 2);
-    if (key)
-        evb_script_number(words, (int64_t)(keys + place_of(settled, key) + 1));
-    else
-        evb_script_word(words, "", 0);
-    if (is_for_later(item))
+    if (is_for_later(item)) {
+        evb_script_number(words, (int64_t)keys + 1);
         evb_script_word(words, item->rows.data, item->rows.length);
-    else
-        evb_script_word(words, entry, strlen(entry));
+    } else {
+        evb_script_word(words, "", 0);
+        evb_script_word(words, "+", item->again ? 1 : 0);
+    }
 }
 
 static void put_keys(const struct evb_stream *stream, struct evb_buf *words,
-                     const struct evb_keys *groups, const struct settled *settled, size_t more)
+                     const struct evb_keys *groups, size_t later_keys, size_t more)
 {
-    evb_script_number(words, (int64_t)(EVB_APPEND_KEYS + groups->count + settled->count + more));
+    evb_script_number(words, (int64_t)(EVB_APPEND_KEYS + groups->count + later_keys + more));
     put_key(stream, words, EVB_KEY_STREAM);
     put_key(stream, words, EVB_KEY_STATE);
     put_key(stream, words, EVB_KEY_MARK);
@@ -282,8 +243,8 @@ static void put_keys(const struct evb_stream *stream, struct evb_buf *words,
     if (groups->count)
         evb_buf_add(words, groups->words.data, groups->words.length);
     words->failed = words->failed || groups->words.failed;
-    for (size_t i = 0; i < settled->count; i++)
-        evb_script_word(words, settled->key[i], strlen(settled->key[i]));
+    for (size_t i = 0; i < later_keys; i++)
+        put_key(stream, words, (enum evb_stream_key)(EVB_KEY_LATER + i));
 }
 
 /* The keys of the events with publish.dedup: see once.lua. */
@@ -363,21 +324,20 @@ void evb_stream_append(struct evb_stream *stream, struct evb_link *link,
 {
     const struct evb_stream_settings *set = &stream->set;
     struct evb_buf words;
-    struct settled settled;
-    size_t special = 0, dedups = 0, messages = count;
-    settled.count = 0;
+    size_t special = 0, dedups = 0, later_keys = 0, messages = count;
     if (set->bundles)
         items[0]->messages = (uint32_t)(messages = evb_items_bundle(items, count));
     for (size_t i = 0; i < count; i++) {
         special += is_special(items[i]);
         dedups += items[i]->dedup_id != NULL;
-        add_keys(stream, items[i], &settled);
+        if (is_for_later(items[i]))
+            later_keys = LATER_KEYS;
     }
     evb_buf_init(&words);
     evb_script_begin(&stream->scripts, &words, EVB_SCRIPT_APPEND, stream->alone,
-                     APPEND_WORDS + groups->count + settled.count + SPECIAL_WORDS * special +
+                     APPEND_WORDS + groups->count + later_keys + SPECIAL_WORDS * special +
                          2 * messages + dedups);
-    put_keys(stream, &words, groups, &settled, dedups);
+    put_keys(stream, &words, groups, later_keys, dedups);
     if (dedups)
         put_dedup_keys(stream, &words, items, count);
     evb_script_number(&words, stream->alone ? 0 : (int64_t)stream->sent_seq);
@@ -391,8 +351,7 @@ void evb_stream_append(struct evb_stream *stream, struct evb_link *link,
     for (size_t i = 0, message = 0; special && i < count; i++) {
         message += items[i]->bundle > 0;
         if (is_special(items[i]))
-            put_special(stream, &words, items[i], message, &settled,
-                        EVB_APPEND_KEYS + groups->count);
+            put_special(&words, items[i], message, EVB_APPEND_KEYS + groups->count);
     }
     for (size_t i = 0; i < count; i += items[i]->bundle)
         if (items[i]->together > 1)

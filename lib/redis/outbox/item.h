@@ -48,8 +48,7 @@ struct evb_item {
     evbus_report_fn report;
     evbus_done_fn mark;  /* not NULL: no event, but a flush that waits for all events before it */
     void *user;          /* of `report` or `mark` */
-    char *settles;       /* owned: a group's stream, NUL, the entry that it settles; of a group with
-                          * a pattern ">" and that entry, NUL, what waits there; NULL: none */
+    char *settles;       /* owned: of a scheduled event, its key in Redis, NUL, its id; else NULL */
     char *dedup_id;      /* owned: its id, if Redis is to accept that only once; else NULL */
     uint32_t silent;     /* events in it without a report: a flush tells of their loss */
     uint32_t more;       /* events that joined it on its way (tail.h); they are in `rows` */
