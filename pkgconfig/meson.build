@@ -27,5 +27,5 @@ evbus = static_library('evbus', sources, scripts,
   pic: true)
 evbus_dep = declare_dependency(version: version,
   link_with: evbus,
-  include_directories: '../include',
+  include_directories: ['../include', '../examples/cpp'],
   dependencies: needs)

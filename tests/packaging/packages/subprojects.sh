@@ -19,8 +19,9 @@ repository() {
         git -C "$tmp/evbus" -c user.name=test -c user.email=test@localhost commit -qm test
 }
 
-project() { # project NAME FILE: a folder with hello.c, and FILE from stdin
-    mkdir "$tmp/$1" && cp examples/hello.c "$tmp/$1" && cat >"$tmp/$1/$2"
+project() { # project NAME FILE: a folder with hello.c, wrapper.cpp, and FILE from stdin
+    mkdir "$tmp/$1" && cp examples/hello.c "$tmp/$1" && cat >"$tmp/$1/$2" &&
+        printf '#include <evbus.hpp>\nint main() { evbus::bus bus; }\n' >"$tmp/$1/wrapper.cpp"
 }
 
 says_hello() { diff <(echo 'task.created 7') <("$@"); }
@@ -30,7 +31,10 @@ cmake_builds() { # cmake_builds NAME
 }
 
 in_cmake() {
-    block cmake 1 | project cmake CMakeLists.txt && cmake_builds cmake && says_hello "$tmp/cmake/build/hello"
+    block cmake 1 | project cmake CMakeLists.txt &&
+        printf '%s\n' 'enable_language(CXX)' 'set(CMAKE_CXX_STANDARD 17)' 'add_executable(wrapper wrapper.cpp)' \
+            'target_link_libraries(wrapper PRIVATE evbus)' >>"$tmp/cmake/CMakeLists.txt" &&
+        cmake_builds cmake && says_hello "$tmp/cmake/build/hello" && "$tmp/cmake/build/wrapper"
 }
 
 installed_in_cmake() {
@@ -42,6 +46,8 @@ installed_in_cmake() {
 in_meson() {
     local parts=$tmp/meson/subprojects
     block meson 1 | project meson meson.build && mkdir -p "$parts/packagefiles/evbus" &&
+        printf '%s\n' "add_languages('cpp')" "executable('wrapper', 'wrapper.cpp', dependencies: dependency('evbus'))" \
+            >>"$tmp/meson/meson.build" &&
         block ini 1 >"$parts/evbus.wrap" && block meson 2 >"$parts/packagefiles/evbus/meson.build" &&
         meson setup --wrap-mode=forcefallback "$tmp/meson/build" "$tmp/meson" && ninja -C "$tmp/meson/build" &&
         says_hello "$tmp/meson/build/hello"
