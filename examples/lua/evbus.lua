@@ -116,9 +116,23 @@ local function succeeded(result)
     return true
 end
 
+-- A number with all its digits. tostring() and cjson keep only 14.
+local function digits(number)
+    if number % 1 == 0 and math.abs(number) <= 2 ^ 63 then
+        return ("%.0f"):format(number)
+    end
+    for precision = 14, 16 do
+        local written = ("%." .. precision .. "g"):format(number)
+        if tonumber(written) == number then
+            return written
+        end
+    end
+    return ("%.17g"):format(number)
+end
+
 -- C would cut the text off at a NUL.
 local function text(value)
-    value = tostring(value)
+    value = type(value) == "number" and digits(value) or tostring(value)
     if value:find("\0", 1, true) then
         error(("a text has a NUL byte: %q"):format(value), 0)
     end
@@ -135,6 +149,47 @@ end
 
 local function json()
     return evbus.json or error("JSON needs lua-cjson, or another module in evbus.json", 0)
+end
+
+-- Replaces each number that needs more than 14 digits with a string: the marker, then the digits. Copies only the
+-- tables that change.
+local function mark_numbers(value, marker)
+    if type(value) == "number" and value == value and digits(value) ~= tostring(value) then
+        return marker .. digits(value)
+    elseif type(value) ~= "table" then
+        return value
+    end
+    local copy
+    for key, item in next, value do
+        local marked = mark_numbers(item, marker)
+        if type(marked) ~= "number" and not rawequal(marked, item) then
+            copy = copy or {}
+            copy[key] = marked
+        end
+    end
+    if not copy then
+        return value
+    end
+    for key, item in next, value do
+        copy[key] = copy[key] or item
+    end
+    return setmetatable(copy, getmetatable(value))
+end
+
+-- JSON in which no number is rounded.
+local function encode(value)
+    local rounded, marker = json().encode(value), "number"
+    if json() ~= cjson then
+        return rounded
+    end
+    while rounded:find(marker, 1, true) do
+        marker = marker .. marker
+    end
+    local marked = mark_numbers(value, marker)
+    if rawequal(marked, value) then
+        return rounded
+    end
+    return (cjson.encode(marked):gsub('"' .. marker .. '([^"]*)"', "%1"))
 end
 
 -- "key='value'" for each pair whose key is one of `only`, or, with `but`, is none of them.
@@ -163,7 +218,7 @@ local function set_data(raw, data, options)
     elseif options.bytes then
         return lib.evbus_event_set_bytes(raw, data, #data)
     end
-    data = options.json and data or json().encode(data)
+    data = options.json and data or encode(data)
     return lib.evbus_event_set_json(raw, data, #data)
 end
 
@@ -242,7 +297,10 @@ end
 
 --- The data as a Lua value.
 function fields.data(event)
-    return event.is_json and json().decode(event.text) or event.text
+    if event.is_json then
+        return json().decode(event.text)
+    end
+    return event.text
 end
 
 function Event.__index(event, name)
@@ -346,8 +404,12 @@ end
 -- ---- the bus ----
 
 --- Opens a bus with the settings of evbus_config(5), or with those of the environment if there are none.
+-- Warnings go to standard error unless log.stderr is "no".
 function evbus.open(settings)
     local config = ffi.gc(lib.evbus_config_new(), lib.evbus_config_free)
+    if settings or not os.getenv("EVBUS_LOG_STDERR") then
+        lib.evbus_config_set(config, "log.stderr", "yes")
+    end
     if not settings and lib.evbus_config_load_env(config, nil) < 0 then
         return failed()
     end
@@ -475,15 +537,23 @@ function Bus:subscribe(pattern, options)
         return failed()
     end
     ffi.gc(raw, lib.evbus_unsubscribe)
-    return setmetatable({ bus = self, raw = raw, queue = queue, in_group = options and options.group }, Subscription)
+    options = options or {}
+    local remaining = tonumber(options.limit) or math.huge
+    return setmetatable({ bus = self, raw = raw, queue = queue, in_group = options.group, remaining = remaining },
+        Subscription)
 end
 
 --- Returns the next event, if one comes in time (nil: no limit). Those of a group need event:ack().
+-- After the last event that the option limit allows, it fails with ECLOSED.
 function Subscription:next(timeout)
-    local event, message, code = next_event(self.queue, timeout)
-    if not event then
+    local ended = self.remaining <= 0
+    local event, message, code = next_event(self.queue, ended and 0 or timeout) -- completes a durable event
+    if ended and code == "ETIMEDOUT" then
+        return nil, "the subscription has reached its limit", "ECLOSED"
+    elseif not event then
         return nil, message, code
     end
+    self.remaining = self.remaining - 1
     return received(self.bus, event)
 end
 

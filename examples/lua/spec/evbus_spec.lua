@@ -25,7 +25,8 @@ local function stop_redis()
 end
 
 local function open(name)
-    local bus = assert(evbus.open({ ["redis.url"] = "unix://" .. socket, ["bus.name"] = name }))
+    local bus = assert(evbus.open({ ["redis.url"] = "unix://" .. socket, ["bus.name"] = name,
+        ["log.stderr"] = "no" }))
     assert(bus:wait(PATIENCE))
     return bus
 end
@@ -58,6 +59,29 @@ describe("a bus without Redis", function()
         assert.are.equal("a\0b", only(tasks).data)
         assert(bus:publish("task.empty"))
         assert.is_nil(only(tasks).data)
+    end)
+
+    it("delivers false and long numbers unchanged", function()
+        local all = assert(bus:subscribe(">"))
+        assert(bus:publish("a", false))
+        assert.is_false(only(all).data)
+        local data = { us = 1766632815123456, list = { 0.1 + 0.2, false, -2 ^ 53, 0.1 }, text = "number1" }
+        assert(bus:publish("a", data, { id = data.us }))
+        local event = only(all)
+        assert.are.same(data, event.data)
+        assert.are.equal("1766632815123456", event.id)
+        assert.are.equal("number", type(data.us))
+        assert(bus:publish("a", 1e14))
+        assert.are.equal("100000000000000", only(all).text)
+    end)
+
+    it("ends a subscription at its limit", function()
+        local two = assert(bus:subscribe("a", { limit = 2 }))
+        for i = 1, 3 do
+            assert(bus:publish("a", i))
+        end
+        assert.are.same({ 1, 2 }, { two:next(0).data, two:next(0).data })
+        assert.are.equal("ECLOSED", select(3, two:next(1)))
     end)
 
     it("keeps what else an event has", function()
@@ -203,10 +227,17 @@ describe("with Redis", function()
         assert(other:close())
     end)
 
+    it("logs warnings unless the environment turns them off", function()
+        local command = "EVBUS_REDIS_URL=unix://%s EVBUS_REDIS_PASSWORD=wrong EVBUS_REDIS_USERNAME=nobody %s "
+            .. [[luajit -e 'local bus = require("evbus").open(); bus:wait(0.5); bus:close(0)' 2>&1]]
+        assert.matches("WRONGPASS", run(command:format(socket, "")))
+        assert.are.equal("", run(command:format(socket, "EVBUS_LOG_STDERR=no")))
+    end)
+
     it("a program may end with work outstanding", function()
         local program = [[
             local evbus = require("evbus")
-            local bus = assert(evbus.open({ ["redis.url"] = "unix://%s.gone" }))
+            local bus = assert(evbus.open({ ["redis.url"] = "unix://%s.gone", ["log.stderr"] = "no" }))
             local all = assert(bus:subscribe(">"))
             bus:publish("a", 1)
             print(all:next(5).data)
