@@ -3,7 +3,8 @@
  * is evbus(3).
  *  - A failure is thrown as evbus::error. Options are the strings of evbus(3).
  *  - A handler takes a `const evbus::event &` and returns nothing or an evbus::result. An exception
- *    that leaves it counts as result::failed.
+ *    that leaves it counts as result::failed. Its text is written to standard error and becomes
+ *    the reason of a dead letter.
  *  - raw() is the C handle, for all that has no function here.
  * `evbus` is the type of C's handle for a bus. Here it is also the scope of all names, as a
  * namespace would be.
@@ -17,6 +18,7 @@
 #include <climits>
 #include <cstddef>
 #include <cstdint>
+#include <cstdio>
 #include <future>
 #include <initializer_list>
 #include <iterator>
@@ -377,9 +379,20 @@ private:
                 const result result = handler(loan.lent);
                 return static_cast<int>(result);
             }
+        } catch (const std::exception &exception) {
+            return fail(raw, exception.what());
         } catch (...) {
-            return static_cast<int>(result::failed);
+            return fail(raw, "an unknown exception");
         }
+    }
+
+    /* Logs the reason and, if the event is a group's, fails it with that reason. */
+    static int fail(evbus_event *raw, const char *reason) noexcept
+    {
+        (void)std::fprintf(stderr, "evbus: the handler of %s %s failed: %s\n",
+                           evbus_event_type(raw), evbus_event_id(raw), reason);
+        evbus_event_fail(raw, -1, reason);
+        return static_cast<int>(result::failed);
     }
 
     static void answer(evbus_event *reply, int code, void *user) noexcept

@@ -237,6 +237,22 @@ TEST_CASE("a job whose handler throws comes again")
     CHECK(sub.stat("failed") == 2);
 }
 
+TEST_CASE("a dead letter has the text of the exception")
+{
+    const server server;
+    const auto bus = connected(server);
+    const evbus::queue queue(bus);
+    const auto letters = queue.subscribe("job.dead");
+    const auto sub = bus.subscribe("job", "group=workers retries=0", [](const evbus::event &) {
+        throw std::runtime_error("db is down");
+    });
+    sub.wait(10s);
+    bus.publish("job");
+    const auto letter = queue.next(10s);
+    REQUIRE(letter);
+    CHECK(letter->attr("dead.reason") == "db is down");
+}
+
 TEST_CASE("a job comes again when an exception leaves the loop over its queue")
 {
     const server server;

@@ -16,6 +16,7 @@ mod bus;
 mod error;
 mod event;
 mod queue;
+mod reason;
 mod subscription;
 
 pub use bus::{quote, Bus};

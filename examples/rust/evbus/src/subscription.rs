@@ -1,6 +1,7 @@
 //! Subscriptions and their handlers.
 use crate::error::{c, check, ms, view, Result};
 use crate::event::Event;
+use crate::reason;
 use evbus_sys as sys;
 use std::mem::ManuallyDrop;
 use std::os::raw::{c_int, c_void};
@@ -19,8 +20,17 @@ pub enum Handled {
 }
 
 /// What a handler may return: nothing, [`Handled`], or a `Result` with one of them.
+///
+/// The text of an `Err` is written to standard error and becomes the reason of a dead letter. The
+/// error must be a string, a `Box<dyn Error>`, an `io::Error` or an [`Error`](crate::Error) for that;
+/// of other types, only the name is known.
 pub trait Outcome {
     fn outcome(self) -> Handled;
+
+    /// Why the handler has failed, if it has.
+    fn failure_reason(&self) -> Option<String> {
+        None
+    }
 }
 
 impl Outcome for () {
@@ -38,6 +48,10 @@ impl Outcome for Handled {
 impl<T: Outcome, E> Outcome for std::result::Result<T, E> {
     fn outcome(self) -> Handled {
         self.map_or(Handled::Failed, Outcome::outcome)
+    }
+
+    fn failure_reason(&self) -> Option<String> {
+        self.as_ref().map_or_else(|error| Some(reason::of_error(error)), Outcome::failure_reason)
     }
 }
 
@@ -89,15 +103,23 @@ where
     F: Fn(&Event) -> O,
     O: Outcome,
 {
+    let event = ManuallyDrop::new(Event::from_raw(NonNull::new_unchecked(event))); // borrowed
     let call = || {
         let handler = &*user.cast::<F>();
-        let event = ManuallyDrop::new(Event::from_raw(NonNull::new_unchecked(event))); // borrowed
-        handler(&event).outcome()
+        let result = handler(&event);
+        if let Some(text) = result.failure_reason() {
+            reason::report(&event, &text);
+        }
+        result.outcome()
     };
     match catch_unwind(AssertUnwindSafe(call)) {
         Ok(Handled::Done) => sys::EVBUS_OK,
         Ok(Handled::Later) => sys::EVBUS_LATER,
-        Ok(Handled::Failed) | Err(_) => -1,
+        Ok(Handled::Failed) => -1,
+        Err(panic) => {
+            reason::report(&event, &reason::of_panic(&*panic));
+            -1
+        }
     }
 }
 

@@ -142,6 +142,33 @@ fn a_job_whose_handler_panics_or_fails_comes_again() -> Result<(), Error> {
 }
 
 #[test]
+fn a_dead_letter_has_the_text_of_the_error_or_panic() -> Result<(), Error> {
+    struct Opaque;
+    let server = Server::start();
+    let bus = connected(&server, "test");
+    let queue = bus.queue("")?;
+    let options = "group=workers retries=0";
+    let boxed = |_: &Event| Err::<(), Box<dyn std::error::Error>>("boxed".into());
+    let _subs = [
+        queue.subscribe("*.dead", "")?,
+        bus.subscribe("text", options, |_| Err::<(), _>("db is down"))?,
+        bus.subscribe("boxed", options, boxed)?,
+        bus.subscribe("opaque", options, |_| Err::<(), _>(Opaque))?,
+        bus.subscribe("panic", options, |job| assert!(job.attempt() > 1, "too early"))?,
+    ];
+    bus.wait_connected(LONG)?;
+    for (kind, reason) in
+        [("text", "db is down"), ("boxed", "boxed"), ("opaque", "Opaque"), ("panic", "too early")]
+    {
+        bus.publish(kind, None)?;
+        let letter = queue.next(LONG)?.unwrap();
+        let found = letter.attr("dead.reason").unwrap();
+        assert!(found.ends_with(reason), "{found}");
+    }
+    Ok(())
+}
+
+#[test]
 fn a_job_comes_again_when_an_error_leaves_the_loop_over_its_queue() -> Result<(), Error> {
     let server = Server::start();
     let bus = connected(&server, "test");
