@@ -3,7 +3,8 @@
 
 SRC := $(addprefix lib/base/, ascii.c err.c alloc.c pool.c clock.c fork.c ending.c rand.c buf.c json.c json_path.c log.c map.c \
 		pending.c histogram.c metrics.c thread.c loop.c timer.c wait.c workers.c ahead.c) \
-	$(addprefix lib/event/, match.c position.c event.c codec_scan.c codec_cloud.c codec_write.c codec_own.c codec.c bundle.c seen.c) \
+	$(addprefix lib/event/, match.c position.c event_uuid.c event.c codec_scan.c codec_cloud.c codec_write.c codec_own.c \
+		codec.c bundle.c seen.c pack.c) \
 	$(addprefix lib/config/, acl.c option.c moment.c encoding.c url.c hosts.c config.c form.c config_load.c) \
 	$(addprefix lib/local/, fifo.c accumulator.c recent.c lanes.c sub.c queue.c shapes.c snapshot.c registry.c) \
 	$(addprefix lib/redis/conn/, resp.c error.c intake.c tls.c socket.c link.c dns.c hello.c fault.c subs.c script.c asks.c) \
@@ -28,7 +29,7 @@ SRC := $(addprefix lib/base/, ascii.c err.c alloc.c pool.c clock.c fork.c ending
 		group_conflict.c group_announce.c group_reclaim.c group_read.c group_share.c \
 		group.c) \
 	$(addprefix lib/features/admin/, admin.c admin_control.c admin_dead.c admin_groups.c) \
-	$(addprefix lib/features/, http_server.c http.c)
+	$(addprefix lib/features/, http_server.c http.c later.c queue_answer.c queue_log.c)
 # A new feature needs no row above unless another one uses it.
 SRC += $(filter-out $(SRC),$(wildcard lib/features/*.c lib/features/*/*.c))
 

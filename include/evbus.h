@@ -206,6 +206,9 @@ int evbus_wait_connected(evbus *bus, int timeout_ms);
 /* Connects now, even if the bus has given up. If it is connected, asks again for subscriptions that
  * the access list refused. */
 int evbus_reconnect(evbus *bus);
+/* The password for later connections, instead of the settings' or the password source's; NULL
+ * restores that. Never waits. */
+int evbus_set_password(evbus *bus, const char *password);
 int evbus_mode(const evbus *bus);         /* EVBUS_MODE_* */
 const char *evbus_mode_name(int mode);    /* such as "hybrid" */
 const char *evbus_node(const evbus *bus); /* unique id of the bus, 16 hexadecimal digits */
@@ -322,6 +325,8 @@ const char *evbus_event_node(const evbus_event *event); /* id of the publishing 
 const char *evbus_event_correlation(const evbus_event *event);
 /* Its text; of other values than texts, their JSON. NULL: not set. */
 const char *evbus_event_attr(const evbus_event *event, const char *name);
+/* 1: the attribute is a number, a boolean, an object or an array; 0: it is text, or not set. */
+int evbus_event_attr_is_json(const evbus_event *event, const char *name);
 int evbus_event_attr_count(const evbus_event *event);
 const char *evbus_event_attr_name(const evbus_event *event, int index);
 /* Text of a field of JSON data, such as "task.id" or "items.0.name": strings without quotes and
@@ -340,6 +345,15 @@ const char *evbus_event_position(const evbus_event *event);
 /* Until when a request can be answered, in Unix time; INT64_MAX: no limit; 0: not a request. */
 int64_t evbus_event_deadline_ms(const evbus_event *event);
 char *evbus_event_to_json(const evbus_event *event);
+/* For bindings: all fields of `count` events in one call; see "man evbus_events_pack". Returns the
+ * bytes needed; the buffer holds the records if that is at most `room`. */
+enum {
+    EVBUS_PACKED_DATA = 1,    /* the event has data */
+    EVBUS_PACKED_JSON = 2,    /* which is JSON */
+    EVBUS_PACKED_REQUEST = 4, /* it is a request */
+    EVBUS_PACKED_ANSWER = 8   /* it is an answer from a queue */
+};
+int64_t evbus_events_pack(evbus_event *const *events, int count, void *buffer, size_t room);
 
 /* Settle an event that a member of a group has received. The first call counts. EVBUS_EINVAL: the
  * event is not from a group; EVBUS_ENOENT: it was settled or returned to the group before. */
@@ -445,6 +459,17 @@ int evbus_queue_cancel(evbus_queue *queue, const char *type, const char *id, int
 int evbus_queue_dead_retry(evbus_queue *queue, const evbus_event *letter, int64_t tag);
 int evbus_queue_dead_drop(evbus_queue *queue, const evbus_event *letter, int64_t tag);
 int evbus_queue_groups_json(evbus_queue *queue, const char *pattern, int64_t tag);
+int evbus_queue_group_pause(evbus_queue *queue, const char *type, const char *group, int64_t tag);
+int evbus_queue_group_resume(evbus_queue *queue, const char *type, const char *group, int64_t tag);
+int evbus_queue_group_purge(evbus_queue *queue, const char *type, const char *group, int64_t tag);
+int evbus_queue_group_delete(evbus_queue *queue, const char *type, const char *group, int64_t tag);
+int evbus_queue_group_limit(evbus_queue *queue, const char *type, const char *group, int64_t events,
+                            int64_t tag);
+/* evbus_close_async(). The answer comes before the queue reports EVBUS_ECLOSED. */
+int evbus_queue_close_bus(evbus_queue *queue, int timeout_ms, int64_t tag);
+/* evbus_set_log(), with one answer for each line: its result is the level, its text the line. At
+ * most 1000 lines wait. */
+int evbus_queue_log(evbus_queue *queue, int level, int64_t tag);
 /* Read an answer. */
 int evbus_answer_error(const evbus_event *answer); /* 0 or EVBUS_E* */
 /* The error's message; without an error, the text that was asked for, or "". */

@@ -52,12 +52,48 @@ void evb_log_fini(struct evb_log *log)
     atomic_store(&log->target, NULL);
 }
 
-int evb_log_set(struct evb_log *log, int level, evbus_log_fn fn, void *user)
+int evb_log_check_level(int level)
 {
     if (level > EVBUS_LOG_DEBUG)
         return evb_fail(EVBUS_EINVAL, "log level %d: 0 (none) to %d (debug)", level,
                         EVBUS_LOG_DEBUG);
-    int rc = target_push(log, fn, user);
+    return 0;
+}
+
+static void send_line(struct evb_log *log, int level, const char *line)
+{
+    struct evb_log_target *target = atomic_load(&log->target);
+    if (!target || !target->fn || level > atomic_load(&log->level))
+        return;
+    calling++;
+    target->fn(level, line, target->user);
+    calling--;
+}
+
+/* False: it was not kept, because the slots are used up or have been replayed meanwhile. */
+static bool keep_line(struct evb_log_early *early, int level, const char *line)
+{
+    int slot = atomic_fetch_add(&early->count, 1), unwritten = 0;
+    if (slot >= EVB_LOG_EARLY)
+        return false;
+    memcpy(early->slots[slot].line, line, strlen(line) + 1);
+    return atomic_compare_exchange_strong(&early->slots[slot].level, &unwritten, level);
+}
+
+void evb_log_replay(struct evb_log *log)
+{
+    for (int i = 0; log->early && i < EVB_LOG_EARLY; i++) {
+        int level = atomic_exchange(&log->early->slots[i].level, -1);
+        if (level > 0)
+            send_line(log, level, log->early->slots[i].line);
+    }
+}
+
+int evb_log_set(struct evb_log *log, int level, evbus_log_fn fn, void *user)
+{
+    int rc = evb_log_check_level(level);
+    if (rc == 0)
+        rc = target_push(log, fn, user);
     if (rc == 0)
         atomic_store(&log->level, level < 0 ? log->setting : level);
     return rc;
@@ -73,18 +109,18 @@ void evb_log(struct evb_log *log, int level, const char *format, ...)
     if (level > atomic_load_explicit(&log->level, memory_order_relaxed))
         return;
     struct evb_log_target *target = atomic_load_explicit(&log->target, memory_order_acquire);
-    if (!target || !target->fn)
+    bool early = !target && log->early && atomic_load(&log->early->count) < EVB_LOG_EARLY;
+    if (!early && (!target || !target->fn))
         return;
-    char line[1024];
+    char line[EVB_LOG_LINE];
     int n = snprintf(line, sizeof line, "%s: ", log->name);
     va_list args;
     va_start(args, format);
     evb_ascii_vformat(line + n, sizeof line - (size_t)n, format, args);
     va_end(args);
     evb_text_tame(line); /* words of peers must not forge lines, nor drive a terminal */
-    calling++;
-    target->fn(level, line, target->user);
-    calling--;
+    if (!early || !keep_line(log->early, level, line))
+        send_line(log, level, line);
 }
 
 void evb_log_print(int level, const char *line, void *user)

@@ -11,17 +11,32 @@ struct evb_log_target { /* fixed after creation; replaced whole, kept until the 
     void *user;
 };
 
+enum { EVB_LOG_LINE = 1024, EVB_LOG_EARLY = 8 };
+
+/* The first lines of a log that has no target yet. All zero: empty. */
+struct evb_log_early {
+    atomic_int count; /* slots that writers have claimed */
+    struct {
+        atomic_int level; /* 0: not written yet; -1: replayed */
+        char line[EVB_LOG_LINE];
+    } slots[EVB_LOG_EARLY];
+};
+
 struct evb_log {
     _Atomic int level;
     struct evb_log_target *_Atomic target;
     /* fixed after init */
     int setting;   /* what level -1 means */
     char name[32]; /* the bus, in front of each line */
+    struct evb_log_early *early; /* borrowed; NULL: lines without a target are lost */
 };
 
 void evb_log_init(struct evb_log *log, const char *name,
                   int level); /* the process's default target */
 void evb_log_fini(struct evb_log *log);
+int evb_log_check_level(int level); /* 0 or EVBUS_EINVAL */
+/* Passes the early lines to the target, once. */
+void evb_log_replay(struct evb_log *log);
 int evb_log_set(struct evb_log *log, int level, evbus_log_fn fn, void *user);
 int evb_log_set_default(int level, evbus_log_fn fn, void *user);
 void evb_log(struct evb_log *log, int level, const char *format, ...)

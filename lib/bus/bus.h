@@ -114,6 +114,9 @@ struct evbus {
     int64_t untold_from_us, untold_to_us; /* gaps for which there was no memory; 0: none */
     int64_t complained_ms;                /* when the last bad frame was logged */
     int64_t complaints;                   /* since then */
+
+    struct evb_password password;   /* of evbus_set_password(); has its own lock */
+    struct evb_log_early early_log; /* for evbus_queue_log() */
 };
 
 void evb_bus_ref(struct evbus *bus);

@@ -119,3 +119,9 @@ int evbus_reconnect(evbus *bus)
     evb_waiter_post(waiter);
     return 0;
 }
+
+int evbus_set_password(evbus *bus, const char *password)
+{
+    int rc = evb_bus_check(bus, true);
+    return rc != 0 ? rc : evb_password_set(&bus->password, password);
+}

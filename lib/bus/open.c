@@ -232,6 +232,7 @@ static struct evb_login login_settings(const struct evbus *bus)
                               .client_name = bus->source,
                               .database = (int)number(bus, EVB_CFG_REDIS_DB),
                               .plaintext = number(bus, EVB_CFG_AUTH_PLAINTEXT),
+                              .shared = (struct evb_password *)&bus->password,
                               .fn = fn,
                               .user = user};
 }
@@ -266,6 +267,7 @@ static struct evb_sentinel_settings sentinel_settings(const struct evbus *bus)
     set.login.password = text(bus, EVB_CFG_SENTINEL_PASSWORD);
     set.login.password_file = "";
     set.login.fn = NULL;
+    set.login.shared = NULL;
     if (tls != EVB_SENTINEL_TLS_AUTO)
         set.tls.enabled = tls == EVB_SENTINEL_TLS_YES;
     return set;
@@ -421,6 +423,7 @@ static int read_settings(struct evbus *bus, const evbus_config *config)
     if (!(bus->partition = evb_partitions_new(&set)))
         return EVBUS_ENOMEM;
     evb_log_init(&bus->log, bus->source, (int)number(bus, EVB_CFG_LOG_LEVEL));
+    bus->log.early = &bus->early_log;
     if (!number(bus, EVB_CFG_LOG_STDERR) || atomic_load(&bus->log.target))
         return 0;
     return evb_log_set(&bus->log, atomic_load(&bus->log.level), evb_log_print, NULL);
@@ -456,6 +459,7 @@ static evbus *open_bus(struct event_base *base, const evbus_config *config)
     bus->loop.wake_fd = -1;
     evb_workers_init(&bus->workers);
     pthread_mutex_init(&bus->queues_lock, NULL);
+    evb_password_init(&bus->password);
     evb_list_init(&bus->queues);
     evb_list_init(&bus->waiters);
     evb_list_init(&bus->closers);

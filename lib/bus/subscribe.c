@@ -417,7 +417,7 @@ void evb_queues_close(struct evbus *bus)
         pthread_mutex_unlock(&bus->queues_lock);
         if (!queue)
             return;
-        evb_queue_close(queue);
+        evb_queue_end(queue);
         evb_queue_unref(queue);
     }
 }

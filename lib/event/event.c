@@ -3,11 +3,9 @@
 #include "event/event.h"
 #include "base/alloc.h"
 #include "base/err.h"
-#include "base/fork.h"
 #include "base/json.h"
 #include "base/json_path.h"
 #include "base/pool.h"
-#include "base/rand.h"
 #include "base/way.h"
 #include "event/match.h"
 #include <sched.h>
@@ -392,72 +390,9 @@ evbus_event *evb_event_view(evbus_event *base, const char *name, const char *val
 
 /* ---- getters ---- */
 
-static inline char hex_digit(int value)
-{
-    return (char)(value + (value > 9 ? 'a' - 10 : '0'));
-}
-
-/* Without a table compilers turn the loop into vector instructions. */
-void evb_uuid_write(const uint8_t uuid[16], char out[EVB_ID_TEXT])
-{
-    static const char form[] = "01234567-89ab-4def-8123-456789abcdef";
-    char digits[32];
-    for (int i = 0; i < 16; i++) {
-        digits[2 * i] = hex_digit(uuid[i] >> 4);
-        digits[2 * i + 1] = hex_digit(uuid[i] & 15);
-    }
-    memcpy(out, form, EVB_ID_TEXT);
-    memcpy(out, digits, 8);
-    memcpy(out + 9, digits + 8, 4);
-    memcpy(out + 14, digits + 12, 4);
-    memcpy(out + 19, digits + 16, 4);
-    memcpy(out + 24, digits + 20, 12);
-}
-
 static bool is_frozen(const evbus_event *event)
 {
     return atomic_load_explicit(&event->frozen, memory_order_relaxed) != 0;
-}
-
-static void draw_uuid(uint64_t ms, char out[EVB_ID_TEXT])
-{
-    uint8_t uuid[16];
-    for (int i = 5; i >= 0; i--, ms >>= 8)
-        uuid[i] = (uint8_t)ms;
-    evb_rand_bytes(uuid + 6, 10);
-    uuid[6] = (uint8_t)(0x70 | (uuid[6] & 0x0f));
-    uuid[8] = (uint8_t)(0x80 | (uuid[8] & 0x3f));
-    evb_uuid_write(uuid, out);
-}
-
-/* False: the last group of digits is all f. */
-static bool count_on(char uuid[EVB_ID_TEXT])
-{
-    static const char next[] = "123456789a";
-    for (char *digit = uuid + EVB_ID_TEXT - 2; *digit != '-'; *digit-- = '0')
-        if (*digit != 'f') {
-            *digit = *digit < 'a' ? next[*digit - '0'] : (char)(*digit + 1);
-            return true;
-        }
-    return false;
-}
-
-/* UUIDv7 (RFC 9562 section 5.7) of the event's time. A thread draws the first of a millisecond and
- * counts on from there (section 6.2, method 2): randomness costs more than all else. */
-static void make_uuid(const evbus_event *event, char out[EVB_ID_TEXT])
-{
-    static _Thread_local struct {
-        int64_t ms;
-        unsigned generation; /* of a fork: parent and child must not count alike */
-        char text[EVB_ID_TEXT];
-    } last = {.ms = INT64_MIN};
-    int64_t ms = event->time_us / 1000;
-    if (ms != last.ms || last.generation != evb_fork_generation() || !count_on(last.text)) {
-        draw_uuid((uint64_t)ms, last.text);
-        last.ms = ms;
-        last.generation = evb_fork_generation();
-    }
-    memcpy(out, last.text, EVB_ID_TEXT);
 }
 
 /* Writes id_text and time_text unless that is done. */
@@ -469,7 +404,7 @@ static void write_texts(const evbus_event *shared)
         return;
     if (atomic_compare_exchange_strong(&event->text_state, &state, EVB_TEXT_BEING_WRITTEN)) {
         if (!event->id.ptr)
-            make_uuid(event, event->id_text);
+            evb_uuid_make(event->time_us, event->id_text);
         evb_time_write(event->time_us, event->time_text);
         atomic_store_explicit(&event->text_state, EVB_TEXT_THERE, memory_order_release);
         return;
@@ -549,19 +484,25 @@ const char *evbus_event_correlation(const evbus_event *event)
     return given(event) ? evb_event_correlation(event).ptr : NULL;
 }
 
+static const struct evb_attr *attr_named(const evbus_event *event, const char *name)
+{
+    if (given(event) && !name)
+        evb_fail(EVBUS_EINVAL, "an argument is NULL");
+    if (!event || !name)
+        return NULL;
+    return event_find_attr(event, (struct evb_text){name, (uint32_t)strnlen(name, INT32_MAX)});
+}
+
 const char *evbus_event_attr(const evbus_event *event, const char *name)
 {
-    if (!given(event))
-        return NULL;
-    if (!name) {
-        evb_fail(EVBUS_EINVAL, "an argument is NULL");
-        return NULL;
-    }
-    size_t length = strlen(name);
-    const struct evb_attr *attr =
-        length > EVB_EVENT_MOST ? NULL
-                                : event_find_attr(event, (struct evb_text){name, (uint32_t)length});
+    const struct evb_attr *attr = attr_named(event, name);
     return attr ? attr->value.ptr : NULL;
+}
+
+int evbus_event_attr_is_json(const evbus_event *event, const char *name)
+{
+    const struct evb_attr *attr = attr_named(event, name);
+    return event && name ? attr && attr->is_json : EVBUS_EINVAL;
 }
 
 int evbus_event_attr_count(const evbus_event *event)

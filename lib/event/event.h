@@ -7,6 +7,7 @@
 #include "base/clock.h"
 #include "base/map.h"
 #include "base/thread.h"
+#include "event/event_uuid.h"
 #include "event/position.h"
 #include <evbus.h>
 #include <stdatomic.h>
@@ -17,7 +18,6 @@
 
 #define EVB_EVENT_PRIVATE 2  /* nobody but its maker can know it: freezing it needs no care */
 #define EVB_NODE_LENGTH   16 /* hex digits of a bus's id */
-#define EVB_ID_TEXT       37 /* UUID text and NUL */
 
 #define EVB_EVENT_MOST (INT32_MAX - 4096) /* bytes of an event's text or data, in any case */
 
@@ -26,6 +26,7 @@
 #define EVB_ATTR_MAX        64   /* attributes that a program can set */
 #define EVB_REFUSAL_MAX     400  /* bytes of a reply's error */
 #define EVB_VERSION_DEFAULT "1.0"
+#define EVB_TYPE_ANSWER     "evbus.answer"
 
 enum { EVB_TEXT_NONE, EVB_TEXT_BEING_WRITTEN, EVB_TEXT_THERE };
 
@@ -186,6 +187,5 @@ void evb_event_set_position(evbus_event *event, struct evb_position position);
 /* A frozen event that shows another one and has one attribute more, or another value of it, while
  * the shared one stays as it is. `name` lives for ever. */
 evbus_event *evb_event_view(evbus_event *base, const char *name, const char *value, uint64_t term);
-void evb_uuid_write(const uint8_t uuid[16], char out[EVB_ID_TEXT]); /* RFC 9562 section 4 */
 
 #endif

@@ -20,6 +20,7 @@
     ROW(later)                                                                                     \
     ROW(dead)                                                                                      \
     ROW(admin)                                                                                     \
+    ROW(queue_log)                                                                                 \
     ROW(http)
 
 #define ROW(name) EVB_PART_##name,

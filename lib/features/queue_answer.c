@@ -1,17 +1,17 @@
 /* queue_answer.c - questions whose answers come through a queue, for programs that cannot be called
  * from the bus's loop. Each stands on the function with a callback. Questions: any thread; their
  * answers: loop; reading them: any thread. */
+#include "features/queue_answer.h"
 #include "base/alloc.h"
 #include "base/err.h"
-#include "bus/bus.h"
 #include "local/queue.h"
 #include <string.h>
-
-#define ANSWER_TYPE "evbus.answer"
 
 struct question { /* and its answer */
     struct evb_answered answered;
     evbus_queue *queue; /* ref until it is answered */
+    struct evbus *bus;  /* ref, if there is `unread` */
+    atomic_int *unread; /* counts it until it is released; NULL: nothing does */
 
     /* fixed after the answer */
     int error;
@@ -44,6 +44,10 @@ static void gone(struct evb_delivery *delivery)
     evbus_event_unref(question->one);
     evbus_list_free(question->list);
     evb_free(question->text);
+    if (question->unread) {
+        atomic_fetch_sub(question->unread, 1);
+        evb_bus_unref(question->bus);
+    }
     evb_free(question);
 }
 
@@ -52,18 +56,20 @@ static const struct evb_delivery_door door = {begin, settle, gone};
 /* ---- asking ---- */
 
 /* NULL: an error with a sentence. */
-static struct question *question_new(evbus_queue *queue, int64_t tag, const char *call)
+static struct question *question_new(evbus_queue *queue, int64_t tag, bool closed_too,
+                                     const char *call)
 {
     if (!queue) {
         evb_fail_null(EVB_NO_QUEUE, "%s: no queue (NULL)", call);
         return NULL;
     }
     const struct evbus *bus = queue->keeper;
-    if (evb_bus_check(bus, false) != 0)
+    if (evb_bus_check(bus, closed_too) != 0)
         return NULL;
     struct question *question = evb_calloc(1, sizeof *question);
     evbus_event *event =
-        question ? evb_event_make(ANSWER_TYPE, sizeof ANSWER_TYPE - 1, NULL, 0, false) : NULL;
+        question ? evb_event_make(EVB_TYPE_ANSWER, sizeof EVB_TYPE_ANSWER - 1, NULL, 0, false)
+                 : NULL;
     if (!event || evb_event_freeze(event, bus->node, bus->source) != 0) {
         evbus_event_unref(event);
         evb_free(question);
@@ -143,11 +149,41 @@ static void on_done(int result, void *user)
     answer(question, result < 0 ? result : 0, NULL);
 }
 
+static void on_closed(int result, void *user)
+{
+    evbus_queue *queue = ((struct question *)user)->queue;
+    evb_queue_ref(queue);
+    on_done(result, user);
+    evb_queue_release(queue);
+    evb_queue_unref(queue);
+}
+
+bool evb_queue_notify(evbus_queue *queue, int64_t tag, int64_t result, const char *text,
+                      atomic_int *unread)
+{
+    struct question *question = question_new(queue, tag, true, __func__);
+    if (!question)
+        return false;
+    question->text = copy_of(text);
+    if (!question->text) {
+        asked(question, EVBUS_ENOMEM);
+        return false;
+    }
+    question->result = result;
+    question->bus = queue->keeper;
+    question->unread = unread;
+    evb_bus_ref(question->bus);
+    atomic_fetch_add(unread, 1);
+    evb_queue_answer(queue, &question->answered);
+    evb_queue_unref(queue);
+    return true;
+}
+
 /* ---- the questions ---- */
 
 /* The body of each: `call` hands `question` to the function with a callback. */
 #define QUESTION(call)                                                                             \
-    struct question *question = question_new(queue, tag, __func__);                                \
+    struct question *question = question_new(queue, tag, false, __func__);                         \
     if (!question)                                                                                 \
         return evbus_last_code();                                                                  \
     evbus *bus = queue->keeper;                                                                    \
@@ -198,6 +234,52 @@ int evbus_queue_groups_json(evbus_queue *queue, const char *pattern, int64_t tag
     QUESTION(evbus_groups_json_async(bus, pattern, on_text, question));
 }
 
+int evbus_queue_group_pause(evbus_queue *queue, const char *type, const char *group, int64_t tag)
+{
+    QUESTION(evbus_group_pause_async(bus, type, group, on_done, question));
+}
+
+int evbus_queue_group_resume(evbus_queue *queue, const char *type, const char *group, int64_t tag)
+{
+    QUESTION(evbus_group_resume_async(bus, type, group, on_done, question));
+}
+
+int evbus_queue_group_purge(evbus_queue *queue, const char *type, const char *group, int64_t tag)
+{
+    QUESTION(evbus_group_purge_async(bus, type, group, on_done, question));
+}
+
+int evbus_queue_group_delete(evbus_queue *queue, const char *type, const char *group, int64_t tag)
+{
+    QUESTION(evbus_group_delete_async(bus, type, group, on_done, question));
+}
+
+int evbus_queue_group_limit(evbus_queue *queue, const char *type, const char *group, int64_t events,
+                            int64_t tag)
+{
+    QUESTION(evbus_group_limit_async(bus, type, group, events, on_done, question));
+}
+
+/* The queue may have outlived its bus's loop. The hazard keeps a loop that still runs. */
+int evbus_queue_close_bus(evbus_queue *queue, int timeout_ms, int64_t tag)
+{
+    struct question *question = question_new(queue, tag, true, __func__);
+    if (!question)
+        return evbus_last_code();
+    struct evbus *bus = queue->keeper;
+    struct evb_thread *thread = evb_thread_self();
+    if (!thread)
+        return asked(question, EVBUS_ENOMEM);
+    int rc = 0;
+    evb_hazard_hold(thread, &bus->state);
+    if (!evb_queue_hold(queue))
+        on_done(0, question);
+    else if ((rc = evbus_close_async(bus, timeout_ms, on_closed, question)) != 0)
+        evb_queue_release(queue);
+    evb_hazard_release(thread);
+    return asked(question, rc);
+}
+
 /* ---- reading an answer ---- */
 
 /* Or NULL, with a sentence. */
@@ -206,7 +288,7 @@ static const struct question *read_answer(const evbus_event *event, const char *
     if (!event)
         evb_fail_null(EVB_NO_EVENT, "%s: no event (NULL)", call);
     else if (!event->delivery || event->delivery->door != &door)
-        evb_fail(EVBUS_EINVAL, "%s: %s is no answer (" ANSWER_TYPE ") from a queue", call,
+        evb_fail(EVBUS_EINVAL, "%s: %s is no answer (" EVB_TYPE_ANSWER ") from a queue", call,
                  event->type.ptr);
     else
         return question_of(event->delivery);

@@ -431,6 +431,36 @@ void evb_queue_close(evbus_queue *queue)
     pthread_cond_broadcast(&queue->filled);
 }
 
+static void end_unless_held(evbus_queue *queue, bool ending, int released)
+{
+    pthread_mutex_lock(&queue->lock);
+    queue->ending = queue->ending || ending;
+    queue->holds -= released;
+    bool close = queue->ending && queue->holds == 0;
+    pthread_mutex_unlock(&queue->lock);
+    if (close)
+        evb_queue_close(queue);
+}
+
+void evb_queue_end(evbus_queue *queue)
+{
+    end_unless_held(queue, true, 0);
+}
+
+bool evb_queue_hold(evbus_queue *queue)
+{
+    pthread_mutex_lock(&queue->lock);
+    bool held = !queue->ending;
+    queue->holds += held;
+    pthread_mutex_unlock(&queue->lock);
+    return held;
+}
+
+void evb_queue_release(evbus_queue *queue)
+{
+    end_unless_held(queue, false, 1);
+}
+
 void evb_queue_wake(evbus_queue *queue)
 {
     pthread_mutex_lock(&queue->lock);
@@ -520,7 +550,7 @@ static bool is_wanted(const evbus_sub *sub, evbus_event *event)
     if (event->delivery)
         return atomic_load(&sub->state) != EVB_SUB_ENDED &&
                event->delivery->door->begin(event->delivery);
-    return atomic_load(&sub->state) == EVB_SUB_LIVE || sub->queue->closed ||
+    return atomic_load(&sub->state) == EVB_SUB_LIVE || sub->queue->closed || sub->queue->ending ||
            (sub->limit && sub->limit->all_put && !atomic_load(&sub->limit->let_go));
 }
 

@@ -40,6 +40,8 @@ struct evbus_queue {
     int fds[2];  /* -1 until asked for: [0] the caller polls, [1] holds a byte in it while not empty
                   */
     bool closed; /* nothing will be pushed any more, but by who was half-way */
+    bool ending; /* its bus is closed; `closed` follows when there are no holds */
+    int holds;   /* answers that must arrive before it is closed */
     bool freed;  /* and that is dropped */
     bool woken;  /* the descriptor was made readable without an event */
     const struct evb_thread *poller; /* the last thread that pulled with a timeout of 0 */
@@ -61,6 +63,9 @@ void evb_queue_drop(evbus_queue *queue); /* closes its descriptors; in a forked 
 void evb_queue_unref(evbus_queue *queue);
 extern const struct evb_sub_queue evb_queue_door; /* for its subscriptions */
 void evb_queue_close(evbus_queue *queue);         /* what waits stays; then pulling says ECLOSED */
+void evb_queue_end(evbus_queue *queue);           /* closes it as soon as nothing holds it open */
+bool evb_queue_hold(evbus_queue *queue);          /* false: its bus is closed already */
+void evb_queue_release(evbus_queue *queue);
 void evb_queue_clear(evbus_queue *queue);         /* drops what waits, and what still comes */
 /* Whether a consumer holds an event that it took, or is expected to come back for what is left to
  * take or to acknowledge. Call it repeatedly: one that stays away is given up. */

@@ -301,6 +301,25 @@ START_TEST(the_program_has_the_password)
 }
 END_TEST
 
+START_TEST(set_password_ends_the_pause_after_a_rejection)
+{
+    begin("app");
+    bus = open_as("app", "bus.name", "rotating");
+    expect_connected(bus, SOON);
+    set_user("app", "resetpass >other");
+    server_command(server, "CLIENT KILL USER app");
+    expect_login_refused();
+    ck_assert_int_eq(evbus_set_password(bus, ""), EVBUS_EINVAL);
+    ck_assert_int_eq(evbus_set_password(bus, "other"), 0);
+    expect_stat(bus, "connects", 2, SOON);
+    make_user("app");
+    ck_assert_int_eq(evbus_set_password(bus, NULL), 0);
+    server_command(server, "CLIENT KILL USER app");
+    expect_stat(bus, "connects", 3, SOON);
+    end();
+}
+END_TEST
+
 START_TEST(the_user_is_deleted)
 {
     begin("app");
@@ -327,6 +346,8 @@ int main(int argc, char **argv)
     suite_add(suite, "the_inbox_is_granted", the_inbox_is_granted, 40);
     suite_add(suite, "the_password_changes", the_password_changes, 40);
     suite_add(suite, "the_program_has_the_password", the_program_has_the_password, 40);
+    suite_add(suite, "set_password_ends_the_pause_after_a_rejection",
+              set_password_ends_the_pause_after_a_rejection, 40);
     suite_add(suite, "the_user_is_deleted", the_user_is_deleted, 40);
     return suite_run(suite, argc, argv);
 }

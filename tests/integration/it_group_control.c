@@ -170,6 +170,34 @@ START_TEST(pause_returns_prefetched_jobs_and_survives_a_restart)
 }
 END_TEST
 
+static int64_t result_of(evbus_queue *answers, int started)
+{
+    evbus_event *answer;
+    ck_assert_int_eq(started, 0);
+    ck_assert_int_eq(evbus_queue_next(answers, WAIT, &answer, NULL), 1);
+    int64_t result = evbus_answer_result(answer);
+    evbus_event_unref(answer);
+    return result;
+}
+
+START_TEST(operations_answer_through_a_queue)
+{
+    begin(0);
+    leave();
+    evbus_queue *answers = evbus_queue_open(admin, NULL);
+    ck_assert_int_eq(publish(0, 3), 0);
+    ck_assert_int_eq(result_of(answers, evbus_queue_group_pause(answers, type, "g", 1)), 1);
+    ck_assert_int_eq(field("paused"), 1);
+    ck_assert_int_eq(result_of(answers, evbus_queue_group_resume(answers, type, "g", 1)), 1);
+    ck_assert_int_eq(result_of(answers, evbus_queue_group_limit(answers, type, "g", 9, 1)), 1);
+    ck_assert_int_eq(result_of(answers, evbus_queue_group_purge(answers, type, "g", 1)), 3);
+    ck_assert_int_eq(result_of(answers, evbus_queue_group_delete(answers, type, "g", 1)), 0);
+    ck_assert_int_eq(field("waiting"), -1);
+    evbus_queue_free(answers);
+    end();
+}
+END_TEST
+
 START_TEST(purge_spares_jobs_in_flight_and_frees_keys)
 {
     begin(_i);
@@ -327,6 +355,7 @@ int main(int argc, char **argv)
         suite_add_tcase(suite, one);
     }
     suite_add(suite, "failover", limit_admits_acknowledged_events_after_a_failover, 120);
+    suite_add(suite, "queue", operations_answer_through_a_queue, 60);
     suite_add(suite, "tool", tool_and_bad_arguments, 60);
     return suite_run(suite, argc, argv);
 }

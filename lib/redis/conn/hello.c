@@ -17,8 +17,59 @@
 
 enum {
     PASSWORD_MOST = 65536, /* bytes, of the file too */
-    LOOK_MS = 1000         /* between two looks at the file, after a refused password */
+    LOOK_MS = 1000         /* between two looks for a new password, after a refused one */
 };
+
+void evb_password_init(struct evb_password *password)
+{
+    *password = (struct evb_password){0};
+    pthread_mutex_init(&password->lock, NULL);
+}
+
+void evb_password_fini(struct evb_password *password)
+{
+    evb_wipe_free(password->text);
+    pthread_mutex_destroy(&password->lock);
+}
+
+int evb_password_set(struct evb_password *password, const char *text)
+{
+    if (text && (!text[0] || strlen(text) > PASSWORD_MOST))
+        return evb_fail(EVBUS_EINVAL, "evbus_set_password: a password has 1 byte to 64 KiB; "
+                                      "NULL restores the one of the settings");
+    char *copy = text ? evb_strdup(text) : NULL;
+    if (text && !copy)
+        return evb_fail_memory();
+    pthread_mutex_lock(&password->lock);
+    char *old = password->text;
+    if (old && copy ? strcmp(old, copy) != 0 : old != copy)
+        atomic_fetch_add(&password->version, 1);
+    password->text = copy;
+    pthread_mutex_unlock(&password->lock);
+    evb_wipe_free(old);
+    return 0;
+}
+
+static bool has_new_given(const struct evb_login *login)
+{
+    return login->shared && atomic_load(&login->shared->version) != login->version;
+}
+
+static int take_given(struct evb_login *login)
+{
+    struct evb_password *shared = login->shared;
+    pthread_mutex_lock(&shared->lock);
+    char *copy = shared->text ? evb_strdup(shared->text) : NULL;
+    bool failed = shared->text && !copy;
+    unsigned version = atomic_load(&shared->version);
+    pthread_mutex_unlock(&shared->lock);
+    if (failed)
+        return evb_fail_memory();
+    evb_wipe_free(login->given);
+    login->given = copy;
+    login->version = version;
+    return 0;
+}
 
 static ssize_t read_all(int fd, char *out, size_t room)
 {
@@ -93,9 +144,10 @@ static int read_password(const struct evb_login *login, char **password)
 int evb_login_load(struct evb_login *login)
 {
     char *password = NULL;
-    if (login->fn || !login->password_file[0])
-        return 0;
-    int rc = read_password(login, &password);
+    int rc = has_new_given(login) ? take_given(login) : 0;
+    if (rc != 0 || login->given || login->fn || !login->password_file[0])
+        return rc;
+    rc = read_password(login, &password);
     if (rc != 0)
         return rc;
     evb_wipe_free(login->loaded);
@@ -118,7 +170,7 @@ static int check_given(const char *password, int result)
 
 int evb_login_ask(struct evb_login *login)
 {
-    if (!login->fn)
+    if (!login->fn || login->given)
         return 0;
     struct evb_thread *thread = evb_thread_self();
     char *text = thread ? evb_calloc(1, PASSWORD_MOST + 1) : NULL;
@@ -138,8 +190,10 @@ int evb_login_ask(struct evb_login *login)
 
 void evb_login_forget(struct evb_login *login)
 {
-    if (login->fn)
-        evb_login_fini(login);
+    if (!login->fn)
+        return;
+    evb_wipe_free(login->loaded);
+    login->loaded = NULL;
 }
 
 /* Does the file hold another password than the one that was sent? */
@@ -157,23 +211,24 @@ static bool is_renewed(const struct evb_login *login)
 int64_t evb_login_wait_ms(const struct evb_login *login, int64_t until_ms)
 {
     int64_t left_ms = until_ms - evb_clock_mono_ms();
-    if (left_ms <= 0)
+    bool from_file = !login->given && !login->fn && login->password_file[0];
+    if (left_ms <= 0 || has_new_given(login) || (from_file && is_renewed(login)))
         return 0;
-    if (login->fn || !login->password_file[0])
-        return left_ms;
-    if (is_renewed(login))
-        return 0;
-    return left_ms < LOOK_MS ? left_ms : LOOK_MS;
+    return left_ms < LOOK_MS || !(from_file || login->shared) ? left_ms : LOOK_MS;
 }
 
 void evb_login_fini(struct evb_login *login)
 {
     evb_wipe_free(login->loaded);
-    login->loaded = NULL;
+    evb_wipe_free(login->given);
+    login->loaded = login->given = NULL;
+    login->version = 0;
 }
 
 const char *evb_login_password(const struct evb_login *login)
 {
+    if (login->given)
+        return login->given;
     if (login->fn || login->password_file[0])
         return login->loaded ? login->loaded : "";
     return login->password;
@@ -267,7 +322,9 @@ static int refused(const struct evb_login *login, enum evb_hello_step step,
     bool secret = step == EVB_SAY_HELLO || step == EVB_SAY_AUTH;
     int code = evb_error_code(reply->text);
     bool hide = secret && code != EVBUS_EAUTH && may_repeat(reply->text, evb_login_password(login));
-    const char *remedy = login->fn && code == EVBUS_EAUTH
+    const char *remedy = code == EVBUS_EAUTH && login->given
+                             ? "check redis.username and evbus_set_password()"
+                         : login->fn && code == EVBUS_EAUTH
                              ? "check redis.username and the program's password function"
                              : EVB_REMEDY(reply->text, steps[step].right);
     snprintf(why, room, "%s refused (%s): %s", steps[step].name, remedy,

@@ -9,6 +9,19 @@
 #include "redis/conn/error.h"
 #include "redis/conn/link.h"
 #include <evbus.h>
+#include <pthread.h>
+
+/* A password that the program sets while the bus runs. It takes precedence over all other sources.
+ * Any thread. */
+struct evb_password {
+    pthread_mutex_t lock; /* a leaf */
+    char *text;           /* owned, under lock; NULL: none */
+    atomic_uint version;  /* counts the changes */
+};
+
+void evb_password_init(struct evb_password *password);
+void evb_password_fini(struct evb_password *password);                 /* wipes */
+int evb_password_set(struct evb_password *password, const char *text); /* NULL: none */
 
 /*
  * user and password of a connection: where the password comes from, and whether it
@@ -22,7 +35,10 @@ struct evb_login {
     bool plaintext;       /* auth.plaintext: the password may go unencrypted to another host */
     evbus_password_fn fn; /* of the program; NULL: the texts above count */
     void *user;
+    struct evb_password *shared; /* borrowed; NULL: the program cannot set one */
 
+    char *given; /* owned: the text of `shared` as of `version`; NULL: none */
+    unsigned version;
     char *loaded;  /* owned: what password_file held when it was last read, or fn gave */
     bool warned;   /* that the password goes unencrypted */
     bool no_hello; /* the server does not have HELLO */
@@ -31,14 +47,14 @@ struct evb_login {
 /* A refused password that is sent again and again locks accounts and fills logs. */
 enum { EVB_LOGIN_PAUSE_MS = 30000 };
 
-/* Reads the password's file, if there is one. 0, or EVBUS_ESYS or EVBUS_ENOMEM with a sentence. */
+/* Takes a newly set password, or reads the password's file. 0, EVBUS_ESYS or EVBUS_ENOMEM. */
 int evb_login_load(struct evb_login *login);
 /* Calls the program's function, if there is one. 0, or an error with a sentence. */
 int evb_login_ask(struct evb_login *login);
 /* Wipes what the function gave: the connections are signed in, or lost. */
 void evb_login_forget(struct evb_login *login);
 /* After a refused password, which may be sent again at `until_ms` (monotonic): how long to wait
- * before the next call. 0: connect now, for the time is up or the file has another password. */
+ * before the next call. 0: connect now, for the time is up or there is another password. */
 int64_t evb_login_wait_ms(const struct evb_login *login, int64_t until_ms);
 void evb_login_fini(struct evb_login *login);                  /* wipes */
 const char *evb_login_password(const struct evb_login *login); /* "": none */

@@ -132,6 +132,7 @@ START_TEST(without_redis)
     ck_assert_int_eq(evbus_queue_dead_retry(queue, letter, 1), EVBUS_ENOTSUP);
     ck_assert_int_eq(evbus_queue_dead_drop(queue, letter, 1), EVBUS_ENOTSUP);
     ck_assert_int_eq(evbus_queue_groups_json(queue, NULL, 1), EVBUS_ENOTSUP);
+    ck_assert_int_eq(evbus_queue_group_pause(queue, "task", "g", 1), EVBUS_ENOTSUP);
     evbus_event_unref(letter);
     expect_nothing();
 }
@@ -206,6 +207,47 @@ START_TEST(the_bus_ends)
 }
 END_TEST
 
+START_TEST(close_is_answered_before_the_queue_ends)
+{
+    evbus_event *answer;
+    ck_assert_int_eq(evbus_queue_close_bus(queue, 5000, 3), 0);
+    evb_queue_end(queue); /* as the bus does, a moment before it reports the result */
+    ck_assert_int_eq(evbus_queue_next(queue, 0, &answer, NULL), 0);
+    while (evbus_mode(bus) != EVBUS_MODE_CLOSED)
+        event_base_loop(base, EVLOOP_ONCE);
+    for (int tag = 3; tag <= 4; tag++) { /* the second time, the bus is freed */
+        answer = take(tag);
+        ck_assert_int_eq(evbus_answer_error(answer), 0);
+        evbus_event_unref(answer);
+        ck_assert_int_eq(evbus_queue_next(queue, 0, &answer, NULL), EVBUS_ECLOSED);
+        evbus_free(bus);
+        bus = NULL;
+        ck_assert_int_eq(evbus_queue_close_bus(queue, 0, 4), 0);
+    }
+}
+END_TEST
+
+START_TEST(packed_flags_mark_answers_and_requests)
+{
+    uint32_t record[256];
+    evbus_event *event;
+    evbus_sub *sub = evbus_queue_subscribe(queue, "ask", NULL, 8);
+    ck_assert_int_eq(request("timeout=1h", 1), 0);
+    turn();
+    ck_assert_int_eq(evbus_queue_next(queue, 0, &event, NULL), 1);
+    int64_t size = evbus_events_pack(&event, 1, record, sizeof record);
+    ck_assert_uint_eq(record[3], EVBUS_PACKED_DATA | EVBUS_PACKED_JSON | EVBUS_PACKED_REQUEST);
+    ck_assert_ptr_nonnull(memmem(record, (size_t)size, "\"deadline_ms\":", 14));
+    ck_assert_int_ge(evbus_reply_error(bus, event, "no"), 0);
+    evbus_event_unref(event);
+    event = take(1);
+    ck_assert_int_gt(evbus_events_pack(&event, 1, record, sizeof record), 0);
+    ck_assert_uint_eq(record[3], EVBUS_PACKED_ANSWER);
+    evbus_event_unref(event);
+    evbus_unsubscribe(sub);
+}
+END_TEST
+
 /* Freed with one answer in it and another one to come: teardown() counts the memory. */
 START_TEST(the_queue_ends)
 {
@@ -272,6 +314,8 @@ int main(void)
     tcase_add_test(tc, no_room_needed);
     tcase_add_test(tc, a_descriptor_of_its_own);
     tcase_add_test(tc, the_bus_ends);
+    tcase_add_test(tc, close_is_answered_before_the_queue_ends);
+    tcase_add_test(tc, packed_flags_mark_answers_and_requests);
     tcase_add_test(tc, the_queue_ends);
     tcase_add_test(tc, what_is_no_answer);
     tcase_add_test(tc, memory);

@@ -73,6 +73,11 @@ pub const EVBUS_EVICTED: c_int = 4;
 pub const EVBUS_FAILED: c_int = 5;
 pub const EVBUS_UNKNOWN: c_int = 6;
 
+pub const EVBUS_PACKED_DATA: c_int = 1;
+pub const EVBUS_PACKED_JSON: c_int = 2;
+pub const EVBUS_PACKED_REQUEST: c_int = 4;
+pub const EVBUS_PACKED_ANSWER: c_int = 8;
+
 pub const EVBUS_LOG_ERROR: c_int = 1;
 pub const EVBUS_LOG_WARNING: c_int = 2;
 pub const EVBUS_LOG_INFO: c_int = 3;
@@ -168,6 +173,7 @@ extern "C" {
     pub fn evbus_flush_async(bus: *mut evbus, fn_: evbus_done_fn, user: *mut c_void) -> c_int;
     pub fn evbus_wait_connected(bus: *mut evbus, timeout_ms: c_int) -> c_int;
     pub fn evbus_reconnect(bus: *mut evbus) -> c_int;
+    pub fn evbus_set_password(bus: *mut evbus, password: *const c_char) -> c_int;
     pub fn evbus_mode(bus: *const evbus) -> c_int;
     pub fn evbus_mode_name(mode: c_int) -> *const c_char;
     pub fn evbus_node(bus: *const evbus) -> *const c_char;
@@ -272,6 +278,13 @@ extern "C" {
     pub fn evbus_event_node(event: *const evbus_event) -> *const c_char;
     pub fn evbus_event_correlation(event: *const evbus_event) -> *const c_char;
     pub fn evbus_event_attr(event: *const evbus_event, name: *const c_char) -> *const c_char;
+    pub fn evbus_event_attr_is_json(event: *const evbus_event, name: *const c_char) -> c_int;
+    pub fn evbus_events_pack(
+        events: *const *mut evbus_event,
+        count: c_int,
+        buffer: *mut c_void,
+        room: usize,
+    ) -> i64;
     pub fn evbus_event_attr_count(event: *const evbus_event) -> c_int;
     pub fn evbus_event_attr_name(event: *const evbus_event, index: c_int) -> *const c_char;
     pub fn evbus_event_field(event: *const evbus_event, path: *const c_char) -> *const c_char;
@@ -504,6 +517,39 @@ extern "C" {
         pattern: *const c_char,
         tag: i64,
     ) -> c_int;
+    pub fn evbus_queue_group_pause(
+        queue: *mut evbus_queue,
+        type_: *const c_char,
+        group: *const c_char,
+        tag: i64,
+    ) -> c_int;
+    pub fn evbus_queue_group_resume(
+        queue: *mut evbus_queue,
+        type_: *const c_char,
+        group: *const c_char,
+        tag: i64,
+    ) -> c_int;
+    pub fn evbus_queue_group_purge(
+        queue: *mut evbus_queue,
+        type_: *const c_char,
+        group: *const c_char,
+        tag: i64,
+    ) -> c_int;
+    pub fn evbus_queue_group_delete(
+        queue: *mut evbus_queue,
+        type_: *const c_char,
+        group: *const c_char,
+        tag: i64,
+    ) -> c_int;
+    pub fn evbus_queue_group_limit(
+        queue: *mut evbus_queue,
+        type_: *const c_char,
+        group: *const c_char,
+        events: i64,
+        tag: i64,
+    ) -> c_int;
+    pub fn evbus_queue_close_bus(queue: *mut evbus_queue, timeout_ms: c_int, tag: i64) -> c_int;
+    pub fn evbus_queue_log(queue: *mut evbus_queue, level: c_int, tag: i64) -> c_int;
     pub fn evbus_answer_error(answer: *const evbus_event) -> c_int;
     pub fn evbus_answer_text(answer: *const evbus_event) -> *const c_char;
     pub fn evbus_answer_result(answer: *const evbus_event) -> i64;

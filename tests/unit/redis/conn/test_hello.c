@@ -168,26 +168,22 @@ END_TEST
 
 /* ---- what is sent ---- */
 
+#define LOGIN(user, secret, name, number, old)                                                     \
+    {                                                                                              \
+        .username = user, .password = secret, .password_file = "", .client_name = name,            \
+        .database = number, .plaintext = true, .no_hello = old                                     \
+    }
+
 static struct {
     struct evb_login login;
     const char *hello, *setname, *select; /* "" not sent */
 } logins[] = {
-    {{"", "", "", "app", 0, true, NULL, NULL, NULL, false, false},
-     "HELLO 2",
-     "CLIENT SETNAME app",
-     ""},
-    {{"", SECRET, "", "app", 0, true, NULL, NULL, NULL, false, false},
-     "HELLO 2 AUTH default " SECRET,
-     "CLIENT SETNAME app",
-     ""},
-    {{"joe", SECRET, "", "app", 3, true, NULL, NULL, NULL, false, false},
-     "HELLO 2 AUTH joe " SECRET,
-     "CLIENT SETNAME app",
+    {LOGIN("", "", "app", 0, false), "HELLO 2", "CLIENT SETNAME app", ""},
+    {LOGIN("", SECRET, "app", 0, false), "HELLO 2 AUTH default " SECRET, "CLIENT SETNAME app", ""},
+    {LOGIN("joe", SECRET, "app", 3, false), "HELLO 2 AUTH joe " SECRET, "CLIENT SETNAME app",
      "SELECT 3"},
-    {{"", SECRET, "", "app", 0, true, NULL, NULL, NULL, false, true}, "", "CLIENT SETNAME app", ""},
-    {{"joe", "", "", "a\r\nb", 2147483647, true, NULL, NULL, NULL, false, false},
-     "HELLO 2 AUTH joe ",
-     "CLIENT SETNAME a\r\nb",
+    {LOGIN("", SECRET, "app", 0, true), "", "CLIENT SETNAME app", ""},
+    {LOGIN("joe", "", "a\r\nb", 2147483647, false), "HELLO 2 AUTH joe ", "CLIENT SETNAME a\r\nb",
      "SELECT 2147483647"},
 };
 

@@ -1,0 +1,110 @@
+/* queue_log.c - a bus's log as answers of a queue, for programs that cannot be called from foreign
+ * threads. Any thread. Lock: the sink's (a leaf). */
+#include "base/err.h"
+#include "features/features.h"
+#include "features/queue_answer.h"
+#include "local/queue.h"
+#include <stdio.h>
+
+enum { UNREAD_MOST = 1000 };
+
+struct sink {
+    atomic_int unread;       /* lines that the program has not released */
+    _Atomic int64_t dropped; /* lines, since that was last reported */
+
+    /* under lock */
+    pthread_mutex_t lock;
+    evbus_queue *queue; /* ref, until the bus is freed; NULL: none */
+    int64_t tag;
+};
+
+static void send_line(struct evbus *bus, evbus_queue *queue, int64_t tag, int level,
+                      const char *line)
+{
+    struct sink *sink = bus->part[EVB_PART_queue_log];
+    if (atomic_load(&sink->unread) >= UNREAD_MOST) {
+        atomic_fetch_add(&sink->dropped, 1);
+        return;
+    }
+    int64_t dropped = atomic_exchange(&sink->dropped, 0);
+    if (dropped > 0) {
+        char notice[160];
+        snprintf(notice, sizeof notice,
+                 "%s: %lld log lines were dropped: read the queue more often, or lower log.level",
+                 bus->log.name, (long long)dropped);
+        if (evb_queue_notify(queue, tag, EVBUS_LOG_WARNING, notice, &sink->unread))
+            dropped = 0;
+    }
+    dropped += !evb_queue_notify(queue, tag, level, line, &sink->unread);
+    atomic_fetch_add(&sink->dropped, dropped);
+}
+
+static void on_line(int level, const char *line, void *user)
+{
+    struct evbus *bus = user;
+    struct sink *sink = bus->part[EVB_PART_queue_log];
+    pthread_mutex_lock(&sink->lock);
+    evbus_queue *queue = sink->queue;
+    int64_t tag = sink->tag;
+    if (queue)
+        evb_queue_ref(queue);
+    pthread_mutex_unlock(&sink->lock);
+    if (!queue)
+        return;
+    struct evb_failure kept = evb_failure_keep();
+    send_line(bus, queue, tag, level, line);
+    evb_failure_restore(&kept);
+    evb_queue_unref(queue);
+}
+
+/* A closed bus may be freed already, and would then keep the queue for ever. */
+static bool sink_set(struct evbus *bus, evbus_queue *queue, int64_t tag)
+{
+    struct sink *sink = bus->part[EVB_PART_queue_log];
+    pthread_mutex_lock(&sink->lock);
+    bool allowed = !queue || atomic_load(&bus->state) != EVB_BUS_CLOSED;
+    evbus_queue *old = allowed ? sink->queue : NULL;
+    if (allowed) {
+        if (queue)
+            evb_queue_ref(queue);
+        sink->queue = queue;
+        sink->tag = tag;
+    }
+    pthread_mutex_unlock(&sink->lock);
+    if (old)
+        evb_queue_unref(old);
+    return allowed;
+}
+
+int evbus_queue_log(evbus_queue *queue, int level, int64_t tag)
+{
+    if (!queue)
+        return evb_fail_null(EVB_NO_QUEUE, "evbus_queue_log: no queue (NULL)");
+    struct evbus *bus = queue->keeper;
+    int rc = evb_bus_check(bus, true);
+    if (rc == 0)
+        rc = evb_log_check_level(level);
+    if (rc == 0 && !sink_set(bus, queue, tag))
+        rc = evb_bus_refuse(bus);
+    if (rc == 0)
+        rc = evbus_set_log(bus, level, on_line, bus);
+    if (rc == 0)
+        evb_log_replay(&bus->log);
+    return rc;
+}
+
+static int sink_open(struct evbus *bus)
+{
+    struct sink *sink = bus->part[EVB_PART_queue_log];
+    pthread_mutex_init(&sink->lock, NULL);
+    return 0;
+}
+
+/* The lock stays usable: a handle that outlives the bus may still log. */
+static void sink_free(struct evbus *bus)
+{
+    sink_set(bus, NULL, 0);
+}
+
+const struct evb_feature evb_feature_queue_log = {
+    .state = sizeof(struct sink), .open = sink_open, .free = sink_free};
