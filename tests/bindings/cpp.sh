@@ -13,19 +13,19 @@ compile() { # compile PROGRAM
 
 lint() {
     clang-format --dry-run --Werror $folder/*.?pp || return
-    clang-tidy --quiet $folder/peer.cpp -- -std=c++17 "${flags[@]}" 2>"$tmp/tidy" || {
+    clang-tidy --quiet $folder/driver.cpp -- -std=c++17 "${flags[@]}" 2>"$tmp/tidy" || {
         cat "$tmp/tidy"
         return 1
     }
 }
 
 case ${1-} in
-build) compile peer ;;
+build) compile driver ;;
 lint) lint ;;
 '')
     for compiler in 'clang++ -std=c++17' 'clang++ -std=c++20' 'g++ -std=c++20'; do
         # shellcheck disable=SC2086
-        check "no warning of $compiler" $compiler "${flags[@]}" -fsyntax-only $folder/peer.cpp
+        check "no warning of $compiler" $compiler "${flags[@]}" -fsyntax-only $folder/driver.cpp
     done
     check 'clang-format and clang-tidy' lint
     check 'the tests compile' compile test

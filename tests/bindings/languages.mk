@@ -1,16 +1,17 @@
-# The bindings of examples/: each by its own language's tools, then every language beside every other.
+# The bindings of examples/: each with its own language's tools, then all of them in the conformance suite.
 LANGUAGES := $(patsubst tests/bindings/%.sh,%,$(filter-out %/ffi_header.sh,$(wildcard tests/bindings/*.sh)))
-LANGUAGE_TESTS := $(LANGUAGES:%=language_%) beside_languages
+LANGUAGE_TESTS := conformance $(LANGUAGES:%=language_%)
+DRIVERS := $(LANGUAGES:%=$(B)/languages/%/driver)
 
-# All of them ask the tools whether anything is to be done.
-$(LANGUAGES:%=$(B)/languages/%/peer): $(B)/languages/%/peer: tests/bindings/%.sh lib
-	$(call say,PEER,$*)B=$(B) $< build
+# These always run; each language's tools decide what is out of date.
+$(DRIVERS): $(B)/languages/%/driver: tests/bindings/%.sh lib
+	$(call say,DRIVER,$*)B=$(B) $< build
 
 $(LANGUAGES:%=$(B)/language_%): $(B)/language_%: tests/bindings/%.sh | lib
 	@ln -sf ../$< $@
 
-$(B)/beside_languages: $(B)/tests/bindings/main.o $(HARNESS) $(B)/libevbus.a | $(LANGUAGES:%=$(B)/languages/%/peer)
-	$(call say,LD)$(TEST_LINK) -o $@ $(filter %.o %libevbus.a,$^) $(TEST_LIBS)
+$(B)/conformance: tests/bindings/conformance/run.py | $(DRIVERS)
+	@ln -sf $(abspath $<) $@
 
 check-languages: | $(AFTER_DEPS)
 	+@$(MAKE_ALL) $(LANGUAGE_TESTS:%=$(B)/%)

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# The Lua module, examples/lua: lua.sh makes the peer, lints and tests. Or one of these: lua.sh build, lua.sh lint. B is
+# The Lua module, examples/lua: lua.sh makes the driver, lints and tests. Or one of these: lua.sh build, lua.sh lint. B is
 # the build folder.
 set -u
 . tests/harness/check.sh
@@ -10,12 +10,12 @@ export EVBUS_LIBRARY=$B/libevbus.so.0
 
 build() {
     mkdir -p "$B/languages/lua"
-    cat >"$B/languages/lua/peer" <<END
+    cat >"$B/languages/lua/driver" <<END
 #!/bin/sh
 export EVBUS_LIBRARY='$EVBUS_LIBRARY' LUA_PATH='$module/?.lua;;'
-exec luajit '$PWD/tests/bindings/peer.lua' "\$@"
+exec luajit '$PWD/tests/bindings/conformance/driver.lua' "\$@"
 END
-    chmod +x "$B/languages/lua/peer"
+    chmod +x "$B/languages/lua/driver"
 }
 
 # What evbus.lua has of the header stands there, too: declarations line by line, codes and flags by name.
@@ -36,7 +36,7 @@ declared() {
 
 lint() {
     local status=0
-    luacheck --quiet --std luajit+busted "$module" tests/bindings/peer.lua || status=1
+    luacheck --quiet --std luajit+busted "$module" tests/bindings/conformance/driver.lua || status=1
     LUA_PATH="$module/?.lua;;" declared || status=1
     return "$status"
 }
@@ -46,7 +46,7 @@ tests() { (cd "$module" && busted --lua=luajit --lpath='./?.lua'); }
 case ${1-} in
 build | lint) "$1" ;;
 '')
-    check 'the peer is built' build
+    check 'the driver is built' build
     check 'luacheck, and the declarations' lint
     check 'the tests of the module' tests
     check 'the program of the README' tests/harness/readme.sh lua

@@ -10,9 +10,9 @@ export RUSTDOCFLAGS='-D warnings'
 in_folder() { (cd $folder && CARGO_TARGET_DIR=$programs/target "$@"); }
 
 build() { # the program must find the library without LD_LIBRARY_PATH
-    in_folder cargo build --quiet --locked --example peer || return
-    printf '#!/bin/sh\nLD_LIBRARY_PATH=%s exec %s "$@"\n' "$B" "$programs/target/debug/examples/peer" >"$programs/peer"
-    chmod +x "$programs/peer"
+    in_folder cargo build --quiet --locked --example driver || return
+    printf '#!/bin/sh\nLD_LIBRARY_PATH=%s exec %s "$@"\n' "$B" "$programs/target/debug/examples/driver" >"$programs/driver"
+    chmod +x "$programs/driver"
 }
 
 lint() {

@@ -1,0 +1,182 @@
+//! The Rust driver of the conformance suite; tests/bindings/conformance/README.md has its protocol.
+use evbus::{sys, Bus, Draft, Event, Subscription};
+use std::collections::{HashMap, HashSet};
+use std::error::Error;
+use std::os::raw::c_int;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Condvar, Mutex};
+use std::time::Duration;
+use std::{env, io, thread};
+
+const MISSING: &str = "cancel due report dead groups trace log metrics password settings reconnect";
+const PATIENCE: Duration = Duration::from_secs(30);
+const SIGTERM: c_int = 15;
+
+static STOP: AtomicBool = AtomicBool::new(false);
+
+extern "C" {
+    fn signal(number: c_int, handler: extern "C" fn(c_int)) -> usize;
+}
+
+extern "C" fn stop(_: c_int) {
+    STOP.store(true, Ordering::Relaxed);
+}
+
+struct Driver {
+    bus: Bus,
+    open: Mutex<HashSet<String>>,
+    opened: Condvar,
+}
+
+fn main() -> evbus::Result<()> {
+    // SAFETY: the handler only stores to an atomic.
+    unsafe { signal(SIGTERM, stop) };
+    let args: Vec<String> = env::args().skip(1).collect();
+    let bus = Bus::open(args.iter().filter_map(|arg| arg.split_once('=')))?;
+    let driver: &Driver =
+        Box::leak(Box::new(Driver { bus, open: Mutex::default(), opened: Condvar::new() }));
+    println!("ready\t{}", MISSING.replace(' ', "\t"));
+    thread::spawn(|| driver.serve());
+    while !STOP.load(Ordering::Relaxed) {
+        thread::sleep(Duration::from_millis(5));
+    }
+    println!("closing");
+    driver.bus.close(PATIENCE)
+}
+
+impl Driver {
+    fn serve(&'static self) {
+        let mut subs = HashMap::new();
+        for line in io::stdin().lines() {
+            let line = line.unwrap();
+            match self.run(&line.split('\t').collect::<Vec<_>>(), &mut subs) {
+                Ok(results) => println!("{}", [vec!["ok".into()], results].concat().join("\t")),
+                Err(error) => println!("error\t{}\t{error}", code_name(error.code())),
+            }
+        }
+        std::mem::forget(subs); // they must last while the bus closes
+        stop(SIGTERM);
+    }
+
+    fn run(
+        &'static self,
+        line: &[&str],
+        subs: &mut HashMap<String, Subscription>,
+    ) -> evbus::Result<Vec<String>> {
+        match line {
+            ["subscribe" | "respond", name, pattern, options @ ..] => {
+                subs.insert(name.to_string(), self.subscribe(name, pattern, options)?);
+            }
+            ["connected"] => self.bus.wait_connected(PATIENCE)?,
+            ["open", id] => {
+                self.open.lock().unwrap().insert(id.to_string());
+                self.opened.notify_all();
+            }
+            ["publish", event @ ..] => self.bus.send(draft_of(event), 0).map(drop)?,
+            ["flush"] => self.bus.flush(PATIENCE)?,
+            ["unlock", key] => self.bus.release(key)?,
+            ["stat", sub, name] => return Ok(vec![subs[*sub].stat(name).to_string()]),
+            _ => return self.query(line),
+        }
+        Ok(vec![])
+    }
+
+    fn query(&self, line: &[&str]) -> evbus::Result<Vec<String>> {
+        let flag = |value: bool| vec![u8::from(value).to_string()];
+        Ok(match line {
+            ["request", event @ ..] => vec![data_of(&self.bus.request(draft_of(event), PATIENCE)?)],
+            ["unschedule", kind, id] => flag(self.bus.cancel(kind, id, PATIENCE)?),
+            ["lock", key] => flag(self.bus.claim(key, Duration::ZERO, PATIENCE)?),
+            ["history", query @ ..] => {
+                let events = self.bus.history(&query.join(" "), PATIENCE)?;
+                events.iter().map(|event| event.id().into()).collect()
+            }
+            ["loop", pattern, options @ ..] => {
+                let queue = self.bus.queue("")?;
+                let options = format!("ack=explicit {}", options.join(" "));
+                let _sub = queue.subscribe(pattern, &options)?;
+                let acked = |event: Event| event.ack().map(|()| event.id().into());
+                queue.into_iter().map(acked).collect::<evbus::Result<_>>()?
+            }
+            _ => panic!("unknown command: {line:?}"),
+        })
+    }
+
+    /// The setting `workers` is the limit that other languages set with concurrency=.
+    fn subscribe(
+        &'static self,
+        name: &str,
+        pattern: &str,
+        options: &[&str],
+    ) -> evbus::Result<Subscription> {
+        let (limit, mut options): (Vec<&str>, Vec<&str>) =
+            options.iter().partition(|option| option.starts_with("concurrency="));
+        options.push(if limit.is_empty() { "deliver=workers key=all" } else { "deliver=workers" });
+        let name = name.to_string();
+        self.bus.subscribe(pattern, &options.join(" "), move |event| self.handle(&name, event))
+    }
+
+    fn handle(&self, sub: &str, event: &Event) -> Result<(), Box<dyn Error>> {
+        let (id, kind, attempt) = (event.id(), event.kind(), event.attempt());
+        let mut line = format!("start\t{sub}\t{id}\t{kind}\t{attempt}\t{}", data_of(event));
+        for (name, value) in event.attrs() {
+            let equals = if event.attr_is_json(name) { ":=" } else { "=" };
+            line += &format!("\t@{name}{equals}{value}");
+        }
+        println!("{line}");
+        for step in event.attr("do").unwrap_or_default().split(',') {
+            match step {
+                "hold" => {
+                    let open = self.open.lock().unwrap();
+                    drop(self.opened.wait_while(open, |open| !open.contains(id)));
+                }
+                "fail" => return Err(format!("broken {id}").into()),
+                "reject" => return Ok(event.reject(&format!("rejected {id}"))?),
+                "publish" => self.bus.send(Draft::new("out").id(id), 0).map(drop)?,
+                "reply" => self.bus.reply(event, draft_of(&["reply", &data_of(event)]))?,
+                _ => {}
+            }
+        }
+        println!("end\t{sub}\t{id}");
+        Ok(())
+    }
+}
+
+fn code_name(code: i32) -> String {
+    match code {
+        sys::EVBUS_ETOOBIG => "ETOOBIG".into(),
+        sys::EVBUS_EREMOTE => "EREMOTE".into(),
+        sys::EVBUS_ENORESPONDER => "ENORESPONDER".into(),
+        _ => code.to_string(),
+    }
+}
+
+fn data_of(event: &Event) -> String {
+    let digit = |value: u8| char::from(b"0123456789abcdef"[usize::from(value)]);
+    match (event.json(), event.data()) {
+        (Some(json), _) => format!("json:{json}"),
+        (_, Some(bytes)) => {
+            let hex = bytes.iter().flat_map(|byte| [digit(byte / 16), digit(byte % 16)]);
+            "bytes:".chars().chain(hex).collect()
+        }
+        _ => "none".into(),
+    }
+}
+
+/// The fields are TYPE DATA FIELD...
+fn draft_of(fields: &[&str]) -> Draft {
+    let draft = match fields[1].split_once(':') {
+        Some(("json", json)) => Draft::new(fields[0]).json(json),
+        Some((_, hex)) => {
+            let byte = |at| u8::from_str_radix(&hex[at..at + 2], 16).unwrap();
+            Draft::new(fields[0]).bytes(&(0..hex.len()).step_by(2).map(byte).collect::<Vec<_>>())
+        }
+        None => Draft::new(fields[0]),
+    };
+    fields[2..].iter().fold(draft, |draft, field| match field.split_once('=').unwrap() {
+        ("id", id) => draft.id(id),
+        ("delay", ms) => draft.delay(Duration::from_millis(ms.parse().unwrap())),
+        (key, json) if key.ends_with(':') => draft.attr_json(&key[1..key.len() - 1], json),
+        (key, text) => draft.attr(&key[1..], text),
+    })
+}

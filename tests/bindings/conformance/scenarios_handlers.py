@@ -1,0 +1,174 @@
+"""Handlers that fail, are cancelled, overlap, fall behind, or share work between processes."""
+
+from harness import Run, expect, numbered, same, scenario, settle, until
+
+
+@scenario("failure")
+def failed_job_is_retried_then_dead(run: Run) -> None:
+    subject, peer = run.subject(), run.peer()
+    peer.subscribe("dead", "job.dead")
+    subject.subscribe("s", "job", "group=crew", "retries=2")
+    peer.publish("job", ["bad"], "@do=fail")
+    reason = peer.calls("dead", 1)[0].attr("dead.reason")
+    expect("broken bad" in reason, f"the dead letter's reason lacks the error's text: {reason}")
+    same([call.attempt for call in subject.calls("s", 3)], [1, 2, 3], "attempts")
+    peer.publish("job", ["good"])
+    same(subject.finished("s", 1), ["good"], "finished after the failures")
+
+
+@scenario("failure")
+def failed_durable_event_is_completed_and_reported(run: Run) -> None:
+    subject, peer = run.subject(), run.peer()
+    subject.subscribe("s", "task", "durable=d", "from=all")
+    peer.publish("task", ["good"])
+    peer.publish("task", ["bad"], "@do=fail")
+    until(lambda: subject.stat("s", "failed") == 1, "the failure to be counted")
+    same(subject.stat("s", "delivered"), 1, "delivered")
+    until(lambda: "broken bad" in subject.stderr(), "the error's text on standard error")
+    subject.close()
+    successor = run.subject()
+    successor.subscribe("s", "task", "durable=d", "from=all")
+    peer.publish("task", ["next"])
+    same(successor.started("s", 1), ["next"], "events after the restart")
+
+
+@scenario("failure")
+def failed_responder_refuses_the_request(run: Run) -> None:
+    subject, peer = run.subject(), run.peer()
+    subject.do("respond", "s", "ask")
+    subject.do("connected")
+    answer = peer.answer(peer.send("request", "ask", "none", "id=q", "@do=fail"))
+    same(answer[:2], ["error", "EREMOTE"], "the request's result")
+    expect("broken q" in answer[2], f"the refusal lacks the error's text: {answer[2]}")
+
+
+@scenario("reject")
+def rejected_or_overdue_job_is_dead(run: Run) -> None:
+    subject, peer = run.subject(), run.peer()
+    peer.subscribe("dead", "*.dead")
+    subject.subscribe("rejecting", "job", "group=crew")
+    subject.subscribe("hanging", "slow", "group=crew", "retries=0", "timeout=100ms")
+    peer.publish("job", ["bad"], "@do=reject")
+    letter = peer.calls("dead", 1)[0]
+    same((letter.attr("dead.reason"), letter.attr("dead.attempts")), ("rejected bad", "1"), "the dead letter")
+    peer.publish("slow", ["hung"], "@do=hold")
+    letter = peer.calls("dead", 2)[1]
+    same(letter.attr("dead.id"), "hung", "the overdue job")
+    peer.do("open", letter.id)  # a dead letter has the attributes of its job
+    subject.do("open", "hung")
+
+
+@scenario("cancel")
+def cancelled_work_is_returned(run: Run) -> None:
+    subscriptions = {"group": ("group=crew", "retries=0"), "durable": ("durable=d", "from=all")}
+    subject, peer = run.subject(), run.peer()
+    for sub, options in subscriptions.items():
+        subject.subscribe(sub, "job", *options)
+    peer.publish("job", ["done"])
+    peer.publish("job", ["cancelled"], "@do=hold")
+    peer.publish("job", ["waiting"])
+    for sub in subscriptions:
+        subject.started(sub, 2)
+        subject.do("cancel", sub)
+    subject.close()
+    successor = run.subject()
+    successor.do("open", "cancelled")
+    for sub, options in subscriptions.items():
+        same(subject.started(sub), ["done", "cancelled"], f"{sub}: started")
+        same(subject.finished(sub), ["done"], f"{sub}: finished")
+        successor.subscribe(sub, "job", *options)
+        same(sorted(successor.finished(sub, 2)), ["cancelled", "waiting"], f"{sub}: events after the restart")
+    same([call.attempt for call in successor.calls("group")], [1, 1], "attempts")
+
+
+def check_concurrency(run: Run, *options: str) -> None:
+    subject, peer = run.subject("workers=3"), run.peer()
+    subject.subscribe("s", "job.*", "concurrency=3", "key=attr:k", *options)
+    for id in ("a1", "a2", "b1", "c1", "d1"):
+        peer.publish("job.new", [id], "@do=hold", f"@k={id[0]}")
+    subject.started("s", 3)
+    settle()
+    same(sorted(subject.started("s")), ["a1", "b1", "c1"], "in flight")
+    subject.do("open", "b1")
+    same(subject.started("s", 4)[3], "d1", "started while the key of a2 is busy")
+    subject.do("open", "a1")
+    same(subject.started("s", 5)[4], "a2", "started when its key is free")
+    for id in ("a2", "c1", "d1"):
+        subject.do("open", id)
+    subject.finished("s", 5)
+
+
+@scenario("concurrency")
+def concurrency_keeps_key_order(run: Run) -> None:
+    check_concurrency(run)
+
+
+@scenario("concurrency")
+def concurrency_keeps_key_order_in_a_group(run: Run) -> None:
+    check_concurrency(run, "group=crew")
+
+
+@scenario("limits")
+def limit_ends_a_subscription(run: Run) -> None:
+    subject, peer = run.subject(), run.peer()
+    peer.publish("task", numbered(5))
+    same(subject.do("loop", "task", "from=all", "limit=2"), numbered(2), "the loop's events")
+    subject.subscribe("s", "task", "from=all", "limit=3")
+    subject.finished("s", 3)
+    settle()
+    same(subject.started("s"), numbered(3), "the handler's events")
+
+
+@scenario("limits")
+def overflow_is_caught_up_or_reported(run: Run) -> None:
+    subject, peer = run.subject(), run.peer()
+    subject.subscribe("slow", "evbus.slow")
+    subject.subscribe("lagging", "task", "size=10")
+    subject.subscribe("dropping", "task", "size=10", "full=drop-newest")
+    peer.publish("task", ["first"], "@do=hold")
+    subject.started("lagging", 1)
+    subject.started("dropping", 1)
+    peer.publish("task", numbered(150))
+    until(lambda: subject.stat("dropping", "dropped") > 0, "a drop to be counted")
+    subject.wait_for(lambda: any("drop-newest" in call.data for call in subject.calls("slow")), "evbus.slow")
+    subject.do("open", "first")
+    same(subject.finished("lagging", 151), ["first", *numbered(150)], "events with the default policy")
+    until(lambda: len(subject.finished("dropping")) + subject.stat("dropping", "dropped") == 151,
+          "each event to be handled or counted as dropped")
+
+
+@scenario("sharing")
+def standby_takes_over_from_the_leader(run: Run) -> None:
+    leader, standby, peer = run.subject(), run.subject(), run.peer()
+    leader.subscribe("s", "task", "leader=chief", "from=all")
+    until(lambda: leader.stat("s", "leading"), "the election")
+    standby.subscribe("s", "task", "leader=chief", "from=all")
+    peer.publish("task", ["good"])
+    peer.publish("task", ["bad"], "@do=fail")
+    same(leader.started("s", 2), ["good", "bad"], "the leader's events")
+    same(standby.stat("s", "leading"), 0, "the standby's statistic")
+    leader.close()
+    peer.publish("task", ["next"])
+    same(standby.started("s", 1), ["next"], "the successor's events")
+    old, new = (int(driver.calls("s")[0].attr("evbus.fence")) for driver in (leader, standby))
+    expect(new > old, f"the fencing token went from {old} to {new}")
+
+
+@scenario("sharing")
+def claimed_event_is_handled_once(run: Run) -> None:
+    rivals, peer = (run.subject(), run.subject()), run.peer()
+    for rival in rivals:
+        rival.subscribe("s", "task", "claim=mailer")
+    peer.publish("task", numbered(20))
+    until(lambda: sum(len(rival.finished("s")) for rival in rivals) >= 20, "all events")
+    for rival in rivals:
+        rival.close()
+    same(sorted(id for rival in rivals for id in rival.started("s")), sorted(numbered(20)), "handled events")
+
+
+@scenario("sharing")
+def polls_reach_the_handler(run: Run) -> None:
+    subject = run.subject()
+    subject.subscribe("s", "task", "poll=20ms", "when=always")
+    same({call.type for call in subject.calls("s", 3)}, {"evbus.poll"}, "event types")
+    expect(subject.stat("s", "polled") >= 2, "polls are not counted")
