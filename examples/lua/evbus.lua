@@ -23,6 +23,7 @@ int evbus_close(evbus *bus, int timeout_ms);
 void evbus_free(evbus *bus);
 int evbus_wait_connected(evbus *bus, int timeout_ms);
 int evbus_publish_event(evbus *bus, evbus_event *event, int flags);
+int64_t evbus_sub_stat(const evbus_sub *sub, const char *name);
 int evbus_unsubscribe(evbus_sub *sub);
 evbus_queue *evbus_queue_open(evbus *bus, const char *options);
 evbus_sub *evbus_queue_subscribe(evbus_queue *queue, const char *pattern, const char *options,
@@ -57,9 +58,12 @@ int64_t evbus_event_time_us(const evbus_event *event);
 const char *evbus_event_data(const evbus_event *event, size_t *length);
 int evbus_event_is_json(const evbus_event *event);
 const char *evbus_event_position(const evbus_event *event);
+int64_t evbus_event_deadline_ms(const evbus_event *event);
 int evbus_event_attempt(const evbus_event *event);
 int evbus_event_ack(evbus_event *event);
 int evbus_event_nack(evbus_event *event, int delay_ms);
+int evbus_event_fail(evbus_event *event, int delay_ms, const char *reason);
+int evbus_event_reject(evbus_event *event, const char *reason);
 int evbus_reply(evbus *bus, const evbus_event *request, evbus_event *reply);
 int evbus_reply_error(evbus *bus, const evbus_event *request, const char *message);
 int evbus_release(evbus *bus, const char *key);
@@ -68,6 +72,7 @@ int evbus_queue_history(evbus_queue *queue, const char *query, int64_t tag);
 int evbus_queue_flush(evbus_queue *queue, int64_t tag);
 int evbus_queue_claim(evbus_queue *queue, const char *key, int64_t ttl_ms, int64_t tag);
 int evbus_queue_cancel(evbus_queue *queue, const char *type, const char *id, int64_t tag);
+int evbus_queue_close_bus(evbus_queue *queue, int timeout_ms, int64_t tag);
 int evbus_answer_error(const evbus_event *answer);
 const char *evbus_answer_text(const evbus_event *answer);
 int64_t evbus_answer_result(const evbus_event *answer);
@@ -326,6 +331,11 @@ function Event:nack(delay)
     return succeeded(lib.evbus_event_nack(self.raw, milliseconds(delay, -1)))
 end
 
+--- Makes a group's event a dead letter without a retry.
+function Event:reject(reason)
+    return succeeded(lib.evbus_event_reject(self.raw, text(reason)))
+end
+
 --- Answers a request; the arguments are those of Bus:publish().
 function Event:reply(data, options)
     local reply, message, code = new_event(self.type, data, options)
@@ -425,9 +435,18 @@ function evbus.open(settings)
     return setmetatable({ raw = ffi.gc(raw, lib.evbus_free) }, Bus)
 end
 
---- Waits until Redis has all that was published, and ends the bus.
+--- Waits until Redis has all that was published, and ends the bus. With evbus.poll, handlers in other coroutines finish
+-- their events meanwhile.
 function Bus:close(timeout)
-    local closed, message, code = succeeded(lib.evbus_close(self.raw, milliseconds(timeout, 5000)))
+    local closed, message, code
+    if self.raw and self.has_handlers and evbus.poll and coroutine.running() then
+        closed, message, code = ask(self, lib.evbus_queue_close_bus, milliseconds(timeout, 5000))
+        if closed then
+            closed, message = true, nil
+        end
+    else
+        closed, message, code = succeeded(lib.evbus_close(self.raw, milliseconds(timeout, 5000)))
+    end
     release(lib.evbus_free, self.raw)
     self.raw = nil
     return closed, message, code
@@ -522,14 +541,17 @@ Bus.metrics = told(lib.evbus_metrics_text)
 local of_queue = { size = true, bytes = true, full = true }
 
 --- Subscribes to a pattern: "task.created", "task.*" (one more word), "task.>" (one or more), ">" (all). The options
--- are those of evbus_queue(3): { group = "crew" }.
-function Bus:subscribe(pattern, options)
+-- are those of evbus_queue(3): { group = "crew" }. With a handler, call run() instead of next() or events(); the
+-- options can then include leader, claim and poll.
+function Bus:subscribe(pattern, options, handler)
     local queue, message, code = new_queue(self, options_of(options, of_queue))
     if not queue then
         return nil, message, code
     end
     local others = options_of(options, nil, of_queue)
-    if options and options.group then
+    if handler then
+        others, self.has_handlers = others .. " ack=explicit", true
+    elseif options and options.group then
         others = others .. " ack=call"
     end
     local raw = lib.evbus_queue_subscribe(queue, text(pattern), others, 0)
@@ -539,8 +561,53 @@ function Bus:subscribe(pattern, options)
     ffi.gc(raw, lib.evbus_unsubscribe)
     options = options or {}
     local remaining = tonumber(options.limit) or math.huge
-    return setmetatable({ bus = self, raw = raw, queue = queue, in_group = options.group, remaining = remaining },
-        Subscription)
+    return setmetatable({
+        bus = self, raw = raw, queue = queue, handler = handler, in_group = options.group, remaining = remaining,
+    }, Subscription)
+end
+
+local function handle(handler, event)
+    local handled, reason = pcall(handler, event)
+    if handled then
+        lib.evbus_event_ack(event.raw)
+        return
+    end
+    reason = tostring(reason)
+    io.stderr:write(("evbus: the handler of %s %s failed: %s\n"):format(event.type, event.id, reason))
+    if lib.evbus_event_deadline_ms(event.raw) > 0 then
+        lib.evbus_reply_error(event.bus.raw, event.raw, reason)
+    end
+    lib.evbus_event_fail(event.raw, -1, reason)
+end
+
+--- Calls the handler for one event after another. Returns true when the subscription or the bus has ended, and fails
+-- with ETIMEDOUT if no event comes in time (nil: no limit). An error in the handler goes to standard error, fails the
+-- event and refuses a request.
+function Subscription:run(timeout)
+    assert(self.handler, "run() needs a handler: pass one to subscribe()")
+    while self.queue and not self.ended do
+        local raw, message, code = next_event(self.queue, timeout)
+        if not raw and code ~= "ECLOSED" then
+            return nil, message, code
+        end
+        local event = raw and received(self.bus, raw)
+        self.ended = not event or event.type == "evbus.answer"
+        if not self.ended then
+            handle(self.handler, event)
+        end
+    end
+    return true
+end
+
+--- Ends run() after the current event, which still counts. close() would leave that event to the next process.
+function Subscription:stop()
+    release(lib.evbus_unsubscribe, self.raw)
+    self.raw = nil
+end
+
+--- A statistic of evbus_sub_stat(3), such as "dropped" or "leading"; -1 for an unknown name.
+function Subscription:stat(name)
+    return tonumber(lib.evbus_sub_stat(self.raw, text(name)))
 end
 
 --- Returns the next event, if one comes in time (nil: no limit). Those of a group need event:ack().
