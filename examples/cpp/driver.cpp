@@ -166,6 +166,8 @@ private:
             const evbus::queue queue(bus_);
             const auto sub = queue.subscribe(line.at(1), "ack=explicit " + joined(line, 2));
             for (const auto &event : queue) {
+                if (event.type() == "evbus.answer")
+                    break;
                 ids.emplace_back(event.id());
                 event.ack();
             }
@@ -195,12 +197,9 @@ private:
     void handle(const std::string &sub, const evbus::event &event)
     {
         const std::string id(event.id());
-        words line = {"start",
-                      sub,
-                      id,
-                      std::string(event.type()),
-                      std::to_string(event.attempt()),
-                      data_of(event)};
+        words line = {
+            "start",       sub, id, std::string(event.type()), std::to_string(event.attempt()),
+            data_of(event)};
         for (const auto &[name, value] : event.attrs())
             line.push_back('@' + std::string(name) + (event.attr_is_json(name) ? ":=" : "=") +
                            std::string(value));

@@ -3,8 +3,8 @@
  * is evbus(3).
  *  - A failure is thrown as evbus::error. Options are the strings of evbus(3).
  *  - A handler takes a `const evbus::event &` and returns nothing or an evbus::result. An exception
- *    that leaves it counts as result::failed. Its text is written to standard error and becomes
- *    the reason of a dead letter.
+ *    that leaves it counts as result::failed. Its text is written to standard error, becomes
+ *    the reason of a dead letter, and refuses a request.
  *  - raw() is the C handle, for all that has no function here.
  * `evbus` is the type of C's handle for a bus. Here it is also the scope of all names, as a
  * namespace would be.
@@ -173,6 +173,11 @@ public:
     {
         return set(evbus_event_set_attr(raw_, name, value));
     }
+    /* A number, a boolean, an object or an array. */
+    event &set_attr_json(const text &name, const text &json)
+    {
+        return set(evbus_event_set_attr_json(raw_, name, json));
+    }
     event &set_id(const text &id) { return set(evbus_event_set_id(raw_, id)); }
     event &set_source(const text &source) { return set(evbus_event_set_source(raw_, source)); }
     event &set_version(const text &version) { return set(evbus_event_set_version(raw_, version)); }
@@ -196,6 +201,16 @@ public:
     std::optional<std::string_view> attr(const text &name) const
     {
         return maybe(evbus_event_attr(raw_, name));
+    }
+    bool attr_is_json(const text &name) const { return evbus_event_attr_is_json(raw_, name) > 0; }
+    std::map<std::string_view, std::string_view> attrs() const
+    {
+        std::map<std::string_view, std::string_view> all;
+        for (int i = 0; i < evbus_event_attr_count(raw_); i++) {
+            const char *name = evbus_event_attr_name(raw_, i);
+            all.emplace(name, view(evbus_event_attr(raw_, name)));
+        }
+        return all;
     }
     /* Of JSON data, such as "items.0.name". */
     std::optional<std::string_view> field(const text &path) const
@@ -224,6 +239,8 @@ public:
     {
         checked(evbus_event_nack(raw_, in_ms(delay)));
     }
+    /* Makes it a dead letter without a retry. */
+    void reject(const text &reason) const { checked(evbus_event_reject(raw_, reason)); }
 
 private:
     event &set(int rc)
@@ -279,8 +296,8 @@ public:
     [[nodiscard]] subscription subscribe(const text &pattern, const text &options,
                                          Handler &&handler) const
     {
-        using Kept = std::decay_t<Handler>;
-        auto kept = std::make_unique<Kept>(std::forward<Handler>(handler));
+        using Kept = std::pair<::evbus *, std::decay_t<Handler>>;
+        auto kept = std::make_unique<Kept>(raw(), std::forward<Handler>(handler));
         subscription sub(
             checked(evbus_subscribe(raw(), pattern, options, &bus::handle<Kept>, kept.get())));
         evbus_sub_on_free(sub.raw(), [](void *user) { delete static_cast<Kept *>(user); });
@@ -362,7 +379,7 @@ private:
         return checked(evbus_open(config.get()));
     }
 
-    template <class Handler>
+    template <class Kept>
     static int handle(evbus_sub *, evbus_event *raw, void *user) noexcept
     {
         /* Borrowed: no reference is taken or given back. */
@@ -370,8 +387,9 @@ private:
             event lent;
             ~loan() { lent.release(); }
         } const loan{event(raw)};
+        using Handler = typename Kept::second_type;
+        auto &[owner, handler] = *static_cast<Kept *>(user);
         try {
-            auto &handler = *static_cast<Handler *>(user);
             if constexpr (std::is_void_v<std::invoke_result_t<Handler &, const event &>>) {
                 handler(loan.lent);
                 return static_cast<int>(result::handled);
@@ -380,18 +398,20 @@ private:
                 return static_cast<int>(result);
             }
         } catch (const std::exception &exception) {
-            return fail(raw, exception.what());
+            return fail(owner, raw, exception.what());
         } catch (...) {
-            return fail(raw, "an unknown exception");
+            return fail(owner, raw, "an unknown exception");
         }
     }
 
-    /* Logs the reason and, if the event is a group's, fails it with that reason. */
-    static int fail(evbus_event *raw, const char *reason) noexcept
+    /* Logs the reason, and fails a group's event or refuses a request with it. */
+    static int fail(::evbus *owner, evbus_event *raw, const char *reason) noexcept
     {
         (void)std::fprintf(stderr, "evbus: the handler of %s %s failed: %s\n",
                            evbus_event_type(raw), evbus_event_id(raw), reason);
         evbus_event_fail(raw, -1, reason);
+        if (evbus_event_deadline_ms(raw) > 0)
+            evbus_reply_error(owner, raw, reason);
         return static_cast<int>(result::failed);
     }
 

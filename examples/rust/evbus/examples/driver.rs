@@ -96,7 +96,8 @@ impl Driver {
                 let options = format!("ack=explicit {}", options.join(" "));
                 let _sub = queue.subscribe(pattern, &options)?;
                 let acked = |event: Event| event.ack().map(|()| event.id().into());
-                queue.into_iter().map(acked).collect::<evbus::Result<_>>()?
+                let events = queue.into_iter().take_while(|event| event.kind() != "evbus.answer");
+                events.map(acked).collect::<evbus::Result<_>>()?
             }
             _ => panic!("unknown command: {line:?}"),
         })

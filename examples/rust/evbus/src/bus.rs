@@ -2,7 +2,7 @@
 use crate::error::{c, check, long_ms, made, ms, taken, Result};
 use crate::event::{Draft, Event};
 use crate::queue::Queue;
-use crate::subscription::{free, handle, Outcome, Subscription};
+use crate::subscription::{free, handle, Kept, Outcome, Subscription};
 use evbus_sys as sys;
 use std::ptr::{self, NonNull};
 use std::sync::Arc;
@@ -95,7 +95,7 @@ impl Bus {
         O: Outcome,
     {
         let (pattern, options) = (c(pattern)?, c(options)?);
-        let user = Box::into_raw(Box::new(handler));
+        let user: *mut Kept<F> = Box::into_raw(Box::new((self.raw(), handler)));
         // SAFETY: the handler lives until C calls free(), or until here if there is no subscription.
         unsafe {
             let sub = sys::evbus_subscribe(

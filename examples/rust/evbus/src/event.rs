@@ -1,6 +1,7 @@
 //! Events: [`Draft`] before they are published, [`Event`] from then on.
 use crate::error::{c, check, long_ms, made, ms, taken, view, Result};
 use evbus_sys as sys;
+use std::ffi::CString;
 use std::fmt;
 use std::os::raw::{c_char, c_int};
 use std::ptr::NonNull;
@@ -69,6 +70,21 @@ impl Event {
         unsafe { view(sys::evbus_event_attr(self.raw(), name.as_ptr())) }
     }
 
+    /// Whether the attribute is a number, a boolean, an object or an array.
+    pub fn attr_is_json(&self, name: &str) -> bool {
+        let is_json =
+            |name: CString| unsafe { sys::evbus_event_attr_is_json(self.raw(), name.as_ptr()) };
+        c(name).map_or(0, is_json) > 0
+    }
+
+    /// The names and values of all attributes.
+    pub fn attrs(&self) -> impl Iterator<Item = (&str, &str)> {
+        (0..unsafe { sys::evbus_event_attr_count(self.raw()) }).filter_map(|index| {
+            let name = unsafe { view(sys::evbus_event_attr_name(self.raw(), index)) }?;
+            Some((name, self.attr(name)?))
+        })
+    }
+
     /// A field of JSON data, such as "items.0.name".
     pub fn field(&self, path: &str) -> Option<&str> {
         let path = c(path).ok()?;
@@ -123,6 +139,11 @@ impl Event {
     /// Tells the group that it failed: it comes again after the delay, or after the usual one.
     pub fn nack(&self, delay: Option<Duration>) -> Result<()> {
         check(unsafe { sys::evbus_event_nack(self.raw(), delay.map_or(-1, ms)) }).map(drop)
+    }
+
+    /// Makes a group's event a dead letter without a retry.
+    pub fn reject(&self, reason: &str) -> Result<()> {
+        check(unsafe { sys::evbus_event_reject(self.raw(), c(reason)?.as_ptr()) }).map(drop)
     }
 
     /// The whole event.
@@ -187,6 +208,15 @@ impl Draft {
     pub fn attr(self, name: &str, value: &str) -> Draft {
         self.set(|event| {
             Ok(unsafe { sys::evbus_event_set_attr(event, c(name)?.as_ptr(), c(value)?.as_ptr()) })
+        })
+    }
+
+    /// An attribute that is a number, a boolean, an object or an array.
+    pub fn attr_json(self, name: &str, json: &str) -> Draft {
+        self.set(|event| {
+            Ok(unsafe {
+                sys::evbus_event_set_attr_json(event, c(name)?.as_ptr(), c(json)?.as_ptr())
+            })
         })
     }
 

@@ -9,12 +9,15 @@ use std::io::{self, Write};
 use std::marker::PhantomData;
 use std::mem::transmute;
 
-/// Writes the reason to standard error and, if the event is a group's, fails it with that reason.
-pub(crate) fn report(event: &Event, reason: &str) {
+/// Writes the reason to standard error, and fails a group's event or refuses a request with it.
+pub(crate) fn report(bus: *mut sys::evbus, event: &Event, reason: &str) {
     let (kind, id) = (event.kind(), event.id());
     let _ = writeln!(io::stderr(), "evbus: the handler of {kind} {id} failed: {reason}");
     let reason = CString::new(reason.replace('\0', " ")).unwrap_or_default();
     unsafe { sys::evbus_event_fail(event.raw(), -1, reason.as_ptr()) };
+    if event.is_request() {
+        unsafe { sys::evbus_reply_error(bus, event.raw(), reason.as_ptr()) };
+    }
 }
 
 pub(crate) fn of_panic(panic: &(dyn Any + Send)) -> String {

@@ -93,6 +93,9 @@ impl Drop for Subscription {
     }
 }
 
+/// A handler and its bus, which the library keeps alive during each call.
+pub(crate) type Kept<F> = (*mut sys::evbus, F);
+
 /// Calls the handler that `user` points to.
 pub(crate) unsafe extern "C" fn handle<F, O>(
     _: *mut sys::evbus_sub,
@@ -104,11 +107,11 @@ where
     O: Outcome,
 {
     let event = ManuallyDrop::new(Event::from_raw(NonNull::new_unchecked(event))); // borrowed
+    let (bus, handler) = &*user.cast::<Kept<F>>();
     let call = || {
-        let handler = &*user.cast::<F>();
         let result = handler(&event);
         if let Some(text) = result.failure_reason() {
-            reason::report(&event, &text);
+            reason::report(*bus, &event, &text);
         }
         result.outcome()
     };
@@ -117,7 +120,7 @@ where
         Ok(Handled::Later) => sys::EVBUS_LATER,
         Ok(Handled::Failed) => -1,
         Err(panic) => {
-            reason::report(&event, &reason::of_panic(&*panic));
+            reason::report(*bus, &event, &reason::of_panic(&*panic));
             -1
         }
     }
@@ -125,5 +128,5 @@ where
 
 /// Frees the handler that `user` points to.
 pub(crate) unsafe extern "C" fn free<F>(user: *mut c_void) {
-    let _ = catch_unwind(AssertUnwindSafe(|| drop(Box::from_raw(user.cast::<F>()))));
+    let _ = catch_unwind(AssertUnwindSafe(|| drop(Box::from_raw(user.cast::<Kept<F>>()))));
 }
