@@ -84,6 +84,22 @@ START_TEST(idle_groups_do_not_slow_a_busy_one)
 }
 END_TEST
 
+/* Each round trip ends with one XACK. A prefetch of 64 that is split in two needs 200 of them. */
+START_TEST(a_backlog_is_read_in_whole_prefetches)
+{
+    atomic_int handled = 0;
+    begin();
+    join(bus, "job", "group=g size=64", handle_count, &handled);
+    add_entries("job", 6400, 1);
+    expect_count(&handled, 6400, SOON);
+    char *stats = server_text(server, "INFO commandstats"), *calls = strstr(stats, "xack:calls=");
+    ck_assert_ptr_nonnull(calls);
+    ck_assert_int_lt(strtol(calls + strlen("xack:calls="), NULL, 10), 170);
+    free(stats);
+    end();
+}
+END_TEST
+
 static atomic_int busy_handled, busy_handled_before;
 
 static int note_progress(evbus_sub *sub, evbus_event *event, void *user)
@@ -188,7 +204,8 @@ START_TEST(a_sole_member_keeps_its_jobs_in_order)
 {
     static struct worker slow;
     begin();
-    join(bus, "job", "group=g deliver=workers", work, &slow);
+    /* A member stops reading when its queue is half full. */
+    join(bus, "job", "group=g deliver=workers size=128", work, &slow);
     publish_jobs(1, JOBS);
     ck_assert(until(has_asked_for_peers, NULL, SOON));
     publish_jobs(JOBS + 1, 2 * JOBS);
@@ -309,6 +326,7 @@ int main(int argc, char **argv)
     TCase *all = tcase_create("fair");
     tcase_set_timeout(all, 90);
     tcase_add_loop_test(all, idle_groups_do_not_slow_a_busy_one, 0, 2);
+    tcase_add_test(all, a_backlog_is_read_in_whole_prefetches);
     tcase_add_test(all, backlogs_do_not_starve_a_quiet_group);
     tcase_add_test(all, large_events_after_small_ones_fit_the_replies);
     tcase_add_loop_test(all, unstarted_jobs_move_to_an_idle_member, 0, 2);

@@ -378,11 +378,17 @@ void evb_group_maybe_done(struct evb_groups *all)
     evb_bus_close_again(all->bus);
 }
 
-/* When the round's other jobs have run: they bring more for the same commands. */
+/* Runs behind the jobs that were posted meanwhile, such as the results of handlers on the loop:
+ * they add to the same commands, and free their slots for the same read. */
 static void send_all(struct evb_job *job)
 {
     struct evb_group_part *part = evb_container(job, struct evb_group_part, send);
     struct evb_groups *all = part->groups;
+    part->send_deferred = !part->send_deferred && evb_loop_has_rest(&part->bus->loop);
+    if (part->send_deferred) {
+        evb_loop_post(&part->bus->loop, job);
+        return;
+    }
     part->send_posted = false;
     if (all) {
         EVB_LIST_EACH(&all->list, node) {

@@ -16,7 +16,7 @@
 enum {
     READ_STREAMS = 1990,  /* most in one command: hosted servers accept 3,999 arguments */
     READ_ENTRIES = 256,   /* most of one group in a round */
-    REPLY_ENTRIES = 8,    /* most in one reply, unless it covers more groups than that */
+    REPLY_ENTRIES = 16,   /* most in one reply, unless it covers more groups than that */
     GUESS = 16 * 1024,    /* bytes of an entry, unless larger ones came recently */
     GROWTH = 4,           /* a round asks for this many times the entries that the last one read */
     ROTATE_MS = 100,      /* how long a command blocks if it cannot cover all groups */
@@ -153,7 +153,7 @@ static void read_now(struct evb_groups *all)
         evb_list_remove(node);
         evb_list_push(&all->list, node);
     }
-    if (round.count > 0) { /* else whoever makes room comes back here */
+    if (round.count > 0) { /* otherwise this runs again when a slot is freed */
         all->rung = all->read_failed = false;
         /* Twice the data leaves room for its encoding and the envelope. */
         evb_blocking_ask(&all->link, &round.commands, round.count,
@@ -315,18 +315,22 @@ static void on_error(struct evb_groups *all, const char *error)
         evb_group_announce_all(all);
 }
 
-/* A group that returned all that it was asked for probably has more. */
+/* A group that returned all that it was asked for probably has more. Its next read follows the
+ * handlers on the loop: before them, it would ask for the leftover slots only, and a prefetch would
+ * take two round trips from then on. */
 static void end_round(struct evb_groups *all, bool empty)
 {
     bool soon = evb_clock_mono_ms() - all->link.asked_ms < least(all->block_ms, ROTATE_MS) / 2;
+    bool backlog = false;
     EVB_LIST_EACH(&all->list, node) {
         struct evb_group *group = evb_group_at(node);
         if (group->listed)
             group->read.backlog = group->read.received >= group->read.asked;
+        backlog = backlog || (group->listed && group->read.backlog);
     }
     if (!all->read_failed)
         all->errors = empty && soon ? all->errors + 1 : 0; /* the server does not block */
-    if (all->read_failed) /* groups may have been announced again while the round went on */
+    if (backlog || all->read_failed) /* groups may have been announced again during a failure */
         evb_group_send_soon(all);
     else
         evb_group_go(all);

@@ -166,6 +166,7 @@ struct evb_group_part { /* of a partition; loop only */
     struct evb_groups *groups; /* owned; NULL: no subscription is a member of one there */
     struct evb_job send;       /* its function is set by group.c */
     bool send_posted;
+    bool send_deferred; /* it has gone to the end of the queue once */
 };
 
 static inline struct evb_group_part *evb_group_part_of(const struct evb_partition *part)

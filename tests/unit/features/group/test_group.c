@@ -19,7 +19,7 @@ START_TEST(asks)
     snprintf(want, sizeof want, "XPENDING " KEY " evbus IDLE 0 - + 4096 %s", evbus_node(bus));
     ck_assert_str_eq(scripted_last(server, "XPENDING"), want);
     snprintf(want, sizeof want,
-             "XREADGROUP GROUP evbus %s COUNT 8 BLOCK 5000 STREAMS " KEY " evbus:group:{0}@%s > >",
+             "XREADGROUP GROUP evbus %s COUNT 16 BLOCK 5000 STREAMS " KEY " evbus:group:{0}@%s > >",
              evbus_node(bus), evbus_node(bus));
     scripted_answer(server, "XREADGROUP", NULL, 0);
     ck_assert_str_eq(scripted_last(server, "XREADGROUP"), want);

@@ -86,7 +86,7 @@ static void (*const lacks[])(struct evb_member *one) = {make_full, fill_hand, en
 START_TEST(whose_turn)
 {
     int64_t tag[3];
-    char back[] = "tell:4-1:0 ";
+    char back[] = "4-1:0"; /* perhaps in one call with those of an ended member */
     join_queue("size=10", "group=g");
     evbus_sub *other = evbus_queue_subscribe(own_queue, "job", "group=g", 1);
     go_round();

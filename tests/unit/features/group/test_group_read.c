@@ -92,8 +92,8 @@ static const struct {
     const char *rounds[3];
 } plans[] = {
     {{0, 0, 0}, {"1 1 1", "4 4 4", "16 10 16"}},
-    {{0, -1, -1}, {"1 4 4", "4 4 4", "16 4 4"}},
-    {{2 << 20, 0, -1}, {"1 1 8", "2 0 8", "2 4 8"}},
+    {{0, -1, -1}, {"1 8 8", "4 8 8", "16 8 8"}},
+    {{2 << 20, 0, -1}, {"1 1 16", "2 0 16", "2 4 16"}},
     {{8 << 20, 8 << 20, 8 << 20}, {"1 0 0", "0 1 0", "0 0 1"}},
 };
 
@@ -113,7 +113,7 @@ END_TEST
 
 static const struct {
     const char *size, *command;
-} counts[] = {{"1", "t0 1 5000"}, {"1000", "t0 8 5000"}};
+} counts[] = {{"1", "t0 1 5000"}, {"1000", "t0 16 5000"}};
 
 START_TEST(no_more_than_there_is_room_for)
 {
@@ -130,7 +130,7 @@ START_TEST(only_those_that_may)
     evb_group_enter(group_at(0), EVB_GROUP_OPEN, 0, NULL);
     group_at(1)->looked = false;
     group_at(2)->leaving = true;
-    ck_assert_str_eq(command(all), "t3 8 5000");
+    ck_assert_str_eq(command(all), "t3 10 5000");
     evb_container(group_at(3)->members.next, struct evb_member, node)->full = true;
     all->link.state = EVB_BLOCKING_IDLE;
     evb_group_go(all);
@@ -152,7 +152,7 @@ START_TEST(rings_once)
     int once = 1;
     struct evb_groups *all = join_many(3, sizes, 1);
     group_at(1)->looked = group_at(2)->looked = false;
-    ck_assert_str_eq(command(all), "t0 8 5000");
+    ck_assert_str_eq(command(all), "t0 10 5000");
     evb_group_go(all);
     ck_assert(!all->rung);
     group_at(1)->looked = true;
@@ -162,7 +162,7 @@ START_TEST(rings_once)
     evb_group_go(all);
     go_round();
     ck_assert(run_until(base, has_rung, &once, suite_patience(20000)));
-    ck_assert_str_eq(command(all), "t0 t1 t2 2 5000");
+    ck_assert_str_eq(command(all), "t0 t1 t2 5 5000");
     ck_assert(!all->rung);
     ck_assert_int_eq(rings, 1);
 }
@@ -176,7 +176,7 @@ START_TEST(stops_reading)
     int once = 1;
     struct evb_groups *all = join_many(2, sizes, 1);
     group_at(1)->looked = false;
-    ck_assert_str_eq(command(all), "t0 8 5000");
+    ck_assert_str_eq(command(all), "t0 10 5000");
     ck_assert(evb_group_stop_reading(group_at(1)));
     ck_assert(!all->rung);
     ck_assert(!evb_group_stop_reading(group_at(0)));
@@ -188,7 +188,7 @@ START_TEST(stops_reading)
     ck_assert(evb_group_stop_reading(group_at(0)));
     group_at(0)->looked = false;
     group_at(1)->looked = true;
-    ck_assert_str_eq(command(all), "t1 8 5000");
+    ck_assert_str_eq(command(all), "t1 10 5000");
     ck_assert(evb_group_stop_reading(group_at(0)));
     ck_assert_int_eq(rings, 1);
 }
@@ -201,7 +201,7 @@ START_TEST(does_not_ring)
     struct evb_groups *all = join_many(2, sizes, 1);
     struct evb_member *member = evb_container(group_at(1)->members.next, struct evb_member, node);
     member->full = true;
-    ck_assert_str_eq(command(all), "t0 8 5000");
+    ck_assert_str_eq(command(all), "t0 10 5000");
     evb_group_go(all);
     ck_assert(!all->rung);
     member->full = false;
