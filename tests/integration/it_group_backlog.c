@@ -200,6 +200,34 @@ START_TEST(events_trimmed_before_a_refill_are_reported_once)
 }
 END_TEST
 
+static void expect_refusal(evbus *bus)
+{
+    ck_assert_int_gt(publish_numbered(bus, "order.new", 0, 99), 0);
+    ck_assert_int_eq(evbus_flush(bus, SOON), EVBUS_EFULL);
+}
+
+/* Any event that is stored without fan-out leaves the group behind, even one of another type. */
+START_TEST(the_limit_holds_beside_publishers_without_fan_out)
+{
+    begin();
+    evbus *limited = open_limited(limits[0][0], limits[0][1]), *bus = open_with(NULL, NULL);
+    ck_assert_int_eq(evbus_group_limit(bus, "order.*", "g", 5, SOON), 1);
+    publish_range(bus, "order.new", 1, 2);
+    publish_range(bus, "chat.said", 1, 100);
+    server_command(server, "HDEL " HISTORY ":state fanned"); /* as if version 0.1.0 stored them */
+    publish_range(bus, "order.new", 3, 5);
+    expect_refusal(bus);
+    publish_range(limited, "order.new", 6, 7);
+    expect_refusal(bus); /* a call that stores nothing must still save the group's position */
+    expect_refusal(bus);
+    ck_assert_int_eq(server_command(server, "ZCARD " LINE), 7);
+    close_bus(limited);
+    close_bus(bus);
+    ck_assert_int_eq(consume(7), 0);
+    server_free(server);
+}
+END_TEST
+
 static int note_count(evbus_sub *sub, evbus_event *event, void *count)
 {
     (void)sub;
@@ -453,6 +481,7 @@ int main(int argc, char **argv)
     suite_add(suite, "expired_history", order_survives_an_expired_history, 60);
     suite_add(suite, "publishers_and_feeder", publishers_and_a_feeder_keep_the_order, 60);
     suite_add(suite, "trimmed", events_trimmed_before_a_refill_are_reported_once, 60);
+    suite_add(suite, "limit", the_limit_holds_beside_publishers_without_fan_out, 60);
     suite_add(suite, "removal", removal_reports_the_whole_backlog, 60);
     suite_add(suite, "matching", scripts_match_as_subscriptions_do, 60);
     suite_add(suite, "attribute_keys", scripts_and_members_agree_on_attribute_keys, 60);

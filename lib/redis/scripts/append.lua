@@ -112,6 +112,7 @@ end
 local groups = redis.pcall('HGET', KEYS[5], '')
 local known, hidden = groups == '1' and {} or nil, type(groups) == 'table' and groups.err
 local fan
+-- with limit
 if known then
   local declared, others = {}, {'GROUPS'}
   for i = 6, #KEYS do declared[KEYS[i]] = true end
@@ -139,7 +140,6 @@ end
 local past = redis.call('HMGET', state, 'last', 'added', 'count', 'bundled', 'fanned')
 local last, newest_bundled, surplus = past[1], string.match(past[4] or '', '^(%d+) (%d+)$')
 if keeps > 0 and (after == 0 or not last) then last = newest(last) end
-if fan then fan.start(past[5], last) end
 local ms, n = string.match(last or '0-0', '^(%d+)%-(%d+)$')
 local clock = redis.call('TIME')
 local now = clock[1] * 1000 + math.floor(clock[2] / 1000)
@@ -168,6 +168,7 @@ if full then
   allow_oom(state)
   count, first, ms = 0, 0, string.match(last, '^%d+')
 end
+if fan then fan.start(past[5], last, now, full) end
 local reply, fresh, before, failed, spent = {ms, n}, {}, n, nil, nil
 if surplus and redis.call('XLEN', stream) == 0 and redis.pcall('XINFO', 'STREAM', stream).err then
   surplus = 0 -- the stream was deleted
@@ -200,8 +201,6 @@ local function hand_out(channel, event)
   end
   return missed, got
 end
-
--- with limit
 
 -- In a Cluster patterns have one channel for all events, which get their own channel in front there.
 local all = publish == 'SPUBLISH' and string.match(ARGV[base + 2], '^[^}]*}:') .. '*'

@@ -3,11 +3,12 @@
 -- fan_out(registry, list, channels, declared): before the first write. Returns nil if the keys of
 -- a matching group are not declared, or a table with
 --   groups                         channel -> the groups that match it (patterns.lua)
---   start(fanned, last)            takes these from the history's state
+--   start(fanned, last, now, full) after the first write; the first two are of the history's state
 --   give(channel, event, at, size) for each message that gets a position
 --   finish(last)                   saves the groups' positions, and then `fanned`
 -- A group that is not current, or that Redis refuses an event for, is left to refill.lua.
--- Needs `state`.
+-- One with a backlog limit catches up here first, because the limit counts only what the group has.
+-- Needs `stream`, `state` and limit.lua.
 
 -- with patterns
 local function fan_out(registry, list, channels, declared)
@@ -28,9 +29,17 @@ local function fan_out(registry, list, channels, declared)
     end
   end
 
-  function fan.start(fanned, last)
+  function fan.start(fanned, last, now, full)
     from = fanned_from(fanned, last)
-    for _, group in ipairs(all) do group.is_current = is_current(group, from) end
+    local large
+    -- with catch_up
+    for _, group in ipairs(all) do
+      if not full and not is_current(group, from) and limit_of(group.stream) then
+        large = large or tonumber(redis.call('HGET', state, 'large') or 0)
+        catch_up(group)
+      end
+      group.is_current = is_current(group, from)
+    end
   end
 
   function fan.give(channel, event, at, size)

@@ -1,15 +1,20 @@
 -- The part of append.lua that enforces backlog limits (control.lua).
 --
+-- limit_of(key): the limit of the group with this stream, or false.
 -- over_limit(channel, events, patterns): why a group cannot take so many more events, or nil.
 -- `patterns` is the list of pattern groups that would get them, or nil. Needs `known`.
 
 local limits, none = {}, {}
-local function over_limit_of(key, line, events)
+local function limit_of(key)
   local most = limits[key]
   if most == nil then
     most = tonumber((redis.pcall('HGET', KEYS[5], '(limit) ' .. string.sub(key, #KEYS[5] + 2)))) or false
     limits[key] = most
   end
+  return most
+end
+local function over_limit_of(key, line, events)
+  local most = limit_of(key)
   if not most then return nil end
   local length, waiting = redis.pcall('XLEN', key), line and redis.pcall('ZCARD', line) or 0
   if type(length) == 'table' then return length.err end

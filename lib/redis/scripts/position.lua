@@ -1,5 +1,5 @@
 -- The position up to which a pattern group has its events. Three scripts move it: append.lua as it
--- stores events, refill.lua and feed.lua for events that were stored without that.
+-- stores events, catch_up.lua and feed.lua for events that were stored without that.
 --
 -- The history's state has `fanned`, "FROM TO": every call that stored an event after FROM, up to
 -- TO, considered the listed groups (patterns.lua). Version 0.1.0 does not move TO. A group's state
