@@ -65,8 +65,8 @@ bool evb_lanes_push_alone(struct evb_lanes *lanes, evbus_event *event);
 /* The next event whose key is free, keys in turn; its key is busy until evb_lanes_done(). The
  * event's reference is the caller's. NULL: none. */
 struct evb_lane_item *evb_lanes_take(struct evb_lanes *lanes);
-/* Frees the key of `event`, which is in hand and only compared; evb_lanes_done() must still follow.
- * True: one more can be taken than before. */
+/* Frees the key of an event in flight; `event` is compared, never dereferenced. evb_lanes_done()
+ * must still follow. True: one more can be taken than before. */
 bool evb_lanes_release(struct evb_lanes *lanes, const evbus_event *event, uint64_t key);
 /* True: several can be taken that could not before. */
 bool evb_lanes_done(struct evb_lanes *lanes, struct evb_lane_item *item);
