@@ -120,10 +120,6 @@ find_missing() {
 		need libwebsockets-dev pkg-config --exists libwebsockets
 		need curl command -v curl
 		need musl-tools command -v musl-gcc
-		need golang-go command -v go
-		need golang-github-gomodule-redigo-dev has_redigo
-		need nodejs command -v node
-		need npm command -v npm
 		need prometheus command -v promtool
 		need python3-yaml imports_yaml
 		need systemd-container command -v systemd-nspawn
@@ -159,6 +155,10 @@ find_missing() {
 		need meson command -v meson
 	fi
 	if $bench || $all; then # "make lint" reads the benchmarks
+		need golang-go command -v go
+		need golang-github-gomodule-redigo-dev has_redigo
+		need nodejs command -v node
+		need npm command -v npm
 		need libglib2.0-dev pkg-config --exists glib-2.0
 		need libzmq3-dev pkg-config --exists libzmq
 		need libnats-dev has_header nats/nats.h

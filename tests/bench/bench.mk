@@ -3,7 +3,7 @@ BENCH_CFLAGS = $(STD) $(WARN) $(HARDEN) -Iinclude $(PKG_CFLAGS) $(BENCH_PEER_CFL
 BENCH_PEERS = $(shell $(PKG_CONFIG) --exists gobject-2.0 && echo peer_gsignal; \
 	$(PKG_CONFIG) --exists libzmq && echo peer_zmq; \
 	$(PKG_CONFIG) --exists libnats && echo peer_nats)
-BENCH := bench local threads wire peer_bare peer_raw peer_hiredis
+BENCH := bench local threads wire peer_bare peer_raw peer_hiredis feeder receivers.ok
 
 $(B)/tests/bench/%.o: tests/bench/%.c | $(B)/deps.ok
 	@mkdir -p $(@D)
@@ -25,6 +25,7 @@ $(B)/bench/bench: $(call bench_objects,bench rows needs run server nats judge js
 $(B)/bench/local: $(call bench_objects,local) $(OBJ)
 $(B)/bench/threads: $(call bench_objects,threads crew) $(OBJ)
 $(B)/bench/wire: $(call bench_objects,wire wire_latency wire_request wire_drain wire_watch wire_cluster masters wire_pair pair latency resp) $(OBJ)
+$(B)/bench/feeder: $(call bench_objects,feeder) $(OBJ)
 $(B)/bench/count: $(call bench_objects,count) $(B)/libevbus.a
 $(B)/bench/peer_raw: $(call bench_objects,peer_raw raw_masters masters raw_pair raw_tls pair latency resp)
 $(B)/bench/peer_bare: $(call bench_objects,peer_bare bare_redis crew resp)
@@ -34,12 +35,16 @@ $(B)/bench/peer_zmq: $(call bench_objects,peer_zmq)
 $(B)/bench/peer_nats: $(call bench_objects,peer_nats pair)
 
 $(B)/bench/bench: BENCH_LIBS = -lm
-$(B)/bench/local $(B)/bench/threads $(B)/bench/wire $(B)/bench/count: BENCH_LIBS = $(PKG_LIBS)
+$(B)/bench/local $(B)/bench/threads $(B)/bench/wire $(B)/bench/count $(B)/bench/feeder: BENCH_LIBS = $(PKG_LIBS)
 $(B)/bench/peer_raw: BENCH_LIBS = $(shell $(PKG_CONFIG) --libs openssl)
 $(B)/bench/peer_hiredis: BENCH_LIBS = $(shell $(PKG_CONFIG) --libs hiredis libevent jansson)
 $(B)/bench/peer_gsignal: BENCH_LIBS = $(shell $(PKG_CONFIG) --libs gobject-2.0)
 $(B)/bench/peer_zmq: BENCH_LIBS = $(shell $(PKG_CONFIG) --libs libzmq)
 $(B)/bench/peer_nats: BENCH_LIBS = $(shell $(PKG_CONFIG) --libs libnats)
+
+# The languages' tools decide what is out of date.
+$(B)/bench/receivers.ok: $(B)/bench/feeder lib
+	$(call say,GEN,$(B)/bench/receive_*)B=$(B) IOREDIS=$(filter ioredis@%,$(BESIDE_NPM)) tests/bench/receivers/build.sh
 
 # A make of its own, so that the peers are looked for after `make deps`.
 bench: | $(B)/deps.ok

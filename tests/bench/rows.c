@@ -17,6 +17,17 @@
         BENCH_PLOTTED mode "." #n, what, "threads " mode " " #n, NULL, "ns", "ns", GOAL_NONE, 0    \
     }
 
+/* The CPU time of a receiver in another language, against that language's Redis client. */
+#define RECEIVER(language, row, what, pace, kind, goal, bound)                                     \
+    {                                                                                              \
+        language "." row, what, "receive_" language " " pace " evbus" kind,                        \
+            "receive_" language " " pace " peer" kind, "cpu_ns", "ns", goal, bound                 \
+    }
+#define LANGUAGE(language, peer)                                                                   \
+    RECEIVER(language, "cpu", "receive 128 B in bursts, CPU vs " peer, "burst", "",                \
+             GOAL_RATIO_MOST, 1.2),                                                                \
+        RECEIVER(language, "steady", "the same at 10,000/s", "steady", "", GOAL_NONE, 0)
+
 const struct bench_row bench_rows[] = {
     {"local.1", "inline, 1 type x 1 subscriber " GSIGNAL, "local inline 1", "peer_gsignal 1", "ns",
      "ns", GOAL_RATIO_MOST, 0.6},
@@ -70,6 +81,11 @@ const struct bench_row bench_rows[] = {
      "peer_hiredis receive", "cpu_ns", "ns", GOAL_RATIO_MOST, 1.0},
     {"receive.read", "the same, if the peer reads the events, too", "wire receive",
      "peer_hiredis read", "cpu_ns", "ns", GOAL_NONE, 0},
+    LANGUAGE("python", "redis-py"),
+    RECEIVER("python", "async", "in bursts, a coroutine vs redis.asyncio", "burst", "-async",
+             GOAL_RATIO_MOST, 1.2),
+    LANGUAGE("node", "ioredis"),
+    LANGUAGE("go", "redigo"),
     {"history.publish", "with history, 128 B, rate vs raw XADD + PUBLISH", "wire publish history",
      "peer_raw history", "ns", "M/s", GOAL_RATE_LEAST, 0.9},
     {"history.joined", "the same with publish.coalesce", "wire publish coalesced history",

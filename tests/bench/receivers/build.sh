@@ -1,0 +1,37 @@
+#!/usr/bin/env bash
+# Builds $B/bench/receive_LANGUAGE, which takes burst|steady and evbus|peer, for each language whose tools and Redis
+# client are installed. The suite names what is missing. B is the build folder.
+set -eu
+B=$(realpath "${B:-build}")
+here=$PWD/tests/bench/receivers
+out=$B/bench
+. tests/harness/gopath.sh
+
+wrapper() { # wrapper LANGUAGE COMMAND...
+    cat >"$out/receive_$1" <<END
+#!/bin/sh
+export EVBUS_LIBRARY='$B/libevbus.so.0' PYTHONPATH='$PWD/examples/python' PYTHONDONTWRITEBYTECODE=1
+exec '$out/feeder' "\$1" $(printf '%q ' "${@:2}")"\$2"
+END
+    chmod +x "$out/receive_$1"
+}
+
+rm -f "$out"/receive_{python,node,go}
+for python in /usr/bin/python3 python3; do
+    "$python" -c 'import redis.asyncio' 2>/dev/null && wrapper python "$python" "$here/receive.py" && break
+done
+
+if command -v npm >/dev/null; then
+    B=$B tests/bindings/node.sh build >/dev/null
+    mkdir -p "$out/node"
+    [ -d "$out/node/node_modules/ioredis" ] || npm install --prefix "$out/node" --loglevel=error --no-save \
+        --no-package-lock --no-audit --no-fund "$IOREDIS" >/dev/null
+    ln -sfn "$B/languages/node/evbus" "$out/node/node_modules/evbus"
+    cp "$here/receive.mjs" "$out/node/"
+    wrapper node node "$out/node/receive.mjs"
+fi
+
+if command -v go >/dev/null && gopath_go list github.com/gomodule/redigo/redis >/dev/null 2>&1; then
+    gopath_go build -o "$out/receive-go" "$here/receive.go"
+    wrapper go "$out/receive-go"
+fi
