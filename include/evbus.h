@@ -272,9 +272,11 @@ int evbus_unsubscribe(evbus_sub *sub);
 
 /* ---- queues: the program takes events when it is ready ---- */
 evbus_queue *evbus_queue_open(evbus *bus, const char *options); /* size= bytes= full= */
-/* options: scope= echo= limit= from= durable= group= retries= ack=next|call. With ack=next, an
- * event of a group is handled when this thread takes the next one; with ack=call, when
- * evbus_event_ack() is called. `tag` is returned with each event. */
+/* options: scope= echo= limit= from= durable= group= retries= ack=next|call|explicit. With
+ * ack=next, an event of a group is handled when this thread takes the next one; with ack=call, when
+ * evbus_event_ack() is called. With ack=explicit the program completes every event, and all options
+ * of evbus_subscribe() but deliver= apply, and concurrency= and batch=; an answer with the tag
+ * reports the end of the subscription. `tag` is returned with each event. */
 evbus_sub *evbus_queue_subscribe(evbus_queue *queue, const char *pattern, const char *options,
                                  int64_t tag);
 /* 1: *event must be released with evbus_event_unref(); 0: there was none in time; EVBUS_ECLOSED:
@@ -355,8 +357,8 @@ enum {
 };
 int64_t evbus_events_pack(evbus_event *const *events, int count, void *buffer, size_t room);
 
-/* Settle an event that a member of a group has received. The first call counts. EVBUS_EINVAL: the
- * event is not from a group; EVBUS_ENOENT: it was settled or returned to the group before. */
+/* Complete an event of a group, or of a subscription with ack=explicit. The first call counts.
+ * EVBUS_EINVAL: it is no such event; EVBUS_ENOENT: it was completed or returned before. */
 int evbus_event_attempt(const evbus_event *event); /* 1 for the first delivery */
 int evbus_event_ack(evbus_event *event);
 int evbus_event_nack(evbus_event *event, int delay_ms); /* failed: deliver again; -1: usual delay */
@@ -364,6 +366,10 @@ int evbus_event_nack(evbus_event *event, int delay_ms); /* failed: deliver again
  * dead.reason. It is copied, up to 500 bytes, and may be NULL. */
 int evbus_event_fail(evbus_event *event, int delay_ms, const char *reason);
 int evbus_event_reject(evbus_event *event, const char *reason); /* no retry: a dead letter now */
+/* Not started, or cancelled: it is delivered again, and this attempt does not count. */
+int evbus_event_return(evbus_event *event);
+/* Acknowledges those that still need it, and releases a reference to each. Skips NULLs. */
+int evbus_events_finish(evbus_event *const *events, int count);
 
 /*
  * ---- requests ----

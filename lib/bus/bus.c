@@ -50,15 +50,16 @@ static const struct evb_handling *handling_of(const struct evbus *bus)
     return handling;
 }
 
-/* The hops of the event that this thread is working on; -1: there is none. */
+/* The hops of the event that this thread is working on; -1: there is none. Any thread may be working
+ * on an event with explicit completion. */
 static int hops_of_work(const struct evbus *bus)
 {
     const struct evb_handling *handling = handling_of(bus);
-    int hops = -1;
     if (handling)
         return handling->event->hops;
+    int hops = evb_flights_hops(&bus->flights);
     if (!evb_thread_known || atomic_load(&bus->consumers_refused))
-        return -1;
+        return hops;
     for (int i = 0; i < EVB_PULLED_SLOTS; i++) {
         const struct evb_pulled *pulled = &evb_thread_known->pulled[i];
         if (atomic_load(&pulled->queue) && pulled->bus == bus && pulled->event &&

@@ -9,6 +9,7 @@
 #include "base/pending.h"
 #include "bus/partition.h"
 #include "config/form.h"
+#include "local/explicit.h"
 #include "local/recent.h"
 #include "local/registry.h"
 
@@ -22,8 +23,6 @@ enum {                        /* in this order; close.c has the steps */
        EVB_BUS_SEALED,   /* every call is refused */
        EVB_BUS_CLOSED
 };
-/* The longest chain of events that handlers can publish to each other while the bus closes. */
-enum { EVB_HOPS_MOST = 8 };
 
 /* The most hops of the events of one type that were published while the bus closes. An event that
  * comes back from Redis, or in a batch, gets them from here. */
@@ -40,6 +39,8 @@ struct evb_closing { /* the progress of close.c; loop only */
     int flushes;               /* started, and without their result */
     uint64_t ping[EVB_PARTITIONS_MOST]; /* the PING that it waits for in each; 0: none */
     unsigned admitted;                  /* the bus's count when the last flush started */
+    unsigned operations;                /* of the bus's `flights`, at the last check */
+    int64_t untaken_ms; /* monotonic: since when their backlog has not moved; 0: it has */
 };
 
 struct evbus {
@@ -54,6 +55,8 @@ struct evbus {
     /* atomic, of closing */
     atomic_uint admitted;               /* calls that were admitted since it began */
     atomic_bool consumers_refused;      /* the wait for queue consumers is over */
+    _Atomic int64_t flights_until_ms;   /* monotonic: the end of the wait for `flights` */
+    struct evb_flights flights;         /* of subscriptions with ack=explicit */
     _Atomic int64_t consumers_until_ms; /* monotonic: the end of the wait for queue consumers */
 
     /* fixed after open */

@@ -35,7 +35,7 @@ enum { UNLIMITED_MS = 30000, UNKNOWN_MS = 3000, RESERVE_MS = 1000 };
 /* What the end drops is told once, with its number. A group's other members get what is its. */
 static void tell_unhandled(struct evbus *bus, evbus_sub *const *subs, size_t count)
 {
-    int64_t waiting = 0;
+    int64_t waiting = atomic_load(&bus->flights.lost);
     for (size_t i = 0; i < count; i++)
         waiting += subs[i]->source == EVB_SOURCE_GROUP ? 0 : evbus_sub_stat(subs[i], "queued");
     if (waiting > 0)
@@ -73,6 +73,7 @@ static void finish(struct evbus *bus)
 {
     if (atomic_load(&bus->state) == EVB_BUS_CLOSED)
         return;
+    atomic_store(&bus->flights.closing, true);
     close_features(bus, EVB_CLOSE_FAIL); /* the bus is what they lack, not the link */
     evb_outbox_save_window(&bus->partition->redis.outbox);
     EVB_PARTITIONS(bus, part) {
@@ -214,11 +215,51 @@ static void refuse_consumers(struct evbus *bus)
     atomic_store(&bus->consumers_refused, true);
 }
 
+static bool abandon_all(evbus_queue *queue)
+{
+    evb_queue_abandon(queue, false);
+    return false;
+}
+
+static bool abandon_ready(evbus_queue *queue)
+{
+    evb_queue_abandon(queue, true);
+    return false;
+}
+
+/* Whether subscriptions with ack=explicit have nothing in flight and nothing to start. Ends them
+ * when the time is up, or when the program has stopped taking events. */
+static bool flights_are_idle(struct evbus *bus)
+{
+    struct evb_flights *flights = &bus->flights;
+    struct evb_closing *closing = &bus->closing;
+    int64_t now_ms = evb_clock_mono_ms();
+    unsigned operations = atomic_load(&flights->operations);
+    bool working = atomic_load(&flights->working) > 0, in_flight = evb_flights_hops(flights) >= 0;
+    bool ready = evb_queues_any(bus, evb_queue_has_ready);
+    working = working || operations != atomic_load(&flights->operations);
+    if (working || in_flight || !ready || operations != closing->operations)
+        closing->untaken_ms = 0;
+    else if (!closing->untaken_ms)
+        closing->untaken_ms = now_ms;
+    closing->operations = operations;
+    if ((in_flight || ready) && now_ms >= atomic_load(&bus->flights_until_ms)) {
+        if (in_flight)
+            evb_log(&bus->log, EVBUS_LOG_WARNING,
+                    "closing no longer waits for events in flight, which count as returned: "
+                    "complete them sooner, or close with a longer timeout");
+        evb_queues_any(bus, abandon_all);
+    } else if (closing->untaken_ms && now_ms - closing->untaken_ms >= EVB_COME_BACK_MS) {
+        evb_queues_any(bus, abandon_ready);
+    }
+    return !working && !in_flight && !ready;
+}
+
 static bool handlers_are_idle(struct evbus *bus)
 {
     size_t count = 0;
     evbus_sub **subs = evb_registry_list(&bus->registry, &count);
-    bool idle = evb_workers_wait_idle(&bus->workers, 0);
+    bool idle = flights_are_idle(bus) && evb_workers_wait_idle(&bus->workers, 0);
     for (size_t i = 0; i < count; i++) {
         idle = idle && evb_sub_idle(subs[i]);
         evb_sub_unref(subs[i]);
@@ -235,6 +276,7 @@ static bool finish_work(struct evbus *bus)
     /* A thread that keeps an event for good looks like one that is still working. */
     if (evb_clock_mono_ms() >= atomic_load(&bus->consumers_until_ms))
         refuse_consumers(bus);
+    flights_are_idle(bus); /* features would wait for events that nobody takes */
     unsigned admitted = atomic_load(&bus->admitted);
     evb_hazard_barrier();
     return close_features(bus, EVB_CLOSE_CALLS) && has_no_publisher(bus) && !evb_hazard_held(bus) &&
@@ -335,8 +377,12 @@ static int close_with(struct evbus *bus, int timeout_ms, evbus_done_fn fn, void 
     }
     if (evb_thread_known) /* it cannot wait for itself */
         evb_thread_forget_pulled(evb_thread_known, bus);
-    if (timeout_ms != 0 || evb_bus_is_open(bus))
-        atomic_store(&bus->consumers_until_ms, evb_clock_mono_ms() + consumers_ms(timeout_ms));
+    if (timeout_ms != 0 || evb_bus_is_open(bus)) {
+        int64_t until_ms = evb_clock_mono_ms() + consumers_ms(timeout_ms);
+        atomic_store(&bus->consumers_until_ms, until_ms);
+        atomic_store(&bus->flights_until_ms, timeout_ms > 0 ? until_ms : INT64_MAX);
+    }
+    atomic_store(&bus->flights.closing, true);
     closer->timeout_ms = fn_timeout_ms;
     evb_waiter_post(closer);
     if (atomic_compare_exchange_strong(&bus->state, &open, EVB_BUS_CLOSING))
@@ -403,7 +449,7 @@ void evb_bus_teardown(struct evbus *bus)
     evb_hazard_barrier();
     /* Who pulls from a queue may be posting; what a handler published may be on its way. */
     while (evb_hazard_held(&bus->state) || evb_hazard_held(&bus->registry) ||
-           atomic_load(&bus->posting))
+           atomic_load(&bus->posting) || atomic_load(&bus->flights.working))
         sched_yield();
     do { /* what was posted last, and what its ends post */
         evb_loop_run_rest(&bus->loop);

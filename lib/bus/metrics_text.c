@@ -319,7 +319,7 @@ static int64_t read_slow(const evbus_sub *sub, int which, char *label, size_t ro
 {
     (void)which;
     evb_metrics_label(label, room, "pattern", sub->entry->pattern);
-    if (sub->queue)
+    if (sub->deliver == EVB_DELIVER_QUEUE)
         return evbus_queue_stat(sub->queue, "slow") == 1 ? evbus_queue_stat(sub->queue, "queued")
                                                          : -1;
     return evbus_sub_stat(sub, "slow") == 1 ? evbus_sub_stat(sub, "queued") : -1;

@@ -3,6 +3,7 @@
 #include "base/alloc.h"
 #include "base/err.h"
 #include "config/option.h"
+#include "local/queue.h"
 #include <string.h>
 
 enum { POLL_LEAST_MS = 10, POLL_MOST_MS = 86400000 };
@@ -10,9 +11,9 @@ enum {
     HANDLER = EVB_DOOR_HANDLER,
     PULLED = EVB_DOOR_QUEUE_SUB,
     SUBS = EVB_DOOR_HANDLER | EVB_DOOR_QUEUE_SUB,
-    HOLDERS = EVB_DOOR_HANDLER | EVB_DOOR_QUEUE /* of what waits */
+    ALL = SUBS | EVB_DOOR_QUEUE
 };
-enum { GROUP_SIZE = 64 };
+enum { GROUP_SIZE = 64, CONCURRENCY_MOST = 100000, BATCH_MOST = 256 };
 
 static const char *name_of(enum evb_door door)
 {
@@ -36,9 +37,11 @@ static int check_group(const struct evb_sub_options *options)
         {options->scope != EVB_SCOPE_BOTH, "scope", "a group's events all come through Redis"},
         {!options->echo, "echo", "a group's events are for whichever member is free"},
     };
-    if (!options->group && (options->retries >= 0 || options->by_hand >= 0))
-        return evb_fail(EVBUS_EINVAL, "subscription option %s: needs group=NAME",
-                        options->retries >= 0 ? "retries" : "ack");
+    if (!options->group && options->retries >= 0)
+        return evb_fail(EVBUS_EINVAL, "subscription option retries: needs group=NAME");
+    if (!options->group && options->ack >= 0 && options->ack != EVB_ACK_EXPLICIT)
+        return evb_fail(EVBUS_EINVAL, "subscription option ack: needs group=NAME; ack=explicit "
+                                      "works with any subscription");
     if (!options->group && options->timeout_ms)
         return evb_fail(EVBUS_EINVAL, "subscription option timeout: needs group=NAME");
     for (size_t i = 0; options->group && i < EVB_COUNT(others); i++)
@@ -48,15 +51,54 @@ static int check_group(const struct evb_sub_options *options)
     return 0;
 }
 
-/* What a member has in hand others cannot have: it takes less than what a subscription may. */
-static void set_defaults(struct evb_sub_options *options, const struct evbus *bus)
+/* Without ack=explicit a queue does not know when a handler call ends. */
+static int check_queued(const struct evb_sub_options *options)
 {
-    int64_t size = evb_config_number(bus->config, EVB_CFG_QUEUE_SIZE);
-    if (options->size < 0)
-        options->size = options->group && size > GROUP_SIZE ? GROUP_SIZE : size;
-    if (options->retries < 0)
-        options->retries = evb_config_number(bus->config, EVB_CFG_GROUP_RETRIES);
-    options->by_hand = options->by_hand > 0;
+    const struct {
+        bool given;
+        const char *name;
+    } explicit_only[] = {
+        {options->claim, "claim"},      {options->leader, "leader"},
+        {options->poll, "poll"},        {options->concurrency > 0, "concurrency"},
+        {options->batch > 0, "batch"},  {options->size >= 0, "size"},
+        {options->bytes >= 0, "bytes"}, {options->full >= 0, "full"},
+    };
+    for (size_t i = 0; options->ack != EVB_ACK_EXPLICIT && i < EVB_COUNT(explicit_only); i++)
+        if (explicit_only[i].given)
+            return evb_fail(EVBUS_EINVAL, "queue subscription option %s: needs ack=explicit",
+                            explicit_only[i].name);
+    if (options->batch > 1 && options->concurrency > 1)
+        return evb_fail(EVBUS_EINVAL, "queue subscription option batch: needs concurrency=1");
+    return 0;
+}
+
+static int64_t given_or(int64_t given, int64_t fallback)
+{
+    return given >= 0 ? given : fallback;
+}
+
+/* What a member has in hand others cannot have: it takes less than what a subscription may. */
+static void set_defaults(struct evb_sub_options *options, const struct evbus *bus,
+                         const evbus_queue *queue)
+{
+    const evbus_config *config = bus->config;
+    const struct evb_fifo *fifo = queue ? &queue->fifo : NULL;
+    int64_t size = fifo ? fifo->max_events : evb_config_number(config, EVB_CFG_QUEUE_SIZE);
+    if (options->group && size > GROUP_SIZE)
+        size = GROUP_SIZE;
+    if (options->concurrency > 1 && size < 2 * options->concurrency)
+        size = 2 * options->concurrency;
+    options->size = given_or(options->size, size);
+    options->bytes = given_or(
+        options->bytes, fifo ? fifo->max_bytes : evb_config_number(config, EVB_CFG_QUEUE_BYTES));
+    options->full =
+        given_or(options->full, fifo ? fifo->full : evb_config_number(config, EVB_CFG_QUEUE_FULL));
+    options->retries = given_or(options->retries, evb_config_number(config, EVB_CFG_GROUP_RETRIES));
+    options->ack = given_or(options->ack, EVB_ACK_NEXT);
+    options->concurrency = given_or(options->concurrency, 1);
+    options->batch = given_or(options->batch, 1);
+    if (options->full == EVB_FULL_LAG && !bus->keeps_history) /* nothing could be read later */
+        options->full = EVB_FULL_DROP_OLDEST;
 }
 
 static int refuse(const char *sentence)
@@ -106,8 +148,7 @@ static int check_poll(struct evb_sub_options *options, const struct evbus *bus)
     return 0;
 }
 
-int evb_sub_options_read(struct evb_sub_options *options, const struct evbus *bus,
-                         enum evb_door door, const char *text)
+static int parse(struct evb_sub_options *options, enum evb_door door, const char *text)
 {
     const struct {
         unsigned doors;
@@ -117,9 +158,9 @@ int evb_sub_options_read(struct evb_sub_options *options, const struct evbus *bu
         {SUBS, {"echo", EVB_VALUE_BOOL, NULL, 0, 0, &options->echo}},
         {HANDLER, {"deliver", EVB_VALUE_CHOICE, "loop|inline|workers", 0, 0, &options->deliver}},
         {SUBS, {"key", EVB_VALUE_TEXT, NULL, 1, 5 + EVB_TEXT_MAX, &options->key}},
-        {HOLDERS, {"size", EVB_VALUE_INT, NULL, 1, INT32_MAX / 2, &options->size}},
-        {HOLDERS, {"bytes", EVB_VALUE_SIZE, NULL, 1, INT64_MAX, &options->bytes}},
-        {HOLDERS, {"full", EVB_VALUE_CHOICE, "drop-oldest|drop-newest|lag", 0, 0, &options->full}},
+        {ALL, {"size", EVB_VALUE_INT, NULL, 1, INT32_MAX / 2, &options->size}},
+        {ALL, {"bytes", EVB_VALUE_SIZE, NULL, 1, INT64_MAX, &options->bytes}},
+        {ALL, {"full", EVB_VALUE_CHOICE, "drop-oldest|drop-newest|lag", 0, 0, &options->full}},
         {SUBS, {"limit", EVB_VALUE_INT, NULL, 1, INT64_MAX, &options->limit}},
         {SUBS, {"from", EVB_VALUE_TEXT, NULL, 1, 64, &options->from}},
         {SUBS, {"durable", EVB_VALUE_TEXT, NULL, 1, 200, &options->durable}},
@@ -127,37 +168,57 @@ int evb_sub_options_read(struct evb_sub_options *options, const struct evbus *bu
         {SUBS, {"group", EVB_VALUE_TEXT, NULL, 1, 64, &options->group}},
         {SUBS, {"retries", EVB_VALUE_INT, NULL, 0, 1000000, &options->retries}},
         {SUBS, {"timeout", EVB_VALUE_DURATION, NULL, 1, INT32_MAX, &options->timeout_ms}},
-        {PULLED, {"ack", EVB_VALUE_CHOICE, "next|call", 0, 0, &options->by_hand}},
-        {HANDLER, {"leader", EVB_VALUE_TEXT, NULL, 1, 200, &options->leader}},
-        {HANDLER, {"away", EVB_VALUE_CHOICE, "none|last", 0, 0, &options->away}},
-        {HANDLER, {"poll", EVB_VALUE_TEXT, NULL, 1, 32, &options->poll}},
-        {HANDLER, {"when", EVB_VALUE_CHOICE, "away|always", 0, 0, &options->when}},
+        {PULLED, {"ack", EVB_VALUE_CHOICE, "next|call|explicit", 0, 0, &options->ack}},
+        {PULLED, {"concurrency", EVB_VALUE_INT, NULL, 1, CONCURRENCY_MOST, &options->concurrency}},
+        {PULLED, {"batch", EVB_VALUE_INT, NULL, 1, BATCH_MOST, &options->batch}},
+        {SUBS, {"leader", EVB_VALUE_TEXT, NULL, 1, 200, &options->leader}},
+        {SUBS, {"away", EVB_VALUE_CHOICE, "none|last", 0, 0, &options->away}},
+        {SUBS, {"poll", EVB_VALUE_TEXT, NULL, 1, 32, &options->poll}},
+        {SUBS, {"when", EVB_VALUE_CHOICE, "away|always", 0, 0, &options->when}},
     };
     struct evb_option table[EVB_COUNT(all) + 1];
     size_t count = 0;
-    *options =
-        (struct evb_sub_options){.echo = 1,
-                                 .size = -1,
-                                 .retries = -1,
-                                 .by_hand = -1,
-                                 .away = -1,
-                                 .when = -1,
-                                 .bytes = evb_config_number(bus->config, EVB_CFG_QUEUE_BYTES),
-                                 .full = evb_config_number(bus->config, EVB_CFG_QUEUE_FULL)};
+    *options = (struct evb_sub_options){.echo = 1,
+                                        .size = -1,
+                                        .bytes = -1,
+                                        .full = -1,
+                                        .retries = -1,
+                                        .ack = -1,
+                                        .concurrency = -1,
+                                        .batch = -1,
+                                        .away = -1,
+                                        .when = -1};
     for (size_t i = 0; i < EVB_COUNT(all); i++)
         if (all[i].doors & door)
             table[count++] = all[i].option;
     table[count] = (struct evb_option){0};
-    int rc = evb_option_parse(name_of(door), text, table);
+    return evb_option_parse(name_of(door), text, table);
+}
+
+static int read_options(struct evb_sub_options *options, const struct evbus *bus,
+                        enum evb_door door, const evbus_queue *queue, const char *text)
+{
+    int rc = parse(options, door, text);
     if (rc != 0)
         return rc;
-    if ((rc = check_group(options)) != 0 || (rc = check_claim(options)) != 0 ||
+    if ((door == EVB_DOOR_QUEUE_SUB && (rc = check_queued(options)) != 0) ||
+        (rc = check_group(options)) != 0 || (rc = check_claim(options)) != 0 ||
         (rc = check_leader(options)) != 0 || (rc = check_poll(options, bus)) != 0)
         evb_sub_options_fini(options);
-    set_defaults(options, bus);
-    if (options->full == EVB_FULL_LAG && !bus->keeps_history) /* nothing could be read later */
-        options->full = EVB_FULL_DROP_OLDEST;
+    set_defaults(options, bus, queue);
     return rc;
+}
+
+int evb_sub_options_read(struct evb_sub_options *options, const struct evbus *bus,
+                         enum evb_door door, const char *text)
+{
+    return read_options(options, bus, door, NULL, text);
+}
+
+int evb_sub_options_read_queued(struct evb_sub_options *options, const evbus_queue *queue,
+                                const char *text)
+{
+    return read_options(options, queue->keeper, EVB_DOOR_QUEUE_SUB, queue, text);
 }
 
 void evb_sub_options_fini(struct evb_sub_options *options)

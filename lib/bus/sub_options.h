@@ -11,6 +11,7 @@ enum evb_door { /* who asks: bits */
                 EVB_DOOR_QUEUE_SUB = 2,
                 EVB_DOOR_QUEUE = 4
 };
+enum { EVB_ACK_NEXT, EVB_ACK_CALL, EVB_ACK_EXPLICIT };
 enum { EVB_AWAY_NONE, EVB_AWAY_LAST };
 enum { EVB_POLL_AWAY, EVB_POLL_ALWAYS };
 enum { EVB_SCOPE_BOTH, EVB_SCOPE_LOCAL, EVB_SCOPE_REDIS, EVB_SCOPES };
@@ -21,7 +22,9 @@ struct evb_sub_options {
     int64_t full;    /* EVB_FULL_*, one that this bus can keep to */
     int64_t echo, size, bytes;
     int64_t limit;                              /* 0: none */
-    int64_t retries, by_hand;                   /* of a group */
+    int64_t retries;                            /* of a group */
+    int64_t ack;                                /* EVB_ACK_* */
+    int64_t concurrency, batch;                 /* with ack=explicit */
     int64_t timeout_ms;                         /* of a group's jobs; 0: none */
     char *key, *from, *durable, *claim, *group; /* owned; NULL: not given */
     char *leader, *poll;                        /* the same */
@@ -34,6 +37,9 @@ struct evb_sub_options {
  * a sentence: then there is nothing to give back. */
 int evb_sub_options_read(struct evb_sub_options *options, const struct evbus *bus,
                          enum evb_door door, const char *text);
+/* The same for a subscription of this queue, whose limits are the defaults. */
+int evb_sub_options_read_queued(struct evb_sub_options *options, const evbus_queue *queue,
+                                const char *text);
 void evb_sub_options_fini(struct evb_sub_options *options);
 
 #endif

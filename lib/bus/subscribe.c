@@ -8,6 +8,7 @@
 #include "bus/feature.h"
 #include "bus/interest.h"
 #include "bus/tell.h"
+#include "local/call.h"
 #include "local/queue.h"
 #include <errno.h>
 #include <stdio.h>
@@ -24,6 +25,8 @@ static void sub_release(evbus_sub *sub)
         evb_entry_unref(sub->entry);
     if (sub->queue)
         evb_queue_unref(sub->queue);
+    if (sub->extra->explicit && sub->extra->explicit->last)
+        evbus_event_unref(sub->extra->explicit->last->event);
     EVB_FEATURES(detach, feature)
         feature->detach(sub);
     evb_bus_unref(bus);
@@ -39,7 +42,8 @@ static void tell_ended(evbus_sub *sub)
 static void leave_registry(evbus_sub *sub)
 {
     struct evbus *bus = sub->keeper;
-    evb_registry_remove(&bus->registry, sub);
+    if (sub->entry) /* else subscribing has failed */
+        evb_registry_remove(&bus->registry, sub);
     tell_ended(sub);
 }
 
@@ -80,11 +84,13 @@ static bool use_workers(struct evbus *bus, evbus_sub *sub, const struct evb_sub_
 static int check_key(const struct evb_sub_options *options, const char *pattern)
 {
     if (!options->key || options->deliver == EVB_DELIVER_WORKERS ||
+        options->ack == EVB_ACK_EXPLICIT ||
         (options->group && evb_pattern_check(pattern, strlen(pattern)) != EVB_PATTERN_EXACT))
         return 0;
-    return evb_fail(EVBUS_EINVAL,
-                    "subscription option key: needs deliver=workers, or a group with a pattern; "
-                    "elsewhere the whole subscription is in order");
+    return evb_fail(
+        EVBUS_EINVAL,
+        "subscription option key: needs deliver=workers, ack=explicit, or a group with a pattern; "
+        "elsewhere the whole subscription is in order");
 }
 
 /* All events of a group with an exact type have that type, which is the key unless another one is
@@ -92,12 +98,14 @@ static int check_key(const struct evb_sub_options *options, const char *pattern)
 static void hint_at_key(struct evbus *bus, const struct evb_sub_options *options,
                         const char *pattern)
 {
-    if (options->group && options->deliver == EVB_DELIVER_WORKERS && !options->key &&
-        bus->workers.count > 1 && evb_pattern_check(pattern, strlen(pattern)) == EVB_PATTERN_EXACT)
+    int width =
+        options->deliver == EVB_DELIVER_WORKERS ? bus->workers.count : (int)options->concurrency;
+    if (options->group && !options->key && width > 1 &&
+        evb_pattern_check(pattern, strlen(pattern)) == EVB_PATTERN_EXACT)
         evb_log(&bus->log, EVBUS_LOG_WARNING,
                 "group %s of %s: one worker at a time handles its events, for they have one type: "
                 "key=none lets %d work side by side, key=type says that this is meant",
-                options->group, pattern, bus->workers.count);
+                options->group, pattern, width);
 }
 
 /* Events of the library are local: Redis is not asked for them. */
@@ -179,6 +187,8 @@ static evbus_sub *sub_add(struct evbus *bus, evbus_sub *sub, const char *pattern
             feature->start(sub);
         return sub;
     }
+    if (sub->extra->explicit)
+        evb_queue_part(sub->queue, sub, false);
     evb_sub_unref(sub);
     return evb_none(EVB_NO_SUB);
 }
@@ -300,7 +310,8 @@ int evbus_unsubscribe(evbus_sub *sub)
         atomic_store(&sub->limit->let_go, true);
     evb_registry_remove(&bus->registry, sub);
     evb_sub_end(sub);
-    evb_sub_wait_ended(sub, -1);
+    if (!sub->extra->explicit) /* whose events may be in flight on this very thread */
+        evb_sub_wait_ended(sub, -1);
     tell_ended(sub);
     evb_sub_unref(sub);
     return 0;
@@ -339,6 +350,30 @@ evbus_queue *evbus_queue_open(evbus *bus, const char *text)
     return evb_none(EVB_NO_QUEUE | EVB_NO_SUB);
 }
 
+static void on_explicit_ended(evbus_sub *sub)
+{
+    leave_registry(sub);
+    evb_explicit_clear(sub);
+    evb_queue_part(sub->queue, sub, true);
+}
+
+/* Batches are for subscriptions that need no check when an event starts, and keep nothing from
+ * other processes by taking it early. */
+static int use_explicit(struct evbus *bus, evbus_sub *sub, const struct evb_sub_options *options)
+{
+    struct evb_lanes *lanes =
+        evb_lanes_new(options->key, options->size, options->bytes, (int)options->full);
+    if (!lanes)
+        return evbus_last_code();
+    int64_t width = options->concurrency;
+    if (width == 1)
+        evb_lanes_ignore_keys(lanes);
+    if (width == 1 && !options->group && !options->claim && !options->leader && !options->poll &&
+        !options->limit)
+        width = options->batch;
+    return evb_explicit_init(sub, lanes, (int)width, &bus->flights, on_explicit_ended);
+}
+
 static evbus_sub *queue_sub(evbus_queue *queue, const struct evb_sub_options *options,
                             const char *pattern, int64_t tag)
 {
@@ -349,11 +384,13 @@ static evbus_sub *queue_sub(evbus_queue *queue, const struct evb_sub_options *op
     sub->deliver = EVB_DELIVER_QUEUE;
     sub->tag = tag;
     sub->queue = queue;
-    sub->full = queue->fifo.full;
     sub->door = &evb_queue_door;
     evb_queue_ref(queue);
-    if ((!options->limit || evb_sub_set_limit(sub, options->limit, leave_registry) == 0) &&
-        attach_features(sub, options, pattern) == 0 && evb_queue_add_sub(queue, sub) == 0)
+    bool explicit = options->ack == EVB_ACK_EXPLICIT;
+    if ((!explicit || use_explicit(bus, sub, options) == 0) &&
+        (!options->limit || evb_sub_set_limit(sub, options->limit, leave_registry) == 0) &&
+        attach_features(sub, options, pattern) == 0 && evb_queue_add_sub(queue, sub) == 0 &&
+        (!explicit || evb_queue_join(queue, sub) == 0))
         return sub;
     evb_sub_unref(sub);
     return NULL;
@@ -370,9 +407,11 @@ evbus_sub *evbus_queue_subscribe(evbus_queue *queue, const char *pattern, const 
     struct evbus *bus = queue->keeper;
     if (check_subscribe(bus, pattern) != 0)
         return evb_none(EVB_NO_SUB);
-    if (evb_sub_options_read(&options, bus, EVB_DOOR_QUEUE_SUB, text) != 0)
+    if (evb_sub_options_read_queued(&options, queue, text) != 0)
         return evb_none(EVB_NO_SUB);
     evbus_sub *sub = queue_sub(queue, &options, pattern, tag);
+    if (sub)
+        hint_at_key(bus, &options, pattern);
     evb_sub_options_fini(&options);
     return sub ? sub_add(bus, sub, pattern) : evb_none(EVB_NO_SUB);
 }
@@ -399,6 +438,7 @@ void evbus_queue_free(evbus_queue *queue)
         evb_sub_unref(subs[i]);
     }
     evb_free(subs);
+    evb_queue_abandon(queue, false);
     evb_queue_close(queue);
     evb_queue_clear(queue);
     evb_queue_unref(queue);
@@ -417,7 +457,8 @@ void evb_queues_close(struct evbus *bus)
         pthread_mutex_unlock(&bus->queues_lock);
         if (!queue)
             return;
-        evb_queue_end(queue);
+        evb_queue_end(queue); /* no subscription joins it any more */
+        evb_queue_abandon(queue, false);
         evb_queue_unref(queue);
     }
 }
@@ -461,7 +502,7 @@ int64_t evb_bus_queued(const struct evbus *bus)
     evbus_sub **subs = evb_registry_list((struct evb_registry *)&bus->registry, &count);
     evbus_queue **queues = list_queues(bus, &queue_count);
     for (size_t i = 0; subs && i < count; i++) {
-        sum += subs[i]->queue ? 0 : evbus_sub_stat(subs[i], "queued");
+        sum += subs[i]->deliver == EVB_DELIVER_QUEUE ? 0 : evbus_sub_stat(subs[i], "queued");
         evb_sub_unref(subs[i]);
     }
     for (size_t i = 0; i < queue_count; i++) {

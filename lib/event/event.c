@@ -355,9 +355,10 @@ static bool view_attrs(evbus_event *view, const evbus_event *base, const char *n
     return true;
 }
 
-evbus_event *evb_event_view(evbus_event *base, const char *name, const char *value, uint64_t term)
+/* Without attributes. */
+static evbus_event *view_of(evbus_event *base, size_t room)
 {
-    evbus_event *view = evb_event_alloc(strlen(value) + 1);
+    evbus_event *view = evb_event_alloc(room);
     if (!view)
         return NULL;
     atomic_store_explicit(&view->frozen, 1, memory_order_relaxed);
@@ -378,13 +379,31 @@ evbus_event *evb_event_view(evbus_event *base, const char *name, const char *val
     view->data = base->data;
     view->exchange = base->exchange;
     view->id = evb_event_id(base);
-    view->term = term;
+    view->cloud = base->cloud;
+    view->hops = base->hops;
     view->base = evbus_event_ref(base);
-    if (!view_attrs(view, base, name, value)) {
+    view->size += base->size; /* which it keeps */
+    return view;
+}
+
+evbus_event *evb_event_view(evbus_event *base, const char *name, const char *value, uint64_t term)
+{
+    evbus_event *view = view_of(base, strlen(value) + 1);
+    if (!view || !view_attrs(view, base, name, value)) {
         evbus_event_unref(view);
         return NULL;
     }
-    view->size += base->size; /* which it keeps */
+    view->term = term;
+    return view;
+}
+
+evbus_event *evb_event_alias(evbus_event *base)
+{
+    evbus_event *view = view_of(base, 0);
+    if (view) {
+        view->attrs = base->attrs;
+        view->attr_count = view->attr_room = base->attr_count;
+    }
     return view;
 }
 

@@ -28,6 +28,9 @@
 #define EVB_VERSION_DEFAULT "1.0"
 #define EVB_TYPE_ANSWER     "evbus.answer"
 
+/* The longest chain of events that handlers can publish to each other while the bus closes. */
+enum { EVB_HOPS_MOST = 8 };
+
 enum { EVB_TEXT_NONE, EVB_TEXT_BEING_WRITTEN, EVB_TEXT_THERE };
 
 struct evb_text { /* borrowed from the event; NUL behind it; ptr NULL: none */
@@ -63,6 +66,14 @@ enum evb_answer { /* to the delivery of an event that waits for one */
                   EVB_ANSWER_NOT_CALLED /* nobody has tried: it does not count */
 };
 
+struct evb_result { /* of a handler call */
+    enum evb_answer answer;
+    /* of a failure */
+    int64_t delay_ms;   /* before the retry; -1: the usual one */
+    const char *reason; /* borrowed; NULL: none */
+    bool permanent;     /* no retry */
+};
+
 struct evb_delivery { /* what stands behind an event that is given to one subscription alone */
     const struct evb_delivery_door *door;
     int attempt;  /* 1 for the first */
@@ -71,8 +82,8 @@ struct evb_delivery { /* what stands behind an event that is given to one subscr
 
 struct evb_delivery_door {                        /* any thread */
     bool (*begin)(struct evb_delivery *delivery); /* false: it was given back, and is nobody's */
-    /* Once; delay_ms -1: the usual one. 0, or EVBUS_ENOENT (answered before), EVBUS_ECLOSED. */
-    int (*answer)(evbus_event *event, enum evb_answer answer, int64_t delay_ms);
+    /* Once. 0, or EVBUS_ENOENT (answered before), EVBUS_ECLOSED. */
+    int (*answer)(evbus_event *event, const struct evb_result *result);
     void (*gone)(struct evb_delivery *delivery); /* with its event */
 };
 
@@ -187,5 +198,7 @@ void evb_event_set_position(evbus_event *event, struct evb_position position);
 /* A frozen event that shows another one and has one attribute more, or another value of it, while
  * the shared one stays as it is. `name` lives for ever. */
 evbus_event *evb_event_view(evbus_event *base, const char *name, const char *value, uint64_t term);
+/* A frozen event that shows another one as it is, and can have a delivery of its own. */
+evbus_event *evb_event_alias(evbus_event *base);
 
 #endif

@@ -278,6 +278,13 @@ bool evb_seen_id(struct evb_seen *seen, const char *id, size_t length, int64_t n
     return true;
 }
 
+void evb_seen_forget_id(struct evb_seen *seen, const char *id, size_t length)
+{
+    struct evb_seen_id *place = seen->window ? evb_map_get(&seen->ids, id, length) : NULL;
+    if (place)
+        forget_id(seen, place);
+}
+
 void evb_seen_prune(struct evb_seen *seen, int64_t now_ms, int64_t idle_ms)
 {
     while (!evb_list_empty(&seen->idle) && now_ms - longest_idle(seen)->heard_ms > idle_ms)

@@ -63,6 +63,7 @@ void evb_seen_lost(struct evb_seen *seen, enum evb_seen_kind kind, int64_t now_m
 /* It was noted, and could not be delivered. */
 void evb_seen_take_back(struct evb_seen *seen, const char *node, uint64_t seq, uint32_t mark);
 bool evb_seen_id(struct evb_seen *seen, const char *id, size_t length, int64_t now_ms);
+void evb_seen_forget_id(struct evb_seen *seen, const char *id, size_t length);
 /* Forgets nodes not heard of for `idle_ms`. */
 void evb_seen_prune(struct evb_seen *seen, int64_t now_ms, int64_t idle_ms);
 

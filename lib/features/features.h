@@ -20,6 +20,7 @@
     ROW(later)                                                                                     \
     ROW(dead)                                                                                      \
     ROW(admin)                                                                                     \
+    ROW(queue_answer)                                                                              \
     ROW(queue_log)                                                                                 \
     ROW(http)
 

@@ -4,6 +4,7 @@
 #include "base/clock.h"
 #include "base/err.h"
 #include "base/timer.h"
+#include "local/call.h"
 #include <stdio.h>
 #include <string.h>
 
@@ -14,7 +15,6 @@ struct evb_poll {
     struct evb_job job;         /* begins it */
     evbus_sub *sub;             /* borrowed: it owns this */
     struct evb_partition *part; /* borrowed: of its types; NULL: they lie in several */
-    evbus_event_fn fn;          /* the handler, for which the subscription's own counts */
     int64_t interval_ms;
     bool always;
 
@@ -52,20 +52,21 @@ bool evb_poll_is(const evbus_event *event)
            memcmp(type->ptr, EVB_TYPE_POLL, sizeof EVB_TYPE_POLL - 1) == 0;
 }
 
-/* The fn of those that are polled: these calls are counted apart, and limit= is of events. */
-static int call_polled(evbus_sub *sub, evbus_event *event, void *user)
+static bool begin_call(struct evb_call *call)
 {
-    bool is_poll = evb_poll_is(event);
-    evbus_event_fn fn = is_poll && sub->limit ? sub->limit->fn : poll_of(sub)->fn;
-    int rc = fn(sub, event, user);
-    if (!is_poll)
-        return rc == 0 ? 0 : sub->limit && rc == EVB_CALL_NONE ? EVB_CALL_NONE : EVB_CALL_FAILED;
-    if (rc != 0)
-        return EVB_CALL_FAILED;
-    atomic_fetch_add_explicit(&sub->extra->polled, 1, memory_order_relaxed);
-    evb_count(sub->metrics, EVB_COUNT_polls, 1);
-    return EVB_CALL_NONE;
+    call->is_poll = evb_poll_is(call->event);
+    return true;
 }
+
+static void end_call(struct evb_call *call, const struct evb_result *result)
+{
+    if (!call->is_poll || result->answer != EVB_ANSWER_HANDLED)
+        return;
+    atomic_fetch_add_explicit(&call->sub->extra->polled, 1, memory_order_relaxed);
+    evb_count(call->sub->metrics, EVB_COUNT_polls, 1);
+}
+
+static const struct evb_stage stage = {begin_call, end_call};
 
 /* ---- calling ---- */
 
@@ -253,11 +254,9 @@ static int attach(evbus_sub *sub, const struct evb_sub_options *options, const c
     poll->part = evb_partition_of_pattern(bus->partition, pattern, strlen(pattern));
     poll->interval_ms = options->poll_ms;
     poll->always = options->when == EVB_POLL_ALWAYS;
-    poll->fn = sub->fn;
-    sub->fn = call_polled;
-    sub->guarded = true;
     sub->extra->part[EVB_PART_poll] = poll;
-    return evb_timer_init(&poll->timer, &bus->loop, on_timer, poll);
+    int rc = evb_timer_init(&poll->timer, &bus->loop, on_timer, poll);
+    return rc != 0 ? rc : evb_sub_add_stage(sub, &stage);
 }
 
 static void detach(evbus_sub *sub)

@@ -4,6 +4,7 @@
 #include "features/queue_answer.h"
 #include "base/alloc.h"
 #include "base/err.h"
+#include "bus/feature.h"
 #include "local/queue.h"
 #include <string.h>
 
@@ -32,9 +33,9 @@ static bool begin(struct evb_delivery *delivery)
     return true;
 }
 
-static int settle(evbus_event *event, enum evb_answer answer, int64_t delay_ms)
+static int settle(evbus_event *event, const struct evb_result *result)
 {
-    (void)event, (void)answer, (void)delay_ms;
+    (void)event, (void)result;
     return evb_fail(EVBUS_EINVAL, "an answer of a queue is no delivery to a group (group=)");
 }
 
@@ -178,6 +179,22 @@ bool evb_queue_notify(evbus_queue *queue, int64_t tag, int64_t result, const cha
     evb_queue_unref(queue);
     return true;
 }
+
+/* The answer that reports the end of a subscription with ack=explicit is made in advance. */
+static int attach(evbus_sub *sub, const struct evb_sub_options *options, const char *pattern)
+{
+    (void)options, (void)pattern;
+    if (!sub->extra->explicit)
+        return 0;
+    struct question *question = question_new(sub->queue, sub->tag, true, "evbus_queue_subscribe");
+    if (!question)
+        return evbus_last_code();
+    evb_queue_unref(question->queue);
+    sub->extra->explicit->last = &question->answered;
+    return 0;
+}
+
+const struct evb_feature evb_feature_queue_answer = {.attach = attach};
 
 /* ---- the questions ---- */
 

@@ -12,7 +12,7 @@
 #include "config/config.h"
 #include <string.h>
 
-enum { SLAB_ITEMS = 28 /* two KiB */, BUCKETS = 16 };
+enum { SLAB_ITEMS = 25 /* two KiB */, BUCKETS = 16 };
 
 struct evb_lane_slab {
     struct evb_lane_slab *next;
@@ -78,6 +78,13 @@ static int read_key(struct evb_lanes *lanes, const char *key)
 static bool has_keys(const struct evb_lanes *lanes)
 {
     return lanes->key_of || lanes->attr;
+}
+
+void evb_lanes_ignore_keys(struct evb_lanes *lanes)
+{
+    evb_free(lanes->attr);
+    lanes->attr = NULL;
+    lanes->key_of = NULL;
 }
 
 bool evb_lanes_key_text(const struct evb_lanes *lanes, const evbus_event *event,
@@ -256,6 +263,7 @@ static bool fits(const struct evb_lanes *lanes, int64_t size)
 static bool append(struct evb_lanes *lanes, struct evb_lane_item *item)
 {
     struct evb_lane_item **link = has_keys(lanes) ? find(lanes, item->key) : NULL;
+    item->number = lanes->arrivals++;
     item->last = item;
     item->behind = item->in_bucket = NULL;
     evb_list_init(&item->ready);
@@ -327,6 +335,31 @@ struct evb_lane_item *evb_lanes_take(struct evb_lanes *lanes)
     evb_list_remove(&item->ready);
     leave(lanes, item);
     return item;
+}
+
+bool evb_lanes_has_ready(const struct evb_lanes *lanes)
+{
+    return lanes->alone ? lanes->alone_waits : !evb_list_empty(&lanes->ready);
+}
+
+bool evb_lanes_put_back(struct evb_lanes *lanes, struct evb_lane_item *item)
+{
+    struct evb_node *age = lanes->ages.next, *ready = lanes->ready.next;
+    if (item == lanes->alone)
+        return lanes->alone_waits = true;
+    if (!item->last)
+        return false;
+    while (age != &lanes->ages &&
+           evb_container(age, struct evb_lane_item, age)->number < item->number)
+        age = age->next;
+    while (ready != &lanes->ready &&
+           evb_container(ready, struct evb_lane_item, ready)->number < item->number)
+        ready = ready->next;
+    evb_list_insert(age, &item->age);
+    evb_list_insert(ready, &item->ready);
+    lanes->count++;
+    lanes->bytes += item->event->size;
+    return true;
 }
 
 bool evb_lanes_release(struct evb_lanes *lanes, const evbus_event *event, uint64_t key)

@@ -15,6 +15,7 @@
 struct evb_lane_item {
     evbus_event *event;    /* ref */
     uint64_t key;          /* its hash: two keys with the same one only lose being side by side */
+    uint64_t number;       /* in the order of arrival */
     struct evb_node age;   /* among all that wait, oldest first */
     struct evb_node ready; /* the first of its key: among those to be taken */
     struct evb_lane_item *behind, *last; /* the next of its key; of the first: the last one */
@@ -37,13 +38,15 @@ struct evb_lanes {
     struct evb_lane_item *spare; /* of them */
     struct evb_lane_item *alone; /* waits or is in hand, and nothing is taken beside it; or NULL */
     bool alone_waits;            /* else it is in hand */
+    uint64_t arrivals;
     int64_t count, bytes, peak;  /* of what waits, but for `alone` */
 
     /* the workers that handle the events; helpers changes, the rest is fixed */
     evbus_sub *sub;              /* borrowed: whose they are */
-    struct evb_workers *workers; /* borrowed */
+    struct evb_workers *workers; /* borrowed; NULL: the program is its workers (explicit.h) */
+    int width;                   /* how many events can be in flight */
     struct evb_work work;
-    int helpers; /* workers that have `work`, or were asked to */
+    int helpers; /* workers that have `work`, or were asked to; without workers: events in flight */
 };
 
 #define EVB_LANE_KEYS "type, correlation, source, attr:NAME, all (one key) or none (no order)"
@@ -51,6 +54,8 @@ struct evb_lanes {
 /* `key`: one of EVB_LANE_KEYS; NULL: type. NULL: no memory, or EVBUS_EINVAL with a sentence. */
 struct evb_lanes *evb_lanes_new(const char *key, int64_t max_events, int64_t max_bytes, int full);
 void evb_lanes_free(struct evb_lanes *lanes); /* drops what waits, uncounted; NULL is fine */
+/* Before the first event: all are taken in the order of their arrival. */
+void evb_lanes_ignore_keys(struct evb_lanes *lanes);
 /* Its key, "" if it lacks that. False: these lanes have no keys. Without lock, as the next one. */
 bool evb_lanes_key_text(const struct evb_lanes *lanes, const evbus_event *event,
                         struct evb_text *text);
@@ -65,6 +70,10 @@ bool evb_lanes_push_alone(struct evb_lanes *lanes, evbus_event *event);
 /* The next event whose key is free, keys in turn; its key is busy until evb_lanes_done(). The
  * event's reference is the caller's. NULL: none. */
 struct evb_lane_item *evb_lanes_take(struct evb_lanes *lanes);
+bool evb_lanes_has_ready(const struct evb_lanes *lanes); /* evb_lanes_take() would return one */
+/* Instead of evb_lanes_done(): the item waits again, ahead of those that arrived later, even beyond
+ * the bounds. Takes its event's reference. False: its key was released, and nothing happened. */
+bool evb_lanes_put_back(struct evb_lanes *lanes, struct evb_lane_item *item);
 /* Frees the key of an event in flight; `event` is compared, never dereferenced. evb_lanes_done()
  * must still follow. True: one more can be taken than before. */
 bool evb_lanes_release(struct evb_lanes *lanes, const evbus_event *event, uint64_t key);

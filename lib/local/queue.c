@@ -6,6 +6,7 @@
 #include "base/fork.h"
 #include "base/wait.h"
 #include "event/seen.h"
+#include "local/explicit.h"
 #include <errno.h>
 #include <fcntl.h>
 #include <string.h>
@@ -53,7 +54,8 @@ static void tell_handled(const struct evb_in_hand *one)
     if (!one->event)
         one->sub->extra->handled(one->sub, one->key);
     else
-        one->event->delivery->door->answer(one->event, EVB_ANSWER_HANDLED, 0);
+        one->event->delivery->door->answer(one->event,
+                                           &(struct evb_result){.answer = EVB_ANSWER_HANDLED});
 }
 
 /* What this thread has pulled is handled; thread NULL: it is not, and comes again. */
@@ -92,8 +94,6 @@ static void queue_remember(evbus_queue *queue, evbus_sub *sub, evbus_event *even
 
 /* ---- work in progress, which closing the bus waits for ---- */
 
-enum { COME_BACK_MS = 500 }; /* a consumer that has not pulled for so long has stopped */
-
 /* With more queues than slots, the thread forgets one that it is not working for, if it can. */
 static struct evb_pulled *slot_of(struct evb_thread *thread, const evbus_queue *queue)
 {
@@ -113,6 +113,7 @@ static void note_pulled(evbus_queue *queue, struct evb_thread *thread,
                         const struct evb_fifo_item *items, int count)
 {
     struct evb_pulled *pulled = slot_of(thread, queue);
+    count = count > 0 && items->event ? count : 0; /* explicit.c knows its own events */
     evbus_event *last = count > 0 && items->sub ? items[count - 1].event : NULL; /* no answer */
     queue->pulled = queue->pulled || last;
     pulled->bus = queue->keeper;
@@ -156,7 +157,7 @@ bool evb_queue_is_busy(evbus_queue *queue)
     if (held || !expected || queue->pulled || !queue->active_ms)
         queue->active_ms = now_ms;
     queue->pulled = false;
-    bool busy = held || (expected && now_ms - queue->active_ms < COME_BACK_MS);
+    bool busy = held || (expected && now_ms - queue->active_ms < EVB_COME_BACK_MS);
     pthread_mutex_unlock(&queue->lock);
     return busy;
 }
@@ -215,6 +216,8 @@ evbus_queue *evb_queue_new(int64_t max_events, int64_t max_bytes, int full)
     atomic_init(&queue->refs, 1);
     queue->generation = evb_fork_generation();
     evb_list_init(&queue->node);
+    evb_list_init(&queue->members);
+    evb_list_init(&queue->ready);
     queue->fds[0] = queue->fds[1] = -1;
     queue->answers_end = &queue->answers;
     evb_lock_init(&queue->lock);
@@ -272,7 +275,7 @@ static void signal_clear(evbus_queue *queue)
 
 static bool is_empty(const evbus_queue *queue)
 {
-    return queue->fifo.count == 0 && !queue->answers;
+    return queue->fifo.count == 0 && !queue->answers && evb_list_empty(&queue->ready);
 }
 
 static struct evb_fill fill_of(const evbus_queue *queue)
@@ -400,7 +403,23 @@ static int64_t queue_bytes(const evbus_queue *queue)
     return queue->fifo.max_bytes;
 }
 
-const struct evb_sub_queue evb_queue_door = {queue_push, queue_room, queue_lag, queue_bytes};
+static void queue_ready(evbus_queue *queue, evbus_sub *sub)
+{
+    struct evb_explicit *explicit = sub->extra->explicit;
+    pthread_mutex_lock(&queue->lock);
+    bool is_new = !evb_list_empty(&explicit->member) && evb_list_empty(&explicit->ready);
+    bool filled = is_new && is_empty(queue);
+    if (is_new)
+        evb_list_push(&queue->ready, &explicit->ready);
+    if (filled)
+        signal_set(queue);
+    pthread_mutex_unlock(&queue->lock);
+    if (filled)
+        pthread_cond_broadcast(&queue->filled);
+}
+
+const struct evb_sub_queue evb_queue_door = {queue_push, queue_room, queue_lag, queue_bytes,
+                                             queue_ready};
 
 void evb_queue_answer(evbus_queue *queue, struct evb_answered *answer)
 {
@@ -486,6 +505,71 @@ void evb_queue_clear(evbus_queue *queue)
             return;
         item_drop(&item);
     }
+}
+
+int evb_queue_join(evbus_queue *queue, evbus_sub *sub)
+{
+    pthread_mutex_lock(&queue->lock);
+    bool open = !queue->ending;
+    if (open) {
+        queue->holds++;
+        evb_sub_ref(sub);
+        evb_list_push(&queue->members, &sub->extra->explicit->member);
+    }
+    pthread_mutex_unlock(&queue->lock);
+    return open ? 0 : evb_fail(EVBUS_ECLOSED, "the bus is closed");
+}
+
+void evb_queue_part(evbus_queue *queue, evbus_sub *sub, bool report)
+{
+    struct evb_explicit *explicit = sub->extra->explicit;
+    pthread_mutex_lock(&queue->lock);
+    bool was_member = !evb_list_empty(&explicit->member), was_empty = is_empty(queue);
+    evb_list_remove(&explicit->member);
+    evb_list_remove(&explicit->ready);
+    if (!was_empty && is_empty(queue) && !queue->closed)
+        signal_clear(queue);
+    pthread_mutex_unlock(&queue->lock);
+    if (!was_member)
+        return;
+    if (report) {
+        evbus_event_ref(explicit->last->event);
+        evb_queue_answer(queue, explicit->last);
+    }
+    evb_queue_release(queue);
+    evb_sub_unref(sub);
+}
+
+bool evb_queue_has_ready(evbus_queue *queue)
+{
+    pthread_mutex_lock(&queue->lock);
+    bool any = !evb_list_empty(&queue->ready);
+    pthread_mutex_unlock(&queue->lock);
+    return any;
+}
+
+/* The list changes while the lock is released, so it is rotated. */
+void evb_queue_abandon(evbus_queue *queue, bool only_ready)
+{
+    size_t count = 0;
+    pthread_mutex_lock(&queue->lock);
+    EVB_LIST_EACH(&queue->members, node)
+        count++;
+    for (; count > 0 && !evb_list_empty(&queue->members); count--) {
+        struct evb_explicit *first =
+            evb_container(queue->members.next, struct evb_explicit, member);
+        evbus_sub *sub = first->sub;
+        evb_list_remove(&first->member);
+        evb_list_push(&queue->members, &first->member);
+        if (only_ready && evb_list_empty(&first->ready))
+            continue;
+        evb_sub_ref(sub);
+        pthread_mutex_unlock(&queue->lock);
+        evb_explicit_abandon(sub);
+        evb_sub_unref(sub);
+        pthread_mutex_lock(&queue->lock);
+    }
+    pthread_mutex_unlock(&queue->lock);
 }
 
 int evb_queue_add_sub(evbus_queue *queue, evbus_sub *sub)
@@ -576,12 +660,29 @@ static int check_fork(const evbus_queue *queue)
 
 enum { PULL_MOST = 256 };
 
-/* Answers, or else up to `max` events whose subscriptions live. Lock held. */
+/* An item without an event: the subscription whose turn it is to start events. Lock held. */
+static int take_ready(evbus_queue *queue, struct evb_fifo_item *item)
+{
+    queue->members_turn = !queue->members_turn || queue->fifo.count == 0;
+    if (!queue->members_turn)
+        return 0;
+    struct evb_explicit *first = evb_container(queue->ready.next, struct evb_explicit, ready);
+    evb_list_remove(&first->ready);
+    evb_sub_ref(first->sub);
+    evb_flights_enter(first->flights);
+    *item = (struct evb_fifo_item){.sub = first->sub};
+    return 1;
+}
+
+/* Answers, or else a ready subscription or up to `max` events whose subscriptions live. Lock held.
+ */
 static int take_live(evbus_queue *queue, struct evb_fifo_item *items, int max)
 {
     int n = 0;
     while (n == 0 && !is_empty(queue)) {
         n = take_answers(queue, items, max);
+        if (n == 0 && !evb_list_empty(&queue->ready))
+            n = take_ready(queue, items);
         if (n == 0)
             n = keep_live(items, evb_fifo_pop(&queue->fifo, items, max));
         if (is_empty(queue) && !queue->closed)
@@ -591,9 +692,8 @@ static int take_live(evbus_queue *queue, struct evb_fifo_item *items, int max)
 }
 
 /* The same, when something comes before the time is up or the queue is closed. Lock held. */
-static int wait_live(evbus_queue *queue, int timeout_ms, struct evb_fifo_item *items, int max)
+static int wait_live(evbus_queue *queue, int64_t deadline_ms, struct evb_fifo_item *items, int max)
 {
-    int64_t deadline_ms = evb_deadline_ms(timeout_ms);
     int n = 0, rc = 0;
     while (n == 0 && !queue->closed && rc != ETIMEDOUT) {
         if (queue->starved) { /* it held only withdrawn events, and their source awaits room */
@@ -609,7 +709,8 @@ static int wait_live(evbus_queue *queue, int timeout_ms, struct evb_fifo_item *i
     return n;
 }
 
-static int pull(evbus_queue *queue, struct evb_thread *thread, int timeout_ms,
+/* Sets *deadline_ms when it waits for the first time; until then it is 0. */
+static int pull(evbus_queue *queue, struct evb_thread *thread, int timeout_ms, int64_t *deadline_ms,
                 struct evb_fifo_item *items, int max)
 {
     pthread_mutex_lock(&queue->lock);
@@ -622,7 +723,8 @@ static int pull(evbus_queue *queue, struct evb_thread *thread, int timeout_ms,
     bool waits = n == 0 && timeout_ms != 0;
     if (waits) { /* it may be freed meanwhile */
         evb_queue_ref(queue);
-        n = wait_live(queue, timeout_ms, items, max);
+        *deadline_ms = *deadline_ms ? *deadline_ms : evb_deadline_ms(timeout_ms);
+        n = wait_live(queue, *deadline_ms, items, max);
         note_pulled(queue, thread, items, n);
     }
     bool edge = queue->slow && evb_slow_taken(queue->slow, fill_of(queue));
@@ -638,6 +740,18 @@ static int pull(evbus_queue *queue, struct evb_thread *thread, int timeout_ms,
         queue->roomy(queue->keeper);
     if (waits)
         evb_queue_unref(queue);
+    return n;
+}
+
+/* Takes what take_ready() has returned. */
+static int start_events(evbus_sub *sub, struct evb_thread *thread, evbus_event **events,
+                        int64_t *tags, int max)
+{
+    int n = evb_explicit_take(sub, thread, events, max);
+    for (int i = 0; tags && i < n; i++)
+        tags[i] = sub->tag;
+    evb_flights_leave(sub->extra->explicit->flights);
+    evb_sub_unref(sub);
     return n;
 }
 
@@ -660,7 +774,11 @@ int evbus_queue_next_many(evbus_queue *queue, int timeout_ms, evbus_event **even
         return EVBUS_ENOMEM;
     if (!atomic_load(&queue->sealed))
         queue_settle(queue, thread);
-    int n = pull(queue, thread, timeout_ms, items, max < PULL_MOST ? max : PULL_MOST);
+    int64_t deadline_ms = 0;
+    int n, most = max < PULL_MOST ? max : PULL_MOST;
+    while ((n = pull(queue, thread, timeout_ms, &deadline_ms, items, most)) > 0 && !items->event)
+        if ((n = start_events(items->sub, thread, events, tags, most)) != 0)
+            return n;
     if (n == EVBUS_ECLOSED)
         return evb_fail(EVBUS_ECLOSED, "the queue's bus is closed and nothing is left in it");
     if (n > 0) /* while what was pulled still keeps the queue */

@@ -6,6 +6,8 @@
 #define EVB_QUEUE_H
 #include "local/sub.h"
 
+enum { EVB_COME_BACK_MS = 500 }; /* a consumer that has not pulled for so long has stopped */
+
 /* An answer to a question that was asked through the queue: it has no subscription, needs no room,
  * and goes before all events. */
 struct evb_answered {
@@ -54,6 +56,10 @@ struct evbus_queue {
     bool starved;                /* a subscription waits for room */
     void (*roomy)(void *keeper); /* fixed after init: there is some; no lock is held */
 
+    /* Its subscriptions with ack=explicit (explicit.h); under lock. */
+    struct evb_node members, ready;
+    bool members_turn; /* they take turns with `fifo` */
+
     struct evb_in_hand *in_hand;                             /* owned; under lock */
 };
 
@@ -74,6 +80,14 @@ bool evb_queue_is_busy(evbus_queue *queue);
 void evb_queue_wake(evbus_queue *queue);
 /* Any thread: takes the event's reference. */
 void evb_queue_answer(evbus_queue *queue, struct evb_answered *answer);
+/* Adds a subscription with ack=explicit, which keeps the queue open until evb_queue_part(). 0, or
+ * EVBUS_ECLOSED. */
+int evb_queue_join(evbus_queue *queue, evbus_sub *sub);
+/* Removes it; with `report`, its last answer is queued. Does nothing the second time. */
+void evb_queue_part(evbus_queue *queue, evbus_sub *sub, bool report);
+bool evb_queue_has_ready(evbus_queue *queue); /* one of them may be able to start an event */
+/* Calls evb_explicit_abandon() for all of them, or only for those that are ready. */
+void evb_queue_abandon(evbus_queue *queue, bool only_ready);
 int evb_queue_add_sub(evbus_queue *queue, evbus_sub *sub);       /* takes a reference */
 evbus_sub **evb_queue_take_subs(evbus_queue *queue, int *count); /* the array, now the caller's */
 /* References to the first of its subscriptions that live, as many as there is room for; answers how

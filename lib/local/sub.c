@@ -27,6 +27,8 @@ static void set_extra(evbus_sub *sub, struct evb_sub_extra *extra)
 
 int evb_sub_make_extra(evbus_sub *sub)
 {
+    if (sub->extra != &nothing)
+        return 0;
     struct evb_sub_extra *extra = evb_calloc(1, sizeof *extra);
     if (!extra)
         return evb_fail_memory();
@@ -39,7 +41,8 @@ void evb_sub_trim_extra(evbus_sub *sub)
     for (int i = 0; i < EVB_SUB_PARTS; i++)
         if (sub->extra->part[i])
             return;
-    set_extra(sub, NULL);
+    if (!sub->extra->stage_count && !sub->extra->explicit)
+        set_extra(sub, NULL);
 }
 
 evbus_sub *evb_sub_new(void)
@@ -64,6 +67,7 @@ void evb_sub_set_lanes(evbus_sub *sub, struct evb_lanes *lanes, struct evb_worke
     sub->lanes = lanes;
     lanes->sub = sub;
     lanes->workers = workers;
+    lanes->width = workers->count;
     lanes->work.run = evb_sub_run_work;
     evb_list_init(&lanes->work.node);
 }
@@ -86,6 +90,7 @@ void evb_sub_unref(evbus_sub *sub)
     pthread_mutex_destroy(&sub->lock);
     if (sub->release)
         sub->release(sub);
+    evb_free(sub->extra->explicit);
     set_extra(sub, NULL);
     evb_free(sub);
 }
@@ -123,7 +128,8 @@ static EVB_AWAY void try_end(evbus_sub *sub)
     if (evb_hazard_held(sub))
         return;
     pthread_mutex_lock(&sub->lock);
-    bool mine = atomic_load(&sub->state) == EVB_SUB_ENDING && !sub->freeing;
+    bool in_flight = sub->extra->explicit && sub->lanes->helpers > 0;
+    bool mine = atomic_load(&sub->state) == EVB_SUB_ENDING && !sub->freeing && !in_flight;
     sub->freeing = sub->freeing || mine;
     evbus_free_fn on_free = sub->on_free;
     pthread_mutex_unlock(&sub->lock);
@@ -143,6 +149,8 @@ static EVB_AWAY void try_end(evbus_sub *sub)
     pthread_mutex_unlock(&sub->lock);
     if (sub->limit)
         sub->limit->leave(sub);
+    if (sub->extra->ended)
+        sub->extra->ended(sub);
 }
 
 void evb_sub_end(evbus_sub *sub)
@@ -286,35 +294,7 @@ static void sub_call(evbus_sub *sub, evbus_event *event, struct evb_thread *thre
     caller_end(&by, &handling);
 }
 
-/* The fn of those that have a limit. It ends with the last call, when those that began before have
- * returned, too; this thread goes all the way when it holds the subscription no longer. */
-static int call_limited(evbus_sub *sub, evbus_event *event, void *user)
-{
-    struct evb_limit *limit = sub->limit;
-    if (atomic_fetch_add(&limit->begun, 1) >= limit->most)
-        return EVB_CALL_NONE;
-    int rc = limit->fn(sub, event, user);
-    if (rc != 0 && !(sub->source == EVB_SOURCE_GROUP && rc == EVBUS_LATER))
-        rc = EVB_CALL_FAILED;
-    if (atomic_fetch_add(&limit->done, 1) + 1 == limit->most)
-        evb_sub_end(sub);
-    return rc;
-}
-
-int evb_sub_set_limit(evbus_sub *sub, int64_t most, void (*leave)(evbus_sub *sub))
-{
-    sub->limit = evb_calloc(1, sizeof *sub->limit);
-    if (!sub->limit)
-        return evb_fail_memory();
-    sub->limit->most = most;
-    sub->limit->leave = leave;
-    sub->limit->fn = sub->fn;
-    sub->fn = call_limited;
-    sub->guarded = true;
-    return 0;
-}
-
-static bool is_spent(const evbus_sub *sub)
+bool evb_sub_is_spent(const evbus_sub *sub)
 {
     return sub->limit && atomic_load(&sub->limit->begun) >= sub->limit->most;
 }
@@ -504,7 +484,7 @@ static bool next_step(evbus_sub *sub, struct step *step)
 }
 
 /* A request that waited here for longer than its asker does is nobody's. */
-static bool is_expired(evbus_sub *sub, const evbus_event *event)
+bool evb_sub_is_expired(evbus_sub *sub, const evbus_event *event)
 {
     if (!event->exchange || evb_event_time_left_ms(event) != 0)
         return false;
@@ -523,7 +503,7 @@ static unsigned call_step(evbus_sub *sub, const struct step *step, struct evb_th
         handling.event = by.event = step->items[done].event;
         by.watches = evb_metrics_watches(sub->metrics);
         thread->handling = &handling;
-        if (!is_expired(sub, by.event))
+        if (!evb_sub_is_expired(sub, by.event))
             call(sub, &by);
         thread->handling = handling.outer; /* the event may be freed now */
         evbus_event_unref(by.event);
@@ -567,9 +547,22 @@ void evb_sub_run_job(struct evb_job *job)
 
 /* ---- on workers ---- */
 
+/* One more event is `ready`: is one more worker to be asked? Lock held. */
+static bool recruit(struct evb_lanes *lanes, bool ready)
+{
+    bool more = ready && lanes->helpers < lanes->width;
+    lanes->helpers += more && lanes->workers;
+    return more;
+}
+
 /* They are counted as helpers already. */
 static void ask(evbus_sub *sub, int workers)
 {
+    if (!sub->lanes->workers) {
+        if (workers > 0)
+            sub->door->ready(sub->queue, sub);
+        return;
+    }
     for (; workers > 0; workers--) {
         evb_sub_ref(sub); /* the worker's */
         if (!evb_workers_ask(sub->lanes->workers, &sub->lanes->work))
@@ -581,10 +574,9 @@ static void ask(evbus_sub *sub, int workers)
 static bool push_alone(evbus_sub *sub, evbus_event *event)
 {
     pthread_mutex_lock(&sub->lock);
-    if (sub->lanes->helpers)
+    if (sub->lanes->helpers || evb_lanes_has_ready(sub->lanes))
         return refuse(sub, event, false);
-    bool ready = evb_lanes_push_alone(sub->lanes, event);
-    sub->lanes->helpers += ready;
+    bool ready = recruit(sub->lanes, evb_lanes_push_alone(sub->lanes, event));
     pthread_mutex_unlock(&sub->lock);
     ask(sub, ready);
     return ready;
@@ -602,8 +594,7 @@ static bool push_lane(evbus_sub *sub, evbus_event *event, unsigned how)
     int dropped = evb_lanes_push(sub->lanes, event, key, &ready);
     bool again = comes_again(how, fits, &dropped);
     edge = dropped && became_slow(sub, dropped, how);
-    bool more = ready && sub->lanes->helpers < sub->lanes->workers->count;
-    sub->lanes->helpers += more;
+    bool more = recruit(sub->lanes, ready);
     pthread_mutex_unlock(&sub->lock);
     if (dropped)
         count_dropped(sub, dropped);
@@ -616,9 +607,7 @@ static bool push_lane(evbus_sub *sub, evbus_event *event, unsigned how)
 void evb_sub_release_key(evbus_sub *sub, const evbus_event *event, uint64_t key)
 {
     pthread_mutex_lock(&sub->lock);
-    bool more = evb_lanes_release(sub->lanes, event, key) &&
-                sub->lanes->helpers < sub->lanes->workers->count;
-    sub->lanes->helpers += more;
+    bool more = recruit(sub->lanes, evb_lanes_release(sub->lanes, event, key));
     pthread_mutex_unlock(&sub->lock);
     ask(sub, more);
 }
@@ -631,7 +620,7 @@ static struct evb_lane_item *next_item(evbus_sub *sub, struct evb_lane_item *use
     int more = 0;
     pthread_mutex_lock(&sub->lock);
     if (used && evb_lanes_done(sub->lanes, used))
-        more = sub->lanes->workers->count - sub->lanes->helpers;
+        more = sub->lanes->width - sub->lanes->helpers;
     sub->lanes->helpers += more;
     *again =
         used && !evb_list_empty(&sub->lanes->ready) && evb_workers_crowded(sub->lanes->workers);
@@ -659,7 +648,7 @@ void evb_sub_run_work(struct evb_work *work)
     do {
         while ((item = next_item(sub, item, &again))) {
             if (thread) { /* without memory for its record nobody is called any more */
-                if (!is_expired(sub, item->event))
+                if (!evb_sub_is_expired(sub, item->event))
                     sub_call(sub, item->event, thread);
                 evb_sub_flush_count(sub->metrics, thread);
             }
@@ -738,7 +727,7 @@ void evb_sub_held_less(evbus_sub *sub)
 bool evb_sub_idle(evbus_sub *sub)
 {
     pthread_mutex_lock(&sub->lock);
-    bool idle = !sub->scheduled && !(sub->lanes && sub->lanes->helpers);
+    bool idle = !sub->scheduled && !(sub->lanes && sub->lanes->workers && sub->lanes->helpers);
     pthread_mutex_unlock(&sub->lock);
     return idle;
 }
@@ -760,7 +749,7 @@ static bool may_call_now(evbus_sub *sub, const evbus_event *event, unsigned how,
 static bool queue_up(evbus_sub *sub, evbus_event *event, unsigned how)
 {
     bool given = how & EVB_GIVEN;
-    if (is_spent(sub))
+    if (evb_sub_is_spent(sub))
         return false;
     if (!given)
         evbus_event_ref(event);
@@ -824,7 +813,7 @@ bool evb_sub_wants(const evbus_sub *sub, unsigned how)
 
 bool evb_sub_offer(evbus_sub *sub, evbus_event *event, unsigned how, struct evb_thread *thread)
 {
-    if (!evb_sub_wants(sub, how) || is_spent(sub))
+    if (!evb_sub_wants(sub, how) || evb_sub_is_spent(sub))
         return true;
     if (sub->deliver == EVB_DELIVER_INLINE ||
         (sub->deliver == EVB_DELIVER_LOOP && may_call_now(sub, event, how, thread))) {

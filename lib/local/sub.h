@@ -39,6 +39,7 @@ enum { EVB_CALL_FAILED = -1, EVB_CALL_NONE = 2 /* or counted elsewhere */ };
 enum { EVB_DELIVER_LOOP, EVB_DELIVER_INLINE, EVB_DELIVER_WORKERS, EVB_DELIVER_QUEUE };
 enum { EVB_SUB_LIVE, EVB_SUB_ENDING, EVB_SUB_ENDED };
 enum { EVB_SUB_PARTS = 6 };       /* features that keep something of a subscription */
+enum { EVB_SUB_STAGES = 3 };      /* a limit, polls, and a leader or a checkpoint */
 enum evb_source {                 /* who brings what the bus's own reading of the history would */
                   EVB_SOURCE_BUS, /* that */
                   EVB_SOURCE_HISTORY, /* it reads the history by itself */
@@ -46,18 +47,21 @@ enum evb_source {                 /* who brings what the bus's own reading of th
 };
 
 struct evb_entry;
+struct evb_explicit;
+struct evb_stage;
 
 struct evb_sub_queue {                                                        /* queue.c's side */
     bool (*put)(evbus_queue *queue, struct evb_fifo_item item, unsigned how); /* false: no room */
     int64_t (*room)(evbus_queue *queue, int64_t most);
     void (*lag)(evbus_queue *queue, bool on);
     int64_t (*bytes)(const evbus_queue *queue); /* its bound */
+    void (*ready)(evbus_queue *queue,
+                  evbus_sub *sub); /* with ack=explicit: it can start an event */
 };
 
 struct evb_limit { /* so many handler calls, or events put in the queue: then it ends */
     /* fixed after init */
     int64_t most;
-    evbus_event_fn fn;             /* the handler, for which the subscription's own keeps count */
     void (*leave)(evbus_sub *sub); /* it has ended, by its limit or before; no lock is held */
 
     _Atomic int64_t begun, done; /* handler calls */
@@ -71,6 +75,12 @@ struct evb_sub_extra { /* what only features need: most subscriptions have none 
     /* What each feature keeps for it, which that one owns: features/features.h has the places.
      * Fixed after init; NULL: its options ask for nothing of that feature. */
     void *part[EVB_SUB_PARTS];
+    /* Fixed after init: what stands around the handler (call.h), innermost first. */
+    const struct evb_stage *stage[EVB_SUB_STAGES];
+    int stage_count;
+    evbus_event_fn handler;
+    struct evb_explicit *explicit; /* owned; NULL: it has no ack=explicit */
+    void (*ended)(evbus_sub *sub); /* with `explicit`: it has ended; no lock is held */
     /* With a checkpoint: the event with this evb_seen_key() is handled. Any thread. Else NULL. */
     void (*handled)(evbus_sub *sub, uint64_t key);
     _Atomic uint64_t replaying; /* bits: partitions whose history it reads for itself now */
@@ -106,7 +116,7 @@ struct evbus_sub {
     struct evb_metrics *metrics; /* borrowed from `keeper` */
     struct evb_loop *loop;       /* borrowed from `keeper` */
     struct evb_limit *limit;     /* owned; NULL: none */
-    evbus_queue *queue;          /* ref; EVB_DELIVER_QUEUE */
+    evbus_queue *queue;          /* ref; EVB_DELIVER_QUEUE, or ack=explicit */
     const struct evb_sub_queue *door; /* what it does with `queue` */
     struct evb_lanes *lanes;          /* owned, what is in it under lock; EVB_DELIVER_WORKERS */
     struct evb_sub_extra *extra;   /* owned; one for all, which is empty, where there is nothing */
@@ -168,8 +178,6 @@ evbus_sub *evb_sub_new(void);
 /* Before and after features are asked what they keep for it. 0, or EVBUS_ENOMEM. */
 int evb_sub_make_extra(evbus_sub *sub);
 void evb_sub_trim_extra(evbus_sub *sub); /* gives it back if nothing is in it */
-/* Before its first event, when its handler is set. 0, or EVBUS_ENOMEM. */
-int evb_sub_set_limit(evbus_sub *sub, int64_t most, void (*leave)(evbus_sub *sub));
 /* EVB_DELIVER_WORKERS: takes the lanes. */
 void evb_sub_set_lanes(evbus_sub *sub, struct evb_lanes *lanes, struct evb_workers *workers);
 void evb_sub_ref(evbus_sub *sub);
@@ -217,6 +225,9 @@ static inline void evb_sub_flush_count(struct evb_metrics *metrics, struct evb_t
 }
 /* Lock held, or before its first event. NULL: no memory. */
 struct evb_sub_backlog *evb_sub_backlog(evbus_sub *sub);
+bool evb_sub_is_spent(const evbus_sub *sub); /* as many calls as its limit allows have begun */
+/* Is it a request whose requester no longer waits? Then it is counted. */
+bool evb_sub_is_expired(evbus_sub *sub, const evbus_event *event);
 bool evb_sub_idle(evbus_sub *sub); /* nothing waits for the loop or a worker */
 /* With deliver=workers: later events of this key no longer wait for the handler of `event`. */
 void evb_sub_release_key(evbus_sub *sub, const evbus_event *event, uint64_t key);

@@ -5,6 +5,7 @@
 #include "base/alloc.h"
 #include "base/clock.h"
 #include "base/err.h"
+#include "local/call.h"
 #include <stdio.h>
 #include <string.h>
 
@@ -219,7 +220,7 @@ static int drop_all(evbus_sub *sub, struct evb_node *gone)
     return n;
 }
 
-/* Hooks of the subscription: sub->hold and sub->fn. Any thread. */
+/* Hooks of the subscription: sub->hold and its stage. Any thread. */
 static bool claim_hold(evbus_sub *sub, evbus_event *event, unsigned how)
 {
     struct evb_claim_sub *claims = claims_of(sub);
@@ -279,25 +280,39 @@ static struct evb_claim *begin(struct evb_claim_sub *claims, const evbus_event *
     return claim;
 }
 
-static int claim_handle(evbus_sub *sub, evbus_event *event, void *user)
+static void end_with(struct evb_claim *claim, int rc)
 {
-    struct evb_claim_sub *claims = claims_of(sub);
-    bool may;
-    struct evb_claim *claim = begin(claims, event, &may);
-    if (!claim) /* called off */
-        return EVB_CALL_NONE;
-    int rc = may ? claims->fn(sub, event, user) : EVB_CALL_NONE;
-    if (may && rc != 0 && !(sub->limit && rc == EVB_CALL_NONE))
-        rc = EVB_CALL_FAILED;
+    struct evb_claim_sub *claims = claim->claims;
     lock(claims);
-    claim->rc = may ? rc : EVB_CLAIM_LATE;
+    claim->rc = rc;
     claim->state = EVB_CLAIM_ENDED;
     bool mine = wants_post(claims);
     unlock(claims);
     if (mine)
         post(claims);
-    return rc;
 }
+
+static bool begin_call(struct evb_call *call)
+{
+    bool may;
+    call->claim = begin(claims_of(call->sub), call->event, &may);
+    if (call->claim && !may)
+        end_with(call->claim, EVB_CLAIM_LATE);
+    return may;
+}
+
+/* A returned event is claimed again, or released to others if the subscription takes no more. */
+static void end_call(struct evb_call *call, const struct evb_result *result)
+{
+    bool again = atomic_load(&call->sub->state) == EVB_SUB_LIVE && !evb_sub_is_spent(call->sub);
+    call->redelivered = true;
+    end_with(call->claim, result->answer == EVB_ANSWER_HANDLED  ? 0
+                          : result->answer == EVB_ANSWER_FAILED ? EVB_CALL_FAILED
+                          : again                               ? EVB_CLAIM_LATE
+                                                                : EVB_CALL_NONE);
+}
+
+static const struct evb_stage stage = {begin_call, end_call};
 
 /* HELD until then, and given to the handler. False: there is no room or no memory; it is HELD, and
  * the handler does not have it. */
@@ -924,7 +939,7 @@ static int plan(evbus_sub *sub, struct evb_partition *part, const char *name)
     claims->lease_ms = evb_config_number(bus->config, EVB_CFG_LEASE_TTL);
     int64_t ttl_ms = evb_config_number(bus->config, EVB_CFG_CLAIM_TTL),
             history_ms = evb_config_number(bus->config, EVB_CFG_HISTORY_TTL);
-    int workers = sub->lanes ? sub->lanes->workers->count : 0;
+    int workers = sub->lanes ? sub->lanes->width : 0;
     claims->ahead = workers > AHEAD / 2 ? 2 * workers : AHEAD;
     claims->keep_ms = ttl_ms > history_ms ? ttl_ms : history_ms;
     evb_buf_init(&prefix);
@@ -933,22 +948,14 @@ static int plan(evbus_sub *sub, struct evb_partition *part, const char *name)
     claims->prefix = evb_buf_take(&prefix);
     if (!claims->prefix)
         return evb_fail_memory();
-    claims->fn = sub->fn;
-    sub->fn = claim_handle;
     sub->hold = claim_hold;
-    sub->guarded = true;
-    return 0;
+    return evb_sub_add_stage(sub, &stage);
 }
 
 /* claim=: on a bus without Redis there is nobody else, and nothing to ask. */
 int evb_claim_sub_attach(evbus_sub *sub, const struct evb_sub_options *options, const char *pattern)
 {
     struct evbus *bus = sub->keeper;
-    if (options->claim && sub->queue)
-        return evb_fail(EVBUS_EINVAL,
-                        "queue subscription option claim: a queue does not know when an event is "
-                        "handled; evbus_subscribe() with a handler does, or evbus_claim() with the "
-                        "event's id");
     if (options->claim && options->deliver == EVB_DELIVER_INLINE)
         return evb_fail(EVBUS_EINVAL,
                         "subscription option claim with deliver=inline: its events wait for Redis; "

@@ -54,7 +54,6 @@ struct evb_claim_sub {
     /* fixed after init */
     evbus_sub *sub;             /* borrowed: it owns this */
     struct evb_partition *part; /* borrowed: of its type */
-    evbus_event_fn fn;
     char *prefix; /* owned: of its keys */
     int64_t away, lease_ms, keep_ms;
     int ahead; /* the most in hand */

@@ -16,6 +16,7 @@
 #include "features/group/group_settle.h"
 #include "features/group/group_share.h"
 #include "features/group/group_timeout.h"
+#include "local/call.h"
 #include "local/queue.h"
 #include <errno.h>
 #include <evbus.h>
@@ -32,43 +33,44 @@ static struct evb_groups *groups_of(const struct evb_partition *part) /* NULL: i
 
 /* ---- its handler ---- */
 
-/* Lets the loop see whether a job that has timed out still occupies its thread. */
-static int call_watched(evbus_sub *sub, evbus_event *event, void *user)
+static struct evb_hold *hold_of(const struct evb_call *call)
 {
-    struct evb_member *member = evb_member_of(sub);
-    struct evb_hold *hold = evb_container(event->delivery, struct evb_hold, base);
-    hold->handled = event;
-    hold->lane = sub->lanes ? evb_lanes_key(sub->lanes, event) : 0;
-    atomic_store(&hold->handler, EVB_HANDLER_RUNNING);
-    int rc = member->fn(sub, event, user);
-    if (atomic_exchange(&hold->handler, EVB_HANDLER_IDLE) == EVB_HANDLER_HUNG) {
-        atomic_fetch_sub(&member->hung, 1);
-        evb_bus_progress(sub->keeper);
-    }
-    return rc;
+    return evb_container(call->event->delivery, struct evb_hold, base);
 }
 
-static int call_member(evbus_sub *sub, evbus_event *event, void *user)
+/* With a timeout, the loop can see whether a job that has timed out still occupies its thread. */
+static bool begin_call(struct evb_call *call)
 {
-    const struct evb_delivery_door *door = event->delivery ? event->delivery->door : NULL;
-    if (!door || !door->begin(event->delivery))
-        return EVB_CALL_NONE;
-    const struct evb_member *member = evb_member_of(sub);
-    int rc = member->timeout_ms ? call_watched(sub, event, user) : member->fn(sub, event, user);
-    if (rc == EVBUS_LATER) {
-        struct evb_hold *hold = evb_container(event->delivery, struct evb_hold, base);
-        if (hold->entry.times > 1) { /* others may wait for its end */
-            atomic_store(&hold->kept, true);
-            evb_bus_progress(sub->keeper);
-        }
-        return 0;
+    evbus_event *event = call->event;
+    if (!event->delivery || !event->delivery->door->begin(event->delivery))
+        return false;
+    if (evb_member_of(call->sub)->timeout_ms) {
+        hold_of(call)->handled = event;
+        hold_of(call)->lane = call->sub->lanes ? evb_lanes_key(call->sub->lanes, event) : 0;
+        atomic_store(&hold_of(call)->handler, EVB_HANDLER_RUNNING);
     }
-    if (rc == EVB_CALL_NONE && sub->limit)
-        door->answer(event, EVB_ANSWER_NOT_CALLED, 0);
-    else
-        door->answer(event, rc == 0 ? EVB_ANSWER_HANDLED : EVB_ANSWER_FAILED, -1);
-    return rc == 0 || (rc == EVB_CALL_NONE && sub->limit) ? rc : EVB_CALL_FAILED;
+    return true;
 }
+
+static void end_call(struct evb_call *call, const struct evb_result *result)
+{
+    struct evb_member *member = evb_member_of(call->sub);
+    struct evb_hold *hold = hold_of(call);
+    if (member->timeout_ms &&
+        atomic_exchange(&hold->handler, EVB_HANDLER_IDLE) == EVB_HANDLER_HUNG) {
+        atomic_fetch_sub(&member->hung, 1);
+        evb_bus_progress(call->sub->keeper);
+    }
+    call->redelivered = true;
+    if (result->answer != EVB_ANSWER_NONE) {
+        call->error = hold->base.door->answer(call->event, result);
+    } else if (hold->entry.times > 1) { /* others may wait for its end */
+        atomic_store(&hold->kept, true);
+        evb_bus_progress(call->sub->keeper);
+    }
+}
+
+static const struct evb_stage stage = {begin_call, end_call};
 
 static int check_name(const char *group)
 {
@@ -232,15 +234,11 @@ static int plan(evbus_sub *sub, const char *type, const struct evb_sub_options *
     member->retries = options->retries;
     member->size = size;
     member->timeout_ms = options->timeout_ms;
-    member->by_hand = options->by_hand;
-    member->fn = sub->fn;
-    if (sub->fn)
-        sub->fn = call_member;
+    member->by_hand = options->ack == EVB_ACK_CALL;
     sub->scope = EVB_FROM_GROUP;
     sub->source = EVB_SOURCE_GROUP;
     sub->extra->part[EVB_PART_group] = member;
-    sub->guarded = true;
-    return 0;
+    return sub->deliver == EVB_DELIVER_QUEUE ? 0 : evb_sub_add_stage(sub, &stage);
 }
 
 /* ---- who waits ---- */
@@ -643,7 +641,7 @@ static int attach(evbus_sub *sub, const struct evb_sub_options *options, const c
                                        "bus has none (redis.url, bus.mode)");
     if (sub->deliver == EVB_DELIVER_INLINE) /* nothing is published where it is handled */
         sub->deliver = EVB_DELIVER_LOOP;
-    int64_t size = sub->queue ? sub->queue->fifo.max_events : options->size;
+    int64_t size = sub->deliver == EVB_DELIVER_QUEUE ? sub->queue->fifo.max_events : options->size;
     return plan(sub, pattern, options, size);
 }
 

@@ -62,8 +62,8 @@ static struct evb_member *choose(struct evb_group *group)
 
 static int64_t bytes_most(const evbus_sub *sub)
 {
-    return sub->queue   ? sub->door->bytes(sub->queue)
-           : sub->lanes ? sub->lanes->max_bytes
+    return sub->lanes   ? sub->lanes->max_bytes
+           : sub->queue ? sub->door->bytes(sub->queue)
                         : sub->max_bytes;
 }
 

@@ -89,8 +89,7 @@ static void keep_reason(struct evb_hold *hold, const char *reason)
     evb_text_tame(hold->reason);
 }
 
-static int conclude(evbus_event *event, enum evb_answer answer, int64_t delay_ms,
-                    const char *reason, bool permanent)
+static int conclude(evbus_event *event, const struct evb_result *result)
 {
     struct evb_hold *hold = hold_of(event->delivery);
     if (hold->bus->generation != evb_fork_generation())
@@ -104,16 +103,11 @@ static int conclude(evbus_event *event, enum evb_answer answer, int64_t delay_ms
         return evb_fail(EVBUS_ENOENT, atomic_load(&hold->state) == TAKEN_BACK
                                           ? "the event was given back: another member gets it"
                                           : "the event is answered already");
-    keep_reason(hold, reason);
-    hold->permanent = permanent;
-    return post(hold, answer, delay_ms, event)
+    keep_reason(hold, result->reason);
+    hold->permanent = result->permanent;
+    return post(hold, result->answer, result->delay_ms, event)
                ? 0
                : evb_fail(EVBUS_ECLOSED, "the bus is closed: another member gets the event");
-}
-
-static int answer_it(evbus_event *event, enum evb_answer answer, int64_t delay_ms)
-{
-    return conclude(event, answer, delay_ms, NULL, false);
 }
 
 /* Who lets it go without a word has not handled it. */
@@ -129,7 +123,7 @@ static void gone(struct evb_delivery *delivery)
     evb_hold_unref(hold);
 }
 
-static const struct evb_delivery_door door = {begin, answer_it, gone};
+static const struct evb_delivery_door door = {begin, conclude, gone};
 
 struct evb_hold *evb_hold_of(struct evbus *bus, const struct evb_group_hand *entry)
 {
@@ -191,51 +185,4 @@ bool evb_hold_time_out(struct evb_hold *hold, const char *reason)
 bool evb_hold_has_begun(const struct evb_hold *hold)
 {
     return atomic_load(&hold->state) != WAITING;
-}
-
-static int answer(evbus_event *event, enum evb_answer how, int64_t delay_ms, const char *call)
-{
-    if (!event)
-        return evb_fail_null(EVB_NO_EVENT, "%s: no event (NULL)", call);
-    if (!event->delivery)
-        return evb_fail(EVBUS_EINVAL, "%s: the event is no delivery to a group (group=)", call);
-    return event->delivery->door->answer(event, how, delay_ms);
-}
-
-int evbus_event_attempt(const evbus_event *event)
-{
-    if (!event)
-        return evb_fail_null(EVB_NO_EVENT, "evbus_event_attempt: no event (NULL)");
-    return event->delivery ? event->delivery->attempt : 1;
-}
-
-int evbus_event_ack(evbus_event *event)
-{
-    return answer(event, EVB_ANSWER_HANDLED, 0, "evbus_event_ack");
-}
-
-static int fail(evbus_event *event, int delay_ms, const char *reason, bool permanent,
-                const char *call)
-{
-    if (delay_ms < -1)
-        return evb_fail(EVBUS_EINVAL, "%s: a delay of %d ms: 0 or more, -1 for group.retry.delay",
-                        call, delay_ms);
-    if (!event || !event->delivery || event->delivery->door != &door)
-        return answer(event, EVB_ANSWER_FAILED, delay_ms, call); /* for its error */
-    return conclude(event, EVB_ANSWER_FAILED, delay_ms, reason, permanent);
-}
-
-int evbus_event_nack(evbus_event *event, int delay_ms)
-{
-    return fail(event, delay_ms, NULL, false, "evbus_event_nack");
-}
-
-int evbus_event_fail(evbus_event *event, int delay_ms, const char *reason)
-{
-    return fail(event, delay_ms, reason, false, "evbus_event_fail");
-}
-
-int evbus_event_reject(evbus_event *event, const char *reason)
-{
-    return fail(event, -1, reason, true, "evbus_event_reject");
 }

@@ -36,7 +36,7 @@ static bool is_spare(const struct evb_hold *hold, const struct evb_member *membe
 static int64_t reserve_of(const struct evb_member *member)
 {
     const struct evb_lanes *lanes = member->sub->lanes;
-    return lanes && lanes->workers && lanes->workers->count > 1 ? lanes->workers->count : 1;
+    return lanes && lanes->width > 1 ? lanes->width : 1;
 }
 
 static struct tally count_jobs(const struct evb_member *member, bool period_ends)

@@ -37,7 +37,6 @@ struct evb_member { /* a subscription's side */
     /* fixed after init */
     evbus_sub *sub;    /* borrowed: it owns this */
     char *group;       /* owned: its name */
-    evbus_event_fn fn; /* the handler; NULL: a queue's */
     int64_t retries, size;
     bool by_hand;       /* a queue's: only evbus_event_ack() counts */
     int64_t timeout_ms; /* 0: none */

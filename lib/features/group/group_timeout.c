@@ -17,10 +17,16 @@ static void wake_at(struct evb_groups *all, int64_t at_ms)
         all->due_at_ms = at_ms;
 }
 
+/* Its queue does not tell when a handler call ends. */
+static bool is_pulled(const struct evb_member *member)
+{
+    return member->sub->deliver == EVB_DELIVER_QUEUE;
+}
+
 /* A thread of the member may still be busy with a job that has timed out. */
 static bool may_hang(const struct evb_member *member)
 {
-    return member->fn ? atomic_load(&member->hung) > 0 : member->timed_out;
+    return is_pulled(member) ? member->timed_out : atomic_load(&member->hung) > 0;
 }
 
 /* `given_by_ms`: only those that it got until then. */
@@ -84,7 +90,8 @@ void evb_timeout_tick(struct evb_group *group, int64_t now_ms)
         if (member->sheds || may_hang(member))
             return_unbegun(group, member, member->sheds ? INT64_MAX : now_ms - member->timeout_ms);
         member->sheds = false;
-        if (!member->fn && evb_member_is_stalled(member)) /* nobody reports an emptied queue */
+        if (is_pulled(member) &&
+            evb_member_is_stalled(member)) /* nobody reports an emptied queue */
             wake_at(group->all, now_ms + (member->timeout_ms < 100 ? member->timeout_ms : 100));
     }
 }
@@ -93,7 +100,9 @@ bool evb_member_is_stalled(const struct evb_member *member)
 {
     if (!may_hang(member))
         return false;
-    if (!member->fn)
+    if (is_pulled(member))
         return evbus_queue_stat(member->sub->queue, "queued") > 0;
-    return atomic_load(&member->hung) >= member->of->all->bus->workers.count;
+    const struct evb_lanes *lanes = member->sub->lanes;
+    return atomic_load(&member->hung) >=
+           (lanes ? lanes->width : member->of->all->bus->workers.count);
 }

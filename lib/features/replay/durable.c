@@ -3,6 +3,7 @@
 #include "base/alloc.h"
 #include "base/clock.h"
 #include "base/err.h"
+#include "local/call.h"
 #include "base/timer.h"
 #include "bus/subscribe.h"
 #include <stdio.h>
@@ -16,7 +17,6 @@ struct evb_durable {
     evbus_sub *sub;                /* borrowed: it owns this */
     struct evb_partition *part;    /* borrowed: of its types */
     char *key, *owner;             /* owned */
-    evbus_event_fn fn;             /* the handler, for which the subscription's own keeps count */
     struct evb_progress *progress; /* borrowed: paused while the lease may be another bus's */
 
     /* loop only */
@@ -53,13 +53,13 @@ static void enter(struct evb_durable *durable, enum evb_durable_state state, con
 
 /* ---- what handlers tell ---- */
 
-static int call_counted(evbus_sub *sub, evbus_event *event, void *user)
+static void end_call(struct evb_call *call, const struct evb_result *result)
 {
-    uint64_t key = evb_seen_key(event);
-    int rc = evb_durable_of(sub)->fn(sub, event, user);
-    sub->extra->handled(sub, key);
-    return rc;
+    if (result->answer != EVB_ANSWER_NOT_CALLED)
+        call->sub->extra->handled(call->sub, evb_seen_key(call->event));
 }
+
+static const struct evb_stage stage = {NULL, end_call};
 
 /* ---- the lease ---- */
 
@@ -293,10 +293,9 @@ int evb_durable_plan(evbus_sub *sub, struct evb_partition *part, const char *nam
     if (!durable->key || !durable->owner ||
         evb_timer_init(&durable->timer, &bus->loop, on_timer, durable) != 0)
         return evb_fail_memory(); /* the subscription frees it */
-    durable->fn = sub->fn;
-    if (sub->fn && !sub->extra->part[EVB_PART_claim]) /* which tell themselves what is handled */
-        sub->fn = call_counted;
-    return 0;
+    /* Claims, and queues without ack=explicit, report what is handled themselves. */
+    bool reports = sub->extra->part[EVB_PART_claim] || sub->deliver == EVB_DELIVER_QUEUE;
+    return reports ? 0 : evb_sub_add_stage(sub, &stage);
 }
 
 static void free_durable(struct evb_durable *durable)

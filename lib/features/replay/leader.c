@@ -7,6 +7,7 @@
 #include "base/json.h"
 #include "base/wait.h"
 #include "features/poll.h"
+#include "local/call.h"
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -25,7 +26,6 @@ struct evb_leader {
     /* fixed after init */
     struct evb_job job;            /* begins it */
     struct evb_partition *part;    /* borrowed: of its types */
-    evbus_event_fn fn;             /* the handler, before which this one's own stands */
     struct evb_progress *progress; /* borrowed; NULL: it does not read the history */
     bool away_last;
 
@@ -59,18 +59,22 @@ static struct evbus *bus_of(const struct evb_leader *leader)
 
 /* ---- before a handler ---- */
 
-static int not_leading(const evbus_sub *sub)
+static bool not_leading(const evbus_sub *sub)
 {
     evb_count(sub->metrics, EVB_COUNT_not_leading, 1);
-    return EVB_CALL_NONE;
+    return false;
+}
+
+static bool may_come_twice(struct evb_leader *leader, const evbus_event *event)
+{
+    return atomic_load(&leader->remembers) && event->node.ptr &&
+           strcmp(event->node.ptr, bus_of(leader)->node) == 0 && !evb_poll_is(event);
 }
 
 /* The first of the two ways that an own event comes after an outage (away=last) is the one. */
 static bool comes_first(struct evb_leader *leader, const evbus_event *event)
 {
-    const struct evbus *bus = bus_of(leader);
-    if (!atomic_load(&leader->remembers) || !event->node.ptr ||
-        strcmp(event->node.ptr, bus->node) != 0 || evb_poll_is(event))
+    if (!may_come_twice(leader, event))
         return true;
     const char *id = evbus_event_id(event);
     pthread_mutex_lock(&leader->own_lock);
@@ -101,28 +105,26 @@ static evbus_event *with_token(int64_t token, evbus_event *event)
 }
 
 /* Given by evb_leader_view(). */
-static int call_in_term(evbus_sub *sub, evbus_event *event, void *user)
+static bool begin_in_term(struct evb_call *call)
 {
+    evbus_sub *sub = call->sub;
     struct evb_leader *leader = evb_leader_of(sub);
-    uint64_t key = evb_seen_key(event);
+    uint64_t key = evb_seen_key(call->event);
     const struct evb_lease *lease = atomic_load(&leader->lease);
     int64_t token = atomic_load(&lease->fence); /* read before the term, so not of a later one */
-    int rc = EVB_CALL_NONE;
-    if (event->term != atomic_load(&leader->term) || atomic_load(&leader->torn))
+    if (call->event->term != atomic_load(&leader->term) || atomic_load(&leader->torn))
         return not_leading(sub);
-    evbus_event *own = with_token(token, event);
-    if (!own || !evb_lease_live(lease)) {
-        evbus_event_unref(own);
+    call->view = with_token(token, call->event);
+    if (!call->view || !evb_lease_live(lease)) {
         tear(sub);
         return not_leading(sub);
     }
-    if (evb_progress_begin(leader->progress, key)) {
-        if (comes_first(leader, event))
-            rc = leader->fn(sub, own, user);
-        sub->extra->handled(sub, key);
-    }
-    evbus_event_unref(own);
-    return rc;
+    if (!evb_progress_begin(leader->progress, key))
+        return false;
+    if (comes_first(leader, call->event))
+        return true;
+    sub->extra->handled(sub, key);
+    return false;
 }
 
 static bool may_begin(const struct evb_leader *leader, const struct evb_lease *lease)
@@ -131,31 +133,54 @@ static bool may_begin(const struct evb_leader *leader, const struct evb_lease *l
 }
 
 /* One without a place in the history: it is handled by who leads when it comes, or by nobody. */
-static int call_now(evbus_sub *sub, evbus_event *event, void *user)
+static bool begin_now(struct evb_call *call)
 {
+    evbus_sub *sub = call->sub;
     struct evb_leader *leader = evb_leader_of(sub);
     const struct evb_lease *lease = atomic_load(&leader->lease);
-    int rc = EVB_CALL_NONE;
     if (!lease || !may_begin(leader, lease))
         return not_leading(sub);
-    evbus_event *own = view(atomic_load(&lease->fence), event, 0);
-    if (!own) {
+    call->view = view(atomic_load(&lease->fence), call->event, 0);
+    if (!call->view) {
         evb_count(sub->metrics, EVB_COUNT_dropped, 1);
-        return EVB_CALL_NONE;
+        return false;
     }
-    if (!may_begin(leader, lease))
-        rc = not_leading(sub);
-    else if (comes_first(leader, event))
-        rc = leader->fn(sub, own, user);
-    evbus_event_unref(own);
-    return rc;
+    return may_begin(leader, lease) ? comes_first(leader, call->event) : not_leading(sub);
 }
 
-/* The fn of those that have a leader's name. */
-static int call_led(evbus_sub *sub, evbus_event *event, void *user)
+static bool begin_call(struct evb_call *call)
 {
-    return event->term ? call_in_term(sub, event, user) : call_now(sub, event, user);
+    return call->event->term ? begin_in_term(call) : begin_now(call);
 }
+
+/* A returned event is read from the history again, because its term may have ended meanwhile. */
+static void take_back(struct evb_call *call)
+{
+    evbus_sub *sub = call->sub;
+    struct evb_leader *leader = evb_leader_of(sub);
+    if (may_come_twice(leader, call->event)) {
+        const char *id = evbus_event_id(call->event);
+        pthread_mutex_lock(&leader->own_lock);
+        evb_seen_forget_id(&leader->own, id, strlen(id));
+        pthread_mutex_unlock(&leader->own_lock);
+    }
+    if (!call->event->term)
+        return;
+    evb_progress_return(leader->progress, evb_seen_key(call->event));
+    call->redelivered = true;
+    if (atomic_load(&sub->state) == EVB_SUB_LIVE && !evb_sub_is_spent(sub))
+        tear(sub);
+}
+
+static void end_call(struct evb_call *call, const struct evb_result *result)
+{
+    if (result->answer == EVB_ANSWER_NOT_CALLED)
+        take_back(call);
+    else if (call->event->term)
+        call->sub->extra->handled(call->sub, evb_seen_key(call->event));
+}
+
+static const struct evb_stage stage = {begin_call, end_call};
 
 evbus_event *evb_leader_view(struct evb_leader *leader, evbus_event *event)
 {
@@ -349,10 +374,7 @@ int evb_leader_plan(evbus_sub *sub, struct evb_partition *part, const char *name
     sub->extra->part[EVB_PART_leader] = leader;
     if (!leader->candidate)
         return evb_fail_memory(); /* the subscription frees it */
-    leader->fn = sub->fn;
-    sub->fn = call_led;
-    sub->guarded = true;
-    return 0;
+    return evb_sub_add_stage(sub, &stage);
 }
 
 static void detach(evbus_sub *sub)

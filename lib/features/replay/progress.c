@@ -440,6 +440,15 @@ bool evb_progress_begin(struct evb_progress *progress, uint64_t key)
     return may;
 }
 
+void evb_progress_return(struct evb_progress *progress, uint64_t key)
+{
+    pthread_mutex_lock(&progress->lock);
+    struct pending *event = find_pending(progress, key);
+    if (event && event->stage == BEGUN)
+        event->stage = DELIVERED;
+    pthread_mutex_unlock(&progress->lock);
+}
+
 bool evb_progress_complete(struct evb_progress *progress, uint64_t key)
 {
     pthread_mutex_lock(&progress->lock);

@@ -1,7 +1,7 @@
 /*
  * progress.h - what one subscription has received from one history, what it has handled, and where
  * its successor must resume. A state machine without I/O, for lagging, from=, durable= and leader=
- * subscriptions alike. Loop only, except evb_progress_begin() and evb_progress_complete().
+ * subscriptions alike. Loop only, except where a function says otherwise.
  *
  *   PAUSED --resume--> SEEKING --> CATCHING_UP <--> JOINED --> LIVE
  *                         |            ^   ^                     |
@@ -125,6 +125,8 @@ void evb_progress_skip(struct evb_progress *progress, struct evb_position at);
 /* The handler for the event with this evb_seen_key() is about to run. False: it must not, because
  * the event was recalled or has begun already. Any thread. */
 bool evb_progress_begin(struct evb_progress *progress, uint64_t key);
+/* Undoes evb_progress_begin(), so that the event can be recalled. Any thread. */
+void evb_progress_return(struct evb_progress *progress, uint64_t key);
 /* The event is handled; unknown keys are ignored. True: the checkpoint has moved, for the first
  * time since it was read. Any thread. */
 bool evb_progress_complete(struct evb_progress *progress, uint64_t key);

@@ -452,9 +452,9 @@ static bool on_begin(struct evb_delivery *delivery)
     return !refused;
 }
 
-static int on_answer(evbus_event *event, enum evb_answer answer, int64_t delay_ms)
+static int on_answer(evbus_event *event, const struct evb_result *result)
 {
-    atomic_fetch_add(&answered_wrong, answer != EVB_ANSWER_HANDLED || delay_ms != 0);
+    atomic_fetch_add(&answered_wrong, result->answer != EVB_ANSWER_HANDLED);
     tell(event->seq);
     return 0;
 }

@@ -2,6 +2,7 @@
  * and where it ends by itself. */
 #include "fixtures/sub.h"
 #include "fixtures/sub_keep.h"
+#include "local/call.h"
 #include "local/queue.h"
 #include <sys/wait.h>
 #include <unistd.h>
@@ -323,7 +324,11 @@ END_TEST
 /* Two workers have an event each in hand, and only one may go on. */
 static bool both_have_tried(void *sub)
 {
-    return atomic_load(&((evbus_sub *)sub)->limit->begun) == 2;
+    evbus_sub *of = sub;
+    pthread_mutex_lock(&of->lock);
+    bool other_has_left = of->lanes->helpers == 1;
+    pthread_mutex_unlock(&of->lock);
+    return other_has_left;
 }
 
 static int wait_for_the_other(evbus_sub *sub, evbus_event *event, void *user)
@@ -353,7 +358,7 @@ START_TEST(one_of_two_at_a_time)
     evbus_sub *sub = limited(EVB_DELIVER_WORKERS, 1);
     evb_lanes_free(sub->lanes);
     evb_sub_set_lanes(sub, evb_lanes_new("none", 10, 100000, EVB_FULL_DROP_OLDEST), &sub_workers);
-    sub->limit->fn = wait_for_the_other;
+    sub->extra->handler = wait_for_the_other;
     push_pair(sub);
     turn();
     ck_assert_int_eq(atomic_load(&calls), 1);

@@ -306,6 +306,8 @@ extern "C" {
         reason: *const c_char,
     ) -> c_int;
     pub fn evbus_event_reject(event: *mut evbus_event, reason: *const c_char) -> c_int;
+    pub fn evbus_event_return(event: *mut evbus_event) -> c_int;
+    pub fn evbus_events_finish(events: *const *mut evbus_event, count: c_int) -> c_int;
 
     // requests
     pub fn evbus_request_async(

@@ -2,6 +2,7 @@
  * answer, and of a lack of memory anywhere on the way; their members; what Redis holds for them. */
 #include "base/err.h"
 #include "features/group/group_hand.h"
+#include "local/queue.h"
 #include "fixtures/group.h"
 #include "harness/until.h"
 #include <pthread.h>
@@ -261,7 +262,9 @@ START_TEST(plans)
     sub->keeper = bus;
     evbus_event_fn fn = _i ? on_event : NULL;
     sub->fn = fn;
-    struct evb_sub_options options = {.group = "A-z.0_9", .retries = 3, .size = 64, .by_hand = _i};
+    sub->deliver = _i ? EVB_DELIVER_LOOP : EVB_DELIVER_QUEUE;
+    sub->queue = &(evbus_queue){.fifo.max_events = 64};
+    struct evb_sub_options options = {.group = "A-z.0_9", .retries = 3, .size = 64, .ack = _i};
     ck_assert_int_eq(evb_feature_group.attach(sub, &options, "job"), 0);
     ck_assert_ptr_eq(evb_member_of(sub)->sub, sub);
     ck_assert_str_eq(evb_member_of(sub)->group, "A-z.0_9");
@@ -269,11 +272,11 @@ START_TEST(plans)
     ck_assert_int_eq(evb_member_of(sub)->size, 64);
     ck_assert_int_eq(evb_member_of(sub)->by_hand, _i);
     ck_assert_ptr_null(evb_member_of(sub)->of);
-    ck_assert(evb_member_of(sub)->fn == fn);
+    ck_assert(sub->extra->handler == fn);
     ck_assert_int_eq(sub->fn != NULL, _i);
     ck_assert(sub->fn != on_event);
     ck_assert_int_eq(sub->scope, EVB_FROM_GROUP);
-    ck_assert(sub->guarded);
+    ck_assert_int_eq(sub->guarded, _i);
     evb_feature_group.detach(sub);
     sub->extra->part[EVB_PART_group] = NULL;
     evb_feature_group.detach(sub);
@@ -341,8 +344,8 @@ static const struct {
     const char *story, *later; /* when nobody holds the event any more */
 } answers_of[] = {
     {"group=g", 0, 0, 0, "called handled ", ""},
-    {"group=g", 0, 7, EVB_CALL_FAILED, "called failed:-1 ", ""},
-    {"group=g", 0, -7, EVB_CALL_FAILED, "called failed:-1 ", ""},
+    {"group=g", 0, 7, 7, "called failed:-1 ", ""},
+    {"group=g", 0, -7, -7, "called failed:-1 ", ""},
     {"group=g", 0, EVB_CALL_NONE, EVB_CALL_FAILED, "called failed:-1 ", ""},
     {"group=g", 0, EVBUS_LATER, 0, "called ", "dropped:-1 "},
     {"group=g limit=2", 1, 0, 0, "called handled ", ""},

@@ -1,0 +1,64 @@
+/* complete.c - the entry points that complete a delivered event. Any thread. */
+#include "base/err.h"
+#include "event/event.h"
+#include <evbus.h>
+
+static int complete(evbus_event *event, struct evb_result result, const char *call)
+{
+    if (result.delay_ms < -1)
+        return evb_fail(EVBUS_EINVAL, "%s: a delay of %d ms: 0 or more, -1 for group.retry.delay",
+                        call, (int)result.delay_ms);
+    if (!event)
+        return evb_fail_null(EVB_NO_EVENT, "%s: no event (NULL)", call);
+    if (!event->delivery)
+        return evb_fail(EVBUS_EINVAL,
+                        "%s: the event is no delivery to a group (group=) or to a subscription "
+                        "with ack=explicit",
+                        call);
+    return event->delivery->door->answer(event, &result);
+}
+
+int evbus_event_attempt(const evbus_event *event)
+{
+    if (!event)
+        return evb_fail_null(EVB_NO_EVENT, "evbus_event_attempt: no event (NULL)");
+    return event->delivery ? event->delivery->attempt : 1;
+}
+
+int evbus_event_ack(evbus_event *event)
+{
+    return complete(event, (struct evb_result){.answer = EVB_ANSWER_HANDLED}, __func__);
+}
+
+int evbus_event_nack(evbus_event *event, int delay_ms)
+{
+    return complete(event, (struct evb_result){EVB_ANSWER_FAILED, delay_ms, NULL, false}, __func__);
+}
+
+int evbus_event_fail(evbus_event *event, int delay_ms, const char *reason)
+{
+    return complete(event, (struct evb_result){EVB_ANSWER_FAILED, delay_ms, reason, false},
+                    __func__);
+}
+
+int evbus_event_reject(evbus_event *event, const char *reason)
+{
+    return complete(event, (struct evb_result){EVB_ANSWER_FAILED, -1, reason, true}, __func__);
+}
+
+int evbus_event_return(evbus_event *event)
+{
+    return complete(event, (struct evb_result){.answer = EVB_ANSWER_NOT_CALLED}, __func__);
+}
+
+int evbus_events_finish(evbus_event *const *events, int count)
+{
+    if (count < 0 || (count > 0 && !events))
+        return evb_fail(EVBUS_EINVAL, "evbus_events_finish: needs events, and count >= 0");
+    for (int i = 0; i < count; i++) {
+        if (events[i] && events[i]->delivery)
+            evbus_event_ack(events[i]);
+        evbus_event_unref(events[i]);
+    }
+    return 0;
+}

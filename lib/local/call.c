@@ -1,0 +1,99 @@
+/* call.c - runs the stages around a handler call; the stage of limit=. Any thread. */
+#include "local/call.h"
+#include "base/alloc.h"
+#include "base/err.h"
+#include <assert.h>
+
+/* Ends the stages from `first` outwards. */
+static void end_from(struct evb_call *call, int first, const struct evb_result *result)
+{
+    const struct evb_sub_extra *extra = call->sub->extra;
+    for (int i = first; i < extra->stage_count; i++)
+        extra->stage[i]->end(call, result);
+    evbus_event_unref(call->view);
+    call->view = NULL;
+}
+
+/* The `fn` of a subscription with stages. */
+static int call_staged(evbus_sub *sub, evbus_event *event, void *user)
+{
+    struct evb_call call = {.sub = sub, .event = event};
+    if (!evb_call_begin(&call))
+        return EVB_CALL_NONE;
+    int rc = sub->extra->handler(sub, call.view ? call.view : event, user);
+    bool deferred = rc == EVBUS_LATER && sub->source == EVB_SOURCE_GROUP;
+    struct evb_result result = {.answer = deferred  ? EVB_ANSWER_NONE
+                                          : rc == 0 ? EVB_ANSWER_HANDLED
+                                                    : EVB_ANSWER_FAILED,
+                                .delay_ms = -1};
+    evb_call_end(&call, &result);
+    if (result.answer == EVB_ANSWER_FAILED)
+        return rc == EVB_CALL_NONE ? EVB_CALL_FAILED : rc;
+    return call.is_poll ? EVB_CALL_NONE : 0;
+}
+
+int evb_sub_add_stage(evbus_sub *sub, const struct evb_stage *stage)
+{
+    int rc = evb_sub_make_extra(sub);
+    if (rc != 0)
+        return rc;
+    struct evb_sub_extra *extra = sub->extra;
+    assert(extra->stage_count < EVB_SUB_STAGES);
+    if (extra->stage_count == 0)
+        extra->handler = sub->fn;
+    extra->stage[extra->stage_count++] = stage;
+    sub->fn = call_staged;
+    sub->guarded = true;
+    return 0;
+}
+
+static bool begin_limited(struct evb_call *call)
+{
+    struct evb_limit *limit = call->sub->limit;
+    int64_t begun = atomic_load(&limit->begun);
+    if (call->is_poll)
+        return true;
+    while (begun < limit->most)
+        if (atomic_compare_exchange_weak(&limit->begun, &begun, begun + 1))
+            return true;
+    return false;
+}
+
+/* The subscription ends with the last call that returns, which need not be the last that began. */
+static void end_limited(struct evb_call *call, const struct evb_result *result)
+{
+    struct evb_limit *limit = call->sub->limit;
+    if (call->is_poll)
+        return;
+    if (result->answer == EVB_ANSWER_NOT_CALLED)
+        atomic_fetch_sub(&limit->begun, 1);
+    else if (atomic_fetch_add(&limit->done, 1) + 1 == limit->most)
+        evb_sub_end(call->sub);
+}
+
+int evb_sub_set_limit(evbus_sub *sub, int64_t most, void (*leave)(evbus_sub *sub))
+{
+    static const struct evb_stage limited = {begin_limited, end_limited};
+    sub->limit = evb_calloc(1, sizeof *sub->limit);
+    if (!sub->limit)
+        return evb_fail_memory();
+    sub->limit->most = most;
+    sub->limit->leave = leave;
+    return evb_sub_add_stage(sub, &limited);
+}
+
+bool evb_call_begin(struct evb_call *call)
+{
+    const struct evb_sub_extra *extra = call->sub->extra;
+    for (int i = extra->stage_count - 1; i >= 0; i--)
+        if (extra->stage[i]->begin && !extra->stage[i]->begin(call)) {
+            end_from(call, i + 1, &(struct evb_result){.answer = EVB_ANSWER_NOT_CALLED});
+            return false;
+        }
+    return true;
+}
+
+void evb_call_end(struct evb_call *call, const struct evb_result *result)
+{
+    end_from(call, 0, result);
+}

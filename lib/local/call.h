@@ -1,0 +1,38 @@
+/*
+ * call.h - one handler call, and the stages that features put around it: the limit, polls, claims,
+ * leaders, checkpoints and groups. A stage has a beginning and an end, so that it serves a handler
+ * function and a program that completes events itself (explicit.h) alike. Any thread.
+ */
+#ifndef EVB_CALL_H
+#define EVB_CALL_H
+#include "local/sub.h"
+
+struct evb_call {
+    evbus_sub *sub;     /* borrowed */
+    evbus_event *event; /* borrowed: as it was delivered */
+
+    /* written by stages */
+    evbus_event *view; /* ref: what the handler gets instead of `event`, or NULL */
+    void *claim;       /* borrowed: the claim stage's */
+    bool is_poll;      /* it counts neither as a delivered event nor towards the limit */
+    bool redelivered;  /* it was not handled, and a stage delivers it again */
+    int error;         /* why a stage has not accepted the result; the message is set */
+};
+
+struct evb_stage {
+    /* False: the handler is not called, and end() does not follow. NULL: always true. */
+    bool (*begin)(struct evb_call *call);
+    void (*end)(struct evb_call *call, const struct evb_result *result);
+};
+
+/* Puts the stage around those that the subscription has, before its first event. Its handler must
+ * be set. 0, or EVBUS_ENOMEM. */
+int evb_sub_add_stage(evbus_sub *sub, const struct evb_stage *stage);
+/* The first stage, if there is a limit. 0, or EVBUS_ENOMEM. */
+int evb_sub_set_limit(evbus_sub *sub, int64_t most, void (*leave)(evbus_sub *sub));
+
+/* `call` has `sub` and `event`, and is otherwise zero. True: evb_call_end() must follow. */
+bool evb_call_begin(struct evb_call *call);
+void evb_call_end(struct evb_call *call, const struct evb_result *result);
+
+#endif

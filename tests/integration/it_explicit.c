@@ -1,0 +1,302 @@
+/* it_explicit.c - ack=explicit with every kind of subscription, on a real redis-server. */
+#include "harness/bus.h"
+#include "harness/suite.h"
+#include "harness/until.h"
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+enum { SOON = 15000 };
+
+struct worker {
+    evbus *bus;
+    evbus_queue *queue;
+    evbus_sub *sub;
+};
+
+static const char *const kinds[] = {"durable=d", "leader=l", "group=g", "durable=d claim=c"};
+enum { DURABLE, LEADER, GROUP, CLAIM, KINDS };
+
+static struct server *server;
+static evbus *publisher;
+static struct worker one, two;
+
+static void join(struct worker *worker, const char *kind, const char *more)
+{
+    char options[200];
+    snprintf(options, sizeof options, "ack=explicit %s %s", kind, more);
+    worker->bus = server_bus(server, "group.retry.delay", "10ms", NULL);
+    worker->queue = evbus_queue_open(worker->bus, NULL);
+    worker->sub = evbus_queue_subscribe(worker->queue, "job", options, 0);
+    ck_assert_msg(worker->sub && evbus_sub_wait(worker->sub, SOON) == 0, "%s", evbus_last_error());
+}
+
+static void unsubscribe(struct worker *worker)
+{
+    if (worker->sub)
+        evbus_unsubscribe(worker->sub);
+    worker->sub = NULL;
+}
+
+static void leave(struct worker *worker)
+{
+    if (!worker->bus)
+        return;
+    ck_assert_int_eq(evbus_close(worker->bus, SOON), 0);
+    unsubscribe(worker);
+    evbus_queue_free(worker->queue);
+    bus_end(worker->bus);
+    *worker = (struct worker){0};
+}
+
+static void setup(void)
+{
+    server = server_start(NULL);
+    publisher = server_bus(server, NULL);
+    expect_connected(publisher, SOON);
+}
+
+static void teardown(void)
+{
+    leave(&one);
+    leave(&two);
+    bus_end(publisher);
+    server_free(server);
+}
+
+static void publish(int first, int last)
+{
+    for (int number = first; number <= last; number++) {
+        char data[20];
+        snprintf(data, sizeof data, "%d", number);
+        bus_publish(publisher, "job", data);
+    }
+    ck_assert_int_eq(evbus_flush(publisher, SOON), 0);
+}
+
+static evbus_event *take_any(struct worker *worker)
+{
+    evbus_event *event;
+    ck_assert_int_eq(evbus_queue_next(worker->queue, SOON, &event, NULL), 1);
+    return event;
+}
+
+static evbus_event *take(struct worker *worker, int number)
+{
+    evbus_event *event = take_any(worker);
+    ck_assert_str_eq(evbus_event_type(event), "job");
+    ck_assert_int_eq(strtol(evbus_event_data(event, NULL), NULL, 10), number);
+    return event;
+}
+
+static void finish(evbus_event *event)
+{
+    ck_assert_int_eq(evbus_event_ack(event), 0);
+    evbus_event_unref(event);
+}
+
+static void give_back(evbus_event *event)
+{
+    ck_assert_int_eq(evbus_event_attempt(event), 1);
+    ck_assert_int_eq(evbus_event_return(event), 0);
+    evbus_event_unref(event);
+}
+
+static void expect_end(struct worker *worker)
+{
+    evbus_event *answer = take_any(worker);
+    ck_assert_int_eq(evbus_answer_error(answer), 0);
+    evbus_event_unref(answer);
+}
+
+START_TEST(returned_event_comes_again_without_an_attempt)
+{
+    join(&one, kinds[_i], _i == GROUP ? "retries=0" : "");
+    publish(1, 1);
+    for (int round = 0; round < 5; round++)
+        give_back(take(&one, 1));
+    finish(take(&one, 1));
+    publish(2, 2);
+    finish(take(&one, 2));
+    ck_assert_int_eq(evbus_sub_stat(one.sub, "delivered"), 2);
+    ck_assert_int_eq(evbus_sub_stat(one.sub, "failed"), 0);
+}
+END_TEST
+
+/* The work is cancelled by closing, by unsubscribing, or by freeing the queue. */
+START_TEST(successor_gets_exactly_what_was_not_completed)
+{
+    int how = _i / KINDS;
+    join(&one, kinds[_i % KINDS], "");
+    publish(1, 3);
+    finish(take(&one, 1));
+    evbus_event *second = take(&one, 2);
+    if (how == 0)
+        ck_assert_int_eq(evbus_close(one.bus, 0), EVBUS_ETIMEDOUT);
+    else
+        unsubscribe(&one);
+    if (how < 2) {
+        give_back(second);
+        expect_end(&one);
+    } else {
+        evbus_queue_free(one.queue);
+        one.queue = NULL;
+        ck_assert_int_eq(evbus_event_ack(second), EVBUS_ECLOSED);
+        evbus_event_unref(second);
+    }
+    leave(&one);
+    join(&two, kinds[_i % KINDS], "");
+    int sum = 0; /* a group does not keep the order of returned jobs */
+    for (int i = 0; i < 2; i++) {
+        evbus_event *event = _i % KINDS == GROUP ? take_any(&two) : take(&two, 2 + i);
+        ck_assert_int_eq(evbus_event_attempt(event), 1);
+        sum += (int)strtol(evbus_event_data(event, NULL), NULL, 10);
+        finish(event);
+    }
+    ck_assert_int_eq(sum, 5);
+}
+END_TEST
+
+START_TEST(event_completed_after_unsubscribing_counts)
+{
+    join(&one, kinds[_i], "");
+    publish(1, 2);
+    evbus_event *first = take(&one, 1);
+    unsubscribe(&one);
+    ck_assert_int_eq(evbus_flush(one.bus, SOON), 0);
+    finish(first);
+    expect_end(&one);
+    leave(&one);
+    join(&two, kinds[_i], "");
+    finish(take(&two, 2));
+}
+END_TEST
+
+/* A failed event counts as completed; the one before it is still in flight. */
+START_TEST(checkpoint_stops_at_the_first_event_in_flight)
+{
+    join(&one, kinds[_i], "concurrency=3 key=none");
+    publish(1, 3);
+    evbus_event *first = take(&one, 1), *second = take(&one, 2);
+    finish(take(&one, 3));
+    ck_assert_int_eq(evbus_event_fail(first, -1, "no"), 0);
+    evbus_event_unref(first);
+    evbus_close(one.bus, 0);
+    give_back(second);
+    leave(&one);
+    join(&two, kinds[_i], "");
+    finish(take(&two, 2));
+    finish(take(&two, 3));
+}
+END_TEST
+
+START_TEST(leader_keeps_its_lease_while_an_event_is_in_flight)
+{
+    join(&one, "leader=l", "");
+    join(&two, "leader=l", "");
+    publish(1, 1);
+    evbus_event *event = take(&one, 1);
+    ck_assert_ptr_nonnull(evbus_event_attr(event, "evbus.fence"));
+    evbus_close(one.bus, 0);
+    ck_assert_int_gt(evbus_publish(one.bus, "job", "2"), 0);
+    ck_assert_int_eq(evbus_sub_stat(two.sub, "leading"), 0);
+    finish(event);
+    finish(take(&two, 2));
+    ck_assert_int_gt(evbus_sub_stat(two.sub, "leading"), 0);
+}
+END_TEST
+
+START_TEST(reason_reaches_the_dead_letter)
+{
+    join(&one, "group=g", _i == 2 ? "retries=0 timeout=50ms" : "retries=1");
+    publish(1, 1);
+    evbus_event *event = take(&one, 1);
+    if (_i == 0) {
+        evbus_event_unref(event); /* counts as a failure */
+        event = take(&one, 1);
+        ck_assert_int_eq(evbus_event_attempt(event), 2);
+        ck_assert_int_eq(evbus_event_fail(event, -1, "no stock"), 0);
+    } else if (_i == 1) {
+        ck_assert_int_eq(evbus_event_reject(event, "no stock"), 0);
+    }
+    expect_stat(one.bus, "group_dead", 1, SOON);
+    ck_assert_int_eq(evbus_event_ack(event), EVBUS_ENOENT);
+    evbus_event_unref(event);
+    evbus_list *letters = evbus_history(publisher, "type=job dead=yes", SOON);
+    ck_assert_int_eq(evbus_list_count(letters), 1);
+    ck_assert(strstr(evbus_event_attr(evbus_list_at(letters, 0), "dead.reason"),
+                     _i == 2 ? "timed out" : "no stock"));
+    evbus_list_free(letters);
+    ck_assert_int_eq(evbus_sub_stat(one.sub, "failed"), _i == 0 ? 2 : 1);
+}
+END_TEST
+
+START_TEST(group_fills_its_concurrency)
+{
+    enum { WIDE = 100 };
+    evbus_event *events[WIDE];
+    join(&one, "group=g", "concurrency=100 key=none");
+    publish(1, WIDE);
+    for (int i = 0; i < WIDE; i++)
+        events[i] = take(&one, i + 1);
+    ck_assert_int_eq(evbus_events_finish(events, WIDE), 0);
+    expect_stat(one.bus, "group_acks", WIDE, SOON);
+}
+END_TEST
+
+START_TEST(poll_runs_alone)
+{
+    evbus_event *none;
+    join(&one, "poll=10ms when=always", "concurrency=2 key=none");
+    evbus_event *poll = take_any(&one);
+    ck_assert_str_eq(evbus_event_type(poll), "evbus.poll");
+    bus_publish(one.bus, "job", "1");
+    ck_assert_int_eq(evbus_queue_next(one.queue, 0, &none, NULL), 0);
+    finish(poll);
+    finish(take(&one, 1));
+    ck_assert_int_eq(evbus_sub_stat(one.sub, "polled"), 1);
+    ck_assert_int_eq(evbus_sub_stat(one.sub, "delivered"), 1);
+}
+END_TEST
+
+START_TEST(slow_program_reads_the_rest_from_the_history)
+{
+    join(&one, _i ? "durable=d" : "full=lag", "size=8 batch=4");
+    publish(1, 500);
+    for (int number = 1; number <= 500; number++)
+        finish(take(&one, number));
+}
+END_TEST
+
+/* More events than a subscription claims in advance, and nobody takes them. */
+START_TEST(closing_does_not_wait_for_a_program_that_has_stopped)
+{
+    join(&one, kinds[_i], "");
+    publish(1, 200);
+    finish(take(&one, 1));
+    leave(&one);
+    join(&two, kinds[_i], "");
+    for (int number = 2; number <= 200; number++)
+        finish(_i == GROUP ? take_any(&two) : take(&two, number));
+}
+END_TEST
+
+int main(int argc, char **argv)
+{
+    Suite *suite = suite_create("explicit");
+    TCase *all = tcase_create("explicit");
+    tcase_add_checked_fixture(all, setup, teardown);
+    tcase_set_timeout(all, 60);
+    tcase_add_loop_test(all, returned_event_comes_again_without_an_attempt, 0, KINDS);
+    tcase_add_loop_test(all, successor_gets_exactly_what_was_not_completed, 0, 3 * KINDS);
+    tcase_add_loop_test(all, event_completed_after_unsubscribing_counts, 0, KINDS);
+    tcase_add_loop_test(all, checkpoint_stops_at_the_first_event_in_flight, DURABLE, LEADER + 1);
+    tcase_add_test(all, leader_keeps_its_lease_while_an_event_is_in_flight);
+    tcase_add_loop_test(all, reason_reaches_the_dead_letter, 0, 3);
+    tcase_add_test(all, group_fills_its_concurrency);
+    tcase_add_test(all, poll_runs_alone);
+    tcase_add_loop_test(all, slow_program_reads_the_rest_from_the_history, 0, 2);
+    tcase_add_loop_test(all, closing_does_not_wait_for_a_program_that_has_stopped, 0, KINDS);
+    suite_add_tcase(suite, all);
+    return suite_run(suite, argc, argv);
+}
