@@ -84,6 +84,22 @@ describe("a bus without Redis", function()
         assert.are.equal("ECLOSED", select(3, two:next(1)))
     end)
 
+    it("runs a handler until it stops or no event comes", function()
+        local seen, tasks = {}, nil
+        tasks = assert(bus:subscribe("a", nil, function(event)
+            seen[#seen + 1] = event.data
+            if event.data == 2 then
+                tasks:stop()
+            end
+        end))
+        assert.are.equal("ETIMEDOUT", select(3, tasks:run(0)))
+        for i = 1, 3 do
+            assert(bus:publish("a", i))
+        end
+        assert.is_true(tasks:run(PATIENCE))
+        assert.are.same({ 1, 2 }, seen)
+    end)
+
     it("keeps what else an event has", function()
         local all = assert(bus:subscribe(">"))
         local given = { id = "1", source = "me", version = "2.0", correlation = "c", ttl = 60, local_only = true }
