@@ -1,21 +1,30 @@
-// answers.js - questions to the library, each a promise of its answer.
+// answers.js - the results of a bus's asynchronous calls, as promises, and the lines of its log.
 import { C, check, ECLOSED, EvbusError } from './native.js';
-import { Queue } from './queue.js';
+import { BATCH, Queue, taken } from './queue.js';
+
+const LOG_TAG = 0;
 
 export class Answers {
-  /** By their tags. @type {Map<number, (answer: bigint) => void>} */
-  #asked = new Map();
-  #tag = 0;
+  /** Pending calls by their tags. @type {Map<number, (answer: bigint) => void>} */
+  #pending = new Map();
+  #tag = LOG_TAG;
   #queue;
-  #listening = Promise.resolve();
+  /** @type {(level: number, line: string) => void} */
+  #log = () => {};
 
   /** @param {bigint} bus */
   constructor(bus) {
-    this.#queue = new Queue(bus, '');
+    this.#queue = new Queue(bus, () => this.#takeSome() && this.#takeLater());
+  }
+
+  /** @param {(level: number, line: string) => void} log must not throw */
+  logTo(log) {
+    this.#log = log;
+    check(C.evbus_queue_log(this.#queue.handle, -1, LOG_TAG));
   }
 
   /**
-   * Asks by a function evbus_queue_*().
+   * Calls a function evbus_queue_*() and waits for its answer.
    * @template T
    * @param {string} name
    * @param {unknown[]} parameters between the queue and the tag
@@ -25,10 +34,8 @@ export class Answers {
     if (this.#queue.handle === null) throw new EvbusError(ECLOSED, 'the bus is closed');
     const tag = ++this.#tag;
     check(C[name](this.#queue.handle, ...parameters, tag));
-    const answer = await new Promise((resolve) => {
-      this.#asked.set(tag, resolve);
-      if (this.#asked.size === 1) this.#listening = this.#listen();
-    });
+    this.#queue.keepAlive(true);
+    const answer = await new Promise((resolve) => this.#pending.set(tag, resolve));
     try {
       const error = C.evbus_answer_error(answer);
       if (error !== 0) throw new EvbusError(error, C.evbus_answer_text(answer));
@@ -38,18 +45,40 @@ export class Answers {
     }
   }
 
-  /** To be called after the bus was freed, which answers what is still open. */
-  async free() {
-    await this.#listening;
+  /** Passes on all that has arrived. */
+  drain() {
+    while (this.#takeSome());
+  }
+
+  /** To be called after the bus was freed, which answers all pending calls. */
+  free() {
+    this.drain();
     this.#queue.free();
   }
 
-  async #listen() {
-    while (this.#asked.size > 0) {
-      const next = await this.#queue.next();
-      if (!next) return;
-      this.#asked.get(next.tag)?.(next.handle);
-      this.#asked.delete(next.tag);
+  /** Timers and sockets run between two batches. */
+  #takeLater() {
+    setImmediate(() => this.#takeSome() && this.#takeLater());
+  }
+
+  /** @returns {boolean} false if there was nothing */
+  #takeSome() {
+    const count = this.#queue.handle === null ? 0 : this.#queue.take(BATCH);
+    /** @type {Array<[number, string]>} */
+    const lines = [];
+    for (let i = 0; i < count; i++) {
+      const answer = taken.events[i];
+      const tag = Number(taken.tags[i]);
+      if (tag === LOG_TAG) {
+        lines.push([Number(C.evbus_answer_result(answer)), C.evbus_answer_text(answer)]);
+        C.evbus_event_unref(answer);
+      } else {
+        this.#pending.get(tag)?.(answer);
+        this.#pending.delete(tag);
+      }
     }
+    if (count > 0 && this.#pending.size === 0) this.#queue.keepAlive(false);
+    for (const [level, line] of lines) this.#log(level, line); // last, because a logger may use the bus
+    return count > 0;
   }
 }

@@ -3,6 +3,35 @@
 /** Settings by their names in evbus_config(5), such as { 'redis.url': 'redis://127.0.0.1' }. */
 export type Settings = Record<string, string | number | boolean>;
 
+/** `console`, and the loggers of pino and winston, fit. The setting log.level selects the lines. */
+export interface Logger {
+  error(line: string): unknown;
+  warn(line: string): unknown;
+  info?(line: string): unknown;
+  debug?(line: string): unknown;
+}
+
+/** Hooks for distributed tracing. Each must call `next()` once, synchronously, in the context of its span. */
+export interface Tracer {
+  /** Around publish(), publishConfirmed() and request(). Set `traceparent` in the attributes before `next()`. */
+  publish?(event: { type: string; attributes: Record<string, unknown> }, next: () => unknown): unknown;
+  /** Around each call of a handler. `next()` settles when the handler has ended. */
+  handle?(event: Event, next: () => Promise<unknown>): unknown;
+}
+
+export interface BusOptions {
+  /**
+   * Whether the environment is read: EVBUS_REDIS_URL and others. A string is a prefix of further variables, such as
+   * "SHOP_". The program's settings take precedence. Default: only if there are none.
+   */
+  env?: boolean | string;
+  /** A file with lines "key = value". The environment and the program's settings take precedence. */
+  file?: string;
+  /** Receives the library's log and the errors of handlers. Default: standard error. null: no log. */
+  logger?: Logger | null;
+  tracer?: Tracer;
+}
+
 /** What a publisher may set; see evbus_event_set(3). */
 export interface EventFields {
   id?: string;
@@ -13,7 +42,7 @@ export interface EventFields {
   /** The same for all events that belong together. Default: the id. */
   correlation?: string;
   /** The event that led to this one. Its correlation id and trace are taken over. */
-  cause?: Event;
+  cause?: Pick<Event, 'correlation' | 'attributes'>;
   /** Default: now. */
   time?: Date | number;
   /** How long the event may wait for Redis. */
@@ -32,14 +61,39 @@ export interface PublishOptions extends EventFields {
   batch?: boolean;
   /** Redis keeps the event so long before it is published. */
   delay?: number;
+  /** Redis keeps the event until this time. */
+  due?: Date | number;
 }
 
-/** See evbus_queue(3) and evbus_subscribe(3). */
+/** See evbus_subscribe(3). */
 export interface SubscribeOptions {
   /** Each event goes to one member of the group. If that fails or dies, another one gets the event. */
   group?: string;
   /** With group: after so many, a failed event is published as "<type>.dead". */
   retries?: number;
+  /** With group: an event that is not completed in this time has failed. A string has a unit, such as "30s". */
+  timeout?: number | string;
+  /** Each event is handled by the first subscription with this name that claims it. */
+  claim?: string;
+  /** Only the leader among the buses with this name handles events. The attribute "evbus.fence" is its fencing token. */
+  leader?: string;
+  /** With leader: who handles events while Redis is unreachable. Default: "none". */
+  away?: 'none' | 'last';
+  /** Also delivers events "evbus.poll" at this interval. true: the setting poll.interval. */
+  poll?: number | string | true;
+  /** With poll: only while Redis is unreachable, which is the default, or always. */
+  when?: 'away' | 'always';
+  /** How many events may be in flight. Default: 1, which keeps their order; or one for each loop. */
+  concurrency?: number;
+  /** Events with the same key are handled in order, one at a time; in a group with a pattern, across all members. */
+  key?: 'type' | 'correlation' | 'source' | `attr:${string}` | 'all' | 'none';
+  /**
+   * "manual": an event is in flight until the program calls its ack(), fail(), reject() or return(). Streams need this,
+   * because they read ahead. Default: "auto".
+   */
+  ack?: 'auto' | 'manual';
+  /** Closes the subscription. Pass it on to the handlers' work: an event whose handler it aborts is returned. */
+  signal?: AbortSignal;
   /** Continues where the last subscription of this name was. */
   durable?: string;
   /** Begins in the past: "all", "last", an age such as "10m", a time, or an event's position. */
@@ -49,7 +103,11 @@ export interface SubscribeOptions {
   scope?: 'both' | 'local' | 'redis';
   /** false: without the events of this bus. */
   echo?: boolean;
-  /** How many events may wait. With group: how many this process may hold, by default those that it works on. */
+  /**
+   * How many events may wait. With group: how many this process may hold, by default `concurrency`. With durable,
+   * leader, `full` or the setting queue.full, the default is queue.size. Otherwise, unless queue.size is set, it is
+   * 100,000, so that a synchronous loop can publish up to `bytes` without loss.
+   */
   size?: number;
   /** How much memory they may take, such as "4MiB". */
   bytes?: number | string;
@@ -57,9 +115,34 @@ export interface SubscribeOptions {
   full?: 'drop-oldest' | 'drop-newest' | 'lag';
 }
 
-export interface HandlerOptions extends SubscribeOptions {
-  /** How many events are handled at a time. Default: 1, which keeps their order. */
-  concurrency?: number;
+export interface HandlerOptions extends SubscribeOptions {}
+
+/** See evbus_subscribe(3). */
+export interface SubscriptionStats {
+  delivered: number;
+  failed: number;
+  dropped: number;
+  queued: number;
+  peak: number;
+  polled: number;
+  /** The fencing token while this bus is the leader, else 0. */
+  leading: number;
+  slow: boolean;
+}
+
+/** See evbus_groups_json(3). */
+export interface GroupStats {
+  type: string;
+  group: string;
+  waiting: number;
+  in_hand: number;
+  again: number;
+  retrying: number;
+  dead: number;
+  dead_dropped: number;
+  paused: boolean;
+  limit: number;
+  members: Array<{ name: string; in_hand: number; silent_ms: number }>;
 }
 
 /** See evbus_history(3). */
@@ -87,7 +170,7 @@ export class RawJson {
   constructor(json: string | Uint8Array);
 }
 
-/** An event that was received. */
+/** An event that was received. structuredClone() and postMessage() copy its fields and data, but not its methods. */
 export class Event {
   private constructor();
   readonly type: string;
@@ -96,7 +179,17 @@ export class Event {
   readonly version: string;
   readonly correlation: string;
   readonly time: Date;
+  /** Values other than strings appear as their JSON text. */
   readonly attributes: Record<string, string>;
+  /** The attributes with the types that they were published with. */
+  readonly typedAttributes: Record<string, unknown>;
+  /** The id of the bus that published it. */
+  readonly node: string | null;
+  readonly origin: 'local' | 'redis' | 'replay';
+  /** 0: none. */
+  readonly ttl: number;
+  /** Until when a request can be answered, in Unix time. null: it is not a request. */
+  readonly deadline: number | null;
   /** Its place in the history, for the option `from`. */
   readonly position: string | null;
   /** How often a group has delivered it, with this time. */
@@ -109,23 +202,41 @@ export class Event {
   /** Its address in the library, while a group or a requester waits for an answer. */
   readonly handle: bigint | null;
 
-  /** A group's event is handled, whatever its handler does afterwards. Needed before a loop is left. */
+  /**
+   * The event is handled, whatever its handler does afterwards. Needed before a loop is left. Only for groups, claims
+   * and `ack: 'manual'`. Of this and the next four methods, the first call counts, and others throw.
+   */
   ack(): void;
   /** A group's event has failed, and comes again after the delay. Default: the setting group.retry.delay. */
   nack(delay?: number): void;
+  /** The same with a reason, which the dead letter has after the last attempt. Throwing has this effect. */
+  fail(reason?: unknown, delay?: number): void;
+  /** The event has failed, and a group does not retry it: it becomes a dead letter now. */
+  reject(reason?: unknown): void;
+  /** The work was not started or was cancelled. The event is redelivered, and no attempt is counted. */
+  return(): void;
+
+  /** Replies to a request, before its handler ends or, with `ack: 'manual'`, before it is completed. */
+  reply(data?: unknown, fields?: EventFields): void;
+  /** Answers a request with an error. */
+  refuse(reason: unknown): void;
+  toJSON(): Record<string, any>;
 }
 
 /**
  * Its events, for `for await`. An event counts as handled when the loop asks for the next one. If the loop is left, the
- * subscription closes, and a group's event that was not acknowledged comes again.
+ * subscription closes, and events that were not acknowledged come again, if Redis keeps them. Readable.from() and
+ * pipeline() ask before the work is done, so use `ack: 'manual'` with them.
  */
 export interface Subscription extends AsyncIterable<Event> {
   readonly pattern: string;
   /** Waits until Redis has confirmed the subscription. Default: 5 seconds. */
   ready(timeout?: number): Promise<void>;
-  /** Takes no more events. */
+  /** After close(), the values at that moment. */
+  stats(): SubscriptionStats;
+  /** Takes no more events. Those in flight can still be completed. */
   close(): void;
-  /** Fulfilled when it is closed and no handler runs any more. Inside a handler, do not wait for it. */
+  /** Fulfilled when it is closed and no event is in flight. Inside a handler, do not wait for it. */
   readonly closed: Promise<void>;
 }
 
@@ -135,10 +246,10 @@ export interface Subscription extends AsyncIterable<Event> {
  * losses; see evbus_system_events(7).
  */
 export class Bus {
-  /** Does not wait for Redis. Without settings, the environment has them: EVBUS_REDIS_URL and others. */
-  constructor(settings?: Settings);
+  /** Does not wait for Redis. With settings, the environment is ignored unless `env` is set. */
+  constructor(settings?: Settings, options?: BusOptions);
 
-  /** Called when a handler has thrown or its promise was rejected. By default the error is printed. */
+  /** Called when a handler of on() has thrown or its promise was rejected. By default the error is logged. */
   onerror: (error: unknown, event: Event) => void;
 
   /** Publishes an event, without waiting. Data: what JSON can express, RawJson, or a Uint8Array or ArrayBuffer. */
@@ -146,7 +257,7 @@ export class Bus {
 
   /**
    * Publishes an event and waits until Redis has it. Fulfilled with the number of connections and groups that got it, or
-   * -1 if that is unknown; rejected if the event was dropped.
+   * -1 if that is unknown, or DUPLICATE; rejected if the event was dropped.
    */
   publishConfirmed(type: string, data?: unknown, options?: PublishOptions): Promise<number>;
 
@@ -155,7 +266,8 @@ export class Bus {
 
   /**
    * Calls a handler for each event. Until its promise is settled, the next events wait in the library, within `size`. If
-   * it throws or rejects, a group's event comes again.
+   * it throws or rejects, the event has failed, and a request is refused. If that is an AbortError while the subscription
+   * or the bus closes, the event is returned instead.
    */
   on(pattern: string, handler: (event: Event) => unknown, options?: HandlerOptions): Subscription;
 
@@ -166,7 +278,11 @@ export class Bus {
    * Replies to requests with what the handler returns, or refuses them with the message of its error. Events that are no
    * requests are ignored.
    */
-  respond(pattern: string, handler: (request: Event) => unknown, options?: HandlerOptions): Subscription;
+  respond(
+    pattern: string,
+    handler: (request: Event) => unknown,
+    options?: Omit<HandlerOptions, 'ack'>,
+  ): Subscription;
 
   /** Past events, the newest first. */
   history(query?: HistoryQuery): Promise<Event[]>;
@@ -181,9 +297,41 @@ export class Bus {
   claim(key: string, ttl?: number): Promise<boolean>;
   release(key: string): void;
 
+  /**
+   * Gives the event of a dead letter back to its group. The letter comes from history({ dead: true }) or a subscription.
+   * false: it was retried or dropped before.
+   */
+  retryDead(letter: Event): Promise<boolean>;
+  dropDead(letter: Event): Promise<boolean>;
+
+  /** The groups of the types that match the pattern. Default: all. */
+  groups(pattern?: string): Promise<GroupStats[]>;
+  /** See evbus_group_pause(3) for these five. false: nothing changed. */
+  pauseGroup(type: string, group: string): Promise<boolean>;
+  resumeGroup(type: string, group: string): Promise<boolean>;
+  /** Limits the backlog. 0: no limit. */
+  limitGroup(type: string, group: string, events: number): Promise<boolean>;
+  /** Fulfilled with the number of events removed. */
+  purgeGroup(type: string, group: string): Promise<number>;
+  deleteGroup(type: string, group: string): Promise<number>;
+
   /** Waits until Redis is connected and has confirmed all subscriptions. Default: 5 seconds. */
   connected(timeout?: number): Promise<void>;
 
+  /** Connects now, even if the bus has given up. */
+  reconnect(): void;
+  /** The password for later connections. Call it whenever a token is renewed. */
+  setPassword(password: string): void;
+
+  readonly mode: 'closed' | 'local-only' | 'hybrid' | 'redis-only' | 'degraded';
+  /** The unique id of this bus. */
+  readonly node: string;
+  /** Whether the process may be given traffic. */
+  isReady(): boolean;
+  /** Prometheus text for this bus and others; see evbus_metrics_text(3). */
+  metrics(...others: Bus[]): string;
+  /** All settings and their origins. Passwords are masked. */
+  dumpSettings(): string;
   /** See evbus_health(3). */
   health(): Record<string, any>;
   /** See evbus_health(3). */
@@ -191,13 +339,19 @@ export class Bus {
 
   /**
    * Closes the bus when all events are sent and handled, at the latest after the timeout, by default 5 seconds. Rejected
-   * if something was left then. Inside a handler, do not wait for it.
+   * if something was left then. Meanwhile handlers can publish and reply. Inside a handler, do not wait for it.
    */
   close(timeout?: number): Promise<void>;
 
   /** Its address in the library, for functions of evbus.h that this package lacks: call them with koffi. */
   readonly handle: bigint;
 }
+
+/** The result of publishConfirmed() for an event that the setting publish.dedup has dropped. */
+export const DUPLICATE: -2;
+
+/** The version of the library. */
+export const version: string;
 
 /** What the library has refused, or could not do. */
 export class EvbusError extends Error {

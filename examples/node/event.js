@@ -1,150 +1,133 @@
-// event.js - events: those to be published, and those received.
+// event.js - received events. They are plain values, copied from the library a batch at a time.
+import { endianness } from 'node:os';
 import { inspect } from 'node:util';
-import { C, check, copyBytes, ENOENT, EvbusError, text } from './native.js';
-
-export class RawJson {
-  /** @param {string | Uint8Array} json */
-  constructor(json) {
-    this.bytes = Buffer.from(json);
-  }
-}
-
-/** @type {Record<string, (event: bigint, value: any) => unknown>} */
-const setters = {
-  id: (event, value) => C.evbus_event_set_id(event, text('id', value)),
-  version: (event, value) => C.evbus_event_set_version(event, text('version', value)),
-  source: (event, value) => C.evbus_event_set_source(event, text('source', value)),
-  correlation: (event, value) => C.evbus_event_set_correlation(event, text('correlation', value)),
-  time: (event, value) => C.evbus_event_set_time_us(event, BigInt(Math.round(Number(value) * 1000))),
-  ttl: (event, value) => C.evbus_event_set_ttl(event, BigInt(value)),
-  delay: (event, value) => C.evbus_event_set_delay(event, BigInt(value)),
-  attributes(event, values) {
-    for (const [name, value] of Object.entries(values))
-      check(C.evbus_event_set_attr_json(event, text('an attribute', name), JSON.stringify(value)));
-  },
-  cause(event, { correlation, attributes: { traceparent, tracestate } }) {
-    check(setters.correlation(event, correlation));
-    const trace = Object.entries({ traceparent, tracestate }).filter(([, value]) => value !== undefined);
-    setters.attributes(event, Object.fromEntries(trace));
-  },
-};
-
-/** @param {unknown} data */
-function toJson(data) {
-  const json = JSON.stringify(data);
-  if (json === undefined) throw new TypeError(`JSON cannot express the data ${inspect(data)}`);
-  return new RawJson(json);
-}
-
-/**
- * @param {bigint} event
- * @param {unknown} data
- */
-function setData(event, data) {
-  if (data instanceof ArrayBuffer) data = new Uint8Array(data);
-  if (data instanceof Uint8Array) return C.evbus_event_set_bytes(event, data, data.length);
-  const { bytes } = data instanceof RawJson ? data : toJson(data);
-  return C.evbus_event_set_json(event, bytes, bytes.length);
-}
-
-/**
- * Makes an event for the library and has it sent by `send`.
- * @template T
- * @param {string} type
- * @param {unknown} data
- * @param {import('./evbus.js').EventFields} fields
- * @param {(event: bigint) => T} send
- */
-export function sendEvent(type, data, fields, send) {
-  const event = check(C.evbus_event_new(text('the type', type)));
-  try {
-    if (data !== undefined) check(setData(event, data));
-    for (const [name, value] of Object.entries(fields)) {
-      if (value === undefined) continue;
-      if (!Object.hasOwn(setters, name)) throw new TypeError(`there is no option "${name}"`);
-      check(setters[name](event, value));
-    }
-    return send(event);
-  } finally {
-    C.evbus_event_unref(event);
-  }
-}
-
-/** @param {bigint} event */
-function readAttributes(event) {
-  /** @type {Record<string, string>} */
-  const attributes = {};
-  for (let i = C.evbus_event_attr_count(event); i-- > 0;) {
-    const name = C.evbus_event_attr_name(event, i);
-    attributes[name] = C.evbus_event_attr(event, name);
-  }
-  return attributes;
-}
-
-const length = new BigUint64Array(1);
-
-/** @param {bigint} event */
-function readBytes(event) {
-  const address = C.evbus_event_data(event, length);
-  return address === null ? undefined : copyBytes(address, Number(length[0]));
-}
+import { C, check, ENOENT, EvbusError, LONGEST, toMs } from './native.js';
 
 /** @typedef {import('./evbus.js').Event} Api */
+/** @typedef {import('./delivery.js').Delivery} Delivery */
+
+// The flags of a record of evbus_events_pack().
+const HAS_DATA = 1;
+const IS_JSON = 2;
+
+const origins = /** @type {const} */ (['local', 'redis', 'replay']);
+
+/**
+ * @param {Record<string, string>} attributes
+ * @param {string[]} names of those whose text is JSON
+ */
+function withTypes(attributes, names) {
+  return { ...attributes, ...Object.fromEntries(names.map((name) => [name, JSON.parse(attributes[name])])) };
+}
 
 /** @implements {Api} */
 export class Event {
   /** @type {unknown} */
   #data;
+  #delivery;
 
-  /** @param {bigint} handle */
-  constructor(handle) {
+  /** An own property, because structuredClone() and postMessage() skip those of the prototype. */
+  static #dataProperty = { ...Object.getOwnPropertyDescriptor(this.prototype, 'data'), enumerable: true };
+
+  /**
+   * @param {string} type
+   * @param {Record<string, any>} fields as evbus_events_pack() writes them
+   * @param {Buffer | undefined} bytes
+   * @param {boolean} isJson
+   * @param {Delivery} [delivery]
+   */
+  constructor(type, fields, bytes, isJson, delivery) {
+    this.type = type;
     /** @type {string} */
-    this.type = C.evbus_event_type(handle);
+    this.id = fields.id ?? '';
     /** @type {string} */
-    this.id = C.evbus_event_id(handle);
+    this.source = fields.source ?? '';
     /** @type {string} */
-    this.source = C.evbus_event_source(handle);
+    this.version = fields.version ?? '';
     /** @type {string} */
-    this.version = C.evbus_event_version(handle);
-    /** @type {string} */
-    this.correlation = C.evbus_event_correlation(handle);
-    this.time = new Date(Number(C.evbus_event_time_us(handle)) / 1000);
-    this.attributes = readAttributes(handle);
+    this.correlation = fields.correlation ?? this.id;
+    this.time = new Date(fields.time_us / 1000);
+    /** @type {Record<string, string>} */
+    this.attributes = fields.attrs ?? {};
+    this.typedAttributes = fields.typed ? withTypes(this.attributes, fields.typed) : this.attributes;
     /** @type {string | null} */
-    this.position = C.evbus_event_position(handle);
+    this.position = fields.position ?? null;
     /** @type {number} */
-    this.attempt = C.evbus_event_attempt(handle);
-    this.bytes = readBytes(handle);
-    this.isJson = C.evbus_event_is_json(handle) === 1;
-    /** @type {bigint | null} */
-    this.handle = null;
+    this.attempt = fields.attempt;
+    /** @type {string | null} */
+    this.node = fields.node ?? null;
+    this.origin = origins[fields.origin - 1];
+    /** @type {number} */
+    this.ttl = fields.ttl_ms;
+    /** @type {number | null} */
+    this.deadline = fields.deadline_ms === -1 ? Infinity : (fields.deadline_ms ?? null);
+    this.bytes = bytes;
+    this.isJson = isJson;
+    this.#delivery = delivery;
+    Object.defineProperty(this, 'data', Event.#dataProperty);
   }
 
   /** @type {any} */
   get data() {
     if (!this.isJson) return this.bytes;
-    this.#data ??= JSON.parse(String(this.bytes));
-    return this.#data;
+    return (this.#data ??= JSON.parse(String(this.bytes)));
+  }
+
+  get handle() {
+    const delivery = this.#delivery;
+    return delivery && (delivery.acceptsAck || this.deadline !== null) ? delivery.handle : null;
   }
 
   /** @type {Api['ack']} */
   ack() {
-    check(C.evbus_event_ack(this.#expected()));
+    const delivery = this.#inFlight();
+    if (!delivery.acceptsAck)
+      throw new EvbusError(ENOENT, "this event is acknowledged automatically: subscribe with ack: 'manual'");
+    delivery.complete(C.evbus_event_ack);
   }
 
   /** @type {Api['nack']} */
-  nack(delay = -1) {
-    check(C.evbus_event_nack(this.#expected(), delay));
+  nack(delay) {
+    this.fail(undefined, delay);
   }
 
-  #expected() {
-    if (this.handle) return this.handle;
-    throw new EvbusError(ENOENT, 'no group waits for an answer to this event, or its handler has ended');
+  /** @type {Api['fail']} */
+  fail(reason, delay = -1) {
+    const ms = Math.min(toMs('the delay', delay), LONGEST);
+    this.#inFlight().complete(C.evbus_event_fail, ms, reason === undefined ? null : toReason(reason));
+  }
+
+  /** @type {Api['reject']} */
+  reject(reason) {
+    this.#inFlight().complete(C.evbus_event_reject, reason === undefined ? null : toReason(reason));
+  }
+
+  /** @type {Api['return']} */
+  return() {
+    const delivery = this.#inFlight();
+    delivery.complete(C.evbus_event_return);
+    delivery.isReturned = true;
+  }
+
+  /** @type {Api['reply']} */
+  reply(data, fields = {}) {
+    this.#inFlight().reply(this.type, data, fields);
+  }
+
+  /** @type {Api['refuse']} */
+  refuse(reason) {
+    this.#inFlight().refuse(toReason(reason));
+  }
+
+  #inFlight() {
+    if (this.#delivery) return this.#delivery;
+    throw new EvbusError(ENOENT, 'this event was not delivered by a subscription');
   }
 
   toJSON() {
-    const { bytes: _bytes, isJson: _isJson, handle: _handle, ...fields } = this;
-    return { ...fields, data: this.data };
+    const { typedAttributes: _t, node: _n, origin: _o, ttl: _l, deadline: _d, ...rest } = this;
+    const { bytes: _bytes, isJson: _isJson, ...fields } = rest;
+    return fields;
   }
 
   [inspect.custom]() {
@@ -152,34 +135,62 @@ export class Event {
   }
 }
 
-/** A group's event that the program has forgotten comes again. */
-const forgotten = new FinalizationRegistry((/** @type {bigint} */ handle) => C.evbus_event_unref(handle));
-
 /**
- * Reads an event that the library has handed over, and releases it, unless somebody waits for an answer.
- * @param {bigint} handle
- * @param {boolean} ofGroup
+ * The text of an error, as the library accepts it.
+ * @param {unknown} error
  */
-export function takeEvent(handle, ofGroup) {
-  const event = new Event(handle);
-  if (ofGroup || Number(C.evbus_event_deadline_ms(handle)) !== 0) {
-    event.handle = handle;
-    forgotten.register(event, handle, event);
-  } else {
-    C.evbus_event_unref(handle);
-  }
-  return event;
+export function toReason(error) {
+  const message = error instanceof Error ? error.message || error.name : error;
+  const reason = typeof message === 'string' && message !== '' ? message : inspect(message);
+  return reason.replaceAll('\0', ' ');
 }
 
+/** The library needs its own event to retry or drop a dead letter. @type {WeakMap<object, bigint>} */
+const letters = new WeakMap();
+const unusedLetters = new FinalizationRegistry((/** @type {bigint} */ handle) => C.evbus_event_unref(handle));
+
+/** @param {Api} letter */
+export function letterHandle(letter) {
+  const handle = letters.get(letter);
+  if (handle) return handle;
+  throw new TypeError(
+    'expected a dead letter from history({ dead: true }) or a subscription, and not a copy',
+  );
+}
+
+const scratch = Buffer.alloc(256 * 1024);
+const scratchView = new DataView(scratch.buffer);
+const littleEndian = endianness() === 'LE';
+
 /**
- * The program has finished with an event.
- * @param {{ handle: bigint | null }} event
- * @param {boolean} handled
+ * Copies events of the library, without releasing them.
+ * @param {BigUint64Array} handles
+ * @param {number} count
+ * @param {Delivery[]} [deliveries] one for each
  */
-export function endEvent(event, handled) {
-  if (event.handle === null) return;
-  if (handled) C.evbus_event_ack(event.handle); // does nothing if the program has settled it
-  C.evbus_event_unref(event.handle); // without an answer, a group's event has failed
-  event.handle = null;
-  forgotten.unregister(event);
+export function readEvents(handles, count, deliveries) {
+  const size = Number(check(C.evbus_events_pack(handles, count, scratch, scratch.length)));
+  const packed = size <= scratch.length ? scratch : Buffer.allocUnsafeSlow(size);
+  if (packed !== scratch) check(C.evbus_events_pack(handles, count, packed, size));
+  const view = packed === scratch ? scratchView : new DataView(packed.buffer);
+  const events = [];
+  for (let i = 0, at = 0; i < count; i++) {
+    const typeAt = at + 16;
+    const fieldsAt = typeAt + view.getUint32(at, littleEndian);
+    const dataAt = fieldsAt + view.getUint32(at + 4, littleEndian);
+    const end = dataAt + view.getUint32(at + 8, littleEndian);
+    const flags = view.getUint32(at + 12, littleEndian);
+    const type = packed.toString('utf8', typeAt, fieldsAt);
+    const fields = JSON.parse(packed.toString('utf8', fieldsAt, dataAt));
+    const bytes = flags & HAS_DATA ? Buffer.allocUnsafe(end - dataAt) : undefined;
+    bytes?.set(new Uint8Array(packed.buffer, dataAt, end - dataAt));
+    const event = new Event(type, fields, bytes, (flags & IS_JSON) !== 0, deliveries?.[i]);
+    if (type.endsWith('.dead')) {
+      letters.set(event, C.evbus_event_ref(handles[i]));
+      unusedLetters.register(event, handles[i]);
+    }
+    events.push(event);
+    at = end;
+  }
+  return events;
 }

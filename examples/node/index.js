@@ -1,24 +1,24 @@
-// index.js - the bus: publishes, subscribes, asks.
-import { setImmediate, setTimeout } from 'node:timers/promises';
-import { promisify } from 'node:util';
+// index.js - the bus: publishing, subscribing, requests, queries and administration.
+import { setImmediate } from 'node:timers/promises';
+import { inspect, promisify, types } from 'node:util';
 import { Answers } from './answers.js';
-import { endEvent, Event, sendEvent } from './event.js';
-import {
-  C,
-  check,
-  ECLOSED,
-  ETIMEDOUT,
-  EvbusError,
-  takeText,
-  text,
-  toOptions,
-  toValue,
-  waitFor,
-} from './native.js';
+import { closeBus } from './closing.js';
+import { letterHandle, readEvents } from './event.js';
+import { ERROR, toLog, WARNING } from './log.js';
+import { C, check, ECLOSED, EvbusError, takeText, text, toMs, toOptions, waitFor } from './native.js';
+import { openBus } from './open.js';
+import { sendEvent } from './outgoing.js';
+import { releaseWithThread } from './owned.js';
 import { Subscription } from './subscription.js';
+import { traceHandler, tracePublish } from './tracing.js';
 
-export { Event, RawJson } from './event.js';
+export { Event } from './event.js';
 export { EvbusError } from './native.js';
+export { RawJson } from './outgoing.js';
+
+export const DUPLICATE = -2;
+/** @type {string} */
+export const version = C.evbus_version();
 
 /** @typedef {import('./evbus.js').Bus} Api */
 
@@ -28,61 +28,95 @@ function splitFlags({ localOnly, redisOnly, noHistory, batch, ...fields }) {
   return { flags, fields };
 }
 
-/** @param {import('./evbus.js').Settings | undefined} settings */
-function openBus(settings) {
-  const config = check(C.evbus_config_new());
-  try {
-    if (!settings) check(C.evbus_config_load_env(config, null));
-    for (const [key, value] of Object.entries(settings ?? {}))
-      check(C.evbus_config_set(config, text('a setting', key), toValue(key, value)));
-    return check(C.evbus_open(config));
-  } finally {
-    C.evbus_config_free(config);
-  }
-}
-
 /**
- * Thousands of events take their time: others have their turn meanwhile.
+ * The events of an answer. Timers and sockets run after every thousand.
  * @param {bigint} answer
  */
-async function readEvents(answer) {
+async function eventsOf(answer) {
+  const total = C.evbus_answer_count(answer);
   const events = [];
-  for (let i = 0; i < C.evbus_answer_count(answer); i++) {
-    if (i % 1000 === 999) await setImmediate();
-    events.push(new Event(C.evbus_answer_at(answer, i)));
+  while (events.length < total) {
+    if (events.length > 0) await setImmediate();
+    const length = Math.min(1000, total - events.length);
+    const handles = BigUint64Array.from({ length }, (_, i) => C.evbus_answer_at(answer, events.length + i));
+    events.push(...readEvents(handles, length));
   }
   return events;
 }
 
 /** @param {bigint} answer */
-const isDone = (answer) => C.evbus_answer_result(answer) === 1;
+const resultOf = (answer) => Number(C.evbus_answer_result(answer));
 
-/** @type {Set<Bus>} */
-const open = new Set();
+/** @param {bigint} answer */
+const isDone = (answer) => resultOf(answer) === 1;
 
-process.on('exit', () => {
-  for (const { handle } of open)
-    if (C.evbus_close(handle, 5000) !== 0) console.error(`evbus: the process ends: ${C.evbus_last_error()}`);
-});
+/**
+ * @param {string} pattern
+ * @param {unknown} handler
+ */
+function checkHandler(pattern, handler) {
+  if (typeof handler !== 'function') throw new TypeError(`${pattern}: the handler is no function`);
+  if (types.isGeneratorFunction(handler))
+    throw new TypeError(`${pattern}: the handler is a generator function, whose body would never run`);
+}
+
+/** What each open bus does when the process exits. @type {Set<(code: number) => void>} */
+const atExit = new Set();
+process.on('exit', (code) => atExit.forEach((close) => close(code)));
 
 /** @implements {Api} */
 export class Bus {
   /** @type {bigint | null} */
   #handle;
+  #disown;
   #answers;
+  #tracer;
+  #settings;
+  /** @type {import('./subscription.js').Host} */
+  #host;
   /** @type {Set<Subscription>} */
   #subscriptions = new Set();
   /** @type {Promise<void> | undefined} */
   #closing;
 
   /** @type {Api['onerror']} */
-  onerror = (error, event) => console.error(`evbus: the handler of ${event.type} ${event.id} failed:`, error);
+  onerror = (error, event) => this.#logFailure(error, event);
 
-  /** @param {import('./evbus.js').Settings} [settings] */
-  constructor(settings) {
-    this.#handle = openBus(settings);
-    this.#answers = new Answers(this.handle);
-    open.add(this);
+  /**
+   * @param {import('./evbus.js').Settings} [settings]
+   * @param {import('./evbus.js').BusOptions} [options]
+   */
+  constructor(settings, options = {}) {
+    const { env, file, logger, tracer, ...unknown } = options;
+    for (const name of Object.keys(unknown)) throw new TypeError(`there is no option "${name}"`);
+    const log = toLog(logger);
+    const { handle, dump, backlog, logsToStderr, logsWarnings } = openBus(settings, { env, file });
+    this.#disown = releaseWithThread('evbus_free', handle);
+    try {
+      this.#answers = new Answers(handle);
+    } catch (error) {
+      this.#disown();
+      C.evbus_free(handle);
+      throw error;
+    }
+    this.#handle = handle;
+    this.#settings = dump;
+    this.#tracer = tracer;
+    this.#host = { bus: this, log, backlog, isClosing: false };
+    atExit.add(this.#exit);
+    if (logger !== undefined || !logsToStderr) this.#answers.logTo(log);
+    if (
+      settings &&
+      env === undefined &&
+      process.env.EVBUS_REDIS_URL &&
+      this.mode === 'local-only' &&
+      logsWarnings
+    )
+      log(
+        WARNING,
+        'this bus has no Redis, because new Bus(settings) ignores EVBUS_REDIS_URL: use ' +
+          'new Bus(settings, { env: true }), or { env: false } if that is intended',
+      );
   }
 
   get handle() {
@@ -93,58 +127,64 @@ export class Bus {
   /** @type {Api['publish']} */
   publish(type, data, options = {}) {
     const { flags, fields } = splitFlags(options);
-    sendEvent(type, data, fields, (event) => check(C.evbus_publish_event(this.handle, event, flags)));
+    this.#send(type, data, fields, (event) => check(C.evbus_publish_event(this.handle, event, flags)));
   }
 
   /** @type {Api['publishConfirmed']} */
   async publishConfirmed(type, data, options = {}) {
     const { flags, fields } = splitFlags(options);
-    return sendEvent(type, data, fields, (event) =>
+    return this.#send(type, data, fields, (event) =>
       this.#answers.ask('evbus_queue_publish', [event, flags], (answer) =>
         Number(C.evbus_answer_receivers(answer)),
       ),
     );
   }
 
+  /** @type {Api['request']} */
+  async request(type, data, { timeout, ...fields } = {}) {
+    const options = toOptions({ timeout: timeout === undefined ? timeout : `${toMs('timeout', timeout)}ms` });
+    return this.#send(type, data, fields, async (event) => {
+      const [reply] = await this.#answers.ask('evbus_queue_request', [event, options], eventsOf);
+      return reply;
+    });
+  }
+
   /** @type {Api['subscribe']} */
   subscribe(pattern, options = {}) {
-    const subscription = new Subscription(this.handle, pattern, options);
-    this.#subscriptions.add(subscription);
-    subscription.closed.then(() => this.#subscriptions.delete(subscription));
-    return subscription;
+    return this.#subscribe(pattern, options);
   }
 
   /** @type {Api['on']} */
-  on(pattern, handler, { concurrency = 1, ...options } = {}) {
-    if (typeof handler !== 'function') throw new TypeError(`${pattern}: the handler is no function`);
-    if (!(concurrency >= 1) || (concurrency > 1 && options.durable))
-      throw new RangeError('concurrency must be at least 1, and with durable not more');
-    const size = options.group === undefined ? undefined : concurrency;
-    const subscription = this.subscribe(pattern, { size, ...options });
-    for (let i = 0; i < concurrency; i++) this.#serve(subscription, handler);
-    return subscription;
+  on(pattern, handler, options = {}) {
+    checkHandler(pattern, handler);
+    return this.#subscribe(pattern, options, {
+      handle: traceHandler(this.#tracer, (event) => handler(event)),
+      onError: (error, event) => this.onerror(error, event),
+    });
   }
 
   /** @type {Api['respond']} */
-  respond(pattern, handler, options) {
-    return this.on(pattern, (request) => this.#reply(request, handler), options);
-  }
-
-  /** @type {Api['request']} */
-  async request(type, data, { timeout, ...fields } = {}) {
-    const options = toOptions({ timeout: timeout === undefined ? timeout : `${timeout}ms` });
-    return sendEvent(type, data, fields, (event) =>
-      this.#answers.ask(
-        'evbus_queue_request',
-        [event, options],
-        (answer) => new Event(C.evbus_answer_at(answer, 0)),
-      ),
+  respond(pattern, handler, options = {}) {
+    checkHandler(pattern, handler);
+    /** @type {import('./subscription.js').Handler['handle']} */
+    const reply = async (request, delivery) => {
+      if (request.deadline === null) return;
+      const data = await handler(request);
+      if (!delivery.isReplied && delivery.handle !== null) request.reply(data);
+    };
+    return this.#subscribe(
+      pattern,
+      { ...options, ack: 'auto' },
+      {
+        handle: traceHandler(this.#tracer, reply),
+        onError: (error, event) => this.#logFailure(error, event),
+      },
     );
   }
 
   /** @type {Api['history']} */
   async history(query = {}) {
-    return this.#answers.ask('evbus_queue_history', [toOptions({ ...query })], readEvents);
+    return this.#answers.ask('evbus_queue_history', [toOptions({ ...query })], eventsOf);
   }
 
   /** @type {Api['flush']} */
@@ -159,7 +199,7 @@ export class Bus {
 
   /** @type {Api['claim']} */
   async claim(key, ttl = 0) {
-    return this.#answers.ask('evbus_queue_claim', [text('the key', key), ttl], isDone);
+    return this.#answers.ask('evbus_queue_claim', [text('the key', key), toMs('ttl', ttl)], isDone);
   }
 
   /** @type {Api['release']} */
@@ -167,9 +207,82 @@ export class Bus {
     check(C.evbus_release(this.handle, text('the key', key)));
   }
 
+  /** @type {Api['retryDead']} */
+  async retryDead(letter) {
+    return this.#answers.ask('evbus_queue_dead_retry', [letterHandle(letter)], isDone);
+  }
+
+  /** @type {Api['dropDead']} */
+  async dropDead(letter) {
+    return this.#answers.ask('evbus_queue_dead_drop', [letterHandle(letter)], isDone);
+  }
+
+  /** @type {Api['groups']} */
+  async groups(pattern) {
+    const parameters = [pattern === undefined ? null : text('the pattern', pattern)];
+    return this.#answers.ask('evbus_queue_groups_json', parameters, (answer) =>
+      JSON.parse(C.evbus_answer_text(answer)),
+    );
+  }
+
+  /** @type {Api['pauseGroup']} */
+  async pauseGroup(type, group) {
+    return (await this.#changeGroup('pause', type, group)) === 1;
+  }
+
+  /** @type {Api['resumeGroup']} */
+  async resumeGroup(type, group) {
+    return (await this.#changeGroup('resume', type, group)) === 1;
+  }
+
+  /** @type {Api['purgeGroup']} */
+  async purgeGroup(type, group) {
+    return this.#changeGroup('purge', type, group);
+  }
+
+  /** @type {Api['deleteGroup']} */
+  async deleteGroup(type, group) {
+    return this.#changeGroup('delete', type, group);
+  }
+
+  /** @type {Api['limitGroup']} */
+  async limitGroup(type, group, events) {
+    if (!Number.isSafeInteger(events))
+      throw new RangeError(`the limit must be a whole number, not ${inspect(events)}`);
+    return (await this.#changeGroup('limit', type, group, events)) === 1;
+  }
+
   /** @type {Api['connected']} */
   async connected(timeout = 5000) {
     await waitFor(() => C.evbus_wait_connected(this.handle, 0), timeout);
+  }
+
+  /** @type {Api['reconnect']} */
+  reconnect() {
+    check(C.evbus_reconnect(this.handle));
+  }
+
+  /** @type {Api['setPassword']} */
+  setPassword(password) {
+    // Not text(), whose error shows the value.
+    if (typeof password !== 'string' || password.includes('\0'))
+      throw new TypeError('the password must be a string without NUL characters');
+    check(C.evbus_set_password(this.handle, password));
+  }
+
+  /** @type {Api['mode']} */
+  get mode() {
+    return this.#handle === null ? 'closed' : C.evbus_mode_name(C.evbus_mode(this.#handle));
+  }
+
+  /** @type {Api['node']} */
+  get node() {
+    return C.evbus_node(this.handle);
+  }
+
+  /** @type {Api['isReady']} */
+  isReady() {
+    return this.#handle !== null && C.evbus_ready(this.#handle) === 1;
   }
 
   /** @type {Api['health']} */
@@ -182,74 +295,84 @@ export class Bus {
     return JSON.parse(takeText(C.evbus_stats_json(this.handle)));
   }
 
+  /** @type {Api['metrics']} */
+  metrics(...others) {
+    const handles = BigUint64Array.from([this, ...others], (bus) => bus.handle);
+    return takeText(C.evbus_metrics_text_many(handles, handles.length));
+  }
+
+  /** @type {Api['dumpSettings']} */
+  dumpSettings() {
+    return this.#settings;
+  }
+
   /** @type {Api['close']} */
   close(timeout = 5000) {
-    this.#closing ??= this.#finish(timeout).finally(() => this.#free());
+    this.#host.isClosing = true;
+    this.#closing ??= closeBus(this.handle, this.#answers, this.#subscriptions, timeout).finally(() =>
+      this.#free(),
+    );
     return this.#closing;
   }
 
-  /** @param {number} timeout */
-  async #finish(timeout) {
-    const end = performance.now() + timeout;
-    const all = [...this.#subscriptions];
-    const kept = all.filter((subscription) => subscription.isKept);
-    kept.forEach((subscription) => subscription.close()); // what they have begun is still acknowledged
-    await closed(kept, end);
-    await waitFor(() => C.evbus_close(this.#handle, 0), end - performance.now());
-    all.forEach((subscription) => subscription.finish());
-    await closed(all, end);
-  }
-
   async #free() {
+    for (const subscription of this.#subscriptions) subscription.abandon();
     const handle = this.#handle;
     this.#handle = null;
-    open.delete(this);
-    this.#subscriptions.forEach((subscription) => subscription.free());
+    atExit.delete(this.#exit);
+    this.#disown();
     await promisify(C.evbus_free.async)(handle);
-    await this.#answers.free();
+    this.#answers.free();
   }
 
   /**
-   * @param {import('./evbus.js').Subscription} subscription
-   * @param {(event: import('./evbus.js').Event) => unknown} handler
+   * No handler can finish any more. After a crash the attempt counts, because the event may be the cause.
+   * @param {number} code
    */
-  async #serve(subscription, handler) {
-    for await (const event of subscription) {
-      try {
-        await handler(event);
-      } catch (error) {
-        endEvent(event, false);
-        this.onerror(error, event);
-      }
-    }
+  #exit = (code) => {
+    const failure = code ? `the process exited with status ${code}` : undefined;
+    for (const subscription of this.#subscriptions) subscription.abandon(failure);
+    if (C.evbus_close(this.#handle, 5000) !== 0)
+      this.#host.log(ERROR, `the process ends: ${C.evbus_last_error()}`);
+    this.#answers.drain();
+  };
+
+  /**
+   * @template T
+   * @param {string} type
+   * @param {unknown} data
+   * @param {import('./evbus.js').EventFields} fields
+   * @param {(event: bigint) => T} send
+   */
+  #send(type, data, fields, send) {
+    return tracePublish(this.#tracer, type, fields, (traced) => sendEvent(type, data, traced, send));
   }
 
   /**
-   * @param {import('./evbus.js').Event} request
-   * @param {(request: import('./evbus.js').Event) => unknown} handler
+   * @param {string} pattern
+   * @param {import('./evbus.js').SubscribeOptions} options
+   * @param {import('./subscription.js').Handler} [handler]
    */
-  async #reply(request, handler) {
-    if (request.handle === null) return; // an event for which nobody expects a reply
-    try {
-      const data = await handler(request);
-      sendEvent(request.type, data, {}, (reply) => check(C.evbus_reply(this.handle, request.handle, reply)));
-    } catch (error) {
-      const reason = error instanceof Error ? error.message : String(error);
-      check(C.evbus_reply_error(this.handle, request.handle, reason));
-    }
+  #subscribe(pattern, options, handler) {
+    const subscription = new Subscription(this.#host, pattern, options, handler);
+    this.#subscriptions.add(subscription);
+    subscription.closed.then(() => this.#subscriptions.delete(subscription));
+    return subscription;
   }
-}
 
-/**
- * Waits for the handlers of subscriptions.
- * @param {Subscription[]} subscriptions
- * @param {number} end by performance.now()
- */
-async function closed(subscriptions, end) {
-  const timer = new AbortController();
-  const late = setTimeout(Math.max(0, end - performance.now()), true, { signal: timer.signal });
-  const all = Promise.all(subscriptions.map((subscription) => subscription.closed));
-  if ((await Promise.race([all, late])) === true)
-    throw new EvbusError(ETIMEDOUT, 'a handler was still running when the bus was closed');
-  timer.abort();
+  /**
+   * @param {string} verb
+   * @param {string} type
+   * @param {string} group
+   * @param {number[]} rest
+   */
+  #changeGroup(verb, type, group, ...rest) {
+    const parameters = [text('the type', type), text('the group', group), ...rest];
+    return this.#answers.ask(`evbus_queue_group_${verb}`, parameters, resultOf);
+  }
+
+  /** @type {Api['onerror']} */
+  #logFailure(error, { type, id }) {
+    this.#host.log(ERROR, `the handler of ${type} ${id} failed: ${inspect(error)}`);
+  }
 }

@@ -6,6 +6,7 @@ import { library } from './library.js';
 
 /** Lines of evbus.h. */
 export const declarations = `
+const char *evbus_version(void);
 const char *evbus_last_error(void);
 int evbus_last_code(void);
 void evbus_string_free(char *text);
@@ -13,25 +14,36 @@ void evbus_string_free(char *text);
 evbus_config *evbus_config_new(void);
 void evbus_config_free(evbus_config *config);
 int evbus_config_set(evbus_config *config, const char *key, const char *value);
+const char *evbus_config_get(const evbus_config *config, const char *key);
 int evbus_config_load_env(evbus_config *config, const char *prefix);
+int evbus_config_load_file(evbus_config *config, const char *path);
+char *evbus_config_dump(const evbus_config *config);
 
 evbus *evbus_open(const evbus_config *config);
 int evbus_close(evbus *bus, int timeout_ms);
 void evbus_free(evbus *bus);
 int evbus_wait_connected(evbus *bus, int timeout_ms);
+int evbus_reconnect(evbus *bus);
+int evbus_set_password(evbus *bus, const char *password);
+int evbus_mode(const evbus *bus);
+const char *evbus_mode_name(int mode);
+const char *evbus_node(const evbus *bus);
+int evbus_ready(const evbus *bus);
 int evbus_publish_event(evbus *bus, evbus_event *event, int flags);
 int evbus_reply(evbus *bus, const evbus_event *request, evbus_event *reply);
 int evbus_reply_error(evbus *bus, const evbus_event *request, const char *message);
 int evbus_release(evbus *bus, const char *key);
 char *evbus_stats_json(const evbus *bus);
 char *evbus_health_json(const evbus *bus);
+char *evbus_metrics_text_many(const evbus *const *buses, int count);
 
 evbus_queue *evbus_queue_open(evbus *bus, const char *options);
 void evbus_queue_free(evbus_queue *queue);
 int evbus_queue_fd_dup(evbus_queue *queue);
-int evbus_queue_next(evbus_queue *queue, int timeout_ms, evbus_event **event, int64_t *tag);
+int evbus_queue_next_many(evbus_queue *queue, int timeout_ms, evbus_event **events, int64_t *tags, int max);
 evbus_sub *evbus_queue_subscribe(evbus_queue *queue, const char *pattern, const char *options, int64_t tag);
 int evbus_sub_wait(evbus_sub *sub, int timeout_ms);
+int64_t evbus_sub_stat(const evbus_sub *sub, const char *name);
 int evbus_unsubscribe(evbus_sub *sub);
 
 int evbus_queue_publish(evbus_queue *queue, evbus_event *event, int flags, int64_t tag);
@@ -40,6 +52,16 @@ int evbus_queue_history(evbus_queue *queue, const char *query, int64_t tag);
 int evbus_queue_flush(evbus_queue *queue, int64_t tag);
 int evbus_queue_claim(evbus_queue *queue, const char *key, int64_t ttl_ms, int64_t tag);
 int evbus_queue_cancel(evbus_queue *queue, const char *type, const char *id, int64_t tag);
+int evbus_queue_dead_retry(evbus_queue *queue, const evbus_event *letter, int64_t tag);
+int evbus_queue_dead_drop(evbus_queue *queue, const evbus_event *letter, int64_t tag);
+int evbus_queue_groups_json(evbus_queue *queue, const char *pattern, int64_t tag);
+int evbus_queue_group_pause(evbus_queue *queue, const char *type, const char *group, int64_t tag);
+int evbus_queue_group_resume(evbus_queue *queue, const char *type, const char *group, int64_t tag);
+int evbus_queue_group_purge(evbus_queue *queue, const char *type, const char *group, int64_t tag);
+int evbus_queue_group_delete(evbus_queue *queue, const char *type, const char *group, int64_t tag);
+int evbus_queue_group_limit(evbus_queue *queue, const char *type, const char *group, int64_t events, int64_t tag);
+int evbus_queue_close_bus(evbus_queue *queue, int timeout_ms, int64_t tag);
+int evbus_queue_log(evbus_queue *queue, int level, int64_t tag);
 int evbus_answer_error(const evbus_event *answer);
 const char *evbus_answer_text(const evbus_event *answer);
 int64_t evbus_answer_result(const evbus_event *answer);
@@ -57,35 +79,25 @@ int evbus_event_set_time_us(evbus_event *event, int64_t unix_us);
 int evbus_event_set_correlation(evbus_event *event, const char *id);
 int evbus_event_set_json(evbus_event *event, const char *json, size_t length);
 int evbus_event_set_bytes(evbus_event *event, const void *bytes, size_t length);
-int evbus_event_set_attr(evbus_event *event, const char *name, const char *value);
 int evbus_event_set_attr_json(evbus_event *event, const char *name, const char *json);
 int evbus_event_set_ttl(evbus_event *event, int64_t ttl_ms);
 int evbus_event_set_delay(evbus_event *event, int64_t ms);
-const char *evbus_event_type(const evbus_event *event);
-const char *evbus_event_id(const evbus_event *event);
-const char *evbus_event_version(const evbus_event *event);
-const char *evbus_event_source(const evbus_event *event);
-const char *evbus_event_correlation(const evbus_event *event);
-const char *evbus_event_attr(const evbus_event *event, const char *name);
-int evbus_event_attr_count(const evbus_event *event);
-const char *evbus_event_attr_name(const evbus_event *event, int index);
-int64_t evbus_event_time_us(const evbus_event *event);
-const char *evbus_event_data(const evbus_event *event, size_t *length);
-int evbus_event_is_json(const evbus_event *event);
-const char *evbus_event_position(const evbus_event *event);
-int64_t evbus_event_deadline_ms(const evbus_event *event);
-int evbus_event_attempt(const evbus_event *event);
+int evbus_event_set_due_us(evbus_event *event, int64_t unix_us);
+int64_t evbus_events_pack(evbus_event *const *events, int count, void *buffer, size_t room);
+int evbus_events_finish(evbus_event *const *events, int count);
 int evbus_event_ack(evbus_event *event);
-int evbus_event_nack(evbus_event *event, int delay_ms);
+int evbus_event_fail(evbus_event *event, int delay_ms, const char *reason);
+int evbus_event_reject(evbus_event *event, const char *reason);
+int evbus_event_return(evbus_event *event);
 `;
 
 /**
  * A function of libevbus by its line in evbus.h. Handles are addresses without a type: koffi knows each type's name
- * only once, and a process may load two copies of this package. So are results that are bytes or must be released.
+ * only once, and a process may load two copies of this package. So are results that must be released.
  * @param {string} line
  */
 function declare(line) {
-  const address = /^char (?=\*)|^const char (?=\*evbus_event_data)|\bevbus\w* (?=\*)/g;
+  const address = /^char (?=\*)|\bevbus\w* (?=\*)/g;
   return library.func(line.replace(address, 'void ').replace(';', ''));
 }
 
@@ -96,19 +108,6 @@ export const C = Object.fromEntries(
     .filter(Boolean)
     .map((line) => [/evbus\w*(?=\()/.exec(line)?.[0], declare(line)]),
 );
-
-const memcpy = koffi.load(null).func('void *memcpy(void *to, const void *from, size_t length)');
-
-/**
- * A copy of what stands at an address.
- * @param {bigint} address
- * @param {number} length
- */
-export function copyBytes(address, length) {
-  const bytes = Buffer.allocUnsafe(length);
-  memcpy(bytes, address, length);
-  return bytes;
-}
 
 /**
  * A string that the caller of the library must release.
@@ -129,6 +128,27 @@ export function text(name, value) {
   if (typeof value === 'string' && !value.includes('\0')) return value;
   throw new TypeError(`${name} must be a string without NUL characters, not ${inspect(value)}`);
 }
+
+/**
+ * A duration in whole milliseconds, which the library needs. It is never shorter than the one given.
+ * @param {string} name
+ * @param {unknown} value
+ */
+export function toMs(name, value) {
+  const ms = Math.ceil(Number(value));
+  if (Number.isFinite(ms)) return ms;
+  throw new RangeError(`${name} must be a number of milliseconds, not ${inspect(value)}`);
+}
+
+/**
+ * A duration as the value of an option: a number is in milliseconds.
+ * @param {string} name
+ * @param {unknown} value
+ */
+export const toDuration = (name, value) => (typeof value === 'number' ? `${toMs(name, value)}ms` : value);
+
+/** The longest time that the library's `int` parameters and Node's timers accept, in milliseconds. */
+export const LONGEST = 2 ** 31 - 1;
 
 /**
  * An object as the library's options, such as "from='1h' echo='no'".
@@ -201,7 +221,14 @@ export async function waitFor(call, timeout) {
     if (performance.now() >= end) break;
     await setTimeout(10);
   }
-  // As the library says it to those who call it once and wait.
+  throw timedOut(timeout);
+}
+
+/**
+ * The error of a call that has just failed with a timeout of 0, as if it had waited.
+ * @param {number} timeout in milliseconds
+ */
+export function timedOut(timeout) {
   const message = C.evbus_last_error().replace(/\b0 ms/, `${Math.round(timeout)} ms`);
-  throw new EvbusError(ETIMEDOUT, message.replace('; call again, or evbus_free()', ''));
+  return new EvbusError(ETIMEDOUT, message.replace('; call again, or evbus_free()', ''));
 }

@@ -1,69 +1,58 @@
 // queue.js - a queue of the library, from which this thread takes events when it is ready for them.
 import { Socket } from 'node:net';
-import { setImmediate } from 'node:timers/promises';
 import { C, check, ECLOSED } from './native.js';
+import { releaseWithThread } from './owned.js';
 
-const event = new BigUint64Array(1);
-const tag = new BigInt64Array(1);
+/** The most events that one call takes. */
+export const BATCH = 64;
 
-/** How long events may follow each other before timers and sockets have their turn, in milliseconds. */
-const PORTION = 10;
+/** What the last call of take() has taken, until the next one. The caller must release the events. */
+export const taken = { events: new BigUint64Array(BATCH), tags: new BigInt64Array(BATCH) };
+
+const ignored = Buffer.alloc(64);
 
 export class Queue {
-  /** @type {Array<() => void>} */
-  #waiting = [];
-  #stopped = false;
-  #restAt = 0;
+  #socket;
+  #disown;
 
   /**
    * @param {bigint} bus
-   * @param {string} options
+   * @param {() => void} onReady called when there may be events; again only after take() has found none
    */
-  constructor(bus, options) {
+  constructor(bus, onReady) {
     /** @type {bigint | null} */
-    this.handle = check(C.evbus_queue_open(bus, options));
-    this.socket = new Socket({
-      fd: check(C.evbus_queue_fd_dup(this.handle)),
-      readable: true,
-      writable: false,
-    });
-    this.socket.on('data', () => this.#wake()).unref();
+    this.handle = check(C.evbus_queue_open(bus, null));
+    try {
+      const fd = check(C.evbus_queue_fd_dup(this.handle));
+      const options = { fd, writable: false, onread: { buffer: ignored, callback: () => (onReady(), true) } };
+      this.#socket = new Socket(options).unref();
+    } catch (error) {
+      C.evbus_queue_free(this.handle);
+      throw error;
+    }
+    this.#disown = releaseWithThread('evbus_queue_free', this.handle);
   }
 
   /**
-   * The next event, which the caller must release. Waiting for it keeps the process alive.
-   * @returns {Promise<{ handle: bigint, tag: number } | undefined>} undefined: there will be none
+   * Takes events into `taken`, without waiting.
+   * @param {number} max
+   * @returns {number} how many, or ECLOSED if there will be no more
    */
-  async next() {
-    if (performance.now() > this.#restAt) {
-      await setImmediate();
-      this.#restAt = performance.now() + PORTION;
-    }
-    while (this.handle !== null) {
-      const result = C.evbus_queue_next(this.handle, 0, event, tag);
-      if (result === 1) return { handle: event[0], tag: Number(tag[0]) };
-      if (result === ECLOSED || (check(result) === 0 && this.#stopped)) break;
-      this.socket.ref();
-      await new Promise((resolve) => this.#waiting.push(() => resolve(undefined)));
-    }
-    return undefined;
+  take(max) {
+    const count = C.evbus_queue_next_many(this.handle, 0, taken.events, taken.tags, Math.min(max, BATCH));
+    return count === ECLOSED ? count : check(count);
   }
 
-  /** next() does not wait any more. */
-  stop() {
-    this.#stopped = true;
-    this.#wake();
+  /** @param {boolean} on whether the queue keeps the process alive */
+  keepAlive(on) {
+    if (on) this.#socket.ref();
+    else this.#socket.unref();
   }
 
   free() {
+    this.#disown();
     C.evbus_queue_free(this.handle);
     this.handle = null;
-    this.stop();
-    this.socket.destroy();
-  }
-
-  #wake() {
-    this.socket.unref();
-    for (const resolve of this.#waiting.splice(0)) resolve();
+    this.#socket.destroy();
   }
 }

@@ -1,91 +1,323 @@
-// subscription.js - a subscription, and the loops of the program that take its events.
-import { endEvent, takeEvent } from './event.js';
-import { C, check, text, toOptions, waitFor } from './native.js';
-import { Queue } from './queue.js';
+// subscription.js - a subscription, and the handler or the loops that take its events. The library decides
+// which events may be in flight, and in which order.
+import { setImmediate } from 'node:timers/promises';
+import { Deliveries } from './delivery.js';
+import { readEvents, toReason } from './event.js';
+import { WARNING } from './log.js';
+import { C, check, ECLOSED, EvbusError, text, waitFor } from './native.js';
+import { readOptions } from './options.js';
+import { releaseWithThread } from './owned.js';
+import { Queue, taken } from './queue.js';
 
 /** @typedef {import('./evbus.js').Subscription} Api */
+/** @typedef {import('./delivery.js').Delivery} Delivery */
+/** @typedef {import('./evbus.js').Event} Event */
+/**
+ * @typedef {object} Host what a subscription needs from its bus
+ * @property {{ handle: bigint }} bus
+ * @property {{ size: number, isDefault: boolean }} backlog the setting queue.size; whether it and queue.full are unset
+ * @property {boolean} isClosing
+ * @property {(level: number, line: string) => void} log
+ */
+/**
+ * @typedef {object} Handler
+ * @property {(event: Event, delivery: Delivery) => any} handle
+ * @property {(error: unknown, event: Event) => void} onError
+ */
+
+/** How long events may follow each other before timers and sockets have their turn, in milliseconds. */
+const PORTION = 10;
+
+const counters = ['delivered', 'failed', 'dropped', 'queued', 'peak', 'polled', 'leading'];
 
 /** @implements {Api} */
 export class Subscription {
+  #host;
+  #options;
+  #signal;
   #queue;
-  #ofGroup;
-  #left;
-  #loops = 0;
-  #closing = false;
+  #deliveries;
+  #disown;
+  /** Handler calls that have not ended. */
+  #running = 0;
+  #hasConsumer = false;
+  #restAt = 0;
+  /** @type {Array<(value?: unknown) => void>} */
+  #waiting = [];
+  /** @type {import('./evbus.js').SubscriptionStats | undefined} */
+  #lastStats;
+  #onAbort = () => this.close();
   /** @type {() => void} */
   #end = () => {};
   /** @type {Api['closed']} */
   closed = new Promise((resolve) => (this.#end = resolve));
 
   /**
-   * @param {bigint} bus
+   * @param {Host} host
    * @param {string} pattern
    * @param {import('./evbus.js').SubscribeOptions} options
+   * @param {Handler} [handler]
    */
-  constructor(bus, pattern, { size, bytes, full, ...options }) {
+  constructor(host, pattern, { signal, ...options }, handler) {
+    if (signal !== undefined && typeof signal?.addEventListener !== 'function')
+      throw new TypeError('signal must be an AbortSignal');
     this.pattern = text('the pattern', pattern);
-    this.#ofGroup = options.group !== undefined;
-    /** What it does not take stays in Redis for others, or for later. */
-    this.isKept = this.#ofGroup || options.durable !== undefined;
-    this.#left = options.limit ?? Infinity;
-    const words = toOptions({ ...options, ack: this.#ofGroup ? 'call' : undefined });
-    this.#queue = new Queue(bus, toOptions({ size: size ?? (this.#ofGroup ? 1 : undefined), bytes, full }));
+    this.#host = host;
+    this.#signal = signal;
+    this.#options = readOptions(options, handler !== undefined, host.backlog);
+    this.isKept = this.#options.isKept;
+    this.#deliveries = new Deliveries(host.bus, this.#options, () => this.#freeIfIdle());
+    this.#queue = new Queue(host.bus.handle, () => this.#wake());
     try {
-      /** Its address in the library. @type {bigint | null} */
-      this.handle = check(C.evbus_queue_subscribe(this.#queue.handle, pattern, words, 0));
+      /** Its address in the library; null once it takes no more events. @type {bigint | null} */
+      this.handle = check(C.evbus_queue_subscribe(this.#queue.handle, pattern, this.#options.words, 0));
     } catch (error) {
       this.#queue.free();
       throw error;
     }
+    this.#disown = releaseWithThread('evbus_unsubscribe', this.handle);
+    signal?.addEventListener('abort', this.#onAbort);
+    if (signal?.aborted) this.close();
+    else if (handler) this.#serve(handler);
   }
 
   /** @type {Api['ready']} */
   async ready(timeout = 5000) {
-    await waitFor(() => C.evbus_sub_wait(this.handle, 0), timeout);
+    await waitFor(() => {
+      if (this.handle === null) throw new EvbusError(ECLOSED, 'the subscription has ended');
+      return C.evbus_sub_wait(this.handle, 0);
+    }, timeout);
   }
 
-  async *[Symbol.asyncIterator]() {
-    let event;
-    this.#loops++;
-    try {
-      while ((event = await this.#take())) {
-        yield event;
-        endEvent(event, true);
-      }
-    } finally {
-      if (event) endEvent(event, false);
-      this.#loops--;
-      this.close();
-    }
+  /** @type {Api['stats']} */
+  stats() {
+    if (this.#lastStats) return { ...this.#lastStats };
+    this.#deliveries.flush();
+    const read = (/** @type {string} */ name) => Number(C.evbus_sub_stat(this.handle, name));
+    /** @type {any} */
+    const stats = Object.fromEntries(counters.map((name) => [name, read(name)]));
+    return { ...stats, slow: read('slow') === 1 };
   }
 
   /** @type {Api['close']} */
   close() {
-    this.#closing = true;
-    this.finish();
-  }
-
-  /** Ends it after what waits in its queue. */
-  finish() {
-    this.#queue.stop();
-    if (this.#loops === 0) this.free();
-  }
-
-  /** Ends it, even if a handler is running. */
-  free() {
     if (this.handle === null) return;
-    C.evbus_unsubscribe(this.handle);
+    this.#lastStats = { ...this.stats(), queued: 0, leading: 0 };
+    this.#signal?.removeEventListener('abort', this.#onAbort);
+    this.#disown();
+    C.evbus_unsubscribe(this.handle); // first, or what is returned would be delivered here again
     this.handle = null;
+    for (const delivery of this.#deliveries) if (!delivery.isStarted) this.#deliveries.revoke(delivery);
+    this.#wake();
+    this.#freeIfIdle();
+  }
+
+  /** Closes it if nothing takes its events. */
+  closeIfUnused() {
+    if (!this.#hasConsumer) this.close();
+  }
+
+  /** Whether abandon() would leave events unhandled. */
+  get isBusy() {
+    return this.#running > 0 || this.#deliveries.size > 0 || this.stats().queued > 0;
+  }
+
+  /**
+   * Ends it without waiting for the events in flight, which are returned.
+   * @param {string} [failure] they have failed instead, for this reason
+   */
+  abandon(failure) {
+    this.close();
+    for (const delivery of this.#deliveries) this.#giveUp(delivery, failure);
+    this.#free();
+  }
+
+  [Symbol.asyncIterator]() {
+    this.#hasConsumer = true;
+    if (this.#options.isReliable && !this.#options.isManual) this.#warnOfStream();
+    /** @type {{ current?: Delivery }} */
+    const state = {};
+    const loop = this.#loop(state);
+    // At once: the generator would first wait for the event that a pending next() has asked for.
+    for (const name of /** @type {const} */ (['return', 'throw'])) {
+      const end = loop[name].bind(loop);
+      loop[name] = (/** @type {any} */ value) => (this.#leave(state), end(value));
+    }
+    return loop;
+  }
+
+  /** @param {{ current?: Delivery }} state */
+  async *#loop(state) {
+    const { isManual, isRetried, limit } = this.#options;
+    // The library ends a subscription only when nothing is in flight, but a stream may acknowledge at its end.
+    for (let left = isManual ? limit : Infinity; left > 0;) {
+      const { events, deliveries } = await this.#take(1);
+      if (this.handle === null) return;
+      state.current = deliveries[0];
+      state.current.isStarted = true;
+      if (isManual || isRetried) this.#deliveries.watch(events[0], state.current);
+      if (events[0].type !== 'evbus.poll') left--;
+      yield /** @type {Event} */ (events.pop());
+      if (!isManual) this.#deliveries.finish(state.current);
+    }
+    this.close();
+  }
+
+  /**
+   * A loop was left, or its stream destroyed.
+   * @param {{ current?: Delivery }} state
+   */
+  #leave({ current }) {
+    const failure = this.handle === null || this.#host.isClosing ? undefined : 'the loop was left';
+    this.close();
+    if (this.#options.isManual) for (const delivery of this.#deliveries) this.#giveUp(delivery, failure);
+    else if (current) this.#giveUp(current, failure);
+  }
+
+  /**
+   * @param {Delivery} delivery
+   * @param {string} [failure]
+   */
+  #giveUp(delivery, failure) {
+    if (failure) this.#deliveries.drop(delivery, failure);
+    else this.#deliveries.revoke(delivery);
+  }
+
+  /** Only the call stack shows that the iterator is for a stream. */
+  #warnOfStream() {
+    if (!new Error().stack?.split('\n', 4)[3]?.includes('node:internal/streams/')) return;
+    const remedy = "subscribe with ack: 'manual' and call event.ack()";
+    const problem = 'a stream reads ahead, so events are acknowledged before they are processed';
+    this.#host.log(WARNING, `${this.pattern}: ${problem}: ${remedy}`);
+  }
+
+  /** @param {Handler} handler */
+  async #serve(handler) {
+    const { batch, concurrency, isManual } = this.#options;
+    this.#hasConsumer = true;
+    await null; // the handler may use what on() returns
+    while (this.handle !== null) {
+      const { events, deliveries } = await this.#take(batch ?? concurrency);
+      for (let i = 0; i < events.length; i++) {
+        if (performance.now() > this.#restAt) await this.#rest();
+        if (this.handle === null) break;
+        if (isManual) this.#deliveries.watch(events[i], deliveries[i]);
+        const call = this.#call(handler, events[i], deliveries[i]);
+        if (call && batch) await call;
+        if (batch && deliveries[i].isReturned) {
+          for (const later of deliveries.slice(i + 1)) this.#deliveries.revoke(later); // keeps the order
+          break;
+        }
+      }
+      events.length = 0; // a forgotten event must not stay reachable
+    }
+  }
+
+  /**
+   * @param {Handler} handler
+   * @param {Event} event
+   * @param {Delivery} delivery
+   * @returns {Promise<void> | void} a promise if the handler has not ended
+   */
+  #call(handler, event, delivery) {
+    delivery.isStarted = true;
+    this.#running++;
+    try {
+      const result = handler.handle(event, delivery);
+      if (typeof result?.then === 'function')
+        return Promise.resolve(result).then(
+          () => this.#succeed(delivery),
+          (error) => this.#fail(handler, event, delivery, error),
+        );
+    } catch (error) {
+      return this.#fail(handler, event, delivery, error);
+    }
+    this.#succeed(delivery);
+  }
+
+  /** @param {Delivery} delivery */
+  #succeed(delivery) {
+    if (!this.#options.isManual) this.#deliveries.finish(delivery);
+    this.#endCall();
+  }
+
+  /**
+   * @param {Handler} handler
+   * @param {Event} event
+   * @param {Delivery} delivery
+   * @param {any} error
+   */
+  #fail(handler, event, delivery, error) {
+    const isStopping = this.handle === null || (this.#host.isClosing && this.#options.isReliable);
+    const isAbort = error?.name === 'AbortError' || (this.#signal?.aborted && error === this.#signal.reason);
+    if (isStopping && isAbort) {
+      this.close();
+      this.#deliveries.revoke(delivery);
+    } else {
+      const reason = toReason(error);
+      if (event.deadline !== null && delivery.handle !== null && !delivery.isReplied)
+        C.evbus_reply_error(this.#host.bus.handle, delivery.handle, reason);
+      this.#deliveries.fail(delivery, reason);
+      try {
+        handler.onError(error, event);
+      } catch (thrown) {
+        Promise.reject(thrown); // for the process's handler of unhandled rejections
+      }
+    }
+    this.#endCall();
+  }
+
+  #endCall() {
+    this.#running--;
+    this.#wake();
+    this.#freeIfIdle();
+  }
+
+  /**
+   * Waits for events, which keeps the process alive.
+   * @param {number} max how many may be started, together with the handler calls that are running
+   * @returns {Promise<{ events: Event[], deliveries: Delivery[] }>} none if the subscription has ended
+   */
+  async #take(max) {
+    for (;;) {
+      if (performance.now() > this.#restAt) await this.#rest();
+      if (this.handle === null) return { events: [], deliveries: [] };
+      this.#deliveries.flush();
+      const count = this.#running < max ? this.#queue.take(max - this.#running) : 0;
+      if (count === 0) {
+        this.#queue.keepAlive(true);
+        await new Promise((resolve) => this.#waiting.push(resolve));
+      } else if (count === ECLOSED) {
+        this.close();
+      } else {
+        const deliveries = [];
+        for (let i = 0; i < count; i++) deliveries.push(this.#deliveries.add(taken.events[i]));
+        const events = readEvents(taken.events, count, deliveries);
+        if (events[0].type !== 'evbus.answer') return { events, deliveries };
+        this.close(); // the library has ended it
+      }
+    }
+  }
+
+  async #rest() {
+    await setImmediate();
+    this.#restAt = performance.now() + PORTION;
+  }
+
+  #wake() {
+    if (this.#waiting.length === 0) return;
+    this.#queue.keepAlive(false);
+    for (const resolve of this.#waiting.splice(0)) resolve();
+  }
+
+  #freeIfIdle() {
+    if (this.handle === null && this.#running === 0 && this.#deliveries.size === 0) this.#free();
+  }
+
+  #free() {
+    if (this.#queue.handle === null) return;
+    this.#deliveries.flush();
     this.#queue.free();
     this.#end();
-  }
-
-  async #take() {
-    if (this.#closing && this.#ofGroup) return undefined; // to take an event and drop it would count as an attempt
-    const next = await this.#queue.next(); // says of a durable subscription that the last event is handled
-    if (next && this.#closing) C.evbus_event_unref(next.handle);
-    if (!next || this.#closing) return undefined;
-    if (--this.#left === 0) this.#queue.stop();
-    return takeEvent(next.handle, this.#ofGroup);
   }
 }

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# The package for Node.js: `build` makes its program for beside_languages, `lint` looks at the source, and without an
+# The package for Node.js: `build` makes its driver for the conformance suite, `lint` looks at the source, and without an
 # argument both are done, and its own tests. B is the build folder; what npm brings is kept there.
 set -u
 . tests/harness/check.sh
@@ -17,8 +17,8 @@ install_once() { # install_once FOLDER FILE [PACKAGE...]: again when the file ha
 build() { # another test may be using it: what has not changed stays as it is
     mkdir -p "$here/evbus" && cp -ru examples/node/. "$here/evbus" &&
         install_once "$here/evbus" "$here/evbus/package.json" &&
-        printf '#!/bin/sh\nEVBUS_LIBRARY="%s" exec node "%s" "$@"\n' "$EVBUS_LIBRARY" "$here/evbus/test/peer.js" \
-            >"$here/peer.new" && chmod +x "$here/peer.new" && mv "$here/peer.new" "$here/peer"
+        printf '#!/bin/sh\nEVBUS_LIBRARY="%s" exec node "%s" "$@"\n' "$EVBUS_LIBRARY" "$here/evbus/test/driver.js" \
+            >"$here/driver.new" && chmod +x "$here/driver.new" && mv "$here/driver.new" "$here/driver"
 }
 
 lint() {

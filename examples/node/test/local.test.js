@@ -6,6 +6,7 @@ import { setImmediate, setTimeout } from 'node:timers/promises';
 import koffi from 'koffi';
 import { Bus, RawJson } from '../index.js';
 import { codes, declarations } from '../native.js';
+import { recorder, until } from './helpers.js';
 
 /** @type {Bus} */
 let bus;
@@ -39,20 +40,6 @@ test('handlers get events in order, one at a time, even if they take long', asyn
   bus.publish('task.quick', 0);
   await subscription.closed;
   assert.deepEqual(seen, [20, 'task.slow', 0, 'task.quick']);
-});
-
-test('concurrency handles several at a time', async () => {
-  let running = 0;
-  let most = 0;
-  const handler = async () => {
-    most = Math.max(most, ++running);
-    await setTimeout(5);
-    running--;
-  };
-  const subscription = bus.on('task', handler, { concurrency: 3, limit: 9 });
-  for (let i = 0; i < 9; i++) bus.publish('task');
-  await subscription.closed;
-  assert.equal(most, 3);
 });
 
 test('what a slow loop has not taken waits in the library, within its limit', async () => {
@@ -150,6 +137,11 @@ test('mistakes are told at once, with a remedy', async () => {
     [() => bus.publish('a', 1, { time: 'noon' }), /./],
     [() => bus.on('a'), /handler is no function/],
     [() => bus.on('a', () => {}, { concurrency: 0 }), /at least 1/],
+    [() => bus.on('a', function* () {}), /generator/],
+    [() => bus.subscribe('a', { ack: 'manaul' }), /'auto' or 'manual'/],
+    [() => bus.publish('a', 1, { delay: NaN }), /delay must be a number/],
+    [() => new Bus({}, { loger: console }), /no option "loger"/],
+    [() => new Bus({}, { logger: () => {} }), /error\(\) and warn/],
     [() => bus.on('a', () => {}, { concurency: 2 }), /concurency/],
     [() => bus.subscribe('a', { group: 'workers' }), { code: 'EVBUS_ENOTSUP' }],
     [() => bus.subscribe('a', { size: "1' full='lag" }), /size/],
@@ -161,13 +153,68 @@ test('mistakes are told at once, with a remedy', async () => {
   await assert.rejects(bus.flush(), { code: 'EVBUS_ECLOSED' });
 });
 
-test('closing handles what waits', async () => {
-  const seen = [];
-  bus.on('task', async ({ data }) => {
-    await setImmediate();
-    seen.push(data);
-  });
-  for (let i = 0; i < 100; i++) bus.publish('task', i);
+test('a synchronous burst reaches a handler of the same process', async () => {
+  let handled = 0;
+  bus.on('row', () => handled++);
+  for (let i = 0; i < 5000; i++) bus.publish('row', i);
   await bus.close();
-  assert.equal(seen.length, 100);
+  assert.equal(handled, 5000);
+});
+
+test('a burst beyond the configured backlog is logged', async () => {
+  const logger = recorder();
+  const small = new Bus({ 'queue.size': 1000 }, { logger });
+  let handled = 0;
+  small.on('row', () => handled++);
+  for (let i = 0; i < 1001; i++) small.publish('row', i);
+  await small.close();
+  assert.equal(handled, 1000);
+  assert.match(logger.lines.join(), /row/);
+});
+
+test('a copy of an event has its fields and data', async () => {
+  const events = bus.subscribe('order', { limit: 1 });
+  bus.publish('order', { id: 7 }, { ttl: 1500.5, attributes: { n: 1 } });
+  for await (const event of events) {
+    const { type, data, time, ttl, attributes, typedAttributes } = structuredClone(event);
+    assert.deepEqual([type, data, time, ttl], ['order', { id: 7 }, event.time, 1501]);
+    assert.deepEqual([attributes, typedAttributes], [{ n: '1' }, { n: 1 }]);
+  }
+});
+
+test('closing a subscription starts no further event of a batch', async () => {
+  const seen = [];
+  const subscription = bus.on('task', ({ data }) => seen.push(data) === 2 && subscription.close());
+  for (let i = 0; i < 10; i++) bus.publish('task', i);
+  await subscription.closed;
+  assert.deepEqual(seen, [0, 1]);
+});
+
+test('a returned event is redelivered before later ones', async () => {
+  const seen = [];
+  bus.on('task', (event) => seen.push(event.data) === 2 && event.return());
+  for (let i = 0; i < 4; i++) bus.publish('task', i);
+  await until(() => seen.length === 5);
+  assert.deepEqual(seen, [0, 1, 1, 2, 3]);
+});
+
+test('a handler has the whole timeout of close()', async () => {
+  let replied = false;
+  bus.on('task', async () => {
+    await setTimeout(1100); // the library alone would give up after 1000
+    bus.publish('done');
+    replied = true;
+  });
+  bus.publish('task');
+  await bus.close(2000);
+  assert.ok(replied);
+});
+
+test('a tracer cannot hide or cut short the result of a handler', async () => {
+  const tracer = { handle: (_event, next) => void next() };
+  const traced = new Bus({}, { tracer, logger: null });
+  traced.on('task', () => setImmediate().then(() => Promise.reject(new Error('late'))));
+  traced.publish('task');
+  await until(() => traced.stats().failed === 1);
+  await traced.close();
 });

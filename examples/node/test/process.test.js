@@ -1,20 +1,24 @@
 // process.test.js - how programs end.
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
+import { once } from 'node:events';
 import { before, test } from 'node:test';
 import { promisify } from 'node:util';
+import { Worker } from 'node:worker_threads';
 import { Bus } from '../index.js';
+import { until } from './helpers.js';
 import { Redis } from './redis.js';
 
+const module = JSON.stringify(new URL('../index.js', import.meta.url).href);
 const redis = new Redis();
 before(() => redis.start());
 
 /** Runs a program that has a bus on the test's Redis; rejects if it does not end by itself within 10 seconds. */
-async function run(program) {
-  const module = JSON.stringify(new URL('../index.js', import.meta.url).href);
-  const opening = `import { Bus } from ${module}; const bus = new Bus(${JSON.stringify(redis.settings)});`;
+async function run(program, env = {}) {
+  const settings = JSON.stringify({ ...redis.settings, 'group.retry.delay': '10ms' });
+  const opening = `import { Bus } from ${module}; const bus = new Bus(${settings});`;
   const words = ['--input-type=module', '--eval', opening + program];
-  return promisify(execFile)(process.execPath, words, { timeout: 10000 });
+  return promisify(execFile)(process.execPath, words, { timeout: 10000, env: { ...process.env, ...env } });
 }
 
 test('a program without subscriptions ends by itself, and all that it published arrives', async () => {
@@ -49,4 +53,45 @@ test('process.exit() does not wait for what a program waits for', async () => {
 
 test('an error that nobody handles ends a program', async () => {
   await assert.rejects(run(`bus.on('task', () => {}); throw new Error('a mistake')`), { code: 1 });
+});
+
+test('ignoring EVBUS_REDIS_URL is warned of, without showing the URL', async () => {
+  const url = `unix://${redis.settings['redis.path']}`;
+  const program = `
+    for (const env of [undefined, false, true]) console.log(new Bus({}, { env }).mode === 'local-only');`;
+  const { stdout, stderr } = await run(program, { EVBUS_REDIS_URL: url });
+  assert.equal(stdout, 'true\ntrue\nfalse\n');
+  assert.equal(stderr.match(/ignores EVBUS_REDIS_URL.*env: true/g).length, 1);
+  assert.ok(!stderr.includes(redis.folder));
+});
+
+test('a crash in a handler counts as an attempt, and an exit does not', async () => {
+  const work = (end) => `
+    await bus.on('risky', (job) => { console.log(job.attempt); ${end} }, { group: 'workers' }).ready();`;
+  assert.equal((await run(`${work('process.exit(0)')} bus.publish('risky');`)).stdout, '1\n');
+  await assert.rejects(run(work('process.exit(3)')), { stdout: '1\n' });
+  assert.equal((await run(work('process.exit(0)'))).stdout, '2\n');
+});
+
+test('after worker.terminate(), the bus of the worker is gone and its job is redelivered', async () => {
+  const settings = { ...redis.settings, 'group.reclaim': '1s' };
+  const program = `
+    const { parentPort, workerData } = require('node:worker_threads');
+    import(${module}).then(async ({ Bus }) => {
+      const bus = new Bus(workerData);
+      bus.on('alive', () => {});
+      bus.on('job', (job) => new Promise(() => parentPort.postMessage(job)), { group: 'pool' });
+      await bus.connected();
+      bus.publish('job', 'paint');
+    });`;
+  const worker = new Worker(program, { eval: true, workerData: settings });
+  const [job] = await once(worker, 'message');
+  assert.equal(job.data, 'paint');
+  await worker.terminate();
+
+  const bus = new Bus(settings);
+  await until(async () => (await bus.publishConfirmed('alive')) === 0);
+  const again = await new Promise((resolve) => bus.on('job', resolve, { group: 'pool' }));
+  assert.equal(again.id, job.id);
+  await bus.close();
 });

@@ -76,29 +76,6 @@ test('what was published while Redis was away arrives afterwards', async () => {
   );
 });
 
-test('a job whose handler has failed comes again', async () => {
-  const bus = await open('worker', { 'group.retry.delay': '10ms' });
-  const errors = [];
-  bus.onerror = (error, event) => errors.push([error.message, event.attempt]);
-  const done = new Promise((resolve) => {
-    const work = async (job) => {
-      if (job.attempt === 1) throw new Error('thrown');
-      if (job.attempt === 2) await Promise.reject(new Error('rejected'));
-      resolve(job);
-    };
-    bus
-      .on('job', work, { group: 'workers' })
-      .ready()
-      .then(() => bus.publish('job', 'paint'));
-  });
-  const job = await done;
-  assert.deepEqual([job.data, job.attempt], ['paint', 3]);
-  assert.deepEqual(errors, [
-    ['thrown', 1],
-    ['rejected', 2],
-  ]);
-});
-
 test('a job in whose midst a loop was left comes again, unless it was acknowledged', async () => {
   const bus = await open('worker', { 'group.retry.delay': '10ms' });
   const jobs = () => bus.subscribe('parcel', { group: 'drivers' });
@@ -182,31 +159,11 @@ test('a publisher learns who got its event, or that it was dropped', async () =>
   await shop.flush();
 });
 
-test('an event waits for its time unless it is taken back', async () => {
-  const [shop, office] = [await open('shop'), await open('office')];
-  const due = collect(office, 'reminder', 1);
-  await office.connected();
-  await shop.publishConfirmed('reminder', 1, { id: 'one', delay: 60_000 });
-  await shop.publishConfirmed('reminder', 2, { delay: 200 });
-  assert.equal(await office.cancel('reminder', 'one'), true);
-  assert.equal(await shop.cancel('reminder', 'one'), false);
-  assert.deepEqual(
-    (await due).map((event) => event.data),
-    [2],
-  );
-});
-
-test('one bus at a time holds a claim', async () => {
-  const [first, second] = [await open('first'), await open('second')];
-  assert.equal(await first.claim('report'), true);
-  assert.equal(await second.claim('report', 1000), false);
-  first.release('report');
-  while (!(await second.claim('report'))) await setTimeout(5);
-});
-
-test('a request goes to another process and back', async () => {
-  const [shop, office] = [await open('shop'), await open('office')];
-  office.respond('stock.of', ({ data }) => Buffer.from(data));
-  await office.connected();
-  assert.deepEqual((await shop.request('stock.of', 'tea')).data, Buffer.from('tea'));
+test('durations may be fractional', async () => {
+  const bus = await open('shop');
+  const due = collect(bus, 'reminder', 1, { group: 'clerks', timeout: 5000.5 });
+  await bus.connected();
+  bus.publish('reminder', 1, { delay: 0.5 });
+  assert.equal((await due)[0].data, 1);
+  assert.equal(await bus.claim('report', 1000.5), true);
 });

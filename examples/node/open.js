@@ -1,0 +1,30 @@
+// open.js - opens a bus with settings from the program, the environment and a file.
+import { C, check, takeText, text, toValue } from './native.js';
+
+/**
+ * @param {import('./evbus.js').Settings | undefined} settings
+ * @param {Pick<import('./evbus.js').BusOptions, 'env' | 'file'>} sources
+ */
+export function openBus(settings, { env = !settings, file }) {
+  const config = check(C.evbus_config_new());
+  try {
+    if (file !== undefined) check(C.evbus_config_load_file(config, text('file', file)));
+    if (env) check(C.evbus_config_load_env(config, env === true ? null : text('env', env)));
+    for (const [key, value] of Object.entries(settings ?? {}))
+      check(C.evbus_config_set(config, text('a setting', key), toValue(key, value)));
+    const dump = takeText(C.evbus_config_dump(config));
+    return {
+      dump,
+      logsToStderr: C.evbus_config_get(config, 'log.stderr') === 'yes',
+      logsWarnings: !['none', 'error'].includes(C.evbus_config_get(config, 'log.level')),
+      backlog: {
+        size: Number(C.evbus_config_get(config, 'queue.size')),
+        isDefault: dump.match(/^queue\.(size|full) .*# default$/gm)?.length === 2,
+      },
+      /** @type {bigint} */
+      handle: check(C.evbus_open(config)),
+    };
+  } finally {
+    C.evbus_config_free(config);
+  }
+}

@@ -1,0 +1,56 @@
+// options.js - translates the options of a subscription for the library.
+import { inspect } from 'node:util';
+import { toDuration, toOptions } from './native.js';
+import { BATCH } from './queue.js';
+
+/**
+ * No handler runs while a synchronous loop publishes, and the library drops a bus's own events if they find no
+ * room. So unless the program chooses a size or a policy, it is queue.bytes that limits the backlog.
+ */
+const BURST = 100_000;
+
+/** Any number of loops may iterate over one subscription, each with an event in flight. */
+const LOOPS = 1024;
+
+/**
+ * @param {import('./evbus.js').SubscribeOptions} options without `signal`
+ * @param {boolean} hasHandler
+ * @param {import('./subscription.js').Host['backlog']} backlog
+ */
+export function readOptions({ ack = 'auto', concurrency, ...options }, hasHandler, backlog) {
+  if (ack !== 'auto' && ack !== 'manual')
+    throw new TypeError(`ack must be 'auto' or 'manual', not ${inspect(ack)}`);
+  if (concurrency !== undefined && !(concurrency >= 1))
+    throw new RangeError('concurrency must be at least 1');
+  const has = (/** @type {Array<keyof typeof options>} */ ...names) =>
+    names.some((name) => options[name] !== undefined);
+  const isManual = ack === 'manual';
+
+  if (has('group')) options.size ??= Math.ceil(concurrency ?? 1);
+  else options.size ??= backlog.isDefault && !has('full', 'durable', 'leader') ? BURST : backlog.size;
+  const isPaced = hasHandler || isManual || has('claim', 'leader', 'poll');
+  concurrency = Math.ceil(concurrency ?? (isPaced ? 1 : LOOPS));
+  const batch = hasHandler && !isManual && concurrency === 1 ? BATCH : undefined;
+
+  return {
+    words: toOptions({
+      ...options,
+      timeout: toDuration('timeout', options.timeout),
+      poll: toDuration('poll', options.poll),
+      key: options.key ?? (concurrency > 1 ? 'none' : undefined),
+      ack: 'explicit',
+      concurrency,
+      batch,
+    }),
+    concurrency,
+    batch,
+    limit: options.limit ?? Infinity,
+    isManual,
+    /** A failed event is redelivered. */
+    isRetried: has('group', 'claim'),
+    /** An event that is not completed is redelivered. */
+    isReliable: has('group', 'claim', 'durable', 'leader'),
+    /** Its backlog stays in Redis when it ends. */
+    isKept: has('group', 'durable'),
+  };
+}

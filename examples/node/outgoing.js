@@ -1,0 +1,83 @@
+// outgoing.js - makes the library's events from a program's data and options.
+import { inspect } from 'node:util';
+import { C, check, text, toMs } from './native.js';
+
+export class RawJson {
+  /** @param {string | Uint8Array} json */
+  constructor(json) {
+    this.bytes = Buffer.from(json);
+  }
+}
+
+/**
+ * A Date or Unix time in milliseconds, in microseconds.
+ * @param {string} name
+ * @param {unknown} time
+ */
+function toMicroseconds(name, time) {
+  const us = Math.round(Number(time) * 1000);
+  if (Number.isFinite(us)) return BigInt(us);
+  throw new RangeError(`${name} must be a Date or Unix time in milliseconds, not ${inspect(time)}`);
+}
+
+/** @type {Record<string, (event: bigint, value: any) => unknown>} */
+const setters = {
+  id: (event, value) => C.evbus_event_set_id(event, text('id', value)),
+  version: (event, value) => C.evbus_event_set_version(event, text('version', value)),
+  source: (event, value) => C.evbus_event_set_source(event, text('source', value)),
+  correlation: (event, value) => C.evbus_event_set_correlation(event, text('correlation', value)),
+  time: (event, value) => C.evbus_event_set_time_us(event, toMicroseconds('time', value)),
+  due: (event, value) => C.evbus_event_set_due_us(event, toMicroseconds('due', value)),
+  ttl: (event, value) => C.evbus_event_set_ttl(event, BigInt(toMs('ttl', value))),
+  delay: (event, value) => C.evbus_event_set_delay(event, BigInt(toMs('delay', value))),
+  attributes(event, values) {
+    for (const [name, value] of Object.entries(values))
+      check(C.evbus_event_set_attr_json(event, text('an attribute', name), JSON.stringify(value)));
+  },
+  cause(event, { correlation, attributes: { traceparent, tracestate } }) {
+    check(setters.correlation(event, correlation));
+    const trace = Object.entries({ traceparent, tracestate }).filter(([, value]) => value !== undefined);
+    setters.attributes(event, Object.fromEntries(trace));
+  },
+};
+
+/** @param {unknown} data */
+function toJson(data) {
+  const json = JSON.stringify(data);
+  if (json === undefined) throw new TypeError(`JSON cannot express the data ${inspect(data)}`);
+  return new RawJson(json);
+}
+
+/**
+ * @param {bigint} event
+ * @param {unknown} data
+ */
+function setData(event, data) {
+  if (data instanceof ArrayBuffer) data = new Uint8Array(data);
+  if (data instanceof Uint8Array) return C.evbus_event_set_bytes(event, data, data.length);
+  const { bytes } = data instanceof RawJson ? data : toJson(data);
+  return C.evbus_event_set_json(event, bytes, bytes.length);
+}
+
+/**
+ * Makes an event for the library and has it sent by `send`.
+ * @template T
+ * @param {string} type
+ * @param {unknown} data
+ * @param {import('./evbus.js').EventFields} fields
+ * @param {(event: bigint) => T} send
+ */
+export function sendEvent(type, data, fields, send) {
+  const event = check(C.evbus_event_new(text('the type', type)));
+  try {
+    if (data !== undefined) check(setData(event, data));
+    for (const [name, value] of Object.entries(fields)) {
+      if (value === undefined) continue;
+      if (!Object.hasOwn(setters, name)) throw new TypeError(`there is no option "${name}"`);
+      check(setters[name](event, value));
+    }
+    return send(event);
+  } finally {
+    C.evbus_event_unref(event);
+  }
+}
