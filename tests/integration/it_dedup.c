@@ -317,11 +317,12 @@ START_TEST(event_that_waited_for_memory_is_no_duplicate)
 {
     evbus *bus = open_with(NULL, NULL);
     ck_assert(!is_duplicate(bus, "t", "first"));
+    ck_assert_int_eq(server_command(server, "CONFIG RESETSTAT"), 0);
     ck_assert_int_eq(server_command(server, "CONFIG SET maxmemory 1"), 0);
     publish_reported(bus, event_with("t", "a"));
     for (struct wait w = wait_for(SOON); true;) {
         char *errors = server_text(server, "INFO errorstats");
-        bool refused = strstr(errors, "OOM") != NULL;
+        bool refused = strstr(errors, "errorstat_") != NULL; /* Redis 6.2 does not call it OOM */
         free(errors);
         if (refused)
             break;

@@ -25,7 +25,7 @@ function add(check, words,    i) {
 match($0, /^[^ ]+:[0-9]+:[FE]:[^:]*:[^:]+:[0-9]+: /) {
     words = substr($0, RLENGTH + 1)
     split($0, part, ":")
-    add(program "/" part[5], words)
+    add(program "/" part[5] ":" part[6], words)
 }
 END {
     for (reason in note)
