@@ -6,8 +6,12 @@ import "C"
 import (
 	"context"
 	"errors"
+	"math"
 	"runtime"
+	"strconv"
 	"strings"
+	"time"
+	"unsafe"
 )
 
 // Code is the kind of an error: errors.Is(err, evbus.ErrTimeout).
@@ -50,6 +54,8 @@ func (e *Error) Error() string { return e.Message }
 func (e *Error) Unwrap() error { return e.Code }
 
 var errClosed = &Error{ErrClosed, "the bus is closed"}
+
+var errDeadline = &Error{ErrTimeout, "the deadline of the context has already passed"}
 
 // call calls a function of the library, which keeps the sentence of an error for the calling thread.
 // The goroutine stays on it until the sentence is read, which takes a tenth of the call's time.
@@ -98,3 +104,33 @@ func text(s string) *C.char {
 	copy(bytes, s)
 	return (*C.char)(pointer(bytes))
 }
+
+// pointer is where bytes are, valid for the call that gets it; never nil, which the library takes for an error.
+func pointer(bytes []byte) unsafe.Pointer {
+	if len(bytes) == 0 {
+		bytes = []byte{0}
+	}
+	return unsafe.Pointer(&bytes[0])
+}
+
+// millis converts to milliseconds. A positive duration never becomes 0, which has special meanings.
+func millis(d time.Duration) C.int64_t {
+	if d > 0 && d < time.Millisecond {
+		return 1
+	}
+	return C.int64_t(d.Milliseconds())
+}
+
+// shortMillis is millis for parameters of type int; -1 for negative durations.
+func shortMillis(d time.Duration) C.int {
+	switch {
+	case d < 0:
+		return -1
+	case millis(d) > math.MaxInt32:
+		return math.MaxInt32
+	}
+	return C.int(millis(d))
+}
+
+// durationOption is a duration as the value of an option.
+func durationOption(d time.Duration) string { return strconv.FormatInt(int64(millis(d)), 10) + "ms" }

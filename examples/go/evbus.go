@@ -1,6 +1,7 @@
 // Package evbus is an event bus for the subscribers of this process and, through Redis, of others.
 //
-// It stands on libevbus, whose manual begins with "man 7 evbus".
+// It wraps libevbus, whose manual begins with "man 7 evbus". A call whose context has already ended
+// starts nothing.
 package evbus
 
 // #cgo pkg-config: evbus
@@ -9,86 +10,74 @@ import "C"
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"runtime"
+	"runtime/cgo"
 	"sync"
 	"time"
 	"unsafe"
 )
 
-// closeTime is how long Close waits for handlers, and then for Redis.
-const closeTime = 5 * time.Second
+// closeTime is the timeout of Close. The library reserves the last second for Redis.
+const closeTime = 6 * time.Second
 
 // Bus publishes events and delivers them. All its methods may be called from any goroutine.
 type Bus struct {
-	mu         sync.RWMutex // held by calls that use raw, none of which waits for long
-	raw        *C.evbus     // nil after Close
-	isStopping bool
-	answers    *answers
-	stopping   chan struct{}  // closed with isStopping
-	handlers   sync.WaitGroup // calls of Handle that have not ended
-	jobs       sync.WaitGroup // the same for groups
+	trace     Trace
+	queueSize string     // the setting queue.size
+	password  cgo.Handle // of Config.Password, or 0
+	answers   *answers
+	closing   chan struct{}  // closed with mu held
+	closeOnce sync.Once      // later callers of Close wait for the first
+	handlers  sync.WaitGroup // subscriptions with a handler that have not ended
+
+	mu  sync.RWMutex // held by calls that use raw, none of which waits for long
+	raw *C.evbus     // nil after Close
 }
 
 // Open opens a bus with the settings of "man 5 evbus_config", or with those of the environment, such
-// as EVBUS_REDIS_URL, if settings is nil. It does not wait for Redis: see Wait.
+// as EVBUS_REDIS_URL, if settings is nil. It does not wait for Redis: see Wait. Config combines both.
 func Open(settings map[string]string) (*Bus, error) {
-	config := C.evbus_config_new()
-	defer C.evbus_config_free(config)
-	if settings == nil {
-		if _, err := call(func() C.int { return C.evbus_config_load_env(config, nil) }); err != nil {
-			return nil, err
-		}
-	}
-	for key, value := range settings {
-		if err := check(key, value); err != nil {
-			return nil, err
-		}
-		if _, err := call(func() C.int { return C.evbus_config_set(config, text(key), text(value)) }); err != nil {
-			return nil, err
-		}
-	}
-	bus := &Bus{stopping: make(chan struct{})}
-	if err := made(func() bool { bus.raw = C.evbus_open(config); return bus.raw != nil }); err != nil {
-		return nil, err
-	}
-	answers, err := newAnswers(bus.raw)
-	if err != nil {
-		C.evbus_free(bus.raw)
-		return nil, err
-	}
-	bus.answers = answers
-	runtime.SetFinalizer(bus, func(bus *Bus) { go bus.Close() })
-	return bus, nil
+	return Config{Settings: settings, Env: settings == nil}.Open()
 }
 
-// Close ends the bus: what was published goes out, and handlers finish what they have got. For each it
-// waits up to five seconds; call Flush before for more. The error tells what is lost. A handler must not
-// call Close, which waits for it.
-func (b *Bus) Close() error {
-	b.mu.Lock()
-	isFirst := !b.isStopping
-	b.isStopping = true
-	b.mu.Unlock()
-	if !isFirst {
-		return nil
-	}
+// Close shuts the bus down gracefully: handlers have five seconds to finish, and can still publish and
+// reply, and Redis has one more to acknowledge what was published. The error reports what was lost.
+// A handler must not call Close, which waits for it.
+func (b *Bus) Close() error { return b.CloseWithin(closeTime) }
+
+// CloseWithin is Close with another timeout: see "man 3 evbus_close".
+func (b *Bus) CloseWithin(timeout time.Duration) (err error) {
+	b.closeOnce.Do(func() { err = b.close(timeout) })
+	return err
+}
+
+func (b *Bus) close(timeout time.Duration) error {
+	deadline := time.Now().Add(timeout)
 	runtime.SetFinalizer(b, nil)
-	close(b.stopping)
-	done := endsWithin(&b.jobs, closeTime) // what they have done can be told only before the bus is closed
-	_, err := call(func() C.int { return C.evbus_close(b.raw, C.int(closeTime.Milliseconds())) })
-	done = endsWithin(&b.handlers, closeTime) && done
-	if err == nil && !done {
+	b.mu.Lock()
+	close(b.closing)
+	b.mu.Unlock()
+	_, err := call(func() C.int { return C.evbus_close(b.raw, shortMillis(timeout)) })
+	if err == nil && !endsWithin(&b.handlers, time.Until(deadline)) {
 		err = &Error{ErrTimeout, "the bus is closed, but a handler still runs"}
 	}
+	b.free()
+	return err
+}
+
+func (b *Bus) free() {
 	b.mu.Lock()
 	raw := b.raw
 	b.raw = nil
 	b.mu.Unlock()
 	C.evbus_free(raw)
-	b.answers.free()
-	return err
+	if b.answers != nil {
+		b.answers.free()
+	}
+	if b.password != 0 {
+		b.password.Delete()
+	}
 }
 
 func endsWithin(running *sync.WaitGroup, limit time.Duration) bool {
@@ -98,6 +87,16 @@ func endsWithin(running *sync.WaitGroup, limit time.Duration) bool {
 	case <-ended:
 		return true
 	case <-time.After(limit):
+		return false
+	}
+}
+
+// isClosed reports whether a channel that carries no values is closed.
+func isClosed(signal <-chan struct{}) bool {
+	select {
+	case <-signal:
+		return true
+	default:
 		return false
 	}
 }
@@ -119,67 +118,6 @@ func (b *Bus) do(f func(bus *C.evbus) C.int) (result int, err error) {
 		return err
 	})
 	return result, err
-}
-
-// Publish publishes an event and does not wait. Data is encoded as JSON, but for nil (no data), []byte
-// (binary data) and json.RawMessage (JSON already). While Redis is away the event is kept and sent later: see Flush.
-func (b *Bus) Publish(eventType string, data any) error {
-	event, err := newEvent(eventType, data)
-	if err != nil {
-		return err
-	}
-	return b.PublishEvent(event, 0)
-}
-
-// Flags tell PublishEvent where an event goes. They can be added.
-type Flags int
-
-const (
-	LocalOnly Flags = C.EVBUS_LOCAL_ONLY // only to subscribers in this process
-	RedisOnly Flags = C.EVBUS_REDIS_ONLY // only through Redis, also to subscribers in this process
-	NoHistory Flags = C.EVBUS_NO_HISTORY // not kept in Redis
-	Batch     Flags = C.EVBUS_BATCH      // with others of its type in one event "<type>.batch"
-)
-
-// PublishEvent publishes an event with all that it has: attributes, a source, a time to live.
-func (b *Bus) PublishEvent(event *Event, flags Flags) error {
-	raw, err := event.toC()
-	if err != nil {
-		return err
-	}
-	defer C.evbus_event_unref(raw)
-	_, err = b.do(func(bus *C.evbus) C.int { return C.evbus_publish_event(bus, raw, C.int(flags)) })
-	return err
-}
-
-// Request publishes an event and waits for a reply, until ctx ends or for the setting request.timeout.
-// Its errors are ErrNoResponder, ErrRemote with the sentence of who refused it, ErrTimeout and others.
-func (b *Bus) Request(ctx context.Context, eventType string, data any) (*Event, error) {
-	event, err := newEvent(eventType, data)
-	if err != nil {
-		return nil, err
-	}
-	return b.RequestEvent(ctx, event)
-}
-
-// RequestEvent is Request for an event with attributes and more.
-func (b *Bus) RequestEvent(ctx context.Context, event *Event) (*Event, error) {
-	raw, err := event.toC()
-	if err != nil {
-		return nil, err
-	}
-	defer C.evbus_event_unref(raw)
-	var options *C.char
-	if deadline, ok := ctx.Deadline(); ok {
-		options = text("timeout=" + milliseconds(time.Until(deadline)))
-	}
-	reply, err := b.ask(ctx, func(queue *C.evbus_queue, tag C.int64_t) C.int {
-		return C.evbus_queue_request(queue, raw, options, tag)
-	})
-	if err != nil {
-		return nil, err
-	}
-	return reply.events[0], nil
 }
 
 // History finds past events, the newest first, by a query such as "type=task.* since=10m limit=50": see
@@ -205,22 +143,15 @@ func (b *Bus) Cancel(ctx context.Context, eventType, id string) (bool, error) {
 	return canceled.result == 1, err
 }
 
-// Flush waits until Redis has all that was published, and returns an error if some of it was dropped.
-func (b *Bus) Flush(ctx context.Context) error {
-	_, err := b.ask(ctx, func(queue *C.evbus_queue, tag C.int64_t) C.int {
-		return C.evbus_queue_flush(queue, tag)
-	})
-	return err
-}
-
 // Claim takes a key in Redis that one bus holds at a time, or renews it, and tells whether it has it.
-// The key is free again after ttl (0: the setting claim.ttl) or by Release.
+// The key is free again after ttl (0: the setting claim.ttl) or by Release. If ctx ends
+// while Redis is being asked, the bus may hold the key until then.
 func (b *Bus) Claim(ctx context.Context, key string, ttl time.Duration) (bool, error) {
 	if err := check(key); err != nil {
 		return false, err
 	}
 	claimed, err := b.ask(ctx, func(queue *C.evbus_queue, tag C.int64_t) C.int {
-		return C.evbus_queue_claim(queue, text(key), C.int64_t(ttl.Milliseconds()), tag)
+		return C.evbus_queue_claim(queue, text(key), millis(ttl), tag)
 	})
 	return claimed.result == 1, err
 }
@@ -236,8 +167,16 @@ func (b *Bus) Release(key string) error {
 
 // Wait waits until the bus is connected and Redis has confirmed the subscriptions.
 func (b *Bus) Wait(ctx context.Context) error {
-	for {
-		_, err := b.do(func(bus *C.evbus) C.int { return C.evbus_wait_connected(bus, 50) })
+	return waitFor(ctx, func(timeout C.int) error {
+		_, err := b.do(func(bus *C.evbus) C.int { return C.evbus_wait_connected(bus, timeout) })
+		return err
+	})
+}
+
+// waitFor repeats a blocking call with a short timeout until it has a result or ctx ends.
+func waitFor(ctx context.Context, wait func(timeout C.int) error) error {
+	for timeout := C.int(0); ; timeout = 50 {
+		err := wait(timeout)
 		if !errors.Is(err, ErrTimeout) {
 			return err
 		}
@@ -247,29 +186,10 @@ func (b *Bus) Wait(ctx context.Context) error {
 	}
 }
 
-// Health is the state of the bus as JSON, for a health check: see "man 3 evbus_health".
-func (b *Bus) Health() json.RawMessage {
-	return b.tell(func(bus *C.evbus) *C.char { return C.evbus_health_json(bus) })
-}
-
-// Stats are the counters of the bus as JSON.
-func (b *Bus) Stats() json.RawMessage {
-	return b.tell(func(bus *C.evbus) *C.char { return C.evbus_stats_json(bus) })
-}
-
-// Metrics are the counters of the bus as Prometheus reads them.
-func (b *Bus) Metrics() []byte {
-	return b.tell(func(bus *C.evbus) *C.char { return C.evbus_metrics_text(bus) })
-}
-
-func (b *Bus) tell(f func(bus *C.evbus) *C.char) (told []byte) {
-	_, _ = b.do(func(bus *C.evbus) C.int {
-		line := f(bus)
-		told = []byte(C.GoString(line))
-		C.evbus_string_free(line)
-		return 0
-	})
-	return told
+// Reconnect connects now, even if the bus has given up.
+func (b *Bus) Reconnect() error {
+	_, err := b.do(func(bus *C.evbus) C.int { return C.evbus_reconnect(bus) })
+	return err
 }
 
 // Raw is the evbus * of the library, for functions that this package does not have; nil after Close.

@@ -1,39 +1,12 @@
 package evbus
 
-/*
-#include <evbus.h>
-
-struct fields {
-	const char *type, *id, *source, *version, *correlation, *node, *position, *data;
-	size_t length;
-	int64_t time_us, ttl_ms, deadline_ms;
-	int is_json, attempt, attrs;
-};
-
-// All in one call, because each call from Go costs as much as ten of these functions.
-static struct fields fields_of(const evbus_event *event)
-{
-	struct fields all = {
-		evbus_event_type(event), evbus_event_id(event), evbus_event_source(event),
-		evbus_event_version(event), evbus_event_correlation(event), evbus_event_node(event),
-		evbus_event_position(event), NULL, 0,
-		evbus_event_time_us(event), evbus_event_ttl(event), evbus_event_deadline_ms(event),
-		evbus_event_is_json(event), evbus_event_attempt(event), evbus_event_attr_count(event),
-	};
-	all.data = evbus_event_data(event, &all.length);
-	return all;
-}
-*/
+// #include <evbus.h>
 import "C"
 
 import (
 	"encoding/json"
-	"errors"
-	"runtime"
 	"strconv"
-	"sync"
 	"time"
-	"unsafe"
 )
 
 // Event is an event to be published, or one that has come. Publishing needs the type alone.
@@ -41,30 +14,35 @@ type Event struct {
 	Type        string
 	Data        []byte // JSON, or any bytes if Binary is set
 	Binary      bool
-	Attrs       map[string]string
-	ID          string // default: a new one
-	Source      string // name of the publisher; default: the setting bus.name
-	Version     string // of the schema of the data
-	Correlation string // the same for all events of one matter; default: ID
+	Attrs       map[string]string // as text; see SetAttr and AttrJSON for other values
+	ID          string            // default: a new one
+	Source      string            // name of the publisher; default: the setting bus.name
+	Version     string            // of the schema of the data
+	Correlation string            // the same for all events of one matter; default: ID
 	Time        time.Time
 	TTL         time.Duration // longest wait for Redis
 	Delay       time.Duration // of an event to be published: Redis keeps it so long before
+	Due         time.Time     // the same as a point in time
 
 	// of events that have come
 	Node     string // the bus that published it; empty for other software
 	Position string // in the history
 	Attempt  int    // of a group: 1 for the first delivery
+	Origin   Origin
+	Deadline time.Time // of a request; zero if it has none
 
-	given *given
+	typed  map[string]string // the JSON of attributes that are not strings
+	handle *handle           // nil unless the library's event is still needed
 }
 
-// given is an event of the library that waits for an answer: a group's job, or a request.
-type given struct {
-	mu    sync.Mutex
-	raw   *C.evbus_event // nil after the answer
-	bus   *Bus
-	isJob bool
-}
+// Origin is how an event has arrived.
+type Origin int
+
+const (
+	OriginLocal  Origin = iota // from this process
+	OriginRedis                // live from Redis
+	OriginReplay               // from the history
+)
 
 func newEvent(eventType string, data any) (*Event, error) {
 	event := &Event{Type: eventType}
@@ -84,134 +62,70 @@ func newEvent(eventType string, data any) (*Event, error) {
 // Decode decodes the JSON data of the event into v, like json.Unmarshal.
 func (e *Event) Decode(v any) error { return json.Unmarshal(e.Data, v) }
 
-// Ack tells the group that the event is handled.
-func (e *Event) Ack() error {
-	return e.answer(true, func(given *given) (int, error) {
-		return call(func() C.int { return C.evbus_event_ack(given.raw) })
-	})
-}
-
-// Nack tells the group that handling the event has failed. It comes again after the delay, or after the
-// usual one (setting group.retry.delay) if that is negative. An event that is forgotten without Ack and
-// Nack has failed, too, when the garbage collector finds it.
-func (e *Event) Nack(delay time.Duration) error {
-	ms := C.int(-1)
-	if delay >= 0 {
-		ms = C.int(delay.Milliseconds())
-	}
-	return e.answer(true, func(given *given) (int, error) {
-		return call(func() C.int { return C.evbus_event_nack(given.raw, ms) })
-	})
-}
-
-// Reply answers a request. Data is that of Publish.
-func (e *Event) Reply(data any) error {
-	reply, err := newEvent(e.Type, data)
+// SetAttr sets an attribute to a string, or to any other value that can be encoded as JSON.
+func (e *Event) SetAttr(name string, value any) error {
+	encoded, err := json.Marshal(value)
 	if err != nil {
 		return err
 	}
-	raw, err := reply.toC()
-	if err != nil {
-		return err
+	if encoded[0] != '"' {
+		e.setAttr(name, string(encoded), true)
+		return nil
 	}
-	defer C.evbus_event_unref(raw)
-	return e.answer(false, func(given *given) (int, error) {
-		return given.bus.do(func(bus *C.evbus) C.int { return C.evbus_reply(bus, given.raw, raw) })
-	})
-}
-
-// Refuse answers a request with an error, ErrRemote with this message.
-func (e *Event) Refuse(message string) error {
-	if err := check(message); err != nil {
-		return err
-	}
-	return e.answer(false, func(given *given) (int, error) {
-		return given.bus.do(func(bus *C.evbus) C.int {
-			return C.evbus_reply_error(bus, given.raw, text(message))
-		})
-	})
-}
-
-// answer lets the library's event go with the answer that is the last: that to the group, if it is one's.
-func (e *Event) answer(toGroup bool, f func(*given) (int, error)) error {
-	if e.given == nil || toGroup && !e.given.isJob {
-		return &Error{ErrInvalid, e.Type + " " + e.ID + " is neither a group's nor a request"}
-	}
-	e.given.mu.Lock()
-	defer e.given.mu.Unlock()
-	if e.given.raw == nil {
-		return &Error{ErrNotFound, e.Type + " " + e.ID + " was answered before"}
-	}
-	_, err := f(e.given)
-	if err == nil && toGroup == e.given.isJob {
-		e.given.free()
-	}
+	var plain string
+	err = json.Unmarshal(encoded, &plain)
+	e.setAttr(name, plain, false)
 	return err
 }
 
-// settle tells who waits for the event what has become of it, unless the handler has done so.
-func (e *Event) settle(failure error) {
-	isJob := e.given != nil && e.given.isJob
-	var err error
-	switch {
-	case failure == nil && isJob:
-		err = e.Ack()
-	case failure != nil && isJob:
-		err = e.Nack(-1)
-	case failure != nil && e.given != nil:
-		err = e.Refuse(failure.Error())
+func (e *Event) setAttr(name, value string, isJSON bool) {
+	if e.Attrs == nil {
+		e.Attrs = map[string]string{}
 	}
-	if failure != nil {
-		Log.Printf("the handler of %s %s has failed: %v", e.Type, e.ID, failure)
+	e.Attrs[name] = value
+	if !isJSON {
+		delete(e.typed, name)
+		return
 	}
-	if err != nil && !errors.Is(err, ErrNotFound) {
-		Log.Printf("%s %s: %v", e.Type, e.ID, err)
+	if e.typed == nil {
+		e.typed = map[string]string{}
+	}
+	e.typed[name] = value
+}
+
+// isTyped is false once the program has assigned other text to the attribute in Attrs.
+func (e *Event) isTyped(name string) bool {
+	value, ok := e.typed[name]
+	return ok && value == e.Attrs[name]
+}
+
+// AttrJSON returns an attribute as JSON, which distinguishes 7 from "7", or nil if it is not set.
+func (e *Event) AttrJSON(name string) json.RawMessage {
+	value, ok := e.Attrs[name]
+	if !ok {
+		return nil
+	}
+	if e.isTyped(name) {
+		return json.RawMessage(value)
+	}
+	quoted, _ := json.Marshal(value)
+	return quoted
+}
+
+// SetCause copies the correlation id and the trace attributes of the event that has caused this one.
+func (e *Event) SetCause(cause *Event) {
+	e.Correlation = cause.Correlation
+	for _, name := range []string{"traceparent", "tracestate"} {
+		if value, ok := cause.Attrs[name]; ok {
+			e.setAttr(name, value, false)
+		}
 	}
 }
 
-func (g *given) free() {
-	C.evbus_event_unref(g.raw)
-	g.raw = nil
-	runtime.SetFinalizer(g, nil)
-}
-
-// fromC copies an event of the library.
-func fromC(raw *C.evbus_event) (*Event, C.struct_fields) {
-	all := C.fields_of(raw)
-	event := &Event{
-		Type:        C.GoString(all._type),
-		Data:        C.GoBytes(unsafe.Pointer(all.data), C.int(all.length)),
-		Binary:      all.data != nil && all.is_json == 0,
-		ID:          C.GoString(all.id),
-		Source:      C.GoString(all.source),
-		Version:     C.GoString(all.version),
-		Correlation: C.GoString(all.correlation),
-		Time:        time.UnixMicro(int64(all.time_us)),
-		TTL:         time.Duration(all.ttl_ms) * time.Millisecond,
-		Node:        C.GoString(all.node),
-		Position:    C.GoString(all.position),
-		Attempt:     int(all.attempt),
-	}
-	if all.attrs > 0 {
-		event.Attrs = make(map[string]string, int(all.attrs))
-	}
-	for i := C.int(0); i < all.attrs; i++ {
-		name := C.evbus_event_attr_name(raw, i)
-		event.Attrs[C.GoString(name)] = C.GoString(C.evbus_event_attr(raw, name))
-	}
-	return event, all
-}
-
-// received takes over an event that a subscription got.
-func (b *Bus) received(raw *C.evbus_event, isJob bool) *Event {
-	event, all := fromC(raw)
-	if !isJob && all.deadline_ms == 0 {
-		C.evbus_event_unref(raw)
-		return event
-	}
-	event.given = &given{raw: raw, bus: b, isJob: isJob}
-	runtime.SetFinalizer(event.given, (*given).free)
-	return event
+// FencingToken returns the token that a Leader's events carry, or 0: see "man 7 evbus_groups".
+func (e *Event) FencingToken() int64 {
+	token, _ := strconv.ParseInt(e.Attrs["evbus.fence"], 10, 64)
+	return token
 }
 
 // toC makes an event of the library, which the caller releases.
@@ -245,8 +159,9 @@ func (e *Event) fill(raw *C.evbus_event) error {
 		{e.Version != "", func() C.int { return C.evbus_event_set_version(raw, text(e.Version)) }},
 		{e.Correlation != "", func() C.int { return C.evbus_event_set_correlation(raw, text(e.Correlation)) }},
 		{!e.Time.IsZero(), func() C.int { return C.evbus_event_set_time_us(raw, C.int64_t(e.Time.UnixMicro())) }},
-		{e.TTL != 0, func() C.int { return C.evbus_event_set_ttl(raw, C.int64_t(e.TTL.Milliseconds())) }},
-		{e.Delay != 0, func() C.int { return C.evbus_event_set_delay(raw, C.int64_t(e.Delay.Milliseconds())) }},
+		{e.TTL != 0, func() C.int { return C.evbus_event_set_ttl(raw, millis(e.TTL)) }},
+		{e.Delay != 0, func() C.int { return C.evbus_event_set_delay(raw, millis(e.Delay)) }},
+		{!e.Due.IsZero(), func() C.int { return C.evbus_event_set_due_us(raw, C.int64_t(e.Due.UnixMicro())) }},
 	} {
 		if field.isSet {
 			if _, err := call(field.set); err != nil {
@@ -258,24 +173,15 @@ func (e *Event) fill(raw *C.evbus_event) error {
 		if err := check(name, value); err != nil {
 			return err
 		}
-		if _, err := call(func() C.int { return C.evbus_event_set_attr(raw, text(name), text(value)) }); err != nil {
+		_, err := call(func() C.int {
+			if e.isTyped(name) {
+				return C.evbus_event_set_attr_json(raw, text(name), text(value))
+			}
+			return C.evbus_event_set_attr(raw, text(name), text(value))
+		})
+		if err != nil {
 			return err
 		}
 	}
 	return nil
-}
-
-// pointer is where bytes are, valid for the call that gets it; never nil, which the library takes for an error.
-func pointer(bytes []byte) unsafe.Pointer {
-	if len(bytes) == 0 {
-		bytes = []byte{0}
-	}
-	return unsafe.Pointer(&bytes[0])
-}
-
-func milliseconds(d time.Duration) string {
-	if d < time.Millisecond {
-		d = time.Millisecond
-	}
-	return strconv.FormatInt(d.Milliseconds(), 10) + "ms"
 }

@@ -15,11 +15,12 @@ type queue struct {
 	raw  *C.evbus_queue
 	file *os.File
 	conn syscall.RawConn
+	*batch
 }
 
-func newQueue(bus *C.evbus, options string) (*queue, error) {
+func newQueue(bus *C.evbus) (*queue, error) {
 	q := &queue{}
-	if err := made(func() bool { q.raw = C.evbus_queue_open(bus, text(options)); return q.raw != nil }); err != nil {
+	if err := made(func() bool { q.raw = C.evbus_queue_open(bus, nil); return q.raw != nil }); err != nil {
 		return nil, err
 	}
 	fd, err := call(func() C.int { return C.evbus_queue_fd_dup(q.raw) })
@@ -31,27 +32,26 @@ func newQueue(bus *C.evbus, options string) (*queue, error) {
 		C.evbus_queue_free(q.raw)
 		return nil, err
 	}
+	q.batch = newBatch()
 	return q, nil
 }
 
-// next waits for an event. The error is ErrClosed, or that of the closed file.
-func (q *queue) next() (event *C.evbus_event, tag C.int64_t, err error) {
+// next waits for up to max events, and puts them into the batch. It fails when the bus is closed.
+func (q *queue) next(max int) bool {
+	var n int
 	// The poller tells when the queue gets its first event, so it is looked into before each wait.
-	closed := q.conn.Read(func(uintptr) bool {
-		var n int
-		n, err = call(func() C.int { return C.evbus_queue_next(q.raw, 0, &event, &tag) })
-		return n > 0 || err != nil
+	_ = q.conn.Read(func(uintptr) bool {
+		n = q.take(q.raw, max)
+		return n != 0
 	})
-	if closed != nil {
-		err = closed
-	}
-	return event, tag, err
+	return n > 0
 }
 
 // free is for when no goroutine is in next any more.
 func (q *queue) free() {
 	q.file.Close()
 	C.evbus_queue_free(q.raw)
+	q.batch.free()
 }
 
 // answers brings what was asked back to who has asked it.
@@ -63,14 +63,8 @@ type answers struct {
 	waiting map[C.int64_t]chan answer
 }
 
-type answer struct {
-	err    error
-	result int64
-	events []*Event
-}
-
 func newAnswers(bus *C.evbus) (*answers, error) {
-	q, err := newQueue(bus, "")
+	q, err := newQueue(bus)
 	if err != nil {
 		return nil, err
 	}
@@ -82,27 +76,49 @@ func newAnswers(bus *C.evbus) (*answers, error) {
 // run ends when the bus is closed, which answers all that was asked.
 func (a *answers) run() {
 	defer close(a.ended)
-	for {
-		event, tag, err := a.next()
-		if err != nil {
-			return
+	for a.next(batchSize) {
+		for i := 0; i < a.count; i++ {
+			a.forget(a.tag(i)) <- readAnswer(a.event(i))
 		}
-		a.mu.Lock()
-		a.waiting[tag] <- read(event)
-		delete(a.waiting, tag)
-		a.mu.Unlock()
-		C.evbus_event_unref(event)
+		a.finish()
 	}
 }
 
-func read(event *C.evbus_event) answer {
-	if code := C.evbus_answer_error(event); code != 0 {
-		return answer{err: &Error{Code(code), C.GoString(C.evbus_answer_text(event))}}
+// expect reserves a tag, and returns the channel for its answer.
+func (a *answers) expect() (C.int64_t, <-chan answer) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.last++
+	a.waiting[a.last] = make(chan answer, 1)
+	return a.last, a.waiting[a.last]
+}
+
+func (a *answers) forget(tag C.int64_t) chan<- answer {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	defer delete(a.waiting, tag)
+	return a.waiting[tag]
+}
+
+type answer struct {
+	err       error
+	result    int64
+	receivers int64
+	text      string
+	events    []*Event
+}
+
+func readAnswer(raw *C.evbus_event) answer {
+	a := answer{
+		result:    int64(C.evbus_answer_result(raw)),
+		receivers: int64(C.evbus_answer_receivers(raw)),
+		text:      C.GoString(C.evbus_answer_text(raw)),
 	}
-	a := answer{result: int64(C.evbus_answer_result(event))}
-	for i := C.int(0); i < C.evbus_answer_count(event); i++ {
-		one, _ := fromC(C.evbus_answer_at(event, i))
-		a.events = append(a.events, one)
+	if code := C.evbus_answer_error(raw); code != 0 {
+		a.err = &Error{Code(code), a.text}
+	}
+	for i := C.int(0); i < C.evbus_answer_count(raw); i++ {
+		a.events = append(a.events, fromC(C.evbus_answer_at(raw, i)))
 	}
 	return a
 }
@@ -112,20 +128,14 @@ func (a *answers) free() {
 	a.queue.free()
 }
 
-// ask starts something and waits for the answer.
+// ask starts something, unless ctx has ended, and waits for the answer.
 func (b *Bus) ask(ctx context.Context, start func(*C.evbus_queue, C.int64_t) C.int) (answer, error) {
-	came := make(chan answer, 1)
-	_, err := b.do(func(*C.evbus) C.int {
-		b.answers.mu.Lock() // until it is known whether there will be an answer
-		defer b.answers.mu.Unlock()
-		b.answers.last++
-		result := start(b.answers.raw, b.answers.last)
-		if result >= 0 {
-			b.answers.waiting[b.answers.last] = came
-		}
-		return result
-	})
-	if err != nil {
+	if ctx.Err() != nil {
+		return answer{}, ended(ctx, errDeadline.Message)
+	}
+	tag, came := b.answers.expect()
+	if _, err := b.do(func(*C.evbus) C.int { return start(b.answers.raw, tag) }); err != nil {
+		b.answers.forget(tag)
 		return answer{}, err
 	}
 	select {

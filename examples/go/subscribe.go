@@ -5,180 +5,179 @@ import "C"
 
 import (
 	"context"
-	"strconv"
-	"strings"
 	"sync"
 )
 
-// Option changes a subscription.
-type Option func(*options)
+// Subscription is the result of Consume or Listen. It ends with its context or its bus, or at its limit.
+type Subscription struct {
+	// fixed after init
+	bus     *Bus
+	ctx     context.Context
+	options options
+	queue   *queue // used by one goroutine
+	events  chan *Event
+	done    chan struct{}
 
-func newOptions(opts []Option) *options {
-	o := &options{workers: 1}
-	for _, option := range opts {
-		option(o)
+	mu    sync.RWMutex
+	raw   *C.evbus_sub      // nil once it is stopped
+	final SubscriptionStats // from then on
+}
+
+// SubscriptionStats are the counters of a subscription: see evbus_sub_stat in "man 3 evbus_subscribe".
+type SubscriptionStats struct {
+	Delivered, Failed, Dropped, Polled int64
+	Queued, Peak                       int64 // the backlog now, and at its largest
+	Leading, Slow                      bool
+}
+
+// Events returns the channel of a subscription from Listen, and nil for one from Consume.
+func (s *Subscription) Events() <-chan *Event { return s.events }
+
+// Done is closed when the subscription has ended and none of its events is in flight.
+func (s *Subscription) Done() <-chan struct{} { return s.done }
+
+// Leading reports whether the subscription is the Leader now.
+func (s *Subscription) Leading() bool { return s.Stats().Leading }
+
+// Stats returns the counters. They stop changing when the context ends.
+func (s *Subscription) Stats() SubscriptionStats {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	if s.raw == nil {
+		return s.final
 	}
-	return o
+	return statsOf(s.raw)
 }
 
-type options struct {
-	ofQueue, ofSub     []string
-	isGroup, isDurable bool
-	workers            int
+func statsOf(raw *C.evbus_sub) SubscriptionStats {
+	stat := func(name string) int64 { return int64(C.evbus_sub_stat(raw, text(name))) }
+	return SubscriptionStats{
+		Delivered: stat("delivered"), Failed: stat("failed"), Dropped: stat("dropped"), Polled: stat("polled"),
+		Queued: stat("queued"), Peak: stat("peak"), Leading: stat("leading") == 1, Slow: stat("slow") == 1,
+	}
 }
 
-// Set sets an option of "man 3 evbus_queue", such as size, full or scope.
-func Set(key, value string) Option {
-	return func(o *options) {
-		option := key + "='" + strings.ReplaceAll(value, "'", "''") + "'"
-		switch key {
-		case "size", "bytes", "full":
-			o.ofQueue = append(o.ofQueue, option)
-		case "group":
-			o.isGroup = true
-			o.ofSub = append(o.ofSub, option, "ack=call")
-		case "durable":
-			o.isDurable = true
-			o.ofSub = append(o.ofSub, option)
-		default:
-			o.ofSub = append(o.ofSub, option)
+// Wait waits until Redis has confirmed the subscription. ErrDenied means that Redis has refused it, or
+// that another subscription holds its Durable name.
+func (s *Subscription) Wait(ctx context.Context) error {
+	return waitFor(ctx, func(timeout C.int) error {
+		s.mu.RLock()
+		defer s.mu.RUnlock()
+		if s.raw == nil {
+			return &Error{ErrClosed, "the subscription has ended"}
 		}
-	}
+		_, err := call(func() C.int { return C.evbus_sub_wait(s.raw, timeout) })
+		return err
+	})
 }
 
-// Group makes the subscription a member of a group: each event goes to one member, in whichever process,
-// and comes again until one has handled it.
-func Group(name string) Option { return Set("group", name) }
-
-// Retries is how often an event that failed comes again before the group gives it up.
-func Retries(n int) Option { return Set("retries", strconv.Itoa(n)) }
-
-// Durable continues where the last subscription with this name has stopped. It is for Handle with one worker.
-func Durable(name string) Option { return Set("durable", name) }
-
-// From begins in the past: "all", "last", an age such as "1h", a time, or Event.Position.
-func From(moment string) Option { return Set("from", moment) }
-
-// Workers is how many events Handle has handled at a time. Default: one.
-func Workers(n int) Option { return func(o *options) { o.workers = n } }
-
-// Subscribe returns a channel of the events whose type matches the pattern: "task.created", "task.*" (one
-// more word), "task.>" (one or more), ">" (all). The channel is closed when ctx ends, or when the bus is closed
-// and the events that waited are taken. Events of a Group must be answered with Event.Ack or Event.Nack.
-func (b *Bus) Subscribe(ctx context.Context, pattern string, opts ...Option) (<-chan *Event, error) {
-	events := make(chan *Event)
-	o := newOptions(opts)
-	if o.isDurable {
-		return nil, &Error{ErrInvalid, "Durable needs Handle: a channel does not tell when an event is handled"}
-	}
-	s, err := b.subscribe(pattern, o, &sync.WaitGroup{})
-	if err != nil {
-		return nil, err
-	}
-	go s.run(ctx, func(ctx context.Context, event *Event) {
-		select {
-		case events <- event:
-		case <-ctx.Done():
-			if o.isGroup {
-				_ = event.Nack(0)
-			}
-		}
-	}, func() { close(events) })
-	return events, nil
+func (b *Bus) newSubscription(ctx context.Context, o options) *Subscription {
+	return &Subscription{bus: b, ctx: ctx, options: o, done: make(chan struct{})}
 }
 
-// Handle calls the handler with each event until ctx ends or the bus is closed, and returns at once. An
-// error means that the event has failed: it is logged, an event of a Group comes again, and a request is
-// refused with the error's text.
-func (b *Bus) Handle(ctx context.Context, pattern string, handler func(context.Context, *Event) error,
-	opts ...Option) error {
-	o := newOptions(opts)
-	running := &b.handlers
-	if o.isGroup || o.isDurable {
-		running = &b.jobs
-	}
-	s, err := b.subscribe(pattern, o, running)
-	if err != nil {
+// start subscribes, and calls run in a new goroutine. If the context has ended, the subscription ends instead.
+func (s *Subscription) start(pattern string, run func()) error {
+	if err := check(pattern, s.options.String()); err != nil {
 		return err
 	}
-	go s.run(ctx, func(_ context.Context, event *Event) {
-		event.settle(handler(ctx, event))
-	}, running.Done)
-	return nil
-}
-
-type subscription struct {
-	*queue
-	*options
-	raw *C.evbus_sub
-	bus *Bus
-}
-
-// subscribe adds to running what run will end.
-func (b *Bus) subscribe(pattern string, o *options, running *sync.WaitGroup) (*subscription, error) {
-	queueOptions, subOptions := strings.Join(o.ofQueue, " "), strings.Join(o.ofSub, " ")
-	if err := check(pattern, queueOptions, subOptions); err != nil {
-		return nil, err
-	}
-	if o.workers < 1 || o.isDurable && o.workers > 1 {
-		return nil, &Error{ErrInvalid, "Workers: at least one must handle the events, and with Durable only one"}
-	}
-	s := &subscription{bus: b, options: o}
-	return s, b.with(func(bus *C.evbus) (err error) {
-		if b.isStopping {
+	return s.bus.with(func(bus *C.evbus) (err error) {
+		if isClosed(s.bus.closing) {
 			return errClosed
 		}
-		if s.queue, err = newQueue(bus, queueOptions); err != nil {
+		if s.ctx.Err() != nil {
+			if s.events != nil {
+				close(s.events)
+			}
+			close(s.done)
+			return nil
+		}
+		if s.queue, err = newQueue(bus); err != nil {
 			return err
 		}
 		err = made(func() bool {
-			s.raw = C.evbus_queue_subscribe(s.queue.raw, text(pattern), text(subOptions), 0)
+			s.raw = C.evbus_queue_subscribe(s.queue.raw, text(pattern), text(s.options.String()), 0)
 			return s.raw != nil
 		})
 		if err != nil {
 			s.queue.free()
 			return err
 		}
-		running.Add(1)
+		if s.events == nil {
+			s.bus.handlers.Add(1)
+		}
+		go s.stopWithContext()
+		go func() {
+			defer s.end()
+			run()
+		}()
 		return nil
 	})
 }
 
-// run takes events until the context ends or the bus is closed. Events that wait when the bus begins to close
-// are still taken, unless Redis keeps them and must hear before the end which ones are handled. The context
-// of take ends when no more events are taken.
-func (s *subscription) run(ctx context.Context, take func(context.Context, *Event), ended func()) {
-	ctx, cancel := context.WithCancel(ctx)
-	var stopping chan struct{}
-	if s.isGroup || s.isDurable {
-		stopping = s.bus.stopping
-	}
-	var running sync.WaitGroup
-	for i := 0; i < s.workers; i++ {
-		running.Add(1)
-		go func() {
-			defer running.Done()
-			for event, _, err := s.next(); err == nil; event, _, err = s.next() {
-				take(ctx, s.bus.received(event, s.isGroup))
-			}
-		}()
-	}
-	drained := make(chan struct{})
-	go func() { running.Wait(); close(drained) }()
+func (s *Subscription) stopWithContext() {
 	select {
-	case <-ctx.Done():
-	case <-stopping:
-	case <-drained:
+	case <-s.ctx.Done():
+		s.stop()
+	case <-s.done:
 	}
-	cancel()
-	s.file.Close() // wakes those who wait for events
-	<-drained
-	if s.isDurable { // the last event counts as handled when the next one is taken; that one comes again
-		var event *C.evbus_event
-		C.evbus_queue_next(s.queue.raw, 0, &event, nil)
-		C.evbus_event_unref(event)
+}
+
+// stop unsubscribes. Events in flight can still be completed; those that are returned from now on are left to
+// the next process.
+func (s *Subscription) stop() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.raw != nil {
+		s.final = statsOf(s.raw)
+		s.final.Queued, s.final.Leading = 0, false
+		C.evbus_unsubscribe(s.raw)
+		s.raw = nil
 	}
-	C.evbus_unsubscribe(s.raw)
-	s.free()
-	ended()
+}
+
+func (s *Subscription) end() {
+	s.stop()
+	s.queue.giveBack(0) // none, unless a handler has ended the goroutine
+	s.queue.finish()
+	s.queue.free()
+	close(s.done)
+	if s.events == nil {
+		s.bus.handlers.Done()
+	}
+}
+
+// next waits for a batch of events. It returns false when the subscription has ended and none is in flight.
+func (s *Subscription) next(max int) bool { return s.queue.next(max) && !s.queue.isEnd(0) }
+
+// completion says who completes an event.
+type completion int
+
+const (
+	atOnce    completion = iota // the batch, before the program sees the event
+	withBatch                   // the batch after the handler, unless the program has done so
+	byHolder                    // whoever holds the event
+)
+
+// receive copies an event of the batch, with a handle if the library's event is still needed.
+func (s *Subscription) receive(i int, how completion) *Event {
+	both := &struct { // one allocation for the usual case
+		event  Event
+		handle handle
+	}{}
+	event, raw := &both.event, s.queue.event(i)
+	isRequest, isLetter := s.queue.copyEvent(i, event), event.isLetter()
+	switch {
+	case how == byHolder || isRequest || isLetter:
+		if how == byHolder {
+			s.queue.detach(i)
+		} else {
+			C.evbus_event_ref(raw)
+		}
+		h := &handle{bus: s.bus, raw: raw, isRequest: isRequest, isLetter: isLetter, isCompleting: how != atOnce}
+		event.handle = h.own()
+	case how == withBatch:
+		both.handle.raw, both.handle.isCompleting = raw, true
+		event.handle = &both.handle
+	}
+	return event
 }

@@ -1,0 +1,178 @@
+package evbus
+
+// #include <evbus.h>
+import "C"
+
+import (
+	"runtime"
+	"strings"
+	"sync"
+	"time"
+)
+
+// handle refers to the library's event while that can be completed, answered or, as a dead letter, retried.
+type handle struct {
+	// fixed after init
+	bus          *Bus
+	isOwner      bool // raw is its own reference, not a batch's
+	isLetter     bool // raw stays until the handle is collected
+	isRequest    bool
+	isCompleting bool // the event needs a completion
+
+	mu         sync.Mutex
+	raw        *C.evbus_event // nil when it is no longer needed
+	isAnswered bool
+	isComplete bool
+	isReturned bool
+}
+
+// own makes the handle release its reference, at the latest when the program has forgotten the event.
+func (h *handle) own() *handle {
+	h.isOwner = true
+	runtime.SetFinalizer(h, func(h *handle) {
+		if h.isCompleting && !h.isComplete {
+			logf(LogWarning, "an event of type %s was received from a channel but not completed: call Ack or Nack",
+				C.GoString(C.evbus_event_type(h.raw)))
+		}
+		C.evbus_event_unref(h.raw)
+	})
+	return h
+}
+
+// releaseIfDone needs the lock.
+func (h *handle) releaseIfDone() {
+	if h.isLetter || h.isRequest && !h.isAnswered || h.isCompleting && !h.isComplete {
+		return
+	}
+	if h.isOwner && h.raw != nil {
+		runtime.SetFinalizer(h, nil)
+		C.evbus_event_unref(h.raw)
+	}
+	h.raw = nil
+}
+
+// ack acknowledges the event unless it is completed. A failure means that the library has taken the event
+// back, and has logged why.
+func (h *handle) ack() {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if !h.isComplete {
+		C.evbus_event_ack(h.raw)
+		h.isComplete = true
+		h.releaseIfDone()
+	}
+}
+
+// leaveToBatch ends the program's chance to complete the event, and reports whether it has returned it.
+func (h *handle) leaveToBatch() bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.isComplete = true
+	h.releaseIfDone()
+	return h.isReturned
+}
+
+func (e *Event) label() string { return e.Type + " " + e.ID }
+
+func (e *Event) isLetter() bool { return strings.HasSuffix(e.Type, ".dead") }
+
+// IsRequest reports whether the event is a request, which Reply or Refuse answers.
+func (e *Event) IsRequest() bool { return e.handle != nil && e.handle.isRequest }
+
+func (e *Event) complete(f func(*handle) C.int) error {
+	h := e.handle
+	if h == nil || !h.isCompleting {
+		return &Error{ErrInvalid, e.label() + " needs no acknowledgement"}
+	}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.isComplete {
+		return &Error{ErrNotFound, e.label() + " was completed before"}
+	}
+	_, err := call(func() C.int { return f(h) })
+	h.isComplete = true
+	h.releaseIfDone()
+	return err
+}
+
+// Ack completes the event: it was handled. Only the first of Ack, Nack, Fail, Reject and Return counts. A
+// handler need not call any of them.
+func (e *Event) Ack() error {
+	return e.complete(func(h *handle) C.int { return C.evbus_event_ack(h.raw) })
+}
+
+// Nack completes the event as failed. A Group redelivers it after the delay, or after the usual one (setting
+// group.retry.delay) if that is negative, and a Claim tries again. Durable and Leader subscriptions move on.
+func (e *Event) Nack(delay time.Duration) error {
+	return e.complete(func(h *handle) C.int { return C.evbus_event_nack(h.raw, shortMillis(delay)) })
+}
+
+// Fail is Nack with a reason for the dead letter.
+func (e *Event) Fail(delay time.Duration, reason string) error {
+	return e.complete(func(h *handle) C.int {
+		return C.evbus_event_fail(h.raw, shortMillis(delay), text(printable(reason)))
+	})
+}
+
+// Reject is Fail without retries: a Group makes the event a dead letter now.
+func (e *Event) Reject(reason string) error {
+	return e.complete(func(h *handle) C.int { return C.evbus_event_reject(h.raw, text(printable(reason))) })
+}
+
+// Return gives the event back as if it had not been delivered. It costs no attempt, and comes again.
+func (e *Event) Return() error {
+	return e.complete(func(h *handle) C.int {
+		h.isReturned = true
+		return C.evbus_event_return(h.raw)
+	})
+}
+
+// printable makes any error text acceptable to the library.
+func printable(reason string) string {
+	return strings.ToValidUTF8(strings.ReplaceAll(reason, "\x00", `\x00`), "?")
+}
+
+func (e *Event) answer(f func(bus *C.evbus, request *C.evbus_event) C.int) error {
+	if !e.IsRequest() {
+		return &Error{ErrInvalid, e.label() + " is not a request"}
+	}
+	h := e.handle
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.isAnswered {
+		return &Error{ErrNotFound, e.label() + " was answered before"}
+	}
+	_, err := h.bus.do(func(bus *C.evbus) C.int { return f(bus, h.raw) })
+	h.isAnswered = err == nil
+	h.releaseIfDone()
+	return err
+}
+
+// Reply answers a request, in its handler or later. Data is that of Publish.
+func (e *Event) Reply(data any) error {
+	reply, err := newEvent(e.Type, data)
+	if err != nil {
+		return err
+	}
+	return e.ReplyEvent(reply)
+}
+
+// ReplyEvent is Reply for an event with attributes and more.
+func (e *Event) ReplyEvent(reply *Event) error {
+	raw, err := reply.toC()
+	if err != nil {
+		return err
+	}
+	defer C.evbus_event_unref(raw)
+	return e.answer(func(bus *C.evbus, request *C.evbus_event) C.int { return C.evbus_reply(bus, request, raw) })
+}
+
+// Refuse answers a request with an error, ErrRemote with this message.
+func (e *Event) Refuse(message string) error {
+	if err := check(message); err != nil {
+		return err
+	}
+	return e.answer(func(bus *C.evbus, request *C.evbus_event) C.int {
+		return C.evbus_reply_error(bus, request, text(message))
+	})
+}

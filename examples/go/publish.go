@@ -1,0 +1,139 @@
+package evbus
+
+// #include <evbus.h>
+import "C"
+
+import (
+	"context"
+	"time"
+)
+
+// Flags tell PublishEvent where an event goes. They can be added.
+type Flags int
+
+const (
+	LocalOnly Flags = C.EVBUS_LOCAL_ONLY // only to subscribers in this process
+	RedisOnly Flags = C.EVBUS_REDIS_ONLY // only through Redis, also to subscribers in this process
+	NoHistory Flags = C.EVBUS_NO_HISTORY // not kept in Redis
+	Batch     Flags = C.EVBUS_BATCH      // with others of its type in one event "<type>.batch"
+)
+
+// Publish publishes an event and does not wait. Data is encoded as JSON, except for nil (no data), []byte
+// (binary data) and json.RawMessage (JSON already). While Redis is unreachable, the event is buffered and
+// sent later: see Flush.
+func (b *Bus) Publish(eventType string, data any) error {
+	event, err := newEvent(eventType, data)
+	if err != nil {
+		return err
+	}
+	return b.PublishEvent(event, 0)
+}
+
+// PublishEvent publishes an event with all that it has: attributes, a source, a time to live.
+func (b *Bus) PublishEvent(event *Event, flags Flags) error {
+	return b.PublishContext(context.Background(), event, flags)
+}
+
+// PublishContext is PublishEvent with a context for Trace.Publish. It does not wait either.
+func (b *Bus) PublishContext(ctx context.Context, event *Event, flags Flags) error {
+	return b.send(ctx, event, func(raw *C.evbus_event) error {
+		_, err := b.do(func(bus *C.evbus) C.int { return C.evbus_publish_event(bus, raw, C.int(flags)) })
+		return err
+	})
+}
+
+// send calls publish with the event in the library's form, unless ctx has ended.
+func (b *Bus) send(ctx context.Context, event *Event, publish func(*C.evbus_event) error) error {
+	if ctx.Err() != nil {
+		return ended(ctx, errDeadline.Message)
+	}
+	return b.trace.publishing(ctx, event, func(event *Event) error {
+		raw, err := event.toC()
+		if err != nil {
+			return err
+		}
+		defer C.evbus_event_unref(raw)
+		return publish(raw)
+	})
+}
+
+// Outcome is what has become of a published event.
+type Outcome int
+
+const (
+	OutcomeAcked   Outcome = C.EVBUS_ACKED      // Redis accepted it
+	OutcomeLocal   Outcome = C.EVBUS_LOCAL_DONE // it did not need Redis
+	OutcomeExpired Outcome = C.EVBUS_EXPIRED    // it waited longer than outbox.age or its TTL
+	OutcomeEvicted Outcome = C.EVBUS_EVICTED    // the outbox was full
+	OutcomeFailed  Outcome = C.EVBUS_FAILED     // Redis refused it, or the bus was closed first
+	OutcomeUnknown Outcome = C.EVBUS_UNKNOWN    // the connection broke before Redis answered
+)
+
+// Report is a delivery report: see "man 3 evbus_publish".
+type Report struct {
+	Outcome   Outcome // 0 if the event was not accepted, or the context ended first
+	ID        string  // of the event
+	Receivers int64   // the connections and groups that received it, or -1
+	Duplicate bool    // the setting publish.dedup has dropped it; the outcome is OutcomeAcked
+}
+
+// PublishReport publishes an event and waits for its delivery report. If ctx ends during the wait, the
+// event is still sent.
+func (b *Bus) PublishReport(ctx context.Context, event *Event, flags Flags) (Report, error) {
+	var got answer
+	err := b.send(ctx, event, func(raw *C.evbus_event) (err error) {
+		got, err = b.ask(ctx, func(queue *C.evbus_queue, tag C.int64_t) C.int {
+			return C.evbus_queue_publish(queue, raw, C.int(flags), tag)
+		})
+		return err
+	})
+	if len(got.events) == 0 {
+		return Report{Receivers: -1}, err
+	}
+	report := Report{Outcome: Outcome(got.result), ID: got.events[0].ID, Receivers: got.receivers}
+	if got.receivers == C.EVBUS_DUPLICATE {
+		report.Receivers, report.Duplicate = 0, true
+	}
+	return report, err
+}
+
+// Flush waits until Redis has all that was published, and returns an error if some of it was dropped.
+func (b *Bus) Flush(ctx context.Context) error {
+	_, err := b.ask(ctx, func(queue *C.evbus_queue, tag C.int64_t) C.int {
+		return C.evbus_queue_flush(queue, tag)
+	})
+	return err
+}
+
+// Request publishes an event and waits for a reply, until ctx ends or for the setting request.timeout.
+// Its errors are ErrNoResponder, ErrRemote with the responder's message, ErrTimeout and others.
+func (b *Bus) Request(ctx context.Context, eventType string, data any) (*Event, error) {
+	event, err := newEvent(eventType, data)
+	if err != nil {
+		return nil, err
+	}
+	return b.RequestEvent(ctx, event)
+}
+
+// RequestEvent is Request for an event with attributes and more.
+func (b *Bus) RequestEvent(ctx context.Context, event *Event) (*Event, error) {
+	var reply answer
+	err := b.send(ctx, event, func(raw *C.evbus_event) (err error) {
+		var options *C.char
+		if deadline, ok := ctx.Deadline(); ok {
+			left := time.Until(deadline)
+			if left <= 0 { // the context's timer has not fired yet
+				return errDeadline
+			}
+			options = text("timeout=" + durationOption(left))
+		}
+		reply, err = b.ask(ctx, func(queue *C.evbus_queue, tag C.int64_t) C.int {
+			return C.evbus_queue_request(queue, raw, options, tag)
+		})
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	return reply.events[0], nil
+}
