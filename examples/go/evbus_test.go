@@ -174,7 +174,7 @@ func TestErrors(t *testing.T) {
 	_, err = bus.Subscribe(ctx, "a", evbus.Group("crew"))
 	is(t, err, evbus.ErrNotSupported)
 	_, err = bus.Subscribe(ctx, "a", evbus.Durable("reader"))
-	is(t, err, evbus.ErrInvalid)
+	is(t, err, evbus.ErrNotSupported)
 	is(t, bus.Handle(ctx, "a", nil, evbus.Workers(0)), evbus.ErrInvalid)
 	_, err = bus.History(ctx, "colour=red")
 	is(t, err, evbus.ErrInvalid)

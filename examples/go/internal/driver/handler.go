@@ -1,0 +1,82 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"strconv"
+	"strings"
+
+	"evbus"
+)
+
+func (d *driver) gate(id string) chan struct{} {
+	gate, _ := d.gates.LoadOrStore(id, make(chan struct{}))
+	return gate.(chan struct{})
+}
+
+func isOpen(gate chan struct{}) bool {
+	select {
+	case <-gate:
+		return true
+	default:
+		return false
+	}
+}
+
+func (d *driver) handler(name string) func(context.Context, *evbus.Event) error {
+	return func(ctx context.Context, event *evbus.Event) error {
+		fields := []string{"start", name, event.ID, event.Type, strconv.Itoa(event.Attempt), formatData(event)}
+		for name, value := range event.Attrs {
+			if event.AttrJSON(name)[0] != '"' {
+				name += ":"
+			}
+			fields = append(fields, "@"+name+"="+value)
+		}
+		say(fields...)
+		for _, step := range strings.Split(event.Attrs["do"], ",") {
+			if err := d.step(ctx, step, event); err != nil || step == "reject" {
+				return err
+			}
+		}
+		say("end", name, event.ID)
+		return nil
+	}
+}
+
+func (d *driver) step(ctx context.Context, step string, event *evbus.Event) error {
+	switch step {
+	case "hold":
+		select {
+		case <-d.gate(event.ID):
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	case "fail":
+		return errors.New("broken " + event.ID)
+	case "reject":
+		return event.Reject("rejected " + event.ID)
+	case "publish":
+		return d.bus.PublishEvent(&evbus.Event{Type: "out", ID: event.ID}, 0)
+	case "reply":
+		return reply(event)
+	}
+	return nil
+}
+
+func reply(request *evbus.Event) error {
+	if request.Binary {
+		return request.Reply(request.Data)
+	}
+	if len(request.Data) == 0 {
+		return request.Reply(nil)
+	}
+	var value any
+	decoder := json.NewDecoder(bytes.NewReader(request.Data))
+	decoder.UseNumber()
+	if err := decoder.Decode(&value); err != nil {
+		return err
+	}
+	return request.Reply(&value) // a nil value is null, not the absence of data
+}
