@@ -15,7 +15,7 @@ SRC := $(addprefix lib/base/, ascii.c err.c alloc.c pool.c clock.c fork.c ending
 	$(addprefix lib/redis/history/, stream.c cursor.c reader.c recovery.c) \
 	$(addprefix lib/redis/, group_index.c heart.c shard_redirect.c shard_server.c shard.c shard_pump.c) \
 	$(addprefix lib/bus/, partition.c bus.c waiter.c sub_options.c feature.c interest.c deliver.c publish.c receive.c recover.c tell.c \
-		subscribe.c report.c metrics_text.c connect.c flush.c close.c restore_outbox.c open.c default.c) \
+		started.c subscribe.c report.c metrics_text.c connect.c flush.c close.c restore_outbox.c open.c default.c) \
 	$(addprefix lib/features/, features.c poll.c) \
 	$(addprefix lib/features/claim/, key_lease.c claim_state.c claim_event.c claim_key.c claim.c) \
 	$(addprefix lib/features/batch/, batch_join.c batch.c) \

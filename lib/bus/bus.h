@@ -108,6 +108,7 @@ struct evbus {
 
     /* loop only */
     unsigned turn;    /* which partition writes first */
+    bool started_taken; /* a subscription that names evbus.started has received it */
     bool has_readers; /* a subscription has read the history itself, and may lack what it saw */
     struct evb_map channels, patterns; /* Redis name -> struct evb_via, owned */
     bool left_out;                     /* there was no memory for one of them */

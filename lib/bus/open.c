@@ -17,6 +17,7 @@
 #include "bus/waiter.h"
 #include "bus/recover.h"
 #include "bus/restore_outbox.h"
+#include "bus/started.h"
 #include <evbus_libevent.h>
 #include <stdio.h>
 #include <string.h>
@@ -437,7 +438,7 @@ static void start_job(struct evb_job *job)
     evb_bus_warn(bus);
     for (int i = 0; (ignored = evb_config_ignored(bus->config, i)); i++)
         evb_log(&bus->log, EVBUS_LOG_INFO, "%s", ignored);
-    evb_deliver_system(bus, "evbus.started", "{}");
+    evb_started_announce(bus);
     EVB_PARTITIONS(bus, part)
         if (bus->wants_redis)
             evb_redis_start(&part->redis);

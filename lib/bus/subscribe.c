@@ -7,6 +7,7 @@
 #include "base/wait.h"
 #include "bus/feature.h"
 #include "bus/interest.h"
+#include "bus/started.h"
 #include "bus/tell.h"
 #include "local/call.h"
 #include "local/queue.h"
@@ -185,6 +186,7 @@ static evbus_sub *sub_add(struct evbus *bus, evbus_sub *sub, const char *pattern
     if (evb_registry_add(&bus->registry, sub, pattern) == 0) {
         EVB_FEATURES(start, feature)
             feature->start(sub);
+        evb_started_subscribed(bus, pattern);
         return sub;
     }
     if (sub->extra->explicit)
