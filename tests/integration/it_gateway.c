@@ -288,6 +288,11 @@ START_TEST(updates_of_single_tasks)
     ck_assert_int_eq(server_publish(server, "general_updates", notice, strlen(notice)), 1);
     web_expect(one, notice);
     web_expect(two, notice);
+    web_say(two, "{\"type\":\"subscribe\",\"task_id\":7}");
+    web_expect(two, "{\"type\":\"subscribed\",\"task_id\":\"7\"}");
+    static const char numeric[] = "{\"task_id\":7,\"data\":1}";
+    server_publish(server, "task_updates", numeric, strlen(numeric));
+    web_expect(two, "{\"type\":\"task_update\",\"task_id\":\"7\",\"data\":1}");
     web_say(one, "{\"type\":\"unsubscribe\",\"task_id\":\"task-1\"}");
     web_expect(one, "{\"type\":\"unsubscribed\",\"task_id\":\"task-1\"}");
     update_task("task-1", 100);
@@ -295,6 +300,28 @@ START_TEST(updates_of_single_tasks)
     web_expect(one, "{\"type\":\"pong\",\"timestamp\":...");
     web_free(one);
     web_free(two);
+    ends_well();
+}
+END_TEST
+
+START_TEST(task_ids_keep_their_type_on_request)
+{
+    static const char *const updates[][3] = {
+        {"{\"task_id\":7,\"data\":1}", "7", "1"},
+        {"{\"task_id\":\"7\",\"data\":2}", "\"7\"", "2"},
+        {"{\"data\":{\"task_id\":7}}", "7", "{\"task_id\":7}"}};
+    start("--set", "wire.format=zazzle", "--task-ids", "typed", NULL);
+    struct web *client = web_socket(port, "/ws/tasks", "");
+    web_say(client, "{\"type\":\"subscribe\",\"task_id\":7}");
+    web_expect(client, "{\"type\":\"subscribed\",\"task_id\":\"7\"}");
+    for (size_t i = 0; i < 3; i++) {
+        char wanted[100];
+        snprintf(wanted, sizeof wanted, "{\"type\":\"task_update\",\"task_id\":%s,\"data\":%s}",
+                 updates[i][1], updates[i][2]);
+        server_publish(server, "task_updates", updates[i][0], strlen(updates[i][0]));
+        web_expect(client, wanted);
+    }
+    web_free(client);
     ends_well();
 }
 END_TEST
@@ -754,6 +781,7 @@ int main(int argc, char **argv)
     add(suite, "input_that_comes_too_early", input_that_comes_too_early);
     add(suite, "health_while_redis_is_away", health_while_redis_is_away);
     add(suite, "updates_of_single_tasks", updates_of_single_tasks);
+    add(suite, "task_ids_keep_their_type_on_request", task_ids_keep_their_type_on_request);
     add(suite, "patterns_share_a_subscription", patterns_share_a_subscription);
     add(suite, "a_slow_client_is_alone", a_slow_client_is_alone);
     add(suite, "a_client_that_never_reads_is_closed", a_client_that_never_reads_is_closed);

@@ -19,7 +19,8 @@ struct client_kind {
     int index; /* below CLIENT_KINDS */
     enum lws_write_protocol frame;
     bool resumes; /* after a broken connection it asks for what it missed */
-    struct message *(*event)(const struct topic *topic, const evbus_event *event);
+    struct message *(*event)(const struct gateway *gateway, const struct topic *topic,
+                             const evbus_event *event);
     /* Something about the stream itself: "lost", "gap" or "closing", with an object. */
     struct message *(*notice)(const char *name, const char *json);
     /* From now on nothing is missed; or `refusal` says why Redis refuses the subscription. */

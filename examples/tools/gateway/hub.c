@@ -190,7 +190,7 @@ static void deliver(struct topic *topic, const evbus_event *event)
         if (interest->replay)
             continue;
         if (!forms[kind->index])
-            forms[kind->index] = kind->event(topic, event);
+            forms[kind->index] = kind->event(interest->client->gateway, topic, event);
         client_send(interest->client, forms[kind->index]);
     }
     for (int i = 0; i < CLIENT_KINDS; i++)

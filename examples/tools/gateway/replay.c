@@ -62,7 +62,7 @@ static bool read_one(struct replay *replay)
     bool had = false, level = false;
     while (!level && client_has_room(client) &&
            evbus_queue_next(replay->queue, 0, &event, NULL) == 1) {
-        client_send_take(client, client->kind->event(interest->topic, event));
+        client_send_take(client, client->kind->event(client->gateway, interest->topic, event));
         level = strcmp(evbus_event_id(event), interest->topic->latest) == 0;
         evbus_event_unref(event);
         had = true;

@@ -117,6 +117,15 @@ static bool take_origin(struct settings *settings, const struct option *option, 
     return true;
 }
 
+static bool take_ids(struct settings *settings, const struct option *option, const char *value)
+{
+    settings->typed_ids = strcmp(value, "typed") == 0;
+    if (settings->typed_ids || strcmp(value, "text") == 0)
+        return true;
+    complain(option->name, value, "give text or typed");
+    return false;
+}
+
 /* ---- the settings of the bus ---- */
 
 static bool is_set(const char *name, const char *value, int rc)
@@ -162,6 +171,8 @@ static const struct option options[] = {
     {"url", "URL", "URL of the Redis server", take_url, 0, 0, 0},
     {"config", "FILE", "read bus settings from FILE (key = value lines)", take_file, 0, 0, 0},
     {"set", "KEY=VALUE", "set one bus setting", take_set, 0, 0, 0},
+    {"task-ids", "text|typed", "typed: send a numeric task_id as a number (default text)", take_ids,
+     0, 0, 0},
     {"clients", "N", "maximum WebSocket and SSE clients (default 10000)", take_number, AT(clients),
      1, 1000000},
     {"subscriptions", "N", "maximum subscriptions per client (default 100)", take_number,

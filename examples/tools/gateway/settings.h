@@ -16,6 +16,7 @@ struct settings {
     int queue_events, queue_bytes;
     int body_bytes;
     int slow_ms, drain_ms;
+    bool typed_ids; /* task ids keep the JSON type that they were published with */
     bool quiet;
     evbus_config *config; /* owned */
 };

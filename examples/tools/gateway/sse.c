@@ -11,8 +11,10 @@
 #include <string.h>
 #include <sys/socket.h>
 
-static struct message *event_message(const struct topic *topic, const evbus_event *event)
+static struct message *event_message(const struct gateway *gateway, const struct topic *topic,
+                                     const evbus_event *event)
 {
+    (void)gateway;
     char *line = event_line(event);
     const char *position = evbus_event_position(event);
     (void)topic;

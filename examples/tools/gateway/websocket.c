@@ -41,7 +41,19 @@ static const char *data_of(const evbus_event *event)
     return data ? data : "null";
 }
 
-static struct message *event_message(const struct topic *topic, const evbus_event *event)
+/* Was the task's id published as something other than a string? It is beside the data or in it. */
+static bool has_typed_id(const evbus_event *event)
+{
+    if (evbus_event_attr(event, "task_id"))
+        return evbus_event_attr_is_json(event, "task_id") == 1;
+    json_t *data = json_loads(data_of(event), JSON_DECODE_INT_AS_REAL | JSON_ALLOW_NUL, NULL);
+    bool typed = data && !json_is_string(json_object_get(data, "task_id"));
+    json_decref(data);
+    return typed;
+}
+
+static struct message *event_message(const struct gateway *gateway, const struct topic *topic,
+                                     const evbus_event *event)
 {
     json_t *name = json_string(topic_name(topic));
     char *quoted = name ? json_dumps(name, JSON_ENCODE_ANY) : NULL;
@@ -50,8 +62,10 @@ static struct message *event_message(const struct topic *topic, const evbus_even
     if (topic->kind == TOPIC_GENERAL)
         message = message_print("{\"type\":\"general_update\",\"data\":%s}", data_of(event));
     else if (topic->kind == TOPIC_TASK && quoted)
-        message = message_print("{\"type\":\"task_update\",\"task_id\":%s,\"data\":%s}", quoted,
-                                data_of(event));
+        message = message_print(
+            "{\"type\":\"task_update\",\"task_id\":%s,\"data\":%s}",
+            gateway->settings.typed_ids && has_typed_id(event) ? topic_name(topic) : quoted,
+            data_of(event));
     else if (line && quoted)
         message = message_print("{\"type\":\"event\",\"pattern\":%s,\"event\":%s}", quoted, line);
     evbus_string_free(line);
