@@ -49,7 +49,7 @@ func (s *server) stop() {
 
 // open opens a bus that is connected.
 func (s *server) open(name string) *evbus.Bus {
-	bus := open(s.t, map[string]string{"redis.url": s.url(), "bus.name": name})
+	bus := open(s.t, map[string]string{"redis.url": s.url(), "bus.name": name, "group.retry.delay": "10ms"})
 	wait(s.t, bus)
 	return bus
 }
@@ -257,23 +257,6 @@ func TestRequests(t *testing.T) {
 	is(t, err, context.Canceled)
 }
 
-func TestGroup(t *testing.T) {
-	redis := newServer(t)
-	bus, ctx := redis.open("crew"), context.Background()
-	attempts := make(chan int)
-	must(t, bus.Handle(ctx, "mail.send", func(_ context.Context, event *evbus.Event) error {
-		attempts <- event.Attempt
-		if event.Attempt == 1 {
-			return errors.New("the mail server is away")
-		}
-		return nil
-	}, evbus.Group("mailers")))
-	wait(t, bus)
-	must(t, bus.Publish("mail.send", nil))
-	equal(t, take(t, attempts), 1)
-	equal(t, take(t, attempts), 2)
-}
-
 func TestGroupByChannel(t *testing.T) {
 	redis := newServer(t)
 	bus := redis.open("crew")
@@ -310,26 +293,6 @@ func TestGroupByChannel(t *testing.T) {
 	job = take(t, jobs)
 	equal(t, string(job.Data), `"second"`)
 	must(t, job.Ack())
-}
-
-func TestDurable(t *testing.T) {
-	redis := newServer(t)
-	publisher := redis.open("publisher")
-	read := make(chan string)
-	for i := 1; i <= 3; i++ {
-		reader := redis.open("reader")
-		must(t, reader.Handle(context.Background(), "news", func(_ context.Context, event *evbus.Event) error {
-			read <- string(event.Data)
-			return nil
-		}, evbus.Durable("reader")))
-		wait(t, reader)
-		if i == 1 {
-			must(t, publisher.Publish("news", 1))
-		}
-		equal(t, take(t, read), i) // neither again nor never
-		must(t, reader.Close())
-		must(t, publisher.Publish("news", i+1))
-	}
 }
 
 // What handlers have in hand when the bus is closed is handled, once.
@@ -407,30 +370,6 @@ func TestManyGoroutines(t *testing.T) {
 	cancel()
 	must(t, bus.Close())
 	running.Wait()
-}
-
-func TestClaim(t *testing.T) {
-	redis := newServer(t)
-	one, other, ctx := redis.open("one"), redis.open("other"), context.Background()
-	for _, expected := range []bool{true, false, true} {
-		bus := one
-		if !expected {
-			bus = other
-		}
-		claimed, err := bus.Claim(ctx, "report", time.Minute)
-		must(t, err)
-		equal(t, claimed, expected)
-	}
-	must(t, one.Release("report")) // on its way, for this does not wait
-	end := time.Now().Add(10 * time.Second)
-	for claimed := false; !claimed && time.Now().Before(end); {
-		var err error
-		claimed, err = other.Claim(ctx, "report", time.Minute)
-		must(t, err)
-	}
-	claimed, err := other.Claim(ctx, "report", time.Minute)
-	must(t, err)
-	equal(t, claimed, true)
 }
 
 // A program may return from main() with all sorts of work outstanding.

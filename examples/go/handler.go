@@ -73,8 +73,9 @@ func (c *consumer) handleBatch() int {
 		event := c.receive(i, withBatch)
 		h := event.handle
 		if i > 0 && !event.Deadline.IsZero() && time.Now().After(event.Deadline) {
-			_ = event.Return() // the library drops and counts it
-			return i
+			c.dropExpired(event)
+			h.leaveToBatch()
+			continue
 		}
 		c.call(event)
 		if c.hasCheckpoint { // now, in case a later handler of the batch never returns
@@ -85,6 +86,16 @@ func (c *consumer) handleBatch() int {
 		}
 	}
 	return c.queue.count
+}
+
+// dropExpired returns a request that has expired in the batch, so that the library drops and counts it. While the
+// bus closes, that would end the subscription and lose its backlog.
+func (c *consumer) dropExpired(request *Event) {
+	c.bus.mu.RLock()
+	defer c.bus.mu.RUnlock()
+	if !isClosed(c.bus.closing) {
+		_ = request.Return()
+	}
 }
 
 // runConcurrently starts a goroutine for each event. The library limits their number and keeps keys in order.

@@ -25,7 +25,8 @@ func Retries(n int) Option { return Set("retries", strconv.Itoa(n)) }
 // Timeout fails an event of a Group that is not completed in time. It does not interrupt the handler.
 func Timeout(d time.Duration) Option { return Set("timeout", durationOption(d)) }
 
-// Durable continues where the last subscription with this name has stopped.
+// Durable continues where the last subscription with this name has stopped. With several Workers, that
+// is the oldest event that was not completed, so later ones may be repeated.
 func Durable(name string) Option { return Set("durable", name) }
 
 // Leader delivers events only while this bus is the leader among those that use this name. See
@@ -87,18 +88,15 @@ func (o options) needAck() bool { return o.has("group", "durable", "leader", "cl
 // isSequential reports whether only one event at a time is handled.
 func (o options) isSequential() bool { return o.number("concurrency") == 1 }
 
-// groupSize is the library's default for a member's size.
-const groupSize = 64
+// maxConcurrency is the library's limit.
+const maxConcurrency = 100000
 
 // forHandler adds the defaults of a subscription with a handler.
 func (o options) forHandler() {
 	if o.isSequential() {
 		o.setDefault("batch", strconv.Itoa(batchSize))
-		return
-	}
-	o.setDefault("key", "none")
-	if o.has("group") && o.number("concurrency") > groupSize {
-		o.setDefault("size", o["concurrency"])
+	} else {
+		o.setDefault("key", "none")
 	}
 }
 
@@ -110,7 +108,9 @@ func (o options) forChannel(queueSize string) {
 		o.setDefault("batch", strconv.Itoa(batchSize))
 	case o.has("group"):
 		o.setDefault("size", queueSize)
-		if o.number("size") > 0 {
+		if size := o.number("size"); size > maxConcurrency {
+			o["concurrency"] = strconv.Itoa(maxConcurrency)
+		} else if size > 0 {
 			o["concurrency"] = o["size"]
 		}
 	}

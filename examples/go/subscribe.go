@@ -53,7 +53,7 @@ func statsOf(raw *C.evbus_sub) SubscriptionStats {
 	stat := func(name string) int64 { return int64(C.evbus_sub_stat(raw, text(name))) }
 	return SubscriptionStats{
 		Delivered: stat("delivered"), Failed: stat("failed"), Dropped: stat("dropped"), Polled: stat("polled"),
-		Queued: stat("queued"), Peak: stat("peak"), Leading: stat("leading") == 1, Slow: stat("slow") == 1,
+		Queued: stat("queued"), Peak: stat("peak"), Leading: stat("leading") > 0, Slow: stat("slow") == 1,
 	}
 }
 

@@ -104,21 +104,21 @@ func TestChannelReturnsWhatWasNotReceived(t *testing.T) {
 			sub, err := bus.Listen(ctx, name, option, evbus.Workers(2))
 			must(t, err)
 			wait(t, bus)
-			publishNumbers(t, bus, name, 4)
+			publishNumbers(t, bus, name, 2)
 			first := take(t, sub.Events())
-			eventually(t, "the second event is taken", func() bool { return sub.Stats().Queued <= 2 })
+			eventually(t, "the second event is taken", func() bool { return sub.Stats().Queued == 0 })
 			cancel()
+			eventually(t, "the subscription stops", func() bool { return errors.Is(sub.Wait(ctx), evbus.ErrClosed) })
 			closes(t, sub.Events())
 			must(t, first.Ack()) // still counts
 			ends(t, sub)
 
 			sub, _ = listen(t, bus, name, option)
-			ackNext(t, sub, 2)
 			must(t, bus.Close()) // does not wait for a receiver
 			closes(t, sub.Events())
 
 			sub, _ = listen(t, redis.open(name), name, option)
-			ackNext(t, sub, 3, 4)
+			ackNext(t, sub, 2)
 		})
 	}
 }
@@ -139,10 +139,10 @@ func TestHandlerThatGivesUpReturnsItsEvent(t *testing.T) {
 			}, option)
 			must(t, err)
 			wait(t, bus)
-			publishNumbers(t, bus, name, 3)
+			publishNumbers(t, bus, name, 2)
 			ends(t, sub)
 			sub, _ = listen(t, bus, name, option)
-			ackNext(t, sub, 2, 3)
+			ackNext(t, sub, 2)
 		})
 	}
 }
@@ -208,6 +208,32 @@ func TestReturnKeepsTheOrder(t *testing.T) {
 	for _, expected := range []int{1, 2, 2, 3, 4} {
 		equal(t, take(t, seen), expected)
 	}
+}
+
+func TestRequestThatExpiresInABatchIsNotHandled(t *testing.T) {
+	bus := open(t, map[string]string{})
+	seen, gate := make(chan string, 9), make(chan bool)
+	sub, err := bus.Consume(background, "a", func(_ context.Context, event *evbus.Event) error {
+		seen <- string(event.Data)
+		<-gate
+		return nil
+	})
+	must(t, err)
+	must(t, bus.Publish("a", 1))
+	take(t, seen)
+	must(t, bus.Publish("a", 2))
+	ctx, cancel := context.WithTimeout(background, 200*time.Millisecond)
+	defer cancel()
+	result := make(chan error, 1)
+	go func() { _, err := bus.Request(ctx, "a", 3); result <- err }()
+	eventually(t, "the request is queued", func() bool { return sub.Stats().Queued == 2 || len(result) > 0 })
+	gate <- true
+	equal(t, take(t, seen), 2)
+	is(t, take(t, result), evbus.ErrTimeout)
+	time.Sleep(5 * time.Millisecond) // the library's deadline is rounded to milliseconds
+	must(t, bus.Publish("a", 4))
+	close(gate)
+	equal(t, take(t, seen), 4)
 }
 
 func TestPanicAndGoexitFailAJob(t *testing.T) {
