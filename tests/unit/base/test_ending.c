@@ -9,6 +9,14 @@ enum { GOOD = 7, BAD = 1 };
 
 static atomic_int inside, late, calls;
 
+/* By default the thread sanitizer delays each of the 50 exits by a second, while three threads
+ * spin. They repeat their whole loop many times in 20 ms. */
+const char *__tsan_default_options(void);
+const char *__tsan_default_options(void)
+{
+    return "atexit_sleep_ms=20";
+}
+
 static void *go_through(void *unused)
 {
     for (;;) {

@@ -6,8 +6,25 @@ static int beats(void)
     return scripted_count(server, "HELLO") - 2;
 }
 
+/* After a heartbeat whose barrier cannot arrive, the next one waits for the ping timeout. Once all
+ * replies are in, nothing else happens until then, so the timeout expires now. */
+static void skip_idle_timeout(void)
+{
+    const struct evb_fence *fence = &redis.heart.fence;
+    bool unproven = fence->refused || fence->put_off || fence->no_inbox;
+    bool answered = redis.asks.count == 0 && redis.subs.pongs == redis.subs.pings &&
+                    redis.publisher.last_read_us >= redis.heart.beat_us &&
+                    redis.subscriber.last_read_us >= redis.heart.beat_us;
+    if (!redis.deadline.at_ms || !unproven || !answered)
+        return;
+    evb_loop_begin(&loop);
+    evb_timer_set(&redis.deadline, 0);
+    evb_loop_end(&loop);
+}
+
 static bool has_beaten(void *count)
 {
+    skip_idle_timeout();
     return beats() >= *(int *)count;
 }
 
@@ -240,6 +257,7 @@ START_TEST(between_events)
         if (beats() % 5 == 4)
             scripted_answer(server, "PUBLISH", "-ERR x\r\n", 1);
         story[0] = '\0';
+        skip_idle_timeout();
         event_base_loop(base, EVLOOP_ONCE);
     }
     ck_assert_int_eq(atomic_load(&redis.state), EVB_REDIS_READY);
