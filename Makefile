@@ -88,7 +88,10 @@ PROGRAM_LINK := $(LINK) -pie
 OBJ := $(SRC:%.c=$(B)/%.o) $(B)/gen/scripts.o
 UNIT_SRC := $(wildcard tests/unit/*/test_*.c tests/unit/*/*/test_*.c)
 INTEGRATION_SRC := $(wildcard tests/integration/it_*.c)
+# Those that wait longest start first, so that a run does not end with one of them alone.
+SLOW_UNIT := test_replay test_heart test_durable test_lease_answer test_sentinel test_script_trim
 UNIT := $(notdir $(UNIT_SRC:.c=))
+UNIT := $(filter $(SLOW_UNIT),$(UNIT)) $(filter-out $(SLOW_UNIT),$(UNIT))
 INTEGRATION := $(notdir $(INTEGRATION_SRC:.c=))
 HARNESS := $(patsubst %.c,$(B)/%.o,$(wildcard tests/harness/*.c))
 EXAMPLES := $(patsubst examples/%.c,$(B)/%,$(wildcard examples/*.c))
@@ -348,7 +351,12 @@ check-all: | $(AFTER_DEPS)
 	+@$(MAKE_ALL) check-programs $(B)/bin/redis-server $(B)/beside_others $(B)/beside_dashboard \
 	$(LANGUAGE_TESTS:%=$(B)/%) $(COMPAT_TESTS:%=$(B)/%)
 	@$(BUILT_WITH) tests/run.sh acl coalesce inside deploy valgrind beside_others beside_dashboard protocol ffi_header \
-	$(LANGUAGE_TESTS) $(COMPAT_TESTS) $(INTEGRATION)
+	$(LANGUAGE_TESTS) $(COMPAT_TESTS) $(LONG_TESTS)
+
+# After `make check`, LONG_TESTS='$(SCALING)' is enough: the programs that run longer here, or that may have skipped a test
+# there for lack of an optional package. The others would repeat the same run.
+LONG_TESTS = $(INTEGRATION)
+SCALING = $(notdir $(basename $(shell grep -lE 'suite_(scaled|rounds|skip)|EVB_TEST_SCALE|SKIPPED' $(INTEGRATION_SRC))))
 
 check-programs: all html $(B)/gen/config5 $(TESTS:%=$(B)/%)
 
@@ -361,19 +369,23 @@ check-structure check-install check-manual: check-%: all
 
 # Everything again, built with sanitizers: memory and undefined behaviour, then data races. SAN_TESTS='$(UNIT)': those
 # of units alone, in a third of the time.
-check-san: | $(AFTER_DEPS)
+check-san: SAN_GOAL := san-tests
+build-san: SAN_GOAL := san-programs
+check-san build-san: | $(AFTER_DEPS)
 	@command -v clang >/dev/null || { echo 'check-san needs clang and its sanitizers: run "make deps-all".' >&2; exit 1; }
 	+$(MAKE_ALL) B=$(B)/asan CC=gcc CFLAGS="-O1 -g -fno-omit-frame-pointer" \
-		LDFLAGS="$(ASAN)" CPPFLAGS="$(ASAN)" san-tests
+		LDFLAGS="$(ASAN)" CPPFLAGS="$(ASAN)" $(SAN_GOAL)
 	+$(MAKE_ALL) B=$(B)/tsan CC=clang CFLAGS="-O1 -g -gdwarf-4 -fno-omit-frame-pointer" \
-		LDFLAGS="$(TSAN)" CPPFLAGS="$(TSAN)" san-tests
+		LDFLAGS="$(TSAN)" CPPFLAGS="$(TSAN)" $(SAN_GOAL)
 
 ASAN := -fsanitize=address,undefined -fno-sanitize-recover=undefined
 TSAN := -fsanitize=thread
 
 SAN_TESTS = $(TESTS)
 
-san-tests: $(SAN_TESTS:%=$(B)/%) $(B)/evbus $(EXAMPLES) gateway testing $(B)/man.ok
+san-programs: $(SAN_TESTS:%=$(B)/%) $(B)/evbus $(EXAMPLES) gateway testing $(B)/man.ok
+
+san-tests: san-programs
 	@$(BUILT_WITH) ASAN_OPTIONS=detect_leaks=1:abort_on_error=0 TSAN_OPTIONS="exitcode=66 second_deadlock_stack=1 die_after_fork=0" \
 	EVB_TEST_SCALE=$${EVB_TEST_SCALE-20} EVB_TEST_JOBS=$${EVB_TEST_JOBS-$$((2 * $$(nproc)))} tests/run.sh manual $(SAN_TESTS)
 
@@ -393,7 +405,7 @@ include tests/packaging/packaging.mk
 
 .SECONDARY:
 .DELETE_ON_ERROR:
-.PHONY: all lib gateway gateway-program anew help deps deps-all man demo install uninstall check check-all check-programs check-san check-structure check-install check-manual lint san-tests bench clean
+.PHONY: all lib gateway gateway-program anew help deps deps-all man demo install uninstall check check-all check-programs check-san check-structure check-install check-manual lint build-san san-programs san-tests bench clean
 
 clean:
 	rm -rf $(B)

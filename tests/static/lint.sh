@@ -21,8 +21,8 @@ tidy() {
          grep -vE '^[0-9]+ warnings? (generated|treated as errors?)' | grep . && exit 1 || exit 0"
 }
 
-without_warnings() { # without_warnings COMPILER
-    make -s -j"$(nproc)" B="$B/lint-$1" CC="$1" LTO= CPPFLAGS=-Werror lib
+without_warnings() { # without_warnings COMPILER; debugging information takes time and causes no warning
+    make -s -j"$(nproc)" B="$B/lint-$1" CC="$1" LTO= CFLAGS=-O2 CPPFLAGS=-Werror lib
 }
 
 # understood COMPILER...: lib/ and the examples, without a warning. Nothing is linked, so headers are enough. Those of
