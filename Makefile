@@ -133,6 +133,7 @@ help:
 	@echo '                  DOCDIR for other folders. Compiles nothing that is built.'
 	@echo 'make uninstall    removes what install put there; with the same settings'
 	@echo 'make dist         the archive of a release; make deb, make rpm: packages from it (pkgconfig/README.md)'
+	@echo 'make wheel, make npm  packages for Python and Node.js that carry the library; check-carried tests them'
 	@echo 'make abicheck     a comparison with each released library: functions may be added, none may change or go'
 	@echo 'make check-packages  tests of the Debian packages, and of CMake and Meson projects with the library inside'
 	@echo 'make clean        removes the build folder'
@@ -401,6 +402,7 @@ include tests/fuzz/fuzz.mk
 include tests/soak/scarce/scarce.mk
 include tests/variants/servers/servers.mk
 include pkgconfig/packages.mk
+include pkgconfig/carried.mk
 include tests/packaging/packaging.mk
 
 .SECONDARY:

@@ -1,13 +1,22 @@
 // library.js - finds and loads libevbus: the file in EVBUS_LIBRARY, else the one that the package carries,
 // else the installed one.
 import { existsSync } from 'node:fs';
+import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import koffi from 'koffi';
 
 const oldest = 0x000200;
+const here = dirname(fileURLToPath(import.meta.url));
 
-// `make npm` adds this file. Bundlers find it only if its path is a literal in an expression of this form.
-const carried = fileURLToPath(new URL('./libs/libevbus.so', import.meta.url));
+// `make npm` adds this file. File tracers, such as Vercel's, recognize a path of this form. With new URL(),
+// webpack would fail where the file is missing.
+const carried = join(here, 'libs', 'libevbus.so');
+
+/** Only for file tracers, which miss koffi's addon on x86-64: its path with npm, and with pnpm. */
+export const addonPaths = [
+  join(here, '../@koromix/koffi-linux-x64/linux_x64/koffi.node'),
+  join(here, '../../../node_modules/@koromix/koffi-linux-x64/linux_x64/koffi.node'),
+];
 
 /** @param {number} version */
 const dotted = (version) => [version >> 16, (version >> 8) & 255, version & 255].join('.');

@@ -1,17 +1,30 @@
-"""Packs the folder for pip, as PEP 517 and PEP 660 describe it. pyproject.toml has the metadata."""
+"""Packs the folder for pip, as PEP 517 and PEP 660 describe it. pyproject.toml has the metadata.
+
+In a checkout of libevbus, the C library is compiled and goes into the wheel. If that is not possible, or with
+`pip install --config-settings library=installed`, the package uses the installed library.
+
+`make wheel` runs this file: build_wheel.py FOLDER_WITH_THE_LIBRARY OUTPUT_FOLDER
+"""
 
 from __future__ import annotations
 
 import base64
+import ctypes
 import hashlib
+import os
 import re
+import subprocess
+import sys
+import sysconfig
 import tarfile
+import tempfile
 import zipfile
 from pathlib import Path
-from typing import Dict, Optional
+from typing import Dict, Mapping, Optional
 
-HERE = Path(__file__).parent
-SOURCES = [*HERE.glob("evbus/*.py"), HERE / "evbus/py.typed"]
+HERE = Path(__file__).resolve().parent
+TOP = HERE.parent.parent
+SOURCES = [*sorted(HERE.glob("evbus/**/*.py")), HERE / "evbus/py.typed"]
 PROJECT = dict(re.findall(r'^([\w-]+) = "(.*)"$', (HERE / "pyproject.toml").read_text(), re.MULTILINE))
 NAME = "{name}-{version}".format(**PROJECT)
 METADATA = (
@@ -26,39 +39,116 @@ Description-Content-Type: text/markdown
 
 """.format(
         **PROJECT
-    )
-    + (HERE / "README.md").read_text()
+    ).encode()
+    + (HERE / "README.md").read_bytes()
 )
-WHEEL = "Wheel-Version: 1.0\nGenerator: evbus\nRoot-Is-Purelib: true\nTag: py3-none-any\n"
+# Not manylinux, which does not allow a dependency on the system's OpenSSL.
+PLATFORM = re.sub(r"\W", "_", sysconfig.get_platform())
+
+Files = Dict[str, bytes]
+Settings = Optional[Mapping[str, object]]
 
 
-def _pack(folder: str, files: Dict[str, bytes]) -> str:
-    files[f"{NAME}.dist-info/METADATA"] = METADATA.encode()
-    files[f"{NAME}.dist-info/WHEEL"] = WHEEL.encode()
+class NotBuilt(Exception):
+    """The reason why the wheel does not carry the library."""
+
+
+def _pack(folder: str, files: Files, platform: str = "any") -> str:
+    tag = f"py3-none-{platform}"
+    pure = "true" if platform == "any" else "false"
+    description = f"Wheel-Version: 1.0\nGenerator: evbus\nRoot-Is-Purelib: {pure}\nTag: {tag}\n"
+    files[f"{NAME}.dist-info/METADATA"] = METADATA
+    files[f"{NAME}.dist-info/WHEEL"] = description.encode()
     record = f"{NAME}.dist-info/RECORD"
     lines = []
     for name, content in files.items():
         digest = base64.urlsafe_b64encode(hashlib.sha256(content).digest()).decode().rstrip("=")
         lines.append(f"{name},sha256={digest},{len(content)}\n")
     files[record] = "".join([*lines, f"{record},,\n"]).encode()
-    wheel = f"{NAME}-py3-none-any.whl"
+    wheel = f"{NAME}-{tag}.whl"
     with zipfile.ZipFile(Path(folder, wheel), "w", zipfile.ZIP_DEFLATED) as archive:
         for name, content in files.items():
             archive.writestr(name, content)
     return wheel
 
 
-def build_wheel(folder: str, settings: Optional[object] = None, metadata: Optional[str] = None) -> str:
-    return _pack(folder, {str(path.relative_to(HERE)): path.read_bytes() for path in SOURCES})
+def _sources() -> Files:
+    return {str(path.relative_to(HERE)): path.read_bytes() for path in SOURCES}
 
 
-def build_editable(folder: str, settings: Optional[object] = None, metadata: Optional[str] = None) -> str:
+def _pack_with_library(folder: str, libs: Path) -> str:
+    try:
+        ctypes.CDLL(str(libs.resolve() / "libevbus.so"))  # proves that PLATFORM is the library's, too
+    except OSError as problem:
+        raise NotBuilt(f"this Python cannot load the compiled library: {problem}") from None
+    files = {f"evbus/libs/{path.name}": path.read_bytes() for path in sorted(libs.iterdir())}
+    files[f"{NAME}.dist-info/LICENSE"] = (TOP / "COPYING").read_bytes()
+    return _pack(folder, {**_sources(), **files}, PLATFORM)
+
+
+def _make(build: str, *variables: str) -> None:
+    # The variables of a make that runs pip are not meant for this one.
+    environment = {name: value for name, value in os.environ.items() if name not in ("MAKEFLAGS", "MFLAGS")}
+    environment.setdefault("CFLAGS", "-O2")
+    command = ["make", "-s", f"-j{len(os.sched_getaffinity(0))}", f"B={build}", *variables, "carried"]
+    try:
+        subprocess.run(command, cwd=TOP, env=environment, check=True, capture_output=True, errors="replace")
+    except OSError as problem:
+        raise NotBuilt(f"make cannot be run: {problem.strerror}") from None
+    except subprocess.CalledProcessError as problem:
+        raise NotBuilt("make failed:\n" + "\n".join(problem.stderr.splitlines()[-10:])) from None
+
+
+def _compile(build: str) -> str:
+    """Builds the library in the folder `build`, and returns where its dependencies come from."""
+    if not (TOP / "pkgconfig/carried.mk").exists():
+        raise NotBuilt("the C source is not there, because this is not a checkout of libevbus")
+    try:
+        _make(build)
+        return "with hiredis and libevent"
+    except NotBuilt:  # some distributions have no static libraries
+        _make(build, "CARRY=")
+        return "which uses the system's hiredis and libevent"
+
+
+def build_wheel(folder: str, settings: Settings = None, metadata: Optional[str] = None) -> str:
+    choice = (settings or {}).get("library", "auto")
+    if choice not in ("auto", "installed"):
+        raise SystemExit(f"evbus: the setting library is {choice!r}, but must be auto or installed")
+    try:
+        if choice == "installed":
+            raise NotBuilt("the setting library=installed was given")
+        with tempfile.TemporaryDirectory() as build:
+            dependencies = _compile(build)
+            wheel = _pack_with_library(folder, Path(build, "carried/libs"))
+        print(f"evbus: the package carries libevbus, {dependencies}.")
+        return wheel
+    except NotBuilt as reason:
+        # pip shows this output only with -v, so the package keeps it for its ImportError.
+        note = f"The package uses the installed libevbus. It was built without its own copy: {reason}"
+        print(f"evbus: {note}")
+        return _pack(folder, {**_sources(), "evbus/libs/not-built.txt": note.encode()})
+
+
+def prepare_metadata_for_build_wheel(folder: str, settings: Settings = None) -> str:
+    """Without this hook, pip compiles the library just to learn the name and version."""
+    info = Path(folder, f"{NAME}.dist-info")
+    info.mkdir(exist_ok=True)
+    (info / "METADATA").write_bytes(METADATA)
+    return info.name
+
+
+def build_editable(folder: str, settings: Settings = None, metadata: Optional[str] = None) -> str:
     return _pack(folder, {"evbus.pth": f"{HERE}\n".encode()})
 
 
-def build_sdist(folder: str, settings: Optional[object] = None) -> str:
+def build_sdist(folder: str, settings: Settings = None) -> str:
     source = f"{NAME}.tar.gz"
     with tarfile.open(Path(folder, source), "w:gz") as archive:
         for path in [*SOURCES, *map(HERE.joinpath, ("pyproject.toml", "README.md", "build_wheel.py"))]:
             archive.add(path, f"{NAME}/{path.relative_to(HERE)}")
     return source
+
+
+if __name__ == "__main__":
+    print(Path(sys.argv[2], _pack_with_library(sys.argv[2], Path(sys.argv[1]))))

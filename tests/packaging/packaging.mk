@@ -16,6 +16,10 @@ check-arm64:
 check-containerfile:
 	@tests/packaging/containerfile.sh
 
-check-packages check-packages-all: check-containerfile
+check-carried check-carried-all: wheel npm lib $(B)/evbus
+	@$(BUILT_WITH) VERSION=$(VERSION) tests/packaging/carried.sh $(if $(filter %-all,$@),all)
 
-.PHONY: check-only check-distros check-arm64 check-containerfile
+check-packages: check-containerfile check-carried
+check-packages-all: check-containerfile check-carried-all
+
+.PHONY: check-carried check-carried-all check-only check-distros check-arm64 check-containerfile
