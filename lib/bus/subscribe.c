@@ -76,8 +76,9 @@ static bool use_workers(struct evbus *bus, evbus_sub *sub, const struct evb_sub_
         evb_lanes_new(options->key, options->size, options->bytes, (int)options->full);
     if (!lanes)
         return false;
+    int rc = evb_workers_start(&bus->workers, bus->source); /* chooses the default count */
     evb_sub_set_lanes(sub, lanes, &bus->workers);
-    return evb_workers_start(&bus->workers, bus->source) == 0;
+    return rc == 0;
 }
 
 /* Elsewhere it says in which order workers take what waits. In a group with a pattern it is for all

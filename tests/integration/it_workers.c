@@ -191,6 +191,18 @@ START_TEST(no_key_meets_itself)
 }
 END_TEST
 
+START_TEST(first_subscription_uses_default_workers)
+{
+    struct meeting meeting = {0};
+    evbus *bus = bus_with(NULL);
+    bus_subscribe(bus, "t.*", "deliver=workers key=none", meet, &meeting);
+    publish_key(bus, 0, false);
+    publish_key(bus, 0, false);
+    expect_count(&meeting.met, 2, 2 * SOON);
+    bus_end(bus);
+}
+END_TEST
+
 START_TEST(one_key_never_meets_itself)
 {
     static const char *const options[] = {ROOMY "key=all", ROOMY "key=attr:nobody-has-it"};
@@ -446,6 +458,8 @@ int main(int argc, char **argv)
     suite_add_tcase(suite, loops);
     suite_add(suite, "order_of_each_key_from_redis", order_of_each_key_from_redis, 60);
     suite_add(suite, "no_key_meets_itself", no_key_meets_itself, 20);
+    suite_add(suite, "first_subscription_uses_default_workers",
+              first_subscription_uses_default_workers, 20);
     suite_add(suite, "others_go_past_a_slow_key", others_go_past_a_slow_key, 20);
     suite_add(suite, "each_subscription_has_its_turn", each_subscription_has_its_turn, 20);
     suite_add(suite, "accounts_under_load", accounts_under_load, 60);
