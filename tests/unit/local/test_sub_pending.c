@@ -354,7 +354,7 @@ START_TEST(others_have_their_turn)
 {
     static const uint64_t want[] = {1, 10, 2, 3};
     evbus_sub *busy = without_order(10), *other = without_order(10);
-    sub_workers.count = 1;
+    sub_workers.count = busy->lanes->width = other->lanes->width = 1;
     ck_assert_int_eq(evb_workers_start(&sub_workers, "test"), 0);
     occupy(busy, 0);
     occupy(other, 0);
@@ -783,7 +783,7 @@ static void door_lag(evbus_queue *queue, bool on)
     tell("lag:%d ", on);
 }
 
-static const struct evb_sub_queue told_door = {door_put, door_room, door_lag, NULL};
+static const struct evb_sub_queue told_door = {door_put, door_room, door_lag, NULL, NULL};
 
 /* Where nothing waits in front there is room for all. */
 START_TEST(room_for_all)
