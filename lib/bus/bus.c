@@ -50,8 +50,8 @@ static const struct evb_handling *handling_of(const struct evbus *bus)
     return handling;
 }
 
-/* The hops of the event that this thread is working on; -1: there is none. Any thread may be working
- * on an event with explicit completion. */
+/* The hops of the event that this thread is working on; -1: there is none. Any thread may be
+ * working on an event with explicit completion. */
 static int hops_of_work(const struct evbus *bus)
 {
     const struct evb_handling *handling = handling_of(bus);

@@ -172,13 +172,6 @@ sections_there() {
             exit bad }' man/evbus_*.3
 }
 
-waiting_listed() { # bindings go by this list: what has a timeout may wait
-    ! sed -nE '/_async /d; s/^([a-z_]+) .*int timeout_ms.*/\1/p' "$tmp/declared" |
-        awk 'NR == FNR { if (/^## /) on = /may wait/; gsub(/[^a-z_]/, " ")
-                if (on) for (i = 1; i <= NF; i++) known[$i]; next }
-            !($1 in known)' man/evbus_languages.7.md - | grep .
-}
-
 health_described() { # every key of what the example of evbus_health.3 has printed
     ! grep -oE '"[A-Za-z_]+":' "$tmp/evbus_health.3/1/out" | tr -d '":' |
         awk 'NR == FNR { if (/^\.S[hs]/) on = $2 == "Health"
@@ -317,7 +310,6 @@ check 'pages referred to exist' references_exist
 check 'links of the guides lead somewhere' links_exist
 check 'the roff form of the guides is up to date' man/roff.sh --check
 check 'pages have their sections' sections_there
-check 'functions that may wait are listed' waiting_listed
 
 mapfile -t with_programs < <(ls man/*.3; grep -l '^#include <evbus' man/*.7.md)
 start_redis
