@@ -6,6 +6,8 @@ import { BATCH } from './queue.js';
 /** One event in flight. It does not refer to its Event, so that a forgotten one can be collected. */
 export class Delivery {
   #deliveries;
+  /** Among those in flight. */
+  index = 0;
   isStarted = false;
   isReplied = false;
   isReturned = false;
@@ -67,8 +69,8 @@ export class Delivery {
 const forgotten = new FinalizationRegistry((drop) => drop());
 
 export class Deliveries {
-  /** @type {Set<Delivery>} */
-  #open = new Set();
+  /** In no order; a Set would be slower. @type {Delivery[]} */
+  #open = [];
   /** Finished, and not yet passed to the library. */
   #finished = new BigUint64Array(BATCH);
   #count = 0;
@@ -88,17 +90,17 @@ export class Deliveries {
   }
 
   get size() {
-    return this.#open.size;
+    return this.#open.length;
   }
 
   [Symbol.iterator]() {
-    return this.#open.values();
+    return [...this.#open].values();
   }
 
   /** @param {bigint} handle */
   add(handle) {
     const delivery = new Delivery(handle, this);
-    this.#open.add(delivery);
+    delivery.index = this.#open.push(delivery) - 1;
     return delivery;
   }
 
@@ -119,10 +121,11 @@ export class Deliveries {
     if (delivery.handle === null) return;
     this.#finished[this.#count++] = delivery.handle;
     delivery.handle = null;
-    this.#open.delete(delivery);
+    const last = /** @type {Delivery} */ (this.#open.pop());
+    if (last !== delivery) this.#open[(last.index = delivery.index)] = last;
     if (this.#count === BATCH) this.flush();
     else this.#flushSoon();
-    if (this.#open.size === 0) this.#onEmpty();
+    if (this.#open.length === 0) this.#onEmpty();
   }
 
   #flushSoon() {

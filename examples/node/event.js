@@ -1,14 +1,10 @@
 // event.js - received events. They are plain values, copied from the library a batch at a time.
-import { endianness } from 'node:os';
 import { inspect } from 'node:util';
-import { C, check, ENOENT, EvbusError, LONGEST, toMs } from './native.js';
+import { C, ENOENT, EvbusError, LONGEST, toMs } from './native.js';
+import { unpack } from './unpack.js';
 
 /** @typedef {import('./evbus.js').Event} Api */
 /** @typedef {import('./delivery.js').Delivery} Delivery */
-
-// The flags of a record of evbus_events_pack().
-const HAS_DATA = 1;
-const IS_JSON = 2;
 
 const origins = /** @type {const} */ (['local', 'redis', 'replay']);
 
@@ -20,14 +16,28 @@ function withTypes(attributes, names) {
   return { ...attributes, ...Object.fromEntries(names.map((name) => [name, JSON.parse(attributes[name])])) };
 }
 
+/** Up to this length, decoding JSON data costs about as much as putting it off. */
+const SMALL = 1024;
+
+/**
+ * Makes `data` the value of the JSON. If that is invalid, reading `data` throws.
+ * @param {{ data: unknown }} event
+ * @param {Buffer} json
+ */
+function decode(event, json) {
+  try {
+    if (json.length <= SMALL) return void (event.data = JSON.parse(json.toString()));
+  } catch {
+    // The getter reports it.
+  }
+  /** @type {unknown} */
+  let value;
+  Object.defineProperty(event, 'data', { get: () => (value ??= JSON.parse(json.toString())) });
+}
+
 /** @implements {Api} */
 export class Event {
-  /** @type {unknown} */
-  #data;
   #delivery;
-
-  /** An own property, because structuredClone() and postMessage() skip those of the prototype. */
-  static #dataProperty = { ...Object.getOwnPropertyDescriptor(this.prototype, 'data'), enumerable: true };
 
   /**
    * @param {string} type
@@ -64,13 +74,9 @@ export class Event {
     this.bytes = bytes;
     this.isJson = isJson;
     this.#delivery = delivery;
-    Object.defineProperty(this, 'data', Event.#dataProperty);
-  }
-
-  /** @type {any} */
-  get data() {
-    if (!this.isJson) return this.bytes;
-    return (this.#data ??= JSON.parse(String(this.bytes)));
+    /** An own property, because structuredClone() skips those of the prototype. @type {any} */
+    this.data = bytes;
+    if (bytes && isJson) decode(this, bytes);
   }
 
   get handle() {
@@ -158,10 +164,6 @@ export function letterHandle(letter) {
   );
 }
 
-const scratch = Buffer.alloc(256 * 1024);
-const scratchView = new DataView(scratch.buffer);
-const littleEndian = endianness() === 'LE';
-
 /**
  * Copies events of the library, without releasing them.
  * @param {BigUint64Array} handles
@@ -169,28 +171,12 @@ const littleEndian = endianness() === 'LE';
  * @param {Delivery[]} [deliveries] one for each
  */
 export function readEvents(handles, count, deliveries) {
-  const size = Number(check(C.evbus_events_pack(handles, count, scratch, scratch.length)));
-  const packed = size <= scratch.length ? scratch : Buffer.allocUnsafeSlow(size);
-  if (packed !== scratch) check(C.evbus_events_pack(handles, count, packed, size));
-  const view = packed === scratch ? scratchView : new DataView(packed.buffer);
-  const events = [];
-  for (let i = 0, at = 0; i < count; i++) {
-    const typeAt = at + 16;
-    const fieldsAt = typeAt + view.getUint32(at, littleEndian);
-    const dataAt = fieldsAt + view.getUint32(at + 4, littleEndian);
-    const end = dataAt + view.getUint32(at + 8, littleEndian);
-    const flags = view.getUint32(at + 12, littleEndian);
-    const type = packed.toString('utf8', typeAt, fieldsAt);
-    const fields = JSON.parse(packed.toString('utf8', fieldsAt, dataAt));
-    const bytes = flags & HAS_DATA ? Buffer.allocUnsafe(end - dataAt) : undefined;
-    bytes?.set(new Uint8Array(packed.buffer, dataAt, end - dataAt));
-    const event = new Event(type, fields, bytes, (flags & IS_JSON) !== 0, deliveries?.[i]);
+  return unpack(handles, count, (type, fields, bytes, isJson, i) => {
+    const event = new Event(type, fields, bytes, isJson, deliveries?.[i]);
     if (type.endsWith('.dead')) {
       letters.set(event, C.evbus_event_ref(handles[i]));
       unusedLetters.register(event, handles[i]);
     }
-    events.push(event);
-    at = end;
-  }
-  return events;
+    return event;
+  });
 }

@@ -1,5 +1,6 @@
 // subscription.js - a subscription, and the handler or the loops that take its events. The library decides
 // which events may be in flight, and in which order.
+import { performance } from 'node:perf_hooks';
 import { setImmediate } from 'node:timers/promises';
 import { Deliveries } from './delivery.js';
 import { readEvents, toReason } from './event.js';

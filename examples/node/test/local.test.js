@@ -182,6 +182,16 @@ test('a copy of an event has its fields and data', async () => {
   }
 });
 
+test('large data, and fields that need escapes, arrive unchanged', async () => {
+  const data = { text: 'é'.repeat(200_000) };
+  const events = bus.subscribe('order', { limit: 1 });
+  bus.publish('order', data, { id: 'a"b\\é', attributes: { '"': '}' } });
+  for await (const event of events) {
+    const copy = structuredClone(event);
+    assert.deepEqual([copy.id, copy.attributes, copy.data], ['a"b\\é', { '"': '}' }, data]);
+  }
+});
+
 test('closing a subscription starts no further event of a batch', async () => {
   const seen = [];
   const subscription = bus.on('task', ({ data }) => seen.push(data) === 2 && subscription.close());
