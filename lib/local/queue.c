@@ -497,6 +497,7 @@ void evb_queue_clear(evbus_queue *queue)
     for (;;) {
         pthread_mutex_lock(&queue->lock);
         queue->freed = true;
+        evb_queue_drop(queue); /* an event that the program holds may keep the memory for long */
         int n = take_answers(queue, &item, 1);
         if (n == 0)
             n = evb_fifo_pop(&queue->fifo, &item, 1);

@@ -2,6 +2,7 @@
 #include "fixtures/unit.h"
 #include <poll.h>
 #include <stdio.h>
+#include <unistd.h>
 
 enum { TAG = 7, SOON = 30000 };
 
@@ -320,6 +321,22 @@ START_TEST(options_name_their_remedy)
 }
 END_TEST
 
+/* The event keeps the queue's memory, and a terminated thread never releases it. */
+START_TEST(freeing_closes_the_descriptors_while_an_event_is_held)
+{
+    char bytes[8];
+    begin("ack=explicit");
+    int fd = evbus_queue_fd_dup(queue);
+    publish(0, 0);
+    evbus_event *event = take(0);
+    end();
+    ssize_t length = read(fd, bytes, sizeof bytes);
+    ck_assert_int_eq(length > 0 ? read(fd, bytes, sizeof bytes) : length, 0);
+    close(fd);
+    evbus_event_unref(event);
+}
+END_TEST
+
 int main(void)
 {
     Suite *suite = suite_create("explicit");
@@ -331,6 +348,7 @@ int main(void)
     tcase_add_test(tests, trace_hook_sees_each_result);
     tcase_add_loop_test(tests, threads_share_a_subscription, 0, 2);
     tcase_add_loop_test(tests, event_survives_a_failed_allocation, 0, 2);
+    tcase_add_test(tests, freeing_closes_the_descriptors_while_an_event_is_held);
     tcase_add_test(tests, options_name_their_remedy);
     return unit_run(suite);
 }
