@@ -54,7 +54,9 @@ static void log_edge(struct evbus *bus, struct evb_slow *slow, const struct subj
             "%s; %s",
             name, (long long)news->events, (long long)subject->max_events, (long long)news->bytes,
             (long long)subject->max_bytes, policies[subject->full],
-            subject->full == EVB_FULL_LAG ? "reads the rest later" : "drops", subject->remedy);
+            subject->full == EVB_FULL_LAG ? "reads the rest later, but drops local events"
+                                          : "drops",
+            subject->remedy);
 }
 
 static void tell(struct evbus *bus, struct evb_slow *slow, struct subject *subject,
