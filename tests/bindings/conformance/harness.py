@@ -209,7 +209,7 @@ class Run:
 
     def _start(self, program: Path, arguments: Sequence[str], environment: Dict[str, str]) -> Driver:
         defaults = (f"redis.path={self.server.socket}", f"key.prefix={self.prefix}", "redis.ping.timeout=60s",
-                    "redis.connect.timeout=60s", "lease.ttl=60s", "group.retry.delay=10ms", "workers=4")
+                    "redis.connect.timeout=60s", "lease.ttl=60s", "group.retry.delay=10ms")
         settings = dict(argument.partition("=")[::2] for argument in (*defaults, *arguments))
         words = [f"{key}={value}" if value else key for key, value in settings.items() if value or key[0] == "@"]
         driver = Driver(program, words, self.folder / f"stderr{len(self.drivers)}", environment)

@@ -121,7 +121,7 @@ def limit_ends_a_subscription(run: Run) -> None:
 
 @scenario("limits")
 def overflow_is_caught_up_or_reported(run: Run) -> None:
-    subject, peer = run.subject(), run.peer()
+    subject, peer = run.subject("workers=3"), run.peer()
     subject.subscribe("slow", "evbus.slow")
     subject.subscribe("lagging", "task", "size=10")
     subject.subscribe("dropping", "task", "size=10", "full=drop-newest")

@@ -13,7 +13,7 @@ WORKER = {"group": ("group=crew", "retries=1000"), "durable": ("durable=d", "fro
 
 @scenario("close")
 def handlers_publish_and_reply_after_sigterm(run: Run) -> None:
-    subject, peer = run.subject(), run.peer()
+    subject, peer = run.subject("workers=3"), run.peer()
     peer.subscribe("out", "out")
     subject.do("respond", "responder", "ask")
     for sub, options in WORKER.items():
