@@ -135,8 +135,9 @@ static void open_queue(struct evb_feed *feed, const char *at)
         feed->ready = event_new(bus->loop.base, fd, EV_READ, on_ready, feed);
     if (feed->ready && event_add(feed->ready, NULL) == 0)
         return;
-    evb_log(&bus->log, EVBUS_LOG_WARNING, "%s: group %s gets no events yet: %s", feed->group->type,
-            feed->group->name.group, evbus_last_error());
+    if (evb_bus_is_open(bus))
+        evb_log(&bus->log, EVBUS_LOG_WARNING, "%s: group %s gets no events yet: %s",
+                feed->group->type, feed->group->name.group, evbus_last_error());
     close_queue(feed);
 }
 
