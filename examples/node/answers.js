@@ -4,6 +4,9 @@ import { BATCH, Queue, taken } from './queue.js';
 
 const LOG_TAG = 0;
 
+/** The outcomes of a delivery report from EVBUS_EXPIRED on. @type {Record<number, string>} */
+const losses = { 3: 'expired', 4: 'evicted', 5: 'failed', 6: 'unknown' };
+
 export class Answers {
   /** Pending calls by their tags. @type {Map<number, (answer: bigint) => void>} */
   #pending = new Map();
@@ -38,8 +41,9 @@ export class Answers {
     const answer = await new Promise((resolve) => this.#pending.set(tag, resolve));
     try {
       const error = C.evbus_answer_error(answer);
-      if (error !== 0) throw new EvbusError(error, C.evbus_answer_text(answer));
-      return await read(answer);
+      if (error === 0) return await read(answer);
+      const outcome = name === 'evbus_queue_publish' && losses[Number(C.evbus_answer_result(answer))];
+      throw Object.assign(new EvbusError(error, C.evbus_answer_text(answer)), outcome && { outcome });
     } finally {
       C.evbus_event_unref(answer);
     }

@@ -357,4 +357,6 @@ export const version: string;
 export class EvbusError extends Error {
   /** Such as "EVBUS_EFULL"; evbus.h lists them. */
   readonly code: string;
+  /** From publishConfirmed(), if the event had been accepted. "unknown": Redis may have it; see evbus_publish(3). */
+  readonly outcome?: 'expired' | 'evicted' | 'failed' | 'unknown';
 }

@@ -153,7 +153,10 @@ test('a publisher learns who got its event, or that it was dropped', async () =>
   await office.connected();
   assert.equal(await shop.publishConfirmed('bill'), 1);
   await redis.stop();
-  await assert.rejects(shop.publishConfirmed('bill', 1, { ttl: 20 }), { code: 'EVBUS_ETIMEDOUT' });
+  await assert.rejects(shop.publishConfirmed('bill', 1, { ttl: 20 }), {
+    code: 'EVBUS_ETIMEDOUT',
+    outcome: 'expired',
+  });
   await redis.start();
   await shop.connected();
   await shop.flush();
