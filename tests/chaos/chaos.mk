@@ -20,6 +20,7 @@ chaos: $(CHAOS_PROGRAMS) $(if $(filter asan,$(WITH)),chaos-sanitized)
 		$(if $(KEEP),--keep)
 
 # Seeds 3 and 1029 have one server, 4 a Sentinel and 17 a Cluster. 1029 has all job features.
+# All but 3 use ack=explicit.
 check-chaos: $(CHAOS_PROGRAMS) chaos-sanitized
 	@python3 -B tests/chaos/selftest.py
 	@$(CHAOS) --seed 3 17 1029

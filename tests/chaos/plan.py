@@ -22,6 +22,7 @@ FEATURES = {
 }
 # Those that the release lacks. Each has its own event type, and only roles that never run the release take part.
 JOB_FEATURES = {"retries": 0.6, "timeouts": 0.35, "pause": 0.25, "purge": 0.25, "limit": 0.35, "dedup": 0.3}
+EXPLICIT_SEEDS = (0, 2, 4)  # modulo 5: these also use ack=explicit, which the release lacks too
 # Some runs on one server have no history, and then only these features.
 WITHOUT_HISTORY = ("dropping", "relay", "requests", "coalescing", "small-outbox", "mixed-sizes", "acl", "wire-formats")
 WIRE_FORMATS = ({"wire.format": "cloudevents"}, {"wire.time": "unix", "wire.data": "payload"},
@@ -103,6 +104,9 @@ class Planner:
             self.add_jobs()
             if "dedup" in self.features:
                 self.add_idempotent_publishers(faults)
+        if jobs and self.seed % 5 in EXPLICIT_SEEDS:
+            self.features.append("explicit")
+            self.use_explicit_completion()
         return Plan(self.seed, self.topology, self.features, self.roles, faults)
 
     def add_roles(self) -> None:
@@ -269,6 +273,25 @@ class Planner:
         for fault in faults:  # Only the faults of servers have extras.
             if fault.target in TYPES and fault.kind != "idle" and self.chance(0.3):
                 fault.extras.append(Fault("kill", self.pick("i1", "i2")))
+
+    def use_explicit_completion(self) -> None:
+        """Replaces most handlers and queues, so that members of one group or name differ."""
+        for role in self.roles.values():
+            for index, command in enumerate(role.commands):
+                if command.startswith("subscribe") and not role.released_starts and self.chance(0.7):
+                    role.commands[index] = self.explicit_form(command)
+
+    def explicit_form(self, command: str) -> str:
+        """The same subscription, with the same order."""
+        _, name, pattern, delay_ms, action, queue, *words = command.split()
+        options = dict(word.split("=") for word in words + queue.split(",") if word != "-")
+        if options.pop("deliver", "") == "workers" and (options.get("key") != "all" or self.chance(0.3)):
+            options["concurrency"] = "10" if action == "hang" else self.pick("2", "4", "10")
+        else:
+            options["batch"] = self.pick("1", "4", "16")
+        habits = ",".join(habit for habit in ("return", "cancel", "handoff") if self.chance(0.5)) or "none"
+        return " ".join(["subscribe", name, pattern, delay_ms, action, habits, "ack=explicit",
+                         *(f"{key}={value}" for key, value in options.items())])
 
     def process_fault(self, *names: str) -> Fault:
         kind = self.pick("kill", "restart", "stop")

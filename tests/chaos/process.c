@@ -6,7 +6,9 @@
  *   subscribe NAME PATTERN DELAY_MS ACTION QUEUE OPTIONS...
  *                 ACTION: none, relay (publish RELAY_TYPE), reply, flaky (fail some events),
  *                 job (fail some with reasons), hang (exceed timeout=) or count (only log the id)
- *                 QUEUE: "-" for a handler, or the options of a queue, separated by commas
+ *                 QUEUE: "-" for a handler, or the options of a queue, separated by commas; with
+ *                 ack=explicit, the program's habits instead: return (some events), cancel (return
+ *                 events at shutdown), handoff (another thread completes them) or none
  *   unsubscribe NAME
  *   flow KIND TYPE PERIOD_MS BURST LARGE_EVERY
  *                 KIND: event, job (an event that may be purged or refused), scheduled, request
@@ -35,6 +37,7 @@
 
 enum { MAX_SUBS = 40, MAX_FLOWS = 12, KEYS = 5, TICK_MS = 100, CLOSE_MS = 40000 };
 enum { POISON_EVERY = 101, FLAKY_EVERY = 13, CANCEL_EVERY = 4 };
+enum { MAX_THREADS = 10, MAX_BATCH = 16, RETURN_EVERY = 23 };
 
 struct subscription {
     char name[32], action[16];
@@ -42,7 +45,10 @@ struct subscription {
     bool confirmed, refused;
     evbus_sub *sub;
     evbus_queue *queue;
-    pthread_t consumer;
+    pthread_t consumers[MAX_THREADS];
+    int consumer_count;
+    bool explicit, returns, cancels, hands_off;
+    atomic_uint taken;
 };
 
 struct flow {
@@ -58,7 +64,7 @@ static struct flow flows[MAX_FLOWS];
 static int sub_count, flow_count;
 static bool flowing;
 static atomic_int last_number;
-static atomic_bool hurried, finished;
+static atomic_bool hurried, closing, finished;
 
 static long long now_us(void)
 {
@@ -327,6 +333,7 @@ static void run_operators(void)
         run_operator(&operators[i]);
 }
 #else
+#define consume_explicitly  consume
 #define run_job(s, event)   (abort(), 0)
 #define offer(type, count)  abort()
 #define add_operator(words) abort()
@@ -365,6 +372,8 @@ static int on_event(evbus_sub *sub, evbus_event *event, void *user)
 static int on_system_event(evbus_sub *sub, evbus_event *event, void *user)
 {
     (void)sub, (void)user;
+    if (!strcmp(evbus_event_type(event), "evbus.stopping"))
+        closing = true;
     record("system %s %s", evbus_event_type(event), or_dash(evbus_event_data(event, NULL)));
     return 0;
 }
@@ -386,6 +395,54 @@ static void *consume(void *user)
     }
     return NULL;
 }
+
+#ifndef RELEASED
+static void *finish_event(void *event)
+{
+    evbus_events_finish((evbus_event *[]){event}, 1);
+    return NULL;
+}
+
+static void handle_explicitly(struct subscription *s, evbus_event *event)
+{
+    pthread_t other;
+    int result = on_event(NULL, event, s);
+    if (result == EVBUS_LATER) /* it would keep its slot for ever, so it is only late */
+        poll(NULL, 0, HANG_MS);
+    else if (result != 0)
+        evbus_event_nack(event, -1);
+    if (s->hands_off)
+        require(!pthread_create(&other, NULL, finish_event, event) && !pthread_detach(other),
+                "starting a thread");
+    else
+        finish_event(event);
+}
+
+/* An event is returned before its call is logged, with the rest of its batch. */
+static void *consume_explicitly(void *user)
+{
+    struct subscription *s = user;
+    evbus_event *events[MAX_BATCH];
+    int count, most = s->consumer_count == 1 ? MAX_BATCH : 1;
+    while ((count = evbus_queue_next_many(s->queue, -1, events, NULL, most)) > 0) {
+        int i = 0;
+        for (; i < count; i++) {
+            if (!strcmp(evbus_event_type(events[i]), "evbus.answer"))
+                evbus_event_unref(events[i]);
+            else if ((s->cancels && closing) || (s->returns && ++s->taken % RETURN_EVERY == 0))
+                break;
+            else
+                handle_explicitly(s, events[i]);
+        }
+        for (; i < count; i++) {
+            record("return %s %s", s->name, evbus_event_id(events[i]));
+            evbus_event_return(events[i]);
+            evbus_event_unref(events[i]);
+        }
+    }
+    return NULL;
+}
+#endif
 
 /* Missing ticks show the rules when this process did not run. */
 static void *tick(void *user)
@@ -415,17 +472,27 @@ static void subscribe(const char *words)
     }
     for (char *comma; (comma = strchr(queue, ','));)
         *comma = ' ';
-    s->queue = evbus_queue_open(bus, queue);
+    const char *concurrency = strstr(words, "concurrency=");
+    s->consumer_count = concurrency ? atoi(strchr(concurrency, '=') + 1) : 1;
+    s->explicit = strstr(words, "ack=explicit");
+    s->returns = strstr(queue, "return");
+    s->cancels = strstr(queue, "cancel");
+    s->hands_off = strstr(queue, "handoff");
+    s->queue = evbus_queue_open(bus, s->explicit ? NULL : queue);
     s->sub = evbus_queue_subscribe(s->queue, pattern, words + used, 0);
-    require(s->sub && pthread_create(&s->consumer, NULL, consume, s) == 0, words);
+    require(s->sub && s->consumer_count <= MAX_THREADS, words);
+    void *(*run)(void *) = s->explicit ? consume_explicitly : consume;
+    for (int i = 0; i < s->consumer_count; i++)
+        require(pthread_create(&s->consumers[i], NULL, run, s) == 0, "starting a thread");
 }
 
 static void record_counters(const struct subscription *s)
 {
+    bool in_queue = s->queue && !s->explicit;
     record("counters %s %lld %lld", s->name,
-           (long long)(s->queue ? evbus_queue_stat(s->queue, "dropped")
+           (long long)(in_queue ? evbus_queue_stat(s->queue, "dropped")
                                 : evbus_sub_stat(s->sub, "dropped")),
-           (long long)(s->queue ? evbus_queue_stat(s->queue, "peak")
+           (long long)(in_queue ? evbus_queue_stat(s->queue, "peak")
                                 : evbus_sub_stat(s->sub, "peak")));
 }
 
@@ -561,8 +628,8 @@ int main(int argc, char **argv)
     record("closed %d", result);
     require(result == 0, "closing the bus");
     for (struct subscription *s = subs; s < subs + sub_count; s++) {
-        if (s->queue)
-            pthread_join(s->consumer, NULL);
+        for (int i = 0; i < s->consumer_count; i++)
+            pthread_join(s->consumers[i], NULL);
         if (s->sub) {
             record_counters(s);
             evbus_unsubscribe(s->sub);

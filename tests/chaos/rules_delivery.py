@@ -273,11 +273,12 @@ def requests_complete_once(run: Run) -> Iterator[Finding]:
 
 
 def no_handler_after_close(run: Run) -> Iterator[Finding]:
-    """No handler runs after evbus_unsubscribe() or evbus_close() has returned."""
+    """No handler runs after evbus_unsubscribe() or evbus_close() has returned. With ack=explicit, only closing waits."""
     for sub in run.subs:
-        limit = min(sub.unsubscribed, sub.process.closed)
+        explicit = sub.options.get("ack") == "explicit"
+        limit = min(inf if explicit else sub.unsubscribed, sub.process.closed)
         for call in sub.calls:
-            if call.end > limit and not sub.is_queue:
+            if call.end > limit and (explicit or not sub.is_queue):
                 yield Finding(f"{sub} handled {call.event.id} after it had ended", [sub.process], call.event)
 
 

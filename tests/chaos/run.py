@@ -37,8 +37,8 @@ def drain(fleet: Fleet, history: History, patience: float) -> bool:
 def hand_over(fleet: Fleet) -> None:
     """After a clean shutdown, a new process takes over every durable subscription and leadership."""
     fleet.close(*CONSUMERS)
-    commands = sorted({command for name in CONSUMERS for command in fleet.plan.roles[name].commands
-                       if " durable=" in command or " leader=" in command})
+    commands = sorted({command.split()[1]: command for name in CONSUMERS for command in fleet.plan.roles[name].commands
+                       if " durable=" in command or " leader=" in command}.values())
     if not commands:
         return
     fleet.start("c1", ["hurry"] + commands)
