@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # The Python package of examples/python/: its lint, its tests, and its installation as the README describes it.
 #   python.sh        all of it
-#   python.sh build  makes build/languages/python/peer, for the test in which the languages talk to each other
+#   python.sh build  makes the drivers of the conformance suite in build/languages/python/
 #   python.sh lint   formatter, linter and type checker
 # B is the build folder, which has the library.
 set -u
@@ -9,14 +9,18 @@ B=$(cd "${B:-build}" && pwd)
 folder=$PWD/examples/python
 . tests/harness/check.sh
 
+driver() { # its name, and its kind of handler
+    cat >"$B/languages/python/$1" <<END
+#!/bin/sh
+export LD_LIBRARY_PATH='$B' PYTHONPATH='$folder' PYTHONPYCACHEPREFIX='$B/languages/python/cache'
+exec python3 '$folder/tests/driver.py' $2 "\$@"
+END
+    chmod +x "$B/languages/python/$1"
+}
+
 build() {
     mkdir -p "$B/languages/python"
-    cat >"$B/languages/python/peer" <<END
-#!/bin/sh
-export LD_LIBRARY_PATH='$B' PYTHONPATH='$folder' PYTHONDONTWRITEBYTECODE=1
-exec python3 '$folder/tests/peer.py' "\$@"
-END
-    chmod +x "$B/languages/python/peer"
+    driver driver threads && driver driver-async async
 }
 
 lint() (

@@ -9,14 +9,28 @@
 
         bus.publish("task.created", {"id": 7})
 
-Functions of the library that have no method here are in evbus.lib. They take handles:
-evbus.lib.evbus_dead_retry(bus.handle, letter.handle, 5000)
+Functions of the library that have no method here are in evbus.lib. For a bus or an event, pass its `handle`:
+evbus.lib.evbus_event_origin(event.handle)
 """
 
-from ._answer import Answer
+from ._answer import Answer, Report
 from ._bus import Bus, Flag
 from ._event import Event
+from ._group import Group
 from ._lib import Code, Error, Timeout, lib
 from ._subscription import Events, Subscription
 
-__all__ = ["Answer", "Bus", "Code", "Error", "Event", "Events", "Flag", "Subscription", "Timeout", "lib"]
+__all__ = [
+    "Answer",
+    "Bus",
+    "Code",
+    "Error",
+    "Event",
+    "Events",
+    "Flag",
+    "Group",
+    "Report",
+    "Subscription",
+    "Timeout",
+    "lib",
+]

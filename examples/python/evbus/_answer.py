@@ -1,24 +1,68 @@
-"""Answers that are on their way: to requests, to queries of the history, and whether something was done."""
+"""Waiting for the library: answers that are on their way, and blocking calls that Ctrl-C can interrupt."""
 
 from __future__ import annotations
 
 import asyncio
 import itertools
+import json
+import math
+import os
 import threading
+import time
 from concurrent.futures import Future, wait
-from typing import Any, Callable, Dict, Generator, List, Optional, TypeVar
+from typing import Any, Callable, Dict, Generator, List, NamedTuple, Optional, TypeVar
 
 from ._event import Event
-from ._lib import DONE_FN, LIST_FN, REPLY_FN, BusHandle, Code, Error, ListHandle, error, lib
-from ._subscription import Handling
+from ._lib import DONE_FN, LIST_FN, REPLY_FN, REPORT_FN, TEXT_FN, BusHandle, Code, ListHandle, Timeout
+from ._lib import error, lib
 
 T = TypeVar("T")
+
+SLICE = 0.25  # seconds: the longest call of the library, so that Ctrl-C is heard
+OUTCOMES = {1: "acked", 2: "local", 3: "expired", 4: "evicted", 5: "failed", 6: "unknown"}
+DUPLICATE = -2
+
+
+class _Context(threading.local):
+    in_handler = False
+    blocks_bus = False  # the bus waits for this thread, so the thread cannot wait for the bus
+
+
+this_thread = _Context()
+os.register_at_fork(after_in_child=lambda: vars(this_thread).clear())
+
+
+def check_may_wait() -> None:
+    if this_thread.blocks_bus:
+        raise error(Code.EDEADLK, 'only a handler with deliver="workers" can wait for an answer')
+
+
+def patient(timeout: Optional[float], function: Callable[..., Any], *arguments: object) -> Any:
+    """The result of function(*arguments, timeout_ms), which is called again and again until the time is over."""
+    end = math.inf if timeout is None else time.monotonic() + timeout
+    while True:
+        left = end - time.monotonic()
+        try:
+            return function(*arguments, math.ceil(1000 * max(0, min(left, SLICE))))
+        except Timeout:
+            if left <= SLICE:
+                raise
+
+
+class Report(NamedTuple):
+    """What became of a published event; see evbus_publish_report(3)."""
+
+    outcome: str  # "acked", "local", "expired", "evicted", "failed" or "unknown"
+    error: Optional[Code]
+    receivers: Optional[int]  # connections and groups, if known
+    duplicate: bool  # the setting publish_dedup has dropped it
 
 
 class Answer(Future[T]):
     """`await` it, or call result(), which waits. If there is none, both raise evbus.Error."""
 
     bus: BusHandle
+    _convert: Callable[[Any], T]
 
     def __await__(self) -> Generator[Any, None, T]:
         return asyncio.wrap_future(self).__await__()
@@ -27,9 +71,8 @@ class Answer(Future[T]):
         raise TypeError("the answer may not be there yet: await it, or call its result()")
 
     def result(self, timeout: Optional[float] = None) -> T:
-        handling = Handling.running.get(threading.get_ident())
-        if handling and handling.blocks_bus and not self.done():
-            raise error(Code.EDEADLK, 'only a handler with deliver="workers" can wait for an answer')
+        if not self.done():
+            check_may_wait()
         if not wait([self], timeout).done:
             raise error(Code.ETIMEDOUT, "no answer came in time")
         return super().result()
@@ -39,48 +82,61 @@ _expected: Dict[int, Answer[Any]] = {}  # by the number that the library passes 
 _numbers = itertools.count(1)
 
 
-def ask(bus: BusHandle, function: Callable[..., int], *arguments: object) -> Answer[Any]:
-    """Call one of the library's functions that answer by a callback."""
-    answer: Answer[Any] = Answer()
+def ask(convert: Callable[[Any], T], function: Callable[..., int], bus: BusHandle, *arguments: object) -> Answer[T]:
+    """Call one of the library's functions that answer by a callback. `convert` makes a value of its result."""
+    answer: Answer[T] = Answer()
     answer.bus = bus  # which is not freed before it has answered
+    answer._convert = convert
     answer.set_running_or_notify_cancel()  # what was asked cannot be taken back
     number = next(_numbers)
     _expected[number] = answer
     try:
-        function(bus, *arguments, number)
-    except Error:
+        function(bus, *arguments, _CALLBACKS[function.argtypes[-2]], number)  # type: ignore[attr-defined]
+    except Exception:
         del _expected[number]
         raise
     return answer
 
 
-def _finish(number: int, code: int, result: Callable[[], object]) -> None:
+def _finish(result: object, code: int, number: int) -> None:
     answer = _expected.pop(number)
+    outer, this_thread.blocks_bus = this_thread.blocks_bus, True  # for the answer's callbacks
     try:
         if code:
             raise error(code)
-        answer.set_result(result())
+        answer.set_result(answer._convert(result))
     except Exception as problem:
         answer.set_exception(problem)
+    finally:
+        this_thread.blocks_bus = outer
 
 
-def _events(found: ListHandle) -> List[Event]:
-    borrowed = (lib.evbus_list_at(found, index) for index in range(lib.evbus_list_count(found)))
-    return [Event.received(lib.evbus_event_ref(event)) for event in borrowed]
+def as_event(borrowed: int) -> Event:
+    return Event.received(lib.evbus_event_ref(borrowed))
 
 
-def _reply(reply: int, code: int, number: int) -> None:
-    _finish(number, code, lambda: Event.received(lib.evbus_event_ref(reply)))
+def as_events(address: int) -> List[Event]:
+    found = ListHandle(address)
+    return [as_event(lib.evbus_list_at(found, index)) for index in range(lib.evbus_list_count(found))]
 
 
-def _list(found: int, code: int, number: int) -> None:
-    _finish(number, code, lambda: _events(ListHandle(found)))
+def as_objects(text: bytes) -> List[Dict[str, Any]]:
+    return list(json.loads(text))
 
 
-def _done(result: int, number: int) -> None:
-    _finish(number, min(result, 0), lambda: result == 1)
+def as_none(_: object) -> None:
+    pass
 
 
-on_reply = REPLY_FN(_reply)
-on_list = LIST_FN(_list)
-on_done = DONE_FN(_done)
+def _report(_event: int, outcome: int, code: int, receivers: int, number: int) -> None:
+    known = receivers if receivers >= 0 else None
+    _finish((OUTCOMES[outcome], Code(code) if code else None, known, receivers == DUPLICATE), 0, number)
+
+
+_CALLBACKS = {
+    REPLY_FN: REPLY_FN(_finish),
+    LIST_FN: LIST_FN(_finish),
+    TEXT_FN: TEXT_FN(_finish),
+    DONE_FN: DONE_FN(lambda result, number: _finish(result, min(result, 0), number)),
+    REPORT_FN: REPORT_FN(_report),
+}

@@ -3,27 +3,28 @@
 from __future__ import annotations
 
 import asyncio
-import atexit
 import json
-import logging
-import re
-import sys
-import time
-import weakref
-from ctypes import c_void_p
+import os
+import signal
+import threading
 from enum import IntFlag
-from pathlib import Path
-from typing import Any, Callable, Dict, List, Optional, Set, Tuple, TypeVar, Union
+from typing import Any, Callable, Dict, List, Optional, TypeVar, Union
 
-from ._answer import Answer, ask, on_done, on_list, on_reply
+from . import _closing
+from ._answer import SLICE, Answer, Report, as_event, as_events, as_none, as_objects, ask, check_may_wait, patient
 from ._event import Event
-from ._lib import LOG_FN, BusHandle, Code, Error, lib
-from ._subscription import SLICE, Events, Handling, Option, Subscription, log, option_string, option_text, patient
+from ._group import Group
+from ._handler import Callback, Spec, Trace
+from ._lib import BusHandle, api, lib
+from ._options import FilePath, Option, Settings, log, option_string
+from ._subscription import Events, Subscription
+from ._tasks import Tasks, is_coroutine_function, running_loop
+from ._threads import Pool, Threads
 
 H = TypeVar("H", bound=Callable[[Event], object])
+T = TypeVar("T")
 
-LEVELS = (logging.NOTSET, logging.ERROR, logging.WARNING, logging.INFO, logging.DEBUG)
-SECONDS = {"ms": 0.001, "s": 1, "m": 60, "h": 3600, "": 0}
+NO_LOOP_WARNING = 5.0  # seconds after which a coroutine handler without an event loop is reported
 
 
 class Flag(IntFlag):
@@ -38,25 +39,78 @@ class Flag(IntFlag):
 class Bus:
     """A bus. Settings are those of evbus_config(5), with underscores: Bus("redis://127.0.0.1", outbox_age="10m").
 
-    Settings that are not given come from the environment, such as EVBUS_REDIS_URL. Use a bus in `with` or `async
-    with`, or close it; at the end of the program, forgotten ones are closed.
+    Settings that are not given come from the environment, such as EVBUS_REDIS_URL or the variables that begin with
+    `env_prefix`, and from `config_file`. `password_source` returns the password for each new connection and must not
+    block. `trace_publish` and `trace_handle` take an event and return a context manager, which is entered around
+    publishing, where it can call set_attr(), and around each call of a handler.
+
+    Use a bus in `with` or `async with`, or close it; forgotten ones are closed when they are dropped, or at the end of
+    the program. In a forked child, a bus connects again when it is first used; see resubscribe().
     """
 
-    def __init__(self, url: Optional[str] = None, **settings: Option) -> None:
-        config = lib.evbus_config_new()
-        python = lib.evbus_config_get(config, "bus.name")
+    def __init__(
+        self,
+        url: Optional[str] = None,
+        *,
+        config_file: Optional[FilePath] = None,
+        env_prefix: Optional[str] = None,
+        password_source: Optional[Callable[[], str]] = None,
+        trace_publish: Optional[Trace] = None,
+        trace_handle: Optional[Trace] = None,
+        **settings: Option,
+    ) -> None:
         if url is not None:
             settings["redis_url"] = url
-        for key, value in settings.items():
-            lib.evbus_config_set(config, key.replace("_", "."), option_text(value))
-        lib.evbus_config_load_env(config, None)
-        if lib.evbus_config_get(config, "bus.name") == python:
-            lib.evbus_config_set(config, "bus.name", Path(sys.argv[0]).stem or "python")
-        self.handle: BusHandle = lib.evbus_open(config)
-        number, unit = re.findall(r"(\d+)(\w*)", lib.evbus_config_get(config, "close.timeout").decode())[0]
-        _open[self.handle] = int(number) * SECONDS[unit]
-        self._feeding: Set[Tuple[Events, asyncio.Task[None]]] = set()
-        lib.evbus_set_log(self.handle, -1, _on_log, None)
+        self._settings = Settings(settings, config_file, env_prefix, password_source)
+        self._trace_publish = trace_publish
+        self._trace_handle = trace_handle
+        self._declared: List[Tasks] = []  # coroutine handlers that were subscribed without an event loop
+        self._inherited: List[Spec] = []  # the handlers of the parent process
+        self._open()
+
+    def _open(self) -> None:
+        self._pool: Optional[Pool] = None
+        self._handle = self._settings.open()
+        _closing.close_at_exit(self._handle)
+
+    @property
+    def handle(self) -> BusHandle:
+        """The C bus of this process, for the functions of evbus.lib."""
+        if self._handle.pid != os.getpid():
+            self._reopen()
+        if self._declared:
+            self._start_declared()
+        return self._handle
+
+    def _reopen(self) -> None:
+        with _lock():
+            parent = self._handle
+            if parent.pid != os.getpid() and not parent.closing:
+                handlers = [one for one in parent.handlers if one._handle and one not in self._declared]
+                self._inherited += [handler.spec for handler in handlers]
+                self._settings.set("http.listen", "")  # the parent has the port
+                self._open()
+
+    def _start_declared(self) -> None:
+        loop = running_loop()
+        if loop and not self._handle.closing:
+            with _lock():
+                for handler in self._declared:
+                    if handler.can_start(self._handle, loop):
+                        try:
+                            handler.start(self._handle, loop)
+                        except Exception:
+                            handler.cancel()
+                            raise
+
+    def resubscribe(self) -> List[Subscription]:
+        """In a forked child, subscribe the handlers that the parent had. Call it in gunicorn's post_fork hook.
+
+        This is not automatic, because a short-lived child must not take work from a group.
+        """
+        self.handle
+        specs, self._inherited = self._inherited, []
+        return [self._subscribe(spec) for spec in specs]
 
     def __enter__(self) -> Bus:
         return self
@@ -65,35 +119,82 @@ class Bus:
         self.close()
 
     async def __aenter__(self) -> Bus:
+        self.handle
         return self
 
     async def __aexit__(self, *_: object) -> None:
-        for events, _task in self._feeding:
-            if events.settles:  # a closed bus cannot tell Redis that a group's event was handled
-                events.cancel()
-        await self._finish(in_group=True)
-        try:
-            await asyncio.to_thread(self.close)
-        finally:
-            await self._finish(in_group=False)
+        await self.aclose()
 
-    async def _finish(self, in_group: bool) -> None:
-        """Let coroutines handle what they have, as long as the bus may take to close."""
-        tasks = [task for events, task in self._feeding if events.settles == in_group]
-        if tasks:
-            for late in (await asyncio.wait(tasks, timeout=_open[self.handle]))[1]:
-                late.cancel()
+    def _close_timeout(self, timeout: Optional[float]) -> float:
+        return self._handle.close_timeout if timeout is None else timeout
 
     def close(self, timeout: Optional[float] = None) -> None:
         """Wait until all events are sent and handled, and disconnect. After evbus.Timeout, closing continues.
 
-        Without a timeout, the setting close_timeout counts, as in `with` and at the end of the program.
+        Without a timeout, the setting close_timeout counts, as in `with` and at the end of the program. Inside a
+        handler, closing only starts.
         """
-        patient(_open[self.handle] if timeout is None else timeout, lib.evbus_close, self.handle)
+        if self._handle.pid == os.getpid():
+            _closing.close(self._handle, self._close_timeout(timeout))
+        self._handle.closing = True
+
+    async def aclose(self, timeout: Optional[float] = None) -> None:
+        """close() for asyncio. Coroutines that outlast the timeout are cancelled, and their events are returned."""
+        if self._handle.pid == os.getpid():
+            await _closing.aclose(self.handle, self._close_timeout(timeout))
+        self._handle.closing = True
+
+    def run(self) -> None:
+        """Run an event loop with serve(). This is the last line of a worker, whatever its kind of handlers."""
+        asyncio.run(self.serve())
+
+    async def serve(self) -> None:
+        """Handle events until SIGTERM, Ctrl-C or close(), then close gracefully. Only for the main thread."""
+        loop, stop = asyncio.get_running_loop(), asyncio.Event()
+
+        def on_signal(*_: object) -> None:
+            signal.signal(signal.SIGINT, previous[signal.SIGINT])  # a second Ctrl-C interrupts closing
+            loop.call_soon_threadsafe(stop.set)
+
+        previous = {number: signal.getsignal(number) or signal.SIG_DFL for number in (signal.SIGINT, signal.SIGTERM)}
+        try:
+            for number in previous:
+                signal.signal(number, on_signal)
+            async with self:
+                stopped = asyncio.ensure_future(stop.wait())
+                while not (stop.is_set() or self._handle.closing):
+                    await asyncio.wait([stopped], timeout=SLICE)
+        finally:
+            stop.set()
+            for number, handler in previous.items():
+                signal.signal(number, handler)
+
+    def _send(self, event: Union[str, Event], data: object, send: Callable[[Any], T]) -> T:
+        if isinstance(event, str):
+            event = Event(event, data)
+        if self._trace_publish is None:
+            return send(event.handle)
+        with self._trace_publish(event):
+            return send(event.handle)
 
     def publish(self, event: Union[str, Event], data: object = None, flags: int = 0) -> None:
         """Publish an event, or a type with data: bytes, or anything that JSON knows. Never waits."""
-        lib.evbus_publish_event(self.handle, _event(event, data).handle, flags)
+        if self._trace_publish is None:  # the usual case, which saves two calls
+            event = Event(event, data) if isinstance(event, str) else event
+            lib.evbus_publish_event(self.handle, event.handle, flags)
+        else:
+            self._send(event, data, lambda one: int(lib.evbus_publish_event(self.handle, one, flags)))
+
+    def publish_report(self, event: Union[str, Event], data: object = None, flags: int = 0) -> Answer[Report]:
+        """Publish an event; the answer is its delivery report."""
+        return self._send(
+            event, data, lambda one: ask(Report._make, api.evbus_publish_report, self.handle, one, flags)
+        )
+
+    def request(self, event: Union[str, Event], data: object = None, timeout: Optional[float] = None) -> Answer[Event]:
+        """Publish a request; its answer is the reply."""
+        options = None if timeout is None else f"timeout={round(timeout * 1000)}ms"
+        return self._send(event, data, lambda one: ask(as_event, lib.evbus_request_async, self.handle, one, options))
 
     def on(self, pattern: str, **options: Option) -> Callable[[H], H]:
         """Subscribe the function that follows: @bus.on("task.*", group="crew")"""
@@ -107,47 +208,93 @@ class Bus:
     def subscribe(self, pattern: str, handler: Callable[[Event], object], **options: Option) -> Subscription:
         """Call a function with each event of the pattern; the options are those of evbus_subscribe(3).
 
-        It gets one event at a time, on a worker thread of the bus, and has failed if it raises anything. The setting
-        `workers` is the number of these threads; what a threading.local() has there lasts for one call. A coroutine
-        function runs on the present event loop instead.
+        It gets one event at a time. With concurrency=N it gets up to N, and key= keeps related ones in order. An event
+        is acknowledged when the handler has returned, or when the future that it returns is done; with ack="call", by
+        its ack(). If the handler raises, the exception is logged, the event has failed, and a request is refused.
+
+        A plain function runs on one of the bus's threads, whose number is the setting `workers`; with concurrency=N,
+        on N threads of its own. A coroutine function runs on the present event loop. If there is none yet, it starts
+        when a loop first uses the bus, as `async with bus` and run() do.
         """
-        if not asyncio.iscoroutinefunction(handler):
-            return Handling(self.handle, pattern, handler, options)
-        loop = asyncio.get_running_loop()
-        events = Events(self.handle, pattern, options)
-        feeding = (events, loop.create_task(events.feed(handler)))
-        self._feeding.add(feeding)
-        feeding[1].add_done_callback(lambda _: self._feeding.discard(feeding))
-        return events
+        return self._subscribe(Spec(pattern, handler, options, self._trace_handle))
+
+    def _subscribe(self, spec: Spec) -> Subscription:
+        bus = self.handle
+        if is_coroutine_function(spec.function):
+            return self._subscribe_coroutine(bus, spec)
+        if spec.options.get("deliver", "workers") != "workers":
+            return Callback(bus, spec)
+        if "concurrency" in spec.options:
+            return Threads(bus, spec, self._settings, None)
+        with _lock():
+            self._pool = self._pool or Pool(bus, self._settings.workers, shared=True)
+            return Threads(bus, spec, self._settings, self._pool)
+
+    def _subscribe_coroutine(self, bus: BusHandle, spec: Spec) -> Subscription:
+        handler, loop = Tasks(bus, spec, self._settings), running_loop()
+        if loop:
+            handler.start(bus, loop)
+            return handler
+        if not self._declared:
+            timer = threading.Timer(NO_LOOP_WARNING, _warn_without_loop, [self._declared])
+            os.register_at_fork(after_in_parent=timer.cancel)  # the loops are then in the children
+            timer.daemon = True
+            timer.start()
+        self._declared.append(handler)
+        return handler
 
     def events(self, pattern: str, **options: Option) -> Events:
         """Events to take by `for` or `async for`; the options are those of evbus_queue(3)."""
         return Events(self.handle, pattern, options)
 
-    def request(self, event: Union[str, Event], data: object = None, timeout: Optional[float] = None) -> Answer[Event]:
-        """Publish a request; its answer is the reply."""
-        options = None if timeout is None else f"timeout={round(timeout * 1000)}ms"
-        return ask(self.handle, lib.evbus_request_async, _event(event, data).handle, options, on_reply)
-
     def history(self, type: str = ">", **query: Option) -> Answer[List[Event]]:
-        """Past events, newest first; the query is that of evbus_history(3): limit=10, since="1h", ..."""
-        return ask(self.handle, lib.evbus_history_async, option_string({"type": type, **query}), on_list)
+        """Past events, newest first; the query is that of evbus_history(3): limit=10, since="1h", dead=True, ..."""
+        return ask(as_events, lib.evbus_history_async, self.handle, option_string({"type": type, **query}))
 
     def cancel(self, type: str, id: str) -> Answer[bool]:
         """Take back an event that was published with a delay; the answer is False if none waits under that id."""
-        return ask(self.handle, lib.evbus_cancel_async, type, id, on_done)
+        return ask(bool, lib.evbus_cancel_async, self.handle, type, id)
+
+    def retry_dead(self, letter: Event) -> Answer[bool]:
+        """Redeliver the event of a dead letter to its group; False if it was already retried or dropped."""
+        return ask(bool, api.evbus_dead_retry_async, self.handle, letter.handle)
+
+    def drop_dead(self, letter: Event) -> Answer[bool]:
+        """Discard a dead letter; False if it was already retried or dropped."""
+        return ask(bool, api.evbus_dead_drop_async, self.handle, letter.handle)
+
+    def groups(self, pattern: Optional[str] = None) -> Answer[List[Dict[str, Any]]]:
+        """The statistics of the consumer groups; see evbus_groups_json(3)."""
+        return ask(as_objects, api.evbus_groups_json_async, self.handle, pattern)
+
+    def group(self, type: str, name: str) -> Group:
+        """A consumer group of this type or pattern, to pause, resume, purge, delete or limit."""
+        return Group(lambda: self.handle, type, name)
 
     def flush(self, timeout: Optional[float] = None) -> None:
         """Wait until Redis has accepted or refused all that was published before."""
         patient(timeout, lib.evbus_flush, self.handle)
 
+    def flush_async(self) -> Answer[None]:
+        """flush() without blocking."""
+        return ask(as_none, api.evbus_flush_async, self.handle)
+
     def wait(self, timeout: Optional[float] = None) -> None:
         """Wait until the bus is connected and Redis has confirmed all subscriptions."""
         patient(timeout, lib.evbus_wait_connected, self.handle)
 
+    def reconnect(self) -> None:
+        """Connect now, even if the bus has given up."""
+        api.evbus_reconnect(self.handle)
+
     def claim(self, key: str, ttl: float = 0, timeout: Optional[float] = None) -> bool:
         """Hold a key that only one bus holds at a time, for `ttl` seconds; False: another one has it."""
-        return bool(patient(timeout, lib.evbus_claim, self.handle, key, round(ttl * 1000)))
+        check_may_wait()
+        return self.claim_async(key, ttl).result(timeout)
+
+    def claim_async(self, key: str, ttl: float = 0) -> Answer[bool]:
+        """claim() without blocking."""
+        return ask(bool, api.evbus_claim_async, self.handle, key, round(ttl * 1000))
 
     def release(self, key: str) -> None:
         lib.evbus_release(self.handle, key)
@@ -162,39 +309,28 @@ class Bus:
         """For Prometheus."""
         return str(lib.evbus_metrics_text(self.handle))
 
+    def ready(self) -> bool:
+        """Whether the process may be given traffic; see evbus_health(3)."""
+        return bool(api.evbus_ready(self.handle))
 
-def _event(event: Union[str, Event], data: object) -> Event:
-    return Event(event, data) if isinstance(event, str) else event
+    def mode(self) -> str:
+        """Such as "hybrid", "degraded" or "closed"."""
+        return str(api.evbus_mode_name(api.evbus_mode(self.handle)).decode())
 
-
-def _log(level: int, line: bytes, _: object) -> None:
-    log.log(LEVELS[level], "%s", line.decode(errors="replace"))
-
-
-_on_log = LOG_FN(_log)
-
-_open: weakref.WeakKeyDictionary[BusHandle, float] = weakref.WeakKeyDictionary()  # how long each may take to close
-
-
-@atexit.register
-def _close_all() -> None:
-    """Afterwards no thread of the library calls Python, which is about to end."""
-    start = time.monotonic()
-    for bus, timeout in list(_open.items()):
-        try:
-            patient(max(0, start + timeout - time.monotonic()), lib.evbus_close, bus)
-        except Error as problem:
-            if problem.code != Code.EFORK:
-                log.warning("at exit: %s", problem)
-                if not Handling.running:  # else this would wait for the handler
-                    _free(bus)
-    patience = time.monotonic() + 1
-    while BusHandle.being_freed and time.monotonic() < patience:
-        time.sleep(0.01)
+    def node(self) -> str:
+        """The unique id of the bus."""
+        return str(api.evbus_node(self.handle).decode())
 
 
-def _free(bus: BusHandle) -> None:
-    """Free a bus that other threads may be using: their next calls get NULL, and the present ones end soon."""
-    pointer, bus.value = c_void_p(bus.value), None
-    time.sleep(SLICE)
-    lib.evbus_free(pointer)
+_locks: Dict[int, threading.RLock] = {}
+
+
+def _lock() -> threading.RLock:
+    """One for each process, because another thread may hold the parent's at a fork."""
+    return _locks.setdefault(os.getpid(), threading.RLock())
+
+
+def _warn_without_loop(declared: List[Tasks]) -> None:
+    patterns = ", ".join(one.pattern for one in declared if one.loop is None and not one._cancelled)
+    if patterns:
+        log.warning("the handlers of %s wait for an event loop: use `async with bus` or bus.run()", patterns)

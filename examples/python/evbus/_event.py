@@ -2,25 +2,82 @@
 
 from __future__ import annotations
 
+import copy
 import ctypes
-from ctypes import byref, c_size_t
+import struct
+from ctypes import byref, c_void_p
 from datetime import datetime, timedelta, timezone
-from functools import cached_property
-from json import JSONEncoder, loads
-from typing import Any, Dict, Mapping, Optional, Union
+from json import JSONDecoder, JSONEncoder
+from typing import Any, Callable, Dict, Generic, List, Mapping, Optional, Tuple, TypeVar, Union
 
-from ._lib import BusHandle, EventHandle, lib
+from ._lib import BusHandle, Code, EventHandle, api, error, lib
 
+T = TypeVar("T")
+Record = Tuple[bytes, bytes, bytes, int]  # an event as a value: its type, fields (JSON), data and flags
+
+HAS_DATA, IS_JSON, IS_REQUEST, IS_ANSWER = 1, 2, 4, 8
+HEADER = struct.Struct("=4I")
+TEXTS = ("id", "version", "source", "correlation")
+ORIGINS = {1: "local", 2: "redis", 3: "replay"}
 EPOCH = datetime(1970, 1, 1, tzinfo=timezone.utc)
 to_json = JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":")).encode
+from_json = JSONDecoder().decode
+
+
+def records(events: object, count: int) -> List[Record]:
+    """The values of an array of C events; see evbus_events_pack(3)."""
+    room, size = 0, 1024 * count
+    while size > room:
+        room = size
+        buffer = ctypes.create_string_buffer(room)
+        size = api.evbus_events_pack(events, count, buffer, room)
+    packed = bytes(memoryview(buffer)[:size])
+    found, end, unpack = [], 0, HEADER.unpack_from
+    for _ in range(count):
+        type_length, fields_length, data_length, flags = unpack(packed, end)
+        start = end + 16
+        fields = start + type_length
+        data = fields + fields_length
+        end = data + data_length
+        found.append((packed[start:fields], packed[fields:data], packed[data:end], flags))
+    return found
+
+
+def _microseconds(time: datetime) -> int:
+    return (time.astimezone(timezone.utc) - EPOCH) // timedelta(microseconds=1)
+
+
+class _cached(Generic[T]):
+    """functools.cached_property without its lock, which all instances share before Python 3.12."""
+
+    def __init__(self, compute: Callable[[Any], T]) -> None:
+        self._compute = compute
+        self._name = compute.__name__
+        self.__doc__ = compute.__doc__
+
+    def __get__(self, instance: object, owner: object = None) -> T:
+        if instance is None:
+            return self  # type: ignore[return-value]
+        value = self._compute(instance)
+        setattr(instance, self._name, value)
+        return value
 
 
 class Event:
     """An event. Its data is bytes, or anything that JSON knows; `json` is data that is JSON text already.
 
-    `cause` is the event that led to this one, and `ttl` the longest wait for Redis in seconds. With `delay`,
-    Redis keeps the event so many seconds before it is published.
+    `cause` is the event that led to this one, and `ttl` the longest wait for Redis in seconds. With `delay` in
+    seconds, or `due`, Redis keeps the event and publishes it later.
+
+    Events can be copied and pickled. An unpickled event has all fields, but cannot be acknowledged or replied to.
     """
+
+    _bus: Optional[BusHandle] = None
+    _address = 0  # of the C event, while a Batch lends it
+    _value: Optional[Record] = None  # set once the event cannot change
+    _parsed: Optional[Dict[str, Any]] = None  # the fields of _value
+    _schedule: Optional[Tuple[str, int]] = None  # the library has no getter for it
+    _answered = False
 
     def __init__(
         self,
@@ -36,31 +93,38 @@ class Event:
         cause: Optional[Event] = None,
         ttl: Optional[float] = None,
         delay: Optional[float] = None,
+        due: Optional[datetime] = None,
+        time: Optional[datetime] = None,
     ) -> None:
-        self.handle: EventHandle = lib.evbus_event_new(type)
-        self._bus: Optional[BusHandle] = None
+        self.handle = handle = lib.evbus_event_new(type)
         if isinstance(data, (bytes, bytearray, memoryview)):
             content = bytes(data)
-            lib.evbus_event_set_bytes(self.handle, content, len(content))
+            lib.evbus_event_set_bytes(handle, content, len(content))
         elif data is not None or json is not None:
             text = to_json(data) if json is None else json
             text = text.encode() if isinstance(text, str) else text
-            lib.evbus_event_set_json(self.handle, text, len(text))
+            lib.evbus_event_set_json(handle, text, len(text))
         if cause is not None:
-            lib.evbus_event_set_cause(self.handle, cause.handle)
-        texts = {"id": id, "version": version, "source": source, "correlation": correlation}
-        for name, value in texts.items():
+            lib.evbus_event_set_cause(handle, cause.handle)
+        for name, value in zip(TEXTS, (id, version, source, correlation)):
             if value is not None:
-                getattr(lib, f"evbus_event_set_{name}")(self.handle, value)
+                getattr(lib, f"evbus_event_set_{name}")(handle, value)
         for name, attribute in (attrs or {}).items():
-            if isinstance(attribute, str):
-                lib.evbus_event_set_attr(self.handle, name, attribute)
-            else:
-                lib.evbus_event_set_attr_json(self.handle, name, to_json(attribute))
+            self.set_attr(name, attribute)
         if ttl is not None:
-            lib.evbus_event_set_ttl(self.handle, round(ttl * 1000))
+            lib.evbus_event_set_ttl(handle, round(ttl * 1000))
+        if time is not None:
+            api.evbus_event_set_time_us(handle, _microseconds(time))
+        if delay is not None and due is not None:
+            raise error(Code.EINVAL, "an event has either a delay or a due time")
         if delay is not None:
-            lib.evbus_event_set_delay(self.handle, round(delay * 1000))
+            self._set_schedule("delay", round(delay * 1000))
+        if due is not None:
+            self._set_schedule("due", _microseconds(due))
+
+    def _set_schedule(self, kind: str, value: int) -> None:
+        (lib.evbus_event_set_delay if kind == "delay" else api.evbus_event_set_due_us)(self.handle, value)
+        self._schedule = (kind, value)
 
     @classmethod
     def received(cls, handle: EventHandle, bus: Optional[BusHandle] = None) -> Event:
@@ -70,13 +134,83 @@ class Event:
         event._bus = bus
         return event
 
+    @classmethod
+    def from_json(cls, envelope: Union[str, bytes]) -> Event:
+        """An unpublished event from a JSON object with a "type", such as to_json() returns."""
+        text = envelope.encode() if isinstance(envelope, str) else envelope
+        return cls.received(api.evbus_event_from_json(text, len(text)))
+
+    def to_json(self) -> str:
+        return str(api.evbus_event_to_json(self.handle))
+
+    @_cached
+    def handle(self) -> EventHandle:
+        """The C event, for the functions of evbus.lib."""
+        handle: EventHandle = lib.evbus_event_ref(self._address) if self._address else self._rebuilt().handle
+        return handle
+
+    def _rebuilt(self) -> Event:
+        fields = self._fields()
+        raw, is_json = self.raw, self.is_json
+        event = Event(
+            self.type,
+            None if is_json else raw,
+            json=raw if is_json else None,
+            ttl=self.ttl,
+            time=self.time if fields["time_us"] else None,
+            **{name: fields.get(name) or None for name in TEXTS},
+        )
+        for name, text in self.attrs.items():
+            typed = name in fields.get("typed", ())
+            (lib.evbus_event_set_attr_json if typed else lib.evbus_event_set_attr)(event.handle, name, text)
+        if self._schedule:
+            event._set_schedule(*self._schedule)
+        return event
+
+    def __getstate__(self) -> Dict[str, Any]:
+        state = {name: value for name, value in vars(self).items() if name not in ("handle", "_bus", "_address")}
+        return {**state, "_value": self._record()}
+
+    def __setstate__(self, state: Dict[str, Any]) -> None:
+        vars(self).update(state)
+        if not self._fields().get("node") and self.origin == "local":  # unpublished, so it can still change
+            self.handle = self._rebuilt().handle
+            self._value = self._parsed = None
+
+    def __copy__(self) -> Event:
+        event = self.received(self.handle, self._bus)
+        vars(event).update(vars(self))
+        return event
+
+    def __deepcopy__(self, memo: Dict[int, Any]) -> Event:
+        event = memo[id(self)] = object.__new__(self.__class__)
+        event.__setstate__(copy.deepcopy(self.__getstate__(), memo))
+        if self._bus is not None:  # both stand for the same delivery
+            event.handle, event._bus = self.handle, self._bus
+        return event
+
+    def _record(self) -> Record:
+        record = self._value
+        if record is None:
+            record = records(byref(c_void_p(self.handle.value)), 1)[0]
+            if self._bus is not None:
+                self._value = record
+        return record
+
+    def _fields(self) -> Dict[str, Any]:
+        fields = self._parsed
+        if fields is None:
+            fields = from_json(self._record()[1].decode())
+            if self._value is not None:
+                self._parsed = fields
+        return fields
+
     def _text(self, field: str) -> str:
-        text: Optional[bytes] = getattr(lib, f"evbus_event_{field}")(self.handle)
-        return "" if text is None else text.decode()
+        return self._fields().get(field) or ""
 
     @property
     def type(self) -> str:
-        return self._text("type")
+        return (self._value or self._record())[0].decode()
 
     @property
     def id(self) -> str:
@@ -110,57 +244,97 @@ class Event:
 
     @property
     def time(self) -> datetime:
-        return EPOCH + timedelta(microseconds=lib.evbus_event_time_us(self.handle))
+        return EPOCH + timedelta(microseconds=self._fields()["time_us"])
+
+    @property
+    def ttl(self) -> Optional[float]:
+        """How many seconds it may wait for Redis, or None."""
+        return self._fields().get("ttl_ms", 0) / 1000 or None
+
+    @property
+    def origin(self) -> str:
+        """How it arrived: "local", "redis" or "replay"."""
+        return ORIGINS.get(self._fields()["origin"], "local")
 
     @property
     def attempt(self) -> int:
         """How often the event of a group was delivered, this time included."""
-        return int(lib.evbus_event_attempt(self.handle))
+        return int(self._fields()["attempt"])
 
     @property
     def is_json(self) -> bool:
-        return bool(lib.evbus_event_is_json(self.handle))
+        return bool(self._record()[3] & IS_JSON)
 
     @property
     def is_request(self) -> bool:
         """Whether somebody waits for reply() or refuse()."""
-        return bool(lib.evbus_event_deadline_ms(self.handle))
+        return bool(self._record()[3] & IS_REQUEST)
+
+    @property
+    def deadline(self) -> Optional[datetime]:
+        """Until when a request can be answered; None without a limit, and for other events."""
+        deadline_ms = self._fields().get("deadline_ms", -1)
+        return EPOCH + timedelta(milliseconds=deadline_ms) if deadline_ms > 0 else None
 
     @property
     def raw(self) -> Optional[bytes]:
         """The data, unchanged: JSON text or any bytes."""
-        length = c_size_t()
-        start = lib.evbus_event_data(self.handle, byref(length))
-        return None if start is None else ctypes.string_at(start, length.value)
+        _, _, data, flags = self._record()
+        return data if flags & HAS_DATA else None
 
-    @cached_property
+    @_cached
     def data(self) -> Any:
         """What JSON has as the data, or bytes, or None."""
-        raw = self.raw
-        return loads(raw) if raw is not None and self.is_json else raw
+        _, _, data, flags = self._value or self._record()
+        if not flags & HAS_DATA:
+            return None
+        return from_json(data.decode("utf-8", "surrogatepass")) if flags & IS_JSON else data
 
     @property
     def attrs(self) -> Dict[str, str]:
         """The attributes; those that are no texts as JSON."""
-        count = lib.evbus_event_attr_count(self.handle)
-        names = [lib.evbus_event_attr_name(self.handle, index).decode() for index in range(count)]
-        return {name: lib.evbus_event_attr(self.handle, name).decode() for name in names}
+        return dict(self._fields().get("attrs", ()))
+
+    @property
+    def typed_attrs(self) -> Dict[str, Any]:
+        """The attributes as they were published: strings, numbers, booleans, lists and dictionaries."""
+        typed = self._fields().get("typed", ())
+        return {name: from_json(text) if name in typed else text for name, text in self.attrs.items()}
+
+    def set_attr(self, name: str, value: object) -> None:
+        """Set an attribute of an unpublished event."""
+        if isinstance(value, str):
+            lib.evbus_event_set_attr(self.handle, name, value)
+        else:
+            lib.evbus_event_set_attr_json(self.handle, name, to_json(value))
+        if self._value is not None and self._bus is None:  # an unpickled event now has a C event of its own
+            self._value = self._parsed = None
 
     def ack(self) -> None:
-        """A member of a group has handled it."""
+        """Acknowledge it. Returning from a handler does that too, unless the subscription has ack="call"."""
         lib.evbus_event_ack(self.handle)
 
-    def nack(self, delay: Optional[float] = None) -> None:
-        """A member of a group has failed: it comes again after `delay` seconds, or after the usual time."""
-        lib.evbus_event_nack(self.handle, -1 if delay is None else round(delay * 1000))
+    def nack(self, delay: Optional[float] = None, reason: Optional[str] = None) -> None:
+        """Report a failure. A group redelivers it after `delay` seconds, or after the usual time."""
+        api.evbus_event_fail(self.handle, -1 if delay is None else round(delay * 1000), reason)
+
+    def reject(self, reason: Optional[str] = None) -> None:
+        """Report a permanent failure. In a group it becomes a dead letter immediately."""
+        api.evbus_event_reject(self.handle, reason)
+
+    def requeue(self) -> None:
+        """Return it unhandled. It is redelivered, and this attempt does not count."""
+        api.evbus_event_return(self.handle)
 
     def reply(self, data: object = None, *, json: Union[str, bytes, None] = None) -> None:
         """Answer a request, in its handler or later."""
         lib.evbus_reply(self._bus, self.handle, Event("reply", data, json=json).handle)
+        self._answered = True
 
     def refuse(self, message: str) -> None:
         """Answer a request with an error, which has this message."""
         lib.evbus_reply_error(self._bus, self.handle, message)
+        self._answered = True
 
     def __repr__(self) -> str:
         return f"<evbus.Event {self.type} {self.id}>"

@@ -4,10 +4,13 @@ from __future__ import annotations
 
 import _thread
 import ctypes
+import os
 import threading
+import time
 from ctypes import POINTER, c_char_p, c_int, c_int64, c_size_t, c_void_p
 from enum import IntEnum
-from typing import Any, Callable, ClassVar, Dict, List, Optional, Set, Tuple
+from types import SimpleNamespace
+from typing import Any, Callable, ClassVar, Dict, List, NoReturn, Optional, Set, Tuple
 
 from . import _library
 
@@ -17,6 +20,9 @@ REPLY_FN = ctypes.CFUNCTYPE(None, c_void_p, c_int, c_void_p)
 LIST_FN = ctypes.CFUNCTYPE(None, c_void_p, c_int, c_void_p)
 DONE_FN = ctypes.CFUNCTYPE(None, c_int, c_void_p)
 LOG_FN = ctypes.CFUNCTYPE(None, c_int, c_char_p, c_void_p)
+TEXT_FN = ctypes.CFUNCTYPE(None, c_char_p, c_int, c_void_p)
+REPORT_FN = ctypes.CFUNCTYPE(None, c_void_p, c_int, c_int, c_int64, c_void_p)
+PASSWORD_FN = ctypes.CFUNCTYPE(c_int, c_void_p, c_size_t, c_void_p)
 
 
 class Code(IntEnum):
@@ -81,24 +87,51 @@ class Handle(c_void_p):
         if self:
             type(self).release(self)
 
+    def __copy__(self) -> Handle:
+        return self  # a second object would release the pointer a second time
+
+    def __deepcopy__(self, _: object) -> Handle:
+        return self
+
+    def __reduce__(self) -> NoReturn:
+        raise TypeError("a bus or a subscription cannot be pickled: open a bus in the other process")
+
 
 class BusHandle(Handle):
-    """Freeing a bus waits for its thread, which may be logging and wait for a lock of the thread that drops it."""
+    """A bus in one process. When its last reference is dropped, it is closed and freed.
 
-    being_freed: ClassVar[Set[int]] = set()
+    Another thread does that: it waits for the bus's thread, which may be logging and need a lock of the caller.
+    """
+
+    being_freed: ClassVar[Dict[int, float]] = {}  # the time by which each should be closed
+
+    pid = 0
+    closing = False
+    lock: threading.RLock  # held to begin closing
+    close_timeout = 0.0
+    handlers: Set[Any]  # the subscriptions that may still call a handler
+    password_source: object = None  # the library may call it until the bus is freed
 
     def __del__(self) -> None:
-        if self.value:
-            self.being_freed.add(self.value)
+        if self.value and self.pid == os.getpid():
+            self.being_freed[self.value] = time.monotonic() + self.close_timeout
+            arguments = (self.value, 0 if self.closing else self.close_timeout, self.password_source)
             try:
-                _thread.start_new_thread(self.free, (self.value,))
-            except RuntimeError:  # the interpreter is ending, and has closed the bus
-                self.free(self.value)
+                _thread.start_new_thread(self.free, arguments)
+            except RuntimeError:  # the interpreter is exiting
+                self.free(*arguments)
 
     @classmethod
-    def free(cls, address: int) -> None:
+    def free(cls, address: int, timeout: float, _password_source: object) -> None:
+        try:
+            lib.evbus_close(address, round(timeout * 1000))
+        except Error:
+            pass  # evbus_free() logs what is lost
         cls.release(c_void_p(address))
-        cls.being_freed.discard(address)
+        cls.being_freed.pop(address, None)
+
+
+os.register_at_fork(after_in_child=BusHandle.being_freed.clear)
 
 
 class ConfigHandle(Handle):
@@ -148,7 +181,7 @@ RELEASE = {
     Text: "evbus_string_free",
 }
 
-UNCHECKED = ("evbus_last_code", "evbus_unsubscribe")
+UNCHECKED = ("evbus_last_code", "evbus_unsubscribe", "evbus_sub_stat", "evbus_events_finish")
 
 # What each function returns, and what it takes. A negative number or a NULL handle is raised as an error.
 FUNCTIONS: Dict[str, Tuple[Any, ...]] = {
@@ -222,6 +255,44 @@ FUNCTIONS: Dict[str, Tuple[Any, ...]] = {
     "evbus_metrics_text": (Text, c_void_p),
 }
 
+# These are declared on `api` alone. Programs call them through `lib` with the defaults of ctypes, which must remain.
+PRIVATE_FUNCTIONS: Dict[str, Tuple[Any, ...]] = {
+    "evbus_config_load_file": (c_int, c_void_p, String),
+    "evbus_config_set_password_source": (c_int, c_void_p, PASSWORD_FN, c_void_p),
+    "evbus_close_async": (c_int, c_void_p, c_int, DONE_FN, c_void_p),
+    "evbus_flush_async": (c_int, c_void_p, DONE_FN, c_void_p),
+    "evbus_reconnect": (c_int, c_void_p),
+    "evbus_ready": (c_int, c_void_p),
+    "evbus_mode": (c_int, c_void_p),
+    "evbus_mode_name": (c_char_p, c_int),
+    "evbus_node": (c_char_p, c_void_p),
+    "evbus_publish_report": (c_int, c_void_p, c_void_p, c_int, REPORT_FN, c_void_p),
+    "evbus_sub_stat": (c_int64, c_void_p, String),
+    "evbus_queue_stat": (c_int64, c_void_p, String),
+    "evbus_queue_next_many": (c_int, c_void_p, c_int, c_void_p, c_void_p, c_int),
+    "evbus_queue_log": (c_int, c_void_p, c_int, c_int64),
+    "evbus_answer_result": (c_int64, c_void_p),
+    "evbus_answer_text": (c_char_p, c_void_p),
+    "evbus_events_pack": (c_int64, c_void_p, c_int, c_void_p, c_size_t),
+    "evbus_events_finish": (c_int, c_void_p, c_int),
+    "evbus_event_from_json": (EventHandle, c_char_p, c_size_t),
+    "evbus_event_to_json": (Text, c_void_p),
+    "evbus_event_set_time_us": (c_int, c_void_p, c_int64),
+    "evbus_event_set_due_us": (c_int, c_void_p, c_int64),
+    "evbus_event_fail": (c_int, c_void_p, c_int, String),
+    "evbus_event_reject": (c_int, c_void_p, String),
+    "evbus_event_return": (c_int, c_void_p),
+    "evbus_claim_async": (c_int, c_void_p, String, c_int64, DONE_FN, c_void_p),
+    "evbus_dead_retry_async": (c_int, c_void_p, c_void_p, DONE_FN, c_void_p),
+    "evbus_dead_drop_async": (c_int, c_void_p, c_void_p, DONE_FN, c_void_p),
+    "evbus_groups_json_async": (c_int, c_void_p, String, TEXT_FN, c_void_p),
+    "evbus_group_pause_async": (c_int, c_void_p, String, String, DONE_FN, c_void_p),
+    "evbus_group_resume_async": (c_int, c_void_p, String, String, DONE_FN, c_void_p),
+    "evbus_group_purge_async": (c_int, c_void_p, String, String, DONE_FN, c_void_p),
+    "evbus_group_delete_async": (c_int, c_void_p, String, String, DONE_FN, c_void_p),
+    "evbus_group_limit_async": (c_int, c_void_p, String, String, c_int64, DONE_FN, c_void_p),
+}
+
 
 # Ctrl-C in a handler that the main thread runs inside a call (deliver="inline"): raised after the call.
 interrupts: List[KeyboardInterrupt] = []
@@ -235,20 +306,22 @@ def _no_failure(result: Any, function: object, arguments: object) -> Any:
     return result
 
 
-def _load() -> Any:
-    loaded = _library.load()
-    try:
-        for name, (result, *arguments) in FUNCTIONS.items():
-            function = getattr(loaded, name)
-            function.restype = result
-            function.argtypes = arguments
-            if name not in UNCHECKED and result not in (None, c_char_p, c_void_p):
-                function.errcheck = _no_failure
-    except (OSError, AttributeError) as problem:
-        raise ImportError(f"libevbus: {problem}; install it, or name its file in EVBUS_LIBRARY") from None
-    for kind, name in RELEASE.items():
-        kind.release = staticmethod(getattr(loaded, name))
-    return loaded
+def _declare(target: Any, library: ctypes.CDLL, functions: Dict[str, Tuple[Any, ...]]) -> Any:
+    for name, (result, *arguments) in functions.items():
+        try:
+            function: Any = library[name]
+        except AttributeError as problem:
+            raise ImportError(f"libevbus is too old for this package: {problem}. Upgrade the library.") from None
+        function.restype = result
+        function.argtypes = arguments
+        if name not in UNCHECKED and result not in (None, c_char_p, c_void_p):
+            function.errcheck = _no_failure
+        setattr(target, name, function)
+    return target
 
 
-lib = _load()
+_loaded = _library.load()
+lib = _declare(_loaded, _loaded, FUNCTIONS)
+api = _declare(SimpleNamespace(), _loaded, PRIVATE_FUNCTIONS)
+for _kind, _name in RELEASE.items():
+    _kind.release = staticmethod(getattr(lib, _name))

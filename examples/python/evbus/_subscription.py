@@ -1,237 +1,197 @@
-"""Subscriptions: events on their way to a handler, or to a loop that takes them."""
+"""Subscriptions, and those whose events a loop takes."""
 
 from __future__ import annotations
 
 import asyncio
 import itertools
-import logging
-import math
-import threading
-import time
-from contextlib import contextmanager, suppress
+from contextlib import suppress
 from ctypes import byref
-from typing import Any, AsyncIterator, Awaitable, Callable, Dict, Iterator, Optional, Set, Union
+from typing import AsyncIterator, Awaitable, Callable, Dict, Iterator, Optional, TypeVar
 
+from ._answer import patient
 from ._event import Event
-from ._lib import EVENT_FN, FREE_FN, BusHandle, Code, Error, EventHandle, QueueHandle, SubHandle, Timeout
-from ._lib import error, interrupts, lib
+from ._lib import BusHandle, Code, Error, EventHandle, SubHandle, api, error, lib
+from ._options import Options, log, option_string
+from ._queue import BATCH, Queue
 
-Option = Union[str, int, bool]
+S = TypeVar("S", bound="Subscription")
 
-log = logging.getLogger("evbus")
-SLICE = 0.25  # seconds: the longest call of the library, so that Ctrl-C is heard
-
-
-def option_text(value: Option) -> str:
-    return ("yes" if value else "no") if isinstance(value, bool) else str(value)
-
-
-def option_string(options: Dict[str, Option]) -> str:
-    """Keywords as options of the library. `from_` stands for `from`, which is a word of Python."""
-    pairs = ((key.rstrip("_"), option_text(value).replace("'", "''")) for key, value in options.items())
-    return " ".join(f"{key}='{value}'" for key, value in pairs)
-
-
-def patient(timeout: Optional[float], function: Callable[..., Any], *arguments: object) -> Any:
-    """The result of function(*arguments, timeout_ms), which is called again and again until the time is over."""
-    end = math.inf if timeout is None else time.monotonic() + timeout
-    while True:
-        left = end - time.monotonic()
-        try:
-            return function(*arguments, math.ceil(1000 * max(0, min(left, SLICE))))
-        except Timeout:
-            if left <= SLICE:
-                raise
+STATISTICS = ("delivered", "failed", "dropped", "queued", "peak", "polled", "leading", "slow")
+EXPLICIT = ("leader", "claim", "poll", "concurrency")  # options of a loop that need ack=explicit
 
 
 class Subscription:
     """Delivers the events of a pattern until cancel(), or until the bus is closed."""
 
     _handle: Optional[SubHandle] = None
+    _last_stats = dict.fromkeys(STATISTICS, 0)
 
     def __init__(self, pattern: str) -> None:
         self.pattern = pattern
 
-    def wait(self, timeout: Optional[float] = None) -> None:
-        """Wait until Redis has confirmed it."""
-        patient(timeout, lib.evbus_sub_wait, self._handle)
-
-    def cancel(self) -> None:
-        """End it. Outside its handler, no call of the handler runs afterwards."""
-        self._handle = None
-
-
-class Handling(Subscription):
-    """Calls a function with each event, on threads of the library."""
-
-    active: Dict[int, Handling] = {}  # by the number that the library passes to the callbacks
-    running: Dict[int, Handling] = {}  # by thread
-    numbers = itertools.count(1)
-
-    def __init__(
-        self, bus: BusHandle, pattern: str, handler: Callable[[Event], object], options: Dict[str, Option]
-    ) -> None:
-        super().__init__(pattern)
-        if options.setdefault("deliver", "workers") == "workers":
-            options.setdefault("key", "all")
-        self.blocks_bus = options["deliver"] != "workers"
-        self._bus = bus
-        self._handler = handler
-        number = next(self.numbers)
-        self.active[number] = self
-        try:
-            self._handle = lib.evbus_subscribe(bus, pattern, option_string(options), _on_event, number)
-        except Error:
-            del self.active[number]
-            raise
-        lib.evbus_sub_on_free(self._handle, _on_free)
-
-    def call(self, event: int) -> int:
-        """Handle an event: 0, or -1 if the handler has raised anything."""
-        thread = threading.get_ident()
-        outer = self.running.get(thread)  # with deliver=inline, a handler may publish to another one
-        self.running[thread] = self
-        try:
-            result = self._handler(Event.received(lib.evbus_event_ref(event), self._bus))
-            if asyncio.iscoroutine(result):
-                result.close()
-                raise TypeError(
-                    "this returns a coroutine, which nothing awaits: subscribe the coroutine function itself"
-                )
-            return 0
-        except BaseException as problem:
-            log.exception("the handler of %s failed", self.pattern)
-            if isinstance(problem, KeyboardInterrupt) and thread == threading.main_thread().ident:
-                interrupts.append(problem)
-            return -1
-        finally:
-            if outer:
-                self.running[thread] = outer
-            else:
-                del self.running[thread]
-
-
-def _handle(sub: int, event: int, number: int) -> int:
-    try:
-        return Handling.active[number].call(event)
-    except BaseException:  # even the log has failed; after an exception, ctypes may return 0, which is "handled"
-        return -1
-
-
-_on_event = EVENT_FN(_handle)
-_on_free = FREE_FN(lambda number: Handling.active.pop(number, None) and None)
-
-
-@contextmanager
-def _until_closed() -> Iterator[None]:
-    try:
-        yield
-    except Error as problem:
-        if problem.code != Code.ECLOSED:
-            raise
-
-
-class Events(Subscription):
-    """Events that wait until `for`, `async for` or get() takes them.
-
-    An event of a group is handled when the loop asks for the next one. If the loop ends before, it comes again.
-    With ack="call", and with get(), it is handled when its ack() is called. End such loops by cancel() before the bus:
-    a closed bus cannot tell Redis what was handled, and another member would do it again.
-    """
-
-    def __init__(self, bus: BusHandle, pattern: str, options: Dict[str, Option]) -> None:
-        super().__init__(pattern)
-        room = {key: options.pop(key) for key in ("size", "bytes", "full") if key in options}
-        self.settles = "group" in options and options.get("ack") != "call"
-        if self.settles:
-            options["ack"] = "call"
-        self._bus = bus
-        self._queue: Optional[QueueHandle] = lib.evbus_queue_open(bus, option_string(room))
-        self._handle = lib.evbus_queue_subscribe(self._queue, pattern, option_string(options), 0)
-        self._waiting: Set[asyncio.Future[None]] = set()
-
-    def cancel(self) -> None:
-        """End it. Loops over it end, too, and events that wait are dropped."""
-        super().cancel()
-        self._queue = None
-        for waiting in list(self._waiting):
-            waiting.get_loop().call_soon_threadsafe(self._wake)
-
-    def __enter__(self) -> Events:
+    def __enter__(self: S) -> S:
         return self
 
     def __exit__(self, *_: object) -> None:
         self.cancel()
 
+    def wait(self, timeout: Optional[float] = None) -> None:
+        """Wait until Redis has confirmed it."""
+        patient(timeout, lib.evbus_sub_wait, self._handle)
+
+    def stats(self) -> Dict[str, int]:
+        """The values of evbus_sub_stat(3). "leading" is the fencing token while this bus is the leader, else 0."""
+        handle = self._handle
+        if handle is None:
+            return dict(self._last_stats)
+        return {name: api.evbus_sub_stat(handle, name) for name in STATISTICS}
+
+    def cancel(self) -> None:
+        """End it. Outside its handler, no call of the handler runs afterwards."""
+        self._unsubscribe()
+
+    async def abort(self) -> None:
+        """End it and wait for its handler. Running coroutines are cancelled, and their events are returned."""
+        await asyncio.to_thread(self.cancel)
+
+    def _unsubscribe(self) -> None:
+        self._last_stats = {**self.stats(), "queued": 0, "leading": 0, "slow": 0}
+        self._handle = None
+
+
+class Events(Subscription):
+    """Events that wait until `for`, `async for` or get() takes them.
+
+    With group, leader or claim, an event is handled when the loop asks for the next one. If the loop ends before, it
+    comes again. With ack="call", and with get(), it is handled when its ack() is called.
+    """
+
+    def __init__(self, bus: BusHandle, pattern: str, options: Options) -> None:
+        super().__init__(pattern)
+        self._in_group = "group" in options
+        self._explicit = any(name in options for name in EXPLICIT) or options.get("ack") == "explicit"
+        self.settles = (self._explicit or self._in_group) and options.get("ack") != "call"
+        room: Options = {}
+        if self._explicit:
+            options = {"key": "none", **options, "ack": "explicit"}
+        else:  # the events stay in the queue, where they can still be taken after the bus is closed
+            room = {key: options.pop(key) for key in ("size", "bytes", "full") if key in options}
+            if self.settles:
+                options["ack"] = "call"
+        self._bus = bus
+        queue = Queue(bus, option_string(room))
+        self._handle = lib.evbus_queue_subscribe(queue.handle, pattern, option_string(options), 0)
+        self._queue: Optional[Queue] = queue
+        self._limit = 0 if self._explicit else int(str(options.get("limit", 0)))
+        self._taken = itertools.count(1)
+
+    def stats(self) -> Dict[str, int]:
+        stats, queue = super().stats(), self._queue
+        if queue and not self._explicit:
+            stats.update({name: api.evbus_queue_stat(queue.handle, name) for name in ("queued", "peak", "slow")})
+        return stats
+
+    def cancel(self) -> None:
+        """End it. Loops over it end, too, and events that wait are dropped."""
+        super().cancel()
+        queue, self._queue = self._queue, None
+        if queue:
+            queue.end()
+
     def get(self, timeout: Optional[float] = None) -> Event:
         """The next event. Raises evbus.Timeout, or evbus.Error when the end is reached."""
-        event: Event = patient(timeout, self._take)
+        event: Event = patient(timeout, self._take_or_raise)
         return event
 
-    def _take(self, timeout_ms: int) -> Event:
-        event = EventHandle()
-        if self._queue is None:
-            raise error(Code.ECLOSED, "the subscription was cancelled")
-        if not lib.evbus_queue_next(self._queue, timeout_ms, byref(event), None):
-            raise error(Code.ETIMEDOUT, "no event came in time")
-        return Event.received(event, self._bus)
+    def _take_or_raise(self, timeout_ms: int) -> Event:
+        queue = self._queue
+        event = queue and self._take(queue, timeout_ms)
+        if event:
+            return event
+        if queue is None or queue.ended:
+            raise error(Code.ECLOSED, "the subscription has ended" if queue else "the subscription was cancelled")
+        raise error(Code.ETIMEDOUT, "no event came in time")
+
+    def _take(self, queue: Queue, timeout_ms: int) -> Optional[Event]:
+        handle = EventHandle()
+        if queue.ended or not lib.evbus_queue_next(queue.handle, timeout_ms, byref(handle), None):
+            return None
+        event = Event.received(handle, self._bus)
+        if self._explicit and event.type == "evbus.answer":
+            queue.end()
+            return None
+        if next(self._taken) == self._limit:
+            queue.end()
+        return event
 
     def __iter__(self) -> Iterator[Event]:
-        with _until_closed():
-            while True:
+        while True:
+            try:
                 event = self.get()
-                with self._settle(event):
-                    yield event
+            except Error as problem:
+                if problem.code != Code.ECLOSED:
+                    raise
+                return
+            try:
+                yield event
+            except GeneratorExit:
+                self._abandon(event, cancelled=False)
+                raise
+            self._acknowledge(event)
+            del event  # closing waits for an event that is held
 
     async def __aiter__(self) -> AsyncIterator[Event]:
-        with _until_closed():
-            for number in itertools.count(1):
-                if number % 64 == 0:
-                    await asyncio.sleep(0)  # other tasks have their turn, even if there always is an event
-                event = await self._get_async()
-                with self._settle(event):
-                    yield event
-
-    async def _get_async(self) -> Event:
-        loop = asyncio.get_running_loop()
-        while True:
-            queue = self._queue  # kept, and its descriptor with it, while the loop watches it
-            with suppress(Timeout):
-                return self._take(0)
-            descriptor = lib.evbus_queue_fd(queue)
-            waiting = loop.create_future()
-            self._waiting.add(waiting)
-            loop.add_reader(descriptor, self._wake)
+        task = asyncio.current_task()
+        for number in itertools.count(1):
+            if number % BATCH == 0:
+                await asyncio.sleep(0)  # other tasks have their turn, even if there always is an event
+            event = await self._get_async()
+            if event is None:
+                return
             try:
-                await waiting
-            finally:
-                self._waiting.remove(waiting)
-                if not self._waiting:
-                    loop.remove_reader(descriptor)
-
-    def _wake(self) -> None:
-        for waiting in self._waiting:
-            if not waiting.done():
-                waiting.set_result(None)
-
-    @contextmanager
-    def _settle(self, event: Event) -> Iterator[None]:
-        """Around the body of a loop. When that ends early, its variable still holds the event, which would wait."""
-        handled = False
-        try:
-            yield
-            handled = True
-        finally:
-            if self.settles:
-                with suppress(Error):  # the body has settled it, or the bus is closed and another member gets it
-                    event.ack() if handled else event.nack()
+                yield event
+            except (GeneratorExit, asyncio.CancelledError):
+                self._abandon(event, cancelled=task is not None and was_cancelled(task))
+                raise
+            self._acknowledge(event)
+            del event
 
     async def feed(self, handler: Callable[[Event], Awaitable[object]]) -> None:
-        """Call a coroutine function with each event, one after the other."""
+        """Call a coroutine function with each event, one after the other. Bus.subscribe() does more."""
         async for event in self:
             try:
                 await handler(event)
             except Exception:
                 log.exception("the handler of %s failed", self.pattern)
                 if self.settles:
-                    event.nack()
+                    with suppress(Error):
+                        event.nack()
+
+    async def _get_async(self) -> Optional[Event]:
+        queue = self._queue  # kept, and its descriptor with it, while the loop watches it
+        while queue and not queue.ended:
+            try:
+                event = self._take(queue, 0)
+            except Error as problem:
+                if problem.code != Code.ECLOSED:
+                    raise
+                break
+            if event:
+                return event
+            await queue.readable()
+        return None
+
+    def _acknowledge(self, event: Event) -> None:
+        if self.settles:
+            with suppress(Error):  # the body has settled it, or the bus is closed and another member gets it
+                event.ack()
+
+    def _abandon(self, event: Event, cancelled: bool) -> None:
+        """The loop has ended early. A generator cannot tell `break` from an exception, so a group counts a failure."""
+        if self.settles:
+            with suppress(Error):
+                event.nack() if self._in_group and not cancelled else event.requeue()
+
+
+def was_cancelled(task: asyncio.Task[object]) -> bool:
+    return task.cancelled() or bool(getattr(task, "cancelling", int)())  # cancelling() is new in Python 3.11

@@ -7,6 +7,7 @@ import time
 import unittest
 from typing import Optional
 
+import evbus
 from support import WithRedis, environment, run
 
 OPEN = "import asyncio, evbus, os, signal, sys, threading, time\nbus = evbus.Bus(sys.argv[1], close_timeout='1s')\n"
@@ -85,25 +86,68 @@ asyncio.run(main())
             "end\n",
         )
 
-    def test_a_child_process_opens_a_bus_of_its_own(self) -> None:
+    def test_a_bus_works_in_a_forked_child(self) -> None:
         self.check(
             """
 events = bus.events("n")
-bus.subscribe("n", lambda event: None)
+bus.subscribe("who", lambda event: event.reply(os.getpid()), scope="local")
 bus.wait(5)
-sys.stdout.flush()
 child = os.fork()
 if not child:
-    try:
-        bus.publish("n")
-    except evbus.Error as error:
-        print(error.code.name, flush=True)
-    with evbus.Bus(sys.argv[1]) as own:
-        own.publish("n", "from the child")
+    print(bus.request("who").exception(5).code.name)
+    bus.resubscribe()
+    print(bus.request("who").result(5).data == os.getpid())
+    bus.publish("n", "from the child")
     sys.exit()
 print(os.waitpid(child, 0)[1], events.get(5).data)
 """,
-            "EFORK\n0 from the child\n",
+            "ENORESPONDER\nTrue\n0 from the child\n",
+        )
+
+    def test_a_dropped_bus_sends_its_events(self) -> None:
+        self.check("evbus.Bus(sys.argv[1]).publish('dropped')")
+        with evbus.Bus(self.redis.url) as bus:
+            bus.wait(5)
+            self.assertEqual(len(bus.history("dropped").result(5)), 1)
+
+    def test_a_child_of_multiprocessing_closes_its_buses_after_its_threads(self) -> None:
+        self.check(
+            """
+import multiprocessing
+def late():
+    threading.main_thread().join()
+    bus.publish("n", 2)
+def child():
+    bus.publish("n", 1)
+    threading.Thread(target=late).start()
+events = bus.events("n")
+bus.wait(5)
+multiprocessing.get_context("fork").Process(target=child).start()
+print(events.get(10).data, events.get(10).data)
+""",
+            "1 2\n",
+        )
+
+    def test_run_closes_gracefully_on_sigterm(self) -> None:
+        self.check(
+            """
+@bus.on("n")
+async def first(event):
+    os.kill(os.getpid(), signal.SIGTERM)
+    await stopping.wait()
+    bus.publish("m")
+@bus.on("evbus.stopping")
+async def stop(event):
+    stopping.set()
+bus.subscribe("m", lambda event: print("handled"))
+async def main():
+    global stopping
+    stopping = asyncio.Event()
+    bus.publish("n")
+    await bus.serve()
+asyncio.run(main())
+""",
+            "handled\n",
         )
 
     def test_multiprocessing(self) -> None:
@@ -126,7 +170,7 @@ import logging
 class Log(logging.Handler):
     def emit(self, record):  # its caller has locked it, and the bus's thread logs that there is no Redis
         if record.getMessage() == "drop":
-            evbus.Bus("unix:///nonexistent").publish("n")
+            evbus.Bus("unix:///nonexistent", close_timeout="100ms").publish("n")
 logging.getLogger().addHandler(Log())
 logging.warning("drop")
 print("end")

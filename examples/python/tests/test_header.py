@@ -18,6 +18,9 @@ CALLBACKS: dict[str, Any] = {
     "evbus_list_fn": _lib.LIST_FN,
     "evbus_done_fn": _lib.DONE_FN,
     "evbus_log_fn": _lib.LOG_FN,
+    "evbus_text_fn": _lib.TEXT_FN,
+    "evbus_report_fn": _lib.REPORT_FN,
+    "evbus_password_fn": _lib.PASSWORD_FN,
 }
 
 
@@ -29,6 +32,8 @@ def fits(text: str, declared: Any) -> bool:
     if stars == 0:
         return declared is VALUES[base]
     if stars == 2 or base in VALUES and base != "void":
+        if declared is ctypes.c_void_p:  # an array
+            return True
         return issubclass(declared, ctypes._Pointer) and declared._type_ in (_lib.EventHandle, VALUES.get(base))
     if base == "char":
         return declared in (ctypes.c_void_p, *((ctypes.c_char_p, _lib.String) if "const" in text else [_lib.Text]))
@@ -39,7 +44,7 @@ class Header(unittest.TestCase):
     def test_functions(self) -> None:
         found = re.findall(r"^([\w ]+?[ *]+)(evbus_\w+)\(([^()]*)\);", HEADER, re.MULTILINE)
         functions = {name: (result, *arguments.split(",")) for result, name, arguments in found}
-        for name, (result, *arguments) in _lib.FUNCTIONS.items():
+        for name, (result, *arguments) in {**_lib.FUNCTIONS, **_lib.PRIVATE_FUNCTIONS}.items():
             with self.subTest(name):
                 texts = [text for text in functions[name] if text != "void"] if not arguments else functions[name]
                 declared = [result, *arguments]

@@ -24,12 +24,6 @@ class Local(unittest.TestCase):
             self.bus.publish("data", data)
             self.assertEqual(events.get(5).data, data)
 
-    def test_json_text_is_passed_on_unchanged(self) -> None:
-        events = self.bus.events("text")
-        self.bus.publish(evbus.Event("text", json='{"b" : 1.0}'))
-        event = events.get(5)
-        self.assertEqual((event.raw, event.is_json), (b'{"b" : 1.0}', True))
-
     def test_all_fields(self) -> None:
         events = self.bus.events("order.*")
         cause = evbus.Event("order.new", id="order-7")
@@ -84,11 +78,6 @@ class Local(unittest.TestCase):
             self.bus.publish("bad")
             until(lambda: self.bus.stats()["failed"] == 1)
         self.assertIn("subscribe the coroutine function itself", logs.output[0])
-
-    def test_polls(self) -> None:
-        reasons = []
-        self.bus.subscribe("n", lambda event: reasons.append(event.data["reason"]), poll="10ms")
-        until(lambda: reasons[:2] == ["away", "away"])
 
     def test_errors_name_the_fault(self) -> None:
         calls: dict[str, Callable[[], object]] = {
@@ -282,19 +271,6 @@ class Asyncio(unittest.IsolatedAsyncioTestCase):
             self.assertIn("ValueError: after it", logs.output[0])
             with self.assertRaises(evbus.Error):
                 await bus.request("nobody")
-
-    async def test_closing_handles_what_waits(self) -> None:
-        seen = []
-        async with evbus.Bus("") as bus:
-
-            @bus.on("n")
-            async def handle(event: evbus.Event) -> None:
-                await asyncio.sleep(0.001)
-                seen.append(event.data)
-
-            for number in range(20):
-                bus.publish("n", number)
-        self.assertEqual(seen, list(range(20)))
 
 
 if __name__ == "__main__":

@@ -1,32 +1,14 @@
 """Events between processes, through a redis-server that stops and comes back."""
 
-import asyncio
 import logging
 import unittest
 from typing import Any
 
 import evbus
-from support import WithRedis, run, until
-
-PUBLISHER = """
-import evbus, sys
-with evbus.Bus(sys.argv[1], key_prefix=sys.argv[2], bus_name="other") as bus:
-    bus.publish("task.created", {"id": 7})
-    bus.publish("task.image", bytes(range(256)))
-"""
+from support import WithRedis, until
 
 
 class Remote(WithRedis):
-    def test_events_of_another_process(self) -> None:
-        bus = self.open()
-        events = bus.events("task.*")
-        bus.wait(5)
-        done = run(PUBLISHER, self.redis.url, self.id() + ":")
-        self.assertEqual((done.returncode, done.stdout), (0, ""), done.stderr)
-        first, second = events.get(5), events.get(5)
-        self.assertEqual((first.data, first.source), ({"id": 7}, "other"))
-        self.assertEqual(second.data, bytes(range(256)))
-
     def test_events_of_an_outage_arrive_afterwards(self) -> None:
         here, there = self.open(), self.open()
         events = there.events("n")
@@ -61,35 +43,6 @@ class Remote(WithRedis):
         self.assertEqual([event.data for event in bus.history(">", since="1h", limit=1).result(5)], [None])
         past = bus.events("n", from_="all")
         self.assertEqual([past.get(5).data for _ in range(5)], list(range(5)))
-
-    def test_one_of_two_handles_what_they_claim(self) -> None:
-        here, there, seen = self.open(), self.open(), []
-        for bus in (here, there):
-            bus.subscribe("n", lambda event: seen.append(event.data), claim="crew")
-            bus.wait(5)
-        for number in range(50):
-            here.publish("n", number)
-        here.close(10)
-        there.close(10)
-        self.assertEqual(sorted(seen), list(range(50)))
-
-    def test_events_wait_for_their_time_unless_they_are_taken_back(self) -> None:
-        here, there = self.open(), self.open()
-        events = there.events("n")
-        there.wait(5)
-        here.publish(evbus.Event("n", 1, id="one", delay=60))
-        here.publish(evbus.Event("n", 2, delay=0.2))
-        here.flush(5)
-        self.assertEqual((there.cancel("n", "one").result(5), here.cancel("n", "one").result(5)), (True, False))
-        self.assertEqual(events.get(5).data, 2)
-
-    def test_claims(self) -> None:
-        here, there = self.open(), self.open()
-        here.wait(5)
-        there.wait(5)
-        self.assertEqual((here.claim("k"), here.claim("k", ttl=60), there.claim("k")), (True, True, False))
-        here.release("k")
-        until(lambda: there.claim("k"))
 
 
 class Group(WithRedis):
@@ -193,31 +146,6 @@ class Group(WithRedis):
         until(lambda: self.settled(bus) == 1)
         with self.assertRaises(evbus.Error):
             job.ack()
-
-    def test_after_an_exception_in_a_coroutine(self) -> None:
-        attempts = []
-
-        async def main() -> Any:
-            async with self.open() as bus:
-
-                @bus.on("job", group="crew")
-                async def work(event: evbus.Event) -> None:
-                    attempts.append(event.attempt)
-                    if event.attempt == 1:
-                        raise ValueError("once")
-                    done.set()
-                    await asyncio.sleep(0.1)  # the bus waits for it
-
-                done = asyncio.Event()
-                await asyncio.to_thread(bus.wait, 5)
-                bus.publish("job")
-                await asyncio.wait_for(done.wait(), 10)
-            return bus.stats()["group_acks"]
-
-        with self.assertLogs("evbus") as logs:
-            self.assertEqual(asyncio.run(main()), 1)
-        self.assertEqual(attempts, [1, 2])
-        self.assertIn("ValueError: once", "".join(logs.output))
 
 
 if __name__ == "__main__":

@@ -1,0 +1,164 @@
+"""Graceful shutdown: of one bus, and of those that are still open when the process exits."""
+
+from __future__ import annotations
+
+import asyncio
+import atexit
+import concurrent.futures
+import math
+import os
+import sys
+import threading
+import time
+import weakref
+from contextlib import suppress
+from ctypes import c_void_p
+from typing import List, Set
+
+from ._answer import SLICE, as_none, ask, patient, this_thread
+from ._handler import Callback
+from ._lib import BusHandle, Error, Timeout, api, lib
+from ._options import log
+from ._tasks import Tasks, running_loop
+
+UNLIMITED = -1
+LONGEST_MS = 2**31 - 1
+GRACE = 1.0  # seconds to return unfinished events and save checkpoints, after handlers have used up the timeout
+
+_open: weakref.WeakSet[BusHandle] = weakref.WeakSet()
+_finalized: Set[int] = set()  # the processes that have a finalizer of multiprocessing
+
+
+def _begin(bus: BusHandle, timeout_ms: int) -> concurrent.futures.Future[None]:
+    """Start closing, or change how long the library waits for events in flight."""
+    with bus.lock:
+        bus.closing = True
+    return ask(as_none, api.evbus_close_async, bus, timeout_ms)
+
+
+def _coroutines(bus: BusHandle) -> List[Tasks]:
+    """The subscriptions that the caller's event loop runs."""
+    loop = running_loop()
+    return [handler for handler in list(bus.handlers) if loop and isinstance(handler, Tasks) and handler.loop is loop]
+
+
+def _wait(bus: BusHandle, timeout: float, for_handlers: bool = True) -> None:
+    """The library gives up on events in flight shortly before its timeout. That suits a loop, which may hold its last
+    event forever. A handler is known to be working, so the library waits for it without a limit."""
+    end = time.monotonic() + timeout
+    was_busy = None
+    while True:
+        left = max(0, end - time.monotonic())
+        busy = for_handlers and any(handler.is_busy() for handler in list(bus.handlers))
+        if busy != was_busy:
+            closed = _begin(bus, UNLIMITED if busy else math.ceil(min(left * 1000, LONGEST_MS)))
+            was_busy = busy
+        try:
+            lib.evbus_close(bus, 0)
+            return
+        except Timeout:
+            if not left:
+                raise
+        if closed.done():
+            time.sleep(min(left, 0.01))
+        else:
+            concurrent.futures.wait([closed], min(left, SLICE))
+
+
+def close(bus: BusHandle, timeout: float) -> None:
+    if this_thread.in_handler:
+        _begin(bus, UNLIMITED)
+    elif any(handler.is_busy() for handler in _coroutines(bus)):
+        log.warning("close() cannot wait for coroutines on their own event loop: use `async with` or aclose()")
+        with suppress(Error):
+            patient(timeout, lib.evbus_flush, bus)
+        _begin(bus, UNLIMITED)
+    else:
+        _wait(bus, timeout)
+
+
+async def _wait_async(bus: BusHandle, timeout: float) -> None:
+    executor = concurrent.futures.ThreadPoolExecutor(1)  # handlers may occupy the default executor
+    try:
+        await asyncio.get_running_loop().run_in_executor(executor, _wait, bus, timeout)
+    finally:
+        executor.shutdown(wait=False)
+
+
+async def aclose(bus: BusHandle, timeout: float) -> None:
+    if any(handler.is_caller() for handler in _coroutines(bus)):
+        _begin(bus, UNLIMITED)
+        return
+    try:
+        await _wait_async(bus, timeout)
+    except Timeout:
+        late = [handler for handler in _coroutines(bus) if handler.is_busy()]
+        if not late:
+            raise
+        log.warning("closing has cancelled the handlers of %s", ", ".join(handler.pattern for handler in late))
+        await asyncio.wait([asyncio.ensure_future(handler.abort()) for handler in late], timeout=GRACE)
+        await _wait_async(bus, GRACE)
+    for handler in _coroutines(bus):
+        await handler.ended(GRACE)
+
+
+def close_at_exit(bus: BusHandle) -> None:
+    _open.add(bus)
+    util = sys.modules.get("multiprocessing.util")
+    if util and os.getpid() not in _finalized:
+        # Children of multiprocessing skip atexit, and forget the finalizers that they have when they start.
+        _add_finalizer(None)
+        util.register_after_fork(_close_all, _add_finalizer)
+
+
+def _add_finalizer(_: object) -> None:
+    _finalized.add(os.getpid())
+    sys.modules["multiprocessing.util"].Finalize(None, _end_child, exitpriority=0)
+
+
+def _end_child() -> None:
+    """Older versions of Python run finalizers before the process waits for its threads, which may still use a bus."""
+
+    def close_last() -> None:
+        while True:
+            others = [one for one in threading.enumerate() if not one.daemon and one.is_alive()]
+            others.remove(threading.current_thread())
+            if not others:
+                return _close_all()
+            others[0].join()
+
+    if not sys.modules["multiprocessing"].parent_process():
+        return  # the main process runs atexit
+    if not threading.main_thread().is_alive():
+        _close_all()
+    elif not any(one.name == "evbus-close" for one in threading.enumerate()):
+        threading.Thread(target=close_last, name="evbus-close", daemon=False).start()
+
+
+@atexit.register
+def _close_all() -> None:
+    """Afterwards no thread of the library calls Python, which is about to end."""
+    start = time.monotonic()
+    for bus in [bus for bus in list(_open) if bus.value and bus.pid == os.getpid()]:
+        try:
+            _wait(bus, start + bus.close_timeout - time.monotonic())
+        except Error as problem:
+            log.warning("at exit: %s", problem)
+            if any(handler.is_busy() for handler in list(bus.handlers)):
+                with suppress(Error):
+                    _wait(bus, GRACE, for_handlers=False)
+            if not Callback.running:  # else this would wait for the handler
+                _free(bus)
+    end = max([time.monotonic(), *list(BusHandle.being_freed.values())]) + GRACE
+    while BusHandle.being_freed and time.monotonic() < end:
+        time.sleep(0.01)
+
+
+def _free(bus: BusHandle) -> None:
+    """Free a bus that other threads may be using: their next calls get NULL, and the present ones end soon."""
+    pointer, bus.value = c_void_p(bus.value), None
+    time.sleep(SLICE)
+    lib.evbus_free(pointer)
+
+
+os.register_at_fork(after_in_child=Callback.running.clear)

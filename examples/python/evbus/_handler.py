@@ -1,0 +1,177 @@
+"""What all handlers share: how the result of a call completes its event. Also those that the library calls itself."""
+
+from __future__ import annotations
+
+import asyncio
+import concurrent.futures
+import inspect
+import itertools
+import threading
+from contextlib import suppress
+from typing import Any, Callable, ContextManager, Dict, NamedTuple, Optional
+
+from ._answer import this_thread
+from ._event import Event
+from ._lib import EVENT_FN, FREE_FN, BusHandle, Code, Error, api, error, interrupts, lib
+from ._options import SHARED, Options, log, option_string
+from ._queue import BATCH
+from ._subscription import Subscription
+
+Trace = Callable[[Event], ContextManager[object]]
+
+HANDLED, FAILED, LATER = 0, -1, 1  # the results of an evbus_event_fn
+FUTURES = (concurrent.futures.Future, asyncio.Future)
+
+
+class Spec(NamedTuple):
+    """The arguments of Bus.subscribe()."""
+
+    pattern: str
+    function: Callable[[Event], Any]
+    options: Options
+    trace: Optional[Trace]
+
+
+def refuse_unfinished(result: object) -> None:
+    """Raise if a handler has returned work that nothing will run."""
+    if inspect.isgenerator(result) or inspect.isasyncgen(result):
+        raise TypeError("this returns a generator, which nothing iterates: a handler must not yield")
+    if inspect.isawaitable(result):
+        if inspect.iscoroutine(result):
+            result.close()
+        raise TypeError("this returns an awaitable, which nothing awaits: subscribe the coroutine function itself")
+
+
+class Handler(Subscription):
+    """A subscription that calls a function with each event."""
+
+    def __init__(self, bus: BusHandle, spec: Spec) -> None:
+        super().__init__(spec.pattern)
+        self.spec = spec
+        self._bus = bus
+        self._cancelled = False
+        self._manual = spec.options.get("ack") == "call"
+
+    def is_busy(self) -> bool:
+        """Whether closing has to wait for it, beyond what the library knows."""
+        return False
+
+    def _has_backlog(self) -> bool:
+        return bool(api.evbus_sub_stat(self._handle, "queued") > 0)
+
+    def _explicit_options(self, defaults: Options, queue_size: int) -> Options:
+        options = {**defaults, **self.spec.options}
+        if options.get("ack", "next") not in ("next", "call", "explicit"):
+            raise error(Code.EINVAL, f'ack must be "next" or "call", not {options["ack"]!r}')
+        options["ack"] = "explicit"
+        # A batch is acknowledged at its end and leaves the backlog early, so it is only used where neither matters.
+        exact = (*SHARED, "poll", "limit", "size", "bytes", "full")
+        if str(options.get("concurrency", 1)) == "1" and not any(name in options for name in exact):
+            options["batch"] = min(BATCH, max(1, queue_size // 8))
+        else:
+            options.pop("batch", None)
+        return options
+
+    def _call(self, event: Event) -> int:
+        """Call a plain function. LATER: it has returned a future, or completes the event itself."""
+        try:
+            if self.spec.trace is None:
+                result = self.spec.function(event)
+            else:
+                with self.spec.trace(event):
+                    result = self.spec.function(event)
+                    if not isinstance(result, FUTURES):
+                        refuse_unfinished(result)
+            if result is not None:
+                return self._follow(event, result)
+        except BaseException as problem:
+            self._fail(event, problem)
+            if isinstance(problem, KeyboardInterrupt) and threading.current_thread() is threading.main_thread():
+                interrupts.append(problem)
+            return FAILED
+        return LATER if self._manual else HANDLED
+
+    def _follow(self, event: Event, result: object) -> int:
+        def done(future: Any) -> None:
+            try:
+                if self._follow(event, future.result()) == HANDLED:
+                    with suppress(Error):  # it is already completed
+                        event.ack()
+            except BaseException as problem:
+                if future.cancelled() and (self._cancelled or self._bus.closing):
+                    with suppress(Error):
+                        event.requeue()
+                else:
+                    self._fail(event, problem)
+
+        if isinstance(result, concurrent.futures.Future):
+            result.add_done_callback(done)
+        elif isinstance(result, asyncio.Future):
+            result.get_loop().call_soon_threadsafe(result.add_done_callback, done)
+        else:
+            refuse_unfinished(result)
+            return LATER if self._manual else HANDLED
+        return LATER
+
+    def _fail(self, event: Event, problem: BaseException) -> None:
+        """Never raises, because the event would then count as handled."""
+        reason = type(problem).__name__
+        with suppress(BaseException):
+            reason = str(problem).replace("\0", "?").encode(errors="replace").decode() or reason
+        with suppress(BaseException):
+            log.error("the handler of %s failed", self.pattern, exc_info=problem)
+        if event.is_request and not event._answered:
+            with suppress(Error):  # the request has expired
+                event.refuse(reason)
+        with suppress(Error):  # it is already completed
+            event.nack(reason=reason)
+
+
+class Callback(Handler):
+    """With deliver="loop" or "inline", the library calls the function."""
+
+    active: Dict[int, Callback] = {}  # by the number that the library passes to the callbacks
+    running: Dict[object, Callback] = {}  # by call
+    _numbers = itertools.count(1)
+
+    def __init__(self, bus: BusHandle, spec: Spec) -> None:
+        super().__init__(bus, spec)
+        number = next(self._numbers)
+        self.active[number] = self
+        try:
+            self._handle = lib.evbus_subscribe(bus, spec.pattern, option_string(spec.options), _on_event, number)
+        except Exception:
+            del self.active[number]
+            raise
+        bus.handlers.add(self)
+        lib.evbus_sub_on_free(self._handle, _on_free)
+
+    def handle(self, address: int) -> int:
+        call = object()
+        outer = this_thread.in_handler, this_thread.blocks_bus  # an inline handler may publish to another one
+        this_thread.in_handler = this_thread.blocks_bus = True
+        self.running[call] = self
+        try:
+            result = self._call(Event.received(lib.evbus_event_ref(address), self._bus))
+        finally:
+            del self.running[call]
+            this_thread.in_handler, this_thread.blocks_bus = outer
+        if result == LATER and "group" not in self.spec.options:  # only groups can defer the result of a callback
+            return FAILED if "claim" in self.spec.options else HANDLED
+        return result
+
+
+def _handle(_sub: int, event: int, number: int) -> int:
+    try:
+        return Callback.active[number].handle(event)
+    except BaseException:  # after an exception, ctypes may return 0, which is "handled"
+        return FAILED
+
+
+def _forget(number: int) -> None:
+    handler = Callback.active.pop(number)
+    handler._bus.handlers.discard(handler)
+
+
+_on_event = EVENT_FN(_handle)
+_on_free = FREE_FN(_forget)

@@ -1,0 +1,120 @@
+"""Keyword arguments as the library's options and settings."""
+
+from __future__ import annotations
+
+import ctypes
+import logging
+import os
+import re
+import sys
+import threading
+from datetime import timedelta
+from pathlib import Path
+from typing import Callable, Dict, Optional, Union
+
+from ._lib import LOG_FN, PASSWORD_FN, BusHandle, Code, EventHandle, api, error, lib
+
+Option = Union[str, int, bool, timedelta]
+Options = Dict[str, Option]
+FilePath = Union[str, "os.PathLike[str]"]
+
+log = logging.getLogger("evbus")
+
+LEVELS = (logging.NOTSET, logging.ERROR, logging.WARNING, logging.INFO, logging.DEBUG)
+SECONDS = {"ms": 0.001, "s": 1, "m": 60, "h": 3600, "": 0}
+SHARED = ("group", "durable", "leader", "claim")  # options that make a subscription share work with other processes
+
+
+def option_text(value: Option) -> str:
+    if isinstance(value, timedelta):
+        return f"{round(value.total_seconds() * 1000)}ms"
+    return ("yes" if value else "no") if isinstance(value, bool) else str(value)
+
+
+def option_string(options: Options) -> str:
+    """Keywords as options of the library. `from_` stands for `from`, which is a word of Python."""
+    pairs = ((key.rstrip("_"), option_text(value).replace("'", "''")) for key, value in options.items())
+    return " ".join(f"{key}='{value}'" for key, value in pairs)
+
+
+def concurrency(options: Options) -> int:
+    text = str(options.get("concurrency", 1))
+    if not text.isdecimal() or int(text) < 1:
+        raise error(Code.EINVAL, f"concurrency must be a whole number of at least 1, not {text!r}")
+    return int(text)
+
+
+class Settings:
+    """The settings of a bus, kept so that a forked child can open its own."""
+
+    def __init__(
+        self,
+        values: Options,
+        file: Optional[FilePath],
+        env_prefix: Optional[str],
+        password_source: Optional[Callable[[], str]],
+    ) -> None:
+        self._config = lib.evbus_config_new()
+        default_name = self.get("bus.name")
+        for key, value in values.items():
+            self.set(key.replace("_", "."), option_text(value))
+        if file is not None:
+            api.evbus_config_load_file(self._config, os.fspath(file))
+        lib.evbus_config_load_env(self._config, env_prefix)
+        if self.get("bus.name") == default_name:
+            self.set("bus.name", Path(sys.argv[0]).stem or "python")
+        self._password_source = None if password_source is None else _password_callback(password_source)
+        if self._password_source:
+            api.evbus_config_set_password_source(self._config, self._password_source, None)
+        cpus = len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
+        self.workers = int(self.get("workers")) or min(max(cpus, 2), 8)
+        self.queue_size = int(self.get("queue.size"))
+
+    def get(self, key: str) -> str:
+        return str(lib.evbus_config_get(self._config, key).decode())
+
+    def set(self, key: str, value: str) -> None:
+        lib.evbus_config_set(self._config, key, value)
+
+    def open(self) -> BusHandle:
+        bus: BusHandle = lib.evbus_open(self._config)
+        number, unit = re.findall(r"(\d+)(\w*)", self.get("close.timeout"))[0]
+        bus.pid = os.getpid()
+        bus.close_timeout = int(number) * SECONDS[unit]
+        bus.lock = threading.RLock()
+        bus.handlers = set()
+        bus.password_source = self._password_source
+        _start_log(bus)
+        return bus
+
+
+def _password_callback(source: Callable[[], str]) -> object:
+    def copy(buffer: int, room: int, _: object) -> int:
+        try:
+            password = source().encode()
+            if len(password) >= room or b"\0" in password:
+                raise ValueError("the password is too long or has a NUL character")
+        except BaseException as problem:  # its text may contain the password
+            log.warning("the password source raised %s", type(problem).__name__)
+            return -1
+        ctypes.memmove(buffer, password, len(password))
+        return len(password)
+
+    return PASSWORD_FN(copy)
+
+
+def _log(level: int, line: bytes, _: object) -> None:
+    log.log(LEVELS[level], "%s", line.decode(errors="replace"))
+
+
+_on_log = LOG_FN(_log)
+
+
+def _start_log(bus: BusHandle) -> None:
+    """The bus may have logged already, such as a refused password. Only a queue receives those lines."""
+    early, line = lib.evbus_queue_open(bus, None), EventHandle()
+    api.evbus_queue_log(early, -1, 0)
+    lib.evbus_set_log(bus, -1, _on_log, None)
+    while lib.evbus_queue_next(early, 0, ctypes.byref(line), None):
+        _log(api.evbus_answer_result(line), api.evbus_answer_text(line), None)
+        line = EventHandle()

@@ -1,0 +1,121 @@
+"""The library's queues: waiting for events on an event loop, and taking them in batches."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+import weakref
+from contextlib import suppress
+from ctypes import c_int64, c_void_p
+from typing import Iterator, List, Optional, Set
+
+from ._event import IS_ANSWER, IS_REQUEST, Event, Record, records
+from ._lib import BusHandle, Code, Error, api, lib
+
+BATCH = 64
+
+
+class Batch:
+    """Events of one subscription that were taken together. Iterate over events(), then call finish().
+
+    An event counts as handled when the iteration has passed it, so leaving the loop returns the current one.
+
+    The batch owns the C events and lends them to the Event objects, which saves two library calls for each event.
+    """
+
+    def __init__(self, tag: int, addresses: List[Optional[int]], values: List[Record]) -> None:
+        self.tag = tag
+        self._addresses = addresses
+        self._values = values
+        self._lent: List[weakref.ref[Event]] = []
+        self._handled = 0
+        self.is_end = bool(values[0][3] & IS_ANSWER)  # the subscription has ended, and nothing is in flight
+
+    def events(self, bus: BusHandle) -> Iterator[Event]:
+        lend, new, ref = self._lent.append, Event.__new__, weakref.ref
+        for address, value in zip(self._addresses, self._values):
+            event = new(Event)
+            event._address, event._value, event._bus = address or 0, value, bus
+            lend(ref(event))
+            if value[3] & IS_REQUEST and _has_expired(event):  # while it waited behind earlier events
+                with bus.lock, suppress(Error):
+                    if not bus.closing:  # then returning an event would end the subscription
+                        event.requeue()  # the library drops and counts it
+            else:
+                yield event
+            self._handled += 1
+
+    def detach(self, event: Event) -> None:
+        """Leave the completion of the current event to whoever holds it."""
+        event.handle
+        address, self._addresses[self._handled] = self._addresses[self._handled], None
+        lib.evbus_event_unref(address)
+
+    def finish(self) -> None:
+        """Acknowledge the events that were handled and are not completed yet, and return the others."""
+        for lent in self._lent:
+            kept = lent()
+            if kept is not None:
+                kept.handle  # takes a reference of its own
+        handled = self._handled
+        api.evbus_events_finish((c_void_p * handled)(*self._addresses[:handled]), handled)
+        for address in self._addresses[handled:]:
+            with suppress(Error):  # it is an answer, or already completed
+                api.evbus_event_return(address)
+            lib.evbus_event_unref(address)
+
+
+def _has_expired(request: Event) -> bool:
+    deadline = request.deadline
+    return deadline is not None and deadline.timestamp() < time.time()
+
+
+class Queue:
+    def __init__(self, bus: BusHandle, options: Optional[str] = None) -> None:
+        self.handle = lib.evbus_queue_open(bus, options)
+        self.ended = False
+        self._waiting: Set[asyncio.Future[None]] = set()
+        self._addresses = (c_void_p * BATCH)()
+        self._tags = (c_int64 * BATCH)()
+
+    def fileno(self) -> int:
+        return int(lib.evbus_queue_fd(self.handle))
+
+    def take(self, most: int) -> Optional[Batch]:
+        """Waiting events of one subscription. Never waits; one caller at a time."""
+        try:
+            count = api.evbus_queue_next_many(self.handle, 0, self._addresses, self._tags, most)
+        except Error as problem:
+            if problem.code not in (Code.ECLOSED, Code.EFORK):
+                raise
+            self.end()
+            return None
+        if not count:
+            return None
+        return Batch(self._tags[0], self._addresses[:count], records(self._addresses, count))
+
+    async def readable(self) -> None:
+        """Wait until there may be an event, or until end() is called."""
+        loop = asyncio.get_running_loop()
+        descriptor = self.fileno()
+        waiting = loop.create_future()
+        self._waiting.add(waiting)
+        loop.add_reader(descriptor, self._wake)
+        try:
+            if not self.ended:
+                await waiting
+        finally:
+            self._waiting.remove(waiting)
+            if not self._waiting:
+                loop.remove_reader(descriptor)
+
+    def end(self) -> None:
+        self.ended = True
+        for waiting in list(self._waiting):
+            with suppress(RuntimeError):  # the loop is closed
+                waiting.get_loop().call_soon_threadsafe(self._wake)
+
+    def _wake(self) -> None:
+        for waiting in self._waiting:
+            if not waiting.done():
+                waiting.set_result(None)

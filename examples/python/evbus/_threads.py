@@ -1,0 +1,158 @@
+"""Plain functions as handlers. They run on Python's threads, because the library's block all signals, and child
+processes would inherit that."""
+
+from __future__ import annotations
+
+import itertools
+import os
+import select
+import threading
+from collections import deque
+from typing import Deque, Dict, Optional, Tuple
+
+from ._answer import this_thread
+from ._handler import LATER, Handler, Spec
+from ._lib import BusHandle, lib
+from ._options import Options, Settings, concurrency, log, option_string
+from ._queue import BATCH, Batch, Queue
+
+
+class Pool:
+    """Threads that take turns in waiting for events. They end with the bus, or with the only subscription."""
+
+    def __init__(self, bus: BusHandle, size: int, shared: bool) -> None:
+        self._unstarted = size
+        self._shared = shared
+        # An event of the first queue is taken only by a thread that starts it at once. The second one is for batches.
+        self._queues = [Queue(bus), Queue(bus)]
+        self._poll = select.poll()
+        for queue in self._queues:
+            self._poll.register(queue, select.POLLIN)
+        self._handlers: Dict[int, Threads] = {}  # by tag
+        self._tags = itertools.count(1)
+        self._turn = threading.Lock()
+        self._ready: Deque[Tuple[Threads, Batch]] = deque()  # under _turn
+        self._ended = False
+
+    def subscribe(self, handler: Threads, options: Options) -> None:
+        tag = next(self._tags)
+        queue = self._queues["batch" in options]
+        self._handlers[tag] = handler
+        handler._bus.handlers.add(handler)
+        try:
+            handler._handle = lib.evbus_queue_subscribe(queue.handle, handler.pattern, option_string(options), tag)
+            while self._unstarted > 0:
+                threading.Thread(target=self._work, name="evbus-worker", daemon=True).start()
+                self._unstarted -= 1
+        except Exception:
+            handler._handle = None
+            self._forget(tag)
+            raise
+
+    def _forget(self, tag: int) -> None:
+        handler = self._handlers.pop(tag, None)
+        if handler:
+            handler._bus.handlers.discard(handler)
+        self._ended = self._ended or not self._shared
+
+    def _work(self) -> None:
+        this_thread.in_handler = True
+        while self._run_next():
+            pass
+
+    def _run_next(self) -> bool:
+        with self._turn:
+            while not self._ready:
+                if self._ended:
+                    return False
+                if not self._take():
+                    self._poll.poll()
+            handler, batch = self._ready.popleft()
+        handler.run(batch)
+        return True
+
+    def _take(self) -> bool:
+        found = False
+        for queue, most in zip(self._queues, (1, BATCH)):
+            batch = queue.take(most)
+            if batch:
+                found = True
+                handler = self._handlers.get(batch.tag)
+                if batch.is_end or handler is None:
+                    batch.finish()
+                    self._forget(batch.tag)
+                elif handler.admit(batch):
+                    self._ready.append((handler, batch))
+        if all(queue.ended for queue in self._queues):
+            for tag in list(self._handlers):
+                self._forget(tag)
+            self._ended = True
+        return found or self._ended
+
+
+class Threads(Handler):
+    def __init__(self, bus: BusHandle, spec: Spec, settings: Settings, shared: Optional[Pool]) -> None:
+        """Without a shared pool, it gets as many threads of its own as its concurrency."""
+        super().__init__(bus, spec)
+        self._changed = threading.Condition(threading.RLock())  # a signal handler may cancel
+        self._admitted = 0  # batches that were taken and are not finished
+        self._running = 0  # threads in run()
+        self._next: Deque[Batch] = deque()  # batches that must follow the running one
+        defaults: Options = {"key": "none"}
+        if shared:
+            ordered = spec.options.get("key", "all") == "all"
+            defaults = {"key": "all", "concurrency": 1 if ordered else settings.workers}
+        options = self._explicit_options(defaults, settings.queue_size)
+        options.pop("deliver", None)
+        self._serial = "batch" in options
+        (shared or Pool(bus, concurrency(options), shared=False)).subscribe(self, options)
+        is_pattern = spec.pattern.startswith("glob:") or not {"*", ">"}.isdisjoint(spec.pattern.split("."))
+        if shared and is_pattern and "group" in options and "key" not in spec.options:
+            log.warning(
+                "group %s handles one event of %s at a time across all its members. Pass concurrency=N to let each "
+                'member handle N, with key= if events must stay in order. To keep this default, pass key="all".',
+                options["group"],
+                spec.pattern,
+            )
+
+    def admit(self, batch: Batch) -> bool:
+        """False: the thread that has the previous batch will run this one too."""
+        with self._changed:
+            self._admitted += 1
+            if self._serial and self._admitted > 1:
+                self._next.append(batch)
+                return False
+            return True
+
+    def run(self, first: Batch) -> None:
+        batch: Optional[Batch] = first
+        with self._changed:
+            self._running += 1
+        while batch:
+            self._call_each(batch)
+            batch.finish()
+            with self._changed:
+                self._admitted -= 1
+                batch = self._next.popleft() if self._next else None
+                if not batch:
+                    self._running -= 1
+                    self._changed.notify_all()
+
+    def _call_each(self, batch: Batch) -> None:
+        for event in batch.events(self._bus):
+            if self._cancelled:
+                break
+            if self._call(event) == LATER:
+                batch.detach(event)
+
+    def is_busy(self) -> bool:
+        return self._admitted > 0 or self._has_backlog()
+
+    def cancel(self) -> None:
+        if self._bus.pid != os.getpid():
+            return
+        self._unsubscribe()  # first, so that the events that are returned are not redelivered here
+        self._cancelled = True
+        if not (this_thread.in_handler or this_thread.blocks_bus):
+            with self._changed:
+                self._changed.wait_for(lambda: not self._running)

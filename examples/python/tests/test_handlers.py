@@ -1,0 +1,235 @@
+"""Where Python's handlers run, and when their events count as handled."""
+
+import asyncio
+import signal
+import subprocess
+import threading
+import time
+import unittest
+from concurrent.futures import Future
+from typing import Any, AsyncIterator, Iterator
+
+import evbus
+from support import WithRedis, until
+
+
+class Awaitable:
+    def __await__(self) -> Iterator[None]:
+        yield
+
+
+def generator(event: evbus.Event) -> Iterator[None]:
+    yield
+
+
+async def async_generator(event: evbus.Event) -> AsyncIterator[None]:
+    yield
+
+
+class Threads(WithRedis):
+    def test_a_child_process_receives_signals(self) -> None:
+        statuses = []
+
+        def handle(event: evbus.Event) -> None:
+            child = subprocess.Popen(["sleep", "3"])
+            child.terminate()
+            statuses.append(child.wait())
+
+        with evbus.Bus("") as bus:
+            bus.subscribe("a", handle)
+            bus.publish("a")
+        self.assertEqual(statuses, [-signal.SIGTERM])
+
+    def test_the_setting_workers_limits_all_subscriptions(self) -> None:
+        threads = []
+        with evbus.Bus("", workers=1) as bus:
+            options: Any
+            for options in ({}, {"key": "none"}, {"size": 100}):
+                bus.subscribe("a", lambda event: threads.append(threading.get_ident()), **options)
+            for _ in range(100):
+                bus.publish("a")
+        self.assertEqual((len(threads), len(set(threads))), (300, 1))
+
+    def test_keys_use_the_workers_and_concurrency_adds_threads(self) -> None:
+        cases: list[tuple[int, Any]] = [(3, {"key": "none"}), (10, {"concurrency": 10})]
+        for count, options in cases:
+            together = threading.Barrier(count, timeout=10)
+            with evbus.Bus("", workers=3) as bus:
+                subscription = bus.subscribe("a", lambda event: together.wait(), **options)
+                for _ in range(count):
+                    bus.publish("a")
+            self.assertEqual(subscription.stats()["delivered"], count)
+
+    def test_unfinished_work_is_not_acknowledged(self) -> None:
+        bus = self.open()
+        for number, handler in enumerate((generator, async_generator, lambda event: Awaitable())):
+            for deliver in ("workers", "loop"):
+                type = f"job.{deliver}{number}"
+                bus.subscribe(type, handler, group="crew", retries=0, deliver=deliver).wait(5)
+                with self.assertLogs("evbus"):
+                    bus.publish(type)
+                    letters = until(lambda: bus.history(type, dead=True).result(5))
+                self.assertIn("which nothing", letters[0].attrs["dead.reason"])
+
+    def test_a_returned_future_completes_the_event(self) -> None:
+        bus = self.open(group_retry_delay="10ms")
+        futures: list[Future[None]] = []
+
+        def submit(event: evbus.Event) -> "Future[None]":
+            futures.append(Future())
+            return futures[-1]
+
+        subscription = bus.subscribe("job", submit, group="crew")
+        subscription.wait(5)
+        bus.publish("job")
+        with self.assertLogs("evbus"):
+            until(lambda: futures)[0].set_exception(ValueError("once"))
+            until(lambda: len(futures) == 2)
+        self.assertEqual(subscription.stats()["delivered"], 0)
+        futures[1].set_result(None)
+        until(lambda: subscription.stats()["delivered"] == 1)
+
+    def test_a_request_that_expires_behind_a_slow_one_is_dropped(self) -> None:
+        seen, proceed = [], threading.Event()
+
+        def handle(event: evbus.Event) -> None:
+            seen.append(event.data)
+            proceed.wait(10)
+
+        with evbus.Bus("") as bus:
+            bus.subscribe("a", handle)
+            bus.publish("a", 1)
+            until(lambda: seen)
+            self.assertIsInstance(bus.request("a", 2, timeout=0.05).exception(5), evbus.Timeout)
+            late = time.time() + 0.01
+            for number in range(3, 200):
+                bus.publish("a", number)
+            until(lambda: time.time() > late)
+            bus.subscribe("evbus.stopping", lambda event: proceed.set())
+        self.assertEqual(seen, [1, *range(3, 200)])
+
+    def test_closing_continues_after_a_timeout(self) -> None:
+        bus, proceed = evbus.Bus(""), threading.Event()
+        subscription = bus.subscribe("a", lambda event: proceed.wait(10))
+        for _ in range(200):
+            bus.publish("a")
+        with self.assertRaises(evbus.Timeout):
+            bus.close(0.1)
+        proceed.set()
+        bus.close()
+        self.assertEqual(subscription.stats()["delivered"], 200)
+
+    def test_a_pattern_group_warns_about_its_default(self) -> None:
+        bus = self.open()
+        with self.assertLogs("evbus") as logs:
+            bus.subscribe("a.*", print, group="keyed", key="all")
+            bus.subscribe("a.*", print, group="parallel", concurrency=2)
+            bus.subscribe("a", print, group="exact")
+            bus.subscribe("a.*", print, group="default")
+        self.assertEqual(len(logs.output), 1)
+        self.assertRegex(logs.output[0], "group default .* concurrency=N")
+
+    def test_a_loop_can_lead(self) -> None:
+        bus = self.open()
+        with bus.events("a", leader="boss", limit=2) as events:
+            events.wait(5)
+            bus.publish("a", 1)
+            bus.publish("a", 2)
+            self.assertEqual([event.data for event in events], [1, 2])
+
+
+class Coroutines(WithRedis):
+    def test_handlers_are_declared_before_the_event_loop(self) -> None:
+        bus, seen = self.open(), []
+
+        async def handle(event: evbus.Event) -> None:
+            seen.append((event.type, asyncio.get_running_loop()))
+
+        async def main(*types: str) -> None:
+            bus.wait(5)
+            bus.publish("job")
+            while len(seen) < len(types):
+                await asyncio.sleep(0.01)
+            self.assertCountEqual(seen, [(type, asyncio.get_running_loop()) for type in types])
+            seen.clear()
+
+        bus.subscribe("early", handle)
+        bus.subscribe("job", handle, group="crew")
+        bus.publish("early")
+        asyncio.run(asyncio.wait_for(main("early", "job"), 10))
+        asyncio.run(asyncio.wait_for(main("job"), 10))
+
+    def test_a_failure_of_any_kind_leaves_the_subscription_running(self) -> None:
+        async def handle(event: evbus.Event) -> object:
+            if event.data == "cancelled":
+                future = asyncio.get_running_loop().create_future()
+                future.cancel()
+                await future
+            if event.data == "nack":
+                event.nack()
+                raise ValueError("after nack")
+            return generator(event) if event.data == "generator" else asyncio.sleep(0)
+
+        async def main() -> dict[str, int]:
+            async with evbus.Bus("") as bus:
+                subscription = bus.subscribe("a", handle)
+                for data in ("cancelled", "nack", "generator", "good"):
+                    bus.publish("a", data)
+            return subscription.stats()
+
+        with self.assertLogs("evbus"):
+            stats = asyncio.run(main())
+        self.assertEqual((stats["failed"], stats["delivered"]), (3, 1))
+
+    def test_shutdown_returns_the_event_of_a_cancelled_task(self) -> None:
+        async def main(bus: evbus.Bus, how: str) -> None:
+            started = asyncio.Event()
+
+            async def handle(event: evbus.Event) -> None:
+                started.set()
+                await asyncio.sleep(60)
+
+            async def iterate(events: evbus.Events) -> None:
+                with events:
+                    async for event in events:
+                        await handle(event)
+
+            if how == "for":
+                task = asyncio.create_task(iterate(bus.events(how, group="crew")))
+            else:
+                bus.subscribe(how, handle, group="crew")
+            bus.wait(5)
+            bus.publish(how)
+            await asyncio.wait_for(started.wait(), 10)
+            if how == "for":
+                task.cancel()
+                await asyncio.wait([task])
+            if how == "timeout":
+                with self.assertLogs("evbus"):
+                    await bus.aclose(0.1)
+
+        for how in ("exit", "timeout", "for"):
+            with self.subTest(how):
+                with self.bus() as bus:
+                    asyncio.run(main(bus, how))
+                with self.bus() as bus, bus.events(how, group="crew") as events:
+                    job = events.get(10)
+                    job.ack()
+                    self.assertEqual(job.attempt, 1)
+
+    def test_a_handler_closes_its_bus(self) -> None:
+        async def main() -> None:
+            bus = evbus.Bus("")
+
+            async def handle(event: evbus.Event) -> None:
+                await bus.aclose(60)
+
+            bus.subscribe("a", handle)
+            bus.publish("a")
+            await asyncio.wait_for(bus.serve(), 10)
+
+        asyncio.run(main())
+
+
+if __name__ == "__main__":
+    unittest.main()
