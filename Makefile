@@ -396,6 +396,7 @@ include lib/testing/testing.mk
 include tests/bench/bench.mk
 include tests/compat/interop/beside.mk
 include tests/bindings/languages.mk
+include tests/docs/migration/migration.mk
 include tests/compat/released/released.mk
 include tests/chaos/chaos.mk
 include tests/fuzz/fuzz.mk

@@ -41,10 +41,9 @@ static void draw_uuid(uint64_t ms, char out[EVB_ID_TEXT])
 /* False: the last group of digits is all f. */
 static bool count_on(char uuid[EVB_ID_TEXT])
 {
-    static const char next[] = "123456789a";
     for (char *digit = uuid + EVB_ID_TEXT - 2; *digit != '-'; *digit-- = '0')
         if (*digit != 'f') {
-            *digit = *digit < 'a' ? next[*digit - '0'] : (char)(*digit + 1);
+            *digit = (char)(*digit == '9' ? 'a' : *digit + 1);
             return true;
         }
     return false;

@@ -79,5 +79,5 @@ for page in man/*.md README.md; do
     check "$page names settings that there are" keys_exist "$page"
 done
 check 'the settings files of evbus_config(5) load' examples_load man/evbus_config.5.md 4
-check 'those of evbus_migration(7) load' examples_load man/evbus_migration.7.md 6
+check 'those of evbus_migration(7) load' examples_load man/evbus_migration.7.md 3
 summary

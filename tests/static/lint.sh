@@ -82,7 +82,7 @@ mapfile -t python < <(since_released '*.py')
 # The bindings have their linters in tests/bindings/.
 mapfile -t programs < <(since_released '*.py' ':!examples/python')
 mapfile -t lua < <(since_released '*.lua' ':!lib/redis/scripts' ':!examples/lua' ':!tests/bindings')
-mapfile -t go < <(since_released 'tests/*.go' ':!tests/bench') # that one needs the library: see migration.sh
+mapfile -t go < <(since_released 'tests/*.go' ':!tests/bench') # that one needs the library: see tests/docs/migration
 echo "since $RELEASED: ${#sources[@]} sources, ${#headers[@]} headers, ${#scripts[@]} scripts are new or rewritten"
 
 check 'clang-format' clang-format --dry-run --Werror "${sources[@]}" "${headers[@]}"

@@ -1,0 +1,46 @@
+// One pod of a service, for wire.format=aiponge: see evbus_migration(7).
+//     REDIS_URL=redis://127.0.0.1 node musicService.js 3000
+import { createServer } from 'node:http';
+import type { AddressInfo } from 'node:net';
+import { Bus, type Event } from 'evbus';
+
+const line = (level: string) => (message: string) =>
+  console.log(JSON.stringify({ level, message }));
+const logger = { error: line('error'), warn: line('warn'), info: line('info') };
+const templates = new Map<string, string>();
+
+function reloadProvider({ data }: Event): void {
+  if (!data.providerId) throw new Error('no providerId');
+  logger.info(`Provider reloaded: ${data.providerId}`);
+}
+
+const settings = {
+  'wire.format': 'aiponge',
+  'metrics.prefix': 'aiponge_music_service_event_bus',
+  'log.level': 'info',
+};
+const bus = new Bus(settings, { env: true, logger });
+
+// Every pod clears its cache, but only one reloads the provider.
+bus.on('config.template.invalidated', ({ data }) =>
+  templates.delete(data.templateId),
+);
+bus.on('config.provider.invalidated', reloadProvider, {
+  claim: 'music-service',
+});
+
+const recordEvent = (data: object) =>
+  bus.publish('analytics.events', data, { batch: true });
+
+const server = createServer(({ url }, response) => {
+  if (url === '/metrics') return response.end(bus.metrics());
+  if (url === '/health/ready' && !bus.isReady()) response.statusCode = 503;
+  return response.end(JSON.stringify(bus.health()));
+});
+process.once('SIGTERM', () => bus.close().finally(() => server.close()));
+
+server.listen(Number(process.argv[2]), '127.0.0.1', () => {
+  recordEvent({ name: 'pod.started' });
+  const { port } = server.address() as AddressInfo;
+  logger.info(`listening on 127.0.0.1:${port}`);
+});

@@ -1,0 +1,33 @@
+"""Task updates for wire.format=zazzle: see evbus_migration(7).
+
+    REDIS_URL=redis://127.0.0.1 python3 task_updates.py api|worker
+"""
+import json
+import sys
+
+import evbus
+
+
+async def broadcast(task_id: object, data: object) -> None:
+    """Stands for sending to the task's WebSocket clients."""
+    print(json.dumps({"task_id": task_id, "data": data}), flush=True)
+
+
+bus = evbus.Bus(wire_format="zazzle")  # reads REDIS_HOST and the others
+
+
+def publish_task_update(task_id: object, update: object) -> None:
+    attrs = {"type": "task_update", "task_id": task_id}
+    bus.publish(evbus.Event("task_updates", update, attrs=attrs))
+
+
+async def on_task_update(event: evbus.Event) -> None:
+    await broadcast(event.typed_attrs["task_id"], event.data)
+
+
+if sys.argv[1:] == ["worker"]:
+    publish_task_update(7, {"status": "in_progress", "progress": 50})
+    bus.close()
+else:
+    bus.subscribe("task_updates", on_task_update)
+    bus.run()  # until SIGTERM

@@ -1,0 +1,211 @@
+#!/usr/bin/env python3
+"""Runs the programs of evbus_migration(7) beside stand-ins for the old systems. B is the build folder."""
+import json
+import os
+import re
+import subprocess
+import sys
+import tempfile
+import time
+import unittest
+import urllib.request
+from pathlib import Path
+from typing import Any, Callable, List, Optional, TypeVar
+
+T = TypeVar("T")
+B = Path(os.environ.get("B", "build")).resolve()
+BUILT = B / "migration.d"
+SOURCES = Path("examples/migration")
+PATIENCE = 40  # seconds
+
+
+def eventually(what: Callable[[], str], probe: Callable[[], Optional[T]]) -> T:
+    deadline = time.monotonic() + PATIENCE
+    while time.monotonic() < deadline:
+        result = probe()
+        if result:
+            return result
+        time.sleep(0.01)
+    raise AssertionError(f"timed out: {what()}")
+
+
+class Program:
+    """A process whose output goes to a file."""
+
+    def __init__(self, log: Path, command: List[str], env: Any) -> None:
+        self.log = log
+        with log.open("w") as out:
+            self.process = subprocess.Popen(command, env=env, stdout=out, stderr=out, stdin=subprocess.DEVNULL)
+
+    def output(self) -> str:
+        return self.log.read_text()
+
+    def expect(self, pattern: str) -> "re.Match[str]":
+        return eventually(lambda: f"{pattern} in:\n{self.output()}", lambda: re.search(pattern, self.output()))
+
+    def get(self, path: str) -> str:
+        address = self.expect(r"listening on (127\.0\.0\.1:\d+)\D")[1]
+        direct = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+        with direct.open(f"http://{address}{path}", timeout=PATIENCE) as response:
+            return str(response.read().decode())
+
+    def stop(self) -> None:
+        self.process.terminate()
+        assert self.process.wait(PATIENCE) == 0, self.output()
+
+    def kill(self) -> None:
+        self.process.kill()
+        self.process.wait()
+
+
+class Page(unittest.TestCase):
+    def test_code_is_taken_from_the_programs(self) -> None:
+        def lines(text: str) -> str:
+            return "\n".join(line.strip() for line in text.splitlines())
+
+        page = Path("man/evbus_migration.7.md").read_text()
+        for language, suffix in (("go", "go"), ("python", "py"), ("ts", "ts")):
+            programs = "\n".join(lines(path.read_text()) for path in SOURCES.glob(f"*.{suffix}"))
+            blocks = re.findall(rf"^```{language}\n(.*?)^```$", page, re.M | re.S)
+            self.assertTrue(blocks, language)
+            for block in blocks:
+                self.assertTrue(lines(block) in programs, f"not in {SOURCES}:\n{block}")
+
+
+class Programs(unittest.TestCase):
+    def setUp(self) -> None:
+        folder = tempfile.TemporaryDirectory()
+        self.addCleanup(folder.cleanup)
+        self.folder = Path(folder.name)
+        self.started = 0
+        self.socket = str(self.folder / "redis")
+        self.url = f"unix://{self.socket}"
+        self.server = self.start(
+            "redis-server", "--port", "0", "--unixsocket", self.socket, "--save", "", "--dir", folder.name
+        )
+        self.server.expect("(?i)ready to accept")
+
+    def start(self, *command: object, **env: str) -> Program:
+        self.started += 1
+        env.update(
+            PATH=os.environ["PATH"],
+            EVBUS_LIBRARY=str(B / "libevbus.so.0"),
+            PYTHONPATH="examples/python",
+            PYTHONDONTWRITEBYTECODE="1",
+        )
+        program = Program(self.folder / f"{self.started}.log", [str(word) for word in command], env)
+        self.addCleanup(program.kill)
+        return program
+
+    def redis(self, *words: str) -> str:
+        return subprocess.check_output(["redis-cli", "-s", self.socket, *words], text=True, timeout=PATIENCE)
+
+    def old_subscriber(self, pattern: str) -> Program:
+        subscriber = self.start("redis-cli", "-s", self.socket, "psubscribe", pattern)
+        subscriber.expect("psubscribe")
+        return subscriber
+
+    def old_publish(self, channel: str, message: object, subscribers: int = 1) -> None:
+        eventually(
+            lambda: f"{subscribers} subscribers of {channel}",
+            lambda: int(self.redis("pubsub", "numsub", channel).split()[1]) >= subscribers,
+        )
+        self.redis("publish", channel, json.dumps(message))
+
+    def test_coordinators_elect_a_leader(self) -> None:
+        def coordinator() -> Program:
+            return self.start(BUILT / "coordinator", "127.0.0.1:0", COORDINATOR_REDIS_URL=self.url, POLL_INTERVAL="1s")
+
+        def is_leader(program: Program) -> bool:
+            return bool(json.loads(program.get("/health"))["is_leader"])
+
+        first = coordinator()
+        eventually(first.output, lambda: is_leader(first))
+        first.expect("scheduling after evbus.poll")
+        second = coordinator()
+        task = {"type": "task.created", "timestamp": int(time.time()), "data": {"task_id": "7"}}
+        self.old_publish("task.created", task, subscribers=2)
+        first.expect(r'scheduling after task.created {"task_id": ?"7"}, token [1-9]')
+        self.assertIs(is_leader(second), False)
+        self.assertTrue(json.loads(first.get("/health"))["redis"]["connected"])
+        self.assertNotIn("scheduling", second.output())
+        first.stop()
+        eventually(second.output, lambda: is_leader(second))
+        second.stop()
+
+    def test_task_ids_keep_their_type(self) -> None:
+        api = self.start(sys.executable, SOURCES / "task_updates.py", "api", REDIS_URL=self.url)
+        for task_id in (8, "8"):
+            self.old_publish("task_updates", {"type": "task_update", "task_id": task_id, "data": {}, "timestamp": 1.5})
+            api.expect(f'{{"task_id": {json.dumps(task_id)}, "data": {{}}}}')
+        old_api = self.old_subscriber("task_updates")
+        self.start(sys.executable, SOURCES / "task_updates.py", "worker", REDIS_URL=self.url)
+        api.expect('{"task_id": 7, "data": {"status": "in_progress", "progress": 50}}')
+        message = json.loads(old_api.expect(r"({.*})\n")[1])
+        self.assertEqual((message["type"], message["task_id"], message["data"]["progress"]), ("task_update", 7, 50))
+        api.stop()
+
+    def test_manager_keeps_the_old_calls_and_history(self) -> None:
+        booking = {"type": "booking.created", "userId": 5, "timestamp": "2024-12-22T10:30:00.000Z"}
+        booking = {**booking, "correlationId": "old", "metadata": {"bookingId": "456"}}
+        self.redis("lpush", "events:history:booking.created", json.dumps(booking))
+        old = self.old_subscriber("*")
+        server = self.start("node", BUILT / "bookings.js", ENABLE_REDIS_EVENTS="true", REDIS_URL=self.url)
+        server.expect("Event bus mode: hybrid")
+        server.expect("Booking created: 789 user123")
+        server.expect("Login: 7")
+        self.old_publish("booking.created", booking)
+        server.expect("Booking created: 456 5")
+        message = json.loads(old.expect(r'({.*"789".*})\n')[1])
+        self.assertEqual((message["userId"], message["correlationId"]), ("user123", "booking_789"))
+        eventually(server.output, lambda: '"789"' in self.redis("lindex", "events:history:booking.created", "0"))
+        self.redis("client", "kill", "type", "normal")
+        old.expect(r'system.mode\n{.*"to":"degraded"')
+        old.expect(r'"to":"degraded"(.|\n)*"to":"hybrid"')
+        server.stop()
+        server.expect("History: 789,456\n")
+        old.expect("system.started\n(.|\n)*system.stopping\n")
+        self.assertNotIn("user.login", old.output())
+
+    def test_manager_stays_local_unless_enabled(self) -> None:
+        server = self.start("node", BUILT / "bookings.js", REDIS_URL=self.url)
+        server.expect("Event bus mode: local-only")
+        server.expect("Booking created: 789 user123")
+        server.stop()
+        server.expect("History: 789\n")
+        self.assertIn("total_connections_received:1\n", self.redis("info", "stats"))
+
+    def test_pods_report_metrics_failures_and_outages(self) -> None:
+        def errors(pod: Program) -> int:
+            name = "aiponge_music_service_event_bus_subscribe_errors_total"
+            return sum(int(value) for value in re.findall(rf"^{name}\S* (\d+)$", pod.get("/metrics"), re.M))
+
+        def invalidate(event_id: str, data: object) -> None:
+            event = {"eventId": event_id, "type": "config.provider.invalidated", "version": "1.0", "data": data}
+            self.old_publish("aiponge:events:config.provider.invalidated", event, subscribers=2)
+
+        analytics = self.old_subscriber("aiponge:events:analytics.events.batch")
+        pods = [self.start("node", BUILT / "musicService.js", "0", REDIS_URL=self.url) for _ in range(2)]
+
+        def output() -> str:
+            return "".join(pod.output() for pod in pods)
+
+        self.assertEqual([errors(pod) for pod in pods], [0, 0])
+        invalidate("evt_1", {"providerId": "p1"})
+        eventually(output, lambda: "Provider reloaded: p1" in output())
+        invalidate("evt_2", {})
+        eventually(output, lambda: sum(errors(pod) for pod in pods) > 0)
+        eventually(output, lambda: re.search('"level":"error".*no providerId', output()))
+        pods[0].stop()
+        analytics.expect("pod.started")
+        self.assertEqual(output().count("Provider reloaded: p1"), 1)
+        self.server.kill()
+        pods[1].expect('"level":"warn".*redis')
+        self.assertEqual(json.loads(pods[1].get("/health/ready"))["mode"], "degraded")
+
+
+if __name__ == "__main__":
+    result = unittest.main(exit=False).result
+    failed = len(result.failures) + len(result.errors)
+    print(f"{result.testsRun - failed} passed, {failed} failed")
+    sys.exit(failed > 0)
