@@ -89,6 +89,7 @@ OBJ := $(SRC:%.c=$(B)/%.o) $(B)/gen/scripts.o
 UNIT_SRC := $(wildcard tests/unit/*/test_*.c tests/unit/*/*/test_*.c)
 INTEGRATION_SRC := $(wildcard tests/integration/it_*.c)
 # Those that wait longest start first, so that a run does not end with one of them alone.
+SLOW_LONG := it_faults
 SLOW_UNIT := test_replay test_heart test_durable test_lease_answer test_sentinel test_script_trim
 UNIT := $(notdir $(UNIT_SRC:.c=))
 UNIT := $(filter $(SLOW_UNIT),$(UNIT)) $(filter-out $(SLOW_UNIT),$(UNIT))
@@ -352,7 +353,7 @@ check-all: | $(AFTER_DEPS)
 	+@$(MAKE_ALL) check-programs $(B)/bin/redis-server $(B)/beside_others $(B)/beside_dashboard \
 	$(LANGUAGE_TESTS:%=$(B)/%) $(COMPAT_TESTS:%=$(B)/%)
 	@$(BUILT_WITH) tests/run.sh acl coalesce inside deploy valgrind beside_others beside_dashboard protocol ffi_header \
-	$(LANGUAGE_TESTS) $(COMPAT_TESTS) $(LONG_TESTS)
+	$(LANGUAGE_TESTS) $(filter $(SLOW_LONG),$(LONG_TESTS)) $(COMPAT_TESTS) $(filter-out $(SLOW_LONG),$(LONG_TESTS))
 
 # After `make check`, LONG_TESTS='$(SCALING)' is enough: the programs that run longer here, or that may have skipped a test
 # there for lack of an optional package. The others would repeat the same run.
@@ -369,12 +370,12 @@ check-structure check-install check-manual: check-%: all
 	@$(BUILT_WITH) tests/*/$*.sh
 
 # Everything again, built with sanitizers: memory and undefined behaviour, then data races. SAN_TESTS='$(UNIT)': those
-# of units alone, in a third of the time.
+# of units alone, in a third of the time. -g1 is enough for files and lines in reports, and compiles faster.
 check-san: SAN_GOAL := san-tests
 build-san: SAN_GOAL := san-programs
 check-san build-san: | $(AFTER_DEPS)
 	@command -v clang >/dev/null || { echo 'check-san needs clang and its sanitizers: run "make deps-all".' >&2; exit 1; }
-	+$(MAKE_ALL) B=$(B)/asan CC=gcc CFLAGS="-O1 -g -fno-omit-frame-pointer" \
+	+$(MAKE_ALL) B=$(B)/asan CC=gcc CFLAGS="-O1 -g1 -fno-omit-frame-pointer" \
 		LDFLAGS="$(ASAN)" CPPFLAGS="$(ASAN)" $(SAN_GOAL)
 	+$(MAKE_ALL) B=$(B)/tsan CC=clang CFLAGS="-O1 -g -gdwarf-4 -fno-omit-frame-pointer" \
 		LDFLAGS="$(TSAN)" CPPFLAGS="$(TSAN)" $(SAN_GOAL)

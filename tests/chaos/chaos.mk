@@ -11,7 +11,7 @@ $(RB)/%/chaos-process: tests/chaos/process.c $(RB)/%/build/libevbus.so
 
 # With the flags of check-san, which shares the objects.
 chaos-sanitized:
-	+@$(MAKE_ALL) B=$(B)/asan CC=gcc CFLAGS="-O1 -g -fno-omit-frame-pointer" \
+	+@$(MAKE_ALL) B=$(B)/asan CC=gcc CFLAGS="-O1 -g1 -fno-omit-frame-pointer" \
 		LDFLAGS="$(ASAN)" CPPFLAGS="$(ASAN)" $(B)/asan/chaos-process
 
 chaos: $(CHAOS_PROGRAMS) $(if $(filter asan,$(WITH)),chaos-sanitized)
