@@ -13,7 +13,8 @@ driver() { # its name, and its kind of handler
     cat >"$B/languages/python/$1" <<END
 #!/bin/sh
 export LD_LIBRARY_PATH='$B' PYTHONPATH='$folder' PYTHONPYCACHEPREFIX='$B/languages/python/cache'
-exec python3 '$folder/tests/driver.py' $2 "\$@"
+unset PYTHONDONTWRITEBYTECODE # or each start would compile the standard library
+exec '$(python3 -c 'import sys; print(sys.executable)')' '$folder/tests/driver.py' $2 "\$@"
 END
     chmod +x "$B/languages/python/$1"
 }
