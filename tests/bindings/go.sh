@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# The Go package, examples/go: go.sh builds the driver, lints, and tests without and with the race detector. Or one of
+# The Go package, examples/go: go.sh lints, and tests without and with the race detector. Or one of
 # these: go.sh build, go.sh lint, go.sh race. B is the build folder.
 set -u
 . tests/harness/check.sh
@@ -36,7 +36,6 @@ lint() {
 case ${1-} in
 build | lint | race) "$1" ;;
 '')
-    check 'the driver is built' build
     check 'gofmt, go vet, staticcheck' lint
     check 'the tests of the package' in_package go test -count=1 .
     check 'the same under the race detector' race

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# The Lua module, examples/lua: lua.sh makes the driver, lints and tests. Or one of these: lua.sh build, lua.sh lint. B is
-# the build folder.
+# The Lua module, examples/lua: lua.sh lints and tests. Or one of these: lua.sh build (the conformance driver), lua.sh
+# lint. B is the build folder.
 set -u
 . tests/harness/check.sh
 B=$(realpath "${B:-build}")
@@ -46,7 +46,6 @@ tests() { (cd "$module" && busted --lua=luajit --lpath='./?.lua'); }
 case ${1-} in
 build | lint) "$1" ;;
 '')
-    check 'the driver is built' build
     check 'luacheck, and the declarations' lint
     check 'the tests of the module' tests
     check 'the program of the README' tests/harness/readme.sh lua

@@ -11,7 +11,8 @@ in_folder() { (cd $folder && CARGO_TARGET_DIR=$programs/target "$@"); }
 
 build() { # the program must find the library without LD_LIBRARY_PATH
     in_folder cargo build --quiet --locked --example driver || return
-    printf '#!/bin/sh\nLD_LIBRARY_PATH=%s exec %s "$@"\n' "$B" "$programs/target/debug/examples/driver" >"$programs/driver"
+    cp -f "$programs/target/debug/examples/driver" "$programs/driver.bin" # cargo test replaces the original
+    printf '#!/bin/sh\nLD_LIBRARY_PATH=%s exec %s "$@"\n' "$B" "$programs/driver.bin" >"$programs/driver"
     chmod +x "$programs/driver"
 }
 
