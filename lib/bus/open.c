@@ -261,6 +261,7 @@ static struct evb_sentinel_settings sentinel_settings(const struct evbus *bus)
     struct evb_sentinel_settings set = {
         .hosts = bus->wants_redis ? text(bus, EVB_CFG_SENTINEL_HOSTS) : "",
         .master = text(bus, EVB_CFG_SENTINEL_MASTER),
+        .connect_timeout_ms = number(bus, EVB_CFG_REDIS_CONNECT_TIMEOUT),
         .login = login_settings(bus),
         .tls = tls_settings(bus)};
     int64_t tls = number(bus, EVB_CFG_SENTINEL_TLS);
@@ -357,6 +358,8 @@ static int open_redis(struct evb_partition *part)
 static int open_cluster(struct evbus *bus)
 {
     struct evb_cluster_settings set = {.nodes = text(bus, EVB_CFG_CLUSTER_NODES),
+                                       .connect_timeout_ms =
+                                           number(bus, EVB_CFG_REDIS_CONNECT_TIMEOUT),
                                        .login = login_settings(bus),
                                        .tls = tls_settings(bus),
                                        .max_frame = max_frame(bus)};

@@ -194,12 +194,11 @@ int evb_redis_prepare(struct evb_redis *redis)
 static int ride(struct evb_redis *redis, const struct evb_address *address)
 {
     struct evb_trunks *trunks = &redis->set.cluster->trunks;
-    const char *tag = redis->set.stream.tag, *host = redis->target.host;
-    int rc =
-        evb_trunks_ride(trunks, &redis->publisher, false, redis->set.rider, tag, address, host);
-    return rc == 0 ? evb_trunks_ride(trunks, &redis->subscriber, true, redis->set.rider, tag,
-                                     address, host)
-                   : rc;
+    const char *tag = redis->set.stream.tag;
+    int rc = evb_trunks_ride(trunks, &redis->publisher, false, redis->set.rider, tag, address);
+    if (rc == 0)
+        rc = evb_trunks_ride(trunks, &redis->subscriber, true, redis->set.rider, tag, address);
+    return rc;
 }
 
 static int connect_pair(struct evb_redis *redis, const struct evb_address *address)
@@ -784,6 +783,7 @@ static void on_timer(void *user)
 {
     struct evb_redis *redis = user;
     int64_t wait_ms;
+    int error;
     char why[EVB_FAULT_TEXT];
     snprintf(why, sizeof why, "no connection within %lld ms%s",
              (long long)redis->set.connect_timeout_ms, evb_link_silence(&redis->publisher));
@@ -799,10 +799,8 @@ static void on_timer(void *user)
         beat(redis);
         break;
     case EVB_REDIS_RESOLVING:
-        evb_target_explain(&redis->target, why, sizeof why - 40);
-        snprintf(why + strlen(why), 40, " within %lld ms",
-                 (long long)redis->set.connect_timeout_ms);
-        evb_pair_lose(redis, EVBUS_ETIMEDOUT, why);
+        error = evb_target_explain(&redis->target, redis->set.connect_timeout_ms, why, sizeof why);
+        evb_pair_lose(redis, error, why);
         break;
     default:
         evb_pair_lose(redis, EVBUS_ETIMEDOUT, why);
@@ -857,14 +855,9 @@ int evb_redis_init(struct evb_redis *redis, const struct evb_redis_settings *set
         int rc = evb_target_follow(&redis->target, &settings->sentinel, log, metrics, on_moved);
         if (rc != 0)
             return rc;
-        if (!settings->tls.server_name[0])
-            redis->tls.set.server_name = redis->target.host;
     }
-    if (settings->cluster) {
+    if (settings->cluster)
         evb_target_sit(&redis->target, settings->cluster, evb_slot_of(settings->stream.tag));
-        if (!settings->tls.server_name[0])
-            redis->tls.set.server_name = redis->target.host;
-    }
     redis->outbox.sharded = settings->cluster != NULL;
     evb_backoff_init(&redis->backoff, settings->backoff_ms, settings->backoff_max_ms);
     evb_recovery_init(&redis->recovery, &redis->stream, &redis->asks, &settings->recovery,

@@ -151,6 +151,15 @@ bool evb_dns_is_numeric(const char *host)
     return inet_pton(AF_INET, host, &address) == 1 || inet_pton(AF_INET6, host, &address) == 1;
 }
 
+bool evb_dns_parse(const char *host, int port, struct evb_address *out)
+{
+    if (!evb_dns_is_numeric(host))
+        return false;
+    *out = (struct evb_address){.port = port};
+    snprintf(out->host, sizeof out->host, "%s", host);
+    return true;
+}
+
 static void answer_job(struct evb_job *job)
 {
     struct evb_lookup *lookup = evb_container(job, struct evb_lookup, job);
@@ -200,11 +209,11 @@ static int lookup_start(struct evb_lookup *lookup)
 }
 
 /* Is the last lookup good for this start, too? */
-static bool wait_again(struct evb_dns *dns)
+static bool wait_again(struct evb_dns *dns, const char *host, int port)
 {
     struct evb_lookup *lookup = dns->lookup;
     int64_t now_ms = evb_clock_mono_ms();
-    if (!lookup)
+    if (!lookup || lookup->port != port || strcmp(lookup->host, host) != 0)
         return false;
     pthread_mutex_lock(&lookup->lock);
     bool good = lookup->answered ? lookup->count && now_ms - lookup->answered_ms < FRESH_MS
@@ -219,7 +228,7 @@ static bool wait_again(struct evb_dns *dns)
 
 int evb_dns_start(struct evb_dns *dns, const char *host, int port)
 {
-    dns->waits = wait_again(dns);
+    dns->waits = wait_again(dns, host, port);
     if (dns->waits)
         return 0;
     evb_dns_fini(dns);

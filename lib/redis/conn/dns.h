@@ -23,12 +23,14 @@ struct evb_dns {
 
 void evb_dns_init(struct evb_dns *dns, struct evb_loop *loop,
                   void (*done)(const struct evb_address *, int, const char *, void *), void *user);
-/* 0: done() follows, never from within this call. Else an error with its sentence. The same host
- * and port each time: a lookup that was still under way when its caller stopped waiting is waited
- * for again, so that a resolver slower than the caller's patience is of use. */
+/* 0: done() follows, never from within this call. Else an error with its sentence. A lookup of
+ * the same host and port that was still under way when its caller stopped waiting is waited for
+ * again, so that a resolver slower than the caller's timeout is of use. */
 int evb_dns_start(struct evb_dns *dns, const char *host, int port);
 void evb_dns_stop(struct evb_dns *dns); /* done() is not called any more */
 void evb_dns_fini(struct evb_dns *dns); /* leaves a lookup under way to itself, waits for none */
 bool evb_dns_is_numeric(const char *host);
+/* False: the host is a name, and needs a lookup. */
+bool evb_dns_parse(const char *host, int port, struct evb_address *out);
 
 #endif

@@ -446,7 +446,7 @@ int evb_link_open(struct evb_link *link, const struct evb_address *address,
         close(fd);
         return evb_fail_memory();
     }
-    link->io = (struct evb_io){.fd = fd};
+    link->io = (struct evb_io){.fd = fd, .names = address->names};
     evb_fork_own(fd, !link->loop->own);
     evb_gate_init(&link->gate, link->max_frame + link->max_frame / 4); /* a page has more */
     link->gate.longest = link->max_frame;

@@ -6,10 +6,13 @@
 #define EVB_REDIS_SOCKET_H
 #include <stddef.h>
 
+struct evb_tls_names;
+
 struct evb_address { /* where a server is: numeric, or a Unix socket */
     char host[64];   /* "127.0.0.1", "::1"; "" for a Unix socket */
     int port;
-    const char *path; /* borrowed; NULL for TCP */
+    const char *path;                  /* borrowed; NULL for TCP */
+    const struct evb_tls_names *names; /* borrowed; NULL: the TLS settings name the server */
 };
 
 /* "127.0.0.1:6379: Connection refused", for this errno. */

@@ -115,11 +115,38 @@ static const struct {
     {SSL_R_SSLV3_ALERT_CERTIFICATE_UNKNOWN, "the server refuses tls.cert.file"},
 };
 
+/* Without a trailing dot, which no certificate's name has. */
+static size_t name_length(const char *name)
+{
+    size_t length = strlen(name);
+    return length - (length > 1 && name[length - 1] == '.');
+}
+
+static bool matches_alias(SSL *ssl, X509_STORE_CTX *store)
+{
+    const struct evb_io *io = evb_container(BIO_get_data(SSL_get_rbio(ssl)), struct evb_io, fd);
+    int error = X509_STORE_CTX_get_error(store);
+    if ((error != X509_V_ERR_HOSTNAME_MISMATCH && error != X509_V_ERR_IP_ADDRESS_MISMATCH) ||
+        !io->names || !io->names->alias[0])
+        return false;
+    X509 *cert = X509_STORE_CTX_get0_cert(store);
+    const char *alias = io->names->alias;
+    int match = X509_check_ip_asc(cert, alias, 0);
+    if (match == -2) /* not an address */
+        match = X509_check_host(cert, alias, name_length(alias),
+                                X509_CHECK_FLAG_NO_PARTIAL_WILDCARDS, NULL);
+    return match == 1;
+}
+
 /* Remembers whose certificate is no good: the server's (NULL), or an issuer's. */
 static int on_verdict(int fine, X509_STORE_CTX *store)
 {
     static char issuer[] = "issuer";
     SSL *ssl = X509_STORE_CTX_get_ex_data(store, SSL_get_ex_data_X509_STORE_CTX_idx());
+    if (!fine && matches_alias(ssl, store)) {
+        X509_STORE_CTX_set_error(store, X509_V_OK);
+        return 1;
+    }
     if (!fine)
         SSL_set_app_data(ssl, X509_STORE_CTX_get_error_depth(store) > 0 ? issuer : NULL);
     return fine;
@@ -285,16 +312,17 @@ static bool is_address(const char *name)
     return address != NULL;
 }
 
-static bool name_peer(SSL *ssl, const struct evb_tls_settings *set)
+static bool name_peer(SSL *ssl, const struct evb_tls_settings *set, struct evb_io *io)
 {
     X509_VERIFY_PARAM *param = SSL_get0_param(ssl);
     char name[256];
-    size_t length = strlen(set->server_name);
-    if (length > 1 && set->server_name[length - 1] == '.') /* no certificate's name has it */
-        length--;
-    if (length >= sizeof name)
+    if (set->server_name[0])
+        io->names = NULL;
+    const char *server = io->names ? io->names->server : set->server_name;
+    size_t length = name_length(server);
+    if (length >= sizeof name || (length == 0 && set->verify == EVB_TLS_FULL))
         return false;
-    snprintf(name, sizeof name, "%.*s", (int)length, set->server_name);
+    snprintf(name, sizeof name, "%.*s", (int)length, server);
     bool numeric = is_address(name);
     if (!numeric && SSL_set_tlsext_host_name(ssl, name) != 1)
         return false;
@@ -309,7 +337,7 @@ static int attach(const struct evb_tls *tls, struct evb_io *io)
 {
     SSL *ssl = SSL_new(tls->context);
     BIO *bio = ssl ? BIO_new(method) : NULL;
-    if (!bio || !name_peer(ssl, &tls->set)) {
+    if (!bio || !name_peer(ssl, &tls->set, io)) {
         BIO_free(bio);
         SSL_free(ssl);
         return evb_fail_memory();

@@ -20,10 +20,17 @@ struct ssl_st;
 
 enum evb_io_error { EVB_IO_OK, EVB_IO_CLOSED, EVB_IO_SYSTEM, EVB_IO_TLS };
 
+/* The names of a server that was discovered. They apply unless the settings have a server_name. */
+struct evb_tls_names {
+    char server[256]; /* verified, and sent as SNI unless it is an address */
+    char alias[256];  /* a certificate may match this name or address instead; "": none */
+};
+
 struct evb_io { /* a socket, with or without TLS */
     int fd;
-    struct ssl_st *ssl;      /* owned; NULL: plaintext */
-    enum evb_io_error error; /* of the last read or write that failed */
+    struct ssl_st *ssl;                /* owned; NULL: plaintext */
+    const struct evb_tls_names *names; /* borrowed until the handshake ends; may be NULL */
+    enum evb_io_error error;           /* of the last read or write that failed */
     char why[128];
 };
 
@@ -31,7 +38,7 @@ struct evb_tls_settings { /* borrowed texts, "" for none */
     bool enabled;
     int verify, min_version;
     const char *ca_file, *ca_dir, *cert_file, *key_file;
-    const char *server_name; /* never "": verified, and asked for (SNI) where it is no address */
+    const char *server_name; /* as evb_tls_names.server; "": the connection has names */
 };
 
 struct evb_tls {

@@ -1,242 +1,262 @@
 /* cluster.c - the search for the masters of slots. Loop only. */
 #include "redis/topology/cluster.h"
+#include "base/alloc.h"
 #include "base/clock.h"
 #include "base/err.h"
+#include "redis/topology/cluster_slots.h"
 #include <evbus.h>
 #include <stdio.h>
 #include <string.h>
 
 enum {
-    NODE_MS = 1000,        /* without an answer for so long, the next node is asked */
     FRESH_MS = 50,         /* an answer serves those who ask at the same time */
+    ADDRESS_MS = 30000,    /* how long an address from the resolver is kept */
+    MEMBERS_MOST = 32,     /* leaves room for seeds and their addresses */
     FRAME_MOST = 16 << 20, /* of a cluster whose slots are scattered */
 };
 
-static void search(struct evb_cluster *cluster);
+struct evb_cluster_node { /* a node that can be asked for the slots */
+    struct evb_cluster *cluster;
+    struct evb_dialer dialer;
+    struct evb_hello hello;
+    struct evb_server server;
+    bool member;           /* the last complete reply listed it */
+    bool open;             /* its reply is pending */
+    int64_t keep_until_ms; /* monotonic: after that, only members are kept */
+    uint64_t turn;         /* the cluster's `turns` when it was last asked; 0: never */
+};
 
-/* ---- the end of a search ---- */
+/* ---- the list of nodes ---- */
 
-static void tell(struct evb_cluster *cluster, int error, const char *why)
+/* NULL: no room or no memory. */
+static struct evb_cluster_node *add(struct evb_cluster *cluster, const struct evb_endpoint *at)
 {
-    char text[120];
-    cluster->asks = false;
-    evb_timer_stop(&cluster->timer);
-    evb_dns_stop(&cluster->dns);
-    evb_link_close(&cluster->link);
-    EVB_LIST_EACH(&cluster->seats, node) {
-        struct evb_seat *seat = evb_container(node, struct evb_seat, node);
-        if (!seat->waits)
-            continue;
-        seat->waits = false;
-        snprintf(text, sizeof text, "no master of the cluster has slot %d", seat->slot);
-        if (error)
-            seat->found(error, why, seat->user);
-        else
-            seat->found(seat->host.port ? 0 : EVBUS_EAWAY, seat->host.port ? NULL : text,
-                        seat->user);
-    }
+    for (int i = 0; i < cluster->count; i++)
+        if (evb_endpoint_is_same(&cluster->nodes[i]->dialer.endpoint, at))
+            return cluster->nodes[i];
+    struct evb_cluster_node *node =
+        cluster->count < EVB_CLUSTER_NODES ? evb_calloc(1, sizeof *node) : NULL;
+    if (!node)
+        return NULL;
+    node->cluster = cluster;
+    evb_dialer_init(&node->dialer, &cluster->dialing, at, node);
+    return cluster->nodes[cluster->count++] = node;
 }
 
-/* Keeps the first failure. */
-static void note(struct evb_cluster *cluster, int error, const char *why)
-{
-    static const char label[] = "cluster connection: ";
-    const struct evb_host *host =
-        &cluster->nodes[(cluster->next + cluster->tried - 1) % cluster->count];
-    why += strncmp(why, label, sizeof label - 1) == 0 ? sizeof label - 1 : 0;
-    if (!cluster->error)
-        snprintf(cluster->why, sizeof cluster->why, "%s%s%s",
-                 strstr(why, host->name) ? "" : host->name, strstr(why, host->name) ? "" : ": ",
-                 why);
-    cluster->error = cluster->error ? cluster->error : error;
-}
-
-/* ---- one node ---- */
-
-static int dial(struct evb_cluster *cluster, const struct evb_address *address)
-{
-    bool secure = cluster->trunks.tls.set.enabled;
-    const struct evb_host *host =
-        &cluster->nodes[(cluster->next + cluster->tried - 1) % cluster->count];
-    int rc = evb_trunks_prepare(&cluster->trunks);
-    if (rc == 0)
-        rc = evb_login_check(&cluster->trunks.login, address, secure, cluster->log);
-    cluster->node_tls = cluster->trunks.tls;
-    if (!cluster->node_tls.set.server_name[0])
-        cluster->node_tls.set.server_name = host->name;
-    return rc == 0 ? evb_link_open(&cluster->link, address, secure ? &cluster->node_tls : NULL)
-                   : rc;
-}
-
-static void on_resolved(const struct evb_address *addresses, int count, const char *why, void *user)
+static void add_member(const struct evb_endpoint *at, void *user)
 {
     struct evb_cluster *cluster = user;
-    int rc = count ? dial(cluster, &addresses[0]) : EVBUS_ENOENT;
-    if (rc == 0)
+    struct evb_cluster_node *node = cluster->members < MEMBERS_MOST ? add(cluster, at) : NULL;
+    if (!node)
         return;
-    note(cluster, rc, count ? evbus_last_error() : why);
-    search(cluster);
+    cluster->members += !node->member;
+    node->member = true;
 }
 
-static int open_node(struct evb_cluster *cluster, const struct evb_host *host)
+static void on_address(const struct evb_endpoint *at, void *user)
 {
-    struct evb_address address = {.port = host->port};
-    if (strlen(host->name) < sizeof address.host && evb_dns_is_numeric(host->name)) {
-        memcpy(address.host, host->name, strlen(host->name) + 1);
-        return dial(cluster, &address);
-    }
-    evb_dns_fini(&cluster->dns); /* a lookup knows but one name */
-    evb_dns_init(&cluster->dns, cluster->loop, on_resolved, cluster);
-    return evb_dns_start(&cluster->dns, host->name, host->port);
+    const struct evb_cluster_node *resolved = user;
+    struct evb_cluster_node *node = add(resolved->cluster, at);
+    if (node && node->keep_until_ms != INT64_MAX)
+        node->keep_until_ms = evb_clock_mono_ms() + ADDRESS_MS;
 }
 
-/* Asks the next node; when all have been asked, the search has failed. */
-static void search(struct evb_cluster *cluster)
+/* The address of a former member may belong to another cluster by now. */
+static void forget_old(struct evb_cluster *cluster)
 {
-    evb_link_close(&cluster->link);
-    while (cluster->tried < cluster->count) {
-        const struct evb_host *host =
-            &cluster->nodes[(cluster->next + cluster->tried) % cluster->count];
-        cluster->tried++;
-        evb_timer_set(&cluster->timer, NODE_MS);
-        int rc = open_node(cluster, host);
-        if (rc == 0)
-            return;
-        note(cluster, rc, evbus_last_error());
+    int64_t now_ms = evb_clock_mono_ms();
+    int kept = 0;
+    for (int i = 0; i < cluster->count; i++) {
+        struct evb_cluster_node *node = cluster->nodes[i];
+        if (node->member || node->open || now_ms < node->keep_until_ms) {
+            cluster->nodes[kept++] = node;
+            continue;
+        }
+        evb_dialer_fini(&node->dialer);
+        evb_free(node);
     }
+    cluster->count = kept;
+}
+
+/* ---- the search ---- */
+
+static void hang_up(struct evb_cluster_node *node)
+{
+    node->open = false;
+    evb_dialer_close(&node->dialer);
+}
+
+static void fail(struct evb_cluster_node *node, int error, const char *why)
+{
+    evb_search_error_note(&node->cluster->error, "no node of the cluster answers: ", &node->dialer,
+                          error, why);
+    hang_up(node);
+    evb_timer_set(&node->cluster->timer, 0);
+}
+
+static void end_search(struct evb_cluster *cluster)
+{
+    cluster->asks = false;
+    evb_timer_stop(&cluster->timer);
+    for (int i = 0; i < cluster->count; i++)
+        hang_up(cluster->nodes[i]);
+}
+
+/* Calls the waiting seats that have a master, or with `failed` all of them. */
+static void notify(struct evb_cluster *cluster, bool failed)
+{
+    EVB_LIST_EACH(&cluster->seats, entry) {
+        struct evb_seat *seat = evb_container(entry, struct evb_seat, node);
+        char why[EVB_FAULT_TEXT];
+        if (!seat->waits || (!failed && !seat->host.port))
+            continue;
+        int error = failed ? evb_cluster_explain(cluster, seat, why, sizeof why) : 0;
+        seat->waits = false;
+        seat->found(error, failed ? why : NULL, seat->user);
+    }
+}
+
+/* The one that has not been asked for longest. A search is the result of a failure, and if that
+ * came from one node's stale slots, the same node must not be asked first again. */
+static struct evb_cluster_node *next_node(const struct evb_cluster *cluster)
+{
+    struct evb_cluster_node *next = NULL;
+    for (int i = 0; i < cluster->count; i++) {
+        struct evb_cluster_node *node = cluster->nodes[i];
+        if (!node->open && node->turn <= cluster->begun && (!next || node->turn < next->turn))
+            next = node;
+    }
+    return next;
+}
+
+static void ask(struct evb_cluster_node *node)
+{
+    node->turn = ++node->cluster->turns;
+    node->open = true;
+    int rc = evb_dialer_open(&node->dialer);
+    if (rc != 0)
+        fail(node, rc, evbus_last_error());
+}
+
+/* Reads first: a loop that was held up must not call a node silent. */
+static void drop_if_late(struct evb_cluster_node *node)
+{
     char why[EVB_FAULT_TEXT];
-    snprintf(why, sizeof why, "no node of the cluster answers: %.270s", cluster->why);
-    tell(cluster, cluster->error, why);
+    if (node->open && evb_dialer_is_late(&node->dialer))
+        evb_link_read(&node->dialer.link);
+    if (!node->open || !evb_dialer_is_late(&node->dialer))
+        return;
+    evb_dialer_explain(&node->dialer, why, sizeof why);
+    fail(node, EVBUS_ETIMEDOUT, why);
 }
 
+static const struct evb_cluster_node *first_open(const struct evb_cluster *cluster)
+{
+    for (int i = 0; i < cluster->count; i++)
+        if (cluster->nodes[i]->open)
+            return cluster->nodes[i];
+    return NULL;
+}
+
+/* Asks one more node. When all have been asked and none is pending, the search has failed. */
 static void on_timer(void *user)
 {
     struct evb_cluster *cluster = user;
+    if (cluster->turns == cluster->begun)
+        forget_old(cluster);
+    for (int i = 0; i < cluster->count; i++)
+        drop_if_late(cluster->nodes[i]);
     if (!cluster->asks)
         return;
-    if (cluster->tried == 0) { /* it begins */
-        search(cluster);
-        return;
+    struct evb_cluster_node *node = next_node(cluster);
+    evb_timer_set(&cluster->timer, EVB_DIAL_STEP_MS);
+    if (node) {
+        evb_tls_load(&cluster->trunks.tls, cluster->log); /* if it fails, the old files stay */
+        ask(node);
+    } else if (!first_open(cluster)) {
+        end_search(cluster);
+        notify(cluster, true);
     }
-    evb_link_read(&cluster->link); /* a loop that was held up must not call a node silent */
-    if (!cluster->asks || cluster->timer.at_ms)
-        return;
-    char why[160];
-    snprintf(why, sizeof why, "no answer in time%s", evb_link_silence(&cluster->link));
-    note(cluster, EVBUS_ETIMEDOUT, why);
-    search(cluster);
 }
 
-/* ---- answers ---- */
+/* ---- replies ---- */
 
-/* {host or nil, port, ...}: nil and "" are the node that answers. */
-static bool read_node(const struct evb_cluster *cluster, const struct evb_reply *reply,
-                      struct evb_host *out)
+/* A node that was removed from the cluster, or has not joined it yet, replies without slots: the
+ * search goes on for the seats that still lack a master. */
+static void on_slots(struct evb_cluster_node *node, const struct evb_reply *reply)
 {
-    const struct evb_host *asked =
-        &cluster->nodes[(cluster->next + cluster->tried - 1) % cluster->count];
-    if (reply->kind != EVB_REPLY_ARRAY || reply->count < 2 ||
-        reply->item[1]->kind != EVB_REPLY_INTEGER || reply->item[1]->integer < 1 ||
-        reply->item[1]->integer > 65535 || reply->item[0]->length >= sizeof out->name)
-        return false;
-    *out = (struct evb_host){.port = (int)reply->item[1]->integer};
-    bool same = reply->item[0]->kind != EVB_REPLY_STRING || reply->item[0]->length == 0;
-    snprintf(out->name, sizeof out->name, "%s", same ? asked->name : reply->item[0]->text);
-    return strcmp(out->name, "?") != 0; /* a node that does not know its own address yet */
-}
-
-static void learn(struct evb_cluster *cluster, const struct evb_host *host)
-{
-    for (int i = 0; i < cluster->count; i++)
-        if (cluster->nodes[i].port == host->port && !strcmp(cluster->nodes[i].name, host->name))
-            return;
-    if (cluster->count < EVB_CLUSTER_NODES)
-        cluster->nodes[cluster->count++] = *host;
-}
-
-/* {{first, last, master, replica...}...} */
-static bool read_slots(struct evb_cluster *cluster, const struct evb_reply *reply)
-{
-    struct evb_host host,
-        answered = cluster->nodes[(cluster->next + cluster->tried - 1) % cluster->count];
-    if (reply->kind != EVB_REPLY_ARRAY)
-        return false;
-    EVB_LIST_EACH(&cluster->seats, node)
-        evb_container(node, struct evb_seat, node)->host.port = 0;
-    int before = cluster->count;
-    for (size_t i = 0; i < reply->count; i++) {
-        const struct evb_reply *range = reply->item[i];
-        if (range->kind != EVB_REPLY_ARRAY || range->count < 3 ||
-            range->item[0]->kind != EVB_REPLY_INTEGER || range->item[1]->kind != EVB_REPLY_INTEGER)
-            return false;
-        for (size_t k = 2; k < range->count; k++) {
-            if (!read_node(cluster, range->item[k], &host))
-                continue;
-            learn(cluster, &host);
-            EVB_LIST_EACH(&cluster->seats, node) {
-                struct evb_seat *seat = evb_container(node, struct evb_seat, node);
-                if (k == 2 && seat->slot >= range->item[0]->integer &&
-                    seat->slot <= range->item[1]->integer)
-                    seat->host = host;
-            }
-        }
+    struct evb_cluster *cluster = node->cluster;
+    struct evb_endpoint asked = node->dialer.endpoint, master;
+    bool complete = true, done = true;
+    snprintf(asked.host.name, sizeof asked.host.name, "%s", node->dialer.link.address.host);
+    EVB_LIST_EACH(&cluster->seats, entry) {
+        struct evb_seat *seat = evb_container(entry, struct evb_seat, node);
+        bool known = evb_slots_master(reply, &asked, seat->slot, &master);
+        if (!known)
+            master = (struct evb_endpoint){0};
+        seat->host = master.host;
+        seat->names = master.names;
+        complete = complete && known;
+        done = done && (known || !seat->waits);
     }
-    if (before < cluster->count && before > cluster->seeds) { /* nodes that are gone make room */
-        int more = cluster->count - cluster->seeds;
-        if (more > EVB_CLUSTER_NODES / 2)
-            cluster->count = cluster->seeds + EVB_CLUSTER_NODES / 4;
-    }
-    cluster->next = 0;
-    for (int i = 0; i < cluster->count; i++)
-        if (cluster->nodes[i].port == answered.port &&
-            !strcmp(cluster->nodes[i].name, answered.name))
-            cluster->next = i;
-    return true;
+    for (int i = 0; complete && i < cluster->count; i++)
+        cluster->nodes[i]->member = false;
+    cluster->members = complete ? 0 : cluster->members;
+    evb_slots_each_node(reply, &asked, add_member, cluster);
+    cluster->answered = true;
+    hang_up(node);
+    if (done)
+        end_search(cluster);
+    else
+        evb_timer_set(&cluster->timer, 0);
+    notify(cluster, false);
 }
 
-static void ask_slots(struct evb_cluster *cluster)
+static void on_hello(struct evb_cluster_node *node, const struct evb_reply *reply)
 {
     static const char *const words[] = {"CLUSTER", "SLOTS", NULL};
-    evb_login_forget(&cluster->trunks.login);
-    evb_link_command(&cluster->link, words);
-    evb_link_flush(&cluster->link);
+    char why[EVB_FAULT_TEXT];
+    int rc = evb_hello_reply(&node->hello, reply, &node->server, NULL, why, sizeof why);
+    bool replica = rc == EVBUS_EAWAY && !strcmp(node->server.role, "replica"); /* it knows too */
+    if (rc != 0 && !replica) {
+        fail(node, rc, why);
+    } else if (node->hello.left == 0) {
+        evb_login_forget(&node->cluster->trunks.login);
+        evb_link_command(&node->dialer.link, words);
+        evb_link_flush(&node->dialer.link);
+    }
 }
 
-static void fail(struct evb_cluster *cluster, int error, const char *why)
-{
-    note(cluster, error, why);
-    search(cluster);
-}
-
-/* A replica knows the slots as well. */
 static void on_reply(struct evb_link *link, const struct evb_reply *reply, void *user)
 {
-    struct evb_cluster *cluster = user;
+    struct evb_cluster_node *node = user;
     char why[EVB_FAULT_TEXT];
     (void)link;
-    if (cluster->hello.left) {
-        int rc = evb_hello_reply(&cluster->hello, reply, &cluster->server, NULL, why, sizeof why);
-        if (rc != 0 && !(rc == EVBUS_EAWAY && !strcmp(cluster->server.role, "replica")))
-            fail(cluster, rc, why);
-        else if (cluster->hello.left == 0)
-            ask_slots(cluster);
-        return;
-    }
-    if (reply->kind == EVB_REPLY_ERROR) {
+    if (node->hello.left) {
+        on_hello(node, reply);
+    } else if (reply->kind == EVB_REPLY_ERROR) {
         snprintf(why, sizeof why, "%s: %.200s", EVB_REMEDY(reply->text, "cluster|slots"),
                  reply->text);
-        fail(cluster, evb_error_code(reply->text), why);
-    } else if (!read_slots(cluster, reply)) {
-        fail(cluster, EVBUS_EPARSE, "protocol error: not the answer to CLUSTER SLOTS");
+        fail(node, evb_error_code(reply->text), why);
+    } else if (!evb_slots_are_valid(reply)) {
+        fail(node, EVBUS_EPARSE, "protocol error: not the answer to CLUSTER SLOTS");
     } else {
-        tell(cluster, 0, NULL);
+        on_slots(node, reply);
     }
 }
 
+/* The password is read only now: the handshake of another node may have erased it. */
 static void on_up(struct evb_link *link, void *user)
 {
-    struct evb_cluster *cluster = user;
-    evb_hello_send(&cluster->hello, link, &cluster->trunks.login);
+    struct evb_cluster_node *node = user;
+    struct evb_trunks *trunks = &node->cluster->trunks;
+    int rc = evb_trunks_prepare(trunks);
+    if (rc == 0)
+        rc = evb_login_check(&trunks->login, &link->address, trunks->tls.set.enabled, trunks->log);
+    if (rc == 0)
+        evb_hello_send(&node->hello, link, &trunks->login);
+    else
+        fail(node, rc, evbus_last_error());
 }
 
 static void on_down(struct evb_link *link, int error, const char *why, void *user)
@@ -258,14 +278,27 @@ int evb_cluster_init(struct evb_cluster *cluster, const struct evb_cluster_setti
     evb_list_init(&cluster->seats);
     if (count <= 0)
         return count < 0 ? count : evb_fail(EVBUS_EINVAL, "cluster.nodes names no node");
-    memcpy(cluster->nodes, seeds, (size_t)count * sizeof *seeds);
-    cluster->seeds = cluster->count = count;
     cluster->loop = loop;
     evb_trunks_init(&cluster->trunks, &settings->login, &settings->tls, settings->max_frame, loop,
                     log, metrics);
-    evb_dns_init(&cluster->dns, loop, on_resolved, cluster);
-    evb_link_init(&cluster->link, loop, metrics, "cluster", FRAME_MOST, &hooks, cluster);
+    cluster->dialing = (struct evb_dialing){.loop = loop,
+                                            .log = log,
+                                            .metrics = metrics,
+                                            .name = "cluster",
+                                            .max_frame = FRAME_MOST,
+                                            .timeout_ms = settings->connect_timeout_ms,
+                                            .login = &cluster->trunks.login,
+                                            .tls = &cluster->trunks.tls,
+                                            .hooks = &hooks,
+                                            .address = on_address};
     int rc = evb_timer_init(&cluster->timer, loop, on_timer, cluster);
+    for (int i = 0; rc == 0 && i < count; i++) {
+        struct evb_endpoint seed = evb_endpoint_of(seeds[i].name, seeds[i].port);
+        struct evb_cluster_node *node = add(cluster, &seed);
+        if (!node)
+            return evb_fail_memory();
+        node->keep_until_ms = INT64_MAX;
+    }
     if (rc == 0)
         rc = evb_login_load(&cluster->trunks.login);
     return rc == 0 ? evb_tls_load(&cluster->trunks.tls, log) : rc;
@@ -277,8 +310,10 @@ void evb_cluster_fini(struct evb_cluster *cluster)
         return;
     evb_timer_stop(&cluster->timer);
     evb_timer_fini(&cluster->timer);
-    evb_link_close(&cluster->link);
-    evb_dns_fini(&cluster->dns);
+    for (int i = 0; i < cluster->count; i++) {
+        evb_dialer_fini(&cluster->nodes[i]->dialer);
+        evb_free(cluster->nodes[i]);
+    }
     evb_trunks_fini(&cluster->trunks);
     cluster->loop = NULL;
 }
@@ -295,13 +330,34 @@ int evb_cluster_find(struct evb_cluster *cluster, struct evb_seat *seat)
         seat->host.port)
         return 1;
     seat->waits = true;
-    if (cluster->asks)
+    if (cluster->asks && (next_node(cluster) || now_ms - cluster->begun_ms < EVB_DIAL_STEP_MS))
         return 0;
+    /* A search that only waits for silent nodes starts over with the others. */
     cluster->asks = true;
-    cluster->tried = cluster->error = 0;
-    cluster->asked_ms = now_ms;
+    cluster->answered = false;
+    cluster->error.code = 0;
+    cluster->begun = cluster->turns;
+    cluster->asked_ms = cluster->begun_ms = now_ms;
     evb_timer_set(&cluster->timer, 0);
     return 0;
+}
+
+int evb_cluster_explain(const struct evb_cluster *cluster, const struct evb_seat *seat, char *out,
+                        size_t room)
+{
+    const struct evb_cluster_node *pending = first_open(cluster);
+    struct evb_search_error error = cluster->error;
+    if (cluster->answered) {
+        snprintf(out, room, "no master of the cluster has slot %d", seat->slot);
+        return EVBUS_EAWAY;
+    }
+    if (pending) {
+        evb_dialer_explain(&pending->dialer, out, room);
+        evb_search_error_note(&error, "no node of the cluster answers: ", &pending->dialer,
+                              EVBUS_ETIMEDOUT, out);
+    }
+    snprintf(out, room, "%s", error.code ? error.why : "no answer from the nodes of the cluster");
+    return error.code ? error.code : EVBUS_ETIMEDOUT;
 }
 
 /* One that is on its way may be out of date as well: the next failure asks again. */

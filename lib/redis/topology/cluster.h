@@ -1,16 +1,14 @@
 /*
  * cluster.h - where the slots of a Redis Cluster are (redis.io/commands/cluster-slots). Whenever an
- * address is needed, one node after another is asked until one answers. Called by target.c. Loop
- * only.
+ * address is needed, nodes are asked until one knows the slot's master: the seeds, every address of
+ * their names, and the members that the last reply listed. A slow node does not hold up the next.
+ * Called by target.c. Loop only.
  */
 #ifndef EVB_REDIS_CLUSTER_H
 #define EVB_REDIS_CLUSTER_H
 #include "base/timer.h"
 #include "base/list.h"
-#include "config/hosts.h"
-#include "redis/conn/dns.h"
-#include "redis/conn/fault.h"
-#include "redis/conn/hello.h"
+#include "redis/topology/dialer.h"
 #include "redis/topology/slot.h"
 #include "redis/topology/trunk.h"
 
@@ -19,6 +17,7 @@ struct evb_cluster_settings { /* borrowed texts */
     struct evb_login login;
     struct evb_tls_settings tls; /* server_name "": each node's host */
     size_t max_frame;
+    int64_t connect_timeout_ms;
 };
 
 struct evb_seat { /* one that needs the address of a slot's master */
@@ -28,36 +27,35 @@ struct evb_seat { /* one that needs the address of a slot's master */
     void (*found)(int error, const char *why, void *user);
     void *user;
 
-    struct evb_node node; /* among the cluster's */
-    struct evb_host host; /* port 0: no master has the slot */
-    bool waits;           /* found() is to be called */
+    struct evb_node node;       /* among the cluster's */
+    struct evb_host host;       /* port 0: no master has the slot */
+    struct evb_tls_names names; /* of that master */
+    bool waits;                 /* found() is to be called */
 };
 
 enum { EVB_CLUSTER_NODES = 64 }; /* that are known; more need not be asked */
+
+struct evb_cluster_node;
 
 struct evb_cluster {
     /* fixed after init */
     struct evb_loop *loop;
     struct evb_log *log;
     struct evb_trunks trunks; /* to its masters; their login is that of all nodes */
-    int seeds;                /* of `nodes`, those of the settings */
+    struct evb_dialing dialing;
 
-    struct evb_host
-        nodes[EVB_CLUSTER_NODES]; /* behind the seeds, those that the last answer named */
-    int count;
-    int next;  /* the search begins there: it answered last */
-    int tried; /* so many of this search were asked */
-    bool asks; /* a search is under way */
+    struct evb_cluster_node *nodes[EVB_CLUSTER_NODES]; /* owned */
+    int count, members;
+    uint64_t turns; /* how many times a node has been asked */
     struct evb_node seats;
     int64_t asked_ms; /* monotonic: when the last answer was asked for; 0: it does not count */
-    int error;        /* of this search, the first */
-    char why[EVB_FAULT_TEXT];
 
-    struct evb_dns dns;
-    struct evb_link link;
-    struct evb_tls node_tls; /* the common one with the node's name: owns nothing */
-    struct evb_hello hello;
-    struct evb_server server;
+    /* the current search */
+    bool asks;        /* it is under way */
+    bool answered;    /* a node has sent its slots */
+    uint64_t begun;   /* `turns` at its start */
+    int64_t begun_ms; /* monotonic */
+    struct evb_search_error error;
     struct evb_timer timer;
 };
 
@@ -68,6 +66,9 @@ void evb_cluster_fini(struct evb_cluster *cluster); /* zeroed is fine */
 void evb_cluster_join(struct evb_cluster *cluster, struct evb_seat *seat);
 /* 1: seat->host is there; 0: found() follows, never from within this call. */
 int evb_cluster_find(struct evb_cluster *cluster, struct evb_seat *seat);
+/* Why the search has not found the seat's master so far: an error, with its message in `out`. */
+int evb_cluster_explain(const struct evb_cluster *cluster, const struct evb_seat *seat, char *out,
+                        size_t room);
 /* What was answered is out of date. */
 void evb_cluster_doubt(struct evb_cluster *cluster);
 

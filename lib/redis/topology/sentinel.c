@@ -8,8 +8,7 @@
 #include <string.h>
 
 enum {
-    STEP_MS = 250,     /* without an answer for so long, the next one is asked, too */
-    SILENT_MS = 2000,  /* this one is given up */
+    SILENT_MS = 2000,  /* a Sentinel that stops answering for this long is given up */
     ASK_MS = 500,      /* between two questions to the watched one, */
     HASTE_MS = 200,    /* or so long while a failover may be near */
     REFRESH_MS = 10000 /* between two questions for the other Sentinels */
@@ -19,10 +18,11 @@ enum {
 
 static struct evb_sentry *find(const struct evb_sentinel *sentinel, const struct evb_host *host)
 {
-    for (int i = 0; i < sentinel->count; i++)
-        if (sentinel->sentry[i]->host.port == host->port &&
-            !strcmp(sentinel->sentry[i]->host.name, host->name))
+    for (int i = 0; i < sentinel->count; i++) {
+        const struct evb_host *known = &sentinel->sentry[i]->dialer.endpoint.host;
+        if (known->port == host->port && !strcmp(known->name, host->name))
             return sentinel->sentry[i];
+    }
     return NULL;
 }
 
@@ -47,56 +47,37 @@ static void forget_old(struct evb_sentinel *sentinel)
 }
 
 /* False: no memory. Without room it is left out. */
-static bool add(struct evb_sentinel *sentinel, const struct evb_host *host, const char *server_name)
+static bool add(struct evb_sentinel *sentinel, const struct evb_endpoint *at)
 {
-    struct evb_sentry *sentry = find(sentinel, host);
+    struct evb_sentry *sentry = find(sentinel, &at->host);
     if (!sentry && sentinel->count == EVB_HOSTS_MOST)
         return true;
     if (!sentry) {
         sentry = evb_calloc(1, sizeof *sentry);
         if (!sentry)
             return false;
-        evb_sentry_init(sentry, &sentinel->all, host, server_name);
+        evb_sentry_init(sentry, &sentinel->all, at);
         sentinel->sentry[sentinel->count++] = sentry;
     }
+    /* Sentinels list each other by address, but a certificate may have only the name. */
+    struct evb_tls_names *names = &sentry->dialer.endpoint.names;
+    if (strcmp(names->server, at->names.server) != 0)
+        memcpy(names->alias, at->names.server, sizeof names->alias);
     sentry->learned_ms = evb_clock_mono_ms();
     return true;
-}
-
-static void learn(struct evb_sentinel *sentinel, const char *name, int port, const char *server)
-{
-    struct evb_host host = {.port = port};
-    snprintf(host.name, sizeof host.name, "%s", name);
-    add(sentinel, &host, server); /* without memory it is learned another time */
 }
 
 /* ---- the search ---- */
 
 static void show(const struct evb_sentry *sentry, char *out, size_t room)
 {
-    evb_host_show(sentry->host.name, sentry->host.port, out, room);
+    evb_host_show(sentry->dialer.endpoint.host.name, sentry->dialer.endpoint.host.port, out, room);
 }
 
-static bool is_network(int error)
-{
-    return error == EVBUS_ESYS || error == EVBUS_ETIMEDOUT;
-}
-
-/* Keeps the first failure of a search, but an answer tells more than a connection that failed. */
 static void note(struct evb_sentinel *sentinel, const struct evb_sentry *sentry, int error,
                  const char *why)
 {
-    static const char label[] = "sentinel connection: ";
-    char host[EVB_HOST_ROOM + 10], text[EVB_FAULT_TEXT];
-    show(sentry, host, sizeof host);
-    why += strncmp(why, label, sizeof label - 1) == 0 ? sizeof label - 1 : 0;
-    bool named = strstr(why, host) != NULL;
-    snprintf(text, sizeof text, "sentinel %s%s%s", named ? "" : host, named ? "" : ": ", why);
-    evb_log(sentinel->all.log, EVBUS_LOG_DEBUG, "redis: %s", text);
-    if (sentinel->error && (is_network(error) || !is_network(sentinel->error)))
-        return;
-    sentinel->error = error;
-    memcpy(sentinel->why, text, sizeof text);
+    evb_search_error_note(&sentinel->error, "sentinel ", &sentry->dialer, error, why);
 }
 
 static bool is_waiting(const struct evb_sentry *sentry)
@@ -104,13 +85,11 @@ static bool is_waiting(const struct evb_sentry *sentry)
     return sentry->state == EVB_SENTRY_OPENING || sentry->state == EVB_SENTRY_ASKED;
 }
 
-/* Certificates may have changed. Connections that are on their way use the new ones, too. */
-static void load(struct evb_sentinel *sentinel)
+/* A new connection has redis.connect.timeout until its first answer. */
+static bool is_late(const struct evb_sentry *sentry)
 {
-    evb_tls_load(&sentinel->all.tls, sentinel->all.log); /* else those from before stay in use */
-    for (int i = 0; i < sentinel->count; i++)
-        sentinel->sentry[i]->tls.context = sentinel->all.tls.context;
-    sentinel->ear.tls.context = sentinel->all.tls.context;
+    return sentry->proven ? evb_clock_mono_ms() - sentry->since_ms >= SILENT_MS
+                          : evb_dialer_is_late(&sentry->dialer);
 }
 
 static void search(struct evb_sentinel *sentinel)
@@ -118,10 +97,10 @@ static void search(struct evb_sentinel *sentinel)
     sentinel->searching = true;
     sentinel->tried = 0;
     sentinel->behind = 0;
-    sentinel->error = 0;
+    sentinel->error.code = 0;
     evb_timer_set(&sentinel->timer, 0);
     if (sentinel->wanted || sentinel->all.tls.set.verify != EVB_TLS_NONE) /* which is warned of */
-        load(sentinel);
+        evb_tls_load(&sentinel->all.tls, sentinel->all.log); /* if it fails, the old files stay */
 }
 
 /* Begins with the next one that this search has not asked. False: there is none. */
@@ -160,8 +139,7 @@ static void tell_failure(struct evb_sentinel *sentinel, int error, const char *w
 static void give_up(struct evb_sentinel *sentinel)
 {
     char why[EVB_FAULT_TEXT];
-    int error = sentinel->error ? sentinel->error : EVBUS_ETIMEDOUT;
-    snprintf(why, sizeof why, "%s", sentinel->error ? sentinel->why : "no sentinel answers");
+    int error = evb_sentinel_explain(sentinel, why, sizeof why);
     sentinel->searching = false;
     sentinel->watched = NULL;
     if (sentinel->wanted) {
@@ -185,15 +163,16 @@ static void give_up(struct evb_sentinel *sentinel)
 /* Reads first: a loop that was held up must not call a living peer silent. */
 static void drop_silent(struct evb_sentinel *sentinel)
 {
-    int64_t now_ms = evb_clock_mono_ms();
+    char why[EVB_FAULT_TEXT];
     for (int i = 0; i < sentinel->count; i++) {
         struct evb_sentry *sentry = sentinel->sentry[i];
         if (is_waiting(sentry))
-            evb_link_read(&sentry->link);
-        if (!is_waiting(sentry) || now_ms - sentry->since_ms < SILENT_MS)
+            evb_link_read(&sentry->dialer.link);
+        if (!is_waiting(sentry) || !is_late(sentry))
             continue;
+        evb_dialer_explain(&sentry->dialer, why, sizeof why);
         evb_sentry_close(sentry);
-        note(sentinel, sentry, EVBUS_ETIMEDOUT, "no answer in time");
+        note(sentinel, sentry, EVBUS_ETIMEDOUT, why);
         if (sentinel->watched == sentry)
             sentinel->watched = NULL;
     }
@@ -203,10 +182,16 @@ static void drop_silent(struct evb_sentinel *sentinel)
  * refresh it is the next one, so that all have their say. */
 static struct evb_sentry *pick_for_ear(struct evb_sentinel *sentinel)
 {
+    const struct evb_address *watched = &sentinel->watched->dialer.link.address;
     for (int n = 0; n < sentinel->count; n++) {
-        struct evb_sentry *sentry = sentinel->sentry[(sentinel->next + n) % sentinel->count];
-        if (sentry != sentinel->watched && evb_dns_is_numeric(sentry->host.name))
-            return sentry;
+        int i = (sentinel->next + n) % sentinel->count;
+        struct evb_sentry *sentry = sentinel->sentry[i];
+        const struct evb_host *host = &sentry->dialer.endpoint.host;
+        if (sentry == sentinel->watched ||
+            (host->port == watched->port && !strcmp(host->name, watched->host)))
+            continue;
+        sentinel->next = (i + 1) % sentinel->count; /* another one, if this one fails */
+        return sentry;
     }
     return sentinel->watched;
 }
@@ -215,8 +200,8 @@ static bool is_heard(const struct evb_sentry *ear)
 {
     int64_t now_ms = evb_clock_mono_ms();
     if (ear->state == EVB_SENTRY_LISTENING)
-        return now_ms - ear->link.last_read_us / 1000 <= SILENT_MS + ASK_MS;
-    return ear->state != EVB_SENTRY_CLOSED && now_ms - ear->since_ms <= SILENT_MS;
+        return now_ms - ear->dialer.link.last_read_us / 1000 <= SILENT_MS + ASK_MS;
+    return ear->state != EVB_SENTRY_CLOSED && !is_late(ear);
 }
 
 static void keep_ear(struct evb_sentinel *sentinel)
@@ -229,11 +214,9 @@ static void keep_ear(struct evb_sentinel *sentinel)
         return;
     }
     const struct evb_sentry *from = pick_for_ear(sentinel);
-    struct evb_host host = from->host;
     sentinel->deaf = false;
     evb_sentry_fini(ear);
-    evb_sentry_init(ear, &sentinel->all, &host, from->server_name);
-    sentinel->next = (sentinel->next + 1) % sentinel->count; /* another one, if this one fails */
+    evb_sentry_init(ear, &sentinel->all, &from->dialer.endpoint);
     if (evb_sentry_open(ear) != 0)
         evb_sentry_close(ear);
 }
@@ -246,7 +229,7 @@ static void ask_watched(struct evb_sentinel *sentinel)
         sentinel->refresh_ms = now_ms + REFRESH_MS;
         forget_old(sentinel);
     }
-    evb_timer_set(&sentinel->timer, STEP_MS);
+    evb_timer_set(&sentinel->timer, EVB_DIAL_STEP_MS);
     evb_sentry_ask(sentinel->watched);
 }
 
@@ -254,7 +237,7 @@ static void on_timer(void *user)
 {
     struct evb_sentinel *sentinel = user;
     drop_silent(sentinel);
-    evb_link_read(&sentinel->ear.link);
+    evb_link_read(&sentinel->ear.dialer.link);
     if (!sentinel->on || sentinel->timer.at_ms)
         return; /* by what was read all is decided */
     if (!sentinel->searching && sentinel->watched && sentinel->watched->state == EVB_SENTRY_IDLE) {
@@ -268,24 +251,16 @@ static void on_timer(void *user)
     for (int i = 0; i < sentinel->count; i++)
         waits = waits || is_waiting(sentinel->sentry[i]);
     if (waits)
-        evb_timer_set(&sentinel->timer, STEP_MS);
+        evb_timer_set(&sentinel->timer, EVB_DIAL_STEP_MS);
     else
         give_up(sentinel);
 }
 
 /* ---- answers ---- */
 
-static void on_found(struct evb_sentry *sentry, const struct evb_address *more, int count,
-                     void *user)
+static void on_other(const struct evb_endpoint *endpoint, void *user)
 {
-    for (int i = 0; i < count; i++)
-        learn(user, more[i].host, more[i].port, sentry->server_name);
-}
-
-static void on_other(struct evb_sentry *sentry, const char *host, int port, void *user)
-{
-    (void)sentry;
-    learn(user, host, port, NULL);
+    add(user, endpoint); /* without memory it is learned another time */
 }
 
 static void on_down(struct evb_sentry *sentry, int error, const char *why, void *user)
@@ -384,7 +359,7 @@ static void on_named(struct evb_sentry *sentry, const struct evb_master *master,
     hand_out(sentinel, host, moved);
 }
 
-static const struct evb_sentry_hooks hooks = {on_found, on_named, on_other, on_hinted, on_down};
+static const struct evb_sentry_hooks hooks = {on_named, on_other, on_hinted, on_down};
 
 /* ---- the target's side ---- */
 
@@ -400,6 +375,20 @@ int evb_sentinel_find(struct evb_sentinel *sentinel)
     else
         search(sentinel);
     return 0;
+}
+
+int evb_sentinel_explain(const struct evb_sentinel *sentinel, char *out, size_t room)
+{
+    struct evb_search_error error = sentinel->error;
+    for (int i = 0; !error.code && i < sentinel->count; i++) {
+        const struct evb_sentry *sentry = sentinel->sentry[i];
+        if (!is_waiting(sentry))
+            continue;
+        evb_dialer_explain(&sentry->dialer, out, room);
+        evb_search_error_note(&error, "sentinel ", &sentry->dialer, EVBUS_ETIMEDOUT, out);
+    }
+    snprintf(out, room, "%s", error.code ? error.why : "no sentinel answers");
+    return error.code ? error.code : EVBUS_ETIMEDOUT;
 }
 
 void evb_sentinel_stop_finding(struct evb_sentinel *sentinel)
@@ -437,9 +426,11 @@ static int add_configured(struct evb_sentinel *sentinel, const char *text)
     int count = evb_hosts_read("sentinel.hosts", text, EVB_SENTINEL_PORT, hosts);
     if (count == 0)
         return evb_fail(EVBUS_EINVAL, "sentinel.hosts names no Sentinel");
-    for (int i = 0; i < count; i++)
-        if (!add(sentinel, &hosts[i], NULL))
+    for (int i = 0; i < count; i++) {
+        struct evb_endpoint endpoint = evb_endpoint_of(hosts[i].name, hosts[i].port);
+        if (!add(sentinel, &endpoint))
             return evb_fail_memory();
+    }
     sentinel->configured = sentinel->count;
     return count < 0 ? count : 0;
 }
@@ -467,7 +458,8 @@ struct evb_sentinel *evb_sentinel_new(const struct evb_sentinel_settings *settin
     evb_fault_init(&sentinel->asked);
     evb_fault_init(&sentinel->named);
     evb_tls_init(&sentinel->all.tls, &settings->tls);
-    evb_sentry_init(&sentinel->ear, &sentinel->all, &(struct evb_host){.port = 0}, NULL);
+    evb_sentries_init(&sentinel->all, settings->connect_timeout_ms);
+    evb_sentry_init(&sentinel->ear, &sentinel->all, &(struct evb_endpoint){0});
     evb_fault_set(&sentinel->named, 0, settings->master); /* until its address is known */
     if (evb_timer_init(&sentinel->timer, loop, on_timer, sentinel) == 0 &&
         add_configured(sentinel, settings->hosts) == 0 &&

@@ -16,6 +16,7 @@
 struct evb_sentinel_settings { /* borrowed texts */
     const char *hosts;         /* "": there are no Sentinels */
     const char *master;        /* its name */
+    int64_t connect_timeout_ms;
     struct evb_login login;
     struct evb_tls_settings tls; /* server_name "": each one's host */
 };
@@ -47,8 +48,7 @@ struct evb_sentinel {
     bool deaf;                  /* `ear` may not listen; it is tried again with the next refresh */
     bool silent;                /* the log knows that none answers */
     int64_t refresh_ms;         /* monotonic: when the list of Sentinels is asked for again */
-    int error;                  /* of this search, the most telling; 0: none */
-    char why[EVB_FAULT_TEXT];
+    struct evb_search_error error; /* of this search */
     struct evb_timer timer;
 
     /* any thread */
@@ -64,6 +64,8 @@ struct evb_sentinel *evb_sentinel_new(const struct evb_sentinel_settings *settin
 void evb_sentinel_free(struct evb_sentinel *sentinel); /* NULL is fine */
 /* 1: `master` is there; 0: found() follows, never from within this call. */
 int evb_sentinel_find(struct evb_sentinel *sentinel);
+/* Why the search has not found the master so far: an error, with its message in `out`. */
+int evb_sentinel_explain(const struct evb_sentinel *sentinel, char *out, size_t room);
 void evb_sentinel_stop_finding(struct evb_sentinel *sentinel); /* found() is not called any more */
 /* The master that was named says that it is none: another Sentinel is to be asked. */
 void evb_sentinel_doubt(struct evb_sentinel *sentinel);

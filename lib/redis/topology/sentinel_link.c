@@ -11,19 +11,13 @@ enum { FRAME_MOST = 1 << 20 };
 
 static const char channel[] = "+switch-master";
 
-void evb_host_show(const char *host, int port, char *out, size_t room)
-{
-    bool colons = strchr(host, ':') != NULL;
-    snprintf(out, room, "%s%s%s:%d", colons ? "[" : "", host, colons ? "]" : "", port);
-}
-
 /* ---- questions ---- */
 
 static void say(struct evb_sentry *sentry, enum evb_sentry_say what, const char *const words[])
 {
     sentry->said[sentry->count++] = what;
     sentry->left++;
-    evb_link_command(&sentry->link, words);
+    evb_link_command(&sentry->dialer.link, words);
 }
 
 static void ask(struct evb_sentry *sentry)
@@ -39,7 +33,7 @@ static void ask(struct evb_sentry *sentry)
     say(sentry, EVB_SENTRY_SAY_ADDRESS, address);
     sentry->asks_others = false;
     sentry->state = EVB_SENTRY_ASKED;
-    evb_link_flush(&sentry->link);
+    evb_link_flush(&sentry->dialer.link);
 }
 
 void evb_sentry_ask(struct evb_sentry *sentry)
@@ -54,16 +48,16 @@ void evb_sentry_listen(struct evb_sentry *sentry)
     static const char *const words[] = {"SUBSCRIBE", channel, NULL};
     sentry->since_ms = evb_clock_mono_ms();
     sentry->state = EVB_SENTRY_LISTENING;
-    sentry->link.gate.pushes = true;
-    evb_link_command(&sentry->link, words);
-    evb_link_flush(&sentry->link);
+    sentry->dialer.link.gate.pushes = true;
+    evb_link_command(&sentry->dialer.link, words);
+    evb_link_flush(&sentry->dialer.link);
 }
 
 void evb_sentry_ping(struct evb_sentry *sentry)
 {
     static const char *const words[] = {"PING", NULL};
-    evb_link_command(&sentry->link, words);
-    evb_link_flush(&sentry->link);
+    evb_link_command(&sentry->dialer.link, words);
+    evb_link_flush(&sentry->dialer.link);
 }
 
 /* ---- answers ---- */
@@ -92,7 +86,7 @@ static void refuse(struct evb_sentry *sentry, const struct evb_reply *reply)
     snprintf(why, sizeof why, "%.*s%s%s", told ? (int)strcspn(reply->text, " ") : 0, reply->text,
              told ? ": " : "", refusals[i].remedy);
     explicit_bzero((char *)reply->text, reply->length);
-    evb_link_fail(&sentry->link, code, why);
+    evb_link_fail(&sentry->dialer.link, code, why);
 }
 
 static bool is_text(const struct evb_reply *reply)
@@ -127,7 +121,7 @@ static void on_address(struct evb_sentry *sentry, const struct evb_reply *reply)
 {
     struct evb_master master = {.epoch = sentry->epoch, .shaky = sentry->shaky};
     if (reply->kind == EVB_REPLY_NIL) {
-        evb_link_fail(&sentry->link, EVBUS_ENOENT,
+        evb_link_fail(&sentry->dialer.link, EVBUS_ENOENT,
                       "it knows no master of that name: check sentinel.master");
         return;
     }
@@ -135,25 +129,25 @@ static void on_address(struct evb_sentry *sentry, const struct evb_reply *reply)
         is_text(reply->item[1]) && reply->item[0]->length < sizeof master.host)
         master.port = port_of(reply->item[1]->text);
     if (!master.port || !reply->item[0]->text[0]) {
-        evb_link_fail(&sentry->link, EVBUS_EPARSE,
+        evb_link_fail(&sentry->dialer.link, EVBUS_EPARSE,
                       "protocol error: not the answer to the question for the master");
         return;
     }
     memcpy(master.host, reply->item[0]->text, reply->item[0]->length + 1);
     sentry->state = EVB_SENTRY_IDLE;
+    sentry->proven = true;
     sentry->all->hooks->named(sentry, &master, sentry->all->user);
 }
 
 static void on_others(struct evb_sentry *sentry, const struct evb_reply *reply)
 {
-    unsigned epoch = sentry->link.epoch;
     for (size_t i = 0; reply->kind == EVB_REPLY_ARRAY && i < reply->count; i++) {
         const char *host = field(reply->item[i], "ip");
         int port = port_of(field(reply->item[i], "port"));
-        if (host && host[0] && strlen(host) < EVB_HOST_ROOM && port)
-            sentry->all->hooks->other(sentry, host, port, sentry->all->user);
-        if (sentry->link.epoch != epoch)
-            return;
+        if (!host || !host[0] || strlen(host) >= EVB_HOST_ROOM || !port)
+            continue;
+        struct evb_endpoint other = evb_endpoint_of(host, port);
+        sentry->all->hooks->other(&other, sentry->all->user);
     }
 }
 
@@ -222,60 +216,45 @@ static void on_down(struct evb_link *link, int error, const char *why, void *use
 
 static const struct evb_link_hooks hooks = {on_up, on_reply, on_down};
 
-static int dial(struct evb_sentry *sentry, const struct evb_address *address)
+static void on_another_address(const struct evb_endpoint *endpoint, void *user)
 {
-    struct evb_sentries *all = sentry->all;
-    bool secure = all->tls.set.enabled;
-    int rc = evb_login_check(&all->login, address, secure, all->log);
-    sentry->tls = all->tls;
-    if (!sentry->tls.set.server_name[0])
-        sentry->tls.set.server_name = sentry->server_name;
-    return rc == 0 ? evb_link_open(&sentry->link, address, secure ? &sentry->tls : NULL) : rc;
+    const struct evb_sentry *sentry = user;
+    sentry->all->hooks->other(endpoint, sentry->all->user);
 }
 
-static void on_resolved(const struct evb_address *addresses, int count, const char *why, void *user)
+void evb_sentries_init(struct evb_sentries *all, int64_t connect_timeout_ms)
 {
-    struct evb_sentry *sentry = user;
-    char text[400];
-    if (count == 0) {
-        snprintf(text, sizeof text, "cannot resolve its name: %s", why);
-        on_down(&sentry->link, EVBUS_ENOENT, text, sentry);
-        return;
-    }
-    int rc = dial(sentry, &addresses[0]);
-    if (count > 1)
-        sentry->all->hooks->found(sentry, &addresses[1], count - 1, sentry->all->user);
-    if (rc != 0)
-        on_down(&sentry->link, rc, evbus_last_error(), sentry);
+    all->dialing = (struct evb_dialing){.loop = all->loop,
+                                        .log = all->log,
+                                        .metrics = all->metrics,
+                                        .name = "sentinel",
+                                        .max_frame = FRAME_MOST,
+                                        .timeout_ms = connect_timeout_ms,
+                                        .login = &all->login,
+                                        .tls = &all->tls,
+                                        .hooks = &hooks,
+                                        .address = on_another_address};
 }
 
 void evb_sentry_init(struct evb_sentry *sentry, struct evb_sentries *all,
-                     const struct evb_host *host, const char *server_name)
+                     const struct evb_endpoint *endpoint)
 {
-    *sentry = (struct evb_sentry){.all = all, .host = *host, .epoch = -1};
-    snprintf(sentry->server_name, sizeof sentry->server_name, "%s",
-             server_name ? server_name : host->name);
-    evb_dns_init(&sentry->dns, all->loop, on_resolved, sentry);
-    evb_link_init(&sentry->link, all->loop, all->metrics, "sentinel", FRAME_MOST, &hooks, sentry);
+    *sentry = (struct evb_sentry){.all = all, .epoch = -1};
+    evb_dialer_init(&sentry->dialer, &all->dialing, endpoint, sentry);
 }
 
 void evb_sentry_fini(struct evb_sentry *sentry)
 {
     evb_sentry_close(sentry);
-    evb_dns_fini(&sentry->dns);
+    evb_dialer_fini(&sentry->dialer);
 }
 
 int evb_sentry_open(struct evb_sentry *sentry)
 {
-    struct evb_address address = {.port = sentry->host.port};
     sentry->since_ms = evb_clock_mono_ms();
     sentry->state = EVB_SENTRY_OPENING;
-    bool numeric =
-        strlen(sentry->host.name) < sizeof address.host && evb_dns_is_numeric(sentry->host.name);
-    if (numeric)
-        memcpy(address.host, sentry->host.name, strlen(sentry->host.name) + 1);
-    int rc = numeric ? dial(sentry, &address)
-                     : evb_dns_start(&sentry->dns, sentry->host.name, sentry->host.port);
+    sentry->proven = false;
+    int rc = evb_dialer_open(&sentry->dialer);
     if (rc != 0)
         sentry->state = EVB_SENTRY_CLOSED;
     return rc;
@@ -283,7 +262,6 @@ int evb_sentry_open(struct evb_sentry *sentry)
 
 void evb_sentry_close(struct evb_sentry *sentry)
 {
-    evb_dns_stop(&sentry->dns);
-    evb_link_close(&sentry->link);
+    evb_dialer_close(&sentry->dialer);
     sentry->state = EVB_SENTRY_CLOSED;
 }

@@ -4,9 +4,7 @@
  */
 #ifndef EVB_REDIS_SENTINEL_LINK_H
 #define EVB_REDIS_SENTINEL_LINK_H
-#include "config/hosts.h"
-#include "redis/conn/dns.h"
-#include "redis/conn/hello.h"
+#include "redis/topology/dialer.h"
 
 struct evb_sentry;
 
@@ -18,10 +16,9 @@ struct evb_master { /* as a Sentinel names it */
 };
 
 struct evb_sentry_hooks { /* a hook may close the connection */
-    /* Where the host's name leads, besides its first address. */
-    void (*found)(struct evb_sentry *sentry, const struct evb_address *more, int count, void *user);
     void (*named)(struct evb_sentry *sentry, const struct evb_master *master, void *user);
-    void (*other)(struct evb_sentry *sentry, const char *host, int port, void *user);
+    /* Another Sentinel: one that this one lists, or another address of its name. */
+    void (*other)(const struct evb_endpoint *endpoint, void *user);
     void (*hinted)(struct evb_sentry *sentry, void *user); /* the master has changed */
     void (*down)(struct evb_sentry *sentry, int error, const char *why, void *user);
 };
@@ -33,6 +30,7 @@ struct evb_sentries { /* what all of them have in common; borrowed */
     const char *master; /* its name */
     struct evb_login login;
     struct evb_tls tls; /* loaded, if it is enabled */
+    struct evb_dialing dialing;
     const struct evb_sentry_hooks *hooks;
     void *user;
 };
@@ -56,15 +54,12 @@ enum evb_sentry_say {
 struct evb_sentry {
     /* fixed after init */
     struct evb_sentries *all; /* borrowed */
-    struct evb_host host;
-    char server_name[EVB_HOST_ROOM]; /* that its certificate must have */
 
     int64_t learned_ms; /* monotonic: the owner's */
     enum evb_sentry_state state;
     int64_t since_ms; /* monotonic: when the connection was opened or the question asked */
-    struct evb_dns dns;
-    struct evb_link link;
-    struct evb_tls tls; /* the common one with this server's name: owns nothing */
+    bool proven;      /* this connection has answered */
+    struct evb_dialer dialer;
     enum evb_sentry_say said[EVB_SENTRY_SAYS];
     int count, left;  /* of those; replies still to come */
     int64_t epoch;    /* of the answer that is being read */
@@ -72,9 +67,10 @@ struct evb_sentry {
     bool asks_others; /* with the next question */
 };
 
-/* `server_name` NULL: the host itself. */
+/* Completes `all`, whose other fields are set. */
+void evb_sentries_init(struct evb_sentries *all, int64_t connect_timeout_ms);
 void evb_sentry_init(struct evb_sentry *sentry, struct evb_sentries *all,
-                     const struct evb_host *host, const char *server_name);
+                     const struct evb_endpoint *endpoint);
 void evb_sentry_fini(struct evb_sentry *sentry);
 /* Connects, signs in and asks: named() or down() follows. 0, or an error with its sentence. */
 int evb_sentry_open(struct evb_sentry *sentry);
@@ -82,7 +78,5 @@ void evb_sentry_close(struct evb_sentry *sentry);  /* no hook is called; closed 
 void evb_sentry_ask(struct evb_sentry *sentry);    /* from IDLE: named() or down() follows */
 void evb_sentry_listen(struct evb_sentry *sentry); /* from IDLE: hinted() from now on */
 void evb_sentry_ping(struct evb_sentry *sentry);   /* LISTENING: something will be heard */
-/* "127.0.0.1:26379", "[::1]:26379" */
-void evb_host_show(const char *host, int port, char *out, size_t room);
 
 #endif

@@ -16,6 +16,8 @@ static void on_resolved(const struct evb_address *addresses, int count, const ch
         return;
     }
     memcpy(target->addresses, addresses, (size_t)count * sizeof *addresses);
+    for (int i = 0; i < count; i++)
+        target->addresses[i].names = &target->master.names;
     target->count = count;
     target->found(NULL, target->user);
 }
@@ -33,23 +35,29 @@ void evb_target_init(struct evb_target *target, struct evb_loop *loop, const cha
     evb_dns_init(&target->dns, loop, on_resolved, target);
 }
 
-/* ---- Sentinels ---- */
-
-/* The name of a master may lead to another host than last time, and a lookup knows but one. */
-static int find_named(struct evb_target *target)
+/* 1: the host is an address; 0: on_resolved() follows; or an error. */
+static int resolve(struct evb_target *target)
 {
-    struct evb_address *first = &target->addresses[0];
-    target->port = target->cluster ? target->seat.host.port : target->sentinel->master.port;
     target->index = 0;
-    if (!evb_dns_is_numeric(target->host)) {
-        evb_dns_fini(&target->dns);
-        evb_dns_init(&target->dns, target->dns.loop, on_resolved, target);
+    if (!evb_dns_parse(target->host, target->port, &target->addresses[0]))
         return evb_dns_start(&target->dns, target->host, target->port);
-    }
-    *first = (struct evb_address){.port = target->port};
-    memcpy(first->host, target->host, sizeof first->host - 1); /* a numeric one is shorter */
+    target->addresses[0].names = &target->master.names;
     target->count = 1;
     return 1;
+}
+
+/* ---- Sentinels and Clusters ---- */
+
+/* Takes a copy: later replies may name another master while this one is still in use. */
+static int find_named(struct evb_target *target)
+{
+    if (target->cluster)
+        target->master = (struct evb_endpoint){target->seat.host, target->seat.names};
+    else
+        target->master =
+            evb_endpoint_of(target->sentinel->master.host, target->sentinel->master.port);
+    target->port = target->master.host.port;
+    return resolve(target);
 }
 
 static void on_named(int error, const char *why, void *user)
@@ -84,7 +92,7 @@ int evb_target_follow(struct evb_target *target, const struct evb_sentinel_setti
     target->sentinel = evb_sentinel_new(settings, target->dns.loop, log, metrics, &hooks, target);
     if (!target->sentinel)
         return evb_failure_keep().code;
-    target->host = target->sentinel->master.host;
+    target->host = target->master.host.name;
     target->path = "";
     return 0;
 }
@@ -95,7 +103,7 @@ void evb_target_sit(struct evb_target *target, struct evb_cluster *cluster, int 
     target->seat.slot = slot;
     target->seat.found = on_named;
     target->seat.user = target;
-    target->host = target->seat.host.name;
+    target->host = target->master.host.name;
     target->path = "";
     evb_cluster_join(cluster, &target->seat);
 }
@@ -118,15 +126,15 @@ void evb_target_rest(struct evb_target *target)
 
 /* ---- the address ---- */
 
-void evb_target_explain(const struct evb_target *target, char *out, size_t room)
+int evb_target_explain(const struct evb_target *target, int64_t waited_ms, char *out, size_t room)
 {
     if (target->sentinel && target->sentinel->wanted)
-        snprintf(out, room, "no answer from the sentinels for the master %s",
-                 target->sentinel->all.master);
-    else if (target->cluster && target->seat.waits)
-        snprintf(out, room, "no answer from the nodes of the cluster");
-    else
-        snprintf(out, room, "no answer from the resolver for %s", target->host);
+        return evb_sentinel_explain(target->sentinel, out, room);
+    if (target->cluster && target->seat.waits)
+        return evb_cluster_explain(target->cluster, &target->seat, out, room);
+    snprintf(out, room, "no answer from the resolver for %s within %lld ms", target->host,
+             (long long)waited_ms);
+    return EVBUS_ETIMEDOUT;
 }
 
 bool evb_target_is_known(const struct evb_target *target)
@@ -138,19 +146,14 @@ bool evb_target_is_known(const struct evb_target *target)
 
 int evb_target_find(struct evb_target *target)
 {
-    struct evb_address *first = &target->addresses[0];
     target->index = 0;
     if (target->sentinel)
         return evb_sentinel_find(target->sentinel) == 1 ? find_named(target) : 0;
     if (target->cluster)
         return evb_cluster_find(target->cluster, &target->seat) == 1 ? find_named(target) : 0;
-    if (!evb_target_is_known(target))
-        return evb_dns_start(&target->dns, target->host, target->port);
-    *first = (struct evb_address){.port = target->port};
-    if (target->path[0])
-        first->path = target->path;
-    else
-        snprintf(first->host, sizeof first->host, "%s", target->host);
+    if (!target->path[0])
+        return resolve(target);
+    target->addresses[0] = (struct evb_address){.port = target->port, .path = target->path};
     target->count = 1;
     return 1;
 }

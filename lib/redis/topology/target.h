@@ -21,6 +21,7 @@ struct evb_target {
     struct evb_cluster *cluster;   /* borrowed; NULL: the same */
     struct evb_seat seat;          /* there */
 
+    struct evb_endpoint master; /* as the Sentinels or the Cluster named it for this attempt */
     struct evb_dns dns;
     struct evb_address addresses[EVB_ADDRESSES];
     int count, index;
@@ -36,8 +37,8 @@ int evb_target_follow(struct evb_target *target, const struct evb_sentinel_setti
                       void (*moved)(const char *why, void *user));
 /* From now on it is the master of that slot. */
 void evb_target_sit(struct evb_target *target, struct evb_cluster *cluster, int slot);
-/* While found() is awaited: on what. "no answer from the resolver for redis.example" */
-void evb_target_explain(const struct evb_target *target, char *out, size_t room);
+/* Why found() has not been called after `waited_ms`: an error, with its message in `out`. */
+int evb_target_explain(const struct evb_target *target, int64_t waited_ms, char *out, size_t room);
 bool evb_target_is_known(const struct evb_target *target); /* needs no lookup */
 /* 1: evb_target_now() is there; 0: found() follows; or an error with its sentence. */
 int evb_target_find(struct evb_target *target);

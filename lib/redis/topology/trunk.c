@@ -14,8 +14,7 @@ struct evb_trunk {
     struct evb_node node;
     struct evb_trunks *all;
     struct evb_address address;
-    char host[EVB_HOST_ROOM];
-    struct evb_tls tls; /* the common one with this host's name: owns nothing */
+    struct evb_tls_names names; /* of `address` */
     bool subscribes, ready;
     struct evb_link link;
     struct evb_hello hello;
@@ -328,7 +327,8 @@ static struct evb_trunk *find(const struct evb_trunks *all, bool subscribes,
     EVB_LIST_EACH(&all->list, node) {
         struct evb_trunk *trunk = evb_container(node, struct evb_trunk, node);
         if (trunk->subscribes == subscribes && trunk->address.port == address->port &&
-            !strcmp(trunk->address.host, address->host) && is_ridden(trunk))
+            !strcmp(trunk->address.host, address->host) &&
+            !strcmp(trunk->names.server, address->names->server) && is_ridden(trunk))
             return trunk;
     }
     return NULL;
@@ -336,7 +336,7 @@ static struct evb_trunk *find(const struct evb_trunks *all, bool subscribes,
 
 /* Connects. NULL: an error, with its sentence. */
 static struct evb_trunk *trunk_new(struct evb_trunks *all, bool subscribes,
-                                   const struct evb_address *address, const char *host)
+                                   const struct evb_address *address)
 {
     struct evb_trunk *trunk = evb_calloc(1, sizeof *trunk);
     if (!trunk) {
@@ -346,27 +346,25 @@ static struct evb_trunk *trunk_new(struct evb_trunks *all, bool subscribes,
     trunk->all = all;
     trunk->address = *address;
     trunk->subscribes = subscribes;
-    snprintf(trunk->host, sizeof trunk->host, "%s", host);
+    trunk->names = *address->names;
+    trunk->address.names = &trunk->names;
     evb_link_init(&trunk->link, all->loop, all->metrics, subscribes ? "subscriber" : "publisher",
                   all->max_frame, &hooks, trunk);
     evb_list_push(&all->list, &trunk->node);
     bool secure = all->tls.set.enabled;
     int rc = secure ? evb_tls_load(&all->tls, all->log) : 0;
-    trunk->tls = all->tls;
-    if (!trunk->tls.set.server_name[0])
-        trunk->tls.set.server_name = trunk->host;
-    if (rc == 0 && evb_link_open(&trunk->link, address, secure ? &trunk->tls : NULL) == 0)
+    if (rc == 0 && evb_link_open(&trunk->link, &trunk->address, secure ? &all->tls : NULL) == 0)
         return trunk;
     trunk_free(trunk);
     return NULL;
 }
 
 int evb_trunks_ride(struct evb_trunks *all, struct evb_link *link, bool subscribes, int rider,
-                    const char *tag, const struct evb_address *address, const char *host)
+                    const char *tag, const struct evb_address *address)
 {
     evb_link_close(link);
     struct evb_trunk *trunk = find(all, subscribes, address);
-    if (!trunk && !(trunk = trunk_new(all, subscribes, address, host)))
+    if (!trunk && !(trunk = trunk_new(all, subscribes, address)))
         return evbus_last_code();
     all->rider_of[strtol(tag, NULL, 10) % EVB_TAGS] = (uint8_t)rider;
     trunk->rider[rider] = link;

@@ -34,10 +34,10 @@ void evb_trunks_fini(struct evb_trunks *all); /* after the last link has left */
 /* Reads password and certificates, and asks for the program's password. 0, or an error with its
  * sentence. */
 int evb_trunks_prepare(struct evb_trunks *all);
-/* As evb_link_open(), on a shared connection, signed in. `host` is the server's name. The
- * channels of `rider` have the hash tag `tag`. */
+/* As evb_link_open(), on a shared connection, signed in. Servers at one address differ
+ * by the address's TLS names. The channels of `rider` have the hash tag `tag`. */
 int evb_trunks_ride(struct evb_trunks *all, struct evb_link *link, bool subscribes, int rider,
-                    const char *tag, const struct evb_address *address, const char *host);
+                    const char *tag, const struct evb_address *address);
 /* What the server of a link that is up has said of itself. */
 const struct evb_server *evb_trunk_server(const struct evb_link *link);
 /* Those that share a connection take turns: is it this one's in this period? */

@@ -25,8 +25,9 @@ static char reason[400];
 
 static void found(int rc, const char *why, void *user)
 {
-    (void)user;
     told++;
+    if (user != &seat[1])
+        return;
     error = rc;
     snprintf(reason, sizeof reason, "%s", why ? why : "");
 }
@@ -39,10 +40,11 @@ static void open_cluster(const char *before)
         .nodes = nodes,
         .login = {"", "", "", "test", 0, true, NULL, NULL, NULL, false, false},
         .tls = {.ca_file = "", .server_name = ""},
-        .max_frame = 1 << 20};
+        .max_frame = 1 << 20,
+        .connect_timeout_ms = SOON};
     ck_assert_int_eq(evb_cluster_init(&cluster, &set, &loop, &evb_test_log, &metrics), 0);
     for (int i = 0; i < 2; i++) {
-        seat[i] = (struct evb_seat){.slot = i ? 9000 : 5, .found = found};
+        seat[i] = (struct evb_seat){.slot = i ? 9000 : 5, .found = found, .user = &seat[i]};
         evb_cluster_join(&cluster, &seat[i]);
     }
 }

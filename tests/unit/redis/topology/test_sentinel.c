@@ -93,6 +93,7 @@ static void setup(void)
     set = (struct evb_sentinel_settings){
         .hosts = hosts,
         .master = "mymaster",
+        .connect_timeout_ms = 2000,
         .login = {"", "", "", "test", 0, true, NULL, NULL, NULL, false, false},
         .tls = {.ca_file = "", .server_name = ""}};
 }

@@ -89,12 +89,12 @@ static bool says(void *text)
 static void ride(bool subscribes)
 {
     static const char *const tags[LINKS] = {"0", "654"};
-    struct evb_address address = {"127.0.0.1", scripted_port(server), NULL};
+    static const struct evb_tls_names names = {.server = "127.0.0.1"};
+    struct evb_address address = {"127.0.0.1", scripted_port(server), NULL, &names};
     evb_loop_begin(&loop);
     for (int i = 0; i < LINKS; i++) {
         evb_link_init(&links[i], &loop, &metrics, "link", 1 << 20, &hooks, NULL);
-        ck_assert_int_eq(
-            evb_trunks_ride(&trunks, &links[i], subscribes, i, tags[i], &address, "127.0.0.1"), 0);
+        ck_assert_int_eq(evb_trunks_ride(&trunks, &links[i], subscribes, i, tags[i], &address), 0);
     }
     evb_loop_end(&loop);
     ck_assert(run_until(base, says, "up ", SOON));

@@ -1,0 +1,72 @@
+/*
+ * dialer.h - a connection to a server that knows where the masters are: a Sentinel or a Cluster
+ * node. It resolves the host and connects to its first address. The owner treats the other
+ * addresses as further servers, because each may be another one with other information. Loop only.
+ */
+#ifndef EVB_REDIS_DIALER_H
+#define EVB_REDIS_DIALER_H
+#include "config/hosts.h"
+#include "redis/conn/dns.h"
+#include "redis/conn/fault.h"
+#include "redis/conn/hello.h"
+
+enum { EVB_DIAL_STEP_MS = 250 }; /* without a reply for this long, the next server is asked too */
+
+struct evb_endpoint {
+    struct evb_host host;
+    struct evb_tls_names names;
+};
+
+struct evb_dialing { /* common to all dialers of one owner; borrowed */
+    struct evb_loop *loop;
+    struct evb_log *log;
+    struct evb_metrics *metrics;
+    const char *name; /* of the connections, in error messages */
+    size_t max_frame;
+    int64_t timeout_ms; /* redis.connect.timeout */
+    struct evb_login *login;
+    const struct evb_tls *tls;
+    const struct evb_link_hooks *hooks; /* down() also reports a failed lookup */
+    /* Another address of the dialer's host. */
+    void (*address)(const struct evb_endpoint *endpoint, void *user);
+};
+
+struct evb_dialer {
+    /* fixed after init */
+    const struct evb_dialing *common;
+    struct evb_endpoint endpoint;
+
+    int64_t since_ms; /* monotonic: when the lookup or the connection began */
+    struct evb_dns dns;
+    struct evb_link link;
+};
+
+/* An endpoint whose certificate must match its host. */
+struct evb_endpoint evb_endpoint_of(const char *host, int port);
+bool evb_endpoint_is_same(const struct evb_endpoint *a, const struct evb_endpoint *b);
+/* "127.0.0.1:26379", "[::1]:26379" */
+void evb_host_show(const char *host, int port, char *out, size_t room);
+
+void evb_dialer_init(struct evb_dialer *dialer, const struct evb_dialing *common,
+                     const struct evb_endpoint *endpoint, void *user);
+void evb_dialer_fini(struct evb_dialer *dialer);
+/* 0: up() or down() follows, never from within this call. Otherwise an error with its message. */
+int evb_dialer_open(struct evb_dialer *dialer);
+void evb_dialer_close(struct evb_dialer *dialer); /* calls no hook; closed is fine */
+/* The lookup has taken longer than the timeout, or the connection has since. */
+bool evb_dialer_is_late(const struct evb_dialer *dialer);
+/* What an open dialer is waiting for, as an error message. */
+void evb_dialer_explain(const struct evb_dialer *dialer, char *out, size_t room);
+
+/* The most informative failure of one search through several servers. */
+struct evb_search_error {
+    int code; /* 0: none */
+    char why[EVB_FAULT_TEXT];
+};
+
+/* Keeps the first failure, but prefers a server's reply to a network error. The message begins with
+ * `prefix` and names the dialer's host. */
+void evb_search_error_note(struct evb_search_error *error, const char *prefix,
+                           const struct evb_dialer *dialer, int code, const char *why);
+
+#endif
