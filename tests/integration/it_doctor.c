@@ -476,6 +476,8 @@ START_TEST(by_a_sentinel)
     struct program *program = RUN(0, "-X", hosts, "-X", password, "-X", "sentinel.master=shop");
     expect_line(program, "sentinel", "ok", text_of("127.0.0.1:%d", master->port), "shop");
     expect_line(program, "role", "ok", "master", "");
+    expect_line(program, "sentinel", "warning", "no replica", "replicaof");
+    ck_assert_ptr_null(strstr(program->out, "quorum"));
     program_free(program);
     program = RUN(3, "-X", hosts, "-X", password);
     expect_line(program, "sentinel", "warning", "no master named mymaster", "sentinel.master");
@@ -488,6 +490,71 @@ START_TEST(by_a_sentinel)
     program_free(program);
     server_free(sentinel);
     server_free(master);
+}
+END_TEST
+
+/* The second user has only the permissions of evbus_acl(7). */
+START_TEST(sentinel_without_quorum)
+{
+    static const char *const logins[] = {"sentinel.username=default", "sentinel.username=app"};
+    struct server *master = server_plan(true, NULL);
+    server_run(master);
+    struct server *sentinel = server_plan(
+        true, text_of("sentinel monitor mymaster 127.0.0.1 %d 2\nuser app on nopass +ping "
+                      "+sentinel|get-master-addr-by-name +sentinel|master",
+                      master->port));
+    sentinel->sentinel = true;
+    server_run(sentinel);
+    for (int i = 0; i < 2; i++) {
+        struct program *program =
+            RUN(0, "-X", text_of("sentinel.hosts=127.0.0.1:%d", sentinel->port), "-X", logins[i],
+                "-X", "sentinel.password=x");
+        expect_line(program, "sentinel", "warning", "quorum", "at least three");
+        expect_line(program, "sentinel", "warning", "no replica", "replicaof");
+        program_free(program);
+    }
+    server_free(sentinel);
+    server_free(master);
+}
+END_TEST
+
+/* With TLS 1.3, the server's alert races with the first command. */
+START_TEST(client_certificate_is_required)
+{
+    struct cert own = cert_make("own", (struct cert_wish){.name = "own", .alt = "IP:127.0.0.1"});
+    struct cert other = cert_make("other", (struct cert_wish){.name = "other"});
+    struct server *server = server_plan_tls(&own, own.cert, "tls-auth-clients yes");
+    server_run(server);
+    for (int i = 0; i < 16; i++) {
+        const char *url = text_of("rediss://127.0.0.1:%d", server->tls_port);
+        struct program *program = i % 4 ? RUN(4, "-u", url, "--cacert", own.cert)
+                                        : RUN(4, "-u", url, "--cacert", own.cert, "--cert",
+                                              other.cert, "--key", other.key);
+        expect_line(program, "login", "FAILED", "TLS", "tls.cert.file");
+        program_free(program);
+    }
+    server_free(server);
+}
+END_TEST
+
+/* The node's endpoint is an address, which its certificate does not have. */
+START_TEST(cluster_announces_hostnames)
+{
+    struct cluster cluster;
+    struct cert cert =
+        cert_make("node", (struct cert_wish){.name = "node", .alt = "DNS:localhost,DNS:node.test"});
+    cluster_start_tls(&cluster, 1, &cert, cert.cert);
+    ck_assert_int_ge(
+        server_command(
+            cluster.node[0],
+            "CONFIG SET cluster-announce-ip 127.0.0.1 cluster-announce-hostname node.test"),
+        0);
+    struct program *program =
+        RUN(0, "--cacert", cert.cert, "-u",
+            text_of("rediss-cluster://localhost:%d", cluster.node[0]->tls_port));
+    expect_line(program, "bus", "ok", "connected", "");
+    program_free(program);
+    cluster_free(&cluster);
 }
 END_TEST
 
@@ -568,6 +635,9 @@ int main(int argc, char **argv)
     tcase_add_loop_test(tests, rights_that_are_granted, 0, sizeof users / sizeof users[0]);
     tcase_add_test(tests, odd_servers);
     tcase_add_test(tests, by_a_sentinel);
+    tcase_add_test(tests, sentinel_without_quorum);
+    tcase_add_test(tests, client_certificate_is_required);
+    tcase_add_test(tests, cluster_announces_hostnames);
     tcase_add_test(tests, a_cluster);
     tcase_add_test(tests, bash_completes);
     suite_add_tcase(suite, tests);

@@ -262,8 +262,14 @@ static void check_bus(struct doctor *doctor)
 
 /* ---- the order ---- */
 
-static void check_server(struct doctor *doctor, const struct doctor_place *place)
+static bool is_master(struct doctor *doctor)
 {
+    return strcmp(doctor->role, "replica") != 0;
+}
+
+static void check_server(struct doctor *doctor, struct doctor_place *place)
+{
+    doctor_select_address(doctor, place, &doctor->login, is_master);
     if (doctor_reach(doctor, place, &doctor->login))
         doctor_server(doctor);
 }

@@ -27,6 +27,9 @@ struct doctor_place {
     char host[256]; /* "": the socket's path counts */
     int port;
     const char *path; /* borrowed */
+    int address;      /* the first address of the host to try, from 1; 0: not selected */
+    char server[256]; /* sent as SNI, and verified; "": the host */
+    char alias[256];  /* the certificate may match this instead; "": none */
 };
 
 struct doctor {
@@ -67,8 +70,12 @@ void doctor_login_fini(struct doctor_login *login);
 /* Name, TCP, TLS, login. True: doctor->wire is signed in. */
 bool doctor_reach(struct doctor *doctor, const struct doctor_place *place,
                   const struct doctor_login *login);
+/* If the host has several addresses, silently selects the first whose server `suits`, as a bus
+ * would. If none does, the place is unchanged. */
+void doctor_select_address(struct doctor *doctor, struct doctor_place *place,
+                           const struct doctor_login *login, bool (*suits)(struct doctor *doctor));
 void doctor_reach_again(struct doctor *doctor); /* the same server, by a new connection */
-bool doctor_secure(struct doctor *doctor, const char *host); /* the part about TLS */
+bool doctor_secure(struct doctor *doctor);      /* the part about TLS */
 
 /* Everything about a server that is signed in. */
 void doctor_server(struct doctor *doctor);

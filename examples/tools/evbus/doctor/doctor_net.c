@@ -101,8 +101,10 @@ static bool connect_host(struct doctor *doctor, const struct doctor_place *place
 {
     struct addrinfo *found = find_name(doctor, place);
     char address[80];
-    int error = -1, first = 0;
+    int error = -1, first = 0, number = 0;
     for (const struct addrinfo *i = found; i && error; i = i->ai_next) {
+        if (++number < place->address)
+            continue;
         error = wire_connect(&doctor->wire, i->ai_addr, i->ai_addrlen);
         first = first ? first : error;
         show_address(i, address, sizeof address);
@@ -150,7 +152,7 @@ static const struct {
 static void say_no_answer(struct doctor *doctor, bool secured)
 {
     const char *why = doctor->wire.why;
-    if (strstr(why, "certificate"))
+    if (strstr(why, "certificate") || strstr(why, "unknown ca"))
         doctor_say(doctor, "login", DOCTOR_REFUSED,
                    "%s\nSet tls.cert.file and tls.key.file to a certificate that the server trusts",
                    why);
@@ -308,7 +310,24 @@ bool doctor_reach(struct doctor *doctor, const struct doctor_place *place,
     doctor->info = NULL;
     wire_close(&doctor->wire);
     bool there = place->host[0] ? connect_host(doctor, place) : connect_path(doctor, place->path);
-    return there && (!login->tls || doctor_secure(doctor, place->host)) && sign_in(doctor, login);
+    return there && (!login->tls || doctor_secure(doctor)) && sign_in(doctor, login);
+}
+
+void doctor_select_address(struct doctor *doctor, struct doctor_place *place,
+                           const struct doctor_login *login, bool (*suits)(struct doctor *doctor))
+{
+    struct doctor_place trial = *place;
+    int count = 0;
+    doctor->silent = true;
+    struct addrinfo *found = place->host[0] ? find_name(doctor, place) : NULL;
+    for (const struct addrinfo *i = found; i; i = i->ai_next)
+        count++;
+    if (found)
+        freeaddrinfo(found);
+    for (trial.address = 1; count > 1 && trial.address <= count && !place->address; trial.address++)
+        if (doctor_reach(doctor, &trial, login) && suits(doctor))
+            place->address = trial.address;
+    doctor->silent = false;
 }
 
 void doctor_reach_again(struct doctor *doctor)

@@ -1,6 +1,7 @@
 /* doctor_places.c - Sentinels, and the nodes of a Redis Cluster: they name the masters. Main
  * thread. */
 #include "doctor.h"
+#include <arpa/inet.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -56,6 +57,63 @@ static bool read_master(struct doctor *doctor, struct doctor_place *master)
     return named;
 }
 
+/* A field of a master or a replica; -1: unknown. */
+static int number_of(const redisReply *master, const char *key)
+{
+    const char *value = reply_field(master, key);
+    return value ? (int)strtol(value, NULL, 10) : -1;
+}
+
+/* If SENTINEL CKQUORUM is denied, Sentinels that are down count as usable. */
+static void check_quorum(struct doctor *doctor, const char *name, const redisReply *master)
+{
+    redisReply *reply = WIRE_ASK(&doctor->wire, "SENTINEL", "CKQUORUM", name);
+    int known = number_of(master, "num-other-sentinels") + 1;
+    if (reply_is_error(reply, "NOQUORUM") || (known > 0 && known < number_of(master, "quorum")))
+        doctor_say(doctor, "sentinel", DOCTOR_WARNING,
+                   "no failover is possible: too few Sentinels are reachable for the quorum or a "
+                   "majority\nRun at least three that monitor %s; SENTINEL SENTINELS %s lists "
+                   "those that this one knows",
+                   name, name);
+    freeReplyObject(reply);
+}
+
+/* If SENTINEL REPLICAS is denied, replicas that are down count as usable. */
+static void check_replicas(struct doctor *doctor, const char *name, const redisReply *master)
+{
+    redisReply *reply = WIRE_ASK(&doctor->wire, "SENTINEL", "REPLICAS", name);
+    bool listed = reply && reply->type == REDIS_REPLY_ARRAY;
+    bool usable = !listed && number_of(master, "num-slaves") != 0;
+    for (size_t i = 0; listed && i < reply->elements; i++) {
+        const char *flags = reply_field(reply->element[i], "flags");
+        usable |=
+            flags && !strstr(flags, "down") && number_of(reply->element[i], "slave-priority") != 0;
+    }
+    if (!usable)
+        doctor_say(doctor, "sentinel", DOCTOR_WARNING,
+                   "no failover is possible: %s has no replica that could be promoted\nStart one "
+                   "with 'replicaof' and a 'replica-priority' above 0 in its redis.conf",
+                   name);
+    freeReplyObject(reply);
+}
+
+/* The replicas are the same for all Sentinels, so only the first is asked for them. */
+static void check_failover(struct doctor *doctor, bool first)
+{
+    const char *name = doctor_text(doctor, "sentinel.master");
+    redisReply *master = WIRE_ASK(&doctor->wire, "SENTINEL", "MASTER", name);
+    check_quorum(doctor, name, master);
+    if (first)
+        check_replicas(doctor, name, master);
+    freeReplyObject(master);
+}
+
+static bool names_master(struct doctor *doctor)
+{
+    struct doctor_place master;
+    return read_master(doctor, &master);
+}
+
 bool doctor_sentinels(struct doctor *doctor, struct doctor_place *master)
 {
     struct doctor_place place, named;
@@ -63,8 +121,10 @@ bool doctor_sentinels(struct doctor *doctor, struct doctor_place *master)
     int answers = 0, asked = 0;
     doctor->further = doctor->optional = true;
     for (; (rest = next_place(rest, SENTINEL_PORT, &place)); asked++) {
+        doctor_select_address(doctor, &place, &doctor->sentinel_login, names_master);
         if (!doctor_reach(doctor, &place, &doctor->sentinel_login) || !read_master(doctor, &named))
             continue;
+        check_failover(doctor, answers == 0);
         if (answers++ == 0)
             *master = named;
         else if (strcmp(master->host, named.host) != 0 || master->port != named.port)
@@ -88,13 +148,52 @@ bool doctor_sentinels(struct doctor *doctor, struct doctor_place *master)
 static void add_master(struct doctor_place *masters, int *count, const struct doctor_place *master)
 {
     for (int i = 0; i < *count; i++)
-        if (masters[i].port == master->port && strcmp(masters[i].host, master->host) == 0)
+        if (masters[i].port == master->port && strcmp(masters[i].host, master->host) == 0 &&
+            strcmp(masters[i].alias, master->alias) == 0)
             return;
     if (*count < DOCTOR_MASTERS)
         masters[(*count)++] = *master;
 }
 
-/* {{first, last, {host, port, ...}, replica...}...}; a host that is nil or "" is the one asked. */
+/* Of a node in CLUSTER SLOTS: {endpoint, port, id, {key, value...}}. "": it is not there. */
+static const char *metadata(const redisReply *node, const char *key)
+{
+    const redisReply *pairs = node->elements > 3 ? node->element[3] : NULL;
+    const char *value = reply_field(pairs, key);
+    return value ? value : "";
+}
+
+/* An endpoint that is nil or "" is the host that was asked; "?" is a node without a host name. */
+static struct doctor_place read_node(const struct doctor *doctor, const redisReply *node)
+{
+    const char *host = node->element[0]->str ? node->element[0]->str : "";
+    struct doctor_place master = {.port = (int)node->element[1]->integer};
+    if (strcmp(host, "?") == 0 && metadata(node, "ip")[0])
+        host = metadata(node, "ip");
+    master.address = host[0] ? 0 : doctor->place.address;
+    snprintf(master.host, sizeof master.host, "%s", host[0] ? host : doctor->place.host);
+    snprintf(master.alias, sizeof master.alias, "%s", metadata(node, "hostname"));
+    return master;
+}
+
+/* Like a bus, sends the announced host name as SNI if the endpoint is an address or is shared. */
+static void choose_names(struct doctor_place *masters, int count)
+{
+    for (struct doctor_place *master = masters; master < masters + count; master++) {
+        struct in6_addr address;
+        bool announced =
+            inet_pton(AF_INET, master->host, &address) == 1 || strchr(master->host, ':');
+        for (const struct doctor_place *other = masters; other < masters + count; other++)
+            announced |= other != master && other->port == master->port &&
+                         strcmp(other->host, master->host) == 0;
+        if (!announced || !master->alias[0])
+            continue;
+        memcpy(master->server, master->alias, sizeof master->server);
+        memcpy(master->alias, master->host, sizeof master->alias);
+    }
+}
+
+/* {{first, last, master, replica...}...} */
 static int read_slots(struct doctor *doctor, const redisReply *reply, struct doctor_place *masters)
 {
     int count = 0;
@@ -104,14 +203,17 @@ static int read_slots(struct doctor *doctor, const redisReply *reply, struct doc
         const redisReply *node = range->elements > 2 ? range->element[2] : NULL;
         if (!node || node->elements < 2)
             continue;
-        const char *host = node->element[0]->str;
-        struct doctor_place master = {.port = (int)node->element[1]->integer};
-        snprintf(master.host, sizeof master.host, "%s",
-                 host && host[0] ? host : doctor->place.host);
+        struct doctor_place master = read_node(doctor, node);
         add_master(masters, &count, &master);
         slots += range->element[1]->integer - range->element[0]->integer + 1;
     }
-    if (slots < SLOTS)
+    choose_names(masters, count);
+    if (slots == 0)
+        doctor_say(
+            doctor, "cluster", DOCTOR_AWAY,
+            "this node knows no slots: it was removed from the Cluster, or has not joined "
+            "it\nRemove it from cluster.nodes, or add it with 'redis-cli --cluster add-node'");
+    else if (slots < SLOTS)
         doctor_say(doctor, "cluster", DOCTOR_AWAY,
                    "%lld of %d slots have no master\n'redis-cli --cluster check %s' shows which "
                    "part is missing, and '--cluster fix' mends it",
@@ -138,15 +240,23 @@ static int ask_masters(struct doctor *doctor, struct doctor_place *masters)
     return count;
 }
 
+static bool knows_masters(struct doctor *doctor)
+{
+    struct doctor_place masters[DOCTOR_MASTERS];
+    return ask_masters(doctor, masters) > 0;
+}
+
 int doctor_masters(struct doctor *doctor, struct doctor_place out[DOCTOR_MASTERS])
 {
     struct doctor_place place;
     const char *rest = doctor_text(doctor, "cluster.nodes");
     int count = 0;
     doctor->further = doctor->optional = true;
-    while (count == 0 && (rest = next_place(rest, REDIS_PORT, &place)))
+    while (count == 0 && (rest = next_place(rest, REDIS_PORT, &place))) {
+        doctor_select_address(doctor, &place, &doctor->login, knows_masters);
         if (doctor_reach(doctor, &place, &doctor->login))
             count = ask_masters(doctor, out);
+    }
     doctor->further = doctor->optional = false;
     if (count)
         doctor_say(doctor, "cluster", DOCTOR_OK, "%s names %d master%s", doctor->at, count,

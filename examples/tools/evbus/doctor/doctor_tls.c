@@ -33,7 +33,15 @@ static const struct {
 
 struct inspection { /* errors of the chain; the handshake continues in spite of them */
     int codes[4], count;
+    const char *alias; /* the certificate may match this instead of the server's name */
 };
+
+static bool matches(X509 *cert, const char *name)
+{
+    return name[0] &&
+           (X509_check_ip_asc(cert, name, 0) == 1 ||
+            X509_check_host(cert, name, 0, X509_CHECK_FLAG_NO_PARTIAL_WILDCARDS, NULL) == 1);
+}
 
 /* Keeps each error once, and not those that only follow from an earlier one. */
 static int on_verdict(int fine, X509_STORE_CTX *store)
@@ -43,6 +51,9 @@ static int on_verdict(int fine, X509_STORE_CTX *store)
     int code = X509_STORE_CTX_get_error(store);
     if (!found) /* the handshake is over */
         return fine;
+    if ((code == X509_V_ERR_HOSTNAME_MISMATCH || code == X509_V_ERR_IP_ADDRESS_MISMATCH) &&
+        matches(X509_STORE_CTX_get0_cert(store), found->alias))
+        return 1;
     bool follows = code == X509_V_ERR_UNABLE_TO_VERIFY_LEAF_SIGNATURE && found->count > 0;
     for (int i = 0; i < found->count; i++)
         follows = follows || found->codes[i] == code;
@@ -186,6 +197,8 @@ static const struct {
      "Allow a newer version by 'tls-protocols' in redis.conf, or set tls.min.version=1.2"},
     {SSL_R_SSLV3_ALERT_HANDSHAKE_FAILURE,
      "The server may want a certificate of this side: set tls.cert.file and tls.key.file"},
+    {SSL_R_TLSV1_ALERT_UNKNOWN_CA,
+     "Set tls.cert.file and tls.key.file to a certificate that the server trusts"},
 };
 
 static void say_failure(struct doctor *doctor, int error)
@@ -206,10 +219,12 @@ static void say_failure(struct doctor *doctor, int error)
                remedy);
 }
 
-bool doctor_secure(struct doctor *doctor, const char *host)
+bool doctor_secure(struct doctor *doctor)
 {
-    const char *set = doctor_text(doctor, "tls.server.name"), *name = set[0] ? set : host;
-    struct inspection found = {0};
+    const struct doctor_place *place = &doctor->place;
+    const char *set = doctor_text(doctor, "tls.server.name");
+    const char *name = set[0] ? set : place->server[0] ? place->server : place->host;
+    struct inspection found = {.alias = set[0] ? "" : place->alias};
     ERR_clear_error();
     SSL *ssl = make_tls(doctor, name);
     if (!ssl) {

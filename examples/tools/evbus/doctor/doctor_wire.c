@@ -98,6 +98,9 @@ static bool write_all(struct wire *wire, const char *bytes, size_t length)
                               : send(wire->fd, bytes, length, MSG_NOSIGNAL);
         if (n < 0 && errno == EINTR)
             continue;
+        /* TLS 1.3 refuses a client certificate after the handshake: the alert is still unread. */
+        if (n <= 0 && wire->ssl && (errno == EPIPE || errno == ECONNRESET))
+            return true;
         if (n <= 0) {
             explain(wire, n);
             return false;
@@ -170,4 +173,12 @@ bool reply_is_missing(const redisReply *reply)
 bool reply_is_denied(const redisReply *reply)
 {
     return reply_is_error(reply, "NOPERM");
+}
+
+const char *reply_field(const redisReply *pairs, const char *key)
+{
+    for (size_t i = 0; pairs && i + 1 < pairs->elements; i += 2)
+        if (pairs->element[i]->str && strcmp(pairs->element[i]->str, key) == 0)
+            return pairs->element[i + 1]->str;
+    return NULL;
 }
