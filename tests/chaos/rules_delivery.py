@@ -273,7 +273,7 @@ def requests_complete_once(run: Run) -> Iterator[Finding]:
 
 
 def no_handler_after_close(run: Run) -> Iterator[Finding]:
-    """No handler runs after evbus_unsubscribe() or evbus_close() has returned. With ack=explicit, only closing waits."""
+    """No handler runs after evbus_unsubscribe() or evbus_close() has returned; with ack=explicit, the latter."""
     for sub in run.subs:
         explicit = sub.options.get("ack") == "explicit"
         limit = min(inf if explicit else sub.unsubscribed, sub.process.closed)
