@@ -278,11 +278,12 @@ static enum evb_taken on_held(evbus_event *event, void *user)
 }
 
 /* A checkpoint is accurate only once the position is found and the duplicates are passed. That does
- * not wait for room. */
+ * not wait for room. Nothing is read during a handshake, whose failure on_link_down()
+ * does not see. */
 static int64_t room(void *user)
 {
     struct evb_replay *replay = user;
-    if (is_over(replay))
+    if (is_over(replay) || !evb_partition_is_ready(replay->part))
         return 0;
     int64_t events = evb_sub_room(replay->sub, PAGE);
     const struct evb_progress *progress = &replay->progress;

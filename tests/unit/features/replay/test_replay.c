@@ -539,7 +539,7 @@ END_TEST
 
 static const struct late_start {
     const char *history;
-    enum { CONNECTED, BEFORE_BARRIER, AFTER_BARRIER } heard; /* when event 4 arrives */
+    enum { CONNECTED, BEFORE_BARRIER, AFTER_BARRIER, BARRIER_LOST } heard; /* when event 4 comes */
     int lost;     /* events that a rollback removes and the publisher resends */
     bool trimmed; /* the new master no longer has anything from before the rollback */
     const char *gap;
@@ -612,6 +612,11 @@ static evbus_queue *start_late(const struct late_start *how, const char *options
     put(3, false);
     if (how->heard == BEFORE_BARRIER)
         keeper_answer(keeper, KEEPER_FENCE, "", 1);
+    if (how->heard == BARRIER_LOST)
+        keeper_answer(keeper, KEEPER_FENCE,
+                      "*8\r\n:1\r\n$3\r\n1.5\r\n$9\r\n1000003-3\r\n$9\r\n1000001-1\r\n"
+                      ":3\r\n:999103\r\n:0\r\n$3\r\n0-0\r\n",
+                      1);
     if (how->heard == AFTER_BARRIER)
         keeper_after(keeper, KEEPER_FENCE, delay_reply, NULL);
     snprintf(port, sizeof port, "%d", scripted_port(server));
@@ -659,6 +664,46 @@ START_TEST(a_late_start_keeps_the_order_across_a_reconnect)
 }
 END_TEST
 
+static void put_large(void)
+{
+    char text[3900];
+    last_seq++;
+    snprintf(text, sizeof text,
+             "{\"node\":\"fedcba9876543210\",\"local\":true,\"seq\":%17d,\"eventId\":\"x%d\","
+             "\"type\":\"t\",\"version\":\"1.0\",\"data\":\"%3600s\"}",
+             last_seq, last_seq, "");
+    keeper_add(keeper, "evbus:events:t", text);
+}
+
+static bool is_behind(void *unused)
+{
+    (void)unused;
+    return atomic_load(&sub->extra->replaying) != 0;
+}
+
+/* The barrier's reply arrives, but not its message. Event 6 does not fit behind event 5, although
+ * the queue is nearly empty, so the subscription could read it at once. */
+START_TEST(lagging_during_a_handshake_that_fails_misses_nothing)
+{
+    static const struct late_start how = {"yes", BARRIER_LOST, 0, false, "", NULL};
+    evbus_queue *queue = start_late(&how, "bytes=4300 full=lag");
+    int64_t connects = evbus_stat(bus, "connects");
+    put(1, true);
+    put_large();
+    ck_assert(run_until(base, is_behind, NULL, suite_patience(10000)));
+    pull_number(queue, 5);
+    evb_link_flush(&bus->partition->redis.publisher); /* as later steps of a handshake do */
+    run_for(base, 20);
+    scripted_close(server, SCRIPTED_PUBLISHER | SCRIPTED_SUBSCRIBER);
+    put(1, false);
+    ck_assert(run_until(base, is_back, &connects, suite_patience(10000)));
+    put(1, true);
+    pull_number(queue, 8);
+    expect("5 6 7 8 ");
+    evbus_queue_free(queue);
+}
+END_TEST
+
 int main(void)
 {
     Suite *suite = suite_create("replay");
@@ -676,6 +721,7 @@ int main(void)
     tcase_add_test(tests, flushed_while_it_reads);
     tcase_add_test(tests, flushed_while_it_lags);
     tcase_add_test(tests, a_rollback_ahead_of_a_lagging_subscription_is_reported);
+    tcase_add_test(tests, lagging_during_a_handshake_that_fails_misses_nothing);
     tcase_add_test(tests, a_gap_covers_the_rollback_when_no_step_is_left);
     tcase_add_loop_test(tests, a_late_start_keeps_the_order_across_a_reconnect, 0,
                         2 * (int)EVB_COUNT(late_starts));
