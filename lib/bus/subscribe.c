@@ -428,9 +428,6 @@ void evbus_queue_free(evbus_queue *queue)
         return;
     }
     struct evbus *bus = queue->keeper;
-    pthread_mutex_lock(&bus->queues_lock);
-    evb_list_remove(&queue->node);
-    pthread_mutex_unlock(&bus->queues_lock);
     int count;
     evbus_sub **subs = evb_queue_take_subs(queue, &count);
     for (int i = 0; i < count; i++) {
@@ -442,6 +439,10 @@ void evbus_queue_free(evbus_queue *queue)
     }
     evb_free(subs);
     evb_queue_abandon(queue, false);
+    /* Not earlier: a bus that ends meanwhile must find the events in flight. */
+    pthread_mutex_lock(&bus->queues_lock);
+    evb_list_remove(&queue->node);
+    pthread_mutex_unlock(&bus->queues_lock);
     evb_queue_close(queue);
     evb_queue_clear(queue);
     evb_queue_unref(queue);

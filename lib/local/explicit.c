@@ -41,10 +41,12 @@ static bool is_live(const evbus_sub *sub)
     return atomic_load(&sub->state) == EVB_SUB_LIVE;
 }
 
-/* Lock held. */
+/* Lock held. With limit=, the backlog waits for the events in flight, which may be returned. */
 static bool can_start(const evbus_sub *sub)
 {
     const struct evb_lanes *lanes = sub->lanes;
+    if (sub->limit && atomic_load(&sub->limit->done) + lanes->helpers >= sub->limit->most)
+        return false;
     return is_live(sub) && lanes->helpers < lanes->width && evb_lanes_has_ready(lanes);
 }
 

@@ -20,12 +20,13 @@ enum { DURABLE, LEADER, GROUP, CLAIM, KINDS };
 static struct server *server;
 static evbus *publisher;
 static struct worker one, two;
+static const char *lease_ttl = "10s";
 
 static void join(struct worker *worker, const char *kind, const char *more)
 {
     char options[200];
     snprintf(options, sizeof options, "ack=explicit %s %s", kind, more);
-    worker->bus = server_bus(server, "group.retry.delay", "10ms", NULL);
+    worker->bus = server_bus(server, "group.retry.delay", "10ms", "lease.ttl", lease_ttl, NULL);
     worker->queue = evbus_queue_open(worker->bus, NULL);
     worker->sub = evbus_queue_subscribe(worker->queue, "job", options, 0);
     ck_assert_msg(worker->sub && evbus_sub_wait(worker->sub, SOON) == 0, "%s", evbus_last_error());
@@ -120,6 +121,56 @@ START_TEST(returned_event_comes_again_without_an_attempt)
     finish(take(&one, 2));
     ck_assert_int_eq(evbus_sub_stat(one.sub, "delivered"), 2);
     ck_assert_int_eq(evbus_sub_stat(one.sub, "failed"), 0);
+}
+END_TEST
+
+/* The history may have been trimmed meanwhile. */
+START_TEST(returned_event_does_not_need_redis)
+{
+    join(&one, kinds[_i], "");
+    publish(1, 1);
+    evbus_event *event = take(&one, 1);
+    server_stop(server);
+    give_back(event);
+    event = take(&one, 1);
+    server_continue(server);
+    finish(event);
+}
+END_TEST
+
+static int stall(evbus_sub *sub, evbus_event *event, void *released)
+{
+    (void)sub, (void)event;
+    return until_count(released, 1, SOON) ? 0 : -1;
+}
+
+static void expect_token_above(struct worker *worker, int64_t token)
+{
+    for (struct wait wait = wait_for(SOON); evbus_sub_stat(worker->sub, "leading") <= token;)
+        ck_assert(wait_more(&wait));
+}
+
+/* The lease expires. Another process leads for a while, and completes nothing. */
+START_TEST(event_returned_in_a_later_term_keeps_its_turn)
+{
+    static atomic_int released;
+    lease_ttl = "1s";
+    join(&one, "leader=l", "concurrency=2");
+    join(&two, "leader=l", "");
+    publish(1, 2);
+    evbus_event *event = take(&one, 1);
+    bus_subscribe(one.bus, "stall", "scope=local", stall, &released);
+    bus_publish(one.bus, "stall", "0");
+    evbus_event *again = take(&two, 1);
+    int64_t token = evbus_sub_stat(two.sub, "leading");
+    unsubscribe(&two);
+    give_back(again);
+    leave(&two);
+    released = 1;
+    expect_token_above(&one, token);
+    give_back(event);
+    finish(take(&one, 1));
+    finish(take(&one, 2));
 }
 END_TEST
 
@@ -252,6 +303,9 @@ START_TEST(poll_runs_alone)
     ck_assert_str_eq(evbus_event_type(poll), "evbus.poll");
     bus_publish(one.bus, "job", "1");
     ck_assert_int_eq(evbus_queue_next(one.queue, 0, &none, NULL), 0);
+    give_back(poll);
+    poll = take_any(&one);
+    ck_assert_str_eq(evbus_event_type(poll), "evbus.poll");
     finish(poll);
     finish(take(&one, 1));
     ck_assert_int_eq(evbus_sub_stat(one.sub, "polled"), 1);
@@ -288,6 +342,8 @@ int main(int argc, char **argv)
     tcase_add_checked_fixture(all, setup, teardown);
     tcase_set_timeout(all, 60);
     tcase_add_loop_test(all, returned_event_comes_again_without_an_attempt, 0, KINDS);
+    tcase_add_loop_test(all, returned_event_does_not_need_redis, DURABLE, LEADER + 1);
+    tcase_add_test(all, event_returned_in_a_later_term_keeps_its_turn);
     tcase_add_loop_test(all, successor_gets_exactly_what_was_not_completed, 0, 3 * KINDS);
     tcase_add_loop_test(all, event_completed_after_unsubscribing_counts, 0, KINDS);
     tcase_add_loop_test(all, checkpoint_stops_at_the_first_event_in_flight, DURABLE, LEADER + 1);

@@ -280,12 +280,12 @@ static struct evb_claim *begin(struct evb_claim_sub *claims, const evbus_event *
     return claim;
 }
 
-static void end_with(struct evb_claim *claim, int rc)
+static void leave_call(struct evb_claim *claim, enum evb_claim_state state, int rc)
 {
     struct evb_claim_sub *claims = claim->claims;
     lock(claims);
     claim->rc = rc;
-    claim->state = EVB_CLAIM_ENDED;
+    claim->state = state;
     bool mine = wants_post(claims);
     unlock(claims);
     if (mine)
@@ -297,19 +297,24 @@ static bool begin_call(struct evb_call *call)
     bool may;
     call->claim = begin(claims_of(call->sub), call->event, &may);
     if (call->claim && !may)
-        end_with(call->claim, EVB_CLAIM_LATE);
+        leave_call(call->claim, EVB_CLAIM_ENDED, EVB_CLAIM_LATE);
     return may;
 }
 
-/* A returned event is claimed again, or released to others if the subscription takes no more. */
+/* A returned event keeps its claim and its turn. It is released to others if the subscription takes
+ * no more. */
 static void end_call(struct evb_call *call, const struct evb_result *result)
 {
-    bool again = atomic_load(&call->sub->state) == EVB_SUB_LIVE && !evb_sub_is_spent(call->sub);
-    call->redelivered = true;
-    end_with(call->claim, result->answer == EVB_ANSWER_HANDLED  ? 0
-                          : result->answer == EVB_ANSWER_FAILED ? EVB_CALL_FAILED
-                          : again                               ? EVB_CLAIM_LATE
-                                                                : EVB_CALL_NONE);
+    bool returned = result->answer == EVB_ANSWER_NOT_CALLED;
+    call->redelivered =
+        atomic_load(&call->sub->state) != EVB_SUB_LIVE || evb_sub_is_spent(call->sub);
+    if (returned && !call->redelivered)
+        leave_call(call->claim, EVB_CLAIM_HELD, 0);
+    else if (returned)
+        leave_call(call->claim, EVB_CLAIM_ENDED, EVB_CALL_NONE);
+    else
+        leave_call(call->claim, EVB_CLAIM_ENDED,
+                   result->answer == EVB_ANSWER_HANDLED ? 0 : EVB_CALL_FAILED);
 }
 
 static const struct evb_stage stage = {begin_call, end_call};

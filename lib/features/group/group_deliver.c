@@ -26,8 +26,10 @@ int64_t evb_group_room(struct evb_group *group)
         if (evb_member_is_stalled(member))
             continue;
         const struct evb_limit *limit = member->sub->limit;
-        if (limit && limit->most - atomic_load(&limit->begun) - member->in_hand < left)
-            left = limit->most - atomic_load(&limit->begun) - member->in_hand;
+        if (limit && limit->most - atomic_load(&limit->done) - member->in_hand < left)
+            left = limit->most - atomic_load(&limit->done) - member->in_hand;
+        if (evb_sub_is_spent(member->sub))
+            continue;
         left = left > 0 ? evb_sub_room(member->sub, left) : 0;
         room += left > 0 ? left : 0;
     }

@@ -153,7 +153,8 @@ static bool begin_call(struct evb_call *call)
     return call->event->term ? begin_in_term(call) : begin_now(call);
 }
 
-/* A returned event is read from the history again, because its term may have ended meanwhile. */
+/* A returned event waits in the backlog again. If its term has ended, it is read from the history.
+ * The term is read last: one that ends later recalls the event. */
 static void take_back(struct evb_call *call)
 {
     evbus_sub *sub = call->sub;
@@ -167,8 +168,8 @@ static void take_back(struct evb_call *call)
     if (!call->event->term)
         return;
     evb_progress_return(leader->progress, evb_seen_key(call->event));
-    call->redelivered = true;
-    if (atomic_load(&sub->state) == EVB_SUB_LIVE && !evb_sub_is_spent(sub))
+    call->redelivered = call->event->term != atomic_load(&leader->term);
+    if (call->redelivered && atomic_load(&sub->state) == EVB_SUB_LIVE && !evb_sub_is_spent(sub))
         tear(sub);
 }
 

@@ -1,7 +1,11 @@
 /* test_explicit.c - ack=explicit on a bus without Redis: order, concurrency, the end, closing. */
 #include "fixtures/unit.h"
+#include <evbus_libevent.h>
+#include <event2/event.h>
 #include <poll.h>
 #include <stdio.h>
+#include <sys/wait.h>
+#include <unistd.h>
 #include <unistd.h>
 
 enum { TAG = 7, SOON = 30000 };
@@ -200,6 +204,117 @@ START_TEST(closing_drains_and_lets_any_thread_publish)
 }
 END_TEST
 
+/* Each event in flight lets an outside thread publish another one. */
+START_TEST(closing_ends_although_another_thread_keeps_publishing)
+{
+    int result = 1;
+    begin("ack=explicit");
+    publish(0, 2);
+    evbus_event *event = take(2);
+    ck_assert_int_eq(evbus_close_async(bus, -1, on_closed, NULL), 0);
+    for (int round = 0; result > 0; round++) {
+        ck_assert_int_le(round, EVB_HOPS_MOST);
+        thread_join(thread_start(publish_elsewhere, &result));
+        finish(event);
+        event = result > 0 ? take(2) : NULL;
+    }
+    ck_assert_int_eq(evbus_close(bus, SOON), 0);
+    end();
+}
+END_TEST
+
+START_TEST(child_cannot_complete_its_parents_event)
+{
+    int status;
+    begin("ack=explicit");
+    publish(0, 0);
+    evbus_event *event = take(0);
+    pid_t child = fork();
+    if (child == 0) {
+        int rc = evbus_event_ack(event);
+        evbus_event_unref(event);
+        end();
+        _exit(rc != EVBUS_EFORK);
+    }
+    ck_assert(waitpid(child, &status, 0) == child && status == 0);
+    finish(event);
+    end();
+}
+END_TEST
+
+/* No kind of subscription keeps the others waiting. */
+START_TEST(subscriptions_of_both_kinds_share_a_queue)
+{
+    int counts[3] = {0};
+    evbus_event *event;
+    int64_t tag;
+    begin("ack=explicit");
+    evbus_sub *plain = evbus_queue_subscribe(queue, "t.*", NULL, TAG + 1);
+    evbus_sub *other = evbus_queue_subscribe(queue, "t.*", "ack=explicit batch=4", TAG + 2);
+    for (int n = 0; n < 50; n++)
+        publish(0, n);
+    for (int n = 0; n < 150; n++) {
+        ck_assert_int_eq(evbus_queue_next(queue, 0, &event, &tag), 1);
+        ck_assert_int_eq(number_of(event), counts[tag - TAG]++);
+        evbus_events_finish(&event, 1);
+        ck_assert(n < 4 || (counts[0] && counts[1] && counts[2]));
+    }
+    expect_nothing();
+    evbus_unsubscribe(plain);
+    evbus_unsubscribe(other);
+    end();
+}
+END_TEST
+
+static void subscribe_and_unsubscribe(void)
+{
+    evbus_queue *own = evbus_queue_open(bus, NULL);
+    evbus_sub *one = evbus_queue_subscribe(own, "t.*", "ack=explicit limit=2 key=attr:k", 0);
+    ck_assert_msg(one || strstr(evbus_last_error(), "out of memory"), "%s", evbus_last_error());
+    if (one)
+        evbus_unsubscribe(one);
+    evbus_queue_free(own);
+}
+
+START_TEST(subscribing_survives_each_failed_allocation)
+{
+    begin("ack=explicit");
+    for (long good = 0, left = -1; left < 0; good++) {
+        atomic_store(&memory_left, good);
+        subscribe_and_unsubscribe();
+        left = atomic_exchange(&memory_left, -1);
+    }
+    ck_assert_int_eq(evbus_close(bus, SOON), 0);
+    end();
+    ck_assert_int_le(atomic_load(&memory_live), 3); /* the records of threads */
+}
+END_TEST
+
+/* The loop runs only when the program lets it. */
+START_TEST(works_on_the_programs_event_base)
+{
+    struct event_base *base = event_base_new();
+    bus = evbus_open_on(base, NULL);
+    queue = evbus_queue_open(bus, NULL);
+    sub = evbus_queue_subscribe(queue, "t.*", "ack=explicit", TAG);
+    publish(0, 0);
+    evbus_event *event;
+    ck_assert_int_eq(evbus_queue_next(queue, 0, &event, NULL), 1);
+    ck_assert_int_eq(evbus_close_async(bus, SOON, on_closed, NULL), 0);
+    for (int turn = 0; turn < 5; turn++)
+        event_base_loop(base, EVLOOP_ONCE);
+    ck_assert_int_eq(atomic_load(&closed), 0);
+    if (_i)
+        ck_assert_int_eq(evbus_event_ack(event), 0);
+    while (_i && !atomic_load(&closed))
+        event_base_loop(base, EVLOOP_ONCE);
+    end();
+    event_base_free(base);
+    ck_assert_int_eq(evbus_event_ack(event), _i ? EVBUS_ENOENT : EVBUS_ECLOSED);
+    evbus_event_unref(event);
+}
+END_TEST
+
 static void on_log(int level, const char *line, void *user)
 {
     (void)level;
@@ -345,6 +460,11 @@ int main(void)
     tcase_add_loop_test(tests, end_is_reported_after_the_last_event_in_flight, 0, 2);
     tcase_add_test(tests, closing_drains_and_lets_any_thread_publish);
     tcase_add_loop_test(tests, closing_ends_and_reports_what_is_left, 0, 3);
+    tcase_add_test(tests, closing_ends_although_another_thread_keeps_publishing);
+    tcase_add_test(tests, child_cannot_complete_its_parents_event);
+    tcase_add_test(tests, subscriptions_of_both_kinds_share_a_queue);
+    tcase_add_test(tests, subscribing_survives_each_failed_allocation);
+    tcase_add_loop_test(tests, works_on_the_programs_event_base, 0, 2);
     tcase_add_test(tests, trace_hook_sees_each_result);
     tcase_add_loop_test(tests, threads_share_a_subscription, 0, 2);
     tcase_add_loop_test(tests, event_survives_a_failed_allocation, 0, 2);
