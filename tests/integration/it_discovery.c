@@ -365,6 +365,34 @@ START_TEST(masters_behind_one_port_are_selected_by_sni)
 }
 END_TEST
 
+/* The nodes have no host names, so MOVED names the new master as ":port" or "?:port". */
+START_TEST(moved_slot_is_found_without_an_endpoint)
+{
+    enum { FIRST_PARTITION_SLOT = 13907, TYPES = 48 };
+    static const char *const endpoints[] = {"unknown-endpoint", "hostname"};
+    struct cluster cluster;
+    atomic_int count = 0;
+    cluster_start(&cluster, MASTERS, false);
+    evbus *bus = bus_with("redis.url", cluster.url, NULL);
+    evbus *sender = bus_with("redis.url", cluster.url, NULL);
+    for (int i = 0; i < TYPES; i++)
+        bus_subscribe(bus, text_of("job.%d", i), NULL, handle_count, &count);
+    for (int k = 0; k < 2; k++) {
+        expect_connected(bus, SOON);
+        expect_connected(sender, SOON);
+        for (int i = 0; i < MASTERS; i++)
+            configure(cluster.node[i], "cluster-preferred-endpoint-type", endpoints[k]);
+        cluster_move(&cluster, FIRST_PARTITION_SLOT, k);
+        for (int i = 0; i < TYPES; i++)
+            bus_publish(sender, text_of("job.%d", i), "1");
+        expect_count(&count, (k + 1) * TYPES, SOON);
+    }
+    bus_end(sender);
+    bus_end(bus);
+    cluster_free(&cluster);
+}
+END_TEST
+
 /* ---- Sentinels ---- */
 
 /* After a partition, the first Sentinel still names the old master. The second has a later epoch. */
@@ -397,6 +425,7 @@ int main(int argc, char **argv)
     ADD(timeout_reports_the_cause);
     ADD(certificate_matches_address_or_hostname);
     ADD(masters_behind_one_port_are_selected_by_sni);
+    ADD(moved_slot_is_found_without_an_endpoint);
     ADD(named_sentinel_reports_the_failover);
     return suite_run(suite, argc, argv);
 }
