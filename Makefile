@@ -13,7 +13,7 @@ SRC := $(addprefix lib/base/, ascii.c err.c alloc.c pool.c clock.c fork.c ending
 	$(addprefix lib/redis/outbox/, item.c window.c account.c tail.c spool.c outbox.c \
 		outbox_write.c outbox_rewind.c outbox_reply.c) \
 	$(addprefix lib/redis/history/, stream.c cursor.c reader.c recovery.c) \
-	$(addprefix lib/redis/, group_index.c heart.c shard_redirect.c shard_server.c shard.c shard_pump.c) \
+	$(addprefix lib/redis/, group_index.c heart.c shard_cluster.c shard_server.c shard.c shard_pump.c) \
 	$(addprefix lib/bus/, partition.c bus.c waiter.c sub_options.c feature.c interest.c deliver.c publish.c receive.c recover.c tell.c \
 		started.c subscribe.c report.c metrics_text.c connect.c flush.c close.c restore_outbox.c open.c default.c) \
 	$(addprefix lib/features/, features.c poll.c) \

@@ -158,6 +158,12 @@ void evb_bus_warn(struct evbus *bus)
     }
 }
 
+void evb_bus_advise(struct evbus *bus, const char *advice)
+{
+    if (atomic_exchange(&bus->advice, advice) != advice)
+        evb_log(&bus->log, EVBUS_LOG_WARNING, "%s", advice);
+}
+
 bool evb_bus_post(struct evbus *bus, struct evb_job *job)
 {
     struct evb_thread *thread = evb_thread_self();

@@ -68,12 +68,14 @@ struct evbus {
     size_t max_data;
     int check; /* EVB_CHECK_* */
     bool wants_redis, redis_only, take_foreign, keeps_history;
+    bool sharded;                 /* cluster.nodes with cluster.sharding=yes */
     bool dedups;                  /* publish.dedup is set, and the bus uses Redis */
     const char *exclude;          /* patterns of what history does not keep */
     struct evb_forms forms;       /* of the events for Redis */
     int64_t opened_ms, opened_us; /* monotonic; Unix time */
     /* Any thread: how long Redis was away, and since when it is (monotonic); 0: it is not. */
     _Atomic int64_t away_ms, away_since_ms;
+    _Atomic(const char *) advice; /* static: the setting that does not suit its use; NULL: none */
     struct evb_redis_hooks hooks;
 
     struct evb_log log;
@@ -163,6 +165,8 @@ static inline int evb_bus_check_open(const struct evbus *bus)
 int evb_bus_may_wait(const struct evbus *bus, const char *call, int timeout_ms);
 /* Logs what is amiss with the settings, once, when there is a function for it. */
 void evb_bus_warn(struct evbus *bus);
+/* Logs which setting to change, and shows it in the health report. `advice` is static. */
+void evb_bus_advise(struct evbus *bus, const char *advice);
 /* To the loop, from a thread that nothing else keeps from running when the bus ends. False: the bus
  * is closed, and the job is still the caller's. */
 bool evb_bus_post(struct evbus *bus, struct evb_job *job);

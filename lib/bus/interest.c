@@ -215,7 +215,7 @@ void evb_interest_lacks(const struct evbus *bus, struct evb_entry *entry, char *
     else
         evb_buf_text(&name, bus->partition->all);
     struct evb_need need = {evb_entry_lacks(entry),
-                            bus->cluster ? "ssubscribe"
+                            bus->sharded ? "ssubscribe"
                             : pattern    ? "psubscribe"
                                          : "subscribe",
                             pattern ? EVB_CHANNEL_PATTERN : EVB_CHANNEL_EXACT, name.data,

@@ -64,11 +64,11 @@ static void on_link_up(struct evb_partition *part)
         evb_waiter_end_all(&bus->waiters, 0);
 }
 
-/* In a Cluster: was, or is, all of it connected? */
+/* With sharding: was, or is, all of it connected? */
 static bool is_whole(const struct evb_partition *except)
 {
     const struct evbus *bus = except->bus;
-    bool whole = bus->cluster != NULL;
+    bool whole = bus->sharded;
     EVB_PARTITIONS(bus, part)
         whole = whole && (part == except || evb_partition_is_ready(part));
     return whole;
@@ -223,6 +223,11 @@ static const char *text(const struct evbus *bus, enum evb_cfg id)
     return evb_config_text(bus->config, id);
 }
 
+static bool uses_cluster(const struct evbus *bus)
+{
+    return bus->wants_redis && text(bus, EVB_CFG_CLUSTER_NODES)[0];
+}
+
 static struct evb_login login_settings(const struct evbus *bus)
 {
     void *user;
@@ -287,7 +292,7 @@ static struct evb_stream_settings stream_settings(const struct evb_partition *pa
     const struct evbus *bus = part->bus;
     return (struct evb_stream_settings){
         .enabled = bus->keeps_history,
-        .sharded = bus->cluster != NULL,
+        .sharded = bus->sharded,
         .bundles = number(bus, EVB_CFG_PUBLISH_COALESCE),
         .key_prefix = bus->wants_redis ? text(bus, EVB_CFG_KEY_PREFIX) : NULL,
         .node = bus->node,
@@ -324,6 +329,7 @@ static int open_redis(struct evb_partition *part)
                                      .login = login_settings(bus),
                                      .tls = tls_settings(bus),
                                      .cluster = bus->cluster,
+                                     .trunks = bus->sharded ? &bus->cluster->trunks : NULL,
                                      .rider = part->number,
                                      .all = part->all,
                                      .account = &part->bus->account,
@@ -363,7 +369,7 @@ static int open_cluster(struct evbus *bus)
                                        .login = login_settings(bus),
                                        .tls = tls_settings(bus),
                                        .max_frame = max_frame(bus)};
-    if (bus->partition->count == 1)
+    if (!uses_cluster(bus))
         return 0;
     bus->cluster = evb_calloc(1, sizeof *bus->cluster);
     if (!bus->cluster)
@@ -422,8 +428,8 @@ static int read_settings(struct evbus *bus, const evbus_config *config)
     bus->dedups = bus->wants_redis && number(bus, EVB_CFG_PUBLISH_DEDUP) > 0;
     bus->exclude = text(bus, EVB_CFG_HISTORY_EXCLUDE);
     evb_forms_init(&bus->forms, bus->config);
-    struct evb_partition_settings set = {bus, bus->config, bus->node,
-                                         bus->wants_redis && text(bus, EVB_CFG_CLUSTER_NODES)[0]};
+    bus->sharded = uses_cluster(bus) && number(bus, EVB_CFG_CLUSTER_SHARDING);
+    struct evb_partition_settings set = {bus, bus->config, bus->node, bus->sharded};
     if (!(bus->partition = evb_partitions_new(&set)))
         return EVBUS_ENOMEM;
     evb_log_init(&bus->log, bus->source, (int)number(bus, EVB_CFG_LOG_LEVEL));
@@ -433,12 +439,23 @@ static int read_settings(struct evbus *bus, const evbus_config *config)
     return evb_log_set(&bus->log, atomic_load(&bus->log.level), evb_log_print, NULL);
 }
 
+/* These formats exist to exchange events with clients that know nothing of partitions. */
+static void check_format(struct evbus *bus)
+{
+    int format = (int)evb_config_by_type(bus->config, EVB_CFG_WIRE_FORMAT, NULL, 0);
+    if (bus->sharded && format >= EVB_FORMAT_ZKP)
+        evb_bus_advise(bus, "wire.format names an existing system, but sharding changes the names "
+                            "of channels and lock keys, so its clients share no events or locks "
+                            "with this bus: set cluster.sharding=no");
+}
+
 static void start_job(struct evb_job *job)
 {
     struct evb_waiter *starter = evb_waiter_of(job);
     struct evbus *bus = starter->bus;
     const char *ignored;
     evb_bus_warn(bus);
+    check_format(bus);
     for (int i = 0; (ignored = evb_config_ignored(bus->config, i)); i++)
         evb_log(&bus->log, EVBUS_LOG_INFO, "%s", ignored);
     evb_started_announce(bus);

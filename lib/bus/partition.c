@@ -49,6 +49,7 @@ struct evb_partition *evb_partitions_new(const struct evb_partition_settings *se
         evb_fault_init(&all[i].redis.no_history);
         evb_fault_init(&all[i].redis.refusal);
         evb_fault_init(&all[i].redis.missing);
+        evb_fault_init(&all[i].redis.advice);
         good = name_channels(&all[i], settings) && good;
     }
     if (all && good)
@@ -68,6 +69,7 @@ void evb_partitions_free(struct evb_partition *all)
         evb_fault_fini(&all[i].redis.no_history);
         evb_fault_fini(&all[i].redis.refusal);
         evb_fault_fini(&all[i].redis.missing);
+        evb_fault_fini(&all[i].redis.advice);
     }
     evb_free(all);
 }

@@ -1,7 +1,7 @@
 /*
- * partition.h - where events live in Redis: a plain server has one partition, a Cluster several,
- * which its masters share. A type lies in one of them. Each has connections, an outbox, a history
- * and numbers of its own.
+ * partition.h - where events live in Redis: a sharded Cluster has several partitions, which its
+ * masters share, and any other topology has one. A type lies in one of them. Each has connections,
+ * an outbox, a history and numbers of its own.
  */
 #ifndef EVB_PARTITION_H
 #define EVB_PARTITION_H
@@ -12,7 +12,7 @@
 
 struct evbus;
 
-enum { EVB_PARTITIONS_MOST = EVB_RIDERS }; /* what a Cluster has: recorded there */
+enum { EVB_PARTITIONS_MOST = EVB_RIDERS }; /* what a sharded Cluster has: recorded there */
 
 extern const char *const evb_partition_tags[EVB_PARTITIONS_MOST]; /* their hash tags */
 

@@ -252,7 +252,7 @@ static struct evb_item *encode_for_type(const struct evbus *bus, evbus_event *ev
                                         const struct evb_publish *publish)
 {
     struct evb_item *item = evb_item_encode(
-        publish->part->prefix, publish->part->prefix_length, bus->cluster != NULL, event, local,
+        publish->part->prefix, publish->part->prefix_length, bus->sharded, event, local,
         publish->later ? (struct evb_form){0}
                        : evb_forms_of(&bus->forms, event->type.ptr, event->type.length));
     if (!is_deduplicated(bus, event) || publish->extra || !item || evb_item_dedup(item, event->id))
@@ -267,7 +267,7 @@ static struct evb_item *make_item(const struct evbus *bus, evbus_event *event, b
 {
     const struct evb_publish_extra *extra = extra_of(publish);
     if (publish->route == EVB_ROUTE_OUTBOX && extra->channel.ptr)
-        return evb_item_encode_to(extra->channel, bus->cluster != NULL, event, local);
+        return evb_item_encode_to(extra->channel, bus->sharded, event, local);
     if (publish->route == EVB_ROUTE_OUTBOX)
         return encode_for_type(bus, event, local, publish);
     struct evb_item *item = evb_pool_take(sizeof *item, NULL);

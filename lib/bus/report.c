@@ -317,17 +317,28 @@ static bool is_redis_full(const struct evbus *bus)
     return false;
 }
 
+/* Which setting to change; "": none. */
+static void find_advice(const struct evbus *bus, char out[EVB_FAULT_TEXT])
+{
+    const char *advice = atomic_load(&bus->advice);
+    EVB_PARTITIONS(bus, part)
+        if (evb_fault_read(&part->redis.advice, out, EVB_FAULT_TEXT))
+            return;
+    snprintf(out, EVB_FAULT_TEXT, "%s", advice ? advice : "");
+}
+
 static void write_redis(struct evb_buf *out, const struct evbus *bus)
 {
     static const char *const verify[] = {"full", "ca", "none"};
     const struct evb_redis *redis = &worst(bus)->redis;
     char address[600], sentinel[600], error[EVB_FAULT_TEXT], missing[EVB_FAULT_TEXT],
-        latency_ms[40] = "null";
+        advice[EVB_FAULT_TEXT], latency_ms[40] = "null";
     enum evb_redis_state state = (enum evb_redis_state)atomic_load(&redis->state);
     bool connected = state == EVB_REDIS_READY, tls = redis->set.tls.enabled;
     int64_t rtt_us = gauge_rtt(bus), retry_ms = atomic_load(&redis->retry_at_ms);
     int64_t left_ms = retry_ms - evb_clock_mono_ms();
     find_address(bus, address, sentinel, sizeof address);
+    find_advice(bus, advice);
     if (rtt_us >= 0)
         snprintf(latency_ms, sizeof latency_ms, "%lld.%03d", (long long)rtt_us / 1000,
                  (int)(rtt_us % 1000));
@@ -352,6 +363,7 @@ static void write_redis(struct evb_buf *out, const struct evbus *bus)
         {"latency_ms", .json = latency_ms},
         {"retry_in_ms", .json = retry_ms ? NULL : "null", .number = left_ms > 0 ? left_ms : 0},
         {"cluster", .json = truth(bus->cluster || atomic_load(&redis->several))},
+        {"advice", .json = advice[0] ? NULL : "null", .text = advice},
         {"missing_commands", .json = missing[0] ? NULL : "null", .text = missing},
         {"error_code", .number = code},
         {"last_error", .json = error[0] ? NULL : "null", .text = error}};

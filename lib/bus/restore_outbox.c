@@ -147,7 +147,7 @@ static struct evb_item *make_item(struct evb_partition *part, const struct evb_r
                                   struct evb_text type)
 {
     struct evb_text prefix = {part->prefix, (uint32_t)part->prefix_length};
-    struct evb_item *item = evb_item_restore(prefix, type, part->count > 1, record->envelope);
+    struct evb_item *item = evb_item_restore(prefix, type, part->bus->sharded, record->envelope);
     if (!item)
         return NULL;
     item->outbox = &part->redis.outbox;
@@ -282,7 +282,7 @@ int evb_restore_open(struct evbus *bus)
         .path = evb_config_text(bus->config, EVB_CFG_OUTBOX_FILE),
         .room = bytes + bytes / 8,
         .sync = (enum evb_spool_sync)evb_config_number(bus->config, EVB_CFG_OUTBOX_SYNC),
-        .sharded = bus->cluster != NULL,
+        .sharded = bus->sharded,
         .tags = evb_partition_tags,
         .tag_count = EVB_PARTITIONS_MOST};
     if (!set.path[0])

@@ -117,10 +117,16 @@ static bool is_system(const char *pattern)
     return evb_type_is_system(text, strlen(text));
 }
 
-/* In a Cluster the types of a pattern lie in several partitions, and a place is in one of them. */
-static int check_types(const struct evbus *bus, const struct evb_sub_options *options,
+/* With sharding the types of a pattern lie in several partitions, and a place is in one of them. */
+static int check_types(struct evbus *bus, const struct evb_sub_options *options,
                        const char *pattern)
 {
+    static const char shared[] =
+        "in a sharded Redis Cluster, a group, durable, leader or claim needs one exact type: "
+        "subscribe once for each, or set cluster.sharding=no in all processes";
+    static const char plain[] =
+        "in a sharded Redis Cluster, a pattern brings this process the events of all types: set "
+        "cluster.patterns=yes to accept that, or cluster.sharding=no in all processes";
     const char *what = options->durable  ? "durable"
                        : options->group  ? "group"
                        : options->leader ? "leader"
@@ -129,19 +135,14 @@ static int check_types(const struct evbus *bus, const struct evb_sub_options *op
     if (options->scope == EVB_SCOPE_LOCAL || is_system(pattern) ||
         evb_partition_of_pattern(bus->partition, pattern, strlen(pattern)))
         return 0;
+    if (!what && evb_config_number(bus->config, EVB_CFG_CLUSTER_PATTERNS))
+        return 0;
+    const char *advice = what ? shared : plain;
+    evb_bus_advise(bus, advice);
     if (what)
-        return evb_fail(
-            EVBUS_ENOTSUP,
-            "subscription option %s with the pattern %s: in a Redis Cluster it needs one "
-            "exact type; subscribe once for each",
-            what, pattern);
-    if (!evb_config_number(bus->config, EVB_CFG_CLUSTER_PATTERNS))
-        return evb_fail(
-            EVBUS_ENOTSUP,
-            "%s: in a Redis Cluster patterns bring this process the events of all types: "
-            "cluster.patterns=yes says that this is meant",
-            pattern);
-    return 0;
+        return evb_fail(EVBUS_ENOTSUP, "subscription option %s with the pattern %s: %s", what,
+                        pattern, advice);
+    return evb_fail(EVBUS_ENOTSUP, "%s: %s", pattern, advice);
 }
 
 static int attach_features(evbus_sub *sub, const struct evb_sub_options *options,

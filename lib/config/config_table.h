@@ -66,9 +66,12 @@ X(SENTINEL_TLS, "sentinel.tls", CHOICE, "auto|yes|no", 0, 0, "auto", false, "",
 
 X(CLUSTER_NODES, "cluster.nodes", TEXT, NULL, 0, 4096, "", false, "REDIS_CLUSTER_NODES",
   "seed nodes, such as 'h1:6379, h2'; one reachable node is enough; the default port is 6379")
+X(CLUSTER_SHARDING, "cluster.sharding", BOOL, NULL, 0, 0, "yes", false, "",
+  "yes: spread the event types over the masters; no: use one master and ordinary channels, so that "
+  "all patterns work and other Pub/Sub clients take part; the same in all processes")
 X(CLUSTER_PATTERNS, "cluster.patterns", BOOL, NULL, 0, 0, "no", false, "",
-  "allow pattern subscriptions with cluster.nodes; a process that has one receives the events of "
-  "all types")
+  "allow pattern subscriptions in a sharded Cluster; a process that has one receives the events "
+  "of all types")
 
 X(TLS_ENABLED, "tls.enabled", BOOL, NULL, 0, 0, "no", false, "REDIS_SSL REDIS_TLS",
   "use TLS; rediss:// in redis.url does the same")

@@ -130,7 +130,7 @@ static void explain(const struct evb_redis *redis, const char *why, char *out, s
 static void log_loss(struct evb_redis *redis, enum evb_redis_state was, bool last, int error,
                      const char *text)
 {
-    struct evb_trunks *trunks = redis->set.cluster ? &redis->set.cluster->trunks : NULL;
+    struct evb_trunks *trunks = redis->set.trunks;
     char *told = trunks ? trunks->told : redis->told;
     bool begins = !trunks && (was == EVB_REDIS_READY || redis->backoff.attempts == 0);
     bool news = begins || (last && strcmp(text, told) != 0);
@@ -161,7 +161,7 @@ void evb_pair_lose(struct evb_redis *redis, int error, const char *why)
     if (was != EVB_REDIS_READY) {
         evb_count(redis->metrics, EVB_COUNT_connect_errors, 1);
         evb_count_cause(redis->metrics, EVB_CAUSES_CONNECT, error, 1);
-    } else if (!redis->set.cluster) { /* where the bus counts */
+    } else if (!redis->set.trunks) { /* where the bus counts */
         evb_count(redis->metrics, EVB_COUNT_disconnects, 1);
         evb_count_cause(redis->metrics, EVB_CAUSES_DISCONNECT, error, 1);
     }
@@ -193,7 +193,7 @@ int evb_redis_prepare(struct evb_redis *redis)
 /* Shared connections sign in by themselves. */
 static int ride(struct evb_redis *redis, const struct evb_address *address)
 {
-    struct evb_trunks *trunks = &redis->set.cluster->trunks;
+    struct evb_trunks *trunks = redis->set.trunks;
     const char *tag = redis->set.stream.tag;
     int rc = evb_trunks_ride(trunks, &redis->publisher, false, redis->set.rider, tag, address);
     if (rc == 0)
@@ -221,7 +221,7 @@ static void dial(struct evb_redis *redis)
     const struct evb_address *address = evb_target_now(&redis->target);
     evb_pair_enter(redis, EVB_REDIS_DIALING, address->path ? address->path : address->host);
     evb_timer_set(&redis->timer, redis->set.connect_timeout_ms);
-    int rc = redis->set.cluster ? ride(redis, address) : connect_pair(redis, address);
+    int rc = redis->set.trunks ? ride(redis, address) : connect_pair(redis, address);
     if (rc != 0)
         evb_pair_lose(redis, rc, evbus_last_error());
 }
@@ -317,11 +317,13 @@ static void maybe_ready(struct evb_redis *redis)
     evb_backoff_works(&redis->backoff);
     atomic_store(&redis->attempts, 0);
     evb_fault_set(&redis->fault, 0, "");
-    evb_count(redis->metrics, EVB_COUNT_connects, !redis->set.cluster);
+    if (!atomic_load(&redis->several))
+        evb_fault_set(&redis->advice, 0, "");
+    evb_count(redis->metrics, EVB_COUNT_connects, !redis->set.trunks);
     evb_timer_set(&redis->timer, redis->set.ping_interval_ms);
     evb_login_forget(&redis->login); /* a connection for groups, opened now, asks for its own */
-    if (redis->set.cluster)
-        redis->set.cluster->trunks.told[0] = '\0';
+    if (redis->set.trunks)
+        redis->set.trunks->told[0] = '\0';
     evb_pair_enter(redis, EVB_REDIS_READY, "connected");
 }
 
@@ -362,7 +364,7 @@ static bool rests(struct evb_redis *redis)
                 atomic_load(&redis->stream.full) || redis->subs.put_off ||
                 redis->stream.fence_denied_ms;
     redis->busy = false;
-    return redis->set.cluster && !busy && redis->heart.fence.arrived &&
+    return redis->set.trunks && !busy && redis->heart.fence.arrived &&
            !evb_trunk_is_turn(&redis->publisher, redis->set.ping_interval_ms);
 }
 
@@ -377,6 +379,8 @@ static void beat(struct evb_redis *redis)
     if (rests(redis))
         return;
     evb_heart_beat(&redis->heart, &redis->asks, &redis->subs, &redis->login);
+    if (!redis->heart.fence.with_history || redis->heart.fence.no_inbox)
+        evb_shard_check_slot(redis); /* otherwise the barrier has keys */
     evb_grouped_beat(&redis->grouped);
     await_answers(redis);
 }
@@ -392,7 +396,7 @@ static bool is_at_large(struct evb_redis *redis)
 
 static void lose_server(struct evb_redis *redis, int error, const char *why)
 {
-    if (redis->set.cluster)
+    if (redis->set.trunks)
         evb_trunk_fail(&redis->publisher, error, why);
     else
         evb_pair_lose(redis, error, why);
@@ -450,7 +454,7 @@ static void on_role(const struct evb_reply *reply, void *user)
     if (evb_pair_state(redis) == EVB_REDIS_READY && !redis->refused_ms)
         evb_window_hear(&redis->outbox.window);
     int rc = evb_role_read(&redis->login, reply, &redis->server, &redis->lacks, why, sizeof why);
-    if (rc != 0 && redis->set.cluster)
+    if (rc != 0 && redis->set.trunks)
         lose_server(redis, rc, why);
     else
         go_on(redis, rc, why);
@@ -596,6 +600,17 @@ static void lose_subscriber(struct evb_redis *redis, int error, const char *why)
     evb_pair_lose(redis, error, why);
 }
 
+/* `pattern` NULL: by its exact channel. */
+static void on_event(struct evb_redis *redis, const struct evb_reply *channel,
+                     const struct evb_reply *payload, const struct evb_reply *pattern)
+{
+    struct evb_reply envelope = *payload;
+    if (evb_shard_accepts(redis, &envelope))
+        redis->hooks->message(channel, &envelope, pattern, redis->user);
+    else
+        lose_subscriber(redis, EVBUS_EAWAY, "subscriber connection: another master stores events");
+}
+
 /* To the channel of all events the script puts the event's own channel in front of it. */
 static void on_any(struct evb_redis *redis, const struct evb_reply *all,
                    const struct evb_reply *payload)
@@ -644,7 +659,7 @@ static void on_message(struct evb_redis *redis, const struct evb_reply *channel,
     else if (redis->set.all && !strcmp(channel->text, redis->set.all))
         on_any(redis, channel, payload);
     else
-        redis->hooks->message(channel, payload, NULL, redis->user);
+        on_event(redis, channel, payload, NULL);
 }
 
 /* Consumers must drain Redis without any subscription. No fence arrives, so what is published from
@@ -676,12 +691,12 @@ static void subscriber_reply(struct evb_link *link, const struct evb_reply *repl
             evb_subs_start(&redis->subs, link);
         }
     } else if (evb_reply_is_message(reply) ||
-               (redis->set.cluster && evb_reply_is_smessage(reply))) {
+               (redis->subs.sharded && evb_reply_is_smessage(reply))) {
         on_message(redis, reply->item[1], reply->item[2]);
     } else if (evb_reply_is_pmessage(reply)) {
         if (strcmp(reply->item[2]->text, redis->set.inbox) != 0 &&
             !is_control(redis, reply->item[2]->text))
-            redis->hooks->message(reply->item[2], reply->item[3], reply->item[1], redis->user);
+            on_event(redis, reply->item[2], reply->item[3], reply->item[1]);
     } else {
         rc = evb_subs_reply(&redis->subs, reply, why, sizeof why);
         if (rc == EVBUS_EAWAY) /* before it is READY no heartbeat asks again */
@@ -698,15 +713,14 @@ static void subscriber_reply(struct evb_link *link, const struct evb_reply *repl
 /* ---- connections come and go ---- */
 
 /* The shared connections are signed in. */
-static void join_cluster(struct evb_redis *redis)
+static void join_trunks(struct evb_redis *redis)
 {
     redis->server = *evb_trunk_server(&redis->publisher);
-    redis->login.no_hello = redis->set.cluster->trunks.login.no_hello;
+    redis->login.no_hello = redis->set.trunks->login.no_hello;
     if (!evb_server_is(&redis->server, 7, 0)) {
         evb_pair_lose(
             redis, EVBUS_ENOTSUP,
-            "cluster.nodes needs Redis 7.0 or later; redis.host works with older clusters, "
-            "without history, groups and leaders");
+            "sharding needs Redis 7.0 or later: set cluster.sharding=no");
         return;
     }
     evb_subs_start(&redis->subs, &redis->subscriber);
@@ -723,11 +737,12 @@ static void link_up(struct evb_link *link, void *user)
     evb_pair_enter(redis, EVB_REDIS_HANDSHAKE, "connected");
     redis->asked_missing = false;
     redis->cluster = EVB_CLUSTER_NONE;
+    redis->master[0] = '\0';
     atomic_store(&redis->several, false);
     evb_fault_set(&redis->missing, 0, redis->login.no_hello ? "HELLO" : "");
     evb_stream_link_up(&redis->stream);
-    if (redis->set.cluster) {
-        join_cluster(redis);
+    if (redis->set.trunks) {
+        join_trunks(redis);
         return;
     }
     evb_hello_send(&redis->publisher_hello, &redis->publisher, &redis->login);
@@ -848,7 +863,7 @@ int evb_redis_init(struct evb_redis *redis, const struct evb_redis_settings *set
                   &redis->stream.scripts);
     evb_list_init(&redis->replica_waits);
     evb_heart_init(&redis->heart, settings->inbox, &redis->stream, on_role, on_fence_reply, redis);
-    evb_subs_init(&redis->subs, settings->cluster != NULL, on_decided, &redis->lacks, redis);
+    evb_subs_init(&redis->subs, settings->stream.sharded, on_decided, &redis->lacks, redis);
     evb_target_init(&redis->target, loop, settings->host, settings->path, settings->port,
                     evb_pair_found, redis);
     if (settings->sentinel.hosts && settings->sentinel.hosts[0]) {
@@ -858,7 +873,7 @@ int evb_redis_init(struct evb_redis *redis, const struct evb_redis_settings *set
     }
     if (settings->cluster)
         evb_target_sit(&redis->target, settings->cluster, evb_slot_of(settings->stream.tag));
-    redis->outbox.sharded = settings->cluster != NULL;
+    redis->outbox.sharded = settings->stream.sharded;
     evb_backoff_init(&redis->backoff, settings->backoff_ms, settings->backoff_max_ms);
     evb_recovery_init(&redis->recovery, &redis->stream, &redis->asks, &settings->recovery,
                       &hooks->recovery, user);

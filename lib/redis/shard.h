@@ -43,8 +43,9 @@ struct evb_redis_settings { /* borrowed texts live as long as the shard */
     struct evb_login login;
     struct evb_tls_settings tls;
     struct evb_cluster *cluster; /* borrowed; NULL: host, path or Sentinels count */
-    int rider;                   /* there: its number */
-    const char *all;             /* there: the channel of all its events, for patterns */
+    struct evb_trunks *trunks;   /* borrowed: shared connections; NULL: it has its own */
+    int rider;                   /* on those: its number */
+    const char *all;             /* if sharded: the channel of all its events, for patterns */
     struct evb_account *account; /* of its outbox */
     const char *inbox;           /* this node's own channel: fences come back on it */
     int64_t connect_timeout_ms, ping_interval_ms, ping_timeout_ms;
@@ -108,7 +109,9 @@ struct evb_redis {
     struct evb_lacks lacks;
     struct evb_timer timer, deadline, pause, wait_pause, expiry;
     enum { EVB_CLUSTER_NONE, EVB_CLUSTER_ASKED, EVB_CLUSTER_KNOWN } cluster; /* loop only */
-    atomic_bool several; /* it is a node of a Redis Cluster with more masters */
+    char master[EVB_MASTER_LENGTH + 1]; /* without sharding: its id; "": not known yet */
+    bool keyless;                       /* there: the user may not read the partition count */
+    atomic_bool several; /* redis.host is a node of a Redis Cluster with more masters */
     bool moves;          /* it reconnects on purpose: no failed attempt */
     struct {
         bool asked, confirms; /* one is under way; it follows one that succeeded */
@@ -129,6 +132,7 @@ struct evb_redis {
     struct evb_fault no_history; /* why the history is lacking */
     struct evb_fault refusal;    /* of a command that is being retried, with the remedy */
     struct evb_fault missing;    /* commands that the server does not have */
+    struct evb_fault advice;     /* the setting that does not suit this Cluster */
 };
 
 int evb_redis_init(struct evb_redis *redis, const struct evb_redis_settings *settings,
@@ -147,8 +151,8 @@ bool evb_redis_idle(struct evb_redis *redis);
 /* Waits until publish.replicas have all that was answered so far. The end of the connection removes
  * the wait from its list without a call; so can its owner. */
 void evb_redis_await(struct evb_redis *redis, struct evb_replica_wait *wait);
-/* Sends a WAIT if one is due. evb_redis_idle() does so itself, except in a Cluster: there it
- * follows the writes of all shards, so that it covers all that share the connection. */
+/* Sends a WAIT if one is due. evb_redis_idle() does so itself, except on a shared connection: there
+ * it follows the writes of all shards, so that it covers all that share the connection. */
 void evb_redis_await_replicas(struct evb_redis *redis);
 
 /* Its state machine. */
@@ -160,12 +164,19 @@ void evb_pair_lose(struct evb_redis *redis, int error, const char *why);
 /* The target's hook: its addresses are known, or `why` not. */
 void evb_pair_found(const char *why, void *redis);
 
-/* shard_redirect.c. Takes any error reply; true: it was MOVED, and has ended the connections. */
+/* shard_cluster.c. False until the checks that a node of a Cluster needs have passed. */
+bool evb_shard_knows_cluster(struct evb_redis *redis);
+/* Takes any error reply; true: it was MOVED, and has ended the connections. */
 bool evb_shard_redirect(struct evb_redis *redis, const struct evb_link *link, const char *error);
 void evb_shard_bar_scripts(struct evb_redis *redis, const char *masters);
+/* Without sharding: sends a command that is answered with MOVED if the slot has moved. */
+void evb_shard_check_slot(struct evb_redis *redis);
+/* Removes the master's id from a message. False: another master has stored this event. */
+bool evb_shard_accepts(const struct evb_redis *redis, struct evb_reply *payload);
+/* Do the receiver counts of Redis cover all subscribers, not only those of one node? */
+bool evb_shard_counts_all(const struct evb_redis *redis);
 
-/* shard_server.c: what it learns of its server. The first two are false until that is known. */
-bool evb_shard_knows_cluster(struct evb_redis *redis);
+/* shard_server.c: what it learns of its server. The first is false until that is known. */
 bool evb_shard_restore(struct evb_redis *redis); /* what it lacks goes again */
 void evb_shard_note_error(struct evb_redis *redis, char *error);
 void evb_shard_note_refusal(struct evb_redis *redis, const char *error, const char *command);

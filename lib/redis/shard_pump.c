@@ -47,7 +47,7 @@ enum { WAIT_MS = 500 }; /* the connection stands still meanwhile */
 static size_t sharers(struct evb_redis *redis, struct evb_redis *shards[EVB_RIDERS])
 {
     struct evb_link *links[EVB_RIDERS] = {&redis->publisher};
-    size_t count = redis->set.cluster ? evb_trunk_links(&redis->publisher, links) : 1;
+    size_t count = redis->set.trunks ? evb_trunk_links(&redis->publisher, links) : 1;
     for (size_t i = 0; i < count; i++)
         shards[i] = evb_container(links[i], struct evb_redis, publisher);
     return count;
@@ -137,7 +137,7 @@ static bool pump(struct evb_redis *redis)
             write_command(redis, items, count);
         evb_link_flush(link);
     } while (count && evb_link_backlog(link) == 0);
-    if (!redis->set.cluster)
+    if (!redis->set.trunks)
         evb_redis_await_replicas(redis);
     redis->busy = redis->busy || redis->outbox.written_count != before;
     return redis->outbox.written_count != before;

@@ -1,8 +1,7 @@
-/* shard_server.c - what a shard learns of its server before it is ready: whether that is a node
- * of a Redis Cluster, what it lacks of the events that were acknowledged, which commands it does
- * not have; and afterwards, whether a refusal has ended. Loop only. */
+/* shard_server.c - what a shard learns of its server before it is ready: what it lacks of the
+ * events that were acknowledged, which commands it does not have; and afterwards, whether a refusal
+ * has ended. Loop only. */
 #include "base/clock.h"
-#include "config/config.h"
 #include "redis/shard.h"
 #include <evbus.h>
 #include <stdio.h>
@@ -50,84 +49,6 @@ bool evb_shard_restore(struct evb_redis *redis)
     evb_asks_send(&redis->asks, words, on_mark, redis);
     evb_link_flush(&redis->publisher);
     return false;
-}
-
-/* ---- a node of a Redis Cluster ---- */
-
-/* "cluster_state:ok\r\n...cluster_size:3\r\n..." */
-static void on_cluster(const struct evb_reply *reply, void *user)
-{
-    struct evb_redis *redis = user;
-    if (!reply)
-        return;
-    const char *size =
-        reply->kind == EVB_REPLY_STRING ? strstr(reply->text, "cluster_size:") : NULL;
-    int masters = size ? atoi(size + sizeof "cluster_size:" - 1) : 1;
-    redis->cluster = EVB_CLUSTER_KNOWN;
-    if (evb_reply_is_error(reply, EVB_ERROR_DENIED))
-        evb_lacks_tell(&redis->lacks, EVB_LACK_CLUSTER, EVB_REMEDY(reply->text, "cluster|info"));
-    if (masters > 1)
-        evb_shard_bar_scripts(redis, EVB_NUMBER(masters));
-    redis->proceed(redis, 0, NULL);
-}
-
-static void ask_partitions(struct evb_redis *redis, bool read_only);
-
-/* With cluster.nodes: how many partitions the events are divided among stands with each of them. */
-static void on_partitions(const struct evb_reply *reply, void *user)
-{
-    struct evb_redis *redis = user;
-    char why[200];
-    if (!reply)
-        return;
-    if (evb_reply_is_error(reply, EVB_ERROR_OOM)) {
-        ask_partitions(redis, true); /* a later connection writes it if it is missing */
-        return;
-    }
-    bool same = reply->kind == EVB_REPLY_NIL ||
-                (reply->kind == EVB_REPLY_STRING && atoi(reply->text) == EVB_RIDERS);
-    if (same) {
-        redis->cluster = EVB_CLUSTER_KNOWN;
-        redis->proceed(redis, 0, NULL);
-        return;
-    }
-    bool error = reply->kind == EVB_REPLY_ERROR;
-    snprintf(why, sizeof why,
-             error ? "%.150s" : "the events lie in %.20s partitions, and this version has %d",
-             reply->text, EVB_RIDERS);
-    redis->proceed(redis, error ? EVBUS_EAWAY : EVBUS_ENOTSUP, why);
-}
-
-static void ask_partitions(struct evb_redis *redis, bool read_only)
-{
-    struct evb_buf key;
-    evb_buf_init(&key);
-    evb_buf_printf(&key, "%s:partitions", redis->stream.keys[EVB_KEY_STREAM]);
-    const char *claim[] = {"SET", key.data, EVB_NUMBER(EVB_RIDERS), "NX", "GET", NULL};
-    const char *look[] = {"GET", key.data, NULL}; /* only a service leaves a permanent key */
-    const char **words = redis->stream.set.role == EVB_ROLE_SERVICE && !read_only ? claim : look;
-    redis->cluster = EVB_CLUSTER_ASKED;
-    if (key.failed)
-        redis->publisher.gate.error = evb_gate_no_memory;
-    else
-        evb_asks_send(&redis->asks, words, on_partitions, redis);
-    evb_link_flush(&redis->publisher);
-    evb_buf_fini(&key);
-}
-
-bool evb_shard_knows_cluster(struct evb_redis *redis)
-{
-    static const char *const words[] = {"CLUSTER", "INFO", NULL};
-    if (redis->cluster == EVB_CLUSTER_NONE && redis->set.cluster)
-        ask_partitions(redis, false);
-    if (redis->cluster == EVB_CLUSTER_NONE && strcmp(redis->server.mode, "cluster") != 0)
-        return true;
-    if (redis->cluster == EVB_CLUSTER_NONE) {
-        redis->cluster = EVB_CLUSTER_ASKED;
-        evb_asks_send(&redis->asks, words, on_cluster, redis);
-        evb_link_flush(&redis->publisher);
-    }
-    return redis->cluster == EVB_CLUSTER_KNOWN;
 }
 
 /* ---- commands that the server refuses, or does not have ---- */

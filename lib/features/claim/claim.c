@@ -93,8 +93,9 @@ static int wait(evbus_sub *sub, int timeout_ms)
     (void)timeout_ms;
     if (!sub->extra->part[EVB_PART_claim] || !atomic_load(&bus->partition->redis.several))
         return 0;
-    return evb_fail(EVBUS_ENOTSUP, "claim: this is a Redis Cluster with several masters: none can "
-                                   "say who was first");
+    return evb_fail(EVBUS_ENOTSUP, "claim: this is a Redis Cluster with several masters: set "
+                                   "cluster.nodes instead of redis.host, and cluster.sharding=no "
+                                   "to keep the channel names");
 }
 
 const struct evb_feature evb_feature_claim = {.state = sizeof(struct evb_claims),

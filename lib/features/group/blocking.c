@@ -39,6 +39,8 @@ static void on_reply(struct evb_link *link, const struct evb_reply *reply, void 
         evb_backoff_works(&blocking->backoff);
         blocking->state = EVB_BLOCKING_IDLE;
     }
+    if (evb_reply_is_error(reply, EVB_ERROR_MOVED))
+        evb_shard_check_slot(blocking->redis);
     blocking->hooks->answer(reply, blocking->user);
 }
 

@@ -283,7 +283,7 @@ int evb_dead_store_bury(struct evbus *bus, evbus_event *letter, const struct evb
     if (freeze(bus, letter) == 0) {
         put_job(call, part, job);
         call->item =
-            evb_item_encode(part->prefix, part->prefix_length, bus->cluster != NULL, letter, false,
+            evb_item_encode(part->prefix, part->prefix_length, bus->sharded, letter, false,
                             evb_forms_of(&bus->forms, type.ptr, type.length));
     }
     if (!call->item || call->keys.failed || call->job.failed) {

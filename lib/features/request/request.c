@@ -217,11 +217,10 @@ static int judge_receivers(const struct evb_request *request, const evbus_event 
                  receivers <= (int64_t)subs->patterns.count + 1 + (all != NULL);
     if (redis->outbox.doubtful)
         return 0;
-    if (atomic_load(&redis->several)) /* it counts those of its own node */
-        return 0;
-    if (receivers == 0 ||
-        (known && receivers <= evb_subs_matching(subs, channel, length) +
-                                   (all ? evb_subs_matching(subs, all, strlen(all)) : 0)))
+    if (evb_shard_counts_all(redis) &&
+        (receivers == 0 ||
+         (known && receivers <= evb_subs_matching(subs, channel, length) +
+                                    (all ? evb_subs_matching(subs, all, strlen(all)) : 0))))
         return evb_fail(EVBUS_ENORESPONDER, "nobody listens to %s", event->type.ptr);
     if (redis->heart.fence.no_inbox)
         return evb_fail(EVBUS_EDENIED,

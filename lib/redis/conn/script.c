@@ -4,27 +4,36 @@
 #include <stdio.h>
 #include <string.h>
 
-/* The first line of each. */
-static const char *head_of(const struct evb_scripts *all)
-{
-    return all->sharded ? "local publish = 'SPUBLISH'\n" : "local publish = 'PUBLISH'\n";
-}
-
 /* SHA1 is how Redis names scripts (redis.io/commands/evalsha). */
-void evb_scripts_init(struct evb_scripts *all, bool sharded)
+static void make_digests(struct evb_scripts *all)
 {
     unsigned char digest[EVP_MAX_MD_SIZE];
     unsigned length;
     EVP_MD_CTX *context = EVP_MD_CTX_new();
-    *all = (struct evb_scripts){.sharded = sharded};
+    memset(all->digest, 0, sizeof all->digest);
     for (size_t n = 0; context && n < EVB_SCRIPTS; n++)
         if (EVP_DigestInit_ex(context, EVP_sha1(), NULL) == 1 &&
-            EVP_DigestUpdate(context, head_of(all), strlen(head_of(all))) == 1 &&
+            EVP_DigestUpdate(context, all->head, strlen(all->head)) == 1 &&
             EVP_DigestUpdate(context, evb_script_texts[n], strlen(evb_script_texts[n])) == 1 &&
             EVP_DigestFinal_ex(context, digest, &length) == 1)
             for (unsigned i = 0; i < 20; i++)
                 snprintf(all->digest[n] + 2 * i, 3, "%02x", digest[i]);
     EVP_MD_CTX_free(context);
+}
+
+void evb_scripts_init(struct evb_scripts *all, bool sharded)
+{
+    *all = (struct evb_scripts){.no_evalsha = false};
+    snprintf(all->head, sizeof all->head, "local publish, master = '%s'\n",
+             sharded ? "SPUBLISH" : "PUBLISH");
+    make_digests(all);
+}
+
+void evb_scripts_name_master(struct evb_scripts *all, const char *id)
+{
+    snprintf(all->head, sizeof all->head, "local publish, master = 'PUBLISH', '%s%.*s\"}'\n",
+             EVB_MASTER_MEMBER, EVB_MASTER_LENGTH, id);
+    make_digests(all);
 }
 
 /* How long what follows is: `kind` is '*' for words, '$' for the bytes of one. */
@@ -75,8 +84,8 @@ void evb_script_begin(const struct evb_scripts *all, struct evb_buf *out, enum e
         evb_script_word(out, digest, 40);
         return;
     }
-    put_length(out, '$', strlen(head_of(all)) + strlen(evb_script_texts[script]));
-    evb_buf_text(out, head_of(all));
+    put_length(out, '$', strlen(all->head) + strlen(evb_script_texts[script]));
+    evb_buf_text(out, all->head);
     evb_buf_text(out, evb_script_texts[script]);
     evb_buf_text(out, "\r\n");
 }

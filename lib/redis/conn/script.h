@@ -45,13 +45,19 @@ enum evb_script {
     EVB_SCRIPTS
 };
 
+/* In a Cluster without sharding, the message of a stored event ends with this member, whose value
+ * is the beginning of its master's id. */
+#define EVB_MASTER_MEMBER ",\"evbusmaster\":\""
+enum { EVB_MASTER_LENGTH = 8 };
+
 struct evb_scripts {
-    bool sharded;                 /* they publish by SPUBLISH */
+    char head[80];                /* the first line of each: how they publish */
     char digest[EVB_SCRIPTS][41]; /* "": this build has no SHA1, and the text goes each time */
     bool no_evalsha;              /* so it does where the server does not have EVALSHA */
 };
 
 void evb_scripts_init(struct evb_scripts *scripts, bool sharded);
+void evb_scripts_name_master(struct evb_scripts *scripts, const char *id); /* hexadecimal */
 /* EVALSHA or, `whole`, EVAL with the text, which Redis knows then. `args`: how many words follow;
  * the first is the number of keys. */
 void evb_script_begin(const struct evb_scripts *scripts, struct evb_buf *out,

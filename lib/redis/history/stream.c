@@ -38,6 +38,7 @@ static const struct {
     [EVB_KEY_LATER_DETAILS] = {"later", ":details"},
     [EVB_KEY_LATER_TAKEN] = {"later", ":taken"},
     [EVB_KEY_LATER_MARK] = {"later", ":mark"},
+    [EVB_KEY_PARTITIONS] = {"history", ":partitions"},
 };
 
 int evb_stream_init(struct evb_stream *stream, const struct evb_stream_settings *settings,

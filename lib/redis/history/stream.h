@@ -77,6 +77,7 @@ enum evb_stream_key {
     EVB_KEY_LATER_DETAILS,
     EVB_KEY_LATER_TAKEN, /* see due.lua */
     EVB_KEY_LATER_MARK,
+    EVB_KEY_PARTITIONS, /* in a Cluster: how many there are */
     EVB_STREAM_KEYS
 };
 

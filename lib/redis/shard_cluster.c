@@ -1,0 +1,217 @@
+/*
+ * shard_cluster.c - a shard whose server is a node of a Redis Cluster: what it checks before it is
+ * ready, and how it notices that its slot has moved. Loop only.
+ *
+ * Redis ends sharded subscriptions when their slot moves. Ordinary ones stay, and receive what is
+ * published on any node. Without sharding, a shard therefore sends a command with a key in every
+ * heartbeat, and each stored event names the master that published it.
+ */
+#include "redis/shard.h"
+#include "config/config.h"
+#include <evbus.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+static bool is_unsharded(const struct evb_redis *redis)
+{
+    return redis->set.cluster && !redis->set.stream.sharded;
+}
+
+bool evb_shard_counts_all(const struct evb_redis *redis)
+{
+    return !is_unsharded(redis) && !atomic_load(&redis->several);
+}
+
+/* ---- without cluster.nodes ---- */
+
+/* Published events reach the subscribers of all nodes. Keys do not: each master has its own. */
+void evb_shard_bar_scripts(struct evb_redis *redis, const char *masters)
+{
+    if (redis->asks.barred[0])
+        return;
+    snprintf(redis->asks.barred, sizeof redis->asks.barred,
+             "ERR this is a Redis Cluster with %s masters: history, groups, claims and leaders "
+             "need cluster.nodes instead of redis.host, and cluster.sharding=no keeps the channel "
+             "names",
+             masters);
+    atomic_store(&redis->several, true);
+    redis->stream.no_script = true;
+    evb_fault_set(&redis->advice, EVBUS_ENOTSUP, redis->asks.barred + 4);
+    evb_log(redis->log, EVBUS_LOG_WARNING, "redis: %s", redis->asks.barred + 4);
+    if (redis->stream.set.enabled)
+        evb_stream_lacks(&redis->stream, redis->asks.barred + 4);
+}
+
+/* "cluster_state:ok\r\n...cluster_size:3\r\n..." */
+static void on_info(const struct evb_reply *reply, void *user)
+{
+    struct evb_redis *redis = user;
+    if (!reply)
+        return;
+    const char *size =
+        reply->kind == EVB_REPLY_STRING ? strstr(reply->text, "cluster_size:") : NULL;
+    int masters = size ? atoi(size + sizeof "cluster_size:" - 1) : 1;
+    redis->cluster = EVB_CLUSTER_KNOWN;
+    if (evb_reply_is_error(reply, EVB_ERROR_DENIED))
+        evb_lacks_tell(&redis->lacks, EVB_LACK_CLUSTER, EVB_REMEDY(reply->text, "cluster|info"));
+    if (masters > 1)
+        evb_shard_bar_scripts(redis, EVB_NUMBER(masters));
+    redis->proceed(redis, 0, NULL);
+}
+
+/* ---- the number of partitions ---- */
+
+static int partition_count(const struct evb_redis *redis)
+{
+    return redis->set.stream.sharded ? EVB_RIDERS : 1;
+}
+
+/* Both modes use the keys of the first partition, but with different channels. */
+static void refuse_partitions(struct evb_redis *redis, const char *stored)
+{
+    char why[EVB_FAULT_TEXT];
+    int count = atoi(stored);
+    if (count == 1 || count == EVB_RIDERS)
+        snprintf(why, sizeof why,
+                 "the buses with this key.prefix use cluster.sharding=%s: set that too, or choose "
+                 "another key.prefix; if they have all stopped, delete the key %.120s",
+                 count == 1 ? "no" : "yes", redis->stream.keys[EVB_KEY_PARTITIONS]);
+    else
+        snprintf(why, sizeof why, "the events lie in %.20s partitions, and this version has %d",
+                 stored, partition_count(redis));
+    evb_fault_set(&redis->advice, EVBUS_ENOTSUP, why);
+    redis->proceed(redis, EVBUS_ENOTSUP, why);
+}
+
+static void on_partitions(const struct evb_reply *reply, void *user)
+{
+    struct evb_redis *redis = user;
+    if (!reply)
+        return;
+    redis->keyless = is_unsharded(redis) && evb_reply_is_error(reply, EVB_ERROR_DENIED);
+    bool same = reply->kind == EVB_REPLY_NIL ||
+                (reply->kind == EVB_REPLY_STRING && atoi(reply->text) == partition_count(redis));
+    if (same || redis->keyless) {
+        redis->cluster = EVB_CLUSTER_KNOWN;
+        redis->proceed(redis, 0, NULL);
+    } else if (reply->kind == EVB_REPLY_STRING) {
+        refuse_partitions(redis, reply->text);
+    } else {
+        redis->proceed(redis, EVBUS_EAWAY,
+                       reply->kind == EVB_REPLY_ERROR ? reply->text
+                                                      : "protocol error: not the answer to GET");
+    }
+}
+
+static void ignore(const struct evb_reply *reply, void *user)
+{
+    (void)reply;
+    (void)user;
+}
+
+/* Only a service leaves a permanent key. If Redis refuses that now, a later connection does. */
+static void ask_partitions(struct evb_redis *redis)
+{
+    const char *key = redis->stream.keys[EVB_KEY_PARTITIONS];
+    const char *set[] = {"SET", key, EVB_NUMBER(partition_count(redis)), "NX", NULL};
+    const char *get[] = {"GET", key, NULL};
+    if (redis->stream.set.role == EVB_ROLE_SERVICE)
+        evb_asks_send(&redis->asks, set, ignore, redis);
+    evb_asks_send(&redis->asks, get, on_partitions, redis);
+}
+
+/* ---- the master's id ---- */
+
+/* {first, last, {host, port, id, ...}, replica...}. NULL: another slot's, or malformed. */
+static const char *master_of(const struct evb_reply *range, int slot)
+{
+    if (range->kind != EVB_REPLY_ARRAY || range->count < 3 ||
+        range->item[0]->kind != EVB_REPLY_INTEGER || range->item[0]->integer > slot ||
+        range->item[1]->kind != EVB_REPLY_INTEGER || range->item[1]->integer < slot)
+        return NULL;
+    const struct evb_reply *node = range->item[2];
+    if (node->kind != EVB_REPLY_ARRAY || node->count < 3 || node->item[2]->kind != EVB_REPLY_STRING)
+        return NULL;
+    const char *id = node->item[2]->text;
+    return strspn(id, "0123456789abcdef") >= EVB_MASTER_LENGTH ? id : NULL;
+}
+
+/* That master is the node itself, or the next command is answered with MOVED. */
+static void on_slots(const struct evb_reply *reply, void *user)
+{
+    struct evb_redis *redis = user;
+    const char *id = NULL;
+    if (!reply)
+        return;
+    for (size_t i = 0; reply->kind == EVB_REPLY_ARRAY && i < reply->count && !id; i++)
+        id = master_of(reply->item[i], redis->target.seat.slot);
+    if (!id) {
+        redis->proceed(redis, EVBUS_EAWAY,
+                       reply->kind == EVB_REPLY_ERROR ? reply->text
+                                                      : "the node knows no master of its slot");
+        return;
+    }
+    snprintf(redis->master, sizeof redis->master, "%.*s", EVB_MASTER_LENGTH, id);
+    evb_scripts_name_master(&redis->stream.scripts, redis->master);
+}
+
+bool evb_shard_knows_cluster(struct evb_redis *redis)
+{
+    static const char *const info[] = {"CLUSTER", "INFO", NULL};
+    static const char *const slots[] = {"CLUSTER", "SLOTS", NULL};
+    if (redis->cluster != EVB_CLUSTER_NONE)
+        return redis->cluster == EVB_CLUSTER_KNOWN;
+    if (!redis->set.cluster && strcmp(redis->server.mode, "cluster") != 0)
+        return true;
+    redis->cluster = EVB_CLUSTER_ASKED;
+    if (is_unsharded(redis))
+        evb_asks_send(&redis->asks, slots, on_slots, redis);
+    if (redis->set.cluster)
+        ask_partitions(redis);
+    else
+        evb_asks_send(&redis->asks, info, on_info, redis);
+    evb_link_flush(&redis->publisher);
+    return false;
+}
+
+/* ---- the slot moves ---- */
+
+/* The address in the reply is not used: the next attempt looks the slot up (topology/cluster.c). */
+bool evb_shard_redirect(struct evb_redis *redis, const struct evb_link *link, const char *error)
+{
+    if (!evb_error_is(error, EVB_ERROR_MOVED))
+        return false;
+    if (!redis->set.cluster) /* it had one master before */
+        evb_shard_bar_scripts(redis, "several");
+    if (!redis->set.cluster || link != &redis->publisher)
+        return false;
+    redis->proceed(redis, EVBUS_EAWAY, "publisher connection: its slot has another master now");
+    return true;
+}
+
+void evb_shard_check_slot(struct evb_redis *redis)
+{
+    const char *get[] = {"GET", redis->stream.keys[EVB_KEY_PARTITIONS], NULL};
+    if (is_unsharded(redis) && !redis->keyless && evb_pair_state(redis) == EVB_REDIS_READY)
+        evb_asks_send(&redis->asks, get, ignore, redis);
+}
+
+/* The cluster bus can lose messages, and a deposed master can still publish some. Positions from
+ * another master must not move a cursor, so the event is left to the history. */
+bool evb_shard_accepts(const struct evb_redis *redis, struct evb_reply *payload)
+{
+    static const char head[] = EVB_MASTER_MEMBER;
+    const size_t length = sizeof head - 1 + EVB_MASTER_LENGTH + 2;
+    if (payload->length <= length)
+        return true;
+    char *member = (char *)payload->text + payload->length - length;
+    if (memcmp(member, head, sizeof head - 1) != 0 || memcmp(member + length - 2, "\"}", 2) != 0)
+        return true;
+    bool is_own = !redis->master[0] || /* in the handshake, which ends with recovery */
+                  !memcmp(member + sizeof head - 1, redis->master, EVB_MASTER_LENGTH);
+    member[0] = '}';
+    member[1] = '\0';
+    payload->length -= length - 1;
+    return is_own || !evb_stream_may_be(&redis->stream);
+}
