@@ -193,7 +193,7 @@ bool evb_shard_redirect(struct evb_redis *redis, const struct evb_link *link, co
 void evb_shard_check_slot(struct evb_redis *redis)
 {
     const char *get[] = {"GET", redis->stream.keys[EVB_KEY_PARTITIONS], NULL};
-    if (is_unsharded(redis) && !redis->keyless && evb_pair_state(redis) == EVB_REDIS_READY)
+    if (is_unsharded(redis) && !redis->keyless && atomic_load(&redis->state) == EVB_REDIS_READY)
         evb_asks_send(&redis->asks, get, ignore, redis);
 }
 
