@@ -4,7 +4,8 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from random import Random
 
-TOPOLOGIES = ("single", "sentinel", "cluster")
+TOPOLOGIES = ("single", "sentinel", "cluster", "unsharded")
+FIRST_UNSHARDED_SEED = 10000  # Lower seeds take turns among the first three topologies.
 PAID, SENT, RELAYED, DUE, QUERY = "order.paid", "order.sent", "order.relayed", "timer.due", "query.price"
 RETRIED, TIMED, OPERATED, LIMITED, OFFERED = "mail.send", "page.render", "row.import", "file.scan", "bill.issue"
 TYPES = (PAID, SENT, RELAYED, DUE, QUERY, RETRIED, TIMED, OPERATED, LIMITED, OFFERED)
@@ -71,13 +72,13 @@ class Plan:
 
 
 def topology_of(seed: int) -> str:
-    return TOPOLOGIES[seed % len(TOPOLOGIES)]
+    return TOPOLOGIES[seed % (3 if seed < FIRST_UNSHARDED_SEED else len(TOPOLOGIES))]
 
 
 class Planner:
     def __init__(self, seed: int) -> None:
         self.seed, self.random, self.topology = seed, Random(seed), topology_of(seed)
-        impossible = {"single": "replicas", "cluster": "ordered-group"}.get(self.topology)
+        impossible = {"single": "replicas", "cluster": "ordered-group", "unsharded": "released"}.get(self.topology)
         self.features = [name for name, p in FEATURES.items() if self.chance(p) and name != impossible]
         if self.topology == "single" and self.chance(0.12):
             self.features = ["no-history"] + [name for name in self.features if name in WITHOUT_HISTORY]
@@ -322,7 +323,7 @@ class Planner:
             "single": ["kill-server", "kill-server", "restart-server", "restart-server", "process"],
             "sentinel": ["lag"],
             "cluster": ["lag", "move-slot", "move-slot", "move-slot", "move-slot", "switchover"],
-        }[self.topology]
+        }["cluster" if self.topology == "unsharded" else self.topology]
         kind = self.pick(*kinds)
         if kind == "process":
             return self.process_fault(*PUBLISHERS, *CONSUMERS, *CONSUMERS)

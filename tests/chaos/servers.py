@@ -1,4 +1,4 @@
-"""Redis servers and the three topologies. Only the test starts failovers, so a busy machine causes none."""
+"""Redis servers and the four topologies. Only the test starts failovers, so a busy machine causes none."""
 from __future__ import annotations
 
 import binascii
@@ -196,8 +196,11 @@ def slot_of(partition: str) -> int:
 
 
 class Cluster(Topology):
+    MODE = {"cluster.patterns": "yes"}
+    PERMISSIONS = ["+spublish"]
+
     def start(self, wait_permission: str) -> None:
-        permissions = f"{documented_acl('+spublish')} {wait_permission}"
+        permissions = " ".join([*map(documented_acl, self.PERMISSIONS), wait_permission])
         for _ in range(6):
             bus_port = self.ports.take()
             self.add_server(*REPLICATION, "cluster-enabled yes", f"cluster-port {bus_port}",
@@ -216,8 +219,8 @@ class Cluster(Topology):
                 server.call("CLUSTER", "MEET", HOST, other.port, other.port - 1)
         for shard in self.shards:
             require("CLUSTER REPLICATE", lambda: shard.replica.call("CLUSTER", "REPLICATE", self.ids[shard.master]))
-        self.settings.update({"cluster.nodes": ",".join(f"{HOST}:{server.port}" for server in self.servers),
-                              "cluster.patterns": "yes"})
+        self.settings["cluster.nodes"] = ",".join(f"{HOST}:{server.port}" for server in self.servers)
+        self.settings.update(self.MODE)
         self.await_agreement()
         require("the Cluster", lambda: all("state:ok" in server.call("CLUSTER", "INFO") for server in self.servers))
 
@@ -251,4 +254,12 @@ class Cluster(Topology):
         require("the nodes to agree", agreed)
 
 
-TOPOLOGY_CLASSES = {"single": Topology, "sentinel": Sentinel, "cluster": Cluster}
+class Unsharded(Cluster):
+    MODE = {"cluster.sharding": "no"}
+    PERMISSIONS = ["+cluster|slots"]
+
+    def partition_of(self, event_type: str) -> str:
+        return "0"
+
+
+TOPOLOGY_CLASSES = {"single": Topology, "sentinel": Sentinel, "cluster": Cluster, "unsharded": Unsharded}
