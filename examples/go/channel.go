@@ -67,7 +67,9 @@ func (s *Subscription) forward() {
 		go func(sent chan struct{}) {
 			<-earlier
 			for _, event := range events {
-				s.send(event, nil)
+				if !event.isExpired() { // the library checked the deadline only when the batch was taken
+					s.send(event, nil)
+				}
 			}
 			close(sent)
 		}(sent)

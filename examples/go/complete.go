@@ -76,6 +76,8 @@ func (e *Event) label() string { return e.Type + " " + e.ID }
 
 func (e *Event) isLetter() bool { return strings.HasSuffix(e.Type, ".dead") }
 
+func (e *Event) isExpired() bool { return !e.Deadline.IsZero() && time.Now().After(e.Deadline) }
+
 // IsRequest reports whether the event is a request, which Reply or Refuse answers.
 func (e *Event) IsRequest() bool { return e.handle != nil && e.handle.isRequest }
 

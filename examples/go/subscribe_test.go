@@ -339,3 +339,22 @@ func TestAttributesKeepTheirType(t *testing.T) {
 	equal(t, event.AttrJSON("number"), json.RawMessage(`7`))
 	equal(t, event.AttrJSON("text"), json.RawMessage(`"7"`))
 }
+
+func TestRequestThatExpiresInAChannelIsNotReceived(t *testing.T) {
+	bus := open(t, map[string]string{})
+	sub, _ := listen(t, bus, "a")
+	must(t, bus.Publish("a", 1))
+	eventually(t, "the first event is taken", func() bool { return sub.Stats().Delivered == 1 })
+	must(t, bus.Publish("a", 2))
+	ctx, cancel := context.WithTimeout(background, 200*time.Millisecond)
+	defer cancel()
+	result := make(chan error, 1)
+	go func() { _, err := bus.Request(ctx, "a", 3); result <- err }()
+	eventually(t, "the request is queued", func() bool { return sub.Stats().Queued == 2 || len(result) > 0 })
+	equal(t, string(take(t, sub.Events()).Data), 1)
+	is(t, take(t, result), evbus.ErrTimeout)
+	time.Sleep(5 * time.Millisecond) // the library's deadline is rounded to milliseconds
+	must(t, bus.Publish("a", 4))
+	equal(t, string(take(t, sub.Events()).Data), 2)
+	equal(t, string(take(t, sub.Events()).Data), 4)
+}
