@@ -11,15 +11,11 @@ import "C"
 import (
 	"context"
 	"errors"
-	"runtime"
 	"runtime/cgo"
 	"sync"
 	"time"
 	"unsafe"
 )
-
-// closeTime is the timeout of Close. The library reserves the last second for Redis.
-const closeTime = 6 * time.Second
 
 // Bus publishes events and delivers them. All its methods may be called from any goroutine.
 type Bus struct {
@@ -31,6 +27,8 @@ type Bus struct {
 	closeOnce sync.Once      // later callers of Close wait for the first
 	handlers  sync.WaitGroup // subscriptions with a handler that have not ended
 
+	plainCalls int32 // atomic: running handlers whose events cannot be redelivered
+
 	mu  sync.RWMutex // held by calls that use raw, none of which waits for long
 	raw *C.evbus     // nil after Close
 }
@@ -39,31 +37,6 @@ type Bus struct {
 // as EVBUS_REDIS_URL, if settings is nil. It does not wait for Redis: see Wait. Config combines both.
 func Open(settings map[string]string) (*Bus, error) {
 	return Config{Settings: settings, Env: settings == nil}.Open()
-}
-
-// Close shuts the bus down gracefully: handlers have five seconds to finish, and can still publish and
-// reply, and Redis has one more to acknowledge what was published. The error reports what was lost.
-// A handler must not call Close, which waits for it.
-func (b *Bus) Close() error { return b.CloseWithin(closeTime) }
-
-// CloseWithin is Close with another timeout: see "man 3 evbus_close".
-func (b *Bus) CloseWithin(timeout time.Duration) (err error) {
-	b.closeOnce.Do(func() { err = b.close(timeout) })
-	return err
-}
-
-func (b *Bus) close(timeout time.Duration) error {
-	deadline := time.Now().Add(timeout)
-	runtime.SetFinalizer(b, nil)
-	b.mu.Lock()
-	close(b.closing)
-	b.mu.Unlock()
-	_, err := call(func() C.int { return C.evbus_close(b.raw, shortMillis(timeout)) })
-	if err == nil && !endsWithin(&b.handlers, time.Until(deadline)) {
-		err = &Error{ErrTimeout, "the bus is closed, but a handler still runs"}
-	}
-	b.free()
-	return err
 }
 
 func (b *Bus) free() {
@@ -77,17 +50,6 @@ func (b *Bus) free() {
 	}
 	if b.password != 0 {
 		b.password.Delete()
-	}
-}
-
-func endsWithin(running *sync.WaitGroup, limit time.Duration) bool {
-	ended := make(chan struct{})
-	go func() { running.Wait(); close(ended) }()
-	select {
-	case <-ended:
-		return true
-	case <-time.After(limit):
-		return false
 	}
 }
 

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"runtime/debug"
 	"sync"
-	"time"
+	"sync/atomic"
 )
 
 // Handle calls the handler with each event whose type matches the pattern (see Subscribe) until ctx ends or
@@ -14,7 +14,8 @@ import (
 //
 //   - nil acknowledges it.
 //   - An error fails it (see Event.Fail). The error is logged, and a request is refused with its text.
-//   - An error after ctx has ended returns it, so the next process gets it and no attempt is counted.
+//   - An error after ctx has ended returns it, so the next process gets it and no attempt is counted. To
+//     count one regardless, call Event.Fail.
 //   - A panic is recovered and counts as an error. With Durable or Leader, where that would skip the event,
 //     it is not recovered.
 func (b *Bus) Handle(ctx context.Context, pattern string, handler func(context.Context, *Event) error,
@@ -34,7 +35,7 @@ func (b *Bus) Consume(ctx context.Context, pattern string, handler func(context.
 		return nil, &Error{ErrInvalid, "the handler is nil"}
 	}
 	o.forHandler()
-	c := &consumer{b.newSubscription(ctx, o), handler, o.has("durable", "leader")}
+	c := &consumer{b.newSubscription(ctx, o), handler, o.has("durable", "leader"), !o.needAck()}
 	run := c.runConcurrently
 	if o.isSequential() {
 		run = c.runInOrder
@@ -49,6 +50,7 @@ type consumer struct {
 	*Subscription
 	handler       func(context.Context, *Event) error
 	hasCheckpoint bool
+	isPlain       bool
 }
 
 // mustStop reports whether no more handlers may start. Events that Redis keeps do not delay closing.
@@ -72,7 +74,7 @@ func (c *consumer) handleBatch() int {
 		}
 		event := c.receive(i, withBatch)
 		h := event.handle
-		if i > 0 && !event.Deadline.IsZero() && time.Now().After(event.Deadline) {
+		if i > 0 && event.isExpired() {
 			c.dropExpired(event)
 			h.leaveToBatch()
 			continue
@@ -125,6 +127,10 @@ var errGoexit = errors.New("the handler has ended its goroutine")
 
 // call calls the handler, and completes the event unless the handler succeeds.
 func (c *consumer) call(event *Event) {
+	if c.isPlain {
+		atomic.AddInt32(&c.bus.plainCalls, 1)
+		defer atomic.AddInt32(&c.bus.plainCalls, -1)
+	}
 	// The handler may change the event, so its identity is kept for the completion.
 	same := Event{Type: event.Type, ID: event.ID, handle: event.handle}
 	ctx, err := c.ctx, errGoexit
