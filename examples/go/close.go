@@ -4,7 +4,9 @@ package evbus
 import "C"
 
 import (
+	"fmt"
 	"runtime"
+	"strings"
 	"sync/atomic"
 	"time"
 )
@@ -24,8 +26,14 @@ const (
 // more to clean up.
 func (b *Bus) Close() error {
 	return b.close(func() error {
+		start := time.Now()
 		b.drain()
-		return b.closeRaw(closeReserve)
+		err := b.closeRaw(closeReserve)
+		if failure, ok := err.(*Error); ok { // the library knows only the last timeout
+			after := func(d time.Duration) string { return fmt.Sprintf("after %d ms", d.Milliseconds()) }
+			failure.Message = strings.Replace(failure.Message, after(closeReserve), after(time.Since(start)), 1)
+		}
+		return err
 	})
 }
 
