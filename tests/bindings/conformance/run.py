@@ -31,12 +31,21 @@ class Suite:
         self.folder = folder
         self.results: List[bool] = []
         self.runs: List[Run] = []
+        self.interrupted = False
+
+    def interrupt(self, *_: object) -> None:
+        """Handles a signal. Only the first one counts, so that the cleanup is not interrupted too."""
+        if not self.interrupted:
+            self.interrupted = True
+            sys.exit(f"interrupted after {len(self.results)} checks")
 
     def check(self, name: str, test: Callable[[], None], details: Callable[[], str] = str) -> None:
         began = time.monotonic()
         try:
             test()
         except Exception as error:
+            if self.interrupted:
+                return
             message = str(error) if isinstance(error, Failure) else traceback.format_exc()
             print(f"FAILED: {name}: {message}\n{details()}\n", end="", flush=True)
             self.results.append(False)
@@ -117,11 +126,12 @@ def main() -> int:
         parser.error(f"no scenario's name contains {options.k}")
     for name in [name for name in os.environ if name.startswith(("EVBUS_", "REDIS_"))]:
         del os.environ[name]
-    signal.signal(signal.SIGTERM, signal.default_int_handler)
 
     with tempfile.TemporaryDirectory(prefix="evbus-") as folder, ThreadPoolExecutor(JOBS) as pool:
         suite = Suite(Server(Path(folder)), Path(folder))
         try:
+            for number in (signal.SIGINT, signal.SIGTERM):
+                signal.signal(number, suite.interrupt)
             suite.server.wait()
             run_all(suite, pool, options)
         finally:
