@@ -1,9 +1,11 @@
 /* it_doctor.c - evbus doctor against servers with one fault each, and the completion of bash. */
+#include "harness/bus.h"
 #include "harness/cluster.h"
 #include "harness/program.h"
 #include "harness/rude.h"
 #include "harness/server.h"
 #include "harness/suite.h"
+#include "harness/until.h"
 #include <arpa/inet.h>
 #include <jansson.h>
 #include <stdarg.h>
@@ -558,6 +560,45 @@ START_TEST(cluster_announces_hostnames)
 }
 END_TEST
 
+START_TEST(cluster_mode_is_named)
+{
+    struct cluster cluster;
+    cluster_start(&cluster, 2, false);
+    const char *url = cluster.url;
+    struct program *program = RUN(1, "-p", text_of("%d", cluster.node[0]->port));
+    expect_line(program, "cluster", "FAILED", "cluster.nodes=", "cluster.sharding=no");
+    program_free(program);
+    program = RUN(0, "-u", url, "-X", "wire.format=zkp", "task.*");
+    expect_line(program, "cluster", "warning", "wire.format", "cluster.sharding=no");
+    expect_line(program, "cluster", "warning", "task.*", "cluster.patterns=yes");
+    program_free(program);
+
+    for (int i = 0; i < cluster.nodes; i++)
+        ck_assert_int_ge(server_command(cluster.node[i],
+                                        "ACL SETUSER app on >x ~* &* +@all -spublish -ssubscribe"),
+                         0);
+    program = RUN(0, "-u", url, "--user", "app", "-a", "x", "-X", "wire.format=zkp", "-X",
+                  "cluster.sharding=no", "task.*");
+    expect_line(program, "bus", "ok", "connected", "");
+    ck_assert_msg(!strstr(program->out, "sharding"), "%.3000s", program->out);
+    program_free(program);
+
+    for (int i = 0; i < 2; i++) {
+        const char *modes[] = {"no", "yes"}, *prefix = text_of("mode%d:", i);
+        evbus *service =
+            bus_with("redis.url", url, "key.prefix", prefix, "cluster.sharding", modes[i], NULL);
+        expect_connected(service, 10000);
+        program = RUN(1, "-u", url, "-X", text_of("key.prefix=%s", prefix), "-X",
+                      text_of("cluster.sharding=%s", modes[!i]));
+        expect_line(program, "cluster", "FAILED", text_of("cluster.sharding=%s", modes[i]),
+                    "key.prefix");
+        program_free(program);
+        bus_end(service);
+    }
+    cluster_free(&cluster);
+}
+END_TEST
+
 START_TEST(a_cluster)
 {
     struct cluster cluster;
@@ -639,6 +680,7 @@ int main(int argc, char **argv)
     tcase_add_test(tests, client_certificate_is_required);
     tcase_add_test(tests, cluster_announces_hostnames);
     tcase_add_test(tests, a_cluster);
+    tcase_add_test(tests, cluster_mode_is_named);
     tcase_add_test(tests, bash_completes);
     suite_add_tcase(suite, tests);
     return suite_run(suite, argc, argv);

@@ -117,6 +117,11 @@ bool doctor_is_on(const struct doctor *doctor, const char *key)
     return false;
 }
 
+bool doctor_is_sharded(const struct doctor *doctor)
+{
+    return doctor_text(doctor, "cluster.nodes")[0] && doctor_is_on(doctor, "cluster.sharding");
+}
+
 int64_t doctor_bytes(const struct doctor *doctor, const char *key)
 {
     static const struct {
@@ -245,13 +250,32 @@ static bool read_logins(struct doctor *doctor)
     return rc == 0;
 }
 
+/* The Cluster setting that the bus recommends changing; "": none. */
+static void read_advice(const struct doctor *doctor, char *out, size_t room)
+{
+    char *text = evbus_health_json(doctor->bus);
+    json_t *health = text ? json_loads(text, 0, NULL) : NULL;
+    const char *advice =
+        json_string_value(json_object_get(json_object_get(health, "redis"), "advice"));
+    snprintf(out, room, "%s", advice ? advice : "");
+    json_decref(health);
+    evbus_string_free(text);
+}
+
 /* After checks without a failure: does a bus connect, too? */
 static void check_bus(struct doctor *doctor)
 {
-    char why[400];
+    char why[TEXT], advice[TEXT];
     bool connected = evbus_wait_connected(doctor->bus, doctor->wait_ms) == 0;
     bool refused = cli_why_away(doctor->bus, why, sizeof why) == CLI_REFUSED;
-    if (connected && strstr(why, "(OOM)"))
+    read_advice(doctor, advice, sizeof advice);
+    bool explains = !connected && advice[0] && strstr(why, advice);
+    /* Without cluster.nodes, the check of the server has given the same advice. */
+    if (advice[0] && !explains && doctor_text(doctor, "cluster.nodes")[0])
+        doctor_say(doctor, "cluster", DOCTOR_WARNING, "%s", advice);
+    if (explains)
+        doctor_say(doctor, "cluster", DOCTOR_WRONG, "%s", advice);
+    else if (connected && strstr(why, "(OOM)"))
         doctor_say(doctor, "bus", DOCTOR_WRONG, "connected, but %s", why);
     else if (connected)
         doctor_say(doctor, "bus", DOCTOR_OK, "connected");
@@ -274,6 +298,19 @@ static void check_server(struct doctor *doctor, struct doctor_place *place)
         doctor_server(doctor);
 }
 
+static void check_patterns(struct doctor *doctor)
+{
+    const struct cli *cli = doctor->cli;
+    if (!doctor_is_sharded(doctor) || doctor_is_on(doctor, "cluster.patterns"))
+        return;
+    for (int i = 0; i < cli->count; i++)
+        if (strpbrk(cli->words[i], "*?[>"))
+            doctor_say(doctor, "cluster", DOCTOR_WARNING,
+                       "with sharding, a bus refuses the pattern %s\nSet cluster.patterns=yes, or "
+                       "cluster.sharding=no in all processes",
+                       cli->words[i]);
+}
+
 static void check_masters(struct doctor *doctor)
 {
     struct doctor_place masters[DOCTOR_MASTERS];
@@ -292,6 +329,7 @@ static void check_all(struct doctor *doctor)
         return;
     if (doctor_text(doctor, "cluster.nodes")[0]) {
         check_masters(doctor);
+        check_patterns(doctor);
         return;
     }
     if (doctor_text(doctor, "sentinel.hosts")[0]) {

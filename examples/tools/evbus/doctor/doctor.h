@@ -61,6 +61,7 @@ void doctor_say(struct doctor *doctor, const char *check, enum doctor_state stat
 /* Settings, as a bus reads them. */
 const char *doctor_text(const struct doctor *doctor, const char *key);
 bool doctor_is_on(const struct doctor *doctor, const char *key);
+bool doctor_is_sharded(const struct doctor *doctor);
 int64_t doctor_bytes(const struct doctor *doctor, const char *key);
 
 /* Finds out how a bus with these settings signs in. Changes cli->config. 0, or an EVBUS_E*. */

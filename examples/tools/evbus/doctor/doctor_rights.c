@@ -23,6 +23,7 @@ enum part {
     LEADERS,
     GROUPS,
     CLUSTER,
+    SHARDING,
     REPLICAS,
     PARTS
 };
@@ -82,15 +83,15 @@ static const struct right {
     {"+pubsub|numsub", COMFORT, "PUBSUB NUMSUB", SPARE},
     {"+wait", REPLICAS, "WAIT 0 1", 0},
     {"+cluster|slots", CLUSTER, "CLUSTER SLOTS", 0},
-    {"+pubsub|shardnumsub", CLUSTER, "PUBSUB SHARDNUMSUB", 0},
-    {"+spublish", CLUSTER, "SPUBLISH I -", 0},
+    {"+pubsub|shardnumsub", SHARDING, "PUBSUB SHARDNUMSUB", 0},
+    {"+spublish", SHARDING, "SPUBLISH I -", 0},
     /* last, because a connection with subscriptions accepts no other commands */
     {"+subscribe", EVENTS, "SUBSCRIBE E", 0},
     {"+psubscribe", EVENTS, "PSUBSCRIBE E", 0},
     {"+unsubscribe", COMFORT, "UNSUBSCRIBE", 0},
     {"+punsubscribe", COMFORT, "PUNSUBSCRIBE", 0},
-    {"+ssubscribe", CLUSTER, "SSUBSCRIBE E", 0},
-    {"+sunsubscribe", CLUSTER, "SUNSUBSCRIBE", 0},
+    {"+ssubscribe", SHARDING, "SSUBSCRIBE E", 0},
+    {"+sunsubscribe", SHARDING, "SUNSUBSCRIBE", 0},
 };
 enum { RIGHTS = sizeof rights / sizeof rights[0], WORDS = 10, ROOM = 600 };
 
@@ -109,6 +110,7 @@ static const struct {
     [LEADERS] = {DOCTOR_WARNING, "no leaders"},
     [GROUPS] = {DOCTOR_WARNING, "this process cannot be a member of a group"},
     [CLUSTER] = {DOCTOR_REFUSED, "cluster.nodes does not work"},
+    [SHARDING] = {DOCTOR_REFUSED, "cluster.nodes does not work, except with cluster.sharding=no"},
     [REPLICAS] = {DOCTOR_REFUSED, "publish.replicas does not work"},
 };
 
@@ -239,6 +241,8 @@ static bool is_needed(const struct doctor *doctor, const struct right *right)
         return atoi(doctor_text(doctor, "redis.db")) != 0;
     if (right->part == CLUSTER)
         return doctor_text(doctor, "cluster.nodes")[0];
+    if (right->part == SHARDING)
+        return doctor_is_sharded(doctor);
     if (right->part == REPLICAS)
         return atoi(doctor_text(doctor, "publish.replicas")) > 0;
     return right->part < HISTORY || doctor_is_on(doctor, "history.enabled");

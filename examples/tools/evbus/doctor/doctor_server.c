@@ -42,7 +42,7 @@ static const struct {
 } ages[] = {
     /* of Redis; the others began with 7.2 */
     {6, 2, "history, recovery after outages, durable subscriptions, groups and leaders"},
-    {7, 0, "cluster.nodes, and early warnings of missing commands and rights"},
+    {7, 0, "sharding in a Cluster, and early warnings of missing commands and rights"},
 };
 
 /* From INFO, or else from HELLO, where Valkey may call itself "redis" for the sake of old clients.
@@ -157,7 +157,8 @@ static void check_cluster(struct doctor *doctor)
     if (masters > 1)
         doctor_say(doctor, "cluster", history ? DOCTOR_WRONG : DOCTOR_WARNING,
                    "this is a Redis Cluster with %d masters: history, groups, claims and leaders "
-                   "do not work through redis.host\nSet cluster.nodes=%s instead",
+                   "do not work through redis.host\nSet cluster.nodes=%s instead, with "
+                   "cluster.sharding=no to keep the names of channels and lock keys",
                    masters, doctor->at);
     else if (masters == 1)
         doctor_say(doctor, "cluster", DOCTOR_OK, "a Redis Cluster with one master");
