@@ -11,7 +11,7 @@ static bool is_busy(const struct evbus *bus, enum evb_close_phase phase)
     EVB_LIST_EACH(&claims->subs, node)
         if (evb_claim_sub_busy(node, phase))
             return true;
-    return phase == EVB_CLOSE_SETTLE && evb_bus_is_ready(bus) && !evb_list_empty(&claims->calls);
+    return phase == EVB_CLOSE_SETTLE && evb_bus_is_ready(bus) && evb_claim_keys_are_busy(bus);
 }
 
 static void look_at_all(struct evbus *bus)

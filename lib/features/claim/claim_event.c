@@ -686,6 +686,7 @@ static void taken(struct evb_claim *claim, const struct evb_key_lease_answer *an
         refused(claim, answer->error);
         break;
     case EVB_KEY_LEASE_LOST:
+    case EVB_KEY_LEASE_UNSENT:
         evb_claim_move_back(claim);
     }
 }

@@ -25,15 +25,17 @@ struct call { /* evbus_claim() or evbus_release() on its way */
     struct evbus *bus;          /* ref */
     struct evb_partition *part; /* borrowed: of its key */
     struct evb_key_lease lease;
+    struct evb_key_route route;
     enum evb_key_lease_verb verb;
     evbus_done_fn fn; /* NULL: nobody is told */
     void *user;
     struct answer *answer; /* ref; of the waiting form */
     bool held_before;      /* by this bus, when it was won */
     bool late;             /* RELEASE: of what was won when nobody waited any more */
+    bool unreachable;      /* the master of its key was, at the last attempt */
     int64_t until_ms;      /* RELEASE: what it held ends by itself then. CLOCK_BOOTTIME */
     int64_t give_up_ms;    /* its answer was lost: asked again until then; 0: it was not */
-    int64_t again_ms;      /* RELEASE: Redis would not, and is told again then; 0: it did not say */
+    int64_t again_ms;      /* an attempt has failed, and the next is due then; 0: none is */
     const char *name;      /* the key without its prefix */
     char key[];
 };
@@ -201,15 +203,48 @@ static void keep(struct call *call)
     evb_claims_arm(call->bus, call->give_up_ms);
 }
 
+/* Redis will not right now (BUSY, ...): what is given back is not forgotten for that. */
+static void say_again(struct call *call)
+{
+    keep(call);
+    call->again_ms = evb_clock_boot_ms() + EVB_RETRY_MS;
+    evb_claims_arm(call->bus, call->again_ms);
+}
+
+static bool is_in_flight(const struct call *call)
+{
+    return call->lease.verb != EVB_KEY_LEASE_NONE || call->route.router;
+}
+
+static bool send_command(struct call *call)
+{
+    struct evb_claims *claims = evb_claims_of(call->bus);
+    if (!evb_claims_are_routed(call->bus))
+        return evb_key_lease_ask(&call->part->redis.asks, &call->lease, call->verb);
+    if (!claims->router)
+        claims->router = evb_key_router_new(&call->part->redis);
+    return claims->router &&
+           evb_key_router_send(claims->router, &call->route, &call->lease, call->verb);
+}
+
+/* No link_up() follows when a key's own master returns, so routed calls try at intervals. */
+static void retry(struct call *call)
+{
+    if (evb_claims_are_routed(call->bus))
+        say_again(call);
+    else
+        keep(call);
+}
+
 static void ask(struct call *call)
 {
-    bool since = call->late || call->again_ms;
+    bool since = call->verb == EVB_KEY_LEASE_RELEASE && (call->late || call->again_ms);
     if (since && is_wanted(call->bus, call->key)) /* claimed anew */
         end(call, 0);
-    else if (evb_key_lease_ask(&call->part->redis.asks, &call->lease, call->verb))
+    else if (send_command(call))
         return;
     else if (call->verb == EVB_KEY_LEASE_RELEASE || call->give_up_ms)
-        keep(call);
+        retry(call);
     else /* Redis was never asked */
         end(call, evb_fail_memory());
 }
@@ -232,6 +267,7 @@ static void taken(struct call *call, const struct evb_key_lease_answer *answer)
         end(call, won(call));
         break;
     case EVB_KEY_LEASE_PASSES:
+    case EVB_KEY_LEASE_UNSENT:
         end(call, evb_fail(EVBUS_EAWAY, "nothing can be claimed right now: %.200s", answer->error));
         break;
     case EVB_KEY_LEASE_REFUSED:
@@ -244,24 +280,22 @@ static void taken(struct call *call, const struct evb_key_lease_answer *answer)
     }
 }
 
-/* Redis will not right now (BUSY, ...): what is given back is not forgotten for that. */
-static void say_again(struct call *call)
-{
-    keep(call);
-    call->again_ms = evb_clock_boot_ms() + EVB_RETRY_MS;
-    evb_claims_arm(call->bus, call->again_ms);
-}
-
-static void on_lease(struct evb_key_lease *lease, const struct evb_key_lease_answer *answer)
+static void on_lease(struct evb_key_lease *lease, const struct evb_key_lease_answer *reply)
 {
     struct call *call = evb_container(lease, struct call, lease);
     struct evbus *bus = call->bus;
-    if (answer->result == EVB_KEY_LEASE_LOST)
-        keep(call);
-    else if (call->verb == EVB_KEY_LEASE_TAKE)
-        taken(call, answer);
-    else if (answer->result == EVB_KEY_LEASE_PASSES)
+    struct evb_key_lease_answer answer = *reply;
+    bool routed = evb_claims_are_routed(bus);
+    if (routed && evb_key_route_follow(&call->route, &answer))
+        return;
+    call->unreachable = answer.result == EVB_KEY_LEASE_UNSENT;
+    bool transient = call->unreachable || answer.result == EVB_KEY_LEASE_PASSES;
+    if (answer.result == EVB_KEY_LEASE_LOST)
+        retry(call);
+    else if (transient && (call->verb == EVB_KEY_LEASE_RELEASE || (routed && call->give_up_ms)))
         say_again(call);
+    else if (call->verb == EVB_KEY_LEASE_TAKE)
+        taken(call, &answer);
     else
         end(call, 0);
     evb_claims_moved(bus);
@@ -287,7 +321,7 @@ void evb_claim_keys_look(struct evbus *bus)
     int64_t now_ms = evb_clock_boot_ms();
     EVB_LIST_EACH(&evb_claims_of(bus)->calls, node) {
         struct call *call = evb_container(node, struct call, node);
-        if (call->lease.verb != EVB_KEY_LEASE_NONE || !call->give_up_ms)
+        if (is_in_flight(call) || !call->give_up_ms)
             continue;
         if (call->give_up_ms <= now_ms)
             end(call, evb_fail(EVBUS_EAWAY, "the connection broke before Redis answered, and did "
@@ -303,7 +337,7 @@ void evb_claim_keys_again(struct evbus *bus)
 {
     EVB_LIST_EACH(&evb_claims_of(bus)->calls, node) {
         struct call *call = evb_container(node, struct call, node);
-        if (call->lease.verb == EVB_KEY_LEASE_NONE && evb_partition_is_ready(call->part))
+        if (!is_in_flight(call) && evb_partition_is_ready(call->part))
             ask(call);
     }
     evb_claims_moved(bus);
@@ -311,8 +345,18 @@ void evb_claim_keys_again(struct evbus *bus)
 
 void evb_claim_keys_end_all(struct evbus *bus)
 {
+    evb_key_router_free(evb_claims_of(bus)->router);
+    evb_claims_of(bus)->router = NULL;
     while (!evb_list_empty(&evb_claims_of(bus)->calls))
         end(evb_container(evb_claims_of(bus)->calls.next, struct call, node), closed());
+}
+
+bool evb_claim_keys_are_busy(const struct evbus *bus)
+{
+    EVB_LIST_EACH(&evb_claims_of(bus)->calls, node)
+        if (!evb_container(node, struct call, node)->unreachable)
+            return true;
+    return false;
 }
 
 /* ---- the doors ---- */
@@ -336,7 +380,10 @@ static struct call *call_new(struct evbus *bus, enum evb_key_lease_verb verb, co
     struct evb_partition *part = evb_partition_of_name(bus->partition, key);
     struct evb_buf prefix;
     evb_buf_init(&prefix);
-    evb_claims_put_prefix(&prefix, part);
+    if (evb_claims_are_routed(bus))
+        evb_buf_printf(&prefix, "%s", evb_config_text(bus->config, EVB_CFG_CLAIM_PREFIX));
+    else
+        evb_claims_put_prefix(&prefix, part);
     size_t before = prefix.length, room = before + strlen(key) + 1;
     struct call *call = prefix.failed ? NULL : evb_calloc(1, sizeof *call + room);
     if (!call) {
@@ -345,7 +392,7 @@ static struct call *call_new(struct evbus *bus, enum evb_key_lease_verb verb, co
         return NULL;
     }
     evb_list_init(&call->node);
-    snprintf(call->key, room, "%s%s", prefix.data, key);
+    snprintf(call->key, room, "%s%s", before ? prefix.data : "", key);
     evb_buf_fini(&prefix);
     call->part = part;
     call->name = call->key + before;

@@ -9,5 +9,6 @@
 void evb_claim_keys_again(struct evbus *bus);   /* Redis is back: what was not answered is asked */
 void evb_claim_keys_look(struct evbus *bus);    /* gives those up whose time is, says what is due */
 void evb_claim_keys_end_all(struct evbus *bus); /* the bus is CLOSED */
+bool evb_claim_keys_are_busy(const struct evbus *bus); /* a call waits for a reachable server */
 
 #endif

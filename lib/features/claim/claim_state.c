@@ -5,7 +5,8 @@
 
 void evb_claims_name_rights(const struct evbus *bus, char *out, size_t room)
 {
-    snprintf(out, room, "+eval +evalsha +get +set +pttl +del and ~%s*",
+    snprintf(out, room, "+eval +evalsha +get +set +pttl +del%s and ~%s*",
+             evb_claims_are_routed(bus) ? " +asking" : "",
              evb_config_text(bus->config, EVB_CFG_CLAIM_PREFIX));
 }
 

@@ -6,7 +6,7 @@
 #define EVB_CLAIM_STATE_H
 #include "base/timer.h"
 #include "features/features.h"
-#include "features/claim/key_lease.h"
+#include "features/claim/key_router.h"
 
 struct evb_claims {
     struct evb_timer timer;
@@ -15,6 +15,7 @@ struct evb_claims {
     enum evb_close_phase phase; /* of closing, that waits for them; 0: none */
     bool told;                  /* that Redis refuses, on this connection */
     bool (*is_busy)(const struct evbus *bus, enum evb_close_phase phase); /* closing must wait */
+    struct evb_key_router *router; /* owned; made for the first call that needs it */
 
     /* any thread */
     _Atomic uint64_t numbers; /* of owners of this bus */
@@ -26,6 +27,12 @@ struct evb_claims {
 static inline struct evb_claims *evb_claims_of(const struct evbus *bus)
 {
     return bus->part[EVB_PART_claim];
+}
+
+/* Whether keys of evbus_claim() keep their names in a Cluster, each in its own slot. Any thread. */
+static inline bool evb_claims_are_routed(const struct evbus *bus)
+{
+    return bus->cluster && !bus->sharded;
 }
 
 /* What the keys of claims begin with; in a Cluster it has the partition's tag. Any thread. */

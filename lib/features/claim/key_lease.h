@@ -21,7 +21,8 @@ enum evb_key_lease_result {
     EVB_KEY_LEASE_OVER,    /* it is done: nothing was changed */
     EVB_KEY_LEASE_PASSES,  /* Redis will not now (BUSY, OOM, ...) */
     EVB_KEY_LEASE_REFUSED, /* Redis will not: a right is missing, the key is of another kind */
-    EVB_KEY_LEASE_LOST     /* the connection is gone, and with it the answer */
+    EVB_KEY_LEASE_LOST,    /* the connection is gone, and with it the answer */
+    EVB_KEY_LEASE_UNSENT   /* from key_router.c: the key's master is unreachable */
 };
 
 struct evb_key_lease_answer { /* borrowed texts */
@@ -30,7 +31,7 @@ struct evb_key_lease_answer { /* borrowed texts */
     bool was_free;      /* OK: nobody held it before, not even its owner */
     const char *holder; /* OTHERS, OVER */
     int64_t left_ms;    /* the same: of that lease; -1: it has no end */
-    const char *error;  /* PASSES, REFUSED */
+    const char *error;  /* PASSES, REFUSED, UNSENT */
 };
 
 struct evb_key_lease;

@@ -179,3 +179,10 @@ void evb_asks_forget(struct evb_asks *asks, const void *user)
             ask->fn = NULL;
     }
 }
+
+void evb_asks_drop(struct evb_asks *asks)
+{
+    EVB_LIST_EACH(&asks->list, node)
+        evb_container(node, struct ask, node)->fn = NULL;
+    evb_asks_lost(asks);
+}

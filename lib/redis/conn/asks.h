@@ -47,5 +47,6 @@ bool evb_asks_expects(const struct evb_asks *asks, uint64_t answered);
 void evb_asks_answer(struct evb_asks *asks, const struct evb_reply *reply); /* brings it */
 /* Forgets what was asked for `user`: the replies go to nobody. */
 void evb_asks_forget(struct evb_asks *asks, const void *user);
+void evb_asks_drop(struct evb_asks *asks); /* as evb_asks_lost(), but calls nobody */
 
 #endif

@@ -2,6 +2,7 @@
 #include "redis/conn/error.h"
 #include "base/ascii.h"
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 /* The first match counts. A row matches whole words at the start or, after '*', any part. */
@@ -131,4 +132,17 @@ bool evb_error_wants_script(const char *error)
     char name[32];
     evb_error_command(error, name);
     return evb_error_is(error, EVB_ERROR_NO_SCRIPT) || strcmp(name, "EVALSHA") == 0;
+}
+
+/* "ASK 3999 ::1:6381". The host is "?" if the node should be named by a host name and has none. */
+bool evb_error_address(const char *error, struct evb_host *out)
+{
+    const char *space = strrchr(error, ' '), *colon = space ? strrchr(space, ':') : NULL;
+    char *end = NULL;
+    long port = colon ? strtol(colon + 1, &end, 10) : 0;
+    if (port < 1 || port > 65535 || *end || colon - space > EVB_HOST_ROOM || space[1] == '?')
+        return false;
+    snprintf(out->name, sizeof out->name, "%.*s", (int)(colon - space - 1), space + 1);
+    out->port = (int)port;
+    return true;
 }

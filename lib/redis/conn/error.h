@@ -3,6 +3,7 @@
 #ifndef EVB_REDIS_ERROR_H
 #define EVB_REDIS_ERROR_H
 #include "config/acl.h"
+#include "config/hosts.h"
 #include "redis/conn/resp.h"
 
 enum {
@@ -48,5 +49,7 @@ const char *evb_error_remedy(const char *error, const char *command, char out[EV
 /* Sets `name` to the missing command, or "". Returns where the server quotes its arguments. */
 const char *evb_error_command(const char *error, char name[32]);
 bool evb_error_wants_script(const char *error); /* EVALSHA failed, and EVAL would not */
+/* Where EVB_ERROR_REDIRECT points; an empty name means the same host. False: it names no server. */
+bool evb_error_address(const char *error, struct evb_host *out);
 
 #endif

@@ -196,6 +196,8 @@ static void on_slots(struct evb_cluster_node *node, const struct evb_reply *repl
             master = (struct evb_endpoint){0};
         seat->host = master.host;
         seat->names = master.names;
+        if (seat->slots)
+            seat->slots(reply, &asked, seat->user);
         complete = complete && known;
         done = done && (known || !seat->waits);
     }

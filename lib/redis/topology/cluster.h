@@ -25,6 +25,8 @@ struct evb_seat { /* one that needs the address of a slot's master */
     int slot;
     /* The end of evb_cluster_find(); why NULL: the address is known. */
     void (*found)(int error, const char *why, void *user);
+    /* Gets every valid reply to CLUSTER SLOTS (cluster_slots.h) before that; may be NULL. */
+    void (*slots)(const struct evb_reply *reply, const struct evb_endpoint *asked, void *user);
     void *user;
 
     struct evb_node node;       /* among the cluster's */

@@ -21,3 +21,11 @@ int evb_slot_of(const char *tag)
 {
     return (int)(evb_crc16(tag, strlen(tag)) % EVB_SLOTS);
 }
+
+int evb_slot_of_key(const char *key)
+{
+    const char *open = strchr(key, '{'), *close = open ? strchr(open, '}') : NULL;
+    if (!close || close == open + 1)
+        return evb_slot_of(key);
+    return (int)(evb_crc16(open + 1, (size_t)(close - open - 1)) % EVB_SLOTS);
+}

@@ -10,5 +10,7 @@ enum { EVB_SLOTS = 16384 };
 unsigned evb_crc16(const char *text, size_t length);
 /* Of all keys and channels with this hash tag. */
 int evb_slot_of(const char *tag);
+/* By its hash tag if it has one, else by the whole key. */
+int evb_slot_of_key(const char *key);
 
 #endif

@@ -2,6 +2,7 @@
 #include "base/list.h"
 #include "harness/check.h"
 #include "redis/conn/error.h"
+#include <stdio.h>
 #include <string.h>
 
 #define RAISED_6   "ERR Error running script (call to f_8cef): @user_script:1: "
@@ -134,6 +135,23 @@ START_TEST(names_the_missing_command)
 }
 END_TEST
 
+START_TEST(reads_the_address_of_a_redirection)
+{
+    static const char *const bad[] = {"ASK",        "ASK 1 h",       "ASK 1 h:", "ASK 1 h:0",
+                                      "ASK 1 h:7x", "ASK 1 h:65536", "ASK 1 ?:7"};
+    struct evb_host host;
+    char too_long[400];
+    ck_assert(evb_error_address("ASK 3999 ::1:6381", &host));
+    ck_assert(!strcmp(host.name, "::1") && host.port == 6381);
+    ck_assert(evb_error_address("MOVED 3999 :6380", &host));
+    ck_assert(!host.name[0] && host.port == 6380);
+    for (size_t i = 0; i < EVB_COUNT(bad); i++)
+        ck_assert_msg(!evb_error_address(bad[i], &host), "%s", bad[i]);
+    snprintf(too_long, sizeof too_long, "ASK 1 %0*d:7", EVB_HOST_ROOM, 0);
+    ck_assert(!evb_error_address(too_long, &host));
+}
+END_TEST
+
 int main(void)
 {
     Suite *suite = suite_create("error");
@@ -141,6 +159,7 @@ int main(void)
     tcase_add_loop_test(tests, classifies, 0, (int)EVB_COUNT(errors));
     tcase_add_loop_test(tests, names_code_and_remedy, 0, (int)EVB_COUNT(remedies));
     tcase_add_test(tests, names_the_missing_command);
+    tcase_add_test(tests, reads_the_address_of_a_redirection);
     suite_add_tcase(suite, tests);
     SRunner *runner = srunner_create(suite);
     srunner_run_all(runner, CK_NORMAL);

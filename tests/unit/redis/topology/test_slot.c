@@ -25,12 +25,23 @@ START_TEST(of_tags)
 }
 END_TEST
 
+START_TEST(keys_use_their_first_hash_tag)
+{
+    ck_assert_int_eq(evb_slot_of_key("foo"), 12182);
+    ck_assert_int_eq(evb_slot_of_key("a}{foo}{hello}"), 12182);
+    ck_assert_int_eq(evb_slot_of_key("a{{foo}}"), evb_slot_of("{foo"));
+    ck_assert_int_eq(evb_slot_of_key("a{}{foo}"), evb_slot_of("a{}{foo}"));
+    ck_assert_int_eq(evb_slot_of_key("a{foo"), evb_slot_of("a{foo"));
+}
+END_TEST
+
 int main(void)
 {
     Suite *suite = suite_create("slot");
     TCase *tests = tcase_create("slot");
     tcase_add_test(tests, crc);
     tcase_add_test(tests, of_tags);
+    tcase_add_test(tests, keys_use_their_first_hash_tag);
     suite_add_tcase(suite, tests);
     SRunner *runner = srunner_create(suite);
     srunner_run_all(runner, CK_NORMAL);

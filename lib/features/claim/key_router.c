@@ -1,0 +1,327 @@
+/*
+ * key_router.c - the map from slots to masters, and the queues of commands. Loop only.
+ *
+ * A command goes straight to its master if that is connected. Otherwise, and after MOVED, it waits
+ * for a fresh CLUSTER SLOTS. Only the timer takes commands out of queues, so that no answer arrives
+ * while a caller is in the middle of its own work.
+ */
+#include "features/claim/key_router.h"
+#include "base/alloc.h"
+#include "base/clock.h"
+#include "base/map.h"
+#include "features/claim/master_link.h"
+#include "redis/topology/cluster_slots.h"
+#include <stdio.h>
+#include <string.h>
+
+enum { REDIRECTS_MOST = 8 };
+
+struct evb_key_master {
+    struct evb_node node;
+    struct evb_key_router *router;
+    struct evb_master_link link;
+    struct evb_node queue; /* commands that are not sent yet */
+    uint16_t id;
+    bool listed;            /* the last CLUSTER SLOTS named it */
+    bool tried;             /* the link was opened for those in `queue` */
+    char asking_error[200]; /* the reply to the last ASKING; "": it was accepted */
+};
+
+struct evb_key_router {
+    struct evb_redis *redis;
+    struct evb_timer timer;
+    struct evb_seat seat;
+    struct evb_map last; /* key -> the last command for it */
+    struct evb_node masters;
+    struct evb_node unrouted; /* commands that wait for CLUSTER SLOTS */
+    bool found;               /* that lookup has ended */
+    char why[EVB_FAULT_TEXT]; /* it may have left a slot without a master */
+    int64_t paused_until_ms;  /* monotonic: no lookup, because the password was refused */
+    uint16_t last_id;
+    uint16_t id_of[EVB_SLOTS]; /* a guess: a wrong master replies with MOVED */
+};
+
+static void wake(struct evb_key_router *router)
+{
+    evb_timer_within(&router->timer, 0);
+}
+
+/* ---- masters ---- */
+
+static void on_changed(struct evb_master_link *link)
+{
+    struct evb_key_master *master = evb_container(link, struct evb_key_master, link);
+    if (link->state == EVB_MASTER_READY)
+        master->tried = false;
+    wake(master->router);
+}
+
+static struct evb_key_master *master_of_slot(const struct evb_key_router *router, int slot)
+{
+    EVB_LIST_EACH(&router->masters, node) {
+        struct evb_key_master *master = evb_container(node, struct evb_key_master, node);
+        if (master->id == router->id_of[slot])
+            return master;
+    }
+    return NULL;
+}
+
+/* Finds or adds it. Without `exact`, its TLS names may differ. NULL: no memory. */
+static struct evb_key_master *master_at(struct evb_key_router *router,
+                                        const struct evb_endpoint *at, bool exact)
+{
+    EVB_LIST_EACH(&router->masters, node) {
+        struct evb_key_master *master = evb_container(node, struct evb_key_master, node);
+        const struct evb_endpoint *own = &master->link.endpoint;
+        if (exact ? evb_endpoint_is_same(own, at)
+                  : own->host.port == at->host.port && !strcmp(own->host.name, at->host.name))
+            return master;
+    }
+    struct evb_key_master *master = evb_calloc(1, sizeof *master);
+    if (!master || evb_master_link_init(&master->link, router->redis, at, on_changed) != 0) {
+        evb_free(master);
+        return NULL;
+    }
+    master->router = router;
+    master->id = router->last_id = (uint16_t)(router->last_id % UINT16_MAX + 1);
+    evb_list_init(&master->queue);
+    evb_list_push(&router->masters, &master->node);
+    return master;
+}
+
+static void master_free(struct evb_key_master *master)
+{
+    evb_list_remove(&master->node);
+    evb_master_link_fini(&master->link);
+    evb_free(master);
+}
+
+static void on_slots(const struct evb_reply *reply, const struct evb_endpoint *asked, void *user)
+{
+    struct evb_key_router *router = user;
+    struct evb_endpoint at;
+    router->paused_until_ms = 0;
+    EVB_LIST_EACH(&router->masters, node)
+        evb_container(node, struct evb_key_master, node)->listed = false;
+    for (size_t i = 0; i < reply->count; i++) {
+        int64_t first = reply->item[i]->item[0]->integer, last = reply->item[i]->item[1]->integer;
+        if (first < 0 || first > last || last >= EVB_SLOTS ||
+            !evb_slots_master(reply, asked, (int)first, &at))
+            continue;
+        struct evb_key_master *master = master_at(router, &at, true);
+        for (int64_t slot = first; slot <= last; slot++)
+            router->id_of[slot] = master ? master->id : 0;
+        if (master)
+            master->listed = true;
+    }
+}
+
+static void on_found(int error, const char *why, void *user)
+{
+    struct evb_key_router *router = user;
+    snprintf(router->why, sizeof router->why, "%s", error ? why : "its slot has no known master");
+    router->paused_until_ms = error == EVBUS_EAUTH ? evb_clock_mono_ms() + EVB_LOGIN_PAUSE_MS : 0;
+    router->found = true;
+    wake(router);
+}
+
+/* ---- queues ---- */
+
+static struct evb_key_route *take_first(struct evb_node *queue)
+{
+    struct evb_key_route *route = evb_container(queue->next, struct evb_key_route, node);
+    evb_list_remove(&route->node);
+    return route;
+}
+
+/* `master` NULL: it waits for a lookup. */
+static void enqueue(struct evb_key_route *route, struct evb_key_master *master)
+{
+    route->master = master;
+    evb_list_push(master ? &master->queue : &route->router->unrouted, &route->node);
+    wake(route->router);
+}
+
+static void start(struct evb_key_route *route)
+{
+    struct evb_key_master *master = master_of_slot(route->router, route->slot);
+    enqueue(route, master && master->link.state == EVB_MASTER_READY ? master : NULL);
+}
+
+static void give_up(struct evb_key_route *route, const char *why)
+{
+    struct evb_key_lease_answer answer = {
+        .verb = route->verb, .result = EVB_KEY_LEASE_UNSENT, .error = why};
+    route->lease->fn(route->lease, &answer);
+}
+
+static void look_up(struct evb_key_router *router)
+{
+    struct evb_cluster *cluster = router->redis->set.cluster;
+    struct evb_node queue;
+    if (!router->found && !router->seat.waits && !evb_list_empty(&router->unrouted)) {
+        router->seat.slot = evb_container(router->unrouted.next, struct evb_key_route, node)->slot;
+        if (evb_login_wait_ms(&cluster->trunks.login, router->paused_until_ms) > 0)
+            router->found = true;
+        else if (evb_cluster_find(cluster, &router->seat) == 1)
+            on_found(0, NULL, router);
+    }
+    if (!router->found)
+        return;
+    router->found = false;
+    evb_list_init(&queue);
+    evb_list_prepend(&queue, &router->unrouted);
+    while (!evb_list_empty(&queue)) {
+        struct evb_key_route *route = take_first(&queue);
+        struct evb_key_master *master = master_of_slot(router, route->slot);
+        if (master)
+            enqueue(route, master);
+        else
+            give_up(route, router->why);
+    }
+}
+
+static void on_asking(const struct evb_reply *reply, void *user)
+{
+    struct evb_key_master *master = user;
+    snprintf(master->asking_error, sizeof master->asking_error, "%s",
+             reply && reply->kind == EVB_REPLY_ERROR ? reply->text : "");
+}
+
+/* ASKING covers one command, so the script goes with its text: a second try would lack ASKING. */
+static bool write_command(struct evb_key_master *master, struct evb_key_route *route)
+{
+    static const char *const asking[] = {"ASKING", NULL};
+    struct evb_asks *asks = &master->link.asks;
+    if (route->asking) {
+        evb_asks_send(asks, asking, on_asking, master);
+        asks->known[EVB_SCRIPT_LEASE] = false;
+    }
+    return evb_key_lease_ask(asks, route->lease, route->verb);
+}
+
+static void serve(struct evb_key_master *master)
+{
+    struct evb_master_link *link = &master->link;
+    if (link->state == EVB_MASTER_CLOSED && !master->tried && !evb_list_empty(&master->queue)) {
+        master->tried = true;
+        evb_master_link_open(link);
+    }
+    if (link->state == EVB_MASTER_OPENING)
+        return;
+    master->tried = false;
+    while (!evb_list_empty(&master->queue)) {
+        struct evb_key_route *route = take_first(&master->queue);
+        if (link->state == EVB_MASTER_CLOSED)
+            give_up(route, link->why);
+        else if (!write_command(master, route))
+            give_up(route, "out of memory");
+    }
+    if (link->state == EVB_MASTER_READY)
+        evb_master_link_flush(link);
+    else if (!master->listed)
+        master_free(master);
+}
+
+static void on_timer(void *user)
+{
+    struct evb_key_router *router = user;
+    look_up(router);
+    EVB_LIST_EACH(&router->masters, node)
+        serve(evb_container(node, struct evb_key_master, node));
+}
+
+/* ---- redirections ---- */
+
+/* The target may have no slot yet, and then CLUSTER SLOTS does not name it. */
+static bool follow_ask(struct evb_key_route *route, const char *error)
+{
+    struct evb_endpoint at = route->master->link.endpoint;
+    struct evb_host host;
+    if (!evb_error_address(error, &host))
+        return false;
+    if (host.name[0] && strcmp(host.name, at.host.name) != 0) /* "": the same host */
+        at = evb_endpoint_of(host.name, host.port);
+    at.host.port = host.port;
+    struct evb_key_master *master = master_at(route->router, &at, false);
+    if (!master)
+        return false;
+    route->asking = true;
+    enqueue(route, master);
+    return true;
+}
+
+static bool redirect(struct evb_key_route *route, struct evb_key_lease_answer *answer)
+{
+    if (answer->result != EVB_KEY_LEASE_PASSES || !evb_error_is(answer->error, EVB_ERROR_REDIRECT))
+        return false;
+    if (route->asking && evb_error_is(route->master->asking_error, EVB_ERROR_DENIED)) {
+        answer->result = EVB_KEY_LEASE_REFUSED;
+        answer->error = route->master->asking_error;
+        return false;
+    }
+    if (++route->redirects > REDIRECTS_MOST)
+        return false;
+    if (!evb_error_is(answer->error, EVB_ERROR_MOVED))
+        return follow_ask(route, answer->error);
+    route->asking = false;
+    evb_cluster_doubt(route->router->redis->set.cluster);
+    enqueue(route, NULL);
+    return true;
+}
+
+struct evb_key_router *evb_key_router_new(struct evb_redis *redis)
+{
+    struct evb_key_router *router = evb_calloc(1, sizeof *router);
+    if (!router || evb_timer_init(&router->timer, redis->loop, on_timer, router) != 0) {
+        evb_free(router);
+        return NULL;
+    }
+    router->redis = redis;
+    router->seat = (struct evb_seat){.found = on_found, .slots = on_slots, .user = router};
+    evb_map_init(&router->last);
+    evb_list_init(&router->masters);
+    evb_list_init(&router->unrouted);
+    evb_cluster_join(redis->set.cluster, &router->seat);
+    return router;
+}
+
+void evb_key_router_free(struct evb_key_router *router)
+{
+    if (!router)
+        return;
+    EVB_LIST_EACH(&router->masters, node)
+        master_free(evb_container(node, struct evb_key_master, node));
+    evb_list_remove(&router->seat.node);
+    evb_map_fini(&router->last, NULL);
+    evb_timer_stop(&router->timer);
+    evb_timer_fini(&router->timer);
+    evb_free(router);
+}
+
+bool evb_key_router_send(struct evb_key_router *router, struct evb_key_route *route,
+                         struct evb_key_lease *lease, enum evb_key_lease_verb verb)
+{
+    struct evb_key_route *before = evb_map_get(&router->last, lease->key, strlen(lease->key));
+    if (evb_map_put(&router->last, lease->key, strlen(lease->key), route) != 0)
+        return false;
+    *route = (struct evb_key_route){
+        .router = router, .lease = lease, .verb = verb, .slot = evb_slot_of_key(lease->key)};
+    if (before)
+        before->next = route;
+    else
+        start(route);
+    return true;
+}
+
+bool evb_key_route_follow(struct evb_key_route *route, struct evb_key_lease_answer *answer)
+{
+    if (redirect(route, answer))
+        return true;
+    if (route->next)
+        start(route->next);
+    else
+        evb_map_remove(&route->router->last, route->lease->key, strlen(route->lease->key));
+    route->router = NULL;
+    return false;
+}

@@ -1,0 +1,45 @@
+/*
+ * master_link.h - a connection to one master of a Cluster, for commands whose keys lie outside the
+ * bus's slot. It has no heartbeat and does not reconnect: its owner opens it when there is a
+ * command to send, and it closes when it has been idle for a minute. Loop only.
+ */
+#ifndef EVB_MASTER_LINK_H
+#define EVB_MASTER_LINK_H
+#include "redis/shard.h"
+
+enum evb_master_state { EVB_MASTER_CLOSED, EVB_MASTER_OPENING, EVB_MASTER_READY };
+
+struct evb_master_link {
+    /* fixed after init */
+    struct evb_redis *redis; /* borrowed: its settings, scripts and Cluster */
+    struct evb_endpoint endpoint;
+    /* The link has become READY or CLOSED. Must not free it. */
+    void (*changed)(struct evb_master_link *master);
+
+    enum evb_master_state state;
+    struct evb_asks asks;     /* takes commands while READY */
+    int error;                /* of the last failure */
+    char why[EVB_FAULT_TEXT]; /* the same */
+    int64_t retry_at_ms;      /* monotonic: no new attempt before that */
+    bool busy;                /* the timer waits for replies, not for the end of idle time */
+    struct evb_login login;   /* its own, to notice a new password after a refused one */
+    struct evb_target target;
+    struct evb_link link;
+    struct evb_hello hello;
+    struct evb_server server;
+    struct evb_timer timer;
+};
+
+/* 0, or EVBUS_ENOMEM. */
+int evb_master_link_init(struct evb_master_link *master, struct evb_redis *redis,
+                         const struct evb_endpoint *endpoint,
+                         void (*changed)(struct evb_master_link *master));
+/* Pending commands get no call. */
+void evb_master_link_fini(struct evb_master_link *master);
+/* From CLOSED. If it is still CLOSED afterwards, the attempt has failed, or the last one failed a
+ * moment ago. */
+void evb_master_link_open(struct evb_master_link *master);
+/* Writes the commands in `asks`, and limits the wait for their replies. */
+void evb_master_link_flush(struct evb_master_link *master);
+
+#endif
