@@ -16,6 +16,7 @@ function reloadProvider({ data }: Event): void {
 
 const settings = {
   'wire.format': 'aiponge',
+  'cluster.sharding': 'no', // in a Cluster, keep channel and lock names
   'metrics.prefix': 'aiponge_music_service_event_bus',
   'log.level': 'info',
 };

@@ -14,7 +14,7 @@ if [ "$(cat "$out/npm.ok" 2>/dev/null)" != "$NPM" ]; then
     echo "$NPM" >"$out/npm.ok"
 fi
 ln -sfn "$B/languages/node/evbus" "$out/node_modules/evbus"
-cp examples/migration/*.{ts,json} "$out"
+cp examples/migration/*.{ts,json} tests/docs/migration/cluster_pods.js "$out"
 "$out/node_modules/.bin/tsc" -p "$out"
 
 for program in examples/migration/coordinator.go tests/bench/receivers/receive.go; do

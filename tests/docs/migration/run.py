@@ -3,12 +3,14 @@
 import json
 import os
 import re
+import socket
 import subprocess
 import sys
 import tempfile
 import time
 import unittest
 import urllib.request
+from contextlib import ExitStack
 from pathlib import Path
 from typing import Any, Callable, List, Optional, TypeVar
 
@@ -27,6 +29,18 @@ def eventually(what: Callable[[], str], probe: Callable[[], Optional[T]]) -> T:
             return result
         time.sleep(0.01)
     raise AssertionError(f"timed out: {what()}")
+
+
+def free_ports(count: int) -> List[int]:
+    with ExitStack() as stack:
+        listeners = [stack.enter_context(socket.create_server(("127.0.0.1", 0))) for _ in range(count)]
+        ports = [listener.getsockname()[1] for listener in listeners]
+    return ports
+
+
+def ask_node(port: int, *words: object) -> str:
+    command = ["redis-cli", "-h", "127.0.0.1", "-p", str(port), *map(str, words)]
+    return subprocess.check_output(command, text=True, timeout=PATIENCE)
 
 
 class Program:
@@ -202,6 +216,47 @@ class Programs(unittest.TestCase):
         self.server.kill()
         pods[1].expect('"level":"warn".*redis')
         self.assertEqual(json.loads(pods[1].get("/health/ready"))["mode"], "degraded")
+
+    def start_cluster(self) -> List[int]:
+        """The ports of three masters, and of a replica of the last, which has the bus's slot."""
+        both = free_ports(8)
+        ports, bus_ports = both[:4], both[4:]
+        for port, bus_port in zip(ports, bus_ports):
+            config = self.folder / f"{port}.conf"
+            config.write_text(
+                f'bind 127.0.0.1\nport {port}\ndir {self.folder}\nsave ""\ndbfilename {port}.rdb\n'
+                f"cluster-enabled yes\ncluster-port {bus_port}\ncluster-config-file {port}.nodes\n"
+                "repl-diskless-sync-delay 0\n"
+            )
+            self.start("redis-server", config).expect("(?i)ready to accept")
+        for i, port in enumerate(ports):
+            ask_node(port, "cluster", "set-config-epoch", i + 1)
+            if i < 3:
+                ask_node(port, "cluster", "addslotsrange", 16384 * i // 3, 16384 * (i + 1) // 3 - 1)
+            for other in range(i):
+                ask_node(port, "cluster", "meet", "127.0.0.1", ports[other], bus_ports[other])
+
+        def expect(port: int, command: str, text: str) -> None:
+            eventually(lambda: f"{text} from {command}", lambda: text in ask_node(port, *command.split()))
+
+        expect(ports[3], f"cluster replicate {ask_node(ports[2], 'cluster', 'myid')}", "OK")
+        expect(ports[3], "info replication", "master_link_status:up")
+        for port in ports:
+            expect(port, "cluster info", "cluster_state:ok")
+            expect(port, "cluster nodes", "slave")
+        return ports
+
+    def test_old_and_new_pods_share_a_cluster_through_a_failover(self) -> None:
+        seed, _, master, replica = self.start_cluster()
+        service = self.start("node", BUILT / "musicService.js", "0", REDIS_URL=f"redis-cluster://127.0.0.1:{seed}")
+        eventually(service.output, lambda: '"mode":"hybrid"' in service.get("/health"))
+        event = {"eventId": "evt_a", "type": "config.provider.invalidated", "data": {"providerId": "p1"}}
+        ask_node(seed, "publish", "aiponge:events:config.provider.invalidated", json.dumps(event))
+        service.expect("Provider reloaded: p1")
+        service.stop()
+        pods = self.start("node", BUILT / "cluster_pods.js", seed, master, replica)
+        self.assertEqual(pods.process.wait(3 * PATIENCE), 0, pods.output())
+        pods.expect("no lock had two holders")
 
 
 if __name__ == "__main__":
