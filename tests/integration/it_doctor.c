@@ -575,12 +575,14 @@ START_TEST(cluster_mode_is_named)
 
     for (int i = 0; i < cluster.nodes; i++)
         ck_assert_int_ge(server_command(cluster.node[i],
-                                        "ACL SETUSER app on >x ~* &* +@all -spublish -ssubscribe"),
+                                        "ACL SETUSER app on >x ~* &* +@all -spublish -ssubscribe "
+                                        "-asking"),
                          0);
     program = RUN(0, "-u", url, "--user", "app", "-a", "x", "-X", "wire.format=zkp", "-X",
                   "cluster.sharding=no", "task.*");
     expect_line(program, "bus", "ok", "connected", "");
     ck_assert_msg(!strstr(program->out, "sharding"), "%.3000s", program->out);
+    ck_assert_msg(strstr(program->out, "+asking"), "%.3000s", program->out);
     program_free(program);
 
     for (int i = 0; i < 2; i++) {

@@ -24,6 +24,7 @@ enum part {
     GROUPS,
     CLUSTER,
     SHARDING,
+    ROUTING,
     REPLICAS,
     PARTS
 };
@@ -83,6 +84,7 @@ static const struct right {
     {"+pubsub|numsub", COMFORT, "PUBSUB NUMSUB", SPARE},
     {"+wait", REPLICAS, "WAIT 0 1", 0},
     {"+cluster|slots", CLUSTER, "CLUSTER SLOTS", 0},
+    {"+asking", ROUTING, "ASKING", 0},
     {"+pubsub|shardnumsub", SHARDING, "PUBSUB SHARDNUMSUB", 0},
     {"+spublish", SHARDING, "SPUBLISH I -", 0},
     /* last, because a connection with subscriptions accepts no other commands */
@@ -111,6 +113,7 @@ static const struct {
     [GROUPS] = {DOCTOR_WARNING, "this process cannot be a member of a group"},
     [CLUSTER] = {DOCTOR_REFUSED, "cluster.nodes does not work"},
     [SHARDING] = {DOCTOR_REFUSED, "cluster.nodes does not work, except with cluster.sharding=no"},
+    [ROUTING] = {DOCTOR_WARNING, "evbus_claim() fails for keys whose slot is migrating"},
     [REPLICAS] = {DOCTOR_REFUSED, "publish.replicas does not work"},
 };
 
@@ -243,6 +246,8 @@ static bool is_needed(const struct doctor *doctor, const struct right *right)
         return doctor_text(doctor, "cluster.nodes")[0];
     if (right->part == SHARDING)
         return doctor_is_sharded(doctor);
+    if (right->part == ROUTING)
+        return doctor_text(doctor, "cluster.nodes")[0] && !doctor_is_sharded(doctor);
     if (right->part == REPLICAS)
         return atoi(doctor_text(doctor, "publish.replicas")) > 0;
     return right->part < HISTORY || doctor_is_on(doctor, "history.enabled");
