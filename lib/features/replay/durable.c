@@ -53,13 +53,20 @@ static void enter(struct evb_durable *durable, enum evb_durable_state state, con
 
 /* ---- what handlers tell ---- */
 
+static bool begin_call(struct evb_call *call)
+{
+    struct evb_durable *durable = evb_durable_of(call->sub);
+    return evb_progress_admit(durable->progress, evb_seen_key(call->event),
+                              !evb_bus_is_open(bus_of(durable)));
+}
+
 static void end_call(struct evb_call *call, const struct evb_result *result)
 {
     if (result->answer != EVB_ANSWER_NOT_CALLED)
         call->sub->extra->handled(call->sub, evb_seen_key(call->event));
 }
 
-static const struct evb_stage stage = {NULL, end_call};
+static const struct evb_stage stage = {begin_call, end_call};
 
 /* ---- the lease ---- */
 

@@ -173,6 +173,8 @@ static void rewind_to(struct evb_progress *progress, struct evb_position at)
         if (evb_position_compare(pending_of(node)->at, at) > 0)
             set_placed(progress, pending_of(node), false);
     progress->frontier = at;
+    if (evb_position_compare(progress->admitted, at) > 0)
+        progress->admitted = at;
 }
 
 /* ---- transitions ---- */
@@ -427,6 +429,20 @@ enum evb_taken evb_progress_offer(struct evb_progress *progress, evbus_event *ev
     if (joined)
         hear(&progress->cursor, event);
     return EVB_TAKEN;
+}
+
+bool evb_progress_admit(struct evb_progress *progress, uint64_t key, bool closing)
+{
+    pthread_mutex_lock(&progress->lock);
+    const struct pending *event = find_pending(progress, key);
+    bool is_newest =
+        event && event->placed && evb_position_compare(event->at, progress->admitted) > 0;
+    progress->closing = progress->closing || closing;
+    bool may = !is_newest || !progress->closing;
+    if (is_newest && may)
+        progress->admitted = event->at;
+    pthread_mutex_unlock(&progress->lock);
+    return may;
 }
 
 bool evb_progress_begin(struct evb_progress *progress, uint64_t key)

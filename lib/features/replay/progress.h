@@ -77,6 +77,8 @@ struct evb_progress {
     struct evb_node placed;       /* pending events, in the order of the history */
     struct evb_node unplaced;     /* pending events without a position */
     struct evb_position frontier; /* all events up to here are delivered, or for others */
+    struct evb_position admitted; /* of the newest event that evb_progress_admit() has accepted */
+    bool closing;                 /* that function has been called on a closing bus */
     bool moved;                   /* a completion has moved the checkpoint since it was read */
 };
 
@@ -122,6 +124,10 @@ enum evb_taken evb_progress_offer(struct evb_progress *progress, evbus_event *ev
                                   bool (*deliver)(evbus_event *event, void *user), void *user);
 /* The entry that was read at this position is not for the subscription. */
 void evb_progress_skip(struct evb_progress *progress, struct evb_position at);
+/* Whether the event with this evb_seen_key() may start. Once the bus is closing, the backlog stays
+ * in Redis, except for events before one that has started: the next process would repeat that one.
+ * Any thread. */
+bool evb_progress_admit(struct evb_progress *progress, uint64_t key, bool closing);
 /* The handler for the event with this evb_seen_key() is about to run. False: it must not, because
  * the event was recalled or has begun already. Any thread. */
 bool evb_progress_begin(struct evb_progress *progress, uint64_t key);
