@@ -266,8 +266,8 @@ export class Bus {
 
   /**
    * Calls a handler for each event. Until its promise is settled, the next events wait in the library, within `size`. If
-   * it throws or rejects, the event has failed, and a request is refused. If that is an AbortError while the subscription
-   * or the bus closes, the event is returned instead.
+   * it throws or rejects, the event has failed. If that is an AbortError while the subscription or the bus closes, the
+   * event is returned instead.
    */
   on(pattern: string, handler: (event: Event) => unknown, options?: HandlerOptions): Subscription;
 

@@ -30,9 +30,14 @@ function decode(event, json) {
   } catch {
     // The getter reports it.
   }
-  /** @type {unknown} */
-  let value;
-  Object.defineProperty(event, 'data', { get: () => (value ??= JSON.parse(json.toString())) });
+  /** @type {{ value: unknown } | undefined} */
+  let known;
+  Object.defineProperty(event, 'data', {
+    get: () => (known ??= { value: JSON.parse(json.toString()) }).value,
+    set(value) {
+      known = { value };
+    },
+  });
 }
 
 /** @implements {Api} */

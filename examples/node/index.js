@@ -1,6 +1,6 @@
 // index.js - the bus: publishing, subscribing, requests, queries and administration.
 import { setImmediate } from 'node:timers/promises';
-import { inspect, promisify, types } from 'node:util';
+import { inspect, types } from 'node:util';
 import { Answers } from './answers.js';
 import { closeBus } from './closing.js';
 import { letterHandle, readEvents } from './event.js';
@@ -8,7 +8,7 @@ import { ERROR, toLog, WARNING } from './log.js';
 import { C, check, ECLOSED, EvbusError, takeText, text, toMs, toOptions, waitFor } from './native.js';
 import { openBus } from './open.js';
 import { sendEvent } from './outgoing.js';
-import { releaseWithThread } from './owned.js';
+import { buses } from './owned.js';
 import { Subscription } from './subscription.js';
 import { traceHandler, tracePublish } from './tracing.js';
 
@@ -68,7 +68,6 @@ process.on('exit', (code) => atExit.forEach((close) => close(code)));
 export class Bus {
   /** @type {bigint | null} */
   #handle;
-  #disown;
   #answers;
   #tracer;
   #settings;
@@ -91,12 +90,10 @@ export class Bus {
     for (const name of Object.keys(unknown)) throw new TypeError(`there is no option "${name}"`);
     const log = toLog(logger);
     const { handle, dump, backlog, logsToStderr, logsWarnings } = openBus(settings, { env, file });
-    this.#disown = releaseWithThread('evbus_free', handle);
     try {
       this.#answers = new Answers(handle);
     } catch (error) {
-      this.#disown();
-      C.evbus_free(handle);
+      buses.release(handle);
       throw error;
     }
     this.#handle = handle;
@@ -178,6 +175,7 @@ export class Bus {
       {
         handle: traceHandler(this.#tracer, reply),
         onError: (error, event) => this.#logFailure(error, event),
+        isResponder: true,
       },
     );
   }
@@ -320,8 +318,7 @@ export class Bus {
     const handle = this.#handle;
     this.#handle = null;
     atExit.delete(this.#exit);
-    this.#disown();
-    await promisify(C.evbus_free.async)(handle);
+    await new Promise((resolve) => buses.release(handle, () => resolve(undefined)));
     this.#answers.free();
   }
 

@@ -1,5 +1,6 @@
 // open.js - opens a bus with settings from the program, the environment and a file.
 import { C, check, takeText, text, toValue } from './native.js';
+import { buses } from './owned.js';
 
 /**
  * @param {import('./evbus.js').Settings | undefined} settings
@@ -21,8 +22,7 @@ export function openBus(settings, { env = !settings, file }) {
         size: Number(C.evbus_config_get(config, 'queue.size')),
         isDefault: dump.match(/^queue\.(size|full) .*# default$/gm)?.length === 2,
       },
-      /** @type {bigint} */
-      handle: check(C.evbus_open(config)),
+      handle: buses.open(config),
     };
   } finally {
     C.evbus_config_free(config);

@@ -1,7 +1,7 @@
 // queue.js - a queue of the library, from which this thread takes events when it is ready for them.
 import { Socket } from 'node:net';
 import { C, check, ECLOSED } from './native.js';
-import { releaseWithThread } from './owned.js';
+import { queues } from './owned.js';
 
 /** The most events that one call takes. */
 export const BATCH = 64;
@@ -13,7 +13,6 @@ const ignored = Buffer.alloc(64);
 
 export class Queue {
   #socket;
-  #disown;
 
   /**
    * @param {bigint} bus
@@ -21,16 +20,15 @@ export class Queue {
    */
   constructor(bus, onReady) {
     /** @type {bigint | null} */
-    this.handle = check(C.evbus_queue_open(bus, null));
+    this.handle = queues.open(bus, null);
     try {
       const fd = check(C.evbus_queue_fd_dup(this.handle));
       const options = { fd, writable: false, onread: { buffer: ignored, callback: () => (onReady(), true) } };
       this.#socket = new Socket(options).unref();
     } catch (error) {
-      C.evbus_queue_free(this.handle);
+      queues.release(this.handle);
       throw error;
     }
-    this.#disown = releaseWithThread('evbus_queue_free', this.handle);
   }
 
   /**
@@ -50,8 +48,7 @@ export class Queue {
   }
 
   free() {
-    this.#disown();
-    C.evbus_queue_free(this.handle);
+    queues.release(this.handle);
     this.handle = null;
     this.#socket.destroy();
   }

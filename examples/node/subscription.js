@@ -5,9 +5,9 @@ import { setImmediate } from 'node:timers/promises';
 import { Deliveries } from './delivery.js';
 import { readEvents, toReason } from './event.js';
 import { WARNING } from './log.js';
-import { C, check, ECLOSED, EvbusError, text, waitFor } from './native.js';
+import { C, ECLOSED, EvbusError, text, waitFor } from './native.js';
 import { readOptions } from './options.js';
-import { releaseWithThread } from './owned.js';
+import { subscriptions } from './owned.js';
 import { Queue, taken } from './queue.js';
 
 /** @typedef {import('./evbus.js').Subscription} Api */
@@ -24,6 +24,7 @@ import { Queue, taken } from './queue.js';
  * @typedef {object} Handler
  * @property {(event: Event, delivery: Delivery) => any} handle
  * @property {(error: unknown, event: Event) => void} onError
+ * @property {boolean} [isResponder] its failure refuses the request
  */
 
 /** How long events may follow each other before timers and sockets have their turn, in milliseconds. */
@@ -38,7 +39,6 @@ export class Subscription {
   #signal;
   #queue;
   #deliveries;
-  #disown;
   /** Handler calls that have not ended. */
   #running = 0;
   #hasConsumer = false;
@@ -71,12 +71,11 @@ export class Subscription {
     this.#queue = new Queue(host.bus.handle, () => this.#wake());
     try {
       /** Its address in the library; null once it takes no more events. @type {bigint | null} */
-      this.handle = check(C.evbus_queue_subscribe(this.#queue.handle, pattern, this.#options.words, 0));
+      this.handle = subscriptions.open(this.#queue.handle, pattern, this.#options.words, 0);
     } catch (error) {
       this.#queue.free();
       throw error;
     }
-    this.#disown = releaseWithThread('evbus_unsubscribe', this.handle);
     signal?.addEventListener('abort', this.#onAbort);
     if (signal?.aborted) this.close();
     else if (handler) this.#serve(handler);
@@ -105,8 +104,7 @@ export class Subscription {
     if (this.handle === null) return;
     this.#lastStats = { ...this.stats(), queued: 0, leading: 0 };
     this.#signal?.removeEventListener('abort', this.#onAbort);
-    this.#disown();
-    C.evbus_unsubscribe(this.handle); // first, or what is returned would be delivered here again
+    subscriptions.release(this.handle); // first, or what is returned would be delivered here again
     this.handle = null;
     for (const delivery of this.#deliveries) if (!delivery.isStarted) this.#deliveries.revoke(delivery);
     this.#wake();
@@ -202,6 +200,7 @@ export class Subscription {
       for (let i = 0; i < events.length; i++) {
         if (performance.now() > this.#restAt) await this.#rest();
         if (this.handle === null) break;
+        if (i > 0 && this.#dropIfExpired(events[i], deliveries[i])) continue;
         if (isManual) this.#deliveries.watch(events[i], deliveries[i]);
         const call = this.#call(handler, events[i], deliveries[i]);
         if (call && batch) await call;
@@ -212,6 +211,19 @@ export class Subscription {
       }
       events.length = 0; // a forgotten event must not stay reachable
     }
+  }
+
+  /**
+   * Returns a request that has expired in its batch, so that the library drops and counts it. While the bus
+   * closes, that would end the subscription and lose its backlog.
+   * @param {Event} event
+   * @param {Delivery} delivery
+   */
+  #dropIfExpired({ deadline }, delivery) {
+    if (deadline === null || deadline >= Date.now()) return false;
+    if (this.#host.isClosing) this.#deliveries.finish(delivery);
+    else this.#deliveries.revoke(delivery);
+    return true;
   }
 
   /**
@@ -256,7 +268,7 @@ export class Subscription {
       this.#deliveries.revoke(delivery);
     } else {
       const reason = toReason(error);
-      if (event.deadline !== null && delivery.handle !== null && !delivery.isReplied)
+      if (handler.isResponder && event.deadline !== null && delivery.handle !== null && !delivery.isReplied)
         C.evbus_reply_error(this.#host.bus.handle, delivery.handle, reason);
       this.#deliveries.fail(delivery, reason);
       try {

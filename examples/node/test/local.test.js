@@ -235,3 +235,27 @@ test('a tracer cannot hide or cut short the result of a handler', async () => {
   await until(() => traced.stats().failed === 1);
   await traced.close();
 });
+
+test('a handler of on() that throws leaves a request to its responder', async () => {
+  const failed = new Promise((resolve) => (bus.onerror = resolve));
+  bus.on('price.get', () => assert.fail('the audit log is full'));
+  bus.respond('price.get', () => failed.then(() => 3));
+  assert.equal((await bus.request('price.get')).data, 3);
+});
+
+test('a request that expires behind another one is not handled', async () => {
+  const handled = [];
+  const responder = bus.respond('slow', ({ data }) => (handled.push(data), data === 'first' && expired));
+  const first = bus.request('slow', 'first');
+  const second = assert.rejects(bus.request('slow', 'second', { timeout: 100 }), { code: 'EVBUS_ETIMEDOUT' });
+  const expired = second.then(() => setTimeout(5));
+  await Promise.all([first, bus.request('slow', 'third')]);
+  assert.deepEqual(handled, ['first', 'third']);
+  assert.equal(responder.stats().failed, 0);
+});
+
+test('data can be replaced, whatever its size', async () => {
+  const events = bus.subscribe('text', { limit: 2 });
+  for (const length of [1, 5000]) bus.publish('text', 'x'.repeat(length));
+  for await (const event of events) assert.equal(Object.assign(event, { data: 7 }).data, 7);
+});

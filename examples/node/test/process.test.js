@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
 import { once } from 'node:events';
+import { readdirSync } from 'node:fs';
 import { before, test } from 'node:test';
 import { promisify } from 'node:util';
 import { Worker } from 'node:worker_threads';
@@ -94,4 +95,19 @@ test('after worker.terminate(), the bus of the worker is gone and its job is red
   const again = await new Promise((resolve) => bus.on('job', resolve, { group: 'pool' }));
   assert.equal(again.id, job.id);
   await bus.close();
+});
+
+test('worker.terminate() during new Bus() leaves no thread behind', async () => {
+  const program = `
+    import(${module}).then(({ Bus }) => {
+      for (;;) require('node:worker_threads').parentPort.postMessage(new Bus({}).mode);
+    });`;
+  const countThreads = () => readdirSync('/proc/self/task').length;
+  const threads = countThreads();
+  for (let i = 0; i < 6; i++) {
+    const worker = new Worker(program, { eval: true });
+    await once(worker, 'message');
+    await worker.terminate();
+  }
+  await until(() => countThreads() <= threads);
 });

@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { afterEach, before, test } from 'node:test';
 import { setTimeout } from 'node:timers/promises';
 import { Bus, RawJson } from '../index.js';
+import { until } from './helpers.js';
 import { Redis } from './redis.js';
 
 const redis = new Redis();
@@ -169,4 +170,19 @@ test('durations may be fractional', async () => {
   bus.publish('reminder', 1, { delay: 0.5 });
   assert.equal((await due)[0].data, 1);
   assert.equal(await bus.claim('report', 1000.5), true);
+});
+
+test('a leader that closes leaves its backlog to the next one', async () => {
+  const bus = await open('first');
+  const held = [];
+  const leader = bus.on('tick', () => new Promise((resolve) => held.push(resolve)), { leader: 'chief' });
+  await leader.ready();
+  for (let i = 0; i < 20; i++) bus.publish('tick', i);
+  await until(() => held.length === 1 && leader.stats().queued === 19);
+  const closed = bus.close();
+  await until(() => !bus.isReady());
+  held[0]();
+  await closed;
+  const [next] = await collect(await open('second'), 'tick', 19, { leader: 'chief' });
+  assert.equal(next.data, 1);
 });
