@@ -13,7 +13,7 @@ const scratch = Buffer.allocUnsafeSlow(256 * 1024);
 
 /** The usual fields, without escapes, up to the attributes. */
 const usual = new RegExp(
-  String.raw`\{"time_us":(\d+),"ttl_ms":(\d+),"attempt":(\d+),"origin":(\d),` +
+  String.raw`\{"time_us":(\d+)\d{3},"ttl_ms":(\d+),"attempt":(\d+),"origin":(\d),` +
     '"id":TEXT,"source":TEXT,"version":TEXT,"node":TEXT,"correlation":TEXT,(?:"position":TEXT,)?'.replaceAll(
       'TEXT',
       String.raw`"([^"\\]*)"`,
@@ -25,19 +25,20 @@ const usual = new RegExp(
 /**
  * The same as JSON.parse(), which would take longer than all else that is done for an event.
  * @param {string} text
+ * @param {number} start where the fields begin
  * @returns {Record<string, any>}
  */
-function parseFields(text) {
-  usual.lastIndex = 0;
+function parseFields(text, start) {
+  usual.lastIndex = start;
   const match = usual.exec(text);
-  if (!match) return JSON.parse(text);
+  if (!match) return JSON.parse(text.slice(start));
   const rest =
     text.length - usual.lastIndex === NO_ATTRS ? undefined : JSON.parse(`{${text.slice(usual.lastIndex)}`);
   return {
-    time_us: Number(match[1]),
-    ttl_ms: Number(match[2]),
-    attempt: Number(match[3]),
-    origin: Number(match[4]),
+    time_us: +match[1] * 1000, // a Date has no microseconds, and 16 digits are slow to parse
+    ttl_ms: +match[2],
+    attempt: +match[3],
+    origin: +match[4],
     id: match[5],
     source: match[6],
     version: match[7],
@@ -77,8 +78,12 @@ export function unpack(handles, count, make) {
     const dataAt = fieldsAt + view.getUint32(at + 4, littleEndian);
     const length = view.getUint32(at + 8, littleEndian);
     const flags = view.getUint32(at + 12, littleEndian);
-    const type = packed.toString('utf8', at + HEADER, fieldsAt);
-    const fields = parseFields(packed.toString('utf8', fieldsAt, dataAt));
+    const text = packed.toString(undefined, at + HEADER, dataAt); // each call is expensive
+    const isAscii = text.length === dataAt - at - HEADER;
+    const type = isAscii
+      ? text.slice(0, fieldsAt - at - HEADER)
+      : packed.toString('utf8', at + HEADER, fieldsAt);
+    const fields = parseFields(text, type.length);
     const bytes = flags & HAS_DATA ? Buffer.allocUnsafe(length) : undefined;
     bytes?.set(new Uint8Array(buffer, dataAt, length));
     events.push(make(type, fields, bytes, (flags & IS_JSON) !== 0, i));
