@@ -24,7 +24,11 @@ function around(hook, subject, work) {
     }
     return outcome();
   };
-  Promise.resolve(hook(subject, next)).catch(() => {}); // the caller gets the rejection of `work` itself
+  try {
+    Promise.resolve(hook(subject, next)).catch(() => {}); // the caller gets the rejection of `work` itself
+  } catch (error) {
+    if (!outcome) throw error;
+  }
   if (!outcome) throw new TypeError('the tracer must call next() before it returns or awaits');
   return outcome();
 }

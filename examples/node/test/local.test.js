@@ -259,3 +259,11 @@ test('data can be replaced, whatever its size', async () => {
   for (const length of [1, 5000]) bus.publish('text', 'x'.repeat(length));
   for await (const event of events) assert.equal(Object.assign(event, { data: 7 }).data, 7);
 });
+
+test('a tracer that throws after next() does not fail a running handler', async () => {
+  const traced = new Bus({}, { tracer: { handle: (_event, next) => (next(), assert.fail('no exporter')) } });
+  const subscription = traced.on('task', () => setImmediate());
+  traced.publish('task');
+  await traced.close();
+  assert.deepEqual([subscription.stats().delivered, subscription.stats().failed], [1, 0]);
+});
