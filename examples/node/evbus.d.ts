@@ -71,7 +71,10 @@ export interface SubscribeOptions {
   group?: string;
   /** With group: after so many, a failed event is published as "<type>.dead". */
   retries?: number;
-  /** With group: an event that is not completed in this time has failed. A string has a unit, such as "30s". */
+  /**
+   * With group: an event that is not completed in this time has failed. Its handler counts towards `concurrency` until it
+   * ends. A string has a unit, such as "30s".
+   */
   timeout?: number | string;
   /** Each event is handled by the first subscription with this name that claims it. */
   claim?: string;
@@ -204,7 +207,8 @@ export class Event {
 
   /**
    * The event is handled, whatever its handler does afterwards. Needed before a loop is left. Only for groups, claims
-   * and `ack: 'manual'`. Of this and the next four methods, the first call counts, and others throw.
+   * and `ack: 'manual'`. Publish first: afterwards, a closing bus may refuse that. Of this and the next four methods,
+   * the first call counts, and others throw.
    */
   ack(): void;
   /** A group's event has failed, and comes again after the delay. Default: the setting group.retry.delay. */

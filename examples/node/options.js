@@ -50,7 +50,10 @@ export function readOptions({ ack = 'auto', concurrency, ...options }, hasHandle
     isRetried: has('group', 'claim'),
     /** An event that is not completed is redelivered. */
     isReliable: has('group', 'claim', 'durable', 'leader'),
-    /** Its backlog stays in Redis when it ends. */
-    isKept: has('group', 'durable'),
+    /**
+     * Its backlog stays in Redis when it ends. With keys, events can overtake others, which the library must
+     * still start during closing, or the checkpoint would stay before completed events.
+     */
+    isKept: has('group') || (has('durable') && (concurrency === 1 || has('claim') || !has('key'))),
   };
 }

@@ -186,3 +186,21 @@ test('a leader that closes leaves its backlog to the next one', async () => {
   const [next] = await collect(await open('second'), 'tick', 19, { leader: 'chief' });
   assert.equal(next.data, 1);
 });
+
+test('a durable subscription with keys repeats nothing after close()', async () => {
+  const bus = await open('first');
+  const started = [];
+  let release;
+  const held = new Promise((resolve) => (release = resolve));
+  const options = { durable: 'ledger', concurrency: 2, key: 'type' };
+  const ledger = bus.on('entry.*', ({ data }) => (started.push(data), data === 0 && held), options);
+  await ledger.ready();
+  ['entry.a', 'entry.a', 'entry.b', 'entry.a'].forEach((type, i) => bus.publish(type, i));
+  await until(() => started.length === 2 && ledger.stats().queued === 2);
+  const closed = bus.close();
+  await until(() => !bus.isReady());
+  release();
+  await closed;
+  const [next] = await collect(await open('second'), 'entry.*', 1, { durable: 'ledger' });
+  assert.deepEqual([...started, next.data], [0, 2, 1, 3]);
+});
