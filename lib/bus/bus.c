@@ -308,7 +308,9 @@ int evbus_set_log(evbus *bus, int level, evbus_log_fn fn, void *user)
     if (!bus)
         return evb_log_set_default(level, fn, user);
     int rc = evb_bus_check(bus, true);
-    if (rc == 0 && (rc = evb_log_set(&bus->log, level, fn, user)) == 0)
+    if (rc == 0 && (rc = evb_log_set(&bus->log, level, fn, user)) == 0) {
         evb_bus_warn(bus);
+        evb_log_replay(&bus->log);
+    }
     return rc;
 }

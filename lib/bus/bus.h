@@ -122,7 +122,7 @@ struct evbus {
     int64_t complaints;                   /* since then */
 
     struct evb_password password;   /* of evbus_set_password(); has its own lock */
-    struct evb_log_early early_log; /* for evbus_queue_log() */
+    struct evb_log_early early_log; /* until there is a log function */
 };
 
 void evb_bus_ref(struct evbus *bus);

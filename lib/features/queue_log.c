@@ -88,8 +88,6 @@ int evbus_queue_log(evbus_queue *queue, int level, int64_t tag)
         rc = evb_bus_refuse(bus);
     if (rc == 0)
         rc = evbus_set_log(bus, level, on_line, bus);
-    if (rc == 0)
-        evb_log_replay(&bus->log);
     return rc;
 }
 

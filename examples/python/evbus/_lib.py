@@ -270,7 +270,6 @@ PRIVATE_FUNCTIONS: Dict[str, Tuple[Any, ...]] = {
     "evbus_sub_stat": (c_int64, c_void_p, String),
     "evbus_queue_stat": (c_int64, c_void_p, String),
     "evbus_queue_next_many": (c_int, c_void_p, c_int, c_void_p, c_void_p, c_int),
-    "evbus_queue_log": (c_int, c_void_p, c_int, c_int64),
     "evbus_answer_result": (c_int64, c_void_p),
     "evbus_answer_text": (c_char_p, c_void_p),
     "evbus_events_pack": (c_int64, c_void_p, c_int, c_void_p, c_size_t),

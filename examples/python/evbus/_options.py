@@ -12,7 +12,7 @@ from datetime import timedelta
 from pathlib import Path
 from typing import Callable, Dict, Optional, Union
 
-from ._lib import LOG_FN, PASSWORD_FN, BusHandle, Code, EventHandle, api, error, lib
+from ._lib import LOG_FN, PASSWORD_FN, BusHandle, Code, api, error, lib
 
 Option = Union[str, int, bool, timedelta]
 Options = Dict[str, Option]
@@ -84,7 +84,7 @@ class Settings:
         bus.lock = threading.RLock()
         bus.handlers = set()
         bus.password_source = self._password_source
-        _start_log(bus)
+        lib.evbus_set_log(bus, -1, _on_log, None)
         return bus
 
 
@@ -108,13 +108,3 @@ def _log(level: int, line: bytes, _: object) -> None:
 
 
 _on_log = LOG_FN(_log)
-
-
-def _start_log(bus: BusHandle) -> None:
-    """The bus may have logged already, such as a refused password. Only a queue receives those lines."""
-    early, line = lib.evbus_queue_open(bus, None), EventHandle()
-    api.evbus_queue_log(early, -1, 0)
-    lib.evbus_set_log(bus, -1, _on_log, None)
-    while lib.evbus_queue_next(early, 0, ctypes.byref(line), None):
-        _log(api.evbus_answer_result(line), api.evbus_answer_text(line), None)
-        line = EventHandle()
