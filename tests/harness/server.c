@@ -97,9 +97,8 @@ struct server *server_plan(bool tcp, const char *lines)
         atexit(kill_all);
     struct server *server = calloc(1, sizeof *server);
     ck_assert_ptr_nonnull(server);
-    snprintf(server->folder, sizeof server->folder, "%s/%d.%d", suite_folder(), (int)getpid(),
-             made);
-    ck_assert_int_eq(mkdir(server->folder, 0700), 0);
+    snprintf(server->folder, sizeof server->folder, "%s/XXXXXX", suite_folder());
+    ck_assert_ptr_nonnull(mkdtemp(server->folder));
     snprintf(server->socket, sizeof server->socket, "%s/s", server->folder);
     snprintf(server->config, sizeof server->config, "%s/conf", server->folder);
     server->port = tcp ? server_free_port() : 0;
