@@ -37,7 +37,7 @@ static void tell_unhandled(struct evbus *bus, evbus_sub *const *subs, size_t cou
 {
     int64_t waiting = atomic_load(&bus->flights.lost);
     for (size_t i = 0; i < count; i++)
-        waiting += subs[i]->source == EVB_SOURCE_GROUP ? 0 : evbus_sub_stat(subs[i], "queued");
+        waiting += subs[i]->source == EVB_SOURCE_GROUP ? 0 : evb_sub_unstarted(subs[i]);
     if (waiting > 0)
         evb_log(&bus->log, EVBUS_LOG_WARNING,
                 "%lld events that waited for handlers were dropped: evbus_close() waits for them",

@@ -724,6 +724,15 @@ void evb_sub_held_less(evbus_sub *sub)
         sub->roomy(sub->keeper);
 }
 
+int64_t evb_sub_unstarted(evbus_sub *sub)
+{
+    pthread_mutex_lock(&sub->lock);
+    const struct evb_chunk *rest = sub->backlog ? sub->backlog->rest : NULL;
+    int64_t count = evb_sub_fill(sub).events + (rest ? rest->end - rest->first : 0);
+    pthread_mutex_unlock(&sub->lock);
+    return count;
+}
+
 bool evb_sub_idle(evbus_sub *sub)
 {
     pthread_mutex_lock(&sub->lock);

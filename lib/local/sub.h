@@ -228,6 +228,8 @@ struct evb_sub_backlog *evb_sub_backlog(evbus_sub *sub);
 bool evb_sub_is_spent(const evbus_sub *sub); /* as many calls as its limit allows have begun */
 /* Is it a request whose requester no longer waits? Then it is counted. */
 bool evb_sub_is_expired(evbus_sub *sub, const evbus_event *event);
+/* Its backlog, including the events that the loop has taken from it and not started. Loop only. */
+int64_t evb_sub_unstarted(evbus_sub *sub);
 bool evb_sub_idle(evbus_sub *sub); /* nothing waits for the loop or a worker */
 /* With deliver=workers: later events of this key no longer wait for the handler of `event`. */
 void evb_sub_release_key(evbus_sub *sub, const evbus_event *event, uint64_t key);

@@ -470,9 +470,12 @@ static int free_at_once(evbus_sub *sub, evbus_event *event, void *user)
     struct backlog *backlog = user;
     (void)sub;
     (void)event;
-    if (atomic_fetch_add(&backlog->handled, 1) == 0) {
+    int before = atomic_fetch_add(&backlog->handled, 1);
+    if (before == 0)
         expect_count(&backlog->go, 1, SOON);
+    if (before == 100) { /* a slow call ends the loop's turn in the middle of a chunk */
         evbus_free(backlog->bus);
+        nap_us(100000);
     }
     return 0;
 }
