@@ -114,6 +114,7 @@ help:
 	@echo 'make check        all tests (a real redis-server is started by them)'
 	@echo 'make check-only ONLY="test_tls manual"  only these test programs'
 	@echo 'make check-all    the Redis tests at full length, with ACLs, and under valgrind'
+	@echo 'make check-unsharded  the tests of the features on a Cluster with cluster.sharding=no'
 	@echo 'make check-servers  the tests with Redis 6.0 to 8, Redict, Valkey 8 and 9, and a table of what passes; each is'
 	@echo '                  brought from its Debian release, nothing is installed; SERVERS="valkey-9" for one'
 	@echo 'make check-distros  "make deps demo" and "make deps check" in clean chroots (needs root): DISTROS="12 13",'
@@ -352,8 +353,16 @@ check: | $(AFTER_DEPS)
 check-all: | $(AFTER_DEPS)
 	+@$(MAKE_ALL) check-programs $(B)/bin/redis-server $(B)/beside_others $(B)/beside_dashboard \
 	$(LANGUAGE_TESTS:%=$(B)/%) $(COMPAT_TESTS:%=$(B)/%)
-	@$(BUILT_WITH) tests/run.sh acl coalesce inside deploy valgrind beside_others beside_dashboard protocol ffi_header \
+	@$(BUILT_WITH) tests/run.sh acl coalesce unsharded inside deploy valgrind beside_others beside_dashboard protocol ffi_header \
 	$(LANGUAGE_TESTS) $(filter $(SLOW_LONG),$(LONG_TESTS)) $(COMPAT_TESTS) $(filter-out $(SLOW_LONG),$(LONG_TESTS))
+
+# The tests of the features on three masters with cluster.sharding=no. check-all runs a few of them.
+UNSHARDED_TESTS = $(filter it_group% it_dead it_durable it_checkpoint it_leader it_fencing it_claim it_request it_later \
+	it_later_identity,$(INTEGRATION))
+
+check-unsharded: | $(AFTER_DEPS)
+	+@$(MAKE_ALL) -s $(UNSHARDED_TESTS:%=$(B)/%) $(B)/evbus
+	@$(BUILT_WITH) EVB_TEST_UNSHARDED=yes EVB_TEST_SCALE=$${EVB_TEST_SCALE-10} tests/run.sh $(UNSHARDED_TESTS)
 
 # After `make check`, LONG_TESTS='$(SCALING)' is enough: the programs that run longer here, or that may have skipped a test
 # there for lack of an optional package. The others would repeat the same run.
@@ -409,7 +418,7 @@ include tests/packaging/packaging.mk
 
 .SECONDARY:
 .DELETE_ON_ERROR:
-.PHONY: all lib gateway gateway-program anew help deps deps-all man demo install uninstall check check-all check-programs check-san check-structure check-install check-manual lint build-san san-programs san-tests bench clean
+.PHONY: all lib gateway gateway-program anew help deps deps-all man demo install uninstall check check-all check-unsharded check-programs check-san check-structure check-install check-manual lint build-san san-programs san-tests bench clean
 
 clean:
 	rm -rf $(B)

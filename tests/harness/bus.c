@@ -34,7 +34,12 @@ static evbus_config *config_for(struct server *server, va_list args)
 {
     evbus_config *config = evbus_config_new();
     ck_assert_ptr_nonnull(config);
-    ck_assert_int_eq(evbus_config_set(config, "redis.path", server->socket), 0);
+    if (server->others[0]) {
+        ck_assert_int_eq(evbus_config_set(config, "redis.url", server->url), 0);
+        ck_assert_int_eq(evbus_config_set(config, "cluster.sharding", "no"), 0);
+    } else {
+        ck_assert_int_eq(evbus_config_set(config, "redis.path", server->socket), 0);
+    }
     if (getenv("EVB_TEST_COALESCE"))
         ck_assert_int_eq(evbus_config_set(config, "publish.coalesce", "yes"), 0);
     set_pairs(config, args);

@@ -31,7 +31,8 @@ void leader_member_start(struct leader_member *member, struct server *server)
     const char *argv[WORDS_MOST] = {"/proc/self/exe", "leader-member", member->book,
                                     member->pattern, member->options};
     int count = 5;
-    snprintf(line, sizeof line, "redis.path=%s %s", server->socket, member->settings);
+    snprintf(line, sizeof line, "redis.url=%s cluster.sharding=%s %s", server->url,
+             server_sharding(), member->settings);
     for (char *word = strtok_r(line, " ", &state); word && count < WORDS_MOST - 1;
          word = strtok_r(NULL, " ", &state))
         argv[count++] = word;

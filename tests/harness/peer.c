@@ -22,7 +22,9 @@ struct peer *peer_start(struct server *server, const char *settings)
     struct peer *peer = calloc(1, sizeof *peer);
     ck_assert_ptr_nonnull(peer);
     child_start(&peer->child, words);
-    if (server)
+    if (server && server->others[0])
+        peer_ask(peer, "open redis.url=%s cluster.sharding=no %s", server->url, settings);
+    else if (server)
         peer_ask(peer, "open redis.path=%s %s", server->socket, settings);
     else
         peer_ask(peer, "open %s", settings);

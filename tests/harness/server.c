@@ -17,8 +17,9 @@
 #include <unistd.h>
 
 enum {
-    SERVERS_MOST = 8,
+    SERVERS_MOST = 12,
     ANSWER_MS = 20000,
+    SLOTS = 16384,
     FIRST_PORT = 20000, /* below those that the kernel chooses */
     PORTS = 12000,
     PORTS_APART = 37 /* of two processes that begin one after the other */
@@ -38,6 +39,23 @@ static void kill_all(void)
 static const char *rights(void)
 {
     return getenv("EVB_TEST_ACL");
+}
+
+static bool is_unsharded(void)
+{
+    return getenv("EVB_TEST_UNSHARDED") != NULL;
+}
+
+const char *server_sharding(void)
+{
+    return is_unsharded() ? "no" : "yes";
+}
+
+bool server_skip_in_cluster(const char *reason)
+{
+    if (is_unsharded())
+        suite_skip("%s", reason);
+    return is_unsharded();
 }
 
 static bool is_free(int port)
@@ -86,7 +104,7 @@ static void write_config(const struct server *server, const char *lines)
     ck_assert_int_eq(fclose(file), 0);
 }
 
-struct server *server_plan(bool tcp, const char *lines)
+static struct server *plan(bool tcp, const char *lines)
 {
     static int made;
     int slot = 0;
@@ -102,13 +120,51 @@ struct server *server_plan(bool tcp, const char *lines)
     snprintf(server->socket, sizeof server->socket, "%s/s", server->folder);
     snprintf(server->config, sizeof server->config, "%s/conf", server->folder);
     server->port = tcp ? server_free_port() : 0;
+    snprintf(server->url, sizeof server->url, "unix://%s", server->socket);
     write_config(server, lines);
     return servers[slot] = server;
 }
 
+/* The nodes know each other from the start, and none is ever marked as failed. */
+static void write_cluster(struct server *const nodes[3], const int buses[3], int self,
+                          const char *lines)
+{
+    char path[128], *all = NULL;
+    snprintf(path, sizeof path, "%s/nodes.conf", nodes[self]->folder);
+    FILE *file = fopen(path, "we");
+    ck_assert_ptr_nonnull(file);
+    for (int i = 0; i < 3; i++)
+        fprintf(file, "%08x%032x 127.0.0.1:%d@%d %smaster - 0 0 %d connected %d-%d\n",
+                (unsigned)buses[i], (unsigned)getpid(), nodes[i]->port, buses[i],
+                i == self ? "myself," : "", i + 1, SLOTS * i / 3, SLOTS * (i + 1) / 3 - 1);
+    fprintf(file, "vars currentEpoch 3 lastVoteEpoch 0\n");
+    ck_assert_int_eq(fclose(file), 0);
+    ck_assert_int_gt(
+        asprintf(&all, "cluster-enabled yes\ncluster-port %d\ncluster-node-timeout 600000\n%s",
+                 buses[self], lines ? lines : ""),
+        0);
+    write_config(nodes[self], all);
+    free(all);
+}
+
+struct server *server_plan(bool tcp, const char *lines)
+{
+    if (!is_unsharded() || (lines && strstr(lines, "cluster-enabled")))
+        return plan(tcp, lines);
+    struct server *nodes[] = {plan(true, NULL), plan(true, NULL), plan(true, NULL)};
+    struct server *server = nodes[2];
+    const int buses[] = {server_free_port(), server_free_port(), server_free_port()};
+    for (int i = 0; i < 3; i++)
+        write_cluster(nodes, buses, i, lines);
+    memcpy(server->others, nodes, sizeof server->others);
+    snprintf(server->url, sizeof server->url, "redis-cluster://127.0.0.1:%d,127.0.0.1:%d",
+             nodes[0]->port, server->port);
+    return server;
+}
+
 struct server *server_plan_tls(const struct cert *cert, const char *ca_file, const char *lines)
 {
-    struct server *server = server_plan(false, NULL);
+    struct server *server = plan(false, NULL);
     char *all = NULL;
     server->tls_port = server_free_port();
     ck_assert_int_gt(asprintf(&all,
@@ -191,11 +247,29 @@ static void give_up(struct server *server)
                  last_error, name, log);
 }
 
+static bool is_cluster_up(struct server *node)
+{
+    char *info = server_text(node, "CLUSTER INFO");
+    bool up = strstr(info, "cluster_state:ok") != NULL;
+    free(info);
+    return up;
+}
+
+static bool is_ready(struct server *server)
+{
+    return server_answers(server) &&
+           (!server->others[0] || (is_cluster_up(server) && is_cluster_up(server->others[0]) &&
+                                   is_cluster_up(server->others[1])));
+}
+
 void server_run(struct server *server)
 {
     struct wait wait = wait_for(ANSWER_MS);
+    for (int i = 0; i < 2; i++)
+        if (server->others[i] && !server->others[i]->pid)
+            server_launch(server->others[i]);
     server_launch(server);
-    while (!server_answers(server)) {
+    while (!is_ready(server)) {
         if (waitpid(server->pid, NULL, WNOHANG) == server->pid) {
             server->pid = 0;
             ck_abort_msg("redis-server ended at once: is it installed? See %s/log", server->folder);
@@ -241,7 +315,7 @@ static void expect_no_denial(struct server *server)
     free(denials);
 }
 
-void server_free(struct server *server)
+static void free_node(struct server *server)
 {
     if (rights() && server->pid)
         expect_no_denial(server);
@@ -250,6 +324,14 @@ void server_free(struct server *server)
         if (servers[i] == server)
             servers[i] = NULL;
     free(server);
+}
+
+void server_free(struct server *server)
+{
+    for (int i = 0; i < 2; i++)
+        if (server->others[i])
+            free_node(server->others[i]);
+    free_node(server);
 }
 
 /* ---- commands ---- */
@@ -270,12 +352,36 @@ static long long take_number(redisReply *reply)
     return number;
 }
 
-static redisReply *command(struct server *server, const char *format, va_list args)
+static redisReply *call(struct server *server, const char *format, va_list args)
 {
     redisContext *context = dial(server);
     redisReply *reply = context ? redisvCommand(context, format, args) : NULL;
     if (context)
         redisFree(context);
+    return reply;
+}
+
+/* In a Cluster, users exist on every node and may look up slots. */
+static redisReply *command(struct server *server, const char *format, va_list args)
+{
+    char more[1000];
+    bool everywhere = server->others[0] && !strncmp(format, "ACL SETUSER ", 12);
+    if (everywhere) {
+        ck_assert_int_lt(snprintf(more, sizeof more, "%s +cluster|slots", format), sizeof more);
+        format = more;
+    }
+    struct server *const nodes[] = {server, server->others[0], server->others[1]};
+    redisReply *reply = NULL;
+    for (int i = 0; i < 3 && nodes[i]; i++) {
+        bool moved = reply && reply->type == REDIS_REPLY_ERROR && !strncmp(reply->str, "MOVED", 5);
+        if (i > 0 && !moved && !everywhere)
+            break;
+        va_list copy;
+        va_copy(copy, args);
+        freeReplyObject(reply);
+        reply = call(nodes[i], format, copy);
+        va_end(copy);
+    }
     return reply;
 }
 

@@ -5,6 +5,9 @@
  *
  * EVB_TEST_ACL: rules of the access list that are all that the tests' user may do. A command that
  * was denied ends the test in server_free().
+ *
+ * EVB_TEST_UNSHARDED: the server is the third of three masters of a Cluster, where the keys of a bus
+ * with cluster.sharding=no are. Commands follow MOVED, and faults hit this master alone.
  */
 #ifndef HARNESS_SERVER_H
 #define HARNESS_SERVER_H
@@ -18,9 +21,14 @@ struct server {
     int port, tls_port; /* 0: no TCP, no TLS */
     char folder[80], socket[100], config[100];
     bool sentinel;             /* it runs as a Sentinel; to be set before it runs */
+    char url[120];             /* for redis.url, with server_sharding() */
+    struct server *others[2];  /* owned: the other masters of its Cluster; NULL: it has none */
     struct redisContext *busy; /* runs a script that does not end; NULL: nobody does */
 };
 
+const char *server_sharding(void); /* for cluster.sharding */
+/* With EVB_TEST_UNSHARDED, skips the running test for this reason, and returns true. */
+bool server_skip_in_cluster(const char *reason);
 struct server *server_plan(bool tcp,
                            const char *lines); /* address known, nothing runs; extra lines */
 /* The same, with TLS instead of plain TCP; `ca_file` is whom it trusts, if lines make it ask

@@ -291,6 +291,8 @@ START_TEST(through_a_failover)
     struct sentinels all;
     struct member bad = {0};
     atomic_int result = 0;
+    if (server_skip_in_cluster("it needs Sentinels"))
+        return;
     sentinels_start(&all, NULL);
     bus = bus_with("sentinel.hosts", all.hosts, "workers", "0", "redis.ping.interval", "500ms",
                    "redis.ping.timeout", "500ms", NULL);

@@ -306,14 +306,15 @@ END_TEST
 static void expect_tool(char *verb, char *group, char *more, int status, const char *text)
 {
     char *argv[] = {(char *)program_built("evbus"),
-                    "-s",
-                    server->socket,
+                    "-u",
+                    server->url,
                     "groups",
                     verb,
                     "job.a",
                     group,
                     more,
                     NULL};
+    setenv("EVBUS_CLUSTER_SHARDING", server_sharding(), 1);
     struct program *tool = program_start("", argv);
     ck_assert_int_eq(program_end(tool), status);
     (status ? program_expect_err : program_expect_out)(tool, text);

@@ -47,7 +47,8 @@ static int work(evbus_sub *sub, evbus_event *event, void *user)
 /* member SOCKET BOOK NAME OPTIONS */
 static int member_main(char **argv)
 {
-    const char *set[][2] = {{"redis.path", argv[2]},
+    const char *set[][2] = {{"redis.url", argv[2]},
+                            {"cluster.sharding", server_sharding()},
                             {"group.consumer", argv[4]},
                             {"workers", "4"},
                             {"group.reclaim", "1s"},
@@ -81,7 +82,7 @@ static void start_member(int i, const char *name, const char *options)
     if (members[i] == 0) {
         prctl(PR_SET_PDEATHSIG, SIGKILL);
         if (getppid() == parent)
-            execl("/proc/self/exe", "it_group_crash", "member", server->socket, path, own, options,
+            execl("/proc/self/exe", "it_group_crash", "member", server->url, path, own, options,
                   (char *)NULL);
         _exit(127);
     }

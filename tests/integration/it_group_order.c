@@ -55,7 +55,8 @@ static void open_book(const char *path)
 /* member SOCKET BOOK */
 static int member_main(char **argv)
 {
-    const char *set[][2] = {{"redis.path", argv[2]},
+    const char *set[][2] = {{"redis.url", argv[2]},
+                            {"cluster.sharding", server_sharding()},
                             {"workers", "4"},
                             {"group.reclaim", "1s"},
                             {"redis.ping.interval", "200ms"},
@@ -87,7 +88,7 @@ static void start_member(int i)
     if (members[i] == 0) {
         prctl(PR_SET_PDEATHSIG, SIGKILL);
         if (getppid() == parent)
-            execl("/proc/self/exe", "it_group_order", "member", server->socket, path, (char *)NULL);
+            execl("/proc/self/exe", "it_group_order", "member", server->url, path, (char *)NULL);
         _exit(127);
     }
     ck_assert_int_gt(members[i], 0);

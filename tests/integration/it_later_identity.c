@@ -231,6 +231,8 @@ START_TEST(cancelling_waits_for_replicas)
 {
     atomic_int cancelled = 0;
     char lines[80];
+    if (server_skip_in_cluster("it attaches a replica with replicaof"))
+        return;
     evbus *safe = server_bus(server, "publish.replicas", "1", NULL);
     expect_connected(safe, SOON);
     schedule(bus, "a", "7", 1, HOUR_MS);

@@ -68,6 +68,22 @@ static void expect_end(struct asked *asked, int error)
         ck_abort_msg("ended with %d (%s), not %d", asked->error, asked->why, error);
 }
 
+/* In an unsharded Cluster, nobody can know that there is no responder. */
+static bool times_out_unheard(void)
+{
+    return !strcmp(server_sharding(), "no");
+}
+
+static const char *unheard_options(void)
+{
+    return times_out_unheard() ? "timeout=500ms" : "timeout=60s";
+}
+
+static void expect_unheard(struct asked *asked)
+{
+    expect_end(asked, times_out_unheard() ? EVBUS_ETIMEDOUT : EVBUS_ENORESPONDER);
+}
+
 static int answer(evbus_sub *sub, evbus_event *request, void *user)
 {
     size_t length;
@@ -115,8 +131,8 @@ START_TEST(across)
 {
     struct asked asked = {0}, none = {0};
     start();
-    ask(bus, 6, NULL, &none); /* nobody is there yet */
-    expect_end(&none, EVBUS_ENORESPONDER);
+    ask(bus, 6, unheard_options(), &none); /* nobody is there yet */
+    expect_unheard(&none);
     struct peer *peer = start_peer("");
     evbus_event *event = event_of("ask", 7);
     ck_assert_int_eq(evbus_event_set_correlation(event, "order-7"), 0);
@@ -263,8 +279,8 @@ START_TEST(responder_dies)
     struct wait wait = wait_for(SOON);
     while (server_command(server, "PUBLISH evbus:events:ask {}") > 0 && wait_more(&wait))
         continue;
-    ask(bus, 3, "timeout=60s", &silent[2]);
-    expect_end(&silent[2], EVBUS_ENORESPONDER);
+    ask(bus, 3, unheard_options(), &silent[2]);
+    expect_unheard(&silent[2]);
     ck_assert_int_eq(atomic_load(&silent[1].ends), 0); /* nobody can know */
     end();
     expect_end(&silent[1], EVBUS_ECLOSED);
@@ -283,9 +299,9 @@ START_TEST(while_redis_is_away)
     bus_unsubscribe(sub);
     ask(bus, 2, "timeout=50ms", &late);
     expect_end(&late, EVBUS_ETIMEDOUT);
-    ask(bus, 3, "timeout=60s", &waits);
+    ask(bus, 3, unheard_options(), &waits);
     server_run(server);
-    expect_end(&waits, EVBUS_ENORESPONDER); /* sent, and nobody there */
+    expect_unheard(&waits); /* sent, and nobody there */
     expect_stat(bus, "expired", 1, SOON);
     end();
 }
@@ -298,8 +314,8 @@ START_TEST(redis_only)
     server = server_start(NULL);
     bus = server_bus(server, "bus.mode", "redis-only", NULL);
     expect_mode(bus, EVBUS_MODE_REDIS_ONLY, SOON);
-    ask(bus, 1, NULL, &none);
-    expect_end(&none, EVBUS_ENORESPONDER);
+    ask(bus, 1, unheard_options(), &none);
+    expect_unheard(&none);
     evbus_sub *sub = bus_subscribe(bus, "ask", NULL, answer, &bus);
     ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), 0);
     ask(bus, 2, NULL, &asked);
