@@ -36,7 +36,7 @@ def missed_events(run: Run, sub: Subscription) -> Iterator[Event]:
     newest = {stream_of(sub, call.event): call.event.at for call in sub.calls if call.event.kind == "event"}
     complete = survived(run, sub.process) and sub.unsubscribed == inf
     for event in run.events.values():
-        if event in received or not sub.matches(event):
+        if event in received or not sub.matches(event) or event.cancelled:  # even if a rollback revives it
             continue
         if is_local(sub, event):
             owed = event.accepted and sub.created < event.at < run.snapshot
