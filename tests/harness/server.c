@@ -361,13 +361,14 @@ static redisReply *call(struct server *server, const char *format, va_list args)
     return reply;
 }
 
-/* In a Cluster, users exist on every node and may look up slots. */
+/* In a Cluster, users exist on every node and may follow slots. */
 static redisReply *command(struct server *server, const char *format, va_list args)
 {
     char more[1000];
     bool everywhere = server->others[0] && !strncmp(format, "ACL SETUSER ", 12);
     if (everywhere) {
-        ck_assert_int_lt(snprintf(more, sizeof more, "%s +cluster|slots", format), sizeof more);
+        ck_assert_int_lt(snprintf(more, sizeof more, "%s +cluster|slots +asking", format),
+                         sizeof more);
         format = more;
     }
     struct server *const nodes[] = {server, server->others[0], server->others[1]};

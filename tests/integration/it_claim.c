@@ -295,7 +295,7 @@ START_TEST(close_settles)
     ck_assert_int_eq(evbus_close(one, SOON), 0);
     int handled = (int)recorder_received(&seen);
     ck_assert_int_eq(handled, 100);
-    char *all = server_text(server, "KEYS evbus:claim:c:*");
+    char *all = server_text(server, "KEYS evbus:claim:*c:*");
     int count = 0, done = 0;
     char *rest, *key;
     for (key = strtok_r(all, "\n", &rest); key; key = strtok_r(NULL, "\n", &rest)) {
@@ -339,7 +339,7 @@ START_TEST(failing)
     expect_count(&failures, 3, SOON);
     struct wait wait = wait_for(SOON);
     while (
-        server_command(server, "EVAL %s 0", "return #redis.call('KEYS', 'evbus:claim:alone:*')") &&
+        server_command(server, "EVAL %s 0", "return #redis.call('KEYS', 'evbus:claim:*alone:*')") &&
         wait_more(&wait))
         ;
     ck_assert_int_eq(atomic_load(&failures), 3);
@@ -421,7 +421,7 @@ START_TEST(killed)
     int64_t from_us = now_us();
     long long left_ms = server_command(server, "EVAL %s 0",
                                        "return redis.call('PTTL', redis.call('KEYS', "
-                                       "'evbus:claim:c:*')[1])"); /* or more: it renews it */
+                                       "'evbus:claim:*c:*')[1])"); /* or more: it renews it */
     kill(pid, SIGKILL);
     waitpid(pid, NULL, 0);
     expect_once(1);
@@ -550,7 +550,7 @@ START_TEST(flushed)
     do {
         free(done);
         done = server_text(server, "EVAL %s 0",
-                           "local key = redis.call('KEYS', 'evbus:claim:c:*')[1]\n"
+                           "local key = redis.call('KEYS', 'evbus:claim:*c:*')[1]\n"
                            "return key and redis.call('GET', key)");
     } while (strcmp(done, "done") != 0 && wait_more(&wait));
     ck_assert_str_eq(done, "done");
@@ -570,11 +570,12 @@ START_TEST(stalled)
     publish_many(one, 1, 1);
     expect_count(&begun, 1, SOON);
     server_command(server, "EVAL %s 0",
-                   "redis.call('SET', redis.call('KEYS', 'evbus:claim:c:*')[1], 'other')");
+                   "redis.call('SET', redis.call('KEYS', 'evbus:claim:*c:*')[1], 'other')");
     atomic_store(&go_on, 1);
     expect_stat(one, "claims_lapsed", 1, SOON);
     char *holder = server_text(
-        server, "EVAL %s 0", "return redis.call('GET', redis.call('KEYS', 'evbus:claim:c:*')[1])");
+        server, "EVAL %s 0",
+        "return redis.call('GET', redis.call('KEYS', 'evbus:claim:*c:*')[1])");
     ck_assert_str_eq(holder, "other");
     free(holder);
     end();
@@ -636,7 +637,8 @@ START_TEST(late_and_full)
     expect_count(&called, 1, SOON);
     expect_stat(one, "claims_won", 2, SOON);
     for (int n = 1; n <= 3; n++)
-        server_command(server, "SET evbus:claim:c:other%d somebody", n);
+        server_command(server, "SET evbus:claim:%sc:other%d somebody",
+                       server->others[0] ? "{0}:" : "", n);
     publish_named("other", 3);
     nap_us(5000);
     server_stop(server);
