@@ -296,14 +296,22 @@ void server_kill(struct server *server)
     server->pid = 0;
 }
 
+static void signal_nodes(struct server *server, int number)
+{
+    ck_assert_int_eq(kill(server->pid, number), 0);
+    for (int i = 0; i < 2; i++)
+        if (server->others[i] && server->others[i]->pid)
+            ck_assert_int_eq(kill(server->others[i]->pid, number), 0);
+}
+
 void server_stop(struct server *server)
 {
-    ck_assert_int_eq(kill(server->pid, SIGSTOP), 0);
+    signal_nodes(server, SIGSTOP);
 }
 
 void server_continue(struct server *server)
 {
-    ck_assert_int_eq(kill(server->pid, SIGCONT), 0);
+    signal_nodes(server, SIGCONT);
 }
 
 /* With EVB_TEST_ACL no command may have been denied. */

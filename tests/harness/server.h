@@ -6,8 +6,8 @@
  * EVB_TEST_ACL: rules of the access list that are all that the tests' user may do. A command that
  * was denied ends the test in server_free().
  *
- * EVB_TEST_UNSHARDED: the server is the third of three masters of a Cluster, where the keys of a bus
- * with cluster.sharding=no are. Commands follow MOVED, and faults hit this master alone.
+ * EVB_TEST_UNSHARDED: the server is one of three masters of a Cluster: the one with the keys of a
+ * bus with cluster.sharding=no. Commands follow MOVED, and server_stop() suspends all three.
  */
 #ifndef HARNESS_SERVER_H
 #define HARNESS_SERVER_H
