@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import math
 import os
 import signal
 import threading
@@ -12,6 +13,7 @@ from typing import Any, Callable, Dict, List, Optional, TypeVar, Union
 
 from . import _closing
 from ._answer import SLICE, Answer, Report, as_event, as_events, as_none, as_objects, ask, check_may_wait, patient
+from ._answer import this_thread
 from ._event import Event
 from ._group import Group
 from ._handler import Callback, Spec, Trace
@@ -93,7 +95,7 @@ class Bus:
 
     def _start_declared(self) -> None:
         loop = running_loop()
-        if loop and not self._handle.closing:
+        if loop and not self._handle.closing and not this_thread.in_handler:  # a handler's own loop ends soon
             with _lock():
                 for handler in self._declared:
                     if handler.can_start(self._handle, loop):
@@ -150,13 +152,17 @@ class Bus:
 
     async def serve(self) -> None:
         """Handle events until SIGTERM, Ctrl-C or close(), then close gracefully. Only for the main thread."""
-        loop, stop = asyncio.get_running_loop(), asyncio.Event()
+        loop, stop, pid = asyncio.get_running_loop(), asyncio.Event(), os.getpid()
 
-        def on_signal(*_: object) -> None:
+        def on_signal(number: int, _: object) -> None:
+            if os.getpid() != pid:  # a forked child has inherited this handler
+                signal.signal(number, previous[number])
+                return signal.raise_signal(number)
             signal.signal(signal.SIGINT, previous[signal.SIGINT])  # a second Ctrl-C interrupts closing
             loop.call_soon_threadsafe(stop.set)
 
-        previous = {number: signal.getsignal(number) or signal.SIG_DFL for number in (signal.SIGINT, signal.SIGTERM)}
+        numbers: List[int] = [signal.SIGINT, signal.SIGTERM]
+        previous = {number: signal.getsignal(number) or signal.SIG_DFL for number in numbers}
         try:
             for number in previous:
                 signal.signal(number, on_signal)
@@ -290,7 +296,11 @@ class Bus:
     def claim(self, key: str, ttl: float = 0, timeout: Optional[float] = None) -> bool:
         """Hold a key that only one bus holds at a time, for `ttl` seconds; False: another one has it."""
         check_may_wait()
-        return self.claim_async(key, ttl).result(timeout)
+        if timeout is None:  # Ctrl-C can interrupt this wait
+            return self.claim_async(key, ttl).result()
+        # The library releases a claim that is won after the timeout.
+        timeout_ms = math.ceil(min(max(timeout, 0) * 1000, _closing.LONGEST_MS))
+        return bool(lib.evbus_claim(self.handle, key, round(ttl * 1000), timeout_ms))
 
     def claim_async(self, key: str, ttl: float = 0) -> Answer[bool]:
         """claim() without blocking."""

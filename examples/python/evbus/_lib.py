@@ -298,6 +298,7 @@ interrupts: List[KeyboardInterrupt] = []
 
 
 def _no_failure(result: Any, function: object, arguments: object) -> Any:
+    del arguments  # a traceback must not keep a handle, whose release ends a subscription
     if interrupts and threading.current_thread() is threading.main_thread():
         raise interrupts.pop()
     if (result.value is None) if isinstance(result, Handle) else (result < 0):

@@ -18,7 +18,8 @@ BATCH = 64
 class Batch:
     """Events of one subscription that were taken together. Iterate over events(), then call finish().
 
-    An event counts as handled when the iteration has passed it, so leaving the loop returns the current one.
+    An event counts as handled when the iteration has passed it, so leaving the loop returns the current one,
+    unless another iteration resumes with it.
 
     The batch owns the C events and lends them to the Event objects, which saves two library calls for each event.
     """
@@ -33,7 +34,8 @@ class Batch:
 
     def events(self, bus: BusHandle) -> Iterator[Event]:
         lend, new, ref = self._lent.append, Event.__new__, weakref.ref
-        for address, value in zip(self._addresses, self._values):
+        start = self._handled
+        for address, value in zip(self._addresses[start:], self._values[start:]):
             event = new(Event)
             event._address, event._value, event._bus = address or 0, value, bus
             lend(ref(event))

@@ -37,7 +37,7 @@ class Subscription:
 
     def wait(self, timeout: Optional[float] = None) -> None:
         """Wait until Redis has confirmed it."""
-        patient(timeout, lib.evbus_sub_wait, self._handle)
+        patient(timeout, lambda timeout_ms: lib.evbus_sub_wait(self._handle, timeout_ms))
 
     def stats(self) -> Dict[str, int]:
         """The values of evbus_sub_stat(3). "leading" is the fencing token while this bus is the leader, else 0."""

@@ -7,6 +7,7 @@ import itertools
 import os
 import select
 import threading
+import time
 from collections import deque
 from typing import Deque, Dict, Optional, Tuple
 
@@ -15,6 +16,8 @@ from ._handler import LATER, Handler, Spec
 from ._lib import BusHandle, lib
 from ._options import Options, Settings, concurrency, log, option_string
 from ._queue import BATCH, Batch, Queue
+
+TIME_SLICE = 0.01  # seconds after which a batch lets other subscriptions use its thread
 
 
 class Pool:
@@ -68,8 +71,18 @@ class Pool:
                 if not self._take():
                     self._poll.poll()
             handler, batch = self._ready.popleft()
-        handler.run(batch)
-        return True
+        while True:
+            rest = handler.run(batch)
+            if rest is None:
+                return True
+            batch = rest
+            if self._turn.acquire(blocking=False):  # no thread is idle, so other subscriptions may be waiting
+                try:
+                    self._take()
+                    self._ready.append((handler, batch))
+                    handler, batch = self._ready.popleft()
+                finally:
+                    self._turn.release()
 
     def _take(self) -> bool:
         found = False
@@ -82,7 +95,7 @@ class Pool:
                     batch.finish()
                     self._forget(batch.tag)
                 elif handler.admit(batch):
-                    self._ready.append((handler, batch))
+                    self._ready.insert(0 if most == 1 else len(self._ready), (handler, batch))
         if all(queue.ended for queue in self._queues):
             for tag in list(self._handlers):
                 self._forget(tag)
@@ -116,7 +129,7 @@ class Threads(Handler):
             )
 
     def admit(self, batch: Batch) -> bool:
-        """False: the thread that has the previous batch will run this one too."""
+        """False: run() returns this batch when the previous one is finished."""
         with self._changed:
             self._admitted += 1
             if self._serial and self._admitted > 1:
@@ -124,26 +137,32 @@ class Threads(Handler):
                 return False
             return True
 
-    def run(self, first: Batch) -> None:
-        batch: Optional[Batch] = first
+    def run(self, batch: Batch) -> Optional[Batch]:
+        """Handle events for one time slice. The result is the batch that must run next, if any."""
         with self._changed:
             self._running += 1
-        while batch:
-            self._call_each(batch)
+        finished = self._call_each(batch)
+        if finished:
             batch.finish()
-            with self._changed:
-                self._admitted -= 1
-                batch = self._next.popleft() if self._next else None
-                if not batch:
-                    self._running -= 1
-                    self._changed.notify_all()
+        with self._changed:
+            self._running -= 1
+            self._changed.notify_all()
+            if not finished:
+                return batch
+            self._admitted -= 1
+            return self._next.popleft() if self._next else None
 
-    def _call_each(self, batch: Batch) -> None:
+    def _call_each(self, batch: Batch) -> bool:
+        end, late = time.monotonic() + TIME_SLICE, False
         for event in batch.events(self._bus):
             if self._cancelled:
                 break
+            if late:
+                return False
             if self._call(event) == LATER:
                 batch.detach(event)
+            late = time.monotonic() > end
+        return True
 
     def is_busy(self) -> bool:
         return self._admitted > 0 or self._has_backlog()

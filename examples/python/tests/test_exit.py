@@ -5,6 +5,7 @@ import subprocess
 import sys
 import time
 import unittest
+from concurrent.futures import ThreadPoolExecutor
 from typing import Optional
 
 import evbus
@@ -149,6 +150,61 @@ asyncio.run(main())
 """,
             "handled\n",
         )
+
+    def test_a_child_forked_during_run_can_be_terminated(self) -> None:
+        self.check(
+            """
+import multiprocessing
+@bus.on("n")
+async def handle(event):
+    context = multiprocessing.get_context("fork")
+    started = context.Event()
+    child = context.Process(target=lambda: (started.set(), time.sleep(5)))
+    child.start()
+    started.wait(10)
+    child.terminate()
+    child.join()
+    print(child.exitcode)
+    await bus.aclose()
+bus.publish("n")
+bus.run()
+""",
+            "-15\n",
+        )
+
+    def test_a_durable_backlog_beyond_the_timeout_is_left_to_the_next_process(self) -> None:
+        worker = """
+started = threading.Event()
+@bus.on(type, durable=type, from_="all")
+{prefix} handle(event):
+    started.set()
+    print(event.data, end=" ")
+    {sleep}(0.15)
+    print("done")
+async def main():
+    async with bus:
+        await asyncio.to_thread(started.wait, 10)
+{end}
+"""
+        cases = [
+            {"prefix": "def", "sleep": "time.sleep", "end": "started.wait(10)"},
+            {"prefix": "def", "sleep": "time.sleep", "end": "asyncio.run(main())"},
+            {"prefix": "async def", "sleep": "await asyncio.sleep", "end": "asyncio.run(main())"},
+        ]
+
+        def check(number: int) -> None:
+            type = f"backlog{number}"
+            for data in range(100):
+                bus.publish(type, data)
+            bus.flush(10)
+            done = run(f"{OPEN}type = {type!r}{worker.format(**cases[number])}", self.redis.url)
+            self.assertEqual(done.returncode, 0, done.stderr)
+            self.assertTrue(done.stdout.endswith("done\n"), done.stdout)
+            with bus.events(type, durable=type) as events:
+                self.assertEqual(events.get(10).data, done.stdout.count("done"))
+
+        with evbus.Bus(self.redis.url) as bus, ThreadPoolExecutor(len(cases)) as pool:
+            list(pool.map(check, range(len(cases))))
 
     def test_multiprocessing(self) -> None:
         for method in ("fork", "spawn"):

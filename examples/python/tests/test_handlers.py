@@ -6,6 +6,7 @@ import subprocess
 import threading
 import time
 import unittest
+import weakref
 from concurrent.futures import Future
 from typing import Any, AsyncIterator, Iterator
 
@@ -119,6 +120,39 @@ class Threads(WithRedis):
         bus.close()
         self.assertEqual(subscription.stats()["delivered"], 200)
 
+    def test_a_backlog_does_not_starve_other_subscriptions(self) -> None:
+        seen, proceed = [], threading.Event()
+
+        def slow(event: evbus.Event) -> None:
+            if event.data == 0:
+                bus.publish("urgent", "urgent")
+            if "urgent" not in seen:
+                time.sleep(0.02)
+            seen.append(event.data)
+
+        with evbus.Bus("", workers=1) as bus:
+            bus.subscribe("gate", lambda event: proceed.wait(10))
+            bus.subscribe("slow", slow)
+            bus.subscribe("urgent", lambda event: seen.append(event.data))
+            bus.publish("gate")
+            for number in range(200):
+                bus.publish("slow", number)
+            proceed.set()
+        self.assertLess(seen.index("urgent"), 32)
+        self.assertEqual([data for data in seen if data != "urgent"], list(range(200)))
+
+    def test_a_kept_exception_does_not_keep_a_subscription(self) -> None:
+        with evbus.Bus("unix:///nonexistent") as bus:
+            subscription = bus.subscribe("a", print)
+            handle = weakref.ref(subscription._handle)
+            try:
+                subscription.wait(0)
+            except evbus.Timeout:
+                subscription.cancel()
+                self.assertIsNone(handle())
+            else:
+                self.fail("no timeout")
+
     def test_a_pattern_group_warns_about_its_default(self) -> None:
         bus = self.open()
         with self.assertLogs("evbus") as logs:
@@ -158,6 +192,23 @@ class Coroutines(WithRedis):
         bus.publish("early")
         asyncio.run(asyncio.wait_for(main("early", "job"), 10))
         asyncio.run(asyncio.wait_for(main("job"), 10))
+
+    def test_declared_handlers_do_not_start_on_the_loop_of_a_plain_handler(self) -> None:
+        bus, seen = self.open(), []
+
+        async def declared(event: evbus.Event) -> None:
+            seen.append(threading.current_thread())
+
+        async def publish() -> None:
+            bus.publish("declared")
+            await asyncio.sleep(0.05)
+
+        bus.subscribe("declared", declared)
+        plain = bus.subscribe("plain", lambda event: asyncio.run(publish()))
+        bus.publish("plain")
+        until(lambda: plain.stats()["delivered"])
+        asyncio.run(bus.aclose())
+        self.assertEqual(seen, [threading.main_thread()])
 
     def test_a_failure_of_any_kind_leaves_the_subscription_running(self) -> None:
         async def handle(event: evbus.Event) -> object:

@@ -1,6 +1,7 @@
 """Events between processes, through a redis-server that stops and comes back."""
 
 import logging
+import subprocess
 import unittest
 from typing import Any
 
@@ -32,6 +33,20 @@ class Remote(WithRedis):
         with self.assertRaises(evbus.Error) as caught:
             here.request("nobody").result(5)
         self.assertEqual(caught.exception.code, evbus.Code.ENORESPONDER)
+
+    def test_a_claim_that_is_won_after_its_timeout_is_released(self) -> None:
+        here, there = self.open(), self.open()
+        here.wait(5)
+        there.wait(5)
+        client = ["redis-cli", "-s", self.redis.socket, "client"]
+        subprocess.run([*client, "pause", "30000", "write"], check=True, capture_output=True)
+        try:
+            with self.assertRaises(evbus.Timeout):
+                here.claim("key", ttl=60, timeout=0.05)
+        finally:
+            subprocess.run([*client, "unpause"], check=True, capture_output=True)
+        self.assertTrue(here.claim("later"))  # so the first claim is decided
+        until(lambda: there.claim("key"))
 
     def test_history(self) -> None:
         bus = self.open()
