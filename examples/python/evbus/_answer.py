@@ -10,7 +10,7 @@ import os
 import threading
 import time
 from concurrent.futures import Future, wait
-from typing import Any, Callable, Dict, Generator, List, NamedTuple, Optional, TypeVar
+from typing import Any, Callable, Dict, Generator, List, NamedTuple, Optional, Tuple, TypeVar
 
 from ._event import Event
 from ._lib import DONE_FN, LIST_FN, REPLY_FN, REPORT_FN, TEXT_FN, BusHandle, Code, ListHandle, Timeout
@@ -24,12 +24,16 @@ DUPLICATE = -2
 
 
 class _Context(threading.local):
-    in_handler = False
+    handles: Tuple[Optional[int], ...] = ()  # the addresses of the buses whose handlers it is running
     blocks_bus = False  # the bus waits for this thread, so the thread cannot wait for the bus
 
 
 this_thread = _Context()
 os.register_at_fork(after_in_child=lambda: vars(this_thread).clear())
+
+
+def in_handler(bus: BusHandle) -> bool:
+    return bus.value in this_thread.handles
 
 
 def check_may_wait() -> None:

@@ -13,7 +13,7 @@ from typing import Any, Callable, Dict, List, Optional, TypeVar, Union
 
 from . import _closing
 from ._answer import SLICE, Answer, Report, as_event, as_events, as_none, as_objects, ask, check_may_wait, patient
-from ._answer import this_thread
+from ._answer import in_handler
 from ._event import Event
 from ._group import Group
 from ._handler import Callback, Spec, Trace
@@ -95,7 +95,7 @@ class Bus:
 
     def _start_declared(self) -> None:
         loop = running_loop()
-        if loop and not self._handle.closing and not this_thread.in_handler:  # a handler's own loop ends soon
+        if loop and not self._handle.closing and not in_handler(self._handle):  # a handler's own loop ends soon
             with _lock():
                 for handler in self._declared:
                     if handler.can_start(self._handle, loop):

@@ -15,7 +15,7 @@ from contextlib import suppress
 from ctypes import c_void_p
 from typing import List, Set
 
-from ._answer import SLICE, as_none, ask, patient, this_thread
+from ._answer import SLICE, as_none, ask, in_handler, patient
 from ._handler import Callback
 from ._lib import BusHandle, Error, Timeout, api, lib
 from ._options import log
@@ -79,7 +79,7 @@ def _wait_or_stop(bus: BusHandle, timeout: float) -> None:
 
 
 def close(bus: BusHandle, timeout: float) -> None:
-    if this_thread.in_handler:
+    if in_handler(bus):
         _begin(bus, UNLIMITED)
     elif any(handler.is_busy() for handler in _coroutines(bus)):
         log.warning("close() cannot wait for coroutines on their own event loop: use `async with` or aclose()")
@@ -99,7 +99,7 @@ async def _wait_async(bus: BusHandle, timeout: float) -> None:
 
 
 async def aclose(bus: BusHandle, timeout: float) -> None:
-    if any(handler.is_caller() for handler in _coroutines(bus)):
+    if in_handler(bus) or any(handler.is_caller() for handler in _coroutines(bus)):
         _begin(bus, UNLIMITED)
         return
     try:

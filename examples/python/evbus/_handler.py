@@ -152,14 +152,15 @@ class Callback(Handler):
 
     def handle(self, address: int) -> int:
         call = object()
-        outer = this_thread.in_handler, this_thread.blocks_bus  # an inline handler may publish to another one
-        this_thread.in_handler = this_thread.blocks_bus = True
+        outer = this_thread.handles, this_thread.blocks_bus  # an inline handler may publish to another one
+        this_thread.handles += (self._bus.value,)
+        this_thread.blocks_bus = True
         self.running[call] = self
         try:
             result = self._call(Event.received(lib.evbus_event_ref(address), self._bus))
         finally:
             del self.running[call]
-            this_thread.in_handler, this_thread.blocks_bus = outer
+            this_thread.handles, this_thread.blocks_bus = outer
         if result == LATER and "group" not in self.spec.options:  # only groups can defer the result of a callback
             return FAILED if "claim" in self.spec.options else HANDLED
         return result

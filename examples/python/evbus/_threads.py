@@ -11,7 +11,7 @@ import time
 from collections import deque
 from typing import Deque, Dict, Optional, Tuple
 
-from ._answer import this_thread
+from ._answer import in_handler, this_thread
 from ._handler import LATER, Handler, Spec
 from ._lib import BusHandle, lib
 from ._options import Options, Settings, concurrency, log, option_string
@@ -24,6 +24,7 @@ class Pool:
     """Threads that take turns in waiting for events. They end with the bus, or with the only subscription."""
 
     def __init__(self, bus: BusHandle, size: int, shared: bool) -> None:
+        self._address = bus.value
         self._unstarted = size
         self._shared = shared
         # An event of the first queue is taken only by a thread that starts it at once. The second one is for batches.
@@ -59,7 +60,7 @@ class Pool:
         self._ended = self._ended or not self._shared
 
     def _work(self) -> None:
-        this_thread.in_handler = True
+        this_thread.handles = (self._address,)
         while self._run_next():
             pass
 
@@ -172,6 +173,6 @@ class Threads(Handler):
             return
         self._unsubscribe()  # first, so that the events that are returned are not redelivered here
         self._cancelled = True
-        if not (this_thread.in_handler or this_thread.blocks_bus):
+        if not (in_handler(self._bus) or this_thread.blocks_bus):
             with self._changed:
                 self._changed.wait_for(lambda: not self._running)

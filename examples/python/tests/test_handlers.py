@@ -153,6 +153,22 @@ class Threads(WithRedis):
             else:
                 self.fail("no timeout")
 
+    def test_a_handler_waits_for_another_bus_to_close(self) -> None:
+        def forward(event: evbus.Event) -> None:
+            with evbus.Bus("unix:///nonexistent", close_timeout="50ms") as other:
+                other.publish("b")
+
+        with self.assertLogs("evbus"), evbus.Bus("") as bus:
+            subscription = bus.subscribe("a", forward)
+            bus.publish("a")
+        self.assertEqual(subscription.stats()["failed"], 1)
+
+    def test_a_handler_closes_its_bus_from_its_own_event_loop(self) -> None:
+        with evbus.Bus("") as bus:
+            subscription = bus.subscribe("a", lambda event: asyncio.run(bus.aclose(0.1)))
+            bus.publish("a")
+        self.assertEqual(subscription.stats()["delivered"], 1)
+
     def test_a_pattern_group_warns_about_its_default(self) -> None:
         bus = self.open()
         with self.assertLogs("evbus") as logs:
