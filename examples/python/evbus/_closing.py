@@ -65,19 +65,6 @@ def _wait(bus: BusHandle, timeout: float, for_handlers: bool = True) -> None:
             concurrent.futures.wait([closed], min(left, SLICE))
 
 
-def _wait_or_stop(bus: BusHandle, timeout: float) -> None:
-    """Leave what durables and leaders have not started by the timeout to the next process, and wait for the rest."""
-    try:
-        _wait(bus, timeout)
-    except Timeout:
-        behind = [handler for handler in list(bus.handlers) if handler.has_resumable_backlog()]
-        if not behind:
-            raise
-        for handler in behind:
-            handler._unsubscribe()
-        _wait(bus, max(timeout, GRACE))
-
-
 def close(bus: BusHandle, timeout: float) -> None:
     if in_handler(bus):
         _begin(bus, UNLIMITED)
@@ -93,7 +80,7 @@ def close(bus: BusHandle, timeout: float) -> None:
 async def _wait_async(bus: BusHandle, timeout: float) -> None:
     executor = concurrent.futures.ThreadPoolExecutor(1)  # handlers may occupy the default executor
     try:
-        await asyncio.get_running_loop().run_in_executor(executor, _wait_or_stop, bus, timeout)
+        await asyncio.get_running_loop().run_in_executor(executor, _wait, bus, timeout)
     finally:
         executor.shutdown(wait=False)
 
@@ -154,7 +141,7 @@ def _close_all() -> None:
     start = time.monotonic()
     for bus in [bus for bus in list(_open) if bus.value and bus.pid == os.getpid()]:
         try:
-            _wait_or_stop(bus, start + bus.close_timeout - time.monotonic())
+            _wait(bus, start + bus.close_timeout - time.monotonic())
         except Error as problem:
             log.warning("at exit: %s", problem)
             if any(handler.is_busy() for handler in list(bus.handlers)):

@@ -56,10 +56,6 @@ class Handler(Subscription):
         """Whether closing has to wait for it, beyond what the library knows."""
         return False
 
-    def has_resumable_backlog(self) -> bool:
-        """Whether it is working through events that the next process would read from its checkpoint."""
-        return not {"durable", "leader"}.isdisjoint(self.spec.options) and self.is_busy() and self._has_backlog()
-
     def _has_backlog(self) -> bool:
         return bool(api.evbus_sub_stat(self._handle, "queued") > 0)
 

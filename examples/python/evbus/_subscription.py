@@ -97,6 +97,8 @@ class Events(Subscription):
         queue, self._queue = self._queue, None
         if queue:
             queue.end()
+            if self._explicit:
+                self._cancelled_queue = queue  # freeing it would return the events that are still being handled
 
     def get(self, timeout: Optional[float] = None) -> Event:
         """The next event. Raises evbus.Timeout, or evbus.Error when the end is reached."""

@@ -172,7 +172,7 @@ bus.run()
             "-15\n",
         )
 
-    def test_a_durable_backlog_beyond_the_timeout_is_left_to_the_next_process(self) -> None:
+    def test_a_durable_backlog_is_left_to_the_next_process(self) -> None:
         worker = """
 started = threading.Event()
 @bus.on(type, durable=type, from_="all")

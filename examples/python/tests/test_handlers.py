@@ -179,6 +179,17 @@ class Threads(WithRedis):
         self.assertEqual(len(logs.output), 1)
         self.assertRegex(logs.output[0], "group default .* concurrency=N")
 
+    def test_a_loop_that_is_cancelled_in_its_body_acknowledges_that_event(self) -> None:
+        for expected in (1, 2):
+            with self.bus() as bus:
+                events = bus.events("a", leader="boss")
+                events.wait(5)
+                until(lambda: events.stats()["leading"])
+                bus.publish("a", expected)
+                for event in events:
+                    events.cancel()
+                self.assertEqual(event.data, expected)
+
     def test_a_loop_can_lead(self) -> None:
         bus = self.open()
         with bus.events("a", leader="boss", limit=2) as events:
