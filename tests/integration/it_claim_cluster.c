@@ -276,10 +276,26 @@ static void check_order_after_a_redirection(void)
     free(owner);
 }
 
+/* The renewal is retried. A release that overtook it would be undone by it. */
+static void check_order_after_a_lost_connection(void)
+{
+    atomic_int result;
+    expect_claim(bus, keys[0], 1);
+    claim_on_paused(0, &result);
+    ck_assert_int_eq(evbus_release(bus, keys[0]), 0);
+    ck_assert_int_ge(server_command(cluster.node[0], "CLIENT KILL TYPE normal"), 1);
+    unpause(0);
+    ck_assert_int_eq(await_result(&result), 1);
+    expect_gone(0, keys[0]);
+    expect_claim(bus, "{hello}barrier", 1);
+    ck_assert_int_eq(evbus_release(bus, keys[0]), EVBUS_ENOENT);
+}
+
 START_TEST(keys_are_routed_in_order)
 {
     begin(false);
     check_each_master();
+    check_order_after_a_lost_connection();
     check_order_after_a_redirection();
     end();
 }

@@ -156,6 +156,8 @@ static void end(struct call *call, int result)
 {
     struct evb_thread *thread = evb_thread_self();
     evb_list_remove(&call->node);
+    if (evb_claims_of(call->bus)->router)
+        evb_key_route_end(&call->route);
     if (call->answer && !bring(call->answer, result) && result == 1)
         give_back(call);
     if (thread)
@@ -213,7 +215,7 @@ static void say_again(struct call *call)
 
 static bool is_in_flight(const struct call *call)
 {
-    return call->lease.verb != EVB_KEY_LEASE_NONE || call->route.router;
+    return call->lease.verb != EVB_KEY_LEASE_NONE || call->route.in_flight;
 }
 
 static bool send_command(struct call *call)
@@ -288,6 +290,10 @@ static void on_lease(struct evb_key_lease *lease, const struct evb_key_lease_ans
     bool routed = evb_claims_are_routed(bus);
     if (routed && evb_key_route_follow(&call->route, &answer))
         return;
+    if (call->verb == EVB_KEY_LEASE_RELEASE) {
+        forget(evb_claims_of(bus), call->key); /* an earlier renewal may have succeeded since */
+        evb_key_route_end(&call->route);       /* a later claim need not wait for its retries */
+    }
     call->unreachable = answer.result == EVB_KEY_LEASE_UNSENT;
     bool transient = call->unreachable || answer.result == EVB_KEY_LEASE_PASSES;
     if (answer.result == EVB_KEY_LEASE_LOST)

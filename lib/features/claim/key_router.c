@@ -302,11 +302,19 @@ void evb_key_router_free(struct evb_key_router *router)
 bool evb_key_router_send(struct evb_key_router *router, struct evb_key_route *route,
                          struct evb_key_lease *lease, enum evb_key_lease_verb verb)
 {
-    struct evb_key_route *before = evb_map_get(&router->last, lease->key, strlen(lease->key));
-    if (evb_map_put(&router->last, lease->key, strlen(lease->key), route) != 0)
-        return false;
-    *route = (struct evb_key_route){
-        .router = router, .lease = lease, .verb = verb, .slot = evb_slot_of_key(lease->key)};
+    struct evb_key_route *before = NULL;
+    if (!route->router) {
+        before = evb_map_get(&router->last, lease->key, strlen(lease->key));
+        if (evb_map_put(&router->last, lease->key, strlen(lease->key), route) != 0)
+            return false;
+        route->next = NULL;
+    }
+    *route = (struct evb_key_route){.router = router,
+                                    .lease = lease,
+                                    .verb = verb,
+                                    .next = route->next,
+                                    .slot = evb_slot_of_key(lease->key),
+                                    .in_flight = true};
     if (before)
         before->next = route;
     else
@@ -316,12 +324,17 @@ bool evb_key_router_send(struct evb_key_router *router, struct evb_key_route *ro
 
 bool evb_key_route_follow(struct evb_key_route *route, struct evb_key_lease_answer *answer)
 {
-    if (redirect(route, answer))
-        return true;
+    route->in_flight = redirect(route, answer);
+    return route->in_flight;
+}
+
+void evb_key_route_end(struct evb_key_route *route)
+{
+    if (!route->router)
+        return;
     if (route->next)
         start(route->next);
     else
         evb_map_remove(&route->router->last, route->lease->key, strlen(route->lease->key));
     route->router = NULL;
-    return false;
 }

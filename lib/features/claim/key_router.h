@@ -3,7 +3,8 @@
  * ASK (redis.io/docs/reference/cluster-spec). evbus_claim() uses it in a Cluster without sharding,
  * where its keys have no common hash tag. Loop only.
  *
- * Commands for one key take turns, because a redirected command could be overtaken by the next.
+ * Commands for one key take turns, because one that is redirected or sent again could be overtaken
+ * by the next.
  */
 #ifndef EVB_KEY_ROUTER_H
 #define EVB_KEY_ROUTER_H
@@ -12,25 +13,29 @@
 
 struct evb_key_router;
 
-struct evb_key_route {             /* one command, from evb_key_router_send() until its answer */
-    struct evb_key_router *router; /* NULL: no command is under way */
+struct evb_key_route {             /* one command, from its first attempt until it is ended */
+    struct evb_key_router *router; /* NULL: not sent yet, or ended */
     struct evb_key_lease *lease;
     enum evb_key_lease_verb verb;
     struct evb_node node;       /* in a queue of the router, until it is sent */
     struct evb_key_route *next; /* the following command for the same key */
     struct evb_key_master *master;
     int slot, redirects;
-    bool asking; /* it follows an ASK */
+    bool asking;    /* it follows an ASK */
+    bool in_flight; /* an answer will follow */
 };
 
 struct evb_key_router *evb_key_router_new(struct evb_redis *redis); /* NULL: no memory */
 /* Commands that are under way get no answer. Not from within a lease's function; NULL is fine. */
 void evb_key_router_free(struct evb_key_router *router);
-/* The lease's function follows, never from within this call. False: no memory. */
+/* The lease's function follows, never from within this call. A route that has not been ended keeps
+ * its turn. False: no memory. */
 bool evb_key_router_send(struct evb_key_router *router, struct evb_key_route *route,
                          struct evb_key_lease *lease, enum evb_key_lease_verb verb);
 /* The lease's function calls this first. True: the answer was a redirection, and another call
  * follows. False: the answer, which may have been changed, is final. */
 bool evb_key_route_follow(struct evb_key_route *route, struct evb_key_lease_answer *answer);
+/* Gives the turn to the next command for the key. Not while the route is in flight. */
+void evb_key_route_end(struct evb_key_route *route);
 
 #endif
