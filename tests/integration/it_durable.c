@@ -268,50 +268,28 @@ START_TEST(closing_says_what_comes_again)
 }
 END_TEST
 
-static atomic_int calls;
-
-/* The first event is still running when the bus closes. Its key is that of all but the third. */
-static int hold_first(evbus_sub *sub, evbus_event *event, void *user)
-{
-    atomic_fetch_add(&calls, 1);
-    return event_number(event) == 1 ? hold_on(sub, event, user) : 0;
-}
-
 static void ignore_result(int result, void *user)
 {
     (void)result, (void)user;
 }
 
-/* With two keys, the second event must run as well: the third, which has, would be repeated. */
-START_TEST(closing_leaves_the_backlog_in_redis)
+START_TEST(closing_lets_a_handler_finish_its_backlog)
 {
-    static const char *const options[] = {
-        "durable=d deliver=workers key=all", "leader=l deliver=workers key=all",
-        "durable=d deliver=workers key=type", "leader=l deliver=workers key=type"};
     enum { TOTAL = 20 };
-    const int started = _i < 2 ? 1 : 2, handled = _i < 2 ? 1 : 3;
     begin();
     evbus *bus = open_bus("reader");
-    evbus_sub *sub = bus_subscribe(bus, "t.*", options[_i], hold_first, NULL);
+    evbus_sub *sub = bus_subscribe(
+        bus, "t.*", _i ? "leader=l deliver=workers key=all" : "durable=d deliver=workers key=all",
+        hold_on, NULL);
     ck_assert_msg(evbus_sub_wait(sub, SOON) == 0, "%s", evbus_last_error());
-    publish_many(1, 2);
-    ck_assert_int_ge(publish_numbered(from, "t.odd", 0, 3), 0);
-    publish_many(4, TOTAL);
-    expect_count(&calls, started, SOON);
-    for (struct wait wait = wait_for(SOON); evbus_sub_stat(sub, "queued") < TOTAL - started;)
+    publish_many(1, TOTAL);
+    for (struct wait wait = wait_for(SOON); evbus_sub_stat(sub, "peak") < TOTAL - 1;)
         ck_assert(wait_more(&wait));
     ck_assert_int_eq(evbus_close_async(bus, SOON, ignore_result, NULL), 0);
     atomic_store(&may_end, 1);
     ck_assert_int_eq(evbus_close(bus, SOON), 0);
+    ck_assert_int_ge(evbus_sub_stat(sub, "delivered"), TOTAL - 1);
     bus_end(bus);
-    ck_assert_int_eq(atomic_load(&calls), handled);
-
-    bus = open_bus("reader");
-    bus_subscribe(bus, "t.*", options[_i % 2], recorder_handle, &seen);
-    expect_seen(TOTAL - handled);
-    ck_assert_int_eq(evbus_close(bus, SOON), 0);
-    bus_end(bus);
-    ck_assert_int_eq(recorder_received(&seen), TOTAL - handled);
     end();
 }
 END_TEST
@@ -328,6 +306,6 @@ int main(int argc, char **argv)
     tcase_add_loop_test(tests, cut, 0, 4);
     tcase_add_test(tests, killed);
     tcase_add_loop_test(tests, closing_says_what_comes_again, 0, 6);
-    tcase_add_loop_test(tests, closing_leaves_the_backlog_in_redis, 0, 4);
+    tcase_add_loop_test(tests, closing_lets_a_handler_finish_its_backlog, 0, 2);
     return suite_run(suite, argc, argv);
 }

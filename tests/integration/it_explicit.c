@@ -335,6 +335,36 @@ START_TEST(closing_does_not_wait_for_a_program_that_has_stopped)
 }
 END_TEST
 
+/* The third event has another key. Once it is completed, the second must run as well, or the next
+ * process would repeat the third. */
+START_TEST(closing_leaves_the_backlog_in_redis)
+{
+    bool by_key = _i > LEADER;
+    join(&one, kinds[_i % 2], by_key ? "concurrency=2 key=attr:k" : "");
+    publish(1, 2);
+    evbus_event *odd = evbus_event_new("job");
+    evbus_event_set_json(odd, "3", 1);
+    evbus_event_set_attr(odd, "k", "other");
+    ck_assert_int_gt(evbus_publish_event(publisher, odd, 0), 0);
+    evbus_event_unref(odd);
+    publish(4, 9);
+    evbus_event *first = take(&one, 1);
+    if (by_key)
+        finish(take(&one, 3));
+    for (struct wait wait = wait_for(SOON); evbus_sub_stat(one.sub, "queued") < 8 - by_key;)
+        ck_assert(wait_more(&wait));
+    evbus_close(one.bus, 0);
+    finish(first);
+    if (by_key)
+        finish(take(&one, 2));
+    expect_end(&one);
+    leave(&one);
+    join(&two, kinds[_i % 2], "");
+    for (int number = by_key ? 4 : 2; number <= 9; number++)
+        finish(take(&two, number));
+}
+END_TEST
+
 int main(int argc, char **argv)
 {
     Suite *suite = suite_create("explicit");
@@ -353,6 +383,7 @@ int main(int argc, char **argv)
     tcase_add_test(all, poll_runs_alone);
     tcase_add_loop_test(all, slow_program_reads_the_rest_from_the_history, 0, 2);
     tcase_add_loop_test(all, closing_does_not_wait_for_a_program_that_has_stopped, 0, KINDS);
+    tcase_add_loop_test(all, closing_leaves_the_backlog_in_redis, 0, 4);
     suite_add_tcase(suite, all);
     return suite_run(suite, argc, argv);
 }

@@ -56,7 +56,8 @@ static void enter(struct evb_durable *durable, enum evb_durable_state state, con
 static bool begin_call(struct evb_call *call)
 {
     struct evb_durable *durable = evb_durable_of(call->sub);
-    return evb_progress_admit(durable->progress, evb_seen_key(call->event),
+    return !call->sub->extra->explicit ||
+           evb_progress_admit(durable->progress, evb_seen_key(call->event),
                               !evb_bus_is_open(bus_of(durable)));
 }
 

@@ -119,8 +119,10 @@ static bool begin_in_term(struct evb_call *call)
         tear(sub);
         return not_leading(sub);
     }
-    if (!evb_progress_admit(leader->progress, key, !evb_bus_is_open(bus_of(leader))) ||
-        !evb_progress_begin(leader->progress, key))
+    if (sub->extra->explicit &&
+        !evb_progress_admit(leader->progress, key, !evb_bus_is_open(bus_of(leader))))
+        return false;
+    if (!evb_progress_begin(leader->progress, key))
         return false;
     if (comes_first(leader, call->event))
         return true;

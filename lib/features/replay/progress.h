@@ -124,9 +124,9 @@ enum evb_taken evb_progress_offer(struct evb_progress *progress, evbus_event *ev
                                   bool (*deliver)(evbus_event *event, void *user), void *user);
 /* The entry that was read at this position is not for the subscription. */
 void evb_progress_skip(struct evb_progress *progress, struct evb_position at);
-/* Whether the event with this evb_seen_key() may start. Once the bus is closing, the backlog stays
- * in Redis, except for events before one that has started: the next process would repeat that one.
- * Any thread. */
+/* With ack=explicit: whether the event with this evb_seen_key() may start. Once the bus is closing,
+ * the backlog stays in Redis, except for events before one that has started: the next process would
+ * repeat that one. Any thread. */
 bool evb_progress_admit(struct evb_progress *progress, uint64_t key, bool closing);
 /* The handler for the event with this evb_seen_key() is about to run. False: it must not, because
  * the event was recalled or has begun already. Any thread. */
