@@ -26,8 +26,8 @@ struct evb_log {
     _Atomic int level;
     struct evb_log_target *_Atomic target;
     /* fixed after init */
-    int setting;   /* what level -1 means */
-    char name[32]; /* the bus, in front of each line */
+    int setting;                 /* what level -1 means */
+    char name[32];               /* the bus, in front of each line */
     struct evb_log_early *early; /* borrowed; NULL: lines without a target are lost */
 };
 

@@ -109,9 +109,9 @@ struct evbus {
     size_t ended_count;
 
     /* loop only */
-    unsigned turn;    /* which partition writes first */
+    unsigned turn;      /* which partition writes first */
     bool started_taken; /* a subscription that names evbus.started has received it */
-    bool has_readers; /* a subscription has read the history itself, and may lack what it saw */
+    bool has_readers;   /* a subscription has read the history itself, and may lack what it saw */
     struct evb_map channels, patterns; /* Redis name -> struct evb_via, owned */
     bool left_out;                     /* there was no memory for one of them */
     struct evb_node waiters;           /* for the connection */

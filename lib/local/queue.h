@@ -49,7 +49,7 @@ struct evbus_queue {
     const struct evb_thread *poller; /* the last thread that pulled with a timeout of 0 */
     bool pulled;                     /* an event was, since evb_queue_is_busy() */
     int64_t active_ms; /* monotonic: when that last found no consumer overdue; 0: never asked */
-    evbus_sub **subs; /* owned array of refs: what evbus_queue_free() ends */
+    evbus_sub **subs;  /* owned array of refs: what evbus_queue_free() ends */
     int sub_count, sub_room;
 
     struct evb_slow *slow;       /* owned, under lock; NULL: it has never dropped */
@@ -60,7 +60,7 @@ struct evbus_queue {
     struct evb_node members, ready;
     bool members_turn; /* they take turns with `fifo` */
 
-    struct evb_in_hand *in_hand;                             /* owned; under lock */
+    struct evb_in_hand *in_hand; /* owned; under lock */
 };
 
 evbus_queue *evb_queue_new(int64_t max_events, int64_t max_bytes, int full);
@@ -72,7 +72,7 @@ void evb_queue_close(evbus_queue *queue);         /* what waits stays; then pull
 void evb_queue_end(evbus_queue *queue);           /* closes it as soon as nothing holds it open */
 bool evb_queue_hold(evbus_queue *queue);          /* false: its bus is closed already */
 void evb_queue_release(evbus_queue *queue);
-void evb_queue_clear(evbus_queue *queue);         /* drops what waits, and what still comes */
+void evb_queue_clear(evbus_queue *queue); /* drops what waits, and what still comes */
 /* Whether a consumer holds an event that it took, or is expected to come back for what is left to
  * take or to acknowledge. Call it repeatedly: one that stays away is given up. */
 bool evb_queue_is_busy(evbus_queue *queue);

@@ -718,9 +718,8 @@ static void join_trunks(struct evb_redis *redis)
     redis->server = *evb_trunk_server(&redis->publisher);
     redis->login.no_hello = redis->set.trunks->login.no_hello;
     if (!evb_server_is(&redis->server, 7, 0)) {
-        evb_pair_lose(
-            redis, EVBUS_ENOTSUP,
-            "sharding needs Redis 7.0 or later: set cluster.sharding=no");
+        evb_pair_lose(redis, EVBUS_ENOTSUP,
+                      "sharding needs Redis 7.0 or later: set cluster.sharding=no");
         return;
     }
     evb_subs_start(&redis->subs, &redis->subscriber);

@@ -33,10 +33,10 @@ awk -v folder="$folder" '
                 add(ARGV[i], folder substr(ARGV[i], length("lib/redis/scripts/")))
     }' lib/redis/scripts/*.lua || exit 1
 
-# script.c puts `publish` before each script. Shadowing in an inner scope (42x, 43x) is allowed: a shared file cannot
-# know the names of every script that takes it in. Nor does each script need all functions of such a file.
+# script.c puts `publish` and `master` before each script. Shadowing in an inner scope (42x, 43x) is allowed: a shared
+# file cannot know the names of every script that takes it in. Nor does each script need all functions of such a file.
 report=$(luacheck --no-color --formatter plain --codes --std lua51 --ignore '4[23].' \
-    --read-globals redis KEYS ARGV cjson publish table.unpack -- "$folder"/*.lua) && exit
+    --read-globals redis KEYS ARGV cjson publish master table.unpack -- "$folder"/*.lua) && exit
 [ $? -le 2 ] || exit 1 # luacheck itself has failed
 status=0
 while IFS=: read -r script line message; do

@@ -282,9 +282,8 @@ int evb_dead_store_bury(struct evbus *bus, evbus_event *letter, const struct evb
     evb_buf_init(&call->job);
     if (freeze(bus, letter) == 0) {
         put_job(call, part, job);
-        call->item =
-            evb_item_encode(part->prefix, part->prefix_length, bus->sharded, letter, false,
-                            evb_forms_of(&bus->forms, type.ptr, type.length));
+        call->item = evb_item_encode(part->prefix, part->prefix_length, bus->sharded, letter, false,
+                                     evb_forms_of(&bus->forms, type.ptr, type.length));
     }
     if (!call->item || call->keys.failed || call->job.failed) {
         call_free(call);

@@ -35,8 +35,8 @@ enum evb_group_load { /* events */
 
 struct evb_member { /* a subscription's side */
     /* fixed after init */
-    evbus_sub *sub;    /* borrowed: it owns this */
-    char *group;       /* owned: its name */
+    evbus_sub *sub; /* borrowed: it owns this */
+    char *group;    /* owned: its name */
     int64_t retries, size;
     bool by_hand;       /* a queue's: only evbus_event_ack() counts */
     int64_t timeout_ms; /* 0: none */

@@ -20,7 +20,8 @@ static int reply_length(enum evb_script script, const char *keys, const char *ar
 {
     struct evb_buf text;
     evb_buf_init(&text);
-    evb_buf_printf(&text, "local publish, KEYS, ARGV, master = 'PUBLISH', {%s}, {%s}\n", keys, args);
+    evb_buf_printf(&text, "local publish, KEYS, ARGV, master = 'PUBLISH', {%s}, {%s}\n", keys,
+                   args);
     evb_buf_printf(&text, "return #(function() %s end)()", evb_script_texts[script]);
     long long length = server_command(server, "EVAL %s 0", text.data);
     ck_assert_msg(length >= 0, "%s", server_error());
