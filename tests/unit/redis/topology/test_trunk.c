@@ -56,8 +56,11 @@ static bool idle(void *user)
 
 static void setup(void)
 {
-    static const struct evb_login login = {
-        .user = "", .password = "", .password_file = "", .client_name = "test", .plaintext = true};
+    static const struct evb_login login = {.username = "",
+                                           .password = "",
+                                           .password_file = "",
+                                           .client_name = "test",
+                                           .plaintext = true};
     static const struct evb_tls_settings tls = {.ca_file = "", .server_name = ""};
     ck_assert_ptr_nonnull(evb_thread_self());
     base = event_base_new();
