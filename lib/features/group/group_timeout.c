@@ -17,7 +17,7 @@ static void wake_at(struct evb_groups *all, int64_t at_ms)
         all->due_at_ms = at_ms;
 }
 
-/* Its queue does not tell when a handler call ends. */
+/* Its queue does not report when a handler call ends. */
 static bool is_pulled(const struct evb_member *member)
 {
     return member->sub->deliver == EVB_DELIVER_QUEUE;

@@ -23,7 +23,7 @@ struct evb_dns {
 
 void evb_dns_init(struct evb_dns *dns, struct evb_loop *loop,
                   void (*done)(const struct evb_address *, int, const char *, void *), void *user);
-/* 0: done() follows, never from within this call. Else an error with its sentence. A lookup of
+/* 0: done() follows, never from within this call. Else an error with its message. A lookup of
  * the same host and port that was still under way when its caller stopped waiting is waited for
  * again, so that a resolver slower than the caller's timeout is of use. */
 int evb_dns_start(struct evb_dns *dns, const char *host, int port);
