@@ -317,6 +317,17 @@ static bool is_redis_full(const struct evbus *bus)
     return false;
 }
 
+/* Redis is connected, but full, or it refuses a command that the bus retries. */
+static bool is_redis_refusing(const struct evbus *bus)
+{
+    char error[EVB_FAULT_TEXT];
+    EVB_PARTITIONS(bus, part)
+        if (evb_partition_is_ready(part) &&
+            evb_fault_read(&part->redis.refusal, error, sizeof error))
+            return true;
+    return is_redis_full(bus);
+}
+
 /* Which setting to change; "": none. */
 static void find_advice(const struct evbus *bus, char out[EVB_FAULT_TEXT])
 {
@@ -411,12 +422,12 @@ int evbus_ready(const evbus *bus)
             !evb_config_number(bus->config, EVB_CFG_HEALTH_REQUIRE_REDIS));
 }
 
-static const char *status_name(int mode, bool ready, bool full)
+static const char *status_name(int mode, bool ready, bool refusing)
 {
-    return mode == EVBUS_MODE_CLOSED              ? "unhealthy"
-           : mode != EVBUS_MODE_DEGRADED && !full ? "healthy"
-           : ready                                ? "degraded"
-                                                  : "unhealthy";
+    return mode == EVBUS_MODE_CLOSED                  ? "unhealthy"
+           : mode != EVBUS_MODE_DEGRADED && !refusing ? "healthy"
+           : ready                                    ? "degraded"
+                                                      : "unhealthy";
 }
 
 enum { REDIS, HISTORY, SCOPES, OUTBOX, FEATURES, PARTS = FEATURES + EVB_PARTS_MOST };
@@ -455,7 +466,7 @@ char *evbus_health_json(const evbus *bus)
     write_parts(part, bus, local, remote);
     evb_buf_init(&out);
     struct member members[12 + EVB_PARTS_MOST] = {
-        {"status", .text = status_name(mode, ready, is_redis_full(bus))},
+        {"status", .text = status_name(mode, ready, is_redis_refusing(bus))},
         {"live", .json = truth(mode != EVBUS_MODE_CLOSED)},
         {"ready", .json = truth(ready)},
         {"mode", .text = evbus_mode_name(mode)},

@@ -317,6 +317,7 @@ static void maybe_ready(struct evb_redis *redis)
     evb_backoff_works(&redis->backoff);
     atomic_store(&redis->attempts, 0);
     evb_fault_set(&redis->fault, 0, "");
+    evb_fault_set(&redis->refusal, 0, "");
     if (!atomic_load(&redis->several))
         evb_fault_set(&redis->advice, 0, "");
     evb_count(redis->metrics, EVB_COUNT_connects, !redis->set.trunks);

@@ -97,10 +97,12 @@ static void on_partitions(const struct evb_reply *reply, void *user)
         redis->proceed(redis, 0, NULL);
     } else if (reply->kind == EVB_REPLY_STRING) {
         refuse_partitions(redis, reply->text);
+    } else if (reply->kind == EVB_REPLY_ERROR) {
+        char why[EVB_FAULT_TEXT];
+        snprintf(why, sizeof why, "refused (%s): %s", EVB_REMEDY(reply->text, "get"), reply->text);
+        redis->proceed(redis, EVBUS_EAWAY, why);
     } else {
-        redis->proceed(redis, EVBUS_EAWAY,
-                       reply->kind == EVB_REPLY_ERROR ? reply->text
-                                                      : "protocol error: not the answer to GET");
+        redis->proceed(redis, EVBUS_EAWAY, "protocol error: not the answer to GET");
     }
 }
 

@@ -162,6 +162,44 @@ START_TEST(idle_buses_follow_the_slot)
 }
 END_TEST
 
+static bool health_has(evbus *bus, const char *words)
+{
+    char *text = evbus_health_json(bus);
+    bool found = strstr(text, words) != NULL;
+    evbus_string_free(text);
+    return found;
+}
+
+static void expect_health(evbus *bus, const char *words)
+{
+    struct wait wait = wait_for(SOON);
+    while (!health_has(bus, words))
+        ck_assert_msg(wait_more(&wait), "no %s in %s", words, evbus_health_json(bus));
+}
+
+START_TEST(an_unfinished_migration_is_not_healthy)
+{
+    int slot = evb_slot_of("0");
+    evbus *bus = open_bus("redis.ping.interval", "10m");
+    char *id = server_text(other, "CLUSTER MYID");
+    ck_assert_int_ge(server_command(home, "CLUSTER SETSLOT %d MIGRATING %s", slot, id), 0);
+    free(id);
+    bus_publish(bus, "shop.sold", "0");
+    expect_health(bus, "wait for the slot migration");
+    ck_assert(health_has(bus, "\"status\":\"degraded\"") && evbus_ready(bus));
+
+    evbus *late =
+        bus_with("redis.url", cluster.url, "cluster.sharding", "no", "key.prefix", "late:", NULL);
+    expect_health(late, "wait for the slot migration");
+    bus_end(late);
+
+    cluster_move(&cluster, slot, 0);
+    ck_assert_int_eq(evbus_flush(bus, suite_patience(SOON)), 0);
+    ck_assert_msg(health_has(bus, "\"status\":\"healthy\""), "%s", evbus_health_json(bus));
+    bus_end(bus);
+}
+END_TEST
+
 START_TEST(wrong_settings_are_named)
 {
     evbus *first = open_bus("key.prefix", "a:");
@@ -198,6 +236,7 @@ int main(int argc, char **argv)
     tcase_add_test(tests, clients_of_other_nodes_take_part);
     tcase_add_test(tests, messages_lost_between_nodes_are_recovered);
     tcase_add_test(tests, idle_buses_follow_the_slot);
+    tcase_add_test(tests, an_unfinished_migration_is_not_healthy);
     tcase_add_test(tests, wrong_settings_are_named);
     suite_add_tcase(suite, tests);
     return suite_run(suite, argc, argv);
