@@ -75,7 +75,8 @@ static void refuse_partitions(struct evb_redis *redis, const char *stored)
     if (count == 1 || count == EVB_RIDERS)
         snprintf(why, sizeof why,
                  "the buses with this key.prefix use cluster.sharding=%s: set that too, or choose "
-                 "another key.prefix; if they have all stopped, delete the key %.120s",
+                 "another key.prefix; if they have all stopped and their backlog may be lost, "
+                 "delete the key %.120s",
                  count == 1 ? "no" : "yes", redis->stream.keys[EVB_KEY_PARTITIONS]);
     else
         snprintf(why, sizeof why, "the events lie in %.20s partitions, and this version has %d",

@@ -218,6 +218,7 @@ START_TEST(wrong_settings_are_named)
     second = bus_with("redis.url", cluster.url, "wire.format", "aiponge", "cluster.sharding", "no",
                       "reconnect.backoff.max", "200ms", NULL);
     expect_advice(second, "delete the key aiponge:history:{0}:partitions");
+    ck_assert(advises(second, "backlog"));
     ck_assert_int_eq(evbus_mode(second), EVBUS_MODE_DEGRADED);
     bus_end(first);
     ck_assert_int_eq(server_command(home, "DEL aiponge:history:{0}:partitions"), 1);
