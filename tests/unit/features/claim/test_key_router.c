@@ -22,8 +22,10 @@ static void on_lease(struct evb_key_lease *lease, const struct evb_key_lease_ans
 {
     struct evb_key_lease_answer answer = *reply;
     (void)lease;
-    if (!evb_key_route_follow(&route, &answer))
-        result = (int)answer.result;
+    if (evb_key_route_follow(&route, &answer))
+        return;
+    result = (int)answer.result;
+    evb_key_route_end(&route);
 }
 
 static bool has_ended(void *unused)

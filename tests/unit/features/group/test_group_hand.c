@@ -111,7 +111,7 @@ END_TEST
 
 static const struct {
     const char *options;
-    int64_t in_hand, begun, room;
+    int64_t in_hand, done, room;
     bool full, ended;
 } rooms[] = {
     {"group=g size=10", 0, 0, 10, false, false},
@@ -134,7 +134,7 @@ START_TEST(room)
     member()->in_hand = rooms[_i].in_hand;
     member()->full = rooms[_i].full;
     if (mine->limit)
-        atomic_store(&mine->limit->begun, rooms[_i].begun);
+        atomic_store(&mine->limit->done, rooms[_i].done);
     if (rooms[_i].ended)
         evb_sub_end(mine);
     ck_assert_int_eq(evb_group_room(group), rooms[_i].room);
