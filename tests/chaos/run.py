@@ -41,12 +41,14 @@ def hand_over(fleet: Fleet) -> None:
                        if " durable=" in command or " leader=" in command}.values())
     if not commands:
         return
-    fleet.start("c1", ["hurry"] + commands)
+    explicit = any(" ack=explicit" in command for command in commands)  # which the release lacks
+    heir = next(name for name in CONSUMERS if not (explicit and fleet.plan.roles[name].released_starts))
+    fleet.start(heir, ["hurry"] + commands)
     fleet.send("p1", "probe")
     fleet.await_line("p1", b" done probe\n", count=2)
     probes = [line.split()[2] for line in fleet.log("p1").splitlines() if b" event order." in line][-2:]
     for command in commands:
-        fleet.await_line("c1", *(b" end %s %s " % (command.split()[1].encode(), probe) for probe in probes))
+        fleet.await_line(heir, *(b" end %s %s " % (command.split()[1].encode(), probe) for probe in probes))
 
 
 def exercise(fleet: Fleet, history: History) -> None:
