@@ -53,7 +53,8 @@
 --   large  number of the newest event of more than 256 KiB, for the script read
 --   bundled  number of the newest event in a bundle, and how many events more than entries came
 --          since this stream was made. Entries are no longer as many as events then, and the oldest
---          go by their position, which parts have behind a second colon
+--          go by their position, which parts have behind a second colon. Once the last bundle is
+--          trimmed, only the second number stays: oldest.lua needs it to recognize a deleted stream
 
 local stream, state, mark, latest = KEYS[1], KEYS[2], KEYS[3], KEYS[4]
 -- with newest, line, guest, oom, later
@@ -138,7 +139,8 @@ if known then
 end
 
 local past = redis.call('HMGET', state, 'last', 'added', 'count', 'bundled', 'fanned')
-local last, newest_bundled, surplus = past[1], string.match(past[4] or '', '^(%d+) (%d+)$')
+local last, newest_bundled = past[1], string.match(past[4] or '', '^(%d+) %d+$')
+local surplus = string.match(past[4] or '', '%d+$')
 if keeps > 0 and (after == 0 or not last) then last = newest(last) end
 local ms, n = string.match(last or '0-0', '^(%d+)%-(%d+)$')
 local clock = redis.call('TIME')
@@ -172,7 +174,7 @@ if fan then fan.start(past[5], last, now, full) end
 local reply, fresh, before, failed, spent = {ms, n}, {}, n, nil, nil
 if surplus and redis.call('XLEN', stream) == 0 and redis.pcall('XINFO', 'STREAM', stream).err then
   surplus = 0 -- the stream was deleted
-  redis.pcall('HSET', state, 'bundled', newest_bundled .. ' 0')
+  redis.pcall('HSET', state, 'bundled', newest_bundled and newest_bundled .. ' 0' or '0')
 end
 
 local upto, bytes, filled, cut = string.match(past[3] or '', '^(%d+) (%d+) (%d+) (%d+)$')
@@ -344,7 +346,7 @@ local function trim(from, parts)
     redis.pcall('XTRIM', stream, 'MINID', '~', string.format('%s-%.0f', last[4], last[2] + 1))
   end
   if lifted == 0 and tonumber(newest_bundled) <= from then
-    redis.pcall('HDEL', state, 'bundled')
+    redis.pcall('HSET', state, 'bundled', surplus)
   end
 end
 

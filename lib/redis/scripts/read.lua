@@ -72,7 +72,7 @@ local function tell(entry)
 end
 
 -- The position to read back from may be inside a bundle, whose entry is behind it.
-if back and known[5] and string.find(from, '%d') then
+if back and string.find(known[5] or '', ' ') and string.find(from, '%d') then
   local begin, after = from, '(' .. string.gsub(from, '%(', '')
   local behind = redis.pcall('XRANGE', stream, after, '+', 'COUNT', 1)[1]
   if behind and behind[2][6] then tell(behind) end

@@ -191,8 +191,8 @@ START_TEST(deleted)
 }
 END_TEST
 
-/* From the last bundle's end on, entries are counted as before. */
-START_TEST(switched_off)
+/* Events up to number 400, of which the first four are a bundle that is trimmed by the end. */
+static void trim_a_bundle(void)
 {
     char first[12];
     server_command(server, "CONFIG SET stream-node-max-entries 10");
@@ -201,10 +201,35 @@ START_TEST(switched_off)
         snprintf(first, sizeof first, "%d", i);
         APPEND("0", first, "a", "{");
     }
-    ck_assert_str_eq(ask("HEXISTS t bundled", NULL), "0");
+}
+
+/* From the last bundle's end on, entries are counted as before. */
+START_TEST(switched_off)
+{
+    trim_a_bundle();
+    ck_assert_str_eq(ask("HGET t bundled", NULL), "3");
     ck_assert_int_le(server_command(server, "XLEN s"), 126);
     ck_assert_int_ge(server_command(server, "XLEN s"), 100);
     ck_assert_int_eq(events_there(), (int)server_command(server, "XLEN s"));
+}
+END_TEST
+
+/* No events came before this stream, so a gap has the cause "trimmed" and not "evicted". */
+START_TEST(trimmed_bundle_is_no_deletion)
+{
+    trim_a_bundle();
+    if (_i)
+        append(401, "100", "1000000");
+    ck_assert_str_eq(strrchr(facts("60000"), ','), ", 0 before");
+}
+END_TEST
+
+START_TEST(deleted_after_a_trimmed_bundle)
+{
+    trim_a_bundle();
+    server_command(server, "DEL s");
+    APPEND("0", "401", "a", "{");
+    ck_assert_str_eq(facts("60000"), "heard 0, last 401, first 401, 1 there, 400 before");
 }
 END_TEST
 
@@ -221,6 +246,8 @@ int main(int argc, char **argv)
     tcase_add_test(tc, trims_by_bytes);
     tcase_add_test(tc, deleted);
     tcase_add_test(tc, switched_off);
+    tcase_add_loop_test(tc, trimmed_bundle_is_no_deletion, 0, 2);
+    tcase_add_test(tc, deleted_after_a_trimmed_bundle);
     suite_add_tcase(suite, tc);
     return suite_run(suite, argc, argv);
 }
