@@ -89,12 +89,21 @@ def nothing_from_before(run: Run) -> Iterator[Finding]:
                 yield Finding(f"{sub} received {call.event.id}", [sub.process], call.event)
 
 
+def returned_after_trim(run: Run, call: Call) -> bool:
+    """Whether the subscription had reported the event as trimmed by the old master before a failover restored it."""
+    return any(gap.cause == "trimmed" and gap.at < min(failover.end, call.begin) and failover.cut < call.begin
+               and covers(run, gap, call.sub, call.event) and retention_passed(run, call.event, gap.at)
+               for gap in call.process.gaps for failover in run.failovers
+               if run.partitions[call.event.type] in failover.kept)
+
+
 def may_be_late(run: Run, call: Call, before: Call) -> bool:
     if call.sub is not before.sub:  # One holder of the name had to skip what another still gets.
         return call.event.id not in run.stored or retention_passed(run, call.event, before.begin)
-    # A new subscription cannot know that a resent event precedes those of the publisher's successor.
-    return call.event.publisher is not before.event.publisher and any(
-        stored < call.sub.confirmed for _, stored in rollbacks(run, call.event))
+    # A successor is another publisher. A subscription that began after an event, or skipped it in a gap, cannot know
+    # that it precedes the successor's events when a failover brings it back.
+    return call.event.publisher is not before.event.publisher and (returned_after_trim(run, call) or any(
+        stored < call.sub.confirmed for _, stored in rollbacks(run, call.event)))
 
 
 def order(run: Run) -> Iterator[Finding]:

@@ -83,6 +83,14 @@ OVERTAKING = ["p.1 2.2 publish p.1:4 scheduled s 0 0 1000", "p.1 2.2 published p
               "journal 17.1 stored p.1:4 3201-3", "journal 17.1 stored p.1:3 3201-4"]
 REQUEST = ["journal 0 partition q 0", "p.1 16.5 publish p.1:3 request q 0 0 0", "p.1 16.5 published p.1:3 0"]
 DROPPING = subscribe("c.1", "small", "size=1 full=drop-oldest") + call("c.1", 3.1, "small", 2)
+# The successor p.2 takes over the outbox file. Its event arrives before p.1:2, which the old master has trimmed.
+OVERTAKEN = ["-plain p.1:2", "p.1 0 setting outbox.file f", *killed("p.1", 3.05), "journal 3.06 start p.2 current",
+             "p.2 3.06 setting outbox.file f", "p.2 3.1 publish p.2:1 event t.a 0 0 0", "p.2 3.1 published p.2:1 3",
+             "p.2 3.11 report p.2:1 1 0 3100-3", "journal 17.1 stored p.2:1 5001-3", *killed("p.2", 6),
+             "journal 3.2 trimmed 0 3100-3", *call("c.1", 5, "plain", 2),
+             *(f"c.1 {line}" for sub in SUBSCRIPTIONS for line in (
+                 f"3.35 begin {sub} p.2:1 t.a 3100-3 {7 if sub == 'leader' else '-'} 1", f"3.4 end {sub} p.2:1 0"))]
+SKIPPED = [gap(2.5, 3.1, "trimmed", at=3.3)]
 
 
 def publish(number: int, at: float, kind: str = "event", report: str = "") -> list[str]:
@@ -203,6 +211,12 @@ CASES: list[tuple[str, list[str], str]] = [
     ("a missed local event", subscribe("p.1", "local") + call("p.1", 2.1, "local", 1), "local-delivery"),
     ("a duplicate", call("c.1", 5, "plain", 2), "no-duplicates"),
     ("a late event", ["-plain p.1:1"] + call("c.1", 5, "plain", 1), "order"),
+    ("a failover restores a predecessor's trimmed event", OVERTAKEN + SKIPPED + ROLLBACK, ""),
+    ("a predecessor's late event without a failover", OVERTAKEN + SKIPPED, "order"),
+    ("a predecessor's late event without a gap", OVERTAKEN + ROLLBACK, "order"),
+    ("a predecessor's late event outside the gap", OVERTAKEN + ROLLBACK + [gap(1, 2, "trimmed", at=3.3)], "order"),
+    ("a failover restores a publisher's own trimmed event", ["-plain p.1:1", *call("c.1", 5, "plain", 1), *ROLLBACK,
+     "journal 2.8 trimmed 0 3000-2", gap(1, 2.5, "trimmed", at=3)], "order"),
     ("a past event", ["c.1 2.5 subscribe new t.* 0 none -", "c.1 3.5 confirmed new"] + call("c.1", 4, "new", 1),
      "nothing-from-before"),
     ("a second entry", ["journal 17.1 stored p.1:2 3001-3"], "stored-once"),
