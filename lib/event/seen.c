@@ -24,6 +24,7 @@ struct evb_seen_node {
     struct evb_seen_group only;
     unsigned bits;  /* there are 2^bits groups */
     unsigned count; /* noted, up to EVB_SEEN_EVENTS */
+    unsigned reach; /* no event is more than this many groups after its own */
     unsigned run;   /* events in a row that had come before */
     int64_t heard_ms;
     char name[EVB_NODE_LENGTH];
@@ -98,28 +99,43 @@ static uint64_t event_of(uint64_t seq, uint32_t mark)
     return seq << 32 | mark | 1;
 }
 
-static struct evb_seen_group *group_of(struct evb_seen_node *node, uint64_t event)
+/* The event's own group, or the one `step` groups after it. */
+static struct evb_seen_group *group_of(struct evb_seen_node *node, uint64_t event, unsigned step)
 {
     uint32_t row = (uint32_t)(event >> 32) & ~(IN_A_ROW - 1U);
     uint32_t spread = row * UINT32_C(3509739627); /* the most even of 300,000 that were tried */
-    return node->groups ? &node->groups[spread >> (32 - node->bits)] : &node->only;
+    if (!node->groups)
+        return &node->only;
+    return &node->groups[((spread >> (32 - node->bits)) + step) & ((1U << node->bits) - 1)];
 }
 
-/* The oldest of the group makes room. */
+static bool is_over_half_full(const struct evb_seen_node *node)
+{
+    return node->count > (unsigned)GROUP / 2 << node->bits;
+}
+
+/* Irregular numbers fill some groups early, so an event goes to the next group with room. Only a
+ * table that could not grow forgets: there, the oldest event of the group is evicted. */
 static void put(struct evb_seen_node *node, uint64_t event)
 {
-    struct evb_seen_group *group = group_of(node, event), before = *group;
+    unsigned step = 0;
+    while (!is_over_half_full(node) && group_of(node, event, step)->event[GROUP - 1])
+        step++;
+    node->reach = step > node->reach ? step : node->reach;
+    struct evb_seen_group *group = group_of(node, event, step), before = *group;
     memcpy(group->event + 1, before.event, (GROUP - 1) * sizeof *group->event);
     group->event[0] = event;
-    __builtin_prefetch(group_of(node, event + ((uint64_t)IN_A_ROW << 32)), 1);
+    __builtin_prefetch(group_of(node, event + ((uint64_t)IN_A_ROW << 32), 0), 1);
 }
 
 static uint64_t *find(struct evb_seen_node *node, uint64_t event)
 {
-    struct evb_seen_group *group = group_of(node, event);
-    for (int i = 0; i < GROUP; i++)
-        if (group->event[i] == event)
-            return &group->event[i];
+    for (unsigned step = 0; step <= node->reach; step++) {
+        struct evb_seen_group *group = group_of(node, event, step);
+        for (int i = 0; i < GROUP; i++)
+            if (group->event[i] == event)
+                return &group->event[i];
+    }
     return NULL;
 }
 
@@ -140,6 +156,7 @@ static void grow(struct evb_seen *seen, struct evb_seen_node *node)
         return;
     node->groups = made;
     node->bits++;
+    node->reach = 0;
     for (size_t i = 0; i < groups / 2; i++) {
         const struct evb_seen_group *group = old.groups ? &old.groups[i] : &old.only;
         for (int j = GROUP - 1; j >= 0; j--)
@@ -161,8 +178,11 @@ static bool note_seq(struct evb_seen *seen, struct evb_seen_node *node, uint64_t
         seen->run = ++node->run;
         return false;
     }
-    if (node->count < EVB_SEEN_EVENTS && ++node->count > (unsigned)GROUP / 2 << node->bits)
-        grow(seen, node);
+    if (node->count < EVB_SEEN_EVENTS) {
+        node->count++;
+        if (is_over_half_full(node))
+            grow(seen, node);
+    }
     put(node, event);
     node->top = seq > node->top ? seq : node->top;
     node->last[kind] = seq; /* not the highest: a forged one must not stay */

@@ -95,6 +95,41 @@ START_TEST(the_last_are_remembered)
 }
 END_TEST
 
+/* A subscriber joins late. After a failover the publisher resends its window, which begins with
+ * events that the subscriber has never received. */
+START_TEST(older_events_do_not_evict_newer_ones)
+{
+    char node[EVB_NODE_LENGTH + 1];
+    for (uint64_t joined = 2; joined < 500; joined++) {
+        snprintf(node, sizeof node, "%016" PRIx64, joined);
+        for (uint64_t number = joined; number < joined + 28; number++)
+            ck_assert(seq(node, number, 0));
+        for (uint64_t number = 1; number < joined + 28; number++)
+            if (seq(node, number, 0) != (number < joined))
+                ck_abort_msg("event %" PRIu64 ", joined at %" PRIu64, number, joined);
+    }
+}
+END_TEST
+
+/* A subscriber to some of a node's types receives bursts of numbers with irregular gaps. */
+START_TEST(nothing_is_forgotten_while_the_table_grows)
+{
+    static uint64_t numbers[EVB_SEEN_EVENTS / 2];
+    uint64_t state = (uint64_t)_i, number = 0;
+    for (size_t i = 0; i < EVB_SEEN_EVENTS / 2; i++) {
+        state = state * UINT64_C(6364136223846793005) + UINT64_C(1442695040888963407);
+        number += state >> 62 ? 1 : 1 + (state >> 32) % 200;
+        numbers[i] = number;
+        if (!seq(A, number, 0))
+            ck_abort_msg("event %zu was taken for a duplicate", i);
+    }
+    for (size_t i = 0; i < EVB_SEEN_EVENTS / 2; i++)
+        if (seq(A, numbers[i], 0))
+            ck_abort_msg("event %zu was forgotten", i);
+    ck_assert_uint_le(seen.bytes, EVB_SEEN_EVENTS * sizeof(uint64_t));
+}
+END_TEST
+
 /* What many nodes send takes no more memory than it may; the last few of each are known for all
  * that. */
 START_TEST(memory_is_bounded)
@@ -294,6 +329,8 @@ int main(void)
     tcase_add_test(tests, forged_numbers_hide_nothing);
     tcase_add_test(tests, marks);
     tcase_add_loop_test(tests, the_last_are_remembered, 0, 4);
+    tcase_add_test(tests, older_events_do_not_evict_newer_ones);
+    tcase_add_loop_test(tests, nothing_is_forgotten_while_the_table_grows, 0, 4);
     tcase_add_test(tests, memory_is_bounded);
     tcase_add_test(tests, taken_back);
     tcase_add_test(tests, sent_again);
