@@ -113,6 +113,16 @@ def letters_tell_why(run: Run) -> Iterator[Finding]:
                               members(team), event)
 
 
+def backlog_end(run: Run, team: Team, due: float, retry: Call) -> float:
+    """A retry comes after the jobs that Redis had when it was due. They count only while the group makes progress."""
+    end = due
+    for begin in sorted(call.begin for call in calls_of(team)
+                        if call.attempt == 1 and due < call.begin < retry.begin and stored_by(run, call.event) < due):
+        if begin <= end + LATE_SECONDS:
+            end = begin
+    return end
+
+
 def hung_jobs_time_out(run: Run) -> Iterator[Finding]:
     """A hung job is retried when its timeout has passed: not before, and without waiting for its handler."""
     for team, event, calls in histories(run):
@@ -120,8 +130,9 @@ def hung_jobs_time_out(run: Run) -> Iterator[Finding]:
             if hung.fate not in HUNG or not was_recorded(run, hung):
                 continue
             due = hung.begin + timeout_of(hung.sub)
+            late = is_late(run, team, due, retry) and is_late(run, team, backlog_end(run, team, due, retry), retry)
             # The timeout starts a moment before the handler logs its call.
-            if retry.begin < min(due - 0.2, hung.process.closing) or is_late(run, team, due, retry):
+            if retry.begin < min(due - 0.2, hung.process.closing) or late:
                 yield Finding(f"{retry.sub} retried {event.id} {retry.begin - due:+.3f} s from its timeout",
                               members(team), event)
 

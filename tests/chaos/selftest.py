@@ -128,6 +128,8 @@ JOB = JOBS + publish(3, 4)
 FAILED_ONCE = JOB + attempt("w.1", 5, 1, "fail")
 FAILED_TWICE = FAILED_ONCE + attempt("w.2", 7, 2, "fail")
 HUNG = JOB + attempt("w.1", 5, 1, "hang")
+BACKLOG = HUNG + publish(4, 4.5)
+LATE_RETRY = attempt("w.2", 9, 2, "succeed")
 PAUSED = JOBS + operate(4, "pause") + publish(3, 5, "job") + operate(8, "resume")
 FULL = JOBS + operate(2, "limit") + publish(3, 4, "job") + attempt("w.1", 4.1, 1, "succeed", seconds=2)
 OFFERED = JOBS + offer("w.1", 3, 1) + ["journal 17.1 stored once:1 3000-3", "c.1 3.1 counted once:1"]
@@ -159,7 +161,14 @@ JOB_CASES: list[tuple[str, list[str], str]] = [
      "letters-tell-why"),
     ("a timeout", HUNG + attempt("w.2", 5.7, 2, "abandon") + letter(2, "its handler timed out after 600 ms"), ""),
     ("an early timeout", HUNG + attempt("w.2", 5.2, 2, "succeed"), "hung-jobs-time-out"),
-    ("a late timeout", HUNG + attempt("w.2", 9, 2, "succeed"), "hung-jobs-time-out"),
+    ("a late timeout", HUNG + LATE_RETRY, "hung-jobs-time-out"),
+    ("a retry behind a backlog", BACKLOG + attempt("w.1", 7.5, 1, "succeed", 4) + LATE_RETRY, ""),
+    ("a retry long after a backlog", BACKLOG + attempt("w.1", 6.5, 1, "succeed", 4) + LATE_RETRY,
+     "hung-jobs-time-out"),
+    ("a retry behind a stalled backlog", BACKLOG + attempt("w.1", 8.5, 1, "succeed", 4) + LATE_RETRY,
+     "hung-jobs-time-out"),
+    ("a retry behind a job from after the timeout",
+     HUNG + publish(4, 6) + attempt("w.1", 7.5, 1, "succeed", 4) + LATE_RETRY, "hung-jobs-time-out"),
     ("a result after the timeout counts", HUNG, "group-delivery"),
     ("a pause", PAUSED + attempt("w.1", 8.1, 1, "succeed"), ""),
     ("an ignored pause", PAUSED + attempt("w.1", 6, 1, "succeed"), "pause-holds"),
