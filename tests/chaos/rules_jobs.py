@@ -64,6 +64,20 @@ def letters_of(run: Run, team: Team, event: Event) -> list[tuple[int, str]]:
     return run.letters.get(f"dead/{team[0].options['group']}/{event.id}", [])
 
 
+def backlog_end(run: Run, team: Team, due: float, retry: Call) -> float:
+    """A retry comes after the jobs that Redis had when it was due. They count only while the group makes progress."""
+    end = due
+    for begin in sorted(call.begin for call in calls_of(team)
+                        if call.attempt == 1 and due < call.begin < retry.begin and stored_by(run, call.event) < due):
+        if begin <= end + LATE_SECONDS:
+            end = begin
+    return end
+
+
+def is_late_retry(run: Run, team: Team, due: float, retry: Call) -> bool:
+    return is_late(run, team, due, retry) and is_late(run, team, backlog_end(run, team, due, retry), retry)
+
+
 def retries_keep_their_delay(run: Run) -> Iterator[Finding]:
     """A retry is neither early nor late, even if its member is restarted or killed during the delay."""
     for team, event, calls in histories(run):
@@ -73,7 +87,7 @@ def retries_keep_their_delay(run: Run) -> Iterator[Finding]:
             due = failed.end + failed.delay
             # A stalled member may still handle a copy that was taken from it.
             early = retry.begin < due - CLOCK_TOLERANCE and retry.attempt > failed.attempt
-            if early or is_late(run, team, due, retry):
+            if early or is_late_retry(run, team, due, retry):
                 yield Finding(f"{retry.sub} retried {event.id} {retry.begin - due:+.3f} s from its due time",
                               members(team), event)
 
@@ -113,16 +127,6 @@ def letters_tell_why(run: Run) -> Iterator[Finding]:
                               members(team), event)
 
 
-def backlog_end(run: Run, team: Team, due: float, retry: Call) -> float:
-    """A retry comes after the jobs that Redis had when it was due. They count only while the group makes progress."""
-    end = due
-    for begin in sorted(call.begin for call in calls_of(team)
-                        if call.attempt == 1 and due < call.begin < retry.begin and stored_by(run, call.event) < due):
-        if begin <= end + LATE_SECONDS:
-            end = begin
-    return end
-
-
 def hung_jobs_time_out(run: Run) -> Iterator[Finding]:
     """A hung job is retried when its timeout has passed: not before, and without waiting for its handler."""
     for team, event, calls in histories(run):
@@ -130,9 +134,8 @@ def hung_jobs_time_out(run: Run) -> Iterator[Finding]:
             if hung.fate not in HUNG or not was_recorded(run, hung):
                 continue
             due = hung.begin + timeout_of(hung.sub)
-            late = is_late(run, team, due, retry) and is_late(run, team, backlog_end(run, team, due, retry), retry)
             # The timeout starts a moment before the handler logs its call.
-            if retry.begin < min(due - 0.2, hung.process.closing) or late:
+            if retry.begin < min(due - 0.2, hung.process.closing) or is_late_retry(run, team, due, retry):
                 yield Finding(f"{retry.sub} retried {event.id} {retry.begin - due:+.3f} s from its timeout",
                               members(team), event)
 
