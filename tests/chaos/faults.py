@@ -233,7 +233,7 @@ class Injector:
             if isinstance(self.topology, Sentinel):  # The old master accepts events until it is demoted.
                 linger = any(extra.kind == "linger" for extra in fault.extras)
                 self.sleep(LINGER_SECONDS if linger else fault.seconds / 2)
-                self.history.record_entries("stale", old, "0", kept["0"])
+                self.history.record_old_master(old, "0", kept["0"])
         self.topology.rejoin(shard)
         old.configure("min-replicas-to-write", 0)
         self.journal.write("replaced", fault.how)

@@ -52,18 +52,28 @@ class History:
             self.journal.write("stored", name, letter.get("position", "0-0"))
             self.journal.write("letter", name, letter["attrs"]["dead.attempts"], letter["attrs"]["dead.reason"])
 
-    def record_trimming(self) -> None:
-        for partition in self.partitions:
-            master = self.topology.shard_of(partition).master
-            entries = master.responsive and master.call("XRANGE", key_of(partition), "-", "+", "COUNT", 1)
-            if not entries or self.oldest.get(partition) == entries[0][0]:
-                continue
-            position, fields = entries[0]
-            self.oldest[partition] = position
+    def trimmed_to(self, master: Server, partition: str) -> str | None:
+        """The position of the oldest event, if there were older ones."""
+        for position, fields in master.call("XRANGE", key_of(partition), "-", "+", "COUNT", 1):
             milliseconds, last = position.split("-")
             first = int(last) - int(dict(zip(fields[::2], fields[1::2])).get("k", 1)) + 1
             if first > 1:
-                self.journal.write("trimmed", partition, f"{milliseconds}-{first}")
+                return f"{milliseconds}-{first}"
+        return None
+
+    def record_trimming(self) -> None:
+        for partition in self.partitions:
+            master = self.topology.shard_of(partition).master
+            oldest = self.trimmed_to(master, partition) if master.responsive else None
+            if oldest and oldest != self.oldest.get(partition):
+                self.oldest[partition] = oldest
+                self.journal.write("trimmed", partition, oldest)
+
+    def record_old_master(self, old: Server, partition: str, kept: str) -> None:
+        """Until it is demoted, it stores events and trims its history, and subscriptions read from it."""
+        self.record_entries("stale", old, partition, kept)
+        if oldest := self.trimmed_to(old, partition):
+            self.journal.write("trimmed", partition, oldest)
 
     def record_all(self) -> None:
         self.journal.write("snapshot")

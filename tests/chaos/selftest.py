@@ -5,9 +5,13 @@ import json
 import sys
 from collections import defaultdict
 from datetime import datetime, timezone
+from unittest.mock import Mock, call as mock_call
 
+from faults import Injector
+from history import History
 from logs import parse_run
 from plan import make_plan
+from servers import Sentinel
 from verdict import RULES, judge
 
 # Each line is the log's name, the time in seconds, and the rest of the line. Monotonic and Unix time are equal here.
@@ -91,6 +95,8 @@ OVERTAKEN = ["-plain p.1:2", "p.1 0 setting outbox.file f", *killed("p.1", 3.05)
              *(f"c.1 {line}" for sub in SUBSCRIPTIONS for line in (
                  f"3.35 begin {sub} p.2:1 t.a 3100-3 {7 if sub == 'leader' else '-'} 1", f"3.4 end {sub} p.2:1 0"))]
 SKIPPED = [gap(2.5, 3.1, "trimmed", at=3.3)]
+# The new master has p.1:1, which the subscription has reported as trimmed, until long after the failover.
+TRIMMED_LATER = ["-plain p.1:1", gap(1, 2.5, "trimmed", at=3.8), *ROLLBACK, "journal 4.6 trimmed 0 2000-1", *TRIMMED]
 
 
 def publish(number: int, at: float, kind: str = "event", report: str = "") -> list[str]:
@@ -205,6 +211,8 @@ CASES: list[tuple[str, list[str], str]] = [
     ("a gap for another pattern", ["-plain p.1:1", gap(1, 4, "trimmed", pattern="x")] + TRIMMED, "remote-delivery"),
     ("a trimmed event is resent", ["-plain p.1:2", "-stored p.1:2", "journal 17.1 stored p.1:2 5000-2",
                                    "journal 3.2 trimmed 0 3100-3", gap(2.5, 3.1, "trimmed", at=3.3)] + ROLLBACK, ""),
+    ("only the old master had trimmed an event", TRIMMED_LATER + ["journal 3.9 trimmed 0 3000-2"], ""),
+    ("neither master had trimmed an event", TRIMMED_LATER, "remote-delivery"),
     ("a gap without a fault", [gap(1, 4, "trimmed")], "gaps-have-a-cause"),
     ("a rollback within the window", LOST, "acknowledged-is-kept"),
     ("a rollback without a window", LOST + NO_WINDOW, ""),
@@ -284,11 +292,22 @@ def logs_of(edits: list[str]) -> dict[str, str]:
     return files
 
 
+def records_old_masters_trimming() -> bool:
+    """A suspended master resumes after the promotion, runs the commands that have waited, and trims its history."""
+    old, topology, journal = Mock(), Mock(spec=Sentinel), Mock()
+    old.call.side_effect = lambda *words: [("3000-2", [])] if words[2] == "-" else []
+    topology.partition_of.return_value = "0"
+    injector = Injector(Mock(), History(topology, journal))
+    injector.replace_master(Mock(how="stop", seconds=0, extras=[]), Mock(master=old), {"0": "2000-1"})
+    return mock_call("trimmed", "0", "3000-2") in journal.write.call_args_list
+
+
 def main() -> bool:
     results = {
         "every rule has a case": {rule for _, _, rule in CASES} == {"", *RULES},
         "a seed always gives the same plan": all(make_plan(seed) == make_plan(seed) for seed in range(300)),
         "most seeds run no release": sum("released" in make_plan(seed).features for seed in range(300)) < 120,
+        "the journal has what the old master trimmed": records_old_masters_trimming(),
     }
     for title, edits, rule in CASES:
         broken = list(judge(parse_run(logs_of(edits))).broken)
