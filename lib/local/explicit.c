@@ -15,7 +15,7 @@ struct flight {
     const struct evb_tracer *tracer; /* borrowed; NULL: it is not traced */
 
     /* under the subscription's lock */
-    struct evb_node node; /* in `in_flight`; whoever removes it ends the call */
+    struct evb_node node; /* in `in_flight`; the thread that removes it ends the call */
     bool abandoned;
 };
 
