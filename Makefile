@@ -129,7 +129,7 @@ help:
 	@echo 'make chaos        all features together under random faults, judged from logs: SEED, SEEDS, TOPOLOGY, JOBS, WITH'
 	@echo 'make check-chaos  its self-test and a fixed seed for each topology, one with the address sanitizer'
 	@echo 'make soak-scarce  memory, system calls and descriptors run out, everywhere in turn: SCARCE_SEED'
-	@echo 'make bench        ratios against peers in one run; BENCH_JSON=FILE keeps them; bench-plots: one page of plots'
+	@echo 'make bench        speed against peers in one run; BENCH_ROWS=traffic: only end to end; BENCH_JSON=FILE keeps it'
 	@echo 'make bench-check  instructions of the pure paths against a baseline; bench-baseline: renews it'
 	@echo 'make install      into PREFIX (/usr/local) under DESTDIR; LIBDIR, MANDIR, BINDIR, INCLUDEDIR, PKGCONFIGDIR,'
 	@echo '                  DOCDIR for other folders. Compiles nothing that is built.'
@@ -225,9 +225,6 @@ $(GATEWAY_OBJ): PROGRAM_CFLAGS += $(WEB_CFLAGS)
 
 $(B)/evbus-gateway: $(GATEWAY_OBJ) $(B)/libevbus.a
 	$(call say,LD)$(CC) $(CFLAGS) $(PROGRAM_LINK) $(LDFLAGS) -o $@ $^ $(PKG_LIBS) $(JSON_LIBS) $(WEB_LIBS) -pthread
-
-$(B)/gateway_load: tests/bench/gateway_load.c $(B)/libevbus.a
-	$(call say,LD)$(CC) $(PROGRAM_CFLAGS) $(PROGRAM_LINK) $(LDFLAGS) -o $@ $^ $(PKG_LIBS) -pthread
 
 # evbus_config(5) comes from its template and the table of settings; make check compares.
 $(B)/gen/config5: man/config5.c $(B)/libevbus.a Makefile

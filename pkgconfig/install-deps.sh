@@ -160,7 +160,6 @@ find_missing() {
 		need nodejs command -v node
 		need npm command -v npm
 		need libglib2.0-dev pkg-config --exists glib-2.0
-		need libzmq3-dev pkg-config --exists libzmq
 		need libnats-dev has_header nats/nats.h
 	fi
 	! $bench || need nats-server command -v nats-server

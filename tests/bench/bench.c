@@ -2,11 +2,12 @@
  * bench.c - runs the suite and prints its table. Each group's programs run in turn, round after
  * round, each run a process of its own; every figure is compared with its reference of the same
  * round.
- *   BENCH_ROUNDS=5     rounds a row must keep; at most twice as many, if its goal is close
- *   BENCH_ROWS=a,b     only rows whose name begins with a or b; by-: those for plots
+ *   BENCH_ROUNDS=5     rounds of a group; up to twice as many if a goal is close. After three, no
+ *                      round starts that would take the group beyond BENCH_SECONDS (default 400)
+ *   BENCH_ROWS=a,b     only rows whose name begins with a or b
  *   BENCH_JSON=FILE    all that the table says as JSON, too
+ * "bench PROGRAM [WORD...]" runs one program once, with its server, and prints its figures.
  */
-#include "awake.h"
 #include "json.h"
 #include "judge.h"
 #include "needs.h"
@@ -22,9 +23,10 @@
 
 #define MAX_PROBES 32
 #define MAX_ROWS   128
+#define MIN_ROUNDS 3 /* whatever time they take */
 
 struct suite {
-    int rounds; /* to keep */
+    int rounds, seconds;
     const char *filter;
     enum { ROW_OFF, ROW_ON, ROW_FAILED } use[MAX_ROWS];
     struct judge_rounds results[MAX_ROWS];
@@ -33,7 +35,6 @@ struct suite {
 
 struct group { /* the distinct programs of the rows in use */
     const char *probes[MAX_PROBES];
-    bool latency[MAX_PROBES];
     struct run_outcome outcomes[MAX_PROBES];
     bool ran[MAX_PROBES];
     int count;
@@ -49,7 +50,7 @@ static void on_signal(int number)
 static bool selected(const char *filter, const char *name)
 {
     if (!filter || !*filter)
-        return strncmp(name, BENCH_PLOTTED, strlen(BENCH_PLOTTED)) != 0;
+        return true;
     while (*filter) {
         size_t length = strcspn(filter, ",");
         if (length > 0 && !strncmp(name, filter, length))
@@ -80,11 +81,10 @@ static int find_probe(const struct group *group, const char *command)
     return -1;
 }
 
-static void add_probe(struct group *group, const char *command, bool latency)
+static void add_probe(struct group *group, const char *command)
 {
     if (!command || find_probe(group, command) >= 0 || group->count == MAX_PROBES)
         return;
-    group->latency[group->count] = latency;
     group->probes[group->count++] = command;
 }
 
@@ -93,11 +93,7 @@ static void run_round(struct group *group, int round)
 {
     for (int i = 0; i < group->count && !interrupted; i++) {
         int at = round % 2 ? group->count - 1 - i : i;
-        if (group->latency[at])
-            awake_begin();
         group->ran[at] = run_probe(group->probes[at], &group->outcomes[at]);
-        if (group->latency[at])
-            awake_end();
     }
 }
 
@@ -112,6 +108,12 @@ static void take_row(struct suite *suite, const struct group *group, size_t inde
     }
     rounds->ours[rounds->count] = run_figure(&group->outcomes[ours], row->figure);
     rounds->peer[rounds->count] = run_figure(&group->outcomes[peer], row->figure);
+    for (int side = 0; side < 2; side++) {
+        const struct run_outcome *outcome = &group->outcomes[side ? peer : ours];
+        rounds->details[JUDGE_OUR_CPU + side][rounds->count] =
+            run_figure(outcome, "server_ns") / 1000;
+        rounds->details[JUDGE_OUR_P99 + side][rounds->count] = run_figure(outcome, "p99_us");
+    }
     if (isnan(rounds->ours[rounds->count]) || isnan(rounds->peer[rounds->count]))
         suite->use[index] = ROW_FAILED;
     else
@@ -121,9 +123,8 @@ static void take_row(struct suite *suite, const struct group *group, size_t inde
 static bool wants_more(const struct suite *suite, size_t first, size_t end)
 {
     for (size_t i = first; i < end; i++) {
-        if (suite->use[i] == ROW_ON &&
-            (judge_kept(&suite->results[i], bench_rows[i].peer) < suite->rounds ||
-             judge_is_close(&bench_rows[i], &suite->results[i])))
+        if (suite->use[i] == ROW_ON && (suite->results[i].count < suite->rounds ||
+                                        judge_is_close(&bench_rows[i], &suite->results[i])))
             return true;
     }
     return false;
@@ -133,7 +134,7 @@ static void print_row(struct suite *suite, size_t index)
 {
     const struct bench_row *row = &bench_rows[index];
     if (suite->use[index] == ROW_FAILED) {
-        printf("%-15s %-47s FAILED\n", row->name, row->title);
+        printf("%-20s %-47s FAILED\n", row->name, row->title);
         json_row(row, NULL);
         suite->failed++;
     } else if (suite->use[index] == ROW_ON) {
@@ -194,13 +195,16 @@ static void run_group(struct suite *suite, size_t first, size_t end)
     struct group group = {.count = 0};
     for (size_t i = first; i < end; i++) {
         if (suite->use[i] == ROW_ON) {
-            bool latency = !strcmp(bench_rows[i].figure, "us");
-            add_probe(&group, bench_rows[i].ours, latency);
-            add_probe(&group, bench_rows[i].peer, latency);
+            add_probe(&group, bench_rows[i].ours);
+            add_probe(&group, bench_rows[i].peer);
         }
     }
     int most = suite->rounds * 2 < JUDGE_ROUNDS ? suite->rounds * 2 : JUDGE_ROUNDS;
+    int64_t start = probe_now_ns();
     for (int round = 0; round < most && wants_more(suite, first, end) && !interrupted; round++) {
+        double spent = (double)(probe_now_ns() - start) / 1e9;
+        if (round >= MIN_ROUNDS && spent + spent / round > suite->seconds)
+            break;
         run_round(&group, round);
         for (size_t i = first; i < end && !interrupted; i++) {
             if (suite->use[i] == ROW_ON)
@@ -225,24 +229,49 @@ static void add_to_path(const char *folder)
         setenv("PATH", longer, 1);
 }
 
-int main(void)
+static int run_one(char **words)
+{
+    char command[256] = "";
+    struct run_outcome outcome;
+    for (; *words; words++) {
+        size_t at = strlen(command);
+        snprintf(command + at, sizeof command - at, "%s%s", at ? " " : "", *words);
+    }
+    bool good = (!needs_server(command, "redis-server") || server_start()) &&
+                (!needs_server(command, "nats-server") || nats_start()) &&
+                run_probe(command, &outcome);
+    for (int i = 0; good && i < outcome.count; i++)
+        printf("%s %.1f\n", outcome.figure[i].name, outcome.figure[i].value);
+    stop_servers();
+    return !good;
+}
+
+static int number_from(const char *variable, int otherwise)
+{
+    const char *text = getenv(variable);
+    return text && atoi(text) > 0 ? atoi(text) : otherwise;
+}
+
+int main(int argc, char **argv)
 {
     static struct suite suite;
-    const char *rounds = getenv("BENCH_ROUNDS");
-    suite.rounds = rounds && atoi(rounds) > 0 ? atoi(rounds) : 5;
+    suite.rounds = number_from("BENCH_ROUNDS", 5);
+    suite.seconds = number_from("BENCH_SECONDS", 400);
     suite.filter = getenv("BENCH_ROWS");
     signal(SIGINT, on_signal);
     signal(SIGTERM, on_signal);
     if (sysconf(_SC_NPROCESSORS_ONLN) < 2)
         puts("One core only: server and client share it, and the goals do not hold.");
     add_to_path("/usr/sbin"); /* where a user's own PATH has no nats-server */
+    if (argc > 1)
+        return run_one(argv + 1);
     choose_rows(&suite);
     if (!json_open(getenv("BENCH_JSON")) || !start_servers(&suite)) {
         stop_servers();
         return 1;
     }
-    printf("%d rounds or more, programs in turn; medians. M/s: millions of events a second.\n",
-           suite.rounds);
+    puts(
+        "Medians of rounds in which the programs take turns. k/s: thousands of events per second.");
     judge_header();
     for (size_t first = 0, end; first < bench_row_count && !interrupted; first = end) {
         for (end = first + 1; end < bench_row_count && same_group(first, end);)

@@ -104,6 +104,8 @@ bool json_open(const char *path)
 
 void json_row(const struct bench_row *row, const struct judge_verdict *verdict)
 {
+    static const char *const details[JUDGE_DETAILS] = {"server_us", "peer_server_us", "p99_us",
+                                                       "peer_p99_us"};
     char goal[JUDGE_GOAL];
     if (!out)
         return;
@@ -123,7 +125,9 @@ void json_row(const struct bench_row *row, const struct judge_verdict *verdict)
     put_number("ratio", verdict && row->peer ? verdict->value : NAN);
     put_number("lowest", verdict ? verdict->low : NAN);
     put_number("highest", verdict ? verdict->high : NAN);
-    put_number("rounds", verdict ? verdict->kept : 0);
+    put_number("rounds", verdict ? verdict->rounds : 0);
+    for (int i = 0; verdict && i < JUDGE_DETAILS; i++)
+        put_number(details[i], verdict->details[i]);
     fputc('}', out);
 }
 

@@ -5,23 +5,11 @@
 #include <stdio.h>
 #include <string.h>
 
-#define MOVED 0.2 /* a reference that far from its median makes a round worthless */
-#define NEAR  3   /* "within 3x" */
-
-static bool held_still(const struct judge_rounds *rounds, int round)
+static double quantile(const double *values, int count, double part)
 {
-    double all[JUDGE_ROUNDS];
-    memcpy(all, rounds->peer, (size_t)rounds->count * sizeof *all);
-    double median = probe_median(all, rounds->count);
-    return fabs(rounds->peer[round] - median) <= MOVED * median;
-}
-
-int judge_kept(const struct judge_rounds *rounds, bool has_peer)
-{
-    int kept = 0;
-    for (int i = 0; i < rounds->count; i++)
-        kept += !has_peer || held_still(rounds, i);
-    return kept;
+    double copy[JUDGE_ROUNDS];
+    memcpy(copy, values, (size_t)count * sizeof *copy);
+    return probe_quantile(copy, count, part);
 }
 
 static double compare(const struct bench_row *row, double ours, double peer)
@@ -30,7 +18,7 @@ static double compare(const struct bench_row *row, double ours, double peer)
         return ours;
     if (row->goal == GOAL_EXTRA_MOST)
         return ours - peer;
-    return strcmp(row->unit, "M/s") ? ours / peer : peer / ours;
+    return strcmp(row->unit, "k/s") ? ours / peer : peer / ours;
 }
 
 static const char *verdict_word(const struct bench_row *row, double value)
@@ -40,65 +28,53 @@ static const char *verdict_word(const struct bench_row *row, double value)
     case GOAL_NONE:
         return "";
     case GOAL_RATE_LEAST:
-        return value >= bound ? "met" : value >= bound / NEAR ? "within 3x" : "missed";
+        return value >= bound ? "met" : "missed";
     default:
-        return value <= bound ? "met" : value <= bound * NEAR ? "within 3x" : "missed";
+        return value <= bound ? "met" : "missed";
     }
+}
+
+static double compared(const struct bench_row *row, const struct judge_rounds *rounds, double part)
+{
+    double values[JUDGE_ROUNDS];
+    for (int i = 0; i < rounds->count; i++)
+        values[i] = compare(row, rounds->ours[i], rounds->peer[i]);
+    return probe_quantile(values, rounds->count, part);
 }
 
 bool judge_is_close(const struct bench_row *row, const struct judge_rounds *rounds)
 {
-    double values[JUDGE_ROUNDS];
-    int kept = 0;
-    for (int i = 0; i < rounds->count; i++)
-        if (!row->peer || held_still(rounds, i))
-            values[kept++] = compare(row, rounds->ours[i], rounds->peer[i]);
-    return row->goal != GOAL_NONE && probe_quantile(values, kept, 0.25) < row->bound &&
-           probe_quantile(values, kept, 0.75) > row->bound;
+    return row->goal != GOAL_NONE && compared(row, rounds, 0.25) < row->bound &&
+           compared(row, rounds, 0.75) > row->bound;
 }
 
 struct judge_verdict judge(const struct bench_row *row, const struct judge_rounds *rounds)
 {
-    double ours[JUDGE_ROUNDS], peer[JUDGE_ROUNDS], values[JUDGE_ROUNDS];
-    struct judge_verdict verdict = {.low = INFINITY, .high = -INFINITY};
-    for (int i = 0; i < rounds->count; i++) {
-        if (row->peer && !held_still(rounds, i)) {
-            verdict.dropped++;
-            continue;
-        }
-        double value = compare(row, rounds->ours[i], rounds->peer[i]);
-        ours[verdict.kept] = rounds->ours[i];
-        peer[verdict.kept] = rounds->peer[i];
-        values[verdict.kept++] = value;
-        verdict.low = fmin(verdict.low, value);
-        verdict.high = fmax(verdict.high, value);
-    }
-    if (verdict.kept == 0)
-        return (struct judge_verdict){.ours = NAN,
-                                      .peer = NAN,
-                                      .value = NAN,
-                                      .low = NAN,
-                                      .high = NAN,
-                                      .dropped = verdict.dropped,
-                                      .word = "unsteady"};
-    verdict.ours = probe_median(ours, verdict.kept);
-    verdict.peer = row->peer ? probe_median(peer, verdict.kept) : NAN;
-    verdict.value = probe_median(values, verdict.kept);
+    struct judge_verdict verdict = {
+        .ours = quantile(rounds->ours, rounds->count, 0.5),
+        .peer = row->peer ? quantile(rounds->peer, rounds->count, 0.5) : NAN,
+        .value = compared(row, rounds, 0.5),
+        .low = compared(row, rounds, 0),
+        .high = compared(row, rounds, 1),
+        .rounds = rounds->count,
+    };
+    for (int i = 0; i < JUDGE_DETAILS; i++)
+        verdict.details[i] = quantile(rounds->details[i], rounds->count, 0.5);
     verdict.word = verdict_word(row, verdict.value);
     return verdict;
 }
 
 double judge_figure(const struct bench_row *row, double value)
 {
-    return strcmp(row->unit, "M/s") ? value : 1000 / value; /* measured in ns an event */
+    return strcmp(row->unit, "k/s") ? value : 1e6 / value; /* measured in ns an event */
 }
 
 static void format_figure(char *out, size_t room, const struct bench_row *row, double value)
 {
     if (isnan(value))
         snprintf(out, room, "-");
-    else if (!strcmp(row->unit, "M/s"))
-        snprintf(out, room, "%.2f M/s", judge_figure(row, value));
+    else if (!strcmp(row->unit, "k/s"))
+        snprintf(out, room, "%.1f k/s", judge_figure(row, value));
     else
         snprintf(out, room, "%.*f%s%s",
                  value < 10    ? 3
@@ -128,8 +104,16 @@ void judge_goal(const struct bench_row *row, char out[JUDGE_GOAL])
 
 void judge_header(void)
 {
-    printf("%-15s %-47s %10s %10s %7s %15s %11s  %s\n", "row", "what", "libevbus", "peer", "ratio",
+    printf("%-20s %-47s %10s %10s %7s %15s %11s  %s\n", "row", "what", "libevbus", "peer", "ratio",
            "spread", "goal", "verdict");
+}
+
+static void print_detail(const char *what, const char *unit, double ours, double peer)
+{
+    char left[16], right[16];
+    format_number(left, sizeof left, ours);
+    format_number(right, sizeof right, peer);
+    printf("%22s %-45s %7s %s %7s %s\n", "", what, left, unit, right, isnan(peer) ? "" : unit);
 }
 
 void judge_line(const struct bench_row *row, const struct judge_verdict *verdict)
@@ -142,11 +126,13 @@ void judge_line(const struct bench_row *row, const struct judge_verdict *verdict
     format_number(high, sizeof high, verdict->high);
     snprintf(spread, sizeof spread, "%s..%s", low, high);
     judge_goal(row, goal);
-    printf("%-15s %-47s %10s %10s %7s %15s %11s  %s", row->name, row->title, ours, peer, ratio,
+    printf("%-20s %-47s %10s %10s %7s %15s %11s  %s\n", row->name, row->title, ours, peer, ratio,
            spread, goal, verdict->word);
-    if (verdict->dropped > 0)
-        printf("  (%d of %d rounds thrown away: the reference moved)", verdict->dropped,
-               verdict->dropped + verdict->kept);
-    putchar('\n');
+    const double *details = verdict->details;
+    if (!isnan(details[JUDGE_OUR_P99])) {
+        print_detail("server CPU per event", "us", details[JUDGE_OUR_CPU], details[JUDGE_PEER_CPU]);
+        print_detail("p99 latency at half load", "ms", details[JUDGE_OUR_P99] / 1000,
+                     details[JUDGE_PEER_P99] / 1000);
+    }
     fflush(stdout);
 }

@@ -3,10 +3,7 @@
  *   local inline N | stamped N    N subscribers of one type; stamped: they read id and timestamp
  *   local types N                 N types with one subscriber each, published in turn
  *   local patterns N              N subscriptions to patterns, one of which matches
- *   local data N                  N bytes of data, one subscriber
  *   local memory exact|pattern    heap bytes a subscription costs beyond its pattern
- *   local subscriptions N         heap KiB that N of them take
- *   local outbox N                heap KiB that N events take while Redis is away
  */
 #include "probe.h"
 #include <evbus.h>
@@ -96,62 +93,10 @@ static void run_patterns(evbus *bus, int count)
     probe_report("ns", probe_burst_ns(publish_one, &publisher));
 }
 
-struct text_publisher {
-    evbus *bus;
-    char *text;
-};
-
-static void publish_text(void *context, int n)
-{
-    struct text_publisher *publisher = context;
-    for (int i = 0; i < n; i++)
-        evbus_publish(publisher->bus, PROBE_TYPE, publisher->text);
-}
-
-static void run_data(evbus *bus, int length)
-{
-    struct text_publisher publisher = {.bus = bus, .text = malloc((size_t)length + 3)};
-    if (!publisher.text)
-        probe_fail("out of memory");
-    sprintf(publisher.text, "\"%0*d\"", length, 0);
-    subscribe(bus, PROBE_TYPE, "deliver=inline", on_data);
-    probe_report("ns", probe_burst_ns(publish_text, &publisher));
-}
-
 static size_t heap_bytes(void)
 {
     struct mallinfo2 info = mallinfo2();
     return info.uordblks + info.hblkhd;
-}
-
-static void run_subscriptions(evbus *bus, int count)
-{
-    char pattern[NAME_ROOM];
-    size_t before = heap_bytes();
-    for (int i = 0; i < count; i++) {
-        snprintf(pattern, sizeof pattern, "tenant.%05d.created", i);
-        subscribe(bus, pattern, NULL, on_data);
-    }
-    probe_report("kib", (double)(heap_bytes() - before) / 1024);
-}
-
-static void run_outbox(int count)
-{
-    char data[PROBE_DATA + 1];
-    evbus_config *config = evbus_config_new();
-    evbus_config_set(config, "redis.path", "/dev/null/none");
-    evbus_config_set(config, "outbox.events", "1000000");
-    evbus_config_set(config, "outbox.bytes", "2GiB");
-    evbus *bus = evbus_open(config);
-    evbus_config_free(config);
-    probe_data(data, 17);
-    size_t before = heap_bytes();
-    for (int i = 0; i < count; i++) {
-        if (!(evbus_publish(bus, PROBE_TYPE, data) & EVBUS_SENT_OUTBOX))
-            probe_fail("an event does not wait: %s", evbus_last_error());
-    }
-    probe_report("kib", (double)(heap_bytes() - before) / 1024);
-    evbus_free(bus);
 }
 
 static void run_memory(evbus *bus, const char *suffix)
@@ -169,8 +114,7 @@ static void run_memory(evbus *bus, const char *suffix)
 int main(int argc, char **argv)
 {
     if (argc != 3)
-        probe_fail("usage: local inline|stamped|types|patterns|data|subscriptions|outbox N | "
-                   "memory exact|pattern");
+        probe_fail("usage: local inline|stamped|types|patterns N | memory exact|pattern");
     probe_pin(PROBE_CLIENT_CORE);
     evbus *bus = evbus_open(NULL);
     if (!bus)
@@ -185,12 +129,6 @@ int main(int argc, char **argv)
         run_types(bus, count);
     else if (!strcmp(what, "patterns"))
         run_patterns(bus, count);
-    else if (!strcmp(what, "data"))
-        run_data(bus, count);
-    else if (!strcmp(what, "subscriptions"))
-        run_subscriptions(bus, count);
-    else if (!strcmp(what, "outbox"))
-        run_outbox(count);
     else
         run_memory(bus, strcmp(argv[2], "exact") ? "*" : "created");
     evbus_free(bus); /* the handles end with the process */

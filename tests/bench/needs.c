@@ -19,9 +19,12 @@ static const struct need {
     {"receive_go", "redis-server", "redis-server"},
     {"receive_go", "golang-github-gomodule-redigo-dev", NULL},
     {"peer_gsignal", "libglib2.0-dev", NULL},
-    {"peer_zmq", "libzmq3-dev", NULL},
-    {"peer_nats", "libnats-dev", NULL},
-    {"peer_nats", "nats-server", "nats-server"},
+    {"traffic_evbus", "redis-server", "redis-server"},
+    {"traffic_redis", "redis-server", "redis-server"},
+    {"traffic_nats", "libnats-dev", NULL},
+    {"traffic_nats", "nats-server", "nats-server"},
+    {"bullmq/traffic.mjs", "redis-server", "redis-server"},
+    {"bullmq/traffic.mjs", "npm", NULL},
 };
 
 #define NEEDS (sizeof needs / sizeof *needs)

@@ -2,17 +2,12 @@
  * peer_hiredis.c - stock hiredis, its asynchronous API on libevent:
  *   peer_hiredis publish    redisAsyncCommand("PUBLISH %s %b") with libevbus's own frames
  *   peer_hiredis receive    a subscription whose messages are counted and freed
- *   peer_hiredis read       the same with a look at each event's id, time and data, by jansson
- *   peer_hiredis latency    publish to receipt in another process
- *   peer_hiredis request    the same there and back
  *   peer_hiredis idle       two connections and an event base, doing nothing
  */
-#include "hiredis_latency.h"
 #include "probe.h"
 #include "resp.h"
 #include <event2/event.h>
 #include <hiredis/adapters/libevent.h>
-#include <jansson.h>
 #include <string.h>
 
 #define PUBLISH_EVENTS 400000
@@ -27,12 +22,11 @@ struct client {
     int64_t sent, answered, total;
     int64_t times[2], cpu[2]; /* after the warm-up, at the end */
     int *gate;
-    bool reads;
 };
 
 static struct client client;
 
-redisAsyncContext *hiredis_dial(struct event_base *base)
+static redisAsyncContext *hiredis_dial(struct event_base *base)
 {
     redisAsyncContext *redis = redisAsyncConnect("127.0.0.1", resp_port());
     if (!redis || redis->err)
@@ -96,16 +90,6 @@ static void run_publish(void)
     report(PUBLISH_EVENTS);
 }
 
-static void read_event(const redisReply *text)
-{
-    json_t *event = json_loadb(text->str, text->len, 0, NULL);
-    const char *id = json_string_value(json_object_get(event, "eventId"));
-    const char *time = json_string_value(json_object_get(event, "timestamp"));
-    if (!id || !time || !json_object_get(event, "data"))
-        probe_fail("that was no event");
-    json_decref(event);
-}
-
 static void on_message(redisAsyncContext *redis, void *data, void *user)
 {
     redisReply *reply = data;
@@ -117,8 +101,6 @@ static void on_message(redisAsyncContext *redis, void *data, void *user)
         probe_gate_go(client.gate); /* the subscription is confirmed */
         return;
     }
-    if (client.reads)
-        read_event(reply->element[2]);
     client.answered++;
     if (client.answered == RECEIVE_WARMUP)
         mark(0);
@@ -162,8 +144,7 @@ int main(int argc, char **argv)
     int64_t before = probe_private_kib();
     int gate[2], feeder = 0;
     probe_pin(PROBE_CLIENT_CORE);
-    client.reads = !strcmp(what, "read");
-    bool receives = client.reads || !strcmp(what, "receive");
+    bool receives = !strcmp(what, "receive");
     if (receives) {
         probe_gate_init(gate);
         feeder = frames_feeder(gate, RECEIVE_EVENTS, FRAMES_PLAIN);
@@ -173,13 +154,9 @@ int main(int argc, char **argv)
         run_publish();
     else if (receives)
         run_receive(gate, feeder);
-    else if (!strcmp(what, "latency"))
-        hiredis_latency(client.base);
-    else if (!strcmp(what, "request"))
-        hiredis_request(client.base);
     else if (!strcmp(what, "idle"))
         run_idle(before);
     else
-        probe_fail("usage: peer_hiredis publish | receive | read | latency | request | idle");
+        probe_fail("usage: peer_hiredis publish | receive | idle");
     return 0;
 }

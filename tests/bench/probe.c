@@ -16,7 +16,6 @@
 #define SLICE_NS 5000000
 #define SLICES   21
 #define WARMUP   10000
-#define STAMP_AT 5 /* behind {"t": */
 
 void probe_pin(int core)
 {
@@ -66,6 +65,13 @@ void probe_sleep_ms(int ms)
 {
     struct timespec t = {ms / 1000, ms % 1000 * 1000000L};
     while (nanosleep(&t, &t) && errno == EINTR)
+        ;
+}
+
+void probe_sleep_until_ns(int64_t ns)
+{
+    struct timespec t = {ns / 1000000000, ns % 1000000000};
+    while (clock_nanosleep(CLOCK_MONOTONIC, TIMER_ABSTIME, &t, NULL) == EINTR)
         ;
 }
 
@@ -131,11 +137,6 @@ void probe_data(char *out, int64_t stamp)
     int length = snprintf(out, PROBE_DATA + 1, "{\"t\":%20lld,\"pad\":\"", (long long)stamp);
     memset(out + length, 'x', (size_t)(PROBE_DATA - 2 - length));
     strcpy(out + PROBE_DATA - 2, "\"}");
-}
-
-int64_t probe_stamp(const char *data)
-{
-    return strtoll(data + STAMP_AT, NULL, 10);
 }
 
 /* The number behind `key` in a file of "key: number" lines; 0 if it is not there. */

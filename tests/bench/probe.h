@@ -22,6 +22,7 @@ int64_t probe_now_ns(void);
 int64_t probe_cpu_ns(void);        /* of the whole process, user and system */
 int64_t probe_pid_cpu_ns(int pid); /* of another one */
 void probe_sleep_ms(int ms);
+void probe_sleep_until_ns(int64_t ns); /* on the clock of probe_now_ns() */
 void probe_report(const char *figure, double value);
 _Noreturn void probe_fail(const char *format, ...) __attribute__((format(printf, 1, 2)));
 double probe_quantile(double *values, int count, double part); /* part of 0..1; sorts them */
@@ -31,9 +32,8 @@ double probe_median(double *values, int count);
  * this thread's CPU: what others do on the core meanwhile does not count. */
 double probe_burst_ns(void (*burst)(void *context, int n), void *context);
 
-/* PROBE_DATA bytes of JSON and a NUL, with a stamp in a fixed place; and the stamp of such data. */
+/* PROBE_DATA bytes of JSON and a NUL, with a stamp in a fixed place. */
 void probe_data(char *out, int64_t stamp);
-int64_t probe_stamp(const char *data);
 
 int64_t probe_other_switches(void); /* how often all threads but this one have gone to sleep */
 int64_t probe_private_kib(void);    /* memory written by this process */

@@ -103,7 +103,8 @@ void resp_subscribe(int fd, const char *channel)
         probe_fail("SUBSCRIBE was not confirmed: %s", text);
 }
 
-size_t resp_publish(char *out, size_t room, const char *channel, const char *payload, size_t length)
+static size_t resp_publish(char *out, size_t room, const char *channel, const char *payload,
+                           size_t length)
 {
     int head = snprintf(out, room, "*3\r\n$7\r\nPUBLISH\r\n$%zu\r\n%s\r\n$%zu\r\n", strlen(channel),
                         channel, length);
@@ -155,7 +156,7 @@ void resp_clear(void)
     close(fd);
 }
 
-int64_t resp_count_lines(const char *bytes, size_t length)
+static int64_t resp_count_lines(const char *bytes, size_t length)
 {
     int64_t count = 0;
     for (const char *end = bytes + length; (bytes = memchr(bytes, '\n', (size_t)(end - bytes)));)
@@ -185,7 +186,7 @@ void frames_capture(int fd, const char *path)
 }
 
 /* XADD in the words of the history: the position, the channel, the envelope. */
-size_t resp_keep(char *out, size_t room, const char *payload)
+static size_t resp_keep(char *out, size_t room, const char *payload)
 {
     int length =
         snprintf(out, room, KEEP "$1\r\n*\r\n$1\r\nc\r\n$%zu\r\n%s\r\n$1\r\ne\r\n$%zu\r\n%s\r\n",
@@ -245,16 +246,6 @@ void frames_load(struct frames *frames, enum frames_kind kind)
     frames->lines = kind == FRAMES_KEPT ? 3 : 1; /* an id has its length in front */
 }
 
-void frames_make_bare(struct frames *frames)
-{
-    char data[PROBE_DATA + 1];
-    frames_init(frames);
-    for (int i = 0; i < RESP_FRAMES; i++) {
-        probe_data(data, i);
-        frames_append(frames, i, data);
-    }
-}
-
 static void put_number(char *slot, int width, uint64_t number)
 {
     for (int at = width - 1; at >= 0; at--, number /= 10)
@@ -270,7 +261,7 @@ static void frames_number(struct frames *frames, uint64_t seq)
     }
 }
 
-int64_t resp_read_replies(int fd)
+static int64_t resp_read_replies(int fd)
 {
     static char buffer[READ_ROOM];
     ssize_t n = recv(fd, buffer, sizeof buffer, MSG_DONTWAIT);

@@ -32,19 +32,12 @@ bool resp_answers(void); /* it is there */
 int resp_connect(void);  /* TCP, no delay */
 void resp_write(int fd, const char *bytes, size_t length);
 void resp_subscribe(int fd, const char *channel); /* and awaits its confirmation */
-size_t resp_publish(char *out, size_t room, const char *channel, const char *payload,
-                    size_t length); /* one command */
-/* The same as an entry of RESP_HISTORY, in the history's words; three lines answer it. */
-size_t resp_keep(char *out, size_t room, const char *payload);
-int64_t resp_count_lines(const char *bytes, size_t length);
-int64_t resp_read_replies(int fd);                /* those that are there: how many lines */
 int64_t resp_number(int fd, const char *command); /* the integer that answers it */
 double resp_server_cpu_ns(void);                  /* what the server has used so far */
 void resp_clear(void);                            /* all keys of the server, for good */
 
 void frames_capture(int fd, const char *path); /* what a subscribed socket brings, to a file */
 void frames_load(struct frames *frames, enum frames_kind kind); /* the captured ones */
-void frames_make_bare(struct frames *frames); /* PROBE_DATA bytes without an envelope */
 /* Sends count frames (whole blocks) and awaits their replies. seq > 0: numbered anew, rising from
  * it, and so are the positions. */
 void frames_pump(struct frames *frames, int fd, int64_t count, uint64_t seq);

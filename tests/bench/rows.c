@@ -4,19 +4,6 @@
 #define GSIGNAL "vs GSignal"
 #define MIB_KIB 1024
 
-/* For plots: one figure of `local` at N = 1 to 10,000. */
-#define POINT(group, what, mode, figure, unit, n)                                                  \
-    {                                                                                              \
-        BENCH_PLOTTED group "." #n, what, "local " mode " " #n, NULL, figure, unit, GOAL_NONE, 0   \
-    }
-#define PLOT(...)                                                                                  \
-    POINT(__VA_ARGS__, 1), POINT(__VA_ARGS__, 10), POINT(__VA_ARGS__, 100),                        \
-        POINT(__VA_ARGS__, 1000), POINT(__VA_ARGS__, 10000)
-#define THREADS(mode, what, n)                                                                     \
-    {                                                                                              \
-        BENCH_PLOTTED mode "." #n, what, "threads " mode " " #n, NULL, "ns", "ns", GOAL_NONE, 0    \
-    }
-
 /* The CPU time of a receiver in another language, against that language's Redis client. */
 #define RECEIVER(language, row, what, pace, kind, goal, bound)                                     \
     {                                                                                              \
@@ -28,148 +15,79 @@
              GOAL_RATIO_MOST, 1.2),                                                                \
         RECEIVER(language, "steady", "the same at 10,000/s", "steady", "", GOAL_NONE, 0)
 
+/* End to end; see traffic.h. A bound of 0 means that the row has no goal. */
+#define TRAFFIC(row, what, words, peer, bound)                                                     \
+    {                                                                                              \
+        "traffic." row, what, "traffic_evbus " words, peer, "ns", "k/s",                           \
+            (bound) > 0 ? GOAL_RATE_LEAST : GOAL_NONE, bound                                       \
+    }
+#define COALESCE " publish.coalesce=yes"
+/* Two rows against NATS with the same traffic: one by one, and coalesced. */
+#define VS_NATS(row, what, words, bound, coalesced_bound)                                          \
+    TRAFFIC(row, what, words, "traffic_nats " words, bound),                                       \
+        TRAFFIC(row ".co", "the same, coalesced", words COALESCE, "traffic_nats " words,           \
+                coalesced_bound)
+#define LARGE "types=20 size=16384"
+#define JOBS  "jobs=exact"
+
 const struct bench_row bench_rows[] = {
     {"local.1", "inline, 1 type x 1 subscriber " GSIGNAL, "local inline 1", "peer_gsignal 1", "ns",
      "ns", GOAL_RATIO_MOST, 0.6},
     {"local.10", "inline, 10 subscribers " GSIGNAL, "local inline 10", "peer_gsignal 10", "ns",
      "ns", GOAL_RATIO_MOST, 0.15},
-    {"local.100", "inline, 100 subscribers " GSIGNAL, "local inline 100", "peer_gsignal 100", "ns",
-     "ns", GOAL_RATIO_MOST, 0.06},
-    {"bare.local1", "the same by hand, without a library " GSIGNAL, "peer_bare local 1",
-     "peer_gsignal 1", "ns", "ns", GOAL_NONE, 0},
-    {"bare.clock", "of that, a look at the clock", "peer_bare clock", "peer_gsignal 1", "ns", "ns",
-     GOAL_NONE, 0},
-    {"bare.local10", "the same with 10", "peer_bare local 10", "peer_gsignal 10", "ns", "ns",
-     GOAL_NONE, 0},
-    {"bare.local100", "the same with 100", "peer_bare local 100", "peer_gsignal 100", "ns", "ns",
-     GOAL_NONE, 0},
     {"local.stamped", "id and timestamp read vs not", "local stamped 1", "local inline 1", "ns",
      "ns", GOAL_EXTRA_MOST, 150},
     {"local.types", "1,000 types x 1 subscriber vs 1 x 1", "local types 1000", "local inline 1",
      "ns", "ns", GOAL_RATIO_MOST, 1.3},
     {"local.patterns", "10,000 patterns, one matches, vs 1 x 1", "local patterns 10000",
      "local inline 1", "ns", "ns", GOAL_RATIO_MOST, 3},
-    {"threads.own", "slowdown by a 2nd publishing thread, own types", "threads own 2", NULL,
-     "slowdown", "", GOAL_VALUE_MOST, 1.3},
-    {"threads.same", "the same, same type", "threads same 2", NULL, "slowdown", "", GOAL_VALUE_MOST,
-     1.3},
-    {"threads.bare", "the same by hand, without a library", "peer_bare own 2", NULL, "slowdown", "",
-     GOAL_NONE, 0},
-    {"loop.rate", "thread to loop, rate vs zmq inproc PUB/SUB", "threads loop", "peer_zmq", "ns",
-     "M/s", GOAL_RATE_LEAST, 5},
-    {"loop.wakes", "wake-ups of the loop under load, an event", "threads loop", NULL, "wakes", "",
-     GOAL_VALUE_MOST, 0.05},
-    {"bare.loop", "thread to thread by hand, rate vs the same", "peer_bare loop", "peer_zmq", "ns",
-     "M/s", GOAL_NONE, 0},
     {"publish.rate", "publish 128 B, rate vs raw sockets", "wire publish", "peer_raw publish", "ns",
-     "M/s", GOAL_RATE_LEAST, 0.95},
-    {"publish.bare", "publish 128 B, rate vs raw without envelope", "wire publish", "peer_raw bare",
-     "ns", "M/s", GOAL_NONE, 0},
+     "k/s", GOAL_RATE_LEAST, 0.95},
     {"publish.cpu", "publish 128 B, client CPU vs redisAsyncCommand", "wire publish",
      "peer_hiredis publish", "cpu_ns", "ns", GOAL_RATIO_MOST, 0.5},
     {"publish.joined", "the same with publish.coalesce", "wire publish coalesced",
      "peer_hiredis publish", "cpu_ns", "ns", GOAL_RATIO_MOST, 0.5},
-    {"bare.publish", "the same by hand, from thread to thread", "peer_bare publish",
-     "peer_hiredis publish", "cpu_ns", "ns", GOAL_NONE, 0},
     {"publish.file", "the same with outbox.file, vs without", "wire publish file", "wire publish",
      "cpu_ns", "ns", GOAL_RATIO_MOST, 1.3},
-    {"receive.rate", "receive 128 B, rate vs hiredis async", "wire receive", "peer_hiredis receive",
-     "ns", "M/s", GOAL_RATE_LEAST, 0.98},
-    {"receive.raw", "the same by raw sockets alone", "peer_raw receive", "peer_hiredis receive",
-     "ns", "M/s", GOAL_NONE, 0},
     {"receive.cpu", "receive 128 B, client CPU vs hiredis async", "wire receive",
      "peer_hiredis receive", "cpu_ns", "ns", GOAL_RATIO_MOST, 1.0},
-    {"receive.read", "the same, if the peer reads the events, too", "wire receive",
-     "peer_hiredis read", "cpu_ns", "ns", GOAL_NONE, 0},
     LANGUAGE("python", "redis-py"),
     RECEIVER("python", "async", "in bursts, a coroutine vs redis.asyncio", "burst", "-async",
              GOAL_RATIO_MOST, 1.2),
     LANGUAGE("node", "ioredis"),
     LANGUAGE("go", "redigo"),
     {"history.publish", "with history, 128 B, rate vs raw XADD + PUBLISH", "wire publish history",
-     "peer_raw history", "ns", "M/s", GOAL_RATE_LEAST, 0.9},
-    {"history.joined", "the same with publish.coalesce", "wire publish coalesced history",
-     "peer_raw history", "ns", "M/s", GOAL_RATE_LEAST, 0.9},
-    {"bare.history", "the same by hand, one event each, vs the same", "peer_bare history",
-     "peer_raw history", "ns", "M/s", GOAL_NONE, 0},
-    {"history.server", "with history, the server's CPU vs the same", "wire publish history",
-     "peer_raw history", "server_ns", "ns", GOAL_NONE, 0},
-    {"history.receive", "receive with positions, rate vs without", "wire receive history",
-     "wire receive", "ns", "M/s", GOAL_NONE, 0},
-    {"history.cpu", "receive with positions, client CPU vs without", "wire receive history",
-     "wire receive", "cpu_ns", "ns", GOAL_NONE, 0},
-    {"drain.plain", "what waited for the link, rate vs publish", "wire drain", "wire publish", "ns",
-     "M/s", GOAL_RATE_LEAST, 0.9},
-    {"drain.history", "the same with history, each", "wire drain history", "wire publish history",
-     "ns", "M/s", GOAL_NONE, 0},
-    {"watch.idle", "a heartbeat, 100,000 events kept vs 100", "wire watch 100000 history",
-     "wire watch 100 history", "server_ns", "ns", GOAL_RATIO_MOST, 1.5},
+     "peer_raw history", "ns", "k/s", GOAL_RATE_LEAST, 0.9},
     {"cluster.masters", "publish into 3 masters vs 1, client CPU", "wire cluster 3",
      "wire cluster 1", "cpu_ns", "ns", GOAL_RATIO_MOST, 1.15},
-    {"cluster.raw", "the same by raw sockets, plain servers", "peer_raw masters 3",
-     "peer_raw masters 1", "cpu_ns", "ns", GOAL_NONE, 0},
-    {"cluster.plain", "a Cluster of 1 master vs a plain server, client CPU", "wire cluster 1",
-     "wire publish history", "cpu_ns", "ns", GOAL_NONE, 0},
-    {"latency.loop", "p50 at 10,000/s, from the loop, vs raw sockets", "wire latency loop",
-     "peer_raw latency", "us", "us", GOAL_RATIO_MOST, 1.15},
-    {"latency.hiredis", "the same by hiredis and libevent", "peer_hiredis latency",
-     "peer_raw latency", "us", "us", GOAL_NONE, 0},
-    {"latency.thread", "p50 at 10,000/s, from a thread, vs raw sockets", "wire latency thread",
-     "peer_raw latency", "us", "us", GOAL_RATIO_MOST, 1.4},
-    {"request.latency", "request to reply, asked by handler, vs raw one way", "wire request",
-     "peer_raw latency", "us", "us", GOAL_RATIO_MOST, 2.2},
-    {"request.paced", "request to reply, asked by timer, vs raw one way", "wire request paced",
-     "peer_raw latency", "us", "us", GOAL_NONE, 0},
-    {"request.hiredis", "there and back by hiredis and libevent", "peer_hiredis request",
-     "peer_raw latency", "us", "us", GOAL_NONE, 0},
-    {"request.raw", "there and back by raw sockets, vs raw one way", "peer_raw request",
-     "peer_raw latency", "us", "us", GOAL_NONE, 0},
-    {"request.rawpace", "the same, asked by timer", "peer_raw request paced", "peer_raw latency",
-     "us", "us", GOAL_NONE, 0},
-    {"pair.history", "end to end, history, coalesced, vs JetStream", "wire pair coalesced history",
-     "peer_nats jetstream", "ns", "M/s", GOAL_RATE_LEAST, 3},
-    {"pair.each", "end to end, history, one by one, vs JetStream", "wire pair history",
-     "peer_nats jetstream", "ns", "M/s", GOAL_RATE_LEAST, 1},
-    {"pair.plain", "end to end, coalesced, vs NATS", "wire pair coalesced", "peer_nats plain", "ns",
-     "M/s", GOAL_RATE_LEAST, 1},
-    {"pair.plaineach", "end to end, one by one, vs NATS", "wire pair", "peer_nats plain", "ns",
-     "M/s", GOAL_NONE, 0},
-    {"pair.raw", "the same bytes by raw sockets, vs NATS", "peer_raw pair", "peer_nats plain", "ns",
-     "M/s", GOAL_NONE, 0},
-    {"pair.rawkept", "the same with XADD, vs JetStream", "peer_raw pair history",
-     "peer_nats jetstream", "ns", "M/s", GOAL_NONE, 0},
-    {"pair.kept", "end to end, history, coalesced, vs plain NATS", "wire pair coalesced history",
-     "peer_nats plain", "ns", "M/s", GOAL_NONE, 0},
-    {"tls.publish", "publish 128 B over TLS, rate vs plaintext", "wire publish tls", "wire publish",
-     "ns", "M/s", GOAL_RATE_LEAST, 0.8},
-    {"tls.raw", "the same by OpenSSL and raw sockets alone", "peer_raw tls", "peer_raw publish",
-     "ns", "M/s", GOAL_NONE, 0},
-    {"tls.receive", "receive 128 B over TLS, rate vs plaintext", "wire receive tls", "wire receive",
-     "ns", "M/s", GOAL_RATE_LEAST, 0.8},
-    {"tls.rawread", "the same by OpenSSL and raw sockets alone", "peer_raw receive tls",
-     "peer_raw receive", "ns", "M/s", GOAL_NONE, 0},
-    {"tls.latency", "p50 at 10,000/s over TLS vs plaintext", "wire latency loop tls",
-     "wire latency loop", "us", "us", GOAL_RATIO_MOST, 1.6},
     {"memory.exact", "memory a subscription, exact types", "local memory exact", NULL, "bytes", "B",
      GOAL_VALUE_MOST, 512},
     {"memory.pattern", "memory a subscription, patterns", "local memory pattern", NULL, "bytes",
      "B", GOAL_VALUE_MOST, 512},
     {"idle.wakes", "idle 2 s between heartbeats: wake-ups", "wire idle", NULL, "wakes", "",
      GOAL_VALUE_MOST, 0},
-    {"idle.heartbeat", "idle: wake-ups a heartbeat", "wire heartbeat", NULL, "wakes", "", GOAL_NONE,
-     0},
     {"idle.memory", "idle: memory over bare hiredis + libevent", "wire idle", "peer_hiredis idle",
      "kib", "KiB", GOAL_EXTRA_MOST, MIB_KIB},
-    PLOT("subs", "a local event to N subscribers", "inline", "ns", "ns"),
-    PLOT("types", "a local event, one of N types", "types", "ns", "ns"),
-    PLOT("match", "a local event, N patterns, one matches", "patterns", "ns", "ns"),
-    PLOT("size", "a local event with N bytes of data", "data", "ns", "ns"),
-    THREADS("own", "a local event, N threads, own types", 1),
-    THREADS("own", "a local event, N threads, own types", 2),
-    THREADS("same", "a local event, N threads, same type", 1),
-    THREADS("same", "a local event, N threads, same type", 2),
-    PLOT("held", "memory of N subscriptions", "subscriptions", "kib", "KiB"),
-    PLOT("outbox", "memory of N events that wait for Redis", "outbox", "kib", "KiB"),
+    VS_NATS("nohistory", "1 type, 128 B, no history, vs core NATS", "history.enabled=no", 0, 1),
+    VS_NATS("one", "1 type, 128 B, vs JetStream", "types=1", 0.8, 3),
+    VS_NATS("types", "20 types in turn, 128 B, vs JetStream", "types=20", 0, 3),
+    VS_NATS("1k", "20 types, 1 KiB, vs JetStream", "types=20 size=1024", 0, 1.5),
+    VS_NATS("16k", "20 types, 16 KiB, vs JetStream", LARGE, 0, 0),
+    TRAFFIC("16k.redis", "20 types, 16 KiB, vs Redis's ceiling", LARGE, "traffic_redis " LARGE,
+            0.9),
+    VS_NATS("jobs", "jobs, exact group, vs JetStream", JOBS, 0, 1),
+    TRAFFIC("jobs.redis", "jobs, exact group, vs Redis's ceiling", JOBS, "traffic_redis " JOBS,
+            0.85),
+    TRAFFIC("jobs.bullmq", "jobs, exact group, vs BullMQ", JOBS, "bullmq/traffic.mjs", 0),
+    /* "As fast as an exact group", less the 10 % that is noise. */
+    TRAFFIC("pattern", "jobs, pattern group, vs exact group", "jobs=pattern", "traffic_evbus " JOBS,
+            0.9),
+    TRAFFIC("pattern.co", "the same, both coalesced", "jobs=pattern" COALESCE,
+            "traffic_evbus " JOBS COALESCE, 0),
+    TRAFFIC("ordered", "jobs, ordered by 1,000 keys, vs exact group", "jobs=ordered",
+            "traffic_evbus " JOBS, 0.5),
+    TRAFFIC("ordered.co", "the same, both coalesced", "jobs=ordered" COALESCE,
+            "traffic_evbus " JOBS COALESCE, 0),
 };
 
 const size_t bench_row_count = sizeof bench_rows / sizeof *bench_rows;

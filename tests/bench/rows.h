@@ -16,8 +16,6 @@ enum bench_goal {
     GOAL_VALUE_MOST  /* ours <= bound; no peer */
 };
 
-#define BENCH_PLOTTED "by-" /* names of rows that run only when BENCH_ROWS asks for them */
-
 struct bench_row {
     const char *name, *title;
     const char *ours, *peer; /* program and arguments; peer NULL: none */

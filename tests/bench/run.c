@@ -42,6 +42,8 @@ static _Noreturn void become(const char *command)
         count++;
     args[count] = NULL;
     prctl(PR_SET_PDEATHSIG, SIGKILL);
+    if (strstr(path, ".mjs")) /* the C programs pin themselves */
+        probe_pin(PROBE_CLIENT_CORE);
     execv(path, args);
     probe_fail("%s cannot be run", path);
 }
@@ -53,7 +55,7 @@ static bool read_all(int fd, char *text, size_t room)
     for (size_t at = 0;;) {
         struct pollfd wait = {.fd = fd, .events = POLLIN};
         int64_t left = deadline - probe_now_ns() / 1000000;
-        if (left <= 0 || poll(&wait, 1, (int)left) < 0)
+        if (left <= 0 || poll(&wait, 1, (int)left) <= 0)
             return false;
         ssize_t n = read(fd, text + at, room - 1 - at);
         if (n <= 0) {

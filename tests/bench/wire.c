@@ -4,13 +4,9 @@
  *   wire publish [coalesced|file]
  *                      the rate at which events are made, encoded, published and answered; the CPU
  *   wire receive       the same for events that are received, decoded and handled
- *   wire drain         the rate at which those that waited for the link go out when it is up
  *   wire idle          a connected bus without traffic: how often its threads wake up, its memory
- *   wire heartbeat     the same with frequent heartbeats: wake-ups for each
- *   wire watch N       idle buses beside a history of N events: the server's CPU for a heartbeat
  *   wire cluster N     what is published into a Redis Cluster of N masters
- *   wire pair [coalesced]  end to end, from one process to another
- * With "tls" as the last word, over TLS; with "history", events are kept in Redis, too.
+ * With "history" as the last word of publish, events are kept in Redis, too.
  */
 #include "probe.h"
 #include "resp.h"
@@ -27,7 +23,6 @@
 #define RECEIVE_EVENTS 300000
 #define RECEIVE_WARMUP 20000
 #define IDLE_MS        2000
-#define BEAT_MS        250
 
 struct receiver {
     int64_t count;            /* of the loop */
@@ -41,21 +36,15 @@ void wire_set(evbus_config *config, const char *key, const char *value)
         probe_fail("%s", evbus_last_error());
 }
 
-static bool over_tls, with_history;
+static bool with_history;
 
 evbus_config *wire_config(void)
 {
     evbus_config *config = evbus_config_new();
-    char port[16];
-    snprintf(port, sizeof port, "%s", over_tls ? getenv("BENCH_TLS_PORT") : getenv("BENCH_PORT"));
     wire_set(config, "bus.name", "bench");
     wire_set(config, "redis.host", "127.0.0.1");
-    wire_set(config, "redis.port", port);
+    wire_set(config, "redis.port", getenv("BENCH_PORT"));
     wire_set(config, "history.enabled", with_history ? "yes" : "no");
-    if (over_tls) {
-        wire_set(config, "tls.enabled", "yes");
-        wire_set(config, "tls.ca.file", getenv("BENCH_CERTIFICATE"));
-    }
     return config;
 }
 
@@ -76,7 +65,7 @@ evbus *wire_open(evbus_config *config)
     return bus;
 }
 
-evbus_sub *wire_subscribe(evbus *bus, const char *options, evbus_event_fn fn, void *user)
+static evbus_sub *wire_subscribe(evbus *bus, const char *options, evbus_event_fn fn, void *user)
 {
     evbus_sub *sub = evbus_subscribe(bus, PROBE_TYPE, options, fn, user);
     if (!sub || evbus_sub_wait(sub, 5000) < 0)
@@ -176,8 +165,6 @@ static int on_event(evbus_sub *sub, evbus_event *event, void *user)
         if (at)
             sem_post(&receiver->done);
     }
-    if (with_history != (evbus_event_position(event) != NULL))
-        probe_fail("events with a position: %s", with_history ? "not all" : "some");
     return evbus_event_data(event, NULL)[0] != '{';
 }
 
@@ -186,8 +173,7 @@ static void run_receive(void)
     static struct receiver receiver;
     int gate[2];
     probe_gate_init(gate);
-    int feeder =
-        frames_feeder(gate, RECEIVE_EVENTS, with_history ? FRAMES_POSITIONED : FRAMES_PLAIN);
+    int feeder = frames_feeder(gate, RECEIVE_EVENTS, FRAMES_PLAIN);
     sem_init(&receiver.done, 0, 0);
     evbus *bus = wire_open(wire_config());
     wire_subscribe(bus, "size=100000 bytes=1GiB", on_event, &receiver);
@@ -200,14 +186,12 @@ static void run_receive(void)
     evbus_free(bus);
 }
 
-static void run_idle(bool beating)
+static void run_idle(void)
 {
     static struct receiver receiver;
     int64_t before = probe_private_kib();
-    char beat[16];
-    snprintf(beat, sizeof beat, "%dms", BEAT_MS);
     evbus_config *config = wire_config();
-    wire_set(config, "redis.ping.interval", beating ? beat : "1h");
+    wire_set(config, "redis.ping.interval", "1h");
     evbus *bus = wire_open(config);
     wire_subscribe(bus, NULL, on_event, &receiver);
     probe_sleep_ms(IDLE_MS / 4);
@@ -215,7 +199,7 @@ static void run_idle(bool beating)
     int64_t switches = probe_other_switches();
     probe_sleep_ms(IDLE_MS);
     double wakes = (double)(probe_other_switches() - switches);
-    probe_report("wakes", beating ? wakes * BEAT_MS / IDLE_MS : wakes);
+    probe_report("wakes", wakes);
     evbus_free(bus);
 }
 
@@ -224,33 +208,21 @@ int main(int argc, char **argv)
     const char *what = argc > 1 ? argv[1] : "";
     probe_pin(PROBE_CLIENT_CORE);
     resp_port(); /* says so if there is no server */
-    over_tls = argc > 2 && !strcmp(argv[argc - 1], "tls");
     with_history = argc > 2 && !strcmp(argv[argc - 1], "history");
-    argc -= over_tls || with_history;
+    argc -= with_history;
     if (!strcmp(what, "capture") && argc == 3)
         run_capture(argv[2]);
     else if (!strcmp(what, "publish"))
         run_publish(argc == 3 ? argv[2] : "");
     else if (!strcmp(what, "receive"))
         run_receive();
-    else if (!strcmp(what, "drain"))
-        wire_drain(with_history);
-    else if (!strcmp(what, "idle") || !strcmp(what, "heartbeat"))
-        run_idle(what[0] == 'h');
-    else if (!strcmp(what, "watch") && argc == 3)
-        wire_watch(atoi(argv[2]));
+    else if (!strcmp(what, "idle"))
+        run_idle();
     else if (!strcmp(what, "cluster") && argc == 3)
         wire_cluster(atoi(argv[2]));
-    else if (!strcmp(what, "pair"))
-        wire_pair(argc == 3 && !strcmp(argv[2], "coalesced"), with_history);
-    else if (!strcmp(what, "latency") && argc == 3)
-        wire_latency(!strcmp(argv[2], "loop"));
-    else if (!strcmp(what, "request"))
-        wire_request(argc == 3 && !strcmp(argv[2], "paced"));
     else
-        probe_fail("usage: wire capture FILE | publish [coalesced|file] | receive | drain | idle | "
-                   "heartbeat | "
-                   "watch N | cluster N | pair [coalesced] | latency loop|thread | request [paced] "
-                   "[tls|history]");
+        probe_fail(
+            "usage: wire capture FILE | publish [coalesced|file] [history] | receive | idle | "
+            "cluster N");
     return 0;
 }

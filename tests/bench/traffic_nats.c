@@ -1,12 +1,12 @@
 /*
- * peer_nats.c - NATS by its own C client, end to end:
- *   peer_nats plain        a publishing process and a subscribing one
- *   peer_nats jetstream    the same with a stream in the server's memory, which has all events
- *                          afterwards: published without waiting for one answer after the other,
- *                          and all answers awaited at the end
+ * traffic_nats.c - NATS with its own C client, end to end. See traffic.h for the words.
+ *
+ * JetStream has a memory stream. The publisher is asynchronous and waits for all confirmations at
+ * the end. Events go to an ordered consumer, and jobs to a durable queue consumer with explicit
+ * acknowledgements. With history.enabled=no, it is core NATS without a stream.
  */
-#include "pair.h"
 #include "probe.h"
+#include "traffic.h"
 #include <nats/nats.h>
 #include <stdbool.h>
 #include <stdlib.h>
@@ -14,6 +14,7 @@
 
 #define STREAM     "bench"
 #define UNANSWERED 4000 /* the fastest of 500 to 20,000 */
+#define UNACKED    1000
 #define WAIT_MS    30000
 
 struct client {
@@ -21,7 +22,8 @@ struct client {
     jsCtx *stream; /* NULL: plain */
 };
 
-static bool with_stream;
+static const struct traffic *traffic;
+static bool with_stream = true;
 
 static void must(natsStatus status, const char *what)
 {
@@ -58,20 +60,21 @@ static void *open_publisher(void)
     return dial();
 }
 
-static void publish(void *user, const char *data)
+static void publish(void *user, const char *type, const char *data, int64_t number)
 {
     struct client *client = user;
+    (void)number;
     if (client->stream)
-        must(js_PublishAsync(client->stream, PROBE_TYPE, data, PROBE_DATA, NULL), "publishing");
+        must(js_PublishAsync(client->stream, type, data, traffic->size, NULL), "publishing");
     else
-        must(natsConnection_Publish(client->connection, PROBE_TYPE, data, PROBE_DATA),
-             "publishing");
+        must(natsConnection_Publish(client->connection, type, data, traffic->size), "publishing");
 }
 
-static void finish(void *user)
+static void finish(void *user, int64_t total)
 {
     struct client *client = user;
     jsPubOptions options;
+    (void)total;
     jsPubOptions_Init(&options);
     options.MaxWait = WAIT_MS;
     if (client->stream)
@@ -86,7 +89,9 @@ static void on_message(natsConnection *connection, natsSubscription *sub, natsMs
     (void)connection;
     (void)sub;
     (void)user;
-    pair_received(natsMsg_GetData(message), (size_t)natsMsg_GetDataLength(message));
+    traffic_received(natsMsg_GetData(message), (size_t)natsMsg_GetDataLength(message));
+    if (traffic->jobs)
+        must(natsMsg_Ack(message, NULL), "acknowledging");
     natsMsg_Destroy(message);
 }
 
@@ -98,59 +103,86 @@ static double server_cpu_ns(void)
 static void make_stream(jsCtx *stream)
 {
     jsStreamConfig config;
-    const char *subjects[] = {PROBE_TYPE};
+    const char *subjects[] = {TRAFFIC_PATTERN};
     jsStreamConfig_Init(&config);
     config.Name = STREAM;
     config.Subjects = subjects;
     config.SubjectsLen = 1;
     config.Storage = js_MemoryStorage;
+    config.MaxMsgs = TRAFFIC_KEPT_EVENTS;
+    config.MaxBytes = TRAFFIC_KEPT_BYTES;
+    js_DeleteStream(stream, STREAM, NULL, NULL); /* left by a run that failed */
     must(js_AddStream(NULL, stream, &config, NULL, NULL), "making the stream");
 }
 
-/* An ordered consumer: fast, for it acknowledges nothing, and what it misses it asks for again. */
 static natsSubscription *subscribe(struct client *client)
 {
     natsSubscription *sub;
     jsSubOptions options;
     jsSubOptions_Init(&options);
-    options.Ordered = true;
+    options.Ordered = !traffic->jobs;
+    if (traffic->jobs) {
+        options.Queue = options.Config.Durable = STREAM;
+        options.ManualAck = true;
+        options.Config.AckPolicy = js_AckExplicit;
+        options.Config.MaxAckPending = UNACKED;
+    }
     if (client->stream)
-        must(js_Subscribe(&sub, client->stream, PROBE_TYPE, on_message, NULL, NULL, &options, NULL),
+        must(js_Subscribe(&sub, client->stream, TRAFFIC_PATTERN, on_message, NULL, NULL, &options,
+                          NULL),
              "subscribing to the stream");
     else
-        must(natsConnection_Subscribe(&sub, client->connection, PROBE_TYPE, on_message, NULL),
+        must(natsConnection_Subscribe(&sub, client->connection, TRAFFIC_PATTERN, on_message, NULL),
              "subscribing");
     must(natsSubscription_SetPendingLimits(sub, -1, -1), "limits");
     must(natsConnection_FlushTimeout(client->connection, WAIT_MS), "flushing");
     return sub;
 }
 
-static void end_stream(jsCtx *stream)
+static void await_acknowledgements(natsSubscription *sub)
+{
+    for (int left = WAIT_MS; left > 0; left--) {
+        jsConsumerInfo *info;
+        must(natsSubscription_GetConsumerInfo(&info, sub, NULL, NULL), "looking at the consumer");
+        bool all = info->NumAckPending == 0;
+        jsConsumerInfo_Destroy(info);
+        if (all)
+            return;
+        probe_sleep_ms(1);
+    }
+    probe_fail("nats: not all jobs were acknowledged");
+}
+
+static void end_stream(jsCtx *stream, int64_t total)
 {
     jsStreamInfo *info;
     must(js_GetStreamInfo(&info, stream, STREAM, NULL, NULL), "looking at the stream");
-    if (info->State.Msgs != PAIR_WARMUP + PAIR_EVENTS)
-        probe_fail("nats: %d events are in the stream", (int)info->State.Msgs);
+    if (info->State.LastSeq != (uint64_t)total)
+        probe_fail("nats: %d events were stored", (int)info->State.LastSeq);
     jsStreamInfo_Destroy(info);
     must(js_DeleteStream(stream, STREAM, NULL, NULL), "deleting the stream");
 }
 
 int main(int argc, char **argv)
 {
-    static const struct pair_publisher publisher = {open_publisher, publish, finish};
-    with_stream = argc == 2 && !strcmp(argv[1], "jetstream");
-    if (argc != 2 || (!with_stream && strcmp(argv[1], "plain") != 0))
-        probe_fail("usage: peer_nats plain | jetstream");
+    static const struct traffic_publisher publisher = {open_publisher, publish, finish};
+    traffic = traffic_parse(argv + 1);
+    for (int i = 1; i < argc; i++)
+        with_stream &= strcmp(argv[i], "history.enabled=no") != 0;
+    if (traffic->jobs > TRAFFIC_EXACT || (traffic->jobs && !with_stream))
+        probe_fail("nats: only jobs=exact is supported, and it needs a stream");
     probe_pin(PROBE_CLIENT_CORE);
-    pair_begin(&publisher);
+    traffic_begin(&publisher);
     struct client *client = dial();
     if (with_stream)
         make_stream(client->stream);
     natsSubscription *sub = subscribe(client);
-    pair_measure(server_cpu_ns);
+    int64_t total = traffic_measure(server_cpu_ns);
+    if (traffic->jobs)
+        await_acknowledgements(sub);
     natsSubscription_Destroy(sub);
     if (with_stream)
-        end_stream(client->stream);
+        end_stream(client->stream, total);
     jsCtx_Destroy(client->stream);
     natsConnection_Destroy(client->connection);
     nats_Close();

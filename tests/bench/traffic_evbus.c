@@ -1,0 +1,114 @@
+/* traffic_evbus.c - libevbus, end to end, with its default settings. See traffic.h for the words. */
+#include "probe.h"
+#include "resp.h"
+#include "traffic.h"
+#include <evbus.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#define WAIT_MS 20000
+/* The entries in all groups' streams. A job is deleted when it is acknowledged. */
+#define COUNT_JOBS                                                                                 \
+    "EVAL \"local n = 0 for _, key in ipairs(redis.call('KEYS', 'evbus:group:*')) do "             \
+    "n = n + (tonumber(redis.pcall('XLEN', key)) or 0) end return n\" 0"
+
+static const struct traffic *traffic;
+static int64_t keeps; /* 1 if the history is on */
+
+static void must(int result, const char *what)
+{
+    if (result < 0)
+        probe_fail("%s: %s", what, evbus_last_error());
+}
+
+static void *open_bus(void)
+{
+    char text[128];
+    evbus_config *config = evbus_config_new();
+    snprintf(text, sizeof text, "%d", resp_port());
+    must(evbus_config_set(config, "redis.host", "127.0.0.1"), "redis.host");
+    must(evbus_config_set(config, "redis.port", text), "redis.port");
+    must(evbus_config_set(config, "outbox.full", "reject"), "outbox.full");
+    for (char **word = traffic->words; *word; word++) {
+        int length = (int)strcspn(*word, "=");
+        snprintf(text, sizeof text, "%.*s", length, *word);
+        if (strchr(text, '.'))
+            must(evbus_config_set(config, text, *word + length + 1), text);
+    }
+    keeps = !strcmp(evbus_config_get(config, "history.enabled"), "yes");
+    evbus *bus = evbus_open(config);
+    must(bus ? evbus_wait_connected(bus, WAIT_MS) : -1, "opening");
+    evbus_config_free(config);
+    return bus;
+}
+
+static void publish(void *bus, const char *type, const char *data, int64_t number)
+{
+    if (traffic->jobs != TRAFFIC_ORDERED) {
+        must(evbus_publish(bus, type, data), "publishing");
+        return;
+    }
+    char key[16];
+    snprintf(key, sizeof key, "%d", (int)(number % TRAFFIC_KEYS));
+    evbus_event *event = evbus_event_new(type);
+    must(evbus_event_set_json(event, data, (size_t)traffic->size), "setting data");
+    must(evbus_event_set_attr(event, "customer", key), "setting the key");
+    must(evbus_publish_event(bus, event, 0), "publishing");
+    evbus_event_unref(event);
+}
+
+static void finish(void *bus, int64_t total)
+{
+    must(evbus_flush(bus, WAIT_MS), "flushing");
+    if (evbus_stat(bus, "kept") != keeps * total)
+        probe_fail("%lld of %lld events were stored", (long long)evbus_stat(bus, "kept"),
+                   (long long)total);
+}
+
+static int on_event(evbus_sub *sub, evbus_event *event, void *user)
+{
+    size_t length;
+    const char *data = evbus_event_data(event, &length);
+    (void)sub;
+    (void)user;
+    traffic_received(data, length);
+    return 0;
+}
+
+static void await_acknowledgements(void)
+{
+    int fd = resp_connect();
+    for (int left = WAIT_MS; resp_number(fd, COUNT_JOBS) > 0; left--) {
+        if (left == 0)
+            probe_fail("not all jobs were acknowledged");
+        probe_sleep_ms(1);
+    }
+}
+
+int main(int argc, char **argv)
+{
+    static const struct traffic_publisher publisher = {open_bus, publish, finish};
+    static const char *const options[] = {
+        [TRAFFIC_EVENTS] = "size=100000 bytes=1GiB", /* more than the publisher's window */
+        [TRAFFIC_EXACT] = "group=bench",
+        [TRAFFIC_PATTERNED] = "group=bench key=none",
+        [TRAFFIC_ORDERED] = "group=bench key=attr:customer",
+    };
+    (void)argc;
+    traffic = traffic_parse(argv + 1);
+    probe_pin(PROBE_CLIENT_CORE);
+    resp_clear();
+    traffic_begin(&publisher);
+    evbus *bus = open_bus();
+    bool exact = traffic->types == 1 && traffic->jobs <= TRAFFIC_EXACT;
+    evbus_sub *sub = evbus_subscribe(bus, exact ? traffic_type(0) : TRAFFIC_PATTERN,
+                                     options[traffic->jobs], on_event, NULL);
+    must(sub ? evbus_sub_wait(sub, WAIT_MS) : -1, "subscribing");
+    traffic_measure(resp_server_cpu_ns);
+    await_acknowledgements();
+    evbus_unsubscribe(sub);
+    evbus_free(bus);
+    resp_clear();
+    return 0;
+}
