@@ -28,7 +28,8 @@ SRC := $(addprefix lib/base/, ascii.c err.c alloc.c pool.c clock.c fork.c ending
 		group_retry.c group_settle.c group_timeout.c group_deliver.c group_pending.c \
 		group_conflict.c group_announce.c group_reclaim.c group_read.c group_share.c \
 		group.c) \
-	$(addprefix lib/features/admin/, admin.c admin_control.c admin_dead.c admin_groups.c) \
+	$(addprefix lib/features/admin/, admin.c admin_control.c admin_dead.c admin_groups.c \
+		admin_holder.c admin_durables.c) \
 	$(addprefix lib/features/, http_server.c http.c later.c queue_answer.c queue_log.c)
 # A new feature needs no row above unless another one uses it.
 SRC += $(filter-out $(SRC),$(wildcard lib/features/*.c lib/features/*/*.c))

@@ -441,6 +441,17 @@ int evbus_group_limit(evbus *bus, const char *type, const char *group, int64_t e
                       int timeout_ms);
 
 /*
+ * ---- durable subscriptions and leaders: see "man evbus_durables_json" ----
+ * A JSON array of those that Redis stores, each with its holder, checkpoint and lag.
+ */
+int evbus_durables_json_async(evbus *bus, evbus_text_fn fn, void *user);
+char *evbus_durables_json(evbus *bus, int timeout_ms);
+/* Deletes the checkpoint of a durable subscription, and returns 1. EVBUS_ENOENT: there is none.
+ * EVBUS_EREMOTE: a process holds its lease. */
+int evbus_durable_delete_async(evbus *bus, const char *name, evbus_done_fn fn, void *user);
+int evbus_durable_delete(evbus *bus, const char *name, int timeout_ms);
+
+/*
  * ---- claims ----
  * A key in Redis that only one bus holds at a time, for ttl_ms (0: the setting claim.ttl). The
  * result is 1 if this bus holds the key, with its time renewed if it did before, and 0 if another
@@ -471,6 +482,8 @@ int evbus_queue_group_purge(evbus_queue *queue, const char *type, const char *gr
 int evbus_queue_group_delete(evbus_queue *queue, const char *type, const char *group, int64_t tag);
 int evbus_queue_group_limit(evbus_queue *queue, const char *type, const char *group, int64_t events,
                             int64_t tag);
+int evbus_queue_durables_json(evbus_queue *queue, int64_t tag);
+int evbus_queue_durable_delete(evbus_queue *queue, const char *name, int64_t tag);
 /* evbus_close_async(). The answer comes before the queue reports EVBUS_ECLOSED. */
 int evbus_queue_close_bus(evbus_queue *queue, int timeout_ms, int64_t tag);
 /* evbus_set_log(), with one answer for each line: its result is the level, its text the line. At

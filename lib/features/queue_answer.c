@@ -251,6 +251,16 @@ int evbus_queue_groups_json(evbus_queue *queue, const char *pattern, int64_t tag
     QUESTION(evbus_groups_json_async(bus, pattern, on_text, question));
 }
 
+int evbus_queue_durables_json(evbus_queue *queue, int64_t tag)
+{
+    QUESTION(evbus_durables_json_async(bus, on_text, question));
+}
+
+int evbus_queue_durable_delete(evbus_queue *queue, const char *name, int64_t tag)
+{
+    QUESTION(evbus_durable_delete_async(bus, name, on_done, question));
+}
+
 int evbus_queue_group_pause(evbus_queue *queue, const char *type, const char *group, int64_t tag)
 {
     QUESTION(evbus_group_pause_async(bus, type, group, on_done, question));

@@ -224,6 +224,10 @@ command('KEYS', 1, function(glob)
   table.sort(found)
   return found
 end)
+command('SCAN', 1, function(_, ...)
+  local how = options({...}, 1, {MATCH = 1, COUNT = 1})
+  return {'0', commands.KEYS.run(how.MATCH and how.MATCH[1] or '*')}
+end)
 
 -- ---- sorted lists: list[first] to list[last], changed mostly at the ends ----
 

@@ -189,8 +189,8 @@ void *evb_admin_new(struct evbus *bus, size_t size)
     if (evb_bus_check(bus, false) != 0)
         return NULL;
     if (!bus->wants_redis) {
-        evb_fail(EVBUS_ENOTSUP, "groups and their dead letters are in Redis, and this bus has "
-                                "none: set redis.url");
+        evb_fail(EVBUS_ENOTSUP, "groups, dead letters and checkpoints are in Redis, and this bus "
+                                "has none: set redis.url");
         return NULL;
     }
     struct evb_admin *call = evb_calloc(1, size);

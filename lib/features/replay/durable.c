@@ -6,11 +6,12 @@
 #include "local/call.h"
 #include "base/timer.h"
 #include "bus/subscribe.h"
+#include "features/replay/name_lease.h"
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
-enum { SAVE_MS = 500, AGAIN_MS = 50, IDLE_MS = 7 * 86400000 };
+enum { SAVE_MS = 500, AGAIN_MS = 50 };
 
 struct evb_durable {
     /* fixed after init */
@@ -183,7 +184,8 @@ static void ask(struct evb_durable *durable, bool leave)
                            place[0] ? redis->stream.facts.epoch : "",
                            leave ? "leave" : "stay",
                            EVB_NUMBER(lease_ms(durable)),
-                           EVB_NUMBER(IDLE_MS)};
+                           EVB_NUMBER(EVB_LEASE_KEY_MS),
+                           durable->sub->entry->pattern};
     if (durable->state == EVB_DURABLE_OPEN)
         enter(durable, EVB_DURABLE_ASKED, NULL);
     if (durable->asked == 0)

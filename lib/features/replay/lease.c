@@ -463,7 +463,6 @@ void evb_lease_tell_gained(struct evb_lease *lease, int64_t before)
 
 enum {
     AGAIN_MS = 100, /* after want of memory */
-    IDLE_MS = 7 * 86400000,
     NAME_ROOM = EVB_TYPE_MAX + 24 /* "glob:", a pattern, a number */
 };
 
@@ -537,7 +536,7 @@ void evb_lease_question(struct evb_lease *lease, bool leave)
                                   .channel = lease->part->inbox,
                                   .notice = lease->notice,
                                   .ttl_ms = lease_ttl_ms(lease),
-                                  .idle_ms = IDLE_MS,
+                                  .idle_ms = EVB_LEASE_KEY_MS,
                                   .above = lease->above,
                                   .words = pairs.words,
                                   .place_count = pairs.count};

@@ -16,6 +16,8 @@ struct evb_lease_ask {            /* see redis/scripts/leader.lua; all borrowed 
 };
 
 enum { EVB_LEASE_WORDS = 10 };
+/* Each renewal gives the key of a durable subscription or a leader this time to live. */
+enum { EVB_LEASE_KEY_MS = 7 * 86400000 };
 
 enum evb_lease_outcome { EVB_LEASE_OTHERS, EVB_LEASE_GOES_ON, EVB_LEASE_GAINED };
 

@@ -2,7 +2,7 @@
 --
 -- KEYS   the place
 -- ARGV   owner, place or "" (leaves it as it is), its epoch, "stay" or "leave", lease (ms), time to
---        live of the key (ms)
+--        live of the key (ms), the pattern (only holder.lua reads it)
 -- reply  {1, place or "", epoch or ""}; or {0, owner, ms left} if another owner has the lease
 --
 -- The field `length` names the `until` that it belongs to, for older processes renew without it.
@@ -27,7 +27,7 @@ if known[1] and known[1] ~= owner and left > 0 then
 end
 
 if place ~= '' then
-  redis.call('HSET', key, 'place', place, 'epoch', epoch)
+  redis.call('HSET', key, 'place', place, 'epoch', epoch, 'pattern', ARGV[7] or '')
 else
   place, epoch = known[4] or '', known[5] or ''
 end

@@ -461,6 +461,21 @@ extern "C" {
         timeout_ms: c_int,
     ) -> c_int;
 
+    // durable subscriptions and leaders
+    pub fn evbus_durables_json_async(
+        bus: *mut evbus,
+        fn_: evbus_text_fn,
+        user: *mut c_void,
+    ) -> c_int;
+    pub fn evbus_durables_json(bus: *mut evbus, timeout_ms: c_int) -> *mut c_char;
+    pub fn evbus_durable_delete_async(
+        bus: *mut evbus,
+        name: *const c_char,
+        fn_: evbus_done_fn,
+        user: *mut c_void,
+    ) -> c_int;
+    pub fn evbus_durable_delete(bus: *mut evbus, name: *const c_char, timeout_ms: c_int) -> c_int;
+
     // claims
     pub fn evbus_claim_async(
         bus: *mut evbus,
@@ -548,6 +563,12 @@ extern "C" {
         type_: *const c_char,
         group: *const c_char,
         events: i64,
+        tag: i64,
+    ) -> c_int;
+    pub fn evbus_queue_durables_json(queue: *mut evbus_queue, tag: i64) -> c_int;
+    pub fn evbus_queue_durable_delete(
+        queue: *mut evbus_queue,
+        name: *const c_char,
         tag: i64,
     ) -> c_int;
     pub fn evbus_queue_close_bus(queue: *mut evbus_queue, timeout_ms: c_int, tag: i64) -> c_int;

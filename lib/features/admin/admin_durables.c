@@ -1,0 +1,437 @@
+/*
+ * admin_durables.c - lists the durable subscriptions and leaders that Redis stores. Loop only,
+ * except the functions of evbus.h. Each stage is a series of short commands:
+ *
+ *   KEYS     SCAN finds the keys, once on each master: nothing else records their names
+ *   HOLDERS  reads each key
+ *   LAGS     reads the first history entry after each checkpoint
+ *   TYPES    reads the latest position of each type. A checkpoint also lags behind events of other
+ *            types, which is no lag if none of its own follows it
+ */
+#include "base/alloc.h"
+#include "base/err.h"
+#include "base/json.h"
+#include "base/map.h"
+#include "features/admin/admin_holder.h"
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#define SCAN_COUNT "5000" /* keys per command: a few milliseconds */
+
+static const char *const kinds[] = {"durable", "leader"};
+
+struct row {                    /* one checkpoint; a leader has one for each subscription */
+    const char *kind;           /* in `kinds` */
+    struct evb_partition *part; /* borrowed: of its key until that is read, then of its types */
+    bool read;                  /* its key exists and has been read */
+    char holder[EVB_NODE_LENGTH + 1];
+    int64_t now_ms, idle_ms, fence;
+    char pattern[EVB_TYPE_MAX + sizeof "glob:"]; /* "": unknown */
+    char epoch[EVB_EPOCH_TEXT];
+    struct evb_position at;
+    bool placed, trimmed;
+    bool in_doubt; /* entries follow `at`, but none is known to match the pattern */
+    int64_t lag_events, lag_ms;
+    char name[];
+};
+
+enum stage { KEYS, HOLDERS, LAGS, TYPES, DONE };
+
+struct durables {
+    struct evb_admin base;
+    enum stage stage;
+    size_t next;        /* the stage's current partition or row */
+    char cursor[24];    /* of SCAN or HSCAN */
+    struct evb_map map; /* key -> its first row; SCAN can return a key twice */
+    struct row **rows;  /* owned, like each row */
+    size_t count, room;
+};
+
+static struct durables *durables_of(struct evb_admin *base)
+{
+    return evb_container(base, struct durables, base);
+}
+
+static void fini(struct evb_admin *base)
+{
+    struct durables *all = durables_of(base);
+    evb_map_fini(&all->map, NULL);
+    for (size_t i = 0; i < all->count; i++)
+        evb_free(all->rows[i]);
+    evb_free(all->rows);
+}
+
+/* NULL: no memory. */
+static struct row *add_row(struct durables *all, const char *kind, const char *name,
+                           struct evb_partition *part)
+{
+    if (all->count == all->room) {
+        struct row **rows = evb_resize(all->rows, (2 * all->room + 64) * sizeof(struct row *));
+        if (!rows)
+            return NULL;
+        all->rows = rows;
+        all->room = 2 * all->room + 64;
+    }
+    size_t size = strlen(name) + 1;
+    struct row *row = evb_calloc(1, sizeof *row + size);
+    if (!row)
+        return NULL;
+    row->kind = kind;
+    row->part = part;
+    memcpy(row->name, name, size);
+    return all->rows[all->count++] = row;
+}
+
+static int malformed(void)
+{
+    return evb_fail(EVBUS_EPARSE, "protocol error: malformed reply about durable subscriptions");
+}
+
+/* Is it a cursor followed by arrays of strings? Then the call moves on to that cursor. */
+static bool take_cursor(struct durables *all, const struct evb_reply *reply)
+{
+    if (reply->kind != EVB_REPLY_ARRAY || reply->count == 0 ||
+        reply->item[0]->kind != EVB_REPLY_STRING || reply->item[0]->length >= sizeof all->cursor)
+        return false;
+    for (size_t i = 1; i < reply->count; i++) {
+        if (reply->item[i]->kind != EVB_REPLY_ARRAY)
+            return false;
+        for (size_t j = 0; j < reply->item[i]->count; j++)
+            if (reply->item[i]->item[j]->kind != EVB_REPLY_STRING)
+                return false;
+    }
+    snprintf(all->cursor, sizeof all->cursor, "%s", reply->item[0]->text);
+    all->next += strcmp(all->cursor, "0") == 0;
+    return true;
+}
+
+/* ---- KEYS ---- */
+
+static bool is_first_on_its_master(const struct evb_partition *part)
+{
+    for (const struct evb_partition *other = part->bus->partition; other < part; other++)
+        if (evb_partition_is_ready(part) && evb_partition_is_ready(other) &&
+            strcmp(other->redis.served, part->redis.served) == 0)
+            return false;
+    return true;
+}
+
+static bool ask_keys(struct durables *all)
+{
+    struct evb_redis *redis = &all->base.part->redis;
+    struct evb_buf glob;
+    evb_buf_init(&glob);
+    for (const char *at = redis->stream.set.key_prefix; *at; at++)
+        evb_buf_printf(&glob, "%s%c", strchr("*?[]\\", *at) ? "\\" : "", *at);
+    evb_buf_text(&glob, "[dl][ue][ra]*:{*}:*"); /* both kinds in one pass */
+    const char *words[] = {"SCAN", all->cursor, "MATCH", glob.data, "COUNT", SCAN_COUNT, NULL};
+    bool sent = !glob.failed && evb_asks_send(&redis->asks, words, evb_admin_reply, &all->base);
+    evb_buf_fini(&glob);
+    return sent;
+}
+
+/* False: no memory. */
+static bool take_key(struct durables *all, const struct evb_reply *key)
+{
+    bool good = true;
+    EVB_PARTITIONS(all->base.bus, part)
+        for (size_t i = 0; good && i < EVB_COUNT(kinds); i++) {
+            struct evb_buf head;
+            evb_buf_init(&head);
+            evb_stream_key(&part->redis.stream, &head, kinds[i], "");
+            good = !head.failed;
+            if (good && strncmp(key->text, head.data, head.length) == 0 &&
+                !evb_map_get(&all->map, key->text, key->length)) {
+                struct row *row = add_row(all, kinds[i], key->text + head.length, part);
+                good = row && evb_map_put(&all->map, key->text, key->length, row) == 0;
+            }
+            evb_buf_fini(&head);
+        }
+    return good;
+}
+
+static int take_keys(struct durables *all, const struct evb_reply *reply)
+{
+    if (!take_cursor(all, reply) || reply->count != 2)
+        return malformed();
+    for (size_t i = 0; i < reply->item[1]->count; i++)
+        if (!take_key(all, reply->item[1]->item[i]))
+            return evb_fail_memory();
+    return 0;
+}
+
+/* ---- HOLDERS ---- */
+
+static bool ask_holder(struct durables *all)
+{
+    const struct row *row = all->rows[all->next];
+    return evb_holder_ask(&all->base, row->kind, row->name, false);
+}
+
+static void take_checkpoint(struct row *row, const struct evb_reply *pattern, const char *place)
+{
+    size_t length = strcspn(place, " ");
+    row->placed = evb_position_read(place, length, &row->at);
+    snprintf(row->epoch, sizeof row->epoch, "%s", place[length] ? place + length + 1 : "");
+    if (pattern->length == 0 || evb_pattern_check(pattern->text, pattern->length) < 0)
+        return;
+    snprintf(row->pattern, sizeof row->pattern, "%s", pattern->text);
+    struct evb_partition *part =
+        evb_partition_of_pattern(row->part->bus->partition, pattern->text, pattern->length);
+    row->part = part ? part : row->part;
+}
+
+static int take_holder(struct durables *all, const struct evb_reply *reply)
+{
+    struct row *first = all->rows[all->next++];
+    struct evb_holder holder;
+    int rc = evb_holder_read(reply, &holder);
+    for (size_t i = 0; rc == 0 && i < holder.count; i++) {
+        struct row *row = i ? add_row(all, first->kind, first->name, all->base.part) : first;
+        if (!row)
+            return evb_fail_memory();
+        row->read = true;
+        memcpy(row->holder, holder.node, sizeof row->holder);
+        row->now_ms = holder.now_ms;
+        row->idle_ms = holder.idle_ms;
+        row->fence = holder.fence;
+        take_checkpoint(row, holder.checkpoints[i]->item[0], holder.checkpoints[i]->item[1]->text);
+    }
+    return rc;
+}
+
+/* ---- LAGS ---- */
+
+static bool ask_lag(struct durables *all)
+{
+    struct evb_redis *redis = &all->base.part->redis;
+    char from[EVB_POSITION_TEXT + 1] = "(";
+    evb_position_write(all->rows[all->next]->at, from + 1);
+    return evb_stream_read(&redis->stream, &redis->asks, from, "+", false, 1, evb_admin_reply,
+                           &all->base);
+}
+
+/* `next`: the number of the first entry after the checkpoint, or of the next one to be stored. */
+static bool is_trimmed(const struct row *row, const char *epoch, uint64_t next)
+{
+    if (row->epoch[0] && strcmp(row->epoch, epoch) != 0)
+        return true;
+    if (row->at.n == 0 && row->at.ms > 0) /* a time */
+        return next > 1 && evb_loss_since(row->at, &row->part->redis.stream.facts) != EVB_LOSS_NONE;
+    return next > row->at.n + 1;
+}
+
+static int take_lag(struct durables *all, const struct evb_reply *reply)
+{
+    struct row *row = all->rows[all->next++];
+    struct evb_position last, first;
+    if (!evb_stream_is_page(reply) ||
+        !evb_position_read(reply->item[2]->text, reply->item[2]->length, &last))
+        return malformed();
+    const struct evb_reply *entry =
+        reply->count > EVB_PAGE_HEAD ? reply->item[EVB_PAGE_HEAD] : NULL;
+    if (entry && !evb_position_read(entry->text, entry->length, &first))
+        return malformed();
+    row->trimmed = is_trimmed(row, reply->item[1]->text, entry ? first.n : last.n + 1);
+    if (!entry)
+        return 0;
+    row->lag_events = last.n > first.n ? (int64_t)(last.n - first.n + 1) : 1;
+    row->lag_ms =
+        row->now_ms > 0 && (uint64_t)row->now_ms > first.ms ? row->now_ms - (int64_t)first.ms : 0;
+    row->in_doubt = row->pattern[0] && !row->trimmed;
+    return 0;
+}
+
+/* ---- TYPES ---- */
+
+static bool has_doubts(const struct durables *all, const struct evb_partition *part)
+{
+    for (size_t i = 0; i < all->count; i++)
+        if (all->rows[i]->in_doubt && all->rows[i]->part == part)
+            return true;
+    return false;
+}
+
+static bool ask_types(struct durables *all)
+{
+    struct evb_redis *redis = &all->base.part->redis;
+    const char *words[] = {"1", redis->stream.keys[EVB_KEY_LATEST], all->cursor, "*"};
+    return evb_asks_call(&redis->asks, EVB_SCRIPT_LATEST, words, EVB_COUNT(words), evb_admin_reply,
+                         &all->base);
+}
+
+static void take_type(struct durables *all, const struct evb_reply *channel,
+                      const struct evb_reply *position)
+{
+    const struct evb_partition *part = all->base.part;
+    struct evb_position latest;
+    if (!evb_position_read(position->text, position->length, &latest) ||
+        strncmp(channel->text, part->prefix, part->prefix_length) != 0)
+        return;
+    for (size_t i = 0; i < all->count; i++) {
+        struct row *row = all->rows[i];
+        if (row->in_doubt && row->part == part && evb_position_compare(latest, row->at) > 0)
+            row->in_doubt = !evb_pattern_matches(row->pattern, strlen(row->pattern),
+                                                 channel->text + part->prefix_length,
+                                                 channel->length - part->prefix_length);
+    }
+}
+
+static int take_types(struct durables *all, const struct evb_reply *reply)
+{
+    if (!take_cursor(all, reply))
+        return malformed();
+    for (size_t i = 1; i < reply->count; i++)
+        for (size_t j = 0; j + 1 < reply->item[i]->count; j += 2)
+            take_type(all, reply->item[i]->item[j], reply->item[i]->item[j + 1]);
+    return 0;
+}
+
+/* ---- the result ---- */
+
+static int by_name(const void *left, const void *right)
+{
+    const struct row *a = *(struct row *const *)left, *b = *(struct row *const *)right;
+    int order = strcmp(a->kind, b->kind);
+    order = order ? order : strcmp(a->name, b->name);
+    return order ? order : strcmp(a->pattern, b->pattern);
+}
+
+static void put_text(struct evb_buf *out, const char *member, const char *text)
+{
+    evb_buf_printf(out, ",\"%s\":", member);
+    if (text[0])
+        evb_json_quote(out, text, strlen(text));
+    else
+        evb_buf_text(out, "null");
+}
+
+static void put_row(struct evb_buf *out, const struct row *row)
+{
+    char position[EVB_POSITION_TEXT] = "";
+    if (row->placed)
+        evb_position_write(row->at, position);
+    evb_buf_printf(out, "%s{\"kind\":\"%s\"", out->length > 1 ? "," : "", row->kind);
+    put_text(out, "name", row->name);
+    put_text(out, "pattern", row->pattern);
+    put_text(out, "holder", row->holder);
+    evb_buf_printf(out, ",\"idle_ms\":%" PRId64, row->idle_ms);
+    put_text(out, "position", position);
+    evb_buf_printf(out, ",\"lag_events\":%" PRId64 ",\"lag_ms\":%" PRId64 ",\"trimmed\":%s",
+                   row->in_doubt ? 0 : row->lag_events, row->in_doubt ? 0 : row->lag_ms,
+                   row->trimmed ? "true" : "false");
+    if (strcmp(row->kind, "leader") == 0)
+        evb_buf_printf(out, ",\"fence\":%" PRId64, row->fence);
+    evb_buf_char(out, '}');
+}
+
+static void end(struct durables *all)
+{
+    struct evb_buf out;
+    evb_buf_init(&out);
+    if (all->count)
+        qsort(all->rows, all->count, sizeof(struct row *), by_name);
+    evb_buf_char(&out, '[');
+    for (size_t i = 0; i < all->count; i++)
+        if (all->rows[i]->read)
+            put_row(&out, all->rows[i]);
+    evb_buf_char(&out, ']');
+    char *text = evb_buf_take(&out);
+    evb_admin_end(&all->base, text ? 0 : evb_fail_memory(), text);
+}
+
+/* ---- stages ---- */
+
+static const struct {
+    bool by_row; /* else by partition */
+    bool (*ask)(struct durables *all);
+    int (*take)(struct durables *all, const struct evb_reply *reply);
+} stages[] = {[KEYS] = {false, ask_keys, take_keys},
+              [HOLDERS] = {true, ask_holder, take_holder},
+              [LAGS] = {true, ask_lag, take_lag},
+              [TYPES] = {false, ask_types, take_types}};
+
+/* Where the current row or partition is to be read; NULL: it needs no command. */
+static struct evb_partition *target_of(const struct durables *all)
+{
+    if (stages[all->stage].by_row) {
+        const struct row *row = all->rows[all->next];
+        return (all->stage == HOLDERS ? !row->read : row->placed) ? row->part : NULL;
+    }
+    struct evb_partition *part = &all->base.bus->partition[all->next];
+    return (all->stage == KEYS ? is_first_on_its_master(part) : has_doubts(all, part)) ? part
+                                                                                       : NULL;
+}
+
+static void advance(struct durables *all)
+{
+    for (; all->stage != DONE; all->stage++, all->next = 0) {
+        size_t count = stages[all->stage].by_row ? all->count : (size_t)all->base.part->count;
+        for (; all->next < count; all->next++) {
+            struct evb_partition *part = target_of(all);
+            if (part) {
+                all->base.part = part;
+                evb_admin_go(&all->base);
+                return;
+            }
+            memcpy(all->cursor, "0", 2);
+        }
+    }
+    end(all);
+}
+
+static bool ask(struct evb_admin *base)
+{
+    return stages[durables_of(base)->stage].ask(durables_of(base));
+}
+
+static void take(struct evb_admin *base, const struct evb_reply *reply)
+{
+    struct durables *all = durables_of(base);
+    int rc = evb_admin_is_given_up(base) ? EVBUS_ETIMEDOUT : stages[all->stage].take(all, reply);
+    if (rc != 0)
+        evb_admin_end(base, rc, NULL);
+    else
+        advance(all);
+}
+
+/* ---- any thread ---- */
+
+/* NULL: an error. */
+static struct evb_admin *durables_new(evbus *bus)
+{
+    struct durables *all = evb_admin_new(bus, sizeof *all);
+    if (!all)
+        return NULL;
+    evb_map_init(&all->map);
+    memcpy(all->cursor, "0", 2);
+    all->base.fini = fini;
+    all->base.ask = ask;
+    all->base.take = take;
+    all->base.what = "durable subscriptions and leaders cannot be listed";
+    all->base.rights = "+scan +time +hscan +pttl +hmget +xrange";
+    return &all->base;
+}
+
+int evbus_durables_json_async(evbus *bus, evbus_text_fn fn, void *user)
+{
+    if (bus && !fn)
+        return evb_fail(EVBUS_EINVAL, "%s: no function to call (NULL)", __func__);
+    struct evb_admin *call = durables_new(bus);
+    if (!call)
+        return evbus_last_code();
+    call->show = fn;
+    call->user = user;
+    return evb_admin_post(call);
+}
+
+char *evbus_durables_json(evbus *bus, int timeout_ms)
+{
+    char *text = NULL;
+    struct evb_admin *call = durables_new(bus);
+    if (call)
+        evb_admin_wait(call, __func__, timeout_ms, &text);
+    return text;
+}

@@ -1,0 +1,144 @@
+/* admin_holder.c - reads the key of a durable subscription or a leader, and deletes a durable
+ * subscription. Loop only, except the functions of evbus.h. */
+#include "features/admin/admin_holder.h"
+#include "base/err.h"
+#include "features/replay/name_lease.h"
+#include <stdio.h>
+#include <string.h>
+
+enum { NOW, TTL, OWNER, FENCE, HEAD };
+enum { NAME_MOST = 200 };
+
+bool evb_holder_ask(struct evb_admin *call, const char *kind, const char *name, bool deletes)
+{
+    struct evb_redis *redis = &call->part->redis;
+    struct evb_buf key;
+    evb_buf_init(&key);
+    evb_stream_key(&redis->stream, &key, kind, name);
+    const char *words[] = {"1", key.data, deletes ? "delete" : "read"};
+    bool sent = !key.failed && evb_asks_call(&redis->asks, EVB_SCRIPT_HOLDER, words,
+                                             EVB_COUNT(words), evb_admin_reply, call);
+    evb_buf_fini(&key);
+    return sent;
+}
+
+static bool is_item(const struct evb_reply *item, size_t index)
+{
+    if (index < HEAD)
+        return item->kind == (index == OWNER ? EVB_REPLY_STRING : EVB_REPLY_INTEGER);
+    return item->kind == EVB_REPLY_ARRAY && item->count == 2 &&
+           item->item[0]->kind == EVB_REPLY_STRING && item->item[1]->kind == EVB_REPLY_STRING;
+}
+
+int evb_holder_read(const struct evb_reply *reply, struct evb_holder *out)
+{
+    *out = (struct evb_holder){0};
+    bool good = reply->kind == EVB_REPLY_ARRAY && (reply->count == 0 || reply->count > HEAD);
+    for (size_t i = 0; good && i < reply->count; i++)
+        good = is_item(reply->item[i], i);
+    if (!good)
+        return evb_fail(EVBUS_EPARSE, "protocol error: malformed reply about a lease");
+    if (reply->count == 0)
+        return 0;
+    int64_t ttl_ms = reply->item[TTL]->integer;
+    out->now_ms = reply->item[NOW]->integer;
+    out->idle_ms = ttl_ms >= 0 && ttl_ms < EVB_LEASE_KEY_MS ? EVB_LEASE_KEY_MS - ttl_ms : 0;
+    /* The owner of a durable subscription is "NODE-NUMBER". */
+    snprintf(out->node, sizeof out->node, "%s", reply->item[OWNER]->text);
+    out->fence = reply->item[FENCE]->integer;
+    out->count = reply->count - HEAD;
+    out->checkpoints = reply->item + HEAD;
+    return 0;
+}
+
+/* ---- deleting ---- */
+
+/* With sharding, each partition can have the name. All are checked before any is deleted. */
+struct deletion {
+    struct evb_admin base;
+    char name[NAME_MOST + 1];
+    bool checked, deleted;
+    int unanswered; /* deletions whose reply has not come */
+};
+
+static struct deletion *deletion_of(struct evb_admin *base)
+{
+    return evb_container(base, struct deletion, base);
+}
+
+static bool ask(struct evb_admin *base)
+{
+    struct deletion *call = deletion_of(base);
+    call->unanswered += call->checked;
+    return evb_holder_ask(base, "durable", call->name, call->checked);
+}
+
+static int result_of(const struct deletion *call)
+{
+    if (call->deleted || call->unanswered > 0) /* a call whose reply was lost may have deleted it */
+        return call->deleted;
+    return evb_fail(EVBUS_ENOENT,
+                    "there is no durable subscription %s: evbus durables lists their names",
+                    call->name);
+}
+
+static void take(struct evb_admin *base, const struct evb_reply *reply)
+{
+    struct deletion *call = deletion_of(base);
+    struct evb_holder holder;
+    int rc = evb_holder_read(reply, &holder);
+    if (rc == 0 && holder.node[0])
+        rc = evb_fail(EVBUS_EREMOTE,
+                      "the durable subscription %s is held by the bus %s: stop that process first; "
+                      "after a crash, wait for lease.ttl",
+                      call->name, holder.node);
+    call->unanswered -= call->checked;
+    call->deleted = call->deleted || (call->checked && holder.count > 0);
+    bool is_last = base->part->number == base->part->count - 1;
+    if (rc != 0 || (is_last && call->checked)) {
+        evb_admin_end(base, rc != 0 ? rc : result_of(call), NULL);
+        return;
+    }
+    call->checked = call->checked || is_last;
+    base->part = is_last ? base->bus->partition : base->part + 1;
+    evb_admin_go(base);
+}
+
+/* Any thread. NULL: an error. */
+static struct evb_admin *deletion_new(evbus *bus, const char *function, const char *name)
+{
+    struct deletion *call = evb_admin_new(bus, sizeof *call);
+    if (!call)
+        return NULL;
+    if (!name || !*name || strlen(name) > NAME_MOST) {
+        evb_admin_free(&call->base);
+        evb_fail(EVBUS_EINVAL, "%s: the name of a durable subscription has 1 to %d bytes", function,
+                 NAME_MOST);
+        return NULL;
+    }
+    snprintf(call->name, sizeof call->name, "%s", name);
+    call->checked = bus->partition->count == 1;
+    call->base.ask = ask;
+    call->base.take = take;
+    call->base.what = "the durable subscription cannot be deleted";
+    call->base.rights = "+time +hscan +pttl +del";
+    return &call->base;
+}
+
+int evbus_durable_delete_async(evbus *bus, const char *name, evbus_done_fn fn, void *user)
+{
+    if (bus && !fn)
+        return evb_fail(EVBUS_EINVAL, "%s: no function to call (NULL)", __func__);
+    struct evb_admin *call = deletion_new(bus, __func__, name);
+    if (!call)
+        return evbus_last_code();
+    call->done = fn;
+    call->user = user;
+    return evb_admin_post(call);
+}
+
+int evbus_durable_delete(evbus *bus, const char *name, int timeout_ms)
+{
+    struct evb_admin *call = deletion_new(bus, __func__, name);
+    return call ? evb_admin_wait(call, __func__, timeout_ms, NULL) : evbus_last_code();
+}

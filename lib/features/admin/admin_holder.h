@@ -1,0 +1,24 @@
+/*
+ * admin_holder.h - the calls of holder.lua, which reads the key of a durable subscription or a
+ * leader. Loop only.
+ */
+#ifndef EVB_ADMIN_HOLDER_H
+#define EVB_ADMIN_HOLDER_H
+#include "features/admin/admin.h"
+
+struct evb_holder { /* borrowed from the reply */
+    int64_t now_ms; /* Unix time of the server */
+    int64_t idle_ms;
+    char node[EVB_NODE_LENGTH + 1]; /* "": the lease has ended */
+    int64_t fence;
+    size_t count;                         /* of checkpoints; 0: there is no such key */
+    struct evb_reply *const *checkpoints; /* each {pattern or "", "position epoch" or ""} */
+};
+
+/* Reads the key in call->part, and with `deletes` deletes it unless its lease is held. The reply
+ * goes to call->take(). False: no memory. */
+bool evb_holder_ask(struct evb_admin *call, const char *kind, const char *name, bool deletes);
+/* 0, or EVBUS_EPARSE. */
+int evb_holder_read(const struct evb_reply *reply, struct evb_holder *out);
+
+#endif

@@ -1,0 +1,189 @@
+/* it_durables.c - listing durable subscriptions and leaders, and deleting the former. */
+#include "harness/bus.h"
+#include "harness/cluster.h"
+#include "harness/program.h"
+#include "harness/suite.h"
+#include "harness/until.h"
+#include <jansson.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#define WAIT     suite_patience(15000)
+/* Without heartbeats, a checkpoint does not pass the events of other types. */
+#define SETTINGS "redis.ping.interval", "10m", "key.prefix", "a[b]*:", NULL
+
+enum topology { STANDALONE, SHARDED, UNSHARDED, TOPOLOGIES };
+
+static enum topology topology;
+static struct server *server;
+static struct cluster cluster;
+static evbus *admin;
+static json_t *rows;
+static atomic_int handled;
+
+static evbus *open_bus(void)
+{
+    evbus *bus = topology == STANDALONE ? server_bus(server, SETTINGS)
+                                        : bus_with("redis.url", cluster.url, "cluster.sharding",
+                                                   topology == SHARDED ? "yes" : "no", SETTINGS);
+    expect_connected(bus, 15000);
+    return bus;
+}
+
+static void begin(int which)
+{
+    topology = (enum topology)which;
+    if (topology == STANDALONE)
+        server = server_start(NULL);
+    else
+        cluster_start(&cluster, 2, false);
+    admin = open_bus();
+}
+
+static void end(void)
+{
+    json_decref(rows);
+    bus_end(admin);
+    if (topology == STANDALONE)
+        server_free(server);
+    else
+        cluster_free(&cluster);
+}
+
+static void subscribe(evbus *bus, const char *pattern, const char *options)
+{
+    evbus_sub *sub = bus_subscribe(bus, pattern, options, handle_count, &handled);
+    ck_assert_msg(evbus_sub_wait(sub, WAIT) == 0, "%s", evbus_last_error());
+}
+
+static void publish(const char *type, int count)
+{
+    for (int i = 0; i < count; i++)
+        ck_assert_int_ge(bus_publish(admin, type, "1"), 0);
+    ck_assert_int_eq(evbus_flush(admin, WAIT), 0);
+}
+
+static size_t list(void)
+{
+    char *text = evbus_durables_json(admin, WAIT);
+    ck_assert_msg(text, "%s", evbus_last_error());
+    json_decref(rows);
+    rows = json_loads(text, 0, NULL);
+    ck_assert_msg(rows, "%s", text);
+    evbus_string_free(text);
+    return json_array_size(rows);
+}
+
+static json_t *member(size_t row, const char *key)
+{
+    return json_object_get(json_array_get(rows, row), key);
+}
+
+static const char *text(size_t row, const char *key)
+{
+    return json_is_null(member(row, key)) ? "null" : json_string_value(member(row, key));
+}
+
+static long long number(size_t row, const char *key)
+{
+    return json_integer_value(member(row, key));
+}
+
+static void expect_error(int result, int code, const char *part)
+{
+    ck_assert_msg(result == code && strstr(evbus_last_error(), part), "%d: %s", result,
+                  evbus_last_error());
+}
+
+START_TEST(lists_holders_and_lags_and_deletes_only_released_names)
+{
+    begin(_i);
+    ck_assert_uint_eq(list(), 0);
+    publish("order.paid", 1);
+    evbus *worker = open_bus();
+    subscribe(worker, "order.paid", "durable=audit");
+    subscribe(worker, "order.paid", "leader=boss");
+    subscribe(worker, "tick", "leader=boss");
+    ck_assert_uint_eq(list(), 3);
+    ck_assert_str_eq(text(0, "name"), "audit");
+    ck_assert_str_eq(text(1, "kind"), "leader");
+    ck_assert_str_eq(text(2, "pattern"), "tick");
+    ck_assert_int_gt(number(1, "fence"), 0);
+    for (size_t i = 0; i < 3; i++)
+        ck_assert_str_eq(text(i, "holder"), evbus_node(worker));
+    expect_error(evbus_durable_delete(admin, "audit", WAIT), EVBUS_EREMOTE, evbus_node(worker));
+    ck_assert_int_eq(evbus_close(worker, WAIT), 0);
+    bus_end(worker);
+
+    publish("order.paid", 7);
+    ck_assert_uint_eq(list(), 3);
+    for (size_t i = 0; i < 3; i++) {
+        ck_assert_str_eq(text(i, "holder"), "null");
+        ck_assert_int_eq(number(i, "lag_events"), i < 2 ? 7 : 0);
+        ck_assert(json_is_false(member(i, "trimmed")));
+    }
+    ck_assert_int_eq(evbus_durable_delete(admin, "audit", WAIT), 1);
+    expect_error(evbus_durable_delete(admin, "audit", WAIT), EVBUS_ENOENT, "no durable");
+    expect_error(evbus_durable_delete(admin, "boss", WAIT), EVBUS_ENOENT, "no durable");
+    ck_assert_uint_eq(list(), 2);
+    end();
+}
+END_TEST
+
+START_TEST(other_types_are_no_lag)
+{
+    begin(STANDALONE);
+    evbus *worker = open_bus();
+    subscribe(worker, "rare.*", "durable=audit");
+    publish("common", 500);
+    ck_assert_uint_eq(list(), 1);
+    ck_assert_str_eq(text(0, "pattern"), "rare.*");
+    ck_assert_int_eq(number(0, "lag_events") + number(0, "lag_ms"), 0);
+    ck_assert_int_eq(evbus_close(worker, WAIT), 0);
+    bus_end(worker);
+    publish("rare.one", 1);
+    list();
+    ck_assert_int_gt(number(0, "lag_events"), 0);
+    end();
+}
+END_TEST
+
+START_TEST(finds_keys_of_version_0_1_among_many_others)
+{
+    begin(STANDALONE);
+    publish("order.paid", 10);
+    server_command(server, "EVAL %s 0", "for i = 1, 30000 do redis.call('SET', 'k' .. i, 1) end");
+    server_command(server, "SET a[b]*:durable:{0}:string 1");
+    server_command(server, "HSET ab:durable:{0}:other-prefix place 1-1");
+    server_command(server, "HSET a[b]*:durable:{0}:old place 1-2 owner x until 5");
+    server_command(server, "PEXPIRE a[b]*:durable:{0}:old %d", 6 * 86400000);
+    server_command(server, "XTRIM a[b]*:history:{0} MAXLEN 4");
+    ck_assert_uint_eq(list(), 1);
+    ck_assert_str_eq(text(0, "pattern"), "null");
+    ck_assert_str_eq(text(0, "holder"), "null");
+    ck_assert_int_ge(number(0, "idle_ms"), 86400000);
+    ck_assert_int_eq(number(0, "lag_events"), 4);
+    ck_assert(json_is_true(member(0, "trimmed")));
+    expect_error(evbus_durable_delete(admin, "string", WAIT), EVBUS_ENOENT, "no durable");
+
+    server_command(server, "ACL SETUSER default -scan");
+    ck_assert_ptr_null(evbus_durables_json(admin, WAIT));
+    expect_error(evbus_last_code(), EVBUS_EDENIED, "+scan");
+    ck_assert_int_eq(evbus_durable_delete(admin, "old", WAIT), 1);
+    end();
+}
+END_TEST
+
+int main(int argc, char **argv)
+{
+    Suite *suite = suite_create("durables");
+    TCase *each = tcase_create("topologies");
+    tcase_set_timeout(each, 120);
+    tcase_add_loop_test(each, lists_holders_and_lags_and_deletes_only_released_names, 0,
+                        TOPOLOGIES);
+    suite_add_tcase(suite, each);
+    suite_add(suite, "rare", other_types_are_no_lag, 60);
+    suite_add(suite, "old", finds_keys_of_version_0_1_among_many_others, 60);
+    return suite_run(suite, argc, argv);
+}
