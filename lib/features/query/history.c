@@ -172,26 +172,27 @@ static void put_bound(char out[EVB_POSITION_TEXT], int64_t ms, uint64_t n)
     evb_position_write((struct evb_position){ms > 0 ? (uint64_t)ms : 0, n}, out);
 }
 
-static bool read_letters(struct evb_history *history, const char *from, const char *till)
+static bool read_between(struct evb_history *history, const char *from, const char *till)
 {
     struct evb_partition *part = history->redis.part;
+    struct evb_stream *stream = &part->redis.stream;
+    struct evb_asks *asks = &part->redis.asks;
     const struct evb_query *query = &history->query;
-    const char *type = query->pattern;
-    struct evb_buf channel;
-    evb_buf_init(&channel);
-    if (type && evb_pattern_check(type, strlen(type)) == EVB_PATTERN_EXACT)
-        evb_buf_printf(&channel, "%s%s" EVB_DEAD_SUFFIX, part->prefix, type);
+    struct evb_query_hints hints;
+    evb_query_hints(query, &hints);
+    const struct evb_filter filter = {part->prefix,      query->pattern, hints.id,
+                                      hints.correlation, hints.earliest, hints.latest};
     const struct evb_letters letters = {.stored = history->redis.stored,
                                         .from = from,
                                         .till = till,
                                         .group = query->group ? query->group : "",
-                                        .channel =
-                                            channel.length && !channel.failed ? channel.data : "",
-                                        .id = query->id ? query->id : ""};
-    bool sent =
-        evb_stream_letters(&part->redis.stream, &part->redis.asks, &letters, on_page, history);
-    evb_buf_fini(&channel);
-    return sent;
+                                        .id = query->id ? query->id : "",
+                                        .filter = &filter};
+    if (query->waiting)
+        return evb_stream_waiting(stream, asks, from, till, REDIS_PAGE, &filter, on_page, history);
+    if (query->dead)
+        return evb_stream_letters(stream, asks, &letters, on_page, history);
+    return evb_stream_read(stream, asks, from, till, true, REDIS_PAGE, &filter, on_page, history);
 }
 
 /* True: it is on its way. The ids of the dead-letter store are not positions, but never older. */
@@ -201,23 +202,21 @@ static bool read_page(struct evb_history *history)
     const struct evb_moment *since = &history->query.since, *until = &history->query.until;
     int64_t ahead_ms = evb_clock_us() / 1000 - evb_recovery_now_ms(&redis->recovery);
     char from[EVB_POSITION_TEXT] = "+", till[EVB_POSITION_TEXT] = "-";
+    bool past = !history->query.waiting && !history->query.dead; /* ages apply to its positions */
     if (!evb_position_is_none(history->redis.from))
         evb_position_write(history->redis.from, from);
+    else if (history->query.until_age && past)
+        put_bound(from, until->ms - ahead_ms + 1, 0);
     else if (until->kind == EVB_MOMENT_POSITION && !history->redis.stored)
         put_bound(from, until->ms, history->query.waiting ? UINT32_MAX : until->n);
     if (since->kind == EVB_MOMENT_POSITION)
         put_bound(till, since->ms, history->redis.stored ? 0 : since->n);
+    else if (history->query.since_age && past)
+        put_bound(till, since->ms - ahead_ms, 0);
     else if (since->kind == EVB_MOMENT_TIME)
         put_bound(till, since->ms - ahead_ms - SINCE_SKEW_MS, 0);
     history->query.ahead_ms = ahead_ms;
-    if (atomic_load(&redis->state) != EVB_REDIS_READY)
-        return false;
-    if (history->query.waiting)
-        return evb_stream_waiting(&redis->stream, &redis->asks, from, till, REDIS_PAGE, on_page,
-                                  history);
-    return history->query.dead ? read_letters(history, from, till)
-                               : evb_stream_read(&redis->stream, &redis->asks, from, till, true,
-                                                 REDIS_PAGE, on_page, history);
+    return atomic_load(&redis->state) == EVB_REDIS_READY && read_between(history, from, till);
 }
 
 /* One that has begun is among the next again. */
@@ -303,10 +302,11 @@ static int take_page(struct evb_history *history, const struct evb_reply *reply)
         if (rc != 0)
             return rc;
     }
-    struct evb_position looked; /* so far: a page of dead letters tells it */
-    if (history->query.dead &&
-        evb_position_read(reply->item[2]->text, reply->item[2]->length, &looked) &&
-        !evb_position_is_none(looked)) {
+    struct evb_position looked; /* the script has examined the entries down to this one */
+    if (evb_position_read(reply->item[2]->text, reply->item[2]->length, &looked) &&
+        !evb_position_is_none(looked) &&
+        (history->query.dead || evb_position_is_none(*from) ||
+         evb_position_compare(looked, *from) <= 0)) {
         at = looked;
         *from = before(at);
         older = true;

@@ -136,6 +136,37 @@ static int beside(const struct evb_query *query, const evbus_event *event,
     return compare(ms, 0, bound->ms, 0);
 }
 
+/* The longest part of `text` that no JSON writer escapes. */
+static void put_plain_part(const char *text, char out[EVB_HINT_TEXT])
+{
+    static const char plain[] =
+        "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_.:";
+    size_t longest = 0;
+    while (text && *text) {
+        size_t length = strspn(text, plain);
+        if (length > longest) {
+            longest = length;
+            snprintf(out, EVB_HINT_TEXT, "%.*s", (int)length, text);
+        }
+        text += length + (text[length] != '\0');
+    }
+}
+
+static void put_time(const struct evb_moment *bound, bool is_age, char out[EVB_TIME_TEXT])
+{
+    if (bound->kind == EVB_MOMENT_TIME && !is_age) /* an age applies to the position */
+        evb_time_write(bound->ms * 1000, out);
+}
+
+void evb_query_hints(const struct evb_query *query, struct evb_query_hints *hints)
+{
+    *hints = (struct evb_query_hints){0};
+    put_plain_part(query->dead ? NULL : query->id, hints->id);
+    put_plain_part(query->correlation, hints->correlation);
+    put_time(&query->since, query->since_age, hints->earliest);
+    put_time(&query->until, query->until_age, hints->latest);
+}
+
 bool evb_query_wants_type(const struct evb_query *query, const char *type, size_t length)
 {
     const size_t suffix = sizeof EVB_DEAD_SUFFIX - 1;

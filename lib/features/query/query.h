@@ -4,6 +4,7 @@
  */
 #ifndef EVB_QUERY_H
 #define EVB_QUERY_H
+#include "base/clock.h"
 #include "config/moment.h"
 #include "event/event.h"
 
@@ -34,6 +35,13 @@ bool evb_query_wants(const struct evb_query *query, const evbus_event *event,
                      const struct evb_moment *at);
 /* The part of it that needs no event. */
 bool evb_query_wants_type(const struct evb_query *query, const char *type, size_t length);
+
+enum { EVB_HINT_TEXT = 65 };
+struct evb_query_hints { /* what the envelope of every match has; "": anything */
+    char id[EVB_HINT_TEXT], correlation[EVB_HINT_TEXT];  /* texts that it contains */
+    char earliest[EVB_TIME_TEXT], latest[EVB_TIME_TEXT]; /* bounds of its timestamp */
+};
+void evb_query_hints(const struct evb_query *query, struct evb_query_hints *hints);
 
 struct evb_found {                /* zeroed: nothing */
     struct evb_found_item *items; /* owned */

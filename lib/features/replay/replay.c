@@ -226,6 +226,8 @@ static void read_on(struct evb_replay *replay)
     replay->blind = false;
     notice_bus_gaps(replay);
     look_after(replay);
+    replay->reader.filter =
+        (struct evb_filter){.prefix = replay->part->prefix, .pattern = replay->sub->entry->pattern};
     evb_reader_start(&replay->reader);
 }
 

@@ -53,9 +53,10 @@ void evb_reader_go(struct evb_reader *reader)
     if (reader->inside && reader->link != reader->asks->link->epoch) /* another server, perhaps */
         seek(reader);
     bool seeks = reader->stage == EVB_READER_SEEKS;
+    const struct evb_filter *filter = reader->filter.pattern ? &reader->filter : NULL;
     evb_position_write(seeks ? reader->steps[reader->step].at : reader->at, from + 1);
     reader->asked = evb_stream_read(reader->stream, reader->asks, from + seeks, "+", false,
-                                    room + seeks, on_page, reader);
+                                    room + seeks, filter, on_page, reader);
 }
 
 /* The newest entry that is older than the step, if there is one. */
@@ -65,7 +66,7 @@ static void probe(struct evb_reader *reader)
     reader->stage = EVB_READER_PROBES;
     evb_position_write(reader->steps[reader->step].at, from);
     reader->asked =
-        evb_stream_read(reader->stream, reader->asks, from, "-", true, 1, on_page, reader);
+        evb_stream_read(reader->stream, reader->asks, from, "-", true, 1, NULL, on_page, reader);
 }
 
 static bool tell_lost(struct evb_reader *reader, const struct evb_lost *lost);
@@ -325,7 +326,10 @@ static bool hand_out(struct evb_reader *reader, const struct evb_reply *page)
         if (!evb_position_read(page->item[i]->text, page->item[i]->length, &at) ||
             evb_position_compare(at, reader->at) <= 0)
             continue; /* nothing of ours; or the step */
-        if (!check_next(reader, page, at))
+        struct evb_position first = at; /* of entries left out, perhaps already passed */
+        if (page->item[i + 1]->length == 0)
+            evb_position_read(page->item[i + 2]->text, page->item[i + 2]->length, &first);
+        if (evb_position_compare(first, reader->at) > 0 && !check_next(reader, page, first))
             return false;
         enum evb_taken taken =
             reader->hooks->entry(at, page->item[i + 1], page->item[i + 2], reader->user);

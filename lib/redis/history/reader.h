@@ -28,7 +28,8 @@ enum evb_taken {
 };
 
 struct evb_reader_hooks { /* each may stop the reader, or start it elsewhere */
-    /* An entry, in the order of positions. */
+    /* An entry, in the order of positions. An empty channel stands for all entries up to `at`
+     * that the filter has left out. */
     enum evb_taken (*entry)(struct evb_position at, const struct evb_reply *channel,
                             const struct evb_reply *envelope, void *user);
     enum evb_taken (*held)(evbus_event *event, void *user); /* that was held back; borrowed */
@@ -53,6 +54,7 @@ struct evb_reader {
     struct evb_cursor *cursor; /* borrowed: moves with what is handed out */
     const struct evb_reader_hooks *hooks;
     void *user;
+    struct evb_filter filter; /* set after init, if at all: a prefix and a pattern */
 
     enum evb_reader_stage stage;
     struct evb_step steps[EVB_STEPS]; /* to begin at, the newest first */

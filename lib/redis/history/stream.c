@@ -526,9 +526,27 @@ int evb_stream_fenced(struct evb_stream *stream, const struct evb_reply *reply)
 
 /* ---- reading ---- */
 
-bool evb_stream_read(struct evb_stream *stream, struct evb_asks *asks, const char *from,
-                     const char *till, bool back, int64_t most, evb_ask_fn fn, void *user)
+enum { FILTER_WORDS = 6, READ_WORDS_MOST = 16 };
+
+static bool call_filtered(struct evb_asks *asks, enum evb_script script, const char *const words[],
+                          size_t count, const struct evb_filter *filter, evb_ask_fn fn, void *user)
 {
+    const char *all[READ_WORDS_MOST + FILTER_WORDS];
+    memcpy(all, words, count * sizeof words[0]);
+    if (filter) {
+        const char *more[FILTER_WORDS] = {filter->prefix,      filter->pattern,  filter->id,
+                                          filter->correlation, filter->earliest, filter->latest};
+        for (size_t i = 0; i < FILTER_WORDS; i++)
+            all[count++] = more[i] ? more[i] : "";
+    }
+    return evb_asks_call(asks, script, all, count, fn, user);
+}
+
+bool evb_stream_read(struct evb_stream *stream, struct evb_asks *asks, const char *from,
+                     const char *till, bool back, int64_t most, const struct evb_filter *filter,
+                     evb_ask_fn fn, void *user)
+{
+    const char *role = roles[stream->set.role];
     const char *words[] = {"2",
                            stream->keys[EVB_KEY_STREAM],
                            stream->keys[EVB_KEY_STATE],
@@ -537,9 +555,8 @@ bool evb_stream_read(struct evb_stream *stream, struct evb_asks *asks, const cha
                            till,
                            EVB_NUMBER(most),
                            EVB_NUMBER(READ_BYTES),
-                           roles[stream->set.role]};
-    size_t count = EVB_COUNT(words) - !roles[stream->set.role];
-    return evb_asks_call(asks, EVB_SCRIPT_READ, words, count, fn, user);
+                           role ? role : ""};
+    return call_filtered(asks, EVB_SCRIPT_READ, words, EVB_COUNT(words), filter, fn, user);
 }
 
 void evb_stream_dead_keys(const struct evb_stream *stream, const char *keys[EVB_DEAD_KEYS])
@@ -559,14 +576,15 @@ bool evb_stream_letters(struct evb_stream *stream, struct evb_asks *asks,
                            letters->from,
                            letters->till,
                            letters->group,
-                           letters->channel,
                            letters->id};
     evb_stream_dead_keys(stream, words + 1);
-    return evb_asks_call(asks, EVB_SCRIPT_LETTERS, words, EVB_COUNT(words), fn, user);
+    return call_filtered(asks, EVB_SCRIPT_LETTERS, words, EVB_COUNT(words), letters->filter, fn,
+                         user);
 }
 
 bool evb_stream_waiting(struct evb_stream *stream, struct evb_asks *asks, const char *from,
-                        const char *till, int64_t most, evb_ask_fn fn, void *user)
+                        const char *till, int64_t most, const struct evb_filter *filter,
+                        evb_ask_fn fn, void *user)
 {
     const char *words[] = {"2",
                            stream->keys[EVB_KEY_LATER],
@@ -575,7 +593,7 @@ bool evb_stream_waiting(struct evb_stream *stream, struct evb_asks *asks, const 
                            till,
                            EVB_NUMBER(most),
                            EVB_NUMBER(READ_BYTES)};
-    return evb_asks_call(asks, EVB_SCRIPT_WAITING, words, EVB_COUNT(words), fn, user);
+    return call_filtered(asks, EVB_SCRIPT_WAITING, words, EVB_COUNT(words), filter, fn, user);
 }
 
 bool evb_stream_is_page(const struct evb_reply *reply)

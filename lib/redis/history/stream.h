@@ -165,22 +165,30 @@ bool evb_stream_fence(struct evb_stream *stream, struct evb_asks *asks, const ch
 /* Takes the facts from its reply. 0: its first item is what PUBLISH returned. Else EVBUS_EPARSE,
  * EVBUS_EAWAY (retry later) or EVBUS_ENOTSUP (it lacks the history now: send a plain fence). */
 int evb_stream_fenced(struct evb_stream *stream, const struct evb_reply *reply);
-/* Reads entries of the stream: see redis/scripts/read.lua. */
+struct evb_filter { /* see redis/scripts/filter.lua; borrowed texts, each of which may be NULL */
+    const char *prefix, *pattern;
+    const char *id, *correlation;
+    const char *earliest, *latest;
+};
+/* Reads entries of the stream: see redis/scripts/read.lua. `filter` may be NULL. */
 bool evb_stream_read(struct evb_stream *stream, struct evb_asks *asks, const char *from,
-                     const char *till, bool back, int64_t most, evb_ask_fn fn, void *user);
+                     const char *till, bool back, int64_t most, const struct evb_filter *filter,
+                     evb_ask_fn fn, void *user);
 enum { EVB_DEAD_KEYS = 7 }; /* the first keys of every script about dead letters */
 void evb_stream_dead_keys(const struct evb_stream *stream, const char *keys[EVB_DEAD_KEYS]);
 struct evb_letters { /* which dead letters; borrowed texts */
     bool stored;     /* those in the store; else those that are only in the history */
     const char *from, *till;
-    const char *group, *channel, *id; /* "": any */
+    const char *group, *id; /* "": any */
+    const struct evb_filter *filter;
 };
 /* Reads back those that are still to be settled, as such a page: see redis/scripts/letters.lua. */
 bool evb_stream_letters(struct evb_stream *stream, struct evb_asks *asks,
                         const struct evb_letters *letters, evb_ask_fn fn, void *user);
 /* Reads back those that wait for their time, as such a page: see redis/scripts/waiting.lua. */
 bool evb_stream_waiting(struct evb_stream *stream, struct evb_asks *asks, const char *from,
-                        const char *till, int64_t most, evb_ask_fn fn, void *user);
+                        const char *till, int64_t most, const struct evb_filter *filter,
+                        evb_ask_fn fn, void *user);
 /* Is it such a page: a head, and three texts for each entry? */
 enum { EVB_PAGE_HEAD = 4 };
 bool evb_stream_is_page(const struct evb_reply *reply);

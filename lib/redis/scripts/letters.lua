@@ -1,21 +1,22 @@
 -- Reads dead letters that are not settled, newest first: those in the store, or those only in the history.
 --
 -- KEYS   the seven of unread.lua
--- ARGV   "store" or "history", where to begin, where to end, and three filters that may be "": a group, a channel,
---        and the id of a letter or of its event
+-- ARGV   "store" or "history", where to begin, where to end, a group or "", the id of a letter or of its event
+--        or "", and optionally the arguments of filter.lua, whose pattern is for the type that failed
 -- reply  {"more" or "end", "", the last entry that it looked at or "0-0", 0,
 --        position, channel, envelope, position, ...}. A letter without a position has its entry's id instead.
 
--- with unread
-local from, till, group, channel, id = ARGV[2], ARGV[3], ARGV[4], ARGV[5], ARGV[6]
+local filter_at = 6
+-- with unread, filter
+local from, till, group, id = ARGV[2], ARGV[3], ARGV[4], ARGV[5]
 local order, reply = KEYS[5], {'end', '', '0-0', 0}
 
 local function add(position, of, event)
   local n = #reply
-  reply[n + 1], reply[n + 2], reply[n + 3] = position, of, event
+  if wants_text(event) and wants_time(event) then reply[n + 1], reply[n + 2], reply[n + 3] = position, of, event end
 end
 local function is_wanted(its_group, its_channel)
-  return (group == '' or its_group == group) and (channel == '' or its_channel == channel)
+  return (group == '' or its_group == group) and wants_channel(string.sub(its_channel, 1, -6))
 end
 
 if ARGV[1] == 'history' then

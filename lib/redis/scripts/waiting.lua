@@ -1,13 +1,15 @@
 -- Reads back the events that wait for their time, the latest first.
 --
 -- KEYS   the first two of later.lua
--- ARGV   position to begin with or "+", position to end with or "-", most events, most bytes
--- reply  {"more" or "end", "", "0-0", 0, position, channel, envelope, position, ...}
+-- ARGV   position to begin with or "+", position to end with or "-", most events, most bytes, optionally the
+--        arguments of filter.lua
+-- reply  {"more" or "end", "", the last position left out or "0-0", 0, position, channel, envelope, position, ...}
 --
 -- These positions are an event's time and a number that falls among events of the same time. No event is
 -- published with one.
 
--- with rank
+local filter_at = 5
+-- with rank, filter
 local most, room, top = tonumber(ARGV[3]), tonumber(ARGV[4]), 4294967295
 local ms, n = string.match(ARGV[1], '^(%d+)%-(%d+)$')
 local oldest, skipped, from = tonumber(string.match(ARGV[2], '^%d+') or 0), n and math.max(0, top - n) or 0, 0
@@ -23,13 +25,13 @@ for i = 1, #ids, 2 do
   if tonumber(ids[i + 1]) < oldest then break end
   if ids[i + 1] ~= time then time, rank = ids[i + 1], 0 end
   local channel, event = string.match(redis.call('HGET', KEYS[2], ids[i]) or '', '^([^\n]+)\n(.*)$')
-  if channel then
-    local at = #reply
-    reply[at + 1] = time .. '-' .. string.format('%.0f', top - rank)
-    reply[at + 2], reply[at + 3] = channel, event
-    room = room - #event
+  local at, position = #reply, time .. '-' .. string.format('%.0f', top - rank)
+  if channel and wants(channel, event) then
+    reply[at + 1], reply[at + 2], reply[at + 3] = position, channel, event
+  else
+    reply[3] = position
   end
-  rank = rank + 1
+  rank, room = rank + 1, room - #(event or '')
   if room <= 0 or i + 1 == 2 * most then
     reply[1] = 'more'
     break

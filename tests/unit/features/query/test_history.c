@@ -445,7 +445,7 @@ static char *make_page(const char *more, ...)
         count++;
     }
     va_end(args);
-    snprintf(page, sizeof page, "*%d\r\n$%zu\r\n%s\r\n$1\r\nE\r\n$5\r\n900-9\r\n:0\r\n%s", count,
+    snprintf(page, sizeof page, "*%d\r\n$%zu\r\n%s\r\n$1\r\nE\r\n$3\r\n0-0\r\n:0\r\n%s", count,
              strlen(more), more, words);
     return page;
 }

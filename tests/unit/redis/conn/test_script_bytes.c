@@ -146,7 +146,7 @@ START_TEST(dead_letters_behind_small_events)
                    "'\"id\":\"i\",\"dead.group\":\"g\"' .. e)");
     server_command(server, "XADD s 99-1 c a e {}");
     int length = reply_length(EVB_SCRIPT_LETTERS, "'d', 's', 't', 'l', 'o', 'e', 'n'",
-                              "'history', '+', '-', '', '', ''");
+                              "'history', '+', '-', '', ''");
     ck_assert_int_eq((length - 4) / 3, PER_CALL);
 }
 END_TEST

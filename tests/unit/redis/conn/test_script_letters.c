@@ -37,7 +37,7 @@ static void fill(void)
 static const char *list(const char *where, const char *group, const char *id)
 {
     static char positions[100];
-    const char *reply = run(EVB_SCRIPT_LETTERS, "7", KEYS, where, "+", "-", group, "", id, NULL);
+    const char *reply = run(EVB_SCRIPT_LETTERS, "7", KEYS, where, "+", "-", group, id, NULL);
     ck_assert_msg(!strncmp(reply, "{end ", 5), "%s", reply);
     positions[0] = '\0';
     for (const char *at = reply; (at = strstr(at + 1, " p:job.dead"));) {

@@ -1,0 +1,163 @@
+/* it_history_filter.c - queries and replays transfer the events that match, not the whole history,
+ * and still notice a gap. */
+#include "harness/bus.h"
+#include "harness/suite.h"
+#include "harness/until.h"
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+enum { EVENTS = 8000, EVERY = 1000, RARE = EVENTS / EVERY, SOON = 20000 };
+enum { FEW_BYTES = 200000 };                        /* the history has more than 4 MB */
+static const int64_t FIRST_US = 1700000000000000LL; /* 2023-11-14T22:13:20Z */
+
+static struct server *server;
+static evbus *writer, *reader;
+
+/* Event i has the time FIRST_US plus i ms, an id and a correlation id that need escapes, and i as
+ * the start of its data. */
+static void publish(const char *type, int i, int64_t delay_ms)
+{
+    char text[600];
+    evbus_event *event = evbus_event_new(type);
+    snprintf(text, sizeof text, "\"/id-%04d", i);
+    evbus_event_set_id(event, text);
+    snprintf(text, sizeof text, "\xc3\xa9\\order-%04d", i);
+    evbus_event_set_correlation(event, text);
+    evbus_event_set_time_us(event, FIRST_US + i * 1000LL);
+    evbus_event_set_json(event, text, (size_t)snprintf(text, sizeof text, "[%d,\"%500s\"]", i, ""));
+    if (delay_ms)
+        evbus_event_set_delay(event, delay_ms);
+    ck_assert_int_gt(evbus_publish_event(writer, event, 0), 0);
+    evbus_event_unref(event);
+}
+
+static void begin(const char *coalesce, int64_t delay_ms)
+{
+    server = server_start("");
+    writer = server_bus(server, "publish.coalesce", coalesce, NULL);
+    expect_connected(writer, SOON);
+    for (int i = 0; i < EVENTS; i++)
+        publish(i % EVERY == EVERY / 2 ? "a.rare" : "a.chatty.x", i, delay_ms);
+    ck_assert_int_eq(evbus_flush(writer, suite_patience(SOON)), 0);
+    reader = server_bus(server, NULL);
+    expect_connected(reader, SOON);
+}
+
+static void end(void)
+{
+    bus_end(reader);
+    bus_end(writer);
+    server_free(server);
+}
+
+static long long sent_bytes(void)
+{
+    static const char name[] = "total_net_output_bytes:";
+    char *info = server_text(server, "INFO stats");
+    long long bytes = atoll(strstr(info, name) + sizeof name - 1);
+    free(info);
+    return bytes;
+}
+
+static int number(const evbus_event *event)
+{
+    return atoi(evbus_event_data(event, NULL) + 1);
+}
+
+static void expect_found(const char *query, int count, int newest, int step)
+{
+    long long before = sent_bytes();
+    evbus_list *list = evbus_history(reader, query, suite_patience(SOON));
+    ck_assert_msg(list != NULL, "%s: %s", query, evbus_last_error());
+    ck_assert_msg(evbus_list_count(list) == count, "%s: %d", query, evbus_list_count(list));
+    for (int i = 0; i < count; i++)
+        ck_assert_int_eq(number(evbus_list_at(list, i)), newest - i * step);
+    evbus_list_free(list);
+    long long bytes = sent_bytes() - before;
+    ck_assert_msg(bytes < FEW_BYTES, "%s: %lld bytes", query, bytes);
+}
+
+static void check_queries(const char *coalesce)
+{
+    begin(coalesce, 0);
+    expect_found("type=a.rare", RARE, EVENTS - EVERY / 2, EVERY);
+    expect_found("type=a.*", RARE, EVENTS - EVERY / 2, EVERY);
+    expect_found("type=glob:?.[q-s]*e limit=2", 2, EVENTS - EVERY / 2, EVERY);
+    expect_found("type=b.>", 0, 0, 0);
+    expect_found("id='\"/id-0007'", 1, 7, 0);
+    expect_found("correlation='\xc3\xa9\\order-4321'", 1, 4321, 0);
+    expect_found("since=2023-11-14T22:13:20.010Z until=2023-11-14T22:13:20.019Z", 10, 19, 1);
+    expect_found("until=1h", 0, 0, 0);
+    end();
+}
+
+START_TEST(queries)
+{
+    check_queries("no");
+    check_queries("yes");
+}
+END_TEST
+
+START_TEST(scheduled_events)
+{
+    begin("no", 3600000);
+    expect_found("waiting=yes type=a.rare", RARE, EVENTS - EVERY / 2, EVERY);
+    expect_found("waiting=yes id='\"/id-0007'", 1, 7, 0);
+    end();
+}
+END_TEST
+
+static int on_rare(evbus_sub *sub, evbus_event *event, void *user)
+{
+    (void)sub;
+    return number(event) != atomic_fetch_add((atomic_int *)user, 1) * EVERY + EVERY / 2;
+}
+
+/* The backlog holds one event, so that every page ends early. */
+static void expect_replay(int gaps)
+{
+    atomic_int count = 0;
+    long long before = sent_bytes();
+    evbus_sub *sub = bus_subscribe(reader, "a.*", "from=all size=1", on_rare, &count);
+    expect_count(&count, RARE, SOON);
+    publish("a.rare", EVENTS + EVERY / 2, 0);
+    expect_stat(reader, "handled", RARE + 1, SOON);
+    bus_unsubscribe(sub);
+    ck_assert_int_eq(count, RARE + 1);
+    ck_assert_int_eq(evbus_stat(reader, "gaps"), gaps);
+    ck_assert_int_lt(sent_bytes() - before, FEW_BYTES);
+}
+
+START_TEST(replays)
+{
+    for (int coalesce = 0; coalesce < 2; coalesce++) {
+        begin(coalesce ? "yes" : "no", 0);
+        expect_replay(0);
+        end();
+    }
+}
+END_TEST
+
+START_TEST(a_gap_among_other_types_is_reported)
+{
+    static const char delete_one[] =
+        "local all = redis.call('XRANGE', KEYS[1], '-', '+', 'COUNT', 100) "
+        "return redis.call('XDEL', KEYS[1], all[100][1])";
+    begin("no", 0);
+    ck_assert_int_eq(server_command(server, "EVAL %s 1 evbus:history:{0}", delete_one), 1);
+    expect_replay(1);
+    end();
+}
+END_TEST
+
+int main(int argc, char **argv)
+{
+    Suite *suite = suite_create("selective reads");
+    suite_add(suite, "queries", queries, 60);
+    suite_add(suite, "scheduled_events", scheduled_events, 60);
+    suite_add(suite, "replays", replays, 60);
+    suite_add(suite, "a_gap_among_other_types_is_reported", a_gap_among_other_types_is_reported,
+              60);
+    return suite_run(suite, argc, argv);
+}
