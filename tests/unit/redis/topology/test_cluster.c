@@ -36,12 +36,15 @@ static void open_cluster(const char *before)
 {
     static char nodes[80];
     snprintf(nodes, sizeof nodes, "%s127.0.0.1:%d", before, scripted_port(server));
-    struct evb_cluster_settings set = {
-        .nodes = nodes,
-        .login = {"", "", "", "test", 0, true, NULL, NULL, NULL, false, false},
-        .tls = {.ca_file = "", .server_name = ""},
-        .max_frame = 1 << 20,
-        .connect_timeout_ms = SOON};
+    struct evb_cluster_settings set = {.nodes = nodes,
+                                       .login = {.username = "",
+                                                 .password = "",
+                                                 .password_file = "",
+                                                 .client_name = "test",
+                                                 .plaintext = true},
+                                       .tls = {.ca_file = "", .server_name = ""},
+                                       .max_frame = 1 << 20,
+                                       .connect_timeout_ms = SOON};
     ck_assert_int_eq(evb_cluster_init(&cluster, &set, &loop, &evb_test_log, &metrics), 0);
     for (int i = 0; i < 2; i++) {
         seat[i] = (struct evb_seat){.slot = i ? 9000 : 5, .found = found, .user = &seat[i]};

@@ -90,12 +90,15 @@ static void setup(void)
         scripted_answer(server[i], "SENTINEL SENTINELS", "*0\r\n", 0);
         names(i, "10.0.0.1", 1, "master");
     }
-    set = (struct evb_sentinel_settings){
-        .hosts = hosts,
-        .master = "mymaster",
-        .connect_timeout_ms = 2000,
-        .login = {"", "", "", "test", 0, true, NULL, NULL, NULL, false, false},
-        .tls = {.ca_file = "", .server_name = ""}};
+    set = (struct evb_sentinel_settings){.hosts = hosts,
+                                         .master = "mymaster",
+                                         .connect_timeout_ms = 2000,
+                                         .login = {.username = "",
+                                                   .password = "",
+                                                   .password_file = "",
+                                                   .client_name = "test",
+                                                   .plaintext = true},
+                                         .tls = {.ca_file = "", .server_name = ""}};
 }
 
 static void teardown(void)
