@@ -220,8 +220,25 @@ static void on_answers(void *user)
     (void)user;
 }
 
-const struct evb_recovery_hooks evb_recover_hooks = {on_entry, on_held, on_gap, on_live,
-                                                     on_answers};
+/* With many subscriptions, matching would cost Redis more than it saves. */
+static const char *wants(struct evb_buf *patterns, void *user)
+{
+    enum { SUBS_MOST = 64 };
+    const struct evb_partition *part = user;
+    struct evb_registry *registry = &part->bus->registry;
+    size_t count = 0;
+    evbus_sub **subs =
+        registry->sub_count <= SUBS_MOST ? evb_registry_list(registry, &count) : NULL;
+    for (size_t i = 0; i < count; i++) {
+        evb_buf_printf(patterns, "%s\n", subs[i]->entry->pattern);
+        evb_sub_unref(subs[i]);
+    }
+    evb_free(subs);
+    return part->prefix;
+}
+
+const struct evb_recovery_hooks evb_recover_hooks = {on_entry, on_held,    on_gap,
+                                                     on_live,  on_answers, wants};
 
 /* A group with a pattern is fed from the history. */
 static bool depends_on_history(const evbus_sub *sub)

@@ -1,5 +1,5 @@
-/* it_history_filter.c - queries and replays transfer the events that match, not the whole history,
- * and still notice a gap. */
+/* it_history_filter.c - queries, replays and recovery transfer the events that match, not the
+ * whole history, and still notice a gap. */
 #include "harness/bus.h"
 #include "harness/suite.h"
 #include "harness/until.h"
@@ -32,14 +32,19 @@ static void publish(const char *type, int i, int64_t delay_ms)
     evbus_event_unref(event);
 }
 
-static void begin(const char *coalesce, int64_t delay_ms)
+static void fill(const char *coalesce, int64_t delay_ms)
 {
-    server = server_start("");
     writer = server_bus(server, "publish.coalesce", coalesce, NULL);
     expect_connected(writer, SOON);
     for (int i = 0; i < EVENTS; i++)
         publish(i % EVERY == EVERY / 2 ? "a.rare" : "a.chatty.x", i, delay_ms);
     ck_assert_int_eq(evbus_flush(writer, suite_patience(SOON)), 0);
+}
+
+static void begin(const char *coalesce, int64_t delay_ms)
+{
+    server = server_start("");
+    fill(coalesce, delay_ms);
     reader = server_bus(server, NULL);
     expect_connected(reader, SOON);
 }
@@ -151,12 +156,41 @@ START_TEST(a_gap_among_other_types_is_reported)
 }
 END_TEST
 
+/* Events of other types do not count towards recovery.max.events. */
+START_TEST(recovery)
+{
+    atomic_int count = 0;
+    server = server_start("");
+    server_command(server, "ACL SETUSER reader on >secret ~* &* +@all");
+    reader = server_bus(server, "redis.username", "reader", "redis.password", "secret",
+                        "reconnect.backoff", "10m", "reconnect.backoff.max", "10m",
+                        "recovery.max.events", "20", NULL);
+    bus_subscribe(reader, "b", NULL, handle_count, &count);
+    evbus_sub *sub = bus_subscribe(reader, "a.*", NULL, on_rare, &count);
+    ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), 0);
+    server_command(server, "ACL SETUSER reader off");
+    server_command(server, "CLIENT KILL USER reader");
+    expect_mode(reader, EVBUS_MODE_DEGRADED, SOON);
+    fill("no", 0);
+    server_command(server, "ACL SETUSER reader on");
+    server_command(server, "ACL LOG RESET");
+    long long before = sent_bytes();
+    ck_assert_int_eq(count, 0);
+    ck_assert_int_eq(evbus_reconnect(reader), 0);
+    expect_stat(reader, "handled", RARE, SOON);
+    ck_assert_int_eq(evbus_stat(reader, "gaps"), 0);
+    ck_assert_int_lt(sent_bytes() - before, FEW_BYTES);
+    end();
+}
+END_TEST
+
 int main(int argc, char **argv)
 {
     Suite *suite = suite_create("selective reads");
     suite_add(suite, "queries", queries, 60);
     suite_add(suite, "scheduled_events", scheduled_events, 60);
     suite_add(suite, "replays", replays, 60);
+    suite_add(suite, "recovery", recovery, 60);
     suite_add(suite, "a_gap_among_other_types_is_reported", a_gap_among_other_types_is_reported,
               60);
     return suite_run(suite, argc, argv);

@@ -226,8 +226,6 @@ static void read_on(struct evb_replay *replay)
     replay->blind = false;
     notice_bus_gaps(replay);
     look_after(replay);
-    replay->reader.filter =
-        (struct evb_filter){.prefix = replay->part->prefix, .pattern = replay->sub->entry->pattern};
     evb_reader_start(&replay->reader);
 }
 
@@ -346,8 +344,15 @@ static void on_latest(const char *error, void *user)
     read_on(replay);
 }
 
-static const struct evb_reader_hooks reader_hooks = {on_entry, on_held, room,
-                                                     on_lost,  on_live, give_up};
+static const char *wants(struct evb_buf *patterns, void *user)
+{
+    const struct evb_replay *replay = user;
+    evb_buf_text(patterns, replay->sub->entry->pattern);
+    return replay->part->prefix;
+}
+
+static const struct evb_reader_hooks reader_hooks = {on_entry, on_held, room, on_lost,
+                                                     on_live,  give_up, wants};
 
 static void stop_reading(struct evb_progress *progress)
 {

@@ -345,7 +345,8 @@ static void ask_entries(struct evb_last *last)
     int64_t room = evb_sub_room(last->sub, left < BATCH ? (int64_t)left : BATCH);
     for (int64_t i = 0; i < room; i++) {
         evb_position_write(last->found[last->next + (size_t)i], at);
-        if (!evb_stream_read(stream_of(last), asks_of(last), at, at, false, 1, NULL, on_entry, last))
+        if (!evb_stream_read(stream_of(last), asks_of(last), at, at, false, 1, NULL, on_entry,
+                             last))
             return;
         last->asked++;
     }

@@ -2,6 +2,7 @@
 #include "redis/history/reader.h"
 #include "base/alloc.h"
 #include "base/clock.h"
+#include "base/map.h"
 #include "event/codec.h"
 #include "event/event.h"
 #include <stdio.h>
@@ -42,6 +43,31 @@ static void seek(struct evb_reader *reader)
     reader->inside = false;
 }
 
+/* Initializes `patterns`, which the filter borrows. Returns their hash, or 0 for all types. */
+static uint64_t make_filter(const struct evb_reader *reader, struct evb_buf *patterns,
+                            struct evb_filter *filter)
+{
+    evb_buf_init(patterns);
+    evb_wants_fn wants = reader->reads_all ? NULL : reader->hooks->wants;
+    const char *prefix = wants ? wants(patterns, reader->user) : NULL;
+    if (!prefix || patterns->failed || !patterns->length)
+        return 0;
+    *filter = (struct evb_filter){.prefix = prefix, .patterns = patterns->data};
+    return evb_hash(patterns->data, patterns->length) | 1;
+}
+
+/* A subscription that began while the page was in flight may need entries that it leaves out. */
+static bool is_outdated(const struct evb_reader *reader)
+{
+    struct evb_buf patterns;
+    struct evb_filter filter;
+    if (!reader->filter)
+        return false;
+    bool outdated = make_filter(reader, &patterns, &filter) != reader->filter;
+    evb_buf_fini(&patterns);
+    return outdated;
+}
+
 /* From the step's own entry on; or what is behind `at`. */
 void evb_reader_go(struct evb_reader *reader)
 {
@@ -53,10 +79,13 @@ void evb_reader_go(struct evb_reader *reader)
     if (reader->inside && reader->link != reader->asks->link->epoch) /* another server, perhaps */
         seek(reader);
     bool seeks = reader->stage == EVB_READER_SEEKS;
-    const struct evb_filter *filter = reader->filter.pattern ? &reader->filter : NULL;
+    struct evb_buf patterns;
+    struct evb_filter filter;
+    reader->filter = make_filter(reader, &patterns, &filter);
     evb_position_write(seeks ? reader->steps[reader->step].at : reader->at, from + 1);
     reader->asked = evb_stream_read(reader->stream, reader->asks, from + seeks, "+", false,
-                                    room + seeks, filter, on_page, reader);
+                                    room + seeks, reader->filter ? &filter : NULL, on_page, reader);
+    evb_buf_fini(&patterns);
 }
 
 /* The newest entry that is older than the step, if there is one. */
@@ -103,7 +132,7 @@ void evb_reader_stop(struct evb_reader *reader)
         evb_asks_forget(reader->asks, reader);
     drop_held(reader);
     reader->run++;
-    reader->running = reader->asked = false;
+    reader->running = reader->asked = reader->reads_all = false;
 }
 
 /* ---- what comes live meanwhile ---- */
@@ -416,6 +445,9 @@ static void on_page(const struct evb_reply *reply, void *user)
         reader->hooks->failed(error ? reply->text : "no page of entries", reader->user);
     } else if (reader->stage == EVB_READER_PROBES) {
         on_probe(reader, reply);
+    } else if (is_outdated(reader)) {
+        reader->reads_all = true; /* frequent changes must not stall it */
+        evb_reader_go(reader);
     } else {
         take_page(reader, reply);
     }

@@ -27,6 +27,10 @@ enum evb_taken {
     EVB_NO_MEMORY /* it comes again with the next evb_reader_go() */
 };
 
+/* Writes the patterns of the wanted types, one per line, and returns the channel prefix. NULL: all
+ * types are wanted. */
+typedef const char *(*evb_wants_fn)(struct evb_buf *patterns, void *user);
+
 struct evb_reader_hooks { /* each may stop the reader, or start it elsewhere */
     /* An entry, in the order of positions. An empty channel stands for all entries up to `at`
      * that the filter has left out. */
@@ -39,6 +43,7 @@ struct evb_reader_hooks { /* each may stop the reader, or start it elsewhere */
     void (*live)(void *user);                              /* from now on what arrives is next */
     /* Redis refuses to be read: to be skipped or stopped. */
     void (*failed)(const char *error, void *user);
+    evb_wants_fn wants; /* NULL: all entries */
 };
 
 enum evb_reader_stage {
@@ -54,7 +59,6 @@ struct evb_reader {
     struct evb_cursor *cursor; /* borrowed: moves with what is handed out */
     const struct evb_reader_hooks *hooks;
     void *user;
-    struct evb_filter filter; /* set after init, if at all: a prefix and a pattern */
 
     enum evb_reader_stage stage;
     struct evb_step steps[EVB_STEPS]; /* to begin at, the newest first */
@@ -68,6 +72,8 @@ struct evb_reader {
     unsigned link;
     bool running;       /* from start to live, failed or stop */
     bool asked;         /* a page is under way */
+    uint64_t filter;    /* hash of that page's patterns; 0: it has all types */
+    bool reads_all;     /* the patterns have changed during this run */
     unsigned run;       /* counts starts and stops */
     evbus_event **held; /* owned array of refs, in the order they came */
     size_t held_count, held_room;

@@ -51,11 +51,11 @@ static void give_up(struct evb_recovery *recovery, struct evb_position from, enu
 }
 
 /* Asked when there is one more entry: what was the last is no gap. */
-static bool beyond_limits(struct evb_recovery *recovery)
+static bool beyond_limits(struct evb_recovery *recovery, bool wanted)
 {
     char why[160];
     int64_t took_ms = evb_clock_mono_ms() - recovery->started_ms;
-    bool events = recovery->entries >= recovery->set.max_events;
+    bool events = wanted && recovery->entries >= recovery->set.max_events;
     if (!events && took_ms < recovery->set.max_ms)
         return false;
     if (events)
@@ -72,9 +72,10 @@ static enum evb_taken on_entry(struct evb_position at, const struct evb_reply *c
                                const struct evb_reply *envelope, void *user)
 {
     struct evb_recovery *recovery = user;
+    bool wanted = channel->length > 0;
     if (recovery->only_verifies)
         skip_rest(recovery);
-    if (!evb_recovery_running(recovery) || beyond_limits(recovery))
+    if (!evb_recovery_running(recovery) || beyond_limits(recovery, wanted) || !wanted)
         return EVB_TAKEN;
     enum evb_taken taken = recovery->hooks->entry(at, channel, envelope, recovery->user);
     recovery->entries += taken == EVB_TAKEN;
@@ -119,8 +120,14 @@ static void on_failed(const char *error, void *user)
     give_up(recovery, heard(recovery), EVB_LOSS_REFUSED, why);
 }
 
-static const struct evb_reader_hooks reader_hooks = {on_entry, on_held, page_room,
-                                                     on_lost,  on_live, on_failed};
+static const char *wants(struct evb_buf *patterns, void *user)
+{
+    const struct evb_recovery *recovery = user;
+    return recovery->hooks->wants ? recovery->hooks->wants(patterns, recovery->user) : NULL;
+}
+
+static const struct evb_reader_hooks reader_hooks = {on_entry, on_held,   page_room, on_lost,
+                                                     on_live,  on_failed, wants};
 
 void evb_recovery_init(struct evb_recovery *recovery, struct evb_stream *stream,
                        struct evb_asks *asks, const struct evb_recovery_settings *settings,

@@ -22,6 +22,7 @@ struct evb_recovery_hooks {
     void (*gap)(const struct evb_gap *gap, void *user);
     void (*live)(void *user);    /* all that there was is delivered */
     void (*answers)(void *user); /* the server runs scripts: who was put off may ask again */
+    evb_wants_fn wants;          /* may be NULL */
 };
 
 struct evb_recovery_settings {

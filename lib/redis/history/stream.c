@@ -534,7 +534,7 @@ static bool call_filtered(struct evb_asks *asks, enum evb_script script, const c
     const char *all[READ_WORDS_MOST + FILTER_WORDS];
     memcpy(all, words, count * sizeof words[0]);
     if (filter) {
-        const char *more[FILTER_WORDS] = {filter->prefix,      filter->pattern,  filter->id,
+        const char *more[FILTER_WORDS] = {filter->prefix,      filter->patterns, filter->id,
                                           filter->correlation, filter->earliest, filter->latest};
         for (size_t i = 0; i < FILTER_WORDS; i++)
             all[count++] = more[i] ? more[i] : "";

@@ -166,7 +166,7 @@ bool evb_stream_fence(struct evb_stream *stream, struct evb_asks *asks, const ch
  * EVBUS_EAWAY (retry later) or EVBUS_ENOTSUP (it lacks the history now: send a plain fence). */
 int evb_stream_fenced(struct evb_stream *stream, const struct evb_reply *reply);
 struct evb_filter { /* see redis/scripts/filter.lua; borrowed texts, each of which may be NULL */
-    const char *prefix, *pattern;
+    const char *prefix, *patterns;
     const char *id, *correlation;
     const char *earliest, *latest;
 };

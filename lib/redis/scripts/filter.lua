@@ -1,19 +1,27 @@
 -- Leaves out events that the caller would discard. It may let others through, so the caller checks again.
 --
--- Six arguments from ARGV[filter_at] on, each of which may be "" or absent: the channel prefix, a pattern, two texts
--- that the envelope must contain, and the earliest and latest timestamp.
+-- Six arguments from ARGV[filter_at] on, each of which may be "" or absent: the channel prefix, patterns (one
+-- per line), two texts that the envelope must contain, and the earliest and latest timestamp.
 
 -- with match
-local filter = {}
-for i, name in ipairs({'prefix', 'pattern', 'id', 'correlation', 'earliest', 'latest'}) do
+local filter = {cost = 0} -- of matching so far, as bytes of events that take as long to read
+for i, name in ipairs({'prefix', 'patterns', 'id', 'correlation', 'earliest', 'latest'}) do
   filter[name] = ARGV[filter_at + i - 1] ~= '' and ARGV[filter_at + i - 1]
+end
+
+local function any_matches(event_type)
+  for pattern in string.gmatch(filter.patterns, '[^\n]+') do
+    if pattern == event_type or string.find(pattern, '[*>:]') and type_matches(pattern, event_type) then return true end
+  end
+  return false
 end
 
 local verdicts = {}
 local function wants_channel(channel)
+  if not filter.patterns then return true end
   if verdicts[channel] == nil then
-    verdicts[channel] = not filter.pattern or
-        type_matches(filter.pattern, string.sub(channel, #(filter.prefix or '') + 1))
+    verdicts[channel] = any_matches(string.sub(channel, #(filter.prefix or '') + 1))
+    filter.cost = filter.cost + #filter.patterns * 8
   end
   return verdicts[channel]
 end

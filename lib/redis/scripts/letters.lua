@@ -2,7 +2,7 @@
 --
 -- KEYS   the seven of unread.lua
 -- ARGV   "store" or "history", where to begin, where to end, a group or "", the id of a letter or of its event
---        or "", and optionally the arguments of filter.lua, whose pattern is for the type that failed
+--        or "", and optionally the arguments of filter.lua, whose patterns are for the type that failed
 -- reply  {"more" or "end", "", the last entry that it looked at or "0-0", 0,
 --        position, channel, envelope, position, ...}. A letter without a position has its entry's id instead.
 

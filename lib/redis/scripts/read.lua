@@ -6,7 +6,7 @@
 -- reply  {"more" or "end", epoch, last position, entries before this stream was made (only where
 --        the first entry is not the next), position, channel, envelope, position, ...}
 --        Reading back: {"more" or "end", "", the oldest position left out or "0-0", 0, ...}
---        Reading forward, only the filter's pattern applies. Consecutive events that it leaves out
+--        Reading forward, only the filter's patterns apply. Consecutive events that it leaves out
 --        share one row, so that the caller still notices a gap: last position, "", first position.
 --        If the position to begin with is inclusive, the first entry is never left out.
 --
@@ -61,8 +61,8 @@ local large = tonumber(known[4] or 0) > (first == '' and before or number_of(fir
 local at, page, spent, seen, told, entries = 4, 1, 0, 0, 0
 
 local function spend(channel, event)
-  local size = #channel + #event + 64
-  room, spent = room - size, spent + size
+  local size = #channel + #event + 64 + filter.cost
+  room, spent, filter.cost = room - size, spent + size, 0
 end
 
 local function is_wanted(entry)

@@ -85,8 +85,18 @@ static void reader_failed(const char *error, void *user)
     evb_reader_skip(&reader);
 }
 
-static const struct evb_reader_hooks reader_hooks = {reader_entry, reader_held, reader_room,
-                                                     reader_lost,  reader_live, reader_failed};
+static const char *wanted; /* NULL: all types */
+
+static const char *reader_wants(struct evb_buf *patterns, void *user)
+{
+    (void)user;
+    if (wanted)
+        evb_buf_text(patterns, wanted);
+    return "p:";
+}
+
+static const struct evb_reader_hooks reader_hooks = {
+    reader_entry, reader_held, reader_room, reader_lost, reader_live, reader_failed, reader_wants};
 
 static void begin(void)
 {
@@ -94,6 +104,7 @@ static void begin(void)
     come_up_keeping();
     when_ready = NULL;
     room = 1000;
+    wanted = NULL;
     evb_reader_init(&reader, &redis.stream, &redis.asks, &cursor, &reader_hooks, &room);
 }
 
@@ -298,6 +309,22 @@ START_TEST(to_the_end)
     ck_assert_str_eq(keeper_last(keeper, KEEPER_READ),
                      "EVALSHA 2 evbus:history:{0} evbus:history:{0}:state (1000005-5 1 + 2 "
                      "1048576 ");
+}
+END_TEST
+
+START_TEST(a_page_for_outdated_patterns_is_read_again)
+{
+    happen("p2");
+    wanted = "a";
+    read_from(0, true);
+    expect_quiet("e1 e2 live ");
+    ck_assert_ptr_nonnull(strstr(keeper_last(keeper, KEEPER_READ), " p: a "));
+    int before = keeper_count(keeper, KEEPER_READ);
+    read_from(0, true);
+    wanted = "a\nb";
+    expect_quiet("e1 e2 live ");
+    ck_assert_int_eq(keeper_count(keeper, KEEPER_READ), before + 2);
+    ck_assert_ptr_null(strstr(keeper_last(keeper, KEEPER_READ), " p: "));
 }
 END_TEST
 
@@ -567,6 +594,7 @@ int main(void)
     tcase_set_timeout(tests, 60);
     tcase_add_checked_fixture(tests, begin, end);
     tcase_add_test(tests, to_the_end);
+    tcase_add_test(tests, a_page_for_outdated_patterns_is_read_again);
     tcase_add_loop_test(tests, an_epoch_behind, 0, 2);
     tcase_add_loop_test(tests, goes_on_where_it_was, 0, (int)EVB_COUNT(steps));
     tcase_add_test(tests, missed_until_it_is_had);
