@@ -264,8 +264,8 @@ int evbus_sub_on_free(evbus_sub *sub, evbus_free_fn fn);
 /* Waits until Redis has confirmed the subscription. EVBUS_EDENIED: Redis refused it. */
 int evbus_sub_wait(evbus_sub *sub, int timeout_ms);
 const char *evbus_sub_pattern(const evbus_sub *sub);
-/* name: "delivered", "failed", "dropped", "queued", "peak", "polled", "leading" or "slow"; -1 for
- * other names. */
+/* name: "delivered", "failed", "dropped", "queued", "peak", "polled", "leading", "lag_ms" or
+ * "slow"; -1 for other names. */
 int64_t evbus_sub_stat(const evbus_sub *sub, const char *name);
 /* Releases the handle. Outside handlers, no handler runs after it has returned. */
 int evbus_unsubscribe(evbus_sub *sub);

@@ -230,7 +230,7 @@ static char *take_report(struct evb_buf *buf, bool failed)
 static void write_sub(struct evb_buf *out, const evbus_sub *sub)
 {
     static const char *const stats[] = {"delivered", "failed", "dropped", "queued",
-                                        "peak",      "polled", "leading"};
+                                        "peak",      "polled", "leading", "lag_ms"};
     static const char *const wires[] = {"local", "pending", "live", "refused"};
     pthread_mutex_lock(&sub->entry->registry->lock);
     int wire = sub->scope & EVB_FROM_REDIS ? sub->entry->wire : EVB_WIRE_NONE;

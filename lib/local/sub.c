@@ -877,6 +877,8 @@ int64_t evbus_sub_stat(const evbus_sub *sub, const char *name)
         return atomic_load(&sub->dropped);
     if (!strcmp(name, "polled"))
         return atomic_load(&sub->extra->polled);
+    if (!strcmp(name, "lag_ms"))
+        return sub->extra->lag_ms ? sub->extra->lag_ms(sub) : 0;
     if (!strcmp(name, "leading"))
         return atomic_load(&sub->extra->leading);
     pthread_mutex_t *lock = (pthread_mutex_t *)&sub->lock;

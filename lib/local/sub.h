@@ -83,6 +83,8 @@ struct evb_sub_extra { /* what only features need: most subscriptions have none 
     void (*ended)(evbus_sub *sub); /* with `explicit`: it has ended; no lock is held */
     /* With a checkpoint: the event with this evb_seen_key() is handled. Any thread. Else NULL. */
     void (*handled)(evbus_sub *sub, uint64_t key);
+    /* The statistic "lag_ms". Any thread. NULL: it never reads the history. */
+    int64_t (*lag_ms)(const evbus_sub *sub);
     _Atomic uint64_t replaying; /* bits: partitions whose history it reads for itself now */
     _Atomic int64_t polled;
     _Atomic int64_t leading;         /* its fencing number while it leads; 0: it does not */

@@ -501,6 +501,14 @@ bool evb_progress_checkpoint(struct evb_progress *progress, struct evb_position 
     return true;
 }
 
+uint64_t evb_progress_pending_ms(struct evb_progress *progress)
+{
+    pthread_mutex_lock(&progress->lock);
+    uint64_t ms = evb_list_empty(&progress->placed) ? 0 : pending_of(progress->placed.next)->at.ms;
+    pthread_mutex_unlock(&progress->lock);
+    return ms;
+}
+
 bool evb_progress_is_unsaved(struct evb_progress *progress)
 {
     pthread_mutex_lock(&progress->lock);

@@ -37,6 +37,7 @@ struct evb_replay {
     unsigned gaps;           /* of the bus's recovery, as far as `progress` knows of them */
     _Atomic uint64_t
         read_ms; /* any thread: when the last event that it has read was kept; 0: none */
+    _Atomic uint64_t unread_ms; /* any thread: the server's time where it reads; 0: it does not */
 };
 
 static struct evbus *bus_of(const struct evb_replay *replay)
@@ -258,6 +259,8 @@ static enum evb_taken on_entry(struct evb_position at, const struct evb_reply *c
     evbus_event_unref(event);
     if (taken == EVB_TAKEN)
         atomic_store(&replay->read_ms, at.ms);
+    if (replay->reader.running)
+        atomic_store(&replay->unread_ms, at.ms);
     if (is_over(replay))
         evb_reader_stop(&replay->reader);
     return taken;
@@ -307,6 +310,7 @@ static void on_live(void *user)
     replay->proofs = recovery_of(replay)->proofs;
     replay->polls = replay->polls || is_starved(replay);
     notice_bus_gaps(replay);
+    atomic_store(&replay->unread_ms, 0);
     bool lagged = replay->lags;
     replay->lags = false;
     if (lagged && !lags(replay->sub))
@@ -356,7 +360,10 @@ static const struct evb_reader_hooks reader_hooks = {on_entry, on_held, room, on
 
 static void stop_reading(struct evb_progress *progress)
 {
-    evb_reader_stop(&evb_container(progress, struct evb_replay, progress)->reader);
+    struct evb_replay *replay = evb_container(progress, struct evb_replay, progress);
+    evb_reader_stop(&replay->reader);
+    if (progress->checkpoints) /* another process may take over; else its pending events count */
+        atomic_store(&replay->unread_ms, 0);
 }
 
 static bool has_bus_events(struct evb_progress *progress)
@@ -485,6 +492,7 @@ static void fall_behind(struct evb_replay *replay, const evbus_event *event)
         replay->progress.origin.ms =
             (uint64_t)evb_recovery_server_ms(recovery_of(replay), replay->sub->created_ms);
     evb_progress_fall_behind(&replay->progress, event);
+    atomic_store(&replay->unread_ms, event->position.ms);
     replay->lags = true;
     evb_sub_lag(replay->sub, true);
     read_on(replay);
@@ -526,6 +534,19 @@ static bool take(evbus_sub *sub, evbus_event *event, unsigned how, struct evb_th
     return false;
 }
 
+static int64_t unhandled_age_ms(const evbus_sub *sub)
+{
+    int64_t most_ms = 0, now_ms = evb_clock_us() / 1000;
+    EACH_REPLAY(sub, replay) {
+        uint64_t at_ms = evb_progress_pending_ms(&replay->progress);
+        at_ms = at_ms ? at_ms : atomic_load(&replay->unread_ms);
+        int64_t server_ms = now_ms - atomic_load(&replay->part->clock_ahead_ms);
+        if (at_ms && at_ms < (uint64_t)(server_ms - most_ms))
+            most_ms = server_ms - (int64_t)at_ms;
+    }
+    return most_ms;
+}
+
 /* ---- a subscription begins and ends ---- */
 
 /* `part` NULL: its types lie in all partitions. `state`: see evb_progress_init(). */
@@ -550,6 +571,7 @@ static int prepare(evbus_sub *sub, struct evb_partition *part, const struct evb_
                         &replay->progress.cursor, &reader_hooks, replay);
     }
     sub->extra->part[EVB_PART_replay] = all;
+    sub->extra->lag_ms = unhandled_age_ms;
     sub->take = take;
     EACH_REPLAY(sub, replay)
         if (from->kind == EVB_MOMENT_LAST &&
