@@ -175,6 +175,95 @@ START_TEST(finds_keys_of_version_0_1_among_many_others)
 }
 END_TEST
 
+static void expect_tool(const char *words, int status, const char *part)
+{
+    char command[600];
+    snprintf(command, sizeof command, "%s -s %s -X 'key.prefix=a[b]*:' %s", program_built("evbus"),
+             server->socket, words);
+    struct program *tool = program_start(NULL, (char *[]){"sh", "-c", command, NULL});
+    program_end(tool);
+    ck_assert_msg(tool->status == status && (strstr(tool->out, part) || strstr(tool->err, part)),
+                  "%s: exit %d: %s%s", words, tool->status, tool->out, tool->err);
+    program_free(tool);
+}
+
+START_TEST(tool_lists_and_deletes)
+{
+    begin(STANDALONE);
+    expect_tool("durables", 0, "no durable subscriptions");
+    evbus *worker = open_bus();
+    subscribe(worker, "order.*", "durable=audit");
+    subscribe(worker, "tick", "leader=boss");
+    expect_tool("durables", 0, "audit  order.*");
+    expect_tool("leaders", 0, evbus_node(worker));
+    expect_tool("leaders --json", 0, "[{\"kind\":\"leader\",\"name\":\"boss\"");
+    expect_tool("leaders boss", 2, "unexpected argument");
+    expect_tool("durables delete", 2, "delete NAME");
+    expect_tool("durables delete audit", 2, "confirm with --yes");
+    expect_tool("durables delete audit --yes", 1, "is held by");
+    ck_assert_int_eq(evbus_close(worker, WAIT), 0);
+    bus_end(worker);
+    expect_tool("durables delete audit --yes --json", 0, "\"changed\":true");
+    expect_tool("durables delete audit --yes", 1, "there is no durable subscription audit");
+    end();
+}
+END_TEST
+
+START_TEST(tool_cancels_a_scheduled_event)
+{
+    char words[100];
+    begin(STANDALONE);
+    evbus_event *event = evbus_event_new("trial.ended");
+    evbus_event_set_delay(event, 3600000);
+    ck_assert_int_ge(evbus_publish_event(admin, event, 0), 0);
+    ck_assert_int_eq(evbus_flush(admin, WAIT), 0);
+    snprintf(words, sizeof words, "cancel --json trial.ended %s", evbus_event_id(event));
+    evbus_event_unref(event);
+    expect_tool("cancel trial.ended", 2, "requires a TYPE and an ID");
+    expect_tool(words, 0, "\"cancelled\":true");
+    expect_tool(words, 1, "no scheduled event");
+    end();
+}
+END_TEST
+
+static const char *const lagging[] = {"durable=audit", "leader=boss ack=explicit", "from=all"};
+
+static bool lags(void *sub)
+{
+    return evbus_sub_stat(sub, "lag_ms") >= 100;
+}
+
+static bool has_caught_up(void *sub)
+{
+    return evbus_sub_stat(sub, "lag_ms") == 0;
+}
+
+START_TEST(statistic_shows_the_lag_until_it_has_caught_up)
+{
+    evbus_event *event;
+    begin(STANDALONE);
+    evbus *worker = open_bus();
+    evbus_queue *queue = evbus_queue_open(worker, "size=4");
+    evbus_sub *sub = evbus_queue_subscribe(queue, "job", lagging[_i], 0);
+    ck_assert_msg(evbus_sub_wait(sub, WAIT) == 0, "%s", evbus_last_error());
+    ck_assert_int_eq(evbus_sub_stat(sub, "lag_ms"), 0);
+    publish("job", 40);
+    ck_assert(until(lags, sub, 15000));
+    for (int i = 0; i < 40; i++) {
+        ck_assert_int_eq(evbus_queue_next(queue, WAIT, &event, NULL), 1);
+        if (strstr(lagging[_i], "explicit"))
+            evbus_event_ack(event);
+        evbus_event_unref(event);
+    }
+    ck_assert_int_eq(evbus_queue_next(queue, 0, &event, NULL), 0);
+    ck_assert(until(has_caught_up, sub, 15000));
+    evbus_unsubscribe(sub);
+    evbus_queue_free(queue);
+    bus_end(worker);
+    end();
+}
+END_TEST
+
 int main(int argc, char **argv)
 {
     Suite *suite = suite_create("durables");
@@ -182,7 +271,10 @@ int main(int argc, char **argv)
     tcase_set_timeout(each, 120);
     tcase_add_loop_test(each, lists_holders_and_lags_and_deletes_only_released_names, 0,
                         TOPOLOGIES);
+    tcase_add_loop_test(each, statistic_shows_the_lag_until_it_has_caught_up, 0, 3);
     suite_add_tcase(suite, each);
+    suite_add(suite, "tool", tool_lists_and_deletes, 60);
+    suite_add(suite, "cancel", tool_cancels_a_scheduled_event, 60);
     suite_add(suite, "rare", other_types_are_no_lag, 60);
     suite_add(suite, "old", finds_keys_of_version_0_1_among_many_others, 60);
     return suite_run(suite, argc, argv);

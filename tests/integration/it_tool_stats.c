@@ -1,4 +1,4 @@
-/* it_tool_stats.c - evbus stats of a running bus, evbus bench, and evbus tail on a terminal. */
+/* it_tool_stats.c - evbus stats of a running bus, evbus bench, terminals and closed pipes. */
 #include "harness/bus.h"
 #include "harness/program.h"
 #include "harness/suite.h"
@@ -111,6 +111,47 @@ START_TEST(tail_on_a_terminal)
 }
 END_TEST
 
+static struct program *shell(const char *launcher, const char *words)
+{
+    char command[500];
+    snprintf(command, sizeof command, "TERM=xterm %s -s %s %s",
+             program_built("evbus"), server->socket, words);
+    char *piped[] = {"bash", "-o", "pipefail", "-c", command, NULL};
+    char *terminal[] = {"script", "-qc", command, "/dev/null", NULL};
+    return program_start(NULL, strcmp(launcher, "script") == 0 ? terminal : piped);
+}
+
+static const struct {
+    const char *words;
+    int status;
+} endless[] = {{"stats --watch $ADDRESS | head -n 1", 0},
+               {"tail | true", 0},
+               {"pub --wait --count 2 --interval 1h a | head -n 1", 1},
+               {"bench --rate 1 | true", 1}};
+
+START_TEST(long_commands_end_with_their_reader)
+{
+    evbus *bus = server_bus(server, "http.listen", address, NULL);
+    setenv("ADDRESS", address, 1);
+    struct program *program = shell("bash", endless[_i].words);
+    ck_assert_int_eq(program_end(program), endless[_i].status);
+    program_free(program);
+    bus_end(bus);
+}
+END_TEST
+
+START_TEST(progress_appears_only_on_a_terminal)
+{
+    struct program *piped = shell("bash", "pub --count 3 --interval 700ms a");
+    struct program *terminal = shell("script", "pub --count 2 --interval 1h a");
+    program_expect_out(terminal, "evbus: publishing: 1 of 2, ");
+    ck_assert_int_eq(program_end(piped), 0);
+    ck_assert_str_eq(piped->err, "");
+    program_free(terminal);
+    program_free(piped);
+}
+END_TEST
+
 int main(int argc, char **argv)
 {
     Suite *suite = suite_create("tool: stats");
@@ -120,6 +161,8 @@ int main(int argc, char **argv)
     tcase_add_test(tests, stats);
     tcase_add_test(tests, bench);
     tcase_add_loop_test(tests, tail_on_a_terminal, 0, 2);
+    tcase_add_loop_test(tests, long_commands_end_with_their_reader, 0, 4);
+    tcase_add_test(tests, progress_appears_only_on_a_terminal);
     suite_add_tcase(suite, tests);
     return suite_run(suite, argc, argv);
 }

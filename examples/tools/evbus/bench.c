@@ -1,6 +1,7 @@
 /* bench.c - evbus bench: how fast events pass through this Redis. Main thread; the handler: the
  * receiving bus's loop. */
 #include "cli.h"
+#include "progress.h"
 #include <semaphore.h>
 #include <stdatomic.h>
 #include <stdio.h>
@@ -93,7 +94,7 @@ static int publish_all(struct bench *bench)
             cli_error("%s", evbus_last_error());
             return CLI_ERROR;
         }
-        i++;
+        progress_set(++i);
     }
     return CLI_OK;
 }
@@ -190,6 +191,7 @@ static int run(struct cli *cli, int argc, char **argv)
     int status = isolate(cli);
     if (status == CLI_OK)
         status = prepare(cli, &bench);
+    progress_begin(cli, PROGRESS_QUERY, "publishing", bench.events);
     int64_t begun_us = now_us();
     if (status == CLI_OK)
         status = publish_all(&bench);
@@ -200,8 +202,10 @@ static int run(struct cli *cli, int argc, char **argv)
                   (long long)bench.events);
         status = CLI_TIMEOUT;
     }
+    int64_t spent_us = now_us() - begun_us;
+    progress_end();
     if (status == CLI_OK)
-        report(cli, &bench, now_us() - begun_us);
+        report(cli, &bench, spent_us);
     evbus_free(bench.from);
     evbus_free(bench.to);
     evbus_unsubscribe(bench.sub);

@@ -1,12 +1,14 @@
 /* cli.c - flags and help. Main thread. */
 #include "cli.h"
 #include "print.h"
+#include "progress.h"
 #include <errno.h>
 #include <getopt.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <strings.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -79,7 +81,10 @@ __attribute__((format(printf, 1, 0))) static void say(const char *format, va_lis
     char line[1024];
     vsnprintf(line, sizeof line, format, args);
     print_scrub(line);
+    flockfile(stderr);
+    progress_erase();
     fprintf(stderr, "evbus: %s\n", line);
+    funlockfile(stderr);
 }
 
 void cli_error(const char *format, ...)
@@ -119,6 +124,42 @@ int cli_usage(const char *command, const char *format, ...)
     cli_error("%s", line);
     fprintf(stderr, "evbus: try 'evbus help%s%s'\n", command ? " " : "", command ? command : "");
     return CLI_USAGE;
+}
+
+int cli_fail(void)
+{
+    cli_error("%s", evbus_last_error());
+    switch (evbus_last_code()) {
+    case EVBUS_EINVAL:
+        return CLI_USAGE;
+    case EVBUS_EAWAY:
+        return CLI_DEGRADED;
+    case EVBUS_EAUTH:
+    case EVBUS_EDENIED:
+        return CLI_REFUSED;
+    case EVBUS_ETIMEDOUT:
+        return CLI_TIMEOUT;
+    default:
+        return CLI_ERROR;
+    }
+}
+
+int cli_confirm(const char *command, const char *format, ...)
+{
+    char action[900], answer[8];
+    va_list args;
+    va_start(args, format);
+    vsnprintf(action, sizeof action, format, args);
+    va_end(args);
+    if (!isatty(STDIN_FILENO))
+        return cli_usage(command, "%s: confirm with --yes", action);
+    cli_error("%s", action);
+    fputs("Continue? [y/N] ", stderr);
+    if (fgets(answer, sizeof answer, stdin) &&
+        (strcasecmp(answer, "y\n") == 0 || strcasecmp(answer, "yes\n") == 0))
+        return CLI_OK;
+    cli_error("cancelled");
+    return CLI_ERROR;
 }
 
 /* ---- help ---- */

@@ -79,6 +79,10 @@ void cli_help_command(const struct cli_command *command);
 void cli_error(const char *format, ...) __attribute__((format(printf, 1, 2)));
 void cli_note(const struct cli *cli, const char *format, ...) __attribute__((format(printf, 2, 3)));
 int cli_usage(const char *command, const char *format, ...) __attribute__((format(printf, 2, 3)));
+/* Prints evbus_last_error(), and returns the exit status for evbus_last_code(). */
+int cli_fail(void);
+/* Describes a destructive action, and asks on a terminal whether to continue. CLI_OK: yes. */
+int cli_confirm(const char *command, const char *format, ...) __attribute__((format(printf, 2, 3)));
 
 /* "250ms" "2s" "5m" "1h" "2d"; a bare number is seconds, "0.5" too. 0, or -1 after cli_error(). */
 int cli_duration(const char *text, int64_t least_ms, int64_t most_ms, int64_t *ms);
@@ -96,5 +100,6 @@ int cli_why_away(const evbus *bus, char *out, size_t room);
 extern const struct cli_command cli_pub, cli_sub, cli_tail, cli_request, cli_reply, cli_history,
     cli_dead, cli_groups, cli_health, cli_config, cli_demo, cli_demo_peer, cli_doctor,
     cli_completion, cli_stats, cli_bench;
+extern const struct cli_command cli_durables, cli_leaders, cli_cancel;
 
 #endif

@@ -2,6 +2,8 @@
  * thread. */
 #include "cli.h"
 #include "print.h"
+#include "progress.h"
+#include "signals.h"
 #include <jansson.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -14,6 +16,7 @@ struct dead {
     const char *type, *group, *since, *limit;
     bool all;
     int64_t wait_ms;
+    const struct cli *cli;
     evbus *bus;
 };
 
@@ -42,24 +45,6 @@ static int take(void *state, int letter, char *value)
     return cli_duration(value, 1, INT32_MAX, &dead->wait_ms);
 }
 
-static int fail(void)
-{
-    cli_error("%s", evbus_last_error());
-    switch (evbus_last_code()) {
-    case EVBUS_EINVAL:
-        return CLI_USAGE;
-    case EVBUS_EAWAY:
-        return CLI_DEGRADED;
-    case EVBUS_EAUTH:
-    case EVBUS_EDENIED:
-        return CLI_REFUSED;
-    case EVBUS_ETIMEDOUT:
-        return CLI_TIMEOUT;
-    default:
-        return CLI_ERROR;
-    }
-}
-
 /* ---- finding ---- */
 
 static void put_option(FILE *out, const char *key, const char *value)
@@ -70,7 +55,7 @@ static void put_option(FILE *out, const char *key, const char *value)
     evbus_string_free(quoted);
 }
 
-/* `id` NULL: all that the flags choose. NULL: an error, for fail(). */
+/* `id` NULL: all that the flags choose. NULL: an error, for cli_fail(). */
 static evbus_list *find(const struct dead *dead, const char *id, const char *limit)
 {
     char *query = NULL;
@@ -84,8 +69,11 @@ static evbus_list *find(const struct dead *dead, const char *id, const char *lim
     put_option(out, "group", dead->group);
     put_option(out, "since", dead->since);
     put_option(out, "limit", dead->limit ? dead->limit : limit);
+    progress_begin(dead->cli, dead->cli->inspects ? PROGRESS_QUERY : PROGRESS_CHANGE,
+                   "reading dead letters", 0);
     evbus_list *list =
         fclose(out) == 0 ? evbus_history(dead->bus, query, (int)dead->wait_ms) : NULL;
+    progress_end();
     free(query);
     return list;
 }
@@ -142,7 +130,7 @@ static int list_letters(struct cli *cli, struct dead *dead)
 {
     evbus_list *list = find(dead, NULL, "50");
     if (!list)
-        return fail();
+        return cli_fail();
     int count = evbus_list_count(list);
     for (int i = count - 1; cli->json && i >= 0; i--)
         print_json(stdout, evbus_list_at(list, i));
@@ -204,7 +192,7 @@ static int show(struct cli *cli, struct dead *dead, const char *id)
 {
     evbus_list *list = find(dead, id, "100");
     if (!list)
-        return fail();
+        return cli_fail();
     int count = evbus_list_count(list);
     for (int i = 0; i < count; i++) {
         if (cli->json) {
@@ -231,11 +219,7 @@ static void print_result(const struct cli *cli, const evbus_event *letter, const
     if (cli->json) {
         json_t *row = json_pack("{s:s, s:s?, s:s}", "letter", evbus_event_id(letter), "event",
                                 evbus_event_attr(letter, "dead.id"), "result", result);
-        char *text = row ? json_dumps(row, JSON_COMPACT) : NULL;
-        if (text)
-            print_json_text(stdout, text);
-        free(text);
-        json_decref(row);
+        print_json_take(stdout, row);
         return;
     }
     printf("%s ", result);
@@ -258,7 +242,7 @@ static void settle(const struct cli *cli, const struct dead *dead, const evbus_e
                          : evbus_dead_drop(dead->bus, letter, wait_ms);
     if (rc < 0) {
         tally->failed++;
-        tally->status = fail();
+        tally->status = cli_fail();
         return;
     }
     *(rc ? &tally->done : &tally->before) += 1;
@@ -269,14 +253,23 @@ static void settle_all(const struct cli *cli, const struct dead *dead, struct ta
 {
     evbus_list *list = find(dead, NULL, "100000");
     if (!list) {
-        tally->status = fail();
+        tally->status = cli_fail();
         return;
     }
-    for (int i = evbus_list_count(list) - 1; i >= 0; i--) {
+    int count = evbus_list_count(list);
+    progress_begin(cli, PROGRESS_ROWS, tally->back ? "retrying" : "dropping", count);
+    for (int i = count - 1; i >= 0; i--) {
+        if (!signals_pause(-1, 0)) {
+            cli_error("the output was closed: stopped with %d dead letters left", i + 1);
+            tally->status = CLI_ERROR;
+            break;
+        }
         settle(cli, dead, evbus_list_at(list, i), tally);
+        progress_set(count - i);
         if (tally->status == CLI_DEGRADED || tally->status == CLI_TIMEOUT)
             break; /* the others would wait as long */
     }
+    progress_end();
     evbus_list_free(list);
     cli_note(cli, "%d %s, %d settled before, %d failed", tally->done,
              tally->back ? "retried" : "dropped", tally->before, tally->failed);
@@ -290,7 +283,7 @@ static void settle_one(const struct cli *cli, const struct dead *dead, const cha
     if (count == 1) {
         settle(cli, dead, evbus_list_at(list, 0), tally);
     } else if (count < 0) {
-        tally->status = fail();
+        tally->status = cli_fail();
     } else if (count == 0) {
         tally->status = not_found(id);
     } else {
@@ -350,7 +343,7 @@ static int go(struct cli *cli, struct dead *dead, const char *verb)
 
 static int run(struct cli *cli, int argc, char **argv)
 {
-    struct dead dead = {.wait_ms = 5000};
+    struct dead dead = {.wait_ms = 5000, .cli = cli};
     if (cli_parse(cli, &cli_dead, argc, argv, take, &dead) != 0)
         return cli->status;
     if (cli->count < 1)

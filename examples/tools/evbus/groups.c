@@ -28,17 +28,6 @@ static int take(void *state, int letter, char *value)
     return 0;
 }
 
-static int fail(void)
-{
-    int code = evbus_last_code();
-    cli_error("%s", evbus_last_error());
-    return code == EVBUS_EINVAL      ? CLI_USAGE
-           : code == EVBUS_EAWAY     ? CLI_DEGRADED
-           : code == EVBUS_EDENIED   ? CLI_REFUSED
-           : code == EVBUS_ETIMEDOUT ? CLI_TIMEOUT
-                                     : CLI_ERROR;
-}
-
 static const char *text_of(json_t *group, const char *key)
 {
     const char *text = json_string_value(json_object_get(group, key));
@@ -126,7 +115,7 @@ static int ask(const struct cli *cli, evbus *bus, int64_t wait_ms)
     if (status != CLI_OK)
         return status;
     char *text = evbus_groups_json(bus, cli->count ? cli->words[0] : NULL, (int)wait_ms);
-    status = text ? print(cli, text) : fail();
+    status = text ? print(cli, text) : cli_fail();
     evbus_string_free(text);
     return status;
 }
@@ -137,7 +126,7 @@ static int run(struct cli *cli, int argc, char **argv)
     if (cli_parse(cli, &cli_groups, argc, argv, take, &groups) != 0)
         return cli->status;
     if (cli->count > 1)
-        return groups_control(cli, groups.wait_ms, groups.yes, fail);
+        return groups_control(cli, groups.wait_ms, groups.yes);
     if (groups.yes)
         return cli_usage("groups", "--yes applies only to purge TYPE GROUP and delete TYPE GROUP");
     evbus *bus = cli_open(cli);

@@ -1,12 +1,10 @@
 /* groups_control.c - evbus groups pause, resume, purge, delete and limit. Main thread. */
 #include "groups_control.h"
 #include "print.h"
+#include "progress.h"
 #include <jansson.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
-#include <strings.h>
-#include <unistd.h>
 
 enum { CONNECT_MS = 5000, PURGE_MS = 600000 };
 
@@ -31,36 +29,12 @@ static const struct verb *find(const char *name)
     return NULL;
 }
 
-static int confirm(const struct cli *cli, const struct verb *verb)
-{
-    char answer[8];
-    if (!isatty(STDIN_FILENO))
-        return cli_usage("groups", "groups %s removes %s: confirm with --yes", verb->name,
-                         verb->removes);
-    cli_error("group %s of %s: %s removes %s", cli->words[2], cli->words[1], verb->name,
-              verb->removes);
-    fputs("Continue? [y/N] ", stderr);
-    if (fgets(answer, sizeof answer, stdin) &&
-        (strcasecmp(answer, "y\n") == 0 || strcasecmp(answer, "yes\n") == 0))
-        return CLI_OK;
-    cli_error("cancelled");
-    return CLI_ERROR;
-}
-
 static int print_as_json(const struct cli *cli, const struct verb *verb, int result)
 {
     json_t *row = json_pack("{s:s, s:s, s:s, s:o}", "type", cli->words[1], "group", cli->words[2],
                             "command", verb->name, verb->removes ? "removed" : "changed",
                             verb->removes ? json_integer(result) : json_boolean(result));
-    char *text = row ? json_dumps(row, JSON_COMPACT) : NULL;
-    int status = text ? CLI_OK : CLI_ERROR;
-    if (text)
-        print_json_text(stdout, text);
-    else
-        cli_error("no memory");
-    free(text);
-    json_decref(row);
-    return status;
+    return print_json_take(stdout, row) ? CLI_OK : CLI_ERROR;
 }
 
 static int print_as_text(const struct cli *cli, const struct verb *verb, int result, int64_t limit)
@@ -84,14 +58,16 @@ static int print_as_text(const struct cli *cli, const struct verb *verb, int res
 static int execute(const struct cli *cli, evbus *bus, const struct verb *verb, int64_t limit,
                    int wait_ms)
 {
+    progress_begin(cli, PROGRESS_CHANGE, verb->name, 0);
     int result = verb->run ? verb->run(bus, cli->words[1], cli->words[2], wait_ms)
                            : evbus_group_limit(bus, cli->words[1], cli->words[2], limit, wait_ms);
+    progress_end();
     if (result < 0)
         return result;
     return cli->json ? print_as_json(cli, verb, result) : print_as_text(cli, verb, result, limit);
 }
 
-int groups_control(struct cli *cli, int64_t wait_ms, bool yes, int (*fail)(void))
+int groups_control(struct cli *cli, int64_t wait_ms, bool yes)
 {
     const struct verb *verb = find(cli->words[0]);
     if (!verb)
@@ -103,7 +79,10 @@ int groups_control(struct cli *cli, int64_t wait_ms, bool yes, int (*fail)(void)
     int64_t limit = verb->run || !strcmp(cli->words[3], "none") ? 0 : cli_number(cli->words[3]);
     if (limit < 0)
         return cli_usage("groups", "the limit \"%s\" is neither a number nor none", cli->words[3]);
-    int status = verb->removes && !yes ? confirm(cli, verb) : CLI_OK;
+    int status = CLI_OK;
+    if (verb->removes && !yes)
+        status = cli_confirm("groups", "group %s of %s: %s removes %s", cli->words[2],
+                             cli->words[1], verb->name, verb->removes);
     if (status != CLI_OK)
         return status;
     cli->inspects = false;
@@ -113,7 +92,7 @@ int groups_control(struct cli *cli, int64_t wait_ms, bool yes, int (*fail)(void)
         wait_ms = verb->run == evbus_group_purge ? PURGE_MS : CONNECT_MS;
     if (status == CLI_OK)
         status = execute(cli, bus, verb, limit, (int)wait_ms);
-    status = status < 0 ? fail() : status;
+    status = status < 0 ? cli_fail() : status;
     evbus_free(bus);
     return status;
 }

@@ -4,7 +4,7 @@
 #include "cli.h"
 
 /* Runs the subcommand in cli->words, at least two of them. `wait_ms` 0: the default. Returns the
- * exit code, which `fail` supplies for an error of the library. */
-int groups_control(struct cli *cli, int64_t wait_ms, bool yes, int (*fail)(void));
+ * exit code. */
+int groups_control(struct cli *cli, int64_t wait_ms, bool yes);
 
 #endif

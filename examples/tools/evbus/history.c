@@ -1,6 +1,7 @@
 /* history.c - evbus history: events that were, or the trace of one correlation id. Main thread. */
 #include "cli.h"
 #include "print.h"
+#include "progress.h"
 #include "trace.h"
 #include <stdio.h>
 #include <stdlib.h>
@@ -125,24 +126,6 @@ static int print_list(const struct cli *cli, const struct history *history, cons
     return count ? CLI_OK : nothing(cli, history);
 }
 
-static int fail(void)
-{
-    cli_error("%s", evbus_last_error());
-    switch (evbus_last_code()) {
-    case EVBUS_EINVAL:
-        return CLI_USAGE;
-    case EVBUS_EAWAY:
-        return CLI_DEGRADED;
-    case EVBUS_EAUTH:
-    case EVBUS_EDENIED:
-        return CLI_REFUSED;
-    case EVBUS_ETIMEDOUT:
-        return CLI_TIMEOUT;
-    default:
-        return CLI_ERROR;
-    }
-}
-
 /* Asked without waiting first: a query that is wrong needs no Redis to say so. */
 static int ask(const struct cli *cli, const struct history *history, evbus *bus, const char *query)
 {
@@ -151,10 +134,12 @@ static int ask(const struct cli *cli, const struct history *history, evbus *bus,
         int status = cli_connect(bus, history->wait_ms);
         if (status != CLI_OK)
             return status;
+        progress_begin(cli, PROGRESS_QUERY, "reading the history", 0);
         list = evbus_history(bus, query, (int)history->wait_ms);
+        progress_end();
     }
     if (!list)
-        return fail();
+        return cli_fail();
     int status = print_list(cli, history, list);
     evbus_list_free(list);
     return status;

@@ -43,6 +43,19 @@ static void put_safe(FILE *out, const char *text, size_t length, bool json)
     }
 }
 
+bool print_json_take(FILE *out, json_t *value)
+{
+    char *text = value ? json_dumps(value, JSON_COMPACT) : NULL;
+    json_decref(value);
+    if (!text) {
+        fputs("evbus: cannot encode the result as JSON\n", stderr);
+        return false;
+    }
+    print_json_text(out, text);
+    free(text);
+    return true;
+}
+
 void print_text(FILE *out, const char *text)
 {
     text = text && text[0] ? text : "-";

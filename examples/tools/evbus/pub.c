@@ -4,6 +4,8 @@
 #include "cli.h"
 #include "input.h"
 #include "print.h"
+#include "progress.h"
+#include "signals.h"
 #include <errno.h>
 #include <inttypes.h>
 #include <jansson.h>
@@ -12,6 +14,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <time.h>
+#include <unistd.h>
 
 enum { WINDOW = 1024, READ_MAX = 256 << 20 };
 enum {
@@ -192,10 +195,7 @@ static void print_report(struct pub *pub, const char *id)
                                outcome_name(outcome), "receivers",
                                receivers >= 0 ? json_integer(receivers) : json_null(), "error",
                                error ? json_string(evbus_strerror(error)) : json_null());
-    char *text = report ? json_dumps(report, JSON_COMPACT) : NULL;
-    print_json_text(stdout, text ? text : "");
-    free(text);
-    json_decref(report);
+    print_json_take(stdout, report);
 }
 
 /* ---- publishing ---- */
@@ -221,12 +221,18 @@ static evbus_event *build(struct pub *pub, const char *data, size_t length)
     return NULL;
 }
 
-static void pause_between(const struct pub *pub)
+/* False: the reader of the reports has gone. Without --wait there is no output, and no reader. */
+static bool pause_between(const struct pub *pub)
 {
+    if (pub->published > 0 && pub->wait) {
+        fflush(stdout);
+        return signals_pause(-1, pub->interval_ms);
+    }
     struct timespec pause = {.tv_sec = pub->interval_ms / 1000,
                              .tv_nsec = pub->interval_ms % 1000 * 1000000};
     if (pub->published > 0 && pub->interval_ms > 0)
         nanosleep(&pause, NULL);
+    return true;
 }
 
 static int64_t setting(const struct pub *pub, const char *key)
@@ -305,11 +311,14 @@ static int publish(struct pub *pub, const char *data, size_t length, int64_t lin
     int rc = wait_for_room(pub, pub->wait ? 1 : window(pub));
     if (rc != CLI_OK)
         return rc;
-    pause_between(pub);
+    if (!pause_between(pub)) {
+        cli_error("the output was closed: stopped after %" PRId64 " events", pub->published);
+        return CLI_ERROR;
+    }
     evbus_event *event = build(pub, data, length);
     rc = event ? publish_event(pub, event) : evbus_last_code();
     if (rc == 0)
-        pub->published++;
+        progress_set(++pub->published);
     if (rc == 0 && pub->wait)
         rc = wait_below(pub, 1);
     if (rc == CLI_OK && pub->wait)
@@ -375,6 +384,10 @@ static int publish_input(struct pub *pub, const char *data)
         cli_error("%s: %s", pub->file, strerror(errno));
         return CLI_ERROR;
     }
+    bool reads_stdin = pub->file ? strcmp(pub->file, "-") == 0 : pub->lines;
+    if (!reads_stdin || !isatty(STDIN_FILENO)) /* else it would overwrite what is typed */
+        progress_begin(pub->cli, pub->wait ? PROGRESS_ROWS : PROGRESS_CHANGE, "publishing",
+                       pub->lines ? 0 : pub->count);
     if (pub->lines) {
         rc = publish_lines(pub, in);
         goto out;
@@ -398,6 +411,7 @@ static int finish(struct pub *pub, int status)
 {
     if (status == CLI_OK)
         status = wait_for_room(pub, 1);
+    progress_end();
     evbus_close(pub->bus, 0);
     evbus_free(pub->bus); /* after it no report runs */
     if (status != CLI_OK)

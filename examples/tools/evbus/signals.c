@@ -2,6 +2,8 @@
 #include "signals.h"
 #include <errno.h>
 #include <fcntl.h>
+#include <limits.h>
+#include <poll.h>
 #include <signal.h>
 #include <unistd.h>
 
@@ -55,4 +57,19 @@ bool signals_drain(void)
         for (ssize_t i = 0; i < n; i++)
             end = end || bytes[i] == 'e';
     return end;
+}
+
+bool signals_poll(int fd, bool watches_stdout, int64_t ms)
+{
+    struct pollfd fds[] = {{.fd = watches_stdout ? STDOUT_FILENO : -1}, /* errors only */
+                           {.fd = fd, .events = POLLIN},
+                           {.fd = pipe_fds[0], .events = POLLIN}};
+    return poll(fds, 3, ms < INT_MAX ? (int)ms : INT_MAX) > 0 && fds[0].revents;
+}
+
+bool signals_pause(int fd, int64_t ms)
+{
+    bool closed = signals_poll(fd, true, ms);
+    signals_drain();
+    return !closed && !end_signal;
 }

@@ -5,7 +5,6 @@
 #include <errno.h>
 #include <jansson.h>
 #include <netdb.h>
-#include <poll.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -183,7 +182,10 @@ static void print_subs(const json_t *now)
                (long long)number(sub, "failed"), (long long)number(sub, "dropped"),
                (long long)number(sub, "queued"));
         print_text(stdout, json_string_value(json_object_get(sub, "pattern")));
-        printf("%s\n", json_is_true(json_object_get(sub, "slow")) ? "  SLOW" : "");
+        printf("%s", json_is_true(json_object_get(sub, "slow")) ? "  SLOW" : "");
+        if (number(sub, "lag_ms") >= 1000)
+            printf("  %lld s behind", (long long)number(sub, "lag_ms") / 1000);
+        putchar('\n');
     }
 }
 
@@ -244,12 +246,8 @@ static int run(struct cli *cli, int argc, char **argv)
         return CLI_ERROR;
     }
     int status = look(cli, &stats);
-    while (stats.watch && status == CLI_OK) {
-        struct pollfd ends = {.fd = signals_fd(), .events = POLLIN};
-        if (poll(&ends, 1, 1000) > 0 && signals_drain())
-            break;
+    while (stats.watch && status == CLI_OK && signals_pause(-1, 1000))
         status = look(cli, &stats);
-    }
     json_decref(stats.before);
     return status;
 }

@@ -8,7 +8,6 @@
 #include <errno.h>
 #include <inttypes.h>
 #include <jansson.h>
-#include <poll.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -288,11 +287,6 @@ static void on_timeout(struct sub *sub)
 
 static void loop(struct sub *sub)
 {
-    struct pollfd fds[] = {
-        {.fd = evbus_queue_fd(sub->queue), .events = POLLIN},
-        {.fd = signals_fd(), .events = POLLIN},
-        {.fd = STDOUT_FILENO, .events = 0}, /* POLLERR: nobody reads any more */
-    };
     while (!sub->over) {
         int64_t left_ms = sub->wait_ms < 0 ? -1 : sub->start_ms + sub->wait_ms - cli_now_ms();
         if (sub->wait_ms >= 0 && left_ms <= 0) {
@@ -301,11 +295,7 @@ static void loop(struct sub *sub)
         }
         if (!sub->listening && (left_ms < 0 || left_ms > TICK_MS))
             left_ms = TICK_MS;
-        poll(fds, 3, (int)(left_ms > 1000000 ? 1000000 : left_ms));
-        if (fds[2].revents & (POLLERR | POLLHUP | POLLNVAL))
-            stop(sub, CLI_OK);
-        signals_drain();
-        if (signals_end())
+        if (!signals_pause(evbus_queue_fd(sub->queue), left_ms))
             stop(sub, CLI_OK);
         drain(sub);
         if (!sub->over && !sub->listening)

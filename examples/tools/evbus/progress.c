@@ -1,0 +1,102 @@
+/* progress.c - the thread that draws the status line. */
+#include "progress.h"
+#include "signals.h"
+#include <inttypes.h>
+#include <pthread.h>
+#include <stdatomic.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/eventfd.h>
+#include <unistd.h>
+
+enum { DELAY_MS = 1000, TICK_MS = 200 };
+
+static struct {
+    /* fixed while the thread runs */
+    bool running, visible, exits;
+    pthread_t thread;
+    int stop_fd;
+    const char *what;
+    int64_t total, start_ms;
+
+    _Atomic int64_t done;
+    bool drawn; /* under the lock of stderr */
+} line;
+
+void progress_erase(void)
+{
+    if (line.drawn)
+        fputs("\r\033[K", stderr);
+    line.drawn = false;
+}
+
+static void erase(void)
+{
+    flockfile(stderr);
+    progress_erase();
+    funlockfile(stderr);
+}
+
+static void draw(int64_t elapsed_ms)
+{
+    char count[64] = "";
+    int64_t done = atomic_load(&line.done);
+    if (line.total > 0)
+        snprintf(count, sizeof count, "%" PRId64 " of %" PRId64 ", ", done, line.total);
+    else if (done > 0)
+        snprintf(count, sizeof count, "%" PRId64 ", ", done);
+    flockfile(stderr);
+    fprintf(stderr, "\r\033[Kevbus: %s: %s%" PRId64 " s", line.what, count, elapsed_ms / 1000);
+    line.drawn = true;
+    funlockfile(stderr);
+}
+
+static void *run(void *unused)
+{
+    eventfd_t count;
+    while (eventfd_read(line.stop_fd, &count) != 0) {
+        if (signals_poll(line.stop_fd, line.exits, TICK_MS)) {
+            erase();
+            _exit(CLI_ERROR); /* as when writing the result fails */
+        }
+        int64_t elapsed_ms = cli_now_ms() - line.start_ms;
+        if (line.visible && elapsed_ms >= DELAY_MS)
+            draw(elapsed_ms);
+    }
+    return unused;
+}
+
+void progress_begin(const struct cli *cli, enum progress_kind kind, const char *what, int64_t total)
+{
+    const char *term = getenv("TERM");
+    line.visible = isatty(STDERR_FILENO) && !cli->quiet && !(term && strcmp(term, "dumb") == 0) &&
+                   !(kind == PROGRESS_ROWS && isatty(STDOUT_FILENO));
+    line.exits = kind == PROGRESS_QUERY;
+    line.what = what;
+    line.total = total;
+    line.start_ms = cli_now_ms();
+    atomic_store(&line.done, 0);
+    line.stop_fd = line.visible || line.exits ? eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK) : -1;
+    if (line.stop_fd < 0)
+        return;
+    line.running = pthread_create(&line.thread, NULL, run, NULL) == 0;
+    if (!line.running)
+        close(line.stop_fd);
+}
+
+void progress_set(int64_t done)
+{
+    atomic_store_explicit(&line.done, done, memory_order_relaxed);
+}
+
+void progress_end(void)
+{
+    if (!line.running)
+        return;
+    eventfd_write(line.stop_fd, 1);
+    pthread_join(line.thread, NULL);
+    close(line.stop_fd);
+    line.running = false;
+    erase();
+}
