@@ -209,7 +209,7 @@ static bool ask_lag(struct durables *all)
     struct evb_redis *redis = &all->base.part->redis;
     char from[EVB_POSITION_TEXT + 1] = "(";
     evb_position_write(all->rows[all->next]->at, from + 1);
-    return evb_stream_read(&redis->stream, &redis->asks, from, "+", false, 1, evb_admin_reply,
+    return evb_stream_read(&redis->stream, &redis->asks, from, "+", false, 1, NULL, evb_admin_reply,
                            &all->base);
 }
 
