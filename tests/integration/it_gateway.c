@@ -1,10 +1,12 @@
 /* it_gateway.c - evbus-gateway, used as by browsers and curl, against a real server. */
+#include "harness/bus.h"
 #include "harness/certs.h"
 #include "harness/program.h"
 #include "harness/server.h"
 #include "harness/suite.h"
 #include "harness/until.h"
 #include "harness/web.h"
+#include <glob.h>
 #include <netinet/in.h>
 #include <signal.h>
 #include <stdarg.h>
@@ -158,6 +160,168 @@ START_TEST(history_for_older_readers)
     answers(found, "200", "\"metadata\":{\"bookingId\":789}");
     answers(found, "200", ",\"userId\":\"user123\"");
     ck_assert_ptr_null(strstr(found, "\"attrs\""));
+    publish("{\"type\":\"b\",\"source\":\"web\",\"k\":1,\"payload\":2}");
+    answers(curl("/api/events/history?eventType=b", NULL), "200", "\"attrs\":{\"source\":\"web\"}");
+    ends_well();
+}
+END_TEST
+
+/* Members of a request body, and what the stored event then contains. */
+static const char *const fields[][2] = {
+    {"\"id\":12345678901234567890,\"payload\":1", "\"attrs\":{\"id\":12345678901234567890}"},
+    {"\"id\":\"x\",\"ttl\":5,\"payload\":1", "\"attrs\":{\"id\":\"x\",\"ttl\":5}"},
+    {"\"attrs\":{\"k\":1.10},\"payload\":1", "\"attrs\":{\"attrs\":{\"k\":1.10}}"},
+    {"\"timestamp\":17,\"version\":2,\"data\":1", "{\"timestamp\":17,\"version\":2},\"data\":1"},
+    {"\"data\":1,\"payload\":2,\"metadata\":3", "{\"data\":1,\"metadata\":3},\"data\":2"},
+    {"\"payload\":null,\"data\":4", "\"data\":4"},
+    {"\"payload\":null,\"metadata\":5", "{\"metadata\":5},\"data\":null"},
+    {"\"payload\":\"a\\u0000\\\"\",\"none\":null", "\"data\":\"a\\u0000\\\"\""},
+    {"\"a.b\":1,\"c\\\\\":2,\"\\u0064\":3,\"0\":4", "{\"a.b\":1,\"c\\\\\":2,\"d\":3,\"0\":4}"},
+    {" \"k\" :\n-1e2 , \"é\"\t: true ", "{\"k\":-1e2,\"é\":true}"},
+    {"\"correlationId\":42", "\"correlationId\":\"42\""},
+    {"\"correlationId\":[7]", "\"attrs\":{\"correlationId\":[7]}"},
+    {"\"options\":{\"priority\":1}", "\"attrs\":{\"options\":{\"priority\":1}}"},
+    {"\"options\":{\"localOnly\":1}", "\"attrs\":{\"options\":{\"localOnly\":1}}"},
+};
+
+START_TEST(publish_keeps_every_field)
+{
+    char text[1024];
+    start(NULL);
+    for (size_t i = 0; i < sizeof fields / sizeof fields[0]; i++) {
+        snprintf(text, sizeof text, "{\"type\":\"t%zu\",%s}", i, fields[i][0]);
+        publish(text);
+        snprintf(text, sizeof text, "/api/events/history?eventType=t%zu", i);
+        answers(curl(text, NULL), "200", fields[i][1]);
+    }
+    int length = sprintf(text, "{\"type\":\"a\"");
+    for (int i = 0; i < 65; i++)
+        length += sprintf(text + length, ",\"k%d\":1", i);
+    strcpy(text + length, "}");
+    answers(curl("/api/events/publish", "-d", text, NULL), "400", "at most 64 attributes");
+    ends_well();
+}
+END_TEST
+
+START_TEST(expect_continue_is_answered)
+{
+    start("--body-bytes", "64", NULL);
+    answers(curl("/api/events/publish", "-i", "-H", "Expect: 100-Continue", "--expect100-timeout",
+                 "30", "-d", "{\"type\":\"a\"}", NULL),
+            "201", "HTTP/1.1 100 Continue\r\n\r\nHTTP/1.1 201");
+    answers(curl("/nothing", "-i", "-H", "Expect: 100-continue", "-d", "{}", NULL), "404",
+            "connection: close");
+    answers(curl("/api/events/publish", "-i0", "-H", "Expect: 100-continue", "-d",
+                 "{\"type\":\"a\"}", NULL),
+            "201 HTTP/1.1 201", "success");
+    ends_well();
+}
+END_TEST
+
+START_TEST(h2c_upgrade_is_declined)
+{
+    start(NULL);
+    answers(curl("/health/live", "--http2", NULL), "200", "live");
+    answers(curl("/api/events/publish", "--http2", "-d", "{\"type\":\"a\"}", NULL), "201", "true");
+    answers(curl("/stats", "--http2", "-H", "Host: elsewhere.example", NULL), "403", "--tokens");
+    ends_well();
+}
+END_TEST
+
+START_TEST(large_headers_are_accepted)
+{
+    static char cookie[60000], parameter[5000];
+    snprintf(cookie, sizeof cookie, "Cookie: a=%059000d", 0);
+    snprintf(parameter, sizeof parameter, "other=%04000d&limit=7", 0);
+    start(NULL);
+    answers(curl("/health/live", "-H", cookie, NULL), "200", "live");
+    answers(curl("/api/events/history", "-Gd", parameter, NULL), "200", "\"limit\":7,");
+    ends_well();
+}
+END_TEST
+
+START_TEST(every_response_has_cors_headers)
+{
+    static const char page[] = "Origin: https://app.example",
+                      allowed[] = "access-control-allow-origin: https://app.example\r\n";
+    static const char *const paths[][2] = {
+        {"/health/live", "200"}, {"/health/ready", "200"},       {"/", "200"},
+        {"/nothing", "404"},     {"/api/events/publish", "405"}, {"/ws", "426"},
+        {"/stats", "200"},       {"/events?type=a..b", "400"}};
+    start("--origin", "https://app.example", NULL);
+    for (size_t i = 0; i < sizeof paths / sizeof paths[0]; i++) {
+        answers(curl(paths[i][0], "-i", "-H", page, NULL), paths[i][1], allowed);
+        answers(curl(paths[i][0], "-iXOPTIONS", "-H", page, NULL), "200", allowed);
+    }
+    answers(curl("/stats", "-i", "-H", page, "-H", "Host: elsewhere.example", NULL), "403",
+            allowed);
+    const char *other = curl("/health/live", "-i", "-H", "Origin: https://other.example", NULL);
+    answers(other, "200", "live");
+    ck_assert_ptr_null(strstr(other, "access-control"));
+    answers(curl("/stats", "-XOPTIONS", "-H", "Origin: https://other.example", NULL), "403",
+            "--origin");
+    ends_well();
+}
+END_TEST
+
+/* Reads at most this much of a response; 0 at its end. */
+static size_t download(struct web *web, size_t most)
+{
+    static char bytes[65536];
+    ssize_t got = recv(web->fd, bytes, most < sizeof bytes ? most : sizeof bytes, 0);
+    return got > 0 ? (size_t)got : 0;
+}
+
+static size_t open_files(void)
+{
+    char pattern[64];
+    glob_t found;
+    snprintf(pattern, sizeof pattern, "/proc/%d/fd/*", (int)gateway->pid);
+    ck_assert_int_eq(glob(pattern, 0, NULL, &found), 0);
+    size_t count = found.gl_pathc;
+    globfree(&found);
+    return count;
+}
+
+/* Starts a response that exceeds the kernel's buffers. */
+static struct web *begin_download(size_t *missing)
+{
+    struct web *web = web_get(port, "/api/events/history?limit=64", "");
+    web_read(web, "content-length: ");
+    *missing = strtoul(web_read(web, "\r\n\r\n"), NULL, 10);
+    ck_assert_uint_gt(*missing, 7000000);
+    *missing -= web->length;
+    return web;
+}
+
+/* At full scale, the slow reader outlasts the 16 seconds that a history request may wait. */
+START_TEST(download_lasts_while_the_client_reads)
+{
+    static char data[120100];
+    size_t missing, unread, got;
+    snprintf(data, sizeof data, "\"%0120000d\"", 0);
+    start("--slow", "2", NULL);
+    evbus *bus = server_bus(server, NULL);
+    for (int i = 0; i < 64; i++)
+        ck_assert_int_ge(evbus_publish(bus, "a", data), 0);
+    ck_assert_int_eq(evbus_flush(bus, suite_patience(10000)), 0);
+    evbus_free(bus);
+    struct web *stalled = begin_download(&unread);
+    size_t files = open_files();
+    struct web *slow = begin_download(&missing);
+    for (int i = 0; i < suite_scaled(180); i++) {
+        missing -= download(slow, 4096);
+        usleep(100000);
+    }
+    while (missing > 0 && (got = download(slow, missing)) > 0)
+        missing -= got;
+    ck_assert_uint_eq(missing, 0);
+    web_free(slow);
+    struct wait wait = wait_for(6000);
+    while (open_files() >= files && wait_more(&wait))
+        ;
+    ck_assert_uint_lt(open_files(), files);
+    web_free(stalled);
     ends_well();
 }
 END_TEST
@@ -165,6 +329,8 @@ END_TEST
 static const struct {
     const char *path, *body, *status, *part;
 } refusals[] = {
+    {"/api/events/publish", "{\"type\":\"a\\u0000b\"}", "400", "NUL"},
+    {"/api/events/publish", "{\"type\":\"a\",\"k\":\"a\\u0000b\"}", "400", "NUL"},
     {"/api/events/publish", "{\"payload\":1}", "400", "needs a \\\"type\\\""},
     {"/api/events/publish", "[]", "400", "must be an object"},
     {"/api/events/publish", "{\"type\"", "400", "not JSON"},
@@ -196,8 +362,8 @@ START_TEST(refuses_with_a_reason)
     answers(curl("/events", "-H", "Last-Event-ID: last", NULL), "400", "Last-Event-ID");
     answers(curl("/stats", "-H", "Origin: http://elsewhere.example", NULL), "403", "--origin");
     answers(curl("/stats", "-H", "Host: elsewhere.example", NULL), "403", "--tokens");
-    answers(curl("/stats", NULL), "200", "\"http_refused\":18,");
-    answers(curl("/metrics", NULL), "200", "evbus_gateway_http_refused_total 18\n");
+    answers(curl("/stats", NULL), "200", "\"http_refused\":20,");
+    answers(curl("/metrics", NULL), "200", "evbus_gateway_http_refused_total 20\n");
     ends_well();
 }
 END_TEST
@@ -777,6 +943,12 @@ int main(int argc, char **argv)
     }
     add(suite, "publishes_and_finds", publishes_and_finds);
     add(suite, "history_for_older_readers", history_for_older_readers);
+    add(suite, "publish_keeps_every_field", publish_keeps_every_field);
+    add(suite, "expect_continue_is_answered", expect_continue_is_answered);
+    add(suite, "h2c_upgrade_is_declined", h2c_upgrade_is_declined);
+    add(suite, "large_headers_are_accepted", large_headers_are_accepted);
+    add(suite, "every_response_has_cors_headers", every_response_has_cors_headers);
+    add(suite, "download_lasts_while_the_client_reads", download_lasts_while_the_client_reads);
     add(suite, "refuses_with_a_reason", refuses_with_a_reason);
     add(suite, "input_that_comes_too_early", input_that_comes_too_early);
     add(suite, "health_while_redis_is_away", health_while_redis_is_away);

@@ -6,6 +6,7 @@
 #include <time.h>
 
 enum { LIMIT_MOST = 1000, ANSWER_MOST = 8 << 20 };
+enum { BODY_FLAGS = JSON_REJECT_DUPLICATES | JSON_ALLOW_NUL | JSON_DECODE_INT_AS_REAL };
 
 void time_text(char *text, size_t room)
 {
@@ -39,56 +40,100 @@ static const char *mode_name(const evbus *bus)
 
 /* ---- POST /api/events/publish ---- */
 
-/* Keys with the event's data, the first of which counts, and keys that are no attributes. */
-static const char *const data_keys[] = {"payload", "data", "metadata"};
-static const char *const own_keys[] = {"type", "options", "correlationId"};
-
+/* The key of the event's data; NULL: none. A null payload yields to "data". */
 static const char *data_key(const json_t *body)
 {
-    for (size_t i = 0; i < sizeof data_keys / sizeof data_keys[0]; i++)
-        if (json_object_get(body, data_keys[i]))
-            return data_keys[i];
-    return NULL;
-}
-
-static int set_attribute(evbus_event *event, const char *key, const json_t *value,
-                         const evbus_event *envelope)
-{
-    for (size_t i = 0; i < sizeof own_keys / sizeof own_keys[0]; i++)
-        if (strcmp(own_keys[i], key) == 0)
-            return 0;
-    if (json_is_string(value))
-        return evbus_event_set_attr(event, key, json_string_value(value));
-    const char *text = evbus_event_attr(envelope, key);
-    if (!text)
-        text = evbus_event_field(envelope, key); /* without data, all is data */
-    return text ? evbus_event_set_attr_json(event, key, text) : 0;
-}
-
-/* The library reads the body once more, as the envelope of an event: so data and numbers keep the
- * text that they have there. NULL: evbus_last_error() says why. */
-static evbus_event *event_of(const struct request *request, json_t *body)
-{
-    size_t length = 0;
-    json_t *value;
-    const char *key, *data_at = data_key(body);
-    const char *correlation = json_string_value(json_object_get(body, "correlationId"));
-    evbus_event *event = evbus_event_new(json_string_value(json_object_get(body, "type")));
-    evbus_event *envelope =
-        event ? evbus_event_from_json(request->body, request->body_length) : NULL;
-    const char *data = envelope && data_at ? evbus_event_data(envelope, &length) : NULL;
-    int rc = envelope ? 0 : -1;
+    const json_t *payload = json_object_get(body, "payload"), *data = json_object_get(body, "data");
+    if (payload && !(json_is_null(payload) && data))
+        return "payload";
     if (data)
-        rc = evbus_event_set_json(event, data, length);
-    if (rc == 0 && correlation)
-        rc = evbus_event_set_correlation(event, correlation);
-    json_object_foreach(body, key, value) if (rc == 0 && (!data_at || strcmp(key, data_at) != 0))
-        rc = set_attribute(event, key, value, envelope);
-    evbus_event_unref(envelope);
-    if (rc == 0)
-        return event;
-    evbus_event_unref(event);
-    return NULL;
+        return "data";
+    return json_object_get(body, "metadata") ? "metadata" : NULL;
+}
+
+/* Whether the gateway acts on everything in "options". */
+static bool are_known_options(json_t *options)
+{
+    const char *key;
+    json_t *value;
+    json_object_foreach(options, key, value)
+    {
+        if ((strcmp(key, "localOnly") != 0 && strcmp(key, "redisOnly") != 0) ||
+            !(json_is_boolean(value) || json_is_null(value)))
+            return false;
+    }
+    return json_is_object(options);
+}
+
+/* A member of the body. Its text is as the client wrote it, so that numbers keep their digits. */
+struct member {
+    json_t *key, *value; /* owned */
+    const char *text;
+    size_t length;
+};
+
+/* Reads the next key or value of an object that is known to be valid. NULL: no memory. */
+static json_t *read_next(const char **at, const char *end)
+{
+    json_error_t error;
+    json_t *json = json_loadb(*at, (size_t)(end - *at),
+                              BODY_FLAGS | JSON_DECODE_ANY | JSON_DISABLE_EOF_CHECK, &error);
+    *at += json ? error.position : 0;
+    return json;
+}
+
+static bool read_member(const char **at, const char *end, struct member *member)
+{
+    *at += strcspn(*at, "\"");
+    member->key = read_next(at, end);
+    *at += strspn(*at, " \t\r\n:");
+    member->text = *at;
+    member->value = member->key ? read_next(at, end) : NULL;
+    member->length = (size_t)(*at - member->text);
+    return member->value;
+}
+
+/* A member that has no meaning of its own becomes an attribute. Null stands for absent. */
+static int set_member(evbus_event *event, const struct member *member, const char *data_at)
+{
+    json_t *value = member->value;
+    const char *key = json_string_value(member->key), *string = json_string_value(value);
+    if (data_at && strcmp(key, data_at) == 0)
+        return evbus_event_set_json(event, member->text, member->length);
+    if (string && strlen(string) != json_string_length(value))
+        return evbus_set_error(EVBUS_EINVAL, "only the payload may contain a NUL character");
+    if (json_is_null(value) || strcmp(key, "type") == 0 ||
+        (strcmp(key, "options") == 0 && are_known_options(value)))
+        return 0;
+    char *text = string ? strdup(string) : strndup(member->text, member->length);
+    int rc;
+    if (!text)
+        rc = evbus_set_error(EVBUS_ENOMEM, "out of memory");
+    else if (strcmp(key, "correlationId") == 0 && (string || json_is_number(value)))
+        rc = evbus_event_set_correlation(event, text);
+    else if (string)
+        rc = evbus_event_set_attr(event, key, text);
+    else
+        rc = evbus_event_set_attr_json(event, key, text);
+    free(text);
+    return rc;
+}
+
+/* False: refused. */
+static bool fill_event(struct request *request, evbus_event *event, const json_t *body)
+{
+    const char *at = request->body, *end = at + request->body_length, *data_at = data_key(body);
+    for (size_t i = 0; i < json_object_size(body) && request->status == 0; i++) {
+        struct member member;
+        if (!read_member(&at, end, &member))
+            request_refuse(request, 503, "out of memory");
+        else if (set_member(event, &member, data_at) != 0)
+            request_refuse(request, evbus_last_code() == EVBUS_ENOMEM ? 503 : 400, "\"%.255s\": %s",
+                           json_string_value(member.key), evbus_last_error());
+        json_decref(member.key);
+        json_decref(member.value);
+    }
+    return request->status == 0;
 }
 
 /* Events for everyone take the way through Redis to this gateway's clients, too: so they come in
@@ -122,9 +167,12 @@ static void publish(struct request *request, json_t *body)
         request_refuse(request, 400, "localOnly and redisOnly exclude each other");
         return;
     }
-    evbus_event *event = event_of(request, body);
-    int rc = event ? evbus_publish_event(bus, event, flags_of(bus, local_only, redis_only)) : 0;
-    if (!event || rc < 0) {
+    evbus_event *event = evbus_event_new(type);
+    if (event && !fill_event(request, event, body)) {
+        evbus_event_unref(event);
+        return;
+    }
+    if (!event || evbus_publish_event(bus, event, flags_of(bus, local_only, redis_only)) < 0) {
         request_refuse_error(request, evbus_last_code(), evbus_last_error());
     } else {
         request->gateway->figures.published++;
@@ -142,9 +190,7 @@ static void publish(struct request *request, json_t *body)
 void api_publish(struct request *request)
 {
     json_error_t error;
-    json_t *body =
-        json_loadb(request->body, request->body_length,
-                   JSON_REJECT_DUPLICATES | JSON_ALLOW_NUL | JSON_DECODE_INT_AS_REAL, &error);
+    json_t *body = json_loadb(request->body, request->body_length, BODY_FLAGS, &error);
     if (!body)
         request_refuse(request, 400, "the body is not JSON: line %d, column %d: %s", error.line,
                        error.column, error.text);
@@ -193,7 +239,7 @@ static bool read_search(struct request *request, struct search *search)
 }
 
 /* Puts data and attributes where the messages of the bus have them (wire.data, wire.attributes),
- * for readers that know these messages. */
+ * for readers that know these messages. An attribute whose name is taken stays in "attrs". */
 static void arrange(json_t *event, const char *data_key, bool is_beside)
 {
     json_t *data = json_object_get(event, "data");
@@ -201,10 +247,16 @@ static void arrange(json_t *event, const char *data_key, bool is_beside)
         json_object_set(event, data_key, data);
         json_object_del(event, "data");
     }
-    if (is_beside) {
-        json_object_update_missing(event, json_object_get(event, "attrs"));
-        json_object_del(event, "attrs");
+    json_t *attrs = is_beside ? json_object_get(event, "attrs") : NULL, *value;
+    const char *name;
+    void *next;
+    json_object_foreach_safe(attrs, next, name, value)
+    {
+        if (!json_object_get(event, name) && json_object_set(event, name, value) == 0)
+            json_object_del(attrs, name);
     }
+    if (attrs && json_object_size(attrs) == 0)
+        json_object_del(event, "attrs");
 }
 
 static void print_event(FILE *out, const evbus_event *event, const evbus_config *config)

@@ -4,6 +4,8 @@
  * Any page that a browser shows can send requests to 127.0.0.1. Browsers tell the page's origin,
  * which has to be the gateway itself or one that --origin names. A page can also give its own name
  * the address 127.0.0.1; so without tokens, the gateway answers only to names of this machine.
+ *
+ * A reverse proxy that sends such a name cannot be told from a local program.
  */
 #include "guard.h"
 #include "client.h"
@@ -50,21 +52,19 @@ static bool is_from_here(const struct gateway *gateway, struct lws *wsi, struct 
         snprintf(pass->refusal, sizeof pass->refusal, "the Host or Origin header is too long");
         return false;
     }
+    if (origin[0] && is_named(&gateway->settings, origin, false))
+        snprintf(pass->origin, sizeof pass->origin, "%s", origin);
     if (!gateway->tokens && !is_loopback(host) && !is_named(&gateway->settings, host, true)) {
         snprintf(pass->refusal, sizeof pass->refusal,
                  "without --tokens, the gateway answers only to names of its own machine: ask for "
-                 "127.0.0.1, or start it with --origin and the URL of your page");
+                 "127.0.0.1, or start it with --tokens");
         return false;
     }
-    if (!origin[0] || strcasecmp(host_of(origin), host) == 0)
+    if (!origin[0] || pass->origin[0] || strcasecmp(host_of(origin), host) == 0)
         return true;
-    if (is_named(&gateway->settings, origin, false)) {
-        snprintf(pass->origin, sizeof pass->origin, "%s", origin);
-        return true;
-    }
     snprintf(pass->refusal, sizeof pass->refusal,
              "pages of another origin may not use the gateway: start it with --origin and the URL "
-             "of the page");
+             "of the page, or have your proxy forward the Host header");
     return false;
 }
 
@@ -87,9 +87,10 @@ int guard_check(const struct gateway *gateway, struct lws *wsi, enum scope scope
 {
     char token[TOKEN_ROOM];
     *pass = (struct pass){.access.scopes = SCOPE_ALL};
+    bool is_allowed = is_from_here(gateway, wsi, pass);
     if (scope == SCOPE_NONE)
         return 0;
-    if (!is_from_here(gateway, wsi, pass))
+    if (!is_allowed)
         return HTTP_STATUS_FORBIDDEN;
     if (!gateway->tokens)
         return 0;

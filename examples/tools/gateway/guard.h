@@ -14,7 +14,7 @@ struct pass {
     char refusal[REFUSAL_ROOM];
 };
 
-/* 0, or the HTTP status of a refusal. */
+/* 0, or the HTTP status of a refusal. Fills in pass->origin in either case. */
 int guard_check(const struct gateway *gateway, struct lws *wsi, enum scope scope,
                 struct pass *pass);
 /* NULL: events of this pattern (or type) are allowed; else the reason, in `why`. */

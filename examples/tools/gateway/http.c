@@ -4,16 +4,20 @@
 #include "dashboard/dashboard.h"
 #include "sse.h"
 #include "websocket.h"
+#include <linux/sockios.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <strings.h>
+#include <sys/ioctl.h>
+#include <sys/socket.h>
 
 enum {
     HEAD_ROOM = 2048,
     PATH_ROOM = 256,
-    QUERY_ROOM = 2048,
+    PIECE_BYTES = 4096, /* libwebsockets sends this much at once, and copies the rest */
+    PIECES_A_TURN = 64,
     RETRY_S = 5,
     ANSWER_S = 8,
     PREFLIGHT_S = 600
@@ -101,8 +105,43 @@ void request_wait(struct request *request, struct job *job)
     lws_set_timer_usecs(request->wsi, (lws_usec_t)ANSWER_S * LWS_USEC_PER_SEC);
 }
 
+/* Whether a connection has sent more than was asked for, such as its next request. libwebsockets
+ * 4.1 loses its place in such a body, and then looks at it for ever. */
+static bool has_sent_ahead(struct lws *wsi)
+{
+    return lws_service_adjust_timeout(lws_get_context(wsi), 1, 0) == 0;
+}
+
+/* Whether the client has read since the last call. Writes alone do not show that: the kernel asks
+ * for more only when a third of its buffer, often megabytes, has drained. */
+static bool note_progress(struct request *request)
+{
+    int unacked = 0;
+    ioctl(lws_get_socket_fd(request->wsi), SIOCOUTQ, &unacked);
+    bool has_read =
+        request->written != request->written_before || unacked != request->unacked_before;
+    request->written_before = request->written;
+    request->unacked_before = unacked;
+    lws_set_timer_usecs(request->wsi, request->gateway->settings.slow_ms * LWS_US_PER_MS);
+    return has_read;
+}
+
+/* A download lasts while the client reads. Only one with pending input gets no more time, because
+ * libwebsockets polls that input without a pause. */
+static void check_download(struct request *request)
+{
+    char byte;
+    struct lws *wsi = request->wsi;
+    bool has_input = recv(lws_get_socket_fd(wsi), &byte, 1, MSG_PEEK | MSG_DONTWAIT) >= 0 ||
+                     (request->ends && has_sent_ahead(wsi));
+    if (has_input || !note_progress(request))
+        lws_set_timeout(wsi, PENDING_TIMEOUT_LAGGING, LWS_TO_KILL_ASYNC);
+}
+
 static void on_timer(struct request *request)
 {
+    if (request->is_sending)
+        check_download(request);
     if (request->status != 0 || !request->job)
         return;
     request->job->owner = NULL;
@@ -135,6 +174,7 @@ static void add_origin(struct head *head, const struct pass *pass)
 {
     if (pass->origin[0]) {
         add_header(head, "access-control-allow-origin:", pass->origin);
+        add_header(head, "access-control-expose-headers:", "Retry-After, WWW-Authenticate");
         add_header(head, "vary:", "Origin");
     }
 }
@@ -151,8 +191,8 @@ static void add_special(struct head *head, const struct request *request)
         add_header(head, "connection:", "close");
     if (request->method == LWSHUMETH_OPTIONS) {
         add_header(head, "access-control-allow-methods:", "GET, POST");
-        add_header(head,
-                   "access-control-allow-headers:", "Authorization, Content-Type, Last-Event-ID");
+        add_header(
+            head, "access-control-allow-headers:", "Authorization, Content-Type, Last-Event-ID, *");
         add_number(head, "access-control-max-age:", PREFLIGHT_S);
     }
 }
@@ -167,6 +207,8 @@ int http_write_head(struct lws *wsi, const struct request *request, const char *
         return -1;
     add_header(&head, "cache-control:", "no-store");
     add_header(&head, "x-content-type-options:", "nosniff");
+    if (length == LWS_ILLEGAL_HTTP_CONTENT_LEN) /* or nginx holds a stream back */
+        add_header(&head, "x-accel-buffering:", "no");
     add_origin(&head, &request->pass);
     add_special(&head, request);
     start[sizeof "HTTP/1." - 1] = '1'; /* during an upgrade, libwebsockets says 1.0 */
@@ -175,17 +217,34 @@ int http_write_head(struct lws *wsi, const struct request *request, const char *
     return 0;
 }
 
-static int write_answer(const struct request *request)
+static size_t unwritten(const struct request *request)
+{
+    bool has_body = request->answer && request->method != LWSHUMETH_HEAD;
+    return has_body ? request->answer->length - request->written : 0;
+}
+
+/* Writes the head if it is not out yet, and as much of the body as the connection takes. */
+static int write_answer(struct request *request)
 {
     struct message *answer = request->answer;
-    size_t length = answer ? answer->length : 0;
-    if (request->status >= 400)
-        request->gateway->figures.http_refused++;
-    if (http_write_head(request->wsi, request, request->type, length) != 0)
-        return -1;
-    if (length == 0 || request->method == LWSHUMETH_HEAD)
-        return 0;
-    return lws_write(request->wsi, message_text(answer), length, LWS_WRITE_HTTP_FINAL) < 0 ? -1 : 0;
+    if (!request->is_sending) {
+        request->is_sending = true;
+        if (request->status >= 400)
+            request->gateway->figures.http_refused++;
+        if (http_write_head(request->wsi, request, request->type, answer ? answer->length : 0) != 0)
+            return -1;
+    }
+    for (int i = 0; i < PIECES_A_TURN && unwritten(request) > 0; i++) {
+        if (i > 0 && lws_send_pipe_choked(request->wsi))
+            break;
+        bool is_last = unwritten(request) <= PIECE_BYTES;
+        size_t length = is_last ? unwritten(request) : PIECE_BYTES;
+        if (lws_write(request->wsi, message_text(answer) + request->written, length,
+                      is_last ? LWS_WRITE_HTTP_FINAL : LWS_WRITE_HTTP) < 0)
+            return -1;
+        request->written += length;
+    }
+    return 0;
 }
 
 /* ---- the request ---- */
@@ -218,7 +277,7 @@ void request_free(struct request *request)
 /* libwebsockets copies one parameter after the other, and gives up if there is no room for one. */
 const char *request_parameter(struct request *request, const char *name, char *value, size_t room)
 {
-    char key[32], any[QUERY_ROOM];
+    char key[32], any[HEADER_BYTES];
     snprintf(key, sizeof key, "%s=", name);
     const char *found = lws_get_urlarg_by_name(request->wsi, key, any, sizeof any);
     if (found)
@@ -226,23 +285,11 @@ const char *request_parameter(struct request *request, const char *name, char *v
     return found ? value : NULL;
 }
 
-static const struct route *find_route(struct request *request, const char *path)
+static const struct route *find_route(const char *path)
 {
-    for (size_t i = 0; i < ROUTES; i++) {
-        if (strcmp(routes[i].path, path) != 0)
-            continue;
-        int method = request->method == LWSHUMETH_HEAD ? LWSHUMETH_GET : request->method;
-        if (method == routes[i].method || method == LWSHUMETH_OPTIONS)
+    for (size_t i = 0; i < ROUTES; i++)
+        if (strcmp(routes[i].path, path) == 0)
             return &routes[i];
-        request_refuse(request, HTTP_STATUS_METHOD_NOT_ALLOWED, "%s takes %s only", path,
-                       routes[i].method == LWSHUMETH_GET ? "GET" : "POST");
-        return NULL;
-    }
-    if (websocket_is_path(path))
-        request_refuse(request, 426, "%s is for WebSocket: open it with ws:// or wss://", path);
-    else
-        request_refuse(request, HTTP_STATUS_NOT_FOUND,
-                       "there is no %.200s here: evbus-gateway(1) lists all addresses", path);
     return NULL;
 }
 
@@ -276,35 +323,73 @@ static bool expect_body(struct request *request)
     return request->status == 0;
 }
 
-static void admit(struct request *request, const char *path)
+/* A client that expects "100 Continue" holds its body back until then, and after a refusal may
+ * never send it. HTTP/1.0 has no such status (RFC 9110, section 10.1.1). */
+static int invite_body(struct request *request)
 {
-    request->route = find_route(request, path);
-    if (!request->route)
-        return;
-    bool is_preflight = request->method == LWSHUMETH_OPTIONS;
-    int status = guard_check(request->gateway, request->wsi, request->route->scope, &request->pass);
-    if (is_preflight && status != HTTP_STATUS_FORBIDDEN) /* it never has the token */
-        request_answer_take(request, HTTP_STATUS_OK, NULL);
-    else if (status != 0)
-        request_refuse(request, status, "%s", request->pass.refusal);
-    else if (request->gateway->ending && request->route->scope != SCOPE_NONE)
-        request_refuse(request, 503, "the gateway is being stopped: try again");
+    static const char line[] = "HTTP/1.1 100 Continue\r\n\r\n";
+    unsigned char bytes[LWS_PRE + sizeof line];
+    char expect[16], version[16];
+    if (lws_hdr_copy(request->wsi, expect, sizeof expect, WSI_TOKEN_HTTP_EXPECT) <= 0 ||
+        lws_hdr_copy(request->wsi, version, sizeof version, WSI_TOKEN_HTTP) <= 0 ||
+        strcasecmp(expect, "100-continue") != 0 || strcasecmp(version, "HTTP/1.1") != 0)
+        return 0;
+    if (request->status != 0) {
+        request->ends = true;
+        return 0;
+    }
+    memcpy(bytes + LWS_PRE, line, sizeof line);
+    int rc = lws_write(request->wsi, bytes + LWS_PRE, sizeof line - 1, LWS_WRITE_HTTP_HEADERS);
+    return rc < 0 ? -1 : 0;
 }
 
-/* Whether a connection has sent more than was asked for, such as its next request. libwebsockets
- * 4.1 loses its place in such a body, and then looks at it for ever. */
-static bool has_sent_ahead(struct lws *wsi)
+/* A preflight has no token. From an allowed origin it succeeds for any path, so that the page can
+ * read the error of the request that follows. */
+static void admit(struct request *request, const char *path)
 {
-    return lws_service_adjust_timeout(lws_get_context(wsi), 1, 0) == 0;
+    const struct route *route = find_route(path);
+    int method = request->method == LWSHUMETH_HEAD ? LWSHUMETH_GET : request->method;
+    bool is_preflight = method == LWSHUMETH_OPTIONS;
+    int status = guard_check(request->gateway, request->wsi, route ? route->scope : SCOPE_NONE,
+                             &request->pass);
+    if (is_preflight && (request->pass.origin[0] || (route && status != HTTP_STATUS_FORBIDDEN)))
+        request_answer_take(request, HTTP_STATUS_OK, NULL);
+    else if (!route && websocket_is_path(path))
+        request_refuse(request, 426,
+                       "%s is for WebSocket: open it with ws:// or wss://, and have your proxy "
+                       "forward the Upgrade header",
+                       path);
+    else if (!route)
+        request_refuse(request, HTTP_STATUS_NOT_FOUND,
+                       "there is no %.200s here: evbus-gateway(1) lists all addresses", path);
+    else if (method != route->method && !is_preflight)
+        request_refuse(request, HTTP_STATUS_METHOD_NOT_ALLOWED, "%s takes %s only", path,
+                       route->method == LWSHUMETH_GET ? "GET" : "POST");
+    else if (status != 0)
+        request_refuse(request, status, "%s", request->pass.refusal);
+    else if (request->gateway->ending && route->scope != SCOPE_NONE)
+        request_refuse(request, 503, "the gateway is being stopped: try again");
+    else
+        request->route = route;
 }
 
 static int on_writable(struct request *request)
 {
     struct lws *wsi = request->wsi;
+    bool is_first = !request->is_sending;
     if (request->status == 0)
         return 0;
-    request->ends |= has_sent_ahead(wsi);
+    if (is_first)
+        request->ends |= has_sent_ahead(wsi);
     int rc = write_answer(request);
+    if (rc == 0 && (unwritten(request) > 0 || lws_partial_buffered(wsi))) {
+        if (is_first) { /* check_download() takes over from the fixed time limit */
+            lws_set_timeout(wsi, NO_PENDING_TIMEOUT, 0);
+            note_progress(request);
+        }
+        lws_callback_on_writable(wsi);
+        return 0;
+    }
     bool ends = request->ends;
     lws_set_opaque_user_data(wsi, NULL);
     lws_set_timer_usecs(wsi, LWS_SET_TIMER_USEC_CANCEL);
@@ -320,10 +405,10 @@ static int on_request(struct gateway *gateway, struct lws *wsi, const char *path
     lws_set_opaque_user_data(wsi, request);
     admit(request, path);
     if (request->method == LWSHUMETH_POST || body_size(wsi) != 0) {
-        if (expect_body(request) && request->body_room == 0) {
-            request->body[0] = '\0';
-            request->route->serve(request);
-        }
+        if (!expect_body(request) || request->body_room > 0)
+            return invite_body(request);
+        request->body[0] = '\0';
+        request->route->serve(request);
     } else if (request->status == 0) {
         request->route->serve(request); /* may make a client of it */
     }
@@ -349,7 +434,7 @@ static void on_body_end(struct request *request)
 /* ---- WebSocket ---- */
 
 /* 0: go on; 1: refused, and answered. */
-static int on_upgrade(struct gateway *gateway, struct lws *wsi)
+static int on_websocket(struct gateway *gateway, struct lws *wsi)
 {
     char path[PATH_ROOM] = "";
     struct request *request = request_new(gateway, wsi);
@@ -375,6 +460,20 @@ static int on_upgrade(struct gateway *gateway, struct lws *wsi)
     lws_set_opaque_user_data(wsi, client);
     request_free(request);
     return rc;
+}
+
+/* The gateway speaks only HTTP/1.1, and a server may ignore an offer of h2c. libwebsockets has no
+ * call for that, but reads `protocol` again after this callback, and serves the request as plain
+ * HTTP if it finds no name that it knows. For an unknown protocol it has already sent status 403
+ * and released the headers, including `protocol`. */
+static int on_upgrade(struct gateway *gateway, struct lws *wsi, char *protocol)
+{
+    if (lws_hdr_total_length(wsi, WSI_TOKEN_UPGRADE) <= 0)
+        return -1;
+    if (strcasecmp(protocol, "h2c") != 0)
+        return on_websocket(gateway, wsi);
+    protocol[0] = '-';
+    return 0;
 }
 
 static void on_established(struct client *client, struct lws *wsi)
@@ -433,8 +532,7 @@ int http_callback(struct lws *wsi, enum lws_callback_reasons reason, void *user,
             on_timer((struct request *)session);
         return 0;
     case LWS_CALLBACK_HTTP_CONFIRM_UPGRADE:
-        /* After h2c, each request is checked by itself. Any other upgrade is checked here. */
-        return strcasecmp(in, "h2c") == 0 ? 0 : on_upgrade(gateway, wsi);
+        return on_upgrade(gateway, wsi, in);
     case LWS_CALLBACK_ESTABLISHED:
         if (is_client)
             on_established((struct client *)session, wsi);

@@ -8,6 +8,10 @@
 #include "guard.h"
 #include "message.h"
 
+/* Room for the request line and headers. libwebsockets closes a connection that sends more, and
+ * keeps the length of a header in 16 bits. */
+enum { HEADER_BYTES = 65535 };
+
 struct request;
 
 /* An address of the gateway. Files that are part of the program can have rows of the same table. */
@@ -34,6 +38,11 @@ struct request {
     const char *policy;     /* what a page may load (Content-Security-Policy); NULL: no page */
     struct message *answer; /* owned; NULL: empty */
     bool ends;              /* the connection, too, because the body was not read */
+    /* sending the answer */
+    bool is_sending;       /* the head is out */
+    size_t written;        /* bytes of the answer */
+    size_t written_before; /* at the last check for progress */
+    int unacked_before;    /* bytes in the kernel's send buffer at that check */
 };
 
 void request_answer_take(struct request *request, int status, struct message *answer);

@@ -206,6 +206,7 @@ static struct lws_vhost *listen_on(struct gateway *gateway)
         .protocols = protocols,
         .user = gateway,
         .alpn = "http/1.1",
+        .max_http_header_data = HEADER_BYTES,
         .server_string = "evbus-gateway",
         .retry_and_idle_policy = &idle,
         .ssl_cert_filepath = settings->cert,
