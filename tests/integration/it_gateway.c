@@ -369,18 +369,19 @@ START_TEST(refuses_with_a_reason)
 END_TEST
 
 /* Requests that do not wait for the answer to the one before, and input where there is none: the
- * loop must neither stop nor run in circles. */
+ * loop must neither stop nor run in circles. libwebsockets 4.3 closes such a connection at once. */
 START_TEST(input_that_comes_too_early)
 {
     static const char ahead[] = "\r\nPOST /api/events/publish HTTP/1.1\r\nHost: localhost\r\n"
                                 "Content-Length: 12\r\n";
     start(NULL);
     struct web *web = web_get(port, "/health/live", ahead);
-    web_read(web, "connection: close\r\n");
+    if (web_read_or_end(web, "HTTP/1.1 200"))
+        web_read(web, "connection: close\r\n");
     ck_assert(web_is_over(web));
     web_free(web);
     web = web_get(port, "/events", ahead);
-    web_read(web, ": live\n\n");
+    web_read(web, "\r\n\r\n");
     ck_assert(web_is_over(web));
     web_free(web);
     web = web_get(port, "/events", "");
