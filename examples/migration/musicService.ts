@@ -36,7 +36,10 @@ const recordEvent = (data: object) =>
 const server = createServer(({ url }, response) => {
   if (url === '/metrics') return response.end(bus.metrics());
   if (url === '/health/ready' && !bus.isReady()) response.statusCode = 503;
-  return response.end(JSON.stringify(bus.health()));
+  const health = bus.health();
+  const { eventBus } = health.checks;
+  eventBus.redisEnabled = eventBus.connected; // as existing alerts expect
+  return response.end(JSON.stringify(health));
 });
 process.once('SIGTERM', () => bus.close().finally(() => server.close()));
 

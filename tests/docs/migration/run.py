@@ -215,7 +215,9 @@ class Programs(unittest.TestCase):
         self.assertEqual(output().count("Provider reloaded: p1"), 1)
         self.server.kill()
         pods[1].expect('"level":"warn".*redis')
-        self.assertEqual(json.loads(pods[1].get("/health/ready"))["mode"], "degraded")
+        health = json.loads(pods[1].get("/health/ready"))
+        self.assertEqual(health["mode"], "degraded")
+        self.assertEqual(health["checks"]["eventBus"], {"connected": False, "redisEnabled": False})
 
     def start_cluster(self) -> List[int]:
         """The ports of three masters, and of a replica of the last, which has the bus's slot."""
