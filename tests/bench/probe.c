@@ -108,11 +108,6 @@ double probe_quantile(double *values, int count, double part)
     return values[below] + (values[above] - values[below]) * (at - below);
 }
 
-double probe_median(double *values, int count)
-{
-    return probe_quantile(values, count, 0.5);
-}
-
 static int64_t time_burst(void (*burst)(void *context, int n), void *context, int n)
 {
     int64_t start = clock_ns(CLOCK_THREAD_CPUTIME_ID);
@@ -129,7 +124,7 @@ double probe_burst_ns(void (*burst)(void *context, int n), void *context)
     double slices[SLICES];
     for (int i = 0; i < SLICES; i++)
         slices[i] = (double)time_burst(burst, context, n) / n;
-    return probe_median(slices, SLICES);
+    return probe_quantile(slices, SLICES, 0.5);
 }
 
 void probe_data(char *out, int64_t stamp)

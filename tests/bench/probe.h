@@ -26,7 +26,6 @@ void probe_sleep_until_ns(int64_t ns); /* on the clock of probe_now_ns() */
 void probe_report(const char *figure, double value);
 _Noreturn void probe_fail(const char *format, ...) __attribute__((format(printf, 1, 2)));
 double probe_quantile(double *values, int count, double part); /* part of 0..1; sorts them */
-double probe_median(double *values, int count);
 
 /* Median time of one of the n calls that burst(context, n) makes, over slices of a few ms. Time of
  * this thread's CPU: what others do on the core meanwhile does not count. */

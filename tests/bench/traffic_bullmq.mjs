@@ -18,93 +18,93 @@ const connect = () => new Redis(Number(process.env.BENCH_PORT), '127.0.0.1', { m
 const now = () => Number(process.hrtime.bigint()) / 1e6;
 
 async function until(condition, what) {
-  for (const deadline = now() + 20000; !(await condition()); await sleep(1)) {
-    if (now() > deadline) throw new Error(`timed out waiting for ${what}`);
-  }
+    for (const deadline = now() + 20000; !(await condition()); await sleep(1)) {
+        if (now() > deadline) throw new Error(`timed out waiting for ${what}`);
+    }
 }
 
 function publisher() {
-  const queue = new Queue('bench', { connection: connect(), defaultJobOptions: { removeOnComplete: true } });
-  let published = 0;
-  let received = 0;
-  const add = (count) =>
-    queue.addBulk(Array.from({ length: count }, () => ({ name: 'job', data: { n: published++, pad: PAD } })));
+    const queue = new Queue('bench', { connection: connect(), defaultJobOptions: { removeOnComplete: true } });
+    let published = 0;
+    let received = 0;
+    const add = (count) =>
+        queue.addBulk(Array.from({ length: count }, () => ({ name: 'job', data: { n: published++, pad: PAD } })));
 
-  async function fullSpeed({ start, length }) {
-    do {
-      await until(() => published - received < WINDOW, 'the worker');
-      await add(BULK);
-    } while (now() < start + length);
-  }
-
-  async function paced({ first, start, length, perTick }) {
-    const count = Math.ceil(perTick * length);
-    while (published - first < count) {
-      const due = Math.min(count, Math.ceil((Math.floor(now() - start) + 1) * perTick)) - (published - first);
-      await (due > 0 ? add(Math.min(due, BULK)) : sleep(1));
+    async function fullSpeed({ start, length }) {
+        do {
+            await until(() => published - received < WINDOW, 'the worker');
+            await add(BULK);
+        } while (now() < start + length);
     }
-  }
 
-  process.on('disconnect', () => process.exit());
-  process.on('message', async (message) => {
-    if (typeof message === 'number') {
-      received = message;
-      return;
+    async function paced({ first, start, length, perTick }) {
+        const count = Math.ceil(perTick * length);
+        while (published - first < count) {
+            const due = Math.min(count, Math.ceil((Math.floor(now() - start) + 1) * perTick)) - (published - first);
+            await (due > 0 ? add(Math.min(due, BULK)) : sleep(1));
+        }
     }
-    await (message.perTick ? paced(message) : fullSpeed(message));
-    process.send(published);
-  });
-  queue.waitUntilReady().then(() => process.send(0));
+
+    process.on('disconnect', () => process.exit());
+    process.on('message', async (message) => {
+        if (typeof message === 'number') {
+            received = message;
+            return;
+        }
+        await (message.perTick ? paced(message) : fullSpeed(message));
+        process.send(published);
+    });
+    queue.waitUntilReady().then(() => process.send(0));
 }
 
 async function receiver() {
-  const redis = connect();
-  await redis.flushall();
-  const child = fork(fileURLToPath(import.meta.url), ['publisher']);
-  child.on('exit', () => process.exit(1));
-  await once(child, 'message');
-  const seen = new Set();
-  const latencies = [];
-  let phase;
+    const redis = connect();
+    await redis.flushall();
+    const child = fork(fileURLToPath(import.meta.url), ['publisher']);
+    child.on('exit', () => process.exit(1));
+    await once(child, 'message');
+    const seen = new Set();
+    const latencies = [];
+    let phase;
 
-  async function handle({ data }) {
-    if (data.pad !== PAD || seen.has(data.n)) throw new Error(`job ${data.n} was changed or arrived twice`);
-    seen.add(data.n);
-    if (phase.perTick) latencies.push(now() - phase.start - Math.floor((data.n - phase.first) / phase.perTick));
-    if (seen.size % 100 === 0) child.send(seen.size);
-  }
+    async function handle({ data }) {
+        if (data.pad !== PAD || seen.has(data.n)) throw new Error(`job ${data.n} was changed or arrived twice`);
+        seen.add(data.n);
+        if (phase.perTick) latencies.push(now() - phase.start - Math.floor((data.n - phase.first) / phase.perTick));
+        if (seen.size % 100 === 0) child.send(seen.size);
+    }
 
-  async function run(length, perTick) {
-    phase = { first: seen.size, start: now(), length, perTick };
-    child.send(phase);
-    const [published] = await once(child, 'message');
-    await until(() => seen.size === published, `all ${published} jobs`);
-    return published - phase.first;
-  }
+    async function run(length, perTick) {
+        phase = { first: seen.size, start: now(), length, perTick };
+        child.send(phase);
+        const [published] = await once(child, 'message');
+        await until(() => seen.size === published, `all ${published} jobs`);
+        return published - phase.first;
+    }
 
-  async function serverNs() {
-    const times = (await redis.info('cpu')).matchAll(/^used_cpu_(?:sys|user):([\d.]+)/gm);
-    return [...times].reduce((sum, [, seconds]) => sum + seconds * 1e9, 0);
-  }
+    async function serverNs() {
+        const times = (await redis.info('cpu')).matchAll(/^used_cpu_(?:sys|user):([\d.]+)/gm);
+        return [...times].reduce((sum, [, seconds]) => sum + seconds * 1e9, 0);
+    }
 
-  const worker = new Worker('bench', handle, { connection: connect(), concurrency: 100 });
-  worker.on('failed', (job, error) => {
-    console.error(`bench: ${error.message}`);
-    process.exit(1);
-  });
-  await worker.waitUntilReady();
-  await run(ms, 0); // a longer warm-up, for the compiler
-  const server = await serverNs();
-  const count = await run(ms, 0);
-  const each = (now() - phase.start) / count;
-  console.log(`ns ${each * 1e6}\nserver_ns ${((await serverNs()) - server) / count}`);
-  await run((ms * 2) / 3, 1 / each / 2);
-  latencies.sort((a, b) => a - b);
-  console.log(`p99_us ${latencies[Math.floor((latencies.length - 1) * 0.99)] * 1000}`);
-  await until(async () => (await redis.llen('bull:bench:active')) === 0, 'the acknowledgements');
-  await worker.close();
-  await redis.flushall();
-  process.exit(0);
+    const worker = new Worker('bench', handle, { connection: connect(), concurrency: 100 });
+    worker.on('failed', (job, error) => {
+        console.error(`bench: ${error.message}`);
+        process.exit(1);
+    });
+    await worker.waitUntilReady();
+    await run(ms, 0); // a longer warm-up, for the compiler
+    const server = await serverNs();
+    const count = await run(ms, 0);
+    const each = (now() - phase.start) / count;
+    console.log(`ns ${each * 1e6}\nserver_ns ${((await serverNs()) - server) / count}`);
+    await run((ms * 2) / 3, 1 / each / 2);
+    latencies.sort((a, b) => a - b);
+    console.log(`p99_us ${latencies[Math.floor((latencies.length - 1) * 0.99)] * 1000}`);
+    await until(async () => (await redis.llen('bull:bench:active')) === 0, 'the acknowledgements');
+    await worker.close();
+    await redis.flushall();
+    process.exit(0);
 }
 
 if (process.argv[2] === 'publisher') publisher();

@@ -43,19 +43,27 @@ static void *open_bus(void)
     return bus;
 }
 
-static void publish(void *bus, const char *type, const char *data, int64_t number)
+static int try_publish(evbus *bus, const char *type, const char *data, int64_t number)
 {
-    if (traffic->jobs != TRAFFIC_ORDERED) {
-        must(evbus_publish(bus, type, data), "publishing");
-        return;
-    }
+    if (traffic->jobs != TRAFFIC_ORDERED)
+        return evbus_publish(bus, type, data);
     char key[16];
     snprintf(key, sizeof key, "%d", (int)(number % TRAFFIC_KEYS));
     evbus_event *event = evbus_event_new(type);
     must(evbus_event_set_json(event, data, (size_t)traffic->size), "setting data");
     must(evbus_event_set_attr(event, "customer", key), "setting the key");
-    must(evbus_publish_event(bus, event, 0), "publishing");
+    int result = evbus_publish_event(bus, event, 0);
     evbus_event_unref(event);
+    return result;
+}
+
+/* The outbox can fill within the window: Redis's replies may be read after the events arrive. */
+static void publish(void *bus, const char *type, const char *data, int64_t number)
+{
+    int result, left = WAIT_MS;
+    while ((result = try_publish(bus, type, data, number)) == EVBUS_EFULL && left-- > 0)
+        probe_sleep_ms(1);
+    must(result, "publishing");
 }
 
 static void finish(void *bus, int64_t total)

@@ -14,7 +14,7 @@
 
 #define STREAM     "bench"
 #define UNANSWERED 4000 /* the fastest of 500 to 20,000 */
-#define UNACKED    1000
+#define UNACKED    1000 /* the default; 20,000 costs the server more */
 #define WAIT_MS    30000
 
 struct client {

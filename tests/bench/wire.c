@@ -38,7 +38,7 @@ void wire_set(evbus_config *config, const char *key, const char *value)
 
 static bool with_history;
 
-evbus_config *wire_config(void)
+static evbus_config *wire_config(void)
 {
     evbus_config *config = evbus_config_new();
     wire_set(config, "bus.name", "bench");
@@ -73,7 +73,7 @@ static evbus_sub *wire_subscribe(evbus *bus, const char *options, evbus_event_fn
     return sub;
 }
 
-void wire_publish(evbus *bus, int count)
+static void wire_publish(evbus *bus, int count)
 {
     char data[PROBE_DATA + 1];
     probe_data(data, 17);

@@ -4,13 +4,11 @@
 #include <evbus.h>
 #include <stdbool.h>
 
-evbus_config *wire_config(void); /* of the suite's server; with history if the command says so */
 void wire_set(evbus_config *config, const char *key, const char *value);
 void wire_bound(evbus_config *config, int events); /* of the outbox; more are refused */
 evbus *wire_open(evbus_config *config);            /* connected; takes the settings */
 
-void wire_publish(evbus *bus, int count); /* accepted, and perhaps not answered yet */
-void wire_flush(evbus *bus);              /* all of them have their answers */
+void wire_flush(evbus *bus); /* all published events have their answers */
 
 void wire_cluster(int masters);
 #endif
