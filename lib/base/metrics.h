@@ -10,6 +10,7 @@
     X(published_local, "events handed to this process's subscribers")                              \
     X(published_redis, "events accepted for Redis: acked + failed + unknown + evicted + expired "  \
                        "+ outbox_events")                                                          \
+    X(published_redis_only, "published events that were not delivered locally")                    \
     X(publish_errors, "publish calls refused")                                                     \
     X(received, "events that came from Redis")                                                     \
     X(handled, "handler calls that answered 0")                                                    \

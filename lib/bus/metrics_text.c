@@ -20,6 +20,8 @@ static const struct row {
     {"connection_status", "", "connected", "1 while the bus is connected to Redis, else 0"},
     {"events_published_total", "path=\"local\"", "published_local", "Events published, by path"},
     {"events_published_total", "path=\"redis\"", "published_redis", ""},
+    {"events_accepted_total", "", "published_local+published_redis_only",
+     "Events published, each counted once"},
     {"publish_errors_total", "", "publish_errors", "Publish calls that were refused"},
     {"events_received_total", "path=\"redis\"", "received", "Events received, by path"},
     {"events_received_total", "path=\"history\"", "replayed", ""},
@@ -35,6 +37,8 @@ static const struct row {
     {"events_dropped_total", "where=\"redis\",reason=\"unknown\"", "unknown", ""},
     {"events_dropped_total", "where=\"batch\",reason=\"failed\"", "batched_dropped", ""},
     {"events_dropped_total", "where=\"wire\",reason=\"foreign\"", "foreign_dropped", ""},
+    {"outbox_lost_total", "", "evicted+expired+dropped_away+failed_redis+unknown",
+     "Published events that Redis has not acknowledged and that will not be sent again"},
     {"events_deduplicated_total", "reason=\"echo\"", "echoes",
      "Events recognized as own or repeated ones"},
     {"events_deduplicated_total", "reason=\"window\"", "duplicates", ""},
@@ -178,15 +182,15 @@ static void write_sample(struct writer *writer, const char *metric, int bus, con
     evb_buf_printf(&writer->out, "%s%s} ", label[0] ? "," : "", label);
 }
 
-/* "name" or "name-name". */
+/* "name", "name-name", or a sum of names. */
 static int64_t read_stat(const evbus *bus, const char *stat)
 {
     char first[NAME_MOST];
-    const char *minus = strchr(stat, '-');
-    if (!minus)
+    const char *sign = strpbrk(stat, "+-");
+    if (!sign)
         return evbus_stat(bus, stat);
-    snprintf(first, sizeof first, "%.*s", (int)(minus - stat), stat);
-    return evbus_stat(bus, first) - evbus_stat(bus, minus + 1);
+    snprintf(first, sizeof first, "%.*s", (int)(sign - stat), stat);
+    return evbus_stat(bus, first) + (*sign == '+' ? 1 : -1) * read_stat(bus, sign + 1);
 }
 
 static void write_value(struct evb_buf *out, const char *stat, int64_t value)
@@ -451,9 +455,27 @@ static int read_names(const char *text, const char **bad,
     return 0;
 }
 
+/* Removes the metric with this name, if it has been written. */
+static void remove_metric(struct evb_buf *out, const char *name)
+{
+    char head[NAME_MOST + 16];
+    snprintf(head, sizeof head, "# HELP %s ", name);
+    char *begin = out->failed ? NULL : strstr(out->data, head);
+    while (begin && begin > out->data && begin[-1] != '\n') /* inside a label */
+        begin = strstr(begin + 1, head);
+    if (!begin)
+        return;
+    const char *next = strstr(begin, "\n# HELP ");
+    const char *rest = next ? next + 1 : out->data + out->length;
+    memmove(begin, rest, strlen(rest) + 1);
+    out->length -= (size_t)(rest - begin);
+}
+
+/* It replaces a built-in metric or an earlier alias with the same name. */
 static void write_other(struct writer *writer, const char *name, const char *metrics)
 {
     char help[NAME_MOST * 2 + 20];
+    remove_metric(&writer->out, name);
     if (is_histogram(metrics, strlen(metrics))) {
         write_histograms(writer, metrics, name);
         return;

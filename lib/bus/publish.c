@@ -488,6 +488,7 @@ static inline int post_and_deliver(struct evbus *bus, struct evb_thread *thread,
                  : post_closing(bus, event, targets, flags, publish);
     evb_hazard_set(thread, thread->hazards - 1, bus); /* the event's own handler may free the bus */
     if (rc != 0 || !(targets & EVB_FROM_LOCAL)) {
+        evb_count(&bus->metrics, EVB_COUNT_published_redis_only, rc == 0);
         evb_deliver_give_back(event, given);
         return rc != 0 ? rc : publish->bits;
     }

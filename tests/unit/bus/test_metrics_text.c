@@ -274,6 +274,43 @@ START_TEST(other_names)
 }
 END_TEST
 
+START_TEST(an_alias_replaces_a_metric_of_its_name)
+{
+    evbus *bus = open_with("metrics.names",
+                           "evbus_events_published_total=events_accepted_total up=gaps_total "
+                           "up=ready evbus_build_info=ready evbus_redis_rtt_seconds=ready");
+    ck_assert_int_gt(evbus_publish(bus, "a", NULL), 0);
+    char *text = evbus_metrics_text(bus);
+    expect_sound(text);
+    contains(text, "\nevbus_events_published_total{bus=\"a\\\"b\\\\c\"} 1\n");
+    contains(text, "\nup{bus=\"a\\\"b\\\\c\"} 1\n");
+    contains(text, "\nevbus_events_received_total{");
+    ck_assert_ptr_null(strstr(text, "\nup{bus=\"a\\\"b\\\\c\"} 0\n"));
+    ck_assert_ptr_null(strstr(text, "Events published, by path"));
+    ck_assert_ptr_null(strstr(text, "version="));
+    ck_assert_ptr_null(strstr(text, "redis_rtt_seconds_bucket"));
+    evbus_string_free(text);
+    evbus_free(bus);
+}
+END_TEST
+
+START_TEST(accepted_events_count_once)
+{
+    evbus *bus = open_with("redis.url", "unix:///nonexistent/redis.sock");
+    const int flags[] = {0, EVBUS_LOCAL_ONLY, EVBUS_REDIS_ONLY};
+    for (size_t i = 0; i < sizeof flags / sizeof flags[0]; i++) {
+        evbus_event *event = evbus_event_new("a");
+        ck_assert_int_gt(evbus_publish_event(bus, event, flags[i]), 0);
+        evbus_event_unref(event);
+    }
+    ck_assert_int_lt(evbus_publish(bus, "no type", NULL), 0);
+    char *text = evbus_metrics_text(bus);
+    contains(text, "\nevbus_events_accepted_total{bus=\"a\\\"b\\\\c\"} 3\n");
+    evbus_string_free(text);
+    evbus_free(bus);
+}
+END_TEST
+
 static const char *const bad[][2] = {
     {"metrics.prefix", "a b"},
     {"metrics.prefix", "7a"},
@@ -305,6 +342,8 @@ int main(void)
     tcase_add_test(tests, slow_subscriptions);
     tcase_add_test(tests, several_buses);
     tcase_add_test(tests, other_names);
+    tcase_add_test(tests, an_alias_replaces_a_metric_of_its_name);
+    tcase_add_test(tests, accepted_events_count_once);
     tcase_add_loop_test(tests, bad_settings, 0, (int)EVB_COUNT(bad));
     return unit_run(suite);
 }
