@@ -10,7 +10,7 @@ SRC := $(addprefix lib/base/, ascii.c err.c alloc.c pool.c clock.c fork.c ending
 	$(addprefix lib/redis/conn/, resp.c error.c intake.c tls.c socket.c link.c dns.c hello.c fault.c subs.c script.c asks.c) \
 	$(addprefix lib/redis/topology/, slot.c trunk.c dialer.c cluster_slots.c cluster.c sentinel_link.c sentinel.c target.c) \
 	$(addprefix lib/redis/outbox_file/, ring_record.c ring_file.c ring_scan.c ring.c ring_open.c) \
-	$(addprefix lib/redis/outbox/, item.c window.c account.c tail.c spool.c outbox.c \
+	$(addprefix lib/redis/outbox/, item.c window.c account.c tail.c spool.c type_counts.c outbox.c \
 		outbox_write.c outbox_rewind.c outbox_reply.c) \
 	$(addprefix lib/redis/history/, stream.c cursor.c reader.c recovery.c) \
 	$(addprefix lib/redis/, group_index.c heart.c shard_cluster.c shard_server.c shard.c shard_pump.c) \
@@ -30,6 +30,7 @@ SRC := $(addprefix lib/base/, ascii.c err.c alloc.c pool.c clock.c fork.c ending
 		group.c) \
 	$(addprefix lib/features/admin/, admin.c admin_control.c admin_dead.c admin_groups.c \
 		admin_holder.c admin_durables.c) \
+	$(addprefix lib/features/status/, status_parse.c status_report.c status_list.c status.c) \
 	$(addprefix lib/features/, http_server.c http.c later.c queue_answer.c queue_log.c)
 # A new feature needs no row above unless another one uses it.
 SRC += $(filter-out $(SRC),$(wildcard lib/features/*.c lib/features/*/*.c))

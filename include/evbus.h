@@ -452,6 +452,14 @@ int evbus_durable_delete_async(evbus *bus, const char *name, evbus_done_fn fn, v
 int evbus_durable_delete(evbus *bus, const char *name, int timeout_ms);
 
 /*
+ * ---- services: see "man evbus_services_json" ----
+ * A JSON object with the status of every bus on this Redis. The call ends when all have answered,
+ * or after wait_ms (-1: the setting request.timeout) with the others listed as silent.
+ */
+int evbus_services_json_async(evbus *bus, int wait_ms, evbus_text_fn fn, void *user);
+char *evbus_services_json(evbus *bus, int wait_ms);
+
+/*
  * ---- claims ----
  * A key in Redis that only one bus holds at a time, for ttl_ms (0: the setting claim.ttl). The
  * result is 1 if this bus holds the key, with its time renewed if it did before, and 0 if another
@@ -476,6 +484,7 @@ int evbus_queue_cancel(evbus_queue *queue, const char *type, const char *id, int
 int evbus_queue_dead_retry(evbus_queue *queue, const evbus_event *letter, int64_t tag);
 int evbus_queue_dead_drop(evbus_queue *queue, const evbus_event *letter, int64_t tag);
 int evbus_queue_groups_json(evbus_queue *queue, const char *pattern, int64_t tag);
+int evbus_queue_services_json(evbus_queue *queue, int wait_ms, int64_t tag);
 int evbus_queue_group_pause(evbus_queue *queue, const char *type, const char *group, int64_t tag);
 int evbus_queue_group_resume(evbus_queue *queue, const char *type, const char *group, int64_t tag);
 int evbus_queue_group_purge(evbus_queue *queue, const char *type, const char *group, int64_t tag);

@@ -239,6 +239,8 @@ X(METRICS_NAMES, "metrics.names", TEXT, NULL, 0, 4096, "", false, "",
   "extra metrics for existing dashboards, each a sum of others or a copy of a histogram: "
   "'shop_errors_total=publish_errors_total+subscribe_errors_total'")
 
+X(STATUS_ENABLED, "status.enabled", BOOL, NULL, 0, 0, "yes", false, "",
+  "answer status requests, such as those of 'evbus services'; no: the bus is listed as silent")
 X(HEALTH_REQUIRE_REDIS, "health.require.redis", BOOL, NULL, 0, 0, "no", false, "",
   "yes: the process is not ready while Redis is unreachable")
 X(CLOSE_TIMEOUT, "close.timeout", DURATION, NULL, 0, 3600000, "5s", false, "",

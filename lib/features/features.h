@@ -13,7 +13,8 @@
     ROW(durable)                                                                                   \
     ROW(leader)                                                                                    \
     ROW(replay)                                                                                    \
-    ROW(group) /* the last with a place in subscriptions */                                        \
+    ROW(group)                                                                                     \
+    ROW(status) /* the last with a place in subscriptions */                                       \
     ROW(batch)                                                                                     \
     ROW(request) /* takes what is left on the node's own channel */                                \
     ROW(history)                                                                                   \

@@ -261,6 +261,11 @@ int evbus_queue_durable_delete(evbus_queue *queue, const char *name, int64_t tag
     QUESTION(evbus_durable_delete_async(bus, name, on_done, question));
 }
 
+int evbus_queue_services_json(evbus_queue *queue, int wait_ms, int64_t tag)
+{
+    QUESTION(evbus_services_json_async(bus, wait_ms, on_text, question));
+}
+
 int evbus_queue_group_pause(evbus_queue *queue, const char *type, const char *group, int64_t tag)
 {
     QUESTION(evbus_group_pause_async(bus, type, group, on_done, question));

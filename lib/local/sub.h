@@ -38,7 +38,7 @@ enum {
 enum { EVB_CALL_FAILED = -1, EVB_CALL_NONE = 2 /* or counted elsewhere */ };
 enum { EVB_DELIVER_LOOP, EVB_DELIVER_INLINE, EVB_DELIVER_WORKERS, EVB_DELIVER_QUEUE };
 enum { EVB_SUB_LIVE, EVB_SUB_ENDING, EVB_SUB_ENDED };
-enum { EVB_SUB_PARTS = 6 };       /* features that keep something of a subscription */
+enum { EVB_SUB_PARTS = 7 };       /* features that keep something of a subscription */
 enum { EVB_SUB_STAGES = 3 };      /* a limit, polls, and a leader or a checkpoint */
 enum evb_source {                 /* who brings what the bus's own reading of the history would */
                   EVB_SOURCE_BUS, /* that */

@@ -654,6 +654,12 @@ static void on_message(struct evb_redis *redis, const struct evb_reply *channel,
         on_inbox(redis, payload);
         return;
     }
+    if (channel->length == redis->status.length && redis->status.ptr &&
+        !strcmp(channel->text, redis->status.ptr)) {
+        if (!strncmp(payload->text, EVB_STATUS_REQUEST, sizeof EVB_STATUS_REQUEST - 1))
+            on_inbox(redis, payload);
+        return;
+    }
     redis->busy = true;
     if (is_control(redis, channel->text))
         on_control(redis, payload);
@@ -909,6 +915,7 @@ void evb_redis_fini(struct evb_redis *redis)
     evb_asks_lost(&redis->asks);
     evb_recovery_fini(&redis->recovery);
     evb_grouped_fini(&redis->grouped);
+    evb_type_counts_fini(&redis->sent);
     evb_stream_fini(&redis->stream);
     evb_subs_fini(&redis->subs);
     evb_login_fini(&redis->login);

@@ -15,6 +15,7 @@
 #include "redis/heart.h"
 #include "redis/conn/hello.h"
 #include "redis/outbox/outbox.h"
+#include "redis/outbox/type_counts.h"
 #include "redis/history/recovery.h"
 #include "redis/conn/subs.h"
 #include "redis/topology/target.h"
@@ -55,6 +56,8 @@ struct evb_redis_settings { /* borrowed texts live as long as the shard */
     struct evb_recovery_settings recovery;
 };
 
+#define EVB_STATUS_REQUEST "status? " /* begins a message on the status channel */
+
 struct evb_redis_hooks { /* all on the loop */
     /* A state was entered; `why` says what led to it. */
     void (*state)(enum evb_redis_state from, enum evb_redis_state to, const char *why, void *user);
@@ -83,6 +86,8 @@ struct evb_redis {
     void *user;
     /* For the files below shard.c: 0 continues the handshake, an error ends the connections. */
     void (*proceed)(struct evb_redis *redis, int error, const char *why);
+    /* Borrowed: the channel of status requests, which go to the inbox hook; empty: none. */
+    struct evb_text status;
 
     struct evb_outbox outbox;
 
@@ -104,6 +109,7 @@ struct evb_redis {
     struct evb_stream stream;
     struct evb_grouped grouped;
     struct evb_recovery recovery;
+    struct evb_type_counts sent;
     int64_t pause_ms;          /* before what was refused goes again */
     char told[EVB_FAULT_TEXT]; /* the last warning in the log: why it is away */
     struct evb_lacks lacks;

@@ -25,6 +25,7 @@ static void write_command(struct evb_redis *redis, struct evb_item *const items[
     for (size_t i = 0; i < count; i++)
         if (items[i]->history && !items[i]->kept)
             evb_stream_note_unstored(&redis->stream, items[i]->accepted_ms);
+    evb_type_counts_add(&redis->sent, items, count);
     if (items[0]->scripted) {
         struct evb_keys groups = {.count = 0};
         if (redis->outbox.spool)

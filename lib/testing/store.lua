@@ -408,6 +408,12 @@ end)
 
 command('PUBSUB', 1, function(verb, ...)
   local reply = {}
+  if string.upper(verb) == 'CHANNELS' then
+    for _, channel in ipairs(names_of(channels)) do
+      if string.find(channel, matcher(... or '*')) then reply[#reply + 1] = channel end
+    end
+    return reply
+  end
   if string.upper(verb) ~= 'NUMSUB' then fail(SYNTAX) end
   for _, channel in ipairs({...}) do
     reply[#reply + 1] = channel

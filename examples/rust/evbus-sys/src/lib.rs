@@ -476,6 +476,15 @@ extern "C" {
     ) -> c_int;
     pub fn evbus_durable_delete(bus: *mut evbus, name: *const c_char, timeout_ms: c_int) -> c_int;
 
+    // services
+    pub fn evbus_services_json_async(
+        bus: *mut evbus,
+        wait_ms: c_int,
+        fn_: evbus_text_fn,
+        user: *mut c_void,
+    ) -> c_int;
+    pub fn evbus_services_json(bus: *mut evbus, wait_ms: c_int) -> *mut c_char;
+
     // claims
     pub fn evbus_claim_async(
         bus: *mut evbus,
@@ -534,6 +543,7 @@ extern "C" {
         pattern: *const c_char,
         tag: i64,
     ) -> c_int;
+    pub fn evbus_queue_services_json(queue: *mut evbus_queue, wait_ms: c_int, tag: i64) -> c_int;
     pub fn evbus_queue_group_pause(
         queue: *mut evbus_queue,
         type_: *const c_char,

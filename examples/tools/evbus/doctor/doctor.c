@@ -282,6 +282,8 @@ static void check_bus(struct doctor *doctor)
     else
         doctor_say(doctor, "bus", refused ? DOCTOR_REFUSED : DOCTOR_AWAY,
                    "not connected: %s\n'evbus -v health' shows what the library logs", why);
+    if (connected && doctor->status == CLI_OK)
+        doctor_retention(doctor);
 }
 
 /* ---- the order ---- */

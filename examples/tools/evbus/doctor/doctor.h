@@ -85,6 +85,9 @@ void doctor_health(struct doctor *doctor); /* memory, persistence, times */
 /* The value of a field of INFO; false: none, or INFO is refused. */
 bool doctor_info(struct doctor *doctor, const char *field, char *out, size_t room);
 
+/* Asks the running services for their retention settings. The bus is connected. */
+void doctor_retention(struct doctor *doctor);
+
 /* Asks the Sentinels for the master. False: none names one. */
 bool doctor_sentinels(struct doctor *doctor, struct doctor_place *master);
 /* Asks the nodes of cluster.nodes for the masters. How many are in `out`. */

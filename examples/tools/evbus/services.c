@@ -1,0 +1,224 @@
+/* services.c - evbus services: the buses that are connected to Redis. Main thread. */
+#include "cli.h"
+#include "print.h"
+#include "services_print.h"
+#include "signals.h"
+#include <errno.h>
+#include <poll.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+enum { FLAG_WATCH = CLI_OWN, FLAG_INTERVAL, FLAG_WAIT, FLAG_ALL };
+
+struct services {
+    const struct cli *cli;
+    int64_t timeout_ms, wait_ms, interval_ms;
+    bool watch, all;
+    json_t *previous; /* owned: the last list of --watch, by node */
+};
+
+static const struct cli_flag flags[] = {
+    {FLAG_ALL, "all", NULL, "also list guests, such as other evbus commands", NULL},
+    {FLAG_WATCH, "watch", NULL, "repeat until interrupted", NULL},
+    {FLAG_INTERVAL, "interval", "TIME", "pause between lists; implies --watch (default 2s)", NULL},
+    {FLAG_WAIT, "wait", "TIME", "time to wait for silent buses (default 1500ms)", NULL},
+    {'W', "timeout", "TIME", "time to wait for Redis (default 5s)", NULL},
+    {0, NULL, NULL, NULL, NULL},
+};
+
+static int take(void *state, int letter, char *value)
+{
+    struct services *services = state;
+    switch (letter) {
+    case FLAG_ALL:
+        services->all = true;
+        return 0;
+    case FLAG_WATCH:
+        services->watch = true;
+        return 0;
+    case FLAG_INTERVAL:
+        services->watch = true;
+        return cli_duration(value, 100, INT32_MAX, &services->interval_ms);
+    default:
+        return cli_duration(value, 1, INT32_MAX,
+                            letter == FLAG_WAIT ? &services->wait_ms : &services->timeout_ms);
+    }
+}
+
+static int fail(void)
+{
+    int code = evbus_last_code();
+    cli_error("%s", evbus_last_error());
+    return code == EVBUS_EAWAY       ? CLI_DEGRADED
+           : code == EVBUS_EDENIED   ? CLI_REFUSED
+           : code == EVBUS_ETIMEDOUT ? CLI_TIMEOUT
+                                     : CLI_ERROR;
+}
+
+static const char *text_of(json_t *object, const char *key)
+{
+    const char *text = json_string_value(json_object_get(object, key));
+    return text ? text : "";
+}
+
+/* A bus that has gone silent keeps the name and host that it reported before. */
+static void recall_names(struct services *services, json_t *list)
+{
+    json_t *by_node = json_object(), *service;
+    size_t i;
+    json_array_foreach(json_object_get(list, "services"), i, service)
+    {
+        json_t *before = json_object_get(services->previous, text_of(service, "node"));
+        if (!json_object_get(service, "name") && json_object_get(before, "name")) {
+            json_object_set(service, "name", json_object_get(before, "name"));
+            json_object_set(service, "host", json_object_get(before, "host"));
+        }
+        json_object_set(by_node, text_of(service, "node"), service);
+    }
+    json_decref(services->previous);
+    services->previous = by_node;
+}
+
+static void keep_matching(json_t *buses, const char *wanted)
+{
+    for (size_t i = json_array_size(buses); i > 0; i--) {
+        json_t *service = json_array_get(buses, i - 1);
+        if (strcmp(text_of(service, "name"), wanted) != 0 &&
+            strcmp(text_of(service, "node"), wanted) != 0)
+            json_array_remove(buses, i - 1);
+    }
+}
+
+static void print_text_list(const struct services *services, json_t *list)
+{
+    const struct cli *cli = services->cli;
+    json_t *buses = json_object_get(list, "services"), *guests = json_object_get(list, "guests");
+    json_t *service;
+    size_t i, silent = 0;
+    if (services->all || cli->count)
+        json_array_extend(buses, guests);
+    if (!cli->count && json_array_size(buses))
+        services_print_table(buses);
+    json_array_foreach(buses, i, service)
+    {
+        silent += !json_is_true(json_object_get(service, "answered"));
+        if (cli->count && i)
+            putchar('\n');
+        if (cli->count)
+            services_print_detail(service);
+    }
+    fflush(stdout);
+    if (!cli->count && !json_array_size(buses))
+        cli_note(cli, "no services%s", json_array_size(guests) ? "; --all lists the guests" : "");
+    if (silent)
+        cli_note(cli,
+                 "%zu silent: a silent bus has a blocked event loop, an older version of the "
+                 "library, or status.enabled=no",
+                 silent);
+    if (text_of(list, "note")[0])
+        cli_note(cli, "%s", text_of(list, "note"));
+}
+
+static int print_list(struct services *services, json_t *list)
+{
+    const struct cli *cli = services->cli;
+    json_t *buses = json_object_get(list, "services"), *guests = json_object_get(list, "guests");
+    int status = CLI_OK;
+    if (!cli->json)
+        recall_names(services, list);
+    if (cli->count) {
+        keep_matching(buses, cli->words[0]);
+        keep_matching(guests, cli->words[0]);
+    }
+    if (cli->count && !json_array_size(buses) && !json_array_size(guests)) {
+        cli_error("no service with the name or node %s has answered: 'evbus services' lists all",
+                  cli->words[0]);
+        status = CLI_ERROR;
+    }
+    if (!cli->json) {
+        print_text_list(services, list);
+        return status;
+    }
+    char *text = json_dumps(list, JSON_COMPACT);
+    if (!text) {
+        cli_error("cannot write JSON");
+        return CLI_ERROR;
+    }
+    print_json_text(stdout, text);
+    free(text);
+    return status;
+}
+
+static int list_once(struct services *services, evbus *bus)
+{
+    char *text = evbus_services_json(bus, (int)services->wait_ms);
+    if (!text)
+        return fail();
+    json_t *list = json_loads(text, 0, NULL);
+    evbus_string_free(text);
+    if (!list) {
+        cli_error("no memory");
+        return CLI_ERROR;
+    }
+    if (services->watch && !services->cli->json)
+        fputs(isatty(STDOUT_FILENO) ? "\033[H\033[2J" : services->previous ? "\n" : "", stdout);
+    int status = print_list(services, list);
+    json_decref(list);
+    return status;
+}
+
+/* False: a signal has come, or the reader of the output has left. */
+static bool pause_watch(int64_t ms)
+{
+    struct pollfd fds[] = {{signals_fd(), POLLIN, 0}, {STDOUT_FILENO, 0, 0}};
+    return poll(fds, 2, (int)ms) == 0 && !signals_end();
+}
+
+/* Outages do not end it: they are when an operator watches. */
+static int watch(struct services *services, evbus *bus)
+{
+    if (signals_init() != 0) {
+        cli_error("cannot handle signals: %s", strerror(errno));
+        return CLI_ERROR;
+    }
+    do {
+        if (list_once(services, bus) == CLI_REFUSED)
+            return CLI_REFUSED;
+    } while (fflush(stdout) == 0 && pause_watch(services->interval_ms));
+    return CLI_OK;
+}
+
+static int run(struct cli *cli, int argc, char **argv)
+{
+    struct services services = {cli, .timeout_ms = 5000, .wait_ms = 1500, .interval_ms = 2000};
+    if (cli_parse(cli, &cli_services, argc, argv, take, &services) != 0)
+        return cli->status;
+    if (cli->count > 1)
+        return cli_usage("services", "services takes at most one name or node");
+    evbus *bus = cli_open(cli);
+    int status = bus ? cli_connect(bus, services.timeout_ms) : cli->status;
+    if (status == CLI_OK)
+        status = services.watch ? watch(&services, bus) : list_once(&services, bus);
+    evbus_free(bus);
+    json_decref(services.previous);
+    return status;
+}
+
+const struct cli_command cli_services = {
+    .name = "services",
+    .words = "[FLAG]... [NAME | NODE]",
+    .summary = "List the connected services with their backlogs and losses",
+    .notes = "BACKLOG and LAG are the largest of a service's subscriptions. FAILED counts\n"
+             "failed handler calls, and LOST the events dropped since the service started.\n"
+             "With NAME or NODE, it prints each subscription, the published types and the\n"
+             "losses by cause.\n"
+             "\n"
+             "Examples:\n"
+             "  evbus services --watch\n"
+             "  evbus services billing\n",
+    .flags = flags,
+    .run = run,
+    .connects = true,
+    .inspects = true,
+};

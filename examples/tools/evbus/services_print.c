@@ -1,0 +1,304 @@
+/* services_print.c - the reports of evbus_services_json() as text. Main thread. */
+#include "services_print.h"
+#include "print.h"
+#include <stdarg.h>
+#include <string.h>
+
+enum { COLUMNS_MOST = 16, LAGGING_MS = 1000 };
+
+static const char *text_of(json_t *object, const char *key)
+{
+    const char *text = json_string_value(json_object_get(object, key));
+    return text ? text : "-";
+}
+
+static long long number_of(json_t *object, const char *key)
+{
+    return json_integer_value(json_object_get(object, key));
+}
+
+static bool is_true(json_t *object, const char *key)
+{
+    return json_is_true(json_object_get(object, key));
+}
+
+/* ---- tables: arrays of rows, which are arrays of strings ---- */
+
+static json_t *add_row(json_t *table)
+{
+    json_t *row = json_array();
+    return json_array_append_new(table, row) == 0 ? row : NULL;
+}
+
+__attribute__((format(printf, 2, 3))) static void add_cell(json_t *row, const char *format, ...)
+{
+    va_list arguments;
+    va_start(arguments, format);
+    json_array_append_new(row, json_vsprintf(format, arguments));
+    va_end(arguments);
+}
+
+/* `titles` are separated by spaces. */
+static json_t *table_new(const char *titles)
+{
+    json_t *table = json_array(), *row = add_row(table);
+    while (*titles) {
+        size_t length = strcspn(titles, " ");
+        add_cell(row, "%.*s", (int)length, titles);
+        titles += length + (titles[length] != '\0');
+    }
+    return table;
+}
+
+/* Frees the table. `align` has an l or an r for each column. */
+static void table_print(json_t *table, const char *indent, const char *align)
+{
+    int width[COLUMNS_MOST] = {0};
+    size_t i, k;
+    json_t *row, *cell;
+    json_array_foreach(table, i, row)
+    {
+        json_array_foreach(row, k, cell)
+        {
+            int used = print_text_width(json_string_value(cell));
+            width[k] = used > width[k] ? used : width[k];
+        }
+    }
+    json_array_foreach(table, i, row)
+    {
+        fputs(indent, stdout);
+        json_array_foreach(row, k, cell)
+        {
+            const char *text = json_string_value(cell);
+            int padding = width[k] - print_text_width(text);
+            printf("%*s", align[k] == 'r' ? padding : 0, "");
+            print_text(stdout, text);
+            if (k + 1 < json_array_size(row))
+                printf("%*s", align[k] == 'r' ? 2 : padding + 2, "");
+        }
+        putchar('\n');
+    }
+    json_decref(table);
+}
+
+static void add_duration(json_t *row, long long ms)
+{
+    long long seconds = ms / 1000;
+    if (ms < 1000)
+        add_cell(row, ms ? "%lldms" : "%lld", ms);
+    else if (seconds < 120)
+        add_cell(row, "%llds", seconds);
+    else if (seconds < 7200)
+        add_cell(row, "%lldm", seconds / 60);
+    else if (seconds < 172800)
+        add_cell(row, "%lldh", seconds / 3600);
+    else
+        add_cell(row, "%lldd", seconds / 86400);
+}
+
+/* Appends to a list of words in a cell, which "-" begins as empty. */
+static void extend_cell(json_t *row, const char *word)
+{
+    size_t last = json_array_size(row) - 1;
+    const char *text = json_string_value(json_array_get(row, last));
+    if (text && strcmp(text, "-") != 0)
+        json_array_set_new(row, last, json_sprintf("%s, %s", text, word));
+    else
+        json_array_set_new(row, last, json_string(word));
+}
+
+/* ---- the list ---- */
+
+struct summary {
+    long long backlog, lag_ms; /* the largest */
+    unsigned long long failed; /* the sum */
+    bool slow;
+};
+
+static struct summary summarize(json_t *service)
+{
+    struct summary all = {0};
+    size_t i;
+    json_t *sub;
+    json_array_foreach(json_object_get(service, "subscriptions"), i, sub)
+    {
+        long long backlog = number_of(sub, "backlog"), lag_ms = number_of(sub, "lag_ms");
+        all.backlog = backlog > all.backlog ? backlog : all.backlog;
+        all.lag_ms = lag_ms > all.lag_ms ? lag_ms : all.lag_ms;
+        all.failed += (unsigned long long)number_of(sub, "failed");
+        all.slow = all.slow || is_true(sub, "slow");
+    }
+    return all;
+}
+
+static void add_state(json_t *row, json_t *service)
+{
+    struct summary all = summarize(service);
+    json_t *lost = json_object_get(service, "lost");
+    const struct {
+        const char *word;
+        bool applies;
+    } states[] = {{"silent", !is_true(service, "answered")},
+                  {"degraded", !strcmp(text_of(service, "mode"), "degraded")},
+                  {"slow", all.slow},
+                  {"lagging", !all.slow && all.lag_ms >= LAGGING_MS},
+                  {"lost events", number_of(lost, "events") > 0},
+                  {"gaps", number_of(lost, "gaps") > 0}};
+    bool ok = true;
+    add_cell(row, "-");
+    for (size_t i = 0; i < sizeof states / sizeof states[0]; i++) {
+        if (states[i].applies)
+            extend_cell(row, states[i].word);
+        ok = ok && !states[i].applies;
+    }
+    if (ok)
+        extend_cell(row, "ok");
+}
+
+static void add_leads(json_t *row, json_t *service)
+{
+    size_t i;
+    json_t *sub;
+    add_cell(row, "-");
+    json_array_foreach(json_object_get(service, "subscriptions"), i, sub)
+    {
+        if (is_true(sub, "leading"))
+            extend_cell(row, text_of(sub, "name"));
+    }
+}
+
+static void add_service(json_t *row, json_t *service)
+{
+    struct summary all = summarize(service);
+    add_cell(row, "%s", text_of(service, "name"));
+    add_cell(row, "%s", text_of(service, "node"));
+    add_cell(row, "%s", text_of(service, "host"));
+    if (is_true(service, "answered")) {
+        add_duration(row, number_of(service, "uptime_ms"));
+        add_cell(row, "%lld", number_of(json_object_get(service, "outbox"), "events"));
+        add_cell(row, "%lld", all.backlog);
+        add_duration(row, all.lag_ms);
+        add_cell(row, "%llu", all.failed);
+        add_cell(row, "%lld", number_of(json_object_get(service, "lost"), "events"));
+    } else {
+        for (int i = 0; i < 6; i++)
+            add_cell(row, "-");
+    }
+    add_leads(row, service);
+    add_state(row, service);
+}
+
+void services_print_table(json_t *services)
+{
+    json_t *table = table_new("NAME NODE HOST UPTIME OUTBOX BACKLOG LAG FAILED LOST LEADS STATE");
+    size_t i;
+    json_t *service;
+    json_array_foreach(services, i, service)
+    {
+        add_service(add_row(table), service);
+    }
+    table_print(table, "", "lllrrrrrrll");
+}
+
+/* ---- one service ---- */
+
+static json_t *add_field(json_t *table, const char *label)
+{
+    json_t *row = add_row(table);
+    add_cell(row, "%s", label);
+    return row;
+}
+
+/* The members of an object that are not 0, as "name value". */
+static void add_members(json_t *row, json_t *object, const char *except)
+{
+    const char *key;
+    json_t *value;
+    add_cell(row, "-");
+    json_object_foreach(object, key, value)
+    {
+        if (!strcmp(key, except) || (!json_is_string(value) && !json_integer_value(value)))
+            continue;
+        json_t *word = json_is_string(value) ? json_sprintf("%s %s", key, json_string_value(value))
+                                             : json_sprintf("%s %lld", key, number_of(object, key));
+        if (word)
+            extend_cell(row, json_string_value(word));
+        json_decref(word);
+    }
+}
+
+static void print_fields(json_t *service)
+{
+    json_t *table = json_array(), *outbox = json_object_get(service, "outbox");
+    add_cell(add_field(table, "name"), "%s", text_of(service, "name"));
+    add_cell(add_field(table, "node"), "%s", text_of(service, "node"));
+    add_state(add_field(table, "state"), service);
+    if (is_true(service, "answered")) {
+        add_cell(add_field(table, "process"), "%lld on %s", number_of(service, "pid"),
+                 text_of(service, "host"));
+        add_cell(add_field(table, "bus"), "version %s, %s, %s", text_of(service, "version"),
+                 text_of(service, "mode"), text_of(service, "role"));
+        add_duration(add_field(table, "uptime"), number_of(service, "uptime_ms"));
+        add_cell(add_field(table, "events"), "%lld published, %lld received",
+                 number_of(service, "published"), number_of(service, "received"));
+        add_cell(add_field(table, "outbox"), "%lld of %lld events, %lld of %lld bytes",
+                 number_of(outbox, "events"), number_of(outbox, "max_events"),
+                 number_of(outbox, "bytes"), number_of(outbox, "max_bytes"));
+        add_members(add_field(table, "lost"), json_object_get(service, "lost"), "events");
+        add_members(add_field(table, "retention"), json_object_get(service, "retention"), "");
+    }
+    table_print(table, "", "ll");
+}
+
+static void add_subscription(json_t *row, json_t *sub)
+{
+    add_cell(row, "%s", text_of(sub, "pattern"));
+    add_cell(row, "%s", text_of(sub, "kind"));
+    add_cell(row, "%s", text_of(sub, "name"));
+    add_cell(row, "%lld", number_of(sub, "backlog"));
+    add_duration(row, number_of(sub, "lag_ms"));
+    add_cell(row, "%lld", number_of(sub, "handled"));
+    add_cell(row, "%lld", number_of(sub, "failed"));
+    add_cell(row, "%lld", number_of(sub, "dropped"));
+    add_cell(row, "%s",
+             is_true(sub, "slow")                     ? "slow"
+             : number_of(sub, "lag_ms") >= LAGGING_MS ? "lagging"
+                                                      : "ok");
+    if (json_object_get(sub, "leading"))
+        extend_cell(row, is_true(sub, "leading") ? "leading" : "standby");
+}
+
+static void add_published(json_t *row, json_t *type)
+{
+    add_cell(row, "%s", text_of(type, "type"));
+    add_cell(row, "%lld", number_of(type, "count"));
+}
+
+static void print_section(json_t *items, long long omitted, const char *titles, const char *align,
+                          void (*add)(json_t *row, json_t *item))
+{
+    size_t i;
+    json_t *item;
+    if (!json_array_size(items))
+        return;
+    json_t *table = table_new(titles);
+    json_array_foreach(items, i, item)
+    {
+        add(add_row(table), item);
+    }
+    putchar('\n');
+    table_print(table, "  ", align);
+    if (omitted)
+        printf("  and at least %lld more\n", omitted);
+}
+
+void services_print_detail(json_t *service)
+{
+    print_fields(service);
+    print_section(json_object_get(service, "subscriptions"),
+                  number_of(service, "subscriptions_omitted"),
+                  "SUBSCRIPTION KIND NAME BACKLOG LAG HANDLED FAILED DROPPED STATE", "lllrrrrrl",
+                  add_subscription);
+    print_section(json_object_get(service, "publishes"), number_of(service, "publishes_omitted"),
+                  "PUBLISHES EVENTS", "lr", add_published);
+}

@@ -1,0 +1,438 @@
+/*
+ * status_list.c - evbus_services_json(): broadcasts a status request and collects the reports. The
+ * entry points run on any thread, the rest on the loop.
+ *
+ * Every bus subscribes to its inbox, so the server's channel list also names those that do not
+ * answer. The list is read before the request and again before the end. A bus is reported as silent
+ * only if it is on both, so one that connects or leaves meanwhile is not.
+ */
+#include "base/alloc.h"
+#include "base/err.h"
+#include "base/json.h"
+#include "base/json_path.h"
+#include "features/admin/admin.h"
+#include "features/status/status.h"
+#include <limits.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+enum {
+    BUSES_MOST = 20000,
+    REPORTS_BYTES = 64 << 20,
+    BUSY_LOOP_MS = 1000 /* how much longer than wait_ms a caller waits for its own loop */
+};
+
+struct service {
+    char node[EVB_NODE_LENGTH + 1];
+    char *report;         /* owned; NULL: it has not answered */
+    struct evb_text name; /* in `report`, with its quotes */
+    bool guest;
+    int listed; /* how many channel lists had its inbox */
+};
+
+struct listing {
+    struct evb_admin admin;
+    int64_t wait_ms; /* fixed after init */
+
+    /* loop only */
+    struct evb_node node;    /* among the bus's calls */
+    struct evb_timer timer;  /* first for the second channel list, then for the end */
+    struct evb_map services; /* node id -> struct service, owned */
+    size_t bytes;            /* of the reports */
+    int64_t receivers;       /* of the request, without this bus; -1: not known yet */
+    int64_t answers;         /* from other buses */
+    int64_t silent;          /* buses on the first channel list that have not answered */
+    int lists_asked, lists;  /* channel lists requested and received */
+    bool ending;             /* the timer runs for the last time */
+    char note[400];          /* why the list may be incomplete; "": it is complete */
+};
+
+static void service_free(void *memory)
+{
+    struct service *service = memory;
+    evb_free(service->report);
+    evb_free(service);
+}
+
+static void fini(struct evb_admin *admin)
+{
+    struct listing *call = (struct listing *)admin;
+    if (!call->timer.event)
+        return;
+    evb_list_remove(&call->node);
+    evb_timer_stop(&call->timer);
+    evb_timer_fini(&call->timer);
+    evb_map_fini(&call->services, service_free);
+}
+
+static void note_limit(struct listing *call)
+{
+    snprintf(call->note, sizeof call->note,
+             "the list may be incomplete: it has reached %d buses or %d MiB, or memory ran out",
+             BUSES_MOST, REPORTS_BYTES >> 20);
+}
+
+static struct service *find_or_add(struct listing *call, const char *node)
+{
+    struct service *service = evb_map_get(&call->services, node, EVB_NODE_LENGTH);
+    if (service)
+        return service;
+    if (call->services.count < BUSES_MOST)
+        service = evb_calloc(1, sizeof *service);
+    if (!service || evb_map_put(&call->services, node, EVB_NODE_LENGTH, service) != 0) {
+        evb_free(service);
+        note_limit(call);
+        return NULL;
+    }
+    memcpy(service->node, node, EVB_NODE_LENGTH);
+    return service;
+}
+
+/* `report` has passed evb_status_parse(). Only the first report of a node counts. */
+static void add_report(struct listing *call, const struct evb_buf *report)
+{
+    size_t length;
+    const char *node = evb_json_find(report->data, report->length, "node", &length) + 1;
+    struct service *service = find_or_add(call, node);
+    if (!service || service->report)
+        return;
+    if (call->bytes + report->length > REPORTS_BYTES ||
+        !(service->report = evb_alloc(report->length + 1))) {
+        note_limit(call);
+        return;
+    }
+    memcpy(service->report, report->data, report->length + 1);
+    service->name.ptr = evb_json_find(service->report, report->length, "name", &length);
+    service->name.length = (uint32_t)length;
+    const char *role = evb_json_find(report->data, report->length, "role", &length);
+    service->guest = !strncmp(role, "\"guest\"", length) || !strncmp(role, "\"observer\"", length);
+    call->bytes += report->length;
+    call->answers += strcmp(service->node, call->admin.bus->node) != 0;
+    call->silent -= service->listed > 0;
+}
+
+/* ---- the result ---- */
+
+struct rows {
+    const struct listing *call;
+    const struct service **row;
+    size_t count;
+};
+
+static void add_row(const char *key, size_t length, void *value, void *user)
+{
+    struct rows *rows = user;
+    const struct service *service = value;
+    (void)key;
+    (void)length;
+    bool is_self = !strcmp(service->node, rows->call->admin.bus->node);
+    if (service->report ? !(service->guest && is_self) : service->listed >= rows->call->lists)
+        rows->row[rows->count++] = service;
+}
+
+/* Silent buses have no name, and come first. */
+static int by_name(const void *left, const void *right)
+{
+    const struct service *a = *(const struct service *const *)left;
+    const struct service *b = *(const struct service *const *)right;
+    uint32_t shorter = a->name.length < b->name.length ? a->name.length : b->name.length;
+    int order = shorter ? memcmp(a->name.ptr, b->name.ptr, shorter - 1) : 0;
+    if (order == 0)
+        order = (int)a->name.length - (int)b->name.length;
+    return order ? order : strcmp(a->node, b->node);
+}
+
+static void write_rows(const struct rows *rows, bool guests, struct evb_buf *out)
+{
+    const char *comma = "";
+    evb_buf_printf(out, ",\"%s\":[", guests ? "guests" : "services");
+    for (size_t i = 0; i < rows->count; i++) {
+        const struct service *service = rows->row[i];
+        if (service->guest != guests)
+            continue;
+        evb_buf_text(out, comma);
+        if (service->report)
+            evb_buf_text(out, service->report);
+        else
+            evb_buf_printf(out, "{\"node\":\"%s\",\"answered\":false}", service->node);
+        comma = ",";
+    }
+    evb_buf_char(out, ']');
+}
+
+static void write_note(const struct listing *call, struct evb_buf *out)
+{
+    char note[sizeof call->note + 100];
+    int length = snprintf(note, sizeof note, "%s", call->note);
+    if (call->receivers > call->answers)
+        snprintf(note + length, sizeof note - (size_t)length,
+                 "; %lld of the %lld connections that received the request did not answer",
+                 (long long)(call->receivers - call->answers), (long long)call->receivers);
+    evb_buf_text(out, ",\"note\":");
+    evb_json_quote(out, note, strlen(note));
+}
+
+static void finish(struct listing *call)
+{
+    struct evb_buf out;
+    struct rows rows = {call, evb_calloc(call->services.count + 1, sizeof(struct service *)), 0};
+    char *text = NULL;
+    evb_buf_init(&out);
+    if (rows.row) {
+        evb_map_each(&call->services, add_row, &rows);
+        qsort(rows.row, rows.count, sizeof(struct service *), by_name);
+        evb_buf_printf(&out, "{\"complete\":%s", call->note[0] ? "false" : "true");
+        if (call->note[0])
+            write_note(call, &out);
+        write_rows(&rows, false, &out);
+        write_rows(&rows, true, &out);
+        evb_buf_char(&out, '}');
+        text = evb_buf_take(&out);
+    }
+    evb_buf_fini(&out);
+    evb_free(rows.row);
+    evb_admin_end(&call->admin, text ? 0 : evb_fail_memory(), text);
+}
+
+/* ---- the commands ---- */
+
+static void on_channels(const struct evb_reply *reply, void *user);
+
+static bool ask_channels(struct listing *call)
+{
+    const struct evbus *bus = call->admin.bus;
+    struct evb_buf pattern;
+    evb_buf_init(&pattern);
+    for (size_t i = 0, length = evb_status_inbox_prefix(bus); i < length; i++) {
+        if (strchr("*?[]\\", bus->partition->inbox[i]))
+            evb_buf_char(&pattern, '\\');
+        evb_buf_char(&pattern, bus->partition->inbox[i]);
+    }
+    evb_buf_char(&pattern, '*');
+    const char *words[] = {"PUBSUB", bus->sharded ? "SHARDCHANNELS" : "CHANNELS", pattern.data,
+                           NULL};
+    bool sent =
+        !pattern.failed && evb_asks_send(&bus->partition->redis.asks, words, on_channels, call);
+    call->lists_asked += sent;
+    evb_buf_fini(&pattern);
+    return sent;
+}
+
+/* Ends the call if no further report can be expected. Older buses do not receive the request, so
+ * nobody waits for them. On a node of a Cluster that the bus does not treat as one, Redis counts
+ * and lists only that node's clients. */
+static void advance(struct listing *call)
+{
+    if (call->receivers < 0 || atomic_load(&call->admin.part->redis.several))
+        return;
+    bool all_listed_answered = call->lists > 0 && call->silent == 0;
+    if (!all_listed_answered && call->answers < call->receivers)
+        return;
+    if (call->silent > 0 && call->lists_asked == 1)
+        ask_channels(call);
+    if (call->silent == 0 || call->lists == call->lists_asked)
+        finish(call);
+}
+
+static void take_channel(struct listing *call, const struct evb_reply *channel)
+{
+    size_t skip = evb_status_inbox_prefix(call->admin.bus);
+    if (channel->kind != EVB_REPLY_STRING || channel->length < skip ||
+        !evb_status_is_node(channel->text + skip, channel->length - skip))
+        return;
+    struct service *service =
+        call->lists == 0 ? find_or_add(call, channel->text + skip)
+                         : evb_map_get(&call->services, channel->text + skip, EVB_NODE_LENGTH);
+    if (!service || service->listed != call->lists)
+        return;
+    call->silent += call->lists == 0 && !service->report;
+    service->listed++;
+}
+
+static void on_channels(const struct evb_reply *reply, void *user)
+{
+    struct listing *call = user;
+    if (!reply)
+        return;
+    if (reply->kind == EVB_REPLY_ARRAY) {
+        for (size_t i = 0; i < reply->count; i++)
+            take_channel(call, reply->item[i]);
+        call->lists++;
+    } else if (call->lists == 0) {
+        snprintf(call->note, sizeof call->note,
+                 "the list may be incomplete: listing silent and older buses needs +pubsub|%s "
+                 "(%.200s)",
+                 call->admin.bus->sharded ? "shardchannels" : "channels",
+                 reply->kind == EVB_REPLY_ERROR ? reply->text : "unexpected reply");
+    }
+    advance(call);
+}
+
+static void on_published(const struct evb_reply *reply, void *user)
+{
+    struct listing *call = user;
+    const char *channel = evb_status_of(call->admin.bus)->channel;
+    if (!reply)
+        return;
+    if (reply->kind == EVB_REPLY_INTEGER) {
+        int64_t own = evb_subs_matching(&call->admin.part->redis.subs, channel, strlen(channel));
+        call->receivers = reply->integer > own ? reply->integer - own : 0;
+        advance(call);
+        return;
+    }
+    const char *error = reply->kind == EVB_REPLY_ERROR ? reply->text : "unexpected reply";
+    int rc =
+        evb_reply_is_error(reply, EVB_ERROR_DENIED)
+            ? evb_fail(EVBUS_EDENIED, "%s: the user needs +%s and &%s (%.200s)", call->admin.what,
+                       call->admin.bus->sharded ? "spublish" : "publish", channel, error)
+            : evb_fail(evb_reply_is_error(reply, EVB_ERROR_RETRY) ? EVBUS_EAWAY : EVBUS_EREMOTE,
+                       "%s: %.200s", call->admin.what, error);
+    evb_admin_end(&call->admin, rc, NULL);
+}
+
+static void on_timer(void *user)
+{
+    struct listing *call = user;
+    const struct evbus *bus = call->admin.bus;
+    if (bus->partition->redis.heart.fence.no_inbox) {
+        int rc = evb_fail(EVBUS_EDENIED, "%s: the user needs +%s and &%.*s* to receive replies",
+                          call->admin.what, bus->sharded ? "ssubscribe" : "subscribe",
+                          (int)evb_status_inbox_prefix(bus), bus->partition->inbox);
+        evb_admin_end(&call->admin, rc, NULL);
+    } else if (!call->ending) {
+        call->ending = true;
+        evb_timer_set(&call->timer, call->wait_ms / 8);
+        if (call->silent > 0 && call->lists_asked == 1)
+            ask_channels(call);
+    } else if (call->receivers < 0) {
+        int rc = evb_fail(EVBUS_ETIMEDOUT, "%s: Redis has not answered within %lld ms",
+                          call->admin.what, (long long)call->wait_ms);
+        evb_admin_end(&call->admin, rc, NULL);
+    } else {
+        finish(call);
+    }
+}
+
+static bool add_own_report(struct listing *call)
+{
+    struct evb_buf text, report;
+    evb_buf_init(&text);
+    evb_buf_init(&report);
+    evb_status_report(call->admin.bus, &text);
+    bool made = !text.failed && evb_status_parse(text.data, text.length, &report) && !report.failed;
+    if (made)
+        add_report(call, &report);
+    evb_buf_fini(&text);
+    evb_buf_fini(&report);
+    return made;
+}
+
+static bool ask(struct evb_admin *admin)
+{
+    struct listing *call = (struct listing *)admin;
+    struct evbus *bus = admin->bus;
+    struct evb_redis *redis = &admin->part->redis;
+    char request[sizeof EVB_STATUS_REQUEST + EVB_NODE_LENGTH];
+    if (evb_timer_init(&call->timer, &bus->loop, on_timer, call) != 0)
+        return false;
+    evb_list_push(&evb_status_of(bus)->calls, &call->node);
+    if (redis->heart.fence.no_inbox) {
+        evb_timer_set(&call->timer, 0);
+        return true;
+    }
+    evb_timer_set(&call->timer, call->wait_ms - call->wait_ms / 8);
+    if (atomic_load(&redis->several))
+        snprintf(call->note, sizeof call->note,
+                 "the list may be incomplete: silent and older buses on other nodes of the Cluster "
+                 "are missing; set cluster.nodes");
+    snprintf(request, sizeof request, EVB_STATUS_REQUEST "%s", bus->node);
+    const char *words[] = {evb_status_publish_command(bus), evb_status_of(bus)->channel, request,
+                           NULL};
+    bool sent = add_own_report(call) && ask_channels(call) &&
+                evb_asks_send(&redis->asks, words, on_published, call);
+    if (!sent)
+        evb_asks_forget(&redis->asks, call);
+    return sent;
+}
+
+/* A report serves every open call: it is as recent as any that could still arrive. */
+void evb_status_collect(struct evbus *bus, const char *report, size_t length)
+{
+    struct evb_node *calls = &evb_status_of(bus)->calls;
+    struct evb_buf copy;
+    if (evb_list_empty(calls))
+        return;
+    evb_buf_init(&copy);
+    if (!evb_status_parse(report, length, &copy)) {
+        evb_bus_misread(bus, EVBUS_EPARSE, bus->partition->inbox, "a malformed status report");
+    } else {
+        EVB_LIST_EACH(calls, node) {
+            struct listing *call = evb_container(node, struct listing, node);
+            if (copy.failed)
+                note_limit(call);
+            else
+                add_report(call, &copy);
+            advance(call);
+        }
+    }
+    evb_buf_fini(&copy);
+}
+
+void evb_status_fail_calls(struct evbus *bus)
+{
+    struct evb_node *calls = &evb_status_of(bus)->calls;
+    while (!evb_list_empty(calls)) {
+        struct listing *call = evb_container(calls->next, struct listing, node);
+        int rc = evb_fail(EVBUS_EAWAY, "%s: the connection to Redis was lost", call->admin.what);
+        evb_admin_end(&call->admin, rc, NULL);
+    }
+}
+
+/* ---- any thread ---- */
+
+static struct listing *listing_new(struct evbus *bus, int wait_ms)
+{
+    if (evb_bus_check(bus, false) != 0)
+        return NULL;
+    if (!bus->wants_redis) {
+        evb_fail(EVBUS_ENOTSUP, "listing services needs Redis: set redis.url");
+        return NULL;
+    }
+    if (wait_ms == 0) {
+        evb_fail(EVBUS_ETIMEDOUT, "services cannot answer within 0 ms: pass a longer wait_ms");
+        return NULL;
+    }
+    struct listing *call = evb_admin_new(bus, sizeof *call);
+    if (!call)
+        return NULL;
+    call->admin.ask = ask;
+    call->admin.fini = fini;
+    call->admin.what = "services cannot be listed";
+    call->wait_ms = wait_ms > 0 ? wait_ms : evb_config_number(bus->config, EVB_CFG_REQUEST_TIMEOUT);
+    call->receivers = -1;
+    return call;
+}
+
+int evbus_services_json_async(evbus *bus, int wait_ms, evbus_text_fn fn, void *user)
+{
+    if (!fn)
+        return evb_fail(EVBUS_EINVAL, "evbus_services_json_async: no function to call (NULL)");
+    struct listing *call = listing_new(bus, wait_ms);
+    if (!call)
+        return evbus_last_code();
+    call->admin.show = fn;
+    call->admin.user = user;
+    return evb_admin_post(&call->admin);
+}
+
+char *evbus_services_json(evbus *bus, int wait_ms)
+{
+    char *text = NULL;
+    struct listing *call = listing_new(bus, wait_ms);
+    if (!call)
+        return NULL;
+    int64_t timeout_ms = call->wait_ms + BUSY_LOOP_MS;
+    evb_admin_wait(&call->admin, "evbus_services_json", timeout_ms > INT_MAX ? -1 : (int)timeout_ms,
+                   &text);
+    return text;
+}

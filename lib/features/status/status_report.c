@@ -1,0 +1,279 @@
+/* status_report.c - writes the status report of this bus. Loop only. */
+#include "base/alloc.h"
+#include "base/clock.h"
+#include "base/json.h"
+#include "features/status/status.h"
+#include <stdlib.h>
+#include <unistd.h>
+
+enum {
+    PUBLISHES_BYTES = 4096, /* of the report */
+    TAIL_BYTES = 64         /* for what follows the subscriptions */
+};
+
+static void put_text(struct evb_buf *out, const char *name, const char *text)
+{
+    evb_buf_printf(out, ",\"%s\":", name);
+    evb_json_quote(out, text, strlen(text));
+}
+
+static void put_number(struct evb_buf *out, const char *name, int64_t number)
+{
+    evb_buf_printf(out, ",\"%s\":%lld", name, (long long)(number > 0 ? number : 0));
+}
+
+/* Removes what follows `start` if the text is now longer than `limit`. */
+static bool fits(struct evb_buf *out, size_t start, size_t limit)
+{
+    if (out->failed || out->length <= limit)
+        return !out->failed;
+    out->length = start;
+    out->data[start] = '\0';
+    return false;
+}
+
+static void write_losses(const struct evbus *bus, struct evb_buf *out)
+{
+    static const enum evb_counter causes[] = {
+        EVB_COUNT_dropped, EVB_COUNT_evicted,      EVB_COUNT_expired,        EVB_COUNT_failed_redis,
+        EVB_COUNT_unknown, EVB_COUNT_dropped_away, EVB_COUNT_batched_dropped};
+    int64_t sum = 0;
+    evb_buf_printf(out, ",\"lost\":{\"gaps\":%lld",
+                   (long long)evb_metrics_read(&bus->metrics, EVB_COUNT_gaps));
+    for (size_t i = 0; i < EVB_COUNT(causes); i++) {
+        int64_t events = evb_metrics_read(&bus->metrics, causes[i]);
+        put_number(out, evb_metrics_name(causes[i]), events);
+        sum += events;
+    }
+    put_number(out, "events", sum);
+    evb_buf_char(out, '}');
+}
+
+struct unit {
+    int64_t size; /* the last one of a table has 1 */
+    const char *name;
+};
+
+/* In the largest unit that divides the value, so that equal values are equal texts. A guest
+ * applies only the limits that were set explicitly. */
+static void write_retention(const struct evbus *bus, struct evb_buf *out)
+{
+    static const struct unit times[] = {{3600000, "h"}, {60000, "m"}, {1000, "s"}, {1, "ms"}};
+    static const struct unit sizes[] = {
+        {1 << 30, "GiB"}, {1 << 20, "MiB"}, {1 << 10, "KiB"}, {1, ""}};
+    static const struct unit counts[] = {{1, ""}};
+    static const struct {
+        enum evb_cfg id;
+        const struct unit *units;
+    } settings[] = {{EVB_CFG_HISTORY_TTL, times},
+                    {EVB_CFG_HISTORY_MAX_EVENTS, counts},
+                    {EVB_CFG_HISTORY_MAX_BYTES, sizes}};
+    bool service = evb_config_number(bus->config, EVB_CFG_BUS_ROLE) == EVB_ROLE_SERVICE;
+    const char *comma = "";
+    evb_buf_text(out, ",\"retention\":{");
+    for (size_t i = 0; bus->keeps_history && i < EVB_COUNT(settings); i++) {
+        const struct unit *unit = settings[i].units;
+        int64_t value = evb_config_number(bus->config, settings[i].id);
+        if (!service && !evb_config_is_set(bus->config, settings[i].id))
+            continue;
+        while (value % unit->size != 0)
+            unit++;
+        evb_buf_printf(out, "%s\"%s\":\"%lld%s\"", comma, evbus_config_key((int)settings[i].id),
+                       (long long)(value / unit->size), unit->name);
+        comma = ",";
+    }
+    evb_buf_char(out, '}');
+}
+
+/* ---- published types ---- */
+
+struct published {
+    const char *type;
+    size_t length;
+    int64_t events;
+};
+
+struct published_list {
+    struct published *rows;
+    size_t count, prefix_length;
+};
+
+static void add_published(const char *channel, size_t length, void *value, void *user)
+{
+    struct published_list *list = user;
+    const struct evb_type_count *type = value;
+    size_t skip = length > list->prefix_length ? list->prefix_length : 0;
+    list->rows[list->count++] = (struct published){channel + skip, length - skip, type->events};
+}
+
+static int by_events(const void *left, const void *right)
+{
+    const struct published *a = left, *b = right;
+    return a->events != b->events ? (a->events < b->events ? 1 : -1) : strcmp(a->type, b->type);
+}
+
+static void write_publishes(struct evbus *bus, struct evb_buf *out)
+{
+    struct published_list list = {0};
+    size_t count = 0, written = 0, limit = out->length + PUBLISHES_BYTES, uncounted = 0;
+    EVB_PARTITIONS(bus, part) {
+        count += part->redis.sent.map.count;
+        uncounted += part->redis.sent.overflowed;
+    }
+    list.rows = evb_calloc(count + 1, sizeof *list.rows);
+    if (!list.rows) {
+        out->failed = true;
+        return;
+    }
+    EVB_PARTITIONS(bus, part) {
+        list.prefix_length = part->prefix_length;
+        evb_map_each(&part->redis.sent.map, add_published, &list);
+    }
+    qsort(list.rows, count, sizeof *list.rows, by_events);
+    evb_buf_text(out, ",\"publishes\":[");
+    for (; written < count; written++) {
+        size_t start = out->length;
+        evb_buf_text(out, written ? ",{\"type\":" : "{\"type\":");
+        evb_json_quote(out, list.rows[written].type, list.rows[written].length);
+        put_number(out, "count", list.rows[written].events);
+        evb_buf_char(out, '}');
+        if (!fits(out, start, limit))
+            break;
+    }
+    evb_buf_char(out, ']');
+    put_number(out, "publishes_omitted", (int64_t)(count - written + uncounted));
+    evb_free(list.rows);
+}
+
+/* ---- subscriptions ---- */
+
+struct subscription {
+    const evbus_sub *sub;
+    const struct evb_status_role *role; /* NULL: plain */
+    int64_t backlog, lag_ms, failed, dropped;
+    bool slow;
+};
+
+/* The value of a feature's metric for this subscription; 0 if it has none. */
+static int64_t read_metric(const struct evb_feature *feature, const char *metric,
+                           const evbus_sub *sub)
+{
+    char label[1024];
+    const struct evb_labelled *row = feature->labelled;
+    while (row->metric && strcmp(row->metric, metric) != 0)
+        row++;
+    int64_t value = row->metric ? row->read(sub, row->which, label, sizeof label) : 0;
+    return value > 0 ? value : 0;
+}
+
+/* The backlog includes that of its queue and of its group, which other subscriptions may share. */
+static struct subscription measure(const evbus_sub *sub)
+{
+    struct subscription row = {.sub = sub,
+                               .role = sub->extra->part[EVB_PART_status],
+                               .backlog = evbus_sub_stat(sub, "queued"),
+                               .failed = evbus_sub_stat(sub, "failed"),
+                               .dropped = evbus_sub_stat(sub, "dropped"),
+                               .slow = evbus_sub_stat(sub, "slow") == 1};
+    row.lag_ms = read_metric(&evb_feature_replay, "history_lag_seconds", sub);
+    row.backlog += read_metric(&evb_feature_group, "group_waiting_events", sub);
+    if (sub->deliver == EVB_DELIVER_QUEUE) {
+        row.backlog += evbus_queue_stat(sub->queue, "queued");
+        row.slow = row.slow || evbus_queue_stat(sub->queue, "slow") == 1;
+    }
+    return row;
+}
+
+static int urgency(const struct subscription *row)
+{
+    if (row->slow || row->dropped || row->failed)
+        return 3;
+    return row->backlog || row->lag_ms ? 2 : row->role != NULL;
+}
+
+static int by_urgency(const void *left, const void *right)
+{
+    const struct subscription *a = left, *b = right;
+    int order = urgency(b) - urgency(a);
+    return order ? order : strcmp(a->sub->entry->pattern, b->sub->entry->pattern);
+}
+
+static void write_subscription(const struct subscription *row, struct evb_buf *out)
+{
+    evb_buf_printf(out, "{\"kind\":\"%s\"", row->role ? row->role->kind : "plain");
+    put_text(out, "pattern", row->sub->entry->pattern);
+    if (row->role)
+        put_text(out, "name", row->role->name);
+    put_number(out, "backlog", row->backlog);
+    put_number(out, "lag_ms", row->lag_ms);
+    put_number(out, "handled", evbus_sub_stat(row->sub, "delivered"));
+    put_number(out, "failed", row->failed);
+    put_number(out, "dropped", row->dropped);
+    evb_buf_printf(out, ",\"slow\":%s", row->slow ? "true" : "false");
+    if (row->role && !strcmp(row->role->kind, "leader"))
+        evb_buf_printf(out, ",\"leading\":%s",
+                       evbus_sub_stat(row->sub, "leading") > 0 ? "true" : "false");
+    evb_buf_char(out, '}');
+}
+
+static void write_sorted(struct subscription *rows, size_t count, struct evb_buf *out, size_t limit)
+{
+    size_t written = 0;
+    qsort(rows, count, sizeof *rows, by_urgency);
+    evb_buf_text(out, ",\"subscriptions\":[");
+    for (; written < count; written++) {
+        size_t start = out->length;
+        if (written)
+            evb_buf_char(out, ',');
+        write_subscription(&rows[written], out);
+        if (!fits(out, start, limit))
+            break;
+    }
+    evb_buf_char(out, ']');
+    put_number(out, "subscriptions_omitted", (int64_t)(count - written));
+}
+
+static void write_subscriptions(struct evbus *bus, struct evb_buf *out, size_t limit)
+{
+    size_t count = 0;
+    evbus_sub **subs = evb_registry_list(&bus->registry, &count);
+    struct subscription *rows = subs ? evb_calloc(count + 1, sizeof *rows) : NULL;
+    for (size_t i = 0; rows && i < count; i++)
+        rows[i] = measure(subs[i]);
+    if (rows)
+        write_sorted(rows, count, out, limit);
+    else
+        out->failed = true;
+    for (size_t i = 0; subs && i < count; i++)
+        evb_sub_unref(subs[i]);
+    evb_free(rows);
+    evb_free(subs);
+}
+
+void evb_status_report(struct evbus *bus, struct evb_buf *out)
+{
+    char host[256] = "";
+    size_t limit = out->length + EVB_STATUS_BYTES - TAIL_BYTES;
+    if (gethostname(host, sizeof host - 1) != 0)
+        host[0] = '\0';
+    evb_buf_printf(out, "{\"node\":\"%s\",\"answered\":true", bus->node);
+    put_text(out, "name", bus->source);
+    put_text(out, "host", host);
+    put_number(out, "pid", getpid());
+    put_text(out, "version", evbus_version());
+    put_text(out, "mode", evbus_mode_name(atomic_load(&bus->mode)));
+    put_text(out, "role", evb_config_text(bus->config, EVB_CFG_BUS_ROLE));
+    put_number(out, "uptime_ms", evb_clock_mono_ms() - bus->opened_ms);
+    put_number(out, "published", evb_metrics_read(&bus->metrics, EVB_COUNT_published_redis));
+    put_number(out, "received", evb_metrics_read(&bus->metrics, EVB_COUNT_received));
+    evb_buf_printf(out, ",\"outbox\":{\"max_events\":%lld", (long long)bus->account.max_events);
+    put_number(out, "max_bytes", bus->account.max_bytes);
+    put_number(out, "events", atomic_load(&bus->account.owed.events));
+    put_number(out, "bytes", evb_account_bytes(&bus->account));
+    evb_buf_char(out, '}');
+    write_losses(bus, out);
+    write_retention(bus, out);
+    write_publishes(bus, out);
+    write_subscriptions(bus, out, limit);
+    evb_buf_char(out, '}');
+}
