@@ -4,8 +4,6 @@
 #include "services_print.h"
 #include "signals.h"
 #include <errno.h>
-#include <poll.h>
-#include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
@@ -44,16 +42,6 @@ static int take(void *state, int letter, char *value)
         return cli_duration(value, 1, INT32_MAX,
                             letter == FLAG_WAIT ? &services->wait_ms : &services->timeout_ms);
     }
-}
-
-static int fail(void)
-{
-    int code = evbus_last_code();
-    cli_error("%s", evbus_last_error());
-    return code == EVBUS_EAWAY       ? CLI_DEGRADED
-           : code == EVBUS_EDENIED   ? CLI_REFUSED
-           : code == EVBUS_ETIMEDOUT ? CLI_TIMEOUT
-                                     : CLI_ERROR;
 }
 
 static const char *text_of(json_t *object, const char *key)
@@ -140,21 +128,17 @@ static int print_list(struct services *services, json_t *list)
         print_text_list(services, list);
         return status;
     }
-    char *text = json_dumps(list, JSON_COMPACT);
-    if (!text) {
-        cli_error("cannot write JSON");
-        return CLI_ERROR;
-    }
-    print_json_text(stdout, text);
-    free(text);
-    return status;
+    if (print_json_take(stdout, json_incref(list)))
+        return status;
+    cli_error("cannot write JSON");
+    return CLI_ERROR;
 }
 
 static int list_once(struct services *services, evbus *bus)
 {
     char *text = evbus_services_json(bus, (int)services->wait_ms);
     if (!text)
-        return fail();
+        return cli_fail();
     json_t *list = json_loads(text, 0, NULL);
     evbus_string_free(text);
     if (!list) {
@@ -168,13 +152,6 @@ static int list_once(struct services *services, evbus *bus)
     return status;
 }
 
-/* False: a signal has come, or the reader of the output has left. */
-static bool pause_watch(int64_t ms)
-{
-    struct pollfd fds[] = {{signals_fd(), POLLIN, 0}, {STDOUT_FILENO, 0, 0}};
-    return poll(fds, 2, (int)ms) == 0 && !signals_end();
-}
-
 /* Outages do not end it: they are when an operator watches. */
 static int watch(struct services *services, evbus *bus)
 {
@@ -185,7 +162,7 @@ static int watch(struct services *services, evbus *bus)
     do {
         if (list_once(services, bus) == CLI_REFUSED)
             return CLI_REFUSED;
-    } while (fflush(stdout) == 0 && pause_watch(services->interval_ms));
+    } while (fflush(stdout) == 0 && signals_pause(-1, services->interval_ms));
     return CLI_OK;
 }
 

@@ -2,6 +2,7 @@
 #include "base/alloc.h"
 #include "base/clock.h"
 #include "base/json.h"
+#include "features/group/group_state.h"
 #include "features/status/status.h"
 #include <stdlib.h>
 #include <unistd.h>
@@ -154,16 +155,11 @@ struct subscription {
     bool slow;
 };
 
-/* The value of a feature's metric for this subscription; 0 if it has none. */
-static int64_t read_metric(const struct evb_feature *feature, const char *metric,
-                           const evbus_sub *sub)
+static int64_t group_backlog(const evbus_sub *sub)
 {
-    char label[1024];
-    const struct evb_labelled *row = feature->labelled;
-    while (row->metric && strcmp(row->metric, metric) != 0)
-        row++;
-    int64_t value = row->metric ? row->read(sub, row->which, label, sizeof label) : 0;
-    return value > 0 ? value : 0;
+    const struct evb_member *member = evb_member_of(sub);
+    int64_t waiting = member ? atomic_load(&member->load[EVB_GROUP_WAITING]) : 0;
+    return waiting > 0 ? waiting : 0; /* -1: not known yet */
 }
 
 /* The backlog includes that of its queue and of its group, which other subscriptions may share. */
@@ -175,8 +171,8 @@ static struct subscription measure(const evbus_sub *sub)
                                .failed = evbus_sub_stat(sub, "failed"),
                                .dropped = evbus_sub_stat(sub, "dropped"),
                                .slow = evbus_sub_stat(sub, "slow") == 1};
-    row.lag_ms = read_metric(&evb_feature_replay, "history_lag_seconds", sub);
-    row.backlog += read_metric(&evb_feature_group, "group_waiting_events", sub);
+    row.lag_ms = evbus_sub_stat(sub, "lag_ms");
+    row.backlog += group_backlog(sub);
     if (sub->deliver == EVB_DELIVER_QUEUE) {
         row.backlog += evbus_queue_stat(sub->queue, "queued");
         row.slow = row.slow || evbus_queue_stat(sub->queue, "slow") == 1;
