@@ -2,6 +2,7 @@
 #include "harness/bus.h"
 #include "harness/cluster.h"
 #include "harness/program.h"
+#include "harness/sentinel.h"
 #include "harness/suite.h"
 #include "harness/until.h"
 #include <jansson.h>
@@ -13,11 +14,12 @@
 /* Without heartbeats, a checkpoint does not pass the events of other types. */
 #define SETTINGS "redis.ping.interval", "10m", "key.prefix", "a[b]*:", NULL
 
-enum topology { STANDALONE, SHARDED, UNSHARDED, TOPOLOGIES };
+enum topology { STANDALONE, SHARDED, UNSHARDED, SENTINEL, TOPOLOGIES };
 
 static enum topology topology;
 static struct server *server;
 static struct cluster cluster;
+static struct sentinels sentinels;
 static evbus *admin;
 static json_t *rows;
 static atomic_int handled;
@@ -25,6 +27,7 @@ static atomic_int handled;
 static evbus *open_bus(void)
 {
     evbus *bus = topology == STANDALONE ? server_bus(server, SETTINGS)
+                 : topology == SENTINEL ? bus_with("sentinel.hosts", sentinels.hosts, SETTINGS)
                                         : bus_with("redis.url", cluster.url, "cluster.sharding",
                                                    topology == SHARDED ? "yes" : "no", SETTINGS);
     expect_connected(bus, 15000);
@@ -36,6 +39,8 @@ static void begin(int which)
     topology = (enum topology)which;
     if (topology == STANDALONE)
         server = server_start(NULL);
+    else if (topology == SENTINEL)
+        sentinels_start(&sentinels, NULL);
     else
         cluster_start(&cluster, 2, false);
     admin = open_bus();
@@ -47,6 +52,8 @@ static void end(void)
     bus_end(admin);
     if (topology == STANDALONE)
         server_free(server);
+    else if (topology == SENTINEL)
+        sentinels_end(&sentinels);
     else
         cluster_free(&cluster);
 }
@@ -271,8 +278,11 @@ int main(int argc, char **argv)
     tcase_set_timeout(each, 120);
     tcase_add_loop_test(each, lists_holders_and_lags_and_deletes_only_released_names, 0,
                         TOPOLOGIES);
-    tcase_add_loop_test(each, statistic_shows_the_lag_until_it_has_caught_up, 0, 3);
     suite_add_tcase(suite, each);
+    TCase *statistic = tcase_create("statistic");
+    tcase_set_timeout(statistic, 120);
+    tcase_add_loop_test(statistic, statistic_shows_the_lag_until_it_has_caught_up, 0, 3);
+    suite_add_tcase(suite, statistic);
     suite_add(suite, "tool", tool_lists_and_deletes, 60);
     suite_add(suite, "cancel", tool_cancels_a_scheduled_event, 60);
     suite_add(suite, "rare", other_types_are_no_lag, 60);

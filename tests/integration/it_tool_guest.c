@@ -154,6 +154,7 @@ static void inspect(const char *letter)
         {"history", "--waiting"},
         {"history", "--trace", "none"},
         {"groups"},
+        {"durables"},
         {"dead", "list"},
         {"config", "dump"},
         {letter ? "dead" : NULL, "show", letter},

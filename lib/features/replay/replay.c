@@ -275,6 +275,8 @@ static enum evb_taken on_held(evbus_event *event, void *user)
     enum evb_taken taken = EVB_TAKEN;
     if (evb_sub_wants(to.sub, to.how))
         taken = evb_progress_offer(&replay->progress, event, source_of(event), deliver, &to);
+    if (taken != EVB_TAKEN)
+        atomic_store(&replay->unread_ms, event->position.ms);
     if (is_over(replay))
         evb_reader_stop(&replay->reader);
     return taken;

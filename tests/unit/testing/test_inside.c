@@ -56,6 +56,23 @@ static void pass(int64_t ms)
     ck_assert_int_eq(evbus_test_advance(redis, ms), 0);
 }
 
+START_TEST(durables_can_be_listed_and_deleted)
+{
+    evbus_sub *sub = bus_subscribe(office, "order.*", "durable=audit", handle_count, &got);
+    pass(SECOND_MS);
+    ck_assert_int_eq(evbus_durable_delete(shop, "audit", -1), EVBUS_EREMOTE);
+    bus_unsubscribe(sub);
+    pass(SECOND_MS);
+    publish(3);
+    pass(0);
+    char *list = evbus_durables_json(shop, -1);
+    ck_assert_msg(list && strstr(list, "\"lag_events\":3,"), "%s",
+                  list ? list : evbus_last_error());
+    evbus_string_free(list);
+    ck_assert_int_eq(evbus_durable_delete(shop, "audit", -1), 1);
+}
+END_TEST
+
 START_TEST(an_outage)
 {
     publish(3);
@@ -343,6 +360,7 @@ int main(int argc, char **argv)
     tcase_add_test(tests, answers_that_are_lost);
     tcase_add_test(tests, a_slow_network);
     tcase_add_test(tests, an_hour);
+    tcase_add_test(tests, durables_can_be_listed_and_deleted);
     tcase_add_test(tests, workers_are_waited_for);
     tcase_add_test(tests, not_in_handlers);
     tcase_add_test(tests, on_the_programs_own_loop);
