@@ -18,7 +18,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define SCAN_COUNT "5000" /* keys per command: a few milliseconds */
+#define SCAN_COUNT "2000" /* keys per command: a few milliseconds */
 
 static const char *const kinds[] = {"durable", "leader"};
 
