@@ -12,7 +12,7 @@
 
 #define WAIT     suite_patience(15000)
 /* Without heartbeats, a checkpoint does not pass the events of other types. */
-#define SETTINGS "redis.ping.interval", "10m", "key.prefix", "a[b]*:", NULL
+#define SETTINGS "redis.ping.interval", "10m", "bus.name", "shop", "key.prefix", "a[b]*:", NULL
 
 enum topology { STANDALONE, SHARDED, UNSHARDED, SENTINEL, TOPOLOGIES };
 
@@ -204,6 +204,7 @@ START_TEST(tool_lists_and_deletes)
     expect_tool("durables", 0, "audit  order.*");
     expect_tool("leaders", 0, evbus_node(worker));
     expect_tool("leaders --json", 0, "[{\"kind\":\"leader\",\"name\":\"boss\"");
+    expect_tool("durables --json", 0, "\"service\":\"shop\"");
     expect_tool("leaders boss", 2, "unexpected argument");
     expect_tool("durables delete", 2, "delete NAME");
     expect_tool("durables delete audit", 2, "confirm with --yes");

@@ -3,12 +3,13 @@
 #include "cli.h"
 #include "print.h"
 #include "progress.h"
+#include "table.h"
 #include <jansson.h>
 #include <stdio.h>
 #include <string.h>
 
 enum { FLAG_YES = CLI_OWN };
-enum { CONNECT_MS = 5000, LIST_MS = 60000, NAMES_MS = 500, CELL = 400 };
+enum { CONNECT_MS = 5000, LIST_MS = 60000, NAMES_MS = 500 };
 
 struct durables {
     int64_t wait_ms; /* 0: not given */
@@ -43,57 +44,23 @@ static long long number_of(const json_t *row, const char *key)
     return json_integer_value(json_object_get(row, key));
 }
 
-static const struct column {
-    const char *title, *key;
-    enum { TEXT, NUMBER, DURATION } kind;
-} columns[] = {{"NAME", "name", TEXT},        {"PATTERN", "pattern", TEXT},
-               {"HOLDER", "holder", TEXT},    {"SERVICE", "service", TEXT},
-               {"IDLE", "idle_ms", DURATION}, {"BEHIND", "lag_events", NUMBER},
-               {"LAG", "lag_ms", DURATION},   {"TOKEN", "fence", NUMBER}};
-enum { COLUMNS = sizeof columns / sizeof columns[0] };
-
-static const char *duration(long long ms, char out[CELL])
+static void print_table(const json_t *rows, bool leaders)
 {
-    static const struct {
-        long long ms;
-        const char *name;
-    } units[] = {{86400000, "d"}, {3600000, "h"}, {60000, "m"}, {1000, "s"}, {1, "ms"}};
-    size_t i = 0;
-    while (units[i].ms > 1 && ms < 2 * units[i].ms)
-        i++;
-    snprintf(out, CELL, "%lld%s", ms / units[i].ms, units[i].name);
-    return out;
-}
-
-/* `row` NULL: the title. */
-static const char *cell(const json_t *row, const struct column *column, char out[CELL])
-{
-    if (!row || column->kind == TEXT)
-        return row ? text_of(row, column->key) : column->title;
-    if (column->kind == DURATION)
-        return duration(number_of(row, column->key), out);
-    snprintf(out, CELL, "%lld", number_of(row, column->key));
-    return out;
-}
-
-static void print_table(const json_t *rows, int count)
-{
-    char text[CELL];
-    int widths[COLUMNS] = {0};
-    for (int prints = 0; prints < 2; prints++) {
-        for (size_t i = 0; i <= json_array_size(rows); i++) {
-            for (int k = 0; k < count; k++) {
-                const char *value = cell(i ? json_array_get(rows, i - 1) : NULL, &columns[k], text);
-                int width = print_text_width(value);
-                if (!prints)
-                    widths[k] = width > widths[k] ? width : widths[k];
-                else if (columns[k].kind == TEXT)
-                    print_column(stdout, value, widths[k]);
-                else
-                    printf("%*s%s", widths[k], value, k + 1 < count ? "  " : "\n");
-            }
-        }
+    static const char *const texts[] = {"name", "pattern", "holder", "service"};
+    json_t *table = table_new(leaders ? "NAME PATTERN HOLDER SERVICE IDLE BEHIND LAG TOKEN"
+                                      : "NAME PATTERN HOLDER SERVICE IDLE BEHIND LAG");
+    for (size_t i = 0; i < json_array_size(rows); i++) {
+        const json_t *row = json_array_get(rows, i);
+        json_t *cells = table_add_row(table);
+        for (size_t k = 0; k < sizeof texts / sizeof texts[0]; k++)
+            table_add_cell(cells, "%s", text_of(row, texts[k]));
+        table_add_duration(cells, number_of(row, "idle_ms"));
+        table_add_cell(cells, "%lld", number_of(row, "lag_events"));
+        table_add_duration(cells, number_of(row, "lag_ms"));
+        if (leaders)
+            table_add_cell(cells, "%lld", number_of(row, "fence"));
     }
+    table_print(table, "", "llllrrrr");
 }
 
 static void advise(const struct cli *cli, const json_t *rows, bool leaders)
@@ -120,6 +87,37 @@ static json_t *select_rows(char *text, const char *kind)
     return rows;
 }
 
+/* The name of the bus with this node id, or JSON null. Borrowed. */
+static json_t *name_of(const json_t *fleet, const char *node)
+{
+    const json_t *lists[] = {json_object_get(fleet, "services"), json_object_get(fleet, "guests")};
+    for (size_t k = 0; k < sizeof lists / sizeof lists[0]; k++) {
+        for (size_t i = 0; i < json_array_size(lists[k]); i++) {
+            const json_t *service = json_array_get(lists[k], i);
+            json_t *name = json_object_get(service, "name");
+            if (name && strcmp(text_of(service, "node"), node) == 0)
+                return name;
+        }
+    }
+    return json_null();
+}
+
+/* The list is useful without the names, so a failure is not reported. */
+static void add_services(evbus *bus, json_t *rows)
+{
+    bool any_held = false;
+    for (size_t i = 0; i < json_array_size(rows); i++)
+        any_held = any_held || json_is_string(json_object_get(json_array_get(rows, i), "holder"));
+    char *text = any_held ? evbus_services_json(bus, NAMES_MS) : NULL;
+    json_t *fleet = text ? json_loads(text, 0, NULL) : NULL;
+    evbus_string_free(text);
+    for (size_t i = 0; i < json_array_size(rows); i++) {
+        json_t *row = json_array_get(rows, i);
+        json_object_set(row, "service", name_of(fleet, text_of(row, "holder")));
+    }
+    json_decref(fleet);
+}
+
 static int list(const struct cli *cli, evbus *bus, bool leaders, int wait_ms)
 {
     progress_begin(cli, PROGRESS_QUERY, "scanning keys", 0);
@@ -132,10 +130,11 @@ static int list(const struct cli *cli, evbus *bus, bool leaders, int wait_ms)
         cli_error("no memory");
         return CLI_ERROR;
     }
+    add_services(bus, rows);
     if (cli->json)
         return print_json_take(stdout, rows) ? CLI_OK : CLI_ERROR;
     if (json_array_size(rows))
-        print_table(rows, leaders ? COLUMNS : COLUMNS - 1);
+        print_table(rows, leaders);
     advise(cli, rows, leaders);
     json_decref(rows);
     return CLI_OK;

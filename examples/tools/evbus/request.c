@@ -3,6 +3,7 @@
 #include "cli.h"
 #include "input.h"
 #include "print.h"
+#include "progress.h"
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>
@@ -100,7 +101,9 @@ static int ask(const struct cli *cli, const struct request *request, evbus *bus,
     int status = cli_connect(bus, request->wait_ms);
     if (status != CLI_OK)
         return status;
+    progress_begin(cli, PROGRESS_CHANGE, "waiting for a reply", 0);
     evbus_event *reply = evbus_request(bus, event, (int)request->wait_ms);
+    progress_end();
     if (!reply)
         return fail();
     print(cli, reply);

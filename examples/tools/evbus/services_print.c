@@ -1,10 +1,10 @@
 /* services_print.c - the reports of evbus_services_json() as text. Main thread. */
 #include "services_print.h"
 #include "print.h"
-#include <stdarg.h>
+#include "table.h"
 #include <string.h>
 
-enum { COLUMNS_MOST = 16, LAGGING_MS = 1000 };
+enum { LAGGING_MS = 1000 };
 
 static const char *text_of(json_t *object, const char *key)
 {
@@ -20,80 +20,6 @@ static long long number_of(json_t *object, const char *key)
 static bool is_true(json_t *object, const char *key)
 {
     return json_is_true(json_object_get(object, key));
-}
-
-/* ---- tables: arrays of rows, which are arrays of strings ---- */
-
-static json_t *add_row(json_t *table)
-{
-    json_t *row = json_array();
-    return json_array_append_new(table, row) == 0 ? row : NULL;
-}
-
-__attribute__((format(printf, 2, 3))) static void add_cell(json_t *row, const char *format, ...)
-{
-    va_list arguments;
-    va_start(arguments, format);
-    json_array_append_new(row, json_vsprintf(format, arguments));
-    va_end(arguments);
-}
-
-/* `titles` are separated by spaces. */
-static json_t *table_new(const char *titles)
-{
-    json_t *table = json_array(), *row = add_row(table);
-    while (*titles) {
-        size_t length = strcspn(titles, " ");
-        add_cell(row, "%.*s", (int)length, titles);
-        titles += length + (titles[length] != '\0');
-    }
-    return table;
-}
-
-/* Frees the table. `align` has an l or an r for each column. */
-static void table_print(json_t *table, const char *indent, const char *align)
-{
-    int width[COLUMNS_MOST] = {0};
-    size_t i, k;
-    json_t *row, *cell;
-    json_array_foreach(table, i, row)
-    {
-        json_array_foreach(row, k, cell)
-        {
-            int used = print_text_width(json_string_value(cell));
-            width[k] = used > width[k] ? used : width[k];
-        }
-    }
-    json_array_foreach(table, i, row)
-    {
-        fputs(indent, stdout);
-        json_array_foreach(row, k, cell)
-        {
-            const char *text = json_string_value(cell);
-            int padding = width[k] - print_text_width(text);
-            printf("%*s", align[k] == 'r' ? padding : 0, "");
-            print_text(stdout, text);
-            if (k + 1 < json_array_size(row))
-                printf("%*s", align[k] == 'r' ? 2 : padding + 2, "");
-        }
-        putchar('\n');
-    }
-    json_decref(table);
-}
-
-static void add_duration(json_t *row, long long ms)
-{
-    long long seconds = ms / 1000;
-    if (ms < 1000)
-        add_cell(row, ms ? "%lldms" : "%lld", ms);
-    else if (seconds < 120)
-        add_cell(row, "%llds", seconds);
-    else if (seconds < 7200)
-        add_cell(row, "%lldm", seconds / 60);
-    else if (seconds < 172800)
-        add_cell(row, "%lldh", seconds / 3600);
-    else
-        add_cell(row, "%lldd", seconds / 86400);
 }
 
 /* Appends to a list of words in a cell, which "-" begins as empty. */
@@ -145,7 +71,7 @@ static void add_state(json_t *row, json_t *service)
                   {"lost events", number_of(lost, "events") > 0},
                   {"gaps", number_of(lost, "gaps") > 0}};
     bool ok = true;
-    add_cell(row, "-");
+    table_add_cell(row, "-");
     for (size_t i = 0; i < sizeof states / sizeof states[0]; i++) {
         if (states[i].applies)
             extend_cell(row, states[i].word);
@@ -159,7 +85,7 @@ static void add_leads(json_t *row, json_t *service)
 {
     size_t i;
     json_t *sub;
-    add_cell(row, "-");
+    table_add_cell(row, "-");
     json_array_foreach(json_object_get(service, "subscriptions"), i, sub)
     {
         if (is_true(sub, "leading"))
@@ -170,19 +96,19 @@ static void add_leads(json_t *row, json_t *service)
 static void add_service(json_t *row, json_t *service)
 {
     struct summary all = summarize(service);
-    add_cell(row, "%s", text_of(service, "name"));
-    add_cell(row, "%s", text_of(service, "node"));
-    add_cell(row, "%s", text_of(service, "host"));
+    table_add_cell(row, "%s", text_of(service, "name"));
+    table_add_cell(row, "%s", text_of(service, "node"));
+    table_add_cell(row, "%s", text_of(service, "host"));
     if (is_true(service, "answered")) {
-        add_duration(row, number_of(service, "uptime_ms"));
-        add_cell(row, "%lld", number_of(json_object_get(service, "outbox"), "events"));
-        add_cell(row, "%lld", all.backlog);
-        add_duration(row, all.lag_ms);
-        add_cell(row, "%llu", all.failed);
-        add_cell(row, "%lld", number_of(json_object_get(service, "lost"), "events"));
+        table_add_duration(row, number_of(service, "uptime_ms"));
+        table_add_cell(row, "%lld", number_of(json_object_get(service, "outbox"), "events"));
+        table_add_cell(row, "%lld", all.backlog);
+        table_add_duration(row, all.lag_ms);
+        table_add_cell(row, "%llu", all.failed);
+        table_add_cell(row, "%lld", number_of(json_object_get(service, "lost"), "events"));
     } else {
         for (int i = 0; i < 6; i++)
-            add_cell(row, "-");
+            table_add_cell(row, "-");
     }
     add_leads(row, service);
     add_state(row, service);
@@ -195,7 +121,7 @@ void services_print_table(json_t *services)
     json_t *service;
     json_array_foreach(services, i, service)
     {
-        add_service(add_row(table), service);
+        add_service(table_add_row(table), service);
     }
     table_print(table, "", "lllrrrrrrll");
 }
@@ -204,8 +130,8 @@ void services_print_table(json_t *services)
 
 static json_t *add_field(json_t *table, const char *label)
 {
-    json_t *row = add_row(table);
-    add_cell(row, "%s", label);
+    json_t *row = table_add_row(table);
+    table_add_cell(row, "%s", label);
     return row;
 }
 
@@ -214,7 +140,7 @@ static void add_members(json_t *row, json_t *object, const char *except)
 {
     const char *key;
     json_t *value;
-    add_cell(row, "-");
+    table_add_cell(row, "-");
     json_object_foreach(object, key, value)
     {
         if (!strcmp(key, except) || (!json_is_string(value) && !json_integer_value(value)))
@@ -230,20 +156,20 @@ static void add_members(json_t *row, json_t *object, const char *except)
 static void print_fields(json_t *service)
 {
     json_t *table = json_array(), *outbox = json_object_get(service, "outbox");
-    add_cell(add_field(table, "name"), "%s", text_of(service, "name"));
-    add_cell(add_field(table, "node"), "%s", text_of(service, "node"));
+    table_add_cell(add_field(table, "name"), "%s", text_of(service, "name"));
+    table_add_cell(add_field(table, "node"), "%s", text_of(service, "node"));
     add_state(add_field(table, "state"), service);
     if (is_true(service, "answered")) {
-        add_cell(add_field(table, "process"), "%lld on %s", number_of(service, "pid"),
-                 text_of(service, "host"));
-        add_cell(add_field(table, "bus"), "version %s, %s, %s", text_of(service, "version"),
-                 text_of(service, "mode"), text_of(service, "role"));
-        add_duration(add_field(table, "uptime"), number_of(service, "uptime_ms"));
-        add_cell(add_field(table, "events"), "%lld published, %lld received",
-                 number_of(service, "published"), number_of(service, "received"));
-        add_cell(add_field(table, "outbox"), "%lld of %lld events, %lld of %lld bytes",
-                 number_of(outbox, "events"), number_of(outbox, "max_events"),
-                 number_of(outbox, "bytes"), number_of(outbox, "max_bytes"));
+        table_add_cell(add_field(table, "process"), "%lld on %s", number_of(service, "pid"),
+                       text_of(service, "host"));
+        table_add_cell(add_field(table, "bus"), "version %s, %s, %s", text_of(service, "version"),
+                       text_of(service, "mode"), text_of(service, "role"));
+        table_add_duration(add_field(table, "uptime"), number_of(service, "uptime_ms"));
+        table_add_cell(add_field(table, "events"), "%lld published, %lld received",
+                       number_of(service, "published"), number_of(service, "received"));
+        table_add_cell(add_field(table, "outbox"), "%lld of %lld events, %lld of %lld bytes",
+                       number_of(outbox, "events"), number_of(outbox, "max_events"),
+                       number_of(outbox, "bytes"), number_of(outbox, "max_bytes"));
         add_members(add_field(table, "lost"), json_object_get(service, "lost"), "events");
         add_members(add_field(table, "retention"), json_object_get(service, "retention"), "");
     }
@@ -252,26 +178,26 @@ static void print_fields(json_t *service)
 
 static void add_subscription(json_t *row, json_t *sub)
 {
-    add_cell(row, "%s", text_of(sub, "pattern"));
-    add_cell(row, "%s", text_of(sub, "kind"));
-    add_cell(row, "%s", text_of(sub, "name"));
-    add_cell(row, "%lld", number_of(sub, "backlog"));
-    add_duration(row, number_of(sub, "lag_ms"));
-    add_cell(row, "%lld", number_of(sub, "handled"));
-    add_cell(row, "%lld", number_of(sub, "failed"));
-    add_cell(row, "%lld", number_of(sub, "dropped"));
-    add_cell(row, "%s",
-             is_true(sub, "slow")                     ? "slow"
-             : number_of(sub, "lag_ms") >= LAGGING_MS ? "lagging"
-                                                      : "ok");
+    table_add_cell(row, "%s", text_of(sub, "pattern"));
+    table_add_cell(row, "%s", text_of(sub, "kind"));
+    table_add_cell(row, "%s", text_of(sub, "name"));
+    table_add_cell(row, "%lld", number_of(sub, "backlog"));
+    table_add_duration(row, number_of(sub, "lag_ms"));
+    table_add_cell(row, "%lld", number_of(sub, "handled"));
+    table_add_cell(row, "%lld", number_of(sub, "failed"));
+    table_add_cell(row, "%lld", number_of(sub, "dropped"));
+    table_add_cell(row, "%s",
+                   is_true(sub, "slow")                     ? "slow"
+                   : number_of(sub, "lag_ms") >= LAGGING_MS ? "lagging"
+                                                            : "ok");
     if (json_object_get(sub, "leading"))
         extend_cell(row, is_true(sub, "leading") ? "leading" : "standby");
 }
 
 static void add_published(json_t *row, json_t *type)
 {
-    add_cell(row, "%s", text_of(type, "type"));
-    add_cell(row, "%lld", number_of(type, "count"));
+    table_add_cell(row, "%s", text_of(type, "type"));
+    table_add_cell(row, "%lld", number_of(type, "count"));
 }
 
 static void print_section(json_t *items, long long omitted, const char *titles, const char *align,
@@ -284,7 +210,7 @@ static void print_section(json_t *items, long long omitted, const char *titles, 
     json_t *table = table_new(titles);
     json_array_foreach(items, i, item)
     {
-        add(add_row(table), item);
+        add(table_add_row(table), item);
     }
     putchar('\n');
     table_print(table, "  ", align);

@@ -1,0 +1,77 @@
+/* table.c - builds and prints tables. Main thread. */
+#include "table.h"
+#include "print.h"
+#include <stdarg.h>
+#include <string.h>
+
+enum { COLUMNS_MOST = 16 };
+
+json_t *table_add_row(json_t *table)
+{
+    json_t *row = json_array();
+    return json_array_append_new(table, row) == 0 ? row : NULL;
+}
+
+void table_add_cell(json_t *row, const char *format, ...)
+{
+    va_list arguments;
+    va_start(arguments, format);
+    json_array_append_new(row, json_vsprintf(format, arguments));
+    va_end(arguments);
+}
+
+json_t *table_new(const char *titles)
+{
+    json_t *table = json_array(), *row = table_add_row(table);
+    while (*titles) {
+        size_t length = strcspn(titles, " ");
+        table_add_cell(row, "%.*s", (int)length, titles);
+        titles += length + (titles[length] != '\0');
+    }
+    return table;
+}
+
+void table_print(json_t *table, const char *indent, const char *align)
+{
+    int width[COLUMNS_MOST] = {0};
+    size_t i, k;
+    json_t *row, *cell;
+    json_array_foreach(table, i, row)
+    {
+        json_array_foreach(row, k, cell)
+        {
+            int used = print_text_width(json_string_value(cell));
+            width[k] = used > width[k] ? used : width[k];
+        }
+    }
+    json_array_foreach(table, i, row)
+    {
+        fputs(indent, stdout);
+        json_array_foreach(row, k, cell)
+        {
+            const char *text = json_string_value(cell);
+            int padding = width[k] - print_text_width(text);
+            printf("%*s", align[k] == 'r' ? padding : 0, "");
+            print_text(stdout, text);
+            if (k + 1 < json_array_size(row))
+                printf("%*s", align[k] == 'r' ? 2 : padding + 2, "");
+        }
+        putchar('\n');
+    }
+    json_decref(table);
+}
+
+void table_add_duration(json_t *row, long long ms)
+{
+    long long seconds = ms / 1000;
+    if (ms < 1000)
+        table_add_cell(row, ms ? "%lldms" : "%lld", ms);
+    else if (seconds < 120)
+        table_add_cell(row, "%llds", seconds);
+    else if (seconds < 7200)
+        table_add_cell(row, "%lldm", seconds / 60);
+    else if (seconds < 172800)
+        table_add_cell(row, "%lldh", seconds / 3600);
+    else
+        table_add_cell(row, "%lldd", seconds / 86400);
+}
