@@ -197,6 +197,7 @@ static void send_words(struct evb_link *link, struct evb_buf *words)
 /* ---- events ---- */
 
 enum { APPEND_WORDS = 13, SPECIAL_WORDS = 4 }; /* always; for an event that is special */
+enum { APPEND_BYTES = 512 };                   /* the usual size of a call without its events */
 enum { LATER_KEYS = EVB_KEY_LATER_DETAILS - EVB_KEY_LATER + 1 };
 
 static bool is_for_later(const struct evb_item *item)
@@ -325,16 +326,18 @@ void evb_stream_append(struct evb_stream *stream, struct evb_link *link,
 {
     const struct evb_stream_settings *set = &stream->set;
     struct evb_buf words;
-    size_t special = 0, dedups = 0, later_keys = 0, messages = count;
+    size_t special = 0, dedups = 0, later_keys = 0, messages = count, bytes = APPEND_BYTES;
     if (set->bundles)
         items[0]->messages = (uint32_t)(messages = evb_items_bundle(items, count));
     for (size_t i = 0; i < count; i++) {
+        bytes += evb_item_length(items[i]);
         special += is_special(items[i]);
         dedups += items[i]->dedup_id != NULL;
         if (is_for_later(items[i]))
             later_keys = LATER_KEYS;
     }
     evb_buf_init(&words);
+    evb_buf_reserve(&words, bytes); /* growing would copy the events again */
     evb_script_begin(&stream->scripts, &words, EVB_SCRIPT_APPEND, stream->alone,
                      APPEND_WORDS + groups->count + later_keys + SPECIAL_WORDS * special +
                          2 * messages + dedups);

@@ -144,12 +144,14 @@ static bool same_channel(const struct evb_item *a, const struct evb_item *b)
 size_t evb_items_bundle(struct evb_item *const items[], size_t count)
 {
     struct evb_item *first = NULL; /* of the bundle that may go on */
-    size_t messages = 0;
+    size_t messages = 0, bytes = 0;
     for (size_t i = 0; i < count; i++) {
         struct evb_item *item = items[i];
         bool joins = may_join(item);
         item->bundle = item->together = 0;
+        bytes += evb_item_length(item);
         if (first && joins && same_channel(first, item) &&
+            evb_message_holds(first->together + evb_item_events(item), bytes) &&
             evb_bundled_joins(&first->envelope, &item->envelope)) {
             first->bundle++;
             first->together += evb_item_events(item);
@@ -158,6 +160,7 @@ size_t evb_items_bundle(struct evb_item *const items[], size_t count)
         item->bundle = 1;
         item->together = evb_item_events(item);
         first = joins ? item : NULL;
+        bytes = evb_item_length(item);
         messages++;
     }
     return messages;

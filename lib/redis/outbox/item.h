@@ -15,8 +15,10 @@
 struct evb_outbox;
 struct evb_slot;
 
-/* Most in one command, or one event. */
-enum { EVB_CALL_EVENTS = 64, EVB_CALL_BYTES = 64 * 1024 };
+/* The limits of one message and of one script call; a single event may be larger. A full call
+ * occupies Redis for about two milliseconds, of which its fixed cost is a few percent. */
+enum { EVB_MESSAGE_EVENTS = 64, EVB_MESSAGE_BYTES = 64 * 1024 };
+enum { EVB_CALL_EVENTS = 256, EVB_CALL_BYTES = 256 * 1024 };
 
 enum evb_item_sent {
     EVB_ITEM_UNSENT,  /* never written by this process, or refused */
@@ -135,6 +137,11 @@ static inline struct evb_text evb_item_envelope(const struct evb_item *item)
 static inline const char *evb_item_node(const struct evb_item *item)
 { /* EVB_NODE_LENGTH bytes: an envelope begins with them */
     return item->envelope.text + sizeof "{\"node\":\"" - 1;
+}
+
+static inline bool evb_message_holds(size_t events, size_t bytes)
+{
+    return events <= EVB_MESSAGE_EVENTS && bytes <= EVB_MESSAGE_BYTES;
 }
 
 /* Gives an item to each event that joined this one, behind it in its list. False: there is no

@@ -28,8 +28,9 @@
 #include <string.h>
 
 /* Hosted servers take 3,999 words behind a script: 13 are there always, an event has seven at most,
- * and each group of the events' types has one. */
-enum { EVB_CALL_GROUPS = 3500 };
+ * and each group of the events' types has one. Redis copies an event for each group, so a call with
+ * more than a few groups holds only as much as a message. */
+enum { EVB_CALL_GROUPS = 3500, EVB_FEW_GROUPS = 8 };
 
 /* While so many commands are unanswered, events gather for a full call: most of what a small one
  * costs is the call. */

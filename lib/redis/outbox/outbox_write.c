@@ -222,6 +222,12 @@ static size_t groups_more(const struct evb_outbox *outbox, struct evb_item *cons
     return groups;
 }
 
+static bool command_holds(bool scripted, size_t events, size_t bytes, size_t groups)
+{
+    return scripted && groups <= EVB_FEW_GROUPS ? bytes <= EVB_CALL_BYTES
+                                                : evb_message_holds(events, bytes);
+}
+
 /* Is there more to come for a call? The next answer tells to look again. */
 static bool gathers(const struct evb_outbox *outbox, size_t most)
 {
@@ -266,20 +272,19 @@ size_t evb_outbox_next(struct evb_outbox *outbox, struct evb_item *items[], size
     if (outbox->refused)
         return 0; /* those that failed go first, when their pause is over */
     while (events < most && takes_more(outbox, items, count) && (item = peek(outbox))) {
-        if (count == 0
-                ? !may_speak(outbox, item) ||
-                      (by_script(outbox, item) && (outbox->hold || gathers(outbox, most)))
-                : !joins(outbox, items, count, item) || events + evb_item_events(item) > most ||
-                      bytes + evb_item_length(item) > EVB_CALL_BYTES)
+        if (count == 0 ? !may_speak(outbox, item) ||
+                             (by_script(outbox, item) && (outbox->hold || gathers(outbox, most)))
+                       : !joins(outbox, items, count, item))
             break;
         size_t more = groups_more(outbox, items, count, item);
-        if (count > 0 && more > 0 && groups + more > EVB_CALL_GROUPS)
-            break;
         groups += more;
-        write_one(outbox, item);
-        items[count++] = item;
         events += evb_item_events(item);
         bytes += evb_item_length(item);
+        if (count > 0 && (events > most || (more > 0 && groups > EVB_CALL_GROUPS) ||
+                          !command_holds(items[0]->scripted, events, bytes, groups)))
+            break;
+        write_one(outbox, item);
+        items[count++] = item;
     }
     if (count == 0)
         return 0;

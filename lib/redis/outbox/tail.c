@@ -25,8 +25,7 @@ static bool can_join(const struct evb_tail *tail, const evbus_event *event, bool
            history == tail->history && since_us >= 0 && since_us < minute &&
            event->type.length == tail->type.length &&
            !memcmp(event->type.ptr, tail->type.ptr, tail->type.length) &&
-           evb_item_events(item) < EVB_CALL_EVENTS &&
-           evb_item_length(item) + length <= EVB_CALL_BYTES &&
+           evb_message_holds(evb_item_events(item) + 1, evb_item_length(item) + length) &&
            evb_clock_rough_ms() - item->accepted_ms <= JOIN_MS;
 }
 

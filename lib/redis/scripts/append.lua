@@ -243,7 +243,8 @@ for i = 1, count do
     local over = known and not key and id ~= '+' and
         over_limit(channel, size_of, fan and not stays and fan.groups[channel])
     -- Without sharding, subscribers on any node of a Cluster receive it, and must know whose position it has.
-    local message = master and not (failed or stays) and string.sub(event, 1, -2) .. master or event
+    local message = master and not (failed or stays) and
+        ARGV[base + 1 + 2 * i] .. ',"position":"' .. at .. '"' .. master or event
     result = over and {err = over} or call(publish, channel, message)
     if type(result) == 'table' then
       result = result.err

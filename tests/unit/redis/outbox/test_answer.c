@@ -439,7 +439,8 @@ END_TEST
 START_TEST(calls_are_bounded)
 {
     struct evb_item *items[EVB_CALL_EVENTS];
-    keep(1, 70);
+    account.max_events = 1000;
+    keep(1, EVB_CALL_EVENTS + 6);
     ck_assert_uint_eq(evb_outbox_next(&outbox, items, EVB_CALL_EVENTS), EVB_CALL_EVENTS);
     ck_assert_uint_eq(evb_outbox_next(&outbox, items, EVB_CALL_EVENTS), 6);
     evb_outbox_link_lost(&outbox);
@@ -452,7 +453,7 @@ START_TEST(calls_are_bounded)
         struct evb_item *item = evb_container(node, struct evb_item, node);
         item->length = i++ == 2 ? 3 * length : length; /* one alone may be larger */
     }
-    ck_assert_str_eq(commands(EVB_CALL_EVENTS), "[1:71 2:72] [3:73] [4:74] ");
+    ck_assert_str_eq(commands(EVB_CALL_EVENTS), "[1:263 2:264] [3:265] [4:266] ");
     end("u1 u2 u3 u4 ");
 }
 END_TEST
@@ -481,6 +482,25 @@ START_TEST(calls_are_bounded_by_groups)
     ck_assert_str_eq(commands(6),
                      "[1:1 2:2] [3:3 4:4] [5:5 6:6] [7:7 8:8] [9:9 10:10] [11:11 12:12] ");
     end("u1 u2 u3 u4 u5 u6 u7 u8 u9 u10 u11 u12 ");
+}
+END_TEST
+
+START_TEST(calls_with_many_groups_are_small)
+{
+    struct evb_item *items[EVB_CALL_EVENTS];
+    size_t groups = EVB_FEW_GROUPS;
+    outbox.grouped = has_groups;
+    outbox.groups = &groups;
+    account.max_events = 1000;
+    keep(1, 2 * EVB_CALL_EVENTS);
+    EVB_LIST_EACH(&outbox.items, node)
+        evb_item_of(node)->channel = (struct evb_text){"a", 1};
+    ck_assert_uint_eq(evb_outbox_next(&outbox, items, EVB_CALL_EVENTS), EVB_CALL_EVENTS);
+    groups++;
+    ck_assert_uint_eq(evb_outbox_next(&outbox, items, EVB_CALL_EVENTS), EVB_MESSAGE_EVENTS);
+    evb_outbox_abandon(&outbox, EVBUS_ECLOSED);
+    story[0] = '\0';
+    end("");
 }
 END_TEST
 
@@ -546,6 +566,7 @@ int main(void)
     tcase_add_loop_test(tests, remembers_what_was_to_be_kept, 0, 2);
     tcase_add_test(tests, calls_are_bounded);
     tcase_add_test(tests, calls_are_bounded_by_groups);
+    tcase_add_test(tests, calls_with_many_groups_are_small);
     tcase_add_test(tests, held);
     tcase_add_test(tests, gathers);
     return run(suite);

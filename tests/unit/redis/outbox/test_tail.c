@@ -143,13 +143,13 @@ END_TEST
 
 START_TEST(up_to_the_limits)
 {
-    static char large[EVB_CALL_BYTES / 2];
+    static char large[EVB_MESSAGE_BYTES / 2];
     memset(large, 'x', sizeof large - 1);
     large[0] = large[sizeof large - 2] = '"';
     open_tail();
     account.max_events = 1000;
     account.max_bytes = 10000000;
-    for (int i = 0; i < EVB_CALL_EVENTS + 1; i++) {
+    for (int i = 0; i < EVB_MESSAGE_EVENTS + 1; i++) {
         evbus_event *event = make("t.a", i);
         freeze(event);
         publish(event, true, false);
@@ -236,6 +236,38 @@ START_TEST(several_in_one_message)
     ck_assert_uint_eq(items[0]->together, 2 * MANY);
     ck_assert_uint_eq(items[1]->together, 0);
     forget_many();
+    end("");
+}
+END_TEST
+
+/* A call holds several full messages, but a PUBLISH only one. */
+START_TEST(messages_are_bounded)
+{
+    static char large[EVB_MESSAGE_BYTES / 3];
+    struct evb_item *items[EVB_CALL_EVENTS];
+    bool history = _i & 1, by_bytes = _i & 2;
+    size_t full = by_bytes ? 2 : EVB_MESSAGE_EVENTS, all = 2 * full + 1;
+    memset(large, 'x', sizeof large - 1);
+    large[0] = large[sizeof large - 2] = '"';
+    open_tail();
+    outbox.history = history;
+    account.max_events = 1000;
+    account.max_bytes = 10000000;
+    for (size_t i = 0; i < all; i++) {
+        evbus_event *event = make("t.a", (int)i);
+        if (by_bytes)
+            ck_assert_int_eq(evbus_event_set_json(event, large, sizeof large - 1), 0);
+        freeze(event);
+        publish(event, true, history);
+        evbus_event_unref(event);
+        ck_assert_int_eq(take_all(), 1);
+    }
+    ck_assert_uint_eq(evb_outbox_next(&outbox, items, EVB_CALL_EVENTS), history ? all : full);
+    if (history) {
+        ck_assert_uint_eq(evb_items_bundle(items, all), 3);
+        ck_assert_uint_eq(items[0]->together, full);
+        ck_assert_uint_eq(items[full]->together, full);
+    }
     end("");
 }
 END_TEST
@@ -353,6 +385,7 @@ int main(void)
     tcase_add_test(tests, up_to_the_limits);
     tcase_add_test(tests, one_command_and_numbers_for_all);
     tcase_add_test(tests, several_in_one_message);
+    tcase_add_loop_test(tests, messages_are_bounded, 0, 4);
     tcase_add_loop_test(tests, in_doubt_each_goes_alone, 0, 2);
     tcase_add_test(tests, resent_from_the_window_they_count_once);
     tcase_add_test(tests, evicted_one_by_one);
