@@ -53,7 +53,7 @@ bool gateway_is_busy(const struct gateway *gateway)
 }
 
 /* The same. */
-static void on_groups(const char *text, int error, void *user)
+void job_on_text(const char *text, int error, void *user)
 {
     struct job *job = user;
     job->text = text ? strdup(text) : NULL;
@@ -63,7 +63,17 @@ static void on_groups(const char *text, int error, void *user)
     gateway_post(job->gateway, job);
 }
 
-static struct job *job_new(struct gateway *gateway, void *owner, void (*done)(struct job *job))
+void job_on_result(int result, void *user)
+{
+    struct job *job = user;
+    job->result = result;
+    job->error = result < 0 ? result : 0;
+    if (job->error)
+        snprintf(job->reason, sizeof job->reason, "%s", evbus_last_error());
+    gateway_post(job->gateway, job);
+}
+
+struct job *job_new(struct gateway *gateway, void *owner, void (*done)(struct job *job))
 {
     struct job *job = calloc(1, sizeof *job);
     if (job)
@@ -71,8 +81,7 @@ static struct job *job_new(struct gateway *gateway, void *owner, void (*done)(st
     return job;
 }
 
-/* What was asked for, if it was: `rc` is the bus's word. */
-static struct job *asked(struct job *job, int rc)
+struct job *job_started(struct job *job, int rc)
 {
     if (rc != 0) {
         free(job);
@@ -86,13 +95,14 @@ struct job *gateway_ask_history(struct gateway *gateway, const char *query, void
                                 void (*done)(struct job *job))
 {
     struct job *job = job_new(gateway, owner, done);
-    return job ? asked(job, evbus_history_async(gateway->bus, query, on_history, job)) : NULL;
+    return job ? job_started(job, evbus_history_async(gateway->bus, query, on_history, job)) : NULL;
 }
 
 struct job *gateway_ask_groups(struct gateway *gateway, void *owner, void (*done)(struct job *job))
 {
     struct job *job = job_new(gateway, owner, done);
-    return job ? asked(job, evbus_groups_json_async(gateway->bus, NULL, on_groups, job)) : NULL;
+    return job ? job_started(job, evbus_groups_json_async(gateway->bus, NULL, job_on_text, job))
+               : NULL;
 }
 
 void job_free(struct job *job)

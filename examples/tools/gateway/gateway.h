@@ -37,7 +37,8 @@ struct job {
     void *owner;                   /* NULL: it has gone, and the answer is for nothing */
     void (*done)(struct job *job); /* on the loop; frees the job */
     evbus_list *list;              /* owned; of gateway_ask_history() */
-    char *text;                    /* owned; of gateway_ask_groups() */
+    char *text;                    /* owned; of job_on_text() */
+    int result;                    /* of job_on_result() */
     int error;
     char reason[256];
 };
@@ -72,6 +73,13 @@ struct job *gateway_ask_history(struct gateway *gateway, const char *query, void
                                 void (*done)(struct job *job));
 /* The same for evbus_groups_json(). */
 struct job *gateway_ask_groups(struct gateway *gateway, void *owner, void (*done)(struct job *job));
+
+/* For other calls: pass a new job and one of the callbacks below to an _async function of the bus,
+ * and its return value to job_started(). That returns the job, or frees it and returns NULL. */
+struct job *job_new(struct gateway *gateway, void *owner, void (*done)(struct job *job));
+struct job *job_started(struct job *job, int rc);
+void job_on_text(const char *text, int error, void *user);
+void job_on_result(int result, void *user);
 void job_free(struct job *job);
 
 #endif

@@ -1,7 +1,9 @@
 /* http.c - requests and answers, and what libwebsockets reports about connections. */
 #include "http.h"
+#include "actions.h"
 #include "api.h"
 #include "dashboard/dashboard.h"
+#include "fleet.h"
 #include "sse.h"
 #include "websocket.h"
 #include <linux/sockios.h>
@@ -34,7 +36,25 @@ static const struct route routes[] = {
     {"/dashboard/outage.js", LWSHUMETH_GET, SCOPE_NONE, dashboard_file},
     {"/dashboard/status.js", LWSHUMETH_GET, SCOPE_NONE, dashboard_file},
     {"/dashboard/text.js", LWSHUMETH_GET, SCOPE_NONE, dashboard_file},
+    {"/dashboard/durables.js", LWSHUMETH_GET, SCOPE_NONE, dashboard_file},
+    {"/dashboard/fleet.js", LWSHUMETH_GET, SCOPE_NONE, dashboard_file},
+    {"/dashboard/services.js", LWSHUMETH_GET, SCOPE_NONE, dashboard_file},
+    {"/dashboard/stored.js", LWSHUMETH_GET, SCOPE_NONE, dashboard_file},
+    {"/dashboard/verdict.js", LWSHUMETH_GET, SCOPE_NONE, dashboard_file},
+    {"/dashboard/view.js", LWSHUMETH_GET, SCOPE_NONE, dashboard_file},
     {"/dashboard/state", LWSHUMETH_GET, SCOPE_ADMIN, dashboard_state},
+    {"/fleet/services", LWSHUMETH_GET, SCOPE_ADMIN, fleet_services},
+    {"/fleet/groups", LWSHUMETH_GET, SCOPE_ADMIN, fleet_groups},
+    {"/fleet/durables", LWSHUMETH_GET, SCOPE_ADMIN, fleet_durables},
+    {"/fleet/dead", LWSHUMETH_GET, SCOPE_ADMIN, fleet_dead},
+    {"/fleet/scheduled", LWSHUMETH_GET, SCOPE_ADMIN, fleet_scheduled},
+    {"/fleet/groups/pause", LWSHUMETH_POST, SCOPE_ADMIN, action_pause},
+    {"/fleet/groups/resume", LWSHUMETH_POST, SCOPE_ADMIN, action_resume},
+    {"/fleet/groups/purge", LWSHUMETH_POST, SCOPE_ADMIN, action_purge},
+    {"/fleet/durables/delete", LWSHUMETH_POST, SCOPE_ADMIN, action_delete},
+    {"/fleet/dead/retry", LWSHUMETH_POST, SCOPE_ADMIN, action_retry},
+    {"/fleet/dead/drop", LWSHUMETH_POST, SCOPE_ADMIN, action_drop},
+    {"/fleet/scheduled/cancel", LWSHUMETH_POST, SCOPE_ADMIN, action_cancel},
     {"/api/events/publish", LWSHUMETH_POST, SCOPE_PUBLISH, api_publish},
     {"/api/events/history", LWSHUMETH_GET, SCOPE_HISTORY, api_history},
     {"/api/events/health", LWSHUMETH_GET, SCOPE_ADMIN, api_bus_health},

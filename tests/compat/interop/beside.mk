@@ -48,7 +48,11 @@ $(BB)/dashboard.ok: $(wildcard examples/tools/gateway/dashboard/*.js)
 $(BB)/dashboard.mjs: tests/compat/interop/dashboard.mjs $(BB)/npm.ok
 	@install -m 755 $< $@
 
-$(B)/beside_dashboard: $(BB)/dashboard.mjs $(B)/evbus-gateway $(B)/evbus $(B)/work_queue
+$(BB)/service: tests/compat/interop/service.c $(B)/libevbus.a
+	@mkdir -p $(@D)
+	$(call say,LD)$(CC) $(TEST_CFLAGS) $(LDFLAGS) -o $@ $^ $(PKG_LIBS) -pthread
+
+$(B)/beside_dashboard: $(BB)/dashboard.mjs $(B)/evbus-gateway $(B)/evbus $(BB)/service
 	@ln -sf beside/dashboard.mjs $@
 
 check-beside: | $(AFTER_DEPS)

@@ -3,7 +3,8 @@
 // EVB_TEST_CHROMIUM: the browser, if it is not in PATH.
 import { execFileSync, spawn } from 'node:child_process';
 import { existsSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { createServer } from 'node:net';
+import { createServer as createHttpServer, request as forward } from 'node:http';
+import { connect, createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { delimiter, join } from 'node:path';
 import { chromium } from 'playwright-core';
@@ -65,7 +66,7 @@ const publish = (source, type, data, ...words) =>
 
 const shows = (selector, text) =>
     page.locator(selector).filter({ hasText: text, visible: true }).first().waitFor({ timeout: SOON })
-        .catch(() => { throw new Error(`${selector} does not show "${text}"`); });
+        .catch(async () => { throw new Error(`${selector} does not show "${text}", but ${await texts(selector)}`); });
 
 function equal(found, wanted) {
     if (JSON.stringify(found) !== JSON.stringify(wanted))
@@ -80,24 +81,33 @@ async function fitsAt(width) {
     await page.setViewportSize({ width: 1280, height: 800 });
 }
 
-async function open(port) {
+async function open(port, path = '/') {
     page = await (await browser.newContext({ viewport: { width: 1280, height: 800 } })).newPage();
     page.setDefaultTimeout(SOON);
     page.on('request', (request) => hosts.add(new URL(request.url()).host));
     page.on('websocket', (socket) => hosts.add(new URL(socket.url()).host));
     page.on('pageerror', (error) => complaints.push(String(error)));
     page.on('console', (message) => message.type() === 'error' && complaints.push(message.text()));
-    await page.goto(`http://127.0.0.1:${port}/`);
+    await page.goto(`http://127.0.0.1:${port}${path}`);
 }
 
-// ---- what it does ----
+async function view(name) {
+    await page.click(`#to-${name}`);
+    await page.locator(`#view-${name}`).waitFor();
+}
+
+// ---- this gateway ----
 
 async function isHealthy() {
     await open(port);
+    await shows('#verdict.good', 'Healthy: 1 service connected');
+    await view('gateway');
     await shows('#redis h2', /^Redis is connected since \d\d:\d\d:\d\d$/);
-    await shows('#live-what', 'New events of > appear here');
-    await shows('#lost-what', 'Nothing since the gateway started');
+    await shows('#lost-what', 'None since the gateway started');
     await shows('#slow-what', 'No client is connected except this page.');
+    await fitsAt(400);
+    await view('events');
+    await shows('#live-what', 'New events of > appear here');
     await fitsAt(400);
 }
 
@@ -113,7 +123,9 @@ async function publishesByKeyboard() {
     await page.keyboard.press('Enter');
     await shows('#publish-what', 'Published order.created at');
     await shows('#live-events li', '{"id":12345678901234567890}');
-    await shows('.chart', /Published here(0\.)?[1-9]/);
+    await view('gateway');
+    await shows('.chart', /Published by clients(0\.)?[1-9]/);
+    await view('events');
 }
 
 async function showsMarkupAsText() {
@@ -159,7 +171,7 @@ async function showsTheWay() {
     await page.keyboard.press('Escape');
     await page.focus('#history-events summary');
     await page.keyboard.press('Enter');
-    await shows('#history-events details button', 'Show its way');
+    await shows('#history-events details button', 'Show timeline');
     await page.keyboard.press('Tab');
     await page.keyboard.press('Enter');
     await shows('#trail-what', '3 events of 3 services in');
@@ -182,7 +194,7 @@ async function searchesFurther() {
     const since = await page.evaluate(() => new Date().toLocaleTimeString('en-GB'));
     await publishMany(numbers);
     await search('many', since);
-    await shows('#history-what', /^100 events, \d\d:\d\d:\d\d to \d\d:\d\d:\d\d\. There are older ones\.$/);
+    await shows('#history-what', /^100 events, \d\d:\d\d:\d\d to \d\d:\d\d:\d\d\. There are older events\.$/);
     await page.click('#older');
     await shows('#history-what', /^200 events, .*older/);
     await page.click('#older');
@@ -204,7 +216,7 @@ async function staysAtTheSearch() {
         await until('the first result is in sight', () => isInSight('#history-events li >> nth=0'));
     }
     await search('many', '25:00');
-    await shows('#history-what.error', 'That failed: ');
+    await shows('#history-what.error', 'Failed: ');
     equal(await isInSight('#history-what'), true);
     equal(await page.locator('#history-events li').count(), 0);
     complaints.splice(0, 1); // the browser's own, of the status 400
@@ -230,41 +242,205 @@ async function leavesTheWheelToThePage() {
     await page.focus('#live-filter [name=type]');
 }
 
-async function showsGroups() {
-    await shows('#groups-what', 'No type has a group.');
-    const worker = start(built('work_queue'), 'work');
-    await until('the worker is ready', () => {
-        publish('shop', 'job', 1);
-        return execFileSync(built('evbus'), ['groups', '--url', redisUrl, '--json']).toString().includes('workers');
-    });
-    await page.click('#groups-again');
-    await shows('#groups-all tr', 'workers');
-    await kill(worker);
+// ---- the fleet ----
+
+const services = {};
+
+async function startService(name, ...words) {
+    const child = start('env', `EVBUS_BUS_NAME=${name}`, built('beside/service'), ...words);
+    await until(`${name} is ready`, () => child.log.includes('ready'));
+    services[name] = child;
 }
+
+const tool = (...words) => execFileSync(built('evbus'), [...words, '--url', redisUrl], { stdio: 'pipe' }).toString();
+const groupOf = (name) => JSON.parse(tool('groups', '--json')).find((one) => one.group === name);
+const press = (name) => page.getByRole('button', { name }).first().click();
+
+// With a body, a POST. Returns the status and the JSON.
+async function call(at, path, body = undefined, headers = {}) {
+    const response = await fetch(`http://127.0.0.1:${at}/${path}`,
+        { headers, ...(body && { method: 'POST', body: JSON.stringify(body) }) });
+    return [response.status, await response.json()];
+}
+
+async function answersTheOperatorsQuestions() {
+    await Promise.all([
+        startService('billing', 'fail', 'invoice.*', 'group=billing'),
+        startService('mailer', 'hang', 'mail.send', 'deliver=workers size=10 full=drop-oldest'),
+        startService('audit', 'handle', 'invoice.*', 'durable=audit'),
+        startService('<b>cron</b>', 'handle', 'clock.tick', 'leader=cron'),
+        startService('shop', 'publish', 'page.viewed', '1', 'handle', 'mail.send', ''),
+    ]);
+    await view('fleet');
+    await shows('#verdict.good', 'Healthy: 6 services connected');
+    services.audit.kill('SIGSTOP');
+    await shows('#verdict:not(.good)', '1 service not responding');
+    publish('shop', 'mail.send', 1, '--count', '100');
+    publish('shop', 'invoice.due', { error: '<img src=x> is no card' }, '--count', '3');
+    await shows('#findings', /\d\d events lost by 1 service: mailer/);
+    await shows('#findings', '1 slow service: mailer (mail.send)');
+    await shows('#findings', '3 dead letters: billing (3)');
+    await shows('#fleet-losses tr', /^Subscription backlog full\d+mailer/);
+    await fitsAt(400);
+    await view('types');
+    await shows('#types-list tr', /^page\.viewed[\d,]+shop/);
+    await shows('#types-list tr', 'billing (group billing)');
+    await view('durables');
+    await shows('#durables-list tr', /^auditinvoice\.\*.*1\d\d/);
+    await shows('#leaders-list tr', /Elected<b>cron<\/b> \(/);
+    await fitsAt(400);
+    await view('dead');
+    await shows('#dead-list tr', '<img src=x> is no card');
+    await fitsAt(400);
+    equal(await page.locator('img, td b:not(.error)').count(), 0);
+}
+
+// The row moves when its service recovers or others get worse, and is refreshed every two seconds.
+async function keepsFocusAndDetails() {
+    await view('fleet');
+    await page.getByRole('button', { name: 'shop' }).focus();
+    await page.keyboard.press('Enter');
+    await shows('#services .details', 'page.viewed');
+    services.audit.kill('SIGCONT');
+    await shows('#services tr', /^audit/);
+    await shows('#services .details', 'page.viewed');
+    equal(await page.evaluate(() => document.activeElement.textContent), 'shop');
+}
+
+async function settlesDeadLetters() {
+    await view('dead');
+    await press(/^invoice\.due/);
+    await shows('#dead-list pre', '"dead.group": "billing"');
+    await press(/^Drop invoice/);
+    await shows('#confirm', /invoice\.due \S+ of group billing is permanently discarded/);
+    await page.keyboard.press('Enter'); // the default is to go back
+    await press(/^Drop invoice/);
+    equal(groupOf('billing').dead, 3);
+    await page.click('#confirm-yes');
+    await shows('#outcome', 'Dropped invoice.due');
+    equal(groupOf('billing').dead, 2);
+    await until('the list is updated', async () => await page.locator('#dead-list tbody tr').count() === 2);
+    await kill(services.billing);
+    await press(/^Retry invoice/);
+    await shows('#outcome', 'Retried invoice.due');
+    await press(/^Retry all/);
+    await shows('#confirm', /Retry \d dead letters? of group billing \(invoice\.\*\)\?/);
+    await page.click('#confirm-yes');
+    await shows('#outcome', 'Retried 1 dead letter of group billing');
+    equal(groupOf('billing').dead, 0);
+}
+
+async function controlsGroups() {
+    await view('groups');
+    await press('Pause group billing');
+    await page.click('#confirm-yes');
+    await shows('#groups-list tr', 'Paused');
+    await press('Purge group billing');
+    await shows('#confirm', /Purge group billing \(invoice\.\*\)\?\s+This permanently removes its backlog, now 2 events/);
+    await page.click('#confirm-yes');
+    await shows('#outcome', 'Purged 2 events');
+    await press('Resume group billing');
+    await shows('#outcome', 'Resumed group billing');
+    equal([groupOf('billing').paused, groupOf('billing').waiting], [false, 0]);
+    await fitsAt(400);
+}
+
+async function cancelsAndRemoves() {
+    publish('shop', 'cart.reminder', 1, '--delay', '30m');
+    await view('scheduled');
+    await page.selectOption('#scheduled-due', '60');
+    await shows('#scheduled-list tr', /^cart\.reminder.*(29|30) min/);
+    await fitsAt(400);
+    await press(/^Cancel cart/);
+    await page.click('#confirm-yes');
+    await shows('#scheduled-list', 'No scheduled events');
+    equal((await call(port, 'fleet/durables/delete', { name: 'audit' }))[0], 502); // it is held
+    services.audit.kill('SIGINT');
+    await view('durables');
+    await press('Remove durable audit');
+    await shows('#confirm', 'deletes its checkpoint for invoice.*');
+    await page.click('#confirm-yes');
+    await shows('#durables-list', 'No durable subscriptions');
+}
+
+async function limitsTokens() {
+    const file = join(folder, 'limited');
+    const other = await freePort();
+    const as = (name, path, body) => call(other, `fleet/${path}`, body, { Authorization: `Bearer ${name}-${TOKEN}` });
+    writeFileSync(file, `user-${TOKEN} publish,read,history\nadmin-${TOKEN} admin\nmail-${TOKEN} admin,history mail.>\n`);
+    const [guarded] = await Promise.all([startGateway(other, '--tokens', file),
+        startService('billing', 'fail', 'invoice.*', 'group=billing', 'fail', 'invoice.due', 'group=billing')]);
+    publish('shop', 'invoice.due', 'secret');
+    publish('shop', 'invoice.later', 'secret', '--delay', '1h');
+    await until('both groups failed', () => tool('dead', 'list', '--json').trim().split('\n').length === 2);
+    const [{ id }] = (await as('admin', 'dead'))[1].events;
+    const group = { type: 'invoice.*', group: 'billing' };
+    equal(JSON.stringify(await as('admin', `dead?id=${id}`)).includes('secret'), false);
+    for (const path of ['services', 'groups', 'durables', 'dead', `dead?id=${id}`, 'scheduled']) {
+        const [status, answer] = await as('mail', path);
+        equal([path, status, /invoice|billing|cron|page\./.test(JSON.stringify(answer))], [path, 200, false]);
+        equal((await as('user', path))[0], 403);
+    }
+    equal((await as('mail', 'services'))[1].limited, true);
+    const actions = { 'groups/pause': group, 'groups/resume': group, 'groups/purge': group, 'dead/retry': group,
+        'dead/drop': group, 'scheduled/cancel': { type: 'invoice.later', id }, 'durables/delete': { name: 'audit' } };
+    for (const [path, body] of Object.entries(actions)) {
+        const answers = [await as('mail', path, body), await as('user', path, body), await as('admin', path),
+            await call(port, `fleet/${path}`, body, { Origin: 'https://other.example' }), await as('admin', path, {}),
+            await as('admin', path, { ...body, since: '1h' })];
+        equal([path, ...answers.map(([status]) => status)], [path, 403, 403, 405, 403, 400, 400]);
+    }
+    equal((await as('mail', 'dead/drop', { id }))[1].count, 0);
+    equal((await as('admin', 'dead/drop', group))[1].count, 1); // not that of the other group of this name
+    await kill(guarded);
+}
+
+// Redis counts the scans for durables.
+async function sharesQueries() {
+    const cli = (...words) => execFileSync('redis-cli', ['-p', String(redisPort), ...words]).toString();
+    const scans = () => Number(/cmdstat_scan:calls=(\d+)/.exec(cli('info', 'commandstats'))[1]);
+    const other = await freePort();
+    await page.context().close();
+    const unused = await startGateway(other);
+    const before = scans();
+    await Promise.all(Array.from({ length: 40 }, () => call(other, 'fleet/durables')));
+    equal(scans() - before < 20, true);
+    await Promise.all([unused, ...Object.values(services)].map(kill));
+    await open(port);
+    await view('events');
+    await shows('#live-what', 'New events of > appear here');
+    await page.fill('#event [name=type]', 'order.created');
+}
+
+// ---- outages and tokens ----
 
 async function tellsOfAnOutage() {
     await kill(redis);
-    await shows('#redis.bad h2', /^Redis is away since \d\d:\d\d:\d\d$/);
-    await shows('#redis-next', `Start Redis at 127.0.0.1:${redisPort}, or repair the way to it (Connection refused).`);
-    await shows('#redis-next', /it tries again in [12] s/);
+    await shows('#redis.bad h2', /^Redis is unreachable since \d\d:\d\d:\d\d$/);
+    await shows('#verdict', 'Fleet state unknown');
+    await shows('#redis-next', `Start Redis at 127.0.0.1:${redisPort}, or check the network (Connection refused).`);
+    await shows('#redis-next', /next attempt in [12] s/);
     await page.click('#event button');
-    await shows('#redis-detail', /^The outbox holds 1 event of at most 100,000\. The first one is lost in \d+ s \(outbox\.age=/);
-    await shows('#redis-detail', 'The waiting event is sent when Redis is back');
-    await page.click('#groups-again');
-    await shows('#groups-what', 'Groups can\'t be checked while Redis is away');
+    await shows('#redis-detail', /^The outbox holds 1 event of at most 100,000\. The oldest expires in \d+ s \(outbox\.age=/);
+    await shows('#redis-detail', 'The buffered event is sent when Redis is back');
     await search('not.there', 'all');
     await shows('#history-what', /^Without Redis, only events in this gateway's memory .* back to \d\d:\d\d:\d\d\. No event/);
     await fitsAt(400);
+    await view('groups');
+    await shows('#groups-list', 'Not available: ');
+    await view('gateway');
     redis = startRedis(redisPort);
     await shows('#redis h2', 'Redis is connected');
-    await shows('#redis-detail', 'It was away for');
+    await shows('#redis-detail', 'It was unreachable for');
+    await view('events');
 }
 
-const isQuiet = () => equal(complaints, []);
+const isQuiet = () => equal(complaints.filter((text) => !text.includes('status of 503')), []);
 
 async function comesBackByItself() {
     await kill(gateway);
-    await shows('#cut', 'No contact with the gateway since');
+    await shows('#cut', 'The gateway has been unreachable since');
+    await shows('#verdict', 'Fleet state unknown');
     gateway = await startGateway(port);
     await page.locator('#cut').waitFor({ state: 'hidden' });
     await shows('#live-what', 'New events of > appear here');
@@ -274,9 +450,10 @@ async function tellsWhatIsLost() {
     const other = await freePort();
     const small = await startGateway(other, '--set', 'outbox.events=2');
     await open(other);
-    await shows('#redis h2', 'Redis is connected');
+    await shows('#verdict.good', 'Healthy');
+    await view('events');
     await kill(redis);
-    await shows('#redis h2', 'Redis is away');
+    await shows('#redis h2', 'Redis is unreachable');
     await page.fill('#event [name=type]', 'order.lost');
     for (let i = 0; i < 5; i++) {
         await page.click('#event button');
@@ -285,10 +462,11 @@ async function tellsWhatIsLost() {
     }
     await shows('#redis h2', /since \d\d:\d\d:\d\d\. Events are being lost now\.$/);
     await shows('#redis-detail', /full \(2 of 2\): for each new event, the oldest one is lost\. Lost: 3 events since \d\d:/);
-    await shows('#losses', 'bring Redis back first; then, for longer outages, raise outbox.events (now 2)');
+    await view('gateway');
+    await shows('#losses', 'restore Redis first; then, for longer outages, raise outbox.events (now 2)');
     redis = startRedis(redisPort);
     await shows('#redis h2', 'Redis is connected');
-    await shows('#groups-what', 'No type has a group');
+    await shows('#verdict.bad', '3 events lost by 1 service');
     await kill(small);
     await page.context().close();
     hosts.delete(`127.0.0.1:${other}`);
@@ -300,16 +478,46 @@ async function asksForAToken() {
     writeFileSync(file, `${TOKEN} publish,read,history,admin\n`);
     await startGateway(other, '--tokens', file);
     await open(other);
-    await shows('#token', 'The gateway asks for a token');
+    await shows('#token', 'The gateway requires a token');
     await page.keyboard.type('wrong');
     await page.keyboard.press('Enter');
     await shows('#token-why', 'the token is not known');
     await page.keyboard.type(TOKEN);
     await page.keyboard.press('Enter');
-    await shows('#redis h2', 'Redis is connected');
+    await shows('#services', 'evbus-gateway');
+    await view('events');
     await shows('#live-what', 'New events of > appear here');
     equal(await page.evaluate(() => [document.cookie, localStorage.length, sessionStorage.length]), ['', 0, 1]);
+    await page.context().close();
     hosts.delete(`127.0.0.1:${other}`);
+}
+
+// A reverse proxy that serves the gateway under /bus/ and nothing else.
+async function worksUnderASubPath() {
+    const outside = [];
+    const inner = ({ url }) => (url.startsWith('/bus/') ? url.slice('/bus'.length) : outside.push(url) && '/none');
+    const proxy = createHttpServer((request, response) => request.pipe(
+        forward({ host: '127.0.0.1', port, path: inner(request), method: request.method, headers: request.headers },
+            (answer) => answer.pipe(response.writeHead(answer.statusCode, answer.headers)))));
+    proxy.on('upgrade', (request, socket) => {
+        const head = Object.entries(request.headers).map(([name, value]) => `${name}: ${value}\r\n`).join('');
+        const upstream = connect(port, '127.0.0.1').on('error', () => socket.destroy());
+        upstream.write(`GET ${inner(request)} HTTP/1.1\r\n${head}\r\n`);
+        socket.on('error', () => upstream.destroy()).pipe(upstream).pipe(socket);
+    });
+    await new Promise((resolve) => proxy.listen(0, '127.0.0.1', resolve));
+    await open(proxy.address().port, '/bus/');
+    await shows('#services', 'evbus-gateway');
+    await view('events');
+    await shows('#live-what', 'New events of > appear here');
+    await page.fill('#event [name=type]', 'order.proxied');
+    await page.click('#event button');
+    await shows('#live-events li', 'order.proxied');
+    await search('order.proxied', '1h');
+    await shows('#history-what', /^1 event/);
+    equal(outside, []);
+    await page.context().close();
+    hosts.delete(`127.0.0.1:${proxy.address().port}`);
 }
 
 const asksNoOtherHost = () => equal([...hosts], [`127.0.0.1:${port}`]);
@@ -338,8 +546,9 @@ const redisPort = await freePort();
 const redisUrl = `redis://127.0.0.1:${redisPort}`;
 process.env.EVBUS_REDIS_URL = redisUrl;
 const steps = [isHealthy, publishesByKeyboard, showsMarkupAsText, filters, pauses, showsTheWay, searchesFurther,
-    staysAtTheSearch, leavesTheWheelToThePage, showsGroups, tellsOfAnOutage, isQuiet, comesBackByItself,
-    tellsWhatIsLost, asksForAToken, asksNoOtherHost];
+    staysAtTheSearch, leavesTheWheelToThePage, answersTheOperatorsQuestions, keepsFocusAndDetails,
+    settlesDeadLetters, controlsGroups, cancelsAndRemoves, limitsTokens, sharesQueries, tellsOfAnOutage, isQuiet,
+    comesBackByItself, tellsWhatIsLost, asksForAToken, worksUnderASubPath, asksNoOtherHost];
 let passed = 0;
 try {
     redis = startRedis(redisPort);
@@ -351,7 +560,7 @@ try {
         passed++;
     }
 } catch (error) {
-    console.log(`FAILED: ${steps[passed].name}: ${error.message}`);
+    console.log(`FAILED: ${steps[passed].name}: ${error.message}`, ...new Set(complaints));
 }
 await browser?.close();
 console.log(`${passed} passed, ${passed < steps.length ? 1 : 0} failed`);

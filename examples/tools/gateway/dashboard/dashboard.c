@@ -3,6 +3,7 @@
  * last minutes, and the clients that do not read. So a page that has just been opened knows them.
  */
 #include "dashboard.h"
+#include "../fleet.h"
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -118,6 +119,7 @@ void dashboard_second(struct gateway *gateway)
 {
     int64_t now = now_ms(), totals[COUNTERS], passed = now - recent.at_ms;
     int place = (int)(recent.count % SAMPLES);
+    fleet_expire();
     watch_mode(gateway->bus, now);
     watch_outbox(gateway->bus, now);
     read_totals(gateway, totals);

@@ -37,9 +37,9 @@ function eventRow(event) {
     const wayButton = (text, tabIndex) =>
         make('button', { type: 'button', title: id, tabIndex, onclick: () => showTrail(id, event) }, text);
     const way = wayButton(shorten(id), -1);
-    way.setAttribute('aria-label', `Show the way of ${id}`);
+    way.setAttribute('aria-label', `Show the timeline of ${id}`);
     return make('li', {}, make('time', {}, time(event.timestamp)), make('strong', {}, String(event.type)),
-        make('span', {}, String(event.source ?? '')), way, dataOf(event, wayButton('Show its way', 0)));
+        make('span', {}, String(event.source ?? '')), way, dataOf(event, wayButton('Show timeline', 0)));
 }
 
 // ---- live ----
@@ -67,9 +67,9 @@ function showLive() {
         list.scrollTop = 0;
         live.fresh = 0;
     }
-    const reason = live.isPaused ? 'Paused' : 'Held until you leave the list';
+    const reason = live.isPaused ? 'Paused' : 'Paused until you leave the list';
     const held = isHeld ? `${reason}: ${plural(found.length, 'new event')}.` : '';
-    const lost = live.lost ? `${plural(live.lost, 'event')} left out: they came too fast for this page.` : '';
+    const lost = live.lost ? `${plural(live.lost, 'event')} dropped: this page could not keep up.` : '';
     say('live-what', live.state);
     say('live-more', [held, lost, live.gap].filter(Boolean).join(' '));
 }
@@ -92,20 +92,19 @@ function keep(event, length) {
 }
 
 const messages = {
-    subscribed: ({ pattern }) => { live.state = `New events of ${pattern} appear here, the latest first. Click the list to scroll it.`; },
+    subscribed: ({ pattern }) => { live.state = `New events of ${pattern} appear here, newest first. Click the list to scroll it.`; },
     event: ({ pattern, event }, length) => pattern === live.type && keep(event, length),
     lost: ({ data }) => { live.lost += data.count; },
     gap: ({ data }) => { live.gap = `Events may be missing: ${data.reason ?? data.cause}.`; },
-    error: ({ error }) => { live.state = `Refused: ${error}.`; },
+    error: ({ error }) => { live.state = `Denied: ${error}.`; },
 };
 
 const tell = (type, pattern) => isLive() && live.socket.send(JSON.stringify({ type, pattern }));
 
 function connect() {
-    const scheme = location.protocol === 'https:' ? 'wss:' : 'ws:';
     const query = token() ? `?access_token=${encodeURIComponent(token())}` : '';
     let wasOpen = false;
-    live.socket = new WebSocket(`${scheme}//${location.host}/ws${query}`);
+    live.socket = new WebSocket(new URL(`ws${query}`, location.href).href.replace(/^http/, 'ws'));
     live.socket.onopen = () => {
         wasOpen = true;
         tell('subscribe', live.type);
@@ -115,10 +114,10 @@ function connect() {
         messages[message.type]?.(message, data.length);
     };
     live.socket.onclose = async () => {
-        live.state = 'Not connected. Events of this time are in the history.';
+        live.state = 'Disconnected. Missed events are in the history.';
         const why = wasOpen ? null : await whyNotLive(live.type).catch(() => null);
         if (why)
-            live.state = `Refused: ${why}.`;
+            live.state = `Denied: ${why}.`;
         setTimeout(connect, AGAIN_MS);
     };
 }
@@ -136,7 +135,7 @@ function filterLive(form) {
 
 function pause() {
     live.isPaused = !live.isPaused;
-    say('pause', live.isPaused ? 'Go on' : 'Pause');
+    say('pause', live.isPaused ? 'Resume' : 'Pause');
     showLive();
 }
 
@@ -144,7 +143,7 @@ function pause() {
 
 async function find(parameters) {
     const query = new URLSearchParams(Object.entries(parameters).filter(([, value]) => value));
-    const { events, metadata } = await ask(`/api/events/history?${query}`, {}, exact);
+    const { events, metadata } = await ask(`api/events/history?${query}`, {}, exact);
     return { events: events.filter(Boolean), metadata };
 }
 
@@ -162,8 +161,8 @@ function reachText({ redisAvailable, memorySince }) {
 /** @param {{ events: any[], metadata?: any, hasMore?: boolean }} search as findMore() has filled it in */
 function showPast({ events, metadata, hasMore }) {
     const [newest, oldest] = [events[0], events.at(-1)].map((event) => event && time(event.timestamp));
-    const found = events.length ? `${plural(events.length, 'event')}, ${oldest} to ${newest}.` : 'No event found.';
-    say('history-what', `${reachText(metadata)}${found}${hasMore ? ' There are older ones.' : ''}`);
+    const found = events.length ? `${plural(events.length, 'event')}, ${oldest} to ${newest}.` : 'No events found.';
+    say('history-what', `${reachText(metadata)}${found}${hasMore ? ' There are older events.' : ''}`);
     byId('history-head').hidden = events.length === 0;
     byId('older').hidden = !hasMore;
 }
@@ -229,7 +228,7 @@ function drawTrail(id, events, note) {
     const length = Math.max(...times) - begin;
     const services = new Set(events.map((event) => event.source)).size;
     say('trail-what', times.length ? `${plural(events.length, 'event')} of ${plural(services, 'service')} in ` +
-        `${milliseconds(length)}, from ${time(begin)} on, by the clocks of the services. ` +
+        `${milliseconds(length)}, starting at ${time(begin)}, by the clocks of the services. ` +
         `Correlation id: ${id}. ${note}` : `No event has the correlation id ${id}. ${note}`);
     byId('trail-events').replaceChildren(...events.map((event) => trailRow(event, begin, length)));
 }
@@ -273,10 +272,10 @@ async function publish(form) {
     JSON.parse(text);
     const id = correlation.value.trim();
     const head = JSON.stringify({ type: type.value.trim(), ...(id && { correlationId: id }) });
-    const { event, publishedTo } = await ask('/api/events/publish', { method: 'POST',
+    const { event, publishedTo } = await ask('api/events/publish', { method: 'POST',
         body: `${head.slice(0, -1)},"payload":${text}}` });
     say('publish-what', `Published ${event.type} at ${time(event.timestamp)}` +
-        `${publishedTo.redis ? '' : ', to clients of this gateway only'}. Its id: ${event.id}`);
+        `${publishedTo.redis ? '' : ', to clients of this gateway only'}. Id: ${event.id}`);
 }
 
 // ---- all ----
@@ -286,7 +285,7 @@ async function attempt(answer, act) {
     try {
         await act();
     } catch (error) {
-        say(answer, `That failed: ${error.message}`);
+        say(answer, `Failed: ${error.message}`);
         byId(answer).classList.add('error');
     }
 }
@@ -296,7 +295,7 @@ const onSubmit = (id, answer, act) => byId(id).addEventListener('submit', (event
     attempt(answer, () => act(event.target));
 });
 
-export function startEvents() {
+function start() {
     onSubmit('live-filter', 'live-what', filterLive);
     onSubmit('search', 'history-what', search);
     onSubmit('event', 'publish-what', publish);
@@ -304,4 +303,17 @@ export function startEvents() {
     byId('older').addEventListener('click', () => attempt('older-what', showOlder));
     setInterval(showLive, SHOW_EVERY_MS);
     connect();
+}
+
+let linkedType; // of the last link to this view
+
+// The gateway subscribes for this page only once the view has been opened.
+export function showEvents({ type }) {
+    if (type && type !== linkedType) {
+        byId('live-filter').elements.type.value = byId('search').elements.type.value = type;
+        filterLive(byId('live-filter'));
+    }
+    linkedType = type;
+    if (!live.socket)
+        start();
 }

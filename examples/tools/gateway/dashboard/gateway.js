@@ -35,7 +35,7 @@ export function askForToken(why) {
 
 async function reason(response) {
     const answer = await response.json().catch(() => null);
-    return answer?.error ?? `the gateway answered with the status ${response.status}`;
+    return answer?.error ?? `the gateway responded with status ${response.status}`;
 }
 
 // For JSON.parse(): numbers that JavaScript would round keep their digits, where the browser can do that.
@@ -56,7 +56,7 @@ export async function ask(path, options = {}, reviver = undefined) {
     if (response.status !== 401)
         throw new Refusal(response.status, why);
     if (token() === used)
-        await askForToken(used ? why : 'Its operator has one for you.');
+        await askForToken(used ? why : 'Ask its operator for one.');
     return ask(path, options, reviver);
 }
 
@@ -64,7 +64,7 @@ export async function ask(path, options = {}, reviver = undefined) {
 export async function whyNotLive(type) {
     const stop = new AbortController();
     const headers = token() ? { Authorization: `Bearer ${token()}` } : {};
-    const path = `/events?type=${encodeURIComponent(type)}`;
+    const path = `events?type=${encodeURIComponent(type)}`;
     const response = await fetch(path, { headers, signal: stop.signal });
     const why = response.ok ? null : await reason(response);
     stop.abort();

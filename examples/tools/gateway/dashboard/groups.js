@@ -1,53 +1,70 @@
-// groups.js - what waits in the groups of the whole bus. Redis counts, so only when the page opens or is asked.
-import { ask } from './gateway.js';
-import { isAway } from './status.js';
-import { byId, count, make, plural, say, time } from './text.js';
+// groups.js - the view Groups: backlogs and members of consumer groups; pause, resume and purge.
+import { answering, fleet, nameOf, placeholder, pointsOf } from './fleet.js';
+import { count, duration, plural } from './text.js';
+import { isFallingBehind, isGroupFull } from './verdict.js';
+import { act, badge, button, confirm, facts, link, matching, patch, post, soft, table, trend } from './view.js';
 
-const ROWS = 100;
-const cell = (value) => make('td', { className: 'number' }, count(value));
-const worstFirst = (a, b) => b.dead - a.dead || b.waiting - a.waiting || a.type.localeCompare(b.type);
+export const groupText = ({ group, type }) => `group ${group} (${type})`;
 
-function row(one) {
-    const isBad = one.dead > 0 || (one.waiting > 0 && one.members.length === 0);
-    return make('tr', { className: isBad ? 'bad' : '' }, make('th', { scope: 'row' }, one.type),
-        make('td', {}, one.group), cell(one.members.length), cell(one.waiting), cell(one.in_hand), cell(one.dead));
+async function pause({ type, group }) {
+    const text = groupText({ type, group });
+    if (!await confirm(`Pause ${text}?`, 'Its members start no more handlers, and its backlog grows until you resume it.',
+        'Pause'))
+        return undefined;
+    await post('groups/pause', { type, group });
+    return `Paused ${text}.`;
 }
 
-const sum = (groups, key) => groups.reduce((all, one) => all + one[key], 0);
-
-function summary(groups) {
-    if (groups.length === 0)
-        return 'No type has a group.';
-    const dead = sum(groups, 'dead');
-    const advice = dead ? ` ${plural(dead, 'dead letter')}: "evbus dead list" shows them.` : '';
-    const waiting = sum(groups, 'waiting');
-    const wait = `${plural(waiting, 'event')} ${waiting === 1 ? 'waits' : 'wait'}`;
-    return `${wait} in ${plural(groups.length, 'group')}.${advice}`;
+async function resume({ type, group }) {
+    await post('groups/resume', { type, group });
+    return `Resumed ${groupText({ type, group })}.`;
 }
 
-export async function countGroups() {
-    if (isAway()) {
-        say('groups-what', `Groups can't be checked while Redis is away (${time(Date.now())}).`);
-        byId('groups-all').hidden = true;
-        return;
-    }
-    const button = byId('groups-again');
-    button.disabled = true;
-    say('groups-what', 'Counting …');
-    const groups = await ask('/groups').catch((error) => error);
-    button.disabled = false;
-    if (groups instanceof Error) {
-        say('groups-what', `Not known: ${groups.message} (${time(Date.now())}).`);
-        byId('groups-all').hidden = true;
-        return;
-    }
-    say('groups-what', `${summary(groups)} Counted at ${time(Date.now())}.`);
-    byId('groups').classList.toggle('bad', sum(groups, 'dead') > 0);
-    byId('groups-all').hidden = groups.length === 0;
-    byId('groups-all').tBodies[0].replaceChildren(...groups.sort(worstFirst).slice(0, ROWS).map(row));
+async function purge({ type, group, waiting }) {
+    const text = groupText({ type, group });
+    if (!await confirm(`Purge ${text}?`, `This permanently removes its backlog, now ${plural(waiting, 'event')}, ` +
+        'including events that arrive meanwhile. In-flight events and dead letters stay.', 'Purge'))
+        return undefined;
+    return `Purged ${plural((await post('groups/purge', { type, group })).count, 'event')} from ${text}.`;
 }
 
-export function startGroups() {
-    byId('groups-again').addEventListener('click', countGroups);
-    return countGroups();
+function stateOf(one) {
+    const states = [isGroupFull(one) && badge('bad', 'Full'), one.paused && badge('warn', 'Paused'),
+        isFallingBehind(one) && badge('warn', 'Falling behind'),
+        one.members.length === 0 && badge(one.waiting > 0 ? 'warn' : '', 'No members')].filter(Boolean);
+    return states.length ? states : badge('good', 'Running');
+}
+
+function actions(one) {
+    const action = (text, run, className = '') =>
+        button(text, `${text} ${groupText(one)}`, () => act(() => run(one)), className);
+    const toggle = one.paused ? action('Resume', resume) : action('Pause', pause);
+    toggle.dataset.key = 'toggle'; // keeps the focus
+    return [toggle, action('Purge', purge, 'danger')];
+}
+
+const details = (one) => [
+    facts([['Backlog limit', one.limit ? count(one.limit) : 'none'], ['Redelivered', count(one.again)],
+        ['Evicted dead letters', count(one.dead_dropped)]]),
+    table(one.members, { name: `members ${groupText(one)}`, key: (member) => member.name, columns: [
+        ['Member', ({ name }) => (answering().some(({ node }) => node === name) ? nameOf(name) : name)],
+        ['In flight', (member) => count(member.in_hand), 'number'],
+        ['Last fetch', (member) => `${duration(member.silent_ms)} ago`, 'number'],
+    ] }),
+];
+
+export function showGroups() {
+    const rows = matching(fleet.groups.data ?? [], 'groups-filter', groupText);
+    patch('groups-list', placeholder(fleet.groups, rows.length, 'No consumer groups found.'),
+        table(rows, { name: 'groups', key: groupText, details, columns: [
+            ['Group', (one) => [one.group, soft(one.type)]],
+            ['State', stateOf, 'wide bare'],
+            ['Members', (one) => count(one.members.length), 'number'],
+            ['Backlog', (one) => trend(one.waiting, pointsOf(`group ${one.type} ${one.group}`)), 'number'],
+            ['In flight', (one) => count(one.in_hand), 'number'],
+            ['Retrying', (one) => count(one.retrying), 'number'],
+            ['Dead letters', (one) => (one.dead ? link('dead', count(one.dead), { type: one.type, group: one.group }) : '0'),
+                'number'],
+            ['Actions', actions, 'actions'],
+        ] }));
 }

@@ -1,44 +1,72 @@
-// main.js - asks the gateway for its state every two seconds, and says so if it does not answer.
-import { startEvents } from './events.js';
+// main.js - switches between the views, polls the gateway's own state, and reports when it does not respond.
+import { showDurables } from './durables.js';
+import { showEvents } from './events.js';
+import { fleet, startFleet } from './fleet.js';
 import { ask, askForToken, Refusal } from './gateway.js';
-import { countGroups, startGroups } from './groups.js';
-import { isAway, show, showRedis } from './status.js';
-import { byId, duration, make, say, time } from './text.js';
+import { showGroups } from './groups.js';
+import { showFleet, showTypes } from './services.js';
+import { gatewayMode, isAway, show, showRedis } from './status.js';
+import { showDead, showScheduled } from './stored.js';
+import { byId, count, duration, make, say, time } from './text.js';
+import { showVerdict } from './verdict.js';
+import { report, sum } from './view.js';
 
 const EVERY_MS = 2000;
 const EVERY_MS_AWAY = 1000; // its countdown is short
 let sampled = 0; // seconds whose rates are here
 let heard = Date.now();
 let isCut = false;
+let isRefused = false;
+
+// ---- views ----
+
+const views = { fleet: showFleet, types: showTypes, groups: showGroups, durables: showDurables, dead: showDead,
+    scheduled: showScheduled, events: showEvents, gateway: () => {} };
+
+// "#dead?group=billing"
+function route() {
+    const [name, query] = location.hash.slice(1).split('?');
+    return { view: Object.hasOwn(views, name) ? name : 'fleet', parameters: Object.fromEntries(new URLSearchParams(query)) };
+}
+
+function showView() {
+    const { view, parameters } = route();
+    const dead = sum(fleet.groups.data ?? [], (one) => one.dead);
+    showVerdict(isCut, view);
+    for (const name of Object.keys(views)) {
+        byId(`view-${name}`).hidden = name !== view;
+        byId(`to-${name}`).ariaCurrent = name === view ? 'page' : null;
+    }
+    byId('redis').hidden = view !== 'gateway' && !isRefused && !isAway() && gatewayMode() !== 'local-only';
+    say('dead-count', dead ? count(dead) : '');
+    views[view](parameters);
+}
+
+// ---- the gateway's state ----
 
 function showCut() {
     byId('cut').hidden = !isCut;
-    say('cut-what', isCut ? `No contact with the gateway since ${time(heard)}.` : '');
-    say('cut-detail', isCut ? `For ${duration(Date.now() - heard)}. What you see is from then. The page goes on by ` +
-        'itself as soon as the gateway answers.' : '');
-    if (isCut)
-        document.title = 'No contact – evbus';
+    say('cut-what', isCut ? `The gateway has been unreachable since ${time(heard)}.` : '');
+    say('cut-detail', isCut ? `The figures are ${duration(Date.now() - heard)} old. The page reconnects automatically.` : '');
 }
 
-// The token is good, but not for this.
+// The token is valid, but lacks the scope.
 function showRefusal(error) {
     const other = make('button', { onclick: () => askForToken(error.message) }, 'Use another token');
-    say('redis-what', 'The gateway does not show its state');
-    byId('redis-detail').replaceChildren(`${error.message} `, other);
+    say('redis-what', 'Access denied');
+    if (!byId('redis-detail').textContent.startsWith(error.message))
+        byId('redis-detail').replaceChildren(`${error.message} `, other);
 }
 
 function showAnswers([state, stats]) {
     sampled = state.sampled < sampled ? 0 : state.sampled; // another gateway counts anew
-    const wasAway = isAway();
     show(state, stats);
-    if (wasAway && !isAway())
-        countGroups();
 }
 
 async function refresh() {
-    const questions = [ask(`/dashboard/state?after=${sampled}`), ask('/stats')];
+    const questions = [ask(`dashboard/state?after=${sampled}`), ask('stats')];
     const answers = await Promise.all(questions).catch((error) => error);
-    const isRefused = answers instanceof Refusal && answers.status < 500; // else a proxy may have answered
+    isRefused = answers instanceof Refusal && answers.status < 500; // else a proxy may have answered
     isCut = answers instanceof Error && !isRefused;
     if (!isCut)
         heard = Date.now();
@@ -47,15 +75,17 @@ async function refresh() {
         showRefusal(answers);
     else if (!isCut)
         showAnswers(answers);
+    setTimeout(refresh, isAway() ? EVERY_MS_AWAY : EVERY_MS);
+    showView();
 }
 
-async function run() {
-    await refresh();
-    setTimeout(run, isAway() ? EVERY_MS_AWAY : EVERY_MS);
-}
-
-setInterval(() => (isCut ? showCut() : showRedis()), 1000);
+document.addEventListener('render', showView);
+document.addEventListener('input', showView);
+window.addEventListener('hashchange', () => {
+    report('');
+    showView();
+});
+byId('outcome-close').addEventListener('click', () => report(''));
+setInterval(() => (isCut ? showCut() : isRefused || showRedis()), 1000);
 await refresh();
-startEvents();
-startGroups();
-setTimeout(run, EVERY_MS);
+startFleet();

@@ -6,15 +6,15 @@ const REFUSALS = [-10, -11, -12, -13, -17];
 
 function remedy({ address, last_error: error, error_code: code }) {
     const reason = (error ?? 'no answer').replace(/^\w+ connection: |\.$/g, '').replace(`${address}: `, '');
-    return REFUSALS.includes(code) ? `${address} does not accept the gateway: ${reason}.`
-        : `Start Redis at ${address}, or repair the way to it (${reason}).`;
+    return REFUSALS.includes(code) ? `${address} rejects the gateway: ${reason}.`
+        : `Start Redis at ${address}, or check the network (${reason}).`;
 }
 
 function nextAttempt(redis, passed) {
     if (redis.state === 'off')
         return 'The gateway has given up (reconnect.max.retries): restart it.';
     const wait = Math.ceil(((redis.retry_in_ms ?? 0) - passed) / 1000);
-    return `The gateway reconnects by itself; ${wait > 0 ? `it tries again in ${wait} s` : 'it is trying now'}.`;
+    return `The gateway reconnects automatically; ${wait > 0 ? `next attempt in ${wait} s` : 'connecting now'}.`;
 }
 
 // The limit that is reached first if as many events are published as now, and in how long.
@@ -32,7 +32,7 @@ function firstLimit({ events, limit, bytes, bytes_limit: bytesLimit }, { age, wa
 const whenFull = {
     'drop-oldest': 'for each new event, the oldest one is lost',
     'drop-newest': 'each new event is lost',
-    reject: 'new events are refused, and their publishers are told so',
+    reject: 'new events are rejected with an error',
 };
 
 // Of the limit that is reached, or ''. In bytes, that is when one more event has no room.
@@ -47,21 +47,21 @@ function outboxText(outbox, past, rate) {
     const { events, limit } = outbox;
     const amount = fullness(outbox);
     if (full === 'off')
-        return 'No event is kept for Redis (outbox.full=off).';
+        return 'Events are not buffered (outbox.full=off).';
     if (amount)
         return `The outbox is full (${amount}): ${whenFull[full]}.`;
     if (lost)
         return `Events that wait longer than ${age} are lost (outbox.age).`;
     if (!events)
-        return 'No event waits in the outbox.';
+        return 'The outbox is empty.';
     const [name, left] = firstLimit(outbox, past, rate);
-    const end = name === 'outbox.age' ? `The first one is lost in ${duration(left)} (outbox.age=${age}).`
-        : `At the present rate, it is full in ${duration(left)} (${name}).`;
+    const end = name === 'outbox.age' ? `The oldest expires in ${duration(left)} (outbox.age=${age}).`
+        : `At the current rate, it is full in ${duration(left)} (${name}).`;
     return `The outbox holds ${plural(events, 'event')} of at most ${count(limit)}. ${end}`;
 }
 
 function hopeText({ events }, isOff) {
-    const waiting = events === 1 ? 'waiting event' : `${count(events)} waiting events`;
+    const waiting = events === 1 ? 'buffered event' : `${count(events)} buffered events`;
     if (events === 0)
         return '';
     return isOff ? ` A restart of the gateway loses the ${waiting}.` : ` The ${waiting} ${events === 1 ? 'is' : 'are'} ` +
@@ -71,14 +71,14 @@ function hopeText({ events }, isOff) {
 function lossNow(outbox, { lost, full }, rate) {
     if (lost > 0 && (outbox.events > 0 || rate > 0))
         return '. Events are being lost now.';
-    return full === 'reject' && fullness(outbox) ? '. New events are refused now.' : '';
+    return full === 'reject' && fullness(outbox) ? '. New events are being rejected.' : '';
 }
 
 // `rates` are per second; `passed`: milliseconds since the state was heard.
 export function outage({ health: { redis, outbox }, outbox: past }, rates, heard, passed) {
     const lost = past.lost ? ` Lost: ${plural(past.lost, 'event')} since ${steady('loss', heard - past.lost_ms)}, ` +
         `${perSecond(rates.unsent)}.` : '';
-    return { what: 'Redis is away', loss: lossNow(outbox, past, rates.unsent),
+    return { what: 'Redis is unreachable', loss: lossNow(outbox, past, rates.unsent),
         next: `${remedy(redis)} ${nextAttempt(redis, passed)}`,
         detail: `${outboxText(outbox, past, rates.published)}${lost}${hopeText(outbox, redis.state === 'off')}` };
 }

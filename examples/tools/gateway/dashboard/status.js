@@ -1,7 +1,7 @@
-// status.js - the upper half of the page: Redis, rates, what waits, what was lost, who is slow.
+// status.js - the view Gateway: its Redis connection, rates, backlogs, losses and slow consumers.
 import { isLive } from './events.js';
 import { outage } from './outage.js';
-import { byId, count, duration, make, milliseconds, perSecond, plural, say, size, steady } from './text.js';
+import { byId, count, draw, duration, make, milliseconds, perSecond, plural, say, size, steady } from './text.js';
 
 const ROWS = 50;
 const FULL = 0.8; // of a limit: from here on it needs action
@@ -11,19 +11,20 @@ let stats = null;
 let at = 0; // when the state came, of performance.now()
 let heard = 0; // the same, of the clock
 
+export const gatewayMode = () => state?.mode;
 export const isAway = () => state?.mode === 'degraded';
 
 // ---- Redis ----
 
 function connected(redis) {
-    const latency = redis.latency_ms !== null ? `, answers in ${milliseconds(redis.latency_ms)}` : '';
+    const latency = redis.latency_ms !== null ? `, latency ${milliseconds(redis.latency_ms)}` : '';
     const before = state.outage;
     const last = before
-        ? ` It was away for ${duration(before.lasted_ms)} until ${steady('outage', heard - before.ended_ms_ago)}.` : '';
+        ? ` It was unreachable for ${duration(before.lasted_ms)} until ${steady('outage', heard - before.ended_ms_ago)}.` : '';
     const broke = stats.disconnects > (before ? 1 : 0)
-        ? ` The connection broke ${plural(stats.disconnects, 'time')} since the gateway started.` : '';
+        ? ` The connection was lost ${plural(stats.disconnects, 'time')} since the gateway started.` : '';
     const { history } = state.health;
-    const lacking = history.state === 'lacking' ? ` It keeps no history: ${history.reason}.` : '';
+    const lacking = history.state === 'lacking' ? ` The history is unavailable: ${history.reason}.` : '';
     return { what: 'Redis is connected', detail: `${redis.address}${latency}.${last}${broke}${lacking}` };
 }
 
@@ -32,8 +33,8 @@ function describe(passed) {
     if (isAway())
         return outage(state, { published: lately(column(0)), unsent: lately(column(4)) }, heard, passed);
     if (state.mode === 'local-only')
-        return { what: 'No Redis is set', detail: 'Events reach only the clients of this gateway.' };
-    return state.mode === 'closed' ? { what: 'The gateway is being stopped', detail: '' } : connected(redis);
+        return { what: 'Redis is not configured', detail: 'Events reach only the clients of this gateway.' };
+    return state.mode === 'closed' ? { what: 'The gateway is shutting down', detail: '' } : connected(redis);
 }
 
 // Once a second, too: for the countdown.
@@ -48,7 +49,6 @@ export function showRedis() {
     say('redis-detail', detail);
     byId('redis-next').hidden = !next;
     byId('redis').classList.toggle('bad', isAway());
-    document.title = isAway() ? 'Redis is away – evbus' : 'evbus';
 }
 
 // ---- rates ----
@@ -65,19 +65,12 @@ const lately = (values) => sum(values.slice(-MEAN)) / Math.min(MEAN, values.leng
 const latest = (values) => values.at(-1) ?? -1;
 const latency = (value) => (value < 0 ? 'unknown' : milliseconds(value / 1000));
 const charts = [
-    { name: 'Published here', now: lately, text: perSecond, least: 10 },
+    { name: 'Published by clients', now: lately, text: perSecond, least: 10 },
     { name: 'Received from Redis', now: lately, text: perSecond, least: 10 },
     { name: 'Lost', now: lately, text: perSecond, least: 10, isBad: (value) => value > 0 },
-    { name: 'Latency of Redis', now: latest, text: latency, least: 1.25 * SLOW_US, line: SLOW_US,
+    { name: 'Redis latency', now: latest, text: latency, least: 1.25 * SLOW_US, line: SLOW_US,
         isBad: (value) => value > SLOW_US },
 ];
-
-function draw(name, attributes) {
-    const shape = document.createElementNS('http://www.w3.org/2000/svg', name);
-    for (const [key, value] of Object.entries(attributes))
-        shape.setAttribute(key, value);
-    return shape;
-}
 
 function makeChart(chart) {
     chart.value = make('strong');
@@ -115,7 +108,7 @@ function showChart(chart, index) {
         const y = HEIGHT - 1 - (chart.line / top) * (HEIGHT - 2);
         chart.limit.setAttribute('d', `M0 ${y}H${WIDTH}`);
     }
-    const range = values.some((value) => value >= 0) ? `Up to ${chart.text(highest)}` : 'Not measured yet';
+    const range = values.some((value) => value >= 0) ? `Peak ${chart.text(highest)}` : 'Not measured yet';
     chart.highest.textContent = `${range}${chart.line ? '; line: 100 ms' : ' in 5 min'}`;
     chart.box.classList.toggle('bad', Boolean(chart.isBad?.(now)));
 }
@@ -147,17 +140,17 @@ function showWaiting() {
     const { outbox } = state.health;
     const { queue, clients } = state;
     byId('bars').replaceChildren(
-        bar('Outbox: for Redis', outbox.events, outbox.limit, 'events'),
-        bar('Outbox: memory', outbox.bytes, outbox.bytes_limit),
-        bar('Queue of the gateway', queue.events, queue.limit, 'events'),
-        bar('Fullest queue of a client', clients.fullest, clients.limit, 'messages'),
+        bar('Outbox', outbox.events, outbox.limit, 'events'),
+        bar('Outbox memory', outbox.bytes, outbox.bytes_limit),
+        bar('Gateway queue', queue.events, queue.limit, 'events'),
+        bar('Largest client backlog', clients.fullest, clients.limit, 'messages'),
     );
 }
 
 // ---- what was lost ----
 
 // The gateway reads its settings when it starts.
-const raise = (name, now) => `${isAway() ? 'bring Redis back first; then, ' : ''}for longer outages, raise ${name} ` +
+const raise = (name, now) => `${isAway() ? 'restore Redis first; then, ' : ''}for longer outages, raise ${name} ` +
     `(now ${now}) and restart the gateway`;
 const outboxLimit = () => (state.outbox.reached === 'outbox.bytes'
     ? raise('outbox.bytes', size(state.health.outbox.bytes_limit))
@@ -166,14 +159,14 @@ const outboxLimit = () => (state.outbox.reached === 'outbox.bytes'
 /** @type {[key: string, name: string, advice: any, unit?: string][]} */
 const losses = [
     ['evicted', 'Outbox full', outboxLimit],
-    ['expired', 'Waited too long in the outbox', () => raise('outbox.age', state.outbox.age)],
-    ['dropped_away', 'Redis was away', 'not kept for it, because of outbox.full=off'],
-    ['failed_redis', 'Refused by Redis', 'the log of the gateway says why'],
-    ['unknown', 'On their way when the connection broke', 'Redis may have them or not'],
-    ['batched_dropped', 'In batches that could not be published', 'the log of the gateway says why'],
-    ['dropped', 'A subscription was full', 'see "Who is slow"'],
-    ['messages_lost', 'Left out for clients that read slowly', 'this page, too, if events come fast', 'message'],
-    ['gaps', 'Gaps', 'periods in which events of others may have been missed', 'gap'],
+    ['expired', 'Expired in the outbox', () => raise('outbox.age', state.outbox.age)],
+    ['dropped_away', 'Not buffered during an outage', 'because of outbox.full=off'],
+    ['failed_redis', 'Rejected by Redis', 'see the log of the gateway'],
+    ['unknown', 'In flight at a disconnect', 'Redis may or may not have these events'],
+    ['batched_dropped', 'Batch not published', 'see the log of the gateway'],
+    ['dropped', 'Subscription backlog full', 'see "Slow consumers"'],
+    ['messages_lost', 'Dropped for slow clients', 'including this page, at high event rates', 'message'],
+    ['gaps', 'Gaps', 'periods in which events may have been missed', 'gap'],
 ];
 
 function showLost() {
@@ -181,7 +174,7 @@ function showLost() {
     const found = losses.filter(([key]) => values[key] > 0);
     const recent = sum(column(2));
     const start = `since the gateway started ${duration(stats.uptime_ms)} ago`;
-    const all = found.length ? `In all ${start}:` : `Nothing ${start}.`;
+    const all = found.length ? `Total ${start}:` : `None ${start}.`;
     say('lost-what', found.length ? `${plural(recent, 'event')} in the last 5 minutes. ${all}` : all);
     byId('lost').classList.toggle('bad', recent > 0);
     byId('losses').replaceChildren(...found.flatMap(([key, name, advice, unit = 'event']) =>
@@ -190,7 +183,7 @@ function showLost() {
 
 // ---- who is slow ----
 
-const wayToRedis = { live: 'live', pending: 'waits for Redis', refused: 'refused', local: 'not needed' };
+const wayToRedis = { live: 'live', pending: 'pending', refused: 'denied', local: 'not needed' };
 const cell = (text, className = '') => make('td', { className }, text);
 
 function subscriptionRow(one) {
@@ -217,7 +210,7 @@ function showSlow() {
         .map(([number, name]) => plural(number, name));
     const isAlone = stats.gateway.clients <= (isLive() ? 1 : 0);
     const fine = isAlone ? 'No client is connected except this page.' : 'All clients and subscriptions keep up.';
-    say('slow-what', parts.length ? `Too slow: ${parts.join(' and ')}.` : fine);
+    say('slow-what', parts.length ? `Slow: ${parts.join(' and ')}.` : fine);
     byId('slow').classList.toggle('bad', parts.length > 0);
     byId('clients').hidden = clients.list.length === 0;
     byId('clients').tBodies[0].replaceChildren(...clients.list.map(clientRow));
@@ -233,7 +226,7 @@ export function show(newState, newStats) {
     stats = newStats;
     at = performance.now();
     heard = Date.now();
-    say('gateway', `Node ${stats.node}, version ${stats.version}, running for ${duration(stats.uptime_ms)}`);
+    say('gateway', `Node ${stats.node}, version ${stats.version}, uptime ${duration(stats.uptime_ms)}`);
     byId('figures').hidden = false;
     showRedis();
     showRates();

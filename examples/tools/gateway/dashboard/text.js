@@ -14,6 +14,13 @@ export function make(name, properties, ...children) {
     return element;
 }
 
+export function draw(name, attributes) {
+    const shape = document.createElementNS('http://www.w3.org/2000/svg', name);
+    for (const [key, value] of Object.entries(attributes))
+        shape.setAttribute(key, value);
+    return shape;
+}
+
 export function say(id, text) {
     const element = byId(id);
     if (element.textContent !== text)

@@ -1,0 +1,50 @@
+// durables.js - the view Durables and leaders: who holds each, and how far behind it is.
+import { answering, fleet, LAG_MS, nameOf, placeholder, pointsOf } from './fleet.js';
+import { count, duration, milliseconds, plural } from './text.js';
+import { act, badge, button, confirm, matching, patch, post, soft, some, table, trend } from './view.js';
+
+const keyOf = (one) => `${one.kind} ${one.name} ${one.pattern}`;
+
+async function remove({ name }) {
+    const all = fleet.durables.data.filter((one) => one.kind === 'durable' && one.name === name);
+    const lag = Math.max(...all.map((one) => one.lag_events));
+    if (!await confirm(`Remove durable ${name}?`, `This permanently deletes its checkpoint for ` +
+        `${some(all.map((one) => one.pattern ?? 'an unknown pattern'))}. If a service uses the name again, it does not ` +
+        `resume there, and may skip up to ${plural(lag, 'event')}.`, 'Remove'))
+        return undefined;
+    await post('durables/delete', { name });
+    return `Removed durable ${name}.`;
+}
+
+function stateOf(one) {
+    const isLeader = one.kind === 'leader';
+    const states = [one.trimmed && badge('bad', 'History trimmed'),
+        !one.holder && badge('warn', isLeader ? 'No leader' : 'Not running'),
+        one.holder && one.lag_ms >= LAG_MS && badge('warn', 'Lagging')].filter(Boolean);
+    return states.length ? states : badge('good', isLeader ? 'Elected' : 'Running');
+}
+
+const standbys = ({ name }) => answering().filter((service) =>
+    service.subscriptions.some((one) => one.kind === 'leader' && one.name === name && !one.leading));
+
+/** @type {(name: string, holder: string) => any[]} */
+const columns = (name, holder) => [
+    [name, (one) => [one.name, soft(one.pattern ?? 'unknown pattern')]],
+    ['State', stateOf, 'wide bare'],
+    [holder, (one) => (one.holder ? nameOf(one.holder) : `None for ${duration(one.idle_ms)}`), 'wide'],
+    ['Lag (events)', (one) => trend(one.lag_events, pointsOf(keyOf(one))), 'number'],
+    ['Lag (time)', (one) => milliseconds(one.lag_ms), 'number'],
+];
+
+export function showDurables() {
+    const all = matching(fleet.durables.data ?? [], 'durables-filter', (one) => `${keyOf(one)} ${nameOf(one.holder)}`);
+    const [durables, leaders] = ['durable', 'leader'].map((kind) => all.filter((one) => one.kind === kind));
+    patch('durables-list', placeholder(fleet.durables, durables.length, 'No durable subscriptions found.'),
+        table(durables, { name: 'durables', key: keyOf, columns: [...columns('Durable', 'Holder'),
+            ['Actions', (one) => !one.holder &&
+                button('Remove', `Remove durable ${one.name}`, () => act(() => remove(one)), 'danger'), 'actions']] }));
+    patch('leaders-list', placeholder(fleet.durables, leaders.length, 'No leader elections found.'),
+        table(leaders, { name: 'leaders', key: keyOf, columns: [...columns('Election', 'Leader'),
+            ['Standbys', (one) => count(standbys(one).length), 'number'],
+            ['Fencing token', (one) => String(one.fence ?? '–'), 'number']] }));
+}

@@ -1,0 +1,115 @@
+// fleet.js - polls the services, groups and durables, and keeps their figures of the last five minutes.
+import { ask } from './gateway.js';
+import { note, render, sum } from './view.js';
+
+const EVERY_MS = 2000;
+const KEPT_MS = 300000;
+export const LAG_MS = 30000; // a consumer that is further behind is reported
+
+// `data` is null until the first response and after an error, so that old figures never look current.
+const source = () => ({ data: null, error: '', asked: 0, shown: 0 });
+export const fleet = { services: source(), groups: source(), durables: source() };
+
+// ---- services ----
+
+export const allServices = () => fleet.services.data?.services ?? [];
+export const answering = () => allServices().filter((one) => one.answered);
+export const isSlow = (subscription) => subscription.slow || subscription.lag_ms >= LAG_MS;
+
+// The largest, because subscriptions may share a queue. Events of a group are counted with the group.
+export const backlogOf = (service) =>
+    Math.max(0, ...service.subscriptions.filter((one) => one.kind !== 'group').map((one) => one.backlog));
+
+export function nameOf(node) {
+    const service = answering().find((one) => one.node === node);
+    return service ? `${service.name} (${service.host}, pid ${service.pid})` : `node ${node}`;
+}
+
+// A guest, such as the command-line tool, is listed with the services, for it can lose events too.
+export const isGuest = (service) => service.role !== 'service';
+
+const SILENT = { name: '', subscriptions: [], publishes: [], lost: {}, outbox: {} };
+
+// ---- figures over time ----
+
+const series = new Map();
+export const pointsOf = (key) => series.get(key) ?? [];
+
+function record(key, value) {
+    series.set(key, [...pointsOf(key), [Date.now(), value]].filter(([at]) => at > Date.now() - KEPT_MS));
+}
+
+function forget() {
+    for (const [key, points] of series) {
+        if (points.at(-1)[0] < Date.now() - KEPT_MS)
+            series.delete(key);
+    }
+}
+
+// By the service's own clock. A shared result may arrive twice.
+function addRates(service, before) {
+    const seconds = (service.uptime_ms - before?.uptime_ms) / 1000;
+    const rate = (value) => Math.max(0, value(service) - value(before)) / seconds;
+    service.rates = seconds > 0 ? { published: rate((one) => one.published), received: rate((one) => one.received),
+        lost: rate((one) => one.lost.events) } : before?.rates;
+}
+
+const recorders = {
+    services(data, old) {
+        const before = new Map(old?.services.filter((one) => one.answered).map((one) => [one.node, one]));
+        if (data)
+            data.services = [...data.services, ...data.guests ?? []].map((one) => ({ ...SILENT, ...one }));
+        for (const service of answering()) {
+            addRates(service, before.get(service.node));
+            record(`service ${service.node}`, backlogOf(service));
+        }
+        const total = (value) => (data ? sum(answering(), value) : null);
+        record('published', old && total((one) => one.rates?.published));
+        record('lost', total((one) => one.lost.events));
+        record('backlog', data && total((one) => backlogOf(one) + one.outbox.events) +
+            sum(fleet.groups.data ?? [], (one) => one.waiting));
+        forget();
+    },
+    groups(data) {
+        data?.forEach((one) => record(`group ${one.type} ${one.group}`, one.waiting));
+        record('dead', data && sum(data, (one) => one.dead));
+    },
+    durables(data) {
+        data?.forEach((one) => record(`${one.kind} ${one.name} ${one.pattern}`, one.lag_events));
+    },
+};
+
+// ---- polling ----
+
+export async function load(name) {
+    const one = fleet[name];
+    const number = ++one.asked;
+    const answer = await ask(`fleet/${name}`).catch((error) => error);
+    if (number < one.shown)
+        return;
+    const old = one.data;
+    const isError = answer instanceof Error;
+    Object.assign(one, { data: isError ? null : answer, error: isError ? answer.message : '', shown: number });
+    recorders[name](one.data, old);
+    render();
+}
+
+// What a view shows instead of its list, or null.
+export function placeholder({ data, error }, length, empty) {
+    if (!data)
+        return error ? note(`Not available: ${error}`, 'error') : note('Loading …');
+    return length === 0 ? note(empty) : null;
+}
+
+async function poll(name) {
+    try {
+        await load(name);
+    } finally {
+        setTimeout(poll, EVERY_MS, name);
+    }
+}
+
+export function startFleet() {
+    Object.keys(fleet).forEach(poll);
+    document.addEventListener('acted', () => ['groups', 'durables'].forEach(load));
+}

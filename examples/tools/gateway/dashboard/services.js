@@ -1,0 +1,189 @@
+// services.js - the views Fleet (totals, services, losses by cause) and Event types (publishers and consumers).
+import { allServices, answering, backlogOf, fleet, isGuest, isSlow, placeholder, pointsOf } from './fleet.js';
+import { count, duration, make, milliseconds, perSecond, plural, say, size } from './text.js';
+import { isOutboxFull } from './verdict.js';
+import { alarming, badge, facts, groupBy, link, matching, note, patch, soft, some, sparkline, sum, table, trend }
+    from './view.js';
+
+// ---- totals ----
+
+function tile(title, key, text, remark, isAlarming = false) {
+    const points = pointsOf(key);
+    const value = points.at(-1)?.[1] ?? null;
+    return make('div', { className: isAlarming && value > 0 ? 'chart bad' : 'chart' }, make('h2', {}, title),
+        make('strong', {}, value === null ? '–' : text(value)), sparkline(points), soft(remark));
+}
+
+function showTotals() {
+    const isPartial = answering().length < allServices().length || fleet.services.data?.complete === false;
+    const atLeast = (text) => (value) => `${isPartial ? '≥ ' : ''}${text(value)}`;
+    patch('totals', tile('Published', 'published', atLeast(perSecond), 'All responding services'),
+        tile('Backlog', 'backlog', atLeast(count), 'Subscriptions, groups, outboxes'),
+        tile('Lost events', 'lost', atLeast(count), 'Since each service started', true),
+        tile('Dead letters', 'dead', count, 'All groups', true));
+}
+
+// ---- losses ----
+
+const causes = [
+    ['dropped', 'Subscription backlog full', 'Speed up the handler, or use a durable or a group.'],
+    ['evicted', 'Outbox full', 'Raise outbox.events and outbox.bytes.'],
+    ['expired', 'Expired in the outbox', 'Raise outbox.age.'],
+    ['dropped_away', 'Not buffered during an outage', 'The cause is outbox.full=off.'],
+    ['failed_redis', 'Rejected by Redis', 'See the log of the service.'],
+    ['unknown', 'In flight at a disconnect', 'Redis may or may not have these events.'],
+    ['batched_dropped', 'Batch not published', 'See the log of the service.'],
+    ['gaps', 'Gaps (periods, not events)', 'Events may have been missed; see the log of the service.'],
+];
+
+function showLosses() {
+    const rows = causes.map(([key, name, advice]) => ({ key, name, advice,
+        services: answering().filter((one) => one.lost[key] > 0).sort((a, b) => b.lost[key] - a.lost[key]) }))
+        .filter((row) => row.services.length > 0);
+    patch('fleet-losses', placeholder(fleet.services, rows.length, 'No responding service has lost events.'),
+        table(rows, { name: 'losses', key: (row) => row.key, columns: [
+            ['Cause', (row) => row.name],
+            ['Count', (row) => alarming(sum(row.services, (one) => one.lost[row.key])), 'number'],
+            ['Services', (row) => some(row.services.map((one) => `${one.name} (${count(one.lost[row.key])})`)), 'wide'],
+            ['Remedy', (row) => row.advice, 'wide'],
+        ] }));
+}
+
+// ---- services ----
+
+const kindOf = ({ kind, name, leading }) =>
+    (kind === 'plain' ? '' : `${kind === 'leader' && !leading ? 'standby for' : kind} ${name}`);
+
+// Only subscriptions that read the history measure their lag.
+const lagText = (ms) => (ms > 0 ? milliseconds(ms) : '–');
+
+function stateOf(service) {
+    if (!service.answered)
+        return [badge('unknown', 'Not responding')];
+    const problems = [
+        service.subscriptions.some(isSlow) && badge('bad', 'Slow'),
+        service.lost.events > 0 && badge('bad', service.rates?.lost > 0 ? 'Losing events' : 'Lost events'),
+        isOutboxFull(service) && badge('bad', 'Outbox filling'),
+        service.lost.gaps > 0 && badge('warn', 'Gaps'),
+        service.mode === 'degraded' && badge('warn', 'Degraded'),
+    ].filter(Boolean);
+    return [...problems, problems.length === 0 && badge('good', 'OK'),
+        service.subscriptions.some((one) => one.leading) && badge('', 'Leader'), isGuest(service) && badge('', 'Guest')];
+}
+
+function rank(service) {
+    if (service.subscriptions.some(isSlow) || service.lost.events > 0 || isOutboxFull(service))
+        return 0;
+    return !service.answered || service.lost.gaps > 0 || service.mode === 'degraded' ? 1 : 2;
+}
+
+function serviceDetails(service) {
+    if (!service.answered) {
+        return [note('This bus is connected to Redis but did not answer the status request. Its loop may be blocked, ' +
+            'it may run version 0.1.0, or it has status.enabled=no. Its losses are unknown.')];
+    }
+    const { outbox, subscriptions, publishes } = service;
+    const omitted = (number, what) => number > 0 && note(`${plural(number, what)} omitted from the status reply.`);
+    return [
+        facts([['Node', service.node], ['Version', service.version], ['Mode', service.mode],
+            ['Uptime', duration(service.uptime_ms)], ['Published', count(service.published)],
+            ['Received', count(service.received)],
+            ['Outbox', `${count(outbox.events)} of ${count(outbox.max_events)} events, ${size(outbox.bytes)}`],
+            ...causes.map(([key, name]) => [name, service.lost[key] > 0 && alarming(service.lost[key])])]),
+        facts([['Publishes', publishes.map((one) => `${one.type} (${count(one.count)})`).join(', ')],
+            ['Retention', Object.entries(service.retention).map((pair) => pair.join('=')).join(', ')]]),
+        omitted(service.publishes_omitted, 'published type'),
+        table(subscriptions, { name: `subscriptions ${service.node}`, key: (one) => `${subscriptions.indexOf(one)}`, columns: [
+            ['Subscription', (one) => [one.pattern, ' ', isSlow(one) && badge('bad', 'Slow'), soft(kindOf(one))]],
+            ['Backlog', (one) => count(one.backlog), 'number'],
+            ['Lag', (one) => lagText(one.lag_ms), 'number'],
+            ['Handled', (one) => count(one.handled), 'number'],
+            ['Failed', (one) => alarming(one.failed), 'number'],
+            ['Dropped', (one) => alarming(one.dropped), 'number'],
+        ] }),
+        omitted(service.subscriptions_omitted, 'subscription'),
+    ];
+}
+
+const ifKnown = (value) => (service) => (service.answered ? value(service) : '–');
+const rate = (name) => (service) => (service.rates ? perSecond(service.rates[name]) : '–');
+const textOf = (one) => [one.name, one.host, one.node, one.pid, one.version, ...one.publishes.map(({ type }) => type),
+    ...one.subscriptions.map(({ pattern, name }) => `${pattern} ${name ?? ''}`)].join(' ');
+
+export function showFleet() {
+    const all = allServices();
+    const rows = matching(all, 'services-filter', textOf).sort((a, b) => rank(a) - rank(b));
+    showTotals();
+    showLosses();
+    say('services-count', fleet.services.data ? count(all.length) : '');
+    patch('services', placeholder(fleet.services, rows.length, all.length ? 'No service matches.' : 'No services.'),
+        table(rows, { name: 'services', rows: 25, key: (one) => one.node, details: serviceDetails, columns: [
+            ['Service', (one) => (one.answered ? [one.name || one.node, soft(`${one.host}, pid ${one.pid}`)]
+                : `node ${one.node}`)],
+            ['State', stateOf, 'wide bare'],
+            ['Published', rate('published'), 'number'],
+            ['Received', rate('received'), 'number'],
+            ['Outbox', ifKnown((one) => count(one.outbox.events)), 'number'],
+            ['Backlog', ifKnown((one) => trend(backlogOf(one), pointsOf(`service ${one.node}`))), 'number'],
+            ['Lag', ifKnown((one) => lagText(Math.max(0, ...one.subscriptions.map((each) => each.lag_ms)))), 'number'],
+            ['Lost', ifKnown((one) => alarming(one.lost.events)), 'number'],
+        ] }));
+}
+
+// ---- event types ----
+
+// Whether the pattern matches the type. Of a glob, only "*" and "?" are interpreted.
+function matcher(pattern) {
+    const quote = (text) => text.replace(/[^\w]/g, '\\$&');
+    const words = { '*': '[^.]+', '>': '.+' };
+    const source = pattern.startsWith('glob:') ? quote(pattern.slice(5)).replace(/(\\\*)+/g, '.*').replaceAll('\\?', '.')
+        : pattern.split('.').map((word) => (Object.hasOwn(words, word) ? words[word] : quote(word))).join('\\.');
+    const expression = new RegExp(`^${source}$`);
+    return (type) => expression.test(type);
+}
+
+// Instances of a service appear once, with their number.
+function names(items, text) {
+    return [...groupBy(items, text)].map(([name, all]) => (all.length > 1 ? `${name} ×${all.length}` : name));
+}
+
+const consumerText = (one) => `${one.service}${one.kind === 'plain' ? '' : ` (${one.kind} ${one.name})`}`;
+
+// Groups and durables keep their events while no process runs.
+function consumers() {
+    const running = answering().flatMap((service) => service.subscriptions.map((one) => ({ ...one, service: service.name })));
+    const known = new Set(running.map((one) => `${one.kind} ${one.name} ${one.pattern}`));
+    const stored = [...(fleet.groups.data ?? []).map((one) => ({ kind: 'group', name: one.group, pattern: one.type })),
+        ...(fleet.durables.data ?? []).filter((one) => one.pattern)];
+    return [...running, ...stored.filter((one) => !known.has(`${one.kind} ${one.name} ${one.pattern}`))
+        .map((one) => ({ ...one, service: 'no responding service' }))].filter((one) => !one.pattern.startsWith('evbus.'));
+}
+
+function typeRows() {
+    const published = groupBy(answering().flatMap((service) =>
+        service.publishes.map((one) => ({ ...one, service: service.name }))), (one) => one.type);
+    const patterns = [...groupBy(consumers(), (one) => one.pattern)]
+        .map(([pattern, all]) => ({ pattern, matches: matcher(pattern), names: names(all, consumerText) }));
+    const types = [...published.keys()];
+    return [
+        ...[...published].map(([type, all]) => ({ type, count: sum(all, (one) => one.count),
+            publishers: names(all, (one) => one.service),
+            consumers: patterns.filter((one) => one.matches(type)).flatMap((one) => one.names) })),
+        ...patterns.filter((one) => !types.some(one.matches))
+            .map((one) => ({ type: one.pattern, count: 0, publishers: [], consumers: one.names })),
+    ].sort((a, b) => a.type.localeCompare(b.type));
+}
+
+export function showTypes() {
+    const rows = matching(typeRows(), 'types-filter', (row) => [row.type, ...row.publishers, ...row.consumers].join(' '));
+    const isPartial = allServices().some((one) => !one.answered || one.publishes_omitted || one.subscriptions_omitted);
+    const list = (all) => (all.length ? some(all, 8) : soft('None seen'));
+    patch('types-list', placeholder(fleet.services, rows.length, 'No event types found.'),
+        isPartial && note('Incomplete: some services did not respond, or shortened their reply.'),
+        table(rows, { name: 'types', key: (row) => row.type, columns: [
+            ['Type', (row) => link('events', row.type, { type: row.type })],
+            ['Published', (row) => count(row.count), 'number'],
+            ['Publishers', (row) => list(row.publishers), 'wide'],
+            ['Consumers', (row) => list(row.consumers), 'wide'],
+        ] }));
+}

@@ -1,0 +1,141 @@
+// verdict.js - the state of the whole fleet in one line, and the findings behind it. It is "healthy" only if
+// everything could be checked.
+import { allServices, answering, fleet, isGuest, isSlow, LAG_MS, pointsOf } from './fleet.js';
+import { gatewayMode } from './status.js';
+import { byId, count, duration, make, plural } from './text.js';
+import { badge, groupBy, keyed, link, patch, some, sum } from './view.js';
+
+const FULL = 0.8; // of a limit
+const GROWTH = 100; // events
+
+export function isOutboxFull({ outbox }) {
+    return ['events', 'bytes'].some((unit) => outbox[unit] > 0 && outbox[unit] >= FULL * outbox[`max_${unit}`]);
+}
+
+// One finding for all items of a kind: `title` gets their number, and `describe` names one.
+function finding(level, view, items, title, describe) {
+    return items.length > 0 && { level, view, title: title(items.length), detail: some(items.map(describe)) };
+}
+
+const most = (items, value) => items.filter((one) => value(one) > 0).sort((a, b) => value(b) - value(a));
+const services = (number) => plural(number, 'service');
+const groups = (number) => plural(number, 'group');
+
+function retentionConflicts() {
+    const settings = answering().flatMap((one) => Object.entries(one.retention));
+    return [...groupBy(settings, ([name]) => name)]
+        .map(([name, all]) => ({ name, values: [...new Set(all.map(([, value]) => value))] }))
+        .filter(({ values }) => values.length > 1);
+}
+
+function serviceFindings() {
+    const all = answering();
+    const lost = sum(all, (one) => one.lost.events);
+    return [
+        finding('bad', 'fleet', most(all, (one) => one.lost.events),
+            (n) => `${plural(lost, 'event')} lost by ${services(n)}`,
+            (one) => `${one.name} (${count(one.lost.events)}${one.rates?.lost > 0 ? ', still losing' : ''})`),
+        finding('bad', 'fleet', all.filter((one) => one.subscriptions.some(isSlow)), (n) => plural(n, 'slow service'),
+            (one) => `${one.name} (${some(one.subscriptions.filter(isSlow).map(({ pattern }) => pattern), 2)})`),
+        finding('bad', 'fleet', all.filter(isOutboxFull), (n) => `Outbox nearly full in ${services(n)}`,
+            (one) => `${one.name} (${plural(one.outbox.events, 'event')})`),
+        finding('warn', 'fleet', most(all, (one) => one.lost.gaps), (n) => `${services(n)} may have missed events`,
+            (one) => `${one.name} (${plural(one.lost.gaps, 'gap')})`),
+        finding('warn', 'fleet', all.filter((one) => one.mode === 'degraded'), (n) => `${services(n)} degraded`,
+            (one) => one.name),
+        finding('warn', 'fleet', retentionConflicts(), () => 'Retention settings differ; the smallest trims for all',
+            ({ name, values }) => `${name} (${some(values)})`),
+    ];
+}
+
+function groupFindings() {
+    const all = fleet.groups.data ?? [];
+    const backlog = (one) => `${one.group} (backlog ${count(one.waiting)})`;
+    return [
+        finding('bad', 'dead', most(all, (one) => one.dead), () => plural(sum(all, (one) => one.dead), 'dead letter'),
+            (one) => `${one.group} (${count(one.dead)})`),
+        finding('bad', 'groups', all.filter(isGroupFull), (n) => `${groups(n)} at the backlog limit`, backlog),
+        finding('warn', 'groups', most(all, (one) => one.dead_dropped),
+            () => `${plural(sum(all, (one) => one.dead_dropped), 'dead letter')} evicted by group.dead.max.bytes`,
+            (one) => `${one.group} (${count(one.dead_dropped)})`),
+        finding('warn', 'groups', all.filter((one) => one.waiting > 0 && !one.paused && one.members.length === 0),
+            (n) => `${groups(n)} with a backlog and no members`, backlog),
+        finding('warn', 'groups', all.filter(isFallingBehind), (n) => `${groups(n)} falling behind`, backlog),
+        finding('warn', 'groups', all.filter((one) => one.paused), (n) => `${groups(n)} paused`, backlog),
+    ];
+}
+
+export const isGroupFull = (one) => one.limit > 0 && one.waiting + one.in_hand >= one.limit;
+
+// Its members are running, but its backlog has been growing for some time.
+export function isFallingBehind({ type, group, waiting, paused, members }) {
+    const before = pointsOf(`group ${type} ${group}`).filter(([at]) => at <= Date.now() - LAG_MS).at(-1)?.[1];
+    return !paused && members.length > 0 && before > 0 && waiting >= before + GROWTH;
+}
+
+function durableFindings() {
+    const all = fleet.durables.data ?? [];
+    const lag = (one) => `${one.name} (${plural(one.lag_events, 'event')}, ${duration(one.lag_ms)} behind)`;
+    const free = (kind) => all.filter((one) => one.kind === kind && !one.holder);
+    return [
+        finding('bad', 'durables', all.filter((one) => one.trimmed),
+            (n) => `History trimmed past ${plural(n, 'checkpoint')}`, (one) => one.name),
+        finding('warn', 'durables', all.filter((one) => one.holder && one.lag_ms >= LAG_MS),
+            (n) => `${plural(n, 'durable')} lagging`, lag),
+        finding('warn', 'durables', free('durable'), (n) => `${plural(n, 'durable')} not running`, lag),
+        finding('warn', 'durables', free('leader'), (n) => `${plural(n, 'election')} without a leader`, (one) => one.name),
+    ];
+}
+
+// What could not be checked.
+function unknowns() {
+    const { data } = fleet.services;
+    const unknown = (title, detail, view = 'fleet') => ({ level: 'unknown', view, title, detail });
+    return [
+        finding('unknown', 'fleet', allServices().filter((one) => !one.answered), (n) => `${services(n)} not responding`,
+            (one) => `node ${one.node}`),
+        data && !data.complete && unknown('The list of services may be incomplete', data.note ?? ''),
+        data?.limited && unknown('The token covers only some event types', 'Other services are not shown.'),
+        ...Object.entries(fleet).map(([name, { error }]) =>
+            error && unknown(`The ${name} could not be checked`, error, name === 'services' ? 'fleet' : name)),
+    ];
+}
+
+function verdict(isCut) {
+    const findings = [];
+    if (isCut)
+        return { level: 'unknown', title: 'Fleet state unknown: the gateway is unreachable', findings };
+    if (gatewayMode() === 'degraded')
+        return { level: 'bad', title: 'Fleet state unknown: Redis is unreachable', findings };
+    if (gatewayMode() === 'local-only')
+        return { level: '', title: 'No fleet: this gateway runs without Redis', findings };
+    const all = [...serviceFindings(), ...groupFindings(), ...durableFindings(), ...unknowns()].filter(Boolean);
+    findings.push(...['bad', 'unknown', 'warn'].flatMap((level) => all.filter((one) => one.level === level)));
+    if (findings.length > 0) {
+        const others = findings.length > 1 ? `, and ${plural(findings.length - 1, 'more finding')}` : '';
+        return { level: findings[0].level, title: `${findings[0].title}${others}`, findings };
+    }
+    if (Object.values(fleet).some((one) => !one.data))
+        return { level: '', title: 'Checking the fleet …', findings };
+    return { level: 'good', findings,
+        title: `Healthy: ${services(answering().filter((one) => !isGuest(one)).length)} connected, none is slow or has lost events` };
+}
+
+const labels = { bad: 'Problem', warn: 'Warning', unknown: 'Unknown' };
+
+// Above the list of findings: "2 problems, 1 warning".
+function tally(findings) {
+    const names = { bad: 'problem', warn: 'warning', unknown: 'incomplete check' };
+    const parts = [...groupBy(findings, (one) => one.level)].map(([level, all]) => plural(all.length, names[level]));
+    return `The fleet has ${new Intl.ListFormat('en').format(parts)}`;
+}
+
+export function showVerdict(isCut, view) {
+    const { level, title, findings } = verdict(isCut);
+    byId('verdict').className = `note ${level} ${view === 'fleet' ? '' : 'brief'}`;
+    patch('verdict-what', findings.length === 0 ? title : view === 'fleet' ? tally(findings) : link('fleet', title));
+    patch('findings', ...findings.map((one) => keyed(one.title.replace(/[\d,]+|s\b/g, ''), make('li', {},
+        badge(one.level, labels[one.level]), make('span', {}, one.view === 'fleet' ? make('b', {}, one.title)
+            : link(one.view, one.title), one.detail && `: ${one.detail}`)))));
+    document.title = level && level !== 'good' ? `${title} – evbus` : 'evbus';
+}

@@ -1,0 +1,198 @@
+// view.js - what the fleet views share: in-place updates, tables, charts, and actions with their confirmation.
+import { ask, Refusal } from './gateway.js';
+import { byId, count, draw, make, say } from './text.js';
+
+const ROWS = 50;
+
+// ---- in-place updates ----
+
+/** @type {(node: any) => string | undefined} */
+const keyOf = (node) => node.dataset?.key;
+
+export function keyed(key, element) {
+    element.dataset.key = key;
+    return element;
+}
+
+function patchNode(old, fresh) {
+    if (old.nodeType !== old.ELEMENT_NODE) {
+        if (old.data !== fresh.data)
+            old.data = fresh.data;
+        return;
+    }
+    old.getAttributeNames().filter((name) => !fresh.hasAttribute(name)).forEach((name) => old.removeAttribute(name));
+    for (const { name, value } of fresh.attributes) {
+        if (old.getAttribute(name) !== value)
+            old.setAttribute(name, value);
+    }
+    old.onclick = fresh.onclick;
+    patchChildren(old, [...fresh.childNodes]);
+}
+
+// Nodes are matched by their key, or else by their order.
+function patchChildren(parent, children) {
+    const old = [...parent.childNodes];
+    const byKey = new Map(old.filter(keyOf).map((node) => [keyOf(node), node]));
+    const others = old.filter((node) => !keyOf(node));
+    const nodes = children.map((child) => {
+        const match = keyOf(child) ? byKey.get(keyOf(child)) : others.shift();
+        byKey.delete(keyOf(child));
+        if (match?.nodeName !== child.nodeName)
+            return child;
+        patchNode(match, child);
+        return match;
+    });
+    const kept = new Set(nodes);
+    old.filter((node) => !kept.has(node)).forEach((node) => node.remove());
+    nodes.forEach((node, i) => parent.childNodes[i] === node || parent.insertBefore(node, parent.childNodes[i] ?? null));
+}
+
+// Gives the element this content, and keeps the focus, selected text and scroll position.
+export function patch(id, ...children) {
+    const parent = byId(id);
+    const focused = /** @type {HTMLElement} */ (document.activeElement);
+    const hadFocus = parent.contains(focused);
+    patchChildren(parent, [...make('div', {}, ...children.filter(Boolean)).childNodes]);
+    if (hadFocus && document.activeElement !== focused)
+        (focused.isConnected ? focused : parent.closest('[tabindex]'))?.focus({ preventScroll: true });
+}
+
+export const render = () => document.dispatchEvent(new Event('render'));
+
+// ---- parts ----
+
+export const soft = (...children) => make('small', {}, ...children);
+export const badge = (level, text) => make('span', { className: `badge ${level}` }, text);
+export const note = (text, level = '') => make('p', { className: `remark ${level}` }, text);
+export const sum = (items, value) => items.reduce((all, one) => all + (value(one) ?? 0), 0);
+export const alarming = (number) => (number > 0 ? make('b', { className: 'error' }, count(number)) : '0');
+export const link = (view, text, query = {}) =>
+    make('a', { href: `#${view}?${new URLSearchParams(query)}`.replace(/\?$/, '') }, text);
+
+// The key keeps the focus from passing to a button with another meaning.
+export const button = (text, label, onclick, className = '') =>
+    keyed(text, make('button', { type: 'button', ariaLabel: label, onclick, className }, text));
+
+export function groupBy(items, key) {
+    const groups = new Map();
+    for (const item of items) {
+        if (!groups.has(key(item)))
+            groups.set(key(item), []);
+        groups.get(key(item)).push(item);
+    }
+    return groups;
+}
+
+// "a, b, c and 5 more"
+export function some(names, most = 3) {
+    return names.slice(0, most).join(', ') + (names.length > most ? ` and ${count(names.length - most)} more` : '');
+}
+
+export const facts = (pairs) => make('dl', { className: 'facts' }, ...pairs.filter(([, value]) => value)
+    .map(([name, value]) => make('div', {}, make('dt', {}, name), make('dd', {}, value))));
+
+// `points` are [time, value], oldest first. The value axis begins at 0; null leaves a gap.
+export function sparkline(points) {
+    const end = points.at(-1)?.[0];
+    const span = Math.max(20000, end - points[0]?.[0]);
+    const top = 1.2 * Math.max(10, ...points.map(([, value]) => value));
+    const d = points.map(([at, value], i) => (value === null ? '' : `${(points[i - 1]?.[1] ?? null) === null ? 'M' : 'L'}` +
+        `${(100 - (100 * (end - at)) / span).toFixed(1)} ${(19 - (18 * value) / top).toFixed(1)}`)).join('');
+    const graph = draw('svg', { class: 'spark', viewBox: '0 0 100 20', preserveAspectRatio: 'none', 'aria-hidden': true });
+    graph.append(draw('path', { d }));
+    return graph;
+}
+
+export const trend = (value, points) => make('span', { className: 'trend' },
+    points.some(([, each]) => each > 0) ? sparkline(points) : make('span'), count(value));
+
+// ---- tables ----
+
+const shown = new Map(); // rows, by table
+const opened = new Set();
+
+export const isOpen = (name, key) => opened.has(`${name} ${key}`);
+
+function toggle(name, key) {
+    if (!opened.delete(`${name} ${key}`))
+        opened.add(`${name} ${key}`);
+    render();
+}
+
+function rowsOf(item, { name, columns, key, details = null }) {
+    const id = key(item);
+    const isExpanded = isOpen(name, id);
+    const cells = columns.map(([title, value, className = ''], i) => {
+        let content = [value(item)].flat().filter(Boolean);
+        if (i === 0 && details) {
+            content = [make('button', { type: 'button', className: 'expand', ariaExpanded: String(isExpanded),
+                onclick: () => toggle(name, id) }, content[0]), ...content.slice(1)];
+        }
+        const cell = make(i ? 'td' : 'th', i ? { className } : { scope: 'row' }, ...content);
+        cell.dataset.label = title;
+        return cell;
+    });
+    const row = keyed(`row ${id}`, make('tr', {}, ...cells));
+    return !isExpanded ? [row] : [row, keyed(`details ${id}`, make('tr', { className: 'details' },
+        make('td', { colSpan: columns.length }, ...details(item).filter(Boolean))))];
+}
+
+/**
+ * @param {any[]} items
+ * @param {{ name: string, columns: [title: string, value: (item: any) => any, className?: string][],
+ *     key: (item: any) => string, details?: (item: any) => any[], rows?: number }} options
+ */
+export function table(items, options) {
+    const { name, columns, key, rows = ROWS } = options;
+    const most = shown.get(name) ?? rows;
+    const visible = items.filter((item, i) => i < most || isOpen(name, key(item)));
+    const more = () => {
+        shown.set(name, most + 4 * ROWS);
+        render();
+    };
+    const head = columns.map(([title, , className = '']) => make('th', { scope: 'col', className }, title));
+    return items.length > 0 && keyed(name, make('div', {},
+        make('table', { className: 'list' }, make('thead', {}, make('tr', {}, ...head)),
+            make('tbody', {}, ...visible.flatMap((item) => rowsOf(item, options)))),
+        items.length <= most ? '' : make('p', { className: 'remark' },
+            `Showing ${count(visible.length)} of ${count(items.length)}. `, button('Show more', null, more))));
+}
+
+export function matching(items, id, text) {
+    const words = byId(id).value.toLowerCase().split(/\s+/).filter(Boolean);
+    return items.filter((item) => words.every((word) => text(item).toLowerCase().includes(word)));
+}
+
+// ---- actions ----
+
+// Resolves to whether the operator agreed.
+export function confirm(title, detail, verb) {
+    const dialog = byId('confirm');
+    say('confirm-title', title);
+    say('confirm-detail', detail);
+    say('confirm-yes', verb);
+    dialog.returnValue = '';
+    dialog.showModal();
+    return new Promise((resolve) =>
+        dialog.addEventListener('close', () => resolve(dialog.returnValue === 'yes'), { once: true }));
+}
+
+export const post = (path, body) => ask(`fleet/${path}`, { method: 'POST', body: JSON.stringify(body) });
+
+export function report(text, isBad = false) {
+    byId('outcome').className = isBad ? 'note bad' : 'note';
+    byId('outcome').hidden = !text;
+    say('outcome-text', text);
+}
+
+// `action` resolves to the text of its outcome, or to nothing if it was cancelled.
+export async function act(action) {
+    try {
+        report(await action() ?? '');
+    } catch (error) {
+        const isCertain = error instanceof Refusal && error.status !== 504;
+        report(isCertain ? `Failed: ${error.message}` : `No response; the action may have taken effect: ${error.message}`,
+            true);
+    }
+    document.dispatchEvent(new Event('acted'));
+}

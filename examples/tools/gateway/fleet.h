@@ -1,0 +1,29 @@
+/*
+ * fleet.h - GET /fleet/...: services, groups, durables, dead letters and scheduled events of all
+ * processes. Loop only.
+ */
+#ifndef GATEWAY_FLEET_H
+#define GATEWAY_FLEET_H
+#include "http.h"
+
+void fleet_services(struct request *request);
+void fleet_groups(struct request *request);
+void fleet_durables(struct request *request);
+void fleet_dead(struct request *request);
+void fleet_scheduled(struct request *request);
+
+void fleet_expire(void);     /* frees the shared results that are too old */
+void fleet_invalidate(void); /* after a change: later requests get new results */
+
+/* Selects dead letters or scheduled events. NULL members select all. */
+struct selection {
+    const char *type, *group, *id, *until, *limit;
+};
+
+/* The query for evbus_history(), beginning with `kind`; free() it. NULL: out of memory. */
+char *selection_query(const struct selection *selection, const char *kind);
+/* Whether the token covers the event that failed, and the letter belongs to the selected group. */
+bool selection_has_letter(const struct selection *selection, const struct access *access,
+                          const evbus_event *letter);
+
+#endif
