@@ -148,9 +148,8 @@ void evb_grouped_declare(struct evb_grouped *grouped, struct evb_item *const ite
     const struct evb_group_types *types = &grouped->types;
     grouped->calls++;
     declare_patterns(grouped, items, count, keys);
-    for (size_t i = 0; (types->map.count || types->all) && i < count; i++) {
+    for (size_t i = 0; types->map.count && i < count; i++) {
         struct groups *groups = groups_of(grouped, items[i]);
-        items[i]->grouped = groups || types->all;
         if (!groups || groups->call == grouped->calls)
             continue;
         groups->call = grouped->calls;
@@ -280,10 +279,10 @@ void evb_grouped_add(struct evb_grouped *grouped, const char *channel, const cha
         add_group(grouped, &grouped->next, channel, group);
 }
 
-/* {"GROUPS", channel, row, channel, row} */
+/* {"GROUPS", channel, row, channel, row}; without rows if a backlog limit needs single events. */
 static bool tells_groups(const struct evb_reply *reply)
 {
-    if (reply->kind != EVB_REPLY_ARRAY || reply->count < 3 || reply->count % 2 == 0)
+    if (reply->kind != EVB_REPLY_ARRAY || reply->count % 2 == 0)
         return false;
     for (size_t i = 0; i < reply->count; i++)
         if (reply->item[i]->kind != EVB_REPLY_STRING)

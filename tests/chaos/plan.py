@@ -245,7 +245,9 @@ class Planner:
                        f"group={name} deliver=workers key={key} {options}", delay_ms, action)
         publishers = self.upgraded(PUBLISHERS, 2)
         for publisher in publishers:
-            self.roles[publisher].commands.append(f"flow {kind} {event_type} {70 * len(publishers)} 1 0")
+            role = self.roles[publisher]
+            burst = 4 if "publish.coalesce" in role.settings else 1
+            role.commands.append(f"flow {kind} {event_type} {70 * len(publishers) * burst} {burst} 0")
         if operation:
             self.roles[self.upgraded(PUBLISHERS, 1)[0]].commands.append(f"operate {operation} {pattern} {name}")
 

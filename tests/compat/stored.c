@@ -125,6 +125,25 @@ START_TEST(scheduled_events)
 }
 END_TEST
 
+START_TEST(coalesced_jobs)
+{
+    struct child first, second;
+    setup(_i, false);
+    start(&first, first_kind, "publish.coalesce=yes");
+    start(&second, second_kind, "");
+    tell(&second, "sub exact ok order.new group=exact");
+    tell(&second, "sub ordered ok order.* group=ordered key=all");
+    tell(&first, "publish order.new 1 300 0");
+    expect_in_order(&second, "exact", 1, 300);
+    expect_in_order(&second, "ordered", 1, 300);
+    if (!strcmp(first_kind, "today"))
+        ck_assert_int_lt(server_command(server, "XLEN " STREAM_KEY), 300);
+    finish(&first);
+    finish(&second);
+    teardown();
+}
+END_TEST
+
 /* ---- pattern groups ---- */
 
 START_TEST(pattern_group_backlog_and_sharing)
@@ -302,6 +321,7 @@ int main(int argc, char **argv)
     members_locate(argv[0]);
     Suite *suite = suite_create("what a release stores");
     add(suite, "coalesced_entries", coalesced_entries, 2);
+    add(suite, "coalesced_jobs", coalesced_jobs, 2);
     add(suite, "scheduled_events", scheduled_events, 2);
     add(suite, "pattern_group_backlog", pattern_group_backlog_and_sharing, 2);
     add(suite, "pattern_group_takeover", pattern_group_takeover_keeps_key_order, 2);

@@ -1,6 +1,7 @@
 /* it_coalesce.c - publish.coalesce: events that wait together go as one message, and arrive as if each
  * had come alone. tests/variants/coalesce.sh runs other programs with that setting. */
 #include "harness/bus.h"
+#include "harness/middle.h"
 #include "harness/recorder.h"
 #include "harness/stream.h"
 #include "harness/suite.h"
@@ -126,18 +127,132 @@ START_TEST(a_report_each)
 }
 END_TEST
 
-/* Groups get their events one by one. */
-START_TEST(types_with_groups)
+/* ---- groups ---- */
+
+static const struct {
+    const char *pattern, *options;
+} groups[] = {{"t.job", "group=g"}, {"t.*", "group=g"}, {"t.*", "group=g key=type"}};
+
+static void join(int kind, evbus_event_fn fn, void *user)
 {
-    int many = suite_scaled(2000);
-    open_two("yes");
-    evbus_sub *member =
-        bus_subscribe(to, "t.even", "group=crew deliver=loop", recorder_handle, &seen);
+    evbus_sub *member = bus_subscribe(to, groups[kind].pattern, groups[kind].options, fn, user);
     ck_assert_int_eq(evbus_sub_wait(member, suite_patience(SOON)), 0);
-    for (int n = 1; n <= many; n++)
-        while (publish_numbered(from, "t.even", 0, n) < 0)
-            nap_us(1000);
-    expect_all(many);
+}
+
+static void publish_jobs(int first, int last)
+{
+    for (int n = first; n <= last; n++)
+        ck_assert_int_gt(publish_numbered(from, "t.job", 0, n), 0);
+}
+
+enum { JOBS = 400 };
+
+struct descriptions {
+    char text[JOBS][300];
+    atomic_int count;
+};
+
+static int describe(evbus_sub *sub, evbus_event *event, void *user)
+{
+    struct descriptions *all = user;
+    const char *attribute = evbus_event_attr(event, "a"), *data = evbus_event_data(event, NULL);
+    (void)sub;
+    ck_assert_int_lt(all->count, JOBS);
+    snprintf(all->text[all->count], sizeof *all->text, "%s %s %s %s %s %s %s",
+             evbus_event_type(event), evbus_event_id(event), evbus_event_correlation(event),
+             evbus_event_timestamp(event), evbus_event_position(event),
+             attribute ? attribute : "-", data ? data : "-");
+    all->count++;
+    return 0;
+}
+
+START_TEST(a_job_for_each_event)
+{
+    static struct descriptions jobs, events;
+    jobs.count = events.count = 0;
+    open_two("yes");
+    bus_subscribe(to, "t.job", NULL, describe, &events);
+    join(_i, describe, &jobs);
+    for (int n = 0; n < JOBS; n++) {
+        evbus_event *event = n % 11 ? event_numbered("t.job", 0, n, 0) : evbus_event_new("t.job");
+        if (n % 7 == 0)
+            ck_assert_int_eq(evbus_event_set_correlation(event, "order \"7\""), 0);
+        if (n % 5 == 0)
+            ck_assert_int_eq(evbus_event_set_attr(event, "a", "}],"), 0);
+        ck_assert_int_gt(evbus_publish_event(from, event, 0), 0);
+        evbus_event_unref(event);
+    }
+    expect_count(&events.count, JOBS, SOON);
+    expect_count(&jobs.count, JOBS, SOON);
+    for (int n = 0; n < JOBS; n++)
+        ck_assert_str_eq(jobs.text[n], events.text[n]);
+    ck_assert_int_lt(server_command(server, "XLEN " STREAM_KEY), JOBS);
+    close_two();
+}
+END_TEST
+
+/* The group has room for a part of a message, and gets exactly that part. */
+START_TEST(a_limit_counts_single_events)
+{
+    enum { LIMIT = 5 };
+    open_two("yes");
+    join(_i, recorder_handle, &seen);
+    ck_assert_int_eq(evbus_group_pause(to, groups[_i].pattern, "g", SOON), 1);
+    for (int round = 1; round <= 3; round++) {
+        ck_assert_int_eq(evbus_group_limit(to, groups[_i].pattern, "g", round * LIMIT, SOON), 1);
+        publish_jobs((round - 1) * LIMIT + 1, JOBS);
+        ck_assert_int_eq(evbus_flush(from, suite_patience(SOON)), EVBUS_EFULL);
+        ck_assert_int_eq(stream_expect_sound(server, NULL).last, round * LIMIT);
+    }
+    ck_assert_int_eq(evbus_group_resume(to, groups[_i].pattern, "g", SOON), 1);
+    expect_all(3 * LIMIT);
+    close_two();
+}
+END_TEST
+
+/* Redis executes the calls, but their replies are lost. */
+START_TEST(resent_jobs_are_stored_once)
+{
+    open_two("yes");
+    join(_i, recorder_handle, &seen);
+    struct middle *middle = middle_start();
+    const struct middle_act pass = {.path = server->socket};
+    char url[40];
+    middle_become(middle, &pass, NULL);
+    snprintf(url, sizeof url, "redis://127.0.0.1:%d", middle_port(middle));
+    evbus *direct = from;
+    from = bus_with("redis.url", url, "publish.coalesce", "yes", NULL);
+    expect_connected(from, SOON);
+    publish_jobs(1, 1);
+    ck_assert_int_eq(evbus_flush(from, suite_patience(SOON)), 0);
+    middle_mute(middle);
+    publish_jobs(2, JOBS);
+    for (struct wait w = wait_for(SOON); recorder_received(&seen) < 2;)
+        ck_assert(wait_more(&w));
+    middle_cut(middle);
+    publish_jobs(JOBS + 1, 2 * JOBS);
+    ck_assert_int_eq(evbus_flush(from, suite_patience(SOON)), 0);
+    ck_assert_int_gt(evbus_stat(from, "resent"), 0);
+    expect_all(2 * JOBS);
+    bus_end(direct);
+    close_two();
+    middle_free(middle);
+}
+END_TEST
+
+/* After the first message that the history refuses, the others have no position. */
+START_TEST(jobs_that_the_history_refuses)
+{
+    open_two("yes");
+    join(0, recorder_handle, &seen);
+    publish_jobs(1, 1);
+    expect_all(1);
+    ck_assert_int_eq(server_command(server, "SET " STREAM_KEY " text"), 0);
+    for (int n = 2; n < JOBS; n += 4) {
+        bus_publish(from, "t.other", NULL);
+        publish_jobs(n, n + 3);
+    }
+    expect_all(JOBS + 1);
     close_two();
 }
 END_TEST
@@ -205,6 +320,12 @@ int main(int argc, char **argv)
     suite_add_tcase(suite, threads);
     suite_add(suite, "own_events", own_events, 60);
     suite_add(suite, "a_report_each", a_report_each, 60);
-    suite_add(suite, "types_with_groups", types_with_groups, 60);
+    TCase *jobs = tcase_create("groups");
+    tcase_set_timeout(jobs, suite_patience(60));
+    tcase_add_loop_test(jobs, a_job_for_each_event, 0, 3);
+    tcase_add_loop_test(jobs, a_limit_counts_single_events, 0, 3);
+    tcase_add_loop_test(jobs, resent_jobs_are_stored_once, 0, 3);
+    tcase_add_test(jobs, jobs_that_the_history_refuses);
+    suite_add_tcase(suite, jobs);
     return suite_run(suite, argc, argv);
 }

@@ -128,10 +128,11 @@ void evb_item_add_words(const struct evb_item *item, struct evb_buf *out)
 
 /* ---- bundles ---- */
 
-/* What Redis may have had goes alone, for it knows numbers one by one. */
+/* What Redis may have had goes alone, for it knows numbers one by one. So does what it has refused,
+ * because a group may have room for only some of the events. */
 static bool may_join(const struct evb_item *item)
 {
-    return item->kept && !item->settles && !item->grouped && item->sent == EVB_ITEM_SENT &&
+    return item->kept && !item->settles && !item->refused && item->sent == EVB_ITEM_SENT &&
            !item->dedup_id && !item->replaces;
 }
 
@@ -215,6 +216,7 @@ static struct evb_item *copy_with(const struct evb_item *like, const struct evb_
     item->scripted = like->scripted;
     item->kept = like->kept;
     item->sent = like->sent;
+    item->refused = like->refused;
     item->again = like->again;
     item->plain = like->plain;
     item->envelope.at = like->envelope.at;

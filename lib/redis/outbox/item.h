@@ -66,7 +66,7 @@ struct evb_item {
     /* loop only, as those at the end */
     bool scripted;  /* its last command was a call of the script, not PUBLISH */
     bool kept;      /* that call was to keep it in the history */
-    bool grouped;   /* its type may have groups */
+    bool refused;   /* a call with it was refused: it is not coalesced again */
     bool again;     /* acknowledged before, and lost by a failover: it has had its report */
     bool maybe_old; /* so far behind the others that receivers may take it for a repeat */
 

@@ -225,6 +225,8 @@ void evb_answer_refused(struct evb_outbox *outbox, const char *error)
         snprintf(outbox->refusal, sizeof outbox->refusal, "history refused: %s", error);
         complain(outbox);
     }
-    for (size_t i = 0; i < count && (item = oldest(outbox)); i++)
+    for (size_t i = 0; i < count && (item = oldest(outbox)); i++) {
+        item->refused = true;
         put_off(outbox, item);
+    }
 }

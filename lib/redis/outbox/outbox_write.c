@@ -25,7 +25,7 @@ static bool by_script(const struct evb_outbox *outbox, const struct evb_item *it
 /* True: events that joined the item go with it in one message. */
 static bool goes_whole(const struct evb_outbox *outbox, const struct evb_item *item)
 {
-    return item->sent != EVB_ITEM_IN_DOUBT && !needs_script(outbox, item) &&
+    return item->sent != EVB_ITEM_IN_DOUBT && !item->refused &&
            (!by_script(outbox, item) || (item->history && outbox->history));
 }
 
@@ -201,6 +201,8 @@ static bool joins(const struct evb_outbox *outbox, struct evb_item *const items[
     if (by_script(outbox, item) != last->scripted || seq != evb_item_last_seq(last) + 1 ||
         !evb_outbox_speaks_for(outbox, item))
         return false;
+    if (outbox->bundles && last->refused && !item->refused)
+        return false; /* a new bundle could get the call refused again */
     return last->scripted || (item->sent == EVB_ITEM_UNSENT && items[0]->sent == EVB_ITEM_SENT &&
                               evb_item_joins(items[0], item));
 }

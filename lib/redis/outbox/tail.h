@@ -5,8 +5,8 @@
  *
  * A publisher never waits for another one: while that has the lock, its event goes by itself.
  *
- * What can go only one by one is split again (evb_item_split()): where the type has groups, when
- * Redis may have had it, or when one of them has to give way to newer ones.
+ * What can go only one by one is split again (evb_item_split()): when Redis has refused it or may
+ * have had it, or when one of them has to give way to newer ones.
  */
 #ifndef EVB_REDIS_TAIL_H
 #define EVB_REDIS_TAIL_H

@@ -30,12 +30,13 @@
 --        Or the error ORDER: an event before these is missing, and nothing was done.
 --        Or {"GROUPS", {channel, its groups as the registry has them}...}: streams of these are not
 --        among the keys, and nothing was done. Hosted servers refuse keys that are not declared.
---        For pattern groups, the channel is "(patterns)".
+--        For pattern groups, the channel is "(patterns)". Without any channel, a group may have room for
+--        only a part of a bundle, and the events have to come again one by one.
 --
 -- The stream's entries have c (channel) and e (the envelope as published, with its position). Those
 -- of groups have the same e. An entry of a bundle (event/bundle.h) has k, too: how many events are in
--- it. Its position is that of its last event. A bundle is never sent again as one, and its type has no
--- groups but those with a pattern.
+-- it. Its position is that of its last event. A bundle is never sent again as one. Groups get an entry
+-- for each of its events.
 --
 -- Redis lets a script that has written run to its end. What may be refused (memory, disk, replicas,
 -- the role of a replica) is therefore refused at the first write, before anything has happened.
@@ -113,7 +114,7 @@ end
 local groups = redis.pcall('HGET', KEYS[5], '')
 local known, hidden = groups == '1' and {} or nil, type(groups) == 'table' and groups.err
 local fan
--- with limit
+-- with limit, unfold
 if known then
   local declared, others = {}, {'GROUPS'}
   for i = 6, #KEYS do declared[KEYS[i]] = true end
@@ -171,6 +172,10 @@ if full then
   count, first, ms = 0, 0, string.match(last, '^%d+')
 end
 if fan then fan.start(past[5], last, now, full) end
+for i = 1, known and events > count and count or 0 do
+  local channel = more[i] and tonumber(ARGV[more[i] + 1]) and ARGV[base + 2 * i]
+  if channel and over_limit(channel, events, fan and fan.groups[channel]) then return {'GROUPS'} end
+end
 local reply, fresh, before, failed, spent = {ms, n}, {}, n, nil, nil
 if surplus and redis.call('XLEN', stream) == 0 and redis.pcall('XINFO', 'STREAM', stream).err then
   surplus = 0 -- the stream was deleted
@@ -195,10 +200,14 @@ local function is_held(key, id)
   return #held > 0
 end
 
-local function hand_out(channel, event)
-  local missed, got = nil, 0
+local function hand_out(channel, event, at, size)
+  local missed, got, jobs = nil, 0, size > 1 and known[channel][1] and unfold(at, event, 0, math.huge)
   for _, key in ipairs(known[channel]) do
-    local added = redis.pcall('XADD', key, '*', 'e', event)
+    local added
+    for i = 1, size do
+      added = redis.pcall('XADD', key, '*', 'e', jobs and jobs[i][2] or event)
+      if type(added) == 'table' then break end
+    end
     if type(added) == 'table' then missed = added.err else got = got + 1 end
   end
   return missed, got
@@ -255,7 +264,7 @@ for i = 1, count do
       local heard, missed, got = all and call(publish, all, channel .. '\n' .. event)
       if heard and type(heard) == 'number' then result = result + heard end
       if known then
-        missed, got = hand_out(channel, event)
+        missed, got = hand_out(channel, event, at, size_of)
         result = result + got
       end
       if fan and not failed and not stays then fan.give(channel, event, at, size_of) end

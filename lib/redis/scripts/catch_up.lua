@@ -4,7 +4,7 @@
 -- If the history has lost such events, the group's state gets `lost`: "FROM TO", in ms, which its
 -- next feeder reports. While it has a feeder, that one may still have them in memory.
 --
--- Needs patterns.lua, `now`, and of the history `stream`, `last`, `large` and `from` (fanned_from).
+-- Needs patterns.lua, unfold.lua, `now`, and of the history `stream`, `last`, `large` and `from` (fanned_from).
 
 -- with budget
 local function note_loss(group, to)
@@ -25,9 +25,8 @@ local function take(group, entry)
   end
   budget = budget - 512 - #event
   if not matches(group.prefix, group.pattern, channel) then return move(group, id) end
-  for _, one in ipairs(size and unfold(id, event, ms == at_ms and at_n + 1 or 0, n) or {{id, event}}) do
-    budget = budget - 4096 - 48 * deliver(group, channel, one[2], one[1])
-  end
+  local events = size and unfold(id, event, ms == at_ms and at_n + 1 or 0, n) or {{id, event}}
+  if events[1] then budget = budget - 4096 * #events - 48 * deliver(group, channel, events) end
   return true
 end
 

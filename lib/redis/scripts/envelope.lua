@@ -71,19 +71,24 @@ local function with_type(event, event_type)
 end
 
 -- FNV-1a in two halves of 32 bits. Not every server's Lua has bit operations.
-local two_bit_xor = {0, 1, 2, 3, 1, 0, 3, 2, 2, 3, 0, 1, 3, 2, 1, 0}
-local function hash(text)
-  local high, low = 0xcbf29ce4, 0x84222325
-  for i = 1, #text do
-    local old, byte, weight = low % 256, string.byte(text, i), 1
-    for _ = 1, 4 do
-      local a, b = old % 4, byte % 4
-      low = low + (two_bit_xor[4 * a + b + 1] - a) * weight
-      old, byte, weight = (old - a) / 4, (byte - b) / 4, weight * 4
+local has_bits, xor = pcall(function() return bit.bxor end)
+if not has_bits then
+  function xor(a, b)
+    local sum, weight = 0, 1
+    while a + b > 0 do
+      sum, a, b, weight = sum + (a + b) % 2 * weight, (a - a % 2) / 2, (b - b % 2) / 2, weight * 2
     end
+    return sum
+  end
+end
+local function hash(text)
+  local high, low, byte = 0xcbf29ce4, 0x84222325, string.byte
+  for i = 1, #text do
+    local old = low % 256
+    low = low - old + xor(old, byte(text, i))
     local product = low * 0x1b3
-    high = (high * 0x1b3 + low * 256 + math.floor(product / 2 ^ 32)) % 2 ^ 32
-    low = product % 2 ^ 32
+    local rest = product % 2 ^ 32
+    high, low = (high * 0x1b3 + low * 256 + (product - rest) / 2 ^ 32) % 2 ^ 32, rest
   end
   return string.format('%08x%08x', high, low)
 end

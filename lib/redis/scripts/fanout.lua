@@ -8,7 +8,7 @@
 --   finish(last)                   saves the groups' positions, and then `fanned`
 -- A group that is not current, or that Redis refuses an event for, is left to refill.lua.
 -- One with a backlog limit catches up here first, because the limit counts only what the group has.
--- Needs `stream`, `state` and limit.lua.
+-- Needs `stream`, `state`, limit.lua and unfold.lua.
 
 -- with patterns
 local function fan_out(registry, list, channels, declared)
@@ -46,9 +46,7 @@ local function fan_out(registry, list, channels, declared)
     local events
     for _, group in ipairs(fan.groups[channel]) do
       events = events or size > 1 and unfold(at, event, 0, math.huge) or {{at, event}}
-      for _, one in ipairs(events) do
-        group.is_current = group.is_current and pcall(deliver, group, channel, one[2], one[1])
-      end
+      group.is_current = group.is_current and pcall(deliver, group, channel, events)
       group.changed, group.skipped = true, group.is_current and '0-0' or at
     end
   end

@@ -40,7 +40,7 @@ allow_oom(notes)
 notice_notes()
 redis.call('HSET', notes, '', redis.call('HGET', notes, '') or '00')
 if event then
-  give(KEYS[8], KEYS[10], ARGV[10], event, string.match(at, '%d+$') or 0)
+  give(KEYS[8], KEYS[10], ARGV[10], event, tonumber(string.match(at, '%d+$') or 0))
   local left = redis.call('PTTL', KEYS[8])
   if ARGV[10] ~= '' and left > 0 then redis.call('PEXPIRE', KEYS[10], left) end
 end

@@ -6,7 +6,7 @@
 --
 -- Needs line.lua.
 
--- with position, envelope, unfold, match
+-- with position, envelope, match
 local function listed_groups(list)
   return string.gmatch((string.gsub(list, '\1', '=')), '([^\t]*)\t([^\t]*)\t([^\t]*)\t([^\n]*)\n')
 end
@@ -43,14 +43,18 @@ local function matches(prefix, pattern, channel)
   return type_matches(pattern, event_type)
 end
 
--- Gives the group one event of a matching channel. Raises an error if Redis refuses it. Returns the
--- length of its key's text.
-local function deliver(group, channel, event, position)
-  local event_type = string.sub(channel, #group.prefix + 1)
-  event = with_type(event, event_type)
-  local key, hashed = ordering_key(group.key, event, event_type)
-  local moved = {at = group.at, base = group.base}
-  give(group.stream, group.line, key, event, move(moved, position))
-  group.at, group.base, group.has_line = position, moved.base, group.has_line or key ~= ''
+-- Gives the group the events of one message of a matching channel, {position, envelope} each. Raises
+-- an error if Redis refuses one. Returns the length of their keys' texts.
+local function deliver(group, channel, events)
+  local event_type, moved = string.sub(channel, #group.prefix + 1), {at = group.at, base = group.base}
+  local before, hashed = move(moved, events[1][1]) - 1, 0
+  local has_type = with_type(events[1][2], event_type) == events[1][2] -- a bundle has only one
+  for i = 1, #events do
+    local event = has_type and events[i][2] or with_type(events[i][2], event_type)
+    local key, length = ordering_key(group.key, event, event_type)
+    give(group.stream, group.line, key, event, before + i)
+    group.at, group.base, group.has_line = events[i][1], moved.base, group.has_line or key ~= ''
+    hashed = hashed + length
+  end
   return hashed
 end

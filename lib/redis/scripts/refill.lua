@@ -5,7 +5,7 @@
 -- KEYS   registry, the history's stream, its state, {a group's stream, state, line}...
 -- reply  {1 if the budget was spent and there is more to do, else 0; how many groups are listed}
 
--- with line, patterns
+-- with line, patterns, unfold
 local registry, stream = KEYS[1], KEYS[2]
 local known = redis.call('HMGET', KEYS[3], 'last', 'fanned', 'large')
 local last, large = known[1] or '0-0', tonumber(known[3] or 0)

@@ -162,7 +162,7 @@ static const struct {
     {"aaGaa", "212"}, {"aaSaa", "212"}, {"aaUaa", "212"},
 };
 
-/* Of those in capitals one may be known to Redis, have a group, settle something or not be kept. */
+/* Of those in capitals one may be known to Redis, be refused, settle something or not be kept. */
 START_TEST(what_goes_together)
 {
     struct evb_item *items[8];
@@ -171,7 +171,7 @@ START_TEST(what_goes_together)
         char type[2] = {runs[_i].types[i]};
         items[i] = item_in(*type < 'a' ? "a" : type, i + 1);
         items[i]->sent = *type == 'R' ? EVB_ITEM_IN_DOUBT : EVB_ITEM_SENT;
-        items[i]->grouped = *type == 'G';
+        items[i]->refused = *type == 'G';
         items[i]->kept = *type != 'U';
         items[i]->settles = *type == 'S' ? evb_alloc(1) : NULL;
     }

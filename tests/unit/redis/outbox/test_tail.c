@@ -345,7 +345,27 @@ static size_t has_groups(const struct evb_item *item, void *user)
     return 1;
 }
 
-START_TEST(groups_get_each_alone)
+/* A group with a backlog limit may have room for some of them. */
+START_TEST(refused_each_goes_alone)
+{
+    struct evb_item *items[EVB_CALL_EVENTS];
+    open_tail();
+    outbox.grouped = has_groups;
+    outbox.history = true;
+    publish_many(true);
+    ck_assert_uint_eq(evb_outbox_next(&outbox, items, EVB_CALL_EVENTS), 1);
+    evb_answer_refused(&outbox, NULL);
+    evb_outbox_retry(&outbox);
+    ck_assert_uint_eq(evb_outbox_next(&outbox, items, EVB_CALL_EVENTS), MANY);
+    ck_assert_uint_eq(evb_items_bundle(items, MANY), MANY);
+    for (int i = 0; i < MANY; i++)
+        expect_alone(items[i], i, (uint64_t)i + 1);
+    forget_many();
+    end("");
+}
+END_TEST
+
+START_TEST(without_history_groups_get_each_alone)
 {
     struct evb_item *items[EVB_CALL_EVENTS];
     open_tail();
@@ -389,7 +409,8 @@ int main(void)
     tcase_add_loop_test(tests, in_doubt_each_goes_alone, 0, 2);
     tcase_add_test(tests, resent_from_the_window_they_count_once);
     tcase_add_test(tests, evicted_one_by_one);
-    tcase_add_test(tests, groups_get_each_alone);
+    tcase_add_test(tests, refused_each_goes_alone);
+    tcase_add_test(tests, without_history_groups_get_each_alone);
     tcase_add_loop_test(tests, lost_without_memory, 0, 3);
     return run(suite);
 }
