@@ -250,6 +250,7 @@ static void ask(struct evb_feed *feed, const struct batch *batch, int64_t lease_
         words[count++] = batch->key[i];
         words[count++] = batch->event[i];
     }
+    feed->checked = evbus_queue_stat(feed->queue, "queued");
     feed->noticed = false;
     feed->listed = lease_ms > 0;
     feed->asked = evb_asks_call(wire->asks, EVB_SCRIPT_FEED, words, count, on_answer, feed);
@@ -265,7 +266,13 @@ static int64_t lease_ms(const struct evb_feed *feed)
     return feed->group->all->wire.beat_ms * 3 / 2;
 }
 
-/* Brings what is there, and waits for more. */
+/* The publisher has usually given the group the event. Only a reply to a later call tells. */
+static bool needs_check(const struct evb_feed *feed)
+{
+    return feed->checked <= 0 && evbus_queue_stat(feed->queue, "queued") > 0;
+}
+
+/* Sends the events that the group lacks, and waits for more. */
 static void pump(struct evb_feed *feed)
 {
     struct batch batch = {.count = 0};
@@ -274,14 +281,15 @@ static void pump(struct evb_feed *feed)
     int rc = 0;
     if (feed->asked || !feed->queue || feed->pause.at_ms)
         return;
-    while (good && batch.count < AT_ONCE && batch.bytes < BYTES_AT_ONCE &&
+    while (good && batch.count < AT_ONCE && batch.bytes < BYTES_AT_ONCE && !needs_check(feed) &&
            (rc = evbus_queue_next(feed->queue, 0, &event, NULL)) > 0) {
+        feed->checked--;
         good = !is_wanted(feed, event) || add(feed, &batch, event);
         evbus_event_unref(event);
     }
     if (!good || rc < 0) /* what was taken is read again; or the bus closes */
         close_queue(feed);
-    else if (batch.count > 0)
+    else if (batch.count > 0 || needs_check(feed))
         ask(feed, &batch, lease_ms(feed), "");
     else
         event_add(feed->ready, NULL);

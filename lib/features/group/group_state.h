@@ -76,6 +76,7 @@ struct evb_feed {
     struct evb_timer pause;    /* runs while Redis takes no events for the group */
     char *option;              /* owned: the text of `key`, for publishers */
     struct evb_position at;    /* the group has its events up to here, as of the last reply */
+    int64_t checked;           /* the first events in `queue`: they came before the last call */
     bool asked;                /* an answer is to come */
     bool noticed;              /* since it was asked, the bus that brings them may have ended */
     bool listed;               /* Redis knows that this bus would bring them */
