@@ -352,7 +352,7 @@ check: | $(AFTER_DEPS)
 check-all: | $(AFTER_DEPS)
 	+@$(MAKE_ALL) check-programs $(B)/bin/redis-server $(B)/beside_others $(B)/beside_dashboard \
 	$(LANGUAGE_TESTS:%=$(B)/%) $(COMPAT_TESTS:%=$(B)/%)
-	@$(BUILT_WITH) tests/run.sh acl coalesce unsharded inside deploy valgrind beside_others beside_dashboard protocol ffi_header \
+	@$(BUILT_WITH) tests/run.sh acl coalesce unsharded inside deploy nginx valgrind beside_others beside_dashboard protocol ffi_header \
 	$(LANGUAGE_TESTS) $(filter $(SLOW_LONG),$(LONG_TESTS)) $(COMPAT_TESTS) $(filter-out $(SLOW_LONG),$(LONG_TESTS))
 
 # The tests of the features on three masters with cluster.sharding=no. check-all runs a few of them.

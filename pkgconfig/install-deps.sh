@@ -119,6 +119,7 @@ find_missing() {
 		need valgrind command -v valgrind
 		need libwebsockets-dev pkg-config --exists libwebsockets
 		need curl command -v curl
+		need nginx command -v nginx
 		need musl-tools command -v musl-gcc
 		need prometheus command -v promtool
 		need python3-yaml imports_yaml
@@ -169,7 +170,7 @@ find_missing() {
 other_system() {
 	heavy="clang clang-tools-extra compiler-rt pandoc shellcheck flake8 valgrind nodejs npm curl" # what --all adds
 	redigo=", and github.com/gomodule/redigo in GOPATH"
-	heavy="$heavy chromium"
+	heavy="$heavy chromium nginx"
 	if command -v dnf; then
 		set -- "dnf install gcc gcc-c++ make pkgconf-pkg-config libevent-devel jansson-devel openssl" \
 			"openssl-devel hiredis-devel check-devel compat-lua-devel valkey valkey-compat-redis python3" \
@@ -193,7 +194,7 @@ other_system() {
 			"hiredis >= $hiredis_min, check, Lua 5.1, SQLite, Redis with Sentinel, Python 3 with redis-py" \
 			"and mandoc, by your own means"
 		heavy="(and clang with its sanitizers, clang-format and clang-tidy, shellcheck, flake8, valgrind,"
-		heavy="$heavy pandoc, node, npm, curl, Chromium, Prometheus, PyYAML, and Go with redigo)"
+		heavy="$heavy pandoc, node, npm, curl, Chromium, nginx, Prometheus, PyYAML, and Go with redigo)"
 	fi >/dev/null
 	! $all || set -- "$*${heavy:+ $heavy}"
 	die "this script installs on Debian and Ubuntu only; here it takes: $*"
@@ -246,7 +247,7 @@ install_packages() {
 	step "installing $*" apt_get install "$@"
 	for package; do
 		case $package in
-		redis-server | redis-sentinel | nats-server | prometheus)
+		redis-server | redis-sentinel | nats-server | prometheus | nginx)
 			step "keeping $package, which is new, from starting at boot" disable_service "$package"
 			;;
 		esac

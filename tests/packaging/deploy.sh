@@ -9,6 +9,7 @@ trap 'exec 2>/dev/null; kill -9 $(jobs -p); wait; rm -rf "$work"' EXIT
 unset "${!EVBUS_@}" "${!REDIS_@}" REDISCLI_AUTH ENABLE_REDIS_EVENTS EVENT_CHANNEL_PREFIX SERVICE_NAME LOG_LEVEL OTEL_SERVICE_NAME
 
 . tests/harness/check.sh
+. tests/harness/servers.sh
 
 for program in promtool prometheus curl; do
     command -v $program >/dev/null || {
@@ -19,20 +20,6 @@ done
 [ "$failed" = 0 ] || {
     summary
     exit 1
-}
-
-until_true() { # until_true COMMAND...: at most 15 s
-    local end=$((SECONDS + 15))
-    until "$@" >/dev/null 2>&1; do
-        [ $SECONDS -lt $end ] || { echo "not within 15 s: $*" && return 1; }
-        sleep 0.1
-    done
-}
-
-free_ports() { # free_ports COUNT: of 127.0.0.1, on one line
-    python3 -c 'import socket, sys
-held = [socket.create_server(("127.0.0.1", 0)) for _ in range(int(sys.argv[1]))]
-print(*(one.getsockname()[1] for one in held))' "$1"
 }
 
 words() { # every word that matches the pattern, in all files of the folder
