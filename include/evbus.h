@@ -243,6 +243,8 @@ int evbus_publish_report(evbus *bus, evbus_event *event, int flags, evbus_report
  *          end after N handler calls
  *  from=now|last|all|AGE|TIME|POSITION
  *          begin in the history, then continue live
+ *  resumable=yes
+ *          for queues: also deliver evbus.position, a value for from=, and evbus.missed, its gaps
  *  durable=NAME
  *          continue where the last subscription with this name stopped
  *  group=NAME, retries=5
@@ -264,6 +266,9 @@ int evbus_sub_on_free(evbus_sub *sub, evbus_free_fn fn);
 /* Waits until Redis has confirmed the subscription. EVBUS_EDENIED: Redis refused it. */
 int evbus_sub_wait(evbus_sub *sub, int timeout_ms);
 const char *evbus_sub_pattern(const evbus_sub *sub);
+/* With resumable=yes: which of the positions in evbus.position an event of this type replaces,
+ * counted from 0. There are several only for a pattern in a sharded Cluster. */
+int evbus_sub_partition(const evbus_sub *sub, const char *type);
 /* name: "delivered", "failed", "dropped", "queued", "peak", "polled", "leading", "lag_ms" or
  * "slow"; -1 for other names. */
 int64_t evbus_sub_stat(const evbus_sub *sub, const char *name);

@@ -272,16 +272,21 @@ static void tell_gap(struct evb_partition *part, enum evb_loss cause, const char
     part->redis.recovery.hooks->gap(&gap, part);
 }
 
-/* `pattern` NULL: the gap is one in the event's type. */
+/* `sub` is the subscription that has read it; NULL: the gap is one in the event's type. */
 static void tell_large(struct evb_partition *part, const struct evb_reply *channel,
-                       const struct evb_reply *payload, int64_t at_ms, const char *pattern)
+                       const struct evb_reply *payload, int64_t at_ms, const evbus_sub *sub)
 {
     struct evbus *bus = part->bus;
     char reason[400], large[EVB_TOO_LARGE];
     const char *type = channel->text + part->prefix_length;
     evb_receive_too_large(bus, payload, large);
     snprintf(reason, sizeof reason, "of an event of type %.255s %s", type, large);
-    tell_gap(part, EVB_LOSS_TOO_LARGE, reason, at_ms, pattern ? pattern : type);
+    const char *pattern = sub ? sub->entry->pattern : type;
+    if (sub && sub->extra->missed)
+        sub->extra->missed(sub,
+                           &(struct evb_gap){EVB_LOSS_TOO_LARGE, reason, at_ms, at_ms, 1, pattern});
+    else
+        tell_gap(part, EVB_LOSS_TOO_LARGE, reason, at_ms, pattern);
 }
 
 struct other_copy {
@@ -556,7 +561,7 @@ enum evb_taken evb_receive_entry_for(struct evb_partition *part, const evbus_sub
         return EVB_TAKEN;
     int rc = evb_receive_decode_entry(part, at, channel, envelope, event);
     if (rc == EVBUS_ETOOBIG)
-        tell_large(part, channel, envelope, (int64_t)at.ms, entry->pattern);
+        tell_large(part, channel, envelope, (int64_t)at.ms, sub);
     if (!*event)
         return rc == EVBUS_ENOMEM ? EVB_NO_MEMORY : EVB_TAKEN;
     evb_count(&bus->metrics, EVB_COUNT_replayed, 1);

@@ -10,23 +10,29 @@
 #include <stdio.h>
 #include <string.h>
 
+static void write_gap(struct evb_buf *json, int64_t from_us, int64_t to_us,
+                      const struct evb_gap *gap)
+{
+    char from[EVB_TIME_TEXT], to[EVB_TIME_TEXT];
+    evb_time_write(from_us, from);
+    evb_time_write(to_us, to);
+    evb_buf_printf(
+        json, "{\"from\":\"%s\",\"to\":\"%s\",\"count\":%lld,\"cause\":\"%s\",\"reason\":", from,
+        to, (long long)gap->count, evb_loss_name(gap->cause));
+    evb_json_quote(json, gap->reason, strlen(gap->reason));
+    if (gap->pattern) {
+        evb_buf_text(json, ",\"pattern\":");
+        evb_json_quote(json, gap->pattern, strlen(gap->pattern));
+    }
+    evb_buf_char(json, '}');
+}
+
 /* False: there is no memory for it. */
 static bool tell(struct evbus *bus, int64_t from_us, int64_t to_us, const struct evb_gap *gap)
 {
-    char from[EVB_TIME_TEXT], to[EVB_TIME_TEXT];
     struct evb_buf json;
-    evb_time_write(from_us, from);
-    evb_time_write(to_us, to);
     evb_buf_init(&json);
-    evb_buf_printf(
-        &json, "{\"from\":\"%s\",\"to\":\"%s\",\"count\":%lld,\"cause\":\"%s\",\"reason\":", from,
-        to, (long long)gap->count, evb_loss_name(gap->cause));
-    evb_json_quote(&json, gap->reason, strlen(gap->reason));
-    if (gap->pattern) {
-        evb_buf_text(&json, ",\"pattern\":");
-        evb_json_quote(&json, gap->pattern, strlen(gap->pattern));
-    }
-    evb_buf_char(&json, '}');
+    write_gap(&json, from_us, to_us, gap);
     bool told = !json.failed && evb_deliver_system(bus, "evbus.gap", json.data);
     evb_buf_fini(&json);
     return told;
@@ -52,7 +58,7 @@ void evb_recover_retry(struct evbus *bus)
         put_off(bus, from_us, to_us);
 }
 
-static void announce(struct evbus *bus, int64_t from_us, int64_t to_us, const struct evb_gap *gap)
+static void count_gap(struct evbus *bus, int64_t from_us, int64_t to_us, const struct evb_gap *gap)
 {
     char from[EVB_TIME_TEXT], to[EVB_TIME_TEXT];
     evb_time_write(from_us, from);
@@ -63,16 +69,35 @@ static void announce(struct evbus *bus, int64_t from_us, int64_t to_us, const st
         evb_count_cause(&bus->metrics, EVB_CAUSES_MISSED, gap->cause, gap->count);
     evb_log(&bus->log, EVBUS_LOG_WARNING, "events of %s from %s to %s may be missing: %s",
             gap->pattern ? gap->pattern : "others", from, to, gap->reason);
+}
+
+static void announce(struct evbus *bus, int64_t from_us, int64_t to_us, const struct evb_gap *gap)
+{
+    count_gap(bus, from_us, to_us, gap);
     if (!tell(bus, from_us, to_us, gap))
         put_off(bus, from_us, to_us);
 }
 
+/* Both clocks' milliseconds are cut off: it ends no earlier than what was lost. A position to
+ * begin with may be another server's, and in the future here. */
+static int64_t end_us(const struct evb_gap *gap)
+{
+    return ((gap->to_ms > gap->from_ms ? gap->to_ms : gap->from_ms) + 1) * 1000;
+}
+
 void evb_recover_gap(struct evbus *bus, const struct evb_gap *gap)
 {
-    /* Both clocks' milliseconds are cut off: it ends no earlier than what was lost. A position to
-     * begin with may be another server's, and in the future here. */
-    int64_t to_ms = gap->to_ms > gap->from_ms ? gap->to_ms : gap->from_ms;
-    announce(bus, gap->from_ms * 1000, (to_ms + 1) * 1000, gap);
+    announce(bus, gap->from_ms * 1000, end_us(gap), gap);
+}
+
+void evb_recover_count_gap(struct evbus *bus, const struct evb_gap *gap)
+{
+    count_gap(bus, gap->from_ms * 1000, end_us(gap), gap);
+}
+
+void evb_recover_write_gap(const struct evb_gap *gap, struct evb_buf *json)
+{
+    write_gap(json, gap->from_ms * 1000, end_us(gap), gap);
 }
 
 /* The window in which events may be missing began at `from_us`. If the clock was set since, it is

@@ -9,6 +9,9 @@
 extern const struct evb_recovery_hooks evb_recover_hooks; /* for the shard; user: the partition */
 
 void evb_recover_gap(struct evbus *bus, const struct evb_gap *gap); /* announces it */
+/* The two halves of that, for a gap that only one subscription is to receive. */
+void evb_recover_count_gap(struct evbus *bus, const struct evb_gap *gap); /* and logs it */
+void evb_recover_write_gap(const struct evb_gap *gap, struct evb_buf *json);
 void evb_recover_retry(struct evbus *bus); /* what there was no memory to announce */
 void evb_recover_lost(struct evb_partition *part, const char *why); /* the link went down */
 void evb_recover_away(struct evb_partition *part, const char *why); /* an attempt failed */

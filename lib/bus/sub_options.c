@@ -14,6 +14,7 @@ enum {
     ALL = EVB_DOOR_HANDLER | EVB_DOOR_QUEUE_SUB | EVB_DOOR_QUEUE /* the backlog's limits */
 };
 enum { GROUP_SIZE = 64, CONCURRENCY_MOST = 100000, BATCH_MOST = 256 };
+enum { FROM_MOST = EVB_PARTITIONS_MOST * EVB_POSITION_TEXT };
 
 static const char *name_of(enum evb_door door)
 {
@@ -132,6 +133,17 @@ static int check_leader(const struct evb_sub_options *options)
     return 0;
 }
 
+static int check_resumable(const struct evb_sub_options *options)
+{
+    if (options->resumable &&
+        (options->group || options->durable || options->leader || options->limit ||
+         options->ack >= 0 || options->scope != EVB_SCOPE_BOTH ||
+         (options->from && !strcmp(options->from, "last"))))
+        return refuse("resumable: cannot be combined with group, durable, leader, limit, ack, "
+                      "scope or from=last");
+    return 0;
+}
+
 static int check_poll(struct evb_sub_options *options, const struct evbus *bus)
 {
     const struct evb_option row = {
@@ -162,7 +174,8 @@ static int parse(struct evb_sub_options *options, enum evb_door door, const char
         {ALL, {"bytes", EVB_VALUE_SIZE, NULL, 1, INT64_MAX, &options->bytes}},
         {ALL, {"full", EVB_VALUE_CHOICE, "drop-oldest|drop-newest|lag", 0, 0, &options->full}},
         {SUBS, {"limit", EVB_VALUE_INT, NULL, 1, INT64_MAX, &options->limit}},
-        {SUBS, {"from", EVB_VALUE_TEXT, NULL, 1, 64, &options->from}},
+        {SUBS, {"from", EVB_VALUE_TEXT, NULL, 1, FROM_MOST, &options->from}},
+        {PULLED, {"resumable", EVB_VALUE_BOOL, NULL, 0, 0, &options->resumable}},
         {SUBS, {"durable", EVB_VALUE_TEXT, NULL, 1, 200, &options->durable}},
         {SUBS, {"claim", EVB_VALUE_TEXT, NULL, 1, 200, &options->claim}},
         {SUBS, {"group", EVB_VALUE_TEXT, NULL, 1, 64, &options->group}},
@@ -203,7 +216,8 @@ static int read_options(struct evb_sub_options *options, const struct evbus *bus
         return rc;
     if ((door == EVB_DOOR_QUEUE_SUB && (rc = check_queued(options)) != 0) ||
         (rc = check_group(options)) != 0 || (rc = check_claim(options)) != 0 ||
-        (rc = check_leader(options)) != 0 || (rc = check_poll(options, bus)) != 0)
+        (rc = check_leader(options)) != 0 || (rc = check_poll(options, bus)) != 0 ||
+        (rc = check_resumable(options)) != 0)
         evb_sub_options_fini(options);
     set_defaults(options, bus, queue);
     return rc;

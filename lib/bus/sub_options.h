@@ -20,7 +20,7 @@ struct evb_sub_options {
     int64_t scope;   /* EVB_SCOPE_* */
     int64_t deliver; /* EVB_DELIVER_* */
     int64_t full;    /* EVB_FULL_*, one that this bus can keep to */
-    int64_t echo, size, bytes;
+    int64_t echo, size, bytes, resumable;
     int64_t limit;                              /* 0: none */
     int64_t retries;                            /* of a group */
     int64_t ack;                                /* EVB_ACK_* */

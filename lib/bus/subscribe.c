@@ -303,6 +303,18 @@ const char *evbus_sub_pattern(const evbus_sub *sub)
     return NULL;
 }
 
+int evbus_sub_partition(const evbus_sub *sub, const char *type)
+{
+    if (!sub)
+        return evb_fail_null(EVB_NO_SUB, "evbus_sub_partition: no subscription (NULL)");
+    if (!type)
+        return evb_fail(EVBUS_EINVAL, "evbus_sub_partition: no type (NULL)");
+    const struct evbus *bus = sub->keeper;
+    if (sub->entry->kind == EVB_PATTERN_EXACT)
+        return 0;
+    return evb_partition_of(bus->partition, type, strlen(type))->number;
+}
+
 int evbus_unsubscribe(evbus_sub *sub)
 {
     if (!sub)

@@ -71,6 +71,8 @@ struct evb_limit { /* so many handler calls, or events put in the queue: then it
     bool all_put; /* it is ending, and no more come */
 };
 
+struct evb_gap;
+
 struct evb_sub_extra { /* what only features need: most subscriptions have none */
     /* What each feature keeps for it, which that one owns: features/features.h has the places.
      * Fixed after init; NULL: its options ask for nothing of that feature. */
@@ -85,6 +87,8 @@ struct evb_sub_extra { /* what only features need: most subscriptions have none 
     void (*handled)(evbus_sub *sub, uint64_t key);
     /* The statistic "lag_ms". Any thread. NULL: it never reads the history. */
     int64_t (*lag_ms)(const evbus_sub *sub);
+    /* Takes the gaps that it finds in the history, instead of evbus.gap. Loop only; may be NULL. */
+    void (*missed)(const evbus_sub *sub, const struct evb_gap *gap);
     _Atomic uint64_t replaying; /* bits: partitions whose history it reads for itself now */
     _Atomic int64_t polled;
     _Atomic int64_t leading;         /* its fencing number while it leads; 0: it does not */

@@ -308,6 +308,7 @@ static void null_parts(void)
     judge("sub_on_free", NULL, evbus_sub_on_free(NULL, on_free), wrong);
     judge("sub_on_free", "fn", evbus_sub_on_free(sub, NULL), wrong);
     judge("sub_pattern", NULL, null_code(evbus_sub_pattern(NULL)), wrong);
+    judge("sub_partition", NULL, evbus_sub_partition(NULL, "t"), wrong);
     ck_assert_int_eq(evbus_sub_stat(NULL, "delivered"), -1);
     ck_assert_int_eq(evbus_sub_stat(sub, "nonsense"), -1);
     ck_assert_int_eq(evbus_sub_stat(sub, NULL), -1);

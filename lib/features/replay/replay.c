@@ -12,12 +12,14 @@
 #include "bus/receive.h"
 #include "bus/recover.h"
 #include "config/moment.h"
+#include "features/replay/bookmark.h"
 #include "features/replay/durable.h"
 #include "features/replay/leader.h"
 #include "features/replay/replay_last.h"
+#include <stdlib.h>
 #include <string.h>
 
-enum { PAGE = 256 };
+enum { PAGE = 256, CLOCK_SKEW_MS = 60000 };
 
 struct evb_replay {
     struct evb_job job;   /* begins it */
@@ -26,12 +28,15 @@ struct evb_replay {
     struct evb_partition *part; /* borrowed: of its types */
     int count;                  /* of these that the subscription has */
     struct evb_moment from;
-    bool planned; /* fixed after init: it begins there, and not live */
-    bool lags;    /* the subscription was told so */
-    bool polls;   /* Redis refuses its channel at maxmemory: it only reads */
-    bool blind;   /* there is no history to resume from, so live events are delivered as they are */
+    bool planned;     /* fixed after init: it begins there, and not live */
+    bool lags;        /* the subscription was told so */
+    bool starts_live; /* resumable from now on, without a readable history: that is no gap */
+    bool polls;       /* Redis refuses its channel at maxmemory: it only reads */
+    bool blind; /* there is no history to resume from, so live events are delivered as they are */
     struct evb_progress progress;
     struct evb_reader reader;
+    struct evb_bookmark
+        *bookmark;           /* of the subscription, owned by the first; NULL: not resumable */
     struct evb_last *latest; /* owned; fixed after init; NULL: it did not ask for from=last */
     unsigned proofs;         /* of the bus's recovery, when the subscription joined */
     unsigned gaps;           /* of the bus's recovery, as far as `progress` knows of them */
@@ -87,6 +92,12 @@ static struct evb_recovery *recovery_of(const struct evb_replay *replay)
     return &replay->part->redis.recovery;
 }
 
+/* Its place among the positions of the bookmark. */
+static int index_of(const struct evb_replay *replay)
+{
+    return (int)(replay - replay_of(replay->sub));
+}
+
 /* While it is set, the bus's recovery does not read for the subscription. */
 static void set_replaying(struct evb_replay *replay, bool on)
 {
@@ -109,6 +120,8 @@ static void look_after(struct evb_replay *replay)
 static void let_go(struct evb_replay *replay)
 {
     evb_reader_stop(&replay->reader);
+    if (replay->bookmark)
+        evb_asks_forget(&replay->part->redis.asks, &replay->job);
     if (replay->latest)
         evb_last_stop(replay->latest);
     evb_list_remove(&replay->node);
@@ -145,7 +158,8 @@ static struct evb_position asked_place(const struct evb_replay *replay)
         return (struct evb_position){made > from->ms ? (uint64_t)(made - from->ms) : 0, 0};
     case EVB_MOMENT_TIME:
     case EVB_MOMENT_POSITION: /* that of one partition is a time to the others */
-        return (struct evb_position){(uint64_t)from->ms, replay->count > 1 ? 0 : from->n};
+        return (struct evb_position){(uint64_t)from->ms,
+                                     replay->count > 1 && !replay->bookmark ? 0 : from->n};
     case EVB_MOMENT_NOW:
         return then && facts->last.ms >= (uint64_t)made ? facts->last
                                                         : (struct evb_position){(uint64_t)made, 0};
@@ -161,7 +175,10 @@ static void tell_gap(struct evb_replay *replay, struct evb_gap gap)
     gap.reason = gap.reason ? gap.reason : evb_loss_words(gap.cause);
     gap.to_ms = gap.to_ms ? gap.to_ms : evb_recovery_now_ms(recovery_of(replay));
     gap.pattern = replay->sub->entry->pattern;
-    evb_recover_gap(bus_of(replay), &gap);
+    if (replay->bookmark)
+        evb_bookmark_add_gap(replay->bookmark, &gap);
+    else
+        evb_recover_gap(bus_of(replay), &gap);
 }
 
 /* From its position until `to_ms`; 0: until now. `why` NULL: the usual text for the cause. */
@@ -184,6 +201,92 @@ static bool notice_bus_gaps(struct evb_replay *replay)
     return any;
 }
 
+/* ---- the bookmark of a resumable subscription ---- */
+
+/* Stands for the start of an empty history. Unlike 0-0, it differs for each history. */
+static struct evb_position start_of(const char *epoch)
+{
+    char *end;
+    uint64_t ms = strtoull(epoch, &end, 10) * 1000; /* "seconds.microseconds" */
+    return (struct evb_position){*end == '.' ? ms + strtoull(end + 1, NULL, 10) / 1000 : ms, 0};
+}
+
+static void move_bookmark(struct evb_replay *replay, struct evb_position at, const char *epoch)
+{
+    evb_bookmark_move(replay->bookmark, index_of(replay),
+                      evb_position_is_none(at) ? start_of(epoch) : at);
+}
+
+/* Without a first connection the server's clock is unknown, and may be behind this machine's. */
+static void start_bookmark_at_time(struct evb_replay *replay)
+{
+    struct evb_position at = asked_place(replay);
+    if (replay->from.kind == EVB_MOMENT_NOW && !evb_recovery_server_ms(recovery_of(replay), 1))
+        at.ms -= CLOCK_SKEW_MS;
+    evb_bookmark_move(replay->bookmark, index_of(replay), at);
+}
+
+static void on_end_of_history(const struct evb_reply *page, void *user)
+{
+    struct evb_replay *replay = evb_container(user, struct evb_replay, job);
+    struct evb_position last;
+    if (page && evb_stream_is_page(page) &&
+        evb_position_read(page->item[2]->text, page->item[2]->length, &last)) {
+        evb_progress_start(&replay->progress, &(struct evb_checkpoint){last, page->item[1]->text});
+        move_bookmark(replay, last, page->item[1]->text);
+    } else {
+        replay->starts_live = page && evb_reply_is_error(page, EVB_ERROR_DENIED);
+        start_bookmark_at_time(replay);
+    }
+    evb_bookmark_flush(replay->bookmark);
+    evb_bus_progress(bus_of(replay));
+}
+
+/* The end of the history is requested at once, so that this bus's next events follow it. */
+static void start_bookmark(struct evb_replay *replay)
+{
+    struct evb_redis *redis = &replay->part->redis;
+    bool ready = evb_partition_is_ready(replay->part), stored = evb_stream_is_on(&redis->stream);
+    bool now = replay->from.kind == EVB_MOMENT_NOW;
+    if (now && ready && stored &&
+        evb_stream_read(&redis->stream, &redis->asks, "9999999999999-0", "+", false, 1, NULL,
+                        on_end_of_history, &replay->job))
+        return;
+    replay->starts_live = now && ready && !stored;
+    if (replay->starts_live)
+        evb_bookmark_lack_history(replay->bookmark);
+    start_bookmark_at_time(replay);
+    evb_bookmark_flush(replay->bookmark);
+}
+
+/* It has read the history to its end. Several partitions are reported together. */
+static void bookmark_end(struct evb_replay *replay)
+{
+    const struct evb_cursor *cursor = &replay->progress.cursor;
+    struct evb_step steps[EVB_STEPS];
+    replay->starts_live = false;
+    if (cursor->known && cursor->exact)
+        move_bookmark(replay, evb_cursor_steps(cursor, steps) ? steps[0].at : cursor->at,
+                      cursor->epoch);
+    EACH_REPLAY(replay->sub, other)
+        if (!evb_progress_is_live(&other->progress))
+            return;
+    evb_bookmark_flush(replay->bookmark);
+}
+
+/* A barrier passes the events of other types, too, so a quiet subscription stays in retention. */
+static void bookmark_barrier(struct evb_replay *replay)
+{
+    const struct evb_cursor *cursor = &recovery_of(replay)->cursor;
+    if (replay->progress.state != EVB_PROGRESS_LIVE || !cursor->known || !cursor->exact ||
+        !evb_partition_is_ready(replay->part) || evb_recovery_reads(recovery_of(replay)) ||
+        !evb_interest_is_live(replay->sub->entry->via, replay->part))
+        return;
+    struct evb_position at = cursor->at.n ? cursor->at : start_of(cursor->epoch);
+    if (evb_position_compare(at, evb_bookmark_at(replay->bookmark, index_of(replay))) > 0)
+        evb_bookmark_move(replay->bookmark, index_of(replay), at);
+}
+
 /* ---- delivering ---- */
 
 struct delivery {
@@ -196,6 +299,8 @@ static bool deliver(evbus_event *event, void *user)
 {
     const struct delivery *to = user;
     evbus_sub *sub = to->sub;
+    if (replay_of(sub)->bookmark)
+        return evb_bookmark_offer(replay_of(sub)->bookmark, event, to->how, to->thread);
     if (to->thread && sub->full != EVB_FULL_LAG && !sub->extra->handled) {
         evb_sub_deliver(sub, event, to->how & ~(unsigned)EVB_GIVEN, to->thread);
         return true;
@@ -319,6 +424,8 @@ static void on_live(void *user)
         evb_sub_lag(replay->sub, false);
     if (replay->progress.checkpoints && !replay->polls)
         set_replaying(replay, false);
+    if (replay->bookmark)
+        bookmark_end(replay);
     evb_bus_progress(bus_of(replay));
 }
 
@@ -328,7 +435,8 @@ static void give_up(const char *why, void *user)
     struct evb_replay *replay = user;
     if (replay->latest)
         evb_last_stop(replay->latest);
-    tell_unread(replay, EVB_LOSS_REFUSED, why, 0);
+    if (!replay->starts_live)
+        tell_unread(replay, EVB_LOSS_REFUSED, why, 0);
     evb_reader_skip(&replay->reader);
     replay->polls = false;
     if (replay->progress.state == EVB_PROGRESS_JOINED)
@@ -390,12 +498,29 @@ static void check_saved_time(struct evb_replay *replay)
         tell_unread(replay, loss, NULL, facts->length > 0 ? (int64_t)facts->first.ms : 0);
 }
 
+/* A bookmark that is only a time is the start of this history, or may be of an earlier one. */
+static void check_bookmark_time(struct evb_replay *replay)
+{
+    const char *epoch = replay->part->redis.stream.facts.epoch;
+    struct evb_position at = replay->progress.cursor.at, start = start_of(epoch);
+    if (replay->progress.cursor.exact)
+        return;
+    if (at.ms == start.ms)
+        evb_progress_start(&replay->progress, &(struct evb_checkpoint){{0, 0}, epoch});
+    else if (at.ms < start.ms && replay->from.kind == EVB_MOMENT_POSITION)
+        tell_unread(replay, EVB_LOSS_FLUSHED, NULL, (int64_t)start.ms);
+    else if (replay->from.kind == EVB_MOMENT_POSITION || replay->from.kind == EVB_MOMENT_NOW)
+        check_saved_time(replay);
+}
+
 static void seek(struct evb_replay *replay)
 {
     struct evb_progress *progress = &replay->progress;
     bool asked = !progress->cursor.known;
     if (asked)
         evb_progress_start(progress, &(struct evb_checkpoint){asked_place(replay), ""});
+    if (replay->bookmark && asked)
+        check_bookmark_time(replay);
     if (progress->checkpoints && (!asked || replay->from.kind == EVB_MOMENT_NOW))
         check_saved_time(replay);
     if (progress->checkpoints && asked)
@@ -441,6 +566,8 @@ static void look_at_joined(struct evb_replay *replay)
 static void advance(struct evb_replay *replay)
 {
     const struct evb_progress *progress = &replay->progress;
+    if (replay->bookmark && !evb_bookmark_is_started(replay->bookmark))
+        return;
     if (progress->state == EVB_PROGRESS_JOINED) {
         look_at_joined(replay);
     } else if (!evb_stream_is_on(&replay->part->redis.stream)) {
@@ -468,6 +595,24 @@ static void look(struct evbus *bus)
                                   : is_over(replay) || progress->state == EVB_PROGRESS_LIVE)
             let_go(replay);
     }
+}
+
+static void on_heartbeat(struct evbus *bus)
+{
+    size_t count = 0;
+    look(bus);
+    evbus_sub **subs =
+        atomic_load(&bus->by_position) ? evb_registry_list(&bus->registry, &count) : NULL;
+    for (size_t i = 0; subs && i < count; i++) {
+        const struct evb_replay *first = replay_of(subs[i]);
+        if (first && first->bookmark && !is_over(first)) {
+            EACH_REPLAY(subs[i], replay)
+                bookmark_barrier(replay);
+            evb_bookmark_flush(first->bookmark);
+        }
+        evb_sub_unref(subs[i]);
+    }
+    evb_free(subs);
 }
 
 /* Those in the list read what they miss by themselves. */
@@ -587,6 +732,8 @@ static void begin_job(struct evb_job *job)
     struct evb_replay *replay = evb_container(job, struct evb_replay, job);
     struct evbus *bus = bus_of(replay);
     look_after(replay);
+    if (replay->bookmark)
+        start_bookmark(replay);
     if (evb_durable_of(replay->sub))
         evb_durable_begin(replay->sub);
     evb_sub_unref(replay->sub); /* the job's */
@@ -608,7 +755,7 @@ static void on_start(evbus_sub *sub)
 /* 0, or why this subscription cannot read the history. */
 static int may_read(const struct evbus *bus, const struct evb_sub_options *options)
 {
-    const char *what = options->durable ? "durable" : "from";
+    const char *what = options->durable ? "durable" : options->resumable ? "resumable" : "from";
     if (!bus->keeps_history)
         return evb_fail(EVBUS_ENOTSUP,
                         "subscription option %s: this bus has no history (redis.url, "
@@ -636,6 +783,37 @@ static bool may_lag(const evbus_sub *sub, const struct evb_sub_options *options)
            options->scope != EVB_SCOPE_LOCAL && !options->group;
 }
 
+static void on_missed(const evbus_sub *sub, const struct evb_gap *gap)
+{
+    evb_bookmark_add_gap(replay_of(sub)->bookmark, gap);
+}
+
+/* resumable=yes: `from` may have a position for each partition. */
+static int attach_resumable(evbus_sub *sub, const struct evb_sub_options *options,
+                            struct evb_partition *part)
+{
+    struct evbus *bus = sub->keeper;
+    struct evb_moment from[EVB_PARTITIONS_MOST];
+    int rc = may_read(bus, options);
+    if (rc != 0)
+        return rc;
+    struct evb_bookmark *bookmark =
+        evb_bookmark_new(sub, part ? 1 : bus->partition->count, options->from, from);
+    if (!bookmark)
+        return evbus_last_code();
+    if ((rc = prepare(sub, part, from, EVB_PROGRESS_SEEKING)) != 0) {
+        evb_free(bookmark);
+        return rc;
+    }
+    EACH_REPLAY(sub, replay) {
+        replay->bookmark = bookmark;
+        replay->from = from[index_of(replay)];
+    }
+    sub->extra->missed = on_missed;
+    use_positions(bus, sub);
+    return 0;
+}
+
 /* from=, durable=, leader=: reads the history first. */
 static int attach(evbus_sub *sub, const struct evb_sub_options *options, const char *pattern)
 {
@@ -644,6 +822,8 @@ static int attach(evbus_sub *sub, const struct evb_sub_options *options, const c
     bool leads = options->leader && bus->keeps_history && options->scope != EVB_SCOPE_LOCAL;
     struct evb_partition *part = evb_partition_of_pattern(bus->partition, pattern, strlen(pattern));
     bool last = options->away == EVB_AWAY_LAST;
+    if (options->resumable)
+        return attach_resumable(sub, options, part);
     int rc = options->from ? evb_moment_read("subscription option from", options->from, &from) : 0;
     if (rc == 0 && (from.kind != EVB_MOMENT_NOW || options->durable))
         rc = may_read(bus, options);
@@ -694,6 +874,8 @@ static void detach(evbus_sub *sub)
         evb_progress_fini(&replay->progress);
         evb_last_free(replay->latest);
     }
+    if (replay_of(sub))
+        evb_free(replay_of(sub)->bookmark);
     evb_free(replay_of(sub));
 }
 
@@ -769,7 +951,7 @@ const struct evb_feature evb_feature_replay = {.gauges = gauges,
                                                .open = open_replays,
                                                .link_up = on_link_up,
                                                .link_down = on_link_down,
-                                               .heartbeat = look,
+                                               .heartbeat = on_heartbeat,
                                                .progress = look,
                                                .close = close_replays,
                                                .attach = attach,

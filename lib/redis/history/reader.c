@@ -354,7 +354,7 @@ static bool hand_out(struct evb_reader *reader, const struct evb_reply *page)
         struct evb_position at;
         if (!evb_position_read(page->item[i]->text, page->item[i]->length, &at) ||
             evb_position_compare(at, reader->at) <= 0)
-            continue; /* nothing of ours; or the step */
+            continue;                   /* nothing of ours; or the step */
         struct evb_position first = at; /* of entries left out, perhaps already passed */
         if (page->item[i + 1]->length == 0)
             evb_position_read(page->item[i + 2]->text, page->item[i + 2]->length, &first);
@@ -365,6 +365,8 @@ static bool hand_out(struct evb_reader *reader, const struct evb_reply *page)
         if (reader->run != run)
             return false;
         if (taken != EVB_TAKEN) {
+            if (reader->exact && at.n > 0 && at.n != reader->at.n + 1) /* that gap is reported */
+                reader->at = (struct evb_position){at.ms, at.n - 1};
             if (taken == EVB_NO_ROOM)
                 evb_reader_go(reader);
             return false;

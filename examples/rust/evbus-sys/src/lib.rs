@@ -207,6 +207,7 @@ extern "C" {
     pub fn evbus_sub_on_free(sub: *mut evbus_sub, fn_: evbus_free_fn) -> c_int;
     pub fn evbus_sub_wait(sub: *mut evbus_sub, timeout_ms: c_int) -> c_int;
     pub fn evbus_sub_pattern(sub: *const evbus_sub) -> *const c_char;
+    pub fn evbus_sub_partition(sub: *const evbus_sub, type_: *const c_char) -> c_int;
     pub fn evbus_sub_stat(sub: *const evbus_sub, name: *const c_char) -> i64;
     pub fn evbus_unsubscribe(sub: *mut evbus_sub) -> c_int;
 

@@ -1,0 +1,190 @@
+/* bookmark.c - the positions and gaps of a resumable subscription. */
+#include "features/replay/bookmark.h"
+#include "base/alloc.h"
+#include "base/clock.h"
+#include "base/err.h"
+#include "bus/deliver.h"
+#include "bus/recover.h"
+#include <stdio.h>
+#include <string.h>
+
+enum { SEPARATOR = '_' };
+
+struct evb_bookmark {
+    /* fixed after init */
+    evbus_sub *sub; /* borrowed */
+    int count;
+    /* loop only */
+    struct evb_position at[EVB_PARTITIONS_MOST];
+    unsigned started; /* bits: partitions that have a position */
+    bool moved;       /* since the last evbus.position, other than by an event */
+    bool no_history;
+    bool foreign;       /* `from` was for other partitions, which is not reported yet */
+    struct evb_gap gap; /* waits for room, unless its cause is EVB_LOSS_NONE */
+    char reason[300];
+};
+
+/* How many positions the text has; 0: it is something else. */
+static int read_positions(const char *text, struct evb_position at[EVB_PARTITIONS_MOST])
+{
+    for (int count = 0; count < EVB_PARTITIONS_MOST; count++) {
+        const char *end = strchr(text, SEPARATOR);
+        if (!evb_position_read(text, end ? (size_t)(end - text) : strlen(text), &at[count]) ||
+            at[count].ms > INT64_MAX / 2000) /* gaps count in microseconds */
+            return 0;
+        if (!end)
+            return count + 1;
+        text = end + 1;
+    }
+    return 0;
+}
+
+static int read_from(struct evb_bookmark *bookmark, const char *text, struct evb_moment *moments)
+{
+    struct evb_position at[EVB_PARTITIONS_MOST];
+    struct evb_moment all = {.kind = EVB_MOMENT_NOW};
+    int given = text ? read_positions(text, at) : 0;
+    if (text && !given && evb_moment_read("subscription option from", text, &all) != 0)
+        return EVBUS_EINVAL;
+    if (all.kind == EVB_MOMENT_POSITION)
+        return evb_fail(EVBUS_EINVAL, "subscription option from: no history has this position");
+    for (int i = 0; i < given; i++)
+        if (i == 0 || (int64_t)at[i].ms < all.ms)
+            all = (struct evb_moment){EVB_MOMENT_TIME, (int64_t)at[i].ms, 0};
+    for (int i = 0; i < bookmark->count; i++)
+        moments[i] = given == bookmark->count
+                         ? (struct evb_moment){EVB_MOMENT_POSITION, (int64_t)at[i].ms, at[i].n}
+                         : all;
+    bookmark->foreign = given && given != bookmark->count;
+    return 0;
+}
+
+struct evb_bookmark *evb_bookmark_new(evbus_sub *sub, int count, const char *from,
+                                      struct evb_moment *moments)
+{
+    struct evb_bookmark *bookmark = evb_calloc(1, sizeof *bookmark);
+    if (!bookmark) {
+        evb_fail_memory();
+        return NULL;
+    }
+    bookmark->sub = sub;
+    bookmark->count = count;
+    if (read_from(bookmark, from, moments) == 0)
+        return bookmark;
+    evb_free(bookmark);
+    return NULL;
+}
+
+void evb_bookmark_move(struct evb_bookmark *bookmark, int index, struct evb_position at)
+{
+    bookmark->moved = bookmark->moved || !evb_bookmark_is_started(bookmark) ||
+                      evb_position_compare(at, bookmark->at[index]) != 0;
+    bookmark->at[index] = at;
+    bookmark->started |= 1U << index;
+}
+
+struct evb_position evb_bookmark_at(const struct evb_bookmark *bookmark, int index)
+{
+    return bookmark->at[index];
+}
+
+bool evb_bookmark_is_started(const struct evb_bookmark *bookmark)
+{
+    return bookmark->started == (1U << bookmark->count) - 1;
+}
+
+void evb_bookmark_lack_history(struct evb_bookmark *bookmark)
+{
+    bookmark->no_history = true;
+}
+
+static void merge_gap(struct evb_bookmark *bookmark, const struct evb_gap *gap)
+{
+    struct evb_gap *all = &bookmark->gap;
+    evb_recover_count_gap(bookmark->sub->keeper, gap);
+    if (all->cause == EVB_LOSS_NONE) {
+        *all = *gap;
+        snprintf(bookmark->reason, sizeof bookmark->reason, "%s", gap->reason);
+        all->reason = bookmark->reason;
+        return;
+    }
+    all->from_ms = gap->from_ms < all->from_ms ? gap->from_ms : all->from_ms;
+    all->to_ms = gap->to_ms > all->to_ms ? gap->to_ms : all->to_ms;
+    all->count = gap->count < 0 || all->count < 0 ? -1 : all->count + gap->count;
+}
+
+void evb_bookmark_add_gap(struct evb_bookmark *bookmark, const struct evb_gap *gap)
+{
+    merge_gap(bookmark, gap);
+    evb_bookmark_flush(bookmark);
+}
+
+/* Consumes `json`. Like a remote event, the report is refused, not dropped, by a full queue. */
+static bool report(const struct evb_bookmark *bookmark, const char *type, struct evb_buf *json)
+{
+    struct evbus *bus = bookmark->sub->keeper;
+    evbus_event *event =
+        json->failed ? NULL : evb_event_make(type, strlen(type), json->data, json->length, true);
+    bool queued = event && evb_event_freeze(event, bus->node, bus->source) == 0 &&
+                  evb_deliver_offer(bus, bookmark->sub, event, EVB_FROM_REDIS);
+    evbus_event_unref(event);
+    evb_buf_fini(json);
+    return queued;
+}
+
+static bool report_gap(const struct evb_bookmark *bookmark)
+{
+    struct evb_buf json;
+    evb_buf_init(&json);
+    evb_recover_write_gap(&bookmark->gap, &json);
+    return report(bookmark, "evbus.missed", &json);
+}
+
+static bool report_positions(const struct evb_bookmark *bookmark)
+{
+    struct evb_buf json;
+    evb_buf_init(&json);
+    evb_buf_text(&json, "{\"from\":");
+    for (int i = 0; !bookmark->no_history && i < bookmark->count; i++) {
+        char text[EVB_POSITION_TEXT];
+        evb_position_write(bookmark->at[i], text);
+        evb_buf_printf(&json, "%c%s", i ? SEPARATOR : '"', text);
+    }
+    evb_buf_text(&json, bookmark->no_history ? "null}" : "\"}");
+    return report(bookmark, "evbus.position", &json);
+}
+
+/* A gap comes before the position that has passed it. */
+bool evb_bookmark_flush(struct evb_bookmark *bookmark)
+{
+    static const char foreign[] = "the start position is for another number of partitions, so "
+                                  "events from before its time may be missing";
+    if (!evb_bookmark_is_started(bookmark))
+        return false;
+    if (bookmark->foreign)
+        merge_gap(bookmark,
+                  &(struct evb_gap){EVB_LOSS_ROLLED_BACK, foreign, (int64_t)bookmark->at[0].ms,
+                                    evb_clock_us() / 1000, -1, bookmark->sub->entry->pattern});
+    bookmark->foreign = false;
+    if (bookmark->gap.cause != EVB_LOSS_NONE && !report_gap(bookmark))
+        return false;
+    bookmark->gap.cause = EVB_LOSS_NONE;
+    bookmark->moved = bookmark->moved && !report_positions(bookmark);
+    return !bookmark->moved;
+}
+
+bool evb_bookmark_offer(struct evb_bookmark *bookmark, evbus_event *event, unsigned how,
+                        struct evb_thread *thread)
+{
+    evbus_sub *sub = bookmark->sub;
+    struct evbus *bus = sub->keeper;
+    const struct evb_partition *part =
+        evb_partition_of(bus->partition, event->type.ptr, event->type.length);
+    bookmark->moved = bookmark->moved || bookmark->no_history;
+    bookmark->no_history = false;
+    if (!evb_bookmark_flush(bookmark) || !(thread ? evb_sub_offer(sub, event, how, thread)
+                                                  : evb_deliver_offer(bus, sub, event, how)))
+        return false;
+    bookmark->at[bookmark->count > 1 ? part->number : 0] = event->position;
+    return true;
+}

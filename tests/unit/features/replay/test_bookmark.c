@@ -1,0 +1,141 @@
+/* test_bookmark.c - what a queue receives with resumable=yes. Against a real server. */
+#include "harness/bus.h"
+#include "harness/suite.h"
+#include "harness/until.h"
+#include <stdio.h>
+#include <string.h>
+
+enum { SOON = 10000 };
+
+static struct server *server;
+static evbus *bus;
+static evbus_queue *queue;
+static evbus_sub *sub;
+static char data[600];
+
+static void set_up(void)
+{
+    server = server_start(NULL);
+    bus = server_bus(server, "redis.ping.interval", "100ms", NULL);
+    expect_connected(bus, SOON);
+    queue = evbus_queue_open(bus, "size=1 full=lag");
+    sub = NULL;
+}
+
+static void tear_down(void)
+{
+    if (sub)
+        evbus_unsubscribe(sub);
+    evbus_queue_free(queue);
+    bus_end(bus);
+    server_free(server);
+}
+
+static void subscribe(const char *from)
+{
+    char options[700];
+    if (sub)
+        evbus_unsubscribe(sub);
+    snprintf(options, sizeof options, "resumable=yes from=%s", from);
+    sub = evbus_queue_subscribe(queue, "t", options, 0);
+    ck_assert_msg(sub, "%s", evbus_last_error());
+}
+
+/* Leaves the value for from=, or else the event's data, in `data`. */
+static void expect_next(const char *type)
+{
+    evbus_event *event;
+    ck_assert_int_eq(evbus_queue_next(queue, suite_patience(SOON), &event, NULL), 1);
+    const char *from = strcmp(type, "evbus.position") ? NULL : evbus_event_field(event, "from");
+    ck_assert_str_eq(evbus_event_type(event), type);
+    snprintf(data, sizeof data, "%s", from ? from : evbus_event_data(event, NULL));
+    evbus_event_unref(event);
+}
+
+static void publish(const char *type, const char *json)
+{
+    bus_publish(bus, type, json);
+    ck_assert_int_eq(evbus_flush(bus, suite_patience(SOON)), 0);
+}
+
+START_TEST(position_comes_first_and_follows_other_types)
+{
+    publish("t", "1");
+    subscribe("now");
+    publish("t", "2");
+    expect_next("evbus.position");
+    ck_assert_str_eq(strchr(data, '-'), "-1");
+    expect_next("t");
+    ck_assert_str_eq(data, "2");
+    publish("other", "3");
+    expect_next("evbus.position");
+    ck_assert_str_eq(strchr(data, '-'), "-3");
+    ck_assert_int_eq(evbus_sub_partition(sub, "t"), 0);
+    ck_assert_int_eq(evbus_sub_partition(sub, NULL), EVBUS_EINVAL);
+}
+END_TEST
+
+/* The queue has room for one event, so the gap has to wait for it. */
+START_TEST(gap_keeps_its_order_in_a_full_queue)
+{
+    atomic_int gaps = 0;
+    evbus_sub *watcher = bus_subscribe(bus, "evbus.gap", NULL, handle_count, &gaps);
+    subscribe("now");
+    expect_next("evbus.position");
+    evbus_unsubscribe(sub);
+    sub = NULL;
+    publish("t", "1");
+    publish("t", "2");
+    ck_assert_int_eq(server_command(server, "XTRIM evbus:history:{0} MAXLEN 1"), 1);
+    subscribe(data);
+    expect_next("evbus.position");
+    expect_next("evbus.missed");
+    ck_assert_ptr_nonnull(strstr(data, "\"count\":1,\"cause\":\"trimmed\""));
+    expect_next("t");
+    ck_assert_str_eq(data, "2");
+    ck_assert_int_eq(evbus_stat(bus, "gaps"), 1);
+    ck_assert_int_eq(gaps, 0);
+    bus_unsubscribe(watcher);
+}
+END_TEST
+
+START_TEST(positions_of_other_partitions_are_a_gap)
+{
+    publish("t", "1");
+    subscribe("5-1_7-2");
+    expect_next("evbus.missed");
+    ck_assert_ptr_nonnull(strstr(data, "partitions"));
+    expect_next("evbus.position");
+    ck_assert_str_eq(data, "5-0");
+    expect_next("t");
+}
+END_TEST
+
+START_TEST(bad_options_are_refused)
+{
+    static const char *const bad[] = {
+        "from=1-1_",   "from=1-1_x",
+        "from=last",   "from=9223372036854775807-1",
+        "durable=one", "group=one",
+        "scope=local", "from=1-1_1-1_1-1_1-1_1-1_1-1_1-1_1-1_1-1_1-1_1-1_1-1_1-1"};
+    for (size_t i = 0; i < sizeof bad / sizeof *bad; i++) {
+        snprintf(data, sizeof data, "resumable=yes %s", bad[i]);
+        ck_assert_ptr_null(evbus_queue_subscribe(queue, "t", data, 0));
+        ck_assert_int_eq(evbus_last_code(), EVBUS_EINVAL);
+    }
+}
+END_TEST
+
+int main(int argc, char **argv)
+{
+    Suite *suite = suite_create("bookmark");
+    TCase *tcase = tcase_create("bookmark");
+    tcase_set_timeout(tcase, suite_patience(60));
+    tcase_add_checked_fixture(tcase, set_up, tear_down);
+    tcase_add_test(tcase, position_comes_first_and_follows_other_types);
+    tcase_add_test(tcase, gap_keeps_its_order_in_a_full_queue);
+    tcase_add_test(tcase, positions_of_other_partitions_are_a_gap);
+    tcase_add_test(tcase, bad_options_are_refused);
+    suite_add_tcase(suite, tcase);
+    return suite_run(suite, argc, argv);
+}
