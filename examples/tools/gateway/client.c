@@ -1,12 +1,27 @@
-/* client.c - the queue of each client. */
+/*
+ * client.c - the queue of each client.
+ *
+ * The bus delivers a burst faster than any client reads. Holding it back would let one client delay
+ * all, so a queue may exceed its limits for a short time while its client keeps reading.
+ */
 #include "client.h"
 #include <netinet/in.h>
 #include <netinet/tcp.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <strings.h>
 
-enum { UNSENT_BYTES = 65536 };
+enum {
+    UNSENT_BYTES = 65536,
+    BURST_MS = 5000,
+    BURST_STALL_MS = 1000,     /* a client that reads nothing for so long is slow */
+    BURST_EVENTS_FACTOR = 128, /* of --queue-events */
+    BURST_BYTES_FACTOR = 8,    /* of --queue-bytes */
+    BURST_MEMORY = 64 << 20    /* of all clients; they share their messages */
+};
+
+static size_t burst_bytes;
 
 /* What a slow client has not taken shall wait in its queue, where it is counted and limited, and
  * not in megabytes of the system's buffer. */
@@ -16,9 +31,25 @@ static void limit_buffer(struct lws *wsi)
     setsockopt(lws_get_socket_fd(wsi), IPPROTO_TCP, TCP_NOTSENT_LOWAT, &bytes, sizeof bytes);
 }
 
+void client_log(const struct client *client, const char *what, const char *subject)
+{
+    const struct settings *settings = &client->gateway->settings;
+    const char *level = evbus_config_get(settings->config, "log.level");
+    char shown[NAME_MOST + 1];
+    if (settings->quiet || !level || strcasecmp(level, "debug") != 0)
+        return;
+    snprintf(shown, sizeof shown, "%s", subject ? subject : "");
+    for (char *at = shown; *at; at++)
+        if (*at < ' ' || *at > '~')
+            *at = '?';
+    fprintf(stderr, "evbus-gateway: %s client %llu %s%s%s\n", client->kind->name,
+            (unsigned long long)client->number, what, subject ? " " : "", shown);
+}
+
 struct client *client_open(struct gateway *gateway, struct lws *wsi, const struct client_kind *kind,
                            const struct access *access)
 {
+    char address[64] = "";
     struct client *client = calloc(1, sizeof *client);
     if (!client)
         return NULL;
@@ -39,26 +70,51 @@ struct client *client_open(struct gateway *gateway, struct lws *wsi, const struc
         client->next->link = &client->next;
     gateway->clients = client;
     gateway->client_count++;
-    gateway->figures.clients_accepted++;
+    client->capacity = gateway->settings.queue_events;
+    client->number = ++gateway->figures.clients_accepted;
+    lws_get_peer_simple(wsi, address, sizeof address);
+    client_log(client, "connected from", address);
     return client;
 }
 
 static struct message *take_first(struct client *client)
 {
     struct message *message = client->ring[client->first];
-    client->first = (client->first + 1) % client->gateway->settings.queue_events;
+    client->first = (client->first + 1) % client->capacity;
     client->count--;
     client->bytes -= message->length;
+    if (--message->queued == 0 && message->in_burst) {
+        message->in_burst = false;
+        burst_bytes -= message->length;
+    }
     return message;
+}
+
+/* False: no memory. */
+static bool resize(struct client *client, int capacity)
+{
+    struct message **ring = calloc((size_t)capacity, sizeof(struct message *));
+    if (!ring)
+        return false;
+    for (int i = 0; i < client->count; i++)
+        ring[i] = client->ring[(client->first + i) % client->capacity];
+    burst_bytes += (size_t)capacity * sizeof(struct message *);
+    burst_bytes -= (size_t)client->capacity * sizeof(struct message *);
+    free(client->ring);
+    client->ring = ring;
+    client->first = 0;
+    client->capacity = capacity;
+    return true;
 }
 
 void client_free(struct client *client)
 {
     hub_leave_all(&client->gateway->hub, client);
-    if (client->job)
-        client->job->owner = NULL;
+    client_log(client, client->closing ? "disconnected:" : "disconnected", client->closing);
     while (client->count > 0)
         message_unref(take_first(client));
+    burst_bytes -= (size_t)(client->capacity - client->gateway->settings.queue_events) *
+                   sizeof(struct message *);
     *client->link = client->next;
     if (client->next)
         client->next->link = client->link;
@@ -79,15 +135,49 @@ static void cut_slow(struct client *client)
     if (!client->closing || client->count > 0)
         client->gateway->figures.clients_slow_closed++;
     client_cut(client);
+    client->closing = "it read too slowly";
 }
 
-/* False: the client was cut instead, because it will ask for all that is missing. */
-static bool make_room(struct client *client, size_t length)
+/* With this message, or as it is (NULL), against a multiple of the limits. One message always fits.
+ */
+static bool is_over(const struct client *client, const struct message *message, int events_factor,
+                    int bytes_factor)
 {
     const struct settings *settings = &client->gateway->settings;
-    while (client->count > 0 && (client->count == settings->queue_events ||
-                                 client->bytes + length > (size_t)settings->queue_bytes)) {
-        if (client->kind->resumes && client->position[0]) {
+    int count = client->count + (message != NULL);
+    uint64_t bytes = client->bytes + (message ? message->length : 0);
+    return count > 1 && (count > settings->queue_events * events_factor ||
+                         bytes > (uint64_t)settings->queue_bytes * (unsigned)bytes_factor);
+}
+
+static bool keeps_up(const struct client *client, int64_t now)
+{
+    return now - client->burst_since_ms < BURST_MS &&
+           now - client->waiting_since_ms < BURST_STALL_MS;
+}
+
+static bool admit_to_burst(struct client *client, struct message *message)
+{
+    int64_t now = now_ms();
+    if (!client->burst_since_ms)
+        client->burst_since_ms = now;
+    if (!keeps_up(client, now) || burst_bytes >= BURST_MEMORY ||
+        is_over(client, message, BURST_EVENTS_FACTOR, BURST_BYTES_FACTOR) ||
+        (client->count == client->capacity && !resize(client, 2 * client->capacity)))
+        return false;
+    if (!message->in_burst)
+        burst_bytes += message->length;
+    message->in_burst = true;
+    return true;
+}
+
+/* Enforces the limits. False: the client was cut instead, because it will ask for all that is
+ * missing. */
+static bool trim(struct client *client, const struct message *message)
+{
+    client->burst_since_ms = -BURST_MS; /* no other burst until it has caught up */
+    while (is_over(client, message, 1, 1)) {
+        if (client->has_id) {
             cut_slow(client);
             return false;
         }
@@ -98,14 +188,21 @@ static bool make_room(struct client *client, size_t length)
     return true;
 }
 
+static bool make_room(struct client *client, struct message *message)
+{
+    return !is_over(client, message, 1, 1) || admit_to_burst(client, message) ||
+           trim(client, message);
+}
+
 void client_send(struct client *client, struct message *message)
 {
-    if (!message || client->closing || !make_room(client, message->length))
+    if (!message || client->closing || !make_room(client, message))
         return;
     if (client->count == 0)
         client->waiting_since_ms = now_ms();
-    int at = (client->first + client->count) % client->gateway->settings.queue_events;
+    int at = (client->first + client->count) % client->capacity;
     client->ring[at] = message_ref(message);
+    message->queued++;
     client->count++;
     client->bytes += message->length;
     lws_callback_on_writable(client->wsi);
@@ -150,14 +247,15 @@ int client_write(struct client *client)
             break;
         int written =
             lws_write(client->wsi, message_text(message), message->length, client->kind->frame);
-        if (message->position[0])
-            memcpy(client->position, message->position, sizeof client->position);
+        client->has_id |= message->has_id;
         message_unref(message);
         if (written < 0)
             return -1;
         client->gateway->figures.messages_sent++;
         client->waiting_since_ms = now_ms();
     } while (!lws_send_pipe_choked(client->wsi));
+    if (client_has_room(client))
+        client->burst_since_ms = 0;
     if (client->count > 0 || client->lost > 0)
         lws_callback_on_writable(client->wsi);
     else if (client->closing)
@@ -174,10 +272,16 @@ bool client_has_room(const struct client *client)
 
 void clients_check(struct gateway *gateway)
 {
-    int64_t limit_ms = now_ms() - gateway->settings.slow_ms;
-    for (struct client *client = gateway->clients; client; client = client->next)
-        if (client->count > 0 && client->waiting_since_ms < limit_ms)
+    int64_t now = now_ms();
+    int usual = gateway->settings.queue_events;
+    for (struct client *client = gateway->clients; client; client = client->next) {
+        if (client->count > 0 && now - client->waiting_since_ms > gateway->settings.slow_ms)
             cut_slow(client);
+        else if (!client->closing && is_over(client, NULL, 1, 1) && !keeps_up(client, now))
+            trim(client, NULL);
+        if (client->capacity > usual && client->count <= usual)
+            resize(client, usual);
+    }
 }
 
 void clients_close_all(struct gateway *gateway, const char *why)

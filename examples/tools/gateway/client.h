@@ -17,10 +17,12 @@ enum { CLIENT_KINDS = 2 };
 
 struct client_kind {
     int index; /* below CLIENT_KINDS */
+    const char *name;
     enum lws_write_protocol frame;
-    bool resumes; /* after a broken connection it asks for what it missed */
+    /* `id`: where a stream is after the event; NULL: it has not moved. Only a kind that is given ids
+     * is asked for one without an event. */
     struct message *(*event)(const struct gateway *gateway, const struct topic *topic,
-                             const evbus_event *event);
+                             const evbus_event *event, const char *id);
     /* Something about the stream itself: "lost", "gap" or "closing", with an object. */
     struct message *(*notice)(const char *name, const char *json);
     /* From now on nothing is missed; or `refusal` says why Redis refuses the subscription. */
@@ -34,28 +36,31 @@ struct client {
     struct gateway *gateway;
     struct lws *wsi;
     struct access access;
+    uint64_t number;             /* in the log */
     struct client *next, **link; /* among all */
     struct interest *interests;  /* owned by the hub */
     int interest_count;
     /* its queue */
-    struct message **ring; /* owned: settings.queue_events of them */
-    int first, count;
+    struct message **ring; /* owned: settings.queue_events of them, or more in a burst */
+    int first, count, capacity;
     size_t bytes;
-    uint64_t lost;                /* since it was last told */
-    int64_t waiting_since_ms;     /* when it last took something, if count > 0 */
-    char position[POSITION_ROOM]; /* of the last event that was written to it; "": none */
-    const char *closing;          /* why it is closed when its queue is empty; NULL: it is not */
+    uint64_t lost;            /* since it was last told */
+    int64_t waiting_since_ms; /* when it last took something, if count > 0 */
+    int64_t burst_since_ms;   /* when it exceeded its limits; 0: it has caught up since */
+    bool has_id;              /* after a broken connection it asks for what it missed */
+    const char *closing;      /* why it is closed when its queue is empty; NULL: it is not */
     /* the kind's own */
-    struct job *job; /* borrowed */
-    char *text;      /* owned: the part of a message that has arrived */
+    char *text; /* owned: the part of a message that has arrived */
     size_t text_length;
 };
 
 /* NULL: no memory. The caller has looked at client_count. */
 struct client *client_open(struct gateway *gateway, struct lws *wsi, const struct client_kind *kind,
                            const struct access *access);
-void client_free(struct client *client);                          /* its connection has ended */
-void client_send(struct client *client, struct message *message); /* borrows */
+void client_free(struct client *client); /* its connection has ended */
+/* A line at log.level=debug. `subject` may be NULL, and is the client's own text. */
+void client_log(const struct client *client, const char *what, const char *subject);
+void client_send(struct client *client, struct message *message);      /* borrows */
 void client_send_take(struct client *client, struct message *message); /* owns */
 /* Says why, and closes the connection as soon as what waits has been written. */
 void client_close(struct client *client, const char *why);
@@ -63,7 +68,7 @@ void client_cut(struct client *client); /* now: what was written may never arriv
 /* The connection has room. -1: close it. */
 int client_write(struct client *client);
 bool client_has_room(const struct client *client); /* for half of its queue */
-/* Once a second: closes clients that read nothing. */
+/* Once a second: ends bursts that last too long, and closes clients that read nothing. */
 void clients_check(struct gateway *gateway);
 void clients_close_all(struct gateway *gateway, const char *why);
 

@@ -2,12 +2,17 @@
 #include "hub.h"
 #include "client.h"
 #include "replay.h"
+#include <fnmatch.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
 /* So many events, then other work of the loop has its turn. */
 enum { SHARE = 256 };
+enum { ECHO_MS = 60000 }; /* with Redis connected, an own event returns within this time or never */
+enum { TAG_OWN = 1 };     /* added to a topic's address in the tag of its local copies */
+
+static const char letters[] = "ptgs"; /* by topic_kind */
 
 /* Types of events that tell of tasks, and the field with the task's id. */
 static const char tasks_type[] = "task_updates", general_type[] = "general_updates";
@@ -52,7 +57,7 @@ const char *topic_name(const struct topic *topic)
 static struct topic *find_topic(const struct hub *hub, enum topic_kind kind, const char *name)
 {
     char key[NAME_MOST + 2];
-    snprintf(key, sizeof key, "%c%s", "ptg"[kind], name);
+    snprintf(key, sizeof key, "%c%s", letters[kind], name);
     return (struct topic *)map_find(&hub->topics, key);
 }
 
@@ -63,9 +68,32 @@ static void release(struct hub *hub, struct topic *topic)
     map_remove(&hub->topics, &topic->node);
     if (topic->source)
         release(hub, topic->source);
-    if (topic->sub)
-        evbus_unsubscribe(topic->sub); /* what waits of it in the queue goes, too */
+    if (topic->stream.sub)
+        evbus_unsubscribe(topic->stream.sub); /* what waits of it in the queue goes, too */
+    if (topic->own)
+        evbus_unsubscribe(topic->own);
+    echoes_fini(&topic->echoes);
     free(topic);
+}
+
+static bool is_system(const char *pattern)
+{
+    return strncmp(pattern, "evbus.", 6) == 0 || strncmp(pattern, "glob:evbus.", 11) == 0;
+}
+
+/* Without a history, and for system events, a stream is a plain subscription. */
+static bool subscribe(struct hub *hub, struct topic *topic)
+{
+    const char *name = topic_name(topic);
+    int64_t tag = (int64_t)(intptr_t)topic;
+    int rc = topic->kind == TOPIC_STREAM && !is_system(name)
+                 ? stream_open(&topic->stream, hub->queue, name, NULL, tag)
+                 : EVBUS_ENOTSUP;
+    if (rc == 0)
+        topic->own = evbus_queue_subscribe(hub->queue, name, "scope=local", tag + TAG_OWN);
+    else if (rc == EVBUS_ENOTSUP)
+        topic->stream.sub = evbus_queue_subscribe(hub->queue, name, NULL, tag);
+    return rc == 0 ? topic->own : topic->stream.sub;
 }
 
 /* With one more user; NULL: evbus_last_error() says why. */
@@ -82,18 +110,17 @@ static struct topic *use_topic(struct hub *hub, enum topic_kind kind, const char
         return NULL;
     topic->kind = kind;
     topic->users = 1;
-    topic->key[0] = "ptg"[kind];
+    topic->key[0] = letters[kind];
     memcpy(topic->key + 1, name, length);
     if (map_add(&hub->topics, &topic->node, topic->key) != 0) {
         free(topic);
         return NULL;
     }
-    if (kind == TOPIC_PATTERN)
-        topic->sub = evbus_queue_subscribe(hub->queue, name, NULL, (int64_t)(intptr_t)topic);
-    else
+    bool is_part = kind == TOPIC_TASK || kind == TOPIC_GENERAL;
+    if (is_part)
         topic->source =
             use_topic(hub, TOPIC_PATTERN, kind == TOPIC_TASK ? tasks_type : general_type);
-    if (!topic->sub && !topic->source) {
+    if (is_part ? !topic->source : !subscribe(hub, topic)) {
         release(hub, topic);
         return NULL;
     }
@@ -104,7 +131,7 @@ static struct topic *use_topic(struct hub *hub, enum topic_kind kind, const char
 
 static void tell(struct interest *interest, const char *refusal)
 {
-    if (interest->told)
+    if (interest->told || (!refusal && interest->topic->stream.state == STREAM_STARTING))
         return;
     interest->told = true;
     interest->client->kind->joined(interest->client, interest->topic, refusal);
@@ -113,6 +140,7 @@ static void tell(struct interest *interest, const char *refusal)
 static void tell_all(struct topic *topic, const char *refusal)
 {
     topic->confirmed = !refusal;
+    topic->refused = refusal;
     for (struct interest *interest = topic->first; interest; interest = interest->next)
         tell(interest, refusal);
 }
@@ -122,10 +150,11 @@ static void ask_redis(struct hub *hub, struct topic *topic, struct interest *int
 {
     struct topic *source = topic->source ? topic->source : topic;
     if (!source->confirmed && evbus_mode(hub->gateway->bus) != EVBUS_MODE_DEGRADED) {
-        int rc = evbus_sub_wait(source->sub, 0);
+        int rc = evbus_sub_wait(source->stream.sub, 0);
         if (rc == EVBUS_ETIMEDOUT)
             return; /* evbus.subscribed or evbus.refused will tell */
         source->confirmed = rc == 0;
+        source->refused = rc != 0;
         if (rc != 0) {
             tell(interest, evbus_last_error());
             return;
@@ -139,10 +168,13 @@ static void on_answer(struct hub *hub, const evbus_event *event, bool is_refused
     const char *pattern = evbus_event_field(event, "pattern");
     const char *reason = is_refused ? evbus_event_field(event, "reason") : NULL;
     struct topic *topic = pattern ? find_topic(hub, TOPIC_PATTERN, pattern) : NULL;
-    if (!topic)
-        return;
+    struct topic *stream = pattern ? find_topic(hub, TOPIC_STREAM, pattern) : NULL;
     if (is_refused && !reason)
         reason = "Redis refuses the subscription";
+    if (stream)
+        tell_all(stream, reason);
+    if (!topic)
+        return;
     tell_all(topic, reason);
     for (size_t i = 0; i < hub->topics.size; i++)
         for (struct map_node *node = hub->topics.slots[i]; node; node = node->next)
@@ -152,23 +184,34 @@ static void on_answer(struct hub *hub, const evbus_event *event, bool is_refused
 
 /* ---- events ---- */
 
-static bool concerns(const struct client *client, const char *pattern)
+/* With a pattern, evbus.gap is about one skipped event of that type, or about the plain subscription
+ * to that pattern, which has lagged. A stream with ids receives its own gaps from its queue. */
+static bool concerns(const struct topic *topic, const char *pattern, bool is_type)
 {
-    for (const struct interest *at = client->interests; at; at = at->next_of_client) {
-        const struct topic *source = at->topic->source ? at->topic->source : at->topic;
-        if (!pattern || strcmp(topic_name(source), pattern) == 0)
-            return true;
-    }
-    return false;
+    const char *name = topic_name(topic);
+    if (!pattern || (is_type && strcmp(pattern, ">") == 0)) /* the type is unknown */
+        return true;
+    if (is_type)
+        return strncmp(name, "glob:", 5) == 0 ? fnmatch(name + 5, pattern, 0) == 0
+                                              : pattern_covers(name, pattern);
+    return topic->stream.state == STREAM_PLAIN && strcmp(name, pattern) == 0;
 }
 
 static void on_gap(struct hub *hub, const evbus_event *event)
 {
     const char *pattern = evbus_event_field(event, "pattern");
+    const char *cause = evbus_event_field(event, "cause");
     const char *json = evbus_event_data(event, NULL);
-    for (struct client *client = hub->gateway->clients; client; client = client->next)
-        if (concerns(client, pattern))
-            client_send_take(client, client->kind->notice("gap", json ? json : "{}"));
+    bool is_type = cause && (strcmp(cause, "too-large") == 0 || strcmp(cause, "memory") == 0);
+    for (struct client *client = hub->gateway->clients; client; client = client->next) {
+        const struct interest *at = client->interests;
+        while (at && !concerns(at->topic->source ? at->topic->source : at->topic, pattern, is_type))
+            at = at->next_of_client;
+        if (!at)
+            continue;
+        at->topic->stream.in_gap = true;
+        client_send_take(client, client->kind->notice("gap", json ? json : "{}"));
+    }
 }
 
 static void on_system(struct hub *hub, const evbus_event *event)
@@ -180,18 +223,30 @@ static void on_system(struct hub *hub, const evbus_event *event)
         on_answer(hub, event, strcmp(type, "evbus.refused") == 0);
 }
 
-/* Each form of the event is made once, when the first client needs it. */
-static void deliver(struct topic *topic, const evbus_event *event)
+struct message *topic_message(const struct topic *topic, const struct client *client,
+                              const struct stream *stream, enum stream_item item,
+                              const evbus_event *event)
+{
+    if (item == STREAM_NOTHING)
+        return NULL;
+    if (item == STREAM_GAP)
+        return client->kind->notice("gap", evbus_event_data(event, NULL));
+    return client->kind->event(client->gateway, topic, item == STREAM_MOVED ? NULL : event,
+                               item == STREAM_UNSTORED ? NULL : stream->id);
+}
+
+/* Each form of the event is made once, when the first client needs it. A client receives its first
+ * id when it has joined. */
+static void deliver(struct topic *topic, enum stream_item item, const evbus_event *event)
 {
     struct message *forms[CLIENT_KINDS] = {NULL};
-    snprintf(topic->latest, sizeof topic->latest, "%s", evbus_event_id(event));
     for (struct interest *interest = topic->first; interest; interest = interest->next) {
-        const struct client_kind *kind = interest->client->kind;
-        if (interest->replay)
+        int index = interest->client->kind->index;
+        if (interest->replay || (item == STREAM_MOVED && !interest->told && !topic->refused))
             continue;
-        if (!forms[kind->index])
-            forms[kind->index] = kind->event(interest->client->gateway, topic, event);
-        client_send(interest->client, forms[kind->index]);
+        if (!forms[index])
+            forms[index] = topic_message(topic, interest->client, &topic->stream, item, event);
+        client_send(interest->client, forms[index]);
     }
     for (int i = 0; i < CLIENT_KINDS; i++)
         message_unref(forms[i]);
@@ -208,14 +263,57 @@ static void on_event(struct hub *hub, struct topic *topic, const evbus_event *ev
 {
     struct topic *part = NULL;
     const char *task;
+    hub->gateway->figures.events_received++;
+    if (topic->kind == TOPIC_STREAM) {
+        deliver(topic, STREAM_UNSTORED, event);
+        return;
+    }
     if (strcmp(topic_name(topic), tasks_type) == 0 && (task = task_of(event)) != NULL &&
         strlen(task) <= NAME_MOST)
         part = find_topic(hub, TOPIC_TASK, task);
     else if (strcmp(topic_name(topic), general_type) == 0)
         part = find_topic(hub, TOPIC_GENERAL, "");
-    deliver(topic, event);
+    deliver(topic, STREAM_UNSTORED, event);
     if (part)
-        deliver(part, event);
+        deliver(part, STREAM_UNSTORED, event);
+}
+
+static void send_local_copies(struct topic *topic)
+{
+    for (evbus_event *event; (event = echoes_next_unsent(&topic->echoes)) != NULL;) {
+        deliver(topic, STREAM_UNSTORED, event);
+        evbus_event_unref(event);
+    }
+}
+
+static bool lacks_redis(const struct hub *hub, const struct topic *topic)
+{
+    return topic->refused || evbus_mode(hub->gateway->bus) == EVBUS_MODE_DEGRADED;
+}
+
+/* An event that is not stored reaches both subscriptions of the topic at once, in either order. */
+static void on_local_copy(struct hub *hub, struct topic *topic, evbus_event *event)
+{
+    if (strcmp(evbus_event_id(event), topic->stream.unstored) == 0)
+        return;
+    echoes_expect(&topic->echoes, event);
+    if (lacks_redis(hub, topic))
+        send_local_copies(topic);
+}
+
+static void on_stream_item(struct hub *hub, struct topic *topic, const evbus_event *event)
+{
+    enum stream_state before = topic->stream.state;
+    enum stream_item item = stream_take(&topic->stream, event);
+    if (item == STREAM_STORED || item == STREAM_UNSTORED) {
+        hub->gateway->figures.events_received++;
+        if (echoes_arrive(&topic->echoes, event))
+            item = item == STREAM_STORED ? STREAM_MOVED : STREAM_NOTHING;
+    }
+    deliver(topic, item, event);
+    if (topic->stream.state != before)
+        for (struct interest *interest = topic->first; interest; interest = interest->next)
+            ask_redis(hub, topic, interest);
 }
 
 int hub_drain(struct hub *hub)
@@ -227,16 +325,49 @@ int hub_drain(struct hub *hub)
         rc = evbus_queue_next(hub->queue, 0, &event, &tag);
         if (rc != 1)
             break;
-        if (tag) {
-            hub->gateway->figures.events_received++;
-            on_event(hub, (struct topic *)(intptr_t)tag, event);
-        } else {
+        struct topic *topic = (struct topic *)(intptr_t)(tag & ~(int64_t)TAG_OWN);
+        if (!topic)
             on_system(hub, event);
-        }
+        else if (tag & TAG_OWN)
+            on_local_copy(hub, topic, event);
+        else if (topic->stream.state != STREAM_PLAIN)
+            on_stream_item(hub, topic, event);
+        else
+            on_event(hub, topic, event);
         evbus_event_unref(event);
     }
     replays_read(hub);
     return rc < 0 ? -1 : 0;
+}
+
+/* A full queue drops what cannot be read from the history later, which includes evbus.gap. */
+static void check_dropped(struct hub *hub)
+{
+    static const char json[] = "{\"count\":-1,\"cause\":\"memory\",\"reason\":\"events arrived "
+                               "faster than the gateway could forward them\"}";
+    int64_t dropped = evbus_queue_stat(hub->queue, "dropped");
+    if (dropped <= hub->dropped)
+        return;
+    hub->dropped = dropped;
+    for (struct client *client = hub->gateway->clients; client; client = client->next)
+        if (client->interests)
+            client_send_take(client, client->kind->notice("gap", json));
+}
+
+void hub_check(struct hub *hub)
+{
+    int64_t now = now_ms();
+    check_dropped(hub);
+    if (evbus_mode(hub->gateway->bus) == EVBUS_MODE_DEGRADED)
+        hub->outage_ms = now;
+    for (size_t i = 0; i < hub->topics.size; i++)
+        for (struct map_node *node = hub->topics.slots[i]; node; node = node->next) {
+            struct topic *topic = (struct topic *)node;
+            if (lacks_redis(hub, topic))
+                send_local_copies(topic);
+            if (now - hub->outage_ms > ECHO_MS)
+                echoes_expire(&topic->echoes, now - ECHO_MS);
+        }
 }
 
 /* ---- clients ---- */
@@ -249,8 +380,22 @@ static struct interest **find_interest(struct client *client, const struct topic
     return at;
 }
 
+static void leave(struct hub *hub, struct interest **at)
+{
+    struct interest *interest = *at;
+    *at = interest->next_of_client;
+    interest->client->interest_count--;
+    *interest->link = interest->next;
+    if (interest->next)
+        interest->next->link = interest->link;
+    if (interest->replay)
+        replay_free(interest->replay);
+    release(hub, interest->topic);
+    free(interest);
+}
+
 struct interest *hub_join(struct hub *hub, struct client *client, enum topic_kind kind,
-                          const char *name, const char *position)
+                          const char *name, const char *id)
 {
     struct topic *topic = find_topic(hub, kind, name);
     struct interest *interest = topic ? *find_interest(client, topic) : NULL;
@@ -277,26 +422,14 @@ struct interest *hub_join(struct hub *hub, struct client *client, enum topic_kin
     interest->next_of_client = client->interests;
     client->interests = interest;
     client->interest_count++;
-    if (position && replay_start(hub, interest, position) != 0) {
-        hub_leave(hub, client, kind, name);
+    if (id && !is_system(name) && replay_start(hub, interest, id) != 0) {
+        leave(hub, &client->interests);
         return NULL;
     }
+    client_log(client, kind == TOPIC_TASK ? "subscribed to task" : "subscribed to",
+               kind == TOPIC_GENERAL ? general_type : name);
     ask_redis(hub, topic, interest);
     return interest;
-}
-
-static void leave(struct hub *hub, struct interest **at)
-{
-    struct interest *interest = *at;
-    *at = interest->next_of_client;
-    interest->client->interest_count--;
-    *interest->link = interest->next;
-    if (interest->next)
-        interest->next->link = interest->link;
-    if (interest->replay)
-        replay_free(interest->replay);
-    release(hub, interest->topic);
-    free(interest);
 }
 
 bool hub_leave(struct hub *hub, struct client *client, enum topic_kind kind, const char *name)
@@ -305,6 +438,7 @@ bool hub_leave(struct hub *hub, struct client *client, enum topic_kind kind, con
     struct interest **at = topic ? find_interest(client, topic) : NULL;
     if (!at || !*at)
         return false;
+    client_log(client, kind == TOPIC_TASK ? "unsubscribed from task" : "unsubscribed from", name);
     leave(hub, at);
     return true;
 }

@@ -41,6 +41,7 @@ static void every_second(lws_sorted_usec_list_t *timer)
     static int seconds;
     struct gateway *gateway = lws_container_of(timer, struct gateway, second);
     clients_check(gateway);
+    hub_check(&gateway->hub);
     dashboard_second(gateway);
     sse_check_input(gateway);
     if (++seconds % ALIVE_EVERY_S == 0)

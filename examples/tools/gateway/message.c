@@ -13,7 +13,8 @@ struct message *message_new(const char *text, size_t length)
         return NULL;
     message->refs = 1;
     message->length = length;
-    message->position[0] = '\0';
+    message->queued = 0;
+    message->in_burst = message->has_id = false;
     memcpy(message_text(message), text, length);
     message_text(message)[length] = '\0';
     return message;
@@ -58,13 +59,6 @@ void message_unref(struct message *message)
 unsigned char *message_text(struct message *message)
 {
     return message->bytes + LWS_PRE;
-}
-
-void message_set_position(struct message *message, const evbus_event *event)
-{
-    const char *position = event ? evbus_event_position(event) : NULL;
-    if (message && position)
-        snprintf(message->position, sizeof message->position, "%s", position);
 }
 
 /* Line breaks in JSON stand between values only, where a space means the same. */

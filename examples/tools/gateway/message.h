@@ -5,15 +5,16 @@
 #define GATEWAY_MESSAGE_H
 #include <evbus.h>
 #include <jansson.h>
+#include <stdbool.h>
 #include <stddef.h>
-
-enum { POSITION_ROOM = 44 }; /* two numbers of 64 bits and a dash */
 
 struct message {
     int refs;
     size_t length;
-    char position[POSITION_ROOM]; /* in the history, of the event in it; "": none */
-    unsigned char bytes[];        /* room for libwebsockets, then the text */
+    int queued;            /* in so many backlogs */
+    bool in_burst;         /* it counts against the memory for bursts */
+    bool has_id;           /* a client can resume after it */
+    unsigned char bytes[]; /* room for libwebsockets, then the text */
 };
 
 /* These return NULL without memory; all other functions accept that. */
@@ -23,7 +24,6 @@ struct message *message_json_take(json_t *json);
 struct message *message_ref(struct message *message);
 void message_unref(struct message *message);
 unsigned char *message_text(struct message *message);
-void message_set_position(struct message *message, const evbus_event *event);
 
 /* The event as JSON on one line; must be released with evbus_string_free(). */
 char *event_line(const evbus_event *event);

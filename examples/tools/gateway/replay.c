@@ -1,13 +1,11 @@
 /*
  * replay.c - past events for one client.
  *
- * The client's own subscription and the shared one get the same events. When the client has just
- * been given the event that was the last one of the shared subscription, both stand at the same
- * place, and the client goes on with the shared one: nothing is missing and nothing comes twice.
+ * The client's own subscription and the shared one get the same events. When both are at the same
+ * id, the client continues with the shared one: nothing is missing and nothing comes twice.
  */
 #include "replay.h"
 #include "client.h"
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -15,20 +13,18 @@ struct replay {
     struct replay *next, **link; /* in the hub */
     struct interest *interest;   /* owns it */
     evbus_queue *queue;
-    evbus_sub *sub;
+    struct stream stream;
 };
 
-int replay_start(struct hub *hub, struct interest *interest, const char *position)
+int replay_start(struct hub *hub, struct interest *interest, const char *id)
 {
-    char options[POSITION_ROOM + 8];
     struct replay *replay = calloc(1, sizeof *replay);
     if (!replay)
         return -1;
-    snprintf(options, sizeof options, "from=%s", position);
+    memcpy(replay->stream.unstored, interest->topic->stream.unstored, EVENT_ID_ROOM);
     replay->interest = interest;
     replay->queue = evbus_queue_open(hub->gateway->bus, "size=256 full=lag");
-    replay->sub = evbus_queue_subscribe(replay->queue, topic_name(interest->topic), options, 0);
-    if (!replay->sub) {
+    if (stream_open(&replay->stream, replay->queue, topic_name(interest->topic), id, 0) != 0) {
         evbus_queue_free(replay->queue);
         free(replay);
         return -1;
@@ -48,26 +44,32 @@ void replay_free(struct replay *replay)
     if (replay->next)
         replay->next->link = replay->link;
     replay->interest->replay = NULL;
-    evbus_unsubscribe(replay->sub);
+    evbus_unsubscribe(replay->stream.sub);
     evbus_queue_free(replay->queue);
     free(replay);
 }
 
-/* True: it had events. It may be freed then. */
+/* The shared stream will not repeat an own event that it has sent ahead of its position. */
+static bool has_caught_up(const struct replay *replay)
+{
+    const struct topic *topic = replay->interest->topic;
+    return stream_is_level(&replay->stream, &topic->stream) && !echoes_any_sent(&topic->echoes);
+}
+
+/* True: it had events. It may be freed. */
 static bool read_one(struct replay *replay)
 {
-    struct interest *interest = replay->interest;
-    struct client *client = interest->client;
+    const struct topic *topic = replay->interest->topic;
+    struct client *client = replay->interest->client;
     evbus_event *event;
-    bool had = false, level = false;
-    while (!level && client_has_room(client) &&
-           evbus_queue_next(replay->queue, 0, &event, NULL) == 1) {
-        client_send_take(client, client->kind->event(client->gateway, interest->topic, event));
-        level = strcmp(evbus_event_id(event), interest->topic->latest) == 0;
+    bool had = false;
+    while (client_has_room(client) && evbus_queue_next(replay->queue, 0, &event, NULL) == 1) {
+        enum stream_item item = stream_take(&replay->stream, event);
+        client_send_take(client, topic_message(topic, client, &replay->stream, item, event));
         evbus_event_unref(event);
         had = true;
     }
-    if (level)
+    if (has_caught_up(replay))
         replay_free(replay);
     return had;
 }

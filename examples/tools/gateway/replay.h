@@ -7,7 +7,7 @@
 #include "hub.h"
 
 /* 0, or -1 with evbus_last_error(): then the interest is live. */
-int replay_start(struct hub *hub, struct interest *interest, const char *position);
+int replay_start(struct hub *hub, struct interest *interest, const char *id);
 void replay_free(struct replay *replay);
 /* Goes on with all whose clients have room. True: some had events. */
 bool replays_read(struct hub *hub);

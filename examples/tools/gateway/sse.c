@@ -1,9 +1,8 @@
 /*
  * sse.c - Server-Sent Events.
  *
- * Each event carries its position in the history as id. A browser that lost its connection sends
- * the last one, and gets what came after it first. So that it can do that before its first event,
- * too, a new client is told the newest position of the history.
+ * A client receives the id of its stream (stream.h) when it connects and whenever that moves. A
+ * browser that lost its connection sends the last one, and first gets what came after it.
  */
 #include "sse.h"
 #include <stdio.h>
@@ -11,17 +10,18 @@
 #include <string.h>
 #include <sys/socket.h>
 
+/* A browser keeps an id without an event for its next connection. */
 static struct message *event_message(const struct gateway *gateway, const struct topic *topic,
-                                     const evbus_event *event)
+                                     const evbus_event *event, const char *id)
 {
-    (void)gateway;
-    char *line = event_line(event);
-    const char *position = evbus_event_position(event);
-    (void)topic;
-    struct message *message = !line      ? NULL
-                              : position ? message_print("id: %s\ndata: %s\n\n", position, line)
-                                         : message_print("data: %s\n\n", line);
-    message_set_position(message, event);
+    char *line = event ? event_line(event) : NULL;
+    struct message *message = !event  ? message_print("id: %s\n\n", id)
+                              : !line ? NULL
+                              : id    ? message_print("id: %s\ndata: %s\n\n", id, line)
+                                      : message_print("data: %s\n\n", line);
+    (void)gateway, (void)topic;
+    if (message)
+        message->has_id = id != NULL;
     evbus_string_free(line);
     return message;
 }
@@ -31,26 +31,10 @@ static struct message *notice_message(const char *name, const char *json)
     return message_print("event: %s\ndata: %s\n\n", name, json);
 }
 
-/* An id without an event: the browser keeps it for its next connection. */
-static void on_newest(struct job *job)
-{
-    struct client *client = job->owner;
-    evbus_event *newest = job->list ? evbus_list_at(job->list, 0) : NULL;
-    const char *position = newest ? evbus_event_position(newest) : NULL;
-    if (client)
-        client->job = NULL;
-    if (client && !client->position[0] && client->count == 0) {
-        struct message *message =
-            position ? message_print("id: %s\n\n", position) : message_print(": live\n\n");
-        message_set_position(message, newest);
-        client_send_take(client, message);
-    }
-    job_free(job);
-}
-
 static void on_joined(struct client *client, struct topic *topic, const char *refusal)
 {
-    (void)topic;
+    if (!client->has_id && topic->stream.id[0])
+        client_send_take(client, event_message(client->gateway, topic, NULL, topic->stream.id));
     if (refusal) {
         json_t *reason = json_pack("{s:s}", "reason", refusal);
         char *json = reason ? json_dumps(reason, JSON_COMPACT) : NULL;
@@ -59,53 +43,42 @@ static void on_joined(struct client *client, struct topic *topic, const char *re
         json_decref(reason);
         return;
     }
-    if (!client->position[0] && !client->job)
-        client->job = gateway_ask_history(client->gateway, "limit=1", client, on_newest);
-    if (!client->job)
-        client_send_take(client, message_print(": live\n\n"));
+    client_send_take(client, message_print(": live\n\n"));
 }
 
 static const struct client_kind sse_kind = {
     .index = 1,
+    .name = "SSE",
     .frame = LWS_WRITE_HTTP,
-    .resumes = true,
     .event = event_message,
     .notice = notice_message,
     .joined = on_joined,
 };
 
-/* Digits, a dash and digits. */
-static bool is_position(const char *text)
-{
-    size_t first = strspn(text, "0123456789");
-    const char *second = text + first + 1;
-    size_t length = text[first] == '-' ? strspn(second, "0123456789") : 0;
-    return first > 0 && first <= 20 && length > 0 && length <= 20 && !second[length];
-}
-
 /* Where the client was, from the header or, for a first connection, from the URL. "": nowhere. */
 static bool read_place(struct request *request, char *place, size_t room)
 {
     static const char name[] = "last-event-id:";
-    char value[64];
+    char value[2 * STREAM_ID_ROOM];
     const char *text = value;
     if (lws_hdr_custom_copy(request->wsi, value, sizeof value, name, sizeof name - 1) <= 0)
         text = request_parameter(request, "lastEventId", value, sizeof value);
     place[0] = '\0';
     if (!text || !*text)
         return true;
-    return is_position(text) && (size_t)snprintf(place, room, "%s", text) < room;
+    return stream_is_id(text) && (size_t)snprintf(place, room, "%s", text) < room;
 }
 
 /* A history that is not kept cannot be gone on with, which the client is told. */
 static bool join(struct client *client, const char *pattern, const char *place)
 {
     struct hub *hub = &client->gateway->hub;
-    if (hub_join(hub, client, TOPIC_PATTERN, pattern, place[0] ? place : NULL))
+    if (hub_join(hub, client, TOPIC_STREAM, pattern, place[0] ? place : NULL))
         return true;
     if (!place[0] || evbus_last_code() != EVBUS_ENOTSUP ||
-        !hub_join(hub, client, TOPIC_PATTERN, pattern, NULL))
+        !hub_join(hub, client, TOPIC_STREAM, pattern, NULL))
         return false;
+    client->has_id = false;
     client_send_take(client, notice_message("gap", "{\"cause\":\"no-history\"}"));
     return true;
 }
@@ -119,7 +92,7 @@ static void become_client(struct request *request, const char *pattern, const ch
         request_refuse(request, HTTP_STATUS_SERVICE_UNAVAILABLE, "out of memory");
         return;
     }
-    snprintf(client->position, sizeof client->position, "%s", place);
+    client->has_id = place[0] != '\0';
     if (!join(client, pattern, place)) {
         request_refuse_error(request, evbus_last_code(), evbus_last_error());
         client_free(client);
@@ -137,7 +110,7 @@ static void become_client(struct request *request, const char *pattern, const ch
 
 void sse_serve(struct request *request)
 {
-    char pattern[NAME_MOST + 2], place[POSITION_ROOM], why[REFUSAL_ROOM];
+    char pattern[NAME_MOST + 2], place[STREAM_ID_ROOM], why[REFUSAL_ROOM];
     struct gateway *gateway = request->gateway;
     if (!request_parameter(request, "type", pattern, sizeof pattern))
         strcpy(pattern, ">");

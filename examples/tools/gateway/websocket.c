@@ -53,8 +53,9 @@ static bool has_typed_id(const evbus_event *event)
 }
 
 static struct message *event_message(const struct gateway *gateway, const struct topic *topic,
-                                     const evbus_event *event)
+                                     const evbus_event *event, const char *id)
 {
+    (void)id;
     json_t *name = json_string(topic_name(topic));
     char *quoted = name ? json_dumps(name, JSON_ENCODE_ANY) : NULL;
     char *line = topic->kind == TOPIC_PATTERN ? event_line(event) : NULL;
@@ -97,6 +98,7 @@ static void on_joined(struct client *client, struct topic *topic, const char *re
 
 static const struct client_kind websocket_kind = {
     .index = 0,
+    .name = "WebSocket",
     .frame = LWS_WRITE_TEXT,
     .event = event_message,
     .notice = notice_message,

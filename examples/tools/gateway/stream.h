@@ -1,0 +1,47 @@
+/*
+ * stream.h - where a subscription is in the history, as the id of Server-Sent Events. The shared
+ * subscription of a pattern and that of a client that catches up have one each. Loop only.
+ */
+#ifndef GATEWAY_STREAM_H
+#define GATEWAY_STREAM_H
+#include <evbus.h>
+#include <stdbool.h>
+
+enum {
+    STREAM_ID_ROOM = 504, /* a position for each of a Cluster's 12 partitions */
+    EVENT_ID_ROOM = 64
+};
+
+enum stream_state {
+    STREAM_PLAIN,    /* the subscription has no ids */
+    STREAM_STARTING, /* the bus has not reported the first one yet */
+    STREAM_STARTED
+};
+
+struct stream {
+    evbus_sub *sub; /* owned, or NULL */
+    enum stream_state state;
+    bool in_gap;                  /* events after `id` were missed */
+    char id[STREAM_ID_ROOM];      /* every stored event up to here was taken; "": none */
+    char unstored[EVENT_ID_ROOM]; /* the id of the last event that had no position */
+};
+
+/* What an event from the subscription's queue is. */
+enum stream_item {
+    STREAM_NOTHING,
+    STREAM_STORED,   /* an event that has moved the id */
+    STREAM_UNSTORED, /* another event */
+    STREAM_MOVED,    /* only the id has moved */
+    STREAM_GAP       /* its data describes a gap of this stream alone */
+};
+
+bool stream_is_id(const char *text);
+/* Subscribes after `id`, or from now on if it is NULL. 0, or a code with evbus_last_error():
+ * EVBUS_ENOTSUP if the bus has no history. */
+int stream_open(struct stream *stream, evbus_queue *queue, const char *pattern, const char *id,
+                int64_t tag);
+enum stream_item stream_take(struct stream *stream, const evbus_event *event);
+/* Have both taken the same events, and missed none since? */
+bool stream_is_level(const struct stream *one, const struct stream *other);
+
+#endif
