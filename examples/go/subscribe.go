@@ -6,6 +6,7 @@ import "C"
 import (
 	"context"
 	"sync"
+	"time"
 )
 
 // Subscription is the result of Consume or Listen. It ends with its context or its bus, or at its limit.
@@ -28,6 +29,7 @@ type SubscriptionStats struct {
 	Delivered, Failed, Dropped, Polled int64
 	Queued, Peak                       int64 // the backlog now, and at its largest
 	Leading, Slow                      bool
+	Lag                                time.Duration // how far it is behind the history
 }
 
 // Events returns the channel of a subscription from Listen, and nil for one from Consume.
@@ -54,6 +56,7 @@ func statsOf(raw *C.evbus_sub) SubscriptionStats {
 	return SubscriptionStats{
 		Delivered: stat("delivered"), Failed: stat("failed"), Dropped: stat("dropped"), Polled: stat("polled"),
 		Queued: stat("queued"), Peak: stat("peak"), Leading: stat("leading") > 0, Slow: stat("slow") == 1,
+		Lag: time.Duration(stat("lag_ms")) * time.Millisecond,
 	}
 }
 

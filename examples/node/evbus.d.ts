@@ -65,6 +65,9 @@ export interface PublishOptions extends EventFields {
   due?: Date | number;
 }
 
+/** How to publish an Event, which has its own fields. */
+export type DeliveryOptions = Omit<PublishOptions, keyof EventFields>;
+
 /** See evbus_subscribe(3). */
 export interface SubscribeOptions {
   /** Each event goes to one member of the group. If that fails or dies, another one gets the event. */
@@ -130,6 +133,8 @@ export interface SubscriptionStats {
   polled: number;
   /** The fencing token while this bus is the leader, else 0. */
   leading: number;
+  /** How far the subscription is behind the history. */
+  lag_ms: number;
   slow: boolean;
 }
 
@@ -146,6 +151,28 @@ export interface GroupStats {
   paused: boolean;
   limit: number;
   members: Array<{ name: string; in_hand: number; silent_ms: number }>;
+}
+
+/** See evbus_durables_json(3). */
+export interface DurableStats {
+  kind: 'durable' | 'leader';
+  name: string;
+  pattern: string | null;
+  holder: string | null;
+  idle_ms: number;
+  position: string | null;
+  lag_events: number;
+  lag_ms: number;
+  trimmed: boolean;
+  fence?: number;
+}
+
+/** See evbus_services_json(3). A bus that has not answered has only `node` and `answered`. */
+export interface Services {
+  complete: boolean;
+  note?: string;
+  services: Array<{ node: string; answered: boolean; [member: string]: any }>;
+  guests: Services['services'];
 }
 
 /** See evbus_history(3). */
@@ -168,12 +195,12 @@ export interface HistoryQuery {
   waiting?: boolean;
 }
 
-/** JSON text that is published as it stands. */
+/** JSON text that is published as it stands, as data or as an attribute. */
 export class RawJson {
   constructor(json: string | Uint8Array);
 }
 
-/** An event that was received. structuredClone() and postMessage() copy its fields and data, but not its methods. */
+/** A received or parsed event. structuredClone() and postMessage() copy its fields and data, but not its methods. */
 export class Event {
   private constructor();
   readonly type: string;
@@ -228,6 +255,16 @@ export class Event {
 }
 
 /**
+ * An event as the JSON of evbus_protocol(7), to store or forward. A missing id or time is generated now, so every attempt
+ * to publish the envelope uses the same. System events are refused.
+ */
+export function toEnvelope(type: string, data?: unknown, fields?: EventFields): string;
+export function toEnvelope(event: Event): string;
+
+/** The event of an envelope, for publish(). Accepts any JSON object with a "type"; see evbus_event_from_json(3). */
+export function fromEnvelope(envelope: string | Uint8Array): Event;
+
+/**
  * Its events, for `for await`. An event counts as handled when the loop asks for the next one. If the loop is left, the
  * subscription closes, and events that were not acknowledged come again, if Redis keeps them. Readable.from() and
  * pipeline() ask before the work is done, so use `ack: 'manual'` with them.
@@ -258,12 +295,15 @@ export class Bus {
 
   /** Publishes an event, without waiting. Data: what JSON can express, RawJson, or a Uint8Array or ArrayBuffer. */
   publish(type: string, data?: unknown, options?: PublishOptions): void;
+  /** Publishes a received or parsed event with its id, time, attributes and `bytes` unchanged. */
+  publish(event: Event, options?: DeliveryOptions): void;
 
   /**
    * Publishes an event and waits until Redis has it. Fulfilled with the number of connections and groups that got it, or
    * -1 if that is unknown, or DUPLICATE; rejected if the event was dropped.
    */
   publishConfirmed(type: string, data?: unknown, options?: PublishOptions): Promise<number>;
+  publishConfirmed(event: Event, options?: DeliveryOptions): Promise<number>;
 
   /** `for await (const event of bus.subscribe('task.*'))` */
   subscribe(pattern: string, options?: SubscribeOptions): Subscription;
@@ -318,6 +358,13 @@ export class Bus {
   /** Fulfilled with the number of events removed. */
   purgeGroup(type: string, group: string): Promise<number>;
   deleteGroup(type: string, group: string): Promise<number>;
+
+  /** The durable subscriptions and leaders that Redis stores, whether or not they are running. */
+  durables(): Promise<DurableStats[]>;
+  /** Deletes a checkpoint. Rejected with EVBUS_ENOENT if there is none, or EVBUS_EREMOTE while a process holds it. */
+  deleteDurable(name: string): Promise<void>;
+  /** The status of every connected bus. Waits for answers up to `wait`, by default the setting request.timeout. */
+  services(wait?: number): Promise<Services>;
 
   /** Waits until Redis is connected and has confirmed all subscriptions. Default: 5 seconds. */
   connected(timeout?: number): Promise<void>;

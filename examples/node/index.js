@@ -3,15 +3,28 @@ import { setImmediate } from 'node:timers/promises';
 import { inspect, types } from 'node:util';
 import { Answers } from './answers.js';
 import { closeBus } from './closing.js';
+import { toParts } from './envelope.js';
 import { letterHandle, readEvents } from './event.js';
 import { ERROR, toLog, WARNING } from './log.js';
-import { C, check, ECLOSED, EvbusError, takeText, text, toMs, toOptions, waitFor } from './native.js';
+import {
+  C,
+  check,
+  ECLOSED,
+  EvbusError,
+  LONGEST,
+  takeText,
+  text,
+  toMs,
+  toOptions,
+  waitFor,
+} from './native.js';
 import { openBus } from './open.js';
 import { sendEvent } from './outgoing.js';
 import { buses } from './owned.js';
 import { Subscription } from './subscription.js';
 import { traceHandler, tracePublish } from './tracing.js';
 
+export { fromEnvelope, toEnvelope } from './envelope.js';
 export { Event } from './event.js';
 export { EvbusError } from './native.js';
 export { RawJson } from './outgoing.js';
@@ -49,6 +62,9 @@ const resultOf = (answer) => Number(C.evbus_answer_result(answer));
 
 /** @param {bigint} answer */
 const isDone = (answer) => resultOf(answer) === 1;
+
+/** @param {bigint} answer */
+const jsonOf = (answer) => JSON.parse(C.evbus_answer_text(answer));
 
 /**
  * @param {string} pattern
@@ -121,14 +137,16 @@ export class Bus {
     return this.#handle;
   }
 
-  /** @type {Api['publish']} */
-  publish(type, data, options = {}) {
+  /** @param {Parameters<typeof toParts>} parts */
+  publish(...parts) {
+    const [type, data, options] = toParts(...parts);
     const { flags, fields } = splitFlags(options);
     this.#send(type, data, fields, (event) => check(C.evbus_publish_event(this.handle, event, flags)));
   }
 
-  /** @type {Api['publishConfirmed']} */
-  async publishConfirmed(type, data, options = {}) {
+  /** @param {Parameters<typeof toParts>} parts */
+  async publishConfirmed(...parts) {
+    const [type, data, options] = toParts(...parts);
     const { flags, fields } = splitFlags(options);
     return this.#send(type, data, fields, (event) =>
       this.#answers.ask('evbus_queue_publish', [event, flags], (answer) =>
@@ -218,9 +236,7 @@ export class Bus {
   /** @type {Api['groups']} */
   async groups(pattern) {
     const parameters = [pattern === undefined ? null : text('the pattern', pattern)];
-    return this.#answers.ask('evbus_queue_groups_json', parameters, (answer) =>
-      JSON.parse(C.evbus_answer_text(answer)),
-    );
+    return this.#answers.ask('evbus_queue_groups_json', parameters, jsonOf);
   }
 
   /** @type {Api['pauseGroup']} */
@@ -248,6 +264,21 @@ export class Bus {
     if (!Number.isSafeInteger(events))
       throw new RangeError(`the limit must be a whole number, not ${inspect(events)}`);
     return (await this.#changeGroup('limit', type, group, events)) === 1;
+  }
+
+  /** @type {Api['durables']} */
+  async durables() {
+    return this.#answers.ask('evbus_queue_durables_json', [], jsonOf);
+  }
+
+  /** @type {Api['deleteDurable']} */
+  async deleteDurable(name) {
+    await this.#answers.ask('evbus_queue_durable_delete', [text('the name', name)], () => undefined);
+  }
+
+  /** @type {Api['services']} */
+  async services(wait = -1) {
+    return this.#answers.ask('evbus_queue_services_json', [Math.min(toMs('wait', wait), LONGEST)], jsonOf);
   }
 
   /** @type {Api['connected']} */

@@ -60,6 +60,9 @@ int evbus_queue_group_resume(evbus_queue *queue, const char *type, const char *g
 int evbus_queue_group_purge(evbus_queue *queue, const char *type, const char *group, int64_t tag);
 int evbus_queue_group_delete(evbus_queue *queue, const char *type, const char *group, int64_t tag);
 int evbus_queue_group_limit(evbus_queue *queue, const char *type, const char *group, int64_t events, int64_t tag);
+int evbus_queue_durables_json(evbus_queue *queue, int64_t tag);
+int evbus_queue_durable_delete(evbus_queue *queue, const char *name, int64_t tag);
+int evbus_queue_services_json(evbus_queue *queue, int wait_ms, int64_t tag);
 int evbus_queue_close_bus(evbus_queue *queue, int timeout_ms, int64_t tag);
 int evbus_queue_log(evbus_queue *queue, int level, int64_t tag);
 int evbus_answer_error(const evbus_event *answer);
@@ -70,6 +73,8 @@ int evbus_answer_count(const evbus_event *answer);
 evbus_event *evbus_answer_at(const evbus_event *answer, int index);
 
 evbus_event *evbus_event_new(const char *type);
+evbus_event *evbus_event_from_json(const char *json, size_t length);
+char *evbus_event_to_json(const evbus_event *event);
 evbus_event *evbus_event_ref(evbus_event *event);
 void evbus_event_unref(evbus_event *event);
 int evbus_event_set_id(evbus_event *event, const char *id);

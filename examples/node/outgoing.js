@@ -31,8 +31,10 @@ const setters = {
   ttl: (event, value) => C.evbus_event_set_ttl(event, BigInt(toMs('ttl', value))),
   delay: (event, value) => C.evbus_event_set_delay(event, BigInt(toMs('delay', value))),
   attributes(event, values) {
-    for (const [name, value] of Object.entries(values))
-      check(C.evbus_event_set_attr_json(event, text('an attribute', name), JSON.stringify(value)));
+    for (const [name, value] of Object.entries(values)) {
+      const json = value instanceof RawJson ? value.bytes.toString() : JSON.stringify(value);
+      check(C.evbus_event_set_attr_json(event, text('an attribute', name), json));
+    }
   },
   cause(event, { correlation, attributes: { traceparent, tracestate } }) {
     check(setters.correlation(event, correlation));

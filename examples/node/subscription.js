@@ -30,7 +30,7 @@ import { Queue, taken } from './queue.js';
 /** How long events may follow each other before timers and sockets have their turn, in milliseconds. */
 const PORTION = 10;
 
-const counters = ['delivered', 'failed', 'dropped', 'queued', 'peak', 'polled', 'leading'];
+const counters = ['delivered', 'failed', 'dropped', 'queued', 'peak', 'polled', 'leading', 'lag_ms'];
 
 /** @implements {Api} */
 export class Subscription {

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { afterEach, before, test } from 'node:test';
 import { setTimeout } from 'node:timers/promises';
-import { Bus, RawJson } from '../index.js';
+import { Bus, fromEnvelope, RawJson, toEnvelope } from '../index.js';
 import { until } from './helpers.js';
 import { Redis } from './redis.js';
 
@@ -203,4 +203,42 @@ test('a durable subscription with keys repeats nothing after close()', async () 
   await closed;
   const [next] = await collect(await open('second'), 'entry.*', 1, { durable: 'ledger' });
   assert.deepEqual([...started, next.data], [0, 2, 1, 3]);
+});
+
+test('an envelope is published and forwarded unchanged', async () => {
+  const [relay, office] = [await open('relay'), await open('office')];
+  const events = [];
+  await office.on('stored', (event) => events.push(event)).ready();
+  const large = new RawJson('12345678901234567890');
+  const fields = { source: 'shop', ttl: 60_000, attributes: { large, text: '7' } };
+  for (const data of [undefined, null, large, Buffer.alloc(0), Buffer.of(0, 255)]) {
+    const envelope = toEnvelope('stored', data, fields);
+    assert.match(envelope, /"attrs":{"large":12345678901234567890,"text":"7"}/);
+    await relay.publishConfirmed(fromEnvelope(envelope));
+    relay.publish(fromEnvelope(Buffer.from(envelope)), { noHistory: true });
+    await until(() => events.length === 2);
+    for (const event of events.splice(0)) {
+      assert.deepEqual(event.bytes, data === null ? Buffer.from('null') : (data?.bytes ?? data));
+      assert.equal(toEnvelope(event), envelope);
+    }
+  }
+  assert.throws(() => toEnvelope('a', 1, { delay: 1000 }), /cannot hold delay/);
+  assert.throws(() => toEnvelope('a', new RawJson('1,"b":2')), SyntaxError);
+  assert.throws(() => fromEnvelope(''), { code: 'EVBUS_EPARSE' });
+});
+
+test('services and durables are listed, and a stopped durable is deleted', async () => {
+  const bus = await open('shop', { 'key.prefix': 'fleet:' });
+  const audit = bus.on('order.*', () => {}, { durable: 'audit' });
+  await audit.ready();
+  assert.equal(audit.stats().lag_ms, 0);
+  const { services } = await bus.services();
+  assert.deepEqual([services.length, services[0].name], [1, 'shop']);
+  const [{ kind, name, holder }] = await bus.durables();
+  assert.deepEqual([kind, name, holder], ['durable', 'audit', bus.node]);
+  await assert.rejects(bus.deleteDurable('audit'), { code: 'EVBUS_EREMOTE' });
+  audit.close();
+  await until(async () => (await bus.durables())[0].holder === null);
+  await bus.deleteDurable('audit');
+  await assert.rejects(bus.deleteDurable('audit'), { code: 'EVBUS_ENOENT' });
 });

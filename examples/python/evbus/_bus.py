@@ -277,6 +277,22 @@ class Bus:
         """A consumer group of this type or pattern, to pause, resume, purge, delete or limit."""
         return Group(lambda: self.handle, type, name)
 
+    def durables(self) -> Answer[List[Dict[str, Any]]]:
+        """The durable subscriptions and leaders that Redis stores; see evbus_durables_json(3)."""
+        return ask(as_objects, api.evbus_durables_json_async, self.handle)
+
+    def delete_durable(self, name: str) -> Answer[None]:
+        """Delete a checkpoint. It fails with ENOENT if there is none, and with EREMOTE while a process holds it."""
+        return ask(as_none, api.evbus_durable_delete_async, self.handle, name)
+
+    def services(self, wait: Optional[float] = None) -> Answer[Dict[str, Any]]:
+        """The status of every connected bus; see evbus_services_json(3).
+
+        Buses that have not answered after `wait` seconds (default: the setting request_timeout) are listed as silent.
+        """
+        wait_ms = -1 if wait is None else math.ceil(min(max(wait, 0) * 1000, _closing.LONGEST_MS))
+        return ask(json.loads, api.evbus_services_json_async, self.handle, wait_ms)
+
     def flush(self, timeout: Optional[float] = None) -> None:
         """Wait until Redis has accepted or refused all that was published before."""
         patient(timeout, lib.evbus_flush, self.handle)

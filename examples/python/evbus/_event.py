@@ -141,6 +141,7 @@ class Event:
         return cls.received(api.evbus_event_from_json(text, len(text)))
 
     def to_json(self) -> str:
+        """The envelope. An unpublished event has an id and a time only if you set them, so do that for an outbox."""
         return str(api.evbus_event_to_json(self.handle))
 
     @_cached

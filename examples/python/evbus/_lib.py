@@ -290,6 +290,9 @@ PRIVATE_FUNCTIONS: Dict[str, Tuple[Any, ...]] = {
     "evbus_group_purge_async": (c_int, c_void_p, String, String, DONE_FN, c_void_p),
     "evbus_group_delete_async": (c_int, c_void_p, String, String, DONE_FN, c_void_p),
     "evbus_group_limit_async": (c_int, c_void_p, String, String, c_int64, DONE_FN, c_void_p),
+    "evbus_durables_json_async": (c_int, c_void_p, TEXT_FN, c_void_p),
+    "evbus_durable_delete_async": (c_int, c_void_p, String, DONE_FN, c_void_p),
+    "evbus_services_json_async": (c_int, c_void_p, c_int, TEXT_FN, c_void_p),
 }
 
 

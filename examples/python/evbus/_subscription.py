@@ -16,7 +16,7 @@ from ._queue import BATCH, Queue
 
 S = TypeVar("S", bound="Subscription")
 
-STATISTICS = ("delivered", "failed", "dropped", "queued", "peak", "polled", "leading", "slow")
+STATISTICS = ("delivered", "failed", "dropped", "queued", "peak", "polled", "leading", "lag_ms", "slow")
 EXPLICIT = ("leader", "claim", "poll", "concurrency")  # options of a loop that need ack=explicit
 
 

@@ -1,5 +1,6 @@
 """Events between processes, through a redis-server that stops and comes back."""
 
+import asyncio
 import logging
 import subprocess
 import unittest
@@ -47,6 +48,27 @@ class Remote(WithRedis):
             subprocess.run([*client, "unpause"], check=True, capture_output=True)
         self.assertTrue(here.claim("later"))  # so the first claim is decided
         until(lambda: there.claim("key"))
+
+    def test_services_and_durables_are_listed_and_a_stopped_durable_is_deleted(self) -> None:
+        bus = self.open(bus_name="shop")
+        with bus.subscribe("order.*", print, durable="audit") as audit:
+            audit.wait(5)
+            self.assertEqual(audit.stats()["lag_ms"], 0)
+            self.assertEqual([one["name"] for one in bus.services().result(10)["services"]], ["shop"])
+            self.assertEqual(
+                [(one["name"], one["holder"]) for one in bus.durables().result(5)], [("audit", bus.node())]
+            )
+            with self.assertRaises(evbus.Error) as caught:
+                bus.delete_durable("audit").result(5)
+            self.assertEqual(caught.exception.code, evbus.Code.EREMOTE)
+        until(lambda: bus.durables().result(5)[0]["holder"] is None)
+
+        async def delete() -> None:
+            await bus.delete_durable("audit")
+            self.assertEqual(await bus.durables(), [])
+            self.assertTrue((await bus.services(wait=5))["complete"])
+
+        asyncio.run(delete())
 
     def test_history(self) -> None:
         bus = self.open()

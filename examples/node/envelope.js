@@ -1,0 +1,63 @@
+// envelope.js - events as the JSON of evbus_protocol(7), and publishing them again.
+import { Event, readEvents } from './event.js';
+import { C, check, takeText } from './native.js';
+import { RawJson, sendEvent } from './outgoing.js';
+
+/** @typedef {import('./evbus.js').PublishOptions} Options */
+
+/**
+ * The arguments (type, data, options) as they are, or their equivalent for (event, options).
+ * @param {string | import('./evbus.js').Event} event
+ * @param {any} [second]
+ * @param {Options} [options]
+ * @returns {[string, unknown, Options]}
+ */
+export function toParts(event, second, options = {}) {
+  if (!(event instanceof Event)) return [/** @type {string} */ (event), second, options];
+  const { type, bytes, isJson, id, version, source, correlation, time, ttl, typedAttributes } = event;
+  // From their text, because decoding rounds large numbers.
+  const attributes = Object.fromEntries(
+    Object.entries(event.attributes).map(([name, text]) => [
+      name,
+      typedAttributes[name] === text ? text : new RawJson(text),
+    ]),
+  );
+  const fields = { id, version, source: source || undefined, correlation, time, ttl, attributes };
+  return [
+    type,
+    bytes && isJson ? new RawJson(/** @type {Uint8Array} */ (bytes)) : bytes,
+    { ...fields, ...second },
+  ];
+}
+
+/**
+ * @template T
+ * @param {string | Uint8Array} envelope
+ * @param {(event: bigint) => T} read
+ */
+function parse(envelope, read) {
+  const bytes = Buffer.from(envelope);
+  const event = check(C.evbus_event_from_json(bytes.length > 0 ? bytes : '', bytes.length)); // never NULL
+  try {
+    return read(event);
+  } finally {
+    C.evbus_event_unref(event);
+  }
+}
+
+/** @param {bigint} event */
+const format = (event) => takeText(C.evbus_event_to_json(event));
+
+/** @param {Parameters<typeof toParts>} parts */
+export function toEnvelope(...parts) {
+  const [type, data, fields] = toParts(...parts);
+  if (fields.delay !== undefined || fields.due !== undefined)
+    throw new TypeError('an envelope cannot hold delay or due: pass them to publish()');
+  if (data instanceof RawJson) JSON.parse(data.bytes.toString()); // the library checks it only when publishing
+  return parse(sendEvent(type, data, fields, format), format); // parsing generates a missing id and time
+}
+
+/** @param {string | Uint8Array} envelope */
+export function fromEnvelope(envelope) {
+  return parse(envelope, (event) => readEvents(BigUint64Array.of(event), 1)[0]);
+}
