@@ -2,6 +2,7 @@
 #include "harness/bus.h"
 #include "harness/cluster.h"
 #include "harness/program.h"
+#include "harness/sentinel.h"
 #include "harness/suite.h"
 #include "harness/until.h"
 #include <jansson.h>
@@ -97,6 +98,7 @@ static void check_topology(const char *url, const char *sharding)
     expect_json(list, "services/1/subscriptions/0/handled/", "2");
     expect_json(list, "services/2/publishes/",
                 "[{\"type\":\"order.created\",\"count\":3},{\"type\":\"order.paid\",\"count\":2}]");
+    expect_json(list, "services/2/published/", "5");
     expect_json(list, "services/2/retention/history.ttl/", "\"24h\"");
     ck_assert_uint_eq(json_array_size(at(list, "guests/")), 1);
     expect_json(list, "guests/0/retention/", "{}");
@@ -129,6 +131,17 @@ START_TEST(lists_a_cluster_with_and_without_sharding)
     check_topology(cluster.url, "yes");
     check_topology(cluster.url, "no");
     cluster_free(&cluster);
+}
+END_TEST
+
+START_TEST(lists_a_master_behind_sentinels)
+{
+    struct sentinels all;
+    char url[200];
+    sentinels_start(&all, NULL);
+    snprintf(url, sizeof url, "redis-sentinel://127.0.0.1:%d/mymaster", all.watch[0]->port);
+    check_topology(url, "yes");
+    sentinels_end(&all);
 }
 END_TEST
 
@@ -340,6 +353,7 @@ int main(int argc, char **argv)
 #define ADD(test) suite_add(suite, #test, test, 60)
     ADD(lists_a_standalone_server);
     ADD(lists_a_cluster_with_and_without_sharding);
+    ADD(lists_a_master_behind_sentinels);
     ADD(blocked_loop_is_silent);
     ADD(refused_status_channel_does_not_degrade);
     ADD(simultaneous_requesters_get_complete_lists);

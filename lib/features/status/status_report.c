@@ -260,7 +260,9 @@ void evb_status_report(struct evbus *bus, struct evb_buf *out)
     put_text(out, "mode", evbus_mode_name(atomic_load(&bus->mode)));
     put_text(out, "role", evb_config_text(bus->config, EVB_CFG_BUS_ROLE));
     put_number(out, "uptime_ms", evb_clock_mono_ms() - bus->opened_ms);
-    put_number(out, "published", evb_metrics_read(&bus->metrics, EVB_COUNT_published_redis));
+    put_number(out, "published",
+               evb_metrics_read(&bus->metrics, EVB_COUNT_published_local) +
+                   evb_metrics_read(&bus->metrics, EVB_COUNT_published_redis_only));
     put_number(out, "received", evb_metrics_read(&bus->metrics, EVB_COUNT_received));
     evb_buf_printf(out, ",\"outbox\":{\"max_events\":%lld", (long long)bus->account.max_events);
     put_number(out, "max_bytes", bus->account.max_bytes);

@@ -73,6 +73,15 @@ START_TEST(durables_can_be_listed_and_deleted)
 }
 END_TEST
 
+START_TEST(services_are_listed)
+{
+    char *list = evbus_services_json(shop, suite_patience(10 * SECOND_MS));
+    ck_assert_msg(list, "%s", evbus_last_error());
+    ck_assert_msg(strstr(list, "\"complete\":true") && strstr(list, "\"order.>\""), "%s", list);
+    evbus_string_free(list);
+}
+END_TEST
+
 START_TEST(an_outage)
 {
     publish(3);
@@ -354,6 +363,7 @@ int main(int argc, char **argv)
     TCase *tests = tcase_create("inside");
     tcase_set_timeout(tests, 60);
     tcase_add_checked_fixture(tests, setup, teardown);
+    tcase_add_test(tests, services_are_listed);
     tcase_add_test(tests, an_outage);
     tcase_add_test(tests, an_outage_that_is_too_long);
     tcase_add_test(tests, a_network_that_is_cut);
