@@ -30,7 +30,7 @@ SRC := $(addprefix lib/base/, ascii.c err.c alloc.c pool.c clock.c fork.c ending
 		group.c) \
 	$(addprefix lib/features/admin/, admin.c admin_control.c admin_dead.c admin_groups.c \
 		admin_holder.c admin_durables.c) \
-	$(addprefix lib/features/status/, status_parse.c status_report.c status_list.c status.c) \
+	$(addprefix lib/features/status/, status_state.c status_parse.c status_report.c status_list.c status.c) \
 	$(addprefix lib/features/, http_server.c http.c later.c queue_answer.c queue_log.c)
 # A new feature needs no row above unless another one uses it.
 SRC += $(filter-out $(SRC),$(wildcard lib/features/*.c lib/features/*/*.c))

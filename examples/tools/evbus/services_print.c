@@ -4,7 +4,12 @@
 #include "table.h"
 #include <string.h>
 
-enum { LAGGING_MS = 1000 };
+enum { LAGGING_MS = 1000, LAGGING_EVENTS = 1000 };
+
+static bool is_lagging(long long backlog, long long lag_ms)
+{
+    return backlog >= LAGGING_EVENTS || lag_ms >= LAGGING_MS;
+}
 
 static const char *text_of(json_t *object, const char *key)
 {
@@ -67,7 +72,7 @@ static void add_state(json_t *row, json_t *service)
     } states[] = {{"silent", !is_true(service, "answered")},
                   {"degraded", !strcmp(text_of(service, "mode"), "degraded")},
                   {"slow", all.slow},
-                  {"lagging", !all.slow && all.lag_ms >= LAGGING_MS},
+                  {"lagging", !all.slow && is_lagging(all.backlog, all.lag_ms)},
                   {"lost events", number_of(lost, "events") > 0},
                   {"gaps", number_of(lost, "gaps") > 0}};
     bool ok = true;
@@ -186,10 +191,8 @@ static void add_subscription(json_t *row, json_t *sub)
     table_add_cell(row, "%lld", number_of(sub, "handled"));
     table_add_cell(row, "%lld", number_of(sub, "failed"));
     table_add_cell(row, "%lld", number_of(sub, "dropped"));
-    table_add_cell(row, "%s",
-                   is_true(sub, "slow")                     ? "slow"
-                   : number_of(sub, "lag_ms") >= LAGGING_MS ? "lagging"
-                                                            : "ok");
+    bool lagging = is_lagging(number_of(sub, "backlog"), number_of(sub, "lag_ms"));
+    table_add_cell(row, "%s", is_true(sub, "slow") ? "slow" : lagging ? "lagging" : "ok");
     if (json_object_get(sub, "leading"))
         extend_cell(row, is_true(sub, "leading") ? "leading" : "standby");
 }

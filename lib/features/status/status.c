@@ -5,10 +5,13 @@
  * floods the channel cannot crowd out the others. Replies go out in rounds with a pause after each,
  * which bounds their rate and their share of the loop's time.
  */
-#include "features/status/status.h"
 #include "base/alloc.h"
 #include "base/clock.h"
 #include "base/err.h"
+#include "features/status/status_list.h"
+#include "features/status/status_parse.h"
+#include "features/status/status_report.h"
+#include "features/status/status_state.h"
 
 enum {
     ROUND_REPLIES = 4,

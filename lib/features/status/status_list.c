@@ -6,12 +6,15 @@
  * answer. The list is read before the request and again before the end. A bus is reported as silent
  * only if it is on both, so one that connects or leaves meanwhile is not.
  */
+#include "features/status/status_list.h"
 #include "base/alloc.h"
 #include "base/err.h"
 #include "base/json.h"
 #include "base/json_path.h"
 #include "features/admin/admin.h"
-#include "features/status/status.h"
+#include "features/status/status_parse.h"
+#include "features/status/status_report.h"
+#include "features/status/status_state.h"
 #include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>

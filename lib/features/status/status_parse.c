@@ -2,8 +2,10 @@
  * status_parse.c - validates a status report from another process. It is copied member by member,
  * so that no report can make the list unreadable for a JSON parser. Pure; any thread.
  */
+#include "features/status/status_parse.h"
 #include "base/json.h"
-#include "features/status/status.h"
+#include "base/list.h"
+#include "event/event.h"
 
 enum { TEXT_BYTES = 2048, NUMBER_DIGITS = 18 };
 

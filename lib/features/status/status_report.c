@@ -1,9 +1,10 @@
 /* status_report.c - writes the status report of this bus. Loop only. */
+#include "features/status/status_report.h"
 #include "base/alloc.h"
 #include "base/clock.h"
 #include "base/json.h"
 #include "features/group/group_state.h"
-#include "features/status/status.h"
+#include "features/status/status_parse.h"
 #include <stdlib.h>
 #include <unistd.h>
 

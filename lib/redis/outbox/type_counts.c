@@ -1,4 +1,4 @@
-/* type_counts.c - events sent, by type. One lookup for each run of a type. Loop only. */
+/* type_counts.c - events sent, by type. Loop only. */
 #include "redis/outbox/type_counts.h"
 #include "base/alloc.h"
 
@@ -19,12 +19,24 @@ static struct evb_type_count *find_or_add(struct evb_type_counts *counts, struct
     return type;
 }
 
+/* Hashes only the last 16 bytes: the map's hash function costs too much for each event. */
+static size_t cache_index(struct evb_text channel)
+{
+    uint64_t words[2];
+    if (channel.length < sizeof words)
+        return (channel.length ^ (unsigned char)channel.ptr[channel.length - 1]) %
+               (1 << EVB_TYPE_CACHE_BITS);
+    memcpy(words, channel.ptr + channel.length - sizeof words, sizeof words);
+    const uint64_t golden = UINT64_C(0x9e3779b97f4a7c15);
+    return (size_t)((words[0] * golden + (words[1] ^ words[1] >> 32)) * golden >>
+                    (64 - EVB_TYPE_CACHE_BITS));
+}
+
 void evb_type_counts_add(struct evb_type_counts *counts, struct evb_item *const items[],
                          size_t count)
 {
     if (items[0]->direct || items[0]->past)
         return;
-    struct evb_type_count *type = counts->last;
     size_t i = 0;
     while (i < count && items[i]->seq <= counts->seq)
         i++;
@@ -32,13 +44,13 @@ void evb_type_counts_add(struct evb_type_counts *counts, struct evb_item *const 
         counts->seq = evb_item_last_seq(items[count - 1]);
     for (; i < count; i++) {
         struct evb_text channel = items[i]->channel;
-        if (!type || type->length != channel.length ||
-            !evb_same(type->channel, channel.ptr, channel.length))
-            type = find_or_add(counts, channel);
-        if (type)
-            type->events += evb_item_events(items[i]);
+        struct evb_type_count **type = &counts->cache[cache_index(channel)];
+        if (!*type || (*type)->length != channel.length ||
+            memcmp((*type)->channel, channel.ptr, channel.length) != 0)
+            *type = find_or_add(counts, channel);
+        if (*type)
+            (*type)->events += evb_item_events(items[i]);
     }
-    counts->last = type;
 }
 
 void evb_type_counts_fini(struct evb_type_counts *counts)

@@ -4,7 +4,7 @@
 #include "base/map.h"
 #include "redis/outbox/item.h"
 
-enum { EVB_COUNTED_TYPES = 256 };
+enum { EVB_COUNTED_TYPES = 256, EVB_TYPE_CACHE_BITS = 7 };
 
 struct evb_type_count {
     int64_t events;
@@ -12,11 +12,11 @@ struct evb_type_count {
     char channel[]; /* not terminated */
 };
 
-struct evb_type_counts {         /* zeroed is empty */
-    struct evb_map map;          /* channel -> struct evb_type_count, owned */
-    struct evb_type_count *last; /* borrowed: the type that was counted last, or NULL */
-    uint64_t seq;                /* the highest sequence number counted */
-    bool overflowed;             /* at least one type is missing */
+struct evb_type_counts { /* zeroed is empty */
+    struct evb_map map;  /* channel -> struct evb_type_count, owned */
+    uint64_t seq;        /* the highest sequence number counted */
+    bool overflowed;     /* at least one type is missing */
+    struct evb_type_count *cache[1 << EVB_TYPE_CACHE_BITS]; /* borrowed from `map`, or NULL */
 };
 
 /* Counts the events of one command. Replies, resent events and the events of an earlier process

@@ -1,5 +1,7 @@
 /* test_status.c - status requests and reports: limits, bad input and races. */
-#include "features/status/status.h"
+#include "features/status/status_parse.h"
+#include "features/status/status_report.h"
+#include "features/status/status_state.h"
 #include "fixtures/bus.h"
 #include <jansson.h>
 
@@ -21,6 +23,7 @@ static void on_text(const char *text, int error, void *user)
 static void begin(void)
 {
     setup();
+    story[0] = '\0';
     bus = open_on(1, "history.enabled", "no", "bus.name", "self", NULL);
     await_mode(EVBUS_MODE_HYBRID);
 }
@@ -57,9 +60,13 @@ static bool has_replied_to_peer(void *unused)
 
 START_TEST(replies_only_to_the_inbox_of_a_node)
 {
-    static const char *const bad[] = {
-        "",          "status? ",          "status? groups",          "fence:1",
-        "{\"a\":1}", "status? " PEER "0", "status? 0123456789ABCDEF"};
+    static const char *const bad[] = {"",
+                                      "status? ",
+                                      "status? groups",
+                                      "fence:1",
+                                      "{\"a\":1}",
+                                      "status? 0123456789abcdef0",
+                                      "status? 0123456789ABCDEF"};
     int before = scripted_count(server, "PUBLISH");
     for (size_t i = 0; i < EVB_COUNT(bad); i++)
         send_to(CHANNEL, bad[i]);

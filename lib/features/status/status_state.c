@@ -1,0 +1,17 @@
+/* status_state.c - what the requester and the responder of status requests share. */
+#include "features/status/status_state.h"
+
+struct evb_status *evb_status_of(const struct evbus *bus)
+{
+    return bus->part[EVB_PART_status];
+}
+
+const char *evb_status_publish_command(const struct evbus *bus)
+{
+    return bus->sharded ? "SPUBLISH" : "PUBLISH";
+}
+
+size_t evb_status_inbox_prefix(const struct evbus *bus)
+{
+    return strlen(bus->partition->inbox) - EVB_NODE_LENGTH;
+}
