@@ -524,6 +524,36 @@ const asksNoOtherHost = () => equal([...hosts], [`127.0.0.1:${port}`]);
 
 // ---- all ----
 
+// The browser has no event yet when its gateway dies, and the history, which is this step's own, is empty.
+async function eventSourceResumes() {
+    const own = ['--set', 'key.prefix=sse:', '--set', 'channel.prefix=sse:events:'];
+    const send = (number) => publish('shop', `n.${number}`, number, ...own);
+    const other = await freePort();
+    const tab = await browser.newPage();
+    let streams = await startGateway(other, ...own);
+    await tab.goto(`http://127.0.0.1:${other}/health/live`);
+    const network = await tab.context().newCDPSession(tab);
+    let hasData = false;
+    await network.send('Network.enable');
+    network.on('Network.dataReceived', () => { hasData = true; });
+    await tab.evaluate(() => {
+        const source = new window.EventSource('/events?type=n.*');
+        window.seen = [];
+        source.onmessage = ({ data }) => window.seen.push(JSON.parse(data).data);
+        source.addEventListener('gap', () => window.seen.push('gap'));
+    });
+    await until('the stream has sent its id', () => hasData);
+    await kill(streams);
+    send(1);
+    streams = await startGateway(other, ...own);
+    await until('the missed event arrives', () => tab.evaluate(() => window.seen.length > 0));
+    send(2);
+    await until('the next event arrives', () => tab.evaluate(() => window.seen.length > 1));
+    equal(await tab.evaluate(() => window.seen.join()), '1,2');
+    await tab.close();
+    await kill(streams);
+}
+
 function findBrowser() {
     const names = ['chromium', 'chromium-browser', 'google-chrome'];
     const places = process.env.PATH.split(delimiter).flatMap((path) => names.map((name) => join(path, name)));
@@ -545,7 +575,8 @@ const port = await freePort();
 const redisPort = await freePort();
 const redisUrl = `redis://127.0.0.1:${redisPort}`;
 process.env.EVBUS_REDIS_URL = redisUrl;
-const steps = [isHealthy, publishesByKeyboard, showsMarkupAsText, filters, pauses, showsTheWay, searchesFurther,
+const steps = [eventSourceResumes,
+    isHealthy, publishesByKeyboard, showsMarkupAsText, filters, pauses, showsTheWay, searchesFurther,
     staysAtTheSearch, leavesTheWheelToThePage, answersTheOperatorsQuestions, keepsFocusAndDetails,
     settlesDeadLetters, controlsGroups, cancelsAndRemoves, limitsTokens, sharesQueries, tellsOfAnOutage, isQuiet,
     comesBackByItself, tellsWhatIsLost, asksForAToken, worksUnderASubPath, asksNoOtherHost];
