@@ -6,7 +6,7 @@
 #include <string.h>
 
 enum {
-    LETTERS_MAX = 2000, /* per request, so that it ends before its timeout */
+    BATCH_MS = 3000, /* so that the request ends before its timeout */
     LETTERS_IN_FLIGHT = 16
 };
 
@@ -154,7 +154,8 @@ struct batch {
     struct selection selection; /* points into the body */
     evbus_list *letters;        /* owned */
     int left;                   /* letters that have not been examined */
-    int started, in_flight, done, failed;
+    int64_t end_ms;
+    int in_flight, done, failed;
     int error; /* the first one */
     char reason[sizeof((struct job *)0)->reason];
 };
@@ -200,12 +201,11 @@ static bool is_selected(const struct batch *batch, const struct request *request
 static void batch_continue(struct batch *batch)
 {
     struct request *request = batch->link.owner;
-    while (request && batch->left > 0 && batch->started < LETTERS_MAX &&
+    while (request && batch->left > 0 && now_ms() < batch->end_ms && !request->gateway->ending &&
            batch->in_flight < LETTERS_IN_FLIGHT) {
         const evbus_event *letter = evbus_list_at(batch->letters, --batch->left);
         if (!is_selected(batch, request, letter))
             continue;
-        batch->started++;
         struct job *job = job_new(request->gateway, batch, on_letter);
         if (!job)
             batch_fail(batch, EVBUS_ENOMEM, "out of memory");
@@ -237,6 +237,7 @@ static void on_letters(struct job *job)
         batch_fail(batch, job->error, job->reason);
     else
         batch->left = evbus_list_count(job->list);
+    batch->end_ms = now_ms() + BATCH_MS;
     batch->letters = job->list;
     job->list = NULL;
     job_free(job);

@@ -274,7 +274,7 @@ async function answersTheOperatorsQuestions() {
     await view('fleet');
     await shows('#verdict.good', 'Healthy: 6 services connected');
     services.audit.kill('SIGSTOP');
-    await shows('#verdict:not(.good)', '1 service not responding');
+    await shows('#verdict:not(.good)', '1 service not responding: audit (');
     publish('shop', 'mail.send', 1, '--count', '100');
     publish('shop', 'invoice.due', { error: '<img src=x> is no card' }, '--count', '3');
     await shows('#findings', /\d\d events lost by 1 service: mailer/);
@@ -302,7 +302,7 @@ async function keepsFocusAndDetails() {
     await page.keyboard.press('Enter');
     await shows('#services .details', 'page.viewed');
     services.audit.kill('SIGCONT');
-    await shows('#services tr', /^audit/);
+    await shows('#services tr', /^audit.*OK/);
     await shows('#services .details', 'page.viewed');
     equal(await page.evaluate(() => document.activeElement.textContent), 'shop');
 }

@@ -47,6 +47,7 @@ int main(int argc, char **argv)
         for (int i = 1; i + 2 < argc; i += 3)
             if (strcmp(argv[i], "publish") == 0)
                 evbus_publish(bus, argv[i + 1], argv[i + 2]);
+    evbus_close(bus, 5000);
     evbus_free(bus);
     evbus_config_free(config);
     return rc < 0;

@@ -21,14 +21,16 @@ export const backlogOf = (service) =>
     Math.max(0, ...service.subscriptions.filter((one) => one.kind !== 'group').map((one) => one.backlog));
 
 export function nameOf(node) {
-    const service = answering().find((one) => one.node === node);
-    return service ? `${service.name} (${service.host}, pid ${service.pid})` : `node ${node}`;
+    const service = allServices().find((one) => one.node === node);
+    return service?.name ? `${service.name} (${service.host}, pid ${service.pid})` : `node ${node}`;
 }
 
 // A guest, such as the command-line tool, is listed with the services, for it can lose events too.
 export const isGuest = (service) => service.role !== 'service';
 
-const SILENT = { name: '', subscriptions: [], publishes: [], lost: {}, outbox: {} };
+// A service that stops responding keeps the name that it last reported.
+const silent = (service, { name = '', host = '', pid = 0 } = {}) =>
+    ({ ...service, name, host, pid, subscriptions: [], publishes: [], lost: {}, outbox: {} });
 
 // ---- figures over time ----
 
@@ -56,9 +58,11 @@ function addRates(service, before) {
 
 const recorders = {
     services(data, old) {
-        const before = new Map(old?.services.filter((one) => one.answered).map((one) => [one.node, one]));
-        if (data)
-            data.services = [...data.services, ...data.guests ?? []].map((one) => ({ ...SILENT, ...one }));
+        const before = new Map(old?.services.map((one) => [one.node, one]));
+        if (data) {
+            data.services = [...data.services, ...data.guests ?? []]
+                .map((one) => (one.answered ? one : silent(one, before.get(one.node))));
+        }
         for (const service of answering()) {
             addRates(service, before.get(service.node));
             record(`service ${service.node}`, backlogOf(service));

@@ -118,7 +118,7 @@ export function showFleet() {
     say('services-count', fleet.services.data ? count(all.length) : '');
     patch('services', placeholder(fleet.services, rows.length, all.length ? 'No service matches.' : 'No services.'),
         table(rows, { name: 'services', rows: 25, key: (one) => one.node, details: serviceDetails, columns: [
-            ['Service', (one) => (one.answered ? [one.name || one.node, soft(`${one.host}, pid ${one.pid}`)]
+            ['Service', (one) => (one.name ? [one.name, soft(`${one.host}, pid ${one.pid}`)]
                 : `node ${one.node}`)],
             ['State', stateOf, 'wide bare'],
             ['Published', rate('published'), 'number'],

@@ -1,6 +1,6 @@
 // stored.js - the views Dead letters and Scheduled. Their lists are loaded only while they are shown.
 import { fleet, placeholder } from './fleet.js';
-import { ask, exact } from './gateway.js';
+import { ask, exact, Refusal } from './gateway.js';
 import { groupText } from './groups.js';
 import { byId, count, duration, make, plural, time } from './text.js';
 import { act, button, confirm, facts, groupBy, isOpen, link, matching, note, patch, post, render, report, soft, sum, table }
@@ -118,8 +118,10 @@ async function settleAll(verb, { type, group, dead }) {
         answer = await post(`dead/${verb}`, { type, group, until });
         done += answer.count;
     } while (answer.more && answer.count > 0);
-    const failed = answer.failed ? ` ${count(answer.failed)} failed: ${answer.error}` : '';
-    return `${past[verb]} ${plural(done, 'dead letter')} of ${text}.${failed}`;
+    const outcome = `${past[verb]} ${plural(done, 'dead letter')} of ${text}.`;
+    if (answer.failed)
+        throw new Refusal(200, `${plural(answer.failed, 'dead letter')} (${answer.error}). ${outcome}`);
+    return outcome;
 }
 
 function showDeadGroups(selected) {
@@ -127,21 +129,23 @@ function showDeadGroups(selected) {
     const rows = selected ? all.filter((one) => groupText(one) === groupText(selected)) : all;
     const action = (text, verb, one, className = '') =>
         button(text, `${text}: ${groupText(one)}`, () => act(() => settleAll(verb, one)), className);
-    patch('dead-groups', selected && make('p', { className: 'remark' }, `Only ${groupText(selected)}. `,
-        link('dead', `Show all groups (${plural(sum(all, (one) => one.dead), 'dead letter')})`)),
-    table(rows, { name: 'dead groups', rows: 10, key: groupText, columns: [
+    const back = selected && make('p', { className: 'remark' }, `Only ${groupText(selected)}. `,
+        link('dead', `Show all groups (${plural(sum(all, (one) => one.dead), 'dead letter')})`));
+    const list = table(rows, { name: 'dead groups', rows: 5, key: groupText, columns: [
         ['Group', (one) => [link('dead', one.group, { type: one.type, group: one.group }), soft(one.type)]],
         ['Dead letters', (one) => count(one.dead), 'number'],
         ['Actions', (one) => [action('Retry all', 'retry', one), action('Drop all', 'drop', one, 'danger')], 'actions'],
-    ] }));
+    ] });
+    patch('dead-groups', list && make('h2', {}, 'By group'), back, list);
 }
 
 function showReasons(letters) {
     const reasons = [...groupBy(letters, reasonOf)].sort((a, b) => b[1].length - a[1].length);
-    patch('dead-reasons', table(reasons.slice(0, 5), { name: 'reasons', key: ([reason]) => reason, columns: [
-        ['Most frequent reasons', ([reason]) => shorten(reason)],
+    const list = table(reasons.slice(0, 5), { name: 'reasons', key: ([reason]) => reason, columns: [
+        ['Reason', ([reason]) => shorten(reason)],
         [`Of the newest ${count(letters.length)}`, ([, all]) => count(all.length), 'number'],
-    ] }));
+    ] });
+    patch('dead-reasons', list && make('h2', {}, 'Most frequent reasons'), list);
 }
 
 export function showDead(parameters) {

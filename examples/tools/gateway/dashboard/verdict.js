@@ -1,6 +1,6 @@
 // verdict.js - the state of the whole fleet in one line, and the findings behind it. It is "healthy" only if
 // everything could be checked.
-import { allServices, answering, fleet, isGuest, isSlow, LAG_MS, pointsOf } from './fleet.js';
+import { allServices, answering, fleet, isGuest, isSlow, LAG_MS, nameOf, pointsOf } from './fleet.js';
 import { gatewayMode } from './status.js';
 import { byId, count, duration, make, plural } from './text.js';
 import { badge, groupBy, keyed, link, patch, some, sum } from './view.js';
@@ -22,9 +22,11 @@ const services = (number) => plural(number, 'service');
 const groups = (number) => plural(number, 'group');
 
 function retentionConflicts() {
-    const settings = answering().flatMap((one) => Object.entries(one.retention));
-    return [...groupBy(settings, ([name]) => name)]
-        .map(([name, all]) => ({ name, values: [...new Set(all.map(([, value]) => value))] }))
+    const settings = answering().flatMap((one) =>
+        Object.entries(one.retention).map(([name, value]) => ({ name, value, service: one.name })));
+    const describe = ([value, all]) => `${value} in ${some(all.map((one) => one.service), 1)}`;
+    return [...groupBy(settings, (one) => one.name)]
+        .map(([name, all]) => ({ name, values: [...groupBy(all, (one) => one.value)].map(describe) }))
         .filter(({ values }) => values.length > 1);
 }
 
@@ -93,7 +95,7 @@ function unknowns() {
     const unknown = (title, detail, view = 'fleet') => ({ level: 'unknown', view, title, detail });
     return [
         finding('unknown', 'fleet', allServices().filter((one) => !one.answered), (n) => `${services(n)} not responding`,
-            (one) => `node ${one.node}`),
+            (one) => nameOf(one.node)),
         data && !data.complete && unknown('The list of services may be incomplete', data.note ?? ''),
         data?.limited && unknown('The token covers only some event types', 'Other services are not shown.'),
         ...Object.entries(fleet).map(([name, { error }]) =>
@@ -117,8 +119,9 @@ function verdict(isCut) {
     }
     if (Object.values(fleet).some((one) => !one.data))
         return { level: '', title: 'Checking the fleet …', findings };
+    const connected = answering().filter((one) => !isGuest(one)).length;
     return { level: 'good', findings,
-        title: `Healthy: ${services(answering().filter((one) => !isGuest(one)).length)} connected, none is slow or has lost events` };
+        title: `Healthy: ${services(connected)} connected, none is slow or has lost events` };
 }
 
 const labels = { bad: 'Problem', warn: 'Warning', unknown: 'Unknown' };

@@ -168,6 +168,8 @@ export function matching(items, id, text) {
 // Resolves to whether the operator agreed.
 export function confirm(title, detail, verb) {
     const dialog = byId('confirm');
+    if (dialog.open) // one answer must not confirm two actions
+        return Promise.resolve(false);
     say('confirm-title', title);
     say('confirm-detail', detail);
     say('confirm-yes', verb);
