@@ -1,363 +1,240 @@
-/* it_services.c - status reports through real servers: the library's list, the tool, doctor. */
-#include "harness/bus.h"
-#include "harness/cluster.h"
+/* it_services.c - services that had another bus before, with their own settings: their probes,
+ * metrics and dashboards go on. */
+#include "harness/http.h"
 #include "harness/program.h"
-#include "harness/sentinel.h"
+#include "harness/server.h"
 #include "harness/suite.h"
 #include "harness/until.h"
-#include <jansson.h>
+#include <signal.h>
+#include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/resource.h>
 
-enum { SOON = 10000, SILENT_MS = 1000, FLEET = 200 };
+enum { SOON = 10000, PODS = 3 };
 
 static struct server *server;
-static atomic_int handled, entered, released;
 
-static evbus *connected(evbus *bus)
+static void setup(void)
 {
-    expect_connected(bus, SOON);
-    return bus;
+    server = server_plan(true, NULL);
+    server_run(server);
 }
 
-#define SERVICE(name, ...) connected(server_bus(server, "bus.name", name, __VA_ARGS__))
-
-static json_t *list_of(evbus *bus, int wait_ms)
+static void teardown(void)
 {
-    char *text = evbus_services_json(bus, wait_ms);
-    ck_assert_msg(text, "%s", evbus_last_error());
-    json_t *list = json_loads(text, JSON_REJECT_DUPLICATES, NULL);
-    ck_assert_msg(list, "%s", text);
-    evbus_string_free(text);
-    return list;
+    server_free(server);
 }
 
-/* Fails if the call takes its whole time: no bus that receives the request is silent. */
-static json_t *quick_list_of(evbus *bus)
+static void set(const char *name, const char *format, ...)
 {
-    int wait_ms = suite_patience(SOON);
-    int64_t began_us = now_us();
-    json_t *list = list_of(bus, wait_ms);
-    ck_assert_int_lt((now_us() - began_us) / 1000, wait_ms / 2);
-    return list;
+    char value[300];
+    va_list args;
+    va_start(args, format);
+    vsnprintf(value, sizeof value, format, args);
+    va_end(args);
+    ck_assert_int_eq(setenv(name, value, 1), 0);
 }
 
-/* `path` has member names and indexes, each followed by a slash. */
-static json_t *at(json_t *json, const char *path)
+struct pod {
+    struct program *program;
+    int port;
+};
+
+static bool has(const struct pod *pod, const char *line, const char *part)
 {
-    for (const char *end; (end = strchr(path, '/')); path = end + 1) {
-        char name[64];
-        snprintf(name, sizeof name, "%.*s", (int)(end - path), path);
-        json = json_is_array(json) ? json_array_get(json, strtoul(name, NULL, 10))
-                                   : json_object_get(json, name);
+    char *answer = http_ask(pod->port, line);
+    bool found = strstr(answer, "200 OK") && strstr(answer, part);
+    free(answer);
+    return found;
+}
+
+static bool is_healthy(void *of)
+{
+    const struct pod *pod = of;
+    char *answer = http_ask(pod->port, "GET /health");
+    bool healthy = strstr(answer, "200 OK") && strstr(answer, "\"status\":\"healthy\"") &&
+                   strstr(answer, "\"connected\":true") && strstr(answer, "\"latency_ms\":") &&
+                   !strstr(answer, "\"latency_ms\":null");
+    free(answer);
+    return healthy;
+}
+
+static struct pod *leader; /* of the coordinators */
+
+static bool one_leads(void *coordinators)
+{
+    struct pod *all = coordinators;
+    int count = 0;
+    for (int i = 0; i < PODS; i++)
+        if (all[i].program && has(&all[i], "GET /health", "\"is_leader\":true")) {
+            leader = &all[i];
+            count++;
+        }
+    return count == 1;
+}
+
+static void schedule_tasks(char *database)
+{
+    char *argv[] = {
+        (char *)program_built("task_scheduler"), "gateway", database, "-r", "100", "-d", "1", NULL};
+    struct program *gateway = program_start(NULL, argv);
+    ck_assert_msg(program_end(gateway) == 0, "%s", gateway->err);
+    ck_assert_msg(strstr(gateway->out, "tasks: 100 created, 0 not scheduled\n"), "%s",
+                  gateway->out);
+    program_free(gateway);
+}
+
+static void set_redis_of(const char *prefix)
+{
+    char name[60];
+    const char *const rest[][2] = {{"HOST", "127.0.0.1"}, {"PASSWORD", ""}, {"DB", "0"}};
+    for (size_t i = 0; i < sizeof rest / sizeof rest[0]; i++) {
+        snprintf(name, sizeof name, "%s_REDIS_%s", prefix, rest[i][0]);
+        set(name, "%s", rest[i][1]);
     }
-    return json;
+    snprintf(name, sizeof name, "%s_REDIS_PORT", prefix);
+    set(name, "%d", server->port);
+    snprintf(name, sizeof name, "%s_WIRE_FORMAT", prefix);
+    set(name, "zkp");
 }
 
-static void expect_json(json_t *json, const char *path, const char *expected)
+/* Three coordinators and a gateway: one coordinator leads, GET /health tells which, and another one
+ * follows when it is killed. */
+START_TEST(scheduler)
 {
-    char *text = json_dumps(at(json, path), JSON_COMPACT | JSON_ENCODE_ANY);
-    ck_assert_msg(text && !strcmp(text, expected), "%s is %s, not %s", path, text ? text : "absent",
-                  expected);
-    free(text);
-}
+    static const char *const metrics[] = {
+        "zkp_events_published_total{",     "zkp_events_received_total{",
+        "zkp_events_errors_total{",        "zkp_redis_connection_status{",
+        "zkp_tasks_poll_triggered_total{", "zkp_task_assignment_latency_seconds_count{"};
+    struct pod coordinators[PODS];
+    char database[120];
+    char *argv[] = {(char *)program_built("task_scheduler"), "coordinator", database, NULL};
+    snprintf(database, sizeof database, "%s/tasks", suite_folder());
+    set_redis_of("COORDINATOR");
+    set_redis_of("API_GATEWAY");
+    set("COORDINATOR_LEASE_TTL", "2s");
+    set("COORDINATOR_LOG_LEVEL", "debug");
+    set("COORDINATOR_METRICS_PREFIX", "zkp");
+    set("COORDINATOR_METRICS_NAMES",
+        "zkp_redis_connection_status=connection_status "
+        "zkp_events_errors_total=publish_errors_total+subscribe_errors_total "
+        "zkp_tasks_poll_triggered_total=polls_total "
+        "zkp_task_assignment_latency_seconds=delivery_seconds");
+    for (int i = 0; i < PODS; i++) {
+        coordinators[i].port = server_free_port();
+        set("COORDINATOR_HTTP_LISTEN", "127.0.0.1:%d", coordinators[i].port);
+        coordinators[i].program = program_start(NULL, argv);
+        program_expect_err(coordinators[i].program, "Subscribed to events: task.created");
+        ck_assert_msg(until(is_healthy, &coordinators[i], SOON), "%s",
+                      coordinators[i].program->err);
+    }
+    ck_assert(until(one_leads, coordinators, SOON));
+    schedule_tasks(database);
+    program_expect_err(leader->program, "Event received: task.created");
+    for (size_t i = 0; i < sizeof metrics / sizeof metrics[0]; i++)
+        http_expect(leader->port, "GET /metrics", "200 OK", metrics[i]);
 
-static void subscribe(evbus *bus, const char *pattern, const char *options)
-{
-    evbus_sub *sub = bus_subscribe(bus, pattern, options, handle_count, &handled);
-    ck_assert_msg(evbus_sub_wait(sub, suite_patience(SOON)) == 0, "%s", evbus_last_error());
-}
-
-static void check_topology(const char *url, const char *sharding)
-{
-#define OPEN(name, ...)                                                                            \
-    connected(bus_with("redis.url", url, "cluster.sharding", sharding, "bus.name", name,           \
-                       "key.prefix", sharding[0] == 'y' ? "a[1]:" : "b:", __VA_ARGS__))
-    evbus *shop = OPEN("shop", "history.ttl", "1d", NULL), *billing = OPEN("billing", NULL);
-    evbus *off = OPEN("off", "status.enabled", "no", NULL);
-    evbus *tool = OPEN("tool", "bus.role", "observer", NULL);
-    evbus *guest = OPEN("guest", "bus.role", "guest", NULL);
-#undef OPEN
-    atomic_store(&handled, 0);
-    subscribe(billing, "order.paid", "group=invoices");
-    for (int i = 0; i < 5; i++)
-        bus_publish(shop, i % 2 ? "order.paid" : "order.created", "{\"card\":\"secret\"}");
-    ck_assert_int_eq(evbus_flush(shop, suite_patience(SOON)), 0);
-    expect_stat(billing, "group_acks", 2, SOON);
-
-    json_t *list = quick_list_of(tool);
-    expect_json(list, "complete/", "true");
-    ck_assert_uint_eq(json_array_size(at(list, "services/")), 3);
-    ck_assert_str_eq(json_string_value(at(list, "services/0/node/")), evbus_node(off));
-    expect_json(list, "services/0/answered/", "false");
-    expect_json(list, "services/1/name/", "\"billing\"");
-    expect_json(list, "services/1/subscriptions/0/kind/", "\"group\"");
-    expect_json(list, "services/1/subscriptions/0/name/", "\"invoices\"");
-    expect_json(list, "services/1/subscriptions/0/handled/", "2");
-    expect_json(list, "services/2/publishes/",
-                "[{\"type\":\"order.created\",\"count\":3},{\"type\":\"order.paid\",\"count\":2}]");
-    expect_json(list, "services/2/published/", "5");
-    expect_json(list, "services/2/retention/history.ttl/", "\"24h\"");
-    ck_assert_uint_eq(json_array_size(at(list, "guests/")), 1);
-    expect_json(list, "guests/0/retention/", "{}");
-    json_decref(list);
-
-    list = quick_list_of(off); /* a bus always includes itself */
-    expect_json(list, "services/1/name/", "\"off\"");
-    json_decref(list);
-    ck_assert_int_eq(evbus_stat(shop, "published_redis"), 5);
-    ck_assert_int_eq(evbus_stat(shop, "acked"), 5);
-    ck_assert_int_eq(evbus_stat(shop, "received") + evbus_stat(tool, "received"), 0);
-    ck_assert_int_eq(evbus_stat(shop, "decode_errors") + evbus_stat(tool, "decode_errors"), 0);
-    evbus *all[] = {shop, billing, off, tool, guest};
-    for (size_t i = 0; i < sizeof all / sizeof all[0]; i++)
-        bus_end(all[i]);
-}
-
-START_TEST(lists_a_standalone_server)
-{
-    server = server_start(NULL);
-    check_topology(server->url, server_sharding());
-    server_free(server);
+    program_signal(leader->program, SIGKILL);
+    program_end(leader->program);
+    program_free(leader->program);
+    leader->program = NULL;
+    ck_assert(until(one_leads, coordinators, SOON));
+    schedule_tasks(database);
+    for (int i = 0; i < PODS; i++) {
+        if (!coordinators[i].program)
+            continue;
+        program_signal(coordinators[i].program, SIGTERM);
+        ck_assert_msg(program_end(coordinators[i].program) == 0, "%s",
+                      coordinators[i].program->err);
+        program_free(coordinators[i].program);
+    }
 }
 END_TEST
 
-START_TEST(lists_a_cluster_with_and_without_sharding)
+static bool is_ready(void *pod)
 {
-    struct cluster cluster;
-    cluster_start(&cluster, 2, false);
-    check_topology(cluster.url, "yes");
-    check_topology(cluster.url, "no");
-    cluster_free(&cluster);
-}
-END_TEST
-
-START_TEST(lists_a_master_behind_sentinels)
-{
-    struct sentinels all;
-    char url[200];
-    sentinels_start(&all, NULL);
-    snprintf(url, sizeof url, "redis-sentinel://127.0.0.1:%d/mymaster", all.watch[0]->port);
-    check_topology(url, "yes");
-    sentinels_end(&all);
-}
-END_TEST
-
-static int block_loop(evbus_sub *sub, evbus_event *event, void *user)
-{
-    (void)sub;
-    (void)event;
-    (void)user;
-    atomic_store(&entered, 1);
-    until_count(&released, 1, 3 * SOON);
-    return 0;
+    return has(pod, "GET /health/ready", "\"connected\":true,\"redisEnabled\":true");
 }
 
-static evbus *blocked_service(void)
+/* Its group is known a moment after Redis. */
+static bool is_member(void *pod)
 {
-    evbus *bus = SERVICE("blocked", NULL);
-    bus_subscribe(bus, "block", "scope=local deliver=loop", block_loop, NULL);
-    bus_publish(bus, "block", NULL);
-    expect_count(&entered, 1, SOON);
-    return bus;
+    return has(pod, "GET /metrics",
+               "_group_waiting_events{bus=\"music-service\",group=\"workers\","
+               "type=\"job\"} 0");
 }
 
-START_TEST(blocked_loop_is_silent)
+static int count_done(const struct pod *all)
 {
-    server = server_start(NULL);
-    evbus *blocked = blocked_service(), *tool = SERVICE("tool", "bus.role", "guest", NULL);
-    json_t *list = list_of(tool, SILENT_MS);
-    ck_assert_str_eq(json_string_value(at(list, "services/0/node/")), evbus_node(blocked));
-    expect_json(list, "services/0/answered/", "false");
-    expect_json(list, "complete/", "true");
-    json_decref(list);
-
-    server_command(server, "ACL SETUSER default -pubsub");
-    list = list_of(tool, SILENT_MS);
-    expect_json(list, "complete/", "false");
-    const char *note = json_string_value(at(list, "note/"));
-    ck_assert_msg(strstr(note, "+pubsub|channels") && strstr(note, "1 of the 1"), "%s", note);
-    json_decref(list);
-
-    atomic_store(&released, 1);
-    list = quick_list_of(tool);
-    expect_json(list, "services/0/name/", "\"blocked\"");
-    json_decref(list);
-    ck_assert_int_eq(evbus_stat(tool, "decode_errors"), 0);
-    bus_end(blocked);
-    bus_end(tool);
-    server_free(server);
-}
-END_TEST
-
-START_TEST(refused_status_channel_does_not_degrade)
-{
-    if (server_skip_in_cluster("creates a user on one node"))
-        return;
-    server = server_start("user narrow on >pw +@all ~* resetchannels &evbus:events:* "
-                          "&evbus:inbox:groups &evbus:inbox:????????????????");
-    evbus *narrow = SERVICE("narrow", "redis.username", "narrow", "redis.password", "pw",
-                            "redis.ping.interval", "20ms", NULL);
-    evbus *other = SERVICE("other", NULL);
-    subscribe(narrow, "a", NULL);
-    json_t *list = quick_list_of(other);
-    expect_json(list, "services/0/answered/", "false");
-    json_decref(list);
-    ck_assert_ptr_null(evbus_services_json(narrow, suite_patience(SOON)));
-    ck_assert_int_eq(evbus_last_code(), EVBUS_EDENIED);
-    ck_assert_ptr_nonnull(strstr(evbus_last_error(), "&evbus:inbox:status"));
-    expect_stat(narrow, "bytes_in", evbus_stat(narrow, "bytes_in") + 2000, SOON); /* heartbeats */
-    bus_publish(other, "a", NULL);
-    expect_count(&handled, 1, SOON);
-    char *health = evbus_health_json(narrow);
-    ck_assert_msg(strstr(health, "\"status\":\"healthy\""), "%s", health);
-    evbus_string_free(health);
-    ck_assert_int_eq(evbus_stat(narrow, "disconnects"), 0);
-    ck_assert_int_eq(evbus_stat(narrow, "refused_subscriptions"), 0);
-    bus_end(narrow);
-    bus_end(other);
-    server_free(server);
-}
-END_TEST
-
-static void count_complete(const char *text, int error, void *user)
-{
-    if (error == 0 && strstr(text, "\"name\":\"shop\"") && !strstr(text, "\"answered\":false"))
-        atomic_fetch_add((atomic_int *)user, 1);
+    int done = 0;
+    for (int i = 0; i < PODS; i++)
+        for (const char *at = all[i].program->out; (at = strstr(at, "done ")); at++)
+            done++;
+    return done;
 }
 
-START_TEST(simultaneous_requesters_get_complete_lists)
+static bool all_is_settled(void *unused)
 {
-    enum { REQUESTERS = 6 };
-    evbus *tools[REQUESTERS];
-    server = server_start(NULL);
-    evbus *shop = SERVICE("shop", NULL);
-    for (int i = 0; i < REQUESTERS; i++)
-        tools[i] = SERVICE("tool", "bus.role", "guest", NULL);
-    server_command(server, "EVAL %s 0",
-                   "for i = 1, 5000 do "
-                   "redis.call('PUBLISH', 'evbus:inbox:status', 'status? 0123456789abcdef') end");
-    for (int i = 0; i < 2 * REQUESTERS; i++)
-        ck_assert_int_eq(
-            evbus_services_json_async(tools[i / 2], suite_patience(SOON), count_complete, &handled),
-            0);
-    expect_count(&handled, 2 * REQUESTERS, SOON);
-    ck_assert_int_lt(evbus_stat(shop, "bytes_out"), 200000); /* a reply to each would be 3 MB */
-    for (int i = 0; i < REQUESTERS; i++)
-        bus_end(tools[i]);
-    bus_end(shop);
-    server_free(server);
-}
-END_TEST
-
-/* ---- the tool ---- */
-
-static struct program *tool_start(const char *script)
-{
-    char line[600];
-    snprintf(line, sizeof line, "set -- %s -u %s -X cluster.sharding=%s; %s",
-             program_built("evbus"), server->url, server_sharding(), script);
-    return program_start(NULL, (char *[]){"sh", "-c", line, NULL});
+    (void)unused;
+    return server_command(server, "XLEN aiponge:group:{0}:workers:aiponge:events:job") == 0;
 }
 
-/* Runs of spaces count as one. */
-static void expect_tool(const char *script, int status, const char *const texts[])
+/* Three pods: probes of Kubernetes, metrics by service name, each job done by one of them, and an
+ * orderly end on SIGTERM. */
+START_TEST(three_pods)
 {
-    struct program *tool = tool_start(script);
-    ck_assert_msg(program_end(tool) == status, "%d: %s", tool->status, tool->err);
-    char *to = tool->out;
-    for (const char *from = tool->out; *from; from++)
-        if (*from != ' ' || from[1] != ' ')
-            *to++ = *from;
-    *to = '\0';
-    for (; *texts; texts++)
-        ck_assert_msg(strstr(tool->out, *texts) || strstr(tool->err, *texts), "no \"%s\" in %s%s",
-                      *texts, tool->out, tool->err);
-    program_free(tool);
-}
-
-#define EXPECT_TOOL(script, status, ...)                                                           \
-    expect_tool(script, status, (const char *const[]){__VA_ARGS__, NULL})
-
-static bool is_leading(void *sub)
-{
-    return evbus_sub_stat(sub, "leading") > 0;
-}
-
-START_TEST(tool_shows_losses_leaders_and_retention)
-{
-    server = server_start(NULL);
-    evbus *shop = SERVICE("shop", "history.ttl", "60m", NULL), *mail = SERVICE("mail", NULL);
-    evbus_sub *leader = bus_subscribe(shop, "tick", "leader=cron", handle_count, &handled);
-    evbus_queue *queue = evbus_queue_open(mail, "size=4 full=drop-oldest");
-    evbus_sub *sub = evbus_queue_subscribe(queue, "order.paid", NULL, 0);
-    ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), 0);
-    ck_assert(until(is_leading, leader, SOON));
-    for (int i = 0; i < 10; i++)
-        bus_publish(shop, "order.paid", NULL);
-    expect_stat(mail, "dropped", 6, SOON);
-
-    EXPECT_TOOL("\"$@\" services --wait 10s", 0, " 0 4 0 0 6 - slow, lost events\nshop ",
-                " 0 cron ok\n");
-    EXPECT_TOOL("\"$@\" services --wait 10s mail", 0, "lost dropped 6\n",
-                "order.paid plain - 4 0 ");
-    EXPECT_TOOL("\"$@\" services --wait 10s shop", 0, "ok, leading\n", "order.paid 10\n");
-    EXPECT_TOOL("\"$@\" services --wait 10s --json shop", 0, "\"leading\":true");
-    EXPECT_TOOL("\"$@\" services nobody", 1, "no service with the name or node nobody");
-    EXPECT_TOOL("\"$@\" services --wait 10s --interval 1h | head -n 1", 0, "NAME NODE");
-    EXPECT_TOOL("\"$@\" doctor", 0, "the same in the 2 services");
-    evbus *audit = SERVICE("audit", "history.ttl", "7d", NULL);
-    EXPECT_TOOL("\"$@\" doctor --json", 0,
-                "disagree on history.ttl (168h in audit, 1h in mail and 1 more)");
-    evbus_unsubscribe(sub);
-    evbus_queue_free(queue);
-    bus_end(audit);
-    bus_end(mail);
-    bus_end(shop);
-    server_free(server);
-}
-END_TEST
-
-START_TEST(tool_lists_200_buses_within_2_seconds)
-{
-    static evbus *fleet[FLEET];
-    struct rlimit files;
-    ck_assert_int_eq(getrlimit(RLIMIT_NOFILE, &files), 0);
-    files.rlim_cur = files.rlim_max < 4096 ? files.rlim_max : 4096;
-    ck_assert_int_eq(setrlimit(RLIMIT_NOFILE, &files), 0);
-    server = server_start(NULL);
-    for (int i = 0; i < FLEET; i++)
-        fleet[i] = SERVICE("worker", NULL);
-    int64_t began_us = now_us();
-    struct program *tool = tool_start("\"$@\" services --wait 30s");
-    ck_assert_int_eq(program_end(tool), 0);
-    int64_t took_ms = (now_us() - began_us) / 1000;
-    int lines = 0;
-    for (const char *line = tool->out; (line = strstr(line, "\nworker ")); line++)
-        lines++;
-    printf("listed %d buses in %lld ms\n", lines, (long long)took_ms);
-    ck_assert_int_eq(lines, FLEET);
-    ck_assert_int_lt(took_ms, suite_promise(2000));
-    program_free(tool);
-    for (int i = 0; i < FLEET; i++)
-        evbus_free(fleet[i]);
-    server_free(server);
+    static const char *const metrics[] = {
+        "event_bus_events_published_total", "event_bus_events_received_total",
+        "event_bus_publish_errors_total",   "event_bus_subscribe_errors_total",
+        "analytics_events_queued_total",    "analytics_events_published_total"};
+    struct pod pods[PODS];
+    char *work[] = {(char *)program_built("work_queue"), "work", NULL}, name[100];
+    set("REDIS_URL", "redis://127.0.0.1:%d", server->port);
+    set("SERVICE_NAME", "music-service");
+    set("EVBUS_KEY_PREFIX", "aiponge:");
+    set("EVBUS_METRICS_PREFIX", "aiponge_music_service_event_bus");
+    set("EVBUS_METRICS_NAMES",
+        "aiponge_music_service_analytics_events_queued_total=batch_events "
+        "aiponge_music_service_analytics_events_published_total=batched_events_total");
+    for (int i = 0; i < PODS; i++) {
+        pods[i].port = server_free_port();
+        set("EVBUS_HTTP_LISTEN", "127.0.0.1:%d", pods[i].port);
+        pods[i].program = program_start(NULL, work);
+    }
+    for (int i = 0; i < PODS; i++) {
+        ck_assert_msg(until(is_ready, &pods[i], SOON), "pod %d is not ready", i);
+        http_expect(pods[i].port, "GET /health/live", "200 OK", "true");
+        ck_assert_msg(until(is_member, &pods[i], SOON), "pod %d is in no group", i);
+        for (size_t k = 0; k < sizeof metrics / sizeof metrics[0]; k++) {
+            snprintf(name, sizeof name, "aiponge_music_service_%s{", metrics[k]);
+            http_expect(pods[i].port, "GET /metrics", "200 OK", name);
+        }
+    }
+    ck_assert_int_eq(unsetenv("EVBUS_HTTP_LISTEN"), 0);
+    char *submit[] = {work[0], "submit", "3", NULL};
+    struct program *client = program_start(NULL, submit);
+    ck_assert_int_eq(program_end(client), 0);
+    program_free(client);
+    ck_assert(until(all_is_settled, NULL, SOON));
+    for (int i = 0; i < PODS; i++) {
+        program_signal(pods[i].program, SIGTERM);
+        ck_assert_msg(program_end(pods[i].program) == 0, "%s", pods[i].program->err);
+    }
+    ck_assert_int_eq(count_done(pods), 3);
+    for (int i = 0; i < PODS; i++)
+        program_free(pods[i].program);
 }
 END_TEST
 
 int main(int argc, char **argv)
 {
     Suite *suite = suite_create("services");
-#define ADD(test) suite_add(suite, #test, test, 60)
-    ADD(lists_a_standalone_server);
-    ADD(lists_a_cluster_with_and_without_sharding);
-    ADD(lists_a_master_behind_sentinels);
-    ADD(blocked_loop_is_silent);
-    ADD(refused_status_channel_does_not_degrade);
-    ADD(simultaneous_requesters_get_complete_lists);
-    ADD(tool_shows_losses_leaders_and_retention);
-    ADD(tool_lists_200_buses_within_2_seconds);
+    TCase *tests = tcase_create("services");
+    tcase_add_checked_fixture(tests, setup, teardown);
+    tcase_set_timeout(tests, suite_patience(60));
+    tcase_add_test(tests, scheduler);
+    tcase_add_test(tests, three_pods);
+    suite_add_tcase(suite, tests);
     return suite_run(suite, argc, argv);
 }
