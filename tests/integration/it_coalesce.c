@@ -160,8 +160,8 @@ static int describe(evbus_sub *sub, evbus_event *event, void *user)
     ck_assert_int_lt(all->count, JOBS);
     snprintf(all->text[all->count], sizeof *all->text, "%s %s %s %s %s %s %s",
              evbus_event_type(event), evbus_event_id(event), evbus_event_correlation(event),
-             evbus_event_timestamp(event), evbus_event_position(event),
-             attribute ? attribute : "-", data ? data : "-");
+             evbus_event_timestamp(event), evbus_event_position(event), attribute ? attribute : "-",
+             data ? data : "-");
     all->count++;
     return 0;
 }

@@ -2,7 +2,7 @@
 --
 -- KEYS   stream, what waits for its key (line.lua)
 -- ARGV   the member, entry...
--- reply  how many it had in flight: another member may have taken the others over. Or -k: the byte budget was
+-- reply  how many it has settled: another member may have taken the others over. Or -k: the byte budget was
 --        spent after the first k entries, and the rest have to be sent again
 
 -- with budget, line
