@@ -3,6 +3,7 @@
 #include "harness/bus.h"
 #include "harness/suite.h"
 #include "harness/until.h"
+#include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -56,13 +57,22 @@ static void end(void)
     server_free(server);
 }
 
+static double server_figure(const char *name)
+{
+    char *info = server_text(server, "INFO");
+    double figure = atof(strstr(info, name) + strlen(name));
+    free(info);
+    return figure;
+}
+
 static long long sent_bytes(void)
 {
-    static const char name[] = "total_net_output_bytes:";
-    char *info = server_text(server, "INFO stats");
-    long long bytes = atoll(strstr(info, name) + sizeof name - 1);
-    free(info);
-    return bytes;
+    return (long long)server_figure("total_net_output_bytes:");
+}
+
+static double cpu_seconds(void)
+{
+    return server_figure("used_cpu_sys:") + server_figure("used_cpu_user:");
 }
 
 static int number(const evbus_event *event)
@@ -89,6 +99,9 @@ static void check_queries(const char *coalesce)
     expect_found("type=a.rare", RARE, EVENTS - EVERY / 2, EVERY);
     expect_found("type=a.*", RARE, EVENTS - EVERY / 2, EVERY);
     expect_found("type=glob:?.[q-s]*e limit=2", 2, EVENTS - EVERY / 2, EVERY);
+    /* As in Redis, a range of bytes depends on whether char is signed. */
+    expect_found("type=glob:a.[z-\xc3\xa9]are", CHAR_MIN < 0 ? RARE : 0, EVENTS - EVERY / 2, EVERY);
+    expect_found("type=glob:a.r[\\]a]re", RARE, EVENTS - EVERY / 2, EVERY);
     expect_found("type=b.>", 0, 0, 0);
     expect_found("id='\"/id-0007'", 1, 7, 0);
     expect_found("correlation='\xc3\xa9\\order-4321'", 1, 4321, 0);
@@ -156,21 +169,31 @@ START_TEST(a_gap_among_other_types_is_reported)
 }
 END_TEST
 
-/* Events of other types do not count towards recovery.max.events. */
-START_TEST(recovery)
+static void open_reader(const char *max_events)
 {
-    atomic_int count = 0;
     server = server_start("");
     server_command(server, "ACL SETUSER reader on >secret ~* &* +@all");
     reader = server_bus(server, "redis.username", "reader", "redis.password", "secret",
                         "reconnect.backoff", "10m", "reconnect.backoff.max", "10m",
-                        "recovery.max.events", "20", NULL);
-    bus_subscribe(reader, "b", NULL, handle_count, &count);
-    evbus_sub *sub = bus_subscribe(reader, "a.*", NULL, on_rare, &count);
-    ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), 0);
+                        "recovery.max.events", max_events, NULL);
+}
+
+/* The reader stays away until evbus_reconnect(). */
+static void disconnect_reader(evbus_sub *last)
+{
+    ck_assert_int_eq(evbus_sub_wait(last, suite_patience(SOON)), 0);
     server_command(server, "ACL SETUSER reader off");
     server_command(server, "CLIENT KILL USER reader");
     expect_mode(reader, EVBUS_MODE_DEGRADED, SOON);
+}
+
+/* Events of other types do not count towards recovery.max.events. */
+START_TEST(recovery)
+{
+    atomic_int count = 0;
+    open_reader("20");
+    bus_subscribe(reader, "b", NULL, handle_count, &count);
+    disconnect_reader(bus_subscribe(reader, "a.*", NULL, on_rare, &count));
     fill("no", 0);
     server_command(server, "ACL SETUSER reader on");
     server_command(server, "ACL LOG RESET");
@@ -184,6 +207,47 @@ START_TEST(recovery)
 }
 END_TEST
 
+/* Redis's CPU time for a recovery in which every event has a type of its own. */
+static double recovery_seconds(const char *stem, int patterns)
+{
+    char text[64];
+    atomic_int count = 0;
+    open_reader("1000000");
+    for (int i = 0; i < patterns; i++) {
+        snprintf(text, sizeof text, "%s%d", stem, i);
+        bus_subscribe(reader, text, NULL, handle_count, &count);
+    }
+    disconnect_reader(bus_subscribe(reader, "last", NULL, handle_count, &count));
+    writer = server_bus(server, NULL);
+    expect_connected(writer, SOON);
+    for (int i = 0; i < EVENTS; i++) {
+        snprintf(text, sizeof text, "customer.account-%06d.updated", i);
+        bus_publish(writer, text, "1");
+    }
+    bus_publish(writer, "last", "1");
+    ck_assert_int_eq(evbus_flush(writer, suite_patience(SOON)), 0);
+    server_command(server, "ACL SETUSER reader on");
+    double before = cpu_seconds();
+    ck_assert_int_eq(evbus_reconnect(reader), 0);
+    expect_count(&count, 1, SOON);
+    double seconds = cpu_seconds() - before;
+    end();
+    return seconds;
+}
+
+/* A bus with more than 64 subscriptions does not filter. */
+START_TEST(many_patterns_do_not_slow_down_recovery)
+{
+    static const char *const stems[] = {"*.*.made", "customer.*.made", "glob:*.made"};
+    double unfiltered = recovery_seconds("made", 64);
+    for (size_t i = 0; i < sizeof stems / sizeof stems[0]; i++) {
+        double seconds = recovery_seconds(stems[i], 63);
+        ck_assert_msg(seconds < 5 * unfiltered + 0.05, "%s: %.3f s, unfiltered %.3f s", stems[i],
+                      seconds, unfiltered);
+    }
+}
+END_TEST
+
 int main(int argc, char **argv)
 {
     Suite *suite = suite_create("selective reads");
@@ -191,6 +255,8 @@ int main(int argc, char **argv)
     suite_add(suite, "scheduled_events", scheduled_events, 60);
     suite_add(suite, "replays", replays, 60);
     suite_add(suite, "recovery", recovery, 60);
+    suite_add(suite, "many_patterns_do_not_slow_down_recovery",
+              many_patterns_do_not_slow_down_recovery, 120);
     suite_add(suite, "a_gap_among_other_types_is_reported", a_gap_among_other_types_is_reported,
               60);
     return suite_run(suite, argc, argv);

@@ -4,14 +4,41 @@
 -- per line), two texts that the envelope must contain, and the earliest and latest timestamp.
 
 -- with match
-local filter = {cost = 0} -- of matching so far, as bytes of events that take as long to read
+local filter = {}
 for i, name in ipairs({'prefix', 'patterns', 'id', 'correlation', 'earliest', 'latest'}) do
   filter[name] = ARGV[filter_at + i - 1] ~= '' and ARGV[filter_at + i - 1]
 end
 
-local function any_matches(event_type)
-  for pattern in string.gmatch(filter.patterns, '[^\n]+') do
-    if pattern == event_type or string.find(pattern, '[*>:]') and type_matches(pattern, event_type) then return true end
+-- Lua patterns that a matching type contains in this order. Interpreting a glob byte by byte would take many
+-- times as long as reading an event, so a class stands for any byte, and an unusual one for any rest.
+local function parts_of(pattern)
+  local glob, parts = string.match(pattern, '^glob:(.*)'), {}
+  if not glob then return {words_pattern(pattern)} end
+  if string.find(glob, '\\') or string.find(glob, '%-%]') then glob = string.match(glob, '^[^[\\]*') .. '*' end
+  glob = string.gsub(string.gsub(glob, '%[[^%]]*%]?', '?'), '[^%w*?]', '%%%0')
+  for part in string.gmatch('^' .. string.gsub(glob, '%?', '.') .. '$', '[^*]+') do parts[#parts + 1] = part end
+  return parts
+end
+
+-- The patterns with wildcards are listed by their first word, or under "*" if that is not fixed.
+local known_patterns, by_word = {}, {}
+for pattern in string.gmatch(filter.patterns or '', '[^\n]+') do
+  local is_glob = string.sub(pattern, 1, 5) == 'glob:'
+  if not known_patterns[pattern] and (is_glob or string.find(pattern, '[*>]')) then
+    local word = not is_glob and string.match(pattern, '^([^.*]+)%.') or '*'
+    by_word[word] = by_word[word] or {}
+    table.insert(by_word[word], parts_of(pattern))
+  end
+  known_patterns[pattern] = true
+end
+
+-- Trying more than eight patterns would cost Redis more than sending the event.
+local function may_match(list, event_type)
+  if not list or #list > 8 then return list ~= nil end
+  for _, parts in ipairs(list) do
+    local at = 0
+    for i = 1, #parts do at = at and select(2, string.find(event_type, parts[i], at + 1)) end
+    if at then return true end
   end
   return false
 end
@@ -20,8 +47,9 @@ local verdicts = {}
 local function wants_channel(channel)
   if not filter.patterns then return true end
   if verdicts[channel] == nil then
-    verdicts[channel] = any_matches(string.sub(channel, #(filter.prefix or '') + 1))
-    filter.cost = filter.cost + #filter.patterns * 8
+    local event_type = string.sub(channel, #(filter.prefix or '') + 1)
+    verdicts[channel] = known_patterns[event_type] or may_match(by_word['*'], event_type) or
+        may_match(by_word[string.match(event_type, '^[^.]*')], event_type)
   end
   return verdicts[channel]
 end

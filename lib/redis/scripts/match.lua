@@ -33,7 +33,9 @@ local function glob_matches(glob, text)
 end
 
 local wildcards = {['*'] = '[^.]+', ['>'] = '.+', ['.'] = '%.', ['-'] = '%-'}
+local function words_pattern(pattern) return '^' .. string.gsub(pattern, '[*>.-]', wildcards) .. '$' end
+
 local function type_matches(pattern, event_type)
   if string.sub(pattern, 1, 5) == 'glob:' then return glob_matches(string.sub(pattern, 6), event_type) end
-  return string.find(event_type, '^' .. string.gsub(pattern, '[*>.-]', wildcards) .. '$') ~= nil
+  return string.find(event_type, words_pattern(pattern)) ~= nil
 end

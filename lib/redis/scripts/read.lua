@@ -61,8 +61,8 @@ local large = tonumber(known[4] or 0) > (first == '' and before or number_of(fir
 local at, page, spent, seen, told, entries = 4, 1, 0, 0, 0
 
 local function spend(channel, event)
-  local size = #channel + #event + 64 + filter.cost
-  room, spent, filter.cost = room - size, spent + size, 0
+  local size = #channel + #event + 64
+  room, spent = room - size, spent + size
 end
 
 local function is_wanted(entry)
