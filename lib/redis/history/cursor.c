@@ -62,16 +62,19 @@ static void keep(struct evb_cursor *cursor, struct evb_step step)
     cursor->past[place] = step;
 }
 
-static void note(struct evb_cursor *cursor, struct evb_step step)
+static void note(struct evb_cursor *cursor, struct evb_step step, uint64_t events)
 {
-    if (++cursor->noted % NOTED_EACH == 0)
+    uint64_t noted = cursor->noted + events;
+    cursor->noted = (uint32_t)(noted % NOTED_EACH);
+    if (noted >= NOTED_EACH)
         keep(cursor, step);
 }
 
 void evb_cursor_move(struct evb_cursor *cursor, struct evb_position at)
 {
     struct evb_step step = {at, 0};
-    note(cursor, step);
+    bool onward = cursor->exact && at.n > cursor->at.n; /* perhaps past filtered events */
+    note(cursor, step, onward ? at.n - cursor->at.n : 1);
     if (evb_position_compare(at, cursor->at) > 0 && (int64_t)at.ms < cursor->proven_ms)
         cursor->proven_ms = 0; /* it was not heard then: another master had it */
     cursor->at = at;
@@ -102,7 +105,7 @@ void evb_cursor_hear(struct evb_cursor *cursor, struct evb_position at, uint64_t
     if (!add(cursor->last, step))
         return;
     cursor->missed = false;
-    note(cursor, step);
+    note(cursor, step, 1);
 }
 
 void evb_cursor_miss(struct evb_cursor *cursor)

@@ -51,7 +51,7 @@ struct evb_cursor {
     /* Two steps that later ones do not replace: where it began, and the last that Redis confirmed
      * after a rollback or kept as a checkpoint. */
     struct evb_position origin, saved;
-    uint32_t noted, kept; /* steps since it began; and those that went to `past` */
+    uint32_t noted, kept; /* events towards the next step for `past`; steps that went there */
 };
 
 /* Begins at an entry, or before the first (0-0). */

@@ -274,6 +274,20 @@ START_TEST(steps_go_far_back)
 }
 END_TEST
 
+/* A filtered read moves once for each page. A rollback must not send it back to where it began. */
+START_TEST(skipped_entries_leave_steps)
+{
+    struct evb_cursor cursor;
+    struct evb_step steps[EVB_STEPS];
+    evb_cursor_set(&cursor, "e", (struct evb_position){1, 1});
+    for (uint64_t n = 2000; n <= 200000; n += 2000)
+        evb_cursor_move(&cursor, (struct evb_position){n, n});
+    ck_assert_uint_ge(evb_cursor_steps(&cursor, steps), 2);
+    ck_assert_uint_eq(steps[0].at.n, 200000);
+    ck_assert_uint_ge(steps[1].at.n, 196000);
+}
+END_TEST
+
 START_TEST(prints)
 {
     static const char one[] = "0123456789abcdef", other[] = "fedcba9876543210";
@@ -301,6 +315,7 @@ int main(void)
     tcase_add_test(tests, moves);
     tcase_add_test(tests, begins_at_the_proof);
     tcase_add_test(tests, steps_go_far_back);
+    tcase_add_test(tests, skipped_entries_leave_steps);
     tcase_add_test(tests, prints);
     srunner_run_all(runner, CK_NORMAL);
     int failed = srunner_ntests_failed(runner);
