@@ -430,6 +430,8 @@ START_TEST(history_comes_late)
     await(four);
     expect("a a a a ");
     server_command(real, "XTRIM evbus:history:{0} MAXLEN 1");
+    while (!evb_stream_is_on(&bus->partition->redis.stream)) /* a plain fence may be in flight */
+        prove();
     prove();
     cut();
     others_publish("a", 2, 0);
