@@ -535,7 +535,9 @@ async function eventSourceResumes() {
     const network = await tab.context().newCDPSession(tab);
     let hasData = false;
     await network.send('Network.enable');
-    network.on('Network.dataReceived', () => { hasData = true; });
+    let stream; // the browser also requests an icon
+    network.on('Network.responseReceived', ({ type, requestId }) => { stream = type === 'EventSource' ? requestId : stream; });
+    network.on('Network.dataReceived', ({ requestId }) => { hasData ||= requestId === stream; });
     await tab.evaluate(() => {
         const source = new window.EventSource('/events?type=n.*');
         window.seen = [];
