@@ -124,13 +124,58 @@ START_TEST(lists_a_standalone_server)
 }
 END_TEST
 
-START_TEST(lists_a_cluster_with_and_without_sharding)
+START_TEST(lists_a_sharded_cluster)
 {
     struct cluster cluster;
     cluster_start(&cluster, 2, false);
     check_topology(cluster.url, "yes");
-    check_topology(cluster.url, "no");
     cluster_free(&cluster);
+}
+END_TEST
+
+/* Redis counts and lists only the clients of one node, so the call cannot know when to end. */
+START_TEST(unsharded_cluster_includes_buses_on_other_nodes)
+{
+    struct cluster cluster;
+    evbus *attached[2];
+    cluster_start(&cluster, 2, false);
+    for (int i = 0; i < 2; i++) {
+        char url[40];
+        snprintf(url, sizeof url, "redis://127.0.0.1:%d", cluster.node[i]->port);
+        attached[i] = connected(bus_with("redis.url", url, "bus.name", "attached", NULL));
+    }
+    evbus *tool = connected(
+        bus_with("redis.url", cluster.url, "cluster.sharding", "no", "bus.name", "tool", NULL));
+    json_t *list = list_of(tool, suite_patience(SILENT_MS));
+    expect_json(list, "complete/", "false");
+    ck_assert_ptr_nonnull(strstr(json_string_value(at(list, "note/")), "other nodes"));
+    expect_json(list, "services/0/name/", "\"attached\"");
+    expect_json(list, "services/1/name/", "\"attached\"");
+    expect_json(list, "services/2/name/", "\"tool\"");
+    json_decref(list);
+    bus_end(tool);
+    bus_end(attached[0]);
+    bus_end(attached[1]);
+    cluster_free(&cluster);
+}
+END_TEST
+
+START_TEST(pattern_group_member_is_listed_once)
+{
+    if (server_skip_in_cluster("a group with a pattern needs one partition"))
+        return;
+    server = server_start(NULL);
+    evbus *billing = SERVICE("billing", NULL);
+    subscribe(billing, "order.*", "group=invoices");
+    bus_publish(billing, "order.paid", NULL);
+    expect_stat(billing, "group_acks", 1, SOON);
+    json_t *list = quick_list_of(billing);
+    ck_assert_uint_eq(json_array_size(at(list, "services/0/subscriptions/")), 1);
+    expect_json(list, "services/0/subscriptions/0/kind/", "\"group\"");
+    expect_json(list, "services/0/subscriptions_omitted/", "0");
+    json_decref(list);
+    bus_end(billing);
+    server_free(server);
 }
 END_TEST
 
@@ -216,6 +261,9 @@ START_TEST(refused_status_channel_does_not_degrade)
     evbus_string_free(health);
     ck_assert_int_eq(evbus_stat(narrow, "disconnects"), 0);
     ck_assert_int_eq(evbus_stat(narrow, "refused_subscriptions"), 0);
+    char *errors = server_text(server, "INFO errorstats");
+    ck_assert_msg(strstr(errors, "NOPERM:count=2\r"), "%s", errors); /* SUBSCRIBE, PUBLISH */
+    free(errors);
     bus_end(narrow);
     bus_end(other);
     server_free(server);
@@ -352,7 +400,9 @@ int main(int argc, char **argv)
     Suite *suite = suite_create("status");
 #define ADD(test) suite_add(suite, #test, test, 60)
     ADD(lists_a_standalone_server);
-    ADD(lists_a_cluster_with_and_without_sharding);
+    ADD(lists_a_sharded_cluster);
+    ADD(unsharded_cluster_includes_buses_on_other_nodes);
+    ADD(pattern_group_member_is_listed_once);
     ADD(lists_a_master_behind_sentinels);
     ADD(blocked_loop_is_silent);
     ADD(refused_status_channel_does_not_degrade);

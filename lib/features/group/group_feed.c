@@ -128,8 +128,10 @@ static void open_queue(struct evb_feed *feed, const char *at)
     feed->queue = evbus_queue_open(bus, "full=lag");
     if (feed->queue)
         feed->sub = evbus_queue_subscribe(feed->queue, feed->group->type, options, 0);
-    if (feed->sub) /* it reads from now on, though the job that begins it has yet to run */
+    if (feed->sub) { /* it reads from now on, though the job that begins it has yet to run */
         atomic_fetch_or(&feed->sub->extra->replaying, evb_partition_bit(feed->group->all->part));
+        feed->sub->extra->feeds_group = true;
+    }
     int fd = feed->sub ? evbus_queue_fd(feed->queue) : -1;
     if (fd >= 0)
         feed->ready = event_new(bus->loop.base, fd, EV_READ, on_ready, feed);

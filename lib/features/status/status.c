@@ -128,7 +128,7 @@ static int open_status(struct evbus *bus)
         return rc;
     struct evb_redis *redis = &bus->partition->redis;
     redis->status = (struct evb_text){status->channel, (uint32_t)strlen(status->channel)};
-    return evb_subs_add(&redis->subs, redis->status.ptr, redis->status.length, false);
+    return evb_subs_add_optional(&redis->subs, redis->status.ptr, redis->status.length);
 }
 
 static void free_status(struct evbus *bus)

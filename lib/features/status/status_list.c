@@ -222,11 +222,11 @@ static bool ask_channels(struct listing *call)
 }
 
 /* Ends the call if no further report can be expected. Older buses do not receive the request, so
- * nobody waits for them. On a node of a Cluster that the bus does not treat as one, Redis counts
- * and lists only that node's clients. */
+ * nobody waits for them. In a Cluster without sharding, Redis counts and lists only the clients of
+ * one node. */
 static void advance(struct listing *call)
 {
-    if (call->receivers < 0 || atomic_load(&call->admin.part->redis.several))
+    if (call->receivers < 0 || !evb_shard_counts_all(&call->admin.part->redis))
         return;
     bool all_listed_answered = call->lists > 0 && call->silent == 0;
     if (!all_listed_answered && call->answers < call->receivers)
@@ -344,10 +344,10 @@ static bool ask(struct evb_admin *admin)
         return true;
     }
     evb_timer_set(&call->timer, call->wait_ms - call->wait_ms / 8);
-    if (atomic_load(&redis->several))
+    if (!evb_shard_counts_all(redis))
         snprintf(call->note, sizeof call->note,
-                 "the list may be incomplete: silent and older buses on other nodes of the Cluster "
-                 "are missing; set cluster.nodes");
+                 "the list may be incomplete: in a Cluster without sharding, silent and older "
+                 "buses that are connected to other nodes cannot be listed");
     snprintf(request, sizeof request, EVB_STATUS_REQUEST "%s", bus->node);
     const char *words[] = {evb_status_publish_command(bus), evb_status_of(bus)->channel, request,
                            NULL};

@@ -156,11 +156,16 @@ struct subscription {
     bool slow;
 };
 
-static int64_t group_backlog(const evbus_sub *sub)
+/* A pattern group also has the events that its internal subscription has yet to copy. */
+static void add_group(struct subscription *row, const struct evb_member *member)
 {
-    const struct evb_member *member = evb_member_of(sub);
-    int64_t waiting = member ? atomic_load(&member->load[EVB_GROUP_WAITING]) : 0;
-    return waiting > 0 ? waiting : 0; /* -1: not known yet */
+    int64_t waiting = atomic_load(&member->load[EVB_GROUP_WAITING]);
+    const struct evb_feed *feed = member->of ? member->of->feed : NULL;
+    row->backlog += waiting > 0 ? waiting : 0; /* -1: not known yet */
+    if (feed && feed->sub) {
+        row->backlog += evbus_queue_stat(feed->queue, "queued");
+        row->lag_ms = evbus_sub_stat(feed->sub, "lag_ms");
+    }
 }
 
 /* The backlog includes that of its queue and of its group, which other subscriptions may share. */
@@ -173,7 +178,8 @@ static struct subscription measure(const evbus_sub *sub)
                                .dropped = evbus_sub_stat(sub, "dropped"),
                                .slow = evbus_sub_stat(sub, "slow") == 1};
     row.lag_ms = evbus_sub_stat(sub, "lag_ms");
-    row.backlog += group_backlog(sub);
+    if (evb_member_of(sub))
+        add_group(&row, evb_member_of(sub));
     if (sub->deliver == EVB_DELIVER_QUEUE) {
         row.backlog += evbus_queue_stat(sub->queue, "queued");
         row.slow = row.slow || evbus_queue_stat(sub->queue, "slow") == 1;
@@ -232,13 +238,14 @@ static void write_sorted(struct subscription *rows, size_t count, struct evb_buf
 
 static void write_subscriptions(struct evbus *bus, struct evb_buf *out, size_t limit)
 {
-    size_t count = 0;
+    size_t count = 0, measured = 0;
     evbus_sub **subs = evb_registry_list(&bus->registry, &count);
     struct subscription *rows = subs ? evb_calloc(count + 1, sizeof *rows) : NULL;
     for (size_t i = 0; rows && i < count; i++)
-        rows[i] = measure(subs[i]);
+        if (!subs[i]->extra->feeds_group)
+            rows[measured++] = measure(subs[i]);
     if (rows)
-        write_sorted(rows, count, out, limit);
+        write_sorted(rows, measured, out, limit);
     else
         out->failed = true;
     for (size_t i = 0; subs && i < count; i++)

@@ -109,7 +109,7 @@ static void ask_put_off(const char *key, size_t length, void *value, void *user)
     struct evb_topic *topic = value;
     (void)key;
     (void)length;
-    if (is_open(topic))
+    if (is_open(topic) && !(topic->optional && topic->state == EVB_TOPIC_REFUSED))
         ask(user, ASK_SUBSCRIBE, topic);
 }
 
@@ -181,6 +181,14 @@ int evb_subs_add(struct evb_subs *subs, const char *name, size_t length, bool pa
     subs->pending--;
     forget_if_done(subs, topic);
     return EVBUS_ENOMEM;
+}
+
+int evb_subs_add_optional(struct evb_subs *subs, const char *channel, size_t length)
+{
+    int rc = evb_subs_add(subs, channel, length, false);
+    if (rc == 0)
+        ((struct evb_topic *)evb_map_get(&subs->channels, channel, length))->optional = true;
+    return rc;
 }
 
 void evb_subs_remove(struct evb_subs *subs, const char *name, size_t length, bool pattern)
@@ -392,7 +400,7 @@ int evb_subs_reply(struct evb_subs *subs, const struct evb_reply *reply, char *w
         decide(subs, topic, oom ? EVB_TOPIC_STARVED : topic->state, NULL);
         return oom && evb_subs_are_deaf(subs) ? 0 : EVBUS_EAWAY;
     }
-    if (subscribes && evb_reply_is_error(reply, EVB_ERROR_PERMISSION))
+    if (subscribes && !topic->optional && evb_reply_is_error(reply, EVB_ERROR_PERMISSION))
         subs->put_off = true;
     if (topic)
         decide(subs, topic, refused ? EVB_TOPIC_REFUSED : EVB_TOPIC_LIVE,

@@ -16,6 +16,7 @@ enum evb_topic_state { EVB_TOPIC_NEW, EVB_TOPIC_LIVE, EVB_TOPIC_REFUSED, EVB_TOP
 struct evb_topic { /* one channel or pattern */
     bool pattern;
     bool wanted;
+    bool optional; /* if denied, it is retried only by evb_subs_again() or a new connection */
     int asked; /* commands without an answer */
     enum evb_topic_state state;
     enum evb_right lacks; /* REFUSED: what is missing */
@@ -48,6 +49,7 @@ void evb_topic_lacks(const struct evb_subs *subs, const struct evb_topic *topic,
                      size_t room);
 void evb_subs_fini(struct evb_subs *subs);
 int evb_subs_add(struct evb_subs *subs, const char *name, size_t length, bool pattern);
+int evb_subs_add_optional(struct evb_subs *subs, const char *channel, size_t length);
 void evb_subs_remove(struct evb_subs *subs, const char *name, size_t length, bool pattern);
 /* How many of them Redis counts as receivers of what is published on this channel: the channel, and
  * each pattern that matches. Exact for a command between two moments with the same `changes`. */
