@@ -414,9 +414,10 @@ END_TEST
 /* Until a heartbeat has proven that all before it has come. */
 static void prove(void)
 {
-    int64_t proven_us = bus->partition->redis.heart.fence.proven_us;
-    while (bus->partition->redis.heart.fence.proven_us == proven_us)
-        event_base_loop(base, EVLOOP_ONCE);
+    const int64_t *proven_us = &bus->partition->redis.heart.fence.proven_us;
+    for (int i = 0; i < 2; i++) /* the first may have been in flight */
+        for (int64_t before = *proven_us; *proven_us == before;)
+            event_base_loop(base, EVLOOP_ONCE);
 }
 
 /* What came while there was no history is not missed, though none of it is left. */
@@ -426,12 +427,15 @@ START_TEST(history_comes_late)
     connect_here("redis.ping.interval", "50ms");
     server_command(real, "ACL SETUSER default +eval +evalsha");
     others_publish("a", 4, 0);
+    server_command(real, "ACL SETUSER default -eval -evalsha"); /* the bus has not noticed */
     char four[] = "a a a a ";
     await(four);
     expect("a a a a ");
+    prove();
     server_command(real, "XTRIM evbus:history:{0} MAXLEN 1");
-    while (!evb_stream_is_on(&bus->partition->redis.stream)) /* a plain fence may be in flight */
-        prove();
+    int64_t connects = evbus_stat(bus, "connects");
+    server_command(real, "ACL SETUSER default +eval +evalsha");
+    ck_assert(run_until(base, is_back, &connects, suite_patience(10000))); /* it reconnects */
     prove();
     cut();
     others_publish("a", 2, 0);
