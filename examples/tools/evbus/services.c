@@ -101,8 +101,8 @@ static void print_text_list(const struct services *services, json_t *list)
         cli_note(cli, "no services%s", json_array_size(guests) ? "; --all lists the guests" : "");
     if (silent)
         cli_note(cli,
-                 "%zu silent: a silent bus has a blocked event loop, an older version of the "
-                 "library, or status.enabled=no",
+                 "%zu silent: a silent bus has a blocked or overloaded event loop (try a longer "
+                 "--wait), version 0.1.0, status.enabled=no, or an ACL that denies the request",
                  silent);
     if (text_of(list, "note")[0])
         cli_note(cli, "%s", text_of(list, "note"));

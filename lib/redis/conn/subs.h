@@ -17,7 +17,7 @@ struct evb_topic { /* one channel or pattern */
     bool pattern;
     bool wanted;
     bool optional; /* if denied, it is retried only by evb_subs_again() or a new connection */
-    int asked; /* commands without an answer */
+    int asked;     /* commands without an answer */
     enum evb_topic_state state;
     enum evb_right lacks; /* REFUSED: what is missing */
     size_t length;
