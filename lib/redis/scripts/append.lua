@@ -87,22 +87,27 @@ if keeps > 0 and redis.acl_check_cmd then
 end
 
 -- The mark is the number of the last event that was done, or "number|refused,refused,|why". Refused
--- numbers stay until their answer has come: if it was lost, the next call tells the same.
+-- numbers stay until their answer has come: if it was lost, the next call tells the same. They
+-- ascend, and a burst can leave thousands, so a call parses only those up to its own events.
 local text = redis.call('GET', mark) or '0'
-local done, numbers, why, refused = tonumber(text), '', nil, nil
+local done, numbers, why, refused = tonumber(text), {}, nil, nil
 if not done then
-  local all
-  done, all, why = string.match(text, '^(%d+)|([%d,]+)|(.*)$')
-  done, refused = tonumber(done), {}
-  for number in string.gmatch(all, '%d+') do
-    if tonumber(number) > told then
-      numbers, refused[tonumber(number)] = numbers .. number .. ',', true
-    end
+  local from = string.find(text, '|', 1, true) + 1
+  local to = string.find(text, '|', from, true) - 1
+  done, why, refused = tonumber(string.sub(text, 1, from - 2)), string.sub(text, to + 2), {}
+  local at, needed = from, first <= done and first + events - 1 or told
+  while at <= to do
+    local digits = string.match(text, '^%d+', at)
+    local number = tonumber(digits)
+    if number > needed then break end
+    at = at + #digits + 1
+    if number <= told then from = at else refused[number] = true end
   end
+  numbers[1] = from <= to and string.sub(text, from, to) or nil
 end
 local function mark_of(number)
   number = string.format('%.0f', number)
-  return numbers == '' and number or number .. '|' .. numbers .. '|' .. why
+  return numbers[1] and number .. '|' .. table.concat(numbers) .. '|' .. why or number
 end
 
 if after > done then
@@ -258,7 +263,7 @@ for i = 1, count do
     if type(result) == 'table' then
       result = result.err
       for one = number - size_of + 1, number do
-        numbers, why = numbers .. string.format('%.0f,', one), result
+        numbers[#numbers + 1], why = string.format('%.0f,', one), result
       end
     else
       local heard, missed, got = all and call(publish, all, channel .. '\n' .. event)
