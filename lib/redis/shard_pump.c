@@ -129,6 +129,7 @@ static bool pump(struct evb_redis *redis)
     size_t count = 0;
     redis->outbox.history = evb_stream_is_on(&redis->stream);
     redis->outbox.no_script = redis->stream.no_script;
+    redis->outbox.pattern_groups = redis->grouped.types.pattern_count;
     redis->outbox.hold = redis->stream.awaited;
     do {
         if (link->stage != EVB_LINK_UP || evb_pair_state(redis) != EVB_REDIS_READY)

@@ -1,6 +1,7 @@
 /* it_group_backlog.c - pattern groups keep their backlog without members, whatever the history
  * retains: publishers give them their events, or any bus does so afterwards. */
 #include "harness/bus.h"
+#include "harness/middle.h"
 #include "harness/recorder.h"
 #include "harness/suite.h"
 #include "harness/until.h"
@@ -469,6 +470,88 @@ START_TEST(scripts_and_members_agree_on_attribute_keys)
 }
 END_TEST
 
+/* ---- what a burst costs Redis ---- */
+
+static double server_figure(const char *name)
+{
+    char *info = server_text(server, "INFO all");
+    const char *at = strstr(info, name);
+    double figure = at ? strtod(at + strlen(name), NULL) : 0;
+    free(info);
+    return figure;
+}
+
+static double cpu_seconds(void)
+{
+    return server_figure("used_cpu_sys:") + server_figure("used_cpu_user:");
+}
+
+static bool has_executed(void *seq)
+{
+    char *key = server_text(server, "KEYS " HISTORY ":mark:*");
+    key[strcspn(key, "\n")] = '\0';
+    char *mark = server_text(server, "GETRANGE %s 0 20", key);
+    bool executed = strtol(mark, NULL, 10) >= *(int *)seq;
+    free(mark);
+    free(key);
+    return executed;
+}
+
+/* Redis remembers each refusal until its reply has arrived. Here none arrives before a reconnect. */
+START_TEST(refusing_a_burst_costs_about_as_much_as_storing_it)
+{
+    enum { BURST = 6000, CALL_EVENTS = 256 };
+    char url[40];
+    server = server_start(NULL);
+    create_group("order.paid", "group=g");
+    struct middle *middle = middle_start();
+    middle_become(middle, &(struct middle_act){.path = server->socket}, NULL);
+    snprintf(url, sizeof url, "redis://127.0.0.1:%d", middle_port(middle));
+    evbus *bus = bus_with("redis.url", url, "redis.ping.interval", "60s", NULL);
+    expect_connected(bus, SOON);
+    double start = cpu_seconds();
+    publish_range(bus, "order.paid", 1, BURST);
+    double storing = cpu_seconds() - start;
+
+    ck_assert_int_eq(evbus_group_limit(bus, "order.paid", "g", 1, SOON), 1);
+    start = cpu_seconds();
+    middle_mute(middle);
+    for (int n = 1; n <= BURST; n++)
+        ck_assert_int_gt(publish_numbered(bus, "order.paid", 0, n), 0);
+    ck_assert(until(has_executed, &(int){2 * BURST - CALL_EVENTS}, SOON));
+    middle_cut(middle);
+    ck_assert_int_eq(evbus_flush(bus, suite_patience(SOON)), EVBUS_EFULL);
+    ck_assert_int_eq(evbus_stat(bus, "kept"), BURST);
+    ck_assert_double_lt(cpu_seconds() - start, 10 * storing);
+    bus_end(bus);
+    middle_free(middle);
+    server_free(server);
+}
+END_TEST
+
+START_TEST(calls_for_many_groups_are_small)
+{
+    enum { GROUPS = 9, CALLS = 32, CALL_EVENTS = 64 };
+    char options[20];
+    begin();
+    for (int i = 0; i < GROUPS; i++) {
+        snprintf(options, sizeof options, "group=g%d", i);
+        create_group("order.*", options);
+    }
+    evbus *bus = open_with(NULL, NULL);
+    publish_range(bus, "order.paid", 1, 1);
+    double before = server_figure("cmdstat_evalsha:calls=");
+    server_stop(server); /* so that the calls are full */
+    for (int n = 1; n <= CALLS * CALL_EVENTS; n++)
+        ck_assert_int_gt(publish_numbered(bus, "order.paid", 0, n), 0);
+    server_continue(server);
+    ck_assert_int_eq(evbus_flush(bus, SOON), 0);
+    ck_assert_double_ge(server_figure("cmdstat_evalsha:calls=") - before, CALLS);
+    close_bus(bus);
+    server_free(server);
+}
+END_TEST
+
 int main(int argc, char **argv)
 {
     Suite *suite = suite_create("backlog of pattern groups");
@@ -485,5 +568,7 @@ int main(int argc, char **argv)
     suite_add(suite, "removal", removal_reports_the_whole_backlog, 60);
     suite_add(suite, "matching", scripts_match_as_subscriptions_do, 60);
     suite_add(suite, "attribute_keys", scripts_and_members_agree_on_attribute_keys, 60);
+    suite_add(suite, "refused_burst", refusing_a_burst_costs_about_as_much_as_storing_it, 60);
+    suite_add(suite, "many_groups", calls_for_many_groups_are_small, 60);
     return suite_run(suite, argc, argv);
 }

@@ -79,6 +79,7 @@ struct evb_outbox {
     bool checked;                    /* evb_outbox_check() was called on this connection */
     bool history;                    /* the script can be run: what is to be kept goes by it */
     bool no_script;                  /* it cannot: what is for groups fails */
+    size_t pattern_groups;           /* any of them may get the events of a call */
     bool hold;            /* a call of the script is under way that no other may follow */
     bool answering;       /* the events of one answer are being finished: */
     int64_t freed_events; /* of these, not given back to the account yet */

@@ -224,10 +224,12 @@ static size_t groups_more(const struct evb_outbox *outbox, struct evb_item *cons
     return groups;
 }
 
-static bool command_holds(bool scripted, size_t events, size_t bytes, size_t groups)
+static bool command_holds(const struct evb_outbox *outbox, bool scripted, size_t events,
+                          size_t bytes, size_t groups)
 {
-    return scripted && groups <= EVB_FEW_GROUPS ? bytes <= EVB_CALL_BYTES
-                                                : evb_message_holds(events, bytes);
+    if (scripted && groups + outbox->pattern_groups <= EVB_FEW_GROUPS)
+        return bytes <= EVB_CALL_BYTES;
+    return evb_message_holds(events, bytes);
 }
 
 /* Is there more to come for a call? The next answer tells to look again. */
@@ -283,7 +285,7 @@ size_t evb_outbox_next(struct evb_outbox *outbox, struct evb_item *items[], size
         events += evb_item_events(item);
         bytes += evb_item_length(item);
         if (count > 0 && (events > most || (more > 0 && groups > EVB_CALL_GROUPS) ||
-                          !command_holds(items[0]->scripted, events, bytes, groups)))
+                          !command_holds(outbox, items[0]->scripted, events, bytes, groups)))
             break;
         write_one(outbox, item);
         items[count++] = item;
