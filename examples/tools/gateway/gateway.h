@@ -54,6 +54,7 @@ struct gateway {
     struct figures figures;
     struct client *clients; /* list */
     int client_count;
+    int request_count;                      /* admitted, and not yet answered in full */
     int jobs;                               /* that wait for the bus */
     lws_sorted_usec_list_t second, replays; /* timers */
     bool ending, flushed;

@@ -287,6 +287,7 @@ static struct request *request_new(struct gateway *gateway, struct lws *wsi)
 
 void request_free(struct request *request)
 {
+    request->gateway->request_count -= request->route != NULL;
     if (request->job)
         request->job->owner = NULL;
     message_unref(request->answer);
@@ -391,6 +392,7 @@ static void admit(struct request *request, const char *path)
         request_refuse(request, 503, "the gateway is being stopped: try again");
     else
         request->route = route;
+    request->gateway->request_count += request->route != NULL;
 }
 
 static int on_writable(struct request *request)

@@ -90,8 +90,8 @@ static void begin_end(struct gateway *gateway)
 
 static bool is_over(const struct gateway *gateway)
 {
-    return gateway->ending &&
-           ((gateway->flushed && gateway->client_count == 0) || now_ms() >= gateway->end_ms);
+    bool is_idle = gateway->flushed && gateway->client_count == 0 && gateway->request_count == 0;
+    return gateway->ending && (is_idle || now_ms() >= gateway->end_ms);
 }
 
 /* ---- descriptors in the loop ---- */
