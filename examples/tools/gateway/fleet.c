@@ -86,9 +86,11 @@ struct parameters {
     struct selection selection; /* points into the following */
     char type[TEXT_ROOM], group[TEXT_ROOM], id[TEXT_ROOM], until[TEXT_ROOM], limit_text[16];
     long limit;
+    int searched;
 };
 
-/* False: the limit is invalid. The query finds one more event, which shows that there are more. */
+/* False: the limit is invalid. The query finds one more event, which shows that there are more.
+ * If the response will omit some events, it finds as many as any request may. */
 static bool read_parameters(struct request *request, struct parameters *all)
 {
     char *end = NULL;
@@ -97,7 +99,6 @@ static bool read_parameters(struct request *request, struct parameters *all)
         all->limit = strtol(all->limit_text, &end, 10);
     if ((end && *end) || all->limit < 1 || all->limit > LIMIT_MAX)
         return false;
-    snprintf(all->limit_text, sizeof all->limit_text, "%d", (int)all->limit + 1);
     all->selection = (struct selection){
         .type = request_parameter(request, "type", all->type, TEXT_ROOM),
         .group = request_parameter(request, "group", all->group, TEXT_ROOM),
@@ -105,6 +106,9 @@ static bool read_parameters(struct request *request, struct parameters *all)
         .until = request_parameter(request, "until", all->until, TEXT_ROOM),
         .limit = all->limit_text,
     };
+    bool is_filtered = all->selection.group || !access_covers(&request->pass.access, ">");
+    all->searched = is_filtered ? LIMIT_MAX : (int)all->limit;
+    snprintf(all->limit_text, sizeof all->limit_text, "%d", all->searched + 1);
     return true;
 }
 
@@ -206,14 +210,17 @@ static void respond_with_events(struct request *request, const struct result *re
     bool has_envelopes = all.selection.id && (access->scopes & SCOPE_HISTORY);
     int count = evbus_list_count(result->list);
     json_t *rows = json_array();
-    for (int i = 0; i < count && i < all.limit; i++) {
+    long found = 0;
+    for (int i = 0; i < count; i++) {
         const evbus_event *event = evbus_list_at(result->list, i);
-        if (result->kind == DEAD ? selection_has_letter(&all.selection, access, event)
-                                 : access_covers(access, evbus_event_type(event)))
+        bool is_shown = result->kind == DEAD ? selection_has_letter(&all.selection, access, event)
+                                             : access_covers(access, evbus_event_type(event));
+        if (is_shown && ++found <= all.limit)
             json_array_append_new(rows, describe(event, result->kind, has_envelopes));
     }
+    bool has_more = found > all.limit || count > all.searched;
     request_answer_json_take(request, 200,
-                             json_pack("{s:o, s:b}", "events", rows, "more", count > all.limit));
+                             json_pack("{s:o, s:b}", "events", rows, "more", has_more));
 }
 
 static void respond(struct request *request, const struct result *result)

@@ -158,7 +158,8 @@ export function showDead(parameters) {
         button(text, `${text} ${one.type} ${one.event_id ?? one.id}`, () => act(() => settle(verb, one)), className);
     showDeadGroups(selected);
     showReasons(all);
-    patch('dead-list', placeholder(list, rows.length, all.length ? 'No dead letter matches.' : 'No dead letters.'),
+    patch('dead-list', placeholder(list, rows.length, all.length || list.data?.more ? 'No loaded dead letter matches.'
+        : 'No dead letters.'),
         table(rows, { name: 'dead', key: keyOf, columns: [
             ['Event', (one) => [one.type, soft(`group ${one.group}`)]],
             ['Reason', (one) => shorten(reasonOf(one)), 'wide reason'],
