@@ -78,12 +78,18 @@ const texts = (selector) => page.locator(selector).allTextContents();
 async function fitsAt(width) {
     await page.setViewportSize({ width, height: 800 });
     equal(await page.evaluate(() => document.documentElement.scrollWidth), width);
+    equal(await page.locator('.list td').evaluateAll((cells) =>
+        cells.filter((cell) => cell.scrollWidth > cell.clientWidth).map((cell) => cell.textContent)), []);
     await page.setViewportSize({ width: 1280, height: 800 });
 }
 
 async function open(port, path = '/') {
     page = await (await browser.newContext({ viewport: { width: 1280, height: 800 } })).newPage();
     page.setDefaultTimeout(SOON);
+    await page.addInitScript(() => { // the page polls four times as often
+        const { setTimeout: original } = window;
+        window.setTimeout = (run, ms, ...rest) => original(run, ms / 4, ...rest);
+    });
     page.on('request', (request) => hosts.add(new URL(request.url()).host));
     page.on('websocket', (socket) => hosts.add(new URL(socket.url()).host));
     page.on('pageerror', (error) => complaints.push(String(error)));
@@ -263,25 +269,42 @@ async function call(at, path, body = undefined, headers = {}) {
     return [response.status, await response.json()];
 }
 
+// For the page, a minute passes between two reports of this service.
+function speedUpClockOf(name) {
+    let minutes = 0;
+    return page.route('**/fleet/services', async (route) => {
+        const [status, json] = await call(port, 'fleet/services');
+        json.services?.filter((one) => one.name === name).forEach((one) => { one.uptime_ms += 60000 * ++minutes; });
+        await route.fulfill({ status, json });
+    });
+}
+
 async function answersTheOperatorsQuestions() {
     await Promise.all([
         startService('billing', 'fail', 'invoice.*', 'group=billing'),
         startService('mailer', 'hang', 'mail.send', 'deliver=workers size=10 full=drop-oldest'),
         startService('audit', 'handle', 'invoice.*', 'durable=audit'),
-        startService('<b>cron</b>', 'handle', 'clock.tick', 'leader=cron'),
+        startService('<b>cron</b>', 'handle', 'clock.tick', 'leader=cron', 'error', 'invoice.due', ''),
+        startService('resizer', 'hang', 'image.resize', 'group=resize deliver=workers'),
         startService('shop', 'publish', 'page.viewed', '1', 'handle', 'mail.send', ''),
     ]);
     await view('fleet');
-    await shows('#verdict.good', 'Healthy: 6 services connected');
+    await shows('#verdict.good', 'Healthy: 7 services connected');
+    publish('shop', 'image.resize', 1, '--count', '100');
+    await speedUpClockOf('resizer');
     services.audit.kill('SIGSTOP');
     await shows('#verdict:not(.good)', '1 service not responding: audit (');
     publish('shop', 'mail.send', 1, '--count', '100');
     publish('shop', 'invoice.due', { error: '<img src=x> is no card' }, '--count', '3');
     await shows('#findings', /\d\d events lost by 1 service: mailer/);
-    await shows('#findings', '1 slow service: mailer (mail.send)');
+    await shows('#findings', '2 slow services: mailer (mail.send), resizer (image.resize)');
+    await shows('#findings', 'Handlers are failing in 1 service: <b>cron</b> (invoice.due)');
     await shows('#findings', '3 dead letters: billing (3)');
     await shows('#fleet-losses tr', /^Subscription backlog full\d+mailer/);
     await fitsAt(400);
+    await view('groups');
+    await shows('#groups-list tr', /^resizeimage\.resizeSlow/);
+    await page.unrouteAll({ behavior: 'wait' });
     await view('types');
     await shows('#types-list tr', /^page\.viewed[\d,]+shop/);
     await shows('#types-list tr', 'billing (group billing)');
@@ -307,6 +330,11 @@ async function keepsFocusAndDetails() {
     equal(await page.evaluate(() => document.activeElement.textContent), 'shop');
 }
 
+async function clickHere(clickCount) {
+    await page.mouse.down({ clickCount });
+    await page.mouse.up({ clickCount });
+}
+
 async function settlesDeadLetters() {
     await view('dead');
     await press(/^invoice\.due/);
@@ -321,8 +349,12 @@ async function settlesDeadLetters() {
     equal(groupOf('billing').dead, 2);
     await until('the list is updated', async () => await page.locator('#dead-list tbody tr').count() === 2);
     await kill(services.billing);
-    await press(/^Retry invoice/);
+    await page.getByRole('button', { name: /^Retry invoice/ }).first().hover();
+    await clickHere(1);
     await shows('#outcome', 'Retried invoice.due');
+    await until('the list is updated', async () => await page.locator('#dead-list tbody tr').count() === 1);
+    await page.getByRole('button', { name: /^Retry invoice/ }).hover();
+    await clickHere(2); // the rest of a double click must not retry the letter that has moved up
     await press(/^Retry all/);
     await shows('#confirm', /Retry \d dead letters? of group billing \(invoice\.\*\)\?/);
     await page.click('#confirm-yes');
@@ -339,6 +371,10 @@ async function controlsGroups() {
     await shows('#confirm', /Purge group billing \(invoice\.\*\)\?\s+This permanently removes its backlog, now 2 events/);
     await page.click('#confirm-yes');
     await shows('#outcome', 'Purged 2 events');
+    await page.route('**/resume', (route) => route.fulfill({ status: 502, body: 'Bad Gateway' }), { times: 1 });
+    await press('Resume group billing');
+    await shows('#outcome', 'the action may have taken effect');
+    complaints.splice(0, 1); // the browser's own, of the status 502
     await press('Resume group billing');
     await shows('#outcome', 'Resumed group billing');
     equal([groupOf('billing').paused, groupOf('billing').waiting], [false, 0]);
@@ -347,10 +383,12 @@ async function controlsGroups() {
 
 async function cancelsAndRemoves() {
     publish('shop', 'cart.reminder', 1, '--delay', '30m');
+    publish('shop', 'cart.expiry', 1, '--delay', '3d');
     await view('scheduled');
+    await shows('#scheduled-list tr', /^cart\.expiry.*[23] d/);
+    await fitsAt(400);
     await page.selectOption('#scheduled-due', '60');
     await shows('#scheduled-list tr', /^cart\.reminder.*(29|30) min/);
-    await fitsAt(400);
     await press(/^Cancel cart/);
     await page.click('#confirm-yes');
     await shows('#scheduled-list', 'No scheduled events');
@@ -390,9 +428,32 @@ async function limitsTokens() {
             await as('admin', path, { ...body, since: '1h' })];
         equal([path, ...answers.map(([status]) => status)], [path, 403, 403, 405, 403, 400, 400]);
     }
+    equal((await as('mail', 'dead?limit=1'))[1], { events: [], more: false });
+    equal((await as('admin', 'dead?limit=1'))[1].more, true);
+    for (const type of ['invoice.*', 'invoice.due']) { // the newest letter belongs to only one of them
+        const [, { events, more }] = await as('admin', `dead?limit=1&group=billing&type=${type}`);
+        equal([type, events.length, more], [type, 1, false]);
+    }
     equal((await as('mail', 'dead/drop', { id }))[1].count, 0);
     equal((await as('admin', 'dead/drop', group))[1].count, 1); // not that of the other group of this name
     await kill(guarded);
+}
+
+async function answersBeforeItStops() {
+    const other = await freePort();
+    const stopping = await startGateway(other);
+    await until('Redis is connected', async () => (await call(other, 'fleet/groups'))[0] === 200);
+    const requests = async () =>
+        Number(/^\w*http_requests\S* (\d+)/m.exec(await (await fetch(`http://127.0.0.1:${other}/metrics`)).text())[1]);
+    let own = await requests();
+    redis.kill('SIGSTOP');
+    const answer = call(other, 'fleet/groups/pause', { type: 'invoice.*', group: 'billing' }).catch(String);
+    await until('the request has arrived', async () => await requests() > ++own);
+    stopping.kill('SIGTERM');
+    await until('it refuses new requests', () => call(other, 'stats').then(([status]) => status === 503, () => true));
+    redis.kill('SIGCONT');
+    equal(await answer, [200, { count: 1 }]);
+    await stopping.ended;
 }
 
 // Redis counts the scans for durables.
@@ -580,8 +641,8 @@ process.env.EVBUS_REDIS_URL = redisUrl;
 const steps = [eventSourceResumes,
     isHealthy, publishesByKeyboard, showsMarkupAsText, filters, pauses, showsTheWay, searchesFurther,
     staysAtTheSearch, leavesTheWheelToThePage, answersTheOperatorsQuestions, keepsFocusAndDetails,
-    settlesDeadLetters, controlsGroups, cancelsAndRemoves, limitsTokens, sharesQueries, tellsOfAnOutage, isQuiet,
-    comesBackByItself, tellsWhatIsLost, asksForAToken, worksUnderASubPath, asksNoOtherHost];
+    settlesDeadLetters, controlsGroups, cancelsAndRemoves, limitsTokens, answersBeforeItStops, sharesQueries,
+    tellsOfAnOutage, isQuiet, comesBackByItself, tellsWhatIsLost, asksForAToken, worksUnderASubPath, asksNoOtherHost];
 let passed = 0;
 try {
     redis = startRedis(redisPort);

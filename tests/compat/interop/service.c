@@ -2,8 +2,8 @@
  * service.c - a service for the dashboard's test, configured by the environment. SIGINT closes its
  * bus. Its arguments are triples:
  *
- *     publish TYPE DATA             20 times a second
- *     handle|fail|hang PATTERN OPTIONS
+ *     publish TYPE DATA                         20 times a second
+ *     handle|fail|error|hang PATTERN OPTIONS    fail rejects the event; error returns -1
  */
 #include <evbus.h>
 #include <signal.h>
@@ -17,7 +17,7 @@ static int handle(evbus_sub *sub, evbus_event *event, void *user)
     while (strcmp(user, "hang") == 0)
         pause();
     if (strcmp(user, "fail") != 0)
-        return 0;
+        return strcmp(user, "error") == 0 ? -1 : 0;
     const char *reason = evbus_event_field(event, "error");
     evbus_event_reject(event, reason ? reason : "card declined");
     return 0;

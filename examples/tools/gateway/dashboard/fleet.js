@@ -1,6 +1,6 @@
 // fleet.js - polls the services, groups and durables, and keeps their figures of the last five minutes.
 import { ask } from './gateway.js';
-import { note, render, sum } from './view.js';
+import { groupBy, note, render, sum } from './view.js';
 
 const EVERY_MS = 2000;
 const KEPT_MS = 300000;
@@ -14,7 +14,8 @@ export const fleet = { services: source(), groups: source(), durables: source() 
 
 export const allServices = () => fleet.services.data?.services ?? [];
 export const answering = () => allServices().filter((one) => one.answered);
-export const isSlow = (subscription) => subscription.slow || subscription.lag_ms >= LAG_MS;
+export const isSlow = (subscription) => subscription.slow || subscription.stalled || subscription.lag_ms >= LAG_MS;
+export const isFailing = (subscription) => subscription.failing;
 
 // The largest, because subscriptions may share a queue. Events of a group are counted with the group.
 export const backlogOf = (service) =>
@@ -56,6 +57,30 @@ function addRates(service, before) {
         lost: rate((one) => one.lost.events) } : before?.rates;
 }
 
+// A backlog is no fault of a standby, of a member of a paused group, or of a member that has been given nothing.
+function hasWork({ node }, { kind, name, pattern, leading }) {
+    if (kind !== 'group')
+        return kind !== 'leader' || leading;
+    const group = fleet.groups.data?.find((one) => one.group === name && one.type === pattern);
+    return group && !group.paused && (group.members.find((one) => one.name === node) ?? group).in_hand > 0;
+}
+
+// Reports have only totals, so stalls and recent failures show in their differences. Equal subscriptions count as one.
+function addProgress(service, before) {
+    const now = service.uptime_ms;
+    service.progress = new Map();
+    for (const [key, all] of groupBy(service.subscriptions, (one) => `${one.kind} ${one.name} ${one.pattern}`)) {
+        const [backlog, handled, failed] = ['backlog', 'handled', 'failed'].map((name) => sum(all, (one) => one[name]));
+        const old = before?.progress?.get(key);
+        const isStill = old?.backlog > 0 && backlog >= old.backlog && handled === old.handled && failed === old.failed &&
+            hasWork(service, all[0]);
+        const movedAt = isStill ? old.movedAt : now;
+        const failedAt = failed > old?.failed ? now : old?.failedAt;
+        service.progress.set(key, { backlog, handled, failed, movedAt, failedAt });
+        all.forEach((one) => Object.assign(one, { stalled: now - movedAt >= LAG_MS, failing: now - failedAt < LAG_MS }));
+    }
+}
+
 const recorders = {
     services(data, old) {
         const before = new Map(old?.services.map((one) => [one.node, one]));
@@ -65,6 +90,7 @@ const recorders = {
         }
         for (const service of answering()) {
             addRates(service, before.get(service.node));
+            addProgress(service, before.get(service.node));
             record(`service ${service.node}`, backlogOf(service));
         }
         const total = (value) => (data ? sum(answering(), value) : null);

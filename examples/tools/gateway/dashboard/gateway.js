@@ -33,8 +33,11 @@ export function askForToken(why) {
     return asking;
 }
 
+// A server error without the gateway's message comes from a proxy that has no contact with the gateway.
 async function reason(response) {
     const answer = await response.json().catch(() => null);
+    if (!answer?.error && response.status >= 500)
+        throw new Error(`a proxy responded with status ${response.status}`);
     return answer?.error ?? `the gateway responded with status ${response.status}`;
 }
 

@@ -1,5 +1,5 @@
 // groups.js - the view Groups: backlogs and members of consumer groups; pause, resume and purge.
-import { answering, fleet, nameOf, placeholder, pointsOf } from './fleet.js';
+import { answering, fleet, isSlow, nameOf, placeholder, pointsOf } from './fleet.js';
 import { count, duration, plural } from './text.js';
 import { isFallingBehind, isGroupFull } from './verdict.js';
 import { act, badge, button, confirm, facts, link, matching, patch, post, soft, table, trend } from './view.js';
@@ -8,8 +8,8 @@ export const groupText = ({ group, type }) => `group ${group} (${type})`;
 
 async function pause({ type, group }) {
     const text = groupText({ type, group });
-    if (!await confirm(`Pause ${text}?`, 'Its members start no more handlers, and its backlog grows until you resume it.',
-        'Pause'))
+    if (!await confirm(`Pause ${text}?`, 'Its members start no more handlers, and its backlog grows until you resume it. ' +
+        'Members of version 0.1.0 ignore a pause.', 'Pause'))
         return undefined;
     await post('groups/pause', { type, group });
     return `Paused ${text}.`;
@@ -28,9 +28,12 @@ async function purge({ type, group, waiting }) {
     return `Purged ${plural((await post('groups/purge', { type, group })).count, 'event')} from ${text}.`;
 }
 
+const hasSlowMember = ({ type, group }) => answering().some((service) =>
+    service.subscriptions.some((one) => one.kind === 'group' && one.name === group && one.pattern === type && isSlow(one)));
+
 function stateOf(one) {
-    const states = [isGroupFull(one) && badge('bad', 'Full'), one.paused && badge('warn', 'Paused'),
-        isFallingBehind(one) && badge('warn', 'Falling behind'),
+    const states = [isGroupFull(one) && badge('bad', 'Full'), hasSlowMember(one) && badge('bad', 'Slow member'),
+        one.paused && badge('warn', 'Paused'), isFallingBehind(one) && badge('warn', 'Falling behind'),
         one.members.length === 0 && badge(one.waiting > 0 ? 'warn' : '', 'No members')].filter(Boolean);
     return states.length ? states : badge('good', 'Running');
 }

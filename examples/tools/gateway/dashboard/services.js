@@ -1,5 +1,5 @@
 // services.js - the views Fleet (totals, services, losses by cause) and Event types (publishers and consumers).
-import { allServices, answering, backlogOf, fleet, isGuest, isSlow, placeholder, pointsOf } from './fleet.js';
+import { allServices, answering, backlogOf, fleet, isFailing, isGuest, isSlow, placeholder, pointsOf } from './fleet.js';
 import { count, duration, make, milliseconds, perSecond, plural, say, size } from './text.js';
 import { isOutboxFull } from './verdict.js';
 import { alarming, badge, facts, groupBy, link, matching, note, patch, soft, some, sparkline, sum, table, trend }
@@ -64,6 +64,7 @@ function stateOf(service) {
         service.subscriptions.some(isSlow) && badge('bad', 'Slow'),
         service.lost.events > 0 && badge('bad', service.rates?.lost > 0 ? 'Losing events' : 'Lost events'),
         isOutboxFull(service) && badge('bad', 'Outbox filling'),
+        service.subscriptions.some(isFailing) && badge('warn', 'Failing'),
         service.lost.gaps > 0 && badge('warn', 'Gaps'),
         service.mode === 'degraded' && badge('warn', 'Degraded'),
     ].filter(Boolean);
@@ -74,7 +75,8 @@ function stateOf(service) {
 function rank(service) {
     if (service.subscriptions.some(isSlow) || service.lost.events > 0 || isOutboxFull(service))
         return 0;
-    return !service.answered || service.lost.gaps > 0 || service.mode === 'degraded' ? 1 : 2;
+    const hasWarning = service.subscriptions.some(isFailing) || service.lost.gaps > 0 || service.mode === 'degraded';
+    return !service.answered || hasWarning ? 1 : 2;
 }
 
 function serviceDetails(service) {

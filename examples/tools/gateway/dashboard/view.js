@@ -69,9 +69,12 @@ export const alarming = (number) => (number > 0 ? make('b', { className: 'error'
 export const link = (view, text, query = {}) =>
     make('a', { href: `#${view}?${new URLSearchParams(query)}`.replace(/\?$/, '') }, text);
 
-// The key keeps the focus from passing to a button with another meaning.
-export const button = (text, label, onclick, className = '') =>
-    keyed(text, make('button', { type: 'button', ariaLabel: label, onclick, className }, text));
+// The key keeps the focus from passing to a button with another meaning. The second click of a double click is ignored,
+// because the next row may have moved under the pointer.
+export function button(text, label, run, className = '') {
+    const onclick = (event) => event.detail > 1 || run();
+    return keyed(text, make('button', { type: 'button', ariaLabel: label, onclick, className }, text));
+}
 
 export function groupBy(items, key) {
     const groups = new Map();
@@ -174,6 +177,7 @@ export function confirm(title, detail, verb) {
     say('confirm-detail', detail);
     say('confirm-yes', verb);
     dialog.returnValue = '';
+    dialog.onclick = (event) => event.detail <= 1; // a double click that opened the dialog does not answer it
     dialog.showModal();
     return new Promise((resolve) =>
         dialog.addEventListener('close', () => resolve(dialog.returnValue === 'yes'), { once: true }));
