@@ -181,8 +181,9 @@ static struct evb_hold *give_event(struct evb_group *group, const struct evb_gro
 /* Who died with it in hand may not have begun it, if there was more: that is in doubt, and does not
  * count. Later it was given out alone, and who died then died of it: nothing is in doubt. */
 static struct evb_hold *take(struct evb_group *group, const struct evb_group_entry *entry,
-                             const struct evb_group_hand *hand, bool good)
+                             struct evb_group_hand *hand, bool good)
 {
+    snprintf(hand->key, sizeof hand->key, "%s", entry->key ? entry->key : "");
     evbus_event *event = NULL;
     int deaths = hand->times - 1, attempts = entry->attempts + deaths;
     int doubt = deaths > 1 ? 0 : entry->doubt + deaths;
@@ -220,9 +221,10 @@ void evb_group_inherit(struct evb_group *group, const struct evb_group_hand *han
                        const struct evb_reply *reply)
 {
     struct evb_group_entry entry = {0};
+    struct evb_group_hand own = *hand;
     if (reply->kind != EVB_REPLY_ARRAY)
         return; /* it stays pending, and is found again */
     group->given_ms = group->found_ms;
     bool good = reply->count == 1 && evb_group_entry_read(&entry, reply->item[0]);
-    group->all->trial = take(group, &entry, hand, good);
+    group->all->trial = take(group, &entry, &own, good);
 }

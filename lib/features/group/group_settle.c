@@ -98,6 +98,7 @@ static bool tell_some(struct evb_group *group, struct evb_node *list, struct evb
     const struct evb_group_hand *hand[EVB_GROUP_BATCH];
     enum evb_group_back how[EVB_GROUP_BATCH];
     size_t count = 0;
+    bool ordered = false; /* without keys it does not matter which member has an entry */
     EVB_LIST_EACH(list, node) {
         struct evb_hold *hold = evb_container(node, struct evb_hold, node);
         if (count == EVB_GROUP_BATCH)
@@ -106,6 +107,7 @@ static bool tell_some(struct evb_group *group, struct evb_node *list, struct evb
             int64_t left_ms = hold->due_ms - evb_clock_mono_ms();
             hold->entry.idle_ms = left_ms > 1 ? left_ms : 1;
         }
+        ordered = ordered || (group->feed && hold->entry.key[0]);
         entry[count] = hold->entry.id;
         hand[count] = &hold->entry;
         how[count++] = hold->back;
@@ -113,9 +115,9 @@ static bool tell_some(struct evb_group *group, struct evb_node *list, struct evb
     if (!count || !evb_group_is_ready(group->all) ||
         !(list == &group->backs
               ? evb_group_requeue(wire, &group->name, hand, how, count, on_requeued, group)
-          : group->feed ? evb_group_free(wire, group->name.key, group->feed->line, entry, count,
-                                         on_settled, group)
-                        : evb_group_settle(wire, group->name.key, entry, count, on_settled, group)))
+          : ordered ? evb_group_free(wire, group->name.key, group->feed->line, hand, count,
+                                     on_settled, group)
+                    : evb_group_settle(wire, group->name.key, entry, count, on_settled, group)))
         return false;
     group->asks++;
     while (count--) {

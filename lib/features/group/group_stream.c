@@ -81,11 +81,15 @@ bool evb_group_settle(const struct evb_group_wire *wire, const char *key, const 
 }
 
 bool evb_group_free(const struct evb_group_wire *wire, const char *key, const char *line,
-                    const char *const entry[], size_t count, evb_ask_fn fn, void *user)
+                    const struct evb_group_hand *const hand[], size_t count, evb_ask_fn fn,
+                    void *user)
 {
-    const char *words[EVB_GROUP_BATCH + 4] = {"2", key, line, wire->consumer};
-    memcpy(words + 4, entry, count * sizeof *entry);
-    return evb_asks_call(wire->asks, EVB_SCRIPT_FREED, words, count + 4, fn, user);
+    const char *words[2 * EVB_GROUP_BATCH + 4] = {"2", key, line, wire->consumer};
+    for (size_t i = 0; i < count; i++) {
+        words[4 + 2 * i] = hand[i]->id;
+        words[5 + 2 * i] = hand[i]->key;
+    }
+    return evb_asks_call(wire->asks, EVB_SCRIPT_FREED, words, 2 * count + 4, fn, user);
 }
 
 bool evb_group_requeue(const struct evb_group_wire *wire, const struct evb_group_name *name,
@@ -247,6 +251,9 @@ bool evb_group_entry_read(struct evb_group_entry *entry, const struct evb_reply 
         return false;
     const struct evb_reply *fields = reply->item[1];
     entry->id = reply->item[0]->text;
+    if (fields->kind == EVB_REPLY_ARRAY && fields->count > 7 &&
+        fields->item[7]->kind == EVB_REPLY_STRING)
+        entry->key = fields->item[7]->text;
     if (fields->kind != EVB_REPLY_ARRAY || fields->count < 2 ||
         fields->item[1]->kind != EVB_REPLY_STRING || strcmp(fields->item[0]->text, "e") != 0)
         return false;

@@ -31,6 +31,7 @@ struct evb_group_name { /* owned */
 
 struct evb_group_entry { /* borrowed from a reply */
     const char *id;
+    const char *key; /* the ordering key; NULL: it has none */
     const struct evb_reply *envelope;
     int attempts; /* before this one */
     int doubt;    /* of these, perhaps not begun: its member died with others in hand, too */
@@ -56,6 +57,7 @@ struct evb_group_hand { /* an entry in the hand of a consumer, as Redis sees it 
     /* Members have had no room for it for so long (0: not known); or with EVB_BACK_*_DELAYED, the
      * delay. */
     int64_t idle_ms;
+    char key[17]; /* the ordering key's 16 digits, or "" */
 };
 
 struct evb_group_found {        /* what a look for the entries of dead members found */
@@ -77,10 +79,11 @@ bool evb_group_announce(const struct evb_group_wire *wire, const struct evb_grou
                         evb_ask_fn fn, void *user);
 bool evb_group_settle(const struct evb_group_wire *wire, const char *key, const char *const entry[],
                       size_t count, evb_ask_fn fn, void *user);
-/* The same in a group with a pattern, where events may wait for their key in `line`. Entries that
+/* The same for entries with ordering keys, for which events may wait in `line`. Entries that
  * another member has taken over are left alone. */
 bool evb_group_free(const struct evb_group_wire *wire, const char *key, const char *line,
-                    const char *const entry[], size_t count, evb_ask_fn fn, void *user);
+                    const struct evb_group_hand *const hand[], size_t count, evb_ask_fn fn,
+                    void *user);
 bool evb_group_requeue(const struct evb_group_wire *wire, const struct evb_group_name *name,
                        const struct evb_group_hand *const hand[], const enum evb_group_back how[],
                        size_t count, evb_ask_fn fn, void *user);

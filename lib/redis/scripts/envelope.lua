@@ -6,68 +6,73 @@
 -- with_type(event, event_type): the envelope with its channel's type, which members of a pattern
 --   group read from it. With wire.attributes=beside, an attribute may have taken that place.
 
+local byte, find, sub = string.byte, string.find, string.sub
+
+-- A search for plain text is many times quicker than one with a pattern.
 local function string_end(text, at)
   repeat
-    at = string.find(text, '["\\]', at + 1)
-    local escaped = string.byte(text, at) == 92
-    if escaped then at = at + 1 end
-  until not escaped
+    at = find(text, '"', at + 1, true)
+    local before = at - 1
+    while byte(text, before) == 92 do before = before - 1 end
+  until (at - before) % 2 == 1
   return at
 end
 
 -- Returns the index of the comma or brace that follows the value.
 local function value_end(text, at)
-  local depth, plain = 0, string.match(text, '^"[^"\\]*"()', at)
-  while not plain do
-    at = string.find(text, '[]["{},]', at)
-    local byte = string.byte(text, at)
-    if byte == 34 then at = string_end(text, at)
-    elseif byte == 91 or byte == 123 then depth = depth + 1
+  if byte(text, at) == 34 then return string_end(text, at) + 1 end
+  local depth = 0
+  while true do
+    at = find(text, '[]["{},]', at)
+    local mark = byte(text, at)
+    if mark == 34 then at = string_end(text, at)
+    elseif mark == 91 or mark == 123 then depth = depth + 1
     elseif depth == 0 then return at
-    elseif byte ~= 44 then depth = depth - 1 end
+    elseif mark ~= 44 then depth = depth - 1 end
     at = at + 1
   end
-  return plain
 end
 
 local escapes = {b = '\b', f = '\f', n = '\n', r = '\r', t = '\t'}
-local function unquote(value)
-  if not value or string.byte(value) ~= 34 then return value end
-  value = string.sub(value, 2, -2)
-  if not string.find(value, '\\', 1, true) then return value end
-  return (string.gsub(value, '\\(.)(%x?%x?%x?%x?)', function(kind, digits)
+local function unescape(text)
+  if not find(text, '\\', 1, true) then return text end
+  return (string.gsub(text, '\\(.)(%x?%x?%x?%x?)', function(kind, digits)
     return kind == 'u' and string.char(tonumber(digits, 16)) or (escapes[kind] or kind) .. digits
   end))
 end
 
--- Returns the JSON text of an object's member and its index. The search ends at a name in `stop`.
+-- The value at this index: the text of a string, or else JSON without surrounding white space.
+local function text_at(json, at)
+  if not at then return nil end
+  if byte(json, at) == 34 then return unescape(sub(json, at + 1, string_end(json, at) - 1)) end
+  return string.match(sub(json, at, value_end(json, at) - 1), '^%s*(.*%S)')
+end
+
+-- Returns the index of the value of an object's member. The search ends at a name in `stop`.
 local data_names = {data = 1, payload = 1, metadata = 1, dataBase64 = 1, data_base64 = 1}
 local function member(text, wanted, at, stop)
-  while text and string.byte(text, at) == 34 do
-    local name, from = string.match(text, '^"([^"\\]*)":()', at)
-    if not name then
-      from = string_end(text, at) + 2
-      name = unquote(string.sub(text, at, from - 2))
-    end
-    if stop and stop[name] then return end
-    at = value_end(text, from) + 1
-    if name == wanted then return string.sub(text, from, at - 2), from end
+  while byte(text, at) == 34 do
+    local last = string_end(text, at)
+    local name = unescape(sub(text, at + 1, last - 1))
+    if stop and stop[name] then return nil end
+    if name == wanted then return last + 2 end
+    at = value_end(text, last + 2) + 1
   end
 end
 local function field(event, name, at) return member(event, name, at or 2, data_names) end
 
 local function with_type(event, event_type)
-  local _, colon = string.find(event, ',"type":', 1, true)
+  local _, colon = find(event, ',"type":', 1, true)
   local quoted = '"' .. event_type .. '"'
-  if not colon or string.sub(event, colon + 1, colon + #quoted) == quoted then return event end
-  local after, _, attrs = value_end(event, colon + 1), field(event, 'attrs')
-  local head, attr = string.sub(event, 1, colon) .. quoted, string.sub(event, colon - 6, after - 1)
+  if not colon or sub(event, colon + 1, colon + #quoted) == quoted then return event end
+  local after, attrs = value_end(event, colon + 1), field(event, 'attrs')
+  local head, attr = sub(event, 1, colon) .. quoted, sub(event, colon - 6, after - 1)
   if not attrs then -- where the library would write them, for key_text()
-    local id, from = field(event, 'correlationId')
-    local at = id and from + #id or after
-    return head .. string.sub(event, after, at - 1) .. ',"attrs":{' .. attr .. '}' .. string.sub(event, at)
+    local id = field(event, 'correlationId')
+    local at = id and value_end(event, id) or after
+    return head .. sub(event, after, at - 1) .. ',"attrs":{' .. attr .. '}' .. sub(event, at)
   end
-  return head .. string.sub(event, after, attrs) .. attr .. ',' .. string.sub(event, attrs + 1)
+  return head .. sub(event, after, attrs) .. attr .. ',' .. sub(event, attrs + 1)
 end
 
 -- FNV-1a in two halves of 32 bits. Not every server's Lua has bit operations.
@@ -82,7 +87,7 @@ if not has_bits then
   end
 end
 local function hash(text)
-  local high, low, byte = 0xcbf29ce4, 0x84222325, string.byte
+  local high, low = 0xcbf29ce4, 0x84222325
   for i = 1, #text do
     local old = low % 256
     low = low - old + xor(old, byte(text, i))
@@ -93,11 +98,10 @@ local function hash(text)
   return string.format('%08x%08x', high, low)
 end
 
--- As event/codec.c reads it: without surrounding white space, and a string with a NUL stays JSON.
-local function attr_text(value)
-  if not value or string.byte(value) ~= 34 then return value and string.match(value, '^%s*(.*%S)') end
-  local text = unquote(value)
-  return string.find(text, '\0', 1, true) and value or text
+-- As event/codec.c reads it: a string with a NUL stays JSON.
+local function attr_text(json, at)
+  local text = text_at(json, at)
+  return text and find(text, '\0', 1, true) and sub(json, at, string_end(json, at)) or text
 end
 
 -- At the top level, these names are not attributes.
@@ -107,24 +111,24 @@ local own_names = ' node local seq eventId type version timestamp ttl source cor
 local function key_text(option, event, event_type)
   if option == 'type' then return event_type end
   if option == 'all' then return '' end
-  local is_cloud = string.find(event, '^{"node":"%x+","local":%a+,"evbusseq"')
+  local is_cloud = find(event, '^","local":%a+,"evbusseq"', (find(event, '"', 10, true)))
   if option == 'source' then
-    return unquote(is_cloud and field(event, 'evbussource') or field(event, 'source'))
+    return text_at(event, is_cloud and field(event, 'evbussource') or field(event, 'source'))
   end
   -- Every envelope has a correlation id, before its attributes and its data.
-  local correlation = is_cloud and 'correlationid' or 'correlationId'
-  local at = string.find(event, ',"' .. correlation .. '":', 1, true)
-  at = at and at + 1
-  if option == 'correlation' then return unquote((field(event, correlation, at))) end
-  local name = string.sub(option, 6)
-  local value = member(unquote((field(event, is_cloud and 'evbusattrs' or 'attrs', at))), name, 2)
-  if value then return attr_text(value) end
-  local is_own = string.find(own_names, ' ' .. name .. ' ', 1, true) and not string.find(name, ' ')
+  local _, colon = find(event, is_cloud and ',"correlationid":' or ',"correlationId":', 1, true)
+  if option == 'correlation' then return text_at(event, colon and colon + 1) end
+  local name, at = sub(option, 6), colon and value_end(event, colon + 1) + 1
+  local json, attrs = event, field(event, is_cloud and 'evbusattrs' or 'attrs', at)
+  if attrs and is_cloud then json, attrs = text_at(event, attrs), 1 end
+  local value = attrs and member(json, name, attrs + 1)
+  if value then return attr_text(json, value) end
+  local is_own = find(own_names, ' ' .. name .. ' ', 1, true) and not find(name, ' ')
   value = not is_own and field(event, name, at)
   -- In a CloudEvent this marks binary data, and members do not see it as an attribute.
-  local is_marker = is_cloud and name == 'datacontenttype' and value == '"application/octet-stream"' and
-      member(event, 'data_base64', at, {data = 1})
-  return not is_marker and attr_text(value)
+  local is_marker = value and is_cloud and name == 'datacontenttype' and
+      find(event, '^"application/octet%-stream"', value) and member(event, 'data_base64', at, {data = 1})
+  return not is_marker and attr_text(event, value)
 end
 
 local hashes = {}

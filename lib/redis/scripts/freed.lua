@@ -1,30 +1,24 @@
--- A member has handled entries of a group with a pattern. The next events of their keys come.
+-- A member has handled entries with ordering keys. The next events of these keys come.
 --
 -- KEYS   stream, what waits for its key (line.lua)
--- ARGV   the member, entry...
+-- ARGV   the member, {entry, its field k or ""}...
 -- reply  how many it has settled: another member may have taken the others over. Or -k: the byte budget was
 --        spent after the first k entries, and the rest have to be sent again
 
 -- with budget, line
-local stream, line = KEYS[1], KEYS[2]
-
--- Without ordering keys it does not matter who has an entry, as in a group of an exact type.
-if not redis.call('ZRANGE', line, '0', '0')[1] then
-  table.remove(ARGV, 1)
-  -- with settle
-end
-
-local n = 0
-for i = 2, #ARGV do
-  if budget <= 0 then return 2 - i end
-  local id = ARGV[i]
+local stream, line, settled, partial = KEYS[1], KEYS[2], {}, nil
+local unpack = table.unpack or unpack -- Lua 5.4, which some servers have, or 5.1
+for i = 2, #ARGV, 2 do
+  if budget <= 0 then
+    partial = 1 - math.floor(i / 2)
+    break
+  end
+  local id, key = ARGV[i], ARGV[i + 1]
   if redis.call('XPENDING', stream, 'evbus', id, id, '1', ARGV[1])[1] then
-    local entry = redis.call('XRANGE', stream, id, id)[1]
-    redis.call('XACK', stream, 'evbus', id)
-    redis.call('XDEL', stream, id)
-    if entry then budget = budget - #entry[2][2] end
-    if entry and entry[2][8] then budget = budget - free(stream, line, entry[2][8]) end
-    n = n + 1
+    settled[#settled + 1] = id
+    -- Only the call that deletes an entry frees its key.
+    if redis.call('XDEL', stream, id) == 1 and key ~= '' then budget = budget - free(stream, line, key) end
   end
 end
-return n
+local n = settled[1] and redis.call('XACK', stream, 'evbus', unpack(settled)) or 0
+return partial or n

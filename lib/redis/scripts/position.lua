@@ -29,9 +29,13 @@ local function is_current(group, from)
   return not is_after(from, group.at) and not is_after(group.skipped or '0-0', group.at)
 end
 
+local function number_of(position)
+  return string.sub(position, string.find(position, '-', 1, true) + 1) + 0
+end
+
 -- Returns the event's number for line.lua.
 local function move(group, position)
-  local before, number = string.match(group.at, '-(%d+)') + 0, string.match(position, '-(%d+)') + 0
+  local before, number = number_of(group.at), number_of(position)
   group.at, group.base = position, group.base + (number <= before and before or 0)
   return group.base + number
 end

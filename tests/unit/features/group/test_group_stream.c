@@ -67,7 +67,7 @@ START_TEST(nobody_to_ask)
 {
     struct evb_group_name name;
     const char *entry[] = {"1-1"};
-    const struct evb_group_hand one = {"1-1", 1, 0}, *hand[] = {&one};
+    const struct evb_group_hand one = {"1-1", 1, 0, ""}, *hand[] = {&one};
     const enum evb_group_back how[] = {EVB_BACK_FAILED};
     ck_assert_int_eq(evb_group_name_init(&name, &wire, "c", "g"), 0);
     ck_assert(!evb_group_announce(&wire, &name, never, NULL));

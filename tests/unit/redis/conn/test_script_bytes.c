@@ -98,13 +98,22 @@ START_TEST(requeued_entries)
 }
 END_TEST
 
-/* Each entry is read, and the next event of its key is copied. */
+/* The next event of each key is copied. */
 START_TEST(acknowledged_entries_with_keys)
 {
     deliver_all();
     fill_line();
-    ck_assert_str_eq(run(EVB_SCRIPT_FREED, "2", "g", "l", "me", "1-1", "2-1", NULL), "-1");
-    ck_assert_str_eq(run(EVB_SCRIPT_FREED, "2", "g", "l", "me", "2-1", NULL), "1");
+    const char *one = "0000000000000001", *two = "0000000000000002", *three = "0000000000000003";
+    ck_assert_str_eq(
+        run(EVB_SCRIPT_FREED, "2", "g", "l", "me", "1-1", one, "2-1", two, "3-1", three, NULL),
+        "-2");
+    ck_assert_int_eq(server_command(server, "ZCARD l"), 2 * EVENTS - 2);
+    /* Neither a repeated nor a late acknowledgement frees a key. */
+    ck_assert_str_eq(run(EVB_SCRIPT_FREED, "2", "g", "l", "me", "1-1", one, NULL), "0");
+    ck_assert_str_eq(run(EVB_SCRIPT_FREED, "2", "g", "l", "other", "3-1", three, NULL), "0");
+    ck_assert_str_eq(run(EVB_SCRIPT_FREED, "2", "g", "l", "me", "3-1", three, "3-1", three, NULL),
+                     "1");
+    ck_assert_int_eq(server_command(server, "ZCARD l"), 2 * EVENTS - 3);
 }
 END_TEST
 
