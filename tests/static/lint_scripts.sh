@@ -36,7 +36,7 @@ awk -v folder="$folder" '
 # script.c puts `publish` and `master` before each script. Shadowing in an inner scope (42x, 43x) is allowed: a shared
 # file cannot know the names of every script that takes it in. Nor does each script need all functions of such a file.
 report=$(luacheck --no-color --formatter plain --codes --std lua51 --ignore '4[23].' \
-    --read-globals redis KEYS ARGV cjson publish master table.unpack -- "$folder"/*.lua) && exit
+    --read-globals redis KEYS ARGV bit cjson publish master table.unpack -- "$folder"/*.lua) && exit
 [ $? -le 2 ] || exit 1 # luacheck itself has failed
 status=0
 while IFS=: read -r script line message; do
