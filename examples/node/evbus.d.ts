@@ -167,7 +167,7 @@ export interface DurableStats {
   fence?: number;
 }
 
-/** See evbus_services_json(3). A bus that has not answered has only `node` and `answered`. */
+/** See evbus_services_json(3). A bus that has not answered has no statistics. */
 export interface Services {
   complete: boolean;
   note?: string;

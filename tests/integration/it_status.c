@@ -10,6 +10,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/resource.h>
+#include <unistd.h>
 
 enum { SOON = 10000, SILENT_MS = 1000, FLEET = 200 };
 
@@ -216,6 +217,8 @@ START_TEST(blocked_loop_is_silent)
     json_t *list = list_of(tool, SILENT_MS);
     ck_assert_str_eq(json_string_value(at(list, "services/0/node/")), evbus_node(blocked));
     expect_json(list, "services/0/answered/", "false");
+    expect_json(list, "services/0/name/", "\"blocked\"");
+    ck_assert_int_eq(json_integer_value(at(list, "services/0/pid/")), getpid());
     expect_json(list, "complete/", "true");
     json_decref(list);
 
@@ -232,6 +235,36 @@ START_TEST(blocked_loop_is_silent)
     json_decref(list);
     ck_assert_int_eq(evbus_stat(tool, "decode_errors"), 0);
     bus_end(blocked);
+    bus_end(tool);
+    server_free(server);
+}
+END_TEST
+
+static bool all_lag(void *tool)
+{
+    json_t *list = quick_list_of(tool), *subs = at(list, "services/0/subscriptions/");
+    bool all = json_array_size(subs) == 2 && json_integer_value(at(subs, "0/lag_ms/")) >= 100 &&
+               json_integer_value(at(subs, "1/lag_ms/")) >= 100;
+    json_decref(list);
+    return all;
+}
+
+START_TEST(a_small_backlog_has_a_lag)
+{
+    server = server_start(NULL);
+    evbus *slow = SERVICE("slow", NULL), *tool = SERVICE("tool", "bus.role", "guest", NULL);
+    evbus_queue *queue = evbus_queue_open(slow, NULL);
+    evbus_sub *pulled = evbus_queue_subscribe(queue, "remote", NULL, 0);
+    ck_assert_int_eq(evbus_sub_wait(pulled, suite_patience(SOON)), 0);
+    bus_subscribe(slow, "own", "scope=local deliver=workers", block_loop, NULL);
+    bus_publish(slow, "own", NULL);
+    bus_publish(slow, "own", NULL);
+    bus_publish(tool, "remote", NULL);
+    ck_assert(until(all_lag, tool, SOON));
+    atomic_store(&released, 1);
+    evbus_unsubscribe(pulled);
+    evbus_queue_free(queue);
+    bus_end(slow);
     bus_end(tool);
     server_free(server);
 }
@@ -262,7 +295,7 @@ START_TEST(refused_status_channel_does_not_degrade)
     ck_assert_int_eq(evbus_stat(narrow, "disconnects"), 0);
     ck_assert_int_eq(evbus_stat(narrow, "refused_subscriptions"), 0);
     char *errors = server_text(server, "INFO errorstats");
-    ck_assert_msg(strstr(errors, "NOPERM:count=2\r"), "%s", errors); /* SUBSCRIBE, PUBLISH */
+    ck_assert_msg(strstr(errors, "NOPERM:count=3\r"), "%s", errors); /* 2 SUBSCRIBE, PUBLISH */
     free(errors);
     bus_end(narrow);
     bus_end(other);
@@ -347,10 +380,9 @@ START_TEST(tool_shows_losses_leaders_and_retention)
         bus_publish(shop, "order.paid", NULL);
     expect_stat(mail, "dropped", 6, SOON);
 
-    EXPECT_TOOL("\"$@\" services --wait 10s", 0, " 0 4 0 0 6 - slow, lost events\nshop ",
+    EXPECT_TOOL("\"$@\" services --wait 10s", 0, " 0 4 ", " 0 6 - slow, lost events\nshop ",
                 " 0 cron ok\n");
-    EXPECT_TOOL("\"$@\" services --wait 10s mail", 0, "lost dropped 6\n",
-                "order.paid plain - 4 0 ");
+    EXPECT_TOOL("\"$@\" services --wait 10s mail", 0, "lost dropped 6\n", "order.paid plain - 4 ");
     EXPECT_TOOL("\"$@\" services --wait 10s shop", 0, "ok, leading\n", "order.paid 10\n");
     EXPECT_TOOL("\"$@\" services --wait 10s --json shop", 0, "\"leading\":true");
     EXPECT_TOOL("\"$@\" services nobody", 1, "no service with the name or node nobody");
@@ -405,6 +437,7 @@ int main(int argc, char **argv)
     ADD(pattern_group_member_is_listed_once);
     ADD(lists_a_master_behind_sentinels);
     ADD(blocked_loop_is_silent);
+    ADD(a_small_backlog_has_a_lag);
     ADD(refused_status_channel_does_not_degrade);
     ADD(simultaneous_requesters_get_complete_lists);
     ADD(tool_shows_losses_leaders_and_retention);

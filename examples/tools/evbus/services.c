@@ -13,7 +13,7 @@ struct services {
     const struct cli *cli;
     int64_t timeout_ms, wait_ms, interval_ms;
     bool watch, all;
-    json_t *previous; /* owned: the last list of --watch, by node */
+    int lists; /* printed so far */
 };
 
 static const struct cli_flag flags[] = {
@@ -50,24 +50,6 @@ static const char *text_of(json_t *object, const char *key)
     return text ? text : "";
 }
 
-/* A bus that has gone silent keeps the name and host that it reported before. */
-static void recall_names(struct services *services, json_t *list)
-{
-    json_t *by_node = json_object(), *service;
-    size_t i;
-    json_array_foreach(json_object_get(list, "services"), i, service)
-    {
-        json_t *before = json_object_get(services->previous, text_of(service, "node"));
-        if (!json_object_get(service, "name") && json_object_get(before, "name")) {
-            json_object_set(service, "name", json_object_get(before, "name"));
-            json_object_set(service, "host", json_object_get(before, "host"));
-        }
-        json_object_set(by_node, text_of(service, "node"), service);
-    }
-    json_decref(services->previous);
-    services->previous = by_node;
-}
-
 static void keep_matching(json_t *buses, const char *wanted)
 {
     for (size_t i = json_array_size(buses); i > 0; i--) {
@@ -101,8 +83,9 @@ static void print_text_list(const struct services *services, json_t *list)
         cli_note(cli, "no services%s", json_array_size(guests) ? "; --all lists the guests" : "");
     if (silent)
         cli_note(cli,
-                 "%zu silent: a silent bus has a blocked or overloaded event loop (try a longer "
-                 "--wait), version 0.1.0, status.enabled=no, or an ACL that denies the request",
+                 "%zu silent: with a name, its handlers keep its loop too busy to answer (try a "
+                 "longer --wait); without, it has version 0.1.0, status.enabled=no, or an ACL "
+                 "that denies the request",
                  silent);
     if (text_of(list, "note")[0])
         cli_note(cli, "%s", text_of(list, "note"));
@@ -113,14 +96,12 @@ static int print_list(struct services *services, json_t *list)
     const struct cli *cli = services->cli;
     json_t *buses = json_object_get(list, "services"), *guests = json_object_get(list, "guests");
     int status = CLI_OK;
-    if (!cli->json)
-        recall_names(services, list);
     if (cli->count) {
         keep_matching(buses, cli->words[0]);
         keep_matching(guests, cli->words[0]);
     }
     if (cli->count && !json_array_size(buses) && !json_array_size(guests)) {
-        cli_error("no service with the name or node %s has answered: 'evbus services' lists all",
+        cli_error("no service with the name or node %s is connected: 'evbus services' lists all",
                   cli->words[0]);
         status = CLI_ERROR;
     }
@@ -146,7 +127,7 @@ static int list_once(struct services *services, evbus *bus)
         return CLI_ERROR;
     }
     if (services->watch && !services->cli->json)
-        fputs(isatty(STDOUT_FILENO) ? "\033[H\033[2J" : services->previous ? "\n" : "", stdout);
+        fputs(isatty(STDOUT_FILENO) ? "\033[H\033[2J" : services->lists++ ? "\n" : "", stdout);
     int status = print_list(services, list);
     json_decref(list);
     return status;
@@ -178,7 +159,6 @@ static int run(struct cli *cli, int argc, char **argv)
     if (status == CLI_OK)
         status = services.watch ? watch(&services, bus) : list_once(&services, bus);
     evbus_free(bus);
-    json_decref(services.previous);
     return status;
 }
 

@@ -164,9 +164,10 @@ static void print_fields(json_t *service)
     table_add_cell(add_field(table, "name"), "%s", text_of(service, "name"));
     table_add_cell(add_field(table, "node"), "%s", text_of(service, "node"));
     add_state(add_field(table, "state"), service);
-    if (is_true(service, "answered")) {
+    if (number_of(service, "pid"))
         table_add_cell(add_field(table, "process"), "%lld on %s", number_of(service, "pid"),
                        text_of(service, "host"));
+    if (is_true(service, "answered")) {
         table_add_cell(add_field(table, "bus"), "version %s, %s, %s", text_of(service, "version"),
                        text_of(service, "mode"), text_of(service, "role"));
         table_add_duration(add_field(table, "uptime"), number_of(service, "uptime_ms"));

@@ -131,7 +131,11 @@ static json_t *covered_services(json_t *services, const struct access *access)
         json_t *one = json_array_get(services, i);
         size_t left = keep_covered(json_object_get(one, "publishes"), "type", access) +
                       keep_covered(json_object_get(one, "subscriptions"), "pattern", access);
-        if (left == 0 && json_is_true(json_object_get(one, "answered")))
+        if (!json_is_true(json_object_get(one, "answered"))) /* its types are unknown */
+            json_array_set_new(
+                services, i,
+                json_pack("{s:O, s:b}", "node", json_object_get(one, "node"), "answered", 0));
+        else if (left == 0)
             json_array_remove(services, i);
     }
     return services;

@@ -12,6 +12,7 @@
 #include "features/status/status_parse.h"
 #include "features/status/status_report.h"
 #include "features/status/status_state.h"
+#include <unistd.h>
 
 enum {
     ROUND_REPLIES = 4,
@@ -109,6 +110,22 @@ static void on_link_down(struct evb_partition *part)
     evb_status_fail_calls(part->bus);
 }
 
+static int show_identity(struct evbus *bus)
+{
+    char host[EVB_STATUS_HOST];
+    struct evb_buf channel;
+    evb_status_host(host);
+    evb_buf_init(&channel);
+    evb_buf_add(&channel, bus->partition->inbox, evb_status_inbox_prefix(bus));
+    evb_buf_printf(&channel, EVB_STATUS_IDENTITY "%s %d %s %s", bus->node, (int)getpid(), host,
+                   bus->source);
+    int rc = channel.failed
+                 ? evb_fail_memory()
+                 : evb_subs_add_optional(&bus->partition->redis.subs, channel.data, channel.length);
+    evb_buf_fini(&channel);
+    return rc;
+}
+
 static int open_status(struct evbus *bus)
 {
     struct evb_status *status = evb_status_of(bus);
@@ -128,7 +145,8 @@ static int open_status(struct evbus *bus)
         return rc;
     struct evb_redis *redis = &bus->partition->redis;
     redis->status = (struct evb_text){status->channel, (uint32_t)strlen(status->channel)};
-    return evb_subs_add_optional(&redis->subs, redis->status.ptr, redis->status.length);
+    rc = evb_subs_add_optional(&redis->subs, redis->status.ptr, redis->status.length);
+    return rc != 0 ? rc : show_identity(bus);
 }
 
 static void free_status(struct evbus *bus)

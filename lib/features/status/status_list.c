@@ -29,6 +29,7 @@ struct service {
     char node[EVB_NODE_LENGTH + 1];
     char *report;         /* owned; NULL: it has not answered */
     struct evb_text name; /* in `report`, with its quotes */
+    char *identity;       /* owned: its name, host and pid as JSON members; NULL: unknown */
     bool guest;
     int listed; /* how many channel lists had its inbox */
 };
@@ -54,6 +55,7 @@ static void service_free(void *memory)
 {
     struct service *service = memory;
     evb_free(service->report);
+    evb_free(service->identity);
     evb_free(service);
 }
 
@@ -133,7 +135,7 @@ static void add_row(const char *key, size_t length, void *value, void *user)
         rows->row[rows->count++] = service;
 }
 
-/* Silent buses have no name, and come first. */
+/* Silent buses come first. */
 static int by_name(const void *left, const void *right)
 {
     const struct service *a = *(const struct service *const *)left;
@@ -157,7 +159,8 @@ static void write_rows(const struct rows *rows, bool guests, struct evb_buf *out
         if (service->report)
             evb_buf_text(out, service->report);
         else
-            evb_buf_printf(out, "{\"node\":\"%s\",\"answered\":false}", service->node);
+            evb_buf_printf(out, "{\"node\":\"%s\",\"answered\":false%s}", service->node,
+                           service->identity ? service->identity : "");
         comma = ",";
     }
     evb_buf_char(out, ']');
@@ -252,6 +255,23 @@ static void take_channel(struct listing *call, const struct evb_reply *channel)
     service->listed++;
 }
 
+static void take_identity(struct listing *call, const struct evb_reply *channel)
+{
+    const size_t mark = sizeof EVB_STATUS_IDENTITY - 1;
+    size_t node = evb_status_inbox_prefix(call->admin.bus) + mark,
+           rest = node + EVB_NODE_LENGTH + 1;
+    if (channel->kind != EVB_REPLY_STRING || channel->length <= rest ||
+        memcmp(channel->text + node - mark, EVB_STATUS_IDENTITY, mark) != 0)
+        return;
+    struct service *service = evb_map_get(&call->services, channel->text + node, EVB_NODE_LENGTH);
+    struct evb_buf members;
+    evb_buf_init(&members);
+    if (service && !service->report && !service->identity &&
+        evb_status_parse_identity(channel->text + rest, channel->length - rest, &members))
+        service->identity = evb_buf_take(&members);
+    evb_buf_fini(&members);
+}
+
 static void on_channels(const struct evb_reply *reply, void *user)
 {
     struct listing *call = user;
@@ -260,6 +280,8 @@ static void on_channels(const struct evb_reply *reply, void *user)
     if (reply->kind == EVB_REPLY_ARRAY) {
         for (size_t i = 0; i < reply->count; i++)
             take_channel(call, reply->item[i]);
+        for (size_t i = 0; i < reply->count; i++)
+            take_identity(call, reply->item[i]);
         call->lists++;
     } else if (call->lists == 0) {
         snprintf(call->note, sizeof call->note,

@@ -193,3 +193,23 @@ bool evb_status_parse(const char *text, size_t length, struct evb_buf *out)
     const char *end = text + length;
     return copy_object((struct value){evb_json_space(text, end), end}, report, out);
 }
+
+bool evb_status_parse_identity(const char *text, size_t length, struct evb_buf *out)
+{
+    char pid[TEXT_BYTES + 1];
+    if (length > TEXT_BYTES)
+        return false;
+    memcpy(pid, text, length);
+    pid[length] = '\0';
+    evb_text_tame(pid);
+    size_t digits = strspn(pid, "0123456789");
+    const char *host = pid + digits + 1, *name = pid[digits] == ' ' ? strchr(host, ' ') : NULL;
+    if (!name || digits == 0 || digits > NUMBER_DIGITS || pid[0] == '0')
+        return false;
+    evb_buf_text(out, ",\"name\":");
+    evb_json_quote(out, name + 1, strlen(name + 1));
+    evb_buf_text(out, ",\"host\":");
+    evb_json_quote(out, host, (size_t)(name - host));
+    evb_buf_printf(out, ",\"pid\":%.*s", (int)digits, pid);
+    return true;
+}

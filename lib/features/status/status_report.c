@@ -5,6 +5,9 @@
 #include "base/json.h"
 #include "features/group/group_state.h"
 #include "features/status/status_parse.h"
+#include "features/status/status_state.h"
+#include "local/lanes.h"
+#include "local/queue.h"
 #include <stdlib.h>
 #include <unistd.h>
 
@@ -168,8 +171,42 @@ static void add_group(struct subscription *row, const struct evb_member *member)
     }
 }
 
+static const evbus_event *oldest_in(const struct evb_fifo *fifo)
+{
+    const struct evb_chunk *chunk = fifo->oldest;
+    return fifo->count ? chunk->items[chunk->first].event : NULL;
+}
+
+/* By its position if it has one, because publishers can set any time. */
+static int64_t age_ms(const struct evbus *bus, const evbus_event *event)
+{
+    if (!event)
+        return 0;
+    if (!evb_position_is_none(event->position))
+        return evb_recovery_now_ms(&bus->partition->redis.recovery) - (int64_t)event->position.ms;
+    return (evb_clock_us() - evbus_event_time_us(event)) / 1000;
+}
+
+/* How long the oldest event of its backlog or queue has waited. */
+static int64_t wait_ms(evbus_sub *sub)
+{
+    const struct evb_lanes *lanes = sub->lanes;
+    pthread_mutex_t *lock = sub->deliver == EVB_DELIVER_QUEUE ? &sub->queue->lock : &sub->lock;
+    const evbus_event *oldest = NULL;
+    pthread_mutex_lock(lock);
+    if (sub->deliver == EVB_DELIVER_QUEUE)
+        oldest = oldest_in(&sub->queue->fifo);
+    else if (lanes && !evb_list_empty(&lanes->ages))
+        oldest = evb_container(lanes->ages.next, struct evb_lane_item, age)->event;
+    else if (sub->backlog)
+        oldest = oldest_in(&sub->backlog->fifo);
+    int64_t ms = age_ms(sub->keeper, oldest), most_ms = evb_clock_mono_ms() - sub->created_ms;
+    pthread_mutex_unlock(lock);
+    return ms < most_ms ? ms : most_ms;
+}
+
 /* The backlog includes that of its queue and of its group, which other subscriptions may share. */
-static struct subscription measure(const evbus_sub *sub)
+static struct subscription measure(evbus_sub *sub)
 {
     struct subscription row = {.sub = sub,
                                .role = sub->extra->part[EVB_PART_status],
@@ -180,6 +217,8 @@ static struct subscription measure(const evbus_sub *sub)
     row.lag_ms = evbus_sub_stat(sub, "lag_ms");
     if (evb_member_of(sub))
         add_group(&row, evb_member_of(sub));
+    else if (row.lag_ms == 0)
+        row.lag_ms = wait_ms(sub);
     if (sub->deliver == EVB_DELIVER_QUEUE) {
         row.backlog += evbus_queue_stat(sub->queue, "queued");
         row.slow = row.slow || evbus_queue_stat(sub->queue, "slow") == 1;
@@ -256,10 +295,9 @@ static void write_subscriptions(struct evbus *bus, struct evb_buf *out, size_t l
 
 void evb_status_report(struct evbus *bus, struct evb_buf *out)
 {
-    char host[256] = "";
+    char host[EVB_STATUS_HOST];
     size_t limit = out->length + EVB_STATUS_BYTES - TAIL_BYTES;
-    if (gethostname(host, sizeof host - 1) != 0)
-        host[0] = '\0';
+    evb_status_host(host);
     evb_buf_printf(out, "{\"node\":\"%s\",\"answered\":true", bus->node);
     put_text(out, "name", bus->source);
     put_text(out, "host", host);

@@ -1,5 +1,6 @@
 /* status_state.c - what the requester and the responder of status requests share. */
 #include "features/status/status_state.h"
+#include <unistd.h>
 
 struct evb_status *evb_status_of(const struct evbus *bus)
 {
@@ -14,4 +15,12 @@ const char *evb_status_publish_command(const struct evbus *bus)
 size_t evb_status_inbox_prefix(const struct evbus *bus)
 {
     return strlen(bus->partition->inbox) - EVB_NODE_LENGTH;
+}
+
+void evb_status_host(char host[EVB_STATUS_HOST])
+{
+    host[EVB_STATUS_HOST - 1] = '\0';
+    if (gethostname(host, EVB_STATUS_HOST - 1) != 0)
+        host[0] = '\0';
+    host[strcspn(host, " ")] = '\0';
 }

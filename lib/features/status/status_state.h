@@ -2,12 +2,17 @@
  * status_state.h - the state of status requests. A requester broadcasts "status? NODE" on the
  * status channel, and each bus publishes "status JSON" to the inbox of that node. Both bypass the
  * outbox. With sharding, all of this happens in the first partition. Loop only.
+ *
+ * A bus with a slow handler cannot answer in time, and it is the one that an operator looks for.
+ * So each bus also subscribes to a channel whose name identifies it: "status:NODE PID HOST NAME"
+ * after the inbox prefix. Nothing is published there.
  */
 #ifndef EVB_STATUS_STATE_H
 #define EVB_STATUS_STATE_H
 #include "features/features.h"
 
-#define EVB_STATUS_REPLY "status "
+#define EVB_STATUS_REPLY    "status "
+#define EVB_STATUS_IDENTITY "status:"
 
 enum { EVB_STATUS_REQUESTERS = 32 }; /* that can wait for a reply; more are ignored */
 
@@ -28,5 +33,7 @@ struct evb_status *evb_status_of(const struct evbus *bus);
 const char *evb_status_publish_command(const struct evbus *bus);
 /* The length of what precedes the node id in the name of an inbox. */
 size_t evb_status_inbox_prefix(const struct evbus *bus);
+enum { EVB_STATUS_HOST = 256 };
+void evb_status_host(char host[EVB_STATUS_HOST]); /* without spaces; "" if unknown */
 
 #endif

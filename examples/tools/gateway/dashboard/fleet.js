@@ -29,9 +29,16 @@ export function nameOf(node) {
 // A guest, such as the command-line tool, is listed with the services, for it can lose events too.
 export const isGuest = (service) => service.role !== 'service';
 
-// A service that stops responding keeps the name that it last reported.
-const silent = (service, { name = '', host = '', pid = 0 } = {}) =>
-    ({ ...service, name, host, pid, subscriptions: [], publishes: [], lost: {}, outbox: {} });
+const silent = (service) => ({
+    name : '',
+    host : '',
+    pid : 0,
+    ...service,
+    subscriptions : [],
+    publishes : [],
+    lost : {},
+    outbox : {}
+});
 
 // ---- figures over time ----
 
@@ -85,8 +92,8 @@ const recorders = {
     services(data, old) {
         const before = new Map(old?.services.map((one) => [one.node, one]));
         if (data) {
-            data.services = [...data.services, ...data.guests ?? []]
-                .map((one) => (one.answered ? one : silent(one, before.get(one.node))));
+            data.services = [...data.services, ...data.guests ?? [] ].map(
+                (one) => (one.answered ? one : silent(one)));
         }
         for (const service of answering()) {
             addRates(service, before.get(service.node));

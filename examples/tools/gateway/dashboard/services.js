@@ -54,7 +54,7 @@ function showLosses() {
 const kindOf = ({ kind, name, leading }) =>
     (kind === 'plain' ? '' : `${kind === 'leader' && !leading ? 'standby for' : kind} ${name}`);
 
-// Only subscriptions that read the history measure their lag.
+// Groups report no lag.
 const lagText = (ms) => (ms > 0 ? milliseconds(ms) : '–');
 
 function stateOf(service) {
@@ -81,8 +81,12 @@ function rank(service) {
 
 function serviceDetails(service) {
     if (!service.answered) {
-        return [note('This bus is connected to Redis but did not answer the status request. Its loop may be blocked, ' +
-            'it may run version 0.1.0, or it has status.enabled=no. Its losses are unknown.')];
+        const why =
+            service.name
+                ? 'Its handlers keep its event loop too busy, or the process is stopped.'
+                : 'It may run version 0.1.0, or have status.enabled=no or an ACL that denies the request.';
+        return [ note(`This bus is connected to Redis but did not answer the status request. ${
+            why} Its losses are unknown.`) ];
     }
     const { outbox, subscriptions, publishes } = service;
     const omitted = (number, what) => number > 0 && note(`${plural(number, what)} omitted from the status reply.`);
