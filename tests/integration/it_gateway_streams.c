@@ -89,10 +89,12 @@ static void publish(int first, int last)
     ck_assert_int_eq(evbus_flush(publisher, suite_patience(SOON)), 0);
 }
 
-static void publish_by_gateway(int number)
+static void publish_by_gateway(int number, bool local_only)
 {
     char request[200];
-    snprintf(request, sizeof request, "{\"type\":\"n.0\",\"payload\":%d}", number);
+    snprintf(request, sizeof request,
+             "{\"type\":\"n.0\",\"payload\":%d,\"options\":{\"localOnly\":%s}}", number,
+             local_only ? "true" : "false");
     char address[80];
     snprintf(address, sizeof address, "http://127.0.0.1:%d/api/events/publish", port);
     struct program *curl =
@@ -300,11 +302,11 @@ START_TEST(own_events_arrive_once)
     start_server("appendonly yes\nappendfsync always\n");
     start_gateway(NULL);
     connect_new(&reader, "n.*");
-    publish_by_gateway(1);
+    publish_by_gateway(1, false);
     ck_assert_int_eq(read_next(&reader), 1);
     ck_assert_ptr_nonnull(strstr(reader.id, "-1"));
     server_kill(server);
-    publish_by_gateway(2);
+    publish_by_gateway(2, false);
     ck_assert_int_eq(read_next(&reader), 2);
     connect_new(&late, "n.3");
     disconnect(&late);
@@ -318,6 +320,83 @@ START_TEST(own_events_arrive_once)
     ck_assert_int_eq(read_next(&late), 3);
     disconnect(&late);
     disconnect(&reader);
+    stop_all();
+}
+END_TEST
+
+/* The client reads nothing until they are published, so its replay cannot finish. */
+START_TEST(unstored_events_arrive_during_a_replay)
+{
+    enum { STORED = 6000, UNSTORED = 1000 };
+    struct reader reader, live;
+    int stored = 0, unstored = 0;
+    start_server(NULL);
+    start_gateway("--slow", "600", "--queue-events", "2048", NULL);
+    connect_new(&reader, "n.*");
+    disconnect(&reader);
+    publish(1, STORED);
+    connect_new(&live, "n.*");
+    reconnect(&reader, "n.*");
+    evbus *other = bus_with("redis.url", url, "cluster.sharding", server_sharding(),
+                            "history.exclude", "n.x", NULL);
+    expect_connected(other, SOON);
+    for (int i = 0; i < UNSTORED; i++)
+        bus_publish(other, "n.x", "9999");
+    for (int i = 0; i < UNSTORED; i++)
+        ck_assert_int_eq(read_next(&live), 9999);
+    while (stored < STORED)
+        ++*(read_next(&reader) == 9999 ? &unstored : &stored);
+    ck_assert_int_eq(unstored, UNSTORED);
+    expect_subscriptions(5); /* it has joined the shared subscription */
+    bus_end(other);
+    disconnect(&live);
+    disconnect(&reader);
+    stop_all();
+}
+END_TEST
+
+/* Redis is down, so the replay cannot finish. The stored copy of event 3 comes with the replay. */
+START_TEST(own_events_arrive_once_during_a_replay)
+{
+    struct reader reader, live;
+    if (server_skip_in_cluster("it restarts the server"))
+        return;
+    start_server("appendonly yes\nappendfsync always\n");
+    start_gateway(NULL);
+    connect_new(&reader, "n.*");
+    disconnect(&reader);
+    connect_new(&live, "n.*");
+    publish(2, 2);
+    ck_assert_int_eq(read_next(&live), 2);
+    server_kill(server);
+    reconnect(&reader, "n.*");
+    web_read(reader.web, ": live\n\n");
+    publish_by_gateway(3, false);
+    ck_assert_int_eq(read_next(&live), 3);
+    publish_by_gateway(1, true);
+    ck_assert_int_eq(read_next(&live), 1);
+    ck_assert_int_eq(read_next(&reader), 1);
+    server_run(server);
+    ck_assert_int_eq(read_next(&reader), 2);
+    ck_assert_int_eq(read_next(&reader), 3);
+    publish(4, 4);
+    ck_assert_int_eq(read_next(&reader), 4);
+    ck_assert_int_eq(read_next(&live), 4);
+    disconnect(&live);
+    disconnect(&reader);
+    stop_all();
+}
+END_TEST
+
+START_TEST(overlong_id_is_rejected)
+{
+    char header[1100];
+    start_server(NULL);
+    start_gateway(NULL);
+    snprintf(header, sizeof header, "Last-Event-ID: 1-%01020d\r\n", 1);
+    struct web *web = web_get(port, "/events?type=n.*", header);
+    ck_assert_ptr_nonnull(strstr(web_read(web, "\r\n\r\n"), " 400 "));
+    web_free(web);
     stop_all();
 }
 END_TEST
@@ -393,6 +472,26 @@ START_TEST(gap_of_the_bus_reaches_those_concerned)
     web_free(socket);
     disconnect(&wide);
     disconnect(&other);
+    stop_all();
+}
+END_TEST
+
+START_TEST(event_too_large_for_a_replay_is_a_gap)
+{
+    struct reader reader;
+    char large[5000];
+    start_server(NULL);
+    start_gateway("--set", "queue.bytes=4KiB", NULL);
+    connect_new(&reader, "n.*");
+    disconnect(&reader);
+    snprintf(large, sizeof large, "\"%04900d\"", 0);
+    bus_publish(publisher, "n.1", large);
+    publish(1, 1);
+    reconnect(&reader, "n.*");
+    expect_gap(&reader, "queue.bytes");
+    ck_assert_int_eq(read_next(&reader), 1);
+    expect_subscriptions(5);
+    disconnect(&reader);
     stop_all();
 }
 END_TEST
@@ -486,8 +585,12 @@ int main(int argc, char **argv)
     add(suite, lost_history_is_a_gap, 4);
     add(suite, quiet_stream_keeps_a_fresh_id, 1);
     add(suite, own_events_arrive_once, 1);
+    add(suite, unstored_events_arrive_during_a_replay, 1);
+    add(suite, own_events_arrive_once_during_a_replay, 1);
+    add(suite, overlong_id_is_rejected, 1);
     add(suite, gap_of_one_client_stays_with_it, 1);
     add(suite, gap_of_the_bus_reaches_those_concerned, 1);
+    add(suite, event_too_large_for_a_replay_is_a_gap, 1);
     add(suite, burst_loses_nothing_beside_a_stalled_client, 1);
     add(suite, debug_log_follows_clients, 1);
     return suite_run(suite, argc, argv);

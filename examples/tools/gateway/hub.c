@@ -11,6 +11,7 @@
 enum { SHARE = 256 };
 enum { ECHO_MS = 60000 }; /* with Redis connected, an own event returns within this time or never */
 enum { TAG_OWN = 1 };     /* added to a topic's address in the tag of its local copies */
+enum audience { TO_LIVE, TO_REPLAYING }; /* which clients of a topic */
 
 static const char letters[] = "ptgs"; /* by topic_kind */
 
@@ -237,12 +238,14 @@ struct message *topic_message(const struct topic *topic, const struct client *cl
 
 /* Each form of the event is made once, when the first client needs it. A client receives its first
  * id when it has joined. */
-static void deliver(struct topic *topic, enum stream_item item, const evbus_event *event)
+static void deliver(struct topic *topic, enum stream_item item, const evbus_event *event,
+                    enum audience to)
 {
     struct message *forms[CLIENT_KINDS] = {NULL};
     for (struct interest *interest = topic->first; interest; interest = interest->next) {
         int index = interest->client->kind->index;
-        if (interest->replay || (item == STREAM_MOVED && !interest->told && !topic->refused))
+        if (to != (interest->replay ? TO_REPLAYING : TO_LIVE) ||
+            (item == STREAM_MOVED && !interest->told && !topic->refused))
             continue;
         if (!forms[index])
             forms[index] = topic_message(topic, interest->client, &topic->stream, item, event);
@@ -265,7 +268,7 @@ static void on_event(struct hub *hub, struct topic *topic, const evbus_event *ev
     const char *task;
     hub->gateway->figures.events_received++;
     if (topic->kind == TOPIC_STREAM) {
-        deliver(topic, STREAM_UNSTORED, event);
+        deliver(topic, STREAM_UNSTORED, event, TO_LIVE);
         return;
     }
     if (strcmp(topic_name(topic), tasks_type) == 0 && (task = task_of(event)) != NULL &&
@@ -273,15 +276,15 @@ static void on_event(struct hub *hub, struct topic *topic, const evbus_event *ev
         part = find_topic(hub, TOPIC_TASK, task);
     else if (strcmp(topic_name(topic), general_type) == 0)
         part = find_topic(hub, TOPIC_GENERAL, "");
-    deliver(topic, STREAM_UNSTORED, event);
+    deliver(topic, STREAM_UNSTORED, event, TO_LIVE);
     if (part)
-        deliver(part, STREAM_UNSTORED, event);
+        deliver(part, STREAM_UNSTORED, event, TO_LIVE);
 }
 
 static void send_local_copies(struct topic *topic)
 {
     for (evbus_event *event; (event = echoes_next_unsent(&topic->echoes)) != NULL;) {
-        deliver(topic, STREAM_UNSTORED, event);
+        deliver(topic, STREAM_UNSTORED, event, TO_LIVE);
         evbus_event_unref(event);
     }
 }
@@ -305,12 +308,14 @@ static void on_stream_item(struct hub *hub, struct topic *topic, const evbus_eve
 {
     enum stream_state before = topic->stream.state;
     enum stream_item item = stream_take(&topic->stream, event);
+    if (item == STREAM_UNSTORED)
+        deliver(topic, item, event, TO_REPLAYING); /* they have not received a local copy */
     if (item == STREAM_STORED || item == STREAM_UNSTORED) {
         hub->gateway->figures.events_received++;
         if (echoes_arrive(&topic->echoes, event))
             item = item == STREAM_STORED ? STREAM_MOVED : STREAM_NOTHING;
     }
-    deliver(topic, item, event);
+    deliver(topic, item, event, TO_LIVE);
     if (topic->stream.state != before)
         for (struct interest *interest = topic->first; interest; interest = interest->next)
             ask_redis(hub, topic, interest);

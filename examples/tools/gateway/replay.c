@@ -3,11 +3,12 @@
  *
  * The client's own subscription and the shared one get the same events. When both are at the same
  * id, the client continues with the shared one: nothing is missing and nothing comes twice.
+ * Events that are not stored always come from the shared one, because the client's own queue would
+ * drop them when it is full.
  */
 #include "replay.h"
 #include "client.h"
 #include <stdlib.h>
-#include <string.h>
 
 struct replay {
     struct replay *next, **link; /* in the hub */
@@ -21,7 +22,6 @@ int replay_start(struct hub *hub, struct interest *interest, const char *id)
     struct replay *replay = calloc(1, sizeof *replay);
     if (!replay)
         return -1;
-    memcpy(replay->stream.unstored, interest->topic->stream.unstored, EVENT_ID_ROOM);
     replay->interest = interest;
     replay->queue = evbus_queue_open(hub->gateway->bus, "size=256 full=lag");
     if (stream_open(&replay->stream, replay->queue, topic_name(interest->topic), id, 0) != 0) {
@@ -65,7 +65,8 @@ static bool read_one(struct replay *replay)
     bool had = false;
     while (client_has_room(client) && evbus_queue_next(replay->queue, 0, &event, NULL) == 1) {
         enum stream_item item = stream_take(&replay->stream, event);
-        client_send_take(client, topic_message(topic, client, &replay->stream, item, event));
+        if (item != STREAM_UNSTORED)
+            client_send_take(client, topic_message(topic, client, &replay->stream, item, event));
         evbus_event_unref(event);
         had = true;
     }

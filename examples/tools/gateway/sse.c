@@ -61,6 +61,8 @@ static bool read_place(struct request *request, char *place, size_t room)
     static const char name[] = "last-event-id:";
     char value[2 * STREAM_ID_ROOM];
     const char *text = value;
+    if (lws_hdr_custom_length(request->wsi, name, sizeof name - 1) >= (int)sizeof value)
+        return false;
     if (lws_hdr_custom_copy(request->wsi, value, sizeof value, name, sizeof name - 1) <= 0)
         text = request_parameter(request, "lastEventId", value, sizeof value);
     place[0] = '\0';

@@ -83,6 +83,5 @@ enum stream_item stream_take(struct stream *stream, const evbus_event *event)
 bool stream_is_level(const struct stream *one, const struct stream *other)
 {
     return one->state == STREAM_STARTED && other->state == STREAM_STARTED && !one->in_gap &&
-           !other->in_gap && strcmp(one->id, other->id) == 0 &&
-           strcmp(one->unstored, other->unstored) == 0;
+           !other->in_gap && strcmp(one->id, other->id) == 0;
 }

@@ -41,7 +41,7 @@ bool stream_is_id(const char *text);
 int stream_open(struct stream *stream, evbus_queue *queue, const char *pattern, const char *id,
                 int64_t tag);
 enum stream_item stream_take(struct stream *stream, const evbus_event *event);
-/* Have both taken the same events, and missed none since? */
+/* Have both taken the same stored events, and missed none since? */
 bool stream_is_level(const struct stream *one, const struct stream *other);
 
 #endif

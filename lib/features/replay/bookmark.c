@@ -5,6 +5,7 @@
 #include "base/err.h"
 #include "bus/deliver.h"
 #include "bus/recover.h"
+#include "local/queue.h"
 #include <stdio.h>
 #include <string.h>
 
@@ -173,6 +174,17 @@ bool evb_bookmark_flush(struct evb_bookmark *bookmark)
     return !bookmark->moved;
 }
 
+/* The queue would drop this event, and the next position would pass it unnoticed. */
+static void skip_large(struct evb_bookmark *bookmark, int index, const evbus_event *event)
+{
+    static const char reason[] = "an event is larger than the subscription's queue: raise the "
+                                 "queue option bytes or the setting queue.bytes";
+    int64_t ms = (int64_t)event->position.ms;
+    evb_bookmark_move(bookmark, index, event->position);
+    evb_bookmark_add_gap(bookmark, &(struct evb_gap){EVB_LOSS_TOO_LARGE, reason, ms, ms, 1,
+                                                     bookmark->sub->entry->pattern});
+}
+
 bool evb_bookmark_offer(struct evb_bookmark *bookmark, evbus_event *event, unsigned how,
                         struct evb_thread *thread)
 {
@@ -180,11 +192,17 @@ bool evb_bookmark_offer(struct evb_bookmark *bookmark, evbus_event *event, unsig
     struct evbus *bus = sub->keeper;
     const struct evb_partition *part =
         evb_partition_of(bus->partition, event->type.ptr, event->type.length);
+    int index = bookmark->count > 1 ? part->number : 0;
     bookmark->moved = bookmark->moved || bookmark->no_history;
     bookmark->no_history = false;
-    if (!evb_bookmark_flush(bookmark) || !(thread ? evb_sub_offer(sub, event, how, thread)
-                                                  : evb_deliver_offer(bus, sub, event, how)))
+    if (!evb_bookmark_flush(bookmark))
         return false;
-    bookmark->at[bookmark->count > 1 ? part->number : 0] = event->position;
+    if (event->size > sub->queue->fifo.max_bytes)
+        skip_large(bookmark, index, event);
+    else if (thread ? evb_sub_offer(sub, event, how, thread)
+                    : evb_deliver_offer(bus, sub, event, how))
+        bookmark->at[index] = event->position;
+    else
+        return false;
     return true;
 }
