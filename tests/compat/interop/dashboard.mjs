@@ -383,7 +383,12 @@ async function controlsGroups() {
 
 async function cancelsAndRemoves() {
     publish('shop', 'cart.reminder', 1, '--delay', '30m');
+    await view('scheduled');
+    await press(/^cart\.reminder/); // an expanded row pauses the list, but only until the view is left
+    await view('groups');
     publish('shop', 'cart.expiry', 1, '--delay', '3d');
+    const absent = { type: 'cart.none', id: '01a2b0d9-8a3e-7ec0-a3ab-7cce3182bea9' }; // any action discards shared results
+    equal(await call(port, 'fleet/scheduled/cancel', absent), [200, { count: 0 }]);
     await view('scheduled');
     await shows('#scheduled-list tr', /^cart\.expiry.*[23] d/);
     await fitsAt(400);

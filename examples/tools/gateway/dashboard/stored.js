@@ -52,6 +52,9 @@ function refresh(list, parameters) {
 document.addEventListener('acted', () =>
     Object.values(lists).forEach((list) => byId(`view-${list.name}`).hidden || load(list, true)));
 
+// A list that was left may be hours old, and an expanded row would keep it so.
+window.addEventListener('hashchange', () => Object.values(lists).forEach((list) => { list.query = null; }));
+
 function moreOf(list, which, advice) {
     const more = () => {
         list.limit = MOST;
