@@ -199,7 +199,7 @@ START_TEST(cut)
     expect_mode(asker, EVBUS_MODE_DEGRADED, SOON);
     ck_assert_ptr_null(evbus_history(asker, "source=redis", 1000));
     ck_assert_int_eq(evbus_last_code(), EVBUS_EAWAY);
-    ck_assert_ptr_nonnull(strstr(evbus_last_error(), "while Redis is away ("));
+    ck_assert_ptr_nonnull(strstr(evbus_last_error(), "while Redis is unreachable ("));
     end();
 }
 END_TEST

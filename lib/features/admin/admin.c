@@ -86,7 +86,7 @@ static int away(const struct evb_admin *call)
 {
     char why[EVB_FAULT_TEXT];
     evb_bus_away(call->bus, why);
-    return evb_fail(EVBUS_EAWAY, "%s while Redis is away (%s)", call->what, why);
+    return evb_fail(EVBUS_EAWAY, "%s while Redis is unreachable (%s)", call->what, why);
 }
 
 static int refused(const struct evb_admin *call, const char *error)

@@ -143,8 +143,8 @@ static int away(struct evbus *bus)
 {
     char why[EVB_FAULT_TEXT];
     evb_bus_away(bus, why);
-    return evb_fail(EVBUS_EAWAY, "the history cannot be read while Redis is away (%s)%s", why,
-                    hint(bus));
+    return evb_fail(EVBUS_EAWAY, "the history cannot be read while Redis is unreachable (%s)%s",
+                    why, hint(bus));
 }
 
 /* 1: the query goes on without it, for this process keeps events, too. */

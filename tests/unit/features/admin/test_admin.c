@@ -145,7 +145,7 @@ START_TEST(away)
     await_mode(EVBUS_MODE_DEGRADED);
     ck_assert_int_eq(evbus_groups_json_async(bus, NULL, on_text, NULL), 0);
     await(told);
-    ck_assert_msg(strstr(why, "while Redis is away"), "%s", why);
+    ck_assert_msg(strstr(why, "while Redis is unreachable"), "%s", why);
 }
 END_TEST
 

@@ -761,7 +761,8 @@ START_TEST(the_link_is_cut)
     ask_three();
     scripted_close(server, SCRIPTED_PUBLISHER);
     await("E-4 E-4 E-4 ");
-    ck_assert_msg(strstr(sentence, "while Redis is away (publisher connection: closed") != NULL,
+    ck_assert_msg(strstr(sentence, "while Redis is unreachable (publisher connection: closed") !=
+                      NULL,
                   "%s", sentence);
     scripted_answer(server, "EVAL", NULL, 0);
     story[0] = '\0';
@@ -780,7 +781,7 @@ START_TEST(away_all_the_time)
     ask_for("source=redis");
     turn();
     expect("E-4 ");
-    ck_assert_msg(strstr(sentence, "while Redis is away (") != NULL, "%s", sentence);
+    ck_assert_msg(strstr(sentence, "while Redis is unreachable (") != NULL, "%s", sentence);
 }
 END_TEST
 
