@@ -1,6 +1,7 @@
 """Where Python's handlers run, and when their events count as handled."""
 
 import asyncio
+import gc
 import signal
 import subprocess
 import threading
@@ -162,6 +163,7 @@ class Threads(WithRedis):
             subscription = bus.subscribe("a", forward)
             bus.publish("a")
         self.assertEqual(subscription.stats()["failed"], 1)
+        gc.collect()  # otherwise the other bus logs its dropped event during a later test
 
     def test_a_handler_closes_its_bus_from_its_own_event_loop(self) -> None:
         with evbus.Bus("") as bus:
