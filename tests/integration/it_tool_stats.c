@@ -114,8 +114,8 @@ END_TEST
 static struct program *shell(const char *launcher, const char *words)
 {
     char command[500];
-    snprintf(command, sizeof command, "TERM=xterm %s -s %s %s",
-             program_built("evbus"), server->socket, words);
+    snprintf(command, sizeof command, "TERM=xterm %s -s %s %s", program_built("evbus"),
+             server->socket, words);
     char *piped[] = {"bash", "-o", "pipefail", "-c", command, NULL};
     char *terminal[] = {"script", "-qc", command, "/dev/null", NULL};
     return program_start(NULL, strcmp(launcher, "script") == 0 ? terminal : piped);

@@ -462,7 +462,7 @@ void evb_lease_tell_gained(struct evb_lease *lease, int64_t before)
 /* ---- asking ---- */
 
 enum {
-    AGAIN_MS = 100, /* after want of memory */
+    AGAIN_MS = 100,               /* after want of memory */
     NAME_ROOM = EVB_TYPE_MAX + 24 /* "glob:", a pattern, a number */
 };
 
