@@ -184,3 +184,5 @@ await Promise.all(pods.map((pod) => pod.close()));
 replica.disconnect();
 assert.deepEqual(overlaps, []);
 console.log(`no lock had two holders in ${events.size} events`);
+// ioredis restarts its slot refresh timer if disconnect() comes during a refresh.
+process.exit(0);
