@@ -266,7 +266,9 @@ START_TEST(time_to_live_of_an_event)
 }
 END_TEST
 
-enum { LARGE = 100000 };
+/* LARGE fills a script call, so that the outbox stops gathering events. The socket of a stopped
+ * server takes only a part of it. */
+enum { LARGE = 300000, LARGE_PART = 100000 };
 
 static int64_t bytes_before;
 
@@ -274,7 +276,7 @@ static int64_t bytes_before;
 static bool all_written(void *user)
 {
     (void)user;
-    return evbus_stat(bus, "bytes_out") >= bytes_before + LARGE;
+    return evbus_stat(bus, "bytes_out") >= bytes_before + LARGE_PART;
 }
 
 /* And a large one, to a server that is stopped after it has answered another one: behind the first
