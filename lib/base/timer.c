@@ -106,7 +106,7 @@ void evb_timer_follow(struct evb_loop *loop)
     struct evb_timer **all = evb_calloc(found.count + 1, sizeof(struct evb_timer *));
     found = find_timers(loop, all, all ? found.count : 0);
     for (size_t i = 0; all && i < found.count; i++)
-        evb_loop_arm(loop, all[i]->event, all[i]->at_ms - now_ms);
+        evb_loop_arm(loop, all[i]->event, all[i]->at_ms - evb_clock_mono_ms());
     evb_free(all);
 }
 

@@ -2,6 +2,7 @@
 #include "fixtures/unit.h"
 #include "base/ahead.h"
 #include "base/timer.h"
+#include "harness/until.h"
 #include <event2/event.h>
 #include <evbus.h>
 #include <evbus_test.h>
@@ -24,6 +25,8 @@ static void fire(void *user)
 static void again(void *user)
 {
     fire(user);
+    if (strlen(fired) == 1)
+        nap_us(50000); /* the time that a callback takes must not be added to any timer */
     if (strlen(fired) < sizeof fired / 2)
         evb_timer_set(&timers[2], 0);
 }
