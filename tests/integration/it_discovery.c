@@ -333,14 +333,14 @@ START_TEST(masters_behind_one_port_are_selected_by_sni)
     router.listener = listen_on("127.0.0.1", port);
     for (int i = 0; i < MASTERS; i++) {
         router.ports[i] = cluster.node[i]->tls_port;
-        configure(cluster.node[i], "cluster-announce-hostname", text_of("n%d.test", i));
         configure(cluster.node[i], "cluster-announce-tls-port", text_of("%d", port));
+        configure(cluster.node[i], "cluster-announce-hostname", text_of("n%d.test", i));
     }
     ck_assert_int_eq(pthread_create(&thread, NULL, run_router, NULL), 0);
-    for (int i = 0; i < MASTERS; i++) {
+    /* A message that carries the host name also carries the port, which was set first. Since
+     * Redis 7.2, CLUSTER NODES shows the TLS port only to TLS clients. */
+    for (int i = 0; i < MASTERS; i++)
         await_reply(cluster.node[i], "CLUSTER NODES", text_of("n%d.test", !i));
-        await_reply(cluster.node[i], "CLUSTER NODES", text_of(":%d@", port));
-    }
     for (size_t k = 0; k < sizeof endpoints / sizeof endpoints[0]; k++) {
         atomic_int count = 0;
         for (int i = 0; i < MASTERS; i++)
