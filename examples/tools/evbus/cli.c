@@ -137,6 +137,8 @@ int cli_fail(void)
     case EVBUS_EAUTH:
     case EVBUS_EDENIED:
         return CLI_REFUSED;
+    case EVBUS_ENORESPONDER:
+        return CLI_NO_RESPONDER;
     case EVBUS_ETIMEDOUT:
         return CLI_TIMEOUT;
     default:

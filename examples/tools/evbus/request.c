@@ -63,23 +63,10 @@ static evbus_event *build(const struct request *request, const char *type, const
 
 static int fail(void)
 {
-    int code = evbus_last_code();
-    cli_error("%s%s", code == EVBUS_EREMOTE ? "refused: " : "", evbus_last_error());
-    switch (code) {
-    case EVBUS_EINVAL:
-        return CLI_USAGE;
-    case EVBUS_EAWAY:
-        return CLI_DEGRADED;
-    case EVBUS_EAUTH:
-    case EVBUS_EDENIED:
-        return CLI_REFUSED;
-    case EVBUS_ENORESPONDER:
-        return CLI_NO_RESPONDER;
-    case EVBUS_ETIMEDOUT:
-        return CLI_TIMEOUT;
-    default:
-        return CLI_ERROR;
-    }
+    if (evbus_last_code() != EVBUS_EREMOTE)
+        return cli_fail();
+    cli_error("refused: %s", evbus_last_error());
+    return CLI_ERROR;
 }
 
 static void print(const struct cli *cli, evbus_event *reply)
