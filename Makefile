@@ -280,8 +280,9 @@ REFUSE = $(foreach d,PREFIX BINDIR INCLUDEDIR LIBDIR PKGCONFIGDIR MANDIR DOCDIR,
 under_prefix = $(patsubst $(PREFIX)/%,$${prefix}/%,$1)
 to = '$(DESTDIR)$1'
 
-# mkdir, for `install -d` changes the mode of folders that are there.
-install: lib $(B)/evbus $(B)/man.ok
+# The optional parts are installed if they have been built. mkdir, for `install -d` changes the mode of folders that
+# are there.
+install: lib $(B)/evbus $(B)/man.ok $(wildcard $(B)/evbus-gateway $(B)/libevbus-test.a)
 	$(REFUSE)umask 022 && mkdir -p $(foreach d,$(sort $(dir $(INSTALLED))),$(call to,$d))
 	$(INSTALL) -m 755 $(B)/evbus $(wildcard $(B)/evbus-gateway) $(call to,$(BINDIR))
 	$(INSTALL) -m 644 $(HEADERS) $(call to,$(INCLUDEDIR))

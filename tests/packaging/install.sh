@@ -64,6 +64,16 @@ builds_nothing() {
         same "$before" "$(built)"
 }
 
+rebuilds() { # rebuilds FILE SOURCE: a stale FILE is built again before it is installed
+    local commands
+    commands=$(make -n B="$B" -W "$2" install PREFIX="$prefix") && grep -qE -- "(-o|rcs) $B/$1 " <<<"$commands"
+}
+
+rebuilds_optional_parts() {
+    rebuilds libevbus-test.a lib/testing/store.c &&
+        { [ ! -e "$B/evbus-gateway" ] || rebuilds evbus-gateway lib/bus/publish.c; }
+}
+
 sums() { cksum "$@" | sed -E 's: [^ ]*/: :' | sort; }
 contents() {
     # shellcheck disable=SC2046
@@ -289,6 +299,7 @@ respects() { # respects LEVEL SETTING...: a builder's word about fortification i
 
 check 'make install builds nothing' builds_nothing
 check 'and installs what it found' contents
+check 'it rebuilds a stale gateway or libevbus-test.a' rebuilds_optional_parts
 check 'again, over it' installs_again
 check 'manual pages that are links' manual_links
 check 'from a tree that is read-only' read_only_tree
