@@ -213,6 +213,8 @@ END_TEST
 /* Redis executes the calls, but their replies are lost. */
 START_TEST(resent_jobs_are_stored_once)
 {
+    if (server_skip_in_cluster("a Cluster client would bypass the proxy"))
+        return;
     open_two("yes");
     join(_i, recorder_handle, &seen);
     struct middle *middle = middle_start();
