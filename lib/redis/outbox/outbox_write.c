@@ -224,10 +224,13 @@ static size_t groups_more(const struct evb_outbox *outbox, struct evb_item *cons
     return groups;
 }
 
-static bool command_holds(const struct evb_outbox *outbox, bool scripted, size_t events,
-                          size_t bytes, size_t groups)
+/* Events are resent in small calls. A proxy hides the progress of a slow link, so a full call may
+ * have outlasted the heartbeat, and would do so on every connection. */
+static bool command_holds(const struct evb_outbox *outbox, const struct evb_item *first,
+                          size_t events, size_t bytes, size_t groups)
 {
-    if (scripted && groups + outbox->pattern_groups <= EVB_FEW_GROUPS)
+    if (first->scripted && first->sent != EVB_ITEM_IN_DOUBT &&
+        groups + outbox->pattern_groups <= EVB_FEW_GROUPS)
         return bytes <= EVB_CALL_BYTES;
     return evb_message_holds(events, bytes);
 }
@@ -285,7 +288,7 @@ size_t evb_outbox_next(struct evb_outbox *outbox, struct evb_item *items[], size
         events += evb_item_events(item);
         bytes += evb_item_length(item);
         if (count > 0 && (events > most || (more > 0 && groups > EVB_CALL_GROUPS) ||
-                          !command_holds(outbox, items[0]->scripted, events, bytes, groups)))
+                          !command_holds(outbox, items[0], events, bytes, groups)))
             break;
         write_one(outbox, item);
         items[count++] = item;

@@ -504,6 +504,24 @@ START_TEST(calls_with_many_groups_are_small)
 }
 END_TEST
 
+/* A full call may have taken a slow link longer than the heartbeat allows, and would again. */
+START_TEST(resent_calls_are_small)
+{
+    struct evb_item *items[EVB_CALL_EVENTS];
+    account.max_events = 1000;
+    keep(1, EVB_CALL_EVENTS);
+    ck_assert_uint_eq(evb_outbox_next(&outbox, items, EVB_CALL_EVENTS), EVB_CALL_EVENTS);
+    evb_outbox_link_lost(&outbox);
+    ck_assert_uint_eq(evb_outbox_next(&outbox, items, EVB_CALL_EVENTS), EVB_MESSAGE_EVENTS);
+    EVB_LIST_EACH(&outbox.items, node)
+        evb_item_of(node)->length = EVB_MESSAGE_BYTES / 2;
+    ck_assert_uint_eq(evb_outbox_next(&outbox, items, EVB_CALL_EVENTS), 2);
+    evb_outbox_abandon(&outbox, EVBUS_ECLOSED);
+    story[0] = '\0';
+    end("");
+}
+END_TEST
+
 /* The first call of a connection is not followed by another before its answer; PUBLISH may. */
 START_TEST(held)
 {
@@ -567,6 +585,7 @@ int main(void)
     tcase_add_test(tests, calls_are_bounded);
     tcase_add_test(tests, calls_are_bounded_by_groups);
     tcase_add_test(tests, calls_with_many_groups_are_small);
+    tcase_add_test(tests, resent_calls_are_small);
     tcase_add_test(tests, held);
     tcase_add_test(tests, gathers);
     return run(suite);
