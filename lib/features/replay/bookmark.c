@@ -5,6 +5,7 @@
 #include "base/err.h"
 #include "bus/deliver.h"
 #include "bus/recover.h"
+#include "bus/subscribe.h"
 #include "local/queue.h"
 #include <stdio.h>
 #include <string.h>
@@ -15,6 +16,8 @@ struct evb_bookmark {
     /* fixed after init */
     evbus_sub *sub; /* borrowed */
     int count;
+    /* under the subscription's lock */
+    struct evb_decision start; /* good: each partition has a position */
     /* loop only */
     struct evb_position at[EVB_PARTITIONS_MOST];
     unsigned started; /* bits: partitions that have a position */
@@ -78,10 +81,13 @@ struct evb_bookmark *evb_bookmark_new(evbus_sub *sub, int count, const char *fro
 
 void evb_bookmark_move(struct evb_bookmark *bookmark, int index, struct evb_position at)
 {
-    bookmark->moved = bookmark->moved || !evb_bookmark_is_started(bookmark) ||
-                      evb_position_compare(at, bookmark->at[index]) != 0;
+    bool starts = !evb_bookmark_is_started(bookmark);
+    bookmark->moved =
+        bookmark->moved || starts || evb_position_compare(at, bookmark->at[index]) != 0;
     bookmark->at[index] = at;
     bookmark->started |= 1U << index;
+    if (starts && evb_bookmark_is_started(bookmark))
+        evb_decision_set(bookmark->sub, &bookmark->start, EVB_DECISION_GOOD, NULL);
 }
 
 struct evb_position evb_bookmark_at(const struct evb_bookmark *bookmark, int index)
@@ -92,6 +98,11 @@ struct evb_position evb_bookmark_at(const struct evb_bookmark *bookmark, int ind
 bool evb_bookmark_is_started(const struct evb_bookmark *bookmark)
 {
     return bookmark->started == (1U << bookmark->count) - 1;
+}
+
+int evb_bookmark_wait(const struct evb_bookmark *bookmark, int timeout_ms)
+{
+    return evb_decision_wait(bookmark->sub, &bookmark->start, "resumable=yes", timeout_ms);
 }
 
 void evb_bookmark_lack_history(struct evb_bookmark *bookmark)

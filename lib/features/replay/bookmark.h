@@ -1,7 +1,7 @@
 /*
  * bookmark.h - where a resumable subscription is: one position for each of its partitions, written
  * as "POSITION_POSITION...". Its queue receives changes that no event shows as evbus.position, and
- * its gaps as evbus.missed, both in order with its events. Loop only, except evb_bookmark_new().
+ * its gaps as evbus.missed, both in order with its events. Loop only, except new and wait.
  */
 #ifndef EVB_BOOKMARK_H
 #define EVB_BOOKMARK_H
@@ -19,6 +19,8 @@ struct evb_bookmark *evb_bookmark_new(evbus_sub *sub, int count, const char *fro
 void evb_bookmark_move(struct evb_bookmark *bookmark, int index, struct evb_position at);
 struct evb_position evb_bookmark_at(const struct evb_bookmark *bookmark, int index);
 bool evb_bookmark_is_started(const struct evb_bookmark *bookmark); /* each has a position */
+/* Until it is started: what is published then follows its start. 0, or an error. */
+int evb_bookmark_wait(const struct evb_bookmark *bookmark, int timeout_ms);
 /* Redis stores nothing: until an event has a position, evbus.position has none. */
 void evb_bookmark_lack_history(struct evb_bookmark *bookmark);
 /* Counts, logs and reports it. Gaps that wait for room in the queue are merged. */

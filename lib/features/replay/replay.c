@@ -242,12 +242,15 @@ static void on_end_of_history(const struct evb_reply *page, void *user)
     evb_bus_progress(bus_of(replay));
 }
 
-/* The end of the history is requested at once, so that this bus's next events follow it. */
+/* The end of the history is requested at once, so that this bus's next events follow it. The call
+ * includes the script's text, because a retry after NOSCRIPT would follow those events. */
 static void start_bookmark(struct evb_replay *replay)
 {
     struct evb_redis *redis = &replay->part->redis;
     bool ready = evb_partition_is_ready(replay->part), stored = evb_stream_is_on(&redis->stream);
     bool now = replay->from.kind == EVB_MOMENT_NOW;
+    if (now)
+        redis->asks.known[EVB_SCRIPT_READ] = false;
     if (now && ready && stored &&
         evb_stream_read(&redis->stream, &redis->asks, "9999999999999-0", "+", false, 1, NULL,
                         on_end_of_history, &replay->job))
@@ -852,7 +855,8 @@ static int attach(evbus_sub *sub, const struct evb_sub_options *options, const c
 static int wait(evbus_sub *sub, int timeout_ms)
 {
     int64_t deadline_ms = evb_deadline_ms(timeout_ms);
-    int rc = 0;
+    const struct evb_replay *first = replay_of(sub);
+    int rc = first && first->bookmark ? evb_bookmark_wait(first->bookmark, timeout_ms) : 0;
     EACH_REPLAY(sub, replay)
         if (rc == 0 && replay->latest)
             rc = evb_last_wait(replay->latest, evb_time_left_ms(deadline_ms));

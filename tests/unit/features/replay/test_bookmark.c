@@ -99,6 +99,62 @@ START_TEST(gap_keeps_its_order_in_a_full_queue)
 }
 END_TEST
 
+static atomic_int entered, released;
+
+/* Publishes an event of type `user`, if there is one, when the test lets it continue. */
+static int block(evbus_sub *blocker, evbus_event *event, void *user)
+{
+    (void)blocker;
+    (void)event;
+    entered = 1;
+    until_count(&released, 1, SOON);
+    return user && evbus_publish(bus, user, "\"own\"") < 0;
+}
+
+static void start_blocking(const char *options, char *type)
+{
+    entered = released = 0;
+    bus_subscribe(bus, "block", options, block, type);
+    evbus_event *event = evbus_event_new("block");
+    ck_assert_int_gt(evbus_publish_event(bus, event, EVBUS_LOCAL_ONLY), 0);
+    evbus_event_unref(event);
+    expect_count(&entered, 1, SOON);
+}
+
+/* Redis has confirmed the channel already. What others publish before the loop has asked for the
+ * end of the history is not delivered. */
+START_TEST(sub_wait_waits_for_the_start_position)
+{
+    atomic_int count = 0;
+    evbus_sub *other = bus_subscribe(bus, "t", NULL, handle_count, &count);
+    ck_assert_int_eq(evbus_sub_wait(other, suite_patience(SOON)), 0);
+    start_blocking("scope=local", NULL);
+    subscribe("now");
+    int early = evbus_sub_wait(sub, 0);
+    released = 1;
+    ck_assert_int_eq(early, EVBUS_ETIMEDOUT);
+    ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), 0);
+    expect_next("evbus.position");
+}
+END_TEST
+
+/* Redis has the script that stores events again, but not the one that reads. */
+START_TEST(own_event_follows_the_start_after_a_script_flush)
+{
+    subscribe("now");
+    expect_next("evbus.position");
+    server_command(server, "SCRIPT FLUSH");
+    publish("other", "1");
+    start_blocking("scope=local", NULL);
+    subscribe("now");
+    bus_publish(bus, "t", "2");
+    released = 1;
+    expect_next("evbus.position");
+    ck_assert_str_eq(strchr(data, '-'), "-1");
+    expect_next("t");
+}
+END_TEST
+
 START_TEST(positions_of_other_partitions_are_a_gap)
 {
     publish("t", "1");
@@ -134,6 +190,8 @@ int main(int argc, char **argv)
     tcase_add_checked_fixture(tcase, set_up, tear_down);
     tcase_add_test(tcase, position_comes_first_and_follows_other_types);
     tcase_add_test(tcase, gap_keeps_its_order_in_a_full_queue);
+    tcase_add_test(tcase, sub_wait_waits_for_the_start_position);
+    tcase_add_test(tcase, own_event_follows_the_start_after_a_script_flush);
     tcase_add_test(tcase, positions_of_other_partitions_are_a_gap);
     tcase_add_test(tcase, bad_options_are_refused);
     suite_add_tcase(suite, tcase);
