@@ -207,13 +207,23 @@ static bool comes_back(struct evbus *bus, evbus_event *event)
     return true;
 }
 
+/* Too late, as after closing. Subscriptions that follow positions note what they miss. Takes the
+ * caller's reference. */
+static void discard(struct evbus *bus, struct evb_thread *thread, evbus_event *event)
+{
+    event->repeat = true;
+    if (atomic_load(&bus->by_position) && !evb_position_is_none(event->position))
+        evb_deliver(bus, thread, event, EVB_FROM_REDIS | EVB_POSITIONED, NULL);
+    evbus_event_unref(event);
+}
+
 /* Takes the caller's reference. `only` NULL: to all subscribers. 0, or EVBUS_ENOMEM. */
 static int deliver(struct evb_partition *part, struct evb_thread *thread, evbus_event *event,
                    unsigned how, const struct evb_via *only)
 {
     struct evbus *bus = part->bus;
-    if (evb_bus_is_draining(bus) && !comes_back(bus, event)) { /* too late, as after closing */
-        evbus_event_unref(event);
+    if (evb_bus_is_draining(bus) && !comes_back(bus, event)) {
+        discard(bus, thread, event);
         return 0;
     }
     if (event->exchange && !evb_bus_take_deadline(part, event)) {

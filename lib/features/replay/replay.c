@@ -31,6 +31,7 @@ struct evb_replay {
     bool planned;     /* fixed after init: it begins there, and not live */
     bool lags;        /* the subscription was told so */
     bool starts_live; /* resumable from now on, without a readable history: that is no gap */
+    bool discarded;   /* of the first: the closing bus has discarded one of its events */
     bool polls;       /* Redis refuses its channel at maxmemory: it only reads */
     bool blind; /* there is no history to resume from, so live events are delivered as they are */
     struct evb_progress progress;
@@ -656,6 +657,15 @@ static bool has_valid_position(const struct evb_replay *replay, const evbus_even
            evb_position_compare(event->position, replay->progress.joined) <= 0;
 }
 
+/* A closing bus delivers only its own events, and offers the others as repeats. After one of those,
+ * a program that saved a later position would skip it when it resumes. */
+static bool is_left_to_next_process(evbus_sub *sub, const evbus_event *event)
+{
+    struct evb_replay *first = replay_of(sub);
+    first->discarded = first->discarded || (event->repeat && first->planned);
+    return first->progress.checkpoints || first->discarded || event->repeat;
+}
+
 static bool take(evbus_sub *sub, evbus_event *event, unsigned how, struct evb_thread *thread)
 {
     const struct evbus *bus = sub->keeper;
@@ -664,7 +674,7 @@ static bool take(evbus_sub *sub, evbus_event *event, unsigned how, struct evb_th
     struct evb_progress *progress = &replay->progress;
     if (replay->polls) /* it came by another channel, and earlier ones may be unread */
         return false;
-    if (progress->checkpoints && evb_bus_is_draining(bus)) /* the next process reads it */
+    if (evb_bus_is_draining(bus) && is_left_to_next_process(sub, event))
         return false;
     if (notice_bus_gaps(replay) && progress->state == EVB_PROGRESS_JOINED) {
         evb_progress_fall_behind(progress, NULL); /* the bus may have skipped stored events */

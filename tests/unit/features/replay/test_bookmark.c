@@ -1,4 +1,5 @@
 /* test_bookmark.c - what a queue receives with resumable=yes. Against a real server. */
+#include "bus/bus.h"
 #include "harness/bus.h"
 #include "harness/suite.h"
 #include "harness/until.h"
@@ -155,6 +156,45 @@ START_TEST(own_event_follows_the_start_after_a_script_flush)
 }
 END_TEST
 
+static bool is_draining(void *closing)
+{
+    return evb_bus_is_draining(closing);
+}
+
+static void on_closed(int result, void *closed)
+{
+    atomic_store((atomic_int *)closed, result == 0);
+}
+
+/* A closing bus discards the events of others, so its own must not move the position past them.
+ * That also holds for a program that saves positions without resumable=yes. */
+START_TEST(closing_does_not_pass_discarded_events)
+{
+    static char type[] = "t";
+    atomic_int closed = 0;
+    evbus_event *event;
+    evbus *other = server_bus(server, NULL);
+    expect_connected(other, SOON);
+    sub = evbus_queue_subscribe(queue, "t", _i ? "from=all" : "resumable=yes", 0);
+    if (!_i)
+        expect_next("evbus.position");
+    ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), 0);
+    publish("t", "0");
+    expect_next("t");
+    int64_t received = evbus_stat(bus, "received");
+    start_blocking("deliver=workers scope=local", type);
+    ck_assert_int_eq(evbus_close_async(bus, suite_patience(SOON), on_closed, &closed), 0);
+    ck_assert(until(is_draining, bus, SOON));
+    bus_publish(other, "t", "1");
+    expect_stat(bus, "received", received + 1, SOON);
+    released = 1;
+    expect_count(&closed, 1, SOON);
+    ck_assert_int_le(evbus_queue_next(queue, 0, &event, NULL), 0);
+    ck_assert_int_eq(server_command(server, "XLEN evbus:history:{0}"), 3);
+    bus_end(other);
+}
+END_TEST
+
 START_TEST(positions_of_other_partitions_are_a_gap)
 {
     publish("t", "1");
@@ -192,6 +232,7 @@ int main(int argc, char **argv)
     tcase_add_test(tcase, gap_keeps_its_order_in_a_full_queue);
     tcase_add_test(tcase, sub_wait_waits_for_the_start_position);
     tcase_add_test(tcase, own_event_follows_the_start_after_a_script_flush);
+    tcase_add_loop_test(tcase, closing_does_not_pass_discarded_events, 0, 2);
     tcase_add_test(tcase, positions_of_other_partitions_are_a_gap);
     tcase_add_test(tcase, bad_options_are_refused);
     suite_add_tcase(suite, tcase);
