@@ -278,6 +278,21 @@ static void bookmark_end(struct evb_replay *replay)
     evb_bookmark_flush(replay->bookmark);
 }
 
+/* The bus recovers nothing for a refused channel, so the subscription starts again from its
+ * bookmark when Redis accepts the channel. */
+static void bookmark_refusal(struct evb_replay *replay)
+{
+    if (replay->progress.state != EVB_PROGRESS_LIVE || !evb_partition_is_ready(replay->part) ||
+        !evb_stream_is_on(&replay->part->redis.stream) || is_starved(replay) ||
+        evb_interest_is_live(replay->sub->entry->via, replay->part))
+        return;
+    struct evb_position at = evb_bookmark_at(replay->bookmark, index_of(replay));
+    replay->from = (struct evb_moment){EVB_MOMENT_POSITION, (int64_t)at.ms, at.n};
+    evb_progress_disconnect(&replay->progress);
+    replay->progress.cursor.known = false;
+    look_after(replay);
+}
+
 /* A barrier passes the events of other types, too, so a quiet subscription stays in retention. */
 static void bookmark_barrier(struct evb_replay *replay)
 {
@@ -610,8 +625,10 @@ static void on_heartbeat(struct evbus *bus)
     for (size_t i = 0; subs && i < count; i++) {
         const struct evb_replay *first = replay_of(subs[i]);
         if (first && first->bookmark && !is_over(first)) {
-            EACH_REPLAY(subs[i], replay)
+            EACH_REPLAY(subs[i], replay) {
+                bookmark_refusal(replay);
                 bookmark_barrier(replay);
+            }
             evb_bookmark_flush(first->bookmark);
         }
         evb_sub_unref(subs[i]);
@@ -902,7 +919,7 @@ static int open_replays(struct evbus *bus)
 static void on_link_up(struct evb_partition *part, int64_t away_us)
 {
     (void)away_us;
-    look(part->bus);
+    on_heartbeat(part->bus);
 }
 
 static bool close_replays(struct evbus *bus, enum evb_close_phase phase)

@@ -195,6 +195,36 @@ START_TEST(closing_does_not_pass_discarded_events)
 }
 END_TEST
 
+static bool follows_the_bus(void *resumable)
+{
+    return !atomic_load(&((evbus_sub *)resumable)->extra->replaying);
+}
+
+/* The bus recovers nothing for a refused channel. */
+START_TEST(events_of_a_refused_channel_are_read_later)
+{
+    atomic_int refused = 0;
+    server_command(server, "ACL SETUSER writer on >secret ~* &* +@all");
+    evbus *writer =
+        server_bus(server, "redis.username", "writer", "redis.password", "secret", NULL);
+    expect_connected(writer, SOON);
+    bus_subscribe(bus, "evbus.refused", NULL, handle_count, &refused);
+    publish("other", "0");
+    subscribe("now");
+    expect_next("evbus.position");
+    ck_assert(until(follows_the_bus, sub, SOON));
+    server_command(server, "ACL SETUSER default resetchannels &evbus:inbox:*");
+    expect_count(&refused, 1, SOON);
+    bus_publish(writer, "t", "1");
+    ck_assert_int_eq(evbus_flush(writer, suite_patience(SOON)), 0);
+    server_command(server, "ACL SETUSER default allchannels");
+    expect_next("t");
+    ck_assert_str_eq(data, "1");
+    ck_assert_int_eq(evbus_stat(bus, "gaps"), 0);
+    bus_end(writer);
+}
+END_TEST
+
 START_TEST(positions_of_other_partitions_are_a_gap)
 {
     publish("t", "1");
@@ -233,6 +263,7 @@ int main(int argc, char **argv)
     tcase_add_test(tcase, sub_wait_waits_for_the_start_position);
     tcase_add_test(tcase, own_event_follows_the_start_after_a_script_flush);
     tcase_add_loop_test(tcase, closing_does_not_pass_discarded_events, 0, 2);
+    tcase_add_test(tcase, events_of_a_refused_channel_are_read_later);
     tcase_add_test(tcase, positions_of_other_partitions_are_a_gap);
     tcase_add_test(tcase, bad_options_are_refused);
     suite_add_tcase(suite, tcase);
