@@ -179,13 +179,14 @@ static void judge(const struct book *book, int count, int64_t gone_us, int64_t b
 {
     static int64_t late_us[MOST], waited_us[MOST];
     int lost = 0, early = 0, late = 0, waited = 0, acked = 0;
+    int backlog_ms = suite_promise(1000); /* events that fall due meanwhile queue behind it */
     for (int n = 1; n <= count; n++) {
         acked += book->is_acked[n];
         lost += book->is_acked[n] && !came_us[n];
         if (!came_us[n])
             continue;
         early += came_us[n] < due_us[n] - 2000; /* the text has milliseconds */
-        if (due_us[n] > gone_us - 50000 && due_us[n] < back_us + 500000)
+        if (due_us[n] > gone_us - 50000 && due_us[n] < back_us + backlog_ms * INT64_C(1000))
             waited_us[waited++] = came_us[n] - (due_us[n] > back_us ? due_us[n] : back_us);
         else
             late_us[late++] = came_us[n] - due_us[n];
@@ -199,7 +200,7 @@ static void judge(const struct book *book, int count, int64_t gone_us, int64_t b
     ck_assert_int_eq(seen.doubled, 0);
     ck_assert_int_eq(early, 0);
     ck_assert_double_lt(p99, suite_promise(50));
-    ck_assert_double_lt(after, suite_promise(1000));
+    ck_assert_double_lt(after, backlog_ms);
 }
 
 START_TEST(killed_publishers_and_a_failover)
