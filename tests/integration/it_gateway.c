@@ -455,6 +455,8 @@ START_TEST(updates_of_single_tasks)
     ck_assert_int_eq(server_publish(server, "general_updates", notice, strlen(notice)), 1);
     web_expect(one, notice);
     web_expect(two, notice);
+    web_say(two, "{\"type\":\"subscribe\",\"task_id\":null}");
+    web_expect(two, "{\"type\":\"error\",...");
     web_say(two, "{\"type\":\"subscribe\",\"task_id\":7}");
     web_expect(two, "{\"type\":\"subscribed\",\"task_id\":\"7\"}");
     static const char numeric[] = "{\"task_id\":7,\"data\":1}";

@@ -123,12 +123,12 @@ static const char *subject_of(struct client *client, const json_t *message, enum
                               char *text, size_t room)
 {
     const json_t *task = json_object_get(message, "task_id");
-    const char *pattern = json_string_value(json_object_get(message, "pattern"));
+    const char *name = json_string_value(task ? task : json_object_get(message, "pattern"));
     *kind = task ? TOPIC_TASK : TOPIC_PATTERN;
     if (json_is_integer(task))
         snprintf(text, room, "%" JSON_INTEGER_FORMAT, json_integer_value(task));
     else
-        snprintf(text, room, "%s", task ? json_string_value(task) : pattern ? pattern : "");
+        snprintf(text, room, "%s", name ? name : "");
     if (text[0] && strlen(text) < room - 1)
         return text;
     send_error(client, "say what to subscribe to: a \"task_id\" or a \"pattern\", of at most 255 "
