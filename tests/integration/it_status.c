@@ -391,6 +391,9 @@ START_TEST(tool_shows_losses_leaders_and_retention)
     evbus *audit = SERVICE("audit", "history.ttl", "7d", NULL);
     EXPECT_TOOL("\"$@\" doctor --json", 0,
                 "disagree on history.ttl (168h in audit, 1h in mail and 1 more)");
+    evbus *off = SERVICE("off", "status.enabled", "no", NULL);
+    EXPECT_TOOL("\"$@\" services --wait 10s off", 1, "has answered, but it may be among");
+    bus_end(off);
     evbus_unsubscribe(sub);
     evbus_queue_free(queue);
     bus_end(audit);

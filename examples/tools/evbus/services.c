@@ -60,6 +60,16 @@ static void keep_matching(json_t *buses, const char *wanted)
     }
 }
 
+/* Whether every connected bus is listed with its name. */
+static bool has_all_names(json_t *list)
+{
+    json_t *buses = json_object_get(list, "services");
+    for (size_t i = 0; i < json_array_size(buses); i++)
+        if (!json_object_get(json_array_get(buses, i), "name"))
+            return false;
+    return json_is_true(json_object_get(list, "complete"));
+}
+
 static void print_text_list(const struct services *services, json_t *list)
 {
     const struct cli *cli = services->cli;
@@ -96,13 +106,16 @@ static int print_list(struct services *services, json_t *list)
     const struct cli *cli = services->cli;
     json_t *buses = json_object_get(list, "services"), *guests = json_object_get(list, "guests");
     int status = CLI_OK;
+    bool is_certain = has_all_names(list);
     if (cli->count) {
         keep_matching(buses, cli->words[0]);
         keep_matching(guests, cli->words[0]);
     }
     if (cli->count && !json_array_size(buses) && !json_array_size(guests)) {
-        cli_error("no service with the name or node %s is connected: 'evbus services' lists all",
-                  cli->words[0]);
+        cli_error("no service with the name or node %s %s", cli->words[0],
+                  is_certain ? "is connected: 'evbus services' lists all"
+                             : "has answered, but it may be among the silent buses: see 'evbus "
+                               "services'");
         status = CLI_ERROR;
     }
     if (!cli->json) {
