@@ -476,6 +476,40 @@ START_TEST(gap_of_the_bus_reaches_those_concerned)
 }
 END_TEST
 
+/* The clients have joined before Redis refuses. 0: it withdraws the permission. 1: they have joined
+ * during an outage. */
+START_TEST(late_refusal_is_reported)
+{
+    struct reader reader;
+    if (server_skip_in_cluster("it changes the ACL of one node"))
+        return;
+    start_server("user app on >pw +@all ~* resetchannels &evbus:inbox:*\n");
+    if (_i)
+        server_kill(server);
+    else
+        server_command(server, "ACL SETUSER app allchannels");
+    start_gateway("--set", "redis.username=app", "--set", "redis.password=pw", "--set",
+                  "redis.ping.interval=100ms", NULL);
+    connect_new(&reader, "n.*");
+    struct web *socket = subscribe("n.*");
+    if (_i)
+        server_run(server);
+    else
+        server_command(server, "ACL SETUSER app resetchannels &evbus:inbox:*");
+    web_expect(socket, "{\"type\":\"error\",\"error\":\"the user needs...");
+    web_read(reader.web, "event: refused\n");
+    server_command(server, "ACL SETUSER app allchannels");
+    while (strncmp(web_hear(socket), "{\"type\":\"subscribed\"", 20) != 0)
+        ;
+    publish(1, 1);
+    web_expect(socket, "{\"type\":\"event\",...");
+    ck_assert_int_eq(read_next(&reader), 1);
+    web_free(socket);
+    disconnect(&reader);
+    stop_all();
+}
+END_TEST
+
 START_TEST(event_too_large_for_a_replay_is_a_gap)
 {
     struct reader reader;
@@ -590,6 +624,7 @@ int main(int argc, char **argv)
     add(suite, overlong_id_is_rejected, 1);
     add(suite, gap_of_one_client_stays_with_it, 1);
     add(suite, gap_of_the_bus_reaches_those_concerned, 1);
+    add(suite, late_refusal_is_reported, 2);
     add(suite, event_too_large_for_a_replay_is_a_gap, 1);
     add(suite, burst_loses_nothing_beside_a_stalled_client, 1);
     add(suite, debug_log_follows_clients, 1);

@@ -130,11 +130,14 @@ static struct topic *use_topic(struct hub *hub, enum topic_kind kind, const char
 
 /* ---- whether Redis has confirmed a subscription ---- */
 
+/* Again whenever the answer changes: Redis may refuse after any reconnection. */
 static void tell(struct interest *interest, const char *refusal)
 {
-    if (interest->told || (!refusal && interest->topic->stream.state == STREAM_STARTING))
+    if ((interest->told && interest->refused == (refusal != NULL)) ||
+        (!refusal && interest->topic->stream.state == STREAM_STARTING))
         return;
     interest->told = true;
+    interest->refused = refusal;
     interest->client->kind->joined(interest->client, interest->topic, refusal);
 }
 
@@ -318,7 +321,8 @@ static void on_stream_item(struct hub *hub, struct topic *topic, const evbus_eve
     deliver(topic, item, event, TO_LIVE);
     if (topic->stream.state != before)
         for (struct interest *interest = topic->first; interest; interest = interest->next)
-            ask_redis(hub, topic, interest);
+            if (!interest->told)
+                ask_redis(hub, topic, interest);
 }
 
 int hub_drain(struct hub *hub)

@@ -43,7 +43,8 @@ struct interest {
     struct client *client;
     struct interest *next, **link;   /* in the topic */
     struct interest *next_of_client; /* in the client */
-    bool told;                       /* the client knows that it has joined */
+    bool told;                       /* the client has had an answer */
+    bool refused;                    /* the last one was a refusal */
     struct replay *replay;           /* owned: it reads past events first; NULL: live */
 };
 
