@@ -156,6 +156,28 @@ START_TEST(other_types_are_no_lag)
 }
 END_TEST
 
+/* 0: the index of types was evicted. 1: the caller has another channel.prefix. */
+START_TEST(lag_of_unknown_types_is_reported)
+{
+    begin(STANDALONE);
+    evbus *worker = open_bus();
+    subscribe(worker, "job", "durable=audit");
+    ck_assert_int_eq(evbus_close(worker, WAIT), 0);
+    bus_end(worker);
+    publish("job", 3);
+    if (_i) {
+        bus_end(admin);
+        admin = server_bus(server, "channel.prefix", "other:", SETTINGS);
+        expect_connected(admin, 15000);
+    } else {
+        ck_assert_int_eq(server_command(server, "DEL a[b]*:history:{0}:latest"), 1);
+    }
+    ck_assert_uint_eq(list(), 1);
+    ck_assert_int_eq(number(0, "lag_events"), 3);
+    end();
+}
+END_TEST
+
 START_TEST(finds_keys_of_version_0_1_among_many_others)
 {
     begin(STANDALONE);
@@ -284,6 +306,10 @@ int main(int argc, char **argv)
     tcase_set_timeout(statistic, 120);
     tcase_add_loop_test(statistic, statistic_shows_the_lag_until_it_has_caught_up, 0, 3);
     suite_add_tcase(suite, statistic);
+    TCase *unknown = tcase_create("unknown");
+    tcase_set_timeout(unknown, 120);
+    tcase_add_loop_test(unknown, lag_of_unknown_types_is_reported, 0, 2);
+    suite_add_tcase(suite, unknown);
     suite_add(suite, "tool", tool_lists_and_deletes, 60);
     suite_add(suite, "cancel", tool_cancels_a_scheduled_event, 60);
     suite_add(suite, "rare", other_types_are_no_lag, 60);

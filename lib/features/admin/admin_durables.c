@@ -32,7 +32,8 @@ struct row {                    /* one checkpoint; a leader has one for each sub
     char epoch[EVB_EPOCH_TEXT];
     struct evb_position at;
     bool placed, trimmed;
-    bool in_doubt; /* entries follow `at`, but none is known to match the pattern */
+    bool in_doubt;    /* entries follow `at`, but none is known to match the pattern */
+    bool types_known; /* the index of types has one of those entries */
     int64_t lag_events, lag_ms;
     char name[];
 };
@@ -272,10 +273,12 @@ static void take_type(struct durables *all, const struct evb_reply *channel,
         return;
     for (size_t i = 0; i < all->count; i++) {
         struct row *row = all->rows[i];
-        if (row->in_doubt && row->part == part && evb_position_compare(latest, row->at) > 0)
-            row->in_doubt = !evb_pattern_matches(row->pattern, strlen(row->pattern),
-                                                 channel->text + part->prefix_length,
-                                                 channel->length - part->prefix_length);
+        if (!row->in_doubt || row->part != part || evb_position_compare(latest, row->at) <= 0)
+            continue;
+        row->types_known = true;
+        row->in_doubt = !evb_pattern_matches(row->pattern, strlen(row->pattern),
+                                             channel->text + part->prefix_length,
+                                             channel->length - part->prefix_length);
     }
 }
 
@@ -311,6 +314,7 @@ static void put_text(struct evb_buf *out, const char *member, const char *text)
 static void put_row(struct evb_buf *out, const struct row *row)
 {
     char position[EVB_POSITION_TEXT] = "";
+    bool only_others = row->in_doubt && row->types_known;
     if (row->placed)
         evb_position_write(row->at, position);
     evb_buf_printf(out, "%s{\"kind\":\"%s\"", out->length > 1 ? "," : "", row->kind);
@@ -320,7 +324,7 @@ static void put_row(struct evb_buf *out, const struct row *row)
     evb_buf_printf(out, ",\"idle_ms\":%" PRId64, row->idle_ms);
     put_text(out, "position", position);
     evb_buf_printf(out, ",\"lag_events\":%" PRId64 ",\"lag_ms\":%" PRId64 ",\"trimmed\":%s",
-                   row->in_doubt ? 0 : row->lag_events, row->in_doubt ? 0 : row->lag_ms,
+                   only_others ? 0 : row->lag_events, only_others ? 0 : row->lag_ms,
                    row->trimmed ? "true" : "false");
     if (strcmp(row->kind, "leader") == 0)
         evb_buf_printf(out, ",\"fence\":%" PRId64, row->fence);
