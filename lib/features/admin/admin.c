@@ -118,6 +118,7 @@ void evb_admin_reply(const struct evb_reply *reply, void *user)
 {
     struct evb_admin *call = user;
     call->asked = false;
+    call->interrupted = !reply;
     if (!reply) /* on_link_up() asks again */
         return;
     if (reply->kind == EVB_REPLY_ERROR)

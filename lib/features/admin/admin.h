@@ -29,6 +29,7 @@ struct evb_admin { /* the first member of each call */
     /* loop only */
     struct evb_partition *part; /* borrowed: where it asks */
     bool asked;                 /* an answer is to come */
+    bool interrupted; /* the last answer was lost: a SCAN cursor may be that of another server */
 };
 
 /* A zeroed call of `size` bytes. NULL: an error with a sentence: the bus cannot be asked. */

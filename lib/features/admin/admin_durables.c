@@ -388,7 +388,10 @@ static void advance(struct durables *all)
 
 static bool ask(struct evb_admin *base)
 {
-    return stages[durables_of(base)->stage].ask(durables_of(base));
+    struct durables *all = durables_of(base);
+    if (base->interrupted)
+        memcpy(all->cursor, "0", 2);
+    return stages[all->stage].ask(all);
 }
 
 static void take(struct evb_admin *base, const struct evb_reply *reply)

@@ -297,6 +297,8 @@ static bool ask(struct evb_admin *base)
     struct groups *all = groups_of(base);
     struct evb_redis *redis = &base->part->redis;
     if (all->stage == REGISTRY) {
+        if (base->interrupted)
+            memcpy(all->cursor, "0", 2);
         const char *words[] = {
             "HSCAN", redis->stream.keys[EVB_KEY_GROUPS], all->cursor, "COUNT", "512", NULL};
         return evb_asks_send(&redis->asks, words, evb_admin_reply, base);

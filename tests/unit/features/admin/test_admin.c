@@ -196,6 +196,29 @@ START_TEST(refused)
 }
 END_TEST
 
+static bool has_used_cursor(void *command)
+{
+    return strstr(scripted_last(server, command), " 17 ") != NULL;
+}
+
+/* After a restart or a failover, the cursor would skip keys. 0: durables. 1: groups. */
+START_TEST(scan_restarts_on_a_new_connection)
+{
+    char space[] = " ", *command = _i ? "HSCAN" : "SCAN";
+    scripted_answer(server, _i ? "HSCAN evbus:group:{0}" : "SCAN 0", "*2\r\n$2\r\n17\r\n*0\r\n", 1);
+    scripted_answer(server, command, "", 0);
+    ck_assert_int_eq(_i ? evbus_groups_json_async(bus, NULL, on_text, NULL)
+                        : evbus_durables_json_async(bus, on_text, NULL),
+                     0);
+    ck_assert(run_until(base, has_used_cursor, command, suite_patience(10000)));
+    scripted_answer(server, command, "*2\r\n$1\r\n0\r\n*0\r\n", 0);
+    scripted_close(server, SCRIPTED_PUBLISHER);
+    await(space);
+    ck_assert_msg(story[0] == '0', "%s", story);
+    ck_assert(!has_used_cursor(command));
+}
+END_TEST
+
 /* Each call ends with one result, whichever allocation fails. */
 START_TEST(without_memory)
 {
@@ -230,6 +253,7 @@ int main(void)
     tcase_add_test(tests, away);
     tcase_add_test(tests, groups);
     tcase_add_test(tests, refused);
+    tcase_add_loop_test(tests, scan_restarts_on_a_new_connection, 0, 2);
     tcase_add_loop_test(tests, without_memory, 0, 2);
     suite_add_tcase(suite, tests);
     return run(suite);
