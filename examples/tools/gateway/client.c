@@ -196,6 +196,10 @@ static bool make_room(struct client *client, struct message *message)
 
 void client_send(struct client *client, struct message *message)
 {
+    if (!message && !client->closing) {
+        client->closing = "out of memory";
+        lws_callback_on_writable(client->wsi);
+    }
     if (!message || client->closing || !make_room(client, message))
         return;
     if (client->count == 0)

@@ -60,6 +60,7 @@ struct client *client_open(struct gateway *gateway, struct lws *wsi, const struc
 void client_free(struct client *client); /* its connection has ended */
 /* A line at log.level=debug. `subject` may be NULL, and is the client's own text. */
 void client_log(const struct client *client, const char *what, const char *subject);
+/* A message of NULL, for which there was no memory, disconnects the client. */
 void client_send(struct client *client, struct message *message);      /* borrows */
 void client_send_take(struct client *client, struct message *message); /* owns */
 /* Says why, and closes the connection as soon as what waits has been written. */

@@ -231,8 +231,6 @@ struct message *topic_message(const struct topic *topic, const struct client *cl
                               const struct stream *stream, enum stream_item item,
                               const evbus_event *event)
 {
-    if (item == STREAM_NOTHING)
-        return NULL;
     if (item == STREAM_GAP)
         return client->kind->notice("gap", evbus_event_data(event, NULL));
     return client->kind->event(client->gateway, topic, item == STREAM_MOVED ? NULL : event,
@@ -245,6 +243,8 @@ static void deliver(struct topic *topic, enum stream_item item, const evbus_even
                     enum audience to)
 {
     struct message *forms[CLIENT_KINDS] = {NULL};
+    if (item == STREAM_NOTHING)
+        return;
     for (struct interest *interest = topic->first; interest; interest = interest->next) {
         int index = interest->client->kind->index;
         if (to != (interest->replay ? TO_REPLAYING : TO_LIVE) ||

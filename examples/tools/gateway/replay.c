@@ -65,7 +65,7 @@ static bool read_one(struct replay *replay)
     bool had = false;
     while (client_has_room(client) && evbus_queue_next(replay->queue, 0, &event, NULL) == 1) {
         enum stream_item item = stream_take(&replay->stream, event);
-        if (item != STREAM_UNSTORED)
+        if (item != STREAM_UNSTORED && item != STREAM_NOTHING)
             client_send_take(client, topic_message(topic, client, &replay->stream, item, event));
         evbus_event_unref(event);
         had = true;
