@@ -78,6 +78,7 @@ class Event:
     _parsed: Optional[Dict[str, Any]] = None  # the fields of _value
     _schedule: Optional[Tuple[str, int]] = None  # the library has no getter for it
     _answered = False
+    _requeued = False
 
     def __init__(
         self,
@@ -326,6 +327,7 @@ class Event:
     def requeue(self) -> None:
         """Return it unhandled. It is redelivered, and this attempt does not count."""
         api.evbus_event_return(self.handle)
+        self._requeued = True
 
     def reply(self, data: object = None, *, json: Union[str, bytes, None] = None) -> None:
         """Answer a request, in its handler or later."""

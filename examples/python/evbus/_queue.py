@@ -30,6 +30,7 @@ class Batch:
         self._values = values
         self._lent: List[weakref.ref[Event]] = []
         self._handled = 0
+        self.has_requeued = False
         self.is_end = bool(values[0][3] & IS_ANSWER)  # the subscription has ended, and nothing is in flight
 
     def events(self, bus: BusHandle) -> Iterator[Event]:
@@ -43,9 +44,13 @@ class Batch:
                 with bus.lock, suppress(Error):
                     if not bus.closing:  # then returning an event would end the subscription
                         event.requeue()  # the library drops and counts it
-            else:
-                yield event
+                self._handled += 1
+                continue
+            yield event
             self._handled += 1
+            if event._requeued:  # finish() returns the later ones too, which keeps the order
+                self.has_requeued = True
+                return
 
     def detach(self, event: Event) -> None:
         """Leave the completion of the current event to whoever holds it."""

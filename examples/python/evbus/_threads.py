@@ -35,6 +35,7 @@ class Pool:
         self._handlers: Dict[int, Threads] = {}  # by tag
         self._tags = itertools.count(1)
         self._turn = threading.Lock()
+        self.taking = threading.Lock()  # held from taking a batch until its handler has admitted it
         self._ready: Deque[Tuple[Threads, Batch]] = deque()  # under _turn
         self._ended = False
 
@@ -88,8 +89,10 @@ class Pool:
     def _take(self) -> bool:
         found = False
         for queue, most in zip(self._queues, (1, BATCH)):
-            batch = queue.take(most)
-            if batch:
+            with self.taking:
+                batch = queue.take(most)
+                if not batch:
+                    continue
                 found = True
                 handler = self._handlers.get(batch.tag)
                 if batch.is_end or handler is None:
@@ -119,7 +122,9 @@ class Threads(Handler):
         options = self._explicit_options(defaults, settings.queue_size)
         options.pop("deliver", None)
         self._serial = "batch" in options
-        (shared or Pool(bus, concurrency(options), shared=False)).subscribe(self, options)
+        pool = shared or Pool(bus, concurrency(options), shared=False)
+        self._taking = pool.taking
+        pool.subscribe(self, options)
         is_pattern = spec.pattern.startswith("glob:") or not {"*", ">"}.isdisjoint(spec.pattern.split("."))
         if shared and is_pattern and "group" in options and "key" not in spec.options:
             log.warning(
@@ -145,6 +150,8 @@ class Threads(Handler):
         finished = self._call_each(batch)
         if finished:
             batch.finish()
+            if batch.has_requeued and self._serial:
+                self._return_next()
         with self._changed:
             self._running -= 1
             self._changed.notify_all()
@@ -152,6 +159,13 @@ class Threads(Handler):
                 return batch
             self._admitted -= 1
             return self._next.popleft() if self._next else None
+
+    def _return_next(self) -> None:
+        """Return the batches that were taken ahead, so that they do not overtake a requeued event."""
+        with self._taking, self._changed:
+            while self._next:
+                self._next.popleft().finish()
+                self._admitted -= 1
 
     def _call_each(self, batch: Batch) -> bool:
         end, late = time.monotonic() + TIME_SLICE, False

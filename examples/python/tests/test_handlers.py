@@ -154,6 +154,35 @@ class Threads(WithRedis):
             else:
                 self.fail("no timeout")
 
+    def test_a_requeued_event_is_not_overtaken(self) -> None:
+        async def main(is_coroutine: bool) -> None:
+            handled: list[int] = []
+            to_requeue = set(range(3, 300, 7))
+            published = threading.Event()
+
+            def handle(event: evbus.Event) -> None:
+                published.wait(10)  # so that the others come in batches
+                if event.data in to_requeue:
+                    to_requeue.remove(event.data)
+                    event.requeue()
+                else:
+                    handled.append(event.data)
+
+            async def handle_async(event: evbus.Event) -> None:
+                handle(event)
+
+            async with evbus.Bus("") as bus:
+                bus.subscribe("a", handle_async if is_coroutine else handle)
+                for number in range(300):
+                    bus.publish("a", number)
+                published.set()
+                await asyncio.to_thread(until, lambda: len(handled) == 300)
+            self.assertEqual(handled, list(range(300)))
+
+        for is_coroutine in (False, True):
+            with self.subTest(is_coroutine=is_coroutine):
+                asyncio.run(main(is_coroutine))
+
     def test_a_handler_waits_for_another_bus_to_close(self) -> None:
         def forward(event: evbus.Event) -> None:
             with evbus.Bus("unix:///nonexistent", close_timeout="50ms") as other:
