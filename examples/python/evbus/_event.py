@@ -142,8 +142,23 @@ class Event:
         return cls.received(api.evbus_event_from_json(text, len(text)))
 
     def to_json(self) -> str:
-        """The envelope. An unpublished event has an id and a time only if you set them, so do that for an outbox."""
-        return str(api.evbus_event_to_json(self.handle))
+        """The envelope, to store or forward.
+
+        If an unpublished event has no id or time, the envelope gets new ones, so that every attempt to publish it uses
+        the same. An unpublished event with a delay or a due time is refused.
+        """
+        envelope = str(api.evbus_event_to_json(self.handle))
+        if self._is_published():
+            return envelope
+        if self._schedule:
+            raise error(Code.EINVAL, "an envelope cannot hold a delay or a due time")
+        complete = self.from_json(envelope)  # generates a missing id and time
+        if (complete.raw or b"").strip() != (self.raw or b"").strip():
+            raise error(Code.EPARSE, "the data is not one JSON value")
+        return str(api.evbus_event_to_json(complete.handle))
+
+    def _is_published(self) -> bool:
+        return bool(self.node) or self.origin != "local"
 
     @_cached
     def handle(self) -> EventHandle:
@@ -175,7 +190,7 @@ class Event:
 
     def __setstate__(self, state: Dict[str, Any]) -> None:
         vars(self).update(state)
-        if not self._fields().get("node") and self.origin == "local":  # unpublished, so it can still change
+        if not self._is_published():  # so it can still change
             self.handle = self._rebuilt().handle
             self._value = self._parsed = None
 

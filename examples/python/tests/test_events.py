@@ -60,6 +60,29 @@ class Events(unittest.TestCase):
             ids.add(received.id)
         self.assertEqual(len(ids), 3)
 
+    def test_each_attempt_to_publish_an_envelope_has_the_same_id_and_time(self) -> None:
+        events = self.bus.events("a")
+        cases: list[Any] = [{}, {"data": b""}, {"json": " null "}, {"data": [2**70], "id": "7", "ttl": 5}]
+        for arguments in cases:
+            original = evbus.Event("a", source="shop", attrs={"n": 7}, **arguments)
+            stored = original.to_json()
+            for _ in range(2):
+                self.bus.publish(evbus.Event.from_json(stored))
+                received = events.get(5)
+                self.assertEqual((received.to_json(), received.data), (stored, original.data))
+            self.assertEqual(original.id, arguments.get("id", ""))
+
+    def test_an_envelope_refuses_what_it_cannot_hold(self) -> None:
+        for event, code in (
+            (evbus.Event("a", delay=5), evbus.Code.EINVAL),
+            (evbus.Event("a", due=datetime.now(timezone.utc)), evbus.Code.EINVAL),
+            (evbus.Event("a", json="{"), evbus.Code.EPARSE),
+            (evbus.Event("a", json='1,"b":2'), evbus.Code.EPARSE),
+        ):
+            with self.assertRaises(evbus.Error) as caught:
+                event.to_json()
+            self.assertEqual(caught.exception.code, code)
+
     def test_an_event_that_a_handler_keeps_has_its_c_event(self) -> None:
         kept: list[evbus.Event] = []
         self.bus.subscribe("a", kept.append)
