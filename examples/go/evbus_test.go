@@ -171,6 +171,8 @@ func TestErrors(t *testing.T) {
 	is(t, err, evbus.ErrInvalid)
 	_, err = bus.Subscribe(ctx, "a", evbus.Set("colour", "red"))
 	is(t, err, evbus.ErrInvalid)
+	_, err = bus.Subscribe(ctx, "a", evbus.Set("resumable", "yes"))
+	is(t, err, evbus.ErrNotSupported)
 	_, err = bus.Subscribe(ctx, "a", evbus.Group("crew"))
 	is(t, err, evbus.ErrNotSupported)
 	_, err = bus.Subscribe(ctx, "a", evbus.Durable("reader"))

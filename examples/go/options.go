@@ -12,7 +12,7 @@ type Option func(*options)
 // options are those of the library, by key.
 type options map[string]string
 
-// Set sets any option of the library, such as size, full, scope or limit.
+// Set sets an option of the library, such as size, full, scope or limit. The option resumable is refused.
 func Set(key, value string) Option { return func(o *options) { (*o)[key] = value } }
 
 // Group makes the subscription a member of a group: each event goes to one member, in whichever process,
@@ -58,6 +58,9 @@ func newOptions(opts []Option) (options, error) {
 	o["ack"] = "explicit"
 	if o.number("concurrency") < 1 {
 		return nil, &Error{ErrInvalid, "Workers: at least one must handle the events"}
+	}
+	if o.has("resumable") { // the library's error message would blame the option ack
+		return nil, &Error{ErrNotSupported, "resumable is not supported: use Durable or From"}
 	}
 	return o, nil
 }

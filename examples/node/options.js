@@ -22,6 +22,8 @@ export function readOptions({ ack = 'auto', concurrency, ...options }, hasHandle
     throw new TypeError(`ack must be 'auto' or 'manual', not ${inspect(ack)}`);
   if (concurrency !== undefined && !(concurrency >= 1))
     throw new RangeError('concurrency must be at least 1');
+  // The library's error message would blame the option ack, which is set below.
+  if ('resumable' in options) throw new TypeError('resumable is not supported: use durable or from');
   const has = (/** @type {Array<keyof typeof options>} */ ...names) =>
     names.some((name) => options[name] !== undefined);
   const isManual = ack === 'manual';

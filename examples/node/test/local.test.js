@@ -267,3 +267,7 @@ test('a tracer that throws after next() does not fail a running handler', async 
   await traced.close();
   assert.deepEqual([subscription.stats().delivered, subscription.stats().failed], [1, 0]);
 });
+
+test('the option resumable is refused', () => {
+  assert.throws(() => bus.subscribe('a', /** @type {any} */ ({ resumable: true })), /not supported/);
+});

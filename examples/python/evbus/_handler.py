@@ -13,7 +13,7 @@ from typing import Any, Callable, ContextManager, Dict, NamedTuple, Optional
 from ._answer import this_thread
 from ._event import Event
 from ._lib import EVENT_FN, FREE_FN, BusHandle, Code, Error, api, error, interrupts, lib
-from ._options import SHARED, Options, log, option_string
+from ._options import SHARED, Options, log, option_string, refuse_resumable
 from ._queue import BATCH
 from ._subscription import Subscription
 
@@ -60,6 +60,7 @@ class Handler(Subscription):
         return bool(api.evbus_sub_stat(self._handle, "queued") > 0)
 
     def _explicit_options(self, defaults: Options, queue_size: int) -> Options:
+        refuse_resumable(self.spec.options)
         options = {**defaults, **self.spec.options}
         if options.get("ack", "next") not in ("next", "call", "explicit"):
             raise error(Code.EINVAL, f'ack must be "next" or "call", not {options["ack"]!r}')

@@ -37,6 +37,12 @@ def option_string(options: Options) -> str:
     return " ".join(f"{key}='{value}'" for key, value in pairs)
 
 
+def refuse_resumable(options: Options) -> None:
+    """For subscriptions with ack=explicit. The library's error message would name an option that nobody has passed."""
+    if option_text(options.get("resumable", False)) != "no":
+        raise error(Code.EINVAL, "resumable needs events() without leader, claim, poll or concurrency")
+
+
 def concurrency(options: Options) -> int:
     text = str(options.get("concurrency", 1))
     if not text.isdecimal() or int(text) < 1:

@@ -11,7 +11,7 @@ from typing import AsyncIterator, Awaitable, Callable, Dict, Iterator, Optional,
 from ._answer import patient
 from ._event import Event
 from ._lib import BusHandle, Code, Error, EventHandle, SubHandle, api, error, lib
-from ._options import Options, log, option_string
+from ._options import Options, log, option_string, refuse_resumable
 from ._queue import BATCH, Queue
 
 S = TypeVar("S", bound="Subscription")
@@ -73,6 +73,7 @@ class Events(Subscription):
         self.settles = (self._explicit or self._in_group) and options.get("ack") != "call"
         room: Options = {}
         if self._explicit:
+            refuse_resumable(options)
             options = {"key": "none", **options, "ack": "explicit"}
         else:  # the events stay in the queue, where they can still be taken after the bus is closed
             room = {key: options.pop(key) for key in ("size", "bytes", "full") if key in options}

@@ -176,7 +176,7 @@ class Threads(WithRedis):
                 for number in range(300):
                     bus.publish("a", number)
                 published.set()
-                await asyncio.to_thread(until, lambda: len(handled) == 300)
+                await asyncio.to_thread(lambda: until(lambda: len(handled) == 300))
             self.assertEqual(handled, list(range(300)))
 
         for is_coroutine in (False, True):

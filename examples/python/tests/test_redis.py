@@ -70,6 +70,21 @@ class Remote(WithRedis):
 
         asyncio.run(delete())
 
+    def test_only_a_plain_loop_is_resumable(self) -> None:
+        bus = self.open()
+        bus.wait(5)
+        with bus.events("n", resumable=True) as events:
+            start = events.get(10)
+        self.assertEqual(start.type, "evbus.position")
+        bus.publish("n", 1)
+        bus.flush(5)
+        with bus.events("n", resumable=True, from_=start.data["from"]) as events:
+            self.assertEqual(next(event.data for event in events if event.type != "evbus.position"), 1)
+        with self.assertRaisesRegex(evbus.Error, "resumable needs events"):
+            bus.subscribe("n", print, resumable=True)
+        with self.assertRaisesRegex(evbus.Error, "resumable needs events"):
+            bus.events("n", resumable=True, concurrency=2)
+
     def test_history(self) -> None:
         bus = self.open()
         for number in range(5):
