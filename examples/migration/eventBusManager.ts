@@ -108,7 +108,11 @@ export class EventBusManager {
     );
     const id = randomUUID();
     this.#subscriptions.set(id, subscription);
-    await subscription.ready().catch(() => {}); // in an outage, it works locally until Redis is back
+    // In an outage, it works locally until Redis is back.
+    await Promise.allSettled([
+      subscription.ready(),
+      only.localOnly || this.bus.connected(),
+    ]);
     return [id];
   }
 
