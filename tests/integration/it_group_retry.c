@@ -255,6 +255,28 @@ START_TEST(dead_letter_has_the_last_reason)
 }
 END_TEST
 
+/* The member's last failure reaches Redis after a takeover, as it does after a disconnection. A dead
+ * letter would release the next job of the key while the new owner is handling this one. */
+START_TEST(ordered_job_of_another_member_is_not_buried)
+{
+    join(&one, "job.*", "group=g ack=call retries=0 key=type");
+    publish_numbered(one.bus, "job.a", 0, 1);
+    publish_numbered(one.bus, "job.a", 0, 2);
+    evbus_event *event = pull(&one, 1, 1);
+    char *id = server_text(server, "XRANGE " STREAM ".* - +");
+    id[strcspn(id, "\n")] = '\0';
+    server_command(server, "XCLAIM " STREAM ".* evbus other 0 %s RETRYCOUNT 2 JUSTID", id);
+    nack(event, 0);
+    ck_assert_int_eq(evbus_close(one.bus, SOON), 0);
+    char *pending = server_text(server, "XPENDING " STREAM ".* evbus - + 9 other");
+    ck_assert_ptr_nonnull(strstr(pending, id));
+    ck_assert_int_eq(server_command(server, "XLEN " STREAM ".*"), 1);
+    ck_assert_int_eq(evbus_stat(one.bus, "group_dead"), 0);
+    free(pending);
+    free(id);
+}
+END_TEST
+
 /* Rejects its job only when the bus is closing. */
 static int reject(evbus_sub *sub, evbus_event *event, void *user)
 {
@@ -422,6 +444,7 @@ int main(int argc, char **argv)
     tcase_add_test(all, lost_due_times_strand_nothing);
     tcase_add_loop_test(all, delay_holds_without_sorted_sets_or_memory, 0, 3);
     tcase_add_loop_test(all, dead_letter_has_the_last_reason, 0, 3);
+    tcase_add_test(all, ordered_job_of_another_member_is_not_buried);
     tcase_add_test(all, rejected_job_is_not_retried_even_during_close);
     tcase_add_test(all, hung_worker_loses_its_jobs_and_recovers);
     tcase_add_loop_test(all, late_result_is_ignored, 0, 3);

@@ -91,6 +91,7 @@ int evb_dead_send(struct evbus *bus, const evbus_event *event, const struct evb_
     const struct evb_burial job = {.stream = dead->stream,
                                    .entry = dead->entry,
                                    .line = dead->line,
+                                   .holder = dead->holder,
                                    .type = dead->type,
                                    .group = dead->group,
                                    .keep_original = dead->without_data,

@@ -8,6 +8,7 @@ struct evb_dead { /* borrowed texts */
     int attempts;
     const char *stream, *entry; /* what it settles */
     const char *line;           /* what waits for its key there; NULL: the group has no pattern */
+    const char *holder;         /* see evb_burial */
     const char *type;           /* of the group, or its pattern */
     const char *pattern;        /* of the group; NULL: it has none */
     const char *key;            /* for which others wait there; "": none do */

@@ -11,14 +11,14 @@
 #include <string.h>
 
 enum { LOG_EVERY_MS = 1000, INSIST_MS = 60000 };
-enum { OWN_KEYS = 4, ARGUMENTS = 14 }; /* of bury.lua, besides the store's and the declared keys */
+enum { OWN_KEYS = 4, ARGUMENTS = 15 }; /* of bury.lua, besides the store's and the declared keys */
 
 struct call { /* of bury.lua */
     struct evb_node node;
     evbus_event *letter;   /* ref */
     struct evb_item *item; /* owned: the encoded letter */
     struct evb_buf keys;   /* owned: the job's two keys, as words of the command */
-    struct evb_buf job;    /* owned: the first six arguments, likewise */
+    struct evb_buf job;    /* owned: the first seven arguments, likewise */
     bool insist;
     int64_t refused_ms; /* monotonic: its first refusal; 0: none */
     evbus_report_fn fn;
@@ -229,6 +229,8 @@ static void on_buried(const struct evb_reply *reply, void *user)
                     "%s: the dead letter is stored, but the history or a group lacks it: %.200s",
                     call->letter->type.ptr, reply->item[1]->text);
         finish(call, 0);
+    } else if (reply->kind == EVB_REPLY_NIL) {
+        finish(call, EVBUS_ENOENT);
     } else {
         on_refused(store, call, reply);
     }
@@ -253,6 +255,7 @@ static void put_job(struct call *call, const struct evb_partition *part,
         put(&call->job, text.data + entry);
         put(&call->job, event_id ? event_id : "");
         put(&call->job, job->keep_original && event_id ? "original" : "");
+        put(&call->job, job->holder ? job->holder : "");
     }
     evb_buf_fini(&text);
 }

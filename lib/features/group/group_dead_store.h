@@ -12,14 +12,15 @@
 struct evb_burial {             /* borrowed texts */
     const char *stream, *entry; /* the job */
     const char *line;           /* what waits for its key; NULL: the group has no pattern */
+    const char *holder;         /* the consumer that must still have the job; NULL: any */
     const char *type, *group;   /* the group's type or pattern, and its name */
     bool keep_original;         /* the letter lacks the event's data */
     bool insist;                /* a refused call is repeated for a minute, or until closing */
 };
 
 /* Freezes `letter`. One script call then settles the job, publishes the letter and stores it; it is
- * repeated until Redis replies. `fn` is called once, later, with EVBUS_ACKED or EVBUS_FAILED.
- * 0, or EVBUS_ENOMEM: nothing happened. */
+ * repeated until Redis replies. `fn` is called once, later, with EVBUS_ACKED or EVBUS_FAILED
+ * (EVBUS_ENOENT: the job has another holder). 0, or EVBUS_ENOMEM: nothing happened. */
 int evb_dead_store_bury(struct evbus *bus, evbus_event *letter, const struct evb_burial *job,
                         evbus_report_fn fn, void *user);
 

@@ -174,7 +174,9 @@ static void on_dead(evbus_event *event, int outcome, int error, int64_t receiver
         evb_group_arm(group->all);
     } else {
         evb_log(&hold->bus->log, EVBUS_LOG_WARNING, "%s: the dead letter did not get to Redis: %s",
-                evbus_event_type(event), evbus_strerror(error));
+                evbus_event_type(event),
+                error == EVBUS_ENOENT ? "another member has taken the job over"
+                                      : evbus_strerror(error));
         hold->dead = false;
         retry_after(group, hold, DEAD_AGAIN_MS);
     }
@@ -194,6 +196,7 @@ void evb_group_bury(struct evb_group *group, struct evb_hold *hold, const evbus_
                             .stream = group->name.key,
                             .entry = hold->entry.id,
                             .line = group->feed ? group->feed->line : NULL,
+                            .holder = *hold->entry.key ? group->all->wire.consumer : NULL,
                             .type = group->type,
                             .pattern = group->feed ? group->type : NULL,
                             .key = key,

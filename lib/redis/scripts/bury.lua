@@ -3,11 +3,11 @@
 -- KEYS   the seven of unread.lua, a mark for append.lua, the registry of groups, the group's stream, what waits for
 --        its key there (line.lua; else the stream again), streams of the groups that receive the letter...
 -- ARGV   the entry (after ">" in a pattern group), the letter's id, its time (ms), its row, the event's id or "",
---        "original" if the letter lacks the event's data, retention (ms), size limit (see setting() in store.lua),
---        "yes" or "no": does the history keep it, the history's three limits as in append.lua, channel, envelope
---        without its last brace
+--        "original" if the letter lacks the event's data, the member that must still have the entry or "",
+--        retention (ms), size limit (see setting() in store.lua), "yes" or "no": does the history keep it, the
+--        history's three limits as in append.lua, channel, envelope without its last brace
 -- reply  {letters dropped for space, "" or why the history or a group lacks the letter}, or the GROUPS reply of
---        append.lua
+--        append.lua. Nil: another member has taken the entry over
 --
 -- A call can be repeated: it does nothing unless the entry is pending.
 
@@ -19,21 +19,23 @@ end
 
 -- with store
 local mark, group, entry = KEYS[8], KEYS[10], string.match(ARGV[1], '[^>]+')
-local channel = ARGV[13]
+local channel = ARGV[14]
 
 -- A failover or a flush may have taken all of the group.
-local function is_pending()
+local function holder()
   local held = redis.pcall('XPENDING', group, 'evbus', entry, entry, 1)
   if held.err and not string.find(held.err, 'NOGROUP', 1, true) then error(held.err, 0) end
-  return #held > 0
+  return held[1] and held[1][2]
 end
-if not is_pending() then return {0, ''} end
+local member = holder()
+if not member then return {0, ''} end
+if ARGV[7] ~= '' and member ~= ARGV[7] then return false end
 
 -- Anything that would make storing fail must fail now, while the job is still pending.
 allow_oom(totals)
 redis.call('XLEN', order)
 redis.call('HGET', letters, '')
-local ttl, limit = setting('ttl', ARGV[7]), setting('limit', ARGV[8])
+local ttl, limit = setting('ttl', ARGV[8]), setting('limit', ARGV[9])
 
 local original = ARGV[6] ~= '' and redis.call('XRANGE', group, entry, entry)[1]
 original = original and #original[2][2] <= limit / 4 and original[2][2] or nil
@@ -43,17 +45,17 @@ local hidden = redis.call('HGET', latest, channel)
 local done = string.match(redis.call('GET', mark) or '0', '^%d+')
 local keys = {stream, state, mark, latest}
 for i = 9, #KEYS do keys[#keys + 1] = KEYS[i] end
-local reply = append(keys, {'0', whole(done + 1), done, ARGV[10], ARGV[11], ARGV[12],
-                            '1', '1', ARGV[9], '6', ARGV[1], channel, ARGV[14]})
+local reply = append(keys, {'0', whole(done + 1), done, ARGV[11], ARGV[12], ARGV[13],
+                            '1', '1', ARGV[10], '6', ARGV[1], channel, ARGV[15]})
 local problem = type(reply[3]) == 'string' and reply[3] or ''
-if is_pending() then
+if holder() then
   keep_alive(ttl)
   if reply.err or reply[1] == 'GROUPS' then return reply end
   return redis.error_reply(problem ~= '' and problem or 'ERR the job was not settled')
 end
 
 local position, tail = '', '}'
-if ARGV[9] == 'yes' and (problem == '' or string.find(problem, '^GROUP ')) then
+if ARGV[10] == 'yes' and (problem == '' or string.find(problem, '^GROUP ')) then
   position = reply[1] .. '-' .. whole(reply[2] + 1)
   tail = ',"position":"' .. position .. '"}'
   if hidden and hidden ~= redis.call('HGET', totals, 'c ' .. channel) and
@@ -63,7 +65,7 @@ if ARGV[9] == 'yes' and (problem == '' or string.find(problem, '^GROUP ')) then
   redis.call('HSET', totals, 'c ' .. channel, position)
 end
 store({id = ARGV[2], time = ARGV[3], row = ARGV[4], event_id = ARGV[5], channel = channel, position = position,
-       envelope = ARGV[14] .. tail, original = original, expiry = now + ttl})
+       envelope = ARGV[15] .. tail, original = original, expiry = now + ttl})
 redis.call('HSETNX', totals, 'floor', whole(ARGV[3] - 1))
 sweep()
 local dropped = trim(limit)
