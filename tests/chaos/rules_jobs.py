@@ -110,18 +110,30 @@ def attempts_are_counted(run: Run) -> Iterator[Finding]:
             yield Finding(f"{event.id} {problem} in {team[0].name}", members(team), event)
 
 
+def describes(attempts: int, reason: str, call: Call) -> bool:
+    expected = TIMEOUT_REASON if call.fate in HUNG else f"{call.fate} {call.event.id} in attempt {call.attempt}"
+    return attempts == call.attempt and reason.startswith(expected)
+
+
+def counts_after_a_takeover(run: Run, call: Call) -> bool:
+    """A member that was taken for dead can still report its final failure of a job without an ordering key."""
+    is_final = call.fate == "reject" or call.attempt > int(call.sub.options["retries"])
+    return is_final and call.sub.options.get("key") == "none" and not was_recorded(run, call)
+
+
 def letters_tell_why(run: Run) -> Iterator[Finding]:
     """A dead letter has the reason and number of the last attempt, and a rejected job is not retried."""
     for team, event, calls in histories(run):
         last = calls[-1]
         if any(call.fate == "reject" and call.attempt < last.attempt and was_recorded(run, call) for call in calls):
             yield Finding(f"{last.sub} retried {event.id}, which was rejected", members(team), event)
-        expected = TIMEOUT_REASON if last.fate in HUNG else f"{last.fate} {event.id} in attempt {last.attempt}"
         for attempts, reason in letters_of(run, team, event):
+            if any(describes(attempts, reason, call) and counts_after_a_takeover(run, call) for call in calls[:-1]):
+                continue
             # After a failure that was not the last, members may have died with the job before they began it.
             final = last.fate in ("reject", "succeed") or last.attempt > int(last.sub.options["retries"]) + 1 or \
                 is_calm(run, members(team), event.at, last.begin) and last.attempt > int(last.sub.options["retries"])
-            if (attempts != last.attempt or not reason.startswith(expected)) and was_recorded(run, last) and \
+            if not describes(attempts, reason, last) and was_recorded(run, last) and \
                     (final or attempts == last.attempt) and last.process.closing > last.begin + LATE_SECONDS:
                 yield Finding(f"{team[0].name} buried {event.id} after {attempts} attempts with: {reason}",
                               members(team), event)

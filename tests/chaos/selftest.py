@@ -134,6 +134,8 @@ JOB = JOBS + publish(3, 4)
 FAILED_ONCE = JOB + attempt("w.1", 5, 1, "fail")
 FAILED_TWICE = FAILED_ONCE + attempt("w.2", 7, 2, "fail")
 HUNG = JOB + attempt("w.1", 5, 1, "hang")
+TAKEN_OVER = HUNG + attempt("w.2", 5.7, 2, "abandon") + attempt("w.1", 7.5, 3, "abandon") + \
+    [f"-w.2 {tenth / 10} tick" for tenth in range(59, 76)]
 BACKLOG = HUNG + publish(4, 4.5)
 LATE_RETRY = attempt("w.2", 9, 2, "succeed")
 PAUSED = JOBS + operate(4, "pause") + publish(3, 5, "job") + operate(8, "resume")
@@ -166,6 +168,8 @@ JOB_CASES: list[tuple[str, list[str], str]] = [
     ("a rejected job is retried", JOB + attempt("w.1", 5, 1, "reject") + attempt("w.1", 6, 2, "succeed"),
      "letters-tell-why"),
     ("a timeout", HUNG + attempt("w.2", 5.7, 2, "abandon") + letter(2, "its handler timed out after 600 ms"), ""),
+    ("a stalled member's letter", TAKEN_OVER + letter(2, "its handler timed out after 600 ms"), ""),
+    ("a stalled member's wrong reason", TAKEN_OVER + letter(2, "fail p.1:3 in attempt 2"), "letters-tell-why"),
     ("an early timeout", HUNG + attempt("w.2", 5.2, 2, "succeed"), "hung-jobs-time-out"),
     ("a late timeout", HUNG + LATE_RETRY, "hung-jobs-time-out"),
     ("a retry behind a backlog", BACKLOG + attempt("w.1", 7.5, 1, "succeed", 4) + LATE_RETRY, ""),
@@ -281,11 +285,13 @@ CASES: list[tuple[str, list[str], str]] = [
 
 
 def logs_of(edits: list[str]) -> dict[str, str]:
-    lines = [line for line in BASE if not any(edit[1:] in line for edit in edits if edit.startswith("-"))]
-    lines += [edit for edit in edits if not edit.startswith("-")]
+    def without_removed(lines: list[str]) -> list[str]:
+        return [line for line in lines if not any(edit[1:] in line for edit in edits if edit.startswith("-"))]
+
+    lines = without_removed(BASE) + [edit for edit in edits if not edit.startswith("-")]
     for process in "p.1", "c.1", "d.1", "w.1", "w.2":
         end = next((float(line.split()[1]) for line in lines if f" exit {process} " in line), 20)
-        lines += [f"{process} {tenth / 10} tick 2 0" for tenth in range(int(end * 10))]
+        lines += without_removed([f"{process} {tenth / 10} tick 2 0" for tenth in range(int(end * 10))])
     files: dict[str, str] = defaultdict(str)
     for log, at, rest in sorted((line.split(" ", 2) for line in lines), key=lambda words: float(words[1])):
         files[log if log == "journal" else f"{log}.log"] += f"{round(float(at) * 1e6)} {rest}\n"
