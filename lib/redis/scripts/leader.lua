@@ -8,7 +8,7 @@
 --        own channel, what is published there when the holder leaves,
 --        {name of a place, what is to be kept there or "" (leaves it as it is)}...
 -- reply  {1 (goes on) or 2 (is the holder now), fencing number, how long ago the last holder before
---        renewed it (ms; 0: not known), places...}; or {0, owner or "", its number, ms left}
+--        renewed it (ms; 0: not known), places...}; or {0, owner or "", its number, ms to wait}
 --
 -- The number outlives the lease, so that it rises. Where it was flushed, the clock and what the
 -- caller knows replace it. The previous holder goes on then. Others that have heard of a holder
@@ -52,7 +52,8 @@ if holder and holder ~= owner and left > 0 then
   redis.call('ZREMRANGEBYSCORE', waiting, '-inf', now)
   redis.call('ZADD', waiting, now + left + ttl, ARGV[6])
   redis.call('PEXPIRE', waiting, left + ttl)
-  return {0, holder, fence, left}
+  -- After an outage the holder gets a whole lease to return, however little is left of this one.
+  return {0, holder, fence, mode == 'look' and math.max(left, ttl) or left}
 end
 if mode == 'leave' and holder ~= owner and known[3] then return {0, '', fence, 0} end
 if mode == 'look' and holder ~= owner then return {0, '', fence, ttl} end

@@ -3,6 +3,7 @@
 #include "fixtures/script.h"
 #include "features/replay/name_lease.h"
 #include <inttypes.h>
+#include <stdlib.h>
 
 enum { DAY_MS = 86400000 };
 
@@ -108,6 +109,18 @@ START_TEST(leaves)
     ck_assert_int_eq(server_command(server, "EXISTS waiting"), 0);
     ck_assert_int_eq(outcome(LEASE("c", "careful", "0", ""), &next), EVB_LEASE_GAINED);
     ck_assert_int_gt(next, fence);
+}
+END_TEST
+
+/* The outage has used up most of the lease. Its holder still gets a whole one to return. */
+START_TEST(holder_has_a_whole_lease_after_an_outage)
+{
+    LEASE("a", "take", "0", "");
+    server_command(server, "HSET lease until %lld", (long long)server_ms() + 30000);
+    const char *reply = LEASE("b", "look", "0", "");
+    ck_assert_int_eq(strncmp(reply, "{0 a ", 5), 0);
+    ck_assert_str_eq(strrchr(reply, ' '), " 60000}");
+    ck_assert_int_le(strtol(strrchr(LEASE("b", "take", "0", ""), ' '), NULL, 10), 30000);
 }
 END_TEST
 
@@ -295,6 +308,7 @@ int main(int argc, char **argv)
     tcase_add_test(tests, others);
     tcase_add_test(tests, ended);
     tcase_add_test(tests, leaves);
+    tcase_add_test(tests, holder_has_a_whole_lease_after_an_outage);
     tcase_add_test(tests, looks);
     tcase_add_test(tests, flushed);
     tcase_add_loop_test(tests, rollback_raises_the_token, 0, (int)EVB_COUNT(rollbacks));
