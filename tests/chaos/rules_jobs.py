@@ -5,8 +5,8 @@ from collections import Counter, defaultdict
 from collections.abc import Iterator
 from math import inf
 
-from facts import (CLOCK_TOLERANCE, Finding, calls_of, may_be_lost, members, overlaps, rollback_spans, rollbacks,
-                   stalls_of, survived, teams, troubles_of)
+from facts import (CLOCK_TOLERANCE, Finding, calls_of, covers, may_be_lost, members, overlaps, rollback_spans,
+                   rollbacks, stalls_of, survived, teams, troubles_of, was_trimmed)
 from logs import ACKED, Call, Event, Offer, Operation, Process, Run, Span, Subscription
 
 Team = list[Subscription]
@@ -180,6 +180,12 @@ def purge_end(purge: Operation) -> float:
     return purge.done if purge.result >= 0 else min(purge.done, purge.process.ended) + 2 * RECOVERY_SECONDS
 
 
+def is_reported_as_trimmed(run: Run, team: Team, event: Event) -> bool:
+    """Behind an event of a released publisher, the jobs of a pattern group wait in the history."""
+    return team[0].pattern.endswith("*") and was_trimmed(run, event) and any(
+        gap.cause == "trimmed" and covers(run, gap, sub, event) for sub in team for gap in sub.process.gaps)
+
+
 def job_delivery(run: Run) -> Iterator[Finding]:
     """A group that is paused, purged or limited handles or buries each job that no purge has counted."""
     for team in teams(run, "group"):
@@ -187,7 +193,12 @@ def job_delivery(run: Run) -> Iterator[Finding]:
         # A purge that a fault interrupts may not count all that it removed.
         uncounted = max((purge_end(purge) for purge in purges if purge.result < 0
                          or not is_calm(run, [purge.process], purge.at, purge.done)), default=0)
-        missing = [event for event in unfinished_jobs(run, team) if event.at > uncounted]
+        missing = []
+        for event in unfinished_jobs(run, team):
+            if event.at > uncounted and is_reported_as_trimmed(run, team, event):
+                yield Finding(f"{team[0].name} lacks {event.id}", members(team), event, "backlog trimmed")
+            elif event.at > uncounted:
+                missing.append(event)
         for index, event in enumerate(missing):
             purged = sum(max(purge.result, 0) for purge in purges if purge.done > event.at)
             if len(missing) - index > purged:

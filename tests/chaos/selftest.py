@@ -139,6 +139,9 @@ TAKEN_OVER = HUNG + attempt("w.2", 5.7, 2, "abandon") + attempt("w.1", 7.5, 3, "
 BACKLOG = HUNG + publish(4, 4.5)
 LATE_RETRY = attempt("w.2", 9, 2, "succeed")
 PAUSED = JOBS + operate(4, "pause") + publish(3, 5, "job") + operate(8, "resume")
+BEHIND_A_RELEASE = [line.replace(" jobs j ", " jobs j.* ").replace(" job j ", " job j.a ") for line in PAUSED
+                    if " stored " not in line] + ["journal 0 partition j.a 1", "journal 6 trimmed 1 5500-9",
+                                                  "-start d.1", "journal 0 start d.1 released"]
 FULL = JOBS + operate(2, "limit") + publish(3, 4, "job") + attempt("w.1", 4.1, 1, "succeed", seconds=2)
 OFFERED = JOBS + offer("w.1", 3, 1) + ["journal 17.1 stored once:1 3000-3", "c.1 3.1 counted once:1"]
 
@@ -185,6 +188,8 @@ JOB_CASES: list[tuple[str, list[str], str]] = [
     ("a missed notice", PAUSED + attempt("w.1", 6, 1, "succeed") + ["w.1 4.05 tick 4 0"], ""),
     ("a reconnect ends a pause", PAUSED + attempt("w.1", 6, 1, "succeed") + ["w.1 5.55 tick 4 0"], "pause-holds"),
     ("an ignored resume", PAUSED, "job-delivery"),
+    ("a reported trim beside a release", BEHIND_A_RELEASE + ["w.1" + gap(4, 5.5, "trimmed", pattern="j.*")[3:]], ""),
+    ("a silent trim beside a release", BEHIND_A_RELEASE, "job-delivery"),
     ("a purge", PAUSED + operate(7, "purge"), ""),
     ("a purge counts too few", PAUSED + operate(7, "purge", 0), "job-delivery"),
     ("a purge counts too many", PAUSED + operate(7, "purge", 2), "purge-removes-backlog"),
