@@ -103,6 +103,8 @@ END_TEST
 START_TEST(an_outage_that_is_too_long)
 {
     evbus_test_set(redis, EVBUS_TEST_AWAY);
+    pass(0); /* events written before the bus notices may have arrived, and do not expire */
+    ck_assert_int_eq(evbus_mode(shop), EVBUS_MODE_DEGRADED);
     publish(2);
     pass(50 * SECOND_MS);
     publish(1);
