@@ -459,8 +459,9 @@ static void start_job(struct evb_job *job)
     for (int i = 0; (ignored = evb_config_ignored(bus->config, i)); i++)
         evb_log(&bus->log, EVBUS_LOG_INFO, "%s", ignored);
     evb_started_announce(bus);
+    /* A bus that is freed before the program's base has turned runs this job in its teardown. */
     EVB_PARTITIONS(bus, part)
-        if (bus->wants_redis)
+        if (bus->wants_redis && atomic_load(&bus->state) != EVB_BUS_CLOSED)
             evb_redis_start(&part->redis);
     evb_waiter_end(starter, 0);
 }

@@ -175,6 +175,8 @@ START_TEST(neighbours)
 }
 END_TEST
 
+static atomic_int lookups;
+
 /* Before the system's: no name server is asked. Unknown names take their time, as there. */
 int getaddrinfo(const char *node, const char *service, const struct addrinfo *hints,
                 struct addrinfo **list)
@@ -182,6 +184,7 @@ int getaddrinfo(const char *node, const char *service, const struct addrinfo *hi
     int (*real)(const char *, const char *, const struct addrinfo *, struct addrinfo **) =
         (int (*)(const char *, const char *, const struct addrinfo *, struct addrinfo **))dlsym(
             RTLD_NEXT, "getaddrinfo");
+    lookups++;
     if (!strcmp(node, "localhost"))
         return real(node, service, hints, list);
     nap_us(1000);
@@ -198,6 +201,7 @@ static bool is_given_back(void *fds)
 START_TEST(freed_on_the_way_up)
 {
     static const char *const hosts[] = {"127.0.0.1", "localhost", "no.such.host.example"};
+    lookups = 0;
     for (int turns = 0; turns < 12; turns++) {
         int fds = entries("/proc/self/fd");
         bus = _i < 3 ? open_on(false, "redis.host", hosts[_i], "redis.port", "1", NULL)
@@ -215,6 +219,7 @@ START_TEST(freed_on_the_way_up)
         scripted_close(server, SCRIPTED_PUBLISHER | SCRIPTED_SUBSCRIBER);
         ck_assert_msg(until(is_given_back, &fds, 10000), "%ld blocks, %d descriptors",
                       failing_live() - live, entries("/proc/self/fd") - fds);
+        ck_assert_msg(turns > 0 || lookups == 0, "the bus began to connect while it was freed");
     }
 }
 END_TEST
