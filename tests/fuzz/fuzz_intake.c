@@ -45,7 +45,6 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     evb_gate_init(&gate, FRAME_MOST);
     gate.longest = LONGEST;
     gate.pushes = data[0] % 2;
-    reference->maxelements = FRAME_MOST;
     redisReaderFeed(reference, (const char *)data + 2, size - 2);
 
     bool open = true;

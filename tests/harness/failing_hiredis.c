@@ -1,6 +1,6 @@
 /* failing_hiredis.c - an allocator for hiredis. */
 #include "failing_hiredis.h"
-#include <hiredis/hiredis.h>
+#include "hiredis_allocator.h"
 #include <stdlib.h>
 #include <string.h>
 
@@ -37,8 +37,7 @@ static char *copy(const char *text)
 
 void failing_hiredis_at(long n, bool for_good)
 {
-    hiredisAllocFuncs functions = {take, take_zeroed, resize, copy, free};
-    hiredisSetAllocators(&functions);
+    hiredis_allocator_set((struct hiredis_allocator){take, take_zeroed, resize, copy, free});
     left = n;
     ever = for_good;
     failed = false;

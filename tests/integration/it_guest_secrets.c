@@ -1,12 +1,12 @@
 /* it_guest_secrets.c - a password given in any way, to servers that take it, refuse it, repeat it
  * or hang up, is found in nothing that the library says, and in no memory that it gives back. */
 #include "harness/bus.h"
+#include "harness/hiredis_allocator.h"
 #include "harness/program.h"
 #include "harness/rude.h"
 #include "harness/suite.h"
 #include "harness/until.h"
 #include <fcntl.h>
-#include <hiredis/alloc.h>
 #include <openssl/evp.h>
 #include <pthread.h>
 #include <signal.h>
@@ -136,10 +136,10 @@ static void *hiredis_resize(void *old, size_t size)
 
 static void watch_memory(void)
 {
-    hiredisAllocFuncs funcs = {hook_alloc, hiredis_calloc, hiredis_resize, hiredis_strdup,
-                               hiredis_release};
+    struct hiredis_allocator funcs = {hook_alloc, hiredis_calloc, hiredis_resize, hiredis_strdup,
+                                      hiredis_release};
     ck_assert_int_eq(evbus_set_allocator(hook_alloc, hook_resize, hook_release), 0);
-    hiredisSetAllocators(&funcs);
+    hiredis_allocator_set(funcs);
 }
 
 static void expect_wiped(const char *what)

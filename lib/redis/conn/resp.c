@@ -1,4 +1,5 @@
-/* resp.c - the only file that uses hiredis. It relies on internals of the reader, which
+/* resp.c - the only file that uses hiredis, 0.14 or later. It enforces every limit itself, so the
+ * limits are the same with each version. It relies on internals of the reader, which
  * test_resp_hiredis.c checks one by one. Loop only. */
 #include "redis/conn/resp.h"
 #include "base/alloc.h"
@@ -13,6 +14,16 @@ enum {
     LINE_MOST = 64 << 10,        /* the errors of Redis are of some hundred bytes */
     STRING_MOST = 512 << 20      /* Redis's proto-max-bulk-len */
 };
+
+#if HIREDIS_MAJOR >= 1
+typedef size_t element_count;
+#define CURRENT_TASK(reader) ((reader)->task[(reader)->ridx])
+#else
+typedef int element_count;
+#define CURRENT_TASK(reader) (&(reader)->rstack[(reader)->ridx])
+#endif
+
+static const char not_resp2[] = "a RESP3 type on a RESP2 connection";
 
 struct evb_arena_block {
     struct evb_arena_block *older;
@@ -168,7 +179,7 @@ static void *create_string(const redisReadTask *task, char *text, size_t length)
                                : task->type == REDIS_REPLY_STATUS ? EVB_REPLY_STATUS
                                                                   : EVB_REPLY_ERROR;
     if (kind == EVB_REPLY_ERROR && task->type != REDIS_REPLY_ERROR)
-        return refuse(gate, "a RESP3 type on a RESP2 connection");
+        return refuse(gate, not_resp2);
     struct evb_reply *reply = make(task, kind, length);
     if (!reply)
         return NULL;
@@ -192,11 +203,12 @@ static size_t depth(const redisReadTask *task)
     return n;
 }
 
-static void *create_array(const redisReadTask *task, size_t count)
+static void *create_array(const redisReadTask *task, element_count elements)
 {
     struct evb_gate *gate = task->privdata;
+    size_t count = (size_t)elements;
     if (task->type != REDIS_REPLY_ARRAY)
-        return refuse(gate, "a RESP3 type on a RESP2 connection");
+        return refuse(gate, not_resp2);
     if (depth(task) > gate->max_depth)
         return refuse(gate, "arrays are nested too deep");
     if (count > COUNT_MOST || (gate->pushes && (count < 2 || count > 4 || !is_top(task))))
@@ -221,31 +233,48 @@ static void *create_integer(const redisReadTask *task, long long value)
 
 static void *create_nil(const redisReadTask *task)
 {
-    return make(task, EVB_REPLY_NIL, 0);
+    if (task->type == REDIS_REPLY_STRING || task->type == REDIS_REPLY_ARRAY)
+        return make(task, EVB_REPLY_NIL, 0);
+    return refuse(task->privdata, not_resp2);
 }
 
+#if HIREDIS_MAJOR >= 1
 static void *create_double(const redisReadTask *task, double value, char *text, size_t length)
 {
     (void)value;
     (void)text;
     (void)length;
-    return refuse(task->privdata, "a RESP3 type on a RESP2 connection");
+    return refuse(task->privdata, not_resp2);
 }
 
 static void *create_bool(const redisReadTask *task, int value)
 {
     (void)value;
-    return refuse(task->privdata, "a RESP3 type on a RESP2 connection");
+    return refuse(task->privdata, not_resp2);
 }
+#endif
 
 static void free_object(void *reply)
 {
     (void)reply; /* the arena's */
 }
 
-static redisReplyObjectFunctions functions = {create_string, create_array, create_integer,
-                                              create_double, create_nil,   create_bool,
-                                              free_object};
+static redisReplyObjectFunctions functions = {
+    .createString = create_string,
+    .createArray = create_array,
+    .createInteger = create_integer,
+    .createNil = create_nil,
+#if HIREDIS_MAJOR >= 1
+    .createDouble = create_double,
+    .createBool = create_bool,
+#endif
+    .freeObject = free_object,
+};
+
+int evb_gate_pending_type(const redisReader *reader)
+{
+    return reader->ridx < 0 ? -1 : CURRENT_TASK(reader)->type;
+}
 
 /* The reader has read the $ and stands before the length. The header of the empty string takes the
  * place of the last bytes that are dropped: nothing has to move. */
@@ -253,7 +282,7 @@ bool evb_gate_cut(struct evb_gate *gate, redisReader *reader, size_t longest)
 {
     static const char empty[] = {'0', '\r', '\n', '\r', '\n'};
     char *end, *header = reader->buf + reader->pos;
-    if (reader->ridx < 0 || reader->task[reader->ridx]->type != REDIS_REPLY_STRING)
+    if (evb_gate_pending_type(reader) != REDIS_REPLY_STRING)
         return false;
     unsigned long long length = strtoull(header, &end, 10);
     if (length <= longest || end[0] != '\r' || end[1] != '\n')
@@ -279,13 +308,15 @@ bool evb_gate_line(struct evb_gate *gate, const redisReader *reader)
         [REDIS_REPLY_STATUS] = "a status does not end within 64 KiB",
         [REDIS_REPLY_ERROR] = "an error does not end within 64 KiB",
     };
-    if (reader->ridx < 0 || reader->len - reader->pos <= LINE_MOST ||
+    int type = evb_gate_pending_type(reader);
+    if (type < 0)
+        return true;
+    if ((size_t)type >= EVB_COUNT(names) || !names[type])
+        return refuse(gate, not_resp2);
+    if (reader->len - reader->pos <= LINE_MOST ||
         memmem(reader->buf + reader->pos, LINE_MOST, "\r\n", 2))
         return true;
-    int type = reader->task[reader->ridx]->type;
-    bool named = type >= 0 && (size_t)type < EVB_COUNT(names) && names[type];
-    refuse(gate, named ? names[type] : "a line does not end within 64 KiB");
-    return false;
+    return refuse(gate, names[type]);
 }
 
 redisReader *evb_gate_reader_new(struct evb_gate *gate)
@@ -293,7 +324,7 @@ redisReader *evb_gate_reader_new(struct evb_gate *gate)
     redisReader *reader = redisReaderCreateWithFunctions(&functions);
     if (reader) {
         reader->privdata = gate;
-        reader->maxelements = COUNT_MOST;
+        reader->maxbuf = 0; /* see shrink_buffer() */
     }
     return reader;
 }
@@ -301,6 +332,29 @@ redisReader *evb_gate_reader_new(struct evb_gate *gate)
 void evb_gate_reader_free(redisReader *reader)
 {
     redisReaderFree(reader);
+}
+
+/* Frees the empty buffer after a large reply. The reader could do that itself, but hiredis 0.14
+ * aborts if it cannot allocate the new buffer. */
+static void shrink_buffer(struct evb_gate *gate, redisReader *reader)
+{
+    redisReader *spare = redisReaderCreateWithFunctions(&functions);
+    if (!spare)
+        return;
+    char *large = reader->buf;
+    reader->buf = spare->buf;
+    spare->buf = large;
+    redisReaderFree(spare);
+    gate->buffer_grew = false;
+}
+
+/* A version of hiredis that does not know a type of RESP3 quotes its first byte. */
+static const char *reader_error(const redisReader *reader)
+{
+    const char *quote = strchr(reader->errstr, '"');
+    if (reader->err == REDIS_ERR_OOM)
+        return evb_gate_no_memory;
+    return quote && quote[1] && strchr("_,#!=(%~|>", quote[1]) ? not_resp2 : reader->errstr;
 }
 
 /* Passes on every complete reply that the reader holds. */
@@ -314,7 +368,7 @@ static bool hand_out(struct evb_gate *gate, redisReader *reader, evb_reply_fn *h
             return false;
         evb_gate_reset(gate);
     }
-    refuse(gate, reader->err == REDIS_ERR_OOM ? evb_gate_no_memory : reader->errstr);
+    refuse(gate, reader_error(reader));
     return false;
 }
 
@@ -323,16 +377,17 @@ bool evb_gate_feed(struct evb_gate *gate, redisReader *reader, const char *bytes
 {
     size_t skipped = length < gate->skip ? length : gate->skip;
     gate->skip -= skipped;
+    if (gate->buffer_grew && reader->len == 0)
+        shrink_buffer(gate, reader);
     if (redisReaderFeed(reader, bytes + skipped, length - skipped) != REDIS_OK)
         gate->error = evb_gate_no_memory;
+    gate->buffer_grew |= reader->len > REDIS_READER_MAX_BUF;
     while (!gate->error && gate->skip == 0) {
         if (!hand_out(gate, reader, handle, user))
             return false;
         if (!evb_gate_line(gate, reader) || !evb_gate_cut(gate, reader, gate->longest))
             break;
     }
-    if (reader->len - reader->pos > gate->longest + EVB_INTAKE)
-        refuse(gate, "a frame is larger than this bus takes"); /* a string of RESP3 is not cut */
     gate->level = reader->ridx + 1;
     return !gate->error;
 }

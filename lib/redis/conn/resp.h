@@ -46,6 +46,7 @@ struct evb_input;
 
 struct evb_gate {
     bool pushes;        /* a subscribing connection: arrays are pushes of a known shape */
+    bool buffer_grew;   /* the reader's buffer is large, and is to be freed when it is empty */
     size_t max_bytes;   /* of one frame */
     size_t longest;     /* string that is kept; what is longer is cut */
     size_t max_depth;   /* of nested arrays; EVB_GATE_DEPTH unless its owner sets another */
@@ -69,12 +70,14 @@ bool evb_gate_feed(struct evb_gate *gate, struct redisReader *reader, const char
                    size_t length, evb_reply_fn *handle, void *user);
 bool evb_gate_saw_tls(const struct evb_gate *gate); /* gate.error was caused by a TLS alert */
 void evb_gate_reset(struct evb_gate *gate);         /* after each reply: its objects are gone */
+/* The REDIS_REPLY_* type of the item that the reader has begun, or -1. */
+int evb_gate_pending_type(const struct redisReader *reader);
 /* When the reader waits for a string of more than `longest` bytes, it is given an empty one
  * instead. True: it has more to read, once gate.skip bytes of the input have been dropped. A length
  * above what Redis sends is an error of the gate. */
 bool evb_gate_cut(struct evb_gate *gate, struct redisReader *reader, size_t longest);
-/* The reader waits for more. False: for the end of a line that is too long, an error of the gate.
- * With each read hiredis searches an unfinished line from its beginning. */
+/* Checks the item that the reader has begun. False, with gate.error: it is not RESP2, or its line
+ * is too long. With each read, hiredis searches an unfinished line from its beginning. */
 bool evb_gate_line(struct evb_gate *gate, const struct redisReader *reader);
 /* "message", "pmessage", "subscribe", ...: is the array one of these pushes, whole and well-typed?
  */

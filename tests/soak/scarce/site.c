@@ -1,12 +1,12 @@
 /* site.c - call stacks, counted and failed. Any thread. */
 #include "soak/scarce/site.h"
 #include "harness/check.h"
+#include "harness/hiredis_allocator.h"
 #include "harness/until.h"
 #include <errno.h>
 #include <event2/event.h>
 #include <evbus.h>
 #include <execinfo.h>
-#include <hiredis/hiredis.h>
 #include <link.h>
 #include <pthread.h>
 #include <stdlib.h>
@@ -299,13 +299,13 @@ const struct site *site_leak(void)
 
 void site_init(void)
 {
-    hiredisAllocFuncs hiredis = {get, get_many, resize, get_copy, put};
+    struct hiredis_allocator hiredis = {get, get_many, resize, get_copy, put};
     void *frame[1];
     table = mmap(NULL, sizeof *table, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
     ck_assert_ptr_ne(table, MAP_FAILED);
     dl_iterate_phdr(note_module, NULL);
     backtrace(frame, 1); /* the first call loads a library */
-    hiredisSetAllocators(&hiredis);
+    hiredis_allocator_set(hiredis);
     event_set_mem_functions(get, resize, put);
     ck_assert_int_eq(evbus_set_allocator(get, resize, put), 0);
 }

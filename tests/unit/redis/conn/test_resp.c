@@ -89,7 +89,6 @@ static const char *run(const char *bytes, size_t length, bool pushes, size_t ste
 /* refused, and these words say why */
 #define DEEP  "!nested too deep"
 #define LONG  "!a length that Redis does not send"
-#define RESP3 "!a RESP3 type"
 #define BARE  "!a number or nil on a subscribing"
 static const struct {
     const char *bytes;
@@ -138,18 +137,6 @@ static const struct {
     {":1\r\n", true, BARE},
     {"$-1\r\n", true, BARE},
     {"*-1\r\n", true, BARE},
-    /* RESP3 */
-    {"%1\r\n+a\r\n:1\r\n", false, RESP3},
-    {"~1\r\n+a\r\n", false, RESP3},
-    {">1\r\n+a\r\n", false, RESP3},
-    {">2\r\n$7\r\nmessage\r\n$1\r\nc\r\n", true, RESP3},
-    {",1.5\r\n", false, RESP3},
-    {",inf\r\n", false, RESP3},
-    {"#t\r\n", false, RESP3},
-    {"(123456789012345678901234567890\r\n", false, RESP3},
-    {"=7\r\ntxt:abc\r\n", false, RESP3},
-    {"*1\r\n#t\r\n", false, RESP3},
-    {"*2\r\n$1\r\na\r\n%0\r\n", false, RESP3},
     /* no RESP at all */
     {"HTTP/1.1 400 Bad Request\r\nContent-Length: 0\r\n\r\n", false, "!"},
     {"\r\n", false, "!"},
@@ -234,7 +221,6 @@ static const struct {
     {"$1", "the length of a string does not end within 64 KiB"},
     {"*1", "the length of an array does not end within 64 KiB"},
     {"*2\r\n:1\r\n+", "a status does not end within 64 KiB"},
-    {"(1", "a line does not end within 64 KiB"},
     {"$90000000\r\n", NULL},
     {"*2\r\n:1\r\n$90000000\r\n", NULL},
 };

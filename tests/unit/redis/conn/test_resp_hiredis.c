@@ -2,6 +2,7 @@
  * which hiredis does not promise. If a test here fails with a new hiredis, adapt the function that
  * its comment names. */
 #include "base/list.h"
+#include "harness/failing_hiredis.h"
 #include "harness/suite.h"
 #include "redis/conn/resp.h"
 #include <hiredis/hiredis.h>
@@ -49,7 +50,6 @@ START_TEST(layout_matches_header)
     ck_assert_uint_eq(stock->pos, 0);
     ck_assert_uint_eq(stock->len, 0);
     ck_assert_uint_eq(stock->maxbuf, REDIS_READER_MAX_BUF);
-    ck_assert_int_eq(stock->maxelements, REDIS_READER_MAX_ARRAY_ELEMENTS);
     ck_assert_ptr_null(stock->privdata);
     ck_assert(stock->fn->freeObject == freeReplyObject);
     redisReaderFree(stock);
@@ -79,7 +79,7 @@ START_TEST(incomplete_item_stays_in_buffer)
 {
     ck_assert_ptr_null(parse(partial[_i].bytes));
     ck_assert_int_eq(reader->ridx, partial[_i].ridx);
-    ck_assert_int_eq(reader->task[reader->ridx]->type, partial[_i].type);
+    ck_assert_int_eq(evb_gate_pending_type(reader), partial[_i].type);
     ck_assert_uint_eq(reader->len - reader->pos, strlen(partial[_i].unread));
     ck_assert_str_eq(reader->buf + reader->pos, partial[_i].unread);
 }
@@ -130,21 +130,49 @@ END_TEST
 START_TEST(null_object_stops_reader)
 {
     void *reply = NULL;
-    redisReaderFeed(reader, "#t\r\n:1\r\n", 8);
+    redisReaderFeed(reader, "*999999\r\n:1\r\n", 13);
     for (int i = 0; i < 2; i++)
         ck_assert_int_eq(redisReaderGetReply(reader, &reply), REDIS_ERR);
     ck_assert_ptr_null(reply);
 }
 END_TEST
 
-/* evb_gate_reader_new(): maxelements is enforced before an array is created. */
-START_TEST(maxelements_is_enforced)
+/* reader_error(), evb_gate_line(): each version knows other types of RESP3. All are refused with
+ * one message, at their first byte. */
+static const char *const resp3[] = {"_\r\n",  ",1.5\r\n",        "#t\r\n", "!1\r\na\r\n",
+                                    "(1\r\n", "=5\r\ntxt:a\r\n", "%0\r\n", "~0\r\n",
+                                    "|0\r\n", ">0\r\n"};
+
+START_TEST(resp3_is_refused)
 {
-    char bytes[32];
-    int count = 0, length = snprintf(bytes, sizeof bytes, "*%lld\r\n", reader->maxelements + 1);
-    ck_assert(!evb_gate_feed(&gate, reader, bytes, (size_t)length, count_reply, &count));
-    ck_assert_int_eq(reader->err, REDIS_ERR_PROTOCOL);
-    ck_assert_ptr_eq(gate.error, reader->errstr);
+    const char *bytes = resp3[_i / 4];
+    size_t length = _i & 1 ? strlen(bytes) : 1;
+    int count = 0;
+    if (_i & 2)
+        ck_assert(evb_gate_feed(&gate, reader, "*2\r\n:1\r\n", 8, count_reply, &count));
+    ck_assert(!evb_gate_feed(&gate, reader, bytes, length, count_reply, &count));
+    ck_assert_str_eq(gate.error, "a RESP3 type on a RESP2 connection");
+    ck_assert_int_eq(count, 0);
+}
+END_TEST
+
+/* shrink_buffer(): two readers can exchange their empty buffers. A failed allocation, which makes
+ * hiredis 0.14 abort when it shrinks the buffer itself, only postpones the exchange. */
+START_TEST(large_buffer_is_freed)
+{
+    static char bytes[2 * REDIS_READER_MAX_BUF + 16];
+    int count = 0, length = sprintf(bytes, "$32768\r\n%032768d\r\n", 0);
+    ck_assert(evb_gate_feed(&gate, reader, bytes, (size_t)length, count_reply, &count));
+    const char *large = reader->buf;
+
+    failing_hiredis_at(0, true);
+    ck_assert(evb_gate_feed(&gate, reader, bytes, (size_t)length, count_reply, &count));
+    ck_assert(failing_hiredis_off());
+    ck_assert_ptr_eq(reader->buf, large);
+
+    ck_assert(evb_gate_feed(&gate, reader, "+OK\r\n", 5, count_reply, &count));
+    ck_assert_ptr_ne(reader->buf, large);
+    ck_assert_int_eq(count, 3);
 }
 END_TEST
 
@@ -171,7 +199,8 @@ int main(int argc, char **argv)
     tcase_add_test(tests, reader_becomes_idle);
     tcase_add_test(tests, tasks_link_items_to_parents);
     tcase_add_test(tests, null_object_stops_reader);
-    tcase_add_test(tests, maxelements_is_enforced);
+    tcase_add_loop_test(tests, resp3_is_refused, 0, 4 * (int)EVB_COUNT(resp3));
+    tcase_add_test(tests, large_buffer_is_freed);
     tcase_add_loop_test(tests, error_quotes_unexpected_byte, 0, 2);
     return suite_run(suite, argc, argv);
 }
