@@ -115,6 +115,7 @@ help:
 	@echo 'make demo         the main job in ten seconds'
 	@echo 'make check        all tests (a real redis-server is started by them)'
 	@echo 'make check-only ONLY="test_tls manual"  only these test programs'
+	@echo 'make check-flaky  the tests repeatedly beside CPU load, with failure rates: ROUNDS, LOAD, ONLY'
 	@echo 'make check-all    the Redis tests at full length, with ACLs, and under valgrind'
 	@echo 'make check-unsharded  the tests of the features on a Cluster with cluster.sharding=no'
 	@echo 'make check-servers  the tests with Redis 6.0 to 8, Redict, Valkey 8 and 9, and a table of what passes; each is'
@@ -148,15 +149,16 @@ deps:
 deps-all:
 	@./pkgconfig/install-deps.sh --all
 
-# Of itself parallel: as many jobs as there are processors, where you say nothing else (-j1). With a leading +.
-MAKE_ALL = $(MAKE) --no-print-directory $(if $(filter -j%,$(MAKEFLAGS)),,-j$(shell nproc))
+# A sub-make with one job for each usable CPU, unless -j was given. Its recipe line needs a leading +.
+CPUS = $(eval CPUS := $(shell pkgconfig/cpus.sh))$(CPUS)
+MAKE_ALL = $(MAKE) --no-print-directory $(if $(filter -j%,$(MAKEFLAGS)),,-j$(CPUS))
 
 # With `make -j deps check` nothing is compiled before the packages are there.
 AFTER_DEPS := $(filter deps deps-all,$(MAKECMDGOALS))
 
 # It keeps for evbus.pc what a static program links besides.
 $(B)/deps.ok: Makefile | $(AFTER_DEPS)
-	@lacks=; for need in 'hiredis >= 1.1' $(filter-out hiredis,$(PKGS)); do \
+	@lacks=; for need in 'hiredis >= 0.14' $(filter-out hiredis,$(PKGS)); do \
 	$(PKG_CONFIG) --exists "$$need" || lacks="$$lacks, $$need"; done; \
 	[ -z "$$lacks" ] || { echo "libevbus needs$${lacks#,}, which $(PKG_CONFIG) does not find: run \"make deps\"." >&2; exit 1; }
 	@mkdir -p $(B) && $(PKG_CONFIG) --static --libs $(PKGS) >$@
@@ -339,13 +341,26 @@ TESTS := $(INTEGRATION) $(UNIT)
 
 BUILT_WITH = SRC="$(strip $(SRC))" AID_SRC="$(AID_SRC)" B=$(B) CC="$(CC)" CXX="$(CXX)" CFLAGS="$(CFLAGS)" CPPFLAGS="$(CPPFLAGS)" LDFLAGS="$(LDFLAGS)"
 
+CHECKS = structure runner chaos_rules install manual recipes html_links config5 troubleshooting $(TESTS)
+SHORT_RUN = $(BUILT_WITH) EVB_TEST_SCALE=$${EVB_TEST_SCALE-30}
+ONLY_PROGRAMS = all $(if $(filter-out $(TESTS),$(ONLY)),html $(B)/gen/config5) $(addprefix $(B)/,$(filter $(TESTS),$(ONLY)))
+
 check: | $(AFTER_DEPS)
 	@command -v redis-server >/dev/null || { \
 	echo 'The tests start redis-server, which is not installed: run "make deps".' >&2; exit 1; }
 	@echo 'Building the library and its tests; V=1 shows the commands and the output of every test.'
 	+@$(MAKE_ALL) $(if $V,,-s) check-programs
-	@$(BUILT_WITH) EVB_TEST_SCALE=$${EVB_TEST_SCALE-30} \
-	tests/run.sh structure runner chaos_rules install manual recipes html_links config5 troubleshooting $(TESTS)
+	@$(SHORT_RUN) tests/run.sh $(CHECKS)
+
+# Some of the programs of `make check`: ONLY='test_tls troubleshooting'.
+check-only: | $(AFTER_DEPS)
+	$(if $(ONLY),,$(error name the test programs, for example: make check-only ONLY='test_tls manual'))
+	+@$(MAKE_ALL) $(if $V,,-s) $(ONLY_PROGRAMS)
+	@$(SHORT_RUN) tests/run.sh $(ONLY)
+
+check-flaky: | $(AFTER_DEPS)
+	+@$(MAKE_ALL) $(if $V,,-s) $(if $(ONLY),$(ONLY_PROGRAMS),check-programs)
+	@$(SHORT_RUN) tests/flaky.sh $(or $(ONLY),$(CHECKS))
 
 # The long form: three times the events, rounds and faults; once more with no other rights in Redis than needed; with the
 # files of examples/deploy/; with the Redis for users' tests; under valgrind; beside processes of the released version and of other event buses; and with
@@ -398,7 +413,7 @@ san-programs: $(SAN_TESTS:%=$(B)/%) $(B)/evbus $(EXAMPLES) gateway testing $(B)/
 
 san-tests: san-programs
 	@$(BUILT_WITH) ASAN_OPTIONS=detect_leaks=1:abort_on_error=0 TSAN_OPTIONS="exitcode=66 second_deadlock_stack=1 die_after_fork=0" \
-	EVB_TEST_SCALE=$${EVB_TEST_SCALE-20} EVB_TEST_JOBS=$${EVB_TEST_JOBS-$$((2 * $$(nproc)))} tests/run.sh manual $(SAN_TESTS)
+	EVB_TEST_SCALE=$${EVB_TEST_SCALE-20} EVB_TEST_JOBS=$${EVB_TEST_JOBS-$$((2 * $(CPUS)))} tests/run.sh manual $(SAN_TESTS)
 
 include man/html.mk
 include examples/tools/gateway/dashboard/dashboard.mk
@@ -418,7 +433,7 @@ include tests/packaging/packaging.mk
 
 .SECONDARY:
 .DELETE_ON_ERROR:
-.PHONY: all lib gateway gateway-program anew help deps deps-all man demo install uninstall check check-all check-unsharded check-programs check-san check-structure check-install check-manual lint build-san san-programs san-tests bench clean
+.PHONY: all lib gateway gateway-program anew help deps deps-all man demo install uninstall check check-only check-flaky check-all check-unsharded check-programs check-san check-structure check-install check-manual lint build-san san-programs san-tests bench clean
 
 clean:
 	rm -rf $(B)

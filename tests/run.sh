@@ -7,24 +7,26 @@
 #
 # V=1               print the output of every program
 # EVB_TEST_TIMEOUT  seconds that a program may take (300)
-# EVB_TEST_JOBS     programs that run at a time (four for each core, because most of them mostly wait)
+# EVB_TEST_JOBS     programs that run at a time (four for each CPU, because most of them mostly wait; at most 32)
 # EVB_TEST_EMULATOR runs programs that were built for another processor, for example qemu-aarch64
 set -u
 
 B=${B:-build}
 limit=${EVB_TEST_TIMEOUT:-300}
-jobs=${EVB_TEST_JOBS:-$((4 * $(nproc)))}
+cpus=$(pkgconfig/cpus.sh)
+jobs=${EVB_TEST_JOBS:-$((cpus < 8 ? 4 * cpus : 32))}
 logs=$(mktemp -d) || exit 1
 trap 'rm -rf "$logs"' EXIT
 passed=0
 failed=0
 skipped=0
-bad=''
+names=("$@") # a name may be there several times, so its index identifies a run
+bad=()
 
-run() { # NAME, in a shell of its own: what it prints; status and milliseconds
-    local program=$B/$1 start pid status
+run() { # run INDEX, in a shell of its own: saves its output, status and milliseconds
+    local program=$B/${names[$1]} start pid status
     start=$(date +%s%N)
-    [ -e "$program" ] || program=$(compgen -G "tests/*/$1.sh")
+    [ -e "$program" ] || program=$(compgen -G "tests/*/${names[$1]}.sh")
     timeout --kill-after=10 "$limit" ${EVB_TEST_EMULATOR:+"$EVB_TEST_EMULATOR"} "$program" </dev/null >"$logs/$1" 2>&1 &
     pid=$!
     trap 'kill "$pid" 2>/dev/null' TERM
@@ -47,13 +49,13 @@ count() { # count LOG STATUS: prints the numbers of passed, failed and skipped t
         }' "$1"
 }
 
-show_output() { # show_output NAME
-    echo "== $1"
+show_output() { # show_output INDEX
+    echo "== ${names[$1]}"
     awk 1 "$logs/$1" # ends an unfinished last line
 }
 
-judge() { # NAME, whose run is over
-    local name=$1 log=$logs/$1 verdict=ok status took passes failures skips counts
+judge() { # judge INDEX, of a run that is over
+    local name=${names[$1]} log=$logs/$1 verdict=ok status took passes failures skips counts
     read -r status took <"$log.end"
     read -r passes failures skips < <(count "$log" "$status")
     counts="$passes passed"
@@ -61,13 +63,13 @@ judge() { # NAME, whose run is over
     if [ "$failures" -gt 0 ]; then
         verdict=FAIL
         counts+=", $failures failed"
-        bad="$bad $name"
+        bad+=("$1")
         case $status in
         124 | 137) printf '\n== %s: stopped after %d s\n' "$name" $((took / 1000)) ;;
         *) printf '== %s: exit status %d\n' "$name" "$status" ;;
         esac >>"$log"
     elif [ -n "${V-}" ]; then
-        show_output "$name"
+        show_output "$1"
     fi
     [ "$skips" -eq 0 ] || counts+=", $skips skipped"
     printf '%-4s %-26s %4d.%d s  %s\n' "$verdict" "$name" $((took / 1000)) $((took % 1000 / 100)) "$counts"
@@ -92,24 +94,26 @@ export EVB_TEST_REDIS
 # shellcheck disable=SC2046
 trap 'kill $(jobs -p) 2>/dev/null; wait; exit 130' INT TERM
 running=0
-for name in "$@"; do
+for index in "${!names[@]}"; do
     if [ "$running" -eq "$jobs" ]; then
         wait -n
         running=$((running - 1))
         judge_all
     fi
-    run "$name" &
+    run "$index" &
     running=$((running + 1))
 done
 wait
 judge_all
 
-for name in $bad; do
-    show_output "$name"
+failed_names=''
+for index in "${bad[@]}"; do
+    show_output "$index"
+    failed_names+=" ${names[index]}"
 done
-for name in "$@"; do
-    sed -n "s/^SKIPPED: /skipped: $name: /p" "$logs/$name"
+for index in "${!names[@]}"; do
+    sed -n "s/^SKIPPED: /skipped: ${names[index]}: /p" "$logs/$index"
 done
-[ -z "$bad" ] || echo "failed:$bad"
+[ -z "$failed_names" ] || echo "failed:$failed_names"
 echo "$passed passed, $failed failed, $skipped skipped"
 [ "$failed" -eq 0 ] && [ $# -gt 0 ]

@@ -23,4 +23,4 @@ fuzz() {
 export -f fuzz
 
 # shellcheck disable=SC2016
-printf '%s\n' "${@:?"usage: $0 NAME..."}" | xargs -P "$(nproc)" -n 1 bash -c 'fuzz "$0"'
+printf '%s\n' "${@:?"usage: $0 NAME..."}" | xargs -P "$(pkgconfig/cpus.sh)" -n 1 bash -c 'fuzz "$0"'

@@ -30,7 +30,7 @@ if [ ! -e "$root.index" ]; then
 fi
 chroot_check_out "$root" /libevbus HEAD
 echo "Building $(git rev-parse --short HEAD) for arm64"
-chroot_run "$root" make -s -C /libevbus -j"$(nproc)" LTO= CC=aarch64-linux-gnu-gcc AR=aarch64-linux-gnu-ar \
+chroot_run "$root" make -s -C /libevbus -j"$(pkgconfig/cpus.sh)" LTO= CC=aarch64-linux-gnu-gcc AR=aarch64-linux-gnu-ar \
     PKG_CONFIG=aarch64-linux-gnu-pkg-config "${programs[@]/#/build/}"
-chroot_run "$root" env --chdir=/libevbus V="${V-}" EVB_TEST_EMULATOR=qemu-aarch64 EVB_TEST_JOBS="$(nproc)" \
+chroot_run "$root" env --chdir=/libevbus V="${V-}" EVB_TEST_EMULATOR=qemu-aarch64 EVB_TEST_JOBS="$(pkgconfig/cpus.sh)" \
     EVB_TEST_SCALE=10 EVB_TEST_TIMEOUT="${EVB_TEST_TIMEOUT:-900}" CK_TIMEOUT_MULTIPLIER=10 tests/run.sh "${programs[@]}"

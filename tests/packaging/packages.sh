@@ -41,7 +41,7 @@ same_again() {
     local clone
     for clone in one an/other; do
         git clone -q . "$tmp/$clone" &&
-            CCACHE_DISABLE=1 SOURCE_DATE_EPOCH=0 make -s -j"$(nproc)" -C "$tmp/$clone" lib || return
+            CCACHE_DISABLE=1 SOURCE_DATE_EPOCH=0 make -s -j"$(pkgconfig/cpus.sh)" -C "$tmp/$clone" lib || return
     done
     cmp "$tmp"/{one,an/other}/build/libevbus.so && (umask 077 && make -C "$tmp/one" deb) || return
     (cd "$B/packages" && sha256sum ./*.tar.gz deb/*.deb) | (cd "$tmp/one/build/packages" && sha256sum -c)

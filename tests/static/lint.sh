@@ -16,13 +16,13 @@ since_released() { # since_released PATTERN...: what git takes for a new file, o
 }
 
 tidy() {
-    printf '%s\n' "${sources[@]}" | xargs -P "$(nproc)" -I{} sh -c \
+    printf '%s\n' "${sources[@]}" | xargs -P "$(pkgconfig/cpus.sh)" -I{} sh -c \
         "clang-tidy --quiet --warnings-as-errors='*' --checks='${tidy_checks//$'\n'/}' {} -- $LINT_CFLAGS -DEVB_VERSION=0 2>&1 |
          grep -vE '^[0-9]+ warnings? (generated|treated as errors?)' | grep . && exit 1 || exit 0"
 }
 
 without_warnings() { # without_warnings COMPILER; debugging information takes time and causes no warning
-    make -s -j"$(nproc)" B="$B/lint-$1" CC="$1" LTO= CFLAGS=-O2 CPPFLAGS=-Werror lib
+    make -s -j"$(pkgconfig/cpus.sh)" B="$B/lint-$1" CC="$1" LTO= CFLAGS=-O2 CPPFLAGS=-Werror lib
 }
 
 # understood COMPILER...: lib/ and the examples, without a warning. Nothing is linked, so headers are enough. Those of

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# What tests/run.sh prints and counts, with scripts in place of test programs.
+# What tests/run.sh and tests/flaky.sh print and count, with scripts in place of test programs; the number of CPUs.
 set -u
 . tests/harness/check.sh
 work=$(mktemp -d) || exit 1
@@ -73,4 +73,32 @@ FAIL hangs 0 passed, 1 failed
 failed: hangs
 0 passed, 1 failed, 0 skipped
 END
+
+program sometimes "mkdir $work/once || exec echo '1 passed, 0 failed'" 'echo "a.c:1:F:a:b:0: wrong"' \
+    'echo "a.c:1:F:a:b:1: wrong"' 'exit 1'
+rates() {
+    ! B=$work ROUNDS=4 LOAD=1 tests/flaky.sh passes sometimes crashes >"$work/output" && diff - <(grep % "$work/output")
+}
+check 'flaky.sh prints the failure rate of each test' rates <<'END'
+100 %  4 of 4  crashes
+ 25 %  1 of 4  sometimes:b
+END
+
+cpus() { # cpus EXPECTED SHOWN CGROUP [FILE CONTENT]...: nproc(1) takes its result from OMP_NUM_THREADS
+    local root expected=$1 shown=$2 found
+    root=$(mktemp -d -p "$work") && mkdir -p "$root/proc/self" && echo "$3" >"$root/proc/self/cgroup" || return
+    shift 3
+    while [ $# -gt 0 ]; do
+        install -D /dev/stdin "$root/sys/fs/cgroup/$1" <<<"$2" && shift 2 || return
+    done
+    found=$(OMP_NUM_THREADS=$shown pkgconfig/cpus.sh "$root")
+    [ "$found" = "$expected" ] || ! echo "$found CPUs, not $expected"
+}
+check 'CPUs without a quota' cpus 6 6 0::/ cpu.max 'max 100000'
+check 'CPUs have a cap' cpus 16 96 0::/
+check 'a quota is rounded up' cpus 2 16 0::/ cpu.max '150000 100000'
+check 'a quota above the CPUs' cpus 4 4 0::/ cpu.max '800000 100000'
+check 'the quota of an ancestor' cpus 1 16 0::/a/b a/b/cpu.max '400000 100000' a/cpu.max '50000 100000'
+check 'a quota in cgroup v1' cpus 3 16 4:cpu,cpuacct:/pod cpu/cpu.cfs_quota_us 300000 cpu/cpu.cfs_period_us 100000
+check 'no quota in cgroup v1' cpus 8 8 4:cpu:/ cpu/cpu.cfs_quota_us -1 cpu/cpu.cfs_period_us 100000
 summary

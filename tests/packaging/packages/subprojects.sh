@@ -27,7 +27,7 @@ project() { # project NAME FILE: a folder with hello.c, wrapper.cpp, and FILE fr
 says_hello() { diff <(echo 'task.created 7') <("$@"); }
 
 cmake_builds() { # cmake_builds NAME
-    cmake -S "$tmp/$1" -B "$tmp/$1/build" && cmake --build "$tmp/$1/build" -j"$(nproc)"
+    cmake -S "$tmp/$1" -B "$tmp/$1/build" && cmake --build "$tmp/$1/build" -j"$(pkgconfig/cpus.sh)"
 }
 
 in_cmake() {
