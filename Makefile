@@ -111,7 +111,8 @@ help:
 	@echo 'make testing      libevbus-test.a for the tests of your programs, where Lua 5.1 is installed'
 	@echo 'make lib          the library alone; HIREDIS=static: with hiredis inside libevbus.so'
 	@echo 'make deps         what building and testing need, by the system'"'"'s package manager'
-	@echo 'make deps-all     and what check-all and check-san need'
+	@echo 'make deps-build   only what building needs: no servers'
+	@echo 'make deps-all     what make deps installs, and what check-all and check-san need'
 	@echo 'make demo         the main job in ten seconds'
 	@echo 'make check        all tests (a real redis-server is started by them)'
 	@echo 'make check-only ONLY="test_tls manual"  only these test programs'
@@ -146,6 +147,9 @@ help:
 deps:
 	@./pkgconfig/install-deps.sh
 
+deps-build:
+	@./pkgconfig/install-deps.sh --build
+
 deps-all:
 	@./pkgconfig/install-deps.sh --all
 
@@ -154,18 +158,18 @@ CPUS = $(eval CPUS := $(shell pkgconfig/cpus.sh))$(CPUS)
 MAKE_ALL = $(MAKE) --no-print-directory $(if $(filter -j%,$(MAKEFLAGS)),,-j$(CPUS))
 
 # With `make -j deps check` nothing is compiled before the packages are there.
-AFTER_DEPS := $(filter deps deps-all,$(MAKECMDGOALS))
+AFTER_DEPS := $(filter deps deps-build deps-all,$(MAKECMDGOALS))
 
 # It keeps for evbus.pc what a static program links besides.
 $(B)/deps.ok: Makefile | $(AFTER_DEPS)
 	@lacks=; for need in 'hiredis >= 0.14' $(filter-out hiredis,$(PKGS)); do \
 	$(PKG_CONFIG) --exists "$$need" || lacks="$$lacks, $$need"; done; \
-	[ -z "$$lacks" ] || { echo "libevbus needs$${lacks#,}, which $(PKG_CONFIG) does not find: run \"make deps\"." >&2; exit 1; }
+	[ -z "$$lacks" ] || { echo "libevbus needs$${lacks#,}, which $(PKG_CONFIG) does not find: run \"make deps-build\"." >&2; exit 1; }
 	@mkdir -p $(B) && $(PKG_CONFIG) --static --libs $(PKGS) >$@
 
 $(B)/jansson.ok: | $(B)/deps.ok
 	@$(PKG_CONFIG) --exists jansson || { \
-	echo 'The tool, the examples and the tests need jansson: run "make deps". "make lib" does without.' >&2; \
+	echo 'The tool, the examples and the tests need jansson: run "make deps-build". "make lib" does without.' >&2; \
 	exit 1; }
 	@touch $@
 
@@ -433,7 +437,7 @@ include tests/packaging/packaging.mk
 
 .SECONDARY:
 .DELETE_ON_ERROR:
-.PHONY: all lib gateway gateway-program anew help deps deps-all man demo install uninstall check check-only check-flaky check-all check-unsharded check-programs check-san check-structure check-install check-manual lint build-san san-programs san-tests bench clean
+.PHONY: all lib gateway gateway-program anew help deps deps-build deps-all man demo install uninstall check check-only check-flaky check-all check-unsharded check-programs check-san check-structure check-install check-manual lint build-san san-programs san-tests bench clean
 
 clean:
 	rm -rf $(B)

@@ -3,23 +3,24 @@
 #
 #   install-deps.sh           install what is missing
 #   install-deps.sh --check   install nothing; name what is missing and exit 1
+#   --build                   with either: only what building needs, no servers
 #   --all                     with either: count in what check-all and check-san need
 #   --packages                with either: count in what packages and their tests need
 #   --bench                   with either: count in what the benchmarks need
 #
-# It installs on Debian and Ubuntu; elsewhere it names the packages.  When
-# nothing is missing it leaves apt alone, and so needs neither root nor network.
+# It installs on Debian and Ubuntu, from the system's own package sources only;
+# elsewhere it names the packages.  When nothing is missing it leaves apt alone,
+# and so needs neither root nor network.
 
 set -eu
 
-hiredis_min=1.1
-hiredis_suite=trixie # the Debian release to take hiredis from if ours is older
-archive_keyring=/usr/share/keyrings/debian-archive-keyring.gpg
+hiredis_min=0.14
 policy=/usr/sbin/policy-rc.d
 
 PATH=$PATH:/usr/sbin:/sbin # where a user's own PATH has no nats-server
 
 check_only=false
+tests=true
 all=false
 packages=false
 bench=false
@@ -89,7 +90,6 @@ need() {
 find_missing() {
 	missing=
 	need gcc command -v gcc
-	need g++ command -v g++
 	need libc6-dev has_header stdio.h
 	need make command -v make
 	need pkg-config command -v pkg-config
@@ -98,16 +98,21 @@ find_missing() {
 	need liblua5.1-0-dev has_lua
 	need libssl-dev pkg-config --exists libssl libcrypto
 	need libhiredis-dev pkg-config --exists "hiredis >= $hiredis_min"
-	need check pkg-config --exists check
-	need libsqlite3-dev pkg-config --exists sqlite3 # only for a recipe of the manual
-	need openssl command -v openssl
-	need redis-server command -v redis-server
-	need redis-sentinel command -v redis-sentinel
-	need redis-tools command -v redis-cli
-	need python3 command -v python3
-	need python3-redis imports_redis
-	need mandoc command -v mandoc
-	need locales has_locale_sources
+	need libwebsockets-dev pkg-config --exists libwebsockets
+	if $tests; then
+		need g++ command -v g++
+		need check pkg-config --exists check
+		need libsqlite3-dev pkg-config --exists sqlite3 # only for a recipe of the manual
+		need openssl command -v openssl
+		need curl command -v curl
+		need redis-server command -v redis-server
+		need redis-sentinel command -v redis-sentinel
+		need redis-tools command -v redis-cli
+		need python3 command -v python3
+		need python3-redis imports_redis
+		need mandoc command -v mandoc
+		need locales has_locale_sources
+	fi
 	if $all; then
 		need clang command -v clang
 		need libclang-rt-dev sanitizes clang
@@ -117,8 +122,6 @@ find_missing() {
 		need shellcheck command -v shellcheck
 		need flake8 command -v flake8
 		need valgrind command -v valgrind
-		need libwebsockets-dev pkg-config --exists libwebsockets
-		need curl command -v curl
 		need nginx command -v nginx
 		need musl-tools command -v musl-gcc
 		need prometheus command -v promtool
@@ -146,7 +149,6 @@ find_missing() {
 		[ "$(uname -m)" != x86_64 ] || need libc6-dev-i386 has_header stdio.h -m32
 	fi
 	if $packages; then
-		need libwebsockets-dev pkg-config --exists libwebsockets
 		need debhelper command -v dh
 		need lintian command -v lintian
 		need debootstrap command -v debootstrap
@@ -168,36 +170,38 @@ find_missing() {
 }
 
 other_system() {
-	heavy="clang clang-tools-extra compiler-rt pandoc shellcheck flake8 valgrind nodejs npm curl" # what --all adds
+	heavy="clang clang-tools-extra compiler-rt pandoc shellcheck flake8 valgrind nodejs npm" # what --all adds
 	redigo=", and github.com/gomodule/redigo in GOPATH"
 	heavy="$heavy chromium nginx"
 	if command -v dnf; then
-		set -- "dnf install gcc gcc-c++ make pkgconf-pkg-config libevent-devel jansson-devel openssl" \
-			"openssl-devel hiredis-devel check-devel compat-lua-devel valkey valkey-compat-redis python3" \
-			"python3-redis sqlite-devel mandoc glibc-locale-source"
-		heavy="$heavy libasan libubsan libtsan libwebsockets-devel glibc-devel.i686 musl-gcc python3-pyyaml /usr/bin/promtool golang$redigo"
+		build="dnf install gcc make pkgconf-pkg-config libevent-devel jansson-devel openssl-devel hiredis-devel"
+		build="$build compat-lua-devel libwebsockets-devel"
+		light="gcc-c++ openssl curl check-devel valkey valkey-compat-redis python3 python3-redis sqlite-devel mandoc"
+		light="$light glibc-locale-source"
+		heavy="$heavy libasan libubsan libtsan glibc-devel.i686 musl-gcc python3-pyyaml /usr/bin/promtool golang$redigo"
 		heavy="$heavy cargo rust clippy rustfmt bindgen-cli luajit lua-cjson luarocks doctest-devel python3-mypy black python3-cffi"
 	elif command -v apk; then
-		set -- "apk add gcc g++ musl-dev make pkgconf libevent-dev jansson-dev openssl" \
-			"openssl-dev hiredis-dev check-dev lua5.1-dev linux-headers redis python3 py3-redis sqlite-dev mandoc"
-		heavy="$heavy libwebsockets-dev prometheus py3-yaml go$redigo"
+		build="apk add gcc musl-dev make pkgconf libevent-dev jansson-dev openssl-dev hiredis-dev lua5.1-dev"
+		build="$build linux-headers libwebsockets-dev"
+		light="g++ openssl curl check-dev redis python3 py3-redis sqlite-dev mandoc"
+		heavy="$heavy prometheus py3-yaml go$redigo"
 	elif command -v pacman; then
-		set -- "pacman -S gcc make pkgconf libevent jansson openssl hiredis check lua51 valkey" \
-			"python python-redis sqlite mandoc"
-		heavy="$heavy libwebsockets prometheus python-yaml go$redigo"
+		build="pacman -S gcc make pkgconf libevent jansson openssl hiredis lua51 libwebsockets"
+		light="curl check valkey python python-redis sqlite mandoc"
+		heavy="$heavy prometheus python-yaml go$redigo"
 	elif command -v brew; then
-		set -- "brew install pkgconf libevent jansson openssl hiredis check luajit redis sqlite mandoc" \
-			"python, and redis for that Python by pip"
+		build="brew install pkgconf libevent jansson openssl hiredis luajit libwebsockets"
+		light="check redis sqlite mandoc python, and redis for that Python by pip"
 		heavy=
 	else
-		set -- "a C and a C++ compiler, make, pkg-config, libevent, jansson, OpenSSL," \
-			"hiredis >= $hiredis_min, check, Lua 5.1, SQLite, Redis with Sentinel, Python 3 with redis-py" \
-			"and mandoc, by your own means"
+		build="a C compiler, make, pkg-config, libevent, jansson, OpenSSL, hiredis >= $hiredis_min, Lua 5.1, libwebsockets"
+		light="(for the tests: a C++ compiler, check, curl, SQLite, Redis with Sentinel, Python 3 with redis-py, mandoc)"
 		heavy="(and clang with its sanitizers, clang-format and clang-tidy, shellcheck, flake8, valgrind,"
-		heavy="$heavy pandoc, node, npm, curl, Chromium, nginx, Prometheus, PyYAML, and Go with redigo)"
+		heavy="$heavy pandoc, node, npm, Chromium, nginx, Prometheus, PyYAML, and Go with redigo)"
 	fi >/dev/null
-	! $all || set -- "$*${heavy:+ $heavy}"
-	die "this script installs on Debian and Ubuntu only; here it takes: $*"
+	$tests || light=
+	$all || heavy=
+	die "this script installs on Debian and Ubuntu only; here it takes: $build${light:+ $light}${heavy:+ $heavy}"
 }
 
 # --- apt --------------------------------------------------------------------
@@ -254,93 +258,30 @@ install_packages() {
 	done
 }
 
-# --- hiredis from a newer Debian --------------------------------------------
-
-# The machine's own Debian mirror, as a deb-src line for $hiredis_suite.  apt
-# reads both kinds of sources file for us but does not tell Signed-By, so that
-# is looked up in the entry apt names.
-# shellcheck disable=SC2016
-newer_source() {
-	apt-get indextargets --format '$(REPO_URI) $(SOURCESENTRY)' \
-		'Created-By: Packages' 'Origin: Debian' 'Label: Debian' 'Component: main' |
-		sed '/^cdrom:/d; q' |
-		while read -r uri entry; do
-			file=${entry%:*}
-			number=${entry##*:}
-			case $file in
-			*.sources) key=$(awk -v n="$number" 'BEGIN { RS = "" } /(^|\n)Types:/ && ++i == n' "$file" | sed -n 's/^Signed-By: *//Ip') ;;
-			*) key=$(sed -n "${number}s/.*signed-by=\([^] ]*\).*/\1/p" "$file") ;;
-			esac
-			echo "deb-src [signed-by=${key:-$archive_keyring}] $uri $hiredis_suite main"
-		done
-}
-
-# apt-get with lists of its own, so that the machine's stay as they are.
-apart() {
-	apt-get -q -o APT::Sandbox::User=root -o Dir::State::lists="$tmp/lists" \
-		-o Dir::Cache="$tmp/cache" -o Dir::Etc::SourceList="$tmp/sources.list" \
-		-o Dir::Etc::SourceParts=/dev/null "$@"
-}
-
-download_source() (
-	cd "$tmp" &&
-		mkdir -p lists/partial cache/archives/partial &&
-		apart update &&
-		apart source hiredis
-)
-
-# In a clean environment: make's flags and the user's are not for this build.
-# Its version sorts before Debian's own, which then replaces it on an upgrade.
-build_package() (
-	cd "$tmp"/hiredis-*/ &&
-		sed -i '1s/)/~local)/' debian/changelog &&
-		env -i PATH=/usr/sbin:/usr/bin:/sbin:/bin HOME="$tmp" LC_ALL=C.UTF-8 \
-			DEB_BUILD_OPTIONS="nocheck noautodbgsym parallel=$(nproc)" \
-			dpkg-buildpackage -us -uc -b -Pnocheck
-)
-
-build_hiredis() {
-	newer_source >"$tmp/sources.list"
-	[ -s "$tmp/sources.list" ] ||
-		die "this release has hiredis $(candidate libhiredis-dev), $hiredis_min or newer is needed," \
-			"and apt has no Debian mirror to build one from: move to a newer release" \
-			"(Ubuntu 24.04 has 1.2), or install hiredis from its source with USE_SSL=1"
-	step "installing dpkg-dev, to unpack Debian's sources" apt_get install dpkg-dev
-	step "downloading the source of $hiredis_suite's hiredis" download_source
-	step "installing what its build needs" apt_get build-dep -P nocheck "$tmp"/hiredis_*.dsc
-	step "building it" build_package
-	step "installing it" apt_get install "$tmp"/libhiredis*.deb
-	step "asking apt whether all fits together" apt_get check
-}
-
 # --- All of it --------------------------------------------------------------
 
 install_missing() {
 	hold_services
 	try "refreshing apt's lists" apt_get update || say "going on with the lists there are"
-	build=false
 	set --
 	for package in $missing; do
-		version=$(candidate "$package")
-		if [ "$package" = libhiredis-dev ] && dpkg --compare-versions "$version" lt "$hiredis_min"; then
-			build=true
-		elif [ -n "$version" ]; then
+		if [ -n "$(candidate "$package")" ]; then
 			set -- "$@" "$package"
 		else
 			say "WARNING: this release has no package $package"
 		fi
 	done
 	[ $# -eq 0 ] || install_packages "$@"
-	! $build || build_hiredis
 }
 
 for argument; do
 	case $argument in
 	--check) check_only=true ;;
+	--build) tests=false ;;
 	--all) all=true ;;
 	--packages) packages=true ;;
 	--bench) bench=true ;;
-	*) die "usage: $0 [--check] [--all] [--packages] [--bench]" ;;
+	*) die "usage: $0 [--check] [--build] [--all] [--packages] [--bench]" ;;
 	esac
 done
 

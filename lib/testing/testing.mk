@@ -15,7 +15,7 @@ testing-programs: $(B)/libevbus-test.a $(AID_PROGRAMS:%=$(B)/%)
 	@:
 
 $(B)/lua.name: | $(B)/deps.ok $(AFTER_DEPS)
-	@$(if $(LUA),echo $(LUA) >$@,echo 'libevbus-test needs Lua 5.1: run "make deps".' >&2; exit 1)
+	@$(if $(LUA),echo $(LUA) >$@,echo 'libevbus-test needs Lua 5.1: run "make deps-build".' >&2; exit 1)
 
 $(AID_OBJ): LIB_CFLAGS += $(LUA_CFLAGS)
 $(AID_OBJ): LTO :=

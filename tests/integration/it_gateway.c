@@ -941,7 +941,7 @@ int main(int argc, char **argv)
 {
     Suite *suite = suite_create("gateway");
     if (access(program_built("evbus-gateway"), X_OK) != 0 || access("/usr/bin/curl", X_OK) != 0) {
-        puts("SKIPPED: all tests: they need libwebsockets and curl: run \"make deps-all\"");
+        puts("SKIPPED: all tests: they need libwebsockets and curl: run \"make deps\"");
         return 0;
     }
     add(suite, "publishes_and_finds", publishes_and_finds);
