@@ -95,7 +95,7 @@ each_accepted_period_once() {
         diff - <(echo "$seen")
 }
 
-all_handled() { ! periods | grep -vxFf <(cut -d ' ' -f 4 "$work/reports"); }
+all_handled() { ! grep -vxFf <(cut -d ' ' -f 4 "$work/reports") <<<"$1"; } # all_handled PERIODS
 
 redis-server --port 0 --unixsocket "$work/redis" --dir "$work" --save '' --appendonly no >"$work/redis.out" 2>&1 &
 check 'a redis-server' within redis ping
@@ -119,5 +119,5 @@ for round in 1 2 3; do
     [ $round = 3 ] || { kill -9 "${pids[@]}" && wait "${pids[@]}"; } 2>/dev/null
 done
 check 'each period occurs once' within each_accepted_period_once
-check 'each is handled' within all_handled
+check 'each is handled' within all_handled "$(periods)"
 summary

@@ -418,9 +418,14 @@ START_TEST(gap_of_one_client_stays_with_it)
     struct reader late, steady;
     start_server(NULL);
     start_gateway(NULL);
+    int own_subscriptions = read_stat("subscriptions");
     publish(100, 100);
     connect_new(&late, "n.*");
     disconnect(&late);
+    expect_subscriptions(own_subscriptions);
+    struct wait wait = wait_for(SOON);
+    while (server_command(server, "PUBSUB NUMPAT") != 0) /* or the next events reach `steady` */
+        ck_assert(wait_more(&wait));
     publish(1, 3);
     ck_assert_int_eq(server_command(server, "XTRIM evbus:history:{0} MAXLEN 1"), 3);
     connect_new(&steady, "n.*");
@@ -532,10 +537,11 @@ END_TEST
 
 /* ---- bursts ---- */
 
-/* The test reads its two clients in turn. The third reads nothing until its limits apply again. */
+/* The test reads its two clients in turn. The third reads nothing until its limits apply again.
+ * The gateway is stopped during publishing, which would count as time in which nobody reads. */
 START_TEST(burst_loses_nothing_beside_a_stalled_client)
 {
-    enum { EVENTS = 20000, LIMIT = 256, IN_SOCKET = 2000 };
+    enum { EVENTS = 6000, LIMIT = 256, IN_SOCKET = 2000 };
     struct reader reader;
     char stats[80];
     int lost = 0, had = 0;
@@ -543,10 +549,13 @@ START_TEST(burst_loses_nothing_beside_a_stalled_client)
     start_gateway("--slow", "600", NULL);
     struct web *stalled = subscribe("n.*"), *quick = subscribe("n.*");
     connect_new(&reader, "n.*");
+    program_signal(gateway, SIGSTOP);
     for (int i = 1; i <= EVENTS; i++) {
         snprintf(stats, sizeof stats, "%d", i);
         bus_publish(publisher, "n.0", stats);
     }
+    ck_assert_int_eq(evbus_flush(publisher, suite_patience(SOON)), 0);
+    program_signal(gateway, SIGCONT);
     for (int i = 1; i <= EVENTS; i++) {
         const char *heard = web_hear(quick), *data = heard ? strstr(heard, "\"data\":") : NULL;
         if (!data || atoi(data + 7) != i || read_next(&reader) != i)

@@ -238,6 +238,8 @@ static int by_text(const void *a, const void *b)
     return (*left)->str && (*right)->str ? strcmp((*left)->str, (*right)->str) : 0;
 }
 
+static time_t started; /* no two idle times can differ by more than the test has taken */
+
 /* Of errors their code; of those with the code ERR, too, Redis's words are its own. */
 static bool same(redisReply *one, redisReply *other, char how)
 {
@@ -245,7 +247,8 @@ static bool same(redisReply *one, redisReply *other, char how)
         return false;
     if (one->type == REDIS_REPLY_INTEGER)
         return one->integer == other->integer ||
-               (how == '~' && llabs(one->integer - other->integer) < 5000);
+               (how == '~' &&
+                llabs(one->integer - other->integer) < (time(NULL) - started + 5) * 1000);
     if (one->type == REDIS_REPLY_ERROR)
         return strcspn(one->str, " ") == strcspn(other->str, " ") &&
                memcmp(one->str, other->str, strcspn(one->str, " ")) == 0;
@@ -310,6 +313,7 @@ static void send_nothing(unsigned client, const char *bytes, size_t length, void
 
 START_TEST(answers_as_redis_does)
 {
+    started = time(NULL);
     struct server *server = server_start("");
     char *about = server_text(server, "INFO server");
     bool comparable = strstr(about, "redis_version:7.0.") != NULL;
