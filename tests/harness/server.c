@@ -13,6 +13,7 @@
 #include <string.h>
 #include <sys/prctl.h>
 #include <sys/stat.h>
+#include <sys/un.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -70,6 +71,20 @@ static bool is_free(int port)
     return bound;
 }
 
+/* Keeps other tests from a port until this process ends, also while its server is down. The lock is
+ * an abstract socket, which belongs to the same network namespace as the port. */
+static bool reserve(int port)
+{
+    struct sockaddr_un name = {.sun_family = AF_UNIX};
+    snprintf(name.sun_path + 1, sizeof name.sun_path - 1, "evbus-test-port-%d", port);
+    int fd = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0);
+    ck_assert_int_ge(fd, 0);
+    if (bind(fd, (struct sockaddr *)&name, sizeof name) == 0 && is_free(port))
+        return true;
+    close(fd);
+    return false;
+}
+
 /* Not one that the kernel chooses: it may give the same to another process before the server that
  * is to have it listens. Each process has its own row to try. */
 int server_free_port(void)
@@ -77,7 +92,7 @@ int server_free_port(void)
     static unsigned tried;
     for (int i = 0; i < PORTS; i++) {
         int port = FIRST_PORT + (int)(((unsigned)getpid() * PORTS_APART + tried++) % PORTS);
-        if (is_free(port))
+        if (reserve(port))
             return port;
     }
     ck_abort_msg("no port is free from %d to %d", FIRST_PORT, FIRST_PORT + PORTS - 1);
