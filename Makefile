@@ -70,7 +70,7 @@ comma := ,
 # To the compiler the files of lib/ are one program, if it can put that beside the usual form into an object (gcc). It
 # makes libevbus.so of it; the archive has the usual form alone, which every compiler and version of it can link.
 LTO = $(eval LTO := $(if $(findstring sanitize,$(CPPFLAGS) $(CFLAGS)),, \
-	$(if $(call takes,-ffat-lto-objects),-flto=auto -ffat-lto-objects)))$(LTO)
+	$(if $(call takes,-ffat-lto-objects),-flto=$(CPUS) -ffat-lto-objects)))$(LTO)
 # Asked for when the first recipe runs, not when make starts: `make deps demo` installs them in between.
 PKG_CFLAGS = $(eval PKG_CFLAGS := $(shell $(PKG_CONFIG) --cflags $(PKGS)))$(PKG_CFLAGS)
 PKG_LIBS = $(eval PKG_LIBS := $(shell $(PKG_CONFIG) --libs $(PKGS)))$(PKG_LIBS)
@@ -114,10 +114,10 @@ help:
 	@echo 'make deps-build   only what building needs: no servers'
 	@echo 'make deps-all     what make deps installs, and what check-all and check-san need'
 	@echo 'make demo         the main job in ten seconds'
-	@echo 'make check        all tests (a real redis-server is started by them)'
+	@echo 'make check        the tests, without the exhaustive sweeps; they start their own Redis servers'
 	@echo 'make check-only ONLY="test_tls manual"  only these test programs'
 	@echo 'make check-flaky  the tests repeatedly beside CPU load, with failure rates: ROUNDS, LOAD, ONLY'
-	@echo 'make check-all    the Redis tests at full length, with ACLs, and under valgrind'
+	@echo 'make check-all    the sweeps; the Redis tests at full length, with ACLs, and under valgrind'
 	@echo 'make check-unsharded  the tests of the features on a Cluster with cluster.sharding=no'
 	@echo 'make check-servers  the tests with Redis 6.0 to 8, Redict, Valkey 8 and 9, and a table of what passes; each is'
 	@echo '                  brought from its Debian release, nothing is installed; SERVERS="valkey-9" for one'
@@ -154,7 +154,7 @@ deps-all:
 	@./pkgconfig/install-deps.sh --all
 
 # A sub-make with one job for each usable CPU, unless -j was given. Its recipe line needs a leading +.
-CPUS = $(eval CPUS := $(shell pkgconfig/cpus.sh))$(CPUS)
+CPUS = $(eval CPUS := $(shell sh pkgconfig/cpus.sh))$(CPUS)
 MAKE_ALL = $(MAKE) --no-print-directory $(if $(filter -j%,$(MAKEFLAGS)),,-j$(CPUS))
 
 # With `make -j deps check` nothing is compiled before the packages are there.
@@ -318,7 +318,9 @@ TEST_PKG_LIBS = $(eval TEST_PKG_LIBS := $(shell $(PKG_CONFIG) --libs check janss
 TEST_CFLAGS = $(STD) $(WARN) -Iinclude -iquote lib -iquote tests $(PKG_CFLAGS) $(TEST_PKG_CFLAGS) $(CPPFLAGS) \
 	$(CFLAGS) $(TEST_FAST)
 TEST_LIBS = $(PKG_LIBS) $(TEST_PKG_LIBS) -pthread
-TEST_LINK = $(CC) $(CFLAGS) $(TEST_LD) $(LDFLAGS)
+# Copying debugging information is half of the linker's work. TEST_STRIP= keeps it, as sanitizer builds do.
+TEST_STRIP = $(if $(TEST_FAST),-Wl$(comma)-S)
+TEST_LINK = $(CC) $(CFLAGS) $(TEST_LD) $(TEST_STRIP) $(LDFLAGS)
 
 $(B)/tests/%.o: tests/%.c | $(B)/jansson.ok
 	@mkdir -p $(@D)
@@ -345,7 +347,12 @@ TESTS := $(INTEGRATION) $(UNIT)
 
 BUILT_WITH = SRC="$(strip $(SRC))" AID_SRC="$(AID_SRC)" B=$(B) CC="$(CC)" CXX="$(CXX)" CFLAGS="$(CFLAGS)" CPPFLAGS="$(CPPFLAGS)" LDFLAGS="$(LDFLAGS)"
 
-CHECKS = structure runner chaos_rules install manual recipes html_links config5 troubleshooting $(TESTS)
+# Exhaustive sweeps (each command, allocation, byte or step in turn) and long runs under faults: check-all runs them.
+SWEEPS := it_denied it_missing it_refused it_scarce it_tls_wire it_tls_bad it_herd it_explicit_random it_faults \
+	it_group_faults it_history_faults it_history_query it_history_filter it_later_failover
+SWEEP_SCRIPTS := recipes
+SHORT_TESTS := $(filter-out $(SWEEPS),$(TESTS))
+CHECKS = install manual troubleshooting structure runner chaos_rules html_links config5 $(SHORT_TESTS)
 SHORT_RUN = $(BUILT_WITH) EVB_TEST_SCALE=$${EVB_TEST_SCALE-30}
 ONLY_PROGRAMS = all $(if $(filter-out $(TESTS),$(ONLY)),html $(B)/gen/config5) $(addprefix $(B)/,$(filter $(TESTS),$(ONLY)))
 
@@ -370,10 +377,10 @@ check-flaky: | $(AFTER_DEPS)
 # files of examples/deploy/; with the Redis for users' tests; under valgrind; beside processes of the released version and of other event buses; and with
 # the packages for other languages.
 check-all: | $(AFTER_DEPS)
-	+@$(MAKE_ALL) check-programs $(B)/bin/redis-server $(B)/beside_others $(B)/beside_dashboard \
+	+@$(MAKE_ALL) check-programs $(LONG_TESTS:%=$(B)/%) $(B)/bin/redis-server $(B)/beside_others $(B)/beside_dashboard \
 	$(LANGUAGE_TESTS:%=$(B)/%) $(COMPAT_TESTS:%=$(B)/%)
 	@$(BUILT_WITH) tests/run.sh acl coalesce unsharded inside deploy nginx valgrind beside_others beside_dashboard protocol ffi_header \
-	$(LANGUAGE_TESTS) $(filter $(SLOW_LONG),$(LONG_TESTS)) $(COMPAT_TESTS) $(filter-out $(SLOW_LONG),$(LONG_TESTS))
+	$(SWEEP_SCRIPTS) $(LANGUAGE_TESTS) $(filter $(SLOW_LONG),$(LONG_TESTS)) $(COMPAT_TESTS) $(filter-out $(SLOW_LONG),$(LONG_TESTS))
 
 # The tests of the features on three masters with cluster.sharding=no. check-all runs a few of them.
 UNSHARDED_TESTS = $(filter it_group% it_dead it_durable it_checkpoint it_leader it_fencing it_claim it_request it_later \
@@ -383,12 +390,12 @@ check-unsharded: | $(AFTER_DEPS)
 	+@$(MAKE_ALL) -s $(UNSHARDED_TESTS:%=$(B)/%) $(B)/evbus
 	@$(BUILT_WITH) EVB_TEST_UNSHARDED=yes EVB_TEST_SCALE=$${EVB_TEST_SCALE-10} tests/run.sh $(UNSHARDED_TESTS)
 
-# After `make check`, LONG_TESTS='$(SCALING)' is enough: the programs that run longer here, or that may have skipped a test
-# there for lack of an optional package. The others would repeat the same run.
+# After `make check`, LONG_TESTS='$(SCALING)' is enough: the programs that run only here, or longer here. The others
+# would repeat the same run.
 LONG_TESTS = $(INTEGRATION)
-SCALING = $(notdir $(basename $(shell grep -lE 'suite_(scaled|rounds|skip)|EVB_TEST_SCALE|SKIPPED' $(INTEGRATION_SRC))))
+SCALING = $(sort $(SWEEPS) $(notdir $(basename $(shell grep -lE 'suite_(scaled|rounds)|EVB_TEST_SCALE' $(INTEGRATION_SRC)))))
 
-check-programs: all html $(B)/gen/config5 $(TESTS:%=$(B)/%)
+check-programs: all html $(B)/gen/config5 $(SHORT_TESTS:%=$(B)/%)
 
 # New and rewritten files by the usual linters; lib/ by two compilers that take warnings for errors.
 lint: | $(B)/jansson.ok

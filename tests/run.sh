@@ -7,14 +7,14 @@
 #
 # V=1               print the output of every program
 # EVB_TEST_TIMEOUT  seconds that a program may take (300)
-# EVB_TEST_JOBS     programs that run at a time (four for each CPU, because most of them mostly wait; at most 32)
+# EVB_TEST_JOBS     programs that run at a time (six for each CPU, because most of them mostly wait; at most 32)
 # EVB_TEST_EMULATOR runs programs that were built for another processor, for example qemu-aarch64
 set -u
 
 B=${B:-build}
 limit=${EVB_TEST_TIMEOUT:-300}
 cpus=$(pkgconfig/cpus.sh)
-jobs=${EVB_TEST_JOBS:-$((cpus < 8 ? 4 * cpus : 32))}
+jobs=${EVB_TEST_JOBS:-$((cpus < 6 ? 6 * cpus : 32))}
 logs=$(mktemp -d) || exit 1
 trap 'rm -rf "$logs"' EXIT
 passed=0
