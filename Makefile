@@ -121,6 +121,7 @@ help:
 	@echo 'make check-unsharded  the tests of the features on a Cluster with cluster.sharding=no'
 	@echo 'make check-servers  the tests with Redis 6.0 to 8, Redict, Valkey 8 and 9, and a table of what passes; each is'
 	@echo '                  brought from its Debian release, nothing is installed; SERVERS="valkey-9" for one'
+	@echo 'make check-hiredis  the tests that depend on hiredis, with the newest one that can be downloaded'
 	@echo 'make check-distros  "make deps demo" and "make deps check" in clean chroots (needs root): DISTROS="12 13",'
 	@echo '                  DISTRO_USERS="root user", DISTRO_TESTS="test_tls ...", DISTRO_CACHE=FOLDER'
 	@echo 'make check-arm64  the unit tests, cross-compiled in a chroot and run under qemu-user (needs root)'
@@ -438,6 +439,7 @@ include tests/chaos/chaos.mk
 include tests/fuzz/fuzz.mk
 include tests/soak/scarce/scarce.mk
 include tests/variants/servers/servers.mk
+include tests/variants/hiredis/hiredis.mk
 include pkgconfig/packages.mk
 include pkgconfig/carried.mk
 include tests/packaging/packaging.mk

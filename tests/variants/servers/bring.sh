@@ -3,39 +3,15 @@
 # RELEASE conda-forge, one that micromamba finds there. Nothing is installed: apt works with lists and a cache of its
 # own, and the server brings all its libraries along. The last line of what it prints says why it failed.
 set -eu
+. tests/harness/download.sh
 folder=$1 release=$2 package=$3
-
-quietly() { # quietly SENTENCE COMMAND...: SENTENCE is for the case that it fails
-    "${@:2}" && return
-    echo "$1"
-    exit 1
-}
-
-apart() {
-    apt-get -qy -o APT::Sandbox::User=root -o Dir::State="$folder/state" -o Dir::State::status="$folder/status" \
-        -o Dir::Cache="$folder/cache" -o Dir::Etc::SourceList="$folder/sources.list" -o Dir::Etc::SourceParts=/dev/null \
-        -o Dir::Etc::Preferences=/dev/null -o Dir::Etc::PreferencesParts=/dev/null "$@"
-}
-
-mirror() { # this machine's
-    # shellcheck disable=SC2016
-    apt-get indextargets --format '$(REPO_URI)' 'Created-By: Packages' 'Origin: Debian' 'Component: main' |
-        grep -v '^cdrom:' | head -n 1
-}
 
 # Redis and its kin are one program with several names. The package of tools has it as the one that checks files.
 from_debian() {
-    local uri suite deb program loader libraries
-    uri=$(mirror) || :
-    [ -n "$uri" ] || quietly 'apt has no Debian mirror here' false
-    mkdir -p "$folder"/{state/lists/partial,cache/archives/partial,tree}
-    : >"$folder/status"
-    for suite in "$release" "${release%-backports}"; do
-        echo "deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] $uri $suite main"
-    done | sort -u >"$folder/sources.list"
-    quietly "the mirror has no $release" apart -o APT::Update::Error-Mode=any update
-    quietly "$release has no $package, or the mirror does not answer" \
-        apart --no-install-recommends --download-only -t "$release" install "$package"
+    local deb program loader libraries
+    fetch_lists deb "$release" "${release%-backports}"
+    or_exit "$release has no $package, or the mirror does not answer" \
+        private_apt --no-install-recommends --download-only -t "$release" install "$package"
     for deb in "$folder"/cache/archives/*.deb; do
         dpkg-deb -x "$deb" "$folder/tree"
     done
@@ -48,9 +24,7 @@ from_debian() {
 }
 
 from_conda_forge() {
-    command -v micromamba || quietly 'micromamba is not installed' false
-    quietly "conda-forge has no $package, or does not answer" env HOME="$folder" MAMBA_ROOT_PREFIX="$folder/cache" \
-        micromamba create -y --no-rc -p "$folder/tree" -c conda-forge "$package"
+    fetch_conda "$package"
     printf '#!/bin/sh\nexec "%s" "$@"\n' "$(find "$folder/tree/bin" -name '*-server' | head -n 1)" >"$folder/server"
 }
 
@@ -64,5 +38,5 @@ else
 fi
 rm -rf "$folder/cache" "$folder/state"
 chmod +x "$folder/server"
-quietly 'the server does not start' "$folder/server" --version
+or_exit 'the server does not start' "$folder/server" --version
 mv "$folder/server" "$folder/bin/redis-server"

@@ -1,0 +1,43 @@
+# shellcheck shell=bash
+# Downloads from this machine's Debian mirror and from conda-forge, for scripts that source this file. All lists and
+# caches are in the caller's $folder, an absolute path, so nothing is installed and root is not needed.
+# shellcheck disable=SC2154
+
+or_exit() { # or_exit MESSAGE COMMAND...: prints MESSAGE and exits if the command fails
+    "${@:2}" && return
+    echo "$1"
+    exit 1
+}
+
+private_apt() {
+    apt-get -qy -c "$folder/apt.conf" -o APT::Sandbox::User=root -o Dir::Cache="$folder/cache" \
+        -o Dir::State="$folder/state" -o Dir::State::status="$folder/status" \
+        -o Dir::Etc::SourceList="$folder/sources.list" -o Dir::Etc::SourceParts=/dev/null \
+        -o Dir::Etc::Preferences=/dev/null -o Dir::Etc::PreferencesParts=/dev/null "$@"
+}
+
+debian_mirror() {
+    # shellcheck disable=SC2016
+    apt-get indextargets --format '$(REPO_URI)' 'Created-By: Packages' 'Origin: Debian' 'Component: main' |
+        grep -v -e '^cdrom:' -e debian-security | head -n 1
+}
+
+fetch_lists() { # fetch_lists deb|deb-src SUITE...
+    local uri suite
+    uri=$(debian_mirror) || :
+    or_exit 'apt has no Debian mirror here' test -n "$uri"
+    mkdir -p "$folder"/{state/lists/partial,cache/archives/partial}
+    : >"$folder/status"
+    # The machine's hooks would refresh its own caches.
+    printf '#clear APT::Update::%s;\n' Pre-Invoke Post-Invoke Post-Invoke-Success >"$folder/apt.conf"
+    for suite in "${@:2}"; do
+        echo "$1 [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] $uri $suite main"
+    done | sort -u >"$folder/sources.list"
+    or_exit "the mirror has no $2" private_apt -o APT::Update::Error-Mode=any update
+}
+
+fetch_conda() { # fetch_conda [OPTION...] PACKAGE: into $folder/tree
+    or_exit 'micromamba is not installed' command -v micromamba
+    or_exit "conda-forge has no ${*: -1}, or does not answer" env HOME="$folder" MAMBA_ROOT_PREFIX="$folder/cache" \
+        micromamba create -y --no-rc -p "$folder/tree" -c conda-forge "$@"
+}
