@@ -19,9 +19,16 @@ $(RB)/%/Makefile:
 	@rm -rf $(@D) && mkdir -p $(@D)
 	$(call say,GIT,$*)git archive $* | tar -x -m -C $(@D)
 
+# The releases need hiredis 1.1. If the system's is older, they get Debian 13's, linked statically.
+$(RB)/hiredis.ok: | $(B)/deps.ok
+	$(call say,GET,hiredis for the releases)$(PKG_CONFIG) --atleast-version=1.1 hiredis || \
+		tests/variants/hiredis/fetch.sh $(RB)/hiredis trixie
+	@mkdir -p $(@D) && touch $@
+
 # Without optimization, which would take most of the time.
-$(RB)/%/build/libevbus.so: $(RB)/%/Makefile | $(B)/deps.ok
-	+$(call say,MAKE)$(MAKE) -C $(RB)/$* B=build CFLAGS="-O0 -g" CPPFLAGS= LDFLAGS= LTO= build/libevbus.so >/dev/null
+$(RB)/%/build/libevbus.so: $(RB)/%/Makefile | $(RB)/hiredis.ok
+	+$(call say,MAKE)$(call with_hiredis,$(RB)/hiredis) $(MAKE) -C $(RB)/$* B=build CFLAGS="-O0 -g" CPPFLAGS= LDFLAGS= \
+		LTO= build/libevbus.so >/dev/null
 
 # released_member HEADERS,LIBRARY: two folders; all members have the same source.
 released_member = $(call say,LD)$(CC) $(STD) $(WARN) $(CFLAGS) $(TEST_FAST) $(CPPFLAGS) $(LDFLAGS) \
