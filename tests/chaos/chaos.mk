@@ -1,4 +1,5 @@
 # The randomized test of everything together; see README.md in this folder.
+# The release whose processes run beside the library under test.
 CHAOS_RELEASE := ca1d585
 CHAOS_PROGRAMS := $(B)/chaos-process $(RB)/$(CHAOS_RELEASE)/chaos-process
 CHAOS = B=$(B) python3 -B tests/chaos/main.py
@@ -7,14 +8,15 @@ $(B)/chaos-process: tests/chaos/process.c $(B)/libevbus.a
 	$(call say,LD)$(CC) $(PROGRAM_CFLAGS) $(PROGRAM_LINK) $(LDFLAGS) -o $@ $^ $(PKG_LIBS) -pthread
 
 $(RB)/%/chaos-process: tests/chaos/process.c $(RB)/%/build/libevbus.so
-	$(call released_member,$(@D)/include,$(@D)/build) -pthread -DRELEASED
+	$(call released_member,$(@D)/include,$(@D)/build) -pthread $(if $(filter $(CHAOS_RELEASE),$*),-DRELEASED)
 
 # With the flags of check-san, which shares the objects.
 chaos-sanitized:
 	+@$(MAKE_ALL) B=$(B)/asan CC=gcc CFLAGS="-O1 -g1 -fno-omit-frame-pointer" \
 		LDFLAGS="$(ASAN)" CPPFLAGS="$(ASAN)" $(B)/asan/chaos-process
 
-chaos: $(CHAOS_PROGRAMS) $(if $(filter asan,$(WITH)),chaos-sanitized)
+chaos: $(CHAOS_PROGRAMS) $(if $(filter asan,$(WITH)),chaos-sanitized) \
+		$(patsubst %,$(RB)/%/chaos-process,$(filter $(LATER_RELEASES),$(WITH)))
 	@$(CHAOS) $(if $(LOGS),--logs '$(LOGS)') $(if $(SEED),--seed $(SEED)) $(if $(SEEDS),--seeds $(SEEDS)) \
 		$(if $(TOPOLOGY),--topology $(TOPOLOGY)) $(if $(JOBS),--jobs $(JOBS)) $(if $(WITH),--with $(WITH)) \
 		$(if $(KEEP),--keep)

@@ -22,7 +22,8 @@ from verdict import describe, judge
 
 BUILD = Path(os.environ.get("B", "build")).resolve()
 RELEASED = BUILD / "released/ca1d585/chaos-process"
-PROGRAMS = {"current": BUILD / "chaos-process", "asan": BUILD / "asan/chaos-process", "ca1d585": RELEASED}
+PROGRAMS = {"current": BUILD / "chaos-process", "asan": BUILD / "asan/chaos-process", "ca1d585": RELEASED,
+            "b9fba915": BUILD / "released/b9fba915/chaos-process"}
 SEED_SECONDS = 420
 
 

@@ -1,18 +1,21 @@
 /*
  * stored.c - what one version stores, the other continues with: format 2 in Redis (coalesced
  * entries, pattern groups, scheduled events, the keys of a Cluster) in both directions, and the
- * outbox file of a release. The name under which this program is called selects the release:
- * stored_COMMIT.
+ * outbox file of a release. From b9fba915 on, also retries, the dead-letter store, idempotent
+ * publishing, an unsharded Cluster and version 2 of the outbox file. The name under which this
+ * program is called selects the release: stored_COMMIT.
  */
 #include "harness/cluster.h"
 #include "harness/stream.h"
 #include "harness/suite.h"
 #include "harness/until.h"
 #include "compat/released/members.h"
+#include <evbus.h>
 #include <stdlib.h>
 #include <string.h>
 
 enum { HOUR_MS = 3600000, TYPES = 40 /* enough for all partitions of a Cluster */ };
+enum { SLOT_OF_TAG_0 = 13907 };
 
 static const char *const directions[][2] = {{"released", "today"}, {"today", "released"}};
 
@@ -244,6 +247,105 @@ START_TEST(cluster_keys)
 }
 END_TEST
 
+/* ---- the additions to format 2; `master` has the keys ---- */
+
+static void await_count(struct server *master, const char *command, int count)
+{
+    for (struct wait w = wait_for(FAST_MS); server_command(master, command) != count;)
+        ck_assert_msg(wait_more(&w), "%s is not %d", command, count);
+}
+
+/* A job keeps its delay and its attempt: its next failure is the last. */
+static void share_retries(struct server *master)
+{
+    struct child first, second;
+    start(&first, first_kind, "group.retry.delay=1h");
+    tell(&first, "sub work fail mail group=senders retries=1");
+    tell(&first, "publish mail 1 10 0");
+    await_count(master, "ZCARD evbus:retry:{0}:senders:evbus:events:mail", 10);
+    finish(&first);
+
+    ck_assert_int_eq(make_retries_due(master, "senders:evbus:events:mail", 5), 5);
+    start(&second, second_kind, "group.retry.delay=1h");
+    tell(&second, "sub dead ok mail.dead");
+    tell(&second, "sub work fail mail group=senders retries=1");
+    await_count(master, "ZCARD evbus:retry:{0}:senders:evbus:events:mail", 5);
+    await_count(master, "XLEN evbus:group:{0}:senders:evbus:events:mail", 5);
+    ck_assert_int_eq(make_retries_due(master, "senders:evbus:events:mail", 10), 5);
+    expect_once(&second, NULL, "dead", 1, 10);
+    expect_once(&second, NULL, "work", 1, 10);
+    finish(&second);
+}
+
+/* The history is emptied, so the letters can only come from the store. */
+static void share_dead_letters(struct server *master)
+{
+    struct child first, second;
+    start(&first, first_kind, "");
+    tell(&first, "sub dead ok bill.dead scope=redis");
+    tell(&first, "sub work fail bill group=billing retries=0");
+    tell(&first, "publish bill 1 10 0");
+    expect_once(&first, NULL, "dead", 1, 10);
+    finish(&first);
+    ck_assert_int_gt(server_command(master, "XTRIM " STREAM_KEY " MAXLEN 0"), 0);
+
+    start(&second, second_kind, "");
+    tell(&second, "sub work ok bill group=billing");
+    ck_assert_str_eq(tell(&second, "revive bill"), "10");
+    expect_once(&second, NULL, "work", 1, 10);
+    ck_assert_str_eq(tell(&second, "revive bill"), "0");
+    finish(&second);
+}
+
+static void share_accepted_ids(void)
+{
+    struct child first, second;
+    start(&first, first_kind, "publish.dedup=1h");
+    tell(&first, "schedule payment 1 0");
+    finish(&first);
+
+    start(&second, second_kind, "publish.dedup=1h");
+    tell(&second, "schedule payment 1 0");
+    tell(&second, "schedule payment 2 0");
+    tell(&second, "sub all ok payment from=all");
+    expect_in_order(&second, "all", 1, 2);
+    finish(&second);
+}
+
+START_TEST(retries_dead_letters_and_ids)
+{
+    setup(_i, false);
+    share_accepted_ids();
+    share_retries(server);
+    share_dead_letters(server);
+    teardown();
+}
+END_TEST
+
+START_TEST(unsharded_cluster)
+{
+    struct child first, second;
+    setup(_i, true);
+    snprintf(address, sizeof address, "cluster.nodes=127.0.0.1:%d cluster.sharding=no",
+             cluster.node[0]->port);
+    struct server *master = cluster.node[cluster_owner(&cluster, SLOT_OF_TAG_0)];
+    start(&first, first_kind, "");
+    char *partitions = server_text(master, "GET evbus:history:{0}:partitions");
+    ck_assert_str_eq(partitions, "1");
+    free(partitions);
+    start(&second, second_kind, "");
+    share_partitions(&first, &second);
+    take_over_work(&first, &second);
+    finish(&second);
+    share_coalesced_events();
+    share_scheduled_events();
+    share_accepted_ids();
+    share_retries(master);
+    share_dead_letters(master);
+    teardown();
+}
+END_TEST
+
 /* ---- the outbox file ---- */
 
 static const struct {
@@ -308,6 +410,65 @@ START_TEST(outbox_file)
 }
 END_TEST
 
+static int outbox_version(const char *path)
+{
+    int version = 0;
+    FILE *file = fopen(path, "re");
+    ck_assert(file && fscanf(file, "libevbus outbox %d", &version) == 1);
+    fclose(file);
+    return version;
+}
+
+/* Events stay pending while expiring ones take the ring through a lap. Some have the new flags. */
+START_TEST(outbox_file_version_2)
+{
+    struct child writer, reader;
+    char path[150], settings[250];
+    snprintf(path, sizeof path, "%s/lapped-%d", suite_folder(), _i);
+    snprintf(settings, sizeof settings,
+             "outbox.file=%s outbox.full=reject outbox.bytes=256KiB publish.dedup=1h", path);
+    setup(_i, false);
+    start(&writer, first_kind, ""); /* with publish.dedup, its replacement would be a duplicate */
+    tell(&writer, "schedule remind 1 %d", HOUR_MS);
+    finish(&writer);
+    start(&writer, first_kind, settings);
+    tell(&writer, "schedule payment 1 0");
+    set_running(false);
+    tell(&writer, "offline");
+    tell(&writer, "publish task 1 50 0");
+    tell(&writer, "schedule payment 1 0");
+    tell(&writer, "schedule payment 2 0");
+    tell(&writer, "schedule remind 1 0");
+    tell(&writer, "schedule remind 2 1 %d", EVBUS_NO_HISTORY);
+    for (struct wait w = wait_for(FAST_MS); outbox_version(path) != 2;) {
+        ck_assert_msg(wait_more(&w), "the file has not become version 2");
+        tell(&writer, "expiring filler 50");
+    }
+    tell(&writer, "publish task 51 100 0");
+    child_kill(&writer);
+    ck_assert_int_eq(outbox_version(path), 2);
+
+    set_running(true);
+    start(&reader, second_kind, "");
+    tell(&reader, "sub task ok task");
+    tell(&reader, "sub remind ok remind");
+    start(&writer, second_kind, settings);
+    tell(&writer, "publish task 101 150 0");
+    expect_in_order(&reader, "task", 1, 150);
+    expect_once(&reader, NULL, "remind", 1, 2);
+    ck_assert_str_eq(tell(&reader, "cancel remind 1"), "0");
+    tell(&writer, "publish remind 3 3 0");
+    tell(&reader, "sub kept ok remind from=all");
+    struct marks kept = await(&reader, NULL, "kept", 3, 3);
+    ck_assert(kept.came[0] == 1 && kept.came[1] == 0);
+    tell(&reader, "sub paid ok payment from=all");
+    expect_in_order(&reader, "paid", 1, 2);
+    finish(&writer);
+    finish(&reader);
+    teardown();
+}
+END_TEST
+
 static void add(Suite *suite, const char *name, const TTest *test, int count)
 {
     TCase *tcase = tcase_create(name);
@@ -327,5 +488,10 @@ int main(int argc, char **argv)
     add(suite, "pattern_group_takeover", pattern_group_takeover_keeps_key_order, 2);
     add(suite, "cluster_keys", cluster_keys, 2);
     add(suite, "outbox_file", outbox_file, sizeof outboxes / sizeof outboxes[0]);
+    if (release_has_additions()) {
+        add(suite, "retries_dead_letters_and_ids", retries_dead_letters_and_ids, 2);
+        add(suite, "unsharded_cluster", unsharded_cluster, 2);
+        add(suite, "outbox_file_version_2", outbox_file_version_2, 2);
+    }
     return suite_run(suite, argc, argv);
 }

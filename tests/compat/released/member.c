@@ -17,8 +17,11 @@
  *   claim KEY, release KEY       their results
  *   ask TYPE N                   the data of the reply
  *   offline                      from now on open, publish, rich and schedule do not wait for Redis
- *   schedule TYPE N DELAY_MS     a scheduled event with data {"n":N} and the id N
+ *   schedule TYPE N DELAY_MS [FLAGS]
+ *                                an event with data {"n":N} and the id N; a delay of 0: immediately
  *   cancel TYPE N                its result
+ *   expiring TYPE COUNT          events with a TTL of 1 ms; a full outbox may reject them
+ *   revive TYPE                  retries the dead letters; how many
  *   close                        ends the bus
  */
 #include <evbus.h>
@@ -166,18 +169,18 @@ static void publish_rich(const char *type)
     say_flushed(rc);
 }
 
-#ifndef FIRST_RELEASE /* which has no scheduled events */
+#ifndef FIRST_RELEASE /* which has no scheduled events, and cannot retry dead letters */
 static void schedule(const char *words)
 {
     char type[64] = "", id[16] = "", text[32];
-    int delay_ms = 0;
-    sscanf(words, "%63s %15s %d", type, id, &delay_ms);
+    int delay_ms = 0, flags = 0;
+    sscanf(words, "%63s %15s %d %d", type, id, &delay_ms, &flags);
     evbus_event *event = evbus_event_new(type);
     snprintf(text, sizeof text, "{\"n\":%s}", id);
     evbus_event_set_json(event, text, strlen(text));
     evbus_event_set_id(event, id);
     evbus_event_set_delay(event, delay_ms);
-    int rc = evbus_publish_event(bus, event, 0);
+    int rc = evbus_publish_event(bus, event, flags);
     evbus_event_unref(event);
     say_flushed(rc);
 }
@@ -187,6 +190,32 @@ static void cancel(const char *words)
     char type[64] = "", id[16] = "";
     sscanf(words, "%63s %15s", type, id);
     say_result(evbus_cancel(bus, type, id, WAIT_MS));
+}
+
+static void publish_expiring(const char *words)
+{
+    char type[64] = "";
+    int count = 0, rc = 0;
+    sscanf(words, "%63s %d", type, &count);
+    while (count-- > 0 && rc >= 0) {
+        evbus_event *event = evbus_event_new(type);
+        evbus_event_set_ttl(event, 1);
+        rc = evbus_publish_event(bus, event, 0);
+        evbus_event_unref(event);
+    }
+    say_result(rc == EVBUS_EFULL ? 0 : rc);
+}
+
+static void revive(const char *type)
+{
+    char query[100];
+    int retried = 0;
+    snprintf(query, sizeof query, "type=%s dead=yes", type);
+    evbus_list *letters = evbus_history(bus, query, WAIT_MS);
+    for (int i = 0; letters && i < evbus_list_count(letters); i++)
+        retried += evbus_dead_retry(bus, evbus_list_at(letters, i), WAIT_MS) == 1;
+    say_result(letters ? retried : evbus_last_code());
+    evbus_list_free(letters);
 }
 #endif
 
@@ -293,6 +322,10 @@ int main(void)
             schedule(rest);
         else if (!strcmp(verb, "cancel"))
             cancel(rest);
+        else if (!strcmp(verb, "expiring"))
+            publish_expiring(rest);
+        else if (!strcmp(verb, "revive"))
+            revive(rest);
 #endif
         else if (!strcmp(verb, "close"))
             close_bus();

@@ -6,14 +6,20 @@
 #include <string.h>
 
 static char folder[200];
+static const char *release;
 
 const char *members_locate(const char *program)
 {
     const char *slash = strrchr(program, '/'), *underscore = strrchr(program, '_');
-    const char *release = underscore ? underscore + 1 : "";
+    release = underscore ? underscore + 1 : "";
     snprintf(folder, sizeof folder, "%.*sreleased/%s", slash ? (int)(slash + 1 - program) : 0,
              program, release);
     return release;
+}
+
+bool release_has_additions(void)
+{
+    return strcmp(release, "8b23cc4") != 0 && strcmp(release, "ca1d585") != 0;
 }
 
 const char *tell(struct child *member, const char *format, ...)
@@ -80,4 +86,13 @@ void expect_once(struct child *one, struct child *other, const char *tag, int fr
 {
     struct marks marks = await(one, other, tag, from, to);
     ck_assert_msg(marks.most == 1, "%s: some of %d..%d came %d times", tag, from, to, marks.most);
+}
+
+int make_retries_due(struct server *server, const char *stream, int count)
+{
+    static const char script[] =
+        "local ids = redis.call('ZRANGE', KEYS[1], 0, ARGV[1] - 1) "
+        "for _, id in ipairs(ids) do redis.call('ZADD', KEYS[1], 1, id) end "
+        "return #ids";
+    return (int)server_command(server, "EVAL %s 1 evbus:retry:{0}:%s %d", script, stream, count);
 }

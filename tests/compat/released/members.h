@@ -5,6 +5,7 @@
 #ifndef RELEASED_MEMBERS_H
 #define RELEASED_MEMBERS_H
 #include "harness/child.h"
+#include "harness/server.h"
 
 enum { FAST_MS = 20000 };
 
@@ -20,6 +21,8 @@ struct marks {
 
 /* `program` is argv[0], which ends with _COMMIT: the release whose members are started. Returns it. */
 const char *members_locate(const char *program);
+/* Whether that release has the formats that evbus_protocol(7) lists since b9fba915. */
+bool release_has_additions(void);
 /* One command, one answer; an error ends the test. */
 const char *tell(struct child *member, const char *format, ...);
 /* `kind`, up to a "+": "released", "today", or "carried" (the release's header, today's library).
@@ -29,5 +32,7 @@ void finish(struct child *member); /* closes its bus and waits for its exit */
 /* Waits until each of from..to came to at least one of them; `other` may be NULL. */
 struct marks await(struct child *one, struct child *other, const char *tag, int from, int to);
 void expect_once(struct child *one, struct child *other, const char *tag, int from, int to);
+/* Ends the delay of up to `count` jobs of GROUP:CHANNEL that await a retry. Returns how many. */
+int make_retries_due(struct server *server, const char *stream, int count);
 
 #endif

@@ -175,6 +175,12 @@ static void await_all(bool may_be_dead)
 
 static void expect_nothing_lost(void)
 {
+    if (release_has_additions()) { /* both versions keep the long delays; older ones end them */
+        ck_assert_int_ge(make_retries_due(server, "exact:evbus:events:" EXACT_TYPE, NUMBERS),
+                         HOLD - RETRY);
+        ck_assert_int_ge(make_retries_due(server, "ordered:evbus:events:step.*", NUMBERS),
+                         HOLD - RETRY);
+    }
     await_all(true);
     ck_assert_int_eq(outcomes[ORDERED].overtaken, 0);
     for (int i = 0; i < WORKERS; i++)
