@@ -236,9 +236,9 @@ int evbus_publish_report(evbus *bus, evbus_event *event, int flags, evbus_report
  *          many as the setting `workers` says)
  *  key=type|correlation|source|attr:NAME|all|none
  *          for workers: events with the same key are handled in order, one at a time
- *  size=1000, bytes=4MiB, full=drop-oldest|drop-newest|lag
+ *  size=100000, bytes=64MiB, full=drop-oldest|drop-newest|lag
  *          limits for waiting events, and what happens when one is reached; lag: read the rest from
- *          the history later
+ *          the history later. With group, durable or leader, the default limits are lower
  *  limit=N
  *          end after N handler calls
  *  from=now|last|all|AGE|TIME|POSITION

@@ -66,7 +66,7 @@ spec:
             failureThreshold: 2
           resources:
             requests: {cpu: 50m, memory: 64Mi}
-            # The outbox and each queue have limits, 64 MiB and 4 MiB by default. No limit for
+            # The outbox and each queue have a limit, 64 MiB by default. No limit for
             # the processor: it would delay events.
             limits: {memory: 512Mi}
           securityContext:

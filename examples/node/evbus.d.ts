@@ -110,9 +110,9 @@ export interface SubscribeOptions {
   /** false: without the events of this bus. */
   echo?: boolean;
   /**
-   * How many events may wait. With group: how many this process may hold, by default `concurrency`. With durable,
-   * leader, `full` or the setting queue.full, the default is queue.size. Otherwise, unless queue.size is set, it is
-   * 100,000, so that a synchronous loop can publish up to `bytes` without loss.
+   * How many events may wait. With group: how many this process may hold, by default `concurrency`. Otherwise the
+   * default is the setting queue.size, or 100,000 while that is unset. A durable subscription or a leader prefetches
+   * fewer; see evbus_subscribe(3).
    */
   size?: number;
   /** How much memory they may take, such as "4MiB". */

@@ -105,7 +105,7 @@ export class Bus {
     const { env, file, logger, tracer, ...unknown } = options;
     for (const name of Object.keys(unknown)) throw new TypeError(`there is no option "${name}"`);
     const log = toLog(logger);
-    const { handle, dump, backlog, logsToStderr, logsWarnings } = openBus(settings, { env, file });
+    const { handle, dump, queueSize, logsToStderr, logsWarnings } = openBus(settings, { env, file });
     try {
       this.#answers = new Answers(handle);
     } catch (error) {
@@ -115,7 +115,7 @@ export class Bus {
     this.#handle = handle;
     this.#settings = dump;
     this.#tracer = tracer;
-    this.#host = { bus: this, log, backlog, isClosing: false };
+    this.#host = { bus: this, log, queueSize, isClosing: false };
     atExit.add(this.#exit);
     if (logger !== undefined || !logsToStderr) this.#answers.logTo(log);
     if (

@@ -18,10 +18,9 @@ export function openBus(settings, { env = !settings, file }) {
       dump,
       logsToStderr: C.evbus_config_get(config, 'log.stderr') === 'yes',
       logsWarnings: !['none', 'error'].includes(C.evbus_config_get(config, 'log.level')),
-      backlog: {
-        size: Number(C.evbus_config_get(config, 'queue.size')),
-        isDefault: dump.match(/^queue\.(size|full) .*# default$/gm)?.length === 2,
-      },
+      queueSize: /^queue\.size .*# default$/m.test(dump)
+        ? undefined
+        : Number(C.evbus_config_get(config, 'queue.size')),
       handle: buses.open(config),
     };
   } finally {

@@ -3,21 +3,15 @@ import { inspect } from 'node:util';
 import { toDuration, toOptions } from './native.js';
 import { BATCH } from './queue.js';
 
-/**
- * No handler runs while a synchronous loop publishes, and the library drops a bus's own events if they find no
- * room. So unless the program chooses a size or a policy, it is queue.bytes that limits the backlog.
- */
-const BURST = 100_000;
-
 /** Any number of loops may iterate over one subscription, each with an event in flight. */
 const LOOPS = 1024;
 
 /**
  * @param {import('./evbus.js').SubscribeOptions} options without `signal`
  * @param {boolean} hasHandler
- * @param {import('./subscription.js').Host['backlog']} backlog
+ * @param {import('./subscription.js').Host['queueSize']} queueSize
  */
-export function readOptions({ ack = 'auto', concurrency, ...options }, hasHandler, backlog) {
+export function readOptions({ ack = 'auto', concurrency, ...options }, hasHandler, queueSize) {
   if (ack !== 'auto' && ack !== 'manual')
     throw new TypeError(`ack must be 'auto' or 'manual', not ${inspect(ack)}`);
   if (concurrency !== undefined && !(concurrency >= 1))
@@ -29,7 +23,7 @@ export function readOptions({ ack = 'auto', concurrency, ...options }, hasHandle
   const isManual = ack === 'manual';
 
   if (has('group')) options.size ??= Math.ceil(concurrency ?? 1);
-  else options.size ??= backlog.isDefault && !has('full', 'durable', 'leader') ? BURST : backlog.size;
+  else options.size ??= queueSize; // or the library would raise it to twice the concurrency
   const isPaced = hasHandler || isManual || has('claim', 'leader', 'poll');
   concurrency = Math.ceil(concurrency ?? (isPaced ? 1 : LOOPS));
   const batch = hasHandler && !isManual && concurrency === 1 ? BATCH : undefined;

@@ -16,7 +16,7 @@ import { Queue, taken } from './queue.js';
 /**
  * @typedef {object} Host what a subscription needs from its bus
  * @property {{ handle: bigint }} bus
- * @property {{ size: number, isDefault: boolean }} backlog the setting queue.size; whether it and queue.full are unset
+ * @property {number | undefined} queueSize the setting queue.size, if it is set
  * @property {boolean} isClosing
  * @property {(level: number, line: string) => void} log
  */
@@ -65,7 +65,7 @@ export class Subscription {
     this.pattern = text('the pattern', pattern);
     this.#host = host;
     this.#signal = signal;
-    this.#options = readOptions(options, handler !== undefined, host.backlog);
+    this.#options = readOptions(options, handler !== undefined, host.queueSize);
     this.isKept = this.#options.isKept;
     this.#deliveries = new Deliveries(host.bus, this.#options, () => this.#freeIfIdle());
     this.#queue = new Queue(host.bus.handle, () => this.#wake());

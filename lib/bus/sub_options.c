@@ -13,6 +13,7 @@ enum {
     SUBS = EVB_DOOR_HANDLER | EVB_DOOR_QUEUE_SUB,
     ALL = EVB_DOOR_HANDLER | EVB_DOOR_QUEUE_SUB | EVB_DOOR_QUEUE /* the backlog's limits */
 };
+enum { BURST_EVENTS = 100000, BURST_BYTES = 64 << 20 };
 enum { GROUP_SIZE = 64, CONCURRENCY_MOST = 100000, BATCH_MOST = 256 };
 enum { FROM_MOST = EVB_PARTITIONS_MOST * EVB_POSITION_TEXT };
 
@@ -78,20 +79,51 @@ static int64_t given_or(int64_t given, int64_t fallback)
     return given >= 0 ? given : fallback;
 }
 
-/* What a member has in hand others cannot have: it takes less than what a subscription may. */
+static int64_t setting_or(const evbus_config *config, enum evb_cfg id, int64_t unset)
+{
+    return evb_config_is_set(config, id) ? evb_config_number(config, id) : unset;
+}
+
+/* A longer backlog would save no event of these. It would keep jobs from other members, and delay
+ * closing and with it the next holder of the lease. */
+static bool prefetches(const struct evb_sub_options *options)
+{
+    bool has_checkpoint = options->durable || (options->leader && options->away != EVB_AWAY_LAST &&
+                                               options->scope != EVB_SCOPE_LOCAL);
+    return options->group || (has_checkpoint && options->full == EVB_FULL_LAG);
+}
+
+/* The defaults that queue.size and queue.bytes report are the prefetch limits: bindings read them
+ * as such. */
+static void set_limits(struct evb_sub_options *options, const evbus_config *config,
+                       const evbus_queue *queue)
+{
+    struct evb_limits prefetch = {evb_config_number(config, EVB_CFG_QUEUE_SIZE),
+                                  evb_config_number(config, EVB_CFG_QUEUE_BYTES)};
+    struct evb_limits burst = {setting_or(config, EVB_CFG_QUEUE_SIZE, BURST_EVENTS),
+                               setting_or(config, EVB_CFG_QUEUE_BYTES, BURST_BYTES)};
+    if (queue) {
+        prefetch = queue->prefetch;
+        burst = queue->burst;
+    }
+    options->prefetches = prefetches(options);
+    options->prefetch = (struct evb_limits){given_or(options->size, prefetch.events),
+                                            given_or(options->bytes, prefetch.bytes)};
+    struct evb_limits limits = options->prefetches ? prefetch : burst;
+    bool has_own_backlog = !queue || options->ack == EVB_ACK_EXPLICIT;
+    if (options->group && has_own_backlog && limits.events > GROUP_SIZE)
+        limits.events = GROUP_SIZE;
+    if (options->concurrency > 1 && limits.events < 2 * options->concurrency)
+        limits.events = 2 * options->concurrency;
+    options->size = given_or(options->size, limits.events);
+    options->bytes = given_or(options->bytes, limits.bytes);
+}
+
 static void set_defaults(struct evb_sub_options *options, const struct evbus *bus,
                          const evbus_queue *queue)
 {
     const evbus_config *config = bus->config;
     const struct evb_fifo *fifo = queue ? &queue->fifo : NULL;
-    int64_t size = fifo ? fifo->max_events : evb_config_number(config, EVB_CFG_QUEUE_SIZE);
-    if (options->group && size > GROUP_SIZE)
-        size = GROUP_SIZE;
-    if (options->concurrency > 1 && size < 2 * options->concurrency)
-        size = 2 * options->concurrency;
-    options->size = given_or(options->size, size);
-    options->bytes = given_or(
-        options->bytes, fifo ? fifo->max_bytes : evb_config_number(config, EVB_CFG_QUEUE_BYTES));
     options->full =
         given_or(options->full, fifo ? fifo->full : evb_config_number(config, EVB_CFG_QUEUE_FULL));
     options->retries = given_or(options->retries, evb_config_number(config, EVB_CFG_GROUP_RETRIES));
@@ -100,6 +132,7 @@ static void set_defaults(struct evb_sub_options *options, const struct evbus *bu
     options->batch = given_or(options->batch, 1);
     if (options->full == EVB_FULL_LAG && !bus->keeps_history) /* nothing could be read later */
         options->full = EVB_FULL_DROP_OLDEST;
+    set_limits(options, config, queue);
 }
 
 static int refuse(const char *sentence)

@@ -5,6 +5,7 @@
 #ifndef EVB_SUB_OPTIONS_H
 #define EVB_SUB_OPTIONS_H
 #include "bus/bus.h"
+#include "local/fifo.h"
 
 enum evb_door { /* who asks: bits */
                 EVB_DOOR_HANDLER = 1,
@@ -31,6 +32,9 @@ struct evb_sub_options {
     int64_t away;                               /* EVB_AWAY_*, or -1 */
     int64_t when;                               /* EVB_POLL_*, or -1 */
     int64_t poll_ms;                            /* 0: no poll */
+
+    bool prefetches;            /* what finds no room stays in Redis, also for its successor */
+    struct evb_limits prefetch; /* `size` and `bytes` for such a subscription */
 };
 
 /* The bus's defaults, and what `text` (NULL: nothing) says. 0, or EVBUS_EINVAL / EVBUS_ENOMEM with

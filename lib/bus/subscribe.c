@@ -347,9 +347,11 @@ evbus_queue *evbus_queue_open(evbus *bus, const char *text)
         return evb_none(EVB_NO_QUEUE | EVB_NO_SUB);
     if (evb_sub_options_read(&options, bus, EVB_DOOR_QUEUE, text) != 0)
         return evb_none(EVB_NO_QUEUE | EVB_NO_SUB);
-    evbus_queue *queue = evb_queue_new(options.size, options.bytes, (int)options.full);
+    evbus_queue *queue =
+        evb_queue_new(options.prefetch.events, options.prefetch.bytes, (int)options.full);
     if (!queue)
         return evb_none(EVB_NO_QUEUE | EVB_NO_SUB);
+    queue->burst = (struct evb_limits){options.size, options.bytes};
     queue->slow_edge = evb_tell_queue;
     queue->roomy = evb_bus_progress;
     queue->metrics = &bus->metrics;
@@ -403,6 +405,8 @@ static evbus_sub *queue_sub(evbus_queue *queue, const struct evb_sub_options *op
     sub->door = &evb_queue_door;
     evb_queue_ref(queue);
     bool explicit = options->ack == EVB_ACK_EXPLICIT;
+    if (!explicit && !options->prefetches)
+        evb_queue_allow_bursts(queue);
     if ((!explicit || use_explicit(bus, sub, options) == 0) &&
         (!options->limit || evb_sub_set_limit(sub, options->limit, leave_registry) == 0) &&
         attach_features(sub, options, pattern) == 0 && evb_queue_add_sub(queue, sub) == 0 &&

@@ -150,9 +150,10 @@ static void tell_queue(evbus_queue *queue)
 {
     struct evb_slow_news news;
     while (evb_slow_next(queue->slow, &news)) {
+        struct evb_limits limits = evb_queue_limits(queue);
         struct subject subject = {.remedy = "pulling faster or wider bounds would help",
-                                  .max_events = queue->fifo.max_events,
-                                  .max_bytes = queue->fifo.max_bytes,
+                                  .max_events = limits.events,
+                                  .max_bytes = limits.bytes,
                                   .full = queue->fifo.full};
         evb_buf_init(&subject.json);
         evb_buf_init(&subject.name);

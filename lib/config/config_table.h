@@ -208,9 +208,11 @@ X(RECOVERY_MAX_TIME, "recovery.max.time", DURATION, NULL, 1, 86400000, "60s", fa
   "maximum duration of a recovery")
 
 X(QUEUE_SIZE, "queue.size", INT, NULL, 1, 100000000, "1000", false, "",
-  "maximum number of queued events")
+  "maximum number of queued events; while it is unset, the limit is 100000, and the default "
+  "applies only to what groups, durable subscriptions and leaders prefetch")
 X(QUEUE_BYTES, "queue.bytes", SIZE, NULL, 1, 1099511627776, "4MiB", false, "",
-  "maximum memory for queued events")
+  "maximum memory for queued events; while it is unset, the limit is 64MiB, and the default "
+  "applies only to what groups, durable subscriptions and leaders prefetch")
 X(QUEUE_FULL, "queue.full", CHOICE, "drop-oldest|drop-newest|lag", 0, 0, "lag", false, "",
   "overflow policy; lag: events from other processes are read from the history later, or without "
   "history as drop-oldest")

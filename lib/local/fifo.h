@@ -24,10 +24,14 @@ struct evb_chunk {
     struct evb_fifo_item items[EVB_CHUNK_ITEMS];
 };
 
+struct evb_limits { /* of a backlog */
+    int64_t events, bytes;
+};
+
 struct evb_fifo {
     struct evb_chunk *oldest, *newest; /* owned */
     int64_t count, bytes;
-    int64_t max_events, max_bytes;            /* fixed after init */
+    int64_t max_events, max_bytes;            /* its owner may raise them */
     int full;                                 /* fixed after init: EVB_FULL_* */
     void (*drop)(struct evb_fifo_item *item); /* fixed after init: gives its references back */
     int64_t peak, dropped;

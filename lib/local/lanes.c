@@ -12,7 +12,7 @@
 #include "config/config.h"
 #include <string.h>
 
-enum { SLAB_ITEMS = 25 /* two KiB */, BUCKETS = 16 };
+enum { SLAB_ITEMS = 25 /* two KiB */, SLABS_KEPT = 48, BUCKETS = 16 };
 
 struct evb_lane_slab {
     struct evb_lane_slab *next;
@@ -117,14 +117,17 @@ static struct evb_lane_item *item_new(struct evb_lanes *lanes)
     if (slab) {
         slab->next = lanes->slabs;
         lanes->slabs = slab;
+        lanes->slab_count++;
         for (int i = 0; i < SLAB_ITEMS; i++) {
             slab->items[i].behind = lanes->spare;
             lanes->spare = &slab->items[i];
         }
     }
     struct evb_lane_item *item = lanes->spare;
-    if (item)
+    if (item) {
         lanes->spare = item->behind;
+        lanes->used++;
+    }
     return item;
 }
 
@@ -132,6 +135,32 @@ static void item_free(struct evb_lanes *lanes, struct evb_lane_item *item)
 {
     item->behind = lanes->spare;
     lanes->spare = item;
+    lanes->used--;
+}
+
+static void free_slabs(struct evb_lanes *lanes)
+{
+    while (lanes->slabs) {
+        struct evb_lane_slab *slab = lanes->slabs;
+        lanes->slabs = slab->next;
+        evb_free(slab);
+    }
+    lanes->spare = NULL;
+    lanes->slab_count = 0;
+}
+
+/* Releases the memory of a burst when its last event is done. */
+static void shrink(struct evb_lanes *lanes)
+{
+    if (lanes->used > 0 || lanes->slab_count <= SLABS_KEPT)
+        return;
+    free_slabs(lanes);
+    struct evb_lane_item **buckets = evb_calloc(BUCKETS, sizeof(struct evb_lane_item *));
+    if (!buckets)
+        return;
+    evb_free(lanes->buckets);
+    lanes->buckets = buckets;
+    lanes->bucket_count = BUCKETS;
 }
 
 struct evb_lanes *evb_lanes_new(const char *key, int64_t max_events, int64_t max_bytes, int full)
@@ -166,11 +195,7 @@ void evb_lanes_free(struct evb_lanes *lanes)
         evbus_event_unref(evb_container(node, struct evb_lane_item, age)->event);
     if (lanes->alone_waits)
         evbus_event_unref(lanes->alone->event);
-    while (lanes->slabs) {
-        struct evb_lane_slab *slab = lanes->slabs;
-        lanes->slabs = slab->next;
-        evb_free(slab);
-    }
+    free_slabs(lanes);
     evb_free(lanes->buckets);
     evb_free(lanes->attr);
     evb_free(lanes);
@@ -383,5 +408,6 @@ bool evb_lanes_done(struct evb_lanes *lanes, struct evb_lane_item *item)
     item_free(lanes, item);
     if (alone)
         lanes->alone = NULL;
+    shrink(lanes);
     return alone && lanes->ready.next != lanes->ready.prev;
 }

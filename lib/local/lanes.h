@@ -34,8 +34,9 @@ struct evb_lanes {
     struct evb_node ages, ready;
     struct evb_lane_item **buckets; /* owned: the first item of each key, in hand or waiting */
     size_t bucket_count, key_count;
-    struct evb_lane_slab *slabs; /* owned: memory of the most that ever waited */
+    struct evb_lane_slab *slabs; /* owned: memory of the most that waited in this burst */
     struct evb_lane_item *spare; /* of them */
+    size_t slab_count, used;     /* used: items that wait or are in flight */
     struct evb_lane_item *alone; /* waits or is in hand, and nothing is taken beside it; or NULL */
     bool alone_waits;            /* else it is in hand */
     uint64_t arrivals;

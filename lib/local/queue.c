@@ -223,7 +223,24 @@ evbus_queue *evb_queue_new(int64_t max_events, int64_t max_bytes, int full)
     evb_lock_init(&queue->lock);
     evb_cond_init(&queue->filled);
     evb_fifo_init(&queue->fifo, max_events, max_bytes, full, item_evict);
+    queue->prefetch = queue->burst = (struct evb_limits){max_events, max_bytes};
     return queue;
+}
+
+void evb_queue_allow_bursts(evbus_queue *queue)
+{
+    pthread_mutex_lock(&queue->lock);
+    queue->fifo.max_events = queue->burst.events;
+    queue->fifo.max_bytes = queue->burst.bytes;
+    pthread_mutex_unlock(&queue->lock);
+}
+
+struct evb_limits evb_queue_limits(evbus_queue *queue)
+{
+    pthread_mutex_lock(&queue->lock);
+    struct evb_limits limits = {queue->fifo.max_events, queue->fifo.max_bytes};
+    pthread_mutex_unlock(&queue->lock);
+    return limits;
 }
 
 void evb_queue_ref(evbus_queue *queue)
@@ -398,9 +415,9 @@ static void queue_lag(evbus_queue *queue, bool on)
         tell_edge(queue);
 }
 
-static int64_t queue_bytes(const evbus_queue *queue)
+static int64_t queue_bytes(evbus_queue *queue)
 {
-    return queue->fifo.max_bytes;
+    return evb_queue_limits(queue).bytes;
 }
 
 static void queue_ready(evbus_queue *queue, evbus_sub *sub)

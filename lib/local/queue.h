@@ -33,6 +33,8 @@ struct evbus_queue {
     void (*keeper_unref)(void *keeper);
     void (*slow_edge)(
         evbus_queue *queue); /* one is to be told; no lock is held; NULL: nobody asks */
+    /* The limits of `fifo`: `prefetch` until evb_queue_allow_bursts(), and then `burst`. */
+    struct evb_limits prefetch, burst;
 
     /* under lock */
     pthread_mutex_t lock;
@@ -64,6 +66,9 @@ struct evbus_queue {
 };
 
 evbus_queue *evb_queue_new(int64_t max_events, int64_t max_bytes, int full);
+/* Before it gets a subscription whose events would be dropped. Any thread. */
+void evb_queue_allow_bursts(evbus_queue *queue);
+struct evb_limits evb_queue_limits(evbus_queue *queue); /* the current ones */
 void evb_queue_ref(evbus_queue *queue);
 void evb_queue_drop(evbus_queue *queue); /* closes its descriptors; in a forked child that is all */
 void evb_queue_unref(evbus_queue *queue);

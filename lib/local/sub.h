@@ -54,7 +54,7 @@ struct evb_sub_queue {                                                        /*
     bool (*put)(evbus_queue *queue, struct evb_fifo_item item, unsigned how); /* false: no room */
     int64_t (*room)(evbus_queue *queue, int64_t most);
     void (*lag)(evbus_queue *queue, bool on);
-    int64_t (*bytes)(const evbus_queue *queue); /* its bound */
+    int64_t (*bytes)(evbus_queue *queue); /* its bound */
     void (*ready)(evbus_queue *queue,
                   evbus_sub *sub); /* with ack=explicit: it can start an event */
 };

@@ -294,7 +294,8 @@ def no_handler_after_close(run: Run) -> Iterator[Finding]:
 def memory_is_bounded(run: Run) -> Iterator[Finding]:
     """No backlog exceeds its limit."""
     for sub in run.subs:
-        if sub.peak > int(sub.options.get("size", 1000)):
+        default = 1000 if sub.options.keys() & {"group", "durable"} else 100_000
+        if sub.peak > int(sub.options.get("size", default)):
             yield Finding(f"{sub} queued {sub.peak} events", [sub.process])
     for process in run.processes.values():
         due = len(published_events(run, "scheduled")) if process.released else 0  # It adds those to a full outbox.

@@ -148,7 +148,7 @@ START_TEST(lags_in_a_queue)
 {
     int each = suite_scaled(20000);
     open_two(NULL);
-    evbus_queue *queue = evbus_queue_open(to, NULL); /* the default size */
+    evbus_queue *queue = evbus_queue_open(to, "size=1000");
     evbus_sub *even = evbus_queue_subscribe(queue, "t.even", NULL, 0);
     evbus_sub *odd = evbus_queue_subscribe(queue, "t.*", "from=all", 1);
     ck_assert_int_eq(evbus_sub_wait(even, SOON), 0);

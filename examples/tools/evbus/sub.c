@@ -376,10 +376,6 @@ static int follow(struct cli *cli, const struct cli_command *command, int argc, 
         cli_error("signals: %s", strerror(errno));
         return CLI_ERROR;
     }
-    /* a terminal or a pipe stops now and then */
-    if (cli_default(cli, "queue.size", "100000") != 0 ||
-        cli_default(cli, "queue.bytes", "64MiB") != 0)
-        return fail(CLI_ERROR);
     sub.bus = cli_open(cli);
     if (!sub.bus)
         return cli->status;

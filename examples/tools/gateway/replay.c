@@ -8,6 +8,7 @@
  */
 #include "replay.h"
 #include "client.h"
+#include <stdio.h>
 #include <stdlib.h>
 
 struct replay {
@@ -23,7 +24,10 @@ int replay_start(struct hub *hub, struct interest *interest, const char *id)
     if (!replay)
         return -1;
     replay->interest = interest;
-    replay->queue = evbus_queue_open(hub->gateway->bus, "size=256 full=lag");
+    char limits[128]; /* without bytes=, each client could hold 64 MiB */
+    snprintf(limits, sizeof limits, "size=256 bytes='%s' full=lag",
+             evbus_config_get(hub->gateway->settings.config, "queue.bytes"));
+    replay->queue = evbus_queue_open(hub->gateway->bus, limits);
     if (stream_open(&replay->stream, replay->queue, topic_name(interest->topic), id, 0) != 0) {
         evbus_queue_free(replay->queue);
         free(replay);

@@ -641,8 +641,7 @@ static int attach(evbus_sub *sub, const struct evb_sub_options *options, const c
                                        "bus has none (redis.url, bus.mode)");
     if (sub->deliver == EVB_DELIVER_INLINE) /* nothing is published where it is handled */
         sub->deliver = EVB_DELIVER_LOOP;
-    int64_t size = sub->deliver == EVB_DELIVER_QUEUE ? sub->queue->fifo.max_events : options->size;
-    return plan(sub, pattern, options, size);
+    return plan(sub, pattern, options, options->size);
 }
 
 static void on_ended(evbus_sub *sub)

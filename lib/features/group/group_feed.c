@@ -123,9 +123,12 @@ static void on_ready(evutil_socket_t fd, short what, void *user)
 static void open_queue(struct evb_feed *feed, const char *at)
 {
     struct evbus *bus = feed->group->all->bus;
-    char options[EVB_POSITION_TEXT + 8];
+    char options[EVB_POSITION_TEXT + 8], prefetch[80];
     snprintf(options, sizeof options, "from=%s", at);
-    feed->queue = evbus_queue_open(bus, "full=lag");
+    snprintf(prefetch, sizeof prefetch, "size=%lld bytes=%lld full=lag",
+             (long long)evb_config_number(bus->config, EVB_CFG_QUEUE_SIZE),
+             (long long)evb_config_number(bus->config, EVB_CFG_QUEUE_BYTES));
+    feed->queue = evbus_queue_open(bus, prefetch);
     if (feed->queue)
         feed->sub = evbus_queue_subscribe(feed->queue, feed->group->type, options, 0);
     if (feed->sub) { /* it reads from now on, though the job that begins it has yet to run */

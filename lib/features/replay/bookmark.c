@@ -208,7 +208,7 @@ bool evb_bookmark_offer(struct evb_bookmark *bookmark, evbus_event *event, unsig
     bookmark->no_history = false;
     if (!evb_bookmark_flush(bookmark))
         return false;
-    if (event->size > sub->queue->fifo.max_bytes)
+    if (event->size > evb_queue_limits(sub->queue).bytes)
         skip_large(bookmark, index, event);
     else if (thread ? evb_sub_offer(sub, event, how, thread)
                     : evb_deliver_offer(bus, sub, event, how))

@@ -137,6 +137,23 @@ def overflow_is_caught_up_or_reported(run: Run) -> None:
           "each event to be handled or counted as dropped")
 
 
+@scenario("limits")
+def default_backlog_holds_a_burst(run: Run) -> None:
+    """More than the 1,000 events and 4 MiB that the settings report. A policy that drops leaves no second chance."""
+    subject, peer = run.subject(), run.peer()
+    subject.subscribe("s", "row", "full=drop-newest")
+    peer.publish("row", ["first"], "@do=hold")
+    subject.started("s", 1)
+    burst = numbered(1500)
+    for id in burst:
+        peer.send("publish", "row", f'json:"{"x" * 4000}"', f"id={id}")
+    peer.do("flush")
+    until(lambda: subject.stat("s", "queued") > 1200 or subject.stat("s", "dropped"), "the backlog to fill")
+    same(subject.stat("s", "dropped"), 0, "dropped events")
+    subject.do("open", "first")
+    same(subject.finished("s", 1 + len(burst)), ["first", *burst], "the handler's events")
+
+
 @scenario("sharing")
 def standby_takes_over_from_the_leader(run: Run) -> None:
     leader, standby, peer = run.subject(), run.subject(), run.peer()

@@ -101,10 +101,51 @@ START_TEST(defaults)
     ck_assert_int_eq(options.scope, EVB_SCOPE_BOTH);
     ck_assert_int_eq(options.deliver, EVB_DELIVER_LOOP);
     ck_assert_int_eq(options.echo, 1);
-    ck_assert_int_eq(options.size, 1000);
-    ck_assert_int_eq(options.bytes, 4 << 20);
     ck_assert_int_eq(options.limit, 0);
     ck_assert_ptr_null(options.key);
+}
+END_TEST
+
+static const struct {
+    const char *setting, *value, *queue, *text; /* queue: its options, or NULL for a handler */
+    int size, mib;
+} limits[] = {
+    {NULL, NULL, NULL, "", 100000, 64},
+    {NULL, NULL, NULL, "from=all", 100000, 64},
+    {NULL, NULL, NULL, "claim=c", 100000, 64},
+    {NULL, NULL, NULL, "size=7", 7, 64},
+    {NULL, NULL, NULL, "bytes=1MiB", 100000, 1},
+    {"queue.size", "1000", NULL, "", 1000, 64},
+    {"queue.bytes", "4MiB", NULL, "", 100000, 4},
+    {NULL, NULL, NULL, "group=g", 64, 4},
+    {"queue.size", "9", NULL, "group=g", 9, 4},
+    {NULL, NULL, NULL, "durable=d", 1000, 4},
+    {NULL, NULL, NULL, "durable=d full=drop-oldest", 100000, 64},
+    {NULL, NULL, NULL, "leader=l", 1000, 4},
+    {NULL, NULL, NULL, "leader=l away=last", 100000, 64},
+    {NULL, NULL, NULL, "leader=l scope=local", 100000, 64},
+    {NULL, NULL, "", "ack=explicit", 100000, 64},
+    {NULL, NULL, "", "ack=explicit durable=d", 1000, 4},
+    {NULL, NULL, "", "ack=explicit group=g", 64, 4},
+    {NULL, NULL, "", "ack=explicit group=g concurrency=50", 100, 4},
+    {NULL, NULL, "", "group=g", 1000, 4},
+    {NULL, NULL, "size=5000 bytes=8MiB", "group=g", 5000, 8},
+    {NULL, NULL, "size=5000", "ack=explicit", 5000, 64},
+};
+
+START_TEST(default_limits)
+{
+    bus = open_on(false, limits[_i].setting, limits[_i].value, NULL);
+    bus->keeps_history = true;
+    evbus_queue *queue = limits[_i].queue ? evbus_queue_open(bus, limits[_i].queue) : NULL;
+    ck_assert_int_eq(queue ? evb_sub_options_read_queued(&options, queue, limits[_i].text)
+                           : evb_sub_options_read(&options, bus, EVB_DOOR_HANDLER, limits[_i].text),
+                     0);
+    ck_assert_int_eq(options.size, limits[_i].size);
+    ck_assert_int_eq(options.bytes, limits[_i].mib << 20);
+    evb_sub_options_fini(&options);
+    evbus_queue_free(queue);
+    bus->keeps_history = false;
 }
 END_TEST
 
@@ -145,6 +186,7 @@ int main(void)
     tcase_add_test(tests, intervals);
     tcase_add_test(tests, names_its_door);
     tcase_add_test(tests, defaults);
+    tcase_add_loop_test(tests, default_limits, 0, (int)EVB_COUNT(limits));
     tcase_add_test(tests, lag_needs_history);
     tcase_add_test(tests, texts);
     return run(suite);

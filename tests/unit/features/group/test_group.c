@@ -263,7 +263,7 @@ START_TEST(plans)
     evbus_event_fn fn = _i ? on_event : NULL;
     sub->fn = fn;
     sub->deliver = _i ? EVB_DELIVER_LOOP : EVB_DELIVER_QUEUE;
-    sub->queue = &(evbus_queue){.fifo.max_events = 64};
+    sub->queue = &(evbus_queue){0};
     struct evb_sub_options options = {.group = "A-z.0_9", .retries = 3, .size = 64, .ack = _i};
     ck_assert_int_eq(evb_feature_group.attach(sub, &options, "job"), 0);
     ck_assert_ptr_eq(evb_member_of(sub)->sub, sub);

@@ -1,0 +1,185 @@
+/* it_burst.c - the default limits: a backlog holds a burst, and prefetching stays small. */
+#include "harness/bus.h"
+#include "harness/failing.h"
+#include "harness/suite.h"
+#include "harness/until.h"
+#include <stdio.h>
+#include <string.h>
+
+enum { SOON = 30000, BURST = 100000, PREFETCH = 1000 };
+
+static atomic_int begun, handled, released;
+
+static int wait_for_release(evbus_sub *sub, evbus_event *event, void *user)
+{
+    (void)user;
+    atomic_fetch_add(&begun, 1);
+    if (!atomic_load(&released))
+        until_count(&released, 1, 2 * SOON);
+    return handle_count(sub, event, &handled);
+}
+
+static void publish(evbus *bus, int count, const char *json)
+{
+    int accepted = 0;
+    for (int i = 0; i < count; i++)
+        accepted += evbus_publish(bus, "row", json) > 0;
+    ck_assert_int_eq(accepted, count);
+}
+
+static const char *large_json(void) /* 64 KiB */
+{
+    static char json[1 << 16];
+    memset(json, 'x', sizeof json - 1);
+    json[0] = json[sizeof json - 2] = '"';
+    return json;
+}
+
+/* ---- local bursts ---- */
+
+static const char *const deliveries[] = {"deliver=loop", "deliver=workers"};
+
+START_TEST(handler_receives_a_burst)
+{
+    evbus *bus = bus_with("bus.mode", "local-only", NULL);
+    evbus_sub *sub = bus_subscribe(bus, "row", deliveries[_i], wait_for_release, NULL);
+    publish(bus, 1, NULL);
+    expect_count(&begun, 1, SOON);
+    publish(bus, BURST + 1, "{\"id\":7}");
+    ck_assert_int_eq(evbus_sub_stat(sub, "dropped"), 1);
+    atomic_store(&released, 1);
+    ck_assert_int_eq(evbus_close(bus, suite_patience(SOON)), 0);
+    ck_assert_int_eq(atomic_load(&handled), 1 + BURST);
+    bus_end(bus);
+}
+END_TEST
+
+static const struct {
+    const char *setting, *value, *options;
+    int published;
+    bool large;
+    int least, most; /* queued */
+} limits[] = {
+    {NULL, NULL, NULL, BURST + 1, false, BURST, BURST},
+    {NULL, NULL, NULL, 1100, true, 1000, 1024},
+    {NULL, NULL, "size=1000", 1100, false, 1000, 1000},
+    {NULL, NULL, "bytes=4MiB", 100, true, 60, 64},
+    {"queue.size", "1000", NULL, 1100, false, 1000, 1000},
+    {"queue.size", "1000", NULL, 100, true, 100, 100},
+    {"queue.bytes", "4MiB", NULL, 100, true, 60, 64},
+    {"queue.bytes", "4MiB", NULL, 2000, false, 2000, 2000},
+};
+
+/* Each limit that is set applies, even at the value that the setting reports by default. */
+START_TEST(queue_holds_up_to_its_limits)
+{
+    evbus *bus = bus_with("bus.mode", "local-only", limits[_i].setting, limits[_i].value, NULL);
+    evbus_queue *queue = evbus_queue_open(bus, limits[_i].options);
+    evbus_sub *sub = evbus_queue_subscribe(queue, "row", NULL, 0);
+    publish(bus, limits[_i].published, limits[_i].large ? large_json() : NULL);
+    ck_assert_int_ge(evbus_queue_stat(queue, "queued"), limits[_i].least);
+    ck_assert_int_le(evbus_queue_stat(queue, "queued"), limits[_i].most);
+    evbus_unsubscribe(sub);
+    evbus_queue_free(queue);
+    bus_end(bus);
+}
+END_TEST
+
+static const char *const pulled[] = {NULL, "ack=explicit",
+                                     "ack=explicit concurrency=8 key=correlation"};
+
+START_TEST(memory_is_released_after_a_burst)
+{
+    enum { EVENTS = 20000, FEW_BLOCKS = 100 };
+    failing_install();
+    evbus *bus = bus_with("bus.mode", "local-only", NULL);
+    long before = failing_live();
+    evbus_queue *queue = evbus_queue_open(bus, NULL);
+    evbus_sub *sub = evbus_queue_subscribe(queue, "row", pulled[_i], 0);
+    ck_assert_int_lt(failing_live() - before, FEW_BLOCKS);
+    for (int i = 0; i < EVENTS; i++) {
+        char key[16];
+        evbus_event *event = evbus_event_new("row");
+        snprintf(key, sizeof key, "%d", i);
+        evbus_event_set_correlation(event, key);
+        evbus_publish_event(bus, event, 0);
+        evbus_event_unref(event);
+    }
+    int taken = 0;
+    for (evbus_event *event; evbus_queue_next(queue, 0, &event, NULL) == 1; taken++) {
+        if (pulled[_i])
+            evbus_event_ack(event);
+        evbus_event_unref(event);
+    }
+    ck_assert_int_eq(taken, EVENTS);
+    ck_assert_int_lt(failing_live() - before, FEW_BLOCKS);
+    evbus_unsubscribe(sub);
+    evbus_queue_free(queue);
+    bus_end(bus);
+}
+END_TEST
+
+/* ---- prefetching ---- */
+
+static const struct {
+    const char *options;
+    bool shared; /* with an ordinary subscription */
+} prefetching[] = {
+    {"group=g", false},
+    {"group=g", true},
+    {"durable=d", false},
+};
+
+static bool is_half_full(void *queue)
+{
+    return evbus_queue_stat(queue, "queued") > PREFETCH / 2;
+}
+
+START_TEST(queue_prefetches_no_burst)
+{
+    enum { EVENTS = 3 * PREFETCH };
+    struct server *server = server_start(NULL);
+    evbus *bus = server_bus(server, NULL);
+    evbus_queue *queue = evbus_queue_open(bus, NULL);
+    evbus_sub *other =
+        prefetching[_i].shared ? evbus_queue_subscribe(queue, "other", NULL, 0) : NULL;
+    evbus_sub *sub = evbus_queue_subscribe(queue, "row", prefetching[_i].options, 0);
+    ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), 0);
+    publish(bus, EVENTS, NULL);
+    ck_assert_int_eq(evbus_flush(bus, suite_patience(SOON)), 0);
+    ck_assert(until(is_half_full, queue, SOON));
+    int taken = 0;
+    for (evbus_event *event;
+         taken < EVENTS && evbus_queue_next(queue, suite_patience(SOON), &event, NULL) == 1;
+         taken++)
+        evbus_event_unref(event);
+    ck_assert_int_eq(taken, EVENTS);
+    ck_assert_int_le(evbus_queue_stat(queue, "peak"), PREFETCH);
+    if (other)
+        evbus_unsubscribe(other);
+    evbus_unsubscribe(sub);
+    evbus_queue_free(queue);
+    bus_end(bus);
+    server_free(server);
+}
+END_TEST
+
+static void add_loop(Suite *suite, const char *name, const TTest *test, size_t count)
+{
+    TCase *tests = tcase_create(name);
+    tcase_set_timeout(tests, suite_patience(120));
+    tcase_add_loop_test(tests, test, 0, (int)count);
+    suite_add_tcase(suite, tests);
+}
+
+#define ADD_LOOP(suite, test, rows) add_loop(suite, #test, test, sizeof(rows) / sizeof(rows)[0])
+
+int main(int argc, char **argv)
+{
+    Suite *suite = suite_create("burst");
+    ADD_LOOP(suite, handler_receives_a_burst, deliveries);
+    ADD_LOOP(suite, queue_holds_up_to_its_limits, limits);
+    ADD_LOOP(suite, memory_is_released_after_a_burst, pulled);
+    ADD_LOOP(suite, queue_prefetches_no_burst, prefetching);
+    return suite_run(suite, argc, argv);
+}
