@@ -28,7 +28,8 @@ static int on_tick(evbus_sub *sub, evbus_event *event, void *user)
 static int on_news(evbus_sub *sub, evbus_event *event, void *user)
 {
     (void)sub, (void)user;
-    return printf("%s %s\n", evbus_event_type(event), evbus_event_data(event, NULL)) < 0;
+    printf("%s %s\n", evbus_event_type(event), evbus_event_data(event, NULL));
+    return 0;
 }
 
 /* Publishing never waits. While there is no master, the bus keeps the events. */

@@ -86,7 +86,7 @@ static int on_order(evbus_sub *sub, evbus_event *order, void *bus)
     evbus_event_set_cause(invoice, order); /* the correlation id, and the trace */
     int rc = evbus_publish_event(bus, invoice, 0);
     evbus_event_unref(invoice);
-    return rc < 0;
+    return rc < 0 ? rc : 0;
 }
 
 static int on_invoice(evbus_sub *sub, evbus_event *invoice, void *user)

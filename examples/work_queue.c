@@ -28,7 +28,7 @@ static int do_job(evbus_sub *sub, evbus_event *job, void *user)
     if (--crash_at == 0)
         _exit(7);
     if (evbus_event_field(job, "broken"))
-        return 1; /* comes again, EVBUS_GROUP_RETRIES times, then as "job.dead" */
+        return -1; /* retried EVBUS_GROUP_RETRIES times, then published as "job.dead" */
     printf("done %s%s\n", evbus_event_data(job, NULL),
            evbus_event_attempt(job) > 1 ? " (another try)" : "");
     fflush(stdout);

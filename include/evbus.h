@@ -110,8 +110,9 @@ enum { EVBUS_LOG_ERROR = 1, EVBUS_LOG_WARNING = 2, EVBUS_LOG_INFO = 3, EVBUS_LOG
 /* Result of a group member's handler: the program has kept the event and will settle it later with
  * evbus_event_ack() or evbus_event_nack(). */
 enum { EVBUS_LATER = 1 };
-/* Handles an event. Returns 0 if it was handled; any other value counts as a failure. `sub` and
- * `event` are borrowed: call evbus_event_ref() to keep the event. */
+/* Handles an event. Returns 0 if it was handled, and a negative value if it failed. In a group, 1
+ * is EVBUS_LATER; other positive values are failures, so do not return the result of
+ * evbus_publish(). `sub` and `event` are borrowed: call evbus_event_ref() to keep the event. */
 typedef int (*evbus_event_fn)(evbus_sub *sub, evbus_event *event, void *user);
 /* Receives the report of an event, once, on the bus's loop. `outcome` is EVBUS_ACKED to
  * EVBUS_UNKNOWN, `error` the code behind it or 0, and `receivers` the number of connections to

@@ -350,7 +350,7 @@ START_TEST(work_queue)
     program_free(run(0, NULL, argv));
     ck_assert_int_eq(program_end(crashing), 7);
     struct program *two = start_worker(NULL);
-    program_expect_out(one, "given up {\"n\":4,\"broken\":true}: ");
+    program_expect_out(one, "given up {\"n\":4,\"broken\":true}: its handler failed");
     struct wait wait = wait_for(20000);
     while (server_command(server, "XLEN evbus:group:{0}:workers:evbus:events:job") != 0 &&
            wait_more(&wait))

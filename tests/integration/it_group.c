@@ -302,6 +302,44 @@ static int later(evbus_sub *sub, evbus_event *event, void *user)
     return EVBUS_LATER;
 }
 
+static int later_without_keeping(evbus_sub *sub, evbus_event *event, void *user)
+{
+    handle_count(sub, event, user);
+    return EVBUS_LATER;
+}
+
+static int later_but_settled(evbus_sub *sub, evbus_event *event, void *user)
+{
+    evbus_event_nack(event, 0);
+    return later_without_keeping(sub, event, user);
+}
+
+static void count_later_warnings(int level, const char *line, void *user)
+{
+    if (level == EVBUS_LOG_WARNING && strstr(line, "returned EVBUS_LATER"))
+        atomic_fetch_add((atomic_int *)user, 1);
+}
+
+START_TEST(later_without_keeping_is_logged_once)
+{
+    atomic_int calls = 0, warnings = 0;
+    begin("workers", "0");
+    evbus_set_log(bus, EVBUS_LOG_WARNING, count_later_warnings, &warnings);
+    evbus_sub *sub = member(bus, "group=g retries=2", later_but_settled, &calls);
+    publish_numbered(bus, "job", 0, 1);
+    expect_stat(bus, "group_dead", 1, SOON);
+    ck_assert_int_eq(atomic_load(&warnings), 0);
+    bus_unsubscribe(sub);
+
+    member(bus, "group=g retries=2", later_without_keeping, &calls);
+    publish_numbered(bus, "job", 0, 2);
+    expect_stat(bus, "group_dead", 2, SOON);
+    ck_assert_int_eq(atomic_load(&calls), 6);
+    ck_assert_int_eq(atomic_load(&warnings), 1);
+    end();
+}
+END_TEST
+
 /* For longer than others would wait for a dead member, and after the bus's end even. */
 START_TEST(answered_later)
 {
@@ -697,6 +735,8 @@ int main(int argc, char **argv)
     suite_add(suite, "pulled", pulled, 40);
     suite_add(suite, "pulled_and_answered_by_hand", pulled_and_answered_by_hand, 40);
     suite_add(suite, "dead_letters", dead_letters, 40);
+    suite_add(suite, "later_without_keeping_is_logged_once", later_without_keeping_is_logged_once,
+              40);
     suite_add(suite, "answered_later", answered_later, 40);
     TCase *back = tcase_create("gives_back");
     tcase_set_timeout(back, 120);

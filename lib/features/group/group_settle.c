@@ -237,6 +237,20 @@ void evb_group_fail(struct evb_group *group, struct evb_hold *hold, const evbus_
         retry_after(group, hold, last ? 0 : delay_of(group, hold));
 }
 
+/* The event was released without a result. Usually the handler meant its 1 as a failure. */
+static void warn_unsettled(const struct evb_group *group, struct evb_member *member)
+{
+    if (!member || member->sub->queue || member->warned_unsettled)
+        return;
+    member->warned_unsettled = true;
+    evb_log(&group->all->bus->log, EVBUS_LOG_WARNING,
+            "%s: a handler of group %s returned EVBUS_LATER (1), but its event was released "
+            "without being settled, and has failed. Return 0 for success and -1 for failure "
+            "(evbus_publish() is positive on success), or keep the event with evbus_event_ref() "
+            "until evbus_event_ack()",
+            group->type, member->group);
+}
+
 static void on_answer(struct evb_hold *hold)
 {
     struct evb_group *group = hold->group;
@@ -249,6 +263,8 @@ static void on_answer(struct evb_hold *hold)
         move(hold, &group->acks);
         break;
     case EVB_ANSWER_FAILED:
+        if (!hold->event)
+            warn_unsettled(group, hold->member);
         evb_group_fail(group, hold, hold->event);
         break;
     default:

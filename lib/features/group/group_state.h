@@ -54,6 +54,8 @@ struct evb_member { /* a subscription's side */
     bool yields;      /* it has returned jobs in this period */
     bool full;        /* there was no room for one: when it has answered another */
 
+    bool warned_unsettled; /* about EVBUS_LATER for an event that was then released */
+
     bool timed_out;  /* a job has, and none has ended since */
     bool sheds;      /* its unbegun jobs are about to be returned */
     atomic_int hung; /* any thread: handler calls that have timed out and still run */
