@@ -357,7 +357,7 @@ static int take_a_moment(evbus_sub *sub, evbus_event *event, void *user)
     return handle_count(sub, event, user);
 }
 
-/* Without history what has no room is dropped: a burst that is soon handled waits in Redis. */
+/* With or without a history, the default backlog holds a burst, however late the handler runs. */
 START_TEST(a_burst_is_not_dropped)
 {
     static const char *const history[] = {"no", "yes"};
@@ -375,9 +375,7 @@ START_TEST(a_burst_is_not_dropped)
             bus_publish(other, "t", NULL);
         ck_assert_int_eq(evbus_flush(other, suite_patience(SOON)), 0);
         expect_count(&taken, many, 3 * SOON);
-        printf("figure: a burst, history.enabled=%s: slow %lld times, %lld read again\n",
-               history[i], (long long)evbus_stat(bus, "slow"),
-               (long long)evbus_stat(bus, "replayed"));
+        ck_assert_int_eq(evbus_stat(bus, "slow"), 0);
         ck_assert_int_eq(evbus_stat(bus, "dropped"), 0);
         ck_assert_int_eq(evbus_stat(bus, "disconnects"), 0);
         bus_end(bus);

@@ -108,6 +108,22 @@ static const struct {
     uint64_t first;
 } bounds[] = {{EVB_FULL_DROP_OLDEST, 4}, {EVB_FULL_DROP_NEWEST, 0}};
 
+START_TEST(half_full_backlog_slows_reading)
+{
+    open_base();
+    evbus_sub *sub = bounded(EVB_DELIVER_LOOP, 6);
+    evb_loop_begin(&sub_loop);
+    for (uint64_t i = 1; i <= 4; i++) {
+        put(sub, i, EVB_FROM_REDIS);
+        ck_assert_int_eq(sub_loop.crowded, i > 3);
+    }
+    evb_loop_end(&sub_loop);
+    hand_over(sub);
+    end(sub);
+    close_base();
+}
+END_TEST
+
 START_TEST(bounded_and_counted)
 {
     open_base();
@@ -877,6 +893,7 @@ int main(void)
     tcase_add_test(tests, too_late_for_workers);
     tcase_add_test(tests, too_late_and_without_memory);
     tcase_add_test(tests, crowded_when_all_leave);
+    tcase_add_test(tests, half_full_backlog_slows_reading);
     tcase_add_test(tests, others_have_their_turn);
     tcase_add_loop_test(tests, when_idle, 0, 2);
     tcase_add_test(tests, side_by_side_again);
