@@ -5,7 +5,8 @@
 static int on_task(evbus_sub *sub, evbus_event *event, void *user)
 {
     (void)sub, (void)user;
-    return printf("%s %s\n", evbus_event_type(event), evbus_event_field(event, "id")) < 0;
+    printf("%s %s\n", evbus_event_type(event), evbus_event_field(event, "id"));
+    return 0;
 }
 
 int main(void)
