@@ -3,7 +3,7 @@ cmake_minimum_required(VERSION 3.18)
 project(evbus LANGUAGES C)
 
 find_package(PkgConfig REQUIRED)
-pkg_check_modules(EVBUS_NEEDS REQUIRED IMPORTED_TARGET hiredis>=1.1 libevent openssl)
+pkg_check_modules(EVBUS_NEEDS REQUIRED IMPORTED_TARGET hiredis>=0.14 libevent openssl)
 
 get_filename_component(top .. ABSOLUTE BASE_DIR ${CMAKE_CURRENT_SOURCE_DIR})
 file(STRINGS ${top}/include/evbus.h line REGEX "EVBUS_VERSION_NUMBER 0x")

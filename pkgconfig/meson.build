@@ -1,7 +1,7 @@
 # libevbus as a part of another Meson project; README.md beside this file shows how.
 top = meson.project_source_root()
 needs = [
-  dependency('hiredis', version: '>=1.1'),
+  dependency('hiredis', version: '>=0.14'),
   dependency('libevent'),
   dependency('openssl'),
   dependency('threads'),

@@ -8,7 +8,7 @@ Source0:        %{name}-%{version}.tar.gz
 
 BuildRequires:  gcc
 BuildRequires:  make
-BuildRequires:  pkgconfig(hiredis) >= 1.1
+BuildRequires:  pkgconfig(hiredis) >= 0.14
 BuildRequires:  pkgconfig(jansson)
 BuildRequires:  pkgconfig(libevent)
 BuildRequires:  pkgconfig(libwebsockets)
