@@ -12,6 +12,9 @@
  * COORDINATOR_HTTP_LISTEN=127.0.0.1:8090, a coordinator uses that Redis and answers /health, which
  * tells whether it leads, and /metrics. A gateway's variables begin with API_GATEWAY_.
  */
+#ifndef _GNU_SOURCE
+#define _GNU_SOURCE
+#endif
 #include <evbus.h>
 #include <errno.h>
 #include <fcntl.h>
