@@ -12,10 +12,14 @@ math(EXPR major 0x${CMAKE_MATCH_1})
 math(EXPR minor 0x${CMAKE_MATCH_2})
 math(EXPR patch 0x${CMAKE_MATCH_3})
 
+# The path of the library is not a pattern, whatever characters it has.
+string(REGEX REPLACE "[[*?]" "[\\0]" top_glob "${top}")
+
 # All of lib/ but testing/ is SRC of the Makefile: `make check-structure` compares them.
-file(GLOB_RECURSE sources CONFIGURE_DEPENDS ${top}/lib/*.c)
-list(FILTER sources EXCLUDE REGEX /lib/testing/)
-file(GLOB scripts CONFIGURE_DEPENDS ${top}/lib/redis/scripts/*)
+file(GLOB_RECURSE sources CONFIGURE_DEPENDS RELATIVE ${top} ${top_glob}/lib/*.c)
+list(FILTER sources EXCLUDE REGEX ^lib/testing/)
+list(TRANSFORM sources PREPEND ${top}/)
+file(GLOB scripts CONFIGURE_DEPENDS ${top_glob}/lib/redis/scripts/*)
 set(embedded ${CMAKE_CURRENT_BINARY_DIR}/scripts.c)
 add_custom_command(OUTPUT ${embedded} DEPENDS ${scripts} ${top}/lib/redis/conn/script.h WORKING_DIRECTORY ${top}
     COMMAND awk -f lib/redis/scripts/embed.awk lib/redis/conn/script.h > ${embedded} VERBATIM)
@@ -23,7 +27,7 @@ add_custom_command(OUTPUT ${embedded} DEPENDS ${scripts} ${top}/lib/redis/conn/s
 add_library(evbus STATIC ${sources} ${embedded})
 set_target_properties(evbus PROPERTIES C_STANDARD 11 C_VISIBILITY_PRESET hidden POSITION_INDEPENDENT_CODE ON)
 target_compile_definitions(evbus PRIVATE _GNU_SOURCE EVB_VERSION="${major}.${minor}.${patch}")
-target_compile_options(evbus PRIVATE "SHELL:-iquote '${top}/lib'" PUBLIC -pthread)
+target_compile_options(evbus PRIVATE -iquote${top}/lib PUBLIC -pthread)
 target_include_directories(evbus PUBLIC ${top}/include ${top}/examples/cpp)
 target_link_options(evbus PUBLIC -pthread)
 target_link_libraries(evbus PRIVATE PkgConfig::EVBUS_NEEDS)
