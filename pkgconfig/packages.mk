@@ -24,13 +24,21 @@ install-shared: shared install
 	$(INSTALL) -m 755 $(B)/shared/* $(call to,$(BINDIR))
 
 # ---- the release ----
-# git sorts the names and gives every file the commit's time.
 dist: $(PACKAGES)/$(DIST).tar.gz
 
+# git sorts the names and gives every file the commit's time. An unpacked archive is packed again as it stands, even if
+# it is inside the repository of another project. The top level is listed, so that no build results get in.
+DIST_TOP := .ci .clang-format .gitattributes .gitignore CHANGELOG.md COPYING Makefile README.md \
+	examples include lib man pkgconfig tests
 $(PACKAGES)/$(DIST).tar.gz: anew
-	@git diff --quiet HEAD || echo 'What is not committed is not in the archive.' >&2
 	@mkdir -p $(@D)
+ifneq ($(wildcard .git),)
+	@git diff --quiet HEAD || echo 'Uncommitted changes are not in the archive.' >&2
 	git -c tar.umask=0022 -c tar.tar.gz.command='gzip -cn' archive --prefix=$(DIST)/ -o $@ HEAD
+else
+	tar -I 'gzip -n' --sort=name --owner=root:0 --group=root:0 --mode=u+w,go=rX --transform='s,^,$(DIST)/,S' \
+		-cf $@ $(wildcard $(DIST_TOP))
+endif
 
 # Packages are built from the archive, by tools that have their own idea of flags. With LTO, ccache would give them
 # objects that name the folder where they were compiled first.
@@ -58,7 +66,7 @@ $(RELEASES:%=abicheck-%): abicheck-%: $(RB)/%/build/libevbus.so $(ABI_OF)
 	abidiff --no-added-syms --headers-dir1 $(RB)/$*/include --headers-dir2 include --drop-private-types $^
 
 # ---- tests ----
-check-packages check-packages-all: deb all abicheck
+check-packages check-packages-all: dist all abicheck
 	@$(BUILT_WITH) VERSION=$(VERSION) tests/packaging/packages.sh $(if $(filter %-all,$@),all)
 	@$(BUILT_WITH) tests/packaging/packages/subprojects.sh
 

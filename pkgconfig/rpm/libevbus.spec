@@ -16,27 +16,32 @@ BuildRequires:  pkgconfig(lua-5.1)
 BuildRequires:  pkgconfig(openssl) >= 3
 
 %description
-One call publishes an event, one call subscribes. Subscribers in the same
-process receive it at once, other processes through Redis. The library delivers
-locally whatever Redis does, keeps and sends what could not be sent, reads what
-it missed from a history in Redis, and announces what is lost.
+libevbus is an embeddable publish-subscribe library. It delivers events directly
+to subscribers in the same process, and through Redis to other processes.
+
+While Redis is unreachable, local delivery continues and outgoing events are
+buffered. After reconnecting, the library sends them, recovers missed events
+from a history in Redis, and reports any loss.
 
 %package devel
-Summary:        Headers, manual and examples of libevbus
+Summary:        Development files for libevbus
 Requires:       %{name}%{?_isa} = %{version}-%{release}
 Suggests:       pkgconfig(jansson)
 
 %description devel
-What it takes to build programs that use libevbus.
+This package contains the headers, manual pages and examples for developing
+programs that use libevbus, and a static library for testing them.
 
 %package -n evbus-tools
-Summary:        Event bus on the command line and on the web
+Summary:        Command-line tool and HTTP gateway for libevbus
 Requires:       %{name}%{?_isa} = %{version}-%{release}
 
 %description -n evbus-tools
-evbus publishes and shows events of the programs that use libevbus, looks after
-groups and dead letters, and finds out why a connection fails. evbus-gateway
-offers the bus by HTTP, WebSocket and Server-Sent Events, and has a dashboard.
+evbus publishes and subscribes to events from the command line, manages consumer
+groups and dead letters, and diagnoses connection problems.
+
+evbus-gateway exposes the bus over HTTP, WebSocket and Server-Sent Events, and
+serves a dashboard.
 
 %prep
 %setup -q
@@ -62,7 +67,7 @@ rm %{buildroot}%{_libdir}/libevbus.a
 %files devel
 %doc CHANGELOG.md
 %{_docdir}/%{name}-devel/examples
-%{_includedir}/evbus*.h
+%{_includedir}/evbus*
 %{_libdir}/libevbus.so
 %{_libdir}/libevbus-test.a
 %{_libdir}/pkgconfig/evbus*.pc

@@ -1,13 +1,17 @@
 #!/usr/bin/env bash
-# packages.sh [all]: whether the packages that `make deb` has made are good. With all also whether they are the same
-# when built again, and whether apt installs them into a new Debian of this machine's release, as root with debootstrap, and
-# the quick start and the packages for other languages work there. B is the build folder, VERSION the release's. Called by `make check-packages`.
+# packages.sh [all]: builds the Debian and RPM packages inside the archive of `make dist`, and tests them. With all, it
+# also checks that a build from a clone gives the same files, and installs the packages in a new Debian of this machine's
+# release (as root, with debootstrap), where the quick start and the bindings must work. Called by `make check-packages`,
+# which sets B, the build folder, and VERSION.
 set -u
 B=$(realpath "${B:-build}")
 . tests/harness/check.sh
 unset MAKEFLAGS MFLAGS MAKELEVEL MAKEOVERRIDES
 tmp=$(mktemp -d) || exit 1
 trap 'rm -rf "$tmp"' EXIT
+archive=$B/packages/libevbus-$VERSION.tar.gz
+release=$tmp/project/libevbus
+built=$release/build/packages
 
 one_version() { # wherever packagers want it written
     diff <(printf '%s\n' "$VERSION" "$VERSION" "$VERSION") <(
@@ -17,14 +21,47 @@ one_version() { # wherever packagers want it written
     )
 }
 
-works_unpacked() { # without root, and without what else the packages depend on
-    local package lib
-    for package in "$B"/packages/deb/*.deb; do
-        dpkg-deb -x "$package" "$tmp/root" || return
+# Inside the repository of another project, whose files must not be packed instead.
+unpack_archive() {
+    git init -q "$tmp/project" && mkdir "$release" && tar -xf "$archive" --strip-components=1 -C "$release"
+}
+
+contents() { tar -tvf "$1" | grep -v '/$' | tr -s ' ' | sort; }
+
+packs_itself() { # twice, because the second time there are build results
+    make -s -C "$release" dist && make -s -C "$release" dist && diff <(contents "$archive") <(contents "$built/${archive##*/}")
+}
+
+builds_deb() {
+    local package
+    make -C "$release" deb || return
+    for package in "$built"/deb/*.deb; do
+        dpkg-deb -x "$package" "$tmp/deb" || return
     done
-    lib=$(dirname "$tmp"/root/usr/lib/*/libevbus.so)
-    env PATH="$tmp/root/usr/bin:$PATH" LD_LIBRARY_PATH="$lib" PKG_CONFIG_LIBDIR="$lib/pkgconfig" \
-        PKG_CONFIG_SYSROOT_DIR="$tmp/root" tests/packaging/packages/quickstart.sh README.md
+}
+
+# Without optimization, which would take most of the time.
+builds_rpm() {
+    local package
+    mkdir "$tmp/home" "$tmp/rpm" && echo '%optflags -O0' >"$tmp/home/.rpmmacros" && HOME=$tmp/home make -C "$release" rpm || return
+    for package in "$built"/rpm/RPMS/*/*.rpm; do
+        rpm2archive - <"$package" | tar -xz -C "$tmp/rpm" || return
+    done
+}
+
+with_unpacked() { # with_unpacked ROOT COMMAND...: pkg-config finds only the files of the packages, unless PKG_CONFIG_PATH is set
+    local lib
+    lib=$(find "$1" -name libevbus.so -printf %h)
+    env PATH="$1/usr/bin:$PATH" LD_LIBRARY_PATH="$lib" PKG_CONFIG_LIBDIR="$lib/pkgconfig" PKG_CONFIG_SYSROOT_DIR="$1" "${@:2}"
+}
+
+quick_start() { with_unpacked "$1" tests/packaging/packages/quickstart.sh README.md; } # quick_start ROOT
+
+# They need the system's jansson and libevent.
+examples_compile() { # examples_compile ROOT
+    local path
+    path=$(find "$1" -name evbus.pc -printf %h):$(pkg-config --variable=pc_path pkg-config)
+    with_unpacked "$1" PKG_CONFIG_PATH="$path" tests/packaging/packages/examples.sh "$1"/usr/share/doc/libevbus-dev*/examples
 }
 
 watches_the_abi() { # a library without evbus_version() and evbus_version_number()
@@ -44,7 +81,8 @@ same_again() {
             CCACHE_DISABLE=1 SOURCE_DATE_EPOCH=0 make -s -j"$(pkgconfig/cpus.sh)" -C "$tmp/$clone" lib || return
     done
     cmp "$tmp"/{one,an/other}/build/libevbus.so && (umask 077 && make -C "$tmp/one" deb) || return
-    (cd "$B/packages" && sha256sum ./*.tar.gz deb/*.deb) | (cd "$tmp/one/build/packages" && sha256sum -c)
+    cmp "$archive" "$tmp/one/build/packages/${archive##*/}" &&
+        (cd "$built" && sha256sum deb/*.deb) | (cd "$tmp/one/build/packages" && sha256sum -c)
 }
 
 in_new_system() { # in_new_system COMMAND...: without the environment of this one, but with its certificates
@@ -59,7 +97,7 @@ works_installed() {
     mirror=$(apt-get indextargets --format '$(REPO_URI)' 'Created-By: Packages' 'Origin: Debian' 'Component: main' |
         grep -v '^cdrom:' | head -n 1)
     debootstrap --variant=minbase "$(. /etc/os-release && echo "$VERSION_CODENAME")" "$root" "$mirror" &&
-        mkdir "$root/packages" && cp README.md tests/packaging/packages/quickstart.sh "$B"/packages/deb/*.deb "$root/packages" &&
+        mkdir "$root/packages" && cp README.md tests/packaging/packages/quickstart.sh "$built"/deb/*.deb "$root/packages" &&
         printf '#!/bin/sh\nexit 101\n' >"$root/usr/sbin/policy-rc.d" && chmod +x "$root/usr/sbin/policy-rc.d" &&
         in_new_system sh -ec '
             cd /packages
@@ -76,8 +114,14 @@ speaks_languages() { # with what Debian has for them
 }
 
 check 'one version' one_version
-check 'lintian finds no errors' lintian --allow-root --fail-on error "$B"/packages/deb/*.changes
-check 'the quick start, with the packages unpacked' works_unpacked
+check 'the archive unpacks' unpack_archive
+check 'make dist inside the archive packs the same files' packs_itself
+for format in deb rpm; do
+    check "make $format inside the archive" "builds_$format"
+    check "$format: the quick start, with the packages unpacked" quick_start "$tmp/$format"
+    check "$format: the installed examples compile" examples_compile "$tmp/$format"
+done
+check 'lintian finds no errors' lintian --allow-root --fail-on error "$built"/deb/*.changes
 check 'make abicheck misses a function that is gone' watches_the_abi
 if [ "${1-}" = all ]; then
     check 'the same again, built elsewhere' same_again
