@@ -197,14 +197,16 @@ START_TEST(a_limit_counts_single_events)
     enum { LIMIT = 5 };
     open_two("yes");
     join(_i, recorder_handle, &seen);
-    ck_assert_int_eq(evbus_group_pause(to, groups[_i].pattern, "g", SOON), 1);
+    bus_end(to); /* without a member, the backlog only grows */
+    to = server_bus(server, NULL);
+    expect_connected(to, SOON);
     for (int round = 1; round <= 3; round++) {
         ck_assert_int_eq(evbus_group_limit(to, groups[_i].pattern, "g", round * LIMIT, SOON), 1);
         publish_jobs((round - 1) * LIMIT + 1, JOBS);
         ck_assert_int_eq(evbus_flush(from, suite_patience(SOON)), EVBUS_EFULL);
         ck_assert_int_eq(stream_expect_sound(server, NULL).last, round * LIMIT);
     }
-    ck_assert_int_eq(evbus_group_resume(to, groups[_i].pattern, "g", SOON), 1);
+    join(_i, recorder_handle, &seen);
     expect_all(3 * LIMIT);
     close_two();
 }
