@@ -18,9 +18,10 @@ enum { SOON = 15000 };
 static struct server *server;
 static evbus *bus, *other;
 
+/* group.reclaim is long: a takeover from a member that is only slow would duplicate an event. */
 static evbus *open_quick(const char *key, const char *value)
 {
-    return server_bus(server, "redis.ping.interval", "200ms", "group.reclaim", "1s",
+    return server_bus(server, "redis.ping.interval", "200ms", "group.reclaim", "1h",
                       "group.retry.delay", "20ms", "bus.mode", "hybrid", "reconnect.backoff.max",
                       "100ms", key, value, NULL);
 }
@@ -340,11 +341,23 @@ START_TEST(later_without_keeping_is_logged_once)
 }
 END_TEST
 
+/* No other member with group.reclaim=1s could take the event over now. */
+static bool is_renewed(void *unused)
+{
+    (void)unused;
+    char *idle = server_text(server, "XPENDING " STREAM " evbus IDLE 1000 - + 1");
+    bool renewed = !*idle;
+    free(idle);
+    return renewed;
+}
+
 /* For longer than others would wait for a dead member, and after the bus's end even. */
 START_TEST(answered_later)
 {
     atomic_int given = 0, elsewhere = 0;
-    begin("workers", "0");
+    server = server_start(NULL);
+    bus = open_quick("group.reclaim", "1s");
+    other = open_quick(NULL, NULL);
     evbus_sub *mine = member(bus, "group=g", later, &given);
     publish_numbered(bus, "job", 0, 1);
     expect_count(&given, 1, SOON);
@@ -352,6 +365,8 @@ START_TEST(answered_later)
     int64_t until_us = now_us() + 2500000;
     for (struct wait w = wait_for(SOON); now_us() < until_us && wait_more(&w);)
         ck_assert_int_eq(atomic_load(&elsewhere), 0);
+    ck_assert(until(is_renewed, NULL, SOON));
+    ck_assert_int_eq(atomic_load(&given), 1);
     ck_assert_int_eq(evbus_event_ack(kept), 0);
     expect_drained();
     evbus_event_unref(kept);

@@ -19,9 +19,10 @@ enum { SOON = 15000, CUSTOMERS = 10 };
 static struct server *server;
 static evbus *bus, *other;
 
+/* group.reclaim is long: a takeover from a member that is only slow would duplicate an event. */
 static evbus *open_quick(void)
 {
-    return server_bus(server, "redis.ping.interval", "200ms", "group.reclaim", "1s",
+    return server_bus(server, "redis.ping.interval", "200ms", "group.reclaim", "1h",
                       "group.retry.delay", "20ms", "bus.mode", "hybrid", "reconnect.backoff.max",
                       "100ms", "workers", "4", "history.max.events", "5000", NULL);
 }
