@@ -16,10 +16,11 @@ enum { SOON = 20000, EVENTS = 400, EVENTS_MOST = 1000 };
 static struct server *server;
 static evbus *one, *two;
 static struct recorder seen; /* by whichever handler */
+static const char *lease_ttl = "10m"; /* no claim lapses because the machine is busy */
 
 static evbus *open_bus(const char *name, const char *away)
 {
-    evbus *bus = server_bus(server, "bus.name", name, "workers", "2", "lease.ttl", "1s",
+    evbus *bus = server_bus(server, "bus.name", name, "workers", "2", "lease.ttl", lease_ttl,
                             "claim.away", away, "reconnect.backoff.max", "50ms", NULL);
     expect_connected(bus, SOON);
     return bus;
@@ -361,6 +362,7 @@ static int stay(evbus_sub *sub, evbus_event *event, void *user)
 START_TEST(long_handler)
 {
     atomic_int begun = 0;
+    lease_ttl = "1s";
     begin();
     atomic_store(&go_on, 0);
     claiming(one, "claim=c deliver=workers", stay, &begun);
@@ -536,6 +538,7 @@ END_TEST
 START_TEST(flushed)
 {
     atomic_int begun = 0;
+    lease_ttl = "1s";
     begin();
     atomic_store(&go_on, 0);
     claiming(one, "claim=c deliver=workers", stay, &begun);
@@ -630,6 +633,7 @@ static bool asks_again(void *sub) /* for what others have */
 START_TEST(late_and_full)
 {
     ck_assert_int_eq(evbus_set_allocator(malloc, wiping_resize, wiping_free), 0);
+    lease_ttl = "1s";
     begin();
     evbus_sub *sub = claiming(one, "claim=c deliver=workers key=all size=100 full=drop-oldest",
                               until_told, NULL);

@@ -3,6 +3,7 @@
 #include "harness/recorder.h"
 #include "harness/suite.h"
 #include "harness/until.h"
+#include <evbus_test.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -10,7 +11,9 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-enum { SOON = 20000 };
+enum { SOON = 20000, HOUR_MS = 3600 * 1000 };
+
+#define KEY "evbus:durable:{0}:d"
 
 static struct server *server;
 static evbus *from;
@@ -114,13 +117,19 @@ START_TEST(a_queue_goes_on)
 }
 END_TEST
 
+static bool is_given_back(void *unused)
+{
+    (void)unused;
+    return server_command(server, "HEXISTS " KEY " owner") == 0;
+}
+
 /* One holder: the second is told, and takes over when the first goes, or dies. */
 START_TEST(one_holder)
 {
     atomic_int first = 0, second = 0;
     begin();
-    evbus *one = server_bus(server, "lease.ttl", "1s", NULL);
-    evbus *two = server_bus(server, "lease.ttl", "1s", NULL);
+    evbus *one = server_bus(server, "lease.ttl", "1h", NULL);
+    evbus *two = server_bus(server, "lease.ttl", "1h", NULL);
     evbus_sub *a = bus_subscribe(one, "t.*", "durable=d", handle_count, &first);
     ck_assert_int_eq(evbus_sub_wait(a, SOON), 0);
     evbus_sub *b = bus_subscribe(two, "t.*", "durable=d", handle_count, &second);
@@ -133,6 +142,8 @@ START_TEST(one_holder)
     expect_count(&first, 100, SOON);
     bus_unsubscribe(a);
     publish_many(101, 200);
+    ck_assert(until(is_given_back, NULL, SOON));
+    ck_assert_int_ge(evbus_clock_advance(HOUR_MS + SOON, NULL, NULL), 0); /* it asks again */
     expect_count(&second, 100, SOON);
     ck_assert_int_eq(atomic_load(&first), 100);
     ck_assert_int_eq(atomic_load(&second), 100);
@@ -171,8 +182,11 @@ static int tell(evbus_sub *sub, evbus_event *event, void *user)
 
 static void read_on(int fd)
 {
-    evbus *bus = server_bus(server, "lease.ttl", "1s", NULL);
-    evbus_subscribe(bus, "t.*", "durable=d", tell, (void *)(intptr_t)fd);
+    evbus *bus = server_bus(server, "lease.ttl", "1h", NULL);
+    evbus_sub *sub = evbus_subscribe(bus, "t.*", "durable=d", tell, (void *)(intptr_t)fd);
+    /* Only now does Redis have a checkpoint to resume from. */
+    if (evbus_sub_wait(sub, suite_patience(SOON)) != 0 || write(fd, "c", 1) != 1)
+        _exit(1);
     for (;;)
         pause();
 }
@@ -187,20 +201,24 @@ START_TEST(killed)
     pid_t pid = fork();
     if (pid == 0)
         read_on(ends[1]);
+    close(ends[1]);
     recorder_init(&seen);
     from = open_bus("from");
-    struct wait wait = wait_for(SOON);
-    while (server_command(server, "EXISTS evbus:durable:{0}:d") != 1 && wait_more(&wait))
-        ;
+    ck_assert_int_eq(read(ends[0], &byte, 1), 1);
     publish_many(1, 500);
     for (int i = 0; i < 500; i++)
         ck_assert_int_eq(read(ends[0], &byte, 1), 1);
     kill(pid, SIGKILL);
     waitpid(pid, NULL, 0);
     publish_many(501, 1000);
-    evbus *bus = server_bus(server, "lease.ttl", "1s", NULL);
+    evbus *bus = server_bus(server, NULL);
     evbus_sub *sub = bus_subscribe(bus, "t.*", "durable=d", recorder_handle, &seen);
     ck_assert_int_eq(evbus_sub_wait(sub, SOON), EVBUS_EDENIED); /* the dead one's lease */
+    bus_unsubscribe(sub);
+    long long end_ms = now_wall_us() / 1000 + 200; /* the hour is nearly over */
+    ck_assert_int_eq(server_command(server, "HSET " KEY " until %lld", end_ms), 0);
+    bus_subscribe(bus, "t.*", "durable=d", recorder_handle, &seen);
+    struct wait wait = wait_for(SOON);
     while (!recorder_has(&seen, 0, 1000) && wait_more(&wait))
         ;
     for (int n = 1000; n > 0 && recorder_has(&seen, 0, n); n--)
@@ -213,7 +231,6 @@ START_TEST(killed)
     printf("figure: after kill -9 it goes on with event %d of 500 handled\n", first);
     bus_end(bus);
     close(ends[0]);
-    close(ends[1]);
     end();
 }
 END_TEST
