@@ -9,7 +9,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum { SOON = 15000, GAPS_MOST = 1000 };
+enum { SOON = 15000, GAPS_MOST = 1000, BACKLOG_EVENTS = 500, BACKLOG_PACE_US = 50000 };
 
 static void on_report(evbus_event *event, int outcome, int error, int64_t receivers, void *user)
 {
@@ -20,7 +20,16 @@ static void on_report(evbus_event *event, int outcome, int error, int64_t receiv
     record->reported_us = now_wall_us();
     record->outcome = outcome;
     record->reports++;
+    atomic_fetch_sub(&record->traffic->unreported, 1);
     atomic_fetch_add(&record->traffic->outcomes[outcome], 1);
+}
+
+/* At a fixed rate, the backlog would grow without bound on a machine that is too busy for it. */
+static int next_pace_us(const struct traffic *traffic)
+{
+    bool behind = evbus_mode(traffic->bus) == EVBUS_MODE_HYBRID &&
+                  atomic_load(&traffic->unreported) > BACKLOG_EVENTS;
+    return behind ? BACKLOG_PACE_US : traffic->pace_us;
 }
 
 static void *publish(void *user)
@@ -36,11 +45,12 @@ static void *publish(void *user)
         evbus_event *event = event_numbered(type, self->id, n, traffic->padding);
         int sent = evbus_publish_report(traffic->bus, event, 0, on_report, record);
         evbus_event_unref(event);
+        atomic_fetch_add(&traffic->unreported, sent > 0);
         if (sent > 0)
             atomic_store(&self->published, n);
         else
             n = (atomic_fetch_add(&traffic->refused, 1), n - 1); /* once more, by the same number */
-        nap_us(traffic->pace_us);
+        nap_us(next_pace_us(traffic));
     }
     return NULL;
 }
@@ -265,8 +275,10 @@ double talk_again(struct talk *talk, int64_t since_us)
     do {
         if (++talk->asked % 4 == first % 4) /* not at each look */
             publish_numbered(talk->bus, "talk.question", 0, talk->asked);
-        ck_assert_msg(wait_more(&wait), "no answer from the other process; here: %s",
-                      evbus_mode_name(evbus_mode(talk->bus)));
+        ck_assert_msg(wait_more(&wait),
+                      "no answer from the other process; here: %s, %lld events in the outbox",
+                      evbus_mode_name(evbus_mode(talk->bus)),
+                      (long long)evbus_stat(talk->bus, "outbox_events"));
     } while (atomic_load(&talk->answered) < first);
     return (double)(now_us() - since_us) / 1000.0;
 }

@@ -30,7 +30,7 @@ struct traffic {
     int64_t
         judged_from_us; /* losses of events that ended before are nobody's, for the peer was away from the start; 0: it was not */
     atomic_int stop;
-    atomic_int outcomes[TRAFFIC_OUTCOMES], refused;
+    atomic_int outcomes[TRAFFIC_OUTCOMES], refused, unreported;
     struct recorder here, loop;
     struct traffic_thread {
         struct traffic *traffic;
@@ -41,7 +41,8 @@ struct traffic {
     } threads[TRAFFIC_THREADS];
 };
 
-struct traffic *traffic_start(evbus *bus, int pace_us); /* types traffic.0 to traffic.3 */
+/* Types traffic.0 to traffic.3. The threads slow down while a connected bus has a backlog. */
+struct traffic *traffic_start(evbus *bus, int pace_us);
 void traffic_stop(struct traffic *traffic);
 /* After traffic_stop(): flushes, then ends the test unless every local event came once and in
  * order, every event has one report, the reports are what the counters say, and the outbox's
