@@ -9,6 +9,9 @@ int main(void)
     evbus_test *redis = evbus_test_start();
     evbus_config *config = evbus_config_new();
     evbus_config_set(config, "redis.url", evbus_test_url(redis));
+    /* Every timer fires as the clock advances, so fewer heartbeats make the test quicker. */
+    evbus_config_set(config, "redis.ping.interval", "10m");
+    evbus_config_set(config, "group.reclaim", "30m");
     evbus *shop = evbus_open(config);
     struct reminders *reminders = reminders_open(config);
     evbus_test_advance(redis, 0); /* until all are connected */
@@ -21,7 +24,7 @@ int main(void)
     evbus_test_advance(redis, 50 * MINUTE_MS);
     evbus_publish(shop, "basket.paid", "{\"basket\":\"ben\"}");
     assert(reminders_sent(reminders) == 0);
-    evbus_test_advance(redis, 10 * MINUTE_MS);
+    evbus_test_advance(redis, 11 * MINUTE_MS); /* the hour began when the buses had reconnected */
     assert(reminders_sent(reminders) == 1); /* anna, once */
 
     reminders_close(reminders);
