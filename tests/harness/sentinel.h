@@ -14,6 +14,12 @@ struct sentinels {
     char hosts[100]; /* for sentinel.hosts */
 };
 
+/* `lines` with which only sentinels_fail_over() starts a failover. Otherwise a master that is silent
+ * for half a second is replaced, which a busy machine can cause at any time. */
+#define SENTINELS_MANUAL                                                                           \
+    "sentinel down-after-milliseconds mymaster 600000\n"                                           \
+    "sentinel failover-timeout mymaster 600000\n"
+
 /* Returns when the Sentinels know each other and both replicas: a failover is possible. `lines`
  * (may be NULL) go into the configuration of the Sentinels. */
 void sentinels_start(struct sentinels *all, const char *lines);

@@ -293,7 +293,7 @@ START_TEST(through_a_failover)
     atomic_int result = 0;
     if (server_skip_in_cluster("it needs Sentinels"))
         return;
-    sentinels_start(&all, NULL);
+    sentinels_start(&all, SENTINELS_MANUAL);
     bus = bus_with("sentinel.hosts", all.hosts, "workers", "0", "redis.ping.interval", "500ms",
                    "redis.ping.timeout", "500ms", NULL);
     other = bus_with("sentinel.hosts", all.hosts, "redis.ping.interval", "500ms",
@@ -307,6 +307,7 @@ START_TEST(through_a_failover)
     atomic_store(&bad.good, 1);
     server_stop(all.data[0]);
     ck_assert_int_eq(evbus_dead_retry_async(other, letter, note_result, &result), 0);
+    sentinels_fail_over(&all);
     for (struct wait w = wait_for(2 * SOON); !atomic_load(&result) && wait_more(&w);)
         continue;
     ck_assert_int_eq(atomic_load(&result), 11);

@@ -40,7 +40,7 @@ static void begin(int which)
     if (topology == STANDALONE)
         server = server_start(NULL);
     else if (topology == SENTINEL)
-        sentinels_start(&sentinels, NULL);
+        sentinels_start(&sentinels, SENTINELS_MANUAL);
     else
         cluster_start(&cluster, 2, false);
     admin = open_bus();

@@ -380,7 +380,7 @@ START_TEST(failover)
     struct sentinels all;
     struct program *program[2];
     char *argv[] = {(char *)program_built("failover"), "100", NULL};
-    sentinels_start(&all, NULL);
+    sentinels_start(&all, SENTINELS_MANUAL);
     setenv("EVBUS_SENTINEL_HOSTS", all.hosts, 1);
     for (int i = 0; i < 2; i++)
         program[i] = program_start(NULL, argv);

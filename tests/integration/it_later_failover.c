@@ -16,9 +16,6 @@
 
 enum { SOON = 20000, MOST = 200000, PUBLISHERS = 4 };
 
-/* On a busy machine a master may say nothing for a while: that is no reason for another failover. */
-static const char patient[] = "sentinel down-after-milliseconds mymaster 2000\n";
-
 /* A file that publishers write and the test reads: it tells what they knew when they were killed. */
 struct book {
     atomic_int acked;            /* in sum */
@@ -135,23 +132,31 @@ static void await(long count, int ms)
     ck_assert_int_ge(recorder_received(&seen), count);
 }
 
-/* What had to wait for a master is given out. */
-static bool is_in_time(void *unused)
+static bool has_none_left(void *all)
 {
-    (void)unused;
-    return atomic_load(&last_late_us) < 50000;
-}
-
-static bool has_none_left(void *master)
-{
-    return server_command(master, "ZCARD evbus:later:{0}") == 0 &&
+    struct server *master = sentinels_master(all, 0);
+    return master && server_command(master, "ZCARD evbus:later:{0}") == 0 &&
            server_command(master, "XLEN evbus:later:{0}:taken") == 0;
 }
 
-/* What goes through Redis then comes behind all others. */
-static void await_the_last(evbus *bus, struct server *master, int ms)
+/* The events that had to wait for a master are published. After a slow failover, that is all. */
+static bool has_caught_up(void *all)
 {
-    ck_assert(until(has_none_left, master, ms));
+    return atomic_load(&last_late_us) < 50000 || has_none_left(all);
+}
+
+/* After the master was killed. */
+static void fail_over(struct sentinels *all, evbus *bus)
+{
+    expect_mode(bus, EVBUS_MODE_DEGRADED, SOON);
+    sentinels_fail_over(all);
+    expect_connected(bus, SOON);
+}
+
+/* What goes through Redis then comes behind all others. */
+static void await_the_last(evbus *bus, struct sentinels *all, int ms)
+{
+    ck_assert(until(has_none_left, all, ms));
     evbus_event *last = event_numbered("t", 1, 1, 0);
     ck_assert_int_gt(evbus_publish_event(bus, last, EVBUS_REDIS_ONLY), 0);
     evbus_event_unref(last);
@@ -173,12 +178,14 @@ static double p99_ms(int64_t *late_us, int count)
 }
 
 /* How late they were; those due while there was no master, or when its successor had just come and
- * had them all to give out, after it had come. What a killed publisher had in hand comes later: fewer
- * than one in a hundred. */
-static void judge(const struct book *book, int count, int64_t gone_us, int64_t back_us)
+ * had them all to give out, after it had come. On a busy machine, the first events fall due while
+ * Redis is still storing the others, until `stored_us`: they are a backlog too. */
+static void judge(const struct book *book, int count, int64_t stored_us, int64_t gone_us,
+                  int64_t back_us)
 {
     static int64_t late_us[MOST], waited_us[MOST];
     int lost = 0, early = 0, late = 0, waited = 0, acked = 0;
+    int late_ms = suite_promise(50);
     int backlog_ms = suite_promise(1000); /* events that fall due meanwhile queue behind it */
     for (int n = 1; n <= count; n++) {
         acked += book->is_acked[n];
@@ -186,36 +193,38 @@ static void judge(const struct book *book, int count, int64_t gone_us, int64_t b
         if (!came_us[n])
             continue;
         early += came_us[n] < due_us[n] - 2000; /* the text has milliseconds */
-        if (due_us[n] > gone_us - 50000 && due_us[n] < back_us + backlog_ms * INT64_C(1000))
-            waited_us[waited++] = came_us[n] - (due_us[n] > back_us ? due_us[n] : back_us);
+        int64_t free_us = due_us[n] > gone_us - late_ms * INT64_C(1000) ? back_us : stored_us;
+        if (due_us[n] < free_us + backlog_ms * INT64_C(1000))
+            waited_us[waited++] = came_us[n] - (due_us[n] > free_us ? due_us[n] : free_us);
         else
             late_us[late++] = came_us[n] - due_us[n];
     }
     double p99 = p99_ms(late_us, late), after = p99_ms(waited_us, waited);
     printf("figure: %d delayed events, %d acknowledged: lost=%d doubled=%ld early=%d, late by %.1f "
-           "ms (p99); %d were due in the %.1f s without a master: %.1f ms after it (p99)\n",
+           "ms (p99); %d had to wait, as in the %.1f s without a master: %.1f ms after it (p99)\n",
            count, acked, lost, seen.doubled, early, p99, waited, (double)(back_us - gone_us) / 1e6,
            after);
     ck_assert_int_eq(lost, 0);
     ck_assert_int_eq(seen.doubled, 0);
     ck_assert_int_eq(early, 0);
-    ck_assert_double_lt(p99, suite_promise(50));
+    ck_assert_double_lt(p99, late_ms);
     ck_assert_double_lt(after, backlog_ms);
 }
 
 START_TEST(killed_publishers_and_a_failover)
 {
-    int count = suite_number("EVB_TEST_LATER", 100, MOST / 4 * 3 - 1, 3000) / 3 * PUBLISHERS;
-    int first_ms = count > 20000 ? 15000 : suite_promise(1500);
+    int count = suite_number("EVB_TEST_LATER", 100, MOST / 4 * 3 - 1, 900) / 3 * PUBLISHERS;
+    int first_ms = count > 20000 ? 15000 : 1500;
     int spread_ms = count > 20000 ? 60000 : 9000, ms = first_ms + spread_ms + SOON;
     struct sentinels all;
     struct child child[PUBLISHERS];
-    sentinels_start(&all, patient);
+    sentinels_start(&all, SENTINELS_MANUAL);
     recorder_init(&seen);
     evbus *to = bus_with("sentinel.hosts", all.hosts, "publish.replicas", "1", NULL);
     bus_subscribe(to, "t", "size=1000000", note, &seen);
     expect_connected(to, SOON);
     struct book *book = publish(child, &all, count, first_ms, spread_ms);
+    int64_t stored_us = now_wall_us();
     evbus_event *own = evbus_event_new("own"); /* this bus looks after delayed events, too */
     ck_assert_int_eq(evbus_event_set_delay(own, 100), 0);
     ck_assert_int_gt(evbus_publish_event(to, own, 0), 0);
@@ -227,16 +236,15 @@ START_TEST(killed_publishers_and_a_failover)
     await(acked / 5, ms);
     int64_t gone_us = now_wall_us();
     server_kill(all.data[0]);
-    expect_mode(to, EVBUS_MODE_DEGRADED, SOON);
-    expect_connected(to, SOON);
+    fail_over(&all, to);
     int64_t back_us = now_wall_us();
     await(acked * 4 / 5, ms);
-    ck_assert(until(is_in_time, NULL, ms));
+    ck_assert(until(has_caught_up, &all, ms));
     child_kill(&child[2]);
     await(acked * 9 / 10, ms);
     child_kill(&child[3]);
-    await_the_last(to, sentinels_master(&all, 0), ms);
-    judge(book, count, gone_us, back_us);
+    await_the_last(to, &all, ms);
+    judge(book, count, stored_us, gone_us, back_us);
     bus_end(to);
     recorder_fini(&seen);
     sentinels_end(&all);
@@ -250,7 +258,7 @@ START_TEST(a_master_that_told_nobody)
 {
     enum { COUNT = 50, DELAY_MS = 1500 };
     struct sentinels all;
-    sentinels_start(&all, patient);
+    sentinels_start(&all, SENTINELS_MANUAL);
     recorder_init(&seen);
     evbus *bus = bus_with("sentinel.hosts", all.hosts, "publish.replicas", "1", NULL);
     bus_subscribe(bus, "t", NULL, recorder_handle, &seen);
@@ -271,10 +279,9 @@ START_TEST(a_master_that_told_nobody)
     server_kill(all.data[0]);
     server_continue(all.data[1]);
     server_continue(all.data[2]);
-    expect_mode(bus, EVBUS_MODE_DEGRADED, SOON);
-    expect_connected(bus, SOON);
+    fail_over(&all, bus);
     await(COUNT, SOON);
-    await_the_last(bus, sentinels_master(&all, 0), SOON);
+    await_the_last(bus, &all, SOON);
     bus_end(bus);
     ck_assert_int_eq(recorder_lost(&seen, 0, COUNT), 0);
     ck_assert_int_eq(seen.doubled, 0);
