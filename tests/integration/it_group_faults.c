@@ -13,8 +13,7 @@ enum { SOON = 20000, MEMBERS = 3 };
 
 #define STREAM "evbus:group:{0}:g:evbus:events:job"
 #define SETTINGS                                                                                   \
-    "redis.ping.interval=200ms group.reclaim=1s group.retry.delay=20ms "                           \
-    "workers=1 reconnect.backoff.max=200ms "
+    "redis.ping.interval=200ms group.retry.delay=20ms workers=1 reconnect.backoff.max=200ms "
 
 static struct server *server;
 static struct peer *peers[MEMBERS];
@@ -30,12 +29,17 @@ static evbus *open_quick(const char *key, const char *value)
 }
 
 /* `work job done`, or what else a peer's command for members is. */
-static struct peer *start_member(const char *what, const char *options)
+static struct peer *start_member_with(const char *settings, const char *what, const char *options)
 {
-    struct peer *peer = peer_start(server, SETTINGS);
+    struct peer *peer = peer_start(server, settings);
     peer_ask(peer, "%s group=g %s", what, options);
     peer_ask(peer, "waited %d", SOON);
     return peer;
+}
+
+static struct peer *start_member(const char *what, const char *options)
+{
+    return start_member_with(SETTINGS "group.reclaim=1s", what, options);
 }
 
 static void begin_with(const char *lines, const char *options)
@@ -347,13 +351,13 @@ static const struct {
     {"SCRIPT FLUSH", forget_scripts},
 };
 
-/* Nobody died: nothing is done twice. */
+/* Nobody died: nothing is done twice, and nothing waits for a takeover. */
 START_TEST(nothing_twice)
 {
     int rounds = suite_scaled(12);
     begin(NULL);
     for (int i = 0; i < MEMBERS; i++)
-        peers[i] = start_member("work job done", "");
+        peers[i] = start_member_with(SETTINGS "group.reclaim=1h", "work job done", "");
     for (int round = 0; round < rounds; round++) {
         publish(150);
         nap_us(30000);
