@@ -5,6 +5,7 @@
 #include "harness/stream.h"
 #include "harness/suite.h"
 #include "harness/until.h"
+#include <evbus_test.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -214,6 +215,36 @@ START_TEST(the_servers_clock_was_set_back)
 }
 END_TEST
 
+/* Until two heartbeats after it has read the history, a subscription ignores live events up to the
+ * position that it has read. Those of a new history can have such positions. */
+START_TEST(flush_soon_after_reading_future_positions)
+{
+    enum { BEAT_MS = 60000 };
+    static const char *const readers[] = {"from=all", "durable=d from=all", "leader=l from=all"};
+    bool beats_after_flush = _i / 3;
+    begin();
+    bus_end(to);
+    to = server_bus(server, "redis.ping.interval", "60s", "lease.ttl", "1h", NULL);
+    expect_connected(to, SOON);
+    publish(5, 0);
+    server_command(server, "HSET " STREAM_STATE " last %lld-5", wall_ms() + HOUR_MS);
+    publish(5, 0);
+    listen(readers[_i % 3]);
+    expect_all();
+    ck_assert_int_ge(server_command(server, "FLUSHALL"), 0);
+    if (beats_after_flush) {
+        ck_assert_int_ge(evbus_clock_advance(BEAT_MS, NULL, NULL), 0);
+        for (struct wait w = wait_for(SOON); server_command(server, "EXISTS " STREAM_STATE) != 1;)
+            ck_assert(wait_more(&w));
+    }
+    publish(10, 0);
+    ck_assert_int_ge(evbus_clock_advance(BEAT_MS, NULL, NULL), 0);
+    expect_all();
+    ck_assert_int_eq(seen.doubled, 0);
+    end();
+}
+END_TEST
+
 static void add_loop(Suite *suite, const char *name, const TTest *test, int count)
 {
     TCase *tcase = tcase_create(name);
@@ -230,5 +261,6 @@ int main(int argc, char **argv)
     add_loop(suite, "a_place_beyond_the_end", a_place_beyond_the_end, 2);
     add_loop(suite, "numbers_of_others", numbers_of_others, 10);
     add_loop(suite, "the_servers_clock_was_set_back", the_servers_clock_was_set_back, 5);
+    add_loop(suite, "flush_soon_after_reading", flush_soon_after_reading_future_positions, 6);
     return suite_run(suite, argc, argv);
 }
