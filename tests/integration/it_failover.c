@@ -89,6 +89,12 @@ static void let_be_acked(int events)
     expect_stat(from, "acked", evbus_stat(from, "acked") + events, SOON);
 }
 
+/* Redis may have stored earlier events long before their acknowledgements are counted. */
+static void let_new_ones_be_acked(int events)
+{
+    expect_stat(from, "acked", evbus_stat(from, "published_redis") + events, SOON);
+}
+
 static struct server *await_another(const struct server *old)
 {
     struct wait wait = wait_for(SOON);
@@ -165,7 +171,7 @@ START_TEST(what_the_replicas_lack)
     server_stop(all.data[1]);
     server_stop(all.data[2]);
     server_command(all.data[0], "CLIENT KILL TYPE replica");
-    let_be_acked(300);
+    let_new_ones_be_acked(300);
     server_kill(all.data[0]);
     hurry();
     server_continue(all.data[1]);
@@ -186,7 +192,7 @@ START_TEST(a_long_silence)
     server_stop(all.data[1]);
     server_stop(all.data[2]);
     server_command(all.data[0], "CLIENT KILL TYPE replica");
-    let_be_acked(300);
+    let_new_ones_be_acked(300);
     server_stop(all.data[0]);
     hurry();
     server_continue(all.data[1]);
@@ -206,7 +212,7 @@ START_TEST(a_break_before_it)
     server_stop(all.data[1]);
     server_stop(all.data[2]);
     server_command(all.data[0], "CLIENT KILL TYPE replica");
-    let_be_acked(300);
+    let_new_ones_be_acked(300);
     int64_t connects = evbus_stat(from, "connects");
     server_command(all.data[0], "CLIENT KILL TYPE normal");
     expect_stat(from, "connects", connects + 1, SOON);

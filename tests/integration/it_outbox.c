@@ -299,7 +299,7 @@ START_TEST(written_is_never_dropped)
 {
     server = server_start(NULL);
     bus = server_bus(server, "outbox.events", "100", "outbox.age", "100ms", "history.enabled",
-                     _i ? "no" : "yes", NULL);
+                     _i ? "no" : "yes", "redis.ping.timeout", "1h", NULL); /* it stays connected */
     expect_connected(bus, SOON);
     write_sixty();
     for (int n = 61; n <= 400; n++) {

@@ -268,7 +268,10 @@ START_TEST(secured)
     }
     evbus *wrong = bus_with("redis.url", cluster.url, "tls.ca.file", ca.cert, "redis.username",
                             "app", "redis.password", "CANARY", NULL);
-    ck_assert_int_eq(evbus_wait_connected(wrong, 1000), EVBUS_ETIMEDOUT);
+    struct wait wait = wait_for(SOON);
+    do
+        ck_assert_int_eq(evbus_wait_connected(wrong, 50), EVBUS_ETIMEDOUT);
+    while (!strstr(evbus_last_error(), "WRONGPASS") && wait_more(&wait));
     ck_assert_msg(strstr(evbus_last_error(), "WRONGPASS") && !strstr(evbus_last_error(), "CANARY"),
                   "%s", evbus_last_error());
     bus_end(wrong);
