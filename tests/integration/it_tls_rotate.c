@@ -55,6 +55,11 @@ static int server_reads_files(void)
                                of_server.cert, of_server.key, trust);
 }
 
+static void reload_server(void)
+{
+    ck_assert_msg(server_reads_files() == 0, "CONFIG SET: %s", server_error());
+}
+
 static void open_all(void)
 {
     char settings[700], url[64];
@@ -131,7 +136,7 @@ START_TEST(all_certificates)
 {
     open_all();
     trust_in(&old_ca, &new_ca);
-    ck_assert_int_eq(server_reads_files(), 0);
+    reload_server();
     cut();
 
     struct cert next = next_server(&new_ca);
@@ -139,7 +144,7 @@ START_TEST(all_certificates)
     ck_assert_int_eq(server_reads_files(), -1); /* its key is still the old one */
     cut();
     replace(of_server.key, next.key);
-    ck_assert_int_eq(server_reads_files(), 0);
+    reload_server();
     cut();
 
     next = cert_make("client.next", (struct cert_wish){.name = "c", .issuer = &new_ca});
@@ -151,7 +156,7 @@ START_TEST(all_certificates)
     cut();
 
     trust_in(&new_ca, NULL); /* whoever still used anything of the old one would stay outside */
-    ck_assert_int_eq(server_reads_files(), 0);
+    reload_server();
     cut();
     close_all(TRAFFIC_KEPT, "certificates rotated");
 }
@@ -165,13 +170,13 @@ START_TEST(wrong_for_a_while)
         struct cert next = next_server(&strange_ca);
         int64_t errors = evbus_stat(bus, "connect_errors");
         cert_replace(&of_server, &next);
-        ck_assert_int_eq(server_reads_files(), 0);
+        reload_server();
         kill_links();
         expect_stat(bus, "connect_errors", errors + 3, SOON);
         ck_assert_int_eq(evbus_mode(bus), EVBUS_MODE_DEGRADED);
         next = next_server(&old_ca);
         cert_replace(&of_server, &next);
-        ck_assert_int_eq(server_reads_files(), 0);
+        reload_server();
         talk_again(&talk, now_us());
     }
     close_all(TRAFFIC_KEPT, "wrong certificate for a while");
