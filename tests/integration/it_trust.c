@@ -245,6 +245,42 @@ START_TEST(flush_soon_after_reading_future_positions)
 }
 END_TEST
 
+static atomic_int blocked, released;
+
+static int block_loop(evbus_sub *sub, evbus_event *event, void *user)
+{
+    (void)sub, (void)event, (void)user;
+    atomic_store(&blocked, 1);
+    expect_count(&released, 1, SOON);
+    return 0;
+}
+
+/* It began at a time that the new history has yet to reach. */
+START_TEST(flush_after_starting_at_a_future_time)
+{
+    begin();
+    bus_end(to);
+    publish(5, 0);
+    server_command(server, "HSET " STREAM_STATE " last %lld-5", wall_ms() + HOUR_MS);
+    to = server_bus(server, "redis.ping.interval", "60s", "lease.ttl", "1h", NULL);
+    expect_connected(to, SOON);
+    ck_assert_int_ge(evbus_clock_advance(10, NULL, NULL), 0); /* beyond the last position */
+    listen("durable=d");
+    bus_subscribe(to, "block", "scope=local deliver=loop", block_loop, NULL);
+    evbus_event *block = evbus_event_new("block");
+    ck_assert_int_gt(evbus_publish_event(to, block, EVBUS_LOCAL_ONLY), 0);
+    evbus_event_unref(block);
+    expect_count(&blocked, 1, SOON);
+    server_command(server, "CLIENT KILL TYPE pubsub"); /* it has to read the next events */
+    ck_assert_int_ge(server_command(server, "FLUSHALL"), 0);
+    sent = 0;
+    publish(10, 0);
+    atomic_store(&released, 1);
+    expect_all();
+    end();
+}
+END_TEST
+
 static void add_loop(Suite *suite, const char *name, const TTest *test, int count)
 {
     TCase *tcase = tcase_create(name);
@@ -262,5 +298,6 @@ int main(int argc, char **argv)
     add_loop(suite, "numbers_of_others", numbers_of_others, 10);
     add_loop(suite, "the_servers_clock_was_set_back", the_servers_clock_was_set_back, 5);
     add_loop(suite, "flush_soon_after_reading", flush_soon_after_reading_future_positions, 6);
+    add_loop(suite, "flush_after_starting", flush_after_starting_at_a_future_time, 1);
     return suite_run(suite, argc, argv);
 }

@@ -355,9 +355,21 @@ static void read_on(struct evb_replay *replay)
     evb_reader_start(&replay->reader);
 }
 
+/* The start of a subscription from now can lie ahead of the server's clock: see made_ms(). A new
+ * history follows that clock. */
+static void rebase_origin(struct evb_replay *replay)
+{
+    struct evb_position *origin = &replay->progress.origin;
+    uint64_t ms = (uint64_t)evb_recovery_server_ms(recovery_of(replay), replay->sub->created_ms);
+    if (replay->from.kind == EVB_MOMENT_NOW && origin->n == 0 && origin->ms > ms)
+        origin->ms = ms;
+}
+
 static void on_lost(const struct evb_lost *lost, void *user)
 {
     struct evb_replay *replay = user;
+    if (lost->loss == EVB_LOSS_FLUSHED)
+        rebase_origin(replay);
     if (lost->loss == EVB_LOSS_FLUSHED || lost->loss == EVB_LOSS_ROLLED_BACK)
         evb_progress_roll_back(&replay->progress, lost->resume);
     else
