@@ -2,6 +2,7 @@
 #include "features/replay/progress.h"
 #include "base/alloc.h"
 #include "event/event.h"
+#include <string.h>
 
 struct publisher {
     struct evb_map_slot slot;
@@ -301,6 +302,12 @@ void evb_progress_roll_back(struct evb_progress *progress, struct evb_position a
     pthread_mutex_unlock(&progress->lock);
 }
 
+void evb_progress_limit_origin(struct evb_progress *progress, uint64_t server_ms)
+{
+    if (is_time(progress->origin) && progress->origin.ms > server_ms)
+        progress->origin.ms = server_ms;
+}
+
 /* The reader has found its position. */
 static void confirm(struct evb_progress *progress)
 {
@@ -325,6 +332,15 @@ void evb_progress_join(struct evb_progress *progress, struct evb_position end)
         evb_progress_skip(progress, newest(&progress->cursor));
     progress->joined = end;
     progress->state = EVB_PROGRESS_JOINED;
+}
+
+/* Facts from before it joined may be older than what it has read. */
+bool evb_progress_has_history_restarted(const struct evb_progress *progress,
+                                        const struct evb_stream_facts *facts)
+{
+    uint64_t first_ms = facts->length > 0 ? facts->first.ms : (uint64_t)facts->server_ms;
+    return facts->server_ms != progress->barrier_ms && first_ms <= progress->joined.ms &&
+           strcmp(facts->epoch, progress->cursor.epoch) != 0;
 }
 
 void evb_progress_follow_bus(struct evb_progress *progress)

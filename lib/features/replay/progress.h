@@ -65,6 +65,7 @@ struct evb_progress {
     struct evb_cursor cursor;   /* where reading continues; LIVE: `bus_cursor` applies instead */
     struct evb_position origin; /* where it started or last took over: nothing earlier is for it */
     struct evb_position joined; /* JOINED: it has read the history up to here */
+    int64_t barrier_ms;         /* JOINED: the server's time at the last barrier before that */
     struct evb_map publishers;  /* node -> its last delivered event; owned */
     struct evb_node by_age;     /* the same, least recent first */
     unsigned losses;            /* calls of evb_progress_expect_duplicates() */
@@ -103,10 +104,17 @@ void evb_progress_disconnect(struct evb_progress *progress);
 void evb_progress_fall_behind(struct evb_progress *progress, const evbus_event *event);
 /* The history has lost its end. Reading continues after `at`. */
 void evb_progress_roll_back(struct evb_progress *progress, struct evb_position at);
+/* If it started at a later time than this, it counts as started then. That time may have been ahead
+ * of the server's clock, which a new history follows. */
+void evb_progress_limit_origin(struct evb_progress *progress, uint64_t server_ms);
 /* Events that were delivered may come again, because Redis has lost them or they are reread. */
 void evb_progress_expect_duplicates(struct evb_progress *progress);
 /* It has read the history to its end, which is `end`. */
 void evb_progress_join(struct evb_progress *progress, struct evb_position end);
+/* JOINED: Redis was flushed, and its clock was set back since the last entry that was read. Live
+ * events of the new history then look as if they had been read. */
+bool evb_progress_has_history_restarted(const struct evb_progress *progress,
+                                        const struct evb_stream_facts *facts);
 /* JOINED: the bus has caught up with it. */
 void evb_progress_follow_bus(struct evb_progress *progress);
 

@@ -40,7 +40,6 @@ struct evb_replay {
         *bookmark;           /* of the subscription, owned by the first; NULL: not resumable */
     struct evb_last *latest; /* owned; fixed after init; NULL: it did not ask for from=last */
     unsigned proofs;         /* of the bus's recovery, when the subscription joined */
-    int64_t barrier_ms;      /* the server's time at the last barrier before it joined */
     unsigned gaps;           /* of the bus's recovery, as far as `progress` knows of them */
     _Atomic uint64_t
         read_ms; /* any thread: when the last event that it has read was kept; 0: none */
@@ -355,21 +354,12 @@ static void read_on(struct evb_replay *replay)
     evb_reader_start(&replay->reader);
 }
 
-/* The start of a subscription from now can lie ahead of the server's clock: see made_ms(). A new
- * history follows that clock. */
-static void rebase_origin(struct evb_replay *replay)
-{
-    struct evb_position *origin = &replay->progress.origin;
-    uint64_t ms = (uint64_t)evb_recovery_server_ms(recovery_of(replay), replay->sub->created_ms);
-    if (replay->from.kind == EVB_MOMENT_NOW && origin->n == 0 && origin->ms > ms)
-        origin->ms = ms;
-}
-
 static void on_lost(const struct evb_lost *lost, void *user)
 {
     struct evb_replay *replay = user;
-    if (lost->loss == EVB_LOSS_FLUSHED)
-        rebase_origin(replay);
+    int64_t created_ms = evb_recovery_server_ms(recovery_of(replay), replay->sub->created_ms);
+    if (lost->loss == EVB_LOSS_FLUSHED && replay->from.kind == EVB_MOMENT_NOW)
+        evb_progress_limit_origin(&replay->progress, (uint64_t)created_ms); /* see made_ms() */
     if (lost->loss == EVB_LOSS_FLUSHED || lost->loss == EVB_LOSS_ROLLED_BACK)
         evb_progress_roll_back(&replay->progress, lost->resume);
     else
@@ -447,7 +437,7 @@ static void on_live(void *user)
     struct evb_replay *replay = user;
     evb_progress_join(&replay->progress, replay->reader.at);
     replay->proofs = recovery_of(replay)->proofs;
-    replay->barrier_ms = replay->part->redis.stream.facts.server_ms;
+    replay->progress.barrier_ms = replay->part->redis.stream.facts.server_ms;
     replay->polls = replay->polls || is_starved(replay);
     notice_bus_gaps(replay);
     atomic_store(&replay->unread_ms, 0);
@@ -577,17 +567,6 @@ static void lack_history(struct evb_replay *replay)
     }
 }
 
-/* Redis was flushed, and its clock was set back since the subscription's last entry. Live events of
- * the new history then look as if they had been read. Before the next barrier, the bus may know
- * less than the subscription has read. */
-static bool has_history_restarted(const struct evb_replay *replay)
-{
-    const struct evb_stream_facts *facts = &replay->part->redis.stream.facts;
-    uint64_t first_ms = facts->length > 0 ? facts->first.ms : (uint64_t)facts->server_ms;
-    return facts->server_ms != replay->barrier_ms && first_ms <= replay->progress.joined.ms &&
-           strcmp(facts->epoch, replay->progress.cursor.epoch) != 0;
-}
-
 /* After two barriers, all that it has read has also reached the bus. One that polls reads when a
  * barrier shows more, and a last time when its channel is confirmed. */
 static void look_at_joined(struct evb_replay *replay)
@@ -597,7 +576,8 @@ static void look_at_joined(struct evb_replay *replay)
     if (!evb_stream_is_on(&redis->stream)) {
         replay->polls = false;
         evb_progress_follow_bus(&replay->progress);
-    } else if (notice_bus_gaps(replay) || has_history_restarted(replay) ||
+    } else if (notice_bus_gaps(replay) ||
+               evb_progress_has_history_restarted(&replay->progress, &redis->stream.facts) ||
                (replay->polls && (more || !is_starved(replay)))) {
         evb_progress_fall_behind(&replay->progress, NULL);
         read_on(replay);
