@@ -408,9 +408,11 @@ static int load_own(SSL_CTX *context, const struct evb_tls_settings *set)
         return 0;
     if (SSL_CTX_use_certificate_chain_file(context, set->cert_file) != 1)
         return file_fail("tls.cert.file", set->cert_file);
-    if (SSL_CTX_use_PrivateKey_file(context, set->key_file, SSL_FILETYPE_PEM) == 1)
+    /* Loading compares the key only with a certificate of the same algorithm. */
+    bool loaded = SSL_CTX_use_PrivateKey_file(context, set->key_file, SSL_FILETYPE_PEM) == 1;
+    if (loaded && SSL_CTX_check_private_key(context) == 1)
         return 0;
-    if (ERR_GET_REASON(ERR_peek_last_error()) == X509_R_KEY_VALUES_MISMATCH)
+    if (loaded || ERR_GET_REASON(ERR_peek_last_error()) == X509_R_KEY_VALUES_MISMATCH)
         return evb_fail(EVBUS_ETLS, "tls.key.file: %s is not the key of tls.cert.file %s",
                         set->key_file, set->cert_file);
     return file_fail("tls.key.file", set->key_file);

@@ -52,6 +52,7 @@ START_TEST(files_that_are_no_good)
 {
     struct cert one = cert_make("one", (struct cert_wish){.name = "one", .issuer = &ca});
     struct cert two = cert_make("two", (struct cert_wish){.name = "two", .issuer = &ca});
+    struct cert rsa = cert_make("rsa", (struct cert_wish){.name = "rsa", .rsa_bits = 2048});
     const struct {
         const char *ca_file, *ca_dir, *cert, *key, *says;
     } bad[] = {
@@ -62,6 +63,8 @@ START_TEST(files_that_are_no_good)
         {ca.cert, "", one.cert, "/no/key", "tls.key.file: /no/key: "},
         {ca.cert, "", one.cert, one.cert, "tls.key.file: "},
         {ca.cert, "", one.cert, two.key, "is not the key of tls.cert.file"},
+        {ca.cert, "", one.cert, rsa.key, "is not the key of tls.cert.file"},
+        {ca.cert, "", rsa.cert, one.key, "is not the key of tls.cert.file"},
     };
     for (size_t i = 0; i < EVB_COUNT(bad); i++) {
         struct evb_tls tls;
