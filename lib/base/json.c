@@ -386,6 +386,11 @@ bool evb_text_good(const char *text, size_t length, bool lines)
     return true;
 }
 
+size_t evb_text_step(const char *text)
+{
+    return (unsigned char)*text < 0x80 ? 1 : sequence_length(text, text + strnlen(text, 4));
+}
+
 void evb_text_tame(char *text)
 {
     char *end = text + strlen(text);

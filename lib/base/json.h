@@ -32,6 +32,8 @@ static inline const char *evb_json_space(const char *p, const char *end)
 }
 /* UTF-8 without NUL, and without control characters unless `lines`. */
 bool evb_text_good(const char *text, size_t length, bool lines);
+/* The length of the UTF-8 character at `text`, which is not at its end; 0: it is invalid. */
+size_t evb_text_step(const char *text);
 /* Makes foreign words fit for a line on a terminal: control characters, U+0080 to U+009F among
  * them, and bytes that are no UTF-8 become question marks. */
 void evb_text_tame(char *text);

@@ -4,13 +4,17 @@
 #include "base/alloc.h"
 #include "base/ascii.h"
 #include "base/err.h"
+#include "base/json.h"
 #include "bus/feature.h"
 #include "bus/subscribe.h"
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
-enum { NAME_MOST = 200 };
+enum {
+    NAME_MOST = 200,
+    LABEL_MOST = 5 * EVB_TYPE_MAX + 32 /* a name or pattern with every byte escaped */
+};
 
 /* Rows of one metric stand together. The value is that of evbus_stat(), in seconds if the name of
  * the statistic says us or ms. */
@@ -155,10 +159,19 @@ static void write_head(struct writer *writer, const char *metric, const char *ty
 void evb_metrics_label(char *out, size_t room, const char *name, const char *value)
 {
     size_t at = (size_t)snprintf(out, room, "%s=\"", name);
-    for (; *value && at + 4 < room; value++) {
-        if (*value == '"' || *value == '\\' || *value == '\n')
-            out[at++] = '\\';
-        out[at++] = *value == '\n' ? 'n' : *value;
+    while (*value) {
+        char text[8];
+        size_t step = evb_text_step(value);
+        if (step == 0)
+            snprintf(text, sizeof text, "\\\\x%02x", (unsigned char)*value);
+        else if (strchr("\"\\\n", *value))
+            snprintf(text, sizeof text, "\\%c", *value == '\n' ? 'n' : *value);
+        else
+            snprintf(text, sizeof text, "%.*s", (int)step, value);
+        if (at + strlen(text) + 2 > room)
+            break;
+        at = (size_t)(stpcpy(out + at, text) - out);
+        value += step ? step : 1;
     }
     snprintf(out + at, room - at, "\"");
 }
@@ -166,7 +179,7 @@ void evb_metrics_label(char *out, size_t room, const char *name, const char *val
 /* Of several buses with one name, all but the first have a number behind it. */
 static void write_bus(struct writer *writer, int at)
 {
-    char name[EVB_TYPE_MAX * 2], label[sizeof name * 2 + 8];
+    char name[EVB_TYPE_MAX * 2], label[LABEL_MOST];
     int same = 1;
     for (int i = 0; i < at; i++)
         same += strcmp(writer->buses[i]->source, writer->buses[at]->source) == 0;
@@ -238,9 +251,9 @@ static void write_cause(struct writer *writer, const struct by_cause *by, int bu
     if (value < 0)
         return;
     if (by->listed == GAPS)
-        snprintf(label, sizeof label, "cause=\"%s\"", evb_loss_name((enum evb_loss)cause));
+        evb_metrics_label(label, sizeof label, "cause", evb_loss_name((enum evb_loss)cause));
     else
-        snprintf(label, sizeof label, "reason=\"%s\"", cause ? evb_error_word(-cause) : "other");
+        evb_metrics_label(label, sizeof label, "reason", cause ? evb_error_word(-cause) : "other");
     write_sample(writer, by->metric, bus, label);
     write_value(&writer->out, "", value);
 }
@@ -276,7 +289,7 @@ static void write_identity(struct writer *writer)
 {
     char label[80];
     write_head(writer, "build_info", "gauge", "The library's version");
-    snprintf(label, sizeof label, "version=\"%s\"", evbus_version());
+    evb_metrics_label(label, sizeof label, "version", evbus_version());
     for (int k = 0; k < writer->count; k++) {
         write_sample(writer, "build_info", k, label);
         evb_buf_text(&writer->out, "1\n");
@@ -284,7 +297,7 @@ static void write_identity(struct writer *writer)
     write_head(writer, "mode", "gauge", "1 for the mode that the bus is in");
     for (int k = 0; k < writer->count; k++)
         for (int mode = EVBUS_MODE_CLOSED; mode <= EVBUS_MODE_DEGRADED; mode++) {
-            snprintf(label, sizeof label, "mode=\"%s\"", evbus_mode_name(mode));
+            evb_metrics_label(label, sizeof label, "mode", evbus_mode_name(mode));
             write_sample(writer, "mode", k, label);
             evb_buf_printf(&writer->out, "%d\n", atomic_load(&writer->buses[k]->mode) == mode);
         }
@@ -292,7 +305,7 @@ static void write_identity(struct writer *writer)
 
 static void write_labelled(struct writer *writer, const struct evb_labelled *of, int bus)
 {
-    char label[NAME_MOST * 2];
+    char label[2 * LABEL_MOST];
     size_t count;
     struct evb_buf before; /* the labels, each in braces */
     evbus_sub **subs =

@@ -6,7 +6,8 @@
 /* metrics.*: 0, or EVBUS_EINVAL with a sentence. */
 int evb_metrics_check(const evbus_config *config);
 
-/* name="value", as a label has it: cut if there is no room. */
+/* Writes name="value", escaped for Prometheus. A byte that is not UTF-8 becomes the text \xNN. If
+ * there is no room, the value is cut between characters. */
 void evb_metrics_label(char *out, size_t room, const char *name, const char *value);
 
 #endif

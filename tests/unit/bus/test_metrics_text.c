@@ -1,5 +1,6 @@
 /* test_metrics_text.c - the text for Prometheus: each value once, under the names of the settings. */
 #include "bus/bus.h"
+#include "bus/metrics_text.h"
 #include "fixtures/unit.h"
 #include <stdio.h>
 
@@ -331,6 +332,17 @@ START_TEST(bad_settings)
 }
 END_TEST
 
+/* A parser rejects the whole text for one byte that is not UTF-8. */
+START_TEST(labels_are_valid_utf8)
+{
+    char label[16];
+    evb_metrics_label(label, sizeof label, "a", "\xe9\"\xc3\xa9");
+    ck_assert_str_eq(label, "a=\"\\\\xe9\\\"\xc3\xa9\"");
+    evb_metrics_label(label, sizeof label, "a", "123456789\xf0\x9f\x98\x80");
+    ck_assert_str_eq(label, "a=\"123456789\"");
+}
+END_TEST
+
 int main(void)
 {
     Suite *suite = suite_create("metrics text");
@@ -341,6 +353,7 @@ int main(void)
     tcase_add_test(tests, subscriptions_by_scope);
     tcase_add_test(tests, slow_subscriptions);
     tcase_add_test(tests, several_buses);
+    tcase_add_test(tests, labels_are_valid_utf8);
     tcase_add_test(tests, other_names);
     tcase_add_test(tests, an_alias_replaces_a_metric_of_its_name);
     tcase_add_test(tests, accepted_events_count_once);
