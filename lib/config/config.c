@@ -411,6 +411,25 @@ static const struct {
               {EVB_CFG_CLUSTER_NODES, EVB_CFG_SENTINEL_HOSTS},
               {EVB_CFG_REDIS_PASSWORD_FILE, EVB_CFG_REDIS_PASSWORD}};
 
+static bool is_fallback(const evbus_config *config, enum evb_cfg id)
+{
+    return config->values[id].rank / 2 == EVB_LAYER_FALLBACK;
+}
+
+static bool counts(const evbus_config *config, enum evb_cfg id);
+
+/* A fallback must not change or contradict a server that another source describes. */
+static bool is_unused_fallback(const evbus_config *config, enum evb_cfg id)
+{
+    if (!is_fallback(config, id))
+        return false;
+    if (id == EVB_CFG_SENTINEL_HOSTS)
+        return config->values[EVB_CFG_REDIS_PORT].given;
+    if (id == EVB_CFG_SENTINEL_MASTER)
+        return !counts(config, EVB_CFG_SENTINEL_HOSTS);
+    return config->values[EVB_CFG_REDIS_URL].given || counts(config, EVB_CFG_REDIS_PATH);
+}
+
 static bool counts(const evbus_config *config, enum evb_cfg id)
 {
     for (size_t i = 0; i < EVB_COUNT(rivals); i++) {
@@ -418,7 +437,7 @@ static bool counts(const evbus_config *config, enum evb_cfg id)
         if (rivals[i].id == id && other->given && other->rank > config->values[id].rank)
             return false;
     }
-    return config->values[id].given;
+    return config->values[id].given && !is_unused_fallback(config, id);
 }
 
 /* For redis.port: the value of redis.host, if the port is taken from there. Otherwise NULL. */
@@ -448,7 +467,8 @@ static int64_t mode_resolve(const evbus_config *config)
     for (int i = 0; i < EVB_CFG_COUNT; i++)
         if ((strncmp(keys[i], "redis.", 6) == 0 || strncmp(keys[i], "sentinel.", 9) == 0 ||
              i == EVB_CFG_CLUSTER_NODES) &&
-            !is_ignored((enum evb_cfg)i) && config->values[i].given)
+            !is_ignored((enum evb_cfg)i) && config->values[i].given &&
+            !is_unused_fallback(config, (enum evb_cfg)i))
             return EVB_MODE_HYBRID;
     return EVB_MODE_LOCAL;
 }
@@ -519,6 +539,8 @@ int64_t evb_config_number(const evbus_config *config, enum evb_cfg id)
 {
     if (host_with_port(config, id))
         return host_with_port(config, id)->implied.port;
+    if (is_unused_fallback(config, id))
+        return default_number(id);
     return id == EVB_CFG_BUS_MODE ? mode_resolve(config) : config->values[id].number;
 }
 
@@ -561,6 +583,18 @@ static const char *verify_warning(const evbus_config *config)
            "tls.ca.file for a private CA, or set tls.verify to ca or none";
 }
 
+/* Sentinels that a higher source has replaced on purpose are no mistake. */
+static const char *master_warning(const evbus_config *config)
+{
+    bool hosts = is_fallback(config, EVB_CFG_SENTINEL_HOSTS)
+                     ? counts(config, EVB_CFG_SENTINEL_HOSTS)
+                     : config->values[EVB_CFG_SENTINEL_HOSTS].given;
+    if (hosts || !config->values[EVB_CFG_SENTINEL_MASTER].given || evb_config_is_local(config))
+        return NULL;
+    return "sentinel.master is set, but no Sentinel is used, so the bus cannot follow a failover: "
+           "set sentinel.hosts (REDIS_SENTINELS)";
+}
+
 const char *evb_config_warning(const evbus_config *config, enum evb_cfg_warning which)
 {
     /* With channels of its own, a system is meant to be apart from others on this Redis. */
@@ -569,6 +603,8 @@ const char *evb_config_warning(const evbus_config *config, enum evb_cfg_warning 
                   !format_default(config, EVB_CFG_KEY_PREFIX) && evb_config_wants_redis(config);
     if (which == EVB_WARNING_VERIFY)
         return verify_warning(config);
+    if (which == EVB_WARNING_MASTER)
+        return master_warning(config);
     if (which != EVB_WARNING_SHARED)
         return config->warnings[which];
     return parted ? "channel.prefix without key.prefix: the history, groups and leaders are shared "
@@ -715,6 +751,8 @@ static const char *config_origin(const evbus_config *config, enum evb_cfg id)
     const struct value *host = host_with_port(config, id);
     const char *origin = host ? host->origin : config->values[id].origin;
 
+    if (is_fallback(config, id) && !counts(config, id))
+        return "default";
     return origin ? origin : format_default(config, id) ? "wire.format" : "default";
 }
 
@@ -876,7 +914,7 @@ static int port_check(const evbus_config *config)
 static int sentinel_check(const evbus_config *config)
 {
     for (int i = EVB_CFG_SENTINEL_HOSTS + 1; i <= EVB_CFG_SENTINEL_TLS; i++)
-        if (config->values[i].given && !config->values[EVB_CFG_SENTINEL_HOSTS].rank)
+        if (counts(config, (enum evb_cfg)i) && !config->values[EVB_CFG_SENTINEL_HOSTS].rank)
             return evb_fail(EVBUS_EINVAL,
                             "%s is set (%s), but sentinel.hosts is not: name the Sentinels there",
                             evbus_config_key(i), config_origin(config, (enum evb_cfg)i));

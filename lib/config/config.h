@@ -58,6 +58,7 @@ enum evb_cfg_warning {
     EVB_WARNING_SHARED,  /* keys that others' buses may use as well */
     EVB_WARNING_FOREIGN, /* unprefixed variables whose values cannot be used */
     EVB_WARNING_VERIFY,  /* the URL asks for less verification than there is */
+    EVB_WARNING_MASTER,  /* a master name without Sentinels */
     EVB_WARNING_COUNT
 };
 const char *evb_config_warning(const evbus_config *config,
@@ -67,7 +68,8 @@ const char *evb_config_warning(const evbus_config *config,
 
 /* from low to high; what a higher layer has said stays */
 enum evb_cfg_layer {
-    EVB_LAYER_FILE = 1,
+    EVB_LAYER_FALLBACK = 1, /* variables that count only where no other source decides */
+    EVB_LAYER_FILE,
     EVB_LAYER_ALIAS,
     EVB_LAYER_PREFIX,
     EVB_LAYER_ENV,

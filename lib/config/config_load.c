@@ -142,6 +142,32 @@ static int env_load(evbus_config *draft, const struct env_layer *layer, struct e
     return 0;
 }
 
+/* Programs written for earlier releases may have these in their environment for another client, so
+ * they rank below all other sources, and an unusable one is only a warning. */
+static int fallbacks_load(evbus_config *draft, const char *prefix, struct evb_buf *foreign)
+{
+    static const struct {
+        enum evb_cfg id;
+        const char *alias;
+    } fallbacks[] = {{EVB_CFG_SENTINEL_HOSTS, "REDIS_SENTINEL_HOSTS"},
+                     {EVB_CFG_SENTINEL_MASTER, "REDIS_SENTINEL_MASTER_NAME"},
+                     {EVB_CFG_TLS_ENABLED, "REDIS_TLS_ENABLED"}};
+
+    for (size_t i = 0; i < EVB_COUNT(fallbacks); i++) {
+        char name[NAME_ROOM];
+        const char *alias = fallbacks[i].alias;
+        const char *value = env_by_alias(fallbacks[i].id, prefix, &alias, name);
+        struct evb_cfg_source source = {EVB_LAYER_FALLBACK, name, name};
+        int error = value ? evb_config_assign(draft, fallbacks[i].id, &source, value) : 0;
+
+        if (error == EVBUS_EINVAL)
+            foreign_add(foreign);
+        else if (error)
+            return error;
+    }
+    return 0;
+}
+
 /* ---- variables of EVBUS_ that are no settings ---- */
 
 /* The setting for which other software has this name; -1: none. */
@@ -294,6 +320,10 @@ static int load_env(evbus_config *config, const char *prefix)
     for (size_t i = 0; i < EVB_COUNT(layers) && !error; i++)
         if (layers[i].prefix)
             error = env_load(draft, &layers[i], &foreign);
+    if (!error)
+        error = fallbacks_load(draft, "", &foreign);
+    if (!error && prefix)
+        error = fallbacks_load(draft, prefix, &foreign);
     evb_config_warn(draft, EVB_WARNING_FOREIGN, foreign.data);
     if (!error && foreign.failed)
         error = evb_fail_memory();

@@ -142,9 +142,55 @@ static const struct {
     {"REDIS_HOST=\"my_redis-1.example.\" |REDIS_PORT='7'",
      "redis.host=my_redis-1.example. redis.port=7"},
     {"REDIS_SENTINELS=\"a:1,b\"", "sentinel.hosts=a:1,b"},
+    {"REDIS_SENTINEL_HOSTS=a,b|REDIS_SENTINEL_MASTER=m", "sentinel.hosts=a,b sentinel.master=m"},
+    {"REDIS_SENTINEL_HOSTS=a|REDIS_SENTINEL_MASTER_NAME=m", "bus.mode=hybrid sentinel.master=m"},
+    {"REDIS_HOST=h|REDIS_TLS_ENABLED=true", "tls.enabled=true"},
+    /* These three never override another variable, and never cause an error. */
+    {"REDIS_SENTINEL_HOSTS=a|REDIS_SENTINELS=b", "sentinel.hosts=b"},
+    {"REDIS_SENTINEL_HOSTS=a|REDIS_HOST=h", "sentinel.hosts= redis.host=h"},
+    {"REDIS_SENTINEL_HOSTS=a|REDIS_PORT=7", "sentinel.hosts= redis.port=7"},
+    {"REDIS_SENTINEL_HOSTS=a|REDIS_URL=redis://h", "sentinel.hosts= redis.host=h"},
+    {"REDIS_SENTINEL_HOSTS=a|REDIS_CLUSTER_NODES=n", "sentinel.hosts= cluster.nodes=n"},
+    {"REDIS_SENTINEL_HOSTS=[\"a\"]|REDIS_TLS_ENABLED=maybe", "bus.mode=local-only"},
+    {"REDIS_SENTINELS=a|REDIS_SENTINEL_MASTER=m|REDIS_SENTINEL_MASTER_NAME=n", "sentinel.master=m"},
+    {"REDIS_SENTINEL_MASTER_NAME=m", "bus.mode=local-only"},
+    {"REDIS_SENTINEL_MASTER_NAME=m|REDIS_HOST=h", "redis.host=h"},
+    {"REDIS_TLS_ENABLED=false|REDIS_URL=rediss://h", "tls.enabled=yes"},
+    {"REDIS_TLS_ENABLED=true|REDIS_URL=redis://h", "tls.enabled=no"},
+    {"REDIS_TLS_ENABLED=true|REDIS_TLS=no", "tls.enabled=no"},
+    {"REDIS_TLS_ENABLED=true|EVBUS_REDIS_PATH=/s", "tls.enabled=no"},
     {"REDIS_HOST=h|REDIS_PASSWORD=\"pw\"", "redis.password=\"pw\""},
     {"REDIS_HOST=a,b|REDIS_ENABLED=false", "bus.mode=local-only"},
 };
+
+static const struct {
+    const char *variables;
+    int warnings;
+} masters[] = {
+    {"REDIS_SENTINEL_MASTER=m", 1},
+    {"REDIS_SENTINEL_MASTER=m|REDIS_URL=redis://h", 1},
+    {"REDIS_SENTINEL_MASTER_NAME=m", 1},
+    {"REDIS_SENTINEL_MASTER_NAME=m|REDIS_SENTINEL_HOSTS=a|REDIS_HOST=h", 1},
+    {"REDIS_SENTINEL_MASTER_NAME=m|REDIS_SENTINEL_HOSTS=a", 0},
+    {"REDIS_SENTINEL_MASTER=m|REDIS_SENTINELS=a|EVBUS_REDIS_HOST=h", 0},
+    {"REDIS_SENTINEL_MASTER=m|REDIS_ENABLED=false", 0},
+};
+
+START_TEST(master_name_without_sentinels_is_a_warning)
+{
+    (void)load(masters[_i].variables, NULL);
+    ck_assert_int_eq(count_in_dump("no Sentinel is used"), masters[_i].warnings);
+}
+END_TEST
+
+START_TEST(url_set_later_overrides_tls_fallback)
+{
+    ck_assert_int_eq(load("APP_REDIS_TLS_ENABLED=yes|REDIS_TLS_ENABLED=no", "APP_"), 0);
+    ck_assert_int_eq(evb_config_number(config, EVB_CFG_TLS_ENABLED), 1);
+    ck_assert_int_eq(evbus_config_set(config, "redis.url", "redis://h"), 0);
+    ck_assert_int_eq(evb_config_number(config, EVB_CFG_TLS_ENABLED), 0);
+}
+END_TEST
 
 START_TEST(address_is_understood)
 {
@@ -252,6 +298,9 @@ int main(int argc, char **argv)
                         2 * (int)EVB_COUNT(foreign));
     tcase_add_test(tests, default_bus_opens_and_logs_the_warning);
     tcase_add_loop_test(tests, address_is_understood, 0, (int)EVB_COUNT(good));
+    tcase_add_loop_test(tests, master_name_without_sentinels_is_a_warning, 0,
+                        (int)EVB_COUNT(masters));
+    tcase_add_test(tests, url_set_later_overrides_tls_fallback);
     tcase_add_loop_test(tests, url_cannot_turn_verification_off, 0, (int)EVB_COUNT(weaker));
     tcase_add_loop_test(tests, bad_input_is_refused_without_showing_a_password, 0,
                         (int)EVB_COUNT(bad));
