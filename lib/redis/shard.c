@@ -512,6 +512,9 @@ static bool on_call(struct evb_redis *redis, const struct evb_reply *reply)
     } else {
         known = evb_answer_call(&redis->outbox, reply, &keep);
         evb_stream_appended(&redis->stream);
+        for (size_t i = 0; reply->kind == EVB_REPLY_ARRAY && i < reply->count; i++)
+            if (reply->item[i]->kind == EVB_REPLY_STRING)
+                evb_shard_note_barred(redis, reply->item[i]->text);
         if (keep) {
             evb_stream_note_unstored(&redis->stream, redis->stream.facts.asked_ms);
             evb_stream_lacks(&redis->stream, keep);
@@ -741,7 +744,7 @@ static void link_up(struct evb_link *link, void *user)
         redis->subscriber.stage != EVB_LINK_UP)
         return;
     evb_pair_enter(redis, EVB_REDIS_HANDSHAKE, "connected");
-    redis->asked_missing = false;
+    redis->asked_missing = redis->asked_barred = false;
     redis->cluster = EVB_CLUSTER_NONE;
     redis->master[0] = '\0';
     atomic_store(&redis->several, false);

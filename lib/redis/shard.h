@@ -126,6 +126,8 @@ struct evb_redis {
     bool asks_mark;      /* see evb_shard_restore() */
     char served[EVB_HOST_ROOM + 10]; /* the address of the last server that was ready; "": none */
     bool asked_missing;              /* on this connection, which commands scripts do not find */
+    bool asked_barred;               /* likewise, which ones they may not call */
+    size_t barred_replies;           /* to that so far */
     bool waits;                      /* a WAIT is in flight, or `wait_pause` runs */
     bool replicas_missing;           /* there were not enough of them */
     struct evb_node replica_waits;   /* of this connection */
@@ -185,6 +187,8 @@ bool evb_shard_counts_all(const struct evb_redis *redis);
 /* shard_server.c: what it learns of its server. The first is false until that is known. */
 bool evb_shard_restore(struct evb_redis *redis); /* what it lacks goes again */
 void evb_shard_note_error(struct evb_redis *redis, char *error);
+/* If `text` from a script says that a command is not allowed there, finds and logs its name. */
+void evb_shard_note_barred(struct evb_redis *redis, const char *text);
 void evb_shard_note_refusal(struct evb_redis *redis, const char *error, const char *command);
 int64_t evb_shard_hold_ms(const struct evb_redis *redis); /* see evb_stream.hold_ms */
 void evb_shard_probe(struct evb_redis *redis); /* with each heartbeat: has a refusal ended? */

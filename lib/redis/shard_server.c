@@ -65,6 +65,72 @@ static void on_missing(const struct evb_reply *reply, void *user)
     }
 }
 
+/* Redis checks the number of arguments first, so each command needs a valid form. K is an unused
+ * key; the last two remove what HSET and HSETNX have written. */
+static const char *const script_commands[] = {"TIME",
+                                              "GET K",
+                                              "SET K - XX",
+                                              "PTTL K",
+                                              "HGET K -",
+                                              "HMGET K -",
+                                              "HDEL K -",
+                                              "HSCAN K 0",
+                                              "XADD K NOMKSTREAM * - -",
+                                              "XLEN K",
+                                              "XRANGE K - +",
+                                              "XREVRANGE K + -",
+                                              "XTRIM K MAXLEN 1",
+                                              "XINFO STREAM K",
+                                              "XREADGROUP GROUP - - STREAMS K >",
+                                              "XACK K - 0-1",
+                                              "XDEL K 0-1",
+                                              "XCLAIM K - - 0 0-1",
+                                              "XPENDING K -",
+                                              "XGROUP CREATE K - 0",
+                                              "MEMORY USAGE K",
+                                              "ZADD K XX 1 -",
+                                              "ZCARD K",
+                                              "ZRANGE K 0 0",
+                                              "ZREMRANGEBYSCORE K 0 0",
+                                              "PUBLISH K -",
+                                              "SPUBLISH K -",
+                                              "HSET K - -",
+                                              "HSETNX K - -",
+                                              "PEXPIRE K 1",
+                                              "DEL K"};
+
+static void on_barred(const struct evb_reply *reply, void *user)
+{
+    struct evb_redis *redis = user;
+    const char *command = script_commands[redis->barred_replies++];
+    char name[32];
+    if (!reply || reply->kind != EVB_REPLY_STRING || !evb_error_is(reply->text, EVB_ERROR_BARRED))
+        return;
+    snprintf(name, sizeof name, "%.*s", (int)strcspn(command, " "), command);
+    evb_fault_add(&redis->missing, name);
+    evb_log(redis->log, EVBUS_LOG_WARNING,
+            "redis: the server does not allow %s in scripts: see evbus_acl(7)", name);
+}
+
+void evb_shard_note_barred(struct evb_redis *redis, const char *text)
+{
+    static const char script[] = "local words = {} for word in string.gmatch(ARGV[1], '%S+') do "
+                                 "words[#words + 1] = word == 'K' and KEYS[1] or word end "
+                                 "local reply = redis.pcall(unpack(words)) "
+                                 "return type(reply) == 'table' and reply.err or ''";
+    char key[400];
+    if (redis->asked_barred || !evb_error_is(text, EVB_ERROR_BARRED))
+        return;
+    redis->asked_barred = true;
+    redis->barred_replies = 0;
+    snprintf(key, sizeof key, "%s:probe", redis->stream.keys[EVB_KEY_MARK]);
+    for (size_t i = 0; i < EVB_COUNT(script_commands); i++) {
+        const char *words[] = {"EVAL", script, "1", key, script_commands[i], NULL};
+        if (!evb_asks_send(&redis->asks, words, on_barred, redis))
+            return;
+    }
+}
+
 void evb_shard_note_refusal(struct evb_redis *redis, const char *error, const char *command)
 {
     char text[EVB_FAULT_TEXT];
@@ -93,6 +159,7 @@ void evb_shard_note_error(struct evb_redis *redis, char *error)
         evb_shard_note_refusal(redis, error, NULL);
     if (!strcmp(name, "EVALSHA"))
         redis->stream.scripts.no_evalsha = true;
+    evb_shard_note_barred(redis, error);
     if (!name[0] && !redis->asked_missing && evb_error_is(error, EVB_ERROR_MISSING))
         redis->asked_missing = evb_asks_call(&redis->asks, EVB_SCRIPT_MISSING, words,
                                              EVB_COUNT(words), on_missing, redis);

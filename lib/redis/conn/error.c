@@ -39,6 +39,7 @@ static const struct row {
     {"*unknown command", EVB_ERROR_MISSING, NULL},      /* before the others: it quotes arguments */
     {"*nknown subcommand", EVB_ERROR_MISSING, NULL},    /* capitalized in 6.2 */
     {"*command called from ", EVB_ERROR_MISSING, NULL}, /* each fork puts its own name in front */
+    {"*command is not allowed from script", EVB_ERROR_MISSING | EVB_ERROR_BARRED, NULL},
     {"*while the cluster is down", EVB_ERROR_TRANSIENT, "check CLUSTER INFO"}, /* in a script */
     {"*cluster support disabled", EVB_ERROR_FATAL | EVB_ERROR_NO_CLUSTER,
      "this is no node of a Redis Cluster (redis.host is for a single server)"},

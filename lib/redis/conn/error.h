@@ -27,6 +27,7 @@ enum {
     EVB_ERROR_NO_CLUSTER = 1 << 15,
     EVB_ERROR_NOT_RUN = 1 << 16,  /* denied before the script has done anything */
     EVB_ERROR_NO_STORE = 1 << 17, /* the script runs, but may not store events */
+    EVB_ERROR_BARRED = 1 << 18,   /* the server has the command, but not for scripts */
 
     EVB_ERROR_LOGIN = EVB_ERROR_NO_LOGIN | EVB_ERROR_BAD_LOGIN,
     EVB_ERROR_DENIED = EVB_ERROR_PERMISSION | EVB_ERROR_MISSING, /* until an operator acts */

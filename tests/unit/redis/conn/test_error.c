@@ -66,6 +66,8 @@ static const struct {
     {"ERR Unknown Redis command called from script" SUFFIX_7, MISSING, EVB_RIGHT_MISSING},
     {"ERR Unknown command called from script", MISSING, EVB_RIGHT_MISSING}, /* Valkey */
     {"ERR Unknown Redict command called from script", MISSING, EVB_RIGHT_MISSING},
+    {"ERR This Redis command is not allowed from script" SUFFIX_7, MISSING | EVB_ERROR_BARRED,
+     EVB_RIGHT_MISSING},
     {"unsupported command 'hello'", MISSING, EVB_RIGHT_MISSING}, /* Envoy */
     {"ERR the server has no XADD", MISSING, EVB_RIGHT_MISSING},
 

@@ -1,0 +1,65 @@
+/* it_barred.c - servers that have a command but do not allow it in scripts, as some hosted ones. */
+#include "base/list.h"
+#include "harness/bus.h"
+#include "harness/suite.h"
+#include "harness/until.h"
+#include <stdio.h>
+#include <string.h>
+
+enum { SOON = 10000 };
+
+/* Scripts may not call the second command, so it takes the name of the first. */
+static const char *const commands[][2] = {
+    {"TIME", "UNWATCH"}, {"HMGET", "WATCH"}, {"XADD", "WATCH"}, {"XGROUP", "WATCH"}};
+
+static char expected[80];
+static atomic_int lines;
+
+static void count_line(int level, const char *line, void *user)
+{
+    (void)user;
+    if (level == EVBUS_LOG_WARNING && strstr(line, expected))
+        atomic_fetch_add(&lines, 1);
+}
+
+static bool is_logged(void *unused)
+{
+    (void)unused;
+    return atomic_load(&lines) > 0;
+}
+
+START_TEST(log_and_health_name_the_command)
+{
+    const char *command = commands[_i][0];
+    char text[100];
+    atomic_int handled = 0;
+    snprintf(text, sizeof text, "rename-command %s \"\"\nrename-command %s %s", command,
+             commands[_i][1], command);
+    snprintf(expected, sizeof expected, "does not allow %s in scripts", command);
+    atomic_store(&lines, 0);
+    struct server *server = server_plan(false, text);
+    evbus *bus = server_bus(server, "reconnect.backoff.max", "50ms", NULL);
+    ck_assert_int_eq(evbus_set_log(bus, EVBUS_LOG_WARNING, count_line, NULL), 0);
+    server_run(server);
+    expect_connected(bus, SOON);
+    bus_subscribe(bus, "job", "group=g", handle_count, &handled);
+    bus_publish(bus, "other", "{}");
+    ck_assert_msg(until(is_logged, NULL, SOON), "%s", command);
+    char *health = evbus_health_json(bus);
+    snprintf(text, sizeof text, "\"missing_commands\":\"%s\"", command);
+    ck_assert_msg(strstr(health, text) != NULL, "%.1500s", health);
+    evbus_string_free(health);
+    bus_end(bus);
+    server_free(server);
+}
+END_TEST
+
+int main(int argc, char **argv)
+{
+    Suite *suite = suite_create("barred");
+    TCase *tests = tcase_create("barred");
+    tcase_set_timeout(tests, suite_patience(60));
+    tcase_add_loop_test(tests, log_and_health_name_the_command, 0, (int)EVB_COUNT(commands));
+    suite_add_tcase(suite, tests);
+    return suite_run(suite, argc, argv);
+}
