@@ -104,6 +104,21 @@ static const struct fault {
      "warning",
      "allkeys-lru",
      "CONFIG SET maxmemory-policy noeviction"},
+    /* Scripts may not call UNWATCH and WATCH. */
+    {"rename-command TIME \"\"\nrename-command UNWATCH TIME",
+     1,
+     {0},
+     "commands",
+     "FAILED",
+     "does not allow time in scripts",
+     "evbus_acl(7)"},
+    {"rename-command XADD \"\"\nrename-command WATCH XADD",
+     1,
+     {0},
+     "commands",
+     "FAILED",
+     "does not allow xadd in scripts",
+     "evbus_acl(7)"},
     {"maxmemory 100mb", 0, {0}, "memory", "warning", "100 MiB", "CONFIG SET maxmemory 512mb"},
     {"client-output-buffer-limit pubsub 1mb 1mb 60",
      0,
@@ -520,6 +535,54 @@ START_TEST(sentinel_without_quorum)
 }
 END_TEST
 
+/* The first Sentinel names another master than the rest. With two, the later epoch decides. */
+START_TEST(sentinel_minority_is_blamed)
+{
+    struct server *masters[2], *sentinels[3];
+    char hosts[100] = "sentinel.hosts=";
+    int count = 2 + _i;
+    for (int i = 0; i < 2; i++)
+        server_run(masters[i] = server_plan(true, NULL));
+    for (int i = 0; i < count; i++) {
+        sentinels[i] = server_plan(true, text_of("sentinel monitor mymaster 127.0.0.1 %d 2\n"
+                                                 "sentinel config-epoch mymaster %d",
+                                                 masters[i > 0]->port, count == 2 ? i : 0));
+        sentinels[i]->sentinel = true;
+        server_run(sentinels[i]);
+        snprintf(hosts + strlen(hosts), 20, "%s127.0.0.1:%d", i ? "," : "", sentinels[i]->port);
+    }
+    struct program *program = RUN(0, "-X", hosts);
+    expect_line(program, "sentinel", "warning", text_of(":%d: ", sentinels[0]->port),
+                "another master");
+    ck_assert_ptr_null(strstr(strstr(program->out, "another master") + 1, "another master"));
+    expect_line(program, "sentinel", "ok",
+                text_of("%d of %d name 127.0.0.1:%d", count - 1, count, masters[1]->port), "");
+    program_free(program);
+    for (int i = 0; i < count; i++)
+        server_free(sentinels[i]);
+    for (int i = 0; i < 2; i++)
+        server_free(masters[i]);
+}
+END_TEST
+
+START_TEST(seed_of_another_cluster_is_blamed)
+{
+    struct cluster own, other;
+    cluster_start(&own, 2, false);
+    cluster_start(&other, 1, false);
+    struct program *program =
+        RUN(0, "-X",
+            text_of("cluster.nodes=127.0.0.1:%d,127.0.0.1:%d,127.0.0.1:%d", other.node[0]->port,
+                    own.node[0]->port, own.node[1]->port));
+    expect_line(program, "cluster", "warning", text_of(":%d: ", other.node[0]->port),
+                "another Cluster");
+    expect_line(program, "cluster", "ok", "names 2 masters", "");
+    program_free(program);
+    cluster_free(&other);
+    cluster_free(&own);
+}
+END_TEST
+
 /* With TLS 1.3, the server's alert races with the first command. */
 START_TEST(client_certificate_is_required)
 {
@@ -685,5 +748,10 @@ int main(int argc, char **argv)
     tcase_add_test(tests, cluster_mode_is_named);
     tcase_add_test(tests, bash_completes);
     suite_add_tcase(suite, tests);
+    TCase *majority = tcase_create("majority");
+    tcase_set_timeout(majority, suite_patience(60));
+    tcase_add_loop_test(majority, sentinel_minority_is_blamed, 0, 2);
+    tcase_add_test(majority, seed_of_another_cluster_is_blamed);
+    suite_add_tcase(suite, majority);
     return suite_run(suite, argc, argv);
 }

@@ -6,7 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum { SLOTS = 16384, SENTINEL_PORT = 26379, REDIS_PORT = 6379 };
+enum { SLOTS = 16384, SENTINEL_PORT = 26379, REDIS_PORT = 6379, HOSTS = 16 /* in a list */ };
 
 /* "h1:26379, h2, [::1]:26380": the next one; NULL at the end. The library has checked the list. */
 static const char *next_place(const char *list, int port, struct doctor_place *out)
@@ -21,6 +21,58 @@ static const char *next_place(const char *list, int port, struct doctor_place *o
     *out = (struct doctor_place){.port = *behind == ':' ? atoi(behind + 1) : port};
     snprintf(out->host, sizeof out->host, "%.*s", (int)name, list + brackets);
     return list + length;
+}
+
+/* ---- the majority ---- */
+
+struct answer { /* of a Sentinel or a Cluster node */
+    char at[300];
+    struct doctor_place masters[DOCTOR_MASTERS];
+    int count;
+    long long epoch;  /* a Sentinel's; -1: unknown */
+    bool has_replica; /* a Sentinel knows one that could be promoted */
+};
+
+/* Nodes of one Cluster may differ in some masters, during a failover. */
+static bool agree(const struct answer *a, const struct answer *b)
+{
+    for (const struct doctor_place *x = a->masters; x < a->masters + a->count; x++)
+        for (const struct doctor_place *y = b->masters; y < b->masters + b->count; y++)
+            if (x->port == y->port && strcmp(x->host, y->host) == 0)
+                return true;
+    return false;
+}
+
+static int count_votes(const struct answer *answers, int count, const struct answer *answer)
+{
+    int votes = 0;
+    for (int i = 0; i < count; i++)
+        votes += agree(&answers[i], answer);
+    return votes;
+}
+
+/* A tie goes to the later epoch, then to the first answer. NULL: there are no answers. */
+static const struct answer *find_majority(const struct answer *answers, int count)
+{
+    const struct answer *best = NULL;
+    int most = 0;
+    for (const struct answer *answer = answers; answer < answers + count; answer++) {
+        int votes = count_votes(answers, count, answer);
+        if (!best || votes > most || (votes == most && answer->epoch > best->epoch)) {
+            best = answer;
+            most = votes;
+        }
+    }
+    return best;
+}
+
+/* The caller frees it. NULL: no memory, which is reported. */
+static struct answer *answers_new(struct doctor *doctor, const char *check)
+{
+    struct answer *answers = calloc(HOSTS, sizeof *answers);
+    if (!answers)
+        doctor_say(doctor, check, DOCTOR_WRONG, "out of memory");
+    return answers;
 }
 
 /* ---- Sentinels ---- */
@@ -79,7 +131,7 @@ static void check_quorum(struct doctor *doctor, const char *name, const redisRep
 }
 
 /* If SENTINEL REPLICAS is denied, replicas that are down count as usable. */
-static void check_replicas(struct doctor *doctor, const char *name, const redisReply *master)
+static bool has_replica(struct doctor *doctor, const char *name, const redisReply *master)
 {
     redisReply *reply = WIRE_ASK(&doctor->wire, "SENTINEL", "REPLICAS", name);
     bool listed = reply && reply->type == REDIS_REPLY_ARRAY;
@@ -89,22 +141,17 @@ static void check_replicas(struct doctor *doctor, const char *name, const redisR
         usable |=
             flags && !strstr(flags, "down") && number_of(reply->element[i], "slave-priority") != 0;
     }
-    if (!usable)
-        doctor_say(doctor, "sentinel", DOCTOR_WARNING,
-                   "no failover is possible: %s has no replica that could be promoted\nStart one "
-                   "with 'replicaof' and a 'replica-priority' above 0 in its redis.conf",
-                   name);
     freeReplyObject(reply);
+    return usable;
 }
 
-/* The replicas are the same for all Sentinels, so only the first is asked for them. */
-static void check_failover(struct doctor *doctor, bool first)
+static void check_failover(struct doctor *doctor, struct answer *answer)
 {
     const char *name = doctor_text(doctor, "sentinel.master");
     redisReply *master = WIRE_ASK(&doctor->wire, "SENTINEL", "MASTER", name);
     check_quorum(doctor, name, master);
-    if (first)
-        check_replicas(doctor, name, master);
+    answer->epoch = number_of(master, "config-epoch");
+    answer->has_replica = has_replica(doctor, name, master);
     freeReplyObject(master);
 }
 
@@ -114,33 +161,59 @@ static bool names_master(struct doctor *doctor)
     return read_master(doctor, &master);
 }
 
+static void judge_sentinels(struct doctor *doctor, const struct answer *answers, int count,
+                            const struct answer *best)
+{
+    const char *name = doctor_text(doctor, "sentinel.master");
+    if (!best->has_replica)
+        doctor_say(doctor, "sentinel", DOCTOR_WARNING,
+                   "%s: no failover is possible: %s has no replica that could be promoted\nStart "
+                   "one with 'replicaof' and a 'replica-priority' above 0 in its redis.conf",
+                   best->at, name);
+    for (const struct answer *answer = answers; answer < answers + count; answer++)
+        if (!agree(answer, best))
+            doctor_say(
+                doctor, "sentinel", DOCTOR_WARNING,
+                "%s: it names another master, %s:%d\nThis passes after a failover; if it "
+                "stays, run on it: SENTINEL REMOVE %s, then SENTINEL MONITOR %s %s %d QUORUM",
+                answer->at, answer->masters->host, answer->masters->port, name, name,
+                best->masters->host, best->masters->port);
+}
+
 bool doctor_sentinels(struct doctor *doctor, struct doctor_place *master)
 {
-    struct doctor_place place, named;
+    struct doctor_place place;
     const char *rest = doctor_text(doctor, "sentinel.hosts");
-    int answers = 0, asked = 0;
+    struct answer *answers = answers_new(doctor, "sentinel");
+    int count = 0, asked = 0;
+    if (!answers)
+        return false;
     doctor->further = doctor->optional = true;
-    for (; (rest = next_place(rest, SENTINEL_PORT, &place)); asked++) {
+    for (; count < HOSTS && (rest = next_place(rest, SENTINEL_PORT, &place)); asked++) {
+        struct answer *answer = &answers[count];
         doctor_select_address(doctor, &place, &doctor->sentinel_login, names_master);
-        if (!doctor_reach(doctor, &place, &doctor->sentinel_login) || !read_master(doctor, &named))
+        if (!doctor_reach(doctor, &place, &doctor->sentinel_login) ||
+            !read_master(doctor, answer->masters))
             continue;
-        check_failover(doctor, answers == 0);
-        if (answers++ == 0)
-            *master = named;
-        else if (strcmp(master->host, named.host) != 0 || master->port != named.port)
-            doctor_say(doctor, "sentinel", DOCTOR_WARNING,
-                       "it names another master, %s:%d\nThis passes after a failover; if it stays, "
-                       "run on it: SENTINEL RESET %s",
-                       named.host, named.port, doctor_text(doctor, "sentinel.master"));
+        memcpy(answer->at, doctor->at, sizeof answer->at);
+        answer->count = 1;
+        check_failover(doctor, answer);
+        count++;
     }
     doctor->further = doctor->optional = false;
-    if (answers)
-        doctor_say(doctor, "sentinel", DOCTOR_OK, "%d of %d name %s:%d as the master %s", answers,
-                   asked, master->host, master->port, doctor_text(doctor, "sentinel.master"));
-    else
+    const struct answer *best = find_majority(answers, count);
+    if (best) {
+        *master = best->masters[0];
+        judge_sentinels(doctor, answers, count, best);
+        doctor_say(doctor, "sentinel", DOCTOR_OK, "%d of %d name %s:%d as the master %s",
+                   count_votes(answers, count, best), asked, master->host, master->port,
+                   doctor_text(doctor, "sentinel.master"));
+    } else {
         doctor_say(doctor, "sentinel", doctor->worst > DOCTOR_WARNING ? doctor->worst : DOCTOR_AWAY,
                    "no Sentinel names a master\nSee the lines above");
-    return answers > 0;
+    }
+    free(answers);
+    return count > 0;
 }
 
 /* ---- a Redis Cluster ---- */
@@ -250,19 +323,36 @@ int doctor_masters(struct doctor *doctor, struct doctor_place out[DOCTOR_MASTERS
 {
     struct doctor_place place;
     const char *rest = doctor_text(doctor, "cluster.nodes");
+    struct answer *answers = answers_new(doctor, "cluster");
     int count = 0;
+    if (!answers)
+        return 0;
     doctor->further = doctor->optional = true;
-    while (count == 0 && (rest = next_place(rest, REDIS_PORT, &place))) {
+    while (count < HOSTS && (rest = next_place(rest, REDIS_PORT, &place))) {
+        struct answer *answer = &answers[count];
         doctor_select_address(doctor, &place, &doctor->login, knows_masters);
         if (doctor_reach(doctor, &place, &doctor->login))
-            count = ask_masters(doctor, out);
+            answer->count = ask_masters(doctor, answer->masters);
+        memcpy(answer->at, doctor->at, sizeof answer->at);
+        count += answer->count > 0;
     }
     doctor->further = doctor->optional = false;
-    if (count)
-        doctor_say(doctor, "cluster", DOCTOR_OK, "%s names %d master%s", doctor->at, count,
-                   count == 1 ? "" : "s");
-    else
+    const struct answer *best = find_majority(answers, count);
+    int masters = best ? best->count : 0;
+    for (int i = 0; i < count; i++)
+        if (!agree(&answers[i], best))
+            doctor_say(doctor, "cluster", DOCTOR_WARNING,
+                       "%s: it names none of the masters that %s names\nIf it belongs to another "
+                       "Cluster, remove it from cluster.nodes",
+                       answers[i].at, best->at);
+    if (best) {
+        memcpy(out, best->masters, sizeof best->masters);
+        doctor_say(doctor, "cluster", DOCTOR_OK, "%s names %d master%s", best->at, masters,
+                   masters == 1 ? "" : "s");
+    } else {
         doctor_say(doctor, "cluster", doctor->worst > DOCTOR_WARNING ? doctor->worst : DOCTOR_AWAY,
                    "no node of cluster.nodes names the masters\nSee the lines above");
-    return count;
+    }
+    free(answers);
+    return masters;
 }

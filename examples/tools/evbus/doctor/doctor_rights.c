@@ -126,6 +126,7 @@ struct trial {
     bool proven[PARTS];        /* an allowed command has used these channels or keys */
     char unknown[ROOM];        /* commands that the server does not have, */
     char spared[ROOM];         /* and those among them that are no loss */
+    char barred[ROOM];         /* commands that scripts may not call */
     int checked;
 };
 
@@ -163,20 +164,28 @@ static const char *stands_for(const struct trial *trial, const char *word)
     }
 }
 
-/* The caller frees the reply. NULL: the connection is lost. */
-static redisReply *try_command(struct trial *trial, const struct right *right)
+/* Sends `form` after the three words of `head`, if that is not NULL. The caller frees the reply.
+ * NULL: the connection is lost. */
+static redisReply *send_form(struct trial *trial, const char *const *head, const char *form)
 {
-    static const char check[] = "return redis.acl_check_cmd(unpack(ARGV)) and 1 or 0";
-    const char *dry[] = {"ACL", "DRYRUN", trial->user}, *script[] = {"EVAL", check, "0"};
     const char *words[WORDS + 4];
     char command[100], *rest = NULL;
-    int count = trial->user[0] || (right->flags & LASTING) ? 3 : 0;
-    memcpy(words, trial->user[0] ? dry : script, sizeof dry);
-    snprintf(command, sizeof command, "%s", right->command);
+    int count = 0;
+    for (; head && count < 3; count++)
+        words[count] = head[count];
+    snprintf(command, sizeof command, "%s", form);
     for (char *word = strtok_r(command, " ", &rest); word; word = strtok_r(NULL, " ", &rest))
         words[count++] = stands_for(trial, word);
     words[count] = NULL;
     return wire_ask(&trial->doctor->wire, words);
+}
+
+static redisReply *try_command(struct trial *trial, const struct right *right)
+{
+    static const char check[] = "return redis.acl_check_cmd(unpack(ARGV)) and 1 or 0";
+    const char *dry[] = {"ACL", "DRYRUN", trial->user}, *script[] = {"EVAL", check, "0"};
+    const char *const *head = trial->user[0] ? dry : right->flags & LASTING ? script : NULL;
+    return send_form(trial, head, right->command);
 }
 
 /* False: claim.prefix begins with key.prefix, so their keys need no rule of their own. */
@@ -290,6 +299,36 @@ static void try_right(struct trial *trial, const struct right *right)
     freeReplyObject(reply);
 }
 
+static bool is_called_by_scripts(const struct right *right)
+{
+    if (strstr(right->command, "PUBLISH") || strcmp(right->rule, "+hscan") == 0)
+        return true;
+    return right->part >= HISTORY && right->part <= GROUPS && !(right->flags & SPARE) &&
+           strcmp(right->rule, "+eval") != 0;
+}
+
+/* ACL DRYRUN does not tell which commands a server bars in scripts. An extra argument keeps the
+ * LASTING ones from writing. */
+static void try_scripts(struct trial *trial)
+{
+    static const char *const head[] = {
+        "EVAL",
+        "local reply = redis.pcall(unpack(ARGV)) return type(reply) == 'table' and reply.err or ''",
+        "0"};
+    bool runs = doctor_is_on(trial->doctor, "history.enabled");
+    for (const struct right *right = rights; runs && right < rights + RIGHTS; right++) {
+        char form[100];
+        if (!is_called_by_scripts(right) || !is_needed(trial->doctor, right))
+            continue;
+        snprintf(form, sizeof form, "%s%s", right->command, right->flags & LASTING ? " -" : "");
+        redisReply *reply = send_form(trial, head, form);
+        runs = reply && reply->type == REDIS_REPLY_STRING;
+        if (runs && strstr(reply->str, "command is not allowed from script"))
+            add_word(trial->barred, right->rule + 1);
+        freeReplyObject(reply);
+    }
+}
+
 /* A pattern goes over the wire without "glob:", and with a "*" for the ">" at its end. */
 static void name_channel(struct trial *trial, const char *type)
 {
@@ -361,6 +400,11 @@ static void say_unknown(struct trial *trial)
                    "the server does not have %s\nRemove 'rename-command' from redis.conf; if it is "
                    "a hosted server or a proxy, evbus_acl(7) tells what is lost",
                    trial->unknown);
+    if (trial->barred[0])
+        doctor_say(trial->doctor, "commands", DOCTOR_WRONG,
+                   "the server does not allow %s in scripts\nUse a server that does; evbus_acl(7) "
+                   "lists the features that need each command",
+                   trial->barred);
     if (trial->spared[0])
         doctor_say(trial->doctor, "commands", DOCTOR_OK,
                    "the server does not have %s, and the library does without", trial->spared);
@@ -375,12 +419,13 @@ void doctor_rights(struct doctor *doctor)
     trial->doctor = doctor;
     find_user(trial);
     name_things(trial);
+    try_scripts(trial);
     for (int i = 0; i < RIGHTS; i++) {
         bool channels = strstr(rights[i].command, "SUBSCRIBE E") != NULL;
         if (is_needed(doctor, &rights[i]))
             (channels ? try_channels : try_right)(trial, &rights[i]);
     }
-    faults = trial->unknown[0];
+    faults = trial->unknown[0] || trial->barred[0];
     for (int part = 0; part < PARTS; part++) {
         say_missing(trial, (enum part)part);
         faults = faults || trial->missing[part][0];
