@@ -854,7 +854,8 @@ int evb_redis_init(struct evb_redis *redis, const struct evb_redis_settings *set
                    const struct evb_redis_hooks *hooks, void *user)
 {
     redis->set = *settings;
-    redis->login = settings->login;
+    redis->set.login.cluster = settings->cluster ? &settings->cluster->ids : NULL;
+    redis->login = redis->set.login;
     evb_tls_init(&redis->tls, &settings->tls);
     redis->loop = loop;
     redis->log = redis->lacks.log = redis->outbox.log = log;

@@ -4,6 +4,7 @@
 #include "base/clock.h"
 #include "base/err.h"
 #include "base/list.h"
+#include "base/map.h"
 #include "base/thread.h"
 #include "config/encoding.h"
 #include <errno.h>
@@ -259,6 +260,79 @@ int evb_login_check(struct evb_login *login, const struct evb_address *address, 
     return 0;
 }
 
+/* ---- the ids of an installation ---- */
+
+static size_t count_ids(const struct evb_ids *ids)
+{
+    return ids->added < EVB_COUNT(ids->hash) ? ids->added : EVB_COUNT(ids->hash);
+}
+
+static bool has_hash(const struct evb_ids *ids, uint64_t hash)
+{
+    for (size_t i = 0; i < count_ids(ids); i++)
+        if (ids->hash[i] == hash)
+            return true;
+    return false;
+}
+
+static void add_hash(struct evb_ids *ids, uint64_t hash)
+{
+    if (!has_hash(ids, hash))
+        ids->hash[ids->added++ % EVB_COUNT(ids->hash)] = hash;
+}
+
+void evb_ids_add(struct evb_ids *ids, const char *id)
+{
+    if (id && id[0])
+        add_hash(ids, evb_hash(id, strlen(id)));
+}
+
+void evb_ids_merge(struct evb_ids *ids, const struct evb_ids *more)
+{
+    for (size_t i = 0; i < count_ids(more); i++)
+        add_hash(ids, more->hash[i]);
+}
+
+bool evb_ids_overlap(const struct evb_ids *a, const struct evb_ids *b)
+{
+    for (size_t i = 0; i < count_ids(a); i++)
+        if (has_hash(b, a->hash[i]))
+            return true;
+    return false;
+}
+
+static size_t count_items(const struct evb_reply *reply)
+{
+    return reply->kind == EVB_REPLY_ARRAY ? reply->count : 0;
+}
+
+/* A range is {first, last, node...}, and a node {endpoint, port, id, ...}. NULL: it has no id. */
+static const char *id_of(const struct evb_reply *node)
+{
+    bool named = count_items(node) > 2 && node->item[2]->kind == EVB_REPLY_STRING;
+    return named && node->item[2]->text[0] ? node->item[2]->text : NULL;
+}
+
+void evb_ids_add_slots(struct evb_ids *ids, const struct evb_reply *slots)
+{
+    for (size_t i = 0; i < count_items(slots); i++)
+        for (size_t k = 2; k < count_items(slots->item[i]); k++)
+            evb_ids_add(ids, id_of(slots->item[i]->item[k]));
+}
+
+bool evb_ids_exclude(const struct evb_ids *ids, const struct evb_reply *slots)
+{
+    bool others = false;
+    for (size_t i = 0; i < count_items(slots); i++)
+        for (size_t k = 2; k < count_items(slots->item[i]); k++) {
+            const char *id = id_of(slots->item[i]->item[k]);
+            if (id && has_hash(ids, evb_hash(id, strlen(id))))
+                return false;
+            others = others || id;
+        }
+    return others && ids->added;
+}
+
 /* ---- the first words ---- */
 
 static void say(struct evb_hello *hello, struct evb_link *link, enum evb_hello_step step,
@@ -285,8 +359,10 @@ static void sign_in(struct evb_hello *hello, struct evb_link *link)
     say(hello, link, EVB_SAY_ROLE, evb_role_words(login));
 }
 
-void evb_hello_send(struct evb_hello *hello, struct evb_link *link, struct evb_login *login)
+static void send_steps(struct evb_hello *hello, struct evb_link *link, struct evb_login *login,
+                       bool checks)
 {
+    static const char *const slots[] = {"CLUSTER", "SLOTS", NULL};
     const char *name[] = {"CLIENT", "SETNAME", login->client_name, NULL};
     char database[16];
     const char *select[] = {"SELECT", database, NULL};
@@ -296,8 +372,21 @@ void evb_hello_send(struct evb_hello *hello, struct evb_link *link, struct evb_l
     snprintf(database, sizeof database, "%d", login->database);
     if (login->database)
         say(hello, link, EVB_SAY_SELECT, select);
+    if (checks)
+        say(hello, link, EVB_SAY_SLOTS, slots);
     hello->left = hello->count;
     evb_link_flush(link);
+}
+
+void evb_hello_send(struct evb_hello *hello, struct evb_link *link, struct evb_login *login)
+{
+    send_steps(hello, link, login, login->cluster && login->cluster->added);
+}
+
+void evb_hello_send_unchecked(struct evb_hello *hello, struct evb_link *link,
+                              struct evb_login *login)
+{
+    send_steps(hello, link, login, false);
 }
 
 /* Redis quotes the words of a command that it does not know, and cuts them off somewhere. */
@@ -310,11 +399,10 @@ static bool may_repeat(const char *text, const char *password)
 
 static const struct {
     const char *name, *right;
-} steps[EVB_HELLO_STEPS] = {[EVB_SAY_HELLO] = {"HELLO", "hello"},
-                            [EVB_SAY_AUTH] = {"AUTH", "auth"},
-                            [EVB_SAY_ROLE] = {"ROLE", "role"},
-                            [EVB_SAY_NAME] = {"CLIENT SETNAME", "client|setname"},
-                            [EVB_SAY_SELECT] = {"SELECT", "select"}};
+} steps[EVB_HELLO_STEPS] = {
+    [EVB_SAY_HELLO] = {"HELLO", "hello"},    [EVB_SAY_AUTH] = {"AUTH", "auth"},
+    [EVB_SAY_ROLE] = {"ROLE", "role"},       [EVB_SAY_NAME] = {"CLIENT SETNAME", "client|setname"},
+    [EVB_SAY_SELECT] = {"SELECT", "select"}, [EVB_SAY_SLOTS] = {"CLUSTER SLOTS", "cluster|slots"}};
 
 static int refused(const struct evb_login *login, enum evb_hello_step step,
                    const struct evb_reply *reply, char *why, size_t room)
@@ -416,6 +504,18 @@ bool evb_server_is(const struct evb_server *server, int major, int minor)
     return have_major > major || (have_major == major && have_minor >= minor);
 }
 
+/* A node that denies the command cannot be checked. */
+static int check_cluster(const struct evb_login *login, const struct evb_reply *reply, char *why,
+                         size_t room)
+{
+    if (reply->kind == EVB_REPLY_ERROR && !evb_error_is(reply->text, EVB_ERROR_DENIED))
+        return refused(login, EVB_SAY_SLOTS, reply, why, room);
+    if (!evb_ids_exclude(login->cluster, reply))
+        return 0;
+    snprintf(why, room, EVB_OTHER_CLUSTER);
+    return EVBUS_EAWAY;
+}
+
 int evb_hello_reply(struct evb_hello *hello, const struct evb_reply *reply,
                     struct evb_server *server, struct evb_lacks *lacks, char *why, size_t room)
 {
@@ -423,6 +523,8 @@ int evb_hello_reply(struct evb_hello *hello, const struct evb_reply *reply,
     enum evb_hello_step step = hello->said[hello->count - hello->left--];
     if (step == EVB_SAY_ROLE)
         return evb_role_read(login, reply, server, lacks, why, room);
+    if (step == EVB_SAY_SLOTS)
+        return check_cluster(login, reply, why, room);
     if (step == EVB_SAY_NAME) { /* a refused one is only a pity */
         if (lacks && evb_reply_is_error(reply, EVB_ERROR_DENIED))
             evb_lacks_tell(lacks, EVB_LACK_NAME, EVB_REMEDY(reply->text, steps[step].right));

@@ -1,7 +1,8 @@
 /*
  * hello.h - the first words on a connection: HELLO 2 with AUTH, CLIENT SETNAME, SELECT, and
  * what the server says of itself (redis.io/commands/hello, Redis 6.0 and later). A server without
- * HELLO is asked by AUTH and ROLE. Loop only.
+ * HELLO is asked by AUTH and ROLE. In a Cluster, CLUSTER SLOTS shows whether the server still
+ * belongs to it. Loop only.
  */
 #ifndef EVB_REDIS_HELLO_H
 #define EVB_REDIS_HELLO_H
@@ -23,6 +24,21 @@ void evb_password_init(struct evb_password *password);
 void evb_password_fini(struct evb_password *password);                 /* wipes */
 int evb_password_set(struct evb_password *password, const char *text); /* NULL: none */
 
+/* The ids of the Sentinels or Cluster nodes of one installation. Addresses are reused, but ids are
+ * random, so a server that lists one of them belongs to that installation. Zeroed: none. */
+struct evb_ids {
+    uint64_t hash[64]; /* the newest */
+    size_t added;
+};
+
+void evb_ids_add(struct evb_ids *ids, const char *id);
+void evb_ids_merge(struct evb_ids *ids, const struct evb_ids *more);
+bool evb_ids_overlap(const struct evb_ids *a, const struct evb_ids *b);
+void evb_ids_add_slots(struct evb_ids *ids, const struct evb_reply *slots); /* CLUSTER SLOTS */
+/* True if the reply to CLUSTER SLOTS and `ids` both have ids, but none in common. */
+bool evb_ids_exclude(const struct evb_ids *ids, const struct evb_reply *slots);
+#define EVB_OTHER_CLUSTER "the address now belongs to another Redis Cluster"
+
 /*
  * user and password of a connection: where the password comes from, and whether it
  * may go there. Loop only.
@@ -36,6 +52,7 @@ struct evb_login {
     evbus_password_fn fn; /* of the program; NULL: the texts above count */
     void *user;
     struct evb_password *shared; /* borrowed; NULL: the program cannot set one */
+    const struct evb_ids *cluster; /* borrowed: the server must be in this Cluster; NULL: any */
 
     char *given; /* owned: the text of `shared` as of `version`; NULL: none */
     unsigned version;
@@ -75,6 +92,7 @@ enum evb_hello_step {
     EVB_SAY_ROLE,
     EVB_SAY_NAME,
     EVB_SAY_SELECT,
+    EVB_SAY_SLOTS,
     EVB_HELLO_STEPS
 };
 
@@ -85,6 +103,9 @@ struct evb_hello {           /* one connection's */
 };
 
 void evb_hello_send(struct evb_hello *hello, struct evb_link *link, struct evb_login *login);
+/* The same without the check of login->cluster, for a caller that reads the slots itself. */
+void evb_hello_send_unchecked(struct evb_hello *hello, struct evb_link *link,
+                              struct evb_login *login);
 /* The next reply: 0, or the error that ends this connection, with a sentence in `why`. `lacks`
  * (may be NULL) is told what is refused and not needed. */
 int evb_hello_reply(struct evb_hello *hello, const struct evb_reply *reply,

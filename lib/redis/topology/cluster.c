@@ -22,6 +22,8 @@ struct evb_cluster_node { /* a node that can be asked for the slots */
     struct evb_server server;
     bool member;           /* the last complete reply listed it */
     bool open;             /* its reply is pending */
+    bool foreign;          /* its last reply was from another Cluster */
+    int64_t trusted_until_ms; /* monotonic: as a seed, or as an address of a seed's name */
     int64_t keep_until_ms; /* monotonic: after that, only members are kept */
     uint64_t turn;         /* the cluster's `turns` when it was last asked; 0: never */
 };
@@ -57,8 +59,15 @@ static void on_address(const struct evb_endpoint *at, void *user)
 {
     const struct evb_cluster_node *resolved = user;
     struct evb_cluster_node *node = add(resolved->cluster, at);
-    if (node && node->keep_until_ms != INT64_MAX)
-        node->keep_until_ms = evb_clock_mono_ms() + ADDRESS_MS;
+    if (!node || node->keep_until_ms == INT64_MAX)
+        return;
+    node->keep_until_ms = evb_clock_mono_ms() + ADDRESS_MS;
+    if (resolved->keep_until_ms != INT64_MAX)
+        return;
+    node->trusted_until_ms = evb_clock_mono_ms() + EVB_RESOLVED_MS;
+    if (node->foreign) /* this search asks it again */
+        node->turn = 0;
+    node->foreign = false;
 }
 
 /* The address of a former member may belong to another cluster by now. */
@@ -204,6 +213,10 @@ static void on_slots(struct evb_cluster_node *node, const struct evb_reply *repl
     for (int i = 0; complete && i < cluster->count; i++)
         cluster->nodes[i]->member = false;
     cluster->members = complete ? 0 : cluster->members;
+    if (complete)
+        cluster->ids.added = 0;
+    evb_ids_add_slots(&cluster->ids, reply);
+    node->foreign = false;
     evb_slots_each_node(reply, &asked, add_member, cluster);
     cluster->answered = true;
     hang_up(node);
@@ -242,6 +255,10 @@ static void on_reply(struct evb_link *link, const struct evb_reply *reply, void 
         fail(node, evb_error_code(reply->text), why);
     } else if (!evb_slots_are_valid(reply)) {
         fail(node, EVBUS_EPARSE, "protocol error: not the answer to CLUSTER SLOTS");
+    } else if (evb_clock_mono_ms() >= node->trusted_until_ms &&
+               evb_ids_exclude(&node->cluster->ids, reply)) {
+        node->foreign = true;
+        fail(node, EVBUS_EAWAY, EVB_OTHER_CLUSTER);
     } else {
         on_slots(node, reply);
     }
@@ -256,7 +273,7 @@ static void on_up(struct evb_link *link, void *user)
     if (rc == 0)
         rc = evb_login_check(&trunks->login, &link->address, trunks->tls.set.enabled, trunks->log);
     if (rc == 0)
-        evb_hello_send(&node->hello, link, &trunks->login);
+        evb_hello_send_unchecked(&node->hello, link, &trunks->login);
     else
         fail(node, rc, evbus_last_error());
 }
@@ -283,6 +300,7 @@ int evb_cluster_init(struct evb_cluster *cluster, const struct evb_cluster_setti
     cluster->loop = loop;
     evb_trunks_init(&cluster->trunks, &settings->login, &settings->tls, settings->max_frame, loop,
                     log, metrics);
+    cluster->trunks.login.cluster = &cluster->ids;
     cluster->dialing = (struct evb_dialing){.loop = loop,
                                             .log = log,
                                             .metrics = metrics,
@@ -299,7 +317,7 @@ int evb_cluster_init(struct evb_cluster *cluster, const struct evb_cluster_setti
         struct evb_cluster_node *node = add(cluster, &seed);
         if (!node)
             return evb_fail_memory();
-        node->keep_until_ms = INT64_MAX;
+        node->keep_until_ms = node->trusted_until_ms = INT64_MAX;
     }
     if (rc == 0)
         rc = evb_login_load(&cluster->trunks.login);

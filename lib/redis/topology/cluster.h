@@ -2,6 +2,7 @@
  * cluster.h - where the slots of a Redis Cluster are (redis.io/commands/cluster-slots). Whenever an
  * address is needed, nodes are asked until one knows the slot's master: the seeds, every address of
  * their names, and the members that the last reply listed. A slow node does not hold up the next.
+ * A seed defines the Cluster. Any other node counts only if it lists a node id that is known.
  * Called by target.c. Loop only.
  */
 #ifndef EVB_REDIS_CLUSTER_H
@@ -48,6 +49,7 @@ struct evb_cluster {
 
     struct evb_cluster_node *nodes[EVB_CLUSTER_NODES]; /* owned */
     int count, members;
+    struct evb_ids ids; /* of the nodes in the replies that were accepted */
     uint64_t turns; /* how many times a node has been asked */
     struct evb_node seats;
     int64_t asked_ms; /* monotonic: when the last answer was asked for; 0: it does not count */

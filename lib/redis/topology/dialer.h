@@ -10,7 +10,10 @@
 #include "redis/conn/fault.h"
 #include "redis/conn/hello.h"
 
-enum { EVB_DIAL_STEP_MS = 250 }; /* without a reply for this long, the next server is asked too */
+enum {
+    EVB_DIAL_STEP_MS = 250, /* without a reply for this long, the next server is asked too */
+    EVB_RESOLVED_MS = 10000 /* for this long after a lookup, an address counts as configured */
+};
 
 struct evb_endpoint {
     struct evb_host host;
