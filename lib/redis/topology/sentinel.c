@@ -92,11 +92,17 @@ static bool is_late(const struct evb_sentry *sentry)
                           : evb_dialer_is_late(&sentry->dialer);
 }
 
+static bool is_configured(const struct evb_sentry *sentry)
+{
+    return evb_clock_mono_ms() < sentry->trusted_until_ms;
+}
+
 static void search(struct evb_sentinel *sentinel)
 {
     sentinel->searching = true;
     sentinel->tried = 0;
-    sentinel->behind = 0;
+    for (int i = 0; i < sentinel->count; i++)
+        sentinel->sentry[i]->behind = false;
     sentinel->error.code = 0;
     evb_timer_set(&sentinel->timer, 0);
     if (sentinel->wanted || sentinel->all.tls.set.verify != EVB_TLS_NONE) /* which is warned of */
@@ -115,7 +121,7 @@ static bool try_next(struct evb_sentinel *sentinel)
         if (is_waiting(sentry))
             continue;
         evb_sentry_close(sentry);
-        int rc = evb_sentry_open(sentry);
+        int rc = evb_sentry_open(sentry, is_configured(sentry));
         if (rc == 0) {
             sentinel->next = (i + 1) % sentinel->count;
             return true;
@@ -134,6 +140,35 @@ static void tell_failure(struct evb_sentinel *sentinel, int error, const char *w
     sentinel->hooks->found(error, why, sentinel->user);
 }
 
+/* One Sentinel may be known both by name and by address. */
+static int count_addresses(const struct evb_sentinel *sentinel, bool only_behind)
+{
+    int count = 0;
+    for (int i = 0; i < sentinel->count; i++) {
+        const struct evb_address *at = &sentinel->sentry[i]->dialer.link.address;
+        bool counts = at->port && (!only_behind || sentinel->sentry[i]->behind);
+        for (int k = 0; counts && k < i; k++) {
+            const struct evb_address *other = &sentinel->sentry[k]->dialer.link.address;
+            counts = other->port != at->port || strcmp(other->host, at->host) != 0 ||
+                     (only_behind && !sentinel->sentry[k]->behind);
+        }
+        count += counts;
+    }
+    return count;
+}
+
+/* SENTINEL REMOVE and MONITOR restart the epochs at 0. That looks like being behind, so it takes a
+ * majority, of which unreachable Sentinels are no part. */
+static bool is_configured_anew(const struct evb_sentinel *sentinel)
+{
+    int entries = 0, votes = 2 * count_addresses(sentinel, true);
+    for (int i = 0; i < sentinel->count; i++)
+        entries += sentinel->sentry[i]->behind;
+    return entries == sentinel->count ||
+           (votes > count_addresses(sentinel, false) && votes > sentinel->configured &&
+            votes > sentinel->count - sentinel->configured);
+}
+
 /* All have failed. The watch tries again by itself, but does not send a password that was refused
  * every second. */
 static void give_up(struct evb_sentinel *sentinel)
@@ -146,7 +181,7 @@ static void give_up(struct evb_sentinel *sentinel)
         tell_failure(sentinel, error, why);
         return;
     }
-    if (sentinel->behind >= sentinel->count) { /* all: they were configured anew, from epoch 0 on */
+    if (is_configured_anew(sentinel)) {
         sentinel->master.epoch = -1;
         evb_timer_set(&sentinel->timer, 0);
         return;
@@ -217,7 +252,7 @@ static void keep_ear(struct evb_sentinel *sentinel)
     sentinel->deaf = false;
     evb_sentry_fini(ear);
     evb_sentry_init(ear, &sentinel->all, &from->dialer.endpoint);
-    if (evb_sentry_open(ear) != 0)
+    if (evb_sentry_open(ear, is_configured(from)) != 0)
         evb_sentry_close(ear);
 }
 
@@ -263,6 +298,23 @@ static void on_other(const struct evb_endpoint *endpoint, void *user)
     add(user, endpoint); /* without memory it is learned another time */
 }
 
+static void on_address(const struct evb_sentry *resolved, const struct evb_endpoint *endpoint,
+                       void *user)
+{
+    struct evb_sentinel *sentinel = user;
+    const struct evb_sentry *name = find(sentinel, &resolved->dialer.endpoint.host);
+    add(sentinel, endpoint);
+    struct evb_sentry *sentry = find(sentinel, &endpoint->host);
+    if (!sentry || !name || name->trusted_until_ms != INT64_MAX ||
+        sentry->trusted_until_ms == INT64_MAX)
+        return;
+    sentry->trusted_until_ms = evb_clock_mono_ms() + EVB_RESOLVED_MS;
+    for (int i = 0; sentry->foreign && i < sentinel->count; i++)
+        if (sentinel->sentry[i] == sentry)
+            sentinel->tried &= ~(1u << i); /* this search asks it again */
+    sentry->foreign = false;
+}
+
 static void on_down(struct evb_sentry *sentry, int error, const char *why, void *user)
 {
     struct evb_sentinel *sentinel = user;
@@ -279,7 +331,7 @@ static void on_down(struct evb_sentry *sentry, int error, const char *why, void 
 static void on_hinted(struct evb_sentry *sentry, void *user)
 {
     evb_sentry_close(sentry); /* it is asked by a new connection, for this one only listens */
-    if (evb_sentry_open(sentry) != 0)
+    if (evb_sentry_open(sentry, true) != 0)
         evb_sentry_close(sentry);
     evb_sentinel_look(user);
 }
@@ -330,6 +382,24 @@ static bool is_behind(const struct evb_sentinel *sentinel, const struct evb_mast
            (sentinel->wanted ? master->epoch < last->epoch : master->epoch <= last->epoch);
 }
 
+/* Where no Sentinel tells ids, there is nothing to check. */
+static bool admit(struct evb_sentinel *sentinel, struct evb_sentry *sentry, bool same_master)
+{
+    sentry->trusted = sentry->trusted || same_master || !sentinel->ids.added ||
+                      evb_ids_overlap(&sentinel->ids, &sentry->peers);
+    if (sentry->trusted)
+        evb_ids_merge(&sentinel->ids, &sentry->peers);
+    sentry->peers.added = 0;
+    return sentry->trusted;
+}
+
+static void reject(struct evb_sentinel *sentinel, struct evb_sentry *sentry, const char *why)
+{
+    evb_sentry_close(sentry);
+    if (sentry != &sentinel->ear)
+        on_down(sentry, EVBUS_EAWAY, why, sentinel);
+}
+
 static void on_named(struct evb_sentry *sentry, const struct evb_master *master, void *user)
 {
     struct evb_sentinel *sentinel = user;
@@ -338,13 +408,26 @@ static void on_named(struct evb_sentry *sentry, const struct evb_master *master,
     bool same = last->port == master->port && !strcmp(last->host, master->host);
     char host[EVB_HOST_ROOM + 10], why[2 * EVB_HOST_ROOM];
     show(sentry, host, sizeof host);
+    struct evb_sentry *entry = ear ? find(sentinel, &sentry->dialer.endpoint.host) : sentry;
+    bool foreign = !admit(sentinel, sentry, same), logged = !entry || entry->foreign;
+    if (entry)
+        entry->foreign = foreign;
+    if (foreign) {
+        snprintf(why, sizeof why,
+                 "it names %s:%d and lists no known Sentinel, so it may belong to another "
+                 "installation",
+                 master->host, master->port);
+        if (!logged)
+            evb_log(sentinel->all.log, EVBUS_LOG_WARNING, "redis: sentinel %s is ignored: %s", host,
+                    why);
+        reject(sentinel, sentry, why);
+        return;
+    }
     if (!same && is_behind(sentinel, master)) {
         snprintf(why, sizeof why, "it is behind the others and still names %s:%d", master->host,
                  master->port);
-        sentinel->behind += !ear;
-        evb_sentry_close(sentry);
-        if (!ear)
-            on_down(sentry, EVBUS_EAWAY, why, sentinel);
+        sentry->behind = true;
+        reject(sentinel, sentry, why);
         return;
     }
     if (ear)
@@ -359,7 +442,7 @@ static void on_named(struct evb_sentry *sentry, const struct evb_master *master,
     hand_out(sentinel, host, moved);
 }
 
-static const struct evb_sentry_hooks hooks = {on_named, on_other, on_hinted, on_down};
+static const struct evb_sentry_hooks hooks = {on_named, on_other, on_address, on_hinted, on_down};
 
 /* ---- the target's side ---- */
 
@@ -432,6 +515,8 @@ static int add_configured(struct evb_sentinel *sentinel, const char *text)
             return evb_fail_memory();
     }
     sentinel->configured = sentinel->count;
+    for (int i = 0; i < sentinel->count; i++)
+        sentinel->sentry[i]->trusted_until_ms = INT64_MAX;
     return count < 0 ? count : 0;
 }
 

@@ -6,6 +6,9 @@
  * one is asked beside it, and the first to answer counts. A second connection, to another one if
  * there is any, brings the news of a failover as it happens. Each configuration of the Sentinels
  * has an epoch: one that names a master of an earlier epoch is behind, and not believed.
+ *
+ * The configured hosts define the installation. A learned address may have been reused, so the
+ * Sentinel there counts only if it names the current master or lists a Sentinel with a known id.
  */
 #ifndef EVB_REDIS_SENTINEL_H
 #define EVB_REDIS_SENTINEL_H
@@ -37,7 +40,7 @@ struct evb_sentinel {
     struct evb_sentry *sentry[EVB_HOSTS_MOST]; /* owned; the configured ones first */
     int count, configured;
     int next;                   /* where the search goes on */
-    int behind;                 /* so many of this search named a master of an earlier epoch */
+    struct evb_ids ids;         /* of the Sentinels that trusted ones have listed */
     unsigned tried;             /* bits: those that this search has asked */
     struct evb_sentry ear;      /* hears of failovers; its host is another one each time */
     struct evb_sentry *watched; /* NULL: none has answered */

@@ -28,7 +28,7 @@ static void ask(struct evb_sentry *sentry)
     const char *others[] = {"SENTINEL", "SENTINELS", name, NULL};
     /* In this order an epoch is never newer than the address that it is taken for. */
     say(sentry, EVB_SENTRY_SAY_MASTER, master);
-    if (sentry->asks_others)
+    if (sentry->asks_others || !sentry->trusted)
         say(sentry, EVB_SENTRY_SAY_OTHERS, others);
     say(sentry, EVB_SENTRY_SAY_ADDRESS, address);
     sentry->asks_others = false;
@@ -144,7 +144,8 @@ static void on_others(struct evb_sentry *sentry, const struct evb_reply *reply)
     for (size_t i = 0; reply->kind == EVB_REPLY_ARRAY && i < reply->count; i++) {
         const char *host = field(reply->item[i], "ip");
         int port = port_of(field(reply->item[i], "port"));
-        if (!host || !host[0] || strlen(host) >= EVB_HOST_ROOM || !port)
+        evb_ids_add(&sentry->peers, field(reply->item[i], "runid"));
+        if (!sentry->trusted || !host || !host[0] || strlen(host) >= EVB_HOST_ROOM || !port)
             continue;
         struct evb_endpoint other = evb_endpoint_of(host, port);
         sentry->all->hooks->other(&other, sentry->all->user);
@@ -219,7 +220,7 @@ static const struct evb_link_hooks hooks = {on_up, on_reply, on_down};
 static void on_another_address(const struct evb_endpoint *endpoint, void *user)
 {
     const struct evb_sentry *sentry = user;
-    sentry->all->hooks->other(endpoint, sentry->all->user);
+    sentry->all->hooks->address(sentry, endpoint, sentry->all->user);
 }
 
 void evb_sentries_init(struct evb_sentries *all, int64_t connect_timeout_ms)
@@ -249,8 +250,10 @@ void evb_sentry_fini(struct evb_sentry *sentry)
     evb_dialer_fini(&sentry->dialer);
 }
 
-int evb_sentry_open(struct evb_sentry *sentry)
+int evb_sentry_open(struct evb_sentry *sentry, bool trusted)
 {
+    sentry->trusted = trusted;
+    sentry->peers.added = 0;
     sentry->since_ms = evb_clock_mono_ms();
     sentry->state = EVB_SENTRY_OPENING;
     sentry->proven = false;

@@ -17,8 +17,10 @@ struct evb_master { /* as a Sentinel names it */
 
 struct evb_sentry_hooks { /* a hook may close the connection */
     void (*named)(struct evb_sentry *sentry, const struct evb_master *master, void *user);
-    /* Another Sentinel: one that this one lists, or another address of its name. */
-    void (*other)(const struct evb_endpoint *endpoint, void *user);
+    void (*other)(const struct evb_endpoint *endpoint, void *user); /* a trusted one lists it */
+    /* Another address of this one's name. */
+    void (*address)(const struct evb_sentry *sentry, const struct evb_endpoint *endpoint,
+                    void *user);
     void (*hinted)(struct evb_sentry *sentry, void *user); /* the master has changed */
     void (*down)(struct evb_sentry *sentry, int error, const char *why, void *user);
 };
@@ -55,10 +57,17 @@ struct evb_sentry {
     /* fixed after init */
     struct evb_sentries *all; /* borrowed */
 
-    int64_t learned_ms; /* monotonic: the owner's */
+    /* the owner's */
+    int64_t learned_ms;       /* monotonic */
+    int64_t trusted_until_ms; /* monotonic: as a configured host, or an address of its name */
+    bool foreign;             /* its last answer was not shown to be from this installation */
+    bool behind;              /* in this search, it named a master of an earlier epoch */
+
     enum evb_sentry_state state;
     int64_t since_ms; /* monotonic: when the connection was opened or the question asked */
     bool proven;      /* this connection has answered */
+    bool trusted;     /* this connection is known to lead to the bus's own installation */
+    struct evb_ids peers; /* the other Sentinels that it has listed on this connection */
     struct evb_dialer dialer;
     enum evb_sentry_say said[EVB_SENTRY_SAYS];
     int count, left;  /* of those; replies still to come */
@@ -72,8 +81,9 @@ void evb_sentries_init(struct evb_sentries *all, int64_t connect_timeout_ms);
 void evb_sentry_init(struct evb_sentry *sentry, struct evb_sentries *all,
                      const struct evb_endpoint *endpoint);
 void evb_sentry_fini(struct evb_sentry *sentry);
-/* Connects, signs in and asks: named() or down() follows. 0, or an error with its sentence. */
-int evb_sentry_open(struct evb_sentry *sentry);
+/* Connects, signs in and asks: named() or down() follows. Unless `trusted`, it also asks for
+ * `peers`. 0, or an error with its sentence. */
+int evb_sentry_open(struct evb_sentry *sentry, bool trusted);
 void evb_sentry_close(struct evb_sentry *sentry);  /* no hook is called; closed is fine */
 void evb_sentry_ask(struct evb_sentry *sentry);    /* from IDLE: named() or down() follows */
 void evb_sentry_listen(struct evb_sentry *sentry); /* from IDLE: hinted() from now on */

@@ -8,6 +8,7 @@
 #include "fixtures/unit.h"
 #include "harness/scripted.h"
 #include "harness/suite.h"
+#include "harness/until.h"
 #include "redis/topology/sentinel.h"
 #include <event2/event.h>
 #include <stdio.h>
@@ -328,6 +329,17 @@ START_TEST(all_are_configured_anew)
 }
 END_TEST
 
+START_TEST(majority_is_configured_anew_while_one_is_dead)
+{
+    become("10.0.0.1", 7);
+    scripted_listen(server[2], false);
+    begin();
+    become("10.0.0.2", 0);
+    await_story("moved");
+    ck_assert_str_eq(story, "10.0.0.1 moved ");
+}
+END_TEST
+
 /* One tells the address, the others a name. */
 START_TEST(the_same_by_another_name)
 {
@@ -401,6 +413,76 @@ START_TEST(learns_of_the_others)
 }
 END_TEST
 
+/* Sentinel i lists the other two, with the run ids `installation`0 to `installation`2. */
+static void lists_others(int i, char installation)
+{
+    char text[300] = "*2\r\n";
+    for (int k = 0; k < SENTINELS; k++)
+        if (k != i)
+            snprintf(text + strlen(text), 100,
+                     "*6\r\n$2\r\nip\r\n$9\r\n127.0.0.1\r\n$4\r\nport\r\n$5\r\n%05d\r\n"
+                     "$5\r\nrunid\r\n$2\r\n%c%d\r\n",
+                     scripted_port(server[k]), installation, k);
+    scripted_answer(server[i], "SENTINEL SENTINELS", text, 0);
+}
+
+static void take_down(int i)
+{
+    scripted_listen(server[i], false);
+    scripted_close(server[i], SCRIPTED_PUBLISHER | SCRIPTED_SUBSCRIBER);
+}
+
+static bool asked_thrice(void *server_)
+{
+    return story[0] || scripted_count(server_, "SENTINEL") >= 9;
+}
+
+/* The only configured Sentinel dies. A learned address names another master with a later epoch:
+ * after a failover (0), or because it is another installation's now (1). */
+START_TEST(learned_address_is_followed_only_within_the_installation)
+{
+    *strchr(hosts, ',') = '\0';
+    lists_others(0, 'a');
+    lists_others(1, _i ? 'b' : 'a');
+    names(1, "10.0.0.2", 7, "master");
+    scripted_listen(server[1], false);
+    take_down(2);
+    begin();
+    ck_assert(run_until(base, knows_three, NULL, SOON));
+    story[0] = '\0';
+    take_down(0);
+    scripted_listen(server[1], true);
+    ck_assert(run_until(base, asked_thrice, server[1], SOON));
+    ck_assert_str_eq(story, _i ? "" : "moved ");
+    if (_i == 0)
+        return;
+    find(); /* nor is it better than no master */
+    await_story(" ");
+    ck_assert_str_eq(story, "failed ");
+    ck_assert_msg(strstr(last_why, "another installation"), "%s", last_why);
+}
+END_TEST
+
+/* The configured Sentinel is alive, and the second connection goes to the reused address. */
+START_TEST(second_connection_ignores_another_installation)
+{
+    *strchr(hosts, ',') = '\0';
+    lists_others(0, 'a');
+    lists_others(1, 'b');
+    names(1, "10.0.0.2", 7, "master");
+    take_down(2);
+    begin();
+    story[0] = '\0';
+    struct wait wait = wait_for(SOON);
+    while (!asked_thrice(server[1])) {
+        ck_assert(wait_more(&wait));
+        scripted_close(server[0], SCRIPTED_SUBSCRIBER);
+        run_for(base, 10);
+    }
+    ck_assert_str_eq(story, "");
+}
+END_TEST
+
 START_TEST(stops)
 {
     begin();
@@ -459,5 +541,10 @@ int main(void)
     tcase_add_test(tests, learns_of_the_others);
     tcase_add_test(tests, stops);
     tcase_add_test(tests, no_memory);
+    tests = unit_case(suite, "identity");
+    tcase_add_checked_fixture(tests, setup, teardown);
+    tcase_add_test(tests, majority_is_configured_anew_while_one_is_dead);
+    tcase_add_loop_test(tests, learned_address_is_followed_only_within_the_installation, 0, 2);
+    tcase_add_test(tests, second_connection_ignores_another_installation);
     return unit_run(suite);
 }
