@@ -142,6 +142,28 @@ START_TEST(finds_the_master)
 }
 END_TEST
 
+/* The only configured Sentinel dies with the master. The documented ACL is enough to recognize the
+ * discovered ones. */
+START_TEST(discovered_sentinel_reports_the_failover)
+{
+    char host[40];
+    sentinels_start(&all, user);
+    snprintf(host, sizeof host, "127.0.0.1:%d", all.watch[0]->port);
+    from = to = bus_with("sentinel.hosts", host, "sentinel.username", "app", "sentinel.password",
+                         "secret", NULL);
+    expect_connected(from, SOON);
+    struct wait wait = wait_for(SOON);
+    while (!is_heard(all.watch[1]) && !is_heard(all.watch[2]))
+        ck_assert(wait_more(&wait));
+    int64_t since_us = now_us();
+    server_kill(all.watch[0]);
+    server_kill(all.data[0]);
+    expect_moved("kill -9 of master and configured Sentinel", 1, all.data[0], since_us);
+    bus_end(from);
+    sentinels_end(&all);
+}
+END_TEST
+
 /* The child has nothing of it; the parent goes on. */
 START_TEST(a_fork)
 {
@@ -271,5 +293,6 @@ int main(int argc, char **argv)
     tcase_add_test(tcase, a_fork);
     tcase_add_loop_test(tcase, with_tls, 0, 3);
     suite_add_tcase(suite, tcase);
+    suite_add(suite, "discovered", discovered_sentinel_reports_the_failover, 60);
     return suite_run(suite, argc, argv);
 }
