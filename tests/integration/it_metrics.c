@@ -112,6 +112,14 @@ START_TEST(refused_publish)
 }
 END_TEST
 
+START_TEST(group_labels_are_escaped)
+{
+    evbus_sub *sub = bus_subscribe(bus, "glob:job[\\-_]*", "group=g", handle_count, &handled);
+    ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), 0);
+    expect_value("group_dead_total", "group=\"g\",type=\"glob:job[\\\\-_]*\"", 0);
+}
+END_TEST
+
 int main(int argc, char **argv)
 {
     Suite *suite = suite_create("metrics of failures");
@@ -121,6 +129,7 @@ int main(int argc, char **argv)
     tcase_add_test(tests, gap);
     tcase_add_loop_test(tests, disconnect, 0, 2);
     tcase_add_test(tests, refused_publish);
+    tcase_add_test(tests, group_labels_are_escaped);
     suite_add_tcase(suite, tests);
     TCase *sharded = tcase_create("in a cluster");
     tcase_set_timeout(sharded, suite_patience(120));

@@ -5,6 +5,7 @@
 #include "base/clock.h"
 #include "base/err.h"
 #include "base/wait.h"
+#include "bus/metrics_text.h"
 #include "bus/recover.h"
 #include "features/group/group_announce.h"
 #include "features/group/group_conflict.h"
@@ -705,7 +706,10 @@ static int64_t read_load(const evbus_sub *sub, int which, char *label, size_t ro
     const struct evb_member *member = evb_member_of(sub);
     if (!member)
         return -1;
-    snprintf(label, room, "group=\"%s\",type=\"%s\"", member->group, sub->entry->pattern);
+    evb_metrics_label(label, room / 2, "group", member->group);
+    size_t length = strlen(label);
+    label[length++] = ',';
+    evb_metrics_label(label + length, room - length, "type", sub->entry->pattern);
     return atomic_load(&member->load[which]);
 }
 
