@@ -104,7 +104,7 @@ for _ = 1, read_only and 0 or 64 do
   if not some[2] then break end
   cursor = some[1]
   for i = 1, #some[2], 2 do
-    if time_of(some[2][i + 1]) < since then
+    if (time_of(some[2][i + 1]) or 0) < since then
       old[#old + 1] = some[2][i]
     end
   end

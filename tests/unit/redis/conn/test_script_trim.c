@@ -61,6 +61,17 @@ START_TEST(trims_by_age_and_keeps_alive)
 }
 END_TEST
 
+/* A failing barrier would keep every bus from connecting. */
+START_TEST(barrier_removes_invalid_latest_positions)
+{
+    APPEND("0", "1", "a", "{");
+    ck_assert_int_eq(server_command(server, "HSET l b invalid"), 1);
+    ck_assert_msg(*FENCE("60000") == '{', "%s", story);
+    ck_assert_str_eq(ask("HGET l b", NULL), "");
+    ck_assert_str_ne(ask("HGET l a", NULL), "");
+}
+END_TEST
+
 /* What is let go is noted: by age to the entry, else to the number, and the time of the one behind
  * it. */
 START_TEST(notes_what_it_trimmed)
@@ -279,6 +290,7 @@ int main(int argc, char **argv)
     tcase_add_test(tests, counts_what_the_first_release_adds);
     tcase_add_test(tests, trims_what_the_first_release_left);
     tcase_add_test(tests, trims_by_age_and_keeps_alive);
+    tcase_add_test(tests, barrier_removes_invalid_latest_positions);
     tcase_add_test(tests, notes_what_it_trimmed);
     tcase_add_test(tests, notes_that_all_is_trimmed);
     return suite_run(suite, argc, argv);
