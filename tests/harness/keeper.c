@@ -1,6 +1,7 @@
 /* keeper.c - a history in memory, by the rules of the library's scripts. */
 #include "harness/keeper.h"
 #include "harness/check.h"
+#include "harness/simtime.h"
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -16,7 +17,8 @@ struct keeper {
         char *channel, *envelope; /* owned */
     } entry[ENTRIES];             /* [first, end) are there */
     int first, end;
-    long now_ms, last_ms, gone_ms, behind_ms;
+    int64_t started_us;
+    long last_ms, gone_ms;
     int epoch, last, begun; /* last: entries ever, of this epoch */
     int gone;               /* n of the newest that was trimmed */
     bool exists;
@@ -37,6 +39,11 @@ struct keeper {
     } script[KEEPER_SCRIPTS];
 };
 
+static long now_ms(const struct keeper *keeper)
+{
+    return KEEPER_MS + (long)(simtime_mono_us() / 1000 - keeper->started_us / 1000);
+}
+
 /* ---- entries ---- */
 
 static int add(struct keeper *keeper, long ms, const char *channel, const char *envelope)
@@ -54,7 +61,8 @@ static int add(struct keeper *keeper, long ms, const char *channel, const char *
 
 int keeper_put(struct keeper *keeper, const char *channel, const char *envelope)
 {
-    return add(keeper, ++keeper->now_ms, channel, envelope);
+    simtime_pass_ms(1);
+    return add(keeper, now_ms(keeper), channel, envelope);
 }
 
 static int publish(struct keeper *keeper, const char *channel, const char *envelope, long ms, int n)
@@ -71,18 +79,17 @@ static int publish(struct keeper *keeper, const char *channel, const char *envel
 int keeper_add(struct keeper *keeper, const char *channel, const char *envelope)
 {
     int n = keeper_put(keeper, channel, envelope);
-    publish(keeper, channel, envelope, keeper->now_ms, n);
+    publish(keeper, channel, envelope, keeper->last_ms, n);
     return n;
 }
 
-void keeper_be_behind(struct keeper *keeper, long ms)
+struct evb_position keeper_position(const struct keeper *keeper, int n)
 {
-    keeper->behind_ms = ms;
-}
-
-void keeper_pass(struct keeper *keeper, long ms)
-{
-    keeper->now_ms += ms;
+    int at = keeper->end - 1;
+    while (at >= 0 && keeper->entry[at].n != n)
+        at--;
+    ck_assert_msg(at >= 0, "there never was an entry %d", n);
+    return (struct evb_position){(uint64_t)keeper->entry[at].ms, (uint64_t)n};
 }
 
 static void let_go(struct keeper *keeper, int at)
@@ -174,7 +181,9 @@ static void append(struct keeper *keeper, FILE *out, char **word, int count)
         return;
     }
     fprintf(out, "*%d\r\n", events + 2);
-    put_word(out, "%ld", ++keeper->now_ms);
+    simtime_pass_ms(1);
+    long ms = now_ms(keeper);
+    put_word(out, "%ld", ms);
     fprintf(out, ":%d\r\n", keeper->last);
     for (int i = 0; i < events; i++) {
         const char *channel = word[12 + 2 * i];
@@ -182,8 +191,8 @@ static void append(struct keeper *keeper, FILE *out, char **word, int count)
         int receivers = -1;
         ck_assert_int_gt(asprintf(&envelope, "%s}", word[13 + 2 * i]), 0);
         if (first + i > *done) {
-            int n = add(keeper, keeper->now_ms, channel, envelope);
-            receivers = publish(keeper, channel, envelope, keeper->now_ms, n);
+            int n = add(keeper, ms, channel, envelope);
+            receivers = publish(keeper, channel, envelope, ms, n);
         }
         free(envelope);
         fprintf(out, ":%d\r\n", receivers);
@@ -204,7 +213,7 @@ static void fence(struct keeper *keeper, FILE *out, char **word)
     else
         put_word(out, "");
     fprintf(out, ":%d\r\n:%ld\r\n:%d\r\n", keeper->exists ? keeper_length(keeper) : -1,
-            keeper->now_ms - keeper->behind_ms, keeper->begun);
+            now_ms(keeper), keeper->begun);
     put_word(out, "%ld-%d", keeper->gone_ms, keeper->gone);
 }
 
@@ -373,7 +382,8 @@ struct keeper *keeper_start(struct scripted *server)
     struct keeper *keeper = calloc(1, sizeof *keeper);
     ck_assert_ptr_nonnull(keeper);
     keeper->server = server;
-    keeper->now_ms = KEEPER_MS;
+    ck_assert(simtime_is_on());
+    keeper->started_us = simtime_mono_us();
     keeper->epoch = 1;
     scripted_eval(server, on_eval, keeper);
     return keeper;

@@ -1,11 +1,12 @@
 /*
  * keeper.h - the history of a scripted server: it runs the scripts of redis/scripts/ as Redis
  * does, on entries in memory, until it is told other answers. It tells them apart by their number
- * of keys, and a leader's lease by its name. Its clock goes on by a millisecond with each entry, or
- * call. One thread.
+ * of keys, and a leader's lease by its name. Its clock is the simulated one (simtime.h), as is the
+ * library's. Each write takes a millisecond of it. One thread.
  */
 #ifndef HARNESS_KEEPER_H
 #define HARNESS_KEEPER_H
+#include "event/position.h"
 #include "harness/scripted.h"
 
 enum { KEEPER_READ, KEEPER_FENCE, KEEPER_APPEND, KEEPER_CURSOR, KEEPER_LEASE, KEEPER_SCRIPTS };
@@ -21,10 +22,8 @@ void keeper_free(struct keeper *keeper);
 int keeper_add(struct keeper *keeper, const char *channel, const char *envelope);
 /* The same, kept alone: what a subscriber missed. */
 int keeper_put(struct keeper *keeper, const char *channel, const char *envelope);
-/* Asked for the time it says one that is so far behind its entries' own, which are made faster than
- * a millisecond each. Else, on a busy machine, a subscription that begins now begins behind them. */
-void keeper_be_behind(struct keeper *keeper, long ms);
-void keeper_pass(struct keeper *keeper, long ms);        /* its clock goes on */
+/* Of the newest entry with this number. Its time is KEEPER_MS + n if no other time has passed. */
+struct evb_position keeper_position(const struct keeper *keeper, int n);
 void keeper_trim(struct keeper *keeper, int left);       /* only the newest are left */
 void keeper_delete(struct keeper *keeper);               /* DEL of the stream */
 void keeper_flush(struct keeper *keeper);                /* FLUSHALL */

@@ -1,6 +1,7 @@
 /* scripted.c - a Redis of the test's own, on the test's base. */
 #include "harness/scripted.h"
 #include "harness/check.h"
+#include "harness/simtime.h"
 #include "harness/until.h"
 #include <event2/buffer.h>
 #include <event2/bufferevent.h>
@@ -301,6 +302,7 @@ static void listen_tcp(struct scripted *server)
                                   .sin_port = htons((uint16_t)server->port),
                                   .sin_addr = {htonl(INADDR_LOOPBACK)}};
     socklen_t length = sizeof address;
+    simtime_stop_skipping();
     server->tcp_listener = evconnlistener_new_bind(
         server->base, on_accept, server, LEV_OPT_CLOSE_ON_FREE | LEV_OPT_REUSEABLE, 64,
         (struct sockaddr *)&address, (int)sizeof address);

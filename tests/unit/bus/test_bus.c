@@ -198,11 +198,11 @@ static const struct {
     {-HOUR_MS, HOUR_MS, 0}, /* they may be old processes, on a clock like this */
 };
 
-/* Near: the keeper's clock goes on by a millisecond with each call. */
+/* Near: the estimate of the server's clock is rounded. */
 static void expect_near(int64_t got, int64_t want)
 {
-    ck_assert_int_le(got, want + 1000);
-    ck_assert_int_ge(got, want - 1000);
+    ck_assert_int_le(got, want + 2);
+    ck_assert_int_ge(got, want - 2);
 }
 
 static evbus_event *request_until(int64_t deadline_ms)
@@ -217,7 +217,7 @@ static evbus_event *request_until(int64_t deadline_ms)
 START_TEST(by_the_servers_clock)
 {
     wall_ms = KEEPER_MS + clocks[_i].ahead_ms;
-    evb_clock_set(wall, NULL);
+    evb_clock_set(wall, simtime_mono_us);
     struct keeper *keeper = keeper_start(server);
     bus = open_on(1, "history.enabled", "yes", NULL);
     await_mode(EVBUS_MODE_HYBRID);
@@ -238,7 +238,6 @@ START_TEST(by_the_servers_clock)
     bus = NULL;
     turn();
     keeper_free(keeper);
-    evb_clock_set(NULL, NULL);
 }
 END_TEST
 

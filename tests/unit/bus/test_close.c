@@ -243,7 +243,7 @@ START_TEST(waiting_threads)
     void *result;
     evbus_config *config = evbus_config_new();
     evbus_config_set(config, "redis.path", "/nowhere/at/all");
-    evbus_config_set(config, "outbox.age", "200ms");
+    evbus_config_set(config, "outbox.age", "1h");
     bus = evbus_open(config);
     evbus_config_free(config);
     ck_assert_int_eq(evbus_wait_connected(bus, 1), EVBUS_ETIMEDOUT);
@@ -255,6 +255,7 @@ START_TEST(waiting_threads)
     run_for(base, 10); /* mostly they wait by now */
     ck_assert_int_eq(evbus_close(bus, 1), EVBUS_ETIMEDOUT);
     pthread_create(&thread[2], NULL, waits, (void *)(intptr_t)'C');
+    simtime_pass_ms(3600000);
     for (int i = 0; i < 3; i++) {
         pthread_join(thread[i], &result);
         ck_assert((intptr_t)result == want[i] || (intptr_t)result == EVBUS_ECLOSED ||

@@ -41,7 +41,10 @@ static int on_gap(evbus_sub *sub, evbus_event *event, void *user)
     int64_t from_us = time_in(last_gap, "from"), to_us = time_in(last_gap, "to");
     ck_assert_int_le(from_us, to_us);
     ck_assert_int_ge(from_us, since_us);
-    ck_assert_int_le(to_us, now_wall_us() + hour_us + 50000); /* the server's, as far as is known */
+    /* The estimate of the server's time is late by as much as the barrier took to reach it. */
+    int64_t asked_ms = bus->partition->redis.stream.facts.asked_ms;
+    int64_t late_ms = 50 + (asked_ms ? evb_clock_mono_ms() - asked_ms : 0);
+    ck_assert_int_le(to_us, now_wall_us() + hour_us + late_ms * 1000);
     tell("gap:%s:%d ", cause, count);
     return 0;
 }
@@ -74,7 +77,7 @@ static void others_publish(const char *type, int count, int flags)
 
 static void start(void)
 {
-    setup();
+    setup_on(event_base_new()); /* a real server needs real time */
     since_us = now_wall_us() - 1000;
     real = server_start(NULL);
     others_publish("x", 1, 0); /* this thread's memory is there now */

@@ -6,35 +6,16 @@ static int beats(void)
     return scripted_count(server, "HELLO") - 2;
 }
 
-/* After a heartbeat whose barrier cannot arrive, the next one waits for the ping timeout. Once all
- * replies are in, nothing else happens until then, so the timeout expires now. */
-static void skip_idle_timeout(void)
-{
-    const struct evb_fence *fence = &redis.heart.fence;
-    bool unproven = fence->refused || fence->put_off || fence->no_inbox;
-    bool answered = redis.asks.count == 0 && redis.subs.pongs == redis.subs.pings &&
-                    redis.publisher.last_read_us >= redis.heart.beat_us &&
-                    redis.subscriber.last_read_us >= redis.heart.beat_us;
-    if (!redis.deadline.at_ms || !unproven || !answered)
-        return;
-    evb_loop_begin(&loop);
-    evb_timer_set(&redis.deadline, 0);
-    evb_loop_end(&loop);
-}
-
 static bool has_beaten(void *count)
 {
-    skip_idle_timeout();
     return beats() >= *(int *)count;
 }
 
 static void await_beats(int count)
 {
-    ck_assert_msg(run_until(base, has_beaten, &count, 20000), "%s", story);
+    ck_assert_msg(run_until(base, has_beaten, &count, 60000), "%s", story);
 }
 
-/* The server answers on the same thread: where nobody is to die, the timeout is for a machine that
- * does other things meanwhile. */
 static void come_up_fast(int interval_ms, int timeout_ms)
 {
     set.ping_interval_ms = interval_ms;
@@ -249,15 +230,16 @@ END_TEST
 /* Answers to events and to heartbeats come in one stream: neither is taken for the other. */
 START_TEST(between_events)
 {
-    int id = 0;
-    come_up_fast(5, 5000);
+    int id = 0, turns = 0;
+    come_up_fast(5, 50);
     while (beats() < 20) {
         for (int i = 0; i < 7 && evb_account_events(&account) < 90; i++)
             publish(++id, 0);
         if (beats() % 5 == 4)
             scripted_answer(server, "PUBLISH", "-ERR x\r\n", 1);
         story[0] = '\0';
-        skip_idle_timeout();
+        if (++turns % 4 == 0)
+            simtime_pass_ms(1); /* the loop never waits */
         event_base_loop(base, EVLOOP_ONCE);
     }
     ck_assert_int_eq(atomic_load(&redis.state), EVB_REDIS_READY);

@@ -299,6 +299,7 @@ START_TEST(a_name)
 {
     set.path = "";
     set.host = names[_i].host;
+    simtime_stop_skipping();
     set.backoff_ms = set.backoff_max_ms = 1000000000;
     ck_assert_int_eq(open_redis(), 0);
     start();

@@ -387,9 +387,9 @@ static void end_working(void)
 START_TEST(renewed)
 {
     char a[] = "take evbus:claim:c:t.a", b[] = "take evbus:claim:c:t.b", done[] = "claims_won=2";
-    int64_t from_us = now_us();
+    int64_t from_us = simtime_mono_us();
     await_call(a);
-    ck_assert_int_ge(now_us() - from_us, 200000);
+    ck_assert_int_ge(simtime_mono_us() - from_us, 200000);
     await_call(b);
     atomic_store(&go_on, 1);
     await_stat(done);

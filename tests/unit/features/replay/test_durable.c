@@ -47,7 +47,6 @@ static void begin(void)
 {
     setup();
     keeper = keeper_start(server);
-    keeper_be_behind(keeper, 60000);
     connect_again();
 }
 
@@ -141,19 +140,17 @@ START_TEST(goes_on)
 END_TEST
 
 /* It begins at once, though nothing comes: after a restart it goes on from there. That is promised
- * when Redis knows the place: the last event, or a time after it if the machine was slow. */
+ * when Redis knows the position: the last event, or a time after it if time has passed. */
 START_TEST(begins_now)
 {
-    long ms = 0;
-    int n = 0;
     evbus_free(bus);
     put(3);
     connect_again();
+    simtime_pass_ms(_i ? 20 : 0);
     hold("durable=d");
     await_answer(0);
-    const char *said = keeper_last(keeper, KEEPER_CURSOR);
-    sscanf(said, "EVALSHA 1 evbus:durable:{0}:d %*s %ld-%d 1.5 stay ", &ms, &n);
-    ck_assert_msg(ms == 1000003 ? n == 3 : ms > 1000003 && n == 0, "%s", said);
+    ck_assert_msg(is_said(_i ? " 1000022-0 1.5 stay " : " 1000003-3 1.5 stay "), "%s",
+                  keeper_last(keeper, KEEPER_CURSOR));
     expect("");
 }
 END_TEST
@@ -165,9 +162,6 @@ START_TEST(begins_when_it_was_made)
     put(3);
     scripted_close(server, SCRIPTED_PUBLISHER | SCRIPTED_SUBSCRIBER);
     hold("durable=d");
-    for (int64_t made_ms = evb_clock_mono_ms(); evb_clock_mono_ms() == made_ms;)
-        ; /* within a millisecond nobody can tell what was first */
-    keeper_pass(keeper, 10000); /* by more than a busy machine may hold up the test */
     put(1);
     await_answer(0);
     await(fourth);
@@ -482,7 +476,7 @@ int main(void)
     tcase_add_checked_fixture(tests, begin, end);
     tcase_add_test(tests, keeps_its_place);
     tcase_add_loop_test(tests, goes_on, 0, (int)EVB_COUNT(places));
-    tcase_add_test(tests, begins_now);
+    tcase_add_loop_test(tests, begins_now, 0, 2);
     tcase_add_test(tests, begins_when_it_was_made);
     tcase_add_loop_test(tests, refused, 0, (int)EVB_COUNT(refusals));
     tcase_add_test(tests, loses_its_lease);

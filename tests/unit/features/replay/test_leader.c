@@ -12,9 +12,7 @@ static int64_t ahead_us; /* of the machine's clock */
 
 static int64_t clock_ahead(void)
 {
-    struct timespec now;
-    clock_gettime(CLOCK_MONOTONIC, &now);
-    return (int64_t)now.tv_sec * 1000000 + now.tv_nsec / 1000 + ahead_us;
+    return simtime_mono_us() + ahead_us;
 }
 
 static void put(int count)
@@ -56,10 +54,9 @@ static void connect_again(void)
 static void begin(void)
 {
     ahead_us = 0;
-    evb_clock_set(NULL, clock_ahead);
     setup();
+    evb_clock_set(simtime_wall_us, clock_ahead);
     keeper = keeper_start(server);
-    keeper_be_behind(keeper, 900);
     connect_again();
 }
 
@@ -72,7 +69,6 @@ static void end(void)
     turn();
     keeper_free(keeper);
     teardown();
-    evb_clock_set(NULL, NULL);
 }
 
 static bool is_answered(void *want)
@@ -113,6 +109,15 @@ static void await_said(const char *words)
 
 /* ---- places ---- */
 
+/* The checkpoint after entry n. */
+static const char *checkpoint(int n)
+{
+    static char text[60];
+    snprintf(text, sizeof text, "%llu-%d 1.5", (unsigned long long)keeper_position(keeper, n).ms,
+             n);
+    return text;
+}
+
 static const struct {
     const char *options, *place, *story;
 } places[] = {
@@ -136,30 +141,18 @@ START_TEST(goes_on)
     await_text("t5 ");
     run_for(base, 20);
     expect(places[_i].story);
-    await_said(" t 1000005-5 1.5");
+    await_said(checkpoint(5));
 }
 END_TEST
 
 /* Where it begins is kept, though nothing came; what is not for it is passed. */
-/* Behind the last entry, or at a time after it, when one has passed since Redis told of that. */
-static bool is_place_said(void *unused)
-{
-    const char *place = strstr(keeper_last(keeper, KEEPER_LEASE), " t ");
-    long ms;
-    int n;
-    (void)unused;
-    return place && sscanf(place, " t %ld-%d 1.5", &ms, &n) == 2 &&
-           (n == 3 ? ms == 1000003 : n == 0 && ms > 1000003);
-}
-
 START_TEST(keeps_where_it_begins)
 {
     evbus_free(bus);
     put(3);
     connect_again();
     hold("leader=c");
-    ck_assert_msg(run_until(base, is_place_said, NULL, suite_patience(10000)), "%s",
-                  keeper_last(keeper, KEEPER_LEASE));
+    await_said(checkpoint(3));
 }
 END_TEST
 
@@ -183,7 +176,7 @@ START_TEST(comes_back)
     put(1); /* not for it */
     run_for(base, 20);
     expect("t1 t2 ");
-    keeper_lease(keeper, "", 50, "1000003-3 1.5");
+    keeper_lease(keeper, "", 50, checkpoint(3));
     while (!evbus_sub_stat(sub, "leading"))
         run_for(base, 5);
     put(1);
@@ -299,7 +292,7 @@ END_TEST
 static int on_jump_and_lose(evbus_sub *one, evbus_event *event, void *user)
 {
     if (!strcmp(strchr(evbus_event_position(event), '-'), "-2"))
-        keeper_lease(keeper, "", 50, "1000004-4 1.5");
+        keeper_lease(keeper, "", 50, checkpoint(4));
     return on_jump(one, event, user);
 }
 
@@ -375,7 +368,7 @@ START_TEST(link_is_lost)
     await_text("t4 ");
     run_for(base, 20);
     expect("t1 t2 t3 t4 ");
-    await_said(" t 1000004-4 1.5");
+    await_said(checkpoint(4));
 }
 END_TEST
 

@@ -402,7 +402,7 @@ START_TEST(arms)
     hold();
     await_answer(0);
     struct evb_lease *lease = lease_now();
-    evb_clock_set(NULL, stopped);
+    evb_clock_set(simtime_wall_us, stopped);
     evb_timer_stop(&lease->timer);
     ck_assert_int_eq(lease->timer.at_ms, 0);
     evb_timer_within(&lease->timer, 60000);
@@ -415,7 +415,7 @@ START_TEST(arms)
     evb_timer_within(&lease->timer, -5);
     ck_assert_int_eq(armed(lease), 0);
     int count = keeper_count(keeper, KEEPER_LEASE);
-    evb_clock_set(NULL, clock_ahead);
+    evb_clock_set(simtime_wall_us, clock_ahead);
     await_asked(count + 1); /* it fires */
 }
 END_TEST
@@ -433,12 +433,12 @@ START_TEST(arms_holder)
     hold();
     await_answer(0);
     struct evb_lease *lease = lease_now();
-    evb_clock_set(NULL, stopped);
+    evb_clock_set(simtime_wall_us, stopped);
     evb_timer_stop(&lease->timer);
     atomic_store(&lease->until_us, stopped() + holders[_i].left_us);
     evb_lease_arm_holder(lease);
     ck_assert_int_eq(armed(lease), holders[_i].ms);
-    evb_clock_set(NULL, clock_ahead);
+    evb_clock_set(simtime_wall_us, clock_ahead);
 }
 END_TEST
 

@@ -72,15 +72,6 @@ static void end(void)
     teardown();
 }
 
-/* Whatever is published from now on is younger than a subscription, by the server's clock, too. */
-static void connect_behind(void)
-{
-    evbus_free(bus);
-    keeper_be_behind(keeper, 900);
-    bus = open_on(1, "reconnect.backoff", "1ms", "reconnect.backoff.max", "5ms", NULL);
-    await_mode(EVBUS_MODE_HYBRID);
-}
-
 static void hold(const char *options)
 {
     sub = evbus_subscribe(bus, "t", options, on_t, NULL);
@@ -290,6 +281,7 @@ static void add_numbered(int seq, const char *time)
 START_TEST(flushed_while_it_lags)
 {
     static const char before[] = "2020-01-01T00:00:00.000Z", later[] = "2100-01-01T00:00:00.000Z";
+    run_for(base, 20 * _i); /* the subscription may be younger than the connection */
     evbus_queue *queue = evbus_queue_open(bus, "size=3 full=lag");
     evbus_sub *lags = evbus_queue_subscribe(queue, "t", NULL, 0);
     evbus_event *event;
@@ -390,7 +382,6 @@ START_TEST(refused_memory)
     const char *options = ways[_i / 2];
     bool failed = true;
     char word[20];
-    connect_behind();
     hold(options);
     while (evbus_sub_wait(sub, 0) != 0)
         event_base_loop(base, EVLOOP_ONCE);
@@ -440,7 +431,6 @@ START_TEST(refused_memory_to_know_it)
 {
     bool failed = true;
     char text[200];
-    connect_behind();
     hold(NULL);
     evbus_sub *other = evbus_subscribe(bus, ">", NULL, on_t, NULL);
     while (evbus_sub_wait(sub, 0) != 0 || evbus_sub_wait(other, 0) != 0)
@@ -476,7 +466,6 @@ static bool has_a_word(void *text)
 START_TEST(refused_memory_for_an_echo)
 {
     bool failed = true;
-    connect_behind();
     hold("from=all");
     while (evbus_sub_wait(sub, 0) != 0)
         event_base_loop(base, EVLOOP_ONCE);
@@ -608,14 +597,13 @@ static evbus_queue *start_late(const struct late_start *how, const char *options
     evbus_free(bus);
     turn();
     int barriers = keeper_count(keeper, KEEPER_FENCE);
-    keeper_be_behind(keeper, 900);
     put(3, false);
     if (how->heard == BEFORE_BARRIER)
         keeper_answer(keeper, KEEPER_FENCE, "", 1);
     if (how->heard == BARRIER_LOST)
         keeper_answer(keeper, KEEPER_FENCE,
                       "*8\r\n:1\r\n$3\r\n1.5\r\n$9\r\n1000003-3\r\n$9\r\n1000001-1\r\n"
-                      ":3\r\n:999103\r\n:0\r\n$3\r\n0-0\r\n",
+                      ":3\r\n:1000003\r\n:0\r\n$3\r\n0-0\r\n",
                       1);
     if (how->heard == AFTER_BARRIER)
         keeper_after(keeper, KEEPER_FENCE, delay_reply, NULL);
@@ -719,7 +707,7 @@ int main(void)
     tcase_add_loop_test(tests, gaps_are_told, 0, 4);
     tcase_add_test(tests, begins_in_the_future);
     tcase_add_test(tests, flushed_while_it_reads);
-    tcase_add_test(tests, flushed_while_it_lags);
+    tcase_add_loop_test(tests, flushed_while_it_lags, 0, 2);
     tcase_add_test(tests, a_rollback_ahead_of_a_lagging_subscription_is_reported);
     tcase_add_test(tests, lagging_during_a_handshake_that_fails_misses_nothing);
     tcase_add_test(tests, a_gap_covers_the_rollback_when_no_step_is_left);

@@ -192,7 +192,7 @@ static int64_t own_clock(void)
 /* A request that waits for its handler longer than its asker does is let go. */
 START_TEST(late_in_the_queue)
 {
-    evb_clock_set(own_clock, NULL);
+    evb_clock_set(own_clock, simtime_mono_us);
     bus = open_on(0, NULL);
     evbus_sub *sub = respond(keep, NULL);
     ask("timeout=10s");
@@ -206,7 +206,6 @@ START_TEST(late_in_the_queue)
     ck_assert_int_eq(stat_of("late_requests"), 1);
     let_go();
     evbus_unsubscribe(sub);
-    evb_clock_set(NULL, NULL);
 }
 END_TEST
 

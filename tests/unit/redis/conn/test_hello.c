@@ -1,6 +1,7 @@
 /* test_redis_hello.c - what is said first on a connection, and every answer that Redis has to it.
  */
 #include "base/list.h"
+#include "fixtures/simtime.h"
 #include "harness/check.h"
 #include "redis/conn/hello.h"
 #include <event2/event.h>
@@ -233,7 +234,7 @@ static void meet(struct connection *c, struct evb_login *login, const char *answ
     static const struct evb_link_hooks hooks = {on_up, on_reply, on_down};
     memset(c, 0, sizeof *c);
     c->login = login;
-    c->base = event_base_new();
+    c->base = simtime_base_new();
     c->server = scripted_start(c->base);
     ck_assert_int_eq(evb_loop_init(&c->loop, c->base), 0);
     evb_metrics_init(&c->metrics);

@@ -3,6 +3,7 @@
 #include "base/alloc.h"
 #include "base/clock.h"
 #include "base/list.h"
+#include "fixtures/simtime.h"
 #include "harness/failing.h"
 #include "harness/failing_hiredis.h"
 #include "harness/scripted.h"
@@ -104,7 +105,7 @@ static const struct evb_link_hooks hooks = {on_up, on_reply, on_down};
 static void setup(void)
 {
     failing_install();
-    base = event_base_new();
+    base = simtime_base_new();
     server = scripted_start(base);
     ck_assert_int_eq(evb_loop_init(&loop, base), 0);
     evb_metrics_init(&metrics);
@@ -199,6 +200,7 @@ static int closed_port(void)
     struct sockaddr_in at = {.sin_family = AF_INET, .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
     socklen_t length = sizeof at;
     int fd = socket(AF_INET, SOCK_STREAM, 0);
+    simtime_stop_skipping();
     ck_assert_int_eq(bind(fd, (struct sockaddr *)&at, sizeof at), 0);
     ck_assert_int_eq(getsockname(fd, (struct sockaddr *)&at, &length), 0);
     close(fd);
@@ -233,6 +235,7 @@ static int listen_here(struct sockaddr_in *at)
 {
     socklen_t length = sizeof *at;
     int fd = socket(AF_INET, SOCK_STREAM, 0);
+    simtime_stop_skipping();
     *at = (struct sockaddr_in){.sin_family = AF_INET, .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
     ck_assert_int_eq(bind(fd, (struct sockaddr *)at, sizeof *at), 0);
     ck_assert_int_eq(listen(fd, 4), 0);

@@ -1,6 +1,7 @@
 /* test_redis_subs.c - what is wanted, asked, confirmed and refused, over a connection to a script.
  */
 #include "base/list.h"
+#include "fixtures/simtime.h"
 #include "harness/check.h"
 #include "harness/failing.h"
 #include "harness/scripted.h"
@@ -98,7 +99,7 @@ static void setup(void)
 {
     static const struct evb_link_hooks hooks = {on_up, on_reply, on_down};
     failing_install();
-    base = event_base_new();
+    base = simtime_base_new();
     server = scripted_start(base);
     ck_assert_int_eq(evb_loop_init(&loop, base), 0);
     evb_metrics_init(&metrics);

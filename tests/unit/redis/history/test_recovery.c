@@ -144,32 +144,21 @@ START_TEST(too_many)
 }
 END_TEST
 
-static int64_t skew_us;
-
-static int64_t skewed(void)
-{
-    struct timespec now;
-    clock_gettime(CLOCK_MONOTONIC, &now);
-    return now.tv_sec * INT64_C(1000000) + now.tv_nsec / 1000 + skew_us;
-}
-
 static void a_second_later(void *unused)
 {
     (void)unused;
-    skew_us += 1000000;
+    simtime_pass_ms(1000);
 }
 
 START_TEST(too_slow)
 {
     set.recovery.max_ms = _i ? 500 : 500000;
-    evb_clock_set(NULL, skewed);
     hear_2();
     keeper_after(keeper, KEEPER_READ, a_second_later, NULL);
     drop_and_come_back("p3");
     await_live(_i ? "gap:limit:-1 live " : "e3 e4 e5 live ");
     if (_i)
         ck_assert_str_eq(last_reason, "reading them took longer than recovery.max.time (500 ms)");
-    evb_clock_set(NULL, NULL);
 }
 END_TEST
 
@@ -210,10 +199,11 @@ START_TEST(refused_and_not_needed)
     drop_and_come_back("");
     await_live("live ");
     ck_assert_int_eq(keeper_count(keeper, KEEPER_READ), 0);
+    int64_t barrier_ms = redis.stream.facts.server_ms;
     drop_and_come_back("f");
     await_live("gap:refused:-1 live ");
     ck_assert_int_eq(keeper_count(keeper, KEEPER_READ), 1);
-    ck_assert_int_eq(last_gap.from_ms, KEEPER_MS + 2);
+    ck_assert_int_eq(last_gap.from_ms, barrier_ms);
 }
 END_TEST
 
