@@ -51,12 +51,12 @@ static void pass(int64_t ms)
 
 START_TEST(timers_follow)
 {
-    evb_timer_set(&timers[0], 60000);
-    evb_timer_set(&timers[1], 30000);
-    pass(29000);
+    evb_timer_set(&timers[0], 6000000);
+    evb_timer_set(&timers[1], 3000000);
+    pass(2900000);
     ck_assert_str_eq(fired, "");
-    ck_assert_int_le(evb_timer_next_ms(&loop), 1000);
-    pass(40000);
+    ck_assert_int_le(evb_timer_next_ms(&loop), 100000);
+    pass(4000000);
     ck_assert_str_eq(fired, "ba");
     ck_assert_int_eq(evb_timer_next_ms(&loop), INT_MAX);
 }

@@ -275,8 +275,8 @@ START_TEST(a_clock_of_its_own)
     int64_t before = unit_now_us(), now = evb_clock_mono_us(), after = unit_now_us();
     ck_assert(before <= now && now <= after);
     ck_assert_int_ge(evb_clock_boot_us(), after); /* it has counted since before */
-    ck_assert_int_le(evb_clock_us() / 1000000 - (int64_t)time(NULL), 1);
-    ck_assert_int_ge(evb_clock_us() / 1000000 - (int64_t)time(NULL), -1);
+    before = time(NULL), now = evb_clock_us() / 1000000, after = time(NULL);
+    ck_assert(before <= now && now <= after + 1); /* time() may be a tick behind */
 }
 END_TEST
 

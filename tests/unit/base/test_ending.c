@@ -74,7 +74,7 @@ static void expect_good(pid_t pid)
 
 START_TEST(exit_shuts_it)
 {
-    for (int i = 0; i < 50; i++) {
+    for (int i = 0; i < suite_scaled(50); i++) {
         pid_t pid = fork();
         if (pid == 0)
             become_guest();

@@ -2,6 +2,7 @@
 #include "base/json.h"
 #include "base/list.h"
 #include "harness/check.h"
+#include "harness/suite.h"
 #include <evbus.h>
 #include <inttypes.h>
 #include <jansson.h>
@@ -515,10 +516,10 @@ START_TEST(against_jansson)
 {
     const char *given = getenv("EVB_TEST_SEED");
     uint64_t seed = given ? strtoull(given, NULL, 0) : (uint64_t)time(NULL) * 2654435761u + 1;
-    int taken = 0, refused = 0, excused = 0;
+    int taken = 0, refused = 0, excused = 0, texts = suite_scaled(TEXTS);
     dice_state = seed ? seed : 1;
     printf("test_json: EVB_TEST_SEED=%" PRIu64 "\n", seed);
-    for (int i = 0; i < TEXTS; i++) {
+    for (int i = 0; i < texts; i++) {
         struct evb_buf text;
         json_error_t error;
         evb_buf_init(&text);
@@ -540,9 +541,9 @@ START_TEST(against_jansson)
         free(exact);
         evb_buf_fini(&text);
     }
-    ck_assert_int_gt(taken, TEXTS / 5);
-    ck_assert_int_gt(refused, TEXTS / 5);
-    ck_assert_int_lt(excused, TEXTS / 10);
+    ck_assert_int_gt(taken, texts / 5);
+    ck_assert_int_gt(refused, texts / 5);
+    ck_assert_int_lt(excused, texts / 10);
 }
 END_TEST
 

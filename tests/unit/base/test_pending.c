@@ -141,7 +141,7 @@ START_TEST(many_cost_no_more)
 {
     enum { LARGE = 100000 };
     struct one *large = calloc(LARGE, sizeof *large);
-    int64_t start_us = evb_clock_mono_us();
+    int64_t start_us = unit_cpu_us();
     for (int i = 0; i < LARGE; i++) {
         int length = snprintf(large[i].id, sizeof large[i].id, "n-%d", i);
         large[i].pending.id = large[i].id;
@@ -154,7 +154,7 @@ START_TEST(many_cost_no_more)
         ck_assert_ptr_eq(found, &large[i].pending);
         evb_pendings_remove(&all, found);
     }
-    ck_assert_int_lt(evb_clock_mono_us() - start_us, 5000000); /* each by each: minutes */
+    ck_assert_int_lt(unit_cpu_us() - start_us, 5000000); /* each by each: minutes */
     ck_assert_uint_eq(all.bucket_count, 16);
     free(large);
 }

@@ -22,7 +22,7 @@ static void run_task(struct evb_work *work)
     struct task *task = evb_container(work, struct task, work);
     atomic_fetch_add(&task->begun, 1);
     while (atomic_load(&task->hold))
-        sched_yield();
+        pause_briefly();
     atomic_fetch_add(&task->ended, 1);
 }
 

@@ -34,7 +34,7 @@ static int stay(evbus_sub *sub, evbus_event *event, void *user)
     count(sub, event, user);
     atomic_fetch_add(&inside, 1);
     while (!atomic_load(&let_go))
-        sched_yield();
+        pause_briefly();
     atomic_fetch_sub(&inside, 1);
     return 0;
 }
@@ -146,8 +146,7 @@ START_TEST(thread_ends_in_its_handler)
     evbus_sub *sub = sub_of(EVB_DELIVER_INLINE, never_return, NULL);
     evbus_sub_on_free(sub, count_free);
     pthread_create(&thread, NULL, deliver_one, sub);
-    while (atomic_load(&inside) < 1)
-        sched_yield();
+    await_count(&inside, 1);
     evb_sub_end(sub);
     ck_assert_int_eq(evb_sub_wait_ended(sub, 150), EVBUS_ETIMEDOUT);
     atomic_store(&let_go, true);
@@ -200,11 +199,11 @@ static bool end_at_the_deadline(void)
     atomic_store(&begun_us, 0);
     pthread_t thread = thread_start(wait_briefly, sub);
     while (atomic_load(&begun_us) == 0 || unit_now_us() - atomic_load(&begun_us) < 10000)
-        sched_yield(); /* it waits by now, or will find the lock taken */
+        pause_briefly(); /* it waits by now, or will find the lock taken */
     pthread_mutex_lock(&sub->lock);
     bool in_time = unit_now_us() - atomic_load(&begun_us) < 49000;
     while (unit_now_us() - atomic_load(&begun_us) < 100000)
-        sched_yield(); /* its time is up, and it wants the lock back */
+        pause_briefly(); /* its time is up, and it wants the lock back */
     atomic_store(&sub->state, EVB_SUB_ENDED);
     pthread_mutex_unlock(&sub->lock);
     ck_assert_int_eq(pthread_join(thread, &told), 0);
@@ -338,7 +337,7 @@ static void *deliver_rounds(void *is_ender)
 {
     for (int round = 1;; round++) {
         while (atomic_load(&race.round) < round)
-            sched_yield();
+            pause_briefly();
         evbus_sub *sub = atomic_load(&race.sub);
         if (!sub)
             return NULL;
@@ -378,7 +377,7 @@ START_TEST(ending_while_others_deliver)
         atomic_store(&ended, true);
         evb_sub_unref(sub);
         while (atomic_load(&race.quiet) < THREADS)
-            sched_yield();
+            pause_briefly();
     }
     atomic_store(&race.sub, NULL);
     atomic_store(&race.round, INT32_MAX);

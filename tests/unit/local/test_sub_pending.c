@@ -361,7 +361,7 @@ static int keep_and_wait(evbus_sub *sub, evbus_event *event, void *user)
 {
     keep(sub, event, user);
     while (!atomic_load(&go_on))
-        sched_yield();
+        pause_briefly();
     return 0;
 }
 
@@ -427,8 +427,7 @@ static int note_beside(evbus_sub *sub, evbus_event *event, void *user)
     (void)user;
     if (alone ? others > 0 : others >= ALONE)
         atomic_fetch_add(&beside, 1);
-    for (int i = 0; i < 20; i++)
-        sched_yield();
+    pause_briefly();
     atomic_fetch_sub(&running, alone ? ALONE : 1);
     return 0;
 }

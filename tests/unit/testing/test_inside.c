@@ -2,6 +2,7 @@
 #include "harness/bus.h"
 #include "harness/check.h"
 #include "harness/suite.h"
+#include "harness/until.h"
 #include <event2/event.h>
 #include <evbus.h>
 #include <evbus_libevent.h>
@@ -219,13 +220,13 @@ START_TEST(on_the_programs_own_loop)
     evbus *own = evbus_open_on(base, config);
     atomic_int mine = 0;
     bus_subscribe(own, "order.>", NULL, handle_count, &mine);
-    for (int i = 0; i < 1000 && evbus_mode(own) != EVBUS_MODE_HYBRID; i++) {
+    for (struct wait w = wait_for(10000); evbus_mode(own) != EVBUS_MODE_HYBRID && wait_more(&w);) {
         event_base_loop(base, EVLOOP_NONBLOCK);
         pass(0);
     }
     publish(1);
     pass(MINUTE_MS);
-    for (int i = 0; i < 1000 && !atomic_load(&mine); i++) {
+    for (struct wait w = wait_for(10000); !atomic_load(&mine) && wait_more(&w);) {
         event_base_loop(base, EVLOOP_NONBLOCK);
         pass(0);
     }
@@ -363,7 +364,7 @@ int main(int argc, char **argv)
 {
     Suite *suite = suite_create("a Redis inside the test");
     TCase *tests = tcase_create("inside");
-    tcase_set_timeout(tests, 60);
+    tcase_set_timeout(tests, suite_patience(60));
     tcase_add_checked_fixture(tests, setup, teardown);
     tcase_add_test(tests, services_are_listed);
     tcase_add_test(tests, an_outage);

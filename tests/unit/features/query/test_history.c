@@ -317,12 +317,17 @@ START_TEST(waits)
 }
 END_TEST
 
+enum { BURST = 100 }; /* calls between pauses, which let the other threads run */
+
 static atomic_int going;
 
 static void *publish_on(void *own)
 {
-    while (atomic_load(&going))
+    for (int i = 1; atomic_load(&going); i++) {
         evbus_publish(own, "a.b", "1");
+        if (i % BURST == 0)
+            nap_us(100);
+    }
     return NULL;
 }
 
@@ -356,7 +361,8 @@ static void *ask_on(void *own)
 {
     intptr_t asked = 0;
     while (evbus_history_async(own, "type=a.* limit=1", count_answer, NULL) == 0)
-        asked++;
+        if (++asked % BURST == 0)
+            nap_us(100);
     return (void *)asked;
 }
 

@@ -426,7 +426,7 @@ START_TEST(no_loss_no_duplicate_and_a_safe_checkpoint)
 {
     const char *seed = getenv("EVB_TEST_SEED");
     unsigned first = seed ? (unsigned)strtoul(seed, NULL, 10) : 0;
-    for (unsigned i = 0; i < HISTORIES; i++)
+    for (unsigned i = 0; i < (unsigned)suite_scaled(HISTORIES); i++)
         run_history(_i, first + i);
 }
 END_TEST

@@ -271,8 +271,12 @@ START_TEST(too_many_types)
     ck_assert_int_eq(server_command(server, "EVAL %s 3 %s %s %s", fill, "evbus:history:{0}",
                                     "evbus:history:{0}:state", "evbus:history:{0}:latest"),
                      1);
-    bus_subscribe(to, "t.*", "from=last", tally_handle, NULL);
-    expect_received(65536);
+    int count = suite_scaled(65536); /* the oldest come first */
+    char options[40] = "from=last";
+    if (count < 65536)
+        snprintf(options, sizeof options, "from=last limit=%d", count);
+    bus_subscribe(to, "t.*", options, tally_handle, NULL);
+    expect_received(count < 65536 ? count : 65536);
     ck_assert_int_eq(tally.broken, 0);
     ck_assert_int_eq(tally.first[70000 - 65537], 0);
     ck_assert_int_eq(tally.first[70000 - 65536], 1);
@@ -319,7 +323,7 @@ int main(int argc, char **argv)
     Suite *suite = suite_create("replay_last");
     TCase *tests = tcase_create("replay_last");
     suite_add_tcase(suite, tests);
-    tcase_set_timeout(tests, 120);
+    tcase_set_timeout(tests, suite_patience(80));
     tcase_add_loop_test(tests, trimmed, 0, 2);
     tcase_add_test(tests, refused);
     tcase_add_loop_test(tests, busy, 0, 2);

@@ -27,10 +27,16 @@ enum { SOON = 10000, ABANDONED_MOST = 16 };
 
 /* ---- the resolver ---- */
 
-static atomic_int asked, answered; /* calls that came; that have returned */
+static atomic_int asked, answered; /* calls that came; whose thread is done */
 static atomic_int held;            /* calls after the first so many wait for release() */
 static atomic_int outcome;         /* what it returns; 0: `answers` addresses, of both families */
 static atomic_int answers;
+static pthread_key_t thread_end;
+
+static void count_thread_end(void *count)
+{
+    atomic_fetch_add((atomic_int *)count, 1);
+}
 
 struct answer {
     struct addrinfo info;
@@ -64,13 +70,13 @@ int getaddrinfo(const char *node, const char *service, const struct addrinfo *hi
         hints->ai_socktype != SOCK_STREAM)
         return EAI_BADFLAGS;
     while (mine >= atomic_load(&held))
-        sched_yield();
+        pause_briefly();
     int rc = atomic_load(&outcome);
     *found = NULL;
     for (int n = rc ? 0 : atomic_load(&answers); n > 0; n--)
         *found = answer_new(n, *found);
+    pthread_setspecific(thread_end, &answered);
     errno = EMFILE;
-    atomic_fetch_add(&answered, 1);
     return rc;
 }
 
@@ -120,6 +126,7 @@ static void setup(void)
     failing_install();
     release();
     atomic_store(&answers, 2);
+    ck_assert_int_eq(pthread_key_create(&thread_end, count_thread_end), 0);
     base = event_base_new();
     ck_assert_int_eq(evb_loop_init(&loop, base), 0);
     evb_dns_init(&dns, &loop, on_done, &calls);
@@ -277,7 +284,7 @@ START_TEST(stopped_with_the_answer_there)
 {
     ck_assert_int_eq(start(), 0);
     while (!evb_loop_has_rest(&loop))
-        sched_yield();
+        pause_briefly();
     evb_dns_stop(&dns);
     if (_i) {
         ck_assert_int_eq(start(), 0);

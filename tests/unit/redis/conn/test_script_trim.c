@@ -2,6 +2,7 @@
  * note of it; by a real redis-server. */
 #include "base/list.h"
 #include "fixtures/script.h"
+#include <sys/param.h>
 
 START_TEST(trims)
 {
@@ -127,15 +128,16 @@ static const struct {
     const char *name;
     struct phase phases[6];
 } mixtures[] = {
-    {"few large, then small", {{30, 100000}, {28000, 200}}},
+    /* a short run takes the first ones */
+    {"1400 bytes", {{5000, 1400}}},
     {"few small, then large", {{60, 200}, {200, 100000}}},
     {"large and small by turns",
      {{30, 100000}, {9000, 200}, {30, 100000}, {9000, 200}, {90, 60000}}},
+    {"few large, then small", {{30, 100000}, {28000, 200}}},
     {"at random", {{3000, 0}}},
     {"150 bytes", {{36000, 150}}},
     {"700 bytes", {{9000, 700}}},
     {"1000 bytes", {{6500, 1000}}},
-    {"1400 bytes", {{5000, 1400}}},
     {"2100 bytes", {{3500, 2100}}},
     {"5000 bytes", {{1400, 5000}}},
     {"33000 bytes", {{280, 33000}}},
@@ -160,7 +162,7 @@ static void add(int count, int size) /* by one call */
     const char *const head[] = {"5",   "s", "t",     "m",       "l",       "g", number ? "1" : "0",
                                 first, "0", "60000", "9999999", "4194304", "0"};
     evb_buf_init(&words);
-    evb_script_begin(&scripts, &words, EVB_SCRIPT_APPEND, true,
+    evb_script_begin(&scripts, &words, EVB_SCRIPT_APPEND, number == 0,
                      EVB_COUNT(head) + 2 * (size_t)count);
     for (size_t i = 0; i < EVB_COUNT(head); i++)
         evb_script_word(&words, head[i], strlen(head[i]));
@@ -280,13 +282,14 @@ int main(int argc, char **argv)
 {
     Suite *suite = suite_create("redis script trim");
     TCase *tests = tcase_create("redis script trim");
+    int all = (int)EVB_COUNT(mixtures), mixture_count = MIN(all, suite_scaled(all));
 
     suite_add_tcase(suite, tests);
     tcase_set_timeout(tests, suite_patience(30));
     tcase_add_checked_fixture(tests, setup, teardown);
     tcase_add_test(tests, trims);
     tcase_add_loop_test(tests, trims_by_bytes, 0, (int)EVB_COUNT(sizes));
-    tcase_add_loop_test(tests, takes_what_it_may, 0, (int)EVB_COUNT(mixtures));
+    tcase_add_loop_test(tests, takes_what_it_may, 0, mixture_count);
     tcase_add_test(tests, counts_what_the_first_release_adds);
     tcase_add_test(tests, trims_what_the_first_release_left);
     tcase_add_test(tests, trims_by_age_and_keeps_alive);

@@ -11,6 +11,7 @@
 #include "fixtures/item.h"
 #include "harness/check.h"
 #include "harness/failing.h"
+#include "harness/suite.h"
 #include "redis/outbox/outbox.h"
 #include <stdio.h>
 #include <stdlib.h>
@@ -475,7 +476,7 @@ static void play(int number)
 START_TEST(games)
 {
     const char *fixed = getenv("EVB_TEST_SEED");
-    int first = fixed ? atoi(fixed) : 0, last = fixed ? first : GAMES;
+    int first = fixed ? atoi(fixed) : 0, last = fixed ? first : suite_scaled(GAMES);
     failing_install();
     now_ms = 1000000;
     evb_clock_set(NULL, test_clock);

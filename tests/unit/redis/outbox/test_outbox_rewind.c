@@ -7,6 +7,7 @@
 #include "base/clock.h"
 #include "config/config.h"
 #include "harness/check.h"
+#include "harness/suite.h"
 #include "redis/outbox/outbox.h"
 #include <stdio.h>
 #include <stdlib.h>
@@ -411,7 +412,7 @@ START_TEST(every_event_is_stored_once_and_in_order)
     evb_clock_set(wall_clock, mono_clock);
     evb_metrics_init(&metrics);
     evb_log_init(&quiet, "test", EVBUS_LOG_ERROR);
-    for (int number = first; number <= (fixed ? first : RUNS); number++)
+    for (int number = first; number <= (fixed ? first : suite_scaled(RUNS)); number++)
         play(number);
     evb_log_fini(&quiet);
     unlink(path);

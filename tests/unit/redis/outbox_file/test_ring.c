@@ -153,7 +153,7 @@ START_TEST(ring_matches_model)
     unsigned seed = suite_seed("test_ring");
     uint64_t seq = 0;
     open_ring(room);
-    for (int phase = 0; phase < 150; phase++) {
+    for (int phase = 0; phase < suite_scaled(150); phase++) {
         int adds = 20 + rand_r(&seed) % 60, disorder = rand_r(&seed) % 3 * 20;
         size_t stuck = rand_r(&seed) % 2 ? 0 : (size_t)rand_r(&seed) % 4;
         size_t sizes = rand_r(&seed) % 2 ? 4 : room / 64 / (size_t)(1 + rand_r(&seed) % 16);
