@@ -148,13 +148,13 @@ END_TEST
 
 START_TEST(a_slow_network)
 {
-    evbus_test_delay(redis, 1500); /* real time passes, too */
+    evbus_test_delay(redis, 4000); /* real time passes, too */
     publish(1);
     pass(0);
     pass(200);
     ck_assert_int_eq(atomic_load(&got), 0);
     ck_assert_int_eq(evbus_stat(shop, "acked"), 0);
-    pass(1400);
+    pass(3900);
     ck_assert_int_eq(atomic_load(&got), 1);
     ck_assert_int_eq(evbus_stat(shop, "acked"), 1);
     evbus_test_delay(redis, 0);

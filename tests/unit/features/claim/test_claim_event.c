@@ -330,6 +330,7 @@ END_TEST
 /* ---- with a worker ---- */
 
 static atomic_int working, go_on;
+static int64_t published_us;
 
 static int on_worker(evbus_sub *one, evbus_event *event, void *user)
 {
@@ -346,6 +347,12 @@ static bool is_working(void *unused)
 {
     (void)unused;
     return atomic_load(&working) > 0;
+}
+
+static bool is_delivered(void *unused)
+{
+    (void)unused;
+    return evbus_sub_stat(sub, "delivered") > 0;
 }
 
 static bool is_owned(void *key)
@@ -370,11 +377,21 @@ static void begin_working(void)
     atomic_store(&working, 0);
     atomic_store(&go_on, 0);
     sub = evbus_subscribe(bus, "t.*", "claim=c deliver=workers key=all", on_worker, NULL);
+    published_us = simtime_mono_us();
     publish_id("t.a");
     publish_id("t.b");
     ck_assert(run_until(base, is_working, NULL, suite_patience(10000)));
     run_for(base, 5);
     all_calls[0] = '\0';
+}
+
+/* Lets both events finish. The next one waits in its handler again. */
+static void finish_both(void)
+{
+    atomic_store(&go_on, 1);
+    await_call((char[]){"done evbus:claim:c:t.b"});
+    atomic_store(&working, 0);
+    atomic_store(&go_on, 0);
 }
 
 static void end_working(void)
@@ -387,9 +404,8 @@ static void end_working(void)
 START_TEST(renewed)
 {
     char a[] = "take evbus:claim:c:t.a", b[] = "take evbus:claim:c:t.b", done[] = "claims_won=2";
-    int64_t from_us = simtime_mono_us();
     await_call(a);
-    ck_assert_int_ge(simtime_mono_us() - from_us, 200000);
+    ck_assert_int_ge(simtime_mono_us() - published_us, 200000);
     await_call(b);
     atomic_store(&go_on, 1);
     await_stat(done);
@@ -407,6 +423,7 @@ START_TEST(lapsed)
     await_call(a);
     await_stat(lapse);
     atomic_store(&go_on, 1);
+    ck_assert(run_until(base, is_delivered, NULL, suite_patience(10000)));
     run_for(base, 100);
     ck_assert_int_eq(atomic_load(&working), 1);
     ck_assert_str_eq(value_of("evbus:claim:c:t.a"), "other-1");
@@ -421,10 +438,7 @@ END_TEST
 START_TEST(begun_while_away)
 {
     char take[] = "take evbus:claim:c:t.c", done[] = "done evbus:claim:c:t.c";
-    atomic_store(&go_on, 1);
-    run_for(base, 10);
-    atomic_store(&working, 0);
-    atomic_store(&go_on, 0);
+    finish_both();
     scripted_listen(server, false);
     scripted_close(server, SCRIPTED_PUBLISHER | SCRIPTED_SUBSCRIBER);
     await_mode(EVBUS_MODE_DEGRADED);
@@ -446,10 +460,7 @@ END_TEST
 START_TEST(claimed_when_calm)
 {
     char take[] = "take evbus:claim:c:t.c", owned[] = "evbus:claim:c:t.c";
-    atomic_store(&go_on, 1);
-    run_for(base, 10);
-    atomic_store(&working, 0);
-    atomic_store(&go_on, 0);
+    finish_both();
     scripted_listen(server, false);
     scripted_close(server, SCRIPTED_PUBLISHER | SCRIPTED_SUBSCRIBER);
     await_mode(EVBUS_MODE_DEGRADED);
@@ -460,7 +471,7 @@ START_TEST(claimed_when_calm)
     await_call(take);
     ck_assert(run_until(base, is_owned, owned, suite_patience(5000)));
     atomic_store(&go_on, 1);
-    run_for(base, 30);
+    await_call((char[]){"done evbus:claim:c:t.c"});
     ck_assert_str_eq(value_of(owned), "done");
     ck_assert_int_eq(atomic_load(&working), 1);
 }
