@@ -92,7 +92,7 @@ UNIT_SRC := $(wildcard tests/unit/*/test_*.c tests/unit/*/*/test_*.c)
 INTEGRATION_SRC := $(wildcard tests/integration/it_*.c)
 # Those that wait longest start first, so that a run does not end with one of them alone.
 SLOW_LONG := it_faults
-SLOW_UNIT := test_replay test_heart test_durable test_lease_answer test_sentinel test_script_trim
+SLOW_UNIT := test_script_trim test_replay_last test_script_cost test_inside test_registry test_script test_sentinel
 UNIT := $(notdir $(UNIT_SRC:.c=))
 UNIT := $(filter $(SLOW_UNIT),$(UNIT)) $(filter-out $(SLOW_UNIT),$(UNIT))
 INTEGRATION := $(notdir $(INTEGRATION_SRC:.c=))
@@ -393,8 +393,8 @@ check-unsharded: | $(AFTER_DEPS)
 
 # After `make check`, LONG_TESTS='$(SCALING)' is enough: the programs that run only here, or longer here. The others
 # would repeat the same run.
-LONG_TESTS = $(INTEGRATION)
-SCALING = $(sort $(SWEEPS) $(notdir $(basename $(shell grep -lE 'suite_(scaled|rounds)|EVB_TEST_SCALE' $(INTEGRATION_SRC)))))
+LONG_TESTS = $(sort $(INTEGRATION) $(SCALING))
+SCALING = $(sort $(SWEEPS) $(notdir $(basename $(shell grep -lE 'scaled\b|suite_rounds|EVB_TEST_SCALE' $(INTEGRATION_SRC) $(UNIT_SRC)))))
 
 check-programs: all html $(B)/gen/config5 $(SHORT_TESTS:%=$(B)/%)
 
