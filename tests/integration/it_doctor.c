@@ -477,6 +477,34 @@ START_TEST(odd_servers)
 }
 END_TEST
 
+static const struct {
+    const char *command, *bytes, *check, *state, *fault;
+} malformed[] = {
+    {"TIME", "*2\r\n$-1\r\n$-1\r\n", "clock", "hint", "could not be compared"},
+    {"SENTINEL", "*2\r\n$-1\r\n$-1\r\n", "sentinel", "FAILED", "no Sentinel names a master"},
+    {"HELLO", "*2147483647\r\n", "login", "FAILED", "not Redis's protocol"},
+    {"HELLO", "*1\r\n*1\r\n*1\r\n*1\r\n*1\r\n*1\r\n*1\r\n*1\r\n*1\r\n:1\r\n", "login", "FAILED",
+     "not Redis's protocol"},
+    {"HELLO", NULL, "login", "FAILED", "larger than 8 MiB"},
+};
+
+START_TEST(malformed_reply_is_reported)
+{
+    static char endless[9 << 20] = "$9000000000\r\n";
+    memset(endless + strlen(endless), 'x', sizeof endless - strlen(endless) - 1);
+    struct rude *rude = rude_start();
+    const char *scheme = strcmp(malformed[_i].command, "SENTINEL") ? "redis" : "redis-sentinel";
+    const char *url =
+        text_of("%s://127.0.0.1:%d%s", scheme, rude_port(rude), scheme[5] ? "/m" : "");
+    rude_answer(rude, malformed[_i].command, malformed[_i].bytes ? malformed[_i].bytes : endless,
+                0);
+    struct program *program = RUN(ANY, "--url", url, "-W", "20s", "-X", "history.enabled=no");
+    expect_line(program, malformed[_i].check, malformed[_i].state, malformed[_i].fault, "");
+    program_free(program);
+    rude_free(rude);
+}
+END_TEST
+
 /* ---- places that name the master ---- */
 
 START_TEST(by_a_sentinel)
@@ -748,6 +776,11 @@ int main(int argc, char **argv)
     tcase_add_test(tests, cluster_mode_is_named);
     tcase_add_test(tests, bash_completes);
     suite_add_tcase(suite, tests);
+    TCase *replies = tcase_create("malformed");
+    tcase_set_timeout(replies, suite_patience(60));
+    tcase_add_loop_test(replies, malformed_reply_is_reported, 0,
+                        sizeof malformed / sizeof *malformed);
+    suite_add_tcase(suite, replies);
     TCase *majority = tcase_create("majority");
     tcase_set_timeout(majority, suite_patience(60));
     tcase_add_loop_test(majority, sentinel_minority_is_blamed, 0, 2);

@@ -163,7 +163,7 @@ static void check_clock(struct doctor *doctor)
     int64_t here_us = begun_us + (now_us() - begun_us) / 2;
     if (!reply)
         return;
-    if (reply->type != REDIS_REPLY_ARRAY || reply->elements != 2) {
+    if (!reply_is_pair(reply)) {
         doctor_say(doctor, "clock", DOCTOR_HINT,
                    "could not be compared: the user %s may not call TIME\nGrant +time",
                    doctor->user);

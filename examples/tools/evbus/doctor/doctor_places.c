@@ -81,7 +81,7 @@ static bool read_master(struct doctor *doctor, struct doctor_place *master)
 {
     const char *name = doctor_text(doctor, "sentinel.master");
     redisReply *reply = WIRE_ASK(&doctor->wire, "SENTINEL", "GET-MASTER-ADDR-BY-NAME", name);
-    bool named = reply && reply->type == REDIS_REPLY_ARRAY && reply->elements == 2;
+    bool named = reply_is_pair(reply);
     if (named) {
         *master = (struct doctor_place){.port = atoi(reply->element[1]->str)};
         snprintf(master->host, sizeof master->host, "%s", reply->element[0]->str);

@@ -11,7 +11,24 @@
 #include <sys/time.h>
 #include <unistd.h>
 
-enum { WORDS_MOST = 32 };
+enum { WORDS_MOST = 32, ELEMENTS_MOST = 65536, DEPTH_MOST = 8, REPLY_MIB = 8 };
+
+#if HIREDIS_MAJOR >= 1
+typedef size_t element_count;
+#else
+typedef int element_count;
+#endif
+
+static redisReplyObjectFunctions stock, limited;
+
+/* hiredis allocates all the elements that an array announces, and frees nested ones recursively. */
+static void *create_array(const redisReadTask *task, element_count count)
+{
+    int depth = 0;
+    for (const redisReadTask *at = task; at; at = at->parent)
+        depth++;
+    return count > ELEMENTS_MOST || depth > DEPTH_MOST ? NULL : stock.createArray(task, count);
+}
 
 void wire_init(struct wire *wire, int wait_ms)
 {
@@ -38,6 +55,11 @@ void wire_take(struct wire *wire, int fd)
     setsockopt(fd, SOL_SOCKET, SO_SNDTIMEO, &limit, sizeof limit);
     wire->fd = fd;
     wire->reader = redisReaderCreate();
+    if (!wire->reader)
+        return;
+    limited = stock = *wire->reader->fn;
+    limited.createArray = create_array;
+    wire->reader->fn = &limited;
 }
 
 /* connect(2): a socket that becomes writable has SO_ERROR to tell. */
@@ -115,6 +137,7 @@ redisReply *wire_read(struct wire *wire)
 {
     char bytes[16384];
     void *reply = NULL;
+    size_t received = 0;
     while (wire->fd >= 0) {
         if (redisReaderGetReply(wire->reader, &reply) != REDIS_OK) {
             snprintf(wire->why, sizeof wire->why, "the answer is not Redis's protocol");
@@ -123,10 +146,16 @@ redisReply *wire_read(struct wire *wire)
         }
         if (reply)
             return reply;
+        if (received > REPLY_MIB << 20) {
+            snprintf(wire->why, sizeof wire->why, "the answer is larger than %d MiB", REPLY_MIB);
+            wire_close(wire);
+            return NULL;
+        }
         ERR_clear_error();
         errno = 0;
         ssize_t n = wire->ssl ? SSL_read(wire->ssl, bytes, sizeof bytes)
                               : recv(wire->fd, bytes, sizeof bytes, 0);
+        received += n > 0 ? (size_t)n : 0;
         if (n > 0)
             redisReaderFeed(wire->reader, bytes, (size_t)n);
         else if (n == 0 || errno != EINTR)
@@ -173,6 +202,11 @@ bool reply_is_missing(const redisReply *reply)
 bool reply_is_denied(const redisReply *reply)
 {
     return reply_is_error(reply, "NOPERM");
+}
+
+bool reply_is_pair(const redisReply *reply)
+{
+    return reply && reply->elements == 2 && reply->element[0]->str && reply->element[1]->str;
 }
 
 const char *reply_field(const redisReply *pairs, const char *key)

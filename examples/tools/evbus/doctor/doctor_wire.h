@@ -31,6 +31,7 @@ redisReply *wire_ask(struct wire *wire, const char *const *words);
 bool reply_is_error(const redisReply *reply, const char *prefix);
 bool reply_is_missing(const redisReply *reply); /* the server does not have the command */
 bool reply_is_denied(const redisReply *reply);  /* the access list refuses it */
+bool reply_is_pair(const redisReply *reply);    /* an array of two strings */
 /* The value in {key, value...}; NULL: it is not there. */
 const char *reply_field(const redisReply *pairs, const char *key);
 
