@@ -21,10 +21,16 @@ struct evb_spool {
     bool syncs; /* that thread runs */
 
     pthread_mutex_t lock;
-    pthread_cond_t ended;
+    pthread_cond_t changed;
     /* under the lock */
     struct evb_ring ring;
     bool ends; /* the syncer is to end */
+    struct {   /* EVB_SPOOL_ALWAYS: each event has a ticket, and these are the highest ones */
+        uint64_t issued, synced, failed, finished;
+        bool running; /* a publisher is in the system call */
+        int error;    /* of the last sync that failed */
+        char message[512];
+    } commit;
 
     /* loop only */
     bool failing; /* the last record could not be marked as done */
@@ -116,12 +122,54 @@ static void checkpoint(struct evb_spool *spool)
                 spool->ring.file.path);
 }
 
+/* One sync covers all records written so far. A failure also hits those written during it: Linux
+ * reports a write error only once (fsync(2)), and it may concern their pages. */
+static void sync_unlocked(struct evb_spool *spool)
+{
+    uint64_t covered = spool->commit.issued;
+    spool->commit.running = true;
+    pthread_mutex_unlock(&spool->lock);
+    int error = evb_file_sync(&spool->ring.file);
+    pthread_mutex_lock(&spool->lock);
+    spool->commit.running = false;
+    spool->commit.synced = error ? spool->commit.issued : covered;
+    if (error) {
+        spool->commit.failed = spool->commit.issued;
+        spool->commit.error = error;
+        snprintf(spool->commit.message, sizeof spool->commit.message, "%s", evbus_last_error());
+    }
+    pthread_cond_broadcast(&spool->changed);
+}
+
+/* Waits until the item's record, if any, is on disk. Concurrent publishers share a sync, and return
+ * in the order of their calls, with the lock. After an error the record is withdrawn. */
+static int commit(struct evb_spool *spool, struct evb_item *item)
+{
+    uint64_t ticket = ++spool->commit.issued;
+    for (;;) {
+        bool unsynced = item->slot && spool->commit.synced < ticket;
+        if (unsynced && !spool->commit.running)
+            sync_unlocked(spool);
+        else if (unsynced || spool->commit.finished + 1 < ticket)
+            pthread_cond_wait(&spool->changed, &spool->lock);
+        else
+            break;
+    }
+    spool->commit.finished = ticket;
+    pthread_cond_broadcast(&spool->changed);
+    if (!item->slot || ticket > spool->commit.failed)
+        return 0;
+    evb_ring_done(item->slot);
+    item->slot = NULL;
+    return evb_fail(spool->commit.error, "%s", spool->commit.message);
+}
+
 static void *sync_main(void *user)
 {
     struct evb_spool *spool = user;
     pthread_mutex_lock(&spool->lock);
     while (!spool->ends) {
-        evb_cond_wait(&spool->ended, &spool->lock, evb_deadline_ms(SYNC_MS));
+        evb_cond_wait(&spool->changed, &spool->lock, evb_deadline_ms(SYNC_MS));
         pthread_mutex_unlock(&spool->lock);
         checkpoint(spool);
         pthread_mutex_lock(&spool->lock);
@@ -145,7 +193,7 @@ static void stop_syncer(struct evb_spool *spool)
         return;
     pthread_mutex_lock(&spool->lock);
     spool->ends = true;
-    pthread_cond_signal(&spool->ended);
+    pthread_cond_signal(&spool->changed);
     pthread_mutex_unlock(&spool->lock);
     pthread_join(spool->syncer, NULL);
 }
@@ -157,7 +205,7 @@ static void spool_free(struct evb_spool *spool)
     for (int i = 0; i < spool->part_count; i++)
         close_part(&spool->parts[i]);
     evb_ring_close(&spool->ring);
-    pthread_cond_destroy(&spool->ended);
+    pthread_cond_destroy(&spool->changed);
     pthread_mutex_destroy(&spool->lock);
     evb_free(spool);
 }
@@ -173,7 +221,7 @@ int evb_spool_open(struct evb_spool **out, const struct evb_spool_settings *sett
     spool->log = log;
     spool->sync = set.sync;
     evb_lock_init(&spool->lock);
-    evb_cond_init(&spool->ended);
+    evb_cond_init(&spool->changed);
     set.room = (set.room + EVB_RING_START - 1) / EVB_RING_START * EVB_RING_START;
     int error = evb_ring_open(&spool->ring, set.path, true);
     error = error ? error : evb_ring_read(&spool->ring, set.room);
@@ -221,42 +269,40 @@ static int add(struct evb_spool *spool, struct evb_item *item)
                                 .replaces = item->replaces,
                                 .channel = item->channel,
                                 .envelope = evb_item_envelope(item)};
-    int cancel;
     if (item->expires_ms < INT64_MAX / 2)
         record.expires_ms = evb_clock_us() / 1000 + item->expires_ms - evb_clock_mono_ms();
     if (item->due_ms) {
         record.key = item->settles;
         record.id = item->settles + strlen(item->settles) + 1;
     }
-    /* Writing is a cancellation point, and the host's thread holds the lock. */
-    pthread_setcancelstate(PTHREAD_CANCEL_DISABLE, &cancel);
-    int error = evb_ring_add(&spool->ring, &record, &item->slot);
-    pthread_setcancelstate(cancel, &cancel);
-    return error;
+    return evb_ring_add(&spool->ring, &record, &item->slot);
 }
 
 int evb_spool_begin(struct evb_spool *spool, struct evb_item *item, uint64_t *seq, bool keep)
 {
+    int cancel;
+    /* Writing and waiting are cancellation points, and the host's thread holds the lock. */
+    pthread_setcancelstate(PTHREAD_CANCEL_DISABLE, &cancel);
     pthread_mutex_lock(&spool->lock);
     item->seq = *seq + 1;
     evb_codec_write_seq(item->seq_slot, item->seq);
     int error = keep ? add(spool, item) : 0;
+    if (!error)
+        ++*seq;
+    if (!error && spool->sync == EVB_SPOOL_ALWAYS)
+        error = commit(spool, item);
     if (error)
         pthread_mutex_unlock(&spool->lock);
-    else
-        ++*seq;
+    pthread_setcancelstate(cancel, &cancel);
     return error;
 }
 
 void evb_spool_post(struct evb_spool *spool, struct evb_loop *loop, struct evb_item *item)
 {
-    bool syncs = item->slot && spool->sync == EVB_SPOOL_ALWAYS; /* the loop may free the item */
     bool sleeps = evb_loop_push(loop, &item->job);
     pthread_mutex_unlock(&spool->lock);
     if (sleeps)
         evb_loop_wake(loop);
-    if (syncs)
-        report_unsafe(spool, evb_file_sync(&spool->ring.file));
 }
 
 /* After a change of a record's state. */

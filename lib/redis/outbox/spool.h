@@ -43,7 +43,8 @@ void evb_spool_close(struct evb_spool *spool);
 int evb_spool_each(struct evb_spool *spool, evb_record_fn fn, void *user);
 
 /* Gives the item the number after `*seq` and, if `keep`, writes it to the file. 0: the spool is
- * locked, and evb_spool_post() has to follow. After an error nothing has changed. Any thread. */
+ * locked, and evb_spool_post() has to follow. After an error the event is not in the file; a failed
+ * sync (EVB_SPOOL_ALWAYS) leaves its number unused. Any thread. */
 int evb_spool_begin(struct evb_spool *spool, struct evb_item *item, uint64_t *seq, bool keep);
 /* Posts the item, in the order of the numbers, and unlocks. */
 void evb_spool_post(struct evb_spool *spool, struct evb_loop *loop, struct evb_item *item);

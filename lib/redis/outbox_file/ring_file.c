@@ -24,6 +24,12 @@ static int fail(const struct evb_file *file, const char *action, int error)
     return fail_as(EVBUS_ESYS, file, action, error);
 }
 
+static int fail_to_store(const struct evb_file *file, const char *action, int error)
+{
+    return fail_as(error == ENOSPC || error == EDQUOT ? EVBUS_EFULL : EVBUS_ESYS, file, action,
+                   error);
+}
+
 int evb_file_open(struct evb_file *file, const char *path, bool create)
 {
     struct stat facts;
@@ -90,8 +96,7 @@ int evb_file_write(const struct evb_file *file, const void *bytes, size_t length
         if (put > 0)
             done += (size_t)put;
         else if (error != EINTR)
-            return fail_as(error == ENOSPC || error == EDQUOT ? EVBUS_EFULL : EVBUS_ESYS, file,
-                           "write to it", error);
+            return fail_to_store(file, "write to it", error);
     }
     return 0;
 }
@@ -119,7 +124,7 @@ int evb_file_make_private(const struct evb_file *file)
 
 int evb_file_sync(const struct evb_file *file)
 {
-    return fdatasync(file->fd) == 0 ? 0 : fail(file, "sync it", errno);
+    return fdatasync(file->fd) == 0 ? 0 : fail_to_store(file, "sync it", errno);
 }
 
 int evb_file_sync_directory(const struct evb_file *file)
