@@ -5,8 +5,8 @@ from collections import Counter, defaultdict
 from collections.abc import Iterator
 from math import inf
 
-from facts import (CLOCK_TOLERANCE, Finding, calls_of, covers, may_be_lost, members, overlaps, rollback_spans,
-                   rollbacks, stalls_of, survived, teams, troubles_of, was_trimmed)
+from facts import (CLOCK_TOLERANCE, Finding, calls_of, covers, has_file, may_be_lost, members, overlaps,
+                   rollback_spans, rollbacks, stalls_of, survived, teams, troubles_of, was_trimmed)
 from logs import ACKED, Call, Event, Offer, Operation, Process, Run, Span, Subscription
 
 Team = list[Subscription]
@@ -281,6 +281,8 @@ def limit_is_true(run: Run) -> Iterator[Finding]:
                     problem = "was reported as refused, but Redis took it"
                 elif held < limit:
                     problem = f"was refused with at most {held} jobs"
+            elif has_file(event.publisher) and event.outcome != ACKED:
+                continue  # The next process restores it from the outbox file, and no limit applies then.
             elif since < event.at and event.id in run.stored and not overlaps(rollback_spans(run), event.at, stored):
                 held = sum(first < stored - 2 * CLOCK_TOLERANCE and stored < last for first, last in least)
                 problem = f"was accepted with at least {held} jobs" if held >= limit else ""

@@ -79,6 +79,35 @@ START_TEST(group_gets_events_without_history)
 }
 END_TEST
 
+/* Plain events, coalesced ones, and those that may replace a scheduled event. */
+START_TEST(backlog_limit_does_not_discard_restored_events)
+{
+    struct server *server = server_start(NULL);
+    evbus *to = server_bus(server, NULL);
+    evbus_sub *sub = bus_subscribe(to, types[0], "group=g", recorder_handle, &seen);
+    ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), 0);
+    ck_assert_int_eq(evbus_group_limit(to, types[0], "g", 2, suite_patience(SOON)), 1);
+    evbus *from = OFFLINE(nowhere, NULL);
+    for (int n = 1; n <= EACH; n++) {
+        evbus_event *event = event_numbered(types[0], 0, n, 0);
+        char id[16];
+        snprintf(id, sizeof id, "job-%d", n);
+        if (_i == 2)
+            ck_assert(evbus_event_set_id(event, id) == 0 && evbus_event_set_delay(event, 0) == 0);
+        ck_assert_int_gt(evbus_publish_event(from, event, 0), 0);
+        evbus_event_unref(event);
+    }
+    bus_end(from);
+    from =
+        server_bus(server, "outbox.file", file, "publish.coalesce", _i == 1 ? "yes" : "no", NULL);
+    ck_assert_int_eq(evbus_flush(from, suite_patience(SOON)), 0);
+    expect_all(1, EACH);
+    bus_end(from);
+    bus_end(to);
+    server_free(server);
+}
+END_TEST
+
 START_TEST(ttl_ends_after_restart)
 {
     evbus *bus = OFFLINE(nowhere, NULL);
@@ -389,6 +418,7 @@ int main(int argc, char **argv)
 {
     Suite *suite = suite_create("outbox restore");
     add(suite, group_gets_events_without_history, 1);
+    add(suite, backlog_limit_does_not_discard_restored_events, 3);
     add(suite, ttl_ends_after_restart, 1);
     add(suite, drop_oldest_drops_restored_events_first, 1);
     add(suite, backlog_above_a_lowered_limit_is_sent_whole, 2);

@@ -205,31 +205,40 @@ static bool is_for_later(const struct evb_item *item)
     return item->due_ms || item->replaces;
 }
 
-/* It is not kept as others of a call are, is or replaces a scheduled event, begins a bundle, or was
- * acknowledged before a failover and so is exempt from backlog limits. */
+/* No backlog limit may refuse an event whose publisher cannot learn of that. */
+static bool is_exempt(const struct evb_item *item)
+{
+    return item->again || item->past;
+}
+
+/* It is not kept as others of a call are, is or replaces a scheduled event, begins a bundle, or is
+ * exempt from backlog limits. */
 static bool is_special(const struct evb_item *item)
 {
-    return !item->kept || is_for_later(item) || item->together > 1 || (item->again && item->bundle);
+    return !item->kept || is_for_later(item) || item->together > 1 ||
+           (is_exempt(item) && item->bundle);
 }
 
 /* `message`: which one of the call; `keys`: how many stand before those of scheduled events. */
 static void put_special(struct evb_buf *words, const struct evb_item *item, size_t message,
                         size_t keys)
 {
-    char due[24];
+    char text[24];
     evb_script_number(words, (int64_t)message);
     if (item->together > 1)
         evb_script_number(words, item->together);
     else if (item->due_ms)
-        evb_script_word(words, due, (size_t)snprintf(due, sizeof due, "@%" PRId64, item->due_ms));
+        evb_script_word(words, text,
+                        (size_t)snprintf(text, sizeof text, "@%" PRId64, item->due_ms));
     else
         evb_script_word(words, item->kept ? "yes" : "no", item->kept ? 3 : 2);
     if (is_for_later(item)) {
-        evb_script_number(words, (int64_t)keys + 1);
+        int length = snprintf(text, sizeof text, "%s%zu", is_exempt(item) ? "+" : "", keys + 1);
+        evb_script_word(words, text, (size_t)length);
         evb_script_word(words, item->rows.data, item->rows.length);
     } else {
         evb_script_word(words, "", 0);
-        evb_script_word(words, "+", item->again ? 1 : 0);
+        evb_script_word(words, "+", is_exempt(item) ? 1 : 0);
     }
 }
 

@@ -25,7 +25,8 @@
 --          "GROUP <error>"  a group did not get it
 --          "LOST <error>"   neither kept nor given to a group
 --          "FULL <message>" refused, because a group has reached its backlog limit (limit.lua). An
---                           event that settles an entry, or whose entry is "+", is exempt
+--                           event that settles an entry, or whose entry is "+", or whose key number begins
+--                           with "+", is exempt
 --          <error>          why it is refused, or was before
 --        Or the error ORDER: an event before these is missing, and nothing was done.
 --        Or {"GROUPS", {channel, its groups as the registry has them}...}: streams of these are not
@@ -255,6 +256,7 @@ for i = 1, count do
     if failed or stays then event = event .. '}'
     else event = event .. ',"position":"' .. at .. '"}' end
     local over = known and not key and id ~= '+' and
+        not (replaces and string.find(ARGV[extra + 2], '^%+')) and
         over_limit(channel, size_of, fan and not stays and fan.groups[channel])
     -- Without sharding, subscribers on any node of a Cluster receive it, and must know whose position it has.
     local message = master and not (failed or stays) and
