@@ -353,14 +353,14 @@ local function parts_of(from)
   return parts, sum
 end
 
--- Entries go up to the end of a part.
+-- Entries go up to the end of a part. Without LIMIT 0, XTRIM ~ stops after 100 nodes.
 local function trim(from, parts)
   local upto, last = math.max(cut, n - most_events), nil
   for _, part in ipairs(parts) do
     if part[2] <= upto and part[4] ~= '' then last = part end
   end
   if last then
-    redis.pcall('XTRIM', stream, 'MINID', '~', string.format('%s-%.0f', last[4], last[2] + 1))
+    redis.pcall('XTRIM', stream, 'MINID', '~', string.format('%s-%.0f', last[4], last[2] + 1), 'LIMIT', 0)
   end
   if lifted == 0 and tonumber(newest_bundled) <= from then
     redis.pcall('HSET', state, 'bundled', surplus)
@@ -397,7 +397,7 @@ if n > before or spent or full then
   end
   if due and not bundled then
     local length = math.min(tonumber(most_events), n - cut)
-    redis.pcall('XTRIM', stream, 'MAXLEN', '~', math.max(0, length))
+    redis.pcall('XTRIM', stream, 'MAXLEN', '~', math.max(0, length), 'LIMIT', 0)
   end
   if lifted > 0 then
     redis.pcall('HSET', state, 'bundled', string.format('%.0f %.0f', n, (surplus or 0) + lifted))

@@ -165,6 +165,28 @@ START_TEST(trims_by_events)
 }
 END_TEST
 
+START_TEST(trims_more_than_one_xtrim_removes_by_default)
+{
+    /* By default, XTRIM ~ removes at most 100 times this many entries. */
+    server_command(server, "CONFIG SET stream-node-max-entries 1");
+    int first = 1;
+    for (; first <= 250 * EACH; first += EACH)
+        if (_i)
+            append(first, "3200", "100000000");
+        else
+            run(EVB_SCRIPT_APPEND, "5", "s", "t", "m", "l", "g", "0", EVB_NUMBER(first), "0",
+                "60000", "3200", "100000000", "0", "a", "{", NULL);
+    /* Sixteen more events under a lower limit: one trim without bundles. */
+    for (int i = 0; i < (_i ? 1 : 16); i++, first += EACH)
+        if (_i)
+            append(first, "32", "100000000");
+        else
+            run(EVB_SCRIPT_APPEND, "5", "s", "t", "m", "l", "g", "0", EVB_NUMBER(first), "0",
+                "60000", "32", "100000000", "0", "a", "{", NULL);
+    ck_assert_int_le(server_command(server, "XLEN s"), 32 + 16);
+}
+END_TEST
+
 START_TEST(trims_by_bytes)
 {
     long long peak = 0;
@@ -243,6 +265,7 @@ int main(int argc, char **argv)
     tcase_add_test(tc, read_from_any_place);
     tcase_add_test(tc, read_back);
     tcase_add_test(tc, trims_by_events);
+    tcase_add_loop_test(tc, trims_more_than_one_xtrim_removes_by_default, 0, 2);
     tcase_add_test(tc, trims_by_bytes);
     tcase_add_test(tc, deleted);
     tcase_add_test(tc, switched_off);
