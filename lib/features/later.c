@@ -49,6 +49,7 @@ struct later_part { /* of a partition */
     bool again;              /* the timer fired meanwhile */
     bool expected;           /* something was due when it was asked */
     bool refused;            /* the last call was, and that is logged */
+    bool announced;          /* this bus has heard of a scheduled event */
     bool closed;             /* nothing is published any more */
 };
 
@@ -116,18 +117,32 @@ static size_t put_call(struct later_part *later, struct evb_buf *words)
     evb_script_number(words, LEASE_MS + later->away_ms);
     evb_script_number(words, settled);
     put_text(words, later->cursor);
-    evb_stream_put_retention(stream, words);
+    if (stream->set.enabled)
+        evb_stream_put_retention(stream, words);
+    else
+        evb_stream_put_weak_retention(stream, words);
     return 1 + keys + ARGUMENTS;
 }
 
 static void on_due(const struct evb_reply *reply, void *user);
 
+/* A bus without a history may lack permission for scripts, so it asks only if events may wait. */
+static bool takes_part(const struct later_part *later)
+{
+    const struct evb_redis *redis = &later->part->redis;
+    if (redis->stream.set.role == EVB_ROLE_OBSERVER)
+        return false;
+    if (redis->stream.set.enabled)
+        return evb_stream_is_on(&redis->stream);
+    return (later->announced || redis->grouped.types.scheduled) && !redis->stream.no_script &&
+           !redis->asks.barred[0];
+}
+
 static void ask(struct later_part *later)
 {
     struct evb_redis *redis = &later->part->redis;
     struct evb_buf words;
-    if (later->asked || later->closed || !evb_partition_is_ready(later->part) ||
-        !evb_stream_is_on(&redis->stream) || redis->stream.set.role == EVB_ROLE_OBSERVER)
+    if (later->asked || later->closed || !evb_partition_is_ready(later->part) || !takes_part(later))
         return;
     if (evb_clock_mono_ms() >= later->rewind_ms)
         later->cursor[0] = '\0';
@@ -170,14 +185,17 @@ static bool is_answer(const struct evb_reply *reply)
 
 static void on_refused(struct later_part *later, const struct evb_reply *reply)
 {
+    /* Such a bus is often restricted on purpose. It tries again with later heartbeats. */
+    bool restricted =
+        !later->part->redis.stream.set.enabled && evb_reply_is_error(reply, EVB_ERROR_DENIED);
     if (!later->refused && !evb_reply_is_error(reply, EVB_ERROR_RETRY)) {
         later->refused = true;
-        evb_log(&later->part->bus->log, EVBUS_LOG_WARNING,
+        evb_log(&later->part->bus->log, restricted ? EVBUS_LOG_INFO : EVBUS_LOG_WARNING,
                 "scheduled events are not published by this bus until Redis allows it: %s%s",
                 reply->kind == EVB_REPLY_ERROR ? reply->text : "unexpected reply",
                 evb_reply_is_error(reply, EVB_ERROR_DENIED) ? " (see evbus_acl(7))" : "");
     }
-    if (!later->closed)
+    if (!later->closed && !restricted)
         evb_timer_within(&later->timer, EVB_RETRY_SLOW_MS);
 }
 
@@ -307,6 +325,7 @@ static void on_later(struct evb_partition *part, int64_t due_ms)
 {
     struct later_part *later = &later_of(part->bus)->parts[part->number];
     int64_t in_ms = due_ms - evb_recovery_now_ms(&part->redis.recovery);
+    later->announced = true;
     wait_for(later, in_ms > 0 ? in_ms : 0);
 }
 

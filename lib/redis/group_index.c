@@ -13,7 +13,7 @@
 enum { CHANNELS_MOST = 65536, BYTES_MOST = 16 << 20, LATE_MS = 60000, FORGOTTEN_MOST = 256 };
 enum { PATTERNS_MOST = 256, PATTERN_KEYS = 3 }; /* see feed.lua */
 
-static const char patterns_field[] = "(patterns)";
+static const char patterns_field[] = "(patterns)", scheduled_field[] = "(scheduled)";
 static const char *const pattern_keys[PATTERN_KEYS] = {"group", "feed", "line"};
 
 struct groups {           /* of a type */
@@ -233,6 +233,7 @@ static bool take_row(const struct evb_grouped *grouped, struct evb_group_types *
 {
     if (strcmp(channel->text, patterns_field) == 0)
         return take_patterns(grouped, types, row->text);
+    types->scheduled = types->scheduled || strcmp(channel->text, scheduled_field) == 0;
     struct evb_text type = {channel->text, (uint32_t)channel->length};
     struct evb_buf words;
     size_t count = 0;

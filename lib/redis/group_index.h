@@ -27,6 +27,7 @@ struct evb_group_types {
     struct evb_map map; /* channel -> its groups (group_index.c), owned */
     size_t bytes;       /* of the groups' streams */
     bool all;           /* there are too many to know: each type may have some */
+    bool scheduled;     /* the registry says that scheduled events wait (later.lua) */
     int64_t soonest_ms; /* Unix time: when the first group is over; INT64_MAX */
     /* owned: four strings for each pattern group: how its channels begin, and its three keys */
     struct evb_buf patterns;

@@ -302,10 +302,10 @@ static void put_limit(struct evb_buf *words, int64_t limit, bool firm)
         evb_script_word(words, text, (size_t)snprintf(text, sizeof text, "?%" PRId64, limit));
 }
 
-void evb_stream_put_retention(const struct evb_stream *stream, struct evb_buf *words)
+static void put_retention(const struct evb_stream *stream, struct evb_buf *words, bool own)
 {
     const struct evb_stream_settings *set = &stream->set;
-    bool is_service = set->role == EVB_ROLE_SERVICE;
+    bool is_service = own && set->role == EVB_ROLE_SERVICE;
     char text[48];
     if (is_service)
         evb_script_number(words, stream->idle_ms);
@@ -313,8 +313,18 @@ void evb_stream_put_retention(const struct evb_stream *stream, struct evb_buf *w
         evb_script_word(
             words, text,
             (size_t)snprintf(text, sizeof text, "%d %" PRId64, DAY_MS, stream->idle_ms));
-    put_limit(words, set->max_events, is_service || set->events_given);
-    put_limit(words, set->max_bytes, is_service || set->bytes_given);
+    put_limit(words, set->max_events, is_service || (own && set->events_given));
+    put_limit(words, set->max_bytes, is_service || (own && set->bytes_given));
+}
+
+void evb_stream_put_retention(const struct evb_stream *stream, struct evb_buf *words)
+{
+    put_retention(stream, words, true);
+}
+
+void evb_stream_put_weak_retention(const struct evb_stream *stream, struct evb_buf *words)
+{
+    put_retention(stream, words, false);
 }
 
 void evb_stream_speak_for(struct evb_stream *stream, const char *node)

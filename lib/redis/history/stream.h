@@ -153,6 +153,8 @@ void evb_stream_append(struct evb_stream *stream, struct evb_link *link,
                        uint64_t told);
 /* Adds the three arguments of append.lua that hold the lifetimes and limits. */
 void evb_stream_put_retention(const struct evb_stream *stream, struct evb_buf *words);
+/* The same for storing the events of others: they apply only if no service uses the history. */
+void evb_stream_put_weak_retention(const struct evb_stream *stream, struct evb_buf *words);
 /* Its reply: an error that is no event's. True: what it held may go again at once. */
 bool evb_stream_refused(struct evb_stream *stream, const char *error);
 /* Its reply: the types have other groups. True: what it held may go again at once. */

@@ -19,7 +19,13 @@
 local base = #KEYS - 4
 local waiting, events, order, details, taken = unpack(KEYS, base)
 local deputy = redis.call('HGET', events, '')
-if not deputy and not redis.call('HGET', details, '') then return {-1, 0, 0, '', '', {}} end
+local function unmark_registry() -- see later.store()
+  if redis.pcall('HGET', KEYS[5], '(scheduled)') == '1' then redis.pcall('HDEL', KEYS[5], '(scheduled)') end
+end
+if not deputy and not redis.call('HGET', details, '') then
+  unmark_registry()
+  return {-1, 0, 0, '', '', {}}
+end
 
 local function append(KEYS, ARGV)
   do
@@ -206,6 +212,7 @@ if not held then redis.call('PEXPIRE', taken, 0) end -- with the names of all wh
 if not first and not left_over then redis.call('PEXPIRE', details, 0) end
 if not first and not left_over and not held then
   redis.call('HDEL', events, '')
+  unmark_registry()
   reply[4] = ''
   return reply
 end

@@ -78,7 +78,7 @@ local function open_later(at)
   end
 
   -- `word`: y or n, the id, a line feed, and optionally the envelope in the publisher's format.
-  -- Both envelopes have node, local and seq in front.
+  -- Both envelopes have node, local and seq in front. Needs the keys of append.lua.
   function later.store(channel, envelope, seq, due, word)
     local stored, id, at = string.match(word, '^(.)([^\n]*)\n()')
     local head = '^[^,]*,[^,]*,[^,]*,()'
@@ -96,7 +96,9 @@ local function open_later(at)
     end
     if found and field == id then pcall(later.remove, id .. '\n' .. channel) end
     -- Each bus has a timer for the first event. The channel is that of the registry of groups.
-    if not first or tonumber(due) < tonumber(first) then
+    -- Buses without a history look for events only if the registry has this field.
+    local is_new = redis.pcall('HSETNX', KEYS[5], '(scheduled)', 1) == 1
+    if is_new or not first or tonumber(due) < tonumber(first) then
       local prefix, tag = string.match(waiting, '^(.*)later:({%d+})$')
       local channel = prefix .. 'inbox:' .. (publish == 'SPUBLISH' and tag .. ':' or '') .. 'groups'
       redis.pcall(publish, channel, 'due ' .. due)
