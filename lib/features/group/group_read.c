@@ -365,9 +365,11 @@ static void on_down(int error, const char *why, void *user)
 {
     struct evb_groups *all = user;
     (void)why;
-    EVB_LIST_EACH(&all->list, node) { /* perhaps entries far above event.max.bytes: one by one */
+    /* The reply may have exceeded this bus's limit, or client-output-buffer-limit: one by one. */
+    bool is_cut = error == EVBUS_EPARSE || error == EVBUS_ESYS || error == EVBUS_ETLS;
+    EVB_LIST_EACH(&all->list, node) {
         struct evb_group *group = evb_group_at(node);
-        if (error == EVBUS_EPARSE && group->listed)
+        if (is_cut && group->listed)
             group->read = (struct evb_group_reading){.backlog = true, .largest = 4 * budget(all)};
     }
     if (all->stopping)

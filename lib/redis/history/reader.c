@@ -9,6 +9,8 @@
 #include <string.h>
 
 enum { HELD_BYTES = 4 << 20, HELD_EVENTS = 65536, AROUND_MS = 60000 };
+/* A page shrinks to a quarter so many times. After so many cuts in a row, the reader gives up. */
+enum { SHRINKS_MOST = 4, CUTS_MOST = 8 };
 
 static void on_page(const struct evb_reply *reply, void *user);
 
@@ -68,6 +70,17 @@ static bool is_outdated(const struct evb_reader *reader)
     return outdated;
 }
 
+/* Redis closes a connection without a word if a reply exceeds client-output-buffer-limit. One lost
+ * page may have any cause; another without progress in between suggests this one. */
+static void note_cut(struct evb_reader *reader)
+{
+    bool is_stuck = evb_position_compare(reader->cut_at, reader->cursor->at) == 0;
+    reader->cuts = is_stuck ? reader->cuts + 1 : 1;
+    reader->cut_at = reader->cursor->at;
+    if (reader->cuts > 1 && reader->shrinks < SHRINKS_MOST)
+        reader->shrinks++;
+}
+
 /* From the step's own entry on; or what is behind `at`. */
 void evb_reader_go(struct evb_reader *reader)
 {
@@ -83,8 +96,11 @@ void evb_reader_go(struct evb_reader *reader)
     struct evb_filter filter;
     reader->filter = make_filter(reader, &patterns, &filter);
     evb_position_write(seeks ? reader->steps[reader->step].at : reader->at, from + 1);
-    reader->asked = evb_stream_read(reader->stream, reader->asks, from + seeks, "+", false,
-                                    room + seeks, reader->filter ? &filter : NULL, on_page, reader);
+    /* If an empty page arrives where a single entry did not, the connection is not at fault. */
+    const char *start = reader->cuts >= CUTS_MOST ? "9999999999999-0" : from + seeks;
+    reader->asked = evb_stream_read_page(reader->stream, reader->asks, start, room + seeks,
+                                         EVB_PAGE_BYTES >> 2 * reader->shrinks,
+                                         reader->filter ? &filter : NULL, on_page, reader);
     evb_buf_fini(&patterns);
 }
 
@@ -128,6 +144,8 @@ void evb_reader_start(struct evb_reader *reader)
 
 void evb_reader_stop(struct evb_reader *reader)
 {
+    if (reader->asked && reader->asks->link->stage != EVB_LINK_UP)
+        note_cut(reader);
     if (reader->asked)
         evb_asks_forget(reader->asks, reader);
     drop_held(reader);
@@ -179,6 +197,7 @@ static void join(struct evb_reader *reader)
         return;
     if (taken == EVB_TAKEN) {
         reader->running = false;
+        reader->cuts = reader->shrinks = 0;
         reader->hooks->live(reader->user);
         return;
     }
@@ -438,6 +457,8 @@ static void on_page(const struct evb_reply *reply, void *user)
     struct evb_reader *reader = user;
     bool error = reply && reply->kind == EVB_REPLY_ERROR;
     reader->asked = false;
+    if (!reply)
+        note_cut(reader);
     if (reader->stage == EVB_READER_PROBES &&
         (!reply || error)) /* asked once more, from the step */
         reader->stage = EVB_READER_SEEKS;
@@ -445,6 +466,11 @@ static void on_page(const struct evb_reply *reply, void *user)
         drop_held(reader); /* the next link, or the next fence that is answered, says go */
     } else if (error || !evb_stream_is_page(reply)) {
         reader->hooks->failed(error ? reply->text : "no page of entries", reader->user);
+    } else if (reader->cuts >= CUTS_MOST) {
+        reader->cuts = 0;
+        reader->hooks->failed("the connection closes whenever the next event is read: raise "
+                              "client-output-buffer-limit for normal clients",
+                              reader->user);
     } else if (reader->stage == EVB_READER_PROBES) {
         on_probe(reader, reply);
     } else if (is_outdated(reader)) {

@@ -82,6 +82,10 @@ struct evb_reader {
     int64_t denied_ms;   /* monotonic: since when it is denied; 0: it is not */
     int64_t unstored_ms; /* facts.unstored.to_ms that it has last started with */
     bool overflow;       /* more came than may be held: another page will bring it */
+
+    int cuts;                   /* pages that were lost with their connection, */
+    struct evb_position cut_at; /* while the cursor was here */
+    int shrinks;                /* of the page size, until it is live */
 };
 
 void evb_reader_init(struct evb_reader *reader, struct evb_stream *stream, struct evb_asks *asks,

@@ -12,7 +12,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum { DAY_MS = 86400000, READ_BYTES = 1 << 20 };
+enum { DAY_MS = 86400000 };
 enum { BLOCKED_MS = 1000 }; /* refused events are sent again several times within this time */
 enum { GUEST_IDLE_MS = DAY_MS / 2 }; /* guest.lua takes a longer expiry for a service's */
 
@@ -564,9 +564,9 @@ static bool call_filtered(struct evb_asks *asks, enum evb_script script, const c
     return evb_asks_call(asks, script, all, count, fn, user);
 }
 
-bool evb_stream_read(struct evb_stream *stream, struct evb_asks *asks, const char *from,
-                     const char *till, bool back, int64_t most, const struct evb_filter *filter,
-                     evb_ask_fn fn, void *user)
+static bool read_entries(struct evb_stream *stream, struct evb_asks *asks, const char *from,
+                         const char *till, bool back, int64_t most, int64_t bytes,
+                         const struct evb_filter *filter, evb_ask_fn fn, void *user)
 {
     const char *role = roles[stream->set.role];
     const char *words[] = {"2",
@@ -576,9 +576,23 @@ bool evb_stream_read(struct evb_stream *stream, struct evb_asks *asks, const cha
                            back ? "-1" : "1",
                            till,
                            EVB_NUMBER(most),
-                           EVB_NUMBER(READ_BYTES),
+                           EVB_NUMBER(bytes),
                            role ? role : ""};
     return call_filtered(asks, EVB_SCRIPT_READ, words, EVB_COUNT(words), filter, fn, user);
+}
+
+bool evb_stream_read(struct evb_stream *stream, struct evb_asks *asks, const char *from,
+                     const char *till, bool back, int64_t most, const struct evb_filter *filter,
+                     evb_ask_fn fn, void *user)
+{
+    return read_entries(stream, asks, from, till, back, most, EVB_PAGE_BYTES, filter, fn, user);
+}
+
+bool evb_stream_read_page(struct evb_stream *stream, struct evb_asks *asks, const char *from,
+                          int64_t most, int64_t bytes, const struct evb_filter *filter,
+                          evb_ask_fn fn, void *user)
+{
+    return read_entries(stream, asks, from, "+", false, most, bytes, filter, fn, user);
 }
 
 void evb_stream_dead_keys(const struct evb_stream *stream, const char *keys[EVB_DEAD_KEYS])
@@ -614,7 +628,7 @@ bool evb_stream_waiting(struct evb_stream *stream, struct evb_asks *asks, const 
                            from,
                            till,
                            EVB_NUMBER(most),
-                           EVB_NUMBER(READ_BYTES)};
+                           EVB_NUMBER(EVB_PAGE_BYTES)};
     return call_filtered(asks, EVB_SCRIPT_WAITING, words, EVB_COUNT(words), filter, fn, user);
 }
 

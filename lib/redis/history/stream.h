@@ -176,6 +176,11 @@ struct evb_filter { /* see redis/scripts/filter.lua; borrowed texts, each of whi
 bool evb_stream_read(struct evb_stream *stream, struct evb_asks *asks, const char *from,
                      const char *till, bool back, int64_t most, const struct evb_filter *filter,
                      evb_ask_fn fn, void *user);
+enum { EVB_PAGE_BYTES = 1 << 20 }; /* a page ends with the entry that reaches its size */
+/* The same forward to the end, with another size than EVB_PAGE_BYTES. */
+bool evb_stream_read_page(struct evb_stream *stream, struct evb_asks *asks, const char *from,
+                          int64_t most, int64_t bytes, const struct evb_filter *filter,
+                          evb_ask_fn fn, void *user);
 enum { EVB_DEAD_KEYS = 7 }; /* the first keys of every script about dead letters */
 void evb_stream_dead_keys(const struct evb_stream *stream, const char *keys[EVB_DEAD_KEYS]);
 struct evb_letters { /* which dead letters; borrowed texts */
