@@ -33,10 +33,10 @@ static void tell_roll_back(struct evb_group *group, int64_t added)
                                       group->stood_us / 1000, now_ms, count, group->type});
 }
 
-/* {known, made, last entry ever, entries ever, waiting, in hand}, and 1 if paused */
+/* {known, made, last entry ever, entries ever, waiting, in hand[, paused[, call again]]} */
 static bool is_announced(const struct evb_reply *reply, struct evb_position *last)
 {
-    return reply->kind == EVB_REPLY_ARRAY && (reply->count == 6 || reply->count == 7) &&
+    return reply->kind == EVB_REPLY_ARRAY && reply->count >= 6 && reply->count <= 8 &&
            reply->item[0]->kind == EVB_REPLY_INTEGER && reply->item[1]->kind == EVB_REPLY_INTEGER &&
            reply->item[2]->kind == EVB_REPLY_STRING && reply->item[3]->kind == EVB_REPLY_INTEGER &&
            reply->item[4]->kind == EVB_REPLY_INTEGER && reply->item[5]->kind == EVB_REPLY_INTEGER &&
@@ -68,7 +68,7 @@ static void stand(struct evb_group *group, const struct evb_reply *reply, struct
 {
     bool lost = reply->item[0]->integer == 0 || reply->item[1]->integer == 1;
     int64_t added = reply->item[3]->integer;
-    set_paused(group, reply->count == 7);
+    set_paused(group, reply->count > 6 && reply->item[6]->integer == 1);
     if (lost && group->stood_us)
         tell_loss(group);
     else if (group->stood_us &&
@@ -83,6 +83,7 @@ static void stand(struct evb_group *group, const struct evb_reply *reply, struct
     group->last = last;
     group->added = added;
     group->stood_us = evb_clock_us();
+    memcpy(group->name.epoch, group->all->wire.stream->facts.epoch, sizeof group->name.epoch);
     evb_grouped_add(&group->all->part->redis.grouped, group->name.channel, group->name.group);
     evb_group_check_conflicts(group, group->state != EVB_GROUP_STANDS);
     if (group->state != EVB_GROUP_STANDS) {
@@ -100,6 +101,8 @@ static void stand(struct evb_group *group, const struct evb_reply *reply, struct
         if (group->feed)
             evb_feed_beat(group->feed);
     }
+    if (reply->count == 8 && !group->all->stopping)
+        evb_group_announce_one(group);
 }
 
 static void on_announced(const struct evb_reply *reply, void *user)
@@ -128,7 +131,8 @@ void evb_group_announce_one(struct evb_group *group)
     }
     if (group->state == EVB_GROUP_OPEN)
         group->state = EVB_GROUP_ASKED;
-    if (evb_group_announce(&group->all->wire, &group->name, on_announced, group))
+    const char *feed = group->feed ? group->feed->state : NULL;
+    if (evb_group_announce(&group->all->wire, &group->name, feed, on_announced, group))
         group->asks++;
 }
 

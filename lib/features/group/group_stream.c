@@ -56,20 +56,28 @@ void evb_group_name_fini(struct evb_group_name *name)
 }
 
 bool evb_group_announce(const struct evb_group_wire *wire, const struct evb_group_name *name,
-                        evb_ask_fn fn, void *user)
+                        const char *feed, evb_ask_fn fn, void *user)
 {
     int64_t beats_ms = wire->beat_ms * BEATS;
-    const char *words[] = {"3",
-                           wire->stream->keys[EVB_KEY_GROUPS],
-                           name->key,
-                           wire->bell,
-                           name->channel,
-                           name->group,
-                           EVB_NUMBER(wire->ttl_ms > beats_ms ? wire->ttl_ms : beats_ms),
-                           wire->control,
-                           EVB_NUMBER(beats_ms + 60000),
-                           wire->consumer};
-    return evb_asks_call(wire->asks, EVB_SCRIPT_MEMBER, words, EVB_COUNT(words), fn, user);
+    char *const *keys = wire->stream->keys;
+    bool backfills = name->epoch[0] && evb_stream_is_on(wire->stream);
+    const char *arguments[] = {name->channel,
+                               name->group,
+                               EVB_NUMBER(wire->ttl_ms > beats_ms ? wire->ttl_ms : beats_ms),
+                               wire->control,
+                               EVB_NUMBER(beats_ms + 60000),
+                               wire->consumer,
+                               name->epoch,
+                               feed ? "pattern" : ""};
+    const char *words[6 + EVB_COUNT(arguments)] = {backfills ? "5" : "3",
+                                                   keys[EVB_KEY_GROUPS],
+                                                   name->key,
+                                                   wire->bell,
+                                                   keys[EVB_KEY_STATE],
+                                                   feed ? feed : keys[EVB_KEY_STREAM]};
+    size_t head = backfills ? 6 : 4, count = EVB_COUNT(arguments) - (backfills ? 0 : 2);
+    memcpy(words + head, arguments, count * sizeof *arguments);
+    return evb_asks_call(wire->asks, EVB_SCRIPT_MEMBER, words, head + count, fn, user);
 }
 
 bool evb_group_settle(const struct evb_group_wire *wire, const char *key, const char *const entry[],

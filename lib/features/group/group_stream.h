@@ -27,6 +27,8 @@ struct evb_group_name { /* owned */
     char *channel, *group;
     char *key;   /* of the stream */
     char *retry; /* key of the due times of its retries */
+
+    char epoch[EVB_EPOCH_TEXT]; /* of the history when the group was last seen; "": none */
 };
 
 struct evb_group_entry { /* borrowed from a reply */
@@ -74,9 +76,9 @@ int evb_group_name_init(struct evb_group_name *name, const struct evb_group_wire
                         const char *channel, const char *group); /* 0, or EVBUS_ENOMEM */
 void evb_group_name_fini(struct evb_group_name *name);
 
-/* False, of all: the link is not up. */
+/* False, of all: the link is not up. `feed`: the key of a pattern group's state, or NULL. */
 bool evb_group_announce(const struct evb_group_wire *wire, const struct evb_group_name *name,
-                        evb_ask_fn fn, void *user);
+                        const char *feed, evb_ask_fn fn, void *user);
 bool evb_group_settle(const struct evb_group_wire *wire, const char *key, const char *const entry[],
                       size_t count, evb_ask_fn fn, void *user);
 /* The same for entries with ordering keys, for which events may wait in `line`. Entries that

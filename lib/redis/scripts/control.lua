@@ -66,6 +66,6 @@ end
 local events = math.max(redis.call('XLEN', stream), redis.call('ZCARD', line))
 redis.call('UNLINK', stream, line, feed, retries) -- DEL would block Redis while it frees them
 set(channel, #others > 0 and table.concat(others, ' '))
-redis.call('HDEL', registry, paused, limit)
+redis.call('HDEL', registry, paused, limit, '(missed) ' .. name .. ':' .. channel)
 redis.pcall(publish, ARGV[3], '')
 return {events, ''}

@@ -37,7 +37,7 @@ repeat
       if tonumber(till) < now and #reply < most and (looks or declared[key]) then
         some_go = not looks
         local of = name .. ':' .. channel -- its settings: see control.lua
-        if some_go then redis.pcall('HDEL', registry, '(paused) ' .. of, '(limit) ' .. of) end
+        if some_go then redis.pcall('HDEL', registry, '(paused) ' .. of, '(limit) ' .. of, '(missed) ' .. of) end
         reply[#reply + 1], reply[#reply + 2] = channel, name
         reply[#reply + 1] = looks and key or remove(key)
       else

@@ -1,11 +1,14 @@
 -- Says that a group has a living member.
 --
--- KEYS   registry, stream, the member's own stream that wakes it
+-- KEYS   registry, stream, the member's own stream that wakes it; for backfill.lua optionally the
+--        history's state, and its stream or the state of a pattern group
 -- ARGV   channel, group, how long it lives without members (ms), channel that tells publishers,
---        time to live of the member's own stream (ms), the member's name
+--        time to live of the member's own stream (ms), the member's name; with those keys the
+--        epoch of the history in which it last saw the group, and "pattern" or ""
 -- reply  {1: the registry had it, 1: the stream had no group, the last entry that was given out,
 --        how many entries there ever were or -1: this Redis cannot tell, how many wait or -1,
---        how many members have in hand}, and a seventh item, 1, if the group is paused
+--        how many members have in hand}, a seventh item, 1, if the group is paused, and an eighth
+--        if the member is to call again at once
 --
 -- The registry is a hash: channel -> "group=until group=until", in milliseconds of the server's
 -- time, and "" -> "1". A group's stream is <registry>:<group>:<channel>. Its entries have e (the
@@ -45,6 +48,8 @@ for _, name in ipairs(redis.acl_check_cmd and {'GET', 'SET', 'HMGET', 'HSCAN'} o
 end
 
 -- with oom
+local missed = '(missed) ' .. name .. ':' .. channel
+local is_full = KEYS[4] and redis.call('HGET', registry, missed) and is_oom(redis.pcall('HSETNX', registry, '', '1'))
 allow_oom(registry)
 local clock = redis.call('TIME')
 local now = clock[1] * 1000 + math.floor(clock[2] / 1000)
@@ -58,12 +63,18 @@ redis.call('HSET', registry, '', '1', channel, table.concat(all, ' '))
 
 -- A new group inherits no settings (control.lua) from an expired one of the same name.
 local paused, limit = '(paused) ' .. name .. ':' .. channel, '(limit) ' .. name .. ':' .. channel
-if there == 0 then redis.pcall('HDEL', registry, paused, limit) end
+if there == 0 then redis.pcall('HDEL', registry, paused, limit, missed) end
 
 -- A group that has vanished is made anew from the stream's beginning, for publishers may have been
 -- there first.
 local made = redis.pcall('XGROUP', 'CREATE', stream, group, '0', 'MKSTREAM')
 if made.err and not string.find(made.err, 'BUSYGROUP') then return made end
+local has_more
+if KEYS[4] then
+  -- with backfill
+  if there == 0 and not made.err then begin_backfill() end
+  has_more = continue_backfill()
+end
 redis.pcall('XGROUP', 'CREATE', bell, group, '$', 'MKSTREAM')
 redis.call('PEXPIRE', bell, ARGV[5])
 redis.call('PEXPIRE', stream, string.format('%.0f', 2 * ARGV[3] + 60000))
@@ -83,4 +94,4 @@ end
 local read = info['entries-read'] or info['last-delivered-id'] == '0-0' and 0
 return {there, made.err and 0 or 1, info['last-delivered-id'],
     read and info.lag and read + info.lag or -1, info.lag or -1, info.pending or 0,
-    redis.call('HGET', registry, paused) and 1 or nil}
+    redis.call('HGET', registry, paused) and 1 or has_more and 0 or nil, has_more and 1 or nil}

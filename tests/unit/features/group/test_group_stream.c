@@ -70,7 +70,7 @@ START_TEST(nobody_to_ask)
     const struct evb_group_hand one = {"1-1", 1, 0, ""}, *hand[] = {&one};
     const enum evb_group_back how[] = {EVB_BACK_FAILED};
     ck_assert_int_eq(evb_group_name_init(&name, &wire, "c", "g"), 0);
-    ck_assert(!evb_group_announce(&wire, &name, never, NULL));
+    ck_assert(!evb_group_announce(&wire, &name, NULL, never, NULL));
     ck_assert(!evb_group_settle(&wire, "k", entry, 1, never, NULL));
     ck_assert(!evb_group_requeue(&wire, &name, hand, how, 1, never, NULL));
     ck_assert(!evb_group_takeover(&wire, "k", "", true, 0, never, NULL));
