@@ -51,7 +51,7 @@ static bool begin_limited(struct evb_call *call)
 {
     struct evb_limit *limit = call->sub->limit;
     int64_t begun = atomic_load(&limit->begun);
-    if (call->is_poll)
+    if (call->is_poll || call->is_expired)
         return true;
     while (begun < limit->most)
         if (atomic_compare_exchange_weak(&limit->begun, &begun, begun + 1))
@@ -63,7 +63,7 @@ static bool begin_limited(struct evb_call *call)
 static void end_limited(struct evb_call *call, const struct evb_result *result)
 {
     struct evb_limit *limit = call->sub->limit;
-    if (call->is_poll)
+    if (call->is_poll || call->is_expired)
         return;
     if (result->answer == EVB_ANSWER_NOT_CALLED)
         atomic_fetch_sub(&limit->begun, 1);
@@ -85,12 +85,15 @@ int evb_sub_set_limit(evbus_sub *sub, int64_t most, void (*leave)(evbus_sub *sub
 bool evb_call_begin(struct evb_call *call)
 {
     const struct evb_sub_extra *extra = call->sub->extra;
+    call->is_expired = evb_sub_is_expired(call->sub, call->event);
     for (int i = extra->stage_count - 1; i >= 0; i--)
         if (extra->stage[i]->begin && !extra->stage[i]->begin(call)) {
             end_from(call, i + 1, &(struct evb_result){.answer = EVB_ANSWER_NOT_CALLED});
             return false;
         }
-    return true;
+    if (call->is_expired)
+        end_from(call, 0, &(struct evb_result){.answer = EVB_ANSWER_HANDLED});
+    return !call->is_expired;
 }
 
 void evb_call_end(struct evb_call *call, const struct evb_result *result)

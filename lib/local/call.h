@@ -10,6 +10,7 @@
 struct evb_call {
     evbus_sub *sub;     /* borrowed */
     evbus_event *event; /* borrowed: as it was delivered */
+    bool is_expired;    /* a request that ends as handled without a handler call */
 
     /* written by stages */
     evbus_event *view; /* ref: what the handler gets instead of `event`, or NULL */
@@ -31,7 +32,8 @@ int evb_sub_add_stage(evbus_sub *sub, const struct evb_stage *stage);
 /* The first stage, if there is a limit. 0, or EVBUS_ENOMEM. */
 int evb_sub_set_limit(evbus_sub *sub, int64_t most, void (*leave)(evbus_sub *sub));
 
-/* `call` has `sub` and `event`, and is otherwise zero. True: evb_call_end() must follow. */
+/* `call` has `sub` and `event`, and is otherwise zero. True: evb_call_end() must follow. False: a
+ * stage has refused the event, or it is an expired request, which is counted and settled. */
 bool evb_call_begin(struct evb_call *call);
 void evb_call_end(struct evb_call *call, const struct evb_result *result);
 

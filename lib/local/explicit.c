@@ -202,7 +202,7 @@ static bool start(evbus_sub *sub, struct evb_lane_item *item, struct evb_thread 
     *event = NULL;
     if (flight)
         flight->call = (struct evb_call){.sub = sub, .event = item->event};
-    if (!flight || evb_sub_is_expired(sub, item->event) || !evb_call_begin(&flight->call)) {
+    if (!flight || !evb_call_begin(&flight->call)) {
         bool had_memory = flight != NULL;
         release(sub, item, !had_memory);
         evb_free(flight);

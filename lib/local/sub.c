@@ -492,6 +492,12 @@ bool evb_sub_is_expired(evbus_sub *sub, const evbus_event *event)
     return true;
 }
 
+/* Stages have to settle an expired request, so evb_call_begin() drops it for them. */
+static inline bool is_dropped(evbus_sub *sub, const evbus_event *event)
+{
+    return !sub->guarded && evb_sub_is_expired(sub, event);
+}
+
 /* Stops as soon as sockets and timers have waited too long, and keeps the rest for the next turn:
  * any call may be the slow one. Returns the number of events that it has handed over. */
 static unsigned call_step(evbus_sub *sub, const struct step *step, struct evb_thread *thread)
@@ -503,7 +509,7 @@ static unsigned call_step(evbus_sub *sub, const struct step *step, struct evb_th
         handling.event = by.event = step->items[done].event;
         by.watches = evb_metrics_watches(sub->metrics);
         thread->handling = &handling;
-        if (!evb_sub_is_expired(sub, by.event))
+        if (!is_dropped(sub, by.event))
             call(sub, &by);
         thread->handling = handling.outer; /* the event may be freed now */
         evbus_event_unref(by.event);
@@ -648,7 +654,7 @@ void evb_sub_run_work(struct evb_work *work)
     do {
         while ((item = next_item(sub, item, &again))) {
             if (thread) { /* without memory for its record nobody is called any more */
-                if (!evb_sub_is_expired(sub, item->event))
+                if (!is_dropped(sub, item->event))
                     sub_call(sub, item->event, thread);
                 evb_sub_flush_count(sub->metrics, thread);
             }

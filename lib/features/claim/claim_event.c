@@ -308,7 +308,9 @@ static void end_call(struct evb_call *call, const struct evb_result *result)
     bool returned = result->answer == EVB_ANSWER_NOT_CALLED;
     call->redelivered =
         atomic_load(&call->sub->state) != EVB_SUB_LIVE || evb_sub_is_spent(call->sub);
-    if (returned && !call->redelivered)
+    if (call->is_expired && !returned)
+        leave_call(call->claim, EVB_CLAIM_ENDED, EVB_CLAIM_EXPIRED);
+    else if (returned && !call->redelivered)
         leave_call(call->claim, EVB_CLAIM_HELD, 0);
     else if (returned)
         leave_call(call->claim, EVB_CLAIM_ENDED, EVB_CALL_NONE);
@@ -609,7 +611,7 @@ static void take_result(struct evb_claim *claim)
     } else if (claim->rc == 0) {
         settle(claim, EVB_KEY_LEASE_DONE);
     } else if (claim->unclaimed && claim->lease.verb == EVB_KEY_LEASE_NONE) {
-        claim_finish(claim, claim->rc == EVB_CALL_FAILED);
+        claim_finish(claim, claim->rc != EVB_CALL_NONE);
     } else {
         settle(claim, EVB_KEY_LEASE_RELEASE);
     }

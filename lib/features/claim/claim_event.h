@@ -10,6 +10,8 @@
 
 enum { EVB_CLAIM_LEVELS = 8 }; /* of waiting: each longer than the one before */
 enum { EVB_CLAIM_LATE = 3 };   /* not called either: too little of the lease was left */
+/* Not called: an expired request. Its claim is released, because a new request may have its id. */
+enum { EVB_CLAIM_EXPIRED = 4 };
 
 enum evb_claim_state {
     EVB_CLAIM_FRESH,   /* waits to be asked for */
@@ -34,7 +36,7 @@ struct evb_claim {
     enum evb_claim_state state;
     evbus_event *event; /* ref; NULL: spent */
     int64_t until_ms;   /* the lease holds so long; CLOCK_BOOTTIME, like all times here */
-    int rc;             /* ENDED: 0, EVB_CALL_FAILED, EVB_CALL_NONE or EVB_CLAIM_LATE */
+    int rc;             /* ENDED: 0, EVB_CALL_FAILED, EVB_CALL_NONE, or one of the two above */
 
     /* loop only */
     struct evb_key_lease lease;

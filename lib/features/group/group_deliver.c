@@ -178,6 +178,15 @@ static struct evb_hold *give_event(struct evb_group *group, const struct evb_gro
     return hold && hold->member ? hold : NULL;
 }
 
+/* Converts a request's deadline to this machine's clock, and counts it if that has passed. */
+static bool is_expired(struct evb_group *group, const evbus_event *event)
+{
+    if (!event->exchange || evb_bus_take_deadline(group->all->part, event))
+        return false;
+    evb_count(&group->all->bus->metrics, EVB_COUNT_late_requests, 1);
+    return true;
+}
+
 /* Who died with it in hand may not have begun it, if there was more: that is in doubt, and does not
  * count. Later it was given out alone, and who died then died of it: nothing is in doubt. */
 static struct evb_hold *take(struct evb_group *group, const struct evb_group_entry *entry,
@@ -189,7 +198,11 @@ static struct evb_hold *take(struct evb_group *group, const struct evb_group_ent
     int doubt = deaths > 1 ? 0 : entry->doubt + deaths;
     struct evb_hold *hold = NULL;
     int rc = good ? decode(group, entry->envelope, &event) : EVBUS_EPARSE;
-    if (event)
+    if (!good)
+        evb_bus_misread(group->all->bus, rc, group->name.channel, "a group's entry has no event");
+    if (event && is_expired(group, event))
+        evb_group_discard(group, hand);
+    else if (event)
         hold = give_event(group, hand, event, attempts, doubt);
     else if (rc == EVBUS_ETOOBIG)
         refuse(group, hand, entry, attempts);

@@ -87,7 +87,8 @@ static void ignore(evbus_sub *sub)
 START_TEST(returned_call_does_not_count_towards_the_limit)
 {
     evbus_sub *sub = sub_of(EVB_DELIVER_INLINE, NULL, NULL);
-    struct evb_call first = {.sub = sub}, second = {.sub = sub};
+    evbus_event *event = evbus_event_new("a");
+    struct evb_call first = {.sub = sub, .event = event}, second = first;
     ck_assert_int_eq(evb_sub_set_limit(sub, 1, ignore), 0);
     ck_assert(evb_call_begin(&first) && !evb_call_begin(&second));
     evb_call_end(&first, &(struct evb_result){.answer = EVB_ANSWER_NOT_CALLED});
@@ -95,6 +96,7 @@ START_TEST(returned_call_does_not_count_towards_the_limit)
     ck_assert(evb_call_begin(&second));
     evb_call_end(&second, &(struct evb_result){.answer = EVB_ANSWER_FAILED});
     ck_assert_int_eq(atomic_load(&sub->state), EVB_SUB_ENDED);
+    evbus_event_unref(event);
     evb_sub_unref(sub);
 }
 END_TEST
