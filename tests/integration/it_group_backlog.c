@@ -109,7 +109,10 @@ START_TEST(backlog_outlives_the_history)
     evbus *bus = open_with("publish.coalesce", _i ? "yes" : "no");
     create_group("order.*", "group=g key=all");
     publish_range(bus, "order.new", 1, 100);
-    publish_range(bus, "order.dead", 1, 3);
+    evbus_event *letter = evbus_event_new("order.dead");
+    ck_assert_int_eq(evbus_event_set_attr(letter, "dead.group", "other"), 0);
+    ck_assert_int_gt(evbus_publish_event(bus, letter, 0), 0);
+    evbus_event_unref(letter);
     publish_range(bus, "order.new.draft", 1, 3);
     publish_range(bus, "chat.said", 1, 100);
     server_command(server, "XTRIM " HISTORY " MAXLEN 0");

@@ -6,6 +6,18 @@
 #include <stdio.h>
 #include <string.h>
 
+enum { SUFFIX = sizeof EVB_DEAD_SUFFIX - 1 };
+
+size_t evb_dead_suffixes(const char *type)
+{
+    size_t count = 0;
+    for (size_t length = strlen(type); count < EVB_DEAD_GENERATIONS && length >= SUFFIX &&
+                                       !memcmp(type + length - SUFFIX, EVB_DEAD_SUFFIX, SUFFIX);
+         length -= SUFFIX)
+        count++;
+    return count;
+}
+
 static int explain(evbus_event *letter, const evbus_event *event, const struct evb_dead *dead)
 {
     char attempts[12], reason[512];
@@ -31,17 +43,21 @@ static int explain(evbus_event *letter, const evbus_event *event, const struct e
 }
 
 /* Groups of exact types have none that is too long. Of a group with a pattern, an event that cannot
- * be read has no type but the pattern: "_" stands for what no type has. */
+ * be read has no type but the pattern: "_" stands for what no type has. A type that is cut keeps
+ * its suffixes. */
 static void write_type(char type[EVB_TYPE_MAX + 1], const char *of)
 {
-    const int most = EVB_TYPE_MAX - (int)strlen(EVB_DEAD_SUFFIX);
-    size_t length = (size_t)snprintf(type, EVB_TYPE_MAX + 1, "%.*s", most, of);
+    size_t suffixes = evb_dead_suffixes(of), length = strlen(of) - suffixes * SUFFIX;
+    size_t most = EVB_TYPE_MAX - (suffixes + 1) * SUFFIX;
+    length = length < most ? length : most;
+    memcpy(type, of, length);
     for (size_t i = 0; i < length; i++)
         if (evb_type_check(type + i, 1) != 0 && type[i] != '.')
             type[i] = '_';
     while (length > 0 && type[length - 1] == '.')
         length--;
-    memcpy(type + length, EVB_DEAD_SUFFIX, sizeof EVB_DEAD_SUFFIX);
+    for (size_t i = 0; i <= suffixes; i++)
+        memcpy(type + length + i * SUFFIX, EVB_DEAD_SUFFIX, sizeof EVB_DEAD_SUFFIX);
 }
 
 /* The event may itself be a dead letter. What explain() sets only if it applies must not be

@@ -3,6 +3,9 @@
 #define EVB_GROUP_DEAD_LETTER_H
 #include "bus/bus.h"
 
+/* No pattern group receives a dead letter whose type has this many suffixes. */
+enum { EVB_DEAD_GENERATIONS = 3 };
+
 struct evb_dead { /* borrowed texts */
     const char *group, *reason;
     int attempts;
@@ -16,6 +19,8 @@ struct evb_dead { /* borrowed texts */
     bool insist;                /* only this process knows why: see evb_burial */
 };
 
+/* How many times ".dead" ends a type or pattern, up to EVB_DEAD_GENERATIONS. Any thread. */
+size_t evb_dead_suffixes(const char *type);
 /* Publishes and stores `<type>.dead` in Redis alone, in the step that settles the entry; `fn` gets
  * the outcome. `event` NULL: one that could not be read here. 0, or an error: nothing happened. */
 int evb_dead_send(struct evbus *bus, const evbus_event *event, const struct evb_dead *dead,

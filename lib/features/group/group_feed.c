@@ -12,6 +12,7 @@
 #include "base/err.h"
 #include "bus/recover.h"
 #include "event/codec.h"
+#include "features/group/group_dead_letter.h"
 #include "local/lanes.h"
 #include <event2/event.h>
 #include <evbus.h>
@@ -50,20 +51,29 @@ void evb_feed_key(const struct evb_feed *feed, const evbus_event *event, char ou
     snprintf(out, EVB_FEED_KEY, "%016llx", (unsigned long long)hash);
 }
 
-static bool ends_in_dead(const char *type)
+/* A pattern has to ask for dead letters: "order.>" would match them too. A group that fails would
+ * feed itself with its own, and two such groups each other. patterns.lua has the same rule. */
+static bool wants_letter(const struct evb_group *group, const evbus_event *letter)
 {
-    const size_t length = strlen(type), suffix = strlen(EVB_DEAD_SUFFIX);
-    return length > suffix && !strcmp(type + length - suffix, EVB_DEAD_SUFFIX);
+    const char *pattern = evbus_event_attr(letter, "dead.pattern");
+    bool is_own = pattern && !strcmp(pattern, group->type) &&
+                  !strcmp(evbus_event_attr(letter, "dead.group"), group->name.group);
+    return evb_dead_suffixes(group->type) > 0 && !is_own &&
+           evb_dead_suffixes(letter->type.ptr) < EVB_DEAD_GENERATIONS;
 }
 
-/* Those that the group has buried itself would match "order.>" as well. */
+static bool is_letter(const evbus_event *event)
+{
+    return evb_dead_suffixes(event->type.ptr) > 0 && evbus_event_attr(event, "dead.group");
+}
+
 static bool is_wanted(const struct evb_feed *feed, const evbus_event *event)
 {
     const char *text = evbus_event_position(event);
     struct evb_position position;
     return text && event->node.ptr && evb_position_read(text, strlen(text), &position) &&
            evb_position_compare(position, feed->at) > 0 &&
-           (!ends_in_dead(evbus_event_type(event)) || ends_in_dead(feed->group->type));
+           (!is_letter(event) || wants_letter(feed->group, event));
 }
 
 /* The envelope, with the position at its end, as groups of exact types have it. NULL: no memory. */

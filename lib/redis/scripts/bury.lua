@@ -27,9 +27,9 @@ local function holder()
   if held.err and not string.find(held.err, 'NOGROUP', 1, true) then error(held.err, 0) end
   return held[1] and held[1][2]
 end
-local member = holder()
-if not member then return {0, ''} end
-if ARGV[7] ~= '' and member ~= ARGV[7] then return false end
+local owner = holder()
+if not owner then return {0, ''} end
+if ARGV[7] ~= '' and owner ~= ARGV[7] then return false end
 
 -- Anything that would make storing fail must fail now, while the job is still pending.
 allow_oom(totals)

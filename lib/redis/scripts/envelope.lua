@@ -3,6 +3,8 @@
 --
 -- ordering_key(option, event, event_type): what evb_feed_key() returns for a group with key=option,
 --   and how many bytes it has hashed.
+-- letter_of(event, event_type): the group that made this dead letter and its pattern, if it has
+--   one. Nil for any other event, even if its type ends in ".dead".
 -- with_type(event, event_type): the envelope with its channel's type, which members of a pattern
 --   group read from it. With wire.attributes=beside, an attribute may have taken that place.
 
@@ -129,6 +131,14 @@ local function key_text(option, event, event_type)
   local is_marker = value and is_cloud and name == 'datacontenttype' and
       find(event, '^"application/octet%-stream"', value) and member(event, 'data_base64', at, {data = 1})
   return not is_marker and attr_text(event, value)
+end
+
+local function letter_of(event, event_type)
+  if sub(event_type, -5) ~= '.dead' or not find(event, 'dead.group', 1, true) then return nil end
+  local is_readable, group = pcall(key_text, 'attr:dead.group', event)
+  if not (is_readable and group) then return nil end
+  local has_pattern, pattern = pcall(key_text, 'attr:dead.pattern', event)
+  return group, has_pattern and pattern or nil
 end
 
 local hashes = {}

@@ -35,12 +35,14 @@ local function save_group(group)
 end
 
 local function matches(prefix, pattern, channel)
-  local event_type = string.sub(channel, #prefix + 1)
-  if string.sub(channel, 1, #prefix) ~= prefix or
-      string.sub(event_type, -5) == '.dead' and string.sub(pattern, -5) ~= '.dead' then
-    return false
-  end
-  return type_matches(pattern, event_type)
+  return string.sub(channel, 1, #prefix) == prefix and type_matches(pattern, string.sub(channel, #prefix + 1))
+end
+
+-- The same rule as wants_letter() in features/group/group_feed.c.
+local function wants(group, event, event_type)
+  local name, pattern = letter_of(event, event_type)
+  return not name or string.sub(group.pattern, -5) == '.dead' and
+      string.sub(event_type, -15) ~= '.dead.dead.dead' and (name ~= group.name or pattern ~= group.pattern)
 end
 
 -- Gives the group the events of one message of a matching channel, {position, envelope} each. Raises
@@ -51,10 +53,12 @@ local function deliver(group, channel, events)
   local has_type = with_type(events[1][2], event_type) == events[1][2] -- a bundle has only one
   for i = 1, #events do
     local event = has_type and events[i][2] or with_type(events[i][2], event_type)
-    local key, length = ordering_key(group.key, event, event_type)
-    give(group.stream, group.line, key, event, before + i)
-    group.at, group.base, group.has_line = events[i][1], moved.base, group.has_line or key ~= ''
-    hashed = hashed + length
+    if wants(group, event, event_type) then
+      local key, length = ordering_key(group.key, event, event_type)
+      give(group.stream, group.line, key, event, before + i)
+      group.has_line, hashed = group.has_line or key ~= '', hashed + length
+    end
+    group.at, group.base = events[i][1], moved.base
   end
   return hashed
 end

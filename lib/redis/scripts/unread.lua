@@ -16,7 +16,7 @@
 --              sweep        cursor in `notes`, while letters that an older tool settled are being removed
 --              floor        no letter with a later time was removed by retention
 
--- with budget
+-- with budget, envelope
 local notes, stream, state, latest = KEYS[1], KEYS[2], KEYS[3], KEYS[4]
 local letters, totals = KEYS[6], KEYS[7]
 
@@ -56,17 +56,18 @@ local function unread(cursor)
 end
 
 -- The id, group and pattern of a letter that an older member published and nobody has settled. Letters that were
--- stored when they were published have sequence numbers of 16 digits. In a CloudEvent, attributes are JSON within
--- a string, so there are backslashes before the quotes. The id precedes everything that the publisher chose.
+-- stored when they were published have sequence numbers of 16 digits. The id precedes everything that the
+-- publisher chose.
 local function foreign_letter(channel, event)
-  if string.sub(channel, -5) ~= '.dead' or string.find(event, '^{"node":"%x+","local":%a+,"%a*seq":"?1%d') then
+  local group, pattern = letter_of(event, channel)
+  if not group or not string.find(group, '^[%w._-]+$') or
+      string.find(event, '^{"node":"%x+","local":%a+,"%a*seq":"?1%d') then
     return nil
   end
-  local group, rest = string.match(event, '"dead%.group\\*":\\*"([%w._-]+)()')
   local head = string.sub(event, 1, 160)
   local id = string.match(head, '"eventId":"([^"]+)"') or string.match(head, '"id":"([^"]+)"')
-  if not group or not id or redis.call('HGET', notes, id) then return nil end
-  return id, group, string.match(event, '^[\\",]+dead%.attempts[\\":%d,]+dead%.pattern[\\":]+([^"\\]+)', rest)
+  if not id or redis.call('HGET', notes, id) then return nil end
+  return id, group, pattern
 end
 
 local function row_of(prefix, channel, group, pattern)

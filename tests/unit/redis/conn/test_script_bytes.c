@@ -152,7 +152,7 @@ END_TEST
 START_TEST(dead_letters_behind_small_events)
 {
     for_each_event("redis.call('XADD', 's', id, 'c', 'a.dead', 'e', "
-                   "'\"id\":\"i\",\"dead.group\":\"g\"' .. e)");
+                   "'{\"id\":\"i\",\"dead.group\":\"g\"}' .. e)");
     server_command(server, "XADD s 99-1 c a e {}");
     int length = reply_length(EVB_SCRIPT_LETTERS, "'d', 's', 't', 'l', 'o', 'e', 'n'",
                               "'history', '+', '-', '', ''");
