@@ -130,7 +130,7 @@ static int take_members(struct evb_scan *scan, struct evb_scan_member *members, 
     return error;
 }
 
-/* The members of an object that was checked; -1 if they are more than EVB_ATTR_MAX. */
+/* The members of an object that was checked; -1 if they are more than EVB_ATTR_READ_MAX. */
 static int read_members(struct evb_scan *scan, char *object, struct evb_scan_member *members)
 {
     struct evb_scan_member member;
@@ -138,7 +138,7 @@ static int read_members(struct evb_scan *scan, char *object, struct evb_scan_mem
     scan->p = object + 1;
     scan->first = true;
     while (evb_scan_name(scan, &member.name) > 0 && evb_scan_value(scan, &member.value) == 0) {
-        if (count == EVB_ATTR_MAX)
+        if (count == EVB_ATTR_READ_MAX)
             return -1;
         members[count++] = member;
     }
@@ -147,7 +147,7 @@ static int read_members(struct evb_scan *scan, char *object, struct evb_scan_mem
 
 static int take_object(struct evb_scan *scan)
 {
-    struct evb_scan_member members[EVB_ATTR_MAX];
+    struct evb_scan_member members[EVB_ATTR_READ_MAX];
     int count = read_members(scan, scan->slots[EVB_SLOT_ATTRS].ptr, members);
     return count < 0 ? take_other(scan, EVB_SLOT_ATTRS)
                      : take_members(scan, members, (size_t)count);
@@ -156,7 +156,7 @@ static int take_object(struct evb_scan *scan)
 /* The same inside a string: see codec_cloud.c. */
 static int take_packed(struct evb_scan *scan)
 {
-    struct evb_scan_member members[EVB_ATTR_MAX];
+    struct evb_scan_member members[EVB_ATTR_READ_MAX];
     struct evb_scan_value *value = &scan->slots[EVB_SLOT_PACKED_ATTRS];
     struct evb_text text;
     if (has_nul(value))

@@ -186,10 +186,9 @@ static void note(struct evb_scan *scan, size_t key, const struct evb_scan_value 
         scan->twice = scan->twice || slot->kind;
         *slot = *value;
         slot->key = (unsigned char)key;
-    } else if (scan->foreign_count < EVB_ATTR_MAX) {
+    } else if (scan->foreign_count < EVB_ATTR_READ_MAX) {
         scan->foreign[scan->foreign_count++] = (struct evb_scan_member){*name, *value};
-    } else {
-        scan->many = true;
+        scan->many = scan->foreign_count > EVB_ATTR_MAX;
     }
 }
 

@@ -84,7 +84,7 @@ struct evb_scan {
     size_t next_key;
     size_t foreign_count;
     struct evb_scan_value slots[EVB_SLOT_COUNT];
-    struct evb_scan_member foreign[EVB_ATTR_MAX]; /* what stands under unknown keys */
+    struct evb_scan_member foreign[EVB_ATTR_READ_MAX]; /* what stands under unknown keys */
 };
 
 /* Reads a whole object that fills begin..end: 0 with p behind it, or EVBUS_EPARSE. */

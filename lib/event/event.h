@@ -24,6 +24,7 @@
 #define EVB_TEXT_MAX        255  /* bytes of an id, a source, a version, an attribute's name */
 #define EVB_ATTR_VALUE_MAX  4096 /* bytes that a program can set */
 #define EVB_ATTR_MAX        64   /* attributes that a program can set */
+#define EVB_ATTR_READ_MAX   73   /* those, and the nine that a dead letter adds */
 #define EVB_REFUSAL_MAX     400  /* bytes of a reply's error */
 #define EVB_VERSION_DEFAULT "1.0"
 #define EVB_TYPE_ANSWER     "evbus.answer"

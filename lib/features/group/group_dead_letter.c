@@ -61,7 +61,8 @@ static void write_type(char type[EVB_TYPE_MAX + 1], const char *of)
 }
 
 /* The event may itself be a dead letter. What explain() sets only if it applies must not be
- * inherited from it: a retry would go to the first letter's group. */
+ * inherited from it: a retry would go to the first letter's group. Receivers would read none of
+ * the attributes if there were too many. */
 static int copy_attrs(evbus_event *letter, const evbus_event *event)
 {
     static const char *const optional[] = {"dead.pattern", "dead.key", "dead.position",
@@ -72,7 +73,7 @@ static int copy_attrs(evbus_event *letter, const evbus_event *event)
         bool inherited = false;
         for (size_t k = 0; k < EVB_COUNT(optional); k++)
             inherited = inherited || !strcmp(letter->attrs[i].name.ptr, optional[k]);
-        if (!inherited)
+        if (!inherited && kept < EVB_ATTR_READ_MAX)
             letter->attrs[kept++] = letter->attrs[i];
     }
     letter->attr_count = kept;
@@ -101,6 +102,16 @@ static evbus_event *letter_of(const evbus_event *event, const struct evb_dead *d
     return NULL;
 }
 
+/* Whether a retry can rebuild the event from its letter alone. */
+static bool is_whole(const evbus_event *event, const struct evb_dead *dead)
+{
+    for (uint32_t i = 0; i < event->attr_count; i++)
+        if (!strncmp(event->attrs[i].name.ptr, "dead.", SUFFIX))
+            return false;
+    return !dead->without_data && event->attr_count <= EVB_ATTR_MAX &&
+           event->type.length + SUFFIX <= EVB_TYPE_MAX;
+}
+
 int evb_dead_send(struct evbus *bus, const evbus_event *event, const struct evb_dead *dead,
                   evbus_report_fn fn, void *user)
 {
@@ -110,7 +121,7 @@ int evb_dead_send(struct evbus *bus, const evbus_event *event, const struct evb_
                                    .holder = dead->holder,
                                    .type = dead->type,
                                    .group = dead->group,
-                                   .keep_original = dead->without_data,
+                                   .keep_original = event && !is_whole(event, dead),
                                    .insist = dead->insist};
     evbus_event *letter = letter_of(event, dead);
     int rc = letter ? evb_dead_store_bury(bus, letter, &job, fn, user) : evb_fail_memory();

@@ -3,7 +3,7 @@
 -- KEYS   the seven of unread.lua, a mark for append.lua, the registry of groups, the group's stream, what waits for
 --        its key there (line.lua; else the stream again), streams of the groups that receive the letter...
 -- ARGV   the entry (after ">" in a pattern group), the letter's id, its time (ms), its row, the event's id or "",
---        "original" if the letter lacks the event's data, the member that must still have the entry or "",
+--        "original" if the letter lacks a part of the event, the member that must still have the entry or "",
 --        retention (ms), size limit (see setting() in store.lua), "yes" or "no": does the history keep it, the
 --        history's three limits as in append.lua, channel, envelope without its last brace
 -- reply  {letters dropped for space, "" or why the history or a group lacks the letter}, or the GROUPS reply of

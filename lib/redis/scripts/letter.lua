@@ -30,9 +30,10 @@ if event then
   local kept = at ~= '' and redis.call('XRANGE', stream, at, at)[1]
   if kept and kept[2][2] == channel and string.find(kept[2][4], '"' .. ARGV[7] .. '"', 1, true) then
     event = kept[2][4]
+  else
+    event = redis.call('HGET', letters, 'o ' .. id) or event
   end
-  event = event ~= '' and event or redis.call('HGET', letters, 'o ' .. id)
-  if not event then return -2 end
+  if event == '' then return -2 end
 end
 
 -- If a permission is missing, that shows here, before anything has happened.

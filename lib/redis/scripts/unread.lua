@@ -8,7 +8,7 @@
 --   order    stream, oldest first: i (the letter's id), r (its row), c (channel), p (position or ""), x (expiry),
 --            j (the event's id)
 --   letters  hash: "i ID" -> "entry size time row", "e ID" -> the envelope, "o ID" -> the original event, if the
---            letter has no data. A row is the group's channel (or prefix and pattern), a space, and its name.
+--            letter lacks a part. A row is the group's channel (or prefix and pattern), a space, and its name.
 --   totals   hash: "n ROW" (letters), "x ROW" (letters dropped for space), bytes, limit, ttl, and
 --              cursor       the history has been imported up to this position
 --              "c CHANNEL"  position of the channel's newest letter that was stored when it was published

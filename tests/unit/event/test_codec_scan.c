@@ -318,12 +318,12 @@ START_TEST(foreign_bounded)
     struct evb_scan scan;
     struct evb_buf text;
     evb_buf_init(&text);
-    for (int i = 0; i < EVB_ATTR_MAX + 6; i++)
+    for (int i = 0; i < EVB_ATTR_READ_MAX + 6; i++)
         evb_buf_printf(&text, "%s\"k%d\":\"%d\"", i ? "," : "{", i, i);
     evb_buf_text(&text, ",\"data\":1}");
     scan_open(&scan, text.data, true);
     ck_assert_int_eq(evb_scan_object(&scan), 0);
-    ck_assert_uint_eq(scan.foreign_count, EVB_ATTR_MAX);
+    ck_assert_uint_eq(scan.foreign_count, EVB_ATTR_READ_MAX);
     value_is(&scan.foreign[0].name, EVB_KIND_STRING, "k0");
     value_is(&scan.foreign[EVB_ATTR_MAX - 1].value, EVB_KIND_STRING, "63");
     value_is(&scan.slots[EVB_SLOT_DATA], EVB_KIND_NUMBER, "1");
