@@ -73,6 +73,7 @@ local function trim(limit)
     if time and time > (total('floor') or math.huge) then redis.call('HSET', totals, 'floor', whole(time)) end
     if time and not expired then
       count('x ' .. row, 1)
+      redis.call('HSET', totals, 'u ' .. row, oldest[2][10])
       dropped = dropped + 1
     end
   end

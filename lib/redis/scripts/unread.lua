@@ -14,6 +14,8 @@
 --              "c CHANNEL"  position of the channel's newest letter that was stored when it was published
 --              upto         position of the newest event that such a letter has hidden in `latest`
 --              sweep        cursor in `notes`, while letters that an older tool settled are being removed
+--              "u ROW"      when "x ROW" is removed, unless more letters are dropped
+--              tidy         cursors in `totals` and `notes`, for removing what has outlived its letters
 --              floor        no letter with a later time was removed by retention
 
 -- with budget, envelope

@@ -1,5 +1,6 @@
 -- One step of maintaining the dead-letter store: removes letters that have expired or that an older tool has settled,
--- and imports those that older members published. Writes nothing while there have been no dead letters.
+-- and their bookkeeping, and imports the letters that older members published. Writes nothing while there have been
+-- no dead letters.
 --
 -- KEYS   the seven of unread.lua
 -- ARGV   channel prefix; retention (ms) and size limit, each after "?" (see setting() in store.lua)
@@ -25,11 +26,44 @@ local function import(position, channel, event)
          envelope = event, expiry = string.match(position, '^%d+') + ttl})
 end
 
+-- A channel's position matters until the import has passed it. Dropped letters count until they would have expired.
+local function tidy_total(field, value)
+  local kind, row = string.match(field, '^([cx]) (.*)$')
+  if kind == 'c' then return not is_after(value, cursor) and redis.pcall('HDEL', totals, field) == 1 end
+  if kind ~= 'x' then return false end
+  redis.call('HSETNX', totals, 'u ' .. row, whole(now + ttl))
+  return total('u ' .. row) <= now and redis.pcall('HDEL', totals, field, 'u ' .. row) == 2
+end
+
+-- A note matters while its letter could be in the store or the history.
+local history_begins
+local function tidy_note(id, note)
+  local time = tonumber(string.match(note, '^(%d+) '))
+  if not time or time + ttl > now then return false end
+  if not history_begins then
+    local first = redis.call('XRANGE', stream, '-', '+', 'COUNT', 1)[1]
+    history_begins = first and tonumber(string.match(first[1], '^%d+')) or now
+  end
+  return time < history_begins and not remove_settled(id, note) and redis.pcall('HDEL', notes, id) == 1
+end
+
+-- Visits a part of the hash. Returns the next cursor, and whether to go on at once.
+local function tidy(hash, at, visit)
+  local some, removed = redis.pcall('HSCAN', hash, at or '0', 'COUNT', 128), false
+  if some.err then return '0', false end
+  for i = 1, #some[2], 2 do removed = visit(some[2][i], some[2][i + 1]) or removed end
+  return some[1], removed and some[1] ~= '0'
+end
+
 if not (upto and full) then
   if upto then last, importing = scan('XRANGE', '(' .. cursor, upto, import) end
   last = not importing and redis.call('HGET', state, 'last') or last
   if last and is_after(last, cursor) then redis.call('HSET', totals, 'cursor', last) end
 end
 local dropped, trimming = trim(limit)
+local cursors = redis.call('HGET', totals, 'tidy') or '0 0'
+local in_totals, more_totals = tidy(totals, string.match(cursors, '^%d+'), tidy_total)
+local in_notes, more_notes = tidy(notes, string.match(cursors, '%d+$'), tidy_note)
+if in_totals .. ' ' .. in_notes ~= cursors then redis.call('HSET', totals, 'tidy', in_totals .. ' ' .. in_notes) end
 keep_alive(ttl)
-return {dropped, (sweeping or importing or trimming) and 1 or 0}
+return {dropped, (sweeping or importing or trimming or more_totals or more_notes) and 1 or 0}
