@@ -23,7 +23,7 @@
 enum {
     AT_ONCE = 256, /* events in one call */
     BYTES_AT_ONCE = 1 << 20,
-    CALL_WORDS = 15, /* before its events */
+    CALL_WORDS = 16, /* before its events */
     PAUSE_MS = 20    /* between two calls without events, while the script asks for none */
 };
 
@@ -244,12 +244,13 @@ static void ask(struct evb_feed *feed, const struct batch *batch, int64_t lease_
     const struct evb_group_wire *wire = &group->all->wire;
     int64_t ttl_ms = wire->ttl_ms > 3 * wire->beat_ms ? wire->ttl_ms : 3 * wire->beat_ms;
     const char *words[CALL_WORDS + 3 * AT_ONCE] = {
-        "5",
+        "6",
         group->name.key,
         feed->state,
         feed->line,
         wire->stream->keys[EVB_KEY_STATE],
         wire->stream->keys[EVB_KEY_GROUPS],
+        wire->stream->keys[EVB_KEY_STREAM],
         group->all->part->inbox,
         EVB_NUMBER(lease_ms),
         EVB_NUMBER(2 * ttl_ms + 60000), /* as member.lua keeps the stream */

@@ -2,7 +2,7 @@
 -- them. It also lists the group for publishers (patterns.lua), which are then usually first.
 --
 -- KEYS   the group's stream, its state, what waits for its key (line.lua), the state of the history,
---        the registry
+--        the registry, the history's stream
 -- ARGV   the bus's own channel, for how long it brings them from now on (ms; 0: no more), time to live of the
 --        keys (ms), "" or a position up to which it has brought all that there are,
 --        the group's name, the channel prefix, the pattern, its option key, the channel that notifies publishers,
@@ -47,6 +47,30 @@ local function list_group()
   return true
 end
 
+-- Databases share their channels, so the bus also hears events that another history has stored. An event is this
+-- history's if its entry is from the same node. If retention may have removed the entry, its number has to be one of
+-- those that the group has missed.
+local entry, first, asked
+local function is_stored_here(position, event)
+  if not entry or is_after(position, entry[1]) or is_after(asked, position) then
+    local found = redis.pcall('XRANGE', KEYS[6], position, '+', 'COUNT', 1)
+    if found.err then return not is_after(position, last) end
+    entry, asked = found[1], position
+  end
+  local ms, n = split(position)
+  local next_number = number_of(last) + 1
+  if entry then
+    local entry_ms, entry_n = split(entry[1])
+    next_number = entry_n - (entry[2][6] or 1) + 1
+    if ms == entry_ms and n >= next_number then
+      return not event or string.sub(event, 1, 25) == string.sub(entry[2][4] or '', 1, 25)
+    end
+    first = first or redis.call('XRANGE', KEYS[6], '-', '+', 'COUNT', 1)[1][1]
+  end
+  local is_trimmed = entry and entry[1] == first or not entry and not is_after(position, last)
+  return is_trimmed and n < next_number and (n > number_of(group.at) or next_number <= number_of(group.at))
+end
+
 local mine = known[2] == ARGV[1] or left <= 0 or left > 600000 or
     known[4] == '1' and listens(known[2]) == false
 local is_listed = not has_events and list_group()
@@ -58,9 +82,13 @@ local lost = mine and lease > 0 and known[10]
 if lost then redis.call('HDEL', state, 'lost') end
 if mine then
   for i = 10, #ARGV, 3 do
-    if is_after(ARGV[i], group.at) then give(stream, line, ARGV[i + 1], ARGV[i + 2], move(group, ARGV[i])) end
+    if is_after(ARGV[i], group.at) and is_stored_here(ARGV[i], ARGV[i + 2]) then
+      give(stream, line, ARGV[i + 1], ARGV[i + 2], move(group, ARGV[i]))
+    end
   end
-  if ARGV[4] ~= '' and is_after(ARGV[4], group.at) then move(group, ARGV[4]) end
+  if ARGV[4] ~= '' and is_after(ARGV[4], group.at) and (ARGV[4] == last or is_stored_here(ARGV[4])) then
+    move(group, ARGV[4])
+  end
   if is_listed and is_current(group, fanned_from(history[2], last)) and is_after(last, group.at) then
     move(group, last)
   end

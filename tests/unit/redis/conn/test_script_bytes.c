@@ -133,7 +133,7 @@ END_TEST
 /* The reply has a fifth item while the feed has to wait. */
 START_TEST(keys_of_a_deleted_stream)
 {
-    static const char keys[] = "'g', 'f', 'l', 't', 'r'";
+    static const char keys[] = "'g', 'f', 'l', 't', 'r', 's'";
     static const char args[] = "'me', '9000', '60000', '', 'name', 'p:', 'a.*', 'type', 'control'";
     fill_line();
     for (int freed = 0; freed < EVENTS; freed += PER_CALL) {
