@@ -13,6 +13,11 @@
 
 enum { SOON = 20000, EVENTS = 400, EVENTS_MOST = 1000 };
 
+/* Lua: `keys` are those of the ids under claim=c, without the others of each claim. */
+#define ID_KEYS                                                                                    \
+    "local keys = {} for _, key in ipairs(redis.call('KEYS', 'evbus:claim:*c:*')) do "             \
+    "if not string.find(key, '\\t') then keys[#keys + 1] = key end end "
+
 static struct server *server;
 static evbus *one, *two;
 static struct recorder seen; /* by whichever handler */
@@ -296,7 +301,7 @@ START_TEST(close_settles)
     ck_assert_int_eq(evbus_close(one, SOON), 0);
     int handled = (int)recorder_received(&seen);
     ck_assert_int_eq(handled, 100);
-    char *all = server_text(server, "KEYS evbus:claim:*c:*");
+    char *all = server_text(server, "EVAL %s 0", ID_KEYS "return keys");
     int count = 0, done = 0;
     char *rest, *key;
     for (key = strtok_r(all, "\n", &rest); key; key = strtok_r(NULL, "\n", &rest)) {
@@ -422,8 +427,7 @@ START_TEST(killed)
     expect_stat(two, "replayed", 1, SOON);
     int64_t from_us = now_us();
     long long left_ms = server_command(server, "EVAL %s 0",
-                                       "return redis.call('PTTL', redis.call('KEYS', "
-                                       "'evbus:claim:*c:*')[1])"); /* or more: it renews it */
+                                       ID_KEYS "return redis.call('PTTL', keys[1])"); /* or more */
     kill(pid, SIGKILL);
     waitpid(pid, NULL, 0);
     expect_once(1);
@@ -553,8 +557,7 @@ START_TEST(flushed)
     do {
         free(done);
         done = server_text(server, "EVAL %s 0",
-                           "local key = redis.call('KEYS', 'evbus:claim:*c:*')[1]\n"
-                           "return key and redis.call('GET', key)");
+                           ID_KEYS "return keys[1] and redis.call('GET', keys[1])");
     } while (strcmp(done, "done") != 0 && wait_more(&wait));
     ck_assert_str_eq(done, "done");
     free(done);
@@ -572,13 +575,10 @@ START_TEST(stalled)
     claiming(one, "claim=c deliver=workers", stay, &begun);
     publish_many(one, 1, 1);
     expect_count(&begun, 1, SOON);
-    server_command(server, "EVAL %s 0",
-                   "redis.call('SET', redis.call('KEYS', 'evbus:claim:*c:*')[1], 'other')");
+    server_command(server, "EVAL %s 0", ID_KEYS "redis.call('SET', keys[1], 'other')");
     atomic_store(&go_on, 1);
     expect_stat(one, "claims_lapsed", 1, SOON);
-    char *holder = server_text(
-        server, "EVAL %s 0",
-        "return redis.call('GET', redis.call('KEYS', 'evbus:claim:*c:*')[1])");
+    char *holder = server_text(server, "EVAL %s 0", ID_KEYS "return redis.call('GET', keys[1])");
     ck_assert_str_eq(holder, "other");
     free(holder);
     end();

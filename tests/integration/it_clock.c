@@ -123,8 +123,8 @@ static void expect_calls(int member, size_t at_least)
 
 static bool are_claimed(void *count)
 {
-    return server_command(server, "EVAL %s 0", "return #redis.call('KEYS', 'evbus:claim:c:*')") >=
-           *(int *)count;
+    return server_command(server, "EVAL %s 0",
+                          "return #redis.call('KEYS', 'evbus:claim:c:[^{]*')") >= *(int *)count;
 }
 
 enum { LEADER, DURABLE, CLAIM, KINDS };

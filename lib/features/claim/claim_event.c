@@ -131,23 +131,22 @@ static void move(struct evb_claim *claim, enum evb_claim_state state)
 static struct evb_claim *claim_new(struct evb_claim_sub *claims, evbus_event *event, unsigned how)
 {
     struct evbus *bus = bus_of(claims);
-    const char *id = evbus_event_id(event);
-    size_t key = strlen(claims->prefix) + strlen(id) + 1, owner = EVB_NODE_LENGTH + 24;
-    struct evb_claim *claim = evb_calloc(1, sizeof *claim + key + owner);
-    if (!claim)
+    struct evb_claim *claim = evb_calloc(1, sizeof *claim);
+    if (!claim || !(claim->key = evb_key_lease_name(&claim->lease, claims->prefix,
+                                                    evbus_event_id(event), event->type.ptr))) {
+        evb_free(claim);
         return NULL;
+    }
     evb_list_init(&claim->node);
     claim->claims = claims;
     claim->event = event;
     claim->progress_key = evb_seen_key(event);
     claim->how = (how & ~(unsigned)(EVB_GIVEN | EVB_MAY_LAG)) | EVB_ALLOWED;
     claim->number = atomic_fetch_add(&evb_claims_of(bus)->numbers, 1) + 1;
-    snprintf(claim->key, key, "%s%s", claims->prefix, id);
     /* The script "lease" reads the length from there; the owner is as unique without it. */
-    snprintf(claim->key + key, owner, "%s-%06llx%010llx", bus->node,
+    snprintf(claim->owner, sizeof claim->owner, "%s-%06llx%010llx", bus->node,
              (unsigned long long)claims->lease_ms, (unsigned long long)claim->number);
-    claim->lease.key = claim->key;
-    claim->lease.owner = claim->key + key;
+    claim->lease.owner = claim->owner;
     return claim;
 }
 
@@ -156,6 +155,7 @@ static void claim_free(struct evb_claim *claim)
     if (!claim)
         return;
     evbus_event_unref(claim->event);
+    evb_free(claim->key);
     evb_free(claim);
 }
 
@@ -241,14 +241,13 @@ static bool claim_hold(evbus_sub *sub, evbus_event *event, unsigned how)
     pthread_mutex_unlock(&sub->lock);
     if (mine)
         post(claims);
-    if (!good && again) { /* nothing gave way: it is read later */
-        evb_sub_held_dropped(sub, 0, how);
-        evbus_event_unref(event);
-        evb_free(claim);
-        return false;
-    }
     if (!claim)
         evbus_event_unref(event);
+    if (!good && again) { /* nothing gave way: it is read later */
+        evb_sub_held_dropped(sub, 0, how);
+        claim_free(claim);
+        return false;
+    }
     int n = drop_all(sub, &gone) + !claim;
     if (n)
         evb_sub_held_dropped(sub, n, how);

@@ -30,6 +30,8 @@ struct evb_claim {
     uint64_t progress_key; /* evb_seen_key() of the event */
     unsigned how;
     uint64_t number;
+    char *key; /* owned, with the other keys of `lease` behind it */
+    char owner[EVB_NODE_LENGTH + 24];
 
     /* under lock */
     struct evb_node node;
@@ -49,7 +51,6 @@ struct evb_claim {
     bool seen;                    /* somebody else had it in progress */
     bool lapsed;
     int level, tries;
-    char key[]; /* and the owner behind it */
 };
 
 struct evb_claim_sub {
@@ -85,7 +86,7 @@ int64_t evb_claim_next_due_ms(struct evb_claim_sub *claims); /* INT64_MAX: none 
 enum evb_claim_state evb_claim_state_of(const struct evb_claim *claim);
 
 /*
- * claim=NAME: a subscription's events are claimed in Redis by their ids, and only the
+ * claim=NAME: a subscription's events are claimed in Redis by type and id, and only the
  * winner's handler runs. An event is held by its owner under a lease while it is in progress; the
  * key says "done" when it is handled, and is free again when its handler fails or its holder dies.
  * Loop only, but for what says otherwise.

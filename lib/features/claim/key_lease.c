@@ -2,6 +2,8 @@
 #include "features/claim/key_lease.h"
 #include "base/clock.h"
 #include "redis/history/stream.h"
+#include "redis/topology/slot.h"
+#include <string.h>
 
 static const char *const verbs[] = {[EVB_KEY_LEASE_TAKE] = "take",
                                     [EVB_KEY_LEASE_DONE] = "done",
@@ -11,10 +13,13 @@ static void on_reply(const struct evb_reply *reply, void *user);
 
 static bool call(struct evb_key_lease *lease)
 {
-    const char *words[] = {"1", lease->key, verbs[lease->verb], lease->owner,
-                           EVB_NUMBER(lease->ttl_ms)};
+    const char *verb = verbs[lease->verb], *ttl = EVB_NUMBER(lease->ttl_ms);
+    const char *of_key[] = {"1", lease->key, verb, lease->owner, ttl};
+    const char *of_event[] = {"3",          lease->key, lease->note_key, lease->type_key, verb,
+                              lease->owner, ttl,        lease->type};
     lease->until_ms = evb_clock_boot_ms() + lease->ttl_ms;
-    return evb_asks_call(lease->asks, EVB_SCRIPT_LEASE, words, EVB_COUNT(words), on_reply, lease);
+    return evb_asks_call(lease->asks, EVB_SCRIPT_LEASE, lease->type ? of_event : of_key,
+                         lease->type ? EVB_COUNT(of_event) : EVB_COUNT(of_key), on_reply, lease);
 }
 
 /* {1, "" or owner, 0}, {0, owner, ms left}, {2, "done", ms left} */
@@ -61,6 +66,52 @@ static void on_reply(const struct evb_reply *reply, void *user)
     struct evb_key_lease_answer answer = {.verb = lease->verb};
     read_answer(&answer, reply);
     tell(lease, answer);
+}
+
+/* Appends how the other keys of a claim begin; its key is `prefix` and `id`. They must be in that
+ * key's slot even without cluster.nodes: a Cluster with one master can pass for one server. */
+static void put_stem(struct evb_buf *out, const char *key, const char *prefix, const char *id)
+{
+    const char *open = strchr(key, '{'), *close = open ? strchr(open, '}') : NULL;
+    if (close && close > open + 1) {
+        evb_buf_text(out, key);
+    } else if (!strchr(key, '}')) {
+        evb_buf_printf(out, "%s{%s}", prefix, key);
+    } else { /* a hash tag cannot contain the key; four letters reach every slot */
+        char tag[5] = "";
+        for (int n = 0, slot = evb_slot_of(key); !*tag || evb_slot_of(tag) != slot; n++)
+            for (int i = 0; i < 4; i++)
+                tag[i] = (char)('@' + (n >> 5 * i & 31));
+        evb_buf_printf(out, "%s{%s}%s", prefix, tag, id);
+    }
+    evb_buf_char(out, '\t'); /* which no id contains */
+}
+
+char *evb_key_lease_name(struct evb_key_lease *lease, const char *prefix, const char *id,
+                         const char *type)
+{
+    struct evb_buf keys, stem;
+    evb_buf_init(&keys);
+    evb_buf_init(&stem);
+    evb_buf_printf(&keys, "%s%s", prefix, id);
+    if (!keys.failed)
+        put_stem(&stem, keys.data, prefix, id);
+    size_t note_at = keys.length + 1, type_at = note_at + stem.length + 1;
+    keys.failed = keys.failed || stem.failed;
+    for (int i = 0; i < 2 && !keys.failed; i++) {
+        evb_buf_char(&keys, '\0');
+        evb_buf_add(&keys, stem.data, stem.length);
+    }
+    evb_buf_text(&keys, type);
+    char *all = evb_buf_take(&keys);
+    if (all) {
+        lease->key = all;
+        lease->note_key = all + note_at;
+        lease->type_key = all + type_at;
+        lease->type = lease->type_key + stem.length;
+    }
+    evb_buf_fini(&stem);
+    return all;
 }
 
 bool evb_key_lease_ask(struct evb_asks *asks, struct evb_key_lease *lease,

@@ -1,6 +1,6 @@
 /*
  * key_lease.h - leases: a key in Redis that holds its owner for a time, or the word "done". One
- * script call each (redis/scripts/lease.lua), one key each. An owner that takes its lease again has
+ * script call each (redis/scripts/lease.lua). An owner that takes its lease again has
  * the whole time anew: so a lease is renewed, and asked for again when a connection broke before
  * the answer, with the same owner. Loop only.
  */
@@ -41,6 +41,8 @@ typedef void (*evb_key_lease_fn)(struct evb_key_lease *lease,
 struct evb_key_lease {
     /* fixed while it is asked for */
     const char *key, *owner; /* borrowed */
+    /* Borrowed. Of an event's claim, whose `key` is that of its id (lease.lua); else NULL. */
+    const char *note_key, *type_key, *type;
     int64_t ttl_ms;          /* of the call that is asked for next */
     evb_key_lease_fn fn;
     struct evb_asks *asks; /* borrowed; the last call's */
@@ -50,6 +52,10 @@ struct evb_key_lease {
     int64_t until_ms; /* CLOCK_BOOTTIME: if the call under way is granted, it holds so long */
 };
 
+/* Sets the keys of an event's claim. Returns their memory, which begins with `key` and which the
+ * caller frees; NULL: no memory. Any thread. */
+char *evb_key_lease_name(struct evb_key_lease *lease, const char *prefix, const char *id,
+                         const char *type);
 /* fn(lease, answer) follows for each call that is made; the lease has to live until then. One call
  * at a time is under way: of what is asked for meanwhile only the last counts, and follows. False:
  * the link is not up, and nothing follows. */

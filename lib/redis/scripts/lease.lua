@@ -1,32 +1,66 @@
 -- A key that holds its owner for a time, or the word "done" (features/claim/key_lease.h).
 --
--- KEYS   the key
--- ARGV   "take" (taken again, it has the whole time anew), "done" or "release", owner, ms
+-- KEYS   the key; or for an event's claim the key of its id, that key's note, and the key of its id and type
+-- ARGV   "take" (taken again, it has the whole time anew), "done" or "release", owner, ms; and an event's type
 -- reply  {1, owner or "" (the key was free before), 0}; or, where nothing was done,
 --        {0, owner, ms left} (another owner's) or {2, "done", ms left}
 --
 -- Redis itself keeps the end of the key, by the clock that may be set back (see clock.lua). The
 -- owner of an event's claim ends with 16 digits; the first six are the length in milliseconds
 -- (features/claim/claim_event.c).
+--
+-- An event's lease is the key of its id and type. Earlier versions know only the key of the id, so
+-- that one is held too, and says "done" as soon as a second type is claimed. The note shows that
+-- this version wrote it, by repeating its value; otherwise it stands for all types. After "done "
+-- the note has the first type that was handled, which then needs no key of its own.
 
-local key, verb, owner, ms = KEYS[1], ARGV[1], ARGV[2], ARGV[3]
-local there = redis.call('GET', key)
+local key, verb, owner, ms = KEYS[#KEYS], ARGV[1], ARGV[2], ARGV[3]
+local id_key, note_key, event_type = KEYS[1], KEYS[2], ARGV[4]
+local holder, there = key, redis.call('GET', key)
+
+local of_id, first_done
+if note_key then
+  of_id = redis.call('GET', id_key)
+  local note = of_id and redis.call('GET', note_key)
+  first_done = of_id == 'done' and note and string.match(note, '^done (.*)$')
+  local is_foreign = of_id and not first_done and note ~= of_id and of_id ~= owner
+  if first_done == event_type or is_foreign and there ~= 'done' then holder, there = id_key, of_id end
+end
+
 if there and there ~= owner then
-  local left = redis.call('PTTL', key)
+  local left = redis.call('PTTL', holder)
   local length = #there == 33 and string.match(there, '^%x+%-(%x%x%x%x%x%x)%x+$')
   length = length and tonumber(length, 16) or left
   if left > length then
-    redis.pcall('PEXPIRE', key, length) -- as below
-    redis.call('SET', key, there, 'PX', length)
+    redis.pcall('PEXPIRE', holder, length) -- as below
+    redis.call('SET', holder, there, 'PX', length)
     left = length
   end
   return {there == 'done' and 2 or 0, there, left}
 end
 
-if verb == 'release' then
-  if there then redis.call('DEL', key) end
-else
-  redis.pcall('PEXPIRE', key, ms) -- lets SET run at maxmemory (oom.lua)
-  redis.call('SET', key, verb == 'done' and 'done' or owner, 'PX', ms)
+-- The note is written second, so that it does not expire first.
+local function hold_id(value, note)
+  local left = first_done and redis.call('PTTL', id_key) or 0
+  local lifetime = string.format('%.0f', math.max(left, tonumber(ms)))
+  redis.call('SET', id_key, value, 'PX', lifetime)
+  redis.call('SET', note_key, note, 'PX', lifetime)
 end
+
+if verb == 'release' then
+  if of_id == owner then redis.call('DEL', id_key, note_key) end
+  if there then redis.call('DEL', key) end
+  return {1, there or '', 0}
+end
+
+redis.pcall('PEXPIRE', key, ms) -- lets SET run at maxmemory (oom.lua)
+if note_key and verb == 'done' and (first_done or '') == '' then
+  hold_id('done', 'done ' .. event_type)
+  redis.call('DEL', key)
+  return {1, there or '', 0}
+end
+if note_key and verb == 'take' then
+  if of_id and of_id ~= owner then hold_id('done', 'done ' .. (first_done or '')) else hold_id(owner, owner) end
+end
+redis.call('SET', key, verb == 'done' and 'done' or owner, 'PX', ms)
 return {1, there or '', 0}
