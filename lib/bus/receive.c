@@ -138,19 +138,14 @@ static enum evb_seen_kind kind_of(const struct evb_partition *part, const evbus_
     return event->time_us <= part->unkept_to_us ? EVB_SEEN_UNKEPT : EVB_SEEN_OTHER;
 }
 
-/* A CloudEvent's id is unique only within its source (CloudEvents 1.0, "id"). The source may be of
- * any length, so its keyed hash stands in for it. */
+/* An id is unique only within its type, or within a CloudEvent's source (CloudEvents 1.0, "id"). */
 static bool is_new_id(struct evb_seen *seen, const evbus_event *event, int64_t now_ms)
 {
-    char key[EVB_TEXT_MAX + 1 + sizeof(uint64_t)];
-    if (!event->cloud)
-        return evb_seen_id(seen, event->id.ptr, event->id.length, now_ms);
-    const char *source = event->source.ptr ? event->source.ptr : evbus_event_attr(event, "source");
-    uint64_t hash = source ? evb_hash(source, strlen(source)) : 0;
-    size_t length = event->id.length + 1; /* with its NUL, which no id contains */
-    memcpy(key, event->id.ptr, length);
-    memcpy(key + length, &hash, sizeof hash);
-    return evb_seen_id(seen, key, length + sizeof hash, now_ms);
+    char name[EVB_SEEN_NAME];
+    const char *scope = !event->cloud       ? event->type.ptr
+                        : event->source.ptr ? event->source.ptr
+                                            : evbus_event_attr(event, "source");
+    return evb_seen_id(seen, name, evb_seen_name(event->id.ptr, scope, name), now_ms);
 }
 
 static bool is_new(struct evb_partition *part, const evbus_event *event, uint32_t mark)

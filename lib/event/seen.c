@@ -276,6 +276,17 @@ static void forget_id(struct evb_seen *seen, struct evb_seen_id *place)
     place->text = NULL;
 }
 
+/* The scope may be of any length, so its keyed hash stands in for it. */
+size_t evb_seen_name(const char *id, const char *scope, char out[EVB_SEEN_NAME])
+{
+    uint64_t hash = scope ? evb_hash(scope, strlen(scope)) : 0;
+    size_t length = strlen(id) + 1; /* with its NUL, which no id contains */
+    _Static_assert(EVB_TEXT_MAX + 1 + sizeof hash <= EVB_SEEN_NAME, "room for any id");
+    memcpy(out, id, length);
+    memcpy(out + length, &hash, sizeof hash);
+    return length + sizeof hash;
+}
+
 bool evb_seen_id(struct evb_seen *seen, const char *id, size_t length, int64_t now_ms)
 {
     seen->run = 0;

@@ -22,6 +22,8 @@
  * highest number for one that they had: version 0.1.0 does. */
 #define EVB_SEEN_LATE 65472
 
+enum { EVB_SEEN_NAME = 264 }; /* an id, its NUL and a hash */
+
 struct evbus_event;
 struct evb_seen_id;
 
@@ -62,6 +64,9 @@ bool evb_seen_seq(struct evb_seen *seen, const char *node, uint64_t seq, uint32_
 void evb_seen_lost(struct evb_seen *seen, enum evb_seen_kind kind, int64_t now_ms);
 /* It was noted, and could not be delivered. */
 void evb_seen_take_back(struct evb_seen *seen, const char *node, uint64_t seq, uint32_t mark);
+/* Writes an id for evb_seen_id() that is unique only within `scope`, such as a type; NULL: none.
+ * Returns its length. */
+size_t evb_seen_name(const char *id, const char *scope, char out[EVB_SEEN_NAME]);
 bool evb_seen_id(struct evb_seen *seen, const char *id, size_t length, int64_t now_ms);
 void evb_seen_forget_id(struct evb_seen *seen, const char *id, size_t length);
 /* Forgets nodes not heard of for `idle_ms`. */

@@ -14,7 +14,7 @@ struct evb_burial {             /* borrowed texts */
     const char *line;           /* what waits for its key; NULL: the group has no pattern */
     const char *holder;         /* the consumer that must still have the job; NULL: any */
     const char *type, *group;   /* the group's type or pattern, and its name */
-    bool keep_original;         /* the letter lacks the event's data */
+    bool keep_original;         /* the letter lacks a part of the event */
     bool insist;                /* a refused call is repeated for a minute, or until closing */
 };
 

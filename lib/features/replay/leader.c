@@ -76,9 +76,10 @@ static bool comes_first(struct evb_leader *leader, const evbus_event *event)
 {
     if (!may_come_twice(leader, event))
         return true;
-    const char *id = evbus_event_id(event);
+    char name[EVB_SEEN_NAME];
+    size_t length = evb_seen_name(evbus_event_id(event), event->type.ptr, name);
     pthread_mutex_lock(&leader->own_lock);
-    bool first = evb_seen_id(&leader->own, id, strlen(id), evb_clock_rough_ms());
+    bool first = evb_seen_id(&leader->own, name, length, evb_clock_rough_ms());
     pthread_mutex_unlock(&leader->own_lock);
     return first;
 }
@@ -163,9 +164,10 @@ static void take_back(struct evb_call *call)
     evbus_sub *sub = call->sub;
     struct evb_leader *leader = evb_leader_of(sub);
     if (may_come_twice(leader, call->event)) {
-        const char *id = evbus_event_id(call->event);
+        char name[EVB_SEEN_NAME];
+        size_t length = evb_seen_name(evbus_event_id(call->event), call->event->type.ptr, name);
         pthread_mutex_lock(&leader->own_lock);
-        evb_seen_forget_id(&leader->own, id, strlen(id));
+        evb_seen_forget_id(&leader->own, name, length);
         pthread_mutex_unlock(&leader->own_lock);
     }
     if (!call->event->term)
