@@ -412,7 +412,7 @@ END_TEST
 
 START_TEST(in_a_cluster)
 {
-    static const char *const types[] = {"job", "task.created", "order.paid", "mail"};
+    static const char *const types[] = {"job", "task.created", "host.dead", "mail"};
     struct member bad = {0};
     struct cluster cluster;
     cluster_start(&cluster, 3, false);
@@ -426,6 +426,7 @@ START_TEST(in_a_cluster)
     }
     evbus_event_unref(letter_of("dead=yes", 4));
     json_decref(group_at(other, NULL, 4, 0));
+    ck_assert_int_eq(count_of("dead=yes type=host.dead"), 1);
     json_decref(group_at(other, "mail", 1, 0));
     evbus_list *letters = find("dead=yes");
     atomic_store(&bad.good, 1);

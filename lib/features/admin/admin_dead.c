@@ -231,7 +231,8 @@ static struct settle *settle_new(struct evbus *bus, const evbus_event *letter, c
     call->base.take = take;
     call->base.what = "dead letters cannot be settled";
     call->base.rights = "+time +hget +hset +hmget +hscan +xadd +xrange";
-    call->base.part = evb_partition_of(bus->partition, letter->type.ptr, letter->type.length);
+    call->base.part = evb_partition_of(bus->partition, letter->type.ptr,
+                                       letter->type.length - strlen(EVB_DEAD_SUFFIX));
     evb_rand_bytes(&random, sizeof random);
     snprintf(token, sizeof token, "%016llx", (unsigned long long)random);
     put_text(call, ID, evbus_event_id(letter));

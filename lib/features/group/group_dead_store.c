@@ -152,8 +152,11 @@ static size_t put_call(struct evb_buf *out, struct evb_partition *part, struct c
     put(out, limit);
     write_limit(limit, part, EVB_CFG_GROUP_DEAD_MAX_BYTES, false);
     put(out, limit);
-    bool kept = evb_stream_is_on(&redis->stream) &&
-                !evb_patterns_match(part->bus->exclude, letter->type.ptr, letter->type.length);
+    /* A letter stays in its job's partition, which for "x.dead.dead" need not be its type's. */
+    bool kept =
+        evb_stream_is_on(&redis->stream) &&
+        part == evb_partition_of(part->bus->partition, letter->type.ptr, letter->type.length) &&
+        !evb_patterns_match(part->bus->exclude, letter->type.ptr, letter->type.length);
     put(out, kept ? "yes" : "no");
     evb_stream_put_retention(&redis->stream, out);
     evb_item_add_words(call->item, out);
@@ -274,7 +277,7 @@ int evb_dead_store_bury(struct evbus *bus, evbus_event *letter, const struct evb
                         evbus_report_fn fn, void *user)
 {
     struct evb_text type = letter->type;
-    struct evb_partition *part = evb_partition_of(bus->partition, type.ptr, type.length);
+    struct evb_partition *part = evb_partition_of(bus->partition, job->type, strlen(job->type));
     struct call *call = evb_calloc(1, sizeof *call);
     if (!call)
         return evb_fail_memory();
