@@ -44,6 +44,21 @@ static void tell_unhandled(struct evbus *bus, evbus_sub *const *subs, size_t cou
                 (long long)waiting);
 }
 
+/* A replay stops when closing begins, and the bus's own events cannot overtake it. A bus that has
+ * published nothing lacks none of them. */
+static void tell_unread(struct evbus *bus, evbus_sub *sub)
+{
+    int64_t own = sub->extra->unread && !sub->extra->feeds_group ? sub->extra->unread(sub) : -1;
+    if (own < 0 || evb_metrics_read(&bus->metrics, EVB_COUNT_published_redis) == 0)
+        return;
+    atomic_fetch_add(&sub->dropped, own);
+    evb_log(&bus->log, EVBUS_LOG_WARNING,
+            "the subscription to %s was behind the history when the bus closed, and does not "
+            "receive the rest, including at least %lld events of this bus: wait for the events "
+            "before closing, or use durable= to resume later",
+            sub->entry->pattern, (long long)own);
+}
+
 static void tell_lost(struct evbus *bus)
 {
     char text[EVB_LOST_TEXT];
@@ -87,6 +102,7 @@ static void finish(struct evbus *bus)
         bus); /* before their subscriptions end: what waits in them is still to be had */
     tell_unhandled(bus, subs, count);
     for (size_t i = 0; i < count; i++) {
+        tell_unread(bus, subs[i]);
         evb_registry_remove(&bus->registry, subs[i]);
         evb_sub_end(subs[i]);
     }

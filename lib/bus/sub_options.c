@@ -268,6 +268,20 @@ int evb_sub_options_read_queued(struct evb_sub_options *options, const evbus_que
     return read_options(options, queue->keeper, EVB_DOOR_QUEUE_SUB, queue, text);
 }
 
+int evb_sub_options_may_read(const struct evb_sub_options *options, const struct evbus *bus)
+{
+    const char *what = options->durable ? "durable" : options->resumable ? "resumable" : "from";
+    if (!bus->keeps_history)
+        return evb_fail(EVBUS_ENOTSUP,
+                        "subscription option %s: this bus has no history (redis.url, "
+                        "history.enabled)",
+                        what);
+    if (options->scope == EVB_SCOPE_LOCAL)
+        return evb_fail(EVBUS_EINVAL,
+                        "subscription option %s with scope=local: the history is in Redis", what);
+    return 0;
+}
+
 void evb_sub_options_fini(struct evb_sub_options *options)
 {
     evb_free(options->key);

@@ -89,6 +89,9 @@ struct evb_sub_extra { /* what only features need: most subscriptions have none 
     int64_t (*lag_ms)(const evbus_sub *sub);
     /* Takes the gaps that it finds in the history, instead of evbus.gap. Loop only; may be NULL. */
     void (*missed)(const evbus_sub *sub, const struct evb_gap *gap);
+    /* With from= and no saved position: how many of the bus's own events it is known to lack; -1:
+     * it is not behind. Loop only; may be NULL. */
+    int64_t (*unread)(const evbus_sub *sub);
     bool feeds_group;           /* loop only: it is the internal reader of a pattern group */
     _Atomic uint64_t replaying; /* bits: partitions whose history it reads for itself now */
     _Atomic int64_t polled;

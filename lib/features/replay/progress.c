@@ -331,6 +331,7 @@ void evb_progress_join(struct evb_progress *progress, struct evb_position end)
     if (progress->cursor.known)
         evb_progress_skip(progress, newest(&progress->cursor));
     progress->joined = end;
+    progress->own.count = 0;
     progress->state = EVB_PROGRESS_JOINED;
 }
 
@@ -404,14 +405,39 @@ static bool was_read(const struct evb_progress *progress, const evbus_event *eve
            (!is_new || evb_position_compare(event->position, progress->bus_cursor->at) > 0);
 }
 
+void evb_progress_await_own(struct evb_progress *progress, const evbus_event *event)
+{
+    if (!event->node.ptr || event->seq <= progress->own.last)
+        return;
+    const struct publisher *own =
+        evb_map_get(&progress->publishers, event->node.ptr, EVB_NODE_LENGTH);
+    if (own && event->seq <= own->seq) /* the reader was faster */
+        return;
+    if (progress->own.count++ == 0) {
+        progress->own.first = event->seq;
+        memcpy(progress->own.node, event->node.ptr, EVB_NODE_LENGTH);
+    }
+    progress->own.last = event->seq;
+}
+
+void evb_progress_pass_own(struct evb_progress *progress, const evbus_event *event)
+{
+    if (progress->own.count > 0 && event->node.ptr && event->seq >= progress->own.first &&
+        event->seq <= progress->own.last &&
+        evb_same(progress->own.node, event->node.ptr, EVB_NODE_LENGTH))
+        progress->own.count--;
+}
+
 enum evb_taken evb_progress_offer(struct evb_progress *progress, evbus_event *event,
                                   enum evb_progress_source source,
                                   bool (*deliver)(evbus_event *event, void *user), void *user)
 {
     bool joined = progress->state == EVB_PROGRESS_JOINED, numbered = event->node.ptr && event->seq;
     if ((source == EVB_PROGRESS_REPEAT && (!numbered || !progress->has_read)) ||
-        (joined && was_read(progress, event, source)))
+        (joined && was_read(progress, event, source))) {
+        evb_progress_pass_own(progress, event);
         return EVB_TAKEN;
+    }
     if (progress->state == EVB_PROGRESS_ROLLED_BACK && is_time(progress->origin) &&
         event->position.ms < progress->origin.ms) {
         evb_progress_skip(progress, event->position);
@@ -434,6 +460,7 @@ enum evb_taken evb_progress_offer(struct evb_progress *progress, evbus_event *ev
             withdraw(progress, event, verdict);
         return EVB_NO_ROOM;
     }
+    evb_progress_pass_own(progress, event);
     if (numbered && verdict != DROP)
         publisher->floor = event->seq;
     if (numbered && verdict == DELIVER) {

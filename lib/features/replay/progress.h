@@ -71,6 +71,11 @@ struct evb_progress {
     unsigned losses;            /* calls of evb_progress_expect_duplicates() */
     bool has_read;              /* it has been out of step with the bus */
     bool confirmed;             /* the current server has the checkpoint's position */
+    struct {                    /* the bus's own events that it has yet to read */
+        int64_t count;
+        uint64_t first, last; /* their sequence numbers */
+        char node[EVB_NODE_LENGTH];
+    } own;
 
     /* under lock (a leaf) */
     pthread_mutex_t lock;
@@ -125,6 +130,10 @@ static inline bool evb_progress_is_live(const struct evb_progress *progress)
     return progress->state >= EVB_PROGRESS_JOINED;
 }
 
+/* One of the bus's own events has come back. It counts in `own` until it is delivered or passed. */
+void evb_progress_await_own(struct evb_progress *progress, const evbus_event *event);
+/* The event no longer counts in `own`, if it did. */
+void evb_progress_pass_own(struct evb_progress *progress, const evbus_event *event);
 /* Calls deliver() unless the event is a duplicate. It returns false if there is no room, and may
  * complete the event. Unless the result is EVB_TAKEN, the event must be offered again. */
 enum evb_taken evb_progress_offer(struct evb_progress *progress, evbus_event *event,

@@ -695,6 +695,8 @@ static bool take(evbus_sub *sub, evbus_event *event, unsigned how, struct evb_th
     struct evb_replay *replay =
         replay_in(sub, evb_partition_of(bus->partition, event->type.ptr, event->type.length));
     struct evb_progress *progress = &replay->progress;
+    if (how & EVB_FROM_SELF && sub->extra->unread && evb_sub_wants(sub, how))
+        evb_progress_await_own(progress, event);
     if (replay->polls) /* it came by another channel, and earlier ones may be unread */
         return false;
     if (evb_bus_is_draining(bus) && is_left_to_next_process(sub, event))
@@ -708,6 +710,7 @@ static bool take(evbus_sub *sub, evbus_event *event, unsigned how, struct evb_th
     } else if (replay->blind || !has_valid_position(replay, event)) {
         if (progress->state == EVB_PROGRESS_JOINED) /* the reader will verify the position */
             evb_cursor_hear(&progress->cursor, event->position, evb_seen_print(event));
+        evb_progress_pass_own(progress, event);
         return !event->repeat && evb_sub_deliver(sub, event, how, thread);
     } else if (evb_sub_wants(sub, how) &&
                evb_progress_offer(progress, event, source_of(event), deliver,
@@ -728,6 +731,17 @@ static int64_t unhandled_age_ms(const evbus_sub *sub)
             most_ms = server_ms - (int64_t)at_ms;
     }
     return most_ms;
+}
+
+static int64_t unread(const evbus_sub *sub)
+{
+    int64_t own = 0;
+    bool behind = false;
+    EACH_REPLAY(sub, replay) {
+        own += replay->progress.own.count;
+        behind = behind || !evb_progress_is_live(&replay->progress);
+    }
+    return behind || own > 0 ? own : -1;
 }
 
 /* ---- a subscription begins and ends ---- */
@@ -788,21 +802,6 @@ static void on_start(evbus_sub *sub)
     }
 }
 
-/* 0, or why this subscription cannot read the history. */
-static int may_read(const struct evbus *bus, const struct evb_sub_options *options)
-{
-    const char *what = options->durable ? "durable" : options->resumable ? "resumable" : "from";
-    if (!bus->keeps_history)
-        return evb_fail(EVBUS_ENOTSUP,
-                        "subscription option %s: this bus has no history (redis.url, "
-                        "history.enabled)",
-                        what);
-    if (options->scope == EVB_SCOPE_LOCAL)
-        return evb_fail(EVBUS_EINVAL,
-                        "subscription option %s with scope=local: the history is in Redis", what);
-    return 0;
-}
-
 /* Own events that are kept come in their place among those of others. */
 static void use_positions(struct evbus *bus, evbus_sub *sub)
 {
@@ -830,7 +829,7 @@ static int attach_resumable(evbus_sub *sub, const struct evb_sub_options *option
 {
     struct evbus *bus = sub->keeper;
     struct evb_moment from[EVB_PARTITIONS_MOST];
-    int rc = may_read(bus, options);
+    int rc = evb_sub_options_may_read(options, bus);
     if (rc != 0)
         return rc;
     struct evb_bookmark *bookmark =
@@ -862,7 +861,7 @@ static int attach(evbus_sub *sub, const struct evb_sub_options *options, const c
         return attach_resumable(sub, options, part);
     int rc = options->from ? evb_moment_read("subscription option from", options->from, &from) : 0;
     if (rc == 0 && (from.kind != EVB_MOMENT_NOW || options->durable))
-        rc = may_read(bus, options);
+        rc = evb_sub_options_may_read(options, bus);
     if (rc != 0)
         return rc;
     if (options->durable && from.kind == EVB_MOMENT_LAST)
@@ -876,6 +875,7 @@ static int attach(evbus_sub *sub, const struct evb_sub_options *options, const c
         return rc;
     if (reads && options->scope == EVB_SCOPE_BOTH)
         use_positions(bus, sub);
+    sub->extra->unread = state == EVB_PROGRESS_SEEKING ? unread : NULL;
     if (state != EVB_PROGRESS_PAUSED)
         return options->leader ? evb_leader_plan(sub, part, options->leader, last, NULL) : 0;
     sub->source = EVB_SOURCE_HISTORY;

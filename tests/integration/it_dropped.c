@@ -1,0 +1,133 @@
+/* it_dropped.c - events that a subscription does not receive are counted and logged. */
+#include "harness/bus.h"
+#include "harness/suite.h"
+#include "harness/until.h"
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+enum { SOON = 30000 };
+
+static struct server *server;
+static evbus *bus;
+static evbus_queue *queue;
+static evbus_sub *sub;
+static const char *expected; /* part of a warning */
+static atomic_int logged;
+
+static void on_log(int level, const char *line, void *user)
+{
+    (void)level, (void)user;
+    atomic_fetch_add(&logged, strstr(line, expected) != NULL);
+}
+
+static void open_bus(const char *warning, const char *setting, const char *value)
+{
+    expected = warning;
+    server = server_start(NULL);
+    bus = server_bus(server, setting, value, NULL);
+    evbus_set_log(bus, EVBUS_LOG_WARNING, on_log, NULL);
+    expect_connected(bus, SOON);
+}
+
+static void subscribe_queue(const char *limits, const char *options)
+{
+    queue = evbus_queue_open(bus, limits);
+    sub = evbus_queue_subscribe(queue, "t", options, 0);
+    ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), 0);
+}
+
+static void tear_down(void)
+{
+    evbus_unsubscribe(sub);
+    evbus_queue_free(queue);
+    bus_end(bus);
+    server_free(server);
+}
+
+static void publish(evbus *from, int count, const char *json)
+{
+    for (int i = 0; i < count; i++)
+        bus_publish(from, "t", json);
+    ck_assert_int_eq(evbus_flush(from, suite_patience(SOON)), 0);
+}
+
+static void take(int count)
+{
+    for (evbus_event *event; count > 0; count--) {
+        ck_assert_int_eq(evbus_queue_next(queue, suite_patience(SOON), &event, NULL), 1);
+        evbus_event_unref(event);
+    }
+}
+
+static void close_bus(void)
+{
+    ck_assert_int_eq(evbus_close(bus, suite_patience(SOON)), 0);
+}
+
+/* ---- closing during a replay ---- */
+
+static const struct {
+    const char *options;
+    int taken, dropped, warnings;
+} replays[] = {
+    {"from=all", 0, 10, 1},
+    {"from=all", 15, 0, 0},
+    {"from=all echo=no", 0, 0, 1},
+    {"durable=d from=all", 0, 0, 0},
+};
+
+/* The queue has room for one event, so the replay advances only as events are taken. */
+START_TEST(closing_reports_an_unfinished_replay)
+{
+    open_bus("the subscription to t was behind", NULL, NULL);
+    evbus *other = server_bus(server, NULL);
+    publish(other, 5, "1");
+    bus_end(other);
+    subscribe_queue("size=1", replays[_i].options);
+    publish(bus, 10, "2");
+    take(replays[_i].taken);
+    close_bus();
+    ck_assert_int_eq(evbus_sub_stat(sub, "dropped"), replays[_i].dropped);
+    if (!replays[_i].taken) /* else it may or may not have seen the end of the history */
+        ck_assert_int_eq(atomic_load(&logged), replays[_i].warnings);
+}
+END_TEST
+
+START_TEST(own_events_that_were_replayed_are_not_counted)
+{
+    evbus_event *event;
+    open_bus("the subscription to t was behind", NULL, NULL);
+    publish(bus, 5, "1");
+    bus_end(bus);
+    bus = server_bus(server, NULL);
+    subscribe_queue("size=1", "from=all");
+    publish(bus, 10, "2");
+    take(8);
+    close_bus();
+    int queued = evbus_queue_next(queue, 0, &event, NULL) == 1;
+    if (queued)
+        evbus_event_unref(event);
+    ck_assert_int_eq(evbus_sub_stat(sub, "dropped"), 7 - queued);
+}
+END_TEST
+
+static void add_loop(Suite *suite, const char *name, const TTest *test, size_t count)
+{
+    TCase *tests = tcase_create(name);
+    tcase_set_timeout(tests, suite_patience(120));
+    tcase_add_checked_fixture(tests, NULL, tear_down);
+    tcase_add_loop_test(tests, test, 0, (int)count);
+    suite_add_tcase(suite, tests);
+}
+
+#define ADD_LOOP(suite, test, rows) add_loop(suite, #test, test, sizeof(rows) / sizeof(rows)[0])
+#define ADD(suite, test)            add_loop(suite, #test, test, 1)
+
+int main(int argc, char **argv)
+{
+    Suite *suite = suite_create("dropped");
+    ADD_LOOP(suite, closing_reports_an_unfinished_replay, replays);
+    ADD(suite, own_events_that_were_replayed_are_not_counted);
+    return suite_run(suite, argc, argv);
+}
