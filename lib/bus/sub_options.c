@@ -93,13 +93,23 @@ static bool prefetches(const struct evb_sub_options *options)
     return options->group || (has_checkpoint && options->full == EVB_FULL_LAG);
 }
 
+/* Twice the largest event, because reading resumes when the backlog is half empty. */
+int64_t evb_sub_options_prefetch_bytes(const evbus_config *config)
+{
+    int64_t bytes = evb_config_number(config, EVB_CFG_QUEUE_BYTES);
+    int64_t large = 2 * evb_config_number(config, EVB_CFG_EVENT_MAX_BYTES);
+    if (evb_config_is_set(config, EVB_CFG_QUEUE_BYTES) || large <= bytes)
+        return bytes;
+    return large < BURST_BYTES ? large : BURST_BYTES;
+}
+
 /* The defaults that queue.size and queue.bytes report are the prefetch limits: bindings read them
  * as such. */
 static void set_limits(struct evb_sub_options *options, const evbus_config *config,
                        const evbus_queue *queue)
 {
     struct evb_limits prefetch = {evb_config_number(config, EVB_CFG_QUEUE_SIZE),
-                                  evb_config_number(config, EVB_CFG_QUEUE_BYTES)};
+                                  evb_sub_options_prefetch_bytes(config)};
     struct evb_limits burst = {setting_or(config, EVB_CFG_QUEUE_SIZE, BURST_EVENTS),
                                setting_or(config, EVB_CFG_QUEUE_BYTES, BURST_BYTES)};
     if (queue) {

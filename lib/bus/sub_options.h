@@ -44,6 +44,8 @@ int evb_sub_options_read(struct evb_sub_options *options, const struct evbus *bu
 /* The same for a subscription of this queue, whose limits are the defaults. */
 int evb_sub_options_read_queued(struct evb_sub_options *options, const evbus_queue *queue,
                                 const char *text);
+/* The default of `bytes` for a subscription that prefetches. */
+int64_t evb_sub_options_prefetch_bytes(const evbus_config *config);
 /* 0, or why such a subscription cannot read the history. */
 int evb_sub_options_may_read(const struct evb_sub_options *options, const struct evbus *bus);
 void evb_sub_options_fini(struct evb_sub_options *options);

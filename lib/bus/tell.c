@@ -68,29 +68,56 @@ static void tell(struct evbus *bus, struct evb_slow *slow, struct subject *subje
     evb_buf_fini(&subject->name);
 }
 
+/* The size of a dropped event that is to be logged now, at most one a second; 0: none. */
+static int64_t next_large(struct evb_slow *slow)
+{
+    int64_t size = evb_slow_next_large(slow), now_ms = evb_clock_rough_ms();
+    if (!size || (slow->large_logged_ms && now_ms - slow->large_logged_ms < LOG_EVERY_MS))
+        return 0;
+    slow->large_logged_ms = now_ms;
+    return size;
+}
+
+static void log_large(struct evbus *bus, struct subject *subject, int64_t size)
+{
+    evb_log(&bus->log, EVBUS_LOG_WARNING,
+            "%s dropped an event that takes %lld bytes of memory, which exceeds bytes=%lld: raise "
+            "that option or queue.bytes",
+            subject->name.failed ? "a subscription" : subject->name.data, (long long)size,
+            (long long)subject->max_bytes);
+    evb_buf_fini(&subject->json);
+    evb_buf_fini(&subject->name);
+}
+
 /* ---- a subscription ---- */
 
-static void set_bounds(struct subject *subject, const evbus_sub *sub)
+static void describe_sub(const evbus_sub *sub, struct subject *subject)
 {
     const struct evb_lanes *lanes = sub->lanes;
-    subject->max_events = lanes ? lanes->max_events : sub->max_events;
-    subject->max_bytes = lanes ? lanes->max_bytes : sub->max_bytes;
-    subject->full = lanes ? lanes->full : sub->full;
+    const struct evb_entry *entry = sub->entry;
+    *subject =
+        (struct subject){.remedy = "a faster handler, deliver=workers or wider bounds would help",
+                         .max_events = lanes ? lanes->max_events : sub->max_events,
+                         .max_bytes = lanes ? lanes->max_bytes : sub->max_bytes,
+                         .full = lanes ? lanes->full : sub->full};
+    evb_buf_init(&subject->json);
+    evb_buf_init(&subject->name);
+    evb_buf_text(&subject->json, "{\"pattern\":");
+    evb_json_quote(&subject->json, entry->pattern, entry->slot.length);
+    evb_buf_printf(&subject->name, "the subscription to %s", entry->pattern);
 }
 
 static void tell_sub(evbus_sub *sub)
 {
     struct evb_slow_news news;
+    struct subject subject;
+    int64_t large = next_large(sub->slow);
+    if (large) {
+        describe_sub(sub, &subject);
+        log_large(sub->keeper, &subject, large);
+    }
     while (evb_slow_next(sub->slow, &news)) {
-        const struct evb_entry *entry = sub->entry;
-        struct subject subject = {.remedy = "a faster handler, deliver=workers or wider bounds "
-                                            "would help"};
-        set_bounds(&subject, sub);
-        evb_buf_init(&subject.json);
-        evb_buf_init(&subject.name);
-        evb_buf_text(&subject.json, "{\"pattern\":");
-        evb_json_quote(&subject.json, entry->pattern, entry->slot.length);
-        evb_buf_printf(&subject.name, "the subscription to %s", entry->pattern);
+        describe_sub(sub, &subject);
         tell(sub->keeper, sub->slow, &subject, &news);
     }
 }
@@ -146,18 +173,29 @@ static void name_queue(evbus_queue *queue, struct subject *subject)
     evb_buf_printf(&subject->name, " (%d subscription%s)", live, live == 1 ? "" : "s");
 }
 
+static void describe_queue(evbus_queue *queue, struct subject *subject)
+{
+    struct evb_limits limits = evb_queue_limits(queue);
+    *subject = (struct subject){.remedy = "pulling faster or wider bounds would help",
+                                .max_events = limits.events,
+                                .max_bytes = limits.bytes,
+                                .full = queue->fifo.full};
+    evb_buf_init(&subject->json);
+    evb_buf_init(&subject->name);
+    name_queue(queue, subject);
+}
+
 static void tell_queue(evbus_queue *queue)
 {
     struct evb_slow_news news;
+    struct subject subject;
+    int64_t large = next_large(queue->slow);
+    if (large) {
+        describe_queue(queue, &subject);
+        log_large(queue->keeper, &subject, large);
+    }
     while (evb_slow_next(queue->slow, &news)) {
-        struct evb_limits limits = evb_queue_limits(queue);
-        struct subject subject = {.remedy = "pulling faster or wider bounds would help",
-                                  .max_events = limits.events,
-                                  .max_bytes = limits.bytes,
-                                  .full = queue->fifo.full};
-        evb_buf_init(&subject.json);
-        evb_buf_init(&subject.name);
-        name_queue(queue, &subject);
+        describe_queue(queue, &subject);
         tell(queue->keeper, queue->slow, &subject, &news);
     }
 }

@@ -315,13 +315,14 @@ static bool put(evbus_queue *queue, struct evb_fifo_item item, struct evb_limit 
 }
 
 /* Lock held. True: an edge is to be told. */
-static bool became_slow(evbus_queue *queue, int dropped, unsigned how)
+static bool became_slow(evbus_queue *queue, int dropped, int64_t size, unsigned how)
 {
     if (how & EVB_OF_SLOW && !evb_slow_is(queue->slow))
         return false;
     if (!queue->slow)
         queue->slow = evb_slow_new(queue, &queue->lock);
-    return queue->slow && evb_slow_dropped(queue->slow, dropped, fill_of(queue), queue->metrics);
+    return queue->slow &&
+           evb_slow_dropped(queue->slow, dropped, size, fill_of(queue), queue->metrics);
 }
 
 static void tell_edge(evbus_queue *queue)
@@ -343,7 +344,7 @@ static bool has_room(evbus_queue *queue, const evbus_event *event, bool *edge)
 {
     if (evb_fifo_fits(&queue->fifo, event->size) || event->size > queue->fifo.max_bytes)
         return true;
-    *edge = became_slow(queue, 0, 0);
+    *edge = became_slow(queue, 0, 0, 0);
     return false;
 }
 
@@ -367,7 +368,8 @@ static bool queue_push(evbus_queue *queue, struct evb_fifo_item item, unsigned h
             tell_edge(queue);
         return false;
     }
-    bool was_empty = is_empty(queue), fits = item.event->size <= queue->fifo.max_bytes;
+    int64_t size = item.event->size;
+    bool was_empty = is_empty(queue), fits = size <= queue->fifo.max_bytes;
     int dropped;
     bool last = put(queue, item, limit, &dropped);
     if (dropped && fits && how & EVB_MAY_LAG) { /* for want of memory alone: it comes again */
@@ -378,7 +380,7 @@ static bool queue_push(evbus_queue *queue, struct evb_fifo_item item, unsigned h
         pthread_mutex_unlock(&queue->lock);
         return false;
     }
-    bool edge = dropped && became_slow(queue, dropped, how);
+    bool edge = dropped && became_slow(queue, dropped, size, how);
     bool filled = was_empty && queue->fifo.count > 0;
     if (filled)
         signal_set(queue);

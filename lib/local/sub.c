@@ -329,13 +329,13 @@ struct evb_fill evb_sub_fill(const evbus_sub *sub)
 }
 
 /* Lock held. True: an edge is to be told. */
-static bool became_slow(evbus_sub *sub, int dropped, unsigned how)
+static bool became_slow(evbus_sub *sub, int dropped, int64_t size, unsigned how)
 {
     if (how & EVB_OF_SLOW && !evb_slow_is(sub->slow))
         return false;
     if (!sub->slow)
         sub->slow = evb_slow_new(sub, &sub->lock);
-    return sub->slow && evb_slow_dropped(sub->slow, dropped, evb_sub_fill(sub), sub->metrics);
+    return sub->slow && evb_slow_dropped(sub->slow, dropped, size, evb_sub_fill(sub), sub->metrics);
 }
 
 static void tell_edge(evbus_sub *sub)
@@ -358,7 +358,7 @@ static bool has_room(evbus_sub *sub, const evbus_event *event, unsigned how, boo
     bool fits = fill.events < fill.max_events && fill.bytes + event->size <= fill.max_bytes;
     if (how & EVB_ALLOWED || fits || event->size > fill.max_bytes)
         return true;
-    *edge = became_slow(sub, 0, 0);
+    *edge = became_slow(sub, 0, 0, 0);
     return false;
 }
 
@@ -413,7 +413,8 @@ static int backlog_push(evbus_sub *sub, evbus_event *event)
 /* As evb_sub_put(). */
 static bool push(evbus_sub *sub, evbus_event *event, unsigned how)
 {
-    bool edge = false, fits = event->size <= sub->max_bytes;
+    int64_t size = event->size;
+    bool edge = false, fits = size <= sub->max_bytes;
     pthread_mutex_lock(&sub->lock);
     if (how & EVB_WHEN_IDLE && sub->scheduled)
         return refuse(sub, event, false);
@@ -421,7 +422,7 @@ static bool push(evbus_sub *sub, evbus_event *event, unsigned how)
         return refuse(sub, event, edge);
     int dropped = backlog_push(sub, event);
     bool again = comes_again(how, fits, &dropped);
-    edge = dropped && became_slow(sub, dropped, how);
+    edge = dropped && became_slow(sub, dropped, size, how);
     slow_down(sub, how);
     bool schedule = sub->backlog && !sub->scheduled;
     if (schedule)
@@ -593,13 +594,14 @@ static bool push_alone(evbus_sub *sub, evbus_event *event)
 static bool push_lane(evbus_sub *sub, evbus_event *event, unsigned how)
 {
     uint64_t key = evb_lanes_key(sub->lanes, event);
-    bool ready, edge = false, fits = event->size <= sub->lanes->max_bytes;
+    int64_t size = event->size;
+    bool ready, edge = false, fits = size <= sub->lanes->max_bytes;
     pthread_mutex_lock(&sub->lock);
     if (how & EVB_MAY_LAG && !has_room(sub, event, how, &edge))
         return refuse(sub, event, edge);
     int dropped = evb_lanes_push(sub->lanes, event, key, &ready);
     bool again = comes_again(how, fits, &dropped);
-    edge = dropped && became_slow(sub, dropped, how);
+    edge = dropped && became_slow(sub, dropped, size, how);
     bool more = recruit(sub->lanes, ready);
     pthread_mutex_unlock(&sub->lock);
     if (dropped)
@@ -707,10 +709,10 @@ void evb_sub_lag(evbus_sub *sub, bool on)
         tell_edge(sub);
 }
 
-void evb_sub_held_dropped(evbus_sub *sub, int n, unsigned how)
+void evb_sub_held_dropped(evbus_sub *sub, int n, int64_t size, unsigned how)
 {
     pthread_mutex_lock(&sub->lock);
-    bool edge = became_slow(sub, n, how);
+    bool edge = became_slow(sub, n, size, how);
     pthread_mutex_unlock(&sub->lock);
     if (n)
         count_dropped(sub, n);

@@ -251,8 +251,9 @@ void evb_sub_release_key(evbus_sub *sub, const evbus_event *event, uint64_t key)
 bool evb_sub_put(evbus_sub *sub, evbus_event *event, unsigned how);
 struct evb_fill evb_sub_fill(const evbus_sub *sub); /* lock held */
 /* For hold(), without the lock: so many of what it keeps, or was to keep, were dropped (0: there
- * was no room, and they come again); it keeps less than before. */
-void evb_sub_held_dropped(evbus_sub *sub, int n, unsigned how);
+ * was no room, and they come again), when an event of `size` bytes arrived (0: none did); it keeps
+ * less than before. */
+void evb_sub_held_dropped(evbus_sub *sub, int n, int64_t size, unsigned how);
 void evb_sub_held_less(evbus_sub *sub);
 void evb_sub_run_job(struct evb_job *job); /* on the loop: hands over what waits, a turn's worth */
 /* On a worker; or, when they have left, on the thread that came too late: then the subscription is

@@ -112,6 +112,80 @@ START_TEST(own_events_that_were_replayed_are_not_counted)
 }
 END_TEST
 
+/* ---- large events ---- */
+
+static const struct {
+    const char *options;
+    bool queued;
+} large[] = {
+    {"durable=d deliver=workers", false},
+    {"leader=l deliver=workers", false},
+    {"durable=d", true},
+    {"durable=d ack=explicit", true},
+};
+
+static void publish_large(size_t size)
+{
+    char *json = calloc(1, size + 1);
+    memset(json, 'x', size);
+    json[0] = json[size - 1] = '"';
+    publish(bus, 1, json);
+    free(json);
+}
+
+static bool is_leading(void *unused)
+{
+    (void)unused;
+    return evbus_sub_stat(sub, "leading") > 0;
+}
+
+static bool has_outcome(void *handled)
+{
+    return atomic_load((atomic_int *)handled) || evbus_sub_stat(sub, "dropped") ||
+           evbus_sub_stat(sub, "queued") || (queue && evbus_queue_stat(queue, "queued"));
+}
+
+START_TEST(prefetch_takes_an_event_above_its_default)
+{
+    static atomic_int handled;
+    open_bus("", "event.max.bytes", "5MiB");
+    if (large[_i].queued)
+        subscribe_queue(NULL, large[_i].options);
+    else
+        sub = evbus_subscribe(bus, "t", large[_i].options, handle_count, &handled);
+    ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), 0);
+    ck_assert(!strstr(large[_i].options, "leader") || until(is_leading, NULL, SOON));
+    publish_large(4200000);
+    ck_assert(until(has_outcome, &handled, SOON));
+    ck_assert_int_eq(evbus_sub_stat(sub, "dropped"), 0);
+    if (large[_i].queued)
+        take(1);
+    else
+        expect_count(&handled, 1, SOON);
+}
+END_TEST
+
+static const struct {
+    const char *limits, *options; /* limits NULL: a handler */
+} small[] = {
+    {NULL, "bytes=10KiB"}, {NULL, "bytes=10KiB deliver=workers"}, {NULL, "bytes=10KiB claim=c"},
+    {"bytes=10KiB", NULL}, {"bytes=10KiB", "ack=explicit"},
+};
+
+START_TEST(event_above_bytes_is_logged)
+{
+    static atomic_int handled;
+    open_bus("which exceeds bytes=10240", NULL, NULL);
+    if (small[_i].limits)
+        subscribe_queue(small[_i].limits, small[_i].options);
+    else
+        sub = evbus_subscribe(bus, "t", small[_i].options, handle_count, &handled);
+    publish_large(20000);
+    expect_count(&logged, 1, SOON);
+    ck_assert_int_eq(evbus_sub_stat(sub, "dropped"), 1);
+}
+END_TEST
+
 static void add_loop(Suite *suite, const char *name, const TTest *test, size_t count)
 {
     TCase *tests = tcase_create(name);
@@ -129,5 +203,7 @@ int main(int argc, char **argv)
     Suite *suite = suite_create("dropped");
     ADD_LOOP(suite, closing_reports_an_unfinished_replay, replays);
     ADD(suite, own_events_that_were_replayed_are_not_counted);
+    ADD_LOOP(suite, prefetch_takes_an_event_above_its_default, large);
+    ADD_LOOP(suite, event_above_bytes_is_logged, small);
     return suite_run(suite, argc, argv);
 }

@@ -226,11 +226,12 @@ static bool claim_hold(evbus_sub *sub, evbus_event *event, unsigned how)
     struct evb_claim_sub *claims = claims_of(sub);
     struct evb_claim *claim = claim_new(claims, event, how);
     struct evb_node gone;
+    int64_t size = event->size;
     bool mine = false;
     evb_list_init(&gone);
     pthread_mutex_lock(&sub->lock);
-    bool again = how & EVB_MAY_LAG && event->size <= evb_sub_fill(sub).max_bytes;
-    bool good = claim && make_room(claims, event->size, how, &gone);
+    bool again = how & EVB_MAY_LAG && size <= evb_sub_fill(sub).max_bytes;
+    bool good = claim && make_room(claims, size, how, &gone);
     if (good) {
         enter(claim, EVB_CLAIM_FRESH, &claims->fresh);
         note_peak(sub);
@@ -244,13 +245,13 @@ static bool claim_hold(evbus_sub *sub, evbus_event *event, unsigned how)
     if (!claim)
         evbus_event_unref(event);
     if (!good && again) { /* nothing gave way: it is read later */
-        evb_sub_held_dropped(sub, 0, how);
+        evb_sub_held_dropped(sub, 0, 0, how);
         claim_free(claim);
         return false;
     }
     int n = drop_all(sub, &gone) + !claim;
     if (n)
-        evb_sub_held_dropped(sub, n, how);
+        evb_sub_held_dropped(sub, n, size, how);
     return true;
 }
 
@@ -477,7 +478,7 @@ static void claim_drop(struct evb_claim *claim)
     evbus_sub *sub = claim->claims->sub;
     unsigned how = claim->how;
     claim_finish(claim, true);
-    evb_sub_held_dropped(sub, 1, how);
+    evb_sub_held_dropped(sub, 1, 0, how);
 }
 
 /* ---- the claims of a subscription: loop ---- */
@@ -560,7 +561,7 @@ static void end_claim(struct evb_claim *claim)
     unsigned how = claim->how;
     claim_finish(claim, false);
     if (lost)
-        evb_sub_held_dropped(claims->sub, 1, how);
+        evb_sub_held_dropped(claims->sub, 1, 0, how);
 }
 
 /* Somebody has it, or had it: it is looked at again, sooner where that lease ends sooner. */

@@ -137,7 +137,7 @@ static void open_queue(struct evb_feed *feed, const char *at)
     snprintf(options, sizeof options, "from=%s", at);
     snprintf(prefetch, sizeof prefetch, "size=%lld bytes=%lld full=lag",
              (long long)evb_config_number(bus->config, EVB_CFG_QUEUE_SIZE),
-             (long long)evb_config_number(bus->config, EVB_CFG_QUEUE_BYTES));
+             (long long)evb_sub_options_prefetch_bytes(bus->config));
     feed->queue = evbus_queue_open(bus, prefetch);
     if (feed->queue)
         feed->sub = evbus_queue_subscribe(feed->queue, feed->group->type, options, 0);

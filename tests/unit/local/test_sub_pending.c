@@ -745,10 +745,10 @@ START_TEST(held_ones_are_dropped)
     evbus_sub *sub = watched(ways[_i], 4);
     evb_sub_held_less(sub); /* it never was slow */
     sub->extra->held_events = 4;
-    evb_sub_held_dropped(sub, 1, LOCAL | EVB_OF_SLOW);
+    evb_sub_held_dropped(sub, 1, 0, LOCAL | EVB_OF_SLOW);
     expect("");
-    evb_sub_held_dropped(sub, 0, LOCAL); /* no room */
-    evb_sub_held_dropped(sub, 3, LOCAL);
+    evb_sub_held_dropped(sub, 0, 0, LOCAL); /* no room */
+    evb_sub_held_dropped(sub, 3, 0, LOCAL);
     expect("slow:4 ");
     ck_assert_int_eq(evbus_sub_stat(sub, "dropped"), 4);
     ck_assert_int_eq(evb_metrics_read(&sub_metrics, EVB_COUNT_dropped), 4);
