@@ -32,15 +32,28 @@ enum { LOOK_MS = 20 }; /* the longest pause between two checks of a step */
  * and the part of any other timeout that is left for the later steps. */
 enum { UNLIMITED_MS = 30000, UNKNOWN_MS = 3000, RESERVE_MS = 1000 };
 
+/* With ack=explicit, evb_explicit_clear() counts the backlog when the subscription ends. */
+static int64_t count_unhandled(evbus_sub *sub)
+{
+    bool explicit = sub->extra->explicit != NULL;
+    if (sub->source == EVB_SOURCE_GROUP || (explicit && atomic_load(&sub->state) == EVB_SUB_ENDED))
+        return 0;
+    int64_t count = evb_sub_unstarted(sub);
+    if (sub->source == EVB_SOURCE_BUS && !explicit)
+        atomic_fetch_add(&sub->dropped, count);
+    return count;
+}
+
 /* What the end drops is told once, with its number. A group's other members get what is its. */
 static void tell_unhandled(struct evbus *bus, evbus_sub *const *subs, size_t count)
 {
     int64_t waiting = atomic_load(&bus->flights.lost);
     for (size_t i = 0; i < count; i++)
-        waiting += subs[i]->source == EVB_SOURCE_GROUP ? 0 : evb_sub_unstarted(subs[i]);
+        waiting += count_unhandled(subs[i]);
     if (waiting > 0)
         evb_log(&bus->log, EVBUS_LOG_WARNING,
-                "%lld events that waited for handlers were dropped: evbus_close() waits for them",
+                "%lld events that waited for handlers were dropped: let evbus_close() finish "
+                "before evbus_free(), and keep taking events from queues until it has",
                 (long long)waiting);
 }
 

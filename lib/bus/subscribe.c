@@ -370,8 +370,8 @@ evbus_queue *evbus_queue_open(evbus *bus, const char *text)
 
 static void on_explicit_ended(evbus_sub *sub)
 {
+    evb_explicit_clear(sub); /* first: it counts what the features then release */
     leave_registry(sub);
-    evb_explicit_clear(sub);
     evb_queue_part(sub->queue, sub, true);
 }
 

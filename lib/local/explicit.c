@@ -305,15 +305,17 @@ void evb_explicit_clear(evbus_sub *sub)
 {
     struct evb_flights *flights = explicit_of(sub)->flights;
     struct evb_lane_item *item;
-    int64_t count = 0;
     pthread_mutex_lock(&sub->lock);
+    int64_t count = sub->extra->held_events; /* they wait for a claim, and are released next */
     for (; (item = evb_lanes_take(sub->lanes)); count++) {
         evbus_event_unref(item->event);
         evb_lanes_done(sub->lanes, item);
     }
     pthread_mutex_unlock(&sub->lock);
-    if (sub->source == EVB_SOURCE_BUS && atomic_load(&flights->closing))
-        atomic_fetch_add(&flights->lost, count);
+    if (sub->source != EVB_SOURCE_BUS || !atomic_load(&flights->closing))
+        return;
+    atomic_fetch_add(&sub->dropped, count);
+    atomic_fetch_add(&flights->lost, count);
 }
 
 void evb_flights_enter(struct evb_flights *flights)

@@ -186,15 +186,19 @@ static void drop_answers(evbus_queue *queue)
 
 /* ---- the queue ---- */
 
+static void item_release(struct evb_fifo_item *item, bool dropped)
+{
+    if (dropped)
+        atomic_fetch_add_explicit(&item->sub->dropped, 1, memory_order_relaxed);
+    evbus_event_unref(item->event);
+    if (item->sub) /* else it is an answer */
+        evb_sub_unref(item->sub);
+}
+
+/* A job returns to its group. */
 static void item_drop(struct evb_fifo_item *item)
 {
-    if (!item->sub) { /* an answer */
-        evbus_event_unref(item->event);
-        return;
-    }
-    atomic_fetch_add_explicit(&item->sub->dropped, 1, memory_order_relaxed);
-    evbus_event_unref(item->event);
-    evb_sub_unref(item->sub);
+    item_release(item, item->sub && item->sub->source != EVB_SOURCE_GROUP);
 }
 
 /* The queue is full: the event is none of those that its subscription was to get. Lock held. */
@@ -203,7 +207,7 @@ static void item_evict(struct evb_fifo_item *item)
     struct evb_limit *limit = item->sub->limit;
     if (limit && !limit->all_put)
         limit->put--;
-    item_drop(item);
+    item_release(item, true);
 }
 
 evbus_queue *evb_queue_new(int64_t max_events, int64_t max_bytes, int full)

@@ -186,6 +186,40 @@ START_TEST(event_above_bytes_is_logged)
 }
 END_TEST
 
+/* ---- a backlog at close ---- */
+
+static const char *const unread[] = {"ack=explicit", "ack=explicit claim=c"};
+
+START_TEST(closing_counts_a_backlog_that_nobody_takes)
+{
+    open_bus("200 events that waited for handlers were dropped", NULL, NULL);
+    subscribe_queue(NULL, unread[_i]);
+    publish(bus, 200, "1");
+    close_bus();
+    ck_assert_int_eq(evbus_sub_stat(sub, "dropped"), 200);
+    ck_assert_int_eq(atomic_load(&logged), 1);
+}
+END_TEST
+
+static bool has_prefetched(void *unused)
+{
+    (void)unused;
+    return evbus_queue_stat(queue, "queued") == 5;
+}
+
+START_TEST(jobs_that_return_to_their_group_are_not_dropped)
+{
+    evbus_event *event;
+    open_bus("", NULL, NULL);
+    subscribe_queue(NULL, "group=g");
+    publish(bus, 5, "1");
+    ck_assert(until(has_prefetched, NULL, SOON));
+    close_bus();
+    ck_assert_int_eq(evbus_queue_next(queue, 0, &event, NULL), EVBUS_ECLOSED);
+    ck_assert_int_eq(evbus_sub_stat(sub, "dropped"), 0);
+}
+END_TEST
+
 static void add_loop(Suite *suite, const char *name, const TTest *test, size_t count)
 {
     TCase *tests = tcase_create(name);
@@ -205,5 +239,7 @@ int main(int argc, char **argv)
     ADD(suite, own_events_that_were_replayed_are_not_counted);
     ADD_LOOP(suite, prefetch_takes_an_event_above_its_default, large);
     ADD_LOOP(suite, event_above_bytes_is_logged, small);
+    ADD_LOOP(suite, closing_counts_a_backlog_that_nobody_takes, unread);
+    ADD(suite, jobs_that_return_to_their_group_are_not_dropped);
     return suite_run(suite, argc, argv);
 }

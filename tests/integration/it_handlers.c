@@ -502,6 +502,7 @@ START_TEST(freeing_tells_what_no_handler_had)
         ck_assert_int_gt(evbus_publish(backlog.bus, "t", NULL), 0);
     atomic_store(&backlog.go, 1);
     expect_count(&backlog.told, 1, SOON);
+    ck_assert_int_eq(evbus_sub_stat(sub, "dropped"), backlog.dropped);
     bus_unsubscribe(sub);
     ck_assert_int_eq(atomic_load(&backlog.handled) + backlog.dropped, WAITING);
     ck_assert_int_gt(backlog.dropped, 0);
