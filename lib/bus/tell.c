@@ -16,6 +16,7 @@ struct subject {
     const char *remedy;
     int64_t max_events, max_bytes;
     int full; /* EVB_FULL_* */
+    bool rereads_own; /* with full=lag, the bus's own events come from the history too */
 };
 
 static void tell_event(struct evbus *bus, struct subject *subject, const struct evb_slow_news *news)
@@ -54,8 +55,9 @@ static void log_edge(struct evbus *bus, struct evb_slow *slow, const struct subj
             "%s; %s",
             name, (long long)news->events, (long long)subject->max_events, (long long)news->bytes,
             (long long)subject->max_bytes, policies[subject->full],
-            subject->full == EVB_FULL_LAG ? "reads the rest later, but drops local events"
-                                          : "drops",
+            subject->full != EVB_FULL_LAG ? "drops"
+            : subject->rereads_own        ? "reads the rest later"
+                                          : "reads the rest later, but drops local events",
             subject->remedy);
 }
 
@@ -99,7 +101,8 @@ static void describe_sub(const evbus_sub *sub, struct subject *subject)
         (struct subject){.remedy = "a faster handler, deliver=workers or wider bounds would help",
                          .max_events = lanes ? lanes->max_events : sub->max_events,
                          .max_bytes = lanes ? lanes->max_bytes : sub->max_bytes,
-                         .full = lanes ? lanes->full : sub->full};
+                         .full = lanes ? lanes->full : sub->full,
+                         .rereads_own = sub->by_position};
     evb_buf_init(&subject->json);
     evb_buf_init(&subject->name);
     evb_buf_text(&subject->json, "{\"pattern\":");
@@ -160,8 +163,10 @@ static void name_queue(evbus_queue *queue, struct subject *subject)
     int listed, named = 0, live = evb_queue_list_subs(queue, subs, NAMED, &listed);
     evb_buf_text(&subject->json, "{\"queue\":true,\"patterns\":[");
     evb_buf_text(&subject->name, "the queue of");
+    subject->rereads_own = listed == live;
     for (int i = 0; i < listed; i++) {
         const struct evb_entry *entry = entry_of(queue->keeper, subs[i]);
+        subject->rereads_own = subject->rereads_own && entry && subs[i]->by_position;
         if (entry) {
             evb_buf_text(&subject->json, named++ ? "," : "");
             evb_json_quote(&subject->json, entry->pattern, entry->slot.length);

@@ -220,6 +220,50 @@ START_TEST(jobs_that_return_to_their_group_are_not_dropped)
 }
 END_TEST
 
+/* ---- warnings ---- */
+
+static const struct {
+    const char *options, *warning;
+} slow[] = {
+    {"durable=d", "full=lag reads the rest later; "},
+    {"durable=d ack=explicit", "full=lag reads the rest later; "},
+    {NULL, "full=lag reads the rest later, but drops local events; "},
+};
+
+static bool is_warned_of_more(void *unused)
+{
+    (void)unused;
+    publish(bus, 2, "1");
+    return atomic_load(&logged) > 0;
+}
+
+/* Taking the first event shows that a durable subscription has its lease. */
+START_TEST(slow_warning_says_whether_own_events_are_dropped)
+{
+    open_bus(slow[_i].warning, NULL, NULL);
+    subscribe_queue("size=2", slow[_i].options);
+    publish(bus, 1, "1");
+    take(1);
+    ck_assert(until(is_warned_of_more, NULL, SOON));
+}
+END_TEST
+
+static int return_one(evbus_sub *member, evbus_event *event, void *user)
+{
+    (void)member, (void)event, (void)user;
+    return 1;
+}
+
+START_TEST(later_without_keeping_is_logged_for_the_last_call)
+{
+    open_bus("returned EVBUS_LATER", NULL, NULL);
+    sub = evbus_subscribe(bus, "t", "group=g limit=1", return_one, NULL);
+    ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), 0);
+    publish(bus, 1, "1");
+    expect_count(&logged, 1, SOON);
+}
+END_TEST
+
 static void add_loop(Suite *suite, const char *name, const TTest *test, size_t count)
 {
     TCase *tests = tcase_create(name);
@@ -241,5 +285,7 @@ int main(int argc, char **argv)
     ADD_LOOP(suite, event_above_bytes_is_logged, small);
     ADD_LOOP(suite, closing_counts_a_backlog_that_nobody_takes, unread);
     ADD(suite, jobs_that_return_to_their_group_are_not_dropped);
+    ADD_LOOP(suite, slow_warning_says_whether_own_events_are_dropped, slow);
+    ADD(suite, later_without_keeping_is_logged_for_the_last_call);
     return suite_run(suite, argc, argv);
 }

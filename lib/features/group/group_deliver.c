@@ -83,6 +83,7 @@ static void give(struct evb_group *group, struct evb_member *member, struct evb_
     struct evbus *bus = group->all->bus;
     hold->member = member;
     hold->base.by_hand = member->by_hand;
+    hold->to_handler = !member->sub->queue;
     hold->final = hold->base.attempt - hold->doubt > member->retries;
     member->in_hand++;
     evb_timeout_watch(hold);

@@ -46,6 +46,7 @@ struct evb_hold {
     struct evb_node node;      /* in a list of its group; alone: nobody waits for it */
     struct evb_group *group;   /* borrowed, while it is in a list */
     struct evb_member *member; /* borrowed: whom it was given to; NULL: nobody any more */
+    bool to_handler;           /* it was not given to a queue */
     bool final;                /* its member allows no retry after this attempt */
     evbus_event *copy;        /* ref: for the dead letter if the final attempt times out; or NULL */
     int64_t given_ms;         /* monotonic; only with a timeout */

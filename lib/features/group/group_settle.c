@@ -238,17 +238,17 @@ void evb_group_fail(struct evb_group *group, struct evb_hold *hold, const evbus_
 }
 
 /* The event was released without a result. Usually the handler meant its 1 as a failure. */
-static void warn_unsettled(const struct evb_group *group, struct evb_member *member)
+static void warn_unsettled(struct evb_group *group)
 {
-    if (!member || member->sub->queue || member->warned_unsettled)
+    if (group->warned_unsettled)
         return;
-    member->warned_unsettled = true;
+    group->warned_unsettled = true;
     evb_log(&group->all->bus->log, EVBUS_LOG_WARNING,
             "%s: a handler of group %s returned EVBUS_LATER (1), but its event was released "
             "without being settled, and has failed. Return 0 for success and -1 for failure "
             "(evbus_publish() is positive on success), or keep the event with evbus_event_ref() "
             "until evbus_event_ack()",
-            group->type, member->group);
+            group->type, group->name.group);
 }
 
 static void on_answer(struct evb_hold *hold)
@@ -263,8 +263,8 @@ static void on_answer(struct evb_hold *hold)
         move(hold, &group->acks);
         break;
     case EVB_ANSWER_FAILED:
-        if (!hold->event)
-            warn_unsettled(group, hold->member);
+        if (!hold->event && hold->to_handler)
+            warn_unsettled(group);
         evb_group_fail(group, hold, hold->event);
         break;
     default:

@@ -54,8 +54,6 @@ struct evb_member { /* a subscription's side */
     bool yields;      /* it has returned jobs in this period */
     bool full;        /* there was no room for one: when it has answered another */
 
-    bool warned_unsettled; /* about EVBUS_LATER for an event that was then released */
-
     bool timed_out;  /* a job has, and none has ended since */
     bool sheds;      /* its unbegun jobs are about to be returned */
     atomic_int hung; /* any thread: handler calls that have timed out and still run */
@@ -102,6 +100,7 @@ struct evb_group {        /* a type's and a name's */
     enum evb_group_state state;
     int error;
     char why[240];
+    bool warned_unsettled;    /* about EVBUS_LATER for an event that was then released */
     int64_t stood_us;         /* Unix time: when it was last seen to stand; 0: never */
     struct evb_position last; /* of the stream, ever */
     int64_t added;            /* entries ever; -1: not known */
