@@ -120,7 +120,8 @@ END_TEST
 static bool is_given_back(void *unused)
 {
     (void)unused;
-    return server_command(server, "HEXISTS " KEY " owner") == 0;
+    return server_command(server, "EVAL %s 1 " KEY,
+                          "return redis.call('HGET', KEYS[1], 'owner') and 1 or 0") == 0;
 }
 
 /* One holder: the second is told, and takes over when the first goes, or dies. */
