@@ -8,7 +8,8 @@ TOPOLOGIES = ("single", "sentinel", "cluster", "unsharded")
 FIRST_UNSHARDED_SEED = 10000  # Lower seeds take turns among the first three topologies.
 PAID, SENT, RELAYED, DUE, QUERY = "order.paid", "order.sent", "order.relayed", "timer.due", "query.price"
 RETRIED, TIMED, OPERATED, LIMITED, OFFERED = "mail.send", "page.render", "row.import", "file.scan", "bill.issue"
-TYPES = (PAID, SENT, RELAYED, DUE, QUERY, RETRIED, TIMED, OPERATED, LIMITED, OFFERED)
+QUOTE = "quote.get"
+TYPES = (PAID, SENT, RELAYED, DUE, QUERY, RETRIED, TIMED, OPERATED, LIMITED, OFFERED, QUOTE)
 PATTERN, FORBIDDEN_PATTERN = "order.*", "secret.*"
 JOB_PATTERNS = {RETRIED: "mail.*", OPERATED: "row.*", LIMITED: "file.*"}
 PUBLISHERS, CONSUMERS = ("p1", "p2", "p3"), ("c1", "c2", "c3")
@@ -108,7 +109,20 @@ class Planner:
         if jobs and self.seed % 5 in EXPLICIT_SEEDS:
             self.features.append("explicit")
             self.use_explicit_completion()
+        if jobs and "no-history" not in self.features:
+            self.extend(faults)
         return Plan(self.seed, self.topology, self.features, self.roles, faults)
+
+    def draws(self, feature: str, probability: float) -> bool:
+        """Starts the feature's own random sequence, so that it does not change the rest of a seed's plan."""
+        self.random = Random(f"{feature} {self.seed}")
+        if self.chance(probability):
+            self.features.append(feature)
+        return feature in self.features
+
+    def extend(self, faults: list[Fault]) -> None:
+        if self.draws("group-requests", 0.4):
+            self.add_group_requests()
 
     def add_roles(self) -> None:
         shared = {
@@ -261,6 +275,15 @@ class Planner:
                                "purge" if "purge" in self.features else "pause")
         if "limit" in self.features:
             self.add_job_group("limited", "job", LIMITED, "size=1", "none", 250, "limit")
+
+    def add_group_requests(self) -> None:
+        """A burst of urgent requests takes the members longer than its timeout, so some expire in the group."""
+        for name in self.upgraded(CONSUMERS, 2):
+            self.subscribe([name], "quoting", QUOTE, "group=quoting deliver=workers key=none size=1", 25, "reply")
+            if "explicit" in self.features and self.chance(0.7):
+                self.roles[name].commands[-1] = self.explicit_form(self.roles[name].commands[-1])
+        requester = self.roles[self.upgraded(PUBLISHERS, 1)[0]]
+        requester.commands += [f"flow request {QUOTE} 200 1 0", f"flow urgent {QUOTE} 700 5 0"]
 
     def add_idempotent_publishers(self, faults: list[Fault]) -> None:
         """Roles of their own, because publish.dedup would apply to all events of a role."""

@@ -11,8 +11,9 @@
  *                 events at shutdown), handoff (another thread completes them) or none
  *   unsubscribe NAME
  *   flow KIND TYPE PERIOD_MS BURST LARGE_EVERY
- *                 KIND: event, job (an event that may be purged or refused), scheduled, request
- *                 or offer (ids that other processes use too); flows start paused
+ *                 KIND: event, job (an event that may be purged or refused), scheduled, request,
+ *                 urgent (a request that soon expires) or offer (ids that other processes use
+ *                 too); flows start paused
  *   operate KIND TYPE GROUP
  *                 KIND: pause (and resume, repeatedly), purge (also while paused) or limit (once)
  *   resume, pause
@@ -174,6 +175,11 @@ static void publish(const char *kind, const char *type, size_t size)
     int result, number = number_of(event);
     int delay_ms = strcmp(kind, "scheduled") ? 0 : 300 + number * 389 % 2000;
     long thread = syscall(SYS_gettid);
+    const char *timeout = flowing ? "timeout=1s" : "timeout=20s";
+    if (!strcmp(kind, "urgent")) {
+        kind = "request";
+        timeout = "timeout=30ms";
+    }
     record("publish %s %s %s %d %ld %d", evbus_event_id(event), kind, type, number % KEYS,
            thread == getpid() ? 0 : thread, delay_ms);
     if (delay_ms)
@@ -183,8 +189,7 @@ static void publish(const char *kind, const char *type, size_t size)
         result = evbus_publish_report(bus, event, 0, on_report, cancels ? bus : NULL);
     } else {
         char *id = strdup(evbus_event_id(event));
-        result =
-            evbus_request_async(bus, event, flowing ? "timeout=1s" : "timeout=20s", on_reply, id);
+        result = evbus_request_async(bus, event, timeout, on_reply, id);
         if (result < 0)
             free(id);
     }
@@ -556,7 +561,8 @@ static void run_flows(void)
 static void probe(void)
 {
     for (const struct flow *flow = flows; flow < flows + flow_count; flow++)
-        if (strcmp(flow->kind, "scheduled") != 0 && strcmp(flow->kind, "offer") != 0)
+        if (!strcmp(flow->kind, "event") || !strcmp(flow->kind, "job") ||
+            !strcmp(flow->kind, "request"))
             publish(flow->kind, flow->type, 8);
 }
 
