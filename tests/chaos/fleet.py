@@ -66,6 +66,10 @@ class Fleet:
         for role, count in before.items():
             self.await_line(role, line, count=count + 1)
 
+    def await_ticks(self, count: int) -> None:
+        for role, before in [(role, self.log(role).count(b" tick ")) for role in self.children]:
+            self.await_line(role, b" tick ", count=before + count)
+
     def set_flowing(self, flowing: bool) -> None:
         self.flowing = flowing
         for role in self.children:

@@ -202,12 +202,18 @@ class Run:
     probing: float = inf
     stalled: bool = False  # the backlog did not drain before the probes
     settled: float = inf
+    idle_rate: int = 0  # commands a second on all masters, before the first event
+    final_rates: list[int] = field(default_factory=list)  # the same in each second after the backlog had drained
     hangs: list[tuple[Process, str]] = field(default_factory=list)
     corrupt: list[tuple[Process, str]] = field(default_factory=list)
 
     @property
     def subs(self) -> list[Subscription]:
         return [sub for process in self.processes.values() for sub in process.subs.values()]
+
+    @property
+    def partition_count(self) -> int:
+        return 12 if len(set(self.partitions.values())) > 1 else 1
 
     def time_of(self, position: Position) -> float:
         return position[0] / 1000 - self.clock
@@ -304,6 +310,12 @@ class JournalReader(Reader):
 
     def on_settled(self) -> None:
         self.run.settled = self.at
+
+    def on_idle_rate(self, commands: str) -> None:
+        self.run.idle_rate = int(commands)
+
+    def on_final_rate(self, commands: str) -> None:
+        self.run.final_rates.append(int(commands))
 
 
 class ProcessReader(Reader):

@@ -10,7 +10,7 @@ from history import History
 from logs import Journal, read_run
 from plan import CONSUMERS, Plan
 from servers import TOPOLOGY_CLASSES
-from verdict import is_drained
+from verdict import is_at_rest, is_drained
 
 # The longest legitimate silence is a group's takeover after a reconnect, or two heartbeats for a group's feeder.
 PATIENCE_SECONDS = 20
@@ -32,6 +32,24 @@ def drain(fleet: Fleet, history: History, patience: float) -> bool:
                 return True
     history.record_all()
     return is_drained(read_run(history.journal.folder))
+
+
+def measure_idle_rate(fleet: Fleet, history: History) -> None:
+    """Counts for a second in which every process runs, so a busy machine can only raise the result."""
+    before = history.topology.count_commands()
+    fleet.await_ticks(10)
+    history.journal.write("idle_rate", history.topology.count_commands() - before)
+
+
+def await_rest(history: History) -> None:
+    """Handled jobs may still await their acknowledgement or a takeover, so the first second need not be idle."""
+    for _ in range(PATIENCE_SECONDS):
+        began, before = time.monotonic(), history.topology.count_commands()
+        time.sleep(1)
+        commands = history.topology.count_commands() - before
+        history.journal.write("final_rate", round(commands / (time.monotonic() - began)))
+        if is_at_rest(read_run(history.journal.folder)):
+            return
 
 
 def hand_over(fleet: Fleet) -> None:
@@ -58,6 +76,7 @@ def exercise(fleet: Fleet, history: History) -> None:
         fleet.start(role)
     for role in roles:
         fleet.await_subscriptions(role)
+    measure_idle_rate(fleet, history)
     injector = Injector(fleet, history)
     for fault in fleet.plan.faults:
         injector.inject(fault)
@@ -72,6 +91,7 @@ def exercise(fleet: Fleet, history: History) -> None:
     drained = drain(fleet, history, PATIENCE_SECONDS if drained else PATIENCE_SECONDS / 4)
     journal.write("settled")
     if drained:
+        await_rest(history)
         hand_over(fleet)
     fleet.close(*fleet.children)
 

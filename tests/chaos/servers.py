@@ -140,6 +140,9 @@ class Topology:
         for server in self.servers:
             server.end()
 
+    def count_commands(self) -> int:
+        return sum(int(shard.master.info("stats")["total_commands_processed"]) for shard in self.shards)
+
     def partition_of(self, event_type: str) -> str:
         return "0"
 

@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 
 import rules_delivery as delivery
 import rules_jobs as jobs
+import rules_redis as redis
 import rules_shared as shared
 from facts import Finding, rollbacks
 from logs import Event, Run
@@ -19,6 +20,8 @@ EVENTUAL_RULES: list[Rule] = [
     shared.durable_delivery, shared.leader_delivery, shared.group_delivery, shared.claim_delivery,
     delivery.scheduled_once, jobs.job_delivery, jobs.published_once,
 ]
+# Then it waits for these.
+RESTING_RULES: list[Rule] = [redis.returns_to_idle]
 
 
 def drains_when_idle(run: Run) -> Iterator[Finding]:
@@ -35,7 +38,7 @@ RULES: dict[str, Rule] = {rule.__name__.replace("_", "-"): rule for rule in [
     delivery.memory_is_bounded, delivery.refusals_are_reported, delivery.events_are_intact, delivery.no_crash,
     shared.checkpoint_duplicates, shared.work_duplicates, shared.key_exclusivity, shared.one_holder,
     shared.fencing_tokens, jobs.retries_keep_their_delay, jobs.attempts_are_counted, jobs.letters_tell_why,
-    jobs.hung_jobs_time_out, jobs.pause_holds, jobs.purge_removes_backlog, jobs.limit_is_true,
+    jobs.hung_jobs_time_out, jobs.pause_holds, jobs.purge_removes_backlog, jobs.limit_is_true, *RESTING_RULES,
 ]}
 
 # Known faults of the released library. They excuse a finding that blames a process which runs it, and only where they
@@ -81,9 +84,16 @@ def excuse(run: Run, name: str, finding: Finding) -> str:
     return ""
 
 
+def all_hold(run: Run, rules: list[Rule]) -> bool:
+    return all(excuse(run, name, finding) for name, rule in RULES.items() if rule in rules for finding in rule(run))
+
+
 def is_drained(run: Run) -> bool:
-    return all(excuse(run, name, finding) for name, rule in RULES.items() if rule in EVENTUAL_RULES
-               for finding in rule(run))
+    return all_hold(run, EVENTUAL_RULES)
+
+
+def is_at_rest(run: Run) -> bool:
+    return all_hold(run, RESTING_RULES)
 
 
 def judge(run: Run) -> Verdict:
