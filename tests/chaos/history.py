@@ -8,6 +8,19 @@ from plan import TYPES
 from servers import Server, Shard, Topology
 
 FIRST_STORED_LETTER = 10 ** 15  # the sequence numbers of dead letters that are stored when they are published
+# One call describes all keys of a master, so that none expires or changes meanwhile.
+DESCRIBE_KEYS = """#!lua flags=no-writes,allow-cross-slot-keys
+local keys = {}
+for _, key in ipairs(redis.call('KEYS', '*')) do
+  local kind, length = redis.call('TYPE', key).ok, 0
+  if kind == 'zset' then length = redis.call('ZCARD', key) end
+  for _, entry in ipairs(kind == 'stream' and redis.call('XRANGE', key, '-', '+') or {}) do
+    length = length + (string.find(key, ':history:') and entry[2][5] == 'k' and entry[2][6] or 1)
+  end
+  keys[#keys + 1] = {length, redis.call('MEMORY', 'USAGE', key, 'SAMPLES', 0), redis.call('PTTL', key), key}
+end
+return keys
+"""
 
 
 def key_of(partition: str) -> str:
@@ -74,6 +87,12 @@ class History:
         self.record_entries("stale", old, partition, kept)
         if oldest := self.trimmed_to(old, partition):
             self.journal.write("trimmed", partition, oldest)
+
+    def record_keys(self) -> None:
+        self.journal.write("keys")
+        for shard in self.topology.shards:
+            for description in shard.master.call("EVAL", DESCRIBE_KEYS, 0):
+                self.journal.write("key", *description)
 
     def record_all(self) -> None:
         self.journal.write("snapshot")

@@ -184,6 +184,14 @@ class Failover:
 
 
 @dataclass
+class Key:
+    name: str
+    length: int  # the events in the history, or the entries of another stream or a sorted set
+    size: int  # in bytes
+    expires: bool
+
+
+@dataclass
 class Run:
     clock: float = 0  # Unix time minus monotonic time
     processes: dict[str, Process] = field(default_factory=dict)
@@ -204,6 +212,7 @@ class Run:
     settled: float = inf
     idle_rate: int = 0  # commands a second on all masters, before the first event
     final_rates: list[int] = field(default_factory=list)  # the same in each second after the backlog had drained
+    keys: list[Key] = field(default_factory=list)  # all that Redis had at the end
     hangs: list[tuple[Process, str]] = field(default_factory=list)
     corrupt: list[tuple[Process, str]] = field(default_factory=list)
 
@@ -316,6 +325,12 @@ class JournalReader(Reader):
 
     def on_final_rate(self, commands: str) -> None:
         self.run.final_rates.append(int(commands))
+
+    def on_keys(self) -> None:
+        self.run.keys = []
+
+    def on_key(self, length: str, size: str, ttl_ms: str, *name: str) -> None:
+        self.run.keys.append(Key(" ".join(name), int(length), int(size), ttl_ms != "-1"))
 
 
 class ProcessReader(Reader):

@@ -123,6 +123,12 @@ class Planner:
     def extend(self, faults: list[Fault]) -> None:
         if self.draws("group-requests", 0.4):
             self.add_group_requests()
+        # A large event would exceed the limit by itself.
+        if {"small-history", "mixed-sizes", "released"} & {*self.features} == {"small-history"} and \
+                self.draws("byte-limit", 0.6):
+            for role in self.roles.values():
+                del role.settings["history.max.events"]
+                role.settings["history.max.bytes"] = str(65536 * (12 if self.topology == "cluster" else 1))
 
     def add_roles(self) -> None:
         shared = {

@@ -48,6 +48,7 @@ def await_rest(history: History) -> None:
         time.sleep(1)
         commands = history.topology.count_commands() - before
         history.journal.write("final_rate", round(commands / (time.monotonic() - began)))
+        history.record_keys()
         if is_at_rest(read_run(history.journal.folder)):
             return
 

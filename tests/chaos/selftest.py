@@ -80,6 +80,7 @@ SILENTLY_LOST = ROLLBACK + ["-stored p.1:2"]
 LOST = SILENTLY_LOST + [gap(2, 4, "rolled-back")]
 NO_WINDOW = ["p.1 0 setting failover.window 0"]
 TRIMMED = ["-stored p.1:1", "journal 5 trimmed 0 3000-2"]
+SMALL_HISTORY = ["p.1 0 setting history.max.events 150", "p.1 0 setting history.max.bytes 65536"]
 SCHEDULED = ["journal 0 partition s 0", "p.1 2 publish p.1:3 scheduled s 0 0 1000", "p.1 2 published p.1:3 2",
              "p.1 2.1 report p.1:3 1 0 -", "journal 17.1 stored p.1:3 3001-3"]
 TWICE = SCHEDULED + ["journal 17.1 stored p.1:3 3002-4"]
@@ -256,6 +257,13 @@ CASES: list[tuple[str, list[str], str]] = [
      ""),
     ("an endless loop", ["journal 1.5 idle_rate 100", "journal 19 final_rate 900", "journal 20 final_rate 800"],
      "returns-to-idle"),
+    ("a full history", SMALL_HISTORY + ["journal 19 key 190 70000 9 evbus:history:{0}"], ""),
+    ("too many events", SMALL_HISTORY + ["journal 19 key 300 70000 9 evbus:history:{0}"], "keys-are-bounded"),
+    ("too many bytes", SMALL_HISTORY + ["journal 19 key 190 80000 9 evbus:history:{0}"], "keys-are-bounded"),
+    ("a job is left behind", ["journal 19 key 1 900 9 evbus:group:{0}:g:evbus:events:t.a"], "keys-are-bounded"),
+    ("a job is settled late", ["journal 19 key 1 900 9 evbus:group:{0}:g:evbus:events:t.a", "journal 20 keys"], ""),
+    ("the registry stays", ["journal 19 key 0 90 -1 evbus:group:{0}"], ""),
+    ("a mark stays", ["journal 19 key 0 90 -1 evbus:history:{0}:mark:1"], "keys-are-bounded"),
     ("a counted drop", DROPPING + ["c.1 19 counters small 1 1"], ""),
     ("an uncounted drop", DROPPING + ["c.1 19 counters small 0 1"], "drops-are-counted"),
     ("a long queue", DROPPING + ["c.1 19 counters small 1 2"], "memory-is-bounded"),

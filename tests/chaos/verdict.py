@@ -21,7 +21,7 @@ EVENTUAL_RULES: list[Rule] = [
     delivery.scheduled_once, jobs.job_delivery, jobs.published_once,
 ]
 # Then it waits for these.
-RESTING_RULES: list[Rule] = [redis.returns_to_idle]
+RESTING_RULES: list[Rule] = [redis.returns_to_idle, redis.keys_are_bounded]
 
 
 def drains_when_idle(run: Run) -> Iterator[Finding]:
