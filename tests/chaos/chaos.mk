@@ -1,7 +1,7 @@
 # The randomized test of everything together; see README.md in this folder.
 # The release whose processes run beside the library under test.
 CHAOS_RELEASE := ca1d585
-CHAOS_PROGRAMS := $(B)/chaos-process $(RB)/$(CHAOS_RELEASE)/chaos-process
+CHAOS_PROGRAMS := $(B)/chaos-process $(RB)/$(CHAOS_RELEASE)/chaos-process $(B)/chaos-detour.so
 CHAOS = B=$(B) python3 -B tests/chaos/main.py
 
 $(B)/chaos-process: tests/chaos/process.c $(B)/libevbus.a
@@ -9,6 +9,9 @@ $(B)/chaos-process: tests/chaos/process.c $(B)/libevbus.a
 
 $(RB)/%/chaos-process: tests/chaos/process.c $(RB)/%/build/libevbus.so
 	$(call released_member,$(@D)/include,$(@D)/build) -pthread $(if $(filter $(CHAOS_RELEASE),$*),-DRELEASED)
+
+$(B)/chaos-detour.so: tests/chaos/detour.c
+	$(call say,LD)$(CC) $(STD) $(WARN) -O1 -fPIC -shared -o $@ $<
 
 # With the flags of check-san, which shares the objects.
 chaos-sanitized:

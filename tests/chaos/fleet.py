@@ -8,7 +8,7 @@ from pathlib import Path
 
 from logs import Journal
 from plan import Plan
-from system import spawn, wait_for
+from system import preloading, spawn, wait_for
 
 ANSWER_SECONDS = 60
 
@@ -29,6 +29,9 @@ class Fleet:
     def log(self, role: str) -> bytes:
         return (self.journal.folder / f"{self.name(role)}.log").read_bytes()
 
+    def environment(self, role: str) -> dict[str, str]:
+        return preloading(*["chaos-detour.so"] * self.plan.roles[role].distant)
+
     def start(self, role: str, commands: list[str] | None = None) -> None:
         planned, folder = self.plan.roles[role], self.journal.folder
         self.starts[role] += 1
@@ -38,7 +41,7 @@ class Fleet:
         self.journal.write("start", name, library)
         with open(folder / f"{name}.log", "ab") as log, open(folder / f"{name}.err", "ab") as errors:
             self.children[role] = spawn([str(self.programs[library]), *(f"{k}={v}" for k, v in settings.items())],
-                                        folder, log, errors)
+                                        folder, log, errors, self.environment(role))
         self.send(role, *(planned.commands if commands is None else commands), "resume" if self.flowing else "pause")
         self.await_line(role, b" done resume\n" if self.flowing else b" done pause\n")
 

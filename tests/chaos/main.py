@@ -3,7 +3,6 @@ from __future__ import annotations
 
 import argparse
 import itertools
-import os
 import random
 import shutil
 import signal
@@ -17,10 +16,9 @@ from facts import rollbacks
 from logs import read_run
 from plan import FIRST_UNSHARDED_SEED, TOPOLOGIES, make_plan, topology_of
 from run import run_plan
-from system import SetupError, spawn
+from system import BUILD, SetupError, spawn
 from verdict import describe, judge
 
-BUILD = Path(os.environ.get("B", "build")).resolve()
 RELEASED = BUILD / "released/ca1d585/chaos-process"
 PROGRAMS = {"current": BUILD / "chaos-process", "asan": BUILD / "asan/chaos-process", "ca1d585": RELEASED,
             "b9fba915": BUILD / "released/b9fba915/chaos-process"}

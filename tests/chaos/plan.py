@@ -38,6 +38,7 @@ class Role:
     settings: dict[str, str]
     commands: list[str] = field(default_factory=list)
     released_starts: int = 0  # how many of its starts use the released library
+    distant: bool = False  # it reaches all servers through the slow link
 
 
 @dataclass
@@ -62,12 +63,14 @@ class Plan:
     features: list[str]
     roles: dict[str, Role]
     faults: list[Fault]
+    round_trip_ms: int  # of the slow link, if there is one
 
     def __str__(self) -> str:
         lines = [f"seed {self.seed}, {self.topology}: {' '.join(self.features)}"]
         for name, role in self.roles.items():
             release = f" (released library in {role.released_starts} starts)" if role.released_starts else ""
-            lines.append(f"  {name}{release}: " + " ".join(f"{key}={value}" for key, value in role.settings.items()))
+            note = f" ({self.round_trip_ms} ms from Redis)" if role.distant else release
+            lines.append(f"  {name}{note}: " + " ".join(f"{key}={value}" for key, value in role.settings.items()))
             lines += [f"      {command}" for command in role.commands]
         return "\n".join(lines + [f"  fault: {fault}" for fault in self.faults])
 
@@ -84,6 +87,7 @@ class Planner:
         if self.topology == "single" and self.chance(0.12):
             self.features = ["no-history"] + [name for name in self.features if name in WITHOUT_HISTORY]
         self.roles: dict[str, Role] = {}
+        self.round_trip_ms = 0
 
     def chance(self, probability: float) -> bool:
         return self.random.random() < probability
@@ -111,7 +115,7 @@ class Planner:
             self.use_explicit_completion()
         if jobs and "no-history" not in self.features:
             self.extend(faults)
-        return Plan(self.seed, self.topology, self.features, self.roles, faults)
+        return Plan(self.seed, self.topology, self.features, self.roles, faults, self.round_trip_ms)
 
     def draws(self, feature: str, probability: float) -> bool:
         """Starts the feature's own random sequence, so that it does not change the rest of a seed's plan."""
@@ -123,6 +127,10 @@ class Planner:
     def extend(self, faults: list[Fault]) -> None:
         if self.draws("group-requests", 0.4):
             self.add_group_requests()
+        if self.draws("slow-link", 0.25):
+            self.round_trip_ms = self.random.randint(20, 100)
+            for name in self.upgraded(PUBLISHERS + CONSUMERS, 6):
+                self.roles[name].distant = True
         # A large event would exceed the limit by itself.
         if {"small-history", "mixed-sizes", "released"} & {*self.features} == {"small-history"} and \
                 self.draws("byte-limit", 0.6):

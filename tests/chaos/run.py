@@ -7,6 +7,7 @@ from pathlib import Path
 from faults import Injector
 from fleet import Fleet
 from history import History
+from link import start_link
 from logs import Journal, read_run
 from plan import CONSUMERS, Plan
 from servers import TOPOLOGY_CLASSES
@@ -101,10 +102,16 @@ def run_plan(plan: Plan, folder: Path, current: Path, released: Path) -> None:
     journal = Journal(folder)
     topology = TOPOLOGY_CLASSES[plan.topology](folder, "acl" in plan.features)
     fleet = Fleet(plan, journal, topology.settings, current, released)
+    link = None
     try:
         topology.start("+wait" if "replicas" in plan.features else "")
+        if plan.round_trip_ms:
+            link = start_link(folder, plan.round_trip_ms, [server.port for server in topology.servers])
         exercise(fleet, History(topology, journal))
     finally:
         for role in list(fleet.children):
             fleet.kill(role)
         topology.stop()
+        if link:
+            link.kill()
+            link.wait()

@@ -11,6 +11,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import IO
 
+BUILD = Path(os.environ.get("B", "build")).resolve()
 PR_SET_PDEATHSIG = 1
 PORTS_PER_RUN, PORT_BLOCKS = 12, 40
 LIBC = ctypes.CDLL(None)
@@ -20,7 +21,14 @@ class SetupError(Exception):
     """The test could not do what it planned, so there is no verdict on the library."""
 
 
-def spawn(command: list[str], folder: Path, stdout: IO[bytes], stderr: IO[bytes]) -> subprocess.Popen[bytes]:
+def preloading(*libraries: str) -> dict[str, str]:
+    """The environment for that. The address sanitizer would insist on being loaded first."""
+    return {"LD_PRELOAD": " ".join(str(BUILD / library) for library in libraries),
+            "ASAN_OPTIONS": os.environ.get("ASAN_OPTIONS", "") + ":verify_asan_link_order=0"} if libraries else {}
+
+
+def spawn(command: list[str], folder: Path, stdout: IO[bytes], stderr: IO[bytes],
+          environment: dict[str, str] | None = None) -> subprocess.Popen[bytes]:
     """Starts a child that the kernel kills when this process ends, however it ends."""
     parent = os.getpid()
 
@@ -30,7 +38,7 @@ def spawn(command: list[str], folder: Path, stdout: IO[bytes], stderr: IO[bytes]
             os._exit(1)
 
     return subprocess.Popen(command, cwd=folder, stdin=subprocess.PIPE, stdout=stdout, stderr=stderr, bufsize=0,
-                            preexec_fn=die_with_parent, start_new_session=True)
+                            preexec_fn=die_with_parent, start_new_session=True, env=os.environ | (environment or {}))
 
 
 def wait_for(condition: Callable[[], object], seconds: float = 60, interval: float = 0.03) -> bool:
