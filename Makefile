@@ -19,7 +19,7 @@ SRC := $(addprefix lib/base/, ascii.c err.c alloc.c pool.c clock.c fork.c ending
 	$(addprefix lib/features/, features.c poll.c) \
 	$(addprefix lib/features/claim/, key_lease.c master_link.c key_router.c claim_state.c claim_event.c claim_key.c claim.c) \
 	$(addprefix lib/features/batch/, batch_join.c batch.c) \
-	$(addprefix lib/features/replay/, progress.c name_lease.c durable.c lease.c leader.c replay_last.c bookmark.c replay.c) \
+	$(addprefix lib/features/replay/, progress.c name_lease.c durable.c lease.c leader.c replay_last.c bookmark.c start.c replay.c) \
 	$(addprefix lib/features/request/, request.c reply.c) \
 	$(addprefix lib/features/query/, query.c history.c) \
 	$(addprefix lib/features/group/, group_stream.c blocking.c group_dead_store.c \

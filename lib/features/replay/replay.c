@@ -16,7 +16,7 @@
 #include "features/replay/durable.h"
 #include "features/replay/leader.h"
 #include "features/replay/replay_last.h"
-#include <stdlib.h>
+#include "features/replay/start.h"
 #include <string.h>
 
 enum { PAGE = 256, CLOCK_SKEW_MS = 60000 };
@@ -130,43 +130,12 @@ static void let_go(struct evb_replay *replay)
     evb_sub_unref(replay->sub);
 }
 
-/* ---- where it begins ---- */
-
-/* Server's time when it was subscribed. Where the server's clock was set back, positions go on from
- * the time that it had: so do ages. */
-static int64_t made_ms(const struct evb_replay *replay)
-{
-    const struct evb_redis *redis = &replay->part->redis;
-    const struct evb_stream_facts *facts = &redis->stream.facts;
-    int64_t back_ms = (int64_t)facts->last.ms - facts->server_ms;
-    int64_t ms = evb_recovery_server_ms(&redis->recovery, replay->sub->created_ms);
-    if (!ms) /* there is no history: this machine's time */
-        return evb_clock_us() / 1000 - evb_clock_mono_ms() + replay->sub->created_ms;
-    return ms + (back_ms > 0 ? back_ms : 0);
-}
-
-/* Where it was asked to begin. NOW: when it was subscribed, and not before where the history ended
- * then, as far as that is known. */
 static struct evb_position asked_place(const struct evb_replay *replay)
 {
-    const struct evb_moment *from = &replay->from;
-    const struct evb_stream_facts *facts = &replay->part->redis.stream.facts;
-    bool then = facts->asked_ms <= replay->sub->created_ms;
-    int64_t made =
-        from->kind == EVB_MOMENT_NOW || from->kind == EVB_MOMENT_AGE ? made_ms(replay) : 0;
-    switch (from->kind) {
-    case EVB_MOMENT_AGE:
-        return (struct evb_position){made > from->ms ? (uint64_t)(made - from->ms) : 0, 0};
-    case EVB_MOMENT_TIME:
-    case EVB_MOMENT_POSITION: /* that of one partition is a time to the others */
-        return (struct evb_position){(uint64_t)from->ms,
-                                     replay->count > 1 && !replay->bookmark ? 0 : from->n};
-    case EVB_MOMENT_NOW:
-        return then && facts->last.ms >= (uint64_t)made ? facts->last
-                                                        : (struct evb_position){(uint64_t)made, 0};
-    default:
-        return (struct evb_position){0, 0};
-    }
+    struct evb_moment from = replay->from;
+    if (replay->count > 1 && !replay->bookmark)
+        from.n = 0; /* a position of one partition is a time to the others */
+    return evb_start_position(&from, replay->sub->created_ms, recovery_of(replay));
 }
 
 /* ---- gaps ---- */
@@ -204,18 +173,10 @@ static bool notice_bus_gaps(struct evb_replay *replay)
 
 /* ---- the bookmark of a resumable subscription ---- */
 
-/* Stands for the start of an empty history. Unlike 0-0, it differs for each history. */
-static struct evb_position start_of(const char *epoch)
-{
-    char *end;
-    uint64_t ms = strtoull(epoch, &end, 10) * 1000; /* "seconds.microseconds" */
-    return (struct evb_position){*end == '.' ? ms + strtoull(end + 1, NULL, 10) / 1000 : ms, 0};
-}
-
 static void move_bookmark(struct evb_replay *replay, struct evb_position at, const char *epoch)
 {
     evb_bookmark_move(replay->bookmark, index_of(replay),
-                      evb_position_is_none(at) ? start_of(epoch) : at);
+                      evb_position_is_none(at) ? evb_start_of_history(epoch) : at);
 }
 
 /* Without a first connection the server's clock is unknown, and may be behind this machine's. */
@@ -301,7 +262,7 @@ static void bookmark_barrier(struct evb_replay *replay)
         !evb_partition_is_ready(replay->part) || evb_recovery_reads(recovery_of(replay)) ||
         !evb_interest_is_live(replay->sub->entry->via, replay->part))
         return;
-    struct evb_position at = cursor->at.n ? cursor->at : start_of(cursor->epoch);
+    struct evb_position at = cursor->at.n ? cursor->at : evb_start_of_history(cursor->epoch);
     if (evb_position_compare(at, evb_bookmark_at(replay->bookmark, index_of(replay))) > 0)
         evb_bookmark_move(replay->bookmark, index_of(replay), at);
 }
@@ -359,7 +320,7 @@ static void on_lost(const struct evb_lost *lost, void *user)
     struct evb_replay *replay = user;
     int64_t created_ms = evb_recovery_server_ms(recovery_of(replay), replay->sub->created_ms);
     if (lost->loss == EVB_LOSS_FLUSHED && replay->from.kind == EVB_MOMENT_NOW)
-        evb_progress_limit_origin(&replay->progress, (uint64_t)created_ms); /* see made_ms() */
+        evb_progress_limit_origin(&replay->progress, (uint64_t)created_ms); /* see start.c */
     if (lost->loss == EVB_LOSS_FLUSHED || lost->loss == EVB_LOSS_ROLLED_BACK)
         evb_progress_roll_back(&replay->progress, lost->resume);
     else
@@ -525,7 +486,7 @@ static void check_saved_time(struct evb_replay *replay)
 static void check_bookmark_time(struct evb_replay *replay)
 {
     const char *epoch = replay->part->redis.stream.facts.epoch;
-    struct evb_position at = replay->progress.cursor.at, start = start_of(epoch);
+    struct evb_position at = replay->progress.cursor.at, start = evb_start_of_history(epoch);
     if (replay->progress.cursor.exact)
         return;
     if (at.ms == start.ms)

@@ -1,0 +1,44 @@
+/* start.c - where in the history a subscription starts. Loop only. */
+#include "features/replay/start.h"
+#include "base/clock.h"
+#include <stdlib.h>
+
+/* The server's time when it was subscribed. If the server's clock was set back, positions continue
+ * from the time that it had, and so do ages. */
+static int64_t made_ms(int64_t created_ms, const struct evb_recovery *recovery)
+{
+    const struct evb_stream_facts *facts = &recovery->stream->facts;
+    int64_t back_ms = (int64_t)facts->last.ms - facts->server_ms;
+    int64_t ms = evb_recovery_server_ms(recovery, created_ms);
+    if (!ms) /* there is no history: this machine's time */
+        return evb_clock_us() / 1000 - evb_clock_mono_ms() + created_ms;
+    return ms + (back_ms > 0 ? back_ms : 0);
+}
+
+/* NOW: when it was subscribed, and not before where the history ended then, if that is known. */
+struct evb_position evb_start_position(const struct evb_moment *from, int64_t created_ms,
+                                       const struct evb_recovery *recovery)
+{
+    const struct evb_stream_facts *facts = &recovery->stream->facts;
+    bool then = facts->asked_ms <= created_ms;
+    int64_t made = made_ms(created_ms, recovery);
+    switch (from->kind) {
+    case EVB_MOMENT_AGE:
+        return (struct evb_position){made > from->ms ? (uint64_t)(made - from->ms) : 0, 0};
+    case EVB_MOMENT_TIME:
+    case EVB_MOMENT_POSITION:
+        return (struct evb_position){(uint64_t)from->ms, from->n};
+    case EVB_MOMENT_NOW:
+        return then && facts->last.ms >= (uint64_t)made ? facts->last
+                                                        : (struct evb_position){(uint64_t)made, 0};
+    default:
+        return (struct evb_position){0, 0};
+    }
+}
+
+struct evb_position evb_start_of_history(const char *epoch)
+{
+    char *end;
+    uint64_t ms = strtoull(epoch, &end, 10) * 1000; /* "seconds.microseconds" */
+    return (struct evb_position){*end == '.' ? ms + strtoull(end + 1, NULL, 10) / 1000 : ms, 0};
+}

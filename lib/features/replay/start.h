@@ -1,0 +1,14 @@
+/* start.h - where in the history a subscription starts. Loop only. */
+#ifndef EVB_REPLAY_START_H
+#define EVB_REPLAY_START_H
+#include "config/moment.h"
+#include "redis/history/recovery.h"
+
+/* The position that `from` stands for in a subscription that was made at `created_ms` (monotonic).
+ * One with the number 0 is a time. */
+struct evb_position evb_start_position(const struct evb_moment *from, int64_t created_ms,
+                                       const struct evb_recovery *recovery);
+/* Stands for the start of an empty history. Unlike 0-0, it differs for each history. */
+struct evb_position evb_start_of_history(const char *epoch);
+
+#endif
