@@ -1,0 +1,36 @@
+/* test_start.c - where in the history a subscription starts. */
+#include "features/replay/start.h"
+#include "harness/suite.h"
+
+enum { CREATED_MS = 5000, OFFSET_MS = 1000000 };
+
+static struct evb_stream stream;
+static struct evb_recovery recovery = {.stream = &stream, .offset_ms = OFFSET_MS};
+
+static void expect_start(struct evb_moment from, uint64_t ms, uint64_t n)
+{
+    struct evb_position at = evb_start_position(&from, CREATED_MS, &recovery);
+    ck_assert_uint_eq(at.ms, ms);
+    ck_assert_uint_eq(at.n, n);
+}
+
+START_TEST(each_kind_of_start_has_its_position)
+{
+    stream.facts = (struct evb_stream_facts){
+        .last = {OFFSET_MS, 7}, .server_ms = OFFSET_MS + 4000, .asked_ms = 4000};
+    expect_start((struct evb_moment){EVB_MOMENT_NOW, 0, 0}, OFFSET_MS + CREATED_MS, 0);
+    expect_start((struct evb_moment){EVB_MOMENT_AGE, 3000, 0}, OFFSET_MS + CREATED_MS - 3000, 0);
+    expect_start((struct evb_moment){EVB_MOMENT_AGE, 2 * OFFSET_MS, 0}, 0, 0);
+    expect_start((struct evb_moment){EVB_MOMENT_POSITION, 12, 3}, 12, 3);
+    ck_assert_uint_eq(evb_start_of_history("17.2500").ms, 17002);
+}
+END_TEST
+
+int main(int argc, char **argv)
+{
+    Suite *suite = suite_create("start");
+    TCase *tests = tcase_create("start");
+    tcase_add_test(tests, each_kind_of_start_has_its_position);
+    suite_add_tcase(suite, tests);
+    return suite_run(suite, argc, argv);
+}
