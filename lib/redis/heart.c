@@ -38,6 +38,7 @@ void evb_heart_fence(struct evb_heart *heart, struct evb_asks *asks)
     fence->sent_us = evb_clock_us();
     fence->sent_mono_us = evb_clock_mono_us();
     fence->ping = 0;
+    heart->wants_time = false;
     fence->answered = fence->arrived = fence->refused = fence->put_off = fence->anew = false;
     fence->with_history = evb_stream_may_be(heart->stream);
     if (fence->with_history)
@@ -63,7 +64,7 @@ void evb_heart_beat(struct evb_heart *heart, struct evb_asks *asks, struct evb_s
 {
     evb_heart_probe(heart, asks, subs, login);
     bool full = atomic_load(&heart->stream->full); /* a fence trims, and finds out when it ends */
-    if ((!heart->fence.no_inbox || full) && asks->count < ASKS_MOST)
+    if ((!heart->fence.no_inbox || full || heart->wants_time) && asks->count < ASKS_MOST)
         evb_heart_fence(heart, asks);
 }
 

@@ -358,20 +358,34 @@ static void await_answers(struct evb_redis *redis)
     evb_link_flush(&redis->subscriber);
 }
 
+enum { CHECK_TIME_MS = 250 };
+
 /* On a shared connection one heartbeat speaks for all shards that have nothing to prove. */
 static bool rests(struct evb_redis *redis)
 {
     bool busy = redis->busy || atomic_load(&redis->outbox.window.events) > 0 ||
                 atomic_load(&redis->stream.full) || redis->subs.put_off ||
-                redis->stream.fence_denied_ms;
+                redis->stream.fence_denied_ms || redis->heart.wants_time;
     redis->busy = false;
     return redis->set.trunks && !busy && redis->heart.fence.arrived &&
            !evb_trunk_is_turn(&redis->publisher, redis->set.ping_interval_ms);
 }
 
+/* Any publisher can cause this, so such heartbeats keep a distance. */
+void evb_redis_check_time(struct evb_redis *redis)
+{
+    if (evb_pair_state(redis) != EVB_REDIS_READY)
+        return; /* the handshake reads it */
+    int64_t wait_ms = redis->heart.beat_us / 1000 + CHECK_TIME_MS - evb_clock_mono_ms();
+    redis->heart.wants_time = true;
+    evb_timer_within(&redis->timer, wait_ms > 0 ? wait_ms : 0);
+}
+
 static void beat(struct evb_redis *redis)
 {
     evb_timer_set(&redis->timer, redis->set.ping_interval_ms);
+    if (redis->deadline.at_ms && redis->heart.wants_time)
+        evb_timer_within(&redis->timer, CHECK_TIME_MS);
     if (redis->deadline.at_ms)
         return; /* the last one is not judged yet: another would put its judgement off */
     evb_outbox_trim(&redis->outbox);

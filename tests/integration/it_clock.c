@@ -1,12 +1,12 @@
 /* it_clock.c - machines whose clocks do not agree, or are set while all runs. */
 #include "base/clock.h"
 #include "harness/bus.h"
+#include "harness/clock.h"
 #include "harness/recorder.h"
 #include "harness/suite.h"
 #include "harness/until.h"
 #include "harness/leader_book.h"
 #include "harness/leader_member.h"
-#include <fcntl.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -18,50 +18,6 @@ enum { SOON = 20000, TTL_MS = 1000, HOUR_S = 3600 };
 static struct server *server;
 static evbus *from;
 static struct leader_member members[2];
-
-/* ---- a clock that can be set ---- */
-
-/* Of the programs that start from now on. */
-static void have_clock(void)
-{
-    char path[200], preload[300];
-    int64_t ahead_s = 0;
-    snprintf(path, sizeof path, "%s/clock", suite_folder());
-    int fd = open(path, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
-    ck_assert_int_eq(write(fd, &ahead_s, sizeof ahead_s), sizeof ahead_s);
-    close(fd);
-    ssize_t length = readlink("/proc/self/exe", preload, sizeof preload - 20);
-    ck_assert_int_gt(length, 0);
-    preload[length] = '\0';
-    strcpy(strrchr(preload, '/'), "/clock_ahead.so");
-    ck_assert_msg(access(preload, R_OK) == 0, "no %s", preload);
-    setenv("EVB_TEST_CLOCK", path, 1);
-    setenv("LD_PRELOAD", preload, 1);
-}
-
-static void have_no_clock(void)
-{
-    unsetenv("LD_PRELOAD");
-}
-
-static void set_clock(int64_t ahead_s)
-{
-    int fd = open(getenv("EVB_TEST_CLOCK"), O_WRONLY | O_CLOEXEC);
-    ck_assert_int_eq(pwrite(fd, &ahead_s, sizeof ahead_s, 0), sizeof ahead_s);
-    close(fd);
-}
-
-static int64_t server_s(void)
-{
-    return server_command(server, "EVAL %s 0", "return tonumber(redis.call('TIME')[1])");
-}
-
-/* Some servers read their clock ten times a second only. */
-static bool is_set_back(void *unused)
-{
-    (void)unused;
-    return server_s() < now_wall_us() / 1000000 + 60;
-}
 
 /* ---- leases of the dead ---- */
 
@@ -135,11 +91,7 @@ static const char *const kinds[] = {
  * clock has caught up. */
 START_TEST(server_set_back)
 {
-    have_clock();
-    set_clock(HOUR_S);
-    server = server_start(NULL);
-    have_no_clock();
-    ck_assert_int_gt(server_s(), now_wall_us() / 1000000 + HOUR_S - 60);
+    server = clock_server_start(HOUR_S);
     from = server_bus(server, NULL);
     expect_connected(from, SOON);
     start_member(0, kinds[_i]);
@@ -154,8 +106,7 @@ START_TEST(server_set_back)
     ck_assert(until(are_claimed, &claims, SOON));
     kill(members[1].child.pid, SIGCONT);
     leader_member_kill(&members[0]);
-    set_clock(0);
-    ck_assert(until(is_set_back, NULL, SOON));
+    clock_server_set(server, 0);
     int64_t killed_us = now_us();
     expect_all(60, 10 * TTL_MS);
     printf("figure: %s: taken over after %lld ms (lease.ttl=%d ms)\n", kinds[_i],
@@ -190,11 +141,8 @@ static bool is_polled(void *unused)
 /* Since when nobody led is told by this machine's clock, as all its times are. */
 START_TEST(taken_over_since)
 {
-    have_clock();
-    set_clock(_i ? HOUR_S : -HOUR_S);
-    server = server_start(NULL);
-    have_no_clock();
-    long long server_ms = (long long)server_s() * 1000;
+    server = clock_server_start(_i ? HOUR_S : -HOUR_S);
+    long long server_ms = clock_server_ms(server);
     server_command(server, "HSET evbus:leader:{0}:c owner dead fence 7 renewed %lld until %lld",
                    server_ms - 600000, server_ms - 599000);
     from = server_bus(server, "history.enabled", "no", NULL);

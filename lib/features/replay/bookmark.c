@@ -186,33 +186,35 @@ bool evb_bookmark_flush(struct evb_bookmark *bookmark)
 }
 
 /* The queue would drop this event, and the next position would pass it unnoticed. */
-static void skip_large(struct evb_bookmark *bookmark, int index, const evbus_event *event)
+static void skip_large(struct evb_bookmark *bookmark, int index, const evbus_event *event,
+                       struct evb_position at)
 {
     static const char reason[] = "an event is larger than the subscription's queue: raise the "
                                  "queue option bytes or the setting queue.bytes";
     int64_t ms = (int64_t)event->position.ms;
-    evb_bookmark_move(bookmark, index, event->position);
+    evb_bookmark_move(bookmark, index, at);
     evb_bookmark_add_gap(bookmark, &(struct evb_gap){EVB_LOSS_TOO_LARGE, reason, ms, ms, 1,
                                                      bookmark->sub->entry->pattern});
 }
 
 bool evb_bookmark_offer(struct evb_bookmark *bookmark, evbus_event *event, unsigned how,
-                        struct evb_thread *thread)
+                        bool plausible, struct evb_thread *thread)
 {
     evbus_sub *sub = bookmark->sub;
     struct evbus *bus = sub->keeper;
     const struct evb_partition *part =
         evb_partition_of(bus->partition, event->type.ptr, event->type.length);
     int index = bookmark->count > 1 ? part->number : 0;
+    struct evb_position at = plausible ? event->position : bookmark->at[index];
     bookmark->moved = bookmark->moved || bookmark->no_history;
     bookmark->no_history = false;
     if (!evb_bookmark_flush(bookmark))
         return false;
     if (event->size > evb_queue_limits(sub->queue).bytes)
-        skip_large(bookmark, index, event);
+        skip_large(bookmark, index, event, at);
     else if (thread ? evb_sub_offer(sub, event, how, thread)
                     : evb_deliver_offer(bus, sub, event, how))
-        bookmark->at[index] = event->position;
+        bookmark->at[index] = at;
     else
         return false;
     return true;

@@ -27,9 +27,9 @@ void evb_bookmark_lack_history(struct evb_bookmark *bookmark);
 void evb_bookmark_add_gap(struct evb_bookmark *bookmark, const struct evb_gap *gap);
 /* Queues what is not reported yet. False: it is not started, or there is no room or memory. */
 bool evb_bookmark_flush(struct evb_bookmark *bookmark);
-/* Queues a stored event after that, and moves to it. `thread` is that of a live delivery, or NULL.
- * False: the event must be offered again. */
+/* Queues a stored event after that, and moves to it if its position is `plausible`. `thread` is
+ * that of a live delivery, or NULL. False: the event must be offered again. */
 bool evb_bookmark_offer(struct evb_bookmark *bookmark, evbus_event *event, unsigned how,
-                        struct evb_thread *thread);
+                        bool plausible, struct evb_thread *thread);
 
 #endif

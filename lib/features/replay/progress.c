@@ -32,6 +32,7 @@ void evb_progress_init(struct evb_progress *progress, enum evb_progress_state st
     *progress = (struct evb_progress){.hooks = hooks,
                                       .bus_cursor = bus_cursor,
                                       .checkpoints = state == EVB_PROGRESS_PAUSED,
+                                      .horizon_ms = UINT64_MAX,
                                       .state = state};
     evb_list_init(&progress->by_age);
     evb_list_init(&progress->placed);
@@ -65,14 +66,20 @@ static void forget_publishers(struct evb_progress *progress, uint64_t now_ms)
     }
 }
 
+/* The time in its position, as far as that is plausible. */
+static uint64_t time_of(const struct evb_progress *progress, const evbus_event *event)
+{
+    return evb_progress_is_plausible(progress, event) ? event->position.ms : progress->horizon_ms;
+}
+
 static struct publisher *add_publisher(struct evb_progress *progress, const evbus_event *event)
 {
-    forget_publishers(progress, event->position.ms);
+    forget_publishers(progress, time_of(progress, event));
     struct publisher *publisher = evb_calloc(1, sizeof *publisher);
     if (!publisher)
         return NULL;
     memcpy(publisher->name, event->node.ptr, EVB_NODE_LENGTH);
-    publisher->ms = event->position.ms;
+    publisher->ms = time_of(progress, event);
     publisher->slot = (struct evb_map_slot){
         .value = publisher, .key = publisher->name, .length = EVB_NODE_LENGTH};
     if (evb_map_link(&progress->publishers, &publisher->slot) != 0) {
@@ -328,8 +335,9 @@ void evb_progress_skip(struct evb_progress *progress, struct evb_position at)
 
 void evb_progress_join(struct evb_progress *progress, struct evb_position end)
 {
+    struct evb_position at = newest(&progress->cursor); /* perhaps that of a live event */
     if (progress->cursor.known)
-        evb_progress_skip(progress, newest(&progress->cursor));
+        evb_progress_skip(progress, at.ms <= progress->horizon_ms ? at : progress->cursor.at);
     progress->joined = end;
     progress->own.count = 0;
     progress->state = EVB_PROGRESS_JOINED;
@@ -358,6 +366,8 @@ static enum verdict place(struct evb_progress *progress, const evbus_event *even
                           uint64_t floor)
 {
     pthread_mutex_lock(&progress->lock);
+    struct evb_position at =
+        evb_progress_is_plausible(progress, event) ? event->position : progress->frontier;
     struct pending *pending = find_pending(progress, evb_seen_key(event));
     if (pending && pending->stage == RECALLED && duplicate && event->seq <= floor) {
         remove_pending(progress, pending); /* a gap has covered it, or another process handled it */
@@ -369,13 +379,13 @@ static enum verdict place(struct evb_progress *progress, const evbus_event *even
         verdict = pending ? DELIVER : NO_MEMORY;
     }
     if (pending && !pending->placed) {
-        pending->at = event->position;
+        pending->at = at;
         pending->before = progress->frontier;
         pending->stage = verdict == DROP ? pending->stage : DELIVERED;
         set_placed(progress, pending, true);
     }
     if (verdict != NO_MEMORY)
-        progress->frontier = event->position;
+        progress->frontier = at;
     pthread_mutex_unlock(&progress->lock);
     return verdict;
 }
@@ -465,7 +475,7 @@ enum evb_taken evb_progress_offer(struct evb_progress *progress, evbus_event *ev
         publisher->floor = event->seq;
     if (numbered && verdict == DELIVER) {
         publisher->seq = event->seq;
-        publisher->ms = event->position.ms;
+        publisher->ms = time_of(progress, event);
         publisher->losses = progress->losses;
         publisher->stored = source == EVB_PROGRESS_STORED;
     }

@@ -18,11 +18,15 @@
  * With checkpoints, each event is pending from its delivery until its completion. The checkpoint is
  * the position before the first pending event. A pending event that a rollback has removed has no
  * position until it is read again; it can only reappear after what has been read so far.
+ *
+ * A live event whose position is implausible is tracked like any other, but the checkpoint does not
+ * pass it until a barrier or the history confirms that position.
  */
 #ifndef EVB_PROGRESS_H
 #define EVB_PROGRESS_H
 #include "base/list.h"
 #include "base/map.h"
+#include "event/event.h"
 #include "redis/history/reader.h"
 #include <pthread.h>
 
@@ -66,6 +70,7 @@ struct evb_progress {
     struct evb_position origin; /* where it started or last took over: nothing earlier is for it */
     struct evb_position joined; /* JOINED: it has read the history up to here */
     int64_t barrier_ms;         /* JOINED: the server's time at the last barrier before that */
+    uint64_t horizon_ms;        /* the owner sets it: a live position after this is implausible */
     struct evb_map publishers;  /* node -> its last delivered event; owned */
     struct evb_node by_age;     /* the same, least recent first */
     unsigned losses;            /* calls of evb_progress_expect_duplicates() */
@@ -134,6 +139,14 @@ static inline bool evb_progress_is_live(const struct evb_progress *progress)
 void evb_progress_await_own(struct evb_progress *progress, const evbus_event *event);
 /* The event no longer counts in `own`, if it did. */
 void evb_progress_pass_own(struct evb_progress *progress, const evbus_event *event);
+
+/* For an event that the subscription has not read itself. */
+static inline bool evb_progress_is_plausible(const struct evb_progress *progress,
+                                             const evbus_event *event)
+{
+    return event->position.ms <= progress->horizon_ms || event->origin == EVBUS_ORIGIN_REPLAY;
+}
+
 /* Calls deliver() unless the event is a duplicate. It returns false if there is no room, and may
  * complete the event. Unless the result is EVB_TAKEN, the event must be offered again. */
 enum evb_taken evb_progress_offer(struct evb_progress *progress, evbus_event *event,

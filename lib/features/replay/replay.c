@@ -41,6 +41,8 @@ struct evb_replay {
     struct evb_last *latest; /* owned; fixed after init; NULL: it did not ask for from=last */
     unsigned proofs;         /* of the bus's recovery, when the subscription joined */
     unsigned gaps;           /* of the bus's recovery, as far as `progress` knows of them */
+    struct evb_position doubted; /* the lowest implausible position that awaits a barrier */
+    int64_t doubted_ms;          /* monotonic: when its event arrived; 0: there is none */
     _Atomic uint64_t
         read_ms; /* any thread: when the last event that it has read was kept; 0: none */
     _Atomic uint64_t unread_ms; /* any thread: the server's time where it reads; 0: it does not */
@@ -270,7 +272,7 @@ static void bookmark_barrier(struct evb_replay *replay)
 /* ---- delivering ---- */
 
 struct delivery {
-    evbus_sub *sub;
+    struct evb_replay *replay;
     unsigned how;
     struct evb_thread *thread; /* of a live event; NULL: it comes from the reader */
 };
@@ -278,9 +280,11 @@ struct delivery {
 static bool deliver(evbus_event *event, void *user)
 {
     const struct delivery *to = user;
-    evbus_sub *sub = to->sub;
-    if (replay_of(sub)->bookmark)
-        return evb_bookmark_offer(replay_of(sub)->bookmark, event, to->how, to->thread);
+    const struct evb_replay *replay = to->replay;
+    evbus_sub *sub = replay->sub;
+    if (replay->bookmark)
+        return evb_bookmark_offer(replay->bookmark, event, to->how,
+                                  evb_progress_is_plausible(&replay->progress, event), to->thread);
     if (to->thread && sub->full != EVB_FULL_LAG && !sub->extra->handled) {
         evb_sub_deliver(sub, event, to->how & ~(unsigned)EVB_GIVEN, to->thread);
         return true;
@@ -293,9 +297,30 @@ static bool deliver(evbus_event *event, void *user)
     return taken;
 }
 
-static enum evb_progress_source source_of(const evbus_event *event)
+/* A position that the subscription has read is plausible, whatever the clock says. */
+static void update_horizon(struct evb_replay *replay)
 {
-    return event->repeat ? EVB_PROGRESS_REPEAT : EVB_PROGRESS_FRESH;
+    uint64_t ms = evb_recovery_horizon_ms(recovery_of(replay));
+    replay->progress.horizon_ms = ms > replay->reader.at.ms ? ms : replay->reader.at.ms;
+}
+
+/* Offers an event that the bus has received. `thread`: see struct delivery. */
+static enum evb_taken offer(struct evb_replay *replay, evbus_event *event, unsigned how,
+                            struct evb_thread *thread)
+{
+    if (!evb_sub_wants(replay->sub, how))
+        return EVB_TAKEN;
+    update_horizon(replay);
+    if (!evb_progress_is_plausible(&replay->progress, event)) {
+        if (!replay->doubted_ms || evb_position_compare(event->position, replay->doubted) < 0) {
+            replay->doubted = event->position;
+            replay->doubted_ms = evb_clock_mono_ms();
+        }
+        evb_redis_check_time(&replay->part->redis);
+    }
+    return evb_progress_offer(&replay->progress, event,
+                              event->repeat ? EVB_PROGRESS_REPEAT : EVB_PROGRESS_FRESH, deliver,
+                              &(struct delivery){replay, how, thread});
 }
 
 static void on_handled(evbus_sub *sub, uint64_t key)
@@ -334,13 +359,13 @@ static enum evb_taken on_entry(struct evb_position at, const struct evb_reply *c
                                const struct evb_reply *envelope, void *user)
 {
     struct evb_replay *replay = user;
-    struct delivery to = {replay->sub, EVB_FROM_REDIS | EVB_FROM_HISTORY | EVB_POSITIONED, NULL};
+    struct delivery to = {replay, EVB_FROM_REDIS | EVB_FROM_HISTORY | EVB_POSITIONED, NULL};
     evbus_event *event;
     if (replay->progress.checkpoints && replay->progress.state == EVB_PROGRESS_SEEKING)
         evb_bus_progress(bus_of(replay)); /* the checkpoint can be saved again */
     enum evb_taken taken =
-        evb_receive_entry_for(replay->part, to.sub, at, channel, envelope, &to.how, &event);
-    if (event && evb_sub_wants(to.sub, to.how))
+        evb_receive_entry_for(replay->part, replay->sub, at, channel, envelope, &to.how, &event);
+    if (event && evb_sub_wants(replay->sub, to.how))
         taken = evb_progress_offer(&replay->progress, event, EVB_PROGRESS_STORED, deliver, &to);
     else if (taken == EVB_TAKEN)
         evb_progress_skip(&replay->progress, at);
@@ -357,12 +382,8 @@ static enum evb_taken on_entry(struct evb_position at, const struct evb_reply *c
 static enum evb_taken on_held(evbus_event *event, void *user)
 {
     struct evb_replay *replay = user;
-    struct delivery to = {
-        replay->sub, EVB_FROM_REDIS | EVB_POSITIONED | evb_receive_from_self(bus_of(replay), event),
-        NULL};
-    enum evb_taken taken = EVB_TAKEN;
-    if (evb_sub_wants(to.sub, to.how))
-        taken = evb_progress_offer(&replay->progress, event, source_of(event), deliver, &to);
+    unsigned how = EVB_FROM_REDIS | EVB_POSITIONED | evb_receive_from_self(bus_of(replay), event);
+    enum evb_taken taken = offer(replay, event, how, NULL);
     if (taken != EVB_TAKEN)
         atomic_store(&replay->unread_ms, event->position.ms);
     if (is_over(replay))
@@ -396,6 +417,7 @@ static bool lags(const evbus_sub *sub)
 static void on_live(void *user)
 {
     struct evb_replay *replay = user;
+    update_horizon(replay);
     evb_progress_join(&replay->progress, replay->reader.at);
     replay->proofs = recovery_of(replay)->proofs;
     replay->progress.barrier_ms = replay->part->redis.stream.facts.server_ms;
@@ -569,13 +591,31 @@ static void advance(struct evb_replay *replay)
     }
 }
 
+/* If a barrier shows that the history has reached an implausible position, the server's clock has
+ * stepped forward. Reading the history then moves the checkpoint past such events. */
+static void settle_doubt(struct evb_replay *replay)
+{
+    struct evb_progress *progress = &replay->progress;
+    const struct evb_stream_facts *facts = &replay->part->redis.stream.facts;
+    bool stepped = evb_position_compare(facts->last, replay->doubted) >= 0;
+    if (stepped || facts->asked_ms > replay->doubted_ms)
+        replay->doubted_ms = 0;
+    if (stepped && progress->checkpoints && evb_progress_is_live(progress) &&
+        has_bus_events(progress)) {
+        evb_progress_fall_behind(progress, NULL);
+        read_on(replay);
+    }
+}
+
 static void look(struct evbus *bus)
 {
     EVB_LIST_EACH(replays_of(bus), node) {
         struct evb_replay *replay = evb_container(node, struct evb_replay, node);
         const struct evb_progress *progress = &replay->progress;
-        if (!is_over(replay) && evb_partition_is_ready(replay->part) &&
-            progress->state != EVB_PROGRESS_LIVE)
+        bool works = !is_over(replay) && evb_partition_is_ready(replay->part);
+        if (works && replay->doubted_ms)
+            settle_doubt(replay);
+        if (works && progress->state != EVB_PROGRESS_LIVE)
             advance(replay);
         if (progress->checkpoints ? atomic_load(&replay->sub->state) == EVB_SUB_ENDED
                                   : is_over(replay) || progress->state == EVB_PROGRESS_LIVE)
@@ -633,14 +673,6 @@ static void fall_behind(struct evb_replay *replay, const evbus_event *event)
     read_on(replay);
 }
 
-/* A position in the future says nothing, unless the subscription has read that far. */
-static bool has_valid_position(const struct evb_replay *replay, const evbus_event *event)
-{
-    return event->origin == EVBUS_ORIGIN_REPLAY ||
-           evb_recovery_believes(recovery_of(replay), event->position) ||
-           evb_position_compare(event->position, replay->progress.joined) <= 0;
-}
-
 /* A closing bus delivers only its own events, and offers the others as repeats. After one of those,
  * a program that saved a later position would skip it when it resumes. */
 static bool is_left_to_next_process(evbus_sub *sub, const evbus_event *event)
@@ -668,14 +700,10 @@ static bool take(evbus_sub *sub, evbus_event *event, unsigned how, struct evb_th
     }
     if (!evb_progress_is_live(progress) && !replay->blind) {
         evb_reader_hold(&replay->reader, event); /* or the next page has it */
-    } else if (replay->blind || !has_valid_position(replay, event)) {
-        if (progress->state == EVB_PROGRESS_JOINED) /* the reader will verify the position */
-            evb_cursor_hear(&progress->cursor, event->position, evb_seen_print(event));
+    } else if (replay->blind) {
         evb_progress_pass_own(progress, event);
         return !event->repeat && evb_sub_deliver(sub, event, how, thread);
-    } else if (evb_sub_wants(sub, how) &&
-               evb_progress_offer(progress, event, source_of(event), deliver,
-                                  &(struct delivery){sub, how, thread}) != EVB_TAKEN) {
+    } else if (offer(replay, event, how, thread) != EVB_TAKEN) {
         fall_behind(replay, event);
     }
     return false;

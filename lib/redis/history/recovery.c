@@ -107,8 +107,8 @@ static struct evb_position heard(const struct evb_recovery *recovery)
 {
     struct evb_step steps[EVB_STEPS];
     bool any = evb_cursor_steps(&recovery->cursor, steps) > 0;
-    return any && evb_recovery_believes(recovery, steps[0].at) ? steps[0].at
-                                                               : evb_cursor_end(&recovery->cursor);
+    bool plausible = any && steps[0].at.ms <= evb_recovery_horizon_ms(recovery);
+    return plausible ? steps[0].at : evb_cursor_end(&recovery->cursor);
 }
 
 static void on_failed(const char *error, void *user)
@@ -190,11 +190,11 @@ void evb_recovery_proven(struct evb_recovery *recovery)
 }
 
 /* Where the server's clock was set back, positions go on from the time that it had. */
-bool evb_recovery_believes(const struct evb_recovery *recovery, struct evb_position position)
+uint64_t evb_recovery_horizon_ms(const struct evb_recovery *recovery)
 {
     uint64_t now_ms = (uint64_t)evb_recovery_now_ms(recovery);
     uint64_t last_ms = recovery->stream->facts.last.ms;
-    return position.ms <= (now_ms > last_ms ? now_ms : last_ms) + CLOCK_SLACK_MS;
+    return (now_ms > last_ms ? now_ms : last_ms) + CLOCK_SLACK_MS;
 }
 
 /* Then there is nothing to read, which the user may have no right to do. */

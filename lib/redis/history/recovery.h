@@ -81,8 +81,9 @@ void evb_recovery_saw(struct evb_recovery *recovery, struct evb_position positio
 /* One that arrived could not be taken for want of memory: it is read, and what follows;
  * `itself`: it is the last that was seen. False: there is no history. */
 bool evb_recovery_again(struct evb_recovery *recovery, bool itself);
-/* False: by what its message says, the event would be of a time to come. */
-bool evb_recovery_believes(const struct evb_recovery *recovery, struct evb_position position);
+/* A position with a later time is implausible: it is forged, or the server's clock has stepped
+ * forward since the last barrier. */
+uint64_t evb_recovery_horizon_ms(const struct evb_recovery *recovery);
 /* Server's time now, never too early; where it is not known, this machine's. */
 int64_t evb_recovery_now_ms(const struct evb_recovery *recovery);
 /* Server's time of a monotonic one, never too late; 0: not known. */

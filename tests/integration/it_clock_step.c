@@ -1,0 +1,150 @@
+/* it_clock_step.c - the server's clock steps while buses are connected. */
+#include "harness/bus.h"
+#include "harness/clock.h"
+#include "harness/recorder.h"
+#include "harness/stream.h"
+#include "harness/suite.h"
+#include "harness/until.h"
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+enum { SOON = 15000, STEP_S = 600 };
+
+static struct server *server;
+static evbus *from, *to;
+static struct recorder seen;
+static atomic_int is_released, gaps;
+static int sent;
+
+/* No regular heartbeat tells it the server's time. */
+static void open_reader(void)
+{
+    to = server_bus(server, "redis.ping.interval", "1h", "lease.ttl", "1h", "history.ttl", "1d",
+                    NULL);
+    expect_connected(to, SOON);
+    bus_subscribe(to, "evbus.gap", NULL, handle_count, &gaps);
+}
+
+static void begin(void)
+{
+    sent = 0;
+    atomic_store(&is_released, 0);
+    atomic_store(&gaps, 0);
+    server = clock_server_start(0);
+    from = server_bus(server, "history.ttl", "1d", NULL);
+    expect_connected(from, SOON);
+    recorder_init(&seen);
+    open_reader();
+}
+
+static void end(void)
+{
+    atomic_store(&is_released, 1);
+    bus_end(to);
+    bus_end(from);
+    server_free(server);
+    recorder_fini(&seen);
+}
+
+static int record_when_released(evbus_sub *sub, evbus_event *event, void *user)
+{
+    while (!atomic_load(&is_released))
+        nap_us(1000);
+    return recorder_handle(sub, event, user);
+}
+
+static evbus_sub *subscribe(const char *options)
+{
+    evbus_sub *sub = bus_subscribe(to, "t.n", options, record_when_released, &seen);
+    ck_assert_msg(evbus_sub_wait(sub, suite_patience(SOON)) == 0, "%s", evbus_last_error());
+    return sub;
+}
+
+static void publish(int count)
+{
+    for (int i = 0; i < count; i++)
+        ck_assert_int_gt(publish_numbered(from, "t.n", 0, ++sent), 0);
+    ck_assert_int_eq(evbus_flush(from, suite_patience(SOON)), 0);
+}
+
+static void expect_all(void)
+{
+    struct wait wait = wait_for(SOON);
+    while (recorder_lost(&seen, 0, sent) > 0 && wait_more(&wait))
+        ;
+    ck_assert_int_eq(recorder_lost(&seen, 0, sent), 0);
+    ck_assert_int_eq(recorder_received(&seen), sent);
+    ck_assert_int_eq(atomic_load(&gaps), 0);
+}
+
+/* The second event is published after the subscription has read the history to its end. */
+static void wait_until_live(void)
+{
+    atomic_store(&is_released, 1);
+    for (int i = 0; i < 2; i++) {
+        publish(1);
+        expect_all();
+    }
+    atomic_store(&is_released, 0);
+}
+
+/* ---- positions ---- */
+
+static const char *const small_backlogs[] = {
+    "deliver=workers size=10 full=lag", "deliver=workers size=10 from=all",
+    "deliver=workers size=10 durable=d", "deliver=workers size=10 leader=l"};
+
+START_TEST(a_burst_after_a_step_is_delivered)
+{
+    begin();
+    subscribe(small_backlogs[_i % 4]);
+    wait_until_live();
+    int64_t received = evbus_stat(to, "received");
+    clock_server_set(server, _i / 4 ? -STEP_S : STEP_S);
+    publish(100);
+    expect_stat(to, "received", received + 100, SOON);
+    atomic_store(&is_released, 1);
+    expect_all();
+    end();
+}
+END_TEST
+
+static bool is_checkpoint_at_end(void *unused)
+{
+    (void)unused;
+    return server_command(server, "EVAL %s 0",
+                          "return redis.call('HGET', 'evbus:durable:{0}:d', 'place') == "
+                          "redis.call('XREVRANGE', '" STREAM_KEY "', '+', '-', "
+                          "'COUNT', 1)[1][1] and 1 or 0") == 1;
+}
+
+START_TEST(the_checkpoint_passes_a_step)
+{
+    begin();
+    subscribe("durable=d");
+    wait_until_live();
+    atomic_store(&is_released, 1);
+    clock_server_set(server, STEP_S);
+    publish(5);
+    expect_all();
+    ck_assert(until(is_checkpoint_at_end, NULL, SOON));
+    end();
+}
+END_TEST
+
+static void add_loop(Suite *suite, const char *name, const TTest *test, int count)
+{
+    TCase *tcase = tcase_create(name);
+    tcase_set_timeout(tcase, suite_patience(60));
+    tcase_add_loop_test(tcase, test, 0, count);
+    suite_add_tcase(suite, tcase);
+}
+
+int main(int argc, char **argv)
+{
+    Suite *suite = suite_create("clock_step");
+    add_loop(suite, "burst", a_burst_after_a_step_is_delivered, 8);
+    add_loop(suite, "checkpoint", the_checkpoint_passes_a_step, 1);
+    return suite_run(suite, argc, argv);
+}
