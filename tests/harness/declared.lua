@@ -15,8 +15,11 @@ local redis = (function(real)
   local function undeclared(name, ...)
     local place = places[name] or 1
     local key = place > 0 and select(place, ...)
-    if name == 'XREADGROUP' and key and select('#', ...) > 8 or name == 'DEL' and select('#', ...) > 1 then
+    if name == 'XREADGROUP' and key and select('#', ...) > 8 then
       return name .. ': declared.lua does not know where its keys are'
+    end
+    for _, other in ipairs(name == 'DEL' and {...} or {}) do
+      if not declared[other] then return name .. ' ' .. other end
     end
     return key and not declared[key] and name .. ' ' .. key
   end

@@ -252,7 +252,7 @@ START_TEST(cache_invalidation)
     }
     ck_assert_int_eq(
         server_command(server, "EVAL %s 0", "return #redis.call('KEYS', 'aiponge:locks:refill:*')"),
-        1);
+        2); /* the claim of one event, and its note */
     for (int i = 0; i < PROCESSES; i++)
         ck_assert_int_eq(child_wait(&child[i]), 0);
     server_free(server);
