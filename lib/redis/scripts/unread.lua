@@ -62,8 +62,8 @@ end
 -- publisher chose.
 local function foreign_letter(channel, event)
   local group, pattern = letter_of(event, channel)
-  if not group or not string.find(group, '^[%w._-]+$') or
-      string.find(event, '^{"node":"%x+","local":%a+,"%a*seq":"?1%d') then
+  group = group and string.match(group, '^[%w._-]+')
+  if not group or string.find(event, '^{"node":"%x+","local":%a+,"%a*seq":"?1%d') then
     return nil
   end
   local head = string.sub(event, 1, 160)
