@@ -637,6 +637,9 @@ START_TEST(a_stream_goes_on_where_it_was)
     char id[64], header[100];
     start(NULL);
     publish("{\"type\":\"n.0\",\"payload\":0}");
+    struct wait wait = wait_for(10000);
+    while (server_command(server, "XLEN evbus:history:{0}") < 1)
+        ck_assert(wait_more(&wait));
     struct web *web = web_get(port, "/events?type=n.*", "");
     web_read(web, "content-type: text/event-stream\r\n");
     web_read(web, "\r\n\r\n");
