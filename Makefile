@@ -350,7 +350,7 @@ BUILT_WITH = SRC="$(strip $(SRC))" AID_SRC="$(AID_SRC)" B=$(B) CC="$(CC)" CXX="$
 
 # Exhaustive sweeps (each command, allocation, byte or step in turn) and long runs under faults: check-all runs them.
 SWEEPS := it_denied it_missing it_refused it_scarce it_tls_wire it_tls_bad it_herd it_explicit_random it_faults \
-	it_group_faults it_history_faults it_history_query it_history_filter it_later_failover
+	it_group_faults it_history_faults it_history_query it_history_filter it_later_failover it_large it_full it_memory
 SWEEP_SCRIPTS := recipes
 SHORT_TESTS := $(filter-out $(SWEEPS),$(TESTS))
 CHECKS = install manual troubleshooting structure runner chaos_rules html_links config5 $(SHORT_TESTS)
