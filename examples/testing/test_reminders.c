@@ -25,7 +25,7 @@ int main(void)
     evbus_publish(shop, "basket.paid", "{\"basket\":\"ben\"}");
     assert(reminders_sent(reminders) == 0);
     evbus_test_advance(redis, 11 * MINUTE_MS); /* the hour began when the buses had reconnected */
-    assert(reminders_sent(reminders) == 1); /* anna, once */
+    assert(reminders_sent(reminders) == 1);    /* anna, once */
 
     reminders_close(reminders);
     evbus_free(shop);

@@ -93,9 +93,9 @@ struct evb_slow {
     int64_t large; /* the size of an unreported event above the byte limit; 0: none */
 
     struct evb_job job;
-    int64_t logged_ms; /* loop only: when a beginning was last logged */
+    int64_t logged_ms;       /* loop only: when a beginning was last logged */
     int64_t large_logged_ms; /* loop only: when such events were last logged */
-    bool log_end;      /* loop only: the end is logged too */
+    bool log_end;            /* loop only: the end is logged too */
 };
 
 /* Made when its owner drops for the first time: most never do. NULL: no memory, and nothing will be

@@ -37,10 +37,10 @@ struct evb_replay {
     struct evb_progress progress;
     struct evb_reader reader;
     struct evb_bookmark
-        *bookmark;           /* of the subscription, owned by the first; NULL: not resumable */
-    struct evb_last *latest; /* owned; fixed after init; NULL: it did not ask for from=last */
-    unsigned proofs;         /* of the bus's recovery, when the subscription joined */
-    unsigned gaps;           /* of the bus's recovery, as far as `progress` knows of them */
+        *bookmark;               /* of the subscription, owned by the first; NULL: not resumable */
+    struct evb_last *latest;     /* owned; fixed after init; NULL: it did not ask for from=last */
+    unsigned proofs;             /* of the bus's recovery, when the subscription joined */
+    unsigned gaps;               /* of the bus's recovery, as far as `progress` knows of them */
     struct evb_position doubted; /* the lowest implausible position that awaits a barrier */
     int64_t doubted_ms;          /* monotonic: when its event arrived; 0: there is none */
     _Atomic uint64_t

@@ -51,7 +51,7 @@ struct evb_login {
     bool plaintext;       /* auth.plaintext: the password may go unencrypted to another host */
     evbus_password_fn fn; /* of the program; NULL: the texts above count */
     void *user;
-    struct evb_password *shared; /* borrowed; NULL: the program cannot set one */
+    struct evb_password *shared;   /* borrowed; NULL: the program cannot set one */
     const struct evb_ids *cluster; /* borrowed: the server must be in this Cluster; NULL: any */
 
     char *given; /* owned: the text of `shared` as of `version`; NULL: none */

@@ -20,12 +20,12 @@ struct evb_cluster_node { /* a node that can be asked for the slots */
     struct evb_dialer dialer;
     struct evb_hello hello;
     struct evb_server server;
-    bool member;           /* the last complete reply listed it */
-    bool open;             /* its reply is pending */
-    bool foreign;          /* its last reply was from another Cluster */
+    bool member;              /* the last complete reply listed it */
+    bool open;                /* its reply is pending */
+    bool foreign;             /* its last reply was from another Cluster */
     int64_t trusted_until_ms; /* monotonic: as a seed, or as an address of a seed's name */
-    int64_t keep_until_ms; /* monotonic: after that, only members are kept */
-    uint64_t turn;         /* the cluster's `turns` when it was last asked; 0: never */
+    int64_t keep_until_ms;    /* monotonic: after that, only members are kept */
+    uint64_t turn;            /* the cluster's `turns` when it was last asked; 0: never */
 };
 
 /* ---- the list of nodes ---- */

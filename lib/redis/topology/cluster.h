@@ -50,7 +50,7 @@ struct evb_cluster {
     struct evb_cluster_node *nodes[EVB_CLUSTER_NODES]; /* owned */
     int count, members;
     struct evb_ids ids; /* of the nodes in the replies that were accepted */
-    uint64_t turns; /* how many times a node has been asked */
+    uint64_t turns;     /* how many times a node has been asked */
     struct evb_node seats;
     int64_t asked_ms; /* monotonic: when the last answer was asked for; 0: it does not count */
 

@@ -64,9 +64,9 @@ struct evb_sentry {
     bool behind;              /* in this search, it named a master of an earlier epoch */
 
     enum evb_sentry_state state;
-    int64_t since_ms; /* monotonic: when the connection was opened or the question asked */
-    bool proven;      /* this connection has answered */
-    bool trusted;     /* this connection is known to lead to the bus's own installation */
+    int64_t since_ms;     /* monotonic: when the connection was opened or the question asked */
+    bool proven;          /* this connection has answered */
+    bool trusted;         /* this connection is known to lead to the bus's own installation */
     struct evb_ids peers; /* the other Sentinels that it has listed on this connection */
     struct evb_dialer dialer;
     enum evb_sentry_say said[EVB_SENTRY_SAYS];
