@@ -5,7 +5,8 @@
 enum { CREATED_MS = 5000, OFFSET_MS = 1000000 };
 
 static struct evb_stream stream;
-static struct evb_recovery recovery = {.stream = &stream, .offset_ms = OFFSET_MS};
+static struct evb_recovery recovery = {
+    .stream = &stream, .offset_ms = OFFSET_MS, .before_ms = INT64_MAX};
 
 static void expect_start(struct evb_moment from, uint64_t ms, uint64_t n)
 {
