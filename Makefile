@@ -374,13 +374,16 @@ check-flaky: | $(AFTER_DEPS)
 	+@$(MAKE_ALL) $(if $V,,-s) $(if $(ONLY),$(ONLY_PROGRAMS),check-programs)
 	@$(SHORT_RUN) tests/flaky.sh $(or $(ONLY),$(CHECKS))
 
+# These programs compile and compute more than they wait, so fewer run at a time, and each may take longer.
+LONG_RUN = EVB_TEST_JOBS=$${EVB_TEST_JOBS-$$(($(CPUS) < 8 ? 4 * $(CPUS) : 32))} EVB_TEST_TIMEOUT=$${EVB_TEST_TIMEOUT-600}
+
 # The long form: three times the events, rounds and faults; once more with no other rights in Redis than needed; with the
 # files of examples/deploy/; with the Redis for users' tests; under valgrind; beside processes of the released version and of other event buses; and with
 # the packages for other languages.
 check-all: | $(AFTER_DEPS)
 	+@$(MAKE_ALL) check-programs $(LONG_TESTS:%=$(B)/%) $(B)/bin/redis-server $(B)/beside_others $(B)/beside_dashboard \
 	$(LANGUAGE_TESTS:%=$(B)/%) $(COMPAT_TESTS:%=$(B)/%)
-	@$(BUILT_WITH) tests/run.sh acl coalesce unsharded inside deploy nginx valgrind beside_others beside_dashboard protocol ffi_header \
+	@$(BUILT_WITH) $(LONG_RUN) tests/run.sh acl coalesce unsharded inside deploy nginx valgrind beside_others beside_dashboard protocol ffi_header \
 	$(SWEEP_SCRIPTS) $(LANGUAGE_TESTS) $(filter $(SLOW_LONG),$(LONG_TESTS)) $(COMPAT_TESTS) $(filter-out $(SLOW_LONG),$(LONG_TESTS))
 
 # The tests of the features on three masters with cluster.sharding=no. check-all runs a few of them.
