@@ -12,7 +12,7 @@ check-containerfile:
 check-carried check-carried-all: wheel npm lib $(B)/evbus
 	@$(BUILT_WITH) VERSION=$(VERSION) tests/packaging/carried.sh $(if $(filter %-all,$@),all)
 
-check-packages: check-containerfile check-carried
+check-packages: check-carried
 check-packages-all: check-containerfile check-carried-all
 
 .PHONY: check-carried check-carried-all check-distros check-arm64 check-containerfile
