@@ -110,7 +110,6 @@ static const struct {
 
 START_TEST(half_full_backlog_slows_reading)
 {
-    open_base();
     evbus_sub *sub = bounded(EVB_DELIVER_LOOP, 6);
     evb_loop_begin(&sub_loop);
     for (uint64_t i = 1; i <= 4; i++) {
