@@ -13,7 +13,8 @@ SRC := $(addprefix lib/base/, ascii.c err.c alloc.c pool.c clock.c fork.c ending
 	$(addprefix lib/redis/outbox/, item.c window.c account.c tail.c spool.c type_counts.c outbox.c \
 		outbox_write.c outbox_rewind.c outbox_reply.c) \
 	$(addprefix lib/redis/history/, stream.c cursor.c reader.c recovery.c) \
-	$(addprefix lib/redis/, group_index.c heart.c shard_cluster.c shard_server.c shard.c shard_pump.c) \
+	lib/redis/group_index.c \
+	$(addprefix lib/redis/shard/, heart.c shard_cluster.c shard_server.c shard.c shard_pump.c) \
 	$(addprefix lib/bus/, partition.c bus.c waiter.c sub_options.c feature.c interest.c deliver.c publish.c receive.c recover.c tell.c \
 		started.c subscribe.c report.c metrics_text.c connect.c flush.c close.c restore_outbox.c open.c default.c) \
 	$(addprefix lib/features/, features.c poll.c) \
@@ -31,7 +32,9 @@ SRC := $(addprefix lib/base/, ascii.c err.c alloc.c pool.c clock.c fork.c ending
 	$(addprefix lib/features/admin/, admin.c admin_control.c admin_dead.c admin_groups.c \
 		admin_holder.c admin_durables.c) \
 	$(addprefix lib/features/status/, status_state.c status_parse.c status_report.c status_list.c status.c) \
-	$(addprefix lib/features/, http_server.c http.c later.c queue_answer.c queue_log.c)
+	$(addprefix lib/features/http/, http_server.c http.c) \
+	lib/features/later.c \
+	$(addprefix lib/features/queue/, queue_answer.c queue_log.c)
 # A new feature needs no row above unless another one uses it.
 SRC += $(filter-out $(SRC),$(wildcard lib/features/*.c lib/features/*/*.c))
 

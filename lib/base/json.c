@@ -334,7 +334,7 @@ static const char *value_end(const char *p, const char *end, struct fault *fault
     return p;
 }
 
-EVB_AWAY const char *evb_json_check(const char *text, size_t length, size_t *at)
+EVB_NOINLINE const char *evb_json_check(const char *text, size_t length, size_t *at)
 {
     struct fault fault = {NULL, NULL};
     const char *end = text + length, *p = value_end(evb_json_space(text, end), end, &fault);

@@ -24,7 +24,7 @@ void evb_metrics_init(struct evb_metrics *metrics)
 
 _Thread_local unsigned evb_metrics_drawn; /* one more; 0: not drawn yet */
 
-EVB_AWAY unsigned evb_metrics_draw(void)
+EVB_NOINLINE unsigned evb_metrics_draw(void)
 {
     static atomic_uint threads;
     unsigned number = atomic_fetch_add(&threads, 1) + 1;

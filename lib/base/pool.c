@@ -131,7 +131,7 @@ __attribute__((constructor)) static void pool_load(void)
     pthread_once(&once, start);
 }
 
-static EVB_AWAY struct pool *adopt(void)
+static EVB_NOINLINE struct pool *adopt(void)
 {
     pthread_once(&once, start);
     struct pool *pool = atomic_load(&pools);
@@ -268,7 +268,7 @@ static void *pooled(struct pool *pool, int n, size_t size)
     return block->bytes;
 }
 
-static EVB_AWAY void *take_slowly(size_t size, size_t *room)
+static EVB_NOINLINE void *take_slowly(size_t size, size_t *room)
 {
     bool in_class = is_pooled(size);
     int n = in_class ? class_of(size) : 0;
@@ -294,7 +294,8 @@ EVB_HOT void *evb_pool_take(size_t size, size_t *room)
     return block->bytes;
 }
 
-static EVB_AWAY void give_back(struct pool *pool, struct block *block, struct pool *owner, int n)
+static EVB_NOINLINE void give_back(struct pool *pool, struct block *block, struct pool *owner,
+                                   int n)
 {
     struct bundle *bundle = &pool->bundle[n];
     if (bundle->owner != owner || bundle->count == BUNDLE)

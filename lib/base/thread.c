@@ -104,7 +104,7 @@ static struct evb_thread *record_take(void)
     return t;
 }
 
-EVB_AWAY struct evb_thread *evb_thread_adopt(void)
+EVB_NOINLINE struct evb_thread *evb_thread_adopt(void)
 {
     pthread_once(&once, start);
     struct evb_thread *thread = record_take();

@@ -4,11 +4,11 @@
 
 /* On a local event's usual way from publisher to handler. They lie side by side in memory: spread
  * over the library, they take up to a tenth longer. */
-#define EVB_HOT   __attribute__((hot))
+#define EVB_HOT      __attribute__((hot))
 /* What that way leaves out: with a frame of its own, so that the usual way needs none for it. */
-#define EVB_AWAY  __attribute__((noinline))
-/* The whole way in one piece: all that is not away becomes part of it. Steps that call each other
+#define EVB_NOINLINE __attribute__((noinline))
+/* The whole way in one piece: all but EVB_NOINLINE becomes part of it. Steps that call each other
  * take a sixth longer. */
-#define EVB_WHOLE __attribute__((hot, flatten))
+#define EVB_WHOLE    __attribute__((hot, flatten))
 
 #endif

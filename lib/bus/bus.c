@@ -69,7 +69,7 @@ static int hops_of_work(const struct evbus *bus)
     return hops;
 }
 
-EVB_AWAY bool evb_bus_admits(const struct evbus *bus)
+EVB_NOINLINE bool evb_bus_admits(const struct evbus *bus)
 {
     int hops = hops_of_work(bus);
     if (hops < 0 || hops >= EVB_HOPS_MOST || atomic_load(&bus->state) >= EVB_BUS_SEALED)

@@ -45,10 +45,10 @@ static bool deliver_special(const struct evbus *bus, evbus_sub *sub, evbus_event
     return !event->repeat && evb_sub_deliver(sub, event, how, thread);
 }
 
-static EVB_AWAY bool deliver_all_special(const struct evbus *bus,
-                                         const struct evb_snapshot *snapshot, evbus_event *event,
-                                         unsigned how, const struct evb_via *only,
-                                         struct evb_thread *thread)
+static EVB_NOINLINE bool deliver_all_special(const struct evbus *bus,
+                                             const struct evb_snapshot *snapshot,
+                                             evbus_event *event, unsigned how,
+                                             const struct evb_via *only, struct evb_thread *thread)
 {
     bool kept = false;
     for (size_t i = 0; i < snapshot->count; i++) {
@@ -59,7 +59,7 @@ static EVB_AWAY bool deliver_all_special(const struct evbus *bus,
 }
 
 /* The snapshot that the thread holds may be the last to keep the bus. */
-static EVB_AWAY void leave_closed(struct evbus *bus, struct evb_thread *thread)
+static EVB_NOINLINE void leave_closed(struct evbus *bus, struct evb_thread *thread)
 {
     evb_bus_ref(bus);
     evb_hazard_release(thread);
@@ -98,8 +98,8 @@ bool evb_deliver_may_defer(const struct evb_thread *thread, const evbus_event *e
            thread->deferred_bytes + event->size <= EVB_DEFERRED_BYTES;
 }
 
-static EVB_AWAY int defer(struct evbus *bus, struct evb_thread *thread, evbus_event *event,
-                          unsigned how)
+static EVB_NOINLINE int defer(struct evbus *bus, struct evb_thread *thread, evbus_event *event,
+                              unsigned how)
 {
     struct evb_deferred *later = evb_alloc(sizeof *later);
     if (!later) {
@@ -139,7 +139,7 @@ static void walk_later(struct evb_thread *thread, const struct evb_deferred *lat
     evb_hazard_release(thread);
 }
 
-static EVB_AWAY void deliver_deferred(struct evb_thread *thread)
+static EVB_NOINLINE void deliver_deferred(struct evb_thread *thread)
 {
     struct evb_deferred *later;
     while ((later = thread->deferred)) {

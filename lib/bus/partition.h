@@ -8,7 +8,7 @@
 #include "config/config.h"
 #include "event/match.h"
 #include "event/seen.h"
-#include "redis/shard.h"
+#include "redis/shard/shard.h"
 
 struct evbus;
 

@@ -4,7 +4,7 @@
  *   check      the flags, and the event's size and data
  *   reserve    room in the outbox: a refusal changes nothing
  *   hand over  the event is frozen, encoded (redis/outbox/item.c) and posted to the loop, which
- *              keeps it in redis/outbox/outbox.c and writes it in redis/shard.c
+ *              keeps it in redis/outbox/outbox.c and writes it in redis/shard/shard.c
  *   deliver    to the subscribers in this process (deliver.c, local/sub.c)
  *
  * Redis comes first: what a local handler publishes then follows its cause there, too.
@@ -50,7 +50,7 @@ static inline int targets_of(const struct evbus *bus)
 }
 
 /* EVB_FROM_LOCAL | EVB_FROM_REDIS, or an error. */
-static EVB_AWAY int find_targets_by(const struct evbus *bus, int flags)
+static EVB_NOINLINE int find_targets_by(const struct evbus *bus, int flags)
 {
     if (flags & ~(EVBUS_LOCAL_ONLY | EVBUS_REDIS_ONLY | EVBUS_NO_HISTORY | EVBUS_BATCH))
         return evb_fail(EVBUS_EINVAL,
@@ -90,7 +90,8 @@ static bool has_own_form(const struct evbus *bus, const evbus_event *event, stru
 }
 
 /* Redis alone gets it, and subscribers when its time has come. */
-static EVB_AWAY int find_targets_later(const struct evbus *bus, const evbus_event *event, int flags)
+static EVB_NOINLINE int find_targets_later(const struct evbus *bus, const evbus_event *event,
+                                           int flags)
 {
     if (!bus->wants_redis)
         return evb_fail(EVBUS_ENOTSUP, "an event that is published later waits in Redis, and this "
@@ -405,8 +406,8 @@ static inline int freeze(const struct evbus *bus, evbus_event *event)
                                  (struct evb_text){bus->source, bus->source_length});
 }
 
-static EVB_AWAY int reserve_and_post(struct evbus *bus, evbus_event *event, int targets, int flags,
-                                     struct evb_publish *publish)
+static EVB_NOINLINE int reserve_and_post(struct evbus *bus, evbus_event *event, int targets,
+                                         int flags, struct evb_publish *publish)
 {
     publish->part = part_of(bus, event, publish);
     publish->later = is_later(event);
@@ -443,8 +444,8 @@ static inline int post_unlogged(struct evbus *bus, evbus_event *event, int targe
                : freeze(bus, event);
 }
 
-static EVB_AWAY int post_logged(struct evbus *bus, evbus_event *event, int targets, int flags,
-                                struct evb_publish *publish)
+static EVB_NOINLINE int post_logged(struct evbus *bus, evbus_event *event, int targets, int flags,
+                                    struct evb_publish *publish)
 {
     int rc = post_unlogged(bus, event, targets, flags, publish);
     if (rc == 0)
@@ -463,8 +464,8 @@ EVB_HOT int evb_publish_post(struct evbus *bus, evbus_event *event, int targets,
 /* ---- deliver here ---- */
 
 /* The hops limit how long handlers that publish to each other keep the bus from closing. */
-static EVB_AWAY int post_closing(struct evbus *bus, evbus_event *event, int targets, int flags,
-                                 struct evb_publish *publish)
+static EVB_NOINLINE int post_closing(struct evbus *bus, evbus_event *event, int targets, int flags,
+                                     struct evb_publish *publish)
 {
     bool batch = extra_of(publish)->promised;
     int rc = batch ? 0 : evb_bus_check(bus, false);
@@ -505,8 +506,8 @@ static inline int post_and_deliver(struct evbus *bus, struct evb_thread *thread,
 
 /* ---- the whole way ---- */
 
-static EVB_AWAY int join_batch(struct evbus *bus, evbus_event *event, int flags,
-                               const struct evb_publish *publish)
+static EVB_NOINLINE int join_batch(struct evbus *bus, evbus_event *event, int flags,
+                                   const struct evb_publish *publish)
 {
     if (!evb_bus_is_open(bus) && evb_bus_admits(bus))
         evb_bus_type_hops(bus, event->type, evb_bus_hops(bus, event));
@@ -548,8 +549,8 @@ __attribute__((cold)) static int count_refusal(evbus *bus, int rc)
     return rc;
 }
 
-static EVB_AWAY int publish_traced(struct evbus *bus, evbus_event *event, int flags,
-                                   struct evb_publish *publish)
+static EVB_NOINLINE int publish_traced(struct evbus *bus, evbus_event *event, int flags,
+                                       struct evb_publish *publish)
 {
     const struct evb_tracer *tracer = &bus->metrics.tracer;
     tracer->fn(EVBUS_TRACE_PUBLISH, event, 0, tracer->user);
@@ -592,7 +593,7 @@ static int check_type(struct evb_thread *thread, const char *type, size_t length
 }
 
 /* The program's tracer may add attributes. */
-static EVB_AWAY int publish_shown(struct evbus *bus, evbus_event *event)
+static EVB_NOINLINE int publish_shown(struct evbus *bus, evbus_event *event)
 {
     int rc = evbus_publish_event(bus, event, 0);
     evbus_event_unref(event);

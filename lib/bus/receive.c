@@ -1,5 +1,5 @@
 /*
- * receive.c - the way in, in the order of this file. All of it runs on the loop. redis/shard.c
+ * receive.c - the way in, in the order of this file. All of it runs on the loop. redis/shard/shard.c
  * brings live messages, redis/history/recovery.c brings entries of the history that the bus had
  * missed.
  *

@@ -13,7 +13,7 @@ enum evb_door { /* who asks: bits */
                 EVB_DOOR_QUEUE = 4
 };
 enum { EVB_ACK_NEXT, EVB_ACK_CALL, EVB_ACK_EXPLICIT };
-enum { EVB_AWAY_NONE, EVB_AWAY_LAST };
+enum { EVB_NOINLINE_NONE, EVB_NOINLINE_LAST };
 enum { EVB_POLL_AWAY, EVB_POLL_ALWAYS };
 enum { EVB_SCOPE_BOTH, EVB_SCOPE_LOCAL, EVB_SCOPE_REDIS, EVB_SCOPES };
 
@@ -29,7 +29,7 @@ struct evb_sub_options {
     int64_t timeout_ms;                         /* of a group's jobs; 0: none */
     char *key, *from, *durable, *claim, *group; /* owned; NULL: not given */
     char *leader, *poll;                        /* the same */
-    int64_t away;                               /* EVB_AWAY_*, or -1 */
+    int64_t away;                               /* EVB_NOINLINE_*, or -1 */
     int64_t when;                               /* EVB_POLL_*, or -1 */
     int64_t poll_ms;                            /* 0: no poll */
 

@@ -138,7 +138,7 @@ static struct evb_text keep_here(evbus_event *event, const char *text, size_t le
     return (struct evb_text){copy_text(copy, text, length), (uint32_t)length};
 }
 
-static EVB_AWAY char *keep_apart(evbus_event *event, const char *text, size_t length)
+static EVB_NOINLINE char *keep_apart(evbus_event *event, const char *text, size_t length)
 {
     char *copy = piece_new(event, length < SIZE_MAX ? length + 1 : length);
     return copy ? copy_text(copy, text, length) : NULL;

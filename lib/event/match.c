@@ -74,7 +74,7 @@ static inline const char *behind(const char *eight, const char *last)
 
 /* Every new type of an event passes here. Whatever is not good that way is looked at byte by byte.
  */
-EVB_AWAY int evb_type_check(const char *type, size_t length)
+EVB_NOINLINE int evb_type_check(const char *type, size_t length)
 {
     int error = length_check("event type", length);
     if (error)

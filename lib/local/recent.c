@@ -57,7 +57,7 @@ static bool push_one(struct evb_recent_ring *ring, uint32_t limit, evbus_event *
     return fits;
 }
 
-EVB_AWAY void evb_recent_push(struct evb_recent *recent, evbus_event *event)
+EVB_NOINLINE void evb_recent_push(struct evb_recent *recent, evbus_event *event)
 {
     struct evb_recent_ring *ring = &recent->rings[evb_metrics_shard()];
     evbus_event *oldest;

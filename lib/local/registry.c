@@ -73,10 +73,10 @@ static struct evb_snapshot *snapshot_make(struct evb_registry *registry, const c
     return gather.snapshot;
 }
 
-static EVB_AWAY const struct evb_snapshot *snapshot_slowly(struct evb_registry *registry,
-                                                           struct evb_thread *thread,
-                                                           const char *type, size_t length,
-                                                           uint32_t hash)
+static EVB_NOINLINE const struct evb_snapshot *snapshot_slowly(struct evb_registry *registry,
+                                                               struct evb_thread *thread,
+                                                               const char *type, size_t length,
+                                                               uint32_t hash)
 {
     struct evb_snapshots *all = &registry->snapshots;
     pthread_mutex_lock(&registry->lock);

@@ -122,7 +122,7 @@ int evb_sub_wait(evbus_sub *sub, int64_t deadline_ms)
 
 /* ENDING -> ENDED, by whoever finds that no handler runs any more. on_free comes before ENDED, so
  * that nothing of the caller's is touched once evbus_unsubscribe() has returned. */
-static EVB_AWAY void try_end(evbus_sub *sub)
+static EVB_NOINLINE void try_end(evbus_sub *sub)
 {
     evb_hazard_barrier();
     if (evb_hazard_held(sub))
@@ -210,7 +210,7 @@ void evb_sub_count_shared(evbus_sub *sub, struct evb_thread *thread)
         atomic_fetch_add_explicit(&sub->delivered_elsewhere, 1, memory_order_relaxed);
 }
 
-static EVB_AWAY void count_failed(evbus_sub *sub, int rc)
+static EVB_NOINLINE void count_failed(evbus_sub *sub, int rc)
 {
     if (sub->guarded && rc == EVB_CALL_NONE)
         return;
@@ -219,8 +219,8 @@ static EVB_AWAY void count_failed(evbus_sub *sub, int rc)
 }
 
 /* Where the library's own fn has answered that the handler was not called, no duration counts. */
-static EVB_AWAY int call_watched(evbus_sub *sub, evbus_event *event, struct evb_thread *thread,
-                                 int watches)
+static EVB_NOINLINE int call_watched(evbus_sub *sub, evbus_event *event, struct evb_thread *thread,
+                                     int watches)
 {
     struct evb_metrics *metrics = sub->metrics;
     const struct evb_tracer *tracer = watches & EVB_WATCH_TRACE ? &metrics->tracer : NULL;
@@ -775,8 +775,8 @@ static bool queue_up(evbus_sub *sub, evbus_event *event, unsigned how)
 }
 
 /* To those that are not called inline: at once where nothing waits in front, or in the queue. */
-static EVB_AWAY bool deliver_on(evbus_sub *sub, evbus_event *event, unsigned how,
-                                struct evb_thread *thread)
+static EVB_NOINLINE bool deliver_on(evbus_sub *sub, evbus_event *event, unsigned how,
+                                    struct evb_thread *thread)
 {
     if (sub->deliver == EVB_DELIVER_LOOP && may_call_now(sub, event, how, thread)) {
         sub_call(sub, event, thread);

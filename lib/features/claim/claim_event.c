@@ -659,9 +659,9 @@ static void refused(struct evb_claim *claim, const char *error)
     evb_claims_refused(bus_of(claim->claims), error);
     if (atomic_load(&claim->claims->part->redis.several)) /* all would run it, always */
         claim_drop(claim);
-    else if (claim->claims->away == EVB_AWAY_RUN)
+    else if (claim->claims->away == EVB_NOINLINE_RUN)
         run_unclaimed(claim);
-    else if (claim->claims->away == EVB_AWAY_SKIP)
+    else if (claim->claims->away == EVB_NOINLINE_SKIP)
         claim_drop(claim);
     else
         wait(claim, EVB_CLAIM_LEVELS, -1);
@@ -801,9 +801,9 @@ static void go_by_setting(struct evb_claim_sub *claims)
     while (claims->hand_count < claims->ahead &&
            (claim = evb_claim_take(claims, &claims->fresh, EVB_CLAIM_ASKED))) {
         bool local = !(claim->how & EVB_FROM_REDIS) && !claim->asked;
-        if (local && claims->away == EVB_AWAY_RUN)
+        if (local && claims->away == EVB_NOINLINE_RUN)
             run_unclaimed(claim);
-        else if (local && claims->away == EVB_AWAY_SKIP)
+        else if (local && claims->away == EVB_NOINLINE_SKIP)
             claim_drop(claim);
         else
             claim_move(claim, EVB_CLAIM_PARKED);

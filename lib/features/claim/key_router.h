@@ -9,7 +9,7 @@
 #ifndef EVB_KEY_ROUTER_H
 #define EVB_KEY_ROUTER_H
 #include "features/claim/key_lease.h"
-#include "redis/shard.h"
+#include "redis/shard/shard.h"
 
 struct evb_key_router;
 

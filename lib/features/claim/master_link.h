@@ -5,7 +5,7 @@
  */
 #ifndef EVB_MASTER_LINK_H
 #define EVB_MASTER_LINK_H
-#include "redis/shard.h"
+#include "redis/shard/shard.h"
 
 enum evb_master_state { EVB_MASTER_CLOSED, EVB_MASTER_OPENING, EVB_MASTER_READY };
 

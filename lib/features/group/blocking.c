@@ -2,7 +2,7 @@
 #include "features/group/blocking.h"
 #include "base/clock.h"
 #include "base/err.h"
-#include "redis/shard.h"
+#include "redis/shard/shard.h"
 #include <evbus.h>
 #include <stdio.h>
 

@@ -5,7 +5,7 @@
  */
 #ifndef EVB_REDIS_BLOCKING_H
 #define EVB_REDIS_BLOCKING_H
-#include "redis/shard.h"
+#include "redis/shard/shard.h"
 
 enum evb_blocking_state {
     EVB_BLOCKING_CLOSED,

@@ -845,7 +845,7 @@ static int attach(evbus_sub *sub, const struct evb_sub_options *options, const c
     struct evb_moment from = {.kind = EVB_MOMENT_NOW};
     bool leads = options->leader && bus->keeps_history && options->scope != EVB_SCOPE_LOCAL;
     struct evb_partition *part = evb_partition_of_pattern(bus->partition, pattern, strlen(pattern));
-    bool last = options->away == EVB_AWAY_LAST;
+    bool last = options->away == EVB_NOINLINE_LAST;
     if (options->resumable)
         return attach_resumable(sub, options, part);
     int rc = options->from ? evb_moment_read("subscription option from", options->from, &from) : 0;

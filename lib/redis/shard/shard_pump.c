@@ -1,5 +1,5 @@
 /* shard_pump.c - from the outbox to the wire, and to the replicas. Loop only. */
-#include "redis/shard.h"
+#include "redis/shard/shard.h"
 #include "base/clock.h"
 #include "base/list.h"
 #include <stdlib.h>

@@ -8,7 +8,7 @@
 #include "bus/feature.h"
 #include "config/hosts.h"
 #include "features/features.h"
-#include "features/http_server.h"
+#include "features/http/http_server.h"
 #include <errno.h>
 #include <netdb.h>
 #include <stdio.h>

@@ -1,7 +1,7 @@
 /* queue_answer.c - questions whose answers come through a queue, for programs that cannot be called
  * from the bus's loop. Each stands on the function with a callback. Questions: any thread; their
  * answers: loop; reading them: any thread. */
-#include "features/queue_answer.h"
+#include "features/queue/queue_answer.h"
 #include "base/alloc.h"
 #include "base/err.h"
 #include "bus/feature.h"

@@ -1,5 +1,5 @@
 /* heart.c - heartbeats and fences. Loop only. */
-#include "redis/heart.h"
+#include "redis/shard/heart.h"
 #include "base/clock.h"
 #include <evbus.h>
 #include <stdio.h>

@@ -2,7 +2,7 @@
  * threads. Any thread. Lock: the sink's (a leaf). */
 #include "base/err.h"
 #include "features/features.h"
-#include "features/queue_answer.h"
+#include "features/queue/queue_answer.h"
 #include "local/queue.h"
 #include <stdio.h>
 

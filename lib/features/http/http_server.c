@@ -1,7 +1,7 @@
 /* http_server.c - the connections of http.listen. Called by http.c and libevent, on the loop.
  *
  * The callbacks of sockets start no round of the loop: its jobs may free the server. */
-#include "features/http_server.h"
+#include "features/http/http_server.h"
 #include "base/alloc.h"
 #include "base/buf.h"
 #include "base/clock.h"

@@ -1,5 +1,5 @@
 /* shard.c - a shard at work: its two connections, readiness, heartbeat, replies. Loop only. */
-#include "redis/shard.h"
+#include "redis/shard/shard.h"
 #include "base/clock.h"
 #include "base/err.h"
 #include "base/rand.h"

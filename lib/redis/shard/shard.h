@@ -12,7 +12,7 @@
 #include "base/timer.h"
 #include "redis/conn/fault.h"
 #include "redis/group_index.h"
-#include "redis/heart.h"
+#include "redis/shard/heart.h"
 #include "redis/conn/hello.h"
 #include "redis/outbox/outbox.h"
 #include "redis/outbox/type_counts.h"

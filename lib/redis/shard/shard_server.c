@@ -2,7 +2,7 @@
  * events that were acknowledged, which commands it does not have; and afterwards, whether a refusal
  * has ended. Loop only. */
 #include "base/clock.h"
-#include "redis/shard.h"
+#include "redis/shard/shard.h"
 #include <evbus.h>
 #include <stdio.h>
 #include <stdlib.h>

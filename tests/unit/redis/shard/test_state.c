@@ -1,6 +1,6 @@
 /* test_redis_state.c - the states of a shard, and which ways there are between them. */
 #include "fixtures/unit.h"
-#include "redis/shard.h"
+#include "redis/shard/shard.h"
 
 static const struct {
     const char *name, *next; /* in the order of their numbers */

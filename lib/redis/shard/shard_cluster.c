@@ -6,7 +6,7 @@
  * published on any node. Without sharding, a shard therefore sends a command with a key in every
  * heartbeat, and each stored event names the master that published it.
  */
-#include "redis/shard.h"
+#include "redis/shard/shard.h"
 #include "config/config.h"
 #include <evbus.h>
 #include <stdio.h>
