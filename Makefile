@@ -1,13 +1,14 @@
 # libevbus. `make help` lists the targets. The order of SRC is the layering of the house: a file uses only
 # headers and symbols of files that stand before it (make check-structure), and it is the order to read them in.
 
-SRC := $(addprefix lib/base/, ascii.c err.c alloc.c pool.c clock.c fork.c ending.c rand.c buf.c json.c json_path.c log.c map.c \
+SRC := $(addprefix lib/base/, ascii.c err.c alloc.c pool.c clock.c fork.c ending.c rand.c buf.c json.c json_path.c \
+		json_write.c log.c map.c \
 		pending.c histogram.c metrics.c thread.c loop.c timer.c wait.c workers.c ahead.c) \
 	$(addprefix lib/event/, match.c position.c event_uuid.c event.c codec_scan.c codec_cloud.c codec_write.c codec_own.c \
 		codec.c bundle.c seen.c complete.c pack.c) \
 	$(addprefix lib/config/, acl.c option.c moment.c encoding.c url.c hosts.c config.c form.c config_load.c) \
 	$(addprefix lib/local/, fifo.c accumulator.c recent.c lanes.c sub.c call.c explicit.c queue.c shapes.c snapshot.c registry.c) \
-	$(addprefix lib/redis/conn/, resp.c error.c intake.c tls.c socket.c link.c dns.c hello.c fault.c subs.c script.c asks.c) \
+	$(addprefix lib/redis/conn/, resp.c error.c intake.c tls.c socket.c link.c dns.c hello.c fault.c subs.c script.c args.c asks.c) \
 	$(addprefix lib/redis/topology/, slot.c trunk.c dialer.c cluster_slots.c cluster.c sentinel_link.c sentinel.c target.c) \
 	$(addprefix lib/redis/outbox_file/, ring_record.c ring_file.c ring_scan.c ring.c ring_open.c) \
 	$(addprefix lib/redis/outbox/, item.c window.c account.c tail.c spool.c type_counts.c outbox.c \

@@ -59,13 +59,11 @@ void evb_buf_char(struct evb_buf *buf, char c)
     evb_buf_add(buf, &c, 1);
 }
 
-void evb_buf_printf(struct evb_buf *buf, const char *format, ...)
+void evb_buf_vprintf(struct evb_buf *buf, const char *format, va_list args)
 {
-    va_list args, again;
-    va_start(args, format);
+    va_list again;
     va_copy(again, args);
     int n = evb_ascii_vformat(NULL, 0, format, args);
-    va_end(args);
     if (n < 0)
         buf->failed = true;
     else if (evb_buf_reserve(buf, (size_t)n)) {
@@ -73,6 +71,14 @@ void evb_buf_printf(struct evb_buf *buf, const char *format, ...)
         buf->length += (size_t)n;
     }
     va_end(again);
+}
+
+void evb_buf_printf(struct evb_buf *buf, const char *format, ...)
+{
+    va_list args;
+    va_start(args, format);
+    evb_buf_vprintf(buf, format, args);
+    va_end(args);
 }
 
 char *evb_buf_take(struct evb_buf *buf)

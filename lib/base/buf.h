@@ -2,6 +2,7 @@
  */
 #ifndef EVB_BUF_H
 #define EVB_BUF_H
+#include <stdarg.h>
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
@@ -22,6 +23,8 @@ void evb_buf_text(struct evb_buf *buf, const char *text);
 void evb_buf_char(struct evb_buf *buf, char c);
 void evb_buf_printf(struct evb_buf *buf, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
+void evb_buf_vprintf(struct evb_buf *buf, const char *format, va_list args)
+    __attribute__((format(printf, 2, 0)));
 char *evb_buf_take(struct evb_buf *buf); /* the text, now the caller's; NULL if growth had failed */
 
 /* The decimal digits of `value`, 20 at most, right-aligned before `end`; answers the first. */

@@ -97,6 +97,17 @@ static bool call(struct evb_asks *asks, enum evb_script script, const char *cons
     return true;
 }
 
+bool evb_asks_run(struct evb_asks *asks, enum evb_script script, struct evb_args *args,
+                  evb_ask_fn fn, void *user)
+{
+    struct evb_buf words = {0};
+    evb_args_write(args, &words);
+    bool sent = call(asks, script, NULL, &words, evb_args_count(args), fn, user);
+    evb_buf_fini(&words);
+    evb_args_fini(args);
+    return sent;
+}
+
 bool evb_asks_call(struct evb_asks *asks, enum evb_script script, const char *const words[],
                    size_t count, evb_ask_fn fn, void *user)
 {

@@ -31,41 +31,66 @@ struct evb_arena_block {
     _Alignas(16) char bytes[];
 };
 
-/* What Redis sends on a subscribing connection (redis.io/docs/manual/pubsub, "Format of pushed
- * messages"), and the answer to PING there: $ a string, : a number, ? a string or nil. */
 const char evb_gate_no_memory[] = "out of memory";
 
+/* What Redis sends on a subscribing connection (redis.io/docs/manual/pubsub, "Format of pushed
+ * messages"), and the answer to PING there. */
 static const struct {
     const char *kind, *shape;
 } pushes[] = {
-    {"message", "$$$"},    {"pmessage", "$$$$"},    {"subscribe", "$$:"},    {"psubscribe", "$$:"},
-    {"pong", "$$"},        {"unsubscribe", "$?:"},  {"punsubscribe", "$?:"}, {"smessage", "$$$"},
-    {"ssubscribe", "$$:"}, {"sunsubscribe", "$?:"},
+    {"message", "[$$$]"},      {"pmessage", "[$$$$]"}, {"subscribe", "[$$:]"},
+    {"psubscribe", "[$$:]"},   {"pong", "[$$]"},       {"unsubscribe", "[$?:]"},
+    {"punsubscribe", "[$?:]"}, {"smessage", "[$$$]"},  {"ssubscribe", "[$$:]"},
+    {"sunsubscribe", "[$?:]"},
 };
 
-static bool shape_fits(const struct evb_reply *reply, const char *shape)
+/* What follows the first item of a shape. */
+static const char *next_shape(const char *shape)
 {
-    if (strlen(shape) != reply->count)
-        return false;
-    for (size_t i = 0; i < reply->count; i++) {
-        enum evb_reply_kind kind = reply->item[i]->kind;
-        bool fits = shape[i] == ':'   ? kind == EVB_REPLY_INTEGER
-                    : shape[i] == '?' ? kind == EVB_REPLY_STRING || kind == EVB_REPLY_NIL
-                                      : kind == EVB_REPLY_STRING;
-        if (!fits)
+    int depth = 0;
+    do
+        depth += (*shape == '[') - (*shape == ']');
+    while (*++shape && depth > 0);
+    return shape;
+}
+
+static bool items_fit(const struct evb_reply *array, const char *shape)
+{
+    const char *group = NULL;
+    bool optional = false;
+    for (size_t i = 0;; i++, shape = next_shape(shape)) {
+        if (*shape == '|') {
+            optional = true;
+            shape++;
+        }
+        if (*shape == '*')
+            group = ++shape;
+        if (*shape == ']' && group)
+            shape = group;
+        if (i == array->count)
+            return optional || shape == group || *shape == ']';
+        if (!evb_reply_fits(array->item[i], shape))
             return false;
     }
-    return true;
+}
+
+bool evb_reply_fits(const struct evb_reply *reply, const char *shape)
+{
+    static const char accepted_by[][4] = {
+        [EVB_REPLY_STRING] = "$+?", [EVB_REPLY_STATUS] = "+", [EVB_REPLY_ERROR] = "",
+        [EVB_REPLY_INTEGER] = ":",  [EVB_REPLY_NIL] = "_?",   [EVB_REPLY_ARRAY] = "["};
+    if (!reply || (*shape != '.' && !strchr(accepted_by[reply->kind], *shape)))
+        return false;
+    return *shape != '[' || items_fit(reply, shape + 1);
 }
 
 bool evb_reply_is_push(const struct evb_reply *reply, const char *kind)
 {
-    if (reply->kind != EVB_REPLY_ARRAY || reply->count < 2 ||
-        reply->item[0]->kind != EVB_REPLY_STRING || strcmp(reply->item[0]->text, kind) != 0)
+    if (!evb_reply_fits(reply, "[$.*.]") || strcmp(reply->item[0]->text, kind) != 0)
         return false;
     for (size_t i = 0; i < EVB_COUNT(pushes); i++)
         if (strcmp(pushes[i].kind, kind) == 0)
-            return shape_fits(reply, pushes[i].shape);
+            return evb_reply_fits(reply, pushes[i].shape);
     return false;
 }
 

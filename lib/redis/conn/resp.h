@@ -79,6 +79,15 @@ bool evb_gate_cut(struct evb_gate *gate, struct redisReader *reader, size_t long
 /* Checks the item that the reader has begun. False, with gate.error: it is not RESP2, or its line
  * is too long. With each read, hiredis searches an unfinished line from its beginning. */
 bool evb_gate_line(struct evb_gate *gate, const struct redisReader *reader);
+/* Whether `reply`, which may be NULL, has this shape:
+ *
+ *   :  integer    $  string    +  string or status    ?  string or nil    _  nil    .  anything
+ *   [ ]  array of exactly the items between the brackets
+ *
+ * In an array, the items after | are optional, and those after * repeat as a group any number of
+ * times. "[:$|:]" has two or three items, "[$*$:]" is a string followed by pairs, and "[*.]" is any
+ * array. */
+bool evb_reply_fits(const struct evb_reply *reply, const char *shape);
 /* "message", "pmessage", "subscribe", ...: is the array one of these pushes, whole and well-typed?
  */
 bool evb_reply_is_push(const struct evb_reply *reply, const char *kind);

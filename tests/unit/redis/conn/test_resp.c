@@ -426,6 +426,48 @@ START_TEST(mutations)
 }
 END_TEST
 
+static const struct {
+    const char *frame, *shape;
+    bool fits;
+} shapes[] = {
+    {":1\r\n", ":", true},
+    {":1\r\n", "$", false},
+    {"+OK\r\n", "+", true},
+    {"+OK\r\n", "$", false},
+    {"-ERR\r\n", "+", false},
+    {"-ERR\r\n", ".", true},
+    {"$-1\r\n", "?", true},
+    {"$-1\r\n", "[*.]", false},
+    {"$0\r\n\r\n", "_", false},
+    {"*0\r\n", "[]", true},
+    {"*0\r\n", "[:]", false},
+    {"*0\r\n", "[*$:]", true},
+    {"*1\r\n:1\r\n", "[]", false},
+    {"*1\r\n:1\r\n", "[:|$:]", true},
+    {"*1\r\n:1\r\n", "[*::]", false},
+    {"*2\r\n:1\r\n:2\r\n", "[:]", false},
+    {"*2\r\n:1\r\n:2\r\n", "[:|$]", false},
+    {"*3\r\n:1\r\n:2\r\n:3\r\n", "[:*::]", true},
+    {"*3\r\n:1\r\n:2\r\n+a\r\n", "[*:]", false},
+    {"*2\r\n*1\r\n:1\r\n+a\r\n", "[[:]+]", true},
+    {"*2\r\n*1\r\n:1\r\n*1\r\n:2\r\n", "[*[:]]", true},
+    {"*2\r\n*1\r\n:1\r\n*0\r\n", "[*[:]]", false},
+};
+
+START_TEST(shape_is_checked)
+{
+    struct feed feed;
+    struct evb_reply *reply;
+    feed_init(&feed, false);
+    redisReaderFeed(feed.reader, shapes[_i].frame, strlen(shapes[_i].frame));
+    ck_assert_int_eq(redisReaderGetReply(feed.reader, (void **)&reply), REDIS_OK);
+    ck_assert_ptr_nonnull(reply);
+    ck_assert_int_eq(evb_reply_fits(reply, shapes[_i].shape), shapes[_i].fits);
+    ck_assert(!evb_reply_fits(NULL, shapes[_i].shape));
+    feed_fini(&feed);
+}
+END_TEST
+
 int main(void)
 {
     Suite *suite = suite_create("redis reply");
@@ -442,6 +484,7 @@ int main(void)
     tcase_add_test(tests, arena);
     tcase_add_test(tests, no_memory);
     tcase_add_loop_test(tests, push, 0, (int)EVB_COUNT(pushes));
+    tcase_add_loop_test(tests, shape_is_checked, 0, (int)EVB_COUNT(shapes));
     tcase_add_loop_test(tests, mutations, 0, 4);
     srunner_run_all(runner, CK_NORMAL);
     int failed = srunner_ntests_failed(runner);
