@@ -64,6 +64,22 @@ static inline struct evb_thread *evb_thread_self(void)
     return evb_thread_known ? evb_thread_known : evb_thread_adopt();
 }
 
+/* Brackets a call of the user's code, so that functions that would deadlock there can refuse. Pass
+ * the result of enter to leave; it is NULL if there was no memory for the thread's record. */
+static inline struct evb_thread *evb_callback_enter(void)
+{
+    struct evb_thread *thread = evb_thread_self();
+    if (thread)
+        thread->callbacks++;
+    return thread;
+}
+
+static inline void evb_callback_leave(struct evb_thread *thread)
+{
+    if (thread)
+        thread->callbacks--;
+}
+
 bool evb_thread_in_callback(void);
 struct evb_thread *evb_thread_first(void); /* of all records, which `next` links */
 /* Counts this thread's references to an event that it has taken from a queue. */

@@ -54,16 +54,13 @@ void evb_waiter_add(struct evb_waiter *waiter, struct evb_node *list)
 
 void evb_waiter_end(struct evb_waiter *waiter, int result)
 {
-    struct evb_thread *thread = evb_thread_self();
     evb_list_remove(&waiter->node);
     evb_timer_stop(&waiter->timer);
     evb_timer_fini(&waiter->timer);
-    if (thread)
-        thread->callbacks++;
+    struct evb_thread *thread = evb_callback_enter();
     if (waiter->fn)
         waiter->fn(result, waiter->user);
-    if (thread)
-        thread->callbacks--;
+    evb_callback_leave(thread);
     evb_bus_unref(waiter->bus);
     evb_free(waiter);
 }

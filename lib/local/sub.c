@@ -136,12 +136,9 @@ static EVB_NOINLINE void try_end(evbus_sub *sub)
     if (!mine)
         return;
     if (on_free) {
-        struct evb_thread *thread = evb_thread_self();
-        if (thread)
-            thread->callbacks++;
+        struct evb_thread *thread = evb_callback_enter();
         on_free(sub->user);
-        if (thread)
-            thread->callbacks--;
+        evb_callback_leave(thread);
     }
     pthread_mutex_lock(&sub->lock);
     atomic_store(&sub->state, EVB_SUB_ENDED);

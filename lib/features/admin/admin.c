@@ -55,15 +55,12 @@ static void bring(struct evb_admin_answer *answer, int result, char *text)
 
 static void tell(const struct evb_admin *call, int result, const char *text)
 {
-    struct evb_thread *thread = evb_thread_self();
-    if (thread)
-        thread->callbacks++;
+    struct evb_thread *thread = evb_callback_enter();
     if (call->done)
         call->done(result, call->user);
     if (call->show)
         call->show(text, result, call->user);
-    if (thread)
-        thread->callbacks--;
+    evb_callback_leave(thread);
 }
 
 void evb_admin_end(struct evb_admin *call, int result, char *text)

@@ -45,17 +45,14 @@ static void on_report(evbus_event *event, int outcome, int error, int64_t receiv
 /* It could not be published: memory ran out, or Redis is away and nothing is kept for it. */
 static void drop(struct evbus *bus, struct evb_batch *batch, uint32_t silent, int rc)
 {
-    struct evb_thread *thread = evb_thread_self();
     evb_count(&bus->metrics, EVB_COUNT_batched_dropped, batch->count);
     evb_account_lose(&bus->account, silent, rc);
-    if (thread)
-        thread->callbacks++;
+    struct evb_thread *thread = evb_callback_enter();
     if (rc == EVBUS_EAWAY)
         tell_members(batch, EVBUS_EVICTED, EVBUS_EFULL, -1);
     else
         tell_members(batch, EVBUS_FAILED, rc, -1);
-    if (thread)
-        thread->callbacks--;
+    evb_callback_leave(thread);
 }
 
 /* ---- publishing ---- */

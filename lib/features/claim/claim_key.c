@@ -154,18 +154,15 @@ static void give_back(struct call *call)
 
 static void end(struct call *call, int result)
 {
-    struct evb_thread *thread = evb_thread_self();
     evb_list_remove(&call->node);
     if (evb_claims_of(call->bus)->router)
         evb_key_route_end(&call->route);
     if (call->answer && !bring(call->answer, result) && result == 1)
         give_back(call);
-    if (thread)
-        thread->callbacks++;
+    struct evb_thread *thread = evb_callback_enter();
     if (call->fn)
         call->fn(result, call->user);
-    if (thread)
-        thread->callbacks--;
+    evb_callback_leave(thread);
     call_free(call);
 }
 

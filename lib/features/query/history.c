@@ -407,7 +407,6 @@ static void history_free(struct evb_history *history)
 /* Calls fn, once; whoever comes back to the query later only frees it. */
 static void end(struct evb_history *history, int error)
 {
-    struct evb_thread *thread = evb_thread_self();
     evbus_list *list = NULL;
     if (error == 0)
         list = evb_found_list(&history->found, history->query.limit,
@@ -416,11 +415,9 @@ static void end(struct evb_history *history, int error)
         error = EVBUS_ENOMEM;
     evb_list_remove(&history->node);
     history->over = true;
-    if (thread)
-        thread->callbacks++;
+    struct evb_thread *thread = evb_callback_enter();
     history->fn(list, error, history->user);
-    if (thread)
-        thread->callbacks--;
+    evb_callback_leave(thread);
     if (!history->busy)
         history_free(history);
 }

@@ -58,7 +58,6 @@ static enum evb_counter counter_of(int error)
 
 static void end(struct evb_request *request, evbus_event *reply, int error)
 {
-    struct evb_thread *thread = evb_thread_self();
     struct evbus *bus = request->bus;
     if (request->listed)
         evb_pendings_remove(&evb_requests_of(bus)->pendings, &request->pending);
@@ -66,11 +65,9 @@ static void end(struct evb_request *request, evbus_event *reply, int error)
     request->over = true;
     evb_count(&bus->metrics, counter_of(error), 1);
     atomic_fetch_sub(&evb_requests_of(bus)->waiting, 1);
-    if (thread)
-        thread->callbacks++;
+    struct evb_thread *thread = evb_callback_enter();
     request->fn(reply, error, request->user);
-    if (thread)
-        thread->callbacks--;
+    evb_callback_leave(thread);
     if (request->reported)
         evb_free(request);
 }

@@ -132,19 +132,16 @@ static const char *explain(const struct evb_outbox *outbox, const struct evb_ite
 static void report(struct evb_outbox *outbox, struct evb_item *item, int outcome, int error,
                    int64_t receivers)
 {
-    struct evb_thread *thread = evb_thread_self();
     bool asked = item->mark || item->report;
     const char *why = error && asked ? explain(outbox, item, outcome, error) : NULL;
-    if (thread)
-        thread->callbacks++;
+    struct evb_thread *thread = evb_callback_enter();
     if (why)
         evb_fail(error, "%s", why);
     if (item->mark)
         item->mark(error, item->user);
     else if (item->report)
         item->report(item->event, outcome, error, receivers, item->user);
-    if (thread)
-        thread->callbacks--;
+    evb_callback_leave(thread);
 }
 
 /* One whose own time to live has ended is not lost: its publisher said so. */
