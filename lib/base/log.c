@@ -133,6 +133,15 @@ void evb_log_print(int level, const char *line, void *user)
     (void)!write(STDERR_FILENO, text, (size_t)length);
 }
 
+bool evb_log_due(int64_t *last_ms, int64_t interval_ms)
+{
+    int64_t now_ms = evb_clock_mono_ms();
+    if (*last_ms && now_ms - *last_ms < interval_ms)
+        return false;
+    *last_ms = now_ms;
+    return true;
+}
+
 bool evb_log_takes(struct evb_log *log, int level)
 {
     struct evb_log_target *target = atomic_load(&log->target);

@@ -43,6 +43,9 @@ void evb_log(struct evb_log *log, int level, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
 /* An evbus_log_fn: writes the line to standard error, with its time and level. */
 void evb_log_print(int level, const char *line, void *user);
+/* Limits a repeated message, so that a lasting fault cannot fill a disk. True if `interval_ms` have
+ * passed since it was last true. `*last_ms` starts at 0 and belongs to the calling thread. */
+bool evb_log_due(int64_t *last_ms, int64_t interval_ms);
 bool evb_log_takes(struct evb_log *log, int level); /* a line of that level goes somewhere */
 bool evb_log_is_calling(void);                      /* this thread stands inside a log function */
 

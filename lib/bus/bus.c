@@ -197,14 +197,12 @@ int evb_bus_ask(struct evbus *bus, struct evb_job *job)
 void evb_bus_complain(struct evbus *bus, enum evb_counter counter, const char *channel,
                       const char *why)
 {
-    int64_t now_ms = evb_clock_mono_ms();
     evb_count(&bus->metrics, counter, 1);
     bus->complaints++;
-    if (bus->complained_ms && now_ms - bus->complained_ms < 1000)
+    if (!evb_log_due(&bus->complained_ms, 1000))
         return; /* a line a second: a hostile peer must not fill a disk */
     evb_log(&bus->log, EVBUS_LOG_WARNING, "%lld bad messages, the last on %.200s: %s",
             (long long)bus->complaints, channel, why);
-    bus->complained_ms = now_ms;
     bus->complaints = 0;
 }
 

@@ -39,17 +39,15 @@ static void log_edge(struct evbus *bus, struct evb_slow *slow, const struct subj
                      const struct evb_slow_news *news)
 {
     const char *name = subject->name.failed ? "one" : subject->name.data;
-    int64_t now_ms = evb_clock_rough_ms();
     if (news->over) {
         if (slow->log_end)
             evb_log(&bus->log, EVBUS_LOG_INFO, "%s keeps up again: slow for %.1f s, %lld dropped",
                     name, (double)news->lasted_ms / 1000, (long long)news->dropped);
         return;
     }
-    slow->log_end = !slow->logged_ms || now_ms - slow->logged_ms >= LOG_EVERY_MS;
+    slow->log_end = evb_log_due(&slow->logged_ms, LOG_EVERY_MS);
     if (!slow->log_end)
         return;
-    slow->logged_ms = now_ms;
     evb_log(&bus->log, EVBUS_LOG_WARNING,
             "%s is slow: %lld events (size=%lld) with %lld bytes (bytes=%lld) wait, and full=%s "
             "%s; %s",
@@ -73,11 +71,8 @@ static void tell(struct evbus *bus, struct evb_slow *slow, struct subject *subje
 /* The size of a dropped event that is to be logged now, at most one a second; 0: none. */
 static int64_t next_large(struct evb_slow *slow)
 {
-    int64_t size = evb_slow_next_large(slow), now_ms = evb_clock_rough_ms();
-    if (!size || (slow->large_logged_ms && now_ms - slow->large_logged_ms < LOG_EVERY_MS))
-        return 0;
-    slow->large_logged_ms = now_ms;
-    return size;
+    int64_t size = evb_slow_next_large(slow);
+    return size && evb_log_due(&slow->large_logged_ms, LOG_EVERY_MS) ? size : 0;
 }
 
 static void log_large(struct evbus *bus, struct subject *subject, int64_t size)

@@ -218,10 +218,8 @@ static void note_problem(struct later_part *later, const struct evb_reply *reply
     if (strcmp(later->cursor, cursor->text) != 0)
         later->rewind_ms = now_ms + EVB_RETRY_SLOW_MS;
     memcpy(later->cursor, cursor->text, cursor->length + 1);
-    if (!reply->item[REPLY_PROBLEM]->length ||
-        (later->warned_ms && now_ms - later->warned_ms < LEASE_MS))
+    if (!reply->item[REPLY_PROBLEM]->length || !evb_log_due(&later->warned_ms, LEASE_MS))
         return;
-    later->warned_ms = now_ms;
     evb_log(&later->part->bus->log, EVBUS_LOG_WARNING,
             "Redis refused all or part of a scheduled event on %s (see evbus_acl(7))",
             reply->item[REPLY_PROBLEM]->text);

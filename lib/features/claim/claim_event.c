@@ -537,14 +537,12 @@ static void settle(struct evb_claim *claim, enum evb_key_lease_verb want)
 static void tell_lapsed(struct evb_claim *claim)
 {
     struct evb_claim_sub *claims = claim->claims;
-    int64_t now_ms = evb_clock_boot_ms();
     if (claim->lapsed || claim->unclaimed)
         return;
     claim->lapsed = true;
     count_metric(claims, EVB_COUNT_claims_lapsed);
-    if (claims->complained_ms && now_ms - claims->complained_ms < COMPLAIN_MS)
+    if (!evb_log_due(&claims->complained_ms, COMPLAIN_MS))
         return;
-    claims->complained_ms = now_ms;
     evb_log(&bus_of(claims)->log, EVBUS_LOG_WARNING,
             "%s: %s ran out while its handler ran: another process may have handled the event as "
             "well (lease.ttl; a handler on the loop keeps the lease from being renewed: "

@@ -72,16 +72,14 @@ static void write_limit(char out[24], const struct evb_partition *part, enum evb
 static void report_drops(struct evbus *bus, int64_t more, bool now)
 {
     struct stores *all = stores_of(bus);
-    int64_t now_ms = evb_clock_mono_ms();
     all->dropped += more;
-    if (!all->dropped || (!now && all->logged_ms && now_ms - all->logged_ms < LOG_EVERY_MS))
+    if (!all->dropped || !evb_log_due(&all->logged_ms, now ? 0 : LOG_EVERY_MS))
         return;
     evb_log(&bus->log, EVBUS_LOG_WARNING,
             "the dead-letter store is full, so its %" PRId64 " oldest letters were dropped: retry "
             "or drop dead letters, or raise group.dead.max.bytes",
             all->dropped);
     all->dropped = 0;
-    all->logged_ms = now_ms;
 }
 
 /* {letters dropped for space, an item of that kind} */

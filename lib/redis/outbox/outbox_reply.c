@@ -82,13 +82,11 @@ static void note_refusal(struct evb_outbox *outbox, const struct evb_item *item,
 
 static void complain(struct evb_outbox *outbox)
 {
-    int64_t now_ms = evb_clock_mono_ms();
     outbox->complaints++;
-    if (!outbox->log || (outbox->complained_ms && now_ms - outbox->complained_ms < 1000))
+    if (!outbox->log || !evb_log_due(&outbox->complained_ms, 1000))
         return; /* a line a second: a right that is missing must not fill a disk */
     evb_log(outbox->log, EVBUS_LOG_WARNING, "redis: %lld x %s", (long long)outbox->complaints,
             outbox->refusal);
-    outbox->complained_ms = now_ms;
     outbox->complaints = 0;
 }
 
