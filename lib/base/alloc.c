@@ -34,6 +34,17 @@ void *evb_resize(void *old, size_t size)
     return hook.resize(old, size ? size : 1);
 }
 
+void *evb_grow(void *array, size_t count, size_t *room, size_t item_size)
+{
+    if (count < *room)
+        return array;
+    size_t more = *room ? 2 * *room : 4;
+    void *grown = *room > SIZE_MAX / 2 / item_size ? NULL : evb_resize(array, more * item_size);
+    if (grown)
+        *room = more;
+    return grown;
+}
+
 void evb_free(void *memory)
 {
     if (memory)

@@ -7,6 +7,9 @@
 void *evb_alloc(size_t size);
 void *evb_calloc(size_t count, size_t size); /* zeroed; NULL on overflow too */
 void *evb_resize(void *old, size_t size);
+/* Returns `array` with room for one more item after its `count` items. A full array is doubled,
+ * and `*room` updated. NULL: no memory; the array is unchanged and still the caller's. */
+void *evb_grow(void *array, size_t count, size_t *room, size_t item_size);
 void evb_free(void *memory);
 char *evb_strndup(const char *text, size_t length);
 char *evb_strdup(const char *text);

@@ -598,7 +598,6 @@ void evb_queue_abandon(evbus_queue *queue, bool only_ready)
 
 int evb_queue_add_sub(evbus_queue *queue, evbus_sub *sub)
 {
-    int rc = 0;
     pthread_mutex_lock(&queue->lock);
     int kept = 0; /* those that ended meanwhile make room */
     for (int i = 0; i < queue->sub_count; i++)
@@ -607,22 +606,14 @@ int evb_queue_add_sub(evbus_queue *queue, evbus_sub *sub)
         else
             evb_sub_unref(queue->subs[i]);
     queue->sub_count = kept;
-    if (kept == queue->sub_room) {
-        int room = kept ? kept * 2 : 4;
-        evbus_sub **subs = evb_resize(queue->subs, (size_t)room * sizeof(evbus_sub *));
-        if (subs) {
-            queue->subs = subs;
-            queue->sub_room = room;
-        } else {
-            rc = EVBUS_ENOMEM;
-        }
-    }
-    if (rc == 0) {
+    evbus_sub **subs = evb_grow(queue->subs, (size_t)kept, &queue->sub_room, sizeof(evbus_sub *));
+    if (subs) {
+        queue->subs = subs;
         evb_sub_ref(sub);
         queue->subs[queue->sub_count++] = sub;
     }
     pthread_mutex_unlock(&queue->lock);
-    return rc == 0 ? 0 : evb_fail_memory();
+    return subs ? 0 : evb_fail_memory();
 }
 
 evbus_sub **evb_queue_take_subs(evbus_queue *queue, int *count)
@@ -631,7 +622,8 @@ evbus_sub **evb_queue_take_subs(evbus_queue *queue, int *count)
     evbus_sub **subs = queue->subs;
     *count = queue->sub_count;
     queue->subs = NULL;
-    queue->sub_count = queue->sub_room = 0;
+    queue->sub_count = 0;
+    queue->sub_room = 0;
     pthread_mutex_unlock(&queue->lock);
     return subs;
 }

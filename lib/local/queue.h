@@ -52,7 +52,8 @@ struct evbus_queue {
     bool pulled;                     /* an event was, since evb_queue_is_busy() */
     int64_t active_ms; /* monotonic: when that last found no consumer overdue; 0: never asked */
     evbus_sub **subs;  /* owned array of refs: what evbus_queue_free() ends */
-    int sub_count, sub_room;
+    int sub_count;
+    size_t sub_room;
 
     struct evb_slow *slow;       /* owned, under lock; NULL: it has never dropped */
     bool starved;                /* a subscription waits for room */

@@ -159,14 +159,11 @@ static int index_add(struct evb_registry *registry, struct evb_entry *entry)
         return evb_shapes_add(&registry->shapes, entry->pattern, entry->slot.length);
     if (entry->kind == EVB_PATTERN_EXACT)
         return 0;
-    if (registry->glob_count == registry->glob_room) {
-        size_t room = registry->glob_room ? registry->glob_room * 2 : 4;
-        struct evb_entry **glob = evb_resize(registry->glob, room * sizeof(struct evb_entry *));
-        if (!glob)
-            return evb_fail_memory();
-        registry->glob = glob;
-        registry->glob_room = room;
-    }
+    struct evb_entry **glob = evb_grow(registry->glob, registry->glob_count, &registry->glob_room,
+                                       sizeof(struct evb_entry *));
+    if (!glob)
+        return evb_fail_memory();
+    registry->glob = glob;
     registry->glob[registry->glob_count++] = entry;
     return 0;
 }
@@ -230,16 +227,13 @@ static bool needs_look(struct evb_entry *entry, int remote_before)
 
 static bool make_room(struct evb_registry *registry)
 {
-    if (registry->sub_count < registry->last_room)
-        return true;
-    size_t room = registry->last_room ? registry->last_room * 2 : 8;
-    evbus_sub **last = evb_resize(registry->last, room * sizeof(evbus_sub *));
+    evbus_sub **last =
+        evb_grow(registry->last, registry->sub_count, &registry->last_room, sizeof(evbus_sub *));
     if (!last) {
         evb_fail_memory();
         return false;
     }
     registry->last = last;
-    registry->last_room = room;
     return true;
 }
 

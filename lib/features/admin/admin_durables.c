@@ -68,13 +68,10 @@ static void fini(struct evb_admin *base)
 static struct row *add_row(struct durables *all, const char *kind, const char *name,
                            struct evb_partition *part)
 {
-    if (all->count == all->room) {
-        struct row **rows = evb_resize(all->rows, (2 * all->room + 64) * sizeof(struct row *));
-        if (!rows)
-            return NULL;
-        all->rows = rows;
-        all->room = 2 * all->room + 64;
-    }
+    struct row **rows = evb_grow(all->rows, all->count, &all->room, sizeof(struct row *));
+    if (!rows)
+        return NULL;
+    all->rows = rows;
     size_t size = strlen(name) + 1;
     struct row *row = evb_calloc(1, sizeof *row + size);
     if (!row)

@@ -59,15 +59,10 @@ static void fini(struct evb_admin *base)
 
 static bool make_room(struct groups *all)
 {
-    if (all->count < all->room)
-        return true;
-    size_t room = all->room ? 2 * all->room : 64;
-    struct row **rows = evb_resize(all->rows, room * sizeof *rows);
-    if (!rows)
-        return false;
-    all->rows = rows;
-    all->room = room;
-    return true;
+    struct row **rows = evb_grow(all->rows, all->count, &all->room, sizeof *rows);
+    if (rows)
+        all->rows = rows;
+    return rows != NULL;
 }
 
 /* The row of a group, made if there is none. NULL: no memory. */

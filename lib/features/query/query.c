@@ -231,25 +231,17 @@ static void cut(struct evb_found *found, size_t limit)
         found->oldest_us = found->items[found->count - 1].event->time_us;
 }
 
-static int grow(struct evb_found *found)
-{
-    size_t room = found->room ? found->room * 2 : 64;
-    struct evb_found_item *items = evb_resize(found->items, room * sizeof *items);
-    if (!items)
-        return evb_fail_memory();
-    found->items = items;
-    found->room = room;
-    return 0;
-}
-
 /* Twice the memory while it collects, so that the oldest are looked for now and then only. */
 int evb_found_add(struct evb_found *found, evbus_event *event, int64_t limit)
 {
     size_t most = (size_t)limit;
-    if (found->count == found->room && grow(found) != 0) {
+    struct evb_found_item *items =
+        evb_grow(found->items, found->count, &found->room, sizeof *items);
+    if (!items) {
         evbus_event_unref(event);
-        return EVBUS_ENOMEM;
+        return evb_fail_memory();
     }
+    found->items = items;
     found->items[found->count++] = (struct evb_found_item){event, found->number++};
     found->bytes += event->size;
     bool heavy = found->bytes > 2 * (int64_t)EVB_FOUND_BYTES;

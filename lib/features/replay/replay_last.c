@@ -181,14 +181,10 @@ static bool add(struct evb_last *last, struct evb_position at)
 {
     if (last->count == FOUND_MOST)
         put_in_order(last);
-    if (last->count == last->room) {
-        size_t room = last->room ? last->room * 2 : 64;
-        struct evb_position *found = evb_resize(last->found, room * sizeof *found);
-        if (!found)
-            return false;
-        last->found = found;
-        last->room = room;
-    }
+    struct evb_position *found = evb_grow(last->found, last->count, &last->room, sizeof *found);
+    if (!found)
+        return false;
+    last->found = found;
     last->found[last->count++] = at;
     return true;
 }

@@ -159,15 +159,12 @@ void evb_reader_hold(struct evb_reader *reader, evbus_event *event)
 {
     if (!reader->asked || reader->overflow)
         return; /* the next page has it */
-    if (reader->held_count == reader->held_room) {
-        size_t room = reader->held_room ? reader->held_room * 2 : 64;
-        evbus_event **held = evb_resize(reader->held, room * sizeof(evbus_event *));
-        reader->overflow = !held;
-        if (!held)
-            return;
-        reader->held = held;
-        reader->held_room = room;
-    }
+    evbus_event **held =
+        evb_grow(reader->held, reader->held_count, &reader->held_room, sizeof(evbus_event *));
+    reader->overflow = !held;
+    if (!held)
+        return;
+    reader->held = held;
     reader->held_bytes += event->size;
     reader->overflow = reader->held_bytes > HELD_BYTES || reader->held_count == HELD_EVENTS;
     if (!reader->overflow)

@@ -118,6 +118,22 @@ START_TEST(secrets_are_overwritten)
 }
 END_TEST
 
+START_TEST(grow_doubles_only_a_full_array)
+{
+    size_t room = 0, too_much = SIZE_MAX / 4;
+    int *items = NULL;
+    for (int i = 0; i < 9; i++) {
+        items = evb_grow(items, (size_t)i, &room, sizeof *items);
+        ck_assert_uint_eq(room, i < 4 ? 4 : i < 8 ? 8 : 16);
+        items[i] = i;
+    }
+    ck_assert_ptr_null(evb_grow(items, too_much, &too_much, sizeof *items));
+    ck_assert_uint_eq(too_much, SIZE_MAX / 4);
+    ck_assert_int_eq(items[7], 7);
+    evb_free(items);
+}
+END_TEST
+
 START_TEST(all_three_or_none)
 {
     for (int given = 1; given < 7; given++) {
@@ -146,6 +162,7 @@ int main(void)
     tcase_add_test(tests, calloc_zeroes);
     tcase_add_test(tests, copies_of_text);
     tcase_add_test(tests, secrets_are_overwritten);
+    tcase_add_test(tests, grow_doubles_only_a_full_array);
     tcase_add_test(tests, all_three_or_none);
     return unit_run(suite);
 }
