@@ -15,16 +15,17 @@ SRC := $(addprefix lib/base/, ascii.c err.c alloc.c pool.c clock.c fork.c ending
 		outbox_write.c outbox_rewind.c outbox_reply.c) \
 	$(addprefix lib/redis/history/, stream.c cursor.c reader.c recovery.c) \
 	lib/redis/group_index.c \
-	$(addprefix lib/redis/shard/, heart.c shard_cluster.c shard_server.c shard.c shard_pump.c) \
+	$(addprefix lib/redis/shard/, heart.c shard_cluster.c shard_server.c shard.c shard_pump.c access.c) \
+	$(addprefix lib/redis/side/, blocking.c master_link.c) \
 	$(addprefix lib/bus/, partition.c bus.c waiter.c sub_options.c feature.c interest.c deliver.c publish.c receive.c recover.c tell.c \
 		started.c subscribe.c report.c metrics_text.c connect.c flush.c close.c restore_outbox.c open.c default.c) \
 	$(addprefix lib/features/, features.c poll.c) \
-	$(addprefix lib/features/claim/, key_lease.c master_link.c key_router.c claim_state.c claim_event.c claim_key.c claim.c) \
+	$(addprefix lib/features/claim/, key_lease.c key_router.c claim_state.c claim_event.c claim_key.c claim.c) \
 	$(addprefix lib/features/batch/, batch_join.c batch.c) \
 	$(addprefix lib/features/replay/, progress.c name_lease.c durable.c lease.c leader.c replay_last.c bookmark.c start.c replay.c) \
 	$(addprefix lib/features/request/, request.c reply.c) \
 	$(addprefix lib/features/query/, query.c history.c) \
-	$(addprefix lib/features/group/, group_stream.c blocking.c group_dead_store.c \
+	$(addprefix lib/features/group/, group_stream.c group_dead_store.c \
 		group_dead_letter.c group_hand.c group_state.c \
 		group_feed.c \
 		group_retry.c group_settle.c group_timeout.c group_deliver.c group_pending.c \

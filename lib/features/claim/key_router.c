@@ -9,7 +9,7 @@
 #include "base/alloc.h"
 #include "base/clock.h"
 #include "base/map.h"
-#include "features/claim/master_link.h"
+#include "redis/side/master_link.h"
 #include "redis/topology/cluster_slots.h"
 #include <stdio.h>
 #include <string.h>

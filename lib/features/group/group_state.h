@@ -7,7 +7,7 @@
 #include "base/timer.h"
 #include "bus/subscribe.h"
 #include "features/features.h"
-#include "features/group/blocking.h"
+#include "redis/side/blocking.h"
 #include "features/group/group_hand.h"
 #include "features/group/group_stream.h"
 

@@ -214,7 +214,7 @@ static int judge_receivers(const struct evb_request *request, const evbus_event 
                  receivers <= (int64_t)subs->patterns.count + 1 + (all != NULL);
     if (redis->outbox.doubtful)
         return 0;
-    if (evb_shard_counts_all(redis) &&
+    if (evb_redis_counts_all(redis) &&
         (receivers == 0 ||
          (known && receivers <= evb_subs_matching(subs, channel, length) +
                                     (all ? evb_subs_matching(subs, all, strlen(all)) : 0))))

@@ -229,7 +229,7 @@ static bool ask_channels(struct listing *call)
  * one node. */
 static void advance(struct listing *call)
 {
-    if (call->receivers < 0 || !evb_shard_counts_all(&call->admin.part->redis))
+    if (call->receivers < 0 || !evb_redis_counts_all(&call->admin.part->redis))
         return;
     bool all_listed_answered = call->lists > 0 && call->silent == 0;
     if (!all_listed_answered && call->answers < call->receivers)
@@ -366,7 +366,7 @@ static bool ask(struct evb_admin *admin)
         return true;
     }
     evb_timer_set(&call->timer, call->wait_ms - call->wait_ms / 8);
-    if (!evb_shard_counts_all(redis))
+    if (!evb_redis_counts_all(redis))
         snprintf(call->note, sizeof call->note,
                  "the list may be incomplete: in a Cluster without sharding, silent and older "
                  "buses that are connected to other nodes cannot be listed");

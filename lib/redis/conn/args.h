@@ -1,6 +1,6 @@
 /*
  * args.h - the keys and arguments of one script call. Each is copied and counted when it is added,
- * in any order. Start with a zeroed struct; a lack of memory shows when the call is sent. One owner.
+ * in any order. Start with a zeroed struct; a lack of memory shows when it is sent. One owner.
  */
 #ifndef EVB_REDIS_ARGS_H
 #define EVB_REDIS_ARGS_H

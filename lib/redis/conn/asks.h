@@ -36,8 +36,8 @@ void evb_asks_lost(struct evb_asks *asks); /* the connection is gone: each is to
 bool evb_asks_expect(struct evb_asks *asks, evb_ask_fn fn, void *user);
 /* The same with the command; the words end with NULL. */
 bool evb_asks_send(struct evb_asks *asks, const char *const *words, evb_ask_fn fn, void *user);
-/* The same with a script, and frees `args`. Where scripts are barred, the reply is an error with the
- * reason. */
+/* The same with a script, and frees `args`. Where scripts are barred, the reply is an error with
+ * the reason. */
 bool evb_asks_run(struct evb_asks *asks, enum evb_script script, struct evb_args *args,
                   evb_ask_fn fn, void *user);
 /* The same with a script; `words` from the number of keys on. Where scripts are barred the reply is

@@ -42,14 +42,14 @@ enum { MOVE_MS = 700 }; /* buses that follow a failover connect within this time
 
 static void dial(struct evb_redis *redis);
 
-enum evb_redis_state evb_pair_state(const struct evb_redis *redis)
+enum evb_redis_state evb_redis_state(const struct evb_redis *redis)
 {
     return (enum evb_redis_state)atomic_load_explicit(&redis->state, memory_order_relaxed);
 }
 
-void evb_pair_enter(struct evb_redis *redis, enum evb_redis_state to, const char *why)
+void evb_redis_enter(struct evb_redis *redis, enum evb_redis_state to, const char *why)
 {
-    enum evb_redis_state from = evb_pair_state(redis);
+    enum evb_redis_state from = evb_redis_state(redis);
     if (!evb_redis_state_may(from, to)) {
         evb_log(redis->log, EVBUS_LOG_ERROR, "redis: no way from %s to %s",
                 evb_redis_state_name(from), evb_redis_state_name(to));
@@ -94,7 +94,7 @@ static void wait_to_retry(struct evb_redis *redis, int64_t wait_ms)
 
 static void back_off(struct evb_redis *redis, int error, const char *why)
 {
-    evb_pair_enter(redis, EVB_REDIS_BACKOFF, why);
+    evb_redis_enter(redis, EVB_REDIS_BACKOFF, why);
     atomic_store(&redis->attempts, redis->backoff.attempts + 1);
     if (!redis->moves && redis->set.max_retries >= 0 &&
         redis->backoff.attempts >= redis->set.max_retries) {
@@ -102,7 +102,7 @@ static void back_off(struct evb_redis *redis, int error, const char *why)
                 "redis: gave up after %d failures (%s): local only until evbus_reconnect()",
                 redis->backoff.attempts + 1, why);
         atomic_store(&redis->retry_at_ms, 0);
-        evb_pair_enter(redis, EVB_REDIS_OFF, why);
+        evb_redis_enter(redis, EVB_REDIS_OFF, why);
         return;
     }
     int64_t wait_ms = evb_backoff_next_ms(&redis->backoff);
@@ -121,7 +121,7 @@ static void explain(const struct evb_redis *redis, const char *why, char *out, s
 {
     const char *host = evb_target_now(&redis->target)->host;
     bool adds =
-        is_connecting(evb_pair_state(redis)) && redis->target.count > 1 && !strstr(why, host);
+        is_connecting(evb_redis_state(redis)) && redis->target.count > 1 && !strstr(why, host);
     snprintf(out, room, "%s%s%s", adds ? host : "", adds ? ": " : "", why);
 }
 
@@ -144,9 +144,9 @@ static void log_loss(struct evb_redis *redis, enum evb_redis_state was, bool las
         snprintf(told, EVB_FAULT_TEXT, "%s", text);
 }
 
-void evb_pair_lose(struct evb_redis *redis, int error, const char *why)
+void evb_redis_lose(struct evb_redis *redis, int error, const char *why)
 {
-    enum evb_redis_state was = evb_pair_state(redis);
+    enum evb_redis_state was = evb_redis_state(redis);
     char text[EVB_FAULT_TEXT];
     explain(redis, why, text, sizeof text); /* `why` may stand in a reply that is freed below */
     if (was == EVB_REDIS_OFF || was == EVB_REDIS_BACKOFF || was == EVB_REDIS_CLOSING)
@@ -219,18 +219,18 @@ static int connect_pair(struct evb_redis *redis, const struct evb_address *addre
 static void dial(struct evb_redis *redis)
 {
     const struct evb_address *address = evb_target_now(&redis->target);
-    evb_pair_enter(redis, EVB_REDIS_DIALING, address->path ? address->path : address->host);
+    evb_redis_enter(redis, EVB_REDIS_DIALING, address->path ? address->path : address->host);
     evb_timer_set(&redis->timer, redis->set.connect_timeout_ms);
     int rc = redis->set.trunks ? ride(redis, address) : connect_pair(redis, address);
     if (rc != 0)
-        evb_pair_lose(redis, rc, evbus_last_error());
+        evb_redis_lose(redis, rc, evbus_last_error());
 }
 
-void evb_pair_found(const char *why, void *user)
+void evb_redis_found(const char *why, void *user)
 {
     struct evb_redis *redis = user;
     if (why)
-        evb_pair_lose(redis, redis->target.error, why);
+        evb_redis_lose(redis, redis->target.error, why);
     else
         dial(redis);
 }
@@ -241,12 +241,12 @@ void evb_pair_found(const char *why, void *user)
 static void on_moved(const char *why, void *user)
 {
     struct evb_redis *redis = user;
-    if (evb_pair_state(redis) == EVB_REDIS_READY)
+    if (evb_redis_state(redis) == EVB_REDIS_READY)
         evb_link_read(&redis->publisher);
     redis->moves = true;
-    evb_pair_lose(redis, EVBUS_EAWAY, why);
+    evb_redis_lose(redis, EVBUS_EAWAY, why);
     redis->moves = false;
-    if (evb_pair_state(redis) != EVB_REDIS_BACKOFF)
+    if (evb_redis_state(redis) != EVB_REDIS_BACKOFF)
         return;
     evb_backoff_reset(&redis->backoff);
     wait_to_retry(redis, (int64_t)evb_rand_below(MOVE_MS));
@@ -254,32 +254,32 @@ static void on_moved(const char *why, void *user)
 
 void evb_redis_start(struct evb_redis *redis)
 {
-    enum evb_redis_state state = evb_pair_state(redis);
+    enum evb_redis_state state = evb_redis_state(redis);
     if (state != EVB_REDIS_OFF && state != EVB_REDIS_BACKOFF)
         return;
     evb_timer_stop(&redis->timer);
     atomic_store(&redis->retry_at_ms, 0);
     if (!evb_target_is_known(&redis->target)) {
-        evb_pair_enter(redis, EVB_REDIS_RESOLVING,
-                       redis->target.sentinel ? redis->set.sentinel.master : redis->set.host);
+        evb_redis_enter(redis, EVB_REDIS_RESOLVING,
+                        redis->target.sentinel ? redis->set.sentinel.master : redis->set.host);
         evb_timer_set(&redis->timer, redis->set.connect_timeout_ms);
     }
     int rc = evb_target_find(&redis->target);
     if (rc == 1)
         dial(redis);
     else if (rc != 0)
-        evb_pair_lose(redis, rc, evbus_last_error());
+        evb_redis_lose(redis, rc, evbus_last_error());
 }
 
 void evb_redis_stop(struct evb_redis *redis)
 {
-    if (evb_pair_state(redis) == EVB_REDIS_CLOSING)
+    if (evb_redis_state(redis) == EVB_REDIS_CLOSING)
         return;
-    evb_pair_enter(redis, EVB_REDIS_CLOSING, "the bus closes");
+    evb_redis_enter(redis, EVB_REDIS_CLOSING, "the bus closes");
     hang_up(redis);
     evb_timer_stop(&redis->expiry);
     atomic_store(&redis->retry_at_ms, 0);
-    evb_pair_enter(redis, EVB_REDIS_OFF, "the bus closes");
+    evb_redis_enter(redis, EVB_REDIS_OFF, "the bus closes");
 }
 
 /* ---- readiness ---- */
@@ -288,9 +288,9 @@ void evb_redis_stop(struct evb_redis *redis)
 static void maybe_ready(struct evb_redis *redis)
 {
     struct evb_fence *fence = &redis->heart.fence;
-    if (evb_pair_state(redis) != EVB_REDIS_HANDSHAKE || redis->publisher_hello.left ||
+    if (evb_redis_state(redis) != EVB_REDIS_HANDSHAKE || redis->publisher_hello.left ||
         redis->subscriber_hello.left || !redis->subs.link || redis->subs.pending ||
-        !evb_shard_knows_cluster(redis))
+        !evb_redis_knows_cluster(redis))
         return;
     if (!evb_server_is(&redis->server, 6, 2))
         redis->stream.no_script = true;
@@ -300,7 +300,7 @@ static void maybe_ready(struct evb_redis *redis)
         redis->grouped.known = true; /* it has none */
     if (!evb_grouped_is_known(&redis->grouped) && !redis->grouped.reading)
         evb_grouped_read(&redis->grouped); /* they tell on a channel from now on: none is missed */
-    if (evb_pair_state(redis) != EVB_REDIS_HANDSHAKE)
+    if (evb_redis_state(redis) != EVB_REDIS_HANDSHAKE)
         return;
     bool asked = atomic_load(&redis->stream.state) == EVB_STREAM_ASKED;
     bool proven = fence->no_inbox || fence->refused || fence->arrived;
@@ -311,9 +311,9 @@ static void maybe_ready(struct evb_redis *redis)
         }
         return;
     }
-    if (!evb_grouped_is_known(&redis->grouped) || !evb_shard_restore(redis))
+    if (!evb_grouped_is_known(&redis->grouped) || !evb_redis_restore(redis))
         return;
-    evb_shard_show_server(redis, redis->served, sizeof redis->served);
+    evb_redis_show_server(redis, redis->served, sizeof redis->served);
     evb_backoff_works(&redis->backoff);
     atomic_store(&redis->attempts, 0);
     evb_fault_set(&redis->fault, 0, "");
@@ -325,13 +325,13 @@ static void maybe_ready(struct evb_redis *redis)
     evb_login_forget(&redis->login); /* a connection for groups, opened now, asks for its own */
     if (redis->set.trunks)
         redis->set.trunks->told[0] = '\0';
-    evb_pair_enter(redis, EVB_REDIS_READY, "connected");
+    evb_redis_enter(redis, EVB_REDIS_READY, "connected");
 }
 
 static void proceed(struct evb_redis *redis, int error, const char *why)
 {
     if (error)
-        evb_pair_lose(redis, error, why);
+        evb_redis_lose(redis, error, why);
     else
         maybe_ready(redis);
 }
@@ -346,7 +346,7 @@ static void maybe_proven(struct evb_redis *redis)
     if (!fence->arrived || !fence->answered)
         return;
     evb_timer_stop(&redis->deadline);
-    if (fence->with_history && evb_pair_state(redis) == EVB_REDIS_READY)
+    if (fence->with_history && evb_redis_state(redis) == EVB_REDIS_READY)
         evb_recovery_proven(&redis->recovery);
 }
 
@@ -374,7 +374,7 @@ static bool rests(struct evb_redis *redis)
 /* Any publisher can cause this, so such heartbeats keep a distance. */
 void evb_redis_check_time(struct evb_redis *redis)
 {
-    if (evb_pair_state(redis) != EVB_REDIS_READY)
+    if (evb_redis_state(redis) != EVB_REDIS_READY)
         return; /* the handshake reads it */
     int64_t wait_ms = redis->heart.beat_us / 1000 + CHECK_TIME_MS - evb_clock_mono_ms();
     redis->heart.wants_time = true;
@@ -389,13 +389,13 @@ static void beat(struct evb_redis *redis)
     if (redis->deadline.at_ms)
         return; /* the last one is not judged yet: another would put its judgement off */
     evb_outbox_trim(&redis->outbox);
-    evb_shard_probe(redis);
+    evb_redis_probe(redis);
     evb_outbox_save_window(&redis->outbox);
     if (rests(redis))
         return;
     evb_heart_beat(&redis->heart, &redis->asks, &redis->subs, &redis->login);
     if (!redis->heart.fence.with_history || redis->heart.fence.no_inbox)
-        evb_shard_check_slot(redis); /* otherwise the barrier has keys */
+        evb_redis_check_slot(redis); /* otherwise the barrier has keys */
     evb_grouped_beat(&redis->grouped);
     await_answers(redis);
 }
@@ -414,7 +414,7 @@ static void lose_server(struct evb_redis *redis, int error, const char *why)
     if (redis->set.trunks)
         evb_trunk_fail(&redis->publisher, error, why);
     else
-        evb_pair_lose(redis, error, why);
+        evb_redis_lose(redis, error, why);
 }
 
 /* Reads first: a loop that was held up must not call a living peer dead. */
@@ -423,9 +423,9 @@ static void judge(void *user)
     struct evb_redis *redis = user;
     char why[96];
     evb_link_read(&redis->publisher);
-    if (evb_pair_state(redis) == EVB_REDIS_READY)
+    if (evb_redis_state(redis) == EVB_REDIS_READY)
         evb_link_read(&redis->subscriber);
-    if (evb_pair_state(redis) != EVB_REDIS_READY)
+    if (evb_redis_state(redis) != EVB_REDIS_READY)
         return;
     enum evb_verdict verdict =
         evb_heart_judge(&redis->heart, &redis->publisher, &redis->subs, why, sizeof why);
@@ -466,7 +466,7 @@ static void on_role(const struct evb_reply *reply, void *user)
     evb_heart_round_trip(&redis->heart);
     evb_histogram_add(&redis->metrics->takes[EVB_TAKES_ROUND_TRIP], redis->heart.rtt_us);
     /* Before READY, the server may lack the window. One that refuses writes may be cut off. */
-    if (evb_pair_state(redis) == EVB_REDIS_READY && !redis->refused_ms)
+    if (evb_redis_state(redis) == EVB_REDIS_READY && !redis->refused_ms)
         evb_window_hear(&redis->outbox.window);
     int rc = evb_role_read(&redis->login, reply, &redis->server, &redis->lacks, why, sizeof why);
     if (rc != 0 && redis->set.trunks)
@@ -491,7 +491,7 @@ static void on_fence_reply(const struct evb_reply *reply, void *user)
                                                 evb_stream_is_blocked(&redis->stream));
     if (facts)
         evb_recovery_facts(&redis->recovery);
-    if (rc == 0 && fence->put_off && evb_pair_state(redis) == EVB_REDIS_HANDSHAKE) {
+    if (rc == 0 && fence->put_off && evb_redis_state(redis) == EVB_REDIS_HANDSHAKE) {
         rc = EVBUS_EAWAY; /* no heartbeat brings another one yet: a server that still loads, say */
         snprintf(why, sizeof why, "%s",
                  reply->kind == EVB_REPLY_ERROR ? reply->text : "its channel is refused for now");
@@ -500,7 +500,7 @@ static void on_fence_reply(const struct evb_reply *reply, void *user)
         evb_fault_add(&redis->missing, "PUBLISH");
     if (redis->heart.fence.refused)
         evb_heart_tell(&redis->heart, &redis->lacks, "publish", redis->heart.fence.right);
-    if (redis->heart.fence.anew && evb_pair_state(redis) == EVB_REDIS_READY)
+    if (redis->heart.fence.anew && evb_redis_state(redis) == EVB_REDIS_READY)
         evb_heart_fence(&redis->heart, &redis->asks);
     maybe_proven(redis);
     go_on(redis, rc, why);
@@ -528,7 +528,7 @@ static bool on_call(struct evb_redis *redis, const struct evb_reply *reply)
         evb_stream_appended(&redis->stream);
         for (size_t i = 0; reply->kind == EVB_REPLY_ARRAY && i < reply->count; i++)
             if (reply->item[i]->kind == EVB_REPLY_STRING)
-                evb_shard_note_barred(redis, reply->item[i]->text);
+                evb_redis_note_barred(redis, reply->item[i]->text);
         if (keep) {
             evb_stream_note_unstored(&redis->stream, redis->stream.facts.asked_ms);
             evb_stream_lacks(&redis->stream, keep);
@@ -549,11 +549,11 @@ static void publisher_reply(struct evb_link *link, const struct evb_reply *reply
 {
     struct evb_redis *redis = user;
     struct evb_outbox *outbox = &redis->outbox;
-    if (reply->kind == EVB_REPLY_ERROR && evb_shard_redirect(redis, link, reply->text))
+    if (reply->kind == EVB_REPLY_ERROR && evb_redis_redirect(redis, link, reply->text))
         return;
     if (reply->kind == EVB_REPLY_ERROR) {
-        evb_shard_note_error(redis, (char *)reply->text);
-        redis->stream.hold_ms = evb_shard_hold_ms(redis);
+        evb_redis_note_error(redis, (char *)reply->text);
+        redis->stream.hold_ms = evb_redis_hold_ms(redis);
     } else if (redis->refused_ms &&
                evb_clock_mono_ms() - redis->refused_ms > 2 * EVB_RETRY_SLOW_MS) {
         redis->refused_ms = 0; /* a retry would have been refused by now */
@@ -567,8 +567,8 @@ static void publisher_reply(struct evb_link *link, const struct evb_reply *reply
     }
     bool known = evb_answer_is_call(outbox) ? on_call(redis, reply) : on_publish(redis, reply);
     if (!known)
-        evb_pair_lose(redis, EVBUS_EPARSE,
-                      "publisher connection: protocol error: not the answer to what was asked");
+        evb_redis_lose(redis, EVBUS_EPARSE,
+                       "publisher connection: protocol error: not the answer to what was asked");
     else if (outbox->refused && evb_outbox_settled(outbox) && !redis->pause.at_ms)
         evb_timer_set(&redis->pause, redis->pause_ms);
 }
@@ -582,7 +582,7 @@ static void on_groups_known(void *user)
 
 static void on_groups_failed(int error, const char *why, void *user)
 {
-    evb_pair_lose(user, error, why);
+    evb_redis_lose(user, error, why);
 }
 
 static void on_group_gone(const struct evb_lost_group *group, void *user)
@@ -613,9 +613,9 @@ static void on_inbox(struct evb_redis *redis, const struct evb_reply *payload)
 /* What Redis has answered counts: it is not in doubt. */
 static void lose_subscriber(struct evb_redis *redis, int error, const char *why)
 {
-    if (evb_pair_state(redis) == EVB_REDIS_READY)
+    if (evb_redis_state(redis) == EVB_REDIS_READY)
         evb_link_read(&redis->publisher);
-    evb_pair_lose(redis, error, why);
+    evb_redis_lose(redis, error, why);
 }
 
 /* `pattern` NULL: by its exact channel. */
@@ -623,7 +623,7 @@ static void on_event(struct evb_redis *redis, const struct evb_reply *channel,
                      const struct evb_reply *payload, const struct evb_reply *pattern)
 {
     struct evb_reply envelope = *payload;
-    if (evb_shard_accepts(redis, &envelope))
+    if (evb_redis_accepts(redis, &envelope))
         redis->hooks->message(channel, &envelope, pattern, redis->user);
     else
         lose_subscriber(redis, EVBUS_EAWAY, "subscriber connection: another master stores events");
@@ -705,8 +705,8 @@ static void subscriber_reply(struct evb_link *link, const struct evb_reply *repl
     struct evb_redis *redis = user;
     char why[EVB_FAULT_TEXT];
     int rc = 0;
-    if (reply->kind == EVB_REPLY_ERROR && !evb_shard_redirect(redis, link, reply->text))
-        evb_shard_note_error(redis, (char *)reply->text);
+    if (reply->kind == EVB_REPLY_ERROR && !evb_redis_redirect(redis, link, reply->text))
+        evb_redis_note_error(redis, (char *)reply->text);
     if (redis->subscriber_hello.left) {
         rc =
             evb_hello_reply(&redis->subscriber_hello, reply, &redis->server, NULL, why, sizeof why);
@@ -724,7 +724,7 @@ static void subscriber_reply(struct evb_link *link, const struct evb_reply *repl
     } else {
         rc = evb_subs_reply(&redis->subs, reply, why, sizeof why);
         if (rc == EVBUS_EAWAY) /* before it is READY no heartbeat asks again */
-            rc = evb_pair_state(redis) == EVB_REDIS_READY ? 0 : EVBUS_EREMOTE;
+            rc = evb_redis_state(redis) == EVB_REDIS_READY ? 0 : EVBUS_EREMOTE;
         if (rc == 0 && evb_subs_are_deaf(&redis->subs))
             do_without_subscriptions(redis);
     }
@@ -742,8 +742,8 @@ static void join_trunks(struct evb_redis *redis)
     redis->server = *evb_trunk_server(&redis->publisher);
     redis->login.no_hello = redis->set.trunks->login.no_hello;
     if (!evb_server_is(&redis->server, 7, 0)) {
-        evb_pair_lose(redis, EVBUS_ENOTSUP,
-                      "sharding needs Redis 7.0 or later: set cluster.sharding=no");
+        evb_redis_lose(redis, EVBUS_ENOTSUP,
+                       "sharding needs Redis 7.0 or later: set cluster.sharding=no");
         return;
     }
     evb_subs_start(&redis->subs, &redis->subscriber);
@@ -754,10 +754,10 @@ static void link_up(struct evb_link *link, void *user)
 {
     struct evb_redis *redis = user;
     (void)link;
-    if (evb_pair_state(redis) != EVB_REDIS_DIALING || redis->publisher.stage != EVB_LINK_UP ||
+    if (evb_redis_state(redis) != EVB_REDIS_DIALING || redis->publisher.stage != EVB_LINK_UP ||
         redis->subscriber.stage != EVB_LINK_UP)
         return;
-    evb_pair_enter(redis, EVB_REDIS_HANDSHAKE, "connected");
+    evb_redis_enter(redis, EVB_REDIS_HANDSHAKE, "connected");
     redis->asked_missing = redis->asked_barred = false;
     redis->cluster = EVB_CLUSTER_NONE;
     redis->master[0] = '\0';
@@ -771,14 +771,14 @@ static void link_up(struct evb_link *link, void *user)
     evb_hello_send(&redis->publisher_hello, &redis->publisher, &redis->login);
     for (int i = redis->publisher_hello.left; i > 0; i--)
         evb_asks_expect(&redis->asks, on_hello, redis);
-    if (evb_pair_state(redis) == EVB_REDIS_HANDSHAKE)
+    if (evb_redis_state(redis) == EVB_REDIS_HANDSHAKE)
         evb_hello_send(&redis->subscriber_hello, &redis->subscriber, &redis->login);
 }
 
 static void publisher_down(struct evb_link *link, int error, const char *why, void *user)
 {
     (void)link;
-    evb_pair_lose(user, error, why);
+    evb_redis_lose(user, error, why);
 }
 
 static void subscriber_down(struct evb_link *link, int error, const char *why, void *user)
@@ -808,7 +808,7 @@ static void on_decided(const struct evb_topic *topic, void *user)
         redis->hooks->decided(topic, redis->user);
         return;
     }
-    if (redis->heart.fence.no_inbox && evb_pair_state(redis) == EVB_REDIS_READY)
+    if (redis->heart.fence.no_inbox && evb_redis_state(redis) == EVB_REDIS_READY)
         redis->heart.fence.put_off = true; /* the last one could not arrive */
     redis->heart.fence.no_inbox = topic->state == EVB_TOPIC_REFUSED;
     if (redis->heart.fence.no_inbox)
@@ -825,7 +825,7 @@ static void on_timer(void *user)
     char why[EVB_FAULT_TEXT];
     snprintf(why, sizeof why, "no connection within %lld ms%s",
              (long long)redis->set.connect_timeout_ms, evb_link_silence(&redis->publisher));
-    switch (evb_pair_state(redis)) {
+    switch (evb_redis_state(redis)) {
     case EVB_REDIS_BACKOFF:
         wait_ms = evb_login_wait_ms(&redis->login, atomic_load(&redis->retry_at_ms));
         if (wait_ms > 0)
@@ -838,10 +838,10 @@ static void on_timer(void *user)
         break;
     case EVB_REDIS_RESOLVING:
         error = evb_target_explain(&redis->target, redis->set.connect_timeout_ms, why, sizeof why);
-        evb_pair_lose(redis, error, why);
+        evb_redis_lose(redis, error, why);
         break;
     default:
-        evb_pair_lose(redis, EVBUS_ETIMEDOUT, why);
+        evb_redis_lose(redis, EVBUS_ETIMEDOUT, why);
     }
 }
 
@@ -889,7 +889,7 @@ int evb_redis_init(struct evb_redis *redis, const struct evb_redis_settings *set
     evb_heart_init(&redis->heart, settings->inbox, &redis->stream, on_role, on_fence_reply, redis);
     evb_subs_init(&redis->subs, settings->stream.sharded, on_decided, &redis->lacks, redis);
     evb_target_init(&redis->target, loop, settings->host, settings->path, settings->port,
-                    evb_pair_found, redis);
+                    evb_redis_found, redis);
     if (settings->sentinel.hosts && settings->sentinel.hosts[0]) {
         int rc = evb_target_follow(&redis->target, &settings->sentinel, log, metrics, on_moved);
         if (rc != 0)

@@ -122,8 +122,8 @@ struct evb_redis {
     struct {
         bool asked, confirms; /* one is under way; it follows one that succeeded */
         int skip, pause; /* heartbeats without a probe: from now on; after the next reconnect */
-    } probe;             /* see evb_shard_probe() */
-    bool asks_mark;      /* see evb_shard_restore() */
+    } probe;             /* see evb_redis_probe() */
+    bool asks_mark;      /* see evb_redis_restore() */
     char served[EVB_HOST_ROOM + 10]; /* the address of the last server that was ready; "": none */
     bool asked_missing;              /* on this connection, which commands scripts do not find */
     bool asked_barred;               /* likewise, which ones they may not call */
@@ -166,34 +166,34 @@ void evb_redis_await(struct evb_redis *redis, struct evb_replica_wait *wait);
 void evb_redis_await_replicas(struct evb_redis *redis);
 
 /* Its state machine. */
-enum evb_redis_state evb_pair_state(const struct evb_redis *redis);
+enum evb_redis_state evb_redis_state(const struct evb_redis *redis);
 /* The only place that changes the state. */
-void evb_pair_enter(struct evb_redis *redis, enum evb_redis_state to, const char *why);
+void evb_redis_enter(struct evb_redis *redis, enum evb_redis_state to, const char *why);
 /* The one way out of connections that failed, whatever their state. */
-void evb_pair_lose(struct evb_redis *redis, int error, const char *why);
+void evb_redis_lose(struct evb_redis *redis, int error, const char *why);
 /* The target's hook: its addresses are known, or `why` not. */
-void evb_pair_found(const char *why, void *redis);
+void evb_redis_found(const char *why, void *redis);
 
 /* shard_cluster.c. False until the checks that a node of a Cluster needs have passed. */
-bool evb_shard_knows_cluster(struct evb_redis *redis);
+bool evb_redis_knows_cluster(struct evb_redis *redis);
 /* Takes any error reply; true: it was MOVED, and has ended the connections. */
-bool evb_shard_redirect(struct evb_redis *redis, const struct evb_link *link, const char *error);
-void evb_shard_bar_scripts(struct evb_redis *redis, const char *masters);
+bool evb_redis_redirect(struct evb_redis *redis, const struct evb_link *link, const char *error);
+void evb_redis_bar_scripts(struct evb_redis *redis, const char *masters);
 /* Without sharding: sends a command that is answered with MOVED if the slot has moved. */
-void evb_shard_check_slot(struct evb_redis *redis);
+void evb_redis_check_slot(struct evb_redis *redis);
 /* Removes the master's id from a message. False: another master has stored this event. */
-bool evb_shard_accepts(const struct evb_redis *redis, struct evb_reply *payload);
+bool evb_redis_accepts(const struct evb_redis *redis, struct evb_reply *payload);
 /* Do the receiver counts of Redis cover all subscribers, not only those of one node? */
-bool evb_shard_counts_all(const struct evb_redis *redis);
+bool evb_redis_counts_all(const struct evb_redis *redis);
 
 /* shard_server.c: what it learns of its server. The first is false until that is known. */
-bool evb_shard_restore(struct evb_redis *redis); /* what it lacks goes again */
-void evb_shard_note_error(struct evb_redis *redis, char *error);
+bool evb_redis_restore(struct evb_redis *redis); /* what it lacks goes again */
+void evb_redis_note_error(struct evb_redis *redis, char *error);
 /* If `text` from a script says that a command is not allowed there, finds and logs its name. */
-void evb_shard_note_barred(struct evb_redis *redis, const char *text);
-void evb_shard_note_refusal(struct evb_redis *redis, const char *error, const char *command);
-int64_t evb_shard_hold_ms(const struct evb_redis *redis); /* see evb_stream.hold_ms */
-void evb_shard_probe(struct evb_redis *redis); /* with each heartbeat: has a refusal ended? */
-void evb_shard_show_server(const struct evb_redis *redis, char *out, size_t room);
+void evb_redis_note_barred(struct evb_redis *redis, const char *text);
+void evb_redis_note_refusal(struct evb_redis *redis, const char *error, const char *command);
+int64_t evb_redis_hold_ms(const struct evb_redis *redis); /* see evb_stream.hold_ms */
+void evb_redis_probe(struct evb_redis *redis); /* with each heartbeat: has a refusal ended? */
+void evb_redis_show_server(const struct evb_redis *redis, char *out, size_t room);
 
 #endif

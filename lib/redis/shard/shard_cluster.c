@@ -18,7 +18,7 @@ static bool is_unsharded(const struct evb_redis *redis)
     return redis->set.cluster && !redis->set.stream.sharded;
 }
 
-bool evb_shard_counts_all(const struct evb_redis *redis)
+bool evb_redis_counts_all(const struct evb_redis *redis)
 {
     return !is_unsharded(redis) && !atomic_load(&redis->several);
 }
@@ -26,7 +26,7 @@ bool evb_shard_counts_all(const struct evb_redis *redis)
 /* ---- without cluster.nodes ---- */
 
 /* Published events reach the subscribers of all nodes. Keys do not: each master has its own. */
-void evb_shard_bar_scripts(struct evb_redis *redis, const char *masters)
+void evb_redis_bar_scripts(struct evb_redis *redis, const char *masters)
 {
     if (redis->asks.barred[0])
         return;
@@ -56,7 +56,7 @@ static void on_info(const struct evb_reply *reply, void *user)
     if (evb_reply_is_error(reply, EVB_ERROR_DENIED))
         evb_lacks_tell(&redis->lacks, EVB_LACK_CLUSTER, EVB_REMEDY(reply->text, "cluster|info"));
     if (masters > 1)
-        evb_shard_bar_scripts(redis, EVB_NUMBER(masters));
+        evb_redis_bar_scripts(redis, EVB_NUMBER(masters));
     redis->proceed(redis, 0, NULL);
 }
 
@@ -159,7 +159,7 @@ static void on_slots(const struct evb_reply *reply, void *user)
     evb_scripts_name_master(&redis->stream.scripts, redis->master);
 }
 
-bool evb_shard_knows_cluster(struct evb_redis *redis)
+bool evb_redis_knows_cluster(struct evb_redis *redis)
 {
     static const char *const info[] = {"CLUSTER", "INFO", NULL};
     static const char *const slots[] = {"CLUSTER", "SLOTS", NULL};
@@ -181,19 +181,19 @@ bool evb_shard_knows_cluster(struct evb_redis *redis)
 /* ---- the slot moves ---- */
 
 /* The address in the reply is not used: the next attempt looks the slot up (topology/cluster.c). */
-bool evb_shard_redirect(struct evb_redis *redis, const struct evb_link *link, const char *error)
+bool evb_redis_redirect(struct evb_redis *redis, const struct evb_link *link, const char *error)
 {
     if (!evb_error_is(error, EVB_ERROR_MOVED))
         return false;
     if (!redis->set.cluster) /* it had one master before */
-        evb_shard_bar_scripts(redis, "several");
+        evb_redis_bar_scripts(redis, "several");
     if (!redis->set.cluster || link != &redis->publisher)
         return false;
     redis->proceed(redis, EVBUS_EAWAY, "publisher connection: its slot has another master now");
     return true;
 }
 
-void evb_shard_check_slot(struct evb_redis *redis)
+void evb_redis_check_slot(struct evb_redis *redis)
 {
     const char *get[] = {"GET", redis->stream.keys[EVB_KEY_PARTITIONS], NULL};
     if (is_unsharded(redis) && !redis->keyless && atomic_load(&redis->state) == EVB_REDIS_READY)
@@ -202,7 +202,7 @@ void evb_shard_check_slot(struct evb_redis *redis)
 
 /* The cluster bus can lose messages, and a deposed master can still publish some. Positions from
  * another master must not move a cursor, so the event is left to the history. */
-bool evb_shard_accepts(const struct evb_redis *redis, struct evb_reply *payload)
+bool evb_redis_accepts(const struct evb_redis *redis, struct evb_reply *payload)
 {
     static const char head[] = EVB_MASTER_MEMBER;
     const size_t length = sizeof head - 1 + EVB_MASTER_LENGTH + 2;

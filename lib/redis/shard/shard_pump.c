@@ -60,7 +60,7 @@ static void note_missing_replicas(struct evb_redis *redis, const struct evb_repl
     redis->waits = true; /* after too few replicas as well: not every server blocks */
     evb_timer_set(&redis->wait_pause, lasts ? EVB_RETRY_SLOW_MS : EVB_RETRY_MS);
     if (reply->kind == EVB_REPLY_ERROR)
-        evb_shard_note_refusal(redis, reply->text, "wait");
+        evb_redis_note_refusal(redis, reply->text, "wait");
     if (!redis->replicas_missing && reply->kind == EVB_REPLY_INTEGER)
         evb_log(redis->log, EVBUS_LOG_WARNING,
                 "redis: %lld of publish.replicas=%d replicas keep up: events wait for the others",
@@ -105,7 +105,7 @@ void evb_redis_await_replicas(struct evb_redis *redis)
 {
     const struct evb_outbox *outbox = &redis->outbox;
     struct evb_redis *shards[EVB_RIDERS];
-    if (!outbox->replicas || evb_pair_state(redis) != EVB_REDIS_READY ||
+    if (!outbox->replicas || evb_redis_state(redis) != EVB_REDIS_READY ||
         (redis->waited_for == outbox->written_count && !outbox->stored &&
          evb_list_empty(&redis->replica_waits)))
         return;
@@ -132,7 +132,7 @@ static bool pump(struct evb_redis *redis)
     redis->outbox.pattern_groups = redis->grouped.types.pattern_count;
     redis->outbox.hold = redis->stream.awaited;
     do {
-        if (link->stage != EVB_LINK_UP || evb_pair_state(redis) != EVB_REDIS_READY)
+        if (link->stage != EVB_LINK_UP || evb_redis_state(redis) != EVB_REDIS_READY)
             return false;
         while (evb_link_backlog(link) < EVB_LINK_FULL &&
                (count = evb_outbox_next(&redis->outbox, items, EVB_CALL_EVENTS)))
@@ -147,7 +147,7 @@ static bool pump(struct evb_redis *redis)
 
 static void plan_expiry(struct evb_redis *redis)
 {
-    int64_t at_ms = evb_pair_state(redis) == EVB_REDIS_READY
+    int64_t at_ms = evb_redis_state(redis) == EVB_REDIS_READY
                         ? INT64_MAX
                         : evb_outbox_next_expiry_ms(&redis->outbox);
     if (at_ms == INT64_MAX) {

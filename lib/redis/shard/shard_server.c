@@ -10,7 +10,7 @@
 
 /* ---- what a failover has lost ---- */
 
-void evb_shard_show_server(const struct evb_redis *redis, char *out, size_t room)
+void evb_redis_show_server(const struct evb_redis *redis, char *out, size_t room)
 {
     const struct evb_address *address = evb_target_now(&redis->target);
     if (address->path)
@@ -28,7 +28,7 @@ static void on_mark(const struct evb_reply *reply, void *user)
     if (!reply)
         return;
     uint64_t mark = reply->kind == EVB_REPLY_STRING ? strtoull(reply->text, NULL, 10) : 0;
-    evb_shard_show_server(redis, server, sizeof server);
+    evb_redis_show_server(redis, server, sizeof server);
     int64_t events = evb_outbox_check(&redis->outbox, mark, strcmp(server, redis->served) != 0);
     if (events > 0)
         evb_log(redis->log, EVBUS_LOG_INFO,
@@ -38,7 +38,7 @@ static void on_mark(const struct evb_reply *reply, void *user)
     redis->proceed(redis, 0, NULL);
 }
 
-bool evb_shard_restore(struct evb_redis *redis)
+bool evb_redis_restore(struct evb_redis *redis)
 {
     const char *words[] = {"GET", redis->stream.keys[EVB_KEY_MARK], NULL};
     const char *node = redis->asks_mark ? NULL : evb_outbox_unchecked(&redis->outbox);
@@ -112,7 +112,7 @@ static void on_barred(const struct evb_reply *reply, void *user)
             "redis: the server does not allow %s in scripts: see evbus_acl(7)", name);
 }
 
-void evb_shard_note_barred(struct evb_redis *redis, const char *text)
+void evb_redis_note_barred(struct evb_redis *redis, const char *text)
 {
     static const char script[] = "local words = {} for word in string.gmatch(ARGV[1], '%S+') do "
                                  "words[#words + 1] = word == 'K' and KEYS[1] or word end "
@@ -131,7 +131,7 @@ void evb_shard_note_barred(struct evb_redis *redis, const char *text)
     }
 }
 
-void evb_shard_note_refusal(struct evb_redis *redis, const char *error, const char *command)
+void evb_redis_note_refusal(struct evb_redis *redis, const char *error, const char *command)
 {
     char text[EVB_FAULT_TEXT];
     bool denied = evb_error_is(error, EVB_ERROR_DENIED);
@@ -142,7 +142,7 @@ void evb_shard_note_refusal(struct evb_redis *redis, const char *error, const ch
 
 /* Health names them. A script's error does not: then the server is asked. What the server repeats
  * of the command's words may be long, or secret. */
-void evb_shard_note_error(struct evb_redis *redis, char *error)
+void evb_redis_note_error(struct evb_redis *redis, char *error)
 {
     static const char *const words[] = {
         "0",        "PUBLISH", "TIME",       "GET",  "SET",    "DEL",
@@ -156,10 +156,10 @@ void evb_shard_note_error(struct evb_redis *redis, char *error)
     if (name[0])
         evb_fault_add(&redis->missing, name);
     if (evb_error_is(error, EVB_ERROR_RETRY))
-        evb_shard_note_refusal(redis, error, NULL);
+        evb_redis_note_refusal(redis, error, NULL);
     if (!strcmp(name, "EVALSHA"))
         redis->stream.scripts.no_evalsha = true;
-    evb_shard_note_barred(redis, error);
+    evb_redis_note_barred(redis, error);
     if (!name[0] && !redis->asked_missing && evb_error_is(error, EVB_ERROR_MISSING))
         redis->asked_missing = evb_asks_call(&redis->asks, EVB_SCRIPT_MISSING, words,
                                              EVB_COUNT(words), on_missing, redis);
@@ -170,7 +170,7 @@ void evb_shard_note_error(struct evb_redis *redis, char *error)
 enum { PROBE_PAUSE_MOST = 512 }; /* heartbeats */
 
 /* Waiting must not cost events that a plain PUBLISH would have delivered. */
-int64_t evb_shard_hold_ms(const struct evb_redis *redis)
+int64_t evb_redis_hold_ms(const struct evb_redis *redis)
 {
     int64_t age_ms = redis->outbox.max_age_ms;
     if (redis->set.account->high)
@@ -206,7 +206,7 @@ static void on_probe(const struct evb_reply *reply, void *user)
     redis->moves = false;
 }
 
-void evb_shard_probe(struct evb_redis *redis)
+void evb_redis_probe(struct evb_redis *redis)
 {
     if (!evb_stream_is_refused(&redis->stream) || redis->probe.asked || redis->asks.barred[0] ||
         !evb_server_is(&redis->server, 6, 2))

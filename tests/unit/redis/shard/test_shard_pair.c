@@ -36,11 +36,11 @@ START_TEST(enters)
         atomic_store(&redis.state, (int)from);
         atomic_store(&redis.outbox.up, from == EVB_REDIS_READY);
         story[0] = logged[0] = last_why[0] = '\0';
-        evb_pair_enter(&redis, (enum evb_redis_state)to, "because");
+        evb_redis_enter(&redis, (enum evb_redis_state)to, "because");
         ck_assert_str_eq(story, may ? told : "");
         ck_assert_str_eq(last_why, may ? "because" : "");
-        ck_assert_int_eq(evb_pair_state(&redis), may ? to : (int)from);
-        ck_assert_int_eq(atomic_load(&redis.outbox.up), evb_pair_state(&redis) == EVB_REDIS_READY);
+        ck_assert_int_eq(evb_redis_state(&redis), may ? to : (int)from);
+        ck_assert_int_eq(atomic_load(&redis.outbox.up), evb_redis_state(&redis) == EVB_REDIS_READY);
         ck_assert_int_eq(strstr(logged, refused) != NULL, !may);
     }
     atomic_store(&redis.state, EVB_REDIS_OFF);
@@ -275,7 +275,7 @@ START_TEST(nothing_to_lose)
     atomic_store(&redis.state, states[_i]);
     lose(EVBUS_ESYS, "again");
     ck_assert_str_eq(story, "");
-    ck_assert_int_eq(evb_pair_state(&redis), states[_i]);
+    ck_assert_int_eq(evb_redis_state(&redis), states[_i]);
     expect_fault(0, "");
     ck_assert_int_eq(evb_metrics_read(&metrics, EVB_COUNT_connect_errors), 0);
     atomic_store(&redis.state, EVB_REDIS_OFF);

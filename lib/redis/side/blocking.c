@@ -1,5 +1,5 @@
 /* blocking.c - the connection that waits for entries. Loop only. */
-#include "features/group/blocking.h"
+#include "redis/side/blocking.h"
 #include "base/clock.h"
 #include "base/err.h"
 #include "redis/shard/shard.h"
@@ -40,7 +40,7 @@ static void on_reply(struct evb_link *link, const struct evb_reply *reply, void 
         blocking->state = EVB_BLOCKING_IDLE;
     }
     if (evb_reply_is_error(reply, EVB_ERROR_MOVED))
-        evb_shard_check_slot(blocking->redis);
+        evb_redis_check_slot(blocking->redis);
     blocking->hooks->answer(reply, blocking->user);
 }
 

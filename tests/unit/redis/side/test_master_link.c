@@ -1,5 +1,5 @@
 /* test_master_link.c - a connection to a master: names, silence, idle time and bad replies. */
-#include "features/claim/master_link.h"
+#include "redis/side/master_link.h"
 #include "fixtures/master.h"
 #include "harness/suite.h"
 #include <string.h>

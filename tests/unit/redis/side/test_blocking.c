@@ -1,7 +1,7 @@
 /* test_redis_blocking.c - the connection that waits: it comes up beside the pair, brings answers,
  * and comes back by itself. */
 #include "fixtures/redis.h"
-#include "features/group/blocking.h"
+#include "redis/side/blocking.h"
 #include <unistd.h>
 
 static struct evb_blocking blocking;

@@ -1,5 +1,5 @@
 /* master_link.c - connects to a master of a Cluster, logs in and watches for replies. Loop only. */
-#include "features/claim/master_link.h"
+#include "redis/side/master_link.h"
 #include "base/clock.h"
 #include <evbus.h>
 #include <stdio.h>
