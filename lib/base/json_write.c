@@ -4,7 +4,7 @@
 
 void evb_json_raw(struct evb_buf *out, const char *name, const char *json)
 {
-    if (out->length && !strchr("{[", out->data[out->length - 1]))
+    if (out->length && !strchr("{[:", out->data[out->length - 1]))
         evb_buf_char(out, ',');
     if (name) {
         evb_json_quote(out, name, strlen(name));
@@ -30,6 +30,11 @@ void evb_json_text(struct evb_buf *out, const char *name, const char *text)
         evb_json_bytes(out, name, text, strlen(text));
     else
         evb_json_raw(out, name, "null");
+}
+
+void evb_json_text_or_null(struct evb_buf *out, const char *name, const char *text)
+{
+    evb_json_text(out, name, text[0] ? text : NULL);
 }
 
 void evb_json_integer(struct evb_buf *out, const char *name, int64_t number)

@@ -212,7 +212,7 @@ static bool announce(struct evbus *bus)
 {
     if (!has_no_publisher(bus))
         return false;
-    evb_deliver_system(bus, "evbus.stopping", "{}");
+    evb_deliver_system(bus, "evbus.stopping", NULL);
     return close_features(bus, EVB_CLOSE_STOP);
 }
 

@@ -188,14 +188,28 @@ bool evb_deliver_offer(struct evbus *bus, evbus_sub *sub, evbus_event *event, un
     return taken;
 }
 
-bool evb_deliver_system(struct evbus *bus, const char *type, const char *json)
+evbus_event *evb_system_event(const struct evbus *bus, const char *type, struct evb_buf *json)
+{
+    evbus_event *event = NULL;
+    if (!json || !json->failed)
+        event = evb_event_make(type, strlen(type), json ? json->data : "{}",
+                               json ? json->length : 2, true);
+    if (json)
+        evb_buf_fini(json);
+    if (event && evb_event_freeze(event, bus->node, bus->source) == 0)
+        return event;
+    evbus_event_unref(event);
+    return NULL;
+}
+
+bool evb_deliver_system(struct evbus *bus, const char *type, struct evb_buf *json)
 {
     struct evb_thread *thread = evb_thread_self();
-    evbus_event *event = evb_event_make(type, strlen(type), json, json ? strlen(json) : 0, true);
+    evbus_event *event = evb_system_event(bus, type, json);
     unsigned how = EVB_FROM_LOCAL | EVB_GIVEN;
     if (strcmp(type, EVB_TYPE_SLOW) == 0 || strcmp(type, EVB_TYPE_SLOW_END) == 0)
         how |= EVB_OF_SLOW;
-    if (thread && event && evb_event_freeze(event, bus->node, bus->source) == 0)
+    if (thread && event)
         return evb_deliver(bus, thread, event, how, NULL) == 0;
     evbus_event_unref(event);
     return false;

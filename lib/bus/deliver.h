@@ -19,8 +19,10 @@ int evb_deliver(struct evbus *bus, struct evb_thread *thread, evbus_event *event
 void evb_deliver_give_back(evbus_event *event, unsigned how); /* the reference of EVB_GIVEN */
 /* To one, by evb_sub_offer(). On the loop. */
 bool evb_deliver_offer(struct evbus *bus, evbus_sub *sub, evbus_event *event, unsigned how);
-/* Makes an event of the library itself (evbus.*) and delivers it to this process's subscribers.
- * False: no memory. Any thread. */
-bool evb_deliver_system(struct evbus *bus, const char *type, const char *json);
+/* Makes an event of the library itself (evbus.*), and frees `json`, which is its data; NULL stands
+ * for {}. Returns NULL without memory. Any thread. */
+evbus_event *evb_system_event(const struct evbus *bus, const char *type, struct evb_buf *json);
+/* The same, and delivers it to this process's subscribers. False: no memory. */
+bool evb_deliver_system(struct evbus *bus, const char *type, struct evb_buf *json);
 
 #endif

@@ -6,7 +6,7 @@
 #include "base/clock.h"
 #include "base/err.h"
 #include "base/fork.h"
-#include "base/json.h"
+#include "base/json_write.h"
 #include "base/rand.h"
 #include "bus/close.h"
 #include "bus/deliver.h"
@@ -32,17 +32,15 @@ static void set_mode(struct evbus *bus, int mode, const char *why)
                          evb_clock_mono_ms() - atomic_exchange(&bus->away_since_ms, 0));
     if (mode == EVBUS_MODE_DEGRADED)
         atomic_store(&bus->away_since_ms, evb_clock_mono_ms());
-    struct evb_buf json;
-    evb_buf_init(&json);
-    evb_buf_printf(&json, "{\"from\":\"%s\",\"to\":\"%s\",\"reason\":", evbus_mode_name(before),
-                   evbus_mode_name(mode));
-    evb_json_quote(&json, why, strlen(why));
+    struct evb_buf json = {0};
+    evb_json_begin(&json, NULL, '{');
+    evb_json_text(&json, "from", evbus_mode_name(before));
+    evb_json_text(&json, "to", evbus_mode_name(mode));
+    evb_json_text(&json, "reason", why);
     evb_buf_char(&json, '}');
     evb_log(&bus->log, EVBUS_LOG_INFO, "%s -> %s (%s)", evbus_mode_name(before),
             evbus_mode_name(mode), why);
-    if (!json.failed)
-        evb_deliver_system(bus, "evbus.mode", json.data);
-    evb_buf_fini(&json);
+    evb_deliver_system(bus, "evbus.mode", &json);
 }
 
 static void on_link_down(struct evb_partition *part, const char *why)
@@ -103,20 +101,15 @@ static void tell_pattern(struct evbus *bus, const struct evb_via *via, const cha
 {
     EVB_LIST_EACH(&via->entries, node) {
         struct evb_entry *entry = evb_container(node, struct evb_entry, via_node);
-        struct evb_buf json;
-        if (!refusal)
+        struct evb_buf json = {0};
+        evb_json_begin(&json, NULL, '{');
+        evb_json_text(&json, "pattern", entry->pattern);
+        if (refusal)
+            evb_json_text(&json, "reason", refusal);
+        else
             evb_log(&bus->log, EVBUS_LOG_DEBUG, "Subscribed to events: %s", entry->pattern);
-        evb_buf_init(&json);
-        evb_buf_text(&json, "{\"pattern\":");
-        evb_json_quote(&json, entry->pattern, entry->slot.length);
-        if (refusal) {
-            evb_buf_text(&json, ",\"reason\":");
-            evb_json_quote(&json, refusal, strlen(refusal));
-        }
         evb_buf_char(&json, '}');
-        if (!json.failed)
-            evb_deliver_system(bus, refusal ? "evbus.refused" : "evbus.subscribed", json.data);
-        evb_buf_fini(&json);
+        evb_deliver_system(bus, refusal ? "evbus.refused" : "evbus.subscribed", &json);
     }
 }
 
@@ -150,16 +143,17 @@ static void on_water(bool high, void *user)
 {
     struct evbus *bus = user;
     const struct evb_account *account = &bus->account;
-    char json[200];
-    snprintf(
-        json, sizeof json,
-        "{\"level\":\"%s\",\"events\":%lld,\"limit\":%lld,\"bytes\":%lld,\"bytes_limit\":%lld}",
-        high ? "high" : "low", (long long)atomic_load(&account->owed.events),
-        (long long)account->max_events, (long long)atomic_load(&account->owed.bytes),
-        (long long)account->max_bytes);
+    struct evb_buf json = {0};
+    evb_json_begin(&json, NULL, '{');
+    evb_json_text(&json, "level", high ? "high" : "low");
+    evb_json_integer(&json, "events", atomic_load(&account->owed.events));
+    evb_json_integer(&json, "limit", account->max_events);
+    evb_json_integer(&json, "bytes", atomic_load(&account->owed.bytes));
+    evb_json_integer(&json, "bytes_limit", account->max_bytes);
+    evb_buf_char(&json, '}');
     evb_log(&bus->log, high ? EVBUS_LOG_WARNING : EVBUS_LOG_INFO, "outbox %s: %s",
-            high ? "high" : "low", json);
-    evb_deliver_system(bus, "evbus.outbox", json);
+            high ? "high" : "low", json.failed ? "no memory for details" : json.data);
+    evb_deliver_system(bus, "evbus.outbox", &json);
 }
 
 static void on_inbox(const struct evb_reply *payload, void *user)

@@ -3,7 +3,7 @@
 #include "bus/recover.h"
 #include "base/alloc.h"
 #include "base/clock.h"
-#include "base/json.h"
+#include "base/json_write.h"
 #include "bus/deliver.h"
 #include "bus/interest.h"
 #include "bus/receive.h"
@@ -16,31 +16,24 @@ static void write_gap(struct evb_buf *json, int64_t from_us, int64_t to_us,
     char from[EVB_TIME_TEXT], to[EVB_TIME_TEXT];
     evb_time_write(from_us, from);
     evb_time_write(to_us, to);
-    evb_buf_printf(
-        json, "{\"from\":\"%s\",\"to\":\"%s\",\"count\":%lld,\"cause\":\"%s\",\"reason\":", from,
-        to, (long long)gap->count, evb_loss_name(gap->cause));
-    evb_json_quote(json, gap->reason, strlen(gap->reason));
-    if (gap->pattern) {
-        evb_buf_text(json, ",\"pattern\":");
-        evb_json_quote(json, gap->pattern, strlen(gap->pattern));
-    }
+    evb_json_begin(json, NULL, '{');
+    evb_json_text(json, "from", from);
+    evb_json_text(json, "to", to);
+    evb_json_integer(json, "count", gap->count);
+    evb_json_text(json, "cause", evb_loss_name(gap->cause));
+    evb_json_text(json, "reason", gap->reason);
+    if (gap->pattern)
+        evb_json_text(json, "pattern", gap->pattern);
     evb_buf_char(json, '}');
 }
 
-/* False: there is no memory for it. */
-static bool tell(struct evbus *bus, int64_t from_us, int64_t to_us, const struct evb_gap *gap)
+/* Gaps for whose event there is no memory are merged, and reported later. */
+static void tell(struct evbus *bus, int64_t from_us, int64_t to_us, const struct evb_gap *gap)
 {
-    struct evb_buf json;
-    evb_buf_init(&json);
+    struct evb_buf json = {0};
     write_gap(&json, from_us, to_us, gap);
-    bool told = !json.failed && evb_deliver_system(bus, "evbus.gap", json.data);
-    evb_buf_fini(&json);
-    return told;
-}
-
-/* All of these become one. */
-static void put_off(struct evbus *bus, int64_t from_us, int64_t to_us)
-{
+    if (evb_deliver_system(bus, "evbus.gap", &json))
+        return;
     if (!bus->untold_to_us || from_us < bus->untold_from_us)
         bus->untold_from_us = from_us;
     if (to_us > bus->untold_to_us)
@@ -54,8 +47,8 @@ void evb_recover_retry(struct evbus *bus)
                                        .count = -1};
     int64_t from_us = bus->untold_from_us, to_us = bus->untold_to_us;
     bus->untold_to_us = 0;
-    if (to_us && !tell(bus, from_us, to_us, &gap))
-        put_off(bus, from_us, to_us);
+    if (to_us)
+        tell(bus, from_us, to_us, &gap);
 }
 
 static void count_gap(struct evbus *bus, int64_t from_us, int64_t to_us, const struct evb_gap *gap)
@@ -74,8 +67,7 @@ static void count_gap(struct evbus *bus, int64_t from_us, int64_t to_us, const s
 static void announce(struct evbus *bus, int64_t from_us, int64_t to_us, const struct evb_gap *gap)
 {
     count_gap(bus, from_us, to_us, gap);
-    if (!tell(bus, from_us, to_us, gap))
-        put_off(bus, from_us, to_us);
+    tell(bus, from_us, to_us, gap);
 }
 
 /* Both clocks' milliseconds are cut off: it ends no earlier than what was lost. A position to
@@ -142,23 +134,25 @@ void evb_recover_away(struct evb_partition *part, const char *why)
         evb_recovery_away(&part->redis.recovery);
 }
 
-/* Does a subscription rely on the bus's recovery? `starved`: one that Redis refuses at maxmemory.
- * Without memory: yes. */
-static bool is_needed(const struct evb_partition *part, bool starved)
+/* Whether `test` is true of any subscription. Without memory: yes. */
+static bool any_sub(const struct evb_partition *part,
+                    bool (*test)(const struct evb_partition *part, const evbus_sub *sub))
 {
-    struct evbus *bus = part->bus;
     size_t count = 0;
-    evbus_sub **subs = evb_registry_list(&bus->registry, &count);
-    pthread_mutex_lock(&bus->registry.lock);
-    bool needed = !subs && bus->registry.sub_count > 0;
-    pthread_mutex_unlock(&bus->registry.lock);
+    evbus_sub **subs = evb_registry_list(&part->bus->registry, &count);
+    bool any = !subs && !evb_registry_is_empty(&part->bus->registry);
     for (size_t i = 0; i < count; i++) {
-        needed = needed || (evb_receive_reads_for(part, subs[i]) &&
-                            (!starved || evb_interest_is_starved(subs[i]->entry->via, part)));
+        any = any || test(part, subs[i]);
         evb_sub_unref(subs[i]);
     }
     evb_free(subs);
-    return needed;
+    return any;
+}
+
+/* It relies on the bus's recovery, and Redis refuses it at maxmemory. */
+static bool is_starved(const struct evb_partition *part, const evbus_sub *sub)
+{
+    return evb_receive_reads_for(part, sub) && evb_interest_is_starved(sub->entry->via, part);
 }
 
 bool evb_recover_is_connected(const struct evbus *bus)
@@ -167,7 +161,7 @@ bool evb_recover_is_connected(const struct evbus *bus)
     EVB_PARTITIONS(bus, part) {
         const struct evb_subs *subs = &part->redis.subs;
         connected = connected && !subs->pending &&
-                    (!subs->starved || evb_subs_are_deaf(subs) || !is_needed(part, true));
+                    (!subs->starved || evb_subs_are_deaf(subs) || !any_sub(part, is_starved));
     }
     return connected;
 }
@@ -201,7 +195,7 @@ void evb_recover_ready(struct evb_partition *part)
         redis->recovery.reader.unstored_ms = redis->stream.facts.unstored.to_ms;
     evb_recovery_place(&redis->recovery, from_us && since_opened ? part->unheard_ms : 0);
     if (!evb_subs_are_deaf(&redis->subs)) /* else the outage lasts until the next connection */
-        evb_recovery_ready(&redis->recovery, is_needed(part, false));
+        evb_recovery_ready(&redis->recovery, any_sub(part, evb_receive_reads_for));
 }
 
 /* ---- what the history brings ---- */
@@ -266,8 +260,9 @@ const struct evb_recovery_hooks evb_recover_hooks = {on_entry, on_held,    on_ga
                                                      on_live,  on_answers, wants};
 
 /* A group with a pattern is fed from the history. */
-static bool depends_on_history(const evbus_sub *sub)
+static bool depends_on_history(const struct evb_partition *part, const evbus_sub *sub)
 {
+    (void)part;
     return sub->source == EVB_SOURCE_HISTORY ||
            (sub->source == EVB_SOURCE_GROUP && sub->entry->kind != EVB_PATTERN_EXACT);
 }
@@ -276,20 +271,10 @@ void evb_recover_unstored(struct evb_partition *part)
 {
     struct evb_stream *stream = &part->redis.stream;
     const struct evb_unstored *unstored = &stream->facts.unstored;
-    size_t count = 0;
     if (!stream->unstored_news)
         return;
     stream->unstored_news = false;
-    evbus_sub **subs = evb_registry_list(&part->bus->registry, &count);
-    pthread_mutex_lock(&part->bus->registry.lock);
-    bool affected = !subs && part->bus->registry.sub_count > 0; /* no memory to find out */
-    pthread_mutex_unlock(&part->bus->registry.lock);
-    for (size_t i = 0; i < count; i++) {
-        affected = affected || depends_on_history(subs[i]);
-        evb_sub_unref(subs[i]);
-    }
-    evb_free(subs);
-    if (affected && unstored->to_ms)
+    if (unstored->to_ms && any_sub(part, depends_on_history))
         evb_recover_gap(part->bus,
                         &(struct evb_gap){EVB_LOSS_UNKEPT, evb_loss_words(EVB_LOSS_UNKEPT),
                                           unstored->from_ms, unstored->to_ms, -1, NULL});

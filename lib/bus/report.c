@@ -2,7 +2,7 @@
 #include "base/alloc.h"
 #include "base/clock.h"
 #include "base/err.h"
-#include "base/json.h"
+#include "base/json_write.h"
 #include "bus/feature.h"
 #include "bus/subscribe.h"
 #include <stdio.h>
@@ -174,54 +174,14 @@ int64_t evbus_stat(const evbus *bus, const char *name)
     return evb_fail(EVBUS_ENOENT, "no statistic is called %s: evbus_stats_json() lists them", name);
 }
 
-/* ---- JSON ---- */
+/* ---- JSON: members are sorted by name, so that two reports are easy to compare ---- */
 
-/* A member of an object: its value is `json` as it stands, else `text` in quotes, else `number`. */
-struct member {
-    const char *name, *json, *text;
-    int64_t number;
-};
-
-static const char *truth(bool value)
+static char *take_report(struct evb_buf *out)
 {
-    return value ? "true" : "false";
-}
-
-static int by_name(const void *a, const void *b)
-{
-    return strcmp(((const struct member *)a)->name, ((const struct member *)b)->name);
-}
-
-/* Sorts the members, so that two reports are easy to compare. */
-static void write_object(struct evb_buf *out, struct member *members, size_t count)
-{
-    qsort(members, count, sizeof *members, by_name);
-    for (size_t i = 0; i < count; i++) {
-        const struct member *member = &members[i];
-        evb_buf_printf(out, "%c\"%s\":", i ? ',' : '{', member->name);
-        if (member->json)
-            evb_buf_text(out, member->json);
-        else if (member->text)
-            evb_json_quote(out, member->text, strlen(member->text));
-        else
-            evb_buf_printf(out, "%lld", (long long)member->number);
-    }
     evb_buf_char(out, '}');
-}
-
-/* What goes into another object; "" when memory ran out, which that one finds out, too. */
-static const char *inner(const struct evb_buf *buf, bool *failed)
-{
-    *failed = *failed || buf->failed;
-    return buf->failed ? "" : buf->data;
-}
-
-static char *take_report(struct evb_buf *buf, bool failed)
-{
-    char *text = failed ? NULL : evb_buf_take(buf);
+    char *text = evb_buf_take(out);
     if (!text)
         evb_fail_memory();
-    evb_buf_fini(buf);
     return text;
 }
 
@@ -229,64 +189,77 @@ static char *take_report(struct evb_buf *buf, bool failed)
 
 static void write_sub(struct evb_buf *out, const evbus_sub *sub)
 {
-    static const char *const stats[] = {"delivered", "failed", "dropped", "queued",
-                                        "peak",      "polled", "leading", "lag_ms"};
     static const char *const wires[] = {"local", "pending", "live", "refused"};
+    static const char *const first[] = {"delivered", "dropped", "failed", "lag_ms", "leading"};
+    static const char *const then[] = {"peak", "polled", "queued"};
     pthread_mutex_lock(&sub->entry->registry->lock);
     int wire = sub->scope & EVB_FROM_REDIS ? sub->entry->wire : EVB_WIRE_NONE;
     pthread_mutex_unlock(&sub->entry->registry->lock);
-    struct member members[EVB_COUNT(stats) + 3] = {
-        {"pattern", .text = sub->entry->pattern},
-        {"redis", .text = wires[wire]},
-        {"slow", .json = truth(evbus_sub_stat(sub, "slow") == 1)}};
-    for (size_t i = 0; i < EVB_COUNT(stats); i++)
-        members[3 + i] = (struct member){stats[i], .number = evbus_sub_stat(sub, stats[i])};
-    write_object(out, members, EVB_COUNT(members));
+    evb_json_begin(out, NULL, '{');
+    for (size_t i = 0; i < EVB_COUNT(first); i++)
+        evb_json_integer(out, first[i], evbus_sub_stat(sub, first[i]));
+    evb_json_text(out, "pattern", sub->entry->pattern);
+    for (size_t i = 0; i < EVB_COUNT(then); i++)
+        evb_json_integer(out, then[i], evbus_sub_stat(sub, then[i]));
+    evb_json_text(out, "redis", wires[wire]);
+    evb_json_bool(out, "slow", evbus_sub_stat(sub, "slow") == 1);
+    evb_buf_char(out, '}');
 }
 
-/* False: no memory. */
-static bool write_subs(struct evb_buf *out, const struct evbus *bus)
+static void write_subs(struct evb_buf *out, const char *name, const struct evbus *bus)
 {
     size_t count;
     evbus_sub **subs = evb_registry_list((struct evb_registry *)&bus->registry, &count);
-    evb_buf_char(out, '[');
+    evb_json_begin(out, name, '[');
     for (size_t i = 0; i < count; i++) {
-        if (i)
-            evb_buf_char(out, ',');
         write_sub(out, subs[i]);
         evb_sub_unref(subs[i]);
     }
     evb_buf_char(out, ']');
-    bool listed = subs != NULL;
+    out->failed |= !subs;
     evb_free(subs);
-    return listed;
+}
+
+struct statistic { /* the list of subscriptions, else `text`, else `number` */
+    const char *name, *text;
+    int64_t number;
+    bool lists_subs;
+};
+
+static int by_name(const void *a, const void *b)
+{
+    return strcmp(((const struct statistic *)a)->name, ((const struct statistic *)b)->name);
 }
 
 char *evbus_stats_json(const evbus *bus)
 {
-    const struct evb_gauge *gauges[GAUGES_MOST];
-    struct member members[5 + EVB_COUNTER_COUNT + GAUGES_MOST];
-    struct evb_buf out, subs;
-    size_t count = 0;
     if (evb_bus_check(bus, true) != 0)
         return NULL;
-    evb_buf_init(&out);
-    evb_buf_init(&subs);
-    bool failed = !write_subs(&subs, bus);
-    members[count++] = (struct member){"per_subscription", .json = inner(&subs, &failed)};
-    members[count++] = (struct member){"bus", .text = bus->source};
-    members[count++] = (struct member){"node", .text = bus->node};
-    members[count++] = (struct member){"version", .text = evbus_version()};
-    members[count++] = (struct member){"mode", .text = evbus_mode_name(atomic_load(&bus->mode))};
-    for (int i = 0; i < EVB_COUNTER_COUNT; i++)
-        members[count++] =
-            (struct member){evb_metrics_name((enum evb_counter)i),
-                            .number = evb_metrics_read(&bus->metrics, (enum evb_counter)i)};
+    const struct evb_gauge *gauges[GAUGES_MOST];
+    struct evb_buf out = {0};
+    size_t count = 5;
+    struct statistic stats[5 + EVB_COUNTER_COUNT + GAUGES_MOST] = {
+        {"per_subscription", .lists_subs = true},
+        {"bus", .text = bus->source},
+        {"node", .text = bus->node},
+        {"version", .text = evbus_version()},
+        {"mode", .text = evbus_mode_name(atomic_load(&bus->mode))}};
+    for (enum evb_counter i = 0; i < EVB_COUNTER_COUNT; i++)
+        stats[count++] =
+            (struct statistic){evb_metrics_name(i), .number = evb_metrics_read(&bus->metrics, i)};
     for (size_t i = 0, most = list_gauges(bus, gauges); i < most; i++)
-        members[count++] = (struct member){gauges[i]->name, .number = gauges[i]->read(bus)};
-    write_object(&out, members, count);
-    evb_buf_fini(&subs);
-    return take_report(&out, failed);
+        stats[count++] = (struct statistic){gauges[i]->name, .number = gauges[i]->read(bus)};
+    qsort(stats, count, sizeof *stats, by_name);
+    evb_json_begin(&out, NULL, '{');
+    for (size_t i = 0; i < count; i++) {
+        if (stats[i].lists_subs)
+            write_subs(&out, stats[i].name, bus);
+        else if (stats[i].text)
+            evb_json_text(&out, stats[i].name, stats[i].text);
+        else
+            evb_json_integer(&out, stats[i].name, stats[i].number);
+    }
+    return take_report(&out);
 }
 
 /* ---- health ---- */
@@ -362,23 +335,23 @@ static void write_redis(struct evb_buf *out, const struct evbus *bus)
         snprintf(error, sizeof error, EVB_FULL_TEXT);
     }
     evb_fault_read((struct evb_fault *)&redis->missing, missing, sizeof missing);
-    struct member members[] = {
-        {"connected", .json = truth(connected)},
-        {"address", .text = address},
-        {"sentinel", .json = sentinel[0] ? NULL : "null", .text = sentinel},
-        {"tls", .json = truth(tls)},
-        {"tls_verify", .json = tls ? NULL : "null", .text = verify[redis->set.tls.verify]},
-        {"state", .text = evb_redis_state_name(state)},
-        {"attempts", .number = atomic_load(&redis->attempts)},
-        {"role", .json = connected ? NULL : "null", .text = "master"},
-        {"latency_ms", .json = latency_ms},
-        {"retry_in_ms", .json = retry_ms ? NULL : "null", .number = left_ms > 0 ? left_ms : 0},
-        {"cluster", .json = truth(bus->cluster || atomic_load(&redis->several))},
-        {"advice", .json = advice[0] ? NULL : "null", .text = advice},
-        {"missing_commands", .json = missing[0] ? NULL : "null", .text = missing},
-        {"error_code", .number = code},
-        {"last_error", .json = error[0] ? NULL : "null", .text = error}};
-    write_object(out, members, EVB_COUNT(members));
+    evb_json_begin(out, "redis", '{');
+    evb_json_text(out, "address", address);
+    evb_json_text_or_null(out, "advice", advice);
+    evb_json_integer(out, "attempts", atomic_load(&redis->attempts));
+    evb_json_bool(out, "cluster", bus->cluster || atomic_load(&redis->several));
+    evb_json_bool(out, "connected", connected);
+    evb_json_integer(out, "error_code", code);
+    evb_json_text_or_null(out, "last_error", error);
+    evb_json_raw(out, "latency_ms", latency_ms);
+    evb_json_text_or_null(out, "missing_commands", missing);
+    evb_json_raw(out, "retry_in_ms", retry_ms ? EVB_NUMBER(left_ms > 0 ? left_ms : 0) : "null");
+    evb_json_text(out, "role", connected ? "master" : NULL);
+    evb_json_text_or_null(out, "sentinel", sentinel);
+    evb_json_text(out, "state", evb_redis_state_name(state));
+    evb_json_bool(out, "tls", tls);
+    evb_json_text(out, "tls_verify", tls ? verify[redis->set.tls.verify] : NULL);
+    evb_buf_char(out, '}');
 }
 
 /* The first one whose history is not on, else the first. */
@@ -397,19 +370,32 @@ static void write_history(struct evb_buf *out, const struct evbus *bus)
     const char *state = evb_stream_state_name(&redis->stream);
     if (atomic_load(&redis->stream.state) == EVB_STREAM_LACKING)
         evb_fault_read((struct evb_fault *)&redis->no_history, reason, sizeof reason);
-    struct member members[] = {{"enabled", .json = truth(bus->keeps_history)},
-                               {"state", .text = state},
-                               {"reason", .json = reason[0] ? NULL : "null", .text = reason}};
-    write_object(out, members, EVB_COUNT(members));
+    evb_json_begin(out, "history", '{');
+    evb_json_bool(out, "enabled", bus->keeps_history);
+    evb_json_text_or_null(out, "reason", reason);
+    evb_json_text(out, "state", state);
+    evb_buf_char(out, '}');
 }
 
-static bool count_scopes(const struct evbus *bus, int64_t *local, int64_t *remote)
+static void write_outbox(struct evb_buf *out, const struct evbus *bus)
+{
+    evb_json_begin(out, "outbox", '{');
+    evb_json_integer(out, "bytes", atomic_load(&bus->account.owed.bytes));
+    evb_json_integer(out, "bytes_limit", bus->account.max_bytes);
+    evb_json_integer(out, "events", gauge_outbox_events(bus));
+    evb_json_integer(out, "limit", bus->account.max_events);
+    evb_buf_char(out, '}');
+}
+
+static void write_scopes(struct evb_buf *out, const struct evbus *bus)
 {
     int64_t count[EVB_SCOPES];
-    bool counted = evb_bus_scopes(bus, count);
-    *local = count[EVB_SCOPE_BOTH] + count[EVB_SCOPE_LOCAL];
-    *remote = bus->wants_redis ? count[EVB_SCOPE_BOTH] + count[EVB_SCOPE_REDIS] : 0;
-    return counted;
+    out->failed |= !evb_bus_scopes(bus, count);
+    evb_json_begin(out, "subscriptions", '{');
+    evb_json_integer(out, "local", count[EVB_SCOPE_BOTH] + count[EVB_SCOPE_LOCAL]);
+    evb_json_integer(out, "redis",
+                     bus->wants_redis ? count[EVB_SCOPE_BOTH] + count[EVB_SCOPE_REDIS] : 0);
+    evb_buf_char(out, '}');
 }
 
 int evbus_ready(const evbus *bus)
@@ -430,61 +416,34 @@ static const char *status_name(int mode, bool ready, bool refusing)
                                                       : "unhealthy";
 }
 
-enum { REDIS, HISTORY, SCOPES, OUTBOX, FEATURES, PARTS = FEATURES + EVB_PARTS_MOST };
-
-static void write_parts(struct evb_buf part[PARTS], const struct evbus *bus, int64_t local,
-                        int64_t remote)
-{
-    struct member scopes[] = {{"local", .number = local}, {"redis", .number = remote}};
-    struct member outbox[] = {{"events", .number = gauge_outbox_events(bus)},
-                              {"limit", .number = bus->account.max_events},
-                              {"bytes", .number = atomic_load(&bus->account.owed.bytes)},
-                              {"bytes_limit", .number = bus->account.max_bytes}};
-    for (int i = 0; i < PARTS; i++)
-        evb_buf_init(&part[i]);
-    write_redis(&part[REDIS], bus);
-    write_history(&part[HISTORY], bus);
-    write_object(&part[SCOPES], scopes, EVB_COUNT(scopes));
-    write_object(&part[OUTBOX], outbox, EVB_COUNT(outbox));
-    for (int i = 0; i < bus->features; i++)
-        if (evb_features[i]->health)
-            evb_features[i]->health(bus, &part[FEATURES + i]);
-}
-
 char *evbus_health_json(const evbus *bus)
 {
-    int64_t local, remote;
-    struct evb_buf out, part[PARTS];
-    char checks[80];
+    struct evb_buf out = {0};
     if (evb_bus_check(bus, true) != 0)
         return NULL;
     int mode = atomic_load(&bus->mode);
-    bool ready = evbus_ready(bus), connected = evb_bus_is_ready(bus);
-    bool failed = !count_scopes(bus, &local, &remote);
-    snprintf(checks, sizeof checks, "{\"eventBus\":{\"connected\":%s,\"redisEnabled\":%s}}",
-             truth(connected), truth(bus->wants_redis));
-    write_parts(part, bus, local, remote);
-    evb_buf_init(&out);
-    struct member members[12 + EVB_PARTS_MOST] = {
-        {"status", .text = status_name(mode, ready, is_redis_refusing(bus))},
-        {"live", .json = truth(mode != EVBUS_MODE_CLOSED)},
-        {"ready", .json = truth(ready)},
-        {"mode", .text = evbus_mode_name(mode)},
-        {"redis", .json = inner(&part[REDIS], &failed)},
-        {"history", .json = inner(&part[HISTORY], &failed)},
-        {"subscriptions", .json = inner(&part[SCOPES], &failed)},
-        {"outbox", .json = inner(&part[OUTBOX], &failed)},
-        {"uptime_ms", .number = gauge_uptime(bus)},
-        {"version", .text = evbus_version()},
-        {"node", .text = bus->node},
-        {"checks", .json = checks}};
-    size_t count = 12;
+    bool ready = evbus_ready(bus);
+    evb_json_begin(&out, NULL, '{');
+    evb_json_begin(&out, "checks", '{');
+    evb_json_begin(&out, "eventBus", '{');
+    evb_json_bool(&out, "connected", evb_bus_is_ready(bus));
+    evb_json_bool(&out, "redisEnabled", bus->wants_redis);
+    evb_buf_text(&out, "}}");
+    write_history(&out, bus);
     for (int i = 0; i < bus->features; i++)
-        if (evb_features[i]->health)
-            members[count++] =
-                (struct member){evb_features[i]->name, .json = inner(&part[FEATURES + i], &failed)};
-    write_object(&out, members, count);
-    for (int i = 0; i < PARTS; i++)
-        evb_buf_fini(&part[i]);
-    return take_report(&out, failed);
+        if (evb_features[i]->health) {
+            evb_json_raw(&out, evb_features[i]->name, "");
+            evb_features[i]->health(bus, &out);
+        }
+    evb_json_bool(&out, "live", mode != EVBUS_MODE_CLOSED);
+    evb_json_text(&out, "mode", evbus_mode_name(mode));
+    evb_json_text(&out, "node", bus->node);
+    write_outbox(&out, bus);
+    evb_json_bool(&out, "ready", ready);
+    write_redis(&out, bus);
+    evb_json_text(&out, "status", status_name(mode, ready, is_redis_refusing(bus)));
+    write_scopes(&out, bus);
+    evb_json_integer(&out, "uptime_ms", gauge_uptime(bus));
+    evb_json_text(&out, "version", evbus_version());
+    return take_report(&out);
 }

@@ -9,9 +9,8 @@ static const char type[] = "evbus.started";
 static void deliver(struct evbus *bus, bool wildcards_too)
 {
     size_t count = 0;
-    evbus_event *event = evb_event_make(type, sizeof type - 1, "{}", 2, true);
-    bool made = event && evb_event_freeze(event, bus->node, bus->source) == 0;
-    evbus_sub **subs = made ? evb_registry_list(&bus->registry, &count) : NULL;
+    evbus_event *event = evb_system_event(bus, type, NULL);
+    evbus_sub **subs = event ? evb_registry_list(&bus->registry, &count) : NULL;
     for (size_t i = 0; subs && i < count; i++) {
         const char *pattern = subs[i]->entry->pattern;
         if (strcmp(pattern, type) == 0)

@@ -1,7 +1,7 @@
 /* tell.c - evbus.slow and evbus.slow_end. Edges come on any thread; they are told on the loop. */
 #include "bus/tell.h"
 #include "base/clock.h"
-#include "base/json.h"
+#include "base/json_write.h"
 #include "local/queue.h"
 
 enum { NAMED = 8 /* subscriptions of a queue, at most */, LOG_EVERY_MS = 1000 };
@@ -22,16 +22,17 @@ struct subject {
 static void tell_event(struct evbus *bus, struct subject *subject, const struct evb_slow_news *news)
 {
     struct evb_buf *json = &subject->json;
-    evb_buf_printf(json, ",\"queued\":%lld,\"limit\":%lld,\"bytes\":%lld,\"bytes_limit\":%lld",
-                   (long long)news->events, (long long)subject->max_events, (long long)news->bytes,
-                   (long long)subject->max_bytes);
-    evb_buf_printf(json, ",\"policy\":\"%s\"", policies[subject->full]);
-    if (news->over)
-        evb_buf_printf(json, ",\"dropped\":%lld,\"slow_ms\":%lld", (long long)news->dropped,
-                       (long long)news->lasted_ms);
+    evb_json_integer(json, "queued", news->events);
+    evb_json_integer(json, "limit", subject->max_events);
+    evb_json_integer(json, "bytes", news->bytes);
+    evb_json_integer(json, "bytes_limit", subject->max_bytes);
+    evb_json_text(json, "policy", policies[subject->full]);
+    if (news->over) {
+        evb_json_integer(json, "dropped", news->dropped);
+        evb_json_integer(json, "slow_ms", news->lasted_ms);
+    }
     evb_buf_char(json, '}');
-    if (!json->failed)
-        evb_deliver_system(bus, news->over ? EVB_TYPE_SLOW_END : EVB_TYPE_SLOW, json->data);
+    evb_deliver_system(bus, news->over ? EVB_TYPE_SLOW_END : EVB_TYPE_SLOW, json);
 }
 
 /* A line a second at the most and one for its end: one at its limit may come and go at any pace. */
@@ -59,15 +60,6 @@ static void log_edge(struct evbus *bus, struct evb_slow *slow, const struct subj
             subject->remedy);
 }
 
-static void tell(struct evbus *bus, struct evb_slow *slow, struct subject *subject,
-                 const struct evb_slow_news *news)
-{
-    log_edge(bus, slow, subject, news);
-    tell_event(bus, subject, news);
-    evb_buf_fini(&subject->json);
-    evb_buf_fini(&subject->name);
-}
-
 /* The size of a dropped event that is to be logged now, at most one a second; 0: none. */
 static int64_t next_large(struct evb_slow *slow)
 {
@@ -75,21 +67,36 @@ static int64_t next_large(struct evb_slow *slow)
     return size && evb_log_due(&slow->large_logged_ms, LOG_EVERY_MS) ? size : 0;
 }
 
-static void log_large(struct evbus *bus, struct subject *subject, int64_t size)
+/* Reports what has happened to slow->owner, which is a subscription or a queue. */
+static void tell(struct evbus *bus, struct evb_slow *slow,
+                 void (*describe)(void *owner, struct subject *subject))
 {
-    evb_log(&bus->log, EVBUS_LOG_WARNING,
-            "%s dropped an event that takes %lld bytes of memory, which exceeds bytes=%lld: raise "
-            "that option or queue.bytes",
-            subject->name.failed ? "a subscription" : subject->name.data, (long long)size,
-            (long long)subject->max_bytes);
-    evb_buf_fini(&subject->json);
-    evb_buf_fini(&subject->name);
+    struct evb_slow_news news;
+    struct subject subject;
+    int64_t large = next_large(slow);
+    if (large) {
+        describe(slow->owner, &subject);
+        evb_log(&bus->log, EVBUS_LOG_WARNING,
+                "%s dropped an event that takes %lld bytes of memory, which exceeds bytes=%lld: "
+                "raise that option or queue.bytes",
+                subject.name.failed ? "a subscription" : subject.name.data, (long long)large,
+                (long long)subject.max_bytes);
+        evb_buf_fini(&subject.json);
+        evb_buf_fini(&subject.name);
+    }
+    while (evb_slow_next(slow, &news)) {
+        describe(slow->owner, &subject);
+        log_edge(bus, slow, &subject, &news);
+        tell_event(bus, &subject, &news);
+        evb_buf_fini(&subject.name);
+    }
 }
 
 /* ---- a subscription ---- */
 
-static void describe_sub(const evbus_sub *sub, struct subject *subject)
+static void describe_sub(void *owner, struct subject *subject)
 {
+    const evbus_sub *sub = owner;
     const struct evb_lanes *lanes = sub->lanes;
     const struct evb_entry *entry = sub->entry;
     *subject =
@@ -98,33 +105,16 @@ static void describe_sub(const evbus_sub *sub, struct subject *subject)
                          .max_bytes = lanes ? lanes->max_bytes : sub->max_bytes,
                          .full = lanes ? lanes->full : sub->full,
                          .rereads_own = sub->by_position};
-    evb_buf_init(&subject->json);
-    evb_buf_init(&subject->name);
-    evb_buf_text(&subject->json, "{\"pattern\":");
-    evb_json_quote(&subject->json, entry->pattern, entry->slot.length);
+    evb_json_begin(&subject->json, NULL, '{');
+    evb_json_text(&subject->json, "pattern", entry->pattern);
     evb_buf_printf(&subject->name, "the subscription to %s", entry->pattern);
-}
-
-static void tell_sub(evbus_sub *sub)
-{
-    struct evb_slow_news news;
-    struct subject subject;
-    int64_t large = next_large(sub->slow);
-    if (large) {
-        describe_sub(sub, &subject);
-        log_large(sub->keeper, &subject, large);
-    }
-    while (evb_slow_next(sub->slow, &news)) {
-        describe_sub(sub, &subject);
-        tell(sub->keeper, sub->slow, &subject, &news);
-    }
 }
 
 static void sub_job(struct evb_job *job)
 {
     evbus_sub *sub = evb_container(job, struct evb_slow, job)->owner;
     evb_slow_unpost(sub->slow);
-    tell_sub(sub);
+    tell(sub->keeper, sub->slow, describe_sub);
     evb_sub_unref(sub);
 }
 
@@ -132,7 +122,7 @@ void evb_tell_sub(evbus_sub *sub)
 {
     struct evbus *bus = sub->keeper;
     if (evb_loop_turns_here(&bus->loop)) {
-        tell_sub(sub);
+        tell(sub->keeper, sub->slow, describe_sub);
     } else if (evb_slow_post(sub->slow)) {
         sub->slow->job.run = sub_job;
         evb_sub_ref(sub);
@@ -155,56 +145,42 @@ static const struct evb_entry *entry_of(struct evbus *bus, const evbus_sub *sub)
 static void name_queue(evbus_queue *queue, struct subject *subject)
 {
     evbus_sub *subs[NAMED];
-    int listed, named = 0, live = evb_queue_list_subs(queue, subs, NAMED, &listed);
-    evb_buf_text(&subject->json, "{\"queue\":true,\"patterns\":[");
+    int listed, live = evb_queue_list_subs(queue, subs, NAMED, &listed);
+    evb_json_begin(&subject->json, NULL, '{');
+    evb_json_bool(&subject->json, "queue", true);
+    evb_json_begin(&subject->json, "patterns", '[');
     evb_buf_text(&subject->name, "the queue of");
     subject->rereads_own = listed == live;
     for (int i = 0; i < listed; i++) {
         const struct evb_entry *entry = entry_of(queue->keeper, subs[i]);
         subject->rereads_own = subject->rereads_own && entry && subs[i]->by_position;
         if (entry) {
-            evb_buf_text(&subject->json, named++ ? "," : "");
-            evb_json_quote(&subject->json, entry->pattern, entry->slot.length);
+            evb_json_text(&subject->json, NULL, entry->pattern);
             evb_buf_printf(&subject->name, " %s", entry->pattern);
         }
         evb_sub_unref(subs[i]);
     }
-    evb_buf_printf(&subject->json, "],\"subscriptions\":%d", live);
+    evb_buf_char(&subject->json, ']');
+    evb_json_integer(&subject->json, "subscriptions", live);
     evb_buf_printf(&subject->name, " (%d subscription%s)", live, live == 1 ? "" : "s");
 }
 
-static void describe_queue(evbus_queue *queue, struct subject *subject)
+static void describe_queue(void *owner, struct subject *subject)
 {
+    evbus_queue *queue = owner;
     struct evb_limits limits = evb_queue_limits(queue);
     *subject = (struct subject){.remedy = "pulling faster or wider bounds would help",
                                 .max_events = limits.events,
                                 .max_bytes = limits.bytes,
                                 .full = queue->fifo.full};
-    evb_buf_init(&subject->json);
-    evb_buf_init(&subject->name);
     name_queue(queue, subject);
-}
-
-static void tell_queue(evbus_queue *queue)
-{
-    struct evb_slow_news news;
-    struct subject subject;
-    int64_t large = next_large(queue->slow);
-    if (large) {
-        describe_queue(queue, &subject);
-        log_large(queue->keeper, &subject, large);
-    }
-    while (evb_slow_next(queue->slow, &news)) {
-        describe_queue(queue, &subject);
-        tell(queue->keeper, queue->slow, &subject, &news);
-    }
 }
 
 static void queue_job(struct evb_job *job)
 {
     evbus_queue *queue = evb_container(job, struct evb_slow, job)->owner;
     evb_slow_unpost(queue->slow);
-    tell_queue(queue);
+    tell(queue->keeper, queue->slow, describe_queue);
     evb_queue_unref(queue);
 }
 
@@ -212,7 +188,7 @@ void evb_tell_queue(evbus_queue *queue)
 {
     struct evbus *bus = queue->keeper;
     if (evb_loop_turns_here(&bus->loop)) {
-        tell_queue(queue);
+        tell(queue->keeper, queue->slow, describe_queue);
     } else if (evb_slow_post(queue->slow)) {
         queue->slow->job.run = queue_job;
         evb_queue_ref(queue);

@@ -3,6 +3,8 @@
 #include "base/alloc.h"
 #include "base/clock.h"
 #include "base/err.h"
+#include "base/json_write.h"
+#include "bus/deliver.h"
 #include "base/timer.h"
 #include "local/call.h"
 #include <stdio.h>
@@ -72,15 +74,14 @@ static const struct evb_stage stage = {begin_call, end_call};
 
 static evbus_event *make_event(const struct evbus *bus, const char *reason, int64_t since_us)
 {
-    char json[100], since[EVB_TIME_TEXT];
+    struct evb_buf json = {0};
+    char since[EVB_TIME_TEXT];
     evb_time_write(since_us, since);
-    int length = snprintf(json, sizeof json, "{\"reason\":\"%s\",\"since\":\"%s\"}", reason, since);
-    evbus_event *event =
-        evb_event_make(EVB_TYPE_POLL, sizeof EVB_TYPE_POLL - 1, json, (size_t)length, true);
-    if (event && evb_event_freeze(event, bus->node, bus->source) == 0)
-        return event;
-    evbus_event_unref(event);
-    return NULL;
+    evb_json_begin(&json, NULL, '{');
+    evb_json_text(&json, "reason", reason);
+    evb_json_text(&json, "since", since);
+    evb_buf_char(&json, '}');
+    return evb_system_event(bus, EVB_TYPE_POLL, &json);
 }
 
 /* False: an earlier call runs or waits, or there is no memory. */

@@ -135,12 +135,9 @@ void evb_bookmark_add_gap(struct evb_bookmark *bookmark, const struct evb_gap *g
 static bool report(const struct evb_bookmark *bookmark, const char *type, struct evb_buf *json)
 {
     struct evbus *bus = bookmark->sub->keeper;
-    evbus_event *event =
-        json->failed ? NULL : evb_event_make(type, strlen(type), json->data, json->length, true);
-    bool queued = event && evb_event_freeze(event, bus->node, bus->source) == 0 &&
-                  evb_deliver_offer(bus, bookmark->sub, event, EVB_FROM_REDIS);
+    evbus_event *event = evb_system_event(bus, type, json);
+    bool queued = event && evb_deliver_offer(bus, bookmark->sub, event, EVB_FROM_REDIS);
     evbus_event_unref(event);
-    evb_buf_fini(json);
     return queued;
 }
 

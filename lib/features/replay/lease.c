@@ -421,9 +421,7 @@ void evb_lease_tell(struct evb_lease *lease, const char *change, const char *nod
     evb_buf_printf(&json, ",\"fence\":%lld}", (long long)fence);
     evb_log(&lease->bus->log, EVBUS_LOG_INFO, "leader %s: %s; %s leads, number %lld", lease->name,
             change, node[0] ? node : "nobody", (long long)fence);
-    if (!json.failed)
-        evb_deliver_system(lease->bus, "evbus.leader", json.data);
-    evb_buf_fini(&json);
+    evb_deliver_system(lease->bus, "evbus.leader", &json);
 }
 
 void evb_lease_tell_members(struct evb_lease *lease, enum evb_lease_turn turn)

@@ -15,11 +15,13 @@ START_TEST(separates_and_escapes_values)
     evb_json_bytes(&out, NULL, "x\nyz", 3);
     evb_buf_char(&out, ']');
     evb_json_text(&out, "none", NULL);
-    evb_json_bool(&out, "on", true);
+    evb_json_text_or_null(&out, "empty", "");
+    evb_json_raw(&out, "on", "");
+    evb_json_bool(&out, NULL, true);
     evb_json_raw(&out, "ratio", "0.5");
     evb_buf_char(&out, '}');
     ck_assert_str_eq(out.data, "{\"a\\\"b\":\"[\",\"list\":[-9223372036854775808,{},\"x\\ny\"],"
-                               "\"none\":null,\"on\":true,\"ratio\":0.5}");
+                               "\"none\":null,\"empty\":null,\"on\":true,\"ratio\":0.5}");
     ck_assert_ptr_null(evb_json_check(out.data, out.length, NULL));
     evb_buf_fini(&out);
 }
