@@ -7,13 +7,12 @@
 #include "base/ahead.h"
 #include "base/fork.h"
 #include "base/pending.h"
+#include "base/timer.h"
 #include "bus/partition.h"
 #include "config/form.h"
 #include "local/explicit.h"
 #include "local/recent.h"
 #include "local/registry.h"
-
-struct evb_waiter;
 
 enum { EVB_PARTS_MOST = 16 }; /* features */
 enum {                        /* in this order; close.c has the steps */
@@ -34,7 +33,9 @@ enum { EVB_HOP_TYPES = 64 };
 
 struct evb_closing { /* the progress of close.c; loop only */
     size_t step;
-    struct evb_waiter *waiter; /* borrowed: runs the steps; NULL unless one of them waits */
+    struct evb_job job; /* runs the steps */
+    struct evb_timer timer;
+    bool paused;               /* a step waits for `timer`, or for evb_bus_close_again() */
     int pause_ms;              /* before the step is tried again */
     int flushes;               /* started, and without their result */
     uint64_t ping[EVB_PARTITIONS_MOST]; /* the PING that it waits for in each; 0: none */
@@ -49,7 +50,7 @@ struct evbus {
     atomic_int state;       /* EVB_BUS_* */
     atomic_int mode;        /* EVBUS_MODE_* */
     atomic_int free_posted; /* the job of an evbus_free() inside a callback is on its way */
-    atomic_int posting;     /* threads in evb_bus_post() without memory for their records */
+    atomic_int posting;     /* threads that post without a hazard; the loop outlives them */
     atomic_bool warned;     /* the log has what is amiss with the settings */
 
     /* atomic, of closing */
@@ -103,8 +104,8 @@ struct evbus {
     void *part[EVB_PARTS_MOST];
     int features; /* how many of them were opened */
 
-    struct evb_job left_job;        /* of freeing, when every worker has left; fixed then */
-    struct evb_waiter *free_waiter; /* made at open, so that evbus_free() cannot fail */
+    struct evb_job start_job;
+    struct evb_job free_job;        /* of evbus_free(); posted again when every worker has left */
     evbus_sub **ended;              /* fixed once CLOSED: the subscriptions there were (refs) */
     size_t ended_count;
 
@@ -114,8 +115,8 @@ struct evbus {
     bool has_readers;   /* a subscription has read the history itself, and may lack what it saw */
     struct evb_map channels, patterns; /* Redis name -> struct evb_via, owned */
     bool left_out;                     /* there was no memory for one of them */
-    struct evb_node waiters;           /* for the connection */
-    struct evb_node closers;
+    struct evb_node waiters;           /* operations that wait for the connection */
+    struct evb_node closers;           /* and for the end of closing */
     struct evb_closing closing;
     int64_t untold_from_us, untold_to_us; /* gaps for which there was no memory; 0: none */
     int64_t complained_ms;                /* when the last bad frame was logged */

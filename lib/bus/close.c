@@ -19,8 +19,8 @@
 #include "bus/feature.h"
 #include "bus/flush.h"
 #include "bus/interest.h"
+#include "bus/operation.h"
 #include "bus/subscribe.h"
-#include "bus/waiter.h"
 #include "local/queue.h"
 #include <sched.h>
 #include <stdlib.h>
@@ -90,10 +90,9 @@ static bool close_features(struct evbus *bus, enum evb_close_phase phase)
 
 void evb_bus_close_again(struct evbus *bus)
 {
-    struct evb_waiter *waiter = bus->closing.waiter;
-    bus->closing.waiter = NULL;
-    if (waiter)
-        evb_waiter_post(waiter);
+    if (bus->closing.paused)
+        evb_loop_post(&bus->loop, &bus->closing.job);
+    bus->closing.paused = false;
 }
 
 /* CLOSED, whatever is left. On the loop. */
@@ -124,9 +123,9 @@ static void finish(struct evbus *bus)
     atomic_store(&bus->mode, EVBUS_MODE_CLOSED);
     atomic_store(&bus->state, EVB_BUS_CLOSED);
     evb_log(&bus->log, EVBUS_LOG_INFO, "closed");
-    evb_waiter_end_all(&bus->waiters, EVBUS_ECLOSED);
+    evb_op_end_all(&bus->waiters, EVBUS_ECLOSED);
     close_features(bus, EVB_CLOSE_DROP);
-    evb_waiter_end_all(&bus->closers, 0);
+    evb_op_end_all(&bus->closers, 0);
     evb_bus_close_again(bus); /* who waits for a feature needs not wait any more */
 }
 
@@ -159,7 +158,7 @@ static bool start_flush(struct evbus *bus)
     if (!has_no_publisher(bus))
         return false;
     bus->closing.admitted = admitted;
-    bus->closing.flushes += evb_flush(bus, on_flushed, bus, false) == 0;
+    bus->closing.flushes += evb_flush(bus, on_flushed, bus) == 0;
     return true;
 }
 
@@ -346,14 +345,13 @@ static size_t next_step(struct evbus *bus)
 /* Runs when closing begins, after evb_bus_close_again(), and at growing intervals in between. */
 static void steps_job(struct evb_job *job)
 {
-    struct evb_waiter *waiter = evb_waiter_of(job);
-    struct evbus *bus = waiter->bus;
+    struct evbus *bus = evb_container(job, struct evbus, closing.job);
     struct evb_closing *closing = &bus->closing;
     while (closing->step < EVB_COUNT(steps) && atomic_load(&bus->state) != EVB_BUS_CLOSED) {
         if (!steps[closing->step](bus)) {
             closing->pause_ms += closing->pause_ms < LOOK_MS;
-            closing->waiter = waiter;
-            evb_timer_set(&waiter->timer, closing->pause_ms);
+            closing->paused = true;
+            evb_timer_set(&closing->timer, closing->pause_ms);
             return;
         }
         closing->step = next_step(bus);
@@ -361,7 +359,7 @@ static void steps_job(struct evb_job *job)
     }
     finish(bus);
     tell_lost(bus);
-    evb_waiter_end(waiter, 0);
+    evb_timer_stop(&closing->timer);
 }
 
 static void on_pause_over(void *bus)
@@ -369,7 +367,19 @@ static void on_pause_over(void *bus)
     evb_bus_close_again(bus);
 }
 
+int evb_closing_init(struct evbus *bus)
+{
+    bus->closing.job.run = steps_job;
+    return evb_timer_init(&bus->closing.timer, &bus->loop, on_pause_over, bus);
+}
+
 /* ---- the calls ---- */
+
+struct closer { /* one call of evbus_close() or evbus_close_async() */
+    struct evb_op op;
+    int timeout_ms;
+    struct evb_timer timer; /* zeroed unless a callback has a timeout */
+};
 
 static int64_t consumers_ms(int timeout_ms)
 {
@@ -378,32 +388,53 @@ static int64_t consumers_ms(int timeout_ms)
     return timeout_ms > 2 * RESERVE_MS ? timeout_ms - RESERVE_MS : timeout_ms / 2;
 }
 
-static void join_closers_job(struct evb_job *job)
+static void on_closer_timeout(void *user)
 {
-    struct evb_waiter *waiter = evb_waiter_of(job);
-    if (atomic_load(&waiter->bus->state) == EVB_BUS_CLOSED)
-        evb_waiter_end(waiter, 0);
-    else
-        evb_waiter_add(waiter, &waiter->bus->closers);
+    struct closer *closer = user;
+    struct evbus *bus = closer->op.bus;
+    char why[EVB_FAULT_TEXT];
+    evb_bus_away(bus, why);
+    evb_fail(EVBUS_ETIMEDOUT, "still closing after %d ms: %lld events wait for Redis (%s)",
+             closer->timeout_ms, (long long)evb_account_events(&bus->account), why);
+    evb_op_end(&closer->op, EVBUS_ETIMEDOUT);
 }
 
-/* `fn` gets EVBUS_ETIMEDOUT after `fn_timeout_ms`; the caller waits for `timeout_ms`. */
-static int close_with(struct evbus *bus, int timeout_ms, evbus_done_fn fn, void *user,
-                      int fn_timeout_ms)
+static void closer_start(struct evb_op *op)
 {
+    struct closer *closer = evb_container(op, struct closer, op);
+    evb_list_push(&op->bus->closers, &op->node);
+    if (atomic_load(&op->bus->state) == EVB_BUS_CLOSED)
+        evb_op_end(op, 0);
+    else if (closer->timer.event)
+        evb_timer_set(&closer->timer, closer->timeout_ms);
+}
+
+static void closer_fini(struct evb_op *op)
+{
+    struct closer *closer = evb_container(op, struct closer, op);
+    evb_timer_stop(&closer->timer);
+    evb_timer_fini(&closer->timer);
+}
+
+/* The result goes to `caller`, to `fn`, or nowhere. Unlike other calls, a closed bus takes it. */
+static int close_with(struct evbus *bus, int timeout_ms, struct evb_caller *caller,
+                      evbus_done_fn fn, void *user)
+{
+    static const struct evb_op_type type = {.start = closer_start, .fini = closer_fini};
     int open = EVB_BUS_OPEN;
-    struct evb_waiter *closer = evb_waiter_new(bus, join_closers_job, fn, user);
-    struct evb_waiter *closing = evb_waiter_new(bus, steps_job, NULL, NULL);
-    if (!closer || !closing ||
-        evb_timer_init(&closing->timer, &bus->loop, on_pause_over, bus) != 0) {
-        if (closer) {
-            closer->fn = NULL;
-            evb_waiter_end(closer, 0);
-        }
-        if (closing)
-            evb_waiter_end(closing, 0);
+    struct closer *closer = evb_op_new(bus, &type, sizeof *closer);
+    if (!closer)
+        return EVBUS_ENOMEM;
+    if (fn && timeout_ms >= 0 &&
+        evb_timer_init(&closer->timer, &bus->loop, on_closer_timeout, closer) != 0) {
+        evb_op_free(&closer->op);
         return EVBUS_ENOMEM;
     }
+    closer->timeout_ms = timeout_ms;
+    closer->op.done = fn;
+    closer->op.user = user;
+    if (caller)
+        evb_caller_attach(caller, &closer->op);
     if (evb_thread_known) /* it cannot wait for itself */
         evb_thread_forget_pulled(evb_thread_known, bus);
     if (timeout_ms != 0 || evb_bus_is_open(bus)) {
@@ -412,12 +443,11 @@ static int close_with(struct evbus *bus, int timeout_ms, evbus_done_fn fn, void 
         atomic_store(&bus->flights_until_ms, timeout_ms > 0 ? until_ms : INT64_MAX);
     }
     atomic_store(&bus->flights.closing, true);
-    closer->timeout_ms = fn_timeout_ms;
-    evb_waiter_post(closer);
+    atomic_fetch_add(&bus->posting, 1); /* `fn` may free the bus before this thread is done */
+    evb_loop_post(&bus->loop, &closer->op.job);
     if (atomic_compare_exchange_strong(&bus->state, &open, EVB_BUS_CLOSING))
-        evb_waiter_post(closing);
-    else
-        evb_waiter_end(closing, 0);
+        evb_loop_post(&bus->loop, &bus->closing.job);
+    atomic_fetch_sub(&bus->posting, 1);
     return 0;
 }
 
@@ -426,7 +456,7 @@ int evbus_close_async(evbus *bus, int timeout_ms, evbus_done_fn fn, void *user)
     int rc = evb_bus_check(bus, true);
     if (rc == 0 && !fn)
         rc = evb_fail(EVBUS_EINVAL, "evbus_close_async: no function to call (NULL)");
-    return rc != 0 ? rc : close_with(bus, timeout_ms, fn, user, timeout_ms);
+    return rc != 0 ? rc : close_with(bus, timeout_ms, NULL, fn, user);
 }
 
 /* Handlers that run on other threads return in their own time. */
@@ -445,30 +475,27 @@ int evbus_close(evbus *bus, int timeout_ms)
     int64_t deadline_ms = evb_deadline_ms(timeout_ms);
     int rc = evb_bus_check(bus, true);
     if (rc == 0 && evb_thread_in_callback())
-        return close_with(bus, timeout_ms, NULL, NULL, -1);
+        return close_with(bus, timeout_ms, NULL, NULL, NULL);
     if (rc == 0 && atomic_load(&bus->state) == EVB_BUS_CLOSED)
         return wait_handlers(bus, deadline_ms);
     if (rc == 0)
         rc = evb_bus_may_wait(bus, "evbus_close", timeout_ms);
     if (rc != 0)
         return rc;
-    struct evb_wait *wait = evb_wait_new();
-    if (!wait || close_with(bus, timeout_ms, evb_wait_done, wait, -1) != 0) {
-        if (wait)
-            evb_wait_cancel(wait);
-        return EVBUS_ENOMEM;
-    }
-    rc = evb_wait_for(wait, timeout_ms);
-    if (rc == EVBUS_ETIMEDOUT) {
-        char why[EVB_FAULT_TEXT];
-        evb_bus_away(bus, why);
-        return evb_fail(
-            rc,
-            "still closing after %d ms: %lld events wait for Redis, or a handler for its "
-            "end; call again, or evbus_free() (%s)",
-            timeout_ms, (long long)atomic_load(&bus->account.owed.events), why);
-    }
-    return rc != 0 ? rc : wait_handlers(bus, deadline_ms);
+    struct evb_caller caller;
+    evb_caller_init(&caller, bus);
+    rc = close_with(bus, timeout_ms, &caller, NULL, NULL);
+    if (rc == 0)
+        rc = evb_caller_wait(&caller, timeout_ms);
+    if (rc == EVBUS_ETIMEDOUT)
+        evb_fail(rc,
+                 "still closing after %d ms: %lld events wait for Redis, or a handler for its "
+                 "end; call again, or evbus_free() (%s)",
+                 timeout_ms, (long long)atomic_load(&bus->account.owed.events), caller.why);
+    else if (rc == 0)
+        rc = wait_handlers(bus, deadline_ms);
+    evb_caller_fini(&caller);
+    return rc;
 }
 
 void evb_bus_teardown(struct evbus *bus)
@@ -499,6 +526,7 @@ void evb_bus_teardown(struct evbus *bus)
     if (bus->cluster)
         evb_cluster_fini(bus->cluster);
     evb_features_free(bus);
+    evb_timer_fini(&bus->closing.timer);
     evb_loop_fini(&bus->loop);
     EVB_PARTITIONS(bus, part)
         evb_seen_fini(&part->seen);
@@ -522,24 +550,22 @@ static void teardown_later(void *user)
 static void on_left(void *user)
 {
     struct evbus *bus = user;
-    evb_loop_post(&bus->loop, &bus->left_job);
+    evb_loop_post(&bus->loop, &bus->free_job);
 }
 
 /* CLOSED; `left` comes on the loop, which goes on meanwhile: handlers may wait for it. */
 static void finish_and_leave(struct evb_job *job, void (*left)(struct evb_job *job))
 {
-    struct evb_waiter *waiter = evb_waiter_of(job);
-    struct evbus *bus = waiter->bus;
+    struct evbus *bus = evb_container(job, struct evbus, free_job);
     finish(bus);
-    bus->left_job.run = left;
+    bus->free_job.run = left;
     evb_workers_leave(&bus->workers, on_left, bus);
-    evb_waiter_end(waiter, 0);
 }
 
 /* evbus_free() inside a callback: the loop ends the bus when that has returned. */
 static void stop_alone_job(struct evb_job *job)
 {
-    struct evbus *bus = evb_container(job, struct evbus, left_job);
+    struct evbus *bus = evb_container(job, struct evbus, free_job);
     evb_loop_stop_alone(&bus->loop, teardown_later, bus);
 }
 
@@ -550,7 +576,7 @@ static void free_later_job(struct evb_job *job)
 
 static void stop_job(struct evb_job *job)
 {
-    evb_loop_stop(&evb_container(job, struct evbus, left_job)->loop);
+    evb_loop_stop(&evb_container(job, struct evbus, free_job)->loop);
 }
 
 static void free_now_job(struct evb_job *job)
@@ -562,7 +588,6 @@ static void free_on_base(struct evbus *bus)
 {
     evb_loop_begin(&bus->loop);
     finish(bus);
-    evb_waiter_end(bus->free_waiter, 0);
     evb_loop_end(&bus->loop);
     evb_workers_leave(&bus->workers, NULL, NULL);
     while (!evb_workers_wait_idle(&bus->workers, REST_MS))
@@ -580,8 +605,8 @@ void evb_bus_free(evbus *bus)
         free_on_base(bus);
         return;
     }
-    bus->free_waiter->job.run = later ? free_later_job : free_now_job;
-    evb_waiter_post(bus->free_waiter);
+    bus->free_job.run = later ? free_later_job : free_now_job;
+    evb_loop_post(&bus->loop, &bus->free_job);
     if (later) {
         atomic_store(&bus->free_posted, 1);
         return;

@@ -3,6 +3,7 @@
 #define EVB_CLOSE_H
 #include "bus/bus.h"
 
+int evb_closing_init(struct evbus *bus); /* at open: 0, or EVBUS_ENOMEM */
 /* Frees what the loop's thread used, and the loop; nobody else is there any more. */
 void evb_bus_teardown(struct evbus *bus);
 /* evbus_free(), but for the process's bus being forgotten. */

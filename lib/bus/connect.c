@@ -4,44 +4,35 @@
 #include "base/wait.h"
 #include "bus/feature.h"
 #include "bus/interest.h"
+#include "bus/operation.h"
 #include "bus/recover.h"
-#include "bus/waiter.h"
 
-static void connected_job(struct evb_job *job)
+static void start_waiting(struct evb_op *op)
 {
-    struct evb_waiter *waiter = evb_waiter_of(job);
-    struct evbus *bus = waiter->bus;
-    if (atomic_load(&bus->state) == EVB_BUS_CLOSED)
-        evb_waiter_end(waiter, EVBUS_ECLOSED);
-    else if (evb_recover_is_connected(bus))
-        evb_waiter_end(waiter, 0);
+    if (atomic_load(&op->bus->state) == EVB_BUS_CLOSED)
+        evb_op_end(op, EVBUS_ECLOSED);
+    else if (evb_recover_is_connected(op->bus))
+        evb_op_end(op, 0);
     else
-        evb_waiter_add(waiter, &bus->waiters);
+        evb_list_push(&op->bus->waiters, &op->node);
 }
 
 static int wait_for_channels(struct evbus *bus, int timeout_ms)
 {
-    char why[EVB_FAULT_TEXT];
+    static const struct evb_op_type type = {.start = start_waiting};
+    struct evb_caller caller;
     if (timeout_ms == 0 && evb_bus_is_ready(bus) && !evb_registry_is_pending(&bus->registry))
         return 0;
-    struct evb_wait *wait = evb_wait_new();
-    struct evb_waiter *waiter =
-        wait ? evb_waiter_new(bus, connected_job, evb_wait_done, wait) : NULL;
-    if (!waiter) {
-        if (wait)
-            evb_wait_cancel(wait);
-        return EVBUS_ENOMEM;
-    }
-    evb_waiter_post(waiter);
-    int rc = evb_wait_for(wait, timeout_ms);
+    struct evb_op *op = evb_op_new(bus, &type, sizeof *op);
+    int rc = op ? evb_op_run(op, &caller, timeout_ms) : EVBUS_ENOMEM;
     if (rc == EVBUS_ECLOSED)
         return evb_fail(rc, "the bus was closed meanwhile");
     if (rc != EVBUS_ETIMEDOUT)
         return rc;
-    if (evb_bus_away(bus, why))
-        return evb_fail(rc, "no connection to Redis within %d ms: %s", timeout_ms, why);
+    if (caller.away)
+        return evb_fail(rc, "no connection to Redis within %d ms: %s", timeout_ms, caller.why);
     return evb_fail(rc, "Redis has not confirmed every subscription within %d ms (%s)", timeout_ms,
-                    why);
+                    caller.why);
 }
 
 /* Unlike evbus_sub_wait() this does not wait for the channel: a full Redis may put that off, and
@@ -92,10 +83,9 @@ int evbus_wait_connected(evbus *bus, int timeout_ms)
     return rc;
 }
 
-static void reconnect_job(struct evb_job *job)
+static void reconnect(struct evb_op *op)
 {
-    struct evb_waiter *waiter = evb_waiter_of(job);
-    struct evbus *bus = waiter->bus;
+    struct evbus *bus = op->bus;
     if (atomic_load(&bus->state) == EVB_BUS_OPEN) {
         evb_interest_again(bus);
         EVB_PARTITIONS(bus, part) {
@@ -103,21 +93,19 @@ static void reconnect_job(struct evb_job *job)
             evb_redis_start(&part->redis);
         }
     }
-    evb_waiter_end(waiter, 0);
+    evb_op_free(op);
 }
 
 int evbus_reconnect(evbus *bus)
 {
+    static const struct evb_op_type type = {.start = reconnect};
     int rc = evb_bus_check_open(bus);
     if (rc == 0 && !bus->wants_redis)
         rc = evb_fail(EVBUS_ENOTSUP, "the bus has no Redis to reconnect to: set redis.url");
     if (rc != 0)
         return rc;
-    struct evb_waiter *waiter = evb_waiter_new(bus, reconnect_job, NULL, NULL);
-    if (!waiter)
-        return EVBUS_ENOMEM;
-    evb_waiter_post(waiter);
-    return 0;
+    struct evb_op *op = evb_op_new(bus, &type, sizeof *op);
+    return op ? evb_op_post(op) : EVBUS_ENOMEM;
 }
 
 int evbus_set_password(evbus *bus, const char *password)

@@ -13,8 +13,8 @@
 #include "bus/feature.h"
 #include "bus/interest.h"
 #include "bus/metrics_text.h"
+#include "bus/operation.h"
 #include "bus/receive.h"
-#include "bus/waiter.h"
 #include "bus/recover.h"
 #include "bus/restore_outbox.h"
 #include "bus/started.h"
@@ -59,7 +59,7 @@ static void on_link_up(struct evb_partition *part)
     EVB_FEATURES(link_up, feature)
         feature->link_up(part, away_us);
     if (evb_recover_is_connected(bus))
-        evb_waiter_end_all(&bus->waiters, 0);
+        evb_op_end_all(&bus->waiters, 0);
 }
 
 /* With sharding: was, or is, all of it connected? */
@@ -130,7 +130,7 @@ static void on_decided(const struct evb_topic *topic, void *user)
     if (via)
         tell_pattern(bus, via, refused ? refusal : NULL);
     if (evb_recover_is_connected(bus))
-        evb_waiter_end_all(&bus->waiters, 0);
+        evb_op_end_all(&bus->waiters, 0);
 }
 
 static void on_scheduled(struct evb_outbox *outbox, int64_t due_ms)
@@ -445,8 +445,7 @@ static void check_format(struct evbus *bus)
 
 static void start_job(struct evb_job *job)
 {
-    struct evb_waiter *starter = evb_waiter_of(job);
-    struct evbus *bus = starter->bus;
+    struct evbus *bus = evb_container(job, struct evbus, start_job);
     const char *ignored;
     evb_bus_warn(bus);
     check_format(bus);
@@ -457,13 +456,11 @@ static void start_job(struct evb_job *job)
     EVB_PARTITIONS(bus, part)
         if (bus->wants_redis && atomic_load(&bus->state) != EVB_BUS_CLOSED)
             evb_redis_start(&part->redis);
-    evb_waiter_end(starter, 0);
 }
 
 static evbus *open_bus(struct event_base *base, const evbus_config *config)
 {
     struct evbus *bus = evb_calloc(1, sizeof *bus);
-    struct evb_waiter *starter = NULL;
     if (!bus) {
         evb_fail_memory();
         return evb_none(EVB_NO_HANDLE);
@@ -494,18 +491,16 @@ static evbus *open_bus(struct event_base *base, const evbus_config *config)
     if (evb_ahead_join(&bus->ahead, &bus->loop, &bus->workers) != 0 ||
         evb_recent_init(&bus->recent, (uint32_t)number(bus, EVB_CFG_HISTORY_LOCAL_EVENTS)) != 0 ||
         open_partitions(bus) != 0 || evb_features_open(bus) != 0 || evb_restore_open(bus) != 0 ||
-        !(bus->free_waiter = evb_waiter_new(bus, NULL, NULL, NULL)) ||
-        !(starter = evb_waiter_new(bus, start_job, NULL, NULL)))
+        evb_closing_init(bus) != 0)
         goto fail;
-    evb_waiter_post(starter);
+    bus->start_job.run = start_job;
+    evb_loop_post(&bus->loop, &bus->start_job);
     if (evb_loop_start(&bus->loop, bus->source) == 0) {
         evb_none_forget();
         return bus;
     }
 fail:
     bus->wants_redis = false; /* what is left in the inbox must not start it */
-    if (bus->free_waiter)
-        evb_waiter_end(bus->free_waiter, 0);
     evb_bus_teardown(bus);
     return evb_none(EVB_NO_HANDLE);
 fail_early:

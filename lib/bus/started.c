@@ -2,7 +2,7 @@
 #include "bus/started.h"
 #include "base/alloc.h"
 #include "bus/deliver.h"
-#include "bus/waiter.h"
+#include "bus/operation.h"
 
 static const char type[] = "evbus.started";
 
@@ -24,12 +24,11 @@ static void deliver(struct evbus *bus, bool wildcards_too)
     evbus_event_unref(event);
 }
 
-static void deliver_job(struct evb_job *job)
+static void deliver_late(struct evb_op *op)
 {
-    struct evb_waiter *waiter = evb_waiter_of(job);
-    if (!waiter->bus->started_taken)
-        deliver(waiter->bus, false);
-    evb_waiter_end(waiter, 0);
+    if (!op->bus->started_taken)
+        deliver(op->bus, false);
+    evb_op_free(op);
 }
 
 void evb_started_announce(struct evbus *bus)
@@ -40,9 +39,10 @@ void evb_started_announce(struct evbus *bus)
 
 void evb_started_subscribed(struct evbus *bus, const char *pattern)
 {
+    static const struct evb_op_type late = {.start = deliver_late};
     if (strcmp(pattern, type) != 0)
         return;
-    struct evb_waiter *waiter = evb_waiter_new(bus, deliver_job, NULL, NULL);
-    if (waiter && !evb_bus_post(bus, &waiter->job))
-        evb_waiter_end(waiter, 0);
+    struct evb_op *op = evb_op_new(bus, &late, sizeof *op);
+    if (op && !evb_bus_post(bus, &op->job))
+        evb_op_free(op);
 }

@@ -367,12 +367,12 @@ static bool ask_cancel(struct evb_admin *base)
     const char *words[8] = {redis->outbox.replicas ? "5" : "4"};
     size_t count = 1;
     if (!call->number)
-        call->number = ++later_of(base->bus)->cancels;
+        call->number = ++later_of(base->op.bus)->cancels;
     evb_buf_init(&channel);
     evb_buf_init(&receipt);
     evb_buf_printf(&channel, "%s%s", base->part->prefix, call->type);
-    evb_buf_printf(&receipt, "%s:cancel:%s:%s", redis->stream.keys[EVB_KEY_LATER], base->bus->node,
-                   EVB_NUMBER((int64_t)call->number));
+    evb_buf_printf(&receipt, "%s:cancel:%s:%s", redis->stream.keys[EVB_KEY_LATER],
+                   base->op.bus->node, EVB_NUMBER((int64_t)call->number));
     for (int key = EVB_KEY_LATER; key <= EVB_KEY_LATER_DETAILS; key++)
         words[count++] = redis->stream.keys[key];
     if (redis->outbox.replicas)
@@ -445,8 +445,8 @@ int evbus_cancel_async(evbus *bus, const char *type, const char *id, evbus_done_
     struct cancel *call = cancel_new(bus, type, id);
     if (!call)
         return evbus_last_code();
-    call->base.done = fn;
-    call->base.user = user;
+    call->base.op.done = fn;
+    call->base.op.user = user;
     return evb_admin_post(&call->base);
 }
 

@@ -5,26 +5,20 @@
  */
 #ifndef EVB_ADMIN_H
 #define EVB_ADMIN_H
+#include "bus/operation.h"
 #include "features/features.h"
 
-struct evb_admin_answer;
-
 struct evb_admin { /* the first member of each call */
-    struct evb_job job;
-    struct evb_node node; /* in the bus's list, once the loop has it */
+    struct evb_op op;
 
     /* fixed after init */
-    struct evbus *bus; /* ref */
     /* Asks the next question with evb_ask_fn on_reply() and this call. False: no memory. */
     bool (*ask)(struct evb_admin *call);
     /* Takes an answer, which is no error: asks on, or ends the call. */
     void (*take)(struct evb_admin *call, const struct evb_reply *reply);
     void (*fini)(struct evb_admin *call); /* gives back what it owns beside itself; NULL: nothing */
     const char *what, *rights;            /* "dead letters cannot be settled", "+hget"; static */
-    evbus_done_fn done;                   /* one of these three is told */
-    evbus_text_fn show;
-    struct evb_admin_answer *answer; /* ref: of the waiting form */
-    void *user;
+    evbus_text_fn show;                   /* instead of op.done */
 
     /* loop only */
     struct evb_partition *part; /* borrowed: where it asks */
@@ -37,7 +31,7 @@ void *evb_admin_new(struct evbus *bus, size_t size);
 void evb_admin_free(struct evb_admin *call); /* of one that was not posted */
 /* 0: the caller is told later; or an error, and the call is freed. */
 int evb_admin_post(struct evb_admin *call);
-/* Posts it and waits. The result; *text (may be NULL) is the caller's. */
+/* Posts it and waits. The result; *text is the caller's. `text` NULL: the call makes none. */
 int evb_admin_wait(struct evb_admin *call, const char *name, int timeout_ms, char **text);
 
 /* How long a group member may be silent before it counts as dead. */

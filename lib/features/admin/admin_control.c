@@ -198,8 +198,8 @@ static int post(evbus *bus, struct request request, evbus_done_fn fn, void *user
     struct evb_admin *call = control_new(bus, &request);
     if (!call)
         return evbus_last_code();
-    call->done = fn;
-    call->user = user;
+    call->op.done = fn;
+    call->op.user = user;
     return evb_admin_post(call);
 }
 

@@ -261,8 +261,8 @@ static int settle_async(evbus *bus, const evbus_event *letter, const char *name,
     struct settle *call = settle_new(bus, letter, name, back);
     if (!call)
         return evbus_last_code();
-    call->base.done = fn;
-    call->base.user = user;
+    call->base.op.done = fn;
+    call->base.op.user = user;
     return evb_admin_post(&call->base);
 }
 

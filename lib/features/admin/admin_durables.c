@@ -134,7 +134,7 @@ static bool ask_keys(struct durables *all)
 static bool take_key(struct durables *all, const struct evb_reply *key)
 {
     bool good = true;
-    EVB_PARTITIONS(all->base.bus, part)
+    EVB_PARTITIONS(all->base.op.bus, part)
         for (size_t i = 0; good && i < EVB_COUNT(kinds); i++) {
             struct evb_buf head;
             evb_buf_init(&head);
@@ -361,7 +361,7 @@ static struct evb_partition *target_of(const struct durables *all)
         const struct row *row = all->rows[all->next];
         return (all->stage == HOLDERS ? !row->read : row->placed) ? row->part : NULL;
     }
-    struct evb_partition *part = &all->base.bus->partition[all->next];
+    struct evb_partition *part = &all->base.op.bus->partition[all->next];
     return (all->stage == KEYS ? is_first_on_its_master(part) : has_doubts(all, part)) ? part
                                                                                        : NULL;
 }
@@ -427,7 +427,7 @@ int evbus_durables_json_async(evbus *bus, evbus_text_fn fn, void *user)
     if (!call)
         return evbus_last_code();
     call->show = fn;
-    call->user = user;
+    call->op.user = user;
     return evb_admin_post(call);
 }
 

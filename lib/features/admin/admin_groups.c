@@ -369,7 +369,7 @@ int evbus_groups_json_async(evbus *bus, const char *pattern, evbus_text_fn fn, v
     if (!call)
         return evbus_last_code();
     call->show = fn;
-    call->user = user;
+    call->op.user = user;
     return evb_admin_post(call);
 }
 

@@ -100,7 +100,7 @@ static void take(struct evb_admin *base, const struct evb_reply *reply)
         return;
     }
     call->checked = call->checked || is_last;
-    base->part = is_last ? base->bus->partition : base->part + 1;
+    base->part = is_last ? base->op.bus->partition : base->part + 1;
     evb_admin_go(base);
 }
 
@@ -132,8 +132,8 @@ int evbus_durable_delete_async(evbus *bus, const char *name, evbus_done_fn fn, v
     struct evb_admin *call = deletion_new(bus, __func__, name);
     if (!call)
         return evbus_last_code();
-    call->done = fn;
-    call->user = user;
+    call->op.done = fn;
+    call->op.user = user;
     return evb_admin_post(call);
 }
 

@@ -112,7 +112,7 @@ static void add_report(struct listing *call, const struct evb_buf *report)
     const char *role = evb_json_find(report->data, report->length, "role", &length);
     service->guest = !strncmp(role, "\"guest\"", length) || !strncmp(role, "\"observer\"", length);
     call->bytes += report->length;
-    call->answers += strcmp(service->node, call->admin.bus->node) != 0;
+    call->answers += strcmp(service->node, call->admin.op.bus->node) != 0;
     call->silent -= service->listed > 0;
 }
 
@@ -130,7 +130,7 @@ static void add_row(const char *key, size_t length, void *value, void *user)
     const struct service *service = value;
     (void)key;
     (void)length;
-    bool is_self = !strcmp(service->node, rows->call->admin.bus->node);
+    bool is_self = !strcmp(service->node, rows->call->admin.op.bus->node);
     if (service->report ? !(service->guest && is_self) : service->listed >= rows->call->lists)
         rows->row[rows->count++] = service;
 }
@@ -206,7 +206,7 @@ static void on_channels(const struct evb_reply *reply, void *user);
 
 static bool ask_channels(struct listing *call)
 {
-    const struct evbus *bus = call->admin.bus;
+    const struct evbus *bus = call->admin.op.bus;
     struct evb_buf pattern;
     evb_buf_init(&pattern);
     for (size_t i = 0, length = evb_status_inbox_prefix(bus); i < length; i++) {
@@ -242,7 +242,7 @@ static void advance(struct listing *call)
 
 static void take_channel(struct listing *call, const struct evb_reply *channel)
 {
-    size_t skip = evb_status_inbox_prefix(call->admin.bus);
+    size_t skip = evb_status_inbox_prefix(call->admin.op.bus);
     if (channel->kind != EVB_REPLY_STRING || channel->length < skip ||
         !evb_status_is_node(channel->text + skip, channel->length - skip))
         return;
@@ -258,7 +258,7 @@ static void take_channel(struct listing *call, const struct evb_reply *channel)
 static void take_identity(struct listing *call, const struct evb_reply *channel)
 {
     const size_t mark = sizeof EVB_STATUS_IDENTITY - 1;
-    size_t node = evb_status_inbox_prefix(call->admin.bus) + mark,
+    size_t node = evb_status_inbox_prefix(call->admin.op.bus) + mark,
            rest = node + EVB_NODE_LENGTH + 1;
     if (channel->kind != EVB_REPLY_STRING || channel->length <= rest ||
         memcmp(channel->text + node - mark, EVB_STATUS_IDENTITY, mark) != 0)
@@ -287,7 +287,7 @@ static void on_channels(const struct evb_reply *reply, void *user)
         snprintf(call->note, sizeof call->note,
                  "the list may be incomplete: listing silent and older buses needs +pubsub|%s "
                  "(%.200s)",
-                 call->admin.bus->sharded ? "shardchannels" : "channels",
+                 call->admin.op.bus->sharded ? "shardchannels" : "channels",
                  reply->kind == EVB_REPLY_ERROR ? reply->text : "unexpected reply");
     }
     advance(call);
@@ -296,7 +296,7 @@ static void on_channels(const struct evb_reply *reply, void *user)
 static void on_published(const struct evb_reply *reply, void *user)
 {
     struct listing *call = user;
-    const char *channel = evb_status_of(call->admin.bus)->channel;
+    const char *channel = evb_status_of(call->admin.op.bus)->channel;
     if (!reply)
         return;
     if (reply->kind == EVB_REPLY_INTEGER) {
@@ -309,7 +309,7 @@ static void on_published(const struct evb_reply *reply, void *user)
     int rc =
         evb_reply_is_error(reply, EVB_ERROR_DENIED)
             ? evb_fail(EVBUS_EDENIED, "%s: the user needs +%s and &%s (%.200s)", call->admin.what,
-                       call->admin.bus->sharded ? "spublish" : "publish", channel, error)
+                       call->admin.op.bus->sharded ? "spublish" : "publish", channel, error)
             : evb_fail(evb_reply_is_error(reply, EVB_ERROR_RETRY) ? EVBUS_EAWAY : EVBUS_EREMOTE,
                        "%s: %.200s", call->admin.what, error);
     evb_admin_end(&call->admin, rc, NULL);
@@ -318,7 +318,7 @@ static void on_published(const struct evb_reply *reply, void *user)
 static void on_timer(void *user)
 {
     struct listing *call = user;
-    const struct evbus *bus = call->admin.bus;
+    const struct evbus *bus = call->admin.op.bus;
     if (bus->partition->redis.heart.fence.no_inbox) {
         int rc = evb_fail(EVBUS_EDENIED, "%s: the user needs +%s and &%.*s* to receive replies",
                           call->admin.what, bus->sharded ? "ssubscribe" : "subscribe",
@@ -343,7 +343,7 @@ static bool add_own_report(struct listing *call)
     struct evb_buf text, report;
     evb_buf_init(&text);
     evb_buf_init(&report);
-    evb_status_report(call->admin.bus, &text);
+    evb_status_report(call->admin.op.bus, &text);
     bool made = !text.failed && evb_status_parse(text.data, text.length, &report) && !report.failed;
     if (made)
         add_report(call, &report);
@@ -355,7 +355,7 @@ static bool add_own_report(struct listing *call)
 static bool ask(struct evb_admin *admin)
 {
     struct listing *call = (struct listing *)admin;
-    struct evbus *bus = admin->bus;
+    struct evbus *bus = admin->op.bus;
     struct evb_redis *redis = &admin->part->redis;
     char request[sizeof EVB_STATUS_REQUEST + EVB_NODE_LENGTH];
     if (evb_timer_init(&call->timer, &bus->loop, on_timer, call) != 0)
@@ -446,7 +446,7 @@ int evbus_services_json_async(evbus *bus, int wait_ms, evbus_text_fn fn, void *u
     if (!call)
         return evbus_last_code();
     call->admin.show = fn;
-    call->admin.user = user;
+    call->admin.op.user = user;
     return evb_admin_post(&call->admin);
 }
 

@@ -1,0 +1,167 @@
+/* operation.c - calls that go to the loop, and the threads that wait for them. */
+#include "bus/operation.h"
+#include "base/alloc.h"
+#include "base/err.h"
+#include "base/wait.h"
+#include <errno.h>
+#include <stdio.h>
+
+static void start_job(struct evb_job *job)
+{
+    struct evb_op *op = evb_container(job, struct evb_op, job);
+    op->type->start(op);
+}
+
+void *evb_op_new(struct evbus *bus, const struct evb_op_type *type, size_t size)
+{
+    struct evb_op *op = evb_calloc(1, size);
+    if (!op) {
+        evb_fail_memory();
+        return NULL;
+    }
+    evb_list_init(&op->node);
+    op->job.run = start_job;
+    op->type = type;
+    op->bus = bus;
+    return op;
+}
+
+void evb_op_free(struct evb_op *op)
+{
+    if (op->type->fini)
+        op->type->fini(op);
+    evb_free(op);
+}
+
+int evb_op_post(struct evb_op *op)
+{
+    int rc = evb_bus_ask(op->bus, &op->job);
+    if (rc != 0)
+        evb_op_free(op);
+    return rc;
+}
+
+int evb_op_run(struct evb_op *op, struct evb_caller *caller, int timeout_ms)
+{
+    evb_caller_init(caller, op->bus);
+    evb_caller_attach(caller, op);
+    int rc = evb_op_post(op);
+    if (rc == 0)
+        rc = evb_caller_wait(caller, timeout_ms);
+    evb_caller_fini(caller);
+    return rc;
+}
+
+int evb_op_check_timeout(const struct evbus *bus, const char *name, int timeout_ms)
+{
+    if (timeout_ms == 0)
+        return evb_fail(EVBUS_ETIMEDOUT, "Redis cannot be asked within 0 ms: %s_async()", name);
+    return evb_bus_may_wait(bus, name, timeout_ms);
+}
+
+/* ---- the waiting thread ---- */
+
+void evb_caller_init(struct evb_caller *caller, struct evbus *bus)
+{
+    evb_bus_ref(bus);
+    caller->bus = bus;
+    caller->answered = false;
+    caller->value = NULL;
+    pthread_mutex_init(&caller->lock, NULL);
+    evb_cond_init(&caller->cond);
+}
+
+void evb_caller_attach(struct evb_caller *caller, struct evb_op *op)
+{
+    caller->op = op;
+    op->has_caller = true;
+    atomic_init(&op->caller, caller);
+}
+
+/* The loop needs the lock to answer, and frees the operation only afterwards. If it has taken
+ * op->caller when the time is up, the answer is a moment away, and counts. */
+int evb_caller_wait(struct evb_caller *caller, int timeout_ms)
+{
+    int64_t deadline_ms = evb_deadline_ms(timeout_ms);
+    int rc = 0;
+    pthread_mutex_lock(&caller->lock);
+    while (!caller->answered && rc != ETIMEDOUT)
+        rc = evb_cond_wait(&caller->cond, &caller->lock, deadline_ms);
+    bool abandoned = !caller->answered && atomic_exchange(&caller->op->caller, NULL);
+    while (!caller->answered && !abandoned)
+        evb_cond_wait(&caller->cond, &caller->lock, INT64_MAX);
+    pthread_mutex_unlock(&caller->lock);
+    rc = abandoned ? EVBUS_ETIMEDOUT : caller->result;
+    if (rc == EVBUS_ETIMEDOUT)
+        caller->away = evb_bus_away(caller->bus, caller->why);
+    else if (rc < 0)
+        evb_fail(rc, "%s", caller->message);
+    return rc;
+}
+
+void evb_caller_fini(struct evb_caller *caller)
+{
+    pthread_cond_destroy(&caller->cond);
+    pthread_mutex_destroy(&caller->lock);
+    evb_bus_unref(caller->bus);
+}
+
+/* ---- the loop ---- */
+
+bool evb_op_is_abandoned(const struct evb_op *op)
+{
+    return op->has_caller && !atomic_load(&op->caller);
+}
+
+static void answer(struct evb_op *op, int result, void *value)
+{
+    struct evb_caller *caller = atomic_exchange(&op->caller, NULL);
+    if (!caller) {
+        if (op->type->discard)
+            op->type->discard(op, result, value);
+        return;
+    }
+    pthread_mutex_lock(&caller->lock);
+    if (result < 0)
+        snprintf(caller->message, sizeof caller->message, "%s", evbus_last_error());
+    caller->result = result;
+    caller->value = value;
+    caller->answered = true;
+    pthread_cond_signal(&caller->cond);
+    pthread_mutex_unlock(&caller->lock);
+}
+
+static void call_back(struct evb_op *op, int result, void *value)
+{
+    struct evb_thread *thread = evb_thread_self();
+    if (thread)
+        thread->callbacks++;
+    if (op->done)
+        op->done(result, op->user);
+    else if (op->type->notify)
+        op->type->notify(op, result, value);
+    if (thread)
+        thread->callbacks--;
+}
+
+void evb_op_finish(struct evb_op *op, int result, void *value)
+{
+    evb_list_remove(&op->node);
+    op->finished = true;
+    if (op->has_caller)
+        answer(op, result, value);
+    else
+        call_back(op, result, value);
+}
+
+void evb_op_end(struct evb_op *op, int result)
+{
+    evb_op_finish(op, result, NULL);
+    evb_op_free(op);
+}
+
+void evb_op_end_all(struct evb_node *list, int result)
+{
+    while (!evb_list_empty(list))
+        evb_op_end(evb_container(list->next, struct evb_op, node), result);
+}
