@@ -31,8 +31,8 @@ SRC := $(addprefix lib/base/, ascii.c err.c alloc.c pool.c clock.c fork.c ending
 		group_retry.c group_settle.c group_timeout.c group_deliver.c group_pending.c \
 		group_conflict.c group_announce.c group_reclaim.c group_read.c group_share.c \
 		group.c) \
-	$(addprefix lib/features/admin/, admin.c admin_control.c admin_dead.c admin_groups.c \
-		admin_holder.c admin_durables.c) \
+	$(addprefix lib/features/admin/, admin.c admin_control.c admin_dead.c admin_rows.c \
+		admin_groups.c admin_holder.c admin_durables.c) \
 	$(addprefix lib/features/status/, status_state.c status_parse.c status_report.c status_list.c status.c) \
 	$(addprefix lib/features/http/, http_server.c http.c) \
 	lib/features/later.c \

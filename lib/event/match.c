@@ -272,12 +272,12 @@ bool evb_glob_matches(const char *glob, size_t glob_length, const char *text, si
     return g == glob_length;
 }
 
-static void add_escaped(struct evb_buf *out, const char *text)
+void evb_glob_escape(struct evb_buf *out, const char *text, size_t length)
 {
-    for (; *text; text++) {
-        if (strchr("*?[]\\", *text))
+    for (size_t i = 0; i < length; i++) {
+        if (strchr("*?[]\\", text[i]))
             evb_buf_char(out, '\\');
-        evb_buf_char(out, *text);
+        evb_buf_char(out, text[i]);
     }
 }
 
@@ -313,7 +313,7 @@ void evb_pattern_wire(struct evb_buf *out, const char *prefix, const char *patte
         evb_buf_add(out, pattern, length);
         return;
     }
-    add_escaped(out, prefix);
+    evb_glob_escape(out, prefix, strlen(prefix));
     if (glob) {
         evb_buf_add(out, pattern + MARK_LENGTH, length - MARK_LENGTH);
         return;

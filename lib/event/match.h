@@ -49,6 +49,8 @@ int evb_patterns_check(const char *list);
 bool evb_patterns_match(const char *list, const char *type, size_t length);
 /* Redis's glob (redis.io/commands/psubscribe): ? * [a-z] [^a] backslash. No recursion. */
 bool evb_glob_matches(const char *glob, size_t glob_length, const char *text, size_t length);
+/* Adds a glob that matches exactly `text`. */
+void evb_glob_escape(struct evb_buf *out, const char *text, size_t length);
 /* The narrowest channel (exact) or Redis glob that covers the pattern behind the channel prefix. */
 void evb_pattern_wire(struct evb_buf *out, const char *prefix, const char *pattern, size_t length);
 

@@ -73,6 +73,17 @@ bool evb_grouped_is_known(const struct evb_grouped *grouped)
     return !grouped->stream || grouped->known;
 }
 
+void evb_grouped_add_key(const struct evb_grouped *grouped, struct evb_words *keys,
+                         const char *kind, const char *group, const char *prefix, const char *type)
+{
+    struct evb_buf key = {0};
+    evb_stream_key(grouped->stream, &key, kind, group);
+    evb_buf_printf(&key, ":%s%s", prefix, type);
+    evb_words_bytes(keys, key.data, key.length);
+    keys->encoded.failed |= key.failed;
+    evb_buf_fini(&key);
+}
+
 /* ---- what is known ---- */
 
 static struct groups *groups_of(const struct evb_grouped *grouped, const struct evb_item *item)
@@ -280,17 +291,6 @@ void evb_grouped_add(struct evb_grouped *grouped, const char *channel, const cha
         add_group(grouped, &grouped->next, channel, group);
 }
 
-/* {"GROUPS", channel, row, channel, row}; without rows if a backlog limit needs single events. */
-static bool tells_groups(const struct evb_reply *reply)
-{
-    if (reply->kind != EVB_REPLY_ARRAY || reply->count % 2 == 0)
-        return false;
-    for (size_t i = 0; i < reply->count; i++)
-        if (reply->item[i]->kind != EVB_REPLY_STRING)
-            return false;
-    return strcmp(reply->item[0]->text, "GROUPS") == 0;
-}
-
 /* Where there are too many to know, all others make room. They are learned again when they are
  * needed. */
 static void learn(const struct evb_grouped *grouped, struct evb_group_types *types,
@@ -307,7 +307,8 @@ static void learn(const struct evb_grouped *grouped, struct evb_group_types *typ
 
 bool evb_grouped_learn(struct evb_grouped *grouped, const struct evb_reply *reply)
 {
-    if (!tells_groups(reply))
+    /* {"GROUPS", channel, row, ...}; without rows if a backlog limit needs single events. */
+    if (!evb_reply_fits(reply, "[$*$$]") || strcmp(reply->item[0]->text, "GROUPS") != 0)
         return false;
     for (size_t i = 1; i < reply->count; i += 2) {
         learn(grouped, &grouped->types, reply->item + i);
@@ -327,7 +328,7 @@ static void on_refilled(const struct evb_reply *reply, void *user)
     struct evb_grouped *grouped = user;
     grouped->refilling = false;
     grouped->patterns_denied = denies_keys(reply);
-    if (!reply || reply->kind != EVB_REPLY_ARRAY || reply->count != 2)
+    if (!evb_reply_fits(reply, "[::]"))
         return; /* again with a heartbeat */
     if (reply->item[1]->integer != (long long)grouped->types.pattern_count)
         evb_grouped_read(grouped);
@@ -341,18 +342,17 @@ static void refill(struct evb_grouped *grouped)
     if (!grouped->types.pattern_count || grouped->refilling || grouped->asks->barred[0] ||
         !evb_stream_may_be(stream) || stream->set.role == EVB_ROLE_OBSERVER)
         return;
-    size_t count = 4;
+    struct evb_args args = {0};
     const char *at = grouped->types.patterns.data;
-    const char *words[4 + PATTERN_KEYS * PATTERNS_MOST] = {
-        EVB_NUMBER(3 + PATTERN_KEYS * (int64_t)grouped->types.pattern_count), key_of(grouped),
-        stream->keys[EVB_KEY_STREAM], stream->keys[EVB_KEY_STATE]};
+    EVB_WORDS(&args.keys, key_of(grouped), stream->keys[EVB_KEY_STREAM],
+              stream->keys[EVB_KEY_STATE]);
     for (size_t i = 0; i < (1 + PATTERN_KEYS) * grouped->types.pattern_count; i++) {
         if (i % (1 + PATTERN_KEYS) != 0)
-            words[count++] = at;
+            EVB_WORDS(&args.keys, at);
         at = next_string(at);
     }
     grouped->refilling =
-        evb_asks_call(grouped->asks, EVB_SCRIPT_REFILL, words, count, on_refilled, grouped);
+        evb_asks_run(grouped->asks, EVB_SCRIPT_REFILL, &args, on_refilled, grouped);
 }
 
 /* ---- reading ---- */
@@ -392,19 +392,6 @@ static void finish(struct evb_grouped *grouped)
     grouped->hooks.known(grouped->hooks.user);
 }
 
-/* {next cursor, {channel, groups, channel, groups}} */
-static bool is_page(const struct evb_reply *reply)
-{
-    if (reply->kind != EVB_REPLY_ARRAY || reply->count != 2 ||
-        reply->item[0]->kind != EVB_REPLY_STRING || reply->item[1]->kind != EVB_REPLY_ARRAY ||
-        reply->item[1]->count % 2 != 0)
-        return false;
-    for (size_t i = 0; i < reply->item[1]->count; i++)
-        if (reply->item[1]->item[i]->kind != EVB_REPLY_STRING)
-            return false;
-    return true;
-}
-
 static void refuse(struct evb_grouped *grouped, const char *error)
 {
     char text[EVB_RIGHT_TEXT];
@@ -436,7 +423,7 @@ static void on_page(const struct evb_reply *reply, void *user)
         refuse(grouped, reply->text);
         return;
     }
-    if (!is_page(reply)) {
+    if (!evb_reply_fits(reply, "[$[*$$]]")) { /* {next cursor, {channel, groups, ...}} */
         grouped->hooks.failed(EVBUS_EPARSE, "protocol error: not the answer to HSCAN",
                               grouped->hooks.user);
         return;
@@ -459,21 +446,11 @@ static void on_page(const struct evb_reply *reply, void *user)
 
 /* ---- groups without members ---- */
 
-static bool is_triples(const struct evb_reply *reply, enum evb_reply_kind third)
-{
-    if (!reply || reply->kind != EVB_REPLY_ARRAY || reply->count % 3 != 0)
-        return false;
-    for (size_t i = 0; i < reply->count; i++)
-        if (reply->item[i]->kind != (i % 3 == 2 ? third : EVB_REPLY_STRING))
-            return false;
-    return true;
-}
-
 static void on_forgotten(const struct evb_reply *reply, void *user)
 {
     struct evb_grouped *grouped = user;
     grouped->forgetting = false;
-    if (!is_triples(reply, EVB_REPLY_INTEGER))
+    if (!evb_reply_fits(reply, "[*$$:]"))
         return; /* again with a heartbeat */
     for (size_t i = 0; i < reply->count; i += 3)
         grouped->hooks.gone(&(struct evb_lost_group){reply->item[i]->text, reply->item[i + 1]->text,
@@ -484,29 +461,19 @@ static void on_forgotten(const struct evb_reply *reply, void *user)
 
 static bool forget(struct evb_grouped *grouped, const struct evb_reply *due, evb_ask_fn fn)
 {
-    const char *words[PATTERN_KEYS * FORGOTTEN_MOST + 4] = {NULL, key_of(grouped)};
-    size_t count = 2;
-    struct evb_buf others; /* keys of pattern groups, as strings */
-    evb_buf_init(&others);
-    for (size_t i = 0; due && i < due->count; i += 3) {
-        const char *channel = due->item[i]->text;
+    struct evb_args args = {0};
+    size_t count = due ? due->count : 0;
+    EVB_WORDS(&args.keys, key_of(grouped));
+    for (size_t i = 0; i < count; i += 3)
+        EVB_WORDS(&args.keys, due->item[i + 2]->text);
+    for (size_t i = 0; i < count; i += 3) {
+        const char *channel = due->item[i]->text, *group = due->item[i + 1]->text;
         bool is_pattern = strpbrk(channel, "*>") || strstr(channel, "glob:");
-        words[count++] = due->item[i + 2]->text;
-        for (int key = 1; is_pattern && key < PATTERN_KEYS; key++) {
-            evb_stream_key(grouped->stream, &others, pattern_keys[key], due->item[i + 1]->text);
-            evb_buf_printf(&others, ":%s", channel);
-            evb_buf_char(&others, '\0');
-        }
+        for (int key = 1; is_pattern && key < PATTERN_KEYS; key++)
+            evb_grouped_add_key(grouped, &args.keys, pattern_keys[key], group, "", channel);
     }
-    for (size_t at = 0; !others.failed && at < others.length; at += strlen(others.data + at) + 1)
-        words[count++] = others.data + at;
-    words[0] = EVB_NUMBER((int64_t)count - 1);
-    words[count++] = grouped->control;
-    words[count++] = EVB_NUMBER(LATE_MS);
-    bool sent = !others.failed &&
-                evb_asks_call(grouped->asks, EVB_SCRIPT_FORGET, words, count, fn, grouped);
-    evb_buf_fini(&others);
-    return sent;
+    EVB_WORDS(&args.values, grouped->control, EVB_NUMBER(LATE_MS));
+    return evb_asks_run(grouped->asks, EVB_SCRIPT_FORGET, &args, fn, grouped);
 }
 
 /* Which groups are due: the next call declares their streams. */
@@ -514,7 +481,7 @@ static void on_due(const struct evb_reply *reply, void *user)
 {
     struct evb_grouped *grouped = user;
     grouped->forgetting = false;
-    if (!is_triples(reply, EVB_REPLY_STRING) || reply->count / 3 > FORGOTTEN_MOST)
+    if (!evb_reply_fits(reply, "[*$$$]") || reply->count / 3 > FORGOTTEN_MOST)
         return;
     if (reply->count)
         grouped->forgetting = forget(grouped, reply, on_forgotten);

@@ -74,6 +74,10 @@ void evb_grouped_beat(struct evb_grouped *grouped);
 /* The outbox's question: how many groups does the event's type have, as far as is known? 1 where
  * there may be some. */
 size_t evb_grouped_count(const struct evb_item *item, void *grouped);
+/* Adds a key of a group. `kind` is "group" (its stream), "line", "feed" or "retry"; its channel is
+ * `prefix` followed by `type`. Any thread. */
+void evb_grouped_add_key(const struct evb_grouped *grouped, struct evb_words *keys,
+                         const char *kind, const char *group, const char *prefix, const char *type);
 /* Adds the streams of the groups of these events' types, each once. */
 void evb_grouped_declare(struct evb_grouped *grouped, struct evb_item *const items[], size_t count,
                          struct evb_keys *keys);

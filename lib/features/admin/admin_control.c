@@ -3,13 +3,13 @@
 #include "base/err.h"
 #include "event/match.h"
 #include "features/admin/admin.h"
+#include "redis/shard/access.h"
 #include <inttypes.h>
 #include <limits.h>
 #include <stdio.h>
 #include <string.h>
 
 enum command { PAUSE, RESUME, PURGE, DELETE, LIMIT };
-enum { STREAM, LINE, FEED, RETRIES, CHANNEL, GROUP, TEXTS };
 enum { NO_GROUP = -1, HAS_MEMBER = -2, NAME_MOST = 64 };
 
 static const struct {
@@ -32,8 +32,7 @@ struct request { /* a public function's arguments, borrowed */
 struct control {
     struct evb_admin base;
     enum command command;
-    struct evb_buf text; /* owned: all texts, each with a NUL */
-    size_t at[TEXTS];
+    char type[EVB_TYPE_MAX + sizeof "glob:"], group[NAME_MOST + 1];
     char argument[32]; /* the limit, the time after which a member is dead, or purge's cursor */
     int64_t result;    /* sum of the steps */
     int64_t sent;      /* script calls, including those whose reply was lost */
@@ -44,42 +43,29 @@ static struct control *control_of(struct evb_admin *base)
     return evb_container(base, struct control, base);
 }
 
-static const char *text_of(const struct control *call, int which)
-{
-    return call->text.data + call->at[which];
-}
-
-static void fini(struct evb_admin *base)
-{
-    evb_buf_fini(&control_of(base)->text);
-}
-
 /* ---- on the loop ---- */
 
 static bool ask(struct evb_admin *base)
 {
+    static const char *const kinds[] = {"group", "line", "feed", "retry"};
     struct control *call = control_of(base);
     struct evb_redis *redis = &base->part->redis;
-    const char *words[] = {"5",
-                           redis->stream.keys[EVB_KEY_GROUPS],
-                           text_of(call, STREAM),
-                           text_of(call, LINE),
-                           text_of(call, FEED),
-                           text_of(call, RETRIES),
-                           text_of(call, CHANNEL),
-                           text_of(call, GROUP),
-                           redis->grouped.control,
-                           commands[call->command].word,
-                           call->argument};
+    const struct evb_grouped *groups = evb_redis_groups(redis);
+    const char *prefix = base->part->prefix;
+    struct evb_args args = {0};
+    EVB_WORDS(&args.keys, evb_redis_key(redis, EVB_KEY_GROUPS));
+    for (size_t i = 0; i < EVB_COUNT(kinds); i++)
+        evb_grouped_add_key(groups, &args.keys, kinds[i], call->group, prefix, call->type);
+    evb_words_printf(&args.values, "%s%s", prefix, call->type);
+    EVB_WORDS(&args.values, call->group, groups->control, commands[call->command].word,
+              call->argument);
     call->sent++;
-    return evb_asks_call(&redis->asks, EVB_SCRIPT_CONTROL, words, EVB_COUNT(words), evb_admin_reply,
-                         base);
+    return evb_redis_run(redis, EVB_SCRIPT_CONTROL, &args, evb_admin_reply, base);
 }
 
 static bool is_reply(const struct control *call, const struct evb_reply *reply)
 {
-    return reply->kind == EVB_REPLY_ARRAY && reply->count == 2 &&
-           reply->item[0]->kind == EVB_REPLY_INTEGER && reply->item[1]->kind == EVB_REPLY_STRING &&
+    return evb_reply_fits(reply, "[:$]") &&
            (reply->item[0]->integer == HAS_MEMBER ||
             (reply->item[0]->integer >= NO_GROUP && reply->item[0]->integer <= UINT32_MAX &&
              reply->item[1]->length < sizeof call->argument));
@@ -87,12 +73,11 @@ static bool is_reply(const struct control *call, const struct evb_reply *reply)
 
 static int result_of(const struct control *call, const struct evb_reply *reply)
 {
-    const char *type = text_of(call, CHANNEL) + call->base.part->prefix_length;
     if (reply->item[0]->integer == HAS_MEMBER)
         return evb_fail(EVBUS_EREMOTE,
                         "the group %s of %s has a live member (%.64s), which would recreate it: "
                         "stop all members first, or purge the group instead",
-                        text_of(call, GROUP), type, reply->item[1]->text);
+                        call->group, call->type, reply->item[1]->text);
     if (reply->item[0]->integer != NO_GROUP)
         return call->result < INT_MAX ? (int)call->result : INT_MAX;
     if (call->command == DELETE && call->sent > 1)
@@ -100,7 +85,7 @@ static int result_of(const struct control *call, const struct evb_reply *reply)
     return evb_fail(EVBUS_ENOENT,
                     "there is no group %s of %s: evbus groups lists the groups, each with the "
                     "type or pattern that its members subscribe to",
-                    text_of(call, GROUP), type);
+                    call->group, call->type);
 }
 
 static void take(struct evb_admin *base, const struct evb_reply *reply)
@@ -137,33 +122,12 @@ static int check(const struct request *request)
     return rc < 0 ? rc : 0;
 }
 
-static void put_texts(struct control *call, const struct request *request)
-{
-    static const char *const kinds[] = {
-        [STREAM] = "group", [LINE] = "line", [FEED] = "feed", [RETRIES] = "retry"};
-    const struct evb_partition *part = call->base.part;
-    for (int i = 0; i < TEXTS; i++) {
-        call->at[i] = call->text.length;
-        if (i < CHANNEL) {
-            evb_stream_key(&part->redis.stream, &call->text, kinds[i], request->group);
-            evb_buf_char(&call->text, ':');
-        }
-        if (i == GROUP)
-            evb_buf_text(&call->text, request->group);
-        else
-            evb_buf_printf(&call->text, "%s%s", part->prefix, request->type);
-        evb_buf_char(&call->text, '\0');
-    }
-}
-
 /* NULL: an error. */
 static struct evb_admin *control_new(evbus *bus, const struct request *request)
 {
     struct control *call = evb_admin_new(bus, sizeof *call);
     if (!call)
         return NULL;
-    call->base.fini = fini;
-    evb_buf_init(&call->text);
     if (check(request) != 0) {
         evb_admin_free(&call->base);
         return NULL;
@@ -177,12 +141,9 @@ static struct evb_admin *control_new(evbus *bus, const struct request *request)
     if (call->command != PURGE)
         snprintf(call->argument, sizeof call->argument, "%" PRId64,
                  call->command == DELETE ? evb_admin_silence_ms(&call->base) : request->limit);
-    put_texts(call, request);
-    if (!call->text.failed)
-        return &call->base;
-    evb_admin_free(&call->base);
-    evb_fail_memory();
-    return NULL;
+    snprintf(call->type, sizeof call->type, "%s", request->type);
+    snprintf(call->group, sizeof call->group, "%s", request->group);
+    return &call->base;
 }
 
 static int run(evbus *bus, struct request request, int timeout_ms)

@@ -1,27 +1,23 @@
 /* admin_dead.c - putting the events of dead letters back into work, and dropping them. What is sent
  * is written on the caller's thread; the rest runs on the loop. */
-#include "base/alloc.h"
 #include "base/err.h"
+#include "base/json_write.h"
 #include "base/rand.h"
 #include "event/codec.h"
 #include "features/admin/admin.h"
+#include "redis/shard/access.h"
 #include <stdio.h>
 #include <string.h>
 
-/* Texts of the script's call; those behind TOKEN only to put the event back. */
-enum { ID, TOKEN, STREAM, LINE, CHANNEL, GROUP, EVENT_ID, POSITION, ENVELOPE, KEY, TEXTS };
-
 struct settle {
     struct evb_admin base;
-    bool back;
-    int64_t stored_ms;   /* the letter's time, if it was stored when it was published; else 0 */
-    struct evb_buf text; /* owned: all texts, each with a NUL */
-    size_t at[TEXTS];
+    struct evb_args args;         /* owned: of letter.lua, kept for a repeated call */
+    char group[2 * EVB_TYPE_MAX]; /* "GROUP of TYPE", for an error message */
 };
 
 static void fini(struct evb_admin *base)
 {
-    evb_buf_fini(&evb_container(base, struct settle, base)->text);
+    evb_args_fini(&evb_container(base, struct settle, base)->args);
 }
 
 /* ---- the event as it was ---- */
@@ -36,6 +32,12 @@ static bool is_note(const char *name)
         if (!strcmp(name, notes[i]))
             return true;
     return false;
+}
+
+static const char *attr_or_empty(const evbus_event *letter, const char *name)
+{
+    const char *value = evbus_event_attr(letter, name);
+    return value ? value : "";
 }
 
 static struct evb_text attr_text(const evbus_event *letter, const char *name)
@@ -73,7 +75,8 @@ static void put_event(struct evb_buf *out, const evbus_event *letter, const char
         evb_codec_write_plain(out, event);
         if (*position && !out->failed) {
             out->length--;
-            evb_buf_printf(out, ",\"position\":\"%s\"}", position);
+            evb_json_text(out, "position", position);
+            evb_buf_char(out, '}');
         }
     } else {
         out->failed = true;
@@ -93,37 +96,20 @@ static bool has_data(const evbus_event *letter)
 static bool ask(struct evb_admin *base)
 {
     const struct settle *call = evb_container(base, struct settle, base);
-    struct evb_redis *redis = &base->part->redis;
-    const char *text[TEXTS], *words[1 + EVB_DEAD_KEYS + 3 + 2 + TEXTS];
-    size_t count = 1 + EVB_DEAD_KEYS;
-    for (int i = 0; i < TEXTS; i++)
-        text[i] = call->text.data + call->at[i];
-    evb_stream_dead_keys(&redis->stream, words + 1);
-    if (call->back) {
-        words[count++] = text[STREAM];
-        words[count++] = redis->stream.keys[EVB_KEY_GROUPS];
-        words[count++] = text[LINE];
-    }
-    words[0] = EVB_NUMBER((int64_t)count - 1);
-    words[count++] = text[ID];
-    words[count++] = text[TOKEN];
-    words[count++] = EVB_NUMBER(redis->stream.idle_ms);
-    words[count++] = EVB_NUMBER(call->stored_ms);
-    for (int i = CHANNEL; call->back && i < TEXTS; i++)
-        words[count++] = text[i];
-    return evb_asks_call(&redis->asks, EVB_SCRIPT_LETTER, words, count, evb_admin_reply, base);
+    struct evb_args args = {0};
+    evb_words_copy(&args.keys, &call->args.keys);
+    evb_words_copy(&args.values, &call->args.values);
+    return evb_redis_run(&base->part->redis, EVB_SCRIPT_LETTER, &args, evb_admin_reply, base);
 }
 
 static void take(struct evb_admin *base, const struct evb_reply *reply)
 {
     const struct settle *call = evb_container(base, struct settle, base);
-    int64_t result = reply->kind == EVB_REPLY_INTEGER ? reply->integer : INT64_MIN;
+    int64_t result = evb_reply_fits(reply, ":") ? reply->integer : INT64_MIN;
     int rc = (int)result;
     if (result == -1)
-        rc = evb_fail(EVBUS_ENOENT,
-                      "there is no group %s of %s any more: start a member of it first",
-                      call->text.data + call->at[GROUP],
-                      call->text.data + call->at[CHANNEL] + base->part->prefix_length);
+        rc = evb_fail(EVBUS_ENOENT, "there is no group %s any more: start a member of it first",
+                      call->group);
     else if (result == -2)
         rc = evb_fail(EVBUS_ENOENT, "the event was too large for its dead letter, and Redis no "
                                     "longer has it: publish it anew");
@@ -154,60 +140,46 @@ static int check(const evbus_event *letter, const char *name, bool back)
     return 0;
 }
 
-static void put(struct settle *call, int text, const char *value, size_t length)
+/* The keys and values that put the event back. */
+static void add_retry_args(struct settle *call, const evbus_event *letter)
 {
-    call->at[text] = call->text.length;
-    evb_buf_add(&call->text, value, length);
-    evb_buf_char(&call->text, '\0');
-}
-
-static void put_text(struct settle *call, int text, const char *value)
-{
-    put(call, text, value ? value : "", value ? strlen(value) : 0);
-}
-
-/* The name of what waits for its key in the group. */
-static void put_line(struct settle *call, const char *group, struct evb_text type)
-{
-    const struct evb_partition *part = call->base.part;
-    struct evb_buf name;
-    evb_buf_init(&name);
-    evb_buf_printf(&name, "%s:%s%.*s", group, part->prefix, (int)type.length, type.ptr);
-    if (!name.failed)
-        evb_stream_key(&part->redis.stream, &call->text, "line", name.data);
-    call->text.failed = call->text.failed || name.failed;
-    evb_buf_char(&call->text, '\0');
-    evb_buf_fini(&name);
-}
-
-static void put_back(struct settle *call, const evbus_event *letter)
-{
-    const struct evb_partition *part = call->base.part;
+    struct evb_partition *part = call->base.part;
+    const struct evb_grouped *groups = evb_redis_groups(&part->redis);
+    struct evb_args *args = &call->args;
     const char *group = evbus_event_attr(letter, "dead.group");
-    const char *position = evbus_event_attr(letter, "dead.position");
+    const char *position = attr_or_empty(letter, "dead.position");
+    const char *type = attr_or_empty(letter, "dead.pattern"); /* the group's */
     const char *key = evbus_event_attr(letter, "dead.key");
-    struct evb_text type = attr_text(letter, "dead.pattern"); /* the group's */
-    if (!type.length)
-        type = (struct evb_text){letter->type.ptr,
-                                 letter->type.length - (uint32_t)strlen(EVB_DEAD_SUFFIX)};
-    call->at[STREAM] = call->text.length;
-    evb_buf_printf(&call->text, "%s:%s:%s%.*s", part->redis.stream.keys[EVB_KEY_GROUPS], group,
-                   part->prefix, (int)type.length, type.ptr);
-    evb_buf_char(&call->text, '\0');
-    call->at[LINE] = key ? call->text.length : call->at[STREAM];
-    if (key)
-        put_line(call, group, type);
-    call->at[CHANNEL] = call->text.length;
-    evb_buf_printf(&call->text, "%s%.*s", part->prefix, (int)type.length, type.ptr);
-    evb_buf_char(&call->text, '\0');
-    put_text(call, GROUP, group);
-    put_text(call, EVENT_ID, evbus_event_attr(letter, "dead.id"));
-    put_text(call, POSITION, position);
-    call->at[ENVELOPE] = call->text.length;
+    char own_type[EVB_TYPE_MAX + 1];
+    struct evb_buf envelope = {0};
+    snprintf(own_type, sizeof own_type, "%.*s",
+             (int)(letter->type.length - strlen(EVB_DEAD_SUFFIX)), letter->type.ptr);
+    type = *type ? type : own_type;
+    snprintf(call->group, sizeof call->group, "%s of %s", group, type);
     if (has_data(letter))
-        put_event(&call->text, letter, position ? position : "");
-    evb_buf_char(&call->text, '\0');
-    put_text(call, KEY, key);
+        put_event(&envelope, letter, position);
+    evb_grouped_add_key(groups, &args->keys, "group", group, part->prefix, type);
+    EVB_WORDS(&args->keys, evb_redis_key(&part->redis, EVB_KEY_GROUPS));
+    evb_grouped_add_key(groups, &args->keys, key ? "line" : "group", group, part->prefix, type);
+    evb_words_printf(&args->values, "%s%s", part->prefix, type);
+    EVB_WORDS(&args->values, group, evbus_event_attr(letter, "dead.id"), position,
+              envelope.length ? envelope.data : "", key ? key : "");
+    args->values.encoded.failed |= envelope.failed;
+    evb_buf_fini(&envelope);
+}
+
+static void add_args(struct settle *call, const evbus_event *letter)
+{
+    const struct evb_stream *stream = evb_redis_stream(&call->base.part->redis);
+    const char *keys[EVB_DEAD_KEYS];
+    int64_t stored_ms = letter->seq >= EVB_DEAD_FIRST_SEQ ? letter->time_us / 1000 : 0;
+    uint64_t token;
+    evb_rand_bytes(&token, sizeof token);
+    evb_stream_dead_keys(stream, keys);
+    evb_words_list(&call->args.keys, keys, EVB_DEAD_KEYS);
+    EVB_WORDS(&call->args.values, evbus_event_id(letter));
+    evb_words_printf(&call->args.values, "%016llx", (unsigned long long)token);
+    EVB_WORDS(&call->args.values, EVB_NUMBER(stream->idle_ms), EVB_NUMBER(stored_ms));
 }
 
 /* NULL: an error. */
@@ -218,28 +190,20 @@ static struct settle *settle_new(struct evbus *bus, const evbus_event *letter, c
     if (!call)
         return NULL;
     call->base.fini = fini;
-    evb_buf_init(&call->text);
     if (check(letter, name, back) != 0) {
         evb_admin_free(&call->base);
         return NULL;
     }
-    char token[24];
-    uint64_t random;
-    call->back = back;
-    call->stored_ms = letter->seq >= EVB_DEAD_FIRST_SEQ ? letter->time_us / 1000 : 0;
     call->base.ask = ask;
     call->base.take = take;
     call->base.what = "dead letters cannot be settled";
     call->base.rights = "+time +hget +hset +hmget +hscan +xadd +xrange";
     call->base.part = evb_partition_of(bus->partition, letter->type.ptr,
                                        letter->type.length - strlen(EVB_DEAD_SUFFIX));
-    evb_rand_bytes(&random, sizeof random);
-    snprintf(token, sizeof token, "%016llx", (unsigned long long)random);
-    put_text(call, ID, evbus_event_id(letter));
-    put_text(call, TOKEN, token);
+    add_args(call, letter);
     if (back)
-        put_back(call, letter);
-    if (!call->text.failed)
+        add_retry_args(call, letter);
+    if (!call->args.keys.encoded.failed && !call->args.values.encoded.failed)
         return call;
     evb_admin_free(&call->base);
     evb_fail_memory();

@@ -10,12 +10,11 @@
  */
 #include "base/alloc.h"
 #include "base/err.h"
-#include "base/json.h"
-#include "base/map.h"
+#include "base/json_write.h"
 #include "features/admin/admin_holder.h"
-#include <inttypes.h>
+#include "features/admin/admin_rows.h"
+#include "redis/shard/access.h"
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 
 #define SCAN_COUNT "2000" /* keys per command: a few milliseconds */
@@ -45,9 +44,7 @@ struct durables {
     enum stage stage;
     size_t next;        /* the stage's current partition or row */
     char cursor[24];    /* of SCAN or HSCAN */
-    struct evb_map map; /* key -> its first row; SCAN can return a key twice */
-    struct row **rows;  /* owned, like each row */
-    size_t count, room;
+    struct evb_rows rows; /* the first row of each key is in the map: SCAN can return it twice */
 };
 
 static struct durables *durables_of(struct evb_admin *base)
@@ -57,29 +54,21 @@ static struct durables *durables_of(struct evb_admin *base)
 
 static void fini(struct evb_admin *base)
 {
-    struct durables *all = durables_of(base);
-    evb_map_fini(&all->map, NULL);
-    for (size_t i = 0; i < all->count; i++)
-        evb_free(all->rows[i]);
-    evb_free(all->rows);
+    evb_rows_fini(&durables_of(base)->rows, evb_free);
 }
 
-/* NULL: no memory. */
-static struct row *add_row(struct durables *all, const char *kind, const char *name,
-                           struct evb_partition *part)
+/* `key` may be NULL. Returns NULL without memory. */
+static struct row *add_row(struct durables *all, const char *key, const char *kind,
+                           const char *name, struct evb_partition *part)
 {
-    struct row **rows = evb_grow(all->rows, all->count, &all->room, sizeof(struct row *));
-    if (!rows)
-        return NULL;
-    all->rows = rows;
     size_t size = strlen(name) + 1;
-    struct row *row = evb_calloc(1, sizeof *row + size);
+    struct row *row = evb_rows_add(&all->rows, key, key ? strlen(key) : 0, sizeof *row + size);
     if (!row)
         return NULL;
     row->kind = kind;
     row->part = part;
     memcpy(row->name, name, size);
-    return all->rows[all->count++] = row;
+    return row;
 }
 
 static int malformed(void)
@@ -87,19 +76,11 @@ static int malformed(void)
     return evb_fail(EVBUS_EPARSE, "protocol error: malformed reply about durable subscriptions");
 }
 
-/* Is it a cursor followed by arrays of strings? Then the call moves on to that cursor. */
-static bool take_cursor(struct durables *all, const struct evb_reply *reply)
+/* Does the reply have this shape, which begins with a cursor? Then the call moves on to it. */
+static bool take_cursor(struct durables *all, const struct evb_reply *reply, const char *shape)
 {
-    if (reply->kind != EVB_REPLY_ARRAY || reply->count == 0 ||
-        reply->item[0]->kind != EVB_REPLY_STRING || reply->item[0]->length >= sizeof all->cursor)
+    if (!evb_reply_fits(reply, shape) || reply->item[0]->length >= sizeof all->cursor)
         return false;
-    for (size_t i = 1; i < reply->count; i++) {
-        if (reply->item[i]->kind != EVB_REPLY_ARRAY)
-            return false;
-        for (size_t j = 0; j < reply->item[i]->count; j++)
-            if (reply->item[i]->item[j]->kind != EVB_REPLY_STRING)
-                return false;
-    }
     snprintf(all->cursor, sizeof all->cursor, "%s", reply->item[0]->text);
     all->next += strcmp(all->cursor, "0") == 0;
     return true;
@@ -111,7 +92,7 @@ static bool is_first_on_its_master(const struct evb_partition *part)
 {
     for (const struct evb_partition *other = part->bus->partition; other < part; other++)
         if (evb_partition_is_ready(part) && evb_partition_is_ready(other) &&
-            strcmp(other->redis.served, part->redis.served) == 0)
+            evb_redis_is_same_server(&other->redis, &part->redis))
             return false;
     return true;
 }
@@ -119,32 +100,28 @@ static bool is_first_on_its_master(const struct evb_partition *part)
 static bool ask_keys(struct durables *all)
 {
     struct evb_redis *redis = &all->base.part->redis;
-    struct evb_buf glob;
-    evb_buf_init(&glob);
-    for (const char *at = redis->stream.set.key_prefix; *at; at++)
-        evb_buf_printf(&glob, "%s%c", strchr("*?[]\\", *at) ? "\\" : "", *at);
+    const char *prefix = evb_redis_settings(redis)->stream.key_prefix;
+    struct evb_buf glob = {0};
+    evb_glob_escape(&glob, prefix, strlen(prefix));
     evb_buf_text(&glob, "[dl][ue][ra]*:{*}:*"); /* both kinds in one pass */
     const char *words[] = {"SCAN", all->cursor, "MATCH", glob.data, "COUNT", SCAN_COUNT, NULL};
-    bool sent = !glob.failed && evb_asks_send(&redis->asks, words, evb_admin_reply, &all->base);
+    bool sent = !glob.failed && evb_redis_send(redis, words, evb_admin_reply, &all->base);
     evb_buf_fini(&glob);
     return sent;
 }
 
 /* False: no memory. */
-static bool take_key(struct durables *all, const struct evb_reply *key)
+static bool take_key(struct durables *all, const char *key)
 {
     bool good = true;
     EVB_PARTITIONS(all->base.op.bus, part)
         for (size_t i = 0; good && i < EVB_COUNT(kinds); i++) {
-            struct evb_buf head;
-            evb_buf_init(&head);
-            evb_stream_key(&part->redis.stream, &head, kinds[i], "");
+            struct evb_buf head = {0};
+            evb_redis_named_key(&part->redis, &head, kinds[i], "");
             good = !head.failed;
-            if (good && strncmp(key->text, head.data, head.length) == 0 &&
-                !evb_map_get(&all->map, key->text, key->length)) {
-                struct row *row = add_row(all, kinds[i], key->text + head.length, part);
-                good = row && evb_map_put(&all->map, key->text, key->length, row) == 0;
-            }
+            if (good && strncmp(key, head.data, head.length) == 0 &&
+                !evb_map_get(&all->rows.map, key, strlen(key)))
+                good = add_row(all, key, kinds[i], key + head.length, part) != NULL;
             evb_buf_fini(&head);
         }
     return good;
@@ -152,10 +129,10 @@ static bool take_key(struct durables *all, const struct evb_reply *key)
 
 static int take_keys(struct durables *all, const struct evb_reply *reply)
 {
-    if (!take_cursor(all, reply) || reply->count != 2)
+    if (!take_cursor(all, reply, "[$[*$]]"))
         return malformed();
     for (size_t i = 0; i < reply->item[1]->count; i++)
-        if (!take_key(all, reply->item[1]->item[i]))
+        if (!take_key(all, reply->item[1]->item[i]->text))
             return evb_fail_memory();
     return 0;
 }
@@ -164,7 +141,7 @@ static int take_keys(struct durables *all, const struct evb_reply *reply)
 
 static bool ask_holder(struct durables *all)
 {
-    const struct row *row = all->rows[all->next];
+    const struct row *row = all->rows.row[all->next];
     return evb_holder_ask(&all->base, row->kind, row->name, false);
 }
 
@@ -183,11 +160,11 @@ static void take_checkpoint(struct row *row, const struct evb_reply *pattern, co
 
 static int take_holder(struct durables *all, const struct evb_reply *reply)
 {
-    struct row *first = all->rows[all->next++];
+    struct row *first = all->rows.row[all->next++];
     struct evb_holder holder;
     int rc = evb_holder_read(reply, &holder);
     for (size_t i = 0; rc == 0 && i < holder.count; i++) {
-        struct row *row = i ? add_row(all, first->kind, first->name, all->base.part) : first;
+        struct row *row = i ? add_row(all, NULL, first->kind, first->name, all->base.part) : first;
         if (!row)
             return evb_fail_memory();
         row->read = true;
@@ -206,9 +183,10 @@ static bool ask_lag(struct durables *all)
 {
     struct evb_redis *redis = &all->base.part->redis;
     char from[EVB_POSITION_TEXT + 1] = "(";
-    evb_position_write(all->rows[all->next]->at, from + 1);
-    return evb_stream_read(&redis->stream, &redis->asks, from, "+", false, 1, NULL, evb_admin_reply,
-                           &all->base);
+    const struct row *row = all->rows.row[all->next];
+    evb_position_write(row->at, from + 1);
+    return evb_stream_read(evb_redis_stream(redis), evb_redis_commands(redis), from, "+", false, 1,
+                           NULL, evb_admin_reply, &all->base);
 }
 
 /* `next`: the number of the first entry after the checkpoint, or of the next one to be stored. */
@@ -217,13 +195,14 @@ static bool is_trimmed(const struct row *row, const char *epoch, uint64_t next)
     if (row->epoch[0] && strcmp(row->epoch, epoch) != 0)
         return true;
     if (row->at.n == 0 && row->at.ms > 0) /* a time */
-        return next > 1 && evb_loss_since(row->at, &row->part->redis.stream.facts) != EVB_LOSS_NONE;
+        return next > 1 && evb_loss_since(row->at, &evb_redis_stream(&row->part->redis)->facts) !=
+                               EVB_LOSS_NONE;
     return next > row->at.n + 1;
 }
 
 static int take_lag(struct durables *all, const struct evb_reply *reply)
 {
-    struct row *row = all->rows[all->next++];
+    struct row *row = all->rows.row[all->next++];
     struct evb_position last, first;
     if (!evb_stream_is_page(reply) ||
         !evb_position_read(reply->item[2]->text, reply->item[2]->length, &last))
@@ -246,18 +225,21 @@ static int take_lag(struct durables *all, const struct evb_reply *reply)
 
 static bool has_doubts(const struct durables *all, const struct evb_partition *part)
 {
-    for (size_t i = 0; i < all->count; i++)
-        if (all->rows[i]->in_doubt && all->rows[i]->part == part)
+    for (size_t i = 0; i < all->rows.count; i++) {
+        const struct row *row = all->rows.row[i];
+        if (row->in_doubt && row->part == part)
             return true;
+    }
     return false;
 }
 
 static bool ask_types(struct durables *all)
 {
     struct evb_redis *redis = &all->base.part->redis;
-    const char *words[] = {"1", redis->stream.keys[EVB_KEY_LATEST], all->cursor, "*"};
-    return evb_asks_call(&redis->asks, EVB_SCRIPT_LATEST, words, EVB_COUNT(words), evb_admin_reply,
-                         &all->base);
+    struct evb_args args = {0};
+    EVB_WORDS(&args.keys, evb_redis_key(redis, EVB_KEY_LATEST));
+    EVB_WORDS(&args.values, all->cursor, "*");
+    return evb_redis_run(redis, EVB_SCRIPT_LATEST, &args, evb_admin_reply, &all->base);
 }
 
 static void take_type(struct durables *all, const struct evb_reply *channel,
@@ -268,8 +250,8 @@ static void take_type(struct durables *all, const struct evb_reply *channel,
     if (!evb_position_read(position->text, position->length, &latest) ||
         strncmp(channel->text, part->prefix, part->prefix_length) != 0)
         return;
-    for (size_t i = 0; i < all->count; i++) {
-        struct row *row = all->rows[i];
+    for (size_t i = 0; i < all->rows.count; i++) {
+        struct row *row = all->rows.row[i];
         if (!row->in_doubt || row->part != part || evb_position_compare(latest, row->at) <= 0)
             continue;
         row->types_known = true;
@@ -281,10 +263,10 @@ static void take_type(struct durables *all, const struct evb_reply *channel,
 
 static int take_types(struct durables *all, const struct evb_reply *reply)
 {
-    if (!take_cursor(all, reply))
+    if (!take_cursor(all, reply, "[$*[*$$]]"))
         return malformed();
     for (size_t i = 1; i < reply->count; i++)
-        for (size_t j = 0; j + 1 < reply->item[i]->count; j += 2)
+        for (size_t j = 0; j < reply->item[i]->count; j += 2)
             take_type(all, reply->item[i]->item[j], reply->item[i]->item[j + 1]);
     return 0;
 }
@@ -293,52 +275,40 @@ static int take_types(struct durables *all, const struct evb_reply *reply)
 
 static int by_name(const void *left, const void *right)
 {
-    const struct row *a = *(struct row *const *)left, *b = *(struct row *const *)right;
+    const struct row *a = *(void *const *)left, *b = *(void *const *)right;
     int order = strcmp(a->kind, b->kind);
     order = order ? order : strcmp(a->name, b->name);
     return order ? order : strcmp(a->pattern, b->pattern);
 }
 
-static void put_text(struct evb_buf *out, const char *member, const char *text)
+static void write_row(struct evb_buf *out, const void *memory)
 {
-    evb_buf_printf(out, ",\"%s\":", member);
-    if (text[0])
-        evb_json_quote(out, text, strlen(text));
-    else
-        evb_buf_text(out, "null");
-}
-
-static void put_row(struct evb_buf *out, const struct row *row)
-{
+    const struct row *row = memory;
     char position[EVB_POSITION_TEXT] = "";
     bool only_others = row->in_doubt && row->types_known;
+    if (!row->read)
+        return;
     if (row->placed)
         evb_position_write(row->at, position);
-    evb_buf_printf(out, "%s{\"kind\":\"%s\"", out->length > 1 ? "," : "", row->kind);
-    put_text(out, "name", row->name);
-    put_text(out, "pattern", row->pattern);
-    put_text(out, "holder", row->holder);
-    evb_buf_printf(out, ",\"idle_ms\":%" PRId64, row->idle_ms);
-    put_text(out, "position", position);
-    evb_buf_printf(out, ",\"lag_events\":%" PRId64 ",\"lag_ms\":%" PRId64 ",\"trimmed\":%s",
-                   only_others ? 0 : row->lag_events, only_others ? 0 : row->lag_ms,
-                   row->trimmed ? "true" : "false");
+    evb_json_begin(out, NULL, '{');
+    evb_json_text(out, "kind", row->kind);
+    evb_json_text_or_null(out, "name", row->name);
+    evb_json_text_or_null(out, "pattern", row->pattern);
+    evb_json_text_or_null(out, "holder", row->holder);
+    evb_json_integer(out, "idle_ms", row->idle_ms);
+    evb_json_text_or_null(out, "position", position);
+    evb_json_integer(out, "lag_events", only_others ? 0 : row->lag_events);
+    evb_json_integer(out, "lag_ms", only_others ? 0 : row->lag_ms);
+    evb_json_bool(out, "trimmed", row->trimmed);
     if (strcmp(row->kind, "leader") == 0)
-        evb_buf_printf(out, ",\"fence\":%" PRId64, row->fence);
+        evb_json_integer(out, "fence", row->fence);
     evb_buf_char(out, '}');
 }
 
 static void end(struct durables *all)
 {
-    struct evb_buf out;
-    evb_buf_init(&out);
-    if (all->count)
-        qsort(all->rows, all->count, sizeof(struct row *), by_name);
-    evb_buf_char(&out, '[');
-    for (size_t i = 0; i < all->count; i++)
-        if (all->rows[i]->read)
-            put_row(&out, all->rows[i]);
-    evb_buf_char(&out, ']');
+    struct evb_buf out = {0};
+    evb_rows_write(&all->rows, &out, NULL, by_name, write_row);
     char *text = evb_buf_take(&out);
     evb_admin_end(&all->base, text ? 0 : evb_fail_memory(), text);
 }
@@ -358,7 +328,7 @@ static const struct {
 static struct evb_partition *target_of(const struct durables *all)
 {
     if (stages[all->stage].by_row) {
-        const struct row *row = all->rows[all->next];
+        const struct row *row = all->rows.row[all->next];
         return (all->stage == HOLDERS ? !row->read : row->placed) ? row->part : NULL;
     }
     struct evb_partition *part = &all->base.op.bus->partition[all->next];
@@ -369,7 +339,7 @@ static struct evb_partition *target_of(const struct durables *all)
 static void advance(struct durables *all)
 {
     for (; all->stage != DONE; all->stage++, all->next = 0) {
-        size_t count = stages[all->stage].by_row ? all->count : (size_t)all->base.part->count;
+        size_t count = stages[all->stage].by_row ? all->rows.count : (size_t)all->base.part->count;
         for (; all->next < count; all->next++) {
             struct evb_partition *part = target_of(all);
             if (part) {
@@ -409,7 +379,6 @@ static struct evb_admin *durables_new(evbus *bus)
     struct durables *all = evb_admin_new(bus, sizeof *all);
     if (!all)
         return NULL;
-    evb_map_init(&all->map);
     memcpy(all->cursor, "0", 2);
     all->base.fini = fini;
     all->base.ask = ask;

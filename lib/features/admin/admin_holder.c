@@ -3,6 +3,7 @@
 #include "features/admin/admin_holder.h"
 #include "base/err.h"
 #include "features/replay/name_lease.h"
+#include "redis/shard/access.h"
 #include <stdio.h>
 #include <string.h>
 
@@ -12,34 +13,23 @@ enum { NAME_MOST = 200 };
 bool evb_holder_ask(struct evb_admin *call, const char *kind, const char *name, bool deletes)
 {
     struct evb_redis *redis = &call->part->redis;
-    struct evb_buf key;
-    evb_buf_init(&key);
-    evb_stream_key(&redis->stream, &key, kind, name);
-    const char *words[] = {"1", key.data, deletes ? "delete" : "read"};
-    bool sent = !key.failed && evb_asks_call(&redis->asks, EVB_SCRIPT_HOLDER, words,
-                                             EVB_COUNT(words), evb_admin_reply, call);
+    struct evb_args args = {0};
+    struct evb_buf key = {0};
+    evb_redis_named_key(redis, &key, kind, name);
+    evb_words_bytes(&args.keys, key.data, key.length);
+    args.keys.encoded.failed |= key.failed;
     evb_buf_fini(&key);
-    return sent;
-}
-
-static bool is_item(const struct evb_reply *item, size_t index)
-{
-    if (index < HEAD)
-        return item->kind == (index == OWNER ? EVB_REPLY_STRING : EVB_REPLY_INTEGER);
-    return item->kind == EVB_REPLY_ARRAY && item->count == 2 &&
-           item->item[0]->kind == EVB_REPLY_STRING && item->item[1]->kind == EVB_REPLY_STRING;
+    EVB_WORDS(&args.values, deletes ? "delete" : "read");
+    return evb_redis_run(redis, EVB_SCRIPT_HOLDER, &args, evb_admin_reply, call);
 }
 
 int evb_holder_read(const struct evb_reply *reply, struct evb_holder *out)
 {
     *out = (struct evb_holder){0};
-    bool good = reply->kind == EVB_REPLY_ARRAY && (reply->count == 0 || reply->count > HEAD);
-    for (size_t i = 0; good && i < reply->count; i++)
-        good = is_item(reply->item[i], i);
-    if (!good)
-        return evb_fail(EVBUS_EPARSE, "protocol error: malformed reply about a lease");
-    if (reply->count == 0)
+    if (evb_reply_fits(reply, "[]"))
         return 0;
+    if (!evb_reply_fits(reply, "[::$:[$$]*[$$]]"))
+        return evb_fail(EVBUS_EPARSE, "protocol error: malformed reply about a lease");
     int64_t ttl_ms = reply->item[TTL]->integer;
     out->now_ms = reply->item[NOW]->integer;
     out->idle_ms = ttl_ms >= 0 && ttl_ms < EVB_LEASE_KEY_MS ? EVB_LEASE_KEY_MS - ttl_ms : 0;

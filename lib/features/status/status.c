@@ -12,6 +12,7 @@
 #include "features/status/status_parse.h"
 #include "features/status/status_report.h"
 #include "features/status/status_state.h"
+#include "redis/shard/access.h"
 #include <unistd.h>
 
 enum {
@@ -38,8 +39,7 @@ static void send_reply(struct evb_status *status, const char *node, const char *
     evb_buf_add(&inbox, node, EVB_NODE_LENGTH);
     const char *words[] = {evb_status_publish_command(bus), inbox.data, reply, NULL};
     if (!inbox.failed && status->unconfirmed < UNCONFIRMED_MOST)
-        status->unconfirmed +=
-            evb_asks_send(&bus->partition->redis.asks, words, on_confirmed, status);
+        status->unconfirmed += evb_redis_send(&bus->partition->redis, words, on_confirmed, status);
     evb_buf_fini(&inbox);
 }
 
@@ -119,9 +119,9 @@ static int show_identity(struct evbus *bus)
     evb_buf_add(&channel, bus->partition->inbox, evb_status_inbox_prefix(bus));
     evb_buf_printf(&channel, EVB_STATUS_IDENTITY "%s %d %s %s", bus->node, (int)getpid(), host,
                    bus->source);
-    int rc = channel.failed
-                 ? evb_fail_memory()
-                 : evb_subs_add_optional(&bus->partition->redis.subs, channel.data, channel.length);
+    int rc = channel.failed ? evb_fail_memory()
+                            : evb_subs_add_optional(evb_redis_subs(&bus->partition->redis),
+                                                    channel.data, channel.length);
     evb_buf_fini(&channel);
     return rc;
 }
@@ -143,9 +143,7 @@ static int open_status(struct evbus *bus)
     int rc = evb_timer_init(&status->pause, &bus->loop, answer_round, status);
     if (rc != 0 || !evb_config_number(bus->config, EVB_CFG_STATUS_ENABLED))
         return rc;
-    struct evb_redis *redis = &bus->partition->redis;
-    redis->status = (struct evb_text){status->channel, (uint32_t)strlen(status->channel)};
-    rc = evb_subs_add_optional(&redis->subs, redis->status.ptr, redis->status.length);
+    rc = evb_redis_listen_for_status(&bus->partition->redis, status->channel);
     return rc != 0 ? rc : show_identity(bus);
 }
 

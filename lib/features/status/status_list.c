@@ -9,15 +9,16 @@
 #include "features/status/status_list.h"
 #include "base/alloc.h"
 #include "base/err.h"
-#include "base/json.h"
 #include "base/json_path.h"
+#include "base/json_write.h"
 #include "features/admin/admin.h"
+#include "features/admin/admin_rows.h"
 #include "features/status/status_parse.h"
 #include "features/status/status_report.h"
 #include "features/status/status_state.h"
+#include "redis/shard/access.h"
 #include <limits.h>
 #include <stdio.h>
-#include <stdlib.h>
 
 enum {
     BUSES_MOST = 20000,
@@ -29,8 +30,8 @@ struct service {
     char node[EVB_NODE_LENGTH + 1];
     char *report;         /* owned; NULL: it has not answered */
     struct evb_text name; /* in `report`, with its quotes */
-    char *identity;       /* owned: its name, host and pid as JSON members; NULL: unknown */
-    bool guest;
+    char *identity;       /* owned: its row with name, host and pid, if it is silent; or NULL */
+    bool guest, hidden;
     int listed; /* how many channel lists had its inbox */
 };
 
@@ -39,16 +40,16 @@ struct listing {
     int64_t wait_ms; /* fixed after init */
 
     /* loop only */
-    struct evb_node node;    /* among the bus's calls */
-    struct evb_timer timer;  /* first for the second channel list, then for the end */
-    struct evb_map services; /* node id -> struct service, owned */
-    size_t bytes;            /* of the reports */
-    int64_t receivers;       /* of the request, without this bus; -1: not known yet */
-    int64_t answers;         /* from other buses */
-    int64_t silent;          /* buses on the first channel list that have not answered */
-    int lists_asked, lists;  /* channel lists requested and received */
-    bool ending;             /* the timer runs for the last time */
-    char note[400];          /* why the list may be incomplete; "": it is complete */
+    struct evb_node node;     /* among the bus's calls */
+    struct evb_timer timer;   /* first for the second channel list, then for the end */
+    struct evb_rows services; /* by node id */
+    size_t bytes;             /* of the reports */
+    int64_t receivers;        /* of the request, without this bus; -1: not known yet */
+    int64_t answers;          /* from other buses */
+    int64_t silent;           /* buses on the first channel list that have not answered */
+    int lists_asked, lists;   /* channel lists requested and received */
+    bool ending;              /* the timer runs for the last time */
+    char note[400];           /* why the list may be incomplete; "": it is complete */
 };
 
 static void service_free(void *memory)
@@ -67,7 +68,7 @@ static void fini(struct evb_admin *admin)
     evb_list_remove(&call->node);
     evb_timer_stop(&call->timer);
     evb_timer_fini(&call->timer);
-    evb_map_fini(&call->services, service_free);
+    evb_rows_fini(&call->services, service_free);
 }
 
 static void note_limit(struct listing *call)
@@ -79,13 +80,12 @@ static void note_limit(struct listing *call)
 
 static struct service *find_or_add(struct listing *call, const char *node)
 {
-    struct service *service = evb_map_get(&call->services, node, EVB_NODE_LENGTH);
+    struct service *service = evb_map_get(&call->services.map, node, EVB_NODE_LENGTH);
     if (service)
         return service;
     if (call->services.count < BUSES_MOST)
-        service = evb_calloc(1, sizeof *service);
-    if (!service || evb_map_put(&call->services, node, EVB_NODE_LENGTH, service) != 0) {
-        evb_free(service);
+        service = evb_rows_add(&call->services, node, EVB_NODE_LENGTH, sizeof *service);
+    if (!service) {
         note_limit(call);
         return NULL;
     }
@@ -118,28 +118,10 @@ static void add_report(struct listing *call, const struct evb_buf *report)
 
 /* ---- the result ---- */
 
-struct rows {
-    const struct listing *call;
-    const struct service **row;
-    size_t count;
-};
-
-static void add_row(const char *key, size_t length, void *value, void *user)
-{
-    struct rows *rows = user;
-    const struct service *service = value;
-    (void)key;
-    (void)length;
-    bool is_self = !strcmp(service->node, rows->call->admin.op.bus->node);
-    if (service->report ? !(service->guest && is_self) : service->listed >= rows->call->lists)
-        rows->row[rows->count++] = service;
-}
-
 /* Silent buses come first. */
 static int by_name(const void *left, const void *right)
 {
-    const struct service *a = *(const struct service *const *)left;
-    const struct service *b = *(const struct service *const *)right;
+    const struct service *a = *(void *const *)left, *b = *(void *const *)right;
     uint32_t shorter = a->name.length < b->name.length ? a->name.length : b->name.length;
     int order = shorter ? memcmp(a->name.ptr, b->name.ptr, shorter - 1) : 0;
     if (order == 0)
@@ -147,23 +129,36 @@ static int by_name(const void *left, const void *right)
     return order ? order : strcmp(a->node, b->node);
 }
 
-static void write_rows(const struct rows *rows, bool guests, struct evb_buf *out)
+/* Without the closing brace. */
+static void begin_silent(struct evb_buf *out, const struct service *service)
 {
-    const char *comma = "";
-    evb_buf_printf(out, ",\"%s\":[", guests ? "guests" : "services");
-    for (size_t i = 0; i < rows->count; i++) {
-        const struct service *service = rows->row[i];
-        if (service->guest != guests)
-            continue;
-        evb_buf_text(out, comma);
-        if (service->report)
-            evb_buf_text(out, service->report);
-        else
-            evb_buf_printf(out, "{\"node\":\"%s\",\"answered\":false%s}", service->node,
-                           service->identity ? service->identity : "");
-        comma = ",";
+    evb_json_begin(out, NULL, '{');
+    evb_json_text(out, "node", service->node);
+    evb_json_bool(out, "answered", false);
+}
+
+static void write_row(struct evb_buf *out, const void *row)
+{
+    const struct service *service = row;
+    if (service->hidden)
+        return;
+    if (service->report || service->identity) {
+        evb_json_raw(out, NULL, service->report ? service->report : service->identity);
+    } else {
+        begin_silent(out, service);
+        evb_buf_char(out, '}');
     }
-    evb_buf_char(out, ']');
+}
+
+static void write_rows(struct listing *call, bool guests, struct evb_buf *out)
+{
+    for (size_t i = 0; i < call->services.count; i++) {
+        struct service *service = call->services.row[i];
+        bool is_self = !strcmp(service->node, call->admin.op.bus->node);
+        service->hidden = service->guest != guests ||
+                          (service->report ? guests && is_self : service->listed < call->lists);
+    }
+    evb_rows_write(&call->services, out, guests ? "guests" : "services", by_name, write_row);
 }
 
 static void write_note(const struct listing *call, struct evb_buf *out)
@@ -174,29 +169,20 @@ static void write_note(const struct listing *call, struct evb_buf *out)
         snprintf(note + length, sizeof note - (size_t)length,
                  "; %lld of the %lld connections that received the request did not answer",
                  (long long)(call->receivers - call->answers), (long long)call->receivers);
-    evb_buf_text(out, ",\"note\":");
-    evb_json_quote(out, note, strlen(note));
+    evb_json_text(out, "note", note);
 }
 
 static void finish(struct listing *call)
 {
-    struct evb_buf out;
-    struct rows rows = {call, evb_calloc(call->services.count + 1, sizeof(struct service *)), 0};
-    char *text = NULL;
-    evb_buf_init(&out);
-    if (rows.row) {
-        evb_map_each(&call->services, add_row, &rows);
-        qsort(rows.row, rows.count, sizeof(struct service *), by_name);
-        evb_buf_printf(&out, "{\"complete\":%s", call->note[0] ? "false" : "true");
-        if (call->note[0])
-            write_note(call, &out);
-        write_rows(&rows, false, &out);
-        write_rows(&rows, true, &out);
-        evb_buf_char(&out, '}');
-        text = evb_buf_take(&out);
-    }
-    evb_buf_fini(&out);
-    evb_free(rows.row);
+    struct evb_buf out = {0};
+    evb_json_begin(&out, NULL, '{');
+    evb_json_bool(&out, "complete", !call->note[0]);
+    if (call->note[0])
+        write_note(call, &out);
+    write_rows(call, false, &out);
+    write_rows(call, true, &out);
+    evb_buf_char(&out, '}');
+    char *text = evb_buf_take(&out);
     evb_admin_end(&call->admin, text ? 0 : evb_fail_memory(), text);
 }
 
@@ -207,18 +193,12 @@ static void on_channels(const struct evb_reply *reply, void *user);
 static bool ask_channels(struct listing *call)
 {
     const struct evbus *bus = call->admin.op.bus;
-    struct evb_buf pattern;
-    evb_buf_init(&pattern);
-    for (size_t i = 0, length = evb_status_inbox_prefix(bus); i < length; i++) {
-        if (strchr("*?[]\\", bus->partition->inbox[i]))
-            evb_buf_char(&pattern, '\\');
-        evb_buf_char(&pattern, bus->partition->inbox[i]);
-    }
+    struct evb_buf pattern = {0};
+    evb_glob_escape(&pattern, bus->partition->inbox, evb_status_inbox_prefix(bus));
     evb_buf_char(&pattern, '*');
     const char *words[] = {"PUBSUB", bus->sharded ? "SHARDCHANNELS" : "CHANNELS", pattern.data,
                            NULL};
-    bool sent =
-        !pattern.failed && evb_asks_send(&bus->partition->redis.asks, words, on_channels, call);
+    bool sent = !pattern.failed && evb_redis_send(&bus->partition->redis, words, on_channels, call);
     call->lists_asked += sent;
     evb_buf_fini(&pattern);
     return sent;
@@ -243,12 +223,11 @@ static void advance(struct listing *call)
 static void take_channel(struct listing *call, const struct evb_reply *channel)
 {
     size_t skip = evb_status_inbox_prefix(call->admin.op.bus);
-    if (channel->kind != EVB_REPLY_STRING || channel->length < skip ||
-        !evb_status_is_node(channel->text + skip, channel->length - skip))
+    if (channel->length < skip || !evb_status_is_node(channel->text + skip, channel->length - skip))
         return;
     struct service *service =
         call->lists == 0 ? find_or_add(call, channel->text + skip)
-                         : evb_map_get(&call->services, channel->text + skip, EVB_NODE_LENGTH);
+                         : evb_map_get(&call->services.map, channel->text + skip, EVB_NODE_LENGTH);
     if (!service || service->listed != call->lists)
         return;
     call->silent += call->lists == 0 && !service->report;
@@ -260,16 +239,20 @@ static void take_identity(struct listing *call, const struct evb_reply *channel)
     const size_t mark = sizeof EVB_STATUS_IDENTITY - 1;
     size_t node = evb_status_inbox_prefix(call->admin.op.bus) + mark,
            rest = node + EVB_NODE_LENGTH + 1;
-    if (channel->kind != EVB_REPLY_STRING || channel->length <= rest ||
+    if (channel->length <= rest ||
         memcmp(channel->text + node - mark, EVB_STATUS_IDENTITY, mark) != 0)
         return;
-    struct service *service = evb_map_get(&call->services, channel->text + node, EVB_NODE_LENGTH);
-    struct evb_buf members;
-    evb_buf_init(&members);
-    if (service && !service->report && !service->identity &&
-        evb_status_parse_identity(channel->text + rest, channel->length - rest, &members))
-        service->identity = evb_buf_take(&members);
-    evb_buf_fini(&members);
+    struct service *service =
+        evb_map_get(&call->services.map, channel->text + node, EVB_NODE_LENGTH);
+    if (!service || service->report || service->identity)
+        return;
+    struct evb_buf row = {0};
+    begin_silent(&row, service);
+    if (evb_status_parse_identity(channel->text + rest, channel->length - rest, &row)) {
+        evb_buf_char(&row, '}');
+        service->identity = evb_buf_take(&row);
+    }
+    evb_buf_fini(&row);
 }
 
 static void on_channels(const struct evb_reply *reply, void *user)
@@ -277,7 +260,7 @@ static void on_channels(const struct evb_reply *reply, void *user)
     struct listing *call = user;
     if (!reply)
         return;
-    if (reply->kind == EVB_REPLY_ARRAY) {
+    if (evb_reply_fits(reply, "[*$]")) {
         for (size_t i = 0; i < reply->count; i++)
             take_channel(call, reply->item[i]);
         for (size_t i = 0; i < reply->count; i++)
@@ -299,8 +282,9 @@ static void on_published(const struct evb_reply *reply, void *user)
     const char *channel = evb_status_of(call->admin.op.bus)->channel;
     if (!reply)
         return;
-    if (reply->kind == EVB_REPLY_INTEGER) {
-        int64_t own = evb_subs_matching(&call->admin.part->redis.subs, channel, strlen(channel));
+    if (evb_reply_fits(reply, ":")) {
+        int64_t own =
+            evb_subs_matching(evb_redis_subs(&call->admin.part->redis), channel, strlen(channel));
         call->receivers = reply->integer > own ? reply->integer - own : 0;
         advance(call);
         return;
@@ -319,7 +303,7 @@ static void on_timer(void *user)
 {
     struct listing *call = user;
     const struct evbus *bus = call->admin.op.bus;
-    if (bus->partition->redis.heart.fence.no_inbox) {
+    if (!evb_redis_has_inbox(&bus->partition->redis)) {
         int rc = evb_fail(EVBUS_EDENIED, "%s: the user needs +%s and &%.*s* to receive replies",
                           call->admin.what, bus->sharded ? "ssubscribe" : "subscribe",
                           (int)evb_status_inbox_prefix(bus), bus->partition->inbox);
@@ -361,7 +345,7 @@ static bool ask(struct evb_admin *admin)
     if (evb_timer_init(&call->timer, &bus->loop, on_timer, call) != 0)
         return false;
     evb_list_push(&evb_status_of(bus)->calls, &call->node);
-    if (redis->heart.fence.no_inbox) {
+    if (!evb_redis_has_inbox(redis)) {
         evb_timer_set(&call->timer, 0);
         return true;
     }
@@ -374,9 +358,9 @@ static bool ask(struct evb_admin *admin)
     const char *words[] = {evb_status_publish_command(bus), evb_status_of(bus)->channel, request,
                            NULL};
     bool sent = add_own_report(call) && ask_channels(call) &&
-                evb_asks_send(&redis->asks, words, on_published, call);
+                evb_redis_send(redis, words, on_published, call);
     if (!sent)
-        evb_asks_forget(&redis->asks, call);
+        evb_redis_forget(redis, call);
     return sent;
 }
 

@@ -4,6 +4,7 @@
  */
 #include "features/status/status_parse.h"
 #include "base/json.h"
+#include "base/json_write.h"
 #include "base/list.h"
 #include "event/event.h"
 
@@ -95,7 +96,7 @@ static bool copy_text(struct value value, struct evb_buf *out)
     memcpy(text, value.start + 1, length_of(value) - 2);
     text[evb_json_unescape(text, length_of(value) - 2)] = '\0';
     evb_text_tame(text);
-    evb_json_quote(out, text, strlen(text));
+    evb_json_text(out, NULL, text);
     return true;
 }
 
@@ -115,13 +116,10 @@ static bool copy_array(struct value array, const struct member *members, struct 
     struct value element;
     if (*at != '[')
         return false;
-    evb_buf_char(out, '[');
-    for (size_t i = 0; (element = next_value(&at, array.end)).start; i++) {
-        if (i)
-            evb_buf_char(out, ',');
+    evb_json_begin(out, NULL, '[');
+    while ((element = next_value(&at, array.end)).start)
         if (!copy_object(element, members, out))
             return false;
-    }
     evb_buf_char(out, ']');
     return true;
 }
@@ -154,7 +152,7 @@ static bool copy_value(struct value value, const struct member *member, struct e
 static bool copy_object(struct value object, const struct member *members, struct evb_buf *out)
 {
     struct value key, found[MEMBERS_MOST] = {0};
-    const char *at = object.start, *comma = "";
+    const char *at = object.start;
     if (*at != '{')
         return false;
     while ((key = next_value(&at, object.end)).start) {
@@ -165,14 +163,13 @@ static bool copy_object(struct value object, const struct member *members, struc
                 !memcmp(members[i].name, key.start + 1, length))
                 found[i] = value;
     }
-    evb_buf_char(out, '{');
+    evb_json_begin(out, NULL, '{');
     for (size_t i = 0; members[i].name; i++) {
         if (!found[i].start && members[i].optional)
             continue;
-        evb_buf_printf(out, "%s\"%s\":", comma, members[i].name);
+        evb_json_raw(out, members[i].name, "");
         if (!found[i].start || !copy_value(found[i], &members[i], out))
             return false;
-        comma = ",";
     }
     evb_buf_char(out, '}');
     return true;
@@ -206,10 +203,9 @@ bool evb_status_parse_identity(const char *text, size_t length, struct evb_buf *
     const char *host = pid + digits + 1, *name = pid[digits] == ' ' ? strchr(host, ' ') : NULL;
     if (!name || digits == 0 || digits > NUMBER_DIGITS || pid[0] == '0')
         return false;
-    evb_buf_text(out, ",\"name\":");
-    evb_json_quote(out, name + 1, strlen(name + 1));
-    evb_buf_text(out, ",\"host\":");
-    evb_json_quote(out, host, (size_t)(name - host));
-    evb_buf_printf(out, ",\"pid\":%.*s", (int)digits, pid);
+    pid[digits] = '\0';
+    evb_json_text(out, "name", name + 1);
+    evb_json_bytes(out, "host", host, (size_t)(name - host));
+    evb_json_raw(out, "pid", pid);
     return true;
 }

@@ -2,12 +2,14 @@
 #include "features/status/status_report.h"
 #include "base/alloc.h"
 #include "base/clock.h"
-#include "base/json.h"
+#include "base/json_write.h"
 #include "features/group/group_state.h"
 #include "features/status/status_parse.h"
 #include "features/status/status_state.h"
 #include "local/lanes.h"
 #include "local/queue.h"
+#include "redis/shard/access.h"
+#include <stdio.h>
 #include <stdlib.h>
 #include <unistd.h>
 
@@ -16,15 +18,10 @@ enum {
     TAIL_BYTES = 64         /* for what follows the subscriptions */
 };
 
-static void put_text(struct evb_buf *out, const char *name, const char *text)
+/* A report with a negative number would be rejected by its reader. */
+static void write_count(struct evb_buf *out, const char *name, int64_t number)
 {
-    evb_buf_printf(out, ",\"%s\":", name);
-    evb_json_quote(out, text, strlen(text));
-}
-
-static void put_number(struct evb_buf *out, const char *name, int64_t number)
-{
-    evb_buf_printf(out, ",\"%s\":%lld", name, (long long)(number > 0 ? number : 0));
+    evb_json_integer(out, name, number > 0 ? number : 0);
 }
 
 /* Removes what follows `start` if the text is now longer than `limit`. */
@@ -43,14 +40,14 @@ static void write_losses(const struct evbus *bus, struct evb_buf *out)
         EVB_COUNT_dropped, EVB_COUNT_evicted,      EVB_COUNT_expired,        EVB_COUNT_failed_redis,
         EVB_COUNT_unknown, EVB_COUNT_dropped_away, EVB_COUNT_batched_dropped};
     int64_t sum = 0;
-    evb_buf_printf(out, ",\"lost\":{\"gaps\":%lld",
-                   (long long)evb_metrics_read(&bus->metrics, EVB_COUNT_gaps));
+    evb_json_begin(out, "lost", '{');
+    write_count(out, "gaps", evb_metrics_read(&bus->metrics, EVB_COUNT_gaps));
     for (size_t i = 0; i < EVB_COUNT(causes); i++) {
         int64_t events = evb_metrics_read(&bus->metrics, causes[i]);
-        put_number(out, evb_metrics_name(causes[i]), events);
+        write_count(out, evb_metrics_name(causes[i]), events);
         sum += events;
     }
-    put_number(out, "events", sum);
+    write_count(out, "events", sum);
     evb_buf_char(out, '}');
 }
 
@@ -74,8 +71,8 @@ static void write_retention(const struct evbus *bus, struct evb_buf *out)
                     {EVB_CFG_HISTORY_MAX_EVENTS, counts},
                     {EVB_CFG_HISTORY_MAX_BYTES, sizes}};
     bool service = evb_config_number(bus->config, EVB_CFG_BUS_ROLE) == EVB_ROLE_SERVICE;
-    const char *comma = "";
-    evb_buf_text(out, ",\"retention\":{");
+    char text[32];
+    evb_json_begin(out, "retention", '{');
     for (size_t i = 0; bus->keeps_history && i < EVB_COUNT(settings); i++) {
         const struct unit *unit = settings[i].units;
         int64_t value = evb_config_number(bus->config, settings[i].id);
@@ -83,9 +80,8 @@ static void write_retention(const struct evbus *bus, struct evb_buf *out)
             continue;
         while (value % unit->size != 0)
             unit++;
-        evb_buf_printf(out, "%s\"%s\":\"%lld%s\"", comma, evbus_config_key((int)settings[i].id),
-                       (long long)(value / unit->size), unit->name);
-        comma = ",";
+        snprintf(text, sizeof text, "%lld%s", (long long)(value / unit->size), unit->name);
+        evb_json_text(out, evbus_config_key((int)settings[i].id), text);
     }
     evb_buf_char(out, '}');
 }
@@ -122,8 +118,8 @@ static void write_publishes(struct evbus *bus, struct evb_buf *out)
     struct published_list list = {0};
     size_t count = 0, written = 0, limit = out->length + PUBLISHES_BYTES, uncounted = 0;
     EVB_PARTITIONS(bus, part) {
-        count += part->redis.sent.map.count;
-        uncounted += part->redis.sent.overflowed;
+        count += evb_redis_sent_types(&part->redis)->map.count;
+        uncounted += evb_redis_sent_types(&part->redis)->overflowed;
     }
     list.rows = evb_calloc(count + 1, sizeof *list.rows);
     if (!list.rows) {
@@ -132,21 +128,21 @@ static void write_publishes(struct evbus *bus, struct evb_buf *out)
     }
     EVB_PARTITIONS(bus, part) {
         list.prefix_length = part->prefix_length;
-        evb_map_each(&part->redis.sent.map, add_published, &list);
+        evb_map_each(&evb_redis_sent_types(&part->redis)->map, add_published, &list);
     }
     qsort(list.rows, count, sizeof *list.rows, by_events);
-    evb_buf_text(out, ",\"publishes\":[");
+    evb_json_begin(out, "publishes", '[');
     for (; written < count; written++) {
         size_t start = out->length;
-        evb_buf_text(out, written ? ",{\"type\":" : "{\"type\":");
-        evb_json_quote(out, list.rows[written].type, list.rows[written].length);
-        put_number(out, "count", list.rows[written].events);
+        evb_json_begin(out, NULL, '{');
+        evb_json_bytes(out, "type", list.rows[written].type, list.rows[written].length);
+        write_count(out, "count", list.rows[written].events);
         evb_buf_char(out, '}');
         if (!fits(out, start, limit))
             break;
     }
     evb_buf_char(out, ']');
-    put_number(out, "publishes_omitted", (int64_t)(count - written + uncounted));
+    write_count(out, "publishes_omitted", (int64_t)(count - written + uncounted));
     evb_free(list.rows);
 }
 
@@ -183,7 +179,7 @@ static int64_t age_ms(const struct evbus *bus, const evbus_event *event)
     if (!event)
         return 0;
     if (!evb_position_is_none(event->position))
-        return evb_recovery_now_ms(&bus->partition->redis.recovery) - (int64_t)event->position.ms;
+        return evb_redis_now_ms(&bus->partition->redis) - (int64_t)event->position.ms;
     return (evb_clock_us() - evbus_event_time_us(event)) / 1000;
 }
 
@@ -242,19 +238,19 @@ static int by_urgency(const void *left, const void *right)
 
 static void write_subscription(const struct subscription *row, struct evb_buf *out)
 {
-    evb_buf_printf(out, "{\"kind\":\"%s\"", row->role ? row->role->kind : "plain");
-    put_text(out, "pattern", row->sub->entry->pattern);
+    evb_json_begin(out, NULL, '{');
+    evb_json_text(out, "kind", row->role ? row->role->kind : "plain");
+    evb_json_text(out, "pattern", row->sub->entry->pattern);
     if (row->role)
-        put_text(out, "name", row->role->name);
-    put_number(out, "backlog", row->backlog);
-    put_number(out, "lag_ms", row->lag_ms);
-    put_number(out, "handled", evbus_sub_stat(row->sub, "delivered"));
-    put_number(out, "failed", row->failed);
-    put_number(out, "dropped", row->dropped);
-    evb_buf_printf(out, ",\"slow\":%s", row->slow ? "true" : "false");
+        evb_json_text(out, "name", row->role->name);
+    write_count(out, "backlog", row->backlog);
+    write_count(out, "lag_ms", row->lag_ms);
+    write_count(out, "handled", evbus_sub_stat(row->sub, "delivered"));
+    write_count(out, "failed", row->failed);
+    write_count(out, "dropped", row->dropped);
+    evb_json_bool(out, "slow", row->slow);
     if (row->role && !strcmp(row->role->kind, "leader"))
-        evb_buf_printf(out, ",\"leading\":%s",
-                       evbus_sub_stat(row->sub, "leading") > 0 ? "true" : "false");
+        evb_json_bool(out, "leading", evbus_sub_stat(row->sub, "leading") > 0);
     evb_buf_char(out, '}');
 }
 
@@ -262,17 +258,15 @@ static void write_sorted(struct subscription *rows, size_t count, struct evb_buf
 {
     size_t written = 0;
     qsort(rows, count, sizeof *rows, by_urgency);
-    evb_buf_text(out, ",\"subscriptions\":[");
+    evb_json_begin(out, "subscriptions", '[');
     for (; written < count; written++) {
         size_t start = out->length;
-        if (written)
-            evb_buf_char(out, ',');
         write_subscription(&rows[written], out);
         if (!fits(out, start, limit))
             break;
     }
     evb_buf_char(out, ']');
-    put_number(out, "subscriptions_omitted", (int64_t)(count - written));
+    write_count(out, "subscriptions_omitted", (int64_t)(count - written));
 }
 
 static void write_subscriptions(struct evbus *bus, struct evb_buf *out, size_t limit)
@@ -298,22 +292,25 @@ void evb_status_report(struct evbus *bus, struct evb_buf *out)
     char host[EVB_STATUS_HOST];
     size_t limit = out->length + EVB_STATUS_BYTES - TAIL_BYTES;
     evb_status_host(host);
-    evb_buf_printf(out, "{\"node\":\"%s\",\"answered\":true", bus->node);
-    put_text(out, "name", bus->source);
-    put_text(out, "host", host);
-    put_number(out, "pid", getpid());
-    put_text(out, "version", evbus_version());
-    put_text(out, "mode", evbus_mode_name(atomic_load(&bus->mode)));
-    put_text(out, "role", evb_config_text(bus->config, EVB_CFG_BUS_ROLE));
-    put_number(out, "uptime_ms", evb_clock_mono_ms() - bus->opened_ms);
-    put_number(out, "published",
-               evb_metrics_read(&bus->metrics, EVB_COUNT_published_local) +
-                   evb_metrics_read(&bus->metrics, EVB_COUNT_published_redis_only));
-    put_number(out, "received", evb_metrics_read(&bus->metrics, EVB_COUNT_received));
-    evb_buf_printf(out, ",\"outbox\":{\"max_events\":%lld", (long long)bus->account.max_events);
-    put_number(out, "max_bytes", bus->account.max_bytes);
-    put_number(out, "events", atomic_load(&bus->account.owed.events));
-    put_number(out, "bytes", evb_account_bytes(&bus->account));
+    evb_buf_char(out, '{'); /* no comma after what `out` already has */
+    evb_json_text(out, "node", bus->node);
+    evb_json_bool(out, "answered", true);
+    evb_json_text(out, "name", bus->source);
+    evb_json_text(out, "host", host);
+    write_count(out, "pid", getpid());
+    evb_json_text(out, "version", evbus_version());
+    evb_json_text(out, "mode", evbus_mode_name(atomic_load(&bus->mode)));
+    evb_json_text(out, "role", evb_config_text(bus->config, EVB_CFG_BUS_ROLE));
+    write_count(out, "uptime_ms", evb_clock_mono_ms() - bus->opened_ms);
+    write_count(out, "published",
+                evb_metrics_read(&bus->metrics, EVB_COUNT_published_local) +
+                    evb_metrics_read(&bus->metrics, EVB_COUNT_published_redis_only));
+    write_count(out, "received", evb_metrics_read(&bus->metrics, EVB_COUNT_received));
+    evb_json_begin(out, "outbox", '{');
+    write_count(out, "max_events", bus->account.max_events);
+    write_count(out, "max_bytes", bus->account.max_bytes);
+    write_count(out, "events", atomic_load(&bus->account.owed.events));
+    write_count(out, "bytes", evb_account_bytes(&bus->account));
     evb_buf_char(out, '}');
     write_losses(bus, out);
     write_retention(bus, out);

@@ -28,6 +28,13 @@ void evb_words_list(struct evb_words *words, const char *const texts[], size_t c
         evb_words_bytes(words, texts[i], strlen(texts[i]));
 }
 
+void evb_words_copy(struct evb_words *words, const struct evb_words *from)
+{
+    evb_buf_add(&words->encoded, from->encoded.data, from->encoded.length);
+    words->encoded.failed |= from->encoded.failed;
+    words->count += from->count;
+}
+
 size_t evb_args_count(const struct evb_args *args)
 {
     return 1 + args->keys.count + args->values.count;

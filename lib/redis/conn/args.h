@@ -19,6 +19,7 @@ void evb_words_bytes(struct evb_words *words, const char *bytes, size_t length);
 void evb_words_printf(struct evb_words *words, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
 void evb_words_list(struct evb_words *words, const char *const texts[], size_t count);
+void evb_words_copy(struct evb_words *words, const struct evb_words *from); /* adds them all */
 /* Adds one or more texts: EVB_WORDS(&args.values, name, EVB_NUMBER(ttl_ms)). */
 #define EVB_WORDS(words, ...)                                                                      \
     evb_words_list(words, (const char *const[]){__VA_ARGS__},                                      \

@@ -1,4 +1,5 @@
 /* test_admin.c - what operators ask: answers, refusals, answers that are lost, want of memory. */
+#include "base/json.h"
 #include "base/list.h"
 #include "fixtures/bus.h"
 
@@ -14,6 +15,7 @@
 
 static const char *answer; /* to the script of letters; "": silence */
 static char token[2][40];  /* of the last calls */
+static char envelope[1000]; /* of the last retry */
 static int calls, pages;
 static evbus_event *letter;
 
@@ -30,6 +32,7 @@ static char *on_eval(char **word, int count, void *user)
         ck_assert_int_gt(asprintf(&reply, LETTERS, (int)strlen(more), more), 0);
     } else if (!strcmp(word[3], "evbus:dead:{0}")) {
         snprintf(token[calls++ % 2], sizeof token[0], "%s", word[4 + keys]);
+        snprintf(envelope, sizeof envelope, "%s", word[count - 2]);
         reply = strdup(answer);
     } else {
         reply = strdup("-ERR not here\r\n");
@@ -97,6 +100,17 @@ START_TEST(answered)
     await(space);
     expect(replies[_i].story);
     ck_assert_msg(strstr(why, replies[_i].says), "%s", why);
+}
+END_TEST
+
+START_TEST(retry_escapes_the_position)
+{
+    char done[] = "1 ";
+    evbus_event_set_attr(letter, "dead.position", "1\"2");
+    ck_assert_int_eq(evbus_dead_retry_async(bus, letter, on_done, NULL), 0);
+    await(done);
+    ck_assert_msg(!evb_json_check(envelope, strlen(envelope), NULL), "%s", envelope);
+    ck_assert_msg(strstr(envelope, ",\"position\":\"1\\\"2\"}"), "%s", envelope);
 }
 END_TEST
 
@@ -248,6 +262,7 @@ int main(void)
     tcase_add_checked_fixture(tests, begin, finish);
     tcase_set_timeout(tests, 60);
     tcase_add_loop_test(tests, answered, 0, (int)EVB_COUNT(replies));
+    tcase_add_test(tests, retry_escapes_the_position);
     tcase_add_test(tests, answer_is_lost);
     tcase_add_test(tests, closed);
     tcase_add_test(tests, away);
