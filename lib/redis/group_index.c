@@ -169,10 +169,11 @@ void evb_grouped_declare(struct evb_grouped *grouped, struct evb_item *const ite
     }
 }
 
-/* False: there is no room for them. `words` is the caller's. */
-static bool put(struct evb_group_types *types, struct evb_text channel, const struct evb_buf *words,
-                size_t count)
+/* False: there is no room for them. `keys` is the caller's. */
+static bool put(struct evb_group_types *types, struct evb_text channel,
+                const struct evb_words *keys)
 {
+    const struct evb_buf *words = &keys->encoded;
     struct groups *old = evb_map_get(&types->map, channel.ptr, channel.length);
     size_t bytes = types->bytes - (old ? old->length : 0) + words->length;
     if (words->failed || bytes > BYTES_MOST || (!old && types->map.count >= CHANNELS_MOST))
@@ -183,24 +184,12 @@ static bool put(struct evb_group_types *types, struct evb_text channel, const st
         return false;
     }
     groups->call = 0;
-    groups->count = count;
+    groups->count = keys->count;
     groups->length = words->length;
     memcpy(groups->words, words->data, words->length);
     types->bytes = bytes;
     evb_free(old);
     return true;
-}
-
-static void add_stream(const struct evb_grouped *grouped, struct evb_buf *words,
-                       struct evb_text group, struct evb_text channel)
-{
-    const char *registry = key_of(grouped);
-    size_t length = strlen(registry) + group.length + channel.length + 2;
-    evb_buf_printf(words, "$%zu\r\n%s:", length, registry);
-    evb_buf_add(words, group.ptr, group.length);
-    evb_buf_char(words, ':');
-    evb_buf_add(words, channel.ptr, channel.length);
-    evb_buf_text(words, "\r\n");
 }
 
 /* Adds a field of the list of pattern groups, and returns the next one. */
@@ -246,10 +235,8 @@ static bool take_row(const struct evb_grouped *grouped, struct evb_group_types *
         return take_patterns(grouped, types, row->text);
     types->scheduled = types->scheduled || strcmp(channel->text, scheduled_field) == 0;
     struct evb_text type = {channel->text, (uint32_t)channel->length};
-    struct evb_buf words;
-    size_t count = 0;
+    struct evb_words keys = {0};
     const char *name = row->text, *end = row->text + row->length;
-    evb_buf_init(&words);
     for (const char *at = name; at < end; at++) {
         if (*at != ' ' && *at != '=')
             continue;
@@ -257,13 +244,13 @@ static bool take_row(const struct evb_grouped *grouped, struct evb_group_types *
             int64_t until_ms = strtoll(at + 1, NULL, 10);
             if (until_ms < types->soonest_ms)
                 types->soonest_ms = until_ms;
-            add_stream(grouped, &words, (struct evb_text){name, (uint32_t)(at - name)}, type);
-            count++;
+            evb_words_printf(&keys, "%s:%.*s:%s", key_of(grouped), (int)(at - name), name,
+                             type.ptr);
         }
         name = at + 1;
     }
-    bool taken = count == 0 || put(types, type, &words, count);
-    evb_buf_fini(&words);
+    bool taken = keys.count == 0 || put(types, type, &keys);
+    evb_buf_fini(&keys.encoded);
     return taken;
 }
 
@@ -272,15 +259,18 @@ static void add_group(const struct evb_grouped *grouped, struct evb_group_types 
 {
     struct evb_text type = {channel, (uint32_t)strlen(channel)};
     const struct groups *old = evb_map_get(&types->map, channel, type.length);
-    struct evb_buf words;
-    evb_buf_init(&words);
-    add_stream(grouped, &words, (struct evb_text){group, (uint32_t)strlen(group)}, type);
-    bool there = old && !words.failed && memmem(old->words, old->length, words.data, words.length);
-    if (old)
-        evb_buf_add(&words, old->words, old->length);
-    if (!there && !put(types, type, &words, old ? old->count + 1 : 1))
+    struct evb_words keys = {0};
+    struct evb_buf *words = &keys.encoded;
+    evb_grouped_add_key(grouped, &keys, "group", group, "", channel);
+    bool there =
+        old && !words->failed && memmem(old->words, old->length, words->data, words->length);
+    if (old) {
+        evb_buf_add(words, old->words, old->length);
+        keys.count += old->count;
+    }
+    if (!there && !put(types, type, &keys))
         types->all = true;
-    evb_buf_fini(&words);
+    evb_buf_fini(words);
 }
 
 /* Pages that are being read may be from before it. */

@@ -33,42 +33,25 @@ static struct evb_http *http_of(const struct evbus *bus)
 
 /* ---- answers ---- */
 
-static char *live(const struct evbus *bus, int *status)
+/* The loop has answered: that is all it says. */
+static char *live(const struct evbus *bus)
 {
     (void)bus;
-    *status = HTTP_OK; /* the loop has answered: that is all it says */
     return evb_strdup("{\"live\":true}\n");
-}
-
-static char *health(const struct evbus *bus, int *status)
-{
-    *status = evbus_ready(bus) == 1 ? HTTP_OK : HTTP_SERVUNAVAIL;
-    return evbus_health_json(bus);
-}
-
-static char *stats(const struct evbus *bus, int *status)
-{
-    *status = HTTP_OK;
-    return evbus_stats_json(bus);
-}
-
-static char *metrics(const struct evbus *bus, int *status)
-{
-    *status = HTTP_OK;
-    return evbus_metrics_text(bus);
 }
 
 static const char json[] = "application/json";
 
 static const struct page {
     const char *path, *type;
-    char *(*text)(const struct evbus *bus, int *status);
+    char *(*text)(const struct evbus *bus);
+    bool needs_ready; /* the status is 503 unless the bus is ready */
 } pages[] = {
-    {"/health", json, health},
-    {"/health/live", json, live},
-    {"/health/ready", json, health},
-    {"/metrics", "text/plain; version=0.0.4; charset=utf-8", metrics},
-    {"/stats", json, stats},
+    {"/health", json, evbus_health_json, true},
+    {"/health/live", json, live, false},
+    {"/health/ready", json, evbus_health_json, true},
+    {"/metrics", "text/plain; version=0.0.4; charset=utf-8", evbus_metrics_text, false},
+    {"/stats", json, evbus_stats_json, false},
 };
 
 static const char no_page[] =
@@ -80,9 +63,8 @@ static struct evb_http_answer answer_path(const char *path, void *bus)
     for (size_t i = 0; i < EVB_COUNT(pages); i++) {
         if (strcmp(pages[i].path, path) != 0)
             continue;
-        int status;
-        char *body = pages[i].text(bus, &status);
-        return (struct evb_http_answer){status, pages[i].type, body};
+        int status = pages[i].needs_ready && evbus_ready(bus) != 1 ? HTTP_SERVUNAVAIL : HTTP_OK;
+        return (struct evb_http_answer){status, pages[i].type, pages[i].text(bus)};
     }
     return (struct evb_http_answer){HTTP_NOTFOUND, json, evb_strdup(no_page)};
 }

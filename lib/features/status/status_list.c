@@ -401,19 +401,14 @@ void evb_status_fail_calls(struct evbus *bus)
 
 static struct listing *listing_new(struct evbus *bus, int wait_ms)
 {
-    if (evb_bus_check(bus, false) != 0)
-        return NULL;
-    if (!bus->wants_redis) {
-        evb_fail(EVBUS_ENOTSUP, "listing services needs Redis: set redis.url");
-        return NULL;
-    }
-    if (wait_ms == 0) {
-        evb_fail(EVBUS_ETIMEDOUT, "services cannot answer within 0 ms: pass a longer wait_ms");
-        return NULL;
-    }
     struct listing *call = evb_admin_new(bus, sizeof *call);
     if (!call)
         return NULL;
+    if (wait_ms == 0) {
+        evb_admin_free(&call->admin);
+        evb_fail(EVBUS_ETIMEDOUT, "services cannot answer within 0 ms: pass a longer wait_ms");
+        return NULL;
+    }
     call->admin.ask = ask;
     call->admin.fini = fini;
     call->admin.what = "services cannot be listed";
