@@ -6,8 +6,6 @@
 #include <stdio.h>
 #include <string.h>
 
-enum { AGREE_MS = 100 }; /* clocks that differ by less are the same: the answer takes time, too */
-
 static const char *const modes[] = {
     [EVBUS_MODE_CLOSED] = "closed",     [EVBUS_MODE_LOCAL_ONLY] = "local-only",
     [EVBUS_MODE_HYBRID] = "hybrid",     [EVBUS_MODE_REDIS_ONLY] = "redis-only",
@@ -212,24 +210,17 @@ void evb_bus_misread(struct evbus *bus, int error, const char *channel, const ch
     evb_bus_complain(bus, EVB_COUNT_decode_errors, channel, why);
 }
 
-void evb_bus_compare_clocks(struct evb_partition *part)
-{
-    int64_t ahead_ms = evb_clock_us() / 1000 - evb_recovery_now_ms(&part->redis.recovery);
-    bool agrees = ahead_ms > -AGREE_MS && ahead_ms < AGREE_MS;
-    atomic_store(&part->clock_ahead_ms, agrees ? 0 : ahead_ms);
-}
-
 void evb_bus_set_deadline(const struct evb_partition *part, struct evb_exchange *exchange,
                           int64_t timeout_ms)
 {
-    int64_t ahead_ms = atomic_load(&part->clock_ahead_ms);
+    int64_t ahead_ms = evb_server_clock_ahead_ms(&part->redis.recovery.clock);
     exchange->deadline_ms = evb_clock_us() / 1000 + timeout_ms;
     exchange->elsewhere_ms = ahead_ms < 0 ? -ahead_ms : 0;
 }
 
 bool evb_bus_take_deadline(const struct evb_partition *part, const evbus_event *request)
 {
-    int64_t ahead_ms = atomic_load(&part->clock_ahead_ms);
+    int64_t ahead_ms = evb_server_clock_ahead_ms(&part->redis.recovery.clock);
     struct evb_exchange *exchange = request->exchange;
     if (exchange->deadline_ms != INT64_MAX && ahead_ms > 0)
         exchange->deadline_ms += ahead_ms;

@@ -182,8 +182,7 @@ void evb_bus_complain(struct evbus *bus, enum evb_counter counter, const char *c
 void evb_bus_misread(struct evbus *bus, int error, const char *channel, const char *why);
 /* Deadlines of requests between machines whose clocks differ: the clock of the request's Redis
  * server counts. A bus with history knows it. Older versions use their own machine's clock, so
- * no deadline is set earlier than that says. Any thread, except the first one. */
-void evb_bus_compare_clocks(struct evb_partition *part); /* loop only: the server told its time */
+ * no deadline is set earlier than that says. Any thread. */
 void evb_bus_set_deadline(const struct evb_partition *part, struct evb_exchange *exchange,
                           int64_t timeout_ms);
 /* Turns the deadline of a request that came, and is not shared yet, into this machine's time.

@@ -167,7 +167,6 @@ static void on_inbox(const struct evb_reply *payload, void *user)
 static void on_answers(void *user)
 {
     struct evb_partition *part = user;
-    evb_bus_compare_clocks(part);
     evb_recover_unstored(part);
     EVB_FEATURES(heartbeat, feature)
         feature->heartbeat(part->bus);

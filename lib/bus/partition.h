@@ -30,7 +30,6 @@ struct evb_partition {
     size_t prefix_length;
 
     struct evb_redis redis;
-    _Atomic int64_t clock_ahead_ms; /* this machine's, of the server's; 0: not known, too */
 
     /* loop only */
     struct evb_seen seen;      /* what came of its events */

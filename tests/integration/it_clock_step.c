@@ -133,6 +133,84 @@ START_TEST(the_checkpoint_passes_a_step)
 }
 END_TEST
 
+static void reconnect(void)
+{
+    int64_t connects = evbus_stat(to, "connects");
+    server_command(server, "CLIENT KILL TYPE pubsub");
+    expect_stat(to, "connects", connects + 1, SOON);
+    expect_connected(from, SOON);
+}
+
+/* The event is stored before the subscription first reads the history. */
+START_TEST(a_start_after_a_step_back_misses_nothing)
+{
+    begin();
+    publish(1);
+    recorder_note(&seen, "{\"p\":0,\"n\":1}");
+    reconnect();
+    clock_server_set(server, -STEP_S);
+    if (_i % 2) /* else the bus has not seen the step */
+        reconnect();
+    for (int64_t until_us = now_us() + 50000; now_us() < until_us;) /* the start lies further on */
+        nap_us(1000);
+    atomic_store(&is_released, 1);
+    server_stop(server);
+    bus_subscribe(to, "t.n", _i / 2 ? "leader=l" : "durable=d", recorder_handle, &seen);
+    ck_assert_int_gt(publish_numbered(from, "t.n", 0, ++sent), 0);
+    server_continue(server);
+    expect_all();
+    end();
+}
+END_TEST
+
+START_TEST(a_start_after_a_step_forward_omits_earlier_events)
+{
+    atomic_int count = 0;
+    begin();
+    reconnect();
+    subscribe("durable=d");
+    wait_until_live();
+    atomic_store(&is_released, 1);
+    clock_server_set(server, STEP_S);
+    publish(1);
+    ck_assert(until(is_checkpoint_at_end, NULL, SOON));
+    evbus_sub *sub = bus_subscribe(to, "t.n", "durable=e", handle_count, &count);
+    ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), 0);
+    publish(1);
+    expect_count(&count, 1, SOON);
+    expect_all();
+    ck_assert_int_eq(evbus_close(to, suite_patience(SOON)), 0);
+    ck_assert_int_eq(atomic_load(&count), 1);
+    end();
+}
+END_TEST
+
+/* ---- lag figures ---- */
+
+static bool lags(void *sub)
+{
+    return evbus_sub_stat(sub, "lag_ms") >= 50 && evbus_stat(to, "history_lag_ms") >= 50;
+}
+
+/* The new connection reads the server's time. */
+START_TEST(lag_ignores_a_step)
+{
+    begin();
+    int64_t began_us = now_us();
+    publish(30);
+    evbus_sub *sub = subscribe("deliver=workers size=10 durable=d from=all");
+    ck_assert(until(lags, sub, SOON));
+    clock_server_set(server, _i ? -STEP_S : STEP_S);
+    reconnect();
+    ck_assert(until(lags, sub, SOON));
+    int64_t lag_ms = evbus_sub_stat(sub, "lag_ms"), all_ms = evbus_stat(to, "history_lag_ms");
+    int64_t most_ms = (now_us() - began_us) / 1000 + 1000;
+    ck_assert_int_le(lag_ms, most_ms);
+    ck_assert_int_le(all_ms, most_ms);
+    end();
+}
+END_TEST
+
 static void add_loop(Suite *suite, const char *name, const TTest *test, int count)
 {
     TCase *tcase = tcase_create(name);
@@ -146,5 +224,8 @@ int main(int argc, char **argv)
     Suite *suite = suite_create("clock_step");
     add_loop(suite, "burst", a_burst_after_a_step_is_delivered, 8);
     add_loop(suite, "checkpoint", the_checkpoint_passes_a_step, 1);
+    add_loop(suite, "start_back", a_start_after_a_step_back_misses_nothing, 4);
+    add_loop(suite, "start_forward", a_start_after_a_step_forward_omits_earlier_events, 1);
+    add_loop(suite, "lag", lag_ignores_a_step, 2);
     return suite_run(suite, argc, argv);
 }

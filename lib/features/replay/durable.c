@@ -321,6 +321,7 @@ static void free_durable(struct evb_durable *durable)
 void evb_durable_begin(evbus_sub *sub)
 {
     struct evb_durable *durable = evb_durable_of(sub);
+    evb_redis_read_time(&durable->part->redis); /* for the start position: see start.h */
     evb_sub_ref(sub);
     evb_list_push(durables_of(sub->keeper), &durable->node);
     look_at(durable, false);

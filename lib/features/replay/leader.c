@@ -402,6 +402,8 @@ static void begin_job(struct evb_job *job)
     struct evbus *bus = bus_of(leader);
     evbus_sub *sub = leader->member.sub;
     if (atomic_load(&sub->state) == EVB_SUB_LIVE && atomic_load(&bus->state) != EVB_BUS_CLOSED) {
+        if (leader->progress)
+            evb_redis_read_time(&leader->part->redis); /* for the start position: see start.h */
         struct evb_lease *lease = evb_lease_join(leader->candidate, &leader->member);
         leader->candidate = NULL;
         atomic_store(&leader->lease, lease);

@@ -22,6 +22,7 @@ struct pending {
     uint64_t key, seq;
     char publisher[EVB_NODE_LENGTH];
     struct evb_position at, before; /* its position, and the frontier before it */
+    struct evb_position stated;     /* in its message; `at` differs if this is implausible */
     enum stage stage;
     bool placed;
 };
@@ -380,6 +381,7 @@ static enum verdict place(struct evb_progress *progress, const evbus_event *even
     }
     if (pending && !pending->placed) {
         pending->at = at;
+        pending->stated = event->position;
         pending->before = progress->frontier;
         pending->stage = verdict == DROP ? pending->stage : DELIVERED;
         set_placed(progress, pending, true);
@@ -554,12 +556,14 @@ bool evb_progress_checkpoint(struct evb_progress *progress, struct evb_position 
     return true;
 }
 
-uint64_t evb_progress_pending_ms(struct evb_progress *progress)
+struct evb_position evb_progress_first_pending(struct evb_progress *progress)
 {
+    struct evb_position at = {0, 0};
     pthread_mutex_lock(&progress->lock);
-    uint64_t ms = evb_list_empty(&progress->placed) ? 0 : pending_of(progress->placed.next)->at.ms;
+    if (!evb_list_empty(&progress->placed))
+        at = pending_of(progress->placed.next)->stated;
     pthread_mutex_unlock(&progress->lock);
-    return ms;
+    return at;
 }
 
 bool evb_progress_is_unsaved(struct evb_progress *progress)

@@ -172,8 +172,8 @@ bool evb_progress_complete(struct evb_progress *progress, uint64_t key);
 bool evb_progress_has_checkpoint(const struct evb_progress *progress);
 /* False: there is none to save now, and the one in Redis must stay. */
 bool evb_progress_checkpoint(struct evb_progress *progress, struct evb_position *at);
-/* The time in the position of the first pending event; 0: there is none. Any thread. */
-uint64_t evb_progress_pending_ms(struct evb_progress *progress);
+/* The position of the first pending event; 0-0: there is none. Any thread. */
+struct evb_position evb_progress_first_pending(struct evb_progress *progress);
 bool evb_progress_is_unsaved(struct evb_progress *progress);
 
 #endif

@@ -43,9 +43,8 @@ struct evb_replay {
     unsigned gaps;               /* of the bus's recovery, as far as `progress` knows of them */
     struct evb_position doubted; /* the lowest implausible position that awaits a barrier */
     int64_t doubted_ms;          /* monotonic: when its event arrived; 0: there is none */
-    _Atomic uint64_t
-        read_ms; /* any thread: when the last event that it has read was kept; 0: none */
-    _Atomic uint64_t unread_ms; /* any thread: the server's time where it reads; 0: it does not */
+    struct evb_shared_position read;   /* of the last event that it has read; 0-0: none */
+    struct evb_shared_position unread; /* where it reads; 0-0: it does not */
 };
 
 static struct evbus *bus_of(const struct evb_replay *replay)
@@ -371,9 +370,9 @@ static enum evb_taken on_entry(struct evb_position at, const struct evb_reply *c
         evb_progress_skip(&replay->progress, at);
     evbus_event_unref(event);
     if (taken == EVB_TAKEN)
-        atomic_store(&replay->read_ms, at.ms);
+        evb_position_store(&replay->read, at);
     if (replay->reader.running)
-        atomic_store(&replay->unread_ms, at.ms);
+        evb_position_store(&replay->unread, at);
     if (is_over(replay))
         evb_reader_stop(&replay->reader);
     return taken;
@@ -385,7 +384,7 @@ static enum evb_taken on_held(evbus_event *event, void *user)
     unsigned how = EVB_FROM_REDIS | EVB_POSITIONED | evb_receive_from_self(bus_of(replay), event);
     enum evb_taken taken = offer(replay, event, how, NULL);
     if (taken != EVB_TAKEN)
-        atomic_store(&replay->unread_ms, event->position.ms);
+        evb_position_store(&replay->unread, event->position);
     if (is_over(replay))
         evb_reader_stop(&replay->reader);
     return taken;
@@ -423,7 +422,7 @@ static void on_live(void *user)
     replay->progress.barrier_ms = replay->part->redis.stream.facts.server_ms;
     replay->polls = replay->polls || is_starved(replay);
     notice_bus_gaps(replay);
-    atomic_store(&replay->unread_ms, 0);
+    evb_position_store(&replay->unread, (struct evb_position){0, 0});
     bool lagged = replay->lags;
     replay->lags = false;
     if (lagged && !lags(replay->sub))
@@ -479,7 +478,7 @@ static void stop_reading(struct evb_progress *progress)
     struct evb_replay *replay = evb_container(progress, struct evb_replay, progress);
     evb_reader_stop(&replay->reader);
     if (progress->checkpoints) /* another process may take over; else its pending events count */
-        atomic_store(&replay->unread_ms, 0);
+        evb_position_store(&replay->unread, (struct evb_position){0, 0});
 }
 
 static bool has_bus_events(struct evb_progress *progress)
@@ -667,7 +666,7 @@ static void fall_behind(struct evb_replay *replay, const evbus_event *event)
         replay->progress.origin.ms =
             (uint64_t)evb_recovery_server_ms(recovery_of(replay), replay->sub->created_ms);
     evb_progress_fall_behind(&replay->progress, event);
-    atomic_store(&replay->unread_ms, event->position.ms);
+    evb_position_store(&replay->unread, event->position);
     replay->lags = true;
     evb_sub_lag(replay->sub, true);
     read_on(replay);
@@ -709,15 +708,19 @@ static bool take(evbus_sub *sub, evbus_event *event, unsigned how, struct evb_th
     return false;
 }
 
+/* Of the event at this position; -1: there is none. */
+static int64_t age_ms(const struct evb_replay *replay, struct evb_position at)
+{
+    return at.ms ? evb_server_clock_age_ms(&recovery_of(replay)->clock, at) : -1;
+}
+
 static int64_t unhandled_age_ms(const evbus_sub *sub)
 {
-    int64_t most_ms = 0, now_ms = evb_clock_us() / 1000;
+    int64_t most_ms = 0;
     EACH_REPLAY(sub, replay) {
-        uint64_t at_ms = evb_progress_pending_ms(&replay->progress);
-        at_ms = at_ms ? at_ms : atomic_load(&replay->unread_ms);
-        int64_t server_ms = now_ms - atomic_load(&replay->part->clock_ahead_ms);
-        if (at_ms && at_ms < (uint64_t)(server_ms - most_ms))
-            most_ms = server_ms - (int64_t)at_ms;
+        struct evb_position at = evb_progress_first_pending(&replay->progress);
+        int64_t ms = age_ms(replay, at.ms ? at : evb_position_load(&replay->unread));
+        most_ms = ms > most_ms ? ms : most_ms;
     }
     return most_ms;
 }
@@ -936,11 +939,11 @@ static bool close_replays(struct evbus *bus, enum evb_close_phase phase)
 static int64_t lag_ms(const evbus_sub *sub)
 {
     uint64_t reading = atomic_load(&sub->extra->replaying);
-    int64_t most_ms = -1, now_ms = evb_clock_us() / 1000;
+    int64_t most_ms = -1;
     EACH_REPLAY(sub, replay) {
-        int64_t read_ms = (int64_t)atomic_load(&replay->read_ms);
-        if (reading & evb_partition_bit(replay->part) && read_ms && now_ms - read_ms > most_ms)
-            most_ms = now_ms - read_ms;
+        int64_t ms = age_ms(replay, evb_position_load(&replay->read));
+        if (reading & evb_partition_bit(replay->part) && ms > most_ms)
+            most_ms = ms;
     }
     return most_ms;
 }

@@ -12,15 +12,17 @@ static int64_t made_ms(int64_t created_ms, const struct evb_recovery *recovery)
     int64_t ms = evb_recovery_server_ms(recovery, created_ms);
     if (!ms) /* there is no history: this machine's time */
         return evb_clock_us() / 1000 - evb_clock_mono_ms() + created_ms;
-    return ms + (back_ms > 0 ? back_ms : 0);
+    if (back_ms <= 0 || ms >= (int64_t)facts->last.ms)
+        return ms;
+    /* The time in positions stands still until the clock has caught up. */
+    return ms + back_ms < (int64_t)facts->last.ms ? ms + back_ms : (int64_t)facts->last.ms;
 }
 
 /* NOW: when it was subscribed, and not before where the history ended then, if that is known. */
 struct evb_position evb_start_position(const struct evb_moment *from, int64_t created_ms,
                                        const struct evb_recovery *recovery)
 {
-    const struct evb_stream_facts *facts = &recovery->stream->facts;
-    bool then = facts->asked_ms <= created_ms;
+    struct evb_position reached = evb_server_clock_reached(&recovery->clock, created_ms);
     int64_t made = made_ms(created_ms, recovery);
     switch (from->kind) {
     case EVB_MOMENT_AGE:
@@ -29,8 +31,7 @@ struct evb_position evb_start_position(const struct evb_moment *from, int64_t cr
     case EVB_MOMENT_POSITION:
         return (struct evb_position){(uint64_t)from->ms, from->n};
     case EVB_MOMENT_NOW:
-        return then && facts->last.ms >= (uint64_t)made ? facts->last
-                                                        : (struct evb_position){(uint64_t)made, 0};
+        return reached.ms >= (uint64_t)made ? reached : (struct evb_position){(uint64_t)made, 0};
     default:
         return (struct evb_position){0, 0};
     }

@@ -5,7 +5,8 @@
 #include "redis/history/recovery.h"
 
 /* The position that `from` stands for in a subscription that was made at `created_ms` (monotonic).
- * One with the number 0 is a time. */
+ * One with the number 0 is a time. It is too late if the server's clock has stepped back since the
+ * last barrier, so durable subscriptions and leaders send one before they ask for their lease. */
 struct evb_position evb_start_position(const struct evb_moment *from, int64_t created_ms,
                                        const struct evb_recovery *recovery);
 /* Stands for the start of an empty history. Unlike 0-0, it differs for each history. */

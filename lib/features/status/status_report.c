@@ -173,14 +173,29 @@ static const evbus_event *oldest_in(const struct evb_fifo *fifo)
     return fifo->count ? chunk->items[chunk->first].event : NULL;
 }
 
-/* By its position if it has one, because publishers can set any time. */
-static int64_t age_ms(const struct evbus *bus, const evbus_event *event)
+struct stamp {                  /* what shows an event's age */
+    struct evb_partition *part; /* NULL: there is no event */
+    struct evb_position position;
+    int64_t time_us;
+};
+
+static struct stamp stamp_of(const struct evbus *bus, const evbus_event *event)
 {
     if (!event)
+        return (struct stamp){0};
+    return (struct stamp){evb_partition_of(bus->partition, event->type.ptr, event->type.length),
+                          event->position, evbus_event_time_us(event)};
+}
+
+/* By its position if it has one, because publishers can set any time. */
+static int64_t age_ms(struct stamp stamp)
+{
+    if (!stamp.part)
         return 0;
-    if (!evb_position_is_none(event->position))
-        return evb_redis_now_ms(&bus->partition->redis) - (int64_t)event->position.ms;
-    return (evb_clock_us() - evbus_event_time_us(event)) / 1000;
+    if (!evb_position_is_none(stamp.position))
+        return evb_server_clock_age_ms(&evb_redis_recovery(&stamp.part->redis)->clock,
+                                       stamp.position);
+    return (evb_clock_us() - stamp.time_us) / 1000;
 }
 
 /* How long the oldest event of its backlog or queue has waited. */
@@ -196,8 +211,9 @@ static int64_t wait_ms(evbus_sub *sub)
         oldest = evb_container(lanes->ages.next, struct evb_lane_item, age)->event;
     else if (sub->backlog)
         oldest = oldest_in(&sub->backlog->fifo);
-    int64_t ms = age_ms(sub->keeper, oldest), most_ms = evb_clock_mono_ms() - sub->created_ms;
+    struct stamp stamp = stamp_of(sub->keeper, oldest);
     pthread_mutex_unlock(lock);
+    int64_t ms = age_ms(stamp), most_ms = evb_clock_mono_ms() - sub->created_ms;
     return ms < most_ms ? ms : most_ms;
 }
 

@@ -24,14 +24,9 @@ static void tell_gap(struct evb_recovery *recovery, enum evb_loss cause, const c
     recovery->hooks->gap(&gap, recovery->user);
 }
 
-/* It looked at its clock after it was asked. */
 int64_t evb_recovery_now_ms(const struct evb_recovery *recovery)
 {
-    const struct evb_stream_facts *facts = &recovery->stream->facts;
-    int64_t mono_ms = evb_clock_mono_ms(), ms = evb_recovery_server_ms(recovery, mono_ms);
-    if (!ms)
-        return evb_clock_us() / 1000;
-    return facts->asked_ms ? facts->server_ms + mono_ms - facts->asked_ms + 1 : ms;
+    return evb_server_clock_now_ms(&recovery->clock);
 }
 
 static void skip_rest(struct evb_recovery *recovery)
@@ -133,12 +128,9 @@ void evb_recovery_init(struct evb_recovery *recovery, struct evb_stream *stream,
                        struct evb_asks *asks, const struct evb_recovery_settings *settings,
                        const struct evb_recovery_hooks *hooks, void *user)
 {
-    *recovery = (struct evb_recovery){.set = *settings,
-                                      .hooks = hooks,
-                                      .user = user,
-                                      .stream = stream,
-                                      .offset_ms = INT64_MIN,
-                                      .before_ms = INT64_MAX};
+    *recovery =
+        (struct evb_recovery){.set = *settings, .hooks = hooks, .user = user, .stream = stream};
+    evb_server_clock_init(&recovery->clock);
     evb_reader_init(&recovery->reader, stream, asks, &recovery->cursor, &reader_hooks, recovery);
 }
 
@@ -162,21 +154,15 @@ bool evb_recovery_reads(const struct evb_recovery *recovery)
     return recovery->waiting || recovery->reader.running;
 }
 
-/* While the link was down this machine may have slept, when the monotonic clock stands still, or
- * somebody have set the server's clock: what is still to be read is older than that. */
 int64_t evb_recovery_server_ms(const struct evb_recovery *recovery, int64_t mono_ms)
 {
-    int64_t offset_ms = recovery->offset_ms;
-    if (offset_ms == INT64_MIN)
-        return 0;
-    return mono_ms + (offset_ms < recovery->before_ms ? offset_ms : recovery->before_ms);
+    return evb_server_clock_time_ms(&recovery->clock, mono_ms);
 }
 
-/* The reply came after the server looked at its clock, and both clocks cut off what is less than a
- * millisecond: the estimate may be early, never late. */
 void evb_recovery_facts(struct evb_recovery *recovery)
 {
-    recovery->offset_ms = recovery->stream->facts.server_ms - evb_clock_mono_ms() - 1;
+    const struct evb_stream_facts *facts = &recovery->stream->facts;
+    evb_server_clock_update(&recovery->clock, facts->server_ms, facts->asked_ms, facts->last);
     evb_reader_go(&recovery->reader);
     recovery->hooks->answers(recovery->user);
 }
@@ -283,8 +269,6 @@ bool evb_recovery_again(struct evb_recovery *recovery, bool itself)
 
 void evb_recovery_lost(struct evb_recovery *recovery)
 {
-    if (!recovery->waiting && !evb_recovery_running(recovery) && recovery->offset_ms != INT64_MIN)
-        recovery->before_ms = recovery->offset_ms;
     evb_reader_stop(&recovery->reader);
     recovery->waiting = recovery->waiting || recovery->cursor.known;
     recovery->noted = (struct evb_position){0, 0};

@@ -6,6 +6,7 @@
 #define EVB_REDIS_RECOVERY_H
 #include "redis/history/cursor.h"
 #include "redis/history/reader.h"
+#include "redis/history/server_clock.h"
 
 struct evb_gap {
     enum evb_loss cause;
@@ -47,8 +48,7 @@ struct evb_recovery {
     bool only_verifies;        /* the reader runs for that alone */
     struct evb_position noted; /* of the newest that arrived then */
     struct evb_reader reader;
-    int64_t offset_ms;  /* server's time - monotonic, INT64_MIN: not known; never too late */
-    int64_t before_ms;  /* the same on the last connection on which all was heard; or INT64_MAX */
+    struct evb_server_clock clock;
     int64_t started_ms; /* monotonic */
     int64_t entries;    /* read since */
     unsigned proofs;    /* fences that came back while all was heard live */
@@ -84,9 +84,8 @@ bool evb_recovery_again(struct evb_recovery *recovery, bool itself);
 /* A position with a later time is implausible: it is forged, or the server's clock has stepped
  * forward since the last barrier. */
 uint64_t evb_recovery_horizon_ms(const struct evb_recovery *recovery);
-/* Server's time now, never too early; where it is not known, this machine's. */
+/* Short for evb_server_clock_now_ms() and evb_server_clock_time_ms(). */
 int64_t evb_recovery_now_ms(const struct evb_recovery *recovery);
-/* Server's time of a monotonic one, never too late; 0: not known. */
 int64_t evb_recovery_server_ms(const struct evb_recovery *recovery, int64_t mono_ms);
 
 #endif

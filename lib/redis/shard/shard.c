@@ -400,6 +400,15 @@ static void beat(struct evb_redis *redis)
     await_answers(redis);
 }
 
+void evb_redis_read_time(struct evb_redis *redis)
+{
+    if (evb_redis_state(redis) != EVB_REDIS_READY || redis->deadline.at_ms ||
+        !evb_stream_is_on(&redis->stream))
+        return;
+    redis->heart.wants_time = true;
+    beat(redis);
+}
+
 /* Redis may be at a large event, which it is given a second a MiB for. Otherwise the event would go
  * again and again, and everything behind it would wait for ever. */
 static bool is_at_large(struct evb_redis *redis)

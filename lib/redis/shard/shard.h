@@ -156,6 +156,9 @@ void evb_redis_start(struct evb_redis *redis); /* from OFF or BACKOFF: try now *
 void evb_redis_stop(struct evb_redis *redis);  /* closes both; the outbox keeps what it has */
 /* Brings the next heartbeat forward, whose barrier reads the server's time. */
 void evb_redis_check_time(struct evb_redis *redis);
+/* Sends a heartbeat at once, unless one is in flight. Its barrier is answered before the next
+ * command. */
+void evb_redis_read_time(struct evb_redis *redis);
 /* After a round of the loop: writes what waits. True: there was something. */
 bool evb_redis_idle(struct evb_redis *redis);
 /* Waits until publish.replicas have all that was answered so far. The end of the connection removes

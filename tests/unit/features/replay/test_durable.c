@@ -377,13 +377,19 @@ START_TEST(a_saved_time_reports_trimmed_events)
 }
 END_TEST
 
+static void put_three(void *unused)
+{
+    (void)unused;
+    put(3);
+}
+
 /* The previous holder has handled events that this bus's subscribing connection brings later. */
 START_TEST(late_messages_before_the_checkpoint_are_not_delivered)
 {
     static const char late[] = "{\"node\":\"fedcba9876543210\",\"seq\":3,\"eventId\":\"x3\","
                                "\"type\":\"t\",\"data\":1,\"position\":\"1000003-3\"}";
     char fourth[] = "t4 ";
-    put(3);
+    keeper_after(keeper, KEEPER_FENCE, put_three, NULL);
     keeper_place(keeper, "1000003-3", "1.5");
     hold("durable=d");
     await_answer(0);

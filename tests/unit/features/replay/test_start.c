@@ -5,8 +5,7 @@
 enum { CREATED_MS = 5000, OFFSET_MS = 1000000 };
 
 static struct evb_stream stream;
-static struct evb_recovery recovery = {
-    .stream = &stream, .offset_ms = OFFSET_MS, .before_ms = INT64_MAX};
+static struct evb_recovery recovery = {.stream = &stream};
 
 static void expect_start(struct evb_moment from, uint64_t ms, uint64_t n)
 {
@@ -19,6 +18,8 @@ START_TEST(each_kind_of_start_has_its_position)
 {
     stream.facts = (struct evb_stream_facts){
         .last = {OFFSET_MS, 7}, .server_ms = OFFSET_MS + 4000, .asked_ms = 4000};
+    recovery.clock.samples[recovery.clock.count++] =
+        (struct evb_clock_sample){stream.facts.last, OFFSET_MS + 4001, 4000, 4000, OFFSET_MS};
     expect_start((struct evb_moment){EVB_MOMENT_NOW, 0, 0}, OFFSET_MS + CREATED_MS, 0);
     expect_start((struct evb_moment){EVB_MOMENT_AGE, 3000, 0}, OFFSET_MS + CREATED_MS - 3000, 0);
     expect_start((struct evb_moment){EVB_MOMENT_AGE, 2 * OFFSET_MS, 0}, 0, 0);
