@@ -6,7 +6,7 @@
 -- the registry's field `missed` holds "FROM TO", the positions between which events are to be copied.
 -- continue_backfill(): copies as many as the budget allows. Returns whether to call again at once.
 --
--- Needs `registry`, `stream`, `channel`, `missed` and `is_full`.
+-- Needs `registry`, `stream`, `stream_ttl`, `channel`, `missed` and `is_full`.
 
 -- with budget, unfold
 local state, known_epoch, has_pattern = KEYS[4], ARGV[7], ARGV[8] == 'pattern'
@@ -16,7 +16,7 @@ local function begin_backfill()
   if not last or epoch == known_epoch then return end
   if has_pattern then
     redis.call('HSETNX', KEYS[5], 'at', '0-0')
-    redis.call('PEXPIRE', KEYS[5], string.format('%.0f', 2 * ARGV[3] + 60000))
+    redis.call('PEXPIRE', KEYS[5], stream_ttl)
   else
     redis.call('HSET', registry, missed, '0-0 ' .. last)
   end

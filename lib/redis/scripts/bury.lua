@@ -19,54 +19,66 @@ end
 
 -- with store
 local mark, group, entry = KEYS[8], KEYS[10], string.match(ARGV[1], '[^>]+')
-local channel = ARGV[14]
+local letter = {id = ARGV[2], time = ARGV[3], row = ARGV[4], event_id = ARGV[5], channel = ARGV[14], position = ''}
+local needs_original, required_owner, given_ttl, given_limit = ARGV[6] ~= '', ARGV[7], ARGV[8], ARGV[9]
+local is_kept, envelope = ARGV[10] == 'yes', ARGV[15]
 
--- A failover or a flush may have taken all of the group.
+-- The member that has the entry. A failover or a flush may have taken all of the group.
 local function holder()
   local held = redis.pcall('XPENDING', group, 'evbus', entry, entry, 1)
   if held.err and not string.find(held.err, 'NOGROUP', 1, true) then error(held.err, 0) end
   return held[1] and held[1][2]
 end
+
+local function read_original(limit)
+  local found = redis.call('XRANGE', group, entry, entry)[1]
+  return found and #found[2][2] <= limit / 4 and found[2][2] or nil
+end
+
+-- All members share the mark, and each call takes its next number.
+local function publish_and_settle()
+  local done = string.match(redis.call('GET', mark) or '0', '^%d+')
+  local keys = {stream, state, mark, latest}
+  for i = 9, #KEYS do keys[#keys + 1] = KEYS[i] end
+  return append(keys, {'0', whole(done + 1), done, ARGV[11], ARGV[12], ARGV[13],
+                       '1', '1', ARGV[10], '6', ARGV[1], letter.channel, envelope})
+end
+
+-- `hidden` is what `latest` had for the channel before this letter. It may be a letter that is still to be imported.
+local function record_position(position, hidden)
+  letter.position, envelope = position, envelope .. ',"position":"' .. position .. '"'
+  if hidden and hidden ~= redis.call('HGET', totals, 'c ' .. letter.channel) and
+      is_after(hidden, redis.call('HGET', totals, 'upto') or '0-0') then
+    redis.call('HSET', totals, 'upto', hidden)
+  end
+  redis.call('HSET', totals, 'c ' .. letter.channel, position)
+end
+
 local owner = holder()
 if not owner then return {0, ''} end
-if ARGV[7] ~= '' and owner ~= ARGV[7] then return false end
+if required_owner ~= '' and owner ~= required_owner then return false end
 
 -- Anything that would make storing fail must fail now, while the job is still pending.
 allow_oom(totals)
 redis.call('XLEN', order)
 redis.call('HGET', letters, '')
-local ttl, limit = setting('ttl', ARGV[8]), setting('limit', ARGV[9])
+local ttl, limit = setting('ttl', given_ttl), setting('limit', given_limit)
+if needs_original then letter.original = read_original(limit) end
+local hidden = redis.call('HGET', latest, letter.channel)
 
-local original = ARGV[6] ~= '' and redis.call('XRANGE', group, entry, entry)[1]
-original = original and #original[2][2] <= limit / 4 and original[2][2] or nil
-local hidden = redis.call('HGET', latest, channel)
-
--- All members share the mark, and each call takes its next number.
-local done = string.match(redis.call('GET', mark) or '0', '^%d+')
-local keys = {stream, state, mark, latest}
-for i = 9, #KEYS do keys[#keys + 1] = KEYS[i] end
-local reply = append(keys, {'0', whole(done + 1), done, ARGV[11], ARGV[12], ARGV[13],
-                            '1', '1', ARGV[10], '6', ARGV[1], channel, ARGV[15]})
+local reply = publish_and_settle()
 local problem = type(reply[3]) == 'string' and reply[3] or ''
 if holder() then
   keep_alive(ttl)
   if reply.err or reply[1] == 'GROUPS' then return reply end
   return redis.error_reply(problem ~= '' and problem or 'ERR the job was not settled')
 end
-
-local position, tail = '', '}'
-if ARGV[10] == 'yes' and (problem == '' or string.find(problem, '^GROUP ')) then
-  position = reply[1] .. '-' .. whole(reply[2] + 1)
-  tail = ',"position":"' .. position .. '"}'
-  if hidden and hidden ~= redis.call('HGET', totals, 'c ' .. channel) and
-      is_after(hidden, redis.call('HGET', totals, 'upto') or '0-0') then
-    redis.call('HSET', totals, 'upto', hidden)
-  end
-  redis.call('HSET', totals, 'c ' .. channel, position)
+if is_kept and (problem == '' or string.find(problem, '^GROUP ')) then
+  record_position(reply[1] .. '-' .. whole(reply[2] + 1), hidden)
 end
-store({id = ARGV[2], time = ARGV[3], row = ARGV[4], event_id = ARGV[5], channel = channel, position = position,
-       envelope = ARGV[15] .. tail, original = original, expiry = now + ttl})
-redis.call('HSETNX', totals, 'floor', whole(ARGV[3] - 1))
+letter.envelope, letter.expiry = envelope .. '}', now + ttl
+store(letter)
+redis.call('HSETNX', totals, 'floor', whole(letter.time - 1))
 sweep()
 local dropped = trim(limit)
 keep_alive(ttl)

@@ -33,7 +33,7 @@ end
 local function read_history(group)
   while not is_current(group, from) do
     if budget <= 0 then return end
-    local page = large > select(2, split(group.at)) and 1 or 16
+    local page = large > number_of(group.at) and 1 or 16
     local entries = redis.call('XRANGE', stream, '(' .. group.at, '+', 'COUNT', page)
     if #entries == 0 then
       if not note_loss(group, is_after(last, group.at) and last or group.skipped) then return end

@@ -9,21 +9,11 @@
 -- reply  {result, cursor}. The result is -1 if there is no such group, and -2 if delete finds a live
 --        member, whose name replaces the cursor. Otherwise it is the number of events removed, or
 --        1 if a setting changed. The cursor is "" unless purge must be called again.
---
--- The registry has the settings, in the fields "(paused) GROUP:CHANNEL" and "(limit) GROUP:CHANNEL".
--- Their values have no "=", so no reader of the registry takes them for groups.
 
--- with oom
+-- with oom, registry, consumers
 local registry, stream, line, feed, retries = KEYS[1], KEYS[2], KEYS[3], KEYS[4], KEYS[5]
-local channel, name, command, argument = ARGV[1], ARGV[2], ARGV[4], ARGV[5]
-local paused, limit = '(paused) ' .. name .. ':' .. channel, '(limit) ' .. name .. ':' .. channel
-
-local others, exists = {}, false
-for row, other in string.gmatch(redis.call('HGET', registry, channel) or '', '(([^ =]+)=%d+)') do
-  if other == name then exists = true else others[#others + 1] = row end
-end
-if not exists then return {-1, ''} end
-allow_oom(registry)
+local channel, name, buses, command, argument = ARGV[1], ARGV[2], ARGV[3], ARGV[4], ARGV[5]
+local paused, limit, missed = fields_of_group(name, channel)
 
 local function set(field, value)
   if redis.call('HGET', registry, field) == value then return 0 end
@@ -31,41 +21,32 @@ local function set(field, value)
   return 1
 end
 
--- Returns a list of {name, pending, idle, ...}, or nil if the stream has lost its Redis group.
-local function consumers()
-  local all = redis.pcall('XINFO', 'CONSUMERS', stream, 'evbus')
-  if all.err then
-    if string.find(all.err, 'NOGROUP') or string.find(all.err, 'no such key') then return nil end
-    error(all.err, 0)
-  end
-  for i, about in ipairs(all) do
-    all[i] = {}
-    for n = 1, #about, 2 do all[i][about[n]] = about[n + 1] end
-    all[i].is_member = string.sub(all[i].name, 1, 1) ~= '('
-  end
-  return all
-end
-
-if command == 'limit' then return {set(limit, argument ~= '0' and argument), ''} end
-
-if command == 'purge' then
-  -- with purge
-  return purge(argument)
-end
-
 -- A member that misses this notice reads the field at its next heartbeat (member.lua).
-if command ~= 'delete' then
-  local changed = set(paused, command == 'pause' and '1')
-  redis.pcall(publish, ARGV[3], 'pause ' .. stream)
+local function set_paused(is_paused)
+  local changed = set(paused, is_paused and '1')
+  redis.pcall(publish, buses, 'pause ' .. stream)
   return {changed, ''}
 end
 
-for _, one in ipairs(consumers() or {}) do
-  if one.is_member and one.idle < tonumber(argument) then return {-2, one.name} end
+local function delete(all, dead_after, others)
+  for _, one in ipairs(all) do
+    if one.is_member and one.idle < dead_after then return {-2, one.name} end
+  end
+  local events = math.max(redis.call('XLEN', stream), redis.call('ZCARD', line))
+  redis.call('UNLINK', stream, line, feed, retries) -- DEL would block Redis while it frees them
+  set(channel, #others > 0 and table.concat(others, ' '))
+  redis.call('HDEL', registry, paused, limit, missed)
+  redis.pcall(publish, buses, '')
+  return {events, ''}
 end
-local events = math.max(redis.call('XLEN', stream), redis.call('ZCARD', line))
-redis.call('UNLINK', stream, line, feed, retries) -- DEL would block Redis while it frees them
-set(channel, #others > 0 and table.concat(others, ' '))
-redis.call('HDEL', registry, paused, limit, '(missed) ' .. name .. ':' .. channel)
-redis.pcall(publish, ARGV[3], '')
-return {events, ''}
+
+local others, exists = other_groups(registry, name, channel)
+if not exists then return {-1, ''} end
+allow_oom(registry)
+if command == 'limit' then return {set(limit, argument ~= '0' and argument), ''} end
+if command ~= 'delete' and command ~= 'purge' then return set_paused(command == 'pause') end
+local all = consumers(stream)
+if all and all.err then error(all.err, 0) end
+if command == 'delete' then return delete(all or {}, tonumber(argument), others) end
+-- with purge
+return purge(argument, all)

@@ -10,7 +10,7 @@
 -- with clock, oom
 local key, owner, place, epoch = KEYS[1], ARGV[1], ARGV[2], ARGV[3]
 local function lease(holder, length)
-  local ends = text(now + length)
+  local ends = whole(now + length)
   redis.call('HSET', key, 'owner', holder, 'until', ends, 'length', length .. ' ' .. ends)
 end
 
@@ -23,7 +23,7 @@ if known[1] and known[1] ~= owner and left > 0 then
     left = tonumber(length)
     lease(known[1], length)
   end
-  return {0, known[1], text(left)}
+  return {0, known[1], whole(left)}
 end
 
 if place ~= '' then

@@ -7,10 +7,9 @@
 -- reply  {channel, group, entries lost, channel, ...}; without streams {channel, group, stream,
 --        channel, ...}; 256 groups at most, the rest with the next calls
 
+-- with now, registry
 local registry, reply, cursor, most = KEYS[1], {}, '0', 3 * 256
-local clock = redis.call('TIME')
-local now = clock[1] * 1000 + math.floor(clock[2] / 1000) - ARGV[2]
-local looks, declared = #KEYS == 1, {}
+local cutoff, looks, declared = now - ARGV[2], #KEYS == 1, {}
 for i = 2, #KEYS do declared[KEYS[i]] = true end
 
 -- Removes a group's keys and returns its backlog. Beside the events that wait for their key, a line
@@ -34,10 +33,9 @@ repeat
     local channel, left, some_go = some[2][i], {}, false
     for name, till in string.gmatch(some[2][i + 1], '([^ =]+)=(%d+)') do
       local key = registry .. ':' .. name .. ':' .. channel
-      if tonumber(till) < now and #reply < most and (looks or declared[key]) then
+      if tonumber(till) < cutoff and #reply < most and (looks or declared[key]) then
         some_go = not looks
-        local of = name .. ':' .. channel -- its settings: see control.lua
-        if some_go then redis.pcall('HDEL', registry, '(paused) ' .. of, '(limit) ' .. of, '(missed) ' .. of) end
+        if some_go then redis.pcall('HDEL', registry, fields_of_group(name, channel)) end
         reply[#reply + 1], reply[#reply + 2] = channel, name
         reply[#reply + 1] = looks and key or remove(key)
       else

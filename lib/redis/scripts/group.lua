@@ -9,23 +9,16 @@
 -- Only a look at an entry tells whether it was given out before, so that number is of the first
 -- 1000 entries, or of those in the first MiB.
 
--- with budget
+-- with budget, consumers
 local key, length = KEYS[1], redis.call('XLEN', KEYS[1])
 local reply, in_hand, again, times = {length, 0, 0, 0}, 0, 0, {}
-local consumers = redis.pcall('XINFO', 'CONSUMERS', key, 'evbus')
-if consumers.err then
-  if string.find(consumers.err, 'NOGROUP') or string.find(consumers.err, 'no such key') then
-    return reply
-  end
-  return consumers
-end
+local all = consumers(key)
+if not all then return reply end
+if all.err then return all end
 
--- Names in parentheses are those of no member (requeue.lua): their entries wait.
-for _, about in ipairs(consumers) do
-  local one = {}
-  for i = 1, #about, 2 do one[about[i]] = about[i + 1] end
+for _, one in ipairs(all) do
   if one.name == '(retry)' then reply[4] = one.pending end
-  if string.sub(one.name, 1, 1) ~= '(' and (one.pending > 0 or one.idle < tonumber(ARGV[1])) then
+  if one.is_member and (one.pending > 0 or one.idle < tonumber(ARGV[1])) then
     local n = #reply
     reply[n + 1], reply[n + 2], reply[n + 3] = one.name, one.pending, one.idle
     in_hand = in_hand + one.pending

@@ -1,97 +1,78 @@
--- Says that a group has a living member.
+-- A member's heartbeat: registers its group, creates the group's stream, and reports on it.
 --
--- KEYS   registry, stream, the member's own stream that wakes it; for backfill.lua optionally the
---        history's state, and its stream or the state of a pattern group
--- ARGV   channel, group, how long it lives without members (ms), channel that tells publishers,
---        time to live of the member's own stream (ms), the member's name; with those keys the
---        epoch of the history in which it last saw the group, and "pattern" or ""
--- reply  {1: the registry had it, 1: the stream had no group, the last entry that was given out,
---        how many entries there ever were or -1: this Redis cannot tell, how many wait or -1,
---        how many members have in hand}, a seventh item, 1, if the group is paused, and an eighth
---        if the member is to call again at once
+-- KEYS   registry, stream, the member's own stream that wakes it; for backfill.lua optionally the history's state,
+--        and its stream or the state of a pattern group
+-- ARGV   channel, group, how long it lives without members (ms), channel that notifies publishers, time to live of
+--        the member's own stream (ms), the member's name; with those keys the epoch of the history in which it last
+--        saw the group, and "pattern" or ""
+-- reply  {1: the group was registered, 1: the stream had no group, the last entry that was delivered, how many entries
+--        there ever were or -1 (unknown), how many are undelivered or -1, how many are in flight}, a seventh item,
+--        1, if the group is paused, and an eighth if the member is to call again at once
 --
--- The registry is a hash: channel -> "group=until group=until", in milliseconds of the server's
--- time, and "" -> "1". A group's stream is <registry>:<group>:<channel>. Its entries have e (the
--- envelope) and, if they were given out before, a (how often) and d (how many of these times are in
--- doubt, see tried.lua). Each stream has one group of Redis's own, evbus (EVB_GROUP).
+-- A group's stream is <registry>:<group>:<channel>, with one Redis consumer group, evbus (EVB_GROUP). Its entries have
+-- e (the envelope) and, after a redelivery, a (deliveries) and d (how many of these are in doubt, see tried.lua).
 
-local registry, stream, bell = KEYS[1], KEYS[2], KEYS[3]
-local channel, name, group = ARGV[1], ARGV[2], 'evbus'
+local registry, stream, bell, has_history = KEYS[1], KEYS[2], KEYS[3], KEYS[4] ~= nil
+local channel, name, lifetime, publishers, bell_ttl, member = ARGV[1], ARGV[2], ARGV[3], ARGV[4], ARGV[5], ARGV[6]
 
-for _, need in ipairs(redis.acl_check_cmd and {
-    {'time', 'TIME'}, {'hget', 'HGET', registry, 'f'}, {'hset', 'HSET', registry, 'f', '1'},
-    {'xgroup|create', 'XGROUP', 'CREATE', stream, group, '0', 'MKSTREAM'},
-    {'xgroup|delconsumer', 'XGROUP', 'DELCONSUMER', stream, group, 'c'},
-    {'xreadgroup', 'XREADGROUP', 'GROUP', group, 'c', 'STREAMS', stream, '>'},
-    {'xack', 'XACK', stream, group, '1-1'}, {'xdel', 'XDEL', stream, '1-1'},
-    {'xadd', 'XADD', stream, '*', 'e', ''}, {'xrange', 'XRANGE', stream, '-', '+'},
-    {'xpending', 'XPENDING', stream, group},
-    {'xclaim', 'XCLAIM', stream, group, 'c', '0', '1-1'},
-    {'xinfo|consumers', 'XINFO', 'CONSUMERS', stream, group},
-    {'xinfo|groups', 'XINFO', 'GROUPS', stream},
-    {'pexpire', 'PEXPIRE', stream, '1'}, {string.lower(publish), publish, ARGV[4], ''}} or {}) do
-  local checked, allowed = pcall(redis.acl_check_cmd, unpack(need, 2))
-  if not checked then
-    return redis.error_reply('ERR the server has no ' .. need[2])
-  elseif not allowed then
-    return redis.error_reply('NOPERM the user needs +' .. need[1] .. ' for ' ..
-        (need[2] == publish and ARGV[4] or stream))
-  end
+-- The second list is what publishers need to reach the group.
+-- with acl
+local refusal = check_permissions(stream, {
+    {'TIME'}, {'HGET', registry, 'f'}, {'HSET', registry, 'f', '1'},
+    {'XGROUP', 'CREATE', stream, 'evbus', '0', 'MKSTREAM'}, {'XGROUP', 'DELCONSUMER', stream, 'evbus', 'c'},
+    {'XREADGROUP', 'GROUP', 'evbus', 'c', 'STREAMS', stream, '>'}, {'XACK', stream, 'evbus', '1-1'},
+    {'XDEL', stream, '1-1'}, {'XADD', stream, '*', 'e', ''}, {'XRANGE', stream, '-', '+'},
+    {'XPENDING', stream, 'evbus'}, {'XCLAIM', stream, 'evbus', 'c', '0', '1-1'},
+    {'XINFO', 'CONSUMERS', stream, 'evbus'}, {'XINFO', 'GROUPS', stream}, {'PEXPIRE', stream, '1'},
+    {publish, publishers, ''}}) or check_commands_exist({'GET', 'SET', 'HMGET', 'HSCAN'})
+if refusal then return refusal end
+
+-- with now, oom, registry
+local paused, limit, missed = fields_of_group(name, channel)
+local stream_ttl = whole(2 * lifetime + 60000)
+
+-- Returns whether the group was registered. A new group inherits no settings from an expired one of the same name.
+local function register()
+  local groups, existed = other_groups(registry, name, channel)
+  groups[#groups + 1] = name .. '=' .. whole(now + lifetime)
+  redis.call('HSET', registry, '', '1', channel, table.concat(groups, ' '))
+  if not existed then redis.pcall('HDEL', registry, paused, limit, missed) end
+  return existed
 end
 
--- Publishers reach the group by a script that needs these.
-for _, name in ipairs(redis.acl_check_cmd and {'GET', 'SET', 'HMGET', 'HSCAN'} or {}) do
-  local checked, why = pcall(redis.acl_check_cmd, name, registry) -- with a key: see clock.lua
-  if not checked and string.find(tostring(why), 'Invalid command') then
-    return redis.error_reply('ERR the server has no ' .. name)
-  end
+-- Makes Redis record that the member has just read, without taking an entry: none has such an id.
+local function mark_alive()
+  redis.pcall('XREADGROUP', 'GROUP', 'evbus', member, 'COUNT', 1, 'STREAMS', stream, '9999999999999-0')
 end
 
--- with oom
-local missed = '(missed) ' .. name .. ':' .. channel
-local is_full = KEYS[4] and redis.call('HGET', registry, missed) and is_oom(redis.pcall('HSETNX', registry, '', '1'))
+-- The number of entries is what the group has read plus its lag (Redis 7). XINFO STREAM has it too, but also copies
+-- the first and the last entry, however large. Redis may not know what was read, as after a restart with no entries.
+local function read_counters()
+  local info = {}
+  for _, about in ipairs(redis.call('XINFO', 'GROUPS', stream)) do
+    for i = 1, about[2] == 'evbus' and #about or 0, 2 do info[about[i]] = about[i + 1] end
+  end
+  local read = info['entries-read'] or info['last-delivered-id'] == '0-0' and 0
+  return info['last-delivered-id'], read and info.lag and read + info.lag or -1, info.lag or -1, info.pending or 0
+end
+
+local is_full = has_history and redis.call('HGET', registry, missed) and
+    is_oom(redis.pcall('HSETNX', registry, '', '1'))
 allow_oom(registry)
-local clock = redis.call('TIME')
-local now = clock[1] * 1000 + math.floor(clock[2] / 1000)
-local all, there = {}, 0
-local text = redis.call('HGET', registry, channel) or ''
-for other, till in string.gmatch(text, '([^ =]+)=(%d+)') do
-  if other == name then there = 1 else all[#all + 1] = other .. '=' .. till end
-end
-all[#all + 1] = name .. '=' .. string.format('%.0f', now + ARGV[3])
-redis.call('HSET', registry, '', '1', channel, table.concat(all, ' '))
-
--- A new group inherits no settings (control.lua) from an expired one of the same name.
-local paused, limit = '(paused) ' .. name .. ':' .. channel, '(limit) ' .. name .. ':' .. channel
-if there == 0 then redis.pcall('HDEL', registry, paused, limit, missed) end
-
--- A group that has vanished is made anew from the stream's beginning, for publishers may have been
--- there first.
-local made = redis.pcall('XGROUP', 'CREATE', stream, group, '0', 'MKSTREAM')
-if made.err and not string.find(made.err, 'BUSYGROUP') then return made end
-local has_more
-if KEYS[4] then
+local existed, has_more = register(), false
+-- The group starts at the stream's beginning, because publishers may have been there first.
+local created = redis.pcall('XGROUP', 'CREATE', stream, 'evbus', '0', 'MKSTREAM')
+if created.err and not string.find(created.err, 'BUSYGROUP') then return created end
+if has_history then
   -- with backfill
-  if there == 0 and not made.err then begin_backfill() end
+  if not existed and not created.err then begin_backfill() end
   has_more = continue_backfill()
 end
-redis.pcall('XGROUP', 'CREATE', bell, group, '$', 'MKSTREAM')
-redis.call('PEXPIRE', bell, ARGV[5])
-redis.call('PEXPIRE', stream, string.format('%.0f', 2 * ARGV[3] + 60000))
-if there == 0 then redis.call(publish, ARGV[4], channel) end
-
--- Redis knows a member from its first entry on, and when it last read. This says so without one: no
--- entry has such an id.
-redis.pcall('XREADGROUP', 'GROUP', group, ARGV[6], 'COUNT', 1, 'STREAMS', stream, '9999999999999-0')
-
--- The number of entries is what the group has read and has not (Redis 7). XINFO STREAM tells it,
--- too, but brings the first and the last entry along, however large. Redis may not know what was
--- read, as after a restart with an empty stream.
-local info = {}
-for _, about in ipairs(redis.call('XINFO', 'GROUPS', stream)) do
-  for i = 1, about[2] == group and #about or 0, 2 do info[about[i]] = about[i + 1] end
-end
-local read = info['entries-read'] or info['last-delivered-id'] == '0-0' and 0
-return {there, made.err and 0 or 1, info['last-delivered-id'],
-    read and info.lag and read + info.lag or -1, info.lag or -1, info.pending or 0,
-    redis.call('HGET', registry, paused) and 1 or has_more and 0 or nil, has_more and 1 or nil}
+redis.pcall('XGROUP', 'CREATE', bell, 'evbus', '$', 'MKSTREAM')
+redis.call('PEXPIRE', bell, bell_ttl)
+redis.call('PEXPIRE', stream, stream_ttl)
+if not existed then redis.call(publish, publishers, channel) end
+mark_alive()
+local last_delivered, total, undelivered, in_flight = read_counters()
+return {existed and 1 or 0, created.err and 0 or 1, last_delivered, total, undelivered, in_flight,
+        redis.call('HGET', registry, paused) and 1 or has_more and 0 or nil, has_more and 1 or nil}

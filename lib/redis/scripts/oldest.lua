@@ -6,10 +6,8 @@
 --   oldest  numbers that are not in the stream, position, entries before the stream, last number
 -- The note holds until one more number is missing. Even then it is the same stream as long as its
 -- first entry was there when the note was written. Each bundle (append.lua) lacks numbers, too.
--- Needs `stream`, `state` and `note`, the field as it was read.
+-- Needs ids.lua, `stream`, `state` and `note`, the field as it was read.
 
-local function number_of(position) return tonumber(string.match(position, '%d+$')) end
-local function time_of(position) return tonumber(string.match(position, '^%d+')) end
 local function first_of(entry)
   if entry[1] == '' or not entry[2][6] then return entry[1] end
   return string.format('%.0f-%.0f', time_of(entry[1]), number_of(entry[1]) - entry[2][6] + 1)

@@ -11,26 +11,13 @@
 -- A group is current if `at` is behind neither: it has all its events, even if `at` is not the last
 -- position. Only such a group gets events from append.lua.
 
-local function split(position)
-  local ms, n = string.match(position, '^(%d+)%-(%d+)$')
-  return tonumber(ms), tonumber(n)
-end
-local function is_after(position, other)
-  local ms, n = split(position)
-  local other_ms, other_n = split(other)
-  return ms > other_ms or ms == other_ms and n > other_n
-end
-
+-- with ids
 local function fanned_from(fanned, last)
   local from, to = string.match(fanned or '', '^(%S+) (%S+)$')
   return to == last and from or last
 end
 local function is_current(group, from)
   return not is_after(from, group.at) and not is_after(group.skipped or '0-0', group.at)
-end
-
-local function number_of(position)
-  return string.sub(position, string.find(position, '-', 1, true) + 1) + 0
 end
 
 -- Returns the event's number for line.lua.

@@ -1,6 +1,7 @@
 -- The part of control.lua that removes the events that are not in flight.
 --
--- purge(cursor): takes one bounded step and returns {events removed, next cursor or ""}.
+-- purge(cursor, all): takes one bounded step and returns {events removed, next cursor or ""}.
+-- `all` is the result of consumers().
 --
 -- Members keep working between the steps, and move events from the line and from retries into the
 -- stream. The stages run in that order, so no event escapes. The cursor is a letter and a value:
@@ -69,9 +70,8 @@ local function purge_stream(left)
   end
 end
 
-local function purge(cursor)
+local function purge(cursor, all)
   local stage, at = string.match(cursor == '' and 'L-' or cursor, '^(.)(.*)$')
-  local all = consumers()
   if not all and redis.call('XLEN', stream) == 0 then return {0, ''} end
   if not all then redis.call('XGROUP', 'CREATE', stream, 'evbus', '0') end
   if stage == 'L' then

@@ -1,36 +1,34 @@
 -- Reads entries from a position on, or back from it.
 --
 -- KEYS   stream, state
--- ARGV   position to begin with, -1 (back) or 1, position to end with, most entries, most bytes,
---        optionally bus.role and the arguments of filter.lua
--- reply  {"more" or "end", epoch, last position, entries before this stream was made (only where
---        the first entry is not the next), position, channel, envelope, position, ...}
+-- ARGV   position to begin with, -1 (back) or 1, position to end with, most entries, most bytes, optionally bus.role
+--        and the arguments of filter.lua
+-- reply  {"more" or "end", epoch, last position, entries before this stream was made (only if the first entry is not
+--        the next), position, channel, envelope, position, ...}
 --        Reading back: {"more" or "end", "", the oldest position left out or "0-0", 0, ...}
---        Reading forward, only the filter's patterns apply. Consecutive events that it leaves out
---        share one row, so that the caller still notices a gap: last position, "", first position.
---        If the position to begin with is inclusive, the first entry is never left out.
+--        Reading forward, only the filter's patterns apply. Consecutive events that it leaves out share one row, so
+--        that the caller still notices a gap: last position, "", first position. If the position to begin with is
+--        inclusive, the first entry is never left out.
 --
--- It stops at the bytes, too, for events may be large, but tells one entry at least. A bundle is told
--- event by event, those that lie between the positions; reading back, in one piece. Events that are
--- left out count towards the bytes, which bounds the time of a call.
+-- It returns at least one entry, however large. A bundle's events are returned one by one; reading back, a call never
+-- ends inside a bundle. Events that are left out count towards the bytes, which bounds the time of a call.
 
 local stream, state, note = KEYS[1], KEYS[2], nil
 local from, back, till = ARGV[1], tonumber(ARGV[2]) < 0, ARGV[3]
-local read_only, filter_at = ARGV[6] == 'observer', 7
--- with oldest, unfold, filter
+local most, room, read_only, filter_at = tonumber(ARGV[4]), tonumber(ARGV[5]), ARGV[6] == 'observer', 7
+-- with ids, oldest, unfold, filter
 
-local most, room = tonumber(ARGV[4]), tonumber(ARGV[5])
-local get = back and redis.pcall or redis.call
-local known = get('HMGET', state, 'epoch', 'last', 'oldest', 'large', 'bundled')
-local epoch, last = known[1] or '', known[2] or '0-0'
+local row = (back and redis.pcall or redis.call)('HMGET', state, 'epoch', 'last', 'oldest', 'large', 'bundled')
+local epoch, last, newest_large, bundled = row[1] or '', row[2] or '0-0', tonumber(row[4] or 0), row[5] or ''
 local total, before = number_of(last), tonumber(string.match(from, '%d+$') or '0')
 if string.sub(from, 1, 1) ~= '(' then before = math.max(0, before - 1) end
+note = row[3]
+local first = back and not row.err and oldest(total, read_only) or ''
 local reply = back and {'end', '', '0-0', 0} or {'end', epoch, last, 0}
-note = known[3]
-local first = back and not known.err and oldest(total, read_only) or ''
+local at, spent, seen, returned = 4, 0, 0, 0 -- the reply's length, bytes read, entries read, events in the reply
 
--- Reading back, nothing is asked for that lies before the first entry: Redis would look through the
--- whole stream. It does so for users who may only read back, for they may not know the first entry.
+-- Reading back, a range before the first entry is never requested: Redis would look through the whole stream. That
+-- still happens for users who may only read back, because they may not be able to find the first entry.
 local function is_before_all()
   local ms, n = string.match(from, '(%d+)%-?(%d*)')
   if first == '' or not ms then return from == '-' end
@@ -56,10 +54,6 @@ local function events_in(entry)
   return unfold(id, event, low, some), some < high
 end
 
--- As many entries at once as are likely to fit; two where large events may come.
-local large = tonumber(known[4] or 0) > (first == '' and before or number_of(first) - 1)
-local at, page, spent, seen, told, entries = 4, 1, 0, 0, 0
-
 local function spend(channel, event)
   local size = #channel + #event + 64
   room, spent = room - size, spent + size
@@ -77,7 +71,7 @@ local function leave_out(entry)
     reply[3] = first_of(entry)
     return true
   end
-  local number = string.match(entry[1], '-(%d+)') + 0
+  local number = number_of(entry[1])
   if run_end ~= number - (entry[2][6] or 1) then
     reply[at + 2], reply[at + 3], at = '', first_of(entry), at + 3
   end
@@ -85,8 +79,8 @@ local function leave_out(entry)
   return true
 end
 
--- False: there is no room for more.
-local function tell(entry)
+-- Returns false if there is no room for more.
+local function add_events(entry)
   local channel, events, more = entry[2][2] or '', events_in(entry)
   run_end = nil
   for i = back and #events or 1, back and 1 or #events, back and -1 or 1 do
@@ -94,7 +88,7 @@ local function tell(entry)
     if room <= 0 and not back then return false end
     if not back or wants(channel, event) then
       reply[at + 1], reply[at + 2], reply[at + 3] = position, channel, event
-      at, most, told = at + 3, most - 1, told + 1
+      at, most, returned = at + 3, most - 1, returned + 1
     else
       reply[3] = position
     end
@@ -103,33 +97,32 @@ local function tell(entry)
   return not more
 end
 
--- The position to read back from may be inside a bundle, whose entry is behind it.
-if back and string.find(known[5] or '', ' ') and string.find(from, '%d') then
-  local after = '(' .. string.gsub(from, '%(', '')
-  local behind = redis.pcall('XRANGE', stream, after, '+', 'COUNT', 1)[1]
-  if behind and behind[2][6] and is_wanted(behind) then tell(behind) end
-  if most <= 0 then reply[1] = 'more' end
+-- The position to read back from may be inside a bundle, whose entry follows it. Returns whether the reply is full.
+local function read_enclosing_bundle()
+  if not (string.find(bundled, ' ') and string.find(from, '%d')) then return false end
+  local entry = redis.pcall('XRANGE', stream, '(' .. string.gsub(from, '%(', ''), '+', 'COUNT', 1)[1]
+  if entry and entry[2][6] and is_wanted(entry) then add_events(entry) end
+  return most <= 0
 end
-repeat
-  if reply[1] == 'more' or back and is_before_all() then break end
-  entries = redis.call(back and 'XREVRANGE' or 'XRANGE', stream, from, till, 'COUNT', page)
-  for _, entry in ipairs(entries) do
-    if room <= 0 or most <= 0 or not (is_wanted(entry) and tell or leave_out)(entry) then
-      reply[1] = 'more'
-      break
-    end
-    seen = seen + 1
-  end
-  if #entries == page and (most <= 0 or room <= 0) then reply[1] = 'more' end
-  if #entries < page then break end
-  from = '(' .. entries[page][1]
-  page = math.max(1, math.min(large and 2 or 16, math.floor(room * seen / spent),
-                              math.ceil(most * seen / math.max(1, told))))
-until false
 
-local follows = reply[5] and number_of(reply[reply[6] == '' and 7 or 5]) or total + 1
-if not back and follows ~= before + 1 then
-  local _, _, begun = oldest(total, read_only)
-  reply[4] = begun
+-- Reads as many entries at once as are likely to fit, or two if some may be large. Returns whether more may follow.
+local function read_pages()
+  local page, largest_page = 1, newest_large > (first == '' and before or number_of(first) - 1) and 2 or 16
+  while not (back and is_before_all()) do
+    local entries = redis.call(back and 'XREVRANGE' or 'XRANGE', stream, from, till, 'COUNT', page)
+    for _, entry in ipairs(entries) do
+      if room <= 0 or most <= 0 or not (is_wanted(entry) and add_events or leave_out)(entry) then return true end
+      seen = seen + 1
+    end
+    if #entries < page then return false end
+    if most <= 0 or room <= 0 then return true end
+    from = '(' .. entries[page][1]
+    page = math.max(1, math.min(largest_page, math.floor(room * seen / spent),
+                                math.ceil(most * seen / math.max(1, returned))))
+  end
 end
+
+if back and read_enclosing_bundle() or read_pages() then reply[1] = 'more' end
+local next_number = reply[5] and number_of(reply[reply[6] == '' and 7 or 5]) or total + 1
+if not back and next_number ~= before + 1 then reply[4] = select(3, oldest(total, read_only)) end
 return reply

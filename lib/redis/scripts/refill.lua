@@ -10,9 +10,7 @@ local registry, stream = KEYS[1], KEYS[2]
 local known = redis.call('HMGET', KEYS[3], 'last', 'fanned', 'large')
 local last, large = known[1] or '0-0', tonumber(known[3] or 0)
 local from = fanned_from(known[2], last)
-local clock = redis.call('TIME')
-local now = clock[1] * 1000 + math.floor(clock[2] / 1000)
--- with catch_up
+-- with now, catch_up
 
 local declared, list, kept, count = {}, redis.call('HGET', registry, '(patterns)') or '', '', 0
 for i = 4, #KEYS do declared[KEYS[i]] = true end

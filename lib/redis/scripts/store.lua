@@ -1,10 +1,7 @@
 -- Changing the dead-letter store (unread.lua describes its keys).
 
--- with unread, oom
+-- with unread, oom, now
 local order = KEYS[5]
-local clock = redis.call('TIME')
-local now = clock[1] * 1000 + math.floor(clock[2] / 1000)
-local function whole(number) return string.format('%.0f', number) end
 local function total(field) return tonumber(redis.call('HGET', totals, field) or '') end
 
 local function count(field, more)
@@ -27,7 +24,7 @@ local function store(letter)
     return call('XADD', order, entry, 'i', letter.id, 'r', letter.row, 'c', letter.channel,
                 'p', letter.position, 'x', whole(letter.expiry), 'j', letter.event_id)
   end
-  local is_ahead = tonumber(string.match(letter.position, '^%d+') or 0) > now
+  local is_ahead = (time_of(letter.position) or 0) > now
   local entry = is_ahead and add(letter.position, redis.pcall)
   if type(entry) ~= 'string' then entry = add('*', redis.call) end
   redis.call('HSET', letters, 'e ' .. letter.id, letter.envelope,
@@ -68,8 +65,7 @@ local function trim(limit)
       return dropped, false
     end
     local time, row = remove(oldest[2][2])
-    local ms, n = string.match(oldest[1], '^(%d+)%-(%d+)$')
-    redis.call('XTRIM', order, 'MINID', ms .. '-' .. whole(n + 1))
+    redis.call('XTRIM', order, 'MINID', whole(time_of(oldest[1])) .. '-' .. whole(number_of(oldest[1]) + 1))
     if time and time > (total('floor') or math.huge) then redis.call('HSET', totals, 'floor', whole(time)) end
     if time and not expired then
       count('x ' .. row, 1)
@@ -91,11 +87,10 @@ end
 local function sweep()
   notice_notes()
   local cursor = redis.call('HGET', totals, 'sweep')
-  local some = cursor and redis.pcall('HSCAN', notes, cursor, 'COUNT', 256)
-  if not some or some.err then return false end
-  for i = 1, #some[2], 2 do remove_settled(some[2][i], some[2][i + 1]) end
-  if some[1] == '0' then redis.call('HDEL', totals, 'sweep') else redis.call('HSET', totals, 'sweep', some[1]) end
-  return some[1] ~= '0'
+  cursor = cursor and scan_hash(redis.pcall, notes, cursor, remove_settled, 'COUNT', 256)
+  if not cursor then return false end
+  if cursor == '0' then redis.call('HDEL', totals, 'sweep') else redis.call('HSET', totals, 'sweep', cursor) end
+  return cursor ~= '0'
 end
 
 -- The keys expire together, and not before the history, whose letters would otherwise be imported again. Older

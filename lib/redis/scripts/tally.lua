@@ -23,29 +23,24 @@ local function pause()
   reply[1] = stage .. ' ' .. at .. ' ' .. cursor
   return reply
 end
--- Returns whether the scan is complete.
-local function each(hash, take)
-  local some = redis.call('HSCAN', hash, at, 'COUNT', 1024)
-  for i = 1, #some[2], 2 do take(some[2][i], some[2][i + 1]) end
-  at = some[1]
-  return at == '0'
+local function add_total(field, value)
+  local kind, row = string.match(field, '^([nx]) (.*)$')
+  if kind then add(row, kind == 'n' and 3 or 4, tonumber(value)) end
+end
+local function subtract_settled(id)
+  local row = string.match(redis.call('HGET', letters, 'i ' .. id) or '', '^%S+ %d+ %d+ (.*)$')
+  if row then add(row, 3, -1) end
 end
 
 if stage == 'totals' then
-  local complete = each(totals, function(field, value)
-    local kind, row = string.match(field, '^([nx]) (.*)$')
-    if kind then add(row, kind == 'n' and 3 or 4, tonumber(value)) end
-  end)
-  if not complete then return pause() end
+  at = scan_hash(redis.call, totals, at, add_total, 'COUNT', 1024)
+  if at ~= '0' then return pause() end
   stage = (has_foreign_notes() or redis.call('HGET', totals, 'sweep')) and 'notes' or 'history'
 end
 
 if stage == 'notes' then
-  local complete = each(notes, function(id)
-    local row = string.match(redis.call('HGET', letters, 'i ' .. id) or '', '^%S+ %d+ %d+ (.*)$')
-    if row then add(row, 3, -1) end
-  end)
-  if not complete then return pause() end
+  at = scan_hash(redis.call, notes, at, subtract_settled, 'COUNT', 1024)
+  if at ~= '0' then return pause() end
   stage = 'history'
 end
 

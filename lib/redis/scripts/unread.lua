@@ -18,17 +18,19 @@
 --              tidy         cursors in `totals` and `notes`, for removing what has outlived its letters
 --              floor        no letter with a later time was removed by retention
 
--- with budget, envelope
+-- with budget, envelope, ids
 local notes, stream, state, latest = KEYS[1], KEYS[2], KEYS[3], KEYS[4]
 local letters, totals = KEYS[6], KEYS[7]
 
-local function is_after(a, b)
-  local a_ms, a_n = string.match(a, '(%d+)%-(%d+)')
-  local b_ms, b_n = string.match(b, '(%d+)%-(%d+)')
-  return a_ms + 0 > b_ms + 0 or a_ms + 0 == b_ms + 0 and a_n + 0 > b_n + 0
-end
-
 local function imported() return redis.call('HGET', totals, 'cursor') or '0-0' end
+
+-- Calls visit(field, value) for one page of a hash. `call` is redis.call or redis.pcall. Returns the next cursor, or
+-- nil after an error.
+local function scan_hash(call, hash, cursor, visit, ...)
+  local page = call('HSCAN', hash, cursor, ...)
+  for i = 1, #(page[2] or ''), 2 do visit(page[2][i], page[2][i + 1]) end
+  return page[1]
+end
 
 local function has_foreign_notes()
   local cursor = redis.call('HGET', notes, '')
@@ -41,17 +43,15 @@ local function unread(cursor)
   if redis.call('HGET', state, 'last') == cursor then return nil end
   if redis.pcall('PTTL', latest) == -2 then return '+' end
   local upto, at = redis.call('HGET', totals, 'upto') or cursor, '0'
-  for _ = 1, 8 do
-    local some = redis.pcall('HSCAN', latest, at, 'MATCH', '*.dead', 'COUNT', 512)
-    if some.err then break end
-    for i = 1, #some[2], 2 do
-      local channel, position = some[2][i], some[2][i + 1]
-      if string.find(position, '^%d+%-%d+$') and is_after(position, upto) and
-          redis.call('HGET', totals, 'c ' .. channel) ~= position then
-        upto = position
-      end
+  local function visit(channel, position)
+    if string.find(position, '^%d+%-%d+$') and is_after(position, upto) and
+        redis.call('HGET', totals, 'c ' .. channel) ~= position then
+      upto = position
     end
-    at = some[1]
+  end
+  for _ = 1, 8 do
+    at = scan_hash(redis.pcall, latest, at, visit, 'MATCH', '*.dead', 'COUNT', 512)
+    if not at then break end
     if at == '0' then return is_after(upto, cursor) and upto or nil end
   end
   return '+'

@@ -23,7 +23,7 @@ local function import(position, channel, event)
   budget = budget - 8192
   store({id = id, time = 0, row = row_of(ARGV[1], channel, group, pattern), channel = channel,
          event_id = string.match(event, '"dead%.id\\*":\\*"([^"\\]*)') or '', position = position,
-         envelope = event, expiry = string.match(position, '^%d+') + ttl})
+         envelope = event, expiry = time_of(position) + ttl})
 end
 
 -- A channel's position matters until the import has passed it. Dropped letters count until they would have expired.
@@ -42,17 +42,16 @@ local function tidy_note(id, note)
   if not time or time + ttl > now then return false end
   if not history_begins then
     local first = redis.call('XRANGE', stream, '-', '+', 'COUNT', 1)[1]
-    history_begins = first and tonumber(string.match(first[1], '^%d+')) or now
+    history_begins = first and time_of(first[1]) or now
   end
   return time < history_begins and not remove_settled(id, note) and redis.pcall('HDEL', notes, id) == 1
 end
 
 -- Visits a part of the hash. Returns the next cursor, and whether to go on at once.
 local function tidy(hash, at, visit)
-  local some, removed = redis.pcall('HSCAN', hash, at or '0', 'COUNT', 128), false
-  if some.err then return '0', false end
-  for i = 1, #some[2], 2 do removed = visit(some[2][i], some[2][i + 1]) or removed end
-  return some[1], removed and some[1] ~= '0'
+  local removed = false
+  at = scan_hash(redis.pcall, hash, at or '0', function(...) removed = visit(...) or removed end, 'COUNT', 128) or '0'
+  return at, removed and at ~= '0'
 end
 
 if not (upto and full) then

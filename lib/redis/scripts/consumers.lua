@@ -1,0 +1,13 @@
+-- consumers(stream): a list of {name, pending, idle, is_member}; nil if the stream or its Redis group is missing; or
+-- an error reply. Names in parentheses, such as (retry), are not members.
+
+local function consumers(stream)
+  local all = redis.pcall('XINFO', 'CONSUMERS', stream, 'evbus')
+  if all.err and (string.find(all.err, 'NOGROUP') or string.find(all.err, 'no such key')) then return nil end
+  for i, about in ipairs(all) do
+    all[i] = {}
+    for n = 1, #about, 2 do all[i][about[n]] = about[n + 1] end
+    all[i].is_member = string.sub(all[i].name, 1, 1) ~= '('
+  end
+  return all
+end
