@@ -28,8 +28,8 @@ SRC := $(addprefix lib/base/, ascii.c err.c alloc.c pool.c clock.c fork.c ending
 	$(addprefix lib/features/group/, group_stream.c group_dead_store.c \
 		group_dead_letter.c group_hand.c group_state.c \
 		group_feed.c \
-		group_retry.c group_settle.c group_timeout.c group_deliver.c group_pending.c \
-		group_conflict.c group_announce.c group_reclaim.c group_read.c group_share.c \
+		group_retry.c group_settle.c group_timeout.c group_deliver.c group_reclaim.c \
+		group_pending.c group_conflict.c group_announce.c group_read.c group_share.c \
 		group.c) \
 	$(addprefix lib/features/admin/, admin.c admin_control.c admin_dead.c admin_rows.c \
 		admin_groups.c admin_holder.c admin_durables.c) \

@@ -162,6 +162,7 @@ static struct evb_group *group_new(struct evb_groups *all, const char *type, con
         return NULL;
     }
     group->all = all;
+    group->scan.back = EVB_BACK_INHERITED;
     snprintf(group->key, sizeof group->key, "%s", key ? key : "none");
     group->type = group->name.channel + all->part->prefix_length;
     struct evb_node *lists[] = {&group->node,  &group->members,   &group->hand,      &group->acks,
@@ -266,10 +267,10 @@ static void beat(struct evb_group *group)
 {
     clear_full(group);
     evb_group_announce_one(group);
-    if (group->feed && group->state == EVB_GROUP_STANDS && !evb_list_empty(&group->members))
+    if (group->feed && evb_group_stands(group) && !evb_list_empty(&group->members))
         evb_feed_beat(group->feed);
-    if (group->state == EVB_GROUP_STANDS && (!group->looked || group->missed) && !group->looking)
-        evb_group_look(group, 0); /* it was refused for a while */
+    if (evb_group_stands(group))
+        evb_scan_beat(group);
 }
 
 /* Something may have been given to a connection of this process that could not bring it. */
@@ -278,8 +279,8 @@ static void renew(struct evb_group *group)
     struct evb_groups *all = group->all;
     int64_t idle_ms = 2 * (all->wire.beat_ms + all->part->redis.set.ping_timeout_ms);
     evb_group_renew_all(group);
-    if (group->looked)
-        evb_group_look(group, idle_ms > all->reclaim_ms / 3 ? idle_ms : all->reclaim_ms / 3);
+    if (evb_scan_allows_reading(group))
+        evb_scan_start(group, idle_ms > all->reclaim_ms / 3 ? idle_ms : all->reclaim_ms / 3);
 }
 
 static bool is_due(int64_t *at_ms, int64_t now_ms, int64_t every_ms)
@@ -294,23 +295,21 @@ void evb_group_on_left(const struct evb_reply *reply, void *user)
 {
     struct evb_group *group = user;
     struct evb_groups *all = group->all;
-    group->asks--;
     if (evb_list_empty(&group->members) && evb_group_is_empty(group) && group->asks == 0 &&
-        !all->settling)
+        all->phase < EVB_GROUPS_SETTLING)
         group_remove(group);
     else
-        group->leaving = all->stopping;
+        group->presence =
+            all->phase != EVB_GROUPS_RUNNING ? EVB_CONSUMER_LEFT : EVB_CONSUMER_PRESENT;
     if (reply)
         evb_group_go(all); /* who has come meanwhile waits for it */
     evb_group_arm(all);
 }
 
-/* The consumer is to go, if it has nothing in hand. */
 static void say_so(struct evb_group *group)
 {
-    group->leaving = evb_group_leave(&group->all->wire, group->name.key, evb_group_on_left, group);
-    if (group->leaving)
-        group->asks++;
+    if (evb_takeover_leave(group, evb_group_on_left))
+        group->presence = EVB_CONSUMER_LEAVING;
 }
 
 /* Without members here, and when nothing comes any more: what Redis gave to a consumer that is gone
@@ -319,8 +318,8 @@ static void leave(struct evb_group *group)
 {
     if (group->feed && evb_list_empty(&group->members))
         evb_feed_stop(group->feed, true);
-    if (!group->leaving && evb_list_empty(&group->members) && evb_group_is_empty(group) &&
-        !group->asks && evb_group_stop_reading(group))
+    if (group->presence == EVB_CONSUMER_PRESENT && evb_list_empty(&group->members) &&
+        evb_group_is_empty(group) && !group->asks && evb_group_stop_reading(group))
         say_so(group);
 }
 
@@ -345,7 +344,7 @@ static void tick(struct evb_groups *all)
         if (renews)
             renew(group);
         if (takes)
-            evb_group_look_anew(group);
+            evb_takeover_request(group);
         leave(group);
     }
     if (evb_group_is_ready(all))
@@ -362,18 +361,19 @@ void evb_group_on_timer(void *groups)
 void evb_group_maybe_done(struct evb_groups *all)
 {
     bool waits = all->link.state == EVB_BLOCKING_READING;
-    if (!all->settling || all->settled)
+    if (all->phase != EVB_GROUPS_SETTLING)
         return;
     EVB_LIST_EACH(&all->list, node)
         waits = waits || evb_group_at(node)->asks || !evb_group_is_empty(evb_group_at(node));
     EVB_LIST_EACH(&all->list, node)
-        if (!waits && evb_group_is_ready(all) && !evb_group_at(node)->leaving)
+        if (!waits && evb_group_is_ready(all) &&
+            evb_group_at(node)->presence == EVB_CONSUMER_PRESENT)
             say_so(evb_group_at(node));
     EVB_LIST_EACH(&all->list, node)
         waits = waits || evb_group_at(node)->asks;
     if (waits && evb_group_is_ready(all))
         return;
-    all->settled = true;
+    all->phase = EVB_GROUPS_SETTLED;
     evb_bus_close_again(all->bus);
 }
 
@@ -391,11 +391,11 @@ static void send_all(struct evb_job *job)
     part->send_posted = false;
     if (all) {
         EVB_LIST_EACH(&all->list, node) {
-            if (evb_group_at(node)->paused && !all->stopping)
+            if (evb_group_at(node)->announce.paused && all->phase == EVB_GROUPS_RUNNING)
                 evb_group_stop_reading(evb_group_at(node));
             evb_group_send(evb_group_at(node));
         }
-        if (all->settling) {
+        if (all->phase >= EVB_GROUPS_SETTLING) {
             evb_group_maybe_done(all);
         } else {
             evb_group_arm(all);
@@ -447,7 +447,7 @@ static void join(struct evb_job *job)
     evb_member_show(member);
     if (evb_group_is_ready(groups_of(part)))
         evb_blocking_open(&groups_of(part)->link);
-    if (group->state != EVB_GROUP_STANDS)
+    if (!evb_group_stands(group))
         evb_group_announce_one(group);
     evb_group_go(groups_of(part));
     evb_group_arm(groups_of(part));
@@ -507,7 +507,7 @@ static void on_link_up(struct evb_partition *part, int64_t away_us)
         evb_group_renew_all(evb_group_at(node));
     }
     evb_group_announce_all(all);
-    if (!all->stopping)
+    if (all->phase == EVB_GROUPS_RUNNING)
         evb_blocking_open(&all->link);
     evb_group_arm(all);
 }
@@ -522,11 +522,13 @@ static void on_link_down(struct evb_partition *part)
     if (!all->down_ms || all->down_ms < all->up_ms)
         all->down_ms = evb_clock_mono_ms();
     EVB_LIST_EACH(&all->list, node) {
-        evb_group_at(node)->looked = evb_group_at(node)->leaving = false;
-        evb_group_at(node)->looks = evb_group_at(node)->waits = false;
-        if (evb_group_at(node)->feed)
-            evb_feed_stop(evb_group_at(node)->feed, false);
-        evb_group_enter(evb_group_at(node), EVB_GROUP_OPEN, 0, NULL);
+        struct evb_group *group = evb_group_at(node);
+        group->presence = EVB_CONSUMER_PRESENT;
+        if (group->feed)
+            evb_feed_stop(group->feed, false);
+        evb_group_enter(group, EVB_GROUP_OPEN, 0, NULL);
+        evb_scan_require(group);
+        evb_takeover_cancel(group);
     }
     evb_group_arm(all);
 }
@@ -579,7 +581,7 @@ static bool on_inbox(struct evbus *bus, const struct evb_reply *payload)
 
 static void stop(struct evb_groups *all)
 {
-    all->stopping = true;
+    all->phase = EVB_GROUPS_STOPPING;
     EVB_LIST_EACH(&all->list, node)
         EVB_LIST_EACH(&evb_group_at(node)->members, at)
             evb_sub_end(evb_container(at, struct evb_member, node)->sub);
@@ -591,24 +593,18 @@ static void stop(struct evb_groups *all)
     evb_group_send_soon(all);
 }
 
-static void on_bell(const struct evb_reply *reply, void *user)
-{
-    (void)reply;
-    (void)user;
-}
-
 /* No handler runs: the rest is given back. True: Redis has answered, or cannot. */
 static bool settle(struct evb_groups *all)
 {
-    if (all->settling)
-        return all->settled;
+    if (all->phase >= EVB_GROUPS_SETTLING)
+        return all->phase == EVB_GROUPS_SETTLED;
     EVB_LIST_EACH(&all->list, node) {
         evb_group_give_back(evb_group_at(node), NULL, true);
         evb_group_send(evb_group_at(node));
     }
-    all->settling = true;
+    all->phase = EVB_GROUPS_SETTLING;
     if (evb_group_is_ready(all))
-        evb_group_unbell(&all->wire, on_bell, all);
+        evb_group_remove_bell(all);
     evb_group_send_soon(all);
     return false;
 }

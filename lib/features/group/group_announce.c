@@ -5,10 +5,13 @@
 #include "features/group/group_conflict.h"
 #include "features/group/group_feed.h"
 #include "features/group/group_pending.h"
+#include "features/group/group_reclaim.h"
 #include "features/group/group_retry.h"
 #include "features/group/group_settle.h"
 #include <evbus.h>
 #include <stdio.h>
+
+enum { BEATS = 4 }; /* of a member, before it is taken for gone */
 
 /* What was published while it did not stand has passed it by, and what it had is gone. */
 static void tell_loss(struct evb_group *group)
@@ -18,29 +21,20 @@ static void tell_loss(struct evb_group *group)
     snprintf(reason, sizeof reason, "the group %.64s was gone from Redis, with what waited for it",
              group->name.group);
     evb_recover_gap(group->all->bus,
-                    &(struct evb_gap){EVB_LOSS_FLUSHED, reason, group->stood_us / 1000, now_ms, -1,
-                                      group->type});
+                    &(struct evb_gap){EVB_LOSS_FLUSHED, reason, group->announce.stood_us / 1000,
+                                      now_ms, -1, group->type});
 }
 
 /* Redis came back with older data. */
 static void tell_roll_back(struct evb_group *group, int64_t added)
 {
     int64_t now_ms = evb_clock_us() / 1000;
-    int64_t count = added >= 0 && group->added > added ? group->added - added : -1;
+    int64_t count =
+        added >= 0 && group->announce.added > added ? group->announce.added - added : -1;
     evb_recover_gap(group->all->bus,
                     &(struct evb_gap){EVB_LOSS_ROLLED_BACK,
                                       "Redis lost the newest events of a group",
-                                      group->stood_us / 1000, now_ms, count, group->type});
-}
-
-/* {known, made, last entry ever, entries ever, waiting, in hand[, paused[, call again]]} */
-static bool is_announced(const struct evb_reply *reply, struct evb_position *last)
-{
-    return reply->kind == EVB_REPLY_ARRAY && reply->count >= 6 && reply->count <= 8 &&
-           reply->item[0]->kind == EVB_REPLY_INTEGER && reply->item[1]->kind == EVB_REPLY_INTEGER &&
-           reply->item[2]->kind == EVB_REPLY_STRING && reply->item[3]->kind == EVB_REPLY_INTEGER &&
-           reply->item[4]->kind == EVB_REPLY_INTEGER && reply->item[5]->kind == EVB_REPLY_INTEGER &&
-           evb_position_read(reply->item[2]->text, reply->item[2]->length, last);
+                                      group->announce.stood_us / 1000, now_ms, count, group->type});
 }
 
 static void note_load(struct evb_group *group, int64_t waiting, int64_t in_hand)
@@ -54,9 +48,9 @@ static void note_load(struct evb_group *group, int64_t waiting, int64_t in_hand)
 /* Prefetched events go back, so that they count as waiting and a purge removes them. */
 static void set_paused(struct evb_group *group, bool paused)
 {
-    if (paused == group->paused)
+    if (paused == group->announce.paused)
         return;
-    group->paused = paused;
+    group->announce.paused = paused;
     evb_log(&group->all->bus->log, EVBUS_LOG_INFO, "%s: group %s is %s", group->type,
             group->name.group, paused ? "paused" : "resumed");
     if (paused)
@@ -64,15 +58,16 @@ static void set_paused(struct evb_group *group, bool paused)
     evb_group_send_soon(group->all);
 }
 
+/* {known, made, last entry ever, entries ever, waiting, in hand[, paused[, call again]]} */
 static void stand(struct evb_group *group, const struct evb_reply *reply, struct evb_position last)
 {
     bool lost = reply->item[0]->integer == 0 || reply->item[1]->integer == 1;
     int64_t added = reply->item[3]->integer;
     set_paused(group, reply->count > 6 && reply->item[6]->integer == 1);
-    if (lost && group->stood_us)
+    if (lost && group->announce.stood_us)
         tell_loss(group);
-    else if (group->stood_us &&
-             (evb_position_compare(last, group->last) < 0 || (added >= 0 && added < group->added)))
+    else if (group->announce.stood_us && (evb_position_compare(last, group->announce.last) < 0 ||
+                                          (added >= 0 && added < group->announce.added)))
         tell_roll_back(group, added);
     int64_t waiting = reply->item[4]->integer;
     if (waiting >= 0 && group->feed)
@@ -80,28 +75,27 @@ static void stand(struct evb_group *group, const struct evb_reply *reply, struct
     note_load(group, waiting, reply->item[5]->integer);
     if (reply->item[5]->integer > 0) /* jobs that await a retry are pending, too */
         evb_retry_expect(group, 0);
-    group->last = last;
-    group->added = added;
-    group->stood_us = evb_clock_us();
+    group->announce.last = last;
+    group->announce.added = added;
+    group->announce.stood_us = evb_clock_us();
     memcpy(group->name.epoch, group->all->wire.stream->facts.epoch, sizeof group->name.epoch);
     evb_grouped_add(&group->all->part->redis.grouped, group->name.channel, group->name.group);
-    evb_group_check_conflicts(group, group->state != EVB_GROUP_STANDS);
-    if (group->state != EVB_GROUP_STANDS) {
+    evb_group_check_conflicts(group, !evb_group_stands(group));
+    if (!evb_group_stands(group)) {
         evb_log(&group->all->bus->log, EVBUS_LOG_DEBUG, "Subscribed to events: %s (group %s)",
                 group->type, group->name.group);
         evb_group_enter(group, EVB_GROUP_STANDS, 0, NULL);
-        group->looked = false;
-        group->read.backlog = waiting != 0;
+        group->read.state = waiting != 0 ? EVB_READ_BACKLOG : EVB_READ_CAUGHT_UP;
         evb_group_send(group);
-        evb_group_look(group, 0);
+        evb_scan_require(group);
         if (reply->item[5]->integer > 0) { /* this process may not live until the next check */
-            evb_group_look_anew(group);
+            evb_takeover_request(group);
             evb_group_send_soon(group->all);
         }
         if (group->feed)
             evb_feed_beat(group->feed);
     }
-    if (reply->count == 8 && !group->all->stopping)
+    if (reply->count == 8 && group->all->phase == EVB_GROUPS_RUNNING)
         evb_group_announce_one(group);
 }
 
@@ -109,16 +103,35 @@ static void on_announced(const struct evb_reply *reply, void *user)
 {
     struct evb_group *group = user;
     struct evb_position last;
-    group->asks--;
     if (!reply)
         return;
     if (reply->kind == EVB_REPLY_ERROR)
         evb_group_error(group, "the group", reply->text);
-    else if (is_announced(reply, &last))
+    else if (evb_reply_fits(reply, "[::$:::|..]") &&
+             evb_position_read(reply->item[2]->text, reply->item[2]->length, &last))
         stand(group, reply, last);
     else
         evb_group_error(group, "the group", "no answer of the script");
     evb_group_arm(group->all);
+}
+
+static void call_member(struct evb_group *group)
+{
+    const struct evb_group_wire *wire = &group->all->wire;
+    const struct evb_group_name *name = &group->name;
+    char *const *keys = wire->stream->keys;
+    int64_t beats_ms = wire->beat_ms * BEATS;
+    struct evb_args args = {0};
+    EVB_WORDS(&args.keys, keys[EVB_KEY_GROUPS], name->key, wire->bell);
+    EVB_WORDS(&args.values, name->channel, name->group,
+              EVB_NUMBER(wire->ttl_ms > beats_ms ? wire->ttl_ms : beats_ms), wire->control,
+              EVB_NUMBER(beats_ms + 60000), wire->consumer);
+    if (name->epoch[0] && evb_stream_is_on(wire->stream)) { /* a lost group can be refilled */
+        EVB_WORDS(&args.keys, keys[EVB_KEY_STATE],
+                  group->feed ? group->feed->state : keys[EVB_KEY_STREAM]);
+        EVB_WORDS(&args.values, name->epoch, group->feed ? "pattern" : "");
+    }
+    evb_group_run(group, EVB_SCRIPT_MEMBER, &args, on_announced);
 }
 
 void evb_group_announce_one(struct evb_group *group)
@@ -129,11 +142,9 @@ void evb_group_announce_one(struct evb_group *group)
         evb_group_enter(group, EVB_GROUP_REFUSED, EVBUS_ENOTSUP, "groups need Redis 6.2 or later");
         return;
     }
-    if (group->state == EVB_GROUP_OPEN)
-        group->state = EVB_GROUP_ASKED;
-    const char *feed = group->feed ? group->feed->state : NULL;
-    if (evb_group_announce(&group->all->wire, &group->name, feed, on_announced, group))
-        group->asks++;
+    if (group->announce.state == EVB_GROUP_OPEN)
+        group->announce.state = EVB_GROUP_ASKED;
+    call_member(group);
 }
 
 void evb_group_announce_all(struct evb_groups *all)

@@ -7,18 +7,15 @@
 #include "config/config.h"
 #include "features/features.h"
 #include <inttypes.h>
-#include <stdio.h>
 #include <string.h>
 
 enum { LOG_EVERY_MS = 1000, INSIST_MS = 60000 };
-enum { OWN_KEYS = 4, ARGUMENTS = 15 }; /* of bury.lua, besides the store's and the declared keys */
 
 struct call { /* of bury.lua */
     struct evb_node node;
     evbus_event *letter;   /* ref */
     struct evb_item *item; /* owned: the encoded letter */
-    struct evb_buf keys;   /* owned: the job's two keys, as words of the command */
-    struct evb_buf job;    /* owned: the first seven arguments, likewise */
+    struct evb_args job;   /* owned: the job's keys and arguments */
     bool insist;
     int64_t refused_ms; /* monotonic: its first refusal; 0: none */
     evbus_report_fn fn;
@@ -30,8 +27,7 @@ struct store {                    /* of a partition */
     struct evb_node unsent, sent; /* calls; `sent` is in the order of the replies */
     struct evb_node refused;      /* calls that wait for the end of the pause */
     uint64_t letters;             /* sequence numbers used */
-    bool maintaining;             /* a call of upkeep.lua is under way */
-    bool denied;                  /* that call, on this connection */
+    enum { UPKEEP_IDLE, UPKEEP_RUNNING, UPKEEP_DENIED } upkeep; /* on this connection */
 };
 
 struct stores { /* of a bus */
@@ -55,8 +51,8 @@ static struct store *store_of(const struct evb_partition *part)
 
 /* Unless it is set, a limit is at least the history's, which used to apply to dead letters. "?"
  * makes it yield to the limit that the store has. */
-static void write_limit(char out[24], const struct evb_partition *part, enum evb_cfg id,
-                        bool yields)
+static void add_limit(struct evb_words *words, const struct evb_partition *part, enum evb_cfg id,
+                      bool yields)
 {
     const evbus_config *config = part->bus->config;
     bool is_ttl = id == EVB_CFG_GROUP_DEAD_TTL, given = evb_config_is_set(config, id);
@@ -66,7 +62,7 @@ static void write_limit(char out[24], const struct evb_partition *part, enum evb
     if (!given && history > limit)
         limit = history;
     yields = yields || (!given && part->redis.stream.set.role != EVB_ROLE_SERVICE);
-    snprintf(out, 24, "%s%" PRId64, yields ? "?" : "", is_ttl ? limit : limit / part->count);
+    evb_words_printf(words, "%s%" PRId64, yields ? "?" : "", is_ttl ? limit : limit / part->count);
 }
 
 static void report_drops(struct evbus *bus, int64_t more, bool now)
@@ -82,11 +78,11 @@ static void report_drops(struct evbus *bus, int64_t more, bool now)
     all->dropped = 0;
 }
 
-/* {letters dropped for space, an item of that kind} */
-static bool is_result(const struct evb_reply *reply, enum evb_reply_kind second)
+static void add_store_keys(struct evb_words *words, const struct evb_partition *part)
 {
-    return reply->kind == EVB_REPLY_ARRAY && reply->count == 2 &&
-           reply->item[0]->kind == EVB_REPLY_INTEGER && reply->item[1]->kind == second;
+    const char *keys[EVB_DEAD_KEYS];
+    evb_stream_dead_keys(&part->redis.stream, keys);
+    evb_words_list(words, keys, EVB_DEAD_KEYS);
 }
 
 /* ---- burying ---- */
@@ -97,8 +93,7 @@ static void call_free(struct call *call)
     if (call->item)
         evb_item_free(call->item);
     evbus_event_unref(call->letter);
-    evb_buf_fini(&call->keys);
-    evb_buf_fini(&call->job);
+    evb_args_fini(&call->job);
     evb_free(call);
 }
 
@@ -120,45 +115,30 @@ static void finish(struct call *call, int error)
     call_free(call);
 }
 
-static void put(struct evb_buf *out, const char *text)
-{
-    evb_script_word(out, text, strlen(text));
-}
-
-/* Returns the number of words. */
-static size_t put_call(struct evb_buf *out, struct evb_partition *part, struct call *call)
+static void add_call(struct evb_args *args, struct evb_partition *part, struct call *call)
 {
     struct evb_redis *redis = &part->redis;
     const evbus_event *letter = call->letter;
-    const char *keys[EVB_DEAD_KEYS];
-    char limit[24];
     struct evb_keys groups = {.count = 0};
     evb_grouped_declare(&redis->grouped, &call->item, 1, &groups);
-    evb_script_number(out, (int64_t)(EVB_DEAD_KEYS + OWN_KEYS + groups.count));
-    evb_stream_dead_keys(&redis->stream, keys);
-    for (size_t i = 0; i < EVB_DEAD_KEYS; i++)
-        put(out, keys[i]);
-    put(out, redis->stream.keys[EVB_KEY_DEAD_MARK]);
-    put(out, redis->stream.keys[EVB_KEY_GROUPS]);
-    evb_buf_add(out, call->keys.data, call->keys.length);
-    if (groups.count)
-        evb_buf_add(out, groups.words.data, groups.words.length);
-    out->failed = out->failed || groups.words.failed;
+    add_store_keys(&args->keys, part);
+    EVB_WORDS(&args->keys, redis->stream.keys[EVB_KEY_DEAD_MARK],
+              redis->stream.keys[EVB_KEY_GROUPS]);
+    evb_words_copy(&args->keys, &call->job.keys);
+    evb_words_copy(&args->keys, &(struct evb_words){groups.words, groups.count});
     evb_buf_fini(&groups.words);
-    evb_buf_add(out, call->job.data, call->job.length);
-    write_limit(limit, part, EVB_CFG_GROUP_DEAD_TTL, false);
-    put(out, limit);
-    write_limit(limit, part, EVB_CFG_GROUP_DEAD_MAX_BYTES, false);
-    put(out, limit);
+    evb_words_copy(&args->values, &call->job.values);
+    add_limit(&args->values, part, EVB_CFG_GROUP_DEAD_TTL, false);
+    add_limit(&args->values, part, EVB_CFG_GROUP_DEAD_MAX_BYTES, false);
     /* A letter stays in its job's partition, which for "x.dead.dead" need not be its type's. */
     bool kept =
         evb_stream_is_on(&redis->stream) &&
         part == evb_partition_of(part->bus->partition, letter->type.ptr, letter->type.length) &&
         !evb_patterns_match(part->bus->exclude, letter->type.ptr, letter->type.length);
-    put(out, kept ? "yes" : "no");
-    evb_stream_put_retention(&redis->stream, out);
-    evb_item_add_words(call->item, out);
-    return 1 + EVB_DEAD_KEYS + OWN_KEYS + groups.count + ARGUMENTS;
+    EVB_WORDS(&args->values, kept ? "yes" : "no");
+    evb_stream_put_retention(&redis->stream, &args->values.encoded);
+    evb_item_add_words(call->item, &args->values.encoded);
+    args->values.count += 3 + 2; /* these two functions do not count their words */
 }
 
 static void on_buried(const struct evb_reply *reply, void *user);
@@ -166,18 +146,14 @@ static void on_buried(const struct evb_reply *reply, void *user);
 /* Each attempt takes a new sequence number, so that the numbers reach Redis in order. */
 static void send_calls(struct store *store)
 {
-    bool sent = evb_partition_is_ready(store->part);
-    while (sent && !evb_list_empty(&store->unsent)) {
+    while (evb_partition_is_ready(store->part) && !evb_list_empty(&store->unsent)) {
         struct call *call = first(&store->unsent);
-        struct evb_buf words;
-        evb_buf_init(&words);
+        struct evb_args args = {0};
         evb_codec_write_seq(call->item->seq_slot, EVB_DEAD_FIRST_SEQ + store->letters++);
-        size_t count = put_call(&words, store->part, call);
-        sent = evb_asks_call_encoded(&store->part->redis.asks, EVB_SCRIPT_BURY, &words, count,
-                                     on_buried, store);
-        evb_buf_fini(&words);
-        if (sent)
-            move(call, &store->sent);
+        add_call(&args, store->part, call);
+        if (!evb_asks_run(&store->part->redis.asks, EVB_SCRIPT_BURY, &args, on_buried, store))
+            return;
+        move(call, &store->sent);
     }
 }
 
@@ -223,14 +199,14 @@ static void on_buried(const struct evb_reply *reply, void *user)
                evb_grouped_learn(&store->part->redis.grouped, reply)) {
         move(call, &store->unsent);
         evb_timer_within(&stores_of(bus)->pause, EVB_RETRY_MS);
-    } else if (is_result(reply, EVB_REPLY_STRING)) {
+    } else if (evb_reply_fits(reply, "[:$]")) {
         report_drops(bus, reply->item[0]->integer, false);
         if (reply->item[1]->length)
             evb_log(&bus->log, EVBUS_LOG_WARNING,
                     "%s: the dead letter is stored, but the history or a group lacks it: %.200s",
                     call->letter->type.ptr, reply->item[1]->text);
         finish(call, 0);
-    } else if (reply->kind == EVB_REPLY_NIL) {
+    } else if (evb_reply_fits(reply, "_")) {
         finish(call, EVBUS_ENOENT);
     } else {
         on_refused(store, call, reply);
@@ -241,24 +217,13 @@ static void put_job(struct call *call, const struct evb_partition *part,
                     const struct evb_burial *job)
 {
     const char *event_id = evbus_event_attr(call->letter, "dead.id");
-    struct evb_buf text;
-    put(&call->keys, job->stream);
-    put(&call->keys, job->line ? job->line : job->stream);
-    evb_buf_init(&text);
-    evb_buf_printf(&text, "%s%s", job->line ? ">" : "", job->entry);
-    size_t entry = text.length;
-    evb_buf_printf(&text, "%s%s %s", part->prefix, job->type, job->group);
-    call->job.failed = text.failed;
-    if (!text.failed) {
-        evb_script_word(&call->job, text.data, entry);
-        put(&call->job, evbus_event_id(call->letter));
-        evb_script_number(&call->job, call->letter->time_us / 1000);
-        put(&call->job, text.data + entry);
-        put(&call->job, event_id ? event_id : "");
-        put(&call->job, job->keep_original && event_id ? "original" : "");
-        put(&call->job, job->holder ? job->holder : "");
-    }
-    evb_buf_fini(&text);
+    struct evb_words *values = &call->job.values;
+    EVB_WORDS(&call->job.keys, job->stream, job->line ? job->line : job->stream);
+    evb_words_printf(values, "%s%s", job->line ? ">" : "", job->entry);
+    EVB_WORDS(values, evbus_event_id(call->letter), EVB_NUMBER(call->letter->time_us / 1000));
+    evb_words_printf(values, "%s%s %s", part->prefix, job->type, job->group);
+    EVB_WORDS(values, event_id ? event_id : "", job->keep_original && event_id ? "original" : "",
+              job->holder ? job->holder : "");
 }
 
 /* Receivers expect each node's events in the order of their numbers. Letters overtake the outbox,
@@ -282,14 +247,12 @@ int evb_dead_store_bury(struct evbus *bus, evbus_event *letter, const struct evb
     *call = (struct call){.letter = evbus_event_ref(letter), .fn = fn, .user = user};
     call->insist = job->insist;
     evb_list_init(&call->node);
-    evb_buf_init(&call->keys);
-    evb_buf_init(&call->job);
     if (freeze(bus, letter) == 0) {
         put_job(call, part, job);
         call->item = evb_item_encode(part->prefix, part->prefix_length, bus->sharded, letter, false,
                                      evb_forms_of(&bus->forms, type.ptr, type.length));
     }
-    if (!call->item || call->keys.failed || call->job.failed) {
+    if (!call->item || call->job.keys.encoded.failed || call->job.values.encoded.failed) {
         call_free(call);
         return evb_fail_memory();
     }
@@ -306,9 +269,9 @@ static void maintain(struct store *store);
 static void on_maintained(const struct evb_reply *reply, void *user)
 {
     struct store *store = user;
-    store->maintaining = false;
-    store->denied = reply && evb_reply_is_error(reply, EVB_ERROR_DENIED | EVB_ERROR_MISSING);
-    if (!reply || !is_result(reply, EVB_REPLY_INTEGER))
+    bool denied = reply && evb_reply_is_error(reply, EVB_ERROR_DENIED | EVB_ERROR_MISSING);
+    store->upkeep = denied ? UPKEEP_DENIED : UPKEEP_IDLE;
+    if (!evb_reply_fits(reply, "[::]"))
         return;
     report_drops(store->part->bus, reply->item[0]->integer, false);
     if (reply->item[1]->integer)
@@ -318,14 +281,13 @@ static void on_maintained(const struct evb_reply *reply, void *user)
 static void maintain(struct store *store)
 {
     struct evb_partition *part = store->part;
-    char ttl[24], bytes[24];
-    const char *words[EVB_DEAD_KEYS + 4] = {EVB_NUMBER(EVB_DEAD_KEYS),
-                                            [EVB_DEAD_KEYS + 1] = part->prefix, ttl, bytes};
-    evb_stream_dead_keys(&part->redis.stream, words + 1);
-    write_limit(ttl, part, EVB_CFG_GROUP_DEAD_TTL, true);
-    write_limit(bytes, part, EVB_CFG_GROUP_DEAD_MAX_BYTES, true);
-    store->maintaining = evb_asks_call(&part->redis.asks, EVB_SCRIPT_UPKEEP, words,
-                                       EVB_COUNT(words), on_maintained, store);
+    struct evb_args args = {0};
+    add_store_keys(&args.keys, part);
+    EVB_WORDS(&args.values, part->prefix);
+    add_limit(&args.values, part, EVB_CFG_GROUP_DEAD_TTL, true);
+    add_limit(&args.values, part, EVB_CFG_GROUP_DEAD_MAX_BYTES, true);
+    if (evb_asks_run(&part->redis.asks, EVB_SCRIPT_UPKEEP, &args, on_maintained, store))
+        store->upkeep = UPKEEP_RUNNING;
 }
 
 /* Any bus that knows of groups does it, not only members: these may all be of an older version. */
@@ -333,7 +295,7 @@ static bool should_maintain(const struct store *store)
 {
     const struct evb_redis *redis = &store->part->redis;
     const struct evb_group_types *types = &redis->grouped.types;
-    return evb_partition_is_ready(store->part) && !store->maintaining && !store->denied &&
+    return evb_partition_is_ready(store->part) && store->upkeep == UPKEEP_IDLE &&
            redis->stream.set.role != EVB_ROLE_OBSERVER &&
            (store->letters ||
             (evb_stream_is_on(&redis->stream) && (types->map.count || types->all)));
@@ -357,7 +319,7 @@ static void on_link_up(struct evb_partition *part, int64_t away_us)
     struct store *store = store_of(part);
     (void)away_us;
     store->part = part;
-    store->denied = false;
+    store->upkeep = UPKEEP_IDLE;
     send_calls(store);
     if (should_maintain(store))
         maintain(store);

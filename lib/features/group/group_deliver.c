@@ -10,13 +10,14 @@
 
 static int64_t prefetch_of(const struct evb_member *member)
 {
-    return member->pace > 0 && member->of->shared ? member->pace : member->size;
+    return member->pace > 0 && member->of->share.state == EVB_SHARE_WITH_PEERS ? member->pace
+                                                                               : member->size;
 }
 
 int64_t evb_group_room(struct evb_group *group)
 {
     int64_t room = 0;
-    if (group->paused)
+    if (group->announce.paused)
         return 0;
     EVB_LIST_EACH(&group->members, node) {
         struct evb_member *member = evb_container(node, struct evb_member, node);
@@ -39,7 +40,7 @@ int64_t evb_group_room(struct evb_group *group)
 /* Whose turn it is among those with room; NULL: nobody has any. */
 static struct evb_member *next_member(struct evb_group *group, bool paced)
 {
-    if (group->paused)
+    if (group->announce.paused)
         return NULL;
     EVB_LIST_EACH(&group->members, node) {
         struct evb_member *member = evb_container(node, struct evb_member, node);
@@ -208,7 +209,7 @@ static struct evb_hold *take(struct evb_group *group, const struct evb_group_ent
     else if (rc == EVBUS_ETOOBIG)
         refuse(group, hand, entry, attempts);
     else if (rc == EVBUS_ENOMEM)
-        group->missed = true;
+        group->scan.missed = true;
     else
         evb_group_discard(group, hand); /* no member can handle it; it was counted and told */
     const char *why;
@@ -219,16 +220,17 @@ static struct evb_hold *take(struct evb_group *group, const struct evb_group_ent
     return hold;
 }
 
-void evb_group_take(struct evb_group *group, const struct evb_reply *reply)
+size_t evb_group_take(struct evb_group *group, const struct evb_reply *reply)
 {
     struct evb_group_entry entry;
     group->given_ms = group->all->link.asked_ms;
     struct evb_group_hand hand = {.times = 1};
     bool good = evb_group_entry_read(&entry, reply);
     if (!entry.id)
-        return;
+        return 0;
     snprintf(hand.id, sizeof hand.id, "%s", entry.id);
     take(group, &entry, &hand, good);
+    return good ? entry.envelope->length + entry.envelope->cut : 0;
 }
 
 void evb_group_inherit(struct evb_group *group, const struct evb_group_hand *hand,
@@ -236,9 +238,9 @@ void evb_group_inherit(struct evb_group *group, const struct evb_group_hand *han
 {
     struct evb_group_entry entry = {0};
     struct evb_group_hand own = *hand;
-    if (reply->kind != EVB_REPLY_ARRAY)
+    if (!evb_reply_fits(reply, "[*.]"))
         return; /* it stays pending, and is found again */
-    group->given_ms = group->found_ms;
+    group->given_ms = group->takeover.asked_ms;
     bool good = reply->count == 1 && evb_group_entry_read(&entry, reply->item[0]);
     group->all->trial = take(group, &entry, &own, good);
 }

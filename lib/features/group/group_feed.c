@@ -23,14 +23,7 @@
 enum {
     AT_ONCE = 256, /* events in one call */
     BYTES_AT_ONCE = 1 << 20,
-    CALL_WORDS = 16, /* before its events */
-    PAUSE_MS = 20    /* between two calls without events, while the script asks for none */
-};
-
-struct batch { /* a call's */
-    char position[AT_ONCE][EVB_POSITION_TEXT], key[AT_ONCE][EVB_FEED_KEY];
-    char *event[AT_ONCE]; /* owned */
-    size_t count, bytes;
+    PAUSE_MS = 20 /* between two calls without events, while the script asks for none */
 };
 
 static void pump(struct evb_feed *feed);
@@ -76,32 +69,26 @@ static bool is_wanted(const struct evb_feed *feed, const evbus_event *event)
            (!is_letter(event) || wants_letter(feed->group, event));
 }
 
-/* The envelope, with the position at its end, as groups of exact types have it. NULL: no memory. */
-static char *write_event(evbus_event *event)
+/* Adds the event's position, its key, and its envelope with the position at its end, as groups of
+ * exact types have it. False: no memory. */
+static bool add(const struct evb_feed *feed, struct evb_words *events, evbus_event *event)
 {
-    struct evb_buf out;
+    const char *position = evbus_event_position(event);
+    char key[EVB_FEED_KEY];
+    struct evb_buf out = {0};
     struct evb_layout layout;
-    evb_buf_init(&out);
+    evb_feed_key(feed, event, key);
     evb_codec_write(&out, event, (struct evb_form){0}, false, &layout);
     if (!out.failed) {
         evb_codec_write_seq(out.data + layout.seq, event->seq);
         out.length = layout.end;
-        evb_buf_printf(&out, ",\"position\":\"%s\"}", evbus_event_position(event));
+        evb_buf_printf(&out, ",\"position\":\"%s\"}", position);
     }
-    return evb_buf_take(&out);
-}
-
-/* False: no memory. */
-static bool add(const struct evb_feed *feed, struct batch *batch, evbus_event *event)
-{
-    size_t at = batch->count;
-    if (!(batch->event[at] = write_event(event)))
-        return false;
-    snprintf(batch->position[at], sizeof batch->position[at], "%s", evbus_event_position(event));
-    evb_feed_key(feed, event, batch->key[at]);
-    batch->bytes += strlen(batch->event[at]);
-    batch->count++;
-    return true;
+    if (!out.failed)
+        EVB_WORDS(events, position, key, out.data);
+    bool added = !out.failed && !events->encoded.failed;
+    evb_buf_fini(&out);
+    return added;
 }
 
 /* ---- asking ---- */
@@ -156,22 +143,14 @@ static void open_queue(struct evb_feed *feed, const char *at)
     close_queue(feed);
 }
 
-static bool is_answer(const struct evb_reply *reply)
-{
-    return reply->kind == EVB_REPLY_ARRAY && reply->count >= 4 && reply->count <= 6 &&
-           (reply->count < 6 || reply->item[5]->kind == EVB_REPLY_STRING) &&
-           reply->item[0]->kind == EVB_REPLY_INTEGER && reply->item[1]->kind == EVB_REPLY_STRING &&
-           reply->item[2]->kind == EVB_REPLY_INTEGER && reply->item[3]->kind == EVB_REPLY_INTEGER;
-}
-
 /* Another bus brings them. If it is late to say so, this one asks when its time is over, and not
  * with the next beat. */
-static void stand_by(struct evb_feed *feed, int64_t left_ms)
+static void stand_by(struct evb_feed *feed, int64_t left_ms, bool outdated)
 {
     struct evb_groups *all = feed->group->all;
     int64_t over_ms = evb_clock_mono_ms() + left_ms + 1;
     close_queue(feed);
-    if (feed->noticed)
+    if (outdated)
         evb_feed_beat(feed);
     else if (left_ms < all->wire.beat_ms / 2 && over_ms < all->beat_at_ms)
         all->beat_at_ms = over_ms;
@@ -193,7 +172,7 @@ static void report_loss(const struct evb_group *group, const char *times)
 
 /* {1: this bus brings them, up to where the group has its events, how many wait, how long the other
  * bus may be silent, and perhaps: send no events yet, what was lost} */
-static void take_answer(struct evb_feed *feed, const struct evb_reply *reply)
+static void take_answer(struct evb_feed *feed, const struct evb_reply *reply, bool outdated)
 {
     struct evb_group *group = feed->group;
     bool mine = reply->item[0]->integer == 1;
@@ -204,12 +183,12 @@ static void take_answer(struct evb_feed *feed, const struct evb_reply *reply)
     evb_timer_stop(&feed->pause);
     if (!feed->known) {
         feed->known = true;
-        evb_group_enter(group, group->state, group->error, NULL);
+        evb_group_enter(group, group->announce.state, group->announce.error, NULL);
     }
-    if (group->all->stopping || evb_list_empty(&group->members))
+    if (group->all->phase != EVB_GROUPS_RUNNING || evb_list_empty(&group->members))
         evb_feed_stop(feed, true);
     else if (!mine)
-        stand_by(feed, reply->item[3]->integer);
+        stand_by(feed, reply->item[3]->integer, outdated);
     else if (reply->count > 4 && reply->item[4]->integer == 1)
         evb_timer_set(&feed->pause, PAUSE_MS);
     else if (!feed->queue)
@@ -221,12 +200,12 @@ static void take_answer(struct evb_feed *feed, const struct evb_reply *reply)
 /* What is not known to have arrived is read again, from where the group has its events. */
 static void on_answer(const struct evb_reply *reply, void *user)
 {
-    struct evb_feed *feed = user;
-    struct evb_group *group = feed->group;
-    feed->asked = false;
-    group->asks--;
-    if (reply && is_answer(reply)) {
-        take_answer(feed, reply);
+    struct evb_group *group = user;
+    struct evb_feed *feed = group->feed;
+    bool outdated = feed->call == EVB_FEED_OUTDATED;
+    feed->call = EVB_FEED_IDLE;
+    if (evb_reply_fits(reply, "[:$::|.$]")) {
+        take_answer(feed, reply, outdated);
     } else {
         close_queue(feed);
         if (reply)
@@ -237,41 +216,27 @@ static void on_answer(const struct evb_reply *reply, void *user)
     evb_group_arm(group->all);
 }
 
-static void ask(struct evb_feed *feed, const struct batch *batch, int64_t lease_ms,
+static void ask(struct evb_feed *feed, const struct evb_words *events, int64_t lease_ms,
                 const char *upto)
 {
     struct evb_group *group = feed->group;
     const struct evb_group_wire *wire = &group->all->wire;
     int64_t ttl_ms = wire->ttl_ms > 3 * wire->beat_ms ? wire->ttl_ms : 3 * wire->beat_ms;
-    const char *words[CALL_WORDS + 3 * AT_ONCE] = {
-        "6",
-        group->name.key,
-        feed->state,
-        feed->line,
-        wire->stream->keys[EVB_KEY_STATE],
-        wire->stream->keys[EVB_KEY_GROUPS],
-        wire->stream->keys[EVB_KEY_STREAM],
-        group->all->part->inbox,
-        EVB_NUMBER(lease_ms),
-        EVB_NUMBER(2 * ttl_ms + 60000), /* as member.lua keeps the stream */
-        upto,
-        group->name.group,
-        group->all->part->prefix,
-        group->type,
-        feed->option,
-        wire->control};
-    size_t count = CALL_WORDS;
-    for (size_t i = 0; batch && i < batch->count; i++) {
-        words[count++] = batch->position[i];
-        words[count++] = batch->key[i];
-        words[count++] = batch->event[i];
-    }
+    char *const *keys = wire->stream->keys;
+    struct evb_args args = {0};
+    EVB_WORDS(&args.keys, group->name.key, feed->state, feed->line, keys[EVB_KEY_STATE],
+              keys[EVB_KEY_GROUPS], keys[EVB_KEY_STREAM]);
+    EVB_WORDS(&args.values, group->all->part->inbox, EVB_NUMBER(lease_ms),
+              EVB_NUMBER(2 * ttl_ms + 60000), /* as member.lua keeps the stream */
+              upto, group->name.group, group->all->part->prefix, group->type, feed->option,
+              wire->control);
+    if (events)
+        evb_words_copy(&args.values, events);
     feed->checked = evbus_queue_stat(feed->queue, "queued");
-    feed->noticed = false;
     feed->listed = lease_ms > 0;
-    feed->asked = evb_asks_call(wire->asks, EVB_SCRIPT_FEED, words, count, on_answer, feed);
-    group->asks += feed->asked;
-    if (!feed->asked)
+    if (evb_group_run(group, EVB_SCRIPT_FEED, &args, on_answer))
+        feed->call = EVB_FEED_CALLED;
+    else
         close_queue(feed);
 }
 
@@ -291,26 +256,25 @@ static bool needs_check(const struct evb_feed *feed)
 /* Sends the events that the group lacks, and waits for more. */
 static void pump(struct evb_feed *feed)
 {
-    struct batch batch = {.count = 0};
+    struct evb_words events = {0}; /* three words each */
     evbus_event *event;
     bool good = true;
     int rc = 0;
-    if (feed->asked || !feed->queue || feed->pause.at_ms)
+    if (feed->call != EVB_FEED_IDLE || !feed->queue || feed->pause.at_ms)
         return;
-    while (good && batch.count < AT_ONCE && batch.bytes < BYTES_AT_ONCE && !needs_check(feed) &&
-           (rc = evbus_queue_next(feed->queue, 0, &event, NULL)) > 0) {
+    while (good && events.count < 3 * AT_ONCE && events.encoded.length < BYTES_AT_ONCE &&
+           !needs_check(feed) && (rc = evbus_queue_next(feed->queue, 0, &event, NULL)) > 0) {
         feed->checked--;
-        good = !is_wanted(feed, event) || add(feed, &batch, event);
+        good = !is_wanted(feed, event) || add(feed, &events, event);
         evbus_event_unref(event);
     }
     if (!good || rc < 0) /* what was taken is read again; or the bus closes */
         close_queue(feed);
-    else if (batch.count > 0 || needs_check(feed))
-        ask(feed, &batch, lease_ms(feed), "");
+    else if (events.count > 0 || needs_check(feed))
+        ask(feed, &events, lease_ms(feed), "");
     else
         event_add(feed->ready, NULL);
-    for (size_t i = 0; i < batch.count; i++)
-        evb_free(batch.event[i]);
+    evb_buf_fini(&events.encoded);
 }
 
 /* Up to there this bus has brought all that there is, if it is not about to bring some. */
@@ -327,7 +291,7 @@ static void write_place(const struct evb_feed *feed, char out[EVB_POSITION_TEXT]
 void evb_feed_beat(struct evb_feed *feed)
 {
     char place[EVB_POSITION_TEXT];
-    if (feed->asked || !evb_group_is_ready(feed->group->all))
+    if (feed->call != EVB_FEED_IDLE || !evb_group_is_ready(feed->group->all))
         return;
     write_place(feed, place);
     ask(feed, NULL, lease_ms(feed), place);
@@ -340,7 +304,8 @@ static void on_pause_over(void *feed)
 
 void evb_feed_notice(struct evb_feed *feed)
 {
-    feed->noticed = feed->asked;
+    if (feed->call == EVB_FEED_CALLED)
+        feed->call = EVB_FEED_OUTDATED;
     evb_feed_beat(feed);
 }
 
@@ -350,32 +315,19 @@ void evb_feed_stop(struct evb_feed *feed, bool tell)
     close_queue(feed);
     evb_timer_stop(&feed->pause);
     feed->listed = feed->listed && tell;
-    if (feed->listed && !feed->asked && evb_group_is_ready(feed->group->all))
+    if (feed->listed && feed->call == EVB_FEED_IDLE && evb_group_is_ready(feed->group->all))
         ask(feed, NULL, 0, "");
 }
 
 /* ---- its memory; any thread ---- */
-
-static char *key_of(const struct evb_group *group, const char *kind)
-{
-    struct evb_buf key, name;
-    evb_buf_init(&key);
-    evb_buf_init(&name);
-    evb_buf_printf(&name, "%s:%s", group->name.group, group->name.channel);
-    if (!name.failed)
-        evb_stream_key(group->all->wire.stream, &key, kind, name.data);
-    key.failed = key.failed || name.failed;
-    evb_buf_fini(&name);
-    return evb_buf_take(&key);
-}
 
 struct evb_feed *evb_feed_new(struct evb_group *group, const char *key)
 {
     struct evb_feed *feed = evb_calloc(1, sizeof *feed);
     if (feed) {
         feed->group = group;
-        feed->state = key_of(group, "feed");
-        feed->line = key_of(group, "line");
+        feed->state = evb_group_key(&group->all->wire, &group->name, "feed", NULL);
+        feed->line = evb_group_key(&group->all->wire, &group->name, "line", NULL);
         feed->option = evb_strdup(key ? key : "none");
     }
     if (!feed || !feed->state || !feed->line || !feed->option ||

@@ -2,35 +2,47 @@
  * never reached it. Loop only. */
 #include "features/group/group_pending.h"
 #include "base/clock.h"
+#include "features/group/group_reclaim.h"
 #include "features/group/group_settle.h"
 #include <stdio.h>
 #include <string.h>
 
-static void ignore(const struct evb_reply *reply, void *user)
-{
-    struct evb_group *group = user;
-    (void)reply;
-    group->asks--;
-    evb_group_arm(group->all);
-}
+enum { SCAN_ENTRIES = 4096 }; /* most in one reply */
 
 /* {entry...} */
 static void on_held(const struct evb_reply *reply, void *user)
 {
     struct evb_group *group = user;
-    for (size_t i = 0; reply && reply->kind == EVB_REPLY_ARRAY && i < reply->count; i++)
+    size_t count = evb_reply_fits(reply, "[*$]") ? reply->count : 0;
+    for (size_t i = 0; i < count; i++)
         EVB_LIST_EACH(&group->hand, node) {
             struct evb_hold *hold = evb_container(node, struct evb_hold, node);
-            if (reply->item[i]->kind == EVB_REPLY_STRING &&
-                !strcmp(hold->entry.id, reply->item[i]->text))
+            if (!strcmp(hold->entry.id, reply->item[i]->text))
                 atomic_store(&hold->until_ms, hold->asked_ms + group->all->reclaim_ms);
         }
-    ignore(reply, user);
+    evb_group_on_reply(reply, group);
+}
+
+/* In a pattern group, held.lua leaves out the entries that another member has taken over. */
+static void renew(struct evb_group *group, const char *const entry[], size_t count)
+{
+    const char *key = group->name.key, *consumer = group->all->wire.consumer;
+    if (group->feed) {
+        struct evb_args args = {0};
+        EVB_WORDS(&args.keys, key);
+        EVB_WORDS(&args.values, consumer);
+        evb_words_list(&args.values, entry, count);
+        evb_group_run(group, EVB_SCRIPT_HELD, &args, on_held);
+        return;
+    }
+    const char *words[EVB_GROUP_BATCH + 7] = {"XCLAIM", key, EVB_GROUP, consumer, "0"};
+    memcpy(words + 5, entry, count * sizeof *entry);
+    words[5 + count] = "JUSTID";
+    evb_group_command(group, words, evb_group_on_reply);
 }
 
 void evb_group_renew_all(struct evb_group *group)
 {
-    const struct evb_group_wire *wire = &group->all->wire;
     const char *entry[EVB_GROUP_BATCH];
     size_t count = 0;
     EVB_LIST_EACH(&group->hand, node) {
@@ -39,9 +51,7 @@ void evb_group_renew_all(struct evb_group *group)
         entry[count++] = hold->entry.id;
         if (count < EVB_GROUP_BATCH && node->next != &group->hand)
             continue;
-        group->asks += group->feed
-                           ? evb_group_hold(wire, group->name.key, entry, count, on_held, group)
-                           : evb_group_renew(wire, group->name.key, entry, count, ignore, group);
+        renew(group, entry, count);
         count = 0;
     }
 }
@@ -56,7 +66,7 @@ static bool is_in(const struct evb_node *list, const char *entry)
 
 static bool is_known(const struct evb_group *group, const char *entry)
 {
-    return !strcmp(group->found.id, entry) || is_in(&group->hand, entry) ||
+    return !strcmp(group->takeover.found.id, entry) || is_in(&group->hand, entry) ||
            is_in(&group->acks, entry) || is_in(&group->backs, entry) ||
            is_in(&group->told_acks, entry) || is_in(&group->told_backs, entry);
 }
@@ -66,8 +76,7 @@ static bool is_known(const struct evb_group *group, const char *entry)
 static bool may_come(const struct evb_group *group, const struct evb_reply *row)
 {
     const struct evb_blocking *link = &group->all->link;
-    return group->listed && link->state == EVB_BLOCKING_READING &&
-           row->item[2]->kind == EVB_REPLY_INTEGER &&
+    return group->read.asked > 0 && link->state == EVB_BLOCKING_READING &&
            row->item[2]->integer <= evb_clock_mono_ms() - link->asked_ms + 1;
 }
 
@@ -75,47 +84,69 @@ static bool may_come(const struct evb_group *group, const struct evb_reply *row)
  * first that is what an earlier process by this name had when it died. */
 static void read_own(struct evb_group *group, const struct evb_reply *reply)
 {
-    if (reply->kind != EVB_REPLY_ARRAY) {
+    if (!evb_reply_fits(reply, "[*.]")) {
         evb_group_error(group, "XPENDING", reply->kind == EVB_REPLY_ERROR ? reply->text : "?");
         return;
     }
-    enum evb_group_back how = group->looked_once ? EVB_BACK_UNBEGUN : EVB_BACK_INHERITED;
+    enum evb_group_back how = group->scan.back;
     for (size_t i = 0; i < reply->count; i++) {
         const struct evb_reply *row = reply->item[i];
-        if (row->kind != EVB_REPLY_ARRAY || row->count < 4 ||
-            row->item[0]->kind != EVB_REPLY_STRING || row->item[3]->kind != EVB_REPLY_INTEGER ||
-            is_known(group, row->item[0]->text))
+        if (!evb_reply_fits(row, "[$.::*.]") || is_known(group, row->item[0]->text))
             continue;
         if (may_come(group, row)) {
-            group->missed = true;
+            group->scan.missed = true;
             continue;
         }
         struct evb_group_hand hand = {.times = (int)row->item[3]->integer};
         snprintf(hand.id, sizeof hand.id, "%s", row->item[0]->text);
         evb_group_return(group, &hand, how);
     }
-    group->looked = true;
-    group->looked_once = group->looked_once || reply->count < EVB_GROUP_OWN;
+    group->scan.state = EVB_SCAN_DONE;
+    if (reply->count < SCAN_ENTRIES)
+        group->scan.back = EVB_BACK_UNBEGUN;
     evb_group_send(group);
     if (how == EVB_BACK_INHERITED && reply->count > 0)
-        evb_group_look_anew(group);
+        evb_takeover_request(group);
     group->all->read(group->all);
 }
 
 static void on_own(const struct evb_reply *reply, void *user)
 {
     struct evb_group *group = user;
-    group->asks--;
-    group->looking = false;
+    group->scan.state = evb_scan_allows_reading(group) ? EVB_SCAN_DONE : EVB_SCAN_DUE;
     if (reply)
         read_own(group, reply);
     evb_group_arm(group->all); /* closing may have waited for this */
 }
 
-void evb_group_look(struct evb_group *group, int64_t idle_ms)
+void evb_scan_start(struct evb_group *group, int64_t idle_ms)
 {
-    group->looking = evb_group_own(&group->all->wire, group->name.key, idle_ms, on_own, group);
-    group->asks += group->looking;
-    if (group->looking && idle_ms == 0) /* else it finds only old ones */
-        group->missed = false;
+    const char *key = group->name.key, *consumer = group->all->wire.consumer;
+    const char *idle = EVB_NUMBER(idle_ms), *most = EVB_NUMBER(SCAN_ENTRIES);
+    const char *words[] = {"XPENDING", key, EVB_GROUP, "IDLE",   idle,
+                           "-",        "+", most,      consumer, NULL};
+    if (!evb_group_command(group, words, on_own))
+        return;
+    group->scan.state = evb_scan_allows_reading(group) ? EVB_SCAN_REPEATING : EVB_SCAN_RUNNING;
+    if (idle_ms == 0) /* else it finds only old ones */
+        group->scan.missed = false;
+}
+
+static bool is_running(const struct evb_group *group)
+{
+    return group->scan.state == EVB_SCAN_RUNNING || group->scan.state == EVB_SCAN_REPEATING;
+}
+
+void evb_scan_require(struct evb_group *group)
+{
+    group->scan.state = is_running(group) ? EVB_SCAN_RUNNING : EVB_SCAN_DUE;
+    if (evb_group_stands(group))
+        evb_scan_start(group, 0);
+}
+
+void evb_scan_beat(struct evb_group *group)
+{
+    if (group->scan.state == EVB_SCAN_DUE ||
+        (group->scan.state == EVB_SCAN_DONE && group->scan.missed))
+        evb_scan_start(group, 0);
 }

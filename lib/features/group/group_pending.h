@@ -4,6 +4,15 @@
 #include "features/group/group_state.h"
 
 void evb_group_renew_all(struct evb_group *group); /* so that nobody takes over jobs in flight */
-void evb_group_look(struct evb_group *group, int64_t idle_ms); /* for what was lost on the way */
+/* Requeues the pending entries that never reached a member and have been idle for `idle_ms`. */
+void evb_scan_start(struct evb_group *group, int64_t idle_ms);
+/* Stops reading the group until a scan has succeeded, and starts one if the group stands. */
+void evb_scan_require(struct evb_group *group);
+void evb_scan_beat(struct evb_group *group); /* repeats a refused scan, or finds a missed entry */
+
+static inline bool evb_scan_allows_reading(const struct evb_group *group)
+{
+    return group->scan.state == EVB_SCAN_DONE || group->scan.state == EVB_SCAN_REPEATING;
+}
 
 #endif

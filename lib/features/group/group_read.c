@@ -40,16 +40,28 @@ static int64_t entry_bytes(const struct evb_group *group)
     return group->read.largest > GUESS ? group->read.largest : GUESS;
 }
 
+static bool has_backlog(const struct evb_group *group)
+{
+    return group->read.state != EVB_READ_CAUGHT_UP;
+}
+
+static bool is_listed(const struct evb_group *group) /* in the latest round */
+{
+    return group->read.asked > 0;
+}
+
 static bool may_read(struct evb_group *group)
 {
-    return group->state == EVB_GROUP_STANDS && group->looked && !group->leaving;
+    return evb_group_stands(group) && evb_scan_allows_reading(group) &&
+           group->presence == EVB_CONSUMER_PRESENT;
 }
 
 /* What a dead member had comes first: a place is kept for it. */
 static int64_t room_to_read(struct evb_group *group)
 {
     struct evb_groups *all = group->all;
-    bool comes = all->reserves ? all->reserves == group : group->waits && !all->trial;
+    bool comes = all->reserves ? all->reserves == group
+                               : group->takeover.state == EVB_TAKEOVER_NEEDS_ROOM && !all->trial;
     return may_read(group) ? evb_group_room(group) - comes : 0;
 }
 
@@ -69,7 +81,6 @@ struct round {
 
 static void enlist(struct evb_group *group, int64_t count)
 {
-    group->listed = true;
     group->read.asked = count;
     group->read.received = 0;
 }
@@ -95,8 +106,8 @@ static void add_backlogs(struct evb_groups *all, struct round *round)
     int64_t left = budget(all);
     EVB_LIST_EACH(&all->list, node) {
         struct evb_group *group = evb_group_at(node);
-        int64_t count = group->read.backlog && left > 0 ? wanted(group) : 0;
-        group->listed = false;
+        int64_t count = has_backlog(group) && left > 0 ? wanted(group) : 0;
+        group->read.asked = 0;
         if (count == 0)
             continue;
         count = least(count, group->read.received > 0 ? GROWTH * group->read.received : 1);
@@ -114,12 +125,12 @@ static int64_t add_idle(struct evb_groups *all, struct round *round)
     bool rotates = false;
     EVB_LIST_EACH(&all->list, node) {
         struct evb_group *group = evb_group_at(node);
-        int64_t room = group->read.backlog ? 0 : wanted(group);
+        int64_t room = has_backlog(group) ? 0 : wanted(group);
         rotates = rotates || (room > 0 && count == READ_STREAMS);
         if (room == 0 || rotates)
             continue;
         key[count++] = group->name.key;
-        group->listed = true;
+        group->read.asked = room;
         most = least(most, room);
         if (group->feed) /* what comes too late may be another member's */
             block_ms = least(block_ms, all->reclaim_ms / 3);
@@ -128,9 +139,9 @@ static int64_t add_idle(struct evb_groups *all, struct round *round)
         return 0;
     most = least(most, count < REPLY_ENTRIES ? REPLY_ENTRIES / (int64_t)count : 1);
     EVB_LIST_EACH(&all->list, node) {
-        if (evb_group_at(node)->listed)
+        if (is_listed(evb_group_at(node)))
             enlist(evb_group_at(node), most);
-        if (evb_group_at(node)->listed && rotates)
+        if (is_listed(evb_group_at(node)) && rotates)
             end_turn(round, evb_group_at(node));
     }
     block_ms = rotates ? least(block_ms, ROTATE_MS) : block_ms;
@@ -168,6 +179,14 @@ static void ignore(const struct evb_reply *reply, void *user)
     (void)user;
 }
 
+/* Ends the read that blocks. */
+static bool ring(struct evb_groups *all, evb_ask_fn fn)
+{
+    struct evb_args args = {0};
+    EVB_WORDS(&args.keys, all->wire.bell);
+    return evb_asks_run(all->wire.asks, EVB_SCRIPT_RING, &args, fn, all);
+}
+
 /* Does the command under way block a group that has room? Groups beyond READ_STREAMS wait. */
 static bool is_wanted(struct evb_groups *all)
 {
@@ -177,10 +196,10 @@ static bool is_wanted(struct evb_groups *all)
         return false;
     EVB_LIST_EACH(&all->list, node) {
         struct evb_group *group = evb_group_at(node);
-        listed += group->listed;
-        if (group->listed || room_to_read(group) <= 0)
+        listed += is_listed(group);
+        if (is_listed(group) || room_to_read(group) <= 0)
             continue;
-        if (group->read.backlog)
+        if (has_backlog(group))
             return true;
         idle = true;
     }
@@ -189,21 +208,21 @@ static bool is_wanted(struct evb_groups *all)
 
 void evb_group_go(struct evb_groups *all)
 {
-    if (all->stopping || all->errors > ERRORS_AT_ONCE)
+    if (all->phase != EVB_GROUPS_RUNNING || all->errors > ERRORS_AT_ONCE)
         return;
     if (all->link.state == EVB_BLOCKING_IDLE)
         read_now(all);
     else if (all->link.state == EVB_BLOCKING_READING && !all->rung && is_wanted(all))
-        all->rung = evb_group_ring(&all->wire, ignore, all);
+        all->rung = ring(all, ignore);
 }
 
 bool evb_group_stop_reading(struct evb_group *group)
 {
     struct evb_groups *all = group->all;
-    if (all->link.state != EVB_BLOCKING_READING || !group->listed)
+    if (all->link.state != EVB_BLOCKING_READING || !is_listed(group))
         return true;
     if (!all->rung)
-        all->rung = evb_group_ring(&all->wire, ignore, all);
+        all->rung = ring(all, ignore);
     return false;
 }
 
@@ -211,11 +230,9 @@ bool evb_group_stop_reading(struct evb_group *group)
 static void give_up(struct evb_groups *all)
 {
     evb_blocking_close(&all->link);
-    EVB_LIST_EACH(&all->list, node) {
-        struct evb_group *group = evb_container(node, struct evb_group, node);
-        if (group->state == EVB_GROUP_STANDS)
-            evb_group_look(group, 0);
-    }
+    EVB_LIST_EACH(&all->list, node)
+        if (evb_group_stands(evb_group_at(node)))
+            evb_scan_start(evb_group_at(node), 0);
     evb_group_send_soon(all);
 }
 
@@ -229,10 +246,16 @@ static void on_last_ring(const struct evb_reply *reply, void *user)
 void evb_group_end_reading(struct evb_groups *all)
 {
     bool reads = all->link.state == EVB_BLOCKING_READING;
-    if (reads && evb_group_ring(&all->wire, on_last_ring, all))
+    if (reads && ring(all, on_last_ring))
         return;
     if (all->link.state != EVB_BLOCKING_IDLE)
         give_up(all);
+}
+
+void evb_group_remove_bell(struct evb_groups *all)
+{
+    const char *words[] = {"PEXPIRE", all->wire.bell, "0", NULL};
+    evb_asks_send(all->wire.asks, words, ignore, all);
 }
 
 /* ---- answers ---- */
@@ -249,36 +272,19 @@ static struct evb_group *group_of(struct evb_groups *all, const char *key)
 /* It has done what it was for. */
 static void settle_bell(struct evb_groups *all, const struct evb_reply *entries)
 {
-    const char *entry[EVB_GROUP_BATCH];
-    size_t count = 0;
-    for (size_t i = 0; i < entries->count && count < EVB_GROUP_BATCH; i++) {
-        struct evb_group_entry bell;
-        evb_group_entry_read(&bell, entries->item[i]);
-        if (bell.id)
-            entry[count++] = bell.id;
-    }
-    if (count)
-        evb_group_settle(&all->wire, all->wire.bell, entry, count, ignore, all);
-}
-
-/* Large entries are remembered for a few replies. */
-static void note_size(struct evb_group *group, const struct evb_reply *entries)
-{
-    int64_t largest = group->read.largest - group->read.largest / 8;
-    for (size_t i = 0; i < entries->count; i++) {
-        struct evb_group_entry entry;
-        int64_t bytes = evb_group_entry_read(&entry, entries->item[i])
-                            ? (int64_t)(entry.envelope->length + entry.envelope->cut)
-                            : 0;
-        largest = bytes > largest ? bytes : largest;
-    }
-    group->read.largest = largest;
+    struct evb_args args = {0};
+    for (size_t i = 0; i < entries->count; i++)
+        if (evb_reply_fits(entries->item[i], "[$.]"))
+            EVB_WORDS(&args.values, entries->item[i]->item[0]->text);
+    if (args.values.count == 0)
+        return;
+    EVB_WORDS(&args.keys, all->wire.bell);
+    evb_asks_run(all->wire.asks, EVB_SCRIPT_SETTLE, &args, ignore, all);
 }
 
 static void take_stream(struct evb_groups *all, const struct evb_reply *stream)
 {
-    if (stream->kind != EVB_REPLY_ARRAY || stream->count != 2 ||
-        stream->item[0]->kind != EVB_REPLY_STRING || stream->item[1]->kind != EVB_REPLY_ARRAY)
+    if (!evb_reply_fits(stream, "[$[*.]]"))
         return;
     const struct evb_reply *entries = stream->item[1];
     if (!strcmp(stream->item[0]->text, all->wire.bell)) {
@@ -288,10 +294,12 @@ static void take_stream(struct evb_groups *all, const struct evb_reply *stream)
     struct evb_group *group = group_of(all, stream->item[0]->text);
     if (!group)
         return;
-    note_size(group, entries);
+    group->read.largest -= group->read.largest / 8; /* large ones are remembered for a while */
     group->read.received += (int64_t)entries->count;
-    for (size_t i = 0; i < entries->count; i++)
-        evb_group_take(group, entries->item[i]);
+    for (size_t i = 0; i < entries->count; i++) {
+        int64_t bytes = (int64_t)evb_group_take(group, entries->item[i]);
+        group->read.largest = bytes > group->read.largest ? bytes : group->read.largest;
+    }
     evb_group_start_period(all);
 }
 
@@ -305,10 +313,10 @@ static void on_error(struct evb_groups *all, const char *error)
     all->read_failed = true;
     all->errors++;
     EVB_LIST_EACH(&all->list, node) {
-        struct evb_group *group = evb_container(node, struct evb_group, node);
-        if (group->listed && !gone)
+        struct evb_group *group = evb_group_at(node);
+        if (is_listed(group) && !gone)
             evb_group_error(group, "XREADGROUP", error);
-        else if (group->state == EVB_GROUP_STANDS)
+        else if (evb_group_stands(group))
             evb_group_enter(group, EVB_GROUP_OPEN, 0, NULL);
     }
     if (all->errors <= ERRORS_AT_ONCE)
@@ -324,9 +332,10 @@ static void end_round(struct evb_groups *all, bool empty)
     bool backlog = false;
     EVB_LIST_EACH(&all->list, node) {
         struct evb_group *group = evb_group_at(node);
-        if (group->listed)
-            group->read.backlog = group->read.received >= group->read.asked;
-        backlog = backlog || (group->listed && group->read.backlog);
+        if (is_listed(group))
+            group->read.state =
+                group->read.received < group->read.asked ? EVB_READ_CAUGHT_UP : EVB_READ_BACKLOG;
+        backlog = backlog || (is_listed(group) && has_backlog(group));
     }
     if (!all->read_failed)
         all->errors = empty && soon ? all->errors + 1 : 0; /* the server does not block */
@@ -339,11 +348,11 @@ static void end_round(struct evb_groups *all, bool empty)
 static void on_answer(const struct evb_reply *reply, void *user)
 {
     struct evb_groups *all = user;
-    if (all->stopping)
+    if (all->phase != EVB_GROUPS_RUNNING)
         evb_group_send_soon(all); /* who closes waits for this answer */
     if (reply->kind == EVB_REPLY_ERROR)
         on_error(all, reply->text);
-    for (size_t i = 0; reply->kind == EVB_REPLY_ARRAY && i < reply->count; i++)
+    for (size_t i = 0, count = evb_reply_fits(reply, "[*.]") ? reply->count : 0; i < count; i++)
         take_stream(all, reply->item[i]);
     if (all->link.state == EVB_BLOCKING_IDLE)
         end_round(all, reply->count == 0);
@@ -353,12 +362,8 @@ static void on_answer(const struct evb_reply *reply, void *user)
 static void on_up(void *user)
 {
     struct evb_groups *all = user;
-    EVB_LIST_EACH(&all->list, node) {
-        struct evb_group *group = evb_container(node, struct evb_group, node);
-        group->looked = false;
-        if (group->state == EVB_GROUP_STANDS)
-            evb_group_look(group, 0);
-    }
+    EVB_LIST_EACH(&all->list, node)
+        evb_scan_require(evb_group_at(node));
 }
 
 static void on_down(int error, const char *why, void *user)
@@ -369,10 +374,11 @@ static void on_down(int error, const char *why, void *user)
     bool is_cut = error == EVBUS_EPARSE || error == EVBUS_ESYS || error == EVBUS_ETLS;
     EVB_LIST_EACH(&all->list, node) {
         struct evb_group *group = evb_group_at(node);
-        if (is_cut && group->listed)
-            group->read = (struct evb_group_reading){.backlog = true, .largest = 4 * budget(all)};
+        if (is_cut && is_listed(group))
+            group->read =
+                (struct evb_group_reading){.state = EVB_READ_BACKLOG, .largest = 4 * budget(all)};
     }
-    if (all->stopping)
+    if (all->phase != EVB_GROUPS_RUNNING)
         give_up(all);
 }
 

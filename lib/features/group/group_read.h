@@ -10,5 +10,6 @@ void evb_group_go(struct evb_groups *all); /* reads, or wakes who reads, if ther
 bool evb_group_stop_reading(struct evb_group *group);
 /* The bus closes: the last answer is waited for, and what it brings given back. */
 void evb_group_end_reading(struct evb_groups *all);
+void evb_group_remove_bell(struct evb_groups *all);
 
 #endif

@@ -5,31 +5,32 @@
 #include <evbus.h>
 #include <stdio.h>
 
-static void note(struct evb_group *group, const struct evb_group_found *found)
+void evb_takeover_request(struct evb_group *group)
 {
-    struct evbus *bus = group->all->bus;
-    int64_t count = found->moved + (*found->hand.id != '\0');
-    snprintf(group->from, sizeof group->from, "%s", found->next);
-    group->found = found->hand;
-    group->waits = found->waits || *found->hand.id; /* then there may be more */
-    group->looks = group->waits || *found->next;
-    evb_count(&bus->metrics, EVB_COUNT_group_takeovers, count);
-    if (count)
-        evb_log(&bus->log, EVBUS_LOG_INFO, "%s: group %s: %lld events of members that are gone",
-                group->type, group->name.group, (long long)count);
+    struct evb_group_takeover *takeover = &group->takeover;
+    takeover->repeats = takeover->state == EVB_TAKEOVER_RUNNING;
+    if (takeover->repeats)
+        return;
+    takeover->from[0] = '\0';
+    takeover->state = EVB_TAKEOVER_DUE;
 }
 
-/* The place that was kept for one is free, or has it. `on`: the link is up. */
-static void end_look(struct evb_group *group, bool on)
+void evb_takeover_cancel(struct evb_group *group)
+{
+    group->takeover.state = EVB_TAKEOVER_IDLE;
+}
+
+/* The slot reserved for a takeover is now free, or holds the event. */
+static void end_step(struct evb_group *group, enum evb_takeover_state next, bool connected)
 {
     struct evb_groups *all = group->all;
-    group->asked = false;
-    group->found.id[0] = '\0';
-    if (group->looks_again && !group->looks)
-        evb_group_look_anew(group);
+    group->takeover.state = next;
+    group->takeover.found.id[0] = '\0';
+    if (group->takeover.repeats && next == EVB_TAKEOVER_IDLE)
+        evb_takeover_request(group);
     if (all->reserves == group)
         all->reserves = NULL;
-    if (on)
+    if (connected)
         evb_group_reclaim(all);
     evb_group_arm(all);
 }
@@ -37,29 +38,60 @@ static void end_look(struct evb_group *group, bool on)
 static void on_fetched(const struct evb_reply *reply, void *user)
 {
     struct evb_group *group = user;
-    group->asks--;
     if (reply)
-        evb_group_inherit(group, &group->found, reply);
-    end_look(group, reply != NULL);
+        evb_group_inherit(group, &group->takeover.found, reply);
+    end_step(group, EVB_TAKEOVER_NEEDS_ROOM, reply != NULL); /* there may be more */
 }
 
+/* `found`: {entry, deliveries, ms for which members have had no room for it} */
+static void fetch(struct evb_group *group, struct evb_reply *const found[])
+{
+    struct evb_group_hand *hand = &group->takeover.found;
+    *hand = (struct evb_group_hand){.times = (int)found[1]->integer, .idle_ms = found[2]->integer};
+    snprintf(hand->id, sizeof hand->id, "%s", found[0]->text);
+    const char *words[] = {"XRANGE", group->name.key, hand->id, hand->id, NULL};
+    if (!evb_group_command(group, words, on_fetched))
+        end_step(group, EVB_TAKEOVER_NEEDS_ROOM, true);
+}
+
+/* See takeover.lua. After a failure, the search waits until it is requested again. */
 static void on_found(const struct evb_reply *reply, void *user)
 {
     struct evb_group *group = user;
-    struct evb_groups *all = group->all;
-    struct evb_group_found found;
-    group->asks--;
-    if (reply && evb_group_found_read(&found, reply)) {
-        note(group, &found);
-        if (*found.hand.id &&
-            evb_group_fetch(&all->wire, group->name.key, group->found.id, on_fetched, group)) {
-            group->asks++;
-            return;
-        }
-    } else {
-        group->looks = group->waits = false; /* until it is time again */
+    struct evbus *bus = group->all->bus;
+    bool claimed = evb_reply_fits(reply, "[::$:$::]");
+    if (!claimed && !evb_reply_fits(reply, "[::$:]")) {
+        end_step(group, EVB_TAKEOVER_IDLE, reply != NULL);
+        return;
     }
-    end_look(group, reply != NULL);
+    int64_t count = reply->item[0]->integer + claimed;
+    snprintf(group->takeover.from, sizeof group->takeover.from, "%s", reply->item[2]->text);
+    evb_count(&bus->metrics, EVB_COUNT_group_takeovers, count);
+    if (count)
+        evb_log(&bus->log, EVBUS_LOG_INFO, "%s: group %s: %lld events of members that are gone",
+                group->type, group->name.group, (long long)count);
+    if (claimed)
+        fetch(group, reply->item + 4);
+    else if (reply->item[3]->integer)
+        end_step(group, EVB_TAKEOVER_NEEDS_ROOM, true);
+    else
+        end_step(group, *group->takeover.from ? EVB_TAKEOVER_DUE : EVB_TAKEOVER_IDLE, true);
+}
+
+static bool call_takeover(struct evb_group *group, const char *from, const char *taker,
+                          const char *leaver, int64_t grace_ms, evb_ask_fn fn)
+{
+    const struct evb_group_wire *wire = &group->all->wire;
+    struct evb_args args = {0};
+    EVB_WORDS(&args.keys, group->name.key);
+    EVB_WORDS(&args.values, EVB_NUMBER(wire->idle_ms), from, taker, leaver, EVB_NUMBER(grace_ms),
+              EVB_NUMBER((int64_t)wire->max_data));
+    return evb_group_run(group, EVB_SCRIPT_TAKEOVER, &args, fn);
+}
+
+bool evb_takeover_leave(struct evb_group *group, evb_ask_fn fn)
+{
+    return call_takeover(group, "", "", group->all->wire.consumer, 0, fn);
 }
 
 /* After an outage, silent members get this long to reconnect. Time in which this process could not
@@ -70,19 +102,23 @@ static int64_t grace_ms(const struct evb_groups *all)
     return evb_clock_mono_ms() - all->up_ms < period_ms ? period_ms + all->outage_ms : 0;
 }
 
-static void look(struct evb_group *group)
+static void search(struct evb_group *group)
 {
     struct evb_groups *all = group->all;
-    if (!group->looks || group->asked || group->state != EVB_GROUP_STANDS || all->stopping)
+    struct evb_group_takeover *takeover = &group->takeover;
+    bool needs_room = takeover->state == EVB_TAKEOVER_NEEDS_ROOM;
+    if ((takeover->state != EVB_TAKEOVER_DUE && !needs_room) || !evb_group_stands(group) ||
+        all->phase != EVB_GROUPS_RUNNING)
         return;
     bool room = !all->trial && !all->reserves && evb_group_room(group) > 0;
-    if (group->waits && !room)
+    const char *taker = room ? all->wire.consumer : "";
+    if ((needs_room && !room) ||
+        !call_takeover(group, takeover->from, taker, "", grace_ms(all), on_found))
         return;
-    group->asked = evb_group_takeover(&all->wire, group->name.key, group->from, room, grace_ms(all),
-                                      on_found, group);
-    group->asks += group->asked;
-    group->found_ms = evb_clock_mono_ms();
-    all->reserves = group->asked && room ? group : all->reserves;
+    takeover->state = EVB_TAKEOVER_RUNNING;
+    takeover->asked_ms = evb_clock_mono_ms();
+    if (room)
+        all->reserves = group;
 }
 
 void evb_group_reclaim(struct evb_groups *all)
@@ -90,5 +126,5 @@ void evb_group_reclaim(struct evb_groups *all)
     if (all->trial && atomic_load(&all->trial->kept))
         all->trial = NULL;
     EVB_LIST_EACH(&all->list, node)
-        look(evb_group_at(node));
+        search(evb_group_at(node));
 }

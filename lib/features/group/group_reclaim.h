@@ -3,6 +3,11 @@
 #define EVB_GROUP_RECLAIM_H
 #include "features/group/group_state.h"
 
+/* Dead members may have left jobs: the next evb_group_reclaim() checks. */
+void evb_takeover_request(struct evb_group *group);
+void evb_takeover_cancel(struct evb_group *group); /* the connection is lost */
+/* Removes this consumer from the group, unless it has pending entries. False: not sent. */
+bool evb_takeover_leave(struct evb_group *group, evb_ask_fn fn);
 /* One job at a time in this process: if the process dies then, that job was the cause. */
 void evb_group_reclaim(struct evb_groups *all);
 

@@ -14,22 +14,21 @@ void evb_retry_expect(struct evb_group *group, int64_t wait_ms)
 {
     struct evb_groups *all = group->all;
     int64_t at_ms = evb_clock_mono_ms() + (wait_ms < INT32_MAX ? wait_ms : INT32_MAX);
-    if (!group->retry_at_ms || at_ms < group->retry_at_ms)
-        group->retry_at_ms = at_ms;
-    if (group->retry_at_ms < all->due_at_ms)
-        all->due_at_ms = group->retry_at_ms;
+    if (!group->retries.at_ms || at_ms < group->retries.at_ms)
+        group->retries.at_ms = at_ms;
+    if (group->retries.at_ms < all->due_at_ms)
+        all->due_at_ms = group->retries.at_ms;
     evb_group_arm(all);
 }
 
 static void on_promoted(const struct evb_reply *reply, void *user)
 {
     struct evb_group *group = user;
-    group->asks--;
-    group->promoting = false;
-    if (reply && reply->kind == EVB_REPLY_INTEGER && reply->integer >= 0) {
+    group->retries.state = EVB_RETRIES_WAITING;
+    if (evb_reply_fits(reply, ":") && reply->integer >= 0) {
         bool soon = reply->integer > 0 && reply->integer < LEAST_WAIT_MS;
         evb_retry_expect(group, soon ? LEAST_WAIT_MS : reply->integer);
-    } else if (group->retry_at_ms) { /* learned while the call was under way */
+    } else if (group->retries.at_ms) { /* learned while the call was under way */
         evb_retry_expect(group, INT32_MAX);
     }
     if (reply && reply->kind == EVB_REPLY_ERROR && !evb_error_is(reply->text, EVB_ERROR_NO_GROUP))
@@ -40,19 +39,20 @@ static void on_promoted(const struct evb_reply *reply, void *user)
 void evb_retry_tick(struct evb_group *group, int64_t now_ms)
 {
     struct evb_groups *all = group->all;
-    if (!group->retry_at_ms || group->promoting)
+    if (!group->retries.at_ms || group->retries.state == EVB_RETRIES_PROMOTING)
         return;
-    if (group->retry_at_ms > now_ms) {
-        all->due_at_ms = group->retry_at_ms < all->due_at_ms ? group->retry_at_ms : all->due_at_ms;
+    if (group->retries.at_ms > now_ms) {
+        all->due_at_ms =
+            group->retries.at_ms < all->due_at_ms ? group->retries.at_ms : all->due_at_ms;
         return;
     }
-    group->retry_at_ms = 0;
+    group->retries.at_ms = 0;
     if (evb_list_empty(&group->members) || !evb_group_is_ready(all))
         return;
-    const char *words[] = {"2", group->name.key, group->name.retry};
-    group->promoting = evb_asks_call(all->wire.asks, EVB_SCRIPT_PROMOTE, words, EVB_COUNT(words),
-                                     on_promoted, group);
-    group->asks += group->promoting;
+    struct evb_args args = {0};
+    EVB_WORDS(&args.keys, group->name.key, group->name.retry);
+    if (evb_group_run(group, EVB_SCRIPT_PROMOTE, &args, on_promoted))
+        group->retries.state = EVB_RETRIES_PROMOTING;
 }
 
 void evb_retry_notice(struct evb_groups *all, const char *text)

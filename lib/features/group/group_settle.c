@@ -51,12 +51,11 @@ static void leave_member(struct evb_hold *hold)
 static void on_told(struct evb_group *group, const struct evb_reply *reply, struct evb_node *told,
                     struct evb_node *again)
 {
-    bool settled = reply && reply->kind == EVB_REPLY_INTEGER;
-    bool over =
-        settled || (reply && group->all->settling); /* who closes does not wait for a right */
+    bool settled = evb_reply_fits(reply, ":");
+    /* A closing bus does not wait for a missing permission. */
+    bool over = settled || (reply && group->all->phase >= EVB_GROUPS_SETTLING);
     bool partial = settled && reply->integer < 0;
     int64_t count = 0;
-    group->asks--;
     for (bool last = false; !last && !evb_list_empty(told);) {
         struct evb_hold *hold = first(told);
         last = hold->last;
@@ -90,49 +89,76 @@ static void on_requeued(const struct evb_reply *reply, void *user)
     on_told(group, reply, &group->told_backs, &group->backs);
 }
 
-/* A command's worth. False: there is none, or it cannot go now. */
-static bool tell_some(struct evb_group *group, struct evb_node *list, struct evb_node *told)
+/* freed.lua also releases ordering keys, and skips entries that another member has taken over. */
+static bool send_acks(struct evb_group *group, struct evb_hold *const hold[], size_t count)
+{
+    struct evb_args args = {0};
+    bool ordered = false;
+    for (size_t i = 0; group->feed && i < count; i++)
+        ordered = ordered || hold[i]->entry.key[0];
+    EVB_WORDS(&args.keys, group->name.key);
+    if (ordered) {
+        EVB_WORDS(&args.keys, group->feed->line);
+        EVB_WORDS(&args.values, group->all->wire.consumer);
+    }
+    for (size_t i = 0; i < count; i++) {
+        EVB_WORDS(&args.values, hold[i]->entry.id);
+        if (ordered)
+            EVB_WORDS(&args.values, hold[i]->entry.key);
+    }
+    return evb_group_run(group, ordered ? EVB_SCRIPT_FREED : EVB_SCRIPT_SETTLE, &args, on_settled);
+}
+
+static bool send_backs(struct evb_group *group, struct evb_hold *const hold[], size_t count)
 {
     const struct evb_group_wire *wire = &group->all->wire;
-    const char *entry[EVB_GROUP_BATCH];
-    const struct evb_group_hand *hand[EVB_GROUP_BATCH];
-    enum evb_group_back how[EVB_GROUP_BATCH];
-    size_t count = 0;
-    bool ordered = false; /* without keys it does not matter which member has an entry */
-    EVB_LIST_EACH(list, node) {
-        struct evb_hold *hold = evb_container(node, struct evb_hold, node);
-        if (count == EVB_GROUP_BATCH)
-            break;
-        if (evb_back_is_delayed(hold->back)) { /* an outage may have used up some of the delay */
-            int64_t left_ms = hold->due_ms - evb_clock_mono_ms();
-            hold->entry.idle_ms = left_ms > 1 ? left_ms : 1;
+    struct evb_args args = {0};
+    bool delays = false;
+    for (size_t i = 0; i < count; i++) {
+        struct evb_group_hand *entry = &hold[i]->entry;
+        if (evb_back_is_delayed(hold[i]->back)) { /* an outage may have used up some of the delay */
+            int64_t left_ms = hold[i]->due_ms - evb_clock_mono_ms();
+            entry->idle_ms = left_ms > 1 ? left_ms : 1;
+            delays = true;
         }
-        ordered = ordered || (group->feed && hold->entry.key[0]);
-        entry[count] = hold->entry.id;
-        hand[count] = &hold->entry;
-        how[count++] = hold->back;
+        EVB_WORDS(&args.values, entry->id);
+        if (hold[i]->back == EVB_BACK_TOO_BIG)
+            evb_words_printf(&args.values, "(>%zu)", wire->max_data);
+        else
+            EVB_WORDS(&args.values, EVB_NUMBER(hold[i]->back));
+        EVB_WORDS(&args.values, EVB_NUMBER(entry->times),
+                  EVB_NUMBER(entry->idle_ms ? entry->idle_ms : wire->idle_ms));
     }
-    if (!count || !evb_group_is_ready(group->all) ||
-        !(list == &group->backs
-              ? evb_group_requeue(wire, &group->name, hand, how, count, on_requeued, group)
-          : ordered ? evb_group_free(wire, group->name.key, group->feed->line, hand, count,
-                                     on_settled, group)
-                    : evb_group_settle(wire, group->name.key, entry, count, on_settled, group)))
-        return false;
-    group->asks++;
-    while (count--) {
-        first(list)->last = count == 0;
-        move(first(list), told);
+    EVB_WORDS(&args.keys, group->name.key);
+    if (delays) {
+        EVB_WORDS(&args.keys, group->name.retry);
+        EVB_WORDS(&args.values, wire->control);
     }
-    return true;
+    return evb_group_run(group, EVB_SCRIPT_REQUEUE, &args, on_requeued);
+}
+
+/* Sends `list` in batches, and moves what was sent to `told`. */
+static void send_list(struct evb_group *group, struct evb_node *list, struct evb_node *told,
+                      bool (*send)(struct evb_group *, struct evb_hold *const[], size_t))
+{
+    while (!evb_list_empty(list) && evb_group_is_ready(group->all)) {
+        struct evb_hold *hold[EVB_GROUP_BATCH];
+        size_t count = 0;
+        for (struct evb_node *at = list->next; at != list && count < EVB_GROUP_BATCH; at = at->next)
+            hold[count++] = evb_container(at, struct evb_hold, node);
+        if (!send(group, hold, count))
+            return;
+        for (size_t i = 0; i < count; i++) {
+            hold[i]->last = i == count - 1;
+            move(hold[i], told);
+        }
+    }
 }
 
 void evb_group_send(struct evb_group *group)
 {
-    while (tell_some(group, &group->acks, &group->told_acks))
-        continue;
-    while (tell_some(group, &group->backs, &group->told_backs))
-        continue;
+    send_list(group, &group->acks, &group->told_acks, send_acks);
+    send_list(group, &group->backs, &group->told_backs, send_backs);
 }
 
 void evb_group_requeue_hold(struct evb_group *group, struct evb_hold *hold, enum evb_group_back how)
@@ -240,9 +266,9 @@ void evb_group_fail(struct evb_group *group, struct evb_hold *hold, const evbus_
 /* The event was released without a result. Usually the handler meant its 1 as a failure. */
 static void warn_unsettled(struct evb_group *group)
 {
-    if (group->warned_unsettled)
+    if (group->warned & EVB_WARNED_UNSETTLED)
         return;
-    group->warned_unsettled = true;
+    group->warned |= EVB_WARNED_UNSETTLED;
     evb_log(&group->all->bus->log, EVBUS_LOG_WARNING,
             "%s: a handler of group %s returned EVBUS_LATER (1), but its event was released "
             "without being settled, and has failed. Return 0 for success and -1 for failure "
@@ -280,7 +306,7 @@ struct evb_hold *evb_group_track(struct evb_group *group, evbus_event *event,
     struct evb_hold *hold =
         event ? evb_hold_new(bus, event, hand, attempts + 1, on_answer) : evb_hold_of(bus, hand);
     if (!hold) { /* it stays pending, and is found again */
-        group->missed = true;
+        group->scan.missed = true;
         return NULL;
     }
     hold->doubt = doubt;

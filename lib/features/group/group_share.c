@@ -101,13 +101,11 @@ static void offer(struct evb_member *member, int64_t fewest)
 static void on_peers(const struct evb_reply *reply, void *user)
 {
     struct evb_group *group = user;
-    group->asks--;
-    if (reply && reply->kind == EVB_REPLY_ARRAY && reply->count == 2 &&
-        reply->item[0]->kind == EVB_REPLY_INTEGER && reply->item[1]->kind == EVB_REPLY_INTEGER) {
+    if (evb_reply_fits(reply, "[::]")) {
         EVB_LIST_EACH(&group->members, node) {
             int64_t fewest = fewest_beside(member_at(node), reply->item[0]->integer);
-            group->shared = fewest >= 0;
-            if (group->shared && reply->item[1]->integer == 0)
+            group->share.state = fewest >= 0 ? EVB_SHARE_WITH_PEERS : EVB_SHARE_ALONE;
+            if (fewest >= 0 && reply->item[1]->integer == 0)
                 offer(member_at(node), fewest);
         }
         evb_group_send_soon(group->all);
@@ -118,21 +116,21 @@ static void on_peers(const struct evb_reply *reply, void *user)
 static void ask_peers(struct evb_group *group)
 {
     const struct evb_group_wire *wire = &group->all->wire;
-    const char *words[] = {"1", group->name.key, wire->consumer,
-                           EVB_NUMBER(SILENT_BEATS * wire->beat_ms)};
+    struct evb_args args = {0};
     int64_t now_ms = evb_clock_mono_ms();
-    if (group->state != EVB_GROUP_STANDS || now_ms < group->peers_at_ms)
+    if (!evb_group_stands(group) || now_ms < group->share.check_at_ms)
         return;
-    group->peers_at_ms = now_ms + ASK_EVERY_MS;
-    group->asks +=
-        evb_asks_call(wire->asks, EVB_SCRIPT_PEERS, words, EVB_COUNT(words), on_peers, group);
+    group->share.check_at_ms = now_ms + ASK_EVERY_MS;
+    EVB_WORDS(&args.keys, group->name.key);
+    EVB_WORDS(&args.values, wire->consumer, EVB_NUMBER(SILENT_BEATS * wire->beat_ms));
+    evb_group_run(group, EVB_SCRIPT_PEERS, &args, on_peers);
 }
 
 void evb_group_share_on_timer(void *groups)
 {
     struct evb_groups *all = groups;
     bool busy = false, raised = false;
-    if (all->stopping)
+    if (all->phase != EVB_GROUPS_RUNNING)
         return;
     EVB_LIST_EACH(&all->list, node) {
         bool stale = false;

@@ -5,6 +5,31 @@
 #include <stdio.h>
 #include <string.h>
 
+static bool tally(struct evb_group *group, bool sent)
+{
+    if (sent)
+        evb_asks_tally(group->all->wire.asks, &group->asks);
+    return sent;
+}
+
+bool evb_group_run(struct evb_group *group, enum evb_script script, struct evb_args *args,
+                   evb_ask_fn fn)
+{
+    return tally(group, evb_asks_run(group->all->wire.asks, script, args, fn, group));
+}
+
+bool evb_group_command(struct evb_group *group, const char *const words[], evb_ask_fn fn)
+{
+    return tally(group, evb_asks_send(group->all->wire.asks, words, fn, group));
+}
+
+void evb_group_on_reply(const struct evb_reply *reply, void *user)
+{
+    const struct evb_group *group = user;
+    (void)reply;
+    evb_group_arm(group->all); /* closing may have waited for it */
+}
+
 bool evb_group_is_ready(const struct evb_groups *all)
 {
     return evb_partition_is_ready(all->part);
@@ -13,20 +38,20 @@ bool evb_group_is_ready(const struct evb_groups *all)
 void evb_member_show(struct evb_member *member)
 {
     const struct evb_group *group = member->of;
-    bool stands = group->state == EVB_GROUP_STANDS && (!group->feed || group->feed->known);
+    bool stands = evb_group_stands(group) && (!group->feed || group->feed->known);
     evb_decision_set(member->sub, &member->decision,
-                     stands                              ? EVB_DECISION_GOOD
-                     : group->state == EVB_GROUP_REFUSED ? group->error
-                                                         : EVB_DECISION_OPEN,
-                     group->why);
+                     stands                                       ? EVB_DECISION_GOOD
+                     : group->announce.state == EVB_GROUP_REFUSED ? group->announce.error
+                                                                  : EVB_DECISION_OPEN,
+                     group->announce.why);
 }
 
 void evb_group_enter(struct evb_group *group, enum evb_group_state state, int error,
                      const char *why)
 {
-    group->state = state;
-    group->error = error;
-    snprintf(group->why, sizeof group->why, "%s", why ? why : "");
+    group->announce.state = state;
+    group->announce.error = error;
+    snprintf(group->announce.why, sizeof group->announce.why, "%s", why ? why : "");
     EVB_LIST_EACH(&group->members, node)
         evb_member_show(evb_container(node, struct evb_member, node));
 }
@@ -47,7 +72,7 @@ void evb_group_error(struct evb_group *group, const char *what, const char *erro
         snprintf(why + strlen(why), sizeof why - strlen(why),
                  " (~%.40s* and what evbus_acl(7) lists)",
                  group->all->wire.stream->keys[EVB_KEY_GROUPS]);
-    if (group->state != EVB_GROUP_REFUSED || strcmp(why, group->why) != 0)
+    if (group->announce.state != EVB_GROUP_REFUSED || strcmp(why, group->announce.why) != 0)
         evb_log(&bus->log, EVBUS_LOG_WARNING, "%s: group %s: %s", group->type, group->name.group,
                 why);
     evb_group_enter(group, EVB_GROUP_REFUSED, denied ? EVBUS_EDENIED : EVBUS_EREMOTE, why);
@@ -70,7 +95,7 @@ void evb_group_arm(struct evb_groups *all)
     at_ms = all->takeover_at_ms < at_ms ? all->takeover_at_ms : at_ms;
     at_ms = all->due_at_ms < at_ms ? all->due_at_ms : at_ms;
     evb_timer_within(&all->timer, at_ms - evb_clock_mono_ms());
-    if (all->settling) /* by a job, for nobody here must find them gone */
+    if (all->phase >= EVB_GROUPS_SETTLING) /* by a job, for nobody here must find them gone */
         evb_group_send_soon(all);
 }
 
@@ -79,14 +104,4 @@ void evb_group_start_period(struct evb_groups *all)
     enum { PERIOD_MS = 200 };
     if (!all->share_timer.at_ms)
         evb_timer_set(&all->share_timer, PERIOD_MS);
-}
-
-void evb_group_look_anew(struct evb_group *group)
-{
-    group->looks_again = group->asked;
-    if (group->asked)
-        return;
-    group->from[0] = '\0';
-    group->waits = false;
-    group->looks = true;
 }

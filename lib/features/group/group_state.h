@@ -1,6 +1,7 @@
 /*
  * group_state.h - the groups that this bus's subscriptions are members of (group=): the state that
- * all files of this folder share. Loop only, unless a comment says otherwise.
+ * all files of this folder share. Each activity has a struct, which only the named file changes.
+ * Loop only, unless a comment says otherwise.
  */
 #ifndef EVB_GROUP_STATE_H
 #define EVB_GROUP_STATE_H
@@ -16,13 +17,6 @@ enum {
     EVB_GROUP_FROM = 64,
     EVB_GROUP_KEY = 128, /* bytes of key= that are compared */
     EVB_FEED_KEY = 17    /* bytes of a key's text */
-};
-
-enum evb_group_state {
-    EVB_GROUP_OPEN, /* not announced on this connection */
-    EVB_GROUP_ASKED,
-    EVB_GROUP_STANDS,
-    EVB_GROUP_REFUSED
 };
 
 enum evb_group_load { /* events */
@@ -64,6 +58,12 @@ struct evb_member { /* a subscription's side */
     _Atomic int64_t load[EVB_GROUP_LOADS];
 };
 
+enum evb_feed_call {
+    EVB_FEED_IDLE,
+    EVB_FEED_CALLED,  /* the reply of feed.lua is pending */
+    EVB_FEED_OUTDATED /* likewise, and the feeding bus may have ended since the call */
+};
+
 /* Of a group with a pattern. One bus at a time brings it the events that their publishers have only
  * stored (group_feed.c). */
 struct evb_feed {
@@ -77,65 +77,110 @@ struct evb_feed {
     char *option;              /* owned: the text of `key`, for publishers */
     struct evb_position at;    /* the group has its events up to here, as of the last reply */
     int64_t checked;           /* the first events in `queue`: they came before the last call */
-    bool asked;                /* an answer is to come */
-    bool noticed;              /* since it was asked, the bus that brings them may have ended */
+    enum evb_feed_call call;
     bool listed;               /* Redis knows that this bus would bring them */
     bool known;                /* Redis knows from where on the group has events */
     int64_t waiting;           /* events that wait for their key */
 };
 
-struct evb_group_reading {   /* group_read.c */
-    bool backlog;            /* its stream probably has undelivered entries */
-    int64_t asked, received; /* entries, in its latest round */
+enum evb_group_state {
+    EVB_GROUP_OPEN, /* not announced on this connection */
+    EVB_GROUP_ASKED,
+    EVB_GROUP_STANDS,
+    EVB_GROUP_REFUSED
+};
+
+struct evb_group_announcement { /* group_announce.c, and evb_group_enter() */
+    enum evb_group_state state;
+    int error;
+    char why[240];
+    bool paused;              /* by an operator: members start no event */
+    int64_t stood_us;         /* Unix time: when it was last seen to stand; 0: never */
+    struct evb_position last; /* of the stream, ever */
+    int64_t added;            /* entries ever; -1: not known */
+};
+
+struct evb_group_reading { /* group_read.c */
+    enum { EVB_READ_CAUGHT_UP, EVB_READ_BACKLOG } state;
+    int64_t asked, received; /* entries in the latest round; asked 0: the round left it out */
     int64_t largest;         /* bytes of a recent entry */
 };
+
+struct evb_group_scan { /* group_pending.c: for pending entries that never reached a member */
+    enum evb_scan_state {
+        EVB_SCAN_DUE,     /* the group is not read until a scan has succeeded */
+        EVB_SCAN_RUNNING, /* likewise; the reply is pending */
+        EVB_SCAN_DONE,
+        EVB_SCAN_REPEATING /* a reply is pending, and reading continues */
+    } state;
+    enum evb_group_back back; /* how such entries are returned */
+    bool missed;              /* any file: an entry was not tracked, so the next heartbeat scans */
+};
+
+struct evb_group_takeover { /* group_reclaim.c */
+    enum evb_takeover_state {
+        EVB_TAKEOVER_IDLE,
+        EVB_TAKEOVER_DUE,
+        EVB_TAKEOVER_NEEDS_ROOM, /* an entry probably waits for a member with room */
+        EVB_TAKEOVER_RUNNING     /* a reply is pending */
+    } state;
+    bool repeats;                /* the current search may have begun too early */
+    char from[EVB_GROUP_FROM];   /* where it continues */
+    struct evb_group_hand found; /* the entry that is being fetched; id "": none */
+    int64_t asked_ms;            /* monotonic: the last call of takeover.lua */
+};
+
+struct evb_group_retries { /* group_retry.c */
+    enum { EVB_RETRIES_WAITING, EVB_RETRIES_PROMOTING } state;
+    int64_t at_ms; /* monotonic: when to call promote.lua; 0: no retry is known */
+};
+
+struct evb_group_sharing {                                /* group_share.c */
+    enum { EVB_SHARE_ALONE, EVB_SHARE_WITH_PEERS } state; /* as of the last check */
+    int64_t check_at_ms;                                  /* monotonic: no check until then */
+};
+
+enum evb_group_presence { /* group.c: of this bus's consumer in Redis */
+                          EVB_CONSUMER_PRESENT,
+                          EVB_CONSUMER_LEAVING, /* the reply is pending */
+                          EVB_CONSUMER_LEFT     /* and the bus is closing */
+};
+
+enum evb_group_warning { EVB_WARNED_UNSETTLED = 1, EVB_WARNED_KEY = 2, EVB_WARNED_NAME = 4 };
 
 struct evb_group {        /* a type's and a name's */
     struct evb_node node; /* among the bus's */
     struct evb_groups *all;
     struct evb_group_name name;
-    const char *type;      /* borrowed from `name`; or a pattern */
-    struct evb_feed *feed; /* owned; NULL: it has one exact type */
+    const char *type;        /* borrowed from `name`; or a pattern */
+    struct evb_feed *feed;   /* owned; NULL: it has one exact type */
+    char key[EVB_GROUP_KEY]; /* the key= of its first member here */
     struct evb_node members;
-    enum evb_group_state state;
-    int error;
-    char why[240];
-    bool warned_unsettled;    /* about EVBUS_LATER for an event that was then released */
-    int64_t stood_us;         /* Unix time: when it was last seen to stand; 0: never */
-    struct evb_position last; /* of the stream, ever */
-    int64_t added;            /* entries ever; -1: not known */
-    int64_t again, dead;      /* see evb_group_load */
-    bool looked;              /* what this consumer had in hand before is given back: it may read */
-    bool looked_once, looking; /* before; an answer is to come */
-    bool missed;               /* one may have found no memory: the next beat looks for it */
-    bool listed;               /* in the latest round of reads */
-    bool paused;               /* by an operator: members start no event */
-    bool leaving;              /* its last word to Redis is under way */
-    int asks;                  /* without an answer */
-    int64_t given_ms; /* monotonic: what comes now was given to this consumer then, or later */
 
-    int64_t retry_at_ms; /* monotonic: when to call promote.lua; 0: no retry is known */
-    bool has_timeouts;   /* a job with timeout= was delivered */
-    bool promoting;      /* its reply is to come */
-
+    struct evb_group_announcement announce;
     struct evb_group_reading read;
-    bool shared;                  /* it had several members when that was last checked */
-    int64_t peers_at_ms;          /* monotonic: no such check until then */
-    char key[EVB_GROUP_KEY];      /* the key= of its first member here */
-    bool warned_key, warned_name; /* about a conflict with another member */
+    struct evb_group_scan scan;
+    struct evb_group_takeover takeover;
+    struct evb_group_retries retries;
+    struct evb_group_sharing share;
+    enum evb_group_presence presence;
 
-    /* what members that are gone had in hand */
-    char from[EVB_GROUP_FROM];   /* where the look for it goes on */
-    bool looks;                  /* it is not over */
-    bool looks_again;            /* the look under way may have come too early */
-    bool asked;                  /* an answer is to come */
-    struct evb_group_hand found; /* what is fetched; id "": nothing */
-    int64_t found_ms;            /* monotonic: when it was asked for */
-    bool waits;                  /* there is some, for when a member has room */
+    int asks;            /* pending commands; see evb_group_run() */
+    unsigned warned;     /* evb_group_warning: each is logged once */
+    bool has_timeouts;   /* a job with timeout= was delivered */
+    int64_t again, dead; /* see evb_group_load */
+    int64_t given_ms;    /* monotonic: what comes now was given to this consumer then, or later */
 
     struct evb_node hand;                  /* in flight; dead letters */
     struct evb_node acks, backs;           /* to be told to Redis */
     struct evb_node told_acks, told_backs; /* told, not answered */
+};
+
+enum evb_groups_phase { /* in this order */
+                        EVB_GROUPS_RUNNING,
+                        EVB_GROUPS_STOPPING, /* the bus is closing: nothing is read */
+                        EVB_GROUPS_SETTLING, /* no handler runs any more */
+                        EVB_GROUPS_SETTLED   /* Redis has all results, or is unreachable */
 };
 
 struct evb_groups { /* of a bus, in one partition */
@@ -158,8 +203,7 @@ struct evb_groups { /* of a bus, in one partition */
     struct evb_group *reserves; /* a place, for one that may come; NULL: none does */
     int64_t up_ms, down_ms;     /* monotonic: the last connection, and disconnection (0: none) */
     int64_t outage_ms;          /* between those two */
-    bool stopping;              /* the bus closes: nothing is read */
-    bool settling, settled; /* no handler runs any more; and Redis knows all that it is to know */
+    enum evb_groups_phase phase;
 };
 
 struct evb_group_part { /* of a partition; loop only */
@@ -186,6 +230,16 @@ static inline struct evb_group *evb_group_at(struct evb_node *node) /* of evb_gr
     return evb_container(node, struct evb_group, node);
 }
 
+static inline bool evb_group_stands(const struct evb_group *group)
+{
+    return group->announce.state == EVB_GROUP_STANDS;
+}
+
+/* Both send a command and count it in `asks`; `fn` gets the group. False: the link is not up. */
+bool evb_group_run(struct evb_group *group, enum evb_script script, struct evb_args *args,
+                   evb_ask_fn fn);
+bool evb_group_command(struct evb_group *group, const char *const words[], evb_ask_fn fn);
+void evb_group_on_reply(const struct evb_reply *reply, void *group); /* for an unused reply */
 bool evb_group_is_ready(const struct evb_groups *all);
 void evb_member_show(struct evb_member *member); /* its group's state, to evbus_sub_wait() */
 void evb_group_enter(struct evb_group *group, enum evb_group_state state, int error,
@@ -196,7 +250,5 @@ void evb_group_send_soon(struct evb_groups *all);
 void evb_group_arm(struct evb_groups *all); /* the timer, for what is due first */
 /* Members have jobs: group_share.c measures their pace, in a period that starts unless one runs. */
 void evb_group_start_period(struct evb_groups *all);
-/* Dead members may have left jobs: the next evb_group_reclaim() checks. */
-void evb_group_look_anew(struct evb_group *group);
 
 #endif

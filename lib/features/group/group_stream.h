@@ -1,6 +1,6 @@
 /*
- * group_stream.h - a group in Redis, as its members see it: its names, what they ask on the
- * publishing connection (redis/scripts/), and the command that reads. Loop only.
+ * group_stream.h - a group in Redis, as its members see it: its names, its entries, and the command
+ * that reads them. Loop only.
  */
 #ifndef EVB_REDIS_GROUP_H
 #define EVB_REDIS_GROUP_H
@@ -8,7 +8,6 @@
 
 enum {
     EVB_GROUP_BATCH = 256, /* most entries in one command */
-    EVB_GROUP_OWN = 4096,  /* most in an answer about those in hand */
     EVB_ENTRY_ID = 44      /* "<ms>-<n>" */
 };
 
@@ -62,13 +61,6 @@ struct evb_group_hand { /* an entry in the hand of a consumer, as Redis sees it 
     char key[17]; /* the ordering key's 16 digits, or "" */
 };
 
-struct evb_group_found {        /* what a look for the entries of dead members found */
-    int64_t moved;              /* so many were in nobody's hand, and go to the next reader */
-    const char *next;           /* borrowed: where to go on; "": that was all */
-    bool waits;                 /* there is one, for when this consumer has room */
-    struct evb_group_hand hand; /* this consumer's now; id "": none */
-};
-
 int evb_group_wire_init(struct evb_group_wire *wire, struct evb_stream *stream,
                         struct evb_asks *asks, const char *node); /* 0, or EVBUS_ENOMEM */
 void evb_group_wire_fini(struct evb_group_wire *wire);
@@ -76,40 +68,9 @@ int evb_group_name_init(struct evb_group_name *name, const struct evb_group_wire
                         const char *channel, const char *group); /* 0, or EVBUS_ENOMEM */
 void evb_group_name_fini(struct evb_group_name *name);
 
-/* False, of all: the link is not up. `feed`: the key of a pattern group's state, or NULL. */
-bool evb_group_announce(const struct evb_group_wire *wire, const struct evb_group_name *name,
-                        const char *feed, evb_ask_fn fn, void *user);
-bool evb_group_settle(const struct evb_group_wire *wire, const char *key, const char *const entry[],
-                      size_t count, evb_ask_fn fn, void *user);
-/* The same for entries with ordering keys, for which events may wait in `line`. Entries that
- * another member has taken over are left alone. */
-bool evb_group_free(const struct evb_group_wire *wire, const char *key, const char *line,
-                    const struct evb_group_hand *const hand[], size_t count, evb_ask_fn fn,
-                    void *user);
-bool evb_group_requeue(const struct evb_group_wire *wire, const struct evb_group_name *name,
-                       const struct evb_group_hand *const hand[], const enum evb_group_back how[],
-                       size_t count, evb_ask_fn fn, void *user);
-/* Looks for entries of members that are gone, from where the last answer said ("": the beginning),
- * and takes one of them if there is `room`; `grace_ms`: see takeover.lua. */
-bool evb_group_takeover(const struct evb_group_wire *wire, const char *key, const char *from,
-                        bool room, int64_t grace_ms, evb_ask_fn fn, void *user);
-bool evb_group_found_read(struct evb_group_found *found, const struct evb_reply *reply);
-bool evb_group_fetch(const struct evb_group_wire *wire, const char *key, const char *entry,
-                     evb_ask_fn fn, void *user); /* {entry}, or {}: it has been deleted */
-/* This consumer is to go, if it has nothing in hand. */
-bool evb_group_leave(const struct evb_group_wire *wire, const char *key, evb_ask_fn fn, void *user);
-/* They are in hand: nobody takes them over (redis.io/commands/xclaim). */
-bool evb_group_renew(const struct evb_group_wire *wire, const char *key, const char *const entry[],
-                     size_t count, evb_ask_fn fn, void *user);
-/* The same, except for entries that another member has taken over: {entry...} still in hand. */
-bool evb_group_hold(const struct evb_group_wire *wire, const char *key, const char *const entry[],
-                    size_t count, evb_ask_fn fn, void *user);
-/* This consumer's own (redis.io/commands/xpending): {{entry, consumer, idle, deliveries}...}. */
-bool evb_group_own(const struct evb_group_wire *wire, const char *key, int64_t idle_ms,
-                   evb_ask_fn fn, void *user);
-bool evb_group_ring(const struct evb_group_wire *wire, evb_ask_fn fn, void *user);
-bool evb_group_unbell(const struct evb_group_wire *wire, evb_ask_fn fn, void *user);
-
+/* KIND:{TAG}:GROUP:CHANNEL, followed by :SUFFIX unless that is NULL. Owned; NULL: no memory. */
+char *evb_group_key(const struct evb_group_wire *wire, const struct evb_group_name *name,
+                    const char *kind, const char *suffix);
 /* Appends a command that reads these streams. If it blocks (block_ms > 0), the bell ends it too. */
 void evb_group_read(const struct evb_group_wire *wire, struct evb_buf *out, const char *const key[],
                     size_t count, int64_t most, int64_t block_ms);

@@ -8,6 +8,7 @@ struct ask {
     uint64_t after; /* commands for events before it */
     evb_ask_fn fn;  /* NULL: nobody wants to know any more */
     void *user;
+    int *pending; /* borrowed: see evb_asks_tally(); or NULL */
 
     /* of a script that may have to be called again */
     struct evb_buf command; /* as it was sent; data NULL: there is none */
@@ -120,6 +121,12 @@ bool evb_asks_call_encoded(struct evb_asks *asks, enum evb_script script,
     return call(asks, script, NULL, words, count, fn, user);
 }
 
+void evb_asks_tally(struct evb_asks *asks, int *pending)
+{
+    evb_container(asks->list.prev, struct ask, node)->pending = pending;
+    ++*pending;
+}
+
 static struct ask *first(const struct evb_asks *asks)
 {
     return evb_container(asks->list.next, struct ask, node);
@@ -168,6 +175,8 @@ void evb_asks_answer(struct evb_asks *asks, const struct evb_reply *reply)
     }
     evb_ask_fn fn = ask->fn;
     void *user = ask->user;
+    if (fn && ask->pending)
+        --*ask->pending;
     evb_buf_fini(&ask->command);
     evb_free(ask);
     if (fn)

@@ -47,6 +47,8 @@ bool evb_asks_call(struct evb_asks *asks, enum evb_script script, const char *co
 /* The same with words that evb_script_word() has encoded. */
 bool evb_asks_call_encoded(struct evb_asks *asks, enum evb_script script,
                            const struct evb_buf *words, size_t count, evb_ask_fn fn, void *user);
+/* Counts the command that was just sent in `*pending`, until just before its function is called. */
+void evb_asks_tally(struct evb_asks *asks, int *pending);
 /* Does the next reply belong to one of these, after `answered` commands for events? */
 bool evb_asks_expects(const struct evb_asks *asks, uint64_t answered);
 void evb_asks_answer(struct evb_asks *asks, const struct evb_reply *reply); /* brings it */

@@ -566,9 +566,9 @@ START_TEST(nobody_to_ask)
     put_hold(&group->hand, "1-1");
     cut();
     evb_group_renew_all(group);
-    evb_group_look(group, 0);
+    evb_scan_start(group, 0);
     ck_assert_int_eq(group->asks, 0);
-    ck_assert(!group->looking);
+    ck_assert_int_eq(group->scan.state, EVB_SCAN_DUE);
     ck_assert_int_eq(scripted_count(server, "XCLAIM"), 0);
 }
 END_TEST
@@ -594,10 +594,10 @@ START_TEST(known_ones_stay)
     put_hold(list, "1-1");
     put_hold(list, "2-1");
     scripted_answer(server, "XPENDING", "*3\r\n" ROW("2-1") ROW("3-1") ROW("1-1"), 1);
-    evb_group_look(group, 20000);
-    ck_assert(group->looking);
+    evb_scan_start(group, 20000);
+    ck_assert_int_eq(group->scan.state, EVB_SCAN_REPEATING);
     await_answers(group);
-    ck_assert(!group->looking);
+    ck_assert_int_eq(group->scan.state, EVB_SCAN_DONE);
     ck_assert_str_eq(called, known[_i].called);
 }
 END_TEST
@@ -611,18 +611,18 @@ START_TEST(on_its_way)
     group->all->link.asked_ms = now_ms - 1000;
     scripted_answer(server, "XPENDING",
                     "*3\r\n" IDLE("1-1", "0") IDLE("2-1", "1000") IDLE("3-1", "1002"), 1);
-    evb_group_look(group, 0);
+    evb_scan_start(group, 0);
     await_answers(group);
-    ck_assert(group->looked);
+    ck_assert(evb_scan_allows_reading(group));
     ck_assert_str_eq(called, "tell:3-1:0 ");
     take(ONE("1-1", GOOD));
     pull();
     answer(evbus_event_ack);
     await_answers(group);
     ck_assert_str_eq(called, "tell:3-1:0 tell:1-1 ");
-    group->listed = false;
+    group->read.asked = 0;
     scripted_answer(server, "XPENDING", "*1\r\n" IDLE("2-1", "1000"), 1);
-    evb_group_look(group, 0);
+    evb_scan_start(group, 0);
     await_answers(group);
     ck_assert_str_eq(called, "tell:3-1:0 tell:1-1 tell:2-1:0 ");
 }
@@ -637,11 +637,12 @@ START_TEST(only_the_first_is_inherited)
     struct evb_group *group = join_queue(NULL, "group=g");
     await_call(first);
     scripted_answer(server, "XPENDING", "*1\r\n" ROW("2-1"), 1);
-    evb_group_look(group, 14000);
+    evb_scan_start(group, 14000);
     await_call(later);
     snprintf(want, sizeof want, "XPENDING " KEY " evbus IDLE 14000 - + 4096 %s", evbus_node(bus));
     ck_assert_str_eq(scripted_last(server, "XPENDING"), want);
-    ck_assert(group->looks); /* what is inherited waits to be taken one at a time */
+    /* What is inherited waits to be taken one at a time. */
+    ck_assert_int_ne(group->takeover.state, EVB_TAKEOVER_IDLE);
 }
 END_TEST
 
@@ -655,7 +656,7 @@ START_TEST(rows_that_are_none)
     scripted_answer(server, "XPENDING", bytes, 1);
     struct evb_group *group = join_queue(NULL, "group=g");
     await_call(back);
-    ck_assert(group->looked && group->looked_once);
+    ck_assert(group->scan.state == EVB_SCAN_DONE && group->scan.back == EVB_BACK_UNBEGUN);
     ck_assert_int_eq(strncmp(called, back, strlen(back)), 0);
 }
 END_TEST
@@ -667,7 +668,7 @@ START_TEST(no_answer_of_that_kind)
     scripted_answer(server, "XPENDING", "+OK\r\n", 0);
     evbus_sub *sub = join(&ok);
     expect_refused(sub, EVBUS_EREMOTE, "XPENDING is refused: ?");
-    ck_assert(!the_group()->looked && !the_group()->looking);
+    ck_assert_int_eq(the_group()->scan.state, EVB_SCAN_DUE);
     ck_assert_int_eq(scripted_count(server, "XREADGROUP"), 0);
     evbus_unsubscribe(sub);
 }
@@ -676,7 +677,7 @@ END_TEST
 static bool is_looking(void *unused)
 {
     (void)unused;
-    return evb_group_part_of(bus->partition)->groups && the_group()->looking;
+    return evb_group_part_of(bus->partition)->groups && the_group()->scan.state == EVB_SCAN_RUNNING;
 }
 
 /* It looks again with the next connection. */
@@ -687,12 +688,13 @@ START_TEST(answer_is_lost)
     evbus_sub *sub = join(&ok);
     ck_assert(run_until(base, is_looking, NULL, suite_patience(20000)));
     cut();
-    ck_assert(!the_group()->looking && !the_group()->looked && !the_group()->looked_once);
+    ck_assert(the_group()->scan.state == EVB_SCAN_DUE &&
+              the_group()->scan.back == EVB_BACK_INHERITED);
     ck_assert_int_eq(the_group()->asks, 0);
     scripted_answer(server, "XPENDING", "*0\r\n", 0);
     scripted_listen(server, true);
     await_reads(1);
-    ck_assert(the_group()->looked);
+    ck_assert(evb_scan_allows_reading(the_group()));
     evbus_unsubscribe(sub);
 }
 END_TEST
@@ -703,13 +705,13 @@ START_TEST(no_memory_to_give_back)
     struct evb_group *group = join_queue(NULL, "group=g");
     struct evb_node *asked = &bus->partition->redis.asks.list;
     scripted_answer(server, "XPENDING", "", 1);
-    evb_group_look(group, 0);
+    evb_scan_start(group, 0);
     ck_assert(!evb_list_empty(asked));
     const struct evb_reply *rows = reply_of("*2\r\n" ROW("1-1") ROW("2-1"));
     failing_at(0, false);
     evb_asks_answer(&bus->partition->redis.asks, rows);
     ck_assert(failing_off());
-    ck_assert(group->looked);
+    ck_assert(evb_scan_allows_reading(group));
     await_answers(group);
     ck_assert_str_eq(called, "tell:2-1:0 ");
 }

@@ -192,13 +192,13 @@ START_TEST(no_memory_to_take)
         const struct evb_reply *entry = reply_of(scarce[_i].entry);
         called[0] = '\0';
         member()->full = scarce[_i].full;
-        group->missed = false;
+        group->scan.missed = false;
         failing_at(n, false);
         evb_group_take(group, entry);
         failed = failing_off();
         bool got = evbus_queue_next(own_queue, 0, &pulled, NULL) == 1;
         bool is_left = !got && evb_group_is_empty(group);
-        ck_assert_msg(!is_left || group->missed, "%ld: nobody looks for it", n);
+        ck_assert_msg(!is_left || group->scan.missed, "%ld: nobody looks for it", n);
         if (got)
             answer(evbus_event_ack);
         await_answers(group);
@@ -308,7 +308,7 @@ START_TEST(fails_while_it_closes)
     take(ONE("1-1", GOOD));
     pull();
     stop_clock();
-    group->all->stopping = true;
+    group->all->phase = EVB_GROUPS_STOPPING;
     answer(nack);
     await_call(back);
     ck_assert_str_eq(called, back);
@@ -573,7 +573,7 @@ START_TEST(tells)
     evb_group_send(group);
     ck_assert_int_eq(length_of(list_at(kind->told)), 2);
     await_answers(group);
-    ck_assert_int_eq(group->error, answers_to[i].error);
+    ck_assert_int_eq(group->announce.error, answers_to[i].error);
     if (!answers_to[i].settled && !answers_to[i].again) {
         ck_assert_int_eq(length_of(list_at(kind->list)), 2);
         ck_assert_str_eq(called, kind->call);
@@ -589,7 +589,7 @@ END_TEST
 
 static bool is_settled(void *groups)
 {
-    return ((struct evb_groups *)groups)->settled;
+    return ((struct evb_groups *)groups)->phase == EVB_GROUPS_SETTLED;
 }
 
 static const struct {
@@ -606,8 +606,8 @@ START_TEST(tells_at_the_end)
     answer_script(TELL, last_answers[i].answer, 1);
     put_two(kind);
     group->all->link.state = EVB_BLOCKING_IDLE;
-    group->leaving = true; /* it waits for nothing else */
-    group->all->settling = true;
+    group->presence = EVB_CONSUMER_LEAVING; /* it waits for nothing else */
+    group->all->phase = EVB_GROUPS_SETTLING;
     evb_group_send(group);
     evb_group_send_soon(group->all);
     expect("");
@@ -671,11 +671,11 @@ START_TEST(answer_is_lost_at_the_end)
     struct evb_group *group = join_queue(NULL, "group=g");
     answer_script(TELL, "", 1);
     put_two(kind);
-    group->all->settling = true;
+    group->all->phase = EVB_GROUPS_SETTLING;
     evb_group_send(group);
     cut();
     go_round();
-    ck_assert(group->all->settled);
+    ck_assert(group->all->phase == EVB_GROUPS_SETTLED);
     ck_assert_int_eq(length_of(list_at(kind->list)), 2);
 }
 END_TEST

@@ -25,7 +25,7 @@ static bool has_looked(void *count)
 {
     int looked = 0;
     EVB_LIST_EACH(&evb_group_part_of(bus->partition)->groups->list, node)
-    looked += evb_container(node, struct evb_group, node)->looked;
+        looked += evb_scan_allows_reading(evb_group_at(node));
     return looked == *(int *)count;
 }
 
@@ -39,10 +39,10 @@ static struct evb_groups *join_many(int count, const char *const sizes[], int ki
         sub[i] = evbus_subscribe(bus, type, options, on_event, NULL);
         ck_assert_ptr_nonnull(sub[i]);
         go_round();
-        evb_group_part_of(bus->partition)->groups->stopping = true;
+        evb_group_part_of(bus->partition)->groups->phase = EVB_GROUPS_STOPPING;
     }
     ck_assert(run_until(base, has_looked, &count, suite_patience(20000)));
-    evb_group_part_of(bus->partition)->groups->stopping = false;
+    evb_group_part_of(bus->partition)->groups->phase = EVB_GROUPS_RUNNING;
     return evb_group_part_of(bus->partition)->groups;
 }
 
@@ -80,8 +80,8 @@ static const char *next_round(struct evb_groups *all)
     evb_group_go(all);
     for (int i = 0; i < 3; i++) {
         struct evb_group *group = group_at(i);
-        asked[group->type[1] - '0'] = group->listed ? (int)group->read.asked : 0;
-        group->read.received = group->listed ? group->read.asked : group->read.received;
+        asked[group->type[1] - '0'] = group->read.asked ? (int)group->read.asked : 0;
+        group->read.received = group->read.asked ? group->read.asked : group->read.received;
     }
     snprintf(text, sizeof text, "%d %d %d", asked[0], asked[1], asked[2]);
     return text;
@@ -128,8 +128,8 @@ START_TEST(only_those_that_may)
     static const char *const sizes[] = {"10"};
     struct evb_groups *all = join_many(4, sizes, 1);
     evb_group_enter(group_at(0), EVB_GROUP_OPEN, 0, NULL);
-    group_at(1)->looked = false;
-    group_at(2)->leaving = true;
+    group_at(1)->scan.state = EVB_SCAN_DUE;
+    group_at(2)->presence = EVB_CONSUMER_LEAVING;
     ck_assert_str_eq(command(all), "t3 10 5000");
     evb_container(group_at(3)->members.next, struct evb_member, node)->full = true;
     all->link.state = EVB_BLOCKING_IDLE;
@@ -151,14 +151,14 @@ START_TEST(rings_once)
     static const char *const sizes[] = {"10"};
     int once = 1;
     struct evb_groups *all = join_many(3, sizes, 1);
-    group_at(1)->looked = group_at(2)->looked = false;
+    group_at(1)->scan.state = group_at(2)->scan.state = EVB_SCAN_DUE;
     ck_assert_str_eq(command(all), "t0 10 5000");
     evb_group_go(all);
     ck_assert(!all->rung);
-    group_at(1)->looked = true;
+    group_at(1)->scan.state = EVB_SCAN_DONE;
     evb_group_go(all);
     ck_assert(all->rung);
-    group_at(2)->looked = true;
+    group_at(2)->scan.state = EVB_SCAN_DONE;
     evb_group_go(all);
     go_round();
     ck_assert(run_until(base, has_rung, &once, suite_patience(20000)));
@@ -175,7 +175,7 @@ START_TEST(stops_reading)
     static const char *const sizes[] = {"10"};
     int once = 1;
     struct evb_groups *all = join_many(2, sizes, 1);
-    group_at(1)->looked = false;
+    group_at(1)->scan.state = EVB_SCAN_DUE;
     ck_assert_str_eq(command(all), "t0 10 5000");
     ck_assert(evb_group_stop_reading(group_at(1)));
     ck_assert(!all->rung);
@@ -186,8 +186,8 @@ START_TEST(stops_reading)
     ck_assert(run_until(base, has_rung, &once, suite_patience(20000)));
     all->link.state = EVB_BLOCKING_IDLE;
     ck_assert(evb_group_stop_reading(group_at(0)));
-    group_at(0)->looked = false;
-    group_at(1)->looked = true;
+    group_at(0)->scan.state = EVB_SCAN_DUE;
+    group_at(1)->scan.state = EVB_SCAN_DONE;
     ck_assert_str_eq(command(all), "t1 10 5000");
     ck_assert(evb_group_stop_reading(group_at(0)));
     ck_assert_int_eq(rings, 1);
@@ -205,9 +205,9 @@ START_TEST(does_not_ring)
     evb_group_go(all);
     ck_assert(!all->rung);
     member->full = false;
-    all->stopping = true;
+    all->phase = EVB_GROUPS_STOPPING;
     evb_group_go(all);
-    all->stopping = false;
+    all->phase = EVB_GROUPS_RUNNING;
     all->errors = 2;
     evb_group_go(all);
     ck_assert(!all->rung);
@@ -348,10 +348,10 @@ START_TEST(streams_have_gone)
     struct evb_group *group = join_queue(NULL, "group=g");
     for (int i = 1; i <= 2; i++) {
         bring(gone[_i]);
-        ck_assert_int_eq(group->state, EVB_GROUP_ASKED - (i > 1));
+        ck_assert_int_eq(group->announce.state, EVB_GROUP_ASKED - (i > 1));
         ck_assert_int_eq(group->all->errors, i);
         await_answers(group);
-        ck_assert_int_eq(group->state, i == 1 ? EVB_GROUP_STANDS : EVB_GROUP_OPEN);
+        ck_assert_int_eq(group->announce.state, i == 1 ? EVB_GROUP_STANDS : EVB_GROUP_OPEN);
     }
     ck_assert_int_eq(members, 2);
 }
@@ -362,15 +362,15 @@ START_TEST(whose_error_it_is)
 {
     static const char *const sizes[] = {"10"};
     join_many(3, sizes, 1);
-    group_at(0)->listed = true;
-    group_at(1)->listed = group_at(2)->listed = false;
+    group_at(0)->read.asked = 10;
+    group_at(1)->read.asked = group_at(2)->read.asked = 0;
     evb_group_enter(group_at(2), EVB_GROUP_REFUSED, EVBUS_EREMOTE, "of old");
     evb_group_part_of(bus->partition)->groups->errors = 1;
     bring("-WRONGTYPE x\r\n");
-    ck_assert_int_eq(group_at(0)->state, EVB_GROUP_REFUSED);
-    ck_assert_str_eq(group_at(0)->why, "XREADGROUP is refused: WRONGTYPE x");
-    ck_assert_int_eq(group_at(1)->state, EVB_GROUP_OPEN);
-    ck_assert_str_eq(group_at(2)->why, "of old");
+    ck_assert_int_eq(group_at(0)->announce.state, EVB_GROUP_REFUSED);
+    ck_assert_str_eq(group_at(0)->announce.why, "XREADGROUP is refused: WRONGTYPE x");
+    ck_assert_int_eq(group_at(1)->announce.state, EVB_GROUP_OPEN);
+    ck_assert_str_eq(group_at(2)->announce.why, "of old");
 }
 END_TEST
 
@@ -384,10 +384,10 @@ START_TEST(comes_up)
     int before = scripted_count(server, "XPENDING");
     evb_group_enter(group_at(1), EVB_GROUP_REFUSED, EVBUS_EREMOTE, "x");
     evb_group_link_hooks.up(all);
-    ck_assert(!group_at(0)->looked && group_at(0)->looking);
-    ck_assert(!group_at(1)->looked && !group_at(1)->looking);
+    ck_assert(group_at(0)->scan.state == EVB_SCAN_RUNNING);
+    ck_assert(group_at(1)->scan.state == EVB_SCAN_DUE);
     await_answers(group_at(0));
-    ck_assert(group_at(0)->looked && !group_at(1)->looked);
+    ck_assert(group_at(0)->scan.state == EVB_SCAN_DONE && group_at(1)->scan.state == EVB_SCAN_DUE);
     ck_assert_int_eq(scripted_count(server, "XPENDING"), before + 1);
 }
 END_TEST
@@ -397,11 +397,12 @@ START_TEST(goes_down)
 {
     static const char *const sizes[] = {"10"};
     struct evb_groups *all = join_many(2, sizes, 1);
-    group_at(0)->listed = true;
+    group_at(0)->read.asked = 10;
     evb_group_link_hooks.down(EVBUS_EAWAY, "x", all);
-    ck_assert(!group_at(0)->read.backlog);
+    ck_assert(group_at(0)->read.state == EVB_READ_CAUGHT_UP);
     evb_group_link_hooks.down(EVBUS_EPARSE, "x", all);
-    ck_assert(group_at(0)->read.backlog && !group_at(1)->read.backlog);
+    ck_assert(group_at(0)->read.state != EVB_READ_CAUGHT_UP &&
+              group_at(1)->read.state == EVB_READ_CAUGHT_UP);
     ck_assert_int_ge(group_at(0)->read.largest, (int64_t)all->link.link.max_frame);
 }
 END_TEST

@@ -56,34 +56,6 @@ START_TEST(reads)
 }
 END_TEST
 
-static void never(const struct evb_reply *reply, void *user)
-{
-    (void)reply;
-    (void)user;
-    ck_abort_msg("nothing was asked");
-}
-
-START_TEST(nobody_to_ask)
-{
-    struct evb_group_name name;
-    const char *entry[] = {"1-1"};
-    const struct evb_group_hand one = {"1-1", 1, 0, ""}, *hand[] = {&one};
-    const enum evb_group_back how[] = {EVB_BACK_FAILED};
-    ck_assert_int_eq(evb_group_name_init(&name, &wire, "c", "g"), 0);
-    ck_assert(!evb_group_announce(&wire, &name, NULL, never, NULL));
-    ck_assert(!evb_group_settle(&wire, "k", entry, 1, never, NULL));
-    ck_assert(!evb_group_requeue(&wire, &name, hand, how, 1, never, NULL));
-    ck_assert(!evb_group_takeover(&wire, "k", "", true, 0, never, NULL));
-    ck_assert(!evb_group_fetch(&wire, "k", "1-1", never, NULL));
-    ck_assert(!evb_group_leave(&wire, "k", never, NULL));
-    ck_assert(!evb_group_renew(&wire, "k", entry, 1, never, NULL));
-    ck_assert(!evb_group_own(&wire, "k", 1, never, NULL));
-    ck_assert(!evb_group_ring(&wire, never, NULL));
-    ck_assert(!evb_group_unbell(&wire, never, NULL));
-    evb_group_name_fini(&name);
-}
-END_TEST
-
 /* An entry with these fields, up to a NULL. */
 static struct evb_reply *entry_of(const char *id, const char *const *fields)
 {
@@ -140,7 +112,6 @@ int main(void)
     tcase_add_checked_fixture(all, setup, teardown);
     tcase_add_test(all, names);
     tcase_add_test(all, reads);
-    tcase_add_test(all, nobody_to_ask);
     tcase_add_loop_test(all, entries_as_they_come, 0, (int)EVB_COUNT(entries));
     suite_add_tcase(suite, all);
     SRunner *runner = srunner_create(suite);

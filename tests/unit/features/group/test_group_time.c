@@ -140,11 +140,15 @@ END_TEST
 
 static const struct {
     enum evb_group_state state;
-    bool looked, missed, looking, looks;
+    enum evb_scan_state before, after;
+    bool missed;
 } looks[] = {
-    {EVB_GROUP_STANDS, false, false, false, true}, {EVB_GROUP_STANDS, true, false, false, false},
-    {EVB_GROUP_STANDS, true, true, false, true},   {EVB_GROUP_STANDS, false, false, true, false},
-    {EVB_GROUP_OPEN, false, false, false, false},  {EVB_GROUP_REFUSED, false, true, false, false},
+    {EVB_GROUP_STANDS, EVB_SCAN_DUE, EVB_SCAN_RUNNING, false},
+    {EVB_GROUP_STANDS, EVB_SCAN_DONE, EVB_SCAN_DONE, false},
+    {EVB_GROUP_STANDS, EVB_SCAN_DONE, EVB_SCAN_REPEATING, true},
+    {EVB_GROUP_STANDS, EVB_SCAN_RUNNING, EVB_SCAN_RUNNING, false},
+    {EVB_GROUP_OPEN, EVB_SCAN_DUE, EVB_SCAN_DUE, false},
+    {EVB_GROUP_REFUSED, EVB_SCAN_DUE, EVB_SCAN_DUE, true},
 };
 
 /* Looking was refused for a while, or there was no memory for what came. */
@@ -152,15 +156,15 @@ START_TEST(a_beat_looks_again)
 {
     struct evb_group *group = begin();
     answer_script(MEMBER, "", 0);
-    group->state = looks[_i].state;
-    group->looked = looks[_i].looked;
-    group->missed = looks[_i].missed;
-    group->looking = looks[_i].looking;
+    group->announce.state = looks[_i].state;
+    bool scans = looks[_i].before != looks[_i].after;
+    group->scan.state = looks[_i].before;
+    group->scan.missed = looks[_i].missed;
     group->all->beat_at_ms = 0;
     tick(group->all);
-    ck_assert_int_eq(group->looking, looks[_i].looks || looks[_i].looking);
-    ck_assert_int_eq(group->asks, 1 + looks[_i].looks);
-    ck_assert(group->missed == (looks[_i].missed && !looks[_i].looks));
+    ck_assert_int_eq(group->scan.state, looks[_i].after);
+    ck_assert_int_eq(group->asks, 1 + scans);
+    ck_assert(group->scan.missed == (looks[_i].missed && !scans));
 }
 END_TEST
 
@@ -182,13 +186,13 @@ START_TEST(looks_for_what_is_lost)
 {
     struct evb_group *group = begin();
     group->all->reclaim_ms = renewals[_i].reclaim_ms;
-    group->looked = renewals[_i].looked;
-    group->missed = true;
+    group->scan.state = renewals[_i].looked ? EVB_SCAN_DONE : EVB_SCAN_DUE;
+    group->scan.missed = true;
     group->all->renew_at_ms = 0;
     tick(group->all);
     await_answers(group);
     ck_assert_ptr_nonnull(strstr(scripted_last(server, "XPENDING"), renewals[_i].idle));
-    ck_assert(group->missed); /* it has not been idle for so long */
+    ck_assert(group->scan.missed); /* it has not been idle for so long */
 }
 END_TEST
 
@@ -226,7 +230,7 @@ START_TEST(takes_over)
     await_answers(group);
     ck_assert_int_eq(strncmp(called, twice, strlen("takeover::me:: ")), 0);
     ck_assert_int_eq(strstr(called, twice) != NULL, takeovers[_i].again);
-    ck_assert(!group->looks && !group->waits && !group->all->reserves);
+    ck_assert(group->takeover.state == EVB_TAKEOVER_IDLE && !group->all->reserves);
     ck_assert_int_eq(evbus_stat(bus, "group_takeovers"), takeovers[_i].counted);
 }
 END_TEST
@@ -293,7 +297,7 @@ END_TEST
 START_TEST(takes_nothing)
 {
     struct evb_group *group = begin();
-    group->state = _i ? EVB_GROUP_OPEN : EVB_GROUP_REFUSED;
+    group->announce.state = _i ? EVB_GROUP_OPEN : EVB_GROUP_REFUSED;
     group->all->takeover_at_ms = 0;
     tick(group->all);
     ck_assert_int_eq(group->asks, 0);
@@ -364,10 +368,10 @@ START_TEST(leaves)
     struct evb_group *group = begin();
     part(group);
     tick(group->all);
-    ck_assert(group->all->rung && !group->leaving);
-    group->listed = false;
+    ck_assert(group->all->rung && group->presence == EVB_CONSUMER_PRESENT);
+    group->read.asked = 0;
     tick(group->all);
-    ck_assert(group->leaving);
+    ck_assert(group->presence != EVB_CONSUMER_PRESENT);
     ck_assert_int_eq(group->asks, 1);
     tick(group->all); /* it has said so */
     ck_assert_int_eq(group->asks, 1);
@@ -381,8 +385,8 @@ START_TEST(leaves_once)
 {
     struct evb_group *group = begin();
     part(group);
-    group->listed = false;
-    group->leaving = true;
+    group->read.asked = 0;
+    group->presence = EVB_CONSUMER_LEAVING;
     tick(group->all);
     ck_assert_int_eq(group->asks, 0);
 }
@@ -399,14 +403,14 @@ START_TEST(stays)
     struct evb_group *group = begin();
     bool holds = _i < (int)EVB_COUNT(lists);
     part(group);
-    group->listed = false;
+    group->read.asked = 0;
     if (holds)
         put_hold((struct evb_node *)(void *)((char *)group + lists[_i]), "1-1");
     else
         group->asks++;
     answer_script(TELL, "", 0);
     tick(group->all);
-    ck_assert(!group->leaving);
+    ck_assert(group->presence == EVB_CONSUMER_PRESENT);
     group->asks -= !holds;
 }
 END_TEST
@@ -431,23 +435,23 @@ START_TEST(has_left)
         part(group);
     if (returns[_i].holds)
         put_hold(&group->hand, "1-1");
-    all->settling = returns[_i].closes;
-    all->stopping = returns[_i].stopping;
-    group->leaving = true;
+    if (returns[_i].stopping)
+        all->phase = returns[_i].closes ? EVB_GROUPS_SETTLING : EVB_GROUPS_STOPPING;
+    group->presence = EVB_CONSUMER_LEAVING;
     if (returns[_i].closes)
         all->link.state = EVB_BLOCKING_IDLE;
-    group->asks = 1 + returns[_i].asks;
+    group->asks = returns[_i].asks;
     evb_group_on_left(NULL, group);
     ck_assert_int_eq(evb_list_empty(&all->list), returns[_i].removed);
     if (!returns[_i].removed) {
-        ck_assert_int_eq(group->leaving, returns[_i].leaving);
+        ck_assert_int_eq(group->presence != EVB_CONSUMER_PRESENT, returns[_i].leaving);
         ck_assert_int_eq(group->asks, returns[_i].asks);
         group->asks = 0;
     }
     go_round();
     expect("");
     if (returns[_i].closes)
-        ck_assert(all->settled);
+        ck_assert(all->phase == EVB_GROUPS_SETTLED);
 }
 END_TEST
 
@@ -455,9 +459,8 @@ END_TEST
 START_TEST(has_come_back)
 {
     struct evb_group *group = begin();
-    group->listed = false;
-    group->leaving = true;
-    group->asks = 1;
+    group->read.asked = 0;
+    group->presence = EVB_CONSUMER_LEAVING;
     evb_group_go(group->all);
     ck_assert(!group->all->rung);
     evb_group_on_left(_i ? reply_of(FOUND("0", OVER, "0")) : NULL, group);
@@ -475,7 +478,7 @@ START_TEST(cannot_ask_now)
     bus->partition->redis.publisher.stage = EVB_LINK_CONNECTING;
     tick(group->all);
     bus->partition->redis.publisher.stage = EVB_LINK_UP;
-    ck_assert(!group->leaving);
+    ck_assert(group->presence == EVB_CONSUMER_PRESENT);
     ck_assert_int_eq(group->asks, 0);
 }
 END_TEST
@@ -503,16 +506,16 @@ START_TEST(nothing_is_to_come)
     if (ends[_i].holds)
         put_hold(&group->hand, "1-1");
     group->asks = ends[_i].asks;
-    group->leaving = !ends[_i].stays;
+    group->presence = ends[_i].stays ? EVB_CONSUMER_PRESENT : EVB_CONSUMER_LEFT;
     if (!ends[_i].reads)
         all->link.state = EVB_BLOCKING_IDLE;
     evb_group_maybe_done(all);
-    ck_assert(!all->settled);
-    all->settling = true;
+    ck_assert(all->phase != EVB_GROUPS_SETTLED);
+    all->phase = EVB_GROUPS_SETTLING;
     evb_group_maybe_done(all);
-    ck_assert_int_eq(all->settled, ends[_i].settled);
+    ck_assert_int_eq(all->phase == EVB_GROUPS_SETTLED, ends[_i].settled);
     ck_assert_int_eq(group->asks, ends[_i].asks || (ends[_i].stays && !ends[_i].away));
-    all->settling = false;
+    all->phase = EVB_GROUPS_RUNNING;
     group->asks = 0;
 }
 END_TEST
