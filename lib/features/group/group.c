@@ -118,15 +118,15 @@ static struct evb_groups *groups_new(struct evb_partition *part)
     const char *consumer = evb_config_text(bus->config, EVB_CFG_GROUP_CONSUMER);
     all->bus = bus;
     all->part = part;
+    all->redis = redis;
     all->read = evb_group_go;
     evb_list_init(&all->list);
     all->reclaim_ms = evb_config_number(bus->config, EVB_CFG_GROUP_RECLAIM);
     all->delay_ms = evb_config_number(bus->config, EVB_CFG_GROUP_RETRY_DELAY);
     all->wire.ttl_ms = evb_config_number(bus->config, EVB_CFG_GROUP_TTL);
-    all->wire.beat_ms = redis->set.ping_interval_ms;
-    all->wire.idle_ms = all->reclaim_ms;
+    all->wire.beat_ms = evb_redis_settings(redis)->ping_interval_ms;
     all->wire.max_data = bus->max_data;
-    all->wire.control = redis->grouped.control;
+    all->wire.control = evb_redis_groups(redis)->control;
     all->wire.consumer = strcmp(consumer, "node") != 0 ? consumer : bus->node;
     all->beat_at_ms = evb_clock_mono_ms() + all->wire.beat_ms;
     all->renew_at_ms = evb_clock_mono_ms() + all->reclaim_ms / 3;
@@ -135,7 +135,7 @@ static struct evb_groups *groups_new(struct evb_partition *part)
     all->due_at_ms = INT64_MAX;
     if (evb_timer_init(&all->timer, &bus->loop, evb_group_on_timer, all) == 0 &&
         evb_timer_init(&all->share_timer, &bus->loop, evb_group_share_on_timer, all) == 0 &&
-        evb_group_wire_init(&all->wire, &redis->stream, &redis->asks, bus->node) == 0 &&
+        evb_group_wire_init(&all->wire, evb_redis_stream(redis), bus->node) == 0 &&
         evb_blocking_init(&all->link, redis, &evb_group_link_hooks, all) == 0)
         return all;
     groups_free(all);
@@ -257,15 +257,10 @@ static int wait(evbus_sub *sub, int timeout_ms)
 
 /* ---- from time to time ---- */
 
-static void clear_full(struct evb_group *group)
-{
-    EVB_LIST_EACH(&group->members, node)
-        evb_container(node, struct evb_member, node)->full = false;
-}
-
 static void beat(struct evb_group *group)
 {
-    clear_full(group);
+    EVB_LIST_EACH(&group->members, node)
+        evb_member_at(node)->full = false;
     evb_group_announce_one(group);
     if (group->feed && evb_group_stands(group) && !evb_list_empty(&group->members))
         evb_feed_beat(group->feed);
@@ -277,7 +272,7 @@ static void beat(struct evb_group *group)
 static void renew(struct evb_group *group)
 {
     struct evb_groups *all = group->all;
-    int64_t idle_ms = 2 * (all->wire.beat_ms + all->part->redis.set.ping_timeout_ms);
+    int64_t idle_ms = 2 * (all->wire.beat_ms + evb_redis_settings(all->redis)->ping_timeout_ms);
     evb_group_renew_all(group);
     if (evb_scan_allows_reading(group))
         evb_scan_start(group, idle_ms > all->reclaim_ms / 3 ? idle_ms : all->reclaim_ms / 3);
@@ -323,8 +318,9 @@ static void leave(struct evb_group *group)
         say_so(group);
 }
 
-static void tick(struct evb_groups *all)
+void evb_group_on_timer(void *groups)
 {
+    struct evb_groups *all = groups;
     int64_t now_ms = evb_clock_mono_ms();
     bool beats = is_due(&all->beat_at_ms, now_ms, all->wire.beat_ms);
     bool renews = is_due(&all->renew_at_ms, now_ms, all->reclaim_ms / 3);
@@ -351,11 +347,6 @@ static void tick(struct evb_groups *all)
         evb_group_reclaim(all);
     evb_group_go(all);
     evb_group_arm(all);
-}
-
-void evb_group_on_timer(void *groups)
-{
-    tick(groups);
 }
 
 void evb_group_maybe_done(struct evb_groups *all)
@@ -476,7 +467,7 @@ static void part_ended(struct evb_groups *all)
 {
     EVB_LIST_EACH(&all->list, node)
         EVB_LIST_EACH(&evb_group_at(node)->members, at) {
-            struct evb_member *member = evb_container(at, struct evb_member, node);
+            struct evb_member *member = evb_member_at(at);
             member->full = false;
             if (atomic_load(&member->sub->state) != EVB_SUB_LIVE)
                 leave_group(evb_group_at(node), member);
@@ -533,46 +524,24 @@ static void on_link_down(struct evb_partition *part)
     evb_group_arm(all);
 }
 
-static bool on_retry_notice(struct evbus *bus, const char *text)
-{
-    static const char notice[] = "retry ";
-    if (strncmp(text, notice, sizeof notice - 1) != 0)
-        return false;
-    EVB_PARTITIONS(bus, part)
-        if (groups_of(part))
-            evb_retry_notice(groups_of(part), text + sizeof notice - 1);
-    return true;
-}
-
-/* "pause <stream>", from control.lua. The announcement's reply has the current state. */
-static bool on_pause_notice(struct evbus *bus, const char *stream)
-{
-    EVB_PARTITIONS(bus, part) {
-        if (!groups_of(part))
-            continue;
-        EVB_LIST_EACH(&groups_of(part)->list, node)
-            if (!strcmp(evb_group_at(node)->name.key, stream))
-                evb_group_announce_one(evb_group_at(node));
-    }
-    return true;
-}
-
-/* "feed <stream>", from feed.lua */
+/* "retry MS STREAM" from requeue.lua, "feed STREAM" from feed.lua, or "pause STREAM" from
+ * control.lua, after which an announcement fetches the current state. */
 static bool on_inbox(struct evbus *bus, const struct evb_reply *payload)
 {
-    static const char notice[] = "feed ";
-    const size_t length = sizeof notice - 1;
-    if (strncmp(payload->text, "pause ", 6) == 0)
-        return on_pause_notice(bus, payload->text + 6);
-    if (strncmp(payload->text, notice, length) != 0)
-        return on_retry_notice(bus, payload->text);
+    const char *text = payload->text;
+    bool retry = !strncmp(text, "retry ", 6), pause = !strncmp(text, "pause ", 6);
+    if (!retry && !pause && strncmp(text, "feed ", 5) != 0)
+        return false;
+    text = strchr(text, ' ') + 1;
     EVB_PARTITIONS(bus, part) {
-        if (!groups_of(part))
-            continue;
-        EVB_LIST_EACH(&groups_of(part)->list, node)
-            if (evb_group_at(node)->feed &&
-                !strcmp(evb_group_at(node)->name.key, payload->text + length))
-                evb_feed_notice(evb_group_at(node)->feed);
+        struct evb_groups *all = groups_of(part);
+        struct evb_group *group = all && !retry ? evb_group_find(all, text) : NULL;
+        if (all && retry)
+            evb_retry_notice(all, text);
+        else if (group && pause)
+            evb_group_announce_one(group);
+        else if (group && group->feed)
+            evb_feed_notice(group->feed);
     }
     return true;
 }
@@ -584,7 +553,7 @@ static void stop(struct evb_groups *all)
     all->phase = EVB_GROUPS_STOPPING;
     EVB_LIST_EACH(&all->list, node)
         EVB_LIST_EACH(&evb_group_at(node)->members, at)
-            evb_sub_end(evb_container(at, struct evb_member, node)->sub);
+            evb_sub_end(evb_member_at(at)->sub);
     part_ended(all);
     EVB_LIST_EACH(&all->list, node)
         if (evb_group_at(node)->feed)
@@ -612,16 +581,12 @@ static bool settle(struct evb_groups *all)
 static void end_all(struct evb_groups *all)
 {
     evb_group_part_of(all->part)->groups = NULL;
-    evb_asks_forget(&all->part->redis.asks, all);
+    evb_redis_forget(all->redis, all);
     EVB_LIST_EACH(&all->list, node) {
         struct evb_group *group = evb_group_at(node);
         evb_group_drop_all(group);
-        EVB_LIST_EACH(&group->members, at) {
-            struct evb_member *member = evb_container(at, struct evb_member, node);
-            evb_list_remove(at);
-            member->of = NULL;
-            evb_sub_unref(member->sub);
-        }
+        EVB_LIST_EACH(&group->members, at)
+            leave_group(group, evb_member_at(at));
         group_remove(group);
     }
     groups_free(all);

@@ -42,7 +42,7 @@ static void note_load(struct evb_group *group, int64_t waiting, int64_t in_hand)
     const int64_t load[] = {waiting, in_hand, group->again, group->dead};
     EVB_LIST_EACH(&group->members, node)
         for (int i = 0; i < EVB_GROUP_LOADS; i++)
-            atomic_store(&evb_container(node, struct evb_member, node)->load[i], load[i]);
+            atomic_store(&evb_member_at(node)->load[i], load[i]);
 }
 
 /* Prefetched events go back, so that they count as waiting and a purge removes them. */
@@ -79,7 +79,7 @@ static void stand(struct evb_group *group, const struct evb_reply *reply, struct
     group->announce.added = added;
     group->announce.stood_us = evb_clock_us();
     memcpy(group->name.epoch, group->all->wire.stream->facts.epoch, sizeof group->name.epoch);
-    evb_grouped_add(&group->all->part->redis.grouped, group->name.channel, group->name.group);
+    evb_grouped_add(evb_redis_groups(group->all->redis), group->name.channel, group->name.group);
     evb_group_check_conflicts(group, !evb_group_stands(group));
     if (!evb_group_stands(group)) {
         evb_log(&group->all->bus->log, EVBUS_LOG_DEBUG, "Subscribed to events: %s (group %s)",
@@ -138,7 +138,7 @@ void evb_group_announce_one(struct evb_group *group)
 {
     if (evb_list_empty(&group->members) || !evb_group_is_ready(group->all))
         return;
-    if (!evb_server_is(&group->all->part->redis.server, 6, 2)) {
+    if (!evb_redis_has_version(group->all->redis, 6, 2)) {
         evb_group_enter(group, EVB_GROUP_REFUSED, EVBUS_ENOTSUP, "groups need Redis 6.2 or later");
         return;
     }

@@ -2,7 +2,6 @@
 #include "features/group/group_dead_letter.h"
 #include "base/err.h"
 #include "base/list.h"
-#include "features/group/group_dead_store.h"
 #include <stdio.h>
 #include <string.h>
 
@@ -26,8 +25,8 @@ static int explain(evbus_event *letter, const evbus_event *event, const struct e
     int rc = evbus_event_set_attr(letter, "dead.reason", reason);
     rc = rc ? rc : evbus_event_set_attr(letter, "dead.group", dead->group);
     rc = rc ? rc : evbus_event_set_attr(letter, "dead.attempts", attempts);
-    if (!rc && dead->pattern)
-        rc = evbus_event_set_attr(letter, "dead.pattern", dead->pattern);
+    if (!rc && dead->line)
+        rc = evbus_event_set_attr(letter, "dead.pattern", dead->type);
     if (!rc && dead->key && *dead->key)
         rc = evbus_event_set_attr(letter, "dead.key", dead->key);
     if (rc || !event)
@@ -115,16 +114,10 @@ static bool is_whole(const evbus_event *event, const struct evb_dead *dead)
 int evb_dead_send(struct evbus *bus, const evbus_event *event, const struct evb_dead *dead,
                   evbus_report_fn fn, void *user)
 {
-    const struct evb_burial job = {.stream = dead->stream,
-                                   .entry = dead->entry,
-                                   .line = dead->line,
-                                   .holder = dead->holder,
-                                   .type = dead->type,
-                                   .group = dead->group,
-                                   .keep_original = event && !is_whole(event, dead),
-                                   .insist = dead->insist};
+    bool keep_original = event && !is_whole(event, dead);
     evbus_event *letter = letter_of(event, dead);
-    int rc = letter ? evb_dead_store_bury(bus, letter, &job, fn, user) : evb_fail_memory();
+    int rc = letter ? evb_dead_store_bury(bus, letter, dead, keep_original, fn, user)
+                    : evb_fail_memory();
     evbus_event_unref(letter);
     return rc;
 }

@@ -1,23 +1,10 @@
 /* group_dead_letter.h - what becomes of an event that no member could handle. Loop only. */
 #ifndef EVB_GROUP_DEAD_LETTER_H
 #define EVB_GROUP_DEAD_LETTER_H
-#include "bus/bus.h"
+#include "features/group/group_dead_store.h"
 
 /* No pattern group receives a dead letter whose type has this many suffixes. */
 enum { EVB_DEAD_GENERATIONS = 3 };
-
-struct evb_dead { /* borrowed texts */
-    const char *group, *reason;
-    int attempts;
-    const char *stream, *entry; /* what it settles */
-    const char *line;           /* what waits for its key there; NULL: the group has no pattern */
-    const char *holder;         /* see evb_burial */
-    const char *type;           /* of the group, or its pattern */
-    const char *pattern;        /* of the group; NULL: it has none */
-    const char *key;            /* for which others wait there; "": none do */
-    bool without_data;          /* nobody has room for them */
-    bool insist;                /* only this process knows why: see evb_burial */
-};
 
 /* How many times ".dead" ends a type or pattern, up to EVB_DEAD_GENERATIONS. Any thread. */
 size_t evb_dead_suffixes(const char *type);

@@ -6,6 +6,7 @@
 #include "base/timer.h"
 #include "config/config.h"
 #include "features/features.h"
+#include "redis/shard/access.h"
 #include <inttypes.h>
 #include <string.h>
 
@@ -51,7 +52,7 @@ static struct store *store_of(const struct evb_partition *part)
 
 /* Unless it is set, a limit is at least the history's, which used to apply to dead letters. "?"
  * makes it yield to the limit that the store has. */
-static void add_limit(struct evb_words *words, const struct evb_partition *part, enum evb_cfg id,
+static void add_limit(struct evb_words *words, struct evb_partition *part, enum evb_cfg id,
                       bool yields)
 {
     const evbus_config *config = part->bus->config;
@@ -61,7 +62,7 @@ static void add_limit(struct evb_words *words, const struct evb_partition *part,
         evb_config_number(config, is_ttl ? EVB_CFG_HISTORY_TTL : EVB_CFG_HISTORY_MAX_BYTES);
     if (!given && history > limit)
         limit = history;
-    yields = yields || (!given && part->redis.stream.set.role != EVB_ROLE_SERVICE);
+    yields = yields || (!given && evb_redis_stream(&part->redis)->set.role != EVB_ROLE_SERVICE);
     evb_words_printf(words, "%s%" PRId64, yields ? "?" : "", is_ttl ? limit : limit / part->count);
 }
 
@@ -78,10 +79,10 @@ static void report_drops(struct evbus *bus, int64_t more, bool now)
     all->dropped = 0;
 }
 
-static void add_store_keys(struct evb_words *words, const struct evb_partition *part)
+static void add_store_keys(struct evb_words *words, struct evb_partition *part)
 {
     const char *keys[EVB_DEAD_KEYS];
-    evb_stream_dead_keys(&part->redis.stream, keys);
+    evb_stream_dead_keys(evb_redis_stream(&part->redis), keys);
     evb_words_list(words, keys, EVB_DEAD_KEYS);
 }
 
@@ -120,10 +121,10 @@ static void add_call(struct evb_args *args, struct evb_partition *part, struct c
     struct evb_redis *redis = &part->redis;
     const evbus_event *letter = call->letter;
     struct evb_keys groups = {.count = 0};
-    evb_grouped_declare(&redis->grouped, &call->item, 1, &groups);
+    evb_grouped_declare(evb_redis_groups(redis), &call->item, 1, &groups);
     add_store_keys(&args->keys, part);
-    EVB_WORDS(&args->keys, redis->stream.keys[EVB_KEY_DEAD_MARK],
-              redis->stream.keys[EVB_KEY_GROUPS]);
+    EVB_WORDS(&args->keys, evb_redis_key(redis, EVB_KEY_DEAD_MARK),
+              evb_redis_key(redis, EVB_KEY_GROUPS));
     evb_words_copy(&args->keys, &call->job.keys);
     evb_words_copy(&args->keys, &(struct evb_words){groups.words, groups.count});
     evb_buf_fini(&groups.words);
@@ -132,11 +133,11 @@ static void add_call(struct evb_args *args, struct evb_partition *part, struct c
     add_limit(&args->values, part, EVB_CFG_GROUP_DEAD_MAX_BYTES, false);
     /* A letter stays in its job's partition, which for "x.dead.dead" need not be its type's. */
     bool kept =
-        evb_stream_is_on(&redis->stream) &&
+        evb_redis_has_history(redis) &&
         part == evb_partition_of(part->bus->partition, letter->type.ptr, letter->type.length) &&
         !evb_patterns_match(part->bus->exclude, letter->type.ptr, letter->type.length);
     EVB_WORDS(&args->values, kept ? "yes" : "no");
-    evb_stream_put_retention(&redis->stream, &args->values.encoded);
+    evb_stream_put_retention(evb_redis_stream(redis), &args->values.encoded);
     evb_item_add_words(call->item, &args->values.encoded);
     args->values.count += 3 + 2; /* these two functions do not count their words */
 }
@@ -151,7 +152,7 @@ static void send_calls(struct store *store)
         struct evb_args args = {0};
         evb_codec_write_seq(call->item->seq_slot, EVB_DEAD_FIRST_SEQ + store->letters++);
         add_call(&args, store->part, call);
-        if (!evb_asks_run(&store->part->redis.asks, EVB_SCRIPT_BURY, &args, on_buried, store))
+        if (!evb_redis_run(&store->part->redis, EVB_SCRIPT_BURY, &args, on_buried, store))
             return;
         move(call, &store->sent);
     }
@@ -196,7 +197,7 @@ static void on_buried(const struct evb_reply *reply, void *user)
     if (!reply) {
         move(call, &store->unsent);
     } else if (evb_reply_is_error(reply, EVB_ERROR_RETRY) ||
-               evb_grouped_learn(&store->part->redis.grouped, reply)) {
+               evb_grouped_learn(evb_redis_groups(&store->part->redis), reply)) {
         move(call, &store->unsent);
         evb_timer_within(&stores_of(bus)->pause, EVB_RETRY_MS);
     } else if (evb_reply_fits(reply, "[:$]")) {
@@ -213,8 +214,8 @@ static void on_buried(const struct evb_reply *reply, void *user)
     }
 }
 
-static void put_job(struct call *call, const struct evb_partition *part,
-                    const struct evb_burial *job)
+static void put_job(struct call *call, const struct evb_partition *part, const struct evb_dead *job,
+                    bool keep_original)
 {
     const char *event_id = evbus_event_attr(call->letter, "dead.id");
     struct evb_words *values = &call->job.values;
@@ -222,7 +223,7 @@ static void put_job(struct call *call, const struct evb_partition *part,
     evb_words_printf(values, "%s%s", job->line ? ">" : "", job->entry);
     EVB_WORDS(values, evbus_event_id(call->letter), EVB_NUMBER(call->letter->time_us / 1000));
     evb_words_printf(values, "%s%s %s", part->prefix, job->type, job->group);
-    EVB_WORDS(values, event_id ? event_id : "", job->keep_original && event_id ? "original" : "",
+    EVB_WORDS(values, event_id ? event_id : "", keep_original && event_id ? "original" : "",
               job->holder ? job->holder : "");
 }
 
@@ -236,8 +237,8 @@ static int freeze(const struct evbus *bus, evbus_event *letter)
     return evb_event_freeze(letter, node, bus->source);
 }
 
-int evb_dead_store_bury(struct evbus *bus, evbus_event *letter, const struct evb_burial *job,
-                        evbus_report_fn fn, void *user)
+int evb_dead_store_bury(struct evbus *bus, evbus_event *letter, const struct evb_dead *job,
+                        bool keep_original, evbus_report_fn fn, void *user)
 {
     struct evb_text type = letter->type;
     struct evb_partition *part = evb_partition_of(bus->partition, job->type, strlen(job->type));
@@ -248,7 +249,7 @@ int evb_dead_store_bury(struct evbus *bus, evbus_event *letter, const struct evb
     call->insist = job->insist;
     evb_list_init(&call->node);
     if (freeze(bus, letter) == 0) {
-        put_job(call, part, job);
+        put_job(call, part, job, keep_original);
         call->item = evb_item_encode(part->prefix, part->prefix_length, bus->sharded, letter, false,
                                      evb_forms_of(&bus->forms, type.ptr, type.length));
     }
@@ -286,19 +287,18 @@ static void maintain(struct store *store)
     EVB_WORDS(&args.values, part->prefix);
     add_limit(&args.values, part, EVB_CFG_GROUP_DEAD_TTL, true);
     add_limit(&args.values, part, EVB_CFG_GROUP_DEAD_MAX_BYTES, true);
-    if (evb_asks_run(&part->redis.asks, EVB_SCRIPT_UPKEEP, &args, on_maintained, store))
+    if (evb_redis_run(&part->redis, EVB_SCRIPT_UPKEEP, &args, on_maintained, store))
         store->upkeep = UPKEEP_RUNNING;
 }
 
 /* Any bus that knows of groups does it, not only members: these may all be of an older version. */
 static bool should_maintain(const struct store *store)
 {
-    const struct evb_redis *redis = &store->part->redis;
-    const struct evb_group_types *types = &redis->grouped.types;
+    struct evb_redis *redis = &store->part->redis;
+    const struct evb_group_types *types = &evb_redis_groups(redis)->types;
     return evb_partition_is_ready(store->part) && store->upkeep == UPKEEP_IDLE &&
-           redis->stream.set.role != EVB_ROLE_OBSERVER &&
-           (store->letters ||
-            (evb_stream_is_on(&redis->stream) && (types->map.count || types->all)));
+           evb_redis_stream(redis)->set.role != EVB_ROLE_OBSERVER &&
+           (store->letters || (evb_redis_has_history(redis) && (types->map.count || types->all)));
 }
 
 /* ---- hooks ---- */
@@ -341,11 +341,9 @@ static bool close_stores(struct evbus *bus, enum evb_close_phase phase)
         struct store *store = store_of(part);
         if (!store->part)
             continue;
-        evb_asks_forget(&part->redis.asks, store);
-        while (!evb_list_empty(&store->sent))
-            finish(first(&store->sent), EVBUS_ECLOSED);
-        while (!evb_list_empty(&store->unsent))
-            finish(first(&store->unsent), EVBUS_ECLOSED);
+        evb_redis_forget(&part->redis, store);
+        evb_list_prepend(&store->refused, &store->unsent);
+        evb_list_prepend(&store->refused, &store->sent);
         while (!evb_list_empty(&store->refused))
             finish(first(&store->refused), EVBUS_ECLOSED);
     }

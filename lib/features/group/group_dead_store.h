@@ -9,19 +9,22 @@
 #define EVB_GROUP_DEAD_STORE_H
 #include "bus/bus.h"
 
-struct evb_burial {             /* borrowed texts */
-    const char *stream, *entry; /* the job */
-    const char *line;           /* what waits for its key; NULL: the group has no pattern */
-    const char *holder;         /* the consumer that must still have the job; NULL: any */
-    const char *type, *group;   /* the group's type or pattern, and its name */
-    bool keep_original;         /* the letter lacks a part of the event */
-    bool insist;                /* a refused call is repeated for a minute, or until closing */
+struct evb_dead { /* a job that becomes a dead letter; borrowed texts */
+    const char *stream, *entry;
+    const char *type, *group; /* the group's type or pattern, and its name */
+    const char *line;         /* what waits for its key; NULL: the group has no pattern */
+    const char *key;          /* for which others wait there; "": none do */
+    const char *holder;       /* the consumer that must still have the job; NULL: any */
+    const char *reason;
+    int attempts;
+    bool without_data; /* no member can receive them */
+    bool insist;       /* a refused call is repeated for a minute, or until closing */
 };
 
 /* Freezes `letter`. One script call then settles the job, publishes the letter and stores it; it is
  * repeated until Redis replies. `fn` is called once, later, with EVBUS_ACKED or EVBUS_FAILED
- * (EVBUS_ENOENT: the job has another holder). 0, or EVBUS_ENOMEM: nothing happened. */
-int evb_dead_store_bury(struct evbus *bus, evbus_event *letter, const struct evb_burial *job,
-                        evbus_report_fn fn, void *user);
+ * (EVBUS_ENOENT: the job has another holder). `keep_original`: the letter lacks a part of the event. 0, or EVBUS_ENOMEM: nothing happened. */
+int evb_dead_store_bury(struct evbus *bus, evbus_event *letter, const struct evb_dead *job,
+                        bool keep_original, evbus_report_fn fn, void *user);
 
 #endif

@@ -20,7 +20,7 @@ int64_t evb_group_room(struct evb_group *group)
     if (group->announce.paused)
         return 0;
     EVB_LIST_EACH(&group->members, node) {
-        struct evb_member *member = evb_container(node, struct evb_member, node);
+        struct evb_member *member = evb_member_at(node);
         int64_t left = prefetch_of(member) - member->in_hand;
         if (member->full || left <= 0 || atomic_load(&member->sub->state) != EVB_SUB_LIVE)
             continue;
@@ -43,7 +43,7 @@ static struct evb_member *next_member(struct evb_group *group, bool paced)
     if (group->announce.paused)
         return NULL;
     EVB_LIST_EACH(&group->members, node) {
-        struct evb_member *member = evb_container(node, struct evb_member, node);
+        struct evb_member *member = evb_member_at(node);
         if (member->full || member->in_hand >= (paced ? prefetch_of(member) : member->size) ||
             atomic_load(&member->sub->state) != EVB_SUB_LIVE)
             continue;

@@ -280,7 +280,7 @@ static void pump(struct evb_feed *feed)
 /* Up to there this bus has brought all that there is, if it is not about to bring some. */
 static void write_place(const struct evb_feed *feed, char out[EVB_POSITION_TEXT])
 {
-    const struct evb_recovery *recovery = &feed->group->all->part->redis.recovery;
+    const struct evb_recovery *recovery = evb_redis_recovery(feed->group->all->redis);
     *out = '\0';
     if (feed->queue && !evb_recovery_reads(recovery) && recovery->cursor.known &&
         recovery->cursor.exact && !atomic_load(&feed->sub->extra->replaying) &&

@@ -27,7 +27,7 @@ enum {
 /* The bytes that a round is expected to return at most. */
 static int64_t budget(const struct evb_groups *all)
 {
-    return (int64_t)all->link.redis->set.max_frame / 4;
+    return (int64_t)evb_redis_settings(all->redis)->max_frame / 4;
 }
 
 static int64_t least(int64_t a, int64_t b)
@@ -184,7 +184,7 @@ static bool ring(struct evb_groups *all, evb_ask_fn fn)
 {
     struct evb_args args = {0};
     EVB_WORDS(&args.keys, all->wire.bell);
-    return evb_asks_run(all->wire.asks, EVB_SCRIPT_RING, &args, fn, all);
+    return evb_redis_run(all->redis, EVB_SCRIPT_RING, &args, fn, all);
 }
 
 /* Does the command under way block a group that has room? Groups beyond READ_STREAMS wait. */
@@ -255,19 +255,10 @@ void evb_group_end_reading(struct evb_groups *all)
 void evb_group_remove_bell(struct evb_groups *all)
 {
     const char *words[] = {"PEXPIRE", all->wire.bell, "0", NULL};
-    evb_asks_send(all->wire.asks, words, ignore, all);
+    evb_redis_send(all->redis, words, ignore, all);
 }
 
 /* ---- answers ---- */
-
-static struct evb_group *group_of(struct evb_groups *all, const char *key)
-{
-    /* Groups with a backlog have just moved to the end. */
-    for (struct evb_node *node = all->list.prev; node != &all->list; node = node->prev)
-        if (!strcmp(evb_group_at(node)->name.key, key))
-            return evb_group_at(node);
-    return NULL;
-}
 
 /* It has done what it was for. */
 static void settle_bell(struct evb_groups *all, const struct evb_reply *entries)
@@ -279,7 +270,7 @@ static void settle_bell(struct evb_groups *all, const struct evb_reply *entries)
     if (args.values.count == 0)
         return;
     EVB_WORDS(&args.keys, all->wire.bell);
-    evb_asks_run(all->wire.asks, EVB_SCRIPT_SETTLE, &args, ignore, all);
+    evb_redis_run(all->redis, EVB_SCRIPT_SETTLE, &args, ignore, all);
 }
 
 static void take_stream(struct evb_groups *all, const struct evb_reply *stream)
@@ -291,7 +282,7 @@ static void take_stream(struct evb_groups *all, const struct evb_reply *stream)
         settle_bell(all, entries);
         return;
     }
-    struct evb_group *group = group_of(all, stream->item[0]->text);
+    struct evb_group *group = evb_group_find(all, stream->item[0]->text);
     if (!group)
         return;
     group->read.largest -= group->read.largest / 8; /* large ones are remembered for a while */

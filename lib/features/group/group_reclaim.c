@@ -81,11 +81,10 @@ static void on_found(const struct evb_reply *reply, void *user)
 static bool call_takeover(struct evb_group *group, const char *from, const char *taker,
                           const char *leaver, int64_t grace_ms, evb_ask_fn fn)
 {
-    const struct evb_group_wire *wire = &group->all->wire;
     struct evb_args args = {0};
     EVB_WORDS(&args.keys, group->name.key);
-    EVB_WORDS(&args.values, EVB_NUMBER(wire->idle_ms), from, taker, leaver, EVB_NUMBER(grace_ms),
-              EVB_NUMBER((int64_t)wire->max_data));
+    EVB_WORDS(&args.values, EVB_NUMBER(group->all->reclaim_ms), from, taker, leaver,
+              EVB_NUMBER(grace_ms), EVB_NUMBER((int64_t)group->all->wire.max_data));
     return evb_group_run(group, EVB_SCRIPT_TAKEOVER, &args, fn);
 }
 
@@ -98,7 +97,7 @@ bool evb_takeover_leave(struct evb_group *group, evb_ask_fn fn)
  * reach Redis does not count. 0: it has been connected for that long, so no outage is the cause. */
 static int64_t grace_ms(const struct evb_groups *all)
 {
-    int64_t period_ms = all->reclaim_ms + 2 * all->part->redis.set.backoff_max_ms;
+    int64_t period_ms = all->reclaim_ms + 2 * evb_redis_settings(all->redis)->backoff_max_ms;
     return evb_clock_mono_ms() - all->up_ms < period_ms ? period_ms + all->outage_ms : 0;
 }
 

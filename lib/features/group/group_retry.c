@@ -6,7 +6,6 @@
 #include "features/group/group_retry.h"
 #include "base/clock.h"
 #include <stdlib.h>
-#include <string.h>
 
 enum { LEAST_WAIT_MS = 10 }; /* retries that are due close together share a call */
 
@@ -16,8 +15,7 @@ void evb_retry_expect(struct evb_group *group, int64_t wait_ms)
     int64_t at_ms = evb_clock_mono_ms() + (wait_ms < INT32_MAX ? wait_ms : INT32_MAX);
     if (!group->retries.at_ms || at_ms < group->retries.at_ms)
         group->retries.at_ms = at_ms;
-    if (group->retries.at_ms < all->due_at_ms)
-        all->due_at_ms = group->retries.at_ms;
+    evb_group_wake_at(all, group->retries.at_ms);
     evb_group_arm(all);
 }
 
@@ -42,8 +40,7 @@ void evb_retry_tick(struct evb_group *group, int64_t now_ms)
     if (!group->retries.at_ms || group->retries.state == EVB_RETRIES_PROMOTING)
         return;
     if (group->retries.at_ms > now_ms) {
-        all->due_at_ms =
-            group->retries.at_ms < all->due_at_ms ? group->retries.at_ms : all->due_at_ms;
+        evb_group_wake_at(all, group->retries.at_ms);
         return;
     }
     group->retries.at_ms = 0;
@@ -59,9 +56,7 @@ void evb_retry_notice(struct evb_groups *all, const char *text)
 {
     char *stream;
     int64_t wait_ms = strtoll(text, &stream, 10);
-    if (wait_ms < 0 || *stream != ' ')
-        return;
-    EVB_LIST_EACH(&all->list, node)
-        if (!strcmp(evb_group_at(node)->name.key, stream + 1))
-            evb_retry_expect(evb_group_at(node), wait_ms);
+    struct evb_group *group = *stream == ' ' ? evb_group_find(all, stream + 1) : NULL;
+    if (group && wait_ms >= 0)
+        evb_retry_expect(group, wait_ms);
 }

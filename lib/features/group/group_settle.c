@@ -127,7 +127,7 @@ static bool send_backs(struct evb_group *group, struct evb_hold *const hold[], s
         else
             EVB_WORDS(&args.values, EVB_NUMBER(hold[i]->back));
         EVB_WORDS(&args.values, EVB_NUMBER(entry->times),
-                  EVB_NUMBER(entry->idle_ms ? entry->idle_ms : wire->idle_ms));
+                  EVB_NUMBER(entry->idle_ms ? entry->idle_ms : group->all->reclaim_ms));
     }
     EVB_WORDS(&args.keys, group->name.key);
     if (delays) {
@@ -224,7 +224,6 @@ void evb_group_bury(struct evb_group *group, struct evb_hold *hold, const evbus_
                             .line = group->feed ? group->feed->line : NULL,
                             .holder = *hold->entry.key ? group->all->wire.consumer : NULL,
                             .type = group->type,
-                            .pattern = group->feed ? group->type : NULL,
                             .key = key,
                             .without_data = large,
                             .insist = hold->permanent || hold->reason};

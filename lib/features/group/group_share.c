@@ -21,11 +21,6 @@ struct tally { /* of a member's jobs */
     int64_t unstarted, stale;
 };
 
-static struct evb_member *member_at(struct evb_node *node)
-{
-    return evb_container(node, struct evb_member, node);
-}
-
 /* One that was taken over from a dead member must stay, to show whether it causes a crash. */
 static bool is_spare(const struct evb_hold *hold, const struct evb_member *member)
 {
@@ -75,8 +70,8 @@ static bool measure(struct evb_member *member)
 static int64_t fewest_beside(const struct evb_member *member, int64_t fewest)
 {
     EVB_LIST_EACH(&member->of->members, node)
-        if (member_at(node) != member && (fewest < 0 || member_at(node)->in_hand < fewest))
-            fewest = member_at(node)->in_hand;
+        if (evb_member_at(node) != member && (fewest < 0 || evb_member_at(node)->in_hand < fewest))
+            fewest = evb_member_at(node)->in_hand;
     return fewest;
 }
 
@@ -103,10 +98,10 @@ static void on_peers(const struct evb_reply *reply, void *user)
     struct evb_group *group = user;
     if (evb_reply_fits(reply, "[::]")) {
         EVB_LIST_EACH(&group->members, node) {
-            int64_t fewest = fewest_beside(member_at(node), reply->item[0]->integer);
+            int64_t fewest = fewest_beside(evb_member_at(node), reply->item[0]->integer);
             group->share.state = fewest >= 0 ? EVB_SHARE_WITH_PEERS : EVB_SHARE_ALONE;
             if (fewest >= 0 && reply->item[1]->integer == 0)
-                offer(member_at(node), fewest);
+                offer(evb_member_at(node), fewest);
         }
         evb_group_send_soon(group->all);
     }
@@ -135,7 +130,7 @@ void evb_group_share_on_timer(void *groups)
     EVB_LIST_EACH(&all->list, node) {
         bool stale = false;
         EVB_LIST_EACH(&evb_group_at(node)->members, at) {
-            struct evb_member *member = member_at(at);
+            struct evb_member *member = evb_member_at(at);
             int64_t before = member->pace;
             busy = busy || member->in_hand > 0 || member->finished > 0;
             stale = measure(member) || stale;

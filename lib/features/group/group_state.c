@@ -8,19 +8,19 @@
 static bool tally(struct evb_group *group, bool sent)
 {
     if (sent)
-        evb_asks_tally(group->all->wire.asks, &group->asks);
+        evb_asks_tally(evb_redis_commands(group->all->redis), &group->asks);
     return sent;
 }
 
 bool evb_group_run(struct evb_group *group, enum evb_script script, struct evb_args *args,
                    evb_ask_fn fn)
 {
-    return tally(group, evb_asks_run(group->all->wire.asks, script, args, fn, group));
+    return tally(group, evb_redis_run(group->all->redis, script, args, fn, group));
 }
 
 bool evb_group_command(struct evb_group *group, const char *const words[], evb_ask_fn fn)
 {
-    return tally(group, evb_asks_send(group->all->wire.asks, words, fn, group));
+    return tally(group, evb_redis_send(group->all->redis, words, fn, group));
 }
 
 void evb_group_on_reply(const struct evb_reply *reply, void *user)
@@ -28,6 +28,15 @@ void evb_group_on_reply(const struct evb_reply *reply, void *user)
     const struct evb_group *group = user;
     (void)reply;
     evb_group_arm(group->all); /* closing may have waited for it */
+}
+
+struct evb_group *evb_group_find(struct evb_groups *all, const char *key)
+{
+    /* Groups with a backlog are at the end. */
+    for (struct evb_node *node = all->list.prev; node != &all->list; node = node->prev)
+        if (!strcmp(evb_group_at(node)->name.key, key))
+            return evb_group_at(node);
+    return NULL;
 }
 
 bool evb_group_is_ready(const struct evb_groups *all)
@@ -53,7 +62,7 @@ void evb_group_enter(struct evb_group *group, enum evb_group_state state, int er
     group->announce.error = error;
     snprintf(group->announce.why, sizeof group->announce.why, "%s", why ? why : "");
     EVB_LIST_EACH(&group->members, node)
-        evb_member_show(evb_container(node, struct evb_member, node));
+        evb_member_show(evb_member_at(node));
 }
 
 /* It stays as it is, and is tried again with the next beat. */
@@ -97,6 +106,12 @@ void evb_group_arm(struct evb_groups *all)
     evb_timer_within(&all->timer, at_ms - evb_clock_mono_ms());
     if (all->phase >= EVB_GROUPS_SETTLING) /* by a job, for nobody here must find them gone */
         evb_group_send_soon(all);
+}
+
+void evb_group_wake_at(struct evb_groups *all, int64_t at_ms)
+{
+    if (at_ms < all->due_at_ms)
+        all->due_at_ms = at_ms;
 }
 
 void evb_group_start_period(struct evb_groups *all)

@@ -11,6 +11,7 @@
 #include "redis/side/blocking.h"
 #include "features/group/group_hand.h"
 #include "features/group/group_stream.h"
+#include "redis/shard/access.h"
 
 enum {
     EVB_GROUP_NAME = 64, /* most bytes of a group's name */
@@ -186,6 +187,7 @@ enum evb_groups_phase { /* in this order */
 struct evb_groups { /* of a bus, in one partition */
     struct evbus *bus;
     struct evb_partition *part;
+    struct evb_redis *redis; /* borrowed: the partition's */
     struct evb_group_wire wire;
     struct evb_blocking link;
     void (*read)(struct evb_groups *all); /* evb_group_go(), for the files below group_read.c */
@@ -230,6 +232,11 @@ static inline struct evb_group *evb_group_at(struct evb_node *node) /* of evb_gr
     return evb_container(node, struct evb_group, node);
 }
 
+static inline struct evb_member *evb_member_at(struct evb_node *node) /* of evb_group.members */
+{
+    return evb_container(node, struct evb_member, node);
+}
+
 static inline bool evb_group_stands(const struct evb_group *group)
 {
     return group->announce.state == EVB_GROUP_STANDS;
@@ -239,7 +246,8 @@ static inline bool evb_group_stands(const struct evb_group *group)
 bool evb_group_run(struct evb_group *group, enum evb_script script, struct evb_args *args,
                    evb_ask_fn fn);
 bool evb_group_command(struct evb_group *group, const char *const words[], evb_ask_fn fn);
-void evb_group_on_reply(const struct evb_reply *reply, void *group); /* for an unused reply */
+void evb_group_on_reply(const struct evb_reply *reply, void *group);       /* for an unused reply */
+struct evb_group *evb_group_find(struct evb_groups *all, const char *key); /* by stream; or NULL */
 bool evb_group_is_ready(const struct evb_groups *all);
 void evb_member_show(struct evb_member *member); /* its group's state, to evbus_sub_wait() */
 void evb_group_enter(struct evb_group *group, enum evb_group_state state, int error,
@@ -248,6 +256,7 @@ void evb_group_error(struct evb_group *group, const char *what, const char *erro
 /* After the current round of jobs: sends results to Redis, reclaims and reads. */
 void evb_group_send_soon(struct evb_groups *all);
 void evb_group_arm(struct evb_groups *all); /* the timer, for what is due first */
+void evb_group_wake_at(struct evb_groups *all, int64_t at_ms); /* for the next evb_group_arm() */
 /* Members have jobs: group_share.c measures their pace, in a period that starts unless one runs. */
 void evb_group_start_period(struct evb_groups *all);
 

@@ -5,13 +5,11 @@
 #include <stdlib.h>
 #include <string.h>
 
-int evb_group_wire_init(struct evb_group_wire *wire, struct evb_stream *stream,
-                        struct evb_asks *asks, const char *node)
+int evb_group_wire_init(struct evb_group_wire *wire, struct evb_stream *stream, const char *node)
 {
     struct evb_buf bell = {0};
     evb_buf_printf(&bell, "%s@%s", stream->keys[EVB_KEY_GROUPS], node);
     wire->stream = stream;
-    wire->asks = asks;
     wire->bell = evb_buf_take(&bell);
     return wire->bell ? 0 : evb_fail_memory();
 }

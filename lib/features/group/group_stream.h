@@ -13,12 +13,10 @@ enum {
 
 struct evb_group_wire { /* a bus's; borrowed texts */
     struct evb_stream *stream;
-    struct evb_asks *asks;
     const char *control, *consumer;
     char *bell;      /* owned: a stream that wakes this bus's reader alone */
     int64_t ttl_ms;  /* of a group without members */
     int64_t beat_ms; /* members announce themselves so often */
-    int64_t idle_ms; /* a consumer that has been silent for so long is gone */
     size_t max_data; /* most bytes of data that this bus takes */
 };
 
@@ -62,7 +60,7 @@ struct evb_group_hand { /* an entry in the hand of a consumer, as Redis sees it 
 };
 
 int evb_group_wire_init(struct evb_group_wire *wire, struct evb_stream *stream,
-                        struct evb_asks *asks, const char *node); /* 0, or EVBUS_ENOMEM */
+                        const char *node); /* 0, or EVBUS_ENOMEM */
 void evb_group_wire_fini(struct evb_group_wire *wire);
 int evb_group_name_init(struct evb_group_name *name, const struct evb_group_wire *wire,
                         const char *channel, const char *group); /* 0, or EVBUS_ENOMEM */

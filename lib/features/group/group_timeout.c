@@ -11,12 +11,6 @@
 #include <evbus.h>
 #include <stdio.h>
 
-static void wake_at(struct evb_groups *all, int64_t at_ms)
-{
-    if (at_ms < all->due_at_ms)
-        all->due_at_ms = at_ms;
-}
-
 /* Its queue does not report when a handler call ends. */
 static bool is_pulled(const struct evb_member *member)
 {
@@ -69,7 +63,7 @@ void evb_timeout_watch(struct evb_hold *hold)
         return;
     hold->given_ms = evb_clock_mono_ms();
     hold->group->has_timeouts = true;
-    wake_at(hold->group->all, hold->given_ms + hold->timeout_ms);
+    evb_group_wake_at(hold->group->all, hold->given_ms + hold->timeout_ms);
     evb_group_arm(hold->group->all);
 }
 
@@ -83,16 +77,17 @@ void evb_timeout_tick(struct evb_group *group, int64_t now_ms)
         if (deadline_ms && deadline_ms <= now_ms)
             expire(group, hold);
         else if (hold->timeout_ms)
-            wake_at(group->all, deadline_ms ? deadline_ms : now_ms + hold->timeout_ms);
+            evb_group_wake_at(group->all, deadline_ms ? deadline_ms : now_ms + hold->timeout_ms);
     }
     EVB_LIST_EACH(&group->members, node) {
-        struct evb_member *member = evb_container(node, struct evb_member, node);
+        struct evb_member *member = evb_member_at(node);
         if (member->sheds || may_hang(member))
             return_unbegun(group, member, member->sheds ? INT64_MAX : now_ms - member->timeout_ms);
         member->sheds = false;
         if (is_pulled(member) &&
             evb_member_is_stalled(member)) /* nobody reports an emptied queue */
-            wake_at(group->all, now_ms + (member->timeout_ms < 100 ? member->timeout_ms : 100));
+            evb_group_wake_at(group->all,
+                              now_ms + (member->timeout_ms < 100 ? member->timeout_ms : 100));
     }
 }
 

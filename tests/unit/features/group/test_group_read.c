@@ -102,8 +102,9 @@ START_TEST(backlogs_take_turns_within_the_budget)
     static const char *const sizes[] = {"300", "10", "20"};
     struct evb_groups *all = join_many(3, sizes, 3);
     for (int i = 0; i < 3; i++)
-        group_at(i)->read = (struct evb_group_reading){.backlog = plans[_i].largest[i] >= 0,
-                                                       .largest = plans[_i].largest[i]};
+        group_at(i)->read = (struct evb_group_reading){
+            .state = plans[_i].largest[i] >= 0 ? EVB_READ_BACKLOG : EVB_READ_CAUGHT_UP,
+            .largest = plans[_i].largest[i]};
     for (int i = 0; i < 3; i++) {
         ck_assert_str_eq(next_round(all), plans[_i].rounds[i]);
         ck_assert_int_eq(all->block_ms, 0);

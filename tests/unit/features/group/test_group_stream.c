@@ -8,18 +8,14 @@
 #include <string.h>
 
 static struct evb_stream stream;
-static struct evb_link link_down;
-static struct evb_asks asks;
 static struct evb_group_wire wire;
-static uint64_t written;
 
 static void setup(void)
 {
     struct evb_stream_settings set = {.key_prefix = "p:", .node = "n1", .ttl_ms = 1000};
     ck_assert_int_eq(evb_stream_init(&stream, &set, NULL), 0);
-    evb_asks_init(&asks, &link_down, &written, &stream.scripts);
     wire = (struct evb_group_wire){.consumer = "c", .control = "p:inbox:groups"};
-    ck_assert_int_eq(evb_group_wire_init(&wire, &stream, &asks, "n1"), 0);
+    ck_assert_int_eq(evb_group_wire_init(&wire, &stream, "n1"), 0);
 }
 
 static void teardown(void)
