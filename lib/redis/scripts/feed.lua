@@ -54,7 +54,7 @@ local function is_stored_here(position, event)
     entry, asked = found[1], position
   end
   local ms, n = split(position)
-  local next_number = number_of(last) + 1
+  local next_number = not entry and number_of(last) + 1
   if entry then
     local entry_ms, entry_n = split(entry[1])
     next_number = entry_n - (entry[2][6] or 1) + 1
@@ -92,6 +92,7 @@ end
 
 -- Adds this bus to the standbys or removes it. A feeder that resigns notifies the first standby that listens.
 local function update_standbys(is_feeder)
+  if is_feeder and not saved.next then return end
   local others, count, was_standby = '', 0, false
   for channel in string.gmatch(saved.next or '', '%S+') do
     was_standby = was_standby or channel == me
