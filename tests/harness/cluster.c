@@ -158,6 +158,25 @@ void cluster_move(const struct cluster *cluster, int slot, int to)
             server_command(cluster->node[i], "CLUSTER SETSLOT %d NODE %s", slot, new_id);
 }
 
+static long long replication_offset(struct server *node)
+{
+    static const char name[] = "master_repl_offset:";
+    char *text = server_text(node, "INFO replication");
+    const char *at = strstr(text, name);
+    ck_assert_ptr_nonnull(at);
+    long long offset = atoll(at + strlen(name));
+    free(text);
+    return offset;
+}
+
+void cluster_await_replica(const struct cluster *cluster, int master)
+{
+    struct server *replica = cluster->node[master + cluster->masters];
+    long long offset = replication_offset(cluster->node[master]);
+    for (struct wait w = wait_for(FORMING); replication_offset(replica) < offset;)
+        ck_assert_msg(wait_more(&w), "the replica has not reached offset %lld", offset);
+}
+
 static bool has_taken_over(void *replica)
 {
     return says(replica, "ROLE", "master") && says(replica, "CLUSTER INFO", "cluster_state:ok");

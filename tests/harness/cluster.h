@@ -27,6 +27,8 @@ void cluster_free(struct cluster *cluster);
 int cluster_owner(const struct cluster *cluster, int slot);
 /* Moves a slot with all its keys, as redis-cli does. */
 void cluster_move(const struct cluster *cluster, int slot, int to);
+/* Waits until the master's replica has all that the master has now. */
+void cluster_await_replica(const struct cluster *cluster, int master);
 /* Waits until the replica of a dead master has taken its place. */
 void cluster_await_failover(const struct cluster *cluster, int master);
 

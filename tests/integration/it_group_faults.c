@@ -123,6 +123,16 @@ static int note_attempt(evbus_sub *sub, evbus_event *event, void *user)
     return 0;
 }
 
+static bool has_one_consumer(void *unused)
+{
+    (void)unused;
+    char *text = server_text(server, "XINFO CONSUMERS " STREAM " evbus");
+    const char *first = strstr(text, "name\n");
+    bool one = first && !strstr(first + 1, "name\n");
+    free(text);
+    return one;
+}
+
 /* In mid-handler: somebody else gets it when it has been silent long enough, as another attempt. */
 START_TEST(dies_over_one)
 {
@@ -142,14 +152,7 @@ START_TEST(dies_over_one)
     expect_count(&attempt, 2, SOON);
     ck_assert_int_ge(now_us() - killed_us, 500000);
     expect_stat(bus, "group_takeovers", 1, SOON);
-    char consumers[] = "XINFO CONSUMERS " STREAM " evbus";
-    for (struct wait w = wait_for(SOON); server_command(server, consumers) >= 0 && wait_more(&w);) {
-        char *text = server_text(server, consumers);
-        bool one = strstr(text, "name") && !strstr(strstr(text, "name") + 1, "name\n");
-        free(text);
-        if (one)
-            break;
-    }
+    ck_assert_msg(until(has_one_consumer, NULL, SOON), "the dead member was not removed");
     end();
 }
 END_TEST

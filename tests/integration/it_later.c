@@ -145,7 +145,7 @@ START_TEST(taken_back)
     ck_assert_int_eq(evbus_cancel(bus, "t", "later-2", SOON), 0);
     ck_assert_int_eq(evbus_cancel(bus, "t", "", SOON), 0);
     await(2);
-    nap_us(300000);
+    ck_assert(recorder_has(&seen, 0, 3)); /* the second would have come before it */
     ck_assert_int_eq(recorder_received(&seen), 2);
     ck_assert(!recorder_has(&seen, 0, 2));
     ck_assert_int_eq(evbus_cancel(bus, "t", "later-1", SOON), 0);
@@ -153,6 +153,11 @@ START_TEST(taken_back)
     end();
 }
 END_TEST
+
+static bool is_past(void *time_us)
+{
+    return now_wall_us() > *(int64_t *)time_us;
+}
 
 /* Everybody is gone meanwhile, Redis too. */
 START_TEST(after_a_restart_of_all)
@@ -164,9 +169,10 @@ START_TEST(after_a_restart_of_all)
     for (int n = 1; n <= last; n++)
         publish_later(bus, "t", n, 200);
     ck_assert_int_eq(evbus_flush(bus, SOON), 0);
+    int64_t all_due_us = now_wall_us() + 200000;
     bus_end(bus);
     server_kill(server);
-    nap_us(300000);
+    ck_assert(until(is_past, &all_due_us, SOON));
     server_run(server);
     bus = server_bus(server, NULL);
     bus_subscribe(bus, "t", "from=all", note, &seen);
@@ -235,7 +241,7 @@ START_TEST(in_a_cluster)
     ck_assert_int_eq(evbus_flush(bus, suite_patience(SOON)), 0);
     await(last / 2);
     ck_assert_int_eq(recorder_received(&seen), last / 2);
-    nap_us(1000000); /* the replicas have it, too */
+    cluster_await_replica(&cluster, 0);
     server_kill(cluster.node[0]);
     cluster_await_failover(&cluster, 0);
     await(last);

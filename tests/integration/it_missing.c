@@ -96,9 +96,8 @@ START_TEST(one_command_less)
     evbus_sub *subs[WAYS];
     snprintf(lines, sizeof lines, "rename-command %s \"\"\n", command);
     struct server *server = server_start(lines);
-    evbus *from = server_bus(server, "redis.ping.interval", "200ms", NULL);
     evbus *to = server_bus(server, "redis.ping.interval", "200ms", NULL);
-    expect_connected(from, SOON);
+    expect_connected(to, SOON);
     for (int i = 0; i < WAYS; i++)
         subs[i] = bus_subscribe(to, ways[i].pattern, ways[i].options, handle_count, &counts[i]);
     for (int i = 0; i < WAYS; i++) {
@@ -109,7 +108,8 @@ START_TEST(one_command_less)
         ck_assert_msg(!refused || strstr(evbus_last_error(), command), "%s: %s", ways[i].name,
                       evbus_last_error());
     }
-    nap_us(250000); /* a heartbeat: `from` knows the groups */
+    evbus *from = server_bus(server, "redis.ping.interval", "200ms", NULL);
+    expect_connected(from, SOON); /* by then it has read the registry of groups */
     for (int i = 0; i < WAYS; i++)
         bus_publish(from, ways[i].type, "{}");
     for (int i = 0; i < WAYS; i++)
