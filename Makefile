@@ -276,7 +276,7 @@ MANDIR ?= $(PREFIX)/share/man
 DOCDIR ?= $(PREFIX)/share/doc/libevbus
 
 HEADERS := include/evbus.h include/evbus_jansson.h include/evbus_libevent.h include/evbus_test.h $(B)/evbus-ffi.h \
-	examples/cpp/evbus.hpp
+	include/evbus.hpp
 # Pages may be built, too; make's own wildcard would not see those of this run.
 MAN = $(eval MAN := $(shell ls man/*.[1-9] $(B)/man/*.[1-9] 2>/dev/null))$(MAN)
 MAN_SECTIONS = $(sort $(patsubst .%,%,$(suffix $(MAN))))

@@ -32,5 +32,5 @@ evbus = static_library('evbus', evbus_sources, evbus_scripts,
   pic: true)
 evbus_dep = declare_dependency(version: evbus_version,
   link_with: evbus,
-  include_directories: ['../include', '../examples/cpp'],
+  include_directories: '../include',
   dependencies: evbus_needs)

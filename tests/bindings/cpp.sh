@@ -4,7 +4,7 @@ set -u
 . tests/harness/package.sh
 folder=examples/cpp
 programs=$B/languages/cpp
-read -ra flags <<<"-Wall -Wextra -Wconversion -Werror -I$folder $(pkg-config --cflags evbus)"
+read -ra flags <<<"-Wall -Wextra -Wconversion -Werror $(pkg-config --cflags evbus)"
 read -ra libs <<<"$(pkg-config --libs evbus) -Wl,-rpath,$B"
 
 compile() { # compile PROGRAM
@@ -12,7 +12,7 @@ compile() { # compile PROGRAM
 }
 
 lint() {
-    clang-format --dry-run --Werror $folder/*.?pp || return
+    clang-format --dry-run --Werror --style=file:$folder/.clang-format include/evbus.hpp $folder/*.?pp || return
     clang-tidy --quiet $folder/driver.cpp -- -std=c++17 "${flags[@]}" 2>"$tmp/tidy" || {
         cat "$tmp/tidy"
         return 1
@@ -27,6 +27,7 @@ lint) lint ;;
         # shellcheck disable=SC2086
         check "no warning of $compiler" $compiler "${flags[@]}" -fsyntax-only $folder/driver.cpp
     done
+    check "the header is also found in $folder" "${CXX:-c++}" -std=c++17 -I$folder "${flags[@]}" -fsyntax-only $folder/driver.cpp
     check 'clang-format and clang-tidy' lint
     check 'the tests compile' compile test
     check 'the tests' "$programs/test"

@@ -11,6 +11,6 @@ unset "${!EVBUS_@}" "${!REDIS_@}"
 # pkg-config answers as if the headers here and the library in B were installed.
 number=$(awk '/define EVBUS_VERSION_NUMBER/ { print $3 }' include/evbus.h)
 version=$((number >> 16)).$((number >> 8 & 255)).$((number & 255))
-sed "s|@PREFIX@|$here|; s|@INCLUDEDIR@|$here/include -I$here/examples/cpp|; s|@LIBDIR@|$B|; s|@VERSION@|$version|; s|@PKGS@||" \
+sed "s|@PREFIX@|$here|; s|@INCLUDEDIR@|$here/include|; s|@LIBDIR@|$B|; s|@VERSION@|$version|; s|@PKGS@||" \
     pkgconfig/evbus.pc.in >"$tmp/evbus.pc"
 export PKG_CONFIG_PATH=$tmp LD_LIBRARY_PATH=$B

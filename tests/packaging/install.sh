@@ -77,7 +77,7 @@ rebuilds_optional_parts() {
 sums() { cksum "$@" | sed -E 's: [^ ]*/: :' | sort; }
 contents() {
     # shellcheck disable=SC2046
-    same "$(sums "$B"/libevbus{-test.a,.a,.so} "$B/evbus" include/*.h "$B/evbus-ffi.h" examples/cpp/evbus.hpp $(pages) examples/*.c)" \
+    same "$(sums "$B"/libevbus{-test.a,.a,.so} "$B/evbus" include/*.h* "$B/evbus-ffi.h" $(pages) examples/*.c)" \
         "$(sums "$prefix"/lib/libevbus{-test.a,.a,.so} "$prefix"/{bin/evbus,include/*.h*,share/man/man?/*,share/doc/libevbus/examples/*})"
 }
 

@@ -1,0 +1,498 @@
+/*
+ * evbus.hpp - libevbus for C++17. A function does what its namesake of <evbus.h> does; the manual
+ * is evbus(3).
+ *  - A failure is thrown as evbus::error. Options are the strings of evbus(3).
+ *  - A handler takes a `const evbus::event &` and returns nothing or an evbus::result. An exception
+ *    that leaves it counts as result::failed. Its text is written to standard error, becomes
+ *    the reason of a dead letter, and refuses a request.
+ *  - raw() is the C handle, for all that has no function here.
+ * `evbus` is the type of C's handle for a bus. Here it is also the scope of all names, as a
+ * namespace would be.
+ */
+#ifndef EVBUS_HPP
+#define EVBUS_HPP
+#include <evbus.h>
+
+#include <algorithm>
+#include <chrono>
+#include <climits>
+#include <cstddef>
+#include <cstdint>
+#include <cstdio>
+#include <future>
+#include <initializer_list>
+#include <iterator>
+#include <map>
+#include <memory>
+#include <optional>
+#include <stdexcept>
+#include <string>
+#include <string_view>
+#include <type_traits>
+#include <utility>
+#include <vector>
+
+struct evbus {
+    class error;
+    class text;  /* any string, as an argument */
+    class event; /* a shared handle: copies are the same event */
+    class subscription;
+    class queue;
+    class bus;
+
+    enum class result { handled = 0, later = EVBUS_LATER, failed = -1 };
+    using milliseconds = std::chrono::milliseconds;
+    using time_point =
+        std::chrono::time_point<std::chrono::system_clock, std::chrono::microseconds>;
+    using settings = std::map<std::string, std::string>; /* see evbus_config(5) */
+    static constexpr milliseconds forever{-1};
+
+    /* Text from outside as the value of an option. */
+    static std::string quote(const text &value);
+
+    evbus() = delete;
+    ~evbus() = delete;
+
+private:
+    template <auto free_it>
+    struct freeing {
+        template <class T>
+        void operator()(T *handle) const noexcept
+        {
+            free_it(handle);
+        }
+    };
+    static int checked(int rc);
+    template <class T>
+    static T *checked(T *handle);
+    static std::string taken(char *string);
+    static std::string_view view(const char *string);
+    static std::optional<std::string_view> maybe(const char *string);
+    static int in_ms(milliseconds timeout);
+};
+
+class evbus::error : public std::runtime_error
+{
+public:
+    error(int code, const char *sentence) : std::runtime_error(sentence), code_(code) {}
+    int code() const noexcept { return code_; } /* EVBUS_E* */
+
+private:
+    int code_;
+};
+
+/* Copies nothing but a std::string_view, which need not end with a NUL. */
+class evbus::text
+{
+public:
+    text(const char *string) noexcept : string_(string) {}
+    text(const std::string &string) : string_(whole(string).data()) {}
+    text(std::string_view string) : copy_(whole(string)), string_(copy_.c_str()) {}
+    text(const text &) = delete;
+    text &operator=(const text &) = delete;
+    operator const char *() const noexcept { return string_; }
+
+private:
+    static std::string_view whole(std::string_view string)
+    {
+        if (string.find('\0') != string.npos)
+            throw error(EVBUS_EINVAL, "a text has a NUL inside: only data can, see set_bytes()");
+        return string;
+    }
+
+    std::string copy_;
+    const char *string_;
+};
+
+inline int evbus::checked(int rc)
+{
+    if (rc < 0)
+        throw error(rc, evbus_last_error());
+    return rc;
+}
+
+template <class T>
+T *evbus::checked(T *handle)
+{
+    if (!handle)
+        throw error(evbus_last_code(), evbus_last_error());
+    return handle;
+}
+
+inline std::string evbus::taken(char *string)
+{
+    return std::unique_ptr<char, freeing<evbus_string_free>>(checked(string)).get();
+}
+
+inline std::string_view evbus::view(const char *string)
+{
+    return string ? std::string_view(string) : std::string_view();
+}
+
+inline std::optional<std::string_view> evbus::maybe(const char *string)
+{
+    return string ? std::optional<std::string_view>(string) : std::nullopt;
+}
+
+inline int evbus::in_ms(milliseconds timeout)
+{
+    return static_cast<int>(std::clamp<milliseconds::rep>(timeout.count(), -1, INT_MAX));
+}
+
+inline std::string evbus::quote(const text &value)
+{
+    return taken(evbus_quote(value));
+}
+
+class evbus::event
+{
+public:
+    explicit event(const text &type) : raw_(checked(evbus_event_new(type))) {}
+    explicit event(evbus_event *owned) noexcept : raw_(owned) {}
+    event(const event &other) noexcept : raw_(other.raw_ ? evbus_event_ref(other.raw_) : nullptr) {}
+    event(event &&other) noexcept : raw_(std::exchange(other.raw_, nullptr)) {}
+    event &operator=(event other) noexcept
+    {
+        std::swap(raw_, other.raw_);
+        return *this;
+    }
+    ~event() { evbus_event_unref(raw_); }
+    evbus_event *raw() const noexcept { return raw_; }
+    evbus_event *release() noexcept { return std::exchange(raw_, nullptr); }
+
+    /* The fields of an event that was not published. */
+    event &set_json(std::string_view json)
+    {
+        return set(evbus_event_set_json(raw_, json.data(), json.size()));
+    }
+    event &set_bytes(std::string_view bytes)
+    {
+        return set(evbus_event_set_bytes(raw_, bytes.data(), bytes.size()));
+    }
+    event &set_attr(const text &name, const text &value)
+    {
+        return set(evbus_event_set_attr(raw_, name, value));
+    }
+    /* A number, a boolean, an object or an array. */
+    event &set_attr_json(const text &name, const text &json)
+    {
+        return set(evbus_event_set_attr_json(raw_, name, json));
+    }
+    event &set_id(const text &id) { return set(evbus_event_set_id(raw_, id)); }
+    event &set_source(const text &source) { return set(evbus_event_set_source(raw_, source)); }
+    event &set_version(const text &version) { return set(evbus_event_set_version(raw_, version)); }
+    event &set_correlation(const text &id) { return set(evbus_event_set_correlation(raw_, id)); }
+    event &set_cause(const event &cause) { return set(evbus_event_set_cause(raw_, cause.raw_)); }
+    event &set_ttl(milliseconds ttl) { return set(evbus_event_set_ttl(raw_, ttl.count())); }
+    event &set_delay(milliseconds delay) { return set(evbus_event_set_delay(raw_, delay.count())); }
+    event &set_time(time_point time)
+    {
+        return set(evbus_event_set_time_us(raw_, time.time_since_epoch().count()));
+    }
+
+    /* Views are valid as long as the event. */
+    std::string_view type() const { return view(evbus_event_type(raw_)); }
+    std::string_view id() const { return view(evbus_event_id(raw_)); }
+    std::string_view source() const { return view(evbus_event_source(raw_)); }
+    std::string_view version() const { return view(evbus_event_version(raw_)); }
+    std::string_view correlation() const { return view(evbus_event_correlation(raw_)); }
+    std::optional<std::string_view> node() const { return maybe(evbus_event_node(raw_)); }
+    std::optional<std::string_view> position() const { return maybe(evbus_event_position(raw_)); }
+    std::optional<std::string_view> attr(const text &name) const
+    {
+        return maybe(evbus_event_attr(raw_, name));
+    }
+    bool attr_is_json(const text &name) const { return evbus_event_attr_is_json(raw_, name) > 0; }
+    std::map<std::string_view, std::string_view> attrs() const
+    {
+        std::map<std::string_view, std::string_view> all;
+        for (int i = 0; i < evbus_event_attr_count(raw_); i++) {
+            const char *name = evbus_event_attr_name(raw_, i);
+            all.emplace(name, view(evbus_event_attr(raw_, name)));
+        }
+        return all;
+    }
+    /* Of JSON data, such as "items.0.name". */
+    std::optional<std::string_view> field(const text &path) const
+    {
+        return maybe(evbus_event_field(raw_, path));
+    }
+    std::optional<std::string_view> data() const
+    {
+        std::size_t length = 0;
+        const char *data = evbus_event_data(raw_, &length);
+        return data ? std::optional<std::string_view>({data, length}) : std::nullopt;
+    }
+    bool is_json() const { return evbus_event_is_json(raw_) > 0; }
+    int origin() const { return evbus_event_origin(raw_); } /* EVBUS_ORIGIN_* */
+    time_point time() const
+    {
+        return time_point(std::chrono::microseconds(evbus_event_time_us(raw_)));
+    }
+    bool is_request() const { return evbus_event_deadline_ms(raw_) > 0; }
+    std::string to_json() const { return taken(evbus_event_to_json(raw_)); }
+
+    /* For members of a group. */
+    int attempt() const { return evbus_event_attempt(raw_); }
+    void ack() const { checked(evbus_event_ack(raw_)); }
+    void nack(milliseconds delay = milliseconds(-1)) const
+    {
+        checked(evbus_event_nack(raw_, in_ms(delay)));
+    }
+    /* Makes it a dead letter without a retry. */
+    void reject(const text &reason) const { checked(evbus_event_reject(raw_, reason)); }
+
+private:
+    event &set(int rc)
+    {
+        checked(rc);
+        return *this;
+    }
+
+    evbus_event *raw_;
+};
+
+/* Destroying it waits for its handler, except inside handlers. The bus may be gone by then. */
+class evbus::subscription
+{
+public:
+    explicit subscription(evbus_sub *owned) noexcept : raw_(owned) {}
+    evbus_sub *raw() const noexcept { return raw_.get(); }
+    /* Until Redis has confirmed it. */
+    void wait(milliseconds timeout) const { checked(evbus_sub_wait(raw(), in_ms(timeout))); }
+    std::string_view pattern() const { return view(evbus_sub_pattern(raw())); }
+    std::int64_t stat(const text &name) const { return evbus_sub_stat(raw(), name); }
+
+private:
+    std::unique_ptr<evbus_sub, freeing<evbus_unsubscribe>> raw_;
+};
+
+class evbus::bus
+{
+public:
+    /* With the settings of the environment; with these alone; or the handle that C has opened. */
+    bus() : raw_(open(nullptr)) {}
+    explicit bus(const settings &settings) : raw_(open(&settings)) {}
+    bus(std::initializer_list<settings::value_type> settings) : bus(evbus::settings(settings)) {}
+    explicit bus(::evbus *owned) noexcept : raw_(owned) {}
+    ::evbus *raw() const noexcept { return raw_.get(); }
+
+    /* Return EVBUS_SENT_* bits. */
+    int publish(const text &type, const text &json = nullptr) const
+    {
+        return checked(evbus_publish(raw(), type, json));
+    }
+    int publish(const event &event, int flags = 0) const
+    {
+        return checked(evbus_publish_event(raw(), event.raw(), flags));
+    }
+
+    template <class Handler>
+    [[nodiscard]] subscription subscribe(const text &pattern, Handler &&handler) const
+    {
+        return subscribe(pattern, nullptr, std::forward<Handler>(handler));
+    }
+    template <class Handler>
+    [[nodiscard]] subscription subscribe(const text &pattern, const text &options,
+                                         Handler &&handler) const
+    {
+        using Kept = std::pair<::evbus *, std::decay_t<Handler>>;
+        auto kept = std::make_unique<Kept>(raw(), std::forward<Handler>(handler));
+        subscription sub(
+            checked(evbus_subscribe(raw(), pattern, options, &bus::handle<Kept>, kept.get())));
+        evbus_sub_on_free(sub.raw(), [](void *user) { delete static_cast<Kept *>(user); });
+        (void)kept.release();
+        return sub;
+    }
+
+    /* The reply. The error is EVBUS_ENORESPONDER, EVBUS_EREMOTE or another one of evbus_request(3). */
+    event request(const event &question, milliseconds timeout) const
+    {
+        return event(checked(evbus_request(raw(), question.raw(), in_ms(timeout))));
+    }
+    /* The same without waiting. Not to be waited for on the bus's loop. */
+    std::future<event> request_async(const event &question, const text &options = nullptr) const
+    {
+        auto promise = std::make_unique<std::promise<event>>();
+        auto reply = promise->get_future();
+        checked(evbus_request_async(raw(), question.raw(), options, &bus::answer, promise.get()));
+        (void)promise.release();
+        return reply;
+    }
+    void reply(const event &request, const event &reply) const
+    {
+        checked(evbus_reply(raw(), request.raw(), reply.raw()));
+    }
+    void refuse(const event &request, const text &message) const
+    {
+        checked(evbus_reply_error(raw(), request.raw(), message));
+    }
+
+    /* Newest first. */
+    std::vector<event> history(const text &query, milliseconds timeout) const
+    {
+        const std::unique_ptr<evbus_list, freeing<evbus_list_free>> list(
+            checked(evbus_history(raw(), query, in_ms(timeout))));
+        const int count = evbus_list_count(list.get());
+        std::vector<event> events;
+        events.reserve(static_cast<std::size_t>(count));
+        for (int i = 0; i < count; i++)
+            events.emplace_back(evbus_event_ref(evbus_list_at(list.get(), i)));
+        return events;
+    }
+
+    /* Takes back an event with a delay: whether one waited under that id. */
+    bool cancel(const text &type, const text &id, milliseconds timeout) const
+    {
+        return checked(evbus_cancel(raw(), type, id, in_ms(timeout))) == 1;
+    }
+
+    /* Whether this bus now holds the key. */
+    bool claim(const text &key, milliseconds ttl, milliseconds timeout) const
+    {
+        return checked(evbus_claim(raw(), key, ttl.count(), in_ms(timeout))) == 1;
+    }
+    void release(const text &key) const { checked(evbus_release(raw(), key)); }
+
+    void wait_connected(milliseconds timeout) const
+    {
+        checked(evbus_wait_connected(raw(), in_ms(timeout)));
+    }
+    void flush(milliseconds timeout) const { checked(evbus_flush(raw(), in_ms(timeout))); }
+    /* Sends and handles what waits. Without it, the destructor drops that. */
+    void close(milliseconds timeout) const { checked(evbus_close(raw(), in_ms(timeout))); }
+
+    bool ready() const { return evbus_ready(raw()) > 0; }
+    std::string health_json() const { return taken(evbus_health_json(raw())); }
+    std::string stats_json() const { return taken(evbus_stats_json(raw())); }
+
+private:
+    static ::evbus *open(const settings *settings)
+    {
+        const std::unique_ptr<evbus_config, freeing<evbus_config_free>> config(
+            checked(evbus_config_new()));
+        if (!settings)
+            checked(evbus_config_load_env(config.get(), nullptr));
+        else
+            for (const auto &[key, value] : *settings)
+                checked(evbus_config_set(config.get(), text(key), text(value)));
+        return checked(evbus_open(config.get()));
+    }
+
+    template <class Kept>
+    static int handle(evbus_sub *, evbus_event *raw, void *user) noexcept
+    {
+        /* Borrowed: no reference is taken or given back. */
+        struct loan {
+            event lent;
+            ~loan() { lent.release(); }
+        } const loan{event(raw)};
+        using Handler = typename Kept::second_type;
+        auto &[owner, handler] = *static_cast<Kept *>(user);
+        try {
+            if constexpr (std::is_void_v<std::invoke_result_t<Handler &, const event &>>) {
+                handler(loan.lent);
+                return static_cast<int>(result::handled);
+            } else {
+                const result result = handler(loan.lent);
+                return static_cast<int>(result);
+            }
+        } catch (const std::exception &exception) {
+            return fail(owner, raw, exception.what());
+        } catch (...) {
+            return fail(owner, raw, "an unknown exception");
+        }
+    }
+
+    /* Logs the reason, and fails a group's event or refuses a request with it. */
+    static int fail(::evbus *owner, evbus_event *raw, const char *reason) noexcept
+    {
+        (void)std::fprintf(stderr, "evbus: the handler of %s %s failed: %s\n",
+                           evbus_event_type(raw), evbus_event_id(raw), reason);
+        evbus_event_fail(raw, -1, reason);
+        if (evbus_event_deadline_ms(raw) > 0)
+            evbus_reply_error(owner, raw, reason);
+        return static_cast<int>(result::failed);
+    }
+
+    static void answer(evbus_event *reply, int code, void *user) noexcept
+    {
+        const std::unique_ptr<std::promise<event>> promise(
+            static_cast<std::promise<event> *>(user));
+        if (reply)
+            promise->set_value(event(evbus_event_ref(reply)));
+        else
+            promise->set_exception(std::make_exception_ptr(error(code, evbus_last_error())));
+    }
+
+    std::unique_ptr<::evbus, freeing<evbus_free>> raw_;
+};
+
+/*
+ * Events that a thread takes when it is ready: by next(), or by a loop over the queue, which ends
+ * when the bus is closed and the queue is empty. Subscribe to groups with "ack=call": a job has then
+ * failed unless its ack() was called. Otherwise it is handled when its thread takes the next event.
+ */
+class evbus::queue
+{
+public:
+    class iterator
+    {
+    public:
+        using iterator_category = std::input_iterator_tag;
+        using value_type = event;
+        using difference_type = std::ptrdiff_t;
+        using pointer = const event *;
+        using reference = const event &;
+
+        iterator() = default;
+        explicit iterator(const queue *queue) : queue_(queue) { ++*this; }
+        reference operator*() const noexcept { return *event_; }
+        pointer operator->() const noexcept { return &*event_; }
+        iterator &operator++()
+        {
+            event_.reset(); /* before the wait for the next one */
+            evbus_event *next = nullptr;
+            const int rc = evbus_queue_next(queue_->raw(), -1, &next, nullptr);
+            if (rc != EVBUS_ECLOSED && checked(rc) > 0)
+                event_.emplace(next);
+            return *this;
+        }
+        void operator++(int) { ++*this; }
+        bool operator==(const iterator &other) const noexcept
+        {
+            return event_.has_value() == other.event_.has_value();
+        }
+        bool operator!=(const iterator &other) const noexcept { return !(*this == other); }
+
+    private:
+        const queue *queue_ = nullptr;
+        std::optional<event> event_;
+    };
+
+    explicit queue(const bus &bus, const text &options = nullptr)
+        : raw_(checked(evbus_queue_open(bus.raw(), options)))
+    {
+    }
+    evbus_queue *raw() const noexcept { return raw_.get(); }
+    [[nodiscard]] subscription subscribe(const text &pattern, const text &options = nullptr) const
+    {
+        return subscription(checked(evbus_queue_subscribe(raw(), pattern, options, 0)));
+    }
+    /* Nothing if there was no event in time. */
+    std::optional<event> next(milliseconds timeout = forever) const
+    {
+        evbus_event *next = nullptr;
+        if (checked(evbus_queue_next(raw(), in_ms(timeout), &next, nullptr)) == 0)
+            return std::nullopt;
+        return std::make_optional<event>(next);
+    }
+    iterator begin() const { return iterator(this); }
+    iterator end() const { return {}; }
+    /* For poll(). */
+    int fd() const { return checked(evbus_queue_fd(raw())); }
+
+private:
+    std::unique_ptr<evbus_queue, freeing<evbus_queue_free>> raw_;
+};
+#endif
