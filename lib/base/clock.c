@@ -2,10 +2,12 @@
  */
 #include "base/clock.h"
 #include "base/way.h"
+#include <fcntl.h>
 #include <stdatomic.h>
 #include <stdbool.h>
 #include <string.h>
 #include <time.h>
+#include <unistd.h>
 
 enum { DAY_MS = 86400000 };
 
@@ -61,6 +63,22 @@ int64_t evb_clock_rough_ms(void)
 int64_t evb_clock_boot_us(void)
 {
     return mono_us(CLOCK_BOOTTIME);
+}
+
+uint64_t evb_clock_boot_id(void)
+{
+    static _Atomic uint64_t boot_id;
+    char text[40] = "";
+    uint64_t id = atomic_load(&boot_id);
+    int fd = id ? -1 : open("/proc/sys/kernel/random/boot_id", O_RDONLY | O_CLOEXEC);
+    if (fd < 0)
+        return id;
+    ssize_t length = read(fd, text, sizeof text);
+    close(fd);
+    for (ssize_t i = 0; i < length; i++)
+        id = id * 131 + (unsigned char)text[i];
+    atomic_store(&boot_id, id);
+    return id;
 }
 
 void evb_clock_set(int64_t (*wall)(void), int64_t (*mono)(void))

@@ -12,6 +12,8 @@ int64_t evb_clock_mono_ms(void);
 int64_t evb_clock_boot_ms(void);  /* CLOCK_BOOTTIME: goes on while the machine sleeps */
 int64_t evb_clock_rough_ms(void); /* monotonic, some milliseconds behind, cheap */
 int64_t evb_clock_boot_us(void);  /* CLOCK_BOOTTIME: goes on while the machine sleeps */
+/* Differs after each restart of the machine, which resets CLOCK_BOOTTIME. 0: unknown. */
+uint64_t evb_clock_boot_id(void);
 /* NULL: the real one. mono_us is CLOCK_BOOTTIME too. */
 void evb_clock_set(int64_t (*wall_us)(void), int64_t (*mono_us)(void));
 

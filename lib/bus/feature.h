@@ -53,8 +53,8 @@ struct evb_feature {
      * a sentence: nothing happened. `report` NULL: nobody asks. */
     int (*batch)(struct evbus *bus, evbus_event *event, int flags, evbus_report_fn report,
                  void *user);
-    /* Redis has stored an event that is due then (Unix time in ms). */
-    void (*later)(struct evb_partition *part, int64_t due_ms);
+    /* Redis has stored an event that is due after that time. */
+    void (*later)(struct evb_partition *part, int64_t wait_ms);
     /* Publishes what it has put off. True: something may be on its way to the outbox. */
     bool (*flush)(struct evbus *bus);
     /* False, in CALLS and SETTLE alone: it is still busy. All are asked again after a short pause,

@@ -133,10 +133,13 @@ static void on_decided(const struct evb_topic *topic, void *user)
         evb_op_end_all(&bus->waiters, 0);
 }
 
-static void on_scheduled(struct evb_outbox *outbox, int64_t due_ms)
+static void on_scheduled(struct evb_outbox *outbox, int64_t due_ms, bool on_boot_clock)
 {
+    struct evb_partition *part = evb_container(outbox, struct evb_partition, redis.outbox);
+    int64_t now_ms =
+        on_boot_clock ? evb_clock_boot_ms() : evb_recovery_now_ms(&part->redis.recovery);
     EVB_FEATURES(later, feature)
-        feature->later(evb_container(outbox, struct evb_partition, redis.outbox), due_ms);
+        feature->later(part, due_ms > now_ms ? due_ms - now_ms : 0);
 }
 
 static void on_water(bool high, void *user)

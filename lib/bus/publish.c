@@ -71,10 +71,25 @@ static inline int find_targets(const struct evbus *bus, int flags)
     return flags ? find_targets_by(bus, flags) : targets_of(bus);
 }
 
-static bool is_later(const evbus_event *event)
+static bool can_be_scheduled(const evbus_event *event, int flags)
+{
+    return !event->exchange && !(flags & (EVBUS_LOCAL_ONLY | EVBUS_BATCH));
+}
+
+/* A due time that Redis could await has passed only if the server's clock has passed it, too. */
+static EVB_NOINLINE bool has_passed(const struct evbus *bus, const evbus_event *event, int flags)
+{
+    const struct evb_partition *part =
+        evb_partition_of(bus->partition, event->type.ptr, event->type.length);
+    int64_t ahead_ms =
+        can_be_scheduled(event, flags) ? evb_server_clock_ahead_ms(&part->redis.recovery.clock) : 0;
+    return event->time_us <= evb_clock_us() - (ahead_ms > 0 ? ahead_ms * 1000 : 0);
+}
+
+static inline bool is_later(const struct evbus *bus, const evbus_event *event, int flags)
 {
     return event->schedule == EVB_SCHEDULE_LATER &&
-           (!event->has_time || event->time_us > evb_clock_us());
+           (!event->has_time || !has_passed(bus, event, flags));
 }
 
 /* Is it scheduled, or may it replace a scheduled event? None waits under a generated id. */
@@ -96,7 +111,7 @@ static EVB_NOINLINE int find_targets_later(const struct evbus *bus, const evbus_
     if (!bus->wants_redis)
         return evb_fail(EVBUS_ENOTSUP, "an event that is published later waits in Redis, and this "
                                        "bus has none: set redis.url");
-    if (event->exchange || flags & (EVBUS_LOCAL_ONLY | EVBUS_BATCH))
+    if (!can_be_scheduled(event, flags))
         return evb_fail(EVBUS_EINVAL, "%s cannot be published later",
                         event->exchange            ? "a request"
                         : flags & EVBUS_LOCAL_ONLY ? "an event with EVBUS_LOCAL_ONLY"
@@ -115,7 +130,7 @@ static int check_event(const struct evbus *bus, const struct evb_thread *thread,
                        const evbus_event *event, int flags)
 {
     int targets = find_targets(bus, flags), rc;
-    if (targets >= 0 && is_later(event))
+    if (targets >= 0 && is_later(bus, event, flags))
         targets = find_targets_later(bus, event, flags);
     if (is_deduplicated(bus, event) && targets == (EVB_FROM_LOCAL | EVB_FROM_REDIS))
         targets = EVB_FROM_REDIS;
@@ -314,6 +329,8 @@ bool evb_publish_schedule(const struct evbus *bus, struct evb_item *item, evbus_
     memcpy(item->settles, key, length);
     memcpy(item->settles + length, id, more);
     item->due_ms = due_ms;
+    item->delay_us = event->has_time ? 0 : event->delay_us;
+    item->end_boot_us = evb_clock_boot_us() + item->delay_us;
     item->unstored = !item->history;
     item->history = false;
     evb_buf_printf(&item->rows, "%c%s\n", item->unstored ? 'n' : 'y', id);
@@ -410,7 +427,8 @@ static EVB_NOINLINE int reserve_and_post(struct evbus *bus, evbus_event *event, 
                                          int flags, struct evb_publish *publish)
 {
     publish->part = part_of(bus, event, publish);
-    publish->later = is_later(event);
+    /* A clock may have stepped since the check, which chose the targets. */
+    publish->later = is_later(bus, event, flags) && targets == EVB_FROM_REDIS;
     int rc = reserve(bus, event, targets, publish);
     if (rc != 0)
         return rc;

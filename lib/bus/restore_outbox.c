@@ -127,6 +127,19 @@ static int64_t expiry_of(const struct evb_record *record, int64_t now_ms)
     return record->expires_ms <= unix_ms ? 0 : now_ms + record->expires_ms - unix_ms;
 }
 
+/* After a reboot, only Unix time shows how long the machine was down. That clock may have been set
+ * back, but a delay never grows. */
+static void restore_delay(struct evb_item *item, const struct evb_record *record)
+{
+    const struct evb_record_delay *delay = &record->delay;
+    int64_t now_us = evb_clock_boot_us();
+    int64_t left_us = delay->boot_id && delay->boot_id == evb_clock_boot_id()
+                          ? delay->end_boot_us - now_us
+                          : (record->due_ms + 1) * 1000 - evb_clock_us();
+    item->delay_us = delay->length_us;
+    item->end_boot_us = now_us + (left_us < delay->length_us ? left_us : delay->length_us);
+}
+
 /* False: no memory. An envelope that cannot be read is published like any other. */
 static bool schedule(const struct evbus *bus, struct evb_item *item,
                      const struct evb_record *record, struct evb_text type)
@@ -139,6 +152,8 @@ static bool schedule(const struct evbus *bus, struct evb_item *item,
         item->history = !record->unstored;
     bool done = rc == 0 && event->node.ptr ? evb_publish_schedule(bus, item, event, record->due_ms)
                                            : rc != EVBUS_ENOMEM;
+    if (item->due_ms && record->delay.length_us)
+        restore_delay(item, record);
     evbus_event_unref(event);
     return done;
 }

@@ -19,6 +19,7 @@ enum {
     MOST_BEHIND = 7,    /* the second time in a row, and twice as much with each further one, */
     DEPUTY = 3,         /* except for one of them */
     BEATS = 12,         /* heartbeats between two looks for events that were not announced */
+    STEP_MS = 100,      /* a smaller change of the server's clock may be the time in transit */
     ARGUMENTS = 8,      /* of due.lua */
     UNDECLARED_MOST = 8 /* calls in a row that lack keys of groups; then a pause */
 };
@@ -43,6 +44,7 @@ struct later_part { /* of a partition */
     int64_t warned_ms;       /* monotonic: when a problem with an event was last logged */
     int64_t up_ms;           /* monotonic: when it was connected */
     int64_t away_ms;         /* before that; 0: it does not matter any more */
+    int64_t offset_ms;       /* the server's clock minus the boot clock, at the last heartbeat */
     int behind;              /* times in a row that another bus was quicker */
     int undeclared;          /* calls in a row that lacked keys of groups */
     bool asked;              /* an answer is to come */
@@ -50,6 +52,7 @@ struct later_part { /* of a partition */
     bool expected;           /* something was due when it was asked */
     bool refused;            /* the last call was, and that is logged */
     bool announced;          /* this bus has heard of a scheduled event */
+    bool waits;              /* the timer is set for one */
     bool closed;             /* nothing is published any more */
 };
 
@@ -262,6 +265,7 @@ static void on_due(const struct evb_reply *reply, void *user)
     later->undeclared = 0;
     note_problem(later, reply);
     note_race(later, reply);
+    later->waits = reply->item[REPLY_WAIT]->integer >= 0;
     if (later->again || reply->item[REPLY_WAIT]->integer >= 0)
         wait_for(later, later->again ? 0 : reply->item[REPLY_WAIT]->integer);
 }
@@ -307,24 +311,37 @@ static void on_link_up(struct evb_partition *part, int64_t away_us)
         later->away_ms = 0;
     later->refused = later->asked = false;
     later->behind = 0;
+    later->offset_ms = evb_recovery_now_ms(&part->redis.recovery) - evb_clock_boot_ms();
     ask(later);
+}
+
+/* The timer is late if the server's clock has stepped forward. A bus without a history does not
+ * know that clock. */
+static bool may_have_stepped(struct later_part *later)
+{
+    const struct evb_redis *redis = &later->part->redis;
+    int64_t before_ms = later->offset_ms;
+    later->offset_ms = evb_recovery_now_ms(&redis->recovery) - evb_clock_boot_ms();
+    return !redis->stream.set.enabled || later->offset_ms > before_ms + STEP_MS;
 }
 
 /* Version 0.1.0 announces no events, nor does a bus without access to the inbox. */
 static void on_heartbeat(struct evbus *bus)
 {
     struct later *later = later_of(bus);
-    if (++later->beats % BEATS == 0)
-        EVB_PARTITIONS(bus, part)
-            ask(&later->parts[part->number]);
+    bool looks = ++later->beats % BEATS == 0;
+    EVB_PARTITIONS(bus, part) {
+        struct later_part *one = &later->parts[part->number];
+        if ((may_have_stepped(one) && one->waits) || looks)
+            ask(one);
+    }
 }
 
-static void on_later(struct evb_partition *part, int64_t due_ms)
+static void on_later(struct evb_partition *part, int64_t wait_ms)
 {
     struct later_part *later = &later_of(part->bus)->parts[part->number];
-    int64_t in_ms = due_ms - evb_recovery_now_ms(&part->redis.recovery);
-    later->announced = true;
-    wait_for(later, in_ms > 0 ? in_ms : 0);
+    later->announced = later->waits = true;
+    wait_for(later, wait_ms);
 }
 
 static bool close_later(struct evbus *bus, enum evb_close_phase phase)

@@ -223,13 +223,13 @@ static bool is_special(const struct evb_item *item)
 static void put_special(struct evb_buf *words, const struct evb_item *item, size_t message,
                         size_t keys)
 {
-    char text[24];
+    char text[EVB_DUE_TEXT + 1], due[EVB_DUE_TEXT];
     evb_script_number(words, (int64_t)message);
     if (item->together > 1)
         evb_script_number(words, item->together);
     else if (item->due_ms)
         evb_script_word(words, text,
-                        (size_t)snprintf(text, sizeof text, "@%" PRId64, item->due_ms));
+                        (size_t)snprintf(text, sizeof text, "@%s", evb_item_due_text(item, due)));
     else
         evb_script_word(words, item->kept ? "yes" : "no", item->kept ? 3 : 2);
     if (is_for_later(item)) {

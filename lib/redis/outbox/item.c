@@ -1,7 +1,10 @@
 /* item.c - from an event to its encoded form. Any thread; freed on the loop. */
 #include "redis/outbox/item.h"
 #include "base/alloc.h"
+#include "base/clock.h"
 #include "base/pool.h"
+#include <inttypes.h>
+#include <stdio.h>
 #include <string.h>
 
 static const char plain_head[] = "*3\r\n$7\r\nPUBLISH\r\n";
@@ -23,6 +26,16 @@ void evb_item_free(struct evb_item *item)
         evb_free(item->dedup_id);
     evb_buf_fini(&item->rows);
     evb_pool_give(item);
+}
+
+const char *evb_item_due_text(const struct evb_item *item, char text[EVB_DUE_TEXT])
+{
+    if (item->delay_us)
+        snprintf(text, EVB_DUE_TEXT, "%" PRId64 " %" PRId64 " %" PRId64, item->due_ms,
+                 item->delay_us / 1000, item->end_boot_us - evb_clock_boot_us());
+    else
+        snprintf(text, EVB_DUE_TEXT, "%" PRId64, item->due_ms);
+    return text;
 }
 
 bool evb_item_dedup(struct evb_item *item, struct evb_text id)

@@ -57,6 +57,8 @@ struct evb_item {
     struct evb_buf rows; /* owned: see bundle.h; or, without `more`, the word for later.lua */
     int outcome;         /* EVBUS_LOCAL_DONE or EVBUS_EVICTED, if it never enters the outbox */
     int64_t due_ms;      /* Unix time: Redis keeps it until then, where `settles` says; 0: no */
+    int64_t delay_us;    /* 0: none. With one, `due_ms` only identifies the event, */
+    int64_t end_boot_us; /* and this is when it is due, on the boot clock */
     bool history;        /* the history is to keep it */
     bool replaces;       /* it is published now, and removes a scheduled event with its id */
     bool unstored;       /* of a scheduled event: the history is not to keep it when it is due */
@@ -102,6 +104,9 @@ void evb_item_init(struct evb_item *item);
 void evb_item_free(struct evb_item *item);
 /* Redis is to accept only one event with its channel and this id. False: no memory. */
 bool evb_item_dedup(struct evb_item *item, struct evb_text id);
+/* Writes when a scheduled event is due, for later.store(). Valid only for a call that is sent now. */
+enum { EVB_DUE_TEXT = 64 };
+const char *evb_item_due_text(const struct evb_item *item, char text[EVB_DUE_TEXT]);
 
 static inline struct evb_item *evb_item_of(const struct evb_node *node)
 {

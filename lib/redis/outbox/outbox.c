@@ -209,7 +209,8 @@ void evb_outbox_finish(struct evb_outbox *outbox, struct evb_item *item, int out
         if (outbox->spool && error != EVBUS_ECLOSED)
             evb_spool_finish(outbox->spool, item, stays && item->scripted);
         if (item->due_ms && outcome == EVBUS_ACKED && outbox->scheduled)
-            outbox->scheduled(outbox, item->due_ms);
+            outbox->scheduled(outbox, item->delay_us ? item->end_boot_us / 1000 : item->due_ms,
+                              item->delay_us != 0);
         release(outbox, item);
     }
     outbox->doubtful = item->sent == EVB_ITEM_IN_DOUBT;

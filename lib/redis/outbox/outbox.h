@@ -62,7 +62,8 @@ struct evb_outbox {
     /* How many groups does its type have? With any, it goes by the script alone. NULL: none. */
     size_t (*grouped)(const struct evb_item *item, void *groups);
     void *groups;
-    void (*scheduled)(struct evb_outbox *outbox, int64_t due_ms); /* Redis has it; NULL: none */
+    /* Redis has an event that is due then, on its own clock or on the boot clock. NULL: none. */
+    void (*scheduled)(struct evb_outbox *outbox, int64_t due_ms, bool on_boot_clock);
 
     /* any thread */
     struct evb_tail tail;

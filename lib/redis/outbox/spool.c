@@ -275,6 +275,9 @@ static int add(struct evb_spool *spool, struct evb_item *item)
         record.key = item->settles;
         record.id = item->settles + strlen(item->settles) + 1;
     }
+    if (item->delay_us)
+        record.delay =
+            (struct evb_record_delay){item->delay_us, item->end_boot_us, evb_clock_boot_id()};
     return evb_ring_add(&spool->ring, &record, &item->slot);
 }
 

@@ -25,8 +25,17 @@ struct stored_record {
 _Static_assert(sizeof(struct stored_record) == 56, "a record has no padding");
 _Static_assert(offsetof(struct stored_record, state) == EVB_RECORD_STATE, "as the header says");
 
+/* With DELAYED, it follows the body. Earlier releases take it for padding, which they may drop, so
+ * it has its own checksum. */
+struct stored_delay {
+    struct evb_record_delay delay;
+    uint64_t sum;
+};
+_Static_assert(sizeof(struct stored_delay) == 32, "a delay has no padding");
+
 enum { MAGIC = 0x31627665, HISTORY = 1, SCHEDULED = 2, VERSION_MOST = 2 };
 enum { UNSTORED = 4, REPLACES = 8, DEDUP = 16 }; /* more flags; version 0.1.0 ignores them */
+enum { DELAYED = 32 };                           /* version 0.2.0 ignores it, too */
 enum { STATE_BITS = 3, ACKED_UNIT_MS = 10000 };
 
 /* Far above any real value, and low enough that sums do not overflow. */
@@ -156,6 +165,33 @@ static bool take_schedule(struct evb_text *body, struct evb_record *record)
            (record->id = take_text(body));
 }
 
+static uint64_t delay_sum(const struct evb_record_delay *delay, const struct evb_record *record)
+{
+    return sum_of((const char *)delay, sizeof *delay) ^ record->seq ^ (uint64_t)record->due_ms;
+}
+
+/* The bytes of a record that have a meaning. */
+static uint64_t used_length(const struct stored_record *stored)
+{
+    uint64_t length = sizeof *stored + (uint64_t)stored->channel + stored->body;
+    bool has_delay =
+        stored->flags & DELAYED && length + sizeof(struct stored_delay) <= stored->size;
+    return length + (has_delay ? sizeof(struct stored_delay) : 0);
+}
+
+/* `bytes` follow the body. */
+static void take_delay(const char *bytes, struct evb_record *record)
+{
+    struct stored_delay stored;
+    memcpy(&stored, bytes, sizeof stored);
+    const struct evb_record_delay *delay = &stored.delay;
+    bool in_range = delay->length_us > 0 && delay->length_us < NUMBER_MOST &&
+                    delay->end_boot_us > 0 && delay->end_boot_us < NUMBER_MOST &&
+                    record->due_ms < NUMBER_MOST / 1000;
+    if (in_range && stored.sum == delay_sum(delay, record))
+        record->delay = *delay;
+}
+
 /* The outbox reads the node from its start, and the script appends to its end. */
 static bool is_envelope(struct evb_text text)
 {
@@ -165,7 +201,8 @@ static bool is_envelope(struct evb_text text)
 
 size_t evb_record_size(const struct evb_record *record)
 {
-    size_t length = sizeof(struct stored_record) + record->channel.length + body_length(record);
+    size_t length = sizeof(struct stored_record) + record->channel.length + body_length(record) +
+                    (record->delay.length_us ? sizeof(struct stored_delay) : 0);
     return (length + EVB_RECORD_ALIGN - 1) / EVB_RECORD_ALIGN * EVB_RECORD_ALIGN;
 }
 
@@ -182,7 +219,7 @@ void evb_record_write(char *bytes, const struct evb_record *record)
         .body = (uint32_t)body_length(record),
         .flags = (record->history ? HISTORY : 0) | (record->dedup ? DEDUP : 0) |
                  (record->due_ms ? SCHEDULED : 0) | (record->unstored ? UNSTORED : 0) |
-                 (record->replaces ? REPLACES : 0)};
+                 (record->replaces ? REPLACES : 0) | (record->delay.length_us ? DELAYED : 0)};
     char *to = put(bytes, &stored, sizeof stored);
     if (record->seq) {
         to = put(to, record->channel.ptr, record->channel.length);
@@ -192,6 +229,10 @@ void evb_record_write(char *bytes, const struct evb_record *record)
             to = put(to, record->id, strlen(record->id) + 1);
         }
         to = put(to, record->envelope.ptr, record->envelope.length);
+        if (record->delay.length_us) {
+            struct stored_delay delay = {record->delay, delay_sum(&record->delay, record)};
+            to = put(to, &delay, sizeof delay);
+        }
     }
     memset(to, 0, (record->seq ? record->size : EVB_RECORD_ALIGN) - (size_t)(to - bytes));
     evb_record_seal(bytes);
@@ -200,7 +241,7 @@ void evb_record_write(char *bytes, const struct evb_record *record)
 size_t evb_record_length(const char *bytes, uint64_t at, uint64_t room)
 {
     struct stored_record stored = load(bytes);
-    uint64_t length = sizeof stored + (uint64_t)stored.channel + stored.body;
+    uint64_t length = used_length(&stored);
     if (stored.magic != MAGIC || (stored.state != EVB_RECORD_PENDING &&
                                   stored.state != EVB_RECORD_DONE && !acked_ms_of(stored.state)))
         return 0;
@@ -231,6 +272,9 @@ bool evb_record_read(const char *bytes, struct evb_record *record)
         return stored.state == EVB_RECORD_DONE;
     if (stored.flags & SCHEDULED && !take_schedule(&record->envelope, record))
         return false;
+    const char *end = channel + stored.channel + stored.body;
+    if (bytes + used_length(&stored) > end)
+        take_delay(end, record);
     return stored.seq < (uint64_t)NUMBER_MOST && stored.channel > 0 &&
            is_envelope(record->envelope);
 }

@@ -44,6 +44,12 @@ void evb_header_write(char bytes[EVB_HEADER_BYTES], const struct evb_ring_header
 enum evb_header_kind evb_header_read(const char *bytes, size_t length,
                                      struct evb_ring_header *header);
 
+struct evb_record_delay { /* of an event that was scheduled with a delay */
+    int64_t length_us;    /* 0: there is none */
+    int64_t end_boot_us;  /* when it ends on the boot clock, */
+    uint64_t boot_id;     /* during this evb_clock_boot_id() */
+};
+
 struct evb_record { /* texts are borrowed */
     uint64_t place;
     uint32_t size;      /* in the ring */
@@ -58,6 +64,7 @@ struct evb_record { /* texts are borrowed */
     bool unstored;      /* of a scheduled event: the history is not to keep it when it is due */
     bool replaces;      /* it removes a scheduled event with its id */
     struct evb_text channel, envelope;
+    struct evb_record_delay delay;
 };
 
 /* What record->size has to be for its event. */

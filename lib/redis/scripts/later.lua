@@ -5,7 +5,7 @@
 --   order    sorted set: ticket (16 digits) and field -> due time
 --   details  hash: field -> "due ticket y|n node seq", where y means that the history is to store it;
 --            line feed and field -> the envelope behind its seq, if the publisher has another format;
---            "" -> the last ticket
+--            "" -> the last ticket; two line feeds and two digits of a node -> see start_of()
 --
 -- The field is the event's id or, if another channel has that, its id, a line feed and its channel.
 -- Version 0.1.0 knows only the first two keys, and replaces, cancels and takes events there. So they
@@ -69,17 +69,43 @@ local function open_later(at)
     return found
   end
 
-  -- The events of one publisher and one due time are published in the order of their numbers, as
-  -- receivers expect of a node. So they get a node of their own, which is the same on any master:
-  -- receivers recognize an event that is published again after a failover.
-  local function node_for(envelope, due)
-    local low = tonumber(string.sub(envelope, 18, 25), 16) + due % 4294967295 + 1
-    return string.sub(envelope, 10, 17) .. string.format('%08x', low % 4294967296)
+  -- A publisher's events with one timestamp and one delay are published in the order of their numbers,
+  -- as receivers expect of a node. So they get a node of their own. It depends on no server's clock:
+  -- receivers recognize an event that is stored and published again after a failover.
+  local function node_for(publisher, timestamp, delay)
+    local low = tonumber(string.sub(publisher, 9), 16) + timestamp % 4294967295 + 1 + delay % 4294967291 * 65599
+    return string.sub(publisher, 1, 8) .. string.format('%08x', low % 4294967296)
+  end
+
+  -- When the delay began on this server's clock. The result is late by the time in transit, which varies,
+  -- so it is kept from preceding that of the publisher's previous event, unless the clock was set back.
+  -- Each of 256 fields has "node start " for the eight publishers that used it last.
+  local function start_of(publisher, delay, left_us)
+    local clock, field = redis.call('TIME'), '\n\n' .. string.sub(publisher, 1, 2)
+    local now_us, recent = clock[1] * 1000000 + clock[2], redis.call('HGET', details, field) or ''
+    local start = math.floor((now_us + left_us) / 1000) - delay
+    local from, to, previous = string.find(recent, publisher .. ' (%d+) ')
+    if from then
+      recent = string.sub(recent, 1, from - 1) .. string.sub(recent, to + 1)
+      if previous * 1000 <= now_us then start = math.max(start, tonumber(previous)) end
+    end
+    start = math.max(start, 1)
+    redis.call('HSET', details, field, string.format('%s %013.0f %s', publisher, start, string.sub(recent, 1, 7 * 31)))
+    return start
+  end
+
+  -- `when`: the event's timestamp (ms), which is its due time unless a delay (ms) and what is left of
+  -- that (microseconds, may be negative) follow. Returns the due time and the node.
+  local function resolve(when, publisher)
+    local timestamp, delay, left_us = string.match(when, '^(%d+) (%d+) (%-?%d+)$')
+    if not delay then return when, node_for(publisher, when, 0) end
+    return string.format('%.0f', start_of(publisher, delay, left_us) + delay), node_for(publisher, timestamp, delay)
   end
 
   -- `word`: y or n, the id, a line feed, and optionally the envelope in the publisher's format.
   -- Both envelopes have node, local and seq in front. Needs the keys of append.lua.
-  function later.store(channel, envelope, seq, due, word)
+  function later.store(channel, envelope, seq, when, word)
+    local due, node = resolve(when, string.sub(envelope, 10, 25))
     local stored, id, at = string.match(word, '^(.)([^\n]*)\n()')
     local head = '^[^,]*,[^,]*,[^,]*,()'
     local first = redis.pcall('ZRANGE', waiting, 0, 0, 'WITHSCORES')[2]
@@ -89,7 +115,7 @@ local function open_later(at)
     redis.call('HSETNX', events, '', 1)
     redis.call('ZADD', waiting, due, field)
     later.drop_details(field)
-    later.enqueue(field, due, string.format('%s %s %.0f', stored, node_for(envelope, due), seq))
+    later.enqueue(field, due, string.format('%s %s %.0f', stored, node, seq))
     if at <= #word then
       local wire = string.sub(word, at, -2)
       redis.call('HSET', details, '\n' .. field, string.sub(wire, (string.match(wire, head))))

@@ -670,7 +670,7 @@ static void on_control(struct evb_redis *redis, const struct evb_reply *payload)
     }
     int64_t due_ms = strtoll(payload->text + 4, NULL, 10);
     if (due_ms > 0 && due_ms < INT64_MAX / 2000 && redis->outbox.scheduled)
-        redis->outbox.scheduled(&redis->outbox, due_ms);
+        redis->outbox.scheduled(&redis->outbox, due_ms, false);
 }
 
 static void on_message(struct evb_redis *redis, const struct evb_reply *channel,
