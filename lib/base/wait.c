@@ -111,21 +111,3 @@ int evb_wait_for(struct evb_wait *wait, int timeout_ms)
     wait_unref(wait);
     return result;
 }
-
-void evb_wait_cancel(struct evb_wait *wait)
-{
-    wait_unref(wait);
-    wait_unref(wait);
-}
-
-void *evb_wait_answer_new(size_t size)
-{
-    struct evb_wait_head *head = evb_calloc(1, size);
-    if (!head || !(head->wait = evb_wait_new())) {
-        evb_free(head);
-        evb_fail_memory();
-        return NULL;
-    }
-    atomic_init(&head->refs, 2);
-    return head;
-}

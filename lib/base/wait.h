@@ -16,14 +16,6 @@ void evb_wait_done(int result,
                    void *wait); /* an evbus_done_fn; gives the bringer's reference back */
 /* The result, or EVBUS_ETIMEDOUT; gives the waiter's reference back. */
 int evb_wait_for(struct evb_wait *wait, int timeout_ms);
-void evb_wait_cancel(struct evb_wait *wait); /* nobody will bring: gives both references back */
-
-struct evb_wait_head { /* the first member of an answer that is more than an int */
-    atomic_int refs;   /* of the answer: one each for waiter and bringer */
-    struct evb_wait *wait;
-};
-
-void *evb_wait_answer_new(size_t size); /* zeroed except its head; NULL: no memory */
 
 void evb_lock_init(pthread_mutex_t *lock); /* one held for so short that waiting spins first */
 void evb_cond_init(pthread_cond_t *cond);  /* on CLOCK_MONOTONIC */

@@ -133,15 +133,12 @@ static void answer(struct evb_op *op, int result, void *value)
 
 static void call_back(struct evb_op *op, int result, void *value)
 {
-    struct evb_thread *thread = evb_thread_self();
-    if (thread)
-        thread->callbacks++;
+    struct evb_thread *thread = evb_callback_enter();
     if (op->done)
         op->done(result, op->user);
     else if (op->type->notify)
         op->type->notify(op, result, value);
-    if (thread)
-        thread->callbacks--;
+    evb_callback_leave(thread);
 }
 
 void evb_op_finish(struct evb_op *op, int result, void *value)

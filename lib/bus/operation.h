@@ -13,9 +13,9 @@ struct evb_op;
 
 struct evb_op_type {                  /* all but `start` may be NULL */
     void (*start)(struct evb_op *op); /* on the loop, even if the bus has closed meanwhile */
-    /* Calls the program's callback, unless that is `done`. Takes `value`. */
+    /* Calls the program's callback, unless that is `done`. */
     void (*notify)(struct evb_op *op, int result, void *value);
-    /* Undoes a result that came after the waiting thread had timed out. Takes `value`. */
+    /* Undoes a result that came after the waiting thread had timed out, and releases its value. */
     void (*discard)(struct evb_op *op, int result, void *value);
     void (*fini)(struct evb_op *op); /* releases what the operation owns */
 };

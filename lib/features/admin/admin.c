@@ -2,6 +2,7 @@
 #include "features/admin/admin.h"
 #include "base/alloc.h"
 #include "base/err.h"
+#include "redis/shard/access.h"
 
 enum { CALLS_MOST = 10000 };
 
@@ -40,7 +41,7 @@ static void fini(struct evb_op *op)
 {
     struct evb_admin *call = admin_of(op);
     if (call->asked)
-        evb_asks_forget(&call->part->redis.asks, call);
+        evb_redis_forget(&call->part->redis, call);
     if (call->fini)
         call->fini(call);
     atomic_fetch_sub(&admins_of(op->bus)->count, 1);
@@ -68,13 +69,14 @@ static int away(const struct evb_admin *call)
 
 static int refused(const struct evb_admin *call, const char *error)
 {
-    if (atomic_load(&call->part->redis.several))
+    if (evb_redis_has_several_masters(&call->part->redis))
         return evb_fail(EVBUS_ENOTSUP, "%s: %.200s", call->what, error);
     if (evb_error_is(error, EVB_ERROR_RETRY))
         return evb_fail(EVBUS_EAWAY, "%s right now: %.200s", call->what, error);
     if (evb_error_is(error, EVB_ERROR_DENIED))
         return evb_fail(EVBUS_EDENIED, "%s: the user needs +eval +evalsha %s and ~%s* (%.200s)",
-                        call->what, call->rights, call->part->redis.set.stream.key_prefix, error);
+                        call->what, call->rights,
+                        evb_redis_settings(&call->part->redis)->stream.key_prefix, error);
     return evb_fail(EVBUS_EREMOTE, "%s: %.200s", call->what, error);
 }
 
@@ -184,7 +186,7 @@ void *evb_admin_new(struct evbus *bus, size_t size)
 int64_t evb_admin_silence_ms(const struct evb_admin *call)
 {
     int64_t reclaim_ms = evb_config_number(call->op.bus->config, EVB_CFG_GROUP_RECLAIM);
-    int64_t beats_ms = 3 * call->part->redis.set.ping_interval_ms;
+    int64_t beats_ms = 3 * evb_redis_settings(&call->part->redis)->ping_interval_ms;
     return reclaim_ms > beats_ms ? reclaim_ms : beats_ms;
 }
 

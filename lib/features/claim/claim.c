@@ -91,7 +91,7 @@ static int wait(evbus_sub *sub, int timeout_ms)
 {
     const struct evbus *bus = sub->keeper;
     (void)timeout_ms;
-    if (!sub->extra->part[EVB_PART_claim] || !atomic_load(&bus->partition->redis.several))
+    if (!sub->extra->part[EVB_PART_claim] || !evb_redis_has_several_masters(&bus->partition->redis))
         return 0;
     return evb_fail(EVBUS_ENOTSUP, "claim: this is a Redis Cluster with several masters: set "
                                    "cluster.nodes instead of redis.host, and cluster.sharding=no "

@@ -517,7 +517,7 @@ static bool ask(struct evb_claim *claim, enum evb_key_lease_verb verb)
     struct evb_claim_sub *claims = claim->claims;
     claim->lease.fn = on_lease;
     claim->lease.ttl_ms = verb == EVB_KEY_LEASE_DONE ? claims->keep_ms : claims->lease_ms;
-    return evb_key_lease_ask(&claims->part->redis.asks, &claim->lease, verb);
+    return evb_key_lease_ask(evb_redis_commands(&claims->part->redis), &claim->lease, verb);
 }
 
 /* ---- the end of a claim ---- */
@@ -655,7 +655,7 @@ static void run_unclaimed(struct evb_claim *claim)
 static void refused(struct evb_claim *claim, const char *error)
 {
     evb_claims_refused(bus_of(claim->claims), error);
-    if (atomic_load(&claim->claims->part->redis.several)) /* all would run it, always */
+    if (evb_redis_has_several_masters(&claim->claims->part->redis)) /* all would run it, always */
         claim_drop(claim);
     else if (claim->claims->away == EVB_NOINLINE_RUN)
         run_unclaimed(claim);

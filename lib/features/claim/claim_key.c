@@ -3,33 +3,19 @@
 #include "base/alloc.h"
 #include "base/clock.h"
 #include "base/err.h"
-#include "base/wait.h"
+#include "bus/operation.h"
 #include <stdio.h>
 #include <string.h>
 
 enum { CALLS_MOST = 10000, HELD_MOST = 10000, KEY_MOST = 512, LOST_MOST_MS = 10000 };
 #define TTL_MOST_MS INT64_C(31536000000)
 
-enum { ASKED, ANSWERED, GIVEN_UP };
-
-struct answer { /* from the loop to who waits for it */
-    struct evb_wait_head head;
-    atomic_int state; /* ASKED, then whoever is first */
-    int result;       /* written before ANSWERED */
-    char why[300];
-};
-
 struct call { /* evbus_claim() or evbus_release() on its way */
-    struct evb_job job;
-    struct evb_node node;       /* in the bus's list, once the loop has it */
-    struct evbus *bus;          /* ref */
+    struct evb_op op;
     struct evb_partition *part; /* borrowed: of its key */
     struct evb_key_lease lease;
     struct evb_key_route route;
     enum evb_key_lease_verb verb;
-    evbus_done_fn fn; /* NULL: nobody is told */
-    void *user;
-    struct answer *answer; /* ref; of the waiting form */
     bool held_before;      /* by this bus, when it was won */
     bool late;             /* RELEASE: of what was won when nobody waited any more */
     bool unreachable;      /* the master of its key was, at the last attempt */
@@ -107,7 +93,7 @@ static bool is_wanted(struct evbus *bus, const char *key)
     bool held = held_until(claims, key) != 0;
     pthread_mutex_unlock(&claims->lock);
     EVB_LIST_EACH(&claims->calls, node) {
-        const struct call *call = evb_container(node, struct call, node);
+        const struct call *call = evb_container(node, struct call, op.node);
         held = held || (call->verb == EVB_KEY_LEASE_TAKE && !strcmp(call->key, key));
     }
     return held;
@@ -115,55 +101,28 @@ static bool is_wanted(struct evbus *bus, const char *key)
 
 /* ---- a call's end ---- */
 
-static void answer_unref(struct answer *answer)
+static void fini(struct evb_op *op)
 {
-    if (!answer || atomic_fetch_sub(&answer->head.refs, 1) != 1)
-        return;
-    evb_free(answer);
-}
-
-static void call_free(struct call *call)
-{
-    atomic_fetch_sub(&evb_claims_of(call->bus)->calling, 1);
-    answer_unref(call->answer);
-    evb_bus_unref(call->bus);
-    evb_free(call);
-}
-
-/* False: nobody waits any more. */
-static bool bring(struct answer *answer, int result)
-{
-    int asked = ASKED;
-    answer->result = result;
-    if (result < 0)
-        snprintf(answer->why, sizeof answer->why, "%s", evbus_last_error());
-    bool first = atomic_compare_exchange_strong(&answer->state, &asked, ANSWERED);
-    evb_wait_done(result, answer->head.wait);
-    return first;
+    atomic_fetch_sub(&evb_claims_of(op->bus)->calling, 1);
 }
 
 static int release(struct evbus *bus, const char *key, bool late);
 
 /* Won too late for whoever asked: it is free again, unless this bus held it before, or another one
  * of its callers may have it. */
-static void give_back(struct call *call)
+static void give_back(struct evb_op *op, int result, void *value)
 {
-    if (!call->held_before)
-        release(call->bus, call->name, true);
+    const struct call *call = evb_container(op, struct call, op);
+    (void)value;
+    if (result == 1 && !call->held_before)
+        release(op->bus, call->name, true);
 }
 
 static void end(struct call *call, int result)
 {
-    evb_list_remove(&call->node);
-    if (evb_claims_of(call->bus)->router)
+    if (evb_claims_of(call->op.bus)->router)
         evb_key_route_end(&call->route);
-    if (call->answer && !bring(call->answer, result) && result == 1)
-        give_back(call);
-    struct evb_thread *thread = evb_callback_enter();
-    if (call->fn)
-        call->fn(result, call->user);
-    evb_callback_leave(thread);
-    call_free(call);
+    evb_op_end(&call->op, result);
 }
 
 static int closed(void)
@@ -182,7 +141,7 @@ static int refused(const struct evbus *bus, const char *error)
 {
     char rights[400];
     evb_claims_name_rights(bus, rights, sizeof rights);
-    if (atomic_load(&bus->partition->redis.several))
+    if (evb_redis_has_several_masters(&bus->partition->redis))
         return evb_fail(EVBUS_ENOTSUP, "nothing can be claimed: %.200s", error);
     if (evb_error_is(error, EVB_ERROR_DENIED))
         return evb_fail(EVBUS_EDENIED, "Redis refuses claims: the user needs %s (%.200s)", rights,
@@ -199,7 +158,7 @@ static void keep(struct call *call)
     if (!call->give_up_ms)
         call->give_up_ms =
             call->verb == EVB_KEY_LEASE_RELEASE ? call->until_ms : evb_clock_boot_ms() + ttl_ms;
-    evb_claims_arm(call->bus, call->give_up_ms);
+    evb_claims_arm(call->op.bus, call->give_up_ms);
 }
 
 /* Redis will not right now (BUSY, ...): what is given back is not forgotten for that. */
@@ -207,7 +166,7 @@ static void say_again(struct call *call)
 {
     keep(call);
     call->again_ms = evb_clock_boot_ms() + EVB_RETRY_MS;
-    evb_claims_arm(call->bus, call->again_ms);
+    evb_claims_arm(call->op.bus, call->again_ms);
 }
 
 static bool is_in_flight(const struct call *call)
@@ -217,9 +176,9 @@ static bool is_in_flight(const struct call *call)
 
 static bool send_command(struct call *call)
 {
-    struct evb_claims *claims = evb_claims_of(call->bus);
-    if (!evb_claims_are_routed(call->bus))
-        return evb_key_lease_ask(&call->part->redis.asks, &call->lease, call->verb);
+    struct evb_claims *claims = evb_claims_of(call->op.bus);
+    if (!evb_claims_are_routed(call->op.bus))
+        return evb_key_lease_ask(evb_redis_commands(&call->part->redis), &call->lease, call->verb);
     if (!claims->router)
         claims->router = evb_key_router_new(&call->part->redis);
     return claims->router &&
@@ -229,7 +188,7 @@ static bool send_command(struct call *call)
 /* No link_up() follows when a key's own master returns, so routed calls try at intervals. */
 static void retry(struct call *call)
 {
-    if (evb_claims_are_routed(call->bus))
+    if (evb_claims_are_routed(call->op.bus))
         say_again(call);
     else
         keep(call);
@@ -238,7 +197,7 @@ static void retry(struct call *call)
 static void ask(struct call *call)
 {
     bool since = call->verb == EVB_KEY_LEASE_RELEASE && (call->late || call->again_ms);
-    if (since && is_wanted(call->bus, call->key)) /* claimed anew */
+    if (since && is_wanted(call->op.bus, call->key)) /* claimed anew */
         end(call, 0);
     else if (send_command(call))
         return;
@@ -251,7 +210,7 @@ static void ask(struct call *call)
 /* Answers 1, or why it is not to be had after all. */
 static int won(struct call *call)
 {
-    struct evbus *bus = call->bus;
+    struct evbus *bus = call->op.bus;
     evb_count(&bus->metrics, EVB_COUNT_claims_won, 1);
     if (remember(evb_claims_of(bus), call->key, call->lease.until_ms, &call->held_before))
         return 1;
@@ -260,7 +219,7 @@ static int won(struct call *call)
 
 static void taken(struct call *call, const struct evb_key_lease_answer *answer)
 {
-    struct evbus *bus = call->bus;
+    struct evbus *bus = call->op.bus;
     switch (answer->result) {
     case EVB_KEY_LEASE_OK:
         end(call, won(call));
@@ -282,7 +241,7 @@ static void taken(struct call *call, const struct evb_key_lease_answer *answer)
 static void on_lease(struct evb_key_lease *lease, const struct evb_key_lease_answer *reply)
 {
     struct call *call = evb_container(lease, struct call, lease);
-    struct evbus *bus = call->bus;
+    struct evbus *bus = call->op.bus;
     struct evb_key_lease_answer answer = *reply;
     bool routed = evb_claims_are_routed(bus);
     if (routed && evb_key_route_follow(&call->route, &answer))
@@ -304,11 +263,11 @@ static void on_lease(struct evb_key_lease *lease, const struct evb_key_lease_ans
     evb_claims_moved(bus);
 }
 
-static void begin(struct evb_job *job)
+static void start(struct evb_op *op)
 {
-    struct call *call = evb_container(job, struct call, job);
-    struct evbus *bus = call->bus;
-    evb_list_push(&evb_claims_of(bus)->calls, &call->node);
+    struct call *call = evb_container(op, struct call, op);
+    struct evbus *bus = call->op.bus;
+    evb_list_push(&evb_claims_of(bus)->calls, &call->op.node);
     if (atomic_load(&bus->state) == EVB_BUS_CLOSED)
         end(call, closed());
     else if (evb_partition_is_ready(call->part))
@@ -323,7 +282,7 @@ void evb_claim_keys_look(struct evbus *bus)
 {
     int64_t now_ms = evb_clock_boot_ms();
     EVB_LIST_EACH(&evb_claims_of(bus)->calls, node) {
-        struct call *call = evb_container(node, struct call, node);
+        struct call *call = evb_container(node, struct call, op.node);
         if (is_in_flight(call) || !call->give_up_ms)
             continue;
         if (call->give_up_ms <= now_ms)
@@ -339,7 +298,7 @@ void evb_claim_keys_look(struct evbus *bus)
 void evb_claim_keys_again(struct evbus *bus)
 {
     EVB_LIST_EACH(&evb_claims_of(bus)->calls, node) {
-        struct call *call = evb_container(node, struct call, node);
+        struct call *call = evb_container(node, struct call, op.node);
         if (!is_in_flight(call) && evb_partition_is_ready(call->part))
             ask(call);
     }
@@ -351,13 +310,13 @@ void evb_claim_keys_end_all(struct evbus *bus)
     evb_key_router_free(evb_claims_of(bus)->router);
     evb_claims_of(bus)->router = NULL;
     while (!evb_list_empty(&evb_claims_of(bus)->calls))
-        end(evb_container(evb_claims_of(bus)->calls.next, struct call, node), closed());
+        end(evb_container(evb_claims_of(bus)->calls.next, struct call, op.node), closed());
 }
 
 bool evb_claim_keys_are_busy(const struct evbus *bus)
 {
     EVB_LIST_EACH(&evb_claims_of(bus)->calls, node)
-        if (!evb_container(node, struct call, node)->unreachable)
+        if (!evb_container(node, struct call, op.node)->unreachable)
             return true;
     return false;
 }
@@ -380,6 +339,7 @@ static int check(const struct evbus *bus, const char *call, const char *key)
 
 static struct call *call_new(struct evbus *bus, enum evb_key_lease_verb verb, const char *key)
 {
+    static const struct evb_op_type type = {.start = start, .discard = give_back, .fini = fini};
     struct evb_partition *part = evb_partition_of_name(bus->partition, key);
     struct evb_buf prefix;
     evb_buf_init(&prefix);
@@ -388,35 +348,22 @@ static struct call *call_new(struct evbus *bus, enum evb_key_lease_verb verb, co
     else
         evb_claims_put_prefix(&prefix, part);
     size_t before = prefix.length, room = before + strlen(key) + 1;
-    struct call *call = prefix.failed ? NULL : evb_calloc(1, sizeof *call + room);
+    struct call *call = prefix.failed ? NULL : evb_op_new(bus, &type, sizeof *call + room);
     if (!call) {
         evb_buf_fini(&prefix);
         evb_fail_memory();
         return NULL;
     }
-    evb_list_init(&call->node);
     snprintf(call->key, room, "%s%s", before ? prefix.data : "", key);
     evb_buf_fini(&prefix);
     call->part = part;
     call->name = call->key + before;
-    call->bus = bus;
     call->verb = verb;
-    call->job.run = begin;
     call->lease.key = call->key;
     call->lease.owner = bus->node;
     call->lease.fn = on_lease;
-    evb_bus_ref(bus);
     atomic_fetch_add(&evb_claims_of(bus)->calling, 1);
     return call;
-}
-
-/* Frees a call that is refused. */
-static int post(struct call *call)
-{
-    int rc = evb_bus_ask(call->bus, &call->job);
-    if (rc != 0)
-        call_free(call);
-    return rc;
 }
 
 /* NULL: an error. */
@@ -436,7 +383,7 @@ static struct call *claim_new(struct evbus *bus, const char *key, int64_t ttl_ms
                  : admit(evb_claims_of(bus), call->key);
     if (rc == 0)
         return call;
-    call_free(call);
+    evb_op_free(&call->op);
     return NULL;
 }
 
@@ -450,50 +397,26 @@ int evbus_claim_async(evbus *bus, const char *key, int64_t ttl_ms, evbus_done_fn
     struct call *call = claim_new(bus, key, ttl_ms);
     if (!call)
         return evbus_last_code();
-    call->fn = fn;
-    call->user = user;
-    return post(call);
-}
-
-static int wait_for(const struct evbus *bus, struct answer *answer, int timeout_ms)
-{
-    char why[EVB_FAULT_TEXT];
-    int asked = ASKED, rc = evb_wait_for(answer->head.wait, timeout_ms);
-    if (rc == EVBUS_ETIMEDOUT && !atomic_compare_exchange_strong(&answer->state, &asked, GIVEN_UP))
-        rc = answer->result;
-    if (rc == EVBUS_ETIMEDOUT) {
-        evb_bus_away(bus, why);
-        evb_fail(rc,
-                 "Redis has not decided the claim within %d ms (%s): if it is won yet, it is "
-                 "given back",
-                 timeout_ms, why);
-    }
-    if (rc < 0 && rc != EVBUS_ETIMEDOUT)
-        evb_fail(rc, "%s", answer->why);
-    answer_unref(answer);
-    return rc;
+    call->op.done = fn;
+    call->op.user = user;
+    return evb_op_post(&call->op);
 }
 
 int evbus_claim(evbus *bus, const char *key, int64_t ttl_ms, int timeout_ms)
 {
+    struct evb_caller caller;
     int rc = check(bus, "evbus_claim", key);
     if (rc == 0)
-        rc = evb_bus_may_wait(bus, "evbus_claim", timeout_ms);
-    if (rc == 0 && timeout_ms == 0)
-        rc = evb_fail(EVBUS_ETIMEDOUT, "Redis cannot be asked within 0 ms: evbus_claim_async()");
+        rc = evb_op_check_timeout(bus, "evbus_claim", timeout_ms);
     struct call *call = rc == 0 ? claim_new(bus, key, ttl_ms) : NULL;
     if (!call)
         return rc != 0 ? rc : evbus_last_code();
-    struct answer *answer = evb_wait_answer_new(sizeof *answer);
-    call->answer = answer;
-    if (!answer) {
-        call_free(call);
-        return EVBUS_ENOMEM;
-    }
-    if ((rc = post(call)) == 0)
-        return wait_for(bus, answer, timeout_ms);
-    evb_wait_cancel(answer->head.wait);
-    answer_unref(answer);
+    rc = evb_op_run(&call->op, &caller, timeout_ms);
+    if (rc == EVBUS_ETIMEDOUT)
+        evb_fail(rc,
+                 "Redis has not decided the claim within %d ms (%s): if it is won yet, it is "
+                 "given back",
+                 timeout_ms, caller.why);
     return rc;
 }
 
@@ -508,9 +431,9 @@ static int release(struct evbus *bus, const char *key, bool late)
     pthread_mutex_unlock(&evb_claims_of(bus)->lock);
     if (call->until_ms) {
         forget(evb_claims_of(bus), call->key);
-        return post(call);
+        return evb_op_post(&call->op);
     }
-    call_free(call);
+    evb_op_free(&call->op);
     return evb_fail(EVBUS_ENOENT, "this bus does not hold %s", key);
 }
 

@@ -18,7 +18,7 @@ void evb_claims_refused(struct evbus *bus, const char *error)
         return;
     claims->told = true;
     evb_claims_name_rights(bus, rights, sizeof rights);
-    if (atomic_load(&bus->partition->redis.several))
+    if (evb_redis_has_several_masters(&bus->partition->redis))
         evb_log(&bus->log, EVBUS_LOG_WARNING,
                 "redis: claims are refused, and events that wait for one are not handled: %s",
                 error);

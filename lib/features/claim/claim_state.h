@@ -7,6 +7,7 @@
 #include "base/timer.h"
 #include "features/features.h"
 #include "features/claim/key_router.h"
+#include "redis/shard/access.h"
 
 struct evb_claims {
     struct evb_timer timer;

@@ -13,23 +13,18 @@ static void on_reply(const struct evb_reply *reply, void *user);
 
 static bool call(struct evb_key_lease *lease)
 {
-    const char *verb = verbs[lease->verb], *ttl = EVB_NUMBER(lease->ttl_ms);
-    const char *of_key[] = {"1", lease->key, verb, lease->owner, ttl};
-    const char *of_event[] = {"3",          lease->key, lease->note_key, lease->type_key, verb,
-                              lease->owner, ttl,        lease->type};
+    struct evb_args args = {0};
+    EVB_WORDS(&args.keys, lease->key);
+    EVB_WORDS(&args.values, verbs[lease->verb], lease->owner, EVB_NUMBER(lease->ttl_ms));
+    if (lease->type) {
+        EVB_WORDS(&args.keys, lease->note_key, lease->type_key);
+        EVB_WORDS(&args.values, lease->type);
+    }
     lease->until_ms = evb_clock_boot_ms() + lease->ttl_ms;
-    return evb_asks_call(lease->asks, EVB_SCRIPT_LEASE, lease->type ? of_event : of_key,
-                         lease->type ? EVB_COUNT(of_event) : EVB_COUNT(of_key), on_reply, lease);
+    return evb_asks_run(lease->asks, EVB_SCRIPT_LEASE, &args, on_reply, lease);
 }
 
-/* {1, "" or owner, 0}, {0, owner, ms left}, {2, "done", ms left} */
-static bool is_lease(const struct evb_reply *reply)
-{
-    return reply->kind == EVB_REPLY_ARRAY && reply->count == 3 &&
-           reply->item[0]->kind == EVB_REPLY_INTEGER && reply->item[1]->kind == EVB_REPLY_STRING &&
-           reply->item[2]->kind == EVB_REPLY_INTEGER;
-}
-
+/* The script replies {1, "" or owner, 0}, {0, owner, ms left} or {2, "done", ms left}. */
 static void read_answer(struct evb_key_lease_answer *answer, const struct evb_reply *reply)
 {
     if (!reply) {
@@ -38,7 +33,7 @@ static void read_answer(struct evb_key_lease_answer *answer, const struct evb_re
         answer->result = evb_error_is(reply->text, EVB_ERROR_RETRY) ? EVB_KEY_LEASE_PASSES
                                                                     : EVB_KEY_LEASE_REFUSED;
         answer->error = reply->text;
-    } else if (!is_lease(reply)) {
+    } else if (!evb_reply_fits(reply, "[:$:]")) {
         answer->result = EVB_KEY_LEASE_REFUSED;
         answer->error = "not the answer of the script";
     } else if (reply->item[0]->integer == 1) {

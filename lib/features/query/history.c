@@ -2,16 +2,15 @@
  * history.c - queries of history: the doors (any thread), and their way over the sources (loop). A
  * source (this process's ring; a stream in Redis) brings its events newest first, page by page.
  */
-#include "base/alloc.h"
 #include "base/clock.h"
 #include "base/err.h"
-#include "base/wait.h"
+#include "bus/operation.h"
 #include "bus/receive.h"
 #include "event/codec.h"
 #include "event/match.h"
 #include "features/features.h"
 #include "features/query/query.h"
-#include <stdio.h>
+#include "redis/shard/access.h"
 #include <string.h>
 
 enum { WAITING_MOST = 10000 };         /* queries of one bus */
@@ -38,20 +37,15 @@ static struct evb_queries *queries_of(const struct evbus *bus)
 }
 
 struct evb_history { /* one query on its way */
-    struct evb_job job;
-    struct evb_node node; /* in the bus's list, once the loop has it */
-    struct evbus *bus;    /* ref */
+    struct evb_op op;
 
     /* fixed after init */
     struct evb_query query;
     evbus_list_fn fn;
-    void *user;
-    const atomic_int *given_up; /* borrowed until fn; not 0: nobody waits any more. NULL: async */
 
     /* loop only */
     unsigned source, asked; /* the one that is asked; how many have been */
     bool busy;              /* the loop's inbox, or the source, comes back to it */
-    bool over;              /* fn was called */
     struct evb_found found;
     struct evb_recent_cursor cursor; /* of the local source */
     struct evb_redis_page redis;     /* of the Redis source */
@@ -74,7 +68,7 @@ static void history_go(struct evb_history *history);
 static int history_take(struct evb_history *history, evbus_event *event,
                         const struct evb_moment *at)
 {
-    if (history->over || !evb_query_wants(&history->query, event, at)) {
+    if (history->op.finished || !evb_query_wants(&history->query, event, at)) {
         evbus_event_unref(event);
         return 0;
     }
@@ -85,7 +79,7 @@ static int history_take(struct evb_history *history, evbus_event *event,
 
 static const char *local_lacks(const struct evb_history *history)
 {
-    const struct evbus *bus = history->bus;
+    const struct evbus *bus = history->op.bus;
     return bus->recent.limit ? NULL
                              : "this process keeps no events: set history.local.events to how many "
                                "it shall keep (1000, say)";
@@ -95,7 +89,7 @@ static const char *local_lacks(const struct evb_history *history)
 static int local_page(struct evb_history *history)
 {
     evbus_event *events[PAGE];
-    int rc = 0, count = evb_recent_read(&history->bus->recent, &history->cursor, events, PAGE);
+    int rc = 0, count = evb_recent_read(&history->op.bus->recent, &history->cursor, events, PAGE);
     for (int i = 0; i < count; i++) {
         if (rc == 0)
             rc = history_take(history, events[i], NULL);
@@ -126,7 +120,7 @@ enum { SINCE_SKEW_MS = 60000, NEWEST_SKEW_MS = 1000 };
 
 static const char *redis_lacks(const struct evb_history *history)
 {
-    const struct evbus *bus = history->bus;
+    const struct evbus *bus = history->op.bus;
     if (!bus->wants_redis)
         return "no history is stored in Redis: this bus has none (redis.url, bus.mode)";
     return bus->keeps_history || history->query.dead
@@ -150,7 +144,7 @@ static int away(struct evbus *bus)
 /* 1: the query goes on without it, for this process keeps events, too. */
 static int refused(const struct evb_history *history, const char *error)
 {
-    const struct evbus *bus = history->bus;
+    const struct evbus *bus = history->op.bus;
     if (evb_error_is(error, EVB_ERROR_DENIED) && history->asked > 1)
         return 1;
     if (!evb_error_is(error, EVB_ERROR_DENIED))
@@ -162,7 +156,8 @@ static int refused(const struct evb_history *history, const char *error)
                     history->query.dead      ? " +hget"
                     : history->query.waiting ? " +hget +zrange"
                                              : "",
-                    bus->partition->redis.set.stream.key_prefix, error, hint(bus));
+                    evb_redis_settings(&bus->partition->redis)->stream.key_prefix, error,
+                    hint(bus));
 }
 
 static void on_page(const struct evb_reply *reply, void *user);
@@ -175,8 +170,8 @@ static void put_bound(char out[EVB_POSITION_TEXT], int64_t ms, uint64_t n)
 static bool read_between(struct evb_history *history, const char *from, const char *till)
 {
     struct evb_partition *part = history->redis.part;
-    struct evb_stream *stream = &part->redis.stream;
-    struct evb_asks *asks = &part->redis.asks;
+    struct evb_stream *stream = evb_redis_stream(&part->redis);
+    struct evb_asks *asks = evb_redis_commands(&part->redis);
     const struct evb_query *query = &history->query;
     struct evb_query_hints hints;
     evb_query_hints(query, &hints);
@@ -200,7 +195,7 @@ static bool read_page(struct evb_history *history)
 {
     struct evb_redis *redis = &history->redis.part->redis;
     const struct evb_moment *since = &history->query.since, *until = &history->query.until;
-    int64_t ahead_ms = evb_clock_us() / 1000 - evb_recovery_now_ms(&redis->recovery);
+    int64_t ahead_ms = evb_clock_us() / 1000 - evb_redis_now_ms(redis);
     char from[EVB_POSITION_TEXT] = "+", till[EVB_POSITION_TEXT] = "-";
     bool past = !history->query.waiting && !history->query.dead; /* ages apply to its positions */
     if (!evb_position_is_none(history->redis.from))
@@ -216,13 +211,13 @@ static bool read_page(struct evb_history *history)
     else if (since->kind == EVB_MOMENT_TIME)
         put_bound(till, since->ms - ahead_ms - SINCE_SKEW_MS, 0);
     history->query.ahead_ms = ahead_ms;
-    return atomic_load(&redis->state) == EVB_REDIS_READY && read_between(history, from, till);
+    return evb_redis_is_ready(redis) && read_between(history, from, till);
 }
 
 /* One that has begun is among the next again. */
 static void wait_for_turn(struct evb_history *history)
 {
-    struct evb_node *list = &queries_of(history->bus)->turns, *behind = list;
+    struct evb_node *list = &queries_of(history->op.bus)->turns, *behind = list;
     if (!evb_position_is_none(history->redis.from)) {
         behind = list->next;
         for (int i = 1; i < TURNS && behind != list; i++)
@@ -233,7 +228,7 @@ static void wait_for_turn(struct evb_history *history)
 
 static void redis_ask(struct evb_history *history)
 {
-    struct evbus *bus = history->bus;
+    struct evbus *bus = history->op.bus;
     struct evb_queries *queries = queries_of(bus);
     if (queries->reads)
         wait_for_turn(history);
@@ -320,7 +315,7 @@ static int take_page(struct evb_history *history, const struct evb_reply *reply)
  * Dead letters move from the history into the store, so reading the store second misses none. */
 static bool go_to_next(struct evb_history *history)
 {
-    const struct evbus *bus = history->bus;
+    const struct evbus *bus = history->op.bus;
     const char *pattern = history->query.pattern;
     struct evb_redis_page *page = &history->redis;
     page->stored = history->query.dead && !page->stored;
@@ -336,11 +331,11 @@ static bool go_to_next(struct evb_history *history)
 
 static void read_reply(struct evb_history *history, const struct evb_reply *reply)
 {
-    struct evbus *bus = history->bus;
+    struct evbus *bus = history->op.bus;
     int rc = 0;
     if (!reply) {
         rc = away(bus);
-    } else if (history->over) {
+    } else if (history->op.finished) {
         rc = 0;
     } else if (reply->kind == EVB_REPLY_ERROR) {
         rc = refused(history, reply->text);
@@ -355,7 +350,7 @@ static void read_reply(struct evb_history *history, const struct evb_reply *repl
 static void on_page(const struct evb_reply *reply, void *user)
 {
     struct evb_history *history = user;
-    struct evbus *bus = history->bus;
+    struct evbus *bus = history->op.bus;
     read_reply(history, reply);
     next_turn(bus);
 }
@@ -395,16 +390,31 @@ static int check_sources(const struct evb_history *history)
 
 /* ---- a query's way ---- */
 
-static void history_free(struct evb_history *history)
+static struct evb_history *history_of(struct evb_op *op)
 {
-    evb_found_fini(&history->found);
-    evb_query_fini(&history->query);
-    atomic_fetch_sub(&queries_of(history->bus)->count, 1);
-    evb_bus_unref(history->bus);
-    evb_free(history);
+    return evb_container(op, struct evb_history, op);
 }
 
-/* Calls fn, once; whoever comes back to the query later only frees it. */
+static void fini(struct evb_op *op)
+{
+    evb_found_fini(&history_of(op)->found);
+    evb_query_fini(&history_of(op)->query);
+    atomic_fetch_sub(&queries_of(op->bus)->count, 1);
+}
+
+static void notify(struct evb_op *op, int error, void *list)
+{
+    history_of(op)->fn(list, error, op->user);
+}
+
+static void discard(struct evb_op *op, int error, void *list)
+{
+    (void)op;
+    (void)error;
+    evbus_list_free(list);
+}
+
+/* Delivers the result, once; whoever comes back to the query later only frees it. */
 static void end(struct evb_history *history, int error)
 {
     evbus_list *list = NULL;
@@ -413,13 +423,9 @@ static void end(struct evb_history *history, int error)
                               history->asked > 1 || history->query.dead);
     if (error == 0 && !list)
         error = EVBUS_ENOMEM;
-    evb_list_remove(&history->node);
-    history->over = true;
-    struct evb_thread *thread = evb_callback_enter();
-    history->fn(list, error, history->user);
-    evb_callback_leave(thread);
+    evb_op_finish(&history->op, error, list);
     if (!history->busy)
-        history_free(history);
+        evb_op_free(&history->op);
 }
 
 static int closed(void)
@@ -437,11 +443,11 @@ static void ask(struct evb_history *history)
 static void history_go(struct evb_history *history)
 {
     history->busy = false;
-    if (history->over)
-        history_free(history);
-    else if (atomic_load(&history->bus->state) == EVB_BUS_CLOSED)
+    if (history->op.finished)
+        evb_op_free(&history->op);
+    else if (atomic_load(&history->op.bus->state) == EVB_BUS_CLOSED)
         end(history, closed());
-    else if (history->given_up && atomic_load(history->given_up))
+    else if (evb_op_is_abandoned(&history->op))
         end(history, EVBUS_ETIMEDOUT);
     else
         ask(history);
@@ -450,15 +456,14 @@ static void history_go(struct evb_history *history)
 /* On the loop, a turn each: the first page, the next one, the next source, the end. */
 static void go_on(struct evb_job *job)
 {
-    history_go(evb_container(job, struct evb_history, job));
+    history_go(evb_container(job, struct evb_history, op.job));
 }
 
-static void begin(struct evb_job *job)
+static void start(struct evb_op *op)
 {
-    struct evb_history *history = evb_container(job, struct evb_history, job);
-    evb_list_push(&queries_of(history->bus)->list, &history->node);
-    job->run = go_on;
-    history_go(history);
+    evb_list_push(&queries_of(op->bus)->list, &op->node);
+    op->job.run = go_on;
+    history_go(history_of(op));
 }
 
 /* The page is over: `error` (its sentence is set), or 0 and whether it was the last. The query may
@@ -466,11 +471,11 @@ static void begin(struct evb_job *job)
 static void history_page(struct evb_history *history, int error, bool last)
 {
     history->busy = false;
-    if (history->over) {
-        history_free(history);
+    if (history->op.finished) {
+        evb_op_free(&history->op);
         return;
     }
-    if (error == EVBUS_EAWAY && atomic_load(&history->bus->state) != EVB_BUS_OPEN)
+    if (error == EVBUS_EAWAY && atomic_load(&history->op.bus->state) != EVB_BUS_OPEN)
         error = closed(); /* the end of the bus has cut the source off */
     if (error != 0) {
         end(history, error);
@@ -486,7 +491,7 @@ static void history_page(struct evb_history *history, int error, bool last)
         history->asked++;
     }
     history->busy = true;
-    evb_loop_post(&history->bus->loop, &history->job);
+    evb_loop_post(&history->op.bus->loop, &history->op.job);
 }
 
 static int open_queries(struct evbus *bus)
@@ -500,7 +505,7 @@ static bool close_queries(struct evbus *bus, enum evb_close_phase phase)
 {
     const struct evb_node *list = &queries_of(bus)->list;
     while (phase == EVB_CLOSE_FAIL && !evb_list_empty(list))
-        end(evb_container(list->next, struct evb_history, node), closed());
+        end(evb_container(list->next, struct evb_history, op.node), closed());
     return true;
 }
 
@@ -509,24 +514,14 @@ const struct evb_feature evb_feature_history = {
 
 /* ---- the doors ---- */
 
-static struct evb_history *history_new(struct evbus *bus, const char *text, evbus_list_fn fn,
-                                       void *user)
+static struct evb_history *history_new(struct evbus *bus, const char *text)
 {
-    struct evb_history *history = evb_calloc(1, sizeof *history);
-    if (!history) {
-        evb_fail_memory();
+    static const struct evb_op_type type = {start, notify, discard, fini};
+    struct evb_history *history = evb_op_new(bus, &type, sizeof *history);
+    if (!history)
         return NULL;
-    }
-    evb_list_init(&history->node);
     evb_list_init(&history->redis.turn);
-    evb_bus_ref(bus);
-    history->bus = bus;
-    bool full = atomic_fetch_add(&queries_of(bus)->count, 1) >= WAITING_MOST;
-    history->job.run = begin;
-    history->busy = true;
-    history->fn = fn;
-    history->user = user;
-    if (full) {
+    if (atomic_fetch_add(&queries_of(bus)->count, 1) >= WAITING_MOST) {
         evb_fail(EVBUS_EFULL, "%d queries of history wait for their answers", WAITING_MOST);
     } else if (evb_query_read(&history->query, text) == 0 && check_sources(history) == 0) {
         const char *pattern = history->query.pattern;
@@ -537,17 +532,8 @@ static struct evb_history *history_new(struct evbus *bus, const char *text, evbu
         history->asked = 1;
         return history;
     }
-    history_free(history);
+    evb_op_free(&history->op);
     return NULL;
-}
-
-/* Frees a query that is refused. */
-static int post(struct evb_history *history)
-{
-    int rc = evb_bus_ask(history->bus, &history->job);
-    if (rc != 0)
-        history_free(history);
-    return rc;
 }
 
 int evbus_history_async(evbus *bus, const char *query, evbus_list_fn fn, void *user)
@@ -557,52 +543,12 @@ int evbus_history_async(evbus *bus, const char *query, evbus_list_fn fn, void *u
         rc = evb_fail(EVBUS_EINVAL, "evbus_history_async: no function to call (NULL)");
     if (rc != 0)
         return rc;
-    struct evb_history *history = history_new(bus, query, fn, user);
-    return history ? post(history) : evbus_last_code();
-}
-
-struct answer { /* from the loop to who waits for it */
-    struct evb_wait_head head;
-    atomic_int given_up;
-    evbus_list *list; /* owned; written before `wait` is done */
-    char why[256];
-};
-
-static void answer_unref(struct answer *answer)
-{
-    if (atomic_fetch_sub(&answer->head.refs, 1) != 1)
-        return;
-    evbus_list_free(answer->list);
-    evb_free(answer);
-}
-
-static void on_answer(evbus_list *list, int error, void *user)
-{
-    struct answer *answer = user;
-    answer->list = list;
-    if (error != 0)
-        snprintf(answer->why, sizeof answer->why, "%s", evbus_last_error());
-    evb_wait_done(error, answer->head.wait);
-    answer_unref(answer);
-}
-
-static evbus_list *wait_for(const struct evbus *bus, struct answer *answer, int timeout_ms)
-{
-    char why[EVB_FAULT_TEXT];
-    evbus_list *list = NULL;
-    int rc = evb_wait_for(answer->head.wait, timeout_ms);
-    if (rc == 0) {
-        list = answer->list;
-        answer->list = NULL;
-    } else if (rc == EVBUS_ETIMEDOUT) {
-        atomic_store(&answer->given_up, 1);
-        evb_bus_away(bus, why);
-        evb_fail(rc, "no answer to the query within %d ms (%s)", timeout_ms, why);
-    } else {
-        evb_fail(rc, "%s", answer->why);
-    }
-    answer_unref(answer);
-    return list;
+    struct evb_history *history = history_new(bus, query);
+    if (!history)
+        return evbus_last_code();
+    history->fn = fn;
+    history->op.user = user;
+    return evb_op_post(&history->op);
 }
 
 /* What is in this process needs nobody to wait for. */
@@ -617,29 +563,22 @@ static evbus_list *look_once(struct evb_history *history)
         rc = local_page(history);
     if (rc == 0)
         list = evb_found_list(&history->found, history->query.limit, false);
-    history_free(history);
+    evb_op_free(&history->op);
     return list;
 }
 
 static evbus_list *ask_and_wait(struct evbus *bus, const char *query, int timeout_ms)
 {
+    struct evb_caller caller;
     if (evb_bus_check(bus, false) != 0 || evb_bus_may_wait(bus, "evbus_history", timeout_ms) != 0)
         return NULL;
-    struct evb_history *history = history_new(bus, query, on_answer, NULL);
+    struct evb_history *history = history_new(bus, query);
     if (!history || timeout_ms == 0)
         return history ? look_once(history) : NULL;
-    struct answer *answer = evb_wait_answer_new(sizeof *answer);
-    if (!answer) {
-        history_free(history);
-        return NULL;
-    }
-    history->user = answer;
-    history->given_up = &answer->given_up;
-    if (post(history) == 0)
-        return wait_for(bus, answer, timeout_ms);
-    evb_wait_cancel(answer->head.wait);
-    evb_free(answer);
-    return NULL;
+    if (evb_op_run(&history->op, &caller, timeout_ms) == EVBUS_ETIMEDOUT)
+        evb_fail(EVBUS_ETIMEDOUT, "no answer to the query within %d ms (%s)", timeout_ms,
+                 caller.why);
+    return caller.value;
 }
 
 evbus_list *evbus_history(evbus *bus, const char *query, int timeout_ms)

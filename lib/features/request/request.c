@@ -7,34 +7,31 @@
  * is earlier. Its memory lives until both are over, the waiting and the event's report.
  */
 #include "features/request/request.h"
-#include "base/alloc.h"
 #include "base/clock.h"
 #include "base/err.h"
-#include "base/wait.h"
+#include "bus/operation.h"
 #include "bus/publish.h"
 #include "bus/receive.h"
 #include "config/option.h"
 #include "event/codec.h"
+#include "redis/shard/access.h"
 #include <stdio.h>
 #include <string.h>
 
 enum { ENDS_A_TURN = 1024 }; /* then the loop does something else */
 
 struct evb_request {
-    struct evb_job job; /* its way to the loop */
+    struct evb_op op;
     struct evb_pending pending;
 
     /* fixed after init */
-    struct evbus *bus;          /* borrowed: its loop has the job and the report before it ends */
     struct evb_partition *part; /* borrowed: of its event's type */
     evbus_reply_fn fn;
-    void *user;
     bool here; /* somebody in this process takes it */
 
     /* loop only */
     uint64_t changes; /* of the channels, when it came */
     bool listed;      /* it is in the table */
-    bool over;        /* fn was called */
     bool reported;    /* the event's report was given */
     char id[];
 };
@@ -56,20 +53,30 @@ static enum evb_counter counter_of(int error)
     }
 }
 
+static void notify(struct evb_op *op, int error, void *reply)
+{
+    evb_container(op, struct evb_request, op)->fn(reply, error, op->user);
+}
+
+static void discard(struct evb_op *op, int error, void *reply)
+{
+    (void)op;
+    (void)error;
+    evbus_event_unref(reply);
+}
+
+/* A callback borrows the reply; a waiting thread gets a reference. */
 static void end(struct evb_request *request, evbus_event *reply, int error)
 {
-    struct evbus *bus = request->bus;
+    struct evbus *bus = request->op.bus;
     if (request->listed)
         evb_pendings_remove(&evb_requests_of(bus)->pendings, &request->pending);
     request->listed = false;
-    request->over = true;
     evb_count(&bus->metrics, counter_of(error), 1);
     atomic_fetch_sub(&evb_requests_of(bus)->waiting, 1);
-    struct evb_thread *thread = evb_callback_enter();
-    request->fn(reply, error, request->user);
-    evb_callback_leave(thread);
+    evb_op_finish(&request->op, error, request->op.has_caller ? evbus_event_ref(reply) : reply);
     if (request->reported)
-        evb_free(request);
+        evb_op_free(&request->op);
 }
 
 static int closed(void)
@@ -115,7 +122,7 @@ static void on_due(void *user)
     int64_t now_ms = evb_clock_mono_ms();
     for (int n = 0;
          n < ENDS_A_TURN && (first = requests->pendings.first) && first->deadline_ms <= now_ms; n++)
-        end(request_of(first), NULL, no_reply(request_of(first)->bus, "before the deadline"));
+        end(request_of(first), NULL, no_reply(request_of(first)->op.bus, "before the deadline"));
     plan(requests);
 }
 
@@ -204,7 +211,7 @@ static int judge_receivers(const struct evb_request *request, const evbus_event 
 {
     struct evb_partition *part = request->part;
     struct evb_redis *redis = &part->redis;
-    struct evb_subs *subs = &redis->subs;
+    struct evb_subs *subs = evb_redis_subs(redis);
     char channel[2 * EVB_TYPE_MAX + 1];
     size_t length = part->prefix_length + event->type.length;
     memcpy(channel, part->prefix, part->prefix_length);
@@ -212,14 +219,14 @@ static int judge_receivers(const struct evb_request *request, const evbus_event 
     const char *all = part->all;
     bool known = subs->changes == request->changes &&
                  receivers <= (int64_t)subs->patterns.count + 1 + (all != NULL);
-    if (redis->outbox.doubtful)
+    if (evb_redis_was_resent(redis))
         return 0;
     if (evb_redis_counts_all(redis) &&
         (receivers == 0 ||
          (known && receivers <= evb_subs_matching(subs, channel, length) +
                                     (all ? evb_subs_matching(subs, all, strlen(all)) : 0))))
         return evb_fail(EVBUS_ENORESPONDER, "nobody listens to %s", event->type.ptr);
-    if (redis->heart.fence.no_inbox)
+    if (!evb_redis_has_inbox(redis))
         return evb_fail(EVBUS_EDENIED,
                         "no reply can come: Redis refuses this bus its own channel %s",
                         part->inbox);
@@ -240,9 +247,9 @@ static int judge(const struct evb_request *request, const evbus_event *event, in
     case EVBUS_LOCAL_DONE:
         return evb_fail(EVBUS_ENORESPONDER, "nobody in this process takes %s", event->type.ptr);
     case EVBUS_EXPIRED:
-        return no_reply(request->bus, "before the deadline");
+        return no_reply(request->op.bus, "before the deadline");
     case EVBUS_EVICTED:
-        return request->bus->account.full == EVB_FULL_OFF
+        return request->op.bus->account.full == EVB_FULL_OFF
                    ? evb_fail(EVBUS_EAWAY, "Redis is away and outbox.full=off keeps nothing")
                    : evb_fail(EVBUS_EFULL, "%s", why);
     case EVBUS_FAILED:
@@ -255,20 +262,20 @@ static int judge(const struct evb_request *request, const evbus_event *event, in
 static void on_report(evbus_event *event, int outcome, int error, int64_t receivers, void *user)
 {
     struct evb_request *request = user;
-    int rc = request->over ? 0 : judge(request, event, outcome, error, receivers);
+    int rc = request->op.finished ? 0 : judge(request, event, outcome, error, receivers);
     request->reported = true;
-    if (request->over)
-        evb_free(request);
+    if (request->op.finished)
+        evb_op_free(&request->op);
     else if (rc != 0)
         end(request, NULL, rc);
 }
 
-static void begin(struct evb_job *job)
+static void start(struct evb_op *op)
 {
-    struct evb_request *request = evb_container(job, struct evb_request, job);
-    struct evbus *bus = request->bus;
+    struct evb_request *request = evb_container(op, struct evb_request, op);
+    struct evbus *bus = request->op.bus;
     evb_count(&bus->metrics, EVB_COUNT_requests, 1);
-    request->changes = request->part->redis.subs.changes;
+    request->changes = evb_redis_subs(&request->part->redis)->changes;
     if (atomic_load(&bus->state) == EVB_BUS_CLOSED) {
         end(request, NULL, closed());
         return;
@@ -329,30 +336,35 @@ static void give_up(evbus_event *event, struct evb_exchange *before)
     evb_event_thaw(event);
 }
 
+struct receiver { /* of the reply: a waiting thread, or else a callback */
+    struct evb_caller *caller;
+    evbus_reply_fn fn;
+    void *user;
+};
+
 static struct evb_request *request_new(struct evbus *bus, const evbus_event *event,
-                                       int64_t timeout_ms, evbus_reply_fn fn, void *user)
+                                       int64_t timeout_ms, const struct receiver *receiver)
 {
+    static const struct evb_op_type type = {.start = start, .notify = notify, .discard = discard};
     const char *id = evbus_event_id(event);
     size_t length = strlen(id);
-    struct evb_request *request = evb_calloc(1, sizeof *request + length + 1);
-    if (!request) {
-        evb_fail_memory();
+    struct evb_request *request = evb_op_new(bus, &type, sizeof *request + length + 1);
+    if (!request)
         return NULL;
-    }
     memcpy(request->id, id, length);
-    request->job.run = begin;
     request->pending.id = request->id;
     request->pending.length = (uint32_t)length;
     request->pending.deadline_ms = timeout_ms < 0 ? INT64_MAX : evb_clock_mono_ms() + timeout_ms;
-    request->bus = bus;
     request->part = evb_partition_of(bus->partition, event->type.ptr, event->type.length);
-    request->fn = fn;
-    request->user = user;
+    request->fn = receiver->fn;
+    request->op.user = receiver->user;
+    if (receiver->caller)
+        evb_caller_attach(receiver->caller, &request->op);
     return request;
 }
 
 static int publish_request(struct evbus *bus, evbus_event *event, int64_t timeout_ms,
-                           evbus_reply_fn fn, void *user)
+                           const struct receiver *receiver)
 {
     struct evb_thread *thread = evb_thread_self();
     struct evb_exchange *before = event->exchange;
@@ -362,26 +374,27 @@ static int publish_request(struct evbus *bus, evbus_event *event, int64_t timeou
     struct evb_request *request = NULL;
     rc = address(evb_partition_of(bus->partition, event->type.ptr, event->type.length), event,
                  timeout_ms);
-    if (rc == 0 && !(request = request_new(bus, event, timeout_ms, fn, user)))
+    if (rc == 0 && !(request = request_new(bus, event, timeout_ms, receiver)))
         rc = EVBUS_ENOMEM;
     if (rc == 0)
         rc = is_taken_here(bus, thread, event, &request->here);
     if (rc == 0) {
         struct evb_publish_extra extra = {
-            .before = &request->job, .ttl_ms = timeout_ms < 0 ? 0 : timeout_ms, .frozen = true};
+            .before = &request->op.job, .ttl_ms = timeout_ms < 0 ? 0 : timeout_ms, .frozen = true};
         struct evb_publish publish = {.report = on_report, .user = request, .extra = &extra};
         rc = evb_publish(bus, event, EVBUS_NO_HISTORY, &publish);
     }
     if (rc >= 0)
         return 0;
-    evb_free(request);
+    if (request)
+        evb_op_free(&request->op);
     give_up(event, before);
     return rc;
 }
 
 /* timeout_ms -1: for ever. */
-static int ask(struct evbus *bus, evbus_event *event, int64_t timeout_ms, evbus_reply_fn fn,
-               void *user)
+static int ask(struct evbus *bus, evbus_event *event, int64_t timeout_ms,
+               const struct receiver *receiver)
 {
     int64_t most = evb_config_number(bus->config, EVB_CFG_REQUEST_PENDING);
     int rc;
@@ -391,7 +404,7 @@ static int ask(struct evbus *bus, evbus_event *event, int64_t timeout_ms, evbus_
         rc = evb_fail(EVBUS_EFULL, "%lld requests wait for their replies (request.pending)",
                       (long long)most);
     else
-        rc = publish_request(bus, event, timeout_ms, fn, user);
+        rc = publish_request(bus, event, timeout_ms, receiver);
     if (rc != 0)
         atomic_fetch_sub(&evb_requests_of(bus)->waiting, 1);
     return rc;
@@ -412,49 +425,7 @@ int evbus_request_async(evbus *bus, evbus_event *event, const char *options, evb
     };
     if (options && (rc = evb_option_parse("request option", options, table)) != 0)
         return rc;
-    return ask(bus, event, timeout_ms, fn, user);
-}
-
-struct answer { /* from the loop to who waits for it */
-    struct evb_wait_head head;
-    evbus_event *reply; /* owned; written before `wait` is done */
-    char why[512];
-};
-
-static void answer_unref(struct answer *answer)
-{
-    if (atomic_fetch_sub(&answer->head.refs, 1) != 1)
-        return;
-    evbus_event_unref(answer->reply);
-    evb_free(answer);
-}
-
-static void on_answer(evbus_event *reply, int error, void *user)
-{
-    struct answer *answer = user;
-    answer->reply = evbus_event_ref(reply);
-    if (error != 0)
-        snprintf(answer->why, sizeof answer->why, "%s", evbus_last_error());
-    evb_wait_done(error, answer->head.wait);
-    answer_unref(answer);
-}
-
-static evbus_event *wait_for(const struct evbus *bus, struct answer *answer, int timeout_ms)
-{
-    char within[40];
-    evbus_event *reply = NULL;
-    int rc = evb_wait_for(answer->head.wait, timeout_ms);
-    if (rc == 0) {
-        reply = answer->reply;
-        answer->reply = NULL;
-    } else if (rc == EVBUS_ETIMEDOUT) {
-        snprintf(within, sizeof within, "within %d ms", timeout_ms);
-        no_reply(bus, within);
-    } else {
-        evb_fail(rc, "%s", answer->why);
-    }
-    answer_unref(answer);
-    return reply;
+    return ask(bus, event, timeout_ms, &(struct receiver){.fn = fn, .user = user});
 }
 
 /* What an inline handler publishes is delivered when it has returned: whoever answers in this
@@ -473,24 +444,21 @@ static int check_wait(const struct evbus *bus, int timeout_ms)
     return rc;
 }
 
-static evbus_event *request_and_wait(struct evbus *bus, evbus_event *event, int timeout_ms)
-{
-    if (check_wait(bus, timeout_ms) != 0)
-        return NULL;
-    struct answer *answer = evb_wait_answer_new(sizeof *answer);
-    if (!answer)
-        return NULL;
-    if (ask(bus, event, timeout_ms < 0 ? -1 : timeout_ms, on_answer, answer) == 0)
-        return wait_for(bus, answer, timeout_ms);
-    evb_wait_cancel(answer->head.wait);
-    evb_free(answer);
-    return NULL;
-}
-
 evbus_event *evbus_request(evbus *bus, evbus_event *event, int timeout_ms)
 {
-    evbus_event *reply = request_and_wait(bus, event, timeout_ms);
-    return reply ? reply : evb_none(EVB_NO_EVENT);
+    struct evb_caller caller;
+    char within[40];
+    if (check_wait(bus, timeout_ms) != 0)
+        return evb_none(EVB_NO_EVENT);
+    evb_caller_init(&caller, bus);
+    if (ask(bus, event, timeout_ms < 0 ? -1 : timeout_ms, &(struct receiver){.caller = &caller}) ==
+            0 &&
+        evb_caller_wait(&caller, timeout_ms) == EVBUS_ETIMEDOUT) {
+        snprintf(within, sizeof within, "within %d ms", timeout_ms);
+        no_reply(bus, within);
+    }
+    evb_caller_fini(&caller);
+    return caller.value ? caller.value : evb_none(EVB_NO_EVENT);
 }
 
 static int64_t requests_waiting(const struct evbus *bus)

@@ -71,12 +71,6 @@ START_TEST(brought_at_the_deadline)
 }
 END_TEST
 
-START_TEST(nobody_brings)
-{
-    evb_wait_cancel(evb_wait_new());
-}
-END_TEST
-
 static int64_t mono_us;
 
 static int64_t test_mono(void)
@@ -149,7 +143,6 @@ int main(void)
     tcase_add_test(tests, brought_meanwhile);
     tcase_add_test(tests, brought_too_late);
     tcase_add_test(tests, brought_at_the_deadline);
-    tcase_add_test(tests, nobody_brings);
     tcase_add_test(tests, deadlines);
     tcase_add_test(tests, conditions_know_the_monotonic_clock);
     tcase_add_test(tests, memory_runs_out);
