@@ -3,7 +3,7 @@
 #include "base/alloc.h"
 #include "base/err.h"
 #include "features/claim/claim_key.h"
-#include "features/claim/claim_event.h"
+#include "features/claim/claim_sub.h"
 
 static bool is_busy(const struct evbus *bus, enum evb_close_phase phase)
 {

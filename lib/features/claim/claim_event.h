@@ -1,12 +1,13 @@
 /*
- * claim_event.h - one event on its way through its claim, and what a subscription keeps of such
- * events: it takes them on any thread, within its bounds, and has their handler called on any;
- * between the two the loop sees to their claim. Lists and states are under the
- * subscription's lock, which the functions here take themselves.
+ * claim_event.h - the events of a claim= subscription, queued by the state of their claim. Any
+ * thread adds events, within the subscription's bounds, and runs their handler. In between, the
+ * loop claims them in Redis (claim_sub.h). Lists and states are under the subscription's lock,
+ * which these functions take.
  */
 #ifndef EVB_CLAIM_EVENT_H
 #define EVB_CLAIM_EVENT_H
 #include "features/claim/claim_state.h"
+#include "local/call.h"
 
 enum { EVB_CLAIM_LEVELS = 8 }; /* of waiting: each longer than the one before */
 enum { EVB_CLAIM_LATE = 3 };   /* not called either: too little of the lease was left */
@@ -57,7 +58,7 @@ struct evb_claim_sub {
     /* fixed after init */
     evbus_sub *sub;             /* borrowed: it owns this */
     struct evb_partition *part; /* borrowed: of its type */
-    char *prefix; /* owned: of its keys */
+    char *prefix;               /* owned: of its keys */
     int64_t away, lease_ms, keep_ms;
     int ahead; /* the most in hand */
 
@@ -73,9 +74,27 @@ struct evb_claim_sub {
     int64_t settling_count;
 };
 
-void evb_claim_move_back(struct evb_claim *claim); /* FRESH, before all that came later */
-void evb_claim_unpark(
-    struct evb_claim_sub *claims); /* what is PARKED is FRESH, before the others */
+static inline struct evb_claim_sub *evb_claim_sub_of(const evbus_sub *sub) /* NULL: no claim= */
+{
+    return sub->extra->part[EVB_PART_claim];
+}
+
+/* Any thread. */
+bool evb_claim_hold(evbus_sub *sub, evbus_event *event, unsigned how); /* for sub->hold */
+extern const struct evb_stage evb_claim_stage;                         /* around the handler */
+bool evb_claim_wants_post(struct evb_claim_sub *claims); /* true: the caller must post `job` */
+void evb_claim_post(struct evb_claim_sub *claims);       /* posts `job`, unless it is posted */
+
+/* Loop only. */
+/* Makes it HELD until `until_ms`, and queues the event for the handler. False: no room or no
+ * memory; it is HELD, but the handler does not get it. */
+bool evb_claim_hand_over(struct evb_claim *claim, int64_t until_ms);
+/* Cancels the call of its handler. True: it was HELD, and is now SETTLING. */
+bool evb_claim_call_off(struct evb_claim *claim);
+void evb_claim_move(struct evb_claim *claim, enum evb_claim_state state);
+void evb_claim_move_back(struct evb_claim *claim);   /* FRESH, before all that came later */
+void evb_claim_unpark(struct evb_claim_sub *claims); /* PARKED become FRESH, before the others */
+void evb_claim_spend(struct evb_claim *claim);       /* SETTLING: releases its event */
 /* The first of such a list goes into that state. Only the loop takes anything out of `in_hand` and
  * `settling`; what waits elsewhere may be gone once it is out of the lock. NULL: none. */
 struct evb_claim *evb_claim_take(struct evb_claim_sub *claims, struct evb_node *list,
@@ -84,24 +103,11 @@ struct evb_claim *evb_claim_take(struct evb_claim_sub *claims, struct evb_node *
 struct evb_claim *evb_claim_take_due(struct evb_claim_sub *claims, int64_t now_ms);
 int64_t evb_claim_next_due_ms(struct evb_claim_sub *claims); /* INT64_MAX: none waits */
 enum evb_claim_state evb_claim_state_of(const struct evb_claim *claim);
-
-/*
- * claim=NAME: a subscription's events are claimed in Redis by type and id, and only the
- * winner's handler runs. An event is held by its owner under a lease while it is in progress; the
- * key says "done" when it is handled, and is free again when its handler fails or its holder dies.
- * Loop only, but for what says otherwise.
- */
-
-struct evb_claim_sub;
-
-/* The feature's hooks of subscriptions. */
-int evb_claim_sub_attach(evbus_sub *sub, const struct evb_sub_options *options,
-                         const char *pattern);
-void evb_claim_sub_ended(evbus_sub *sub);
-void evb_claim_sub_detach(evbus_sub *sub);
-/* Of one in the bus's list, which holds a reference: what can go on goes on. It may be gone
- * then. */
-void evb_claim_sub_look(struct evb_node *node);
-bool evb_claim_sub_busy(const struct evb_node *node, enum evb_close_phase phase);
+void evb_claim_set_until(struct evb_claim *claim, int64_t until_ms);
+bool evb_claim_holds_back(struct evb_claim_sub *claims); /* some events are not claimed yet */
+bool evb_claim_is_empty(struct evb_claim_sub *claims);
+/* Frees it. `passed`: the event need not be redelivered. */
+void evb_claim_finish(struct evb_claim *claim, bool passed);
+void evb_claim_drop(struct evb_claim *claim); /* frees it, and counts the event as dropped */
 
 #endif
