@@ -4,7 +4,6 @@
 #include "base/clock.h"
 #include "base/err.h"
 #include "bus/operation.h"
-#include <stdio.h>
 #include <string.h>
 
 enum { CALLS_MOST = 10000, HELD_MOST = 10000, KEY_MOST = 512, LOST_MOST_MS = 10000 };
@@ -344,7 +343,7 @@ static struct call *call_new(struct evbus *bus, enum evb_key_lease_verb verb, co
     struct evb_buf prefix;
     evb_buf_init(&prefix);
     if (evb_claims_are_routed(bus))
-        evb_buf_printf(&prefix, "%s", evb_config_text(bus->config, EVB_CFG_CLAIM_PREFIX));
+        evb_buf_text(&prefix, evb_config_text(bus->config, EVB_CFG_CLAIM_PREFIX));
     else
         evb_claims_put_prefix(&prefix, part);
     size_t before = prefix.length, room = before + strlen(key) + 1;
@@ -354,7 +353,8 @@ static struct call *call_new(struct evbus *bus, enum evb_key_lease_verb verb, co
         evb_fail_memory();
         return NULL;
     }
-    snprintf(call->key, room, "%s%s", before ? prefix.data : "", key);
+    memcpy(call->key, before ? prefix.data : "", before);
+    memcpy(call->key + before, key, room - before);
     evb_buf_fini(&prefix);
     call->part = part;
     call->name = call->key + before;

@@ -71,7 +71,10 @@ static void put_stem(struct evb_buf *out, const char *key, const char *prefix, c
     if (close && close > open + 1) {
         evb_buf_text(out, key);
     } else if (!strchr(key, '}')) {
-        evb_buf_printf(out, "%s{%s}", prefix, key);
+        evb_buf_text(out, prefix);
+        evb_buf_char(out, '{');
+        evb_buf_text(out, key);
+        evb_buf_char(out, '}');
     } else { /* a hash tag cannot contain the key; four letters reach every slot */
         char tag[5] = "";
         for (int n = 0, slot = evb_slot_of(key); !*tag || evb_slot_of(tag) != slot; n++)
@@ -88,7 +91,8 @@ char *evb_key_lease_name(struct evb_key_lease *lease, const char *prefix, const 
     struct evb_buf keys, stem;
     evb_buf_init(&keys);
     evb_buf_init(&stem);
-    evb_buf_printf(&keys, "%s%s", prefix, id);
+    evb_buf_text(&keys, prefix);
+    evb_buf_text(&keys, id);
     if (!keys.failed)
         put_stem(&stem, keys.data, prefix, id);
     size_t note_at = keys.length + 1, type_at = note_at + stem.length + 1;
