@@ -97,7 +97,7 @@ static struct evb_node *list_of(struct evb_claim_sub *claims, enum evb_claim_sta
     case EVB_CLAIM_WAITING:
         return &claims->waiting[level];
     case EVB_CLAIM_SETTLING:
-        return &claims->settling;
+        return &claims->settling[EVB_SETTLE_UNSENT];
     default:
         return &claims->in_hand;
     }
@@ -434,7 +434,7 @@ bool evb_claim_holds_back(struct evb_claim_sub *claims)
 bool evb_claim_is_empty(struct evb_claim_sub *claims)
 {
     return !evb_claim_holds_back(claims) && evb_list_empty(&claims->in_hand) &&
-           evb_list_empty(&claims->settling);
+           claims->settling_count == 0;
 }
 
 void evb_claim_finish(struct evb_claim *claim, bool passed)

@@ -25,6 +25,14 @@ enum evb_claim_state {
     EVB_CLAIM_SETTLING /* Redis is told: done, or free again */
 };
 
+/* The lists of SETTLING claims. They are apart so that no step has to search them all. */
+enum evb_settle_list {
+    EVB_SETTLE_RETRY,  /* Redis refused the command for now; in the order of due_ms */
+    EVB_SETTLE_UNSENT, /* the command is due */
+    EVB_SETTLE_SENT,   /* a reply is to come */
+    EVB_SETTLE_LISTS
+};
+
 struct evb_claim {
     /* fixed after init */
     struct evb_claim_sub *claims;
@@ -65,11 +73,12 @@ struct evb_claim_sub {
     struct evb_job job;    /* takes a reference to the subscription with it */
     struct evb_node node;  /* loop only: among the bus's, which holds a reference then */
     int64_t complained_ms; /* loop only */
+    struct evb_node settling[EVB_SETTLE_LISTS]; /* loop only */
 
     /* under lock */
-    bool posted;                                      /* `job` is in the loop's inbox */
-    struct evb_node fresh, parked, in_hand, settling; /* in_hand: ASKED, HELD, RUNNING, ENDED */
-    struct evb_node waiting[EVB_CLAIM_LEVELS];        /* each in the order of due_ms */
+    bool posted;                               /* `job` is in the loop's inbox */
+    struct evb_node fresh, parked, in_hand;    /* in_hand: ASKED, HELD, RUNNING, ENDED */
+    struct evb_node waiting[EVB_CLAIM_LEVELS]; /* each in the order of due_ms */
     int hand_count;
     int64_t settling_count;
 };

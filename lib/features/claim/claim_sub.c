@@ -50,6 +50,12 @@ static bool ask(struct evb_claim *claim, enum evb_key_lease_verb verb)
 
 /* ---- the end of a claim ---- */
 
+static void move_settling(struct evb_claim *claim, enum evb_settle_list list)
+{
+    evb_list_remove(&claim->node);
+    evb_list_push(&claim->claims->settling[list], &claim->node);
+}
+
 /* Redis is to be told. */
 static void settle(struct evb_claim *claim, enum evb_key_lease_verb want)
 {
@@ -111,6 +117,7 @@ static void settled(struct evb_claim *claim, const struct evb_key_lease_answer *
     bool ours = answer->result == EVB_KEY_LEASE_OK && !answer->was_free;
     if (answer->result == EVB_KEY_LEASE_PASSES) {
         claim->due_ms = evb_clock_boot_ms() + EVB_RETRY_MS;
+        move_settling(claim, EVB_SETTLE_RETRY);
         return;
     }
     if (answer->result == EVB_KEY_LEASE_LOST) {
@@ -241,6 +248,8 @@ static void on_lease(struct evb_key_lease *lease, const struct evb_key_lease_ans
     struct evb_claim_sub *claims = claim->claims;
     enum evb_claim_state state = evb_claim_state_of(claim);
     evb_claim_post(claims); /* what comes next */
+    if (state == EVB_CLAIM_SETTLING)
+        move_settling(claim, EVB_SETTLE_UNSENT);
     if (state == EVB_CLAIM_ASKED)
         taken(claim, answer);
     else if (state == EVB_CLAIM_SETTLING && answer->verb == claim->want)
@@ -263,20 +272,26 @@ static void take_results(struct evb_claim_sub *claims)
 /* While Redis is away what was handled without it is remembered within the bounds. */
 static void forget_some(struct evb_claim_sub *claims)
 {
-    while (claims->settling_count > claims->sub->max_events)
-        evb_claim_finish(evb_container(claims->settling.next, struct evb_claim, node), true);
+    for (int list = 0; list < EVB_SETTLE_SENT; list++)
+        while (claims->settling_count > claims->sub->max_events &&
+               !evb_list_empty(&claims->settling[list]))
+            evb_claim_finish(evb_container(claims->settling[list].next, struct evb_claim, node),
+                             true);
 }
 
-static void say_all(struct evb_claim_sub *claims, int64_t now_ms, int64_t *next_ms)
+static void settle_due(struct evb_claim_sub *claims, enum evb_settle_list list, int64_t now_ms,
+                       int64_t *next_ms)
 {
-    EVB_LIST_EACH(&claims->settling, node) {
+    EVB_LIST_EACH(&claims->settling[list], node) {
         struct evb_claim *claim = evb_container(node, struct evb_claim, node);
-        if (claim->lease.next == claim->want || claim->lease.verb == claim->want)
-            continue;
-        if (claim->due_ms <= now_ms)
-            ask(claim, claim->want);
-        else if (claim->due_ms < *next_ms)
-            *next_ms = claim->due_ms;
+        if (list == EVB_SETTLE_RETRY && claim->due_ms > now_ms) {
+            *next_ms = claim->due_ms < *next_ms ? claim->due_ms : *next_ms;
+            return;
+        }
+        if (claim->lease.next != claim->want && claim->lease.verb != claim->want &&
+            !ask(claim, claim->want))
+            return;
+        move_settling(claim, EVB_SETTLE_SENT);
     }
 }
 
@@ -374,8 +389,9 @@ static void end(struct evb_claim_sub *claims)
 static void abandon(struct evb_claim_sub *claims)
 {
     end(claims);
-    EVB_LIST_EACH(&claims->settling, node)
-        evb_claim_finish(evb_container(node, struct evb_claim, node), false);
+    for (int list = 0; list < EVB_SETTLE_LISTS; list++)
+        EVB_LIST_EACH(&claims->settling[list], node)
+            evb_claim_finish(evb_container(node, struct evb_claim, node), false);
     EVB_LIST_EACH(&claims->in_hand, node) {
         struct evb_claim *claim = evb_container(node, struct evb_claim, node);
         if (evb_claim_state_of(claim) != EVB_CLAIM_RUNNING)
@@ -400,7 +416,8 @@ static void go_on(struct evb_claim_sub *claims)
     if (!is_live(claims))
         end(claims);
     if (evb_partition_is_ready(claims->part)) {
-        say_all(claims, now_ms, &next_ms);
+        settle_due(claims, EVB_SETTLE_RETRY, now_ms, &next_ms);
+        settle_due(claims, EVB_SETTLE_UNSENT, now_ms, &next_ms);
         ask_more(claims, now_ms);
         renew_all(claims, now_ms, &next_ms);
         int64_t due_ms = evb_claim_next_due_ms(claims);
@@ -466,7 +483,8 @@ static int plan(evbus_sub *sub, struct evb_partition *part, const char *name)
     evb_list_init(&claims->fresh);
     evb_list_init(&claims->parked);
     evb_list_init(&claims->in_hand);
-    evb_list_init(&claims->settling);
+    for (int list = 0; list < EVB_SETTLE_LISTS; list++)
+        evb_list_init(&claims->settling[list]);
     for (int level = 0; level < EVB_CLAIM_LEVELS; level++)
         evb_list_init(&claims->waiting[level]);
     claims->away = evb_config_number(bus->config, EVB_CFG_CLAIM_AWAY);
