@@ -240,10 +240,10 @@ static int judge(const struct evb_request *request, const evbus_event *event, in
     char why[512];
     if (request->here)
         return 0;
+    if (outcome == EVBUS_ACKED)
+        return judge_receivers(request, event, receivers);
     snprintf(why, sizeof why, "%s", evbus_last_error());
     switch (outcome) {
-    case EVBUS_ACKED:
-        return judge_receivers(request, event, receivers);
     case EVBUS_LOCAL_DONE:
         return evb_fail(EVBUS_ENORESPONDER, "nobody in this process takes %s", event->type.ptr);
     case EVBUS_EXPIRED:
