@@ -264,6 +264,29 @@ START_TEST(done_is_lost)
 }
 END_TEST
 
+static bool is_done(void *key)
+{
+    return !strcmp(value_of(key), "done");
+}
+
+static int refuse_next_command(evbus_sub *one, evbus_event *event, void *user)
+{
+    answer_with(user, 1);
+    return on_claimed(one, event, NULL);
+}
+
+START_TEST(done_is_sent_again_after_busy)
+{
+    char error[] = "-BUSY Redis is busy running a script\r\n", key[] = "evbus:claim:d:u.a";
+    evbus_sub *other = evbus_subscribe(bus, "u.a", "claim=d", refuse_next_command, error);
+    publish_id("u.a");
+    ck_assert(run_until(base, is_done, key, suite_patience(10000)));
+    ck_assert_int_eq(script_calls, 3);
+    expect("u.a ");
+    evbus_unsubscribe(other);
+}
+END_TEST
+
 /* It passes, and the event is asked for again. */
 START_TEST(busy)
 {
@@ -612,6 +635,7 @@ int main(void)
     tcase_add_test(tests, answer_is_lost);
     tcase_add_test(tests, done_is_lost);
     tcase_add_test(tests, busy);
+    tcase_add_test(tests, done_is_sent_again_after_busy);
     tcase_add_test(tests, won_without_memory);
     suite_add_tcase(suite, workers);
     tcase_set_timeout(workers, suite_patience(60));
