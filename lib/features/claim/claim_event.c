@@ -1,4 +1,4 @@
-/* claim_event.c - the events of a claim= subscription: their queues, and the call of their handler. */
+/* claim_event.c - queues the events of a claim= subscription, and brackets their handler. */
 #include "features/claim/claim_event.h"
 #include "base/alloc.h"
 #include "base/clock.h"
