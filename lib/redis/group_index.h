@@ -1,6 +1,6 @@
 /*
  * group_index.h - which groups types have, as publishers know it: read from the registry in Redis
- * (redis/scripts/member.lua) before the shard is READY and whenever members tell on the channel for
+ * (scripts/registry.lua) before the shard is READY and whenever members tell on the channel for
  * it. A call that publishes declares the groups' streams; if the registry has others, the call does
  * nothing, and its answer tells them. The same holds for pattern groups (scripts/patterns.lua).
  * Loop only.
