@@ -3,6 +3,7 @@
 #include "base/alloc.h"
 #include "base/clock.h"
 #include "base/err.h"
+#include "base/json_write.h"
 #include "bus/deliver.h"
 #include "bus/recover.h"
 #include "bus/subscribe.h"
@@ -151,15 +152,17 @@ static bool report_gap(const struct evb_bookmark *bookmark)
 
 static bool report_positions(const struct evb_bookmark *bookmark)
 {
-    struct evb_buf json;
-    evb_buf_init(&json);
-    evb_buf_text(&json, "{\"from\":");
-    for (int i = 0; !bookmark->no_history && i < bookmark->count; i++) {
-        char text[EVB_POSITION_TEXT];
-        evb_position_write(bookmark->at[i], text);
-        evb_buf_printf(&json, "%c%s", i ? SEPARATOR : '"', text);
+    char text[EVB_PARTITIONS_MOST * EVB_POSITION_TEXT];
+    size_t length = 0;
+    for (int i = 0; i < bookmark->count; i++) {
+        if (i > 0)
+            text[length++] = SEPARATOR;
+        length += evb_position_write(bookmark->at[i], text + length);
     }
-    evb_buf_text(&json, bookmark->no_history ? "null}" : "\"}");
+    struct evb_buf json = {0};
+    evb_json_begin(&json, NULL, '{');
+    evb_json_text(&json, "from", bookmark->no_history ? NULL : text);
+    evb_buf_char(&json, '}');
     return report(bookmark, "evbus.position", &json);
 }
 

@@ -7,6 +7,7 @@
 #include "base/timer.h"
 #include "bus/subscribe.h"
 #include "features/replay/name_lease.h"
+#include "redis/shard/access.h"
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -96,7 +97,7 @@ static bool have_left(const struct evbus *bus)
 static void let_go(struct evb_durable *durable)
 {
     struct evbus *bus = bus_of(durable);
-    evb_asks_forget(&durable->part->redis.asks, durable);
+    evb_redis_forget(&durable->part->redis, durable);
     evb_timer_stop(&durable->timer);
     evb_list_remove(&durable->node);
     evb_sub_unref(durable->sub);
@@ -138,14 +139,7 @@ static void ask_again(struct evb_durable *durable, const char *why)
         refuse(durable, why, EVB_RETRY_MS);
 }
 
-/* {1, place or "", epoch or ""} or {0, owner, ms left} */
-static bool is_cursor(const struct evb_reply *reply)
-{
-    return reply->kind == EVB_REPLY_ARRAY && reply->count == 3 &&
-           reply->item[0]->kind == EVB_REPLY_INTEGER && reply->item[1]->kind == EVB_REPLY_STRING &&
-           reply->item[2]->kind == EVB_REPLY_STRING;
-}
-
+/* The reply is {1, checkpoint or "", epoch or ""} or {0, owner, ms left}. */
 static void on_answer(const struct evb_reply *reply, void *user)
 {
     struct evb_durable *durable = user;
@@ -159,7 +153,7 @@ static void on_answer(const struct evb_reply *reply, void *user)
         return; /* on_link_down() follows */
     } else if (evb_reply_is_error(reply, EVB_ERROR_RETRY)) {
         ask_again(durable, reply->text);
-    } else if (!is_cursor(reply)) {
+    } else if (!evb_reply_fits(reply, "[:$$]")) {
         refuse(durable, error ? reply->text : "no answer of the script", lease_ms(durable));
     } else if (reply->item[0]->integer == 1) {
         hold(durable, reply);
@@ -177,21 +171,17 @@ static void ask(struct evb_durable *durable, bool leave)
     char place[EVB_POSITION_TEXT] = "";
     if (evb_progress_checkpoint(durable->progress, &handled))
         evb_position_write(handled, place);
-    const char *words[] = {"1",
-                           durable->key,
-                           durable->owner,
-                           place,
-                           place[0] ? redis->stream.facts.epoch : "",
-                           leave ? "leave" : "stay",
-                           EVB_NUMBER(lease_ms(durable)),
-                           EVB_NUMBER(EVB_LEASE_KEY_MS),
-                           durable->sub->entry->pattern};
+    struct evb_args args = {0};
+    EVB_WORDS(&args.keys, durable->key);
+    EVB_WORDS(&args.values, durable->owner, place,
+              place[0] ? evb_redis_stream(redis)->facts.epoch : "", leave ? "leave" : "stay",
+              EVB_NUMBER(lease_ms(durable)), EVB_NUMBER(EVB_LEASE_KEY_MS),
+              durable->sub->entry->pattern);
     if (durable->state == EVB_DURABLE_OPEN)
         enter(durable, EVB_DURABLE_ASKED, NULL);
     if (durable->asked == 0)
         durable->sent_ms = evb_clock_boot_ms();
-    bool sent =
-        evb_asks_call(&redis->asks, EVB_SCRIPT_CURSOR, words, EVB_COUNT(words), on_answer, durable);
+    bool sent = evb_redis_run(redis, EVB_SCRIPT_CURSOR, &args, on_answer, durable);
     durable->leaving = sent && leave;
     durable->asked += sent;
 }
@@ -200,7 +190,7 @@ static void ask(struct evb_durable *durable, bool leave)
 
 static bool is_ready(const struct evb_durable *durable)
 {
-    return evb_partition_is_ready(durable->part) && evb_stream_is_on(&durable->part->redis.stream);
+    return evb_partition_is_ready(durable->part) && evb_redis_has_history(&durable->part->redis);
 }
 
 /* What is asked for may be granted yet. */
@@ -217,24 +207,21 @@ static void leave(struct evb_durable *durable)
 }
 
 /* It gets what comes live, and its place is not kept. */
-static void lack_history(struct evb_durable *durable)
+static void lack_history(struct evb_durable *durable, const char *reason)
 {
-    struct evb_redis *redis = &durable->part->redis;
-    char reason[EVB_FAULT_TEXT], why[EVB_FAULT_TEXT + 40];
-    evb_fault_read(&redis->no_history, reason, sizeof reason);
+    char why[EVB_FAULT_TEXT + 40];
     snprintf(why, sizeof why, "Redis keeps no history: %s", reason);
     enter(durable, EVB_DURABLE_REFUSED, why);
 }
 
 static void look_at(struct evb_durable *durable, bool due)
 {
-    const struct evb_redis *redis = &durable->part->redis;
+    char reason[EVB_FAULT_TEXT];
     if (atomic_load(&durable->sub->state) == EVB_SUB_ENDED) {
         leave(durable);
-    } else if (atomic_load(&redis->state) == EVB_REDIS_READY &&
-               atomic_load(&redis->stream.state) == EVB_STREAM_LACKING) {
+    } else if (evb_redis_lacks_history(&durable->part->redis, reason)) {
         if (durable->state != EVB_DURABLE_REFUSED)
-            lack_history(durable);
+            lack_history(durable, reason);
         evb_timer_within(&durable->timer, lease_ms(durable) / 3); /* the history may return */
     } else if (!is_ready(durable) || durable->leaving) {
         return;
@@ -291,7 +278,7 @@ int evb_durable_plan(evbus_sub *sub, struct evb_partition *part, const char *nam
         return evb_fail_memory();
     evb_buf_init(&key);
     evb_buf_init(&owner);
-    evb_stream_key(&part->redis.stream, &key, "durable", name);
+    evb_redis_named_key(&part->redis, &key, "durable", name);
     evb_buf_printf(&owner, "%s-%lu", bus->node, atomic_fetch_add(&number, 1) + 1);
     evb_list_init(&durable->node);
     durable->sub = sub;

@@ -4,10 +4,11 @@
 #include "base/alloc.h"
 #include "base/clock.h"
 #include "base/err.h"
-#include "base/json.h"
+#include "base/json_write.h"
 #include "base/wait.h"
 #include "features/poll.h"
 #include "local/call.h"
+#include "redis/shard/access.h"
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -260,7 +261,7 @@ static void end_term(struct evb_leader *leader)
 
 static bool reads(const struct evb_leader *leader)
 {
-    return leader->progress && evb_stream_is_on(&leader->part->redis.stream);
+    return leader->progress && evb_redis_has_history(&leader->part->redis);
 }
 
 /* `text`: the checkpoint in Redis, as "position epoch"; NULL: Redis was not asked. */
@@ -332,7 +333,7 @@ static bool place(struct evb_lease_member *member, char *out, size_t room)
     if (!leader->progress || !evb_progress_checkpoint(leader->progress, &handled))
         return false;
     evb_position_write(handled, text);
-    snprintf(out, room, "%s %s", text, leader->part->redis.stream.facts.epoch);
+    snprintf(out, room, "%s %s", text, evb_redis_stream(&leader->part->redis)->facts.epoch);
     return true;
 }
 
@@ -467,23 +468,23 @@ static const struct evb_gauge gauges[] = {{"leading", gauge_leading}, {NULL, NUL
 /* {"is_leader":true,"of":["coordinator"]} */
 static void health(const struct evbus *bus, struct evb_buf *out)
 {
-    size_t count, names = 0;
-    struct evb_buf of;
+    size_t count;
+    struct evb_buf of = {0};
     evbus_sub **subs = evb_registry_list((struct evb_registry *)&bus->registry, &count);
-    evb_buf_init(&of);
+    evb_json_begin(&of, NULL, '[');
     for (size_t i = 0; subs && i < count; i++) {
         const struct evb_leader *leader = evb_leader_of(subs[i]);
         const struct evb_lease *lease = leader ? atomic_load(&leader->lease) : NULL;
-        if (lease && evbus_sub_stat(subs[i], "leading") > 0) {
-            evb_buf_text(&of, names++ ? "," : "");
-            evb_json_quote(&of, lease->name, strlen(lease->name));
-        }
+        if (lease && evbus_sub_stat(subs[i], "leading") > 0)
+            evb_json_text(&of, NULL, lease->name);
         evb_sub_unref(subs[i]);
     }
     evb_buf_char(&of, ']');
     out->failed = out->failed || of.failed || !subs;
-    if (!out->failed)
-        evb_buf_printf(out, "{\"is_leader\":%s,\"of\":[%s}", names ? "true" : "false", of.data);
+    evb_json_begin(out, NULL, '{');
+    evb_json_bool(out, "is_leader", of.length > sizeof "[]" - 1);
+    evb_json_raw(out, "of", of.failed ? "" : of.data);
+    evb_buf_char(out, '}');
     evb_buf_fini(&of);
     evb_free(subs);
 }

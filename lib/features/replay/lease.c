@@ -2,12 +2,13 @@
 #include "features/replay/lease.h"
 #include "base/alloc.h"
 #include "base/clock.h"
-#include "base/json.h"
+#include "base/json_write.h"
 #include "base/map.h"
 #include "base/rand.h"
 #include "bus/deliver.h"
 #include "bus/interest.h"
 #include "features/replay/name_lease.h"
+#include "redis/shard/access.h"
 #include <stdio.h>
 #include <string.h>
 
@@ -30,8 +31,8 @@ struct evb_lease *evb_lease_new(struct evbus *bus, const char *name)
     evb_buf_init(&waiting);
     evb_buf_init(&notice);
     lease->part = evb_partition_of_name(bus->partition, name);
-    evb_stream_key(&lease->part->redis.stream, &key, "leader", name);
-    evb_stream_key(&lease->part->redis.stream, &waiting, "leader-waiting", name);
+    evb_redis_named_key(&lease->part->redis, &key, "leader", name);
+    evb_redis_named_key(&lease->part->redis, &waiting, "leader-waiting", name);
     evb_buf_printf(&notice, EVB_LEASE_NOTICE "%s", name);
     atomic_init(&lease->refs, 1);
     evb_list_init(&lease->node);
@@ -120,7 +121,7 @@ static void lease_let_go(struct evb_lease *lease)
     struct evbus *bus = lease->bus;
     atomic_store(&lease->until_us, 0);
     atomic_store(&lease->last_holder, false);
-    evb_asks_forget(&lease->part->redis.asks, lease);
+    evb_redis_forget(&lease->part->redis, lease);
     evb_timer_stop(&lease->timer);
     evb_list_remove(&lease->node);
     remember_token(lease);
@@ -178,7 +179,7 @@ static bool may_lead(const struct evb_lease *lease)
         if (!(atomic_load(&sub->scope) & EVB_FROM_REDIS) || (via && via->wire == EVB_WIRE_LIVE))
             return true;
         if (via && via->part && evb_interest_is_starved(via, via->part) &&
-            evb_stream_is_on(&via->part->redis.stream))
+            evb_redis_has_history(&via->part->redis))
             return true;
     }
     return false;
@@ -409,16 +410,13 @@ void evb_lease_end_all(struct evbus *bus)
 
 void evb_lease_tell(struct evb_lease *lease, const char *change, const char *node, int64_t fence)
 {
-    struct evb_buf json;
-    evb_buf_init(&json);
-    evb_buf_text(&json, "{\"name\":");
-    evb_json_quote(&json, lease->name, strlen(lease->name));
-    evb_buf_printf(&json, ",\"change\":\"%s\",\"node\":", change);
-    if (node[0])
-        evb_json_quote(&json, node, strlen(node));
-    else
-        evb_buf_text(&json, "null");
-    evb_buf_printf(&json, ",\"fence\":%lld}", (long long)fence);
+    struct evb_buf json = {0};
+    evb_json_begin(&json, NULL, '{');
+    evb_json_text(&json, "name", lease->name);
+    evb_json_text(&json, "change", change);
+    evb_json_text_or_null(&json, "node", node);
+    evb_json_integer(&json, "fence", fence);
+    evb_buf_char(&json, '}');
     evb_log(&lease->bus->log, EVBUS_LOG_INFO, "leader %s: %s; %s leads, number %lld", lease->name,
             change, node[0] ? node : "nobody", (long long)fence);
     evb_deliver_system(lease->bus, "evbus.leader", &json);
@@ -459,11 +457,6 @@ void evb_lease_tell_gained(struct evb_lease *lease, int64_t before)
 
 /* ---- asking ---- */
 
-enum {
-    AGAIN_MS = 100,               /* after want of memory */
-    NAME_ROOM = EVB_TYPE_MAX + 24 /* "glob:", a pattern, a number */
-};
-
 bool evb_lease_is_ready(const struct evb_lease *lease)
 {
     return lease->bus->wants_redis && evb_partition_is_ready(lease->part);
@@ -477,76 +470,44 @@ void evb_lease_arm_holder(struct evb_lease *lease)
     evb_timer_within(&lease->timer, left_ms > 0 && left_ms < third_ms ? left_ms : third_ms);
 }
 
-struct pairs {
-    const char **words; /* owned */
-    struct {
-        char name[NAME_ROOM], place[EVB_LEASE_PLACE_ROOM];
-    } * texts; /* owned */
-    size_t count;
-};
-
-/* The first place of a pattern bears its name. */
-static void write_name(const struct evb_lease_member *member, char out[NAME_ROOM])
+/* Adds the name and value of its checkpoint. The first of a pattern is named by that alone. */
+static void add_checkpoint(struct evb_words *words, struct evb_lease_member *member)
 {
     const char *pattern = member->sub->entry->pattern;
+    char text[EVB_LEASE_PLACE_ROOM];
     if (member->number == 1)
-        snprintf(out, NAME_ROOM, "%s", pattern);
+        EVB_WORDS(words, pattern);
     else
-        snprintf(out, NAME_ROOM, "%s %d", pattern, member->number);
+        evb_words_printf(words, "%s %d", pattern, member->number);
+    EVB_WORDS(words, member->leads && member->place(member, text, sizeof text) ? text : "");
 }
 
-static bool pairs_of(struct evb_lease *lease, struct pairs *pairs)
-{
-    size_t most = lease->member_count + 1;
-    *pairs = (struct pairs){.words = evb_calloc(EVB_LEASE_WORDS + 2 * most, sizeof *pairs->words),
-                            .texts = evb_calloc(most, sizeof *pairs->texts)};
-    EVB_LIST_EACH(&lease->members, node) {
-        struct evb_lease_member *member = evb_container(node, struct evb_lease_member, node);
-        if (!pairs->words || !pairs->texts)
-            break;
-        char *name = pairs->texts[pairs->count].name, *place = pairs->texts[pairs->count].place;
-        write_name(member, name);
-        if (!member->leads || !member->place(member, place, EVB_LEASE_PLACE_ROOM))
-            place[0] = '\0';
-        pairs->words[EVB_LEASE_WORDS + 2 * pairs->count] = name;
-        pairs->words[EVB_LEASE_WORDS + 2 * pairs->count + 1] = place;
-        member->over = atomic_load(&member->sub->state) == EVB_SUB_ENDED;
-        member->asked = (int)pairs->count++;
-    }
-    return pairs->words && pairs->texts;
-}
-
+/* See redis/scripts/leader.lua. */
 void evb_lease_question(struct evb_lease *lease, bool leave)
 {
-    struct evbus *bus = lease->bus;
-    struct pairs pairs;
     if (lease->asked || !evb_lease_is_ready(lease))
         return;
-    bool good = pairs_of(lease, &pairs);
-    struct evb_lease_ask words = {.lease = lease->key,
-                                  .waiting = lease->waiting,
-                                  .owner = bus->node,
-                                  .mode = leave                                ? "leave"
-                                          : lease->holds                       ? "stay"
-                                          : lease->looks                       ? "look"
-                                          : lease->above > 0 && !lease->waited ? "careful"
-                                                                               : "take",
-                                  .channel = lease->part->inbox,
-                                  .notice = lease->notice,
-                                  .ttl_ms = lease_ttl_ms(lease),
-                                  .idle_ms = EVB_LEASE_KEY_MS,
-                                  .above = lease->above,
-                                  .words = pairs.words,
-                                  .place_count = pairs.count};
+    const char *mode = leave                                ? "leave"
+                       : lease->holds                       ? "stay"
+                       : lease->looks                       ? "look"
+                       : lease->above > 0 && !lease->waited ? "careful"
+                                                            : "take";
+    struct evb_args args = {0};
+    EVB_WORDS(&args.keys, lease->key, lease->waiting);
+    EVB_WORDS(&args.values, lease->bus->node, mode, EVB_NUMBER(lease_ttl_ms(lease)),
+              EVB_NUMBER(EVB_LEASE_KEY_MS), EVB_NUMBER(lease->above), lease->part->inbox,
+              lease->notice);
+    lease->asked_count = 0;
+    EVB_LIST_EACH(&lease->members, node) {
+        struct evb_lease_member *member = evb_container(node, struct evb_lease_member, node);
+        add_checkpoint(&args.values, member);
+        member->over = atomic_load(&member->sub->state) == EVB_SUB_ENDED;
+        member->asked = (int)lease->asked_count++;
+    }
     lease->sent_us = evb_clock_boot_us();
-    if (good)
-        lease->asked = evb_lease_send(&lease->part->redis.asks, &words, lease_answered, lease);
-    else
-        evb_timer_within(&lease->timer, AGAIN_MS);
+    lease->asked =
+        evb_redis_run(&lease->part->redis, EVB_SCRIPT_LEADER, &args, lease_answered, lease);
     lease->leaving = leave && lease->asked;
-    lease->asked_count = pairs.count;
-    evb_free(pairs.words);
-    evb_free(pairs.texts);
 }
 
 /* ---- answers ---- */

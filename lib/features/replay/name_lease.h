@@ -1,21 +1,8 @@
-/*
- * name_lease.h - a lease on a name: one script takes it, renews it with what belongs to its
- * holder, and gives it back. Loop only.
- */
+/* name_lease.h - the reply of leader.lua, which takes, renews and releases a lease. Pure. */
 #ifndef EVB_REDIS_LEASE_H
 #define EVB_REDIS_LEASE_H
-#include "redis/history/stream.h"
+#include "redis/conn/resp.h"
 
-struct evb_lease_ask {            /* see redis/scripts/leader.lua; all borrowed */
-    const char *lease, *waiting;  /* keys */
-    const char *owner, *mode;     /* "stay", "take", "careful", "look", "leave" */
-    const char *channel, *notice; /* what comes on `channel` when the holder leaves */
-    int64_t ttl_ms, idle_ms, above;
-    const char **words; /* EVB_LEASE_WORDS free ones; then places: name, value, name, value, ... */
-    size_t place_count; /* of the pairs */
-};
-
-enum { EVB_LEASE_WORDS = 10 };
 /* Each renewal gives the key of a durable subscription or a leader this time to live. */
 enum { EVB_LEASE_KEY_MS = 7 * 86400000 };
 
@@ -29,9 +16,6 @@ struct evb_lease_answer {
     int64_t left_ms;    /* OTHERS: until it may be asked for again */
 };
 
-/* False: the link is not up. */
-bool evb_lease_send(struct evb_asks *asks, const struct evb_lease_ask *ask, evb_ask_fn fn,
-                    void *user);
 /* False: it is no answer of the script to so many places. */
 bool evb_lease_read(const struct evb_reply *reply, size_t place_count,
                     struct evb_lease_answer *answer);

@@ -17,6 +17,7 @@
 #include "features/replay/leader.h"
 #include "features/replay/replay_last.h"
 #include "features/replay/start.h"
+#include "redis/shard/access.h"
 #include <string.h>
 
 enum { PAGE = 256, CLOCK_SKEW_MS = 60000 };
@@ -91,7 +92,12 @@ static bool is_starved(const struct evb_replay *replay)
 
 static struct evb_recovery *recovery_of(const struct evb_replay *replay)
 {
-    return &replay->part->redis.recovery;
+    return evb_redis_recovery(&replay->part->redis);
+}
+
+static const struct evb_stream_facts *facts_of(const struct evb_replay *replay)
+{
+    return &evb_redis_stream(&replay->part->redis)->facts;
 }
 
 /* Its place among the positions of the bookmark. */
@@ -123,7 +129,7 @@ static void let_go(struct evb_replay *replay)
 {
     evb_reader_stop(&replay->reader);
     if (replay->bookmark)
-        evb_asks_forget(&replay->part->redis.asks, &replay->job);
+        evb_redis_forget(&replay->part->redis, &replay->job);
     if (replay->latest)
         evb_last_stop(replay->latest);
     evb_list_remove(&replay->node);
@@ -210,13 +216,13 @@ static void on_end_of_history(const struct evb_reply *page, void *user)
 static void start_bookmark(struct evb_replay *replay)
 {
     struct evb_redis *redis = &replay->part->redis;
-    bool ready = evb_partition_is_ready(replay->part), stored = evb_stream_is_on(&redis->stream);
+    bool ready = evb_partition_is_ready(replay->part), stored = evb_redis_has_history(redis);
     bool now = replay->from.kind == EVB_MOMENT_NOW;
     if (now)
-        redis->asks.known[EVB_SCRIPT_READ] = false;
+        evb_redis_reload_script(redis, EVB_SCRIPT_READ);
     if (now && ready && stored &&
-        evb_stream_read(&redis->stream, &redis->asks, "9999999999999-0", "+", false, 1, NULL,
-                        on_end_of_history, &replay->job))
+        evb_stream_read(evb_redis_stream(redis), evb_redis_commands(redis), "9999999999999-0", "+",
+                        false, 1, NULL, on_end_of_history, &replay->job))
         return;
     replay->starts_live = now && ready && !stored;
     if (replay->starts_live)
@@ -245,7 +251,7 @@ static void bookmark_end(struct evb_replay *replay)
 static void bookmark_refusal(struct evb_replay *replay)
 {
     if (replay->progress.state != EVB_PROGRESS_LIVE || !evb_partition_is_ready(replay->part) ||
-        !evb_stream_is_on(&replay->part->redis.stream) || is_starved(replay) ||
+        !evb_redis_has_history(&replay->part->redis) || is_starved(replay) ||
         evb_interest_is_live(replay->sub->entry->via, replay->part))
         return;
     struct evb_position at = evb_bookmark_at(replay->bookmark, index_of(replay));
@@ -419,7 +425,7 @@ static void on_live(void *user)
     update_horizon(replay);
     evb_progress_join(&replay->progress, replay->reader.at);
     replay->proofs = recovery_of(replay)->proofs;
-    replay->progress.barrier_ms = replay->part->redis.stream.facts.server_ms;
+    replay->progress.barrier_ms = facts_of(replay)->server_ms;
     replay->polls = replay->polls || is_starved(replay);
     notice_bus_gaps(replay);
     evb_position_store(&replay->unread, (struct evb_position){0, 0});
@@ -497,7 +503,7 @@ static const struct evb_progress_hooks progress_hooks = {stop_reading, has_bus_e
 static void check_saved_time(struct evb_replay *replay)
 {
     const struct evb_cursor *cursor = &replay->progress.cursor;
-    const struct evb_stream_facts *facts = &replay->part->redis.stream.facts;
+    const struct evb_stream_facts *facts = facts_of(replay);
     enum evb_loss loss = cursor->exact ? EVB_LOSS_NONE : evb_loss_since(cursor->at, facts);
     if (loss != EVB_LOSS_NONE)
         tell_unread(replay, loss, NULL, facts->length > 0 ? (int64_t)facts->first.ms : 0);
@@ -506,7 +512,7 @@ static void check_saved_time(struct evb_replay *replay)
 /* A bookmark that is only a time is the start of this history, or may be of an earlier one. */
 static void check_bookmark_time(struct evb_replay *replay)
 {
-    const char *epoch = replay->part->redis.stream.facts.epoch;
+    const char *epoch = facts_of(replay)->epoch;
     struct evb_position at = replay->progress.cursor.at, start = evb_start_of_history(epoch);
     if (replay->progress.cursor.exact)
         return;
@@ -553,17 +559,16 @@ static void lack_history(struct evb_replay *replay)
  * barrier shows more, and a last time when its channel is confirmed. */
 static void look_at_joined(struct evb_replay *replay)
 {
-    const struct evb_redis *redis = &replay->part->redis;
-    bool more = evb_position_compare(redis->stream.facts.last, replay->progress.cursor.at) > 0;
-    if (!evb_stream_is_on(&redis->stream)) {
+    bool more = evb_position_compare(facts_of(replay)->last, replay->progress.cursor.at) > 0;
+    if (!evb_redis_has_history(&replay->part->redis)) {
         replay->polls = false;
         evb_progress_follow_bus(&replay->progress);
     } else if (notice_bus_gaps(replay) ||
-               evb_progress_has_history_restarted(&replay->progress, &redis->stream.facts) ||
+               evb_progress_has_history_restarted(&replay->progress, facts_of(replay)) ||
                (replay->polls && (more || !is_starved(replay)))) {
         evb_progress_fall_behind(&replay->progress, NULL);
         read_on(replay);
-    } else if (redis->recovery.proofs - replay->proofs >= 2 && !replay->polls) {
+    } else if (recovery_of(replay)->proofs - replay->proofs >= 2 && !replay->polls) {
         evb_progress_follow_bus(&replay->progress);
     }
 }
@@ -577,7 +582,7 @@ static void advance(struct evb_replay *replay)
         return;
     if (progress->state == EVB_PROGRESS_JOINED) {
         look_at_joined(replay);
-    } else if (!evb_stream_is_on(&replay->part->redis.stream)) {
+    } else if (!evb_redis_has_history(&replay->part->redis)) {
         lack_history(replay);
     } else if (progress->state == EVB_PROGRESS_PAUSED) {
         replay->blind = false;
@@ -595,7 +600,7 @@ static void advance(struct evb_replay *replay)
 static void settle_doubt(struct evb_replay *replay)
 {
     struct evb_progress *progress = &replay->progress;
-    const struct evb_stream_facts *facts = &replay->part->redis.stream.facts;
+    const struct evb_stream_facts *facts = facts_of(replay);
     bool stepped = evb_position_compare(facts->last, replay->doubted) >= 0;
     if (stepped || facts->asked_ms > replay->doubted_ms)
         replay->doubted_ms = 0;
@@ -756,8 +761,9 @@ static int prepare(evbus_sub *sub, struct evb_partition *part, const struct evb_
         replay->planned = state != EVB_PROGRESS_LIVE;
         evb_list_init(&replay->node);
         evb_progress_init(&replay->progress, state, &recovery_of(replay)->cursor, &progress_hooks);
-        evb_reader_init(&replay->reader, &replay->part->redis.stream, &replay->part->redis.asks,
-                        &replay->progress.cursor, &reader_hooks, replay);
+        evb_reader_init(&replay->reader, evb_redis_stream(&replay->part->redis),
+                        evb_redis_commands(&replay->part->redis), &replay->progress.cursor,
+                        &reader_hooks, replay);
     }
     sub->extra->part[EVB_PART_replay] = all;
     sub->extra->lag_ms = unhandled_age_ms;

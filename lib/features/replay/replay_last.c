@@ -3,6 +3,7 @@
 #include "base/alloc.h"
 #include "bus/deliver.h"
 #include "bus/receive.h"
+#include "redis/shard/access.h"
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -13,16 +14,6 @@ enum { BATCH = 16, FOUND_MOST = 2 * EVB_LAST_TYPES };
 static struct evbus *bus_of(const struct evb_last *last)
 {
     return last->sub->keeper;
-}
-
-static struct evb_stream *stream_of(const struct evb_last *last)
-{
-    return &last->part->redis.stream;
-}
-
-static struct evb_asks *asks_of(const struct evb_last *last)
-{
-    return &last->part->redis.asks;
 }
 
 static bool is_over(const struct evb_last *last)
@@ -55,7 +46,7 @@ void evb_last_free(struct evb_last *last)
 static void forget_asked(struct evb_last *last)
 {
     if (last->asked)
-        evb_asks_forget(asks_of(last), last);
+        evb_redis_forget(&last->part->redis, last);
     last->asked = 0;
 }
 
@@ -89,6 +80,14 @@ static void finish(struct evb_last *last, const char *error)
 }
 
 /* ---- pages of the history ---- */
+
+/* Requests the first entry in this range. */
+static bool read_one(struct evb_last *last, const char *from, const char *till, evb_ask_fn fn)
+{
+    struct evb_redis *redis = &last->part->redis;
+    return evb_stream_read(evb_redis_stream(redis), evb_redis_commands(redis), from, till, false, 1,
+                           NULL, fn, last);
+}
 
 /* With one entry at most. */
 static bool is_page(const struct evb_reply *reply)
@@ -146,12 +145,6 @@ static void on_place(const struct evb_reply *reply, void *user)
         evb_last_go(last);
 }
 
-static bool ask_place(struct evb_last *last)
-{
-    return evb_stream_read(stream_of(last), asks_of(last), "-", "+", false, 1, NULL, on_place,
-                           last);
-}
-
 /* ---- finding ---- */
 
 static int compare(const void *a, const void *b)
@@ -194,7 +187,7 @@ static bool add(struct evb_last *last, struct evb_position at)
 static bool note(struct evb_last *last, const struct evb_reply *position)
 {
     struct evb_position at;
-    if (position->kind != EVB_REPLY_STRING ||
+    if (!evb_reply_fits(position, "$") ||
         !evb_position_read(position->text, position->length, &at) ||
         evb_position_compare(at, last->at) > 0 || evb_position_compare(at, last->oldest) < 0)
         return true;
@@ -205,7 +198,7 @@ static bool note(struct evb_last *last, const struct evb_reply *position)
 static bool matches(const struct evb_last *last, const struct evb_reply *channel)
 {
     const struct evb_entry *entry = last->sub->entry;
-    return channel->kind == EVB_REPLY_STRING && channel->length > last->part->prefix_length &&
+    return evb_reply_fits(channel, "$") && channel->length > last->part->prefix_length &&
            memcmp(channel->text, last->part->prefix, last->part->prefix_length) == 0 &&
            evb_pattern_matches(entry->pattern, entry->slot.length,
                                channel->text + last->part->prefix_length,
@@ -215,7 +208,8 @@ static bool matches(const struct evb_last *last, const struct evb_reply *channel
 static bool note_all(struct evb_last *last, const struct evb_reply *found)
 {
     bool good = true;
-    for (size_t i = 0; good && found->kind == EVB_REPLY_ARRAY && i + 1 < found->count; i += 2)
+    size_t count = evb_reply_fits(found, "[*.]") ? found->count : 0;
+    for (size_t i = 0; good && i + 1 < count; i += 2)
         if (matches(last, found->item[i]))
             good = note(last, found->item[i + 1]);
     return good;
@@ -247,13 +241,7 @@ static void on_one(const struct evb_reply *reply, void *user)
         begin_reading(last);
 }
 
-/* {cursor, {channel, position, channel, ...}, ...} */
-static bool is_scan(const struct evb_reply *reply)
-{
-    return reply->kind == EVB_REPLY_ARRAY && reply->count > 0 &&
-           reply->item[0]->kind == EVB_REPLY_STRING;
-}
-
+/* The reply is {cursor, {channel, position, channel, ...}, ...}. */
 static void on_some(const struct evb_reply *reply, void *user)
 {
     struct evb_last *last = user;
@@ -265,7 +253,7 @@ static void on_some(const struct evb_reply *reply, void *user)
     }
     if (passes(last, reply))
         return;
-    if (!is_scan(reply) || reply->item[0]->length >= sizeof last->cursor) {
+    if (!evb_reply_fits(reply, "[$*.]") || reply->item[0]->length >= sizeof last->cursor) {
         finish(last, reply->kind == EVB_REPLY_ERROR ? reply->text : "no page of types");
         return;
     }
@@ -284,14 +272,16 @@ static void on_some(const struct evb_reply *reply, void *user)
 static bool ask_where(struct evb_last *last)
 {
     const struct evb_via *via = last->sub->entry->via;
-    const char *key = stream_of(last)->keys[EVB_KEY_LATEST];
+    struct evb_redis *redis = &last->part->redis;
+    const char *key = evb_redis_key(redis, EVB_KEY_LATEST);
     if (!evb_interest_is_live(via, last->part) && !evb_interest_is_starved(via, last->part))
         return false; /* what comes behind the place would be neither heard nor read */
-    const char *one[] = {"HGET", key, via->name, NULL};
-    const char *some[] = {"1", key, last->cursor, via->name};
-    return via->pattern ? evb_asks_call(asks_of(last), EVB_SCRIPT_LATEST, some, EVB_COUNT(some),
-                                        on_some, last)
-                        : evb_asks_send(asks_of(last), one, on_one, last);
+    if (!via->pattern)
+        return evb_redis_send(redis, (const char *[]){"HGET", key, via->name, NULL}, on_one, last);
+    struct evb_args args = {0};
+    EVB_WORDS(&args.keys, key);
+    EVB_WORDS(&args.values, last->cursor, via->name);
+    return evb_redis_run(redis, EVB_SCRIPT_LATEST, &args, on_some, last);
 }
 
 /* ---- reading ---- */
@@ -341,8 +331,7 @@ static void ask_entries(struct evb_last *last)
     int64_t room = evb_sub_room(last->sub, left < BATCH ? (int64_t)left : BATCH);
     for (int64_t i = 0; i < room; i++) {
         evb_position_write(last->found[last->next + (size_t)i], at);
-        if (!evb_stream_read(stream_of(last), asks_of(last), at, at, false, 1, NULL, on_entry,
-                             last))
+        if (!read_one(last, at, at, on_entry))
             return;
         last->asked++;
     }
@@ -353,7 +342,7 @@ void evb_last_go(struct evb_last *last)
     if (last->asked || is_over(last))
         return;
     if (last->step == EVB_LAST_PLACING)
-        last->asked = ask_place(last);
+        last->asked = read_one(last, "-", "+", on_place);
     else if (last->step == EVB_LAST_FINDING)
         last->asked = ask_where(last);
     else if (last->step == EVB_LAST_READING && last->next < last->count)

@@ -444,10 +444,9 @@ END_TEST
 
 /* ---- want of memory ---- */
 
-/* The places do not come together: it is asked again, a little later. Or the link is lost. */
+/* The connection ends, and the lease is renewed on the next one. */
 START_TEST(no_memory_to_ask)
 {
-    enum { PLACES = 2 }; /* allocations for them */
     hold();
     await_answer(0);
     struct evb_lease *lease = lease_now();
@@ -463,9 +462,6 @@ START_TEST(no_memory_to_ask)
         failed = failing_off();
         ck_assert(failed || is_under_way);
         ck_assert(!lease->leaving);
-        if (n < PLACES)
-            ck_assert(!is_under_way && lease->timer.at_ms > 0 &&
-                      lease->timer.at_ms <= evb_clock_mono_ms() + 100);
         await_asked(count + 1);
         await_said(" stay ");
     }
