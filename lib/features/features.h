@@ -10,7 +10,7 @@
 #define EVB_FEATURE_TABLE(ROW)                                                                     \
     ROW(poll)                                                                                      \
     ROW(claim)                                                                                     \
-    ROW(durable)                                                                                   \
+    ROW(durable) /* these two attach a replay themselves */                                        \
     ROW(leader)                                                                                    \
     ROW(replay)                                                                                    \
     ROW(group)                                                                                     \

@@ -2,7 +2,7 @@
  * subscription. Loop only, except the functions of evbus.h. */
 #include "features/admin/admin_holder.h"
 #include "base/err.h"
-#include "features/replay/name_lease.h"
+#include "features/lease/name_lease.h"
 #include "redis/shard/access.h"
 #include <stdio.h>
 #include <string.h>

@@ -3,6 +3,7 @@
  * (durable=, leader=), from a given position (from=), or from where it had no room (full=lag), and
  * then continues live. Loop only, except attaching, waiting and completing.
  */
+#include "features/replay/replay.h"
 #include "base/alloc.h"
 #include "base/clock.h"
 #include "base/err.h"
@@ -11,10 +12,8 @@
 #include "bus/metrics_text.h"
 #include "bus/receive.h"
 #include "bus/recover.h"
-#include "config/moment.h"
+#include "features/features.h"
 #include "features/replay/bookmark.h"
-#include "features/replay/durable.h"
-#include "features/replay/leader.h"
 #include "features/replay/replay_last.h"
 #include "features/replay/start.h"
 #include "redis/shard/access.h"
@@ -29,8 +28,9 @@ struct evb_replay {
     struct evb_partition *part; /* borrowed: of its types */
     int count;                  /* of these that the subscription has */
     struct evb_moment from;
-    bool planned;     /* fixed after init: it begins there, and not live */
-    bool lags;        /* the subscription was told so */
+    const struct evb_replay_holder *holder; /* fixed after init; NULL: it has no checkpoint */
+    bool planned;                           /* fixed after init: it begins there, and not live */
+    bool lags;                              /* the subscription was told so */
     bool starts_live; /* resumable from now on, without a readable history: that is no gap */
     bool discarded;   /* of the first: the closing bus has discarded one of its events */
     bool polls;       /* Redis refuses its channel at maxmemory: it only reads */
@@ -294,7 +294,8 @@ static bool deliver(evbus_event *event, void *user)
         evb_sub_deliver(sub, event, to->how & ~(unsigned)EVB_GIVEN, to->thread);
         return true;
     }
-    evbus_event *view = evb_leader_of(sub) ? evb_leader_view(evb_leader_of(sub), event) : event;
+    const struct evb_replay_holder *holder = replay->holder;
+    evbus_event *view = holder && holder->view ? holder->view(sub, event) : event;
     bool taken = view && (to->thread ? evb_sub_offer(sub, view, to->how, to->thread)
                                      : evb_deliver_offer(sub->keeper, sub, view, to->how));
     if (view != event)
@@ -550,7 +551,7 @@ static void lack_history(struct evb_replay *replay)
         evb_progress_disconnect(&replay->progress);
         replay->blind = true;
         set_replaying(replay, false);
-        if (!evb_leader_of(replay->sub) || replay->progress.cursor.known)
+        if (!replay->holder->history_optional || replay->progress.cursor.known)
             tell_unread(replay, EVB_LOSS_REFUSED, why, 0);
     }
 }
@@ -782,8 +783,8 @@ static void begin_job(struct evb_job *job)
     look_after(replay);
     if (replay->bookmark)
         start_bookmark(replay);
-    if (evb_durable_of(replay->sub))
-        evb_durable_begin(replay->sub);
+    if (replay->holder && replay->holder->begin)
+        replay->holder->begin(replay->sub);
     evb_sub_unref(replay->sub); /* the job's */
     evb_bus_progress(bus);
 }
@@ -847,40 +848,52 @@ static int attach_resumable(evbus_sub *sub, const struct evb_sub_options *option
     return 0;
 }
 
-/* from=, durable=, leader=: reads the history first. */
+int evb_replay_read_from(const evbus_sub *sub, const struct evb_sub_options *options,
+                         struct evb_moment *from)
+{
+    *from = (struct evb_moment){.kind = EVB_MOMENT_NOW};
+    int rc = options->from ? evb_moment_read("subscription option from", options->from, from) : 0;
+    if (rc == 0 && (from->kind != EVB_MOMENT_NOW || options->durable))
+        rc = evb_sub_options_may_read(options, sub->keeper);
+    return rc;
+}
+
+struct evb_progress *evb_replay_attach_paused(evbus_sub *sub, const struct evb_sub_options *options,
+                                              struct evb_partition *part,
+                                              const struct evb_moment *from,
+                                              const struct evb_replay_holder *holder)
+{
+    if (prepare(sub, part, from, EVB_PROGRESS_PAUSED) != 0)
+        return NULL;
+    EACH_REPLAY(sub, replay)
+        replay->holder = holder;
+    if (options->scope == EVB_SCOPE_BOTH)
+        use_positions(sub->keeper, sub);
+    sub->source = EVB_SOURCE_HISTORY;
+    sub->extra->handled = on_handled;
+    return &replay_of(sub)->progress;
+}
+
 static int attach(evbus_sub *sub, const struct evb_sub_options *options, const char *pattern)
 {
     struct evbus *bus = sub->keeper;
-    struct evb_moment from = {.kind = EVB_MOMENT_NOW};
-    bool leads = options->leader && bus->keeps_history && options->scope != EVB_SCOPE_LOCAL;
     struct evb_partition *part = evb_partition_of_pattern(bus->partition, pattern, strlen(pattern));
-    bool last = options->away == EVB_NOINLINE_LAST;
+    struct evb_moment from;
+    if (replay_of(sub)) /* a holder has attached it */
+        return 0;
     if (options->resumable)
         return attach_resumable(sub, options, part);
-    int rc = options->from ? evb_moment_read("subscription option from", options->from, &from) : 0;
-    if (rc == 0 && (from.kind != EVB_MOMENT_NOW || options->durable))
-        rc = evb_sub_options_may_read(options, bus);
+    int rc = evb_replay_read_from(sub, options, &from);
     if (rc != 0)
         return rc;
-    if (options->durable && from.kind == EVB_MOMENT_LAST)
-        return evb_fail(EVBUS_EINVAL, "subscription option from=last with durable: a place that is "
-                                      "kept has no latest of each type; from=all, say");
-    enum evb_progress_state state = options->durable || leads     ? EVB_PROGRESS_PAUSED
-                                    : from.kind != EVB_MOMENT_NOW ? EVB_PROGRESS_SEEKING
-                                                                  : EVB_PROGRESS_LIVE;
-    bool reads = state != EVB_PROGRESS_LIVE;
-    if ((reads || may_lag(sub, options)) && (rc = prepare(sub, part, &from, state)) != 0)
+    if (from.kind == EVB_MOMENT_NOW)
+        return may_lag(sub, options) ? prepare(sub, part, &from, EVB_PROGRESS_LIVE) : 0;
+    if ((rc = prepare(sub, part, &from, EVB_PROGRESS_SEEKING)) != 0)
         return rc;
-    if (reads && options->scope == EVB_SCOPE_BOTH)
+    if (options->scope == EVB_SCOPE_BOTH)
         use_positions(bus, sub);
-    sub->extra->unread = state == EVB_PROGRESS_SEEKING ? unread : NULL;
-    if (state != EVB_PROGRESS_PAUSED)
-        return options->leader ? evb_leader_plan(sub, part, options->leader, last, NULL) : 0;
-    sub->source = EVB_SOURCE_HISTORY;
-    sub->extra->handled = on_handled;
-    struct evb_progress *progress = &replay_of(sub)->progress;
-    return leads ? evb_leader_plan(sub, part, options->leader, last, progress)
-                 : evb_durable_plan(sub, part, options->durable, progress);
+    sub->extra->unread = unread;
+    return 0;
 }
 
 static int wait(evbus_sub *sub, int timeout_ms)

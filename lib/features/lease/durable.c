@@ -1,18 +1,30 @@
-/* durable.c - places in Redis, and the leases on them. Loop only, but for planning and waiting. */
-#include "features/replay/durable.h"
+/*
+ * durable.c - a subscription that resumes after a restart. Redis keeps its checkpoint under its
+ * name, for one lease holder at a time. Loop only, except attaching and waiting.
+ */
 #include "base/alloc.h"
 #include "base/clock.h"
 #include "base/err.h"
 #include "local/call.h"
 #include "base/timer.h"
 #include "bus/subscribe.h"
-#include "features/replay/name_lease.h"
+#include "features/features.h"
+#include "features/lease/name_lease.h"
+#include "features/replay/replay.h"
 #include "redis/shard/access.h"
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
 enum { SAVE_MS = 500, AGAIN_MS = 50 };
+
+enum evb_durable_state {
+    EVB_DURABLE_OPEN, /* not asked yet, or the link is down */
+    EVB_DURABLE_ASKED,
+    EVB_DURABLE_GRANTED, /* it holds the name, and Redis does not know yet where it begins */
+    EVB_DURABLE_HELD,    /* and does */
+    EVB_DURABLE_REFUSED  /* another process holds it, or Redis refuses */
+};
 
 struct evb_durable {
     /* fixed after init */
@@ -32,6 +44,11 @@ struct evb_durable {
 
     struct evb_decision decision; /* good: HELD */
 };
+
+static struct evb_durable *durable_of(const evbus_sub *sub) /* NULL: no durable= */
+{
+    return sub->extra->part[EVB_PART_durable];
+}
 
 static struct evb_node *durables_of(const struct evbus *bus)
 {
@@ -57,7 +74,7 @@ static void enter(struct evb_durable *durable, enum evb_durable_state state, con
 
 static bool begin_call(struct evb_call *call)
 {
-    struct evb_durable *durable = evb_durable_of(call->sub);
+    struct evb_durable *durable = durable_of(call->sub);
     return !call->sub->extra->explicit ||
            evb_progress_admit(durable->progress, evb_seen_key(call->event),
                               !evb_bus_is_open(bus_of(durable)));
@@ -243,7 +260,7 @@ static void on_timer(void *user)
     look_at(user, true);
 }
 
-void evb_durable_look(struct evbus *bus)
+static void look(struct evbus *bus)
 {
     EVB_LIST_EACH(durables_of(bus), node)
         look_at(evb_container(node, struct evb_durable, node), false);
@@ -267,8 +284,19 @@ static void on_link_down(struct evb_partition *part)
 
 /* ---- beginning ---- */
 
-int evb_durable_plan(evbus_sub *sub, struct evb_partition *part, const char *name,
-                     struct evb_progress *progress)
+static void begin(evbus_sub *sub)
+{
+    struct evb_durable *durable = durable_of(sub);
+    evb_redis_read_time(&durable->part->redis); /* for the start position: see start.h */
+    evb_sub_ref(sub);
+    evb_list_push(durables_of(sub->keeper), &durable->node);
+    look_at(durable, false);
+}
+
+static const struct evb_replay_holder holder = {.begin = begin};
+
+static int plan(evbus_sub *sub, struct evb_partition *part, const char *name,
+                struct evb_progress *progress)
 {
     static atomic_ulong number;
     struct evbus *bus = sub->keeper;
@@ -295,6 +323,21 @@ int evb_durable_plan(evbus_sub *sub, struct evb_partition *part, const char *nam
     return reports ? 0 : evb_sub_add_stage(sub, &stage);
 }
 
+static int attach(evbus_sub *sub, const struct evb_sub_options *options, const char *pattern)
+{
+    struct evb_moment from;
+    int rc = options->durable ? evb_replay_read_from(sub, options, &from) : 0;
+    if (rc != 0 || !options->durable)
+        return rc;
+    if (from.kind == EVB_MOMENT_LAST)
+        return evb_fail(EVBUS_EINVAL, "subscription option from=last with durable: a place that is "
+                                      "kept has no latest of each type; from=all, say");
+    const struct evbus *bus = sub->keeper;
+    struct evb_partition *part = evb_partition_of_pattern(bus->partition, pattern, strlen(pattern));
+    struct evb_progress *progress = evb_replay_attach_paused(sub, options, part, &from, &holder);
+    return progress ? plan(sub, part, options->durable, progress) : evbus_last_code();
+}
+
 static void free_durable(struct evb_durable *durable)
 {
     if (!durable)
@@ -303,15 +346,6 @@ static void free_durable(struct evb_durable *durable)
     evb_free(durable->key);
     evb_free(durable->owner);
     evb_free(durable);
-}
-
-void evb_durable_begin(evbus_sub *sub)
-{
-    struct evb_durable *durable = evb_durable_of(sub);
-    evb_redis_read_time(&durable->part->redis); /* for the start position: see start.h */
-    evb_sub_ref(sub);
-    evb_list_push(durables_of(sub->keeper), &durable->node);
-    look_at(durable, false);
 }
 
 /* ---- the end ---- */
@@ -331,7 +365,7 @@ static bool close_all(struct evbus *bus, enum evb_close_phase phase)
 
 static int wait(evbus_sub *sub, int timeout_ms)
 {
-    struct evb_durable *durable = evb_durable_of(sub);
+    struct evb_durable *durable = durable_of(sub);
     return durable ? evb_decision_wait(sub, &durable->decision, "durable", timeout_ms) : 0;
 }
 
@@ -344,27 +378,28 @@ static int open_durables(struct evbus *bus)
 static void on_link_up(struct evb_partition *part, int64_t away_us)
 {
     (void)away_us;
-    evb_durable_look(part->bus);
+    look(part->bus);
 }
 
 static void on_ended(evbus_sub *sub)
 {
-    if (evb_durable_of(sub))
+    if (durable_of(sub))
         evb_bus_progress(sub->keeper);
 }
 
 static void detach(evbus_sub *sub)
 {
-    free_durable(evb_durable_of(sub));
+    free_durable(durable_of(sub));
 }
 
 const struct evb_feature evb_feature_durable = {.state = sizeof(struct evb_node),
                                                 .open = open_durables,
                                                 .link_up = on_link_up,
                                                 .link_down = on_link_down,
-                                                .heartbeat = evb_durable_look,
-                                                .progress = evb_durable_look,
+                                                .heartbeat = look,
+                                                .progress = look,
                                                 .close = close_all,
+                                                .attach = attach,
                                                 .wait = wait,
                                                 .ended = on_ended,
                                                 .detach = detach};

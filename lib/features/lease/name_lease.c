@@ -1,5 +1,5 @@
 /* name_lease.c - reads the reply of leader.lua. Pure. */
-#include "features/replay/name_lease.h"
+#include "features/lease/name_lease.h"
 
 enum { HEAD = 3 }; /* items before the checkpoints */
 

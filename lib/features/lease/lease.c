@@ -1,5 +1,5 @@
 /* lease.c - who leads: asking, renewing, waiting, leaving. Loop only, but for what handlers ask. */
-#include "features/replay/lease.h"
+#include "features/lease/lease.h"
 #include "base/alloc.h"
 #include "base/clock.h"
 #include "base/json_write.h"
@@ -7,7 +7,7 @@
 #include "base/rand.h"
 #include "bus/deliver.h"
 #include "bus/interest.h"
-#include "features/replay/name_lease.h"
+#include "features/lease/name_lease.h"
 #include "redis/shard/access.h"
 #include <stdio.h>
 #include <string.h>

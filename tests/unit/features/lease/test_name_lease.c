@@ -1,7 +1,7 @@
 /* test_redis_lease.c - the lease's script, on a real server; and the answers that are none. */
 #include "base/list.h"
 #include "fixtures/script.h"
-#include "features/replay/name_lease.h"
+#include "features/lease/name_lease.h"
 #include <inttypes.h>
 #include <stdlib.h>
 

@@ -9,7 +9,7 @@
 #ifndef EVB_LEADER_H
 #define EVB_LEADER_H
 #include "bus/subscribe.h"
-#include "features/replay/lease.h"
+#include "features/lease/lease.h"
 #include "features/replay/progress.h"
 
 #define EVB_ATTR_FENCE "evbus.fence" /* in the attributes of each event that a leader handles */
@@ -21,12 +21,8 @@ static inline struct evb_leader *evb_leader_of(const evbus_sub *sub) /* NULL: no
     return sub->extra->part[EVB_PART_leader];
 }
 
-/* Before the subscription's first event, when its handler is set and counts polls. `progress` NULL:
- * it does not read the history. `part` has its types. Any thread. 0, or EVBUS_ENOMEM. */
-int evb_leader_plan(evbus_sub *sub, struct evb_partition *part, const char *name, bool away_last,
-                    struct evb_progress *progress);
 /* What its handler gets of a positioned event: with the number, of this term. NULL: no memory. */
-evbus_event *evb_leader_view(struct evb_leader *leader, evbus_event *event);
+evbus_event *evb_leader_view(evbus_sub *sub, evbus_event *event);
 struct evb_progress *evb_leader_progress(const struct evb_leader *leader); /* for tests */
 
 #endif

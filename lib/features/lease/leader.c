@@ -1,12 +1,13 @@
 /* leader.c - what stands before a leader's handler, and where it goes on. Handlers: their threads;
  * turns and places: loop. */
-#include "features/replay/leader.h"
+#include "features/lease/leader.h"
 #include "base/alloc.h"
 #include "base/clock.h"
 #include "base/err.h"
 #include "base/json_write.h"
 #include "base/wait.h"
 #include "features/poll.h"
+#include "features/replay/replay.h"
 #include "local/call.h"
 #include "redis/shard/access.h"
 #include <errno.h>
@@ -189,8 +190,9 @@ static void end_call(struct evb_call *call, const struct evb_result *result)
 
 static const struct evb_stage stage = {begin_call, end_call};
 
-evbus_event *evb_leader_view(struct evb_leader *leader, evbus_event *event)
+evbus_event *evb_leader_view(evbus_sub *sub, evbus_event *event)
 {
+    struct evb_leader *leader = evb_leader_of(sub);
     const struct evb_lease *lease = atomic_load(&leader->lease);
     return view(atomic_load(&lease->fence), event, atomic_load(&leader->term));
 }
@@ -362,8 +364,9 @@ static void look(struct evbus *bus)
 
 /* ---- beginning and end ---- */
 
-int evb_leader_plan(evbus_sub *sub, struct evb_partition *part, const char *name, bool away_last,
-                    struct evb_progress *progress)
+/* `progress` NULL: it does not read the history. */
+static int plan(evbus_sub *sub, struct evb_partition *part, const char *name, bool away_last,
+                struct evb_progress *progress)
 {
     struct evb_leader *leader = evb_calloc(1, sizeof *leader);
     if (!leader)
@@ -382,6 +385,23 @@ int evb_leader_plan(evbus_sub *sub, struct evb_partition *part, const char *name
     if (!leader->candidate)
         return evb_fail_memory(); /* the subscription frees it */
     return evb_sub_add_stage(sub, &stage);
+}
+
+static const struct evb_replay_holder holder = {.view = evb_leader_view, .history_optional = true};
+
+static int attach(evbus_sub *sub, const struct evb_sub_options *options, const char *pattern)
+{
+    const struct evbus *bus = sub->keeper;
+    struct evb_moment from;
+    int rc = options->leader ? evb_replay_read_from(sub, options, &from) : 0;
+    if (rc != 0 || !options->leader)
+        return rc;
+    struct evb_partition *part = evb_partition_of_pattern(bus->partition, pattern, strlen(pattern));
+    struct evb_progress *progress = NULL;
+    if (bus->keeps_history && options->scope != EVB_SCOPE_LOCAL &&
+        !(progress = evb_replay_attach_paused(sub, options, part, &from, &holder)))
+        return evbus_last_code();
+    return plan(sub, part, options->leader, options->away == EVB_NOINLINE_LAST, progress);
 }
 
 static void detach(evbus_sub *sub)
@@ -499,6 +519,7 @@ const struct evb_feature evb_feature_leader = {.name = "leader",
                                                .progress = look,
                                                .inbox = evb_lease_inbox,
                                                .close = close_leases,
+                                               .attach = attach,
                                                .start = start,
                                                .wait = wait,
                                                .detach = detach};

@@ -2,7 +2,7 @@
  * handler gets. A history in memory; the machine's clock goes as the test says. */
 #include "base/clock.h"
 #include "base/list.h"
-#include "features/replay/leader.h"
+#include "features/lease/leader.h"
 #include "fixtures/bus.h"
 #include "harness/keeper.h"
 
@@ -309,7 +309,7 @@ END_TEST
 
 static bool keep_view(evbus_event *event, void *view)
 {
-    *(evbus_event **)view = evb_leader_view(evb_leader_of(sub), event);
+    *(evbus_event **)view = evb_leader_view(sub, event);
     return true;
 }
 
