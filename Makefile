@@ -22,7 +22,8 @@ SRC := $(addprefix lib/base/, ascii.c err.c alloc.c pool.c clock.c fork.c ending
 	$(addprefix lib/features/, features.c poll.c) \
 	$(addprefix lib/features/claim/, key_lease.c key_router.c claim_state.c claim_event.c claim_sub.c claim_key.c claim.c) \
 	$(addprefix lib/features/batch/, batch_join.c batch.c) \
-	$(addprefix lib/features/replay/, progress.c replay_last.c bookmark.c start.c replay.c) \
+	$(addprefix lib/features/replay/, progress.c replay_last.c bookmark.c start.c replay_state.c \
+		replay_resumable.c replay.c) \
 	$(addprefix lib/features/lease/, name_lease.c durable.c lease.c leader.c) \
 	$(addprefix lib/features/request/, request.c reply.c) \
 	$(addprefix lib/features/query/, query.c history.c) \

@@ -11,118 +11,20 @@
 #include "bus/deliver.h"
 #include "bus/metrics_text.h"
 #include "bus/receive.h"
-#include "bus/recover.h"
-#include "features/features.h"
-#include "features/replay/bookmark.h"
-#include "features/replay/replay_last.h"
-#include "features/replay/start.h"
-#include "redis/shard/access.h"
+#include "features/replay/replay_resumable.h"
 #include <string.h>
 
-enum { PAGE = 256, CLOCK_SKEW_MS = 60000 };
-
-struct evb_replay {
-    struct evb_job job;   /* begins it */
-    struct evb_node node; /* among the bus's, which holds a reference to the subscription then */
-    evbus_sub *sub;       /* borrowed: it owns this */
-    struct evb_partition *part; /* borrowed: of its types */
-    int count;                  /* of these that the subscription has */
-    struct evb_moment from;
-    const struct evb_replay_holder *holder; /* fixed after init; NULL: it has no checkpoint */
-    bool planned;                           /* fixed after init: it begins there, and not live */
-    bool lags;                              /* the subscription was told so */
-    bool starts_live; /* resumable from now on, without a readable history: that is no gap */
-    bool discarded;   /* of the first: the closing bus has discarded one of its events */
-    bool polls;       /* Redis refuses its channel at maxmemory: it only reads */
-    bool blind; /* there is no history to resume from, so live events are delivered as they are */
-    struct evb_progress progress;
-    struct evb_reader reader;
-    struct evb_bookmark
-        *bookmark;               /* of the subscription, owned by the first; NULL: not resumable */
-    struct evb_last *latest;     /* owned; fixed after init; NULL: it did not ask for from=last */
-    unsigned proofs;             /* of the bus's recovery, when the subscription joined */
-    unsigned gaps;               /* of the bus's recovery, as far as `progress` knows of them */
-    struct evb_position doubted; /* the lowest implausible position that awaits a barrier */
-    int64_t doubted_ms;          /* monotonic: when its event arrived; 0: there is none */
-    struct evb_shared_position read;   /* of the last event that it has read; 0-0: none */
-    struct evb_shared_position unread; /* where it reads; 0-0: it does not */
-};
+enum { PAGE = 256 };
 
 static struct evbus *bus_of(const struct evb_replay *replay)
 {
     return replay->sub->keeper;
 }
 
-/* One, or in a Cluster one for each partition of its types; NULL: it never reads the history. */
-static struct evb_replay *replay_of(const evbus_sub *sub)
-{
-    return sub->extra->part[EVB_PART_replay];
-}
-
 static struct evb_replay *replay_in(const evbus_sub *sub, const struct evb_partition *part)
 {
-    struct evb_replay *all = replay_of(sub);
+    struct evb_replay *all = evb_replay_of(sub);
     return all && all->count > 1 ? &all[part->number] : all;
-}
-
-#define EACH_REPLAY(sub, replay)                                                                   \
-    for (struct evb_replay *replay = replay_of(sub), *replay##_end = replay + count_of(replay);    \
-         replay < replay##_end; replay++)
-
-static int count_of(const struct evb_replay *all)
-{
-    return all ? all->count : 0;
-}
-
-/* Those that have checkpoints, or are not LIVE. */
-static struct evb_node *replays_of(const struct evbus *bus)
-{
-    return bus->part[EVB_PART_replay];
-}
-
-static bool is_over(const struct evb_replay *replay)
-{
-    return atomic_load(&replay->sub->state) != EVB_SUB_LIVE || evb_bus_is_draining(bus_of(replay));
-}
-
-static bool is_starved(const struct evb_replay *replay)
-{
-    return evb_interest_is_starved(replay->sub->entry->via, replay->part);
-}
-
-static struct evb_recovery *recovery_of(const struct evb_replay *replay)
-{
-    return evb_redis_recovery(&replay->part->redis);
-}
-
-static const struct evb_stream_facts *facts_of(const struct evb_replay *replay)
-{
-    return &evb_redis_stream(&replay->part->redis)->facts;
-}
-
-/* Its place among the positions of the bookmark. */
-static int index_of(const struct evb_replay *replay)
-{
-    return (int)(replay - replay_of(replay->sub));
-}
-
-/* While it is set, the bus's recovery does not read for the subscription. */
-static void set_replaying(struct evb_replay *replay, bool on)
-{
-    if (on)
-        atomic_fetch_or(&replay->sub->extra->replaying, evb_partition_bit(replay->part));
-    else
-        atomic_fetch_and(&replay->sub->extra->replaying, ~evb_partition_bit(replay->part));
-}
-
-static void look_after(struct evb_replay *replay)
-{
-    set_replaying(replay, true);
-    if (!evb_list_empty(&replay->node))
-        return;
-    evb_sub_ref(replay->sub);
-    evb_list_push(replays_of(bus_of(replay)), &replay->node);
-    bus_of(replay)->has_readers = true;
 }
 
 static void let_go(struct evb_replay *replay)
@@ -133,145 +35,18 @@ static void let_go(struct evb_replay *replay)
     if (replay->latest)
         evb_last_stop(replay->latest);
     evb_list_remove(&replay->node);
-    set_replaying(replay, false);
+    evb_replay_set_replaying(replay, false);
     evb_sub_unref(replay->sub);
-}
-
-static struct evb_position asked_place(const struct evb_replay *replay)
-{
-    struct evb_moment from = replay->from;
-    if (replay->count > 1 && !replay->bookmark)
-        from.n = 0; /* a position of one partition is a time to the others */
-    return evb_start_position(&from, replay->sub->created_ms, recovery_of(replay));
-}
-
-/* ---- gaps ---- */
-
-static void tell_gap(struct evb_replay *replay, struct evb_gap gap)
-{
-    gap.reason = gap.reason ? gap.reason : evb_loss_words(gap.cause);
-    gap.to_ms = gap.to_ms ? gap.to_ms : evb_recovery_now_ms(recovery_of(replay));
-    gap.pattern = replay->sub->entry->pattern;
-    if (replay->bookmark)
-        evb_bookmark_add_gap(replay->bookmark, &gap);
-    else
-        evb_recover_gap(bus_of(replay), &gap);
-}
-
-/* From its position until `to_ms`; 0: until now. `why` NULL: the usual text for the cause. */
-static void tell_unread(struct evb_replay *replay, enum evb_loss cause, const char *why,
-                        int64_t to_ms)
-{
-    const struct evb_cursor *cursor = &replay->progress.cursor;
-    int64_t from_ms =
-        cursor->known ? evb_cursor_time(cursor, cursor->at) : (int64_t)asked_place(replay).ms;
-    tell_gap(replay, (struct evb_gap){cause, why, from_ms, to_ms, -1, NULL});
 }
 
 /* True: the bus has found a loss or skipped entries since the last call. */
 static bool notice_bus_gaps(struct evb_replay *replay)
 {
-    bool any = replay->gaps != recovery_of(replay)->gaps;
-    replay->gaps = recovery_of(replay)->gaps;
+    bool any = replay->gaps != evb_replay_recovery(replay)->gaps;
+    replay->gaps = evb_replay_recovery(replay)->gaps;
     if (any)
         evb_progress_expect_duplicates(&replay->progress);
     return any;
-}
-
-/* ---- the bookmark of a resumable subscription ---- */
-
-static void move_bookmark(struct evb_replay *replay, struct evb_position at, const char *epoch)
-{
-    evb_bookmark_move(replay->bookmark, index_of(replay),
-                      evb_position_is_none(at) ? evb_start_of_history(epoch) : at);
-}
-
-/* Without a first connection the server's clock is unknown, and may be behind this machine's. */
-static void start_bookmark_at_time(struct evb_replay *replay)
-{
-    struct evb_position at = asked_place(replay);
-    if (replay->from.kind == EVB_MOMENT_NOW && !evb_recovery_server_ms(recovery_of(replay), 1))
-        at.ms -= CLOCK_SKEW_MS;
-    evb_bookmark_move(replay->bookmark, index_of(replay), at);
-}
-
-static void on_end_of_history(const struct evb_reply *page, void *user)
-{
-    struct evb_replay *replay = evb_container(user, struct evb_replay, job);
-    struct evb_position last;
-    if (page && evb_stream_is_page(page) &&
-        evb_position_read(page->item[2]->text, page->item[2]->length, &last)) {
-        evb_progress_start(&replay->progress, &(struct evb_checkpoint){last, page->item[1]->text});
-        move_bookmark(replay, last, page->item[1]->text);
-    } else {
-        replay->starts_live = page && evb_reply_is_error(page, EVB_ERROR_DENIED);
-        start_bookmark_at_time(replay);
-    }
-    evb_bookmark_flush(replay->bookmark);
-    evb_bus_progress(bus_of(replay));
-}
-
-/* The end of the history is requested at once, so that this bus's next events follow it. The call
- * includes the script's text, because a retry after NOSCRIPT would follow those events. */
-static void start_bookmark(struct evb_replay *replay)
-{
-    struct evb_redis *redis = &replay->part->redis;
-    bool ready = evb_partition_is_ready(replay->part), stored = evb_redis_has_history(redis);
-    bool now = replay->from.kind == EVB_MOMENT_NOW;
-    if (now)
-        evb_redis_reload_script(redis, EVB_SCRIPT_READ);
-    if (now && ready && stored &&
-        evb_stream_read(evb_redis_stream(redis), evb_redis_commands(redis), "9999999999999-0", "+",
-                        false, 1, NULL, on_end_of_history, &replay->job))
-        return;
-    replay->starts_live = now && ready && !stored;
-    if (replay->starts_live)
-        evb_bookmark_lack_history(replay->bookmark);
-    start_bookmark_at_time(replay);
-    evb_bookmark_flush(replay->bookmark);
-}
-
-/* It has read the history to its end. Several partitions are reported together. */
-static void bookmark_end(struct evb_replay *replay)
-{
-    const struct evb_cursor *cursor = &replay->progress.cursor;
-    struct evb_step steps[EVB_STEPS];
-    replay->starts_live = false;
-    if (cursor->known && cursor->exact)
-        move_bookmark(replay, evb_cursor_steps(cursor, steps) ? steps[0].at : cursor->at,
-                      cursor->epoch);
-    EACH_REPLAY(replay->sub, other)
-        if (!evb_progress_is_live(&other->progress))
-            return;
-    evb_bookmark_flush(replay->bookmark);
-}
-
-/* The bus recovers nothing for a refused channel, so the subscription starts again from its
- * bookmark when Redis accepts the channel. */
-static void bookmark_refusal(struct evb_replay *replay)
-{
-    if (replay->progress.state != EVB_PROGRESS_LIVE || !evb_partition_is_ready(replay->part) ||
-        !evb_redis_has_history(&replay->part->redis) || is_starved(replay) ||
-        evb_interest_is_live(replay->sub->entry->via, replay->part))
-        return;
-    struct evb_position at = evb_bookmark_at(replay->bookmark, index_of(replay));
-    replay->from = (struct evb_moment){EVB_MOMENT_POSITION, (int64_t)at.ms, at.n};
-    evb_progress_disconnect(&replay->progress);
-    replay->progress.cursor.known = false;
-    look_after(replay);
-}
-
-/* A barrier passes the events of other types, too, so a quiet subscription stays in retention. */
-static void bookmark_barrier(struct evb_replay *replay)
-{
-    const struct evb_cursor *cursor = &recovery_of(replay)->cursor;
-    if (replay->progress.state != EVB_PROGRESS_LIVE || !cursor->known || !cursor->exact ||
-        !evb_partition_is_ready(replay->part) || evb_recovery_reads(recovery_of(replay)) ||
-        !evb_interest_is_live(replay->sub->entry->via, replay->part))
-        return;
-    struct evb_position at = cursor->at.n ? cursor->at : evb_start_of_history(cursor->epoch);
-    if (evb_position_compare(at, evb_bookmark_at(replay->bookmark, index_of(replay))) > 0)
-        evb_bookmark_move(replay->bookmark, index_of(replay), at);
 }
 
 /* ---- delivering ---- */
@@ -306,7 +81,7 @@ static bool deliver(evbus_event *event, void *user)
 /* A position that the subscription has read is plausible, whatever the clock says. */
 static void update_horizon(struct evb_replay *replay)
 {
-    uint64_t ms = evb_recovery_horizon_ms(recovery_of(replay));
+    uint64_t ms = evb_recovery_horizon_ms(evb_replay_recovery(replay));
     replay->progress.horizon_ms = ms > replay->reader.at.ms ? ms : replay->reader.at.ms;
 }
 
@@ -331,7 +106,7 @@ static enum evb_taken offer(struct evb_replay *replay, evbus_event *event, unsig
 
 static void on_handled(evbus_sub *sub, uint64_t key)
 {
-    if (evb_progress_complete(&replay_of(sub)->progress, key))
+    if (evb_progress_complete(&evb_replay_of(sub)->progress, key))
         evb_bus_progress(sub->keeper);
 }
 
@@ -339,25 +114,26 @@ static void on_handled(evbus_sub *sub, uint64_t key)
 
 static void read_on(struct evb_replay *replay)
 {
-    replay->polls = is_starved(replay);
+    replay->polls = evb_replay_is_starved(replay);
     replay->blind = false;
     notice_bus_gaps(replay);
-    look_after(replay);
+    evb_replay_activate(replay);
     evb_reader_start(&replay->reader);
 }
 
 static void on_lost(const struct evb_lost *lost, void *user)
 {
     struct evb_replay *replay = user;
-    int64_t created_ms = evb_recovery_server_ms(recovery_of(replay), replay->sub->created_ms);
+    int64_t created_ms =
+        evb_recovery_server_ms(evb_replay_recovery(replay), replay->sub->created_ms);
     if (lost->loss == EVB_LOSS_FLUSHED && replay->from.kind == EVB_MOMENT_NOW)
         evb_progress_limit_origin(&replay->progress, (uint64_t)created_ms); /* see start.c */
     if (lost->loss == EVB_LOSS_FLUSHED || lost->loss == EVB_LOSS_ROLLED_BACK)
         evb_progress_roll_back(&replay->progress, lost->resume);
     else
         evb_progress_expect_duplicates(&replay->progress); /* trimming can hide a rollback */
-    tell_gap(replay,
-             (struct evb_gap){lost->loss, NULL, lost->from_ms, lost->to_ms, lost->count, NULL});
+    evb_replay_report_gap(
+        replay, (struct evb_gap){lost->loss, NULL, lost->from_ms, lost->to_ms, lost->count, NULL});
     evb_bus_progress(bus_of(replay));
 }
 
@@ -380,7 +156,7 @@ static enum evb_taken on_entry(struct evb_position at, const struct evb_reply *c
         evb_position_store(&replay->read, at);
     if (replay->reader.running)
         evb_position_store(&replay->unread, at);
-    if (is_over(replay))
+    if (evb_replay_is_over(replay))
         evb_reader_stop(&replay->reader);
     return taken;
 }
@@ -392,7 +168,7 @@ static enum evb_taken on_held(evbus_event *event, void *user)
     enum evb_taken taken = offer(replay, event, how, NULL);
     if (taken != EVB_TAKEN)
         evb_position_store(&replay->unread, event->position);
-    if (is_over(replay))
+    if (evb_replay_is_over(replay))
         evb_reader_stop(&replay->reader);
     return taken;
 }
@@ -403,7 +179,7 @@ static enum evb_taken on_held(evbus_event *event, void *user)
 static int64_t room(void *user)
 {
     struct evb_replay *replay = user;
-    if (is_over(replay) || !evb_partition_is_ready(replay->part))
+    if (evb_replay_is_over(replay) || !evb_partition_is_ready(replay->part))
         return 0;
     int64_t events = evb_sub_room(replay->sub, PAGE);
     const struct evb_progress *progress = &replay->progress;
@@ -415,7 +191,7 @@ static int64_t room(void *user)
 static bool lags(const evbus_sub *sub)
 {
     bool any = false;
-    EACH_REPLAY(sub, replay)
+    EVB_REPLAY_EACH(sub, replay)
         any = any || replay->lags;
     return any;
 }
@@ -425,9 +201,9 @@ static void on_live(void *user)
     struct evb_replay *replay = user;
     update_horizon(replay);
     evb_progress_join(&replay->progress, replay->reader.at);
-    replay->proofs = recovery_of(replay)->proofs;
-    replay->progress.barrier_ms = facts_of(replay)->server_ms;
-    replay->polls = replay->polls || is_starved(replay);
+    replay->proofs = evb_replay_recovery(replay)->proofs;
+    replay->progress.barrier_ms = evb_replay_facts(replay)->server_ms;
+    replay->polls = replay->polls || evb_replay_is_starved(replay);
     notice_bus_gaps(replay);
     evb_position_store(&replay->unread, (struct evb_position){0, 0});
     bool lagged = replay->lags;
@@ -435,9 +211,9 @@ static void on_live(void *user)
     if (lagged && !lags(replay->sub))
         evb_sub_lag(replay->sub, false);
     if (replay->progress.checkpoints && !replay->polls)
-        set_replaying(replay, false);
+        evb_replay_set_replaying(replay, false);
     if (replay->bookmark)
-        bookmark_end(replay);
+        evb_resumable_join(replay);
     evb_bus_progress(bus_of(replay));
 }
 
@@ -448,7 +224,7 @@ static void give_up(const char *why, void *user)
     if (replay->latest)
         evb_last_stop(replay->latest);
     if (!replay->starts_live)
-        tell_unread(replay, EVB_LOSS_REFUSED, why, 0);
+        evb_replay_report_unread(replay, EVB_LOSS_REFUSED, why, 0);
     evb_reader_skip(&replay->reader);
     replay->polls = false;
     if (replay->progress.state == EVB_PROGRESS_JOINED)
@@ -465,7 +241,7 @@ static void on_latest(const char *error, void *user)
         return;
     }
     if (error)
-        tell_unread(replay, EVB_LOSS_REFUSED, error, (int64_t)latest->at.ms);
+        evb_replay_report_unread(replay, EVB_LOSS_REFUSED, error, (int64_t)latest->at.ms);
     evb_progress_start(&replay->progress, &(struct evb_checkpoint){latest->at, latest->epoch});
     read_on(replay);
 }
@@ -491,50 +267,26 @@ static void stop_reading(struct evb_progress *progress)
 static bool has_bus_events(struct evb_progress *progress)
 {
     const struct evb_replay *replay = evb_container(progress, struct evb_replay, progress);
-    return !replay->polls && !is_over(replay) && !evb_recovery_reads(recovery_of(replay)) &&
-           replay->gaps == recovery_of(replay)->gaps;
+    return !replay->polls && !evb_replay_is_over(replay) &&
+           !evb_recovery_reads(evb_replay_recovery(replay)) &&
+           replay->gaps == evb_replay_recovery(replay)->gaps;
 }
 
 static const struct evb_progress_hooks progress_hooks = {stop_reading, has_bus_events};
 
 /* ---- what is due ---- */
 
-/* The reader finds losses by counting entries, which a position that is only a time does not allow.
- */
-static void check_saved_time(struct evb_replay *replay)
-{
-    const struct evb_cursor *cursor = &replay->progress.cursor;
-    const struct evb_stream_facts *facts = facts_of(replay);
-    enum evb_loss loss = cursor->exact ? EVB_LOSS_NONE : evb_loss_since(cursor->at, facts);
-    if (loss != EVB_LOSS_NONE)
-        tell_unread(replay, loss, NULL, facts->length > 0 ? (int64_t)facts->first.ms : 0);
-}
-
-/* A bookmark that is only a time is the start of this history, or may be of an earlier one. */
-static void check_bookmark_time(struct evb_replay *replay)
-{
-    const char *epoch = facts_of(replay)->epoch;
-    struct evb_position at = replay->progress.cursor.at, start = evb_start_of_history(epoch);
-    if (replay->progress.cursor.exact)
-        return;
-    if (at.ms == start.ms)
-        evb_progress_start(&replay->progress, &(struct evb_checkpoint){{0, 0}, epoch});
-    else if (at.ms < start.ms && replay->from.kind == EVB_MOMENT_POSITION)
-        tell_unread(replay, EVB_LOSS_FLUSHED, NULL, (int64_t)start.ms);
-    else if (replay->from.kind == EVB_MOMENT_POSITION || replay->from.kind == EVB_MOMENT_NOW)
-        check_saved_time(replay);
-}
-
 static void seek(struct evb_replay *replay)
 {
     struct evb_progress *progress = &replay->progress;
     bool asked = !progress->cursor.known;
     if (asked)
-        evb_progress_start(progress, &(struct evb_checkpoint){asked_place(replay), ""});
+        evb_progress_start(progress,
+                           &(struct evb_checkpoint){evb_replay_start_position(replay), ""});
     if (replay->bookmark && asked)
-        check_bookmark_time(replay);
+        evb_resumable_check_start(replay);
     if (progress->checkpoints && (!asked || replay->from.kind == EVB_MOMENT_NOW))
-        check_saved_time(replay);
+        evb_replay_check_time(replay);
     if (progress->checkpoints && asked)
         evb_bus_progress(bus_of(replay)); /* there is a first checkpoint to save */
     read_on(replay);
@@ -550,9 +302,9 @@ static void lack_history(struct evb_replay *replay)
     } else if (!replay->blind) {
         evb_progress_disconnect(&replay->progress);
         replay->blind = true;
-        set_replaying(replay, false);
+        evb_replay_set_replaying(replay, false);
         if (!replay->holder->history_optional || replay->progress.cursor.known)
-            tell_unread(replay, EVB_LOSS_REFUSED, why, 0);
+            evb_replay_report_unread(replay, EVB_LOSS_REFUSED, why, 0);
     }
 }
 
@@ -560,16 +312,17 @@ static void lack_history(struct evb_replay *replay)
  * barrier shows more, and a last time when its channel is confirmed. */
 static void look_at_joined(struct evb_replay *replay)
 {
-    bool more = evb_position_compare(facts_of(replay)->last, replay->progress.cursor.at) > 0;
+    bool more =
+        evb_position_compare(evb_replay_facts(replay)->last, replay->progress.cursor.at) > 0;
     if (!evb_redis_has_history(&replay->part->redis)) {
         replay->polls = false;
         evb_progress_follow_bus(&replay->progress);
     } else if (notice_bus_gaps(replay) ||
-               evb_progress_has_history_restarted(&replay->progress, facts_of(replay)) ||
-               (replay->polls && (more || !is_starved(replay)))) {
+               evb_progress_has_history_restarted(&replay->progress, evb_replay_facts(replay)) ||
+               (replay->polls && (more || !evb_replay_is_starved(replay)))) {
         evb_progress_fall_behind(&replay->progress, NULL);
         read_on(replay);
-    } else if (recovery_of(replay)->proofs - replay->proofs >= 2 && !replay->polls) {
+    } else if (evb_replay_recovery(replay)->proofs - replay->proofs >= 2 && !replay->polls) {
         evb_progress_follow_bus(&replay->progress);
     }
 }
@@ -591,7 +344,8 @@ static void advance(struct evb_replay *replay)
         evb_reader_go(&replay->reader);
     } else if (replay->latest && !progress->cursor.known) {
         (replay->latest->step == EVB_LAST_STOPPED ? evb_last_start : evb_last_go)(replay->latest);
-    } else if (evb_interest_is_live(replay->sub->entry->via, replay->part) || is_starved(replay)) {
+    } else if (evb_interest_is_live(replay->sub->entry->via, replay->part) ||
+               evb_replay_is_starved(replay)) {
         seek(replay);
     }
 }
@@ -601,7 +355,7 @@ static void advance(struct evb_replay *replay)
 static void settle_doubt(struct evb_replay *replay)
 {
     struct evb_progress *progress = &replay->progress;
-    const struct evb_stream_facts *facts = facts_of(replay);
+    const struct evb_stream_facts *facts = evb_replay_facts(replay);
     bool stepped = evb_position_compare(facts->last, replay->doubted) >= 0;
     if (stepped || facts->asked_ms > replay->doubted_ms)
         replay->doubted_ms = 0;
@@ -614,52 +368,39 @@ static void settle_doubt(struct evb_replay *replay)
 
 static void look(struct evbus *bus)
 {
-    EVB_LIST_EACH(replays_of(bus), node) {
+    EVB_LIST_EACH(evb_replays_of(bus), node) {
         struct evb_replay *replay = evb_container(node, struct evb_replay, node);
         const struct evb_progress *progress = &replay->progress;
-        bool works = !is_over(replay) && evb_partition_is_ready(replay->part);
+        bool works = !evb_replay_is_over(replay) && evb_partition_is_ready(replay->part);
         if (works && replay->doubted_ms)
             settle_doubt(replay);
         if (works && progress->state != EVB_PROGRESS_LIVE)
             advance(replay);
-        if (progress->checkpoints ? atomic_load(&replay->sub->state) == EVB_SUB_ENDED
-                                  : is_over(replay) || progress->state == EVB_PROGRESS_LIVE)
+        if (progress->checkpoints
+                ? atomic_load(&replay->sub->state) == EVB_SUB_ENDED
+                : evb_replay_is_over(replay) || progress->state == EVB_PROGRESS_LIVE)
             let_go(replay);
     }
 }
 
 static void on_heartbeat(struct evbus *bus)
 {
-    size_t count = 0;
     look(bus);
-    evbus_sub **subs =
-        atomic_load(&bus->by_position) ? evb_registry_list(&bus->registry, &count) : NULL;
-    for (size_t i = 0; subs && i < count; i++) {
-        const struct evb_replay *first = replay_of(subs[i]);
-        if (first && first->bookmark && !is_over(first)) {
-            EACH_REPLAY(subs[i], replay) {
-                bookmark_refusal(replay);
-                bookmark_barrier(replay);
-            }
-            evb_bookmark_flush(first->bookmark);
-        }
-        evb_sub_unref(subs[i]);
-    }
-    evb_free(subs);
+    evb_resumable_heartbeat(bus);
 }
 
 /* Those in the list read what they miss by themselves. */
 static void on_link_down(struct evb_partition *part)
 {
-    EVB_LIST_EACH(replays_of(part->bus), node) {
+    EVB_LIST_EACH(evb_replays_of(part->bus), node) {
         struct evb_replay *replay = evb_container(node, struct evb_replay, node);
         if (replay->part != part)
             continue;
         if (atomic_load(&replay->sub->extra->replaying) & evb_partition_bit(part) &&
             replay->progress.cursor.known)
-            recovery_of(replay)->had_backlog = true;
+            evb_replay_recovery(replay)->had_backlog = true;
         evb_progress_disconnect(&replay->progress);
-        set_replaying(replay, true);
+        evb_replay_set_replaying(replay, true);
     }
 }
 
@@ -670,7 +411,7 @@ static void fall_behind(struct evb_replay *replay, const evbus_event *event)
 {
     if (!replay->planned && evb_position_is_none(replay->progress.origin))
         replay->progress.origin.ms =
-            (uint64_t)evb_recovery_server_ms(recovery_of(replay), replay->sub->created_ms);
+            (uint64_t)evb_recovery_server_ms(evb_replay_recovery(replay), replay->sub->created_ms);
     evb_progress_fall_behind(&replay->progress, event);
     evb_position_store(&replay->unread, event->position);
     replay->lags = true;
@@ -682,7 +423,7 @@ static void fall_behind(struct evb_replay *replay, const evbus_event *event)
  * a program that saved a later position would skip it when it resumes. */
 static bool is_left_to_next_process(evbus_sub *sub, const evbus_event *event)
 {
-    struct evb_replay *first = replay_of(sub);
+    struct evb_replay *first = evb_replay_of(sub);
     first->discarded = first->discarded || (event->repeat && first->planned);
     return first->progress.checkpoints || first->discarded || event->repeat;
 }
@@ -717,13 +458,13 @@ static bool take(evbus_sub *sub, evbus_event *event, unsigned how, struct evb_th
 /* Of the event at this position; -1: there is none. */
 static int64_t age_ms(const struct evb_replay *replay, struct evb_position at)
 {
-    return at.ms ? evb_server_clock_age_ms(&recovery_of(replay)->clock, at) : -1;
+    return at.ms ? evb_server_clock_age_ms(&evb_replay_recovery(replay)->clock, at) : -1;
 }
 
 static int64_t unhandled_age_ms(const evbus_sub *sub)
 {
     int64_t most_ms = 0;
-    EACH_REPLAY(sub, replay) {
+    EVB_REPLAY_EACH(sub, replay) {
         struct evb_position at = evb_progress_first_pending(&replay->progress);
         int64_t ms = age_ms(replay, at.ms ? at : evb_position_load(&replay->unread));
         most_ms = ms > most_ms ? ms : most_ms;
@@ -735,7 +476,7 @@ static int64_t unread(const evbus_sub *sub)
 {
     int64_t own = 0;
     bool behind = false;
-    EACH_REPLAY(sub, replay) {
+    EVB_REPLAY_EACH(sub, replay) {
         own += replay->progress.own.count;
         behind = behind || !evb_progress_is_live(&replay->progress);
     }
@@ -761,7 +502,8 @@ static int prepare(evbus_sub *sub, struct evb_partition *part, const struct evb_
         replay->from = *from;
         replay->planned = state != EVB_PROGRESS_LIVE;
         evb_list_init(&replay->node);
-        evb_progress_init(&replay->progress, state, &recovery_of(replay)->cursor, &progress_hooks);
+        evb_progress_init(&replay->progress, state, &evb_replay_recovery(replay)->cursor,
+                          &progress_hooks);
         evb_reader_init(&replay->reader, evb_redis_stream(&replay->part->redis),
                         evb_redis_commands(&replay->part->redis), &replay->progress.cursor,
                         &reader_hooks, replay);
@@ -769,7 +511,7 @@ static int prepare(evbus_sub *sub, struct evb_partition *part, const struct evb_
     sub->extra->part[EVB_PART_replay] = all;
     sub->extra->lag_ms = unhandled_age_ms;
     sub->take = take;
-    EACH_REPLAY(sub, replay)
+    EVB_REPLAY_EACH(sub, replay)
         if (from->kind == EVB_MOMENT_LAST &&
             !(replay->latest = evb_last_new(sub, replay->part, on_latest, replay)))
             return evb_fail_memory();
@@ -780,9 +522,9 @@ static void begin_job(struct evb_job *job)
 {
     struct evb_replay *replay = evb_container(job, struct evb_replay, job);
     struct evbus *bus = bus_of(replay);
-    look_after(replay);
+    evb_replay_activate(replay);
     if (replay->bookmark)
-        start_bookmark(replay);
+        evb_resumable_start(replay);
     if (replay->holder && replay->holder->begin)
         replay->holder->begin(replay->sub);
     evb_sub_unref(replay->sub); /* the job's */
@@ -791,7 +533,7 @@ static void begin_job(struct evb_job *job)
 
 static void on_start(evbus_sub *sub)
 {
-    EACH_REPLAY(sub, replay) {
+    EVB_REPLAY_EACH(sub, replay) {
         if (!replay->planned)
             return;
         replay->job.run = begin_job;
@@ -819,7 +561,7 @@ static bool may_lag(const evbus_sub *sub, const struct evb_sub_options *options)
 
 static void on_missed(const evbus_sub *sub, const struct evb_gap *gap)
 {
-    evb_bookmark_add_gap(replay_of(sub)->bookmark, gap);
+    evb_bookmark_add_gap(evb_replay_of(sub)->bookmark, gap);
 }
 
 /* resumable=yes: `from` may have a position for each partition. */
@@ -839,9 +581,9 @@ static int attach_resumable(evbus_sub *sub, const struct evb_sub_options *option
         evb_free(bookmark);
         return rc;
     }
-    EACH_REPLAY(sub, replay) {
+    EVB_REPLAY_EACH(sub, replay) {
         replay->bookmark = bookmark;
-        replay->from = from[index_of(replay)];
+        replay->from = from[replay - evb_replay_of(sub)];
     }
     sub->extra->missed = on_missed;
     use_positions(bus, sub);
@@ -865,13 +607,13 @@ struct evb_progress *evb_replay_attach_paused(evbus_sub *sub, const struct evb_s
 {
     if (prepare(sub, part, from, EVB_PROGRESS_PAUSED) != 0)
         return NULL;
-    EACH_REPLAY(sub, replay)
+    EVB_REPLAY_EACH(sub, replay)
         replay->holder = holder;
     if (options->scope == EVB_SCOPE_BOTH)
         use_positions(sub->keeper, sub);
     sub->source = EVB_SOURCE_HISTORY;
     sub->extra->handled = on_handled;
-    return &replay_of(sub)->progress;
+    return &evb_replay_of(sub)->progress;
 }
 
 static int attach(evbus_sub *sub, const struct evb_sub_options *options, const char *pattern)
@@ -879,7 +621,7 @@ static int attach(evbus_sub *sub, const struct evb_sub_options *options, const c
     struct evbus *bus = sub->keeper;
     struct evb_partition *part = evb_partition_of_pattern(bus->partition, pattern, strlen(pattern));
     struct evb_moment from;
-    if (replay_of(sub)) /* a holder has attached it */
+    if (evb_replay_of(sub)) /* a holder has attached it */
         return 0;
     if (options->resumable)
         return attach_resumable(sub, options, part);
@@ -899,9 +641,9 @@ static int attach(evbus_sub *sub, const struct evb_sub_options *options, const c
 static int wait(evbus_sub *sub, int timeout_ms)
 {
     int64_t deadline_ms = evb_deadline_ms(timeout_ms);
-    const struct evb_replay *first = replay_of(sub);
+    const struct evb_replay *first = evb_replay_of(sub);
     int rc = first && first->bookmark ? evb_bookmark_wait(first->bookmark, timeout_ms) : 0;
-    EACH_REPLAY(sub, replay)
+    EVB_REPLAY_EACH(sub, replay)
         if (rc == 0 && replay->latest)
             rc = evb_last_wait(replay->latest, evb_time_left_ms(deadline_ms));
     return rc;
@@ -918,18 +660,18 @@ static void detach(evbus_sub *sub)
     struct evbus *bus = sub->keeper;
     if (sub->by_position)
         atomic_fetch_sub(&bus->by_position, 1);
-    EACH_REPLAY(sub, replay) {
+    EVB_REPLAY_EACH(sub, replay) {
         evb_progress_fini(&replay->progress);
         evb_last_free(replay->latest);
     }
-    if (replay_of(sub))
-        evb_free(replay_of(sub)->bookmark);
-    evb_free(replay_of(sub));
+    if (evb_replay_of(sub))
+        evb_free(evb_replay_of(sub)->bookmark);
+    evb_free(evb_replay_of(sub));
 }
 
 static int open_replays(struct evbus *bus)
 {
-    evb_list_init(replays_of(bus));
+    evb_list_init(evb_replays_of(bus));
     return 0;
 }
 
@@ -943,7 +685,7 @@ static bool close_replays(struct evbus *bus, enum evb_close_phase phase)
 {
     if (phase != EVB_CLOSE_DROP)
         return true;
-    EVB_LIST_EACH(replays_of(bus), node) {
+    EVB_LIST_EACH(evb_replays_of(bus), node) {
         struct evb_replay *replay = evb_container(node, struct evb_replay, node);
         if (evb_progress_is_unsaved(&replay->progress))
             evb_log(&bus->log, EVBUS_LOG_WARNING,
@@ -959,7 +701,7 @@ static int64_t lag_ms(const evbus_sub *sub)
 {
     uint64_t reading = atomic_load(&sub->extra->replaying);
     int64_t most_ms = -1;
-    EACH_REPLAY(sub, replay) {
+    EVB_REPLAY_EACH(sub, replay) {
         int64_t ms = age_ms(replay, evb_position_load(&replay->read));
         if (reading & evb_partition_bit(replay->part) && ms > most_ms)
             most_ms = ms;

@@ -1,0 +1,73 @@
+/* replay_state.c - the list of subscriptions that read the history, their start and their gaps. */
+#include "features/replay/replay_state.h"
+#include "bus/interest.h"
+#include "bus/recover.h"
+#include "features/replay/start.h"
+
+bool evb_replay_is_over(const struct evb_replay *replay)
+{
+    return atomic_load(&replay->sub->state) != EVB_SUB_LIVE ||
+           evb_bus_is_draining(replay->sub->keeper);
+}
+
+bool evb_replay_is_starved(const struct evb_replay *replay)
+{
+    return evb_interest_is_starved(replay->sub->entry->via, replay->part);
+}
+
+void evb_replay_set_replaying(struct evb_replay *replay, bool on)
+{
+    if (on)
+        atomic_fetch_or(&replay->sub->extra->replaying, evb_partition_bit(replay->part));
+    else
+        atomic_fetch_and(&replay->sub->extra->replaying, ~evb_partition_bit(replay->part));
+}
+
+void evb_replay_activate(struct evb_replay *replay)
+{
+    struct evbus *bus = replay->sub->keeper;
+    evb_replay_set_replaying(replay, true);
+    if (!evb_list_empty(&replay->node))
+        return;
+    evb_sub_ref(replay->sub);
+    evb_list_push(evb_replays_of(bus), &replay->node);
+    bus->has_readers = true;
+}
+
+struct evb_position evb_replay_start_position(const struct evb_replay *replay)
+{
+    struct evb_moment from = replay->from;
+    if (replay->count > 1 && !replay->bookmark)
+        from.n = 0; /* a position of one partition is a time to the others */
+    return evb_start_position(&from, replay->sub->created_ms, evb_replay_recovery(replay));
+}
+
+void evb_replay_report_gap(struct evb_replay *replay, struct evb_gap gap)
+{
+    gap.reason = gap.reason ? gap.reason : evb_loss_words(gap.cause);
+    gap.to_ms = gap.to_ms ? gap.to_ms : evb_recovery_now_ms(evb_replay_recovery(replay));
+    gap.pattern = replay->sub->entry->pattern;
+    if (replay->bookmark)
+        evb_bookmark_add_gap(replay->bookmark, &gap);
+    else
+        evb_recover_gap(replay->sub->keeper, &gap);
+}
+
+void evb_replay_report_unread(struct evb_replay *replay, enum evb_loss cause, const char *why,
+                              int64_t to_ms)
+{
+    const struct evb_cursor *cursor = &replay->progress.cursor;
+    int64_t from_ms = cursor->known ? evb_cursor_time(cursor, cursor->at)
+                                    : (int64_t)evb_replay_start_position(replay).ms;
+    evb_replay_report_gap(replay, (struct evb_gap){cause, why, from_ms, to_ms, -1, NULL});
+}
+
+void evb_replay_check_time(struct evb_replay *replay)
+{
+    const struct evb_cursor *cursor = &replay->progress.cursor;
+    const struct evb_stream_facts *facts = evb_replay_facts(replay);
+    enum evb_loss loss = cursor->exact ? EVB_LOSS_NONE : evb_loss_since(cursor->at, facts);
+    if (loss != EVB_LOSS_NONE)
+        evb_replay_report_unread(replay, loss, NULL,
+                                 facts->length > 0 ? (int64_t)facts->first.ms : 0);
+}
