@@ -88,9 +88,8 @@ static int64_t setting_or(const evbus_config *config, enum evb_cfg id, int64_t u
  * closing and with it the next holder of the lease. */
 static bool prefetches(const struct evb_sub_options *options)
 {
-    bool has_checkpoint =
-        options->durable || (options->leader && options->away != EVB_NOINLINE_LAST &&
-                             options->scope != EVB_SCOPE_LOCAL);
+    bool has_checkpoint = options->durable || (options->leader && options->away != EVB_AWAY_LAST &&
+                                               options->scope != EVB_SCOPE_LOCAL);
     return options->group || (has_checkpoint && options->full == EVB_FULL_LAG);
 }
 

@@ -13,7 +13,7 @@ enum evb_door { /* who asks: bits */
                 EVB_DOOR_QUEUE = 4
 };
 enum { EVB_ACK_NEXT, EVB_ACK_CALL, EVB_ACK_EXPLICIT };
-enum { EVB_NOINLINE_NONE, EVB_NOINLINE_LAST };
+enum { EVB_AWAY_NONE, EVB_AWAY_LAST };
 enum { EVB_POLL_AWAY, EVB_POLL_ALWAYS };
 enum { EVB_SCOPE_BOTH, EVB_SCOPE_LOCAL, EVB_SCOPE_REDIS, EVB_SCOPES };
 

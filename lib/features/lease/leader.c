@@ -401,7 +401,7 @@ static int attach(evbus_sub *sub, const struct evb_sub_options *options, const c
     if (bus->keeps_history && options->scope != EVB_SCOPE_LOCAL &&
         !(progress = evb_replay_attach_paused(sub, options, part, &from, &holder)))
         return evbus_last_code();
-    return plan(sub, part, options->leader, options->away == EVB_NOINLINE_LAST, progress);
+    return plan(sub, part, options->leader, options->away == EVB_AWAY_LAST, progress);
 }
 
 static void detach(evbus_sub *sub)
