@@ -316,7 +316,7 @@ bool evb_publish_schedule(const struct evbus *bus, struct evb_item *item, evbus_
     const char *id = evb_event_id(event).ptr;
     if (!due_ms) {
         item->replaces = true;
-        evb_buf_printf(&item->rows, "!%s", id);
+        evb_buf_printf(&item->rows, "%s", id);
         return !item->rows.failed;
     }
     const struct evb_redis *redis = evb_container(item->outbox, struct evb_redis, outbox);

@@ -2,6 +2,7 @@
 #include "harness/keeper.h"
 #include "harness/check.h"
 #include "harness/simtime.h"
+#include <ctype.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -174,8 +175,8 @@ static long *mark_of(struct keeper *keeper, const char *name)
 static void append(struct keeper *keeper, FILE *out, char **word, int count)
 {
     long *done = mark_of(keeper, word[2]), first = atol(word[6]);
-    int events = (count - 12) / 2;
-    ck_assert_str_eq(word[11], "0"); /* none is special */
+    int events = (count - 11) / 2;
+    ck_assert(!isdigit((unsigned char)word[count - 1][0])); /* no message has tags */
     if (atol(word[5]) > *done) {
         fputs("-ORDER an event before these is missing\r\n", out);
         return;
@@ -186,10 +187,10 @@ static void append(struct keeper *keeper, FILE *out, char **word, int count)
     put_word(out, "%ld", ms);
     fprintf(out, ":%d\r\n", keeper->last);
     for (int i = 0; i < events; i++) {
-        const char *channel = word[12 + 2 * i];
+        const char *channel = word[11 + 2 * i];
         char *envelope;
         int receivers = -1;
-        ck_assert_int_gt(asprintf(&envelope, "%s}", word[13 + 2 * i]), 0);
+        ck_assert_int_gt(asprintf(&envelope, "%s}", word[12 + 2 * i]), 0);
         if (first + i > *done) {
             int n = add(keeper, ms, channel, envelope);
             receivers = publish(keeper, channel, envelope, ms, n);

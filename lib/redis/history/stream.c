@@ -178,121 +178,12 @@ bool evb_stream_is_blocked(const struct evb_stream *stream)
     return stream->oom_ms && evb_clock_mono_ms() - stream->oom_ms < BLOCKED_MS;
 }
 
-/* ---- words ---- */
-
-static void put_key(const struct evb_stream *stream, struct evb_buf *out, enum evb_stream_key key)
-{
-    evb_script_word(out, stream->keys[key], strlen(stream->keys[key]));
-}
-
-static void send_words(struct evb_link *link, struct evb_buf *words)
-{
-    if (words->failed)
-        link->gate.error = evb_gate_no_memory;
-    else
-        evb_link_send(link, words->data, words->length);
-    evb_buf_fini(words);
-}
-
 /* ---- events ---- */
 
-enum { APPEND_WORDS = 13, SPECIAL_WORDS = 4 }; /* always; for an event that is special */
-enum { APPEND_BYTES = 512 };                   /* the usual size of a call without its events */
-enum { LATER_KEYS = EVB_KEY_LATER_DETAILS - EVB_KEY_LATER + 1 };
+enum { APPEND_BYTES = 512 }; /* the usual size of a call without its events */
+enum { RETENTION_WORDS = 3 };
 
-static bool is_for_later(const struct evb_item *item)
-{
-    return item->due_ms || item->replaces;
-}
-
-/* No backlog limit may refuse an event whose publisher cannot learn of that. */
-static bool is_exempt(const struct evb_item *item)
-{
-    return item->again || item->past;
-}
-
-/* It is not kept as others of a call are, is or replaces a scheduled event, begins a bundle, or is
- * exempt from backlog limits. */
-static bool is_special(const struct evb_item *item)
-{
-    return !item->kept || is_for_later(item) || item->together > 1 ||
-           (is_exempt(item) && item->bundle);
-}
-
-/* `message`: which one of the call; `keys`: how many stand before those of scheduled events. */
-static void put_special(struct evb_buf *words, const struct evb_item *item, size_t message,
-                        size_t keys)
-{
-    char text[EVB_DUE_TEXT + 1], due[EVB_DUE_TEXT];
-    evb_script_number(words, (int64_t)message);
-    if (item->together > 1)
-        evb_script_number(words, item->together);
-    else if (item->due_ms)
-        evb_script_word(words, text,
-                        (size_t)snprintf(text, sizeof text, "@%s", evb_item_due_text(item, due)));
-    else
-        evb_script_word(words, item->kept ? "yes" : "no", item->kept ? 3 : 2);
-    if (is_for_later(item)) {
-        int length = snprintf(text, sizeof text, "%s%zu", is_exempt(item) ? "+" : "", keys + 1);
-        evb_script_word(words, text, (size_t)length);
-        evb_script_word(words, item->rows.data, item->rows.length);
-    } else {
-        evb_script_word(words, "", 0);
-        evb_script_word(words, "+", is_exempt(item) ? 1 : 0);
-    }
-}
-
-static void put_keys(const struct evb_stream *stream, struct evb_buf *words,
-                     const struct evb_keys *groups, size_t later_keys, size_t more)
-{
-    evb_script_number(words, (int64_t)(EVB_APPEND_KEYS + groups->count + later_keys + more));
-    put_key(stream, words, EVB_KEY_STREAM);
-    put_key(stream, words, EVB_KEY_STATE);
-    put_key(stream, words, EVB_KEY_MARK);
-    put_key(stream, words, EVB_KEY_LATEST);
-    put_key(stream, words, EVB_KEY_GROUPS);
-    if (groups->count)
-        evb_buf_add(words, groups->words.data, groups->words.length);
-    words->failed = words->failed || groups->words.failed;
-    for (size_t i = 0; i < later_keys; i++)
-        put_key(stream, words, (enum evb_stream_key)(EVB_KEY_LATER + i));
-}
-
-/* The keys of the events with publish.dedup: see once.lua. */
-static void put_dedup_keys(const struct evb_stream *stream, struct evb_buf *words,
-                           struct evb_item *const items[], size_t count)
-{
-    struct evb_buf key;
-    evb_buf_init(&key);
-    for (size_t i = 0; i < count; i++) {
-        if (!items[i]->dedup_id)
-            continue;
-        key.length = 0;
-        evb_stream_key(stream, &key, "once", "");
-        evb_buf_printf(&key, "%.*s %s", (int)items[i]->channel.length, items[i]->channel.ptr,
-                       items[i]->dedup_id);
-        if (!key.failed)
-            evb_script_word(words, key.data, key.length);
-    }
-    words->failed = words->failed || key.failed;
-    evb_buf_fini(&key);
-}
-
-/* `told`, the window, and which messages those keys belong to. */
-static void put_dedup_word(const struct evb_stream *stream, struct evb_buf *words,
-                           struct evb_item *const items[], size_t count, uint64_t told)
-{
-    char text[48 + 4 * EVB_CALL_EVENTS];
-    struct evb_buf word = {.data = text, .room = sizeof text, .fixed = true};
-    evb_buf_printf(&word, "%" PRIu64 " %" PRId64, told, stream->set.dedup_ms);
-    for (size_t i = 0, message = 0; i < count; i++) {
-        message += items[i]->bundle > 0;
-        if (items[i]->dedup_id)
-            evb_buf_printf(&word, " %zu", message);
-    }
-    evb_script_word(words, word.data, word.length);
-}
-
+/* "?" marks a value that yields to a service. */
 static void put_limit(struct evb_buf *words, int64_t limit, bool firm)
 {
     char text[24];
@@ -306,13 +197,7 @@ static void put_retention(const struct evb_stream *stream, struct evb_buf *words
 {
     const struct evb_stream_settings *set = &stream->set;
     bool is_service = own && set->role == EVB_ROLE_SERVICE;
-    char text[48];
-    if (is_service)
-        evb_script_number(words, stream->idle_ms);
-    else
-        evb_script_word(
-            words, text,
-            (size_t)snprintf(text, sizeof text, "%d %" PRId64, DAY_MS, stream->idle_ms));
+    put_limit(words, stream->idle_ms, is_service);
     put_limit(words, set->max_events, is_service || (own && set->events_given));
     put_limit(words, set->max_bytes, is_service || (own && set->bytes_given));
 }
@@ -337,51 +222,106 @@ void evb_stream_speak_for(struct evb_stream *stream, const char *node)
     stream->sent_seq = 0;
 }
 
-/* Not by evb_asks_call(): events must not be repeated behind later ones. The outbox sends all that
- * were refused again, in order. */
-void evb_stream_append(struct evb_stream *stream, struct evb_link *link,
-                       struct evb_item *const items[], size_t count, const struct evb_keys *groups,
-                       uint64_t told)
+struct append_call {
+    struct evb_args args;  /* up to the messages */
+    struct evb_words tags; /* behind the messages: see append_tags.lua */
+    size_t messages;
+    size_t later_key; /* the index of the first key of scheduled events; 0: not added yet */
+};
+
+static size_t add_later_keys(const struct evb_stream *stream, struct append_call *call)
 {
-    const struct evb_stream_settings *set = &stream->set;
-    struct evb_buf words;
-    size_t special = 0, dedups = 0, later_keys = 0, messages = count, bytes = APPEND_BYTES;
-    if (set->bundles)
-        items[0]->messages = (uint32_t)(messages = evb_items_bundle(items, count));
-    for (size_t i = 0; i < count; i++) {
+    if (!call->later_key) {
+        call->later_key = call->args.keys.count + 1;
+        for (int key = EVB_KEY_LATER; key <= EVB_KEY_LATER_DETAILS; key++)
+            EVB_WORDS(&call->args.keys, stream->keys[key]);
+    }
+    return call->later_key;
+}
+
+/* Tags the call's last message, which begins with `item`. */
+static void add_tags(const struct evb_stream *stream, struct append_call *call,
+                     const struct evb_item *item)
+{
+    struct evb_words *tags = &call->tags;
+    size_t message = call->messages;
+    char due[EVB_DUE_TEXT];
+    if (item->dedup_id) {
+        struct evb_buf prefix = {0};
+        evb_stream_key(stream, &prefix, "once", "");
+        call->args.keys.encoded.failed |= prefix.failed;
+        evb_words_printf(&call->args.keys, "%s%.*s %s", prefix.failed ? "" : prefix.data,
+                         (int)item->channel.length, item->channel.ptr, item->dedup_id);
+        evb_buf_fini(&prefix);
+        evb_words_printf(tags, "%zu dedup@%zu %" PRId64, message, call->args.keys.count,
+                         stream->set.dedup_ms);
+    }
+    if (item->due_ms || item->replaces)
+        evb_words_printf(tags, "%zu %s@%zu %.*s", message, item->due_ms ? "scheduled" : "replacing",
+                         add_later_keys(stream, call), (int)item->rows.length, item->rows.data);
+    if (item->due_ms)
+        evb_words_printf(tags, "%zu due %s", message, evb_item_due_text(item, due));
+    else if (!item->kept)
+        evb_words_printf(tags, "%zu unstored", message);
+    if (item->together > 1)
+        evb_words_printf(tags, "%zu coalesced %" PRIu32, message, item->together);
+    if (item->again || item->past) /* its publisher could not learn of a refusal */
+        evb_words_printf(tags, "%zu exempt", message);
+}
+
+/* The envelopes go straight into the command, which has room for them, so they are copied once. */
+static void send_call(const struct evb_stream *stream, struct evb_link *link,
+                      const struct append_call *call, struct evb_item *const items[], size_t count)
+{
+    const struct evb_buf *tags = &call->tags.encoded;
+    struct evb_buf words = {0};
+    size_t bytes = APPEND_BYTES + call->args.keys.encoded.length + tags->length;
+    for (size_t i = 0; i < count; i++)
         bytes += evb_item_length(items[i]);
-        special += is_special(items[i]);
-        dedups += items[i]->dedup_id != NULL;
-        if (is_for_later(items[i]))
-            later_keys = LATER_KEYS;
-    }
-    evb_buf_init(&words);
-    evb_buf_reserve(&words, bytes); /* growing would copy the events again */
+    evb_buf_reserve(&words, bytes);
     evb_script_begin(&stream->scripts, &words, EVB_SCRIPT_APPEND, stream->alone,
-                     APPEND_WORDS + groups->count + later_keys + SPECIAL_WORDS * special +
-                         2 * messages + dedups);
-    put_keys(stream, &words, groups, later_keys, dedups);
-    if (dedups)
-        put_dedup_keys(stream, &words, items, count);
-    evb_script_number(&words, stream->alone ? 0 : (int64_t)stream->sent_seq);
-    evb_script_number(&words, (int64_t)items[0]->seq);
-    if (dedups)
-        put_dedup_word(stream, &words, items, count, told);
-    else
-        evb_script_number(&words, (int64_t)told);
-    evb_stream_put_retention(stream, &words);
-    evb_script_number(&words, (int64_t)special);
-    for (size_t i = 0, message = 0; special && i < count; i++) {
-        message += items[i]->bundle > 0;
-        if (is_special(items[i]))
-            put_special(&words, items[i], message, EVB_APPEND_KEYS + groups->count);
-    }
+                     evb_args_count(&call->args) + 2 * call->messages + call->tags.count);
+    evb_args_write(&call->args, &words);
     for (size_t i = 0; i < count; i += items[i]->bundle)
         if (items[i]->together > 1)
             evb_items_add_words(items + i, items[i]->bundle, false, &words);
         else
             evb_item_add_words(items[i], &words);
-    send_words(link, &words);
+    evb_buf_add(&words, tags->data, tags->length);
+    if (words.failed || tags->failed)
+        link->gate.error = evb_gate_no_memory;
+    else
+        evb_link_send(link, words.data, words.length);
+    evb_buf_fini(&words);
+}
+
+/* Not by evb_asks_run(): events must not be repeated behind later ones. The outbox sends all that
+ * were refused again, in order. */
+void evb_stream_append(struct evb_stream *stream, struct evb_link *link,
+                       struct evb_item *const items[], size_t count, const struct evb_keys *groups,
+                       uint64_t told)
+{
+    struct append_call call = {.messages = 0};
+    struct evb_words *keys = &call.args.keys, *values = &call.args.values;
+    if (stream->set.bundles)
+        items[0]->messages = (uint32_t)evb_items_bundle(items, count);
+    evb_words_list(keys, (const char *const *)stream->keys, EVB_APPEND_KEYS);
+    evb_buf_add(&keys->encoded, groups->words.data, groups->words.length);
+    keys->encoded.failed |= groups->words.failed;
+    keys->count += groups->count;
+    EVB_WORDS(values, EVB_NUMBER(stream->alone ? 0 : (int64_t)stream->sent_seq),
+              EVB_NUMBER((int64_t)items[0]->seq), EVB_NUMBER((int64_t)told));
+    evb_stream_put_retention(stream, &values->encoded);
+    values->count += RETENTION_WORDS;
+    for (size_t i = 0; i < count; i += items[i]->bundle) {
+        call.messages++;
+        add_tags(stream, &call, items[i]);
+    }
+    if (call.tags.count)
+        EVB_WORDS(&call.tags, EVB_NUMBER((int64_t)call.messages));
+    send_call(stream, link, &call, items, count);
+    evb_args_fini(&call.args);
+    evb_buf_fini(&call.tags.encoded);
     stream->sent_seq = evb_item_last_seq(items[count - 1]);
     stream->awaited = stream->awaited || stream->alone;
     stream->alone = false;
@@ -442,39 +382,26 @@ bool evb_stream_fence(struct evb_stream *stream, struct evb_asks *asks, const ch
     const char *role = roles[stream->set.role];
     stream->asked_ms = evb_clock_mono_ms();
     stream->unstored_sent = stream->unstored_ms != 0;
-    const char *words[] = {"3",
-                           stream->keys[EVB_KEY_STREAM],
-                           stream->keys[EVB_KEY_STATE],
-                           stream->keys[EVB_KEY_LATEST],
-                           channel,
-                           text,
-                           EVB_NUMBER(stream->set.ttl_ms),
-                           EVB_NUMBER(stream->idle_ms),
-                           role ? role : "",
-                           EVB_NUMBER(stream->asked_ms - stream->unstored_ms)};
-    size_t count = EVB_COUNT(words) - (stream->unstored_sent ? 0 : role ? 1 : 2);
-    return evb_asks_call(asks, EVB_SCRIPT_FENCE, words, count, fn, user);
+    struct evb_args args = {0};
+    EVB_WORDS(&args.keys, stream->keys[EVB_KEY_STREAM], stream->keys[EVB_KEY_STATE],
+              stream->keys[EVB_KEY_LATEST]);
+    EVB_WORDS(&args.values, channel, text, EVB_NUMBER(stream->set.ttl_ms),
+              EVB_NUMBER(stream->idle_ms));
+    if (role || stream->unstored_sent)
+        EVB_WORDS(&args.values, role ? role : "");
+    if (stream->unstored_sent)
+        EVB_WORDS(&args.values, EVB_NUMBER(stream->asked_ms - stream->unstored_ms));
+    return evb_asks_run(asks, EVB_SCRIPT_FENCE, &args, fn, user);
 }
 
 bool evb_stream_probe(struct evb_stream *stream, struct evb_asks *asks, evb_ask_fn fn, void *user)
 {
-    const char *words[] = {"5",
-                           stream->keys[EVB_KEY_STREAM],
-                           stream->keys[EVB_KEY_STATE],
-                           stream->keys[EVB_KEY_LATEST],
-                           stream->keys[EVB_KEY_MARK],
-                           stream->keys[EVB_KEY_GROUPS],
-                           "",
-                           "",
-                           "0",
-                           "0",
-                           stream->set.enabled ? "probe" : "probe-script"};
-    return evb_asks_call(asks, EVB_SCRIPT_FENCE, words, EVB_COUNT(words), fn, user);
-}
-
-static bool is_text(const struct evb_reply *reply)
-{
-    return reply->kind == EVB_REPLY_STRING || reply->kind == EVB_REPLY_STATUS;
+    struct evb_args args = {0};
+    EVB_WORDS(&args.keys, stream->keys[EVB_KEY_STREAM], stream->keys[EVB_KEY_STATE],
+              stream->keys[EVB_KEY_LATEST], stream->keys[EVB_KEY_MARK],
+              stream->keys[EVB_KEY_GROUPS]);
+    EVB_WORDS(&args.values, "", "", "0", "0", stream->set.enabled ? "probe" : "probe-script");
+    return evb_asks_run(asks, EVB_SCRIPT_FENCE, &args, fn, user);
 }
 
 /* "from to position". Any client can write it, so other text counts as none. */
@@ -494,16 +421,10 @@ static struct evb_unstored read_unstored(const char *text)
 static bool read_facts(struct evb_stream_facts *facts, const struct evb_reply *reply)
 {
     struct evb_reply **item = reply->item;
-    if (reply->kind != EVB_REPLY_ARRAY || reply->count < 8 || reply->count > 10)
+    if (!evb_reply_fits(reply, "[:+++:::+|:+]") && !evb_reply_fits(reply, "[++++:::+|:+]"))
         return false;
-    bool full = reply->count > 8 && item[8]->kind == EVB_REPLY_INTEGER && item[8]->integer == 1;
-    if ((reply->count == 9 && !full) || (reply->count == 10 && !is_text(item[9])) ||
-        (item[0]->kind != EVB_REPLY_INTEGER && !is_text(item[0])))
-        return false;
-    for (size_t i = 1; i < 8; i++)
-        if (i < 4 || i == 7 ? !is_text(item[i]) : item[i]->kind != EVB_REPLY_INTEGER)
-            return false;
-    if (item[1]->length >= sizeof facts->epoch)
+    bool full = reply->count > 8 && item[8]->integer == 1;
+    if ((reply->count == 9 && !full) || item[1]->length >= sizeof facts->epoch)
         return false;
     memset(facts, 0, sizeof *facts);
     memcpy(facts->epoch, item[1]->text, item[1]->length);
@@ -548,20 +469,16 @@ int evb_stream_fenced(struct evb_stream *stream, const struct evb_reply *reply)
 
 /* ---- reading ---- */
 
-enum { FILTER_WORDS = 6, READ_WORDS_MOST = 16 };
-
-static bool call_filtered(struct evb_asks *asks, enum evb_script script, const char *const words[],
-                          size_t count, const struct evb_filter *filter, evb_ask_fn fn, void *user)
+static bool run_filtered(struct evb_asks *asks, enum evb_script script, struct evb_args *args,
+                         const struct evb_filter *filter, evb_ask_fn fn, void *user)
 {
-    const char *all[READ_WORDS_MOST + FILTER_WORDS];
-    memcpy(all, words, count * sizeof words[0]);
     if (filter) {
-        const char *more[FILTER_WORDS] = {filter->prefix,      filter->patterns, filter->id,
-                                          filter->correlation, filter->earliest, filter->latest};
-        for (size_t i = 0; i < FILTER_WORDS; i++)
-            all[count++] = more[i] ? more[i] : "";
+        const char *words[] = {filter->prefix,      filter->patterns, filter->id,
+                               filter->correlation, filter->earliest, filter->latest};
+        for (size_t i = 0; i < EVB_COUNT(words); i++)
+            EVB_WORDS(&args->values, words[i] ? words[i] : "");
     }
-    return evb_asks_call(asks, script, all, count, fn, user);
+    return evb_asks_run(asks, script, args, fn, user);
 }
 
 static bool read_entries(struct evb_stream *stream, struct evb_asks *asks, const char *from,
@@ -569,16 +486,11 @@ static bool read_entries(struct evb_stream *stream, struct evb_asks *asks, const
                          const struct evb_filter *filter, evb_ask_fn fn, void *user)
 {
     const char *role = roles[stream->set.role];
-    const char *words[] = {"2",
-                           stream->keys[EVB_KEY_STREAM],
-                           stream->keys[EVB_KEY_STATE],
-                           from,
-                           back ? "-1" : "1",
-                           till,
-                           EVB_NUMBER(most),
-                           EVB_NUMBER(bytes),
-                           role ? role : ""};
-    return call_filtered(asks, EVB_SCRIPT_READ, words, EVB_COUNT(words), filter, fn, user);
+    struct evb_args args = {0};
+    EVB_WORDS(&args.keys, stream->keys[EVB_KEY_STREAM], stream->keys[EVB_KEY_STATE]);
+    EVB_WORDS(&args.values, from, back ? "-1" : "1", till, EVB_NUMBER(most), EVB_NUMBER(bytes),
+              role ? role : "");
+    return run_filtered(asks, EVB_SCRIPT_READ, &args, filter, fn, user);
 }
 
 bool evb_stream_read(struct evb_stream *stream, struct evb_asks *asks, const char *from,
@@ -607,37 +519,26 @@ void evb_stream_dead_keys(const struct evb_stream *stream, const char *keys[EVB_
 bool evb_stream_letters(struct evb_stream *stream, struct evb_asks *asks,
                         const struct evb_letters *letters, evb_ask_fn fn, void *user)
 {
-    const char *words[] = {EVB_NUMBER(EVB_DEAD_KEYS),
-                           [EVB_DEAD_KEYS + 1] = letters->stored ? "store" : "history",
-                           letters->from,
-                           letters->till,
-                           letters->group,
-                           letters->id};
-    evb_stream_dead_keys(stream, words + 1);
-    return call_filtered(asks, EVB_SCRIPT_LETTERS, words, EVB_COUNT(words), letters->filter, fn,
-                         user);
+    const char *keys[EVB_DEAD_KEYS];
+    struct evb_args args = {0};
+    evb_stream_dead_keys(stream, keys);
+    evb_words_list(&args.keys, keys, EVB_DEAD_KEYS);
+    EVB_WORDS(&args.values, letters->stored ? "store" : "history", letters->from, letters->till,
+              letters->group, letters->id);
+    return run_filtered(asks, EVB_SCRIPT_LETTERS, &args, letters->filter, fn, user);
 }
 
 bool evb_stream_waiting(struct evb_stream *stream, struct evb_asks *asks, const char *from,
                         const char *till, int64_t most, const struct evb_filter *filter,
                         evb_ask_fn fn, void *user)
 {
-    const char *words[] = {"2",
-                           stream->keys[EVB_KEY_LATER],
-                           stream->keys[EVB_KEY_LATER_EVENTS],
-                           from,
-                           till,
-                           EVB_NUMBER(most),
-                           EVB_NUMBER(EVB_PAGE_BYTES)};
-    return call_filtered(asks, EVB_SCRIPT_WAITING, words, EVB_COUNT(words), filter, fn, user);
+    struct evb_args args = {0};
+    EVB_WORDS(&args.keys, stream->keys[EVB_KEY_LATER], stream->keys[EVB_KEY_LATER_EVENTS]);
+    EVB_WORDS(&args.values, from, till, EVB_NUMBER(most), EVB_NUMBER(EVB_PAGE_BYTES));
+    return run_filtered(asks, EVB_SCRIPT_WAITING, &args, filter, fn, user);
 }
 
 bool evb_stream_is_page(const struct evb_reply *reply)
 {
-    if (reply->kind != EVB_REPLY_ARRAY || reply->count % 3 != EVB_PAGE_HEAD % 3)
-        return false;
-    for (size_t i = 0; i < reply->count; i++)
-        if (reply->item[i]->kind != (i == 3 ? EVB_REPLY_INTEGER : EVB_REPLY_STRING))
-            return false;
-    return reply->count >= EVB_PAGE_HEAD;
+    return evb_reply_fits(reply, "[$$$:*$$$]");
 }

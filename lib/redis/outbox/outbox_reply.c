@@ -129,13 +129,13 @@ bool evb_answer_error(struct evb_outbox *outbox, const char *error)
 
 #define GROUP_MISSED "GROUP " /* begins a result: kept, published, but not all groups have it */
 
-static bool is_call_reply(const struct evb_reply *reply, size_t count)
+static bool read_call_reply(const struct evb_reply *reply, size_t count,
+                            struct evb_position *before)
 {
-    uint64_t ms;
-    if (reply->kind != EVB_REPLY_ARRAY || reply->count != count + 2 ||
-        reply->item[0]->kind != EVB_REPLY_STRING || reply->item[1]->kind != EVB_REPLY_INTEGER ||
-        sscanf(reply->item[0]->text, "%" SCNu64, &ms) != 1)
+    if (!evb_reply_fits(reply, "[$:*.]") || reply->count != count + 2 ||
+        sscanf(reply->item[0]->text, "%" SCNu64, &before->ms) != 1)
         return false;
+    before->n = (uint64_t)reply->item[1]->integer;
     for (size_t i = 2; i < reply->count; i++)
         if (reply->item[i]->kind != EVB_REPLY_INTEGER && reply->item[i]->kind != EVB_REPLY_STRING)
             return false;
@@ -202,11 +202,9 @@ bool evb_answer_call(struct evb_outbox *outbox, const struct evb_reply *reply, c
     struct evb_item *item = oldest(outbox);
     struct evb_position position = {0, 0};
     *keep = NULL;
-    if (!item || !is_call_reply(reply, item->messages))
+    if (!item || !read_call_reply(reply, item->messages, &position))
         return false;
     outbox->answered_count++;
-    sscanf(reply->item[0]->text, "%" SCNu64, &position.ms);
-    position.n = (uint64_t)reply->item[1]->integer;
     for (size_t i = 2; i < reply->count && (item = oldest(outbox)); i++)
         for (size_t left = item->bundle; left > 0 && (item = oldest(outbox)); left--)
             take_result(outbox, item, reply->item[i], &position, keep);

@@ -40,8 +40,12 @@ local function publish_and_settle()
   local done = string.match(redis.call('GET', mark) or '0', '^%d+')
   local keys = {stream, state, mark, latest}
   for i = 9, #KEYS do keys[#keys + 1] = KEYS[i] end
-  return append(keys, {'0', whole(done + 1), done, ARGV[11], ARGV[12], ARGV[13],
-                       '1', '1', ARGV[10], '6', ARGV[1], letter.channel, envelope})
+  local words = {'0', whole(done + 1), done, ARGV[11], ARGV[12], ARGV[13], letter.channel, envelope,
+                 '1 settling@6 ' .. entry}
+  if entry ~= ARGV[1] then words[#words + 1] = '1 ordered@7' end
+  if ARGV[10] == 'no' then words[#words + 1] = '1 unstored' end
+  words[#words + 1] = '1'
+  return append(keys, words)
 end
 
 -- `hidden` is what `latest` had for the channel before this letter. It may be a letter that is still to be imported.

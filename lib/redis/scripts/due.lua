@@ -160,15 +160,15 @@ local function add_due()
 end
 
 local function publish_batch()
-  local words = {'0', '1', '0', ARGV[6], ARGV[7], ARGV[8], #batch}
+  local words = {'0', '1', '0', ARGV[6], ARGV[7], ARGV[8]}
   for i, event in ipairs(batch) do
-    reply[6 + i] = event.channel
-    -- "+": it was accepted when it was scheduled, so no backlog limit refuses it
-    for _, word in ipairs({tostring(i), event.stored and 'yes' or 'no', '', '+'}) do words[#words + 1] = word end
+    reply[6 + i], words[#words + 1], words[#words + 2] = event.channel, event.channel, event.envelope
   end
-  for _, event in ipairs(batch) do
-    words[#words + 1], words[#words + 2] = event.channel, event.envelope
+  for i, event in ipairs(batch) do
+    words[#words + 1] = i .. ' exempt' -- it was accepted when it was scheduled
+    if not event.stored then words[#words + 1] = i .. ' unstored' end
   end
+  words[#words + 1] = #batch
   redis.call('PEXPIRE', KEYS[3], 0)
   local results = append({unpack(KEYS, 1, base - 1)}, words)
   redis.call('PEXPIRE', KEYS[3], 0)

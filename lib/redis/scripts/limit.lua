@@ -1,10 +1,10 @@
 -- The part of append.lua that enforces backlog limits (control.lua).
 --
 -- limit_of(key): the limit of the group with this stream, or false.
--- over_limit(channel, events, patterns): why a group cannot take so many more events, or nil.
--- `patterns` is the list of pattern groups that would get them, or nil. Needs `known`.
+-- over_limit(keys, patterns, events): why a group cannot take so many more events, or nil. `keys` are the
+-- streams of groups, and `patterns` is a list of pattern groups or nil.
 
-local limits, none = {}, {}
+local limits = {}
 local function limit_of(key)
   local most = limits[key]
   if most == nil then
@@ -23,11 +23,11 @@ local function over_limit_of(key, line, events)
   return string.format('FULL the group %s of %s has reached its backlog limit of %.0f events',
       string.match(key, '^([^:]*):', #KEYS[5] + 2), string.match(key, '[^:]*$'), most)
 end
-local function over_limit(channel, events, patterns)
+local function over_limit(keys, patterns, events)
   local why
-  for _, key in ipairs(known[channel] or none) do why = why or over_limit_of(key, nil, events) end
-  for _, group in ipairs(patterns or none) do
-    why = why or over_limit_of(group.stream, group.line, events)
+  for i = 1, #keys do why = why or over_limit_of(keys[i], nil, events) end
+  for i = 1, patterns and #patterns or 0 do
+    why = why or over_limit_of(patterns[i].stream, patterns[i].line, events)
   end
   return why
 end

@@ -133,7 +133,7 @@ START_TEST(goes_by_the_script)
     publish(2, 0);
     await_story(second);
     ck_assert_int_eq(keeper_count(keeper, KEEPER_APPEND), 1);
-    ck_assert_msg(strstr(keeper_last(keeper, KEEPER_APPEND), " 70000 1 1 no   c "), "%s",
+    ck_assert_msg(strstr(keeper_last(keeper, KEEPER_APPEND), " 1 unstored 1"), "%s",
                   keeper_last(keeper, KEEPER_APPEND));
     ck_assert_int_eq(scripted_count(server, "PUBLISH"), 2); /* the fence, the first */
     ck_assert_int_eq((int)evb_metrics_read(&metrics, EVB_COUNT_kept), 0);
@@ -143,7 +143,7 @@ END_TEST
 /* Knows another group than the publisher; the calls' keys and first words are told. */
 static char *with_another_group(char **word, int count, void *calls)
 {
-    ck_assert_int_eq(count, 3 + atoi(word[2]) + 7 + 3 * 6);
+    ck_assert_int_eq(count, 3 + atoi(word[2]) + 6 + 3 * 3 + 1);
     tell("%s", word[2]);
     for (int i = 8; i < 3 + atoi(word[2]) + 2; i++)
         tell(" %s", word[i]);

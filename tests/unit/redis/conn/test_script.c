@@ -535,9 +535,8 @@ END_TEST
     run(EVB_SCRIPT_MEMBER, "3", "g", "g:" name ":a", "bell", "a", name, ttl_ms, "control", "9000", \
         "me", NULL)
 #define WITH_GROUPS "7", "s", "t", "m", "l", "g", STREAM, "g:audit:a"
-#define SPECIAL(which, keep, key, entry, ...)                                                      \
-    run(EVB_SCRIPT_APPEND, WITH_GROUPS, "0", "1", "0", "60000", "100", "1000000", "1", which,      \
-        keep, key, entry, __VA_ARGS__, NULL)
+#define TAGGED(...)                                                                                \
+    run(EVB_SCRIPT_APPEND, WITH_GROUPS, "0", "1", "0", "60000", "100", "1000000", __VA_ARGS__, NULL)
 
 static const char *results_or_reply(const char *reply)
 {
@@ -588,10 +587,16 @@ static void nap_past(void)
     ck_assert_int_ge(at, begin + 5000);
 }
 
+static const char *settle_with_letter(const char *id)
+{
+    char tag[100];
+    snprintf(tag, sizeof tag, "1 settling@6 %s", id);
+    return TAGGED("a.dead", "{", tag, "1");
+}
+
 static void publish_one(const char *first)
 {
-    run(EVB_SCRIPT_APPEND, WITH_GROUPS, "0", first, "0", "60000", "100", "1000000", "0", "a", "{",
-        NULL);
+    run(EVB_SCRIPT_APPEND, WITH_GROUPS, "0", first, "0", "60000", "100", "1000000", "a", "{", NULL);
 }
 
 /* Who may not see which groups there are passes none by in silence. */
@@ -599,7 +604,7 @@ START_TEST(groups_are_hidden)
 {
     MEMBER("w", "60000");
     server_command(server, "ACL SETUSER default -hget");
-    const char *special = SPECIAL("1", "no", "", "", "a", "{");
+    const char *special = TAGGED("a", "{", "1 unstored", "1");
     ck_assert_msg(strstr(special, "GROUP ") != NULL, "%s", special);
     publish_one("2"); /* it is kept, and its publisher knows of no group */
     ck_assert_int_eq(server_command(server, "XLEN s"), 1);
@@ -648,7 +653,7 @@ START_TEST(hands_out)
     publish_one("1"); /* before there was a group */
     MEMBER("workers", "60000");
     MEMBER("audit", "60000");
-    ck_assert_str_eq(results_or_reply(SPECIAL("2", "no", "", "", "a", "{", "a", "{", "b", "{")),
+    ck_assert_str_eq(results_or_reply(TAGGED("a", "{", "a", "{", "b", "{", "2 unstored", "3")),
                      "1 -1 2 0}");
     ck_assert_int_eq(server_command(server, "XLEN s"), 2); /* 1, and that of b */
     ck_assert_int_eq(server_command(server, "XLEN " STREAM), 1);
@@ -667,7 +672,7 @@ START_TEST(tells_whom_it_did_not_reach)
 {
     MEMBER("workers", "60000");
     server_command(server, "SET " STREAM " x");
-    ck_assert_int_eq(strncmp(results_or_reply(SPECIAL("2", "no", "", "", "a", "{", "a", "{")),
+    ck_assert_int_eq(strncmp(results_or_reply(TAGGED("a", "{", "a", "{", "2 unstored", "2")),
                              "0 GROUP WRONGTYPE", 17),
                      0);
     ck_assert_msg(strstr(story, "} GROUP") || strstr(story, " GROUP WRONGTYPE"), "%s", story);
@@ -798,13 +803,13 @@ START_TEST(settles_with_an_event)
     char id[64];
     snprintf(id, sizeof id, "%s", take("one"));
     server_command(server, "DEL m");
-    ck_assert_str_eq(results_or_reply(SPECIAL("1", "yes", "6", id, "a.dead", "{")), "1 0}");
+    ck_assert_str_eq(results_or_reply(settle_with_letter(id)), "1 0}");
     ck_assert_int_eq(server_command(server, "XLEN " STREAM), 0);
     ck_assert_int_eq(server_command(server, "XLEN s"), 2);
     server_command(server, "DEL m"); /* another bus's, say */
-    ck_assert_str_eq(results_or_reply(SPECIAL("1", "yes", "6", id, "a.dead", "{")), "2 -1}");
+    ck_assert_str_eq(results_or_reply(settle_with_letter(id)), "2 -1}");
     server_command(server, "DEL m " STREAM); /* a failover, say: this master never had it */
-    ck_assert_str_eq(results_or_reply(SPECIAL("1", "yes", "6", id, "a.dead", "{")), "2 -1}");
+    ck_assert_str_eq(results_or_reply(settle_with_letter(id)), "2 -1}");
     ck_assert_int_eq(server_command(server, "XLEN s"), 2);
 }
 END_TEST

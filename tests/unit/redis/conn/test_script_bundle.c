@@ -41,8 +41,10 @@ static const char *bundle(int first)
 /* `most` and `bytes`: what the history may hold. */
 static const char *append(int first, const char *most, const char *bytes)
 {
+    char tag[32];
+    snprintf(tag, sizeof tag, "1 coalesced %d", EACH);
     return run(EVB_SCRIPT_APPEND, "5", "s", "t", "m", "l", "g", "0", EVB_NUMBER(first), "0",
-               "60000", most, bytes, "1", "1", EVB_NUMBER(EACH), "", "", "a", bundle(first), NULL);
+               "60000", most, bytes, "a", bundle(first), tag, "1", NULL);
 }
 
 /* The data and numbers of the positions in the last page: "1@1 2@2 end". Each envelope is as if its
@@ -175,14 +177,14 @@ START_TEST(trims_more_than_one_xtrim_removes_by_default)
             append(first, "3200", "100000000");
         else
             run(EVB_SCRIPT_APPEND, "5", "s", "t", "m", "l", "g", "0", EVB_NUMBER(first), "0",
-                "60000", "3200", "100000000", "0", "a", "{", NULL);
+                "60000", "3200", "100000000", "a", "{", NULL);
     /* Sixteen more events under a lower limit: one trim without bundles. */
     for (int i = 0; i < (_i ? 1 : 16); i++, first += EACH)
         if (_i)
             append(first, "32", "100000000");
         else
             run(EVB_SCRIPT_APPEND, "5", "s", "t", "m", "l", "g", "0", EVB_NUMBER(first), "0",
-                "60000", "32", "100000000", "0", "a", "{", NULL);
+                "60000", "32", "100000000", "a", "{", NULL);
     ck_assert_int_le(server_command(server, "XLEN s"), 32 + 16);
 }
 END_TEST

@@ -77,7 +77,7 @@ static void call(int i, int count)
         FENCE("3600000");
     } else if (calls[i].what == APPEND_ONE) {
         run(EVB_SCRIPT_APPEND, "5", "s", "t", "m", "l", "g", published ? "1" : "0", first, "0",
-            "60000", "1000000", "268435456", "0", "a", "{", NULL);
+            "60000", "1000000", "268435456", "a", "{", NULL);
         published++;
     } else {
         READ(place(calls[i].from, count), calls[i].back, calls[i].till, "20", "100000");
@@ -187,7 +187,7 @@ START_TEST(large_entries_behind_small_ones)
     for (int i = 1; i <= SMALL + LARGE_ONES; i++) {
         snprintf(first, sizeof first, "%d", i);
         run(EVB_SCRIPT_APPEND, "5", "s", "t", "m", "l", "g", i > 1 ? "1" : "0", first, "0", "60000",
-            "1000000", "268435456", "0", "a", i > SMALL ? large : "{", NULL);
+            "1000000", "268435456", "a", i > SMALL ? large : "{", NULL);
     }
     char *last = server_text(server, "HGET t last");
     double one = cost_of_page(last), page = cost_of_page("-");

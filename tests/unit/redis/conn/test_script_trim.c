@@ -32,7 +32,7 @@ START_TEST(trims_by_bytes)
         char first[12];
         snprintf(first, sizeof first, "%d", i);
         run(EVB_SCRIPT_APPEND, "5", "s", "t", "m", "l", "g", "0", first, "0", "60000", "9999",
-            "65536", "0", "a", large, NULL);
+            "65536", "a", large, NULL);
         long long bytes = server_command(server, "MEMORY USAGE s");
         peak = bytes > peak ? bytes : peak;
     }
@@ -108,7 +108,7 @@ START_TEST(notes_that_all_is_trimmed)
     static char large[70001];
     memset(large, 'x', 70000);
     run(EVB_SCRIPT_APPEND, "5", "s", "t", "m", "l", "g", "0", "1", "0", "60000", "9999", "65536",
-        "0", "a", large, NULL);
+        "a", large, NULL);
     ck_assert_str_eq(facts("60000"), "heard 0, last 1, first none, 0 there, 0 before");
     ck_assert_str_eq(gone, ask("HGET t last", NULL));
 }
@@ -159,8 +159,8 @@ static void add(int count, int size) /* by one call */
     char first[24];
     struct evb_buf words;
     snprintf(first, sizeof first, "%llu", number + 1);
-    const char *const head[] = {"5",   "s", "t",     "m",       "l",       "g", number ? "1" : "0",
-                                first, "0", "60000", "9999999", "4194304", "0"};
+    const char *const head[] = {"5",   "s", "t",     "m",       "l",      "g", number ? "1" : "0",
+                                first, "0", "60000", "9999999", "4194304"};
     evb_buf_init(&words);
     evb_script_begin(&scripts, &words, EVB_SCRIPT_APPEND, number == 0,
                      EVB_COUNT(head) + 2 * (size_t)count);

@@ -1,0 +1,66 @@
+-- The step of append.lua that publishes each message, gives it to its groups and stores it. It runs in place. It
+-- fills `reply` and `newest_of`, advances `number`, `n`, `last`, `bytes` and `filled`, and may set `refused`
+-- and `failure`.
+--
+-- Redis's Lua hashes each byte of each string that it makes, which is a third of the cost of a full
+-- call. So an event is one string as it comes and one as it goes out, and the second is stored.
+
+local ARGV, call, format, type = ARGV, redis.pcall, string.format, type
+local position_format = ms .. (n + events < 2147483647 and '-%d' or '-%.0f') -- as in append_memory.lua
+
+-- In a Cluster, pattern subscriptions have one channel for all events, which get their own channel in front there.
+local pattern_channel = publish == 'SPUBLISH' and string.match(ARGV[7], '^[^}]*}:') .. '*'
+if pattern_channel and call('PUBSUB', 'SHARDNUMSUB', pattern_channel)[2] == 0 then pattern_channel = nil end
+
+for i = 1, messages do
+  local channel, body, tag = ARGV[5 + 2 * i], ARGV[6 + 2 * i], tags and tags[i]
+  local size, result, position, event, stores, is_published, missed = tag and tag.coalesced or 1
+  number = number + size
+  if number <= done then
+    result = refused and refused.earlier[number] and refused.why or -1
+  elseif tag then
+    result = tags.before(tag, channel, body, number)
+  end
+
+  if not result then
+    position, stores = format(position_format, n + size), not (failure or tag and tag.unstored)
+    event = stores and body .. ',"position":"' .. position .. '"}' or body .. '}'
+    -- Without sharding, subscribers on any node of a Cluster receive it, and must know whose position it has.
+    result = groups and groups.refusal(channel, size, tag) or
+        call(publish, channel, master and stores and body .. ',"position":"' .. position .. '"' .. master or event)
+    is_published = type(result) ~= 'table'
+    if not is_published then
+      refused = refused or {list = {}}
+      result, refused.why = result.err, result.err
+      for one = number - size + 1, number do table.insert(refused.list, format('%.0f,', one)) end
+    end
+  end
+
+  if is_published then
+    local receivers = pattern_channel and call(publish, pattern_channel, channel .. '\n' .. event)
+    if receivers and type(receivers) == 'number' then result = result + receivers end
+    if groups then result, missed = groups.give(channel, event, position, size, stores, result) end
+
+    local added = stores and (size == 1 and call('XADD', stream, position, 'c', channel, 'e', event) or
+        call('XADD', stream, position, 'c', channel, 'e', event, 'k', size))
+    if added == position then
+      n, last, newest_of[channel] = n + size, position, position
+      bytes, filled = count_entry(bytes, filled, #channel + #event)
+      if size > 1 then bundles.added = bundles.added + size - 1 end
+      if #channel + #event > 262144 then call('HSET', state, 'large', n) end
+    elseif added then
+      -- It was published with its position, so that position is spent. The events behind it get none.
+      -- with newest
+      failure, last = added.err, newest(position)
+      n = tonumber(string.match(last, '%d+$'))
+    end
+
+    if failure and not (tag and tag.unstored) then
+      result = missed and 'LOST ' .. missed or 'KEEP ' .. failure
+    elseif missed then
+      result = 'GROUP ' .. missed
+    end
+    if tag then result = tags.after(tag, channel, result) end
+  end
+  reply[i + 2] = result
+end
