@@ -7,7 +7,6 @@
  */
 #include "features/claim/key_router.h"
 #include "base/alloc.h"
-#include "base/clock.h"
 #include "base/map.h"
 #include "redis/side/master_link.h"
 #include "redis/topology/cluster_slots.h"
@@ -36,7 +35,7 @@ struct evb_key_router {
     struct evb_node unrouted; /* commands that wait for CLUSTER SLOTS */
     bool found;               /* that lookup has ended */
     char why[EVB_FAULT_TEXT]; /* it may have left a slot without a master */
-    int64_t paused_until_ms;  /* monotonic: no lookup, because the password was refused */
+    struct evb_retry retry;   /* no lookup soon after a refused password */
     uint16_t last_id;
     uint16_t id_of[EVB_SLOTS]; /* a guess: a wrong master replies with MOVED */
 };
@@ -51,7 +50,7 @@ static void wake(struct evb_key_router *router)
 static void on_changed(struct evb_master_link *link)
 {
     struct evb_key_master *master = evb_container(link, struct evb_key_master, link);
-    if (link->state == EVB_MASTER_READY)
+    if (link->conn.state == EVB_CONN_READY)
         master->tried = false;
     wake(master->router);
 }
@@ -100,7 +99,7 @@ static void on_slots(const struct evb_reply *reply, const struct evb_endpoint *a
 {
     struct evb_key_router *router = user;
     struct evb_endpoint at;
-    router->paused_until_ms = 0;
+    router->retry.at_ms = 0;
     EVB_LIST_EACH(&router->masters, node)
         evb_container(node, struct evb_key_master, node)->listed = false;
     for (size_t i = 0; i < reply->count; i++) {
@@ -120,7 +119,7 @@ static void on_found(int error, const char *why, void *user)
 {
     struct evb_key_router *router = user;
     snprintf(router->why, sizeof router->why, "%s", error ? why : "its slot has no known master");
-    router->paused_until_ms = error == EVBUS_EAUTH ? evb_clock_mono_ms() + EVB_LOGIN_PAUSE_MS : 0;
+    evb_retry_plan(&router->retry, &router->redis->client->login, error, 0);
     router->found = true;
     wake(router);
 }
@@ -145,7 +144,7 @@ static void enqueue(struct evb_key_route *route, struct evb_key_master *master)
 static void start(struct evb_key_route *route)
 {
     struct evb_key_master *master = master_of_slot(route->router, route->slot);
-    enqueue(route, master && master->link.state == EVB_MASTER_READY ? master : NULL);
+    enqueue(route, master && master->link.conn.state == EVB_CONN_READY ? master : NULL);
 }
 
 static void give_up(struct evb_key_route *route, const char *why)
@@ -161,7 +160,7 @@ static void look_up(struct evb_key_router *router)
     struct evb_node queue;
     if (!router->found && !router->seat.waits && !evb_list_empty(&router->unrouted)) {
         router->seat.slot = evb_container(router->unrouted.next, struct evb_key_route, node)->slot;
-        if (evb_login_wait_ms(&cluster->trunks.login, router->paused_until_ms) > 0)
+        if (evb_retry_wait_ms(&router->retry, &cluster->client.login) > 0)
             router->found = true;
         else if (evb_cluster_find(cluster, &router->seat) == 1)
             on_found(0, NULL, router);
@@ -203,21 +202,21 @@ static bool write_command(struct evb_key_master *master, struct evb_key_route *r
 static void serve(struct evb_key_master *master)
 {
     struct evb_master_link *link = &master->link;
-    if (link->state == EVB_MASTER_CLOSED && !master->tried && !evb_list_empty(&master->queue)) {
+    if (link->conn.state == EVB_CONN_CLOSED && !master->tried && !evb_list_empty(&master->queue)) {
         master->tried = true;
         evb_master_link_open(link);
     }
-    if (link->state == EVB_MASTER_OPENING)
+    if (link->conn.state != EVB_CONN_CLOSED && link->conn.state != EVB_CONN_READY)
         return;
     master->tried = false;
     while (!evb_list_empty(&master->queue)) {
         struct evb_key_route *route = take_first(&master->queue);
-        if (link->state == EVB_MASTER_CLOSED)
+        if (link->conn.state == EVB_CONN_CLOSED)
             give_up(route, link->why);
         else if (!write_command(master, route))
             give_up(route, "out of memory");
     }
-    if (link->state == EVB_MASTER_READY)
+    if (link->conn.state == EVB_CONN_READY)
         evb_master_link_flush(link);
     else if (!master->listed)
         master_free(master);

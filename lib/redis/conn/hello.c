@@ -69,6 +69,7 @@ static int take_given(struct evb_login *login)
     evb_wipe_free(login->given);
     login->given = copy;
     login->version = version;
+    login->generation++;
     return 0;
 }
 
@@ -151,6 +152,7 @@ int evb_login_load(struct evb_login *login)
     rc = read_password(login, &password);
     if (rc != 0)
         return rc;
+    login->generation += !login->loaded || strcmp(password, login->loaded) != 0;
     evb_wipe_free(login->loaded);
     login->loaded = password;
     return 0;
@@ -197,27 +199,6 @@ void evb_login_forget(struct evb_login *login)
     login->loaded = NULL;
 }
 
-/* Does the file hold another password than the one that was sent? */
-static bool is_renewed(const struct evb_login *login)
-{
-    struct evb_failure kept = evb_failure_keep();
-    char *password = NULL;
-    bool renewed = read_password(login, &password) == 0 &&
-                   (!login->loaded || strcmp(password, login->loaded) != 0);
-    evb_wipe_free(password);
-    evb_failure_restore(&kept);
-    return renewed;
-}
-
-int64_t evb_login_wait_ms(const struct evb_login *login, int64_t until_ms)
-{
-    int64_t left_ms = until_ms - evb_clock_mono_ms();
-    bool from_file = !login->given && !login->fn && login->password_file[0];
-    if (left_ms <= 0 || has_new_given(login) || (from_file && is_renewed(login)))
-        return 0;
-    return left_ms < LOOK_MS || !(from_file || login->shared) ? left_ms : LOOK_MS;
-}
-
 void evb_login_fini(struct evb_login *login)
 {
     evb_wipe_free(login->loaded);
@@ -258,6 +239,29 @@ int evb_login_check(struct evb_login *login, const struct evb_address *address, 
                 address->host);
     login->warned = true;
     return 0;
+}
+
+void evb_retry_plan(struct evb_retry *retry, const struct evb_login *login, int error,
+                    int64_t wait_ms)
+{
+    retry->refused = error == EVBUS_EAUTH;
+    retry->at_ms = evb_clock_mono_ms() + (retry->refused ? EVB_LOGIN_PAUSE_MS : wait_ms);
+    retry->generation = login->generation;
+}
+
+int64_t evb_retry_wait_ms(const struct evb_retry *retry, struct evb_login *login)
+{
+    int64_t left_ms = retry->at_ms - evb_clock_mono_ms();
+    if (left_ms <= 0)
+        return 0;
+    if (!retry->refused || !(login->shared || login->password_file[0]))
+        return left_ms;
+    struct evb_failure kept = evb_failure_keep();
+    evb_login_load(login); /* a file that cannot be read holds no new password */
+    evb_failure_restore(&kept);
+    if (login->generation != retry->generation)
+        return 0;
+    return left_ms < LOOK_MS ? left_ms : LOOK_MS;
 }
 
 /* ---- the ids of an installation ---- */
@@ -309,8 +313,7 @@ static size_t count_items(const struct evb_reply *reply)
 /* A range is {first, last, node...}, and a node {endpoint, port, id, ...}. NULL: it has no id. */
 static const char *id_of(const struct evb_reply *node)
 {
-    bool named = count_items(node) > 2 && node->item[2]->kind == EVB_REPLY_STRING;
-    return named && node->item[2]->text[0] ? node->item[2]->text : NULL;
+    return evb_reply_fits(node, "[..$*.]") && node->item[2]->text[0] ? node->item[2]->text : NULL;
 }
 
 void evb_ids_add_slots(struct evb_ids *ids, const struct evb_reply *slots)
@@ -359,42 +362,30 @@ static void sign_in(struct evb_hello *hello, struct evb_link *link)
     say(hello, link, EVB_SAY_ROLE, evb_role_words(login));
 }
 
-static void send_steps(struct evb_hello *hello, struct evb_link *link, struct evb_login *login,
-                       bool checks)
+void evb_hello_send(struct evb_hello *hello, struct evb_link *link, struct evb_login *login,
+                    bool checks_cluster)
 {
     static const char *const slots[] = {"CLUSTER", "SLOTS", NULL};
     const char *name[] = {"CLIENT", "SETNAME", login->client_name, NULL};
     char database[16];
     const char *select[] = {"SELECT", database, NULL};
     *hello = (struct evb_hello){.login = login};
+    snprintf(hello->secret, sizeof hello->secret, "%s", evb_login_password(login));
     sign_in(hello, link);
     say(hello, link, EVB_SAY_NAME, name);
     snprintf(database, sizeof database, "%d", login->database);
     if (login->database)
         say(hello, link, EVB_SAY_SELECT, select);
-    if (checks)
+    if (checks_cluster && login->cluster && login->cluster->added)
         say(hello, link, EVB_SAY_SLOTS, slots);
     hello->left = hello->count;
-    evb_link_flush(link);
-}
-
-void evb_hello_send(struct evb_hello *hello, struct evb_link *link, struct evb_login *login)
-{
-    send_steps(hello, link, login, login->cluster && login->cluster->added);
-}
-
-void evb_hello_send_unchecked(struct evb_hello *hello, struct evb_link *link,
-                              struct evb_login *login)
-{
-    send_steps(hello, link, login, false);
 }
 
 /* Redis quotes the words of a command that it does not know, and cuts them off somewhere. */
-static bool may_repeat(const char *text, const char *password)
+static bool may_repeat(const char *text, const char *secret)
 {
-    char head[9], name[32];
-    snprintf(head, sizeof head, "%s", password);
-    return password[0] && (strstr(text, head) || evb_error_command(text, name));
+    char name[32];
+    return secret[0] && (strstr(text, secret) || evb_error_command(text, name));
 }
 
 static const struct {
@@ -404,12 +395,12 @@ static const struct {
     [EVB_SAY_ROLE] = {"ROLE", "role"},       [EVB_SAY_NAME] = {"CLIENT SETNAME", "client|setname"},
     [EVB_SAY_SELECT] = {"SELECT", "select"}, [EVB_SAY_SLOTS] = {"CLUSTER SLOTS", "cluster|slots"}};
 
-static int refused(const struct evb_login *login, enum evb_hello_step step,
+/* `secret` is the start of the password in the command; "": it had none. */
+static int refused(const struct evb_login *login, enum evb_hello_step step, const char *secret,
                    const struct evb_reply *reply, char *why, size_t room)
 {
-    bool secret = step == EVB_SAY_HELLO || step == EVB_SAY_AUTH;
     int code = evb_error_code(reply->text);
-    bool hide = secret && code != EVBUS_EAUTH && may_repeat(reply->text, evb_login_password(login));
+    bool hide = code != EVBUS_EAUTH && may_repeat(reply->text, secret);
     const char *remedy = code == EVBUS_EAUTH && login->given
                              ? "check redis.username and evbus_set_password()"
                          : login->fn && code == EVBUS_EAUTH
@@ -424,7 +415,7 @@ static int refused(const struct evb_login *login, enum evb_hello_step step,
 
 static void copy(char *out, size_t room, const struct evb_reply *value)
 {
-    if (value->kind == EVB_REPLY_STRING || value->kind == EVB_REPLY_STATUS)
+    if (evb_reply_fits(value, "+"))
         snprintf(out, room, "%s", value->text);
 }
 
@@ -445,7 +436,7 @@ static int check_role(const struct evb_server *server, char *why, size_t room)
 static int read_hello(const struct evb_reply *reply, struct evb_server *server, char *why,
                       size_t room)
 {
-    if (reply->kind != EVB_REPLY_ARRAY || reply->count % 2 != 0) {
+    if (!evb_reply_fits(reply, "[*..]")) {
         snprintf(why, room, "protocol error: the answer to HELLO is no list of pairs");
         return EVBUS_EPARSE;
     }
@@ -466,7 +457,7 @@ static int read_hello(const struct evb_reply *reply, struct evb_server *server, 
 static int read_role(const struct evb_reply *reply, struct evb_server *server, char *why,
                      size_t room)
 {
-    if (reply->kind != EVB_REPLY_ARRAY || reply->count == 0) {
+    if (!evb_reply_fits(reply, "[.*.]")) {
         snprintf(why, room, "protocol error: the answer to ROLE is no list");
         return EVBUS_EPARSE;
     }
@@ -491,7 +482,7 @@ int evb_role_read(const struct evb_login *login, const struct evb_reply *reply,
         return 0;
     }
     if (reply->kind == EVB_REPLY_ERROR)
-        return refused(login, login->no_hello ? EVB_SAY_ROLE : EVB_SAY_HELLO, reply, why, room);
+        return refused(login, login->no_hello ? EVB_SAY_ROLE : EVB_SAY_HELLO, "", reply, why, room);
     return login->no_hello ? read_role(reply, server, why, room)
                            : read_hello(reply, server, why, room);
 }
@@ -509,7 +500,7 @@ static int check_cluster(const struct evb_login *login, const struct evb_reply *
                          size_t room)
 {
     if (reply->kind == EVB_REPLY_ERROR && !evb_error_is(reply->text, EVB_ERROR_DENIED))
-        return refused(login, EVB_SAY_SLOTS, reply, why, room);
+        return refused(login, EVB_SAY_SLOTS, "", reply, why, room);
     if (!evb_ids_exclude(login->cluster, reply))
         return 0;
     snprintf(why, room, EVB_OTHER_CLUSTER);
@@ -532,7 +523,7 @@ int evb_hello_reply(struct evb_hello *hello, const struct evb_reply *reply,
     }
     if (reply->kind != EVB_REPLY_ERROR)
         return step == EVB_SAY_HELLO ? read_hello(reply, server, why, room) : 0;
-    int rc = refused(login, step, reply, why, room);
+    int rc = refused(login, step, step == EVB_SAY_SELECT ? "" : hello->secret, reply, why, room);
     login->no_hello = login->no_hello || (step == EVB_SAY_HELLO && rc == EVBUS_ENOTSUP);
     return rc;
 }

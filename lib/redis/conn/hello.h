@@ -57,6 +57,7 @@ struct evb_login {
     char *given; /* owned: the text of `shared` as of `version`; NULL: none */
     unsigned version;
     char *loaded;  /* owned: what password_file held when it was last read, or fn gave */
+    unsigned generation; /* counts the new passwords that evb_login_load() has found */
     bool warned;   /* that the password goes unencrypted */
     bool no_hello; /* the server does not have HELLO */
 };
@@ -68,17 +69,26 @@ enum { EVB_LOGIN_PAUSE_MS = 30000 };
 int evb_login_load(struct evb_login *login);
 /* Calls the program's function, if there is one. 0, or an error with a sentence. */
 int evb_login_ask(struct evb_login *login);
-/* Wipes what the function gave: the connections are signed in, or lost. */
+/* Wipes what the function gave. */
 void evb_login_forget(struct evb_login *login);
-/* After a refused password, which may be sent again at `until_ms` (monotonic): how long to wait
- * before the next call. 0: connect now, for the time is up or there is another password. */
-int64_t evb_login_wait_ms(const struct evb_login *login, int64_t until_ms);
 void evb_login_fini(struct evb_login *login);                  /* wipes */
 const char *evb_login_password(const struct evb_login *login); /* "": none */
 /* May the password go there? A password that others on the way can read is warned of once, or
  * refused: EVBUS_EAUTH with a sentence. */
 int evb_login_check(struct evb_login *login, const struct evb_address *address, bool tls,
                     struct evb_log *log);
+
+struct evb_retry {       /* the pause after a failed attempt; zeroed: none */
+    int64_t at_ms;       /* monotonic: when it ends */
+    bool refused;        /* the password was refused: another one ends the pause early */
+    unsigned generation; /* of that password */
+};
+
+/* Starts a pause of `wait_ms`, or of EVB_LOGIN_PAUSE_MS after EVBUS_EAUTH. */
+void evb_retry_plan(struct evb_retry *retry, const struct evb_login *login, int error,
+                    int64_t wait_ms);
+/* How long to wait before the next call. 0: connect now. */
+int64_t evb_retry_wait_ms(const struct evb_retry *retry, struct evb_login *login);
 
 struct evb_server {
     char version[32];
@@ -100,12 +110,12 @@ struct evb_hello {           /* one connection's */
     struct evb_login *login; /* borrowed: what was sent */
     enum evb_hello_step said[EVB_HELLO_STEPS];
     int count, left; /* of those; replies still to come, 0: signed in */
+    char secret[9];  /* the start of the password, to recognize it in a reply; the owner wipes it */
 };
 
-void evb_hello_send(struct evb_hello *hello, struct evb_link *link, struct evb_login *login);
-/* The same without the check of login->cluster, for a caller that reads the slots itself. */
-void evb_hello_send_unchecked(struct evb_hello *hello, struct evb_link *link,
-                              struct evb_login *login);
+/* Queues the commands. With `checks_cluster`, the server must belong to login->cluster. */
+void evb_hello_send(struct evb_hello *hello, struct evb_link *link, struct evb_login *login,
+                    bool checks_cluster);
 /* The next reply: 0, or the error that ends this connection, with a sentence in `why`. `lacks`
  * (may be NULL) is told what is refused and not needed. */
 int evb_hello_reply(struct evb_hello *hello, const struct evb_reply *reply,

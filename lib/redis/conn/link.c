@@ -98,7 +98,7 @@ void evb_link_close(struct evb_link *link)
     if (link->io.ssl)
         evb_tls_detach(&link->io, link->stage == EVB_LINK_UP);
     link->stage = EVB_LINK_CLOSED;
-    link->writable_added = link->heard = link->handing_out = false;
+    link->writable_added = link->held = link->heard = link->handing_out = false;
     if (link->readable)
         event_free(link->readable);
     if (link->writable)
@@ -308,7 +308,7 @@ void evb_link_flush(struct evb_link *link)
         link->door->flush(link);
         return;
     }
-    if (link->stage != EVB_LINK_UP || evb_loop_is_forked(link->loop))
+    if (link->stage != EVB_LINK_UP || link->held || evb_loop_is_forked(link->loop))
         return;
     if (link->gate.error) { /* a command is missing: no later one may go */
         fail_from_io(link);
@@ -425,7 +425,7 @@ static void on_writable(evutil_socket_t fd, short what, void *arg)
         finish_connect(link);
     else if (link->stage == EVB_LINK_SECURING)
         secure(link);
-    else if (link->io.ssl && evb_link_backlog(link) == 0)
+    else if (link->io.ssl && (link->held || evb_link_backlog(link) == 0))
         write_for_tls(link);
     else
         evb_link_flush(link);

@@ -64,6 +64,7 @@ struct evb_link {
     struct evb_gate gate;
     enum evb_link_stage stage;
     bool writable_added;
+    bool held;            /* set by the owner, for this opening: nothing is written yet */
     bool heard;           /* a byte came */
     bool handing_out;     /* a reply, to the hook */
     bool secret;          /* what waits to be written may hold a password */

@@ -507,11 +507,6 @@ int evb_tls_load(struct evb_tls *tls, struct evb_log *log)
     return 0;
 }
 
-void evb_tls_init(struct evb_tls *tls, const struct evb_tls_settings *settings)
-{
-    *tls = (struct evb_tls){.set = *settings};
-}
-
 void evb_tls_fini(struct evb_tls *tls)
 {
     if (!tls->context || !evb_ending_enter())

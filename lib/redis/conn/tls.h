@@ -41,13 +41,12 @@ struct evb_tls_settings { /* borrowed texts, "" for none */
     const char *server_name; /* as evb_tls_names.server; "": the connection has names */
 };
 
-struct evb_tls {
+struct evb_tls {                     /* starts zeroed, except for `set` */
     struct evb_tls_settings set;     /* fixed after init */
     struct ssl_ctx_st *context;      /* owned; NULL: not loaded */
     struct stat seen[EVB_TLS_FILES]; /* the files that it was made from */
 };
 
-void evb_tls_init(struct evb_tls *tls, const struct evb_tls_settings *settings);
 void evb_tls_fini(struct evb_tls *tls);
 /* Reads the files, again if they changed: certificates are rotated under a running bus. 0, or
  * EVBUS_ETLS / EVBUS_ENOMEM with a sentence that names the setting. What was loaded before stays in

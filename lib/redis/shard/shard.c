@@ -67,8 +67,8 @@ void evb_redis_enter(struct evb_redis *redis, enum evb_redis_state to, const cha
 static void hang_up(struct evb_redis *redis)
 {
     evb_target_stop(&redis->target);
-    evb_link_close(&redis->publisher);
-    evb_link_close(&redis->subscriber);
+    evb_conn_close(&redis->publisher);
+    evb_conn_close(&redis->subscriber);
     evb_subs_reset(&redis->subs);
     evb_timer_stop(&redis->timer);
     evb_timer_stop(&redis->deadline);
@@ -78,18 +78,17 @@ static void hang_up(struct evb_redis *redis)
     evb_asks_lost(&redis->asks);
     evb_grouped_lost(&redis->grouped);
     evb_heart_reset(&redis->heart);
-    evb_login_forget(&redis->login);
     redis->lacks.told = 0;
-    redis->publisher_hello.left = redis->subscriber_hello.left = 0;
     redis->asks_mark = false;
     redis->waited_for = 0;
     atomic_store(&redis->rtt_us, -1);
 }
 
-static void wait_to_retry(struct evb_redis *redis, int64_t wait_ms)
+static void wait_to_retry(struct evb_redis *redis, int error, int64_t wait_ms)
 {
-    atomic_store(&redis->retry_at_ms, evb_clock_mono_ms() + wait_ms);
-    evb_timer_set(&redis->timer, wait_ms);
+    evb_retry_plan(&redis->retry, &redis->client->login, error, wait_ms);
+    atomic_store(&redis->retry_at_ms, redis->retry.at_ms);
+    evb_timer_set(&redis->timer, evb_retry_wait_ms(&redis->retry, &redis->client->login));
 }
 
 static void back_off(struct evb_redis *redis, int error, const char *why)
@@ -105,10 +104,7 @@ static void back_off(struct evb_redis *redis, int error, const char *why)
         evb_redis_enter(redis, EVB_REDIS_OFF, why);
         return;
     }
-    int64_t wait_ms = evb_backoff_next_ms(&redis->backoff);
-    wait_to_retry(redis, error == EVBUS_EAUTH ? EVB_LOGIN_PAUSE_MS : wait_ms);
-    if (error == EVBUS_EAUTH)
-        evb_timer_set(&redis->timer, evb_login_wait_ms(&redis->login, redis->retry_at_ms));
+    wait_to_retry(redis, error, evb_backoff_next_ms(&redis->backoff));
 }
 
 static bool is_connecting(enum evb_redis_state state)
@@ -134,12 +130,8 @@ static void log_loss(struct evb_redis *redis, enum evb_redis_state was, bool las
     char *told = trunks ? trunks->told : redis->told;
     bool begins = !trunks && (was == EVB_REDIS_READY || redis->backoff.attempts == 0);
     bool news = begins || (last && strcmp(text, told) != 0);
-    bool named = error == EVBUS_EREMOTE; /* its description is about requests */
-    evb_log(redis->log,
-            news     ? EVBUS_LOG_WARNING
-            : trunks ? EVBUS_LOG_DEBUG
-                     : EVBUS_LOG_INFO,
-            named ? "redis: %s" : "redis: %s (%s)", text, evbus_strerror(error));
+    int repeated = trunks ? EVBUS_LOG_DEBUG : EVBUS_LOG_INFO;
+    evb_client_report(redis->client, news ? EVBUS_LOG_WARNING : repeated, error, text);
     if (news)
         snprintf(told, EVB_FAULT_TEXT, "%s", text);
 }
@@ -165,8 +157,6 @@ void evb_redis_lose(struct evb_redis *redis, int error, const char *why)
         evb_count(redis->metrics, EVB_COUNT_disconnects, 1);
         evb_count_cause(redis->metrics, EVB_CAUSES_DISCONNECT, error, 1);
     }
-    if (error == EVBUS_EPARSE)
-        evb_count(redis->metrics, EVB_COUNT_protocol_errors, 1);
     /* The master may have another address. A refused password is not sent to other hosts. */
     bool refused = was == EVB_REDIS_HANDSHAKE && error == EVBUS_EAUTH;
     bool more = is_connecting(was) && !refused && evb_target_next(&redis->target);
@@ -180,14 +170,7 @@ void evb_redis_lose(struct evb_redis *redis, int error, const char *why)
 
 int evb_redis_load(struct evb_redis *redis)
 {
-    int rc = evb_login_load(&redis->login);
-    return rc == 0 ? evb_tls_load(&redis->tls, redis->log) : rc;
-}
-
-int evb_redis_prepare(struct evb_redis *redis)
-{
-    int rc = evb_redis_load(redis);
-    return rc == 0 ? evb_login_ask(&redis->login) : rc;
+    return evb_client_load(redis->client);
 }
 
 /* Shared connections sign in by themselves. */
@@ -195,24 +178,25 @@ static int ride(struct evb_redis *redis, const struct evb_address *address)
 {
     struct evb_trunks *trunks = redis->set.trunks;
     const char *tag = redis->set.stream.tag;
-    int rc = evb_trunks_ride(trunks, &redis->publisher, false, redis->set.rider, tag, address);
+    redis->publisher.state = redis->subscriber.state = EVB_CONN_DIALING;
+    int rc = evb_trunks_ride(trunks, &redis->publisher.link, false, redis->set.rider, tag, address);
     if (rc == 0)
-        rc = evb_trunks_ride(trunks, &redis->subscriber, true, redis->set.rider, tag, address);
+        rc = evb_trunks_ride(trunks, &redis->subscriber.link, true, redis->set.rider, tag, address);
     return rc;
 }
 
+/* Both use one password. Their deadline is the shard's, which lasts until it is READY. */
 static int connect_pair(struct evb_redis *redis, const struct evb_address *address)
 {
-    const struct evb_tls *tls = redis->tls.set.enabled ? &redis->tls : NULL;
-    int rc = evb_redis_prepare(redis);
+    int rc = evb_client_prepare(redis->client);
     if (rc != 0)
         evb_target_end(&redis->target); /* another address would change nothing */
     else
-        rc = evb_login_check(&redis->login, address, tls != NULL, redis->log);
+        rc = evb_conn_dial(&redis->publisher, address);
     if (rc == 0)
-        rc = evb_link_open(&redis->publisher, address, tls);
-    if (rc == 0)
-        rc = evb_link_open(&redis->subscriber, address, tls);
+        rc = evb_conn_dial(&redis->subscriber, address);
+    evb_login_forget(&redis->client->login);
+    redis->publisher.link.held = redis->subscriber.link.held = rc == 0;
     return rc;
 }
 
@@ -242,14 +226,14 @@ static void on_moved(const char *why, void *user)
 {
     struct evb_redis *redis = user;
     if (evb_redis_state(redis) == EVB_REDIS_READY)
-        evb_link_read(&redis->publisher);
+        evb_link_read(&redis->publisher.link);
     redis->moves = true;
     evb_redis_lose(redis, EVBUS_EAWAY, why);
     redis->moves = false;
     if (evb_redis_state(redis) != EVB_REDIS_BACKOFF)
         return;
     evb_backoff_reset(&redis->backoff);
-    wait_to_retry(redis, (int64_t)evb_rand_below(MOVE_MS));
+    wait_to_retry(redis, 0, (int64_t)evb_rand_below(MOVE_MS));
 }
 
 void evb_redis_start(struct evb_redis *redis)
@@ -288,9 +272,8 @@ void evb_redis_stop(struct evb_redis *redis)
 static void maybe_ready(struct evb_redis *redis)
 {
     struct evb_fence *fence = &redis->heart.fence;
-    if (evb_redis_state(redis) != EVB_REDIS_HANDSHAKE || redis->publisher_hello.left ||
-        redis->subscriber_hello.left || !redis->subs.link || redis->subs.pending ||
-        !evb_redis_knows_cluster(redis))
+    if (evb_redis_state(redis) != EVB_REDIS_HANDSHAKE || redis->publisher.state != EVB_CONN_READY ||
+        !redis->subs.link || redis->subs.pending || !evb_redis_knows_cluster(redis))
         return;
     if (!evb_server_is(&redis->server, 6, 2))
         redis->stream.no_script = true;
@@ -307,7 +290,7 @@ static void maybe_ready(struct evb_redis *redis)
     if (asked || !proven) {
         if (!fence->sent_us || fence->anew) {
             evb_heart_fence(&redis->heart, &redis->asks);
-            evb_link_flush(&redis->publisher);
+            evb_link_flush(&redis->publisher.link);
         }
         return;
     }
@@ -322,7 +305,6 @@ static void maybe_ready(struct evb_redis *redis)
         evb_fault_set(&redis->advice, 0, "");
     evb_count(redis->metrics, EVB_COUNT_connects, !redis->set.trunks);
     evb_timer_set(&redis->timer, redis->set.ping_interval_ms);
-    evb_login_forget(&redis->login); /* a connection for groups, opened now, asks for its own */
     if (redis->set.trunks)
         redis->set.trunks->told[0] = '\0';
     evb_redis_enter(redis, EVB_REDIS_READY, "connected");
@@ -354,8 +336,8 @@ static void maybe_proven(struct evb_redis *redis)
 static void await_answers(struct evb_redis *redis)
 {
     evb_timer_set(&redis->deadline, redis->set.ping_timeout_ms);
-    evb_link_flush(&redis->publisher);
-    evb_link_flush(&redis->subscriber);
+    evb_link_flush(&redis->publisher.link);
+    evb_link_flush(&redis->subscriber.link);
 }
 
 enum { CHECK_TIME_MS = 250 };
@@ -368,7 +350,7 @@ static bool rests(struct evb_redis *redis)
                 redis->stream.fence_denied_ms || redis->heart.wants_time;
     redis->busy = false;
     return redis->set.trunks && !busy && redis->heart.fence.arrived &&
-           !evb_trunk_is_turn(&redis->publisher, redis->set.ping_interval_ms);
+           !evb_trunk_is_turn(&redis->publisher.link, redis->set.ping_interval_ms);
 }
 
 /* Any publisher can cause this, so such heartbeats keep a distance. */
@@ -393,7 +375,7 @@ static void beat(struct evb_redis *redis)
     evb_outbox_save_window(&redis->outbox);
     if (rests(redis))
         return;
-    evb_heart_beat(&redis->heart, &redis->asks, &redis->subs, &redis->login);
+    evb_heart_beat(&redis->heart, &redis->asks, &redis->subs, &redis->client->login);
     if (!redis->heart.fence.with_history || redis->heart.fence.no_inbox)
         evb_redis_check_slot(redis); /* otherwise the barrier has keys */
     evb_grouped_beat(&redis->grouped);
@@ -414,14 +396,14 @@ void evb_redis_read_time(struct evb_redis *redis)
 static bool is_at_large(struct evb_redis *redis)
 {
     int64_t large_ms = (int64_t)(evb_outbox_oldest_length(&redis->outbox) >> 20) * 1000;
-    int64_t silent_us = evb_clock_mono_us() - redis->publisher.last_read_us;
+    int64_t silent_us = evb_clock_mono_us() - redis->publisher.link.last_read_us;
     return large_ms > 0 && silent_us < (redis->set.ping_timeout_ms + large_ms) * 1000;
 }
 
 static void lose_server(struct evb_redis *redis, int error, const char *why)
 {
     if (redis->set.trunks)
-        evb_trunk_fail(&redis->publisher, error, why);
+        evb_trunk_fail(&redis->publisher.link, error, why);
     else
         evb_redis_lose(redis, error, why);
 }
@@ -431,19 +413,19 @@ static void judge(void *user)
 {
     struct evb_redis *redis = user;
     char why[96];
-    evb_link_read(&redis->publisher);
+    evb_link_read(&redis->publisher.link);
     if (evb_redis_state(redis) == EVB_REDIS_READY)
-        evb_link_read(&redis->subscriber);
+        evb_link_read(&redis->subscriber.link);
     if (evb_redis_state(redis) != EVB_REDIS_READY)
         return;
     enum evb_verdict verdict =
-        evb_heart_judge(&redis->heart, &redis->publisher, &redis->subs, why, sizeof why);
+        evb_heart_judge(&redis->heart, &redis->publisher.link, &redis->subs, why, sizeof why);
     if (verdict == EVB_BUSY || (verdict == EVB_DEAD && is_at_large(redis))) {
         await_answers(redis);
     } else if (verdict == EVB_DEAD) {
         lose_server(redis, EVBUS_ETIMEDOUT, why);
     } else if (verdict == EVB_WAIT) {
-        evb_heart_probe(&redis->heart, &redis->asks, &redis->subs, &redis->login);
+        evb_heart_probe(&redis->heart, &redis->asks, &redis->subs, &redis->client->login);
         await_answers(redis);
     }
 }
@@ -453,17 +435,6 @@ static void go_on(struct evb_redis *redis, int rc, const char *why)
 {
     atomic_store(&redis->rtt_us, redis->heart.rtt_us);
     proceed(redis, rc, why);
-}
-
-static void on_hello(const struct evb_reply *reply, void *user)
-{
-    struct evb_redis *redis = user;
-    char why[EVB_FAULT_TEXT];
-    if (!reply)
-        return;
-    int rc = evb_hello_reply(&redis->publisher_hello, reply, &redis->server, &redis->lacks, why,
-                             sizeof why);
-    go_on(redis, rc, why);
 }
 
 static void on_role(const struct evb_reply *reply, void *user)
@@ -477,7 +448,8 @@ static void on_role(const struct evb_reply *reply, void *user)
     /* Before READY, the server may lack the window. One that refuses writes may be cut off. */
     if (evb_redis_state(redis) == EVB_REDIS_READY && !redis->refused_ms)
         evb_window_hear(&redis->outbox.window);
-    int rc = evb_role_read(&redis->login, reply, &redis->server, &redis->lacks, why, sizeof why);
+    int rc =
+        evb_role_read(&redis->client->login, reply, &redis->server, &redis->lacks, why, sizeof why);
     if (rc != 0 && redis->set.trunks)
         lose_server(redis, rc, why);
     else
@@ -554,11 +526,12 @@ static bool on_publish(struct evb_redis *redis, const struct evb_reply *reply)
     return reply->kind == EVB_REPLY_ERROR && evb_answer_error(&redis->outbox, reply->text);
 }
 
-static void publisher_reply(struct evb_link *link, const struct evb_reply *reply, void *user)
+static void publisher_reply(const struct evb_reply *reply, void *user)
 {
     struct evb_redis *redis = user;
     struct evb_outbox *outbox = &redis->outbox;
-    if (reply->kind == EVB_REPLY_ERROR && evb_redis_redirect(redis, link, reply->text))
+    if (reply->kind == EVB_REPLY_ERROR &&
+        evb_redis_redirect(redis, &redis->publisher.link, reply->text))
         return;
     if (reply->kind == EVB_REPLY_ERROR) {
         evb_redis_note_error(redis, (char *)reply->text);
@@ -623,7 +596,7 @@ static void on_inbox(struct evb_redis *redis, const struct evb_reply *payload)
 static void lose_subscriber(struct evb_redis *redis, int error, const char *why)
 {
     if (evb_redis_state(redis) == EVB_REDIS_READY)
-        evb_link_read(&redis->publisher);
+        evb_link_read(&redis->publisher.link);
     evb_redis_lose(redis, error, why);
 }
 
@@ -709,22 +682,15 @@ static void do_without_subscriptions(struct evb_redis *redis)
     maybe_proven(redis);
 }
 
-static void subscriber_reply(struct evb_link *link, const struct evb_reply *reply, void *user)
+static void subscriber_reply(const struct evb_reply *reply, void *user)
 {
     struct evb_redis *redis = user;
     char why[EVB_FAULT_TEXT];
     int rc = 0;
-    if (reply->kind == EVB_REPLY_ERROR && !evb_redis_redirect(redis, link, reply->text))
+    if (reply->kind == EVB_REPLY_ERROR &&
+        !evb_redis_redirect(redis, &redis->subscriber.link, reply->text))
         evb_redis_note_error(redis, (char *)reply->text);
-    if (redis->subscriber_hello.left) {
-        rc =
-            evb_hello_reply(&redis->subscriber_hello, reply, &redis->server, NULL, why, sizeof why);
-        if (rc == 0 && redis->subscriber_hello.left == 0) {
-            link->gate.pushes = true;
-            evb_subs_start(&redis->subs, link);
-        }
-    } else if (evb_reply_is_message(reply) ||
-               (redis->subs.sharded && evb_reply_is_smessage(reply))) {
+    if (evb_reply_is_message(reply) || (redis->subs.sharded && evb_reply_is_smessage(reply))) {
         on_message(redis, reply->item[1], reply->item[2]);
     } else if (evb_reply_is_pmessage(reply)) {
         if (strcmp(reply->item[2]->text, redis->set.inbox) != 0 &&
@@ -745,59 +711,79 @@ static void subscriber_reply(struct evb_link *link, const struct evb_reply *repl
 
 /* ---- connections come and go ---- */
 
-/* The shared connections are signed in. */
-static void join_trunks(struct evb_redis *redis)
+static void begin_handshake(struct evb_redis *redis)
 {
-    redis->server = *evb_trunk_server(&redis->publisher);
-    redis->login.no_hello = redis->set.trunks->login.no_hello;
-    if (!evb_server_is(&redis->server, 7, 0)) {
-        evb_redis_lose(redis, EVBUS_ENOTSUP,
-                       "sharding needs Redis 7.0 or later: set cluster.sharding=no");
-        return;
-    }
-    evb_subs_start(&redis->subs, &redis->subscriber);
-    maybe_ready(redis);
-}
-
-static void link_up(struct evb_link *link, void *user)
-{
-    struct evb_redis *redis = user;
-    (void)link;
-    if (evb_redis_state(redis) != EVB_REDIS_DIALING || redis->publisher.stage != EVB_LINK_UP ||
-        redis->subscriber.stage != EVB_LINK_UP)
-        return;
     evb_redis_enter(redis, EVB_REDIS_HANDSHAKE, "connected");
     redis->asked_missing = redis->asked_barred = false;
     redis->cluster = EVB_CLUSTER_NONE;
     redis->master[0] = '\0';
     atomic_store(&redis->several, false);
-    evb_fault_set(&redis->missing, 0, redis->login.no_hello ? "HELLO" : "");
+    evb_fault_set(&redis->missing, 0, redis->client->login.no_hello ? "HELLO" : "");
     evb_stream_link_up(&redis->stream);
-    if (redis->set.trunks) {
-        join_trunks(redis);
-        return;
-    }
-    evb_hello_send(&redis->publisher_hello, &redis->publisher, &redis->login);
-    for (int i = redis->publisher_hello.left; i > 0; i--)
-        evb_asks_expect(&redis->asks, on_hello, redis);
-    if (evb_redis_state(redis) == EVB_REDIS_HANDSHAKE)
-        evb_hello_send(&redis->subscriber_hello, &redis->subscriber, &redis->login);
 }
 
-static void publisher_down(struct evb_link *link, int error, const char *why, void *user)
+/* The password is sent only when the server has been verified on both connections. */
+static void on_connected(void *user)
 {
-    (void)link;
+    struct evb_redis *redis = user;
+    struct evb_link *publisher = &redis->publisher.link, *subscriber = &redis->subscriber.link;
+    if (evb_redis_state(redis) == EVB_REDIS_DIALING)
+        begin_handshake(redis);
+    if (!publisher->held || publisher->stage != EVB_LINK_UP || subscriber->stage != EVB_LINK_UP)
+        return;
+    publisher->held = subscriber->held = false;
+    evb_link_flush(publisher);
+    evb_link_flush(subscriber);
+}
+
+static void on_refused(const char *error, void *user)
+{
+    evb_redis_note_error(user, (char *)error);
+}
+
+static void on_logged_in(struct evb_redis *redis, struct evb_conn *conn)
+{
+    redis->server = redis->set.trunks ? *evb_trunk_server(&conn->link) : conn->server;
+    if (redis->set.trunks && !evb_server_is(&redis->server, 7, 0)) {
+        evb_redis_lose(redis, EVBUS_ENOTSUP,
+                       "sharding needs Redis 7.0 or later: set cluster.sharding=no");
+        return;
+    }
+    if (conn == &redis->subscriber) {
+        conn->link.gate.pushes = true;
+        evb_subs_start(&redis->subs, &conn->link);
+    }
+    maybe_ready(redis);
+}
+
+static void publisher_ready(void *user)
+{
+    struct evb_redis *redis = user;
+    on_logged_in(redis, &redis->publisher);
+}
+
+static void subscriber_ready(void *user)
+{
+    struct evb_redis *redis = user;
+    on_logged_in(redis, &redis->subscriber);
+}
+
+static void publisher_down(int error, const char *why, void *user)
+{
     evb_redis_lose(user, error, why);
 }
 
-static void subscriber_down(struct evb_link *link, int error, const char *why, void *user)
+static void subscriber_down(int error, const char *why, void *user)
 {
-    (void)link;
     lose_subscriber(user, error, why);
 }
 
-static const struct evb_link_hooks publisher_hooks = {link_up, publisher_reply, publisher_down};
-static const struct evb_link_hooks subscriber_hooks = {link_up, subscriber_reply, subscriber_down};
+static const struct evb_conn_type publisher_type = {
+    "publisher",    EVB_PEER_MASTER, publisher_ready, publisher_reply,
+    publisher_down, on_connected,    on_refused};
+static const struct evb_conn_type subscriber_type = {
+    "subscriber",    EVB_PEER_MASTER, subscriber_ready, subscriber_reply,
+    subscriber_down, on_connected,    on_refused};
 
 /* A topic was confirmed or refused; this node's own inbox is no business of anybody else. */
 static void on_decided(const struct evb_topic *topic, void *user)
@@ -833,10 +819,10 @@ static void on_timer(void *user)
     int error;
     char why[EVB_FAULT_TEXT];
     snprintf(why, sizeof why, "no connection within %lld ms%s",
-             (long long)redis->set.connect_timeout_ms, evb_link_silence(&redis->publisher));
+             (long long)redis->set.connect_timeout_ms, evb_link_silence(&redis->publisher.link));
     switch (evb_redis_state(redis)) {
     case EVB_REDIS_BACKOFF:
-        wait_ms = evb_login_wait_ms(&redis->login, atomic_load(&redis->retry_at_ms));
+        wait_ms = evb_retry_wait_ms(&redis->retry, &redis->client->login);
         if (wait_ms > 0)
             evb_timer_set(&redis->timer, wait_ms);
         else
@@ -877,9 +863,9 @@ int evb_redis_init(struct evb_redis *redis, const struct evb_redis_settings *set
                    const struct evb_redis_hooks *hooks, void *user)
 {
     redis->set = *settings;
-    redis->set.login.cluster = settings->cluster ? &settings->cluster->ids : NULL;
-    redis->login = redis->set.login;
-    evb_tls_init(&redis->tls, &settings->tls);
+    redis->own_client = (struct evb_client){
+        loop, log, metrics, settings->connect_timeout_ms, settings->login, {.set = settings->tls}};
+    redis->client = settings->cluster ? &settings->cluster->client : &redis->own_client;
     redis->loop = loop;
     redis->log = redis->lacks.log = redis->outbox.log = log;
     redis->metrics = metrics;
@@ -888,11 +874,7 @@ int evb_redis_init(struct evb_redis *redis, const struct evb_redis_settings *set
     redis->proceed = proceed;
     atomic_init(&redis->rtt_us, -1);
     evb_outbox_init(&redis->outbox, settings->account, metrics);
-    evb_link_init(&redis->publisher, loop, metrics, "publisher", settings->max_frame,
-                  &publisher_hooks, redis);
-    evb_link_init(&redis->subscriber, loop, metrics, "subscriber", settings->max_frame,
-                  &subscriber_hooks, redis);
-    evb_asks_init(&redis->asks, &redis->publisher, &redis->outbox.written_count,
+    evb_asks_init(&redis->asks, &redis->publisher.link, &redis->outbox.written_count,
                   &redis->stream.scripts);
     evb_list_init(&redis->replica_waits);
     evb_heart_init(&redis->heart, settings->inbox, &redis->stream, on_role, on_fence_reply, redis);
@@ -919,12 +901,16 @@ int evb_redis_init(struct evb_redis *redis, const struct evb_redis_settings *set
         return EVBUS_ENOMEM;
     redis->outbox.grouped = evb_grouped_count;
     redis->outbox.groups = &redis->grouped;
-    if (evb_timer_init(&redis->timer, loop, on_timer, redis) != 0 ||
+    size_t frame = settings->max_frame;
+    if (evb_conn_init(&redis->publisher, redis->client, &publisher_type, frame, redis) != 0 ||
+        evb_conn_init(&redis->subscriber, redis->client, &subscriber_type, frame, redis) != 0 ||
+        evb_timer_init(&redis->timer, loop, on_timer, redis) != 0 ||
         evb_timer_init(&redis->deadline, loop, judge, redis) != 0 ||
         evb_timer_init(&redis->pause, loop, retry, redis) != 0 ||
         evb_timer_init(&redis->wait_pause, loop, allow_wait, redis) != 0 ||
         evb_timer_init(&redis->expiry, loop, expire, redis) != 0)
         return EVBUS_ENOMEM;
+    redis->publisher.lacks = &redis->lacks;
     const char *control = redis->grouped.control;
     int rc = evb_subs_add(&redis->subs, settings->inbox, strlen(settings->inbox), false);
     return rc == 0 && control ? evb_subs_add(&redis->subs, control, strlen(control), false) : rc;
@@ -937,16 +923,15 @@ void evb_redis_fini(struct evb_redis *redis)
     struct evb_timer *timers[] = {&redis->timer, &redis->deadline, &redis->pause,
                                   &redis->wait_pause, &redis->expiry};
     evb_target_fini(&redis->target);
-    evb_link_close(&redis->publisher);
-    evb_link_close(&redis->subscriber);
+    evb_conn_fini(&redis->publisher);
+    evb_conn_fini(&redis->subscriber);
     evb_asks_lost(&redis->asks);
     evb_recovery_fini(&redis->recovery);
     evb_grouped_fini(&redis->grouped);
     evb_type_counts_fini(&redis->sent);
     evb_stream_fini(&redis->stream);
     evb_subs_fini(&redis->subs);
-    evb_login_fini(&redis->login);
-    evb_tls_fini(&redis->tls);
+    evb_client_fini(&redis->own_client);
     for (size_t i = 0; i < EVB_COUNT(timers); i++) {
         evb_timer_stop(timers[i]);
         evb_timer_fini(timers[i]);

@@ -10,10 +10,9 @@
 #define EVB_REDIS_H
 #include "base/log.h"
 #include "base/timer.h"
-#include "redis/conn/fault.h"
+#include "redis/conn/conn.h"
 #include "redis/group_index.h"
 #include "redis/shard/heart.h"
-#include "redis/conn/hello.h"
 #include "redis/outbox/outbox.h"
 #include "redis/outbox/type_counts.h"
 #include "redis/history/recovery.h"
@@ -96,14 +95,13 @@ struct evb_redis {
     _Atomic int64_t rtt_us, retry_at_ms, attempts; /* rtt -1: unknown; retry 0: none planned */
 
     /* loop only */
-    struct evb_link publisher, subscriber;
-    struct evb_hello publisher_hello, subscriber_hello;
+    struct evb_client *client, own_client; /* the first is the Cluster's, or the second */
+    struct evb_conn publisher, subscriber;
     struct evb_server server;
     struct evb_subs subs;
     struct evb_target target;
-    struct evb_login login;
-    struct evb_tls tls;
     struct evb_backoff backoff;
+    struct evb_retry retry;
     struct evb_asks asks;
     struct evb_heart heart;
     struct evb_stream stream;
@@ -114,13 +112,17 @@ struct evb_redis {
     char told[EVB_FAULT_TEXT]; /* the last warning in the log: why it is away */
     struct evb_lacks lacks;
     struct evb_timer timer, deadline, pause, wait_pause, expiry;
-    enum { EVB_CLUSTER_NONE, EVB_CLUSTER_ASKED, EVB_CLUSTER_KNOWN } cluster; /* loop only */
+    enum {
+        EVB_CLUSTER_NONE,
+        EVB_CLUSTER_ASKED,
+        EVB_CLUSTER_KNOWN,
+        EVB_CLUSTER_KEYLESS /* known, but the user may not read the partition count */
+    } cluster;
     char master[EVB_MASTER_LENGTH + 1]; /* without sharding: its id; "": not known yet */
-    bool keyless;                       /* there: the user may not read the partition count */
     atomic_bool several; /* redis.host is a node of a Redis Cluster with more masters */
     bool moves;          /* it reconnects on purpose: no failed attempt */
     struct {
-        bool asked, confirms; /* one is under way; it follows one that succeeded */
+        enum { EVB_PROBE_NONE, EVB_PROBE_FIRST, EVB_PROBE_SECOND } pending;
         int skip, pause; /* heartbeats without a probe: from now on; after the next reconnect */
     } probe;             /* see evb_redis_probe() */
     bool asks_mark;      /* see evb_redis_restore() */
@@ -150,8 +152,6 @@ void evb_redis_fini(struct evb_redis *redis);
 /* Reads password and certificates; so does every attempt. Before the first one it tells a wrong
  * path at once: 0, or an error with a sentence. */
 int evb_redis_load(struct evb_redis *redis);
-/* Before each connection: evb_redis_load(), and the program's function for passwords is called. */
-int evb_redis_prepare(struct evb_redis *redis);
 void evb_redis_start(struct evb_redis *redis); /* from OFF or BACKOFF: try now */
 void evb_redis_stop(struct evb_redis *redis);  /* closes both; the outbox keeps what it has */
 /* Brings the next heartbeat forward, whose barrier reads the server's time. */

@@ -90,11 +90,11 @@ static void on_partitions(const struct evb_reply *reply, void *user)
     struct evb_redis *redis = user;
     if (!reply)
         return;
-    redis->keyless = is_unsharded(redis) && evb_reply_is_error(reply, EVB_ERROR_DENIED);
+    bool keyless = is_unsharded(redis) && evb_reply_is_error(reply, EVB_ERROR_DENIED);
     bool same = reply->kind == EVB_REPLY_NIL ||
                 (reply->kind == EVB_REPLY_STRING && atoi(reply->text) == partition_count(redis));
-    if (same || redis->keyless) {
-        redis->cluster = EVB_CLUSTER_KNOWN;
+    if (same || keyless) {
+        redis->cluster = keyless ? EVB_CLUSTER_KEYLESS : EVB_CLUSTER_KNOWN;
         redis->proceed(redis, 0, NULL);
     } else if (reply->kind == EVB_REPLY_STRING) {
         refuse_partitions(redis, reply->text);
@@ -129,14 +129,10 @@ static void ask_partitions(struct evb_redis *redis)
 /* {first, last, {host, port, id, ...}, replica...}. NULL: another slot's, or malformed. */
 static const char *master_of(const struct evb_reply *range, int slot)
 {
-    if (range->kind != EVB_REPLY_ARRAY || range->count < 3 ||
-        range->item[0]->kind != EVB_REPLY_INTEGER || range->item[0]->integer > slot ||
-        range->item[1]->kind != EVB_REPLY_INTEGER || range->item[1]->integer < slot)
+    if (!evb_reply_fits(range, "[::[..$*.]*.]") || range->item[0]->integer > slot ||
+        range->item[1]->integer < slot)
         return NULL;
-    const struct evb_reply *node = range->item[2];
-    if (node->kind != EVB_REPLY_ARRAY || node->count < 3 || node->item[2]->kind != EVB_REPLY_STRING)
-        return NULL;
-    const char *id = node->item[2]->text;
+    const char *id = range->item[2]->item[2]->text;
     return strspn(id, "0123456789abcdef") >= EVB_MASTER_LENGTH ? id : NULL;
 }
 
@@ -164,7 +160,7 @@ bool evb_redis_knows_cluster(struct evb_redis *redis)
     static const char *const info[] = {"CLUSTER", "INFO", NULL};
     static const char *const slots[] = {"CLUSTER", "SLOTS", NULL};
     if (redis->cluster != EVB_CLUSTER_NONE)
-        return redis->cluster == EVB_CLUSTER_KNOWN;
+        return redis->cluster != EVB_CLUSTER_ASKED;
     if (!redis->set.cluster && strcmp(redis->server.mode, "cluster") != 0)
         return true;
     redis->cluster = EVB_CLUSTER_ASKED;
@@ -174,7 +170,7 @@ bool evb_redis_knows_cluster(struct evb_redis *redis)
         ask_partitions(redis);
     else
         evb_asks_send(&redis->asks, info, on_info, redis);
-    evb_link_flush(&redis->publisher);
+    evb_link_flush(&redis->publisher.link);
     return false;
 }
 
@@ -187,7 +183,7 @@ bool evb_redis_redirect(struct evb_redis *redis, const struct evb_link *link, co
         return false;
     if (!redis->set.cluster) /* it had one master before */
         evb_redis_bar_scripts(redis, "several");
-    if (!redis->set.cluster || link != &redis->publisher)
+    if (!redis->set.cluster || link != &redis->publisher.link)
         return false;
     redis->proceed(redis, EVBUS_EAWAY, "publisher connection: its slot has another master now");
     return true;
@@ -196,7 +192,8 @@ bool evb_redis_redirect(struct evb_redis *redis, const struct evb_link *link, co
 void evb_redis_check_slot(struct evb_redis *redis)
 {
     const char *get[] = {"GET", redis->stream.keys[EVB_KEY_PARTITIONS], NULL};
-    if (is_unsharded(redis) && !redis->keyless && atomic_load(&redis->state) == EVB_REDIS_READY)
+    if (is_unsharded(redis) && redis->cluster == EVB_CLUSTER_KNOWN &&
+        atomic_load(&redis->state) == EVB_REDIS_READY)
         evb_asks_send(&redis->asks, get, ignore, redis);
 }
 

@@ -31,13 +31,13 @@ static void write_command(struct evb_redis *redis, struct evb_item *const items[
         if (redis->outbox.spool)
             evb_stream_speak_for(&redis->stream, evb_item_node(items[0]));
         evb_grouped_declare(&redis->grouped, items, count, &groups);
-        evb_stream_append(&redis->stream, &redis->publisher, items, count, &groups,
+        evb_stream_append(&redis->stream, &redis->publisher.link, items, count, &groups,
                           evb_outbox_told(&redis->outbox, items[0]));
         evb_buf_fini(&groups.words);
     } else if (items[0]->together > 1 || count > 1) {
-        publish_bundle(&redis->publisher, items, count);
+        publish_bundle(&redis->publisher.link, items, count);
     } else {
-        evb_link_send(&redis->publisher, items[0]->bytes, items[0]->length);
+        evb_link_send(&redis->publisher.link, items[0]->bytes, items[0]->length);
     }
     redis->outbox.hold = redis->stream.awaited;
 }
@@ -47,10 +47,10 @@ enum { WAIT_MS = 500 }; /* the connection stands still meanwhile */
 /* The shards whose events go through this one's connection, itself included. */
 static size_t sharers(struct evb_redis *redis, struct evb_redis *shards[EVB_RIDERS])
 {
-    struct evb_link *links[EVB_RIDERS] = {&redis->publisher};
-    size_t count = redis->set.trunks ? evb_trunk_links(&redis->publisher, links) : 1;
+    struct evb_link *links[EVB_RIDERS] = {&redis->publisher.link};
+    size_t count = redis->set.trunks ? evb_trunk_links(&redis->publisher.link, links) : 1;
     for (size_t i = 0; i < count; i++)
-        shards[i] = evb_container(links[i], struct evb_redis, publisher);
+        shards[i] = evb_container(links[i], struct evb_redis, publisher.link);
     return count;
 }
 
@@ -117,13 +117,13 @@ void evb_redis_await_replicas(struct evb_redis *redis)
         shards[i]->waited_for = shards[i]->outbox.written_count;
     const char *words[] = {"WAIT", EVB_NUMBER(outbox->replicas), EVB_NUMBER(WAIT_MS), NULL};
     redis->waits = evb_asks_send(&redis->asks, words, on_replicas, redis);
-    evb_link_flush(&redis->publisher);
+    evb_link_flush(&redis->publisher.link);
 }
 
 /* True: something was written. */
 static bool pump(struct evb_redis *redis)
 {
-    struct evb_link *link = &redis->publisher;
+    struct evb_link *link = &redis->publisher.link;
     uint64_t before = redis->outbox.written_count;
     struct evb_item *items[EVB_CALL_EVENTS];
     size_t count = 0;
@@ -161,7 +161,7 @@ static void plan_expiry(struct evb_redis *redis)
 bool evb_redis_idle(struct evb_redis *redis)
 {
     bool wrote = pump(redis);
-    evb_link_flush(&redis->subscriber);
+    evb_link_flush(&redis->subscriber.link);
     plan_expiry(redis);
     return wrote;
 }

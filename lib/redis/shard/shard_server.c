@@ -47,7 +47,7 @@ bool evb_redis_restore(struct evb_redis *redis)
     evb_stream_speak_for(&redis->stream, node);
     redis->asks_mark = true;
     evb_asks_send(&redis->asks, words, on_mark, redis);
-    evb_link_flush(&redis->publisher);
+    evb_link_flush(&redis->publisher.link);
     return false;
 }
 
@@ -56,13 +56,23 @@ bool evb_redis_restore(struct evb_redis *redis)
 static void on_missing(const struct evb_reply *reply, void *user)
 {
     struct evb_redis *redis = user;
-    if (!reply || reply->kind != EVB_REPLY_ARRAY)
+    if (!evb_reply_fits(reply, "[*$]"))
         return;
     for (size_t i = 0; i < reply->count; i++) {
         evb_log(redis->log, EVBUS_LOG_WARNING, "redis: the server has no %s, which scripts need",
                 reply->item[i]->text);
         evb_fault_add(&redis->missing, reply->item[i]->text);
     }
+}
+
+static void ask_missing(struct evb_redis *redis)
+{
+    struct evb_args args = {0};
+    EVB_WORDS(&args.values, "PUBLISH", "TIME", "GET", "SET", "DEL", "PEXPIRE", "PTTL", "HGET",
+              "HSET", "HSETNX", "HMGET", "HDEL", "HSCAN", "XADD", "XLEN", "XRANGE", "XREVRANGE",
+              "XTRIM", "XINFO", "XREADGROUP", "XACK", "XDEL", "XCLAIM", "XPENDING", "XGROUP",
+              "MEMORY", "ZADD", "ZRANGE", "ZREMRANGEBYSCORE");
+    redis->asked_missing = evb_asks_run(&redis->asks, EVB_SCRIPT_MISSING, &args, on_missing, redis);
 }
 
 /* Redis checks the number of arguments first, so each command needs a valid form. K is an unused
@@ -104,7 +114,7 @@ static void on_barred(const struct evb_reply *reply, void *user)
     struct evb_redis *redis = user;
     const char *command = script_commands[redis->barred_replies++];
     char name[32];
-    if (!reply || reply->kind != EVB_REPLY_STRING || !evb_error_is(reply->text, EVB_ERROR_BARRED))
+    if (!evb_reply_fits(reply, "$") || !evb_error_is(reply->text, EVB_ERROR_BARRED))
         return;
     snprintf(name, sizeof name, "%.*s", (int)strcspn(command, " "), command);
     evb_fault_add(&redis->missing, name);
@@ -144,12 +154,6 @@ void evb_redis_note_refusal(struct evb_redis *redis, const char *error, const ch
  * of the command's words may be long, or secret. */
 void evb_redis_note_error(struct evb_redis *redis, char *error)
 {
-    static const char *const words[] = {
-        "0",        "PUBLISH", "TIME",       "GET",  "SET",    "DEL",
-        "PEXPIRE",  "PTTL",    "HGET",       "HSET", "HSETNX", "HMGET",
-        "HDEL",     "HSCAN",   "XADD",       "XLEN", "XRANGE", "XREVRANGE",
-        "XTRIM",    "XINFO",   "XREADGROUP", "XACK", "XDEL",   "XCLAIM",
-        "XPENDING", "XGROUP",  "MEMORY",     "ZADD", "ZRANGE", "ZREMRANGEBYSCORE"};
     char name[32], *words_of_it = (char *)evb_error_command(error, name);
     if (name[0] && words_of_it)
         explicit_bzero(words_of_it, strlen(words_of_it));
@@ -161,8 +165,7 @@ void evb_redis_note_error(struct evb_redis *redis, char *error)
         redis->stream.scripts.no_evalsha = true;
     evb_redis_note_barred(redis, error);
     if (!name[0] && !redis->asked_missing && evb_error_is(error, EVB_ERROR_MISSING))
-        redis->asked_missing = evb_asks_call(&redis->asks, EVB_SCRIPT_MISSING, words,
-                                             EVB_COUNT(words), on_missing, redis);
+        ask_missing(redis);
 }
 
 /* ---- the end of a refusal ---- */
@@ -184,17 +187,17 @@ int64_t evb_redis_hold_ms(const struct evb_redis *redis)
 static void on_probe(const struct evb_reply *reply, void *user)
 {
     struct evb_redis *redis = user;
-    bool confirms = redis->probe.confirms;
-    redis->probe.asked = redis->probe.confirms = false;
+    bool first = redis->probe.pending == EVB_PROBE_FIRST;
+    redis->probe.pending = EVB_PROBE_NONE;
     if (!reply || evb_reply_is_error(reply, EVB_ERROR_RETRY))
         return;
     if (reply->kind != EVB_REPLY_INTEGER) {
         redis->probe.pause = 0;
         return;
     }
-    if (!confirms) { /* that was EVAL, and the next is EVALSHA */
-        redis->probe.asked = redis->probe.confirms =
-            evb_stream_probe(&redis->stream, &redis->asks, on_probe, redis);
+    if (first) { /* that was EVAL, and the next is EVALSHA */
+        if (evb_stream_probe(&redis->stream, &redis->asks, on_probe, redis))
+            redis->probe.pending = EVB_PROBE_SECOND;
         return;
     }
     redis->probe.skip = redis->probe.pause;
@@ -208,12 +211,13 @@ static void on_probe(const struct evb_reply *reply, void *user)
 
 void evb_redis_probe(struct evb_redis *redis)
 {
-    if (!evb_stream_is_refused(&redis->stream) || redis->probe.asked || redis->asks.barred[0] ||
-        !evb_server_is(&redis->server, 6, 2))
+    if (!evb_stream_is_refused(&redis->stream) || redis->probe.pending != EVB_PROBE_NONE ||
+        redis->asks.barred[0] || !evb_server_is(&redis->server, 6, 2))
         return;
     if (redis->probe.skip > 0) {
         redis->probe.skip--;
         return;
     }
-    redis->probe.asked = evb_stream_probe(&redis->stream, &redis->asks, on_probe, redis);
+    if (evb_stream_probe(&redis->stream, &redis->asks, on_probe, redis))
+        redis->probe.pending = EVB_PROBE_FIRST;
 }

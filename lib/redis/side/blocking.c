@@ -1,41 +1,29 @@
 /* blocking.c - the connection that waits for entries. Loop only. */
 #include "redis/side/blocking.h"
 #include "base/clock.h"
-#include "base/err.h"
-#include "redis/shard/shard.h"
-#include <evbus.h>
 #include <stdio.h>
+#include <string.h>
 
 enum { STREAMS_DEPTH = 5 }; /* streams, one, its entries, one, its fields */
 
-static void on_up(struct evb_link *link, void *user)
+static void on_ready(void *user)
 {
     struct evb_blocking *blocking = user;
-    evb_hello_send(&blocking->hello, link, &blocking->redis->login);
+    blocking->conn.link.gate.max_depth = STREAMS_DEPTH;
+    blocking->state = EVB_BLOCKING_IDLE;
+    blocking->hooks->up(blocking->user);
 }
 
-static void on_reply(struct evb_link *link, const struct evb_reply *reply, void *user)
+static void on_reply(const struct evb_reply *reply, void *user)
 {
     struct evb_blocking *blocking = user;
-    char why[EVB_FAULT_TEXT];
-    if (blocking->hello.left) {
-        int rc = evb_hello_reply(&blocking->hello, reply, &blocking->server, NULL, why, sizeof why);
-        if (rc != 0) {
-            evb_link_fail(link, rc, why);
-        } else if (blocking->hello.left == 0) {
-            evb_timer_stop(&blocking->timer);
-            evb_login_forget(&blocking->redis->login);
-            blocking->state = EVB_BLOCKING_IDLE;
-            blocking->hooks->up(blocking->user);
-        }
-        return;
-    }
     if (blocking->state != EVB_BLOCKING_READING) {
-        evb_link_fail(link, EVBUS_EPARSE, "protocol error: an answer without a question");
+        evb_link_fail(&blocking->conn.link, EVBUS_EPARSE,
+                      "protocol error: an answer without a question");
         return;
     }
     if (--blocking->awaited == 0) {
-        evb_timer_stop(&blocking->timer);
+        evb_conn_answered(&blocking->conn);
         evb_backoff_works(&blocking->backoff);
         blocking->state = EVB_BLOCKING_IDLE;
     }
@@ -45,63 +33,33 @@ static void on_reply(struct evb_link *link, const struct evb_reply *reply, void 
 }
 
 /* The shard may live on without it: it comes back alone. */
-static void on_down(struct evb_link *link, int error, const char *why, void *user)
+static void on_down(int error, const char *why, void *user)
 {
+    static const char label[] = "group connection: ";
     struct evb_blocking *blocking = user;
-    (void)link;
+    struct evb_client *client = blocking->conn.client;
+    char text[sizeof label + EVB_FAULT_TEXT];
+    snprintf(text, sizeof text, "%s%s", strstr(why, label) ? "" : label, why);
+    evb_client_report(client, EVBUS_LOG_INFO, error, text);
     blocking->state = EVB_BLOCKING_PAUSED;
-    evb_login_forget(&blocking->redis->login);
-    if (error == EVBUS_EPARSE)
-        evb_count(blocking->redis->metrics, EVB_COUNT_protocol_errors, 1);
-    evb_log(blocking->redis->log, EVBUS_LOG_INFO, "redis: %s (%s)", why, evbus_strerror(error));
-    int64_t wait_ms = evb_backoff_next_ms(&blocking->backoff);
-    wait_ms = error == EVBUS_EAUTH ? EVB_LOGIN_PAUSE_MS : wait_ms;
-    blocking->retry_at_ms = evb_clock_mono_ms() + wait_ms;
-    if (error == EVBUS_EAUTH)
-        wait_ms = evb_login_wait_ms(&blocking->redis->login, blocking->retry_at_ms);
-    evb_timer_set(&blocking->timer, wait_ms);
+    evb_retry_plan(&blocking->retry, &client->login, error,
+                   evb_backoff_next_ms(&blocking->backoff));
+    evb_timer_set(&blocking->timer, evb_retry_wait_ms(&blocking->retry, &client->login));
     blocking->hooks->down(error, why, blocking->user);
 }
 
-static const struct evb_link_hooks hooks = {on_up, on_reply, on_down};
-
 static void open_now(struct evb_blocking *blocking)
 {
-    struct evb_redis *redis = blocking->redis;
-    const struct evb_tls *tls = redis->tls.set.enabled ? &redis->tls : NULL;
     blocking->state = EVB_BLOCKING_OPENING;
-    evb_timer_set(&blocking->timer, redis->set.connect_timeout_ms);
-    int rc = evb_redis_prepare(redis); /* they may have changed since the pair connected */
-    if (rc == 0)
-        rc = evb_link_open(&blocking->link, evb_target_now(&redis->target), tls);
-    blocking->link.gate.max_depth = STREAMS_DEPTH;
+    int rc = evb_conn_open(&blocking->conn, evb_target_now(&blocking->redis->target));
     if (rc != 0)
-        on_down(&blocking->link, rc, evbus_last_error(), blocking);
-}
-
-/* Reads first: neither a loop that was held up nor a long answer that still comes makes it dead. */
-static void judge(struct evb_blocking *blocking)
-{
-    int64_t limit_ms = blocking->redis->set.ping_timeout_ms;
-    evb_link_read(&blocking->link);
-    bool waits = blocking->state == EVB_BLOCKING_OPENING || blocking->state == EVB_BLOCKING_READING;
-    if (!waits || blocking->timer.at_ms)
-        return;
-    if (blocking->state == EVB_BLOCKING_READING &&
-        evb_clock_mono_us() - blocking->link.last_read_us < limit_ms * 1000)
-        evb_timer_set(&blocking->timer, limit_ms);
-    else
-        evb_link_fail(&blocking->link, EVBUS_ETIMEDOUT, "no answer in time");
+        evb_conn_fail(&blocking->conn, rc, evbus_last_error());
 }
 
 static void on_timer(void *user)
 {
     struct evb_blocking *blocking = user;
-    if (blocking->state != EVB_BLOCKING_PAUSED) {
-        judge(blocking);
-        return;
-    }
-    int64_t wait_ms = evb_login_wait_ms(&blocking->redis->login, blocking->retry_at_ms);
+    int64_t wait_ms = evb_retry_wait_ms(&blocking->retry, &blocking->conn.client->login);
     if (wait_ms > 0)
         evb_timer_set(&blocking->timer, wait_ms);
     else
@@ -109,18 +67,19 @@ static void on_timer(void *user)
 }
 
 int evb_blocking_init(struct evb_blocking *blocking, struct evb_redis *redis,
-                      const struct evb_blocking_hooks *own, void *user)
+                      const struct evb_blocking_hooks *hooks, void *user)
 {
-    *blocking = (struct evb_blocking){.redis = redis, .hooks = own, .user = user};
-    evb_link_init(&blocking->link, redis->loop, redis->metrics, "group", redis->set.max_frame,
-                  &hooks, blocking);
+    static const struct evb_conn_type type = {
+        .name = "group", .ready = on_ready, .reply = on_reply, .down = on_down};
+    *blocking = (struct evb_blocking){.redis = redis, .hooks = hooks, .user = user};
     evb_backoff_init(&blocking->backoff, redis->set.backoff_ms, redis->set.backoff_max_ms);
-    return evb_timer_init(&blocking->timer, redis->loop, on_timer, blocking);
+    int rc = evb_conn_init(&blocking->conn, redis->client, &type, redis->set.max_frame, blocking);
+    return rc == 0 ? evb_timer_init(&blocking->timer, redis->loop, on_timer, blocking) : rc;
 }
 
 void evb_blocking_fini(struct evb_blocking *blocking)
 {
-    evb_link_close(&blocking->link);
+    evb_conn_fini(&blocking->conn);
     evb_timer_stop(&blocking->timer);
     evb_timer_fini(&blocking->timer);
 }
@@ -133,26 +92,24 @@ void evb_blocking_open(struct evb_blocking *blocking)
 
 void evb_blocking_close(struct evb_blocking *blocking)
 {
-    evb_link_close(&blocking->link);
+    evb_conn_close(&blocking->conn);
     evb_timer_stop(&blocking->timer);
-    blocking->hello.left = 0;
-    if (blocking->state == EVB_BLOCKING_OPENING) /* else the pair may be signing in */
-        evb_login_forget(&blocking->redis->login);
     blocking->state = EVB_BLOCKING_CLOSED;
 }
 
 void evb_blocking_ask(struct evb_blocking *blocking, const struct evb_buf *commands, size_t count,
                       size_t reply_bytes, int64_t block_ms)
 {
-    size_t frame = blocking->link.max_frame;
-    blocking->link.gate.max_bytes = (reply_bytes > frame ? reply_bytes : frame) + frame / 4;
+    int64_t timeout_ms = blocking->redis->set.ping_timeout_ms;
+    size_t frame = blocking->conn.link.max_frame;
+    blocking->conn.link.gate.max_bytes = (reply_bytes > frame ? reply_bytes : frame) + frame / 4;
     blocking->awaited = count;
     blocking->state = EVB_BLOCKING_READING;
     blocking->asked_ms = evb_clock_mono_ms();
-    evb_timer_set(&blocking->timer, block_ms + blocking->redis->set.ping_timeout_ms);
+    evb_conn_expect(&blocking->conn, block_ms + timeout_ms, timeout_ms);
     if (commands->failed)
-        blocking->link.gate.error = evb_gate_no_memory;
+        blocking->conn.link.gate.error = evb_gate_no_memory;
     else
-        evb_link_send(&blocking->link, commands->data, commands->length);
-    evb_link_flush(&blocking->link);
+        evb_link_send(&blocking->conn.link, commands->data, commands->length);
+    evb_link_flush(&blocking->conn.link);
 }

@@ -23,19 +23,17 @@ struct evb_blocking_hooks {
 
 struct evb_blocking {
     /* fixed after init */
-    struct evb_redis *redis; /* borrowed: address, login, TLS */
+    struct evb_redis *redis; /* borrowed: its address and credentials */
     const struct evb_blocking_hooks *hooks;
     void *user;
 
     enum evb_blocking_state state;
     size_t awaited;      /* replies, while READING */
     int64_t asked_ms;    /* monotonic: the last command */
-    int64_t retry_at_ms; /* monotonic: PAUSED ends then, or when there is another password */
-    struct evb_link link;
-    struct evb_hello hello;
-    struct evb_server server;
+    struct evb_conn conn;
     struct evb_backoff backoff;
-    struct evb_timer timer;
+    struct evb_retry retry; /* while PAUSED */
+    struct evb_timer timer; /* the same */
 };
 
 int evb_blocking_init(struct evb_blocking *blocking, struct evb_redis *redis,

@@ -7,8 +7,6 @@
 #define EVB_MASTER_LINK_H
 #include "redis/shard/shard.h"
 
-enum evb_master_state { EVB_MASTER_CLOSED, EVB_MASTER_OPENING, EVB_MASTER_READY };
-
 struct evb_master_link {
     /* fixed after init */
     struct evb_redis *redis; /* borrowed: its settings, scripts and Cluster */
@@ -16,18 +14,13 @@ struct evb_master_link {
     /* The link has become READY or CLOSED. Must not free it. */
     void (*changed)(struct evb_master_link *master);
 
-    enum evb_master_state state;
+    struct evb_conn conn;
     struct evb_asks asks;     /* takes commands while READY */
-    int error;                /* of the last failure */
-    char why[EVB_FAULT_TEXT]; /* the same */
-    int64_t retry_at_ms;      /* monotonic: no new attempt before that */
-    bool busy;                /* the timer waits for replies, not for the end of idle time */
-    struct evb_login login;   /* its own, to notice a new password after a refused one */
+    char why[EVB_FAULT_TEXT]; /* the last failure, with the master's name */
+    bool opening;             /* the last attempt has not reached READY */
+    struct evb_retry retry;
     struct evb_target target;
-    struct evb_link link;
-    struct evb_hello hello;
-    struct evb_server server;
-    struct evb_timer timer;
+    struct evb_timer idle;
 };
 
 /* 0, or EVBUS_ENOMEM. */

@@ -18,17 +18,22 @@ enum {
 struct evb_cluster_node { /* a node that can be asked for the slots */
     struct evb_cluster *cluster;
     struct evb_dialer dialer;
-    struct evb_hello hello;
-    struct evb_server server;
     bool member;              /* the last complete reply listed it */
-    bool open;                /* its reply is pending */
     bool foreign;             /* its last reply was from another Cluster */
     int64_t trusted_until_ms; /* monotonic: as a seed, or as an address of a seed's name */
     int64_t keep_until_ms;    /* monotonic: after that, only members are kept */
     uint64_t turn;            /* the cluster's `turns` when it was last asked; 0: never */
 };
 
+static const struct evb_conn_type node_type;
+static void on_address(const struct evb_endpoint *at, void *user);
+
 /* ---- the list of nodes ---- */
+
+static bool is_open(const struct evb_cluster_node *node)
+{
+    return node->dialer.conn.state != EVB_CONN_CLOSED;
+}
 
 /* NULL: no room or no memory. */
 static struct evb_cluster_node *add(struct evb_cluster *cluster, const struct evb_endpoint *at)
@@ -38,10 +43,13 @@ static struct evb_cluster_node *add(struct evb_cluster *cluster, const struct ev
             return cluster->nodes[i];
     struct evb_cluster_node *node =
         cluster->count < EVB_CLUSTER_NODES ? evb_calloc(1, sizeof *node) : NULL;
-    if (!node)
+    if (!node ||
+        evb_conn_init(&node->dialer.conn, &cluster->client, &node_type, FRAME_MOST, node) != 0) {
+        evb_free(node);
         return NULL;
+    }
     node->cluster = cluster;
-    evb_dialer_init(&node->dialer, &cluster->dialing, at, node);
+    evb_dialer_init(&node->dialer, at, on_address);
     return cluster->nodes[cluster->count++] = node;
 }
 
@@ -77,7 +85,7 @@ static void forget_old(struct evb_cluster *cluster)
     int kept = 0;
     for (int i = 0; i < cluster->count; i++) {
         struct evb_cluster_node *node = cluster->nodes[i];
-        if (node->member || node->open || now_ms < node->keep_until_ms) {
+        if (node->member || is_open(node) || now_ms < node->keep_until_ms) {
             cluster->nodes[kept++] = node;
             continue;
         }
@@ -89,17 +97,12 @@ static void forget_old(struct evb_cluster *cluster)
 
 /* ---- the search ---- */
 
-static void hang_up(struct evb_cluster_node *node)
+static void on_down(int error, const char *why, void *user)
 {
-    node->open = false;
-    evb_dialer_close(&node->dialer);
-}
-
-static void fail(struct evb_cluster_node *node, int error, const char *why)
-{
+    struct evb_cluster_node *node = user;
     evb_search_error_note(&node->cluster->error, "no node of the cluster answers: ", &node->dialer,
                           error, why);
-    hang_up(node);
+    evb_dialer_close(&node->dialer);
     evb_timer_set(&node->cluster->timer, 0);
 }
 
@@ -108,7 +111,7 @@ static void end_search(struct evb_cluster *cluster)
     cluster->asks = false;
     evb_timer_stop(&cluster->timer);
     for (int i = 0; i < cluster->count; i++)
-        hang_up(cluster->nodes[i]);
+        evb_dialer_close(&cluster->nodes[i]->dialer);
 }
 
 /* Calls the waiting seats that have a master, or with `failed` all of them. */
@@ -132,7 +135,7 @@ static struct evb_cluster_node *next_node(const struct evb_cluster *cluster)
     struct evb_cluster_node *next = NULL;
     for (int i = 0; i < cluster->count; i++) {
         struct evb_cluster_node *node = cluster->nodes[i];
-        if (!node->open && node->turn <= cluster->begun && (!next || node->turn < next->turn))
+        if (!is_open(node) && node->turn <= cluster->begun && (!next || node->turn < next->turn))
             next = node;
     }
     return next;
@@ -141,28 +144,15 @@ static struct evb_cluster_node *next_node(const struct evb_cluster *cluster)
 static void ask(struct evb_cluster_node *node)
 {
     node->turn = ++node->cluster->turns;
-    node->open = true;
     int rc = evb_dialer_open(&node->dialer);
     if (rc != 0)
-        fail(node, rc, evbus_last_error());
-}
-
-/* Reads first: a loop that was held up must not call a node silent. */
-static void drop_if_late(struct evb_cluster_node *node)
-{
-    char why[EVB_FAULT_TEXT];
-    if (node->open && evb_dialer_is_late(&node->dialer))
-        evb_link_read(&node->dialer.link);
-    if (!node->open || !evb_dialer_is_late(&node->dialer))
-        return;
-    evb_dialer_explain(&node->dialer, why, sizeof why);
-    fail(node, EVBUS_ETIMEDOUT, why);
+        evb_conn_fail(&node->dialer.conn, rc, evbus_last_error());
 }
 
 static const struct evb_cluster_node *first_open(const struct evb_cluster *cluster)
 {
     for (int i = 0; i < cluster->count; i++)
-        if (cluster->nodes[i]->open)
+        if (is_open(cluster->nodes[i]))
             return cluster->nodes[i];
     return NULL;
 }
@@ -173,14 +163,9 @@ static void on_timer(void *user)
     struct evb_cluster *cluster = user;
     if (cluster->turns == cluster->begun)
         forget_old(cluster);
-    for (int i = 0; i < cluster->count; i++)
-        drop_if_late(cluster->nodes[i]);
-    if (!cluster->asks)
-        return;
     struct evb_cluster_node *node = next_node(cluster);
     evb_timer_set(&cluster->timer, EVB_DIAL_STEP_MS);
     if (node) {
-        evb_tls_load(&cluster->trunks.tls, cluster->log); /* if it fails, the old files stay */
         ask(node);
     } else if (!first_open(cluster)) {
         end_search(cluster);
@@ -197,7 +182,7 @@ static void on_slots(struct evb_cluster_node *node, const struct evb_reply *repl
     struct evb_cluster *cluster = node->cluster;
     struct evb_endpoint asked = node->dialer.endpoint, master;
     bool complete = true, done = true;
-    snprintf(asked.host.name, sizeof asked.host.name, "%s", node->dialer.link.address.host);
+    snprintf(asked.host.name, sizeof asked.host.name, "%s", node->dialer.conn.link.address.host);
     EVB_LIST_EACH(&cluster->seats, entry) {
         struct evb_seat *seat = evb_container(entry, struct evb_seat, node);
         bool known = evb_slots_master(reply, &asked, seat->slot, &master);
@@ -219,7 +204,7 @@ static void on_slots(struct evb_cluster_node *node, const struct evb_reply *repl
     node->foreign = false;
     evb_slots_each_node(reply, &asked, add_member, cluster);
     cluster->answered = true;
-    hang_up(node);
+    evb_dialer_close(&node->dialer);
     if (done)
         end_search(cluster);
     else
@@ -227,64 +212,39 @@ static void on_slots(struct evb_cluster_node *node, const struct evb_reply *repl
     notify(cluster, false);
 }
 
-static void on_hello(struct evb_cluster_node *node, const struct evb_reply *reply)
+static void on_ready(void *user)
 {
     static const char *const words[] = {"CLUSTER", "SLOTS", NULL};
-    char why[EVB_FAULT_TEXT];
-    int rc = evb_hello_reply(&node->hello, reply, &node->server, NULL, why, sizeof why);
-    bool replica = rc == EVBUS_EAWAY && !strcmp(node->server.role, "replica"); /* it knows too */
-    if (rc != 0 && !replica) {
-        fail(node, rc, why);
-    } else if (node->hello.left == 0) {
-        evb_login_forget(&node->cluster->trunks.login);
-        evb_link_command(&node->dialer.link, words);
-        evb_link_flush(&node->dialer.link);
-    }
+    struct evb_cluster_node *node = user;
+    evb_link_command(&node->dialer.conn.link, words);
+    evb_link_flush(&node->dialer.conn.link);
 }
 
-static void on_reply(struct evb_link *link, const struct evb_reply *reply, void *user)
+static void on_reply(const struct evb_reply *reply, void *user)
 {
     struct evb_cluster_node *node = user;
     char why[EVB_FAULT_TEXT];
-    (void)link;
-    if (node->hello.left) {
-        on_hello(node, reply);
-    } else if (reply->kind == EVB_REPLY_ERROR) {
+    if (reply->kind == EVB_REPLY_ERROR) {
         snprintf(why, sizeof why, "%s: %.200s", EVB_REMEDY(reply->text, "cluster|slots"),
                  reply->text);
-        fail(node, evb_error_code(reply->text), why);
+        evb_conn_fail(&node->dialer.conn, evb_error_code(reply->text), why);
     } else if (!evb_slots_are_valid(reply)) {
-        fail(node, EVBUS_EPARSE, "protocol error: not the answer to CLUSTER SLOTS");
+        evb_conn_fail(&node->dialer.conn, EVBUS_EPARSE,
+                      "protocol error: not the answer to CLUSTER SLOTS");
     } else if (evb_clock_mono_ms() >= node->trusted_until_ms &&
                evb_ids_exclude(&node->cluster->ids, reply)) {
         node->foreign = true;
-        fail(node, EVBUS_EAWAY, EVB_OTHER_CLUSTER);
+        evb_conn_fail(&node->dialer.conn, EVBUS_EAWAY, EVB_OTHER_CLUSTER);
     } else {
         on_slots(node, reply);
     }
 }
 
-/* The password is read only now: the handshake of another node may have erased it. */
-static void on_up(struct evb_link *link, void *user)
-{
-    struct evb_cluster_node *node = user;
-    struct evb_trunks *trunks = &node->cluster->trunks;
-    int rc = evb_trunks_prepare(trunks);
-    if (rc == 0)
-        rc = evb_login_check(&trunks->login, &link->address, trunks->tls.set.enabled, trunks->log);
-    if (rc == 0)
-        evb_hello_send_unchecked(&node->hello, link, &trunks->login);
-    else
-        fail(node, rc, evbus_last_error());
-}
-
-static void on_down(struct evb_link *link, int error, const char *why, void *user)
-{
-    (void)link;
-    fail(user, error, why);
-}
-
-static const struct evb_link_hooks hooks = {on_up, on_reply, on_down};
+static const struct evb_conn_type node_type = {.name = "cluster",
+                                               .peer = EVB_PEER_NODE,
+                                               .ready = on_ready,
+                                               .reply = on_reply,
+                                               .down = on_down};
 
 /* ---- seats ---- */
 
@@ -293,24 +253,14 @@ int evb_cluster_init(struct evb_cluster *cluster, const struct evb_cluster_setti
 {
     struct evb_host seeds[EVB_HOSTS_MOST];
     int count = evb_hosts_read("cluster.nodes", settings->nodes, EVB_REDIS_PORT, seeds);
-    *cluster = (struct evb_cluster){.log = log};
+    *cluster = (struct evb_cluster){0};
     evb_list_init(&cluster->seats);
     if (count <= 0)
         return count < 0 ? count : evb_fail(EVBUS_EINVAL, "cluster.nodes names no node");
-    cluster->loop = loop;
-    evb_trunks_init(&cluster->trunks, &settings->login, &settings->tls, settings->max_frame, loop,
-                    log, metrics);
-    cluster->trunks.login.cluster = &cluster->ids;
-    cluster->dialing = (struct evb_dialing){.loop = loop,
-                                            .log = log,
-                                            .metrics = metrics,
-                                            .name = "cluster",
-                                            .max_frame = FRAME_MOST,
-                                            .timeout_ms = settings->connect_timeout_ms,
-                                            .login = &cluster->trunks.login,
-                                            .tls = &cluster->trunks.tls,
-                                            .hooks = &hooks,
-                                            .address = on_address};
+    cluster->client = (struct evb_client){
+        loop, log, metrics, settings->connect_timeout_ms, settings->login, {.set = settings->tls}};
+    cluster->client.login.cluster = &cluster->ids;
+    evb_trunks_init(&cluster->trunks, &cluster->client, settings->max_frame);
     int rc = evb_timer_init(&cluster->timer, loop, on_timer, cluster);
     for (int i = 0; rc == 0 && i < count; i++) {
         struct evb_endpoint seed = evb_endpoint_of(seeds[i].name, seeds[i].port);
@@ -319,14 +269,12 @@ int evb_cluster_init(struct evb_cluster *cluster, const struct evb_cluster_setti
             return evb_fail_memory();
         node->keep_until_ms = node->trusted_until_ms = INT64_MAX;
     }
-    if (rc == 0)
-        rc = evb_login_load(&cluster->trunks.login);
-    return rc == 0 ? evb_tls_load(&cluster->trunks.tls, log) : rc;
+    return rc == 0 ? evb_client_load(&cluster->client) : rc;
 }
 
 void evb_cluster_fini(struct evb_cluster *cluster)
 {
-    if (!cluster->loop)
+    if (!cluster->client.loop)
         return;
     evb_timer_stop(&cluster->timer);
     evb_timer_fini(&cluster->timer);
@@ -335,7 +283,8 @@ void evb_cluster_fini(struct evb_cluster *cluster)
         evb_free(cluster->nodes[i]);
     }
     evb_trunks_fini(&cluster->trunks);
-    cluster->loop = NULL;
+    evb_client_fini(&cluster->client);
+    cluster->client.loop = NULL;
 }
 
 void evb_cluster_join(struct evb_cluster *cluster, struct evb_seat *seat)
@@ -372,7 +321,7 @@ int evb_cluster_explain(const struct evb_cluster *cluster, const struct evb_seat
         return EVBUS_EAWAY;
     }
     if (pending) {
-        evb_dialer_explain(&pending->dialer, out, room);
+        evb_conn_explain(&pending->dialer.conn, out, room);
         evb_search_error_note(&error, "no node of the cluster answers: ", &pending->dialer,
                               EVBUS_ETIMEDOUT, out);
     }

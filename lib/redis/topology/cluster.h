@@ -42,10 +42,8 @@ struct evb_cluster_node;
 
 struct evb_cluster {
     /* fixed after init */
-    struct evb_loop *loop;
-    struct evb_log *log;
-    struct evb_trunks trunks; /* to its masters; their login is that of all nodes */
-    struct evb_dialing dialing;
+    struct evb_client client; /* of all connections to its nodes */
+    struct evb_trunks trunks; /* to its masters */
 
     struct evb_cluster_node *nodes[EVB_CLUSTER_NODES]; /* owned */
     int count, members;

@@ -26,8 +26,7 @@ static const char *metadata(const struct evb_reply *node, const char *key)
 
 static bool is_node(const struct evb_reply *node)
 {
-    return node->kind == EVB_REPLY_ARRAY && node->count >= 2 &&
-           node->item[0]->length < EVB_HOST_ROOM && node->item[1]->kind == EVB_REPLY_INTEGER &&
+    return evb_reply_fits(node, "[.:*.]") && node->item[0]->length < EVB_HOST_ROOM &&
            node->item[1]->integer >= 1 && node->item[1]->integer <= 65535;
 }
 
@@ -78,13 +77,7 @@ static bool shares_endpoint(const struct evb_reply *reply, const struct evb_repl
 
 bool evb_slots_are_valid(const struct evb_reply *reply)
 {
-    for (size_t i = 0; reply->kind == EVB_REPLY_ARRAY && i < reply->count; i++) {
-        const struct evb_reply *range = reply->item[i];
-        if (range->kind != EVB_REPLY_ARRAY || range->count <= MASTER ||
-            range->item[0]->kind != EVB_REPLY_INTEGER || range->item[1]->kind != EVB_REPLY_INTEGER)
-            return false;
-    }
-    return reply->kind == EVB_REPLY_ARRAY;
+    return evb_reply_fits(reply, "[*[::.*.]]");
 }
 
 bool evb_slots_master(const struct evb_reply *reply, const struct evb_endpoint *asked, int slot,

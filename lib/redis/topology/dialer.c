@@ -1,6 +1,5 @@
 /* dialer.c - resolves a Sentinel or a Cluster node and connects to it. Loop only. */
 #include "redis/topology/dialer.h"
-#include "base/clock.h"
 #include <evbus.h>
 #include <stdio.h>
 #include <string.h>
@@ -27,12 +26,8 @@ void evb_host_show(const char *host, int port, char *out, size_t room)
 
 static int dial(struct evb_dialer *dialer, struct evb_address address)
 {
-    const struct evb_dialing *common = dialer->common;
-    bool secure = common->tls->set.enabled;
     address.names = &dialer->endpoint.names;
-    dialer->since_ms = evb_clock_mono_ms();
-    int rc = evb_login_check(common->login, &address, secure, common->log);
-    return rc == 0 ? evb_link_open(&dialer->link, &address, secure ? common->tls : NULL) : rc;
+    return evb_conn_open(&dialer->conn, &address);
 }
 
 static void on_resolved(const struct evb_address *addresses, int count, const char *why, void *user)
@@ -42,28 +37,27 @@ static void on_resolved(const struct evb_address *addresses, int count, const ch
     char text[EVB_FAULT_TEXT];
     for (int i = 1; i < count; i++) {
         snprintf(other.host.name, sizeof other.host.name, "%s", addresses[i].host);
-        dialer->common->address(&other, dialer->link.user);
+        dialer->address(&other, dialer->conn.user);
     }
     int rc = count ? dial(dialer, addresses[0]) : EVBUS_ENOENT;
     if (rc == 0)
         return;
     snprintf(text, sizeof text, "%s%s",
              count ? "" : "cannot resolve its name: ", count ? evbus_last_error() : why);
-    dialer->common->hooks->down(&dialer->link, rc, text, dialer->link.user);
+    evb_conn_fail(&dialer->conn, rc, text);
 }
 
-void evb_dialer_init(struct evb_dialer *dialer, const struct evb_dialing *common,
-                     const struct evb_endpoint *endpoint, void *user)
+void evb_dialer_init(struct evb_dialer *dialer, const struct evb_endpoint *endpoint,
+                     evb_address_fn address)
 {
-    *dialer = (struct evb_dialer){.common = common, .endpoint = *endpoint};
-    evb_dns_init(&dialer->dns, common->loop, on_resolved, dialer);
-    evb_link_init(&dialer->link, common->loop, common->metrics, common->name, common->max_frame,
-                  common->hooks, user);
+    dialer->endpoint = *endpoint;
+    dialer->address = address;
+    evb_dns_init(&dialer->dns, dialer->conn.client->loop, on_resolved, dialer);
 }
 
 void evb_dialer_fini(struct evb_dialer *dialer)
 {
-    evb_dialer_close(dialer);
+    evb_conn_fini(&dialer->conn);
     evb_dns_fini(&dialer->dns);
 }
 
@@ -73,27 +67,16 @@ int evb_dialer_open(struct evb_dialer *dialer)
     struct evb_address address;
     if (evb_dns_parse(host->name, host->port, &address))
         return dial(dialer, address);
-    dialer->since_ms = evb_clock_mono_ms();
-    return evb_dns_start(&dialer->dns, host->name, host->port);
+    int rc = evb_dns_start(&dialer->dns, host->name, host->port);
+    if (rc == 0)
+        evb_conn_resolving(&dialer->conn, host->name);
+    return rc;
 }
 
 void evb_dialer_close(struct evb_dialer *dialer)
 {
     evb_dns_stop(&dialer->dns);
-    evb_link_close(&dialer->link);
-}
-
-bool evb_dialer_is_late(const struct evb_dialer *dialer)
-{
-    return evb_clock_mono_ms() - dialer->since_ms >= dialer->common->timeout_ms;
-}
-
-void evb_dialer_explain(const struct evb_dialer *dialer, char *out, size_t room)
-{
-    if (dialer->dns.waits)
-        snprintf(out, room, "no answer from the resolver for %s", dialer->endpoint.host.name);
-    else
-        snprintf(out, room, "no answer in time%s", evb_link_silence(&dialer->link));
+    evb_conn_close(&dialer->conn);
 }
 
 static bool is_network(int code)
@@ -105,12 +88,13 @@ void evb_search_error_note(struct evb_search_error *error, const char *prefix,
                            const struct evb_dialer *dialer, int code, const char *why)
 {
     char host[EVB_HOST_ROOM + 10], label[40], text[EVB_FAULT_TEXT];
-    size_t length = (size_t)snprintf(label, sizeof label, "%s connection: ", dialer->common->name);
+    size_t length =
+        (size_t)snprintf(label, sizeof label, "%s connection: ", dialer->conn.link.name);
     why += strncmp(why, label, length) == 0 ? length : 0;
     evb_host_show(dialer->endpoint.host.name, dialer->endpoint.host.port, host, sizeof host);
     bool named = strstr(why, host) != NULL;
     snprintf(text, sizeof text, "%s%s%s%s", prefix, named ? "" : host, named ? "" : ": ", why);
-    evb_log(dialer->common->log, EVBUS_LOG_DEBUG, "redis: %s", text);
+    evb_log(dialer->conn.client->log, EVBUS_LOG_DEBUG, "redis: %s", text);
     if (error->code && (is_network(code) || !is_network(error->code)))
         return;
     error->code = code;

@@ -6,9 +6,8 @@
 #ifndef EVB_REDIS_DIALER_H
 #define EVB_REDIS_DIALER_H
 #include "config/hosts.h"
+#include "redis/conn/conn.h"
 #include "redis/conn/dns.h"
-#include "redis/conn/fault.h"
-#include "redis/conn/hello.h"
 
 enum {
     EVB_DIAL_STEP_MS = 250, /* without a reply for this long, the next server is asked too */
@@ -20,28 +19,14 @@ struct evb_endpoint {
     struct evb_tls_names names;
 };
 
-struct evb_dialing { /* common to all dialers of one owner; borrowed */
-    struct evb_loop *loop;
-    struct evb_log *log;
-    struct evb_metrics *metrics;
-    const char *name; /* of the connections, in error messages */
-    size_t max_frame;
-    int64_t timeout_ms; /* redis.connect.timeout */
-    struct evb_login *login;
-    const struct evb_tls *tls;
-    const struct evb_link_hooks *hooks; /* down() also reports a failed lookup */
-    /* Another address of the dialer's host. */
-    void (*address)(const struct evb_endpoint *endpoint, void *user);
-};
+/* Reports another address of the dialer's host. */
+typedef void (*evb_address_fn)(const struct evb_endpoint *endpoint, void *user);
 
 struct evb_dialer {
-    /* fixed after init */
-    const struct evb_dialing *common;
-    struct evb_endpoint endpoint;
-
-    int64_t since_ms; /* monotonic: when the lookup or the connection began */
+    struct evb_endpoint endpoint; /* fixed while it is open */
+    evb_address_fn address;       /* fixed after init */
     struct evb_dns dns;
-    struct evb_link link;
+    struct evb_conn conn; /* its down() also reports a failed lookup, and must close the dialer */
 };
 
 /* An endpoint whose certificate must match its host. */
@@ -50,16 +35,13 @@ bool evb_endpoint_is_same(const struct evb_endpoint *a, const struct evb_endpoin
 /* "127.0.0.1:26379", "[::1]:26379" */
 void evb_host_show(const char *host, int port, char *out, size_t room);
 
-void evb_dialer_init(struct evb_dialer *dialer, const struct evb_dialing *common,
-                     const struct evb_endpoint *endpoint, void *user);
+/* After evb_conn_init() of its `conn`. */
+void evb_dialer_init(struct evb_dialer *dialer, const struct evb_endpoint *endpoint,
+                     evb_address_fn address);
 void evb_dialer_fini(struct evb_dialer *dialer);
-/* 0: up() or down() follows, never from within this call. Otherwise an error with its message. */
+/* 0: ready() or down() follows, never from within this call. Else an error with its message. */
 int evb_dialer_open(struct evb_dialer *dialer);
 void evb_dialer_close(struct evb_dialer *dialer); /* calls no hook; closed is fine */
-/* The lookup has taken longer than the timeout, or the connection has since. */
-bool evb_dialer_is_late(const struct evb_dialer *dialer);
-/* What an open dialer is waiting for, as an error message. */
-void evb_dialer_explain(const struct evb_dialer *dialer, char *out, size_t room);
 
 /* The most informative failure of one search through several servers. */
 struct evb_search_error {

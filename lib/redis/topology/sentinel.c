@@ -28,7 +28,7 @@ static struct evb_sentry *find(const struct evb_sentinel *sentinel, const struct
 
 static void forget(struct evb_sentinel *sentinel, int i)
 {
-    evb_sentry_fini(sentinel->sentry[i]);
+    evb_dialer_fini(&sentinel->sentry[i]->dialer);
     evb_free(sentinel->sentry[i]);
     sentinel->count--;
     for (; i < sentinel->count; i++)
@@ -54,9 +54,10 @@ static bool add(struct evb_sentinel *sentinel, const struct evb_endpoint *at)
         return true;
     if (!sentry) {
         sentry = evb_calloc(1, sizeof *sentry);
-        if (!sentry)
+        if (!sentry || evb_sentry_init(sentry, &sentinel->all, at) != 0) {
+            evb_free(sentry);
             return false;
-        evb_sentry_init(sentry, &sentinel->all, at);
+        }
         sentinel->sentry[sentinel->count++] = sentry;
     }
     /* Sentinels list each other by address, but a certificate may have only the name. */
@@ -85,13 +86,6 @@ static bool is_waiting(const struct evb_sentry *sentry)
     return sentry->state == EVB_SENTRY_OPENING || sentry->state == EVB_SENTRY_ASKED;
 }
 
-/* A new connection has redis.connect.timeout until its first answer. */
-static bool is_late(const struct evb_sentry *sentry)
-{
-    return sentry->proven ? evb_clock_mono_ms() - sentry->since_ms >= SILENT_MS
-                          : evb_dialer_is_late(&sentry->dialer);
-}
-
 static bool is_configured(const struct evb_sentry *sentry)
 {
     return evb_clock_mono_ms() < sentry->trusted_until_ms;
@@ -105,8 +99,10 @@ static void search(struct evb_sentinel *sentinel)
         sentinel->sentry[i]->behind = false;
     sentinel->error.code = 0;
     evb_timer_set(&sentinel->timer, 0);
-    if (sentinel->wanted || sentinel->all.tls.set.verify != EVB_TLS_NONE) /* which is warned of */
-        evb_tls_load(&sentinel->all.tls, sentinel->all.log); /* if it fails, the old files stay */
+    if (sentinel->wanted ||
+        sentinel->all.client.tls.set.verify != EVB_TLS_NONE) /* which is warned of */
+        evb_tls_load(&sentinel->all.client.tls,
+                     sentinel->all.client.log); /* if it fails, the old files stay */
 }
 
 /* Begins with the next one that this search has not asked. False: there is none. */
@@ -145,10 +141,10 @@ static int count_addresses(const struct evb_sentinel *sentinel, bool only_behind
 {
     int count = 0;
     for (int i = 0; i < sentinel->count; i++) {
-        const struct evb_address *at = &sentinel->sentry[i]->dialer.link.address;
+        const struct evb_address *at = &sentinel->sentry[i]->dialer.conn.link.address;
         bool counts = at->port && (!only_behind || sentinel->sentry[i]->behind);
         for (int k = 0; counts && k < i; k++) {
-            const struct evb_address *other = &sentinel->sentry[k]->dialer.link.address;
+            const struct evb_address *other = &sentinel->sentry[k]->dialer.conn.link.address;
             counts = other->port != at->port || strcmp(other->host, at->host) != 0 ||
                      (only_behind && !sentinel->sentry[k]->behind);
         }
@@ -188,36 +184,18 @@ static void give_up(struct evb_sentinel *sentinel)
     }
     evb_timer_set(&sentinel->timer, error == EVBUS_EAUTH ? EVB_LOGIN_PAUSE_MS : ASK_MS);
     if (!sentinel->silent)
-        evb_log(sentinel->all.log, EVBUS_LOG_WARNING,
+        evb_log(sentinel->all.client.log, EVBUS_LOG_WARNING,
                 "redis: no sentinel tells of a failover any more: %s", why);
     sentinel->silent = true;
 }
 
 /* ---- the watch ---- */
 
-/* Reads first: a loop that was held up must not call a living peer silent. */
-static void drop_silent(struct evb_sentinel *sentinel)
-{
-    char why[EVB_FAULT_TEXT];
-    for (int i = 0; i < sentinel->count; i++) {
-        struct evb_sentry *sentry = sentinel->sentry[i];
-        if (is_waiting(sentry))
-            evb_link_read(&sentry->dialer.link);
-        if (!is_waiting(sentry) || !is_late(sentry))
-            continue;
-        evb_dialer_explain(&sentry->dialer, why, sizeof why);
-        evb_sentry_close(sentry);
-        note(sentinel, sentry, EVBUS_ETIMEDOUT, why);
-        if (sentinel->watched == sentry)
-            sentinel->watched = NULL;
-    }
-}
-
 /* Another one than the watched, for that one may be cut off together with the old master. With each
  * refresh it is the next one, so that all have their say. */
 static struct evb_sentry *pick_for_ear(struct evb_sentinel *sentinel)
 {
-    const struct evb_address *watched = &sentinel->watched->dialer.link.address;
+    const struct evb_address *watched = &sentinel->watched->dialer.conn.link.address;
     for (int n = 0; n < sentinel->count; n++) {
         int i = (sentinel->next + n) % sentinel->count;
         struct evb_sentry *sentry = sentinel->sentry[i];
@@ -235,8 +213,8 @@ static bool is_heard(const struct evb_sentry *ear)
 {
     int64_t now_ms = evb_clock_mono_ms();
     if (ear->state == EVB_SENTRY_LISTENING)
-        return now_ms - ear->dialer.link.last_read_us / 1000 <= SILENT_MS + ASK_MS;
-    return ear->state != EVB_SENTRY_CLOSED && !is_late(ear);
+        return now_ms - ear->dialer.conn.link.last_read_us / 1000 <= SILENT_MS + ASK_MS;
+    return ear->state != EVB_SENTRY_CLOSED;
 }
 
 static void keep_ear(struct evb_sentinel *sentinel)
@@ -250,8 +228,8 @@ static void keep_ear(struct evb_sentinel *sentinel)
     }
     const struct evb_sentry *from = pick_for_ear(sentinel);
     sentinel->deaf = false;
-    evb_sentry_fini(ear);
-    evb_sentry_init(ear, &sentinel->all, &from->dialer.endpoint);
+    evb_sentry_close(ear);
+    ear->dialer.endpoint = from->dialer.endpoint;
     if (evb_sentry_open(ear, is_configured(from)) != 0)
         evb_sentry_close(ear);
 }
@@ -265,14 +243,16 @@ static void ask_watched(struct evb_sentinel *sentinel)
         forget_old(sentinel);
     }
     evb_timer_set(&sentinel->timer, EVB_DIAL_STEP_MS);
-    evb_sentry_ask(sentinel->watched);
+    evb_sentry_ask(sentinel->watched, SILENT_MS);
 }
 
 static void on_timer(void *user)
 {
     struct evb_sentinel *sentinel = user;
-    drop_silent(sentinel);
-    evb_link_read(&sentinel->ear.dialer.link);
+    for (int i = 0; i < sentinel->count; i++) /* the loop may have been held up */
+        if (is_waiting(sentinel->sentry[i]))
+            evb_link_read(&sentinel->sentry[i]->dialer.conn.link);
+    evb_link_read(&sentinel->ear.dialer.conn.link);
     if (!sentinel->on || sentinel->timer.at_ms)
         return; /* by what was read all is decided */
     if (!sentinel->searching && sentinel->watched && sentinel->watched->state == EVB_SENTRY_IDLE) {
@@ -340,7 +320,7 @@ static void on_hinted(struct evb_sentry *sentry, void *user)
 static void watch(struct evb_sentinel *sentinel, struct evb_sentry *sentry, bool shaky)
 {
     if (sentinel->silent)
-        evb_log(sentinel->all.log, EVBUS_LOG_INFO, "redis: a sentinel answers again");
+        evb_log(sentinel->all.client.log, EVBUS_LOG_INFO, "redis: a sentinel answers again");
     sentinel->searching = sentinel->silent = false;
     if (sentinel->watched != sentry)
         sentinel->refresh_ms = 0;
@@ -361,7 +341,7 @@ static void hand_out(struct evb_sentinel *sentinel, const char *sentry, bool mov
     evb_host_show(sentinel->master.host, sentinel->master.port, master, sizeof master);
     evb_fault_set(&sentinel->asked, 0, sentry);
     if (wanted || moved)
-        evb_log(sentinel->all.log, EVBUS_LOG_INFO, "redis: sentinel %s: the master %s is %s",
+        evb_log(sentinel->all.client.log, EVBUS_LOG_INFO, "redis: sentinel %s: the master %s is %s",
                 sentry, sentinel->all.master, master);
     sentinel->fresh = breaks || (sentinel->fresh && !wanted);
     sentinel->wanted = false;
@@ -418,8 +398,8 @@ static void on_named(struct evb_sentry *sentry, const struct evb_master *master,
                  "installation",
                  master->host, master->port);
         if (!logged)
-            evb_log(sentinel->all.log, EVBUS_LOG_WARNING, "redis: sentinel %s is ignored: %s", host,
-                    why);
+            evb_log(sentinel->all.client.log, EVBUS_LOG_WARNING,
+                    "redis: sentinel %s is ignored: %s", host, why);
         reject(sentinel, sentry, why);
         return;
     }
@@ -435,7 +415,7 @@ static void on_named(struct evb_sentry *sentry, const struct evb_master *master,
     else
         watch(sentinel, sentry, master->shaky);
     bool moved = !same && last->port;
-    evb_count(sentinel->all.metrics, EVB_COUNT_failovers, moved);
+    evb_count(sentinel->all.client.metrics, EVB_COUNT_failovers, moved);
     int64_t epoch = master->epoch >= 0 ? master->epoch : last->epoch;
     sentinel->master = *master;
     sentinel->master.epoch = epoch;
@@ -467,7 +447,7 @@ int evb_sentinel_explain(const struct evb_sentinel *sentinel, char *out, size_t 
         const struct evb_sentry *sentry = sentinel->sentry[i];
         if (!is_waiting(sentry))
             continue;
-        evb_dialer_explain(&sentry->dialer, out, room);
+        evb_conn_explain(&sentry->dialer.conn, out, room);
         evb_search_error_note(&error, "sentinel ", &sentry->dialer, EVBUS_ETIMEDOUT, out);
     }
     snprintf(out, room, "%s", error.code ? error.why : "no sentinel answers");
@@ -530,25 +510,19 @@ struct evb_sentinel *evb_sentinel_new(const struct evb_sentinel_settings *settin
         evb_fail_memory();
         return NULL;
     }
-    sentinel->all = (struct evb_sentries){.loop = loop,
-                                          .log = log,
-                                          .metrics = metrics,
-                                          .master = settings->master,
-                                          .login = settings->login,
-                                          .hooks = &hooks,
-                                          .user = sentinel};
+    struct evb_client client = {
+        loop, log, metrics, settings->connect_timeout_ms, settings->login, {.set = settings->tls}};
+    sentinel->all = (struct evb_sentries){client, settings->master, &hooks, sentinel};
     sentinel->hooks = own;
     sentinel->user = user;
     sentinel->master.epoch = -1;
     evb_fault_init(&sentinel->asked);
     evb_fault_init(&sentinel->named);
-    evb_tls_init(&sentinel->all.tls, &settings->tls);
-    evb_sentries_init(&sentinel->all, settings->connect_timeout_ms);
-    evb_sentry_init(&sentinel->ear, &sentinel->all, &(struct evb_endpoint){0});
     evb_fault_set(&sentinel->named, 0, settings->master); /* until its address is known */
     if (evb_timer_init(&sentinel->timer, loop, on_timer, sentinel) == 0 &&
+        evb_sentry_init(&sentinel->ear, &sentinel->all, &(struct evb_endpoint){0}) == 0 &&
         add_configured(sentinel, settings->hosts) == 0 &&
-        evb_tls_load(&sentinel->all.tls, log) == 0)
+        evb_tls_load(&sentinel->all.client.tls, log) == 0)
         return sentinel;
     evb_sentinel_free(sentinel);
     return NULL;
@@ -561,12 +535,11 @@ void evb_sentinel_free(struct evb_sentinel *sentinel)
     evb_timer_stop(&sentinel->timer);
     evb_timer_fini(&sentinel->timer);
     for (int i = 0; i < sentinel->count; i++) {
-        evb_sentry_fini(sentinel->sentry[i]);
+        evb_dialer_fini(&sentinel->sentry[i]->dialer);
         evb_free(sentinel->sentry[i]);
     }
-    evb_sentry_fini(&sentinel->ear);
-    evb_tls_fini(&sentinel->all.tls);
-    evb_login_fini(&sentinel->all.login);
+    evb_dialer_fini(&sentinel->ear.dialer);
+    evb_client_fini(&sentinel->all.client);
     evb_fault_fini(&sentinel->asked);
     evb_fault_fini(&sentinel->named);
     evb_free(sentinel);

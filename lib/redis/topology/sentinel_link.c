@@ -17,7 +17,7 @@ static void say(struct evb_sentry *sentry, enum evb_sentry_say what, const char 
 {
     sentry->said[sentry->count++] = what;
     sentry->left++;
-    evb_link_command(&sentry->dialer.link, words);
+    evb_link_command(&sentry->dialer.conn.link, words);
 }
 
 static void ask(struct evb_sentry *sentry)
@@ -33,11 +33,12 @@ static void ask(struct evb_sentry *sentry)
     say(sentry, EVB_SENTRY_SAY_ADDRESS, address);
     sentry->asks_others = false;
     sentry->state = EVB_SENTRY_ASKED;
-    evb_link_flush(&sentry->dialer.link);
+    evb_link_flush(&sentry->dialer.conn.link);
 }
 
-void evb_sentry_ask(struct evb_sentry *sentry)
+void evb_sentry_ask(struct evb_sentry *sentry, int64_t timeout_ms)
 {
+    evb_conn_expect(&sentry->dialer.conn, timeout_ms, 0);
     sentry->since_ms = evb_clock_mono_ms();
     sentry->count = sentry->left = 0;
     ask(sentry);
@@ -48,16 +49,16 @@ void evb_sentry_listen(struct evb_sentry *sentry)
     static const char *const words[] = {"SUBSCRIBE", channel, NULL};
     sentry->since_ms = evb_clock_mono_ms();
     sentry->state = EVB_SENTRY_LISTENING;
-    sentry->dialer.link.gate.pushes = true;
-    evb_link_command(&sentry->dialer.link, words);
-    evb_link_flush(&sentry->dialer.link);
+    sentry->dialer.conn.link.gate.pushes = true;
+    evb_link_command(&sentry->dialer.conn.link, words);
+    evb_link_flush(&sentry->dialer.conn.link);
 }
 
 void evb_sentry_ping(struct evb_sentry *sentry)
 {
     static const char *const words[] = {"PING", NULL};
-    evb_link_command(&sentry->dialer.link, words);
-    evb_link_flush(&sentry->dialer.link);
+    evb_link_command(&sentry->dialer.conn.link, words);
+    evb_link_flush(&sentry->dialer.conn.link);
 }
 
 /* ---- answers ---- */
@@ -86,19 +87,14 @@ static void refuse(struct evb_sentry *sentry, const struct evb_reply *reply)
     snprintf(why, sizeof why, "%.*s%s%s", told ? (int)strcspn(reply->text, " ") : 0, reply->text,
              told ? ": " : "", refusals[i].remedy);
     explicit_bzero((char *)reply->text, reply->length);
-    evb_link_fail(&sentry->dialer.link, code, why);
-}
-
-static bool is_text(const struct evb_reply *reply)
-{
-    return reply->kind == EVB_REPLY_STRING || reply->kind == EVB_REPLY_STATUS;
+    evb_link_fail(&sentry->dialer.conn.link, code, why);
 }
 
 /* Of "name", "a", "port", "1", ...; NULL: it is not there. */
 static const char *field(const struct evb_reply *pairs, const char *name)
 {
     for (size_t i = 0; pairs->kind == EVB_REPLY_ARRAY && i + 1 < pairs->count; i += 2)
-        if (is_text(pairs->item[i]) && is_text(pairs->item[i + 1]) &&
+        if (evb_reply_fits(pairs->item[i], "+") && evb_reply_fits(pairs->item[i + 1], "+") &&
             !strcmp(pairs->item[i]->text, name))
             return pairs->item[i + 1]->text;
     return NULL;
@@ -121,21 +117,20 @@ static void on_address(struct evb_sentry *sentry, const struct evb_reply *reply)
 {
     struct evb_master master = {.epoch = sentry->epoch, .shaky = sentry->shaky};
     if (reply->kind == EVB_REPLY_NIL) {
-        evb_link_fail(&sentry->dialer.link, EVBUS_ENOENT,
+        evb_link_fail(&sentry->dialer.conn.link, EVBUS_ENOENT,
                       "it knows no master of that name: check sentinel.master");
         return;
     }
-    if (reply->kind == EVB_REPLY_ARRAY && reply->count == 2 && is_text(reply->item[0]) &&
-        is_text(reply->item[1]) && reply->item[0]->length < sizeof master.host)
+    if (evb_reply_fits(reply, "[++]") && reply->item[0]->length < sizeof master.host)
         master.port = port_of(reply->item[1]->text);
     if (!master.port || !reply->item[0]->text[0]) {
-        evb_link_fail(&sentry->dialer.link, EVBUS_EPARSE,
+        evb_link_fail(&sentry->dialer.conn.link, EVBUS_EPARSE,
                       "protocol error: not the answer to the question for the master");
         return;
     }
     memcpy(master.host, reply->item[0]->text, reply->item[0]->length + 1);
     sentry->state = EVB_SENTRY_IDLE;
-    sentry->proven = true;
+    evb_conn_answered(&sentry->dialer.conn);
     sentry->all->hooks->named(sentry, &master, sentry->all->user);
 }
 
@@ -162,7 +157,7 @@ static void on_push(struct evb_sentry *sentry, const struct evb_reply *reply)
         sentry->all->hooks->hinted(sentry, sentry->all->user);
 }
 
-static void on_reply(struct evb_link *link, const struct evb_reply *reply, void *user)
+static void on_reply(const struct evb_reply *reply, void *user)
 {
     struct evb_sentry *sentry = user;
     bool error = reply->kind == EVB_REPLY_ERROR;
@@ -174,7 +169,8 @@ static void on_reply(struct evb_link *link, const struct evb_reply *reply, void 
         return;
     }
     if (sentry->left == 0) {
-        evb_link_fail(link, EVBUS_EPARSE, "protocol error: an answer without a question");
+        evb_link_fail(&sentry->dialer.conn.link, EVBUS_EPARSE,
+                      "protocol error: an answer without a question");
         return;
     }
     enum evb_sentry_say step = sentry->said[sentry->count - sentry->left--];
@@ -193,29 +189,25 @@ static void on_reply(struct evb_link *link, const struct evb_reply *reply, void 
 
 /* ---- the connection ---- */
 
-static void on_up(struct evb_link *link, void *user)
+static void on_ready(void *user)
 {
     struct evb_sentry *sentry = user;
-    const struct evb_login *login = &sentry->all->login;
+    const struct evb_login *login = &sentry->all->client.login;
     const char *password = evb_login_password(login);
     const char *both[] = {"AUTH", login->username, password, NULL},
                *one[] = {"AUTH", password, NULL};
-    (void)link;
     sentry->count = sentry->left = 0;
     if (password[0] || login->username[0])
         say(sentry, EVB_SENTRY_SAY_AUTH, login->username[0] ? both : one);
     ask(sentry);
 }
 
-static void on_down(struct evb_link *link, int error, const char *why, void *user)
+static void on_down(int error, const char *why, void *user)
 {
     struct evb_sentry *sentry = user;
-    (void)link;
-    sentry->state = EVB_SENTRY_CLOSED;
+    evb_sentry_close(sentry);
     sentry->all->hooks->down(sentry, error, why, sentry->all->user);
 }
-
-static const struct evb_link_hooks hooks = {on_up, on_reply, on_down};
 
 static void on_another_address(const struct evb_endpoint *endpoint, void *user)
 {
@@ -223,31 +215,18 @@ static void on_another_address(const struct evb_endpoint *endpoint, void *user)
     sentry->all->hooks->address(sentry, endpoint, sentry->all->user);
 }
 
-void evb_sentries_init(struct evb_sentries *all, int64_t connect_timeout_ms)
+int evb_sentry_init(struct evb_sentry *sentry, struct evb_sentries *all,
+                    const struct evb_endpoint *endpoint)
 {
-    all->dialing = (struct evb_dialing){.loop = all->loop,
-                                        .log = all->log,
-                                        .metrics = all->metrics,
-                                        .name = "sentinel",
-                                        .max_frame = FRAME_MOST,
-                                        .timeout_ms = connect_timeout_ms,
-                                        .login = &all->login,
-                                        .tls = &all->tls,
-                                        .hooks = &hooks,
-                                        .address = on_another_address};
-}
-
-void evb_sentry_init(struct evb_sentry *sentry, struct evb_sentries *all,
-                     const struct evb_endpoint *endpoint)
-{
-    *sentry = (struct evb_sentry){.all = all, .epoch = -1};
-    evb_dialer_init(&sentry->dialer, &all->dialing, endpoint, sentry);
-}
-
-void evb_sentry_fini(struct evb_sentry *sentry)
-{
-    evb_sentry_close(sentry);
-    evb_dialer_fini(&sentry->dialer);
+    static const struct evb_conn_type type = {.name = "sentinel",
+                                              .peer = EVB_PEER_SENTINEL,
+                                              .ready = on_ready,
+                                              .reply = on_reply,
+                                              .down = on_down};
+    int rc = evb_conn_init(&sentry->dialer.conn, &all->client, &type, FRAME_MOST, sentry);
+    sentry->all = all;
+    evb_dialer_init(&sentry->dialer, endpoint, on_another_address);
+    return rc;
 }
 
 int evb_sentry_open(struct evb_sentry *sentry, bool trusted)
@@ -256,7 +235,6 @@ int evb_sentry_open(struct evb_sentry *sentry, bool trusted)
     sentry->peers.added = 0;
     sentry->since_ms = evb_clock_mono_ms();
     sentry->state = EVB_SENTRY_OPENING;
-    sentry->proven = false;
     int rc = evb_dialer_open(&sentry->dialer);
     if (rc != 0)
         sentry->state = EVB_SENTRY_CLOSED;

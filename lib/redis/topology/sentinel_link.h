@@ -26,13 +26,8 @@ struct evb_sentry_hooks { /* a hook may close the connection */
 };
 
 struct evb_sentries { /* what all of them have in common; borrowed */
-    struct evb_loop *loop;
-    struct evb_log *log;
-    struct evb_metrics *metrics;
+    struct evb_client client;
     const char *master; /* its name */
-    struct evb_login login;
-    struct evb_tls tls; /* loaded, if it is enabled */
-    struct evb_dialing dialing;
     const struct evb_sentry_hooks *hooks;
     void *user;
 };
@@ -65,7 +60,6 @@ struct evb_sentry {
 
     enum evb_sentry_state state;
     int64_t since_ms;     /* monotonic: when the connection was opened or the question asked */
-    bool proven;          /* this connection has answered */
     bool trusted;         /* this connection is known to lead to the bus's own installation */
     struct evb_ids peers; /* the other Sentinels that it has listed on this connection */
     struct evb_dialer dialer;
@@ -76,16 +70,15 @@ struct evb_sentry {
     bool asks_others; /* with the next question */
 };
 
-/* Completes `all`, whose other fields are set. */
-void evb_sentries_init(struct evb_sentries *all, int64_t connect_timeout_ms);
-void evb_sentry_init(struct evb_sentry *sentry, struct evb_sentries *all,
-                     const struct evb_endpoint *endpoint);
-void evb_sentry_fini(struct evb_sentry *sentry);
+/* `sentry` is zeroed. 0, or EVBUS_ENOMEM. evb_dialer_fini() ends it. */
+int evb_sentry_init(struct evb_sentry *sentry, struct evb_sentries *all,
+                    const struct evb_endpoint *endpoint);
 /* Connects, signs in and asks: named() or down() follows. Unless `trusted`, it also asks for
  * `peers`. 0, or an error with its sentence. */
 int evb_sentry_open(struct evb_sentry *sentry, bool trusted);
 void evb_sentry_close(struct evb_sentry *sentry);  /* no hook is called; closed is fine */
-void evb_sentry_ask(struct evb_sentry *sentry);    /* from IDLE: named() or down() follows */
+/* From IDLE: named() or down() follows within `timeout_ms`. */
+void evb_sentry_ask(struct evb_sentry *sentry, int64_t timeout_ms);
 void evb_sentry_listen(struct evb_sentry *sentry); /* from IDLE: hinted() from now on */
 void evb_sentry_ping(struct evb_sentry *sentry);   /* LISTENING: something will be heard */
 

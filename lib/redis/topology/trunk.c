@@ -15,10 +15,8 @@ struct evb_trunk {
     struct evb_trunks *all;
     struct evb_address address;
     struct evb_tls_names names; /* of `address` */
-    bool subscribes, ready;
-    struct evb_link link;
-    struct evb_hello hello;
-    struct evb_server server;
+    bool subscribes;
+    struct evb_conn conn;
     struct evb_link *rider[EVB_RIDERS]; /* borrowed */
     bool waits[EVB_RIDERS];             /* for its up() */
 
@@ -71,7 +69,7 @@ static void note_turn(struct evb_trunk *trunk, int who, const char *bytes, size_
     bool leaves =
         trunk->subscribes && length >= sizeof head - 1 && !memcmp(bytes, head, sizeof head - 1);
     if (trunk->count == trunk->room && !grow(trunk)) {
-        trunk->link.gate.error = evb_gate_no_memory;
+        trunk->conn.link.gate.error = evb_gate_no_memory;
         return;
     }
     trunk->turns[(trunk->first + trunk->count++) % trunk->room] =
@@ -103,35 +101,35 @@ static void send(struct evb_link *link, const char *bytes, size_t length)
     if (link->stage != EVB_LINK_UP)
         return;
     note_turn(trunk, number_of(trunk, link), bytes, length);
-    evb_link_send(&trunk->link, bytes, length);
+    evb_link_send(&trunk->conn.link, bytes, length);
 }
 
 static size_t backlog(const struct evb_link *link)
 {
-    return evb_link_backlog(&trunk_of(link)->link);
+    return evb_link_backlog(&trunk_of(link)->conn.link);
 }
 
 static void flush(struct evb_link *link)
 {
     struct evb_trunk *trunk = trunk_of(link);
     if (link->gate.error) /* a command is missing: replies could not be told apart */
-        evb_link_fail(&trunk->link, EVBUS_ENOMEM, link->gate.error);
+        evb_link_fail(&trunk->conn.link, EVBUS_ENOMEM, link->gate.error);
     else if (!trunk->all->corked)
-        evb_link_flush(&trunk->link);
+        evb_link_flush(&trunk->conn.link);
 }
 
 static uint64_t delivered(const struct evb_link *link)
 {
-    return evb_link_delivered(&trunk_of(link)->link);
+    return evb_link_delivered(&trunk_of(link)->conn.link);
 }
 
 static void read_now(struct evb_link *link)
 {
     struct evb_trunk *trunk = trunk_of(link);
     unsigned epoch = link->epoch;
-    evb_link_read(&trunk->link);
+    evb_link_read(&trunk->conn.link);
     if (link->epoch == epoch)
-        link->last_read_us = trunk->link.last_read_us;
+        link->last_read_us = trunk->conn.link.last_read_us;
 }
 
 /* The connection goes with the last of them; its memory with the next round. */
@@ -143,7 +141,7 @@ static void leave(struct evb_link *link)
     trunk->waits[who] = false;
     forget_turns(trunk, who);
     if (!is_ridden(trunk))
-        evb_link_close(&trunk->link);
+        evb_conn_close(&trunk->conn);
 }
 
 static const struct evb_link_door door = {send, backlog, flush, delivered, read_now, leave};
@@ -155,7 +153,7 @@ static void give(struct evb_trunk *trunk, int who, const struct evb_reply *reply
     struct evb_link *link = who < EVB_RIDERS ? trunk->rider[who] : NULL;
     if (!link || link->stage != EVB_LINK_UP)
         return;
-    link->last_read_us = trunk->link.last_read_us;
+    link->last_read_us = trunk->conn.link.last_read_us;
     link->hooks->reply(link, reply, link->user);
 }
 
@@ -176,36 +174,29 @@ static bool lost_slot(const struct evb_trunk *trunk, const struct evb_reply *rep
 
 static void bring_up(struct evb_trunk *trunk)
 {
-    for (int i = 0; i < EVB_RIDERS && trunk->ready; i++) {
+    for (int i = 0; i < EVB_RIDERS && trunk->conn.state == EVB_CONN_READY; i++) {
         struct evb_link *link = trunk->rider[i];
         if (!link || !trunk->waits[i])
             continue;
         trunk->waits[i] = false;
         link->stage = EVB_LINK_UP;
-        link->last_read_us = trunk->link.last_read_us;
+        link->last_read_us = trunk->conn.link.last_read_us;
         link->hooks->up(link, link->user);
     }
 }
 
-static void on_signed_in(struct evb_trunk *trunk)
+static void on_ready(void *user)
 {
-    evb_login_forget(&trunk->all->login);
-    trunk->ready = true;
-    trunk->link.gate.pushes = trunk->subscribes;
+    struct evb_trunk *trunk = user;
+    trunk->conn.link.gate.pushes = trunk->subscribes;
     bring_up(trunk);
 }
 
-static void on_reply(struct evb_link *own, const struct evb_reply *reply, void *user)
+static void on_reply(const struct evb_reply *reply, void *user)
 {
     struct evb_trunk *trunk = user;
     char why[320];
-    if (trunk->hello.left) {
-        int rc = evb_hello_reply(&trunk->hello, reply, &trunk->server, NULL, why, sizeof why);
-        if (rc != 0)
-            evb_link_fail(own, rc, why);
-        else if (trunk->hello.left == 0)
-            on_signed_in(trunk);
-    } else if (trunk->subscribes && evb_reply_is_smessage(reply)) {
+    if (trunk->subscribes && evb_reply_is_smessage(reply)) {
         give(trunk, rider_of(trunk, reply->item[1]), reply);
     } else if (lost_slot(trunk, reply)) {
         int who = rider_of(trunk, reply->item[1]);
@@ -216,31 +207,15 @@ static void on_reply(struct evb_link *own, const struct evb_reply *reply, void *
         snprintf(why, sizeof why, "%s%.250s",
                  error ? "" : "protocol error: an answer without a question",
                  error ? reply->text : "");
-        evb_link_fail(own, EVBUS_EPARSE, why);
+        evb_link_fail(&trunk->conn.link, EVBUS_EPARSE, why);
     } else {
         give(trunk, next_turn(trunk), reply);
     }
 }
 
-static void on_up(struct evb_link *own, void *user)
+static void on_down(int error, const char *why, void *user)
 {
     struct evb_trunk *trunk = user;
-    int rc = evb_trunks_prepare(trunk->all);
-    if (rc == 0)
-        rc = evb_login_check(&trunk->all->login, &trunk->address, trunk->all->tls.set.enabled,
-                             trunk->all->log);
-    if (rc != 0)
-        evb_link_fail(own, rc, evbus_last_error());
-    else
-        evb_hello_send(&trunk->hello, own, &trunk->all->login);
-}
-
-static void on_down(struct evb_link *own, int error, const char *why, void *user)
-{
-    struct evb_trunk *trunk = user;
-    (void)own;
-    trunk->ready = false;
-    trunk->hello.left = 0;
     trunk->count = 0;
     for (int i = 0; i < EVB_RIDERS; i++) {
         struct evb_link *link = trunk->rider[i];
@@ -251,13 +226,9 @@ static void on_down(struct evb_link *own, int error, const char *why, void *user
     }
 }
 
-static const struct evb_link_hooks hooks = {on_up, on_reply, on_down};
-
 void evb_trunk_fail(struct evb_link *link, int error, const char *why)
 {
-    struct evb_trunk *trunk = trunk_of(link);
-    evb_link_close(&trunk->link);
-    on_down(&trunk->link, error, why, trunk);
+    evb_conn_fail(&trunk_of(link)->conn, error, why);
 }
 
 size_t evb_trunk_links(const struct evb_link *link, struct evb_link *links[EVB_RIDERS])
@@ -283,20 +254,16 @@ bool evb_trunk_is_turn(const struct evb_link *link, int64_t period_ms)
 
 /* ---- riding ---- */
 
-void evb_trunks_init(struct evb_trunks *all, const struct evb_login *login,
-                     const struct evb_tls_settings *tls, size_t max_frame, struct evb_loop *loop,
-                     struct evb_log *log, struct evb_metrics *metrics)
+void evb_trunks_init(struct evb_trunks *all, struct evb_client *client, size_t max_frame)
 {
-    *all = (struct evb_trunks){
-        .loop = loop, .log = log, .metrics = metrics, .max_frame = max_frame, .login = *login};
+    *all = (struct evb_trunks){.client = client, .max_frame = max_frame};
     memset(all->rider_of, EVB_RIDERS, sizeof all->rider_of);
-    evb_tls_init(&all->tls, tls);
     evb_list_init(&all->list);
 }
 
 static void trunk_free(struct evb_trunk *trunk)
 {
-    evb_link_close(&trunk->link);
+    evb_conn_fini(&trunk->conn);
     evb_list_remove(&trunk->node);
     evb_free(trunk->turns);
     evb_free(trunk);
@@ -304,21 +271,8 @@ static void trunk_free(struct evb_trunk *trunk)
 
 void evb_trunks_fini(struct evb_trunks *all)
 {
-    if (!all->loop)
-        return;
     EVB_LIST_EACH(&all->list, node)
         trunk_free(evb_container(node, struct evb_trunk, node));
-    evb_tls_fini(&all->tls);
-    evb_login_fini(&all->login);
-    all->loop = NULL;
-}
-
-int evb_trunks_prepare(struct evb_trunks *all)
-{
-    int rc = evb_login_load(&all->login);
-    if (rc == 0)
-        rc = evb_tls_load(&all->tls, all->log);
-    return rc == 0 ? evb_login_ask(&all->login) : rc;
 }
 
 static struct evb_trunk *find(const struct evb_trunks *all, bool subscribes,
@@ -338,6 +292,9 @@ static struct evb_trunk *find(const struct evb_trunks *all, bool subscribes,
 static struct evb_trunk *trunk_new(struct evb_trunks *all, bool subscribes,
                                    const struct evb_address *address)
 {
+    static const struct evb_conn_type types[] = {
+        {.name = "publisher", .ready = on_ready, .reply = on_reply, .down = on_down},
+        {.name = "subscriber", .ready = on_ready, .reply = on_reply, .down = on_down}};
     struct evb_trunk *trunk = evb_calloc(1, sizeof *trunk);
     if (!trunk) {
         evb_fail_memory();
@@ -348,12 +305,9 @@ static struct evb_trunk *trunk_new(struct evb_trunks *all, bool subscribes,
     trunk->subscribes = subscribes;
     trunk->names = *address->names;
     trunk->address.names = &trunk->names;
-    evb_link_init(&trunk->link, all->loop, all->metrics, subscribes ? "subscriber" : "publisher",
-                  all->max_frame, &hooks, trunk);
     evb_list_push(&all->list, &trunk->node);
-    bool secure = all->tls.set.enabled;
-    int rc = secure ? evb_tls_load(&all->tls, all->log) : 0;
-    if (rc == 0 && evb_link_open(&trunk->link, &trunk->address, secure ? &all->tls : NULL) == 0)
+    if (evb_conn_init(&trunk->conn, all->client, &types[subscribes], all->max_frame, trunk) == 0 &&
+        evb_conn_open(&trunk->conn, &trunk->address) == 0)
         return trunk;
     trunk_free(trunk);
     return NULL;
@@ -379,7 +333,7 @@ int evb_trunks_ride(struct evb_trunks *all, struct evb_link *link, bool subscrib
 
 const struct evb_server *evb_trunk_server(const struct evb_link *link)
 {
-    return &trunk_of(link)->server;
+    return &trunk_of(link)->conn.server;
 }
 
 void evb_trunks_cork(struct evb_trunks *all)
@@ -393,7 +347,7 @@ void evb_trunks_uncork(struct evb_trunks *all)
     EVB_LIST_EACH(&all->list, node) {
         struct evb_trunk *trunk = evb_container(node, struct evb_trunk, node);
         bring_up(trunk);
-        evb_link_flush(&trunk->link);
+        evb_link_flush(&trunk->conn.link);
     }
     EVB_LIST_EACH(&all->list, node)
         if (!is_ridden(evb_container(node, struct evb_trunk, node)))

@@ -7,33 +7,23 @@
 #define EVB_REDIS_TRUNK_H
 #include "base/list.h"
 #include "config/hosts.h"
-#include "redis/conn/fault.h"
-#include "redis/conn/hello.h"
+#include "redis/conn/conn.h"
 
 enum { EVB_RIDERS = 12, EVB_TAGS = 1000 };
 
 struct evb_trunks {
     /* fixed after init */
-    struct evb_loop *loop;
-    struct evb_log *log;
-    struct evb_metrics *metrics;
+    struct evb_client *client; /* borrowed */
     size_t max_frame;
     uint8_t rider_of[EVB_TAGS]; /* hash tag, a number, -> rider; EVB_RIDERS: none */
 
-    struct evb_login login;
-    struct evb_tls tls; /* server_name "": each server's host */
     struct evb_node list;
     bool corked;               /* what is sent goes out with evb_trunks_uncork() */
     char told[EVB_FAULT_TEXT]; /* the log's last warning of why a shard is away; "": all is well */
 };
 
-void evb_trunks_init(struct evb_trunks *all, const struct evb_login *login,
-                     const struct evb_tls_settings *tls, size_t max_frame, struct evb_loop *loop,
-                     struct evb_log *log, struct evb_metrics *metrics);
+void evb_trunks_init(struct evb_trunks *all, struct evb_client *client, size_t max_frame);
 void evb_trunks_fini(struct evb_trunks *all); /* after the last link has left */
-/* Reads password and certificates, and asks for the program's password. 0, or an error with its
- * sentence. */
-int evb_trunks_prepare(struct evb_trunks *all);
 /* As evb_link_open(), on a shared connection, signed in. Servers at one address differ
  * by the address's TLS names. The channels of `rider` have the hash tag `tag`. */
 int evb_trunks_ride(struct evb_trunks *all, struct evb_link *link, bool subscribes, int rider,

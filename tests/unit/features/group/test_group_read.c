@@ -404,7 +404,7 @@ START_TEST(goes_down)
     evb_group_link_hooks.down(EVBUS_EPARSE, "x", all);
     ck_assert(group_at(0)->read.state != EVB_READ_CAUGHT_UP &&
               group_at(1)->read.state == EVB_READ_CAUGHT_UP);
-    ck_assert_int_ge(group_at(0)->read.largest, (int64_t)all->link.link.max_frame);
+    ck_assert_int_ge(group_at(0)->read.largest, (int64_t)all->link.conn.link.max_frame);
 }
 END_TEST
 

@@ -475,9 +475,9 @@ START_TEST(cannot_ask_now)
         part(group);
     else
         group->all->takeover_at_ms = 0;
-    bus->partition->redis.publisher.stage = EVB_LINK_CONNECTING;
+    bus->partition->redis.publisher.link.stage = EVB_LINK_CONNECTING;
     tick(group->all);
-    bus->partition->redis.publisher.stage = EVB_LINK_UP;
+    bus->partition->redis.publisher.link.stage = EVB_LINK_UP;
     ck_assert(group->presence == EVB_CONSUMER_PRESENT);
     ck_assert_int_eq(group->asks, 0);
 }

@@ -680,7 +680,7 @@ START_TEST(lagging_during_a_handshake_that_fails_misses_nothing)
     put_large();
     ck_assert(run_until(base, is_behind, NULL, suite_patience(10000)));
     pull_number(queue, 5);
-    evb_link_flush(&bus->partition->redis.publisher); /* as later steps of a handshake do */
+    evb_link_flush(&bus->partition->redis.publisher.link); /* as later steps of a handshake do */
     run_for(base, 20);
     scripted_close(server, SCRIPTED_PUBLISHER | SCRIPTED_SUBSCRIBER);
     put(1, false);

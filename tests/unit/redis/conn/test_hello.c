@@ -140,7 +140,7 @@ START_TEST(dialogue)
                               .password_file = "",
                               .client_name = "test",
                               .no_hello = dialogues[_i].how == WITHOUT_HELLO};
-    struct evb_hello hello = {.login = &login};
+    struct evb_hello hello = {.login = &login, .secret = "sesame"};
     struct evb_log log;
     struct evb_lacks lacks = {.log = &log};
     evb_log_init(&log, "test", 0);
@@ -203,7 +203,8 @@ struct connection {
 static void on_up(struct evb_link *link, void *user)
 {
     struct connection *c = user;
-    evb_hello_send(&c->hello, link, c->login);
+    evb_hello_send(&c->hello, link, c->login, true);
+    evb_link_flush(link);
 }
 
 static void on_reply(struct evb_link *link, const struct evb_reply *reply, void *user)

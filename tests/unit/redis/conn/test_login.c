@@ -131,21 +131,28 @@ static int64_t fixed_us(void)
 START_TEST(another_one)
 {
     struct evb_login login = login_of("direct", "");
+    struct evb_retry retry, other;
     evb_clock_set(NULL, fixed_us);
-    ck_assert_int_eq(evb_login_wait_ms(&login, 35000), 30000); /* there is nothing to look at */
+    evb_retry_plan(&retry, &login, EVBUS_EAUTH, 1);
+    ck_assert_int_eq(evb_retry_wait_ms(&retry, &login), 30000); /* there is nothing to look at */
     login = login_of("", path);
     write_file("first", 5);
     ck_assert_int_eq(evb_login_load(&login), 0);
     evb_fail(EVBUS_EINVAL, "the caller's");
-    ck_assert_int_eq(evb_login_wait_ms(&login, 35000), 1000);
-    ck_assert_int_eq(evb_login_wait_ms(&login, 5300), 300);
-    ck_assert_int_eq(evb_login_wait_ms(&login, 5000), 0);
+    evb_retry_plan(&retry, &login, EVBUS_EAUTH, 1);
+    ck_assert_int_eq(evb_retry_wait_ms(&retry, &login), 1000);
+    now_ms += 29700;
+    ck_assert_int_eq(evb_retry_wait_ms(&retry, &login), 300);
+    now_ms += 300;
+    ck_assert_int_eq(evb_retry_wait_ms(&retry, &login), 0);
+    evb_retry_plan(&retry, &login, EVBUS_EAUTH, 1);
+    other = retry;
     write_file("", 0);
-    ck_assert_int_eq(evb_login_wait_ms(&login, 35000), 1000);
+    ck_assert_int_eq(evb_retry_wait_ms(&retry, &login), 1000);
     ck_assert_str_eq(evbus_last_error(), "the caller's");
     write_file("second", 6);
-    ck_assert_int_eq(evb_login_wait_ms(&login, 35000), 0);
-    ck_assert_str_eq(evb_login_password(&login), "first"); /* until the next connection */
+    ck_assert_int_eq(evb_retry_wait_ms(&retry, &login), 0);
+    ck_assert_int_eq(evb_retry_wait_ms(&other, &login), 0); /* it shares the login */
     evb_login_fini(&login);
 }
 END_TEST
@@ -304,7 +311,9 @@ START_TEST(secrets_are_wiped)
     for (size_t i = 0; i < EVB_COUNT(files); i++) {
         write_file(files[i].bytes, files[i].length);
         ck_assert_int_eq(evb_login_load(&login), i < 4 ? 0 : EVBUS_ESYS);
-        ck_assert_int_eq(evb_login_wait_ms(&login, INT64_MAX), 1000);
+        struct evb_retry retry;
+        evb_retry_plan(&retry, &login, EVBUS_EAUTH, 0);
+        ck_assert_int_eq(evb_retry_wait_ms(&retry, &login), 1000);
     }
     evb_login_fini(&login);
     login.fn = give;

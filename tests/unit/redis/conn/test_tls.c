@@ -73,7 +73,7 @@ START_TEST(files_that_are_no_good)
         set.ca_dir = bad[i].ca_dir;
         set.cert_file = bad[i].cert;
         set.key_file = bad[i].key;
-        evb_tls_init(&tls, &set);
+        tls = (struct evb_tls){.set = set};
         ck_assert_int_eq(evb_tls_load(&tls, &logger), EVBUS_ETLS);
         ck_assert_msg(strstr(evbus_last_error(), bad[i].says) != NULL, "%s", evbus_last_error());
         ck_assert_ptr_null(tls.context);
@@ -98,7 +98,7 @@ START_TEST(key_with_a_passphrase)
     struct evb_tls_settings set = settings();
     set.cert_file = own.cert;
     set.key_file = own.key;
-    evb_tls_init(&tls, &set);
+    tls = (struct evb_tls){.set = set};
     ck_assert_int_eq(evb_tls_load(&tls, &logger), EVBUS_ETLS);
     ck_assert_ptr_nonnull(strstr(evbus_last_error(), "tls.key.file: "));
     evb_tls_fini(&tls);
@@ -113,7 +113,7 @@ START_TEST(files_change)
     struct evb_tls_settings set = settings();
     set.cert_file = own.cert;
     set.key_file = own.key;
-    evb_tls_init(&tls, &set);
+    tls = (struct evb_tls){.set = set};
     ck_assert_int_eq(evb_tls_load(&tls, &logger), 0);
     struct ssl_ctx_st *first = tls.context;
     ck_assert_int_eq(evb_tls_load(&tls, &logger), 0);
@@ -145,7 +145,7 @@ static void pair_open(struct pair *pair, const struct evb_tls_settings *set,
     int fds[2];
     memset(pair, 0, sizeof *pair);
     ck_assert_int_eq(socketpair(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0, fds), 0);
-    evb_tls_init(&pair->tls, set);
+    pair->tls = (struct evb_tls){.set = *set};
     ck_assert_int_eq(evb_tls_load(&pair->tls, &logger), 0); /* when it is opened */
     ck_assert_int_eq(evb_tls_load(&pair->tls, &logger), 0); /* when it connects */
     pair->io.fd = fds[0];

@@ -164,14 +164,14 @@ START_TEST(answered_before_a_drop)
     snprintf(whole, sizeof whole, "%s", unread[_i].story);
     come_up();
     scripted_answer(server, "PUBLISH", unread[_i].answer, 1);
-    event_del(redis.publisher.readable);
+    event_del(redis.publisher.link.readable);
     publish(1, 0);
     publish(2, 0);
     run_for(base, 5);
     ck_assert_str_eq(story, "");
     scripted_close(server, unread[_i].gone);
     if (unread[_i].gone == SCRIPTED_PUBLISHER) {
-        await_hang_up(&redis.publisher);
+        await_hang_up(&redis.publisher.link);
         publish(3, 0);
     }
     await_story(whole);
@@ -372,8 +372,8 @@ START_TEST(dials_in_vain)
     ck_assert_str_eq(story, "dialing backoff ");
     expect_fault(obstacles[_i].error, obstacles[_i].why);
     ck_assert_msg(strstr(last_why, obstacles[_i].why) != NULL, "%s", last_why);
-    ck_assert_ptr_null(redis.publisher.reader);
-    ck_assert_ptr_null(redis.subscriber.reader);
+    ck_assert_ptr_null(redis.publisher.link.reader);
+    ck_assert_ptr_null(redis.subscriber.link.reader);
 }
 END_TEST
 
@@ -429,6 +429,34 @@ START_TEST(the_password_is_mended)
 }
 END_TEST
 
+/* In a Cluster it is the lookup of the slots that sends the password. */
+START_TEST(a_cluster_gets_a_refused_password_once)
+{
+    static struct evb_cluster cluster;
+    char nodes[40], second[] = "backoff resolving backoff ";
+    close(mkstemp(password_path));
+    write_password("wrong");
+    set.login.password_file = password_path;
+    set.cluster = &cluster;
+    set.stream.tag = "0";
+    snprintf(nodes, sizeof nodes, "127.0.0.1:%d", scripted_port(server));
+    struct evb_cluster_settings settings = {nodes, set.login, set.tls, 1 << 20, 10000};
+    ck_assert_int_eq(evb_cluster_init(&cluster, &settings, &loop, &evb_test_log, &metrics), 0);
+    scripted_answer(server, "HELLO", "-WRONGPASS x\r\n", 0);
+    ck_assert_int_eq(open_redis(), 0);
+    start();
+    await_story("backoff ");
+    run_for(base, 1500);
+    ck_assert_int_eq(scripted_count(server, "HELLO"), 1);
+    write_password("another");
+    await_story(second);
+    ck_assert_str_eq(scripted_last(server, "HELLO"), "HELLO 2 AUTH default another");
+    stop();
+    evb_cluster_fini(&cluster);
+    remove(password_path);
+}
+END_TEST
+
 static int asked;
 
 /* Has none the second time; else another one each time. */
@@ -450,7 +478,7 @@ START_TEST(the_program_has_the_password)
     await(EVB_REDIS_READY);
     ck_assert_int_eq(asked, 1); /* for both connections */
     ck_assert_str_eq(scripted_last(server, "HELLO"), "HELLO 2 AUTH joe token1");
-    ck_assert_ptr_null(redis.login.loaded);
+    ck_assert_ptr_null(redis.client->login.loaded);
     story[0] = '\0';
     scripted_close(server, SCRIPTED_PUBLISHER);
     await_story(ready);
@@ -491,8 +519,8 @@ START_TEST(no_memory_to_dial)
         start();
         failed = failing_hiredis_off();
         ck_assert_str_eq(story, failed ? "dialing backoff off " : "dialing ");
-        ck_assert_int_eq(redis.publisher.reader != NULL, !failed);
-        ck_assert_int_eq(redis.subscriber.reader != NULL, !failed);
+        ck_assert_int_eq(redis.publisher.link.reader != NULL, !failed);
+        ck_assert_int_eq(redis.subscriber.link.reader != NULL, !failed);
         if (failed) {
             expect_fault(EVBUS_ENOMEM, "");
             run_for(base, 1); /* the server lets go of it, too */
@@ -534,6 +562,7 @@ int main(void)
     tcase_add_loop_test(tests, dials_in_vain, 0, (int)EVB_COUNT(obstacles));
     tcase_add_test(tests, the_password_changes);
     tcase_add_test(tests, the_password_is_mended);
+    tcase_add_test(tests, a_cluster_gets_a_refused_password_once);
     tcase_add_test(tests, the_program_has_the_password);
     tcase_add_test(tests, no_password_for_any_address);
     tcase_add_test(tests, no_memory_to_dial);

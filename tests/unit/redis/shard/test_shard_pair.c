@@ -312,7 +312,7 @@ START_TEST(nothing_is_left)
     evb_timer_set(&redis.deadline, 1000000);
     evb_timer_set(&redis.pause, 1000000);
     redis.lacks.told = 1;
-    redis.publisher_hello.left = redis.subscriber_hello.left = 1;
+    redis.publisher.hello.left = redis.subscriber.hello.left = 1;
     if (_i) {
         lose(EVBUS_ESYS, "x");
         publish(1, 1000000);
@@ -325,10 +325,10 @@ START_TEST(nothing_is_left)
     ck_assert(!is_pending(redis.pause) && !is_pending(redis.expiry));
     evb_loop_end(&loop);
     ck_assert_str_eq(story, _i ? "backoff closing off " : "closing off ");
-    ck_assert_ptr_null(redis.publisher.reader);
-    ck_assert_ptr_null(redis.subscriber.reader);
+    ck_assert_ptr_null(redis.publisher.link.reader);
+    ck_assert_ptr_null(redis.subscriber.link.reader);
     ck_assert_ptr_null(redis.subs.link);
-    ck_assert_int_eq(redis.publisher_hello.left + redis.subscriber_hello.left, 0);
+    ck_assert_int_eq(redis.publisher.hello.left + redis.subscriber.hello.left, 0);
     ck_assert_int_eq(redis.lacks.told, 0);
     ck_assert_int_eq(redis.heart.fence.sent_us, 0);
     ck_assert_int_eq(atomic_load(&redis.rtt_us), -1);

@@ -48,10 +48,10 @@ START_TEST(writes_to_a_link_that_is_up)
     come_up();
     evb_loop_begin(&loop);
     publish(1, 0);
-    redis.publisher.stage = stages[_i];
+    redis.publisher.link.stage = stages[_i];
     ck_assert(!evb_redis_idle(&redis));
     expect_written(0);
-    redis.publisher.stage = EVB_LINK_UP;
+    redis.publisher.link.stage = EVB_LINK_UP;
     evb_loop_end(&loop);
     await_story("a1 ");
 }
@@ -63,9 +63,9 @@ START_TEST(flushes_the_subscriber)
     come_up();
     evb_loop_begin(&loop);
     want("a", false);
-    ck_assert_uint_gt(evb_link_backlog(&redis.subscriber), 0);
+    ck_assert_uint_gt(evb_link_backlog(&redis.subscriber.link), 0);
     ck_assert(!evb_redis_idle(&redis));
-    ck_assert_uint_eq(evb_link_backlog(&redis.subscriber), 0);
+    ck_assert_uint_eq(evb_link_backlog(&redis.subscriber.link), 0);
     evb_loop_end(&loop);
     await_story("+a ");
 }
@@ -101,10 +101,10 @@ START_TEST(holds_back)
     evb_loop_begin(&loop);
     publish_many(MANY);
     ck_assert(evb_redis_idle(&redis));
-    backlog = evb_link_backlog(&redis.publisher);
+    backlog = evb_link_backlog(&redis.publisher.link);
     ck_assert(backlog > 0 && backlog < EVB_LINK_FULL + COMMAND);
     evb_redis_idle(&redis);
-    backlog = evb_link_backlog(&redis.publisher);
+    backlog = evb_link_backlog(&redis.publisher.link);
     ck_assert(backlog >= EVB_LINK_FULL && backlog < EVB_LINK_FULL + COMMAND);
     ck_assert(!evb_redis_idle(&redis));
     ck_assert(evb_outbox_find(&redis.outbox, EVB_FIND_QUEUED));
@@ -119,9 +119,9 @@ START_TEST(breaks_under_it)
 {
     enum { MANY = 3000 };
     come_up();
-    event_del(redis.publisher.readable);
+    event_del(redis.publisher.link.readable);
     scripted_close(server, SCRIPTED_PUBLISHER);
-    await_hang_up(&redis.publisher);
+    await_hang_up(&redis.publisher.link);
     evb_loop_begin(&loop);
     publish_many(MANY);
     ck_assert(!evb_redis_idle(&redis));

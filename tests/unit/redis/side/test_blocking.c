@@ -128,6 +128,29 @@ START_TEST(refused)
 }
 END_TEST
 
+static void keep_line(int level, const char *line, void *user)
+{
+    (void)level;
+    snprintf(user, EVB_FAULT_TEXT, "%s", line);
+}
+
+START_TEST(logs_the_reason_of_a_refusal)
+{
+    static char line[EVB_FAULT_TEXT];
+    char down[] = "down:";
+    long before = failing_live();
+    evb_log_set(&evb_test_log, EVBUS_LOG_INFO, keep_line, line);
+    live += failing_live() - before;
+    scripted_answer(server, "HELLO", "-ERR no more clients\r\n", 0);
+    evb_loop_begin(&loop);
+    evb_blocking_open(&blocking);
+    evb_loop_end(&loop);
+    await_story(down);
+    ck_assert_msg(strstr(line, "group connection: HELLO refused"), "%s", line);
+    ck_assert_str_eq(strstr(line, "ERR"), "ERR no more clients");
+}
+END_TEST
+
 static char password_path[] = "/tmp/evbus-blocking-XXXXXX";
 
 static void write_password(const char *password)
@@ -144,7 +167,7 @@ START_TEST(the_password_changes)
     char down[] = "down:-11 ", up[] = "up ";
     close(mkstemp(password_path));
     write_password("wrong");
-    redis.login.password_file = password_path;
+    redis.client->login.password_file = password_path;
     scripted_answer(server, "HELLO", "-WRONGPASS x\r\n", 0);
     evb_loop_begin(&loop);
     evb_blocking_open(&blocking);
@@ -169,18 +192,18 @@ static int hand_out(char *password, size_t room, void *user)
 START_TEST(asks_the_program)
 {
     int asked = 0;
-    redis.login.fn = hand_out;
-    redis.login.user = &asked;
+    redis.client->login.fn = hand_out;
+    redis.client->login.user = &asked;
     open_it();
     ck_assert_str_eq(scripted_last(server, "HELLO"), "HELLO 2 AUTH default token1");
-    ck_assert_ptr_null(redis.login.loaded);
+    ck_assert_ptr_null(redis.client->login.loaded);
     evb_blocking_close(&blocking);
     evb_loop_begin(&loop);
     evb_blocking_open(&blocking);
-    ck_assert_str_eq(redis.login.loaded, "token2");
+    ck_assert_int_eq(asked, 2);
     evb_blocking_close(&blocking);
     evb_loop_end(&loop);
-    ck_assert_ptr_null(redis.login.loaded);
+    ck_assert_ptr_null(redis.client->login.loaded);
 }
 END_TEST
 
@@ -212,6 +235,7 @@ int main(void)
     tcase_add_test(all, no_answer);
     tcase_add_loop_test(all, wrong_answers, 0, (int)EVB_COUNT(wrong));
     tcase_add_test(all, refused);
+    tcase_add_test(all, logs_the_reason_of_a_refusal);
     tcase_add_test(all, the_password_changes);
     tcase_add_test(all, asks_the_program);
     tcase_add_test(all, no_memory);

@@ -25,10 +25,10 @@ static bool has_changed(void *unused)
     return changes > 0;
 }
 
-static void expect_state(enum evb_master_state state)
+static void expect_state(enum evb_conn_state state)
 {
     ck_assert(run_until(base, has_changed, NULL, SOON));
-    ck_assert_msg(master.state == state, "state %d (%s)", master.state, master.why);
+    ck_assert_msg(master.conn.state == state, "state %d (%s)", master.conn.state, master.why);
     changes = 0;
 }
 
@@ -39,7 +39,7 @@ static void setup(void)
     struct evb_endpoint at = evb_endpoint_of("localhost", scripted_port(server));
     ck_assert_int_eq(evb_master_link_init(&master, &redis, &at, on_changed), 0);
     evb_master_link_open(&master);
-    expect_state(EVB_MASTER_READY);
+    expect_state(EVB_CONN_READY);
 }
 
 static void teardown(void)
@@ -55,27 +55,27 @@ START_TEST(silence_loses_pending_commands)
     scripted_answer(server, "PING", "", 0);
     ck_assert(evb_asks_send(&master.asks, words, on_reply, NULL));
     evb_master_link_flush(&master);
-    expect_state(EVB_MASTER_CLOSED);
-    ck_assert_int_eq(master.error, EVBUS_ETIMEDOUT);
+    expect_state(EVB_CONN_CLOSED);
+    ck_assert_int_eq(master.conn.error, EVBUS_ETIMEDOUT);
     ck_assert_int_eq(lost, 1);
 }
 END_TEST
 
 START_TEST(closes_when_idle_and_opens_again)
 {
-    evb_timer_set(&master.timer, 0);
-    expect_state(EVB_MASTER_CLOSED);
-    ck_assert_int_eq(master.error, 0);
+    evb_timer_set(&master.idle, 0);
+    expect_state(EVB_CONN_CLOSED);
+    ck_assert_int_eq(master.conn.error, 0);
     evb_master_link_open(&master);
-    expect_state(EVB_MASTER_READY);
+    expect_state(EVB_CONN_READY);
 }
 END_TEST
 
 START_TEST(rejects_a_reply_without_a_command)
 {
     scripted_send(server, SCRIPTED_PUBLISHER, "+OK\r\n", 5);
-    expect_state(EVB_MASTER_CLOSED);
-    ck_assert_int_eq(master.error, EVBUS_EPARSE);
+    expect_state(EVB_CONN_CLOSED);
+    ck_assert_int_eq(master.conn.error, EVBUS_EPARSE);
     ck_assert_ptr_nonnull(strstr(master.why, "master localhost:"));
 }
 END_TEST

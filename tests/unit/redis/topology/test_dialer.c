@@ -17,8 +17,9 @@ START_TEST(first_reply_is_preferred_to_network_errors)
 {
     struct evb_log log;
     evb_log_init(&log, "test", 0);
-    struct evb_dialing common = {.log = &log, .name = "cluster"};
-    struct evb_dialer dialer = {.common = &common, .endpoint = evb_endpoint_of("::1", 7000)};
+    struct evb_client client = {.log = &log};
+    struct evb_dialer dialer = {.conn = {.client = &client, .link.name = "cluster"},
+                                .endpoint = evb_endpoint_of("::1", 7000)};
     struct evb_search_error error = {0};
     evb_search_error_note(&error, "node ", &dialer, EVBUS_ESYS, "cluster connection: refused");
     ck_assert_str_eq(error.why, "node [::1]:7000: refused");

@@ -16,6 +16,7 @@ static struct evb_loop loop;
 static struct evb_log evb_test_log;
 static struct evb_metrics metrics;
 static struct scripted *server;
+static struct evb_client client;
 static struct evb_trunks trunks;
 static struct evb_link links[LINKS];
 static char story[LINKS][4000];
@@ -68,7 +69,8 @@ static void setup(void)
     evb_log_init(&evb_test_log, "test", 0);
     evb_metrics_init(&metrics);
     server = scripted_start(base);
-    evb_trunks_init(&trunks, &login, &tls, 1 << 20, &loop, &evb_test_log, &metrics);
+    client = (struct evb_client){&loop, &evb_test_log, &metrics, SOON, login, {.set = tls}};
+    evb_trunks_init(&trunks, &client, 1 << 20);
     loop.idle = idle;
 }
 
