@@ -284,7 +284,7 @@ command('XCLAIM', 5, function(key, name, owner, idle, ...)
       insert(group.held, at, where)
     end
     local held = at and group.held[at]
-    if held and request.now - held.time >= idle then
+    if held and (idle == 0 or request.now - held.time >= idle) then
       hand_over(group, held, owner)
       held.time = time
       held.count = how.RETRYCOUNT and integer(how.RETRYCOUNT[1]) or held.count + (how.JUSTID and 0 or 1)

@@ -1,4 +1,4 @@
-/* it_clock_delay.c - scheduled events when the publisher's clock and the server's disagree. */
+/* it_clock_delay.c - scheduled events, retries and takeovers when clocks disagree or step. */
 #include "base/clock.h"
 #include "harness/bus.h"
 #include "harness/clock.h"
@@ -8,7 +8,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-enum { SOON = 10000, STEP_S = 1800, DELAY_MS = 600000, MARGIN_MS = 2 };
+enum { SOON = 10000, STEP_S = 1800, DELAY_MS = 600000, MARGIN_MS = 2, JOBS = 50 };
 
 static struct server *server;
 static _Atomic int64_t wall_ahead_s, passed_s; /* of this process; both clocks count `passed_s` */
@@ -247,6 +247,67 @@ START_TEST(a_due_time_waits_for_the_servers_clock)
 }
 END_TEST
 
+/* ---- retries and takeovers ---- */
+
+static void publish_jobs(evbus *bus, int count)
+{
+    for (int n = 1; n <= count; n++)
+        ck_assert_int_gt(publish_numbered(bus, "t.n", 0, n), 0);
+    ck_assert_int_eq(evbus_flush(bus, suite_patience(SOON)), 0);
+}
+
+static evbus *open_member(evbus_event_fn handler, atomic_int *count)
+{
+    evbus *bus = server_bus(server, "group.retry.delay", "300ms", "group.reclaim", "1s",
+                            "reconnect.backoff", "10ms", "reconnect.backoff.max", "10ms", NULL);
+    evbus_sub *sub = bus_subscribe(bus, "t.n", "group=g", handler, count);
+    ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), 0);
+    return bus;
+}
+
+static int fail_first_attempt(evbus_sub *sub, evbus_event *event, void *count)
+{
+    return evbus_event_attempt(event) == 1 ? -1 : handle_count(sub, event, count);
+}
+
+static bool have_all_failed(void *retried)
+{
+    long long parked = server_command(server, "ZCARD evbus:retry:{0}:g:evbus:events:t.n");
+    return parked + atomic_load((atomic_int *)retried) >= JOBS;
+}
+
+START_TEST(a_step_back_does_not_hold_up_retries)
+{
+    atomic_int retried = 0;
+    begin(0);
+    evbus *member = open_member(fail_first_attempt, &retried);
+    publish_jobs(member, JOBS);
+    ck_assert(until(have_all_failed, &retried, SOON));
+    clock_server_set(server, -STEP_S);
+    expect_count(&retried, JOBS, SOON);
+    end(member);
+}
+END_TEST
+
+START_TEST(a_step_back_does_not_hold_up_takeovers)
+{
+    atomic_int handled = 0;
+    begin(0);
+    evbus *bus = open_member(handle_count, &handled);
+    ck_assert_int_eq(evbus_close(bus, suite_patience(SOON)), 0);
+    bus_end(bus);
+    bus = server_bus(server, NULL);
+    publish_jobs(bus, 3);
+    bus_end(bus);
+    server_command(server, "XREADGROUP GROUP evbus dead STREAMS %s >",
+                   "evbus:group:{0}:g:evbus:events:t.n");
+    clock_server_set(server, -STEP_S);
+    bus = open_member(handle_count, &handled);
+    expect_count(&handled, 3, SOON);
+    end(bus);
+}
+END_TEST
+
 static void add_loop(Suite *suite, const char *name, const TTest *test, int count)
 {
     TCase *tcase = tcase_create(name);
@@ -265,5 +326,7 @@ int main(int argc, char **argv)
     add_loop(suite, "step", a_step_forward_makes_an_event_due, 1);
     add_loop(suite, "resend", a_resent_event_is_delivered_once, 1);
     add_loop(suite, "due_time", a_due_time_waits_for_the_servers_clock, 1);
+    add_loop(suite, "retries", a_step_back_does_not_hold_up_retries, 1);
+    add_loop(suite, "takeovers", a_step_back_does_not_hold_up_takeovers, 1);
     return suite_run(suite, argc, argv);
 }

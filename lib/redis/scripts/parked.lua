@@ -10,10 +10,16 @@ local function server_ms()
   return clock[1] * 1000 + math.floor(clock[2] / 1000)
 end
 
+-- The score is the due time less a fraction of a millisecond, whose three digits encode an upper bound of the delay.
+-- A job that would wait longer than that was parked before the server's clock was set back.
+local GROWTH = 1.025
+local function code_of(delay) return math.min(999, math.ceil(math.log(delay + 2) / math.log(GROWTH))) end
+local function score_of(due, code) return string.format('%.0f.%03d', due - 1, code) end
+
 -- The earliest due time (math.huge: none), or nil if the set cannot be read.
 local function first_due(set)
   local first = redis.pcall('ZRANGE', set, 0, 0, 'WITHSCORES')
-  if not first.err then return tonumber(first[2]) or math.huge end
+  if not first.err then return first[2] and math.ceil(tonumber(first[2])) or math.huge end
 end
 local function expire_with(set, stream)
   local left = redis.pcall('PTTL', stream)

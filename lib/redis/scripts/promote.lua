@@ -42,6 +42,30 @@ end
 local adopted = first and adopt(first) == 1
 for _, one in ipairs(adopted and oldest(most, 0) or {}) do adopt(one) end
 
+-- Restarts the delays on this page that the clock has prolonged. They move only to lower ranks.
+local function restart_delays(rank, count)
+  local rows, any = redis.call('ZRANGE', set, rank, rank + count - 1, 'WITHSCORES'), false
+  for i = 1, #rows, 2 do
+    local score = tonumber(rows[i + 1])
+    local code = math.floor(score % 1 * 1000 + 0.5)
+    local latest = now + math.ceil(GROWTH ^ code)
+    if code > 0 and code < 999 and score > latest then
+      redis.call('ZADD', set, score_of(latest, code), rows[i])
+      any = true
+    end
+  end
+  return any, #rows == 2 * count
+end
+
+-- The first and the last jobs show a step. Those parked since the step sort before the ones that it holds up.
+local stepped, has_more = restart_delays(0, 32)
+if has_more and not stepped then stepped = restart_delays(-32, 32) end
+local rank = 0
+while stepped and has_more do
+  has_more = select(2, restart_delays(rank, 1024))
+  rank = rank + 1024
+end
+
 local due = redis.call('ZRANGE', set, 0, whole(now), 'BYSCORE', 'LIMIT', 0, most)
 for _, id in ipairs(due) do
   if budget <= 0 then break end

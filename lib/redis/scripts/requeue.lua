@@ -23,7 +23,7 @@ if set then now, before = server_ms(), first_due(set) end
 local function park(id, count, delay)
   -- The first write needs no memory, so that the rest runs at maxmemory (oom.lua).
   redis.call('XCLAIM', KEYS[1], 'evbus', RETRY, 0, id, 'RETRYCOUNT', count, 'JUSTID')
-  if not before or type(redis.pcall('ZADD', set, whole(now + delay), id)) ~= 'number' then
+  if not before or type(redis.pcall('ZADD', set, score_of(now + delay, code_of(delay)), id)) ~= 'number' then
     redis.call('XCLAIM', KEYS[1], 'evbus', RETRY, 0, id, 'IDLE', whole(FAR - delay), 'JUSTID')
   end
   soonest = math.min(soonest, delay)

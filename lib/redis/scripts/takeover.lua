@@ -111,7 +111,21 @@ if best then
   return {n, gone, '-', 0, best[1], best[4] + 1, too_large and best[3] or 0}
 end
 
+-- Redis reports an entry that was delivered before its clock was set back as idle for 0 ms, until
+-- the clock has caught up. Claiming it for the same consumer lets its idle time count from now.
+local function restart_idle_times(one)
+  local held = redis.call('XPENDING', KEYS[1], 'evbus', '-', '+', 1, one.name)
+  if one.idle > 0 and held[1] and held[1][3] > 0 then return end
+  while held[1] do
+    for _, row in ipairs(held) do
+      if row[3] <= 0 then redis.call('XCLAIM', KEYS[1], 'evbus', one.name, 0, row[1], 'JUSTID') end
+    end
+    held = redis.call('XPENDING', KEYS[1], 'evbus', '(' .. held[#held][1], '+', page, one.name)
+  end
+end
+
 for _, one in ipairs(consumers) do
+  if one.pending > 0 and one.name ~= '(retry)' and ARGV[4] == '' then restart_idle_times(one) end
   if one.pending == 0 and one.name ~= '(watch)' and (one.idle >= 2 * idle or one.name == ARGV[4]) then
     redis.call('XGROUP', 'DELCONSUMER', KEYS[1], 'evbus', one.name)
     gone = gone + 1
