@@ -1,7 +1,8 @@
 # The randomized test of everything together; see README.md in this folder.
 # The release whose processes run beside the library under test.
 CHAOS_RELEASE := ca1d585
-CHAOS_PROGRAMS := $(B)/chaos-process $(RB)/$(CHAOS_RELEASE)/chaos-process $(B)/chaos-detour.so
+CHAOS_PROGRAMS := $(B)/chaos-process $(RB)/$(CHAOS_RELEASE)/chaos-process $(B)/chaos-detour.so \
+	$(B)/clock_ahead.so
 CHAOS = B=$(B) python3 -B tests/chaos/main.py
 
 $(B)/chaos-process: tests/chaos/process.c $(B)/libevbus.a

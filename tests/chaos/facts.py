@@ -47,12 +47,32 @@ def published_events(run: Run, kind: str = "event") -> list[Event]:
     return [event for event in run.events.values() if event.kind == kind and event.at < run.snapshot]
 
 
+def jumps(run: Run, afterwards: float = 0) -> list[Span]:
+    """When the servers' clock stepped forward, which ends leases and delays early."""
+    return [(step.at, step.done + afterwards) for step in run.steps if step.seconds > 0]
+
+
+def setbacks(run: Run) -> list[Span]:
+    """When the servers' clock was behind a time that it had shown. Positions then show too early a time."""
+    return [(step.at, run.first_shown(run.servers_time(step.at) + step.done - step.at + CLOCK_TOLERANCE))
+            for step in run.steps if step.seconds < 0]
+
+
+def met_setback(run: Run, event: Event) -> bool:
+    return overlaps(setbacks(run), event.at, event.reports[0][0] if event.reports else inf)
+
+
+def shown_at_publishing(run: Run, event: Event) -> float:
+    """The time of a position that Redis would have assigned at once."""
+    return run.first_shown(run.servers_time(event.at))
+
+
 def rollbacks(run: Run, event: Event) -> list[tuple[Failover, float]]:
     """The failovers that removed the event from Redis, each with the time at which the old master had stored it."""
     partition = run.partitions[event.type]
     return [(failover, run.time_of(position)) for failover in run.failovers for position in event.positions
             if partition in failover.kept and position > failover.kept[partition]
-            and run.time_of(position) <= failover.end and position not in run.stored.get(event.id, ())]
+            and max(event.at, run.time_of(position)) <= failover.end and position not in run.stored.get(event.id, ())]
 
 
 def rollback_spans(run: Run, afterwards: float = 0) -> list[Span]:
@@ -70,7 +90,7 @@ def retention_passed(run: Run, event: Event, by: float) -> bool:
         return False
     by = max([by] + [failover.end for failover in run.failovers if failover.cut < by])
     oldest = max(position for _, position in trims[:sum(at <= by for at, _ in trims) + 1])
-    return min(event.positions) < oldest if event.positions else event.at < run.time_of(oldest)
+    return min(event.positions) < oldest if event.positions else shown_at_publishing(run, event) < run.time_of(oldest)
 
 
 def could_resend(run: Run, event: Event, failover: Failover) -> bool:
@@ -100,7 +120,7 @@ def covers(run: Run, gap: Gap, sub: Subscription, event: Event) -> bool:
         sent = max((at for at, _ in event.reports), default=inf)
         return event.at <= gap.last + CLOCK_TOLERANCE and gap.first - CLOCK_TOLERANCE <= sent
     if not times or rollbacks(run, event) and gap.cause == "trimmed":  # It had a position that nobody saw.
-        return event.at <= gap.last + CLOCK_TOLERANCE
+        return shown_at_publishing(run, event) <= gap.last + CLOCK_TOLERANCE
     return any(gap.first - CLOCK_TOLERANCE <= at <= gap.last + CLOCK_TOLERANCE for at in times)
 
 

@@ -36,6 +36,8 @@ class Injector:
         if fault.kind in PROCESS_FAULTS:
             with self.process_fault(fault):
                 self.sleep(fault.seconds if fault.kind == "stop" else 0)
+        elif fault.kind == "process-clock":
+            self.fleet.clocks[fault.target].step(fault.step)
         elif fault.kind == "unsubscribe":
             self.fleet.send(fault.target, "unsubscribe brief")
             return
@@ -83,7 +85,7 @@ class Injector:
             actions = {"failover": self.failover, "maxmemory": self.maxmemory, "disconnect": self.disconnect,
                        "stop-server": self.stop_server, "kill-server": self.restart_server, "lag": self.lag,
                        "restart-server": self.restart_server, "move-slot": self.move_slot,
-                       "switchover": self.switchover}
+                       "switchover": self.switchover, "server-clock": self.step_servers}
             with actions[fault.kind](fault, shard):
                 begin_extras()
             self.topology.await_agreement()
@@ -99,6 +101,22 @@ class Injector:
         self.sleep(fault.seconds)
         yield
         shard.master.configure("maxmemory", 0)
+
+    @contextmanager
+    def step_servers(self, fault: Fault, shard: Shard) -> Iterator[None]:
+        """A burst follows before the buses know. A step back lasts until the clock has caught up or is corrected."""
+        def step(seconds: int) -> None:
+            assert self.topology.clock
+            self.journal.write("stepping")
+            self.topology.clock.step(seconds)
+            self.journal.write("stepped", seconds)
+            self.fleet.send("p1", f"burst {fault.target}")
+
+        step(fault.step)
+        yield
+        self.sleep(fault.seconds)
+        if fault.step + fault.seconds < 0:
+            step(-fault.step)
 
     @contextmanager
     def disconnect(self, fault: Fault, shard: Shard) -> Iterator[None]:

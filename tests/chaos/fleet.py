@@ -6,6 +6,7 @@ import subprocess
 from collections import Counter
 from pathlib import Path
 
+import clocks
 from logs import Journal
 from plan import Plan
 from system import preloading, spawn, wait_for
@@ -22,6 +23,8 @@ class Fleet:
         self.children: dict[str, subprocess.Popen[bytes]] = {}
         self.starts: Counter[str] = Counter()
         self.flowing = False
+        self.clocks = {role: clocks.Clock(journal.folder, role) for role in plan.roles
+                       if any(fault.kind == "process-clock" and fault.target == role for fault in plan.faults)}
 
     def name(self, role: str) -> str:
         return f"{role}.{self.starts[role]}"
@@ -30,7 +33,10 @@ class Fleet:
         return (self.journal.folder / f"{self.name(role)}.log").read_bytes()
 
     def environment(self, role: str) -> dict[str, str]:
-        return preloading(*["chaos-detour.so"] * self.plan.roles[role].distant)
+        libraries = ["chaos-detour.so"] * self.plan.roles[role].distant
+        if role in self.clocks:
+            return preloading(*libraries, clocks.LIBRARY) | self.clocks[role].environment
+        return preloading(*libraries)
 
     def start(self, role: str, commands: list[str] | None = None) -> None:
         planned, folder = self.plan.roles[role], self.journal.folder

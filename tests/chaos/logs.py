@@ -49,6 +49,7 @@ class Process:
     name: str
     released: bool
     started: float
+    connected: float = inf  # its first tick with Redis
     closing: float = inf
     closed: float = inf
     ended: float = inf
@@ -184,6 +185,15 @@ class Failover:
 
 
 @dataclass
+class Step:
+    """A step of the servers' clock."""
+
+    at: float
+    done: float
+    seconds: int
+
+
+@dataclass
 class Key:
     name: str
     length: int  # the events in the history, or the entries of another stream or a sorted set
@@ -206,6 +216,7 @@ class Run:
     trims: dict[str, list[tuple[float, Position]]] = field(default_factory=lambda: defaultdict(list))
     failovers: list[Failover] = field(default_factory=list)
     outages: list[Span] = field(default_factory=list)  # all faults of servers
+    steps: list[Step] = field(default_factory=list)
     healed: float = inf
     probing: float = inf
     stalled: bool = False  # the backlog did not drain before the probes
@@ -225,7 +236,19 @@ class Run:
         return 12 if len(set(self.partitions.values())) > 1 else 1
 
     def time_of(self, position: Position) -> float:
-        return position[0] / 1000 - self.clock
+        return self.first_shown(position[0] / 1000)
+
+    def first_shown(self, unix_time: float) -> float:
+        """When the servers' clock first reached this time."""
+        at, since = unix_time - self.clock, -inf
+        for step in self.steps:
+            if at < step.done:
+                break
+            at, since = at - step.seconds, step.at
+        return max(at, since)
+
+    def servers_time(self, at: float) -> float:
+        return at + self.clock + sum(step.seconds for step in self.steps if step.done < at)
 
 
 def parse_position(text: str) -> Position | None:
@@ -274,6 +297,12 @@ class JournalReader(Reader):
 
     def on_repaired(self) -> None:
         self.run.outages[-1] = (self.run.outages[-1][0], self.at)
+
+    def on_stepping(self) -> None:
+        self.run.steps.append(Step(self.at, self.at, 0))
+
+    def on_stepped(self, seconds: str) -> None:
+        self.run.steps[-1].done, self.run.steps[-1].seconds = self.at, int(seconds)
 
     def on_cut(self) -> None:
         self.run.failovers.append(Failover(self.at))
@@ -349,6 +378,8 @@ class ProcessReader(Reader):
             process.stalls.append((previous, self.at))
         if int(mode) not in (0, CONNECTED_MODE):
             process.disconnections.append((previous, self.at + 0.1))
+        if int(mode) == CONNECTED_MODE:
+            process.connected = min(process.connected, self.at)
         process.ticks.append(self.at)
         process.outbox_peak = max(process.outbox_peak, int(outbox_events))
 
@@ -434,7 +465,7 @@ class ProcessReader(Reader):
         elif event_type == "evbus.refused":
             self.process.refusals.append(data["pattern"])
         else:
-            first, last = (datetime.fromisoformat(data[key].replace("Z", "+00:00")).timestamp() - self.run.clock
+            first, last = (self.run.first_shown(datetime.fromisoformat(data[key].replace("Z", "+00:00")).timestamp())
                            for key in ("from", "to"))
             self.process.gaps.append(Gap(self.at, first, last, data["cause"], data.get("pattern")))
 
@@ -455,14 +486,15 @@ def parse_run(files: dict[str, str]) -> Run:
 
     split = {name: [line.split(" ") for line in text.split("\n")[:-1]] for name, text in files.items()}
     run = Run()
-    JournalReader(run).read(lines("journal", "start", "clock"))
+    early = "start", "clock", "stepping", "stepped"
+    JournalReader(run).read(lines("journal", *early))
     readers = {f"{name}.log": ProcessReader(run, process) for name, process in run.processes.items()}
     for name, reader in readers.items():  # Events first, because all other lines refer to them.
         reader.read(lines(name, "publish"))
     for name, reader in readers.items():
         reader.read(lines(name, "publish", other=True))
         reader.process.errors = files.get(f"{reader.process.name}.err", "")
-    JournalReader(run).read(lines("journal", "start", "clock", other=True))
+    JournalReader(run).read(lines("journal", *early, other=True))
     run.events = dict(sorted(run.events.items(), key=lambda item: item[1].at))
     run.operations.sort(key=lambda operation: operation.at)
     return run

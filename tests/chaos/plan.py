@@ -49,10 +49,11 @@ class Fault:
     how: str = ""
     lag: float = 0  # how long the replica receives nothing before a failover
     extras: list[Fault] = field(default_factory=list)
+    step: int = 0  # of a clock, in seconds
 
     def __str__(self) -> str:
         words = [self.kind, self.how, self.target, f"{self.seconds} s" if self.seconds else "",
-                 f"lag {self.lag} s" if self.lag else ""]
+                 f"step {self.step:+} s" if self.step else "", f"lag {self.lag} s" if self.lag else ""]
         return " ".join(filter(None, words)) + "".join(f" + {extra}" for extra in self.extras)
 
 
@@ -137,6 +138,21 @@ class Planner:
             for role in self.roles.values():
                 del role.settings["history.max.events"]
                 role.settings["history.max.bytes"] = str(65536 * (12 if self.topology == "cluster" else 1))
+        if "released" not in self.features:  # The release loses events when a clock steps.
+            self.add_clock_steps(faults)
+
+    def add_clock_steps(self, faults: list[Fault]) -> None:
+        if self.draws("server-clock", 0.4):
+            # Unlike the slow subscriptions, it keeps up until a burst overflows its backlog.
+            self.subscribe(self.consumers(1), "steady", PAID, "durable=steady deliver=workers key=all size=8", 2)
+            for step in self.random.sample((3, 60, -2, -60), 2):
+                extras = [self.process_fault(*PUBLISHERS, *CONSUMERS, *CONSUMERS)] if self.chance(0.5) else []
+                fault = Fault("server-clock", PAID, 2 if step < 0 else 0.5, extras=extras, step=step)
+                faults.insert(self.random.randint(1, len(faults)), fault)
+        if self.draws("process-clock", 0.4):
+            for name in self.pick(*PUBLISHERS), self.pick(*CONSUMERS):
+                fault = Fault("process-clock", name, step=self.random.choice((3, 60, -3, -60)))
+                faults.insert(self.random.randint(1, len(faults)), fault)
 
     def add_roles(self) -> None:
         shared = {

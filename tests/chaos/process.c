@@ -17,6 +17,7 @@
  *   operate KIND TYPE GROUP
  *                 KIND: pause (and resume, repeatedly), purge (also while paused) or limit (once)
  *   resume, pause
+ *   burst TYPE    publishes BURST_EVENTS events at once
  *   probe         each flow of events or requests publishes once
  *   hurry         handlers no longer sleep, jobs succeed, and operators resume for good
  *   close         also at the end of the input
@@ -38,7 +39,7 @@
 
 enum { MAX_SUBS = 40, MAX_FLOWS = 12, KEYS = 5, TICK_MS = 100, CLOSE_MS = 40000 };
 enum { POISON_EVERY = 101, FLAKY_EVERY = 13, CANCEL_EVERY = 4 };
-enum { MAX_THREADS = 10, MAX_BATCH = 16, RETURN_EVERY = 23 };
+enum { MAX_THREADS = 10, MAX_BATCH = 16, RETURN_EVERY = 23, BURST_EVENTS = 20 };
 
 struct subscription {
     char name[32], action[16];
@@ -566,6 +567,12 @@ static void probe(void)
             publish(flow->kind, flow->type, 8);
 }
 
+static void burst(const char *type)
+{
+    for (int i = 0; i < BURST_EVENTS; i++)
+        publish("event", type, 8);
+}
+
 /* Returns false when the process is to end. */
 static bool run_command(void)
 {
@@ -585,6 +592,8 @@ static bool run_command(void)
         add_operator(line + used);
     else if (!strcmp(verb, "resume") || !strcmp(verb, "pause"))
         flowing = !strcmp(verb, "resume");
+    else if (!strcmp(verb, "burst"))
+        burst(line + used);
     else if (!strcmp(verb, "probe"))
         probe();
     else if (!strcmp(verb, "hurry"))

@@ -6,9 +6,9 @@ from collections.abc import Iterator
 from math import inf
 
 from facts import (CLOCK_TOLERANCE, Finding, calls_of, covers, has_file, has_history, is_loss_excused, is_owed,
-                   is_promised, may_be_lost, overlaps, published_events, retention_passed, rollback_spans, rollbacks,
-                   stream_of, survived, teams, was_trimmed)
-from logs import ACKED, EFULL, EVICTED, UNKNOWN, Call, Event, Run, Subscription
+                   is_promised, jumps, may_be_lost, met_setback, overlaps, published_events, retention_passed,
+                   rollback_spans, rollbacks, setbacks, stream_of, survived, teams, was_trimmed)
+from logs import ACKED, EFULL, EVICTED, UNKNOWN, Call, Event, Position, Run, Subscription
 from plan import FORBIDDEN_PATTERN
 
 IN_TRANSIT_SECONDS = 0.25  # A live message on a channel that the process has already can be that old.
@@ -80,12 +80,19 @@ def no_duplicates(run: Run) -> Iterator[Finding]:
                 yield Finding(f"{sub} received {event.id} {count} times", [sub.process], event)
 
 
+def stored_at_latest(run: Run, event: Event, position: Position) -> float:
+    return min((at for at, _ in event.reports), default=inf) if met_setback(run, event) else run.time_of(position)
+
+
 def nothing_from_before(run: Run) -> Iterator[Finding]:
     """A subscription that asked for no past events receives none that Redis stored before it was created."""
     for sub in unshared(run):
+        # A bus that has not reached Redis yet counts back from the servers' time, and cannot know of a step.
+        start = sub.created + sum(min(step.seconds, 0) for step in run.steps
+                                  if sub.created < step.at < sub.process.connected)
         for call in sub.calls:
             if sub.options.get("from") != "all" and call.position and \
-                    run.time_of(call.position) < sub.created - IN_TRANSIT_SECONDS:
+                    stored_at_latest(run, call.event, call.position) < start - IN_TRANSIT_SECONDS:
                 yield Finding(f"{sub} received {call.event.id}", [sub.process], call.event)
 
 
@@ -261,11 +268,15 @@ def scheduled_once(run: Run) -> Iterator[Finding]:
     everyone = list(run.processes.values())  # Any bus may publish it.
     events = published_events(run, "scheduled")
     for event in events:
-        if any(call.begin < event.at + event.delay - CLOCK_TOLERANCE for call in event.calls):
+        if any(call.begin < event.at + event.delay - CLOCK_TOLERANCE
+               and not overlaps(jumps(run), event.at, call.begin) for call in event.calls):
             yield Finding(f"{event.id} came early", everyone, event)
         if problem := scheduled_miscounted(run, event):
             yield Finding(f"{event.id} {problem}", everyone, event)
-    for event, problem in scheduled_mistimed(run, [event for event in events if event.id in run.stored]):
+    # Due times follow the servers' clock, so a step moves those that are pending.
+    steady = [event for event in events if event.id in run.stored and not overlaps(
+        jumps(run) + setbacks(run), event.at, max([event.returned + event.delay, *(at for at, _ in event.reports)]))]
+    for event, problem in scheduled_mistimed(run, steady):
         yield Finding(f"{event.id} {problem}", everyone, event, "timing")
 
 

@@ -5,8 +5,8 @@ from collections import Counter, defaultdict
 from collections.abc import Iterator
 from math import inf
 
-from facts import (CLOCK_TOLERANCE, Finding, calls_of, covers, has_file, may_be_lost, members, overlaps,
-                   rollback_spans, rollbacks, stalls_of, survived, teams, troubles_of, was_trimmed)
+from facts import (CLOCK_TOLERANCE, Finding, calls_of, covers, has_file, jumps, may_be_lost, members, met_setback,
+                   overlaps, rollback_spans, rollbacks, stalls_of, survived, teams, troubles_of, was_trimmed)
 from logs import ACKED, Call, Event, Offer, Operation, Process, Run, Span, Subscription
 
 Team = list[Subscription]
@@ -49,7 +49,8 @@ def was_recorded(run: Run, call: Call) -> bool:
             first, last = min(first, begin), max(last, end + SEND_SECONDS)
             if last - first > RECLAIM_SECONDS + 2 * SEND_SECONDS or call.process.closing < last:
                 return False
-    return not overlaps(stalls_of(call.process) + rollback_spans(run), first, last) and not rollbacks(run, call.event)
+    return not overlaps(stalls_of(call.process) + rollback_spans(run) + jumps(run), first, last) \
+        and not rollbacks(run, call.event)
 
 
 def is_late(run: Run, team: Team, due: float, call: Call) -> bool:
@@ -86,7 +87,8 @@ def retries_keep_their_delay(run: Run) -> Iterator[Finding]:
                 continue
             due = failed.end + failed.delay
             # A stalled member may still handle a copy that was taken from it.
-            early = retry.begin < due - CLOCK_TOLERANCE and retry.attempt > failed.attempt
+            early = retry.begin < due - CLOCK_TOLERANCE and retry.attempt > failed.attempt \
+                and not overlaps(jumps(run), failed.begin, retry.begin)
             if early or is_late_retry(run, team, due, retry):
                 yield Finding(f"{retry.sub} retried {event.id} {retry.begin - due:+.3f} s from its due time",
                               members(team), event)
@@ -162,7 +164,7 @@ def jobs_of(run: Run, team: Team) -> list[Event]:
 
 def stored_by(run: Run, event: Event) -> float:
     """When Redis had the event for good, at the latest."""
-    if event.id in run.stored:
+    if event.id in run.stored and not met_setback(run, event):
         return run.time_of(run.stored[event.id][0]) + CLOCK_TOLERANCE
     return event.reports[0][0] if event.outcome == ACKED and not rollbacks(run, event) else inf
 
@@ -283,7 +285,8 @@ def limit_is_true(run: Run) -> Iterator[Finding]:
                     problem = f"was refused with at most {held} jobs"
             elif has_file(event.publisher) and event.outcome != ACKED:
                 continue  # The next process restores it from the outbox file, and no limit applies then.
-            elif since < event.at and event.id in run.stored and not overlaps(rollback_spans(run), event.at, stored):
+            elif since < event.at and event.id in run.stored and not met_setback(run, event) \
+                    and not overlaps(rollback_spans(run), event.at, stored):
                 held = sum(first < stored - 2 * CLOCK_TOLERANCE and stored < last for first, last in least)
                 problem = f"was accepted with at least {held} jobs" if held >= limit else ""
             if problem:

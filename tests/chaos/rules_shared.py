@@ -5,8 +5,8 @@ from collections import defaultdict
 from collections.abc import Iterator
 from math import inf
 
-from facts import (Finding, calls_of, is_loss_excused, is_owed, may_be_lost, members, overlaps, rollback_spans,
-                   rollbacks, stalls_of, survived, teams, troubles_of, was_trimmed)
+from facts import (Finding, calls_of, is_loss_excused, is_owed, jumps, may_be_lost, members, overlaps,
+                   rollback_spans, rollbacks, stalls_of, survived, teams, troubles_of, was_trimmed)
 from logs import Call, Event, Run, Subscription
 
 CHECKPOINT_TICKS = 25  # five times as long as saving a checkpoint should take
@@ -149,13 +149,14 @@ def work_duplicates(run: Run) -> Iterator[Finding]:
 
 
 def concurrent_calls(run: Run, calls: list[Call]) -> Iterator[tuple[Call, Call]]:
-    """Calls that overlap, unless a rollback removed a lease or a handler outlived it in a stalled process."""
+    """Calls that overlap, unless a rollback or a clock step ended a lease, or a stalled handler outlived it."""
+    lapses = rollback_spans(run, PREFETCH_SECONDS) + jumps(run, PREFETCH_SECONDS)
     running: list[Call] = []
     for call in calls:
         running = [other for other in running if min(other.end, other.process.ended) > call.begin]
         for other in running:
             stalled = any(overlaps(stalls_of(each.process), each.begin - 0.2, call.begin) for each in (other, call))
-            if not stalled and not overlaps(rollback_spans(run, PREFETCH_SECONDS), other.begin, call.begin):
+            if not stalled and not overlaps(lapses, other.begin, call.begin):
                 yield other, call
         running.append(call)
 

@@ -100,7 +100,7 @@ def exercise(fleet: Fleet, history: History) -> None:
 
 def run_plan(plan: Plan, folder: Path, current: Path, released: Path) -> None:
     journal = Journal(folder)
-    topology = TOPOLOGY_CLASSES[plan.topology](folder, "acl" in plan.features)
+    topology = TOPOLOGY_CLASSES[plan.topology](folder, "acl" in plan.features, "server-clock" in plan.features)
     fleet = Fleet(plan, journal, topology.settings, current, released)
     link = None
     try:

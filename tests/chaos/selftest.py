@@ -58,6 +58,10 @@ def gained(at: float, fence: int, change: str = "gained") -> str:
     return f"c.1 {at} system evbus.leader {json.dumps({'name': 'l', 'change': change, 'fence': fence})}"
 
 
+def step(at: float, seconds: int) -> list[str]:
+    return [f"journal {at} stepping", f"journal {at} stepped {seconds}"]
+
+
 def killed(process: str, at: float) -> list[str]:
     return [f"journal {at} exit {process} killed"]
 
@@ -143,6 +147,8 @@ PAUSED = JOBS + operate(4, "pause") + publish(3, 5, "job") + operate(8, "resume"
 BEHIND_A_RELEASE = [line.replace(" jobs j ", " jobs j.* ").replace(" job j ", " job j.a ") for line in PAUSED
                     if " stored " not in line] + ["journal 0 partition j.a 1", "journal 6 trimmed 1 5500-9",
                                                   "-start d.1", "journal 0 start d.1 released"]
+SET_BACK = ["d.1 2.5 subscribe new t.* 0 none -", "d.1 3.5 confirmed new", *step(3.4, -2),
+            *call("d.1", 4, "new", 1), *call("d.1", 4.2, "new", 2)]
 FULL = JOBS + operate(2, "limit") + publish(3, 4, "job") + attempt("w.1", 4.1, 1, "succeed", seconds=2)
 OFFERED = JOBS + offer("w.1", 3, 1) + ["journal 17.1 stored once:1 3000-3", "c.1 3.1 counted once:1"]
 
@@ -246,6 +252,8 @@ CASES: list[tuple[str, list[str], str]] = [
      "journal 2.8 trimmed 0 3000-2", gap(1, 2.5, "trimmed", at=3)], "order"),
     ("a past event", ["c.1 2.5 subscribe new t.* 0 none -", "c.1 3.5 confirmed new"] + call("c.1", 4, "new", 1),
      "nothing-from-before"),
+    ("a step back after the first connection", SET_BACK, "nothing-from-before"),
+    ("a step back before it", SET_BACK + [f"-d.1 {tenth / 10} tick" for tenth in range(35)], ""),
     ("a second entry", ["journal 17.1 stored p.1:2 3001-3"], "stored-once"),
     ("a second report", ["p.1 4 report p.1:2 1 0 -"], "outcomes-are-reported"),
     ("a drop from a roomy outbox", ["-report p.1:2", "p.1 4 report p.1:2 4 -5 -"], "outcomes-are-reported"),
@@ -264,6 +272,16 @@ CASES: list[tuple[str, list[str], str]] = [
     ("a job is settled late", ["journal 19 key 1 900 9 evbus:group:{0}:g:evbus:events:t.a", "journal 20 keys"], ""),
     ("the registry stays", ["journal 19 key 0 90 -1 evbus:group:{0}"], ""),
     ("a mark stays", ["journal 19 key 0 90 -1 evbus:history:{0}:mark:1"], "keys-are-bounded"),
+    ("a loss after a clock step", step(2.5, 60) + ["-durable p.1:2"], "durable-delivery"),
+    ("a step forward ends a lease", step(2.12, 3) + ["-leader p.1:2"] + call("d.1", 2.15, "leader", 2, 8), ""),
+    ("a step back ends a lease", step(2.12, -3) + ["-leader p.1:2"] + call("d.1", 2.15, "leader", 2, 8), "one-holder"),
+    ("a step forward cuts a delay", FAILED_ONCE + step(6, 3) + attempt("w.2", 6.1, 2, "succeed"), ""),
+    ("an earlier step cuts a delay", FAILED_ONCE + step(4.2, 3) + attempt("w.2", 6.1, 2, "succeed"),
+     "retries-keep-their-delay"),
+    ("a scheduled event after a step", SCHEDULED[:-1] + step(1.5, 60) + ["journal 17.1 stored p.1:3 63001-3"], ""),
+    ("it is late after a step", SCHEDULED[:-1] + step(1.5, 60) + ["journal 17.1 stored p.1:3 66000-3"],
+     "scheduled-once"),
+    ("a step back delays it", SCHEDULED[:-1] + step(2.5, -3) + ["journal 17.1 stored p.1:3 3001-3"], ""),
     ("a counted drop", DROPPING + ["c.1 19 counters small 1 1"], ""),
     ("an uncounted drop", DROPPING + ["c.1 19 counters small 0 1"], "drops-are-counted"),
     ("a long queue", DROPPING + ["c.1 19 counters small 1 2"], "memory-is-bounded"),

@@ -8,8 +8,9 @@ import socket
 from pathlib import Path
 from typing import IO, Any
 
+import clocks
 from plan import JOB_PATTERNS, PATTERN
-from system import Ports, require, spawn
+from system import Ports, preloading, require, spawn
 
 HOST = "127.0.0.1"
 PARTITION_TAGS = "0 654 10 36 193 634 737 522 102 440 408 496".split()  # evbus_protocol(7)
@@ -45,7 +46,9 @@ def read_reply(stream: IO[bytes]) -> Any:
 
 
 class Server:
-    def __init__(self, folder: Path, port: int, config: list[str], *arguments: str) -> None:
+    def __init__(self, folder: Path, port: int, config: list[str], *arguments: str,
+                 clock: clocks.Clock | None = None) -> None:
+        self.environment = preloading(clocks.LIBRARY) | clock.environment if clock else {}
         self.folder, self.port, self.config, self.arguments = folder / f"redis-{port}", port, config, arguments
         self.folder.mkdir()
         self.start()
@@ -54,7 +57,8 @@ class Server:
         lines = [f"port {self.port}", f"bind {HOST}", *self.config, *more_config]
         (self.folder / "redis.conf").write_text("\n".join(lines) + "\n")
         with open(self.folder / "output", "ab") as output:
-            self.child = spawn(["redis-server", "./redis.conf", *self.arguments], self.folder, output, output)
+            self.child = spawn(["redis-server", "./redis.conf", *self.arguments], self.folder, output, output,
+                               self.environment)
         self.responsive = True
         require(f"the server in {self.folder}", lambda: self.call("PING"))
 
@@ -119,7 +123,9 @@ class Shard:
 class Topology:
     """One server with an append-only file. The other topologies extend it."""
 
-    def __init__(self, folder: Path, acl: bool) -> None:
+    def __init__(self, folder: Path, acl: bool, clock_steps: bool) -> None:
+        # All data servers share it. A Sentinel keeps the real one, because a step stops its failovers for 30 s.
+        self.clock = clocks.Clock(folder, "servers") if clock_steps else None
         self.folder, self.acl, self.ports = folder, acl, Ports()
         self.servers: list[Server] = []
         self.shards: list[Shard] = []
@@ -129,7 +135,7 @@ class Topology:
         channels = " ".join(f"&evbus:events:{pattern}" for pattern in (PATTERN, *JOB_PATTERNS.values()))
         user = documented_acl("ACL SETUSER app on >secret resetkeys") + f" {channels} {permissions}"
         lines = ['save ""', *config] + [f"user {user}"] * self.acl
-        self.servers.append(Server(self.folder, self.ports.take(), lines))
+        self.servers.append(Server(self.folder, self.ports.take(), lines, clock=self.clock))
         return self.servers[-1]
 
     def start(self, wait_permission: str) -> None:
