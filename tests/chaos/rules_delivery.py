@@ -243,7 +243,7 @@ def scheduled_miscounted(run: Run, event: Event) -> str:
 
 
 def scheduled_mistimed(run: Run, events: list[Event]) -> Iterator[tuple[Event, str]]:
-    """Judges the times at which the history stored them. The due time lies within the publish call, plus the delay."""
+    """Judges the times at which the history stored them. A delay begins with the call, plus the time in transit."""
     ahead: dict[str, Event] = {}  # of those that were stored before: the one that was due last
     for position, _, event in sorted((run.stored[event.id][0], event.id, event) for event in events):
         due, published = event.returned + event.delay, run.time_of(position)
@@ -251,7 +251,7 @@ def scheduled_mistimed(run: Run, events: list[Event]) -> Iterator[tuple[Event, s
         other = ahead.setdefault(event.type, event)
         if event.at + event.delay > other.at + other.delay:
             ahead[event.type] = event
-        if (other.at + other.delay > due + CLOCK_TOLERANCE and acked < other.at + other.delay
+        if (other.at + other.delay > max(due, acked + event.delay) + CLOCK_TOLERANCE
                 and not overlaps(rollback_spans(run), event.at, acked)):
             yield event, f"came after {other.id}, which was due later"
         since = max(due, acked)

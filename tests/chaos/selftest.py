@@ -302,6 +302,7 @@ CASES: list[tuple[str, list[str], str]] = [
     ("a scheduled event lost without replicas", SCHEDULED[:-1] + ROLLBACK, ""),
     ("a late scheduled event", SCHEDULED[:-1] + ["journal 17.1 stored p.1:3 6000-3"], "scheduled-once"),
     ("an overtaken scheduled event", SCHEDULED[:-1] + OVERTAKING, "scheduled-once"),
+    ("it was long in transit", SCHEDULED[:-2] + ["p.1 2.25 report p.1:3 1 0 -"] + OVERTAKING, ""),
     ("an ignored cancellation", SCHEDULED + ["p.1 2.2 cancelled p.1:3 1"], "scheduled-once"),
     *((f"a {kind} misses an event", [f"-{kind} p.1:2"], f"{kind}-delivery") for kind in list(SUBSCRIPTIONS)[1:]),
     ("a dead letter", ["-group p.1:2", "journal 17.1 stored dead/g/p.1:2 4000-3"], ""),
