@@ -71,7 +71,7 @@ enum evb_stream_key {
     EVB_KEY_DEAD_LETTERS,
     EVB_KEY_DEAD_STATE,
     EVB_KEY_DEAD_MARK,
-    EVB_KEY_LATER, /* scheduled events: see later.lua */
+    EVB_KEY_LATER, /* scheduled events: see schedule.lua */
     EVB_KEY_LATER_EVENTS,
     EVB_KEY_LATER_ORDER,
     EVB_KEY_LATER_DETAILS,

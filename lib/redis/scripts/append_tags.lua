@@ -5,7 +5,7 @@
 --   exempt               no backlog limit refuses it
 --   coalesced COUNT      it is a bundle of so many events
 --   dedup@KEY WINDOW     it is published only once within so many ms (once.lua)
---   scheduled@KEY WORD   it is not published, but passed to later.store(); KEY is the first key of later.lua
+--   scheduled@KEY WORD   it is not published, but passed to later.store(); KEY is the first key of schedule.lua
 --   due TIME             when a scheduled event is due, for later.store()
 --   replacing@KEY ID     it cancels the scheduled event with this id; KEY as above
 --   settling@KEY ENTRY   it is a dead letter, and removes this pending entry from the stream of a group.

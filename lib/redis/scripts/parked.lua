@@ -3,12 +3,8 @@
 -- A user without permission for sorted sets records the delay in the entry's idle time instead: the job is due
 -- when that reaches FAR. Finding such jobs takes a scan, and older versions take them over at their next check.
 
+-- with now
 local RETRY, FAR = '(retry)', 1e12
-local function whole(number) return string.format('%.0f', number) end
-local function server_ms()
-  local clock = redis.call('TIME')
-  return clock[1] * 1000 + math.floor(clock[2] / 1000)
-end
 
 -- The score is the due time less a fraction of a millisecond, whose three digits encode an upper bound of the delay.
 -- A job that would wait longer than that was parked before the server's clock was set back.

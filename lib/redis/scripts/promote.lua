@@ -4,7 +4,7 @@
 -- reply  milliseconds until the next call: 0 if more jobs are due, -1 if no job awaits a retry
 
 -- with tried, parked
-local stream, set, most, now = KEYS[1], KEYS[2], 128, server_ms()
+local stream, set, most = KEYS[1], KEYS[2], 128
 
 -- An older version may have taken the job over or settled it. Then only its due time is left.
 local function promote(id)
@@ -21,12 +21,13 @@ local function oldest(count, idle)
   return redis.call('XPENDING', stream, 'evbus', 'IDLE', whole(idle), '-', '+', count, RETRY)
 end
 
-redis.call('XDEL', stream, '0-1') -- lets the rest run at maxmemory (oom.lua)
-local first = oldest(1, 0)[1]
+local function may_use_set()
+  local function may(...) return type(redis.pcall(...)) == 'number' end
+  return first_due(set) and may('ZREMRANGEBYSCORE', set, -1, -1) and may('ZADD', set, 'XX', 0, '')
+end
 
--- Without the sorted set. Jobs whose due time is only there are retried early rather than never.
-local function may(...) return type(redis.pcall(...)) == 'number' end
-if not (first_due(set) and may('ZREMRANGEBYSCORE', set, -1, -1) and may('ZADD', set, 'XX', 0, '')) then
+-- Jobs whose due time is only in the sorted set are retried early rather than never. Returns the reply.
+local function promote_by_idle_time(first)
   if not first then return -1 end
   local due = first[3] < FAR / 2 and {first} or oldest(most, FAR)
   for _, one in ipairs(due) do
@@ -36,11 +37,14 @@ if not (first_due(set) and may('ZREMRANGEBYSCORE', set, -1, -1) and may('ZADD', 
 end
 
 -- Jobs without a due time, because the set was evicted for example, get one when they are the oldest.
-local function adopt(one)
-  return redis.call('ZADD', set, 'NX', whole(now + (one[3] < FAR / 2 and 0 or FAR - one[3])), one[1])
+local function adopt_oldest(first)
+  local function adopt(one)
+    return redis.call('ZADD', set, 'NX', whole(now + (one[3] < FAR / 2 and 0 or FAR - one[3])), one[1])
+  end
+  if not first or adopt(first) == 0 then return false end
+  for _, one in ipairs(oldest(most, 0)) do adopt(one) end
+  return true
 end
-local adopted = first and adopt(first) == 1
-for _, one in ipairs(adopted and oldest(most, 0) or {}) do adopt(one) end
 
 -- Restarts the delays on this page that the clock has prolonged. They move only to lower ranks.
 local function restart_delays(rank, count)
@@ -58,21 +62,31 @@ local function restart_delays(rank, count)
 end
 
 -- The first and the last jobs show a step. Those parked since the step sort before the ones that it holds up.
-local stepped, has_more = restart_delays(0, 32)
-if has_more and not stepped then stepped = restart_delays(-32, 32) end
-local rank = 0
-while stepped and has_more do
-  has_more = select(2, restart_delays(rank, 1024))
-  rank = rank + 1024
+local function undo_step_back()
+  local stepped, has_more = restart_delays(0, 32)
+  if has_more and not stepped then stepped = restart_delays(-32, 32) end
+  local rank = 0
+  while stepped and has_more do
+    has_more = select(2, restart_delays(rank, 1024))
+    rank = rank + 1024
+  end
 end
 
-local due = redis.call('ZRANGE', set, 0, whole(now), 'BYSCORE', 'LIMIT', 0, most)
-for _, id in ipairs(due) do
-  if budget <= 0 then break end
-  promote(id)
-  redis.call('ZADD', set, -1, id)
+local function promote_due()
+  for _, id in ipairs(redis.call('ZRANGE', set, 0, whole(now), 'BYSCORE', 'LIMIT', 0, most)) do
+    if budget <= 0 then break end
+    promote(id)
+    redis.call('ZADD', set, -1, id)
+  end
+  redis.call('ZREMRANGEBYSCORE', set, -1, -1)
 end
-redis.call('ZREMRANGEBYSCORE', set, -1, -1)
+
+redis.call('XDEL', stream, '0-1') -- lets the rest run at maxmemory (oom.lua)
+local first = oldest(1, 0)[1]
+if not may_use_set() then return promote_by_idle_time(first) end
+local adopted = adopt_oldest(first)
+undo_step_back()
+promote_due()
 expire_with(set, stream)
 
 local wait = first_due(set) - now

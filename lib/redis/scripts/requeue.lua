@@ -11,14 +11,13 @@
 -- An entry goes to the next reader as a new entry. One that was given out alone, or that its member
 -- has no room for, stays in the list of those in hand, for a member that looks for such. It stands
 -- there under a name in parentheses, which is no member's and says how much was too little.
-
 --
 -- An entry with a delay stays pending, for `(retry)`. Its delivery count keeps the failed attempt, which promote.lua
 -- or the takeover of an older version adds to the entry.
 
 -- with tried, parked
-local n, set, now, before, soonest = 0, KEYS[2], nil, nil, math.huge
-if set then now, before = server_ms(), first_due(set) end
+local n, set, soonest = 0, KEYS[2], math.huge
+local before = set and first_due(set)
 
 local function park(id, count, delay)
   -- The first write needs no memory, so that the rest runs at maxmemory (oom.lua).
@@ -29,29 +28,33 @@ local function park(id, count, delay)
   soonest = math.min(soonest, delay)
 end
 
+local function give_back(id, how, times, idle)
+  if how == '4' or how == '5' then
+    park(id, how == '4' and times or 0, tonumber(idle))
+  elseif how == '1' or (how == '0' and times == 1) then
+    local entry = redis.call('XRANGE', KEYS[1], id, id)[1]
+    redis.call('XACK', KEYS[1], 'evbus', id)
+    if entry then
+      local all, doubt = tried(entry, times - 1)
+      anew(entry, all + how, doubt)
+    end
+  else
+    local above = string.sub(how, 1, 1) == '(' and how
+    redis.call('XCLAIM', KEYS[1], 'evbus', above or '(gone)', 0, id, 'IDLE',
+        idle, 'RETRYCOUNT', how == '3' and times or times - 1, 'JUSTID')
+  end
+end
+
 for i = 1, #ARGV - 3, 4 do
   if budget <= 0 then
     n = (1 - i) / 4
     break
   end
-  local id, how, times = ARGV[i], ARGV[i + 1], tonumber(ARGV[i + 2])
+  local id, times = ARGV[i], tonumber(ARGV[i + 2])
   local held = redis.call('XPENDING', KEYS[1], 'evbus', id, id, 1)[1]
   if held and held[4] == times and held[2] ~= RETRY then
     n = n + 1
-    if how == '4' or how == '5' then
-      park(id, how == '4' and times or 0, tonumber(ARGV[i + 3]))
-    elseif how == '1' or (how == '0' and times == 1) then
-      local entry = redis.call('XRANGE', KEYS[1], id, id)[1]
-      redis.call('XACK', KEYS[1], 'evbus', id)
-      if entry then
-        local all, doubt = tried(entry, times - 1)
-        anew(entry, all + how, doubt)
-      end
-    else
-      local above = string.sub(how, 1, 1) == '(' and how
-      redis.call('XCLAIM', KEYS[1], 'evbus', above or '(gone)', 0, id, 'IDLE',
-          ARGV[i + 3], 'RETRYCOUNT', how == '3' and times or times - 1, 'JUSTID')
-    end
+    give_back(id, ARGV[i + 1], times, ARGV[i + 3])
   end
 end
 

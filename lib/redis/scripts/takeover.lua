@@ -14,8 +14,10 @@
 -- them first found a silent member: the consumer (watch) is created then, and its idle time counts.
 -- A member that was silent then, and still is after the grace period, is dead.
 
--- with tried
-local idle, from, n, gone, page = tonumber(ARGV[1]), ARGV[2], 0, 0, 256
+-- with ids, tried
+local idle, from, caller, leaving = tonumber(ARGV[1]), ARGV[2], ARGV[3], ARGV[4]
+local grace, most_bytes = tonumber(ARGV[5]), tonumber(ARGV[6])
+local n, page = 0, 256
 local function named(reply)
   local one = {}
   for i = 1, #reply, 2 do one[reply[i]] = reply[i + 1] end
@@ -57,58 +59,57 @@ local function suspect(group)
   return string.format('%.0f', first + math.floor(span * redis.call('TIME')[2] / 1000000)), false
 end
 
-if ARGV[4] == '' and (from == '' or string.sub(from, 1, 1) == '?') then
+-- Returns where to go on, if the search is not complete.
+local function recover_lost()
+  if from ~= '' and string.sub(from, 1, 1) ~= '?' then return end
   for _, about in ipairs(redis.call('XINFO', 'GROUPS', KEYS[1])) do
     local group, at, all = named(about), nil, nil
     if group.name == 'evbus' then at, all = suspect(group) end
     at = at and lost(at, group['last-delivered-id'])
-    if at and all then return {n, gone, '?' .. at, 0} end
+    if at and all then return '?' .. at end
   end
 end
 
-local consumers, watched, grace = {}, nil, tonumber(ARGV[5])
-for i, about in ipairs(redis.call('XINFO', 'CONSUMERS', KEYS[1], 'evbus')) do
-  consumers[i] = named(about)
-  if consumers[i].name == '(watch)' then watched = consumers[i].idle end
+-- Also returns the idle time of (watch), if that exists.
+local function read_consumers()
+  local all, watched = redis.call('XINFO', 'CONSUMERS', KEYS[1], 'evbus'), nil
+  for i, about in ipairs(all) do
+    all[i] = named(about)
+    if all[i].name == '(watch)' then watched = all[i].idle end
+  end
+  return all, watched
 end
 
 local function oldest(name, unseen)
   return redis.call('XPENDING', KEYS[1], 'evbus', 'IDLE', string.format('%.0f', unseen), '-', '+', 1,
       name)[1]
 end
-local function is_before(a, b)
-  local a_ms, a_n = string.match(a, '^(%d+)%-(%d+)$')
-  local b_ms, b_n = string.match(b, '^(%d+)%-(%d+)$')
-  return tonumber(a_ms) < tonumber(b_ms) or a_ms == b_ms and tonumber(a_n) < tonumber(b_n)
+
+local function restart_watch(watched, is_needed)
+  if watched then redis.call('XGROUP', 'DELCONSUMER', KEYS[1], 'evbus', '(watch)') end
+  if is_needed then -- creates the consumer: no entry has such an id
+    redis.call('XREADGROUP', 'GROUP', 'evbus', '(watch)', 'COUNT', 1, 'STREAMS', KEYS[1], '9999999999999-0')
+  end
 end
 
+-- Returns the oldest entry that may be claimed, and whether it was too large for some members.
 -- Each consumer is searched by itself, so that the entries of (retry) cost nothing. The caller looks
 -- after its own entries (features/group/group_pending.c).
-local best, too_large, silent, still_silent
-for _, one in ipairs(ARGV[4] == '' and consumers or {}) do
-  local above = tonumber(string.match(one.name, '^%(>(%d+)%)$'))
-  local held = one.pending > 0 and one.name ~= ARGV[3] and one.name ~= '(retry)' and
-      oldest(one.name, above and above >= tonumber(ARGV[6]) and 3 * idle or idle)
-  if held and string.sub(one.name, 1, 1) ~= '(' then
-    local since_watched = watched and oldest(one.name, idle + watched)
-    silent, still_silent = true, still_silent or since_watched
-    if grace > 0 then held = since_watched and watched >= grace and since_watched end
+local function find_overdue(consumers, watched)
+  local best, too_large, silent, still_silent
+  for _, one in ipairs(consumers) do
+    local above = tonumber(string.match(one.name, '^%(>(%d+)%)$'))
+    local held = one.pending > 0 and one.name ~= caller and one.name ~= '(retry)' and
+        oldest(one.name, above and above >= most_bytes and 3 * idle or idle)
+    if held and string.sub(one.name, 1, 1) ~= '(' then
+      local since_watched = watched and oldest(one.name, idle + watched)
+      silent, still_silent = true, still_silent or since_watched
+      if grace > 0 then held = since_watched and watched >= grace and since_watched end
+    end
+    if held and (not best or is_after(best[1], held[1])) then best, too_large = held, above end
   end
-  if held and (not best or is_before(held[1], best[1])) then best, too_large = held, above end
-end
-
-if ARGV[4] == '' and not still_silent then
-  if watched then redis.call('XGROUP', 'DELCONSUMER', KEYS[1], 'evbus', '(watch)') end
-  if silent and grace > 0 then -- creates the consumer: no entry has such an id
-    redis.call('XREADGROUP', 'GROUP', 'evbus', '(watch)', 'COUNT', 1, 'STREAMS', KEYS[1],
-        '9999999999999-0')
-  end
-end
-
-if best and ARGV[3] == '' then return {n, gone, '-', 1} end
-if best then
-  redis.call('XCLAIM', KEYS[1], 'evbus', ARGV[3], 0, best[1], 'RETRYCOUNT', best[4] + 1, 'JUSTID')
-  return {n, gone, '-', 0, best[1], best[4] + 1, too_large and best[3] or 0}
+  if not still_silent then restart_watch(watched, silent and grace > 0) end
+  return best, too_large
 end
 
 -- Redis reports an entry that was delivered before its clock was set back as idle for 0 ms, until
@@ -124,11 +125,28 @@ local function restart_idle_times(one)
   end
 end
 
-for _, one in ipairs(consumers) do
-  if one.pending > 0 and one.name ~= '(retry)' and ARGV[4] == '' then restart_idle_times(one) end
-  if one.pending == 0 and one.name ~= '(watch)' and (one.idle >= 2 * idle or one.name == ARGV[4]) then
-    redis.call('XGROUP', 'DELCONSUMER', KEYS[1], 'evbus', one.name)
-    gone = gone + 1
+local function delete_unused(consumers)
+  local count = 0
+  for _, one in ipairs(consumers) do
+    if one.pending == 0 and one.name ~= '(watch)' and (one.idle >= 2 * idle or one.name == leaving) then
+      redis.call('XGROUP', 'DELCONSUMER', KEYS[1], 'evbus', one.name)
+      count = count + 1
+    end
   end
+  return count
 end
-return {n, gone, '', 0}
+
+if leaving ~= '' then return {0, delete_unused((read_consumers())), '', 0} end
+local go_on = recover_lost()
+if go_on then return {n, 0, go_on, 0} end
+local consumers, watched = read_consumers()
+local best, too_large = find_overdue(consumers, watched)
+if best and caller == '' then return {n, 0, '-', 1} end
+if best then
+  redis.call('XCLAIM', KEYS[1], 'evbus', caller, 0, best[1], 'RETRYCOUNT', best[4] + 1, 'JUSTID')
+  return {n, 0, '-', 0, best[1], best[4] + 1, too_large and best[3] or 0}
+end
+for _, one in ipairs(consumers) do
+  if one.pending > 0 and one.name ~= '(retry)' then restart_idle_times(one) end
+end
+return {n, delete_unused(consumers), '', 0}

@@ -1,6 +1,6 @@
 -- Reads back the events that wait for their time, the latest first.
 --
--- KEYS   the first two of later.lua
+-- KEYS   the first two of schedule.lua
 -- ARGV   position to begin with or "+", position to end with or "-", most events, most bytes, optionally the
 --        arguments of filter.lua
 -- reply  {"more" or "end", "", the last position left out or "0-0", 0, position, channel, envelope, position, ...}
