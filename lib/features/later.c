@@ -10,6 +10,7 @@
 #include "base/rand.h"
 #include "base/timer.h"
 #include "features/admin/admin.h"
+#include "redis/shard/access.h"
 #include <string.h>
 
 enum {
@@ -20,7 +21,6 @@ enum {
     DEPUTY = 3,         /* except for one of them */
     BEATS = 12,         /* heartbeats between two looks for events that were not announced */
     STEP_MS = 100,      /* a smaller change of the server's clock may be the time in transit */
-    ARGUMENTS = 8,      /* of due.lua */
     UNDECLARED_MOST = 8 /* calls in a row that lack keys of groups; then a pause */
 };
 
@@ -67,6 +67,11 @@ static struct later *later_of(const struct evbus *bus)
     return bus->part[EVB_PART_later];
 }
 
+static bool wants_history(const struct later_part *later)
+{
+    return evb_redis_stream(&later->part->redis)->set.enabled;
+}
+
 /* ---- asking ---- */
 
 /* Declares the groups of the channels, and lowers `most` if they have too many. */
@@ -82,49 +87,41 @@ static void declare_groups(struct later_part *later, struct evb_keys *groups)
         items[count]->channel.length = (uint32_t)strlen(channels->data + at);
         at += items[count]->channel.length + 1;
     }
-    evb_grouped_declare(&later->part->redis.grouped, items, count, groups);
+    evb_grouped_declare(evb_redis_groups(&later->part->redis), items, count, groups);
     while (groups->count > EVB_CALL_GROUPS && count > 1) {
         groups->count = groups->words.length = 0;
         later->most = count /= 2;
-        evb_grouped_declare(&later->part->redis.grouped, items, count, groups);
+        evb_grouped_declare(evb_redis_groups(&later->part->redis), items, count, groups);
     }
     evb_free(all);
 }
 
-static void put_text(struct evb_buf *words, const char *text)
+static void add_keys(struct later_part *later, struct evb_words *keys)
 {
-    evb_script_word(words, text, strlen(text));
+    const struct evb_redis *redis = &later->part->redis;
+    struct evb_keys groups = {.count = 0};
+    for (int key = 0; key < EVB_APPEND_KEYS; key++)
+        EVB_WORDS(keys, evb_redis_key(redis, key == EVB_KEY_MARK ? EVB_KEY_LATER_MARK : key));
+    declare_groups(later, &groups);
+    evb_words_copy(keys, &(struct evb_words){groups.words, groups.count});
+    evb_buf_fini(&groups.words);
+    for (int key = EVB_KEY_LATER; key <= EVB_KEY_LATER_TAKEN; key++)
+        EVB_WORDS(keys, evb_redis_key(redis, key));
 }
 
-/* The words of due.lua, from the number of keys on. Returns how many. */
-static size_t put_call(struct later_part *later, struct evb_buf *words)
+static void add_values(struct later_part *later, struct evb_words *values)
 {
-    const struct evb_stream *stream = &later->part->redis.stream;
-    struct evb_keys groups = {.count = 0};
+    const struct evb_stream *stream = evb_redis_stream(&later->part->redis);
     /* After an outage, a bus of version 0.1.0 resends what it has taken. That must come first. */
     bool settled = evb_clock_mono_ms() - later->up_ms >= LEASE_MS;
     later->away_ms = settled ? 0 : later->away_ms;
-    declare_groups(later, &groups);
-    size_t keys = EVB_APPEND_KEYS + groups.count + (EVB_KEY_LATER_TAKEN - EVB_KEY_LATER + 1);
-    evb_script_number(words, (int64_t)keys);
-    for (int key = 0; key < EVB_APPEND_KEYS; key++)
-        put_text(words, stream->keys[key == EVB_KEY_MARK ? EVB_KEY_LATER_MARK : key]);
-    if (groups.count)
-        evb_buf_add(words, groups.words.data, groups.words.length);
-    words->failed = words->failed || groups.words.failed;
-    evb_buf_fini(&groups.words);
-    for (int key = EVB_KEY_LATER; key <= EVB_KEY_LATER_TAKEN; key++)
-        put_text(words, stream->keys[key]);
-    put_text(words, later->part->inbox);
-    evb_script_number(words, (int64_t)later->most);
-    evb_script_number(words, LEASE_MS + later->away_ms);
-    evb_script_number(words, settled);
-    put_text(words, later->cursor);
+    EVB_WORDS(values, later->part->inbox, EVB_NUMBER((int64_t)later->most),
+              EVB_NUMBER(LEASE_MS + later->away_ms), settled ? "1" : "0", later->cursor);
     if (stream->set.enabled)
-        evb_stream_put_retention(stream, words);
+        evb_stream_put_retention(stream, &values->encoded);
     else
-        evb_stream_put_weak_retention(stream, words);
-    return 1 + keys + ARGUMENTS;
+        evb_stream_put_weak_retention(stream, &values->encoded);
+    values->count += 3;
 }
 
 static void on_due(const struct evb_reply *reply, void *user);
@@ -132,29 +129,26 @@ static void on_due(const struct evb_reply *reply, void *user);
 /* A bus without a history may lack permission for scripts, so it asks only if events may wait. */
 static bool takes_part(const struct later_part *later)
 {
-    const struct evb_redis *redis = &later->part->redis;
-    if (redis->stream.set.role == EVB_ROLE_OBSERVER)
+    struct evb_redis *redis = &later->part->redis;
+    if (evb_redis_stream(redis)->set.role == EVB_ROLE_OBSERVER)
         return false;
-    if (redis->stream.set.enabled)
-        return evb_stream_is_on(&redis->stream);
-    return (later->announced || redis->grouped.types.scheduled) && !redis->stream.no_script &&
-           !redis->asks.barred[0];
+    if (wants_history(later))
+        return evb_redis_has_history(redis);
+    return (later->announced || evb_redis_groups(redis)->types.scheduled) &&
+           evb_redis_runs_scripts(redis);
 }
 
 static void ask(struct later_part *later)
 {
-    struct evb_redis *redis = &later->part->redis;
-    struct evb_buf words;
+    struct evb_args args = {0};
     if (later->asked || later->closed || !evb_partition_is_ready(later->part) || !takes_part(later))
         return;
     if (evb_clock_mono_ms() >= later->rewind_ms)
         later->cursor[0] = '\0';
-    evb_buf_init(&words);
-    size_t count = put_call(later, &words);
+    add_keys(later, &args.keys); /* may lower `most` */
+    add_values(later, &args.values);
     later->again = false;
-    later->asked =
-        evb_asks_call_encoded(&redis->asks, EVB_SCRIPT_DUE, &words, count, on_due, later);
-    evb_buf_fini(&words);
+    later->asked = evb_redis_run(&later->part->redis, EVB_SCRIPT_DUE, &args, on_due, later);
 }
 
 static void on_timer(void *user)
@@ -176,21 +170,14 @@ static void wait_for(struct later_part *later, int64_t ms)
 
 static bool is_answer(const struct evb_reply *reply)
 {
-    if (reply->kind != EVB_REPLY_ARRAY || reply->count < REPLY_CHANNELS)
-        return false;
-    for (size_t i = 0; i < reply->count; i++)
-        if (reply->item[i]->kind != (i <= REPLY_DONE     ? EVB_REPLY_INTEGER
-                                     : i == REPLY_GROUPS ? EVB_REPLY_ARRAY
-                                                         : EVB_REPLY_STRING))
-            return false;
-    return reply->item[REPLY_CURSOR]->length < sizeof((struct later_part *)NULL)->cursor;
+    return evb_reply_fits(reply, "[:::$$[*.]*$]") &&
+           reply->item[REPLY_CURSOR]->length < sizeof((struct later_part *)NULL)->cursor;
 }
 
 static void on_refused(struct later_part *later, const struct evb_reply *reply)
 {
     /* Such a bus is often restricted on purpose. It tries again with later heartbeats. */
-    bool restricted =
-        !later->part->redis.stream.set.enabled && evb_reply_is_error(reply, EVB_ERROR_DENIED);
+    bool restricted = !wants_history(later) && evb_reply_is_error(reply, EVB_ERROR_DENIED);
     if (!later->refused && !evb_reply_is_error(reply, EVB_ERROR_RETRY)) {
         later->refused = true;
         evb_log(&later->part->bus->log, restricted ? EVBUS_LOG_INFO : EVBUS_LOG_WARNING,
@@ -256,7 +243,7 @@ static void on_due(const struct evb_reply *reply, void *user)
     later->refused = false;
     note_channels(later, reply);
     later->most = AT_ONCE;
-    if (evb_grouped_learn(&later->part->redis.grouped, reply->item[REPLY_GROUPS])) {
+    if (evb_grouped_learn(evb_redis_groups(&later->part->redis), reply->item[REPLY_GROUPS])) {
         size_t count = reply->count - REPLY_CHANNELS; /* no more: others may have other groups */
         later->most = count > 0 && count < AT_ONCE ? count : AT_ONCE;
         wait_for(later, ++later->undeclared > UNDECLARED_MOST ? EVB_RETRY_SLOW_MS : 0);
@@ -311,7 +298,7 @@ static void on_link_up(struct evb_partition *part, int64_t away_us)
         later->away_ms = 0;
     later->refused = later->asked = false;
     later->behind = 0;
-    later->offset_ms = evb_recovery_now_ms(&part->redis.recovery) - evb_clock_boot_ms();
+    later->offset_ms = evb_redis_now_ms(&part->redis) - evb_clock_boot_ms();
     ask(later);
 }
 
@@ -319,10 +306,9 @@ static void on_link_up(struct evb_partition *part, int64_t away_us)
  * know that clock. */
 static bool may_have_stepped(struct later_part *later)
 {
-    const struct evb_redis *redis = &later->part->redis;
     int64_t before_ms = later->offset_ms;
-    later->offset_ms = evb_recovery_now_ms(&redis->recovery) - evb_clock_boot_ms();
-    return !redis->stream.set.enabled || later->offset_ms > before_ms + STEP_MS;
+    later->offset_ms = evb_redis_now_ms(&later->part->redis) - evb_clock_boot_ms();
+    return !wants_history(later) || later->offset_ms > before_ms + STEP_MS;
 }
 
 /* Version 0.1.0 announces no events, nor does a bus without access to the inbox. */
@@ -351,7 +337,7 @@ static bool close_later(struct evbus *bus, enum evb_close_phase phase)
         later->parts[i].closed = true;
         evb_timer_stop(&later->parts[i].timer);
         if (phase == EVB_CLOSE_FAIL)
-            evb_asks_forget(&later->parts[i].part->redis.asks, &later->parts[i]);
+            evb_redis_forget(&later->parts[i].part->redis, &later->parts[i]);
     }
     return true;
 }
@@ -380,27 +366,17 @@ static bool ask_cancel(struct evb_admin *base)
 {
     struct cancel *call = evb_container(base, struct cancel, base);
     struct evb_redis *redis = &base->part->redis;
-    struct evb_buf channel, receipt;
-    const char *words[8] = {redis->outbox.replicas ? "5" : "4"};
-    size_t count = 1;
+    struct evb_args args = {0};
     if (!call->number)
         call->number = ++later_of(base->op.bus)->cancels;
-    evb_buf_init(&channel);
-    evb_buf_init(&receipt);
-    evb_buf_printf(&channel, "%s%s", base->part->prefix, call->type);
-    evb_buf_printf(&receipt, "%s:cancel:%s:%s", redis->stream.keys[EVB_KEY_LATER],
-                   base->op.bus->node, EVB_NUMBER((int64_t)call->number));
     for (int key = EVB_KEY_LATER; key <= EVB_KEY_LATER_DETAILS; key++)
-        words[count++] = redis->stream.keys[key];
-    if (redis->outbox.replicas)
-        words[count++] = receipt.data;
-    words[count++] = channel.data;
-    words[count++] = call->id;
-    bool sent = !channel.failed && !receipt.failed &&
-                evb_asks_call(&redis->asks, EVB_SCRIPT_CANCEL, words, count, evb_admin_reply, base);
-    evb_buf_fini(&channel);
-    evb_buf_fini(&receipt);
-    return sent;
+        EVB_WORDS(&args.keys, evb_redis_key(redis, key));
+    if (evb_redis_needs_replicas(redis))
+        evb_words_printf(&args.keys, "%s:cancel:%s:%s", evb_redis_key(redis, EVB_KEY_LATER),
+                         base->op.bus->node, EVB_NUMBER((int64_t)call->number));
+    evb_words_printf(&args.values, "%s%s", base->part->prefix, call->type);
+    EVB_WORDS(&args.values, call->id);
+    return evb_redis_run(redis, EVB_SCRIPT_CANCEL, &args, evb_admin_reply, base);
 }
 
 static void on_replicas(struct evb_replica_wait *wait, bool enough)
@@ -414,8 +390,8 @@ static void on_replicas(struct evb_replica_wait *wait, bool enough)
 static void take_cancelled(struct evb_admin *base, const struct evb_reply *reply)
 {
     struct cancel *call = evb_container(base, struct cancel, base);
-    call->cancelled = reply->kind == EVB_REPLY_INTEGER && reply->integer == 1;
-    if (base->part->redis.outbox.replicas)
+    call->cancelled = evb_reply_fits(reply, ":") && reply->integer == 1;
+    if (evb_redis_needs_replicas(&base->part->redis))
         evb_redis_await(&base->part->redis, &call->replicas);
     else
         evb_admin_end(base, call->cancelled, NULL);
