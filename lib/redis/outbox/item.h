@@ -104,7 +104,7 @@ void evb_item_init(struct evb_item *item);
 void evb_item_free(struct evb_item *item);
 /* Redis is to accept only one event with its channel and this id. False: no memory. */
 bool evb_item_dedup(struct evb_item *item, struct evb_text id);
-/* Writes when a scheduled event is due, for later.store(). Valid only for a call that is sent now. */
+/* Writes when a scheduled event is due, for later.store() in a call that is sent now. */
 enum { EVB_DUE_TEXT = 64 };
 const char *evb_item_due_text(const struct evb_item *item, char text[EVB_DUE_TEXT]);
 
