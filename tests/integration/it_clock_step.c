@@ -171,9 +171,15 @@ START_TEST(a_start_after_a_step_forward_omits_earlier_events)
     subscribe("durable=d");
     wait_until_live();
     atomic_store(&is_released, 1);
+    int64_t began_us = now_us();
     clock_server_set(server, STEP_S);
     publish(1);
     ck_assert(until(is_checkpoint_at_end, NULL, SOON));
+    publish(1); /* after the last barrier, so only its time excludes it */
+    expect_all();
+    /* A start may be early by a barrier's round trip, which took less than all of the above. */
+    for (int64_t until_us = 2 * now_us() - began_us + 5000; now_us() < until_us;)
+        nap_us(1000);
     evbus_sub *sub = bus_subscribe(to, "t.n", "durable=e", handle_count, &count);
     ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), 0);
     publish(1);
