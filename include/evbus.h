@@ -11,9 +11,10 @@
  *    long as its object. A `char *` result must be released with evbus_string_free().
  *  - Handles are valid until the caller releases them, even if the bus was closed or freed before.
  *  - Any function may be called from any thread and any handler. Functions that wait take
- *    `timeout_ms` (-1: no limit, 0: do not wait). On the bus's own loop they cannot wait and fail
- *    with EVBUS_EDEADLK; use their `_async` forms there. Inside a handler, closing and
- *    unsubscribing only start; evbus_sub_on_free() reports the end of a subscription.
+ *    `timeout_ms` (-1: no limit; 0: do not wait, but evbus_request() needs a timeout above 0). On
+ *    the bus's own loop they cannot wait and fail with EVBUS_EDEADLK; use their `_async` forms
+ *    there. Inside a handler, closing and unsubscribing only start; evbus_sub_on_free() reports
+ *    the end of a subscription.
  *  - Options are one string of "key=value" pairs, or NULL for the defaults. Values with spaces are
  *    quoted as in SQL ('it''s'); use evbus_quote() for text from outside. Unknown keys and bad
  *    values fail with EVBUS_EINVAL.
@@ -219,7 +220,8 @@ int evbus_set_log(evbus *bus, int level, evbus_log_fn fn, void *user);
 /* Calls fn around publishing and handlers. Once for a bus, right after it was opened. */
 int evbus_set_trace(evbus *bus, evbus_trace_fn fn, void *user);
 
-/* ---- publish: never waits; returns EVBUS_SENT_* bits ---- */
+/* ---- publish: returns EVBUS_SENT_* bits ----
+ * Waits only for inline handlers and, with outbox.sync=always, for the disk. */
 int evbus_publish(evbus *bus, const char *type, const char *json);  /* json NULL: no data */
 int evbus_publish_event(evbus *bus, evbus_event *event, int flags); /* once for each event */
 /* If the event is accepted, fn is called once with its outcome. */
@@ -237,9 +239,9 @@ int evbus_publish_report(evbus *bus, evbus_event *event, int flags, evbus_report
  *          many as the setting `workers` says)
  *  key=type|correlation|source|attr:NAME|all|none
  *          for workers: events with the same key are handled in order, one at a time
- *  size=100000, bytes=64MiB, full=drop-oldest|drop-newest|lag
+ *  size=N, bytes=SIZE, full=drop-oldest|drop-newest|lag
  *          limits for waiting events, and what happens when one is reached; lag: read the rest from
- *          the history later. With group, durable or leader, the default limits are lower
+ *          the history later. The defaults are the settings queue.*
  *  limit=N
  *          end after N handler calls
  *  from=now|last|all|AGE|TIME|POSITION
@@ -248,14 +250,14 @@ int evbus_publish_report(evbus *bus, evbus_event *event, int flags, evbus_report
  *          for queues: also deliver evbus.position, a value for from=, and evbus.missed, its gaps
  *  durable=NAME
  *          continue where the last subscription with this name stopped
- *  group=NAME, retries=5
+ *  group=NAME, retries=N, timeout=TIME
  *          each event is handled by one member of the group; after the last retry, it is published
- *          as "<type>.dead"
+ *          as "<type>.dead"; an event that is not settled within the timeout has failed
  *  claim=NAME
  *          each event is handled by one of the subscriptions with this name, the first to claim it
  *  leader=NAME, away=none|last
  *          only the leader among the buses with this name handles events; away: who does so while
- *          Redis is away
+ *          Redis is unreachable
  *  poll=2s|yes, when=away|always
  *          also call the handler with "evbus.poll" events, so that it can look for changes itself
  * With durable, group, claim and leader, an event may be handled again if its process dies.
@@ -278,11 +280,12 @@ int evbus_unsubscribe(evbus_sub *sub);
 
 /* ---- queues: the program takes events when it is ready ---- */
 evbus_queue *evbus_queue_open(evbus *bus, const char *options); /* size= bytes= full= */
-/* options: scope= echo= limit= from= durable= group= retries= ack=next|call|explicit. With
- * ack=next, an event of a group is handled when this thread takes the next one; with ack=call, when
- * evbus_event_ack() is called. With ack=explicit the program completes every event, and all options
- * of evbus_subscribe() but deliver= apply, and concurrency= and batch=; an answer with the tag
- * reports the end of the subscription. `tag` is returned with each event. */
+/* options: scope= echo= limit= from= durable= resumable= group= retries= timeout= key=
+ * ack=next|call|explicit. With ack=next, an event of a group is handled when this thread takes the
+ * next one; with ack=call, when evbus_event_ack() is called. With ack=explicit the program
+ * completes every event, and all options of evbus_subscribe() but deliver= apply, and concurrency=
+ * and batch=; an answer with the tag reports the end of the subscription. `tag` is returned with
+ * each event. */
 evbus_sub *evbus_queue_subscribe(evbus_queue *queue, const char *pattern, const char *options,
                                  int64_t tag);
 /* 1: *event must be released with evbus_event_unref(); 0: there was none in time; EVBUS_ECLOSED:
@@ -395,11 +398,11 @@ int evbus_reply_error(evbus *bus, const evbus_event *request, const char *messag
 /*
  * ---- history ----
  * query: type=PATTERN limit=50 since=10m until=2026-01-02T03:04:05Z correlation=ID
- *        source=both|redis|local id=ID dead=no|yes group=NAME
+ *        source=both|redis|local id=ID dead=no|yes group=NAME waiting=no|yes
  * since and until take an age, a time, a position or now; since also takes all. source=local are
  * the events that this process keeps (setting history.local.events). dead=yes finds the
  * dead letters of events of this type that were neither retried nor dropped, group=NAME those of
- * one group.
+ * one group. waiting=yes finds the scheduled events that are not yet due.
  */
 int evbus_history_async(evbus *bus, const char *query, evbus_list_fn fn, void *user);
 evbus_list *evbus_history(evbus *bus, const char *query, int timeout_ms); /* newest first */

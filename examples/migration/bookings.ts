@@ -1,4 +1,4 @@
-// A server that was written for the old manager and now runs on eventBusManager.ts: see evbus_migration(7).
+// A server that was written for the old manager and now runs on eventBusManager.ts: see README.md.
 //     ENABLE_REDIS_EVENTS=true REDIS_URL=redis://127.0.0.1 node bookings.js
 import { Redis } from 'ioredis';
 import { eventBusManager, type AppEvent } from './eventBusManager.js';

@@ -1,4 +1,4 @@
-// A task scheduler's coordinator, for wire.format=zkp: see evbus_migration(7).
+// A task scheduler's coordinator, for wire.format=zkp: see README.md.
 //
 //	COORDINATOR_REDIS_URL=redis://127.0.0.1 coordinator 127.0.0.1:8090
 package main

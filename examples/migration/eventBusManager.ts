@@ -1,4 +1,4 @@
-// The calls of a hybrid bus's old manager, on libevbus with wire.format=rishi: see evbus_migration(7).
+// The calls of a hybrid bus's old manager, on libevbus with wire.format=rishi: see README.md.
 // Copy this file over the old one.
 import { randomUUID } from 'node:crypto';
 import { Bus, type Event, type Subscription } from 'evbus';

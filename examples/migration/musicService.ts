@@ -1,4 +1,4 @@
-// One pod of a service, for wire.format=aiponge: see evbus_migration(7).
+// One pod of a service, for wire.format=aiponge: see README.md.
 //     REDIS_URL=redis://127.0.0.1 node musicService.js 3000
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';

@@ -1,4 +1,4 @@
-"""Task updates for wire.format=zazzle: see evbus_migration(7).
+"""Task updates for wire.format=zazzle: see README.md.
 
     REDIS_URL=redis://127.0.0.1 python3 task_updates.py api|worker
 """

@@ -75,9 +75,10 @@ known_keys >"$work/known"
 check 'man/evbus_config.5.md is what the table says' up_to_date
 check 'every group of settings has words' groups_have_words
 check 'pages name settings' names_something
-for page in man/*.md README.md; do
+for page in man/*.md README.md examples/migration/README.md; do
     check "$page names settings that there are" keys_exist "$page"
 done
 check 'the settings files of evbus_config(5) load' examples_load man/evbus_config.5.md 4
-check 'those of evbus_migration(7) load' examples_load man/evbus_migration.7.md 3
+check 'those of evbus_migration(7) load' examples_load man/evbus_migration.7.md 2
+check 'those of the migration examples load' examples_load examples/migration/README.md 1
 summary

@@ -228,9 +228,10 @@ refusals() {
     run 4 "$B/evbus" -s "$work/b" -a pw --user bob -v pub order.paid
     run 4 "$B/evbus" -s "$work/b" -a pw --user bob -v sub 'order.*'
     run 0 $cli acl dryrun bob publish evbus:events:order.paid 1
-    # the user that the page makes can do all, and nothing that it tries is refused
-    grant=$(commands | sed -n 's/^redis-cli acl setuser/acl setuser/p')
-    run 0 sh -c "$cli $grant"
+    # the role that the page recommends can publish and subscribe, and nothing that it tries is refused
+    # shellcheck disable=SC2016 # backquotes are Markdown
+    read -ra grant <<<"$(sed -n '/^ACL SETUSER pubsub /,/^```/{/^```/q;p}' man/evbus_acl.7.md | tr '\n' ' ')"
+    run 0 $cli acl setuser bob "${grant[@]:3}" '>password' '&evbus:events:task.*'
     run 0 $cli acl log reset
     start_sub -s "$work/b" -a password --user bob -v sub -C 1 task.created 'task.*' '>'
     run 0 "$B/evbus" -s "$work/b" -a password --user bob -v pub --wait task.created

@@ -60,6 +60,45 @@ START_TEST(a_part_of_the_types)
 }
 END_TEST
 
+START_TEST(the_roles_of_the_manual)
+{
+    atomic_int jobs = 0, ordered = 0, seen = 0;
+    begin("pubsub");
+    make_user("operator");
+    set_user("operator", "&evbus:events:job.*");
+    evbus *admin = open_as("operator", "bus.name", "admin");
+    expect_subscribed(bus_subscribe(admin, "job.run", "group=g", handle_count, &jobs), NULL);
+    expect_subscribed(bus_subscribe(admin, "job.*", "group=p key=type", handle_count, &ordered),
+                      NULL);
+    ck_assert_int_ge(evbus_group_limit(admin, "job.*", "p", 100, suite_patience(SOON)), 0);
+
+    bus = open_as("pubsub", "bus.name", "shop");
+    expect_subscribed(bus_subscribe(bus, "job.run", "durable=d", handle_count, &seen), NULL);
+    expect_published("job.run", NULL);
+    expect_count(&jobs, 1, SOON);
+    expect_count(&ordered, 1, SOON);
+    expect_count(&seen, 1, SOON);
+    expect_heartbeats(2);
+
+    char *durables = evbus_durables_json(admin, suite_patience(SOON));
+    ck_assert_msg(durables && strstr(durables, "\"d\""), "%s", evbus_last_error());
+    evbus_string_free(durables);
+    char *services = evbus_services_json(admin, suite_patience(SOON));
+    ck_assert_msg(services && strstr(services, "\"shop\""), "%s", evbus_last_error());
+    evbus_string_free(services);
+    ck_assert_int_eq(evbus_close(admin, suite_patience(SOON)), 0);
+    bus_end(admin);
+
+    admin = open_as("operator", "bus.name", "admin");
+    expect_connected(admin, SOON);
+    ck_assert_msg(evbus_group_delete(admin, "job.run", "g", suite_patience(SOON)) >= 0, "%s",
+                  evbus_last_error());
+    bus_end(admin);
+    expect_nothing_denied();
+    end();
+}
+END_TEST
+
 START_TEST(own_prefixes)
 {
     atomic_int seen = 0;
@@ -339,6 +378,7 @@ int main(int argc, char **argv)
     Suite *suite = suite_create("access lists");
     suite_add(suite, "all_that_the_manual_grants", all_that_the_manual_grants, 40);
     suite_add(suite, "a_part_of_the_types", a_part_of_the_types, 40);
+    suite_add(suite, "the_roles_of_the_manual", the_roles_of_the_manual, 40);
     suite_add(suite, "own_prefixes", own_prefixes, 40);
     suite_add(suite, "one_right_less", one_right_less, 90);
     suite_add(suite, "no_right_to_select", no_right_to_select, 40);

@@ -1,4 +1,4 @@
-# The programs of evbus_migration(7), with the TypeScript compiler that checks the Node.js package.
+# The programs of examples/migration, with the TypeScript compiler that checks the Node.js package.
 MIGRATION_NPM = $(filter ioredis@%,$(BESIDE_NPM)) $(shell grep -oE '(typescript|@types/node)@[0-9.]+' tests/bindings/node.sh)
 
 $(B)/migration: tests/docs/migration/run.py tests/docs/migration/cluster_pods.js $(B)/languages/node/driver

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Runs the programs of evbus_migration(7) beside stand-ins for the old systems. B is the build folder."""
+"""Runs the programs of examples/migration beside stand-ins for the old systems. B is the build folder."""
 import json
 import os
 import re
@@ -77,7 +77,7 @@ class Page(unittest.TestCase):
         def lines(text: str) -> str:
             return "\n".join(line.strip() for line in text.splitlines())
 
-        page = Path("man/evbus_migration.7.md").read_text()
+        page = (SOURCES / "README.md").read_text()
         for language, suffix in (("go", "go"), ("python", "py"), ("ts", "ts")):
             programs = "\n".join(lines(path.read_text()) for path in SOURCES.glob(f"*.{suffix}"))
             blocks = re.findall(rf"^```{language}\n(.*?)^```$", page, re.M | re.S)
