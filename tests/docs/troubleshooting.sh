@@ -231,6 +231,7 @@ refusals() {
     # the role that the page recommends can publish and subscribe, and nothing that it tries is refused
     # shellcheck disable=SC2016 # backquotes are Markdown
     read -ra grant <<<"$(sed -n '/^ACL SETUSER pubsub /,/^```/{/^```/q;p}' man/evbus_acl.7.md | tr '\n' ' ')"
+    # shellcheck disable=SC2086 # cli is several words
     run 0 $cli acl setuser bob "${grant[@]:3}" '>password' '&evbus:events:task.*'
     run 0 $cli acl log reset
     start_sub -s "$work/b" -a password --user bob -v sub -C 1 task.created 'task.*' '>'
