@@ -9,6 +9,8 @@ tidy_checks='-*,bugprone-infinite-loop,bugprone-posix-return,bugprone-signal-han
 bugprone-suspicious-*,bugprone-too-small-loop-variable,bugprone-unused-return-value,cert-env33-c,cert-msc*,
 clang-analyzer-core.uninitialized.*,clang-analyzer-core.StackAddressEscape,clang-analyzer-deadcode.*,
 clang-analyzer-unix.*'
+# The analyzer explores paths until a budget for each function is spent. Its default takes six times as long.
+tidy_budget='-Xclang -analyzer-config -Xclang max-nodes=30000'
 
 since_released() { # since_released PATTERN...: what git takes for a new file, or for another one of the same name
     git diff --name-only --diff-filter=AB -B50%/50% -M -l5000 "$RELEASED" -- "$@"
@@ -17,7 +19,8 @@ since_released() { # since_released PATTERN...: what git takes for a new file, o
 
 tidy() {
     printf '%s\n' "${sources[@]}" | xargs -P "$(pkgconfig/cpus.sh)" -I{} sh -c \
-        "clang-tidy --quiet --warnings-as-errors='*' --checks='${tidy_checks//$'\n'/}' {} -- $LINT_CFLAGS -DEVB_VERSION=0 2>&1 |
+        "clang-tidy --quiet --warnings-as-errors='*' --checks='${tidy_checks//$'\n'/}' {} -- \
+         $LINT_CFLAGS $tidy_budget -DEVB_VERSION=0 2>&1 |
          grep -vE '^[0-9]+ warnings? (generated|treated as errors?)' | grep . && exit 1 || exit 0"
 }
 
