@@ -163,7 +163,7 @@ static void add_retry_args(struct settle *call, const evbus_event *letter)
     evb_grouped_add_key(groups, &args->keys, key ? "line" : "group", group, part->prefix, type);
     evb_words_printf(&args->values, "%s%s", part->prefix, type);
     EVB_WORDS(&args->values, group, evbus_event_attr(letter, "dead.id"), position,
-              envelope.length ? envelope.data : "", key ? key : "");
+              envelope.length && !envelope.failed ? envelope.data : "", key ? key : "");
     args->values.encoded.failed |= envelope.failed;
     evb_buf_fini(&envelope);
 }
