@@ -1,7 +1,7 @@
 /*
- * receive.c - the way in, in the order of this file. All of it runs on the loop. redis/shard/shard.c
- * brings live messages, redis/history/recovery.c brings entries of the history that the bus had
- * missed.
+ * receive.c - the way in, in the order of this file. All of it runs on the loop.
+ * redis/shard/shard.c brings live messages, redis/history/recovery.c brings entries of the history
+ * that the bus had missed.
  *
  *   unfold        a bundle into its events
  *   echo?         an own event was delivered here when it was published
