@@ -33,11 +33,12 @@
 -- function and captured variable costs time, as does each conversion between a number and a string. So the steps
 -- of an ordinary call take parameters or run in place, and all other parts are included where they are needed.
 
-local stream, state, latest = KEYS[1], KEYS[2], KEYS[4]
+local ARGV, call = ARGV, redis.pcall
+local stream, state, mark_key, latest = KEYS[1], KEYS[2], KEYS[3], KEYS[4]
 -- with append_mark, append_history, append_memory
 
 -- Read the arguments. Message i is ARGV[5 + 2 * i] and ARGV[6 + 2 * i].
-local first, messages = ARGV[2] + 0, tonumber(ARGV[#ARGV])
+local first, messages = ARGV[2] + 0, #ARGV > 8 and tonumber(ARGV[#ARGV])
 local events, stores_any, tags
 if messages then
   -- with append_tags
@@ -51,11 +52,11 @@ if stores_any and not may_store(stream) then
 end
 
 -- Find out what was done before.
-local done, mark, refused = read_mark(first, events)
+local done, mark, refused = read_mark(mark_key, first, events)
 if ARGV[1] ~= mark and ARGV[1] + 0 > done then return redis.error_reply('ORDER an event before these is missing') end
 
 -- Find the groups.
-local has_groups, groups = redis.pcall('HGET', KEYS[5], ''), nil
+local has_groups, groups = call('HGET', KEYS[5], ''), nil
 if has_groups == '1' then
   -- with append_groups
   groups = open_groups()
@@ -65,9 +66,9 @@ elseif has_groups and tags then
 end
 
 -- Read the history's state. `n` is the number of the position `last`, and `ms` the time of the next ones.
-local last, fields = read_state(stream, state, stores_any)
-local ms, n, now = next_position(last)
-local is_counted, bytes, filled, cut = read_memory(fields[2], fields[3], n)
+local fields, last, last_ms, last_n = read_state(stream, state, stores_any)
+local is_counted, bytes, filled, cut = read_memory(fields[2], fields[3], last_n)
+local n, ms, now = last_n + 0, read_clock(last_ms)
 local mark_ms, max_events, max_bytes, extend_lifetime = ARGV[4], ARGV[5], ARGV[6], nil
 if string.byte(mark_ms) == 63 then -- "?"
   -- with append_guest
@@ -82,12 +83,17 @@ if tags and tags.all_settle then
   -- with oom
   allow_oom(state)
 end
-local written, is_full = touch_mark(mark, done, first + events - 1, mark_ms), false
+local written, is_full
+if done > 0 and first + events - 1 > done then -- the mark exists and will move: a write without effect is cheaper
+  written = call('SET', mark_key, mark, 'NX')
+else
+  written = call('SET', mark_key, mark, 'PX', mark_ms)
+end
 if written and written.err then
   -- with oom
   if not (is_oom(written) and fields[1]) then return written end
   allow_oom(state)
-  is_full, messages, ms = true, 0, string.match(last, '^%d+')
+  is_full, messages, ms = true, 0, last_ms
 end
 if groups and not groups.start(last, now, is_full) then return {'GROUPS'} end
 local bundles
@@ -97,8 +103,7 @@ if fields[4] or tags and tags.has_bundles then
 end
 
 -- Publish, give to groups, and store.
-local reply, before, number = {ms, n, -1}, n, first - 1
-local newest_of, failure = {}, nil -- channel -> its newest position; why Redis refused an entry
+local reply, before, number, failure = {ms, n, -1}, n, first - 1, nil
 do
   -- with append_publish
 end
@@ -106,12 +111,11 @@ end
 -- The mark moves last. Redis 7.0, killed while it writes a transaction to its log, runs the part
 -- that it had written when it starts a second time. Events that are there twice can be told apart;
 -- events that only the mark knows of would be lost.
-if not is_full and number > done then move_mark(number, first, refused, mark_ms) end
+if not is_full and number > done then move_mark(mark_key, number, first, refused, mark_ms) end
 if n == before and not (failure or is_full) then return reply end
 
 -- Trim and save the state. The limits are checked after every 16 events and at the end of a part, which is
 -- a thirty-second of the size limit or, with bundles, of either limit.
-for channel, position in next, newest_of do redis.pcall('HSET', latest, channel, position) end
 if groups then groups.finish(last) end
 local part_ends = not is_counted or bytes >= max_bytes / 32
 if bundles and bundles.exist() then
@@ -122,10 +126,10 @@ if part_ends or is_full or n - n % 16 > before then
   trim_history()
 end
 if bundles then bundles.save(n) end
-save_state(state, last, memory_text(n, bytes, filled, cut), fields[2])
+save_state(state, last, fields[2], n, bytes, filled, cut)
 if extend_lifetime then
   extend_lifetime()
 elseif done == 0 then -- a node's first call: the keys must not live for ever if no fence follows
-  for _, key in ipairs({stream, state, latest}) do redis.pcall('PEXPIRE', key, mark_ms) end
+  for _, key in ipairs({stream, state, latest}) do call('PEXPIRE', key, mark_ms) end
 end
 return is_full and written or reply

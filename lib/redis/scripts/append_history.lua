@@ -15,27 +15,28 @@ local function may_store(stream)
   return allowed or not checked
 end
 
--- Returns the last position, and the fields {last, added, count, bundled}. The first call on a connection
--- checks the position against the stream.
+-- Returns the fields {last, added, count, bundled}, the last position, and its time and number. The first call
+-- on a connection checks the position against the stream.
 local function read_state(stream, state, stores_any)
   local fields = redis.call('HMGET', state, 'last', 'added', 'count', 'bundled')
-  if stores_any and (ARGV[1] == '0' or not fields[1]) then
+  local last = fields[1]
+  if stores_any and (ARGV[1] == '0' or not last) then
     -- with newest
-    return newest(fields[1]), fields
+    last = newest(last)
   end
-  return fields[1], fields
+  return fields, last, string.match(last or '0-0', '^(%d+)%-(%d+)$')
 end
 
--- Returns the time of the next position, the number of `last`, and the server's time. Times are strings of ms.
-local function next_position(last)
-  local ms, n = string.match(last or '0-0', '^(%d+)%-(%d+)$')
+-- Returns the time of the next position, which is never before `ms`, and the server's time. All are strings of ms.
+local function read_clock(ms)
   local clock = redis.call('TIME')
-  local now = clock[1] .. string.sub('00000' .. clock[2], -6, -4)
-  local is_later = #now > #ms or #now == #ms and now > ms
-  return is_later and now or ms, n + 0, now
+  local now = clock[1] .. string.sub(#clock[2] < 6 and '00000' .. clock[2] or clock[2], -6, -4)
+  return (#now > #ms or #now == #ms and now > ms) and now or ms, now
 end
 
-local function save_state(state, last, count, added)
+-- %d is much faster than %.0f, but no wider than a long of the server.
+local function save_state(state, last, added, n, bytes, filled, cut)
+  local count = string.format(n + bytes < 2147483647 and '%d %d %d %s' or '%.0f %.0f %d %s', n, bytes, filled, cut)
   if added == '0' then return redis.pcall('HSET', state, 'last', last, 'count', count) end
   return redis.pcall('HSET', state, 'last', last, 'added', '0', 'count', count)
 end

@@ -9,8 +9,8 @@
 
 -- Returns the number of the last event that was done, the mark without the numbers that the publisher has been
 -- told of, and the refused numbers.
-local function read_mark(first, events)
-  local text = redis.call('GET', KEYS[3]) or '0'
+local function read_mark(key, first, events)
+  local text = redis.call('GET', key) or '0'
   if text == ARGV[1] or tonumber(text) then return text + 0, text end
 
   -- The numbers ascend, and a burst can leave thousands, so a call parses only those up to its own events.
@@ -30,15 +30,8 @@ local function read_mark(first, events)
       {list = {string.sub(text, from, to)}, why = string.sub(text, to + 2), earlier = earlier}
 end
 
--- A command that Redis refuses whenever it would refuse an event. Returns its reply. If the mark exists and will
--- move, this need not change anything, which is much cheaper.
-local function touch_mark(text, done, last_number, lifetime_ms)
-  if done > 0 and last_number > done then return redis.pcall('SET', KEYS[3], text, 'NX') end
-  return redis.pcall('SET', KEYS[3], text, 'PX', lifetime_ms)
-end
-
-local function move_mark(number, first, refused, lifetime_ms)
+local function move_mark(key, number, first, refused, lifetime_ms)
   local text = number == first and ARGV[2] or string.format('%.0f', number)
   if refused then text = text .. '|' .. table.concat(refused.list) .. '|' .. refused.why end
-  redis.pcall('SET', KEYS[3], text, 'PX', lifetime_ms)
+  redis.pcall('SET', key, text, 'PX', lifetime_ms)
 end

@@ -6,10 +6,11 @@
 --   added  what processes of the first release have added since: their events, and 128 bytes each.
 --          They set it to 0 when it is a sixteenth of the limit
 
--- Returns whether all entries up to the number `n` were counted, and bytes, filled and cut.
+-- Returns whether all entries up to the number `n`, a string, were counted; and bytes, filled and cut.
 local function read_memory(added, count, n)
   local upto, bytes, filled, cut = string.match(count or '', '^(%d+) (%d+) (%d+) (%d+)$')
-  local their_events, their_bytes = n - (upto or 0), added and added ~= '0' and added + 0 or 0
+  if upto == n and added == '0' then return true, bytes + 0, filled + 0, cut end
+  local their_events, their_bytes = n - (upto or 0), tonumber(added or 0)
   local is_counted = upto and their_events >= 0 and their_bytes >= 128 * their_events
   return is_counted, (bytes or 0) + their_bytes - 64 * their_events, (filled or 4096) + 0, is_counted and cut or '0'
 end
@@ -25,9 +26,4 @@ local function count_entry(bytes, filled, size)
   end
   if filled < 4096 then bytes = bytes + allocated(filled) - 4096 end
   return bytes + 200 + (size + 37 > 4096 and allocated(size + 37) or 4096), size + 37
-end
-
--- The value of `count`. %d is much faster, but no wider than a long of the server.
-local function memory_text(n, bytes, filled, cut)
-  return string.format(n + bytes < 2147483647 and '%d %d %d %s' or '%.0f %.0f %d %s', n, bytes, filled, cut)
 end

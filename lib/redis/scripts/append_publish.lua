@@ -1,18 +1,20 @@
 -- The step of append.lua that publishes each message, gives it to its groups and stores it. It runs in place. It
--- fills `reply` and `newest_of`, advances `number`, `n`, `last`, `bytes` and `filled`, and may set `refused`
--- and `failure`.
+-- fills `reply` and advances `number`, `n`, `last`, `bytes` and `filled`. It may set `refused`, and `failure`: why
+-- Redis refused an entry.
 --
 -- Redis's Lua hashes each byte of each string that it makes, which is a third of the cost of a full
 -- call. So an event is one string as it comes and one as it goes out, and the second is stored.
 
-local ARGV, call, format, type = ARGV, redis.pcall, string.format, type
-local position_format = ms .. (n + events < 2147483647 and '-%d' or '-%.0f') -- as in append_memory.lua
+local format, type = string.format, type
+local position_format = ms .. (n + events < 2147483647 and '-%d' or '-%.0f') -- as in save_state()
+local newest_of = messages > 1 and {} -- channel -> position, so that `latest` is written once for each channel
 
 -- In a Cluster, pattern subscriptions have one channel for all events, which get their own channel in front there.
 local pattern_channel = publish == 'SPUBLISH' and string.match(ARGV[7], '^[^}]*}:') .. '*'
 if pattern_channel and call('PUBSUB', 'SHARDNUMSUB', pattern_channel)[2] == 0 then pattern_channel = nil end
 
 for i = 1, messages do
+  -- Skip what was done before, and what its tags keep from being published.
   local channel, body, tag = ARGV[5 + 2 * i], ARGV[6 + 2 * i], tags and tags[i]
   local size, result, position, event, stores, is_published, missed = tag and tag.coalesced or 1
   number = number + size
@@ -22,6 +24,7 @@ for i = 1, messages do
     result = tags.before(tag, channel, body, number)
   end
 
+  -- Publish it, or note its refusal for the mark.
   if not result then
     position, stores = format(position_format, n + size), not (failure or tag and tag.unstored)
     event = stores and body .. ',"position":"' .. position .. '"}' or body .. '}'
@@ -36,6 +39,7 @@ for i = 1, messages do
     end
   end
 
+  -- Give it to its groups, and store it.
   if is_published then
     local receivers = pattern_channel and call(publish, pattern_channel, channel .. '\n' .. event)
     if receivers and type(receivers) == 'number' then result = result + receivers end
@@ -44,7 +48,8 @@ for i = 1, messages do
     local added = stores and (size == 1 and call('XADD', stream, position, 'c', channel, 'e', event) or
         call('XADD', stream, position, 'c', channel, 'e', event, 'k', size))
     if added == position then
-      n, last, newest_of[channel] = n + size, position, position
+      n, last = n + size, position
+      if newest_of then newest_of[channel] = position else call('HSET', latest, channel, position) end
       bytes, filled = count_entry(bytes, filled, #channel + #event)
       if size > 1 then bundles.added = bundles.added + size - 1 end
       if #channel + #event > 262144 then call('HSET', state, 'large', n) end
@@ -63,4 +68,7 @@ for i = 1, messages do
     if tag then result = tags.after(tag, channel, result) end
   end
   reply[i + 2] = result
+end
+if newest_of then
+  for channel, position in pairs(newest_of) do call('HSET', latest, channel, position) end
 end

@@ -5,7 +5,7 @@
 -- copies the events of both ends. So the answer is noted in the state:
 --   oldest  numbers that are not in the stream, position, entries before the stream, last number
 -- The note holds until one more number is missing. Even then it is the same stream as long as its
--- first entry was there when the note was written. Each bundle (append.lua) lacks numbers, too.
+-- first entry was there when the note was written. Each bundle (append_bundles.lua) lacks numbers, too.
 -- Needs ids.lua, `stream`, `state` and `note`, the field as it was read.
 
 local function first_of(entry)

@@ -257,6 +257,17 @@ START_TEST(deleted_after_a_trimmed_bundle)
 }
 END_TEST
 
+/* Subscribers have seen the bundle's positions, so no later event may get one of them. */
+START_TEST(positions_of_a_bundle_that_was_not_stored_stay_spent)
+{
+    server_command(server, "SET s no-stream");
+    run(EVB_SCRIPT_APPEND, "5", "s", "t", "m", "l", "g", "0", "1", "0", "60000", "100", "100000",
+        "a", "{", "a", "{", "1 coalesced 5", "2", NULL);
+    ck_assert_ptr_nonnull(strstr(story, " 0 KEEP WRONGTYPE"));
+    ck_assert_str_eq(strchr(ask("HGET t %s", "last"), '-'), "-5");
+}
+END_TEST
+
 int main(int argc, char **argv)
 {
     Suite *suite = suite_create("script_bundle");
@@ -273,6 +284,7 @@ int main(int argc, char **argv)
     tcase_add_test(tc, switched_off);
     tcase_add_loop_test(tc, trimmed_bundle_is_no_deletion, 0, 2);
     tcase_add_test(tc, deleted_after_a_trimmed_bundle);
+    tcase_add_test(tc, positions_of_a_bundle_that_was_not_stored_stay_spent);
     suite_add_tcase(suite, tc);
     return suite_run(suite, argc, argv);
 }
