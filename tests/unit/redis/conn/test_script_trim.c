@@ -31,7 +31,7 @@ START_TEST(trims_by_bytes)
     for (int i = 1; i <= sizes[_i].count; i++) {
         char first[12];
         snprintf(first, sizeof first, "%d", i);
-        run(EVB_SCRIPT_APPEND, "5", "s", "t", "m", "l", "g", "0", first, "0", "60000", "9999",
+        run(EVB_SCRIPT_APPEND, "5", "s", "t", "m", "l", "g", "0", first, "0", "86400000", "9999",
             "65536", "a", large, NULL);
         long long bytes = server_command(server, "MEMORY USAGE s");
         peak = bytes > peak ? bytes : peak;
@@ -159,8 +159,9 @@ static void add(int count, int size) /* by one call */
     char first[24];
     struct evb_buf words;
     snprintf(first, sizeof first, "%llu", number + 1);
-    const char *const head[] = {"5",   "s", "t",     "m",       "l",      "g", number ? "1" : "0",
-                                first, "0", "60000", "9999999", "4194304"};
+    const char *const head[] = {
+        "5",   "s", "t",        "m",       "l",      "g", number ? "1" : "0",
+        first, "0", "86400000", "9999999", "4194304"};
     evb_buf_init(&words);
     evb_script_begin(&scripts, &words, EVB_SCRIPT_APPEND, number == 0,
                      EVB_COUNT(head) + 2 * (size_t)count);
