@@ -5,6 +5,7 @@
 #include "base/rand.h"
 #include "event/codec.h"
 #include "features/admin/admin.h"
+#include "features/group/group_dead_store.h"
 #include "redis/shard/access.h"
 #include <stdio.h>
 #include <string.h>
@@ -132,7 +133,8 @@ static int check(const evbus_event *letter, const char *name, bool back)
                         "%s: an event of type %s is no dead letter of a group: evbus_history() "
                         "with dead=yes finds them",
                         name, letter->type.ptr);
-    if (back && !evbus_event_attr(letter, "dead.id"))
+    if (back && !evbus_event_attr(letter, "dead.id") &&
+        strcmp(attr_or_empty(letter, "dead.reason"), EVB_DEAD_UNREAD) != 0)
         return evb_fail(EVBUS_EINVAL,
                         "%s: no member could read the event, and the letter does not have it: it "
                         "can only be dropped",
@@ -156,13 +158,13 @@ static void add_retry_args(struct settle *call, const evbus_event *letter)
              (int)(letter->type.length - strlen(EVB_DEAD_SUFFIX)), letter->type.ptr);
     type = *type ? type : own_type;
     snprintf(call->group, sizeof call->group, "%s of %s", group, type);
-    if (has_data(letter))
+    if (evbus_event_attr(letter, "dead.id") && has_data(letter))
         put_event(&envelope, letter, position);
     evb_grouped_add_key(groups, &args->keys, "group", group, part->prefix, type);
     EVB_WORDS(&args->keys, evb_redis_key(&part->redis, EVB_KEY_GROUPS));
     evb_grouped_add_key(groups, &args->keys, key ? "line" : "group", group, part->prefix, type);
     evb_words_printf(&args->values, "%s%s", part->prefix, type);
-    EVB_WORDS(&args->values, group, evbus_event_attr(letter, "dead.id"), position,
+    EVB_WORDS(&args->values, group, attr_or_empty(letter, "dead.id"), position,
               envelope.length && !envelope.failed ? envelope.data : "", key ? key : "");
     args->values.encoded.failed |= envelope.failed;
     evb_buf_fini(&envelope);

@@ -114,7 +114,7 @@ static bool is_whole(const evbus_event *event, const struct evb_dead *dead)
 int evb_dead_send(struct evbus *bus, const evbus_event *event, const struct evb_dead *dead,
                   evbus_report_fn fn, void *user)
 {
-    bool keep_original = event && !is_whole(event, dead);
+    bool keep_original = event ? !is_whole(event, dead) : !strcmp(dead->reason, EVB_DEAD_UNREAD);
     evbus_event *letter = letter_of(event, dead);
     int rc = letter ? evb_dead_store_bury(bus, letter, dead, keep_original, fn, user)
                     : evb_fail_memory();

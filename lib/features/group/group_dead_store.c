@@ -223,7 +223,7 @@ static void put_job(struct call *call, const struct evb_partition *part, const s
     evb_words_printf(values, "%s%s", job->line ? ">" : "", job->entry);
     EVB_WORDS(values, evbus_event_id(call->letter), EVB_NUMBER(call->letter->time_us / 1000));
     evb_words_printf(values, "%s%s %s", part->prefix, job->type, job->group);
-    EVB_WORDS(values, event_id ? event_id : "", keep_original && event_id ? "original" : "",
+    EVB_WORDS(values, event_id ? event_id : "", keep_original ? "original" : "",
               job->holder ? job->holder : "");
 }
 

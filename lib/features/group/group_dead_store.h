@@ -9,6 +9,11 @@
 #define EVB_GROUP_DEAD_STORE_H
 #include "bus/bus.h"
 
+/* The dead.reason of a job that Redis cannot send. A retry recognizes such letters by it. */
+#define EVB_DEAD_UNREAD                                                                            \
+    "the connection closes whenever the job is read: raise client-output-buffer-limit for normal " \
+    "clients, then retry it"
+
 struct evb_dead { /* a job that becomes a dead letter; borrowed texts */
     const char *stream, *entry;
     const char *type, *group; /* the group's type or pattern, and its name */

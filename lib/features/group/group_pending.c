@@ -105,7 +105,7 @@ static void read_own(struct evb_group *group, const struct evb_reply *reply)
     if (reply->count < SCAN_ENTRIES)
         group->scan.back = EVB_BACK_UNBEGUN;
     evb_group_send(group);
-    if (how == EVB_BACK_INHERITED && reply->count > 0)
+    if (how != EVB_BACK_UNBEGUN && reply->count > 0)
         evb_takeover_request(group);
     group->all->read(group->all);
 }
@@ -142,6 +142,12 @@ void evb_scan_require(struct evb_group *group)
     group->scan.state = is_running(group) ? EVB_SCAN_RUNNING : EVB_SCAN_DUE;
     if (evb_group_stands(group))
         evb_scan_start(group, 0);
+}
+
+void evb_scan_isolate(struct evb_group *group)
+{
+    if (group->scan.back == EVB_BACK_UNBEGUN)
+        group->scan.back = EVB_BACK_UNREAD;
 }
 
 void evb_scan_beat(struct evb_group *group)

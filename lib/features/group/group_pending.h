@@ -8,6 +8,8 @@ void evb_group_renew_all(struct evb_group *group); /* so that nobody takes over 
 void evb_scan_start(struct evb_group *group, int64_t idle_ms);
 /* Stops reading the group until a scan has succeeded, and starts one if the group stands. */
 void evb_scan_require(struct evb_group *group);
+/* One of the entries that the next scan finds may be too large for any reply of Redis. */
+void evb_scan_isolate(struct evb_group *group);
 void evb_scan_beat(struct evb_group *group); /* repeats a refused scan, or finds a missed entry */
 
 static inline bool evb_scan_allows_reading(const struct evb_group *group)

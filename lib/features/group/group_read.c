@@ -323,9 +323,10 @@ static void end_round(struct evb_groups *all, bool empty)
     bool backlog = false;
     EVB_LIST_EACH(&all->list, node) {
         struct evb_group *group = evb_group_at(node);
-        if (is_listed(group))
-            group->read.state =
-                group->read.received < group->read.asked ? EVB_READ_CAUGHT_UP : EVB_READ_BACKLOG;
+        if (is_listed(group) && group->read.received < group->read.asked)
+            group->read.state = EVB_READ_CAUGHT_UP;
+        else if (is_listed(group) && !has_backlog(group))
+            group->read.state = EVB_READ_BACKLOG;
         backlog = backlog || (is_listed(group) && has_backlog(group));
     }
     if (!all->read_failed)
@@ -365,9 +366,11 @@ static void on_down(int error, const char *why, void *user)
     bool is_cut = error == EVBUS_EPARSE || error == EVBUS_ESYS || error == EVBUS_ETLS;
     EVB_LIST_EACH(&all->list, node) {
         struct evb_group *group = evb_group_at(node);
-        if (is_cut && is_listed(group))
-            group->read =
-                (struct evb_group_reading){.state = EVB_READ_BACKLOG, .largest = 4 * budget(all)};
+        if (!is_cut || !is_listed(group))
+            continue;
+        if (error != EVBUS_EPARSE && (group->read.asked == 1 || group->read.state == EVB_READ_CUT))
+            evb_scan_isolate(group); /* smaller reads have not helped */
+        group->read = (struct evb_group_reading){.state = EVB_READ_CUT, .largest = 4 * budget(all)};
     }
     if (all->phase != EVB_GROUPS_RUNNING)
         give_up(all);

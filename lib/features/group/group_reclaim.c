@@ -1,9 +1,14 @@
 /* group_reclaim.c - takes over the jobs of dead members, with takeover.lua. Loop only. */
 #include "features/group/group_reclaim.h"
 #include "base/clock.h"
+#include "features/group/group_dead_store.h"
 #include "features/group/group_deliver.h"
+#include "features/group/group_settle.h"
 #include <evbus.h>
 #include <stdio.h>
+#include <string.h>
+
+enum { LOSSES_MOST = 3 }; /* then the entry is taken to be the cause */
 
 void evb_takeover_request(struct evb_group *group)
 {
@@ -35,11 +40,37 @@ static void end_step(struct evb_group *group, enum evb_takeover_state next, bool
     evb_group_arm(all);
 }
 
+/* Redis closes a connection without an error if a reply exceeds client-output-buffer-limit. The
+ * entry goes back before the next search, which therefore finds the same one. */
+static void note_loss(struct evb_group *group)
+{
+    struct evb_group_takeover *takeover = &group->takeover;
+    takeover->losses = strcmp(takeover->lost_id, takeover->found.id) ? 1 : takeover->losses + 1;
+    memcpy(takeover->lost_id, takeover->found.id, sizeof takeover->lost_id);
+    evb_group_return(group, &takeover->found, EVB_BACK_UNREAD);
+}
+
+/* The limit applies to every member, so the entry is not left to others. */
+static void bury_unread(struct evb_group *group, const struct evb_group_hand *hand)
+{
+    struct evb_hold *hold = evb_group_track(group, NULL, hand, 0, 0);
+    if (!hold)
+        return;
+    evb_log(&group->all->bus->log, EVBUS_LOG_WARNING,
+            "%s: group %s: job %s becomes a dead letter: " EVB_DEAD_UNREAD, group->type,
+            group->name.group, hand->id);
+    evb_group_bury(group, hold, NULL, EVB_DEAD_UNREAD, hand->times - 1, true);
+}
+
 static void on_fetched(const struct evb_reply *reply, void *user)
 {
     struct evb_group *group = user;
-    if (reply)
+    if (reply) {
+        group->takeover.losses = 0;
         evb_group_inherit(group, &group->takeover.found, reply);
+    } else if (group->all->phase == EVB_GROUPS_RUNNING) {
+        note_loss(group);
+    }
     end_step(group, EVB_TAKEOVER_NEEDS_ROOM, reply != NULL); /* there may be more */
 }
 
@@ -50,8 +81,11 @@ static void fetch(struct evb_group *group, struct evb_reply *const found[])
     *hand = (struct evb_group_hand){.times = (int)found[1]->integer, .idle_ms = found[2]->integer};
     snprintf(hand->id, sizeof hand->id, "%s", found[0]->text);
     const char *words[] = {"XRANGE", group->name.key, hand->id, hand->id, NULL};
-    if (!evb_group_command(group, words, on_fetched))
-        end_step(group, EVB_TAKEOVER_NEEDS_ROOM, true);
+    if (group->takeover.losses >= LOSSES_MOST && !strcmp(group->takeover.lost_id, hand->id))
+        bury_unread(group, hand);
+    else if (evb_group_command(group, words, on_fetched))
+        return;
+    end_step(group, EVB_TAKEOVER_NEEDS_ROOM, true);
 }
 
 /* See takeover.lua. After a failure, the search waits until it is requested again. */

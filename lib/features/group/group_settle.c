@@ -124,6 +124,8 @@ static bool send_backs(struct evb_group *group, struct evb_hold *const hold[], s
         EVB_WORDS(&args.values, entry->id);
         if (hold[i]->back == EVB_BACK_TOO_BIG)
             evb_words_printf(&args.values, "(>%zu)", wire->max_data);
+        else if (hold[i]->back == EVB_BACK_UNREAD)
+            EVB_WORDS(&args.values, "(gone)");
         else
             EVB_WORDS(&args.values, EVB_NUMBER(hold[i]->back));
         EVB_WORDS(&args.values, EVB_NUMBER(entry->times),

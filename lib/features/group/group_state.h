@@ -102,7 +102,11 @@ struct evb_group_announcement { /* group_announce.c, and evb_group_enter() */
 };
 
 struct evb_group_reading { /* group_read.c */
-    enum { EVB_READ_CAUGHT_UP, EVB_READ_BACKLOG } state;
+    enum {
+        EVB_READ_CAUGHT_UP,
+        EVB_READ_BACKLOG,
+        EVB_READ_CUT /* the connection closed during a read, and the backlog has not ended since */
+    } state;
     int64_t asked, received; /* entries in the latest round; asked 0: the round left it out */
     int64_t largest;         /* bytes of a recent entry */
 };
@@ -129,6 +133,8 @@ struct evb_group_takeover { /* group_reclaim.c */
     char from[EVB_GROUP_FROM];   /* where it continues */
     struct evb_group_hand found; /* the entry that is being fetched; id "": none */
     int64_t asked_ms;            /* monotonic: the last call of takeover.lua */
+    char lost_id[EVB_ENTRY_ID];  /* the last entry during whose fetch the connection closed */
+    int losses;                  /* how often in a row that happened */
 };
 
 struct evb_group_retries { /* group_retry.c */

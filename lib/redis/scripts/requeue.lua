@@ -2,7 +2,7 @@
 --
 -- KEYS   stream; and if an entry has a delay, the due times (parked.lua)
 -- ARGV   {entry, how, times, idle}...; and with the second key, the channel that notifies members
---          how    enum evb_group_back; or a name that says what there was no room for: "(>1048576)"
+--          how    enum evb_group_back; or "(gone)"; or a name that says what there was no room for: "(>1048576)"
 --          times  how often it was given out, this time included
 --          idle   for how long it is to have been idle (ms) if it stays in hand; with how 4 or 5, its delay
 -- reply  how many were pending, and not given to another member since. Or -k: the byte budget was
