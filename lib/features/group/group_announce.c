@@ -13,28 +13,20 @@
 
 enum { BEATS = 4 }; /* of a member, before it is taken for gone */
 
-/* What was published while it did not stand has passed it by, and what it had is gone. */
-static void tell_loss(struct evb_group *group)
+/* `gone`: the group has lost its backlog, and missed what was published meanwhile. Otherwise Redis
+ * came back with older data. */
+static void report_loss(struct evb_group *group, bool gone, int64_t added)
 {
-    char reason[200];
-    int64_t now_ms = evb_clock_us() / 1000;
-    snprintf(reason, sizeof reason, "the group %.64s was gone from Redis, with what waited for it",
-             group->name.group);
+    char reason[200] = "Redis lost the newest events of a group";
+    const struct evb_group_announcement *before = &group->announce;
+    int64_t count = !gone && added >= 0 && before->added > added ? before->added - added : -1;
+    if (gone)
+        snprintf(reason, sizeof reason,
+                 "the group %.64s was gone from Redis, with what waited for it", group->name.group);
     evb_recover_gap(group->all->bus,
-                    &(struct evb_gap){EVB_LOSS_FLUSHED, reason, group->announce.stood_us / 1000,
-                                      now_ms, -1, group->type});
-}
-
-/* Redis came back with older data. */
-static void tell_roll_back(struct evb_group *group, int64_t added)
-{
-    int64_t now_ms = evb_clock_us() / 1000;
-    int64_t count =
-        added >= 0 && group->announce.added > added ? group->announce.added - added : -1;
-    evb_recover_gap(group->all->bus,
-                    &(struct evb_gap){EVB_LOSS_ROLLED_BACK,
-                                      "Redis lost the newest events of a group",
-                                      group->announce.stood_us / 1000, now_ms, count, group->type});
+                    &(struct evb_gap){gone ? EVB_LOSS_FLUSHED : EVB_LOSS_ROLLED_BACK, reason,
+                                      before->stood_us / 1000, evb_clock_us() / 1000, count,
+                                      group->type});
 }
 
 static void note_load(struct evb_group *group, int64_t waiting, int64_t in_hand)
@@ -64,11 +56,10 @@ static void stand(struct evb_group *group, const struct evb_reply *reply, struct
     bool lost = reply->item[0]->integer == 0 || reply->item[1]->integer == 1;
     int64_t added = reply->item[3]->integer;
     set_paused(group, reply->count > 6 && reply->item[6]->integer == 1);
-    if (lost && group->announce.stood_us)
-        tell_loss(group);
-    else if (group->announce.stood_us && (evb_position_compare(last, group->announce.last) < 0 ||
-                                          (added >= 0 && added < group->announce.added)))
-        tell_roll_back(group, added);
+    bool older = evb_position_compare(last, group->announce.last) < 0 ||
+                 (added >= 0 && added < group->announce.added);
+    if (group->announce.stood_us && (lost || older))
+        report_loss(group, lost, added);
     int64_t waiting = reply->item[4]->integer;
     if (waiting >= 0 && group->feed)
         waiting += group->feed->waiting;
@@ -105,13 +96,12 @@ static void on_announced(const struct evb_reply *reply, void *user)
     struct evb_position last;
     if (!reply)
         return;
-    if (reply->kind == EVB_REPLY_ERROR)
-        evb_group_error(group, "the group", reply->text);
-    else if (evb_reply_fits(reply, "[::$:::|..]") &&
-             evb_position_read(reply->item[2]->text, reply->item[2]->length, &last))
+    if (evb_reply_fits(reply, "[::$:::|..]") &&
+        evb_position_read(reply->item[2]->text, reply->item[2]->length, &last))
         stand(group, reply, last);
     else
-        evb_group_error(group, "the group", "no answer of the script");
+        evb_group_error(group, "the group",
+                        reply->kind == EVB_REPLY_ERROR ? reply->text : "no answer of the script");
     evb_group_arm(group->all);
 }
 

@@ -14,23 +14,23 @@ static int64_t prefetch_of(const struct evb_member *member)
                                                                                : member->size;
 }
 
+static bool accepts(const struct evb_member *member, int64_t limit)
+{
+    return !member->of->announce.paused && !member->full && member->in_hand < limit &&
+           atomic_load(&member->sub->state) == EVB_SUB_LIVE && !evb_member_is_stalled(member);
+}
+
 int64_t evb_group_room(struct evb_group *group)
 {
     int64_t room = 0;
-    if (group->announce.paused)
-        return 0;
     EVB_LIST_EACH(&group->members, node) {
         struct evb_member *member = evb_member_at(node);
         int64_t left = prefetch_of(member) - member->in_hand;
-        if (member->full || left <= 0 || atomic_load(&member->sub->state) != EVB_SUB_LIVE)
-            continue;
-        if (evb_member_is_stalled(member))
+        if (!accepts(member, prefetch_of(member)) || evb_sub_is_spent(member->sub))
             continue;
         const struct evb_limit *limit = member->sub->limit;
         if (limit && limit->most - atomic_load(&limit->done) - member->in_hand < left)
             left = limit->most - atomic_load(&limit->done) - member->in_hand;
-        if (evb_sub_is_spent(member->sub))
-            continue;
         left = left > 0 ? evb_sub_room(member->sub, left) : 0;
         room += left > 0 ? left : 0;
     }
@@ -40,14 +40,9 @@ int64_t evb_group_room(struct evb_group *group)
 /* Whose turn it is among those with room; NULL: nobody has any. */
 static struct evb_member *next_member(struct evb_group *group, bool paced)
 {
-    if (group->announce.paused)
-        return NULL;
     EVB_LIST_EACH(&group->members, node) {
         struct evb_member *member = evb_member_at(node);
-        if (member->full || member->in_hand >= (paced ? prefetch_of(member) : member->size) ||
-            atomic_load(&member->sub->state) != EVB_SUB_LIVE)
-            continue;
-        if (evb_member_is_stalled(member))
+        if (!accepts(member, paced ? prefetch_of(member) : member->size))
             continue;
         evb_list_remove(node);
         evb_list_push(&group->members, node);

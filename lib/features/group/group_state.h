@@ -142,15 +142,16 @@ struct evb_group_retries { /* group_retry.c */
     int64_t at_ms; /* monotonic: when to call promote.lua; 0: no retry is known */
 };
 
-struct evb_group_sharing {                                /* group_share.c */
-    enum { EVB_SHARE_ALONE, EVB_SHARE_WITH_PEERS } state; /* as of the last check */
-    int64_t check_at_ms;                                  /* monotonic: no check until then */
+struct evb_group_sharing { /* group_share.c: the result of the last check for other members */
+    enum { EVB_SHARE_ALONE, EVB_SHARE_WITH_PEERS } state;
+    int64_t check_at_ms; /* monotonic: no check until then */
 };
 
-enum evb_group_presence { /* group.c: of this bus's consumer in Redis */
-                          EVB_CONSUMER_PRESENT,
-                          EVB_CONSUMER_LEAVING, /* the reply is pending */
-                          EVB_CONSUMER_LEFT     /* and the bus is closing */
+/* group.c: of this bus's consumer in Redis */
+enum evb_group_presence {
+    EVB_CONSUMER_PRESENT,
+    EVB_CONSUMER_LEAVING, /* the reply is pending */
+    EVB_CONSUMER_LEFT     /* and the bus is closing */
 };
 
 enum evb_group_warning { EVB_WARNED_UNSETTLED = 1, EVB_WARNED_KEY = 2, EVB_WARNED_NAME = 4 };
@@ -183,11 +184,11 @@ struct evb_group {        /* a type's and a name's */
     struct evb_node told_acks, told_backs; /* told, not answered */
 };
 
-enum evb_groups_phase { /* in this order */
-                        EVB_GROUPS_RUNNING,
-                        EVB_GROUPS_STOPPING, /* the bus is closing: nothing is read */
-                        EVB_GROUPS_SETTLING, /* no handler runs any more */
-                        EVB_GROUPS_SETTLED   /* Redis has all results, or is unreachable */
+enum evb_groups_phase {
+    EVB_GROUPS_RUNNING,
+    EVB_GROUPS_STOPPING, /* the bus is closing: nothing is read */
+    EVB_GROUPS_SETTLING, /* no handler runs any more */
+    EVB_GROUPS_SETTLED   /* Redis has all results, or is unreachable */
 };
 
 struct evb_groups { /* of a bus, in one partition */

@@ -53,33 +53,23 @@ char *evb_group_key(const struct evb_group_wire *wire, const struct evb_group_na
     return evb_buf_take(&key);
 }
 
-static void put_word(struct evb_buf *out, const char *word)
-{
-    evb_script_word(out, word, strlen(word));
-}
-
 void evb_group_read(const struct evb_group_wire *wire, struct evb_buf *out, const char *const key[],
                     size_t count, int64_t most, int64_t block_ms)
 {
-    size_t streams = count + (block_ms > 0);
-    evb_buf_printf(out, "*%zu\r\n", (block_ms > 0 ? 9 : 7) + 2 * streams);
-    put_word(out, "XREADGROUP");
-    put_word(out, "GROUP");
-    put_word(out, EVB_GROUP);
-    put_word(out, wire->consumer);
-    put_word(out, "COUNT");
-    evb_script_number(out, most);
-    if (block_ms > 0) {
-        put_word(out, "BLOCK");
-        evb_script_number(out, block_ms);
-    }
-    put_word(out, "STREAMS");
-    for (size_t i = 0; i < count; i++)
-        put_word(out, key[i]);
+    struct evb_words words = {0};
+    EVB_WORDS(&words, "XREADGROUP", "GROUP", EVB_GROUP, wire->consumer, "COUNT", EVB_NUMBER(most));
     if (block_ms > 0)
-        put_word(out, wire->bell);
-    for (size_t i = 0; i < streams; i++)
-        put_word(out, ">");
+        EVB_WORDS(&words, "BLOCK", EVB_NUMBER(block_ms));
+    EVB_WORDS(&words, "STREAMS");
+    evb_words_list(&words, key, count);
+    if (block_ms > 0)
+        EVB_WORDS(&words, wire->bell, ">");
+    for (size_t i = 0; i < count; i++)
+        EVB_WORDS(&words, ">");
+    evb_buf_printf(out, "*%zu\r\n", words.count);
+    evb_buf_add(out, words.encoded.data, words.encoded.length);
+    out->failed |= words.encoded.failed;
+    evb_buf_fini(&words.encoded);
 }
 
 static const char *field_at(const struct evb_reply *fields, size_t at) /* NULL: there is none */
