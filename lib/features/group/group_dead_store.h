@@ -28,7 +28,8 @@ struct evb_dead { /* a job that becomes a dead letter; borrowed texts */
 
 /* Freezes `letter`. One script call then settles the job, publishes the letter and stores it; it is
  * repeated until Redis replies. `fn` is called once, later, with EVBUS_ACKED or EVBUS_FAILED
- * (EVBUS_ENOENT: the job has another holder). `keep_original`: the letter lacks a part of the event. 0, or EVBUS_ENOMEM: nothing happened. */
+ * (EVBUS_ENOENT: the job has another holder). `keep_original`: the letter lacks a part of the
+ * event. 0, or EVBUS_ENOMEM: nothing happened. */
 int evb_dead_store_bury(struct evbus *bus, evbus_event *letter, const struct evb_dead *job,
                         bool keep_original, evbus_report_fn fn, void *user);
 

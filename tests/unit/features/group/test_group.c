@@ -641,8 +641,7 @@ START_TEST(only_the_first_is_inherited)
     await_call(later);
     snprintf(want, sizeof want, "XPENDING " KEY " evbus IDLE 14000 - + 4096 %s", evbus_node(bus));
     ck_assert_str_eq(scripted_last(server, "XPENDING"), want);
-    /* What is inherited waits to be taken one at a time. */
-    ck_assert_int_ne(group->takeover.state, EVB_TAKEOVER_IDLE);
+    await_call((char[]){"takeover::me:: "}); /* inherited entries are taken over one at a time */
 }
 END_TEST
 
