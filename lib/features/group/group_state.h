@@ -79,9 +79,9 @@ struct evb_feed {
     struct evb_position at;    /* the group has its events up to here, as of the last reply */
     int64_t checked;           /* the first events in `queue`: they came before the last call */
     enum evb_feed_call call;
-    bool listed;               /* Redis knows that this bus would bring them */
-    bool known;                /* Redis knows from where on the group has events */
-    int64_t waiting;           /* events that wait for their key */
+    bool listed;     /* Redis knows that this bus would bring them */
+    bool known;      /* Redis knows from where on the group has events */
+    int64_t waiting; /* events that wait for their key */
 };
 
 enum evb_group_state {
