@@ -13,7 +13,7 @@ struct call { /* evbus_claim() or evbus_release() on its way */
     struct evb_op op;
     struct evb_partition *part; /* borrowed: of its key */
     struct evb_key_lease lease;
-    struct evb_key_route route;
+    struct evb_lease_route route;
     enum evb_key_lease_verb verb;
     bool held_before;      /* by this bus, when it was won */
     bool late;             /* RELEASE: of what was won when nobody waited any more */
@@ -120,7 +120,7 @@ static void give_back(struct evb_op *op, int result, void *value)
 static void end(struct call *call, int result)
 {
     if (evb_claims_of(call->op.bus)->router)
-        evb_key_route_end(&call->route);
+        evb_key_route_end(&call->route.key);
     evb_op_end(&call->op, result);
 }
 
@@ -170,7 +170,7 @@ static void say_again(struct call *call)
 
 static bool is_in_flight(const struct call *call)
 {
-    return call->lease.verb != EVB_KEY_LEASE_NONE || call->route.in_flight;
+    return call->lease.verb != EVB_KEY_LEASE_NONE || call->route.key.in_flight;
 }
 
 static bool send_command(struct call *call)
@@ -181,7 +181,7 @@ static bool send_command(struct call *call)
     if (!claims->router)
         claims->router = evb_key_router_new(&call->part->redis);
     return claims->router &&
-           evb_key_router_send(claims->router, &call->route, &call->lease, call->verb);
+           evb_lease_route_send(claims->router, &call->route, &call->lease, call->verb);
 }
 
 /* No link_up() follows when a key's own master returns, so routed calls try at intervals. */
@@ -243,11 +243,11 @@ static void on_lease(struct evb_key_lease *lease, const struct evb_key_lease_ans
     struct evbus *bus = call->op.bus;
     struct evb_key_lease_answer answer = *reply;
     bool routed = evb_claims_are_routed(bus);
-    if (routed && evb_key_route_follow(&call->route, &answer))
+    if (routed && evb_lease_route_follow(&call->route, &answer))
         return;
     if (call->verb == EVB_KEY_LEASE_RELEASE) {
         forget(evb_claims_of(bus), call->key); /* an earlier renewal may have succeeded since */
-        evb_key_route_end(&call->route);       /* a later claim need not wait for its retries */
+        evb_key_route_end(&call->route.key);   /* a later claim need not wait for its retries */
     }
     call->unreachable = answer.result == EVB_KEY_LEASE_UNSENT;
     bool transient = call->unreachable || answer.result == EVB_KEY_LEASE_PASSES;

@@ -6,7 +6,7 @@
 #define EVB_CLAIM_STATE_H
 #include "base/timer.h"
 #include "features/features.h"
-#include "features/claim/key_router.h"
+#include "features/claim/key_lease_route.h"
 #include "redis/shard/access.h"
 
 struct evb_claims {

@@ -95,7 +95,7 @@ int evb_heart_answered(struct evb_heart *heart, const struct evb_reply *reply, c
     bool scripted = heart->fence.with_history;
     int rc = scripted ? evb_stream_fenced(heart->stream, reply) : 0;
     const struct evb_reply *heard = scripted && rc == 0 ? reply->item[0] : reply; /* to PUBLISH */
-    if (rc == 0 && heard->kind != EVB_REPLY_INTEGER)
+    if (rc == 0 && !evb_reply_fits(heard, ":"))
         rc = scripted || heard->kind == EVB_REPLY_ERROR ? EVBUS_EDENIED : EVBUS_EPARSE;
     if (rc == EVBUS_EPARSE)
         snprintf(why, room, "protocol error: not the answer to a fence");

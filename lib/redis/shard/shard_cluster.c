@@ -49,8 +49,7 @@ static void on_info(const struct evb_reply *reply, void *user)
     struct evb_redis *redis = user;
     if (!reply)
         return;
-    const char *size =
-        reply->kind == EVB_REPLY_STRING ? strstr(reply->text, "cluster_size:") : NULL;
+    const char *size = evb_reply_fits(reply, "$") ? strstr(reply->text, "cluster_size:") : NULL;
     int masters = size ? atoi(size + sizeof "cluster_size:" - 1) : 1;
     redis->cluster = EVB_CLUSTER_KNOWN;
     if (evb_reply_is_error(reply, EVB_ERROR_DENIED))
@@ -91,12 +90,12 @@ static void on_partitions(const struct evb_reply *reply, void *user)
     if (!reply)
         return;
     bool keyless = is_unsharded(redis) && evb_reply_is_error(reply, EVB_ERROR_DENIED);
-    bool same = reply->kind == EVB_REPLY_NIL ||
-                (reply->kind == EVB_REPLY_STRING && atoi(reply->text) == partition_count(redis));
+    bool same = evb_reply_fits(reply, "_") ||
+                (evb_reply_fits(reply, "$") && atoi(reply->text) == partition_count(redis));
     if (same || keyless) {
         redis->cluster = keyless ? EVB_CLUSTER_KEYLESS : EVB_CLUSTER_KNOWN;
         redis->proceed(redis, 0, NULL);
-    } else if (reply->kind == EVB_REPLY_STRING) {
+    } else if (evb_reply_fits(reply, "$")) {
         refuse_partitions(redis, reply->text);
     } else if (reply->kind == EVB_REPLY_ERROR) {
         char why[EVB_FAULT_TEXT];

@@ -61,7 +61,7 @@ static void note_missing_replicas(struct evb_redis *redis, const struct evb_repl
     evb_timer_set(&redis->wait_pause, lasts ? EVB_RETRY_SLOW_MS : EVB_RETRY_MS);
     if (reply->kind == EVB_REPLY_ERROR)
         evb_redis_note_refusal(redis, reply->text, "wait");
-    if (!redis->replicas_missing && reply->kind == EVB_REPLY_INTEGER)
+    if (!redis->replicas_missing && evb_reply_fits(reply, ":"))
         evb_log(redis->log, EVBUS_LOG_WARNING,
                 "redis: %lld of publish.replicas=%d replicas keep up: events wait for the others",
                 reply->integer, redis->outbox.replicas);
@@ -78,7 +78,7 @@ static void on_replicas(const struct evb_reply *reply, void *user)
     redis->waits = false;
     if (!reply)
         return;
-    bool enough = reply->kind == EVB_REPLY_INTEGER && reply->integer >= redis->outbox.replicas;
+    bool enough = evb_reply_fits(reply, ":") && reply->integer >= redis->outbox.replicas;
     if (!enough)
         note_missing_replicas(redis, reply);
     for (size_t i = 0, count = sharers(redis, shards); i < count; i++) {

@@ -27,7 +27,7 @@ static void on_mark(const struct evb_reply *reply, void *user)
     char server[sizeof redis->served];
     if (!reply)
         return;
-    uint64_t mark = reply->kind == EVB_REPLY_STRING ? strtoull(reply->text, NULL, 10) : 0;
+    uint64_t mark = evb_reply_fits(reply, "$") ? strtoull(reply->text, NULL, 10) : 0;
     evb_redis_show_server(redis, server, sizeof server);
     int64_t events = evb_outbox_check(&redis->outbox, mark, strcmp(server, redis->served) != 0);
     if (events > 0)
@@ -191,7 +191,7 @@ static void on_probe(const struct evb_reply *reply, void *user)
     redis->probe.pending = EVB_PROBE_NONE;
     if (!reply || evb_reply_is_error(reply, EVB_ERROR_RETRY))
         return;
-    if (reply->kind != EVB_REPLY_INTEGER) {
+    if (!evb_reply_fits(reply, ":")) {
         redis->probe.pause = 0;
         return;
     }

@@ -12,7 +12,7 @@ enum { MASTER = 2, METADATA = 3 }; /* positions in a range, in a node */
 /* "": it is not a string, or too long for a host. */
 static const char *host_of(const struct evb_reply *reply)
 {
-    return reply->kind == EVB_REPLY_STRING && reply->length < EVB_HOST_ROOM ? reply->text : "";
+    return evb_reply_fits(reply, "$") && reply->length < EVB_HOST_ROOM ? reply->text : "";
 }
 
 static const char *metadata(const struct evb_reply *node, const char *key)

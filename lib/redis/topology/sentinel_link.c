@@ -116,7 +116,7 @@ static void on_master(struct evb_sentry *sentry, const struct evb_reply *reply)
 static void on_address(struct evb_sentry *sentry, const struct evb_reply *reply)
 {
     struct evb_master master = {.epoch = sentry->epoch, .shaky = sentry->shaky};
-    if (reply->kind == EVB_REPLY_NIL) {
+    if (evb_reply_fits(reply, "_")) {
         evb_link_fail(&sentry->dialer.conn.link, EVBUS_ENOENT,
                       "it knows no master of that name: check sentinel.master");
         return;

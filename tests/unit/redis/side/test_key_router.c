@@ -1,11 +1,11 @@
 /* test_key_router.c - replies that a healthy Cluster does not send. See also it_claim_cluster.c. */
-#include "features/claim/key_router.h"
+#include "features/claim/key_lease_route.h"
 #include "fixtures/master.h"
 #include "harness/suite.h"
 #include <string.h>
 
 static struct evb_key_router *router;
-static struct evb_key_route route;
+static struct evb_lease_route route;
 static char refusal[100];
 static int result, scripts;
 
@@ -22,23 +22,23 @@ static void on_lease(struct evb_key_lease *lease, const struct evb_key_lease_ans
 {
     struct evb_key_lease_answer answer = *reply;
     (void)lease;
-    if (evb_key_route_follow(&route, &answer))
+    if (evb_lease_route_follow(&route, &answer))
         return;
     result = (int)answer.result;
-    evb_key_route_end(&route);
+    evb_key_route_end(&route.key);
 }
 
 static bool has_ended(void *unused)
 {
     (void)unused;
-    return route.router == NULL;
+    return route.key.router == NULL;
 }
 
 static int take(void)
 {
     static struct evb_key_lease lease;
     lease = (struct evb_key_lease){.key = "foo", .owner = "me", .ttl_ms = 1000, .fn = on_lease};
-    ck_assert(evb_key_router_send(router, &route, &lease, EVB_KEY_LEASE_TAKE));
+    ck_assert(evb_lease_route_send(router, &route, &lease, EVB_KEY_LEASE_TAKE));
     ck_assert(run_until(base, has_ended, NULL, SOON));
     return result;
 }

@@ -1,6 +1,6 @@
 /*
- * key_router.h - sends lease commands to the masters of their keys' slots, and follows MOVED and
- * ASK (redis.io/docs/reference/cluster-spec). evbus_claim() uses it in a Cluster without sharding,
+ * key_router.h - sends script calls to the masters of their keys' slots, and follows MOVED and ASK
+ * (redis.io/docs/reference/cluster-spec). evbus_claim() uses it in a Cluster without sharding,
  * where its keys have no common hash tag. Loop only.
  *
  * Commands for one key take turns, because one that is redirected or sent again could be overtaken
@@ -8,15 +8,20 @@
  */
 #ifndef EVB_KEY_ROUTER_H
 #define EVB_KEY_ROUTER_H
-#include "features/claim/key_lease.h"
 #include "redis/shard/shard.h"
 
 struct evb_key_router;
+struct evb_key_route;
+
+struct evb_route_hooks {
+    bool (*write)(struct evb_key_route *route, struct evb_asks *asks); /* false: no memory */
+    void (*unsent)(struct evb_key_route *route, const char *why); /* its master is unreachable */
+};
 
 struct evb_key_route {             /* one command, from its first attempt until it is ended */
     struct evb_key_router *router; /* NULL: not sent yet, or ended */
-    struct evb_key_lease *lease;
-    enum evb_key_lease_verb verb;
+    const char *key;               /* borrowed */
+    const struct evb_route_hooks *hooks;
     struct evb_node node;       /* in a queue of the router, until it is sent */
     struct evb_key_route *next; /* the following command for the same key */
     struct evb_key_master *master;
@@ -26,15 +31,15 @@ struct evb_key_route {             /* one command, from its first attempt until 
 };
 
 struct evb_key_router *evb_key_router_new(struct evb_redis *redis); /* NULL: no memory */
-/* Commands that are under way get no answer. Not from within a lease's function; NULL is fine. */
+/* Commands that are under way get no answer. Not from within a hook or a reply; NULL is fine. */
 void evb_key_router_free(struct evb_key_router *router);
-/* The lease's function follows, never from within this call. A route that has not been ended keeps
- * its turn. False: no memory. */
+/* A hook is called, never from within this call. A route that has not been ended keeps its turn.
+ * False: no memory. */
 bool evb_key_router_send(struct evb_key_router *router, struct evb_key_route *route,
-                         struct evb_key_lease *lease, enum evb_key_lease_verb verb);
-/* The lease's function calls this first. True: the answer was a redirection, and another call
- * follows. False: the answer, which may have been changed, is final. */
-bool evb_key_route_follow(struct evb_key_route *route, struct evb_key_lease_answer *answer);
+                         const char *key, const struct evb_route_hooks *hooks);
+/* Takes each outcome: `*error` is the error reply, or NULL. True: the command is redirected, and a
+ * hook is called again. If ASKING was denied, `*error` is replaced with that refusal. */
+bool evb_key_route_follow(struct evb_key_route *route, const char **error);
 /* Gives the turn to the next command for the key. Not while the route is in flight. */
 void evb_key_route_end(struct evb_key_route *route);
 

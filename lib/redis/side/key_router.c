@@ -5,7 +5,7 @@
  * for a fresh CLUSTER SLOTS. Only the timer takes commands out of queues, so that no answer arrives
  * while a caller is in the middle of its own work.
  */
-#include "features/claim/key_router.h"
+#include "redis/side/key_router.h"
 #include "base/alloc.h"
 #include "base/map.h"
 #include "redis/side/master_link.h"
@@ -147,13 +147,6 @@ static void start(struct evb_key_route *route)
     enqueue(route, master && master->link.conn.state == EVB_CONN_READY ? master : NULL);
 }
 
-static void give_up(struct evb_key_route *route, const char *why)
-{
-    struct evb_key_lease_answer answer = {
-        .verb = route->verb, .result = EVB_KEY_LEASE_UNSENT, .error = why};
-    route->lease->fn(route->lease, &answer);
-}
-
 static void look_up(struct evb_key_router *router)
 {
     struct evb_cluster *cluster = router->redis->set.cluster;
@@ -176,7 +169,7 @@ static void look_up(struct evb_key_router *router)
         if (master)
             enqueue(route, master);
         else
-            give_up(route, router->why);
+            route->hooks->unsent(route, router->why);
     }
 }
 
@@ -194,9 +187,9 @@ static bool write_command(struct evb_key_master *master, struct evb_key_route *r
     struct evb_asks *asks = &master->link.asks;
     if (route->asking) {
         evb_asks_send(asks, asking, on_asking, master);
-        asks->known[EVB_SCRIPT_LEASE] = false;
+        memset(asks->known, 0, sizeof asks->known);
     }
-    return evb_key_lease_ask(asks, route->lease, route->verb);
+    return route->hooks->write(route, asks);
 }
 
 static void serve(struct evb_key_master *master)
@@ -212,9 +205,9 @@ static void serve(struct evb_key_master *master)
     while (!evb_list_empty(&master->queue)) {
         struct evb_key_route *route = take_first(&master->queue);
         if (link->conn.state == EVB_CONN_CLOSED)
-            give_up(route, link->why);
+            route->hooks->unsent(route, link->why);
         else if (!write_command(master, route))
-            give_up(route, "out of memory");
+            route->hooks->unsent(route, "out of memory");
     }
     if (link->conn.state == EVB_CONN_READY)
         evb_master_link_flush(link);
@@ -250,19 +243,18 @@ static bool follow_ask(struct evb_key_route *route, const char *error)
     return true;
 }
 
-static bool redirect(struct evb_key_route *route, struct evb_key_lease_answer *answer)
+static bool redirect(struct evb_key_route *route, const char **error)
 {
-    if (answer->result != EVB_KEY_LEASE_PASSES || !evb_error_is(answer->error, EVB_ERROR_REDIRECT))
+    if (!*error || !evb_error_is(*error, EVB_ERROR_REDIRECT))
         return false;
     if (route->asking && evb_error_is(route->master->asking_error, EVB_ERROR_DENIED)) {
-        answer->result = EVB_KEY_LEASE_REFUSED;
-        answer->error = route->master->asking_error;
+        *error = route->master->asking_error;
         return false;
     }
     if (++route->redirects > REDIRECTS_MOST)
         return false;
-    if (!evb_error_is(answer->error, EVB_ERROR_MOVED))
-        return follow_ask(route, answer->error);
+    if (!evb_error_is(*error, EVB_ERROR_MOVED))
+        return follow_ask(route, *error);
     route->asking = false;
     evb_cluster_doubt(route->router->redis->set.cluster);
     enqueue(route, NULL);
@@ -299,20 +291,20 @@ void evb_key_router_free(struct evb_key_router *router)
 }
 
 bool evb_key_router_send(struct evb_key_router *router, struct evb_key_route *route,
-                         struct evb_key_lease *lease, enum evb_key_lease_verb verb)
+                         const char *key, const struct evb_route_hooks *hooks)
 {
     struct evb_key_route *before = NULL;
     if (!route->router) {
-        before = evb_map_get(&router->last, lease->key, strlen(lease->key));
-        if (evb_map_put(&router->last, lease->key, strlen(lease->key), route) != 0)
+        before = evb_map_get(&router->last, key, strlen(key));
+        if (evb_map_put(&router->last, key, strlen(key), route) != 0)
             return false;
         route->next = NULL;
     }
     *route = (struct evb_key_route){.router = router,
-                                    .lease = lease,
-                                    .verb = verb,
+                                    .key = key,
+                                    .hooks = hooks,
                                     .next = route->next,
-                                    .slot = evb_slot_of_key(lease->key),
+                                    .slot = evb_slot_of_key(key),
                                     .in_flight = true};
     if (before)
         before->next = route;
@@ -321,9 +313,9 @@ bool evb_key_router_send(struct evb_key_router *router, struct evb_key_route *ro
     return true;
 }
 
-bool evb_key_route_follow(struct evb_key_route *route, struct evb_key_lease_answer *answer)
+bool evb_key_route_follow(struct evb_key_route *route, const char **error)
 {
-    route->in_flight = redirect(route, answer);
+    route->in_flight = redirect(route, error);
     return route->in_flight;
 }
 
@@ -334,6 +326,6 @@ void evb_key_route_end(struct evb_key_route *route)
     if (route->next)
         start(route->next);
     else
-        evb_map_remove(&route->router->last, route->lease->key, strlen(route->lease->key));
+        evb_map_remove(&route->router->last, route->key, strlen(route->key));
     route->router = NULL;
 }
