@@ -347,6 +347,7 @@ START_TEST(two_buses)
     ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), 0);
     ask(bus, 6, NULL, &again);
     expect_end(&again, 0);
+    expect_stat(bus, "answered", 1, SOON); /* counted after the reply is sent */
     ck_assert_int_eq(evbus_stat(bus, "answered"), 1);
     bus_end(other);
     bus_end(local);
