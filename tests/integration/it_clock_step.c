@@ -141,12 +141,15 @@ static void reconnect(void)
     expect_connected(from, SOON);
 }
 
-/* The event is stored before the subscription first reads the history. */
+/* The second event is stored before the subscription first reads the history. After the step, an
+ * age counts back from the last position, so it also covers the first event. */
 START_TEST(a_start_after_a_step_back_misses_nothing)
 {
+    static const char *const options[] = {"durable=d", "leader=l", "from=10ms"};
     begin();
     publish(1);
-    recorder_note(&seen, "{\"p\":0,\"n\":1}");
+    if (_i / 2 < 2)
+        recorder_note(&seen, "{\"p\":0,\"n\":1}");
     reconnect();
     clock_server_set(server, -STEP_S);
     if (_i % 2) /* else the bus has not seen the step */
@@ -155,7 +158,7 @@ START_TEST(a_start_after_a_step_back_misses_nothing)
         nap_us(1000);
     atomic_store(&is_released, 1);
     server_stop(server);
-    bus_subscribe(to, "t.n", _i / 2 ? "leader=l" : "durable=d", recorder_handle, &seen);
+    bus_subscribe(to, "t.n", options[_i / 2], recorder_handle, &seen);
     ck_assert_int_gt(publish_numbered(from, "t.n", 0, ++sent), 0);
     server_continue(server);
     expect_all();
@@ -230,7 +233,7 @@ int main(int argc, char **argv)
     Suite *suite = suite_create("clock_step");
     add_loop(suite, "burst", a_burst_after_a_step_is_delivered, 8);
     add_loop(suite, "checkpoint", the_checkpoint_passes_a_step, 1);
-    add_loop(suite, "start_back", a_start_after_a_step_back_misses_nothing, 4);
+    add_loop(suite, "start_back", a_start_after_a_step_back_misses_nothing, 6);
     add_loop(suite, "start_forward", a_start_after_a_step_forward_omits_earlier_events, 1);
     add_loop(suite, "lag", lag_ignores_a_step, 2);
     return suite_run(suite, argc, argv);

@@ -30,7 +30,7 @@ static struct evb_replay *replay_in(const evbus_sub *sub, const struct evb_parti
 static void let_go(struct evb_replay *replay)
 {
     evb_reader_stop(&replay->reader);
-    if (replay->bookmark)
+    if (replay->bookmark || replay->awaits_time)
         evb_redis_forget(&replay->part->redis, &replay->job);
     if (replay->latest)
         evb_last_stop(replay->latest);
@@ -332,7 +332,7 @@ static void look_at_joined(struct evb_replay *replay)
 static void advance(struct evb_replay *replay)
 {
     const struct evb_progress *progress = &replay->progress;
-    if (replay->bookmark && !evb_bookmark_is_started(replay->bookmark))
+    if (replay->awaits_time || (replay->bookmark && !evb_bookmark_is_started(replay->bookmark)))
         return;
     if (progress->state == EVB_PROGRESS_JOINED) {
         look_at_joined(replay);
@@ -518,12 +518,35 @@ static int prepare(evbus_sub *sub, struct evb_partition *part, const struct evb_
     return 0;
 }
 
+static void on_time(const struct evb_reply *reply, void *job)
+{
+    struct evb_replay *replay = evb_container(job, struct evb_replay, job);
+    (void)reply;
+    replay->awaits_time = false;
+    if (replay->bookmark)
+        evb_resumable_start(replay);
+    evb_bus_progress(bus_of(replay));
+}
+
+/* An age needs a barrier: see start.h. Without a lease to wait for, any reply shows that the
+ * barrier is answered. True: on_time() follows. */
+static bool request_time(struct evb_replay *replay)
+{
+    struct evb_redis *redis = &replay->part->redis;
+    if (replay->from.kind != EVB_MOMENT_AGE || replay->holder ||
+        !evb_partition_is_ready(replay->part) || !evb_redis_has_history(redis))
+        return false;
+    evb_redis_read_time(redis);
+    return evb_redis_send(redis, (const char *[]){"PING", NULL}, on_time, &replay->job);
+}
+
 static void begin_job(struct evb_job *job)
 {
     struct evb_replay *replay = evb_container(job, struct evb_replay, job);
     struct evbus *bus = bus_of(replay);
     evb_replay_activate(replay);
-    if (replay->bookmark)
+    replay->awaits_time = request_time(replay);
+    if (replay->bookmark && !replay->awaits_time)
         evb_resumable_start(replay);
     if (replay->holder && replay->holder->begin)
         replay->holder->begin(replay->sub);

@@ -22,6 +22,7 @@ struct evb_replay {
     const struct evb_replay_holder *holder; /* fixed after init; NULL: it has no checkpoint */
     bool planned;                           /* fixed after init: it begins there, and not live */
     bool lags;                              /* the subscription was told so */
+    bool awaits_time; /* from=AGE: the barrier for its start position is not answered yet */
     bool starts_live; /* resumable from now on, without a readable history: that is no gap */
     bool discarded;   /* of the first: the closing bus has discarded one of its events */
     bool polls;       /* Redis refuses its channel at maxmemory: it only reads */

@@ -6,7 +6,7 @@
 
 /* The position that `from` stands for in a subscription that was made at `created_ms` (monotonic).
  * One with the number 0 is a time. It is too late if the server's clock has stepped back since the
- * last barrier, so durable subscriptions and leaders send one before they ask for their lease. */
+ * last barrier, so durable subscriptions, leaders and those that start at an age send one first. */
 struct evb_position evb_start_position(const struct evb_moment *from, int64_t created_ms,
                                        const struct evb_recovery *recovery);
 /* Stands for the start of an empty history. Unlike 0-0, it differs for each history. */
