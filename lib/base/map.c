@@ -77,15 +77,10 @@ void evb_map_init(struct evb_map *map)
 
 void evb_map_fini(struct evb_map *map, void (*free_value)(void *))
 {
-    for (size_t i = 0; i < map->bucket_count; i++) {
-        struct evb_map_slot *slot = map->buckets[i];
-        while (slot) {
-            struct evb_map_slot *next = slot->next;
-            if (free_value)
-                free_value(slot->value);
-            evb_free(slot);
-            slot = next;
-        }
+    EVB_MAP_EACH(map, slot) {
+        if (free_value)
+            free_value(slot->value);
+        evb_free(slot);
     }
     evb_free(map->buckets);
     *map = (struct evb_map){0};
@@ -109,42 +104,40 @@ void *evb_map_get(const struct evb_map *map, const char *key, size_t length)
     return link && *link ? (*link)->value : NULL;
 }
 
-static int grow(struct evb_map *map)
+static void push(struct evb_map *map, struct evb_map_slot *slot)
 {
-    size_t count = map->bucket_count ? map->bucket_count * 2 : 16;
-    struct evb_map_slot **buckets = evb_calloc(count, sizeof(struct evb_map_slot *));
-    if (!buckets)
-        return evb_fail_memory();
-    for (size_t i = 0; i < map->bucket_count; i++) {
-        struct evb_map_slot *slot = map->buckets[i];
-        while (slot) {
-            struct evb_map_slot *next = slot->next;
-            slot->next = buckets[slot->hash & (count - 1)];
-            buckets[slot->hash & (count - 1)] = slot;
-            slot = next;
-        }
-    }
-    evb_free(map->buckets);
-    map->buckets = buckets;
-    map->bucket_count = count;
-    return 0;
-}
-
-static int insert(struct evb_map *map, struct evb_map_slot *slot)
-{
-    if (map->count >= map->bucket_count && grow(map) != 0)
-        return EVBUS_ENOMEM;
     struct evb_map_slot **bucket = &map->buckets[slot->hash & (map->bucket_count - 1)];
     slot->next = *bucket;
     *bucket = slot;
     map->count++;
-    return 0;
+}
+
+bool evb_map_resize(struct evb_map *map, size_t bucket_count)
+{
+    struct evb_map fresh = {evb_calloc(bucket_count, sizeof(struct evb_map_slot *)), bucket_count,
+                            0};
+    if (!fresh.buckets)
+        return false;
+    EVB_MAP_EACH(map, slot)
+        push(&fresh, slot);
+    evb_free(map->buckets);
+    *map = fresh;
+    return true;
+}
+
+static bool make_room(struct evb_map *map)
+{
+    return map->count < map->bucket_count ||
+           evb_map_resize(map, map->bucket_count ? map->bucket_count * 2 : 16);
 }
 
 int evb_map_link(struct evb_map *map, struct evb_map_slot *slot)
 {
+    if (!make_room(map) && !map->buckets)
+        return evb_fail_memory();
     slot->hash = (uint32_t)evb_hash(slot->key, slot->length);
-    return insert(map, slot);
+    push(map, slot);
+    return 0;
 }
 
 static struct evb_map_slot *take(struct evb_map *map, const char *key, size_t length, uint32_t hash)
@@ -172,17 +165,17 @@ int evb_map_put(struct evb_map *map, const char *key, size_t length, void *value
         return 0;
     }
     struct evb_map_slot *slot = length < UINT32_MAX ? evb_alloc(sizeof *slot + length + 1) : NULL;
-    if (!slot)
+    if (!slot || !make_room(map)) {
+        evb_free(slot);
         return evb_fail_memory();
+    }
     char *copy = (char *)(slot + 1);
     memcpy(copy, key, length);
     copy[length] = '\0';
     *slot = (struct evb_map_slot){
         .value = value, .key = copy, .length = (uint32_t)length, .hash = hash};
-    if (insert(map, slot) == 0)
-        return 0;
-    evb_free(slot);
-    return EVBUS_ENOMEM;
+    push(map, slot);
+    return 0;
 }
 
 void *evb_map_remove(struct evb_map *map, const char *key, size_t length)
@@ -193,15 +186,13 @@ void *evb_map_remove(struct evb_map *map, const char *key, size_t length)
     return value;
 }
 
-void evb_map_each(struct evb_map *map,
-                  void (*each)(const char *key, size_t length, void *value, void *user), void *user)
+struct evb_map_slot *evb_map_next(const struct evb_map *map, const struct evb_map_slot *slot)
 {
-    for (size_t i = 0; i < map->bucket_count; i++) {
-        struct evb_map_slot *slot = map->buckets[i];
-        while (slot) {
-            struct evb_map_slot *next = slot->next;
-            each(slot->key, slot->length, slot->value, user);
-            slot = next;
-        }
-    }
+    if (slot && slot->next)
+        return slot->next;
+    for (size_t i = slot ? (slot->hash & (map->bucket_count - 1)) + 1 : 0; i < map->bucket_count;
+         i++)
+        if (map->buckets[i])
+            return map->buckets[i];
+    return NULL;
 }

@@ -56,16 +56,21 @@ void evb_map_init(struct evb_map *map);
 void evb_map_fini(struct evb_map *map, void (*free_value)(void *)); /* NULL: values are borrowed */
 void *evb_map_get(const struct evb_map *map, const char *key, size_t length); /* NULL: none */
 int evb_map_put(struct evb_map *map, const char *key, size_t length,
-                void *value);                                              /* copies the key */
+                void *value); /* copies the key, and adds a NUL */
 void *evb_map_remove(struct evb_map *map, const char *key, size_t length); /* the value, or NULL */
 /* The same with a slot whose value, key and length are set, and stay until it is removed. The key
- * is not there yet; the map is empty again before evb_map_fini(). */
+ * is not there yet; the map is empty again before evb_map_fini(). Linking fails only if the map has
+ * no buckets yet: without memory, the chains grow longer. */
 int evb_map_link(struct evb_map *map, struct evb_map_slot *slot);
 void evb_map_unlink(struct evb_map *map, struct evb_map_slot *slot);
-/* Every pair once, with a NUL behind the key; `each` may remove the pair it is given, nothing
- * else. */
-void evb_map_each(struct evb_map *map,
-                  void (*each)(const char *key, size_t length, void *value, void *user),
-                  void *user);
+/* Rehashes into `bucket_count` buckets, a power of two. False: no memory, and nothing changed. */
+bool evb_map_resize(struct evb_map *map, size_t bucket_count);
+/* The pair after `slot`, or the first one if that is NULL. NULL: there is none. */
+struct evb_map_slot *evb_map_next(const struct evb_map *map, const struct evb_map_slot *slot);
+
+/* Every pair once. The body may remove the current pair, and must not change the map otherwise. */
+#define EVB_MAP_EACH(map, slot)                                                                    \
+    for (struct evb_map_slot *slot = evb_map_next(map, NULL), *slot##_next;                        \
+         (slot##_next = slot ? evb_map_next(map, slot) : NULL), slot; slot = slot##_next)
 
 #endif

@@ -1,50 +1,9 @@
 /* pending.c - the table of what waits. One owner. */
 #include "base/pending.h"
-#include "base/alloc.h"
 #include "base/err.h"
-#include "base/map.h"
 #include <assert.h>
-#include <string.h>
 
 enum { BUCKETS_LEAST = 16 }; /* a power of two */
-
-/* ---- by id ---- */
-
-static struct evb_pending **bucket_of(const struct evb_pendings *all, uint64_t hash)
-{
-    return &all->buckets[hash & (all->bucket_count - 1)];
-}
-
-/* Without memory the buckets only stay longer. */
-static void resize(struct evb_pendings *all, size_t bucket_count)
-{
-    struct evb_pendings fresh = *all;
-    fresh.buckets = evb_calloc(bucket_count, sizeof *fresh.buckets);
-    fresh.bucket_count = bucket_count;
-    if (!fresh.buckets)
-        return;
-    for (size_t i = 0; i < all->bucket_count; i++) {
-        struct evb_pending *pending = all->buckets[i], *next;
-        for (; pending; pending = next) {
-            struct evb_pending **bucket = bucket_of(&fresh, pending->hash);
-            next = pending->next;
-            pending->next = *bucket;
-            *bucket = pending;
-        }
-    }
-    evb_free(all->buckets);
-    *all = fresh;
-}
-
-static struct evb_pending *find(const struct evb_pendings *all, const char *id, size_t length,
-                                uint64_t hash)
-{
-    struct evb_pending *pending = *bucket_of(all, hash);
-    while (pending && (pending->hash != hash || pending->length != length ||
-                       memcmp(pending->id, id, length) != 0))
-        pending = pending->next;
-    return pending;
-}
 
 /* ---- by deadline: each is due before none of its children is ---- */
 
@@ -112,46 +71,31 @@ static void leave_heap(struct evb_pendings *all, struct evb_pending *pending)
 
 int evb_pendings_init(struct evb_pendings *all)
 {
-    *all = (struct evb_pendings){.bucket_count = BUCKETS_LEAST};
-    all->buckets = evb_calloc(all->bucket_count, sizeof *all->buckets);
-    return all->buckets ? 0 : evb_fail_memory();
+    *all = (struct evb_pendings){0};
+    return evb_map_resize(&all->by_id, BUCKETS_LEAST) ? 0 : evb_fail_memory();
 }
 
 void evb_pendings_fini(struct evb_pendings *all)
 {
-    assert(all->count == 0);
-    evb_free(all->buckets);
-    all->buckets = NULL;
+    assert(all->by_id.count == 0);
+    evb_map_fini(&all->by_id, NULL);
 }
 
 bool evb_pendings_add(struct evb_pendings *all, struct evb_pending *pending)
 {
-    pending->hash = evb_hash(pending->id, pending->length);
-    if (find(all, pending->id, pending->length, pending->hash))
+    if (evb_map_get(&all->by_id, pending->id.key, pending->id.length))
         return false;
-    if (all->count >= all->bucket_count)
-        resize(all, all->bucket_count * 2);
-    struct evb_pending **bucket = bucket_of(all, pending->hash);
-    pending->next = *bucket;
-    *bucket = pending;
-    all->count++;
+    pending->id.value = pending;
+    evb_map_link(&all->by_id, &pending->id); /* cannot fail: the map has buckets */
     pending->child = pending->sibling = pending->back = NULL;
     all->first = meld(all->first, pending);
     return true;
 }
 
-struct evb_pending *evb_pendings_find(const struct evb_pendings *all, const char *id, size_t length)
-{
-    return find(all, id, length, evb_hash(id, length));
-}
-
 void evb_pendings_remove(struct evb_pendings *all, struct evb_pending *pending)
 {
-    struct evb_pending **link = bucket_of(all, pending->hash);
-    while (*link != pending)
-        link = &(*link)->next;
-    *link = pending->next;
+    evb_map_unlink(&all->by_id, &pending->id);
     leave_heap(all, pending);
-    if (--all->count == 0 && all->bucket_count > BUCKETS_LEAST)
-        resize(all, BUCKETS_LEAST);
+    if (all->by_id.count == 0 && all->by_id.bucket_count > BUCKETS_LEAST)
+        evb_map_resize(&all->by_id, BUCKETS_LEAST);
 }

@@ -5,25 +5,19 @@
  */
 #ifndef EVB_PENDING_H
 #define EVB_PENDING_H
-#include <stdbool.h>
-#include <stddef.h>
-#include <stdint.h>
+#include "base/map.h"
 
 struct evb_pending { /* embedded in what waits */
     /* fixed while it is in a table */
-    const char *id; /* borrowed */
-    uint32_t length;
+    struct evb_map_slot id; /* the owner sets its key, which is borrowed, and its length */
     int64_t deadline_ms; /* INT64_MAX: none */
 
-    struct evb_pending *next;            /* in its bucket */
     struct evb_pending *child, *sibling; /* in the heap */
     struct evb_pending *back;            /* the sibling before it, or its parent; NULL: the root */
-    uint64_t hash;
 };
 
 struct evb_pendings {
-    struct evb_pending **buckets; /* owned */
-    size_t bucket_count, count;
+    struct evb_map by_id;      /* id -> struct evb_pending */
     struct evb_pending *first; /* the one with the earliest deadline; NULL: none */
 };
 
@@ -31,8 +25,6 @@ int evb_pendings_init(struct evb_pendings *all);  /* 0, or EVBUS_ENOMEM */
 void evb_pendings_fini(struct evb_pendings *all); /* zeroed memory will do; nothing may wait */
 /* False: one with this id waits already, and nothing happened. */
 bool evb_pendings_add(struct evb_pendings *all, struct evb_pending *pending);
-struct evb_pending *evb_pendings_find(const struct evb_pendings *all, const char *id,
-                                      size_t length); /* NULL: none */
 void evb_pendings_remove(struct evb_pendings *all, struct evb_pending *pending);
 
 #endif

@@ -6,7 +6,6 @@
 #define EVB_BUS_H
 #include "base/ahead.h"
 #include "base/fork.h"
-#include "base/pending.h"
 #include "base/timer.h"
 #include "bus/partition.h"
 #include "config/form.h"

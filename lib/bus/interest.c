@@ -224,38 +224,26 @@ void evb_interest_lacks(const struct evbus *bus, struct evb_entry *entry, char *
     evb_buf_fini(&name);
 }
 
-static void again_one(const char *key, size_t length, void *value, void *user)
-{
-    struct evb_via *via = value;
-    (void)key;
-    (void)length;
-    via->refused = 0;
-    set_all(user, via);
-}
-
 void evb_interest_again(struct evbus *bus)
 {
-    evb_map_each(&bus->channels, again_one, bus);
-    evb_map_each(&bus->patterns, again_one, bus);
+    for (int pattern = 0; pattern <= 1; pattern++)
+        EVB_MAP_EACH(map_of(bus, pattern), slot) {
+            struct evb_via *via = slot->value;
+            via->refused = 0;
+            set_all(bus, via);
+        }
     EVB_PARTITIONS(bus, part)
         evb_subs_again(&part->redis.subs);
 }
 
-static void lost_one(const char *key, size_t length, void *value, void *user)
-{
-    const struct evb_partition *part = user;
-    struct evb_via *via = value;
-    (void)key;
-    (void)length;
-    if (via->part && via->part != part)
-        return;
-    set_state(via, part, EVB_TOPIC_NEW);
-}
-
 void evb_interest_lost(struct evb_partition *part)
 {
-    evb_map_each(&part->bus->channels, lost_one, part);
-    evb_map_each(&part->bus->patterns, lost_one, part);
+    for (int pattern = 0; pattern <= 1; pattern++)
+        EVB_MAP_EACH(map_of(part->bus, pattern), slot) {
+            struct evb_via *via = slot->value;
+            if (!via->part || via->part == part)
+                set_state(via, part, EVB_TOPIC_NEW);
+        }
 }
 
 static void fini_one(void *value)

@@ -294,35 +294,23 @@ static void tell_large(struct evb_partition *part, const struct evb_reply *chann
         tell_gap(part, EVB_LOSS_TOO_LARGE, reason, at_ms, pattern);
 }
 
-struct other_copy {
-    const struct evb_reply *channel, *pattern;
-    bool found;
-};
-
-static void look_at_pattern(const char *name, size_t length, void *via, void *user)
-{
-    struct other_copy *other = user;
-    (void)via;
-    other->found = other->found ||
-                   (strcmp(name, other->pattern->text) < 0 &&
-                    evb_glob_matches(name, length, other->channel->text, other->channel->length));
-}
-
 /* Redis sends a copy for the channel and for each matching pattern. The first of them, by name,
  * tells the gap. */
 static bool is_first_copy(struct evb_partition *part, const struct evb_reply *channel,
                           const struct evb_reply *pattern)
 {
     struct evbus *bus = part->bus;
-    struct other_copy other = {channel, pattern, false};
     if (!pattern)
         return true;
     if (evb_interest_find(bus, channel->text, channel->length, false))
         return false;
     if (part->all)
         return true;
-    evb_map_each(&bus->patterns, look_at_pattern, &other);
-    return !other.found;
+    EVB_MAP_EACH(&bus->patterns, other)
+        if (strcmp(other->key, pattern->text) < 0 &&
+            evb_glob_matches(other->key, other->length, channel->text, channel->length))
+            return false;
+    return true;
 }
 
 /* A live message could not be taken. The history is read from there again, or a gap is told.

@@ -298,46 +298,24 @@ void evb_registry_remove(struct evb_registry *registry, evbus_sub *sub)
         evb_sub_unref(sub);
 }
 
-struct collect {
-    evbus_sub **subs;
-    size_t count;
-};
-
-static void collect_entry(const char *key, size_t length, void *value, void *user)
+/* Fills `subs` with references, and returns their number. Lock held. */
+static size_t collect(const struct evb_registry *registry, evbus_sub **subs)
 {
-    (void)key;
-    (void)length;
-    struct evb_entry *entry = value;
-    struct collect *collect = user;
-    EVB_LIST_EACH(&entry->subs, node) {
-        evbus_sub *sub = evb_container(node, evbus_sub, node);
-        evb_sub_ref(sub);
-        collect->subs[collect->count++] = sub;
-    }
-}
-
-static evbus_sub **list(struct evb_registry *registry, size_t *count)
-{
-    struct collect collect = {evb_alloc(registry->sub_count * sizeof(evbus_sub *)), 0};
-    if (collect.subs)
-        evb_map_each(&registry->entries, collect_entry, &collect);
-    *count = collect.count;
-    return collect.subs;
-}
-
-static void find_pending(const char *key, size_t length, void *value, void *user)
-{
-    (void)key;
-    (void)length;
-    if (((struct evb_entry *)value)->wire == EVB_WIRE_PENDING)
-        *(bool *)user = true;
+    size_t count = 0;
+    EVB_MAP_EACH(&registry->entries, slot)
+        EVB_LIST_EACH(&((struct evb_entry *)slot->value)->subs, node) {
+            subs[count] = evb_container(node, evbus_sub, node);
+            evb_sub_ref(subs[count++]);
+        }
+    return count;
 }
 
 bool evb_registry_is_pending(struct evb_registry *registry)
 {
     bool pending = false;
     pthread_mutex_lock(&registry->lock);
-    evb_map_each(&registry->entries, find_pending, &pending);
+    EVB_MAP_EACH(&registry->entries, slot)
+        pending = pending || ((struct evb_entry *)slot->value)->wire == EVB_WIRE_PENDING;
     pthread_mutex_unlock(&registry->lock);
     return pending;
 }
@@ -345,7 +323,8 @@ bool evb_registry_is_pending(struct evb_registry *registry)
 evbus_sub **evb_registry_list(struct evb_registry *registry, size_t *count)
 {
     pthread_mutex_lock(&registry->lock);
-    evbus_sub **subs = list(registry, count);
+    evbus_sub **subs = evb_alloc(registry->sub_count * sizeof(evbus_sub *));
+    *count = subs ? collect(registry, subs) : 0;
     pthread_mutex_unlock(&registry->lock);
     return subs;
 }
@@ -353,15 +332,14 @@ evbus_sub **evb_registry_list(struct evb_registry *registry, size_t *count)
 evbus_sub **evb_registry_close(struct evb_registry *registry, size_t *count)
 {
     pthread_mutex_lock(&registry->lock);
-    struct collect collect = {registry->last, 0};
+    evbus_sub **subs = registry->last;
     registry->closed = true;
-    evb_map_each(&registry->entries, collect_entry, &collect);
+    *count = collect(registry, subs);
     registry->last = NULL;
     registry->last_room = 0;
     pthread_cond_broadcast(&registry->changed);
     pthread_mutex_unlock(&registry->lock);
-    *count = collect.count;
-    return collect.subs;
+    return subs;
 }
 
 static void set_wire(struct evb_entry *entry, int wire, enum evb_right lacks)

@@ -64,12 +64,11 @@ static bool remember(struct evb_claims *claims, const char *key, int64_t until_m
     return held != NULL;
 }
 
-static void forget_old(const char *key, size_t length, void *value, void *user)
+static void forget_old(struct evb_claims *claims)
 {
-    struct evb_claims *claims = user;
-    const struct held *held = value;
-    if (held->until_ms <= evb_clock_boot_ms())
-        evb_free(evb_map_remove(&claims->held, key, length));
+    EVB_MAP_EACH(&claims->held, slot)
+        if (((const struct held *)slot->value)->until_ms <= evb_clock_boot_ms())
+            evb_free(evb_map_remove(&claims->held, slot->key, slot->length));
 }
 
 /* 0, or EVBUS_EFULL. */
@@ -78,7 +77,7 @@ static int admit(struct evb_claims *claims, const char *key)
     pthread_mutex_lock(&claims->lock);
     bool before = held_until(claims, key) != 0;
     if (!before && claims->held.count >= HELD_MOST)
-        evb_map_each(&claims->held, forget_old, claims);
+        forget_old(claims);
     bool full = !before && claims->held.count >= HELD_MOST;
     pthread_mutex_unlock(&claims->lock);
     return full ? evb_fail(EVBUS_EFULL, "this bus holds %d keys: release some", HELD_MOST) : 0;

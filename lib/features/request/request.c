@@ -147,8 +147,9 @@ static void free_requests(struct evbus *bus)
 void evb_request_answered(struct evbus *bus, evbus_event *reply)
 {
     const struct evb_exchange *exchange = reply->exchange;
-    struct evb_pending *pending = evb_pendings_find(
-        &evb_requests_of(bus)->pendings, exchange->in_reply_to.ptr, exchange->in_reply_to.length);
+    struct evb_pending *pending =
+        evb_map_get(&evb_requests_of(bus)->pendings.by_id, exchange->in_reply_to.ptr,
+                    exchange->in_reply_to.length);
     if (!pending) {
         evb_count(&bus->metrics, EVB_COUNT_late_replies, 1);
         return;
@@ -352,8 +353,8 @@ static struct evb_request *request_new(struct evbus *bus, const evbus_event *eve
     if (!request)
         return NULL;
     memcpy(request->id, id, length);
-    request->pending.id = request->id;
-    request->pending.length = (uint32_t)length;
+    request->pending.id.key = request->id;
+    request->pending.id.length = (uint32_t)length;
     request->pending.deadline_ms = timeout_ms < 0 ? INT64_MAX : evb_clock_mono_ms() + timeout_ms;
     request->part = evb_partition_of(bus->partition, event->type.ptr, event->type.length);
     request->fn = receiver->fn;

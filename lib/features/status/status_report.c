@@ -94,19 +94,6 @@ struct published {
     int64_t events;
 };
 
-struct published_list {
-    struct published *rows;
-    size_t count, prefix_length;
-};
-
-static void add_published(const char *channel, size_t length, void *value, void *user)
-{
-    struct published_list *list = user;
-    const struct evb_type_count *type = value;
-    size_t skip = length > list->prefix_length ? list->prefix_length : 0;
-    list->rows[list->count++] = (struct published){channel + skip, length - skip, type->events};
-}
-
 static int by_events(const void *left, const void *right)
 {
     const struct published *a = left, *b = right;
@@ -115,35 +102,36 @@ static int by_events(const void *left, const void *right)
 
 static void write_publishes(struct evbus *bus, struct evb_buf *out)
 {
-    struct published_list list = {0};
     size_t count = 0, written = 0, limit = out->length + PUBLISHES_BYTES, uncounted = 0;
     EVB_PARTITIONS(bus, part) {
         count += evb_redis_sent_types(&part->redis)->map.count;
         uncounted += evb_redis_sent_types(&part->redis)->overflowed;
     }
-    list.rows = evb_calloc(count + 1, sizeof *list.rows);
-    if (!list.rows) {
+    struct published *rows = evb_calloc(count + 1, sizeof *rows), *next = rows;
+    if (!rows) {
         out->failed = true;
         return;
     }
-    EVB_PARTITIONS(bus, part) {
-        list.prefix_length = part->prefix_length;
-        evb_map_each(&evb_redis_sent_types(&part->redis)->map, add_published, &list);
-    }
-    qsort(list.rows, count, sizeof *list.rows, by_events);
+    EVB_PARTITIONS(bus, part)
+        EVB_MAP_EACH(&evb_redis_sent_types(&part->redis)->map, slot) {
+            const struct evb_type_count *type = slot->value;
+            size_t skip = slot->length > part->prefix_length ? part->prefix_length : 0;
+            *next++ = (struct published){slot->key + skip, slot->length - skip, type->events};
+        }
+    qsort(rows, count, sizeof *rows, by_events);
     evb_json_begin(out, "publishes", '[');
     for (; written < count; written++) {
         size_t start = out->length;
         evb_json_begin(out, NULL, '{');
-        evb_json_bytes(out, "type", list.rows[written].type, list.rows[written].length);
-        write_count(out, "count", list.rows[written].events);
+        evb_json_bytes(out, "type", rows[written].type, rows[written].length);
+        write_count(out, "count", rows[written].events);
         evb_buf_char(out, '}');
         if (!fits(out, start, limit))
             break;
     }
     evb_buf_char(out, ']');
     write_count(out, "publishes_omitted", (int64_t)(count - written + uncounted));
-    evb_free(list.rows);
+    evb_free(rows);
 }
 
 /* ---- subscriptions ---- */

@@ -104,13 +104,20 @@ static bool is_open(const struct evb_topic *topic)
     return topic->wanted && !topic->asked && topic->state != EVB_TOPIC_LIVE;
 }
 
-static void ask_put_off(const char *key, size_t length, void *value, void *user)
+/* Channels first. `visit` may free its topic. */
+static void each_topic(struct evb_subs *subs,
+                       void (*visit)(struct evb_subs *subs, struct evb_topic *topic))
 {
-    struct evb_topic *topic = value;
-    (void)key;
-    (void)length;
+    EVB_MAP_EACH(&subs->channels, slot)
+        visit(subs, slot->value);
+    EVB_MAP_EACH(&subs->patterns, slot)
+        visit(subs, slot->value);
+}
+
+static void ask_put_off(struct evb_subs *subs, struct evb_topic *topic)
+{
     if (is_open(topic) && !(topic->optional && topic->state == EVB_TOPIC_REFUSED))
-        ask(user, ASK_SUBSCRIBE, topic);
+        ask(subs, ASK_SUBSCRIBE, topic);
 }
 
 int evb_subs_ping(struct evb_subs *subs)
@@ -119,30 +126,28 @@ int evb_subs_ping(struct evb_subs *subs)
         return 0;
     if (subs->put_off) {
         subs->put_off = false;
-        evb_map_each(&subs->channels, ask_put_off, subs);
-        evb_map_each(&subs->patterns, ask_put_off, subs);
+        each_topic(subs, ask_put_off);
     }
     int rc = ask(subs, ASK_PING, NULL);
     subs->pings += rc == 0;
     return rc;
 }
 
-static void count_live(const char *key, size_t length, void *value, void *user)
+static int64_t count_live(const struct evb_map *topics)
 {
-    (void)key;
-    (void)length;
-    *(int64_t *)user += ((const struct evb_topic *)value)->state == EVB_TOPIC_LIVE;
+    int64_t count = 0;
+    EVB_MAP_EACH(topics, slot)
+        count += ((const struct evb_topic *)slot->value)->state == EVB_TOPIC_LIVE;
+    return count;
 }
 
 /* Only where nothing is under way: the number is certain then. */
 void evb_subs_check(struct evb_subs *subs, const char *name)
 {
     struct evb_topic *topic = evb_map_get(&subs->channels, name, strlen(name));
-    int64_t count = 0;
     if (!subs->link || !evb_list_empty(&subs->asks) || !topic || topic->state != EVB_TOPIC_LIVE)
         return;
-    evb_map_each(&subs->channels, count_live, &count);
-    evb_map_each(&subs->patterns, count_live, &count);
+    int64_t count = count_live(&subs->channels) + count_live(&subs->patterns);
     if (ask(subs, ASK_COUNT, topic) == 0)
         evb_container(subs->asks.prev, struct ask, node)->count = count;
 }
@@ -205,31 +210,18 @@ void evb_subs_remove(struct evb_subs *subs, const char *name, size_t length, boo
     forget_if_done(subs, topic);
 }
 
-struct count {
-    const char *channel;
-    size_t length;
-    int64_t found;
-};
-
 static bool is_live(const struct evb_topic *topic)
 {
     return topic->wanted && topic->state == EVB_TOPIC_LIVE;
 }
 
-static void count_pattern(const char *key, size_t length, void *value, void *user)
-{
-    struct count *count = user;
-    if (is_live(value) && evb_glob_matches(key, length, count->channel, count->length))
-        count->found++;
-}
-
 int64_t evb_subs_matching(struct evb_subs *subs, const char *channel, size_t length)
 {
-    struct count count = {channel, length, 0};
     const struct evb_topic *topic = evb_map_get(&subs->channels, channel, length);
-    count.found = topic && is_live(topic);
-    evb_map_each(&subs->patterns, count_pattern, &count);
-    return count.found;
+    int64_t found = topic && is_live(topic);
+    EVB_MAP_EACH(&subs->patterns, slot)
+        found += is_live(slot->value) && evb_glob_matches(slot->key, slot->length, channel, length);
+    return found;
 }
 
 bool evb_subs_are_deaf(const struct evb_subs *subs)
@@ -237,27 +229,19 @@ bool evb_subs_are_deaf(const struct evb_subs *subs)
     return subs->starved && !subs->confirmed;
 }
 
-static void start_topic(const char *key, size_t length, void *value, void *user)
+static void start_topic(struct evb_subs *subs, struct evb_topic *topic)
 {
-    struct evb_subs *subs = user;
-    (void)key;
-    (void)length;
-    ask(subs, ASK_SUBSCRIBE, value);
+    ask(subs, ASK_SUBSCRIBE, topic);
 }
 
 void evb_subs_start(struct evb_subs *subs, struct evb_link *link)
 {
     subs->link = link;
-    evb_map_each(&subs->channels, start_topic, subs);
-    evb_map_each(&subs->patterns, start_topic, subs);
+    each_topic(subs, start_topic);
 }
 
-static void ask_again(const char *key, size_t length, void *value, void *user)
+static void ask_again(struct evb_subs *subs, struct evb_topic *topic)
 {
-    struct evb_subs *subs = user;
-    struct evb_topic *topic = value;
-    (void)key;
-    (void)length;
     if (!topic->wanted || topic->state != EVB_TOPIC_REFUSED)
         return;
     topic->state = EVB_TOPIC_NEW;
@@ -269,16 +253,11 @@ void evb_subs_again(struct evb_subs *subs)
 {
     if (!subs->link)
         return;
-    evb_map_each(&subs->channels, ask_again, subs);
-    evb_map_each(&subs->patterns, ask_again, subs);
+    each_topic(subs, ask_again);
 }
 
-static void reset_topic(const char *key, size_t length, void *value, void *user)
+static void reset_topic(struct evb_subs *subs, struct evb_topic *topic)
 {
-    struct evb_subs *subs = user;
-    struct evb_topic *topic = value;
-    (void)key;
-    (void)length;
     topic->asked = 0;
     topic->state = EVB_TOPIC_NEW;
     subs->pending += topic->wanted;
@@ -293,8 +272,7 @@ void evb_subs_reset(struct evb_subs *subs)
     subs->changes++;
     subs->pending = 0;
     clear_asks(subs);
-    evb_map_each(&subs->channels, reset_topic, subs);
-    evb_map_each(&subs->patterns, reset_topic, subs);
+    each_topic(subs, reset_topic);
 }
 
 /* Is this the answer to what was asked? An error always is. */

@@ -60,8 +60,10 @@ START_TEST(many_keys)
     ck_assert_uint_ge(map.bucket_count, MANY / 2);
     for (int i = 0; i < MANY; i++)
         ck_assert_ptr_eq(get(&map, i), &values[i]);
-    evb_map_each(&map, walk, NULL);
-    evb_map_each(&map, walk, &map); /* removes two of three as it goes */
+    EVB_MAP_EACH(&map, slot)
+        walk(slot->key, slot->length, slot->value, NULL);
+    EVB_MAP_EACH(&map, slot)
+        walk(slot->key, slot->length, slot->value, &map); /* removes two of three as it goes */
     for (int i = 0; i < MANY; i++) {
         ck_assert_int_eq(walked[i], 2);
         ck_assert_ptr_eq(get(&map, i), i % 3 ? NULL : &values[i]);

@@ -1,5 +1,6 @@
 /* test_pending.c - the table of what waits, against a plain array. */
 #include "base/clock.h"
+#include "base/list.h"
 #include "base/pending.h"
 #include "fixtures/unit.h"
 #include <evbus.h>
@@ -22,8 +23,8 @@ static void setup(void)
     ones = calloc(MANY, sizeof *ones);
     for (int i = 0; i < MANY; i++) {
         int length = snprintf(ones[i].id, sizeof ones[i].id, "id-%d", i);
-        ones[i].pending.id = ones[i].id;
-        ones[i].pending.length = (uint32_t)length;
+        ones[i].pending.id.key = ones[i].id;
+        ones[i].pending.id.length = (uint32_t)length;
     }
 }
 
@@ -50,12 +51,12 @@ static void drop(int i)
 
 static struct evb_pending *find(int i)
 {
-    return evb_pendings_find(&all, ones[i].id, strlen(ones[i].id));
+    return evb_map_get(&all.by_id, ones[i].id, strlen(ones[i].id));
 }
 
 START_TEST(by_id)
 {
-    struct evb_pending twin = {.id = "id-1", .length = 4, .deadline_ms = 1};
+    struct evb_pending twin = {.id = {.key = "id-1", .length = 4}, .deadline_ms = 1};
     ck_assert_ptr_null(find(1));
     ck_assert_ptr_null(all.first);
     add(1, 5);
@@ -63,10 +64,10 @@ START_TEST(by_id)
     ck_assert_ptr_eq(find(1), &ones[1].pending);
     ck_assert_ptr_eq(find(2), &ones[2].pending);
     ck_assert_ptr_null(find(0));
-    ck_assert_ptr_null(evb_pendings_find(&all, "id-12", 5));
-    ck_assert_ptr_null(evb_pendings_find(&all, "", 0));
+    ck_assert_ptr_null(evb_map_get(&all.by_id, "id-12", 5));
+    ck_assert_ptr_null(evb_map_get(&all.by_id, "", 0));
     ck_assert(!evb_pendings_add(&all, &twin)); /* and nothing happened */
-    ck_assert_uint_eq(all.count, 2);
+    ck_assert_uint_eq(all.by_id.count, 2);
     ck_assert_ptr_eq(all.first, &ones[2].pending);
     drop(1);
     ck_assert_ptr_null(find(1));
@@ -98,7 +99,7 @@ START_TEST(as_an_array_has_it)
             if (ones[k].in && ones[k].pending.deadline_ms < least)
                 least = ones[k].pending.deadline_ms;
         }
-        ck_assert_uint_eq(all.count, count);
+        ck_assert_uint_eq(all.by_id.count, count);
         ck_assert_int_eq(count == 0, all.first == NULL);
         ck_assert(count == 0 || all.first->deadline_ms == least);
     }
@@ -144,18 +145,18 @@ START_TEST(many_cost_no_more)
     int64_t start_us = unit_cpu_us();
     for (int i = 0; i < LARGE; i++) {
         int length = snprintf(large[i].id, sizeof large[i].id, "n-%d", i);
-        large[i].pending.id = large[i].id;
-        large[i].pending.length = (uint32_t)length;
+        large[i].pending.id.key = large[i].id;
+        large[i].pending.id.length = (uint32_t)length;
         large[i].pending.deadline_ms = 5000 + i;
         ck_assert(evb_pendings_add(&all, &large[i].pending));
     }
     for (int i = 0; i < LARGE; i++) {
-        struct evb_pending *found = evb_pendings_find(&all, large[i].id, strlen(large[i].id));
+        struct evb_pending *found = evb_map_get(&all.by_id, large[i].id, strlen(large[i].id));
         ck_assert_ptr_eq(found, &large[i].pending);
         evb_pendings_remove(&all, found);
     }
     ck_assert_int_lt(unit_cpu_us() - start_us, 5000000); /* each by each: minutes */
-    ck_assert_uint_eq(all.bucket_count, 16);
+    ck_assert_uint_eq(all.by_id.bucket_count, 16);
     free(large);
 }
 END_TEST
