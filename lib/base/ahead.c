@@ -1,12 +1,12 @@
 /* ahead.c - clocks that a test moves ahead. The timers of all buses follow, as if the time had
  * passed. Any thread. */
 #include "base/ahead.h"
-#include "base/alloc.h"
 #include "base/clock.h"
 #include "base/err.h"
 #include "base/thread.h"
 #include "base/timer.h"
 #include "base/wait.h"
+#include <errno.h>
 #include <evbus.h>
 #include <evbus_test.h>
 #include <limits.h>
@@ -14,6 +14,13 @@
 
 enum { PATIENCE_MS = 10000 }; /* with a handler that does not return */
 
+struct evb_turn { /* on the stack of a call that waits for the loops; under turn_lock */
+    pthread_cond_t ended;
+    int left;    /* loops that have not ended their turn */
+    int next_ms; /* until the first timer of the others */
+};
+
+static pthread_mutex_t turn_lock = PTHREAD_MUTEX_INITIALIZER; /* taken after `lock` */
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
 static struct evb_node buses = {&buses, &buses}; /* under lock */
 static _Atomic int64_t ahead_us;
@@ -21,7 +28,7 @@ static _Atomic int64_t ahead_us;
 /* The parent's buses do not run in the child, and the thread that held the lock is not there. */
 static void forked(void)
 {
-    lock = (pthread_mutex_t)PTHREAD_MUTEX_INITIALIZER;
+    lock = turn_lock = (pthread_mutex_t)PTHREAD_MUTEX_INITIALIZER;
     evb_list_init(&buses);
 }
 
@@ -49,13 +56,18 @@ static int64_t mono_us(void)
 
 static void end(struct evb_ahead *ahead)
 {
-    struct evb_wait *wait = ahead->wait;
     int next_ms = evb_timer_next_ms(ahead->loop);
-    ahead->wait = NULL;
     ahead->followed = false;
+    pthread_mutex_lock(&turn_lock);
+    struct evb_turn *turn = ahead->turn;
+    ahead->turn = NULL;
     atomic_store(&ahead->taken, false);
-    if (wait)
-        evb_wait_done(next_ms, wait);
+    if (turn) {
+        turn->left--;
+        turn->next_ms = next_ms < turn->next_ms ? next_ms : turn->next_ms;
+        pthread_cond_signal(&turn->ended);
+    }
+    pthread_mutex_unlock(&turn_lock);
 }
 
 /* libevent calls it after the sockets that were ready, so an answer that was in time comes before
@@ -98,10 +110,10 @@ void evb_ahead_leave(struct evb_ahead *ahead)
     if (ahead->timer.event && !evb_loop_is_forked(ahead->loop)) {
         pthread_mutex_lock(&lock);
         evb_list_remove(&ahead->node);
-        pthread_mutex_unlock(&lock);
         evb_timer_stop(&ahead->timer);
         if (atomic_load(&ahead->taken))
-            end(ahead);
+            end(ahead); /* under the lock: a call that gives up no longer finds this bus */
+        pthread_mutex_unlock(&lock);
     }
     evb_timer_fini(&ahead->timer);
 }
@@ -127,64 +139,61 @@ static int fail_busy(void)
                     PATIENCE_MS);
 }
 
-/* How many buses there are; an error if one of them would wait for itself. */
-static int move_clocks(int64_t ms)
+static void move_clocks(int64_t ms)
 {
-    int count = 0;
     pthread_mutex_lock(&lock);
     EVB_LIST_EACH(&buses, node)
-        count++;
-    if (evb_thread_in_callback())
-        count = evb_fail(EVBUS_EDEADLK, "evbus_clock_advance: called by a handler, whose end it "
-                                        "would wait for");
-    if (count >= 0 && ms > 0) {
-        EVB_LIST_EACH(&buses, node)
-            shift_round(bus_of(node)->loop, ms);
-        atomic_fetch_add(&ahead_us, ms * 1000);
-        evb_clock_set(wall_us, mono_us);
-        EVB_LIST_EACH(&buses, node)
-            atomic_store(&bus_of(node)->moved, true);
-    }
+        shift_round(bus_of(node)->loop, ms);
+    atomic_fetch_add(&ahead_us, ms * 1000);
+    evb_clock_set(wall_us, mono_us);
+    EVB_LIST_EACH(&buses, node)
+        atomic_store(&bus_of(node)->moved, true);
     pthread_mutex_unlock(&lock);
-    return count;
 }
 
-/* Under lock, so that the bus is there. The caller turns its own base, so no call
- * can wait for that. */
-static int ask(struct evb_ahead *ahead, struct evb_wait **wait)
+/* Both locks held, so that the bus is there. The caller turns its own base, so no call can wait for
+ * that. */
+static void ask(struct evb_ahead *ahead, struct evb_turn *turn)
 {
-    if (ahead->loop->own && !(*wait = evb_wait_new())) {
-        atomic_store(&ahead->taken, false);
-        return evb_fail_memory();
+    if (!atomic_exchange(&ahead->taken, true)) {
+        ahead->turn = ahead->loop->own ? turn : NULL;
+        turn->left += ahead->turn != NULL;
+        evb_loop_post(ahead->loop, &ahead->job);
+    } else if (ahead->loop->own) {
+        turn->next_ms = 0;
     }
-    ahead->wait = *wait;
-    evb_loop_post(ahead->loop, &ahead->job);
-    return 0;
 }
 
-/* In how many ms the first of the buses has something to do: 0 if one is asked by another thread.
- * One that was opened just now has nothing to catch up. */
-static int turn_loops(int count)
+static void forget(const struct evb_turn *turn)
 {
-    int asked = 0, rc = 0, next_ms = INT_MAX;
-    struct evb_wait **waits = evb_calloc((size_t)count + 1, sizeof *waits);
-    if (!waits)
-        return evb_fail_memory();
     pthread_mutex_lock(&lock);
-    EVB_LIST_EACH(&buses, node) {
-        struct evb_ahead *ahead = bus_of(node);
-        if (rc == 0 && asked < count && !atomic_exchange(&ahead->taken, true))
-            rc = ask(ahead, &waits[asked++]);
-        else if (ahead->loop->own)
-            next_ms = 0;
-    }
+    pthread_mutex_lock(&turn_lock);
+    EVB_LIST_EACH(&buses, node)
+        if (bus_of(node)->turn == turn)
+            bus_of(node)->turn = NULL;
+    pthread_mutex_unlock(&turn_lock);
     pthread_mutex_unlock(&lock);
-    for (int i = 0; i < asked; i++) {
-        int ms = waits[i] ? evb_wait_for(waits[i], PATIENCE_MS) : INT_MAX;
-        next_ms = ms < next_ms ? ms : next_ms;
-    }
-    evb_free(waits);
-    return rc != 0 ? rc : next_ms < 0 ? fail_busy() : next_ms;
+}
+
+/* In how many ms the first of the buses has something to do: 0 if another thread asks one. */
+static int turn_loops(void)
+{
+    struct evb_turn turn = {.next_ms = INT_MAX};
+    evb_cond_init(&turn.ended);
+    pthread_mutex_lock(&lock);
+    pthread_mutex_lock(&turn_lock);
+    EVB_LIST_EACH(&buses, node)
+        ask(bus_of(node), &turn);
+    pthread_mutex_unlock(&lock);
+    int rc = 0;
+    while (turn.left > 0 && rc != ETIMEDOUT)
+        rc = evb_cond_wait(&turn.ended, &turn_lock, evb_deadline_ms(PATIENCE_MS));
+    bool late = turn.left > 0;
+    pthread_mutex_unlock(&turn_lock);
+    if (late)
+        forget(&turn);
+    pthread_cond_destroy(&turn.ended);
+    return late ? fail_busy() : turn.next_ms;
 }
 
 /* 1: there are workers, and they have come to rest; 0: there are none. Under lock, so that they
@@ -208,11 +217,13 @@ int evbus_clock_advance(int64_t ms, void (*moved)(void *user), void *user)
     if (ms < 0 || ms > INT64_MAX / 4000)
         return evb_fail(EVBUS_EINVAL, "evbus_clock_advance: %lld ms: clocks go ahead, not back",
                         (long long)ms);
-    int count = move_clocks(ms);
-    if (count < 0)
-        return count;
+    if (evb_thread_in_callback())
+        return evb_fail(EVBUS_EDEADLK, "evbus_clock_advance: called by a handler, whose end it "
+                                       "would wait for");
+    if (ms > 0)
+        move_clocks(ms);
     if (moved)
         moved(user);
-    int next_ms = turn_loops(count), rc = next_ms < 0 ? next_ms : rest_workers();
-    return rc > 0 ? turn_loops(count) /* what they have published */ : rc < 0 ? rc : next_ms;
+    int next_ms = turn_loops(), rc = next_ms < 0 ? next_ms : rest_workers();
+    return rc > 0 ? turn_loops() /* what they have published */ : rc < 0 ? rc : next_ms;
 }

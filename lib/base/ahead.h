@@ -7,7 +7,7 @@
 #include "base/timer.h"
 #include "base/workers.h"
 
-struct evb_wait;
+struct evb_turn;
 
 struct evb_ahead {        /* of each bus */
     struct evb_node node; /* under the lock of ahead.c */
@@ -18,7 +18,7 @@ struct evb_ahead {        /* of each bus */
     /* one call at a time has these */
     atomic_bool taken;
     struct evb_job job;
-    struct evb_wait *wait; /* NULL: no call waits */
+    struct evb_turn *turn; /* under the turn lock of ahead.c; NULL: no call waits */
     /* loop only */
     struct evb_timer timer;
     bool followed;

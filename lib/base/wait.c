@@ -1,21 +1,7 @@
 /* wait.c - waiting with a deadline. Any thread. */
 #include "base/wait.h"
-#include "base/alloc.h"
-#include "base/clock.h"
-#include "base/err.h"
-#include <errno.h>
-#include <evbus.h>
 #include <limits.h>
-#include <stdbool.h>
 #include <time.h>
-
-struct evb_wait {
-    atomic_int refs;
-    pthread_mutex_t lock;
-    pthread_cond_t cond;
-    bool done;  /* under lock */
-    int result; /* under lock */
-};
 
 void evb_lock_init(pthread_mutex_t *lock)
 {
@@ -64,50 +50,4 @@ int evb_cond_wait(pthread_cond_t *cond, pthread_mutex_t *lock, int64_t deadline_
     if (deadline_ms == INT64_MAX)
         return pthread_cond_wait(cond, lock);
     return pthread_cond_timedwait(cond, lock, &until);
-}
-
-struct evb_wait *evb_wait_new(void)
-{
-    struct evb_wait *wait = evb_calloc(1, sizeof *wait);
-    if (!wait) {
-        evb_fail_memory();
-        return NULL;
-    }
-    atomic_init(&wait->refs, 2);
-    pthread_mutex_init(&wait->lock, NULL);
-    evb_cond_init(&wait->cond);
-    return wait;
-}
-
-static void wait_unref(struct evb_wait *wait)
-{
-    if (atomic_fetch_sub(&wait->refs, 1) != 1)
-        return;
-    pthread_cond_destroy(&wait->cond);
-    pthread_mutex_destroy(&wait->lock);
-    evb_free(wait);
-}
-
-void evb_wait_done(int result, void *user)
-{
-    struct evb_wait *wait = user;
-    pthread_mutex_lock(&wait->lock);
-    wait->done = true;
-    wait->result = result;
-    pthread_cond_signal(&wait->cond);
-    pthread_mutex_unlock(&wait->lock);
-    wait_unref(wait);
-}
-
-int evb_wait_for(struct evb_wait *wait, int timeout_ms)
-{
-    int64_t deadline_ms = evb_deadline_ms(timeout_ms);
-    int rc = 0;
-    pthread_mutex_lock(&wait->lock);
-    while (!wait->done && rc != ETIMEDOUT)
-        rc = evb_cond_wait(&wait->cond, &wait->lock, deadline_ms);
-    int result = wait->done ? wait->result : EVBUS_ETIMEDOUT;
-    pthread_mutex_unlock(&wait->lock);
-    wait_unref(wait);
-    return result;
 }

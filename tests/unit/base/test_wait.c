@@ -1,4 +1,4 @@
-/* test_wait.c - results that one thread brings another, and deadlines on the monotonic clock. */
+/* test_wait.c - deadlines on the monotonic clock. */
 #include "base/clock.h"
 #include "base/wait.h"
 #include "fixtures/unit.h"
@@ -18,58 +18,6 @@ static void teardown(void)
     evb_clock_set(NULL, NULL);
     ck_assert_int_eq(atomic_load(&memory_live), before);
 }
-
-START_TEST(brought_before)
-{
-    static const int timeouts[] = {-1, 0, 1, 100000, INT_MAX};
-    struct evb_wait *wait = evb_wait_new();
-    evb_wait_done(-4711, wait);
-    ck_assert_int_eq(evb_wait_for(wait, timeouts[_i]), -4711);
-}
-END_TEST
-
-static void *bring(void *wait)
-{
-    evb_wait_done(7, wait);
-    return NULL;
-}
-
-START_TEST(brought_meanwhile)
-{
-    for (int i = 0; i < 500; i++) {
-        struct evb_wait *wait = evb_wait_new();
-        pthread_t thread = thread_start(bring, wait);
-        ck_assert_int_eq(evb_wait_for(wait, i % 2 ? -1 : 60000), 7);
-        thread_join(thread);
-    }
-}
-END_TEST
-
-START_TEST(brought_too_late)
-{
-    struct evb_wait *wait = evb_wait_new();
-    ck_assert_int_eq(evb_wait_for(wait, 0), EVBUS_ETIMEDOUT);
-    evb_wait_done(7, wait); /* nobody is there any more: the last reference */
-    int64_t start = unit_now_us();
-    wait = evb_wait_new();
-    ck_assert_int_eq(evb_wait_for(wait, 30), EVBUS_ETIMEDOUT);
-    ck_assert_int_ge(unit_now_us() - start, 29000);
-    evb_wait_done(7, wait);
-}
-END_TEST
-
-/* Both at once: whoever is last frees it. */
-START_TEST(brought_at_the_deadline)
-{
-    for (int i = 0; i < 500; i++) {
-        struct evb_wait *wait = evb_wait_new();
-        pthread_t thread = thread_start(bring, wait);
-        int rc = evb_wait_for(wait, i % 3 ? 0 : 1);
-        ck_assert(rc == 7 || rc == EVBUS_ETIMEDOUT);
-        thread_join(thread);
-    }
-}
-END_TEST
 
 static int64_t mono_us;
 
@@ -116,35 +64,12 @@ START_TEST(conditions_know_the_monotonic_clock)
 }
 END_TEST
 
-static void make(bool fails)
-{
-    struct evb_wait *wait = evb_wait_new();
-    ck_assert_int_eq(!wait, fails && memory_failed());
-    if (!wait) {
-        ck_assert_int_eq(evbus_last_code(), EVBUS_ENOMEM);
-        return;
-    }
-    evb_wait_done(1, wait);
-    ck_assert_int_eq(evb_wait_for(wait, -1), 1);
-}
-
-START_TEST(memory_runs_out)
-{
-    ck_assert_int_eq(memory_fail_each(make), 1);
-}
-END_TEST
-
 int main(void)
 {
     Suite *suite = suite_create("wait");
     TCase *tests = unit_case(suite, "wait");
     tcase_add_checked_fixture(tests, setup, teardown);
-    tcase_add_loop_test(tests, brought_before, 0, 5);
-    tcase_add_test(tests, brought_meanwhile);
-    tcase_add_test(tests, brought_too_late);
-    tcase_add_test(tests, brought_at_the_deadline);
     tcase_add_test(tests, deadlines);
     tcase_add_test(tests, conditions_know_the_monotonic_clock);
-    tcase_add_test(tests, memory_runs_out);
     return unit_run(suite);
 }
