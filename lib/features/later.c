@@ -383,7 +383,7 @@ static void on_replicas(struct evb_replica_wait *wait, bool enough)
 {
     struct cancel *call = evb_container(wait, struct cancel, replicas);
     if (enough || evb_admin_is_given_up(&call->base))
-        evb_admin_end(&call->base, enough ? call->cancelled : EVBUS_ETIMEDOUT, NULL);
+        evb_admin_end(&call->base, enough ? call->cancelled : EVBUS_ETIMEDOUT);
 }
 
 /* If the connection ends before the replicas have it, the next one is asked again. */
@@ -394,7 +394,7 @@ static void take_cancelled(struct evb_admin *base, const struct evb_reply *reply
     if (evb_redis_needs_replicas(&base->part->redis))
         evb_redis_await(&base->part->redis, &call->replicas);
     else
-        evb_admin_end(base, call->cancelled, NULL);
+        evb_admin_end(base, call->cancelled);
 }
 
 static void cancel_fini(struct evb_admin *base)
@@ -402,7 +402,7 @@ static void cancel_fini(struct evb_admin *base)
     evb_list_remove(&evb_container(base, struct cancel, base)->replicas.node);
 }
 
-static struct cancel *cancel_new(struct evbus *bus, const char *type, const char *id)
+static struct evb_admin *cancel_new(struct evbus *bus, const char *type, const char *id)
 {
     if (evb_bus_check(bus, false) != 0)
         return NULL;
@@ -428,23 +428,15 @@ static struct cancel *cancel_new(struct evbus *bus, const char *type, const char
     call->base.take = take_cancelled;
     call->base.what = "an event cannot be taken back";
     call->base.rights = "+hget +hdel +zadd +zremrangebyscore";
-    return call;
+    return &call->base;
 }
 
 int evbus_cancel_async(evbus *bus, const char *type, const char *id, evbus_done_fn fn, void *user)
 {
-    if (!fn)
-        return evb_fail(EVBUS_EINVAL, "evbus_cancel_async: no function to call (NULL)");
-    struct cancel *call = cancel_new(bus, type, id);
-    if (!call)
-        return evbus_last_code();
-    call->base.op.done = fn;
-    call->base.op.user = user;
-    return evb_admin_post(&call->base);
+    return evb_admin_post(cancel_new(bus, type, id), __func__, fn, user);
 }
 
 int evbus_cancel(evbus *bus, const char *type, const char *id, int timeout_ms)
 {
-    struct cancel *call = cancel_new(bus, type, id);
-    return call ? evb_admin_wait(&call->base, "evbus_cancel", timeout_ms, NULL) : evbus_last_code();
+    return evb_admin_wait(cancel_new(bus, type, id), __func__, timeout_ms, NULL);
 }

@@ -52,9 +52,15 @@ void evb_admin_free(struct evb_admin *call)
     evb_op_free(&call->op);
 }
 
-void evb_admin_end(struct evb_admin *call, int result, char *text)
+void evb_admin_end(struct evb_admin *call, int result)
 {
-    evb_op_finish(&call->op, result, text);
+    evb_op_end(&call->op, result);
+}
+
+void evb_admin_end_text(struct evb_admin *call, struct evb_buf *text)
+{
+    char *taken = evb_buf_take(text);
+    evb_op_finish(&call->op, taken ? 0 : evb_fail_memory(), taken);
     evb_op_free(&call->op);
 }
 
@@ -83,14 +89,14 @@ static int refused(const struct evb_admin *call, const char *error)
 void evb_admin_go(struct evb_admin *call)
 {
     if (!evb_partition_is_ready(call->part)) {
-        evb_admin_end(call, away(call), NULL);
+        evb_admin_end(call, away(call));
         return;
     }
     call->asked = true;
     if (call->ask(call))
         return;
     call->asked = false;
-    evb_admin_end(call, evb_fail_memory(), NULL);
+    evb_admin_end(call, evb_fail_memory());
 }
 
 void evb_admin_reply(const struct evb_reply *reply, void *user)
@@ -101,7 +107,7 @@ void evb_admin_reply(const struct evb_reply *reply, void *user)
     if (!reply) /* on_link_up() asks again */
         return;
     if (reply->kind == EVB_REPLY_ERROR)
-        evb_admin_end(call, refused(call, reply->text), NULL);
+        evb_admin_end(call, refused(call, reply->text));
     else
         call->take(call, reply);
 }
@@ -142,7 +148,7 @@ static void on_link_up(struct evb_partition *part, int64_t away_us)
         if (call->part != part || call->asked)
             continue;
         if (evb_admin_is_given_up(call))
-            evb_admin_end(call, EVBUS_ETIMEDOUT, NULL);
+            evb_admin_end(call, EVBUS_ETIMEDOUT);
         else
             evb_admin_go(call);
     }
@@ -152,7 +158,7 @@ static bool close_admin(struct evbus *bus, enum evb_close_phase phase)
 {
     const struct evb_node *calls = &admins_of(bus)->calls;
     while (phase == EVB_CLOSE_FAIL && !evb_list_empty(calls))
-        evb_admin_end(evb_container(calls->next, struct evb_admin, op.node), closed(), NULL);
+        evb_admin_end(evb_container(calls->next, struct evb_admin, op.node), closed());
     return true;
 }
 
@@ -190,14 +196,37 @@ int64_t evb_admin_silence_ms(const struct evb_admin *call)
     return reclaim_ms > beats_ms ? reclaim_ms : beats_ms;
 }
 
-int evb_admin_post(struct evb_admin *call)
+static int post(struct evb_admin *call, const char *name, evbus_done_fn done, evbus_text_fn show,
+                void *user)
 {
+    if (!done && !show) {
+        if (call)
+            evb_admin_free(call);
+        return evb_fail(EVBUS_EINVAL, "%s: no function to call (NULL)", name);
+    }
+    if (!call)
+        return evbus_last_code();
+    call->op.done = done;
+    call->show = show;
+    call->op.user = user;
     return evb_op_post(&call->op);
+}
+
+int evb_admin_post(struct evb_admin *call, const char *name, evbus_done_fn fn, void *user)
+{
+    return post(call, name, fn, NULL, user);
+}
+
+int evb_admin_post_text(struct evb_admin *call, const char *name, evbus_text_fn fn, void *user)
+{
+    return post(call, name, NULL, fn, user);
 }
 
 int evb_admin_wait(struct evb_admin *call, const char *name, int timeout_ms, char **text)
 {
     struct evb_caller caller;
+    if (!call)
+        return evbus_last_code();
     int rc = evb_op_check_timeout(call->op.bus, name, timeout_ms);
     if (rc != 0) {
         evb_admin_free(call);

@@ -29,8 +29,10 @@ struct evb_admin { /* the first member of each call */
 /* A zeroed call of `size` bytes. NULL: an error with a sentence: the bus cannot be asked. */
 void *evb_admin_new(struct evbus *bus, size_t size);
 void evb_admin_free(struct evb_admin *call); /* of one that was not posted */
-/* 0: the caller is told later; or an error, and the call is freed. */
-int evb_admin_post(struct evb_admin *call);
+/* The next three end the public function `name`. `call` is NULL if making it has failed: that
+ * error is returned. 0: `fn` is called later; after an error the call is freed. */
+int evb_admin_post(struct evb_admin *call, const char *name, evbus_done_fn fn, void *user);
+int evb_admin_post_text(struct evb_admin *call, const char *name, evbus_text_fn fn, void *user);
 /* Posts it and waits. The result; *text is the caller's. `text` NULL: the call makes none. */
 int evb_admin_wait(struct evb_admin *call, const char *name, int timeout_ms, char **text);
 
@@ -41,7 +43,8 @@ int64_t evb_admin_silence_ms(const struct evb_admin *call);
 void evb_admin_reply(const struct evb_reply *reply, void *call); /* an evb_ask_fn */
 void evb_admin_go(struct evb_admin *call);                       /* asks, in call->part */
 bool evb_admin_is_given_up(const struct evb_admin *call);        /* its caller has timed out */
-/* Tells the result and frees the call. `text` is owned, or NULL. */
-void evb_admin_end(struct evb_admin *call, int result, char *text);
+/* Report the result and free the call. The buffer is emptied. */
+void evb_admin_end(struct evb_admin *call, int result);
+void evb_admin_end_text(struct evb_admin *call, struct evb_buf *text);
 
 #endif

@@ -92,13 +92,13 @@ static void take(struct evb_admin *base, const struct evb_reply *reply)
 {
     struct control *call = control_of(base);
     if (!is_reply(call, reply)) {
-        evb_admin_end(base, evb_fail(EVBUS_EPARSE, "protocol error: malformed reply about a group"),
-                      NULL);
+        evb_admin_end(base,
+                      evb_fail(EVBUS_EPARSE, "protocol error: malformed reply about a group"));
         return;
     }
     call->result += reply->item[0]->integer;
     if (call->command != PURGE || reply->item[0]->integer < 0 || reply->item[1]->length == 0) {
-        evb_admin_end(base, result_of(call, reply), NULL);
+        evb_admin_end(base, result_of(call, reply));
         return;
     }
     snprintf(call->argument, sizeof call->argument, "%s", reply->item[1]->text);
@@ -148,20 +148,12 @@ static struct evb_admin *control_new(evbus *bus, const struct request *request)
 
 static int run(evbus *bus, struct request request, int timeout_ms)
 {
-    struct evb_admin *call = control_new(bus, &request);
-    return call ? evb_admin_wait(call, request.function, timeout_ms, NULL) : evbus_last_code();
+    return evb_admin_wait(control_new(bus, &request), request.function, timeout_ms, NULL);
 }
 
 static int post(evbus *bus, struct request request, evbus_done_fn fn, void *user)
 {
-    if (bus && !fn)
-        return evb_fail(EVBUS_EINVAL, "%s: no function to call (NULL)", request.function);
-    struct evb_admin *call = control_new(bus, &request);
-    if (!call)
-        return evbus_last_code();
-    call->op.done = fn;
-    call->op.user = user;
-    return evb_admin_post(call);
+    return evb_admin_post(control_new(bus, &request), request.function, fn, user);
 }
 
 int evbus_group_pause_async(evbus *bus, const char *type, const char *group, evbus_done_fn fn,

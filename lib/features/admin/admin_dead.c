@@ -116,7 +116,7 @@ static void take(struct evb_admin *base, const struct evb_reply *reply)
                                     "longer has it: publish it anew");
     else if (result != 0 && result != 1)
         rc = evb_fail(EVBUS_EPARSE, "protocol error: not the answer to a dead letter");
-    evb_admin_end(base, rc, NULL);
+    evb_admin_end(base, rc);
 }
 
 /* ---- the functions of evbus.h: any thread ---- */
@@ -185,8 +185,8 @@ static void add_args(struct settle *call, const evbus_event *letter)
 }
 
 /* NULL: an error. */
-static struct settle *settle_new(struct evbus *bus, const evbus_event *letter, const char *name,
-                                 bool back)
+static struct evb_admin *settle_new(struct evbus *bus, const evbus_event *letter, const char *name,
+                                    bool back)
 {
     struct settle *call = evb_admin_new(bus, sizeof *call);
     if (!call)
@@ -206,48 +206,28 @@ static struct settle *settle_new(struct evbus *bus, const evbus_event *letter, c
     if (back)
         add_retry_args(call, letter);
     if (!call->args.keys.encoded.failed && !call->args.values.encoded.failed)
-        return call;
+        return &call->base;
     evb_admin_free(&call->base);
     evb_fail_memory();
     return NULL;
 }
 
-static int settle(evbus *bus, const evbus_event *letter, const char *name, bool back,
-                  int timeout_ms)
-{
-    struct settle *call = settle_new(bus, letter, name, back);
-    return call ? evb_admin_wait(&call->base, name, timeout_ms, NULL) : evbus_last_code();
-}
-
-static int settle_async(evbus *bus, const evbus_event *letter, const char *name, bool back,
-                        evbus_done_fn fn, void *user)
-{
-    if (bus && !fn)
-        return evb_fail(EVBUS_EINVAL, "%s: no function to call (NULL)", name);
-    struct settle *call = settle_new(bus, letter, name, back);
-    if (!call)
-        return evbus_last_code();
-    call->base.op.done = fn;
-    call->base.op.user = user;
-    return evb_admin_post(&call->base);
-}
-
 int evbus_dead_retry_async(evbus *bus, const evbus_event *letter, evbus_done_fn fn, void *user)
 {
-    return settle_async(bus, letter, "evbus_dead_retry_async", true, fn, user);
+    return evb_admin_post(settle_new(bus, letter, __func__, true), __func__, fn, user);
 }
 
 int evbus_dead_retry(evbus *bus, const evbus_event *letter, int timeout_ms)
 {
-    return settle(bus, letter, "evbus_dead_retry", true, timeout_ms);
+    return evb_admin_wait(settle_new(bus, letter, __func__, true), __func__, timeout_ms, NULL);
 }
 
 int evbus_dead_drop_async(evbus *bus, const evbus_event *letter, evbus_done_fn fn, void *user)
 {
-    return settle_async(bus, letter, "evbus_dead_drop_async", false, fn, user);
+    return evb_admin_post(settle_new(bus, letter, __func__, false), __func__, fn, user);
 }
 
 int evbus_dead_drop(evbus *bus, const evbus_event *letter, int timeout_ms)
 {
-    return settle(bus, letter, "evbus_dead_drop", false, timeout_ms);
+    return evb_admin_wait(settle_new(bus, letter, __func__, false), __func__, timeout_ms, NULL);
 }

@@ -309,8 +309,7 @@ static void end(struct durables *all)
 {
     struct evb_buf out = {0};
     evb_rows_write(&all->rows, &out, NULL, by_name, write_row);
-    char *text = evb_buf_take(&out);
-    evb_admin_end(&all->base, text ? 0 : evb_fail_memory(), text);
+    evb_admin_end_text(&all->base, &out);
 }
 
 /* ---- stages ---- */
@@ -366,7 +365,7 @@ static void take(struct evb_admin *base, const struct evb_reply *reply)
     struct durables *all = durables_of(base);
     int rc = evb_admin_is_given_up(base) ? EVBUS_ETIMEDOUT : stages[all->stage].take(all, reply);
     if (rc != 0)
-        evb_admin_end(base, rc, NULL);
+        evb_admin_end(base, rc);
     else
         advance(all);
 }
@@ -390,21 +389,12 @@ static struct evb_admin *durables_new(evbus *bus)
 
 int evbus_durables_json_async(evbus *bus, evbus_text_fn fn, void *user)
 {
-    if (bus && !fn)
-        return evb_fail(EVBUS_EINVAL, "%s: no function to call (NULL)", __func__);
-    struct evb_admin *call = durables_new(bus);
-    if (!call)
-        return evbus_last_code();
-    call->show = fn;
-    call->op.user = user;
-    return evb_admin_post(call);
+    return evb_admin_post_text(durables_new(bus), __func__, fn, user);
 }
 
 char *evbus_durables_json(evbus *bus, int timeout_ms)
 {
     char *text = NULL;
-    struct evb_admin *call = durables_new(bus);
-    if (call)
-        evb_admin_wait(call, __func__, timeout_ms, &text);
+    evb_admin_wait(durables_new(bus), __func__, timeout_ms, &text);
     return text;
 }

@@ -113,8 +113,7 @@ static void end(struct groups *all)
 {
     struct evb_buf out = {0};
     evb_rows_write(&all->rows, &out, NULL, by_name, write_row);
-    char *text = evb_buf_take(&out);
-    evb_admin_end(&all->base, text ? 0 : evb_fail_memory(), text);
+    evb_admin_end_text(&all->base, &out);
 }
 
 /* ---- stages ---- */
@@ -254,12 +253,11 @@ static void take(struct evb_admin *base, const struct evb_reply *reply)
 {
     struct groups *all = groups_of(base);
     if (!evb_reply_fits(reply, stages[all->stage].shape)) {
-        evb_admin_end(base, evb_fail(EVBUS_EPARSE, "protocol error: not the answer about groups"),
-                      NULL);
+        evb_admin_end(base, evb_fail(EVBUS_EPARSE, "protocol error: not the answer about groups"));
         return;
     }
     if (!stages[all->stage].take(all, reply)) {
-        evb_admin_end(base, evb_fail_memory(), NULL);
+        evb_admin_end(base, evb_fail_memory());
         return;
     }
     if (all->stage == GROUPS && all->looked == all->rows.count)
@@ -308,21 +306,12 @@ static struct evb_admin *groups_new(struct evbus *bus, const char *pattern)
 
 int evbus_groups_json_async(evbus *bus, const char *pattern, evbus_text_fn fn, void *user)
 {
-    if (bus && !fn)
-        return evb_fail(EVBUS_EINVAL, "evbus_groups_json_async: no function to call (NULL)");
-    struct evb_admin *call = groups_new(bus, pattern);
-    if (!call)
-        return evbus_last_code();
-    call->show = fn;
-    call->op.user = user;
-    return evb_admin_post(call);
+    return evb_admin_post_text(groups_new(bus, pattern), __func__, fn, user);
 }
 
 char *evbus_groups_json(evbus *bus, const char *pattern, int timeout_ms)
 {
     char *text = NULL;
-    struct evb_admin *call = groups_new(bus, pattern);
-    if (call)
-        evb_admin_wait(call, "evbus_groups_json", timeout_ms, &text);
+    evb_admin_wait(groups_new(bus, pattern), __func__, timeout_ms, &text);
     return text;
 }

@@ -86,7 +86,7 @@ static void take(struct evb_admin *base, const struct evb_reply *reply)
     call->deleted = call->deleted || (call->checked && holder.count > 0);
     bool is_last = base->part->number == base->part->count - 1;
     if (rc != 0 || (is_last && call->checked)) {
-        evb_admin_end(base, rc != 0 ? rc : result_of(call), NULL);
+        evb_admin_end(base, rc != 0 ? rc : result_of(call));
         return;
     }
     call->checked = call->checked || is_last;
@@ -117,18 +117,10 @@ static struct evb_admin *deletion_new(evbus *bus, const char *function, const ch
 
 int evbus_durable_delete_async(evbus *bus, const char *name, evbus_done_fn fn, void *user)
 {
-    if (bus && !fn)
-        return evb_fail(EVBUS_EINVAL, "%s: no function to call (NULL)", __func__);
-    struct evb_admin *call = deletion_new(bus, __func__, name);
-    if (!call)
-        return evbus_last_code();
-    call->op.done = fn;
-    call->op.user = user;
-    return evb_admin_post(call);
+    return evb_admin_post(deletion_new(bus, __func__, name), __func__, fn, user);
 }
 
 int evbus_durable_delete(evbus *bus, const char *name, int timeout_ms)
 {
-    struct evb_admin *call = deletion_new(bus, __func__, name);
-    return call ? evb_admin_wait(call, __func__, timeout_ms, NULL) : evbus_last_code();
+    return evb_admin_wait(deletion_new(bus, __func__, name), __func__, timeout_ms, NULL);
 }

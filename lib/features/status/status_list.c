@@ -182,8 +182,7 @@ static void finish(struct listing *call)
     write_rows(call, false, &out);
     write_rows(call, true, &out);
     evb_buf_char(&out, '}');
-    char *text = evb_buf_take(&out);
-    evb_admin_end(&call->admin, text ? 0 : evb_fail_memory(), text);
+    evb_admin_end_text(&call->admin, &out);
 }
 
 /* ---- the commands ---- */
@@ -296,7 +295,7 @@ static void on_published(const struct evb_reply *reply, void *user)
                        call->admin.op.bus->sharded ? "spublish" : "publish", channel, error)
             : evb_fail(evb_reply_is_error(reply, EVB_ERROR_RETRY) ? EVBUS_EAWAY : EVBUS_EREMOTE,
                        "%s: %.200s", call->admin.what, error);
-    evb_admin_end(&call->admin, rc, NULL);
+    evb_admin_end(&call->admin, rc);
 }
 
 static void on_timer(void *user)
@@ -307,7 +306,7 @@ static void on_timer(void *user)
         int rc = evb_fail(EVBUS_EDENIED, "%s: the user needs +%s and &%.*s* to receive replies",
                           call->admin.what, bus->sharded ? "ssubscribe" : "subscribe",
                           (int)evb_status_inbox_prefix(bus), bus->partition->inbox);
-        evb_admin_end(&call->admin, rc, NULL);
+        evb_admin_end(&call->admin, rc);
     } else if (!call->ending) {
         call->ending = true;
         evb_timer_set(&call->timer, call->wait_ms / 8);
@@ -316,7 +315,7 @@ static void on_timer(void *user)
     } else if (call->receivers < 0) {
         int rc = evb_fail(EVBUS_ETIMEDOUT, "%s: Redis has not answered within %lld ms",
                           call->admin.what, (long long)call->wait_ms);
-        evb_admin_end(&call->admin, rc, NULL);
+        evb_admin_end(&call->admin, rc);
     } else {
         finish(call);
     }
@@ -393,7 +392,7 @@ void evb_status_fail_calls(struct evbus *bus)
     while (!evb_list_empty(calls)) {
         struct listing *call = evb_container(calls->next, struct listing, node);
         int rc = evb_fail(EVBUS_EAWAY, "%s: the connection to Redis was lost", call->admin.what);
-        evb_admin_end(&call->admin, rc, NULL);
+        evb_admin_end(&call->admin, rc);
     }
 }
 
@@ -419,14 +418,8 @@ static struct listing *listing_new(struct evbus *bus, int wait_ms)
 
 int evbus_services_json_async(evbus *bus, int wait_ms, evbus_text_fn fn, void *user)
 {
-    if (!fn)
-        return evb_fail(EVBUS_EINVAL, "evbus_services_json_async: no function to call (NULL)");
     struct listing *call = listing_new(bus, wait_ms);
-    if (!call)
-        return evbus_last_code();
-    call->admin.show = fn;
-    call->admin.op.user = user;
-    return evb_admin_post(&call->admin);
+    return evb_admin_post_text(call ? &call->admin : NULL, __func__, fn, user);
 }
 
 char *evbus_services_json(evbus *bus, int wait_ms)
