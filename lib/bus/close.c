@@ -165,15 +165,11 @@ static bool start_flush(struct evbus *bus)
 /* Do subscriptions without a saved position receive this bus's own events through Redis? */
 static bool has_echo(struct evbus *bus)
 {
-    size_t count = 0;
-    evbus_sub **subs = evb_registry_list(&bus->registry, &count);
+    struct evb_walk walk = evb_registry_walk(&bus->registry);
     bool any = false;
-    for (size_t i = 0; i < count; i++) {
-        any = any || (subs[i]->source == EVB_SOURCE_BUS && subs[i]->scope & EVB_FROM_REDIS &&
-                      (bus->redis_only || subs[i]->by_position));
-        evb_sub_unref(subs[i]);
-    }
-    evb_free(subs);
+    while (evb_walk_next(&walk))
+        any = any || (walk.sub->source == EVB_SOURCE_BUS && walk.sub->scope & EVB_FROM_REDIS &&
+                      (bus->redis_only || walk.sub->by_position));
     return any;
 }
 
@@ -285,14 +281,10 @@ static bool flights_are_idle(struct evbus *bus)
 
 static bool handlers_are_idle(struct evbus *bus)
 {
-    size_t count = 0;
-    evbus_sub **subs = evb_registry_list(&bus->registry, &count);
+    struct evb_walk walk = evb_registry_walk(&bus->registry);
     bool idle = flights_are_idle(bus) && evb_workers_wait_idle(&bus->workers, 0);
-    for (size_t i = 0; i < count; i++) {
-        idle = idle && evb_sub_idle(subs[i]);
-        evb_sub_unref(subs[i]);
-    }
-    evb_free(subs);
+    while (evb_walk_next(&walk))
+        idle = idle && evb_sub_idle(walk.sub);
     return idle;
 }
 

@@ -1,5 +1,4 @@
 /* connect.c - waiting for the connection, and reconnecting on request. Any thread; jobs: loop. */
-#include "base/alloc.h"
 #include "base/err.h"
 #include "base/wait.h"
 #include "bus/feature.h"
@@ -52,16 +51,12 @@ static int wait_for_features(evbus_sub *sub, int64_t deadline_ms)
  * stored where they begin. One that Redis refuses is decided, as a refused channel is. */
 static int wait_for_stored(struct evbus *bus, int64_t deadline_ms)
 {
-    size_t count = 0;
-    evbus_sub **subs = evb_registry_list(&bus->registry, &count);
-    int rc = subs ? 0 : evb_fail_memory();
-    for (size_t i = 0; i < count; i++) {
-        if (rc == 0 && subs[i]->source != EVB_SOURCE_BUS &&
-            wait_for_features(subs[i], deadline_ms) == EVBUS_ETIMEDOUT)
+    struct evb_walk walk = evb_registry_walk(&bus->registry);
+    int rc = walk.failed ? evb_fail_memory() : 0;
+    while (evb_walk_next(&walk))
+        if (rc == 0 && walk.sub->source != EVB_SOURCE_BUS &&
+            wait_for_features(walk.sub, deadline_ms) == EVBUS_ETIMEDOUT)
             rc = EVBUS_ETIMEDOUT;
-        evb_sub_unref(subs[i]);
-    }
-    evb_free(subs);
     return rc;
 }
 

@@ -128,20 +128,18 @@ static void look(struct evb_job *job)
 
 void evb_interest_retry(struct evbus *bus)
 {
-    size_t count = 0;
-    evbus_sub **subs = bus->left_out ? evb_registry_list(&bus->registry, &count) : NULL;
-    if (subs)
-        bus->left_out = false;
-    for (size_t i = 0; i < count; i++) {
-        struct evb_entry *entry = subs[i]->entry;
+    if (!bus->left_out)
+        return;
+    struct evb_walk walk = evb_registry_walk(&bus->registry);
+    bus->left_out = walk.failed;
+    while (evb_walk_next(&walk)) {
+        struct evb_entry *entry = walk.sub->entry;
         pthread_mutex_lock(&bus->registry.lock);
         bool left_out = entry->remote > 0 && !entry->posted;
         pthread_mutex_unlock(&bus->registry.lock);
         if (left_out && !entry->via)
             enter(bus, entry);
-        evb_sub_unref(subs[i]);
     }
-    evb_free(subs);
 }
 
 /* Who gives a subscription back may be late: its bus may have been freed meanwhile. */

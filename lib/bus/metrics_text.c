@@ -1,7 +1,6 @@
 /* metrics_text.c - what a bus counts and measures, as text for Prometheus
  * (prometheus.io/docs/instrumenting/exposition_formats). Any thread. */
 #include "bus/metrics_text.h"
-#include "base/alloc.h"
 #include "base/ascii.h"
 #include "base/err.h"
 #include "base/json.h"
@@ -306,17 +305,14 @@ static void write_identity(struct writer *writer)
 static void write_labelled(struct writer *writer, const struct evb_labelled *of, int bus)
 {
     char label[2 * LABEL_MOST];
-    size_t count;
     struct evb_buf before; /* the labels, each in braces */
-    evbus_sub **subs =
-        evb_registry_list((struct evb_registry *)&writer->buses[bus]->registry, &count);
+    struct evb_walk walk = evb_registry_walk(&writer->buses[bus]->registry);
     evb_buf_init(&before);
     evb_buf_char(&before, ' ');
     label[0] = '{';
-    for (size_t i = 0; subs && i < count; i++) {
+    while (evb_walk_next(&walk)) {
         label[1] = '\0';
-        int64_t value = of->read(subs[i], of->which, label + 1, sizeof label - 2);
-        evb_sub_unref(subs[i]);
+        int64_t value = of->read(walk.sub, of->which, label + 1, sizeof label - 2);
         size_t end = strlen(label);
         memcpy(label + end, "}", 2);
         if (value < 0 || before.failed || strstr(before.data, label))
@@ -326,9 +322,8 @@ static void write_labelled(struct writer *writer, const struct evb_labelled *of,
         write_sample(writer, of->metric, bus, label + 1);
         write_value(&writer->out, ends_with(of->metric, "_seconds") ? "_ms" : "", value);
     }
-    writer->out.failed = writer->out.failed || before.failed || !subs;
+    writer->out.failed = writer->out.failed || before.failed || walk.failed;
     evb_buf_fini(&before);
-    evb_free(subs);
 }
 
 /* Only of those that are slow: there may be many subscriptions. */

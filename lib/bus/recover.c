@@ -1,7 +1,6 @@
 /* recover.c - what an outage cost: has it read from the history (redis/history/recovery.c), or
  * announces that it is lost. Loop only. */
 #include "bus/recover.h"
-#include "base/alloc.h"
 #include "base/clock.h"
 #include "base/json_write.h"
 #include "bus/deliver.h"
@@ -138,14 +137,10 @@ void evb_recover_away(struct evb_partition *part, const char *why)
 static bool any_sub(const struct evb_partition *part,
                     bool (*test)(const struct evb_partition *part, const evbus_sub *sub))
 {
-    size_t count = 0;
-    evbus_sub **subs = evb_registry_list(&part->bus->registry, &count);
-    bool any = !subs && !evb_registry_is_empty(&part->bus->registry);
-    for (size_t i = 0; i < count; i++) {
-        any = any || test(part, subs[i]);
-        evb_sub_unref(subs[i]);
-    }
-    evb_free(subs);
+    struct evb_walk walk = evb_registry_walk(&part->bus->registry);
+    bool any = walk.failed && !evb_registry_is_empty(&part->bus->registry);
+    while (evb_walk_next(&walk))
+        any = any || test(part, walk.sub);
     return any;
 }
 
@@ -245,14 +240,11 @@ static const char *wants(struct evb_buf *patterns, void *user)
     enum { SUBS_MOST = 64 };
     const struct evb_partition *part = user;
     struct evb_registry *registry = &part->bus->registry;
-    size_t count = 0;
-    evbus_sub **subs =
-        registry->sub_count <= SUBS_MOST ? evb_registry_list(registry, &count) : NULL;
-    for (size_t i = 0; i < count; i++) {
-        evb_buf_printf(patterns, "%s\n", subs[i]->entry->pattern);
-        evb_sub_unref(subs[i]);
-    }
-    evb_free(subs);
+    if (registry->sub_count > SUBS_MOST)
+        return part->prefix;
+    struct evb_walk walk = evb_registry_walk(registry);
+    while (evb_walk_next(&walk))
+        evb_buf_printf(patterns, "%s\n", walk.sub->entry->pattern);
     return part->prefix;
 }
 

@@ -1,5 +1,4 @@
 /* report.c - what the bus tells of itself: counters, health and statistics as JSON. Any thread. */
-#include "base/alloc.h"
 #include "base/clock.h"
 #include "base/err.h"
 #include "base/json_write.h"
@@ -208,16 +207,12 @@ static void write_sub(struct evb_buf *out, const evbus_sub *sub)
 
 static void write_subs(struct evb_buf *out, const char *name, const struct evbus *bus)
 {
-    size_t count;
-    evbus_sub **subs = evb_registry_list((struct evb_registry *)&bus->registry, &count);
+    struct evb_walk walk = evb_registry_walk(&bus->registry);
     evb_json_begin(out, name, '[');
-    for (size_t i = 0; i < count; i++) {
-        write_sub(out, subs[i]);
-        evb_sub_unref(subs[i]);
-    }
+    while (evb_walk_next(&walk))
+        write_sub(out, walk.sub);
     evb_buf_char(out, ']');
-    out->failed |= !subs;
-    evb_free(subs);
+    out->failed |= walk.failed;
 }
 
 struct statistic { /* the list of subscriptions, else `text`, else `number` */

@@ -1,6 +1,5 @@
 /* started.c - see started.h. */
 #include "bus/started.h"
-#include "base/alloc.h"
 #include "bus/deliver.h"
 #include "bus/operation.h"
 
@@ -8,19 +7,18 @@ static const char type[] = "evbus.started";
 
 static void deliver(struct evbus *bus, bool wildcards_too)
 {
-    size_t count = 0;
     evbus_event *event = evb_system_event(bus, type, NULL);
-    evbus_sub **subs = event ? evb_registry_list(&bus->registry, &count) : NULL;
-    for (size_t i = 0; subs && i < count; i++) {
-        const char *pattern = subs[i]->entry->pattern;
+    if (!event)
+        return;
+    struct evb_walk walk = evb_registry_walk(&bus->registry);
+    while (evb_walk_next(&walk)) {
+        const char *pattern = walk.sub->entry->pattern;
         if (strcmp(pattern, type) == 0)
-            bus->started_taken |= evb_deliver_offer(bus, subs[i], event, EVB_FROM_LOCAL);
+            bus->started_taken |= evb_deliver_offer(bus, walk.sub, event, EVB_FROM_LOCAL);
         else if (wildcards_too &&
                  evb_pattern_matches(pattern, strlen(pattern), type, sizeof type - 1))
-            evb_deliver_offer(bus, subs[i], event, EVB_FROM_LOCAL);
-        evb_sub_unref(subs[i]);
+            evb_deliver_offer(bus, walk.sub, event, EVB_FROM_LOCAL);
     }
-    evb_free(subs);
     evbus_event_unref(event);
 }
 

@@ -518,35 +518,29 @@ bool evb_queues_any(struct evbus *bus, bool (*test)(evbus_queue *queue))
 
 int64_t evb_bus_queued(const struct evbus *bus)
 {
-    size_t count, queue_count;
+    size_t queue_count;
     int64_t sum = 0;
-    evbus_sub **subs = evb_registry_list((struct evb_registry *)&bus->registry, &count);
+    struct evb_walk walk = evb_registry_walk(&bus->registry);
     evbus_queue **queues = list_queues(bus, &queue_count);
-    for (size_t i = 0; subs && i < count; i++) {
-        sum += subs[i]->deliver == EVB_DELIVER_QUEUE ? 0 : evbus_sub_stat(subs[i], "queued");
-        evb_sub_unref(subs[i]);
-    }
+    while (evb_walk_next(&walk))
+        sum += walk.sub->deliver == EVB_DELIVER_QUEUE ? 0 : evbus_sub_stat(walk.sub, "queued");
     for (size_t i = 0; i < queue_count; i++) {
         sum += evbus_queue_stat(queues[i], "queued");
         evb_queue_unref(queues[i]);
     }
-    sum = subs && queues ? sum : -1;
-    evb_free(subs);
+    sum = walk.failed || !queues ? -1 : sum;
     evb_free(queues);
     return sum;
 }
 
 bool evb_bus_scopes(const struct evbus *bus, int64_t count[EVB_SCOPES])
 {
-    size_t subs_count;
-    evbus_sub **subs = evb_registry_list((struct evb_registry *)&bus->registry, &subs_count);
+    struct evb_walk walk = evb_registry_walk(&bus->registry);
     memset(count, 0, EVB_SCOPES * sizeof *count);
-    for (size_t i = 0; subs && i < subs_count; i++) {
-        int from = atomic_load(&subs[i]->scope);
+    while (evb_walk_next(&walk)) {
+        int from = atomic_load(&walk.sub->scope);
         bool local = from & EVB_FROM_LOCAL, remote = from & (EVB_FROM_REDIS | EVB_FROM_GROUP);
         count[!remote ? EVB_SCOPE_LOCAL : local ? EVB_SCOPE_BOTH : EVB_SCOPE_REDIS]++;
-        evb_sub_unref(subs[i]);
     }
-    evb_free(subs);
-    return subs != NULL;
+    return !walk.failed;
 }

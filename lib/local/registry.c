@@ -329,6 +329,24 @@ evbus_sub **evb_registry_list(struct evb_registry *registry, size_t *count)
     return subs;
 }
 
+struct evb_walk evb_registry_walk(const struct evb_registry *registry)
+{
+    struct evb_walk walk = {0};
+    walk.all = evb_registry_list((struct evb_registry *)registry, &walk.count);
+    walk.failed = !walk.all;
+    return walk;
+}
+
+bool evb_walk_next(struct evb_walk *walk)
+{
+    if (walk->sub)
+        evb_sub_unref(walk->sub);
+    walk->sub = walk->next < walk->count ? walk->all[walk->next++] : NULL;
+    if (!walk->sub)
+        evb_free(walk->all);
+    return walk->sub != NULL;
+}
+
 evbus_sub **evb_registry_close(struct evb_registry *registry, size_t *count)
 {
     pthread_mutex_lock(&registry->lock);

@@ -75,6 +75,18 @@ void evb_registry_purge(struct evb_registry *registry);
 bool evb_registry_is_pending(struct evb_registry *registry); /* some entry is EVB_WIRE_PENDING */
 evbus_sub **evb_registry_list(struct evb_registry *registry, size_t *count);
 
+/* A walk over the subscriptions that existed when it began. It holds no lock, and must be continued
+ * until evb_walk_next() returns false, which releases it. */
+struct evb_walk {
+    evbus_sub *sub; /* the current one */
+    bool failed;    /* no memory: the walk is empty */
+    evbus_sub **all;
+    size_t next, count;
+};
+
+struct evb_walk evb_registry_walk(const struct evb_registry *registry);
+bool evb_walk_next(struct evb_walk *walk);
+
 static inline bool evb_registry_is_empty(const struct evb_registry *registry)
 {
     return atomic_load_explicit(&registry->sub_count, memory_order_acquire) == 0;

@@ -472,14 +472,10 @@ static bool close_leases(struct evbus *bus, enum evb_close_phase phase)
 
 static int64_t gauge_leading(const struct evbus *bus)
 {
-    size_t count;
     int64_t leads = 0;
-    evbus_sub **subs = evb_registry_list((struct evb_registry *)&bus->registry, &count);
-    for (size_t i = 0; subs && i < count; i++) {
-        leads += evbus_sub_stat(subs[i], "leading") > 0;
-        evb_sub_unref(subs[i]);
-    }
-    evb_free(subs);
+    struct evb_walk walk = evb_registry_walk(&bus->registry);
+    while (evb_walk_next(&walk))
+        leads += evbus_sub_stat(walk.sub, "leading") > 0;
     return leads;
 }
 
@@ -488,25 +484,22 @@ static const struct evb_gauge gauges[] = {{"leading", gauge_leading}, {NULL, NUL
 /* {"is_leader":true,"of":["coordinator"]} */
 static void health(const struct evbus *bus, struct evb_buf *out)
 {
-    size_t count;
     struct evb_buf of = {0};
-    evbus_sub **subs = evb_registry_list((struct evb_registry *)&bus->registry, &count);
+    struct evb_walk walk = evb_registry_walk(&bus->registry);
     evb_json_begin(&of, NULL, '[');
-    for (size_t i = 0; subs && i < count; i++) {
-        const struct evb_leader *leader = evb_leader_of(subs[i]);
+    while (evb_walk_next(&walk)) {
+        const struct evb_leader *leader = evb_leader_of(walk.sub);
         const struct evb_lease *lease = leader ? atomic_load(&leader->lease) : NULL;
-        if (lease && evbus_sub_stat(subs[i], "leading") > 0)
+        if (lease && evbus_sub_stat(walk.sub, "leading") > 0)
             evb_json_text(&of, NULL, lease->name);
-        evb_sub_unref(subs[i]);
     }
     evb_buf_char(&of, ']');
-    out->failed = out->failed || of.failed || !subs;
+    out->failed = out->failed || of.failed || walk.failed;
     evb_json_begin(out, NULL, '{');
     evb_json_bool(out, "is_leader", of.length > sizeof "[]" - 1);
     evb_json_raw(out, "of", of.failed ? "" : of.data);
     evb_buf_char(out, '}');
     evb_buf_fini(&of);
-    evb_free(subs);
 }
 
 const struct evb_feature evb_feature_leader = {.name = "leader",

@@ -741,15 +741,12 @@ static int64_t read_lag(const evbus_sub *sub, int which, char *label, size_t roo
 
 static int64_t gauge_lag(const struct evbus *bus)
 {
-    size_t count;
     int64_t most_ms = 0;
-    evbus_sub **subs = evb_registry_list((struct evb_registry *)&bus->registry, &count);
-    for (size_t i = 0; subs && i < count; i++) {
-        int64_t ms = lag_ms(subs[i]);
+    struct evb_walk walk = evb_registry_walk(&bus->registry);
+    while (evb_walk_next(&walk)) {
+        int64_t ms = lag_ms(walk.sub);
         most_ms = ms > most_ms ? ms : most_ms;
-        evb_sub_unref(subs[i]);
     }
-    evb_free(subs);
     return most_ms;
 }
 

@@ -1,6 +1,5 @@
 /* replay_resumable.c - moves the bookmark of a resumable subscription between events. */
 #include "features/replay/replay_resumable.h"
-#include "base/alloc.h"
 #include "bus/interest.h"
 #include "features/replay/start.h"
 
@@ -124,19 +123,17 @@ static void bookmark_barrier(struct evb_replay *replay)
 
 void evb_resumable_heartbeat(struct evbus *bus)
 {
-    size_t count = 0;
-    evbus_sub **subs =
-        atomic_load(&bus->by_position) ? evb_registry_list(&bus->registry, &count) : NULL;
-    for (size_t i = 0; subs && i < count; i++) {
-        const struct evb_replay *first = evb_replay_of(subs[i]);
+    if (!atomic_load(&bus->by_position))
+        return;
+    struct evb_walk walk = evb_registry_walk(&bus->registry);
+    while (evb_walk_next(&walk)) {
+        const struct evb_replay *first = evb_replay_of(walk.sub);
         if (first && first->bookmark && !evb_replay_is_over(first)) {
-            EVB_REPLAY_EACH(subs[i], replay) {
+            EVB_REPLAY_EACH(walk.sub, replay) {
                 bookmark_refusal(replay);
                 bookmark_barrier(replay);
             }
             evb_bookmark_flush(first->bookmark);
         }
-        evb_sub_unref(subs[i]);
     }
-    evb_free(subs);
 }
