@@ -62,18 +62,15 @@ static struct evb_via *via_get(struct evbus *bus, struct evb_partition *part, co
 
 static void show(const struct evb_via *via, struct evb_entry *entry)
 {
-    if (via->wire == EVB_WIRE_REFUSED)
-        evb_entry_refuse(entry, via->lacks);
-    else
-        evb_entry_set_wire(entry, via->wire);
+    evb_entry_set_wire(entry, via->wire,
+                       via->wire == EVB_WIRE_REFUSED ? via->lacks : EVB_RIGHT_BOTH);
 }
 
 static void enter(struct evbus *bus, struct evb_entry *entry)
 {
     struct evb_partition *part =
         evb_partition_of_pattern(bus->partition, entry->pattern, entry->slot.length);
-    struct evb_buf name;
-    evb_buf_init(&name);
+    struct evb_buf name = {0};
     if (part)
         evb_pattern_wire(&name, part->prefix, entry->pattern, entry->slot.length);
     else
@@ -100,7 +97,7 @@ static void leave(struct evbus *bus, struct evb_entry *entry)
     struct evb_via *via = entry->via;
     entry->via = NULL;
     evb_list_remove(&entry->via_node);
-    evb_entry_set_wire(entry, EVB_WIRE_NONE);
+    evb_entry_set_wire(entry, EVB_WIRE_NONE, EVB_RIGHT_BOTH);
     evb_entry_unref(entry);
     if (!evb_list_empty(&via->entries))
         return;
@@ -206,8 +203,7 @@ void evb_interest_lacks(const struct evbus *bus, struct evb_entry *entry, char *
     const struct evb_partition *part =
         evb_partition_of_pattern(bus->partition, entry->pattern, entry->slot.length);
     bool pattern = part && entry->kind != EVB_PATTERN_EXACT;
-    struct evb_buf name;
-    evb_buf_init(&name);
+    struct evb_buf name = {0};
     if (part)
         evb_pattern_wire(&name, part->prefix, entry->pattern, entry->slot.length);
     else

@@ -305,9 +305,8 @@ static void write_identity(struct writer *writer)
 static void write_labelled(struct writer *writer, const struct evb_labelled *of, int bus)
 {
     char label[2 * LABEL_MOST];
-    struct evb_buf before; /* the labels, each in braces */
+    struct evb_buf before = {0}; /* the labels, each in braces */
     struct evb_walk walk = evb_registry_walk(&writer->buses[bus]->registry);
-    evb_buf_init(&before);
     evb_buf_char(&before, ' ');
     label[0] = '{';
     while (evb_walk_next(&walk)) {
@@ -536,7 +535,6 @@ char *evbus_metrics_text_many(const evbus *const *buses, int count)
     }
     snprintf(writer.prefix, sizeof writer.prefix, "%s_",
              evb_config_text(buses[0]->config, EVB_CFG_METRICS_PREFIX));
-    evb_buf_init(&writer.out);
     write_identity(&writer);
     write_rows(&writer);
     write_causes(&writer);
@@ -551,7 +549,6 @@ char *evbus_metrics_text_many(const evbus *const *buses, int count)
     char *text = evb_buf_take(&writer.out);
     if (!text)
         evb_fail_memory();
-    evb_buf_fini(&writer.out);
     return text;
 }
 

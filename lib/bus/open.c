@@ -484,7 +484,6 @@ static evbus *open_bus(struct event_base *base, const evbus_config *config)
         goto fail_early;
     atomic_init(&bus->mode, bus->wants_redis ? EVBUS_MODE_DEGRADED : EVBUS_MODE_LOCAL_ONLY);
     atomic_init(&bus->away_since_ms, bus->wants_redis ? bus->opened_ms : 0);
-    bus->loop.idle = NULL;
     if (evb_loop_init(&bus->loop, base) != 0)
         goto fail_early;
     bus->loop.idle = on_idle;

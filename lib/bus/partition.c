@@ -14,8 +14,7 @@ const char *const evb_partition_tags[EVB_PARTITIONS_MOST] = {
 
 static char *join(const char *prefix, const char *more, const char *tag, const char *end)
 {
-    struct evb_buf text;
-    evb_buf_init(&text);
+    struct evb_buf text = {0};
     evb_buf_printf(&text, "%s%s", prefix, more);
     if (tag)
         evb_buf_printf(&text, "{%s}:", tag);

@@ -449,8 +449,7 @@ void evb_receive_message(const struct evb_reply *channel, const struct evb_reply
     if (is_echo_alone(part, channel, payload, &bundle))
         return;
     struct evb_bundle_common common = common_of(part, channel, payload, &bundle);
-    struct evb_buf envelope;
-    evb_buf_init(&envelope);
+    struct evb_buf envelope = {0};
     while (bundle.left > 0 && !envelope.failed) {
         evbus_event *event = common.plain ? evb_bundle_take(&bundle, &common, bus->max_data,
                                                             bus->check != EVB_CHECK_NEVER)

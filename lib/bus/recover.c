@@ -228,12 +228,6 @@ static void on_live(void *user)
     recovery->entries = 0;
 }
 
-/* open.c puts those who read by themselves in its place. */
-static void on_answers(void *user)
-{
-    (void)user;
-}
-
 /* With many subscriptions, matching would cost Redis more than it saves. */
 static const char *wants(struct evb_buf *patterns, void *user)
 {
@@ -248,8 +242,9 @@ static const char *wants(struct evb_buf *patterns, void *user)
     return part->prefix;
 }
 
-const struct evb_recovery_hooks evb_recover_hooks = {on_entry, on_held,    on_gap,
-                                                     on_live,  on_answers, wants};
+/* open.c adds `answers`. */
+const struct evb_recovery_hooks evb_recover_hooks = {on_entry, on_held, on_gap,
+                                                     on_live,  NULL,    wants};
 
 /* A group with a pattern is fed from the history. */
 static bool depends_on_history(const struct evb_partition *part, const evbus_sub *sub)

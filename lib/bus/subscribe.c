@@ -335,11 +335,6 @@ int evbus_unsubscribe(evbus_sub *sub)
 
 /* ---- queues ---- */
 
-static void queue_gone(void *keeper)
-{
-    evb_bus_unref(keeper);
-}
-
 evbus_queue *evbus_queue_open(evbus *bus, const char *text)
 {
     struct evb_sub_options options;
@@ -357,7 +352,7 @@ evbus_queue *evbus_queue_open(evbus *bus, const char *text)
     queue->metrics = &bus->metrics;
     queue->loop = &bus->loop;
     queue->keeper = bus;
-    queue->keeper_unref = queue_gone;
+    queue->keeper_unref = evb_bus_unref;
     evb_bus_ref(bus);
     pthread_mutex_lock(&bus->queues_lock);
     evb_list_push(&bus->queues, &queue->node);

@@ -128,11 +128,6 @@ struct evb_slow *evb_slow_new(void *owner, pthread_mutex_t *lock)
     return slow;
 }
 
-void evb_slow_free(struct evb_slow *slow)
-{
-    evb_free(slow);
-}
-
 bool evb_fill_is_well(const struct evb_fill *fill)
 {
     return fill->events <= fill->max_events / 2 && fill->bytes <= fill->max_bytes / 2;

@@ -98,10 +98,9 @@ struct evb_slow {
     bool log_end;            /* loop only: the end is logged too */
 };
 
-/* Made when its owner drops for the first time: most never do. NULL: no memory, and nothing will be
- * told. */
+/* Made when its owner drops for the first time: most never do. evb_free() releases it. NULL: no
+ * memory, and nothing will be told. */
 struct evb_slow *evb_slow_new(void *owner, pthread_mutex_t *lock);
-void evb_slow_free(struct evb_slow *slow); /* NULL is fine */
 
 /* Lock held; true: there is an edge to be told when it is released. `fill` is what is left, and
  * `size` that of the event that arrived. */

@@ -272,7 +272,7 @@ void evb_queue_unref(evbus_queue *queue)
     pthread_cond_destroy(&queue->filled);
     pthread_mutex_destroy(&queue->lock);
     evb_free(queue->subs);
-    evb_slow_free(queue->slow);
+    evb_free(queue->slow);
     if (queue->keeper)
         queue->keeper_unref(queue->keeper);
     evb_free(queue);

@@ -360,23 +360,13 @@ evbus_sub **evb_registry_close(struct evb_registry *registry, size_t *count)
     return subs;
 }
 
-static void set_wire(struct evb_entry *entry, int wire, enum evb_right lacks)
+void evb_entry_set_wire(struct evb_entry *entry, int wire, enum evb_right lacks)
 {
     pthread_mutex_lock(&entry->registry->lock);
     entry->wire = (uint8_t)wire;
     entry->lacks = (uint8_t)lacks;
     pthread_cond_broadcast(&entry->registry->changed);
     pthread_mutex_unlock(&entry->registry->lock);
-}
-
-void evb_entry_set_wire(struct evb_entry *entry, int wire)
-{
-    set_wire(entry, wire, EVB_RIGHT_BOTH);
-}
-
-void evb_entry_refuse(struct evb_entry *entry, enum evb_right lacks)
-{
-    set_wire(entry, EVB_WIRE_REFUSED, lacks);
 }
 
 enum evb_right evb_entry_lacks(struct evb_entry *entry)

@@ -103,8 +103,8 @@ const struct evb_snapshot *evb_registry_snapshot_of(struct evb_registry *registr
 
 void evb_entry_ref(struct evb_entry *entry);
 void evb_entry_unref(struct evb_entry *entry);
-void evb_entry_set_wire(struct evb_entry *entry, int wire);
-void evb_entry_refuse(struct evb_entry *entry, enum evb_right lacks); /* EVB_WIRE_REFUSED */
+/* `lacks` matters only with EVB_WIRE_REFUSED. */
+void evb_entry_set_wire(struct evb_entry *entry, int wire, enum evb_right lacks);
 enum evb_right evb_entry_lacks(struct evb_entry *entry);
 /* Until the entry is live or refused, or the time is up: EVB_WIRE_*; EVBUS_ECLOSED: the registry
  * was closed before. */

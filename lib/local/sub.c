@@ -85,7 +85,7 @@ void evb_sub_unref(evbus_sub *sub)
         evb_fifo_fini(&sub->backlog->fifo);
     evb_free(sub->backlog);
     evb_lanes_free(sub->lanes);
-    evb_slow_free(sub->slow);
+    evb_free(sub->slow);
     evb_free(sub->limit);
     pthread_mutex_destroy(&sub->lock);
     if (sub->release)
@@ -617,6 +617,18 @@ void evb_sub_release_key(evbus_sub *sub, const evbus_event *event, uint64_t key)
     ask(sub, more);
 }
 
+/* Unlocks after the backlog has shrunk, and reports the end of slowness and new room. */
+static inline void unlock_after_taking(evbus_sub *sub)
+{
+    bool edge = sub->slow && evb_slow_taken(sub->slow, evb_sub_fill(sub));
+    bool roomy = sub->starved && well_again(sub);
+    pthread_mutex_unlock(&sub->lock);
+    if (edge)
+        tell_edge(sub);
+    if (roomy)
+        sub->roomy(sub->keeper);
+}
+
 /* The next event, when `used` is handled; NULL: the worker has done its part, or (*again) lets
  * other work go first. */
 static struct evb_lane_item *next_item(evbus_sub *sub, struct evb_lane_item *used, bool *again)
@@ -631,13 +643,7 @@ static struct evb_lane_item *next_item(evbus_sub *sub, struct evb_lane_item *use
         used && !evb_list_empty(&sub->lanes->ready) && evb_workers_crowded(sub->lanes->workers);
     if (!*again && !(item = evb_lanes_take(sub->lanes)))
         sub->lanes->helpers--;
-    bool edge = sub->slow && evb_slow_taken(sub->slow, evb_sub_fill(sub));
-    bool roomy = sub->starved && well_again(sub);
-    pthread_mutex_unlock(&sub->lock);
-    if (edge)
-        tell_edge(sub);
-    if (roomy)
-        sub->roomy(sub->keeper);
+    unlock_after_taking(sub);
     ask(sub, more);
     return item;
 }
@@ -720,13 +726,7 @@ void evb_sub_held_dropped(evbus_sub *sub, int n, int64_t size, unsigned how)
 void evb_sub_held_less(evbus_sub *sub)
 {
     pthread_mutex_lock(&sub->lock);
-    bool edge = sub->slow && evb_slow_taken(sub->slow, evb_sub_fill(sub));
-    bool roomy = sub->starved && well_again(sub);
-    pthread_mutex_unlock(&sub->lock);
-    if (edge)
-        tell_edge(sub);
-    if (roomy)
-        sub->roomy(sub->keeper);
+    unlock_after_taking(sub);
 }
 
 int64_t evb_sub_unstarted(evbus_sub *sub)

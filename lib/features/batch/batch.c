@@ -60,10 +60,9 @@ static void drop(struct evbus *bus, struct evb_batch *batch, uint32_t silent, in
 /* With plain data, members do not say where they come from: the batch does. NULL: no memory. */
 static char *make_tail(const struct evbus *bus)
 {
-    struct evb_buf tail;
+    struct evb_buf tail = {0};
     uint8_t random[16];
     char id[EVB_ID_TEXT];
-    evb_buf_init(&tail);
     evb_rand_bytes(random, sizeof random);
     random[6] = (uint8_t)(0x40 | (random[6] & 0x0f)); /* UUIDv4: RFC 9562 section 5.4 */
     random[8] = (uint8_t)(0x80 | (random[8] & 0x3f));

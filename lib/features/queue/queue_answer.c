@@ -6,7 +6,6 @@
 #include "base/err.h"
 #include "bus/feature.h"
 #include "local/queue.h"
-#include <string.h>
 
 struct question { /* and its answer */
     struct evb_answered answered;
@@ -99,18 +98,12 @@ static int asked(struct question *question, int result)
 
 /* ---- the answer ---- */
 
-static char *copy_of(const char *text)
-{
-    size_t size = text ? strlen(text) + 1 : 0;
-    char *copy = text ? evb_alloc(size) : NULL;
-    return copy ? memcpy(copy, text, size) : NULL;
-}
-
 static void answer(struct question *question, int error, const char *text)
 {
     evbus_queue *queue = question->queue;
     question->error = error;
-    question->text = copy_of(error != 0 ? evbus_last_error() : text);
+    text = error != 0 ? evbus_last_error() : text;
+    question->text = text ? evb_strdup(text) : NULL;
     evb_queue_answer(queue, &question->answered); /* another thread may free it now */
     evb_queue_unref(queue);
 }
@@ -165,7 +158,7 @@ bool evb_queue_notify(evbus_queue *queue, int64_t tag, int64_t result, const cha
     struct question *question = question_new(queue, tag, true, __func__);
     if (!question)
         return false;
-    question->text = copy_of(text);
+    question->text = evb_strdup(text);
     if (!question->text) {
         asked(question, EVBUS_ENOMEM);
         return false;

@@ -33,8 +33,7 @@ static void on_confirmed(const struct evb_reply *reply, void *user)
 static void send_reply(struct evb_status *status, const char *node, const char *reply)
 {
     const struct evbus *bus = status->bus;
-    struct evb_buf inbox;
-    evb_buf_init(&inbox);
+    struct evb_buf inbox = {0};
     evb_buf_add(&inbox, bus->partition->inbox, evb_status_inbox_prefix(bus));
     evb_buf_add(&inbox, node, EVB_NODE_LENGTH);
     const char *words[] = {evb_status_publish_command(bus), inbox.data, reply, NULL};
@@ -49,11 +48,10 @@ static void answer_round(void *user)
     struct evb_partition *part = status->bus->partition;
     if (!status->requester_count || status->pause.at_ms || !evb_partition_is_ready(part))
         return;
-    struct evb_buf reply;
+    struct evb_buf reply = {0};
     int64_t began_ms = evb_clock_mono_ms();
     size_t count =
         status->requester_count < ROUND_REPLIES ? status->requester_count : ROUND_REPLIES;
-    evb_buf_init(&reply);
     evb_buf_text(&reply, EVB_STATUS_REPLY);
     evb_status_report(status->bus, &reply);
     for (size_t i = 0; i < count && !reply.failed; i++)
@@ -113,9 +111,8 @@ static void on_link_down(struct evb_partition *part)
 static int show_identity(struct evbus *bus)
 {
     char host[EVB_STATUS_HOST];
-    struct evb_buf channel;
+    struct evb_buf channel = {0};
     evb_status_host(host);
-    evb_buf_init(&channel);
     evb_buf_add(&channel, bus->partition->inbox, evb_status_inbox_prefix(bus));
     evb_buf_printf(&channel, EVB_STATUS_IDENTITY "%s %d %s %s", bus->node, (int)getpid(), host,
                    bus->source);
@@ -129,12 +126,11 @@ static int show_identity(struct evbus *bus)
 static int open_status(struct evbus *bus)
 {
     struct evb_status *status = evb_status_of(bus);
-    struct evb_buf channel;
+    struct evb_buf channel = {0};
     status->bus = bus;
     evb_list_init(&status->calls);
     if (!bus->wants_redis)
         return 0;
-    evb_buf_init(&channel);
     evb_buf_add(&channel, bus->partition->inbox, evb_status_inbox_prefix(bus));
     evb_buf_text(&channel, "status");
     status->channel = evb_buf_take(&channel);

@@ -323,9 +323,7 @@ static void on_timer(void *user)
 
 static bool add_own_report(struct listing *call)
 {
-    struct evb_buf text, report;
-    evb_buf_init(&text);
-    evb_buf_init(&report);
+    struct evb_buf text = {0}, report = {0};
     evb_status_report(call->admin.op.bus, &text);
     bool made = !text.failed && evb_status_parse(text.data, text.length, &report) && !report.failed;
     if (made)
@@ -367,10 +365,9 @@ static bool ask(struct evb_admin *admin)
 void evb_status_collect(struct evbus *bus, const char *report, size_t length)
 {
     struct evb_node *calls = &evb_status_of(bus)->calls;
-    struct evb_buf copy;
+    struct evb_buf copy = {0};
     if (evb_list_empty(calls))
         return;
-    evb_buf_init(&copy);
     if (!evb_status_parse(report, length, &copy)) {
         evb_bus_misread(bus, EVBUS_EPARSE, bus->partition->inbox, "a malformed status report");
     } else {

@@ -1,4 +1,5 @@
 /* test_fifo.c - what waits: its bounds, what is dropped and counted, and the edges of slowness. */
+#include "base/alloc.h"
 #include "config/config.h"
 #include "fixtures/unit.h"
 #include "local/fifo.h"
@@ -275,7 +276,7 @@ static void setup_slow(void)
 
 static void teardown_slow(void)
 {
-    evb_slow_free(slow);
+    evb_free(slow);
     evb_clock_set(NULL, NULL);
 }
 
@@ -374,7 +375,6 @@ START_TEST(no_memory)
     ck_assert_ptr_null(evb_slow_new(&metrics, &lock));
     atomic_store(&memory_left, -1);
     ck_assert(!evb_slow_is(NULL) && !evb_slow_untold(NULL));
-    evb_slow_free(NULL);
 }
 END_TEST
 

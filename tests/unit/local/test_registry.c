@@ -388,11 +388,11 @@ START_TEST(wire_is_waited_for)
     ck_assert_int_eq(evb_entry_wait(sub->entry, 0), EVB_WIRE_PENDING);
     ck_assert_int_eq(evb_entry_wait(sub->entry, 5), EVB_WIRE_PENDING);
     pthread_t thread = thread_start(wait_for_wire, sub->entry);
-    evb_entry_set_wire(sub->entry, EVB_WIRE_PENDING);
-    evb_entry_set_wire(sub->entry, _i);
+    evb_entry_set_wire(sub->entry, EVB_WIRE_PENDING, EVB_RIGHT_BOTH);
+    evb_entry_set_wire(sub->entry, _i, EVB_RIGHT_BOTH);
     ck_assert_int_eq(pthread_join(thread, &wire), 0);
     ck_assert_int_eq((int)(intptr_t)wire, _i);
-    evb_entry_refuse(sub->entry, EVB_RIGHT_CHANNEL);
+    evb_entry_set_wire(sub->entry, EVB_WIRE_REFUSED, EVB_RIGHT_CHANNEL);
     ck_assert_int_eq(evb_entry_wait(sub->entry, 0), EVB_WIRE_REFUSED);
     ck_assert_int_eq(evb_entry_lacks(sub->entry), EVB_RIGHT_CHANNEL);
     drop(sub);

@@ -1,5 +1,6 @@
 /* test_sub_pending.c - what waits for a subscription's handler: in which order it comes, in which
  * turns, that all of it does, and what is dropped where no more may wait. */
+#include "base/alloc.h"
 #include "fixtures/sub_keep.h"
 #include <stdarg.h>
 #include <stdio.h>
@@ -648,7 +649,7 @@ START_TEST(no_memory)
     ck_assert_int_eq(evbus_sub_stat(sub, "dropped"), 2);
     ck_assert_int_eq(evbus_sub_stat(sub, "queued"), 0);
     deliver_numbers(sub, 3, 5);
-    evb_slow_free(sub->slow); /* of those without memory: it was not slow */
+    evb_free(sub->slow); /* of those without memory: it was not slow */
     sub->slow = NULL;
     ck_assert(put_failing(sub, 5, LOCAL));
     ck_assert_int_eq(evbus_sub_stat(sub, "slow"), 0);
