@@ -189,7 +189,8 @@ static bool is_expired(struct evb_group *group, const evbus_event *event)
 static struct evb_hold *take(struct evb_group *group, const struct evb_group_entry *entry,
                              struct evb_group_hand *hand, bool good)
 {
-    snprintf(hand->key, sizeof hand->key, "%s", entry->key ? entry->key : "");
+    if (entry->key) /* the rest of `hand` is zeroed */
+        memcpy(hand->key, entry->key, strnlen(entry->key, sizeof hand->key - 1));
     evbus_event *event = NULL;
     int deaths = hand->times - 1, attempts = entry->attempts + deaths;
     int doubt = deaths > 1 ? 0 : entry->doubt + deaths;
@@ -223,7 +224,7 @@ size_t evb_group_take(struct evb_group *group, const struct evb_reply *reply)
     bool good = evb_group_entry_read(&entry, reply);
     if (!entry.id)
         return 0;
-    snprintf(hand.id, sizeof hand.id, "%s", entry.id);
+    memcpy(hand.id, entry.id, strnlen(entry.id, sizeof hand.id - 1));
     take(group, &entry, &hand, good);
     return good ? entry.envelope->length + entry.envelope->cut : 0;
 }
