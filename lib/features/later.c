@@ -194,7 +194,6 @@ static void note_channels(struct later_part *later, const struct evb_reply *repl
     if (reply->count == REPLY_CHANNELS)
         return;
     evb_buf_fini(&later->channels);
-    evb_buf_init(&later->channels);
     for (size_t i = REPLY_CHANNELS; i < reply->count; i++)
         evb_buf_add(&later->channels, reply->item[i]->text, reply->item[i]->length + 1);
     if (later->channels.failed)

@@ -30,9 +30,9 @@ static const char *key_of(const struct evb_grouped *grouped)
 }
 
 int evb_grouped_init(struct evb_grouped *grouped, struct evb_stream *stream, struct evb_asks *asks,
-                     struct evb_log *log, const struct evb_grouped_hooks *hooks)
+                     const struct evb_grouped_hooks *hooks)
 {
-    *grouped = (struct evb_grouped){.asks = asks, .log = log, .hooks = *hooks};
+    *grouped = (struct evb_grouped){.asks = asks, .hooks = *hooks};
     grouped->types.soonest_ms = INT64_MAX;
     if (!stream->keys[EVB_KEY_GROUPS])
         return 0;
@@ -204,10 +204,8 @@ static const char *add_field(struct evb_buf *out, const char *field)
 static bool take_patterns(const struct evb_grouped *grouped, struct evb_group_types *types,
                           const char *list)
 {
-    struct evb_buf *out = &types->patterns, name;
+    struct evb_buf *out = &types->patterns, name = {0};
     evb_buf_fini(out);
-    evb_buf_init(out);
-    evb_buf_init(&name);
     for (types->pattern_count = 0; *list && types->pattern_count < PATTERNS_MOST;) {
         name.length = 0;
         list = add_field(out, add_field(&name, list));

@@ -38,7 +38,6 @@ struct evb_grouped {
     /* fixed after init */
     struct evb_stream *stream; /* borrowed: the registry's key; NULL: without Redis */
     struct evb_asks *asks;     /* borrowed */
-    struct evb_log *log;
     struct evb_grouped_hooks hooks;
     char *control; /* owned: the channel on which members tell */
 
@@ -54,7 +53,7 @@ struct evb_grouped {
 };
 
 int evb_grouped_init(struct evb_grouped *grouped, struct evb_stream *stream, struct evb_asks *asks,
-                     struct evb_log *log, const struct evb_grouped_hooks *hooks); /* 0, or ENOMEM */
+                     const struct evb_grouped_hooks *hooks); /* 0, or ENOMEM */
 void evb_grouped_fini(struct evb_grouped *grouped);
 /* The connection is gone; what was known stays true enough until the next one. */
 void evb_grouped_lost(struct evb_grouped *grouped);

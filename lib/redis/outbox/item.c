@@ -3,6 +3,7 @@
 #include "base/alloc.h"
 #include "base/clock.h"
 #include "base/pool.h"
+#include "redis/conn/script.h"
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
@@ -127,11 +128,8 @@ static void add_words(const struct evb_item *item, const char *envelope, size_t 
 {
     const char *channel = item->channel_word; /* "$<length>\r\n<channel>\r\n" */
     const char *channel_end = item->channel.ptr + item->channel.length + 2;
-    char head[24], *end = head + sizeof head, *at = put_length_before(end, length);
     evb_buf_add(out, channel, (size_t)(channel_end - channel));
-    evb_buf_add(out, at, (size_t)(end - at));
-    evb_buf_add(out, envelope, length);
-    evb_buf_add(out, "\r\n", 2);
+    evb_script_word(out, envelope, length);
 }
 
 void evb_item_add_words(const struct evb_item *item, struct evb_buf *out)
@@ -149,12 +147,6 @@ static bool may_join(const struct evb_item *item)
            !item->dedup_id && !item->replaces;
 }
 
-static bool same_channel(const struct evb_item *a, const struct evb_item *b)
-{
-    return a->channel.length == b->channel.length &&
-           !memcmp(a->channel.ptr, b->channel.ptr, a->channel.length);
-}
-
 size_t evb_items_bundle(struct evb_item *const items[], size_t count)
 {
     struct evb_item *first = NULL; /* of the bundle that may go on */
@@ -164,7 +156,7 @@ size_t evb_items_bundle(struct evb_item *const items[], size_t count)
         bool joins = may_join(item);
         item->bundle = item->together = 0;
         bytes += evb_item_length(item);
-        if (first && joins && same_channel(first, item) &&
+        if (first && joins && evb_item_same_channel(first, item) &&
             evb_message_holds(first->together + evb_item_events(item), bytes) &&
             evb_bundled_joins(&first->envelope, &item->envelope)) {
             first->bundle++;
@@ -182,7 +174,7 @@ size_t evb_items_bundle(struct evb_item *const items[], size_t count)
 
 bool evb_item_joins(struct evb_item *first, struct evb_item *next)
 {
-    return !first->direct && !next->direct && same_channel(first, next) &&
+    return !first->direct && !next->direct && evb_item_same_channel(first, next) &&
            evb_bundled_joins(&first->envelope, &next->envelope);
 }
 

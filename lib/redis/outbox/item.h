@@ -11,6 +11,7 @@
 #include "event/codec.h"
 #include "event/event.h"
 #include <evbus.h>
+#include <string.h>
 
 struct evb_outbox;
 struct evb_slot;
@@ -142,6 +143,12 @@ static inline struct evb_text evb_item_envelope(const struct evb_item *item)
 static inline const char *evb_item_node(const struct evb_item *item)
 { /* EVB_NODE_LENGTH bytes: an envelope begins with them */
     return item->envelope.text + sizeof "{\"node\":\"" - 1;
+}
+
+static inline bool evb_item_same_channel(const struct evb_item *a, const struct evb_item *b)
+{
+    return a->channel.length == b->channel.length &&
+           !memcmp(a->channel.ptr, b->channel.ptr, a->channel.length);
 }
 
 static inline bool evb_message_holds(size_t events, size_t bytes)

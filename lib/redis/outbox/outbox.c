@@ -348,8 +348,3 @@ void evb_outbox_expire(struct evb_outbox *outbox)
     }
     evb_outbox_finish_flushes(outbox);
 }
-
-int64_t evb_outbox_next_expiry_ms(const struct evb_outbox *outbox)
-{
-    return outbox->soonest_ms;
-}

@@ -120,7 +120,6 @@ void evb_outbox_trim(struct evb_outbox *outbox);
 /* Records in the outbox file where the window of all the account's outboxes begins. */
 void evb_outbox_save_window(struct evb_outbox *outbox);
 void evb_outbox_expire(struct evb_outbox *outbox);
-int64_t evb_outbox_next_expiry_ms(const struct evb_outbox *outbox); /* monotonic; INT64_MAX: none */
 void evb_outbox_abandon(struct evb_outbox *outbox, int error); /* the bus ends: FAILED or UNKNOWN */
 
 static inline bool evb_outbox_settled(const struct evb_outbox *outbox)

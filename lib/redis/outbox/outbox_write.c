@@ -207,19 +207,13 @@ static bool joins(const struct evb_outbox *outbox, struct evb_item *const items[
                               evb_item_joins(items[0], item));
 }
 
-static bool has_channel(const struct evb_item *item, struct evb_text channel)
-{
-    return item->channel.length == channel.length &&
-           !memcmp(item->channel.ptr, channel.ptr, channel.length);
-}
-
 /* The groups that it adds to a command with these. */
 static size_t groups_more(const struct evb_outbox *outbox, struct evb_item *const items[],
                           size_t count, const struct evb_item *item)
 {
     size_t groups = outbox->grouped ? outbox->grouped(item, outbox->groups) : 0;
     while (groups && count--)
-        if (has_channel(items[count], item->channel))
+        if (evb_item_same_channel(items[count], item))
             groups = 0;
     return groups;
 }

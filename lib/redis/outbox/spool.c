@@ -308,25 +308,6 @@ void evb_spool_post(struct evb_spool *spool, struct evb_loop *loop, struct evb_i
         evb_loop_wake(loop);
 }
 
-/* After a change of a record's state. */
-static void note_change(struct evb_spool *spool, bool failed)
-{
-    if (!failed && atomic_load(&spool->ring.version_2)) {
-        pthread_mutex_lock(&spool->lock);
-        failed = evb_ring_lower_version(&spool->ring) != 0;
-        pthread_mutex_unlock(&spool->lock);
-    }
-    if (failed && !spool->failing)
-        evb_log(spool->log, EVBUS_LOG_WARNING, "%s: the next process may send events again",
-                evbus_last_error());
-    spool->failing = failed;
-}
-
-void evb_spool_done(struct evb_spool *spool, struct evb_slot *slot)
-{
-    note_change(spool, evb_ring_done(slot) != 0);
-}
-
 void evb_spool_finish(struct evb_spool *spool, struct evb_item *item, bool window)
 {
     struct evb_slot *slot = item->slot;
@@ -343,7 +324,15 @@ void evb_spool_finish(struct evb_spool *spool, struct evb_item *item, bool windo
     } else {
         return;
     }
-    note_change(spool, error != 0);
+    if (!error && atomic_load(&spool->ring.version_2)) {
+        pthread_mutex_lock(&spool->lock);
+        error = evb_ring_lower_version(&spool->ring);
+        pthread_mutex_unlock(&spool->lock);
+    }
+    if (error && !spool->failing)
+        evb_log(spool->log, EVBUS_LOG_WARNING, "%s: the next process may send events again",
+                evbus_last_error());
+    spool->failing = error != 0;
 }
 
 uint64_t evb_spool_place(const struct evb_spool *spool, const struct evb_item *item)

@@ -48,10 +48,8 @@ int evb_spool_each(struct evb_spool *spool, evb_record_fn fn, void *user);
 int evb_spool_begin(struct evb_spool *spool, struct evb_item *item, uint64_t *seq, bool keep);
 /* Posts the item, in the order of the numbers, and unlocks. */
 void evb_spool_post(struct evb_spool *spool, struct evb_loop *loop, struct evb_item *item);
-/* The event has its final outcome, and the slot ends. Loop only; may take the lock. */
-void evb_spool_done(struct evb_spool *spool, struct evb_slot *slot);
-/* The same for an item, if it has a record. With `window`, the record stays readable as part of
- * the failover window; that may be repeated after a resend. */
+/* The event has its final outcome, and its slot, if any, ends. With `window`, the record stays
+ * readable in the failover window; that may be repeated after a resend. Loop only; may lock. */
 void evb_spool_finish(struct evb_spool *spool, struct evb_item *item, bool window);
 /* The place of the item's record; 0: it has none. Loop only, as the next. */
 uint64_t evb_spool_place(const struct evb_spool *spool, const struct evb_item *item);

@@ -897,7 +897,7 @@ int evb_redis_init(struct evb_redis *redis, const struct evb_redis_settings *set
     redis->stream.fault = &redis->no_history;
     struct evb_grouped_hooks groups = {on_groups_known, on_groups_failed, &redis->lacks,
                                        on_group_gone, redis};
-    if (evb_grouped_init(&redis->grouped, &redis->stream, &redis->asks, log, &groups) != 0)
+    if (evb_grouped_init(&redis->grouped, &redis->stream, &redis->asks, &groups) != 0)
         return EVBUS_ENOMEM;
     redis->outbox.grouped = evb_grouped_count;
     redis->outbox.groups = &redis->grouped;

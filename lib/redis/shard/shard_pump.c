@@ -147,9 +147,8 @@ static bool pump(struct evb_redis *redis)
 
 static void plan_expiry(struct evb_redis *redis)
 {
-    int64_t at_ms = evb_redis_state(redis) == EVB_REDIS_READY
-                        ? INT64_MAX
-                        : evb_outbox_next_expiry_ms(&redis->outbox);
+    int64_t at_ms =
+        evb_redis_state(redis) == EVB_REDIS_READY ? INT64_MAX : redis->outbox.soonest_ms;
     if (at_ms == INT64_MAX) {
         evb_timer_stop(&redis->expiry);
         return;

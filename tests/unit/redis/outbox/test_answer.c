@@ -402,11 +402,11 @@ START_TEST(refused_and_too_old)
     evb_outbox_link_lost(&outbox); /* 2 is in doubt */
     evb_outbox_expire(&outbox);
     expect("");
-    ck_assert_int_eq(evb_outbox_next_expiry_ms(&outbox), now_ms + 500);
+    ck_assert_int_eq(outbox.soonest_ms, now_ms + 500);
     now_ms += 500;
     evb_outbox_expire(&outbox);
     expect("x1 ");
-    ck_assert_int_eq(evb_outbox_next_expiry_ms(&outbox), now_ms + 500);
+    ck_assert_int_eq(outbox.soonest_ms, now_ms + 500);
     now_ms += 500;
     ck_assert_str_eq(commands(9), "[2:2] ");
     expect("x3 ");

@@ -121,13 +121,13 @@ END_TEST
 START_TEST(expiry)
 {
     begin(EVB_FULL_REJECT, 100, 100000, 1000);
-    ck_assert_int_eq(evb_outbox_next_expiry_ms(&outbox), INT64_MAX);
+    ck_assert_int_eq(outbox.soonest_ms, INT64_MAX);
     take(1, 2);
     now_ms += 400;
     take_ttl(3, 100);
     take(4, 4);
     take_ttl(5, 5000); /* longer than the age: the age ends it */
-    ck_assert_int_eq(evb_outbox_next_expiry_ms(&outbox), now_ms + 100); /* behind the first */
+    ck_assert_int_eq(outbox.soonest_ms, now_ms + 100); /* behind the first */
     now_ms += 99;
     evb_outbox_expire(&outbox);
     expect("");
@@ -135,7 +135,7 @@ START_TEST(expiry)
     evb_outbox_expire(&outbox);
     expect("x3 ");
     ck_assert_int_eq(last_error, EVBUS_ETIMEDOUT);
-    ck_assert_int_eq(evb_outbox_next_expiry_ms(&outbox), now_ms + 500);
+    ck_assert_int_eq(outbox.soonest_ms, now_ms + 500);
     now_ms += 500;
     evb_outbox_expire(&outbox);
     expect("x1 x2 ");
@@ -143,7 +143,7 @@ START_TEST(expiry)
     ck_assert_str_eq(wire(-1), ""); /* what is too old is not written either */
     expect("x4 x5 ");
     evb_outbox_expire(&outbox);
-    ck_assert_int_eq(evb_outbox_next_expiry_ms(&outbox), INT64_MAX);
+    ck_assert_int_eq(outbox.soonest_ms, INT64_MAX);
     ck_assert_int_eq(evb_metrics_read(&metrics, EVB_COUNT_expired), 5);
     end("");
 }
@@ -206,9 +206,9 @@ START_TEST(written_never_expires)
     now_ms += 5000;
     evb_outbox_expire(&outbox);
     expect("x3 ");
-    ck_assert_int_eq(evb_outbox_next_expiry_ms(&outbox), INT64_MAX);
+    ck_assert_int_eq(outbox.soonest_ms, INT64_MAX);
     mark(4);
-    ck_assert_int_eq(evb_outbox_next_expiry_ms(&outbox), INT64_MAX);
+    ck_assert_int_eq(outbox.soonest_ms, INT64_MAX);
     ck_assert_str_eq(wire(-1), "1:1 2:2 ");
     ck_assert(evb_answer_ok(&outbox, 0));
     ck_assert(evb_answer_ok(&outbox, 0));

@@ -376,12 +376,12 @@ static void drop(void)
 static void expire(void)
 {
     now_ms += dice(20);
-    int64_t next_ms = evb_outbox_next_expiry_ms(&outbox);
+    int64_t next_ms = outbox.soonest_ms;
     int64_t before = game.outcomes[EVBUS_EXPIRED];
     evb_outbox_expire(&outbox);
     if (next_ms > now_ms)
         MUST(game.outcomes[EVBUS_EXPIRED] == before);
-    MUST(evb_outbox_next_expiry_ms(&outbox) > now_ms);
+    MUST(outbox.soonest_ms > now_ms);
 }
 
 static void retry(void)

@@ -50,12 +50,17 @@ static struct evb_slot *add(uint64_t *seq, bool keep)
     return slot;
 }
 
+static void done(struct evb_slot *slot)
+{
+    evb_spool_finish(spool, &(struct evb_item){.slot = slot}, false);
+}
+
 static int note(const struct evb_record *record, struct evb_slot *slot, void *finish)
 {
     snprintf(found + strlen(found), sizeof found - strlen(found), "%.*s/%d ",
              (int)record->channel.length, record->channel.ptr, (int)record->seq);
     if (finish)
-        evb_spool_done(spool, slot);
+        done(slot);
     return 0;
 }
 
@@ -72,7 +77,7 @@ START_TEST(pending_events_come_back)
 {
     uint64_t seq = 0;
     open_spool(false);
-    evb_spool_done(spool, add(&seq, true));
+    done(add(&seq, true));
     add(&seq, true);
     ck_assert_ptr_null(add(&seq, false));
     add(&seq, true);
@@ -208,9 +213,9 @@ START_TEST(version_1_returns_with_the_last_skipped_event)
     ck_assert_int_eq(try_open(false, _i ? EVB_SPOOL_ALWAYS : EVB_SPOOL_NONE), 0);
     struct evb_slot *old[] = {add(&seq, true), add(&seq, true)};
     while (seq < 200)
-        evb_spool_done(spool, add(&seq, true));
+        done(add(&seq, true));
     for (int i = 0; i < 2; i++) {
-        evb_spool_done(spool, old[i]);
+        done(old[i]);
         file_get(path, &version, 1, 16);
         ck_assert_int_eq(version, i ? '1' : '2');
     }
