@@ -19,6 +19,7 @@ enum { PAGE = 64, PAGES_A_TURN = 32 }; /* then the loop does something else */
 struct evb_redis_page {         /* the one that is read next */
     struct evb_node turn;       /* in the bus's list while another query's is under way */
     struct evb_partition *part; /* borrowed */
+    const struct evb_partition *last_part;
     struct evb_position from;   /* from there back; none: from the newest on */
     bool stored; /* dead letters: the store is read, after those that are only in the history */
 };
@@ -42,24 +43,18 @@ struct evb_history { /* one query on its way */
     /* fixed after init */
     struct evb_query query;
     evbus_list_fn fn;
+    bool asks_both; /* the ring first, then Redis */
 
     /* loop only */
-    unsigned source, asked; /* the one that is asked; how many have been */
+    bool in_ring;           /* the source that is asked now; else Redis */
     bool busy;              /* the loop's inbox, or the source, comes back to it */
     struct evb_found found;
     struct evb_recent_cursor cursor; /* of the local source */
     struct evb_redis_page redis;     /* of the Redis source */
 };
 
-struct evb_history_source {
-    enum evb_query_source name;
-    /* Why this bus, by its settings, has none, and the remedy; NULL: it has. Any thread. */
-    const char *(*lacks)(const struct evb_history *history);
-    /* Starts to bring a page. It answers by history_take() for each event, then
-     * history_page(), at once or later, also when the bus is closed meanwhile. */
-    void (*ask)(struct evb_history *history);
-};
-
+/* A source brings a page by history_take() for each event, then history_page(): at once or later,
+ * also when the bus is closed meanwhile. */
 static void history_page(struct evb_history *history, int error, bool last);
 static void history_go(struct evb_history *history);
 
@@ -77,6 +72,7 @@ static int history_take(struct evb_history *history, evbus_event *event,
 
 /* ---- this process's ring ---- */
 
+/* Why this bus, by its settings, has none, and the remedy; NULL: it has. Any thread. */
 static const char *local_lacks(const struct evb_history *history)
 {
     const struct evbus *bus = history->op.bus;
@@ -118,6 +114,7 @@ enum { REDIS_PAGE = 512, TURNS = 8 };
  * clocks differ. */
 enum { SINCE_SKEW_MS = 60000, NEWEST_SKEW_MS = 1000 };
 
+/* See local_lacks(). */
 static const char *redis_lacks(const struct evb_history *history)
 {
     const struct evbus *bus = history->op.bus;
@@ -145,7 +142,7 @@ static int away(struct evbus *bus)
 static int refused(const struct evb_history *history, const char *error)
 {
     const struct evbus *bus = history->op.bus;
-    if (evb_error_is(error, EVB_ERROR_DENIED) && history->asked > 1)
+    if (evb_error_is(error, EVB_ERROR_DENIED) && history->asks_both)
         return 1;
     if (!evb_error_is(error, EVB_ERROR_DENIED))
         return evb_fail(EVBUS_EREMOTE, "Redis does not let the history be read: %.200s%s", error,
@@ -315,13 +312,9 @@ static int take_page(struct evb_history *history, const struct evb_reply *reply)
  * Dead letters move from the history into the store, so reading the store second misses none. */
 static bool go_to_next(struct evb_history *history)
 {
-    const struct evbus *bus = history->op.bus;
-    const char *pattern = history->query.pattern;
     struct evb_redis_page *page = &history->redis;
     page->stored = history->query.dead && !page->stored;
-    if (!page->stored &&
-        ((pattern && evb_partition_of_pattern(bus->partition, pattern, strlen(pattern))) ||
-         page->part + 1 == bus->partition + bus->partition->count))
+    if (!page->stored && page->part == page->last_part)
         return false;
     page->part += !page->stored;
     page->from = (struct evb_position){0, 0};
@@ -329,8 +322,9 @@ static bool go_to_next(struct evb_history *history)
     return true;
 }
 
-static void read_reply(struct evb_history *history, const struct evb_reply *reply)
+static void on_page(const struct evb_reply *reply, void *user)
 {
+    struct evb_history *history = user;
     struct evbus *bus = history->op.bus;
     int rc = 0;
     if (!reply) {
@@ -345,47 +339,7 @@ static void read_reply(struct evb_history *history, const struct evb_reply *repl
         rc = take_page(history, reply);
     }
     history_page(history, rc < 0 ? rc : 0, rc == 1 && !go_to_next(history));
-}
-
-static void on_page(const struct evb_reply *reply, void *user)
-{
-    struct evb_history *history = user;
-    struct evbus *bus = history->op.bus;
-    read_reply(history, reply);
     next_turn(bus);
-}
-
-/* ---- the sources, in the order in which they are asked ---- */
-
-static const struct evb_history_source local = {EVB_SOURCE_LOCAL, local_lacks, local_ask};
-static const struct evb_history_source stored = {EVB_SOURCE_REDIS, redis_lacks, redis_ask};
-static const struct evb_history_source *const sources[] = {&local, &stored};
-
-static bool is_named(const struct evb_history *history, unsigned i)
-{
-    return history->query.source == EVB_SOURCE_BOTH ||
-           history->query.source == (int64_t)sources[i]->name;
-}
-
-static unsigned next_source(const struct evb_history *history, unsigned from)
-{
-    while (from < EVB_COUNT(sources) &&
-           !(is_named(history, from) && !sources[from]->lacks(history)))
-        from++;
-    return from;
-}
-
-/* 0, or EVBUS_ENOTSUP: none of those that are asked for is there. */
-static int check_sources(const struct evb_history *history)
-{
-    const char *lacks[EVB_COUNT(sources) + 1] = {"", ""};
-    size_t count = 0;
-    if (next_source(history, 0) < EVB_COUNT(sources))
-        return 0;
-    for (unsigned i = 0; i < EVB_COUNT(sources); i++)
-        if (is_named(history, i))
-            lacks[count++] = sources[i]->lacks(history);
-    return evb_fail(EVBUS_ENOTSUP, "%s%s%s", lacks[0], count > 1 ? "; " : "", lacks[1]);
 }
 
 /* ---- a query's way ---- */
@@ -420,7 +374,7 @@ static void end(struct evb_history *history, int error)
     evbus_list *list = NULL;
     if (error == 0)
         list = evb_found_list(&history->found, history->query.limit,
-                              history->asked > 1 || history->query.dead);
+                              history->asks_both || history->query.dead);
     if (error == 0 && !list)
         error = EVBUS_ENOMEM;
     evb_op_finish(&history->op, error, list);
@@ -436,7 +390,10 @@ static int closed(void)
 static void ask(struct evb_history *history)
 {
     history->busy = true;
-    sources[history->source]->ask(history);
+    if (history->in_ring)
+        local_ask(history);
+    else
+        redis_ask(history);
 }
 
 /* Asks the source, if there still is a use. */
@@ -477,18 +434,13 @@ static void history_page(struct evb_history *history, int error, bool last)
     }
     if (error == EVBUS_EAWAY && atomic_load(&history->op.bus->state) != EVB_BUS_OPEN)
         error = closed(); /* the end of the bus has cut the source off */
-    if (error != 0) {
+    if (error != 0 || (last && !(history->in_ring && history->asks_both))) {
         end(history, error);
         return;
     }
     if (last) {
-        history->source = next_source(history, history->source + 1);
         evb_found_next(&history->found);
-        if (history->source == EVB_COUNT(sources)) {
-            end(history, 0);
-            return;
-        }
-        history->asked++;
+        history->in_ring = false;
     }
     history->busy = true;
     evb_loop_post(&history->op.bus->loop, &history->op.job);
@@ -514,6 +466,19 @@ const struct evb_feature evb_feature_history = {
 
 /* ---- the doors ---- */
 
+/* 0, or EVBUS_ENOTSUP: this bus has none of the sources that the query names. */
+static int choose_sources(struct evb_history *history)
+{
+    const char *no_ring = history->query.source == EVB_SOURCE_REDIS ? "" : local_lacks(history);
+    const char *no_redis = history->query.source == EVB_SOURCE_LOCAL ? "" : redis_lacks(history);
+    if (no_ring && no_redis)
+        return evb_fail(EVBUS_ENOTSUP, "%s%s%s", no_ring, *no_ring && *no_redis ? "; " : "",
+                        no_redis);
+    history->in_ring = !no_ring;
+    history->asks_both = !no_ring && !no_redis;
+    return 0;
+}
+
 static struct evb_history *history_new(struct evbus *bus, const char *text)
 {
     static const struct evb_op_type type = {start, notify, discard, fini};
@@ -523,13 +488,12 @@ static struct evb_history *history_new(struct evbus *bus, const char *text)
     evb_list_init(&history->redis.turn);
     if (atomic_fetch_add(&queries_of(bus)->count, 1) >= WAITING_MOST) {
         evb_fail(EVBUS_EFULL, "%d queries of history wait for their answers", WAITING_MOST);
-    } else if (evb_query_read(&history->query, text) == 0 && check_sources(history) == 0) {
+    } else if (evb_query_read(&history->query, text) == 0 && choose_sources(history) == 0) {
         const char *pattern = history->query.pattern;
         struct evb_partition *part =
             pattern ? evb_partition_of_pattern(bus->partition, pattern, strlen(pattern)) : NULL;
         history->redis.part = part ? part : bus->partition;
-        history->source = next_source(history, 0);
-        history->asked = 1;
+        history->redis.last_part = part ? part : &bus->partition[bus->partition->count - 1];
         return history;
     }
     evb_op_free(&history->op);
@@ -556,8 +520,7 @@ static evbus_list *look_once(struct evb_history *history)
 {
     evbus_list *list = NULL;
     int rc = 1;
-    if (sources[history->source]->name != EVB_SOURCE_LOCAL ||
-        next_source(history, history->source + 1) < EVB_COUNT(sources))
+    if (!history->in_ring || history->asks_both)
         rc = evb_fail(EVBUS_ETIMEDOUT, "Redis cannot be asked within 0 ms: source=local can");
     while (rc > 0)
         rc = local_page(history);
