@@ -388,13 +388,15 @@ const char *evb_config_aliases(enum evb_cfg id)
     return rows[id].aliases;
 }
 
-void evb_config_replace(evbus_config *config, evbus_config *draft)
+int evb_config_commit(evbus_config *config, evbus_config *draft, int error)
 {
-    evbus_config old = *config;
-
-    *config = *draft;
-    *draft = old;
+    if (!error) {
+        evbus_config old = *config;
+        *config = *draft;
+        *draft = old;
+    }
     evbus_config_free(draft);
+    return error;
 }
 
 /* The first excludes the second; the one said in the higher layer counts. */
@@ -554,15 +556,6 @@ bool evb_config_wants_redis(const evbus_config *config)
     return mode_resolve(config) != EVB_MODE_LOCAL;
 }
 
-char *evb_config_channel_prefix(const evbus_config *config)
-{
-    char *prefix = evb_strdup(evb_config_text(config, EVB_CFG_CHANNEL_PREFIX));
-
-    if (!prefix)
-        evb_fail_memory();
-    return prefix;
-}
-
 evbus_password_fn evb_config_password_fn(const evbus_config *config, void **user)
 {
     *user = config->password_user;
@@ -619,11 +612,23 @@ void evb_config_warn(evbus_config *config, enum evb_cfg_warning which, char *tex
     config->warnings[which] = text;
 }
 
-static bool warnings_copy(evbus_config *copy, const evbus_config *config)
+/* False: no memory. */
+static bool copy_into(evbus_config *copy, const evbus_config *config)
 {
+    copy->password_fn = config->password_fn;
+    copy->password_user = config->password_user;
     for (int i = 0; i < EVB_WARNING_COUNT; i++)
         if (config->warnings[i] && !(copy->warnings[i] = evb_strdup(config->warnings[i])))
             return false;
+    for (int i = 0; i < EVB_CFG_COUNT; i++) {
+        const struct value *from = &config->values[i];
+
+        if (from->rank &&
+            value_store(copy, (enum evb_cfg)i, from->rank, from->origin, from->text, from->number))
+            return false;
+        copy->values[i].masked = from->masked;
+        copy->values[i].implied = from->implied;
+    }
     return true;
 }
 
@@ -631,27 +636,11 @@ evbus_config *evb_config_copy(const evbus_config *config)
 {
     evbus_config *copy = evbus_config_new();
 
-    if (copy && config && !warnings_copy(copy, config)) {
-        evbus_config_free(copy);
-        evb_fail_memory();
-        return NULL;
-    }
-    if (copy && config) {
-        copy->password_fn = config->password_fn;
-        copy->password_user = config->password_user;
-    }
-    for (int i = 0; copy && config && i < EVB_CFG_COUNT; i++) {
-        const struct value *from = &config->values[i];
-
-        if (from->rank && value_store(copy, (enum evb_cfg)i, from->rank, from->origin, from->text,
-                                      from->number)) {
-            evbus_config_free(copy);
-            return NULL;
-        }
-        copy->values[i].masked = from->masked;
-        copy->values[i].implied = from->implied;
-    }
-    return copy;
+    if (!copy || !config || copy_into(copy, config))
+        return copy;
+    evbus_config_free(copy);
+    evb_fail_memory();
+    return NULL;
 }
 
 static const char doubtful_user[] =
@@ -703,7 +692,7 @@ static int set(evbus_config *config, const char *key, const char *value)
 {
     struct evb_cfg_source source = {EVB_LAYER_CODE, key, "set"};
     evbus_config *draft;
-    int id, error;
+    int id;
 
     if (!config || !key || !value)
         return evb_fail(EVBUS_EINVAL, "evbus_config_set: %s is NULL",
@@ -716,12 +705,8 @@ static int set(evbus_config *config, const char *key, const char *value)
     draft = evb_config_copy(config);
     if (!draft)
         return EVBUS_ENOMEM;
-    error = evb_config_assign(draft, (enum evb_cfg)id, &source, value);
-    if (error)
-        evbus_config_free(draft);
-    else
-        evb_config_replace(config, draft);
-    return error;
+    return evb_config_commit(config, draft,
+                             evb_config_assign(draft, (enum evb_cfg)id, &source, value));
 }
 
 int evbus_config_set(evbus_config *config, const char *key, const char *value)

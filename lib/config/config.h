@@ -43,10 +43,7 @@ int evb_config_by_type(const evbus_config *config, enum evb_cfg id, const char *
 int evb_config_check(const evbus_config *config);
 /* The program's function that hands out passwords, and its argument; NULL: there is none. */
 evbus_password_fn evb_config_password_fn(const evbus_config *config, void **user);
-bool evb_config_wants_redis(const evbus_config *config); /* bus.mode resolved: any redis.* set */
-/* key.prefix stands behind channel.prefix's default: the resolved prefix of channels; caller frees
- */
-char *evb_config_channel_prefix(const evbus_config *config);
+bool evb_config_wants_redis(const evbus_config *config);   /* bus.mode resolved: any redis.* set */
 evbus_config *evb_config_copy(const evbus_config *config); /* NULL: all defaults */
 /* A sentence for the index-th set key that has no effect in this library, or may have another one
  * than was meant; NULL: no more. */
@@ -89,7 +86,8 @@ const char *evb_config_aliases(enum evb_cfg id);      /* separated by spaces */
  * has already is not even looked at. */
 int evb_config_assign(evbus_config *draft, enum evb_cfg id, const struct evb_cfg_source *source,
                       const char *text);
-void evb_config_replace(evbus_config *config, evbus_config *draft); /* frees the draft */
+/* The draft replaces the settings, unless there is an `error`. Frees it, and returns `error`. */
+int evb_config_commit(evbus_config *config, evbus_config *draft, int error);
 void evb_config_warn(evbus_config *config, enum evb_cfg_warning which,
                      char *text); /* takes it; NULL: none */
 

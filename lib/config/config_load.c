@@ -3,6 +3,7 @@
  * evbus_default(), on their thread. A load is one piece: an error changes nothing.
  */
 #include "base/alloc.h"
+#include "base/ascii.h"
 #include "base/buf.h"
 #include "base/err.h"
 #include "base/json.h"
@@ -40,7 +41,7 @@ static void variable_name(int id, const char *prefix, char name[NAME_ROOM])
 {
     snprintf(name, NAME_ROOM, "%s%s", prefix, evbus_config_key(id));
     for (char *p = name + strlen(prefix); *p; p++)
-        *p = *p == '.' ? '_' : *p >= 'a' && *p <= 'z' ? (char)(*p - 'a' + 'A') : *p;
+        *p = *p == '.' ? '_' : evb_ascii_upper(*p);
 }
 
 static const char *env_by_key(enum evb_cfg id, const char *prefix, char name[NAME_ROOM])
@@ -232,7 +233,7 @@ static int guess_setting(const char *name)
 
     snprintf(key + 1, sizeof key - 1, "%s", name);
     for (char *p = key; *p; p++)
-        *p = *p == '_' ? '.' : *p >= 'A' && *p <= 'Z' ? (char)(*p - 'A' + 'a') : *p;
+        *p = *p == '_' ? '.' : evb_ascii_lower(*p);
     for (int i = 0; i < EVB_CFG_COUNT; i++)
         keys[i] = evbus_config_key(i);
     const char *nearest = id < 0 ? evb_nearest(key + 1, keys, EVB_CFG_COUNT) : NULL;
@@ -328,14 +329,10 @@ static int load_env(evbus_config *config, const char *prefix)
     if (!error && foreign.failed)
         error = evb_fail_memory();
     error = error ? error : unknown_look(draft, prefix);
-    if (error) {
-        evbus_config_free(draft);
-        return error;
-    }
     evb_config_warn(draft, EVB_WARNING_REFUSED, NULL);
-    evb_config_replace(config, draft);
-    evb_failure_restore(&before);
-    return 0;
+    if (!error)
+        evb_failure_restore(&before);
+    return evb_config_commit(config, draft, error);
 }
 
 /* Who does not look at the answer opens a bus without what the environment says, without Redis say:
@@ -460,7 +457,7 @@ static int line_load(evbus_config *draft, const char *path, int number, char *li
     *equals = '\0';
     line = trim(line);
     for (char *p = line; *p; p++)
-        *p = *p >= 'A' && *p <= 'Z' ? (char)(*p - 'A' + 'a') : *p;
+        *p = evb_ascii_lower(*p);
     int id = evb_config_find(label, line);
     if (id < 0)
         return id;
@@ -541,10 +538,7 @@ static int load_file(evbus_config *config, const char *path)
         error = evb_utf8_from_file(path, &text, &length);
     if (!error)
         error = text_load(draft, path, text);
-    if (error)
-        evbus_config_free(draft);
-    else
-        evb_config_replace(config, draft);
+    evb_config_commit(config, draft, error);
     explicit_bzero(text, length);
     evb_free(text);
     return error;

@@ -4,6 +4,7 @@
 #include "base/err.h"
 #include "base/list.h"
 #include "config/option.h"
+#include "event/position.h"
 #include <evbus.h>
 #include <stdbool.h>
 #include <string.h>
@@ -13,30 +14,12 @@ static const struct {
     enum evb_moment_kind kind;
 } words[] = {{"now", EVB_MOMENT_NOW}, {"last", EVB_MOMENT_LAST}, {"all", EVB_MOMENT_ALL}};
 
-/* Decimal digits without a sign up to `end`; false: there are none, or they are above `most`. */
-static bool digits_read(const char *text, const char *end, uint64_t most, uint64_t *out)
-{
-    uint64_t n = 0;
-    if (text == end)
-        return false;
-    for (; text < end; text++) {
-        uint64_t digit = (uint64_t)(*text - '0');
-        if (*text < '0' || *text > '9' || n > (most - digit) / 10)
-            return false;
-        n = n * 10 + digit;
-    }
-    *out = n;
-    return true;
-}
-
 static bool position_read(const char *text, struct evb_moment *out)
 {
-    const char *dash = strchr(text, '-');
-    uint64_t ms, n;
-    if (!dash || !digits_read(text, dash, INT64_MAX, &ms) ||
-        !digits_read(dash + 1, text + strlen(text), UINT64_MAX, &n))
+    struct evb_position at;
+    if (!evb_position_read(text, strlen(text), &at) || at.ms > INT64_MAX)
         return false;
-    *out = (struct evb_moment){.kind = EVB_MOMENT_POSITION, .ms = (int64_t)ms, .n = n};
+    *out = (struct evb_moment){.kind = EVB_MOMENT_POSITION, .ms = (int64_t)at.ms, .n = at.n};
     return true;
 }
 

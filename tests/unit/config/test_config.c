@@ -280,10 +280,8 @@ START_TEST(channel_prefix)
 
     for (size_t i = 0; i < EVB_COUNT(steps); i++) {
         ck_assert_int_eq(evbus_config_set(config, steps[i].key, steps[i].value), 0);
-        char *prefix = evb_config_channel_prefix(config);
-        ck_assert_str_eq(prefix, steps[i].want);
+        ck_assert_str_eq(evb_config_text(config, EVB_CFG_CHANNEL_PREFIX), steps[i].want);
         ck_assert_str_eq(evbus_config_get(config, "channel.prefix"), steps[i].want);
-        evb_free(prefix);
     }
     ck_assert_str_eq(evbus_config_get(config, "claim.prefix"), "b:claim:");
     ck_assert_int_eq(evbus_config_set(config, "claim.prefix", "aiponge:locks:"), 0);
