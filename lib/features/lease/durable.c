@@ -90,8 +90,6 @@ static const struct evb_stage stage = {begin_call, end_call};
 
 /* ---- the lease ---- */
 
-static void ask(struct evb_durable *durable, bool leave);
-
 static bool holds(const struct evb_durable *durable)
 {
     return durable->state == EVB_DURABLE_GRANTED || durable->state == EVB_DURABLE_HELD;
@@ -223,30 +221,20 @@ static void leave(struct evb_durable *durable)
         let_go(durable);
 }
 
-/* It gets what comes live, and its place is not kept. */
-static void lack_history(struct evb_durable *durable, const char *reason)
-{
-    char why[EVB_FAULT_TEXT + 40];
-    snprintf(why, sizeof why, "Redis keeps no history: %s", reason);
-    enter(durable, EVB_DURABLE_REFUSED, why);
-}
-
 static void look_at(struct evb_durable *durable, bool due)
 {
-    char reason[EVB_FAULT_TEXT];
+    char reason[EVB_FAULT_TEXT], why[EVB_FAULT_TEXT + 40];
     if (atomic_load(&durable->sub->state) == EVB_SUB_ENDED) {
         leave(durable);
     } else if (evb_redis_lacks_history(&durable->part->redis, reason)) {
-        if (durable->state != EVB_DURABLE_REFUSED)
-            lack_history(durable, reason);
+        snprintf(why, sizeof why, "Redis keeps no history: %s", reason);
+        if (durable->state != EVB_DURABLE_REFUSED) /* it gets live events, without a checkpoint */
+            enter(durable, EVB_DURABLE_REFUSED, why);
         evb_timer_within(&durable->timer, lease_ms(durable) / 3); /* the history may return */
     } else if (!is_ready(durable) || durable->leaving) {
         return;
     } else if (durable->state == EVB_DURABLE_OPEN ||
-               (durable->state == EVB_DURABLE_ASKED && durable->asked == 0 && due) ||
-               (durable->state == EVB_DURABLE_REFUSED && due)) {
-        ask(durable, false);
-    } else if (holds(durable) && due) {
+               (due && (durable->state != EVB_DURABLE_ASKED || durable->asked == 0))) {
         ask(durable, false);
     } else if (holds(durable) && evb_progress_has_checkpoint(durable->progress)) {
         /* The first one is saved at once: a restart resumes there even if nothing came. */
@@ -301,11 +289,9 @@ static int plan(evbus_sub *sub, struct evb_partition *part, const char *name,
     static atomic_ulong number;
     struct evbus *bus = sub->keeper;
     struct evb_durable *durable = evb_calloc(1, sizeof *durable);
-    struct evb_buf key, owner;
+    struct evb_buf key = {0}, owner = {0};
     if (!durable)
         return evb_fail_memory();
-    evb_buf_init(&key);
-    evb_buf_init(&owner);
     evb_redis_named_key(&part->redis, &key, "durable", name);
     evb_buf_printf(&owner, "%s-%lu", bus->node, atomic_fetch_add(&number, 1) + 1);
     evb_list_init(&durable->node);
@@ -338,8 +324,9 @@ static int attach(evbus_sub *sub, const struct evb_sub_options *options, const c
     return progress ? plan(sub, part, options->durable, progress) : evbus_last_code();
 }
 
-static void free_durable(struct evb_durable *durable)
+static void detach(evbus_sub *sub)
 {
+    struct evb_durable *durable = durable_of(sub);
     if (!durable)
         return;
     evb_timer_fini(&durable->timer);
@@ -385,11 +372,6 @@ static void on_ended(evbus_sub *sub)
 {
     if (durable_of(sub))
         evb_bus_progress(sub->keeper);
-}
-
-static void detach(evbus_sub *sub)
-{
-    free_durable(durable_of(sub));
 }
 
 const struct evb_feature evb_feature_durable = {.state = sizeof(struct evb_node),

@@ -1,19 +1,29 @@
-/* leader.c - what stands before a leader's handler, and where it goes on. Handlers: their threads;
- * turns and places: loop. */
-#include "features/lease/leader.h"
+/*
+ * leader.c - subscriptions with leader=NAME: of all that there are anywhere, only those of the bus
+ * that holds the lease on the name get events. No handler call begins without it.
+ *
+ * With history the place of what was handled belongs to whoever leads: the next one goes on from
+ * there. What a subscription is given belongs to a term, from one beginning at the place to the
+ * next: what is left over from an earlier one is handled no more, for it is given again.
+ *
+ * Handlers: their threads; turns and places: loop.
+ */
 #include "base/alloc.h"
 #include "base/clock.h"
 #include "base/err.h"
 #include "base/json_write.h"
 #include "base/wait.h"
+#include "bus/subscribe.h"
+#include "features/lease/lease.h"
 #include "features/poll.h"
 #include "features/replay/replay.h"
 #include "local/call.h"
 #include "redis/shard/access.h"
-#include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+
+#define EVB_ATTR_FENCE "evbus.fence" /* in the attributes of each event that a leader handles */
 
 enum { OWN_MOST = 100000 }; /* own events remembered, if as many may wait for Redis */
 enum role {
@@ -48,6 +58,11 @@ struct evb_leader {
 
     struct evb_decision decision; /* good: it is known who leads */
 };
+
+static struct evb_leader *evb_leader_of(const evbus_sub *sub) /* NULL: no leader= */
+{
+    return sub->extra->part[EVB_PART_leader];
+}
 
 static struct evb_leader *leader_of(struct evb_lease_member *member)
 {
@@ -107,7 +122,7 @@ static evbus_event *with_token(int64_t token, evbus_event *event)
     return is_current ? evbus_event_ref(event) : view(token, event, event->term);
 }
 
-/* Given by evb_leader_view(). */
+/* Given by view_in_term(). */
 static bool begin_in_term(struct evb_call *call)
 {
     evbus_sub *sub = call->sub;
@@ -190,16 +205,12 @@ static void end_call(struct evb_call *call, const struct evb_result *result)
 
 static const struct evb_stage stage = {begin_call, end_call};
 
-evbus_event *evb_leader_view(evbus_sub *sub, evbus_event *event)
+/* What its handler gets of a positioned event: with the number, of this term. NULL: no memory. */
+static evbus_event *view_in_term(evbus_sub *sub, evbus_event *event)
 {
     struct evb_leader *leader = evb_leader_of(sub);
     const struct evb_lease *lease = atomic_load(&leader->lease);
     return view(atomic_load(&lease->fence), event, atomic_load(&leader->term));
-}
-
-struct evb_progress *evb_leader_progress(const struct evb_leader *leader)
-{
-    return leader->progress;
 }
 
 /* ---- turns ---- */
@@ -245,20 +256,15 @@ static void go_on_alone(struct evb_leader *leader)
     take_own(leader, true);
 }
 
-static void pause_it(struct evb_leader *leader)
-{
-    if (leader->progress)
-        evb_progress_pause(leader->progress);
-}
-
 /* What is left over from the term is handled no more. */
 static void end_term(struct evb_leader *leader)
 {
     atomic_fetch_add(&leader->term, 1);
     atomic_store(&leader->torn, false);
-    pause_it(leader);
-    if (leader->progress)
-        evb_progress_recall(leader->progress);
+    if (!leader->progress)
+        return;
+    evb_progress_pause(leader->progress);
+    evb_progress_recall(leader->progress);
 }
 
 static bool reads(const struct evb_leader *leader)
@@ -311,7 +317,8 @@ static void turn(struct evb_lease_member *member, enum evb_lease_turn turn)
         enter(leader, turn == EVB_TURN_FOLLOWS ? ROLE_FOLLOWS : ROLE_REFUSED);
         break;
     case EVB_TURN_AWAY:
-        pause_it(leader);
+        if (leader->progress)
+            evb_progress_pause(leader->progress);
         if (atomic_load(&lease->last_holder))
             go_on_alone(leader);
         if (!evb_lease_live(lease))
@@ -387,7 +394,7 @@ static int plan(evbus_sub *sub, struct evb_partition *part, const char *name, bo
     return evb_sub_add_stage(sub, &stage);
 }
 
-static const struct evb_replay_holder holder = {.view = evb_leader_view, .history_optional = true};
+static const struct evb_replay_holder holder = {.view = view_in_term, .history_optional = true};
 
 static int attach(evbus_sub *sub, const struct evb_sub_options *options, const char *pattern)
 {
@@ -455,21 +462,6 @@ static int open_leases(struct evbus *bus)
     return 0;
 }
 
-static void on_link_up(struct evb_partition *part, int64_t away_us)
-{
-    (void)away_us;
-    evb_lease_ready(part);
-}
-
-static bool close_leases(struct evbus *bus, enum evb_close_phase phase)
-{
-    if (phase == EVB_CLOSE_SETTLE)
-        return evb_lease_close(bus);
-    if (phase == EVB_CLOSE_DROP)
-        evb_lease_end_all(bus);
-    return true;
-}
-
 static int64_t gauge_leading(const struct evbus *bus)
 {
     int64_t leads = 0;
@@ -507,11 +499,11 @@ const struct evb_feature evb_feature_leader = {.name = "leader",
                                                .gauges = gauges,
                                                .state = sizeof(struct evb_leases),
                                                .open = open_leases,
-                                               .link_up = on_link_up,
+                                               .link_up = evb_lease_ready,
                                                .link_down = evb_lease_lost,
                                                .progress = look,
                                                .inbox = evb_lease_inbox,
-                                               .close = close_leases,
+                                               .close = evb_lease_close,
                                                .attach = attach,
                                                .start = start,
                                                .wait = wait,

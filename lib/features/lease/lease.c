@@ -15,21 +15,20 @@
 enum { SAVE_MS = 50 }; /* a place that moved is kept so much later */
 
 static void on_timer(void *user);
-
 static void lease_answered(const struct evb_reply *reply, void *lease);
-static void lease_begin_member(struct evb_lease_member *member, const struct evb_reply *reply,
-                               bool anew);
-static int64_t lease_ttl_ms(const struct evb_lease *lease);
+static void lease_begin_member(struct evb_lease_member *member, const char *placed, bool anew);
+
+static int64_t lease_ttl_ms(const struct evb_lease *lease)
+{
+    return evb_config_number(lease->bus->config, EVB_CFG_LEASE_TTL);
+}
 
 struct evb_lease *evb_lease_new(struct evbus *bus, const char *name)
 {
     struct evb_lease *lease = evb_calloc(1, sizeof *lease);
     if (!lease)
         return NULL;
-    struct evb_buf key, waiting, notice;
-    evb_buf_init(&key);
-    evb_buf_init(&waiting);
-    evb_buf_init(&notice);
+    struct evb_buf key = {0}, waiting = {0}, notice = {0};
     lease->part = evb_partition_of_name(bus->partition, name);
     evb_redis_named_key(&lease->part->redis, &key, "leader", name);
     evb_redis_named_key(&lease->part->redis, &waiting, "leader-waiting", name);
@@ -230,11 +229,6 @@ static bool is_listed(const struct evb_lease *lease)
     return !evb_list_empty(&lease->node);
 }
 
-static int64_t lease_ttl_ms(const struct evb_lease *lease)
-{
-    return evb_config_number(lease->bus->config, EVB_CFG_LEASE_TTL);
-}
-
 static void on_timer(void *user)
 {
     struct evb_lease *lease = lease_ref(user);
@@ -293,8 +287,9 @@ void evb_lease_lost(struct evb_partition *part)
 }
 
 /* Who held it comes first, if it comes: what it handled meanwhile, it alone knows. */
-void evb_lease_ready(struct evb_partition *part)
+void evb_lease_ready(struct evb_partition *part, int64_t away_us)
 {
+    (void)away_us;
     EVB_LIST_EACH(evb_leases_of(part->bus), node) {
         struct evb_lease *lease = evb_container(node, struct evb_lease, node);
         if (lease->part != part)
@@ -356,7 +351,7 @@ static void lead_alone(struct evb_lease *lease, struct evb_lease_member *member)
     atomic_store(&lease->until_us, INT64_MAX);
     member->asked = 0;
     evb_lease_tell_gained(lease, atomic_load(&lease->fence));
-    lease_begin_member(member, NULL, true);
+    lease_begin_member(member, "", true);
 }
 
 struct evb_lease *evb_lease_join(struct evb_lease *lease, struct evb_lease_member *member)
@@ -390,20 +385,18 @@ void evb_lease_joined(struct evb_lease *lease, struct evb_lease_member *member)
     lease_look_at(lease, lease->state == EVB_LEASE_LEADS);
 }
 
-bool evb_lease_close(struct evbus *bus)
+bool evb_lease_close(struct evbus *bus, enum evb_close_phase phase)
 {
     EVB_LIST_EACH(evb_leases_of(bus), node) {
         struct evb_lease *lease = evb_container(node, struct evb_lease, node);
-        lease->closing = true;
-        lease_leave(lease);
+        if (phase == EVB_CLOSE_SETTLE) {
+            lease->closing = true;
+            lease_leave(lease);
+        } else if (phase == EVB_CLOSE_DROP) {
+            lease_let_go(lease);
+        }
     }
-    return evb_list_empty(evb_leases_of(bus));
-}
-
-void evb_lease_end_all(struct evbus *bus)
-{
-    EVB_LIST_EACH(evb_leases_of(bus), node)
-        lease_let_go(evb_container(node, struct evb_lease, node));
+    return phase != EVB_CLOSE_SETTLE || evb_list_empty(evb_leases_of(bus));
 }
 
 /* ---- evbus.leader ---- */
@@ -524,12 +517,9 @@ static void drop_over(struct evb_lease *lease)
     }
 }
 
-static void lease_begin_member(struct evb_lease_member *member, const struct evb_reply *reply,
-                               bool anew)
+static void lease_begin_member(struct evb_lease_member *member, const char *placed, bool anew)
 {
-    if (member->asked < 0)
-        return;
-    member->placed = reply ? evb_lease_place(reply, (size_t)member->asked)->text : "";
+    member->placed = placed;
     bool first = anew || !member->leads;
     member->leads = true;
     member->turn(member, first ? EVB_TURN_GAINED : EVB_TURN_GOES_ON);
@@ -537,8 +527,7 @@ static void lease_begin_member(struct evb_lease_member *member, const struct evb
 }
 
 /* It is live before any handler is called for it, and nothing of before is in hand then. */
-static void hold(struct evb_lease *lease, const struct evb_reply *reply, int64_t until_us,
-                 int64_t fence)
+static void hold(struct evb_lease *lease, const struct evb_lease_answer *answer, int64_t until_us)
 {
     bool anew = lease->anew;
     lease->anew = false;
@@ -546,16 +535,18 @@ static void hold(struct evb_lease *lease, const struct evb_reply *reply, int64_t
         evb_lease_tell_members(lease, EVB_TURN_GAINING);
     lease->state = EVB_LEASE_LEADS;
     /* After GAINING: no event of the previous term gets the new token. */
-    int64_t fence_before = atomic_exchange(&lease->fence, fence);
+    int64_t fence_before = atomic_exchange(&lease->fence, answer->fence);
     atomic_store(&lease->until_us, until_us);
     evb_lease_tell_gained(lease, fence_before);
-    EVB_LIST_EACH(&lease->members, node)
-        lease_begin_member(evb_container(node, struct evb_lease_member, node), reply, anew);
+    EVB_LIST_EACH(&lease->members, node) {
+        struct evb_lease_member *member = evb_container(node, struct evb_lease_member, node);
+        if (member->asked >= 0)
+            lease_begin_member(member, answer->places[member->asked]->text, anew);
+    }
     atomic_store(&lease->last_holder, false);
 }
 
-static void on_held(struct evb_lease *lease, const struct evb_reply *reply,
-                    const struct evb_lease_answer *answer)
+static void on_held(struct evb_lease *lease, const struct evb_lease_answer *answer)
 {
     int64_t until_us = lease->sent_us + lease_ttl_ms(lease) * 1000;
     lease->anew = lease->anew || answer->outcome == EVB_LEASE_GAINED || !lease->holds;
@@ -568,7 +559,7 @@ static void on_held(struct evb_lease *lease, const struct evb_reply *reply,
         evb_lease_arm_holder(lease);
         return;
     }
-    hold(lease, reply, until_us, answer->fence);
+    hold(lease, answer, until_us);
     evb_lease_arm_holder(lease);
     bool all = lease->asked_count == lease->member_count; /* nobody joined meanwhile */
     drop_over(lease);
@@ -649,6 +640,6 @@ static void lease_answered(const struct evb_reply *reply, void *user)
         } else if (answer.outcome == EVB_LEASE_OTHERS)
             on_others(lease, &answer);
         else
-            on_held(lease, reply, &answer);
+            on_held(lease, &answer);
     }
 }

@@ -106,14 +106,13 @@ void evb_lease_joined(struct evb_lease *lease, struct evb_lease_member *member);
 void evb_lease_look(struct evbus *bus);       /* who ended leaves, what moved is to be kept */
 void evb_lease_save(struct evb_lease *lease); /* ... at once */
 void evb_lease_lost(struct evb_partition *part);
-void evb_lease_ready(struct evb_partition *part);
+void evb_lease_ready(struct evb_partition *part, int64_t away_us);
 #define EVB_LEASE_NOTICE "lease " /* begins what is told on the channels of who waits for one */
 /* Somebody left? False: that is no such notice. */
 bool evb_lease_inbox(struct evbus *bus, const struct evb_reply *payload);
-/* The bus closes: no handler begins any more, leases are given back. True: Redis has answered, or
- * cannot. */
-bool evb_lease_close(struct evbus *bus);
-void evb_lease_end_all(struct evbus *bus); /* without a word to Redis */
+/* The bus closes. SETTLE: no handler begins any more, leases are given back; true: Redis has
+ * answered, or cannot. DROP: they end without a word to Redis. */
+bool evb_lease_close(struct evbus *bus, enum evb_close_phase phase);
 
 /* ---- for tests ---- */
 

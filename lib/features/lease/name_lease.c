@@ -20,10 +20,6 @@ bool evb_lease_read(const struct evb_reply *reply, size_t place_count,
     answer->outcome = outcome == EVB_LEASE_GAINED ? EVB_LEASE_GAINED : EVB_LEASE_GOES_ON;
     answer->fence = reply->item[1]->integer;
     answer->ago_ms = reply->item[2]->integer;
+    answer->places = reply->item + HEAD;
     return (outcome == EVB_LEASE_GAINED || outcome == EVB_LEASE_GOES_ON) && answer->fence > 0;
-}
-
-const struct evb_reply *evb_lease_place(const struct evb_reply *reply, size_t n)
-{
-    return reply->item[HEAD + n];
 }

@@ -14,12 +14,11 @@ struct evb_lease_answer {
     int64_t ago_ms;     /* GAINED: since when the one before has not renewed it; 0: not known */
     const char *holder; /* OTHERS: "" if nobody holds it; lives as long as the reply */
     int64_t left_ms;    /* OTHERS: until it may be asked for again */
+    struct evb_reply *const *places; /* not OTHERS: the checkpoints, each "" if it is not known */
 };
 
 /* False: it is no answer of the script to so many places. */
 bool evb_lease_read(const struct evb_reply *reply, size_t place_count,
                     struct evb_lease_answer *answer);
-/* The n-th place of an answer that is not OTHERS; "" if it is not known. */
-const struct evb_reply *evb_lease_place(const struct evb_reply *reply, size_t n);
 
 #endif

@@ -2,7 +2,9 @@
  * handler gets. A history in memory; the machine's clock goes as the test says. */
 #include "base/clock.h"
 #include "base/list.h"
-#include "features/lease/leader.h"
+#include "features/lease/lease.h"
+#include "features/replay/replay.h"
+#include "features/replay/replay_state.h"
 #include "fixtures/bus.h"
 #include "harness/keeper.h"
 
@@ -309,7 +311,7 @@ END_TEST
 
 static bool keep_view(evbus_event *event, void *view)
 {
-    *(evbus_event **)view = evb_leader_view(sub, event);
+    *(evbus_event **)view = evb_replay_of(sub)->holder->view(sub, event);
     return true;
 }
 
@@ -319,8 +321,7 @@ static evbus_event *given(uint64_t n)
     evbus_event *event = evb_event_make("t", 1, "0", 1, true), *view = NULL;
     event->origin = EVBUS_ORIGIN_REDIS;
     evb_event_set_position(event, (struct evb_position){9000000 + n, n});
-    evb_progress_offer(evb_leader_progress(evb_leader_of(sub)), event, EVB_PROGRESS_FRESH,
-                       keep_view, &view);
+    evb_progress_offer(&evb_replay_of(sub)->progress, event, EVB_PROGRESS_FRESH, keep_view, &view);
     ck_assert_ptr_nonnull(view);
     evbus_event_unref(event);
     return view;
