@@ -47,26 +47,13 @@ static void free_claims(struct evbus *bus)
     pthread_mutex_destroy(&claims->lock);
 }
 
-/* What was handled, and what may be ours, before anything new. */
-static void claims_ready(struct evbus *bus)
-{
-    struct evb_claims *claims = evb_claims_of(bus);
-    claims->told = false;
-    look_at_all(bus);
-    evb_claim_keys_again(bus);
-}
-
-static void end_all(struct evbus *bus)
-{
-    evb_claim_keys_end_all(bus);
-    look_at_all(bus);
-}
-
 static bool close_claims(struct evbus *bus, enum evb_close_phase phase)
 {
     struct evb_claims *claims = evb_claims_of(bus);
-    if (phase == EVB_CLOSE_DROP)
-        end_all(bus);
+    if (phase == EVB_CLOSE_DROP) {
+        evb_claim_keys_end_all(bus);
+        look_at_all(bus);
+    }
     if ((phase != EVB_CLOSE_CALLS && phase != EVB_CLOSE_SETTLE) ||
         atomic_load(&bus->state) == EVB_BUS_CLOSED)
         return true;
@@ -76,10 +63,13 @@ static bool close_claims(struct evbus *bus, enum evb_close_phase phase)
     return !is_busy(bus, phase);
 }
 
+/* What was handled, and what may be ours, before anything new. */
 static void on_link_up(struct evb_partition *part, int64_t away_us)
 {
     (void)away_us;
-    claims_ready(part->bus);
+    evb_claims_of(part->bus)->told = false;
+    look_at_all(part->bus);
+    evb_claim_keys_again(part->bus);
 }
 
 static void on_link_down(struct evb_partition *part)

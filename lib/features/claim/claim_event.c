@@ -250,19 +250,6 @@ static struct evb_claim *find_held(struct evb_claim_sub *claims, const evbus_eve
     return NULL;
 }
 
-/* Its claim. *may: it may run. A lease that has run out may be somebody else's, and one that soon
- * will may not last until it is renewed. */
-static struct evb_claim *begin(struct evb_claim_sub *claims, const evbus_event *event, bool *may)
-{
-    lock(claims);
-    struct evb_claim *claim = find_held(claims, event);
-    *may = claim && evb_clock_boot_ms() < claim->until_ms - claims->lease_ms / 3;
-    if (claim)
-        claim->state = EVB_CLAIM_RUNNING;
-    unlock(claims);
-    return claim;
-}
-
 static void leave_call(struct evb_claim *claim, enum evb_claim_state state, int rc)
 {
     struct evb_claim_sub *claims = claim->claims;
@@ -275,12 +262,19 @@ static void leave_call(struct evb_claim *claim, enum evb_claim_state state, int 
         post(claims);
 }
 
+/* A lease that has run out may be somebody else's, and one that soon will may not last until it is
+ * renewed. */
 static bool begin_call(struct evb_call *call)
 {
-    bool may;
-    call->claim = begin(evb_claim_sub_of(call->sub), call->event, &may);
-    if (call->claim && !may)
-        leave_call(call->claim, EVB_CLAIM_ENDED, EVB_CLAIM_LATE);
+    struct evb_claim_sub *claims = evb_claim_sub_of(call->sub);
+    lock(claims);
+    struct evb_claim *claim = call->claim = find_held(claims, call->event);
+    bool may = claim && evb_clock_boot_ms() < claim->until_ms - claims->lease_ms / 3;
+    if (claim)
+        claim->state = EVB_CLAIM_RUNNING;
+    unlock(claims);
+    if (claim && !may)
+        leave_call(claim, EVB_CLAIM_ENDED, EVB_CLAIM_LATE);
     return may;
 }
 

@@ -38,12 +38,15 @@ static int64_t held_until(struct evb_claims *claims, const char *key)
     return held && held->until_ms > evb_clock_boot_ms() ? held->until_ms : 0;
 }
 
-static void forget(struct evb_claims *claims, const char *key)
+/* Returns what held_until() said before. */
+static int64_t forget(struct evb_claims *claims, const char *key)
 {
     pthread_mutex_lock(&claims->lock);
+    int64_t until_ms = held_until(claims, key);
     struct held *held = evb_map_remove(&claims->held, key, strlen(key));
     pthread_mutex_unlock(&claims->lock);
     evb_free(held);
+    return until_ms;
 }
 
 /* False: no memory. *before: this bus held it already. */
@@ -339,8 +342,7 @@ static struct call *call_new(struct evbus *bus, enum evb_key_lease_verb verb, co
 {
     static const struct evb_op_type type = {.start = start, .discard = give_back, .fini = fini};
     struct evb_partition *part = evb_partition_of_name(bus->partition, key);
-    struct evb_buf prefix;
-    evb_buf_init(&prefix);
+    struct evb_buf prefix = {0};
     if (evb_claims_are_routed(bus))
         evb_buf_text(&prefix, evb_config_text(bus->config, EVB_CFG_CLAIM_PREFIX));
     else
@@ -425,13 +427,9 @@ static int release(struct evbus *bus, const char *key, bool late)
     if (!call)
         return EVBUS_ENOMEM;
     call->late = late;
-    pthread_mutex_lock(&evb_claims_of(bus)->lock);
-    call->until_ms = held_until(evb_claims_of(bus), call->key);
-    pthread_mutex_unlock(&evb_claims_of(bus)->lock);
-    if (call->until_ms) {
-        forget(evb_claims_of(bus), call->key);
+    call->until_ms = forget(evb_claims_of(bus), call->key);
+    if (call->until_ms)
         return evb_op_post(&call->op);
-    }
     evb_op_free(&call->op);
     return evb_fail(EVBUS_ENOENT, "this bus does not hold %s", key);
 }

@@ -470,7 +470,7 @@ static int plan(evbus_sub *sub, struct evb_partition *part, const char *name)
 {
     struct evbus *bus = sub->keeper;
     struct evb_claim_sub *claims = evb_calloc(1, sizeof *claims);
-    struct evb_buf prefix;
+    struct evb_buf prefix = {0};
     if (!claims)
         return evb_fail_memory();
     sub->extra->part[EVB_PART_claim] = claims; /* which frees it */
@@ -494,7 +494,6 @@ static int plan(evbus_sub *sub, struct evb_partition *part, const char *name)
     int workers = sub->lanes ? sub->lanes->width : 0;
     claims->ahead = workers > AHEAD / 2 ? 2 * workers : AHEAD;
     claims->keep_ms = ttl_ms > history_ms ? ttl_ms : history_ms;
-    evb_buf_init(&prefix);
     evb_claims_put_prefix(&prefix, part);
     evb_buf_printf(&prefix, "%s:", name);
     claims->prefix = evb_buf_take(&prefix);
@@ -521,9 +520,7 @@ int evb_claim_sub_attach(evbus_sub *sub, const struct evb_sub_options *options, 
 /* Its claims are given back at once, not when they next come up. */
 void evb_claim_sub_ended(evbus_sub *sub)
 {
-    if (!evb_claim_sub_of(sub))
-        return;
-    if (!evb_claim_wants_post(evb_claim_sub_of(sub)))
+    if (!evb_claim_sub_of(sub) || !evb_claim_wants_post(evb_claim_sub_of(sub)))
         return;
     evb_sub_ref(sub); /* the job's */
     if (!evb_bus_post(sub->keeper, &evb_claim_sub_of(sub)->job))

@@ -9,21 +9,6 @@ static const char *const verbs[] = {[EVB_KEY_LEASE_TAKE] = "take",
                                     [EVB_KEY_LEASE_DONE] = "done",
                                     [EVB_KEY_LEASE_RELEASE] = "release"};
 
-static void on_reply(const struct evb_reply *reply, void *user);
-
-static bool call(struct evb_key_lease *lease)
-{
-    struct evb_args args = {0};
-    EVB_WORDS(&args.keys, lease->key);
-    EVB_WORDS(&args.values, verbs[lease->verb], lease->owner, EVB_NUMBER(lease->ttl_ms));
-    if (lease->type) {
-        EVB_WORDS(&args.keys, lease->note_key, lease->type_key);
-        EVB_WORDS(&args.values, lease->type);
-    }
-    lease->until_ms = evb_clock_boot_ms() + lease->ttl_ms;
-    return evb_asks_run(lease->asks, EVB_SCRIPT_LEASE, &args, on_reply, lease);
-}
-
 /* The script replies {1, "" or owner, 0}, {0, owner, ms left} or {2, "done", ms left}. */
 static void read_answer(struct evb_key_lease_answer *answer, const struct evb_reply *reply)
 {
@@ -46,21 +31,16 @@ static void read_answer(struct evb_key_lease_answer *answer, const struct evb_re
     }
 }
 
-static void tell(struct evb_key_lease *lease, struct evb_key_lease_answer answer)
-{
-    enum evb_key_lease_verb next = lease->next;
-    lease->verb = lease->next = EVB_KEY_LEASE_NONE;
-    lease->fn(lease, &answer);
-    if (next != EVB_KEY_LEASE_NONE && answer.result != EVB_KEY_LEASE_LOST)
-        evb_key_lease_ask(lease->asks, lease, next);
-}
-
 static void on_reply(const struct evb_reply *reply, void *user)
 {
     struct evb_key_lease *lease = user;
     struct evb_key_lease_answer answer = {.verb = lease->verb};
+    enum evb_key_lease_verb next = lease->next;
     read_answer(&answer, reply);
-    tell(lease, answer);
+    lease->verb = lease->next = EVB_KEY_LEASE_NONE;
+    lease->fn(lease, &answer);
+    if (next != EVB_KEY_LEASE_NONE && answer.result != EVB_KEY_LEASE_LOST)
+        evb_key_lease_ask(lease->asks, lease, next);
 }
 
 /* Appends how the other keys of a claim begin; its key is `prefix` and `id`. They must be in that
@@ -88,9 +68,7 @@ static void put_stem(struct evb_buf *out, const char *key, const char *prefix, c
 char *evb_key_lease_name(struct evb_key_lease *lease, const char *prefix, const char *id,
                          const char *type)
 {
-    struct evb_buf keys, stem;
-    evb_buf_init(&keys);
-    evb_buf_init(&stem);
+    struct evb_buf keys = {0}, stem = {0};
     evb_buf_text(&keys, prefix);
     evb_buf_text(&keys, id);
     if (!keys.failed)
@@ -121,8 +99,16 @@ bool evb_key_lease_ask(struct evb_asks *asks, struct evb_key_lease *lease,
         lease->next = verb;
         return true;
     }
+    struct evb_args args = {0};
+    EVB_WORDS(&args.keys, lease->key);
+    EVB_WORDS(&args.values, verbs[verb], lease->owner, EVB_NUMBER(lease->ttl_ms));
+    if (lease->type) {
+        EVB_WORDS(&args.keys, lease->note_key, lease->type_key);
+        EVB_WORDS(&args.values, lease->type);
+    }
+    lease->until_ms = evb_clock_boot_ms() + lease->ttl_ms;
     lease->verb = verb;
-    if (call(lease))
+    if (evb_asks_run(asks, EVB_SCRIPT_LEASE, &args, on_reply, lease))
         return true;
     lease->verb = EVB_KEY_LEASE_NONE;
     return false;
