@@ -89,32 +89,29 @@ static bool read_one(struct evb_last *last, const char *from, const char *till, 
                            NULL, fn, last);
 }
 
-/* With one entry at most. */
-static bool is_page(const struct evb_reply *reply)
+/* False: the link is lost or Redis asks for a retry, and evb_last_go() follows the next barrier; or
+ * Redis refuses, and it has finished. */
+static bool is_answer(struct evb_last *last, const struct evb_reply *reply)
 {
-    return evb_stream_is_page(reply) && reply->count <= EVB_PAGE_HEAD + 3 &&
-           reply->item[1]->length < EVB_EPOCH_TEXT;
+    if (reply && evb_reply_is_error(reply, EVB_ERROR_RETRY))
+        forget_asked(last);
+    else if (reply && reply->kind == EVB_REPLY_ERROR)
+        finish(last, reply->text);
+    else
+        return reply != NULL;
+    return false;
 }
 
-/* Redis will not right now (BUSY, ...): the next fence that is answered says go. */
-static bool passes(struct evb_last *last, const struct evb_reply *reply)
-{
-    if (!evb_reply_is_error(reply, EVB_ERROR_RETRY))
-        return false;
-    forget_asked(last);
-    return true;
-}
-
-/* The reply to a read is a page. False: something else comes of it, or nothing any more. */
+/* The same for the reply to a read, which is a page with one entry at most. */
 static bool is_good(struct evb_last *last, const struct evb_reply *reply)
 {
-    if (!reply || passes(last, reply)) /* whoever brings another link says go */
+    if (!is_answer(last, reply))
         return false;
-    if (reply->kind == EVB_REPLY_ERROR || !is_page(reply)) {
-        finish(last, reply->kind == EVB_REPLY_ERROR ? reply->text : "no page of entries");
-        return false;
-    }
-    return true;
+    if (evb_stream_is_page(reply) && reply->count <= EVB_PAGE_HEAD + 3 &&
+        reply->item[1]->length < EVB_EPOCH_TEXT)
+        return true;
+    finish(last, "no page of entries");
+    return false;
 }
 
 /* ---- the place ---- */
@@ -231,11 +228,9 @@ static void on_one(const struct evb_reply *reply, void *user)
 {
     struct evb_last *last = user;
     last->asked = 0;
-    if (!reply || passes(last, reply))
+    if (!is_answer(last, reply))
         return;
-    if (reply->kind == EVB_REPLY_ERROR)
-        finish(last, reply->text);
-    else if (!note(last, reply))
+    if (!note(last, reply))
         finish(last, "out of memory");
     else
         begin_reading(last);
@@ -249,12 +244,11 @@ static void on_some(const struct evb_reply *reply, void *user)
     if (!reply) { /* another server would not know the cursor */
         snprintf(last->cursor, sizeof last->cursor, "0");
         last->count = 0;
-        return;
     }
-    if (passes(last, reply))
+    if (!is_answer(last, reply))
         return;
     if (!evb_reply_fits(reply, "[$*.]") || reply->item[0]->length >= sizeof last->cursor) {
-        finish(last, reply->kind == EVB_REPLY_ERROR ? reply->text : "no page of types");
+        finish(last, "no page of types");
         return;
     }
     for (size_t i = 1; i < reply->count; i++)

@@ -113,11 +113,6 @@ void evb_cursor_miss(struct evb_cursor *cursor)
     cursor->missed = true;
 }
 
-struct evb_position evb_cursor_end(const struct evb_cursor *cursor)
-{
-    return cursor->at;
-}
-
 int64_t evb_cursor_time(const struct evb_cursor *cursor, struct evb_position at)
 {
     int64_t ms = (int64_t)at.ms > cursor->proven_ms ? (int64_t)at.ms : cursor->proven_ms;

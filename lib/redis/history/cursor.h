@@ -65,7 +65,6 @@ void evb_cursor_hear(struct evb_cursor *cursor, struct evb_position at, uint64_t
 void evb_cursor_miss(struct evb_cursor *cursor); /* that one could not be had */
 /* The fence of these facts arrived. */
 void evb_cursor_prove(struct evb_cursor *cursor, const struct evb_stream_facts *facts);
-struct evb_position evb_cursor_end(const struct evb_cursor *cursor); /* up to here all was heard */
 /* The server's time from which on something may be missing that is lost behind `at`: that of the
  * entry, or when it was last proven, if that was later; else the beginning of the history. */
 int64_t evb_cursor_time(const struct evb_cursor *cursor, struct evb_position at);

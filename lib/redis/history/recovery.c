@@ -59,7 +59,7 @@ static bool beyond_limits(struct evb_recovery *recovery, bool wanted)
     else
         snprintf(why, sizeof why, "reading them took longer than recovery.max.time (%lld ms)",
                  (long long)recovery->set.max_ms);
-    give_up(recovery, evb_cursor_end(&recovery->cursor), EVB_LOSS_LIMIT, why);
+    give_up(recovery, recovery->cursor.at, EVB_LOSS_LIMIT, why);
     return true;
 }
 
@@ -70,7 +70,7 @@ static enum evb_taken on_entry(struct evb_position at, const struct evb_reply *c
     bool wanted = channel->length > 0;
     if (recovery->only_verifies)
         skip_rest(recovery);
-    if (!evb_recovery_running(recovery) || beyond_limits(recovery, wanted) || !wanted)
+    if (!recovery->reader.running || beyond_limits(recovery, wanted) || !wanted)
         return EVB_TAKEN;
     enum evb_taken taken = recovery->hooks->entry(at, channel, envelope, recovery->user);
     recovery->entries += taken == EVB_TAKEN;
@@ -103,7 +103,7 @@ static struct evb_position heard(const struct evb_recovery *recovery)
     struct evb_step steps[EVB_STEPS];
     bool any = evb_cursor_steps(&recovery->cursor, steps) > 0;
     bool plausible = any && steps[0].at.ms <= evb_recovery_horizon_ms(recovery);
-    return plausible ? steps[0].at : evb_cursor_end(&recovery->cursor);
+    return plausible ? steps[0].at : recovery->cursor.at;
 }
 
 static void on_failed(const char *error, void *user)
@@ -144,11 +144,6 @@ bool evb_recovery_knows(const struct evb_recovery *recovery)
     return recovery->cursor.known;
 }
 
-bool evb_recovery_running(const struct evb_recovery *recovery)
-{
-    return recovery->reader.running;
-}
-
 bool evb_recovery_reads(const struct evb_recovery *recovery)
 {
     return recovery->waiting || recovery->reader.running;
@@ -169,7 +164,7 @@ void evb_recovery_facts(struct evb_recovery *recovery)
 
 void evb_recovery_proven(struct evb_recovery *recovery)
 {
-    if (evb_recovery_running(recovery))
+    if (recovery->reader.running)
         return;
     evb_cursor_prove(&recovery->cursor, &recovery->stream->facts);
     recovery->proofs++;
@@ -232,11 +227,9 @@ static void read_missed(struct evb_recovery *recovery)
 {
     const struct evb_stream_facts *facts = &recovery->stream->facts;
     const struct evb_cursor *cursor = &recovery->cursor;
-    enum evb_loss loss =
-        cursor->exact ? EVB_LOSS_NONE : evb_loss_since(evb_cursor_end(cursor), facts);
+    enum evb_loss loss = cursor->exact ? EVB_LOSS_NONE : evb_loss_since(cursor->at, facts);
     if (loss != EVB_LOSS_NONE)
-        tell_gap(recovery, loss, evb_loss_words(loss),
-                 evb_cursor_time(cursor, evb_cursor_end(cursor)),
+        tell_gap(recovery, loss, evb_loss_words(loss), evb_cursor_time(cursor, cursor->at),
                  facts->length > 0 ? (int64_t)facts->first.ms : facts->server_ms, -1);
     start(recovery);
 }
@@ -257,7 +250,7 @@ bool evb_recovery_again(struct evb_recovery *recovery, bool itself)
 {
     if (!evb_stream_is_on(recovery->stream))
         return false;
-    if (evb_recovery_running(recovery)) {
+    if (recovery->reader.running) {
         recovery->reader.overflow = true;
     } else if (!recovery->waiting) {
         if (itself)
@@ -293,7 +286,7 @@ bool evb_recovery_takes(struct evb_recovery *recovery, evbus_event *event)
             recovery->noted = event->position;
         return true;
     }
-    if (evb_recovery_running(recovery)) {
+    if (recovery->reader.running) {
         evb_reader_hold(&recovery->reader, event);
         return true;
     }

@@ -60,7 +60,6 @@ void evb_recovery_init(struct evb_recovery *recovery, struct evb_stream *stream,
                        const struct evb_recovery_hooks *hooks, void *user);
 void evb_recovery_fini(struct evb_recovery *recovery);
 bool evb_recovery_knows(const struct evb_recovery *recovery); /* where it was when it was cut off */
-bool evb_recovery_running(const struct evb_recovery *recovery);
 /* What arrives now is read from the history, too. */
 bool evb_recovery_reads(const struct evb_recovery *recovery);
 /* Both connections are up, and the history's facts are new. Without a place to go on from: from

@@ -183,7 +183,7 @@ START_TEST(hears)
     expect_steps(&cursor, "951-8 950-7 900-5");
     hear(&cursor, 800, 1);
     expect_steps(&cursor, "951-8 950-7 900-5");
-    expect_position(evb_cursor_end(&cursor), (struct evb_position){900, 5}, "proven");
+    expect_position(cursor.at, (struct evb_position){900, 5}, "proven");
 }
 END_TEST
 
@@ -193,12 +193,12 @@ START_TEST(proves)
     struct evb_cursor cursor;
     evb_cursor_set_time(&cursor, "e", 900);
     ck_assert(cursor.known && !cursor.exact);
-    expect_position(evb_cursor_end(&cursor), (struct evb_position){900, 0}, "time");
+    expect_position(cursor.at, (struct evb_position){900, 0}, "time");
     hear(&cursor, 1500, 99);
     evb_cursor_prove(&cursor, &facts);
     ck_assert(cursor.known && cursor.exact);
     ck_assert_str_eq(cursor.epoch, "f");
-    expect_position(evb_cursor_end(&cursor), (struct evb_position){940, 6}, "proven");
+    expect_position(cursor.at, (struct evb_position){940, 6}, "proven");
     expect_steps(&cursor, "940-6"); /* the one that was forged is none of them */
     facts.last = (struct evb_position){960, 8};
     evb_cursor_prove(&cursor, &facts);
@@ -227,7 +227,7 @@ START_TEST(moves)
     evb_cursor_move(&cursor, (struct evb_position){940, 6});
     ck_assert(cursor.known && cursor.exact);
     ck_assert_str_eq(cursor.epoch, "e");
-    expect_position(evb_cursor_end(&cursor), (struct evb_position){940, 6}, "moved");
+    expect_position(cursor.at, (struct evb_position){940, 6}, "moved");
     expect_steps(&cursor, "940-6");
 }
 END_TEST
