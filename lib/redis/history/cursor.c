@@ -197,12 +197,10 @@ enum evb_loss evb_loss_since(struct evb_position from, const struct evb_stream_f
     return facts->length < 0 ? EVB_LOSS_EVICTED : EVB_LOSS_TRIMMED;
 }
 
-enum evb_loss evb_loss_between(struct evb_position from, const char *epoch, struct evb_position to,
-                               const char *now, uint64_t begun, int64_t *count)
+enum evb_loss evb_loss_between(struct evb_position from, struct evb_position to, uint64_t begun,
+                               int64_t *count)
 {
     *count = -1;
-    if (epoch[0] && strcmp(epoch, now) != 0)
-        return EVB_LOSS_FLUSHED;
     if (to.n <= from.n)
         return EVB_LOSS_ROLLED_BACK;
     *count = (int64_t)(to.n - from.n - 1);

@@ -76,10 +76,10 @@ bool evb_cursor_is_at_end(const struct evb_cursor *cursor, const struct evb_stre
 
 /* Is all since that time of the server still there? */
 enum evb_loss evb_loss_since(struct evb_position from, const struct evb_stream_facts *facts);
-/* What a jump from `from`, of `epoch`, to `to`, of `now`, means. `begun`: entries before the stream
+/* What a jump from `from` to `to` within one epoch means. `begun`: entries before the stream
  * that is there. `*count` is at most so many entries of all types, -1: not known. */
-enum evb_loss evb_loss_between(struct evb_position from, const char *epoch, struct evb_position to,
-                               const char *now, uint64_t begun, int64_t *count);
+enum evb_loss evb_loss_between(struct evb_position from, struct evb_position to, uint64_t begun,
+                               int64_t *count);
 const char *evb_loss_name(enum evb_loss loss);  /* "trimmed" */
 const char *evb_loss_words(enum evb_loss loss); /* of those that are found in the history */
 

@@ -273,8 +273,7 @@ static bool check_next(struct evb_reader *reader, const struct evb_reply *page,
     struct evb_lost lost = {.epoch = page->item[1]->text, .resume = reader->cursor->at};
     if (!reader->exact || next.n == reader->at.n + 1 || (reader->inside && next.n <= reader->at.n))
         return true;
-    lost.loss =
-        evb_loss_between(reader->at, "", next, "", (uint64_t)page->item[3]->integer, &lost.count);
+    lost.loss = evb_loss_between(reader->at, next, (uint64_t)page->item[3]->integer, &lost.count);
     lost.from_ms = lost_since(reader, lost.loss, reader->at);
     lost.to_ms = lost.loss == EVB_LOSS_TRIMMED ? (int64_t)next.ms : 0;
     if (lost.to_ms && lost.to_ms < lost.from_ms) /* another master had it before the last proof */

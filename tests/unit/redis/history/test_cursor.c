@@ -10,35 +10,26 @@
 static const struct {
     const char *what;
     struct evb_position from;
-    const char *epoch; /* of `from` */
     struct evb_position to;
-    const char *now;
     uint64_t begun;
     enum evb_loss loss;
     int64_t count;
 } jumps[] = {
-    {"the next was let go", {900, 5}, "e", {920, 7}, "e", 0, EVB_LOSS_TRIMMED, 1},
-    {"all but the last were", {900, 5}, "e", {950, 9}, "e", 0, EVB_LOSS_TRIMMED, 3},
-    {"all were, from the first on", {0, 0}, "e", {950, 9}, "e", 0, EVB_LOSS_TRIMMED, 8},
-    {"deleted after three", {900, 5}, "e", {955, 9}, "e", 8, EVB_LOSS_EVICTED, 3},
-    {"deleted after the next", {900, 5}, "e", {955, 9}, "e", 6, EVB_LOSS_EVICTED, 3},
-    {"deleted before the next, then trimmed", {900, 5}, "e", {955, 9}, "e", 5, EVB_LOSS_TRIMMED, 3},
-    {"nobody knew the epoch", {900, 5}, "", {920, 7}, "e", 0, EVB_LOSS_TRIMMED, 1},
-    {"flushed", {900, 5}, "e", {990, 50}, "f", 0, EVB_LOSS_FLUSHED, -1},
-    {"flushed, and behind where it was", {900, 5}, "e", {990, 1}, "f", 0, EVB_LOSS_FLUSHED, -1},
-    {"flushed, then deleted", {900, 5}, "e", {990, 50}, "f", 40, EVB_LOSS_FLUSHED, -1},
-    {"flushed, and nobody began anew", {900, 5}, "e", {0, 1}, "", 0, EVB_LOSS_FLUSHED, -1},
-    {"rolled back", {900, 5}, "e", {800, 4}, "e", 0, EVB_LOSS_ROLLED_BACK, -1},
-    {"rolled back to nothing", {900, 5}, "e", {0, 1}, "e", 0, EVB_LOSS_ROLLED_BACK, -1},
-    {"another entry of that number", {900, 5}, "e", {910, 5}, "e", 0, EVB_LOSS_ROLLED_BACK, -1},
-    {"rolled back, nobody knew the epoch", {9, 5}, "", {8, 4}, "e", 9, EVB_LOSS_ROLLED_BACK, -1},
+    {"the next was let go", {900, 5}, {920, 7}, 0, EVB_LOSS_TRIMMED, 1},
+    {"all but the last were", {900, 5}, {950, 9}, 0, EVB_LOSS_TRIMMED, 3},
+    {"all were, from the first on", {0, 0}, {950, 9}, 0, EVB_LOSS_TRIMMED, 8},
+    {"deleted after three", {900, 5}, {955, 9}, 8, EVB_LOSS_EVICTED, 3},
+    {"deleted after the next", {900, 5}, {955, 9}, 6, EVB_LOSS_EVICTED, 3},
+    {"deleted before the next, then trimmed", {900, 5}, {955, 9}, 5, EVB_LOSS_TRIMMED, 3},
+    {"rolled back", {900, 5}, {800, 4}, 0, EVB_LOSS_ROLLED_BACK, -1},
+    {"rolled back to nothing", {900, 5}, {0, 1}, 0, EVB_LOSS_ROLLED_BACK, -1},
+    {"another entry of that number", {900, 5}, {910, 5}, 0, EVB_LOSS_ROLLED_BACK, -1},
 };
 
 START_TEST(between)
 {
     int64_t count = 77;
-    enum evb_loss loss = evb_loss_between(jumps[_i].from, jumps[_i].epoch, jumps[_i].to,
-                                          jumps[_i].now, jumps[_i].begun, &count);
+    enum evb_loss loss = evb_loss_between(jumps[_i].from, jumps[_i].to, jumps[_i].begun, &count);
     ck_assert_msg(loss == jumps[_i].loss, "%s: %s", jumps[_i].what, evb_loss_name(loss));
     ck_assert_msg(count == jumps[_i].count, "%s: %lld", jumps[_i].what, (long long)count);
 }
