@@ -23,6 +23,14 @@ static inline bool evb_ascii_is_letter(char c)
     return (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z');
 }
 
+static inline int evb_ascii_hex(char c) /* the value of a hexadecimal digit, or -1 */
+{
+    if (c >= '0' && c <= '9')
+        return c - '0';
+    c = (char)(c | 0x20);
+    return c >= 'a' && c <= 'f' ? c - 'a' + 10 : -1;
+}
+
 /* These ignore case. The second compares at most `length` bytes. */
 bool evb_ascii_equal(const char *a, const char *b);
 bool evb_ascii_equal_n(const char *a, const char *b, size_t length);

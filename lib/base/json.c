@@ -1,6 +1,7 @@
 /* json.c - the hot path's pieces of JSON. Called for every event bound for or come from Redis, on
  * the publisher's thread and on the loop. */
 #include "base/json.h"
+#include "base/ascii.h"
 #include "base/way.h"
 #include <endian.h>
 #include <stdint.h>
@@ -107,14 +108,6 @@ static inline size_t sequence_length(const char *p, const char *end)
     return length;
 }
 
-static inline int hex_digit(char c)
-{
-    if (c >= '0' && c <= '9')
-        return c - '0';
-    c = (char)(c | 0x20);
-    return c >= 'a' && c <= 'f' ? c - 'a' + 10 : -1;
-}
-
 /* The four digits behind "\u", or -1. */
 static inline int32_t hex4(const char *p, const char *end)
 {
@@ -122,7 +115,7 @@ static inline int32_t hex4(const char *p, const char *end)
     if (end - p < 4)
         return -1;
     for (int i = 0; i < 4; i++) {
-        int digit = hex_digit(p[i]);
+        int digit = evb_ascii_hex(p[i]);
         if (digit < 0)
             return -1;
         value = value * 16 + digit;
@@ -406,8 +399,7 @@ void evb_text_tame(char *text)
     }
 }
 
-/* A code point below 0x110000 as UTF-8; answers how many bytes. */
-static size_t write_utf8(char *out, uint32_t point)
+size_t evb_text_write_point(char *out, uint32_t point)
 {
     static const unsigned char leads[] = {0, 0, 0xc0, 0xe0, 0xf0};
     size_t length = point < 0x80 ? 1 : point < 0x800 ? 2 : point < 0x10000 ? 3 : 4;
@@ -434,7 +426,7 @@ static size_t write_unescaped(char *out, const char **p)
         *p += 6;
         point = 0x10000 + ((point - 0xd800) << 10) + (low - 0xdc00);
     }
-    return write_utf8(out, point);
+    return evb_text_write_point(out, point);
 }
 
 size_t evb_json_unescape(char *inside, size_t length)

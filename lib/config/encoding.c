@@ -2,6 +2,7 @@
 #include "config/encoding.h"
 #include "base/alloc.h"
 #include "base/err.h"
+#include "base/json.h"
 #include "base/list.h"
 #include <evbus.h>
 #include <stdint.h>
@@ -22,27 +23,6 @@ static uint32_t unit_at(const unsigned char *bytes, bool big)
     return (uint32_t)(big ? bytes[0] << 8 | bytes[1] : bytes[1] << 8 | bytes[0]);
 }
 
-static char *utf8_write(char *out, uint32_t c)
-{
-    if (c < 0x80) {
-        *out++ = (char)c;
-        return out;
-    }
-    if (c < 0x800) {
-        *out++ = (char)(0xc0 | c >> 6);
-    } else {
-        if (c < 0x10000) {
-            *out++ = (char)(0xe0 | c >> 12);
-        } else {
-            *out++ = (char)(0xf0 | c >> 18);
-            *out++ = (char)(0x80 | (c >> 12 & 0x3f));
-        }
-        *out++ = (char)(0x80 | (c >> 6 & 0x3f));
-    }
-    *out++ = (char)(0x80 | (c & 0x3f));
-    return out;
-}
-
 /* The text's end in `out`, or NULL: this is no UTF-16 (RFC 2781 section 2.2), or has a NUL. */
 static char *utf16_read(const unsigned char *bytes, size_t length, bool big, char *out)
 {
@@ -60,7 +40,7 @@ static char *utf16_read(const unsigned char *bytes, size_t length, bool big, cha
         }
         if (c == 0 || (c >= 0xd800 && c < 0xe000))
             return NULL;
-        out = utf8_write(out, c);
+        out += evb_text_write_point(out, c);
     }
     return i == length ? out : NULL;
 }

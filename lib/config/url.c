@@ -47,14 +47,6 @@ static const struct scheme schemes[] = {
     {"valkeys+cluster://", CLUSTER, true},
 };
 
-static int hex_digit(char c)
-{
-    if (c >= '0' && c <= '9')
-        return c - '0';
-    c |= 0x20;
-    return c >= 'a' && c <= 'f' ? c - 'a' + 10 : -1;
-}
-
 static int decode(const char *label, const char *text, size_t length, char **out)
 {
     char *to = evb_alloc(length + 1);
@@ -68,8 +60,8 @@ static int decode(const char *label, const char *text, size_t length, char **out
             *to++ = text[i];
             continue;
         }
-        int high = i + 2 < length ? hex_digit(text[i + 1]) : -1;
-        int low = i + 2 < length ? hex_digit(text[i + 2]) : -1;
+        int high = i + 2 < length ? evb_ascii_hex(text[i + 1]) : -1;
+        int low = i + 2 < length ? evb_ascii_hex(text[i + 2]) : -1;
         if (high < 0 || low < 0 || (high | low) == 0)
             return evb_fail(EVBUS_EINVAL,
                             "%s: a %% in the URL must be followed by two hex digits, not 00",
