@@ -75,7 +75,7 @@ static bool wants_history(const struct later_part *later)
 /* ---- asking ---- */
 
 /* Declares the groups of the channels, and lowers `most` if they have too many. */
-static void declare_groups(struct later_part *later, struct evb_keys *groups)
+static void declare_groups(struct later_part *later, struct evb_words *groups)
 {
     const struct evb_buf *channels = &later->channels;
     struct evb_item *items[AT_ONCE];
@@ -89,7 +89,7 @@ static void declare_groups(struct later_part *later, struct evb_keys *groups)
     }
     evb_grouped_declare(evb_redis_groups(&later->part->redis), items, count, groups);
     while (groups->count > EVB_CALL_GROUPS && count > 1) {
-        groups->count = groups->words.length = 0;
+        groups->count = groups->encoded.length = 0;
         later->most = count /= 2;
         evb_grouped_declare(evb_redis_groups(&later->part->redis), items, count, groups);
     }
@@ -99,12 +99,12 @@ static void declare_groups(struct later_part *later, struct evb_keys *groups)
 static void add_keys(struct later_part *later, struct evb_words *keys)
 {
     const struct evb_redis *redis = &later->part->redis;
-    struct evb_keys groups = {.count = 0};
+    struct evb_words groups = {.count = 0};
     for (int key = 0; key < EVB_APPEND_KEYS; key++)
         EVB_WORDS(keys, evb_redis_key(redis, key == EVB_KEY_MARK ? EVB_KEY_LATER_MARK : key));
     declare_groups(later, &groups);
-    evb_words_copy(keys, &(struct evb_words){groups.words, groups.count});
-    evb_buf_fini(&groups.words);
+    evb_words_copy(keys, &groups);
+    evb_buf_fini(&groups.encoded);
     for (int key = EVB_KEY_LATER; key <= EVB_KEY_LATER_TAKEN; key++)
         EVB_WORDS(keys, evb_redis_key(redis, key));
 }
@@ -117,11 +117,7 @@ static void add_values(struct later_part *later, struct evb_words *values)
     later->away_ms = settled ? 0 : later->away_ms;
     EVB_WORDS(values, later->part->inbox, EVB_NUMBER((int64_t)later->most),
               EVB_NUMBER(LEASE_MS + later->away_ms), settled ? "1" : "0", later->cursor);
-    if (stream->set.enabled)
-        evb_stream_put_retention(stream, &values->encoded);
-    else
-        evb_stream_put_weak_retention(stream, &values->encoded);
-    values->count += 3;
+    evb_stream_put_retention(stream, values, stream->set.enabled);
 }
 
 static void on_due(const struct evb_reply *reply, void *user);

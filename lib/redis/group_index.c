@@ -116,24 +116,21 @@ static bool any_begins_with(struct evb_item *const items[], size_t count, const 
 
 /* The script does the matching. It needs no group whose pattern begins differently. */
 static void declare_patterns(struct evb_grouped *grouped, struct evb_item *const items[],
-                             size_t count, struct evb_keys *keys)
+                             size_t count, struct evb_words *keys)
 {
     const char *at = grouped->types.patterns.data;
     for (size_t i = 0; i < grouped->types.pattern_count; i++) {
         bool may_match = any_begins_with(items, count, at);
         if (may_match && grouped->patterns_denied) {
-            evb_script_word(&keys->words, key_of(grouped), strlen(key_of(grouped)));
-            keys->count++;
+            EVB_WORDS(keys, key_of(grouped));
             return;
         }
         at = next_string(at);
         for (int key = 0; key < PATTERN_KEYS; key++, at = next_string(at))
             if (may_match)
-                evb_script_word(&keys->words, at, strlen(at));
-        if (may_match) {
-            keys->count += PATTERN_KEYS;
+                EVB_WORDS(keys, at);
+        if (may_match)
             grouped->patterns_call = *grouped->asks->written;
-        }
     }
 }
 
@@ -154,7 +151,7 @@ bool evb_grouped_is_denied(struct evb_grouped *grouped, const struct evb_reply *
 }
 
 void evb_grouped_declare(struct evb_grouped *grouped, struct evb_item *const items[], size_t count,
-                         struct evb_keys *keys)
+                         struct evb_words *keys)
 {
     const struct evb_group_types *types = &grouped->types;
     grouped->calls++;
@@ -165,7 +162,7 @@ void evb_grouped_declare(struct evb_grouped *grouped, struct evb_item *const ite
             continue;
         groups->call = grouped->calls;
         keys->count += groups->count;
-        evb_buf_add(&keys->words, groups->words, groups->length);
+        evb_buf_add(&keys->encoded, groups->words, groups->length);
     }
 }
 

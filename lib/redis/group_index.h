@@ -79,6 +79,6 @@ void evb_grouped_add_key(const struct evb_grouped *grouped, struct evb_words *ke
                          const char *kind, const char *group, const char *prefix, const char *type);
 /* Adds the streams of the groups of these events' types, each once. */
 void evb_grouped_declare(struct evb_grouped *grouped, struct evb_item *const items[], size_t count,
-                         struct evb_keys *keys);
+                         struct evb_words *keys);
 
 #endif

@@ -173,12 +173,10 @@ static void add_retry_args(struct settle *call, const evbus_event *letter)
 static void add_args(struct settle *call, const evbus_event *letter)
 {
     const struct evb_stream *stream = evb_redis_stream(&call->base.part->redis);
-    const char *keys[EVB_DEAD_KEYS];
     int64_t stored_ms = letter->seq >= EVB_DEAD_FIRST_SEQ ? letter->time_us / 1000 : 0;
     uint64_t token;
     evb_rand_bytes(&token, sizeof token);
-    evb_stream_dead_keys(stream, keys);
-    evb_words_list(&call->args.keys, keys, EVB_DEAD_KEYS);
+    evb_stream_dead_keys(stream, &call->args.keys);
     EVB_WORDS(&call->args.values, evbus_event_id(letter));
     evb_words_printf(&call->args.values, "%016llx", (unsigned long long)token);
     EVB_WORDS(&call->args.values, EVB_NUMBER(stream->idle_ms), EVB_NUMBER(stored_ms));

@@ -211,9 +211,7 @@ static bool ask_letters(struct groups *all)
 {
     struct evb_redis *redis = &all->base.part->redis;
     struct evb_args args = {0};
-    const char *keys[EVB_DEAD_KEYS];
-    evb_stream_dead_keys(evb_redis_stream(redis), keys);
-    evb_words_list(&args.keys, keys, EVB_DEAD_KEYS);
+    evb_stream_dead_keys(evb_redis_stream(redis), &args.keys);
     EVB_WORDS(&args.values, all->base.part->prefix, all->cursor);
     return evb_redis_run(redis, EVB_SCRIPT_TALLY, &args, evb_admin_reply, &all->base);
 }

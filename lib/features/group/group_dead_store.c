@@ -79,13 +79,6 @@ static void report_drops(struct evbus *bus, int64_t more, bool now)
     all->dropped = 0;
 }
 
-static void add_store_keys(struct evb_words *words, struct evb_partition *part)
-{
-    const char *keys[EVB_DEAD_KEYS];
-    evb_stream_dead_keys(evb_redis_stream(&part->redis), keys);
-    evb_words_list(words, keys, EVB_DEAD_KEYS);
-}
-
 /* ---- burying ---- */
 
 static void call_free(struct call *call)
@@ -120,14 +113,11 @@ static void add_call(struct evb_args *args, struct evb_partition *part, struct c
 {
     struct evb_redis *redis = &part->redis;
     const evbus_event *letter = call->letter;
-    struct evb_keys groups = {.count = 0};
-    evb_grouped_declare(evb_redis_groups(redis), &call->item, 1, &groups);
-    add_store_keys(&args->keys, part);
+    evb_stream_dead_keys(evb_redis_stream(redis), &args->keys);
     EVB_WORDS(&args->keys, evb_redis_key(redis, EVB_KEY_DEAD_MARK),
               evb_redis_key(redis, EVB_KEY_GROUPS));
     evb_words_copy(&args->keys, &call->job.keys);
-    evb_words_copy(&args->keys, &(struct evb_words){groups.words, groups.count});
-    evb_buf_fini(&groups.words);
+    evb_grouped_declare(evb_redis_groups(redis), &call->item, 1, &args->keys);
     evb_words_copy(&args->values, &call->job.values);
     add_limit(&args->values, part, EVB_CFG_GROUP_DEAD_TTL, false);
     add_limit(&args->values, part, EVB_CFG_GROUP_DEAD_MAX_BYTES, false);
@@ -137,9 +127,9 @@ static void add_call(struct evb_args *args, struct evb_partition *part, struct c
         part == evb_partition_of(part->bus->partition, letter->type.ptr, letter->type.length) &&
         !evb_patterns_match(part->bus->exclude, letter->type.ptr, letter->type.length);
     EVB_WORDS(&args->values, kept ? "yes" : "no");
-    evb_stream_put_retention(evb_redis_stream(redis), &args->values.encoded);
+    evb_stream_put_retention(evb_redis_stream(redis), &args->values, true);
     evb_item_add_words(call->item, &args->values.encoded);
-    args->values.count += 3 + 2; /* these two functions do not count their words */
+    args->values.count += 2; /* evb_item_add_words() does not count them */
 }
 
 static void on_buried(const struct evb_reply *reply, void *user);
@@ -283,7 +273,7 @@ static void maintain(struct store *store)
 {
     struct evb_partition *part = store->part;
     struct evb_args args = {0};
-    add_store_keys(&args.keys, part);
+    evb_stream_dead_keys(evb_redis_stream(&part->redis), &args.keys);
     EVB_WORDS(&args.values, part->prefix);
     add_limit(&args.values, part, EVB_CFG_GROUP_DEAD_TTL, true);
     add_limit(&args.values, part, EVB_CFG_GROUP_DEAD_MAX_BYTES, true);

@@ -67,27 +67,20 @@ static bool refuse(struct evb_asks *asks, evb_ask_fn fn, void *user)
     return evb_asks_send(asks, words, fn, user);
 }
 
-/* The words are in `args`, in `encoded` or in `words`. */
-static bool call(struct evb_asks *asks, enum evb_script script, const char *const words[],
-                 const struct evb_buf *encoded, const struct evb_args *args, size_t count,
+static bool call(struct evb_asks *asks, enum evb_script script, const struct evb_args *args,
                  evb_ask_fn fn, void *user)
 {
-    struct evb_buf out;
+    struct evb_buf out = {0};
+    size_t count = evb_args_count(args);
     if (asks->barred[0])
         return refuse(asks, fn, user);
     if (asks->link->stage != EVB_LINK_UP)
         return false;
-    evb_buf_init(&out);
     evb_buf_reserve(&out, 255); /* most commands fit */
     evb_script_begin(asks->scripts, &out, script, !asks->known[script], count);
     size_t head = out.length;
-    if (args)
-        evb_args_write(args, &out);
-    if (encoded)
-        evb_buf_add(&out, encoded->data, encoded->length);
-    for (size_t i = 0; words && i < count; i++)
-        evb_script_word(&out, words[i], strlen(words[i]));
-    struct ask *ask = out.failed || (encoded && encoded->failed) ? NULL : expect(asks, fn, user);
+    evb_args_write(args, &out);
+    struct ask *ask = out.failed ? NULL : expect(asks, fn, user);
     if (!ask) {
         asks->link->gate.error = evb_gate_no_memory;
         evb_buf_fini(&out);
@@ -105,21 +98,9 @@ static bool call(struct evb_asks *asks, enum evb_script script, const char *cons
 bool evb_asks_run(struct evb_asks *asks, enum evb_script script, struct evb_args *args,
                   evb_ask_fn fn, void *user)
 {
-    bool sent = call(asks, script, NULL, NULL, args, evb_args_count(args), fn, user);
+    bool sent = call(asks, script, args, fn, user);
     evb_args_fini(args);
     return sent;
-}
-
-bool evb_asks_call(struct evb_asks *asks, enum evb_script script, const char *const words[],
-                   size_t count, evb_ask_fn fn, void *user)
-{
-    return call(asks, script, words, NULL, NULL, count, fn, user);
-}
-
-bool evb_asks_call_encoded(struct evb_asks *asks, enum evb_script script,
-                           const struct evb_buf *words, size_t count, evb_ask_fn fn, void *user)
-{
-    return call(asks, script, NULL, words, NULL, count, fn, user);
 }
 
 void evb_asks_tally(struct evb_asks *asks, int *pending)

@@ -40,13 +40,6 @@ bool evb_asks_send(struct evb_asks *asks, const char *const *words, evb_ask_fn f
  * the reason. */
 bool evb_asks_run(struct evb_asks *asks, enum evb_script script, struct evb_args *args,
                   evb_ask_fn fn, void *user);
-/* The same with a script; `words` from the number of keys on. Where scripts are barred the reply is
- * an error with the reason. */
-bool evb_asks_call(struct evb_asks *asks, enum evb_script script, const char *const words[],
-                   size_t count, evb_ask_fn fn, void *user);
-/* The same with words that evb_script_word() has encoded. */
-bool evb_asks_call_encoded(struct evb_asks *asks, enum evb_script script,
-                           const struct evb_buf *words, size_t count, evb_ask_fn fn, void *user);
 /* Counts the command that was just sent in `*pending`, until just before its function is called. */
 void evb_asks_tally(struct evb_asks *asks, int *pending);
 /* Does the next reply belong to one of these, after `answered` commands for events? */

@@ -181,35 +181,24 @@ bool evb_stream_is_blocked(const struct evb_stream *stream)
 /* ---- events ---- */
 
 enum { APPEND_BYTES = 512 }; /* the usual size of a call without its events */
-enum { RETENTION_WORDS = 3 };
 
 /* "?" marks a value that yields to a service. */
-static void put_limit(struct evb_buf *words, int64_t limit, bool firm)
+static void put_limit(struct evb_words *words, int64_t limit, bool firm)
 {
     char text[24];
     if (firm)
-        evb_script_number(words, limit);
+        EVB_WORDS(words, EVB_NUMBER(limit));
     else
-        evb_script_word(words, text, (size_t)snprintf(text, sizeof text, "?%" PRId64, limit));
+        evb_words_bytes(words, text, (size_t)snprintf(text, sizeof text, "?%" PRId64, limit));
 }
 
-static void put_retention(const struct evb_stream *stream, struct evb_buf *words, bool own)
+void evb_stream_put_retention(const struct evb_stream *stream, struct evb_words *words, bool own)
 {
     const struct evb_stream_settings *set = &stream->set;
     bool is_service = own && set->role == EVB_ROLE_SERVICE;
     put_limit(words, stream->idle_ms, is_service);
     put_limit(words, set->max_events, is_service || (own && set->events_given));
     put_limit(words, set->max_bytes, is_service || (own && set->bytes_given));
-}
-
-void evb_stream_put_retention(const struct evb_stream *stream, struct evb_buf *words)
-{
-    put_retention(stream, words, true);
-}
-
-void evb_stream_put_weak_retention(const struct evb_stream *stream, struct evb_buf *words)
-{
-    put_retention(stream, words, false);
 }
 
 void evb_stream_speak_for(struct evb_stream *stream, const char *node)
@@ -298,7 +287,7 @@ static void send_call(const struct evb_stream *stream, struct evb_link *link,
 /* Not by evb_asks_run(): events must not be repeated behind later ones. The outbox sends all that
  * were refused again, in order. */
 void evb_stream_append(struct evb_stream *stream, struct evb_link *link,
-                       struct evb_item *const items[], size_t count, const struct evb_keys *groups,
+                       struct evb_item *const items[], size_t count, const struct evb_words *groups,
                        uint64_t told)
 {
     struct append_call call = {.messages = 0};
@@ -306,13 +295,10 @@ void evb_stream_append(struct evb_stream *stream, struct evb_link *link,
     if (stream->set.bundles)
         items[0]->messages = (uint32_t)evb_items_bundle(items, count);
     evb_words_list(keys, (const char *const *)stream->keys, EVB_APPEND_KEYS);
-    evb_buf_add(&keys->encoded, groups->words.data, groups->words.length);
-    keys->encoded.failed |= groups->words.failed;
-    keys->count += groups->count;
+    evb_words_copy(keys, groups);
     EVB_WORDS(values, EVB_NUMBER(stream->alone ? 0 : (int64_t)stream->sent_seq),
               EVB_NUMBER((int64_t)items[0]->seq), EVB_NUMBER((int64_t)told));
-    evb_stream_put_retention(stream, &values->encoded);
-    values->count += RETENTION_WORDS;
+    evb_stream_put_retention(stream, values, true);
     for (size_t i = 0; i < count; i += items[i]->bundle) {
         call.messages++;
         add_tags(stream, &call, items[i]);
@@ -507,22 +493,20 @@ bool evb_stream_read_page(struct evb_stream *stream, struct evb_asks *asks, cons
     return read_entries(stream, asks, from, "+", false, most, bytes, filter, fn, user);
 }
 
-void evb_stream_dead_keys(const struct evb_stream *stream, const char *keys[EVB_DEAD_KEYS])
+void evb_stream_dead_keys(const struct evb_stream *stream, struct evb_words *keys)
 {
-    static const enum evb_stream_key which[EVB_DEAD_KEYS] = {
+    static const enum evb_stream_key which[] = {
         EVB_KEY_DEAD,       EVB_KEY_STREAM,       EVB_KEY_STATE,     EVB_KEY_LATEST,
         EVB_KEY_DEAD_ORDER, EVB_KEY_DEAD_LETTERS, EVB_KEY_DEAD_STATE};
-    for (size_t i = 0; i < EVB_DEAD_KEYS; i++)
-        keys[i] = stream->keys[which[i]];
+    for (size_t i = 0; i < EVB_COUNT(which); i++)
+        EVB_WORDS(keys, stream->keys[which[i]]);
 }
 
 bool evb_stream_letters(struct evb_stream *stream, struct evb_asks *asks,
                         const struct evb_letters *letters, evb_ask_fn fn, void *user)
 {
-    const char *keys[EVB_DEAD_KEYS];
     struct evb_args args = {0};
-    evb_stream_dead_keys(stream, keys);
-    evb_words_list(&args.keys, keys, EVB_DEAD_KEYS);
+    evb_stream_dead_keys(stream, &args.keys);
     EVB_WORDS(&args.values, letters->stored ? "store" : "history", letters->from, letters->till,
               letters->group, letters->id);
     return run_filtered(asks, EVB_SCRIPT_LETTERS, &args, letters->filter, fn, user);

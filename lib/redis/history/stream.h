@@ -138,23 +138,17 @@ bool evb_stream_probe(struct evb_stream *stream, struct evb_asks *asks, evb_ask_
 void evb_stream_set_full(struct evb_stream *stream, bool full);
 bool evb_stream_is_blocked(const struct evb_stream *stream); /* do its events wait for memory? */
 
-struct evb_keys {         /* further ones of a call */
-    struct evb_buf words; /* owned: as words of the command */
-    size_t count;
-};
-
 /* The next events are of this node: the bus's, or that of an earlier process whose outbox it sends.
  * Each has a mark of its own. */
 void evb_stream_speak_for(struct evb_stream *stream, const char *node);
 /* One command that publishes and keeps these, numbered without a gap, and gives them to `groups`.
  * Up to the number `told` the answers to calls have come. */
 void evb_stream_append(struct evb_stream *stream, struct evb_link *link,
-                       struct evb_item *const items[], size_t count, const struct evb_keys *groups,
+                       struct evb_item *const items[], size_t count, const struct evb_words *groups,
                        uint64_t told);
-/* Adds the three arguments of append.lua that hold the lifetimes and limits. */
-void evb_stream_put_retention(const struct evb_stream *stream, struct evb_buf *words);
-/* The same for storing the events of others: they apply only if no service uses the history. */
-void evb_stream_put_weak_retention(const struct evb_stream *stream, struct evb_buf *words);
+/* Adds the three arguments of append.lua that hold the lifetimes and limits. Without `own`, for
+ * storing the events of others, they apply only if no service uses the history. */
+void evb_stream_put_retention(const struct evb_stream *stream, struct evb_words *words, bool own);
 /* Its reply: an error that is no event's. True: what it held may go again at once. */
 bool evb_stream_refused(struct evb_stream *stream, const char *error);
 /* Its reply: the types have other groups. True: what it held may go again at once. */
@@ -181,8 +175,8 @@ enum { EVB_PAGE_BYTES = 1 << 20 }; /* a page ends with the entry that reaches it
 bool evb_stream_read_page(struct evb_stream *stream, struct evb_asks *asks, const char *from,
                           int64_t most, int64_t bytes, const struct evb_filter *filter,
                           evb_ask_fn fn, void *user);
-enum { EVB_DEAD_KEYS = 7 }; /* the first keys of every script about dead letters */
-void evb_stream_dead_keys(const struct evb_stream *stream, const char *keys[EVB_DEAD_KEYS]);
+/* Adds the first keys of every script about dead letters. */
+void evb_stream_dead_keys(const struct evb_stream *stream, struct evb_words *keys);
 struct evb_letters { /* which dead letters; borrowed texts */
     bool stored;     /* those in the store; else those that are only in the history */
     const char *from, *till;

@@ -112,8 +112,10 @@ static char *on_eval(char **word, int count, void *user)
 
 static void call(const char *word, char *name)
 {
-    const char *words[] = {"1", "key", word};
-    ck_assert(evb_asks_call(&redis.asks, EVB_SCRIPT_SETTLE, words, 3, on_answer, name));
+    struct evb_args args = {0};
+    EVB_WORDS(&args.keys, "key");
+    EVB_WORDS(&args.values, word);
+    ck_assert(evb_asks_run(&redis.asks, EVB_SCRIPT_SETTLE, &args, on_answer, name));
 }
 
 #define FORGOTTEN "-NOSCRIPT No matching script\r\n"
