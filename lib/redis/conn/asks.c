@@ -132,10 +132,7 @@ static void call_again(struct evb_asks *asks, struct ask *ask)
     evb_buf_init(&out);
     evb_script_begin(asks->scripts, &out, ask->script, true, ask->count);
     evb_buf_add(&out, ask->command.data + ask->head, ask->command.length - ask->head);
-    if (out.failed)
-        asks->link->gate.error = evb_gate_no_memory;
-    else
-        evb_link_send(asks->link, out.data, out.length);
+    evb_link_send_buf(asks->link, &out);
     evb_buf_fini(&out);
     evb_buf_fini(&ask->command);
     push(asks, ask);

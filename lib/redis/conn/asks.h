@@ -34,7 +34,7 @@ void evb_asks_lost(struct evb_asks *asks); /* the connection is gone: each is to
 /* The command that follows on the link (or the last one there) has its reply brought to fn. Want of
  * memory ends the connection: replies could not be told apart. False: the link is not up. */
 bool evb_asks_expect(struct evb_asks *asks, evb_ask_fn fn, void *user);
-/* The same with the command; the words end with NULL. */
+/* The same with the command; the words end with NULL. Without `fn` the reply is ignored. */
 bool evb_asks_send(struct evb_asks *asks, const char *const *words, evb_ask_fn fn, void *user);
 /* The same with a script, and frees `args`. Where scripts are barred, the reply is an error with
  * the reason. */

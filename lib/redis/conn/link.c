@@ -183,6 +183,14 @@ void evb_link_send(struct evb_link *link, const char *bytes, size_t length)
         link->gate.error = evb_gate_no_memory; /* told at the next read or write */
 }
 
+void evb_link_send_buf(struct evb_link *link, const struct evb_buf *commands)
+{
+    if (commands->failed)
+        link->gate.error = evb_gate_no_memory;
+    else
+        evb_link_send(link, commands->data, commands->length);
+}
+
 void evb_link_command(struct evb_link *link, const char *const *words)
 {
     struct evb_buf buf;
@@ -389,22 +397,6 @@ static void finish_connect(struct evb_link *link)
     }
 }
 
-static void on_readable(evutil_socket_t fd, short what, void *arg)
-{
-    struct evb_link *link = arg;
-    struct evb_loop *loop = link->loop;
-    (void)fd;
-    (void)what;
-    if (evb_loop_is_forked(loop))
-        return;
-    evb_loop_begin(loop);
-    if (link->stage == EVB_LINK_SECURING)
-        secure(link);
-    else
-        evb_link_read(link);
-    evb_loop_end(loop);
-}
-
 /* TLS had something of its own to write, which it does when it is asked for data. */
 static void write_for_tls(struct evb_link *link)
 {
@@ -412,19 +404,20 @@ static void write_for_tls(struct evb_link *link)
         evb_link_read(link);
 }
 
-static void on_writable(evutil_socket_t fd, short what, void *arg)
+static void on_socket(evutil_socket_t fd, short what, void *arg)
 {
     struct evb_link *link = arg;
     struct evb_loop *loop = link->loop;
     (void)fd;
-    (void)what;
     if (evb_loop_is_forked(loop))
         return;
     evb_loop_begin(loop);
-    if (link->stage == EVB_LINK_CONNECTING)
-        finish_connect(link);
-    else if (link->stage == EVB_LINK_SECURING)
+    if (link->stage == EVB_LINK_SECURING)
         secure(link);
+    else if (what & EV_READ)
+        evb_link_read(link);
+    else if (link->stage == EVB_LINK_CONNECTING)
+        finish_connect(link);
     else if (link->io.ssl && (link->held || evb_link_backlog(link) == 0))
         write_for_tls(link);
     else
@@ -450,8 +443,8 @@ int evb_link_open(struct evb_link *link, const struct evb_address *address,
     evb_fork_own(fd, !link->loop->own);
     evb_gate_init(&link->gate, link->max_frame + link->max_frame / 4); /* a page has more */
     link->gate.longest = link->max_frame;
-    link->readable = event_new(link->loop->base, fd, EV_READ | EV_PERSIST, on_readable, link);
-    link->writable = event_new(link->loop->base, fd, EV_WRITE | EV_PERSIST, on_writable, link);
+    link->readable = event_new(link->loop->base, fd, EV_READ | EV_PERSIST, on_socket, link);
+    link->writable = event_new(link->loop->base, fd, EV_WRITE | EV_PERSIST, on_socket, link);
     if (!link->readable || !link->writable || event_add(link->writable, NULL) != 0) {
         evb_link_close(link);
         return evb_fail_memory();

@@ -81,6 +81,8 @@ int evb_link_open(struct evb_link *link, const struct evb_address *address,
                   const struct evb_tls *tls);
 void evb_link_close(struct evb_link *link); /* no hook is called; closed is fine */
 void evb_link_send(struct evb_link *link, const char *bytes, size_t length);
+/* If the buffer ran out of memory, the link fails at its next read or write instead. */
+void evb_link_send_buf(struct evb_link *link, const struct evb_buf *commands);
 size_t evb_link_backlog(const struct evb_link *link); /* bytes not in the kernel yet */
 void evb_link_flush(struct evb_link *link);
 /* Bytes that have reached the peer since the link is up: more each time while one large command is

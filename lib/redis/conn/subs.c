@@ -76,10 +76,7 @@ static void send(struct evb_subs *subs, enum ask_kind kind, const struct evb_top
         evb_buf_add(&buf, topic->name, topic->length);
         evb_buf_text(&buf, "\r\n");
     }
-    if (buf.failed)
-        subs->link->gate.error = evb_gate_no_memory;
-    else
-        evb_link_send(subs->link, buf.data, buf.length);
+    evb_link_send_buf(subs->link, &buf);
     evb_buf_fini(&buf);
 }
 

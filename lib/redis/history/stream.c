@@ -277,10 +277,8 @@ static void send_call(const struct evb_stream *stream, struct evb_link *link,
         else
             evb_item_add_words(items[i], &words);
     evb_buf_add(&words, tags->data, tags->length);
-    if (words.failed || tags->failed)
-        link->gate.error = evb_gate_no_memory;
-    else
-        evb_link_send(link, words.data, words.length);
+    words.failed |= tags->failed;
+    evb_link_send_buf(link, &words);
     evb_buf_fini(&words);
 }
 

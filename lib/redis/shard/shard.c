@@ -168,6 +168,11 @@ void evb_redis_lose(struct evb_redis *redis, int error, const char *why)
     back_off(redis, error, text);
 }
 
+static void on_failed(int error, const char *why, void *user)
+{
+    evb_redis_lose(user, error, why);
+}
+
 int evb_redis_load(struct evb_redis *redis)
 {
     return evb_client_load(redis->client);
@@ -562,11 +567,6 @@ static void on_groups_known(void *user)
     maybe_ready(user);
 }
 
-static void on_groups_failed(int error, const char *why, void *user)
-{
-    evb_redis_lose(user, error, why);
-}
-
 static void on_group_gone(const struct evb_lost_group *group, void *user)
 {
     struct evb_redis *redis = user;
@@ -768,19 +768,14 @@ static void subscriber_ready(void *user)
     on_logged_in(redis, &redis->subscriber);
 }
 
-static void publisher_down(int error, const char *why, void *user)
-{
-    evb_redis_lose(user, error, why);
-}
-
 static void subscriber_down(int error, const char *why, void *user)
 {
     lose_subscriber(user, error, why);
 }
 
 static const struct evb_conn_type publisher_type = {
-    "publisher",    EVB_PEER_MASTER, publisher_ready, publisher_reply,
-    publisher_down, on_connected,    on_refused};
+    "publisher", EVB_PEER_MASTER, publisher_ready, publisher_reply,
+    on_failed,   on_connected,    on_refused};
 static const struct evb_conn_type subscriber_type = {
     "subscriber",    EVB_PEER_MASTER, subscriber_ready, subscriber_reply,
     subscriber_down, on_connected,    on_refused};
@@ -895,8 +890,8 @@ int evb_redis_init(struct evb_redis *redis, const struct evb_redis_settings *set
     if (evb_stream_init(&redis->stream, &settings->stream, log) != 0)
         return EVBUS_ENOMEM;
     redis->stream.fault = &redis->no_history;
-    struct evb_grouped_hooks groups = {on_groups_known, on_groups_failed, &redis->lacks,
-                                       on_group_gone, redis};
+    struct evb_grouped_hooks groups = {on_groups_known, on_failed, &redis->lacks, on_group_gone,
+                                       redis};
     if (evb_grouped_init(&redis->grouped, &redis->stream, &redis->asks, &groups) != 0)
         return EVBUS_ENOMEM;
     redis->outbox.grouped = evb_grouped_count;

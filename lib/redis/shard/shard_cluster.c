@@ -106,12 +106,6 @@ static void on_partitions(const struct evb_reply *reply, void *user)
     }
 }
 
-static void ignore(const struct evb_reply *reply, void *user)
-{
-    (void)reply;
-    (void)user;
-}
-
 /* Only a service leaves a permanent key. If Redis refuses that now, a later connection does. */
 static void ask_partitions(struct evb_redis *redis)
 {
@@ -119,7 +113,7 @@ static void ask_partitions(struct evb_redis *redis)
     const char *set[] = {"SET", key, EVB_NUMBER(partition_count(redis)), "NX", NULL};
     const char *get[] = {"GET", key, NULL};
     if (redis->stream.set.role == EVB_ROLE_SERVICE)
-        evb_asks_send(&redis->asks, set, ignore, redis);
+        evb_asks_send(&redis->asks, set, NULL, NULL);
     evb_asks_send(&redis->asks, get, on_partitions, redis);
 }
 
@@ -193,7 +187,7 @@ void evb_redis_check_slot(struct evb_redis *redis)
     const char *get[] = {"GET", redis->stream.keys[EVB_KEY_PARTITIONS], NULL};
     if (is_unsharded(redis) && redis->cluster == EVB_CLUSTER_KNOWN &&
         atomic_load(&redis->state) == EVB_REDIS_READY)
-        evb_asks_send(&redis->asks, get, ignore, redis);
+        evb_asks_send(&redis->asks, get, NULL, NULL);
 }
 
 /* The cluster bus can lose messages, and a deposed master can still publish some. Positions from

@@ -13,10 +13,7 @@ static void publish_bundle(struct evb_link *link, struct evb_item *const items[]
     evb_buf_init(&words);
     evb_buf_add(&words, items[0]->bytes, (size_t)(items[0]->channel_word - items[0]->bytes));
     evb_items_add_words(items, count, true, &words);
-    if (words.failed)
-        link->gate.error = evb_gate_no_memory;
-    else
-        evb_link_send(link, words.data, words.length);
+    evb_link_send_buf(link, &words);
     evb_buf_fini(&words);
 }
 

@@ -107,9 +107,6 @@ void evb_blocking_ask(struct evb_blocking *blocking, const struct evb_buf *comma
     blocking->state = EVB_BLOCKING_READING;
     blocking->asked_ms = evb_clock_mono_ms();
     evb_conn_expect(&blocking->conn, block_ms + timeout_ms, timeout_ms);
-    if (commands->failed)
-        blocking->conn.link.gate.error = evb_gate_no_memory;
-    else
-        evb_link_send(&blocking->conn.link, commands->data, commands->length);
+    evb_link_send_buf(&blocking->conn.link, commands);
     evb_link_flush(&blocking->conn.link);
 }

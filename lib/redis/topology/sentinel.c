@@ -534,10 +534,8 @@ void evb_sentinel_free(struct evb_sentinel *sentinel)
         return;
     evb_timer_stop(&sentinel->timer);
     evb_timer_fini(&sentinel->timer);
-    for (int i = 0; i < sentinel->count; i++) {
-        evb_dialer_fini(&sentinel->sentry[i]->dialer);
-        evb_free(sentinel->sentry[i]);
-    }
+    while (sentinel->count > 0)
+        forget(sentinel, 0);
     evb_dialer_fini(&sentinel->ear.dialer);
     evb_client_fini(&sentinel->all.client);
     evb_fault_fini(&sentinel->asked);
