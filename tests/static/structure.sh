@@ -56,6 +56,10 @@ errors_classified_once() {
         grep -vE '^lib/(testing/|redis/conn/error\.c:)|^[^:]+:[0-9]+: *(\*|/\*)'
 }
 
+features_use_access() {
+    ! grep -rnE '(^|[^_[:alnum:]]|>)redis->|part(s\[[^]]*\])?->redis\.' lib/features
+}
+
 lint_manual() { # style remarks are about pages that are not installed yet
     ! mandoc -Tlint -W warning man/*.[0-9] 2>&1 | grep .
 }
@@ -113,5 +117,6 @@ check 'each of them says why' globals_explained
 check 'no call that a library must not make' nothing_forbidden
 check 'no call that depends on the locale' nothing_by_locale
 check 'only redis/conn/error.c interprets the text of errors' errors_classified_once
+check 'features use a shard only through redis/shard/access.h' features_use_access
 check 'the manual is lint-clean' lint_manual
 summary
