@@ -14,7 +14,7 @@
 -- heard (1: Redis knew then that the feeder listens), next (the channels of up to eight standbys, the latest first)
 -- and orphans (keys of a deleted stream are still to be freed).
 
--- with budget, clock, line, listens, oom, position
+-- with budget, clock, line, listens, oom, position, registry
 local stream, state, line, history_state, registry, history = KEYS[1], KEYS[2], KEYS[3], KEYS[4], KEYS[5], KEYS[6]
 local me, lease, ttl, sent_up_to, has_events = ARGV[1], tonumber(ARGV[2]), ARGV[3], ARGV[4], #ARGV > 9
 local name, prefix, pattern, key_option, publishers = ARGV[5], ARGV[6], ARGV[7], ARGV[8], ARGV[9]
@@ -131,6 +131,9 @@ local function members_have_work(waiting)
   return waiting > 0 and (age >= 0 and age < 1000 or
       (tonumber(redis.pcall('MEMORY', 'USAGE', line, 'SAMPLES', 1000)) or math.huge) >= 8388608)
 end
+
+-- Redis has lost the group. Its position is for member.lua to set, which knows what it has missed (backfill.lua).
+if not saved.at and not select(2, other_groups(registry, name, prefix .. pattern)) then return {0, last, 0, lease} end
 
 local is_full = is_oom(redis.pcall('HSETNX', state, 'at', group.at))
 if is_full then allow_oom(state) end

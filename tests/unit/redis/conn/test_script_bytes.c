@@ -136,6 +136,7 @@ START_TEST(keys_of_a_deleted_stream)
     static const char keys[] = "'g', 'f', 'l', 't', 'r', 's'";
     static const char args[] = "'me', '9000', '60000', '', 'name', 'p:', 'a.*', 'type', 'control'";
     fill_line();
+    server_command(server, "HSET f at 0-0");
     for (int freed = 0; freed < EVENTS; freed += PER_CALL) {
         for (int call = 0; call < 2; call++) { /* the second one finds the stream in use */
             int length = reply_length(EVB_SCRIPT_FEED, keys, args);

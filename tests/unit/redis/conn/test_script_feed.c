@@ -53,6 +53,20 @@ START_TEST(the_group_moves_only_to_its_own_positions)
 }
 END_TEST
 
+/* After a flush, live events can make a member call before it has registered the group again. */
+START_TEST(an_unregistered_group_gets_no_position)
+{
+    fill();
+    server_command(server, "DEL f");
+    FEED("", NULL);
+    FEED("", "400-16", "", OWN, NULL);
+    ck_assert_int_eq(server_command(server, "EXISTS f g r"), 0);
+    server_command(server, "HSET r p:a.* name=1");
+    FEED("", NULL);
+    ck_assert_str_eq(ask("HGET f %s", "at"), "400-16");
+}
+END_TEST
+
 int main(int argc, char **argv)
 {
     Suite *suite = suite_create("redis script feed");
@@ -61,6 +75,7 @@ int main(int argc, char **argv)
     tcase_add_checked_fixture(tests, setup, teardown);
     tcase_add_test(tests, events_are_checked_against_the_history);
     tcase_add_test(tests, the_group_moves_only_to_its_own_positions);
+    tcase_add_test(tests, an_unregistered_group_gets_no_position);
     suite_add_tcase(suite, tests);
     return suite_run(suite, argc, argv);
 }
