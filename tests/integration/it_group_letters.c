@@ -250,6 +250,31 @@ START_TEST(bookkeeping_goes_with_the_letters)
 }
 END_TEST
 
+/* These are the commands that the error message for a missing permission names. */
+START_TEST(a_retry_needs_only_the_named_permissions)
+{
+    struct member jobs = {.failing = 1};
+    begin(NULL, NULL);
+    join("job", "group=g retries=0", &jobs);
+    bus_publish(bus, "job", "1");
+    expect_stat(bus, "group_dead", 1, SOON);
+    atomic_store(&jobs.failing, 0);
+    server_command(server, "ACL SETUSER op on >secret ~* &* +@connection +@pubsub +eval +evalsha "
+                           "+time +hget +hset +hmget +hscan +xadd +xrange");
+    evbus *admin = server_bus(server, "redis.username", "op", "redis.password", "secret", NULL);
+    expect_connected(admin, SOON);
+    evbus_list *list = expect_letters("dead=yes group=g", 1);
+    ck_assert_int_eq(evbus_dead_retry(admin, evbus_list_at(list, 0), suite_patience(SOON)), 1);
+    ck_assert_int_eq(evbus_dead_retry(admin, evbus_list_at(list, 0), suite_patience(SOON)), 0);
+    evbus_list_free(list);
+    drain(&jobs, "job");
+    ck_assert_int_eq(jobs.handled, 1);
+    bus_end(admin);
+    end();
+    evbus_event_unref(jobs.last);
+}
+END_TEST
+
 static void add(Suite *suite, const char *name, const TTest *test, int count)
 {
     TCase *tests = tcase_create(name);
@@ -268,5 +293,6 @@ int main(int argc, char **argv)
     add(suite, "longest_type", the_longest_type_survives, 1);
     add(suite, "retried_letter", a_retried_letter_is_still_a_letter, 1);
     add(suite, "bookkeeping", bookkeeping_goes_with_the_letters, 1);
+    add(suite, "permissions", a_retry_needs_only_the_named_permissions, 1);
     return suite_run(suite, argc, argv);
 }

@@ -26,8 +26,9 @@ end
 
 local function put_back(event)
   give(group_stream, line, key, event, number_of(position) or 0)
-  local left = redis.call('PTTL', group_stream)
-  if key ~= '' and left > 0 then redis.call('PEXPIRE', line, left) end
+  -- Nothing may fail from here on: the job would run, and its letter could be retried again.
+  local left = key ~= '' and tonumber(redis.pcall('PTTL', group_stream)) or 0
+  if left > 0 then redis.pcall('PEXPIRE', line, left) end
 end
 
 -- A note can go once the whole history is newer than it. Returns the next cursor.
