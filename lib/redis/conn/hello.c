@@ -305,11 +305,6 @@ bool evb_ids_overlap(const struct evb_ids *a, const struct evb_ids *b)
     return false;
 }
 
-static size_t count_items(const struct evb_reply *reply)
-{
-    return reply->kind == EVB_REPLY_ARRAY ? reply->count : 0;
-}
-
 /* A range is {first, last, node...}, and a node {endpoint, port, id, ...}. NULL: it has no id. */
 static const char *id_of(const struct evb_reply *node)
 {
@@ -318,16 +313,16 @@ static const char *id_of(const struct evb_reply *node)
 
 void evb_ids_add_slots(struct evb_ids *ids, const struct evb_reply *slots)
 {
-    for (size_t i = 0; i < count_items(slots); i++)
-        for (size_t k = 2; k < count_items(slots->item[i]); k++)
+    for (size_t i = 0; i < slots->count; i++)
+        for (size_t k = 2; k < slots->item[i]->count; k++)
             evb_ids_add(ids, id_of(slots->item[i]->item[k]));
 }
 
 bool evb_ids_exclude(const struct evb_ids *ids, const struct evb_reply *slots)
 {
     bool others = false;
-    for (size_t i = 0; i < count_items(slots); i++)
-        for (size_t k = 2; k < count_items(slots->item[i]); k++) {
+    for (size_t i = 0; i < slots->count; i++)
+        for (size_t k = 2; k < slots->item[i]->count; k++) {
             const char *id = id_of(slots->item[i]->item[k]);
             if (id && has_hash(ids, evb_hash(id, strlen(id))))
                 return false;

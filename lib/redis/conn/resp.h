@@ -27,7 +27,7 @@ struct evb_reply { /* lives until the next one is read */
     size_t length;
     size_t
         cut; /* STRING: so many bytes were skipped, for they are above this bus's limit; 0: whole */
-    size_t count;
+    size_t count;            /* 0 unless it is an ARRAY */
     struct evb_reply **item; /* ARRAY */
 };
 

@@ -512,7 +512,7 @@ static bool on_call(struct evb_redis *redis, const struct evb_reply *reply)
     } else {
         known = evb_answer_call(&redis->outbox, reply, &keep);
         evb_stream_appended(&redis->stream);
-        for (size_t i = 0; reply->kind == EVB_REPLY_ARRAY && i < reply->count; i++)
+        for (size_t i = 0; i < reply->count; i++)
             if (reply->item[i]->kind == EVB_REPLY_STRING)
                 evb_redis_note_barred(redis, reply->item[i]->text);
         if (keep) {

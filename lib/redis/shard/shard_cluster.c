@@ -136,7 +136,7 @@ static void on_slots(const struct evb_reply *reply, void *user)
     const char *id = NULL;
     if (!reply)
         return;
-    for (size_t i = 0; reply->kind == EVB_REPLY_ARRAY && i < reply->count && !id; i++)
+    for (size_t i = 0; i < reply->count && !id; i++)
         id = master_of(reply->item[i], redis->target.seat.slot);
     if (!id) {
         redis->proceed(redis, EVBUS_EAWAY,

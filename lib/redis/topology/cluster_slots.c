@@ -18,7 +18,7 @@ static const char *host_of(const struct evb_reply *reply)
 static const char *metadata(const struct evb_reply *node, const char *key)
 {
     const struct evb_reply *pairs = node->count > METADATA ? node->item[METADATA] : NULL;
-    for (size_t i = 0; pairs && pairs->kind == EVB_REPLY_ARRAY && i + 1 < pairs->count; i += 2)
+    for (size_t i = 0; pairs && i + 1 < pairs->count; i += 2)
         if (!strcmp(host_of(pairs->item[i]), key))
             return host_of(pairs->item[i + 1]);
     return "";

@@ -93,7 +93,7 @@ static void refuse(struct evb_sentry *sentry, const struct evb_reply *reply)
 /* Of "name", "a", "port", "1", ...; NULL: it is not there. */
 static const char *field(const struct evb_reply *pairs, const char *name)
 {
-    for (size_t i = 0; pairs->kind == EVB_REPLY_ARRAY && i + 1 < pairs->count; i += 2)
+    for (size_t i = 0; i + 1 < pairs->count; i += 2)
         if (evb_reply_fits(pairs->item[i], "+") && evb_reply_fits(pairs->item[i + 1], "+") &&
             !strcmp(pairs->item[i]->text, name))
             return pairs->item[i + 1]->text;
@@ -136,7 +136,7 @@ static void on_address(struct evb_sentry *sentry, const struct evb_reply *reply)
 
 static void on_others(struct evb_sentry *sentry, const struct evb_reply *reply)
 {
-    for (size_t i = 0; reply->kind == EVB_REPLY_ARRAY && i < reply->count; i++) {
+    for (size_t i = 0; i < reply->count; i++) {
         const char *host = field(reply->item[i], "ip");
         int port = port_of(field(reply->item[i], "port"));
         evb_ids_add(&sentry->peers, field(reply->item[i], "runid"));
