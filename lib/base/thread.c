@@ -19,18 +19,23 @@ static pthread_key_t key;
 static pthread_once_t once = PTHREAD_ONCE_INIT;
 static atomic_bool watched; /* the key tells of a thread's end */
 
-static void thread_gone(void *record)
+/* Frees the record for another thread. */
+static void record_release(struct evb_thread *thread)
 {
-    struct evb_thread *thread = record;
     for (int i = 0; i < EVB_HAZARDS; i++) /* pthread_exit() inside a handler left them */
         atomic_store(&thread->hazard[i], NULL);
     thread->hazards = thread->callbacks = thread->handled = 0;
     thread->delivering = false;
     thread->handling = NULL;
     evb_thread_forget_pulled(thread, NULL);
-    evb_thread_known = NULL;
     atomic_fetch_add(&thread->life, 1);
     atomic_store(&thread->used, 0);
+}
+
+static void thread_gone(void *record)
+{
+    evb_thread_known = NULL;
+    record_release(record);
 }
 
 /* The other threads do not exist in the child, whatever their records held. */
@@ -39,17 +44,10 @@ static void forked(void)
     for (struct evb_thread *t = atomic_load(&records); t; t = t->next) {
         if (t == evb_thread_known)
             continue;
-        for (int i = 0; i < EVB_HAZARDS; i++)
-            atomic_store(&t->hazard[i], NULL);
-        t->hazards = t->callbacks = t->handled = 0;
-        t->delivering = false;
-        t->handling = NULL;
-        evb_thread_forget_pulled(t, NULL);
         t->deferred = NULL;
         t->deferred_end = &t->deferred;
         t->deferred_count = t->deferred_bytes = 0;
-        atomic_fetch_add(&t->life, 1);
-        atomic_store(&t->used, 0);
+        record_release(t);
     }
 }
 
