@@ -51,7 +51,7 @@ struct evb_link {
     size_t max_frame; /* a longer string is skipped: the `cut` of its reply */
 
     const struct evb_link_door *door; /* of this opening; NULL: the connection is its own */
-    void *trunk;                      /* borrowed: the door's */
+    struct evb_trunk *trunk;          /* borrowed: the door's */
     struct evb_address address;       /* of this opening */
     const struct evb_tls *tls;        /* borrowed, of this opening; NULL: plaintext */
 

@@ -593,8 +593,9 @@ static void on_inbox(struct evb_redis *redis, const struct evb_reply *payload)
 /* ---- what the subscriber's connection brings ---- */
 
 /* What Redis has answered counts: it is not in doubt. */
-static void lose_subscriber(struct evb_redis *redis, int error, const char *why)
+static void lose_subscriber(int error, const char *why, void *user)
 {
+    struct evb_redis *redis = user;
     if (evb_redis_state(redis) == EVB_REDIS_READY)
         evb_link_read(&redis->publisher.link);
     evb_redis_lose(redis, error, why);
@@ -608,7 +609,7 @@ static void on_event(struct evb_redis *redis, const struct evb_reply *channel,
     if (evb_redis_accepts(redis, &envelope))
         redis->hooks->message(channel, &envelope, pattern, redis->user);
     else
-        lose_subscriber(redis, EVBUS_EAWAY, "subscriber connection: another master stores events");
+        lose_subscriber(EVBUS_EAWAY, "subscriber connection: another master stores events", redis);
 }
 
 /* To the channel of all events the script puts the event's own channel in front of it. */
@@ -704,7 +705,7 @@ static void subscriber_reply(const struct evb_reply *reply, void *user)
             do_without_subscriptions(redis);
     }
     if (rc != 0)
-        lose_subscriber(redis, rc, why);
+        lose_subscriber(rc, why, redis);
     else
         maybe_ready(redis);
 }
@@ -768,17 +769,12 @@ static void subscriber_ready(void *user)
     on_logged_in(redis, &redis->subscriber);
 }
 
-static void subscriber_down(int error, const char *why, void *user)
-{
-    lose_subscriber(user, error, why);
-}
-
 static const struct evb_conn_type publisher_type = {
     "publisher", EVB_PEER_MASTER, publisher_ready, publisher_reply,
     on_failed,   on_connected,    on_refused};
 static const struct evb_conn_type subscriber_type = {
     "subscriber",    EVB_PEER_MASTER, subscriber_ready, subscriber_reply,
-    subscriber_down, on_connected,    on_refused};
+    lose_subscriber, on_connected,    on_refused};
 
 /* A topic was confirmed or refused; this node's own inbox is no business of anybody else. */
 static void on_decided(const struct evb_topic *topic, void *user)

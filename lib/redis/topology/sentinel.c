@@ -70,11 +70,6 @@ static bool add(struct evb_sentinel *sentinel, const struct evb_endpoint *at)
 
 /* ---- the search ---- */
 
-static void show(const struct evb_sentry *sentry, char *out, size_t room)
-{
-    evb_host_show(sentry->dialer.endpoint.host.name, sentry->dialer.endpoint.host.port, out, room);
-}
-
 static void note(struct evb_sentinel *sentinel, const struct evb_sentry *sentry, int error,
                  const char *why)
 {
@@ -387,8 +382,9 @@ static void on_named(struct evb_sentry *sentry, const struct evb_master *master,
     bool ear = sentry == &sentinel->ear;
     bool same = last->port == master->port && !strcmp(last->host, master->host);
     char host[EVB_HOST_ROOM + 10], why[2 * EVB_HOST_ROOM];
-    show(sentry, host, sizeof host);
-    struct evb_sentry *entry = ear ? find(sentinel, &sentry->dialer.endpoint.host) : sentry;
+    const struct evb_host *asked = &sentry->dialer.endpoint.host;
+    evb_host_show(asked->name, asked->port, host, sizeof host);
+    struct evb_sentry *entry = ear ? find(sentinel, asked) : sentry;
     bool foreign = !admit(sentinel, sentry, same), logged = !entry || entry->foreign;
     if (entry)
         entry->foreign = foreign;

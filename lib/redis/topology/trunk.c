@@ -24,11 +24,6 @@ struct evb_trunk {
     size_t first, count, room;
 };
 
-static struct evb_trunk *trunk_of(const struct evb_link *link)
-{
-    return link->trunk;
-}
-
 static bool is_ridden(const struct evb_trunk *trunk)
 {
     for (int i = 0; i < EVB_RIDERS; i++)
@@ -97,7 +92,7 @@ static void forget_turns(struct evb_trunk *trunk, int who)
 
 static void send(struct evb_link *link, const char *bytes, size_t length)
 {
-    struct evb_trunk *trunk = trunk_of(link);
+    struct evb_trunk *trunk = link->trunk;
     if (link->stage != EVB_LINK_UP)
         return;
     note_turn(trunk, number_of(trunk, link), bytes, length);
@@ -106,12 +101,12 @@ static void send(struct evb_link *link, const char *bytes, size_t length)
 
 static size_t backlog(const struct evb_link *link)
 {
-    return evb_link_backlog(&trunk_of(link)->conn.link);
+    return evb_link_backlog(&link->trunk->conn.link);
 }
 
 static void flush(struct evb_link *link)
 {
-    struct evb_trunk *trunk = trunk_of(link);
+    struct evb_trunk *trunk = link->trunk;
     if (link->gate.error) /* a command is missing: replies could not be told apart */
         evb_link_fail(&trunk->conn.link, EVBUS_ENOMEM, link->gate.error);
     else if (!trunk->all->corked)
@@ -120,12 +115,12 @@ static void flush(struct evb_link *link)
 
 static uint64_t delivered(const struct evb_link *link)
 {
-    return evb_link_delivered(&trunk_of(link)->conn.link);
+    return evb_link_delivered(&link->trunk->conn.link);
 }
 
 static void read_now(struct evb_link *link)
 {
-    struct evb_trunk *trunk = trunk_of(link);
+    struct evb_trunk *trunk = link->trunk;
     unsigned epoch = link->epoch;
     evb_link_read(&trunk->conn.link);
     if (link->epoch == epoch)
@@ -135,7 +130,7 @@ static void read_now(struct evb_link *link)
 /* The connection goes with the last of them; its memory with the next round. */
 static void leave(struct evb_link *link)
 {
-    struct evb_trunk *trunk = trunk_of(link);
+    struct evb_trunk *trunk = link->trunk;
     int who = number_of(trunk, link);
     trunk->rider[who] = NULL;
     trunk->waits[who] = false;
@@ -228,12 +223,12 @@ static void on_down(int error, const char *why, void *user)
 
 void evb_trunk_fail(struct evb_link *link, int error, const char *why)
 {
-    evb_conn_fail(&trunk_of(link)->conn, error, why);
+    evb_conn_fail(&link->trunk->conn, error, why);
 }
 
 size_t evb_trunk_links(const struct evb_link *link, struct evb_link *links[EVB_RIDERS])
 {
-    const struct evb_trunk *trunk = trunk_of(link);
+    const struct evb_trunk *trunk = link->trunk;
     size_t count = 0;
     for (int i = 0; i < EVB_RIDERS; i++)
         if (trunk->rider[i])
@@ -243,7 +238,7 @@ size_t evb_trunk_links(const struct evb_link *link, struct evb_link *links[EVB_R
 
 bool evb_trunk_is_turn(const struct evb_link *link, int64_t period_ms)
 {
-    const struct evb_trunk *trunk = trunk_of(link);
+    const struct evb_trunk *trunk = link->trunk;
     int count = 0, own = 0;
     for (int i = 0; i < EVB_RIDERS; i++) {
         own = trunk->rider[i] == link ? count : own;
@@ -333,7 +328,7 @@ int evb_trunks_ride(struct evb_trunks *all, struct evb_link *link, bool subscrib
 
 const struct evb_server *evb_trunk_server(const struct evb_link *link)
 {
-    return &trunk_of(link)->conn.server;
+    return &link->trunk->conn.server;
 }
 
 void evb_trunks_cork(struct evb_trunks *all)
