@@ -27,6 +27,12 @@ enum {
 
 /* ---- echo? ---- */
 
+static bool is_echo(const struct evbus *bus, const struct evb_reply *envelope)
+{
+    uint64_t seq;
+    return evb_codec_is_echo(envelope->text, envelope->length, bus->node, &seq);
+}
+
 /* Returns whether the echo is still to be delivered: subscriptions that follow positions
  * (bus->by_position) get an own event that was to be kept from its echo alone. */
 static bool accept_echo(struct evb_partition *part, const struct evb_reply *channel,
@@ -423,10 +429,8 @@ static struct evb_bundle_common common_of(struct evb_partition *part,
                                           const struct evb_bundle *bundle)
 {
     struct evb_bundle_common common;
-    uint64_t seq;
     common.plain = false;
-    if (!has_prefix(part, channel) ||
-        evb_codec_is_echo(payload->text, payload->length, part->bus->node, &seq))
+    if (!has_prefix(part, channel) || is_echo(part->bus, payload))
         return common;
     struct evb_text type = {channel->text + part->prefix_length,
                             (uint32_t)(channel->length - part->prefix_length)};
@@ -475,12 +479,6 @@ enum evb_taken evb_receive_held(struct evb_partition *part, evbus_event *event)
 }
 
 /* ---- an entry of the history ---- */
-
-static bool is_echo(const struct evbus *bus, const struct evb_reply *envelope)
-{
-    uint64_t seq;
-    return evb_codec_is_echo(envelope->text, envelope->length, bus->node, &seq);
-}
 
 int evb_receive_decode_entry(struct evb_partition *part, struct evb_position at,
                              const struct evb_reply *channel, const struct evb_reply *envelope,

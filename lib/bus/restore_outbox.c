@@ -113,10 +113,7 @@ static void separate(struct evb_item *item, int partition)
 static void release_held(struct restore *restore)
 {
     for (int i = 0; i < EVB_PARTITIONS_MOST; i++)
-        EVB_LIST_EACH(&restore->held[i], node) {
-            evb_list_remove(node);
-            evb_list_push(&restore->items, node);
-        }
+        evb_list_prepend(restore->items.prev, &restore->held[i]); /* after the last item */
 }
 
 static int64_t expiry_of(const struct evb_record *record, int64_t now_ms)
