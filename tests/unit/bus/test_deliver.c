@@ -239,8 +239,7 @@ static bool is_all_free(void *before)
 START_TEST(freed_by_what_waited)
 {
     evbus_free(bus);
-    evbus_free(evbus_open(NULL)); /* the record of its thread stays */
-    live = failing_live();
+    allow_second_thread();
     bus = open_on(0, NULL);
     evbus *other = evbus_open(NULL);
     ck_assert(bus && other);

@@ -245,10 +245,8 @@ END_TEST
 START_TEST(no_memory)
 {
     bool failed = true, own = _i >= 2;
-    if (own) { /* the record of the loop's thread stays */
-        evbus_free(evbus_open(NULL));
-        live = failing_live();
-    }
+    if (own)
+        allow_second_thread();
     evbus_config *config = evbus_config_new();
     evbus_config_set(config, "redis.path", scripted_path(server));
     long before = failing_live();
