@@ -78,6 +78,12 @@ has_lua() {
 # A test compiles a locale of its own from them. Only glibc has such locales.
 has_locale_sources() { ! getconf GNU_LIBC_VERSION || test -e /usr/share/i18n/locales/tr_TR; }
 
+# A test links statically. For that, Debian 13's libcrypto needs libzstd, but does not depend on its package.
+has_static_zstd() {
+	libs=$(pkg-config --static --libs libcrypto) || return
+	case $libs in *-lzstd*) pkg-config --exists libzstd ;; esac
+}
+
 has_browser() { command -v chromium || command -v chromium-browser || command -v google-chrome; }
 
 # need PACKAGE PROBE...: PACKAGE, by its Debian name, is what makes PROBE succeed.
@@ -112,6 +118,7 @@ find_missing() {
 		need python3-redis imports_redis
 		need mandoc command -v mandoc
 		need locales has_locale_sources
+		need libzstd-dev has_static_zstd
 	fi
 	if $all; then
 		need clang command -v clang
