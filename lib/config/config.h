@@ -18,7 +18,7 @@ enum { EVB_ROLE_SERVICE, EVB_ROLE_GUEST, EVB_ROLE_OBSERVER };            /* bus.
 enum { EVB_CHECK_REMOTE, EVB_CHECK_ALWAYS, EVB_CHECK_NEVER };            /* event.check */
 enum { EVB_FULL_DROP_OLDEST, EVB_FULL_DROP_NEWEST, EVB_FULL_REJECT, EVB_FULL_OFF }; /* *.full */
 enum { EVB_SENTINEL_TLS_AUTO, EVB_SENTINEL_TLS_YES, EVB_SENTINEL_TLS_NO }; /* sentinel.tls */
-enum { EVB_NOINLINE_RUN, EVB_NOINLINE_SKIP, EVB_NOINLINE_WAIT };           /* claim.away */
+enum { EVB_AWAY_RUN, EVB_AWAY_SKIP, EVB_AWAY_WAIT };                       /* claim.away */
 enum {
     EVB_FORMAT_OWN,
     EVB_FORMAT_CLOUD,

@@ -192,9 +192,9 @@ static void refused(struct evb_claim *claim, const char *error)
     evb_claims_refused(bus_of(claim->claims), error);
     if (evb_redis_has_several_masters(&claim->claims->part->redis)) /* all would run it, always */
         evb_claim_drop(claim);
-    else if (claim->claims->away == EVB_NOINLINE_RUN)
+    else if (claim->claims->away == EVB_AWAY_RUN)
         run_unclaimed(claim);
-    else if (claim->claims->away == EVB_NOINLINE_SKIP)
+    else if (claim->claims->away == EVB_AWAY_SKIP)
         evb_claim_drop(claim);
     else
         wait(claim, EVB_CLAIM_LEVELS, -1);
@@ -342,9 +342,9 @@ static void go_by_setting(struct evb_claim_sub *claims)
     while (claims->hand_count < claims->ahead &&
            (claim = evb_claim_take(claims, &claims->fresh, EVB_CLAIM_ASKED))) {
         bool local = !(claim->how & EVB_FROM_REDIS) && !claim->asked;
-        if (local && claims->away == EVB_NOINLINE_RUN)
+        if (local && claims->away == EVB_AWAY_RUN)
             run_unclaimed(claim);
-        else if (local && claims->away == EVB_NOINLINE_SKIP)
+        else if (local && claims->away == EVB_AWAY_SKIP)
             evb_claim_drop(claim);
         else
             evb_claim_move(claim, EVB_CLAIM_PARKED);
