@@ -23,7 +23,6 @@
 #include "bus/subscribe.h"
 #include "local/queue.h"
 #include <sched.h>
-#include <stdlib.h>
 
 /* A worker's handler may have begun to wait for the loop just before that came to its end. */
 enum { REST_MS = 10 };

@@ -1,7 +1,6 @@
 /* interest.c - who needs which channel. Loop only, but for the posting. */
 #include "bus/interest.h"
 #include "base/alloc.h"
-#include "base/err.h"
 #include <string.h>
 
 static struct evb_map *map_of(struct evbus *bus, bool pattern)

@@ -7,7 +7,6 @@
 #include "bus/feature.h"
 #include "bus/subscribe.h"
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 
 enum {

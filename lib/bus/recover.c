@@ -7,7 +7,6 @@
 #include "bus/interest.h"
 #include "bus/receive.h"
 #include <stdio.h>
-#include <string.h>
 
 static void write_gap(struct evb_buf *json, int64_t from_us, int64_t to_us,
                       const struct evb_gap *gap)

@@ -1,6 +1,5 @@
 /* restore_outbox.c - from records of the outbox file to items of the outbox. The opening thread. */
 #include "bus/restore_outbox.h"
-#include "base/alloc.h"
 #include "base/clock.h"
 #include "base/err.h"
 #include "bus/publish.h"

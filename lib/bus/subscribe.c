@@ -1,7 +1,6 @@
 /* subscribe.c - the doors to subscriptions and queues. Any thread. */
 #include "bus/subscribe.h"
 #include "base/alloc.h"
-#include "base/clock.h"
 #include "base/err.h"
 #include "base/fork.h"
 #include "base/wait.h"

@@ -1,6 +1,5 @@
 /* tell.c - evbus.slow and evbus.slow_end. Edges come on any thread; they are told on the loop. */
 #include "bus/tell.h"
-#include "base/clock.h"
 #include "base/json_write.h"
 #include "local/queue.h"
 

@@ -7,7 +7,6 @@
 #include "bus/deliver.h"
 #include "base/timer.h"
 #include "local/call.h"
-#include <stdio.h>
 #include <string.h>
 
 enum { BUSY_MS = 20 }; /* what may not be left out waits so long for a busy handler */

@@ -3,7 +3,6 @@
 #include "base/err.h"
 #include "base/json_write.h"
 #include "base/rand.h"
-#include "event/codec.h"
 #include "features/admin/admin.h"
 #include "features/group/group_dead_store.h"
 #include "redis/shard/access.h"

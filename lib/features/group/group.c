@@ -4,7 +4,6 @@
 #include "base/alloc.h"
 #include "base/clock.h"
 #include "base/err.h"
-#include "base/wait.h"
 #include "bus/metrics_text.h"
 #include "bus/recover.h"
 #include "features/group/group_announce.h"
@@ -19,7 +18,6 @@
 #include "features/group/group_timeout.h"
 #include "local/call.h"
 #include "local/queue.h"
-#include <errno.h>
 #include <evbus.h>
 #include <event2/event.h>
 #include <stdio.h>

@@ -11,7 +11,6 @@
 #include "base/clock.h"
 #include "base/err.h"
 #include "bus/recover.h"
-#include "event/codec.h"
 #include "features/group/group_dead_letter.h"
 #include "local/lanes.h"
 #include <event2/event.h>

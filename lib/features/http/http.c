@@ -11,7 +11,6 @@
 #include "features/http/http_server.h"
 #include <errno.h>
 #include <netdb.h>
-#include <stdio.h>
 #include <string.h>
 #include <sys/socket.h>
 #include <unistd.h>

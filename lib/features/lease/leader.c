@@ -12,7 +12,6 @@
 #include "base/clock.h"
 #include "base/err.h"
 #include "base/json_write.h"
-#include "base/wait.h"
 #include "bus/subscribe.h"
 #include "features/lease/lease.h"
 #include "features/poll.h"

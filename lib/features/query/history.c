@@ -7,7 +7,6 @@
 #include "bus/operation.h"
 #include "bus/receive.h"
 #include "event/codec.h"
-#include "event/match.h"
 #include "features/features.h"
 #include "features/query/query.h"
 #include "redis/shard/access.h"

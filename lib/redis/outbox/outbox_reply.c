@@ -1,5 +1,4 @@
 /* outbox_reply.c - what the replies of Redis mean for the written events. Loop only. */
-#include "base/clock.h"
 #include "base/err.h"
 #include "redis/conn/error.h"
 #include "redis/outbox/outbox.h"

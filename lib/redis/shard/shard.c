@@ -1,7 +1,6 @@
 /* shard.c - a shard at work: its two connections, readiness, heartbeat, replies. Loop only. */
 #include "redis/shard/shard.h"
 #include "base/clock.h"
-#include "base/err.h"
 #include "base/rand.h"
 #include "redis/outbox/outbox.h"
 #include <evbus.h>

@@ -2,7 +2,6 @@
 #include "redis/shard/shard.h"
 #include "base/clock.h"
 #include "base/list.h"
-#include <stdlib.h>
 
 enum { EXPIRY_PAUSE_MS = 10 };
 

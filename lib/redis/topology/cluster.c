@@ -6,7 +6,6 @@
 #include "redis/topology/cluster_slots.h"
 #include <evbus.h>
 #include <stdio.h>
-#include <string.h>
 
 enum {
     FRESH_MS = 50,         /* an answer serves those who ask at the same time */

@@ -1,7 +1,6 @@
 /* sentinel_link.c - one Sentinel and its connection. Loop only. */
 #include "redis/topology/sentinel_link.h"
 #include "base/clock.h"
-#include "base/err.h"
 #include <evbus.h>
 #include <stdio.h>
 #include <stdlib.h>
