@@ -37,6 +37,7 @@ void evb_timer_fini(struct evb_timer *timer)
 {
     if (!timer->event)
         return;
+    evb_timer_stop(timer);
     event_debug_unassign(timer->event);
     evb_free(timer->event);
     timer->event = NULL;

@@ -20,7 +20,7 @@ struct evb_timer {
 /* Any thread: 0, or EVBUS_ENOMEM. */
 int evb_timer_init(struct evb_timer *timer, struct evb_loop *loop, void (*fn)(void *user),
                    void *user);
-void evb_timer_fini(struct evb_timer *timer);            /* stopped, or zeroed memory; any thread */
+void evb_timer_fini(struct evb_timer *timer); /* stops it; any thread if it is stopped or zeroed */
 void evb_timer_set(struct evb_timer *timer, int64_t ms); /* fires then, and not before */
 void evb_timer_within(struct evb_timer *timer, int64_t ms); /* fires then, unless it does before */
 void evb_timer_stop(struct evb_timer *timer);

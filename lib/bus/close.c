@@ -402,9 +402,7 @@ static void closer_start(struct evb_op *op)
 
 static void closer_fini(struct evb_op *op)
 {
-    struct closer *closer = evb_container(op, struct closer, op);
-    evb_timer_stop(&closer->timer);
-    evb_timer_fini(&closer->timer);
+    evb_timer_fini(&evb_container(op, struct closer, op)->timer);
 }
 
 /* The result goes to `caller`, to `fn`, or nowhere. Unlike other calls, a closed bus takes it. */

@@ -203,7 +203,6 @@ static int open_batches(struct evbus *bus)
 static void free_batches(struct evbus *bus)
 {
     struct evb_batches *batches = evb_batches_of(bus);
-    evb_timer_stop(&batches->timer);
     evb_timer_fini(&batches->timer);
     evb_accumulator_fini(&batches->open);
 }

@@ -41,7 +41,6 @@ static int open_claims(struct evbus *bus)
 static void free_claims(struct evbus *bus)
 {
     struct evb_claims *claims = evb_claims_of(bus);
-    evb_timer_stop(&claims->timer);
     evb_timer_fini(&claims->timer);
     evb_map_fini(&claims->held, evb_free);
     pthread_mutex_destroy(&claims->lock);

@@ -97,9 +97,7 @@ static void groups_free(struct evb_groups *all)
         return;
     if (all->link.redis)
         evb_blocking_fini(&all->link);
-    evb_timer_stop(&all->timer);
     evb_timer_fini(&all->timer);
-    evb_timer_stop(&all->share_timer);
     evb_timer_fini(&all->share_timer);
     evb_group_wire_fini(&all->wire);
     evb_free(all);

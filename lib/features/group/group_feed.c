@@ -343,7 +343,6 @@ void evb_feed_free(struct evb_feed *feed)
     if (!feed)
         return;
     close_queue(feed);
-    evb_timer_stop(&feed->pause);
     evb_timer_fini(&feed->pause);
     evb_lanes_free(feed->key);
     evb_free(feed->state);

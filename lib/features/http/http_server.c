@@ -314,7 +314,6 @@ void evb_http_server_free(struct evb_http_server *server)
         connection_free(oldest(server));
     if (server->listener)
         event_free(server->listener);
-    evb_timer_stop(&server->retry);
     evb_timer_fini(&server->retry);
     evb_free(server);
 }

@@ -137,7 +137,6 @@ static int open_requests(struct evbus *bus)
 static void free_requests(struct evbus *bus)
 {
     struct evb_requests *requests = evb_requests_of(bus);
-    evb_timer_stop(&requests->due);
     evb_timer_fini(&requests->due);
     evb_pendings_fini(&requests->pendings);
 }

@@ -146,7 +146,6 @@ static int open_status(struct evbus *bus)
 static void free_status(struct evbus *bus)
 {
     struct evb_status *status = evb_status_of(bus);
-    evb_timer_stop(&status->pause);
     evb_timer_fini(&status->pause);
     evb_free(status->channel);
 }

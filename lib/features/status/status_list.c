@@ -66,7 +66,6 @@ static void fini(struct evb_admin *admin)
     if (!call->timer.event)
         return;
     evb_list_remove(&call->node);
-    evb_timer_stop(&call->timer);
     evb_timer_fini(&call->timer);
     evb_rows_fini(&call->services, service_free);
 }

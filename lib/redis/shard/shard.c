@@ -922,9 +922,7 @@ void evb_redis_fini(struct evb_redis *redis)
     evb_stream_fini(&redis->stream);
     evb_subs_fini(&redis->subs);
     evb_client_fini(&redis->own_client);
-    for (size_t i = 0; i < EVB_COUNT(timers); i++) {
-        evb_timer_stop(timers[i]);
+    for (size_t i = 0; i < EVB_COUNT(timers); i++)
         evb_timer_fini(timers[i]);
-    }
     redis->loop = NULL;
 }

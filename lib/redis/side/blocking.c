@@ -80,7 +80,6 @@ int evb_blocking_init(struct evb_blocking *blocking, struct evb_redis *redis,
 void evb_blocking_fini(struct evb_blocking *blocking)
 {
     evb_conn_fini(&blocking->conn);
-    evb_timer_stop(&blocking->timer);
     evb_timer_fini(&blocking->timer);
 }
 

@@ -285,7 +285,6 @@ void evb_key_router_free(struct evb_key_router *router)
         master_free(evb_container(node, struct evb_key_master, node));
     evb_list_remove(&router->seat.node);
     evb_map_fini(&router->last, NULL);
-    evb_timer_stop(&router->timer);
     evb_timer_fini(&router->timer);
     evb_free(router);
 }

@@ -91,7 +91,6 @@ void evb_master_link_fini(struct evb_master_link *master)
     evb_conn_fini(&master->conn);
     evb_asks_drop(&master->asks);
     evb_target_fini(&master->target);
-    evb_timer_stop(&master->idle);
     evb_timer_fini(&master->idle);
 }
 

@@ -275,7 +275,6 @@ void evb_cluster_fini(struct evb_cluster *cluster)
 {
     if (!cluster->client.loop)
         return;
-    evb_timer_stop(&cluster->timer);
     evb_timer_fini(&cluster->timer);
     for (int i = 0; i < cluster->count; i++) {
         evb_dialer_fini(&cluster->nodes[i]->dialer);

@@ -528,7 +528,6 @@ void evb_sentinel_free(struct evb_sentinel *sentinel)
 {
     if (!sentinel)
         return;
-    evb_timer_stop(&sentinel->timer);
     evb_timer_fini(&sentinel->timer);
     while (sentinel->count > 0)
         forget(sentinel, 0);

@@ -30,6 +30,7 @@ static void setup(void)
 
 static void teardown(void)
 {
+    evb_timer_stop(&timer);
     evb_loop_fini(&loop);
     event_base_free(base);
     evb_timer_fini(&timer); /* it may live longer than its loop */
