@@ -207,7 +207,7 @@ static bool read_page(struct evb_history *history)
     else if (since->kind == EVB_MOMENT_TIME)
         put_bound(till, since->ms - ahead_ms - SINCE_SKEW_MS, 0);
     history->query.ahead_ms = ahead_ms;
-    return evb_redis_is_ready(redis) && read_between(history, from, till);
+    return evb_partition_is_ready(history->redis.part) && read_between(history, from, till);
 }
 
 /* One that has begun is among the next again. */

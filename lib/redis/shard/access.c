@@ -39,11 +39,6 @@ const struct evb_redis_settings *evb_redis_settings(const struct evb_redis *redi
     return &redis->set;
 }
 
-bool evb_redis_is_ready(const struct evb_redis *redis)
-{
-    return atomic_load(&redis->state) == EVB_REDIS_READY;
-}
-
 bool evb_redis_has_history(const struct evb_redis *redis)
 {
     return evb_stream_is_on(&redis->stream);
@@ -51,7 +46,8 @@ bool evb_redis_has_history(const struct evb_redis *redis)
 
 bool evb_redis_lacks_history(struct evb_redis *redis, char reason[EVB_FAULT_TEXT])
 {
-    if (!evb_redis_is_ready(redis) || atomic_load(&redis->stream.state) != EVB_STREAM_LACKING)
+    if (evb_redis_state(redis) != EVB_REDIS_READY ||
+        atomic_load(&redis->stream.state) != EVB_STREAM_LACKING)
         return false;
     evb_fault_read(&redis->no_history, reason, EVB_FAULT_TEXT);
     return true;

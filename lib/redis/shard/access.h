@@ -24,7 +24,6 @@ void evb_redis_named_key(const struct evb_redis *redis, struct evb_buf *out, con
 const struct evb_redis_settings *evb_redis_settings(const struct evb_redis *redis);
 
 /* The state. Any thread. */
-bool evb_redis_is_ready(const struct evb_redis *redis);
 bool evb_redis_has_history(const struct evb_redis *redis);
 /* True if the shard is ready but Redis refuses the history. `reason` is set then. */
 bool evb_redis_lacks_history(struct evb_redis *redis, char reason[EVB_FAULT_TEXT]);

@@ -13,7 +13,6 @@ START_TEST(forget_discards_only_the_replies_of_one_user)
     static const char *const words[] = {"WAIT", NULL};
     char first[] = "first", second[] = "second", answered[] = "second:OK ";
     come_up();
-    ck_assert(evb_redis_is_ready(&redis));
     evb_loop_begin(&loop);
     ck_assert(evb_redis_send(&redis, words, on_answer, first));
     ck_assert(evb_redis_send(&redis, words, on_answer, second));
@@ -22,7 +21,6 @@ START_TEST(forget_discards_only_the_replies_of_one_user)
     await_story(answered);
     ck_assert_ptr_null(strstr(story, first));
     stop();
-    ck_assert(!evb_redis_is_ready(&redis));
     ck_assert(!evb_redis_send(&redis, words, on_answer, first));
 }
 END_TEST
