@@ -117,7 +117,7 @@ static bool take_key(struct durables *all, const char *key)
     EVB_PARTITIONS(all->base.op.bus, part)
         for (size_t i = 0; good && i < EVB_COUNT(kinds); i++) {
             struct evb_buf head = {0};
-            evb_redis_named_key(&part->redis, &head, kinds[i], "");
+            evb_stream_key(evb_redis_stream(&part->redis), &head, kinds[i], "");
             good = !head.failed;
             if (good && strncmp(key, head.data, head.length) == 0 &&
                 !evb_map_get(&all->rows.map, key, strlen(key)))

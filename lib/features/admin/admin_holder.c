@@ -15,7 +15,7 @@ bool evb_holder_ask(struct evb_admin *call, const char *kind, const char *name, 
     struct evb_redis *redis = &call->part->redis;
     struct evb_args args = {0};
     struct evb_buf key = {0};
-    evb_redis_named_key(redis, &key, kind, name);
+    evb_stream_key(evb_redis_stream(redis), &key, kind, name);
     evb_words_bytes(&args.keys, key.data, key.length);
     args.keys.encoded.failed |= key.failed;
     evb_buf_fini(&key);

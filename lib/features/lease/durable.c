@@ -292,7 +292,7 @@ static int plan(evbus_sub *sub, struct evb_partition *part, const char *name,
     struct evb_buf key = {0}, owner = {0};
     if (!durable)
         return evb_fail_memory();
-    evb_redis_named_key(&part->redis, &key, "durable", name);
+    evb_stream_key(evb_redis_stream(&part->redis), &key, "durable", name);
     evb_buf_printf(&owner, "%s-%lu", bus->node, atomic_fetch_add(&number, 1) + 1);
     evb_list_init(&durable->node);
     durable->sub = sub;

@@ -30,8 +30,8 @@ struct evb_lease *evb_lease_new(struct evbus *bus, const char *name)
         return NULL;
     struct evb_buf key = {0}, waiting = {0}, notice = {0};
     lease->part = evb_partition_of_name(bus->partition, name);
-    evb_redis_named_key(&lease->part->redis, &key, "leader", name);
-    evb_redis_named_key(&lease->part->redis, &waiting, "leader-waiting", name);
+    evb_stream_key(evb_redis_stream(&lease->part->redis), &key, "leader", name);
+    evb_stream_key(evb_redis_stream(&lease->part->redis), &waiting, "leader-waiting", name);
     evb_buf_printf(&notice, EVB_LEASE_NOTICE "%s", name);
     atomic_init(&lease->refs, 1);
     evb_list_init(&lease->node);

@@ -28,12 +28,6 @@ const char *evb_redis_key(const struct evb_redis *redis, enum evb_stream_key key
     return redis->stream.keys[key];
 }
 
-void evb_redis_named_key(const struct evb_redis *redis, struct evb_buf *out, const char *kind,
-                         const char *name)
-{
-    evb_stream_key(&redis->stream, out, kind, name);
-}
-
 const struct evb_redis_settings *evb_redis_settings(const struct evb_redis *redis)
 {
     return &redis->set;

@@ -18,9 +18,6 @@ void evb_redis_reload_script(struct evb_redis *redis, enum evb_script script);
 
 /* Keys and settings. Any thread. */
 const char *evb_redis_key(const struct evb_redis *redis, enum evb_stream_key key);
-/* Adds the key of a named object to `out`: "evbus:durable:{0}:name". */
-void evb_redis_named_key(const struct evb_redis *redis, struct evb_buf *out, const char *kind,
-                         const char *name);
 const struct evb_redis_settings *evb_redis_settings(const struct evb_redis *redis);
 
 /* The state. Any thread. */
