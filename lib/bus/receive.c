@@ -98,8 +98,13 @@ static bool has_type(struct evb_partition *part, const struct evb_reply *channel
 void evb_receive_too_large(const struct evbus *bus, const struct evb_reply *message,
                            char why[EVB_TOO_LARGE])
 {
-    snprintf(why, EVB_TOO_LARGE, "%zu bytes came: event.max.bytes allows %zu here",
-             message->cut ? message->cut : message->length, bus->max_data);
+    if (message->kind == EVB_REPLY_NIL && message->cut) /* see evb_reader_hooks.entry */
+        snprintf(why, EVB_TOO_LARGE,
+                 "%zu bytes cannot be read: raise client-output-buffer-limit for normal clients",
+                 message->cut);
+    else
+        snprintf(why, EVB_TOO_LARGE, "%zu bytes came: event.max.bytes allows %zu here",
+                 message->cut ? message->cut : message->length, bus->max_data);
 }
 
 /* `flags`: EVB_READ_FOREIGN or 0. */

@@ -1,8 +1,10 @@
 /* it_output_limit.c - Redis closes connections whose replies exceed client-output-buffer-limit. */
 #include "harness/bus.h"
+#include "harness/middle.h"
 #include "harness/recorder.h"
 #include "harness/suite.h"
 #include "harness/until.h"
+#include <stdio.h>
 #include <string.h>
 
 enum { SOON = 10000, EVENTS = 40, SIZE = 40000 };
@@ -58,8 +60,7 @@ START_TEST(replay_reads_smaller_pages)
 }
 END_TEST
 
-/* Publishes while the subscriber's bus cannot reconnect. */
-static void miss(int count, int size)
+static void disconnect_subscriber(void)
 {
     ck_assert_int_eq(server_command(server, "ACL SETUSER sub on >secret ~* &* +@all"), 0);
     bus_end(bus);
@@ -70,7 +71,10 @@ static void miss(int count, int size)
     ck_assert_int_eq(server_command(server, "ACL SETUSER sub off"), 0);
     ck_assert_int_gt(server_command(server, "CLIENT KILL USER sub"), 0);
     expect_mode(bus, EVBUS_MODE_DEGRADED, SOON);
-    publish(1, count, size);
+}
+
+static void reconnect_subscriber(void)
+{
     ck_assert_int_eq(server_command(server, "ACL SETUSER sub on"), 0);
     for (struct wait w = wait_for(SOON); evbus_stat(bus, "connects") < 2 && wait_more(&w);)
         evbus_reconnect(bus); /* a refused password pauses the attempts */
@@ -79,7 +83,9 @@ static void miss(int count, int size)
 START_TEST(recovery_reads_smaller_pages)
 {
     begin();
-    miss(EVENTS, SIZE);
+    disconnect_subscriber();
+    publish(1, EVENTS, SIZE);
+    reconnect_subscriber();
     expect_received(EVENTS);
     recorder_expect_perfect(&seen, "the subscriber", 1, (int[]){EVENTS});
     ck_assert_int_eq(evbus_stat(bus, "gaps"), 0);
@@ -87,15 +93,106 @@ START_TEST(recovery_reads_smaller_pages)
 }
 END_TEST
 
-START_TEST(event_above_the_limit_is_a_gap)
+static atomic_int warnings;
+
+/* `user` is another text that the line must contain. */
+static void count_warnings(int level, const char *line, void *user)
+{
+    if (level == EVBUS_LOG_WARNING && strstr(line, user) &&
+        strstr(line, "raise client-output-buffer-limit"))
+        atomic_fetch_add(&warnings, 1);
+}
+
+/* Events 1 and 2 are too large, 3 is large but readable, and the others are small. */
+static void publish_backlog(void)
+{
+    publish(1, 2, 600000);
+    publish(3, 3, 200000);
+    publish(4, EVENTS, 0);
+}
+
+static void expect_rest_of_backlog(void)
+{
+    for (struct wait w = wait_for(SOON); !recorder_has(&seen, 0, EVENTS) && wait_more(&w);)
+        continue;
+    ck_assert_int_eq(recorder_lost(&seen, 0, EVENTS), 2);
+    ck_assert_int_eq(recorder_received(&seen), EVENTS - 2);
+    expect_stat(bus, "gaps", 2, SOON);
+    ck_assert_int_gt(atomic_load(&warnings), 0);
+}
+
+START_TEST(recovery_skips_only_events_above_the_limit)
 {
     begin();
-    miss(1, 600000);
-    expect_stat(bus, "gaps", 1, SOON);
-    publish(2, 2, 0);
-    for (struct wait w = wait_for(SOON); !recorder_has(&seen, 0, 2) && wait_more(&w);)
+    disconnect_subscriber();
+    evbus_set_log(bus, EVBUS_LOG_WARNING, count_warnings, "");
+    publish_backlog();
+    reconnect_subscriber();
+    expect_rest_of_backlog();
+    end();
+}
+END_TEST
+
+static const char *const readers[] = {"from=0-0", "durable=d from=0-0", "leader=l from=0-0"};
+
+/* The other subscription shares the connection, and loses its large replies with it. */
+START_TEST(replay_skips_only_events_above_the_limit)
+{
+    struct recorder other;
+    recorder_init(&other);
+    begin();
+    evbus_set_log(bus, EVBUS_LOG_WARNING, count_warnings, "");
+    publish_backlog();
+    for (int n = 1; n <= 8; n++) {
+        evbus_event *event = event_numbered("u", 0, n, 100000);
+        ck_assert_int_gt(evbus_publish_event(bus, event, 0), 0);
+        evbus_event_unref(event);
+    }
+    ck_assert_int_eq(evbus_flush(bus, suite_patience(SOON)), 0);
+    bus_subscribe(bus, "t", readers[_i], recorder_handle, &seen);
+    bus_subscribe(bus, "u", "from=0-0", recorder_handle, &other);
+    for (struct wait w = wait_for(SOON); !recorder_has(&other, 0, 8) && wait_more(&w);)
         continue;
-    ck_assert(recorder_has(&seen, 0, 2));
+    expect_rest_of_backlog();
+    recorder_expect_perfect(&other, "the other subscription", 1, (int[]){8});
+    end();
+    recorder_fini(&other);
+}
+END_TEST
+
+/* Every connection breaks within the first event, which is below the limit. */
+START_TEST(flapping_link_skips_nothing)
+{
+    char url[40];
+    begin();
+    publish(1, 2, 200000);
+    const struct middle_act flapping = {.path = server->socket, .cut_at = 100000},
+                            steady = {.path = server->socket};
+    struct middle *middle = middle_start();
+    middle_become(middle, &flapping, NULL);
+    snprintf(url, sizeof url, "redis://127.0.0.1:%d", middle_port(middle));
+    bus_end(bus);
+    bus = bus_with("redis.url", url, "reconnect.backoff", "5ms", "reconnect.backoff.max", "20ms",
+                   NULL);
+    bus_subscribe(bus, "t", "durable=d from=0-0", recorder_handle, &seen);
+    for (struct wait w = wait_for(SOON); evbus_stat(bus, "disconnects") < 12 && wait_more(&w);)
+        continue;
+    ck_assert_int_ge(evbus_stat(bus, "disconnects"), 12);
+    middle_become(middle, &steady, NULL);
+    expect_received(2);
+    ck_assert_int_eq(evbus_stat(bus, "gaps"), 0);
+    end();
+    middle_free(middle);
+}
+END_TEST
+
+START_TEST(history_query_names_the_limit)
+{
+    begin();
+    publish(1, 1, 600000);
+    ck_assert_ptr_null(evbus_history(bus, "source=redis", suite_patience(SOON)));
+    ck_assert_int_eq(evbus_last_code(), EVBUS_EAWAY);
+    ck_assert_ptr_nonnull(strstr(evbus_last_error(), "client-output-buffer-limit"));
     end();
 }
 END_TEST
@@ -113,16 +210,6 @@ START_TEST(group_reads_fewer_entries)
 }
 END_TEST
 
-static atomic_int warnings;
-
-static void count_warnings(int level, const char *line, void *user)
-{
-    (void)user;
-    if (level == EVBUS_LOG_WARNING && strstr(line, "group g") &&
-        strstr(line, "raise client-output-buffer-limit"))
-        atomic_fetch_add(&warnings, 1);
-}
-
 static const struct {
     const char *pattern, *options;
     bool abandoned; /* a member has died with the large jobs in flight */
@@ -138,7 +225,7 @@ START_TEST(job_above_the_limit_is_a_dead_letter)
     bus_end(bus);
     bus = server_bus(server, "reconnect.backoff", "5ms", "reconnect.backoff.max", "20ms",
                      "group.reclaim", groups[_i].abandoned ? "1s" : "1h", NULL);
-    evbus_set_log(bus, EVBUS_LOG_WARNING, count_warnings, NULL);
+    evbus_set_log(bus, EVBUS_LOG_WARNING, count_warnings, "group g");
     evbus_sub *sub = bus_subscribe(bus, pattern, groups[_i].options, recorder_handle, &seen);
     ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), 0);
     ck_assert_int_ge(evbus_group_pause(bus, pattern, "g", suite_patience(SOON)), 0);
@@ -176,7 +263,15 @@ int main(int argc, char **argv)
     Suite *suite = suite_create("output limit");
     suite_add(suite, "replay_reads_smaller_pages", replay_reads_smaller_pages, 90);
     suite_add(suite, "recovery_reads_smaller_pages", recovery_reads_smaller_pages, 90);
-    suite_add(suite, "event_above_the_limit_is_a_gap", event_above_the_limit_is_a_gap, 90);
+    suite_add(suite, "recovery_skips_only_events_above_the_limit",
+              recovery_skips_only_events_above_the_limit, 90);
+    TCase *replays = tcase_create("replay_skips_only_events_above_the_limit");
+    tcase_set_timeout(replays, suite_patience(90));
+    tcase_add_loop_test(replays, replay_skips_only_events_above_the_limit, 0,
+                        sizeof readers / sizeof *readers);
+    suite_add_tcase(suite, replays);
+    suite_add(suite, "flapping_link_skips_nothing", flapping_link_skips_nothing, 90);
+    suite_add(suite, "history_query_names_the_limit", history_query_names_the_limit, 90);
     suite_add(suite, "group_reads_fewer_entries", group_reads_fewer_entries, 90);
     TCase *jobs = tcase_create("job_above_the_limit_is_a_dead_letter");
     tcase_set_timeout(jobs, suite_patience(90));

@@ -129,12 +129,15 @@ static const char *hint(const struct evbus *bus)
     return bus->recent.limit ? "; source=local asks this process alone" : "";
 }
 
-static int away(struct evbus *bus)
+/* `was_asked`: a reply was lost. Redis gives no reason when it drops one that is too large. */
+static int away(struct evbus *bus, bool was_asked)
 {
+    static const char limit[] = "; if Redis is running, the reply probably exceeded its "
+                                "client-output-buffer-limit for normal clients";
     char why[EVB_FAULT_TEXT];
     evb_bus_away(bus, why);
-    return evb_fail(EVBUS_EAWAY, "the history cannot be read while Redis is unreachable (%s)%s",
-                    why, hint(bus));
+    return evb_fail(EVBUS_EAWAY, "the history cannot be read while Redis is unreachable (%s)%s%s",
+                    why, was_asked ? limit : "", hint(bus));
 }
 
 /* 1: the query goes on without it, for this process keeps events, too. */
@@ -171,8 +174,8 @@ static bool read_between(struct evb_history *history, const char *from, const ch
     const struct evb_query *query = &history->query;
     struct evb_query_hints hints;
     evb_query_hints(query, &hints);
-    const struct evb_filter filter = {part->prefix,      query->pattern, hints.id,
-                                      hints.correlation, hints.earliest, hints.latest};
+    const struct evb_filter filter = {part->prefix,   query->pattern, hints.id, hints.correlation,
+                                      hints.earliest, hints.latest,   0};
     const struct evb_letters letters = {.stored = history->redis.stored,
                                         .from = from,
                                         .till = till,
@@ -231,7 +234,7 @@ static void redis_ask(struct evb_history *history)
     else if (read_page(history))
         queries->reads = true;
     else
-        history_page(history, away(bus), true);
+        history_page(history, away(bus, false), true);
 }
 
 /* Whose turn it is now. Some need no page any more. */
@@ -327,7 +330,7 @@ static void on_page(const struct evb_reply *reply, void *user)
     struct evbus *bus = history->op.bus;
     int rc = 0;
     if (!reply) {
-        rc = away(bus);
+        rc = away(bus, true);
     } else if (history->op.finished) {
         rc = 0;
     } else if (reply->kind == EVB_REPLY_ERROR) {

@@ -18,6 +18,7 @@ struct evb_client {
 
     struct evb_login login;
     struct evb_tls tls;
+    const void *sole_reader; /* of the history: the only one that may ask for a large reply now */
 };
 
 /* Reads the password and the certificates. 0, or an error with its message. */

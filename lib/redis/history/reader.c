@@ -1,4 +1,11 @@
-/* reader.c - from a cursor to what is live. Loop only. */
+/*
+ * reader.c - from a cursor to what is live. Loop only.
+ *
+ * Redis closes a connection without an error if a reply exceeds client-output-buffer-limit. Pages
+ * shrink when they are lost repeatedly, and the smallest ones have only the size of a large entry.
+ * That entry is then requested alone (a trial), and skipped if the connection closes each time.
+ * Readers share connections, so during a trial and the page before it, all others read small pages.
+ */
 #include "redis/history/reader.h"
 #include "base/alloc.h"
 #include "base/clock.h"
@@ -6,11 +13,15 @@
 #include "event/codec.h"
 #include "event/event.h"
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 enum { HELD_BYTES = 4 << 20, HELD_EVENTS = 65536, AROUND_MS = 60000 };
-/* A page shrinks to a quarter so many times. After so many cuts in a row, the reader gives up. */
-enum { SHRINKS_MOST = 4, CUTS_MOST = 8 };
+enum {
+    SHRINKS_MOST = 4,      /* a page shrinks to a quarter so many times */
+    LARGE_BYTES = 8 << 10, /* a shorter envelope fits any usable limit, and is never skipped */
+    TRIALS_MOST = 3
+};
 
 static void on_page(const struct evb_reply *reply, void *user);
 
@@ -70,10 +81,14 @@ static bool is_outdated(const struct evb_reader *reader)
     return outdated;
 }
 
-/* Redis closes a connection without a word if a reply exceeds client-output-buffer-limit. One lost
- * page may have any cause; another without progress in between suggests this one. */
+/* One lost page may have any cause; another without progress in between suggests the limit. Redis
+ * sends no part of a reply above it, so a reply that had begun was lost for another reason. */
 static void note_cut(struct evb_reader *reader)
 {
+    if (reader->request == EVB_READER_TRIAL && reader->asks->link->gate.level <= 1)
+        reader->failed_trials++;
+    else if (reader->request != EVB_READER_PAGE)
+        reader->failed_trials = 0;
     bool is_stuck = evb_position_compare(reader->cut_at, reader->cursor->at) == 0;
     reader->cuts = is_stuck ? reader->cuts + 1 : 1;
     reader->cut_at = reader->cursor->at;
@@ -81,8 +96,28 @@ static void note_cut(struct evb_reader *reader)
         reader->shrinks++;
 }
 
+static bool needs_small_page(const struct evb_reader *reader)
+{
+    return reader->shrinks == SHRINKS_MOST || *reader->stream->sole_reader;
+}
+
+static void end_request(struct evb_reader *reader)
+{
+    reader->asked = false;
+    if (*reader->stream->sole_reader == reader)
+        *reader->stream->sole_reader = NULL;
+}
+
+static void forget_request(struct evb_reader *reader)
+{
+    if (!reader->asked)
+        return;
+    evb_asks_forget(reader->asks, reader);
+    end_request(reader);
+}
+
 /* From the step's own entry on; or what is behind `at`. */
-void evb_reader_go(struct evb_reader *reader)
+static void ask(struct evb_reader *reader, enum evb_reader_request request)
 {
     char from[EVB_POSITION_TEXT + 1] = "(";
     int64_t room = reader->running && !reader->asked ? reader->hooks->room(reader->user) : 0;
@@ -93,25 +128,37 @@ void evb_reader_go(struct evb_reader *reader)
         seek(reader);
     bool seeks = reader->stage == EVB_READER_SEEKS;
     struct evb_buf patterns;
-    struct evb_filter filter;
+    struct evb_filter filter = {0};
     reader->filter = make_filter(reader, &patterns, &filter);
     evb_position_write(seeks ? reader->steps[reader->step].at : reader->at, from + 1);
-    /* If an empty page arrives where a single entry did not, the connection is not at fault. */
-    const char *start = reader->cuts >= CUTS_MOST ? "9999999999999-0" : from + seeks;
-    reader->asked = evb_stream_read_page(reader->stream, reader->asks, start, room + seeks,
-                                         EVB_PAGE_BYTES >> 2 * reader->shrinks,
-                                         reader->filter ? &filter : NULL, on_page, reader);
+    reader->request = *reader->stream->sole_reader ? EVB_READER_PAGE : request;
+    bool trial = reader->request == EVB_READER_TRIAL;
+    bool small = reader->request == EVB_READER_BARRIER || (!trial && needs_small_page(reader));
+    filter.longest = small ? LARGE_BYTES : 0;
+    reader->asked =
+        evb_stream_read_page(reader->stream, reader->asks, from + seeks, trial ? 1 : room + seeks,
+                             EVB_PAGE_BYTES >> 2 * (small ? SHRINKS_MOST : reader->shrinks),
+                             reader->filter || small ? &filter : NULL, on_page, reader);
+    if (reader->asked && reader->request != EVB_READER_PAGE)
+        *reader->stream->sole_reader = reader;
     evb_buf_fini(&patterns);
+}
+
+void evb_reader_go(struct evb_reader *reader)
+{
+    ask(reader, EVB_READER_PAGE);
 }
 
 /* The newest entry that is older than the step, if there is one. */
 static void probe(struct evb_reader *reader)
 {
     char from[EVB_POSITION_TEXT];
+    const struct evb_filter small = {.longest = LARGE_BYTES};
     reader->stage = EVB_READER_PROBES;
+    reader->request = EVB_READER_PAGE;
     evb_position_write(reader->steps[reader->step].at, from);
-    reader->asked =
-        evb_stream_read(reader->stream, reader->asks, from, "-", true, 1, NULL, on_page, reader);
+    reader->asked = evb_stream_read(reader->stream, reader->asks, from, "-", true, 1,
+                                    needs_small_page(reader) ? &small : NULL, on_page, reader);
 }
 
 static bool tell_lost(struct evb_reader *reader, const struct evb_lost *lost);
@@ -146,11 +193,10 @@ void evb_reader_stop(struct evb_reader *reader)
 {
     if (reader->asked && reader->asks->link->stage != EVB_LINK_UP)
         note_cut(reader);
-    if (reader->asked)
-        evb_asks_forget(reader->asks, reader);
+    forget_request(reader);
     drop_held(reader);
     reader->run++;
-    reader->running = reader->asked = reader->reads_all = false;
+    reader->running = reader->reads_all = false;
 }
 
 /* ---- what comes live meanwhile ---- */
@@ -194,7 +240,7 @@ static void join(struct evb_reader *reader)
         return;
     if (taken == EVB_TAKEN) {
         reader->running = false;
-        reader->cuts = reader->shrinks = 0;
+        reader->cuts = reader->shrinks = reader->failed_trials = 0;
         reader->hooks->live(reader->user);
         return;
     }
@@ -205,9 +251,7 @@ static void join(struct evb_reader *reader)
 
 void evb_reader_skip(struct evb_reader *reader)
 {
-    if (reader->asked)
-        evb_asks_forget(reader->asks, reader);
-    reader->asked = false;
+    forget_request(reader);
     reader->run++;
     if (!reader->inside) /* it was to begin there, wherever that is */
         reader->at = (struct evb_position){0, 0};
@@ -305,6 +349,12 @@ static bool is_another(const struct evb_reader *reader, const struct evb_reply *
     return epoch[0] && strcmp(epoch, page->item[1]->text) != 0;
 }
 
+/* Does the row at this index have a size in place of its envelope? */
+static bool is_withheld(const struct evb_reply *page, size_t row)
+{
+    return row + 3 == page->count && strcmp(page->item[0]->text, "large") == 0;
+}
+
 /* Does the page begin with the step? Or was that the last, and is let go. */
 static bool has_step(const struct evb_reader *reader, const struct evb_reply *page)
 {
@@ -315,7 +365,8 @@ static bool has_step(const struct evb_reader *reader, const struct evb_reply *pa
     if (!evb_position_read(first->text, first->length, &at) ||
         evb_position_compare(at, step->at) != 0 || (!step->print && is_another(reader, page)))
         return false;
-    return !entry || is_heard(step, page->item[EVB_PAGE_HEAD + 1], page->item[EVB_PAGE_HEAD + 2]);
+    return !entry || is_withheld(page, EVB_PAGE_HEAD) ||
+           is_heard(step, page->item[EVB_PAGE_HEAD + 1], page->item[EVB_PAGE_HEAD + 2]);
 }
 
 /* What is there since is read. False: a hook stopped the reader. */
@@ -361,6 +412,20 @@ static void on_probe(struct evb_reader *reader, const struct evb_reply *page)
     }
 }
 
+/* Takes the next step towards reading a withheld entry. False: Redis cannot send it. */
+static bool try_large(struct evb_reader *reader, struct evb_position at)
+{
+    bool is_same = evb_position_compare(at, reader->large) == 0;
+    reader->large = at;
+    if (!is_same)
+        reader->failed_trials = 0;
+    if (reader->failed_trials >= TRIALS_MOST)
+        return false;
+    ask(reader,
+        is_same && reader->request == EVB_READER_BARRIER ? EVB_READER_TRIAL : EVB_READER_BARRIER);
+    return true;
+}
+
 /* False: that was all for now. */
 static bool hand_out(struct evb_reader *reader, const struct evb_reply *page)
 {
@@ -370,13 +435,20 @@ static bool hand_out(struct evb_reader *reader, const struct evb_reply *page)
         if (!evb_position_read(page->item[i]->text, page->item[i]->length, &at) ||
             evb_position_compare(at, reader->at) <= 0)
             continue;                   /* nothing of ours; or the step */
+        const struct evb_reply *envelope = page->item[i + 2];
+        struct evb_reply unsent = {.kind = EVB_REPLY_NIL, .text = ""};
+        if (is_withheld(page, i)) {
+            if (try_large(reader, at))
+                return false;
+            unsent.cut = strtoul(envelope->text, NULL, 10);
+            envelope = &unsent;
+        }
         struct evb_position first = at; /* of entries left out, perhaps already passed */
         if (page->item[i + 1]->length == 0)
             evb_position_read(page->item[i + 2]->text, page->item[i + 2]->length, &first);
         if (evb_position_compare(first, reader->at) > 0 && !check_next(reader, page, first))
             return false;
-        enum evb_taken taken =
-            reader->hooks->entry(at, page->item[i + 1], page->item[i + 2], reader->user);
+        enum evb_taken taken = reader->hooks->entry(at, page->item[i + 1], envelope, reader->user);
         if (reader->run != run)
             return false;
         if (taken != EVB_TAKEN) {
@@ -452,9 +524,11 @@ static void on_page(const struct evb_reply *reply, void *user)
 {
     struct evb_reader *reader = user;
     bool error = reply && reply->kind == EVB_REPLY_ERROR;
-    reader->asked = false;
+    end_request(reader);
     if (!reply)
         note_cut(reader);
+    else if (reader->request == EVB_READER_TRIAL)
+        reader->failed_trials = 0;
     if (reader->stage == EVB_READER_PROBES &&
         (!reply || error)) /* asked once more, from the step */
         reader->stage = EVB_READER_SEEKS;
@@ -462,11 +536,6 @@ static void on_page(const struct evb_reply *reply, void *user)
         drop_held(reader); /* the next link, or the next fence that is answered, says go */
     } else if (error || !evb_stream_is_page(reply)) {
         reader->hooks->failed(error ? reply->text : "no page of entries", reader->user);
-    } else if (reader->cuts >= CUTS_MOST) {
-        reader->cuts = 0;
-        reader->hooks->failed("the connection closes whenever the next event is read: raise "
-                              "client-output-buffer-limit for normal clients",
-                              reader->user);
     } else if (reader->stage == EVB_READER_PROBES) {
         on_probe(reader, reply);
     } else if (is_outdated(reader)) {

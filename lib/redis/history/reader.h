@@ -33,7 +33,8 @@ typedef const char *(*evb_wants_fn)(struct evb_buf *patterns, void *user);
 
 struct evb_reader_hooks { /* each may stop the reader, or start it elsewhere */
     /* An entry, in the order of positions. An empty channel stands for all entries up to `at`
-     * that the filter has left out. */
+     * that the filter has left out. An envelope that Redis cannot send is a nil reply with its size
+     * in `cut`. */
     enum evb_taken (*entry)(struct evb_position at, const struct evb_reply *channel,
                             const struct evb_reply *envelope, void *user);
     enum evb_taken (*held)(evbus_event *event, void *user); /* that was held back; borrowed */
@@ -50,6 +51,12 @@ enum evb_reader_stage {
     EVB_READER_SEEKS,  /* is the step there? */
     EVB_READER_PROBES, /* it is not: is anything older there? */
     EVB_READER_READS
+};
+
+enum evb_reader_request {
+    EVB_READER_PAGE,
+    EVB_READER_BARRIER, /* a small page; its reply follows those of all other readers */
+    EVB_READER_TRIAL    /* one large entry alone */
 };
 
 struct evb_reader {
@@ -86,6 +93,10 @@ struct evb_reader {
     int cuts;                   /* pages that were lost with their connection, */
     struct evb_position cut_at; /* while the cursor was here */
     int shrinks;                /* of the page size, until it is live */
+
+    enum evb_reader_request request; /* the last one */
+    struct evb_position large;       /* the entry that a page has last withheld */
+    int failed_trials;               /* of that entry, in a row */
 };
 
 void evb_reader_init(struct evb_reader *reader, struct evb_stream *stream, struct evb_asks *asks,

@@ -461,6 +461,8 @@ static bool run_filtered(struct evb_asks *asks, enum evb_script script, struct e
                                filter->correlation, filter->earliest, filter->latest};
         for (size_t i = 0; i < EVB_COUNT(words); i++)
             EVB_WORDS(&args->values, words[i] ? words[i] : "");
+        if (filter->longest)
+            EVB_WORDS(&args->values, EVB_NUMBER(filter->longest));
     }
     return evb_asks_run(asks, script, args, fn, user);
 }

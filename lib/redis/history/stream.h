@@ -88,6 +88,7 @@ struct evb_stream {
     struct evb_scripts scripts;
     char *keys[EVB_STREAM_KEYS]; /* owned */
     struct evb_fault *fault;     /* borrowed: why it is lacking; NULL: nobody asks */
+    const void **sole_reader;    /* borrowed, shared by the partitions: see reader.c */
     int64_t idle_ms;             /* a key that nobody touches lives so long */
 
     _Atomic int state; /* EVB_STREAM_*; read by any thread */
@@ -165,6 +166,7 @@ struct evb_filter { /* see redis/scripts/filter.lua; borrowed texts, each of whi
     const char *prefix, *patterns;
     const char *id, *correlation;
     const char *earliest, *latest;
+    int longest; /* read.lua returns only the size of a longer envelope; 0: no limit */
 };
 /* Reads entries of the stream: see redis/scripts/read.lua. `filter` may be NULL. */
 bool evb_stream_read(struct evb_stream *stream, struct evb_asks *asks, const char *from,

@@ -2,13 +2,14 @@
 --
 -- KEYS   stream, state
 -- ARGV   position to begin with, -1 (back) or 1, position to end with, most entries, most bytes, optionally bus.role
---        and the arguments of filter.lua
+--        and the arguments of filter.lua, and after them the size of the longest envelope to return
 -- reply  {"more" or "end", epoch, last position, entries before this stream was made (only if the first entry is not
 --        the next), position, channel, envelope, position, ...}
 --        Reading back: {"more" or "end", "", the oldest position left out or "0-0", 0, ...}
 --        Reading forward, only the filter's patterns apply. Consecutive events that it leaves out share one row, so
 --        that the caller still notices a gap: last position, "", first position. If the position to begin with is
 --        inclusive, the first entry is never left out.
+--        A longer envelope ends the page, which then begins with "large" and has the size in place of that envelope.
 --
 -- It returns at least one entry, however large. A bundle's events are returned one by one; reading back, a call never
 -- ends inside a bundle. Events that are left out count towards the bytes, which bounds the time of a call.
@@ -16,6 +17,7 @@
 local stream, state, note = KEYS[1], KEYS[2], nil
 local from, back, till = ARGV[1], tonumber(ARGV[2]) < 0, ARGV[3]
 local most, room, read_only, filter_at = tonumber(ARGV[4]), tonumber(ARGV[5]), ARGV[6] == 'observer', 7
+local longest, has_withheld = tonumber(ARGV[filter_at + 6] or 0), false
 -- with ids, oldest, unfold, filter
 
 local row = (back and redis.pcall or redis.call)('HMGET', state, 'epoch', 'last', 'oldest', 'large', 'bundled')
@@ -89,6 +91,7 @@ local function add_events(entry)
     if not back or wants(channel, event) then
       reply[at + 1], reply[at + 2], reply[at + 3] = position, channel, event
       at, most, returned = at + 3, most - 1, returned + 1
+      if longest > 0 and #event > longest then reply[at], has_withheld, room = tostring(#event), true, 0 end
     else
       reply[3] = position
     end
@@ -123,6 +126,7 @@ local function read_pages()
 end
 
 if back and read_enclosing_bundle() or read_pages() then reply[1] = 'more' end
+if has_withheld then reply[1] = 'large' end
 local next_number = reply[5] and number_of(reply[reply[6] == '' and 7 or 5]) or total + 1
 if not back and next_number ~= before + 1 then reply[4] = select(3, oldest(total, read_only)) end
 return reply

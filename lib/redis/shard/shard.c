@@ -854,7 +854,8 @@ int evb_redis_init(struct evb_redis *redis, const struct evb_redis_settings *set
 {
     redis->set = *settings;
     redis->own_client = (struct evb_client){
-        loop, log, metrics, settings->connect_timeout_ms, settings->login, {.set = settings->tls}};
+        loop, log, metrics, settings->connect_timeout_ms, settings->login, {.set = settings->tls},
+        NULL};
     redis->client = settings->cluster ? &settings->cluster->client : &redis->own_client;
     redis->loop = loop;
     redis->log = redis->lacks.log = redis->outbox.log = log;
@@ -885,6 +886,7 @@ int evb_redis_init(struct evb_redis *redis, const struct evb_redis_settings *set
     if (evb_stream_init(&redis->stream, &settings->stream, log) != 0)
         return EVBUS_ENOMEM;
     redis->stream.fault = &redis->no_history;
+    redis->stream.sole_reader = &redis->client->sole_reader;
     struct evb_grouped_hooks groups = {on_groups_known, on_failed, &redis->lacks, on_group_gone,
                                        redis};
     if (evb_grouped_init(&redis->grouped, &redis->stream, &redis->asks, &groups) != 0)

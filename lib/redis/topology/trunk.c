@@ -217,6 +217,7 @@ static void on_down(int error, const char *why, void *user)
         if (!link)
             continue;
         evb_link_close(link);
+        link->gate.level = trunk->conn.link.gate.level; /* shows whether a reply had begun */
         link->hooks->down(link, error, why, link->user);
     }
 }
