@@ -8,6 +8,8 @@
 #include "bus/bus.h"
 #include "bus/sub_options.h"
 
+enum { EVB_REASON_TEXT = 640 }; /* bytes of the reason why a bus is not healthy */
+
 /* The steps of closing, in order. After each one, all features have answered true. */
 enum evb_close_phase {
     EVB_CLOSE_STOP,   /* only work in progress can still publish */
@@ -71,6 +73,8 @@ struct evb_feature {
     void (*start)(evbus_sub *sub); /* it is registered, and gets events */
     /* Waits until it gets events: 0, or an error with a sentence. */
     int (*wait)(evbus_sub *sub, int timeout_ms);
+    /* Its part of evb_sub_fault(). It writes `why` only with an error. */
+    int (*fault)(evbus_sub *sub, char why[EVB_REASON_TEXT]);
     /* The program or limit= has ended it. It may come twice, and while a handler still runs; not
      * when the bus closes: EVB_CLOSE_DROP does. */
     void (*ended)(evbus_sub *sub);

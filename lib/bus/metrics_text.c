@@ -91,6 +91,7 @@ static const struct row {
      "How long the loop has been busy with its current work"},
     {"loop_lag_max_seconds", "", "loop_lag_max_us", "The longest time so far"},
     {"ready", "", "ready", "1 if the process may be given traffic, else 0"},
+    {"healthy", "", "healthy", "1 if the status of the health report is healthy, else 0"},
     {"leading", "", "leading", "Subscriptions that lead"},
 };
 

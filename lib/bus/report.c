@@ -3,6 +3,7 @@
 #include "base/err.h"
 #include "base/json_write.h"
 #include "bus/feature.h"
+#include "bus/health.h"
 #include "bus/subscribe.h"
 #include <stdio.h>
 #include <stdlib.h>
@@ -124,10 +125,18 @@ static int64_t gauge_ready(const struct evbus *bus)
     return evbus_ready(bus);
 }
 
+static int64_t gauge_healthy(const struct evbus *bus)
+{
+    char reason[EVB_REASON_TEXT];
+    evb_bus_health(bus, reason);
+    return !reason[0];
+}
+
 static const struct evb_gauge core_gauges[] = {
     {"outbox_events_limit", gauge_events_limit},
     {"outbox_bytes_limit", gauge_bytes_limit},
     {"ready", gauge_ready},
+    {"healthy", gauge_healthy},
     {"connected", gauge_connected},
     {"away_ms", gauge_away},
     {"retry_in_ms", gauge_retry},
@@ -277,25 +286,6 @@ static void find_address(const struct evbus *bus, char *address, char *sentinel,
     }
 }
 
-static bool is_redis_full(const struct evbus *bus)
-{
-    EVB_PARTITIONS(bus, part)
-        if (evb_partition_is_ready(part) && atomic_load(&part->redis.stream.full))
-            return true;
-    return false;
-}
-
-/* Redis is connected, but full, or it refuses a command that the bus retries. */
-static bool is_redis_refusing(const struct evbus *bus)
-{
-    char error[EVB_FAULT_TEXT];
-    EVB_PARTITIONS(bus, part)
-        if (evb_partition_is_ready(part) &&
-            evb_fault_read(&part->redis.refusal, error, sizeof error))
-            return true;
-    return is_redis_full(bus);
-}
-
 /* Which setting to change; "": none. */
 static void find_advice(const struct evbus *bus, char out[EVB_FAULT_TEXT])
 {
@@ -322,13 +312,8 @@ static void write_redis(struct evb_buf *out, const struct evbus *bus)
         snprintf(latency_ms, sizeof latency_ms, "%lld.%03d", (long long)rtt_us / 1000,
                  (int)(rtt_us % 1000));
     int code = evb_fault_read((struct evb_fault *)&redis->fault, error, sizeof error);
-    EVB_PARTITIONS(bus, part)
-        if (connected && !code)
-            code = evb_fault_read(&part->redis.refusal, error, sizeof error);
-    if (connected && is_redis_full(bus)) {
-        code = EVBUS_EREMOTE;
-        snprintf(error, sizeof error, EVB_FULL_TEXT);
-    }
+    if (connected && !code)
+        code = evb_bus_refusal(bus, error);
     evb_fault_read((struct evb_fault *)&redis->missing, missing, sizeof missing);
     evb_json_begin(out, "redis", '{');
     evb_json_text(out, "address", address);
@@ -393,31 +378,14 @@ static void write_scopes(struct evb_buf *out, const struct evbus *bus)
     evb_buf_char(out, '}');
 }
 
-int evbus_ready(const evbus *bus)
-{
-    if (evb_bus_check(bus, true) != 0)
-        return 0;
-    int mode = atomic_load(&bus->mode);
-    return atomic_load(&bus->state) == EVB_BUS_OPEN &&
-           (mode != EVBUS_MODE_DEGRADED ||
-            !evb_config_number(bus->config, EVB_CFG_HEALTH_REQUIRE_REDIS));
-}
-
-static const char *status_name(int mode, bool ready, bool refusing)
-{
-    return mode == EVBUS_MODE_CLOSED                  ? "unhealthy"
-           : mode != EVBUS_MODE_DEGRADED && !refusing ? "healthy"
-           : ready                                    ? "degraded"
-                                                      : "unhealthy";
-}
-
 char *evbus_health_json(const evbus *bus)
 {
     struct evb_buf out = {0};
     if (evb_bus_check(bus, true) != 0)
         return NULL;
     int mode = atomic_load(&bus->mode);
-    bool ready = evbus_ready(bus);
+    char reason[EVB_REASON_TEXT];
+    const char *status = evb_bus_health(bus, reason);
     evb_json_begin(&out, NULL, '{');
     evb_json_begin(&out, "checks", '{');
     evb_json_begin(&out, "eventBus", '{');
@@ -434,9 +402,10 @@ char *evbus_health_json(const evbus *bus)
     evb_json_text(&out, "mode", evbus_mode_name(mode));
     evb_json_text(&out, "node", bus->node);
     write_outbox(&out, bus);
-    evb_json_bool(&out, "ready", ready);
+    evb_json_bool(&out, "ready", evbus_ready(bus));
+    evb_json_text_or_null(&out, "reason", reason);
     write_redis(&out, bus);
-    evb_json_text(&out, "status", status_name(mode, ready, is_redis_refusing(bus)));
+    evb_json_text(&out, "status", status);
     write_scopes(&out, bus);
     evb_json_integer(&out, "uptime_ms", gauge_uptime(bus));
     evb_json_text(&out, "version", evbus_version());

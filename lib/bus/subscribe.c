@@ -254,7 +254,20 @@ int evb_decision_wait(evbus_sub *sub, const struct evb_decision *decision, const
         return evb_fail(given.result, "%s: %s", what, given.why);
     evb_bus_away(sub->keeper, why);
     return evb_fail(EVBUS_ETIMEDOUT, "%s: not confirmed by Redis within %d ms (%s)", what,
-                    timeout_ms, why);
+                    timeout_ms, given.why[0] ? given.why : why);
+}
+
+int evb_decision_fault(evbus_sub *sub, const struct evb_decision *decision, const char *what,
+                       char why[EVB_REASON_TEXT])
+{
+    pthread_mutex_lock(&sub->lock);
+    bool retried = decision->result == EVB_DECISION_OPEN && decision->why[0];
+    int rc = decision->result < 0 ? decision->result : retried ? EVBUS_ETIMEDOUT : 0;
+    if (rc != 0)
+        snprintf(why, EVB_REASON_TEXT, "%.100s of %.255s: %s", what, sub->entry->pattern,
+                 decision->why);
+    pthread_mutex_unlock(&sub->lock);
+    return rc;
 }
 
 int evbus_sub_wait(evbus_sub *sub, int timeout_ms)
@@ -291,7 +304,9 @@ int evbus_sub_wait(evbus_sub *sub, int timeout_ms)
         if (rc != 0)
             return rc;
     }
-    return 0;
+    char why[EVB_REASON_TEXT];
+    rc = evb_sub_fault(sub, why);
+    return rc == 0 ? 0 : evb_fail(rc, "%s", why);
 }
 
 const char *evbus_sub_pattern(const evbus_sub *sub)

@@ -91,6 +91,11 @@ static void print_text_list(const struct services *services, json_t *list)
     fflush(stdout);
     if (!cli->count && !json_array_size(buses))
         cli_note(cli, "no services%s", json_array_size(guests) ? "; --all lists the guests" : "");
+    json_array_foreach(buses, i, service)
+    {
+        if (!cli->count && text_of(service, "reason")[0])
+            cli_note(cli, "%s: %s", text_of(service, "name"), text_of(service, "reason"));
+    }
     if (silent)
         cli_note(cli,
                  "%zu silent: with a name, its handlers keep its loop too busy to answer (try a "

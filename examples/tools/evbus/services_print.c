@@ -62,6 +62,12 @@ static struct summary summarize(json_t *service)
     return all;
 }
 
+/* Older versions report only their mode. */
+static bool is_degraded(json_t *service)
+{
+    return json_object_get(service, "reason") || !strcmp(text_of(service, "mode"), "degraded");
+}
+
 static void add_state(json_t *row, json_t *service)
 {
     struct summary all = summarize(service);
@@ -70,7 +76,7 @@ static void add_state(json_t *row, json_t *service)
         const char *word;
         bool applies;
     } states[] = {{"silent", !is_true(service, "answered")},
-                  {"degraded", !strcmp(text_of(service, "mode"), "degraded")},
+                  {"degraded", is_degraded(service)},
                   {"slow", all.slow},
                   {"lagging", !all.slow && is_lagging(all.backlog, all.lag_ms)},
                   {"lost events", number_of(lost, "events") > 0},
@@ -164,6 +170,8 @@ static void print_fields(json_t *service)
     table_add_cell(add_field(table, "name"), "%s", text_of(service, "name"));
     table_add_cell(add_field(table, "node"), "%s", text_of(service, "node"));
     add_state(add_field(table, "state"), service);
+    if (json_object_get(service, "reason"))
+        table_add_cell(add_field(table, "reason"), "%s", text_of(service, "reason"));
     if (number_of(service, "pid"))
         table_add_cell(add_field(table, "process"), "%lld on %s", number_of(service, "pid"),
                        text_of(service, "host"));

@@ -131,6 +131,7 @@ static json_t *covered_services(json_t *services, const struct access *access)
         json_t *one = json_array_get(services, i);
         size_t left = keep_covered(json_object_get(one, "publishes"), "type", access) +
                       keep_covered(json_object_get(one, "subscriptions"), "pattern", access);
+        json_object_del(one, "reason");                      /* it may name any type */
         if (!json_is_true(json_object_get(one, "answered"))) /* its types are unknown */
             json_array_set_new(
                 services, i,

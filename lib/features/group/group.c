@@ -251,6 +251,50 @@ static int wait(evbus_sub *sub, int timeout_ms)
     return evb_decision_wait(sub, &member->decision, what, timeout_ms);
 }
 
+/* ---- health ---- */
+
+static const char all_hung[] = "all workers are occupied by handlers that have timed out";
+
+/* Whether the member has a hung handler, and the hung handlers of all members occupy all workers.
+ * Any thread. */
+static bool is_hung(const struct evb_member *member)
+{
+    const struct evbus *bus = member->sub->keeper;
+    int hung = 0;
+    if (member->sub->deliver != EVB_DELIVER_WORKERS || atomic_load(&member->hung) <= 0)
+        return false;
+    struct evb_walk walk = evb_registry_walk(&bus->registry);
+    while (evb_walk_next(&walk))
+        if (walk.sub->deliver == EVB_DELIVER_WORKERS && evb_member_of(walk.sub))
+            hung += atomic_load(&evb_member_of(walk.sub)->hung);
+    return hung >= bus->workers.count;
+}
+
+static void warn_of_hung(const struct evb_group *group)
+{
+    EVB_LIST_EACH(&group->members, node) {
+        struct evb_member *member = evb_member_at(node);
+        bool hung = is_hung(member);
+        if (hung && !member->warned_of_hung)
+            evb_log(&group->all->bus->log, EVBUS_LOG_WARNING, "%s: group %s: %s", group->type,
+                    group->name.group, all_hung);
+        member->warned_of_hung = hung;
+    }
+}
+
+static int fault(evbus_sub *sub, char why[EVB_REASON_TEXT])
+{
+    const struct evb_member *member = evb_member_of(sub);
+    char what[EVB_GROUP_NAME + 8];
+    if (!member)
+        return 0;
+    snprintf(what, sizeof what, "group %s", member->group);
+    if (!is_hung(member))
+        return evb_decision_fault(sub, &member->decision, what, why);
+    snprintf(why, EVB_REASON_TEXT, "%s of %.255s: %s", what, sub->entry->pattern, all_hung);
+    return EVBUS_ETIMEDOUT;
+}
+
 /* ---- from time to time ---- */
 
 static void beat(struct evb_group *group)
@@ -327,6 +371,7 @@ void evb_group_on_timer(void *groups)
     EVB_LIST_EACH(&all->list, node) {
         struct evb_group *group = evb_group_at(node);
         evb_timeout_tick(group, now_ms);
+        warn_of_hung(group);
         evb_retry_tick(group, now_ms);
         evb_group_send(group);
         if (!evb_group_is_ready(all))
@@ -692,5 +737,6 @@ const struct evb_feature evb_feature_group = {.labelled = labelled,
                                               .attach = attach,
                                               .start = start,
                                               .wait = wait,
+                                              .fault = fault,
                                               .ended = on_ended,
                                               .detach = detach};

@@ -350,12 +350,20 @@ static void on_answer(const struct evb_reply *reply, void *user)
         end_round(all, reply->count == 0);
 }
 
+static void show_link(struct evb_groups *all)
+{
+    EVB_LIST_EACH(&all->list, node)
+        EVB_LIST_EACH(&evb_group_at(node)->members, at)
+            evb_member_show(evb_member_at(at));
+}
+
 /* What an earlier connection was given, and did not bring, goes back first. */
 static void on_up(void *user)
 {
     struct evb_groups *all = user;
     EVB_LIST_EACH(&all->list, node)
         evb_scan_require(evb_group_at(node));
+    show_link(all);
 }
 
 static void on_down(int error, const char *why, void *user)
@@ -372,6 +380,7 @@ static void on_down(int error, const char *why, void *user)
             evb_scan_isolate(group); /* smaller reads have not helped */
         group->read = (struct evb_group_reading){.state = EVB_READ_CUT, .largest = 4 * budget(all)};
     }
+    show_link(all);
     if (all->phase != EVB_GROUPS_RUNNING)
         give_up(all);
 }

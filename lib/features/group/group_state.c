@@ -47,12 +47,15 @@ bool evb_group_is_ready(const struct evb_groups *all)
 void evb_member_show(struct evb_member *member)
 {
     const struct evb_group *group = member->of;
+    const struct evb_blocking *link = &group->all->link;
     bool stands = evb_group_stands(group) && (!group->feed || group->feed->known);
-    evb_decision_set(member->sub, &member->decision,
-                     stands                                       ? EVB_DECISION_GOOD
-                     : group->announce.state == EVB_GROUP_REFUSED ? group->announce.error
-                                                                  : EVB_DECISION_OPEN,
-                     group->announce.why);
+    bool reads = link->state == EVB_BLOCKING_IDLE || link->state == EVB_BLOCKING_READING;
+    if (group->announce.state == EVB_GROUP_REFUSED)
+        evb_decision_set(member->sub, &member->decision, group->announce.error,
+                         group->announce.why);
+    else
+        evb_decision_set(member->sub, &member->decision,
+                         stands && reads ? EVB_DECISION_GOOD : EVB_DECISION_OPEN, link->failure);
 }
 
 void evb_group_enter(struct evb_group *group, enum evb_group_state state, int error,

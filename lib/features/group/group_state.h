@@ -53,7 +53,8 @@ struct evb_member { /* a subscription's side */
     bool sheds;      /* its unbegun jobs are about to be returned */
     atomic_int hung; /* any thread: handler calls that have timed out and still run */
 
-    struct evb_decision decision; /* good: the group stands in Redis */
+    struct evb_decision decision; /* good: the group stands in Redis, and can be read */
+    bool warned_of_hung;          /* loop only: the log says that all workers hang */
 
     /* Any thread: what evb_group_load has of the group, as of the last beat; -1: not known. */
     _Atomic int64_t load[EVB_GROUP_LOADS];

@@ -43,6 +43,7 @@ struct evb_durable {
     enum evb_durable_state state;
 
     struct evb_decision decision; /* good: HELD */
+    atomic_bool call_failed;      /* any thread: the last reply was an error */
 };
 
 static struct evb_durable *durable_of(const evbus_sub *sub) /* NULL: no durable= */
@@ -161,6 +162,7 @@ static void on_answer(const struct evb_reply *reply, void *user)
     bool error = reply && reply->kind == EVB_REPLY_ERROR;
     char why[200];
     durable->asked--;
+    atomic_store(&durable->call_failed, error);
     if (durable->leaving) {
         if (durable->asked == 0)
             let_go(durable);
@@ -356,6 +358,15 @@ static int wait(evbus_sub *sub, int timeout_ms)
     return durable ? evb_decision_wait(sub, &durable->decision, "durable", timeout_ms) : 0;
 }
 
+/* One that waits for another holder is a standby, and one without a history gets live events. */
+static int fault(evbus_sub *sub, char why[EVB_REASON_TEXT])
+{
+    struct evb_durable *durable = durable_of(sub);
+    if (!durable || !atomic_load(&durable->call_failed))
+        return 0;
+    return evb_decision_fault(sub, &durable->decision, "durable", why);
+}
+
 static int open_durables(struct evbus *bus)
 {
     evb_list_init(durables_of(bus));
@@ -383,5 +394,6 @@ const struct evb_feature evb_feature_durable = {.state = sizeof(struct evb_node)
                                                 .close = close_all,
                                                 .attach = attach,
                                                 .wait = wait,
+                                                .fault = fault,
                                                 .ended = on_ended,
                                                 .detach = detach};

@@ -455,6 +455,12 @@ static int wait(evbus_sub *sub, int timeout_ms)
     return leader ? evb_decision_wait(sub, &leader->decision, "leader", timeout_ms) : 0;
 }
 
+static int fault(evbus_sub *sub, char why[EVB_REASON_TEXT])
+{
+    struct evb_leader *leader = evb_leader_of(sub);
+    return leader ? evb_decision_fault(sub, &leader->decision, "leader", why) : 0;
+}
+
 static int open_leases(struct evbus *bus)
 {
     evb_list_init(evb_leases_of(bus));
@@ -506,4 +512,5 @@ const struct evb_feature evb_feature_leader = {.name = "leader",
                                                .attach = attach,
                                                .start = start,
                                                .wait = wait,
+                                               .fault = fault,
                                                .detach = detach};

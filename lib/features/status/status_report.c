@@ -293,7 +293,7 @@ static void write_subscriptions(struct evbus *bus, struct evb_buf *out, size_t l
 
 void evb_status_report(struct evbus *bus, struct evb_buf *out)
 {
-    char host[EVB_STATUS_HOST];
+    char host[EVB_STATUS_HOST], reason[EVB_REASON_TEXT];
     size_t limit = out->length + EVB_STATUS_BYTES - TAIL_BYTES;
     evb_status_host(host);
     evb_buf_char(out, '{'); /* no comma after what `out` already has */
@@ -304,6 +304,9 @@ void evb_status_report(struct evbus *bus, struct evb_buf *out)
     write_count(out, "pid", getpid());
     evb_json_text(out, "version", evbus_version());
     evb_json_text(out, "mode", evbus_mode_name(atomic_load(&bus->mode)));
+    evb_json_text(out, "status", evb_bus_health(bus, reason));
+    if (reason[0])
+        evb_json_text(out, "reason", reason);
     evb_json_text(out, "role", evb_config_text(bus->config, EVB_CFG_BUS_ROLE));
     write_count(out, "uptime_ms", evb_clock_mono_ms() - bus->opened_ms);
     write_count(out, "published",

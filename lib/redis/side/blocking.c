@@ -11,6 +11,9 @@ static void on_ready(void *user)
     struct evb_blocking *blocking = user;
     blocking->conn.link.gate.max_depth = STREAMS_DEPTH;
     blocking->state = EVB_BLOCKING_IDLE;
+    if (blocking->failure[0])
+        evb_log(blocking->conn.client->log, EVBUS_LOG_INFO, "redis: the group connection is open");
+    blocking->failure[0] = '\0';
     blocking->hooks->up(blocking->user);
 }
 
@@ -32,7 +35,8 @@ static void on_reply(const struct evb_reply *reply, void *user)
     blocking->hooks->answer(reply, blocking->user);
 }
 
-/* The shard may live on without it: it comes back alone. */
+/* The shard may live on without it: it comes back alone. Losing the connection is routine; the
+ * first failure to open it is a warning. */
 static void on_down(int error, const char *why, void *user)
 {
     static const char label[] = "group connection: ";
@@ -40,7 +44,12 @@ static void on_down(int error, const char *why, void *user)
     struct evb_client *client = blocking->conn.client;
     char text[sizeof label + EVB_FAULT_TEXT];
     snprintf(text, sizeof text, "%s%s", strstr(why, label) ? "" : label, why);
-    evb_client_report(client, EVBUS_LOG_INFO, error, text);
+    bool opening = blocking->state == EVB_BLOCKING_OPENING;
+    evb_client_report(client, opening && !blocking->failure[0] ? EVBUS_LOG_WARNING : EVBUS_LOG_INFO,
+                      error, text);
+    if (opening)
+        snprintf(blocking->failure, sizeof blocking->failure, "%.*s",
+                 (int)sizeof blocking->failure - 1, text);
     blocking->state = EVB_BLOCKING_PAUSED;
     evb_retry_plan(&blocking->retry, &client->login, error,
                    evb_backoff_next_ms(&blocking->backoff));
@@ -94,6 +103,7 @@ void evb_blocking_close(struct evb_blocking *blocking)
     evb_conn_close(&blocking->conn);
     evb_timer_stop(&blocking->timer);
     blocking->state = EVB_BLOCKING_CLOSED;
+    blocking->failure[0] = '\0';
 }
 
 void evb_blocking_ask(struct evb_blocking *blocking, const struct evb_buf *commands, size_t count,

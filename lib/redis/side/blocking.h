@@ -30,6 +30,7 @@ struct evb_blocking {
     enum evb_blocking_state state;
     size_t awaited;      /* replies, while READING */
     int64_t asked_ms;    /* monotonic: the last command */
+    char failure[EVB_FAULT_TEXT]; /* why the last attempt to open it failed; "": it did not */
     struct evb_conn conn;
     struct evb_backoff backoff;
     struct evb_retry retry; /* while PAUSED */

@@ -31,7 +31,7 @@ static void shape(const json_t *json, const char *want)
 
 #define HEALTH                                                                                     \
     "status:s live:b ready:b mode:s redis:o subscriptions:o outbox:o uptime_ms:i version:s "       \
-    "node:s history:o checks:o leader:o"
+    "node:s history:o checks:o leader:o reason:s|n"
 #define REDIS                                                                                      \
     "connected:b address:s tls:b state:s attempts:i role:s|n latency_ms:r|n retry_in_ms:i|n "      \
     "last_error:s|n error_code:i tls_verify:s|n missing_commands:s|n cluster:b "                   \

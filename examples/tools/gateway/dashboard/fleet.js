@@ -15,6 +15,8 @@ export const fleet = { services: source(), groups: source(), durables: source() 
 export const allServices = () => fleet.services.data?.services ?? [];
 export const answering = () => allServices().filter((one) => one.answered);
 export const isSlow = (subscription) => subscription.slow || subscription.stalled || subscription.lag_ms >= LAG_MS;
+// Older versions report only their mode.
+export const isDegraded = (service) => service.status === 'degraded' || service.mode === 'degraded';
 export const isFailing = (subscription) => subscription.failing;
 
 // The largest, because subscriptions may share a queue. Events of a group are counted with the group.

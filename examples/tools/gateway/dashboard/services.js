@@ -1,5 +1,16 @@
 // services.js - the views Fleet (totals, services, losses by cause) and Event types (publishers and consumers).
-import { allServices, answering, backlogOf, fleet, isFailing, isGuest, isSlow, placeholder, pointsOf } from './fleet.js';
+import {
+    allServices,
+    answering,
+    backlogOf,
+    fleet,
+    isDegraded,
+    isFailing,
+    isGuest,
+    isSlow,
+    placeholder,
+    pointsOf
+} from './fleet.js';
 import { count, duration, make, milliseconds, perSecond, plural, say, size } from './text.js';
 import { isOutboxFull } from './verdict.js';
 import { alarming, badge, facts, groupBy, link, matching, note, patch, soft, some, sparkline, sum, table, trend }
@@ -62,11 +73,12 @@ function stateOf(service) {
         return [badge('unknown', 'Not responding')];
     const problems = [
         service.subscriptions.some(isSlow) && badge('bad', 'Slow'),
-        service.lost.events > 0 && badge('bad', service.rates?.lost > 0 ? 'Losing events' : 'Lost events'),
+        service.lost.events > 0 &&
+            badge('bad', service.rates?.lost > 0 ? 'Losing events' : 'Lost events'),
         isOutboxFull(service) && badge('bad', 'Outbox filling'),
         service.subscriptions.some(isFailing) && badge('warn', 'Failing'),
         service.lost.gaps > 0 && badge('warn', 'Gaps'),
-        service.mode === 'degraded' && badge('warn', 'Degraded'),
+        isDegraded(service) && badge('warn', 'Degraded'),
     ].filter(Boolean);
     return [...problems, problems.length === 0 && badge('good', 'OK'),
         service.subscriptions.some((one) => one.leading) && badge('', 'Leader'), isGuest(service) && badge('', 'Guest')];
@@ -75,7 +87,8 @@ function stateOf(service) {
 function rank(service) {
     if (service.subscriptions.some(isSlow) || service.lost.events > 0 || isOutboxFull(service))
         return 0;
-    const hasWarning = service.subscriptions.some(isFailing) || service.lost.gaps > 0 || service.mode === 'degraded';
+    const hasWarning =
+        service.subscriptions.some(isFailing) || service.lost.gaps > 0 || isDegraded(service);
     return !service.answered || hasWarning ? 1 : 2;
 }
 
@@ -91,22 +104,40 @@ function serviceDetails(service) {
     const { outbox, subscriptions, publishes } = service;
     const omitted = (number, what) => number > 0 && note(`${plural(number, what)} omitted from the status reply.`);
     return [
-        facts([['Node', service.node], ['Version', service.version], ['Mode', service.mode],
-            ['Uptime', duration(service.uptime_ms)], ['Published', count(service.published)],
-            ['Received', count(service.received)],
-            ['Outbox', `${count(outbox.events)} of ${count(outbox.max_events)} events, ${size(outbox.bytes)}`],
-            ...causes.map(([key, name]) => [name, service.lost[key] > 0 && alarming(service.lost[key])])]),
-        facts([['Publishes', publishes.map((one) => `${one.type} (${count(one.count)})`).join(', ')],
-            ['Retention', Object.entries(service.retention).map((pair) => pair.join('=')).join(', ')]]),
+        facts([
+            [ 'Node', service.node ], [ 'Version', service.version ], [ 'Mode', service.mode ],
+            [ 'Degraded', service.reason ], [ 'Uptime', duration(service.uptime_ms) ],
+            [ 'Published', count(service.published) ], [ 'Received', count(service.received) ],
+            [
+                'Outbox', `${count(outbox.events)} of ${count(outbox.max_events)} events, ${
+                              size(outbox.bytes)}`
+            ],
+            ...causes.map(
+                ([ key, name ]) => [name, service.lost[key] > 0 && alarming(service.lost[key])])
+        ]),
+        facts([
+            [ 'Publishes', publishes.map((one) => `${one.type} (${count(one.count)})`).join(', ') ],
+            [
+                'Retention',
+                Object.entries(service.retention).map((pair) => pair.join('=')).join(', ')
+            ]
+        ]),
         omitted(service.publishes_omitted, 'published type'),
-        table(subscriptions, { name: `subscriptions ${service.node}`, key: (one) => `${subscriptions.indexOf(one)}`, columns: [
-            ['Subscription', (one) => [one.pattern, ' ', isSlow(one) && badge('bad', 'Slow'), soft(kindOf(one))]],
-            ['Backlog', (one) => count(one.backlog), 'number'],
-            ['Lag', (one) => lagText(one.lag_ms), 'number'],
-            ['Handled', (one) => count(one.handled), 'number'],
-            ['Failed', (one) => alarming(one.failed), 'number'],
-            ['Dropped', (one) => alarming(one.dropped), 'number'],
-        ] }),
+        table(subscriptions, {
+            name : `subscriptions ${service.node}`,
+            key : (one) => `${subscriptions.indexOf(one)}`,
+            columns : [
+                [
+                    'Subscription', (one) => [one.pattern, ' ', isSlow(one) && badge('bad', 'Slow'),
+                                              soft(kindOf(one))]
+                ],
+                [ 'Backlog', (one) => count(one.backlog), 'number' ],
+                [ 'Lag', (one) => lagText(one.lag_ms), 'number' ],
+                [ 'Handled', (one) => count(one.handled), 'number' ],
+                [ 'Failed', (one) => alarming(one.failed), 'number' ],
+                [ 'Dropped', (one) => alarming(one.dropped), 'number' ],
+            ]
+        }),
         omitted(service.subscriptions_omitted, 'subscription'),
     ];
 }

@@ -1,6 +1,17 @@
 // verdict.js - the state of the whole fleet in one line, and the findings behind it. It is "healthy" only if
 // everything could be checked.
-import { allServices, answering, fleet, isFailing, isGuest, isSlow, LAG_MS, nameOf, pointsOf } from './fleet.js';
+import {
+    allServices,
+    answering,
+    fleet,
+    isDegraded,
+    isFailing,
+    isGuest,
+    isSlow,
+    LAG_MS,
+    nameOf,
+    pointsOf
+} from './fleet.js';
 import { gatewayMode } from './status.js';
 import { byId, count, duration, make, plural } from './text.js';
 import { badge, groupBy, keyed, link, patch, some, sum } from './view.js';
@@ -37,18 +48,23 @@ function serviceFindings() {
     const patterns = (test) => (one) => `${one.name} (${some(one.subscriptions.filter(test).map(({ pattern }) => pattern), 2)})`;
     return [
         finding('bad', 'fleet', most(all, (one) => one.lost.events),
-            (n) => `${plural(lost, 'event')} lost by ${services(n)}`,
-            (one) => `${one.name} (${count(one.lost.events)}${one.rates?.lost > 0 ? ', still losing' : ''})`),
+                (n) => `${plural(lost, 'event')} lost by ${services(n)}`,
+                (one) => `${one.name} (${count(one.lost.events)}${
+                    one.rates?.lost > 0 ? ', still losing' : ''})`),
         finding('bad', 'fleet', having(isSlow), (n) => plural(n, 'slow service'), patterns(isSlow)),
-        finding('bad', 'fleet', all.filter(isOutboxFull), (n) => `Outbox nearly full in ${services(n)}`,
-            (one) => `${one.name} (${plural(one.outbox.events, 'event')})`),
-        finding('warn', 'fleet', having(isFailing), (n) => `Handlers are failing in ${services(n)}`, patterns(isFailing)),
-        finding('warn', 'fleet', most(all, (one) => one.lost.gaps), (n) => `${services(n)} may have missed events`,
-            (one) => `${one.name} (${plural(one.lost.gaps, 'gap')})`),
-        finding('warn', 'fleet', all.filter((one) => one.mode === 'degraded'), (n) => `${services(n)} degraded`,
-            (one) => one.name),
-        finding('warn', 'fleet', retentionConflicts(), () => 'Retention settings differ; the smallest trims for all',
-            ({ name, values }) => `${name} (${some(values)})`),
+        finding('bad', 'fleet', all.filter(isOutboxFull),
+                (n) => `Outbox nearly full in ${services(n)}`,
+                (one) => `${one.name} (${plural(one.outbox.events, 'event')})`),
+        finding('warn', 'fleet', having(isFailing), (n) => `Handlers are failing in ${services(n)}`,
+                patterns(isFailing)),
+        finding('warn', 'fleet', most(all, (one) => one.lost.gaps),
+                (n) => `${services(n)} may have missed events`,
+                (one) => `${one.name} (${plural(one.lost.gaps, 'gap')})`),
+        finding('warn', 'fleet', all.filter(isDegraded), (n) => `${services(n)} degraded`,
+                (one) => (one.reason ? `${one.name} (${one.reason})` : one.name)),
+        finding('warn', 'fleet', retentionConflicts(),
+                () => 'Retention settings differ; the smallest trims for all',
+                ({name, values}) => `${name} (${some(values)})`),
     ];
 }
 

@@ -1,0 +1,85 @@
+/* health.c - decides whether a bus is healthy. Any thread. */
+#include "bus/health.h"
+#include "bus/interest.h"
+#include <stdio.h>
+
+static bool is_channel_refused(const evbus_sub *sub)
+{
+    pthread_mutex_lock(&sub->entry->registry->lock);
+    bool refused = sub->scope & EVB_FROM_REDIS && sub->entry->wire == EVB_WIRE_REFUSED;
+    pthread_mutex_unlock(&sub->entry->registry->lock);
+    return refused;
+}
+
+/* Names the first subscription that cannot receive. */
+static void find_sub_fault(const struct evbus *bus, char reason[EVB_REASON_TEXT])
+{
+    struct evb_walk walk = evb_registry_walk(&bus->registry);
+    while (evb_walk_next(&walk))
+        if (!reason[0])
+            evb_sub_fault(walk.sub, reason);
+    if (walk.failed)
+        snprintf(reason, EVB_REASON_TEXT, "%s", evbus_strerror(EVBUS_ENOMEM));
+}
+
+int evb_sub_fault(evbus_sub *sub, char why[EVB_REASON_TEXT])
+{
+    why[0] = '\0';
+    if (atomic_load(&sub->state) != EVB_SUB_LIVE)
+        return 0;
+    if (is_channel_refused(sub)) {
+        char right[EVB_RIGHT_TEXT];
+        evb_interest_lacks(sub->keeper, sub->entry, right, sizeof right);
+        snprintf(why, EVB_REASON_TEXT, "Redis refuses %.255s: %.360s", sub->entry->pattern, right);
+        return EVBUS_EDENIED;
+    }
+    EVB_FEATURES(fault, feature) {
+        int rc = feature->fault(sub, why);
+        if (rc != 0)
+            return rc;
+    }
+    return 0;
+}
+
+const char *evb_bus_health(const struct evbus *bus, char reason[EVB_REASON_TEXT])
+{
+    int mode = atomic_load(&bus->mode);
+    if (mode == EVBUS_MODE_CLOSED) {
+        snprintf(reason, EVB_REASON_TEXT, "the bus is closed");
+        return "unhealthy";
+    }
+    if (mode == EVBUS_MODE_DEGRADED) {
+        char why[EVB_FAULT_TEXT];
+        evb_bus_away(bus, why);
+        snprintf(reason, EVB_REASON_TEXT, "not connected to Redis (%s)", why);
+    } else if (evb_bus_refusal(bus, reason) == 0) {
+        find_sub_fault(bus, reason);
+    }
+    return !reason[0] ? "healthy" : evbus_ready(bus) ? "degraded" : "unhealthy";
+}
+
+int evb_bus_refusal(const struct evbus *bus, char why[EVB_FAULT_TEXT])
+{
+    EVB_PARTITIONS(bus, part)
+        if (evb_partition_is_ready(part) && atomic_load(&part->redis.stream.full)) {
+            snprintf(why, EVB_FAULT_TEXT, EVB_FULL_TEXT);
+            return EVBUS_EREMOTE;
+        }
+    EVB_PARTITIONS(bus, part) {
+        int code = evb_fault_read(&part->redis.refusal, why, EVB_FAULT_TEXT);
+        if (code && evb_partition_is_ready(part))
+            return code;
+    }
+    why[0] = '\0';
+    return 0;
+}
+
+int evbus_ready(const evbus *bus)
+{
+    if (evb_bus_check(bus, true) != 0)
+        return 0;
+    int mode = atomic_load(&bus->mode);
+    return atomic_load(&bus->state) == EVB_BUS_OPEN &&
+           (mode != EVBUS_MODE_DEGRADED ||
+            !evb_config_number(bus->config, EVB_CFG_HEALTH_REQUIRE_REDIS));
+}

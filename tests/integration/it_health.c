@@ -1,0 +1,225 @@
+/* it_health.c - health, metrics and status reports while a subscription cannot receive. */
+#include "harness/bus.h"
+#include "harness/program.h"
+#include "harness/suite.h"
+#include "harness/until.h"
+#include <fcntl.h>
+#include <hiredis.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/resource.h>
+#include <unistd.h>
+
+enum { SOON = 10000 };
+
+static struct server *server;
+static evbus *bus;
+static atomic_int handled, released, warnings;
+static const char *warning; /* the text that `warnings` counts */
+
+static void on_log(int level, const char *line, void *user)
+{
+    (void)user;
+    if (level == EVBUS_LOG_WARNING && strstr(line, warning))
+        atomic_fetch_add(&warnings, 1);
+}
+
+static void begin(const char *lines, const char *text, const char *key, const char *value)
+{
+    warning = text;
+    server = server_start(lines);
+    bus = server_bus(server, "bus.name", "worker", "workers", "2", "redis.ping.interval", "100ms",
+                     key, value, NULL);
+    evbus_set_log(bus, EVBUS_LOG_WARNING, on_log, NULL);
+    expect_connected(bus, SOON);
+}
+
+static void end(void)
+{
+    bus_end(bus);
+    server_free(server);
+}
+
+static bool contains_take(char *report, const char *text)
+{
+    bool found = report && strstr(report, text);
+    evbus_string_free(report);
+    return found;
+}
+
+static void expect_health(const char *text)
+{
+    struct wait wait = wait_for(SOON);
+    while (!contains_take(evbus_health_json(bus), text))
+        ck_assert_msg(wait_more(&wait), "no %s in %s", text, evbus_health_json(bus));
+}
+
+static void expect_degraded(evbus_sub *sub, int error, const char *reason)
+{
+    expect_health("\"status\":\"degraded\"");
+    expect_health(reason);
+    ck_assert_int_eq(evbus_sub_wait(sub, 0), error);
+    ck_assert_msg(strstr(evbus_last_error(), reason), "%s", evbus_last_error());
+    ck_assert(contains_take(evbus_metrics_text(bus), "evbus_healthy{bus=\"worker\"} 0\n"));
+    ck_assert_int_eq(evbus_mode(bus), EVBUS_MODE_HYBRID);
+    ck_assert_int_eq(evbus_ready(bus), 1);
+    expect_count(&warnings, 1, SOON);
+}
+
+static void expect_healthy(evbus_sub *sub)
+{
+    expect_health("\"status\":\"healthy\"");
+    expect_health("\"reason\":null,\"redis\"");
+    ck_assert_msg(evbus_sub_wait(sub, suite_patience(SOON)) == 0, "%s", evbus_last_error());
+    ck_assert_int_eq(evbus_stat(bus, "healthy"), 1);
+}
+
+/* Runs `evbus services`, with a name unless that is NULL. */
+static void expect_services(char *name, const char *out, const char *err)
+{
+    char sharding[40];
+    snprintf(sharding, sizeof sharding, "cluster.sharding=%s", server_sharding());
+    struct program *tool =
+        program_start(NULL, (char *[]){(char *)program_built("evbus"), "-u", server->url, "-X",
+                                       sharding, "services", "--wait", "30s", name, NULL});
+    ck_assert_int_eq(program_end(tool), 0);
+    ck_assert_msg(strstr(tool->out, out) && strstr(tool->err, err), "%s%s", tool->out, tool->err);
+    program_free(tool);
+}
+
+START_TEST(refused_group_connection_degrades)
+{
+    if (server_skip_in_cluster("counts the clients of one node"))
+        return;
+    begin(NULL, "group connection", NULL, NULL);
+    redisContext *admin = redisConnectUnix(server->socket);
+    freeReplyObject(redisCommand(admin, "CONFIG SET maxclients 3"));
+    evbus_sub *sub = bus_subscribe(bus, "job", "group=g", handle_count, &handled);
+    /* The refusal may be seen as a closed connection, if it comes before the handshake is sent. */
+    expect_degraded(sub, EVBUS_ETIMEDOUT, "group connection");
+    freeReplyObject(redisCommand(admin, "CONFIG SET maxclients 100"));
+    redisFree(admin);
+    expect_healthy(sub);
+    bus_publish(bus, "job", NULL);
+    expect_count(&handled, 1, SOON);
+    ck_assert_int_eq(atomic_load(&warnings), 1);
+    end();
+}
+END_TEST
+
+/* Lets the process open so many more descriptors. Returns the previous limit. */
+static struct rlimit limit_descriptors(int more)
+{
+    struct rlimit before;
+    int lowest = open("/dev/null", O_RDONLY | O_CLOEXEC);
+    close(lowest);
+    ck_assert_int_eq(getrlimit(RLIMIT_NOFILE, &before), 0);
+    struct rlimit limit = {(rlim_t)(lowest + more), before.rlim_max};
+    ck_assert_int_eq(setrlimit(RLIMIT_NOFILE, &limit), 0);
+    return before;
+}
+
+START_TEST(lack_of_descriptors_degrades)
+{
+    begin(NULL, "Too many open files", NULL, NULL);
+    struct rlimit before = limit_descriptors(0);
+    evbus_sub *sub = bus_subscribe(bus, "job", "group=g", handle_count, &handled);
+    expect_degraded(sub, EVBUS_ETIMEDOUT, "Too many open files");
+    ck_assert_int_eq(setrlimit(RLIMIT_NOFILE, &before), 0);
+    expect_healthy(sub);
+    end();
+}
+END_TEST
+
+static int hang(evbus_sub *sub, evbus_event *event, void *user)
+{
+    (void)sub, (void)event, (void)user;
+    until_count(&released, 1, 6 * SOON);
+    return 0;
+}
+
+/* One member occupies both workers, or two members one each. */
+START_TEST(hung_workers_degrade)
+{
+    static const char options[] = "group=g deliver=workers key=none timeout=20ms retries=0";
+    begin(NULL, "all workers", NULL, NULL);
+    evbus_sub *sub = bus_subscribe(bus, "a", options, hang, NULL);
+    expect_healthy(bus_subscribe(bus, "b", options, hang, NULL));
+    expect_healthy(sub);
+    bus_publish(bus, "a", NULL);
+    expect_stat(bus, "group_dead", 1, SOON);
+    ck_assert_int_eq(evbus_stat(bus, "healthy"), 1);
+    bus_publish(bus, _i ? "b" : "a", NULL);
+    expect_degraded(sub, EVBUS_ETIMEDOUT, "all workers");
+    expect_services(NULL, "degraded", ": all workers");
+    expect_services("worker", ": all workers", "");
+    atomic_store(&released, 1);
+    expect_healthy(sub);
+    end();
+}
+END_TEST
+
+static const struct {
+    const char *options, *denied, *reason;
+} refusals[] = {{NULL, "resetchannels &evbus:inbox:* &evbus:events:other", "evbus:events:job"},
+                {"group=g", "-xgroup", "group g of job"},
+                {"leader=l", "resetkeys ~evbus:history:* ~evbus:group*", "leader"}};
+
+START_TEST(refused_subscription_degrades)
+{
+    char user[200];
+    if (server_skip_in_cluster("creates a user on one node"))
+        return;
+    snprintf(user, sizeof user, "user joe on nopass ~* &* +@all %s", refusals[_i].denied);
+    begin(user, "", "redis.username", "joe");
+    evbus_sub *other = bus_subscribe(bus, "other", NULL, handle_count, &handled);
+    expect_healthy(other);
+    evbus_sub *sub = bus_subscribe(bus, "job", refusals[_i].options, handle_count, &handled);
+    expect_degraded(sub, EVBUS_EDENIED, refusals[_i].reason);
+    bus_unsubscribe(sub);
+    expect_healthy(other);
+    end();
+}
+END_TEST
+
+/* A rolling deploy waits for the new process to be healthy before it stops the old one. */
+START_TEST(standby_is_healthy)
+{
+    begin(NULL, "", NULL, NULL);
+    evbus *old = server_bus(server, NULL);
+    evbus_sub *holder = bus_subscribe(old, "a", "durable=d", handle_count, &handled);
+    ck_assert_int_eq(evbus_sub_wait(holder, suite_patience(SOON)), 0);
+    evbus_sub *sub = bus_subscribe(bus, "a", "durable=d", handle_count, &handled);
+    ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), EVBUS_EDENIED);
+    ck_assert_int_eq(evbus_stat(bus, "healthy"), 1);
+    bus_end(old);
+    end();
+}
+END_TEST
+
+START_TEST(joining_a_group_stays_healthy)
+{
+    begin(NULL, "", NULL, NULL);
+    evbus_sub *sub = bus_subscribe(bus, "job.*", "group=g", handle_count, &handled);
+    for (struct wait wait = wait_for(SOON); evbus_sub_wait(sub, 0) != 0;) {
+        ck_assert_msg(evbus_stat(bus, "healthy") == 1, "%s", evbus_health_json(bus));
+        ck_assert(wait_more(&wait));
+    }
+    end();
+}
+END_TEST
+
+int main(int argc, char **argv)
+{
+    Suite *suite = suite_create("health");
+    TCase *tests = tcase_create("health");
+    tcase_set_timeout(tests, 120);
+    tcase_add_test(tests, refused_group_connection_degrades);
+    tcase_add_test(tests, lack_of_descriptors_degrades);
+    tcase_add_loop_test(tests, hung_workers_degrade, 0, 2);
+    tcase_add_loop_test(tests, refused_subscription_degrades, 0, 3);
+    tcase_add_test(tests, standby_is_healthy);
+    tcase_add_test(tests, joining_a_group_stays_healthy);
+    suite_add_tcase(suite, tests);
+    return suite_run(suite, argc, argv);
+}
