@@ -209,6 +209,33 @@ START_TEST(joining_a_group_stays_healthy)
 }
 END_TEST
 
+static int fail_job(evbus_sub *sub, evbus_event *event, void *user)
+{
+    (void)sub, (void)event, (void)user;
+    return -1;
+}
+
+START_TEST(services_flags_failing_and_unserved_groups)
+{
+    begin(NULL, "", NULL, NULL);
+    evbus_sub *sub = bus_subscribe(bus, "job", "group=g retries=0", fail_job, NULL);
+    expect_healthy(sub);
+    for (int i = 0; i < 5; i++)
+        bus_publish(bus, "job", NULL);
+    expect_stat(bus, "group_dead", 5, SOON);
+    expect_services(NULL, "failing", "");
+    expect_services("worker", "failing", "");
+    ck_assert_int_eq(evbus_close(bus, suite_patience(SOON)), 0);
+    bus_end(bus);
+    bus = server_bus(server, NULL);
+    expect_connected(bus, SOON);
+    bus_publish(bus, "job", NULL);
+    ck_assert_int_eq(evbus_flush(bus, suite_patience(SOON)), 0);
+    expect_services(NULL, " ok", "group g of job has a backlog of 1 and no live member");
+    end();
+}
+END_TEST
+
 int main(int argc, char **argv)
 {
     Suite *suite = suite_create("health");
@@ -220,6 +247,7 @@ int main(int argc, char **argv)
     tcase_add_loop_test(tests, refused_subscription_degrades, 0, 3);
     tcase_add_test(tests, standby_is_healthy);
     tcase_add_test(tests, joining_a_group_stays_healthy);
+    tcase_add_test(tests, services_flags_failing_and_unserved_groups);
     suite_add_tcase(suite, tests);
     return suite_run(suite, argc, argv);
 }

@@ -133,6 +133,53 @@ static int print_list(struct services *services, json_t *list)
     return CLI_ERROR;
 }
 
+/* Whether one of these buses is a member of the group, or has not reported whether it is. */
+static bool may_have_member(json_t *buses, json_t *group)
+{
+    for (size_t i = 0; i < json_array_size(buses); i++) {
+        json_t *bus = json_array_get(buses, i), *subs = json_object_get(bus, "subscriptions");
+        if (!subs || json_integer_value(json_object_get(bus, "subscriptions_omitted")))
+            return true;
+        for (size_t k = 0; k < json_array_size(subs); k++) {
+            json_t *sub = json_array_get(subs, k);
+            if (!strcmp(text_of(sub, "kind"), "group") &&
+                !strcmp(text_of(sub, "name"), text_of(group, "group")) &&
+                !strcmp(text_of(sub, "pattern"), text_of(group, "type")))
+                return true;
+        }
+    }
+    return false;
+}
+
+/* Redis still lists a dead member that has jobs in flight, so the reports count too. */
+static bool has_live_member(json_t *list, json_t *group)
+{
+    if (may_have_member(json_object_get(list, "services"), group) ||
+        may_have_member(json_object_get(list, "guests"), group))
+        return true;
+    return !json_is_true(json_object_get(list, "complete")) &&
+           json_array_size(json_object_get(group, "members")) > 0;
+}
+
+static void note_unserved_groups(const struct services *services, evbus *bus, json_t *list)
+{
+    char *text = evbus_groups_json(bus, NULL, (int)services->timeout_ms);
+    json_t *groups = text ? json_loads(text, 0, NULL) : NULL;
+    if (!text)
+        cli_note(services->cli, "the groups were not checked: %s", evbus_last_error());
+    for (size_t i = 0; i < json_array_size(groups); i++) {
+        json_t *group = json_array_get(groups, i);
+        long long jobs = json_integer_value(json_object_get(group, "waiting")) +
+                         json_integer_value(json_object_get(group, "in_hand"));
+        if (jobs > 0 && !json_is_true(json_object_get(group, "paused")) &&
+            !has_live_member(list, group))
+            cli_note(services->cli, "group %s of %s has a backlog of %lld and no live member",
+                     text_of(group, "group"), text_of(group, "type"), jobs);
+    }
+    json_decref(groups);
+    evbus_string_free(text);
+}
+
 static int list_once(struct services *services, evbus *bus)
 {
     char *text = evbus_services_json(bus, (int)services->wait_ms);
@@ -147,6 +194,8 @@ static int list_once(struct services *services, evbus *bus)
     if (services->watch && !services->cli->json)
         fputs(isatty(STDOUT_FILENO) ? "\033[H\033[2J" : services->lists++ ? "\n" : "", stdout);
     int status = print_list(services, list);
+    if (!services->cli->json && !services->cli->count)
+        note_unserved_groups(services, bus, list);
     json_decref(list);
     return status;
 }

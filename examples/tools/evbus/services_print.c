@@ -4,7 +4,7 @@
 #include "table.h"
 #include <string.h>
 
-enum { LAGGING_MS = 1000, LAGGING_EVENTS = 1000 };
+enum { LAGGING_MS = 1000, LAGGING_EVENTS = 1000, FAILING_JOBS = 5 };
 
 static bool is_lagging(long long backlog, long long lag_ms)
 {
@@ -27,6 +27,13 @@ static bool is_true(json_t *object, const char *key)
     return json_is_true(json_object_get(object, key));
 }
 
+/* Whether most of a group member's recent jobs have failed. */
+static bool is_failing(json_t *sub)
+{
+    long long failed = number_of(sub, "recent_failed");
+    return failed >= FAILING_JOBS && failed > number_of(sub, "recent_handled");
+}
+
 /* Appends to a list of words in a cell, which "-" begins as empty. */
 static void extend_cell(json_t *row, const char *word)
 {
@@ -43,7 +50,7 @@ static void extend_cell(json_t *row, const char *word)
 struct summary {
     long long backlog, lag_ms; /* the largest */
     unsigned long long failed; /* the sum */
-    bool slow;
+    bool slow, failing;
 };
 
 static struct summary summarize(json_t *service)
@@ -58,6 +65,7 @@ static struct summary summarize(json_t *service)
         all.lag_ms = lag_ms > all.lag_ms ? lag_ms : all.lag_ms;
         all.failed += (unsigned long long)number_of(sub, "failed");
         all.slow = all.slow || is_true(sub, "slow");
+        all.failing = all.failing || is_failing(sub);
     }
     return all;
 }
@@ -77,6 +85,7 @@ static void add_state(json_t *row, json_t *service)
         bool applies;
     } states[] = {{"silent", !is_true(service, "answered")},
                   {"degraded", is_degraded(service)},
+                  {"failing", all.failing},
                   {"slow", all.slow},
                   {"lagging", !all.slow && is_lagging(all.backlog, all.lag_ms)},
                   {"lost events", number_of(lost, "events") > 0},
@@ -201,7 +210,13 @@ static void add_subscription(json_t *row, json_t *sub)
     table_add_cell(row, "%lld", number_of(sub, "failed"));
     table_add_cell(row, "%lld", number_of(sub, "dropped"));
     bool lagging = is_lagging(number_of(sub, "backlog"), number_of(sub, "lag_ms"));
-    table_add_cell(row, "%s", is_true(sub, "slow") ? "slow" : lagging ? "lagging" : "ok");
+    table_add_cell(row, "-");
+    if (is_failing(sub))
+        extend_cell(row, "failing");
+    if (is_true(sub, "slow") || lagging)
+        extend_cell(row, is_true(sub, "slow") ? "slow" : "lagging");
+    else if (!is_failing(sub))
+        extend_cell(row, "ok");
     if (json_object_get(sub, "leading"))
         extend_cell(row, is_true(sub, "leading") ? "leading" : "standby");
 }

@@ -318,6 +318,17 @@ static void renew(struct evb_group *group)
         evb_scan_start(group, idle_ms > all->reclaim_ms / 3 ? idle_ms : all->reclaim_ms / 3);
 }
 
+/* The status report counts recent jobs from the older of these. */
+static void note_totals(struct evb_group *group)
+{
+    EVB_LIST_EACH(&group->members, node) {
+        struct evb_member *member = evb_member_at(node);
+        member->minute_ago[0] = member->minute_ago[1];
+        member->minute_ago[1] = (struct evb_member_totals){evbus_sub_stat(member->sub, "delivered"),
+                                                           evbus_sub_stat(member->sub, "failed")};
+    }
+}
+
 static bool is_due(int64_t *at_ms, int64_t now_ms, int64_t every_ms)
 {
     if (now_ms < *at_ms)
@@ -365,6 +376,7 @@ void evb_group_on_timer(void *groups)
     bool beats = is_due(&all->beat_at_ms, now_ms, all->wire.beat_ms);
     bool renews = is_due(&all->renew_at_ms, now_ms, all->reclaim_ms / 3);
     bool takes = is_due(&all->takeover_at_ms, now_ms, all->reclaim_ms / 2);
+    bool notes = is_due(&all->minute_at_ms, now_ms, 60000);
     if (beats)
         all->errors = 0;
     all->due_at_ms = INT64_MAX;
@@ -372,6 +384,8 @@ void evb_group_on_timer(void *groups)
         struct evb_group *group = evb_group_at(node);
         evb_timeout_tick(group, now_ms);
         warn_of_hung(group);
+        if (notes)
+            note_totals(group);
         evb_retry_tick(group, now_ms);
         evb_group_send(group);
         if (!evb_group_is_ready(all))

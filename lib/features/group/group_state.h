@@ -28,6 +28,10 @@ enum evb_group_load { /* events */
                       EVB_GROUP_LOADS
 };
 
+struct evb_member_totals { /* of its subscription's statistics */
+    int64_t handled, failed;
+};
+
 struct evb_member { /* a subscription's side */
     /* fixed after init */
     evbus_sub *sub; /* borrowed: it owns this */
@@ -48,6 +52,8 @@ struct evb_member { /* a subscription's side */
     int64_t pace;     /* replaces `size` while the group is shared; 0: it does not */
     bool yields;      /* it has returned jobs in this period */
     bool full;        /* there was no room for one: when it has answered another */
+
+    struct evb_member_totals minute_ago[2]; /* at the last two full minutes, older first */
 
     bool timed_out;  /* a job has, and none has ended since */
     bool sheds;      /* its unbegun jobs are about to be returned */
@@ -204,6 +210,7 @@ struct evb_groups { /* of a bus, in one partition */
     struct evb_timer share_timer; /* runs while members have jobs */
     int64_t reclaim_ms, delay_ms;
     int64_t beat_at_ms, renew_at_ms, takeover_at_ms, due_at_ms; /* monotonic */
+    int64_t minute_at_ms; /* monotonic: when members next note their totals */
     bool rung;                                                  /* who reads is about to be woken */
     int errors;                                                 /* to reading, in a row */
     bool read_failed;           /* a command of the latest round did */

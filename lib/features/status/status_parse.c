@@ -44,6 +44,8 @@ static const struct member subscription[] = {{"pattern", .kind = TEXT},
                                              {"failed", .kind = NUMBER},
                                              {"dropped", .kind = NUMBER},
                                              {"slow", .kind = BOOLEAN},
+                                             {"recent_handled", NUMBER, .optional = true},
+                                             {"recent_failed", NUMBER, .optional = true},
                                              {"leading", BOOLEAN, .optional = true},
                                              {0}};
 static const struct member report[] = {{"node", .kind = NODE},

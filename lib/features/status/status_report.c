@@ -240,6 +240,13 @@ static int by_urgency(const void *left, const void *right)
     return order ? order : strcmp(a->sub->entry->pattern, b->sub->entry->pattern);
 }
 
+static void write_recent(const struct subscription *row, struct evb_buf *out)
+{
+    const struct evb_member_totals *before = &evb_member_of(row->sub)->minute_ago[0];
+    write_count(out, "recent_handled", evbus_sub_stat(row->sub, "delivered") - before->handled);
+    write_count(out, "recent_failed", row->failed - before->failed);
+}
+
 static void write_subscription(const struct subscription *row, struct evb_buf *out)
 {
     evb_json_begin(out, NULL, '{');
@@ -253,6 +260,8 @@ static void write_subscription(const struct subscription *row, struct evb_buf *o
     write_count(out, "failed", row->failed);
     write_count(out, "dropped", row->dropped);
     evb_json_bool(out, "slow", row->slow);
+    if (evb_member_of(row->sub))
+        write_recent(row, out);
     if (row->role && !strcmp(row->role->kind, "leader"))
         evb_json_bool(out, "leading", evbus_sub_stat(row->sub, "leading") > 0);
     evb_buf_char(out, '}');

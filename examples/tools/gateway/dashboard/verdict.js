@@ -18,6 +18,7 @@ import { badge, groupBy, keyed, link, patch, some, sum } from './view.js';
 
 const FULL = 0.8; // of a limit
 const GROWTH = 100; // events
+const FAILURES = 5; // fewer recent ones do not make a group a problem
 
 export function isOutboxFull({ outbox }) {
     return ['events', 'bytes'].some((unit) => outbox[unit] > 0 && outbox[unit] >= FULL * outbox[`max_${unit}`]);
@@ -68,20 +69,44 @@ function serviceFindings() {
     ];
 }
 
+// The groups whose recent jobs mostly failed, over all members. Older versions do not report recent jobs.
+function failingGroups()
+{
+    const members =
+        answering().flatMap((one) => one.subscriptions).filter((one) => 'recent_failed' in one);
+    return [...groupBy(members, (one) => `${one.name} of ${one.pattern}`) ]
+        .map(([ name, all ]) => ({
+                 name,
+                 failed : sum(all, (one) => one.recent_failed),
+                 handled : sum(all, (one) => one.recent_handled)
+             }))
+        .filter(({failed, handled}) => failed >= FAILURES && failed > handled);
+}
+
 function groupFindings() {
     const all = fleet.groups.data ?? [];
     const backlog = (one) => `${one.group} (backlog ${count(one.waiting)})`;
     return [
-        finding('bad', 'dead', most(all, (one) => one.dead), () => plural(sum(all, (one) => one.dead), 'dead letter'),
-            (one) => `${one.group} (${count(one.dead)})`),
-        finding('bad', 'groups', all.filter(isGroupFull), (n) => `${groups(n)} at the backlog limit`, backlog),
+        finding('bad', 'dead', most(all, (one) => one.dead),
+                () => plural(sum(all, (one) => one.dead), 'dead letter'),
+                (one) => `${one.group} (${count(one.dead)})`),
+        finding('bad', 'groups', failingGroups(), (n) => `Most recent jobs failed in ${groups(n)}`,
+                ({name, failed, handled}) =>
+                    `${name} (${count(failed)} of ${count(failed + handled)})`),
+        finding('bad', 'groups', all.filter(isGroupFull),
+                (n) => `${groups(n)} at the backlog limit`, backlog),
         finding('warn', 'groups', most(all, (one) => one.dead_dropped),
-            () => `${plural(sum(all, (one) => one.dead_dropped), 'dead letter')} evicted by group.dead.max.bytes`,
-            (one) => `${one.group} (${count(one.dead_dropped)})`),
-        finding('warn', 'groups', all.filter((one) => one.waiting > 0 && !one.paused && one.members.length === 0),
-            (n) => `${groups(n)} with a backlog and no members`, backlog),
-        finding('warn', 'groups', all.filter(isFallingBehind), (n) => `${groups(n)} falling behind`, backlog),
-        finding('warn', 'groups', all.filter((one) => one.paused), (n) => `${groups(n)} paused`, backlog),
+                () => `${
+                    plural(sum(all, (one) => one.dead_dropped),
+                           'dead letter')} evicted by group.dead.max.bytes`,
+                (one) => `${one.group} (${count(one.dead_dropped)})`),
+        finding('warn', 'groups',
+                all.filter((one) => one.waiting > 0 && !one.paused && one.members.length === 0),
+                (n) => `${groups(n)} with a backlog and no members`, backlog),
+        finding('warn', 'groups', all.filter(isFallingBehind), (n) => `${groups(n)} falling behind`,
+                backlog),
+        finding('warn', 'groups', all.filter((one) => one.paused), (n) => `${groups(n)} paused`,
+                backlog),
     ];
 }
 
