@@ -391,6 +391,8 @@ static bool queue_push(evbus_queue *queue, struct evb_fifo_item item, unsigned h
     pthread_mutex_unlock(&queue->lock);
     if (filled)
         pthread_cond_broadcast(&queue->filled);
+    if (filled && queue->consumer.notify)
+        queue->consumer.notify(queue);
     if (dropped)
         evb_count(queue->metrics, EVB_COUNT_dropped, dropped);
     if (edge)

@@ -107,14 +107,14 @@ START_TEST(refused_group_connection_degrades)
 }
 END_TEST
 
-/* Lets the process open so many more descriptors. Returns the previous limit. */
-static struct rlimit limit_descriptors(int more)
+/* The process can open no further descriptor. Returns the previous limit. */
+static struct rlimit exhaust_descriptors(void)
 {
     struct rlimit before;
     int lowest = open("/dev/null", O_RDONLY | O_CLOEXEC);
     close(lowest);
     ck_assert_int_eq(getrlimit(RLIMIT_NOFILE, &before), 0);
-    struct rlimit limit = {(rlim_t)(lowest + more), before.rlim_max};
+    struct rlimit limit = {(rlim_t)lowest, before.rlim_max};
     ck_assert_int_eq(setrlimit(RLIMIT_NOFILE, &limit), 0);
     return before;
 }
@@ -122,11 +122,31 @@ static struct rlimit limit_descriptors(int more)
 START_TEST(lack_of_descriptors_degrades)
 {
     begin(NULL, "Too many open files", NULL, NULL);
-    struct rlimit before = limit_descriptors(0);
+    struct rlimit before = exhaust_descriptors();
     evbus_sub *sub = bus_subscribe(bus, "job", "group=g", handle_count, &handled);
     expect_degraded(sub, EVBUS_ETIMEDOUT, "Too many open files");
     ck_assert_int_eq(setrlimit(RLIMIT_NOFILE, &before), 0);
     expect_healthy(sub);
+    end();
+}
+END_TEST
+
+START_TEST(pattern_groups_need_no_descriptors)
+{
+    enum { GROUPS = 8 };
+    char name[16];
+    begin(NULL, "Too many open files", NULL, NULL);
+    expect_healthy(bus_subscribe(bus, "job", "group=g", handle_count, &handled));
+    struct rlimit before = exhaust_descriptors();
+    for (int i = 0; i < GROUPS; i++) {
+        snprintf(name, sizeof name, "t%d.*", i);
+        expect_healthy(bus_subscribe(bus, name, "group=g", handle_count, &handled));
+        snprintf(name, sizeof name, "t%d.job", i);
+        bus_publish(bus, name, NULL);
+    }
+    expect_count(&handled, GROUPS, SOON);
+    ck_assert_int_eq(atomic_load(&warnings), 0);
+    ck_assert_int_eq(setrlimit(RLIMIT_NOFILE, &before), 0);
     end();
 }
 END_TEST
@@ -243,6 +263,7 @@ int main(int argc, char **argv)
     tcase_set_timeout(tests, 120);
     tcase_add_test(tests, refused_group_connection_degrades);
     tcase_add_test(tests, lack_of_descriptors_degrades);
+    tcase_add_test(tests, pattern_groups_need_no_descriptors);
     tcase_add_loop_test(tests, hung_workers_degrade, 0, 2);
     tcase_add_loop_test(tests, refused_subscription_degrades, 0, 3);
     tcase_add_test(tests, standby_is_healthy);

@@ -13,7 +13,7 @@
 #include "bus/recover.h"
 #include "features/group/group_dead_letter.h"
 #include "local/lanes.h"
-#include <event2/event.h>
+#include "local/queue.h"
 #include <evbus.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -94,25 +94,34 @@ static bool add(const struct evb_feed *feed, struct evb_words *events, evbus_eve
 
 static void close_queue(struct evb_feed *feed)
 {
-    if (feed->ready)
-        event_free(feed->ready);
+    if (feed->queue)
+        feed->queue->consumer.user = NULL;
     if (feed->sub)
         evbus_unsubscribe(feed->sub);
     evbus_queue_free(feed->queue);
-    feed->ready = NULL;
     feed->sub = NULL;
     feed->queue = NULL;
 }
 
-static void on_ready(evutil_socket_t fd, short what, void *user)
+/* The job holds a reference to the queue, which may outlive the feed. */
+static void on_filled(struct evb_job *job)
 {
-    struct evb_feed *feed = user;
-    struct evb_loop *loop = &feed->group->all->bus->loop;
-    (void)fd;
-    (void)what;
-    evb_loop_begin(loop);
-    pump(feed);
-    evb_loop_end(loop);
+    evbus_queue *queue = evb_container(job, evbus_queue, consumer.job);
+    atomic_store(&queue->consumer.posted, false);
+    if (queue->consumer.user)
+        pump(queue->consumer.user);
+    evb_queue_unref(queue);
+}
+
+/* Any thread. */
+static void post_filled(evbus_queue *queue)
+{
+    if (atomic_exchange(&queue->consumer.posted, true))
+        return;
+    queue->consumer.job.run = on_filled;
+    evb_queue_ref(queue);
+    if (!evb_bus_post(queue->keeper, &queue->consumer.job))
+        evb_queue_unref(queue);
 }
 
 /* Without success it is tried again with the next beat. */
@@ -125,17 +134,16 @@ static void open_queue(struct evb_feed *feed, const char *at)
              (long long)evb_config_number(bus->config, EVB_CFG_QUEUE_SIZE),
              (long long)evb_sub_options_prefetch_bytes(bus->config));
     feed->queue = evbus_queue_open(bus, prefetch);
-    if (feed->queue)
+    if (feed->queue) {
+        feed->queue->consumer.notify = post_filled;
+        feed->queue->consumer.user = feed;
         feed->sub = evbus_queue_subscribe(feed->queue, feed->group->type, options, 0);
+    }
     if (feed->sub) { /* it reads from now on, though the job that begins it has yet to run */
         atomic_fetch_or(&feed->sub->extra->replaying, evb_partition_bit(feed->group->all->part));
         feed->sub->extra->feeds_group = true;
-    }
-    int fd = feed->sub ? evbus_queue_fd(feed->queue) : -1;
-    if (fd >= 0)
-        feed->ready = event_new(bus->loop.base, fd, EV_READ, on_ready, feed);
-    if (feed->ready && event_add(feed->ready, NULL) == 0)
         return;
+    }
     if (evb_bus_is_open(bus))
         evb_log(&bus->log, EVBUS_LOG_WARNING, "%s: group %s gets no events yet: %s",
                 feed->group->type, feed->group->name.group, evbus_last_error());
@@ -271,8 +279,6 @@ static void pump(struct evb_feed *feed)
         close_queue(feed);
     else if (events.count > 0 || needs_check(feed))
         ask(feed, &events, lease_ms(feed), "");
-    else
-        event_add(feed->ready, NULL);
     evb_buf_fini(&events.encoded);
 }
 

@@ -80,7 +80,6 @@ struct evb_feed {
     struct evb_lanes *key;     /* owned: by which its events are in order; NULL: they are in none */
     struct evbus_queue *queue; /* owned: what is to be brought; NULL: another bus does it */
     struct evbus_sub *sub;     /* owned */
-    struct event *ready;       /* owned: there is some */
     struct evb_timer pause;    /* runs while Redis takes no events for the group */
     char *option;              /* owned: the text of `key`, for publishers */
     struct evb_position at;    /* the group has its events up to here, as of the last reply */
