@@ -21,7 +21,7 @@ struct evb_timer {
 int evb_timer_init(struct evb_timer *timer, struct evb_loop *loop, void (*fn)(void *user),
                    void *user);
 void evb_timer_fini(struct evb_timer *timer); /* stops it; any thread if it is stopped or zeroed */
-void evb_timer_set(struct evb_timer *timer, int64_t ms); /* fires then, and not before */
+void evb_timer_set(struct evb_timer *timer, int64_t ms);    /* fires then, and not before */
 void evb_timer_within(struct evb_timer *timer, int64_t ms); /* fires then, unless it does before */
 void evb_timer_stop(struct evb_timer *timer);
 /* The clock was moved ahead: what is due by now fires, and the rest so much earlier. On the

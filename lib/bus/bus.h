@@ -34,9 +34,9 @@ struct evb_closing { /* the progress of close.c; loop only */
     size_t step;
     struct evb_job job; /* runs the steps */
     struct evb_timer timer;
-    bool paused;               /* a step waits for `timer`, or for evb_bus_close_again() */
-    int pause_ms;              /* before the step is tried again */
-    int flushes;               /* started, and without their result */
+    bool paused;                        /* a step waits for `timer`, or for evb_bus_close_again() */
+    int pause_ms;                       /* before the step is tried again */
+    int flushes;                        /* started, and without their result */
     uint64_t ping[EVB_PARTITIONS_MOST]; /* the PING that it waits for in each; 0: none */
     unsigned admitted;                  /* the bus's count when the last flush started */
     unsigned operations;                /* of the bus's `flights`, at the last check */
@@ -104,8 +104,8 @@ struct evbus {
     int features; /* how many of them were opened */
 
     struct evb_job start_job;
-    struct evb_job free_job;        /* of evbus_free(); posted again when every worker has left */
-    evbus_sub **ended;              /* fixed once CLOSED: the subscriptions there were (refs) */
+    struct evb_job free_job; /* of evbus_free(); posted again when every worker has left */
+    evbus_sub **ended;       /* fixed once CLOSED: the subscriptions there were (refs) */
     size_t ended_count;
 
     /* loop only */

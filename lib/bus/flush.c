@@ -8,7 +8,7 @@
 struct flush {
     struct evb_op op;
     bool reports_losses; /* in its result */
-    int left; /* marks without their end */
+    int left;            /* marks without their end */
     int result;
     struct evb_item *mark[]; /* owned until they are posted: one for each partition */
 };

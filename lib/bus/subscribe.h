@@ -10,7 +10,7 @@ enum { EVB_DECISION_OPEN, EVB_DECISION_GOOD }; /* less: an error */
 /* What a feature waits to hear from Redis before its subscription gets events. Under the
  * subscription's lock; its condition tells of changes. */
 struct evb_decision {
-    int result; /* EVB_DECISION_* */
+    int result;    /* EVB_DECISION_* */
     char why[240]; /* of an error; or, while it is open, of a failure that is being retried */
 };
 

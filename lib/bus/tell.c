@@ -14,7 +14,7 @@ struct subject {
     struct evb_buf name; /* for the log */
     const char *remedy;
     int64_t max_events, max_bytes;
-    int full; /* EVB_FULL_* */
+    int full;         /* EVB_FULL_* */
     bool rereads_own; /* with full=lag, the bus's own events come from the history too */
 };
 

@@ -42,8 +42,8 @@ enum stage { KEYS, HOLDERS, LAGS, TYPES, DONE };
 struct durables {
     struct evb_admin base;
     enum stage stage;
-    size_t next;        /* the stage's current partition or row */
-    char cursor[24];    /* of SCAN or HSCAN */
+    size_t next;          /* the stage's current partition or row */
+    char cursor[24];      /* of SCAN or HSCAN */
     struct evb_rows rows; /* the first row of each key is in the map: SCAN can return it twice */
 };
 

@@ -30,7 +30,7 @@ struct groups {
     enum stage stage;
     char cursor[EVB_POSITION_TEXT + 40]; /* of the registry, or of tally.lua */
     struct evb_rows rows;                /* by "TYPE\0GROUP" */
-    size_t looked; /* rows that are complete except for their dead letters */
+    size_t looked;                       /* rows that are complete except for their dead letters */
 };
 
 static struct groups *groups_of(struct evb_admin *base)

@@ -209,9 +209,9 @@ struct evb_groups { /* of a bus, in one partition */
     struct evb_timer share_timer; /* runs while members have jobs */
     int64_t reclaim_ms, delay_ms;
     int64_t beat_at_ms, renew_at_ms, takeover_at_ms, due_at_ms; /* monotonic */
-    int64_t minute_at_ms; /* monotonic: when members next note their totals */
-    bool rung;                                                  /* who reads is about to be woken */
-    int errors;                                                 /* to reading, in a row */
+    int64_t minute_at_ms;       /* monotonic: when members next note their totals */
+    bool rung;                  /* who reads is about to be woken */
+    int errors;                 /* to reading, in a row */
     bool read_failed;           /* a command of the latest round did */
     int64_t block_ms;           /* of the latest round; 0: it does not block */
     int64_t poll_at_ms;         /* monotonic: when a busy round next includes the idle groups */

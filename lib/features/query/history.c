@@ -19,7 +19,7 @@ struct evb_redis_page {         /* the one that is read next */
     struct evb_node turn;       /* in the bus's list while another query's is under way */
     struct evb_partition *part; /* borrowed */
     const struct evb_partition *last_part;
-    struct evb_position from;   /* from there back; none: from the newest on */
+    struct evb_position from; /* from there back; none: from the newest on */
     bool stored; /* dead letters: the store is read, after those that are only in the history */
 };
 
@@ -45,8 +45,8 @@ struct evb_history { /* one query on its way */
     bool asks_both; /* the ring first, then Redis */
 
     /* loop only */
-    bool in_ring;           /* the source that is asked now; else Redis */
-    bool busy;              /* the loop's inbox, or the source, comes back to it */
+    bool in_ring; /* the source that is asked now; else Redis */
+    bool busy;    /* the loop's inbox, or the source, comes back to it */
     struct evb_found found;
     struct evb_recent_cursor cursor; /* of the local source */
     struct evb_redis_page redis;     /* of the Redis source */

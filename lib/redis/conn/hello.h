@@ -56,10 +56,10 @@ struct evb_login {
 
     char *given; /* owned: the text of `shared` as of `version`; NULL: none */
     unsigned version;
-    char *loaded;  /* owned: what password_file held when it was last read, or fn gave */
+    char *loaded;        /* owned: what password_file held when it was last read, or fn gave */
     unsigned generation; /* counts the new passwords that evb_login_load() has found */
-    bool warned;   /* that the password goes unencrypted */
-    bool no_hello; /* the server does not have HELLO */
+    bool warned;         /* that the password goes unencrypted */
+    bool no_hello;       /* the server does not have HELLO */
 };
 
 /* A refused password that is sent again and again locks accounts and fills logs. */

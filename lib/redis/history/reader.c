@@ -434,7 +434,7 @@ static bool hand_out(struct evb_reader *reader, const struct evb_reply *page)
         struct evb_position at;
         if (!evb_position_read(page->item[i]->text, page->item[i]->length, &at) ||
             evb_position_compare(at, reader->at) <= 0)
-            continue;                   /* nothing of ours; or the step */
+            continue; /* nothing of ours; or the step */
         const struct evb_reply *envelope = page->item[i + 2];
         struct evb_reply unsent = {.kind = EVB_REPLY_NIL, .text = ""};
         if (is_withheld(page, i)) {

@@ -76,7 +76,7 @@ int evb_sentry_init(struct evb_sentry *sentry, struct evb_sentries *all,
 /* Connects, signs in and asks: named() or down() follows. Unless `trusted`, it also asks for
  * `peers`. 0, or an error with its sentence. */
 int evb_sentry_open(struct evb_sentry *sentry, bool trusted);
-void evb_sentry_close(struct evb_sentry *sentry);  /* no hook is called; closed is fine */
+void evb_sentry_close(struct evb_sentry *sentry); /* no hook is called; closed is fine */
 /* From IDLE: named() or down() follows within `timeout_ms`. */
 void evb_sentry_ask(struct evb_sentry *sentry, int64_t timeout_ms);
 void evb_sentry_listen(struct evb_sentry *sentry); /* from IDLE: hinted() from now on */

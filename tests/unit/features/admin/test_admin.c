@@ -13,8 +13,8 @@
     "*4\r\n$17\r\nevbus:events:gone\r\n$1\r\ng\r\n:0\r\n:4\r\n"                                    \
     "*4\r\n$16\r\nevbus:events:old\r\n$1\r\nx\r\n:1\r\n:0\r\n"
 
-static const char *answer; /* to the script of letters; "": silence */
-static char token[2][40];  /* of the last calls */
+static const char *answer;  /* to the script of letters; "": silence */
+static char token[2][40];   /* of the last calls */
 static char envelope[1000]; /* of the last retry */
 static int calls, pages;
 static evbus_event *letter;

@@ -126,7 +126,7 @@ START_TEST(expiry)
     now_ms += 400;
     take_ttl(3, 100);
     take(4, 4);
-    take_ttl(5, 5000); /* longer than the age: the age ends it */
+    take_ttl(5, 5000);                                 /* longer than the age: the age ends it */
     ck_assert_int_eq(outbox.soonest_ms, now_ms + 100); /* behind the first */
     now_ms += 99;
     evb_outbox_expire(&outbox);
