@@ -221,6 +221,33 @@ START_TEST(purge_spares_jobs_in_flight_and_frees_keys)
 }
 END_TEST
 
+/* A consumer that reads and is never heard of again is what a crash leaves behind. */
+START_TEST(purge_removes_the_jobs_of_a_dead_member)
+{
+    begin(_i);
+    leave();
+    ck_assert_int_eq(publish(0, 6), 0);
+    free(server_text(server,
+                     "XREADGROUP GROUP evbus crashed COUNT 2 STREAMS "
+                     "evbus:group:{0}:g:evbus:events:%s >",
+                     type));
+    ck_assert_int_eq(evbus_group_purge(admin, type, "g", WAIT), 4);
+    evbus *impatient =
+        server_bus(server, "group.reclaim", "100ms", "redis.ping.interval", "100ms", NULL);
+    expect_connected(impatient, SOON);
+    int removed = 0;
+    for (struct wait w = wait_for(SOON); removed <= 0 && wait_more(&w);)
+        removed = evbus_group_purge(impatient, type, "g", WAIT);
+    ck_assert_int_eq(removed, 2);
+    bus_end(impatient);
+    join(_i);
+    ck_assert_int_eq(publish(30, 3), 0);
+    for (int i = 0; i < 3; i++)
+        ck_assert_int_ge(finish(next()), 30);
+    end();
+}
+END_TEST
+
 START_TEST(delete_refuses_live_members_and_leaves_no_keys)
 {
     begin(_i);
@@ -355,6 +382,10 @@ int main(int argc, char **argv)
         tcase_add_loop_test(one, for_each_kind[i], 0, sizeof kinds / sizeof kinds[0]);
         suite_add_tcase(suite, one);
     }
+    TCase *dead = tcase_create("dead_member");
+    tcase_set_timeout(dead, 120);
+    tcase_add_loop_test(dead, purge_removes_the_jobs_of_a_dead_member, 0, 2);
+    suite_add_tcase(suite, dead);
     suite_add(suite, "failover", limit_admits_acknowledged_events_after_a_failover, 120);
     suite_add(suite, "queue", operations_answer_through_a_queue, 60);
     suite_add(suite, "tool", tool_and_bad_arguments, 60);

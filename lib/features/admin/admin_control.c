@@ -4,7 +4,6 @@
 #include "event/match.h"
 #include "features/admin/admin.h"
 #include "redis/shard/access.h"
-#include <inttypes.h>
 #include <limits.h>
 #include <stdio.h>
 #include <string.h>
@@ -33,7 +32,8 @@ struct control {
     struct evb_admin base;
     enum command command;
     char type[EVB_TYPE_MAX + sizeof "glob:"], group[NAME_MOST + 1];
-    char argument[32]; /* the limit, the time after which a member is dead, or purge's cursor */
+    int64_t argument;  /* the limit, or the time after which a member is dead */
+    char cursor[32];   /* of a purge */
     int64_t result;    /* sum of the steps */
     int64_t sent;      /* script calls, including those whose reply was lost */
 };
@@ -58,7 +58,7 @@ static bool ask(struct evb_admin *base)
         evb_grouped_add_key(groups, &args.keys, kinds[i], call->group, prefix, call->type);
     evb_words_printf(&args.values, "%s%s", prefix, call->type);
     EVB_WORDS(&args.values, call->group, groups->control, commands[call->command].word,
-              call->argument);
+              EVB_NUMBER(call->argument), call->cursor);
     call->sent++;
     return evb_redis_run(redis, EVB_SCRIPT_CONTROL, &args, evb_admin_reply, base);
 }
@@ -68,7 +68,7 @@ static bool is_reply(const struct control *call, const struct evb_reply *reply)
     return evb_reply_fits(reply, "[:$]") &&
            (reply->item[0]->integer == HAS_MEMBER ||
             (reply->item[0]->integer >= NO_GROUP && reply->item[0]->integer <= UINT32_MAX &&
-             reply->item[1]->length < sizeof call->argument));
+             reply->item[1]->length < sizeof call->cursor));
 }
 
 static int result_of(const struct control *call, const struct evb_reply *reply)
@@ -101,7 +101,7 @@ static void take(struct evb_admin *base, const struct evb_reply *reply)
         evb_admin_end(base, result_of(call, reply));
         return;
     }
-    snprintf(call->argument, sizeof call->argument, "%s", reply->item[1]->text);
+    snprintf(call->cursor, sizeof call->cursor, "%s", reply->item[1]->text);
     evb_admin_go(base);
 }
 
@@ -138,9 +138,7 @@ static struct evb_admin *control_new(evbus *bus, const struct request *request)
     call->base.what = commands[call->command].what;
     call->base.rights = commands[call->command].permissions;
     call->base.part = evb_partition_of(bus->partition, request->type, strlen(request->type));
-    if (call->command != PURGE)
-        snprintf(call->argument, sizeof call->argument, "%" PRId64,
-                 call->command == DELETE ? evb_admin_silence_ms(&call->base) : request->limit);
+    call->argument = call->command == LIMIT ? request->limit : evb_admin_silence_ms(&call->base);
     snprintf(call->type, sizeof call->type, "%s", request->type);
     snprintf(call->group, sizeof call->group, "%s", request->group);
     return &call->base;

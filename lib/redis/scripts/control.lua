@@ -5,7 +5,7 @@
 --          pause, resume
 --          limit    most events, or 0
 --          delete   how long a member may be silent before it counts as dead (ms)
---          purge    "" or the cursor of the previous call
+--          purge    the same, and "" or the cursor of the previous call
 -- reply  {result, cursor}. The result is -1 if there is no such group, and -2 if delete finds a live
 --        member, whose name replaces the cursor. Otherwise it is the number of events removed, or
 --        1 if a setting changed. The cursor is "" unless purge must be called again.
@@ -28,9 +28,11 @@ local function set_paused(is_paused)
   return {changed, ''}
 end
 
-local function delete(all, dead_after, others)
+local function is_live(consumer) return consumer.is_member and consumer.idle < tonumber(argument) end
+
+local function delete(all, others)
   for _, one in ipairs(all) do
-    if one.is_member and one.idle < dead_after then return {-2, one.name} end
+    if is_live(one) then return {-2, one.name} end
   end
   local events = math.max(redis.call('XLEN', stream), redis.call('ZCARD', line))
   redis.call('UNLINK', stream, line, feed, retries) -- DEL would block Redis while it frees them
@@ -47,6 +49,6 @@ if command == 'limit' then return {set(limit, argument ~= '0' and argument), ''}
 if command ~= 'delete' and command ~= 'purge' then return set_paused(command == 'pause') end
 local all = consumers(stream)
 if all and all.err then error(all.err, 0) end
-if command == 'delete' then return delete(all or {}, tonumber(argument), others) end
+if command == 'delete' then return delete(all or {}, others) end
 -- with purge
-return purge(argument, all)
+return purge(ARGV[6], all)

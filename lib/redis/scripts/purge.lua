@@ -1,12 +1,12 @@
--- The part of control.lua that removes the events that are not in flight.
+-- The part of control.lua that removes the events that no live member has.
 --
 -- purge(cursor, all): takes one bounded step and returns {events removed, next cursor or ""}.
--- `all` is the result of consumers().
+-- `all` is the result of consumers(). Needs is_live().
 --
 -- Members keep working between the steps, and move events from the line and from retries into the
 -- stream. The stages run in that order, so no event escapes. The cursor is a letter and a value:
 --   L  events that wait for their key; the value is where to continue
---   P  entries pending for a consumer in parentheses, such as (retry)
+--   P  entries pending for a dead member or a consumer in parentheses, such as (retry)
 --   S  undelivered entries
 -- P and S count down from the stream's length, so that they end however fast events arrive.
 
@@ -42,7 +42,7 @@ end
 
 local function purge_pending(left, all)
   for _, one in ipairs(all) do
-    local held = not one.is_member and one.pending > 0 and
+    local held = not is_live(one) and one.pending > 0 and
         redis.call('XPENDING', stream, 'evbus', '-', '+', 512, one.name) or {}
     for _, row in ipairs(held) do
       if left == 0 then return nil end
