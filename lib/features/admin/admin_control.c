@@ -32,10 +32,10 @@ struct control {
     struct evb_admin base;
     enum command command;
     char type[EVB_TYPE_MAX + sizeof "glob:"], group[NAME_MOST + 1];
-    int64_t argument;  /* the limit, or the time after which a member is dead */
-    char cursor[32];   /* of a purge */
-    int64_t result;    /* sum of the steps */
-    int64_t sent;      /* script calls, including those whose reply was lost */
+    int64_t argument; /* the limit, or the time after which a member is dead */
+    char cursor[32];  /* of a purge */
+    int64_t result;   /* sum of the steps */
+    int64_t sent;     /* script calls, including those whose reply was lost */
 };
 
 static struct control *control_of(struct evb_admin *base)
