@@ -81,7 +81,11 @@ def no_duplicates(run: Run) -> Iterator[Finding]:
 
 
 def stored_at_latest(run: Run, event: Event, position: Position) -> float:
-    return min((at for at, _ in event.reports), default=inf) if met_setback(run, event) else run.time_of(position)
+    if not met_setback(run, event):
+        return run.time_of(position)
+    if event.kind == "scheduled":  # Its report precedes its publication.
+        return min((call.begin for call in event.calls if call.position == position), default=inf)
+    return min((at for at, _ in event.reports), default=inf)
 
 
 def nothing_from_before(run: Run) -> Iterator[Finding]:
