@@ -308,6 +308,17 @@ static void begin_anew(struct evb_reader *reader, enum evb_loss loss, const char
     read_since(reader, loss, epoch, from, since_ms);
 }
 
+/* The last entry that was received came from another master, and this one has trimmed its number
+ * before it could expire. A rollback may have reused that number, so `next` need not follow it. */
+static bool may_have_forked(const struct evb_reader *reader, struct evb_position next)
+{
+    const struct evb_stream *stream = reader->stream;
+    int64_t at_ms = (int64_t)reader->at.ms;
+    return !reader->inside && reader->at.n > 0 && next.ms > reader->at.ms &&
+           stream->moved_ms > at_ms && stream->moved_ms > reader->cursor->proven_ms &&
+           stream->facts.server_ms - at_ms < stream->set.ttl_ms;
+}
+
 /* Is the next entry there, or are some missing? Within a stream the count may have gone back, where
  * Redis was killed in the midst of a call and ran a part of it later: nothing is missing there.
  * False: a hook stopped the reader. */
@@ -315,8 +326,13 @@ static bool check_next(struct evb_reader *reader, const struct evb_reply *page,
                        struct evb_position next)
 {
     struct evb_lost lost = {.epoch = page->item[1]->text, .resume = reader->cursor->at};
-    if (!reader->exact || next.n == reader->at.n + 1 || (reader->inside && next.n <= reader->at.n))
+    if (reader->exact && next.n == reader->at.n + 1 && may_have_forked(reader, next)) {
+        reader->exact = false; /* it is reported once */
+        next.n = reader->at.n;
+    } else if (!reader->exact || next.n == reader->at.n + 1 ||
+               (reader->inside && next.n <= reader->at.n)) {
         return true;
+    }
     lost.loss = evb_loss_between(reader->at, next, (uint64_t)page->item[3]->integer, &lost.count);
     lost.from_ms = lost_since(reader, lost.loss, reader->at);
     lost.to_ms = lost.loss == EVB_LOSS_TRIMMED ? (int64_t)next.ms : 0;

@@ -110,6 +110,7 @@ struct evb_stream {
 
     /* loop only, across connections */
     bool has_appended;
+    int64_t moved_ms;    /* the server's time when it replaced another server; 0: it is the first */
     int64_t unstored_ms; /* monotonic: of this bus's first event that no fence has reported */
     bool unstored_sent;  /* a fence that reports them all is under way */
     bool unstored_news;  /* facts.unstored has changed while this bus was running */

@@ -300,7 +300,11 @@ static void maybe_ready(struct evb_redis *redis)
     }
     if (!evb_grouped_is_known(&redis->grouped) || !evb_redis_restore(redis))
         return;
-    evb_redis_show_server(redis, redis->served, sizeof redis->served);
+    char server[sizeof redis->served];
+    evb_redis_show_server(redis, server, sizeof server);
+    if (redis->served[0] && strcmp(server, redis->served) != 0)
+        redis->stream.moved_ms = redis->stream.facts.server_ms;
+    memcpy(redis->served, server, sizeof server);
     evb_backoff_works(&redis->backoff);
     atomic_store(&redis->attempts, 0);
     evb_fault_set(&redis->fault, 0, "");

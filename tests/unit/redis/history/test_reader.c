@@ -367,6 +367,34 @@ START_TEST(jumps_are_told)
 }
 END_TEST
 
+/* Entry 3 is trimmed, and entry 4 is the oldest. On another master, they may be unrelated. */
+static const struct {
+    int moved, proven; /* in the time of the entries */
+    int64_t ttl_ms;
+    const char *story;
+} failovers[] = {
+    {9, 0, INT64_MAX / 2, "lost:rolled-back:3:-1 no4 e4 e5 live "},
+    {2, 0, INT64_MAX / 2, "no4 e4 e5 live "},  /* the entry is from this master */
+    {9, 10, INT64_MAX / 2, "no4 e4 e5 live "}, /* this master has confirmed it */
+    {9, 0, 1, "no4 e4 e5 live "},              /* it has expired */
+};
+
+START_TEST(consecutive_numbers_prove_nothing_after_a_failover)
+{
+    happen("p5 t2");
+    redis.stream.moved_ms = KEEPER_MS + failovers[_i].moved;
+    redis.stream.facts.server_ms = KEEPER_MS + 20;
+    redis.stream.set.ttl_ms = failovers[_i].ttl_ms;
+    evb_cursor_set(&cursor, "", (struct evb_position){KEEPER_MS + 3, 3});
+    cursor.proven_ms = failovers[_i].proven ? KEEPER_MS + failovers[_i].proven : 0;
+    refuses = 1;
+    refused = 4;
+    refusal = EVB_NO_ROOM;
+    start_reader(false);
+    expect_quiet(failovers[_i].story);
+}
+END_TEST
+
 static void happen_now(void *words)
 {
     happen(words);
@@ -600,6 +628,8 @@ int main(void)
     tcase_add_test(tests, missed_until_it_is_had);
     tcase_add_loop_test(tests, comes_again, 0, 4);
     tcase_add_loop_test(tests, jumps_are_told, 0, (int)EVB_COUNT(jumps));
+    tcase_add_loop_test(tests, consecutive_numbers_prove_nothing_after_a_failover, 0,
+                        (int)EVB_COUNT(failovers));
     tcase_add_loop_test(tests, jumps_between_pages, 0, 2);
     tcase_add_loop_test(tests, counted_back, 0, 2);
     tcase_add_loop_test(tests, held_back, 0, 2);
