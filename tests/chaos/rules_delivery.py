@@ -279,7 +279,7 @@ def scheduled_once(run: Run) -> Iterator[Finding]:
             yield Finding(f"{event.id} {problem}", everyone, event)
     # Due times follow the servers' clock, so a step moves those that are pending.
     steady = [event for event in events if event.id in run.stored and not overlaps(
-        jumps(run) + setbacks(run), event.at, max([event.returned + event.delay, *(at for at, _ in event.reports)]))]
+        jumps(run) + setbacks(run), event.at, max([event.returned, *(at for at, _ in event.reports)]) + event.delay)]
     for event, problem in scheduled_mistimed(run, steady):
         yield Finding(f"{event.id} {problem}", everyone, event, "timing")
 
