@@ -27,9 +27,14 @@ static int call_staged(evbus_sub *sub, evbus_event *event, void *user)
                                                     : EVB_ANSWER_FAILED,
                                 .delay_ms = -1};
     evb_call_end(&call, &result);
-    if (result.answer == EVB_ANSWER_FAILED)
-        return rc == EVB_CALL_NONE ? EVB_CALL_FAILED : rc;
-    return call.is_poll ? EVB_CALL_NONE : 0;
+    /* "delivered" counts return values, whatever the outcome of the job. */
+    if (sub->source == EVB_SOURCE_GROUP && result.answer != EVB_ANSWER_FAILED)
+        atomic_fetch_add_explicit(&sub->delivered_elsewhere, 1, memory_order_relaxed);
+    if (call.outcome == EVB_ANSWER_FAILED)
+        return result.answer == EVB_ANSWER_FAILED && rc != EVB_CALL_NONE ? rc : EVB_CALL_FAILED;
+    if (call.outcome == EVB_ANSWER_NOT_CALLED || call.is_poll)
+        return EVB_CALL_NONE;
+    return sub->source == EVB_SOURCE_GROUP ? EVB_CALL_JOB : 0;
 }
 
 int evb_sub_add_stage(evbus_sub *sub, const struct evb_stage *stage)
@@ -98,5 +103,6 @@ bool evb_call_begin(struct evb_call *call)
 
 void evb_call_end(struct evb_call *call, const struct evb_result *result)
 {
+    call->outcome = result->answer;
     end_from(call, 0, result);
 }

@@ -18,6 +18,8 @@ struct evb_call {
     bool is_poll;      /* it counts neither as a delivered event nor towards the limit */
     bool redelivered;  /* it was not handled, and a stage delivers it again */
     int error;         /* why a stage has not accepted the result; the message is set */
+    /* The handler's result, unless a stage knows that the delivery ended in another way. */
+    enum evb_answer outcome;
 };
 
 struct evb_stage {

@@ -72,18 +72,15 @@ static void release(evbus_sub *sub, struct evb_lane_item *item, bool again)
 
 /* ---- completing ---- */
 
-static void count_result(const struct flight *flight, enum evb_answer answer)
+/* A group has counted its job already. */
+static void report_outcome(const struct flight *flight)
 {
+    enum evb_answer outcome = flight->call.outcome;
     evbus_sub *sub = flight->call.sub;
     struct evb_metrics *metrics = sub->metrics;
-    bool failed = answer == EVB_ANSWER_FAILED, called = answer != EVB_ANSWER_NOT_CALLED;
-    if (failed) {
-        atomic_fetch_add_explicit(&sub->failed, 1, memory_order_relaxed);
-        evb_count(metrics, EVB_COUNT_failed, 1);
-    } else if (called && !flight->call.is_poll) {
-        atomic_fetch_add_explicit(&sub->delivered_elsewhere, 1, memory_order_relaxed);
-        evb_count(metrics, EVB_COUNT_handled, 1);
-    }
+    bool failed = outcome == EVB_ANSWER_FAILED, called = outcome != EVB_ANSWER_NOT_CALLED;
+    if (sub->source != EVB_SOURCE_GROUP && (failed || !flight->call.is_poll))
+        evb_sub_count_outcome(sub, outcome);
     if (flight->tracer)
         flight->tracer->fn(EVBUS_TRACE_HANDLED, flight->call.event, called ? -failed : EVBUS_ENOENT,
                            flight->tracer->user);
@@ -101,7 +98,7 @@ static int land(struct flight *flight, const struct evb_result *result)
     if (returned && atomic_load(&explicit_of(call->sub)->flights->closing))
         evb_sub_end(call->sub);
     evb_call_end(call, result);
-    count_result(flight, call->error && !returned ? EVB_ANSWER_FAILED : result->answer);
+    report_outcome(flight);
     release(call->sub, flight->item, returned && !call->redelivered);
     atomic_fetch_sub(count, 1);
     return call->error;

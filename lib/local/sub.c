@@ -207,12 +207,32 @@ void evb_sub_count_shared(evbus_sub *sub, struct evb_thread *thread)
         atomic_fetch_add_explicit(&sub->delivered_elsewhere, 1, memory_order_relaxed);
 }
 
+void evb_sub_count_outcome(evbus_sub *sub, enum evb_answer outcome)
+{
+    if (outcome == EVB_ANSWER_FAILED) {
+        atomic_fetch_add_explicit(&sub->failed, 1, memory_order_relaxed);
+        evb_count(sub->metrics, EVB_COUNT_failed, 1);
+    } else if (outcome == EVB_ANSWER_HANDLED) {
+        if (sub->source == EVB_SOURCE_GROUP)
+            atomic_fetch_add_explicit(&sub->extra->acked, 1, memory_order_relaxed);
+        if (sub->extra->explicit)
+            atomic_fetch_add_explicit(&sub->delivered_elsewhere, 1, memory_order_relaxed);
+        if (sub->deliver != EVB_DELIVER_QUEUE) /* else the event was counted as pulled */
+            evb_count(sub->metrics, EVB_COUNT_handled, 1);
+    }
+}
+
+int64_t evb_sub_handled(const evbus_sub *sub)
+{
+    return sub->source == EVB_SOURCE_GROUP ? atomic_load(&sub->extra->acked)
+                                           : evbus_sub_stat(sub, "delivered");
+}
+
+/* `rc` is not 0. A group counts a job when it ends, which need not be when its handler returns. */
 static EVB_NOINLINE void count_failed(evbus_sub *sub, int rc)
 {
-    if (sub->guarded && rc == EVB_CALL_NONE)
-        return;
-    atomic_fetch_add_explicit(&sub->failed, 1, memory_order_relaxed);
-    evb_count(sub->metrics, EVB_COUNT_failed, 1);
+    if (sub->source != EVB_SOURCE_GROUP && !(sub->guarded && rc == EVB_CALL_NONE))
+        evb_sub_count_outcome(sub, EVB_ANSWER_FAILED);
 }
 
 /* Where the library's own fn has answered that the handler was not called, no duration counts. */
@@ -229,8 +249,10 @@ static EVB_NOINLINE int call_watched(evbus_sub *sub, evbus_event *event, struct 
         tracer->fn(EVBUS_TRACE_HANDLE, event, 0, tracer->user);
     int rc = sub->fn(sub, event, sub->user);
     bool called = !(sub->guarded && rc == EVB_CALL_NONE);
-    if (tracer)
-        tracer->fn(EVBUS_TRACE_HANDLED, event, called ? rc : EVBUS_ENOENT, tracer->user);
+    if (tracer) {
+        int result = sub->source == EVB_SOURCE_GROUP && rc == EVB_CALL_JOB ? 0 : rc;
+        tracer->fn(EVBUS_TRACE_HANDLED, event, called ? result : EVBUS_ENOENT, tracer->user);
+    }
     if (timed && called)
         evb_histogram_add(&metrics->takes[EVB_TAKES_HANDLER], evb_clock_mono_us() - began_us);
     return rc;

@@ -35,7 +35,11 @@ enum {
     EVB_WHEN_IDLE = 4096   /* only where nothing runs or waits; and nothing runs beside it */
 };
 /* What the fn of those with `guarded` answers, but for 0. */
-enum { EVB_CALL_FAILED = -1, EVB_CALL_NONE = 2 /* or counted elsewhere */ };
+enum {
+    EVB_CALL_FAILED = -1,
+    EVB_CALL_JOB = EVBUS_LATER, /* in a group, instead of 0: the job is counted when it ends */
+    EVB_CALL_NONE = 2           /* or counted elsewhere */
+};
 enum { EVB_DELIVER_LOOP, EVB_DELIVER_INLINE, EVB_DELIVER_WORKERS, EVB_DELIVER_QUEUE };
 enum { EVB_SUB_LIVE, EVB_SUB_ENDING, EVB_SUB_ENDED };
 enum { EVB_SUB_PARTS = 7 };       /* features that keep something of a subscription */
@@ -95,6 +99,7 @@ struct evb_sub_extra { /* what only features need: most subscriptions have none 
     bool feeds_group;           /* loop only: it is the internal reader of a pattern group */
     _Atomic uint64_t replaying; /* bits: partitions whose history it reads for itself now */
     _Atomic int64_t polled;
+    _Atomic int64_t acked;           /* in a group: acknowledged jobs */
     _Atomic int64_t leading;         /* its fencing number while it leads; 0: it does not */
     int64_t held_events, held_bytes; /* under the subscription's lock: what hold() keeps; its bounds
                                         are size and bytes */
@@ -214,6 +219,11 @@ int evb_sub_wait(evbus_sub *sub, int64_t deadline_ms);
 int evb_sub_wait_ended(evbus_sub *sub, int timeout_ms);
 /* It reaches the program now. */
 void evb_time_delivery(struct evb_metrics *metrics, const evbus_event *event);
+/* Counts how a delivery ended. Every ending comes here once, except that the return value 0 outside
+ * a group takes the shortcut below. Any thread. */
+void evb_sub_count_outcome(evbus_sub *sub, enum evb_answer outcome);
+/* In a group, the number of acknowledged jobs; otherwise the statistic "delivered". */
+int64_t evb_sub_handled(const evbus_sub *sub);
 void evb_sub_count_shared(evbus_sub *sub, struct evb_thread *thread);
 /* One delivered. In place: link-time optimization would make a call of it. */
 static inline __attribute__((always_inline)) void evb_sub_count(evbus_sub *sub,

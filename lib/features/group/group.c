@@ -61,12 +61,15 @@ static void end_call(struct evb_call *call, const struct evb_result *result)
         evb_bus_progress(call->sub->keeper);
     }
     call->redelivered = true;
+    if (call->is_expired) /* otherwise another thread may be settling the job */
+        hold->is_expired = true;
     if (result->answer != EVB_ANSWER_NONE) {
         call->error = hold->base.door->answer(call->event, result);
     } else if (hold->entry.times > 1) { /* others may wait for its end */
         atomic_store(&hold->kept, true);
         evb_bus_progress(call->sub->keeper);
     }
+    call->outcome = evb_hold_outcome(hold);
 }
 
 static const struct evb_stage stage = {begin_call, end_call};
@@ -324,7 +327,7 @@ static void note_totals(struct evb_group *group)
     EVB_LIST_EACH(&group->members, node) {
         struct evb_member *member = evb_member_at(node);
         member->minute_ago[0] = member->minute_ago[1];
-        member->minute_ago[1] = (struct evb_member_totals){evbus_sub_stat(member->sub, "delivered"),
+        member->minute_ago[1] = (struct evb_member_totals){evb_sub_handled(member->sub),
                                                            evbus_sub_stat(member->sub, "failed")};
     }
 }

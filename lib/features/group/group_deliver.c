@@ -68,6 +68,8 @@ static int64_t bytes_most(const evbus_sub *sub)
 static void count_given(struct evb_group *group, int attempt)
 {
     struct evb_metrics *metrics = &group->all->bus->metrics;
+    if (!group->feed || !group->feed->queue) /* else the feed's subscription has counted it */
+        evb_count(metrics, EVB_COUNT_received, 1);
     evb_count(metrics, EVB_COUNT_group_deliveries, 1);
     evb_count(metrics, EVB_COUNT_group_redeliveries, attempt > 1);
     group->again += attempt > 1;
@@ -78,6 +80,8 @@ static void give(struct evb_group *group, struct evb_member *member, struct evb_
 {
     struct evbus *bus = group->all->bus;
     hold->member = member;
+    hold->sub = member->sub;
+    evb_sub_ref(hold->sub);
     hold->base.by_hand = member->by_hand;
     hold->to_handler = !member->sub->queue;
     hold->final = hold->base.attempt - hold->doubt > member->retries;

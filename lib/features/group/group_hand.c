@@ -7,9 +7,13 @@
 #include "base/json.h"
 #include <string.h>
 
-/* WAITING -> BEGUN -> ANSWERED, or TAKEN_BACK from either of the first two, or BEGUN ->
- * TIMED_OUT. */
-enum { WAITING, BEGUN, ANSWERED, TAKEN_BACK, TIMED_OUT };
+/* WAITING -> BEGUN, and from either to one of the other states, which are final. */
+enum { WAITING, BEGUN, HANDLED, FAILED, RETURNED, DISCARDED, TAKEN_BACK, TIMED_OUT, STATES };
+
+static const enum evb_answer outcome_of[STATES] = {
+    [HANDLED] = EVB_ANSWER_HANDLED,       [FAILED] = EVB_ANSWER_FAILED,
+    [RETURNED] = EVB_ANSWER_NOT_CALLED,   [DISCARDED] = EVB_ANSWER_NOT_CALLED,
+    [TAKEN_BACK] = EVB_ANSWER_NOT_CALLED, [TIMED_OUT] = EVB_ANSWER_FAILED};
 
 static struct evb_hold *hold_of(struct evb_delivery *delivery)
 {
@@ -19,6 +23,19 @@ static struct evb_hold *hold_of(struct evb_delivery *delivery)
 static bool moves(struct evb_hold *hold, int from, int to)
 {
     return atomic_compare_exchange_strong(&hold->state, &from, to);
+}
+
+/* Every delivery ends here, once. False: it is not in the state `from`. */
+static bool end(struct evb_hold *hold, int from, int to)
+{
+    if (!moves(hold, from, to))
+        return false;
+    if (hold->sub) {
+        evb_sub_count_outcome(hold->sub, outcome_of[to]);
+        evb_sub_unref(hold->sub);
+        hold->sub = NULL;
+    }
+    return true;
 }
 
 static void drop_event(struct evb_hold *hold)
@@ -99,7 +116,11 @@ static int conclude(evbus_event *event, const struct evb_result *result)
     if (is_overdue(hold) || atomic_load(&hold->state) == TIMED_OUT)
         return evb_fail(EVBUS_ENOENT,
                         "the event has timed out (option timeout): it counts as failed");
-    if (!moves(hold, BEGUN, ANSWERED) && !moves(hold, WAITING, ANSWERED))
+    int state = result->answer == EVB_ANSWER_FAILED       ? FAILED
+                : result->answer == EVB_ANSWER_NOT_CALLED ? RETURNED
+                : hold->is_expired                        ? DISCARDED
+                                                          : HANDLED;
+    if (!end(hold, BEGUN, state) && !end(hold, WAITING, state))
         return evb_fail(EVBUS_ENOENT, atomic_load(&hold->state) == TAKEN_BACK
                                           ? "the event was given back: another member gets it"
                                           : "the event is answered already");
@@ -116,9 +137,9 @@ static void gone(struct evb_delivery *delivery)
     struct evb_hold *hold = hold_of(delivery);
     if (hold->bus->generation != evb_fork_generation())
         return;
-    if (moves(hold, WAITING, ANSWERED))
+    if (end(hold, WAITING, RETURNED))
         post(hold, EVB_ANSWER_NOT_CALLED, 0, NULL);
-    else if (!is_overdue(hold) && moves(hold, BEGUN, ANSWERED))
+    else if (!is_overdue(hold) && end(hold, BEGUN, FAILED))
         post(hold, EVB_ANSWER_FAILED, -1, NULL);
     evb_hold_unref(hold);
 }
@@ -170,16 +191,21 @@ void evb_hold_unref(struct evb_hold *hold)
 
 bool evb_hold_take_back(struct evb_hold *hold, bool begun)
 {
-    return moves(hold, WAITING, TAKEN_BACK) || (begun && moves(hold, BEGUN, TAKEN_BACK));
+    return end(hold, WAITING, TAKEN_BACK) || (begun && end(hold, BEGUN, TAKEN_BACK));
 }
 
 bool evb_hold_time_out(struct evb_hold *hold, const char *reason)
 {
-    if (!moves(hold, BEGUN, TIMED_OUT))
+    if (!end(hold, BEGUN, TIMED_OUT))
         return false;
     hold->delay_ms = -1;
     keep_reason(hold, reason);
     return true;
+}
+
+enum evb_answer evb_hold_outcome(const struct evb_hold *hold)
+{
+    return is_overdue(hold) ? EVB_ANSWER_FAILED : outcome_of[atomic_load(&hold->state)];
 }
 
 bool evb_hold_has_begun(const struct evb_hold *hold)

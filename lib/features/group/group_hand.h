@@ -23,6 +23,9 @@ struct evb_hold {
     int doubt;          /* attempts before this one that perhaps never began */
     int64_t timeout_ms; /* 0: none */
 
+    evbus_sub *sub;  /* ref, until the thread that ends the delivery has counted it; or NULL */
+    bool is_expired; /* a request that is acknowledged without a handler call */
+
     atomic_int refs;  /* the event, the loop's list; what is on its way is the list's */
     atomic_int state; /* see group_hand.c */
     atomic_bool kept; /* its handler has returned, and the answer comes later */
@@ -71,6 +74,8 @@ bool evb_hold_take_back(struct evb_hold *hold, bool begun);
 /* Like taking it back, for one that has begun and is to count as failed. */
 bool evb_hold_time_out(struct evb_hold *hold, const char *reason);
 bool evb_hold_has_begun(const struct evb_hold *hold);
+/* How the delivery has ended; EVB_ANSWER_NONE: it has not. Any thread. */
+enum evb_answer evb_hold_outcome(const struct evb_hold *hold);
 /* Another member may have it: this process was frozen or disconnected. */
 bool evb_hold_has_lapsed(const struct evb_hold *hold);
 

@@ -243,7 +243,7 @@ static int by_urgency(const void *left, const void *right)
 static void write_recent(const struct subscription *row, struct evb_buf *out)
 {
     const struct evb_member_totals *before = &evb_member_of(row->sub)->minute_ago[0];
-    write_count(out, "recent_handled", evbus_sub_stat(row->sub, "delivered") - before->handled);
+    write_count(out, "recent_handled", evb_sub_handled(row->sub) - before->handled);
     write_count(out, "recent_failed", row->failed - before->failed);
 }
 
@@ -256,7 +256,7 @@ static void write_subscription(const struct subscription *row, struct evb_buf *o
         evb_json_text(out, "name", row->role->name);
     write_count(out, "backlog", row->backlog);
     write_count(out, "lag_ms", row->lag_ms);
-    write_count(out, "handled", evbus_sub_stat(row->sub, "delivered"));
+    write_count(out, "handled", evb_sub_handled(row->sub));
     write_count(out, "failed", row->failed);
     write_count(out, "dropped", row->dropped);
     evb_json_bool(out, "slow", row->slow);

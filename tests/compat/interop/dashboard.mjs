@@ -298,7 +298,7 @@ async function answersTheOperatorsQuestions() {
     publish('shop', 'invoice.due', { error: '<img src=x> is no card' }, '--count', '3');
     await shows('#findings', /\d\d events lost by 1 service: mailer/);
     await shows('#findings', '2 slow services: mailer (mail.send), resizer (image.resize)');
-    await shows('#findings', 'Handlers are failing in 1 service: <b>cron</b> (invoice.due)');
+    await shows('#findings', /Handlers are failing in 2 services: ((<b>cron<\/b> \(invoice\.due\)|billing \(invoice\.\*\))(, )?){2}/);
     await shows('#findings', '3 dead letters: billing (3)');
     await shows('#fleet-losses tr', /^Subscription backlog full\d+mailer/);
     await fitsAt(400);

@@ -55,7 +55,7 @@ static const struct {
     {false, EVB_SOURCE_BUS, -7, -7, "o( i( if of "},
     {false, EVB_SOURCE_BUS, EVB_CALL_NONE, EVB_CALL_FAILED, "o( i( if of "},
     {false, EVB_SOURCE_BUS, EVBUS_LATER, EVBUS_LATER, "o( i( if of "},
-    {false, EVB_SOURCE_GROUP, EVBUS_LATER, 0, "o( i( i- o- "},
+    {false, EVB_SOURCE_GROUP, EVBUS_LATER, EVB_CALL_JOB, "o( i( i- o- "},
     {true, EVB_SOURCE_BUS, 0, EVB_CALL_NONE, "o( i( on "},
 };
 

@@ -343,14 +343,14 @@ static const struct {
     int before, answer, result;
     const char *story, *later; /* when nobody holds the event any more */
 } answers_of[] = {
-    {"group=g", 0, 0, 0, "called handled ", ""},
+    {"group=g", 0, 0, EVB_CALL_JOB, "called handled ", ""},
     {"group=g", 0, 7, 7, "called failed:-1 ", ""},
     {"group=g", 0, -7, -7, "called failed:-1 ", ""},
     {"group=g", 0, EVB_CALL_NONE, EVB_CALL_FAILED, "called failed:-1 ", ""},
-    {"group=g", 0, EVBUS_LATER, 0, "called ", "dropped:-1 "},
-    {"group=g limit=2", 1, 0, 0, "called handled ", ""},
+    {"group=g", 0, EVBUS_LATER, EVB_CALL_JOB, "called ", "dropped:-1 "},
+    {"group=g limit=2", 1, 0, EVB_CALL_JOB, "called handled ", ""},
     {"group=g limit=2", 1, EVB_CALL_NONE, EVB_CALL_FAILED, "called failed:-1 ", ""},
-    {"group=g limit=2", 1, EVBUS_LATER, 0, "called ", "dropped:-1 "},
+    {"group=g limit=2", 1, EVBUS_LATER, EVB_CALL_JOB, "called ", "dropped:-1 "},
     {"group=g limit=2", 2, 0, EVB_CALL_NONE, "not-called ", ""}, /* another member's */
 };
 

@@ -54,8 +54,10 @@ START_TEST(counts_what_it_gives)
     ck_assert_int_eq(evbus_stat(bus, "group_deliveries"), 2);
     ck_assert_int_eq(evbus_stat(bus, "group_redeliveries"), 1);
     pull();
+    ck_assert_int_eq(evb_sub_handled(mine), 0);
     member()->full = true; /* until it has answered one */
     answer(evbus_event_ack);
+    ck_assert_int_eq(evb_sub_handled(mine), 1);
     await_answers(group);
     ck_assert(!member()->full);
     ck_assert_int_eq(member()->in_hand, 1);
