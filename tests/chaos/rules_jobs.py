@@ -94,17 +94,24 @@ def retries_keep_their_delay(run: Run) -> Iterator[Finding]:
                               members(team), event)
 
 
+def may_be_returned(call: Call) -> bool:
+    """Closing returns a job that has neither a result nor timed out, and that attempt does not count."""
+    return call.fate == "abandon" and call.process.closing < call.begin + timeout_of(call.sub) + SEND_SECONDS
+
+
 def attempts_are_counted(run: Run) -> Iterator[Finding]:
     """Each delivery counts as one attempt, a clean restart adds none, and a job gets exactly its retries."""
     for team, event, calls in histories(run):
         allowed, problem = int(team[0].options["retries"]) + 1, ""
         for previous, call in zip([None, *calls], calls):
             since, expected = (previous.begin, previous.attempt + 1) if previous else (event.at, 1)
+            least = expected - 1 if previous and may_be_returned(previous) else expected
             if call.attempt > expected and is_calm(run, members(team), since - RECOVERY_SECONDS, call.begin) or \
-                    call.attempt < expected and not rollbacks(run, event) and not overlaps(
+                    call.attempt < least and not rollbacks(run, event) and not overlaps(
                         rollback_spans(run) + stalls_of(call.process), since - SEND_SECONDS, call.begin):
                 problem = f"had attempt {call.attempt} instead of {expected}"
-        if sum(call.fate != "succeed" and was_recorded(run, call) for call in calls[:-1]) >= allowed:
+        if sum(call.fate != "succeed" and was_recorded(run, call) and not may_be_returned(call)
+               for call in calls[:-1]) >= allowed:
             problem = f"was retried after {allowed} failures"
         if any(count < allowed and not reason.startswith("reject") for count, reason in letters_of(run, team, event)):
             problem = f"became a dead letter before attempt {allowed}"

@@ -139,6 +139,7 @@ JOB = JOBS + publish(3, 4)
 FAILED_ONCE = JOB + attempt("w.1", 5, 1, "fail")
 FAILED_TWICE = FAILED_ONCE + attempt("w.2", 7, 2, "fail")
 HUNG = JOB + attempt("w.1", 5, 1, "hang")
+ABANDONED = JOB + attempt("w.1", 5, 1, "abandon")
 TAKEN_OVER = HUNG + attempt("w.2", 5.7, 2, "abandon") + attempt("w.1", 7.5, 3, "abandon") + \
     [f"-w.2 {tenth / 10} tick" for tenth in range(59, 76)]
 BACKLOG = HUNG + publish(4, 4.5)
@@ -169,6 +170,8 @@ JOB_CASES: list[tuple[str, list[str], str]] = [
     ("an uncounted attempt", FAILED_ONCE + killed("w.1", 6) + attempt("w.2", 7, 1, "succeed"), "attempts-are-counted"),
     ("a restart costs an attempt", FAILED_ONCE + closed("w.1", 6) + attempt("w.2", 7, 3, "succeed"),
      "attempts-are-counted"),
+    ("closing returns a job", ABANDONED + closed("w.1", 5.2) + attempt("w.2", 5.5, 1, "succeed"), ""),
+    ("an uncounted timeout", ABANDONED + closed("w.1", 7) + attempt("w.2", 5.7, 1, "succeed"), "attempts-are-counted"),
     ("a retry too many", FAILED_TWICE + attempt("w.1", 9, 3, "succeed"), "attempts-are-counted"),
     ("a retry too few", FAILED_ONCE + letter(1, "fail p.1:3 in attempt 1"), "attempts-are-counted"),
     ("a reason", FAILED_TWICE + letter(2, "fail p.1:3 in attempt 2"), ""),

@@ -166,6 +166,25 @@ START_TEST(queue_failure_is_counted_once)
 }
 END_TEST
 
+START_TEST(close_costs_no_attempt)
+{
+    struct ending ending = {.during = keep_job, .returns = EVBUS_LATER};
+    server = server_start(NULL);
+    join("group=g retries=0", handle, &ending);
+    publish_numbered(bus, "job", 0, 1);
+    ck_assert(until(is_traced, NULL, SOON));
+    expect_counts(0, 0);
+    leave();
+
+    join("group=g retries=0", NULL, NULL);
+    evbus_event *event = take();
+    ck_assert_int_eq(evbus_event_attempt(event), 1);
+    ck_assert_int_eq(evbus_events_finish(&event, 1), 0);
+    leave();
+    server_free(server);
+}
+END_TEST
+
 int main(int argc, char **argv)
 {
     Suite *suite = suite_create("group outcome");
@@ -176,5 +195,6 @@ int main(int argc, char **argv)
     tcase_add_loop_test(counts, queue_failure_is_counted_once, 0,
                         (int)(sizeof pulls / sizeof pulls[0]));
     suite_add_tcase(suite, counts);
+    suite_add(suite, "close_costs_no_attempt", close_costs_no_attempt, 60);
     return suite_run(suite, argc, argv);
 }

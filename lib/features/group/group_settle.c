@@ -337,11 +337,10 @@ void evb_group_give_back(struct evb_group *group, const struct evb_member *only,
 {
     EVB_LIST_EACH(&group->hand, node) {
         struct evb_hold *hold = evb_container(node, struct evb_hold, node);
-        bool has_begun = evb_hold_has_begun(hold);
         if ((only && hold->member != only) || hold->dead)
             continue;
         if (evb_hold_take_back(hold, begun))
-            evb_group_requeue_hold(group, hold, has_begun ? EVB_BACK_FAILED : EVB_BACK_UNBEGUN);
+            evb_group_requeue_hold(group, hold, EVB_BACK_UNBEGUN);
         else if (only)
             hold->member = NULL; /* its handler runs on, and answers */
     }

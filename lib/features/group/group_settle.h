@@ -18,7 +18,8 @@ void evb_group_return(struct evb_group *group, const struct evb_group_hand *hand
                       enum evb_group_back how);
 /* Acknowledges an entry that no member can handle. */
 void evb_group_discard(struct evb_group *group, const struct evb_group_hand *hand);
-/* Requeues what a member (NULL: any) has not begun; with `begun`, also what it has not finished. */
+/* Requeues what a member (NULL: any) has not begun; with `begun`, also what it has not finished.
+ * Neither costs an attempt. */
 void evb_group_give_back(struct evb_group *group, const struct evb_member *only, bool begun);
 void evb_group_send(struct evb_group *group); /* the results collected so far */
 bool evb_group_is_empty(const struct evb_group *group);

@@ -376,7 +376,7 @@ START_TEST(a_member_leaves)
 }
 END_TEST
 
-/* All of it, at the bus's end: what was begun counts as a try, an answer on its way stays one. */
+/* Closing returns every job without counting an attempt, unless its result is on its way. */
 START_TEST(all_is_given_back)
 {
     struct evb_group *group = join_queue(NULL, "group=g ack=call");
@@ -391,7 +391,7 @@ START_TEST(all_is_given_back)
     evb_group_give_back(group, NULL, true);
     ck_assert_int_eq(length_of(&group->backs), 2);
     await_answers(group);
-    ck_assert_str_eq(called, "tell:1-1 tell:2-1:1:3-1:0 ");
+    ck_assert_str_eq(called, "tell:1-1 tell:2-1:0:3-1:0 ");
     ck_assert_int_eq(member()->in_hand, 0);
     ck_assert_int_eq(evbus_event_ack(pulled), EVBUS_ENOENT);
     evbus_event_unref(pulled);
