@@ -30,6 +30,16 @@ static void note(char what, const evbus_event *event)
         _exit(9);
 }
 
+static atomic_int running;
+
+/* A slow job. It returns only if it is alone in the process; otherwise a neighbour crashes first. */
+static void outlast_neighbours(void)
+{
+    nap_us(200000);
+    while (atomic_load(&running) > 1)
+        nap_us(1000);
+}
+
 /* The job's attribute "kills" says after how many milliseconds. */
 static int work(evbus_sub *sub, evbus_event *event, void *user)
 {
@@ -37,9 +47,13 @@ static int work(evbus_sub *sub, evbus_event *event, void *user)
     (void)sub;
     (void)user;
     note('b', event);
+    atomic_fetch_add(&running, 1);
     nap_us(kills ? atoi(kills) * INT64_C(1000) : 1000);
     if (kills)
         abort();
+    if (user && event_number(event) == 1)
+        outlast_neighbours();
+    atomic_fetch_sub(&running, 1);
     note('e', event);
     return 0;
 }
@@ -60,7 +74,8 @@ static int member_main(char **argv)
             return 8;
     book = open(argv[3], O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0600);
     evbus *bus = evbus_open(config);
-    if (book < 0 || !evbus_subscribe(bus, "job", argv[5], work, NULL))
+    void *first_is_slow = strncmp(argv[4], "slow", 4) ? NULL : &running;
+    if (book < 0 || !evbus_subscribe(bus, "job", argv[5], work, first_is_slow))
         return 8;
     for (;;)
         pause();
@@ -217,6 +232,37 @@ START_TEST(one_kills_none_else)
 }
 END_TEST
 
+/* A slow, healthy job is followed by jobs that all crash the process. */
+START_TEST(slow_job_is_not_blamed_for_its_neighbours)
+{
+    static const char options[] = "group=g retries=2 deliver=workers key=none size=2";
+    atomic_int none = 0;
+    snprintf(path, sizeof path, "%s/neighbours", suite_folder());
+    unlink(path);
+    server = server_start(NULL);
+    evbus *bus = server_bus(server, "bus.mode", "hybrid", NULL);
+    evbus_sub *first = bus_subscribe(bus, "job", "group=g", handle_count, &none);
+    ck_assert_int_eq(evbus_sub_wait(first, SOON), 0);
+    bus_unsubscribe(first);
+    bus_end(bus); /* it no longer reads */
+    bus = server_bus(server, "bus.mode", "hybrid", NULL);
+    expect_connected(bus, SOON);
+    for (int n = 1; n <= JOBS; n++)
+        publish(bus, n, n > 1 ? 10 : -1);
+    ck_assert_int_eq(evbus_flush(bus, SOON), 0);
+    start_member(0, "slow", options);
+    for (struct wait w = wait_for(SOON);
+         !read_book().ended[1] && server_command(server, "XLEN " STREAM) == JOBS && wait_more(&w);)
+        supervise(1, "slow", options);
+    end_members(1);
+    struct tally all = read_book();
+    ck_assert_msg(all.ended[1] > 0, "it began %d times and never ended", all.begun[1]);
+    ck_assert_int_le(all.begun[1], 3);
+    bus_end(bus);
+    server_free(server);
+}
+END_TEST
+
 int main(int argc, char **argv)
 {
     if (argc == 6 && !strcmp(argv[1], "member"))
@@ -226,5 +272,9 @@ int main(int argc, char **argv)
     tcase_set_timeout(all, 120);
     tcase_add_loop_test(all, one_kills_none_else, 0, (int)(sizeof crashes / sizeof crashes[0]));
     suite_add_tcase(suite, all);
+    TCase *slow = tcase_create("neighbours");
+    tcase_set_timeout(slow, 120);
+    tcase_add_test(slow, slow_job_is_not_blamed_for_its_neighbours);
+    suite_add_tcase(suite, slow);
     return suite_run(suite, argc, argv);
 }

@@ -440,9 +440,11 @@ static void send_all(struct evb_job *job)
     part->send_posted = false;
     if (all) {
         EVB_LIST_EACH(&all->list, node) {
-            if (evb_group_at(node)->announce.paused && all->phase == EVB_GROUPS_RUNNING)
-                evb_group_stop_reading(evb_group_at(node));
-            evb_group_send(evb_group_at(node));
+            struct evb_group *group = evb_group_at(node);
+            if ((group->announce.paused || evb_takeover_blocks_reading(group)) &&
+                all->phase == EVB_GROUPS_RUNNING)
+                evb_group_stop_reading(group);
+            evb_group_send(group);
         }
         if (all->phase >= EVB_GROUPS_SETTLING) {
             evb_group_maybe_done(all);

@@ -54,6 +54,7 @@ struct evb_hold {
     evbus_event *copy;        /* ref: for the dead letter if the final attempt times out; or NULL */
     int64_t given_ms;         /* monotonic; only with a timeout */
     int64_t asked_ms;         /* monotonic: when Redis was told last that it is in hand */
+    int64_t alone_until_ms;   /* monotonic: its group reads no other job until then; or 0 */
     int64_t due_ms;           /* monotonic: when its retry is due, if `back` has a delay */
     enum evb_group_back back; /* how it is given back */
     bool dead;                /* a dead letter is under way, and settles it */

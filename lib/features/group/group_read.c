@@ -10,6 +10,7 @@
 #include "features/group/group_announce.h"
 #include "features/group/group_deliver.h"
 #include "features/group/group_pending.h"
+#include "features/group/group_reclaim.h"
 #include <evbus.h>
 #include <string.h>
 
@@ -62,7 +63,9 @@ static int64_t room_to_read(struct evb_group *group)
     struct evb_groups *all = group->all;
     bool comes = all->reserves ? all->reserves == group
                                : group->takeover.state == EVB_TAKEOVER_NEEDS_ROOM && !all->trial;
-    return may_read(group) ? evb_group_room(group) - comes : 0;
+    if (!may_read(group) || evb_takeover_blocks_reading(group))
+        return 0;
+    return evb_group_room(group) - comes;
 }
 
 /* How many entries to ask for; 0: none. */
@@ -320,7 +323,7 @@ static void on_error(struct evb_groups *all, const char *error)
 static void end_round(struct evb_groups *all, bool empty)
 {
     bool soon = evb_clock_mono_ms() - all->link.asked_ms < least(all->block_ms, ROTATE_MS) / 2;
-    bool backlog = false;
+    bool backlog = false, drains = false;
     EVB_LIST_EACH(&all->list, node) {
         struct evb_group *group = evb_group_at(node);
         if (is_listed(group) && group->read.received < group->read.asked)
@@ -328,10 +331,12 @@ static void end_round(struct evb_groups *all, bool empty)
         else if (is_listed(group) && !has_backlog(group))
             group->read.state = EVB_READ_BACKLOG;
         backlog = backlog || (is_listed(group) && has_backlog(group));
+        drains = drains || group->takeover.drains; /* its takeover waits for this read */
     }
     if (!all->read_failed)
         all->errors = empty && soon ? all->errors + 1 : 0; /* the server does not block */
-    if (backlog || all->read_failed) /* groups may have been announced again during a failure */
+    /* Groups may have been announced again during a failure. */
+    if (backlog || drains || all->read_failed)
         evb_group_send_soon(all);
     else
         evb_group_go(all);

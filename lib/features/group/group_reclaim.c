@@ -9,6 +9,8 @@
 #include <string.h>
 
 enum { LOSSES_MOST = 3 }; /* then the entry is taken to be the cause */
+enum { MUST_RUN_ALONE = 2 };   /* in the reply of takeover.lua */
+enum { ALONE_MS = 5 * 60000 }; /* a job that hangs must not stop its member for ever */
 
 void evb_takeover_request(struct evb_group *group)
 {
@@ -23,6 +25,45 @@ void evb_takeover_request(struct evb_group *group)
 void evb_takeover_cancel(struct evb_group *group)
 {
     group->takeover.state = EVB_TAKEOVER_IDLE;
+    group->takeover.drains = false;
+}
+
+void evb_takeover_drain(struct evb_group *group)
+{
+    if (group->takeover.drains)
+        return;
+    group->takeover.drains = true;
+    group->takeover.in_flight = INT64_MAX;
+    evb_group_send_soon(group->all); /* ends the current read */
+}
+
+static void stop_draining(struct evb_group *group)
+{
+    if (group->takeover.drains)
+        evb_group_send_soon(group->all); /* resumes reading */
+    group->takeover.drains = false;
+}
+
+bool evb_takeover_blocks_reading(const struct evb_group *group)
+{
+    const struct evb_hold *trial = group->all->trial;
+    if (!trial)
+        return group->takeover.drains;
+    return trial->group == group && evb_clock_mono_ms() < trial->alone_until_ms;
+}
+
+/* Whether the group has no job in flight here, or none has finished for group.reclaim. */
+static bool is_drained(struct evb_group *group)
+{
+    struct evb_group_takeover *takeover = &group->takeover;
+    int64_t in_flight = 0, now_ms = evb_clock_mono_ms();
+    EVB_LIST_EACH(&group->members, node)
+        in_flight += evb_member_at(node)->in_hand;
+    if (in_flight < takeover->in_flight)
+        takeover->drain_until_ms = now_ms + group->all->reclaim_ms;
+    takeover->in_flight = in_flight;
+    bool reads = group->all->link.state == EVB_BLOCKING_READING && group->read.asked > 0;
+    return (!reads && in_flight == 0) || now_ms >= takeover->drain_until_ms;
 }
 
 /* The slot reserved for a takeover is now free, or holds the event. */
@@ -68,6 +109,8 @@ static void on_fetched(const struct evb_reply *reply, void *user)
     if (reply) {
         group->takeover.losses = 0;
         evb_group_inherit(group, &group->takeover.found, reply);
+        if (group->all->trial && group->takeover.drains)
+            group->all->trial->alone_until_ms = evb_clock_mono_ms() + ALONE_MS;
     } else if (group->all->phase == EVB_GROUPS_RUNNING) {
         note_loss(group);
     }
@@ -94,7 +137,12 @@ static void on_found(const struct evb_reply *reply, void *user)
     struct evb_group *group = user;
     struct evbus *bus = group->all->bus;
     bool claimed = evb_reply_fits(reply, "[::$:$::]");
-    if (!claimed && !evb_reply_fits(reply, "[::$:]")) {
+    bool valid = claimed || evb_reply_fits(reply, "[::$:]");
+    if (valid && reply->item[3]->integer == MUST_RUN_ALONE)
+        evb_takeover_drain(group);
+    else
+        stop_draining(group);
+    if (!valid) {
         end_step(group, EVB_TAKEOVER_IDLE, reply != NULL);
         return;
     }
@@ -113,18 +161,19 @@ static void on_found(const struct evb_reply *reply, void *user)
 }
 
 static bool call_takeover(struct evb_group *group, const char *from, const char *taker,
-                          const char *leaver, int64_t grace_ms, evb_ask_fn fn)
+                          const char *leaver, int64_t grace_ms, bool alone, evb_ask_fn fn)
 {
     struct evb_args args = {0};
     EVB_WORDS(&args.keys, group->name.key);
     EVB_WORDS(&args.values, EVB_NUMBER(group->all->reclaim_ms), from, taker, leaver,
-              EVB_NUMBER(grace_ms), EVB_NUMBER((int64_t)group->all->wire.max_data));
+              EVB_NUMBER(grace_ms), EVB_NUMBER((int64_t)group->all->wire.max_data),
+              alone ? "1" : "0");
     return evb_group_run(group, EVB_SCRIPT_TAKEOVER, &args, fn);
 }
 
 bool evb_takeover_leave(struct evb_group *group, evb_ask_fn fn)
 {
-    return call_takeover(group, "", "", group->all->wire.consumer, 0, fn);
+    return call_takeover(group, "", "", group->all->wire.consumer, 0, false, fn);
 }
 
 /* After an outage, silent members get this long to reconnect. Time in which this process could not
@@ -145,8 +194,9 @@ static void search(struct evb_group *group)
         return;
     bool room = !all->trial && !all->reserves && evb_group_room(group) > 0;
     const char *taker = room ? all->wire.consumer : "";
-    if ((needs_room && !room) ||
-        !call_takeover(group, takeover->from, taker, "", grace_ms(all), on_found))
+    bool alone = room && takeover->drains && is_drained(group);
+    if ((needs_room && (!room || (takeover->drains && !alone))) ||
+        !call_takeover(group, takeover->from, taker, "", grace_ms(all), alone, on_found))
         return;
     takeover->state = EVB_TAKEOVER_RUNNING;
     takeover->asked_ms = evb_clock_mono_ms();

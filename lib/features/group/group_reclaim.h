@@ -8,7 +8,11 @@ void evb_takeover_request(struct evb_group *group);
 void evb_takeover_cancel(struct evb_group *group); /* the connection is lost */
 /* Removes this consumer from the group, unless it has pending entries. False: not sent. */
 bool evb_takeover_leave(struct evb_group *group, evb_ask_fn fn);
-/* One job at a time in this process: if the process dies then, that job was the cause. */
+/* Reads nothing until the next search has shown whether a job must run alone. */
+void evb_takeover_drain(struct evb_group *group);
+/* A job that is suspected of crashing its process runs alone, or is about to. */
+bool evb_takeover_blocks_reading(const struct evb_group *group);
+/* Takes over one job at a time in this process. */
 void evb_group_reclaim(struct evb_groups *all);
 
 #endif

@@ -141,6 +141,11 @@ struct evb_group_takeover { /* group_reclaim.c */
     int64_t asked_ms;            /* monotonic: the last call of takeover.lua */
     char lost_id[EVB_ENTRY_ID];  /* the last entry during whose fetch the connection closed */
     int losses;                  /* how often in a row that happened */
+
+    /* The next job must run alone, so nothing is read while the jobs in flight finish. */
+    bool drains;
+    int64_t in_flight;      /* of this process, at the last check */
+    int64_t drain_until_ms; /* monotonic: unless one finishes, the job then runs beside them */
 };
 
 struct evb_group_retries { /* group_retry.c */

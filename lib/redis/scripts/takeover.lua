@@ -4,10 +4,11 @@
 -- KEYS   stream
 -- ARGV   idle (ms), "" or where to go on, the consumer or "" (it has no room), a consumer that is
 --        to go at once (and nothing else) or "", the grace period (ms; see below) or 0, most
---        bytes of data that the consumer takes
+--        bytes of data that the consumer takes, 1 (it can run a job alone now) or 0
 -- reply  {entries that go to the next reader, consumers deleted, where to go on or "", 1 (an entry
---        waits for a consumer with room) or 0}, and with an entry its id, how often it was given
---        out, this time included, and for how long members have had no room for it (ms) or 0
+--        waits for a consumer with room), 2 (the entry must run alone) or 0}, and with an entry its
+--        id, how often it was given out, this time included, and for how long members have had no
+--        room for it (ms) or 0
 --
 -- A member may be silent only because Redis was unreachable. A caller that has been connected for
 -- a while can rule that out, and passes no grace period. For all others, Redis records when one of
@@ -17,6 +18,7 @@
 -- with ids, tried
 local idle, from, caller, leaving = tonumber(ARGV[1]), ARGV[2], ARGV[3], ARGV[4]
 local grace, most_bytes = tonumber(ARGV[5]), tonumber(ARGV[6])
+local is_alone = ARGV[7] == '1'
 local n, page = 0, 256
 local function named(reply)
   local one = {}
@@ -143,8 +145,10 @@ local consumers, watched = read_consumers()
 local best, too_large = find_overdue(consumers, watched)
 if best and caller == '' then return {n, 0, '-', 1} end
 if best then
+  local alone = best[4] > 1 -- not after one crash, which affects every prefetched entry
+  if alone and not is_alone then return {n, 0, '-', 2} end
   redis.call('XCLAIM', KEYS[1], 'evbus', caller, 0, best[1], 'RETRYCOUNT', best[4] + 1, 'JUSTID')
-  return {n, 0, '-', 0, best[1], best[4] + 1, too_large and best[3] or 0}
+  return {n, 0, '-', alone and 2 or 0, best[1], best[4] + 1, too_large and best[3] or 0}
 end
 for _, one in ipairs(consumers) do
   if one.pending > 0 and one.name ~= '(retry)' then restart_idle_times(one) end

@@ -699,7 +699,7 @@ END_TEST
 #define BACK(entry, how, times)                                                                    \
     run(EVB_SCRIPT_REQUEUE, "1", STREAM, entry, how, times, "60000", NULL)
 #define TAKEOVER(idle, from, who, leaver, patient)                                                 \
-    run(EVB_SCRIPT_TAKEOVER, "1", STREAM, idle, from, who, leaver, patient, "1000", NULL)
+    run(EVB_SCRIPT_TAKEOVER, "1", STREAM, idle, from, who, leaver, patient, "1000", "0", NULL)
 
 /* As an entry of its own, with what it had; never one that is settled, or another one's since. */
 START_TEST(gives_back)
@@ -746,6 +746,21 @@ START_TEST(takes_over)
     ck_assert_msg(strstr(story, " a 2 d 1"), "%s", story);
     ck_assert_str_eq(TAKEOVER("60000", "", "", "three", "0"), "{0 0  0}");
     ck_assert_int_eq(pending(), 2); /* it has something in hand: it stays */
+}
+END_TEST
+
+START_TEST(runs_alone_after_two_crashes)
+{
+    char id[64], want[200];
+    MEMBER("workers", "60000");
+    publish_one("1");
+    snprintf(id, sizeof id, "%s", take("dead"));
+    snprintf(want, sizeof want, "{0 0 - 0 %s 2 0}", id);
+    ck_assert_str_eq(TAKEOVER("0", "", "dead-too", "", "0"), want);
+    ck_assert_str_eq(TAKEOVER("0", "", "one", "", "0"), "{0 0 - 2}");
+    snprintf(want, sizeof want, "{0 0 - 2 %s 3 0}", id);
+    ck_assert_str_eq(
+        run(EVB_SCRIPT_TAKEOVER, "1", STREAM, "0", "", "one", "", "0", "1000", "1", NULL), want);
 }
 END_TEST
 
@@ -922,6 +937,7 @@ int main(int argc, char **argv)
     tcase_add_test(tests, settles);
     tcase_add_test(tests, gives_back);
     tcase_add_test(tests, takes_over);
+    tcase_add_test(tests, runs_alone_after_two_crashes);
     tcase_add_test(tests, too_large_for_some);
     tcase_add_test(tests, finds_what_nobody_has);
     tcase_add_test(tests, settles_with_an_event);

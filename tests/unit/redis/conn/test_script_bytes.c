@@ -123,7 +123,7 @@ START_TEST(entries_of_a_deleted_consumer)
     deliver_all();
     server_command(server, "XGROUP DELCONSUMER g evbus me");
     for (int found = 0, moved; found < EVENTS; found += moved) {
-        run(EVB_SCRIPT_TAKEOVER, "1", "g", "60000", from, "other", "", "0", "1000", NULL);
+        run(EVB_SCRIPT_TAKEOVER, "1", "g", "60000", from, "other", "", "0", "1000", "0", NULL);
         ck_assert_int_eq(sscanf(story, "{%d %*d %60s", &moved, from), 2);
         ck_assert_int_eq(moved, PER_CALL);
     }
