@@ -20,7 +20,7 @@
  *   schedule TYPE N DELAY_MS [FLAGS]
  *                                an event with data {"n":N} and the id N; a delay of 0: immediately
  *   cancel TYPE N                its result
- *   expiring TYPE COUNT          events with a TTL of 1 ms; a full outbox may reject them
+ *   expiring TYPE COUNT          events with a TTL of 1 ms; waits until they have left the outbox
  *   revive TYPE                  retries the dead letters; how many
  *   close                        ends the bus
  */
@@ -30,6 +30,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <time.h>
 
 enum { NUMBERS = 2001, SUBS = 16, WAIT_MS = 30000, TEXT = 1024 };
 
@@ -197,13 +198,19 @@ static void publish_expiring(const char *words)
     char type[64] = "";
     int count = 0, rc = 0;
     sscanf(words, "%63s %d", type, &count);
+    int64_t expired = evbus_stat(bus, "expired") + count;
     while (count-- > 0 && rc >= 0) {
         evbus_event *event = evbus_event_new(type);
         evbus_event_set_ttl(event, 1);
         rc = evbus_publish_event(bus, event, 0);
         evbus_event_unref(event);
     }
-    say_result(rc == EVBUS_EFULL ? 0 : rc);
+    for (int ms = 0; rc >= 0 && evbus_stat(bus, "expired") < expired; ms++) {
+        nanosleep(&(struct timespec){.tv_nsec = 1000000}, NULL);
+        if (ms == WAIT_MS)
+            rc = EVBUS_ETIMEDOUT;
+    }
+    say_result(rc);
 }
 
 static void revive(const char *type)
