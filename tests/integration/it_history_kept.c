@@ -33,15 +33,18 @@ static void expect_zero(const char *command)
 
 /* ---- bounds ---- */
 
+/* Redis trims whole blocks, of 100 entries or 4 KiB. Coalesced events are also trimmed in whole
+ * script calls, of up to 256 events. */
 START_TEST(bounded_in_events)
 {
+    int excess = getenv("EVB_TEST_COALESCE") ? 700 : 200;
     server = server_start(NULL);
     bus = server_bus(server, "outbox.events", "1000000", "history.max.events", "1000", NULL);
     expect_connected(bus, SOON);
     for (int i = 0; i < 20; i++) {
         publish(bus, "t.a", 0, i * 1000 + 1, i * 1000 + 1000);
         ck_assert_int_ge(stream_length(server), 1000);
-        ck_assert_int_le(stream_length(server), 1000 + 200); /* blocks of 100, calls of 64 */
+        ck_assert_int_le(stream_length(server), 1000 + excess);
     }
     ck_assert_int_eq(stream_expect_sound(server, NULL).last, 20000);
     bus_end(bus);
