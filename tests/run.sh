@@ -3,7 +3,8 @@
 # tests/*/NAME.sh, that prints "N passed, N failed" (tests/harness/check.sh). A line "SKIPPED: TEST: REASON"
 # is a skipped test. A program that crashes, hangs or reports nothing counts as one failed test.
 #
-# Prints one line for each program, then the output of those that failed, the skipped tests, and the totals.
+# Prints one line for each program, then the output of those that failed, the skipped tests, the first
+# failures once more (for a log that is cut to its end), and the totals.
 #
 # V=1               print the output of every program
 # EVB_TEST_TIMEOUT  seconds that a program may take (300)
@@ -113,6 +114,9 @@ for index in "${bad[@]}"; do
 done
 for index in "${!names[@]}"; do
     sed -n "s/^SKIPPED: /skipped: ${names[index]}: /p" "$logs/$index"
+done
+for index in "${bad[@]}"; do
+    grep -aE '^[^ ]+:[0-9]+:[FE]:|^FAIL' "$logs/$index" | head -n 5 | cut -c 1-300 | sed "s/^/${names[index]}: /"
 done
 [ -z "$failed_names" ] || echo "failed:$failed_names"
 echo "$passed passed, $failed failed, $skipped skipped"

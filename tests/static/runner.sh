@@ -34,6 +34,7 @@ FAIL fails 2 passed, 2 failed
 a.c:1:F:a:b:0: wrong
 50%: Checks: 4, Failures: 1, Errors: 1
 == fails: exit status 1
+fails: a.c:1:F:a:b:0: wrong
 failed: fails
 5 passed, 2 failed, 0 skipped
 END
