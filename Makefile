@@ -324,9 +324,9 @@ TEST_LD = $(eval TEST_LD := $(shell $(CC) -fuse-ld=gold -Wl,--version >/dev/null
 TEST_PKG_CFLAGS = $(eval TEST_PKG_CFLAGS := $(shell $(PKG_CONFIG) --cflags check jansson))$(TEST_PKG_CFLAGS)
 TEST_PKG_LIBS = $(eval TEST_PKG_LIBS := $(shell $(PKG_CONFIG) --libs check jansson))$(TEST_PKG_LIBS)
 TEST_CFLAGS = $(STD) $(WARN) -Iinclude -iquote lib -iquote tests $(PKG_CFLAGS) $(TEST_PKG_CFLAGS) $(CPPFLAGS) \
-	$(CFLAGS) $(TEST_FAST)
+	$(CFLAGS) $(TEST_FAST) $(if $(TEST_STRIP),-g0)
 TEST_LIBS = $(PKG_LIBS) $(TEST_PKG_LIBS) -pthread
-# Copying debugging information is half of the linker's work. TEST_STRIP= keeps it, as sanitizer builds do.
+# Debugging information slows the compiler and the linker. TEST_STRIP= keeps it, as sanitizer builds do.
 TEST_STRIP = $(if $(TEST_FAST),-Wl$(comma)-S)
 TEST_LINK = $(CC) $(CFLAGS) $(TEST_LD) $(TEST_STRIP) $(LDFLAGS)
 
@@ -355,9 +355,13 @@ TESTS := $(INTEGRATION) $(UNIT)
 
 BUILT_WITH = SRC="$(strip $(SRC))" AID_SRC="$(AID_SRC)" B=$(B) CC="$(CC)" CXX="$(CXX)" CFLAGS="$(CFLAGS)" CPPFLAGS="$(CPPFLAGS)" LDFLAGS="$(LDFLAGS)"
 
-# Exhaustive sweeps (each command, allocation, byte or step in turn) and long runs under faults: check-all runs them.
+# Exhaustive sweeps (each command, allocation, byte or step in turn), long runs under faults, and the other programs
+# that take the most processor time: check-all runs them.
 SWEEPS := it_denied it_missing it_refused it_scarce it_tls_wire it_tls_bad it_herd it_explicit_random it_faults \
-	it_group_faults it_history_faults it_history_query it_history_filter it_later_failover it_large it_full it_memory
+	it_group_faults it_history_faults it_history_query it_history_filter it_later_failover it_large it_full it_memory \
+	it_history_recovery it_history_gaps it_replay_last it_outbox_restore it_output_limit it_two_masters it_tls_rotate \
+	it_doctor it_slow it_hostile it_guest_exit it_guest_races it_tool_guest it_workers_end test_script_trim \
+	test_script_cost test_replay_last
 SWEEP_SCRIPTS := recipes
 SHORT_TESTS := $(filter-out $(SWEEPS),$(TESTS))
 CHECKS = install manual troubleshooting structure runner chaos_rules html_links config5 $(SHORT_TESTS)
@@ -454,6 +458,9 @@ include pkgconfig/packages.mk
 include pkgconfig/carried.mk
 include tests/packaging/packaging.mk
 
+# The search for built-in rules that could remake each dependency file would take most of make's own time.
+.SUFFIXES:
+$(B)/%.d: ;
 .SECONDARY:
 .DELETE_ON_ERROR:
 .PHONY: all lib gateway gateway-program anew help deps deps-build deps-all man demo install uninstall check check-only check-flaky check-all check-unsharded check-programs check-san check-structure check-install check-manual lint build-san san-programs san-tests bench clean
