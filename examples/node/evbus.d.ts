@@ -148,6 +148,7 @@ export interface GroupStats {
   retrying: number;
   dead: number;
   dead_dropped: number;
+  oldest_ms: number;
   paused: boolean;
   limit: number;
   members: Array<{ name: string; in_hand: number; silent_ms: number }>;

@@ -191,11 +191,20 @@ START_TEST(unstarted_jobs_move_to_an_idle_member)
 }
 END_TEST
 
+static long calls_of(const char *stats, const char *command)
+{
+    const char *row = strstr(stats, command);
+    return row ? strtol(strchr(row, '=') + 1, NULL, 10) : 0;
+}
+
+/* A heartbeat calls both subcommands. Redis 6.2 does not count them separately. */
 static bool has_asked_for_peers(void *unused)
 {
     (void)unused;
     char *stats = server_text(server, "INFO commandstats");
-    bool asked = strstr(stats, "cmdstat_xinfo|consumers") || strstr(stats, "cmdstat_xinfo:");
+    bool asked =
+        calls_of(stats, "cmdstat_xinfo|consumers") > calls_of(stats, "cmdstat_xinfo|groups") ||
+        strstr(stats, "cmdstat_xinfo:");
     free(stats);
     return asked;
 }

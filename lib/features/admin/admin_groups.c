@@ -13,7 +13,7 @@
 #include <string.h>
 
 struct row {
-    int64_t waiting, in_hand, again, retrying, dead, dead_dropped, limit;
+    int64_t waiting, in_hand, again, retrying, oldest_ms, dead, dead_dropped, limit;
     bool paused;
     struct evb_buf members; /* owned: a JSON array; empty until the group is read */
     bool exists;            /* in the registry */
@@ -103,6 +103,7 @@ static void write_row(struct evb_buf *out, const void *memory)
     evb_json_integer(out, "dead", row->dead > 0 ? row->dead : 0);
     evb_json_integer(out, "retrying", row->retrying);
     evb_json_integer(out, "dead_dropped", row->dead_dropped);
+    evb_json_integer(out, "oldest_ms", row->oldest_ms);
     evb_json_bool(out, "paused", row->paused);
     evb_json_integer(out, "limit", row->limit);
     evb_json_raw(out, "members", row->members.length ? row->members.data : "[]");
@@ -187,7 +188,7 @@ static bool ask_group(struct groups *all)
     return evb_redis_run(&part->redis, EVB_SCRIPT_GROUP, &args, evb_admin_reply, &all->base);
 }
 
-/* {waiting, in hand, again, retrying, member, its entries, silent, ...} */
+/* {waiting, in hand, again, retrying, age, member, its entries, silent, ...} */
 static bool take_group(struct groups *all, const struct evb_reply *reply)
 {
     struct row *row = all->rows.row[all->looked++];
@@ -195,8 +196,9 @@ static bool take_group(struct groups *all, const struct evb_reply *reply)
     row->in_hand = reply->item[1]->integer;
     row->again = reply->item[2]->integer;
     row->retrying = reply->item[3]->integer;
+    row->oldest_ms = reply->item[4]->integer;
     evb_json_begin(&row->members, NULL, '[');
-    for (size_t i = 4; i < reply->count; i += 3) {
+    for (size_t i = 5; i < reply->count; i += 3) {
         evb_json_begin(&row->members, NULL, '{');
         evb_json_bytes(&row->members, "name", reply->item[i]->text, reply->item[i]->length);
         evb_json_integer(&row->members, "in_hand", reply->item[i + 1]->integer);
@@ -244,7 +246,7 @@ static const struct {
     const char *shape;
     bool (*take)(struct groups *all, const struct evb_reply *reply); /* false: no memory */
 } stages[] = {[REGISTRY] = {ask_registry, "[$[*$$]]", take_registry},
-              [GROUPS] = {ask_group, "[::::*$::]", take_group},
+              [GROUPS] = {ask_group, "[:::::*$::]", take_group},
               [LETTERS] = {ask_letters, "[$*[$$::]]", take_letters}};
 
 static void take(struct evb_admin *base, const struct evb_reply *reply)

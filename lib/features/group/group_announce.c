@@ -13,25 +13,78 @@
 
 enum { BEATS = 4 }; /* of a member, before it is taken for gone */
 
+/* The reply of member.lua. */
+enum {
+    EXISTED,
+    CREATED,
+    DELIVERED,
+    NEWEST,
+    LOST,
+    WAITING,
+    IN_FLIGHT,
+    RETRYING,
+    PENDING,
+    AGE_MS,
+    PAUSED,
+    HAS_MORE
+};
+
+static struct evb_position entry_id(const struct evb_reply *text)
+{
+    struct evb_position id;
+    return evb_position_read(text->text, text->length, &id) ? id : (struct evb_position){0};
+}
+
+static void note_newest(struct evb_group *group, struct evb_position id)
+{
+    if (evb_position_compare(id, group->announce.newest) > 0)
+        group->announce.newest = id;
+}
+
+void evb_group_note_entry(struct evb_group *group, const struct evb_reply *entry)
+{
+    if (evb_reply_fits(entry, "[$.]"))
+        note_newest(group, entry_id(entry->item[0]));
+}
+
 /* `gone`: the group has lost its backlog, and missed what was published meanwhile. Otherwise Redis
  * came back with older data. */
-static void report_loss(struct evb_group *group, bool gone, int64_t added)
+static void report_loss(struct evb_group *group, bool gone)
 {
     char reason[200] = "Redis lost the newest events of a group";
-    const struct evb_group_announcement *before = &group->announce;
-    int64_t count = !gone && added >= 0 && before->added > added ? before->added - added : -1;
+    int64_t now_ms = evb_clock_us() / 1000, from_ms = group->announce.stood_us / 1000;
     if (gone)
         snprintf(reason, sizeof reason,
                  "the group %.64s was gone from Redis, with what waited for it", group->name.group);
     evb_recover_gap(group->all->bus,
                     &(struct evb_gap){gone ? EVB_LOSS_FLUSHED : EVB_LOSS_ROLLED_BACK, reason,
-                                      before->stood_us / 1000, evb_clock_us() / 1000, count,
-                                      group->type});
+                                      from_ms, now_ms, -1, group->type});
 }
 
-static void note_load(struct evb_group *group, int64_t waiting, int64_t in_hand)
+static void check_for_loss(struct evb_group *group, struct evb_reply *const item[])
 {
-    const int64_t load[] = {waiting, in_hand, group->again, group->dead};
+    struct evb_group_announcement *known = &group->announce;
+    struct evb_position delivered = entry_id(item[DELIVERED]), lost = entry_id(item[LOST]);
+    bool gone = known->stood_us && (!item[EXISTED]->integer || item[CREATED]->integer);
+    /* Two calls that were pending together name the same entry. */
+    bool lacks_entry = !evb_position_is_none(lost) && evb_position_compare(lost, known->lost) != 0;
+    if (gone || lacks_entry || evb_position_compare(delivered, known->delivered) < 0) {
+        report_loss(group, gone);
+        known->lost = lost;
+        known->newest = delivered;
+    }
+    known->delivered = delivered;
+    note_newest(group, entry_id(item[NEWEST]));
+}
+
+static void note_load(struct evb_group *group, struct evb_reply *const item[])
+{
+    const int64_t load[] = {[EVB_GROUP_WAITING] = item[WAITING]->integer,
+                            [EVB_GROUP_IN_HAND] = item[IN_FLIGHT]->integer,
+                            [EVB_GROUP_RETRYING] = item[RETRYING]->integer,
+                            [EVB_GROUP_AGE] = item[AGE_MS]->integer,
+                            [EVB_GROUP_AGAIN] = group->again,
+                            [EVB_GROUP_DEAD] = group->dead};
     EVB_LIST_EACH(&group->members, node)
         for (int i = 0; i < EVB_GROUP_LOADS; i++)
             atomic_store(&evb_member_at(node)->load[i], load[i]);
@@ -50,24 +103,15 @@ static void set_paused(struct evb_group *group, bool paused)
     evb_group_send_soon(group->all);
 }
 
-/* {known, made, last entry ever, entries ever, waiting, in hand[, paused[, call again]]} */
-static void stand(struct evb_group *group, const struct evb_reply *reply, struct evb_position last)
+static void stand(struct evb_group *group, struct evb_reply *const item[])
 {
-    bool lost = reply->item[0]->integer == 0 || reply->item[1]->integer == 1;
-    int64_t added = reply->item[3]->integer;
-    set_paused(group, reply->count > 6 && reply->item[6]->integer == 1);
-    bool older = evb_position_compare(last, group->announce.last) < 0 ||
-                 (added >= 0 && added < group->announce.added);
-    if (group->announce.stood_us && (lost || older))
-        report_loss(group, lost, added);
-    int64_t waiting = reply->item[4]->integer;
-    if (waiting >= 0 && group->feed)
-        waiting += group->feed->waiting;
-    note_load(group, waiting, reply->item[5]->integer);
-    if (reply->item[5]->integer > 0) /* jobs that await a retry are pending, too */
+    set_paused(group, item[PAUSED]->integer == 1);
+    check_for_loss(group, item);
+    note_load(group, item);
+    int64_t waiting = item[WAITING]->integer, pending = item[PENDING]->integer;
+    bool has_unread = waiting < 0 || waiting + item[IN_FLIGHT]->integer > pending;
+    if (pending > 0) /* jobs that await a retry are pending, too */
         evb_retry_expect(group, 0);
-    group->announce.last = last;
-    group->announce.added = added;
     group->announce.stood_us = evb_clock_us();
     memcpy(group->name.epoch, group->all->wire.stream->facts.epoch, sizeof group->name.epoch);
     evb_grouped_add(evb_redis_groups(group->all->redis), group->name.channel, group->name.group);
@@ -76,29 +120,27 @@ static void stand(struct evb_group *group, const struct evb_reply *reply, struct
         evb_log(&group->all->bus->log, EVBUS_LOG_DEBUG, "Subscribed to events: %s (group %s)",
                 group->type, group->name.group);
         evb_group_enter(group, EVB_GROUP_STANDS, 0, NULL);
-        group->read.state = waiting != 0 ? EVB_READ_BACKLOG : EVB_READ_CAUGHT_UP;
+        group->read.state = has_unread ? EVB_READ_BACKLOG : EVB_READ_CAUGHT_UP;
         evb_group_send(group);
         evb_scan_require(group);
-        if (reply->item[5]->integer > 0) { /* this process may not live until the next check */
+        if (pending > 0) { /* this process may not live until the next check */
             evb_takeover_request(group);
             evb_group_send_soon(group->all);
         }
         if (group->feed)
             evb_feed_beat(group->feed);
     }
-    if (reply->count == 8 && group->all->phase == EVB_GROUPS_RUNNING)
+    if (item[HAS_MORE]->integer == 1 && group->all->phase == EVB_GROUPS_RUNNING)
         evb_group_announce_one(group);
 }
 
 static void on_announced(const struct evb_reply *reply, void *user)
 {
     struct evb_group *group = user;
-    struct evb_position last;
     if (!reply)
         return;
-    if (evb_reply_fits(reply, "[::$:::|..]") &&
-        evb_position_read(reply->item[2]->text, reply->item[2]->length, &last))
-        stand(group, reply, last);
+    if (evb_reply_fits(reply, "[::$$$:::::::]"))
+        stand(group, reply->item);
     else
         evb_group_error(group, "the group",
                         reply->kind == EVB_REPLY_ERROR ? reply->text : "no answer of the script");
@@ -111,15 +153,19 @@ static void call_member(struct evb_group *group)
     const struct evb_group_name *name = &group->name;
     char *const *keys = wire->stream->keys;
     int64_t beats_ms = wire->beat_ms * BEATS;
+    char newest[EVB_POSITION_TEXT];
+    evb_position_write(group->announce.newest, newest);
     struct evb_args args = {0};
     EVB_WORDS(&args.keys, keys[EVB_KEY_GROUPS], name->key, wire->bell);
+    if (group->feed)
+        EVB_WORDS(&args.keys, group->feed->line);
     EVB_WORDS(&args.values, name->channel, name->group,
               EVB_NUMBER(wire->ttl_ms > beats_ms ? wire->ttl_ms : beats_ms), wire->control,
-              EVB_NUMBER(beats_ms + 60000), wire->consumer);
+              EVB_NUMBER(beats_ms + 60000), wire->consumer, newest, group->feed ? "pattern" : "");
     if (name->epoch[0] && evb_stream_is_on(wire->stream)) { /* a lost group can be refilled */
         EVB_WORDS(&args.keys, keys[EVB_KEY_STATE],
                   group->feed ? group->feed->state : keys[EVB_KEY_STREAM]);
-        EVB_WORDS(&args.values, name->epoch, group->feed ? "pattern" : "");
+        EVB_WORDS(&args.values, name->epoch);
     }
     evb_group_run(group, EVB_SCRIPT_MEMBER, &args, on_announced);
 }

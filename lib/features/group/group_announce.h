@@ -5,5 +5,7 @@
 
 void evb_group_announce_one(struct evb_group *group);
 void evb_group_announce_all(struct evb_groups *all);
+/* This bus has read the entry, so a Redis that lacks it undelivered was rolled back. */
+void evb_group_note_entry(struct evb_group *group, const struct evb_reply *entry);
 
 #endif

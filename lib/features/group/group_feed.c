@@ -183,7 +183,6 @@ static void take_answer(struct evb_feed *feed, const struct evb_reply *reply, bo
 {
     struct evb_group *group = feed->group;
     bool mine = reply->item[0]->integer == 1;
-    feed->waiting = reply->item[2]->integer;
     evb_position_read(reply->item[1]->text, reply->item[1]->length, &feed->at);
     if (reply->count == 6)
         report_loss(group, reply->item[5]->text);

@@ -294,6 +294,8 @@ static void take_stream(struct evb_groups *all, const struct evb_reply *stream)
         int64_t bytes = (int64_t)evb_group_take(group, entries->item[i]);
         group->read.largest = bytes > group->read.largest ? bytes : group->read.largest;
     }
+    if (entries->count > 0)
+        evb_group_note_entry(group, entries->item[entries->count - 1]);
     evb_group_start_period(all);
 }
 

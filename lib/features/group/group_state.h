@@ -23,8 +23,10 @@ enum {
 enum evb_group_load { /* events */
                       EVB_GROUP_WAITING,
                       EVB_GROUP_IN_HAND, /* of all members */
-                      EVB_GROUP_AGAIN,   /* given to this process, and not for the first time */
-                      EVB_GROUP_DEAD,    /* dead letters of this process */
+                      EVB_GROUP_RETRYING,
+                      EVB_GROUP_AGE,   /* of the oldest (ms) */
+                      EVB_GROUP_AGAIN, /* given to this process, and not for the first time */
+                      EVB_GROUP_DEAD,  /* dead letters of this process */
                       EVB_GROUP_LOADS
 };
 
@@ -87,7 +89,6 @@ struct evb_feed {
     enum evb_feed_call call;
     bool listed;     /* Redis knows that this bus would bring them */
     bool known;      /* Redis knows from where on the group has events */
-    int64_t waiting; /* events that wait for their key */
 };
 
 enum evb_group_state {
@@ -103,8 +104,9 @@ struct evb_group_announcement { /* group_announce.c, and evb_group_enter() */
     char why[240];
     bool paused;              /* by an operator: members start no event */
     int64_t stood_us;         /* Unix time: when it was last seen to stand; 0: never */
-    struct evb_position last; /* of the stream, ever */
-    int64_t added;            /* entries ever; -1: not known */
+    struct evb_position delivered; /* the group's last delivered entry, as of the last beat */
+    struct evb_position newest;    /* the newest entry that this bus knows of */
+    struct evb_position lost;      /* the last entry whose loss it has reported */
 };
 
 struct evb_group_reading { /* group_read.c */

@@ -6,17 +6,17 @@
 -- the registry's field `missed` holds "FROM TO", the positions between which events are to be copied.
 -- continue_backfill(): copies as many as the budget allows. Returns whether to call again at once.
 --
--- Needs `registry`, `stream`, `stream_ttl`, `channel`, `missed` and `is_full`.
+-- Needs `registry`, `stream`, `stream_ttl`, `channel`, `line`, `known_epoch`, `missed` and `is_full`.
 
 -- with budget, unfold
-local state, known_epoch, has_pattern = KEYS[4], ARGV[7], ARGV[8] == 'pattern'
+local state, history_or_feed = KEYS[#KEYS - 1], KEYS[#KEYS]
 
 local function begin_backfill()
   local epoch, last = unpack(redis.call('HMGET', state, 'epoch', 'last'))
   if not last or epoch == known_epoch then return end
-  if has_pattern then
-    redis.call('HSETNX', KEYS[5], 'at', '0-0')
-    redis.call('PEXPIRE', KEYS[5], stream_ttl)
+  if line then
+    redis.call('HSETNX', history_or_feed, 'at', '0-0')
+    redis.call('PEXPIRE', history_or_feed, stream_ttl)
   else
     redis.call('HSET', registry, missed, '0-0 ' .. last)
   end
@@ -38,7 +38,7 @@ local function continue_backfill()
   if not from or is_full and redis.call('XLEN', stream) > 0 then return false end
   local page = redis.call('HGET', state, 'large') and 1 or 16
   while budget > 0 do
-    local entries = redis.call('XRANGE', KEYS[5], '(' .. from, to, 'COUNT', page)
+    local entries = redis.call('XRANGE', history_or_feed, '(' .. from, to, 'COUNT', page)
     for _, entry in ipairs(entries) do copy(entry) end
     from = #entries == page and entries[page][1] or to
     if from == to then

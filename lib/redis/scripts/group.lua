@@ -3,25 +3,26 @@
 -- KEYS   its stream; of a group with a pattern, too, what waits for its key (line.lua)
 -- ARGV   for how long a member may be silent before it counts as gone (ms)
 -- reply  {entries that wait, entries in the hand of members, entries that were given out before,
---        entries among those that wait that await a retry,
+--        entries among those that wait that await a retry, age of the oldest entry (ms),
 --        member, its entries, for how long it has been silent (ms), member, ...}
 --
 -- Only a look at an entry tells whether it was given out before, so that number is of the first
 -- 1000 entries, or of those in the first MiB.
 
--- with budget, consumers
-local key, length = KEYS[1], redis.call('XLEN', KEYS[1])
-local reply, in_hand, again, times = {length, 0, 0, 0}, 0, 0, {}
+-- with budget, consumers, figures
+local key, again, times = KEYS[1], 0, {}
 local all = consumers(key)
+if all and all.err then return all end
+local clock = redis.pcall('TIME') -- only the age needs this permission
+local now = clock[1] and clock[1] * 1000 + math.floor(clock[2] / 1000)
+local counts = figures(key, redis.call('XLEN', key), all or {}, KEYS[2], now)
+local reply = {counts.waiting, counts.in_flight, 0, counts.retrying, counts.age}
 if not all then return reply end
-if all.err then return all end
 
 for _, one in ipairs(all) do
-  if one.name == '(retry)' then reply[4] = one.pending end
   if one.is_member and (one.pending > 0 or one.idle < tonumber(ARGV[1])) then
     local n = #reply
     reply[n + 1], reply[n + 2], reply[n + 3] = one.name, one.pending, one.idle
-    in_hand = in_hand + one.pending
   end
 end
 
@@ -36,9 +37,5 @@ for _ = 1, 1000 do
   if tonumber(fields[4] or 0) > 0 or (times[id] or 0) > 1 then again = again + 1 end
   from, budget = '(' .. id, budget - #fields[2]
 end
-
--- Beside each event that waits for its key, `line` has one row for each key of the stream's entries.
-local waits = KEYS[2] and redis.pcall('ZCARD', KEYS[2])
-waits = type(waits) == 'number' and math.max(0, waits - length) or 0
-reply[1], reply[2], reply[3] = math.max(0, length - in_hand) + waits, in_hand, again
+reply[3] = again
 return reply

@@ -1,19 +1,20 @@
 -- A member's heartbeat: registers its group, creates the group's stream, and reports on it.
 --
--- KEYS   registry, stream, the member's own stream that wakes it; for backfill.lua optionally the history's state,
---        and its stream or the state of a pattern group
+-- KEYS   registry, stream, the member's own stream that wakes it; the line (line.lua) of a pattern group; for
+--        backfill.lua optionally the history's state, and its stream or the state of a pattern group
 -- ARGV   channel, group, how long it lives without members (ms), channel that notifies publishers, time to live of
---        the member's own stream (ms), the member's name; with those keys the epoch of the history in which it last
---        saw the group, and "pattern" or ""
--- reply  {1: the group was registered, 1: the stream had no group, the last entry that was delivered, how many entries
---        there ever were or -1 (unknown), how many are undelivered or -1, how many are in flight}, a seventh item,
---        1, if the group is paused, and an eighth if the member is to call again at once
+--        the member's own stream (ms), the member's name, the newest entry that it knows of, "pattern" or ""; for
+--        backfill.lua the epoch of the history in which it last saw the group
+-- reply  {1: the group was registered, 1: the stream had no group, the last entry that was delivered, the newest
+--        entry, the entry that the member knows of if Redis has lost it or "0-0", waiting, in flight, retrying,
+--        pending, age (figures.lua), 1: the group is paused, 1: the member is to call again at once}
 --
 -- A group's stream is <registry>:<group>:<channel>, with one Redis consumer group, evbus (EVB_GROUP). Its entries have
 -- e (the envelope) and, after a redelivery, a (deliveries) and d (how many of these are in doubt, see tried.lua).
 
-local registry, stream, bell, has_history = KEYS[1], KEYS[2], KEYS[3], KEYS[4] ~= nil
+local registry, stream, bell = KEYS[1], KEYS[2], KEYS[3]
 local channel, name, lifetime, publishers, bell_ttl, member = ARGV[1], ARGV[2], ARGV[3], ARGV[4], ARGV[5], ARGV[6]
+local known_entry, line, known_epoch = ARGV[7], ARGV[8] == 'pattern' and KEYS[4] or nil, ARGV[9]
 
 -- The second list is what publishers need to reach the group.
 -- with acl
@@ -27,7 +28,7 @@ local refusal = check_permissions(stream, {
     {publish, publishers, ''}}) or check_commands_exist({'GET', 'SET', 'HMGET', 'HSCAN'})
 if refusal then return refusal end
 
--- with now, oom, registry
+-- with now, oom, registry, ids, consumers, figures
 local paused, limit, missed = fields_of_group(name, channel)
 local stream_ttl = whole(2 * lifetime + 60000)
 
@@ -45,25 +46,27 @@ local function mark_alive()
   redis.pcall('XREADGROUP', 'GROUP', 'evbus', member, 'COUNT', 1, 'STREAMS', stream, '9999999999999-0')
 end
 
--- The number of entries is what the group has read plus its lag (Redis 7). XINFO STREAM has it too, but also copies
--- the first and the last entry, however large. Redis may not know what was read, as after a restart with no entries.
-local function read_counters()
-  local info = {}
+local function last_delivered()
   for _, about in ipairs(redis.call('XINFO', 'GROUPS', stream)) do
-    for i = 1, about[2] == 'evbus' and #about or 0, 2 do info[about[i]] = about[i + 1] end
+    for i = 1, about[2] == 'evbus' and #about or 0, 2 do
+      if about[i] == 'last-delivered-id' then return about[i + 1] end
+    end
   end
-  local read = info['entries-read'] or info['last-delivered-id'] == '0-0' and 0
-  return info['last-delivered-id'], read and info.lag and read + info.lag or -1, info.lag or -1, info.pending or 0
 end
 
-local is_full = has_history and redis.call('HGET', registry, missed) and
+-- An entry is deleted only after its delivery, so Redis has lost one that is neither delivered nor in the stream.
+local function is_lost(id, delivered, newest)
+  return id ~= newest and is_after(id, delivered) and not redis.call('XRANGE', stream, id, id)[1]
+end
+
+local is_full = known_epoch and redis.call('HGET', registry, missed) and
     is_oom(redis.pcall('HSETNX', registry, '', '1'))
 allow_oom(registry)
 local existed, has_more = register(), false
 -- The group starts at the stream's beginning, because publishers may have been there first.
 local created = redis.pcall('XGROUP', 'CREATE', stream, 'evbus', '0', 'MKSTREAM')
 if created.err and not string.find(created.err, 'BUSYGROUP') then return created end
-if has_history then
+if known_epoch then
   -- with backfill
   if not existed and not created.err then begin_backfill() end
   has_more = continue_backfill()
@@ -73,6 +76,12 @@ redis.call('PEXPIRE', bell, bell_ttl)
 redis.call('PEXPIRE', stream, stream_ttl)
 if not existed then redis.call(publish, publishers, channel) end
 mark_alive()
-local last_delivered, total, undelivered, in_flight = read_counters()
-return {existed and 1 or 0, created.err and 0 or 1, last_delivered, total, undelivered, in_flight,
-        redis.call('HGET', registry, paused) and 1 or has_more and 0 or nil, has_more and 1 or nil}
+local all = consumers(stream)
+if all.err then return all end
+local counts, delivered = figures(stream, tonumber((redis.pcall('XLEN', stream))), all, line, now), last_delivered()
+local last_entry = counts.waiting ~= 0 and redis.pcall('XREVRANGE', stream, '+', '(' .. delivered, 'COUNT', 1)[1]
+local newest = last_entry and last_entry[1] or delivered
+return {existed and 1 or 0, created.err and 0 or 1, delivered, newest,
+        is_lost(known_entry, delivered, newest) and known_entry or '0-0',
+        counts.waiting, counts.in_flight, counts.retrying, counts.pending, counts.age,
+        redis.call('HGET', registry, paused) and 1 or 0, has_more and 1 or 0}

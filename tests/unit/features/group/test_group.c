@@ -67,7 +67,7 @@ static int on_rolled_back(evbus_sub *sub, evbus_event *event, void *user)
     (void)sub;
     (void)user;
     const char *data = evbus_event_data(event, NULL);
-    gaps += strstr(data, "\"cause\":\"rolled-back\"") && strstr(data, "\"count\":5");
+    gaps += strstr(data, "\"cause\":\"rolled-back\"") != NULL;
     return 0;
 }
 
@@ -76,11 +76,11 @@ START_TEST(the_stream_is_older)
 {
     int ok = 0;
     gaps = 0;
-    answer_script(MEMBER, "*6\r\n:0\r\n:1\r\n$3\r\n9-1\r\n:12\r\n:0\r\n:0\r\n", 0);
+    answer_script(MEMBER, STANDS("0", "1", "9-1"), 0);
     evbus_sub *gap = evbus_subscribe(bus, "evbus.gap", NULL, on_rolled_back, NULL);
     evbus_sub *sub = join(&ok);
     await_reads(1);
-    answer_script(MEMBER, "*6\r\n:1\r\n:0\r\n$3\r\n8-1\r\n:7\r\n:0\r\n:0\r\n", 0);
+    answer_script(MEMBER, STANDS("1", "0", "8-1"), 0);
     scripted_close(server, SCRIPTED_PUBLISHER);
     ck_assert(run_until(base, has_gap, NULL, 20000));
     ck_assert_int_eq(gaps, 1);

@@ -530,10 +530,11 @@ END_TEST
 
 #define STREAM "g:workers:a"
 
-/* A member of the group on channel a; {known, made, last, entries ever, waiting, in hand}. */
+/* A member of the group on channel a. */
 #define MEMBER(name, ttl_ms)                                                                       \
     run(EVB_SCRIPT_MEMBER, "3", "g", "g:" name ":a", "bell", "a", name, ttl_ms, "control", "9000", \
-        "me", NULL)
+        "me", "0-0", "", NULL)
+#define NO_JOBS     "0-0 0-0 0-0 0 0 0 0 0 0 0}"
 #define WITH_GROUPS "7", "s", "t", "m", "l", "g", STREAM, "g:audit:a"
 #define TAGGED(...)                                                                                \
     run(EVB_SCRIPT_APPEND, WITH_GROUPS, "0", "1", "0", "60000", "100", "1000000", __VA_ARGS__, NULL)
@@ -614,14 +615,14 @@ END_TEST
 
 START_TEST(announces)
 {
-    ck_assert_str_eq(MEMBER("workers", "60000"), "{0 1 0-0 0 0 0}");
-    ck_assert_str_eq(MEMBER("workers", "60000"), "{1 0 0-0 0 0 0}");
-    ck_assert_str_eq(MEMBER("audit", "60000"), "{0 1 0-0 0 0 0}");
+    ck_assert_str_eq(MEMBER("workers", "60000"), "{0 1 " NO_JOBS);
+    ck_assert_str_eq(MEMBER("workers", "60000"), "{1 0 " NO_JOBS);
+    ck_assert_str_eq(MEMBER("audit", "60000"), "{0 1 " NO_JOBS);
     const char *text = ask("HGET g %s", "a");
     ck_assert_msg(!strncmp(text, "workers=", 8) && strstr(text, " audit="), "%s", text);
     ck_assert_str_eq(ask("HGET g %s", ""), "1"); /* there are groups */
     server_command(server, "DEL " STREAM);
-    ck_assert_str_eq(MEMBER("workers", "60000"), "{1 1 0-0 0 0 0}"); /* somebody has deleted it */
+    ck_assert_str_eq(MEMBER("workers", "60000"), "{1 1 " NO_JOBS); /* somebody has deleted it */
     server_command(server, "SET " STREAM " x");
     ck_assert_int_eq(strncmp(MEMBER("workers", "60000"), "!WRONGTYPE", 10), 0);
     ck_assert_int_gt(server_command(server, "PTTL bell"), 0);

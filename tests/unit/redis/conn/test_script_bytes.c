@@ -166,8 +166,8 @@ START_TEST(group_statistics)
 {
     server_command(server, "XGROUP CREATE g evbus 0 MKSTREAM");
     for_each_event("redis.call('XADD', 'g', id, 'e', e, 'a', 1, 'd', 0)");
-    ck_assert_str_eq(run(EVB_SCRIPT_GROUP, "1", "g", "1000", NULL), "{12 0 2 0}");
-    ck_assert_int_eq(calls_of("xrange"), PER_CALL);
+    ck_assert_int_eq(strncmp(run(EVB_SCRIPT_GROUP, "1", "g", "1000", NULL), "{12 0 2 0 ", 10), 0);
+    ck_assert_int_eq(calls_of("xrange"), PER_CALL + 1); /* and one for the age */
 }
 END_TEST
 

@@ -1,0 +1,25 @@
+-- figures(stream, length, all, line, now_ms): the figures of a group, for every report. `length` is the stream's,
+-- `all` the result of consumers(), and `line` (line.lua) nil unless the group has a pattern. Returns a table:
+--   waiting    jobs that no member has, including those that await a retry or their key; -1 without `length`
+--   in_flight  jobs that members have
+--   retrying   jobs that await a retry
+--   pending    entries that are pending for any consumer
+--   age        how long the oldest entry has been in the stream (ms); -1 without `now_ms`
+--
+-- Settled entries are deleted, so the stream's length is exact. `lag` and `entries-read` of XINFO GROUPS are not: they
+-- are missing before Redis 7.0 and after deletions, and some versions neither persist nor replicate them.
+
+local function figures(stream, length, all, line, now_ms)
+  local counts = {in_flight = 0, retrying = 0, pending = 0}
+  for _, one in ipairs(all) do
+    counts.pending = counts.pending + one.pending
+    if one.is_member then counts.in_flight = counts.in_flight + one.pending end
+    if one.name == '(retry)' then counts.retrying = one.pending end
+  end
+  -- Besides each event that waits for its key, the line has one row for each key of the stream's entries.
+  local rows = line and tonumber((redis.pcall('ZCARD', line))) or 0
+  counts.waiting = length and math.max(0, math.max(length, rows) - counts.in_flight) or -1
+  local oldest = length ~= 0 and redis.call('XRANGE', stream, '-', '+', 'COUNT', 1)[1]
+  counts.age = not now_ms and -1 or oldest and math.max(0, now_ms - string.match(oldest[1], '^%d+')) or 0
+  return counts
+end
