@@ -187,8 +187,9 @@ X(GROUP_DEAD_MAX_BYTES, "group.dead.max.bytes", SIZE, NULL, 65536, 1099511627776
   "",
   "approximate limit of all dead letters in Redis memory, beyond which the oldest are dropped; "
   "unless it is set, at least history.max.bytes")
-X(GROUP_TTL, "group.ttl", DURATION, NULL, 1000, 31536000000, "24h", false, "",
-  "a group without members for this long is removed, with its backlog")
+X(GROUP_TTL, "group.ttl", DURATION, NULL, 0, 31536000000, "24h", false, "",
+  "a group without members for this long is removed, with its backlog; time with no bus "
+  "connected does not count; 0: never")
 
 X(LEASE_TTL, "lease.ttl", DURATION, NULL, 1000, 3600000, "10s", false, "",
   "how long the lease of a leader, durable subscription or claimed event outlives its holder")

@@ -14,6 +14,7 @@ enum { CHANNELS_MOST = 65536, BYTES_MOST = 16 << 20, LATE_MS = 60000, FORGOTTEN_
 enum { PATTERNS_MOST = 256, PATTERN_KEYS = 3 }; /* see feed.lua */
 
 static const char patterns_field[] = "(patterns)", scheduled_field[] = "(scheduled)";
+static const char seen_field[] = "(seen)"; /* see downtime.lua */
 static const char *const pattern_keys[PATTERN_KEYS] = {"group", "feed", "line"};
 
 struct groups {           /* of a type */
@@ -229,6 +230,8 @@ static bool take_row(const struct evb_grouped *grouped, struct evb_group_types *
     if (strcmp(channel->text, patterns_field) == 0)
         return take_patterns(grouped, types, row->text);
     types->scheduled = types->scheduled || strcmp(channel->text, scheduled_field) == 0;
+    if (strcmp(channel->text, seen_field) == 0)
+        types->seen_ms = strtoll(row->text, NULL, 10);
     struct evb_text type = {channel->text, (uint32_t)channel->length};
     struct evb_words keys = {0};
     const char *name = row->text, *end = row->text + row->length;
@@ -281,12 +284,13 @@ void evb_grouped_add(struct evb_grouped *grouped, const char *channel, const cha
 static void learn(const struct evb_grouped *grouped, struct evb_group_types *types,
                   struct evb_reply *const row[2])
 {
-    int64_t soonest_ms = types->soonest_ms;
+    int64_t soonest_ms = types->soonest_ms, seen_ms = types->seen_ms;
     if (take_row(grouped, types, row[0], row[1]))
         return;
     forget_types(types);
     types->all = true;
     types->soonest_ms = soonest_ms;
+    types->seen_ms = seen_ms;
     take_row(grouped, types, row[0], row[1]);
 }
 
@@ -444,7 +448,8 @@ static void on_forgotten(const struct evb_reply *reply, void *user)
     evb_grouped_read(grouped);
 }
 
-static bool forget(struct evb_grouped *grouped, const struct evb_reply *due, evb_ask_fn fn)
+static bool forget(struct evb_grouped *grouped, const struct evb_reply *due, bool only_seen,
+                   evb_ask_fn fn)
 {
     struct evb_args args = {0};
     size_t count = due ? due->count : 0;
@@ -457,7 +462,8 @@ static bool forget(struct evb_grouped *grouped, const struct evb_reply *due, evb
         for (int key = 1; is_pattern && key < PATTERN_KEYS; key++)
             evb_grouped_add_key(grouped, &args.keys, pattern_keys[key], group, "", channel);
     }
-    EVB_WORDS(&args.values, grouped->control, EVB_NUMBER(LATE_MS));
+    EVB_WORDS(&args.values, grouped->control, EVB_NUMBER(LATE_MS),
+              EVB_NUMBER(2 * (LATE_MS + grouped->interval_ms)), only_seen ? "1" : "0");
     return evb_asks_run(grouped->asks, EVB_SCRIPT_FORGET, &args, fn, grouped);
 }
 
@@ -469,21 +475,35 @@ static void on_due(const struct evb_reply *reply, void *user)
     if (!evb_reply_fits(reply, "[*$$$]") || reply->count / 3 > FORGOTTEN_MOST)
         return;
     if (reply->count)
-        grouped->forgetting = forget(grouped, reply, on_forgotten);
+        grouped->forgetting = forget(grouped, reply, false, on_forgotten);
     else
         evb_grouped_read(grouped);
 }
 
-void evb_grouped_beat(struct evb_grouped *grouped)
+static void on_seen(const struct evb_reply *reply, void *user)
 {
+    struct evb_grouped *grouped = user;
+    (void)reply;
+    grouped->forgetting = false;
+}
+
+void evb_grouped_beat(struct evb_grouped *grouped, int64_t interval_ms)
+{
+    struct evb_group_types *types = &grouped->types;
+    grouped->interval_ms = interval_ms;
     if (!grouped->stream || grouped->asks->barred[0])
         return;
     if (grouped->deaf || grouped->anew)
         evb_grouped_read(grouped);
     refill(grouped);
     int64_t now_ms = evb_clock_us() / 1000;
-    if (grouped->forgetting || now_ms - LATE_MS < grouped->types.soonest_ms ||
-        grouped->stream->no_script || grouped->stream->set.role == EVB_ROLE_OBSERVER)
+    if (grouped->forgetting || types->soonest_ms == INT64_MAX || grouped->stream->no_script ||
+        grouped->stream->set.role == EVB_ROLE_OBSERVER)
         return;
-    grouped->forgetting = forget(grouped, NULL, on_due);
+    if (now_ms - LATE_MS >= types->soonest_ms) {
+        grouped->forgetting = forget(grouped, NULL, false, on_due);
+    } else if (types->seen_ms > 0 && llabs(now_ms - types->seen_ms) >= LATE_MS) {
+        types->seen_ms = now_ms;
+        grouped->forgetting = forget(grouped, NULL, true, on_seen);
+    }
 }

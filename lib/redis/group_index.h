@@ -12,7 +12,7 @@
 
 struct evb_lost_group { /* borrowed texts; nobody has been a member of it for group.ttl */
     const char *channel, *name;
-    int64_t entries; /* lost with it */
+    int64_t entries; /* lost with it; -1: Redis had already deleted them */
 };
 
 struct evb_grouped_hooks {
@@ -29,6 +29,7 @@ struct evb_group_types {
     bool all;           /* there are too many to know: each type may have some */
     bool scheduled;     /* the registry says that scheduled events wait (later.lua) */
     int64_t soonest_ms; /* Unix time: when the first group is over; INT64_MAX */
+    int64_t seen_ms;    /* Unix time: when a bus was last recorded as connected; 0: never */
     /* owned: four strings for each pattern group: how its channels begin, and its three keys */
     struct evb_buf patterns;
     size_t pattern_count;
@@ -43,6 +44,7 @@ struct evb_grouped {
 
     struct evb_group_types types;
     struct evb_group_types next; /* the same, while it is read */
+    int64_t interval_ms;         /* of the heartbeat */
     uint64_t calls;              /* for which streams were declared */
     bool known;                  /* on this connection */
     bool reading, anew;          /* a page is asked; once more after it */
@@ -68,8 +70,8 @@ bool evb_grouped_learn(struct evb_grouped *grouped, const struct evb_reply *repl
 bool evb_grouped_is_denied(struct evb_grouped *grouped, const struct evb_reply *reply,
                            uint64_t answered);
 /* With each heartbeat: reads where nobody tells, refills pattern groups, removes groups that have
- * no members. */
-void evb_grouped_beat(struct evb_grouped *grouped);
+ * no members, and records that a bus is connected. */
+void evb_grouped_beat(struct evb_grouped *grouped, int64_t interval_ms);
 /* The outbox's question: how many groups does the event's type have, as far as is known? 1 where
  * there may be some. */
 size_t evb_grouped_count(const struct evb_item *item, void *grouped);

@@ -10,7 +10,7 @@ from logs import Key, Run
 HEARTBEAT_COMMANDS = 40  # of one process in one partition, including those in scripts
 UNTRIMMED_EVENTS = 100  # one node of a stream
 # From evbus_protocol(7), without the prefix and the hash tag.
-PERMANENT_KEYS = r"group:\{\}|later:\{\}.*|history:\{\}:partitions"
+PERMANENT_KEYS = r"group:\{\}|(group|feed|line):\{\}:.*|later:\{\}.*|history:\{\}:partitions"
 BACKLOG_KEYS = r"(group|retry|line):\{\}:.*|later:\{\}(:order|:taken)?"
 
 

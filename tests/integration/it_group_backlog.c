@@ -121,7 +121,7 @@ START_TEST(backlog_outlives_the_history)
     ck_assert_msg(groups && strstr(groups, "\"waiting\":120,"), "%s", groups);
     evbus_string_free(groups);
     close_bus(bus);
-    ck_assert_int_gt(server_command(server, "PTTL " LINE), 0);
+    ck_assert_int_eq(server_command(server, "PTTL " LINE), -1);
     ck_assert_int_eq(consume(120), 0);
     server_free(server);
 }
@@ -244,7 +244,7 @@ static bool has_no_keys(void *unused)
 {
     (void)unused;
     return server_command(server, "EXISTS " STREAM " " LINE " " FEED) == 0 &&
-           server_command(server, "HLEN " REGISTRY) == 1;
+           server_command(server, "HLEN " REGISTRY) == 2; /* "" and (seen) */
 }
 
 START_TEST(removal_reports_the_whole_backlog)

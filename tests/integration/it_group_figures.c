@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <time.h>
 
 enum { SOON = 20000 };
 
@@ -137,6 +138,122 @@ START_TEST(only_a_rollback_is_reported)
 }
 END_TEST
 
+static void create_group(const char *pattern, const char *options)
+{
+    evbus *bus = open_bus("50ms", "");
+    join(bus, pattern, options);
+    bus_end(bus);
+}
+
+static const char *expiry(const char *key)
+{
+    long long left_ms = server_command(server, "PTTL %s", key);
+    return left_ms == -1 ? "none" : left_ms > 365 * 86400000LL ? "distant" : "soon, or no key";
+}
+
+/* What has no expiry survives any downtime and volatile-lru. */
+START_TEST(backlogs_have_no_expiry)
+{
+    static const char *const keys[] = {STREAM, REGISTRY ":g:evbus:events:a.*",
+                                       "evbus:feed:{0}:g:evbus:events:a.*",
+                                       "evbus:line:{0}:g:evbus:events:a.*"};
+    begin(NULL);
+    create_group("job", "group=g");
+    create_group("a.*", "group=g key=all");
+    publish("a.b", "1", 2);
+    for (size_t i = 0; i < sizeof keys / sizeof keys[0]; i++)
+        ck_assert_str_eq(expiry(keys[i]), "none");
+    server_free(server);
+}
+END_TEST
+
+/* Round 1 lacks the permission to remove it. */
+START_TEST(expiry_of_an_older_member_is_replaced)
+{
+    begin(NULL);
+    create_group("job", "group=g");
+    server_command(server, "PEXPIRE " STREAM " 3600000");
+    server_command(server, "ACL SETUSER default %s", _i ? "-persist" : "+persist");
+    create_group("job", "group=g");
+    ck_assert_str_eq(expiry(STREAM), _i ? "distant" : "none");
+    server_free(server);
+}
+END_TEST
+
+static bool is_unregistered(void *channel)
+{
+    return server_command(server, "HEXISTS " REGISTRY " %s", (char *)channel) == 0;
+}
+
+/* Three days ago the last bus stopped. One group then had an hour left, and one was overdue. */
+START_TEST(downtime_does_not_count)
+{
+    char overdue[] = "evbus:events:old";
+    long long stopped_ms = (time(NULL) - 3 * 86400LL) * 1000;
+    begin(NULL);
+    create_group("job", "group=g");
+    publish("job", "1", 5);
+    server_command(server, "HSET " REGISTRY " (seen) %lld evbus:events:job g=%lld %s g=%lld",
+                   stopped_ms, stopped_ms + 3600000, overdue, stopped_ms - 3600000);
+    evbus *bus = open_bus("50ms", "");
+    ck_assert(until(is_unregistered, overdue, SOON));
+    ck_assert_int_eq(server_command(server, "XLEN " STREAM), 5);
+    join(bus, "job", "group=g");
+    expect_count(&handled, 5, SOON);
+    ck_assert_int_eq(gaps, 0);
+    end(bus);
+}
+END_TEST
+
+static long long registry_number(const char *field)
+{
+    char *text = server_text(server, "HGET " REGISTRY " %s", field);
+    long long number = atoll(text + strcspn(text, "0123456789"));
+    free(text);
+    return number;
+}
+
+START_TEST(any_bus_records_that_it_is_connected)
+{
+    long long now_ms = time(NULL) * 1000LL;
+    begin(NULL);
+    create_group("job", "group=g");
+    server_command(server, "HSET " REGISTRY " (seen) %lld", now_ms - 61000);
+    evbus *bus = open_bus("50ms", "");
+    for (struct wait wait = wait_for(SOON); registry_number("(seen)") < now_ms;)
+        ck_assert(wait_more(&wait));
+    end(bus);
+}
+END_TEST
+
+START_TEST(ttl_can_be_turned_off)
+{
+    begin(NULL);
+    evbus *bus = server_bus(server, "group.ttl", "0", NULL);
+    join(bus, "job", "group=g");
+    ck_assert_int_gt(registry_number("evbus:events:job") / 1000, time(NULL) + 50 * 365 * 86400LL);
+    end(bus);
+}
+END_TEST
+
+/* By the next member, or in round 1 by the bus that removes the group. */
+START_TEST(deleted_backlog_is_reported)
+{
+    begin(NULL);
+    create_group("job", "group=g");
+    server_command(server, "PEXPIRE " STREAM " 0");
+    evbus *bus = open_bus("50ms", _i ? "\"cause\":\"group\"" : "\"cause\":\"flushed\"");
+    if (_i) {
+        server_command(server, "HSET " REGISTRY " evbus:events:job g=1000");
+        server_publish(server, "evbus:inbox:groups", "", 0);
+    } else {
+        join(bus, "job", "group=g");
+    }
+    expect_count(&gaps, 1, SOON);
+    end(bus);
+}
+END_TEST
+
 static void add_twice(Suite *suite, const char *name, const TTest *test)
 {
     TCase *both = tcase_create(name);
@@ -151,5 +268,13 @@ int main(int argc, char **argv)
     suite_add(suite, "metrics_count_retries_as_waiting", metrics_count_retries_as_waiting, 60);
     suite_add(suite, "age_is_that_of_the_oldest_job", age_is_that_of_the_oldest_job, 60);
     add_twice(suite, "only_a_rollback_is_reported", only_a_rollback_is_reported);
+    suite_add(suite, "backlogs_have_no_expiry", backlogs_have_no_expiry, 60);
+    suite_add(suite, "downtime_does_not_count", downtime_does_not_count, 60);
+    suite_add(suite, "any_bus_records_that_it_is_connected", any_bus_records_that_it_is_connected,
+              60);
+    suite_add(suite, "ttl_can_be_turned_off", ttl_can_be_turned_off, 60);
+    add_twice(suite, "expiry_of_an_older_member_is_replaced",
+              expiry_of_an_older_member_is_replaced);
+    add_twice(suite, "deleted_backlog_is_reported", deleted_backlog_is_reported);
     return suite_run(suite, argc, argv);
 }

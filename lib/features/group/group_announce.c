@@ -58,14 +58,15 @@ static void report_loss(struct evb_group *group, bool gone)
                  "the group %.64s was gone from Redis, with what waited for it", group->name.group);
     evb_recover_gap(group->all->bus,
                     &(struct evb_gap){gone ? EVB_LOSS_FLUSHED : EVB_LOSS_ROLLED_BACK, reason,
-                                      from_ms, now_ms, -1, group->type});
+                                      from_ms ? from_ms : now_ms, now_ms, -1, group->type});
 }
 
 static void check_for_loss(struct evb_group *group, struct evb_reply *const item[])
 {
     struct evb_group_announcement *known = &group->announce;
     struct evb_position delivered = entry_id(item[DELIVERED]), lost = entry_id(item[LOST]);
-    bool gone = known->stood_us && (!item[EXISTED]->integer || item[CREATED]->integer);
+    /* A registered group has a stream, unless Redis has expired or evicted it. */
+    bool gone = item[EXISTED]->integer ? item[CREATED]->integer : known->stood_us != 0;
     /* Two calls that were pending together name the same entry. */
     bool lacks_entry = !evb_position_is_none(lost) && evb_position_compare(lost, known->lost) != 0;
     if (gone || lacks_entry || evb_position_compare(delivered, known->delivered) < 0) {

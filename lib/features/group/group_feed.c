@@ -227,15 +227,12 @@ static void ask(struct evb_feed *feed, const struct evb_words *events, int64_t l
 {
     struct evb_group *group = feed->group;
     const struct evb_group_wire *wire = &group->all->wire;
-    int64_t ttl_ms = wire->ttl_ms > 3 * wire->beat_ms ? wire->ttl_ms : 3 * wire->beat_ms;
     char *const *keys = wire->stream->keys;
     struct evb_args args = {0};
     EVB_WORDS(&args.keys, group->name.key, feed->state, feed->line, keys[EVB_KEY_STATE],
               keys[EVB_KEY_GROUPS], keys[EVB_KEY_STREAM]);
-    EVB_WORDS(&args.values, group->all->part->inbox, EVB_NUMBER(lease_ms),
-              EVB_NUMBER(2 * ttl_ms + 60000), /* as member.lua keeps the stream */
-              upto, group->name.group, group->all->part->prefix, group->type, feed->option,
-              wire->control);
+    EVB_WORDS(&args.values, group->all->part->inbox, EVB_NUMBER(lease_ms), upto, group->name.group,
+              group->all->part->prefix, group->type, feed->option, wire->control);
     if (events)
         evb_words_copy(&args.values, events);
     feed->checked = evbus_queue_stat(feed->queue, "queued");

@@ -6,7 +6,7 @@
 -- the registry's field `missed` holds "FROM TO", the positions between which events are to be copied.
 -- continue_backfill(): copies as many as the budget allows. Returns whether to call again at once.
 --
--- Needs `registry`, `stream`, `stream_ttl`, `channel`, `line`, `known_epoch`, `missed` and `is_full`.
+-- Needs `registry`, `stream`, `channel`, `line`, `known_epoch`, `missed` and `is_full`.
 
 -- with budget, unfold
 local state, history_or_feed = KEYS[#KEYS - 1], KEYS[#KEYS]
@@ -16,7 +16,6 @@ local function begin_backfill()
   if not last or epoch == known_epoch then return end
   if line then
     redis.call('HSETNX', history_or_feed, 'at', '0-0')
-    redis.call('PEXPIRE', history_or_feed, stream_ttl)
   else
     redis.call('HSET', registry, missed, '0-0 ' .. last)
   end

@@ -2,7 +2,7 @@
 -- lists the group for publishers (patterns.lua), which then usually deliver the events first.
 --
 -- KEYS   the group's stream, its state, its line (line.lua), the history's state, the registry, the history's stream
--- ARGV   the bus's own channel, its lease as the feeder (ms; 0: it resigns), time to live of the keys (ms), "" or a
+-- ARGV   the bus's own channel, its lease as the feeder (ms; 0: it resigns), "" or a
 --        position up to which it has sent every event, the group's name, the channel prefix, the pattern, the
 --        group's key option, the channel that notifies publishers, {position, key or "", event}...
 -- reply  {1 if the bus is the feeder or 0, the group's position, how many events wait for their key, what is left of
@@ -14,10 +14,10 @@
 -- heard (1: Redis knew then that the feeder listens), next (the channels of up to eight standbys, the latest first)
 -- and orphans (keys of a deleted stream are still to be freed).
 
--- with budget, clock, line, listens, oom, position, registry
+-- with budget, clock, line, listens, oom, position, registry, permitted, persist
 local stream, state, line, history_state, registry, history = KEYS[1], KEYS[2], KEYS[3], KEYS[4], KEYS[5], KEYS[6]
-local me, lease, ttl, sent_up_to, has_events = ARGV[1], tonumber(ARGV[2]), ARGV[3], ARGV[4], #ARGV > 9
-local name, prefix, pattern, key_option, publishers = ARGV[5], ARGV[6], ARGV[7], ARGV[8], ARGV[9]
+local me, lease, sent_up_to, has_events = ARGV[1], tonumber(ARGV[2]), ARGV[3], #ARGV > 8
+local name, prefix, pattern, key_option, publishers = ARGV[4], ARGV[5], ARGV[6], ARGV[7], ARGV[8]
 local row = redis.call('HMGET', state, 'at', 'by', 'till', 'heard', 'next', 'orphans', 'skipped', 'base',
                        'key', 'lost', 'unstored')
 local saved = {at = row[1], by = row[2], heard = row[4], next = row[5], orphans = row[6], key = row[9],
@@ -68,7 +68,7 @@ local function is_stored_here(position, event)
 end
 
 local function give_events_and_renew(is_listed)
-  for i = 10, #ARGV, 3 do
+  for i = 9, #ARGV, 3 do
     local position, key, event = ARGV[i], ARGV[i + 1], ARGV[i + 2]
     if is_after(position, group.at) and is_stored_here(position, event) then
       give(stream, line, key, event, move(group, position))
@@ -141,7 +141,7 @@ local is_feeder = saved.by == me or lease_left <= 0 or lease_left > 600000 or
     saved.heard == '1' and listens(saved.by) == false
 local is_listed = not has_events and list_group()
 if is_listed and (is_feeder or not saved.key) then
-  redis.call('HSET', state, 'key', (string.gsub(key_option, '^%a+', string.lower)), 'ttl', ttl)
+  redis.call('HSET', state, 'key', (string.gsub(key_option, '^%a+', string.lower)), 'ttl', DISTANT)
 end
 local lost = is_feeder and lease > 0 and saved.lost
 if lost then redis.call('HDEL', state, 'lost') end
@@ -150,8 +150,8 @@ local missed = is_feeder and take_unstored()
 if missed then lost = (lost or '0 0') .. ' ' .. missed end
 update_standbys(is_feeder)
 local has_orphans = free_orphans()
-redis.call('PEXPIRE', state, ttl)
-redis.call('PEXPIRE', line, ttl)
+persist(state)
+persist(line)
 local waiting = tonumber(redis.pcall('ZCARD', line)) or 0
 if waiting > 0 then waiting = math.max(0, waiting - redis.call('XLEN', stream)) end
 local must_pause = has_orphans or is_full and members_have_work(waiting)

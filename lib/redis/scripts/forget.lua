@@ -3,27 +3,31 @@
 -- KEYS   registry, streams of groups...: those that may be removed, and the other keys of those
 --        with a pattern. Without any, the script tells which are due, for the next call
 --        to declare them.
--- ARGV   channel that tells publishers, how long a group's end is past before it is removed (ms)
--- reply  {channel, group, entries lost, channel, ...}; without streams {channel, group, stream,
---        channel, ...}; 256 groups at most, the rest with the next calls
+-- ARGV   channel that tells publishers, how long a group's end is past before it is removed (ms),
+--        the longest time between two calls of a connected bus (ms), and 1 to record only that this bus is connected
+-- reply  {channel, group, entries lost or -1 (its stream was gone), channel, ...}; without streams
+--        {channel, group, stream, channel, ...}; 256 groups at most, the rest with the next calls
 
--- with now, registry
+-- with now, oom, registry, downtime
 local registry, reply, cursor, most = KEYS[1], {}, '0', 3 * 256
 local cutoff, looks, declared = now - ARGV[2], #KEYS == 1, {}
 for i = 2, #KEYS do declared[KEYS[i]] = true end
+allow_oom(registry)
+discount_downtime(registry, tonumber(ARGV[3]))
+if ARGV[4] == '1' then return reply end
 
 -- Removes a group's keys and returns its backlog. Beside the events that wait for their key, a line
 -- has one row for each entry of the stream. It may be large, so it expires outside the script.
 local before, tag = string.match(registry, '^(.*)group(:{.*)$')
 local function remove(key)
   local tail, count = tag and tag .. string.sub(key, #registry + 1), redis.call('XLEN', key)
-  redis.call('PEXPIRE', key, 0)
+  local existed = redis.call('PEXPIRE', key, 0) == 1
   if tail and declared[before .. 'line' .. tail] then
     count = math.max(count, tonumber(redis.pcall('ZCARD', before .. 'line' .. tail)) or 0)
     redis.call('PEXPIRE', before .. 'line' .. tail, 1)
     redis.call('PEXPIRE', before .. 'feed' .. tail, 0)
   end
-  return count
+  return (existed or count > 0) and count or -1
 end
 
 repeat

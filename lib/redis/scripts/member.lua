@@ -28,9 +28,8 @@ local refusal = check_permissions(stream, {
     {publish, publishers, ''}}) or check_commands_exist({'GET', 'SET', 'HMGET', 'HSCAN'})
 if refusal then return refusal end
 
--- with now, oom, registry, ids, consumers, figures
+-- with now, oom, registry, ids, consumers, figures, permitted, persist, downtime
 local paused, limit, missed = fields_of_group(name, channel)
-local stream_ttl = whole(2 * lifetime + 60000)
 
 -- Returns whether the group was registered. A new group inherits no settings from an expired one of the same name.
 local function register()
@@ -62,6 +61,7 @@ end
 local is_full = known_epoch and redis.call('HGET', registry, missed) and
     is_oom(redis.pcall('HSETNX', registry, '', '1'))
 allow_oom(registry)
+discount_downtime(registry, tonumber(bell_ttl))
 local existed, has_more = register(), false
 -- The group starts at the stream's beginning, because publishers may have been there first.
 local created = redis.pcall('XGROUP', 'CREATE', stream, 'evbus', '0', 'MKSTREAM')
@@ -73,7 +73,7 @@ if known_epoch then
 end
 redis.pcall('XGROUP', 'CREATE', bell, 'evbus', '$', 'MKSTREAM')
 redis.call('PEXPIRE', bell, bell_ttl)
-redis.call('PEXPIRE', stream, stream_ttl)
+persist(stream)
 if not existed then redis.call(publish, publishers, channel) end
 mark_alive()
 local all = consumers(stream)

@@ -17,7 +17,9 @@ local function first_due(set)
   local first = redis.pcall('ZRANGE', set, 0, 0, 'WITHSCORES')
   if not first.err then return first[2] and math.ceil(tonumber(first[2])) or math.huge end
 end
-local function expire_with(set, stream)
-  local left = redis.pcall('PTTL', stream)
-  if type(left) == 'number' and left > 0 then redis.call('PEXPIRE', set, whole(left)) end
+
+-- Jobs without a due time are retried at once (promote.lua), so the set is not needed after its last one.
+local function renew_expiry(set)
+  local last = redis.pcall('ZRANGE', set, -1, -1, 'WITHSCORES')[2]
+  if last then redis.call('PEXPIRE', set, whole(math.max(0, tonumber(last) - now) + 7 * 86400000)) end
 end

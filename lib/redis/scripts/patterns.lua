@@ -1,8 +1,8 @@
 -- The pattern groups that publishers serve. feed.lua lists them in the registry's field
 -- "(patterns)", one a line: the name, the text that all matching channels begin with, the channel
 -- prefix and the pattern, separated by tabs. Byte 1 stands for "=", which version 0.1.0 would take
--- for a group. Besides what position.lua describes, a group's state has its `key` option and the
--- time to live of its keys (`ttl`).
+-- for a group. Besides what position.lua describes, a group's state has its `key` option, and
+-- `ttl`, the expiry that older publishers give its line.
 --
 -- Needs line.lua.
 
@@ -22,16 +22,15 @@ end
 -- Returns false if the group has been removed.
 local function load_group(registry, group)
   local row = ' ' .. (redis.call('HGET', registry, group.channel) or '')
-  local known = redis.pcall('HMGET', group.state, 'at', 'skipped', 'base', 'key', 'ttl', 'till')
+  local known = redis.pcall('HMGET', group.state, 'at', 'skipped', 'base', 'key', 'till')
   group.at, group.skipped, group.base = known[1], known[2], tonumber(known[3] or 0)
-  group.key, group.ttl, group.till = known[4], known[5], tonumber(known[6] or 0)
+  group.key, group.till = known[4], tonumber(known[5] or 0)
   return group.at and group.key and string.find(row, ' ' .. group.name .. '=', 1, true) or false
 end
 
 local function save_group(group)
   redis.call('HSET', group.state, 'at', group.at, 'skipped', group.skipped or '0-0',
              'base', string.format('%.0f', group.base))
-  if group.has_line then redis.call('PEXPIRE', group.line, group.ttl) end
 end
 
 local function matches(prefix, pattern, channel)
@@ -56,7 +55,7 @@ local function deliver(group, channel, events)
     if wants(group, event, event_type) then
       local key, length = ordering_key(group.key, event, event_type)
       give(group.stream, group.line, key, event, before + i)
-      group.has_line, hashed = group.has_line or key ~= '', hashed + length
+      hashed = hashed + length
     end
     group.at, group.base = events[i][1], moved.base
   end

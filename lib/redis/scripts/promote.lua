@@ -87,7 +87,7 @@ if not may_use_set() then return promote_by_idle_time(first) end
 local adopted = adopt_oldest(first)
 undo_step_back()
 promote_due()
-expire_with(set, stream)
+renew_expiry(set)
 
 local wait = first_due(set) - now
 if adopted or wait <= 0 then return 0 end

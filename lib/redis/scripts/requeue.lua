@@ -59,7 +59,7 @@ for i = 1, #ARGV - 3, 4 do
 end
 
 if soonest < math.huge then
-  expire_with(set, KEYS[1])
+  if before then renew_expiry(set) end
   if now + soonest < (before or math.huge) then
     redis.pcall(publish, ARGV[#ARGV], 'retry ' .. whole(soonest) .. ' ' .. KEYS[1])
   end

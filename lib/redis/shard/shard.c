@@ -386,7 +386,7 @@ static void beat(struct evb_redis *redis)
     evb_heart_beat(&redis->heart, &redis->asks, &redis->subs, &redis->client->login);
     if (!redis->heart.fence.with_history || redis->heart.fence.no_inbox)
         evb_redis_check_slot(redis); /* otherwise the barrier has keys */
-    evb_grouped_beat(&redis->grouped);
+    evb_grouped_beat(&redis->grouped, redis->set.ping_interval_ms);
     await_answers(redis);
 }
 

@@ -274,8 +274,8 @@ START_TEST(nobody_is_left)
     scripted_eval(server, forget, NULL);
     come_up();
     await_story(gone);
-    ck_assert_msg(strstr(story, "1 evbus:group:{0} " CONTROL " 60000 "
-                                "2 evbus:group:{0} key " CONTROL " 60000 c/w:5 "),
+    ck_assert_msg(strstr(story, "1 evbus:group:{0} " CONTROL " 60000 120010 0 "
+                                "2 evbus:group:{0} key " CONTROL " 60000 120010 0 c/w:5 "),
                   "%s", story);
     await_read(2);
     ck_assert(!has("c"));

@@ -830,7 +830,7 @@ START_TEST(settles_with_an_event)
 }
 END_TEST
 
-#define FORGET(...) run(EVB_SCRIPT_FORGET, __VA_ARGS__, "control", "0", NULL)
+#define FORGET(...) run(EVB_SCRIPT_FORGET, __VA_ARGS__, "control", "0", "60000", NULL)
 
 START_TEST(forgets_who_has_no_members)
 {
@@ -847,8 +847,9 @@ START_TEST(forgets_who_has_no_members)
     ck_assert_int_eq(strncmp(ask("HGET g %s", "a"), "audit=", 6), 0);
     MEMBER("audit", "1");
     nap_past();
-    ck_assert_str_eq(run(EVB_SCRIPT_FORGET, "2", "g", "g:audit:a", "control", "60000", NULL),
-                     "{}"); /* not yet */
+    ck_assert_str_eq(
+        run(EVB_SCRIPT_FORGET, "2", "g", "g:audit:a", "control", "60000", "60000", NULL),
+        "{}"); /* not yet */
     ck_assert_str_eq(FORGET("2", "g", "g:audit:a"), "{a audit 1}");
     ck_assert_str_eq(ask("HGET g %s", "a"), "");
 }
@@ -866,7 +867,7 @@ static int forget_some(void)
             word[count++] = at;
     snprintf(number, sizeof number, "%zu", count - 1);
     word[0] = number;
-    word[count++] = "control", word[count++] = "0";
+    word[count++] = "control", word[count++] = "0", word[count++] = "60000";
     run_words(EVB_SCRIPT_FORGET, word, count);
     free(due);
     int words = 1;
@@ -890,7 +891,7 @@ START_TEST(forgets_many)
     ck_assert_int_eq(removed[0], 256);
     ck_assert_int_eq(removed[1], 256);
     ck_assert_int_eq(removed[2], CHANNELS + GROUPS - 512);
-    ck_assert_int_eq(server_command(server, "HLEN g"), 0);
+    ck_assert_int_eq(server_command(server, "HLEN g"), 1); /* (seen) */
 }
 END_TEST
 

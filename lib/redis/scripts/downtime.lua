@@ -1,0 +1,21 @@
+-- discount_downtime(registry, longest): time with no bus connected does not count towards group.ttl. The registry's
+-- field (seen) is when a bus last called this. If that is more than `longest` ms ago, every group lives so much longer.
+--
+-- Needs now.lua, and allow_oom() before it.
+
+local function discount_downtime(registry, longest)
+  local away = now - (tonumber(redis.call('HGET', registry, '(seen)')) or now)
+  local function postpone(till) return '=' .. whole(till + away) end
+  local rows, cursor = {}, away > longest and '0'
+  while cursor do
+    local page = redis.pcall('HSCAN', registry, cursor, 'COUNT', 100)
+    if page.err then return end -- left to a bus that has the permission
+    for i = 1, #page[2], 2 do rows[page[2][i]] = page[2][i + 1] end
+    cursor = page[1] ~= '0' and page[1]
+  end
+  for channel, row in pairs(rows) do
+    local postponed, groups = string.gsub(row, '=(%d+)', postpone)
+    if groups > 0 then redis.call('HSET', registry, channel, postponed) end
+  end
+  redis.call('HSET', registry, '(seen)', whole(now))
+end
