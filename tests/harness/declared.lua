@@ -8,7 +8,7 @@ if 1 + #KEYS + #ARGV > 3999 then
 end
 local redis = (function(real)
   -- Where a command has its only key; others have it in the first place.
-  local places = {TIME = 0, PUBLISH = 0, SPUBLISH = 0, PUBSUB = 0, XINFO = 2, XGROUP = 2, MEMORY = 2,
+  local places = {TIME = 0, INFO = 0, PUBLISH = 0, SPUBLISH = 0, PUBSUB = 0, XINFO = 2, XGROUP = 2, MEMORY = 2,
                   XREADGROUP = 7}
   local declared = {}
   for _, key in ipairs(KEYS) do declared[key] = true end

@@ -254,6 +254,27 @@ START_TEST(deleted_backlog_is_reported)
 }
 END_TEST
 
+static void count_warning(int level, const char *line, void *count)
+{
+    if (level == EVBUS_LOG_WARNING && strstr(line, "maxmemory-policy"))
+        atomic_fetch_add((atomic_int *)count, 1);
+}
+
+/* In round 0 the policy has no effect. */
+START_TEST(eviction_policy_is_reported_once)
+{
+    atomic_int warnings = 0;
+    begin("maxmemory-policy allkeys-lru");
+    server_command(server, "CONFIG SET maxmemory %s", _i ? "1gb" : "0");
+    evbus *bus = open_bus("50ms", "");
+    evbus_set_log(bus, EVBUS_LOG_WARNING, count_warning, &warnings);
+    join(bus, "job", "group=g");
+    join(bus, "job", "group=h");
+    end(bus);
+    ck_assert_int_eq(warnings, _i);
+}
+END_TEST
+
 static void add_twice(Suite *suite, const char *name, const TTest *test)
 {
     TCase *both = tcase_create(name);
@@ -276,5 +297,6 @@ int main(int argc, char **argv)
     add_twice(suite, "expiry_of_an_older_member_is_replaced",
               expiry_of_an_older_member_is_replaced);
     add_twice(suite, "deleted_backlog_is_reported", deleted_backlog_is_reported);
+    add_twice(suite, "eviction_policy_is_reported_once", eviction_policy_is_reported_once);
     return suite_run(suite, argc, argv);
 }

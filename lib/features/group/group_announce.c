@@ -26,7 +26,8 @@ enum {
     PENDING,
     AGE_MS,
     PAUSED,
-    HAS_MORE
+    HAS_MORE,
+    POLICY
 };
 
 static struct evb_position entry_id(const struct evb_reply *text)
@@ -104,8 +105,24 @@ static void set_paused(struct evb_group *group, bool paused)
     evb_group_send_soon(group->all);
 }
 
-static void stand(struct evb_group *group, struct evb_reply *const item[])
+static void warn_of_eviction(struct evb_groups *all, const char *policy)
 {
+    if (all->warned_of_eviction)
+        return;
+    all->warned_of_eviction = true;
+    evb_log(&all->bus->log, EVBUS_LOG_WARNING,
+            "redis: maxmemory-policy is %.32s, so a full Redis may evict %s; set it to noeviction",
+            policy,
+            strncmp(policy, "volatile", 8) == 0
+                ? "the history, dead letters, checkpoints and claims"
+                : "waiting jobs and all other data of the bus");
+}
+
+/* `policy` is NULL unless Redis may evict keys. */
+static void stand(struct evb_group *group, struct evb_reply *const item[], const char *policy)
+{
+    if (policy)
+        warn_of_eviction(group->all, policy);
     set_paused(group, item[PAUSED]->integer == 1);
     check_for_loss(group, item);
     note_load(group, item);
@@ -140,8 +157,8 @@ static void on_announced(const struct evb_reply *reply, void *user)
     struct evb_group *group = user;
     if (!reply)
         return;
-    if (evb_reply_fits(reply, "[::$$$:::::::]"))
-        stand(group, reply->item);
+    if (evb_reply_fits(reply, "[::$$$:::::::|$]"))
+        stand(group, reply->item, reply->count > POLICY ? reply->item[POLICY]->text : NULL);
     else
         evb_group_error(group, "the group",
                         reply->kind == EVB_REPLY_ERROR ? reply->text : "no answer of the script");

@@ -219,6 +219,7 @@ struct evb_groups { /* of a bus, in one partition */
     int64_t minute_at_ms;       /* monotonic: when members next note their totals */
     bool rung;                  /* who reads is about to be woken */
     int errors;                 /* to reading, in a row */
+    bool warned_of_eviction;
     bool read_failed;           /* a command of the latest round did */
     int64_t block_ms;           /* of the latest round; 0: it does not block */
     int64_t poll_at_ms;         /* monotonic: when a busy round next includes the idle groups */

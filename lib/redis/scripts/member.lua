@@ -7,7 +7,8 @@
 --        backfill.lua the epoch of the history in which it last saw the group
 -- reply  {1: the group was registered, 1: the stream had no group, the last entry that was delivered, the newest
 --        entry, the entry that the member knows of if Redis has lost it or "0-0", waiting, in flight, retrying,
---        pending, age (figures.lua), 1: the group is paused, 1: the member is to call again at once}
+--        pending, age (figures.lua), 1: the group is paused, 1: the member is to call again at once}, and in a bus's
+--        first call the maxmemory-policy if it lets Redis evict keys
 --
 -- A group's stream is <registry>:<group>:<channel>, with one Redis consumer group, evbus (EVB_GROUP). Its entries have
 -- e (the envelope) and, after a redelivery, a (deliveries) and d (how many of these are in doubt, see tried.lua).
@@ -58,6 +59,13 @@ local function is_lost(id, delivered, newest)
   return id ~= newest and is_after(id, delivered) and not redis.call('XRANGE', stream, id, id)[1]
 end
 
+local function evicting_policy()
+  local info = is_permitted('INFO', 'memory') and redis.pcall('INFO', 'memory')
+  if type(info) ~= 'string' or not string.find(info, '\nmaxmemory:[1-9]') then return nil end
+  local policy = string.match(info, '\nmaxmemory_policy:(%S+)')
+  return policy ~= 'noeviction' and policy or nil
+end
+
 local is_full = known_epoch and redis.call('HGET', registry, missed) and
     is_oom(redis.pcall('HSETNX', registry, '', '1'))
 allow_oom(registry)
@@ -71,7 +79,7 @@ if known_epoch then
   if not existed and not created.err then begin_backfill() end
   has_more = continue_backfill()
 end
-redis.pcall('XGROUP', 'CREATE', bell, 'evbus', '$', 'MKSTREAM')
+local is_first_call = not redis.pcall('XGROUP', 'CREATE', bell, 'evbus', '$', 'MKSTREAM').err
 redis.call('PEXPIRE', bell, bell_ttl)
 persist(stream)
 if not existed then redis.call(publish, publishers, channel) end
@@ -84,4 +92,5 @@ local newest = last_entry and last_entry[1] or delivered
 return {existed and 1 or 0, created.err and 0 or 1, delivered, newest,
         is_lost(known_entry, delivered, newest) and known_entry or '0-0',
         counts.waiting, counts.in_flight, counts.retrying, counts.pending, counts.age,
-        redis.call('HGET', registry, paused) and 1 or 0, has_more and 1 or 0}
+        redis.call('HGET', registry, paused) and 1 or 0, has_more and 1 or 0,
+        is_first_call and evicting_policy() or nil}
