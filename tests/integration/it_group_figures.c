@@ -275,6 +275,35 @@ START_TEST(eviction_policy_is_reported_once)
 }
 END_TEST
 
+static const char *lifetime_ending_in(long long days)
+{
+    static char text[60];
+    snprintf(text, sizeof text, "%lld %lld", 60 * 86400000LL, (time(NULL) + days * 86400) * 1000);
+    return text;
+}
+
+START_TEST(checkpoint_lives_as_long_as_the_history)
+{
+    const char *key = _i ? "evbus:leader:{0}:n" : "evbus:durable:{0}:n";
+    begin(NULL);
+    evbus *bus = server_bus(server, "history.ttl", "30d", NULL);
+    join(bus, "job", _i ? "leader=n" : "durable=n");
+    publish("job", "1", 1);
+    expect_count(&handled, 1, SOON);
+    bus_end(bus);
+    ck_assert_int_gt(server_command(server, "PTTL %s", key), 59 * 86400000LL);
+
+    /* As after a day without use. */
+    server_command(server, "PEXPIRE %s %lld", key, 59 * 86400000LL);
+    server_command(server, "HSET %s lifetime %s", key, lifetime_ending_in(59));
+    bus = open_bus("50ms", "");
+    char *names = evbus_durables_json(bus, SOON);
+    ck_assert_msg(names && strstr(names, "\"idle_ms\":864"), "%s", names);
+    evbus_string_free(names);
+    end(bus);
+}
+END_TEST
+
 static void add_twice(Suite *suite, const char *name, const TTest *test)
 {
     TCase *both = tcase_create(name);
@@ -298,5 +327,7 @@ int main(int argc, char **argv)
               expiry_of_an_older_member_is_replaced);
     add_twice(suite, "deleted_backlog_is_reported", deleted_backlog_is_reported);
     add_twice(suite, "eviction_policy_is_reported_once", eviction_policy_is_reported_once);
+    add_twice(suite, "checkpoint_lives_as_long_as_the_history",
+              checkpoint_lives_as_long_as_the_history);
     return suite_run(suite, argc, argv);
 }

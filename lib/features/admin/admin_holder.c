@@ -2,12 +2,11 @@
  * subscription. Loop only, except the functions of evbus.h. */
 #include "features/admin/admin_holder.h"
 #include "base/err.h"
-#include "features/lease/name_lease.h"
 #include "redis/shard/access.h"
 #include <stdio.h>
 #include <string.h>
 
-enum { NOW, TTL, OWNER, FENCE, HEAD };
+enum { NOW, IDLE, OWNER, FENCE, HEAD };
 enum { NAME_MOST = 200 };
 
 bool evb_holder_ask(struct evb_admin *call, const char *kind, const char *name, bool deletes)
@@ -30,9 +29,8 @@ int evb_holder_read(const struct evb_reply *reply, struct evb_holder *out)
         return 0;
     if (!evb_reply_fits(reply, "[::$:[$$]*[$$]]"))
         return evb_fail(EVBUS_EPARSE, "protocol error: malformed reply about a lease");
-    int64_t ttl_ms = reply->item[TTL]->integer;
     out->now_ms = reply->item[NOW]->integer;
-    out->idle_ms = ttl_ms >= 0 && ttl_ms < EVB_LEASE_KEY_MS ? EVB_LEASE_KEY_MS - ttl_ms : 0;
+    out->idle_ms = reply->item[IDLE]->integer;
     /* The owner of a durable subscription is "NODE-NUMBER". */
     snprintf(out->node, sizeof out->node, "%s", reply->item[OWNER]->text);
     out->fence = reply->item[FENCE]->integer;

@@ -192,7 +192,8 @@ static void ask(struct evb_durable *durable, bool leave)
     EVB_WORDS(&args.keys, durable->key);
     EVB_WORDS(&args.values, durable->owner, place,
               place[0] ? evb_redis_stream(redis)->facts.epoch : "", leave ? "leave" : "stay",
-              EVB_NUMBER(lease_ms(durable)), EVB_NUMBER(EVB_LEASE_KEY_MS),
+              EVB_NUMBER(lease_ms(durable)),
+              EVB_NUMBER(evb_lease_key_ms(evb_redis_stream(redis)->idle_ms)),
               durable->sub->entry->pattern);
     if (durable->state == EVB_DURABLE_OPEN)
         enter(durable, EVB_DURABLE_ASKED, NULL);

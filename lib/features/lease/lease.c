@@ -488,8 +488,8 @@ void evb_lease_question(struct evb_lease *lease, bool leave)
     struct evb_args args = {0};
     EVB_WORDS(&args.keys, lease->key, lease->waiting);
     EVB_WORDS(&args.values, lease->bus->node, mode, EVB_NUMBER(lease_ttl_ms(lease)),
-              EVB_NUMBER(EVB_LEASE_KEY_MS), EVB_NUMBER(lease->above), lease->part->inbox,
-              lease->notice);
+              EVB_NUMBER(evb_lease_key_ms(evb_redis_stream(&lease->part->redis)->idle_ms)),
+              EVB_NUMBER(lease->above), lease->part->inbox, lease->notice);
     lease->asked_count = 0;
     EVB_LIST_EACH(&lease->members, node) {
         struct evb_lease_member *member = evb_container(node, struct evb_lease_member, node);

@@ -3,8 +3,13 @@
 #define EVB_REDIS_LEASE_H
 #include "redis/conn/resp.h"
 
-/* Each renewal gives the key of a durable subscription or a leader this time to live. */
-enum { EVB_LEASE_KEY_MS = 7 * 86400000 };
+/* The time to live that each renewal gives the key of a durable subscription or a leader: a week,
+ * or that of the history's keys if it is longer. */
+static inline int64_t evb_lease_key_ms(int64_t history_ms)
+{
+    enum { WEEK_MS = 7 * 86400000 };
+    return history_ms > WEEK_MS ? history_ms : WEEK_MS;
+}
 
 enum evb_lease_outcome { EVB_LEASE_OTHERS, EVB_LEASE_GOES_ON, EVB_LEASE_GAINED };
 

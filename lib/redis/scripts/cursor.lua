@@ -7,7 +7,7 @@
 --
 -- The field `length` names the `until` that it belongs to, for older processes renew without it.
 
--- with clock, oom
+-- with clock, oom, lifetime
 local key, owner, place, epoch = KEYS[1], ARGV[1], ARGV[2], ARGV[3]
 local function lease(holder, length)
   local ends = whole(now + length)
@@ -36,5 +36,5 @@ if ARGV[4] == 'leave' then
 else
   lease(owner, ARGV[5])
 end
-redis.call('PEXPIRE', key, ARGV[6])
+renew_key(key, ARGV[6])
 return {1, place, epoch}

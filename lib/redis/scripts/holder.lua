@@ -2,7 +2,7 @@
 --
 -- KEYS   the key
 -- ARGV   "read" or "delete"
--- reply  {} if there is no such key; or {now (ms), time to live (ms), owner or "" (its lease has ended),
+-- reply  {} if there is no such key; or {now (ms), time unused (ms), owner or "" (its lease has ended),
 --        fencing token or 0, {pattern or "", "position epoch" or ""}...}
 --
 -- "delete" replies as "read" does, and deletes the key unless the reply names an owner.
@@ -18,7 +18,10 @@ until cursor == '0'
 if not next(known) then return {} end
 
 local owner = (tonumber(known['until'] or '') or 0) > now and known.owner or ''
-local reply = {now, redis.call('PTTL', key), owner, tonumber(known.fence or '') or 0}
+-- Older processes renew for a week and leave the field (lifetime.lua), so it counts only if its end is the key's.
+local left, lifetime, ends = redis.call('PTTL', key), string.match(known.lifetime or '', '^(%d+) (%d+)$')
+if not ends or math.abs(now + left - ends) > 60000 then lifetime = 7 * 86400000 end
+local reply = {now, left >= 0 and math.max(0, lifetime - left) or 0, owner, tonumber(known.fence or '') or 0}
 for field, place in pairs(known) do
   local pattern = string.match(field, '^place:(.-) %d+$') or string.match(field, '^place:(.*)$')
   if pattern then reply[#reply + 1] = {pattern, place} end

@@ -11,7 +11,7 @@
 -- The token outlives the lease, so that it rises. After a flush, the clock and the caller's token replace it, and the
 -- previous holder continues. Others that have heard of a holder wait (careful), because its lease may still last.
 
--- with clock, oom
+-- with clock, oom, lifetime
 local lease, candidates = KEYS[1], KEYS[2]
 local me, mode, length, key_ttl = ARGV[1], ARGV[2], tonumber(ARGV[3]), ARGV[4]
 local seen_token, my_channel, farewell = tonumber(ARGV[5]), ARGV[6], ARGV[7]
@@ -67,7 +67,7 @@ local function hold_or_release()
     if checkpoint then redis.call('HSET', lease, field, checkpoint) end
     reply[#reply + 1] = checkpoint or redis.call('HGET', lease, field) or ''
   end
-  redis.call('PEXPIRE', lease, key_ttl)
+  renew_key(lease, key_ttl)
   return reply
 end
 
