@@ -12,6 +12,8 @@
 #include <stdio.h>
 
 enum { BEATS = 4 }; /* of a member, before it is taken for gone */
+/* Redis copies the entries that member.lua examines, so a fast heartbeat does not always ask. */
+enum { EXAMINE_MS = 2000 };
 
 /* The reply of member.lua. */
 enum {
@@ -89,7 +91,8 @@ static void note_load(struct evb_group *group, struct evb_reply *const item[])
                             [EVB_GROUP_DEAD] = group->dead};
     EVB_LIST_EACH(&group->members, node)
         for (int i = 0; i < EVB_GROUP_LOADS; i++)
-            atomic_store(&evb_member_at(node)->load[i], load[i]);
+            if (load[i] >= 0) /* otherwise this beat has not measured it */
+                atomic_store(&evb_member_at(node)->load[i], load[i]);
 }
 
 /* Prefetched events go back, so that they count as waiting and a purge removes them. */
@@ -171,8 +174,12 @@ static void call_member(struct evb_group *group)
     const struct evb_group_name *name = &group->name;
     char *const *keys = wire->stream->keys;
     int64_t beats_ms = wire->beat_ms * BEATS;
-    char newest[EVB_POSITION_TEXT];
-    evb_position_write(group->announce.newest, newest);
+    char newest[EVB_POSITION_TEXT] = "";
+    int64_t now_ms = evb_clock_mono_ms();
+    if (!evb_group_stands(group) || now_ms >= group->announce.examine_at_ms) {
+        group->announce.examine_at_ms = now_ms + EXAMINE_MS;
+        evb_position_write(group->announce.newest, newest);
+    }
     struct evb_args args = {0};
     EVB_WORDS(&args.keys, keys[EVB_KEY_GROUPS], name->key, wire->bell);
     if (group->feed)

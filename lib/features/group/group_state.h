@@ -107,6 +107,7 @@ struct evb_group_announcement { /* group_announce.c, and evb_group_enter() */
     struct evb_position delivered; /* the group's last delivered entry, as of the last beat */
     struct evb_position newest;    /* the newest entry that this bus knows of */
     struct evb_position lost;      /* the last entry whose loss it has reported */
+    int64_t examine_at_ms;         /* monotonic: when a beat next examines undelivered entries */
 };
 
 struct evb_group_reading { /* group_read.c */

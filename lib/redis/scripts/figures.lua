@@ -10,7 +10,7 @@
 -- are missing before Redis 7.0 and after deletions, and some versions neither persist nor replicate them.
 
 local function figures(stream, length, all, line, now_ms)
-  local counts = {in_flight = 0, retrying = 0, pending = 0}
+  local counts = {in_flight = 0, retrying = 0, pending = 0, age = -1}
   for _, one in ipairs(all) do
     counts.pending = counts.pending + one.pending
     if one.is_member then counts.in_flight = counts.in_flight + one.pending end
@@ -19,7 +19,10 @@ local function figures(stream, length, all, line, now_ms)
   -- Besides each event that waits for its key, the line has one row for each key of the stream's entries.
   local rows = line and tonumber((redis.pcall('ZCARD', line))) or 0
   counts.waiting = length and math.max(0, math.max(length, rows) - counts.in_flight) or -1
-  local oldest = length ~= 0 and redis.call('XRANGE', stream, '-', '+', 'COUNT', 1)[1]
-  counts.age = not now_ms and -1 or oldest and math.max(0, now_ms - string.match(oldest[1], '^%d+')) or 0
+  if not now_ms then return counts end
+  -- Pending entries are the older ones, and XPENDING does not copy an entry, which may be large.
+  local oldest = counts.pending > 0 and redis.call('XPENDING', stream, 'evbus')[2] or
+      length ~= 0 and (redis.call('XRANGE', stream, '-', '+', 'COUNT', 1)[1] or {})[1]
+  counts.age = oldest and math.max(0, now_ms - string.match(oldest, '^%d+')) or 0
   return counts
 end

@@ -3,8 +3,8 @@
 -- KEYS   registry, stream, the member's own stream that wakes it; the line (line.lua) of a pattern group; for
 --        backfill.lua optionally the history's state, and its stream or the state of a pattern group
 -- ARGV   channel, group, how long it lives without members (ms), channel that notifies publishers, time to live of
---        the member's own stream (ms), the member's name, the newest entry that it knows of, "pattern" or ""; for
---        backfill.lua the epoch of the history in which it last saw the group
+--        the member's own stream (ms), the member's name, the newest entry that it knows of or "" (no
+--        entry is examined), "pattern" or ""; for backfill.lua the epoch of the history in which it last saw the group
 -- reply  {1: the group was registered, 1: the stream had no group, the last entry that was delivered, the newest
 --        entry, the entry that the member knows of if Redis has lost it or "0-0", waiting, in flight, retrying,
 --        pending, age (figures.lua), 1: the group is paused, 1: the member is to call again at once}, and in a bus's
@@ -56,7 +56,7 @@ end
 
 -- An entry is deleted only after its delivery, so Redis has lost one that is neither delivered nor in the stream.
 local function is_lost(id, delivered, newest)
-  return id ~= newest and is_after(id, delivered) and not redis.call('XRANGE', stream, id, id)[1]
+  return id ~= '' and id ~= newest and is_after(id, delivered) and not redis.call('XRANGE', stream, id, id)[1]
 end
 
 local function evicting_policy()
@@ -86,8 +86,10 @@ if not existed then redis.call(publish, publishers, channel) end
 mark_alive()
 local all = consumers(stream)
 if all.err then return all end
-local counts, delivered = figures(stream, tonumber((redis.pcall('XLEN', stream))), all, line, now), last_delivered()
-local last_entry = counts.waiting ~= 0 and redis.pcall('XREVRANGE', stream, '+', '(' .. delivered, 'COUNT', 1)[1]
+local counts = figures(stream, tonumber((redis.pcall('XLEN', stream))), all, line, known_entry ~= '' and now)
+local delivered = last_delivered()
+local last_entry = known_entry ~= '' and counts.waiting ~= 0 and
+    redis.pcall('XREVRANGE', stream, '+', '(' .. delivered, 'COUNT', 1)[1]
 local newest = last_entry and last_entry[1] or delivered
 return {existed and 1 or 0, created.err and 0 or 1, delivered, newest,
         is_lost(known_entry, delivered, newest) and known_entry or '0-0',
