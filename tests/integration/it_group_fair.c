@@ -2,6 +2,7 @@
 #include "harness/bus.h"
 #include "harness/suite.h"
 #include "harness/until.h"
+#include "redis/conn/script.h"
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -191,21 +192,14 @@ START_TEST(unstarted_jobs_move_to_an_idle_member)
 }
 END_TEST
 
-static long calls_of(const char *stats, const char *command)
-{
-    const char *row = strstr(stats, command);
-    return row ? strtol(strchr(row, '=') + 1, NULL, 10) : 0;
-}
-
-/* A heartbeat calls both subcommands. Redis 6.2 does not count them separately. */
 static bool has_asked_for_peers(void *unused)
 {
+    struct evb_scripts scripts;
     (void)unused;
-    char *stats = server_text(server, "INFO commandstats");
-    bool asked =
-        calls_of(stats, "cmdstat_xinfo|consumers") > calls_of(stats, "cmdstat_xinfo|groups") ||
-        strstr(stats, "cmdstat_xinfo:");
-    free(stats);
+    evb_scripts_init(&scripts, false);
+    char *cached = server_text(server, "SCRIPT EXISTS %s", scripts.digest[EVB_SCRIPT_PEERS]);
+    bool asked = strchr(cached, '1');
+    free(cached);
     return asked;
 }
 

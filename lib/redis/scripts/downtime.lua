@@ -1,12 +1,15 @@
 -- discount_downtime(registry, longest): time with no bus connected does not count towards group.ttl. The registry's
--- field (seen) is when a bus last called this. If that is more than `longest` ms ago, every group lives so much longer.
+-- field (seen) is the time of the last call, to the second. If more than `longest` ms have passed, every group's end
+-- is postponed by that time.
 --
 -- Needs now.lua, and allow_oom() before it.
 
 local function discount_downtime(registry, longest)
-  local away = now - (tonumber(redis.call('HGET', registry, '(seen)')) or now)
-  local function postpone(till) return '=' .. whole(till + away) end
-  local rows, cursor = {}, away > longest and '0'
+  local seen = tonumber(redis.call('HGET', registry, '(seen)'))
+  local pause = now - (seen or now)
+  if seen and math.abs(pause) < 1000 then return end
+  local function postpone(till) return '=' .. whole(till + pause) end
+  local rows, cursor = {}, pause > longest and '0'
   while cursor do
     local page = redis.pcall('HSCAN', registry, cursor, 'COUNT', 100)
     if page.err then return end -- left to a bus that has the permission

@@ -46,12 +46,13 @@ local function mark_alive()
   redis.pcall('XREADGROUP', 'GROUP', 'evbus', member, 'COUNT', 1, 'STREAMS', stream, '9999999999999-0')
 end
 
+-- Also returns the number of pending entries.
 local function last_delivered()
+  local info = {}
   for _, about in ipairs(redis.call('XINFO', 'GROUPS', stream)) do
-    for i = 1, about[2] == 'evbus' and #about or 0, 2 do
-      if about[i] == 'last-delivered-id' then return about[i + 1] end
-    end
+    for i = 1, about[2] == 'evbus' and #about or 0, 2 do info[about[i]] = about[i + 1] end
   end
+  return info['last-delivered-id'], info.pending
 end
 
 -- An entry is deleted only after its delivery, so Redis has lost one that is neither delivered nor in the stream.
@@ -84,10 +85,10 @@ redis.call('PEXPIRE', bell, bell_ttl)
 persist(stream)
 if not existed then redis.call(publish, publishers, channel) end
 mark_alive()
-local all = consumers(stream)
+local delivered, pending = last_delivered()
+local all = pending > 0 and consumers(stream) or {}
 if all.err then return all end
 local counts = figures(stream, tonumber((redis.pcall('XLEN', stream))), all, line, known_entry ~= '' and now)
-local delivered = last_delivered()
 local last_entry = known_entry ~= '' and counts.waiting ~= 0 and
     redis.pcall('XREVRANGE', stream, '+', '(' .. delivered, 'COUNT', 1)[1]
 local newest = last_entry and last_entry[1] or delivered
