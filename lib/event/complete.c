@@ -15,7 +15,10 @@ static int complete(evbus_event *event, struct evb_result result, const char *ca
                         "%s: the event is no delivery to a group (group=) or to a subscription "
                         "with ack=explicit",
                         call);
-    return event->delivery->door->answer(event, &result);
+    int rc = event->delivery->door->answer(event, &result);
+    if (rc == 0 && (result.answer != EVB_ANSWER_FAILED || result.permanent))
+        atomic_store(&event->delivery->repeats, result.answer == EVB_ANSWER_NOT_CALLED);
+    return rc;
 }
 
 int evbus_event_attempt(const evbus_event *event)
@@ -23,6 +26,13 @@ int evbus_event_attempt(const evbus_event *event)
     if (!event)
         return evb_fail_null(EVB_NO_EVENT, "evbus_event_attempt: no event (NULL)");
     return event->delivery ? event->delivery->attempt : 1;
+}
+
+int evbus_event_is_last_attempt(const evbus_event *event)
+{
+    if (!event)
+        return evb_fail_null(EVB_NO_EVENT, "evbus_event_is_last_attempt: no event (NULL)");
+    return !event->delivery || !atomic_load(&event->delivery->repeats);
 }
 
 int evbus_event_ack(evbus_event *event)

@@ -79,6 +79,8 @@ struct evb_delivery { /* what stands behind an event that is given to one subscr
     const struct evb_delivery_door *door;
     int attempt;  /* 1 for the first */
     bool by_hand; /* the next pull does not mean that it is handled */
+
+    atomic_bool repeats; /* a failure is followed by a group's retry, or the event was returned */
 };
 
 struct evb_delivery_door {                        /* any thread */

@@ -205,8 +205,9 @@ static bool start(evbus_sub *sub, struct evb_lane_item *item, struct evb_thread 
         evb_free(flight);
         return had_memory;
     }
-    flight->delivery = (struct evb_delivery){
-        .door = &door, .attempt = item->event->delivery ? item->event->delivery->attempt : 1};
+    flight->delivery = (struct evb_delivery){.door = &door,
+                                             .attempt = evbus_event_attempt(item->event),
+                                             .repeats = !evbus_event_is_last_attempt(item->event)};
     flight->item = item;
     atomic_fetch_add(count_of(flight), 1);
     watch(flight, thread);

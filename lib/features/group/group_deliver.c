@@ -85,6 +85,7 @@ static void give(struct evb_group *group, struct evb_member *member, struct evb_
     hold->base.by_hand = member->by_hand;
     hold->to_handler = !member->sub->queue;
     hold->final = hold->base.attempt - hold->doubt > member->retries;
+    atomic_store(&hold->base.repeats, !hold->final);
     member->in_hand++;
     evb_timeout_watch(hold);
     evb_receive_log(bus, event);

@@ -45,6 +45,39 @@ START_TEST(each_function_has_its_result)
 }
 END_TEST
 
+static int is_last_after(int (*complete)(evbus_event *), bool repeats, bool is_accepted)
+{
+    evbus_event *event = delivered();
+    event->delivery->repeats = repeats;
+    answers = !is_accepted;
+    complete(event);
+    int is_last = evbus_event_is_last_attempt(event);
+    evbus_event_unref(event);
+    return is_last;
+}
+
+static int fail_event(evbus_event *event)
+{
+    return evbus_event_fail(event, -1, "busy");
+}
+
+static int reject_event(evbus_event *event)
+{
+    return evbus_event_reject(event, "bad");
+}
+
+START_TEST(last_attempt_follows_the_accepted_result)
+{
+    ck_assert_int_eq(is_last_after(fail_event, true, true), 0);
+    ck_assert_int_eq(is_last_after(fail_event, false, true), 1);
+    ck_assert_int_eq(is_last_after(reject_event, true, true), 1);
+    ck_assert_int_eq(is_last_after(reject_event, true, false), 0);
+    ck_assert_int_eq(is_last_after(evbus_event_ack, true, true), 1);
+    ck_assert_int_eq(is_last_after(evbus_event_return, false, true), 0);
+    ck_assert_int_eq(evbus_event_is_last_attempt(NULL), EVBUS_EINVAL);
+}
+END_TEST
+
 START_TEST(finish_acknowledges_and_releases)
 {
     evbus_event *events[] = {delivered(), NULL, event_of("plain", 0)};
@@ -62,6 +95,7 @@ int main(void)
     Suite *suite = suite_create("complete");
     TCase *tests = unit_case(suite, "complete");
     tcase_add_test(tests, each_function_has_its_result);
+    tcase_add_test(tests, last_attempt_follows_the_accepted_result);
     tcase_add_test(tests, finish_acknowledges_and_releases);
     return unit_run(suite);
 }

@@ -299,6 +299,7 @@ extern "C" {
     pub fn evbus_event_deadline_ms(event: *const evbus_event) -> i64;
     pub fn evbus_event_to_json(event: *const evbus_event) -> *mut c_char;
     pub fn evbus_event_attempt(event: *const evbus_event) -> c_int;
+    pub fn evbus_event_is_last_attempt(event: *const evbus_event) -> c_int;
     pub fn evbus_event_ack(event: *mut evbus_event) -> c_int;
     pub fn evbus_event_nack(event: *mut evbus_event, delay_ms: c_int) -> c_int;
     pub fn evbus_event_fail(
