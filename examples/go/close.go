@@ -4,9 +4,7 @@ package evbus
 import "C"
 
 import (
-	"fmt"
 	"runtime"
-	"strings"
 	"sync/atomic"
 	"time"
 )
@@ -23,15 +21,14 @@ const (
 //
 // Close gives up after five seconds in which no handler has finished and Redis has acknowledged nothing, or
 // ten while a handler runs whose event cannot be redelivered. It waits at most 15 seconds in all, and one
-// more to clean up.
+// more to clean up. When it gives up, it cancels the context of the handlers that still run.
 func (b *Bus) Close() error {
 	return b.close(func() error {
 		start := time.Now()
 		b.drain()
 		err := b.closeRaw(closeReserve)
-		if failure, ok := err.(*Error); ok { // the library knows only the last timeout
-			after := func(d time.Duration) string { return fmt.Sprintf("after %d ms", d.Milliseconds()) }
-			failure.Message = strings.Replace(failure.Message, after(closeReserve), after(time.Since(start)), 1)
+		if failure, ok := err.(*Error); ok {
+			failure.Message = withElapsed(failure.Message, closeReserve.Milliseconds(), start)
 		}
 		return err
 	})
@@ -48,7 +45,9 @@ func (b *Bus) close(shutDown func() error) (err error) {
 		b.mu.Lock()
 		close(b.closing)
 		b.mu.Unlock()
-		err = shutDown()
+		if err = shutDown(); err != nil {
+			close(b.abandoned)
+		}
 		b.free()
 	})
 	return err

@@ -72,6 +72,12 @@ func (h *handle) leaveToBatch() bool {
 	return h.isReturned
 }
 
+func (h *handle) isLastAttempt() bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.raw != nil && C.evbus_event_is_last_attempt(h.raw) == 1
+}
+
 func (e *Event) label() string { return e.Type + " " + e.ID }
 
 func (e *Event) isLetter() bool { return strings.HasSuffix(e.Type, ".dead") }
@@ -105,6 +111,7 @@ func (e *Event) Ack() error {
 
 // Nack completes the event as failed. A Group redelivers it after the delay, or after the usual one (setting
 // group.retry.delay) if that is negative, and a Claim tries again. Durable and Leader subscriptions move on.
+// An event of a Group that is forgotten without Ack and Nack has failed, too, when the garbage collector finds it.
 func (e *Event) Nack(delay time.Duration) error {
 	return e.complete(func(h *handle) C.int { return C.evbus_event_nack(h.raw, shortMillis(delay)) })
 }

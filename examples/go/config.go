@@ -40,7 +40,7 @@ type Config struct {
 
 // Open opens the bus. It does not wait for Redis: see Bus.Wait.
 func (c Config) Open() (*Bus, error) {
-	bus := &Bus{trace: c.Trace, closing: make(chan struct{})}
+	bus := &Bus{trace: c.Trace, closing: make(chan struct{}), abandoned: make(chan struct{})}
 	if c.Password != nil {
 		bus.password = cgo.NewHandle(c.Password)
 	}

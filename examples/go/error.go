@@ -6,7 +6,9 @@ import "C"
 import (
 	"context"
 	"errors"
+	"fmt"
 	"math"
+	"regexp"
 	"runtime"
 	"strconv"
 	"strings"
@@ -57,6 +59,34 @@ var errClosed = &Error{ErrClosed, "the bus is closed"}
 
 var errDeadline = &Error{ErrTimeout, "the deadline of the context has already passed"}
 
+// goNames replaces the advice of the library that names C functions.
+var goNames = strings.NewReplacer(
+	"; call again, or evbus_free()", "",
+	"let evbus_close() finish before evbus_free(), and keep taking events from queues until it has",
+	"use CloseWithin with a longer timeout",
+	"the first call of evbus_close()", "CloseWithin",
+	"evbus_health_json()", "Health",
+	"evbus_history()", "History",
+	"evbus_reconnect()", "Reconnect",
+	"evbus_set_password()", "Config.Password",
+)
+
+var cFunction = regexp.MustCompile(`^evbus_[a-z_]+: `)
+
+// newError makes an error of the library's message. That of a responder stays as it is.
+func newError(code Code, message string) *Error {
+	if code != ErrRemote {
+		message = goNames.Replace(cFunction.ReplaceAllString(message, ""))
+	}
+	return &Error{code, message}
+}
+
+// withElapsed corrects a message of the library, which knows only the timeout of the last of several calls.
+func withElapsed(message string, lastMS int64, start time.Time) string {
+	return strings.Replace(message, fmt.Sprintf(" %d ms", lastMS),
+		fmt.Sprintf(" %d ms", time.Since(start).Milliseconds()), 1)
+}
+
 // call calls a function of the library, which keeps the sentence of an error for the calling thread.
 // The goroutine stays on it until the sentence is read, which takes a tenth of the call's time.
 func call(f func() C.int) (int, error) {
@@ -64,7 +94,7 @@ func call(f func() C.int) (int, error) {
 	defer runtime.UnlockOSThread()
 	result := f()
 	if result < 0 {
-		return 0, &Error{Code(result), C.GoString(C.evbus_last_error())}
+		return 0, newError(Code(result), C.GoString(C.evbus_last_error()))
 	}
 	return int(result), nil
 }

@@ -24,6 +24,7 @@ type Bus struct {
 	password  cgo.Handle // of Config.Password, or 0
 	answers   *answers
 	closing   chan struct{}  // closed with mu held
+	abandoned chan struct{}  // closed when closing has failed, and no longer waits for handlers
 	closeOnce sync.Once      // later callers of Close wait for the first
 	handlers  sync.WaitGroup // subscriptions with a handler that have not ended
 
@@ -137,13 +138,14 @@ func (b *Bus) Wait(ctx context.Context) error {
 
 // waitFor repeats a blocking call with a short timeout until it has a result or ctx ends.
 func waitFor(ctx context.Context, wait func(timeout C.int) error) error {
+	start := time.Now()
 	for timeout := C.int(0); ; timeout = 50 {
 		err := wait(timeout)
 		if !errors.Is(err, ErrTimeout) {
 			return err
 		}
 		if ctx.Err() != nil {
-			return ended(ctx, err.Error())
+			return ended(ctx, withElapsed(err.Error(), int64(timeout), start))
 		}
 	}
 }

@@ -1,3 +1,5 @@
+//go:build cgo
+
 package evbus
 
 import (
@@ -5,19 +7,25 @@ import (
 	"errors"
 	"fmt"
 	"runtime/debug"
+	"strings"
 	"sync"
 	"sync/atomic"
+	"time"
 )
 
 // Handle calls the handler with each event whose type matches the pattern (see Subscribe) until ctx ends or
 // the bus is closed, and returns at once. The handler's result completes the event:
 //
 //   - nil acknowledges it.
-//   - An error fails it (see Event.Fail). The error is logged, and a request is refused with its text.
-//   - An error after ctx has ended returns it, so the next process gets it and no attempt is counted. To
-//     count one regardless, call Event.Fail.
+//   - An error fails it (see Event.Fail). The error is logged. A request is refused with its text if the
+//     pattern is an exact type and, in a Group, no retry follows: see "man 7 evbus_languages".
+//   - An error after ctx has ended, closing has timed out or leadership was lost returns it, so the next
+//     process gets it and no attempt is counted. To count one regardless, call Event.Fail.
 //   - A panic is recovered and counts as an error. With Durable or Leader, where that would skip the event,
 //     it is not recovered.
+//
+// The handler's context ends with ctx, at the Timeout, when a Leader loses its lease or gets a new fencing
+// token, and when the time limit of Close or CloseWithin expires. Until then, closing lets the handler finish.
 func (b *Bus) Handle(ctx context.Context, pattern string, handler func(context.Context, *Event) error,
 	opts ...Option) error {
 	_, err := b.Consume(ctx, pattern, handler, opts...)
@@ -35,27 +43,53 @@ func (b *Bus) Consume(ctx context.Context, pattern string, handler func(context.
 		return nil, &Error{ErrInvalid, "the handler is nil"}
 	}
 	o.forHandler()
-	c := &consumer{b.newSubscription(ctx, o), handler, o.has("durable", "leader"), !o.needAck()}
+	c := &consumer{
+		Subscription: b.newSubscription(ctx, o), handler: handler, timeout: o.duration("timeout"),
+		hasCheckpoint: o.has("durable", "leader"), isLeader: o.has("leader"), isPlain: !o.needAck(),
+		isObserver: strings.ContainsAny(pattern, "*>") || strings.HasPrefix(pattern, "glob:"),
+	}
+	c.work, c.abandon = context.WithCancel(ctx)
 	run := c.runConcurrently
 	if o.isSequential() {
 		run = c.runInOrder
 	}
 	if err := c.start(pattern, run); err != nil {
+		c.abandon()
 		return nil, err
 	}
+	go c.abandonWithBus()
 	return c.Subscription, nil
 }
 
 type consumer struct {
 	*Subscription
 	handler       func(context.Context, *Event) error
+	timeout       time.Duration // 0: none
 	hasCheckpoint bool
+	isLeader      bool
 	isPlain       bool
+	isObserver    bool // it has a pattern, so its failures refuse no requests
+
+	// The context of handlers. It outlives the subscription, because goroutines that they start may use it.
+	work    context.Context
+	abandon context.CancelFunc
+	term    term
 }
+
+func (c *consumer) abandonWithBus() {
+	select {
+	case <-c.bus.abandoned:
+		c.abandon()
+	case <-c.done:
+	}
+}
+
+// isCancelled reports whether the program's context has ended, or closing no longer waits for handlers.
+func (c *consumer) isCancelled() bool { return isClosed(c.ctx.Done()) || isClosed(c.bus.abandoned) }
 
 // mustStop reports whether no more handlers may start. Events that Redis keeps do not delay closing.
 func (c *consumer) mustStop() bool {
-	return isClosed(c.ctx.Done()) || c.hasCheckpoint && isClosed(c.bus.closing)
+	return c.isCancelled() || c.hasCheckpoint && isClosed(c.bus.closing)
 }
 
 func (c *consumer) runInOrder() {
@@ -133,7 +167,16 @@ func (c *consumer) call(event *Event) {
 	}
 	// The handler may change the event, so its identity is kept for the completion.
 	same := Event{Type: event.Type, ID: event.ID, handle: event.handle}
-	ctx, err := c.ctx, errGoexit
+	ctx, err := c.work, errGoexit
+	if c.isLeader {
+		ctx = c.termOf(event.FencingToken())
+	}
+	tenure := ctx
+	if c.timeout > 0 {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, c.timeout)
+		defer cancel()
+	}
 	var traced func(error)
 	defer func() {
 		if err == errGoexit && c.hasCheckpoint { // a panic goes on
@@ -149,7 +192,7 @@ func (c *consumer) call(event *Event) {
 			traced(err)
 		}
 		if err != nil {
-			c.fail(&same, err, stack)
+			c.fail(tenure, &same, err, stack)
 		}
 	}()
 	if hook := c.bus.trace.Handle; hook != nil {
@@ -158,20 +201,34 @@ func (c *consumer) call(event *Event) {
 	err = c.handler(ctx, event)
 }
 
-func (c *consumer) fail(event *Event, err error, stack string) {
+// fail completes the event of a failed handler. tenure is the handler's context without the Timeout.
+func (c *consumer) fail(tenure context.Context, event *Event, err error, stack string) {
 	reason := printable(fmt.Sprint(err))
-	if event.IsRequest() {
-		_ = event.Refuse(reason)
-	}
-	// Any error counts as giving up, because not every library wraps the context's error.
-	if c.ctx.Err() != nil && stack == "" {
-		if !errors.Is(err, c.ctx.Err()) {
-			logf(LogWarning, "the handler of %s has given up after its context ended: %s", event.label(), reason)
-		}
-		c.stop()
-		_ = event.Return()
+	// Any error counts as giving up, because not every library wraps the context's error. The next leader
+	// would not get a request.
+	isDeposed := tenure.Err() != nil && !event.IsRequest()
+	if stack != "" || !c.isCancelled() && !isDeposed {
+		c.refuse(event, reason)
+		logf(LogError, "the handler of %s has failed: %s%s", event.label(), reason, stack)
+		_ = event.Fail(-1, reason)
 		return
 	}
-	logf(LogError, "the handler of %s has failed: %s%s", event.label(), reason, stack)
-	_ = event.Fail(-1, reason)
+	if !errors.Is(err, context.Canceled) && !errors.Is(err, c.ctx.Err()) {
+		logf(LogWarning, "the handler of %s has given up after its context ended: %s", event.label(), reason)
+	}
+	if c.isCancelled() {
+		c.stop()
+	}
+	if c.options.has("group") { // first, because another member then runs the request
+		_ = event.Return()
+	}
+	c.refuse(event, reason)
+	_ = event.Return()
+}
+
+// refuse refuses a request, unless the handler only observes it or a group runs it again.
+func (c *consumer) refuse(event *Event, reason string) {
+	if event.IsRequest() && !c.isObserver && event.handle.isLastAttempt() {
+		_ = event.Refuse(reason)
+	}
 }

@@ -36,7 +36,7 @@ func init() { C.log_to_go() }
 
 //export evbusLog
 func evbusLog(level C.int, line *C.char, user unsafe.Pointer) {
-	LogLine(LogLevel(level), C.GoString(line))
+	LogLine(LogLevel(level), goNames.Replace(C.GoString(line)))
 }
 
 func logf(level LogLevel, format string, values ...any) {

@@ -1,3 +1,5 @@
+//go:build cgo
+
 package evbus
 
 import (
@@ -6,7 +8,7 @@ import (
 	"time"
 )
 
-// Option changes a subscription. "man 3 evbus_subscribe" has the details of each.
+// Option changes a subscription. "man 3 evbus_subscribe" has the details of each. A nil Option is ignored.
 type Option func(*options)
 
 // options are those of the library, by key.
@@ -22,7 +24,8 @@ func Group(name string) Option { return Set("group", name) }
 // Retries is how often an event that failed comes again before the group gives it up.
 func Retries(n int) Option { return Set("retries", strconv.Itoa(n)) }
 
-// Timeout fails an event of a Group that is not completed in time. It does not interrupt the handler.
+// Timeout fails an event of a Group that is not completed in time. The handler's context has this deadline, and
+// ends when the handler returns.
 func Timeout(d time.Duration) Option { return Set("timeout", durationOption(d)) }
 
 // Durable continues where the last subscription with this name has stopped. With several Workers, that
@@ -53,7 +56,9 @@ func Key(key string) Option { return Set("key", key) }
 func newOptions(opts []Option) (options, error) {
 	o := options{"concurrency": "1"}
 	for _, option := range opts {
-		option(&o)
+		if option != nil {
+			option(&o)
+		}
 	}
 	o["ack"] = "explicit"
 	if o.number("concurrency") < 1 {
@@ -77,6 +82,15 @@ func (o options) has(keys ...string) bool {
 func (o options) number(key string) int {
 	n, _ := strconv.Atoi(o[key])
 	return n
+}
+
+// duration returns 0 for an option that is not set. The library rejects invalid values.
+func (o options) duration(key string) time.Duration {
+	if days, err := strconv.Atoi(strings.TrimSuffix(o[key], "d")); err == nil {
+		return time.Duration(days) * 24 * time.Hour
+	}
+	d, _ := time.ParseDuration(o[key])
+	return d
 }
 
 func (o options) setDefault(key, value string) {

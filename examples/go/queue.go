@@ -115,7 +115,7 @@ func readAnswer(raw *C.evbus_event) answer {
 		text:      C.GoString(C.evbus_answer_text(raw)),
 	}
 	if code := C.evbus_answer_error(raw); code != 0 {
-		a.err = &Error{Code(code), a.text}
+		a.err = newError(Code(code), a.text)
 	}
 	for i := C.int(0); i < C.evbus_answer_count(raw); i++ {
 		a.events = append(a.events, fromC(C.evbus_answer_at(raw, i)))
