@@ -4,7 +4,7 @@
  *  - A failure is thrown as evbus::error. Options are the strings of evbus(3).
  *  - A handler takes a `const evbus::event &` and returns nothing or an evbus::result. An exception
  *    that leaves it counts as result::failed. Its text is written to standard error, becomes
- *    the reason of a dead letter, and refuses a request.
+ *    the reason of a dead letter, and may refuse a request: see evbus_languages(7).
  *  - raw() is the C handle, for all that has no function here.
  * `evbus` is the type of C's handle for a bus. Here it is also the scope of all names, as a
  * namespace would be.
@@ -62,6 +62,7 @@ private:
             free_it(handle);
         }
     };
+    static error last_error(int code);
     static int checked(int rc);
     template <class T>
     static T *checked(T *handle);
@@ -104,10 +105,29 @@ private:
     const char *string_;
 };
 
+/* Its message names the functions of this header. That of a responder stays as it is. */
+inline evbus::error evbus::last_error(int code)
+{
+    std::string message = evbus_last_error();
+    if (code == EVBUS_EREMOTE)
+        return {code, message.c_str()};
+    using names = std::pair<std::string_view, std::string_view>;
+    for (const auto &[in_c, here] :
+         {names{"evbus_free()", "destroy the bus"}, names{"its _async form", "another thread"},
+          names{"evbus_request_async()", "request_async()"}, names{"evbus_request()", "request()"},
+          names{"evbus_health_json()", "health_json()"}, names{"evbus_reply_error:", "refuse:"}})
+        if (const auto at = message.find(in_c); at != std::string::npos)
+            message.replace(at, in_c.size(), here);
+    for (const std::string_view prefix : {"evbus_event_", "evbus_sub_", "evbus_queue_", "evbus_"})
+        if (message.compare(0, prefix.size(), prefix) == 0)
+            message.erase(0, prefix.size());
+    return {code, message.c_str()};
+}
+
 inline int evbus::checked(int rc)
 {
     if (rc < 0)
-        throw error(rc, evbus_last_error());
+        throw last_error(rc);
     return rc;
 }
 
@@ -115,7 +135,7 @@ template <class T>
 T *evbus::checked(T *handle)
 {
     if (!handle)
-        throw error(evbus_last_code(), evbus_last_error());
+        throw last_error(evbus_last_code());
     return handle;
 }
 
@@ -380,7 +400,7 @@ private:
     }
 
     template <class Kept>
-    static int handle(evbus_sub *, evbus_event *raw, void *user) noexcept
+    static int handle(evbus_sub *sub, evbus_event *raw, void *user) noexcept
     {
         /* Borrowed: no reference is taken or given back. */
         struct loan {
@@ -398,19 +418,27 @@ private:
                 return static_cast<int>(result);
             }
         } catch (const std::exception &exception) {
-            return fail(owner, raw, exception.what());
+            return fail(owner, sub, raw, exception.what());
         } catch (...) {
-            return fail(owner, raw, "an unknown exception");
+            return fail(owner, sub, raw, "an unknown exception");
         }
     }
 
-    /* Logs the reason, and fails a group's event or refuses a request with it. */
-    static int fail(::evbus *owner, evbus_event *raw, const char *reason) noexcept
+    static bool is_observer(const evbus_sub *sub) noexcept
+    {
+        const std::string_view pattern = view(evbus_sub_pattern(sub));
+        return pattern.find_first_of("*>") != pattern.npos || pattern.rfind("glob:", 0) == 0;
+    }
+
+    /* Logs the reason and fails a group's event. Refuses a request, unless the handler only
+     * observes it or a group runs it again. */
+    static int fail(::evbus *owner, evbus_sub *sub, evbus_event *raw, const char *reason) noexcept
     {
         (void)std::fprintf(stderr, "evbus: the handler of %s %s failed: %s\n",
                            evbus_event_type(raw), evbus_event_id(raw), reason);
         evbus_event_fail(raw, -1, reason);
-        if (evbus_event_deadline_ms(raw) > 0)
+        if (evbus_event_deadline_ms(raw) > 0 && !is_observer(sub) &&
+            evbus_event_is_last_attempt(raw) == 1)
             evbus_reply_error(owner, raw, reason);
         return static_cast<int>(result::failed);
     }
@@ -422,7 +450,7 @@ private:
         if (reply)
             promise->set_value(event(evbus_event_ref(reply)));
         else
-            promise->set_exception(std::make_exception_ptr(error(code, evbus_last_error())));
+            promise->set_exception(std::make_exception_ptr(last_error(code)));
     }
 
     std::unique_ptr<::evbus, freeing<evbus_free>> raw_;

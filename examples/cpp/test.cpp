@@ -391,7 +391,9 @@ TEST_CASE("a bus with work outstanding ends at once, and its requests with an er
         reply = bus.request_async(evbus::event("ask"));
         for (int i = 0; i < 1000; i++)
             bus.publish("task", "1");
-        CHECK(error_of([&bus] { bus.close(10ms); }).code() == EVBUS_ETIMEDOUT);
+        const auto late = error_of([&bus] { bus.close(10ms); });
+        CHECK(late.code() == EVBUS_ETIMEDOUT);
+        CHECK(std::string(late.what()).find("call again, or destroy the bus") != std::string::npos);
     }
     CHECK(error_of([&reply] { reply.get(); }).code() == EVBUS_ECLOSED);
     CHECK(std::chrono::steady_clock::now() - begin < 10s);
@@ -403,4 +405,10 @@ TEST_CASE("health and statistics are JSON")
     CHECK(bus.ready());
     CHECK(bus.health_json().front() == '{');
     CHECK(bus.stats_json().back() == '}');
+}
+
+TEST_CASE("messages name the functions of the header")
+{
+    const auto error = error_of([] { evbus::event("plain").ack(); });
+    CHECK(std::string(error.what()).rfind("ack: ", 0) == 0);
 }

@@ -1,5 +1,7 @@
 --- An event bus for this process and, through Redis, for others: libevbus for LuaJIT.
 -- Functions return nil, a sentence and the name of an EVBUS_ code when they fail. Times are in seconds.
+-- An option, setting or attribute that is cjson.null counts as not given, and so does false as the name of a group,
+-- durable subscription, leader or claim.
 local ffi = require("ffi")
 
 -- What is used of evbus-ffi.h, word for word: that file is not on every machine that has the library. Who needs more
@@ -60,6 +62,7 @@ int evbus_event_is_json(const evbus_event *event);
 const char *evbus_event_position(const evbus_event *event);
 int64_t evbus_event_deadline_ms(const evbus_event *event);
 int evbus_event_attempt(const evbus_event *event);
+int evbus_event_is_last_attempt(const evbus_event *event);
 int evbus_event_ack(evbus_event *event);
 int evbus_event_nack(evbus_event *event, int delay_ms);
 int evbus_event_fail(evbus_event *event, int delay_ms, const char *reason);
@@ -110,8 +113,26 @@ Bus.__index, Subscription.__index = Bus, Subscription
 
 -- ---- values for C and from it ----
 
+-- Patterns for the C functions in the library's messages, and their replacements.
+local lua_names = {
+    { "; call again, or evbus_free%(%)", "" },
+    { "^no bus %(NULL%): .*", "the bus is closed" },
+    { "evbus_request%(%)", "request()" },
+    { "evbus_health_json%(%)", "health()" },
+    { "^evbus_[%l_]+: ", "" },
+}
+
+-- The results of a function that has failed. The message of a responder stays as it is.
+local function failure(chars, number)
+    local message, code = ffi.string(chars), codes[number]
+    for _, names in ipairs(code == "EREMOTE" and {} or lua_names) do
+        message = message:gsub(names[1], names[2])
+    end
+    return nil, message, code
+end
+
 local function failed()
-    return nil, ffi.string(lib.evbus_last_error()), codes[lib.evbus_last_code()]
+    return failure(lib.evbus_last_error(), lib.evbus_last_code())
 end
 
 local function succeeded(result)
@@ -148,8 +169,26 @@ local function string_or_nil(chars)
     return chars ~= nil and ffi.string(chars) or nil
 end
 
+-- Also recognizes ngx.null.
+local function is_null(value)
+    return type(value) == "userdata" and ffi.cast("void *", value) == nil
+end
+
+local is_name = { group = true, durable = true, leader = true, claim = true }
+
+-- A copy of the options, settings or attributes without those that count as not given.
+local function given(values, false_is_absent)
+    local copy = {}
+    for key, value in pairs(not is_null(values) and values or {}) do
+        if not is_null(value) and not (value == false and false_is_absent and false_is_absent[key]) then
+            copy[key] = value
+        end
+    end
+    return copy
+end
+
 local function milliseconds(seconds, default)
-    return seconds and math.max(0, math.ceil(seconds * 1000)) or default
+    return seconds and not is_null(seconds) and math.max(0, math.ceil(seconds * 1000)) or default
 end
 
 local function json()
@@ -200,7 +239,7 @@ end
 -- "key='value'" for each pair whose key is one of `only`, or, with `but`, is none of them.
 local function options_of(pairs_given, only, but)
     local options = {}
-    for key, value in pairs(pairs_given or {}) do
+    for key, value in pairs(given(pairs_given)) do
         if (only == nil or only[key]) and not (but and but[key]) then
             options[#options + 1] = ("%s='%s'"):format(text(key), text(value):gsub("'", "''"))
         end
@@ -229,7 +268,7 @@ end
 
 -- The event for C, and its flags.
 local function new_event(event_type, data, options)
-    options = options or {}
+    options = given(options)
     local raw = lib.evbus_event_new(text(event_type))
     if raw == nil then
         return failed()
@@ -248,7 +287,7 @@ local function new_event(event_type, data, options)
         elseif key == "cause" then
             result = lib.evbus_event_set_cause(raw, value.raw)
         elseif key == "attrs" then
-            for name, attr in pairs(value) do
+            for name, attr in pairs(given(value)) do
                 result = math.min(result, lib.evbus_event_set_attr(raw, text(name), text(attr)))
             end
         elseif flags[key] then
@@ -402,7 +441,7 @@ local function ask(bus, start, ...)
     end
     ffi.gc(answer, lib.evbus_event_unref)
     if lib.evbus_answer_error(answer) ~= 0 then
-        return nil, ffi.string(lib.evbus_answer_text(answer)), codes[lib.evbus_answer_error(answer)]
+        return failure(lib.evbus_answer_text(answer), lib.evbus_answer_error(answer))
     end
     local events = {}
     for i = 0, lib.evbus_answer_count(answer) - 1 do
@@ -416,6 +455,7 @@ end
 --- Opens a bus with the settings of evbus_config(5), or with those of the environment if there are none.
 -- Warnings go to standard error unless log.stderr is "no".
 function evbus.open(settings)
+    settings = not is_null(settings) and settings
     local config = ffi.gc(lib.evbus_config_new(), lib.evbus_config_free)
     if settings or not os.getenv("EVBUS_LOG_STDERR") then
         lib.evbus_config_set(config, "log.stderr", "yes")
@@ -423,7 +463,7 @@ function evbus.open(settings)
     if not settings and lib.evbus_config_load_env(config, nil) < 0 then
         return failed()
     end
-    for key, value in pairs(settings or {}) do
+    for key, value in pairs(given(settings)) do
         if lib.evbus_config_set(config, text(key), text(value)) < 0 then
             return failed()
         end
@@ -474,7 +514,7 @@ function Bus:request(event_type, data, options)
     if not event then
         return nil, message, code
     end
-    local timeout = options and options.timeout
+    local timeout = given(options).timeout
     local waits = timeout and ("timeout=%dms"):format(milliseconds(timeout)) or ""
     local events
     events, message, code = ask(self, lib.evbus_queue_request, event, waits)
@@ -544,6 +584,7 @@ local of_queue = { size = true, bytes = true, full = true }
 -- are those of evbus_queue(3): { group = "crew" }. With a handler, call run() instead of next() or events(); the
 -- options can then include leader, claim and poll.
 function Bus:subscribe(pattern, options, handler)
+    options = given(options, is_name)
     local queue, message, code = new_queue(self, options_of(options, of_queue))
     if not queue then
         return nil, message, code
@@ -551,7 +592,7 @@ function Bus:subscribe(pattern, options, handler)
     local others = options_of(options, nil, of_queue)
     if handler then
         others, self.has_handlers = others .. " ack=explicit", true
-    elseif options and options.group then
+    elseif options.group then
         others = others .. " ack=call"
     end
     local raw = lib.evbus_queue_subscribe(queue, text(pattern), others, 0)
@@ -559,22 +600,23 @@ function Bus:subscribe(pattern, options, handler)
         return failed()
     end
     ffi.gc(raw, lib.evbus_unsubscribe)
-    options = options or {}
     local remaining = tonumber(options.limit) or math.huge
     return setmetatable({
         bus = self, raw = raw, queue = queue, handler = handler, in_group = options.group, remaining = remaining,
+        is_observer = text(pattern):find("[*>]") or text(pattern):find("^glob:"),
     }, Subscription)
 end
 
-local function handle(handler, event)
-    local handled, reason = pcall(handler, event)
+local function handle(subscription, event)
+    local handled, reason = pcall(subscription.handler, event)
     if handled then
         lib.evbus_event_ack(event.raw)
         return
     end
     reason = tostring(reason)
     io.stderr:write(("evbus: the handler of %s %s failed: %s\n"):format(event.type, event.id, reason))
-    if lib.evbus_event_deadline_ms(event.raw) > 0 then
+    local is_request = lib.evbus_event_deadline_ms(event.raw) > 0
+    if is_request and not subscription.is_observer and lib.evbus_event_is_last_attempt(event.raw) == 1 then
         lib.evbus_reply_error(event.bus.raw, event.raw, reason)
     end
     lib.evbus_event_fail(event.raw, -1, reason)
@@ -582,7 +624,7 @@ end
 
 --- Calls the handler for one event after another. Returns true when the subscription or the bus has ended, and fails
 -- with ETIMEDOUT if no event comes in time (nil: no limit). An error in the handler goes to standard error, fails the
--- event and refuses a request.
+-- event and may refuse a request: see evbus_languages(7).
 function Subscription:run(timeout)
     assert(self.handler, "run() needs a handler: pass one to subscribe()")
     while self.queue and not self.ended do
@@ -593,7 +635,7 @@ function Subscription:run(timeout)
         local event = raw and received(self.bus, raw)
         self.ended = not event or event.type == "evbus.answer"
         if not self.ended then
-            handle(self.handler, event)
+            handle(self, event)
         end
     end
     return true

@@ -47,6 +47,22 @@ describe("a bus without Redis", function()
         bus:close()
     end)
 
+    it("takes null, and false for a name, as not given", function()
+        local null = evbus.json.null
+        local all = assert(bus:subscribe("a", { group = false, durable = null, size = null }))
+        assert(bus:publish("a", 1, { source = null, ttl = null, attrs = { user = null, paid = false } }))
+        local event = only(all)
+        assert.are.same({ "shop", { paid = "false" } }, { event.source, event.attrs })
+    end)
+
+    it("names no C function in its messages", function()
+        local away = assert(evbus.open({ ["redis.url"] = "unix://" .. socket .. ".gone", ["log.stderr"] = "no" }))
+        assert(away:publish("a", 1))
+        assert.not_matches("evbus_", (select(2, away:claim(""))))
+        assert.not_matches("evbus_", (select(2, away:close(0.01))))
+        assert.are.equal("the bus is closed", (select(2, away:publish("a", 1))))
+    end)
+
     it("delivers values, JSON and bytes", function()
         local tasks = assert(bus:subscribe("task.*"))
         assert(bus:publish("task.created", { id = 7, name = "Grüße" }))

@@ -24,8 +24,25 @@ impl Error {
     fn last(code: c_int) -> Error {
         // SAFETY: the text is valid until this thread's next call.
         let text = unsafe { CStr::from_ptr(sys::evbus_last_error()) };
-        Error { code, text: text.to_string_lossy().into_owned() }
+        let text = text.to_string_lossy().into_owned();
+        Error { code, text: if code == sys::EVBUS_EREMOTE { text } else { with_rust_names(text) } }
     }
+}
+
+/// Makes a message of the library name the functions of this crate.
+fn with_rust_names(text: String) -> String {
+    let text = [
+        ("evbus_free()", "drop the bus"),
+        ("its _async form", "another thread"),
+        ("by evbus_request_async(), or ", ""),
+        ("evbus_request()", "request()"),
+        ("evbus_health_json()", "health_json()"),
+        ("evbus_reply_error:", "refuse:"),
+    ]
+    .iter()
+    .fold(text, |text, (in_c, here)| text.replace(in_c, here));
+    let prefixes = ["evbus_event_", "evbus_sub_", "evbus_queue_", "evbus_"];
+    prefixes.iter().find_map(|prefix| text.strip_prefix(prefix)).unwrap_or(&text).to_owned()
 }
 
 impl fmt::Display for Error {

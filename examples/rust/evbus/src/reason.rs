@@ -1,4 +1,5 @@
 //! Why a handler has failed.
+use crate::error::view;
 use crate::event::Event;
 use evbus_sys as sys;
 use std::any::{type_name, Any, TypeId};
@@ -9,15 +10,22 @@ use std::io::{self, Write};
 use std::marker::PhantomData;
 use std::mem::transmute;
 
-/// Writes the reason to standard error, and fails a group's event or refuses a request with it.
-pub(crate) fn report(bus: *mut sys::evbus, event: &Event, reason: &str) {
+/// Writes the reason to standard error and fails a group's event. Refuses a request, unless the
+/// handler only observes it or a group runs it again.
+pub(crate) fn report(bus: *mut sys::evbus, sub: *mut sys::evbus_sub, event: &Event, reason: &str) {
     let (kind, id) = (event.kind(), event.id());
     let _ = writeln!(io::stderr(), "evbus: the handler of {kind} {id} failed: {reason}");
     let reason = CString::new(reason.replace('\0', " ")).unwrap_or_default();
     unsafe { sys::evbus_event_fail(event.raw(), -1, reason.as_ptr()) };
-    if event.is_request() {
+    let is_last = unsafe { sys::evbus_event_is_last_attempt(event.raw()) } == 1;
+    if event.is_request() && is_last && !is_observer(sub) {
         unsafe { sys::evbus_reply_error(bus, event.raw(), reason.as_ptr()) };
     }
+}
+
+fn is_observer(sub: *mut sys::evbus_sub) -> bool {
+    let pattern = unsafe { view(sys::evbus_sub_pattern(sub)) }.unwrap_or_default();
+    pattern.contains(['*', '>']) || pattern.starts_with("glob:")
 }
 
 pub(crate) fn of_panic(panic: &(dyn Any + Send)) -> String {

@@ -23,7 +23,8 @@ pub enum Handled {
 ///
 /// The text of an `Err` is written to standard error and becomes the reason of a dead letter. The
 /// error must be a string, a `Box<dyn Error>`, an `io::Error` or an [`Error`](crate::Error) for that;
-/// of other types, only the name is known.
+/// of other types, only the name is known. An `Err` or a panic may also refuse a request: see
+/// `man 7 evbus_languages`.
 pub trait Outcome {
     fn outcome(self) -> Handled;
 
@@ -98,7 +99,7 @@ pub(crate) type Kept<F> = (*mut sys::evbus, F);
 
 /// Calls the handler that `user` points to.
 pub(crate) unsafe extern "C" fn handle<F, O>(
-    _: *mut sys::evbus_sub,
+    sub: *mut sys::evbus_sub,
     event: *mut sys::evbus_event,
     user: *mut c_void,
 ) -> c_int
@@ -111,7 +112,7 @@ where
     let call = || {
         let result = handler(&event);
         if let Some(text) = result.failure_reason() {
-            reason::report(*bus, &event, &text);
+            reason::report(*bus, sub, &event, &text);
         }
         result.outcome()
     };
@@ -120,7 +121,7 @@ where
         Ok(Handled::Later) => sys::EVBUS_LATER,
         Ok(Handled::Failed) => -1,
         Err(panic) => {
-            reason::report(*bus, &event, &reason::of_panic(&*panic));
+            reason::report(*bus, sub, &event, &reason::of_panic(&*panic));
             -1
         }
     }

@@ -314,3 +314,16 @@ fn texts_for_operators() -> Result<(), Error> {
     assert_eq!(evbus::quote("it's")?, "'it''s'");
     Ok(())
 }
+
+#[test]
+fn messages_name_the_functions_of_the_crate() -> Result<(), Error> {
+    let mut server = Server::start();
+    let bus = connected(&server, "test");
+    server.stop();
+    let invalid = bus.request(Draft::new("ask"), Duration::ZERO).unwrap_err().to_string();
+    assert!(invalid.starts_with("request: "), "{invalid}");
+    bus.publish("task", "1")?;
+    let late = bus.close(Duration::from_millis(10)).unwrap_err().to_string();
+    assert!(late.contains("call again, or drop the bus"), "{late}");
+    Ok(())
+}
