@@ -99,7 +99,8 @@ UNIT_SRC := $(wildcard tests/unit/*/test_*.c tests/unit/*/*/test_*.c)
 INTEGRATION_SRC := $(wildcard tests/integration/it_*.c)
 # Those that wait longest start first, so that a run does not end with one of them alone.
 SLOW_LONG := it_faults
-SLOW_UNIT := test_script_trim test_replay_last test_script_cost test_inside test_registry test_script test_sentinel
+SLOW_UNIT := test_script_trim test_replay_last test_script_cost test_inside test_registry test_script test_sentinel \
+	test_heart test_publish test_codec test_replay test_config
 UNIT := $(notdir $(UNIT_SRC:.c=))
 UNIT := $(filter $(SLOW_UNIT),$(UNIT)) $(filter-out $(SLOW_UNIT),$(UNIT))
 INTEGRATION := $(notdir $(INTEGRATION_SRC:.c=))

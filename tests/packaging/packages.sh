@@ -12,6 +12,8 @@ trap 'rm -rf "$tmp"' EXIT
 archive=$B/packages/libevbus-$VERSION.tar.gz
 release=$tmp/project/libevbus
 built=$release/build/packages
+# Optimization would take most of the time.
+[ "${1-}" = all ] || export DEB_BUILD_OPTIONS=noopt
 
 one_version() { # wherever packagers want it written
     diff <(printf '%s\n' "$VERSION" "$VERSION" "$VERSION") <(
