@@ -1,6 +1,7 @@
 /* workers.c - threads that run work in the order in which it was asked for. Any thread. */
 #include "base/workers.h"
 #include "base/alloc.h"
+#include "base/clock.h"
 #include "base/err.h"
 #include "base/thread.h"
 #include "base/wait.h"
@@ -55,6 +56,7 @@ static void run_all(struct evb_workers *workers)
     struct evb_work *work;
     while ((work = next_work(workers))) {
         workers->busy++;
+        evb_workers_note_progress(workers);
         pthread_mutex_unlock(&workers->lock);
         work->run(work);
         pthread_mutex_lock(&workers->lock);
@@ -207,6 +209,24 @@ bool evb_workers_ask(struct evb_workers *workers, struct evb_work *work)
 bool evb_workers_crowded(const struct evb_workers *workers)
 {
     return atomic_load_explicit(&workers->waiting, memory_order_relaxed) > 0;
+}
+
+/* Writes once a second, because all workers share the cache line. */
+void evb_workers_note_progress(struct evb_workers *workers)
+{
+    int64_t now_ms = evb_clock_rough_ms() / 1000 * 1000;
+    if (atomic_load_explicit(&workers->progress_ms, memory_order_relaxed) != now_ms)
+        atomic_store_explicit(&workers->progress_ms, now_ms, memory_order_relaxed);
+}
+
+bool evb_workers_are_hung(const struct evb_workers *workers)
+{
+    pthread_mutex_t *lock = (pthread_mutex_t *)&workers->lock;
+    pthread_mutex_lock(lock);
+    bool hung = workers->state == EVB_WORKERS_RUNNING && workers->busy == workers->count &&
+                evb_clock_rough_ms() - atomic_load(&workers->progress_ms) >= EVB_WORKERS_HUNG_MS;
+    pthread_mutex_unlock(lock);
+    return hung;
 }
 
 bool evb_workers_wait_idle(struct evb_workers *workers, int timeout_ms)

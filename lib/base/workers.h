@@ -8,6 +8,7 @@
 #include "base/list.h"
 #include <pthread.h>
 #include <stdatomic.h>
+#include <stdint.h>
 
 enum {
     EVB_WORKERS_NONE,
@@ -16,6 +17,9 @@ enum {
     EVB_WORKERS_RUNNING,
     EVB_WORKERS_LEAVING
 };
+
+enum { EVB_WORKERS_HUNG_MS = 15 * 60000 };
+#define EVB_WORKERS_HUNG_TEXT "all workers have been in the same handler calls for 15 minutes"
 
 struct evb_work { /* embedded in what is worked on */
     struct evb_node node;
@@ -43,6 +47,8 @@ struct evb_workers {
     pthread_t *threads; /* owned; the starter's, then fixed */
     int thread_count;   /* of them */
     atomic_int waiting; /* works asked for and not begun */
+
+    _Atomic int64_t progress_ms; /* monotonic, within a second: when a worker last began a call */
 };
 
 void evb_workers_init(struct evb_workers *workers);
@@ -54,6 +60,10 @@ int evb_workers_start(struct evb_workers *workers, const char *name);
 bool evb_workers_ask(struct evb_workers *workers, struct evb_work *work);
 /* Other work waits for a worker: who runs some should come to a stop and ask again. */
 bool evb_workers_crowded(const struct evb_workers *workers);
+/* For work that makes several calls in one run: the next call begins. */
+void evb_workers_note_progress(struct evb_workers *workers);
+/* All workers are busy, and none has begun a call for EVB_WORKERS_HUNG_MS. */
+bool evb_workers_are_hung(const struct evb_workers *workers);
 /* Until nothing is asked for and nothing runs; false: the time is up. Not on a worker's thread. */
 bool evb_workers_wait_idle(struct evb_workers *workers, int timeout_ms);
 /* No thread sleeps any more: each leaves when nothing is left to do. The last one calls gone(user)

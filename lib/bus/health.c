@@ -33,6 +33,12 @@ int evb_sub_fault(evbus_sub *sub, char why[EVB_REASON_TEXT])
         snprintf(why, EVB_REASON_TEXT, "Redis refuses %.255s: %.360s", sub->entry->pattern, right);
         return EVBUS_EDENIED;
     }
+    /* The backlog of a group is in Redis, so groups have their own rule. */
+    if (sub->source != EVB_SOURCE_GROUP && evb_sub_has_hung_workers(sub) &&
+        evbus_sub_stat(sub, "queued") > 0) {
+        snprintf(why, EVB_REASON_TEXT, "%.255s: " EVB_WORKERS_HUNG_TEXT, sub->entry->pattern);
+        return EVBUS_ETIMEDOUT;
+    }
     EVB_FEATURES(fault, feature) {
         int rc = feature->fault(sub, why);
         if (rc != 0)

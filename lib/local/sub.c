@@ -686,10 +686,16 @@ void evb_sub_run_work(struct evb_work *work)
                 evb_sub_flush_count(sub->metrics, thread);
             }
             evbus_event_unref(item->event);
+            evb_workers_note_progress(sub->lanes->workers);
         }
     } while (again && !evb_workers_ask(sub->lanes->workers, work));
     if (!again)
         evb_sub_unref(sub);
+}
+
+bool evb_sub_has_hung_workers(const evbus_sub *sub)
+{
+    return sub->lanes && sub->lanes->workers && evb_workers_are_hung(sub->lanes->workers);
 }
 
 bool evb_sub_put(evbus_sub *sub, evbus_event *event, unsigned how)

@@ -224,6 +224,8 @@ void evb_time_delivery(struct evb_metrics *metrics, const evbus_event *event);
 void evb_sub_count_outcome(evbus_sub *sub, enum evb_answer outcome);
 /* In a group, the number of acknowledged jobs; otherwise the statistic "delivered". */
 int64_t evb_sub_handled(const evbus_sub *sub);
+/* It has deliver=workers, and evb_workers_are_hung(). Any thread. */
+bool evb_sub_has_hung_workers(const evbus_sub *sub);
 void evb_sub_count_shared(evbus_sub *sub, struct evb_thread *thread);
 /* One delivered. In place: link-time optimization would make a call of it. */
 static inline __attribute__((always_inline)) void evb_sub_count(evbus_sub *sub,

@@ -1,4 +1,5 @@
 /* it_health.c - health, metrics and status reports while a subscription cannot receive. */
+#include "bus/bus.h"
 #include "harness/bus.h"
 #include "harness/program.h"
 #include "harness/suite.h"
@@ -179,6 +180,55 @@ START_TEST(hung_workers_degrade)
 }
 END_TEST
 
+/* The n-th call returns when `released` reaches n. */
+static int count_and_hang(evbus_sub *sub, evbus_event *event, void *user)
+{
+    (void)sub, (void)event, (void)user;
+    until_count(&released, atomic_fetch_add(&handled, 1) + 1, 6 * SOON);
+    return 0;
+}
+
+START_TEST(hung_workers_degrade_a_subscription_with_a_backlog)
+{
+    begin(NULL, "", NULL, NULL);
+    evbus_sub *sub = bus_subscribe(bus, "a", "deliver=workers key=none", count_and_hang, NULL);
+    bus_publish(bus, "a", NULL);
+    bus_publish(bus, "a", NULL);
+    expect_count(&handled, 2, SOON);
+    atomic_fetch_sub(&bus->workers.progress_ms, EVB_WORKERS_HUNG_MS);
+    expect_healthy(sub);
+    bus_publish(bus, "a", NULL);
+    bus_publish(bus, "a", NULL);
+    expect_health("\"reason\":\"a: all workers");
+    atomic_store(&released, 1); /* both workers are busy again, and an event still waits */
+    expect_count(&handled, 3, SOON);
+    expect_healthy(sub);
+    atomic_store(&released, 4);
+    end();
+}
+END_TEST
+
+/* A member whose timeout allows long jobs stays healthy. */
+START_TEST(hung_workers_degrade_a_member_without_timeout)
+{
+    begin(NULL, "all workers", NULL, NULL);
+    evbus_sub *sub = bus_subscribe(bus, "a", "group=g deliver=workers", count_and_hang, NULL);
+    evbus_sub *patient =
+        bus_subscribe(bus, "b", "group=g deliver=workers timeout=1h", count_and_hang, NULL);
+    expect_healthy(sub);
+    expect_healthy(patient);
+    bus_publish(bus, "a", NULL);
+    bus_publish(bus, "b", NULL);
+    expect_count(&handled, 2, SOON);
+    atomic_fetch_sub(&bus->workers.progress_ms, EVB_WORKERS_HUNG_MS);
+    expect_degraded(sub, EVBUS_ETIMEDOUT, "group g of a: all workers");
+    ck_assert_int_eq(evbus_sub_wait(patient, suite_patience(SOON)), 0);
+    atomic_store(&released, 2);
+    expect_healthy(sub);
+    end();
+}
+END_TEST
+
 static const struct {
     const char *options, *denied, *reason;
 } refusals[] = {{NULL, "resetchannels &evbus:inbox:* &evbus:events:other", "evbus:events:job"},
@@ -231,8 +281,8 @@ END_TEST
 
 static int fail_job(evbus_sub *sub, evbus_event *event, void *user)
 {
-    (void)sub, (void)event, (void)user;
-    return -1;
+    (void)sub, (void)user;
+    return evbus_event_fail(event, -1, "no database");
 }
 
 START_TEST(services_flags_failing_and_unserved_groups)
@@ -265,6 +315,8 @@ int main(int argc, char **argv)
     tcase_add_test(tests, lack_of_descriptors_degrades);
     tcase_add_test(tests, pattern_groups_need_no_descriptors);
     tcase_add_loop_test(tests, hung_workers_degrade, 0, 2);
+    tcase_add_test(tests, hung_workers_degrade_a_subscription_with_a_backlog);
+    tcase_add_test(tests, hung_workers_degrade_a_member_without_timeout);
     tcase_add_loop_test(tests, refused_subscription_degrades, 0, 3);
     tcase_add_test(tests, standby_is_healthy);
     tcase_add_test(tests, joining_a_group_stays_healthy);

@@ -258,11 +258,9 @@ static int wait(evbus_sub *sub, int timeout_ms)
 
 /* ---- health ---- */
 
-static const char all_hung[] = "all workers are occupied by handlers that have timed out";
-
 /* Whether the member has a hung handler, and the hung handlers of all members occupy all workers.
  * Any thread. */
-static bool is_hung(const struct evb_member *member)
+static bool has_timed_out(const struct evb_member *member)
 {
     const struct evbus *bus = member->sub->keeper;
     int hung = 0;
@@ -275,15 +273,24 @@ static bool is_hung(const struct evb_member *member)
     return hung >= bus->workers.count;
 }
 
+/* Why no worker can run the member's jobs; NULL: one can. timeout= replaces the default limit. */
+static const char *hung_reason(const struct evb_member *member)
+{
+    if (!member->timeout_ms)
+        return evb_sub_has_hung_workers(member->sub) ? EVB_WORKERS_HUNG_TEXT : NULL;
+    return has_timed_out(member) ? "all workers are occupied by handlers that have timed out"
+                                 : NULL;
+}
+
 static void warn_of_hung(const struct evb_group *group)
 {
     EVB_LIST_EACH(&group->members, node) {
         struct evb_member *member = evb_member_at(node);
-        bool hung = is_hung(member);
+        const char *hung = hung_reason(member);
         if (hung && !member->warned_of_hung)
             evb_log(&group->all->bus->log, EVBUS_LOG_WARNING, "%s: group %s: %s", group->type,
-                    group->name.group, all_hung);
-        member->warned_of_hung = hung;
+                    group->name.group, hung);
+        member->warned_of_hung = hung != NULL;
     }
 }
 
@@ -294,9 +301,10 @@ static int fault(evbus_sub *sub, char why[EVB_REASON_TEXT])
     if (!member)
         return 0;
     snprintf(what, sizeof what, "group %s", member->group);
-    if (!is_hung(member))
+    const char *hung = hung_reason(member);
+    if (!hung)
         return evb_decision_fault(sub, &member->decision, what, why);
-    snprintf(why, EVB_REASON_TEXT, "%s of %.255s: %s", what, sub->entry->pattern, all_hung);
+    snprintf(why, EVB_REASON_TEXT, "%s of %.255s: %s", what, sub->entry->pattern, hung);
     return EVBUS_ETIMEDOUT;
 }
 
