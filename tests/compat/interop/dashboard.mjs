@@ -362,8 +362,12 @@ async function settlesDeadLetters() {
     equal(groupOf('billing').dead, 0);
 }
 
+// Redis still lists the member that was killed.
 async function controlsGroups() {
+    await view('fleet');
+    await shows('#findings', '1 group with a backlog and no live member: billing (backlog 2)');
     await view('groups');
+    await shows('#groups-list tr', /^billing.*No live member/);
     await press('Pause group billing');
     await page.click('#confirm-yes');
     await shows('#groups-list tr', 'Paused');
@@ -442,6 +446,13 @@ async function limitsTokens() {
     equal((await as('mail', 'dead/drop', { id }))[1].count, 0);
     equal((await as('admin', 'dead/drop', group))[1].count, 1); // not that of the other group of this name
     await kill(guarded);
+}
+
+// The handler rejects each job and returns 0.
+async function flagsAFailingGroup() {
+    publish('shop', 'invoice.sent', 1, '--count', '5');
+    await view('fleet');
+    await shows('#findings', 'Most recent jobs failed in 1 group: billing of invoice.* (');
 }
 
 async function answersBeforeItStops() {
@@ -646,8 +657,9 @@ process.env.EVBUS_REDIS_URL = redisUrl;
 const steps = [eventSourceResumes,
     isHealthy, publishesByKeyboard, showsMarkupAsText, filters, pauses, showsTheWay, searchesFurther,
     staysAtTheSearch, leavesTheWheelToThePage, answersTheOperatorsQuestions, keepsFocusAndDetails,
-    settlesDeadLetters, controlsGroups, cancelsAndRemoves, limitsTokens, answersBeforeItStops, sharesQueries,
-    tellsOfAnOutage, isQuiet, comesBackByItself, tellsWhatIsLost, asksForAToken, worksUnderASubPath, asksNoOtherHost];
+    settlesDeadLetters, controlsGroups, cancelsAndRemoves, limitsTokens, flagsAFailingGroup, answersBeforeItStops,
+    sharesQueries, tellsOfAnOutage, isQuiet, comesBackByItself, tellsWhatIsLost, asksForAToken, worksUnderASubPath,
+    asksNoOtherHost];
 let passed = 0;
 try {
     redis = startRedis(redisPort);

@@ -28,6 +28,15 @@ export function nameOf(node) {
     return service?.name ? `${service.name} (${service.host}, pid ${service.pid})` : `node ${node}`;
 }
 
+// Redis still lists a dead member for some time, so the reports of the services count too.
+export function hasLiveMember({ type, group, members }) {
+    const isMember = (one) => one.kind === 'group' && one.name === group && one.pattern === type;
+    const mayBeMember = (one) => !one.answered || one.subscriptions_omitted > 0 || one.subscriptions.some(isMember);
+    return members.length > 0 && (!fleet.services.data?.complete || allServices().some(mayBeMember));
+}
+
+export const isUnserved = (group) => group.waiting + group.in_hand > 0 && !hasLiveMember(group);
+
 // A guest, such as the command-line tool, is listed with the services, for it can lose events too.
 export const isGuest = (service) => service.role !== 'service';
 

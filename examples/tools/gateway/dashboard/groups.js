@@ -1,5 +1,5 @@
 // groups.js - the view Groups: backlogs and members of consumer groups; pause, resume and purge.
-import { answering, fleet, isSlow, nameOf, placeholder, pointsOf } from './fleet.js';
+import { answering, fleet, hasLiveMember, isSlow, isUnserved, nameOf, placeholder, pointsOf } from './fleet.js';
 import { count, duration, plural } from './text.js';
 import { isFallingBehind, isGroupFull } from './verdict.js';
 import { act, badge, button, confirm, facts, link, matching, patch, post, soft, table, trend } from './view.js';
@@ -34,7 +34,7 @@ const hasSlowMember = ({ type, group }) => answering().some((service) =>
 function stateOf(one) {
     const states = [isGroupFull(one) && badge('bad', 'Full'), hasSlowMember(one) && badge('bad', 'Slow member'),
         one.paused && badge('warn', 'Paused'), isFallingBehind(one) && badge('warn', 'Falling behind'),
-        one.members.length === 0 && badge(one.waiting > 0 ? 'warn' : '', 'No members')].filter(Boolean);
+        !hasLiveMember(one) && badge(isUnserved(one) ? 'warn' : '', 'No live member')].filter(Boolean);
     return states.length ? states : badge('good', 'Running');
 }
 
