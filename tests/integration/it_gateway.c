@@ -409,6 +409,8 @@ START_TEST(health_while_redis_is_away)
     while (strncmp(curl("/health/ready", NULL), "503", 3) != 0 && wait_more(&wait))
         ;
     answers(curl("/health/ready", NULL), "503", "\"ready\":false");
+    ck_assert_ptr_null(strstr(curl("/health/ready", NULL), "reason")); /* it needs no token */
+    answers(curl("/health", NULL), "200", "\"reason\":\"not connected to Redis");
     answers(curl("/health/live", NULL), "200", "{\"live\":true}");
     answers(curl("/api/events/health", NULL), "206", "\"mode\":\"local-only\"");
     publish("{\"type\":\"kept\",\"payload\":1}");
@@ -770,6 +772,33 @@ START_TEST(tokens_and_their_scopes)
 }
 END_TEST
 
+static const char *await_services(const char *header, const char *text)
+{
+    const char *answer;
+    struct wait wait = wait_for(20000);
+    while (!strstr(answer = curl("/fleet/services", "-H", header, NULL), text))
+        ck_assert_msg(wait_more(&wait), "no %s in %s", text, answer);
+    return answer;
+}
+
+/* The reason for a degraded status may name any event type. */
+START_TEST(health_reason_needs_a_token_for_all_types)
+{
+    atomic_int handled = 0;
+    server_command(server, "ACL SETUSER mailer on nopass ~* &* +@all -xgroup");
+    const char *path = write_tokens("operator-1234567 admin\nmailer-123456789 admin mail.>\n");
+    start("--tokens", path, NULL);
+    evbus *bus = server_bus(server, "redis.username", "mailer", NULL);
+    bus_subscribe(bus, "mail.send", NULL, handle_count, &handled);
+    bus_subscribe(bus, "secret.job", "group=g", handle_count, &handled);
+    await_services("Authorization: Bearer operator-1234567", "of secret.job");
+    const char *limited = await_services("Authorization: Bearer mailer-123456789", "\"degraded\"");
+    ck_assert_msg(!strstr(limited, "secret"), "%s", limited);
+    bus_end(bus);
+    ends_well();
+}
+END_TEST
+
 START_TEST(tokens_change_while_it_runs)
 {
     const char *path = write_tokens("frontend-1234567 read a b\nfrontend-7654321 read a b\n");
@@ -966,6 +995,8 @@ int main(int argc, char **argv)
     add(suite, "a_stream_goes_on_where_it_was", a_stream_goes_on_where_it_was);
     add(suite, "a_stream_loses_nothing", a_stream_loses_nothing);
     add(suite, "tokens_and_their_scopes", tokens_and_their_scopes);
+    add(suite, "health_reason_needs_a_token_for_all_types",
+        health_reason_needs_a_token_for_all_types);
     add(suite, "tokens_change_while_it_runs", tokens_change_while_it_runs);
     add(suite, "does_not_start_unsafely", does_not_start_unsafely);
     add(suite, "listens_on_its_address_alone", listens_on_its_address_alone);
