@@ -316,8 +316,9 @@ public:
     [[nodiscard]] subscription subscribe(const text &pattern, const text &options,
                                          Handler &&handler) const
     {
-        using Kept = std::pair<::evbus *, std::decay_t<Handler>>;
-        auto kept = std::make_unique<Kept>(raw(), std::forward<Handler>(handler));
+        using Kept = std::pair<responder, std::decay_t<Handler>>;
+        auto kept =
+            std::make_unique<Kept>(responder_of(pattern, options), std::forward<Handler>(handler));
         subscription sub(
             checked(evbus_subscribe(raw(), pattern, options, &bus::handle<Kept>, kept.get())));
         evbus_sub_on_free(sub.raw(), [](void *user) { delete static_cast<Kept *>(user); });
@@ -387,6 +388,20 @@ public:
     std::string stats_json() const { return taken(evbus_stats_json(raw())); }
 
 private:
+    /* What a failed handler needs to refuse a request. */
+    struct responder {
+        ::evbus *bus;
+        bool is_observer;
+        bool has_claim;
+    };
+
+    responder responder_of(const text &pattern, const text &options) const
+    {
+        const std::string_view types = view(pattern);
+        return {raw(), types.find_first_of("*>") != types.npos || types.rfind("glob:", 0) == 0,
+                view(options).find("claim=") != types.npos};
+    }
+
     static ::evbus *open(const settings *settings)
     {
         const std::unique_ptr<evbus_config, freeing<evbus_config_free>> config(
@@ -400,7 +415,7 @@ private:
     }
 
     template <class Kept>
-    static int handle(evbus_sub *sub, evbus_event *raw, void *user) noexcept
+    static int handle(evbus_sub *, evbus_event *raw, void *user) noexcept
     {
         /* Borrowed: no reference is taken or given back. */
         struct loan {
@@ -418,29 +433,25 @@ private:
                 return static_cast<int>(result);
             }
         } catch (const std::exception &exception) {
-            return fail(owner, sub, raw, exception.what());
+            return fail(owner, raw, exception.what());
         } catch (...) {
-            return fail(owner, sub, raw, "an unknown exception");
+            return fail(owner, raw, "an unknown exception");
         }
-    }
-
-    static bool is_observer(const evbus_sub *sub) noexcept
-    {
-        const std::string_view pattern = view(evbus_sub_pattern(sub));
-        return pattern.find_first_of("*>") != pattern.npos || pattern.rfind("glob:", 0) == 0;
     }
 
     /* Logs the reason and fails a group's event. Refuses a request, unless the handler only
      * observes it or a group runs it again. */
-    static int fail(::evbus *owner, evbus_sub *sub, evbus_event *raw, const char *reason) noexcept
+    static int fail(const responder &owner, evbus_event *raw, const char *reason) noexcept
     {
         (void)std::fprintf(stderr, "evbus: the handler of %s %s failed: %s\n",
                            evbus_event_type(raw), evbus_event_id(raw), reason);
         evbus_event_fail(raw, -1, reason);
-        if (evbus_event_deadline_ms(raw) > 0 && !is_observer(sub) &&
-            evbus_event_is_last_attempt(raw) == 1)
-            evbus_reply_error(owner, raw, reason);
-        return static_cast<int>(result::failed);
+        if (evbus_event_deadline_ms(raw) <= 0 || owner.is_observer ||
+            evbus_event_is_last_attempt(raw) != 1)
+            return static_cast<int>(result::failed);
+        evbus_reply_error(owner.bus, raw, reason);
+        /* Only success ends the retries of a claim. */
+        return static_cast<int>(owner.has_claim ? result::handled : result::failed);
     }
 
     static void answer(evbus_event *reply, int code, void *user) noexcept

@@ -208,7 +208,9 @@ func (c *consumer) fail(tenure context.Context, event *Event, err error, stack s
 	// would not get a request.
 	isDeposed := tenure.Err() != nil && !event.IsRequest()
 	if stack != "" || !c.isCancelled() && !isDeposed {
-		c.refuse(event, reason)
+		if c.refuse(event, reason) && c.options.has("claim") { // only an acknowledgement ends its retries
+			_ = event.Ack()
+		}
 		logf(LogError, "the handler of %s has failed: %s%s", event.label(), reason, stack)
 		_ = event.Fail(-1, reason)
 		return
@@ -219,16 +221,14 @@ func (c *consumer) fail(tenure context.Context, event *Event, err error, stack s
 	if c.isCancelled() {
 		c.stop()
 	}
-	if c.options.has("group") { // first, because another member then runs the request
+	if c.options.has("group", "claim") { // first, because another process then runs the request
 		_ = event.Return()
 	}
 	c.refuse(event, reason)
 	_ = event.Return()
 }
 
-// refuse refuses a request, unless the handler only observes it or a group runs it again.
-func (c *consumer) refuse(event *Event, reason string) {
-	if event.IsRequest() && !c.isObserver && event.handle.isLastAttempt() {
-		_ = event.Refuse(reason)
-	}
+// refuse refuses a request, unless the handler only observes it or a group runs it again. It reports whether it has.
+func (c *consumer) refuse(event *Event, reason string) bool {
+	return event.IsRequest() && !c.isObserver && event.handle.isLastAttempt() && event.Refuse(reason) == nil
 }

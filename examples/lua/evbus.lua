@@ -603,7 +603,7 @@ function Bus:subscribe(pattern, options, handler)
     local remaining = tonumber(options.limit) or math.huge
     return setmetatable({
         bus = self, raw = raw, queue = queue, handler = handler, in_group = options.group, remaining = remaining,
-        is_observer = text(pattern):find("[*>]") or text(pattern):find("^glob:"),
+        is_observer = text(pattern):find("[*>]") or text(pattern):find("^glob:"), has_claim = options.claim,
     }, Subscription)
 end
 
@@ -618,6 +618,9 @@ local function handle(subscription, event)
     local is_request = lib.evbus_event_deadline_ms(event.raw) > 0
     if is_request and not subscription.is_observer and lib.evbus_event_is_last_attempt(event.raw) == 1 then
         lib.evbus_reply_error(event.bus.raw, event.raw, reason)
+        if subscription.has_claim then -- only an acknowledgement ends its retries
+            lib.evbus_event_ack(event.raw)
+        end
     end
     lib.evbus_event_fail(event.raw, -1, reason)
 end

@@ -2,6 +2,7 @@
 use crate::error::{c, check, long_ms, made, ms, taken, Result};
 use crate::event::{Draft, Event};
 use crate::queue::Queue;
+use crate::reason::Responder;
 use crate::subscription::{free, handle, Kept, Outcome, Subscription};
 use evbus_sys as sys;
 use std::ptr::{self, NonNull};
@@ -94,8 +95,9 @@ impl Bus {
         F: Fn(&Event) -> O + Send + Sync + 'static,
         O: Outcome,
     {
+        let responder = Responder::new(self.raw(), pattern, options);
         let (pattern, options) = (c(pattern)?, c(options)?);
-        let user: *mut Kept<F> = Box::into_raw(Box::new((self.raw(), handler)));
+        let user: *mut Kept<F> = Box::into_raw(Box::new((responder, handler)));
         // SAFETY: the handler lives until C calls free(), or until here if there is no subscription.
         unsafe {
             let sub = sys::evbus_subscribe(

@@ -1,6 +1,6 @@
 //! Why a handler has failed.
-use crate::error::view;
 use crate::event::Event;
+use crate::subscription::Handled;
 use evbus_sys as sys;
 use std::any::{type_name, Any, TypeId};
 use std::error::Error;
@@ -10,22 +10,35 @@ use std::io::{self, Write};
 use std::marker::PhantomData;
 use std::mem::transmute;
 
-/// Writes the reason to standard error and fails a group's event. Refuses a request, unless the
-/// handler only observes it or a group runs it again.
-pub(crate) fn report(bus: *mut sys::evbus, sub: *mut sys::evbus_sub, event: &Event, reason: &str) {
-    let (kind, id) = (event.kind(), event.id());
-    let _ = writeln!(io::stderr(), "evbus: the handler of {kind} {id} failed: {reason}");
-    let reason = CString::new(reason.replace('\0', " ")).unwrap_or_default();
-    unsafe { sys::evbus_event_fail(event.raw(), -1, reason.as_ptr()) };
-    let is_last = unsafe { sys::evbus_event_is_last_attempt(event.raw()) } == 1;
-    if event.is_request() && is_last && !is_observer(sub) {
-        unsafe { sys::evbus_reply_error(bus, event.raw(), reason.as_ptr()) };
-    }
+/// What a failed handler needs to refuse a request.
+pub(crate) struct Responder {
+    bus: *mut sys::evbus, // the library keeps it alive during each call
+    is_observer: bool,
+    has_claim: bool,
 }
 
-fn is_observer(sub: *mut sys::evbus_sub) -> bool {
-    let pattern = unsafe { view(sys::evbus_sub_pattern(sub)) }.unwrap_or_default();
-    pattern.contains(['*', '>']) || pattern.starts_with("glob:")
+impl Responder {
+    pub(crate) fn new(bus: *mut sys::evbus, pattern: &str, options: &str) -> Responder {
+        let is_observer = pattern.contains(['*', '>']) || pattern.starts_with("glob:");
+        Responder { bus, is_observer, has_claim: options.contains("claim=") }
+    }
+
+    /// Writes the reason to standard error and fails a group's event. Refuses a request, unless the
+    /// handler only observes it or a group runs it again.
+    pub(crate) fn fail(&self, event: &Event, reason: &str) -> Handled {
+        let (kind, id) = (event.kind(), event.id());
+        let _ = writeln!(io::stderr(), "evbus: the handler of {kind} {id} failed: {reason}");
+        let reason = CString::new(reason.replace('\0', " ")).unwrap_or_default();
+        unsafe { sys::evbus_event_fail(event.raw(), -1, reason.as_ptr()) };
+        let is_last = unsafe { sys::evbus_event_is_last_attempt(event.raw()) } == 1;
+        if event.is_request() && is_last && !self.is_observer {
+            unsafe { sys::evbus_reply_error(self.bus, event.raw(), reason.as_ptr()) };
+            if self.has_claim {
+                return Handled::Done; // only success ends its retries
+            }
+        }
+        Handled::Failed
+    }
 }
 
 pub(crate) fn of_panic(panic: &(dyn Any + Send)) -> String {

@@ -1,7 +1,7 @@
 //! Subscriptions and their handlers.
 use crate::error::{c, check, ms, view, Result};
 use crate::event::Event;
-use crate::reason;
+use crate::reason::{self, Responder};
 use evbus_sys as sys;
 use std::mem::ManuallyDrop;
 use std::os::raw::{c_int, c_void};
@@ -94,12 +94,12 @@ impl Drop for Subscription {
     }
 }
 
-/// A handler and its bus, which the library keeps alive during each call.
-pub(crate) type Kept<F> = (*mut sys::evbus, F);
+/// What the library keeps for a subscription.
+pub(crate) type Kept<F> = (Responder, F);
 
 /// Calls the handler that `user` points to.
 pub(crate) unsafe extern "C" fn handle<F, O>(
-    sub: *mut sys::evbus_sub,
+    _: *mut sys::evbus_sub,
     event: *mut sys::evbus_event,
     user: *mut c_void,
 ) -> c_int
@@ -108,22 +108,20 @@ where
     O: Outcome,
 {
     let event = ManuallyDrop::new(Event::from_raw(NonNull::new_unchecked(event))); // borrowed
-    let (bus, handler) = &*user.cast::<Kept<F>>();
+    let (responder, handler) = &*user.cast::<Kept<F>>();
     let call = || {
         let result = handler(&event);
-        if let Some(text) = result.failure_reason() {
-            reason::report(*bus, sub, &event, &text);
+        match result.failure_reason().map(|text| responder.fail(&event, &text)) {
+            Some(Handled::Done) => Handled::Done,
+            _ => result.outcome(),
         }
-        result.outcome()
     };
-    match catch_unwind(AssertUnwindSafe(call)) {
-        Ok(Handled::Done) => sys::EVBUS_OK,
-        Ok(Handled::Later) => sys::EVBUS_LATER,
-        Ok(Handled::Failed) => -1,
-        Err(panic) => {
-            reason::report(*bus, sub, &event, &reason::of_panic(&*panic));
-            -1
-        }
+    let handled = catch_unwind(AssertUnwindSafe(call))
+        .unwrap_or_else(|panic| responder.fail(&event, &reason::of_panic(&*panic)));
+    match handled {
+        Handled::Done => sys::EVBUS_OK,
+        Handled::Later => sys::EVBUS_LATER,
+        Handled::Failed => -1,
     }
 }
 
