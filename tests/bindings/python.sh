@@ -40,7 +40,7 @@ says_hello() {
 
 from_git() { # a repository of its own: from a shallow clone, pip makes git fetch without an end
     # shellcheck disable=SC2016
-    python3 -m venv env && sed -n '/^```python$/,/^```$/{//!p}' "$folder/README.md" >hello.py &&
+    python3 -m venv env && sed -n '/^```python$/,/^```$/{//!p}; /^```$/q' "$folder/README.md" >hello.py &&
         git init -q repository && mv examples repository/ && git -C repository add examples &&
         git -C repository -c user.name=test -c user.email=test commit -qm test &&
         env/bin/pip install --force-reinstall "git+file://$work/repository#subdirectory=examples/python" && says_hello

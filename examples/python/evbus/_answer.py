@@ -15,6 +15,7 @@ from typing import Any, Callable, Dict, Generator, List, NamedTuple, Optional, T
 from ._event import Event
 from ._lib import DONE_FN, LIST_FN, REPLY_FN, REPORT_FN, TEXT_FN, BusHandle, Code, ListHandle, Timeout
 from ._lib import error, lib
+from ._messages import with_timeout
 
 T = TypeVar("T")
 
@@ -48,9 +49,14 @@ def patient(timeout: Optional[float], function: Callable[..., Any], *arguments: 
         left = end - time.monotonic()
         try:
             return function(*arguments, math.ceil(1000 * max(0, min(left, SLICE))))
-        except Timeout:
-            if left <= SLICE:
-                raise
+        except Timeout as problem:
+            if timeout is not None and left <= SLICE:
+                raise timed_out(problem, timeout) from None
+
+
+def timed_out(problem: Timeout, timeout: float) -> Timeout:
+    """The error of a wait's last slice, as that of the whole wait."""
+    return Timeout(problem.code, with_timeout(problem.message, timeout))
 
 
 class Report(NamedTuple):
@@ -78,7 +84,7 @@ class Answer(Future[T]):
         if not self.done():
             check_may_wait()
         if not wait([self], timeout).done:
-            raise error(Code.ETIMEDOUT, "no answer came in time")
+            raise error(Code.ETIMEDOUT, f"no answer came within {round((timeout or 0) * 1000)} ms")
         return super().result()
 
 

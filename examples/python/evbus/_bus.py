@@ -3,25 +3,29 @@
 from __future__ import annotations
 
 import asyncio
+import contextvars
 import json
 import math
 import os
 import signal
 import threading
+from datetime import timedelta
 from enum import IntFlag
-from typing import Any, Callable, Dict, List, Optional, TypeVar, Union
+from typing import Any, Callable, Dict, List, Literal, NoReturn, Optional, TypeVar, Union
 
 from . import _closing
 from ._answer import SLICE, Answer, Report, as_event, as_events, as_none, as_objects, ask, check_may_wait, patient
 from ._answer import in_handler
 from ._event import Event
 from ._group import Group
-from ._handler import Callback, Spec, Trace
+from ._handler import Callback, Handler, Spec, Trace
+from ._isolation import on_new_thread
 from ._lib import BusHandle, api, lib
-from ._options import FilePath, Option, Settings, log, option_string
+from ._options import Ack, Away, Deliver, Duration, FilePath, Full, Moment, Option, Scope, Settings, When
+from ._options import given, log, option_string
 from ._subscription import Events, Subscription
 from ._tasks import Tasks, is_coroutine_function, running_loop
-from ._threads import Pool, Threads
+from ._threads import Threads
 
 H = TypeVar("H", bound=Callable[[Event], object])
 T = TypeVar("T")
@@ -48,6 +52,9 @@ class Bus:
 
     Use a bus in `with` or `async with`, or close it; forgotten ones are closed when they are dropped, or at the end of
     the program. In a forked child, a bus connects again when it is first used; see resubscribe().
+
+    A bus can be entered again after `with` or `async with` has closed it. It then connects again, with the handlers
+    that it had when it was first entered.
     """
 
     def __init__(
@@ -59,19 +66,24 @@ class Bus:
         password_source: Optional[Callable[[], str]] = None,
         trace_publish: Optional[Trace] = None,
         trace_handle: Optional[Trace] = None,
-        **settings: Option,
+        **settings: Optional[Option],
     ) -> None:
         if url is not None:
             settings["redis_url"] = url
-        self._settings = Settings(settings, config_file, env_prefix, password_source)
+        values = {key: value for key, value in settings.items() if value is not None}
+        self._settings = Settings(values, config_file, env_prefix, password_source)
         self._trace_publish = trace_publish
         self._trace_handle = trace_handle
         self._declared: List[Tasks] = []  # coroutine handlers that were subscribed without an event loop
         self._inherited: List[Spec] = []  # the handlers of the parent process
+        self._permanent: Optional[List[Handler]] = None  # the handlers at the first `with`
+        self._depth = 0  # of `with` blocks
+        self._pid = os.getpid()
         self._open()
 
     def _open(self) -> None:
-        self._pool: Optional[Pool] = None
+        if self._pid != os.getpid():
+            self._settings.set("http.listen", "")  # the parent has the port
         self._handle = self._settings.open()
         _closing.close_at_exit(self._handle)
 
@@ -90,7 +102,6 @@ class Bus:
             if parent.pid != os.getpid() and not parent.closing:
                 handlers = [one for one in parent.handlers if one._handle and one not in self._declared]
                 self._inherited += [handler.spec for handler in handlers]
-                self._settings.set("http.listen", "")  # the parent has the port
                 self._open()
 
     def _start_declared(self) -> None:
@@ -98,12 +109,11 @@ class Bus:
         if loop and not self._handle.closing and not in_handler(self._handle):  # a handler's own loop ends soon
             with _lock():
                 for handler in self._declared:
-                    if handler.can_start(self._handle, loop):
-                        try:
-                            handler.start(self._handle, loop)
-                        except Exception:
-                            handler.cancel()
-                            raise
+                    try:
+                        handler.start(self._handle, loop)
+                    except Exception:
+                        handler.cancel()
+                        raise
 
     def resubscribe(self) -> List[Subscription]:
         """In a forked child, subscribe the handlers that the parent had. Call it in gunicorn's post_fork hook.
@@ -114,18 +124,46 @@ class Bus:
         specs, self._inherited = self._inherited, []
         return [self._subscribe(spec) for spec in specs]
 
+    def _enter(self) -> None:
+        with _lock():
+            if self._permanent is None:
+                present = list(self._handle.handlers) if self._handle.pid == os.getpid() else []
+                self._permanent = list({*self._declared, *present})
+            elif self._handle.closing and not self._depth:
+                self._restore([handler for handler in self._permanent if not handler._cancelled])
+            for handler in self._declared:
+                handler.context = contextvars.copy_context()
+            if self._declared and running_loop():
+                self.handle  # starts them
+            self._depth += 1
+
+    def _restore(self, handlers: List[Handler]) -> None:
+        if self._handle.pid == os.getpid() and any(map(self._settings.get, ("outbox.file", "http.listen"))):
+            _closing.free(self._handle)  # otherwise the old bus keeps them while an event refers to it
+        self._open()
+        self._declared = [handler for handler in handlers if isinstance(handler, Tasks)]
+        for handler in handlers:
+            handler.attach(self._handle)
+
     def __enter__(self) -> Bus:
+        self._enter()
         return self
 
     def __exit__(self, *_: object) -> None:
-        self.close()
+        try:
+            self.close()
+        finally:
+            self._depth = max(0, self._depth - 1)
 
     async def __aenter__(self) -> Bus:
-        self.handle
+        self._enter()
         return self
 
     async def __aexit__(self, *_: object) -> None:
-        await self.aclose()
+        try:
+            await self.aclose()
+        finally:
+            self._depth = max(0, self._depth - 1)
 
     def _close_timeout(self, timeout: Optional[float]) -> float:
         return self._handle.close_timeout if timeout is None else timeout
@@ -168,42 +206,83 @@ class Bus:
                 signal.signal(number, on_signal)
             async with self:
                 stopped = asyncio.ensure_future(stop.wait())
-                while not (stop.is_set() or self._handle.closing):
+                while not (stop.is_set() or self.handle.closing):
                     await asyncio.wait([stopped], timeout=SLICE)
         finally:
             stop.set()
             for number, handler in previous.items():
                 signal.signal(number, handler)
 
-    def _send(self, event: Union[str, Event], data: object, send: Callable[[Any], T]) -> T:
-        if isinstance(event, str):
-            event = Event(event, data)
+    def _send(self, event: Event, send: Callable[[Any], T]) -> T:
         if self._trace_publish is None:
             return send(event.handle)
         with self._trace_publish(event):
             return send(event.handle)
 
-    def publish(self, event: Union[str, Event], data: object = None, flags: int = 0) -> None:
-        """Publish an event, or a type with data: bytes, or anything that JSON knows. Never waits."""
-        if self._trace_publish is None:  # the usual case, which saves two calls
-            event = Event(event, data) if isinstance(event, str) else event
-            lib.evbus_publish_event(self.handle, event.handle, flags)
-        else:
-            self._send(event, data, lambda one: int(lib.evbus_publish_event(self.handle, one, flags)))
+    def publish(
+        self,
+        event: Union[str, Event],
+        data: object = None,
+        flags: Optional[int] = 0,
+        *,
+        delay: Union[float, timedelta, None] = None,
+    ) -> None:
+        """Publish an event, or a type with data: bytes, or anything that JSON knows. Never waits.
 
-    def publish_report(self, event: Union[str, Event], data: object = None, flags: int = 0) -> Answer[Report]:
+        With `delay`, in seconds, Redis keeps the event and publishes it later.
+        """
+        event = _event(event, data, delay)
+        if self._trace_publish is None:  # the usual case, which saves two calls
+            lib.evbus_publish_event(self.handle, event.handle, flags or 0)
+        else:
+            self._send(event, lambda one: int(lib.evbus_publish_event(self.handle, one, flags or 0)))
+
+    def publish_report(
+        self,
+        event: Union[str, Event],
+        data: object = None,
+        flags: Optional[int] = 0,
+        *,
+        delay: Union[float, timedelta, None] = None,
+    ) -> Answer[Report]:
         """Publish an event; the answer is its delivery report."""
-        return self._send(
-            event, data, lambda one: ask(Report._make, api.evbus_publish_report, self.handle, one, flags)
-        )
+        event = _event(event, data, delay)
+        return self._send(event, lambda one: ask(Report._make, api.evbus_publish_report, self.handle, one, flags or 0))
 
     def request(self, event: Union[str, Event], data: object = None, timeout: Optional[float] = None) -> Answer[Event]:
         """Publish a request; its answer is the reply."""
         options = None if timeout is None else f"timeout={round(timeout * 1000)}ms"
-        return self._send(event, data, lambda one: ask(as_event, lib.evbus_request_async, self.handle, one, options))
+        event = _event(event, data, None)
+        return self._send(event, lambda one: ask(as_event, lib.evbus_request_async, self.handle, one, options))
 
-    def on(self, pattern: str, **options: Option) -> Callable[[H], H]:
-        """Subscribe the function that follows: @bus.on("task.*", group="crew")"""
+    def on(
+        self,
+        pattern: str,
+        *,
+        group: Optional[str] = None,
+        retries: Optional[int] = None,
+        timeout: Optional[Duration] = None,
+        durable: Optional[str] = None,
+        leader: Optional[str] = None,
+        away: Optional[Away] = None,
+        claim: Optional[str] = None,
+        from_: Optional[Moment] = None,
+        limit: Optional[int] = None,
+        concurrency: Optional[int] = None,
+        key: Optional[str] = None,
+        ack: Optional[Ack] = None,
+        scope: Optional[Scope] = None,
+        echo: Optional[bool] = None,
+        size: Optional[int] = None,
+        bytes: Union[int, str, None] = None,
+        full: Optional[Full] = None,
+        poll: Union[Duration, bool, None] = None,
+        when: Optional[When] = None,
+        deliver: Optional[Deliver] = None,
+        **unknown: NoReturn,
+    ) -> Callable[[H], H]:
+        """Subscribe the function that follows: @bus.on("task.*", group="crew"). See subscribe()."""
+        options: Dict[str, Any] = given(locals(), "pattern", "options")
 
         def subscribe(handler: H) -> H:
             self.subscribe(pattern, handler, **options)
@@ -211,18 +290,48 @@ class Bus:
 
         return subscribe
 
-    def subscribe(self, pattern: str, handler: Callable[[Event], object], **options: Option) -> Subscription:
+    def subscribe(
+        self,
+        pattern: str,
+        handler: Callable[[Event], object],
+        *,
+        group: Optional[str] = None,
+        retries: Optional[int] = None,
+        timeout: Optional[Duration] = None,
+        durable: Optional[str] = None,
+        leader: Optional[str] = None,
+        away: Optional[Away] = None,
+        claim: Optional[str] = None,
+        from_: Optional[Moment] = None,
+        limit: Optional[int] = None,
+        concurrency: Optional[int] = None,
+        key: Optional[str] = None,
+        ack: Optional[Ack] = None,
+        scope: Optional[Scope] = None,
+        echo: Optional[bool] = None,
+        size: Optional[int] = None,
+        bytes: Union[int, str, None] = None,
+        full: Optional[Full] = None,
+        poll: Union[Duration, bool, None] = None,
+        when: Optional[When] = None,
+        deliver: Optional[Deliver] = None,
+        **unknown: NoReturn,
+    ) -> Subscription:
         """Call a function with each event of the pattern; the options are those of evbus_subscribe(3).
 
         It gets one event at a time. With concurrency=N it gets up to N, and key= keeps related ones in order. An event
         is acknowledged when the handler has returned, or when the future that it returns is done; with ack="call", by
-        its ack(). If the handler raises, the exception is logged, the event has failed, and a request is refused.
+        its ack(). If the handler raises, the exception is logged, and the event has failed. A request is then refused,
+        unless the subscription has a pattern or its group has a retry left. `timeout` cancels a coroutine.
+
+        Context variables that a call sets last for that call, and so does what a plain function stores in a
+        threading.local().
 
         A plain function runs on one of the bus's threads, whose number is the setting `workers`; with concurrency=N,
         on N threads of its own. A coroutine function runs on the present event loop. If there is none yet, it starts
         when a loop first uses the bus, as `async with bus` and run() do.
         """
-        return self._subscribe(Spec(pattern, handler, options, self._trace_handle))
+        return self._subscribe(Spec(pattern, handler, given(locals(), "pattern", "handler"), self._trace_handle))
 
     def _subscribe(self, spec: Spec) -> Subscription:
         bus = self.handle
@@ -230,11 +339,7 @@ class Bus:
             return self._subscribe_coroutine(bus, spec)
         if spec.options.get("deliver", "workers") != "workers":
             return Callback(bus, spec)
-        if "concurrency" in spec.options:
-            return Threads(bus, spec, self._settings, None)
-        with _lock():
-            self._pool = self._pool or Pool(bus, self._settings.workers, shared=True)
-            return Threads(bus, spec, self._settings, self._pool)
+        return Threads(bus, spec, self._settings)
 
     def _subscribe_coroutine(self, bus: BusHandle, spec: Spec) -> Subscription:
         handler, loop = Tasks(bus, spec, self._settings), running_loop()
@@ -249,13 +354,52 @@ class Bus:
         self._declared.append(handler)
         return handler
 
-    def events(self, pattern: str, **options: Option) -> Events:
+    def events(
+        self,
+        pattern: str,
+        *,
+        group: Optional[str] = None,
+        retries: Optional[int] = None,
+        timeout: Optional[Duration] = None,
+        durable: Optional[str] = None,
+        leader: Optional[str] = None,
+        away: Optional[Away] = None,
+        claim: Optional[str] = None,
+        from_: Optional[Moment] = None,
+        limit: Optional[int] = None,
+        concurrency: Optional[int] = None,
+        key: Optional[str] = None,
+        ack: Optional[Ack] = None,
+        scope: Optional[Scope] = None,
+        echo: Optional[bool] = None,
+        size: Optional[int] = None,
+        bytes: Union[int, str, None] = None,
+        full: Optional[Full] = None,
+        poll: Union[Duration, bool, None] = None,
+        when: Optional[When] = None,
+        resumable: Optional[bool] = None,
+        **unknown: NoReturn,
+    ) -> Events:
         """Events to take by `for` or `async for`; the options are those of evbus_queue(3)."""
-        return Events(self.handle, pattern, options)
+        return Events(self.handle, pattern, given(locals(), "pattern"))
 
-    def history(self, type: str = ">", **query: Option) -> Answer[List[Event]]:
+    def history(
+        self,
+        type: Optional[str] = ">",
+        *,
+        limit: Optional[int] = None,
+        since: Optional[Moment] = None,
+        until: Optional[Moment] = None,
+        correlation: Optional[str] = None,
+        id: Optional[str] = None,
+        source: Optional[Literal["both", "redis", "local"]] = None,
+        dead: Optional[bool] = None,
+        group: Optional[str] = None,
+        waiting: Optional[bool] = None,
+        **unknown: NoReturn,
+    ) -> Answer[List[Event]]:
         """Past events, newest first; the query is that of evbus_history(3): limit=10, since="1h", dead=True, ..."""
-        return ask(as_events, lib.evbus_history_async, self.handle, option_string({"type": type, **query}))
+        return ask(as_events, lib.evbus_history_async, self.handle, option_string({"type": ">", **given(locals())}))
 
     def cancel(self, type: str, id: str) -> Answer[bool]:
         """Take back an event that was published with a delay; the answer is False if none waits under that id."""
@@ -309,18 +453,21 @@ class Bus:
         """Connect now, even if the bus has given up."""
         api.evbus_reconnect(self.handle)
 
-    def claim(self, key: str, ttl: float = 0, timeout: Optional[float] = None) -> bool:
+    def claim(self, key: str, ttl: Optional[float] = 0, timeout: Optional[float] = None) -> bool:
         """Hold a key that only one bus holds at a time, for `ttl` seconds; False: another one has it."""
         check_may_wait()
         if timeout is None:  # Ctrl-C can interrupt this wait
             return self.claim_async(key, ttl).result()
         # The library releases a claim that is won after the timeout.
         timeout_ms = math.ceil(min(max(timeout, 0) * 1000, _closing.LONGEST_MS))
-        return bool(lib.evbus_claim(self.handle, key, round(ttl * 1000), timeout_ms))
+        arguments = (self.handle, key, round((ttl or 0) * 1000), timeout_ms)
+        if threading.current_thread() is threading.main_thread():  # Ctrl-C cannot interrupt a call of the library
+            return bool(on_new_thread(lib.evbus_claim, *arguments))
+        return bool(lib.evbus_claim(*arguments))
 
-    def claim_async(self, key: str, ttl: float = 0) -> Answer[bool]:
+    def claim_async(self, key: str, ttl: Optional[float] = 0) -> Answer[bool]:
         """claim() without blocking."""
-        return ask(bool, api.evbus_claim_async, self.handle, key, round(ttl * 1000))
+        return ask(bool, api.evbus_claim_async, self.handle, key, round((ttl or 0) * 1000))
 
     def release(self, key: str) -> None:
         lib.evbus_release(self.handle, key)
@@ -348,6 +495,14 @@ class Bus:
         return str(api.evbus_node(self.handle).decode())
 
 
+def _event(event: Union[str, Event], data: object, delay: Union[float, timedelta, None]) -> Event:
+    if isinstance(event, str):
+        event = Event(event, data)
+    if delay is not None:
+        event._set_delay(delay)
+    return event
+
+
 _locks: Dict[int, threading.RLock] = {}
 
 
@@ -357,6 +512,6 @@ def _lock() -> threading.RLock:
 
 
 def _warn_without_loop(declared: List[Tasks]) -> None:
-    patterns = ", ".join(one.pattern for one in declared if one.loop is None and not one._cancelled)
+    patterns = ", ".join(one.pattern for one in declared if not (one.has_started or one._cancelled))
     if patterns:
         log.warning("the handlers of %s wait for an event loop: use `async with bus` or bus.run()", patterns)

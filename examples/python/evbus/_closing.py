@@ -15,7 +15,7 @@ from contextlib import suppress
 from ctypes import c_void_p
 from typing import List, Set
 
-from ._answer import SLICE, as_none, ask, in_handler, patient
+from ._answer import SLICE, as_none, ask, in_handler, patient, timed_out
 from ._handler import Callback
 from ._lib import BusHandle, Error, Timeout, api, lib
 from ._options import log
@@ -56,9 +56,9 @@ def _wait(bus: BusHandle, timeout: float, for_handlers: bool = True) -> None:
         try:
             lib.evbus_close(bus, 0)
             return
-        except Timeout:
+        except Timeout as problem:
             if not left:
-                raise
+                raise timed_out(problem, timeout) from None
         if closed.done():
             time.sleep(min(left, 0.01))
         else:
@@ -96,8 +96,11 @@ async def aclose(bus: BusHandle, timeout: float) -> None:
         if not late:
             raise
         log.warning("closing has cancelled the handlers of %s", ", ".join(handler.pattern for handler in late))
-        await asyncio.wait([asyncio.ensure_future(handler.abort()) for handler in late], timeout=GRACE)
-        await _wait_async(bus, GRACE)
+        await asyncio.wait([asyncio.ensure_future(handler.cancel_calls()) for handler in late], timeout=GRACE)
+        try:
+            await _wait_async(bus, GRACE)
+        except Timeout as problem:
+            raise timed_out(problem, timeout + GRACE) from None
     for handler in _coroutines(bus):
         await handler.ended(GRACE)
 
@@ -148,13 +151,13 @@ def _close_all() -> None:
                 with suppress(Error):
                     _wait(bus, GRACE, for_handlers=False)
             if not Callback.running:  # else this would wait for the handler
-                _free(bus)
+                free(bus)
     end = max([time.monotonic(), *list(BusHandle.being_freed.values())]) + GRACE
     while BusHandle.being_freed and time.monotonic() < end:
         time.sleep(0.01)
 
 
-def _free(bus: BusHandle) -> None:
+def free(bus: BusHandle) -> None:
     """Free a bus that other threads may be using: their next calls get NULL, and the present ones end soon."""
     pointer, bus.value = c_void_p(bus.value), None
     time.sleep(SLICE)

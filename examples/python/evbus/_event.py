@@ -78,6 +78,8 @@ class Event:
     _parsed: Optional[Dict[str, Any]] = None  # the fields of _value
     _schedule: Optional[Tuple[str, int]] = None  # the library has no getter for it
     _answered = False
+    _refused = False
+    _completed = False
     _requeued = False
 
     def __init__(
@@ -93,7 +95,7 @@ class Event:
         correlation: Optional[str] = None,
         cause: Optional[Event] = None,
         ttl: Optional[float] = None,
-        delay: Optional[float] = None,
+        delay: Union[float, timedelta, None] = None,
         due: Optional[datetime] = None,
         time: Optional[datetime] = None,
     ) -> None:
@@ -119,9 +121,12 @@ class Event:
         if delay is not None and due is not None:
             raise error(Code.EINVAL, "an event has either a delay or a due time")
         if delay is not None:
-            self._set_schedule("delay", round(delay * 1000))
+            self._set_delay(delay)
         if due is not None:
             self._set_schedule("due", _microseconds(due))
+
+    def _set_delay(self, delay: Union[float, timedelta]) -> None:
+        self._set_schedule("delay", round(1000 * (delay.total_seconds() if isinstance(delay, timedelta) else delay)))
 
     def _set_schedule(self, kind: str, value: int) -> None:
         (lib.evbus_event_set_delay if kind == "delay" else api.evbus_event_set_due_us)(self.handle, value)
@@ -319,10 +324,10 @@ class Event:
         return {name: from_json(text) if name in typed else text for name, text in self.attrs.items()}
 
     def set_attr(self, name: str, value: object) -> None:
-        """Set an attribute of an unpublished event."""
+        """Set an attribute of an unpublished event. None sets nothing."""
         if isinstance(value, str):
             lib.evbus_event_set_attr(self.handle, name, value)
-        else:
+        elif value is not None:
             lib.evbus_event_set_attr_json(self.handle, name, to_json(value))
         if self._value is not None and self._bus is None:  # an unpickled event now has a C event of its own
             self._value = self._parsed = None
@@ -330,19 +335,22 @@ class Event:
     def ack(self) -> None:
         """Acknowledge it. Returning from a handler does that too, unless the subscription has ack="call"."""
         lib.evbus_event_ack(self.handle)
+        self._completed = True
 
     def nack(self, delay: Optional[float] = None, reason: Optional[str] = None) -> None:
         """Report a failure. A group redelivers it after `delay` seconds, or after the usual time."""
         api.evbus_event_fail(self.handle, -1 if delay is None else round(delay * 1000), reason)
+        self._completed = True
 
     def reject(self, reason: Optional[str] = None) -> None:
         """Report a permanent failure. In a group it becomes a dead letter immediately."""
         api.evbus_event_reject(self.handle, reason)
+        self._completed = True
 
     def requeue(self) -> None:
         """Return it unhandled. It is redelivered, and this attempt does not count."""
         api.evbus_event_return(self.handle)
-        self._requeued = True
+        self._completed = self._requeued = True
 
     def reply(self, data: object = None, *, json: Union[str, bytes, None] = None) -> None:
         """Answer a request, in its handler or later."""
@@ -352,7 +360,7 @@ class Event:
     def refuse(self, message: str) -> None:
         """Answer a request with an error, which has this message."""
         lib.evbus_reply_error(self._bus, self.handle, message)
-        self._answered = True
+        self._answered = self._refused = True
 
     def __repr__(self) -> str:
         return f"<evbus.Event {self.type} {self.id}>"

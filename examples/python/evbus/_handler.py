@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import asyncio
 import concurrent.futures
+import contextvars
 import inspect
 import itertools
 import threading
 from contextlib import suppress
-from typing import Any, Callable, ContextManager, Dict, NamedTuple, Optional
+from typing import Any, Callable, ContextManager, Dict, NamedTuple, Optional, Tuple
 
 from ._answer import this_thread
 from ._event import Event
@@ -51,6 +52,11 @@ class Handler(Subscription):
         self._bus = bus
         self._cancelled = False
         self._manual = spec.options.get("ack") == "call"
+        self._is_pattern = spec.pattern.startswith("glob:") or not {"*", ">"}.isdisjoint(spec.pattern.split("."))
+
+    def attach(self, bus: BusHandle) -> None:
+        """Subscribe, for the first time or on the successor of a closed bus."""
+        raise NotImplementedError
 
     def is_busy(self) -> bool:
         """Whether closing has to wait for it, beyond what the library knows."""
@@ -86,10 +92,10 @@ class Handler(Subscription):
             if result is not None:
                 return self._follow(event, result)
         except BaseException as problem:
-            self._fail(event, problem)
+            outcome = self._fail(event, problem)
             if isinstance(problem, KeyboardInterrupt) and threading.current_thread() is threading.main_thread():
                 interrupts.append(problem)
-            return FAILED
+            return outcome
         return LATER if self._manual else HANDLED
 
     def _follow(self, event: Event, result: object) -> int:
@@ -114,47 +120,61 @@ class Handler(Subscription):
             return LATER if self._manual else HANDLED
         return LATER
 
-    def _fail(self, event: Event, problem: BaseException) -> None:
-        """Never raises, because the event would then count as handled."""
+    def _fail(self, event: Event, problem: BaseException) -> int:
+        """Complete the event of a failed call. Never raises, because the event would then count as handled."""
         reason = type(problem).__name__
         with suppress(BaseException):
             reason = str(problem).replace("\0", "?").encode(errors="replace").decode() or reason
         with suppress(BaseException):
             log.error("the handler of %s failed", self.pattern, exc_info=problem)
-        if event.is_request and not event._answered:
+        if event.is_request and not (event._answered or self._is_pattern):  # a pattern's handler only observes
             with suppress(Error):  # the request has expired
-                event.refuse(reason)
+                if api.evbus_event_is_last_attempt(event.handle):
+                    event.refuse(reason)
+        # A refused request must not run again. A claim retries every event that is not acknowledged.
+        ends_claim = event._refused and "claim" in self.spec.options
         with suppress(Error):  # it is already completed
-            event.nack(reason=reason)
+            if ends_claim:
+                event.ack()
+            elif event._refused:
+                event.reject(reason)
+            else:
+                event.nack(reason=reason)
+        return HANDLED if ends_claim else FAILED
 
 
 class Callback(Handler):
     """With deliver="loop" or "inline", the library calls the function."""
 
-    active: Dict[int, Callback] = {}  # by the number that the library passes to the callbacks
+    active: Dict[int, Tuple[Callback, BusHandle]] = {}  # by the number that the library passes to the callbacks
     running: Dict[object, Callback] = {}  # by call
     _numbers = itertools.count(1)
 
     def __init__(self, bus: BusHandle, spec: Spec) -> None:
         super().__init__(bus, spec)
+        self.attach(bus)
+
+    def attach(self, bus: BusHandle) -> None:
         number = next(self._numbers)
-        self.active[number] = self
+        self.active[number] = self, bus
         try:
-            self._handle = lib.evbus_subscribe(bus, spec.pattern, option_string(spec.options), _on_event, number)
+            self._handle = lib.evbus_subscribe(bus, self.pattern, option_string(self.spec.options), _on_event, number)
         except Exception:
             del self.active[number]
             raise
+        self._bus = bus
         bus.handlers.add(self)
         lib.evbus_sub_on_free(self._handle, _on_free)
 
-    def handle(self, address: int) -> int:
+    def handle(self, bus: BusHandle, address: int) -> int:
         call = object()
         outer = this_thread.handles, this_thread.blocks_bus  # an inline handler may publish to another one
-        this_thread.handles += (self._bus.value,)
+        this_thread.handles += (bus.value,)
         this_thread.blocks_bus = True
         self.running[call] = self
         try:
-            result = self._call(Event.received(lib.evbus_event_ref(address), self._bus))
+            # The library's threads have a new Python state for each call. An inline call sees the publisher's.
+            result = contextvars.copy_context().run(self._call, Event.received(lib.evbus_event_ref(address), bus))
         finally:
             del self.running[call]
             this_thread.handles, this_thread.blocks_bus = outer
@@ -165,14 +185,15 @@ class Callback(Handler):
 
 def _handle(_sub: int, event: int, number: int) -> int:
     try:
-        return Callback.active[number].handle(event)
+        handler, bus = Callback.active[number]
+        return handler.handle(bus, event)
     except BaseException:  # after an exception, ctypes may return 0, which is "handled"
         return FAILED
 
 
 def _forget(number: int) -> None:
-    handler = Callback.active.pop(number)
-    handler._bus.handlers.discard(handler)
+    handler, bus = Callback.active.pop(number)
+    bus.handlers.discard(handler)
 
 
 _on_event = EVENT_FN(_handle)

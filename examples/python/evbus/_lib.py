@@ -13,6 +13,7 @@ from types import SimpleNamespace
 from typing import Any, Callable, ClassVar, Dict, List, NoReturn, Optional, Set, Tuple
 
 from . import _library
+from ._messages import in_python_terms
 
 EVENT_FN = ctypes.CFUNCTYPE(c_int, c_void_p, c_void_p, c_void_p)
 FREE_FN = ctypes.CFUNCTYPE(None, c_void_p)
@@ -74,7 +75,11 @@ class Timeout(Error, TimeoutError):
 def error(code: int, message: str = "") -> Error:
     """The error of this thread's last call."""
     kind = Timeout if code == Code.ETIMEDOUT else Error
-    return kind(code, message or lib.evbus_last_error().decode(errors="replace"))
+    if not message:
+        message = lib.evbus_last_error().decode(errors="replace")
+        if code != Code.EREMOTE:  # that text is a responder's own
+            message = in_python_terms(message)
+    return kind(code, message)
 
 
 class Handle(c_void_p):
@@ -110,6 +115,7 @@ class BusHandle(Handle):
     lock: threading.RLock  # held to begin closing
     close_timeout = 0.0
     handlers: Set[Any]  # the subscriptions that may still call a handler
+    pool: Any = None  # the threads that plain handlers share
     password_source: object = None  # the library may call it until the bus is freed
 
     def __del__(self) -> None:
@@ -278,6 +284,7 @@ PRIVATE_FUNCTIONS: Dict[str, Tuple[Any, ...]] = {
     "evbus_event_to_json": (Text, c_void_p),
     "evbus_event_set_time_us": (c_int, c_void_p, c_int64),
     "evbus_event_set_due_us": (c_int, c_void_p, c_int64),
+    "evbus_event_is_last_attempt": (c_int, c_void_p),
     "evbus_event_fail": (c_int, c_void_p, c_int, String),
     "evbus_event_reject": (c_int, c_void_p, String),
     "evbus_event_return": (c_int, c_void_p),

@@ -8,24 +8,51 @@ import os
 import re
 import sys
 import threading
-from datetime import timedelta
+from datetime import datetime, timedelta, timezone
 from pathlib import Path
-from typing import Callable, Dict, Optional, Union
+from typing import Any, Callable, Dict, Literal, Mapping, Optional, Union
 
 from ._lib import LOG_FN, PASSWORD_FN, BusHandle, Code, api, error, lib
+from ._messages import in_python_terms
 
-Option = Union[str, int, bool, timedelta]
+Option = Union[str, int, bool, timedelta, datetime]
 Options = Dict[str, Option]
+Duration = Union[str, timedelta]  # a text has a unit: "500ms", "30s"
+Moment = Union[str, timedelta, datetime]  # an age, a time, a position, or a word such as "all"
+Scope = Literal["both", "local", "redis"]
+Deliver = Literal["workers", "loop", "inline"]
+Full = Literal["drop-oldest", "drop-newest", "lag"]
+Ack = Literal["next", "call", "explicit"]
+Away = Literal["none", "last"]
+When = Literal["away", "always"]
 FilePath = Union[str, "os.PathLike[str]"]
 
 log = logging.getLogger("evbus")
 
 LEVELS = (logging.NOTSET, logging.ERROR, logging.WARNING, logging.INFO, logging.DEBUG)
-SECONDS = {"ms": 0.001, "s": 1, "m": 60, "h": 3600, "": 0}
+SECONDS = {"ms": 0.001, "s": 1, "m": 60, "h": 3600, "d": 86400, "": 0}
 SHARED = ("group", "durable", "leader", "claim")  # options that make a subscription share work with other processes
 
 
+def given(arguments: Mapping[str, Any], *others: str) -> Options:
+    """The options among a method's locals(), without its `others` parameters. None means "not given".
+
+    The library reports the names in `unknown`, whose annotation makes type checkers report them too.
+    """
+    named = {**arguments, **arguments.get("unknown", {})}
+    skipped = ("self", "unknown", *others)
+    return {name: value for name, value in named.items() if value is not None and name not in skipped}
+
+
+def seconds(duration: Option) -> float:
+    """The length of a duration that the library has accepted."""
+    number, unit = re.findall(r"(\d+)\s*([a-z]*)", option_text(duration))[0]
+    return int(number) * SECONDS[unit]
+
+
 def option_text(value: Option) -> str:
+    if isinstance(value, datetime):
+        return value.astimezone(timezone.utc).isoformat(timespec="milliseconds")
     if isinstance(value, timedelta):
         return f"{round(value.total_seconds() * 1000)}ms"
     return ("yes" if value else "no") if isinstance(value, bool) else str(value)
@@ -84,9 +111,8 @@ class Settings:
 
     def open(self) -> BusHandle:
         bus: BusHandle = lib.evbus_open(self._config)
-        number, unit = re.findall(r"(\d+)(\w*)", self.get("close.timeout"))[0]
         bus.pid = os.getpid()
-        bus.close_timeout = int(number) * SECONDS[unit]
+        bus.close_timeout = seconds(self.get("close.timeout"))
         bus.lock = threading.RLock()
         bus.handlers = set()
         bus.password_source = self._password_source
@@ -110,7 +136,7 @@ def _password_callback(source: Callable[[], str]) -> object:
 
 
 def _log(level: int, line: bytes, _: object) -> None:
-    log.log(LEVELS[level], "%s", line.decode(errors="replace"))
+    log.log(LEVELS[level], "%s", in_python_terms(line.decode(errors="replace")))
 
 
 _on_log = LOG_FN(_log)

@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 import asyncio
+import contextvars
 import itertools
+import sys
 from contextlib import suppress
 from ctypes import byref
 from typing import AsyncIterator, Awaitable, Callable, Dict, Iterator, Optional, TypeVar
 
 from ._answer import patient
 from ._event import Event
+from ._isolation import await_in, on_new_thread
 from ._lib import BusHandle, Code, Error, EventHandle, SubHandle, api, error, lib
 from ._options import Options, log, option_string, refuse_resumable
 from ._queue import BATCH, Queue
@@ -64,6 +67,9 @@ class Events(Subscription):
 
     With group, leader or claim, an event is handled when the loop asks for the next one. If the loop ends before, it
     comes again. With ack="call", and with get(), it is handled when its ack() is called.
+
+    The subscription and its lease end with cancel(), at the end of `with`, or with the last reference to this object;
+    in `async for event in bus.events(...)`, that is the end of the loop.
     """
 
     def __init__(self, bus: BusHandle, pattern: str, options: Options) -> None:
@@ -113,7 +119,7 @@ class Events(Subscription):
             return event
         if queue is None or queue.ended:
             raise error(Code.ECLOSED, "the subscription has ended" if queue else "the subscription was cancelled")
-        raise error(Code.ETIMEDOUT, "no event came in time")
+        raise error(Code.ETIMEDOUT, f"no event came within {timeout_ms} ms")
 
     def _take(self, queue: Queue, timeout_ms: int) -> Optional[Event]:
         handle = EventHandle()
@@ -138,43 +144,82 @@ class Events(Subscription):
             try:
                 yield event
             except GeneratorExit:
-                self._abandon(event, cancelled=False)
+                self._leave(event, None)
                 raise
             self._acknowledge(event)
             del event  # closing waits for an event that is held
 
-    async def __aiter__(self) -> AsyncIterator[Event]:
-        task = asyncio.current_task()
-        for number in itertools.count(1):
-            if number % BATCH == 0:
-                await asyncio.sleep(0)  # other tasks have their turn, even if there always is an event
-            event = await self._get_async()
-            if event is None:
-                return
-            try:
-                yield event
-            except (GeneratorExit, asyncio.CancelledError):
-                self._abandon(event, cancelled=task is not None and was_cancelled(task))
-                raise
-            self._acknowledge(event)
-            del event
+    def __aiter__(self) -> AsyncIterator[Event]:
+        return _AsyncLoop(self)
 
     async def feed(self, handler: Callable[[Event], Awaitable[object]]) -> None:
         """Call a coroutine function with each event, one after the other. Bus.subscribe() does more."""
+
+        async def call(event: Event) -> None:
+            await handler(event)
+
         async for event in self:
             try:
-                await handler(event)
+                await await_in(contextvars.copy_context(), call(event))
             except Exception:
                 log.exception("the handler of %s failed", self.pattern)
                 if self.settles:
                     with suppress(Error):
                         event.nack()
 
-    async def _get_async(self) -> Optional[Event]:
-        queue = self._queue  # kept, and its descriptor with it, while the loop watches it
-        while queue and not queue.ended:
+    def _acknowledge(self, event: Event) -> None:
+        if self.settles:
+            with suppress(Error):  # the body has settled it, or the bus is closed and another member gets it
+                event.ack()
+
+    def _leave(self, event: Event, task: Optional[asyncio.Task[object]]) -> None:
+        """The loop has ended early. `break` looks like an exception here, so a group counts a failure for both."""
+        if self.settles and not self._in_group:
+            with suppress(Error):
+                event.requeue()
+        elif self.settles and task and sys.version_info < (3, 11) and not task.get_loop().is_closed():
+            task.get_loop().call_soon_threadsafe(_give_up, event, task)  # a cancellation shows when the task has ended
+        elif self.settles:
+            _give_up(event, task)
+        if not (self._explicit or sys.is_finalizing()) and (self.settles or not self._in_group or event._completed):
+            # Closing waits while the thread that took an event has a reference to it, as the loop's variable does. The
+            # library does not count a reference that another thread has made.
+            with suppress(RuntimeError):  # no thread can be started
+                event.handle = on_new_thread(lib.evbus_event_ref, event.handle.value)
+
+
+class _AsyncLoop:
+    """One `async for`. An asynchronous generator would be finalized only later, by the event loop."""
+
+    _event: Optional[Event] = None  # which the loop's body is handling
+    _task: Optional[asyncio.Task[object]] = None
+
+    def __init__(self, events: Events) -> None:
+        self._events: Optional[Events] = events  # never in a local variable, where a traceback would keep the lease
+        self._count = 0
+
+    def __aiter__(self) -> _AsyncLoop:
+        return self
+
+    async def __anext__(self) -> Event:
+        if self._events and self._event:
+            self._events._acknowledge(self._event)
+        self._event = None  # closing waits for an event that is held
+        try:
+            self._count += 1
+            if self._count % BATCH == 0:
+                await asyncio.sleep(0)  # other tasks have their turn, even if there always is an event
+            self._event, self._task = await self._next(), asyncio.current_task()
+        except BaseException:
+            self._end()
+            raise
+        return self._event
+
+    async def _next(self) -> Event:
+        queue = self._events._queue if self._events else None  # kept, with its descriptor, while the loop watches it
+        while self._events and queue and not queue.ended:
             try:
-                event = self._take(queue, 0)
+                event = self._events._take(queue, 0)
             except Error as problem:
                 if problem.code != Code.ECLOSED:
                     raise
@@ -182,18 +227,22 @@ class Events(Subscription):
             if event:
                 return event
             await queue.readable()
-        return None
+        raise StopAsyncIteration
 
-    def _acknowledge(self, event: Event) -> None:
-        if self.settles:
-            with suppress(Error):  # the body has settled it, or the bus is closed and another member gets it
-                event.ack()
+    async def aclose(self) -> None:
+        self._end()
 
-    def _abandon(self, event: Event, cancelled: bool) -> None:
-        """The loop has ended early. A generator cannot tell `break` from an exception, so a group counts a failure."""
-        if self.settles:
-            with suppress(Error):
-                event.nack() if self._in_group and not cancelled else event.requeue()
+    def _end(self) -> None:
+        if self._events and self._event:
+            self._events._leave(self._event, self._task)
+        self._events = self._event = self._task = None
+
+    __del__ = _end
+
+
+def _give_up(job: Event, task: Optional[asyncio.Task[object]]) -> None:
+    with suppress(Error):
+        job.requeue() if task and was_cancelled(task) else job.nack()
 
 
 def was_cancelled(task: asyncio.Task[object]) -> bool:

@@ -4,15 +4,19 @@ from __future__ import annotations
 
 import asyncio
 import concurrent.futures
+import contextvars
 import functools
 import inspect
+import signal
+import traceback
 from contextlib import nullcontext
 from typing import List, Optional
 
 from ._event import Event
 from ._handler import Handler, Spec, refuse_unfinished
+from ._isolation import await_in
 from ._lib import BusHandle, Code, error, lib
-from ._options import SHARED, Settings, concurrency, option_string
+from ._options import SHARED, Settings, concurrency, option_string, seconds
 from ._queue import BATCH, Batch, Queue
 from ._subscription import was_cancelled
 
@@ -32,7 +36,7 @@ def running_loop() -> Optional[asyncio.AbstractEventLoop]:
 
 
 class Tasks(Handler):
-    """Runs from start() until the subscription or the event loop ends."""
+    """A subscription whose events are handled from start() until the event loop ends."""
 
     def __init__(self, bus: BusHandle, spec: Spec, settings: Settings) -> None:
         super().__init__(bus, spec)
@@ -40,139 +44,74 @@ class Tasks(Handler):
         # With ack="call", earlier events may still be in flight when the handler has returned.
         in_flight = spec.options.get("size", settings.queue_size) if self._manual else 1
         self._options = self._explicit_options({"key": "none", "concurrency": in_flight}, settings.queue_size)
-        self._queue: Optional[Queue] = None
-        self._tasks: List[asyncio.Task[None]] = []
-        self._running = 0
-        self._calls = 0  # since the event loop last had a turn
-        self.loop: Optional[asyncio.AbstractEventLoop] = None
         # Without a loop, a member or leader would hold work that other processes could do.
-        if not any(name in spec.options for name in SHARED):
-            self._subscribe(bus)
+        self._needs_loop = any(name in spec.options for name in SHARED)
+        self._queue: Optional[Queue] = None
+        self._run: Optional[_Run] = None
+        self._ended = False  # by its limit, or with the bus
+        self.context = contextvars.copy_context()  # each call gets a copy
+        self.is_declared = running_loop() is None  # the next event loop continues it
+        self.has_started = False
+        self.attach(bus)
 
-    def _subscribe(self, bus: BusHandle) -> Queue:
-        if self._queue is None or bus is not self._bus:
-            queue = Queue(bus)
+    @property
+    def loop(self) -> Optional[asyncio.AbstractEventLoop]:
+        run = self._run
+        return run.loop if run else None
+
+    def attach(self, bus: BusHandle) -> None:
+        self._bus, self._handle, self._queue, self._run, self._ended = bus, None, None, None, False
+        if not self._needs_loop:
+            self._subscribe()
+
+    def _subscribe(self) -> Queue:
+        if self._queue is None:
+            queue = Queue(self._bus)
             self._handle = lib.evbus_queue_subscribe(queue.handle, self.pattern, option_string(self._options), 0)
-            self._bus, self._queue = bus, queue
+            self._queue = queue
         return self._queue
 
-    def can_start(self, bus: BusHandle, loop: asyncio.AbstractEventLoop) -> bool:
-        return not self._cancelled and (bus is not self._bus or loop is not self.loop and not self._tasks)
-
     def start(self, bus: BusHandle, loop: asyncio.AbstractEventLoop) -> None:
-        queue = self._subscribe(bus)
-        self.loop = loop
-        self._turn = asyncio.Lock()
-        self._finished = loop.create_future()
-        self._running = 0
-        self._tasks = [loop.create_task(self._supervise())]
-        self._tasks += [loop.create_task(self._work(queue)) for _ in range(self._count)]
-        for task in self._tasks:
-            task.add_done_callback(self._forget)
-        bus.handlers.add(self)
+        """Does nothing if the subscription has ended or already has an event loop."""
+        if self._cancelled:
+            return
+        if bus is not self._bus:  # in a forked child
+            self.attach(bus)
+        if self._run is None and not self._ended:
+            self._run = _Run(self, self._subscribe(), loop)
+            self.has_started = True
+            bus.handlers.add(self)
 
-    async def _supervise(self) -> None:
-        """Only the end of the event loop cancels this task, which tells that from a cancellation in a handler."""
-        await self._finished
+    def _interrupt(self, run: _Run) -> None:
+        """The event loop is ending. A declared subscription keeps collecting events for the next one."""
+        if run is self._run and (self._needs_loop or not self.is_declared):
+            self._unsubscribe()
 
-    def _forget(self, task: asyncio.Task[None]) -> None:
-        self._tasks.remove(task)
-        if task.cancelled():
-            self._finished.cancel()
-        if len(self._tasks) == 1 and not self._finished.done():
-            self._finished.set_result(None)
-        if not self._tasks:
-            if self._finished.cancelled():
-                self._unsubscribe()
-            else:
-                self._cancelled = True
+    def _detach(self, run: _Run) -> None:
+        """The last task of the run has ended."""
+        if run is not self._run:
+            return
+        self._ended = not run.finished.cancelled()
+        if not self._ended:
+            self._interrupt(run)
+        if self._ended or self._handle is None:
             self._queue = None
-            self._bus.handlers.discard(self)
-
-    async def _work(self, queue: Queue) -> None:
-        while not self._finished.done():
-            try:
-                batch = await self._take(queue)
-            except asyncio.CancelledError:
-                if self._finished.done():
-                    raise
-                _uncancel()  # meant for a handler that has already returned
-                continue
-            if batch is None:
-                break
-            self._running += 1
-            try:
-                await self._call_each(batch)
-            except BaseException:  # such as KeyboardInterrupt, which ends the event loop
-                self._stop()
-                raise
-            finally:
-                if self._finished.done():
-                    self._unsubscribe()  # first, so that the events that are returned are not redelivered here
-                batch.finish()
-                self._running -= 1
-
-    async def _take(self, queue: Queue) -> Optional[Batch]:
-        async with self._turn:  # so that an event wakes one task
-            if self._calls >= BATCH:
-                self._calls = 0
-                await asyncio.sleep(0)  # other tasks have their turn, even if there always is an event
-            while not queue.ended:
-                batch = queue.take(BATCH if "batch" in self._options else 1)
-                if batch is None:
-                    await queue.readable()
-                elif batch.is_end:
-                    batch.finish()
-                    queue.end()
-                else:
-                    return batch
-        return None
-
-    async def _call_each(self, batch: Batch) -> None:
-        for event in batch.events(self._bus):
-            if self._cancelled or self._finished.done():
-                break
-            self._calls += 1
-            try:
-                await self._await(event)
-                if self._manual:
-                    batch.detach(event)
-            except (KeyboardInterrupt, SystemExit, GeneratorExit):
-                raise
-            except asyncio.CancelledError as problem:
-                if self._finished.done() or _uncancel():
-                    break
-                self._fail(event, problem)  # it awaited something that was cancelled
-            except BaseException as problem:
-                self._fail(event, problem)
-
-    async def _await(self, event: Event) -> None:
-        with self.spec.trace(event) if self.spec.trace else _NO_TRACE:
-            result = await self.spec.function(event)
-            while result is not None:
-                if isinstance(result, concurrent.futures.Future):
-                    result = asyncio.wrap_future(result)
-                if not inspect.isawaitable(result):
-                    return refuse_unfinished(result)
-                result = await result
-
-    def _stop(self) -> None:
-        self._unsubscribe()
-        if self.loop and not self.loop.is_closed():
-            self._finished.cancel()
+        self._bus.handlers.discard(self)
+        self._run = None
 
     def is_busy(self) -> bool:
-        return self.loop is not None and self.loop.is_running() and (self._running > 0 or self._has_backlog())
+        run = self._run
+        return run is not None and run.loop.is_running() and (run.running > 0 or self._has_backlog())
 
     async def ended(self, timeout: Optional[float] = None) -> None:
-        if self._tasks:
-            await asyncio.wait(self._tasks, timeout=timeout)
+        if self._run:
+            await asyncio.wait(self._run.tasks, timeout=timeout)
 
     def is_caller(self) -> bool:
-        return asyncio.current_task() in self._tasks
+        return self._run is not None and asyncio.current_task() in self._run.tasks
 
     def wait(self, timeout: Optional[float] = None) -> None:
-        if self._queue is None and not self._cancelled:
+        if self._queue is None and not (self._cancelled or self._ended):
             raise error(Code.EINVAL, "this subscription begins when an event loop uses the bus: use `async with bus`")
         super().wait(timeout)
 
@@ -183,16 +122,158 @@ class Tasks(Handler):
 
     async def abort(self) -> None:
         self.cancel()
-        if self._tasks and self.loop is not asyncio.get_running_loop():
+        await self.cancel_calls()
+
+    async def cancel_calls(self) -> None:
+        """Unsubscribe from the present bus, cancel the running calls and return their events."""
+        run = self._run
+        self._unsubscribe()
+        if run is None:
+            return
+        if run.loop is not asyncio.get_running_loop():
             raise error(Code.EINVAL, "abort() must be awaited on the event loop that runs the handler")
-        if self._tasks:
-            self._stop()
-        for task in self._tasks:
+        run.finished.cancel()
+        for task in run.tasks:
             task.cancel()
         await self.ended()
 
 
+class _Run:
+    """The tasks of a subscription on one event loop."""
+
+    def __init__(self, handler: Tasks, queue: Queue, loop: asyncio.AbstractEventLoop) -> None:
+        self._handler = handler
+        self._bus = handler._bus
+        self._queue = queue
+        self._timeout = seconds(handler.spec.options.get("timeout", 0))
+        self._turn = asyncio.Lock()
+        self._calls = 0  # since the event loop last had a turn
+        self.running = 0
+        self.loop = loop
+        self.finished = loop.create_future()  # cancelled: the run was interrupted
+        self.tasks: List[asyncio.Task[None]] = [loop.create_task(self._supervise())]
+        self.tasks += [loop.create_task(self._work()) for _ in range(handler._count)]
+        for task in self.tasks:
+            task.add_done_callback(self._forget)
+
+    async def _supervise(self) -> None:
+        """Only the end of the event loop cancels this task, which tells that from a cancellation in a handler."""
+        await self.finished
+
+    def _forget(self, task: asyncio.Task[None]) -> None:
+        self.tasks.remove(task)
+        if task.cancelled():
+            self.finished.cancel()
+        if len(self.tasks) == 1 and not self.finished.done():
+            self.finished.set_result(None)
+        if not self.tasks:
+            self._handler._detach(self)
+
+    async def _work(self) -> None:
+        while not self.finished.done():
+            try:
+                batch = await self._take()
+            except asyncio.CancelledError:
+                if self.finished.done():
+                    raise
+                _uncancel()  # meant for a handler that has already returned
+                continue
+            if batch is None:
+                break
+            self.running += 1
+            try:
+                await self._call_each(batch)
+            except BaseException:  # such as KeyboardInterrupt, which ends the event loop
+                self._handler._interrupt(self)
+                if not self.loop.is_closed():
+                    self.finished.cancel()
+                raise
+            finally:
+                if self.finished.done():
+                    self._handler._interrupt(self)  # first, so that other processes get the returned events
+                batch.finish()
+                self.running -= 1
+
+    async def _take(self) -> Optional[Batch]:
+        queue = self._queue
+        async with self._turn:  # so that an event wakes one task
+            if self._calls >= BATCH:
+                self._calls = 0
+                await asyncio.sleep(0)  # other tasks have their turn, even if there always is an event
+            while not queue.ended:
+                batch = queue.take(BATCH if "batch" in self._handler._options else 1)
+                if batch is None:
+                    await queue.readable()
+                elif batch.is_end:
+                    batch.finish()
+                    queue.end()
+                else:
+                    return batch
+        return None
+
+    async def _call_each(self, batch: Batch) -> None:
+        handler = self._handler
+        call = self._call_with_timeout if self._timeout else self._call
+        for event in batch.events(self._bus):
+            if handler._cancelled or self.finished.done():
+                break
+            self._calls += 1
+            context = handler.context.copy()
+            try:
+                await await_in(context, call(event))
+                if handler._manual:
+                    batch.detach(event)
+            except asyncio.CancelledError as problem:
+                if self.finished.done() or _uncancel():
+                    break
+                context.run(handler._fail, event, problem)  # it awaited something that was cancelled
+            except BaseException as problem:
+                if isinstance(problem, (KeyboardInterrupt, GeneratorExit)) or _is_exit_by_signal(problem):
+                    raise
+                context.run(handler._fail, event, problem)
+
+    async def _call(self, event: Event) -> None:
+        spec = self._handler.spec
+        with spec.trace(event) if spec.trace else _NO_TRACE:
+            result = await spec.function(event)
+            while result is not None:
+                if isinstance(result, concurrent.futures.Future):
+                    result = asyncio.wrap_future(result)
+                if not inspect.isawaitable(result):
+                    return refuse_unfinished(result)
+                result = await result
+
+    async def _call_with_timeout(self, event: Event) -> None:
+        task, expired = asyncio.current_task(), False
+
+        def expire() -> None:
+            nonlocal expired
+            expired = task is not None and not event._completed and task.cancel()
+
+        timer = self.loop.call_later(self._timeout, expire)
+        try:
+            await self._call(event)
+        except asyncio.CancelledError as problem:
+            if not expired or self.finished.done():
+                raise
+            reason = f"its handler timed out after {round(self._timeout * 1000)} ms (option timeout)"
+            raise TimeoutError(reason) from problem  # the cause shows where the handler was waiting
+        finally:
+            timer.cancel()
+            if expired:
+                _uncancel()
+
+
 _NO_TRACE = nullcontext()
+
+
+def _is_exit_by_signal(problem: BaseException) -> bool:
+    """Whether a signal handler has called sys.exit(). That is meant for the process, whatever code was running."""
+    if not isinstance(problem, SystemExit):
+        return False
+    handlers = [signal.getsignal(number) for number in signal.valid_signals()]
+    codes = {getattr(getattr(handler, "func", handler), "__code__", None) for handler in handlers}
+    return any(frame.f_code in codes for frame, _ in traceback.walk_tb(problem.__traceback__))
 
 
 def _uncancel() -> bool:

@@ -9,13 +9,18 @@ import select
 import threading
 import time
 from collections import deque
-from typing import Deque, Dict, Optional, Tuple
+from contextvars import Context
+from typing import Callable, Deque, Dict, Optional, Tuple
 
 from ._answer import in_handler, this_thread
+from ._event import Event
 from ._handler import LATER, Handler, Spec
+from ._isolation import local_eraser, on_new_thread
 from ._lib import BusHandle, lib
 from ._options import Options, Settings, concurrency, log, option_string
 from ._queue import BATCH, Batch, Queue
+
+Eraser = Optional[Callable[[], None]]  # from local_eraser()
 
 TIME_SLICE = 0.01  # seconds after which a batch lets other subscriptions use its thread
 
@@ -25,6 +30,7 @@ class Pool:
 
     def __init__(self, bus: BusHandle, size: int, shared: bool) -> None:
         self._address = bus.value
+        self._active = bus.handlers
         self._unstarted = size
         self._shared = shared
         # An event of the first queue is taken only by a thread that starts it at once. The second one is for batches.
@@ -43,7 +49,7 @@ class Pool:
         tag = next(self._tags)
         queue = self._queues["batch" in options]
         self._handlers[tag] = handler
-        handler._bus.handlers.add(handler)
+        self._active.add(handler)
         try:
             handler._handle = lib.evbus_queue_subscribe(queue.handle, handler.pattern, option_string(options), tag)
             while self._unstarted > 0:
@@ -57,15 +63,16 @@ class Pool:
     def _forget(self, tag: int) -> None:
         handler = self._handlers.pop(tag, None)
         if handler:
-            handler._bus.handlers.discard(handler)
+            self._active.discard(handler)
         self._ended = self._ended or not self._shared
 
     def _work(self) -> None:
         this_thread.handles = (self._address,)
-        while self._run_next():
+        erase_locals = local_eraser()
+        while self._run_next(erase_locals):
             pass
 
-    def _run_next(self) -> bool:
+    def _run_next(self, erase_locals: Eraser) -> bool:
         with self._turn:
             while not self._ready:
                 if self._ended:
@@ -74,7 +81,7 @@ class Pool:
                     self._poll.poll()
             handler, batch = self._ready.popleft()
         while True:
-            rest = handler.run(batch)
+            rest = handler.run(batch, erase_locals)
             if rest is None:
                 return True
             batch = rest
@@ -108,9 +115,11 @@ class Pool:
 
 
 class Threads(Handler):
-    def __init__(self, bus: BusHandle, spec: Spec, settings: Settings, shared: Optional[Pool]) -> None:
-        """Without a shared pool, it gets as many threads of its own as its concurrency."""
+    def __init__(self, bus: BusHandle, spec: Spec, settings: Settings) -> None:
+        """With the option concurrency, it gets that many threads of its own instead of the shared pool."""
         super().__init__(bus, spec)
+        self._shared = shared = "concurrency" not in spec.options
+        self._workers = settings.workers
         self._changed = threading.Condition(threading.RLock())  # a signal handler may cancel
         self._admitted = 0  # batches that were taken and are not finished
         self._running = 0  # threads in run()
@@ -119,20 +128,26 @@ class Threads(Handler):
         if shared:
             ordered = spec.options.get("key", "all") == "all"
             defaults = {"key": "all", "concurrency": 1 if ordered else settings.workers}
-        options = self._explicit_options(defaults, settings.queue_size)
+        self._options = options = self._explicit_options(defaults, settings.queue_size)
         options.pop("deliver", None)
         self._serial = "batch" in options
-        pool = shared or Pool(bus, concurrency(options), shared=False)
-        self._taking = pool.taking
-        pool.subscribe(self, options)
-        is_pattern = spec.pattern.startswith("glob:") or not {"*", ">"}.isdisjoint(spec.pattern.split("."))
-        if shared and is_pattern and "group" in options and "key" not in spec.options:
+        self.attach(bus)
+        if shared and self._is_pattern and "group" in options and "key" not in spec.options:
             log.warning(
                 "group %s handles one event of %s at a time across all its members. Pass concurrency=N to let each "
                 'member handle N, with key= if events must stay in order. To keep this default, pass key="all".',
                 options["group"],
                 spec.pattern,
             )
+
+    def attach(self, bus: BusHandle) -> None:
+        with bus.lock:
+            if self._shared:
+                pool = bus.pool = bus.pool or Pool(bus, self._workers, shared=True)
+            else:
+                pool = Pool(bus, concurrency(self._options), shared=False)
+            self._bus, self._taking = bus, pool.taking
+            pool.subscribe(self, self._options)
 
     def admit(self, batch: Batch) -> bool:
         """False: run() returns this batch when the previous one is finished."""
@@ -143,11 +158,11 @@ class Threads(Handler):
                 return False
             return True
 
-    def run(self, batch: Batch) -> Optional[Batch]:
+    def run(self, batch: Batch, erase_locals: Eraser) -> Optional[Batch]:
         """Handle events for one time slice. The result is the batch that must run next, if any."""
         with self._changed:
             self._running += 1
-        finished = self._call_each(batch)
+        finished = self._call_each(batch, erase_locals)
         if finished:
             batch.finish()
             if batch.has_requeued and self._serial:
@@ -167,17 +182,26 @@ class Threads(Handler):
                 self._next.popleft().finish()
                 self._admitted -= 1
 
-    def _call_each(self, batch: Batch) -> bool:
+    def _call_each(self, batch: Batch, erase_locals: Eraser) -> bool:
         end, late = time.monotonic() + TIME_SLICE, False
         for event in batch.events(self._bus):
             if self._cancelled:
                 break
             if late:
                 return False
-            if self._call(event) == LATER:
+            if erase_locals:
+                result = Context().run(self._call, event)
+                erase_locals()
+            else:
+                result = on_new_thread(self._call_as_worker, event)
+            if result == LATER:
                 batch.detach(event)
             late = time.monotonic() > end
         return True
+
+    def _call_as_worker(self, event: Event) -> int:
+        this_thread.handles = (self._bus.value,)
+        return Context().run(self._call, event)
 
     def is_busy(self) -> bool:
         return self._admitted > 0 or self._has_backlog()

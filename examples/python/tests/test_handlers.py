@@ -65,6 +65,7 @@ class Threads(WithRedis):
     def test_unfinished_work_is_not_acknowledged(self) -> None:
         bus = self.open()
         for number, handler in enumerate((generator, async_generator, lambda event: Awaitable())):
+            deliver: Any
             for deliver in ("workers", "loop"):
                 type = f"job.{deliver}{number}"
                 bus.subscribe(type, handler, group="crew", retries=0, deliver=deliver).wait(5)

@@ -80,11 +80,13 @@ class Local(unittest.TestCase):
         self.assertIn("subscribe the coroutine function itself", logs.output[0])
 
     def test_errors_name_the_fault(self) -> None:
+        misspelt: Any = {"sise": 1}
+        invalid: Any = {"deliver": "two words"}
         calls: dict[str, Callable[[], object]] = {
             "outbox.evnts": lambda: evbus.Bus(outbox_evnts=1),
-            "sise": lambda: self.bus.subscribe("a", print, sise=1),
+            "sise": lambda: self.bus.subscribe("a", print, **misspelt),
             "group": lambda: self.bus.events("a", group="crew"),
-            "two words": lambda: self.bus.subscribe("a", print, deliver="two words"),
+            "two words": lambda: self.bus.subscribe("a", print, **invalid),
             "JSON": lambda: self.bus.publish("a", float("nan")),
             "NUL": lambda: self.bus.publish("a\0b"),
             "published": lambda: list(map(self.bus.publish, [evbus.Event("a")] * 2)),

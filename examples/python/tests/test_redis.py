@@ -7,7 +7,7 @@ import unittest
 from typing import Any
 
 import evbus
-from support import WithRedis, until
+from support import WithRedis, run, until
 
 
 class Remote(WithRedis):
@@ -49,6 +49,20 @@ class Remote(WithRedis):
         self.assertTrue(here.claim("later"))  # so the first claim is decided
         until(lambda: there.claim("key"))
 
+    def test_ctrl_c_interrupts_a_claim_with_a_timeout(self) -> None:
+        program = """
+import evbus, os, signal, sys
+bus = evbus.Bus(sys.argv[1], redis_ping_timeout="5m")
+bus.wait(30)
+os.system(f"redis-cli -s {sys.argv[2]} client pause 300000 write")
+signal.signal(signal.SIGALRM, lambda *_: os._exit(7))  # Python runs it where it would raise KeyboardInterrupt
+signal.setitimer(signal.ITIMER_REAL, 0.1)
+bus.claim("key", timeout=300)
+"""
+        unpause = ["redis-cli", "-s", self.redis.socket, "client", "unpause"]
+        self.addCleanup(lambda: subprocess.run(unpause, capture_output=True))
+        self.assertEqual(run(program, self.redis.url, self.redis.socket).returncode, 7)
+
     def test_services_and_durables_are_listed_and_a_stopped_durable_is_deleted(self) -> None:
         bus = self.open(bus_name="shop")
         with bus.subscribe("order.*", print, durable="audit") as audit:
@@ -81,7 +95,7 @@ class Remote(WithRedis):
         with bus.events("n", resumable=True, from_=start.data["from"]) as events:
             self.assertEqual(next(event.data for event in events if event.type != "evbus.position"), 1)
         with self.assertRaisesRegex(evbus.Error, "resumable needs events"):
-            bus.subscribe("n", print, resumable=True)
+            bus.subscribe("n", print, resumable=True)  # type: ignore[arg-type]
         with self.assertRaisesRegex(evbus.Error, "resumable needs events"):
             bus.events("n", resumable=True, concurrency=2)
 
