@@ -1,13 +1,16 @@
 // answers.js - the results of a bus's asynchronous calls, as promises, and the lines of its log.
-import { C, check, ECLOSED, EvbusError } from './native.js';
-import { BATCH, Queue, taken } from './queue.js';
+'use strict';
+const { setImmediate } = require('node:timers');
+const { reword } = require('./messages.js');
+const { C, check, ECLOSED, EREMOTE, EvbusError } = require('./native.js');
+const { BATCH, Queue, taken } = require('./queue.js');
 
 const LOG_TAG = 0;
 
 /** The outcomes of a delivery report from EVBUS_EXPIRED on. @type {Record<number, string>} */
 const losses = { 3: 'expired', 4: 'evicted', 5: 'failed', 6: 'unknown' };
 
-export class Answers {
+class Answers {
   /** Pending calls by their tags. @type {Map<number, (answer: bigint) => void>} */
   #pending = new Map();
   #tag = LOG_TAG;
@@ -32,21 +35,45 @@ export class Answers {
    * @param {string} name
    * @param {unknown[]} parameters between the queue and the tag
    * @param {(answer: bigint) => T | Promise<T>} read
+   * @param {AbortSignal} [signal] ends the wait, but not the call
    */
-  async ask(name, parameters, read) {
+  async ask(name, parameters, read, signal) {
     if (this.#queue.handle === null) throw new EvbusError(ECLOSED, 'the bus is closed');
     const tag = ++this.#tag;
     check(C[name](this.#queue.handle, ...parameters, tag));
-    this.#queue.keepAlive(true);
-    const answer = await new Promise((resolve) => this.#pending.set(tag, resolve));
+    const answer = await this.#wait(tag, signal);
     try {
       const error = C.evbus_answer_error(answer);
       if (error === 0) return await read(answer);
       const outcome = name === 'evbus_queue_publish' && losses[Number(C.evbus_answer_result(answer))];
-      throw Object.assign(new EvbusError(error, C.evbus_answer_text(answer)), outcome && { outcome });
+      const text = C.evbus_answer_text(answer);
+      const isRefusal = error === EREMOTE && name === 'evbus_queue_request';
+      const message = isRefusal ? text : reword(text);
+      throw Object.assign(new EvbusError(error, message), outcome && { outcome });
     } finally {
       C.evbus_event_unref(answer);
     }
+  }
+
+  /**
+   * @param {number} tag
+   * @param {AbortSignal} [signal]
+   * @returns {Promise<bigint>}
+   */
+  #wait(tag, signal) {
+    return new Promise((resolve, reject) => {
+      signal?.throwIfAborted();
+      const onAbort = () => (this.#forget(tag), reject(signal?.reason));
+      signal?.addEventListener('abort', onAbort, { once: true });
+      this.#pending.set(tag, (answer) => (signal?.removeEventListener('abort', onAbort), resolve(answer)));
+      this.#queue.keepAlive(true);
+    });
+  }
+
+  /** @param {number} tag */
+  #forget(tag) {
+    this.#pending.delete(tag);
+    if (this.#pending.size === 0) this.#queue.keepAlive(false);
   }
 
   /** Passes on all that has arrived. */
@@ -74,15 +101,16 @@ export class Answers {
       const answer = taken.events[i];
       const tag = Number(taken.tags[i]);
       if (tag === LOG_TAG) {
-        lines.push([Number(C.evbus_answer_result(answer)), C.evbus_answer_text(answer)]);
+        lines.push([Number(C.evbus_answer_result(answer)), reword(C.evbus_answer_text(answer))]);
         C.evbus_event_unref(answer);
       } else {
-        this.#pending.get(tag)?.(answer);
-        this.#pending.delete(tag);
+        (this.#pending.get(tag) ?? C.evbus_event_unref)(answer);
+        this.#forget(tag);
       }
     }
-    if (count > 0 && this.#pending.size === 0) this.#queue.keepAlive(false);
     for (const [level, line] of lines) this.#log(level, line); // last, because a logger may use the bus
     return count > 0;
   }
 }
+
+module.exports = { Answers };

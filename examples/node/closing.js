@@ -1,5 +1,8 @@
 // closing.js - graceful shutdown of a bus, with a deadline.
-import { C, ETIMEDOUT, EvbusError, LONGEST, timedOut } from './native.js';
+'use strict';
+const { performance } = require('node:perf_hooks');
+const { clearTimeout, setImmediate, setTimeout } = require('node:timers');
+const { C, ETIMEDOUT, EvbusError, LONGEST, timedOut } = require('./native.js');
 
 /** After the deadline: how long Redis has to take the returned events and the checkpoints, in milliseconds. */
 const GRACE = 250;
@@ -20,11 +23,11 @@ function isDoneBy(promise, end) {
 /**
  * Rejects if events are left unsent or unhandled at the deadline.
  * @param {bigint} bus
- * @param {import('./answers.js').Answers} answers
- * @param {Set<import('./subscription.js').Subscription>} subscriptions
+ * @param {InstanceType<typeof import('./answers.js').Answers>} answers
+ * @param {Set<InstanceType<typeof import('./subscription.js').Subscription>>} subscriptions
  * @param {number} timeout in milliseconds
  */
-export async function closeBus(bus, answers, subscriptions, timeout) {
+async function closeBus(bus, answers, subscriptions, timeout) {
   const end = performance.now() + timeout;
   // These end first, because a handler that has called ack() no longer counts as work in progress for the
   // library, and may still want to publish.
@@ -46,3 +49,5 @@ export async function closeBus(bus, answers, subscriptions, timeout) {
   closed.catch(() => {});
   if (C.evbus_close(bus, 0) !== 0) throw timedOut(timeout);
 }
+
+module.exports = { closeBus };

@@ -1,15 +1,24 @@
 // delivery.js - the events that a subscription has in flight, and how each is completed.
-import { C, check, ENOENT, EvbusError } from './native.js';
-import { sendEvent } from './outgoing.js';
-import { BATCH } from './queue.js';
+'use strict';
+const { performance } = require('node:perf_hooks');
+const { setImmediate } = require('node:timers');
+const { Cancellation } = require('./cancellation.js');
+const { C, check, ENOENT, EvbusError } = require('./native.js');
+const { sendEvent } = require('./outgoing.js');
+const { BATCH } = require('./queue.js');
 
 /** One event in flight. It does not refer to its Event, so that a forgotten one can be collected. */
-export class Delivery {
+class Delivery {
   #deliveries;
+  #deadline;
+  /** @type {InstanceType<typeof Cancellation> | undefined} */
+  #cancellation;
+  #isCompleted = false;
   /** Among those in flight. */
   index = 0;
   isStarted = false;
   isReplied = false;
+  isRefused = false;
   isReturned = false;
   /** Shutdown has taken it from the program, whose result is then ignored. */
   isRevoked = false;
@@ -22,6 +31,39 @@ export class Delivery {
     /** null once it is released. @type {bigint | null} */
     this.handle = handle;
     this.#deliveries = deliveries;
+    this.#deadline = deliveries.timeout < Infinity ? performance.now() + deliveries.timeout : Infinity;
+  }
+
+  /** @param {string | undefined} fence the event's fencing token */
+  signal(fence) {
+    if (this.#cancellation) return this.#cancellation.signal;
+    this.#cancellation = new Cancellation();
+    const { timeout, isDeposed } = this.#deliveries;
+    if (this.handle !== null && !this.#isCompleted)
+      this.#cancellation.watch({
+        timeout,
+        deadline: this.#deadline,
+        isDeposed: isDeposed && (() => isDeposed(Number(fence))),
+        // The library's own timer may be late, and a handler that gives up must not count as successful.
+        onTimeout: (reason) => C.evbus_event_fail(this.handle, -1, reason),
+      });
+    return this.#cancellation.signal;
+  }
+
+  /** Why its signal was aborted, if it was. @returns {any} */
+  get abortReason() {
+    return this.#cancellation?.signal.reason;
+  }
+
+  /** @param {unknown} reason */
+  abort(reason) {
+    (this.#cancellation ??= new Cancellation()).abort(reason);
+  }
+
+  /** It has a result, so neither its timeout nor the leadership matters any more. */
+  markCompleted() {
+    this.#isCompleted = true;
+    this.#cancellation?.stopWatching();
   }
 
   /** Whether an acknowledgement by the program has an effect. */
@@ -37,6 +79,7 @@ export class Delivery {
     if (this.isRevoked) return;
     try {
       check(call(this.#live(), ...parameters));
+      this.markCompleted();
     } finally {
       if (this.#deliveries.isManual) this.#deliveries.finish(this);
     }
@@ -56,7 +99,7 @@ export class Delivery {
   /** @param {string} reason */
   refuse(reason) {
     check(C.evbus_reply_error(this.#deliveries.bus.handle, this.#live(), reason));
-    this.isReplied = true;
+    this.isReplied = this.isRefused = true;
   }
 
   #live() {
@@ -68,7 +111,7 @@ export class Delivery {
 /** @type {FinalizationRegistry<() => void>} */
 const forgotten = new FinalizationRegistry((drop) => drop());
 
-export class Deliveries {
+class Deliveries {
   /** In no order; a Set would be slower. @type {Delivery[]} */
   #open = [];
   /** Finished, and not yet passed to the library. */
@@ -79,13 +122,17 @@ export class Deliveries {
 
   /**
    * @param {{ handle: bigint }} bus
-   * @param {{ isManual: boolean, isRetried: boolean }} kind isRetried: a failed event is redelivered
+   * @param {ReturnType<typeof import('./options.js').readOptions>} options
+   * @param {((fence: number) => boolean) | undefined} isDeposed for a leader: whether this term has ended
    * @param {() => void} onEmpty called when the last event in flight has ended
    */
-  constructor(bus, { isManual, isRetried }, onEmpty) {
+  constructor(bus, { isManual, isRetried, isClaimed, timeout }, isDeposed, onEmpty) {
     this.bus = bus;
     this.isManual = isManual;
     this.isRetried = isRetried;
+    this.isClaimed = isClaimed;
+    this.timeout = timeout;
+    this.isDeposed = isDeposed;
     this.#onEmpty = onEmpty;
   }
 
@@ -121,6 +168,7 @@ export class Deliveries {
     if (delivery.handle === null) return;
     this.#finished[this.#count++] = delivery.handle;
     delivery.handle = null;
+    delivery.markCompleted();
     const last = /** @type {Delivery} */ (this.#open.pop());
     if (last !== delivery) this.#open[(last.index = delivery.index)] = last;
     if (this.#count === BATCH) this.flush();
@@ -152,6 +200,21 @@ export class Deliveries {
   }
 
   /**
+   * Fails a request, and refuses it unless its group will retry it. A refused request is not run again.
+   * @param {Delivery} delivery
+   * @param {string} reason
+   */
+  failRequest(delivery, reason) {
+    const { handle, isReplied, isRefused } = delivery;
+    if (handle === null) return;
+    const refuses = !isReplied && C.evbus_event_is_last_attempt(handle) === 1;
+    if (!refuses && !isRefused) return this.fail(delivery, reason);
+    if (refuses) C.evbus_reply_error(this.bus.handle, handle, reason);
+    if (!this.isClaimed) C.evbus_event_reject(handle, reason); // only an acknowledgement ends a claim's retries
+    this.finish(delivery);
+  }
+
+  /**
    * Returns it without counting an attempt.
    * @param {Delivery} delivery
    */
@@ -173,3 +236,5 @@ export class Deliveries {
     this.revoke(delivery);
   }
 }
+
+module.exports = { Deliveries, Delivery };

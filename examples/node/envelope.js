@@ -1,7 +1,8 @@
 // envelope.js - events as the JSON of evbus_protocol(7), and publishing them again.
-import { Event, readEvents } from './event.js';
-import { C, check, takeText } from './native.js';
-import { RawJson, sendEvent } from './outgoing.js';
+'use strict';
+const { Event, readEvents } = require('./event.js');
+const { C, check, givenEntries, takeText } = require('./native.js');
+const { RawJson, sendEvent } = require('./outgoing.js');
 
 /** @typedef {import('./evbus.js').PublishOptions} Options */
 
@@ -12,7 +13,7 @@ import { RawJson, sendEvent } from './outgoing.js';
  * @param {Options} [options]
  * @returns {[string, unknown, Options]}
  */
-export function toParts(event, second, options = {}) {
+function toParts(event, second, options = {}) {
   if (!(event instanceof Event)) return [/** @type {string} */ (event), second, options];
   const { type, bytes, isJson, id, version, source, correlation, time, ttl, typedAttributes } = event;
   // From their text, because decoding rounds large numbers.
@@ -26,7 +27,7 @@ export function toParts(event, second, options = {}) {
   return [
     type,
     bytes && isJson ? new RawJson(/** @type {Uint8Array} */ (bytes)) : bytes,
-    { ...fields, ...second },
+    { ...fields, ...Object.fromEntries(givenEntries(second)) },
   ];
 }
 
@@ -49,7 +50,7 @@ function parse(envelope, read) {
 const format = (event) => takeText(C.evbus_event_to_json(event));
 
 /** @param {Parameters<typeof toParts>} parts */
-export function toEnvelope(...parts) {
+function toEnvelope(...parts) {
   const [type, data, fields] = toParts(...parts);
   if (fields.delay !== undefined || fields.due !== undefined)
     throw new TypeError('an envelope cannot hold delay or due: pass them to publish()');
@@ -58,6 +59,8 @@ export function toEnvelope(...parts) {
 }
 
 /** @param {string | Uint8Array} envelope */
-export function fromEnvelope(envelope) {
+function fromEnvelope(envelope) {
   return parse(envelope, (event) => readEvents(BigUint64Array.of(event), 1)[0]);
 }
+
+module.exports = { fromEnvelope, toEnvelope, toParts };

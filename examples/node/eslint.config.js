@@ -1,9 +1,12 @@
-import js from '@eslint/js';
+const js = require('@eslint/js');
 
 const globals = [
+  '__dirname',
   'AbortController',
+  'AbortSignal',
   'Buffer',
   'console',
+  'DOMException',
   'performance',
   'process',
   'URL',
@@ -13,7 +16,7 @@ const globals = [
   'structuredClone',
 ];
 
-export default [
+module.exports = [
   js.configs.recommended,
   {
     languageOptions: { globals: Object.fromEntries(globals.map((name) => [name, 'readonly'])) },
@@ -22,4 +25,5 @@ export default [
       'no-redeclare': ['error', { builtinGlobals: false }],
     },
   },
+  { files: ['*.js'], languageOptions: { sourceType: 'commonjs' } },
 ];

@@ -1,7 +1,8 @@
-// evbus.d.ts - what this package offers. Times without a unit are in milliseconds.
+// evbus.d.ts - what this package offers. Times without a unit are in milliseconds. A setting, option or
+// attribute that is undefined counts as not given.
 
 /** Settings by their names in evbus_config(5), such as { 'redis.url': 'redis://127.0.0.1' }. */
-export type Settings = Record<string, string | number | boolean>;
+export type Settings = Record<string, string | number | boolean | undefined>;
 
 /** `console`, and the loggers of pino and winston, fit. The setting log.level selects the lines. */
 export interface Logger {
@@ -24,45 +25,50 @@ export interface BusOptions {
    * Whether the environment is read: EVBUS_REDIS_URL and others. A string is a prefix of further variables, such as
    * "SHOP_". The program's settings take precedence. Default: only if there are none.
    */
-  env?: boolean | string;
+  env?: boolean | string | undefined;
   /** A file with lines "key = value". The environment and the program's settings take precedence. */
-  file?: string;
+  file?: string | undefined;
   /** Receives the library's log and the errors of handlers. Default: standard error. null: no log. */
-  logger?: Logger | null;
-  tracer?: Tracer;
+  logger?: Logger | null | undefined;
+  tracer?: Tracer | undefined;
 }
 
 /** What a publisher may set; see evbus_event_set(3). */
 export interface EventFields {
-  id?: string;
+  id?: string | undefined;
   /** Of the data's schema. Default: "1.0". */
-  version?: string;
+  version?: string | undefined;
   /** Default: the setting bus.name. */
-  source?: string;
+  source?: string | undefined;
   /** The same for all events that belong together. Default: the id. */
-  correlation?: string;
+  correlation?: string | undefined;
   /** The event that led to this one. Its correlation id and trace are taken over. */
-  cause?: Pick<Event, 'correlation' | 'attributes'>;
+  cause?: Pick<Event, 'correlation' | 'attributes'> | undefined;
   /** Default: now. */
-  time?: Date | number;
+  time?: Date | number | undefined;
   /** How long the event may wait for Redis. */
-  ttl?: number;
-  attributes?: Record<string, unknown>;
+  ttl?: number | undefined;
+  attributes?: Record<string, unknown> | undefined;
 }
 
 export interface PublishOptions extends EventFields {
   /** Only to subscribers in this process. */
-  localOnly?: boolean;
+  localOnly?: boolean | undefined;
   /** Only through Redis, also to subscribers in this process. */
-  redisOnly?: boolean;
+  redisOnly?: boolean | undefined;
   /** Not kept in Redis: disconnected subscribers miss it. */
-  noHistory?: boolean;
+  noHistory?: boolean | undefined;
   /** Together with others of its type, in one event "<type>.batch". */
-  batch?: boolean;
+  batch?: boolean | undefined;
   /** Redis keeps the event so long before it is published. */
-  delay?: number;
+  delay?: number | undefined;
   /** Redis keeps the event until this time. */
-  due?: Date | number;
+  due?: Date | number | undefined;
+}
+
+export interface ConfirmOptions extends PublishOptions {
+  /** Ends the wait: the promise is rejected with the signal's reason. The event is published nevertheless. */
+  signal?: AbortSignal | undefined;
 }
 
 /** How to publish an Event, which has its own fields. */
@@ -71,54 +77,54 @@ export type DeliveryOptions = Omit<PublishOptions, keyof EventFields>;
 /** See evbus_subscribe(3). */
 export interface SubscribeOptions {
   /** Each event goes to one member of the group. If that fails or dies, another one gets the event. */
-  group?: string;
+  group?: string | undefined;
   /** With group: after so many, a failed event is published as "<type>.dead". */
-  retries?: number;
+  retries?: number | undefined;
   /**
-   * With group: an event that is not completed in this time has failed. Its handler counts towards `concurrency` until it
-   * ends. A string has a unit, such as "30s".
+   * With group: an event that is not completed in this time has failed, and its `signal` is aborted. Its handler counts
+   * towards `concurrency` until it ends. A string has a unit, such as "30s".
    */
-  timeout?: number | string;
+  timeout?: number | string | undefined;
   /** Each event is handled by the first subscription with this name that claims it. */
-  claim?: string;
+  claim?: string | undefined;
   /** Only the leader among the buses with this name handles events. The attribute "evbus.fence" is its fencing token. */
-  leader?: string;
+  leader?: string | undefined;
   /** With leader: who handles events while Redis is unreachable. Default: "none". */
-  away?: 'none' | 'last';
+  away?: 'none' | 'last' | undefined;
   /** Also delivers events "evbus.poll" at this interval. true: the setting poll.interval. */
-  poll?: number | string | true;
+  poll?: number | string | true | undefined;
   /** With poll: only while Redis is unreachable, which is the default, or always. */
-  when?: 'away' | 'always';
+  when?: 'away' | 'always' | undefined;
   /** How many events may be in flight. Default: 1, which keeps their order; or one for each loop. */
-  concurrency?: number;
+  concurrency?: number | undefined;
   /** Events with the same key are handled in order, one at a time; in a group with a pattern, across all members. */
-  key?: 'type' | 'correlation' | 'source' | `attr:${string}` | 'all' | 'none';
+  key?: 'type' | 'correlation' | 'source' | `attr:${string}` | 'all' | 'none' | undefined;
   /**
    * "manual": an event is in flight until the program calls its ack(), fail(), reject() or return(). Streams need this,
    * because they read ahead. Default: "auto".
    */
-  ack?: 'auto' | 'manual';
-  /** Closes the subscription. Pass it on to the handlers' work: an event whose handler it aborts is returned. */
-  signal?: AbortSignal;
+  ack?: 'auto' | 'manual' | undefined;
+  /** Closes the subscription and aborts the `signal` of its events. An event whose handler it aborts is returned. */
+  signal?: AbortSignal | undefined;
   /** Continues where the last subscription of this name was. */
-  durable?: string;
+  durable?: string | undefined;
   /** Begins in the past: "all", "last", an age such as "10m", a time, or an event's position. */
-  from?: string | Date;
+  from?: string | Date | undefined;
   /** Ends after so many events. */
-  limit?: number;
-  scope?: 'both' | 'local' | 'redis';
+  limit?: number | undefined;
+  scope?: 'both' | 'local' | 'redis' | undefined;
   /** false: without the events of this bus. */
-  echo?: boolean;
+  echo?: boolean | undefined;
   /**
    * How many events may wait. With group: how many this process may hold, by default `concurrency`. Otherwise the
    * default is the setting queue.size, or 100,000 while that is unset. A durable subscription or a leader prefetches
-   * fewer; see evbus_subscribe(3).
+   * fewer; see evbus_subscribe(3). From a size of 1000, a handler may take up to 64 events out of the backlog at once.
    */
-  size?: number;
+  size?: number | undefined;
   /** How much memory they may take, such as "4MiB". */
-  bytes?: number | string;
+  bytes?: number | string | undefined;
   /** What happens when there is no room. */
-  full?: 'drop-oldest' | 'drop-newest' | 'lag';
+  full?: 'drop-oldest' | 'drop-newest' | 'lag' | undefined;
 }
 
 export interface HandlerOptions extends SubscribeOptions {}
@@ -179,21 +185,21 @@ export interface Services {
 /** See evbus_history(3). */
 export interface HistoryQuery {
   /** A pattern. */
-  type?: string;
+  type?: string | undefined;
   /** Default: 50. */
-  limit?: number;
+  limit?: number | undefined;
   /** An age such as "10m", a time, a position, or "all". */
-  since?: string | Date;
-  until?: string | Date;
-  id?: string;
-  correlation?: string;
-  source?: 'both' | 'redis' | 'local';
+  since?: string | Date | undefined;
+  until?: string | Date | undefined;
+  id?: string | undefined;
+  correlation?: string | undefined;
+  source?: 'both' | 'redis' | 'local' | undefined;
   /** Only dead letters. */
-  dead?: boolean;
+  dead?: boolean | undefined;
   /** Only dead letters of this group. */
-  group?: string;
+  group?: string | undefined;
   /** Events that were published with a delay and still wait, instead of past ones. */
-  waiting?: boolean;
+  waiting?: boolean | undefined;
 }
 
 /** JSON text that is published as it stands, as data or as an attribute. */
@@ -202,9 +208,9 @@ export class RawJson {
 }
 
 /** A received or parsed event. structuredClone() and postMessage() copy its fields and data, but not its methods. */
-export class Event {
+export class Event<Data = any, Type extends string = string> {
   private constructor();
-  readonly type: string;
+  readonly type: Type;
   readonly id: string;
   readonly source: string;
   readonly version: string;
@@ -226,12 +232,18 @@ export class Event {
   /** How often a group has delivered it, with this time. */
   readonly attempt: number;
   /** The value of JSON data, a Buffer of binary data, or undefined. */
-  readonly data: any;
+  readonly data: Data;
   /** The data as it came. */
   readonly bytes: Buffer | undefined;
   readonly isJson: boolean;
   /** Its address in the library, while a group or a requester waits for an answer. */
   readonly handle: bigint | null;
+  /**
+   * Pass it to the work on this event. Until the event is completed, it is aborted with a TimeoutError after the option
+   * `timeout`; with an AbortError if the leadership is lost or the time limit of the bus's close() expires; and by the
+   * option `signal`. A handler that then throws the reason or an AbortError returns its event, except after a timeout.
+   */
+  readonly signal: AbortSignal;
 
   /**
    * The event is handled, whatever its handler does afterwards. Needed before a loop is left. Only for groups, claims
@@ -270,7 +282,7 @@ export function fromEnvelope(envelope: string | Uint8Array): Event;
  * subscription closes, and events that were not acknowledged come again, if Redis keeps them. Readable.from() and
  * pipeline() ask before the work is done, so use `ack: 'manual'` with them.
  */
-export interface Subscription extends AsyncIterable<Event> {
+export interface Subscription<Received = Event> extends AsyncIterable<Received> {
   readonly pattern: string;
   /** Waits until Redis has confirmed the subscription. Default: 5 seconds. */
   ready(timeout?: number): Promise<void>;
@@ -278,16 +290,90 @@ export interface Subscription extends AsyncIterable<Event> {
   stats(): SubscriptionStats;
   /** Takes no more events. Those in flight can still be completed. */
   close(): void;
+  /** Lets the process end although the subscription waits for events, as with a timer. ref() undoes this. */
+  unref(): this;
+  ref(): this;
   /** Fulfilled when it is closed and no event is in flight. Inside a handler, do not wait for it. */
   readonly closed: Promise<void>;
 }
+
+// The helpers for `Bus<Events>`. Without an event map, any string is a type, and data is `any`.
+type Untyped = Record<string, any>;
+type TypeIn<Events> = keyof Events & string;
+type DataOf<Entry> = 0 extends 1 & Entry
+  ? any
+  : Entry extends (...data: infer Data) => unknown
+    ? Data extends []
+      ? void
+      : Data[0]
+    : Entry;
+type ReplyOf<Entry> = 0 extends 1 & Entry
+  ? any
+  : Entry extends (...data: any) => infer Reply
+    ? Awaited<Reply>
+    : any;
+
+/** The arguments after the type. Data is required unless it may be undefined. */
+type Sent<Events, Type extends keyof Events, Options> =
+  undefined extends DataOf<Events[Type]>
+    ? [data?: DataOf<Events[Type]>, options?: Options]
+    : [data: DataOf<Events[Type]>, options?: Options];
+
+type PatternIn<Events> =
+  | TypeIn<Events>
+  | `${string}${'*' | '>'}${string}`
+  | `${'evbus.' | 'glob:'}${string}`
+  | `${string}.${'dead' | 'batch'}`;
+
+type Matches<Type, Pattern> = Pattern extends '>'
+  ? true
+  : Pattern extends `${infer Word}.${infer Rest}`
+    ? Type extends `${Word extends '*' ? string : Word}.${string}`
+      ? Type extends `${string}.${infer Tail}`
+        ? Matches<Tail, Rest>
+        : false
+      : false
+    : Pattern extends '*'
+      ? Type extends `${string}.${string}`
+        ? false
+        : true
+      : Type extends Pattern
+        ? true
+        : false;
+
+type Matching<Events, Pattern> = {
+  [Type in TypeIn<Events>]: true extends Matches<Type, Pattern> ? Type : never;
+}[TypeIn<Events>];
+
+type EventsOf<Events, Type> = Type extends TypeIn<Events> ? Event<DataOf<Events[Type]>, Type> : never;
+
+/** The events of the map that match the pattern, as a union that `type` narrows. If there are none: any Event. */
+export type EventFor<Events, Pattern> = string extends keyof Events
+  ? Event
+  : [Matching<Events, Pattern>] extends [never]
+    ? Event
+    : EventsOf<Events, Matching<Events, Pattern>>;
+
+type Replied<Events, Pattern> = Pattern extends keyof Events
+  ? ReplyOf<Events[Pattern]> | PromiseLike<ReplyOf<Events[Pattern]>>
+  : unknown;
+
+/** With the option `poll` or `leader`, a subscription also receives "evbus.poll". */
+type Polled<Events, Poll> = string extends keyof Events
+  ? never
+  : Poll extends undefined
+    ? never
+    : Event<{ reason: string; since?: string }, 'evbus.poll'>;
 
 /**
  * A bus. The process lives as long as a handler or a loop waits for events, or a promise of the bus is pending. At its
  * end, also by process.exit(), open buses send what waits, for at most 5 seconds. Events "evbus.>" tell of outages and
  * losses; see evbus_system_events(7).
+ *
+ * `Events` maps event types to their data, and request types to functions from their data to that of the reply:
+ * `{ 'task.created': { id: number }; 'price.of': (item: string) => number }`. Nothing is checked at run time.
  */
-export class Bus {
+export class Bus<Events extends object = Untyped> {
   /** Does not wait for Redis. With settings, the environment is ignored unless `env` is set. */
   constructor(settings?: Settings, options?: BusOptions);
 
@@ -295,7 +381,7 @@ export class Bus {
   onerror: (error: unknown, event: Event) => void;
 
   /** Publishes an event, without waiting. Data: what JSON can express, RawJson, or a Uint8Array or ArrayBuffer. */
-  publish(type: string, data?: unknown, options?: PublishOptions): void;
+  publish<Type extends TypeIn<Events>>(type: Type, ...rest: Sent<Events, Type, PublishOptions>): void;
   /** Publishes a received or parsed event with its id, time, attributes and `bytes` unchanged. */
   publish(event: Event, options?: DeliveryOptions): void;
 
@@ -303,29 +389,42 @@ export class Bus {
    * Publishes an event and waits until Redis has it. Fulfilled with the number of connections and groups that got it, or
    * -1 if that is unknown, or DUPLICATE; rejected if the event was dropped.
    */
-  publishConfirmed(type: string, data?: unknown, options?: PublishOptions): Promise<number>;
-  publishConfirmed(event: Event, options?: DeliveryOptions): Promise<number>;
+  publishConfirmed<Type extends TypeIn<Events>>(
+    type: Type,
+    ...rest: Sent<Events, Type, ConfirmOptions>
+  ): Promise<number>;
+  publishConfirmed(event: Event, options?: Omit<ConfirmOptions, keyof EventFields>): Promise<number>;
 
   /** `for await (const event of bus.subscribe('task.*'))` */
-  subscribe(pattern: string, options?: SubscribeOptions): Subscription;
+  subscribe<Pattern extends PatternIn<Events>, Poll = undefined, Leader = undefined>(
+    pattern: Pattern,
+    options?: SubscribeOptions & { poll?: Poll; leader?: Leader },
+  ): Subscription<EventFor<Events, Pattern> | Polled<Events, Poll | Leader>>;
 
   /**
    * Calls a handler for each event. Until its promise is settled, the next events wait in the library, within `size`. If
    * it throws or rejects, the event has failed. If that is an AbortError while the subscription or the bus closes, the
-   * event is returned instead.
+   * event is returned instead. A failure never refuses a request.
    */
-  on(pattern: string, handler: (event: Event) => unknown, options?: HandlerOptions): Subscription;
+  on<Pattern extends PatternIn<Events>, Poll = undefined, Leader = undefined>(
+    pattern: Pattern,
+    handler: (event: EventFor<Events, Pattern> | Polled<Events, Poll | Leader>) => unknown,
+    options?: HandlerOptions & { poll?: Poll; leader?: Leader },
+  ): Subscription;
 
   /** Publishes a request and waits for the reply. Default for the timeout: the setting request.timeout. */
-  request(type: string, data?: unknown, options?: EventFields & { timeout?: number }): Promise<Event>;
+  request<Type extends TypeIn<Events>>(
+    type: Type,
+    ...rest: Sent<Events, Type, EventFields & { timeout?: number | undefined }>
+  ): Promise<Event<ReplyOf<Events[Type]>>>;
 
   /**
-   * Replies to requests with what the handler returns, or refuses them with the message of its error. Events that are no
-   * requests are ignored.
+   * Replies to requests with what the handler returns, or refuses them with the message of its error. A group first uses
+   * up its retries: a refused request is not run again. Events that are no requests are ignored.
    */
-  respond(
-    pattern: string,
-    handler: (request: Event) => unknown,
+  respond<Pattern extends PatternIn<Events>>(
+    pattern: Pattern,
+    handler: (request: EventFor<Events, Pattern>) => Replied<Events, Pattern>,
     options?: Omit<HandlerOptions, 'ack'>,
   ): Subscription;
 
@@ -381,7 +480,7 @@ export class Bus {
   /** Whether the process may be given traffic. */
   isReady(): boolean;
   /** Prometheus text for this bus and others; see evbus_metrics_text(3). */
-  metrics(...others: Bus[]): string;
+  metrics(...others: Array<Bus<any>>): string;
   /** All settings and their origins. Passwords are masked. */
   dumpSettings(): string;
   /** See evbus_health(3). */
@@ -391,7 +490,8 @@ export class Bus {
 
   /**
    * Closes the bus when all events are sent and handled, at the latest after the timeout, by default 5 seconds. Rejected
-   * if something was left then. Meanwhile handlers can publish and reply. Inside a handler, do not wait for it.
+   * if something was left then. The `signal` of events still in flight is then aborted. Until then, handlers can publish and
+   * reply. Inside a handler, do not wait for it.
    */
   close(timeout?: number): Promise<void>;
 
@@ -412,3 +512,6 @@ export class EvbusError extends Error {
   /** From publishConfirmed(), if the event had been accepted. "unknown": Redis may have it; see evbus_publish(3). */
   readonly outcome?: 'expired' | 'evicted' | 'failed' | 'unknown';
 }
+
+// Without this, the helper types above would be exported too.
+export {};

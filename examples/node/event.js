@@ -1,10 +1,11 @@
 // event.js - received events. They are plain values, copied from the library a batch at a time.
-import { inspect } from 'node:util';
-import { C, ENOENT, EvbusError, LONGEST, toMs } from './native.js';
-import { unpack } from './unpack.js';
+'use strict';
+const { inspect, types } = require('node:util');
+const { C, ENOENT, EvbusError, LONGEST, toMs } = require('./native.js');
+const { unpack } = require('./unpack.js');
 
 /** @typedef {import('./evbus.js').Event} Api */
-/** @typedef {import('./delivery.js').Delivery} Delivery */
+/** @typedef {InstanceType<typeof import('./delivery.js').Delivery>} Delivery */
 
 const origins = /** @type {const} */ (['local', 'redis', 'replay']);
 
@@ -41,7 +42,7 @@ function decode(event, json) {
 }
 
 /** @implements {Api} */
-export class Event {
+class Event {
   #delivery;
 
   /**
@@ -87,6 +88,11 @@ export class Event {
   get handle() {
     const delivery = this.#delivery;
     return delivery && (delivery.acceptsAck || this.deadline !== null) ? delivery.handle : null;
+  }
+
+  /** @type {Api['signal']} */
+  get signal() {
+    return this.#delivery?.signal(this.attributes['evbus.fence']) ?? new AbortController().signal;
   }
 
   /** @type {Api['ack']} */
@@ -148,10 +154,14 @@ export class Event {
 
 /**
  * The text of an error, as the library accepts it.
- * @param {unknown} error
+ * @param {any} error
  */
-export function toReason(error) {
-  const message = error instanceof Error ? error.message || error.name : error;
+function toReason(error) {
+  // Under Jest, the errors of Node.js itself belong to another context and are no instances of Error.
+  const isError = error instanceof Error || error instanceof DOMException || types.isNativeError(error);
+  const describesItself =
+    typeof error?.toString === 'function' && error.toString !== Object.prototype.toString;
+  const message = isError ? error.message || error.name : describesItself ? String(error) : error;
   const reason = typeof message === 'string' && message !== '' ? message : inspect(message);
   return reason.replaceAll('\0', ' ');
 }
@@ -161,7 +171,7 @@ const letters = new WeakMap();
 const unusedLetters = new FinalizationRegistry((/** @type {bigint} */ handle) => C.evbus_event_unref(handle));
 
 /** @param {Api} letter */
-export function letterHandle(letter) {
+function letterHandle(letter) {
   const handle = letters.get(letter);
   if (handle) return handle;
   throw new TypeError(
@@ -175,7 +185,7 @@ export function letterHandle(letter) {
  * @param {number} count
  * @param {Delivery[]} [deliveries] one for each
  */
-export function readEvents(handles, count, deliveries) {
+function readEvents(handles, count, deliveries) {
   return unpack(handles, count, (type, fields, bytes, isJson, i) => {
     const event = new Event(type, fields, bytes, isJson, deliveries?.[i]);
     if (type.endsWith('.dead')) {
@@ -185,3 +195,5 @@ export function readEvents(handles, count, deliveries) {
     return event;
   });
 }
+
+module.exports = { Event, letterHandle, readEvents, toReason };

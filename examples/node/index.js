@@ -1,37 +1,36 @@
 // index.js - the bus: publishing, subscribing, requests, queries and administration.
-import { setImmediate } from 'node:timers/promises';
-import { inspect, types } from 'node:util';
-import { Answers } from './answers.js';
-import { closeBus } from './closing.js';
-import { toParts } from './envelope.js';
-import { letterHandle, readEvents } from './event.js';
-import { ERROR, toLog, WARNING } from './log.js';
-import {
+'use strict';
+const { setImmediate } = require('node:timers/promises');
+const { inspect, types } = require('node:util');
+const { Answers } = require('./answers.js');
+const { closeBus } = require('./closing.js');
+const { fromEnvelope, toEnvelope, toParts } = require('./envelope.js');
+const { Event, letterHandle, readEvents } = require('./event.js');
+const { ERROR, toLog, WARNING } = require('./log.js');
+const { reword } = require('./messages.js');
+const {
   C,
   check,
   ECLOSED,
   EvbusError,
+  givenEntries,
+  lastError,
   LONGEST,
   takeText,
   text,
   toMs,
   toOptions,
   waitFor,
-} from './native.js';
-import { openBus } from './open.js';
-import { sendEvent } from './outgoing.js';
-import { buses } from './owned.js';
-import { Subscription } from './subscription.js';
-import { traceHandler, tracePublish } from './tracing.js';
+} = require('./native.js');
+const { openBus } = require('./open.js');
+const { RawJson, sendEvent } = require('./outgoing.js');
+const { buses } = require('./owned.js');
+const { Subscription } = require('./subscription.js');
+const { traceHandler, tracePublish } = require('./tracing.js');
 
-export { fromEnvelope, toEnvelope } from './envelope.js';
-export { Event } from './event.js';
-export { EvbusError } from './native.js';
-export { RawJson } from './outgoing.js';
-
-export const DUPLICATE = -2;
+const DUPLICATE = -2;
 /** @type {string} */
-export const version = C.evbus_version();
+const version = C.evbus_version();
 
 /** @typedef {import('./evbus.js').Bus} Api */
 
@@ -61,6 +60,9 @@ async function eventsOf(answer) {
 const resultOf = (answer) => Number(C.evbus_answer_result(answer));
 
 /** @param {bigint} answer */
+const receiversOf = (answer) => Number(C.evbus_answer_receivers(answer));
+
+/** @param {bigint} answer */
 const isDone = (answer) => resultOf(answer) === 1;
 
 /** @param {bigint} answer */
@@ -76,12 +78,18 @@ function checkHandler(pattern, handler) {
     throw new TypeError(`${pattern}: the handler is a generator function, whose body would never run`);
 }
 
+/** @param {AbortSignal | undefined} signal */
+function checkSignal(signal) {
+  if (signal !== undefined && typeof signal?.addEventListener !== 'function')
+    throw new TypeError('signal must be an AbortSignal');
+}
+
 /** What each open bus does when the process exits. @type {Set<(code: number) => void>} */
 const atExit = new Set();
 process.on('exit', (code) => atExit.forEach((close) => close(code)));
 
 /** @implements {Api} */
-export class Bus {
+class Bus {
   /** @type {bigint | null} */
   #handle;
   #answers;
@@ -89,7 +97,7 @@ export class Bus {
   #settings;
   /** @type {import('./subscription.js').Host} */
   #host;
-  /** @type {Set<Subscription>} */
+  /** @type {Set<InstanceType<typeof Subscription>>} */
   #subscriptions = new Set();
   /** @type {Promise<void> | undefined} */
   #closing;
@@ -103,7 +111,7 @@ export class Bus {
    */
   constructor(settings, options = {}) {
     const { env, file, logger, tracer, ...unknown } = options;
-    for (const name of Object.keys(unknown)) throw new TypeError(`there is no option "${name}"`);
+    for (const [name] of givenEntries(unknown)) throw new TypeError(`there is no option "${name}"`);
     const log = toLog(logger);
     const { handle, dump, queueSize, logsToStderr, logsWarnings } = openBus(settings, { env, file });
     try {
@@ -146,12 +154,12 @@ export class Bus {
 
   /** @param {Parameters<typeof toParts>} parts */
   async publishConfirmed(...parts) {
-    const [type, data, options] = toParts(...parts);
+    const [type, data, all] = toParts(...parts);
+    const { signal, ...options } = /** @type {import('./evbus.js').ConfirmOptions} */ (all);
+    checkSignal(signal);
     const { flags, fields } = splitFlags(options);
     return this.#send(type, data, fields, (event) =>
-      this.#answers.ask('evbus_queue_publish', [event, flags], (answer) =>
-        Number(C.evbus_answer_receivers(answer)),
-      ),
+      this.#answers.ask('evbus_queue_publish', [event, flags], receiversOf, signal),
     );
   }
 
@@ -316,7 +324,7 @@ export class Bus {
 
   /** @type {Api['health']} */
   health() {
-    return JSON.parse(takeText(C.evbus_health_json(this.handle)));
+    return JSON.parse(reword(takeText(C.evbus_health_json(this.handle))));
   }
 
   /** @type {Api['stats']} */
@@ -360,8 +368,7 @@ export class Bus {
   #exit = (code) => {
     const failure = code ? `the process exited with status ${code}` : undefined;
     for (const subscription of this.#subscriptions) subscription.abandon(failure);
-    if (C.evbus_close(this.#handle, 5000) !== 0)
-      this.#host.log(ERROR, `the process ends: ${C.evbus_last_error()}`);
+    if (C.evbus_close(this.#handle, 5000) !== 0) this.#host.log(ERROR, `the process ends: ${lastError()}`);
     this.#answers.drain();
   };
 
@@ -382,6 +389,7 @@ export class Bus {
    * @param {import('./subscription.js').Handler} [handler]
    */
   #subscribe(pattern, options, handler) {
+    checkSignal(options.signal);
     const subscription = new Subscription(this.#host, pattern, options, handler);
     this.#subscriptions.add(subscription);
     subscription.closed.then(() => this.#subscriptions.delete(subscription));
@@ -404,3 +412,6 @@ export class Bus {
     this.#host.log(ERROR, `the handler of ${type} ${id} failed: ${inspect(error)}`);
   }
 }
+
+// Node.js finds the names for `import` by parsing this statement, so it must stay a plain list.
+module.exports = { Bus, DUPLICATE, EvbusError, Event, fromEnvelope, RawJson, toEnvelope, version };

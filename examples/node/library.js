@@ -1,21 +1,19 @@
 // library.js - finds and loads libevbus: the file in EVBUS_LIBRARY, else the one that the package carries,
 // else the installed one.
-import { existsSync } from 'node:fs';
-import { dirname, join } from 'node:path';
-import { fileURLToPath } from 'node:url';
-import koffi from 'koffi';
+'use strict';
+const { existsSync } = require('node:fs');
+const { join } = require('node:path');
+const koffi = require('koffi');
 
 const oldest = 0x000200;
-const here = dirname(fileURLToPath(import.meta.url));
 
-// `make npm` adds this file. File tracers, such as Vercel's, recognize a path of this form. With new URL(),
-// webpack would fail where the file is missing.
-const carried = join(here, 'libs', 'libevbus.so');
+// `make npm` adds this file. File tracers, such as Vercel's, recognize a path of this form.
+const carried = join(__dirname, 'libs', 'libevbus.so');
 
 /** Only for file tracers, which miss koffi's addon on x86-64: its path with npm, and with pnpm. */
-export const addonPaths = [
-  join(here, '../@koromix/koffi-linux-x64/linux_x64/koffi.node'),
-  join(here, '../../../node_modules/@koromix/koffi-linux-x64/linux_x64/koffi.node'),
+const addonPaths = [
+  join(__dirname, '../@koromix/koffi-linux-x64/linux_x64/koffi.node'),
+  join(__dirname, '../../../node_modules/@koromix/koffi-linux-x64/linux_x64/koffi.node'),
 ];
 
 /** @param {number} version */
@@ -35,7 +33,7 @@ function load() {
     loaded = koffi.load(file);
     version = loaded.func('int evbus_version_number(void)')();
   } catch (cause) {
-    const problem = cause instanceof Error ? cause.message : cause;
+    const problem = /** @type {Error} */ (cause).message;
     throw new Error(`${file} cannot be loaded: ${problem}. ${remedy}`, { cause });
   }
   if (version < oldest) {
@@ -44,4 +42,6 @@ function load() {
   return loaded;
 }
 
-export const library = load();
+const library = load();
+
+module.exports = { addonPaths, library };

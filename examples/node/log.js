@@ -1,8 +1,9 @@
 // log.js - passes log lines to the program's logger, or to standard error.
-import { inspect } from 'node:util';
+'use strict';
+const { inspect } = require('node:util');
 
-export const ERROR = 1;
-export const WARNING = 2;
+const ERROR = 1;
+const WARNING = 2;
 
 /** A logger's methods, from EVBUS_LOG_ERROR on. */
 const methods = /** @type {const} */ (['error', 'warn', 'info', 'debug']);
@@ -12,7 +13,7 @@ const methods = /** @type {const} */ (['error', 'warn', 'info', 'debug']);
  * @param {import('./evbus.js').BusOptions['logger']} logger
  * @returns {(level: number, line: string) => void}
  */
-export function toLog(logger) {
+function toLog(logger) {
   if (logger === undefined) return (_level, line) => console.error(`evbus: ${line}`);
   if (logger === null) return () => {};
   if (typeof logger.error !== 'function' || typeof logger.warn !== 'function')
@@ -25,3 +26,5 @@ export function toLog(logger) {
     }
   };
 }
+
+module.exports = { ERROR, toLog, WARNING };

@@ -1,11 +1,14 @@
 // native.js - the functions of libevbus that this package calls, and their errors.
-import { setTimeout } from 'node:timers/promises';
-import { inspect } from 'node:util';
-import koffi from 'koffi';
-import { library } from './library.js';
+'use strict';
+const { performance } = require('node:perf_hooks');
+const { setTimeout } = require('node:timers/promises');
+const { inspect, types } = require('node:util');
+const koffi = require('koffi');
+const { library } = require('./library.js');
+const { reword } = require('./messages.js');
 
 /** Lines of evbus.h. */
-export const declarations = `
+const declarations = `
 const char *evbus_version(void);
 const char *evbus_last_error(void);
 int evbus_last_code(void);
@@ -90,6 +93,7 @@ int evbus_event_set_delay(evbus_event *event, int64_t ms);
 int evbus_event_set_due_us(evbus_event *event, int64_t unix_us);
 int64_t evbus_events_pack(evbus_event *const *events, int count, void *buffer, size_t room);
 int evbus_events_finish(evbus_event *const *events, int count);
+int evbus_event_is_last_attempt(const evbus_event *event);
 int evbus_event_ack(evbus_event *event);
 int evbus_event_fail(evbus_event *event, int delay_ms, const char *reason);
 int evbus_event_reject(evbus_event *event, const char *reason);
@@ -107,7 +111,7 @@ function declare(line) {
 }
 
 /** The functions of libevbus, by their names. @type {Record<string, import('koffi').KoffiFunc<any>>} */
-export const C = Object.fromEntries(
+const C = Object.fromEntries(
   declarations
     .split('\n')
     .filter(Boolean)
@@ -118,7 +122,7 @@ export const C = Object.fromEntries(
  * A string that the caller of the library must release.
  * @param {bigint | null} address
  */
-export function takeText(address) {
+function takeText(address) {
   const text = koffi.decode.string(check(address));
   C.evbus_string_free(address);
   return text;
@@ -129,7 +133,7 @@ export function takeText(address) {
  * @param {string} name
  * @param {unknown} value
  */
-export function text(name, value) {
+function text(name, value) {
   if (typeof value === 'string' && !value.includes('\0')) return value;
   throw new TypeError(`${name} must be a string without NUL characters, not ${inspect(value)}`);
 }
@@ -139,7 +143,7 @@ export function text(name, value) {
  * @param {string} name
  * @param {unknown} value
  */
-export function toMs(name, value) {
+function toMs(name, value) {
   const ms = Math.ceil(Number(value));
   if (Number.isFinite(ms)) return ms;
   throw new RangeError(`${name} must be a number of milliseconds, not ${inspect(value)}`);
@@ -150,18 +154,37 @@ export function toMs(name, value) {
  * @param {string} name
  * @param {unknown} value
  */
-export const toDuration = (name, value) => (typeof value === 'number' ? `${toMs(name, value)}ms` : value);
+const toDuration = (name, value) => (typeof value === 'number' ? `${toMs(name, value)}ms` : value);
+
+/** @type {Record<string, number>} */
+const units = { ms: 1, s: 1000, m: 60_000, h: 3_600_000, d: 86_400_000 };
+
+/**
+ * The milliseconds of a duration such as "30s". NaN if it has no unit.
+ * @param {unknown} duration
+ */
+function fromDuration(duration) {
+  const [, count, unit] = /^(\d+)(\w+)$/.exec(String(duration)) ?? [];
+  return Number(count) * units[unit];
+}
+
+/**
+ * The entries of an object, except those whose value is undefined, which means "not given".
+ * @template T
+ * @param {Record<string, T | undefined> | undefined} values
+ */
+const givenEntries = (values) =>
+  /** @type {Array<[string, T]>} */ (Object.entries(values ?? {}).filter(([, value]) => value !== undefined));
 
 /** The longest time that the library's `int` parameters and Node's timers accept, in milliseconds. */
-export const LONGEST = 2 ** 31 - 1;
+const LONGEST = 2 ** 31 - 1;
 
 /**
  * An object as the library's options, such as "from='1h' echo='no'".
  * @param {Record<string, unknown>} options
  */
-export function toOptions(options) {
-  return Object.entries(options)
-    .filter(([, value]) => value !== undefined)
+function toOptions(options) {
+  return givenEntries(options)
     .map(([name, value]) => `${text('an option', name)}='${toValue(name, value).replaceAll("'", "''")}'`)
     .join(' ');
 }
@@ -171,25 +194,26 @@ export function toOptions(options) {
  * @param {string} name
  * @param {unknown} value
  */
-export function toValue(name, value) {
-  if (value instanceof Date) return value.toISOString();
+function toValue(name, value) {
+  if (types.isDate(value)) return value.toISOString();
   if (typeof value === 'boolean') return value ? 'yes' : 'no';
   return text(name, typeof value === 'number' ? String(value) : value);
 }
 
 /** The error codes in the order of evbus.h, from 0 down. */
-export const codes = `
+const codes = `
 EVBUS_OK EVBUS_ENOMEM EVBUS_EINVAL EVBUS_ETIMEDOUT EVBUS_EAWAY EVBUS_EFULL EVBUS_ETOOBIG EVBUS_ECLOSED EVBUS_ENOENT
 EVBUS_EPARSE EVBUS_ETLS EVBUS_EAUTH EVBUS_EDENIED EVBUS_ENOTSUP EVBUS_EDEADLK EVBUS_EFORK EVBUS_ENORESPONDER
 EVBUS_EREMOTE EVBUS_ESYS`
   .trim()
   .split(/\s/);
 
-export const ECLOSED = -codes.indexOf('EVBUS_ECLOSED');
-export const ENOENT = -codes.indexOf('EVBUS_ENOENT');
-export const ETIMEDOUT = -codes.indexOf('EVBUS_ETIMEDOUT');
+const ECLOSED = -codes.indexOf('EVBUS_ECLOSED');
+const ENOENT = -codes.indexOf('EVBUS_ENOENT');
+const EREMOTE = -codes.indexOf('EVBUS_EREMOTE');
+const ETIMEDOUT = -codes.indexOf('EVBUS_ETIMEDOUT');
 
-export class EvbusError extends Error {
+class EvbusError extends Error {
   /**
    * @param {number} code a negative number of evbus.h
    * @param {string} message
@@ -202,14 +226,16 @@ export class EvbusError extends Error {
   }
 }
 
+const lastError = () => reword(C.evbus_last_error());
+
 /**
  * The result of a function of the library, unless it has failed.
  * @template T
  * @param {T} result
  * @returns {NonNullable<T>}
  */
-export function check(result) {
-  if (result === null || Number(result) < 0) throw new EvbusError(C.evbus_last_code(), C.evbus_last_error());
+function check(result) {
+  if (result === null || Number(result) < 0) throw new EvbusError(C.evbus_last_code(), lastError());
   return /** @type {NonNullable<T>} */ (result);
 }
 
@@ -218,7 +244,7 @@ export function check(result) {
  * @param {() => number} call
  * @param {number} timeout in milliseconds
  */
-export async function waitFor(call, timeout) {
+async function waitFor(call, timeout) {
   const end = performance.now() + timeout;
   for (;;) {
     const result = call();
@@ -233,7 +259,30 @@ export async function waitFor(call, timeout) {
  * The error of a call that has just failed with a timeout of 0, as if it had waited.
  * @param {number} timeout in milliseconds
  */
-export function timedOut(timeout) {
-  const message = C.evbus_last_error().replace(/\b0 ms/, `${Math.round(timeout)} ms`);
-  return new EvbusError(ETIMEDOUT, message.replace('; call again, or evbus_free()', ''));
+function timedOut(timeout) {
+  return new EvbusError(ETIMEDOUT, lastError().replace(/\b0 ms/, `${Math.round(timeout)} ms`));
 }
+
+module.exports = {
+  C,
+  check,
+  codes,
+  declarations,
+  ECLOSED,
+  ENOENT,
+  EREMOTE,
+  ETIMEDOUT,
+  EvbusError,
+  fromDuration,
+  givenEntries,
+  lastError,
+  LONGEST,
+  takeText,
+  text,
+  timedOut,
+  toDuration,
+  toMs,
+  toOptions,
+  toValue,
+  waitFor,
+};

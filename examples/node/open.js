@@ -1,17 +1,18 @@
 // open.js - opens a bus with settings from the program, the environment and a file.
-import { C, check, takeText, text, toValue } from './native.js';
-import { buses } from './owned.js';
+'use strict';
+const { C, check, givenEntries, takeText, text, toValue } = require('./native.js');
+const { buses } = require('./owned.js');
 
 /**
  * @param {import('./evbus.js').Settings | undefined} settings
  * @param {Pick<import('./evbus.js').BusOptions, 'env' | 'file'>} sources
  */
-export function openBus(settings, { env = !settings, file }) {
+function openBus(settings, { env = !settings, file }) {
   const config = check(C.evbus_config_new());
   try {
     if (file !== undefined) check(C.evbus_config_load_file(config, text('file', file)));
     if (env) check(C.evbus_config_load_env(config, env === true ? null : text('env', env)));
-    for (const [key, value] of Object.entries(settings ?? {}))
+    for (const [key, value] of givenEntries(settings))
       check(C.evbus_config_set(config, text('a setting', key), toValue(key, value)));
     const dump = takeText(C.evbus_config_dump(config));
     return {
@@ -27,3 +28,5 @@ export function openBus(settings, { env = !settings, file }) {
     C.evbus_config_free(config);
   }
 }
+
+module.exports = { openBus };

@@ -1,23 +1,28 @@
 // options.js - translates the options of a subscription for the library.
-import { inspect } from 'node:util';
-import { toDuration, toOptions } from './native.js';
-import { BATCH } from './queue.js';
+'use strict';
+const { inspect } = require('node:util');
+const { fromDuration, toDuration, toOptions } = require('./native.js');
+const { BATCH } = require('./queue.js');
 
 /** Any number of loops may iterate over one subscription, each with an event in flight. */
 const LOOPS = 1024;
+
+/** Events that are taken in a batch no longer count towards `size`, so a smaller backlog is taken one by one. */
+const ROOMY = 1000;
 
 /**
  * @param {import('./evbus.js').SubscribeOptions} options without `signal`
  * @param {boolean} hasHandler
  * @param {import('./subscription.js').Host['queueSize']} queueSize
  */
-export function readOptions({ ack = 'auto', concurrency, ...options }, hasHandler, queueSize) {
+function readOptions({ ack = 'auto', concurrency, ...options }, hasHandler, queueSize) {
   if (ack !== 'auto' && ack !== 'manual')
     throw new TypeError(`ack must be 'auto' or 'manual', not ${inspect(ack)}`);
   if (concurrency !== undefined && !(concurrency >= 1))
     throw new RangeError('concurrency must be at least 1');
   // The library's error message would blame the option ack, which is set below.
-  if ('resumable' in options) throw new TypeError('resumable is not supported: use durable or from');
+  if (/** @type {any} */ (options).resumable !== undefined)
+    throw new TypeError('resumable is not supported: use durable or from');
   const has = (/** @type {Array<keyof typeof options>} */ ...names) =>
     names.some((name) => options[name] !== undefined);
   const isManual = ack === 'manual';
@@ -26,12 +31,14 @@ export function readOptions({ ack = 'auto', concurrency, ...options }, hasHandle
   else options.size ??= queueSize; // or the library would raise it to twice the concurrency
   const isPaced = hasHandler || isManual || has('claim', 'leader', 'poll');
   concurrency = Math.ceil(concurrency ?? (isPaced ? 1 : LOOPS));
-  const batch = hasHandler && !isManual && concurrency === 1 ? BATCH : undefined;
+  const isTight = Number(options.size) < ROOMY;
+  const batch = hasHandler && !isManual && concurrency === 1 && !isTight ? BATCH : undefined;
+  const timeout = toDuration('timeout', options.timeout);
 
   return {
     words: toOptions({
       ...options,
-      timeout: toDuration('timeout', options.timeout),
+      timeout,
       poll: toDuration('poll', options.poll),
       key: options.key ?? (concurrency > 1 ? 'none' : undefined),
       ack: 'explicit',
@@ -41,7 +48,12 @@ export function readOptions({ ack = 'auto', concurrency, ...options }, hasHandle
     concurrency,
     batch,
     limit: options.limit ?? Infinity,
+    timeout: fromDuration(timeout) || Infinity,
     isManual,
+    isClaimed: has('claim'),
+    isLeader: has('leader'),
+    /** The last leader goes on while Redis is unreachable. */
+    leadsAlone: options.away === 'last',
     /** A failed event is redelivered. */
     isRetried: has('group', 'claim'),
     /** An event that is not completed is redelivered. */
@@ -53,3 +65,5 @@ export function readOptions({ ack = 'auto', concurrency, ...options }, hasHandle
     isKept: has('group') || (has('durable') && (concurrency === 1 || has('claim') || !has('key'))),
   };
 }
+
+module.exports = { readOptions };

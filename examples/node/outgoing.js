@@ -1,8 +1,9 @@
 // outgoing.js - makes the library's events from a program's data and options.
-import { inspect } from 'node:util';
-import { C, check, text, toMs } from './native.js';
+'use strict';
+const { inspect, types } = require('node:util');
+const { C, check, givenEntries, text, toMs } = require('./native.js');
 
-export class RawJson {
+class RawJson {
   /** @param {string | Uint8Array} json */
   constructor(json) {
     this.bytes = Buffer.from(json);
@@ -31,15 +32,14 @@ const setters = {
   ttl: (event, value) => C.evbus_event_set_ttl(event, BigInt(toMs('ttl', value))),
   delay: (event, value) => C.evbus_event_set_delay(event, BigInt(toMs('delay', value))),
   attributes(event, values) {
-    for (const [name, value] of Object.entries(values)) {
+    for (const [name, value] of givenEntries(values)) {
       const json = value instanceof RawJson ? value.bytes.toString() : JSON.stringify(value);
       check(C.evbus_event_set_attr_json(event, text('an attribute', name), json));
     }
   },
   cause(event, { correlation, attributes: { traceparent, tracestate } }) {
     check(setters.correlation(event, correlation));
-    const trace = Object.entries({ traceparent, tracestate }).filter(([, value]) => value !== undefined);
-    setters.attributes(event, Object.fromEntries(trace));
+    setters.attributes(event, { traceparent, tracestate });
   },
 };
 
@@ -55,8 +55,8 @@ function toJson(data) {
  * @param {unknown} data
  */
 function setData(event, data) {
-  if (data instanceof ArrayBuffer) data = new Uint8Array(data);
-  if (data instanceof Uint8Array) return C.evbus_event_set_bytes(event, data, data.length);
+  if (types.isArrayBuffer(data)) data = new Uint8Array(data);
+  if (types.isUint8Array(data)) return C.evbus_event_set_bytes(event, data, data.length);
   const { bytes } = data instanceof RawJson ? data : toJson(data);
   return C.evbus_event_set_json(event, bytes, bytes.length);
 }
@@ -69,7 +69,7 @@ function setData(event, data) {
  * @param {import('./evbus.js').EventFields} fields
  * @param {(event: bigint) => T} send
  */
-export function sendEvent(type, data, fields, send) {
+function sendEvent(type, data, fields, send) {
   const event = check(C.evbus_event_new(text('the type', type)));
   try {
     if (data !== undefined) check(setData(event, data));
@@ -83,3 +83,5 @@ export function sendEvent(type, data, fields, send) {
     C.evbus_event_unref(event);
   }
 }
+
+module.exports = { RawJson, sendEvent };

@@ -3,9 +3,10 @@
 // worker.terminate() runs no more JavaScript, but it runs the cleanup hooks of Node-API, the newest first. The
 // library's own release functions serve as hooks. V8 stops a thread only where a JavaScript function or an
 // iteration begins, so there must be neither between a call of the library and the change of its hook.
-import koffi from 'koffi';
-import { library } from './library.js';
-import { C, check } from './native.js';
+'use strict';
+const koffi = require('koffi');
+const { library } = require('./library.js');
+const { C, check } = require('./native.js');
 
 const node = koffi.load(null);
 const addHook = node.func('int napi_add_env_cleanup_hook(void *env, void *hook, void *argument)');
@@ -45,6 +46,8 @@ function owned(opener, releaser) {
   };
 }
 
-export const buses = owned('evbus_open', 'evbus_free');
-export const queues = owned('evbus_queue_open', 'evbus_queue_free');
-export const subscriptions = owned('evbus_queue_subscribe', 'evbus_unsubscribe');
+const buses = owned('evbus_open', 'evbus_free');
+const queues = owned('evbus_queue_open', 'evbus_queue_free');
+const subscriptions = owned('evbus_queue_subscribe', 'evbus_unsubscribe');
+
+module.exports = { buses, queues, subscriptions };

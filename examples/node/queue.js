@@ -1,17 +1,18 @@
 // queue.js - a queue of the library, from which this thread takes events when it is ready for them.
-import { Socket } from 'node:net';
-import { C, check, ECLOSED } from './native.js';
-import { queues } from './owned.js';
+'use strict';
+const { Socket } = require('node:net');
+const { C, check, ECLOSED } = require('./native.js');
+const { queues } = require('./owned.js');
 
 /** The most events that one call takes. */
-export const BATCH = 64;
+const BATCH = 64;
 
 /** What the last call of take() has taken, until the next one. The caller must release the events. */
-export const taken = { events: new BigUint64Array(BATCH), tags: new BigInt64Array(BATCH) };
+const taken = { events: new BigUint64Array(BATCH), tags: new BigInt64Array(BATCH) };
 
 const ignored = Buffer.alloc(64);
 
-export class Queue {
+class Queue {
   #socket;
 
   /**
@@ -53,3 +54,5 @@ export class Queue {
     this.#socket.destroy();
   }
 }
+
+module.exports = { BATCH, Queue, taken };

@@ -1,21 +1,22 @@
 // subscription.js - a subscription, and the handler or the loops that take its events. The library decides
 // which events may be in flight, and in which order.
-import { performance } from 'node:perf_hooks';
-import { setImmediate } from 'node:timers/promises';
-import { Deliveries } from './delivery.js';
-import { readEvents, toReason } from './event.js';
-import { WARNING } from './log.js';
-import { C, ECLOSED, EvbusError, text, waitFor } from './native.js';
-import { readOptions } from './options.js';
-import { subscriptions } from './owned.js';
-import { Queue, taken } from './queue.js';
+'use strict';
+const { performance } = require('node:perf_hooks');
+const { setImmediate } = require('node:timers/promises');
+const { Deliveries } = require('./delivery.js');
+const { readEvents, toReason } = require('./event.js');
+const { WARNING } = require('./log.js');
+const { C, ECLOSED, EvbusError, text, waitFor } = require('./native.js');
+const { readOptions } = require('./options.js');
+const { subscriptions } = require('./owned.js');
+const { Queue, taken } = require('./queue.js');
 
 /** @typedef {import('./evbus.js').Subscription} Api */
-/** @typedef {import('./delivery.js').Delivery} Delivery */
+/** @typedef {InstanceType<typeof import('./delivery.js').Delivery>} Delivery */
 /** @typedef {import('./evbus.js').Event} Event */
 /**
  * @typedef {object} Host what a subscription needs from its bus
- * @property {{ handle: bigint }} bus
+ * @property {Pick<import('./evbus.js').Bus, 'handle' | 'mode' | 'stats'>} bus
  * @property {number | undefined} queueSize the setting queue.size, if it is set
  * @property {boolean} isClosing
  * @property {(level: number, line: string) => void} log
@@ -24,7 +25,7 @@ import { Queue, taken } from './queue.js';
  * @typedef {object} Handler
  * @property {(event: Event, delivery: Delivery) => any} handle
  * @property {(error: unknown, event: Event) => void} onError
- * @property {boolean} [isResponder] its failure refuses the request
+ * @property {boolean} [isResponder] its last failure refuses the request
  */
 
 /** How long events may follow each other before timers and sockets have their turn, in milliseconds. */
@@ -33,7 +34,7 @@ const PORTION = 10;
 const counters = ['delivered', 'failed', 'dropped', 'queued', 'peak', 'polled', 'leading', 'lag_ms'];
 
 /** @implements {Api} */
-export class Subscription {
+class Subscription {
   #host;
   #options;
   #signal;
@@ -47,7 +48,13 @@ export class Subscription {
   #waiting = [];
   /** @type {import('./evbus.js').SubscriptionStats | undefined} */
   #lastStats;
-  #onAbort = () => this.close();
+  /** A leader's state at close(). @type {{ leading: number, losses: number } | undefined} */
+  #lastTerm;
+  #hasRef = true;
+  #onAbort = () => {
+    this.close();
+    for (const delivery of this.#deliveries) delivery.abort(this.#signal?.reason);
+  };
   /** @type {() => void} */
   #end = () => {};
   /** @type {Api['closed']} */
@@ -60,14 +67,13 @@ export class Subscription {
    * @param {Handler} [handler]
    */
   constructor(host, pattern, { signal, ...options }, handler) {
-    if (signal !== undefined && typeof signal?.addEventListener !== 'function')
-      throw new TypeError('signal must be an AbortSignal');
     this.pattern = text('the pattern', pattern);
     this.#host = host;
     this.#signal = signal;
     this.#options = readOptions(options, handler !== undefined, host.queueSize);
     this.isKept = this.#options.isKept;
-    this.#deliveries = new Deliveries(host.bus, this.#options, () => this.#freeIfIdle());
+    const isDeposed = this.#options.isLeader ? this.#isDeposed.bind(this) : undefined;
+    this.#deliveries = new Deliveries(host.bus, this.#options, isDeposed, () => this.#freeIfIdle());
     this.#queue = new Queue(host.bus.handle, () => this.#wake());
     try {
       /** Its address in the library; null once it takes no more events. @type {bigint | null} */
@@ -102,13 +108,48 @@ export class Subscription {
   /** @type {Api['close']} */
   close() {
     if (this.handle === null) return;
+    if (this.#options.isLeader && this.#deliveries.size > 0)
+      this.#lastTerm = { losses: this.#host.bus.stats().leases_lost, leading: this.#leading() };
     this.#lastStats = { ...this.stats(), queued: 0, leading: 0 };
-    this.#signal?.removeEventListener('abort', this.#onAbort);
     subscriptions.release(this.handle); // first, or what is returned would be delivered here again
     this.handle = null;
     for (const delivery of this.#deliveries) if (!delivery.isStarted) this.#deliveries.revoke(delivery);
     this.#wake();
     this.#freeIfIdle();
+  }
+
+  ref() {
+    this.#hasRef = true;
+    this.#updateKeepAlive();
+    return this;
+  }
+
+  unref() {
+    this.#hasRef = false;
+    this.#updateKeepAlive();
+    return this;
+  }
+
+  #updateKeepAlive() {
+    this.#queue.keepAlive(this.#hasRef && this.#waiting.length > 0);
+  }
+
+  /**
+   * Whether the term of an event has ended.
+   * @param {number} fence the event's fencing token
+   */
+  #isDeposed(fence) {
+    const leading = this.#leading();
+    if (leading > 0) return leading > fence;
+    return !(this.#options.leadsAlone && this.#host.bus.mode === 'degraded');
+  }
+
+  /** A closed subscription keeps its lease for the events in flight, but only the bus still counts a loss. */
+  #leading() {
+    if (this.handle !== null) return Number(C.evbus_sub_stat(this.handle, 'leading'));
+    return this.#lastTerm?.losses === this.#host.bus.stats().leases_lost
+      ? Number(this.#lastTerm?.leading)
+      : 0;
   }
 
   /** Closes it if nothing takes its events. */
@@ -180,6 +221,7 @@ export class Subscription {
   #giveUp(delivery, failure) {
     if (failure) this.#deliveries.drop(delivery, failure);
     else this.#deliveries.revoke(delivery);
+    delivery.abort(new DOMException(failure ?? 'closing no longer waits for this event', 'AbortError'));
   }
 
   /** Only the call stack shows that the iterator is for a stream. */
@@ -262,15 +304,19 @@ export class Subscription {
    */
   #fail(handler, event, delivery, error) {
     const isStopping = this.handle === null || (this.#host.isClosing && this.#options.isReliable);
-    const isAbort = error?.name === 'AbortError' || (this.#signal?.aborted && error === this.#signal.reason);
-    if (isStopping && isAbort) {
-      this.close();
+    const { abortReason } = delivery;
+    const isAbort =
+      error?.name === 'AbortError' ||
+      (this.#signal?.aborted && error === this.#signal.reason) ||
+      (abortReason !== undefined && error === abortReason);
+    const isLate = abortReason?.name === 'TimeoutError' && abortReason !== this.#signal?.reason;
+    if (isAbort && !isLate && (isStopping || abortReason !== undefined)) {
+      if (isStopping) this.close();
       this.#deliveries.revoke(delivery);
     } else {
-      const reason = toReason(error);
-      if (handler.isResponder && event.deadline !== null && delivery.handle !== null && !delivery.isReplied)
-        C.evbus_reply_error(this.#host.bus.handle, delivery.handle, reason);
-      this.#deliveries.fail(delivery, reason);
+      const reason = toReason(isAbort && isLate ? abortReason : error);
+      if (handler.isResponder && event.deadline !== null) this.#deliveries.failRequest(delivery, reason);
+      else this.#deliveries.fail(delivery, reason);
       try {
         handler.onError(error, event);
       } catch (thrown) {
@@ -287,7 +333,7 @@ export class Subscription {
   }
 
   /**
-   * Waits for events, which keeps the process alive.
+   * Waits for events, which keeps the process alive unless unref() was called.
    * @param {number} max how many may be started, together with the handler calls that are running
    * @returns {Promise<{ events: Event[], deliveries: Delivery[] }>} none if the subscription has ended
    */
@@ -298,7 +344,7 @@ export class Subscription {
       this.#deliveries.flush();
       const count = this.#running < max ? this.#queue.take(max - this.#running) : 0;
       if (count === 0) {
-        this.#queue.keepAlive(true);
+        this.#queue.keepAlive(this.#hasRef);
         await new Promise((resolve) => this.#waiting.push(resolve));
       } else if (count === ECLOSED) {
         this.close();
@@ -331,6 +377,9 @@ export class Subscription {
     if (this.#queue.handle === null) return;
     this.#deliveries.flush();
     this.#queue.free();
+    this.#signal?.removeEventListener('abort', this.#onAbort);
     this.#end();
   }
 }
+
+module.exports = { Subscription };

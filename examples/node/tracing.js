@@ -1,4 +1,5 @@
 // tracing.js - calls the program's tracer around publishing and around handlers.
+'use strict';
 
 /** @typedef {import('./evbus.js').Tracer} Tracer */
 
@@ -40,7 +41,7 @@ function around(hook, subject, work) {
  * @param {import('./evbus.js').EventFields} fields
  * @param {(fields: import('./evbus.js').EventFields) => T} send
  */
-export function tracePublish(tracer, type, fields, send) {
+function tracePublish(tracer, type, fields, send) {
   if (!tracer?.publish) return send(fields);
   const { cause, attributes: given, ...rest } = fields;
   const attributes = { ...given };
@@ -55,8 +56,10 @@ export function tracePublish(tracer, type, fields, send) {
  * @param {(event: import('./evbus.js').Event, ...rest: A) => unknown} handle
  * @returns {typeof handle}
  */
-export function traceHandler(tracer, handle) {
+function traceHandler(tracer, handle) {
   const hook = tracer?.handle?.bind(tracer);
   if (!hook) return handle;
   return (event, ...rest) => around(hook, event, async () => handle(event, ...rest));
 }
+
+module.exports = { traceHandler, tracePublish };

@@ -1,7 +1,8 @@
 // unpack.js - reads a batch of events with one call of the library; see evbus_events_pack(3).
-import { Buffer } from 'node:buffer';
-import { endianness } from 'node:os';
-import { C, check } from './native.js';
+'use strict';
+const { Buffer } = require('node:buffer');
+const { endianness } = require('node:os');
+const { C, check } = require('./native.js');
 
 const HEADER = 16;
 const HAS_DATA = 1;
@@ -68,7 +69,7 @@ function pack(handles, count) {
  * @param {number} count
  * @param {(type: string, fields: Record<string, any>, bytes: Buffer | undefined, isJson: boolean, index: number) => T} make
  */
-export function unpack(handles, count, make) {
+function unpack(handles, count, make) {
   const packed = pack(handles, count);
   const { buffer } = packed;
   const view = new DataView(buffer);
@@ -91,3 +92,5 @@ export function unpack(handles, count, make) {
   }
   return events;
 }
+
+module.exports = { unpack };

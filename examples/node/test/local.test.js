@@ -3,9 +3,10 @@ import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { afterEach, beforeEach, test } from 'node:test';
 import { setImmediate, setTimeout } from 'node:timers/promises';
+import { runInNewContext } from 'node:vm';
 import koffi from 'koffi';
 import { Bus, RawJson } from '../index.js';
-import { codes, declarations } from '../native.js';
+import { codes, declarations, toValue } from '../native.js';
 import { recorder, until } from './helpers.js';
 
 /** @type {Bus} */
@@ -49,6 +50,20 @@ test('what a slow loop has not taken waits in the library, within its limit', as
   await setTimeout(20);
   for await (const { data } of events) if (numbers.push(data) === 3) break;
   assert.deepEqual(numbers, [997, 998, 999]);
+});
+
+test('the events behind a slow handler wait within the limit', async () => {
+  const seen = [];
+  const burst = (...numbers) => numbers.forEach((number) => bus.publish('number', number));
+  bus.on('number', ({ data }) => seen.push(data) === 1 && burst(3, 4, 5, 6), { size: 3 });
+  burst(0, 1, 2);
+  await until(() => seen.includes(6));
+  assert.deepEqual(seen, [0, 4, 5, 6]);
+});
+
+test('a request is refused with the text of an object that has one', async () => {
+  bus.respond('price.*', () => Promise.reject({ toString: () => 'sold out' }));
+  await assert.rejects(bus.request('price.get'), { message: 'sold out' });
 });
 
 test('timers have their turn while thousands of events wait', async () => {
@@ -128,7 +143,7 @@ test('a consequence takes over correlation and trace', async () => {
 test('mistakes are told at once, with a remedy', async () => {
   const told = [
     [() => new Bus({ 'outbox.event': 1 }), /nearest is "outbox.events"/],
-    [() => new Bus({ 'redis.url': undefined }), /redis.url must be a string/],
+    [() => new Bus({ 'redis.url': null }), /redis.url must be a string/],
     [() => bus.publish('a..b'), /empty word/],
     [() => bus.publish('a\0b'), /without NUL/],
     [() => bus.publish(7), /the type must be a string/],
@@ -270,4 +285,43 @@ test('a tracer that throws after next() does not fail a running handler', async 
 
 test('the option resumable is refused', () => {
   assert.throws(() => bus.subscribe('a', /** @type {any} */ ({ resumable: true })), /not supported/);
+});
+
+test('undefined means not given', async () => {
+  const other = new Bus({ 'redis.url': undefined }, { logger: undefined, unknown: undefined });
+  const options = { group: undefined, timeout: undefined, resumable: undefined, signal: undefined };
+  const events = other.subscribe('order', { ...options, limit: 2 });
+  other.publish('order', 1, { id: 'first', attributes: { user: undefined } });
+  for await (const event of events) {
+    assert.deepEqual([event.id, event.attributes], ['first', {}]);
+    if (!options.isForwarded) other.publish(event, { id: undefined });
+    options.isForwarded = true;
+  }
+  await other.close();
+});
+
+test('messages name the functions of this package and the real timeout', async () => {
+  const logger = recorder();
+  const away = new Bus({ 'redis.path': '/nonexistent/redis.sock' }, { logger });
+  const subscription = away.on('task', () => new Promise(() => {}), { group: 'workers' });
+  away.publish('task');
+  await assert.rejects(away.connected(20), /within 20 ms/);
+  await assert.rejects(subscription.ready(30), /within 30 ms/);
+  assert.throws(() => away.setPassword(''), { message: /^setPassword\(\): / });
+  await assert.rejects(away.claim('key', -5), { message: /^claim\(\): / });
+  await assert.rejects(
+    away.close(40),
+    ({ message }) => /after 40 ms/.test(message) && !/evbus_/.test(message),
+  );
+  assert.doesNotMatch(logger.lines.join(), /evbus_\w+\(\)/);
+  bus.respond('quote', () => assert.fail('evbus_close() failed'));
+  await assert.rejects(bus.request('quote'), { message: 'evbus_close() failed' });
+});
+
+test('values of another context are recognized, as under Jest', async () => {
+  const [bytes, time, error] = runInNewContext(`[Uint8Array.of(1, 2), new Date(0), new Error('no')]`);
+  bus.respond('echo', ({ data }) => (data ? bytes.buffer : Promise.reject(error)));
+  assert.deepEqual((await bus.request('echo', bytes)).data, Buffer.of(1, 2));
+  await assert.rejects(bus.request('echo'), { message: 'no' });
+  assert.equal(toValue('since', time), '1970-01-01T00:00:00.000Z');
 });

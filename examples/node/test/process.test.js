@@ -4,6 +4,7 @@ import { execFile } from 'node:child_process';
 import { once } from 'node:events';
 import { readdirSync } from 'node:fs';
 import { before, test } from 'node:test';
+import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import { Worker } from 'node:worker_threads';
 import { Bus } from '../index.js';
@@ -110,4 +111,40 @@ test('worker.terminate() during new Bus() leaves no thread behind', async () => 
     await worker.terminate();
   }
   await until(() => countThreads() <= threads);
+});
+
+test('require() and import return the same classes, also without require(esm)', async () => {
+  const program = `
+    const required = require(${JSON.stringify(fileURLToPath(new URL('..', import.meta.url)))});
+    import(${module}).then((imported) => console.log(Object.keys(required).every((name) => required[name] === imported[name])));`;
+  const flags = ['--no-experimental-require-module'].filter((flag) =>
+    process.allowedNodeEnvironmentFlags.has(flag),
+  );
+  const { stdout } = await promisify(execFile)(process.execPath, [
+    ...flags,
+    '--input-type=commonjs',
+    '--eval',
+    program,
+  ]);
+  assert.equal(stdout, 'true\n');
+});
+
+test('unref() lets a program end, and ref() undoes it', async () => {
+  const program = `
+    bus.on('never', () => {}).unref();
+    const subscription = bus.on('task', ({ data }) => { console.log(data); subscription.unref(); }).unref();
+    setTimeout(() => subscription.ref(), 10);
+    setTimeout(() => bus.publish('task', 'done'), 50).unref();`;
+  assert.equal((await run(program)).stdout, 'done\n');
+});
+
+test('a signal ends the wait of publishConfirmed(), which no longer keeps a program alive', async () => {
+  const program = `
+    const away = new Bus({ 'redis.path': '/nonexistent/redis.sock' }, { logger: null });
+    const controller = new AbortController();
+    const confirmed = away.publishConfirmed('task', 1, { signal: controller.signal });
+    controller.abort('enough');
+    console.log(await confirmed.catch(String), away.health().outbox.events);
+    process.once('beforeExit', () => away.close(0).catch(() => {}));`;
+  assert.equal((await run(program)).stdout, 'enough 1\n');
 });

@@ -1,0 +1,63 @@
+// requests.test.js - requests whose handlers fail, with groups and claims.
+import assert from 'node:assert/strict';
+import { afterEach, before, test } from 'node:test';
+import { Bus } from '../index.js';
+import { until } from './helpers.js';
+import { Redis } from './redis.js';
+
+const redis = new Redis();
+const buses = [];
+const PATIENT = { timeout: 25_000 };
+
+before(() => redis.start());
+afterEach(() => Promise.allSettled(buses.splice(0).map((bus) => bus.close())));
+
+async function open(settings = {}) {
+  const bus = new Bus({ ...redis.settings, 'group.retry.delay': '1ms', ...settings }, { logger: null });
+  buses.push(bus);
+  await bus.connected(20_000);
+  return bus;
+}
+
+const letters = (bus, type) => bus.history({ type, dead: true });
+
+test('a group refuses a request only on the last attempt', async () => {
+  const bus = await open();
+  const attempts = [];
+  const charge = ({ data, attempt }) => {
+    attempts.push(attempt);
+    if (attempt < data) throw new Error(`busy in attempt ${attempt}`);
+    return 'charged';
+  };
+  await bus.respond('charge', charge, { group: 'payments', retries: 1 }).ready(20_000);
+  assert.equal((await bus.request('charge', 2, PATIENT)).data, 'charged');
+  await assert.rejects(bus.request('charge', 9, PATIENT), { message: 'busy in attempt 2' });
+  await until(async () => (await letters(bus, 'charge')).length === 1);
+  assert.deepEqual(attempts, [1, 2, 1, 2]);
+});
+
+test('a request that its handler has refused or rejected is not retried', async () => {
+  const bus = await open();
+  let calls = 0;
+  const pay = (request) => {
+    calls++;
+    request[request.data]('no funds');
+    throw new Error('no funds');
+  };
+  await bus.respond('pay', pay, { group: 'payments' }).ready(20_000);
+  for (const how of ['refuse', 'reject'])
+    await assert.rejects(bus.request('pay', how, PATIENT), { message: 'no funds' });
+  await until(async () => (await letters(bus, 'pay')).length === 2);
+  assert.equal(calls, 2);
+});
+
+test('a claimed request that was refused is not left to another process', async () => {
+  const both = [await open(), await open()];
+  let calls = 0;
+  const book = () => assert.fail(`sold out ${++calls}`);
+  for (const bus of both) await bus.respond('book', book, { claim: 'desk' }).ready(20_000);
+  await assert.rejects(both[0].request('book', 1, PATIENT), { message: 'sold out 1' });
+  await until(() => both[0].stats().claims_lost + both[1].stats().claims_lost > 0);
+  await Promise.all(both.map((bus) => bus.close(20_000)));
+  assert.equal(calls, 1);
+});
