@@ -1,6 +1,7 @@
 // The calls of a hybrid bus's old manager, on libevbus with wire.format=rishi: see README.md.
 // Copy this file over the old one.
 import { randomUUID } from 'node:crypto';
+import { setImmediate, setTimeout } from 'node:timers/promises';
 import { Bus, type Event, type Subscription } from 'evbus';
 
 export interface AppEvent {
@@ -66,12 +67,37 @@ export class EventBusManager {
     };
     const bus = (this.bus = new Bus(settings, { env: true }));
     for (const name of ['started', 'stopping', 'mode']) {
-      bus.on(`evbus.${name}`, ({ data }) =>
-        bus.publish(`system.${name}`, data),
-      );
+      const forward = ({ data }: Event) => bus.publish(`system.${name}`, data);
+      bus.on(`evbus.${name}`, forward).unref(); // lets a script end
     }
   }
 
+  /** The first attempt to connect is no outage. */
+  #isOutage(): boolean {
+    if (this.bus.mode !== 'degraded') return false;
+    const { redis } = this.bus.health();
+    return redis.attempts > 0 || redis.last_error !== null;
+  }
+
+  /** Starts the work and waits for it, except in an outage. The result is then undefined. */
+  async #unlessOutage<T>(
+    work: (signal: AbortSignal) => Promise<T>,
+  ): Promise<T | undefined> {
+    const ended = new AbortController();
+    const { signal } = ended;
+    const outage = async () => {
+      await setImmediate(); // an immediate error of the work comes first
+      while (!this.#isOutage()) await setTimeout(50, undefined, { signal });
+      return undefined;
+    };
+    try {
+      return await Promise.race([work(signal), outage()]);
+    } finally {
+      ended.abort();
+    }
+  }
+
+  /** Resolves when Redis has the event. In an outage, the event waits in the outbox instead. */
   async publish(event: AppEvent, scope: Scope = {}): Promise<void> {
     const {
       type,
@@ -83,16 +109,20 @@ export class EventBusManager {
     const attributes = Object.fromEntries(
       Object.entries(rest).filter(([, value]) => value != null),
     );
-    this.bus.publish(type, metadata, {
+    const options = {
       ...scope,
       time: timestamp,
       correlation: correlationId,
       attributes,
-    });
-    if (scope.localOnly) return;
-    this.oldHistory
-      ?.append({ ...event, timestamp, correlationId })
-      .catch(console.error);
+    };
+    if (scope.localOnly) return this.bus.publish(type, metadata, options);
+    await this.#unlessOutage((signal) =>
+      this.bus.publishConfirmed(type, metadata, { ...options, signal }),
+    );
+    const stored = { ...event, timestamp, correlationId };
+    await this.#unlessOutage(async () =>
+      this.oldHistory?.append(stored).catch(console.error),
+    );
   }
 
   async subscribe(
@@ -109,10 +139,12 @@ export class EventBusManager {
     const id = randomUUID();
     this.#subscriptions.set(id, subscription);
     // In an outage, it works locally until Redis is back.
-    await Promise.allSettled([
-      subscription.ready(),
-      only.localOnly || this.bus.connected(),
-    ]);
+    await this.#unlessOutage(() =>
+      Promise.allSettled([
+        subscription.ready(),
+        only.localOnly || this.bus.connected(),
+      ]),
+    );
     return [id];
   }
 
@@ -123,19 +155,26 @@ export class EventBusManager {
     }
   }
 
+  /** In an outage, returns the events in local memory. */
   async getEventHistory(
     type: string,
     limit = 50,
     source: Source = 'both',
   ): Promise<AppEvent[]> {
-    const events = (await this.bus.history({ type, limit, source })).map(
-      toAppEvent,
-    );
-    if (!this.oldHistory || source === 'local') return events;
-    return merge([
-      ...(await this.oldHistory.read(type, limit)),
-      ...events,
-    ]).slice(0, limit);
+    const read = async (source: Source) =>
+      (await this.bus.history({ type, limit, source })).map(toAppEvent);
+    if (source === 'local' || this.#isOutage()) return read('local');
+    const found = await this.#unlessOutage(async () => {
+      if (this.bus.mode === 'degraded') await this.bus.connected();
+      const events = await read(source);
+      if (!this.oldHistory) return events;
+      const old = await this.oldHistory.read(type, limit);
+      return merge([...old, ...events]).slice(0, limit);
+    }).catch((error) => {
+      if (error.code !== 'EVBUS_EAWAY' && error.code !== 'EVBUS_ETIMEDOUT')
+        throw error;
+    });
+    return found ?? read('local');
   }
 
   async getSystemStats() {
@@ -153,8 +192,11 @@ export class EventBusManager {
     return this.bus.health();
   }
 
+  /** Logs events that could not be sent, as in an outage. */
   shutdown(): Promise<void> {
-    return this.bus.close();
+    return this.bus
+      .close()
+      .catch(({ message }) => console.error(`evbus: ${message}`));
   }
 }
 

@@ -34,6 +34,7 @@ const recordEvent = (data: object) =>
   bus.publish('analytics.events', data, { batch: true });
 
 const server = createServer(({ url }, response) => {
+  if (bus.mode === 'closed') return response.writeHead(503).end();
   if (url === '/metrics') return response.end(bus.metrics());
   if (url === '/health/ready' && !bus.isReady()) response.statusCode = 503;
   const health = bus.health();
@@ -41,7 +42,12 @@ const server = createServer(({ url }, response) => {
   eventBus.redisEnabled = eventBus.connected; // as existing alerts expect
   return response.end(JSON.stringify(health));
 });
-process.once('SIGTERM', () => bus.close().finally(() => server.close()));
+process.once('SIGTERM', async () => {
+  // In an outage, close() reports the events that it could not send.
+  await bus.close().catch(({ message }) => logger.error(message));
+  server.close();
+  server.closeAllConnections();
+});
 
 server.listen(Number(process.argv[2]), '127.0.0.1', () => {
   recordEvent({ name: 'pod.started' });

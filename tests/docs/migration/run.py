@@ -3,6 +3,7 @@
 import json
 import os
 import re
+import signal
 import socket
 import subprocess
 import sys
@@ -189,6 +190,50 @@ class Programs(unittest.TestCase):
         server.expect("History: 789\n")
         self.assertIn("total_connections_received:1\n", self.redis("info", "stats"))
 
+    def script(self, code: str, **env: str) -> Program:
+        """Runs code that has the adapter as `manager`."""
+        opening = f"""
+            import {{ eventBusManager as manager }} from '{(BUILT / "eventBusManager.js").as_uri()}';
+            const book = (id) => manager.publish({{ type: 'booked', metadata: id }});
+            const seen = async () => (await manager.getEventHistory('booked')).map((event) => event.metadata);"""
+        return self.start("node", "--input-type=module", "--eval", opening + code, **env)
+
+    def test_manager_keeps_no_script_alive(self) -> None:
+        for enabled in ("false", "true"):
+            script = self.script("await book(1);", ENABLE_REDIS_EVENTS=enabled, REDIS_URL=self.url)
+            self.assertEqual(script.process.wait(PATIENCE), 0, script.output())
+
+    def test_manager_publishes_before_the_process_is_suspended(self) -> None:
+        old = self.old_subscriber("booked")
+        self.server.process.send_signal(signal.SIGSTOP)
+        script = self.script(
+            "const sent = book('B789'); console.log('connecting'); await sent; process.kill(process.pid, 'SIGKILL');",
+            ENABLE_REDIS_EVENTS="true",
+            REDIS_URL=self.url,
+            EVBUS_REDIS_CONNECT_TIMEOUT="60s",
+        )
+        script.expect("connecting")
+        self.server.process.send_signal(signal.SIGCONT)
+        old.expect("B789")
+
+    def test_manager_does_not_wait_in_an_outage(self) -> None:
+        code = """
+            await book(1);
+            console.log('connected:', await seen());
+            const never = () => new Promise(() => {});
+            manager.oldHistory = { append: never, read: never };
+            await book(2); // the outage begins meanwhile
+            const subscribed = manager.subscribe('booked', ({ metadata }) => console.log('handled:', metadata));
+            console.log('waits:', await Promise.race([subscribed.then(() => false), new Promise(setImmediate)]));
+            await book(3);
+            await manager.publish({ type: 'big', metadata: 'x'.repeat(2e7) }).catch(({ code }) => console.log(code));
+            console.log('outage:', await seen());"""
+        script = self.script(code, ENABLE_REDIS_EVENTS="true", REDIS_URL=self.url)
+        script.expect(r"connected: \[ 1 \]")
+        self.server.kill()
+        for line in ("waits: false", "handled: 3", "EVBUS_ETOOBIG", r"outage: \[ 3, 2, 1 \]"):
+            script.expect(line)
+
     def test_pods_report_metrics_failures_and_outages(self) -> None:
         def errors(pod: Program) -> int:
             name = "aiponge_music_service_event_bus_subscribe_errors_total"
@@ -218,6 +263,20 @@ class Programs(unittest.TestCase):
         health = json.loads(pods[1].get("/health/ready"))
         self.assertEqual(health["mode"], "degraded")
         self.assertEqual(health["checks"]["eventBus"], {"connected": False, "redisEnabled": False})
+
+    def test_programs_shut_down_in_an_outage(self) -> None:
+        self.server.kill()
+        pod = self.start("node", BUILT / "musicService.js", "0", REDIS_URL=self.url)
+        script = self.script(
+            "await book(1); await manager.shutdown(); console.log('shut down');",
+            ENABLE_REDIS_EVENTS="true",
+            REDIS_URL=self.url,
+        )
+        pod.expect("listening on")
+        pod.stop()
+        pod.expect('"level":"error".*events wait for Redis')
+        self.assertEqual(script.process.wait(PATIENCE), 0, script.output())
+        script.expect("events wait for Redis(.|\n)*shut down")
 
     def start_cluster(self) -> List[int]:
         """The ports of three masters, and of a replica of the last, which has the bus's slot."""
