@@ -19,6 +19,8 @@ type GroupStats struct {
 	Retrying    int64         `json:"retrying"`
 	Dead        int64         `json:"dead"`
 	DeadDropped int64         `json:"dead_dropped"`
+	OldestMS    int64         `json:"oldest_ms"`  // age of the oldest event
+	LostAtMS    int64         `json:"lost_at_ms"` // Unix time of the last loss, or 0
 	Paused      bool          `json:"paused"`
 	Limit       int64         `json:"limit"`
 	Members     []MemberStats `json:"members"`

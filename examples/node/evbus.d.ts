@@ -155,6 +155,7 @@ export interface GroupStats {
   dead: number;
   dead_dropped: number;
   oldest_ms: number;
+  lost_at_ms: number;
   paused: boolean;
   limit: number;
   members: Array<{ name: string; in_hand: number; silent_ms: number }>;

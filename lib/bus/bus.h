@@ -118,6 +118,7 @@ struct evbus {
     struct evb_node closers;           /* and for the end of closing */
     struct evb_closing closing;
     int64_t untold_from_us, untold_to_us; /* gaps for which there was no memory; 0: none */
+    bool warned_of_eviction;
     int64_t complained_ms;                /* when the last bad frame was logged */
     int64_t complaints;                   /* since then */
 

@@ -90,6 +90,19 @@ void evb_recover_write_gap(const struct evb_gap *gap, struct evb_buf *json)
     write_gap(json, gap->from_ms * 1000, end_us(gap), gap);
 }
 
+void evb_recover_warn_of_eviction(struct evbus *bus, const char *policy)
+{
+    if (bus->warned_of_eviction)
+        return;
+    bus->warned_of_eviction = true;
+    evb_log(&bus->log, EVBUS_LOG_WARNING,
+            "redis: maxmemory-policy is %.32s, so a full Redis may evict %s; set it to noeviction",
+            policy,
+            strncmp(policy, "volatile", 8) == 0
+                ? "the history, dead letters, checkpoints and claims"
+                : "waiting jobs and all other data of the bus");
+}
+
 /* The window in which events may be missing began at `from_us`. If the clock was set since, it is
  * as long by that clock as it was before. */
 static void announce_window(struct evb_partition *part, int64_t from_us, enum evb_loss cause,

@@ -12,6 +12,8 @@ void evb_recover_gap(struct evbus *bus, const struct evb_gap *gap); /* announces
 /* The two halves of that, for a gap that only one subscription is to receive. */
 void evb_recover_count_gap(struct evbus *bus, const struct evb_gap *gap); /* and logs it */
 void evb_recover_write_gap(const struct evb_gap *gap, struct evb_buf *json);
+/* Logs once per bus what Redis may evict under this maxmemory-policy. */
+void evb_recover_warn_of_eviction(struct evbus *bus, const char *policy);
 void evb_recover_retry(struct evbus *bus); /* what there was no memory to announce */
 void evb_recover_lost(struct evb_partition *part, const char *why); /* the link went down */
 void evb_recover_away(struct evb_partition *part, const char *why); /* an attempt failed */

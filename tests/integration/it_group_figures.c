@@ -116,6 +116,16 @@ START_TEST(age_is_that_of_the_oldest_job)
 }
 END_TEST
 
+static long long lost_at(evbus *bus)
+{
+    char *groups = evbus_groups_json(bus, NULL, SOON);
+    const char *field = groups ? strstr(groups, "\"lost_at_ms\":") : NULL;
+    ck_assert_ptr_nonnull(field);
+    long long seconds = atoll(strchr(field, ':') + 1) / 1000;
+    evbus_string_free(groups);
+    return seconds;
+}
+
 /* No heartbeat falls between the jobs and the restart. Round 1 saves them, and loses nothing. */
 START_TEST(only_a_rollback_is_reported)
 {
@@ -134,6 +144,7 @@ START_TEST(only_a_rollback_is_reported)
     publish("job", "1", 1);
     expect_count(&handled, 4, SOON);
     ck_assert_int_eq(gaps, _i == 0);
+    ck_assert(_i == 0 || lost_at(bus) == 0);
     end(bus);
 }
 END_TEST
@@ -254,6 +265,24 @@ START_TEST(deleted_backlog_is_reported)
 }
 END_TEST
 
+/* Round 0 loses the stream, and round 1 the registry too. */
+START_TEST(time_of_a_loss_is_stored)
+{
+    time_t before = time(NULL);
+    begin(NULL);
+    evbus *bus = open_bus("50ms", "");
+    join(bus, "job", "group=g");
+    ck_assert_int_eq(lost_at(bus), 0);
+    server_command(server, _i ? "DEL " STREAM " " REGISTRY : "DEL " STREAM);
+    for (struct wait wait = wait_for(SOON); metric(bus, "last_loss_timestamp_seconds") < before;)
+        ck_assert(wait_more(&wait));
+    bus_end(bus);
+    bus = open_bus("50ms", "");
+    ck_assert_int_ge(lost_at(bus), before);
+    end(bus);
+}
+END_TEST
+
 static void count_warning(int level, const char *line, void *count)
 {
     if (level == EVBUS_LOG_WARNING && strstr(line, "maxmemory-policy"))
@@ -263,53 +292,74 @@ static void count_warning(int level, const char *line, void *count)
 /* In round 0 the policy has no effect. */
 START_TEST(eviction_policy_is_reported_once)
 {
+    static const char *const options[][2] = {{"group=g", "durable=h"},
+                                             {"group=g", "group=h"},
+                                             {"durable=g", "durable=h"},
+                                             {"leader=g", "leader=h"}};
     atomic_int warnings = 0;
     begin("maxmemory-policy allkeys-lru");
     server_command(server, "CONFIG SET maxmemory %s", _i ? "1gb" : "0");
     evbus *bus = open_bus("50ms", "");
     evbus_set_log(bus, EVBUS_LOG_WARNING, count_warning, &warnings);
-    join(bus, "job", "group=g");
-    join(bus, "job", "group=h");
+    join(bus, "job", options[_i][0]);
+    join(bus, "job", options[_i][1]);
+    expect_count(&warnings, _i > 0, SOON);
     end(bus);
-    ck_assert_int_eq(warnings, _i);
+    ck_assert_int_eq(warnings, _i > 0);
 }
 END_TEST
 
-static const char *lifetime_ending_in(long long days)
+/* Does to the key what `days` without use would do. */
+static void age_key(const char *key, long long days)
 {
-    static char text[60];
-    snprintf(text, sizeof text, "%lld %lld", 60 * 86400000LL, (time(NULL) + days * 86400) * 1000);
-    return text;
+    char *lifetime = server_text(server, "HGET %s lifetime", key), *end, aged[60];
+    long long ms = days * 86400000, left_ms = server_command(server, "PTTL %s", key);
+    long long length_ms = strtoll(lifetime, &end, 10);
+    snprintf(aged, sizeof aged, "%lld %lld", length_ms, atoll(end) - ms);
+    free(lifetime);
+    server_command(server, "HSET %s lifetime %s", key, aged);
+    server_command(server, "PEXPIRE %s %lld", key, left_ms - ms);
 }
 
-START_TEST(checkpoint_lives_as_long_as_the_history)
+static void expect_in_names(evbus *bus, const char *text)
+{
+    char *names = evbus_durables_json(bus, SOON);
+    ck_assert_msg(names && strstr(names, text), "%s", names);
+    evbus_string_free(names);
+}
+
+/* The history's keys live for 60 days. */
+START_TEST(checkpoint_outlives_the_history)
 {
     const char *key = _i ? "evbus:leader:{0}:n" : "evbus:durable:{0}:n";
+    const char *option = _i ? "leader=n" : "durable=n";
     begin(NULL);
     evbus *bus = server_bus(server, "history.ttl", "30d", NULL);
-    join(bus, "job", _i ? "leader=n" : "durable=n");
+    join(bus, "job", option);
     publish("job", "1", 1);
     expect_count(&handled, 1, SOON);
+    ck_assert_int_eq(evbus_close(bus, SOON), 0);
     bus_end(bus);
-    ck_assert_int_gt(server_command(server, "PTTL %s", key), 59 * 86400000LL);
+    publish("job", "2", 1);
 
-    /* As after a day without use. */
-    server_command(server, "PEXPIRE %s %lld", key, 59 * 86400000LL);
-    server_command(server, "HSET %s lifetime %s", key, lifetime_ending_in(59));
-    bus = open_bus("50ms", "");
-    char *names = evbus_durables_json(bus, SOON);
-    ck_assert_msg(names && strstr(names, "\"idle_ms\":864"), "%s", names);
-    evbus_string_free(names);
+    bus = open_bus("1s", "");
+    age_key(key, 10);
+    expect_in_names(bus, "\"idle_ms\":864");
+    age_key(key, 300);
+    expect_in_names(bus, "[]");
+    join(bus, "job", option);
+    for (struct wait wait = wait_for(SOON); handled < 2;)
+        ck_assert(wait_more(&wait));
     end(bus);
 }
 END_TEST
 
-static void add_twice(Suite *suite, const char *name, const TTest *test)
+static void add_rounds(Suite *suite, const char *name, const TTest *test, int rounds)
 {
-    TCase *both = tcase_create(name);
-    tcase_set_timeout(both, 60);
-    tcase_add_loop_test(both, test, 0, 2);
-    suite_add_tcase(suite, both);
+    TCase *all = tcase_create(name);
+    tcase_set_timeout(all, 60);
+    tcase_add_loop_test(all, test, 0, rounds);
+    suite_add_tcase(suite, all);
 }
 
 int main(int argc, char **argv)
@@ -317,17 +367,17 @@ int main(int argc, char **argv)
     Suite *suite = suite_create("group figures");
     suite_add(suite, "metrics_count_retries_as_waiting", metrics_count_retries_as_waiting, 60);
     suite_add(suite, "age_is_that_of_the_oldest_job", age_is_that_of_the_oldest_job, 60);
-    add_twice(suite, "only_a_rollback_is_reported", only_a_rollback_is_reported);
+    add_rounds(suite, "only_a_rollback_is_reported", only_a_rollback_is_reported, 2);
     suite_add(suite, "backlogs_have_no_expiry", backlogs_have_no_expiry, 60);
     suite_add(suite, "downtime_does_not_count", downtime_does_not_count, 60);
     suite_add(suite, "any_bus_records_that_it_is_connected", any_bus_records_that_it_is_connected,
               60);
     suite_add(suite, "ttl_can_be_turned_off", ttl_can_be_turned_off, 60);
-    add_twice(suite, "expiry_of_an_older_member_is_replaced",
-              expiry_of_an_older_member_is_replaced);
-    add_twice(suite, "deleted_backlog_is_reported", deleted_backlog_is_reported);
-    add_twice(suite, "eviction_policy_is_reported_once", eviction_policy_is_reported_once);
-    add_twice(suite, "checkpoint_lives_as_long_as_the_history",
-              checkpoint_lives_as_long_as_the_history);
+    add_rounds(suite, "expiry_of_an_older_member_is_replaced",
+               expiry_of_an_older_member_is_replaced, 2);
+    add_rounds(suite, "deleted_backlog_is_reported", deleted_backlog_is_reported, 2);
+    add_rounds(suite, "eviction_policy_is_reported_once", eviction_policy_is_reported_once, 4);
+    add_rounds(suite, "checkpoint_outlives_the_history", checkpoint_outlives_the_history, 2);
+    add_rounds(suite, "time_of_a_loss_is_stored", time_of_a_loss_is_stored, 2);
     return suite_run(suite, argc, argv);
 }

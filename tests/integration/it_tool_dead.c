@@ -119,6 +119,9 @@ START_TEST(all_at_once)
 {
     says(run(0, "groups", NULL), "job.new  b            1        0        0      0      1",
          "evbus dead list");
+    server_command(server, "HSET evbus:group:{0} %s 86400000", "(lost) b:evbus:events:job.new");
+    says(run(0, "groups", NULL), "active       -  1970-01-02T00:00:00Z\n", "");
+    says(run(0, "services", "--wait", "30s", "shop", NULL), "OLDEST  LOST\njob.new  a ", "");
     says(run(0, "groups", "--json", "job.*", NULL), "[{\"type\":\"job.new\",\"group\":\"a\",", "");
     says(run(0, "groups", "x", NULL), "", "no groups");
     atomic_store(&good, 1);

@@ -1,10 +1,13 @@
 /* groups.c - evbus groups: the groups of each type, and what they have to do. Main thread. */
+#include "groups.h"
 #include "cli.h"
 #include "groups_control.h"
 #include "print.h"
+#include "table.h"
 #include <jansson.h>
 #include <stdio.h>
 #include <string.h>
+#include <time.h>
 
 enum { FLAG_YES = CLI_OWN };
 
@@ -49,14 +52,26 @@ static int width_of(json_t *groups, const char *key)
     return width;
 }
 
-static void print_table(json_t *groups)
+static void print_age_and_loss(json_t *group)
+{
+    char age[TABLE_DURATION] = "-", lost[32] = "-";
+    time_t lost_at = (time_t)(number_of(group, "lost_at_ms") / 1000);
+    struct tm utc;
+    if (number_of(group, "oldest_ms") > 0)
+        table_format_duration(age, number_of(group, "oldest_ms"));
+    if (lost_at > 0 && gmtime_r(&lost_at, &utc))
+        strftime(lost, sizeof lost, "%Y-%m-%dT%H:%M:%SZ", &utc);
+    printf("  %6s  %s\n", age, lost);
+}
+
+void groups_print_table(json_t *groups)
 {
     int type = width_of(groups, "type"), name = width_of(groups, "group");
     size_t i;
     json_t *group;
-    printf(
-        "%-*s  %-*s  MEMBERS  WAITING  IN HAND  AGAIN   DEAD  RETRYING  DROPPED    LIMIT  STATE\n",
-        type, "TYPE", name, "GROUP");
+    printf("%-*s  %-*s  MEMBERS  WAITING  IN HAND  AGAIN   DEAD  RETRYING  DROPPED    LIMIT  STATE"
+           "   OLDEST  LOST\n",
+           type, "TYPE", name, "GROUP");
     json_array_foreach(groups, i, group)
     {
         print_column(stdout, text_of(group, "type"), type);
@@ -69,7 +84,8 @@ static void print_table(json_t *groups)
             printf("  %7lld", number_of(group, "limit"));
         else
             printf("  %7s", "-");
-        puts(json_is_true(json_object_get(group, "paused")) ? "  paused" : "  active");
+        printf("  %s", json_is_true(json_object_get(group, "paused")) ? "paused" : "active");
+        print_age_and_loss(group);
     }
 }
 
@@ -102,7 +118,7 @@ static int print(const struct cli *cli, const char *text)
     if (cli->json)
         print_json_text(stdout, text);
     else if (json_array_size(groups))
-        print_table(groups);
+        groups_print_table(groups);
     if (!cli->json)
         advise(cli, groups);
     json_decref(groups);
@@ -142,7 +158,8 @@ const struct cli_command cli_groups = {
     .notes = "WAITING is the backlog, and IN HAND counts events in flight. AGAIN counts those\n"
              "of both that were delivered before. DEAD counts dead letters. RETRYING counts\n"
              "the waiting events that await a retry, and DROPPED the dead letters that\n"
-             "group.dead.max.bytes has removed.\n"
+             "group.dead.max.bytes has removed. OLDEST is the age of the oldest event, and\n"
+             "LOST the time when the group last lost events.\n"
              "\n"
              "Subcommands:\n"
              "  pause    keep the events, but start no more handlers\n"

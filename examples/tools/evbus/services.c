@@ -1,5 +1,6 @@
 /* services.c - evbus services: the buses that are connected to Redis. Main thread. */
 #include "cli.h"
+#include "groups.h"
 #include "print.h"
 #include "services_print.h"
 #include "signals.h"
@@ -161,12 +162,8 @@ static bool has_live_member(json_t *list, json_t *group)
            json_array_size(json_object_get(group, "members")) > 0;
 }
 
-static void note_unserved_groups(const struct services *services, evbus *bus, json_t *list)
+static void note_unserved_groups(const struct services *services, json_t *groups, json_t *list)
 {
-    char *text = evbus_groups_json(bus, NULL, (int)services->timeout_ms);
-    json_t *groups = text ? json_loads(text, 0, NULL) : NULL;
-    if (!text)
-        cli_note(services->cli, "the groups were not checked: %s", evbus_last_error());
     for (size_t i = 0; i < json_array_size(groups); i++) {
         json_t *group = json_array_get(groups, i);
         long long jobs = json_integer_value(json_object_get(group, "waiting")) +
@@ -176,6 +173,43 @@ static void note_unserved_groups(const struct services *services, evbus *bus, js
             cli_note(services->cli, "group %s of %s has a backlog of %lld and no live member",
                      text_of(group, "group"), text_of(group, "type"), jobs);
     }
+}
+
+static bool has_any_group(json_t *buses)
+{
+    for (size_t i = 0; i < json_array_size(buses); i++) {
+        json_t *subs = json_object_get(json_array_get(buses, i), "subscriptions");
+        for (size_t k = 0; k < json_array_size(subs); k++)
+            if (!strcmp(text_of(json_array_get(subs, k), "kind"), "group"))
+                return true;
+    }
+    return false;
+}
+
+static void print_own_groups(json_t *groups, json_t *buses)
+{
+    for (size_t i = json_array_size(groups); i > 0; i--)
+        if (!may_have_member(buses, json_array_get(groups, i - 1)))
+            json_array_remove(groups, i - 1);
+    if (!json_array_size(groups))
+        return;
+    putchar('\n');
+    groups_print_table(groups);
+}
+
+static void report_groups(const struct services *services, evbus *bus, json_t *list)
+{
+    json_t *buses = json_object_get(list, "services");
+    if (services->cli->count && !has_any_group(buses))
+        return;
+    char *text = evbus_groups_json(bus, NULL, (int)services->timeout_ms);
+    json_t *groups = text ? json_loads(text, 0, NULL) : NULL;
+    if (!text)
+        cli_note(services->cli, "the groups were not checked: %s", evbus_last_error());
+    if (services->cli->count)
+        print_own_groups(groups, buses);
+    else
+        note_unserved_groups(services, groups, list);
     json_decref(groups);
     evbus_string_free(text);
 }
@@ -194,8 +228,8 @@ static int list_once(struct services *services, evbus *bus)
     if (services->watch && !services->cli->json)
         fputs(isatty(STDOUT_FILENO) ? "\033[H\033[2J" : services->lists++ ? "\n" : "", stdout);
     int status = print_list(services, list);
-    if (!services->cli->json && !services->cli->count)
-        note_unserved_groups(services, bus, list);
+    if (!services->cli->json)
+        report_groups(services, bus, list);
     json_decref(list);
     return status;
 }
@@ -235,8 +269,8 @@ const struct cli_command cli_services = {
     .summary = "List the connected services with their backlogs and losses",
     .notes = "BACKLOG and LAG are the largest of a service's subscriptions. FAILED counts\n"
              "failed handler calls, and LOST the events dropped since the service started.\n"
-             "With NAME or NODE, it prints each subscription, the published types and the\n"
-             "losses by cause.\n"
+             "With NAME or NODE, it prints each subscription, the published types, the\n"
+             "losses by cause and the figures of its groups.\n"
              "\n"
              "Examples:\n"
              "  evbus services --watch\n"

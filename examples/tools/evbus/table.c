@@ -61,17 +61,24 @@ void table_print(json_t *table, const char *indent, const char *align)
     json_decref(table);
 }
 
-void table_add_duration(json_t *row, long long ms)
+void table_format_duration(char text[TABLE_DURATION], long long ms)
 {
     long long seconds = ms / 1000;
     if (ms < 1000)
-        table_add_cell(row, ms ? "%lldms" : "%lld", ms);
+        snprintf(text, TABLE_DURATION, ms ? "%lldms" : "%lld", ms);
     else if (seconds < 120)
-        table_add_cell(row, "%llds", seconds);
+        snprintf(text, TABLE_DURATION, "%llds", seconds);
     else if (seconds < 7200)
-        table_add_cell(row, "%lldm", seconds / 60);
+        snprintf(text, TABLE_DURATION, "%lldm", seconds / 60);
     else if (seconds < 172800)
-        table_add_cell(row, "%lldh", seconds / 3600);
+        snprintf(text, TABLE_DURATION, "%lldh", seconds / 3600);
     else
-        table_add_cell(row, "%lldd", seconds / 86400);
+        snprintf(text, TABLE_DURATION, "%lldd", seconds / 86400);
+}
+
+void table_add_duration(json_t *row, long long ms)
+{
+    char text[TABLE_DURATION];
+    table_format_duration(text, ms);
+    table_add_cell(row, "%s", text);
 }

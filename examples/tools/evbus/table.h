@@ -4,6 +4,9 @@
 #define TABLE_H
 #include <jansson.h>
 
+enum { TABLE_DURATION = 24 };
+void table_format_duration(char text[TABLE_DURATION], long long ms);
+
 json_t *table_new(const char *titles); /* `titles` are separated by spaces */
 json_t *table_add_row(json_t *table);  /* borrowed */
 void table_add_cell(json_t *row, const char *format, ...) __attribute__((format(printf, 2, 3)));

@@ -142,7 +142,7 @@ static int take_keys(struct durables *all, const struct evb_reply *reply)
 static bool ask_holder(struct durables *all)
 {
     const struct row *row = all->rows.row[all->next];
-    return evb_holder_ask(&all->base, row->kind, row->name, false);
+    return evb_holder_ask(&all->base, row->kind, row->name, "list");
 }
 
 static void take_checkpoint(struct row *row, const struct evb_reply *pattern, const char *place)

@@ -13,7 +13,7 @@
 #include <string.h>
 
 struct row {
-    int64_t waiting, in_hand, again, retrying, oldest_ms, dead, dead_dropped, limit;
+    int64_t waiting, in_hand, again, retrying, oldest_ms, lost_at_ms, dead, dead_dropped, limit;
     bool paused;
     struct evb_buf members; /* owned: a JSON array; empty until the group is read */
     bool exists;            /* in the registry */
@@ -104,6 +104,7 @@ static void write_row(struct evb_buf *out, const void *memory)
     evb_json_integer(out, "retrying", row->retrying);
     evb_json_integer(out, "dead_dropped", row->dead_dropped);
     evb_json_integer(out, "oldest_ms", row->oldest_ms);
+    evb_json_integer(out, "lost_at_ms", row->lost_at_ms);
     evb_json_bool(out, "paused", row->paused);
     evb_json_integer(out, "limit", row->limit);
     evb_json_raw(out, "members", row->members.length ? row->members.data : "[]");
@@ -125,18 +126,21 @@ static void enter(struct groups *all, enum stage stage)
     snprintf(all->cursor, sizeof all->cursor, "%s", stage == LETTERS ? "" : "0");
 }
 
-/* The registry's fields "(paused) GROUP:CHANNEL" and "(limit) GROUP:CHANNEL". False: no memory. */
+/* The registry's fields "(paused) GROUP:CHANNEL", "(limit) ..." and "(lost) ...". False: no
+ * memory. */
 static bool take_setting(struct groups *all, const char *field, const char *value)
 {
-    bool pauses = strncmp(field, "(paused) ", 9) == 0;
+    bool pauses = strncmp(field, "(paused) ", 9) == 0, is_loss = strncmp(field, "(lost) ", 7) == 0;
     const char *colon = strchr(field, ':');
-    if (!colon || (!pauses && strncmp(field, "(limit) ", 8) != 0))
+    if (!colon || (!pauses && !is_loss && strncmp(field, "(limit) ", 8) != 0))
         return true;
     const char *group = strchr(field, ' ') + 1;
     struct row *row;
     bool good = find_row(all, colon + 1, group, (size_t)(colon - group), &row);
     if (row && pauses)
         row->paused = true;
+    else if (row && is_loss)
+        row->lost_at_ms = strtoll(value, NULL, 10);
     else if (row)
         row->limit = strtoll(value, NULL, 10);
     return good;

@@ -9,7 +9,7 @@
 enum { NOW, IDLE, OWNER, FENCE, HEAD };
 enum { NAME_MOST = 200 };
 
-bool evb_holder_ask(struct evb_admin *call, const char *kind, const char *name, bool deletes)
+bool evb_holder_ask(struct evb_admin *call, const char *kind, const char *name, const char *mode)
 {
     struct evb_redis *redis = &call->part->redis;
     struct evb_args args = {0};
@@ -18,7 +18,7 @@ bool evb_holder_ask(struct evb_admin *call, const char *kind, const char *name, 
     evb_words_bytes(&args.keys, key.data, key.length);
     args.keys.encoded.failed |= key.failed;
     evb_buf_fini(&key);
-    EVB_WORDS(&args.values, deletes ? "delete" : "read");
+    EVB_WORDS(&args.values, mode);
     return evb_redis_run(redis, EVB_SCRIPT_HOLDER, &args, evb_admin_reply, call);
 }
 
@@ -58,7 +58,7 @@ static bool ask(struct evb_admin *base)
 {
     struct deletion *call = deletion_of(base);
     call->unanswered += call->checked;
-    return evb_holder_ask(base, "durable", call->name, call->checked);
+    return evb_holder_ask(base, "durable", call->name, call->checked ? "delete" : "read");
 }
 
 static int result_of(const struct deletion *call)

@@ -15,9 +15,9 @@ struct evb_holder { /* borrowed from the reply */
     struct evb_reply *const *checkpoints; /* each {pattern or "", "position epoch" or ""} */
 };
 
-/* Reads the key in call->part, and with `deletes` deletes it unless its lease is held. The reply
- * goes to call->take(). False: no memory. */
-bool evb_holder_ask(struct evb_admin *call, const char *kind, const char *name, bool deletes);
+/* Calls holder.lua in call->part with `mode`: "read", "list" or "delete". The reply goes to
+ * call->take(). False: no memory. */
+bool evb_holder_ask(struct evb_admin *call, const char *kind, const char *name, const char *mode);
 /* 0, or EVBUS_EPARSE. */
 int evb_holder_read(const struct evb_reply *reply, struct evb_holder *out);
 

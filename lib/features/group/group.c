@@ -753,6 +753,8 @@ static const struct evb_labelled labelled[] = {
      EVB_GROUP_RETRYING},
     {"group_oldest_age_seconds", "How long the oldest event has been in the group", read_load,
      EVB_GROUP_AGE},
+    {"group_last_loss_timestamp_seconds", "When the group last lost events, or 0", read_load,
+     EVB_GROUP_LOST_AT},
     {"group_again_total", "Events of the group that came here again", read_load, EVB_GROUP_AGAIN},
     {"group_dead_total", "Events of the group that this process gave up", read_load,
      EVB_GROUP_DEAD},

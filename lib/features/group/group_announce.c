@@ -29,6 +29,7 @@ enum {
     AGE_MS,
     PAUSED,
     HAS_MORE,
+    LOST_AT_MS,
     POLICY
 };
 
@@ -56,6 +57,7 @@ static void report_loss(struct evb_group *group, bool gone)
 {
     char reason[200] = "Redis lost the newest events of a group";
     int64_t now_ms = evb_clock_us() / 1000, from_ms = group->announce.stood_us / 1000;
+    group->announce.has_new_loss = true;
     if (gone)
         snprintf(reason, sizeof reason,
                  "the group %.64s was gone from Redis, with what waited for it", group->name.group);
@@ -87,6 +89,7 @@ static void note_load(struct evb_group *group, struct evb_reply *const item[])
                             [EVB_GROUP_IN_HAND] = item[IN_FLIGHT]->integer,
                             [EVB_GROUP_RETRYING] = item[RETRYING]->integer,
                             [EVB_GROUP_AGE] = item[AGE_MS]->integer,
+                            [EVB_GROUP_LOST_AT] = item[LOST_AT_MS]->integer,
                             [EVB_GROUP_AGAIN] = group->again,
                             [EVB_GROUP_DEAD] = group->dead};
     EVB_LIST_EACH(&group->members, node)
@@ -108,24 +111,11 @@ static void set_paused(struct evb_group *group, bool paused)
     evb_group_send_soon(group->all);
 }
 
-static void warn_of_eviction(struct evb_groups *all, const char *policy)
+static void stand(struct evb_group *group, const struct evb_reply *reply)
 {
-    if (all->warned_of_eviction)
-        return;
-    all->warned_of_eviction = true;
-    evb_log(&all->bus->log, EVBUS_LOG_WARNING,
-            "redis: maxmemory-policy is %.32s, so a full Redis may evict %s; set it to noeviction",
-            policy,
-            strncmp(policy, "volatile", 8) == 0
-                ? "the history, dead letters, checkpoints and claims"
-                : "waiting jobs and all other data of the bus");
-}
-
-/* `policy` is NULL unless Redis may evict keys. */
-static void stand(struct evb_group *group, struct evb_reply *const item[], const char *policy)
-{
-    if (policy)
-        warn_of_eviction(group->all, policy);
+    struct evb_reply *const *item = reply->item;
+    if (reply->count > POLICY)
+        evb_recover_warn_of_eviction(group->all->bus, item[POLICY]->text);
     set_paused(group, item[PAUSED]->integer == 1);
     check_for_loss(group, item);
     note_load(group, item);
@@ -160,8 +150,8 @@ static void on_announced(const struct evb_reply *reply, void *user)
     struct evb_group *group = user;
     if (!reply)
         return;
-    if (evb_reply_fits(reply, "[::$$$:::::::|$]"))
-        stand(group, reply->item, reply->count > POLICY ? reply->item[POLICY]->text : NULL);
+    if (evb_reply_fits(reply, "[::$$$::::::::|$]"))
+        stand(group, reply);
     else
         evb_group_error(group, "the group",
                         reply->kind == EVB_REPLY_ERROR ? reply->text : "no answer of the script");
@@ -186,7 +176,9 @@ static void call_member(struct evb_group *group)
         EVB_WORDS(&args.keys, group->feed->line);
     EVB_WORDS(&args.values, name->channel, name->group,
               EVB_NUMBER(wire->ttl_ms > beats_ms ? wire->ttl_ms : beats_ms), wire->control,
-              EVB_NUMBER(beats_ms + 60000), wire->consumer, newest, group->feed ? "pattern" : "");
+              EVB_NUMBER(beats_ms + 60000), wire->consumer, newest, group->feed ? "pattern" : "",
+              group->announce.has_new_loss ? "1" : "0");
+    group->announce.has_new_loss = false;
     if (name->epoch[0] && evb_stream_is_on(wire->stream)) { /* a lost group can be refilled */
         EVB_WORDS(&args.keys, keys[EVB_KEY_STATE],
                   group->feed ? group->feed->state : keys[EVB_KEY_STREAM]);

@@ -164,9 +164,10 @@ static void stand_by(struct evb_feed *feed, int64_t left_ms, bool outdated)
 }
 
 /* `times`: see feed.lua. */
-static void report_loss(const struct evb_group *group, const char *times)
+static void report_loss(struct evb_group *group, const char *times)
 {
     static const enum evb_loss causes[] = {EVB_LOSS_TRIMMED, EVB_LOSS_UNKEPT};
+    group->announce.has_new_loss = true;
     for (size_t i = 0; i < EVB_COUNT(causes); i++) {
         char *rest;
         int64_t from_ms = strtoll(times, &rest, 10), to_ms = strtoll(rest, &rest, 10);

@@ -24,9 +24,10 @@ enum evb_group_load { /* events */
                       EVB_GROUP_WAITING,
                       EVB_GROUP_IN_HAND, /* of all members */
                       EVB_GROUP_RETRYING,
-                      EVB_GROUP_AGE,   /* of the oldest (ms) */
-                      EVB_GROUP_AGAIN, /* given to this process, and not for the first time */
-                      EVB_GROUP_DEAD,  /* dead letters of this process */
+                      EVB_GROUP_AGE,     /* of the oldest (ms) */
+                      EVB_GROUP_LOST_AT, /* Unix time of the last loss (ms), or 0 */
+                      EVB_GROUP_AGAIN,   /* given to this process, and not for the first time */
+                      EVB_GROUP_DEAD,    /* dead letters of this process */
                       EVB_GROUP_LOADS
 };
 
@@ -107,6 +108,7 @@ struct evb_group_announcement { /* group_announce.c, and evb_group_enter() */
     struct evb_position delivered; /* the group's last delivered entry, as of the last beat */
     struct evb_position newest;    /* the newest entry that this bus knows of */
     struct evb_position lost;      /* the last entry whose loss it has reported */
+    bool has_new_loss;             /* the next beat records its time in Redis */
     int64_t examine_at_ms;         /* monotonic: when a beat next examines undelivered entries */
 };
 
@@ -220,7 +222,6 @@ struct evb_groups { /* of a bus, in one partition */
     int64_t minute_at_ms;       /* monotonic: when members next note their totals */
     bool rung;                  /* who reads is about to be woken */
     int errors;                 /* to reading, in a row */
-    bool warned_of_eviction;
     bool read_failed;           /* a command of the latest round did */
     int64_t block_ms;           /* of the latest round; 0: it does not block */
     int64_t poll_at_ms;         /* monotonic: when a busy round next includes the idle groups */

@@ -7,6 +7,7 @@
 #include "base/err.h"
 #include "local/call.h"
 #include "base/timer.h"
+#include "bus/recover.h"
 #include "bus/subscribe.h"
 #include "features/features.h"
 #include "features/lease/name_lease.h"
@@ -137,6 +138,8 @@ static void hold(struct evb_durable *durable, const struct evb_reply *reply)
     struct evb_checkpoint saved = {.epoch = reply->item[2]->text};
     bool placed = evb_position_read(reply->item[1]->text, reply->item[1]->length, &saved.at);
     bool paused = durable->progress->state == EVB_PROGRESS_PAUSED;
+    if (reply->count > 3)
+        evb_recover_warn_of_eviction(bus_of(durable), reply->item[3]->text);
     durable->until_ms = durable->sent_ms + lease_ms(durable);
     enter(durable, placed ? EVB_DURABLE_HELD : EVB_DURABLE_GRANTED, NULL);
     evb_timer_within(&durable->timer, lease_ms(durable) / 3);
@@ -155,7 +158,7 @@ static void ask_again(struct evb_durable *durable, const char *why)
         refuse(durable, why, EVB_RETRY_MS);
 }
 
-/* The reply is {1, checkpoint or "", epoch or ""} or {0, owner, ms left}. */
+/* The reply is {1, checkpoint or "", epoch or ""[, eviction policy]} or {0, owner, ms left}. */
 static void on_answer(const struct evb_reply *reply, void *user)
 {
     struct evb_durable *durable = user;
@@ -170,7 +173,7 @@ static void on_answer(const struct evb_reply *reply, void *user)
         return; /* on_link_down() follows */
     } else if (evb_reply_is_error(reply, EVB_ERROR_RETRY)) {
         ask_again(durable, reply->text);
-    } else if (!evb_reply_fits(reply, "[:$$]")) {
+    } else if (!evb_reply_fits(reply, "[:$$|$]")) {
         refuse(durable, error ? reply->text : "no answer of the script", lease_ms(durable));
     } else if (reply->item[0]->integer == 1) {
         hold(durable, reply);

@@ -7,6 +7,7 @@
 #include "base/rand.h"
 #include "bus/deliver.h"
 #include "bus/interest.h"
+#include "bus/recover.h"
 #include "features/lease/name_lease.h"
 #include "redis/shard/access.h"
 #include <stdio.h>
@@ -632,6 +633,8 @@ static void lease_answered(const struct evb_reply *reply, void *user)
     } else {
         lease->above = answer.fence > lease->above ? answer.fence : lease->above;
         lease->looks = false;
+        if (answer.policy)
+            evb_recover_warn_of_eviction(lease->bus, answer.policy);
         if (lease->closing || lease_is_deserted(lease)) {
             lease->holds = answer.outcome != EVB_LEASE_OTHERS;
             if (answer.outcome == EVB_LEASE_GAINED) /* their places are of before */

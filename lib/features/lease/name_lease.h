@@ -3,8 +3,8 @@
 #define EVB_REDIS_LEASE_H
 #include "redis/conn/resp.h"
 
-/* The time to live that each renewal gives the key of a durable subscription or a leader: a week,
- * or that of the history's keys if it is longer. */
+/* How long a durable subscription or a leader is listed after a renewal: a week, or the lifetime of
+ * the history's keys if that is longer. Its key lives longer (lifetime.lua). */
 static inline int64_t evb_lease_key_ms(int64_t history_ms)
 {
     enum { WEEK_MS = 7 * 86400000 };
@@ -18,6 +18,7 @@ struct evb_lease_answer {
     int64_t fence;      /* the holder's number; 0: there is none */
     int64_t ago_ms;     /* GAINED: since when the one before has not renewed it; 0: not known */
     const char *holder; /* OTHERS: "" if nobody holds it; lives as long as the reply */
+    const char *policy; /* GAINED: the maxmemory-policy if Redis may evict keys, or NULL */
     int64_t left_ms;    /* OTHERS: until it may be asked for again */
     struct evb_reply *const *places; /* not OTHERS: the checkpoints, each "" if it is not known */
 };

@@ -13,7 +13,7 @@
 -- with oom, registry, consumers
 local registry, stream, line, feed, retries = KEYS[1], KEYS[2], KEYS[3], KEYS[4], KEYS[5]
 local channel, name, buses, command, argument = ARGV[1], ARGV[2], ARGV[3], ARGV[4], ARGV[5]
-local paused, limit, missed = fields_of_group(name, channel)
+local paused, limit = fields_of_group(name, channel)
 
 local function set(field, value)
   if redis.call('HGET', registry, field) == value then return 0 end
@@ -37,7 +37,7 @@ local function delete(all, others)
   local events = math.max(redis.call('XLEN', stream), redis.call('ZCARD', line))
   redis.call('UNLINK', stream, line, feed, retries) -- DEL would block Redis while it frees them
   set(channel, #others > 0 and table.concat(others, ' '))
-  redis.call('HDEL', registry, paused, limit, missed)
+  redis.call('HDEL', registry, fields_of_group(name, channel))
   redis.pcall(publish, buses, '')
   return {events, ''}
 end

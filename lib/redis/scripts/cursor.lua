@@ -1,13 +1,14 @@
 -- The place of a durable subscription, and the lease on it.
 --
 -- KEYS   the place
--- ARGV   owner, place or "" (leaves it as it is), its epoch, "stay" or "leave", lease (ms), time to
---        live of the key (ms), the pattern (only holder.lua reads it)
--- reply  {1, place or "", epoch or ""}; or {0, owner, ms left} if another owner has the lease
+-- ARGV   owner, place or "" (leaves it as it is), its epoch, "stay" or "leave", lease (ms), how long
+--        the key is listed (ms), the pattern (only holder.lua reads it)
+-- reply  {1, place or "", epoch or ""}, and for a new owner the result of eviction.lua;
+--        or {0, owner, ms left} if another owner has the lease
 --
 -- The field `length` names the `until` that it belongs to, for older processes renew without it.
 
--- with clock, oom, lifetime
+-- with clock, oom, lifetime, permitted, eviction
 local key, owner, place, epoch = KEYS[1], ARGV[1], ARGV[2], ARGV[3]
 local function lease(holder, length)
   local ends = whole(now + length)
@@ -37,4 +38,4 @@ else
   lease(owner, ARGV[5])
 end
 renew_key(key, ARGV[6])
-return {1, place, epoch}
+return {1, place, epoch, known[1] ~= owner and evicting_policy() or nil}

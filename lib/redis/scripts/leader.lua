@@ -2,16 +2,17 @@
 --
 -- KEYS   the lease, the channels of the candidates that wait for its end
 -- ARGV   the caller, "stay" (it holds the lease, as far as it knows), "take", "careful" (takes a lease that was there
---        before, no new one), "look" (takes none) or "leave", lease (ms), time to live of the key (ms), the highest
---        token that the caller has seen, its channel, what candidates receive when the holder leaves,
+--        before, no new one), "look" (takes none) or "leave", lease (ms), how long the key is listed (ms), the
+--        highest token that the caller has seen, its channel, what candidates receive when the holder leaves,
 --        {name of a checkpoint, its new value or "" (unchanged)}...
 -- reply  {1 (still the holder) or 2 (the new holder), fencing token, how long ago the previous holder renewed it
---        (ms; 0: unknown), checkpoints...}; or {0, the holder or "", its token, ms to wait}
+--        (ms; 0: unknown), checkpoints...}, and for a new holder the result of eviction.lua;
+--        or {0, the holder or "", its token, ms to wait}
 --
 -- The token outlives the lease, so that it rises. After a flush, the clock and the caller's token replace it, and the
 -- previous holder continues. Others that have heard of a holder wait (careful), because its lease may still last.
 
--- with clock, oom, lifetime
+-- with clock, oom, lifetime, permitted, eviction
 local lease, candidates = KEYS[1], KEYS[2]
 local me, mode, length, key_ttl = ARGV[1], ARGV[2], tonumber(ARGV[3]), ARGV[4]
 local seen_token, my_channel, farewell = tonumber(ARGV[5]), ARGV[6], ARGV[7]
@@ -68,6 +69,7 @@ local function hold_or_release()
     reply[#reply + 1] = checkpoint or redis.call('HGET', lease, field) or ''
   end
   renew_key(lease, key_ttl)
+  if not continues then reply[#reply + 1] = evicting_policy() end
   return reply
 end
 

@@ -4,18 +4,19 @@
 --        backfill.lua optionally the history's state, and its stream or the state of a pattern group
 -- ARGV   channel, group, how long it lives without members (ms), channel that notifies publishers, time to live of
 --        the member's own stream (ms), the member's name, the newest entry that it knows of or "" (no
---        entry is examined), "pattern" or ""; for backfill.lua the epoch of the history in which it last saw the group
+--        entry is examined), "pattern" or "", 1 if it has reported a loss since its last call; for backfill.lua the
+--        epoch of the history in which it last saw the group
 -- reply  {1: the group was registered, 1: the stream had no group, the last entry that was delivered, the newest
 --        entry, the entry that the member knows of if Redis has lost it or "0-0", waiting, in flight, retrying,
---        pending, age (figures.lua), 1: the group is paused, 1: the member is to call again at once}, and in a bus's
---        first call the maxmemory-policy if it lets Redis evict keys
+--        pending, age (figures.lua), 1: the group is paused, 1: the member is to call again at once, the time of the
+--        last loss or 0}, and in a bus's first call the maxmemory-policy if it lets Redis evict keys
 --
 -- A group's stream is <registry>:<group>:<channel>, with one Redis consumer group, evbus (EVB_GROUP). Its entries have
 -- e (the envelope) and, after a redelivery, a (deliveries) and d (how many of these are in doubt, see tried.lua).
 
 local registry, stream, bell = KEYS[1], KEYS[2], KEYS[3]
 local channel, name, lifetime, publishers, bell_ttl, member = ARGV[1], ARGV[2], ARGV[3], ARGV[4], ARGV[5], ARGV[6]
-local known_entry, line, known_epoch = ARGV[7], ARGV[8] == 'pattern' and KEYS[4] or nil, ARGV[9]
+local known_entry, line, known_epoch = ARGV[7], ARGV[8] == 'pattern' and KEYS[4] or nil, ARGV[10]
 
 -- The second list is what publishers need to reach the group.
 -- with acl
@@ -29,15 +30,15 @@ local refusal = check_permissions(stream, {
     {publish, publishers, ''}}) or check_commands_exist({'GET', 'SET', 'HMGET', 'HSCAN'})
 if refusal then return refusal end
 
--- with now, oom, registry, ids, consumers, figures, permitted, persist, downtime
-local paused, limit, missed = fields_of_group(name, channel)
+-- with now, oom, registry, ids, consumers, figures, permitted, persist, downtime, eviction
+local paused, _, missed, lost = fields_of_group(name, channel)
 
 -- Returns whether the group was registered. A new group inherits no settings from an expired one of the same name.
 local function register()
   local groups, existed = other_groups(registry, name, channel)
   groups[#groups + 1] = name .. '=' .. whole(now + lifetime)
   redis.call('HSET', registry, '', '1', channel, table.concat(groups, ' '))
-  if not existed then redis.pcall('HDEL', registry, paused, limit, missed) end
+  if not existed then redis.pcall('HDEL', registry, fields_of_group(name, channel)) end
   return existed
 end
 
@@ -58,13 +59,6 @@ end
 -- An entry is deleted only after its delivery, so Redis has lost one that is neither delivered nor in the stream.
 local function is_lost(id, delivered, newest)
   return id ~= '' and id ~= newest and is_after(id, delivered) and not redis.call('XRANGE', stream, id, id)[1]
-end
-
-local function evicting_policy()
-  local info = is_permitted('INFO', 'memory') and redis.pcall('INFO', 'memory')
-  if type(info) ~= 'string' or not string.find(info, '\nmaxmemory:[1-9]') then return nil end
-  local policy = string.match(info, '\nmaxmemory_policy:(%S+)')
-  return policy ~= 'noeviction' and policy or nil
 end
 
 local is_full = known_epoch and redis.call('HGET', registry, missed) and
@@ -92,8 +86,10 @@ local counts = figures(stream, tonumber((redis.pcall('XLEN', stream))), all, lin
 local last_entry = known_entry ~= '' and counts.waiting ~= 0 and
     redis.pcall('XREVRANGE', stream, '+', '(' .. delivered, 'COUNT', 1)[1]
 local newest = last_entry and last_entry[1] or delivered
+if ARGV[9] == '1' or existed and not created.err then redis.call('HSET', registry, lost, whole(now)) end
+local is_paused, lost_at = unpack(redis.call('HMGET', registry, paused, lost))
 return {existed and 1 or 0, created.err and 0 or 1, delivered, newest,
         is_lost(known_entry, delivered, newest) and known_entry or '0-0',
         counts.waiting, counts.in_flight, counts.retrying, counts.pending, counts.age,
-        redis.call('HGET', registry, paused) and 1 or 0, has_more and 1 or 0,
+        is_paused and 1 or 0, has_more and 1 or 0, tonumber(lost_at) or 0,
         is_first_call and evicting_policy() or nil}

@@ -534,7 +534,7 @@ END_TEST
 #define MEMBER(name, ttl_ms)                                                                       \
     run(EVB_SCRIPT_MEMBER, "3", "g", "g:" name ":a", "bell", "a", name, ttl_ms, "control", "9000", \
         "me", "0-0", "", NULL)
-#define NO_JOBS     "0-0 0-0 0-0 0 0 0 0 0 0 0}"
+#define NO_JOBS     "0-0 0-0 0-0 0 0 0 0 0 0 0 0}"
 #define WITH_GROUPS "7", "s", "t", "m", "l", "g", STREAM, "g:audit:a"
 #define TAGGED(...)                                                                                \
     run(EVB_SCRIPT_APPEND, WITH_GROUPS, "0", "1", "0", "60000", "100", "1000000", __VA_ARGS__, NULL)
@@ -622,7 +622,8 @@ START_TEST(announces)
     ck_assert_msg(!strncmp(text, "workers=", 8) && strstr(text, " audit="), "%s", text);
     ck_assert_str_eq(ask("HGET g %s", ""), "1"); /* there are groups */
     server_command(server, "DEL " STREAM);
-    ck_assert_str_eq(MEMBER("workers", "60000"), "{1 1 " NO_JOBS); /* somebody has deleted it */
+    ck_assert_int_eq(strncmp(MEMBER("workers", "60000"), "{1 1 0-0 ", 9), 0);
+    ck_assert_str_ne(ask("HGET g %s", "(lost) workers:a"), "");
     server_command(server, "SET " STREAM " x");
     ck_assert_int_eq(strncmp(MEMBER("workers", "60000"), "!WRONGTYPE", 10), 0);
     ck_assert_int_gt(server_command(server, "PTTL bell"), 0);
