@@ -206,13 +206,13 @@ class Programs(unittest.TestCase):
     def test_manager_publishes_before_the_process_is_suspended(self) -> None:
         old = self.old_subscriber("booked")
         self.server.process.send_signal(signal.SIGSTOP)
-        script = self.script(
-            "const sent = book('B789'); console.log('connecting'); await sent; process.kill(process.pid, 'SIGKILL');",
-            ENABLE_REDIS_EVENTS="true",
-            REDIS_URL=self.url,
-            EVBUS_REDIS_CONNECT_TIMEOUT="60s",
-        )
-        script.expect("connecting")
+        code = """
+            const sent = book('B789').then(() => 'returned');
+            console.log('publish', await Promise.race([sent, new Promise((go) => setTimeout(go, 100, 'waits'))]));
+            await sent;
+            process.kill(process.pid, 'SIGKILL');"""
+        script = self.script(code, ENABLE_REDIS_EVENTS="true", REDIS_URL=self.url, EVBUS_REDIS_CONNECT_TIMEOUT="60s")
+        self.assertEqual(script.expect(r"publish (\w+)\n")[1], "waits")
         self.server.process.send_signal(signal.SIGCONT)
         old.expect("B789")
 
