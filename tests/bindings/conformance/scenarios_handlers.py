@@ -42,6 +42,68 @@ def failed_responder_refuses_the_request(run: Run) -> None:
     expect("broken q" in answer[2], f"the refusal lacks the error's text: {answer[2]}")
 
 
+@scenario("failure")
+def failed_observer_leaves_the_request_to_the_responder(run: Run) -> None:
+    subject, responder, requester = run.subject(), run.peer(), run.peer()
+    patterns = ("ask.*", ">", "glob:ask.price")
+    for pattern in patterns:
+        subject.subscribe(pattern, pattern)
+    subject.do("open", "q")
+    responder.subscribe("s", "ask.price")
+    request = requester.send("request", "ask.price", "none", "id=q", "@do=hold,fail")
+    until(lambda: all(subject.stat(pattern, "failed") == 1 for pattern in patterns), "the observers to fail")
+    subject.do("flush")
+    settle()
+    early = requester.lines("answer")
+    responder.do("open", "q")
+    same(early, [], "results before the responder has finished")
+    same(requester.answer(request)[:2], ["error", "EREMOTE"], "the responder's refusal")
+
+
+@scenario("failure")
+def group_refuses_a_request_on_the_last_attempt(run: Run) -> None:
+    subject = run.subject("group.retries=1", "group.retry.delay=100ms")
+    subject.do("respond", "option", "option", "group=crew", "retries=2")
+    subject.do("respond", "setting", "setting", "group=crew")
+    subject.do("connected")
+    peer = run.peer()  # a bus that is already connected may not have heard of the groups yet
+    for type, attempts in (("option", [1, 2, 3]), ("setting", [1, 2])):
+        peer.subscribe(type, f"{type}.dead")
+        answer = peer.answer(peer.send("request", type, "none", "id=q", "@do=fail"))
+        same(answer[:2], ["error", "EREMOTE"], f"{type}: the request's result")
+        subject.do("connected")  # its answer follows the lines of all calls so far
+        same([call.attempt for call in subject.calls(type)], attempts, f"{type}: attempts before the refusal")
+        expect("broken q" in answer[2], f"the refusal lacks the error's text: {answer[2]}")
+        same(peer.calls(type, 1)[0].attr("dead.attempts"), str(len(attempts)), f"{type}: attempts in all")
+
+
+@scenario("sharing")
+def claim_does_not_run_a_refused_request_again(run: Run) -> None:
+    rivals, peer = (run.subject(), run.subject()), run.peer()
+    for rival in rivals:
+        rival.do("respond", "s", "ask", "claim=mailer")
+        rival.do("connected")
+    same(peer.answer(peer.send("request", "ask", "none", "id=q", "@do=fail"))[:2], ["error", "EREMOTE"], "the result")
+    settle()
+    for rival in rivals:
+        rival.close()
+    same([id for rival in rivals for id in rival.started("s")], ["q"], "handler calls")
+
+
+@scenario("cancel")
+def cancelled_member_leaves_the_request_to_the_group(run: Run) -> None:
+    subject, successor = run.subject(), run.peer()
+    subject.do("respond", "s", "ask", "group=crew", "retries=0")
+    subject.do("connected")
+    requester = run.peer()
+    request = requester.send("request", "ask", "json:7", "id=q", "@do=hold,reply")
+    subject.started("s", 1)
+    subject.do("cancel", "s")
+    successor.do("open", "q")
+    successor.subscribe("s", "ask", "group=crew", "retries=0")
+    same(requester.answer(request), ["ok", "json:7"], "the request's result")
+
+
 @scenario("reject")
 def rejected_or_overdue_job_is_dead(run: Run) -> None:
     subject, peer = run.subject(), run.peer()
