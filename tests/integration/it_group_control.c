@@ -170,6 +170,36 @@ START_TEST(pause_returns_prefetched_jobs_and_survives_a_restart)
 }
 END_TEST
 
+/* Jobs 0, 3 and 6 share a key. The letters are retried newest first. */
+START_TEST(retried_letters_go_ahead_of_waiting_jobs)
+{
+    begin(1);
+    for (int number = 0; number <= 3; number += 3) {
+        ck_assert_int_eq(publish(number, 1), 0);
+        evbus_event *event = next();
+        ck_assert_int_eq(evbus_event_reject(event, "bad input"), 0);
+        evbus_event_unref(event);
+    }
+    expect_field("dead", 2);
+    leave();
+    ck_assert_int_eq(publish(5, 5), 0);
+    evbus_list *letters = evbus_history(admin, "dead=yes", WAIT);
+    ck_assert_int_eq(evbus_list_count(letters), 2);
+    for (int i = 1; i >= 0; i--)
+        ck_assert_int_eq(evbus_dead_retry(admin, evbus_list_at(letters, i), WAIT), 1);
+    evbus_list_free(letters);
+    ck_assert_int_eq(field("waiting"), 7);
+    join(1);
+    static const long order[] = {5, 0, 7, 8, 3, 6, 9};
+    for (size_t i = 0; i < sizeof order / sizeof order[0]; i++) {
+        evbus_event *event = next();
+        ck_assert_int_eq(evbus_event_attempt(event), 1);
+        ck_assert_int_eq(finish(event), order[i]);
+    }
+    end();
+}
+END_TEST
+
 static int64_t result_of(evbus_queue *answers, int started)
 {
     evbus_event *answer;
@@ -388,6 +418,7 @@ int main(int argc, char **argv)
     suite_add_tcase(suite, dead);
     suite_add(suite, "failover", limit_admits_acknowledged_events_after_a_failover, 120);
     suite_add(suite, "queue", operations_answer_through_a_queue, 60);
+    suite_add(suite, "letters", retried_letters_go_ahead_of_waiting_jobs, 60);
     suite_add(suite, "tool", tool_and_bad_arguments, 60);
     return suite_run(suite, argc, argv);
 }

@@ -25,8 +25,13 @@ local function find_event()
 end
 
 local function put_back(event)
+  local length = key ~= '' and redis.pcall('XLEN', group_stream)
   give(group_stream, line, key, event, number_of(position) or 0)
   -- Nothing may fail from here on: the job would run, and its letter could be retried again.
+  if type(length) == 'number' and redis.pcall('XLEN', group_stream) == length then -- it waits for its key
+    -- with overtake
+    pcall(overtake, group_stream, line, key, string.match(position, '^%d+%-%d+$') or '0-0')
+  end
   local left = key ~= '' and tonumber(redis.pcall('PTTL', group_stream)) or 0
   if left > 0 then redis.pcall('PEXPIRE', line, left) end
 end
