@@ -34,6 +34,7 @@ struct evb_pulled {
     const void *bus;   /* the queue's */
     const void *event; /* the last of those that its last pull took; NULL: it took none */
     unsigned hops;     /* the largest among those events */
+    bool is_job;       /* `event` is a group's */
 };
 
 struct evb_thread {

@@ -48,6 +48,23 @@ static const struct evb_handling *handling_of(const struct evbus *bus)
     return handling;
 }
 
+bool evb_bus_runs_job(const struct evbus *bus)
+{
+    const struct evb_thread *thread = evb_thread_known;
+    if (!thread)
+        return false;
+    for (const struct evb_handling *call = thread->handling; call; call = call->outer)
+        if (call->bus == bus && call->event->delivery)
+            return true;
+    for (int i = 0; i < EVB_PULLED_SLOTS; i++) {
+        const struct evb_pulled *pulled = &thread->pulled[i];
+        if (pulled->is_job && pulled->bus == bus && atomic_load(&pulled->queue) &&
+            atomic_load(&pulled->refs) > 0)
+            return true;
+    }
+    return false;
+}
+
 /* The hops of the event that this thread is working on; -1: there is none. Any thread may be
  * working on an event with explicit completion. */
 static int hops_of_work(const struct evbus *bus)

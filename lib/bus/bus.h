@@ -132,6 +132,9 @@ int evb_bus_refuse(const struct evbus *bus); /* the error for a call that is not
 /* Whether this thread may use a bus that is closing: it runs one of its handlers, or is processing
  * an event from one of its queues. */
 bool evb_bus_admits(const struct evbus *bus);
+/* Whether this thread runs the handler of a group's event, or holds one that it has just taken from
+ * a queue. */
+bool evb_bus_runs_job(const struct evbus *bus);
 /* The `hops` of an event that such a thread publishes. */
 uint8_t evb_bus_hops(const struct evbus *bus, const evbus_event *event);
 /* Raises the hops of the type to `hops` if it has fewer, and returns them. */

@@ -362,7 +362,9 @@ static int post(struct evbus *bus, evbus_event *event, bool local, struct evb_pu
         count_accepted(bus, publish);
         return 0;
     }
-    if (join(bus, event, local, publish))
+    /* Without a report, a job is acknowledged before its handler could learn of a refusal. */
+    bool follow_up = !publish->report && !publish->extra && evb_bus_runs_job(bus);
+    if (!follow_up && join(bus, event, local, publish))
         return 0;
     struct evb_item *item = make_item(bus, event, local, publish);
     if (!item)
@@ -376,6 +378,7 @@ static int post(struct evbus *bus, evbus_event *event, bool local, struct evb_pu
         evb_item_free(item);
         return evb_fail_memory();
     }
+    item->follow_up = follow_up;
     item->size = publish->size;
     item->silent = count_silent(publish);
     item->report = publish->report;
@@ -402,8 +405,9 @@ static int post(struct evbus *bus, evbus_event *event, bool local, struct evb_pu
         evb_spool_post(bus->spool, &bus->loop, item);
     else if (publish->route == EVB_ROUTE_OUTBOX)
         evb_tail_post(&item->outbox->tail, &bus->loop, item,
-                      publish->report || publish->extra || event->schedule ? NULL : event, local,
-                      publish->history);
+                      publish->report || publish->extra || event->schedule || follow_up ? NULL
+                                                                                        : event,
+                      local, publish->history);
     else
         evb_loop_post(&bus->loop, &item->job);
     return 0;

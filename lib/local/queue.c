@@ -118,6 +118,8 @@ static void note_pulled(evbus_queue *queue, struct evb_thread *thread,
     queue->pulled = queue->pulled || last;
     pulled->bus = queue->keeper;
     pulled->event = last;
+    const evbus_sub *sub = last ? items[count - 1].sub : NULL;
+    pulled->is_job = sub && sub->source == EVB_SOURCE_GROUP;
     pulled->hops = 0;
     for (int i = 0; i < count; i++)
         pulled->hops = items[i].event->hops > pulled->hops ? items[i].event->hops : pulled->hops;

@@ -334,6 +334,51 @@ START_TEST(limit_refuses_events_and_reports_them)
 }
 END_TEST
 
+static int publish_follow_up(evbus_sub *sub, evbus_event *event, void *handled)
+{
+    (void)sub;
+    (void)event;
+    ck_assert_int_gt(evbus_publish(admin, "job.a", "0"), 0);
+    atomic_fetch_add((atomic_int *)handled, 1);
+    return 0;
+}
+
+/* The jobs of step.one have a handler, those of step.two come from a queue, and step.plain is no
+ * job. */
+START_TEST(limit_admits_the_follow_ups_of_jobs)
+{
+    atomic_int handled = 0;
+    evbus_event *event;
+    begin(_i);
+    leave();
+    ck_assert_int_eq(evbus_group_limit(admin, type, "g", 1, WAIT), 1);
+    evbus_queue *steps = evbus_queue_open(admin, NULL);
+    evbus_sub *one = bus_subscribe(admin, "step.one", "group=s", publish_follow_up, &handled);
+    evbus_sub *two = evbus_queue_subscribe(steps, "step.two", "group=s ack=call", 0);
+    ck_assert_int_eq(evbus_sub_wait(one, WAIT), 0);
+    ck_assert_int_eq(evbus_sub_wait(two, WAIT), 0);
+    for (int i = 0; i < 3; i++)
+        bus_publish(admin, "step.one", "0");
+    expect_count(&handled, 3, SOON);
+    ck_assert_msg(evbus_flush(admin, WAIT) == 0, "%s", evbus_last_error());
+    bus_publish(admin, "step.two", "0");
+    ck_assert_int_eq(evbus_queue_next(steps, WAIT, &event, NULL), 1);
+    ck_assert_int_eq(publish(0, 2), 0);
+    finish(event);
+    ck_assert_int_eq(publish(2, 1), EVBUS_EFULL);
+    bus_subscribe(admin, "step.plain", NULL, publish_follow_up, &handled);
+    bus_publish(admin, "step.plain", "0");
+    expect_count(&handled, 4, SOON);
+    ck_assert_int_eq(evbus_flush(admin, WAIT), EVBUS_EFULL);
+    char *groups = evbus_groups_json(admin, NULL, WAIT);
+    ck_assert_msg(groups && strstr(groups, "\"waiting\":5,"), "%s", groups);
+    evbus_string_free(groups);
+    evbus_unsubscribe(two);
+    evbus_queue_free(steps);
+    end();
+}
+END_TEST
+
 /* The server loses acknowledged events, as a promoted replica may, and has a lower limit. */
 START_TEST(limit_admits_acknowledged_events_after_a_failover)
 {
@@ -417,6 +462,10 @@ int main(int argc, char **argv)
     tcase_add_loop_test(dead, purge_removes_the_jobs_of_a_dead_member, 0, 2);
     suite_add_tcase(suite, dead);
     suite_add(suite, "failover", limit_admits_acknowledged_events_after_a_failover, 120);
+    TCase *follow_ups = tcase_create("follow_ups");
+    tcase_set_timeout(follow_ups, 120);
+    tcase_add_loop_test(follow_ups, limit_admits_the_follow_ups_of_jobs, 0, 2);
+    suite_add_tcase(suite, follow_ups);
     suite_add(suite, "queue", operations_answer_through_a_queue, 60);
     suite_add(suite, "letters", retried_letters_go_ahead_of_waiting_jobs, 60);
     suite_add(suite, "tool", tool_and_bad_arguments, 60);

@@ -216,6 +216,7 @@ struct append_call {
     struct evb_words tags; /* behind the messages: see append_tags.lua */
     size_t messages;
     size_t later_key; /* the index of the first key of scheduled events; 0: not added yet */
+    bool has_groups;  /* their keys are declared */
 };
 
 static size_t add_later_keys(const struct evb_stream *stream, struct append_call *call)
@@ -254,7 +255,8 @@ static void add_tags(const struct evb_stream *stream, struct append_call *call,
         evb_words_printf(tags, "%zu unstored", message);
     if (item->together > 1)
         evb_words_printf(tags, "%zu coalesced %" PRIu32, message, item->together);
-    if (item->again || item->past) /* its publisher could not learn of a refusal */
+    /* Its publisher could not learn of a refusal. */
+    if (item->again || item->past || (item->follow_up && call->has_groups))
         evb_words_printf(tags, "%zu exempt", message);
 }
 
@@ -288,7 +290,7 @@ void evb_stream_append(struct evb_stream *stream, struct evb_link *link,
                        struct evb_item *const items[], size_t count, const struct evb_words *groups,
                        uint64_t told)
 {
-    struct append_call call = {.messages = 0};
+    struct append_call call = {.has_groups = groups->count > 0};
     struct evb_words *keys = &call.args.keys, *values = &call.args.values;
     if (stream->set.bundles)
         items[0]->messages = (uint32_t)evb_items_bundle(items, count);

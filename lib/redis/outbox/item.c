@@ -157,6 +157,7 @@ size_t evb_items_bundle(struct evb_item *const items[], size_t count)
         item->bundle = item->together = 0;
         bytes += evb_item_length(item);
         if (first && joins && evb_item_same_channel(first, item) &&
+            first->follow_up == item->follow_up &&
             evb_message_holds(first->together + evb_item_events(item), bytes) &&
             evb_bundled_joins(&first->envelope, &item->envelope)) {
             first->bundle++;

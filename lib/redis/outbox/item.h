@@ -65,6 +65,7 @@ struct evb_item {
     bool unstored;       /* of a scheduled event: the history is not to keep it when it is due */
     bool direct;         /* it goes to one bus */
     bool past;           /* an earlier process published it */
+    bool follow_up;      /* a job published it: no backlog limit refuses it */
 
     /* loop only, as those at the end */
     bool scripted;  /* its last command was a call of the script, not PUBLISH */
