@@ -66,7 +66,12 @@ local function hold_or_release()
   for i = 8, #ARGV, 2 do
     local field, checkpoint = 'place:' .. ARGV[i], continues and ARGV[i + 1] ~= '' and ARGV[i + 1]
     if checkpoint then redis.call('HSET', lease, field, checkpoint) end
-    reply[#reply + 1] = checkpoint or redis.call('HGET', lease, field) or ''
+    checkpoint = checkpoint or redis.call('HGET', lease, field)
+    if not checkpoint and existed and mode ~= 'leave' then
+      -- with inherit
+      checkpoint = inherit(ARGV[i])
+    end
+    reply[#reply + 1] = checkpoint or ''
   end
   renew_key(lease, key_ttl)
   if not continues then reply[#reply + 1] = evicting_policy() end
