@@ -293,6 +293,28 @@ int evb_patterns_check(const char *list)
     return 0;
 }
 
+static bool matches_text_of(const char *pattern, const char *other)
+{
+    other += is_glob(other, strlen(other)) ? MARK_LENGTH : 0;
+    return evb_pattern_matches(pattern, strlen(pattern), other, strlen(other));
+}
+
+bool evb_patterns_overlap(const char *a, const char *b)
+{
+    if (is_glob(a, strlen(a)) || is_glob(b, strlen(b)))
+        return matches_text_of(a, b) || matches_text_of(b, a);
+    while (*a != '>' && *b != '>') {
+        size_t a_length = strcspn(a, "."), b_length = strcspn(b, ".");
+        if (*a != '*' && *b != '*' && (a_length != b_length || memcmp(a, b, a_length) != 0))
+            return false;
+        if (!a[a_length] || !b[b_length])
+            return a[a_length] == b[b_length];
+        a += a_length + 1;
+        b += b_length + 1;
+    }
+    return true;
+}
+
 bool evb_patterns_match(const char *list, const char *type, size_t length)
 {
     for (const char *p = list + strspn(list, " "); *p; p += strspn(p, " ")) {

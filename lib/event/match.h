@@ -44,6 +44,9 @@ int evb_pattern_check(const char *pattern, size_t length);
 /* `pattern` is one that evb_pattern_check() took, glob: in front included. */
 bool evb_pattern_matches(const char *pattern, size_t pattern_length, const char *type,
                          size_t length);
+/* Is there a type that both checked patterns match? With a glob, this is detected only if one
+ * pattern matches the text of the other. */
+bool evb_patterns_overlap(const char *a, const char *b);
 /* Patterns separated by spaces: 0, or EVBUS_EINVAL with a sentence; does one of them match? */
 int evb_patterns_check(const char *list);
 bool evb_patterns_match(const char *list, const char *type, size_t length);

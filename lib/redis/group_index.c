@@ -106,6 +106,40 @@ static const char *next_string(const char *text)
     return text + strlen(text) + 1;
 }
 
+static bool has_stream(const struct groups *groups, const struct evb_buf *head)
+{
+    return groups && memmem(groups->words, groups->length, head->data, head->length);
+}
+
+/* The list of pattern groups may still have one that was deleted. */
+void evb_grouped_visit(const struct evb_grouped *grouped, const char *name, bool patterns_only,
+                       void (*fn)(const char *channel, void *user), void *user)
+{
+    struct evb_buf head = {0}, channel = {0}; /* `head`: how the keys of their streams begin */
+    const char *at = grouped->types.patterns.data;
+    evb_buf_printf(&head, "%s:%s:", key_of(grouped), name);
+    for (size_t i = 0; patterns_only && !head.failed && i < grouped->types.pattern_count; i++) {
+        at = next_string(at);
+        const char *own = strncmp(at, head.data, head.length) == 0 ? at + head.length : NULL;
+        if (own && has_stream(evb_map_get(&grouped->types.map, own, strlen(own)), &head))
+            fn(own, user);
+        for (int key = 0; key < PATTERN_KEYS; key++)
+            at = next_string(at);
+    }
+    EVB_MAP_EACH(&grouped->types.map, slot) {
+        if (patterns_only || head.failed)
+            break;
+        if (!has_stream(slot->value, &head))
+            continue;
+        channel.length = 0;
+        evb_buf_printf(&channel, "%.*s", (int)slot->length, slot->key);
+        if (!channel.failed)
+            fn(channel.data, user);
+    }
+    evb_buf_fini(&head);
+    evb_buf_fini(&channel);
+}
+
 static bool any_begins_with(struct evb_item *const items[], size_t count, const char *head)
 {
     size_t length = strlen(head);

@@ -63,6 +63,9 @@ bool evb_grouped_is_known(const struct evb_grouped *grouped);
 void evb_grouped_read(struct evb_grouped *grouped); /* once more, if it is being read */
 /* The registry has it, and what was read before was asked before. */
 void evb_grouped_add(struct evb_grouped *grouped, const char *channel, const char *group);
+/* Calls `fn` with the channel of each known group of this name; with none if memory is short. */
+void evb_grouped_visit(const struct evb_grouped *grouped, const char *name, bool patterns_only,
+                       void (*fn)(const char *channel, void *user), void *user);
 /* An answer to append.lua. True: the registry has groups that were not known. They are now. */
 bool evb_grouped_learn(struct evb_grouped *grouped, const struct evb_reply *reply);
 /* An error of append.lua after `answered` other commands for events. True: it may be about the keys

@@ -52,9 +52,60 @@ START_TEST(a_leader_with_a_new_pattern_continues_from_its_checkpoint)
 }
 END_TEST
 
+static const char *_Atomic expected;
+static atomic_int warnings;
+
+static void on_log(int level, const char *line, void *user)
+{
+    (void)user;
+    if (level == EVBUS_LOG_WARNING && strstr(line, expected))
+        atomic_fetch_add(&warnings, 1);
+}
+
+static void begin(const char *warning)
+{
+    server = server_start(NULL);
+    expected = warning;
+    atomic_store(&warnings, 0);
+    atomic_store(&handled, 0);
+}
+
+static evbus *watch(evbus *bus)
+{
+    evbus_set_log(bus, EVBUS_LOG_WARNING, on_log, NULL);
+    expect_connected(bus, SOON);
+    return bus;
+}
+
+START_TEST(overlapping_groups_of_one_name_are_reported)
+{
+    begin("also exists for order.*");
+    evbus *bus = watch(server_bus(server, NULL));
+    subscribe(bus, "order.*", "group=g");
+    stop(bus);
+    bus = watch(server_bus(server, NULL));
+    subscribe(bus, "order.>", "group=gg");
+    subscribe(bus, "order.a.b", "group=g");
+    subscribe(bus, "order.dead", "group=g");
+    ck_assert_int_eq(atomic_load(&warnings), 0);
+    subscribe(bus, "*.paid", "group=g");
+    expect_count(&warnings, 1, SOON);
+    subscribe(bus, "order.new", "group=g");
+    expect_count(&warnings, 2, SOON);
+    ck_assert_int_eq(evbus_group_delete(bus, "order.*", "g", WAIT), 0);
+    stop(bus);
+    bus = watch(server_bus(server, NULL));
+    subscribe(bus, "order.new", "group=g");
+    ck_assert_int_eq(atomic_load(&warnings), 2);
+    stop(bus);
+    server_free(server);
+}
+END_TEST
+
 int main(int argc, char **argv)
 {
     Suite *suite = suite_create("deploy");
     suite_add(suite, "leader", a_leader_with_a_new_pattern_continues_from_its_checkpoint, 120);
+    suite_add(suite, "overlap", overlapping_groups_of_one_name_are_reported, 120);
     return suite_run(suite, argc, argv);
 }

@@ -7,6 +7,8 @@
  */
 #include "features/group/group_conflict.h"
 #include "base/alloc.h"
+#include "event/match.h"
+#include "features/group/group_dead_letter.h"
 #include <evbus.h>
 #include <string.h>
 
@@ -58,9 +60,41 @@ static void exchange(struct evb_group *group, const char *kind, const char *name
     evb_free(key);
 }
 
+/* Only a pattern that ends in ".dead" receives dead letters. */
+static bool shares_events(const char *type, const char *other)
+{
+    return strcmp(type, other) != 0 && evb_patterns_overlap(type, other) &&
+           (evb_dead_suffixes(type) > 0) == (evb_dead_suffixes(other) > 0);
+}
+
+/* `channel`: of another group with this name. */
+static void compare_channel(const char *channel, void *user)
+{
+    struct evb_group *group = user;
+    const struct evb_partition *part = group->all->part;
+    if ((group->warned & EVB_WARNED_OVERLAP) ||
+        strncmp(channel, part->prefix, part->prefix_length) != 0 ||
+        !shares_events(group->type, channel + part->prefix_length))
+        return;
+    group->warned |= EVB_WARNED_OVERLAP;
+    evb_log(&group->all->bus->log, EVBUS_LOG_WARNING,
+            "%s: group %s also exists for %.260s, and each gets its own copy of an event that "
+            "matches both; remove the obsolete one with evbus groups delete, or rename one",
+            group->type, group->name.group, channel + part->prefix_length);
+}
+
+/* Exact types cannot overlap each other, and a bus may have thousands of them. */
+static void check_overlap(struct evb_group *group)
+{
+    evb_grouped_visit(evb_redis_groups(group->all->redis), group->name.group, !group->feed,
+                      compare_channel, group);
+}
+
 void evb_group_check_conflicts(struct evb_group *group, bool first)
 {
     const char *consumer = group->all->wire.consumer, *node = group->all->bus->node;
+    if (first && !(group->warned & EVB_WARNED_OVERLAP))
+        check_overlap(group);
     if (group->feed)
         exchange(group, "order", NULL, group->key, first ? evb_group_on_reply : on_key);
     if (strcmp(consumer, node) != 0)

@@ -170,7 +170,12 @@ enum evb_group_presence {
     EVB_CONSUMER_LEFT     /* and the bus is closing */
 };
 
-enum evb_group_warning { EVB_WARNED_UNSETTLED = 1, EVB_WARNED_KEY = 2, EVB_WARNED_NAME = 4 };
+enum evb_group_warning {
+    EVB_WARNED_UNSETTLED = 1,
+    EVB_WARNED_KEY = 2,
+    EVB_WARNED_NAME = 4,
+    EVB_WARNED_OVERLAP = 8,
+};
 
 struct evb_group {        /* a type's and a name's */
     struct evb_node node; /* among the bus's */

@@ -399,6 +399,22 @@ START_TEST(pattern_lists)
 }
 END_TEST
 
+START_TEST(patterns_overlap)
+{
+    static const struct {
+        const char *a, *b;
+        bool overlap;
+    } pairs[] = {{"a.b", "a.b", true},      {"a.b", "a.bc", false},       {"a.*", "*.b", true},
+                 {"a.*", "a.b.c", false},   {"a.>", "*.b.c", true},       {"a.>", "a", false},
+                 {">", "a", true},          {"a.>", "b.>", false},        {"glob:a*", "a.*", true},
+                 {"glob:a*", "b.>", false}, {"glob:a*", "glob:ab*", true}};
+    for (size_t i = 0; i < EVB_COUNT(pairs); i++)
+        ck_assert_msg(evb_patterns_overlap(pairs[i].a, pairs[i].b) == pairs[i].overlap &&
+                          evb_patterns_overlap(pairs[i].b, pairs[i].a) == pairs[i].overlap,
+                      "%s and %s", pairs[i].a, pairs[i].b);
+}
+END_TEST
+
 int main(void)
 {
     Suite *suite = suite_create("match");
@@ -415,6 +431,7 @@ int main(void)
     tcase_add_test(tests, pattern_lengths);
     tcase_add_loop_test(tests, pattern_matches, 0, (int)EVB_COUNT(matches));
     tcase_add_loop_test(tests, glob_matches, 0, (int)EVB_COUNT(globs));
+    tcase_add_test(tests, patterns_overlap);
     tcase_add_test(tests, glob_edges);
     tcase_add_test(tests, glob_hostile);
     tcase_add_loop_test(tests, pattern_wire, 0, (int)EVB_COUNT(wires));
