@@ -102,10 +102,31 @@ START_TEST(overlapping_groups_of_one_name_are_reported)
 }
 END_TEST
 
+/* With the same key, with another one and no backlog, and with another one and a backlog. */
+START_TEST(a_changed_key_is_reported_if_there_is_a_backlog)
+{
+    begin("queued with key=all");
+    evbus *bus = watch(server_bus(server, NULL));
+    subscribe(bus, "order.*", "group=g deliver=workers key=all");
+    stop(bus);
+    bus = watch(server_bus(server, NULL));
+    publish(bus, "order.new", _i == 1 ? 0 : 3);
+    subscribe(bus, "order.*",
+              _i == 0 ? "group=g deliver=workers key=all" : "group=g deliver=workers key=attr:k");
+    stop(bus);
+    ck_assert_int_eq(atomic_load(&warnings), _i == 2);
+    server_free(server);
+}
+END_TEST
+
 int main(int argc, char **argv)
 {
     Suite *suite = suite_create("deploy");
     suite_add(suite, "leader", a_leader_with_a_new_pattern_continues_from_its_checkpoint, 120);
     suite_add(suite, "overlap", overlapping_groups_of_one_name_are_reported, 120);
+    TCase *key = tcase_create("key");
+    tcase_set_timeout(key, 120);
+    tcase_add_loop_test(key, a_changed_key_is_reported_if_there_is_a_backlog, 0, 3);
+    suite_add_tcase(suite, key);
     return suite_run(suite, argc, argv);
 }

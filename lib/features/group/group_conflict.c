@@ -7,6 +7,7 @@
  */
 #include "features/group/group_conflict.h"
 #include "base/alloc.h"
+#include "base/ascii.h"
 #include "event/match.h"
 #include "features/group/group_dead_letter.h"
 #include <evbus.h>
@@ -60,6 +61,43 @@ static void exchange(struct evb_group *group, const char *kind, const char *name
     evb_free(key);
 }
 
+static void on_length(const struct evb_reply *reply, void *user)
+{
+    struct evb_group *group = user;
+    group->feed->had_backlog = evb_reply_fits(reply, ":") && reply->integer > 0;
+    evb_group_on_reply(reply, group);
+}
+
+/* feed.lua stores the word before the colon in lower case. */
+static bool is_same_key(const char *stored, const char *key)
+{
+    size_t word = strcspn(stored, ":");
+    return evb_ascii_equal_n(stored, key, word) && strcmp(stored + word, key + word) == 0;
+}
+
+static void on_stored_key(const struct evb_reply *reply, void *user)
+{
+    struct evb_group *group = user;
+    evb_group_on_reply(reply, group);
+    if (!evb_reply_fits(reply, "$") || !group->feed->had_backlog ||
+        is_same_key(reply->text, group->feed->option))
+        return;
+    group->warned |= EVB_WARNED_BACKLOG;
+    evb_log(&group->all->bus->log, EVBUS_LOG_WARNING,
+            "%s: group %s: the backlog was queued with key=%.80s, so with key=%s newer events may "
+            "overtake it; let the backlog drain before changing the key",
+            group->type, group->name.group, reply->text, group->key);
+}
+
+/* Must precede this member's first call of feed.lua, which replaces the stored key. */
+static void check_stored_key(struct evb_group *group)
+{
+    const char *length[] = {"XLEN", group->name.key, NULL};
+    const char *key[] = {"HGET", group->feed->state, "key", NULL};
+    if (evb_group_command(group, length, on_length))
+        evb_group_command(group, key, on_stored_key);
+}
+
 /* Only a pattern that ends in ".dead" receives dead letters. */
 static bool shares_events(const char *type, const char *other)
 {
@@ -95,6 +133,8 @@ void evb_group_check_conflicts(struct evb_group *group, bool first)
     const char *consumer = group->all->wire.consumer, *node = group->all->bus->node;
     if (first && !(group->warned & EVB_WARNED_OVERLAP))
         check_overlap(group);
+    if (first && group->feed && !(group->warned & EVB_WARNED_BACKLOG))
+        check_stored_key(group);
     if (group->feed)
         exchange(group, "order", NULL, group->key, first ? evb_group_on_reply : on_key);
     if (strcmp(consumer, node) != 0)

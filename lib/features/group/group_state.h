@@ -90,6 +90,7 @@ struct evb_feed {
     enum evb_feed_call call;
     bool listed;     /* Redis knows that this bus would bring them */
     bool known;      /* Redis knows from where on the group has events */
+    bool had_backlog; /* group_conflict.c: when the group was joined on this connection */
 };
 
 enum evb_group_state {
@@ -175,6 +176,7 @@ enum evb_group_warning {
     EVB_WARNED_KEY = 2,
     EVB_WARNED_NAME = 4,
     EVB_WARNED_OVERLAP = 8,
+    EVB_WARNED_BACKLOG = 16,
 };
 
 struct evb_group {        /* a type's and a name's */
