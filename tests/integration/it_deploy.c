@@ -119,6 +119,28 @@ START_TEST(a_changed_key_is_reported_if_there_is_a_backlog)
 }
 END_TEST
 
+static evbus *open_member(const char *reclaim)
+{
+    evbus *bus =
+        watch(server_bus(server, "group.reclaim", reclaim, "redis.ping.interval", "100ms", NULL));
+    subscribe(bus, "order.new", "group=g");
+    return bus;
+}
+
+START_TEST(different_reclaim_times_of_running_members_are_reported)
+{
+    begin("the same group.reclaim");
+    stop(open_member("1m"));
+    evbus *first = open_member("2m");
+    ck_assert_int_eq(atomic_load(&warnings), 0);
+    evbus *second = open_member("3m");
+    expect_count(&warnings, 2, SOON);
+    stop(first);
+    stop(second);
+    server_free(server);
+}
+END_TEST
+
 int main(int argc, char **argv)
 {
     Suite *suite = suite_create("deploy");
@@ -128,5 +150,6 @@ int main(int argc, char **argv)
     tcase_set_timeout(key, 120);
     tcase_add_loop_test(key, a_changed_key_is_reported_if_there_is_a_backlog, 0, 3);
     suite_add_tcase(suite, key);
+    suite_add(suite, "reclaim", different_reclaim_times_of_running_members_are_reported, 120);
     return suite_run(suite, argc, argv);
 }

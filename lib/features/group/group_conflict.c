@@ -49,6 +49,21 @@ static void on_node(const struct evb_reply *reply, void *user)
             group->type, group->name.group, reply->text, group->all->wire.consumer);
 }
 
+static void on_reclaim(const struct evb_reply *reply, void *user)
+{
+    struct evb_group *group = user;
+    const char *own = EVB_NUMBER(group->all->reclaim_ms);
+    evb_group_on_reply(reply, group);
+    if (!evb_reply_fits(reply, "$") || (group->warned & EVB_WARNED_RECLAIM) ||
+        !strcmp(reply->text, own))
+        return;
+    group->warned |= EVB_WARNED_RECLAIM;
+    evb_log(&group->all->bus->log, EVBUS_LOG_WARNING,
+            "%s: group %s: members reclaim events after both %s ms and %.20s ms, so events may be "
+            "taken from a live member; give all members the same group.reclaim",
+            group->type, group->name.group, own, reply->text);
+}
+
 static void exchange(struct evb_group *group, const char *kind, const char *name, const char *value,
                      evb_ask_fn fn)
 {
@@ -137,6 +152,8 @@ void evb_group_check_conflicts(struct evb_group *group, bool first)
         check_stored_key(group);
     if (group->feed)
         exchange(group, "order", NULL, group->key, first ? evb_group_on_reply : on_key);
+    exchange(group, "reclaim", NULL, EVB_NUMBER(group->all->reclaim_ms),
+             first ? evb_group_on_reply : on_reclaim);
     if (strcmp(consumer, node) != 0)
         exchange(group, "consumer", consumer, node, first ? evb_group_on_reply : on_node);
 }

@@ -177,6 +177,7 @@ enum evb_group_warning {
     EVB_WARNED_NAME = 4,
     EVB_WARNED_OVERLAP = 8,
     EVB_WARNED_BACKLOG = 16,
+    EVB_WARNED_RECLAIM = 32,
 };
 
 struct evb_group {        /* a type's and a name's */
