@@ -28,6 +28,7 @@ void evb_bus_unref(void *memory)
         return;
     evb_registry_fini(&bus->registry);
     evb_log_fini(&bus->log);
+    evb_jobs_fini(&bus->jobs);
     evb_password_fini(&bus->password);
     evbus_config_free(bus->config);
     evb_workers_fini(&bus->workers);
@@ -46,23 +47,6 @@ static const struct evb_handling *handling_of(const struct evbus *bus)
     while (handling && handling->bus != bus)
         handling = handling->outer;
     return handling;
-}
-
-bool evb_bus_runs_job(const struct evbus *bus)
-{
-    const struct evb_thread *thread = evb_thread_known;
-    if (!thread)
-        return false;
-    for (const struct evb_handling *call = thread->handling; call; call = call->outer)
-        if (call->bus == bus && call->event->delivery)
-            return true;
-    for (int i = 0; i < EVB_PULLED_SLOTS; i++) {
-        const struct evb_pulled *pulled = &thread->pulled[i];
-        if (pulled->is_job && pulled->bus == bus && atomic_load(&pulled->queue) &&
-            atomic_load(&pulled->refs) > 0)
-            return true;
-    }
-    return false;
 }
 
 /* The hops of the event that this thread is working on; -1: there is none. Any thread may be

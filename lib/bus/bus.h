@@ -7,6 +7,7 @@
 #include "base/ahead.h"
 #include "base/fork.h"
 #include "base/timer.h"
+#include "bus/follow_up.h"
 #include "bus/partition.h"
 #include "config/form.h"
 #include "local/explicit.h"
@@ -123,6 +124,7 @@ struct evbus {
     int64_t complaints;                   /* since then */
 
     struct evb_password password;   /* of evbus_set_password(); has its own lock */
+    struct evb_jobs jobs;           /* has its own lock */
     struct evb_log_early early_log; /* until there is a log function */
 };
 
@@ -132,9 +134,6 @@ int evb_bus_refuse(const struct evbus *bus); /* the error for a call that is not
 /* Whether this thread may use a bus that is closing: it runs one of its handlers, or is processing
  * an event from one of its queues. */
 bool evb_bus_admits(const struct evbus *bus);
-/* Whether this thread runs the handler of a group's event, or holds one that it has just taken from
- * a queue. */
-bool evb_bus_runs_job(const struct evbus *bus);
 /* The `hops` of an event that such a thread publishes. */
 uint8_t evb_bus_hops(const struct evbus *bus, const evbus_event *event);
 /* Raises the hops of the type to `hops` if it has fewer, and returns them. */

@@ -363,7 +363,8 @@ static int post(struct evbus *bus, evbus_event *event, bool local, struct evb_pu
         return 0;
     }
     /* Without a report, a job is acknowledged before its handler could learn of a refusal. */
-    bool follow_up = !publish->report && !publish->extra && evb_bus_runs_job(bus);
+    bool follow_up =
+        !publish->report && !publish->extra && evb_is_follow_up(bus, &bus->jobs, event);
     if (!follow_up && join(bus, event, local, publish))
         return 0;
     struct evb_item *item = make_item(bus, event, local, publish);
