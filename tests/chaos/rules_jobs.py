@@ -195,6 +195,18 @@ def is_reported_as_trimmed(run: Run, team: Team, event: Event) -> bool:
         gap.cause == "trimmed" and covers(run, gap, sub, event) for sub in team for gap in sub.process.gaps)
 
 
+def most_prefetched(run: Run, team: Team, purge: Operation) -> int:
+    """A purge does not count the prefetched jobs that it removes. A member that knows of a pause has none."""
+    pauses = [each for each in operations_on(run, team, "pause") if each.at < purge.at]
+    most = 0
+    for sub in team:
+        first, last = paused_for(run, team, pauses[-1], sub) if pauses else (inf, inf)
+        is_idle = first < purge.at and purge.done < min(last, sub.process.ended)
+        if not is_idle and sub.created < purge.done and purge.at - RECOVERY_SECONDS < sub.process.ended:
+            most += int(sub.options.get("size", 0))
+    return most
+
+
 def job_delivery(run: Run) -> Iterator[Finding]:
     """A group that is paused, purged or limited handles or buries each job that no purge has counted."""
     for team in teams(run, "group"):
@@ -208,11 +220,12 @@ def job_delivery(run: Run) -> Iterator[Finding]:
                 yield Finding(f"{team[0].name} lacks {event.id}", members(team), event, "backlog trimmed")
             elif event.at > uncounted:
                 missing.append(event)
+        removed = [(purge.done, max(purge.result, 0) + most_prefetched(run, team, purge)) for purge in purges]
         for index, event in enumerate(missing):
-            purged = sum(max(purge.result, 0) for purge in purges if purge.done > event.at)
+            purged = sum(count for done, count in removed if done > event.at)
             if len(missing) - index > purged:
                 yield Finding(f"{team[0].name} lacks {len(missing) - index} jobs from {event.id} on; purges "
-                              f"removed {purged}", members(team) + [event.publisher], event)
+                              f"removed at most {purged}", members(team) + [event.publisher], event)
                 break
 
 

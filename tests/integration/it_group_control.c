@@ -8,6 +8,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
 enum { SOON = 15000 };
 #define WAIT suite_patience(SOON)
@@ -251,6 +252,67 @@ START_TEST(purge_spares_jobs_in_flight_and_frees_keys)
 }
 END_TEST
 
+/* Without a pause. Job 0 runs, and its key stays blocked until it ends. */
+START_TEST(purge_removes_prefetched_jobs)
+{
+    begin(_i);
+    ck_assert_int_eq(publish(0, 3), 0);
+    expect_field("in_hand", 3);
+    evbus_event *running = next();
+    ck_assert_int_eq(evbus_group_purge(admin, type, "g", WAIT), 0);
+    expect_field("in_hand", 1);
+    ck_assert_int_eq(field("waiting"), 0);
+    ck_assert_int_eq(evbus_event_nack(running, 0), 0);
+    evbus_event_unref(running);
+    ck_assert_int_eq(finish(next()), 0);
+    ck_assert_int_eq(publish(30, 3), 0);
+    for (int i = 0; i < 3; i++)
+        ck_assert_int_ge(finish(next()), 30);
+    end();
+}
+END_TEST
+
+static atomic_int started, released;
+
+static int occupy_loop(evbus_sub *sub, evbus_event *event, void *user)
+{
+    (void)sub;
+    (void)event;
+    (void)user;
+    int number = atomic_fetch_add(&started, 1) + 1;
+    for (struct wait w = wait_for(4 * SOON); atomic_load(&released) < number && wait_more(&w);)
+        continue;
+    usleep(50000); /* after a slow handler, the loop reads its sockets */
+    return 0;
+}
+
+/* The member cannot read the notice until its handler returns. Replies on its two other
+ * connections can come first, and start one more job each. */
+START_TEST(a_busy_loop_starts_no_prefetched_jobs_after_a_pause_or_purge)
+{
+    bool purges = _i == 1;
+    begin(0);
+    leave();
+    ck_assert_int_eq(publish(0, 30), 0);
+    atomic_store(&started, 0);
+    atomic_store(&released, 0);
+    evbus *busy = open_bus();
+    bus_subscribe(busy, type, "group=g size=16", occupy_loop, NULL);
+    expect_count(&started, 1, SOON);
+    while (field("in_hand") < 10)
+        expect_count(&started, atomic_fetch_add(&released, 1) + 2, SOON);
+    int before = atomic_load(&started);
+    ck_assert_int_ge((purges ? evbus_group_purge : evbus_group_pause)(admin, type, "g", WAIT), 0);
+    ck_assert_int_ge(field("in_hand"), 1); /* Redis has sent the notice before this reply */
+    atomic_store(&released, 30);
+    expect_field("in_hand", 0);
+    ck_assert_int_le(atomic_load(&started), before + 2);
+    ck_assert_int_eq(field("waiting"), purges ? 0 : 30 - atomic_load(&started));
+    bus_end(busy);
+    end();
+}
+END_TEST
+
 /* A consumer that reads and is never heard of again is what a crash leaves behind. */
 START_TEST(purge_removes_the_jobs_of_a_dead_member)
 {
@@ -485,11 +547,11 @@ END_TEST
 int main(int argc, char **argv)
 {
     Suite *suite = suite_create("group_control");
-    const TTest *const for_each_kind[] = {pause_returns_prefetched_jobs_and_survives_a_restart,
-                                          purge_spares_jobs_in_flight_and_frees_keys,
-                                          delete_refuses_live_members_and_leaves_no_keys,
-                                          limit_refuses_events_and_reports_them};
-    for (size_t i = 0; i < 4; i++) {
+    const TTest *const for_each_kind[] = {
+        pause_returns_prefetched_jobs_and_survives_a_restart,
+        purge_spares_jobs_in_flight_and_frees_keys, purge_removes_prefetched_jobs,
+        delete_refuses_live_members_and_leaves_no_keys, limit_refuses_events_and_reports_them};
+    for (size_t i = 0; i < sizeof for_each_kind / sizeof for_each_kind[0]; i++) {
         TCase *one = tcase_create(for_each_kind[i]->name);
         tcase_set_timeout(one, 120);
         tcase_add_loop_test(one, for_each_kind[i], 0, sizeof kinds / sizeof kinds[0]);
@@ -499,6 +561,10 @@ int main(int argc, char **argv)
     tcase_set_timeout(dead, 120);
     tcase_add_loop_test(dead, purge_removes_the_jobs_of_a_dead_member, 0, 2);
     suite_add_tcase(suite, dead);
+    TCase *busy = tcase_create("busy");
+    tcase_set_timeout(busy, 120);
+    tcase_add_loop_test(busy, a_busy_loop_starts_no_prefetched_jobs_after_a_pause_or_purge, 0, 2);
+    suite_add_tcase(suite, busy);
     suite_add(suite, "failover", limit_admits_acknowledged_events_after_a_failover, 120);
     TCase *follow_ups = tcase_create("follow_ups");
     tcase_set_timeout(follow_ups, 120);

@@ -164,7 +164,7 @@ const struct cli_command cli_groups = {
              "Subcommands:\n"
              "  pause    keep the events, but start no more handlers\n"
              "  resume   end a pause\n"
-             "  purge    remove the events that wait or await a retry (timeout 10m)\n"
+             "  purge    remove the events that have not started (timeout 10m)\n"
              "  delete   remove a group that has no live member, with its events\n"
              "  limit    refuse new events while the group holds N; none removes the limit\n"
              "\n"

@@ -16,7 +16,7 @@ static const struct verb {
 } verbs[] = {
     {"pause", evbus_group_pause, "paused", NULL},
     {"resume", evbus_group_resume, "resumed", NULL},
-    {"purge", evbus_group_purge, "purged", "all events that are not in flight"},
+    {"purge", evbus_group_purge, "purged", "all events that have not started"},
     {"delete", evbus_group_delete, "deleted", "the group and all its events"},
     {"limit", NULL, "limited", NULL},
 };

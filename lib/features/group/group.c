@@ -594,26 +594,60 @@ static void on_link_down(struct evb_partition *part)
     evb_group_arm(all);
 }
 
-/* "retry MS STREAM" from requeue.lua, "feed STREAM" from feed.lua, or "pause STREAM" from
- * control.lua, after which an announcement fetches the current state. */
+/* ---- notices ---- */
+
+static void on_feed(struct evb_groups *all, const char *stream)
+{
+    struct evb_group *group = evb_group_find(all, stream);
+    if (group && group->feed)
+        evb_feed_notice(group->feed);
+}
+
+static void on_paused(struct evb_groups *all, const char *stream)
+{
+    struct evb_group *group = evb_group_find(all, stream);
+    if (group)
+        evb_group_set_paused(group, true);
+}
+
+static void on_pause_changed(struct evb_groups *all, const char *stream)
+{
+    struct evb_group *group = evb_group_find(all, stream);
+    if (group)
+        evb_group_announce_one(group);
+}
+
+static void on_purged(struct evb_groups *all, const char *text)
+{
+    size_t length = strcspn(text, " ");
+    struct evb_position newest;
+    struct evb_group *group = text[length] ? evb_group_find(all, text + length + 1) : NULL;
+    if (group && evb_position_read(text, length, &newest))
+        evb_group_recall(group, newest);
+}
+
 static bool on_inbox(struct evbus *bus, const struct evb_reply *payload)
 {
-    const char *text = payload->text;
-    bool retry = !strncmp(text, "retry ", 6), pause = !strncmp(text, "pause ", 6);
-    if (!retry && !pause && strncmp(text, "feed ", 5) != 0)
-        return false;
-    text = strchr(text, ' ') + 1;
-    EVB_PARTITIONS(bus, part) {
-        struct evb_groups *all = groups_of(part);
-        struct evb_group *group = all && !retry ? evb_group_find(all, text) : NULL;
-        if (all && retry)
-            evb_retry_notice(all, text);
-        else if (group && pause)
-            evb_group_announce_one(group);
-        else if (group && group->feed)
-            evb_feed_notice(group->feed);
+    static const struct {
+        const char *word;
+        void (*fn)(struct evb_groups *all, const char *rest);
+    } notices[] = {
+        {"retry ", evb_retry_notice}, /* MS STREAM, from requeue.lua */
+        {"feed ", on_feed},           /* STREAM, from feed.lua */
+        {"paused ", on_paused},       /* STREAM, from control.lua */
+        {"pause ", on_pause_changed}, /* likewise */
+        {"purged ", on_purged},       /* ID STREAM, from purge.lua */
+    };
+    for (size_t i = 0; i < EVB_COUNT(notices); i++) {
+        size_t length = strlen(notices[i].word);
+        if (strncmp(payload->text, notices[i].word, length) != 0)
+            continue;
+        EVB_PARTITIONS(bus, part)
+            if (groups_of(part))
+                notices[i].fn(groups_of(part), payload->text + length);
+        return true;
     }
-    return true;
+    return false;
 }
 
 /* ---- the end ---- */

@@ -98,8 +98,7 @@ static void note_load(struct evb_group *group, struct evb_reply *const item[])
                 atomic_store(&evb_member_at(node)->load[i], load[i]);
 }
 
-/* Prefetched events go back, so that they count as waiting and a purge removes them. */
-static void set_paused(struct evb_group *group, bool paused)
+void evb_group_set_paused(struct evb_group *group, bool paused)
 {
     if (paused == group->announce.paused)
         return;
@@ -116,7 +115,7 @@ static void stand(struct evb_group *group, const struct evb_reply *reply)
     struct evb_reply *const *item = reply->item;
     if (reply->count > POLICY)
         evb_recover_warn_of_eviction(group->all->bus, item[POLICY]->text);
-    set_paused(group, item[PAUSED]->integer == 1);
+    evb_group_set_paused(group, item[PAUSED]->integer == 1);
     check_for_loss(group, item);
     note_load(group, item);
     int64_t waiting = item[WAITING]->integer, pending = item[PENDING]->integer;

@@ -3,6 +3,8 @@
 #define EVB_GROUP_ANNOUNCE_H
 #include "features/group/group_state.h"
 
+/* A pause returns the prefetched events, so that they count as waiting. */
+void evb_group_set_paused(struct evb_group *group, bool paused);
 void evb_group_announce_one(struct evb_group *group);
 void evb_group_announce_all(struct evb_groups *all);
 /* This bus has read the entry, so a Redis that lacks it undelivered was rolled back. */

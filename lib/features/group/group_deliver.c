@@ -230,7 +230,11 @@ size_t evb_group_take(struct evb_group *group, const struct evb_reply *reply)
     if (!entry.id)
         return 0;
     memcpy(hand.id, entry.id, strnlen(entry.id, sizeof hand.id - 1));
-    take(group, &entry, &hand, good);
+    /* The notice of a purge can overtake the reply to a read. */
+    if (group->given_ms <= group->purge.noticed_ms && evb_group_was_purged(group, hand.id))
+        evb_group_return(group, &hand, EVB_BACK_UNBEGUN);
+    else
+        take(group, &entry, &hand, good);
     return good ? entry.envelope->length + entry.envelope->cut : 0;
 }
 

@@ -5,6 +5,7 @@
 #include "features/group/group_feed.h"
 #include "features/group/group_retry.h"
 #include <evbus.h>
+#include <string.h>
 
 enum { LONGEST_DELAY_MS = 3600000, DEAD_AGAIN_MS = 5000 };
 
@@ -133,10 +134,12 @@ static bool send_backs(struct evb_group *group, struct evb_hold *const hold[], s
                   EVB_NUMBER(entry->idle_ms ? entry->idle_ms : group->all->reclaim_ms));
     }
     EVB_WORDS(&args.keys, group->name.key);
-    if (delays) {
+    if (delays || group->feed) {
         EVB_WORDS(&args.keys, group->name.retry);
         EVB_WORDS(&args.values, wire->control);
     }
+    if (group->feed)
+        EVB_WORDS(&args.keys, group->feed->line);
     return evb_group_run(group, EVB_SCRIPT_REQUEUE, &args, on_requeued);
 }
 
@@ -346,6 +349,24 @@ void evb_group_give_back(struct evb_group *group, const struct evb_member *only,
             evb_group_requeue_hold(group, hold, EVB_BACK_UNBEGUN);
         else if (only)
             hold->member = NULL; /* its handler runs on, and answers */
+    }
+}
+
+bool evb_group_was_purged(const struct evb_group *group, const char *id)
+{
+    struct evb_position position;
+    return evb_position_read(id, strlen(id), &position) &&
+           evb_position_compare(position, group->purge.newest) <= 0;
+}
+
+void evb_group_recall(struct evb_group *group, struct evb_position newest)
+{
+    group->purge = (struct evb_group_purge){newest, evb_clock_mono_ms()};
+    EVB_LIST_EACH(&group->hand, node) {
+        struct evb_hold *hold = evb_container(node, struct evb_hold, node);
+        if (!hold->dead && evb_group_was_purged(group, hold->entry.id) &&
+            evb_hold_take_back(hold, false))
+            evb_group_requeue_hold(group, hold, EVB_BACK_UNBEGUN);
     }
 }
 

@@ -22,6 +22,9 @@ void evb_group_discard(struct evb_group *group, const struct evb_group_hand *han
  * Neither costs an attempt. */
 void evb_group_give_back(struct evb_group *group, const struct evb_member *only, bool begun);
 void evb_group_send(struct evb_group *group); /* the results collected so far */
+/* After a purge: returns the unstarted jobs up to this entry, which requeue.lua then deletes. */
+void evb_group_recall(struct evb_group *group, struct evb_position newest);
+bool evb_group_was_purged(const struct evb_group *group, const char *id); /* by the last recall */
 bool evb_group_is_empty(const struct evb_group *group);
 void evb_group_drop_all(struct evb_group *group);
 

@@ -164,6 +164,11 @@ struct evb_group_sharing { /* group_share.c: the result of the last check for ot
     int64_t check_at_ms; /* monotonic: no check until then */
 };
 
+struct evb_group_purge {        /* group_settle.c: the last notice of a purge */
+    struct evb_position newest; /* of the entries that were in flight */
+    int64_t noticed_ms;         /* monotonic; 0: never */
+};
+
 /* group.c: of this bus's consumer in Redis */
 enum evb_group_presence {
     EVB_CONSUMER_PRESENT,
@@ -195,6 +200,7 @@ struct evb_group {        /* a type's and a name's */
     struct evb_group_takeover takeover;
     struct evb_group_retries retries;
     struct evb_group_sharing share;
+    struct evb_group_purge purge;
     enum evb_group_presence presence;
 
     int asks;            /* pending commands; see evb_group_run() */

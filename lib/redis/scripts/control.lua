@@ -21,9 +21,11 @@ local function set(field, value)
   return 1
 end
 
--- A member that misses this notice reads the field at its next heartbeat (member.lua).
+-- The notice "paused" stops members at once, and "pause" makes them read the field. A member that misses both
+-- reads the field at its next heartbeat (member.lua).
 local function set_paused(is_paused)
   local changed = set(paused, is_paused and '1')
+  if is_paused then redis.pcall(publish, buses, 'paused ' .. stream) end
   redis.pcall(publish, buses, 'pause ' .. stream)
   return {changed, ''}
 end

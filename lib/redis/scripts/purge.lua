@@ -1,7 +1,7 @@
--- The part of control.lua that removes the events that no live member has.
+-- The part of control.lua that removes the events that no live member has started.
 --
 -- purge(cursor, all): takes one bounded step and returns {events removed, next cursor or ""}.
--- `all` is the result of consumers(). Needs is_live().
+-- `all` is the result of consumers(). Needs is_live() and `buses`.
 --
 -- Members keep working between the steps, and move events from the line and from retries into the
 -- stream. The stages run in that order, so no event escapes. The cursor is a letter and a value:
@@ -9,6 +9,9 @@
 --   P  entries pending for a dead member or a consumer in parentheses, such as (retry)
 --   S  undelivered entries
 -- P and S count down from the stream's length, so that they end however fast events arrive.
+--
+-- Only a live member knows which of its entries it has started. Each step asks members to return the others, and
+-- leaves a mark by which requeue.lua deletes them.
 
 -- with budget, line
 local removed = 0
@@ -70,6 +73,20 @@ local function purge_stream(left)
   end
 end
 
+-- The mark is a consumer without entries, which takeover.lua deletes in time.
+local function recall_prefetched(all)
+  local is_needed = false
+  for _, one in ipairs(all) do is_needed = is_needed or is_live(one) and one.pending > 0 end
+  local newest = is_needed and redis.call('XPENDING', stream, 'evbus')[3]
+  if not newest then return end
+  for _, one in ipairs(all) do
+    if string.find(one.name, '^%(purged ') then redis.call('XGROUP', 'DELCONSUMER', stream, 'evbus', one.name) end
+  end
+  redis.call('XREADGROUP', 'GROUP', 'evbus', '(purged ' .. newest .. ')', 'COUNT', 1,
+      'STREAMS', stream, '9999999999999-0')
+  redis.pcall(publish, buses, 'purged ' .. newest .. ' ' .. stream)
+end
+
 local function purge(cursor, all)
   local stage, at = string.match(cursor == '' and 'L-' or cursor, '^(.)(.*)$')
   if not all and redis.call('XLEN', stream) == 0 then return {0, ''} end
@@ -86,5 +103,6 @@ local function purge(cursor, all)
     at = purge_stream(tonumber(at))
     redis.call('XGROUP', 'DELCONSUMER', stream, 'evbus', '(purge)')
   end
+  recall_prefetched(all or {})
   return {removed, at and stage .. at or ''}
 end

@@ -1,6 +1,6 @@
 -- Gives entries back.
 --
--- KEYS   stream; and if an entry has a delay, the due times (parked.lua)
+-- KEYS   stream; if an entry has a delay or the group a pattern, the due times (parked.lua); with a pattern, the line
 -- ARGV   {entry, how, times, idle}...; and with the second key, the channel that notifies members
 --          how    enum evb_group_back; or "(gone)"; or a name that says what there was no room for: "(>1048576)"
 --          times  how often it was given out, this time included
@@ -14,6 +14,8 @@
 --
 -- An entry with a delay stays pending, for `(retry)`. Its delivery count keeps the failed attempt, which promote.lua
 -- or the takeover of an older version adds to the entry.
+--
+-- An entry that was in flight during a purge (purge.lua) is deleted, unless it is returned after an attempt.
 
 -- with tried, parked
 local n, set, soonest = 0, KEYS[2], math.huge
@@ -28,8 +30,31 @@ local function park(id, count, delay)
   soonest = math.min(soonest, delay)
 end
 
+local purged_up_to
+local function is_purged(id)
+  -- with consumers, ids
+  if purged_up_to == nil then
+    purged_up_to = false
+    for _, one in ipairs(consumers(KEYS[1]) or {}) do
+      purged_up_to = string.match(one.name, '^%(purged (%d+%-%d+)%)$') or purged_up_to
+    end
+  end
+  return purged_up_to and not is_after(id, purged_up_to)
+end
+
+local function delete(id)
+  -- with line
+  local entry = redis.call('XRANGE', KEYS[1], id, id)[1]
+  redis.call('XACK', KEYS[1], 'evbus', id)
+  if not entry then return end
+  redis.call('XDEL', KEYS[1], id)
+  budget = budget - #entry[2][2] - (entry[2][8] and KEYS[3] and free(KEYS[1], KEYS[3], entry[2][8]) or 0)
+end
+
 local function give_back(id, how, times, idle)
-  if how == '4' or how == '5' then
+  if how == '0' and is_purged(id) then
+    delete(id)
+  elseif how == '4' or how == '5' then
     park(id, how == '4' and times or 0, tonumber(idle))
   elseif how == '1' or (how == '0' and times == 1) then
     local entry = redis.call('XRANGE', KEYS[1], id, id)[1]

@@ -634,8 +634,11 @@ static void on_any(struct evb_redis *redis, const struct evb_reply *all,
 static bool is_group_notice(const struct evb_redis *redis, const struct evb_reply *channel,
                             const struct evb_reply *payload)
 {
-    return (!strncmp(payload->text, "retry ", 6) || !strncmp(payload->text, "pause ", 6)) &&
-           is_control(redis, channel->text);
+    static const char *const words[] = {"retry ", "pause ", "paused ", "purged "};
+    for (size_t i = 0; i < EVB_COUNT(words); i++)
+        if (!strncmp(payload->text, words[i], strlen(words[i])))
+            return is_control(redis, channel->text);
+    return false;
 }
 
 /* "due MS" is from later.lua. Anything else means that the registry of groups has changed. */

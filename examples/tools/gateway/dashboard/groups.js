@@ -23,7 +23,7 @@ async function resume({ type, group }) {
 async function purge({ type, group, waiting }) {
     const text = groupText({ type, group });
     if (!await confirm(`Purge ${text}?`, `This permanently removes its backlog, now ${plural(waiting, 'event')}, ` +
-        'including events that arrive meanwhile. In-flight events and dead letters stay.', 'Purge'))
+        'including events that arrive meanwhile. Running events and dead letters stay.', 'Purge'))
         return undefined;
     return `Purged ${plural((await post('groups/purge', { type, group })).count, 'event')} from ${text}.`;
 }
