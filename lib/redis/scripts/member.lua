@@ -30,7 +30,7 @@ local refusal = check_permissions(stream, {
     {publish, publishers, ''}}) or check_commands_exist({'GET', 'SET', 'HMGET', 'HSCAN'})
 if refusal then return refusal end
 
--- with now, oom, registry, ids, consumers, figures, permitted, persist, downtime, eviction
+-- with now, oom, registry, ids, consumers, delivered, figures, permitted, persist, downtime, eviction
 local paused, _, missed, lost = fields_of_group(name, channel)
 
 -- Returns whether the group was registered. A new group inherits no settings from an expired one of the same name.
@@ -45,15 +45,6 @@ end
 -- Makes Redis record that the member has just read, without taking an entry: none has such an id.
 local function mark_alive()
   redis.pcall('XREADGROUP', 'GROUP', 'evbus', member, 'COUNT', 1, 'STREAMS', stream, '9999999999999-0')
-end
-
--- Also returns the number of pending entries.
-local function last_delivered()
-  local info = {}
-  for _, about in ipairs(redis.call('XINFO', 'GROUPS', stream)) do
-    for i = 1, about[2] == 'evbus' and #about or 0, 2 do info[about[i]] = about[i + 1] end
-  end
-  return info['last-delivered-id'], info.pending
 end
 
 -- An entry is deleted only after its delivery, so Redis has lost one that is neither delivered nor in the stream.
@@ -79,7 +70,7 @@ redis.call('PEXPIRE', bell, bell_ttl)
 persist(stream)
 if not existed then redis.call(publish, publishers, channel) end
 mark_alive()
-local delivered, pending = last_delivered()
+local delivered, pending = last_delivered(stream)
 local all = pending > 0 and consumers(stream) or {}
 if all.err then return all end
 local counts = figures(stream, tonumber((redis.pcall('XLEN', stream))), all, line, known_entry ~= '' and now)

@@ -9,18 +9,11 @@
 -- or if the user lacks a member's permissions.
 -- Needs budget.lua, ids.lua and line.lua.
 
+-- with delivered
 local MOST_ENTRIES, READER = 1000, '(overtake)'
 
 local function position_of(entry)
   return string.match(string.sub(entry[2][2], -64), '"position":"(%d+%-%d+)"}$')
-end
-
-local function last_delivered(stream)
-  for _, about in ipairs(redis.pcall('XINFO', 'GROUPS', stream)) do
-    for i = 1, about[2] == 'evbus' and #about or 0, 2 do
-      if about[i] == 'last-delivered-id' then return about[i + 1] end
-    end
-  end
 end
 
 -- Returns the number of undelivered entries and the one with this key, or nothing.
