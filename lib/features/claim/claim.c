@@ -1,4 +1,4 @@
-/* claim.c - what the claims of one bus share: the timer, the link's coming and going, its end. Loop
+/* claim.c - the feature hooks for claims: the shared timer, connection changes and closing. Loop
  * only. */
 #include "base/alloc.h"
 #include "base/err.h"
@@ -62,7 +62,7 @@ static bool close_claims(struct evbus *bus, enum evb_close_phase phase)
     return !is_busy(bus, phase);
 }
 
-/* What was handled, and what may be ours, before anything new. */
+/* Unfinished claims of subscriptions are resumed before calls for keys are resent. */
 static void on_link_up(struct evb_partition *part, int64_t away_us)
 {
     (void)away_us;

@@ -1,4 +1,4 @@
-/* claim_state.c - what claims of keys and of events both use: prefix, timer, refusals, closing. */
+/* claim_state.c - helpers for key claims and event claims: prefix, timer, refusals, closing. */
 #include "features/claim/claim_state.h"
 #include "base/clock.h"
 #include <stdio.h>

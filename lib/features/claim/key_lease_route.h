@@ -10,11 +10,11 @@ struct evb_lease_route {
     enum evb_key_lease_verb verb;
 };
 
-/* As evb_key_router_send(). The lease's function follows. */
+/* As evb_key_router_send(). The lease's callback receives the result. */
 bool evb_lease_route_send(struct evb_key_router *router, struct evb_lease_route *route,
                           struct evb_key_lease *lease, enum evb_key_lease_verb verb);
-/* The lease's function calls this first. True: the answer was a redirection, and another call
- * follows. False: the answer, which may have been changed, is final. */
+/* The lease's callback calls this first. True: the reply was a redirection, and the callback will
+ * be called again. False: `answer`, which this function may have changed, is final. */
 bool evb_lease_route_follow(struct evb_lease_route *route, struct evb_key_lease_answer *answer);
 
 #endif
