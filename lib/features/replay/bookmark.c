@@ -18,18 +18,18 @@ struct evb_bookmark {
     evbus_sub *sub; /* borrowed */
     int count;
     /* under the subscription's lock */
-    struct evb_decision start; /* good: each partition has a position */
+    struct evb_decision start; /* EVB_DECISION_GOOD once every partition has a position */
     /* loop only */
     struct evb_position at[EVB_PARTITIONS_MOST];
-    unsigned started; /* bits: partitions that have a position */
-    bool moved;       /* since the last evbus.position, other than by an event */
+    unsigned started; /* bit mask of the partitions that have a position */
+    bool moved;       /* a position changed without an event since the last evbus.position */
     bool no_history;
-    bool foreign;       /* `from` was for other partitions, which is not reported yet */
-    struct evb_gap gap; /* waits for room, unless its cause is EVB_LOSS_NONE */
+    bool foreign;       /* `from` has the wrong number of positions; not reported yet */
+    struct evb_gap gap; /* waits for room in the queue; cause EVB_LOSS_NONE: no gap */
     char reason[300];
 };
 
-/* How many positions the text has; 0: it is something else. */
+/* Returns the number of positions in `text`; 0: the text is not a list of positions. */
 static int read_positions(const char *text, struct evb_position at[EVB_PARTITIONS_MOST])
 {
     for (int count = 0; count < EVB_PARTITIONS_MOST; count++) {
@@ -166,7 +166,7 @@ static bool report_positions(const struct evb_bookmark *bookmark)
     return report(bookmark, "evbus.position", &json);
 }
 
-/* A gap comes before the position that has passed it. */
+/* A gap is reported before the position that follows the gap. */
 bool evb_bookmark_flush(struct evb_bookmark *bookmark)
 {
     static const char foreign[] = "the start position is for another number of partitions, so "

@@ -9,8 +9,8 @@ struct publisher {
     struct evb_node node;
     uint64_t seq, ms; /* of its last delivered event; `ms` is from the position */
     uint64_t floor;   /* a recalled event up to this number would now be out of order */
-    unsigned losses;  /* evb_progress.losses at that time */
-    bool stored;      /* that event was read from the history, so it is not a forged message */
+    unsigned losses;  /* evb_progress.losses when the last event was delivered */
+    bool stored;      /* the last event came from the history, so it is not forged */
     char name[EVB_NODE_LENGTH];
 };
 
@@ -22,7 +22,7 @@ struct pending {
     uint64_t key, seq;
     char publisher[EVB_NODE_LENGTH];
     struct evb_position at, before; /* its position, and the frontier before it */
-    struct evb_position stated;     /* in its message; `at` differs if this is implausible */
+    struct evb_position stated;     /* as in the message; `at` differs if this is implausible */
     enum stage stage;
     bool placed;
 };
@@ -67,7 +67,7 @@ static void forget_publishers(struct evb_progress *progress, uint64_t now_ms)
     }
 }
 
-/* The time in its position, as far as that is plausible. */
+/* The time in the event's position, limited to the horizon if the position is implausible. */
 static uint64_t time_of(const struct evb_progress *progress, const evbus_event *event)
 {
     return evb_progress_is_plausible(progress, event) ? event->position.ms : progress->horizon_ms;
@@ -91,7 +91,7 @@ static struct publisher *add_publisher(struct evb_progress *progress, const evbu
     return publisher;
 }
 
-/* Adds it if it is new. NULL: no memory. */
+/* Adds the event's publisher if it is unknown. NULL: no memory. */
 static struct publisher *find_publisher(struct evb_progress *progress, const evbus_event *event)
 {
     struct evb_node *list = &progress->by_age;
@@ -106,8 +106,8 @@ static struct publisher *find_publisher(struct evb_progress *progress, const evb
     return known;
 }
 
-/* Anybody can forge a live message with a high number. Such a number therefore hides other events
- * only when duplicates are expected. */
+/* Any Redis client can forge a live message with a high sequence number. Such a number therefore
+ * suppresses other events only when duplicates are expected. */
 static bool is_duplicate(const struct evb_progress *progress, const struct publisher *publisher,
                          const evbus_event *event, enum evb_progress_source source)
 {
@@ -163,7 +163,7 @@ static void set_placed(struct evb_progress *progress, struct pending *event, boo
     evb_list_push(placed ? &progress->placed : &progress->unplaced, &event->node);
 }
 
-/* True: its handler had not begun. */
+/* True: the event is recalled, because its handler had not begun. */
 static bool recall(struct evb_progress *progress, struct pending *event)
 {
     if (event->stage != DELIVERED)
@@ -194,7 +194,8 @@ static struct evb_position newest(const struct evb_cursor *cursor)
     return evb_cursor_steps(cursor, steps) ? steps[0].at : cursor->at;
 }
 
-/* The bus's cursor also passes the events of other types, so a live subscription needs none. */
+/* A LIVE subscription uses the bus's cursor, which also passes events of other types, and copies
+ * that cursor when it leaves LIVE. */
 static void enter(struct evb_progress *progress, enum evb_progress_state state)
 {
     progress->hooks->stop_reading(progress);
@@ -222,7 +223,7 @@ void evb_progress_start(struct evb_progress *progress, const struct evb_checkpoi
     pthread_mutex_lock(&progress->lock);
     rewind_to(progress, (struct evb_position){0, 0});
     progress->frontier = from->at;
-    EVB_LIST_EACH(&progress->unplaced, node) { /* others have handled them, or they are lost */
+    EVB_LIST_EACH(&progress->unplaced, node) { /* handled by another process, or lost */
         struct pending *event = pending_of(node);
         if (event->stage == RECALLED && event->at.ms + EVB_SEEN_IDLE_MS < from->at.ms)
             remove_pending(progress, event);
@@ -262,7 +263,7 @@ void evb_progress_recall(struct evb_progress *progress)
             set_placed(progress, event, false);
     }
     if (first) {
-        evb_progress_expect_duplicates(progress); /* it rereads events that it has had */
+        evb_progress_expect_duplicates(progress); /* delivered events will be reread */
         progress->frontier = first->before;
         evb_cursor_move(cursor, first->before);
         cursor->exact = !is_time(first->before);
@@ -344,7 +345,7 @@ void evb_progress_join(struct evb_progress *progress, struct evb_position end)
     progress->state = EVB_PROGRESS_JOINED;
 }
 
-/* Facts from before it joined may be older than what it has read. */
+/* Facts from a barrier before the join are ignored: they may predate entries that were read. */
 bool evb_progress_has_history_restarted(const struct evb_progress *progress,
                                         const struct evb_stream_facts *facts)
 {

@@ -33,28 +33,28 @@
 enum evb_progress_state {
     EVB_PROGRESS_PAUSED,      /* another process may hold the lease */
     EVB_PROGRESS_SEEKING,     /* the server has not confirmed the position yet */
-    EVB_PROGRESS_ROLLED_BACK, /* rereads events that it has received */
-    EVB_PROGRESS_CATCHING_UP, /* reads events that it has not received */
+    EVB_PROGRESS_ROLLED_BACK, /* rereads events that were already received */
+    EVB_PROGRESS_CATCHING_UP, /* reads events that were not received yet */
     EVB_PROGRESS_JOINED,      /* receives live events, and may be ahead of the bus */
     EVB_PROGRESS_LIVE         /* receives what the bus receives or recovers */
 };
 
 enum evb_progress_source {
-    EVB_PROGRESS_STORED, /* this subscription read it from the history */
-    EVB_PROGRESS_FRESH,  /* the bus receives it for the first time */
-    EVB_PROGRESS_REPEAT  /* the bus has received it before */
+    EVB_PROGRESS_STORED, /* the subscription read the event from the history */
+    EVB_PROGRESS_FRESH,  /* the bus receives the event for the first time */
+    EVB_PROGRESS_REPEAT  /* the bus has received the event before */
 };
 
 struct evb_checkpoint {
     struct evb_position at;
-    const char *epoch; /* of its history; "": unknown */
+    const char *epoch; /* of the history that contains `at`; "": unknown */
 };
 
 struct evb_progress;
 
 struct evb_progress_hooks {
     void (*stop_reading)(struct evb_progress *progress); /* before the cursor changes */
-    /* Has the subscription been offered every event up to the bus's cursor? Asked while live. */
+    /* Has the subscription been offered every event up to the bus's cursor? Called while live. */
     bool (*has_bus_events)(struct evb_progress *progress);
 };
 
@@ -67,16 +67,16 @@ struct evb_progress {
     /* loop only */
     enum evb_progress_state state;
     struct evb_cursor cursor;   /* where reading continues; LIVE: `bus_cursor` applies instead */
-    struct evb_position origin; /* where it started or last took over: nothing earlier is for it */
-    struct evb_position joined; /* JOINED: it has read the history up to here */
-    int64_t barrier_ms;         /* JOINED: the server's time at the last barrier before that */
-    uint64_t horizon_ms;        /* the owner sets it: a live position after this is implausible */
+    struct evb_position origin; /* start or last takeover; earlier events are not wanted */
+    struct evb_position joined; /* JOINED: the history was read up to here */
+    int64_t barrier_ms;         /* JOINED: server time at the last barrier before joining */
+    uint64_t horizon_ms;        /* set by the owner; a later live position is implausible */
     struct evb_map publishers;  /* node -> its last delivered event; owned */
-    struct evb_node by_age;     /* the same, least recent first */
+    struct evb_node by_age;     /* the publishers, least recently seen first */
     unsigned losses;            /* calls of evb_progress_expect_duplicates() */
-    bool has_read;              /* it has been out of step with the bus */
+    bool has_read;              /* has not always been LIVE */
     bool confirmed;             /* the current server has the checkpoint's position */
-    struct {                    /* the bus's own events that it has yet to read */
+    struct {                    /* the bus's own events that are still unread */
         int64_t count;
         uint64_t first, last; /* their sequence numbers */
         char node[EVB_NODE_LENGTH];
@@ -87,9 +87,9 @@ struct evb_progress {
     struct evb_map pending;       /* key -> event; owned */
     struct evb_node placed;       /* pending events, in the order of the history */
     struct evb_node unplaced;     /* pending events without a position */
-    struct evb_position frontier; /* all events up to here are delivered, or for others */
+    struct evb_position frontier; /* events up to here are delivered or skipped */
     struct evb_position admitted; /* of the newest event that evb_progress_admit() has accepted */
-    bool closing;                 /* that function has been called on a closing bus */
+    bool closing;                 /* evb_progress_admit() was called on a closing bus */
     bool moved;                   /* a completion has moved the checkpoint since it was read */
 };
 
@@ -100,32 +100,34 @@ void evb_progress_fini(struct evb_progress *progress);
 
 /* ---- transitions ---- */
 
-/* It may read, once it has a position. `saved` is the checkpoint in Redis, or NULL. It continues at
- * its own position unless `saved` is later. Does nothing unless PAUSED. */
+/* Allows reading once a position is known. `saved` is the checkpoint in Redis, or NULL. Reading
+ * continues at the subscription's own position unless `saved` is later. Does nothing unless
+ * PAUSED. */
 void evb_progress_resume(struct evb_progress *progress, const struct evb_checkpoint *saved);
-/* Sets the position. One with the number 0 is a time. */
+/* Sets the position. A position with sequence number 0 is only a time. */
 void evb_progress_start(struct evb_progress *progress, const struct evb_checkpoint *from);
 void evb_progress_pause(struct evb_progress *progress);
-/* PAUSED: delivered events whose handler has not begun are void, and will be delivered again. */
+/* PAUSED: delivered events whose handler has not begun are cancelled, and will be delivered
+ * again. */
 void evb_progress_recall(struct evb_progress *progress);
 /* The connection is lost, and the next server may have another history. */
 void evb_progress_disconnect(struct evb_progress *progress);
 /* The subscription must read the history, from this event on; NULL: after the last event. */
 void evb_progress_fall_behind(struct evb_progress *progress, const evbus_event *event);
-/* The history has lost its end. Reading continues after `at`. */
+/* The newest entries of the history are lost. Reading continues after `at`. */
 void evb_progress_roll_back(struct evb_progress *progress, struct evb_position at);
-/* If it started at a later time than this, it counts as started then. That time may have been ahead
- * of the server's clock, which a new history follows. */
+/* If the origin is only a time, lowers the origin to at most `server_ms`. The origin may have been
+ * ahead of the server's clock, from which a new history takes its positions. */
 void evb_progress_limit_origin(struct evb_progress *progress, uint64_t server_ms);
 /* Events that were delivered may come again, because Redis has lost them or they are reread. */
 void evb_progress_expect_duplicates(struct evb_progress *progress);
-/* It has read the history to its end, which is `end`. */
+/* The subscription has read the history up to its last position, `end`. */
 void evb_progress_join(struct evb_progress *progress, struct evb_position end);
 /* JOINED: Redis was flushed, and its clock was set back since the last entry that was read. Live
  * events of the new history then look as if they had been read. */
 bool evb_progress_has_history_restarted(const struct evb_progress *progress,
                                         const struct evb_stream_facts *facts);
-/* JOINED: the bus has caught up with it. */
+/* JOINED: the bus has caught up with the subscription. */
 void evb_progress_follow_bus(struct evb_progress *progress);
 
 /* ---- events ---- */
@@ -135,7 +137,8 @@ static inline bool evb_progress_is_live(const struct evb_progress *progress)
     return progress->state >= EVB_PROGRESS_JOINED;
 }
 
-/* One of the bus's own events has come back. It counts in `own` until it is delivered or passed. */
+/* One of the bus's own events has arrived from Redis. The event counts in `own` until it is
+ * delivered or skipped. */
 void evb_progress_await_own(struct evb_progress *progress, const evbus_event *event);
 /* The event no longer counts in `own`, if it did. */
 void evb_progress_pass_own(struct evb_progress *progress, const evbus_event *event);
@@ -147,8 +150,8 @@ static inline bool evb_progress_is_plausible(const struct evb_progress *progress
     return event->position.ms <= progress->horizon_ms || event->origin == EVBUS_ORIGIN_REPLAY;
 }
 
-/* Calls deliver() unless the event is a duplicate. It returns false if there is no room, and may
- * complete the event. Unless the result is EVB_TAKEN, the event must be offered again. */
+/* Calls deliver() unless the event is a duplicate. deliver() returns false if there is no room, and
+ * may complete the event. Unless the result is EVB_TAKEN, the event must be offered again. */
 enum evb_taken evb_progress_offer(struct evb_progress *progress, evbus_event *event,
                                   enum evb_progress_source source,
                                   bool (*deliver)(evbus_event *event, void *user), void *user);

@@ -173,9 +173,9 @@ static enum evb_taken on_held(evbus_event *event, void *user)
     return taken;
 }
 
-/* A checkpoint is accurate only once the position is found and the duplicates are passed. That does
- * not wait for room. Nothing is read during a handshake, whose failure on_link_down()
- * does not see. */
+/* A checkpoint is accurate only once the position is found and the duplicates are skipped, so these
+ * steps do not wait for room in the backlog. Nothing is read during a handshake, because
+ * on_link_down() is not called if the handshake fails. */
 static int64_t room(void *user)
 {
     struct evb_replay *replay = user;
@@ -217,7 +217,7 @@ static void on_live(void *user)
     evb_bus_progress(bus_of(replay));
 }
 
-/* It reports what it cannot read, and continues live. */
+/* Reports the unread events as a gap, and continues with live events. */
 static void give_up(const char *why, void *user)
 {
     struct evb_replay *replay = user;
@@ -231,7 +231,7 @@ static void give_up(const char *why, void *user)
         evb_progress_follow_bus(&replay->progress);
 }
 
-/* What types got since is behind the place of the latest. */
+/* from=last has finished. Newer events follow latest->at, so reading continues there. */
 static void on_latest(const char *error, void *user)
 {
     struct evb_replay *replay = user;
@@ -260,7 +260,7 @@ static void stop_reading(struct evb_progress *progress)
 {
     struct evb_replay *replay = evb_container(progress, struct evb_replay, progress);
     evb_reader_stop(&replay->reader);
-    if (progress->checkpoints) /* another process may take over; else its pending events count */
+    if (progress->checkpoints) /* otherwise the unread events still count as lag */
         evb_position_store(&replay->unread, (struct evb_position){0, 0});
 }
 
@@ -274,7 +274,7 @@ static bool has_bus_events(struct evb_progress *progress)
 
 static const struct evb_progress_hooks progress_hooks = {stop_reading, has_bus_events};
 
-/* ---- what is due ---- */
+/* ---- advancing the state ---- */
 
 static void seek(struct evb_replay *replay)
 {
@@ -292,8 +292,8 @@ static void seek(struct evb_replay *replay)
     read_on(replay);
 }
 
-/* One with checkpoints keeps its position, and resumes there if the history returns. A leader that
- * has never had one is polled instead. */
+/* A subscription with checkpoints keeps its position, and resumes there if the history returns. A
+ * leader that has never had a position is polled instead. */
 static void lack_history(struct evb_replay *replay)
 {
     static const char why[] = "the history is not kept: evbus_health_json() says why";
@@ -308,8 +308,9 @@ static void lack_history(struct evb_replay *replay)
     }
 }
 
-/* After two barriers, all that it has read has also reached the bus. One that polls reads when a
- * barrier shows more, and a last time when its channel is confirmed. */
+/* After two barriers, every event that the subscription has read has also reached the bus. A
+ * polling subscription reads when a barrier shows new entries, and once more when its channel is
+ * confirmed. */
 static void look_at_joined(struct evb_replay *replay)
 {
     bool more =
@@ -327,7 +328,7 @@ static void look_at_joined(struct evb_replay *replay)
     }
 }
 
-/* Reading begins when the channel is confirmed: what is published from then on arrives live. For
+/* Reading begins when the channel is confirmed: events published from then on arrive live. For
  * from=last, the end of the history is requested at once: this bus's next events follow it. */
 static void advance(struct evb_replay *replay)
 {
@@ -389,7 +390,7 @@ static void on_heartbeat(struct evbus *bus)
     evb_resumable_heartbeat(bus);
 }
 
-/* Those in the list read what they miss by themselves. */
+/* Subscriptions in the list read missed events themselves, without the bus's recovery. */
 static void on_link_down(struct evb_partition *part)
 {
     EVB_LIST_EACH(evb_replays_of(part->bus), node) {
@@ -404,9 +405,9 @@ static void on_link_down(struct evb_partition *part)
     }
 }
 
-/* ---- what comes live ---- */
+/* ---- live events ---- */
 
-/* There is no room for this one: it and what follows will be read. */
+/* The backlog has no room for `event`, so this event and later ones are read from the history. */
 static void fall_behind(struct evb_replay *replay, const evbus_event *event)
 {
     if (!replay->planned && evb_position_is_none(replay->progress.origin))
@@ -419,8 +420,9 @@ static void fall_behind(struct evb_replay *replay, const evbus_event *event)
     read_on(replay);
 }
 
-/* A closing bus delivers only its own events, and offers the others as repeats. After one of those,
- * a program that saved a later position would skip it when it resumes. */
+/* A closing bus delivers only its own events, and offers other events as repeats. Once an event is
+ * discarded, later events are withheld too: a program that saved a later position would skip the
+ * discarded event when it resumes. */
 static bool is_left_to_next_process(evbus_sub *sub, const evbus_event *event)
 {
     struct evb_replay *first = evb_replay_of(sub);
@@ -436,7 +438,7 @@ static bool take(evbus_sub *sub, evbus_event *event, unsigned how, struct evb_th
     struct evb_progress *progress = &replay->progress;
     if (how & EVB_FROM_SELF && sub->extra->unread && evb_sub_wants(sub, how))
         evb_progress_await_own(progress, event);
-    if (replay->polls) /* it came by another channel, and earlier ones may be unread */
+    if (replay->polls) /* came by another channel; earlier events may be unread */
         return false;
     if (evb_bus_is_draining(bus) && is_left_to_next_process(sub, event))
         return false;
@@ -445,7 +447,7 @@ static bool take(evbus_sub *sub, evbus_event *event, unsigned how, struct evb_th
         read_on(replay);
     }
     if (!evb_progress_is_live(progress) && !replay->blind) {
-        evb_reader_hold(&replay->reader, event); /* or the next page has it */
+        evb_reader_hold(&replay->reader, event); /* if not held, a later page has the event */
     } else if (replay->blind) {
         evb_progress_pass_own(progress, event);
         return !event->repeat && evb_sub_deliver(sub, event, how, thread);
@@ -455,7 +457,7 @@ static bool take(evbus_sub *sub, evbus_event *event, unsigned how, struct evb_th
     return false;
 }
 
-/* Of the event at this position; -1: there is none. */
+/* The age of the event at this position; -1: no position. */
 static int64_t age_ms(const struct evb_replay *replay, struct evb_position at)
 {
     return at.ms ? evb_server_clock_age_ms(&evb_replay_recovery(replay)->clock, at) : -1;
@@ -485,7 +487,7 @@ static int64_t unread(const evbus_sub *sub)
 
 /* ---- a subscription begins and ends ---- */
 
-/* `part` NULL: its types lie in all partitions. `state`: see evb_progress_init(). */
+/* `part` NULL: the subscription's types span all partitions. `state`: see evb_progress_init(). */
 static int prepare(evbus_sub *sub, struct evb_partition *part, const struct evb_moment *from,
                    enum evb_progress_state state)
 {
@@ -528,8 +530,8 @@ static void on_time(const struct evb_reply *reply, void *job)
     evb_bus_progress(bus_of(replay));
 }
 
-/* An age needs a barrier: see start.h. Without a lease to wait for, any reply shows that the
- * barrier is answered. True: on_time() follows. */
+/* An age needs a barrier: see start.h. A subscription without a lease to wait for sends a PING,
+ * whose reply shows that the barrier has been answered. True: on_time() follows. */
 static bool request_time(struct evb_replay *replay)
 {
     struct evb_redis *redis = &replay->part->redis;
@@ -550,7 +552,7 @@ static void begin_job(struct evb_job *job)
         evb_resumable_start(replay);
     if (replay->holder && replay->holder->begin)
         replay->holder->begin(replay->sub);
-    evb_sub_unref(replay->sub); /* the job's */
+    evb_sub_unref(replay->sub); /* the job's reference */
     evb_bus_progress(bus);
 }
 
@@ -566,7 +568,7 @@ static void on_start(evbus_sub *sub)
     }
 }
 
-/* Own events that are kept come in their place among those of others. */
+/* Delivers the bus's own stored events in history order, instead of when they are published. */
 static void use_positions(struct evbus *bus, evbus_sub *sub)
 {
     sub->by_position = true;
@@ -574,7 +576,7 @@ static void use_positions(struct evbus *bus, evbus_sub *sub)
     atomic_fetch_add(&bus->by_position, 1);
 }
 
-/* With full=lag it reads there what it had no room for. */
+/* With full=lag, events that did not fit the backlog are read from the history. */
 static bool may_lag(const evbus_sub *sub, const struct evb_sub_options *options)
 {
     const struct evbus *bus = sub->keeper;
@@ -644,7 +646,7 @@ static int attach(evbus_sub *sub, const struct evb_sub_options *options, const c
     struct evbus *bus = sub->keeper;
     struct evb_partition *part = evb_partition_of_pattern(bus->partition, pattern, strlen(pattern));
     struct evb_moment from;
-    if (evb_replay_of(sub)) /* a holder has attached it */
+    if (evb_replay_of(sub)) /* already attached by evb_replay_attach_paused() */
         return 0;
     if (options->resumable)
         return attach_resumable(sub, options, part);
@@ -719,7 +721,7 @@ static bool close_replays(struct evbus *bus, enum evb_close_phase phase)
     return true;
 }
 
-/* How old the last event is that it has read; -1: it does not read. */
+/* The age of the last event read from the history; -1: the subscription is not reading. */
 static int64_t lag_ms(const evbus_sub *sub)
 {
     uint64_t reading = atomic_load(&sub->extra->replaying);

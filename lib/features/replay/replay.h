@@ -8,11 +8,12 @@
 #include "config/moment.h"
 #include "features/replay/progress.h"
 
-struct evb_replay_holder { /* of the checkpoint. The hooks run on the loop, and may be NULL. */
+/* Hooks of the feature that keeps the checkpoint. They run on the loop, and may be NULL. */
+struct evb_replay_holder {
     void (*begin)(evbus_sub *sub); /* the subscription is registered */
     /* Returns a reference to what the handler gets instead of `event`; NULL: no memory. */
     evbus_event *(*view)(evbus_sub *sub, evbus_event *event);
-    bool history_optional; /* a missing history is no gap until it has had a position */
+    bool history_optional; /* a missing history is a gap only once a position is known */
 };
 
 /* Reads the option `from`, and checks that the bus can read the history if the options need that.
@@ -20,7 +21,7 @@ struct evb_replay_holder { /* of the checkpoint. The hooks run on the loop, and 
 int evb_replay_read_from(const evbus_sub *sub, const struct evb_sub_options *options,
                          struct evb_moment *from);
 /* The subscription reads `part` once the holder resumes the returned progress, which lives as long
- * as the subscription. Without a checkpoint it starts at `from`. NULL: the error is set. */
+ * as the subscription. Without a checkpoint, reading starts at `from`. NULL: the error is set. */
 struct evb_progress *evb_replay_attach_paused(evbus_sub *sub, const struct evb_sub_options *options,
                                               struct evb_partition *part,
                                               const struct evb_moment *from,

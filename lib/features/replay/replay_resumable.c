@@ -5,7 +5,7 @@
 
 enum { CLOCK_SKEW_MS = 60000 };
 
-/* Its place among the positions of the bookmark. */
+/* The index of the replay's position in the bookmark. */
 static int index_of(const struct evb_replay *replay)
 {
     return (int)(replay - evb_replay_of(replay->sub));
@@ -63,7 +63,7 @@ void evb_resumable_start(struct evb_replay *replay)
     evb_bookmark_flush(replay->bookmark);
 }
 
-/* A bookmark that is only a time is the start of this history, or may be of an earlier one. */
+/* A bookmark that is only a time may mark the start of this history, or predate this history. */
 void evb_resumable_check_start(struct evb_replay *replay)
 {
     const char *epoch = evb_replay_facts(replay)->epoch;
@@ -78,7 +78,7 @@ void evb_resumable_check_start(struct evb_replay *replay)
         evb_replay_check_time(replay);
 }
 
-/* Several partitions are reported together. */
+/* The positions are reported once all partitions are live. */
 void evb_resumable_join(struct evb_replay *replay)
 {
     const struct evb_cursor *cursor = &replay->progress.cursor;

@@ -13,34 +13,35 @@
 struct evb_replay_holder;
 
 struct evb_replay {
-    struct evb_job job;   /* begins it */
-    struct evb_node node; /* among the bus's, which holds a reference to the subscription then */
-    evbus_sub *sub;       /* borrowed: it owns this */
-    struct evb_partition *part; /* borrowed: of its types */
-    int count;                  /* of these that the subscription has */
+    struct evb_job job;         /* starts the replay on the loop */
+    struct evb_node node;       /* in the bus's list, which holds a reference to `sub` */
+    evbus_sub *sub;             /* borrowed; owns this struct */
+    struct evb_partition *part; /* borrowed; the partition that is read */
+    int count;                  /* number of replays of the subscription */
     struct evb_moment from;
-    const struct evb_replay_holder *holder; /* fixed after init; NULL: it has no checkpoint */
-    bool planned;                           /* fixed after init: it begins there, and not live */
-    bool lags;                              /* the subscription was told so */
-    bool awaits_time; /* from=AGE: the barrier for its start position is not answered yet */
-    bool starts_live; /* resumable from now on, without a readable history: that is no gap */
-    bool discarded;   /* of the first: the closing bus has discarded one of its events */
-    bool polls;       /* Redis refuses its channel at maxmemory: it only reads */
-    bool blind; /* there is no history to resume from, so live events are delivered as they are */
+    const struct evb_replay_holder *holder; /* fixed after init; NULL: no checkpoint */
+    bool planned;                           /* fixed after init; starts in the history, not live */
+    bool lags;                              /* the lag was reported with evb_sub_lag() */
+    bool awaits_time; /* from=AGE: waits for the barrier that gives the server's time */
+    bool starts_live; /* resumable from now without a readable history; not a gap */
+    bool discarded;   /* first replay only: the closing bus has discarded an event */
+    bool polls;       /* the channel is refused at maxmemory, so the history is polled */
+    bool blind;       /* no history to resume from: live events are delivered untracked */
     struct evb_progress progress;
     struct evb_reader reader;
-    struct evb_bookmark
-        *bookmark;               /* of the subscription, owned by the first; NULL: not resumable */
-    struct evb_last *latest;     /* owned; fixed after init; NULL: it did not ask for from=last */
-    unsigned proofs;             /* of the bus's recovery, when the subscription joined */
-    unsigned gaps;               /* of the bus's recovery, as far as `progress` knows of them */
+    /* Shared by the subscription's replays, and owned by the first. NULL: not resumable. */
+    struct evb_bookmark *bookmark;
+    struct evb_last *latest;     /* owned; fixed after init; NULL: not from=last */
+    unsigned proofs;             /* the recovery's barrier count when the subscription joined */
+    unsigned gaps;               /* the recovery's gap count that `progress` has accounted for */
     struct evb_position doubted; /* the lowest implausible position that awaits a barrier */
     int64_t doubted_ms;          /* monotonic: when its event arrived; 0: there is none */
-    struct evb_shared_position read;   /* of the last event that it has read; 0-0: none */
-    struct evb_shared_position unread; /* where it reads; 0-0: it does not */
+    struct evb_shared_position read;   /* of the last entry read; 0-0: none */
+    struct evb_shared_position unread; /* where reading continues; 0-0: not reading */
 };
 
-/* One, or in a Cluster one for each partition of its types; NULL: it never reads the history. */
+/* The subscription's array of replays, one for each partition of its types. NULL: the subscription
+ * never reads the history. */
 static inline struct evb_replay *evb_replay_of(const evbus_sub *sub)
 {
     return sub->extra->part[EVB_PART_replay];
@@ -56,7 +57,7 @@ static inline int evb_replay_count(const struct evb_replay *all)
                            *replay##_end = replay + evb_replay_count(replay);                      \
          replay < replay##_end; replay++)
 
-/* Those that have checkpoints, or are not LIVE. */
+/* The list of replays that have checkpoints or are not LIVE. */
 static inline struct evb_node *evb_replays_of(const struct evbus *bus)
 {
     return bus->part[EVB_PART_replay];
@@ -74,17 +75,17 @@ static inline const struct evb_stream_facts *evb_replay_facts(const struct evb_r
 
 /* The subscription has ended, or the bus is closing. */
 bool evb_replay_is_over(const struct evb_replay *replay);
-/* Redis refuses its channel at maxmemory. */
+/* Redis refuses the subscription's channel because maxmemory is reached. */
 bool evb_replay_is_starved(const struct evb_replay *replay);
-/* While it is set, the bus's recovery does not read for the subscription. */
+/* While the replaying flag is set, the bus's recovery does not read for the subscription. */
 void evb_replay_set_replaying(struct evb_replay *replay, bool on);
-/* Sets that, and adds it to the bus's list. */
+/* Sets the replaying flag, and adds the replay to the bus's list. */
 void evb_replay_activate(struct evb_replay *replay);
-/* The position that its option `from` stands for. */
+/* The start position that the option `from` specifies. */
 struct evb_position evb_replay_start_position(const struct evb_replay *replay);
-/* Reports a gap, with the usual text and the current time if it has none. */
+/* Reports a gap. `reason` defaults to the standard text of the cause, and `to_ms` to now. */
 void evb_replay_report_gap(struct evb_replay *replay, struct evb_gap gap);
-/* Reports a gap from its position until `to_ms`; 0: until now. `why` NULL: the usual text. */
+/* Reports a gap from the read position until `to_ms` (0: now). `why` NULL: the standard text. */
 void evb_replay_report_unread(struct evb_replay *replay, enum evb_loss cause, const char *why,
                               int64_t to_ms);
 /* Reports a loss after a position that is only a time. The reader finds losses by counting entries,

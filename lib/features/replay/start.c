@@ -3,8 +3,8 @@
 #include "base/clock.h"
 #include <stdlib.h>
 
-/* The server's time when it was subscribed. If the server's clock was set back, positions continue
- * from the time that it had, and so do ages. */
+/* The server's time when the subscription was created. If the server's clock was set back,
+ * positions continue from the earlier clock's last time, and ages count from that time too. */
 static int64_t made_ms(int64_t created_ms, const struct evb_recovery *recovery)
 {
     const struct evb_stream_facts *facts = &recovery->stream->facts;
@@ -18,7 +18,8 @@ static int64_t made_ms(int64_t created_ms, const struct evb_recovery *recovery)
     return ms + back_ms < (int64_t)facts->last.ms ? ms + back_ms : (int64_t)facts->last.ms;
 }
 
-/* NOW: when it was subscribed, and not before where the history ended then, if that is known. */
+/* NOW is the subscription's creation time, or the end of the history at that time if that is known
+ * and not earlier. */
 struct evb_position evb_start_position(const struct evb_moment *from, int64_t created_ms,
                                        const struct evb_recovery *recovery)
 {

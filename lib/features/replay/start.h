@@ -4,12 +4,13 @@
 #include "config/moment.h"
 #include "redis/history/recovery.h"
 
-/* The position that `from` stands for in a subscription that was made at `created_ms` (monotonic).
- * One with the number 0 is a time. It is too late if the server's clock has stepped back since the
- * last barrier, so durable subscriptions, leaders and those that start at an age send one first. */
+/* The position that `from` specifies for a subscription created at `created_ms` (monotonic). A
+ * position with sequence number 0 is only a time. The result is too late if the server's clock has
+ * stepped back since the last barrier, so durable subscriptions, leaders and subscriptions that
+ * start at an age send a barrier first. */
 struct evb_position evb_start_position(const struct evb_moment *from, int64_t created_ms,
                                        const struct evb_recovery *recovery);
-/* Stands for the start of an empty history. Unlike 0-0, it differs for each history. */
+/* A position for the start of an empty history. Unlike 0-0, it differs for each history. */
 struct evb_position evb_start_of_history(const char *epoch);
 
 #endif
