@@ -1,6 +1,6 @@
 /*
- * history.c - queries of history: the doors (any thread), and their way over the sources (loop). A
- * source (this process's ring; a stream in Redis) brings its events newest first, page by page.
+ * history.c - history queries: the API entry points (any thread), and reading the sources (loop). A
+ * source (this process's ring, or a stream in Redis) returns its events newest first, in pages.
  */
 #include "base/clock.h"
 #include "base/err.h"
@@ -12,23 +12,23 @@
 #include "redis/shard/access.h"
 #include <string.h>
 
-enum { WAITING_MOST = 10000 };         /* queries of one bus */
-enum { PAGE = 64, PAGES_A_TURN = 32 }; /* then the loop does something else */
+enum { WAITING_MOST = 10000 };         /* pending queries per bus */
+enum { PAGE = 64, PAGES_A_TURN = 32 }; /* local pages per loop iteration */
 
-struct evb_redis_page {         /* the one that is read next */
-    struct evb_node turn;       /* in the bus's list while another query's is under way */
+struct evb_redis_page {         /* the next page to read */
+    struct evb_node turn;       /* in `turns` while another query's page is in flight */
     struct evb_partition *part; /* borrowed */
     const struct evb_partition *last_part;
-    struct evb_position from; /* from there back; none: from the newest on */
-    bool stored; /* dead letters: the store is read, after those that are only in the history */
+    struct evb_position from; /* read backwards from here; 0-0: from the newest entry */
+    bool stored;              /* dead letters: reading the store, which follows the history */
 };
 
 struct evb_queries {  /* of a bus */
-    atomic_int count; /* without an answer yet */
+    atomic_int count; /* unfinished queries */
     /* loop only */
-    struct evb_node list;  /* those that wait for an answer */
-    struct evb_node turns; /* those of them that wait for their turn to read the stream */
-    bool reads;            /* a page is under way */
+    struct evb_node list;  /* started, unfinished queries */
+    struct evb_node turns; /* queries that wait for their turn to read from Redis */
+    bool reads;            /* a page is in flight */
 };
 
 static struct evb_queries *queries_of(const struct evbus *bus)
@@ -36,7 +36,7 @@ static struct evb_queries *queries_of(const struct evbus *bus)
     return bus->part[EVB_PART_history];
 }
 
-struct evb_history { /* one query on its way */
+struct evb_history { /* one running query */
     struct evb_op op;
 
     /* fixed after init */
@@ -45,19 +45,19 @@ struct evb_history { /* one query on its way */
     bool asks_both; /* the ring first, then Redis */
 
     /* loop only */
-    bool in_ring; /* the source that is asked now; else Redis */
-    bool busy;    /* the loop's inbox, or the source, comes back to it */
+    bool in_ring; /* the current source is the ring; otherwise Redis */
+    bool busy;    /* a posted job or a source still refers to the query */
     struct evb_found found;
     struct evb_recent_cursor cursor; /* of the local source */
     struct evb_redis_page redis;     /* of the Redis source */
 };
 
-/* A source brings a page by history_take() for each event, then history_page(): at once or later,
- * also when the bus is closed meanwhile. */
+/* A source returns a page by calling history_take() for each event, then history_page(). The calls
+ * may be synchronous or deferred, and happen even if the bus closes meanwhile. */
 static void history_page(struct evb_history *history, int error, bool last);
 static void history_go(struct evb_history *history);
 
-/* The event's reference goes with it; `at`: its position, NULL without one. 0, EVBUS_ENOMEM or
+/* Takes the event's reference. `at` is the event's position, or NULL. 0, EVBUS_ENOMEM or
  * EVBUS_ETOOBIG. */
 static int history_take(struct evb_history *history, evbus_event *event,
                         const struct evb_moment *at)
@@ -71,7 +71,7 @@ static int history_take(struct evb_history *history, evbus_event *event,
 
 /* ---- this process's ring ---- */
 
-/* Why this bus, by its settings, has none, and the remedy; NULL: it has. Any thread. */
+/* An error message with the remedy if the settings disable this source, else NULL. Any thread. */
 static const char *local_lacks(const struct evb_history *history)
 {
     const struct evbus *bus = history->op.bus;
@@ -80,7 +80,7 @@ static const char *local_lacks(const struct evb_history *history)
                                "it shall keep (1000, say)";
 }
 
-/* A page into the query: how many events it had, 0 at the end, or an error. */
+/* Adds one page to the query. Returns the page's event count, 0 at the end, or an error. */
 static int local_page(struct evb_history *history)
 {
     evbus_event *events[PAGE];
@@ -104,13 +104,13 @@ static void local_ask(struct evb_history *history)
 
 /* ---- the stream in Redis ---- */
 
-/* It is read back from its newest entry, in pages, on the publishing connection. One page of a bus
- * is under way at a time, so that many queries fill no buffer of Redis. The first few take turns,
- * the others wait for one of these to end. */
+/* The stream is read backwards from its newest entry, in pages, on the publishing connection. A bus
+ * has one page in flight at a time, so that many queries cannot fill Redis's output buffer. The
+ * first TURNS queries take turns; the others wait until one of these ends. */
 enum { REDIS_PAGE = 512, TURNS = 8 };
-/* A position has the server's time, an event its publisher's, a bound this machine's. An event gets
- * its position then or later, for it may wait in an outbox: so it is not newer, but for what the
- * clocks differ. */
+/* A position uses the server's clock, an event's time the publisher's, and a query bound this
+ * machine's. An event may wait in an outbox before it gets a position, so its time is never later
+ * than its position, apart from clock skew. These margins allow for the skew. */
 enum { SINCE_SKEW_MS = 60000, NEWEST_SKEW_MS = 1000 };
 
 /* See local_lacks(). */
@@ -140,7 +140,7 @@ static int away(struct evbus *bus, bool was_asked)
                     why, was_asked ? limit : "", hint(bus));
 }
 
-/* 1: the query goes on without it, for this process keeps events, too. */
+/* Returns an error, or 1 if permission is denied and the query also has the local source. */
 static int refused(const struct evb_history *history, const char *error)
 {
     const struct evbus *bus = history->op.bus;
@@ -189,14 +189,15 @@ static bool read_between(struct evb_history *history, const char *from, const ch
     return evb_stream_read(stream, asks, from, till, true, REDIS_PAGE, &filter, on_page, history);
 }
 
-/* True: it is on its way. The ids of the dead-letter store are not positions, but never older. */
+/* True: the command was sent. The id of an entry in the dead-letter store is not the event's
+ * position, but is never older than that position. */
 static bool read_page(struct evb_history *history)
 {
     struct evb_redis *redis = &history->redis.part->redis;
     const struct evb_moment *since = &history->query.since, *until = &history->query.until;
     int64_t ahead_ms = evb_clock_us() / 1000 - evb_redis_now_ms(redis);
     char from[EVB_POSITION_TEXT] = "+", till[EVB_POSITION_TEXT] = "-";
-    bool past = !history->query.waiting && !history->query.dead; /* ages apply to its positions */
+    bool past = !history->query.waiting && !history->query.dead; /* ages apply to positions */
     if (!evb_position_is_none(history->redis.from))
         evb_position_write(history->redis.from, from);
     else if (history->query.until_age && past)
@@ -213,7 +214,7 @@ static bool read_page(struct evb_history *history)
     return evb_partition_is_ready(history->redis.part) && read_between(history, from, till);
 }
 
-/* One that has begun is among the next again. */
+/* A query that has already read a page rejoins the first TURNS; a new query goes last. */
 static void wait_for_turn(struct evb_history *history)
 {
     struct evb_node *list = &queries_of(history->op.bus)->turns, *behind = list;
@@ -237,7 +238,7 @@ static void redis_ask(struct evb_history *history)
         history_page(history, away(bus, false), true);
 }
 
-/* Whose turn it is now. Some need no page any more. */
+/* Starts the next waiting query's page. Queries that have ended meanwhile are skipped. */
 static void next_turn(struct evbus *bus)
 {
     struct evb_queries *queries = queries_of(bus);
@@ -259,7 +260,7 @@ static int take(struct evb_history *history, const struct evb_reply *const entry
         !evb_query_wants_type(&history->query, entry[1]->text + prefix, entry[1]->length - prefix))
         return 0;
     evbus_event *event;
-    bool waits = history->query.waiting; /* it has no position yet */
+    bool waits = history->query.waiting; /* a scheduled event has no position yet */
     bool unkept =
         history->redis.stored && !evb_codec_position(entry[2]->text, entry[2]->length, &at);
     int rc = waits || unkept
@@ -278,11 +279,12 @@ static struct evb_position before(struct evb_position at)
                 : (struct evb_position){at.ms - 1, UINT64_MAX};
 }
 
-/* The entries of a page. 1: it was the last; 0, or an error. */
+/* Adds the entries of a page to the query. 1: this was the last page; 0: more follow; or an
+ * error. */
 static int take_page(struct evb_history *history, const struct evb_reply *reply)
 {
     struct evb_position *from = &history->redis.from, at = *from;
-    bool older = false; /* than the page before it: a page that gets no further is the last */
+    bool older = false; /* the page made progress; otherwise it is the last */
     for (size_t i = EVB_PAGE_HEAD; i < reply->count; i += 3) {
         const struct evb_reply *const entry[] = {reply->item[i], reply->item[i + 1],
                                                  reply->item[i + 2]};
@@ -310,8 +312,8 @@ static int take_page(struct evb_history *history, const struct evb_reply *reply)
                          ((int64_t)at.ms + NEWEST_SKEW_MS) * 1000);
 }
 
-/* Of a query for all types, the next partition's events are asked for. False: that was the last.
- * Dead letters move from the history into the store, so reading the store second misses none. */
+/* Moves to the dead-letter store or to the next partition. False: nothing is left to read. Dead
+ * letters move from the history into the store, so reading the store second misses none. */
 static bool go_to_next(struct evb_history *history)
 {
     struct evb_redis_page *page = &history->redis;
@@ -344,7 +346,7 @@ static void on_page(const struct evb_reply *reply, void *user)
     next_turn(bus);
 }
 
-/* ---- a query's way ---- */
+/* ---- running a query ---- */
 
 static struct evb_history *history_of(struct evb_op *op)
 {
@@ -370,7 +372,7 @@ static void discard(struct evb_op *op, int error, void *list)
     evbus_list_free(list);
 }
 
-/* Delivers the result, once; whoever comes back to the query later only frees it. */
+/* Delivers the result, once. A busy query is freed later, by its pending job or page. */
 static void end(struct evb_history *history, int error)
 {
     evbus_list *list = NULL;
@@ -398,7 +400,7 @@ static void ask(struct evb_history *history)
         redis_ask(history);
 }
 
-/* Asks the source, if there still is a use. */
+/* Requests the next page, unless the query has finished or timed out, or the bus is closed. */
 static void history_go(struct evb_history *history)
 {
     history->busy = false;
@@ -412,7 +414,7 @@ static void history_go(struct evb_history *history)
         ask(history);
 }
 
-/* On the loop, a turn each: the first page, the next one, the next source, the end. */
+/* Each page after the first is a separate job, so that other work on the loop can run. */
 static void go_on(struct evb_job *job)
 {
     history_go(evb_container(job, struct evb_history, op.job));
@@ -425,8 +427,8 @@ static void start(struct evb_op *op)
     history_go(history_of(op));
 }
 
-/* The page is over: `error` (its sentence is set), or 0 and whether it was the last. The query may
- * be gone then. */
+/* Ends a page. `error` is 0, or an error whose message is set. `last`: the source has no more
+ * pages. May free the query. */
 static void history_page(struct evb_history *history, int error, bool last)
 {
     history->busy = false;
@@ -435,7 +437,7 @@ static void history_page(struct evb_history *history, int error, bool last)
         return;
     }
     if (error == EVBUS_EAWAY && atomic_load(&history->op.bus->state) != EVB_BUS_OPEN)
-        error = closed(); /* the end of the bus has cut the source off */
+        error = closed(); /* closing the bus caused the disconnection */
     if (error != 0 || (last && !(history->in_ring && history->asks_both))) {
         end(history, error);
         return;
@@ -466,7 +468,7 @@ static bool close_queries(struct evbus *bus, enum evb_close_phase phase)
 const struct evb_feature evb_feature_history = {
     .state = sizeof(struct evb_queries), .open = open_queries, .close = close_queries};
 
-/* ---- the doors ---- */
+/* ---- API entry points ---- */
 
 /* 0, or EVBUS_ENOTSUP: this bus has none of the sources that the query names. */
 static int choose_sources(struct evb_history *history)
@@ -517,7 +519,7 @@ int evbus_history_async(evbus *bus, const char *query, evbus_list_fn fn, void *u
     return evb_op_post(&history->op);
 }
 
-/* What is in this process needs nobody to wait for. */
+/* With timeout 0, only the local ring can be read, on the calling thread. */
 static evbus_list *look_once(struct evb_history *history)
 {
     evbus_list *list = NULL;
