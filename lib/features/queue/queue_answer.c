@@ -1,23 +1,23 @@
-/* queue_answer.c - questions whose answers come through a queue, for programs that cannot be called
- * from the bus's loop. Each stands on the function with a callback. Questions: any thread; their
- * answers: loop; reading them: any thread. */
+/* queue_answer.c - asynchronous calls whose results (answers) arrive through a queue, for programs
+ * that cannot take callbacks on the bus's loop. Each call wraps the corresponding callback
+ * function. Any thread may make calls and read answers; the loop produces the answers. */
 #include "features/queue/queue_answer.h"
 #include "base/alloc.h"
 #include "base/err.h"
 #include "bus/feature.h"
 #include "local/queue.h"
 
-struct question { /* and its answer */
+struct question { /* one call and its answer */
     struct evb_answered answered;
-    evbus_queue *queue; /* ref until it is answered */
-    struct evbus *bus;  /* ref, if there is `unread` */
-    atomic_int *unread; /* counts it until it is released; NULL: nothing does */
+    evbus_queue *queue; /* ref until the answer is queued */
+    struct evbus *bus;  /* ref if `unread` is set */
+    atomic_int *unread; /* counts the answer until it is released; may be NULL */
 
     /* fixed after the answer */
     int error;
     int64_t result, receivers;
     char *text;       /* owned; NULL: none, or no memory for it */
-    evbus_event *one; /* ref: the reply, or what was published */
+    evbus_event *one; /* ref: the reply, or the published event */
     evbus_list *list; /* owned */
 };
 
@@ -53,9 +53,9 @@ static void gone(struct evb_delivery *delivery)
 
 static const struct evb_delivery_door door = {begin, settle, gone};
 
-/* ---- asking ---- */
+/* ---- starting a call ---- */
 
-/* NULL: an error with a sentence. */
+/* NULL: the error is set. */
 static struct question *question_new(evbus_queue *queue, int64_t tag, bool closed_too,
                                      const char *call)
 {
@@ -86,7 +86,8 @@ static struct question *question_new(evbus_queue *queue, int64_t tag, bool close
     return question;
 }
 
-/* `result` of the function with a callback: after a failure that never comes. */
+/* `result` is the return value of the wrapped function. After a failure no callback follows, so the
+ * question is released here. */
 static int asked(struct question *question, int result)
 {
     if (result < 0) {
@@ -189,9 +190,9 @@ static int attach(evbus_sub *sub, const struct evb_sub_options *options, const c
 
 const struct evb_feature evb_feature_queue_answer = {.attach = attach};
 
-/* ---- the questions ---- */
+/* ---- API entry points ---- */
 
-/* The body of each: `call` hands `question` to the function with a callback. */
+/* The body of each entry point: `call` passes `question` to the wrapped function. */
 #define QUESTION(call)                                                                             \
     struct question *question = question_new(queue, tag, false, __func__);                         \
     if (!question)                                                                                 \
@@ -285,7 +286,7 @@ int evbus_queue_group_limit(evbus_queue *queue, const char *type, const char *gr
     QUESTION(evbus_group_limit_async(bus, type, group, events, on_done, question));
 }
 
-/* The queue may have outlived its bus's loop. The hazard keeps a loop that still runs. */
+/* The queue may have outlived its bus's loop. The hazard pointer keeps a running loop alive. */
 int evbus_queue_close_bus(evbus_queue *queue, int timeout_ms, int64_t tag)
 {
     struct question *question = question_new(queue, tag, true, __func__);
@@ -307,7 +308,7 @@ int evbus_queue_close_bus(evbus_queue *queue, int timeout_ms, int64_t tag)
 
 /* ---- reading an answer ---- */
 
-/* Or NULL, with a sentence. */
+/* NULL: `event` is not an answer, and the error is set. */
 static const struct question *read_answer(const evbus_event *event, const char *call)
 {
     if (!event)

@@ -1,5 +1,5 @@
-/* queue_log.c - a bus's log as answers of a queue, for programs that cannot be called from foreign
- * threads. Any thread. Lock: the sink's (a leaf). */
+/* queue_log.c - delivers a bus's log lines as answers in a queue, for programs that cannot take
+ * callbacks on foreign threads. Any thread. Lock: the sink's (a leaf). */
 #include "base/err.h"
 #include "features/features.h"
 #include "features/queue/queue_answer.h"
@@ -10,7 +10,7 @@ enum { UNREAD_MOST = 1000 };
 
 struct sink {
     atomic_int unread;       /* lines that the program has not released */
-    _Atomic int64_t dropped; /* lines, since that was last reported */
+    _Atomic int64_t dropped; /* lines dropped since the last notice */
 
     /* under lock */
     pthread_mutex_t lock;
