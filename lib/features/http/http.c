@@ -1,6 +1,7 @@
 /*
- * http.c - a small HTTP front on the bus's own loop, for services that have none: probes, metrics
- * and statistics. Off unless http.listen is set. Opening: any thread; all else: loop.
+ * http.c - a small HTTP endpoint on the bus's own loop, for services without an HTTP server:
+ * probes, metrics and statistics. Off unless http.listen is set. Opening: any thread; all else:
+ * loop.
  */
 #include "base/alloc.h"
 #include "base/err.h"
@@ -30,9 +31,9 @@ static struct evb_http *http_of(const struct evbus *bus)
     return bus->part[EVB_PART_http];
 }
 
-/* ---- answers ---- */
+/* ---- responses ---- */
 
-/* The loop has answered: that is all it says. */
+/* Liveness only shows that the loop responds. */
 static char *live(const struct evbus *bus)
 {
     (void)bus;
@@ -68,7 +69,7 @@ static struct evb_http_answer answer_path(const char *path, void *bus)
     return (struct evb_http_answer){HTTP_NOTFOUND, json, evb_strdup(no_page)};
 }
 
-/* ---- begin and end ---- */
+/* ---- opening and closing ---- */
 
 static void attach(struct evb_job *job)
 {
@@ -134,7 +135,7 @@ static void stop(struct evb_http *http)
     http->fd = -1;
 }
 
-/* Until then the probes see how the bus ends. */
+/* The server runs until the last phase, so that probes can observe the shutdown. */
 static bool close_http(struct evbus *bus, enum evb_close_phase phase)
 {
     if (phase == EVB_CLOSE_DROP)

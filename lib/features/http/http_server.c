@@ -1,6 +1,5 @@
 /* http_server.c - the connections of http.listen. Called by http.c and libevent, on the loop.
- *
- * The callbacks of sockets start no round of the loop: its jobs may free the server. */
+ * Socket callbacks do not run the loop's jobs, because a job may free the server. */
 #include "features/http/http_server.h"
 #include "base/alloc.h"
 #include "base/buf.h"
@@ -17,7 +16,7 @@
 
 enum {
     CONNECTIONS_MOST = 32, /* further clients wait in the kernel's backlog */
-    GRACE_MS = 250,        /* an older connection gives its slot to a client that waits */
+    GRACE_MS = 250,        /* after this, a waiting client may replace a connection */
     RETRY_MS = 100,        /* before accepting again */
     IDLE_S = 10,
     HEADERS_MOST = 8192
@@ -50,7 +49,7 @@ struct evb_http_server {
     struct evb_node connections; /* owned, oldest first */
     int count;
     int error;   /* errno of the last accept; 0: it worked */
-    bool logged; /* that error */
+    bool logged; /* `error` has been logged */
 };
 
 /* ---- request and response ---- */
@@ -159,7 +158,7 @@ static bool drain(struct connection *connection)
     return n > 0 || must_wait(n);
 }
 
-/* Goes as far as the socket allows, so that a probe needs a single turn of a busy loop. */
+/* Goes as far as the socket allows, so that a probe needs a single iteration of a busy loop. */
 static bool advance(struct connection *connection)
 {
     bool open = connection->stage != READING || read_request(connection);

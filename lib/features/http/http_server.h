@@ -18,13 +18,14 @@ struct evb_http_answer {
     char *body;       /* the server frees it; NULL: no memory */
 };
 
-/* `path` is the request's, without its query. It must not free the server. */
+/* `path` is the request's path without the query string. The callback must not free the server. */
 typedef struct evb_http_answer (*evb_http_fn)(const char *path, void *user);
 
 /* Serves the listening socket `fd`, which stays the caller's and must outlive the server. NULL: no
  * memory. */
 struct evb_http_server *evb_http_server_new(struct evb_loop *loop, struct evb_log *log, int fd,
                                             evb_http_fn fn, void *user);
-void evb_http_server_free(struct evb_http_server *server); /* closes its connections; or NULL */
+/* Closes the server's connections. Accepts NULL. */
+void evb_http_server_free(struct evb_http_server *server);
 
 #endif
