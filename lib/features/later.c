@@ -1,8 +1,8 @@
 /*
- * later.c - scheduled events. append.lua stores them in Redis (later.lua), and any bus has them
- * published there when they are due (due.lua). Each bus keeps a timer for the first one, and those
- * that find nothing leave it to the quicker one. Loop only; any thread may use the functions at the
- * end.
+ * later.c - scheduled events. append.lua stores them in Redis (later.lua), and any bus can publish
+ * the due ones by running due.lua. Each bus keeps a timer for the next due time. A bus that finds
+ * the events already published backs off in favour of the faster bus. Loop only, except the cancel
+ * functions at the end.
  */
 #include "base/alloc.h"
 #include "base/clock.h"
@@ -14,14 +14,14 @@
 #include <string.h>
 
 enum {
-    AT_ONCE = 128,      /* events in a call */
-    LEASE_MS = 5000,    /* for which a bus of version 0.1.0 keeps the events that it has taken */
-    BEHIND_MS = 20,     /* so much later asks who has found nothing, */
-    MOST_BEHIND = 7,    /* the second time in a row, and twice as much with each further one, */
-    DEPUTY = 3,         /* except for one of them */
-    BEATS = 12,         /* heartbeats between two looks for events that were not announced */
-    STEP_MS = 100,      /* a smaller change of the server's clock may be the time in transit */
-    UNDECLARED_MOST = 8 /* calls in a row that lack keys of groups; then a pause */
+    AT_ONCE = 128,   /* maximum number of events per call of due.lua */
+    LEASE_MS = 5000, /* how long a bus of version 0.1.0 holds events that it has taken */
+    BEHIND_MS = 20,  /* max. backoff after 2 lost races in a row; doubles with each further one */
+    MOST_BEHIND = 7, /* limit on `behind`, and thus on the backoff */
+    DEPUTY = 3,      /* the same limit for the deputy, the standby bus that due.lua chooses */
+    BEATS = 12,      /* heartbeats between polls for unannounced events */
+    STEP_MS = 100,   /* a smaller change of the server's clock may be network latency */
+    UNDECLARED_MOST = 8 /* calls in a row with undeclared group keys before a pause */
 };
 
 enum { /* the items of due.lua's reply */
@@ -34,26 +34,27 @@ enum { /* the items of due.lua's reply */
        REPLY_CHANNELS
 };
 
-struct later_part { /* of a partition */
+struct later_part { /* the state for one partition */
     struct evb_partition *part;
     struct evb_timer timer;
-    struct evb_buf channels; /* owned: of the last events, each with a NUL; the next may be alike */
-    size_t most;             /* events in the next call */
-    char cursor[48];         /* behind events that this bus may not publish; "": none */
-    int64_t rewind_ms;       /* monotonic: from then on they are tried again */
-    int64_t warned_ms;       /* monotonic: when a problem with an event was last logged */
-    int64_t up_ms;           /* monotonic: when it was connected */
-    int64_t away_ms;         /* before that; 0: it does not matter any more */
-    int64_t offset_ms;       /* the server's clock minus the boot clock, at the last heartbeat */
-    int behind;              /* times in a row that another bus was quicker */
-    int undeclared;          /* calls in a row that lacked keys of groups */
-    bool asked;              /* an answer is to come */
-    bool again;              /* the timer fired meanwhile */
-    bool expected;           /* something was due when it was asked */
-    bool refused;            /* the last call was, and that is logged */
-    bool announced;          /* this bus has heard of a scheduled event */
-    bool waits;              /* the timer is set for one */
-    bool closed;             /* nothing is published any more */
+    /* owned: NUL-terminated channels of the last events, used to predict the next call's groups */
+    struct evb_buf channels;
+    size_t most;       /* maximum number of events in the next call */
+    char cursor[48];   /* skips events that this bus may not publish; "": none */
+    int64_t rewind_ms; /* monotonic: when the skipped events are retried */
+    int64_t warned_ms; /* monotonic: when a problem with an event was last logged */
+    int64_t up_ms;     /* monotonic: when the partition connected */
+    int64_t away_ms;   /* length of the preceding outage; 0: no longer relevant */
+    int64_t offset_ms; /* the server's clock minus the boot clock, at the last heartbeat */
+    int behind;        /* races lost in a row: another bus published first */
+    int undeclared;    /* calls in a row with undeclared group keys */
+    bool asked;        /* a call is in flight */
+    bool again;        /* the timer fired during that call */
+    bool expected;     /* the timer has fired, so an event should be due */
+    bool refused;      /* Redis refused the last call, and the refusal is logged */
+    bool announced;    /* this bus was notified of a scheduled event */
+    bool waits;        /* the timer is set for a scheduled event */
+    bool closed;       /* nothing is published any more */
 };
 
 struct later {
@@ -72,9 +73,9 @@ static bool wants_history(const struct later_part *later)
     return evb_redis_stream(&later->part->redis)->set.enabled;
 }
 
-/* ---- asking ---- */
+/* ---- publishing due events ---- */
 
-/* Declares the groups of the channels, and lowers `most` if they have too many. */
+/* Declares the groups of the channels, and lowers `most` if there are too many groups. */
 static void declare_groups(struct later_part *later, struct evb_words *groups)
 {
     const struct evb_buf *channels = &later->channels;
@@ -112,7 +113,7 @@ static void add_keys(struct later_part *later, struct evb_words *keys)
 static void add_values(struct later_part *later, struct evb_words *values)
 {
     const struct evb_stream *stream = evb_redis_stream(&later->part->redis);
-    /* After an outage, a bus of version 0.1.0 resends what it has taken. That must come first. */
+    /* After an outage, a bus of version 0.1.0 must first resend the events that it has taken. */
     bool settled = evb_clock_mono_ms() - later->up_ms >= LEASE_MS;
     later->away_ms = settled ? 0 : later->away_ms;
     EVB_WORDS(values, later->part->inbox, EVB_NUMBER((int64_t)later->most),
@@ -122,7 +123,8 @@ static void add_values(struct later_part *later, struct evb_words *values)
 
 static void on_due(const struct evb_reply *reply, void *user);
 
-/* A bus without a history may lack permission for scripts, so it asks only if events may wait. */
+/* A bus without a history may lack permission for scripts, so it runs due.lua only if scheduled
+ * events may exist. */
 static bool takes_part(const struct later_part *later)
 {
     struct evb_redis *redis = &later->part->redis;
@@ -159,7 +161,7 @@ static void wait_for(struct later_part *later, int64_t ms)
     uint8_t dice;
     int64_t behind_ms = later->behind > 1 ? BEHIND_MS << (later->behind - 2) : 0;
     evb_rand_bytes(&dice, 1);
-    ms += behind_ms / 2 + behind_ms / 2 * dice / 256; /* not all at the same time */
+    ms += behind_ms / 2 + behind_ms / 2 * dice / 256; /* jitter */
     if (!later->closed)
         evb_timer_within(&later->timer, ms + 1);
 }
@@ -172,7 +174,7 @@ static bool is_answer(const struct evb_reply *reply)
 
 static void on_refused(struct later_part *later, const struct evb_reply *reply)
 {
-    /* Such a bus is often restricted on purpose. It tries again with later heartbeats. */
+    /* A bus without a history is often restricted on purpose, and retries only on heartbeats. */
     bool restricted = !wants_history(later) && evb_reply_is_error(reply, EVB_ERROR_DENIED);
     if (!later->refused && !evb_reply_is_error(reply, EVB_ERROR_RETRY)) {
         later->refused = true;
@@ -227,7 +229,7 @@ static void on_due(const struct evb_reply *reply, void *user)
 {
     struct later_part *later = user;
     later->asked = false;
-    if (!reply) /* on_link_up() asks again */
+    if (!reply) /* on_link_up() retries */
         return;
     if (!is_answer(reply)) {
         on_refused(later, reply);
@@ -239,7 +241,7 @@ static void on_due(const struct evb_reply *reply, void *user)
     note_channels(later, reply);
     later->most = AT_ONCE;
     if (evb_grouped_learn(evb_redis_groups(&later->part->redis), reply->item[REPLY_GROUPS])) {
-        size_t count = reply->count - REPLY_CHANNELS; /* no more: others may have other groups */
+        size_t count = reply->count - REPLY_CHANNELS; /* further events may have other groups */
         later->most = count > 0 && count < AT_ONCE ? count : AT_ONCE;
         wait_for(later, ++later->undeclared > UNDECLARED_MOST ? EVB_RETRY_SLOW_MS : 0);
         return;
@@ -353,7 +355,7 @@ struct cancel {
 
     /* loop only */
     struct evb_replica_wait replicas;
-    uint64_t number; /* of its receipt (cancel.lua); 0: none yet */
+    uint64_t number; /* identifies the receipt (cancel.lua); 0: none yet */
     bool cancelled;
 };
 
@@ -381,7 +383,8 @@ static void on_replicas(struct evb_replica_wait *wait, bool enough)
         evb_admin_end(&call->base, enough ? call->cancelled : EVBUS_ETIMEDOUT);
 }
 
-/* If the connection ends before the replicas have it, the next one is asked again. */
+/* If the connection is lost before the replicas confirm, the call is repeated after
+ * reconnecting. */
 static void take_cancelled(struct evb_admin *base, const struct evb_reply *reply)
 {
     struct cancel *call = evb_container(base, struct cancel, base);
