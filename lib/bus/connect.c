@@ -34,8 +34,8 @@ static int wait_for_channels(struct evbus *bus, int timeout_ms)
                     caller.why);
 }
 
-/* Unlike evbus_sub_wait() this does not wait for the channel: a full Redis may put that off, and
- * the subscription reads the history meanwhile. */
+/* Unlike evbus_sub_wait(), this does not wait for the channel: a full Redis may delay the
+ * confirmation, and the subscription reads the history meanwhile. */
 static int wait_for_features(evbus_sub *sub, int64_t deadline_ms)
 {
     int rc = 0;
@@ -48,7 +48,7 @@ static int wait_for_features(evbus_sub *sub, int64_t deadline_ms)
 }
 
 /* Groups, durable subscriptions and leaders get the events that are published after Redis has
- * stored where they begin. One that Redis refuses is decided, as a refused channel is. */
+ * stored their start position. A refusal by Redis ends the wait, as it does for a channel. */
 static int wait_for_stored(struct evbus *bus, int64_t deadline_ms)
 {
     struct evb_walk walk = evb_registry_walk(&bus->registry);
@@ -70,7 +70,7 @@ int evbus_wait_connected(evbus *bus, int timeout_ms)
         rc = evb_fail(EVBUS_ENOTSUP, "the bus has no Redis to wait for: set redis.url");
     if (rc != 0)
         return rc;
-    evb_bus_ref(bus); /* a handler may free it meanwhile */
+    evb_bus_ref(bus); /* a handler may free the bus meanwhile */
     rc = wait_for_channels(bus, timeout_ms);
     if (rc == 0)
         rc = wait_for_stored(bus, deadline_ms);

@@ -1,4 +1,4 @@
-/* feature.c - features begin, end, and are told that something changed. */
+/* feature.c - opens and frees the features, and calls their progress hooks. */
 #include "bus/feature.h"
 #include "base/alloc.h"
 #include "base/err.h"

@@ -8,16 +8,16 @@
 #include "bus/bus.h"
 #include "bus/sub_options.h"
 
-enum { EVB_REASON_TEXT = 640 }; /* bytes of the reason why a bus is not healthy */
+enum { EVB_REASON_TEXT = 640 }; /* buffer size for the reason why a bus is not healthy */
 
-/* The steps of closing, in order. After each one, all features have answered true. */
+/* The phases of closing, in order. A phase ends when every close() hook has returned true. */
 enum evb_close_phase {
     EVB_CLOSE_STOP,   /* only work in progress can still publish */
-    EVB_CLOSE_CALLS,  /* other buses deliver no more: which events will still get a handler call? */
-    EVB_CLOSE_SETTLE, /* no handler runs, and Redis has what they published: positions are saved */
-    /* These two come in any case; where the bus is freed without closing, they come alone. */
-    EVB_CLOSE_FAIL, /* Redis is about to be left: calls that wait for it fail */
-    EVB_CLOSE_DROP  /* the bus is CLOSED: all is given back, without a word to Redis */
+    EVB_CLOSE_CALLS,  /* remote delivery has stopped; decide which events are still handled */
+    EVB_CLOSE_SETTLE, /* handlers are done and their events are in Redis; save checkpoints */
+    /* The last two phases always run. A bus that is freed without closing runs only these. */
+    EVB_CLOSE_FAIL, /* about to disconnect: calls that wait for Redis fail */
+    EVB_CLOSE_DROP  /* the bus is CLOSED: release everything without contacting Redis */
 };
 
 struct evb_gauge { /* a statistic that is read, not counted; any thread */
@@ -27,74 +27,76 @@ struct evb_gauge { /* a statistic that is read, not counted; any thread */
 
 struct evb_labelled { /* a metric with a value for some subscriptions; any thread */
     const char *metric, *help;
-    /* -1: none for this one; milliseconds, if the metric's name says seconds. `label`: what tells
-     * the values apart, as Prometheus has it; of those that have the same, the first one counts. */
+    /* Returns the value (in milliseconds if the metric's name says seconds), or -1 if the
+     * subscription has none. Writes the value's Prometheus label to `label`. If several
+     * subscriptions have the same label, the first one is used. */
     int64_t (*read)(const evbus_sub *sub, int which, char *label, size_t room);
     int which;
 };
 
 struct evb_feature {
-    /* Bytes of its state in a bus: zeroed, in bus->part[] before open(), and freed with the bus. */
+    /* Size of the feature's state in bus->part[]: zeroed before open(), and freed with the bus. */
     size_t state;
-    const struct evb_gauge *gauges;      /* a name of NULL ends them */
-    const struct evb_labelled *labelled; /* the same */
+    const struct evb_gauge *gauges;      /* ends with a NULL name */
+    const struct evb_labelled *labelled; /* ends with a NULL metric */
 
-    /* Of a bus. */
-    int (*open)(struct evbus *bus);  /* any thread; 0, or an error with a sentence */
+    /* Hooks for a bus. */
+    int (*open)(struct evbus *bus);  /* any thread; 0, or an error with its message set */
     void (*free)(struct evbus *bus); /* any thread, after the loop's end; also if open() failed */
-    /* A partition is connected; it was away since `away_us` (Unix time), or 0: it was not. */
+    /* A partition has connected. `away_us`: Unix time when the outage began; 0: no outage. */
     void (*link_up)(struct evb_partition *part, int64_t away_us);
     void (*link_down)(struct evb_partition *part);
-    /* The server has told its time, and how far the history goes. */
+    /* The server has reported its time and the extent of the history. */
     void (*heartbeat)(struct evbus *bus);
     /* A channel was confirmed or refused, a subscription ended or has room again. */
     void (*progress)(struct evbus *bus);
-    /* A message on this node's own channel. True: it was for this feature. */
+    /* A message on this node's own channel. True: the message was for this feature. */
     bool (*inbox)(struct evbus *bus, const struct evb_reply *payload);
-    /* Publisher's thread: an event with EVBUS_BATCH was checked. EVBUS_SENT_BATCH, or an error with
-     * a sentence: nothing happened. `report` NULL: nobody asks. */
+    /* On the publisher's thread: takes a validated event with EVBUS_BATCH. Returns
+     * EVBUS_SENT_BATCH, or an error with its message set and no side effects. `report` may be
+     * NULL. */
     int (*batch)(struct evbus *bus, evbus_event *event, int flags, evbus_report_fn report,
                  void *user);
-    /* Redis has stored an event that is due after that time. */
+    /* Redis has stored an event that is due in `wait_ms`. */
     void (*later)(struct evb_partition *part, int64_t wait_ms);
-    /* Publishes what it has put off. True: something may be on its way to the outbox. */
+    /* Publishes the feature's deferred events. True: events may be on their way to the outbox. */
     bool (*flush)(struct evbus *bus);
-    /* False, in CALLS and SETTLE alone: it is still busy. All are asked again after a short pause,
-     * or as soon as it calls evb_bus_close_again(). */
+    /* False (only in CALLS and SETTLE): the feature is still busy. All close() hooks are called
+     * again after a short pause, or as soon as a feature calls evb_bus_close_again(). */
     bool (*close)(struct evbus *bus, enum evb_close_phase phase);
     /* Any thread: writes a JSON value, which health shows under the feature's `name`. */
     void (*health)(const struct evbus *bus, struct evb_buf *out);
     const char *name;
 
-    /* Of a subscription. Any thread. */
-    /* Before its first event: reads its options. 0, or an error with a sentence. What it has made
-     * by then is freed by detach(). */
+    /* Hooks for a subscription. Any thread. */
+    /* Reads the subscription's options before the first event. 0, or an error with its message set.
+     * detach() frees whatever was allocated, also after an error. */
     int (*attach)(evbus_sub *sub, const struct evb_sub_options *options, const char *pattern);
-    void (*start)(evbus_sub *sub); /* it is registered, and gets events */
-    /* Waits until it gets events: 0, or an error with a sentence. */
+    void (*start)(evbus_sub *sub); /* the subscription is registered and receives events */
+    /* Waits until the subscription can receive events. 0, or an error with its message set. */
     int (*wait)(evbus_sub *sub, int timeout_ms);
-    /* Its part of evb_sub_fault(). It writes `why` only with an error. */
+    /* The feature's part of evb_sub_fault(). Writes `why` only when it returns an error. */
     int (*fault)(evbus_sub *sub, char why[EVB_REASON_TEXT]);
-    /* The program or limit= has ended it. It may come twice, and while a handler still runs; not
-     * when the bus closes: EVB_CLOSE_DROP does. */
+    /* The program or limit= has ended the subscription. May be called twice, and while a handler
+     * still runs. Not called when the bus closes: use EVB_CLOSE_DROP for that. */
     void (*ended)(evbus_sub *sub);
-    void (*detach)(evbus_sub *sub); /* its memory goes */
+    void (*detach)(evbus_sub *sub); /* the subscription is about to be freed */
 };
 
-extern const struct evb_feature *const evb_features[]; /* in order; NULL ends them */
+extern const struct evb_feature *const evb_features[]; /* in order, NULL-terminated */
 
-/* EVB_FEATURES(hook, feature) statement: for each that has the hook. */
+/* EVB_FEATURES(hook, feature) statement: for each feature that has the hook. */
 #define EVB_FEATURES(hook, feature)                                                                \
     for (const struct evb_feature *const *feature##_at = evb_features, *feature;                   \
          (feature = *feature##_at); feature##_at++)                                                \
         if (feature->hook)
 
-int evb_features_open(struct evbus *bus); /* 0, or the error of one */
+int evb_features_open(struct evbus *bus); /* 0, or the first error */
 void evb_features_free(struct evbus *bus);
 
 /* Any thread: every progress() is called soon. */
 void evb_bus_progress(void *bus);
-/* A feature that was busy when the bus closed is busy no more. */
+/* Resumes closing. A feature whose close() returned false calls this when it is done. */
 void evb_bus_close_again(struct evbus *bus);
 
 #endif

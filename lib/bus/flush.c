@@ -7,8 +7,8 @@
 
 struct flush {
     struct evb_op op;
-    bool reports_losses; /* in its result */
-    int left;            /* marks without their end */
+    bool reports_losses; /* the result includes earlier losses */
+    int left;            /* flush marks that have not completed */
     int result;
     struct evb_item *mark[]; /* owned until they are posted: one for each partition */
 };
@@ -28,11 +28,11 @@ static void mark_job(struct evb_job *job)
 {
     struct flush *flush = evb_container(job, struct flush, op.job);
     struct evbus *bus = flush->op.bus;
-    for (int i = 0, count = flush->left; i < count; i++) /* the last one may free it */
+    for (int i = 0, count = flush->left; i < count; i++) /* the last mark may free `flush` */
         evb_outbox_take(&bus->partition[i].redis.outbox, flush->mark[i]);
 }
 
-/* What features have put off goes first; the marks then stand behind what they posted. */
+/* Features publish their deferred events first, so that the marks follow those events. */
 static void start(struct evb_op *op)
 {
     bool posted = false;
@@ -109,7 +109,7 @@ int evbus_flush(evbus *bus, int timeout_ms)
         return rc;
     if (timeout_ms == 0 && evb_account_events(&bus->account) == 0)
         return evb_account_fail_lost(&bus->account);
-    evb_bus_ref(bus); /* a callback may free it meanwhile */
+    evb_bus_ref(bus); /* a callback may free the bus meanwhile */
     struct flush *flush = flush_new(bus, NULL, NULL);
     rc = flush ? evb_op_run(&flush->op, &caller, timeout_ms) : EVBUS_ENOMEM;
     if (rc == 0)

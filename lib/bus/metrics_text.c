@@ -1,4 +1,4 @@
-/* metrics_text.c - what a bus counts and measures, as text for Prometheus
+/* metrics_text.c - a bus's metrics in the Prometheus text format
  * (prometheus.io/docs/instrumenting/exposition_formats). Any thread. */
 #include "bus/metrics_text.h"
 #include "base/ascii.h"
@@ -14,8 +14,8 @@ enum {
     LABEL_MOST = 5 * EVB_TYPE_MAX + 32 /* a name or pattern with every byte escaped */
 };
 
-/* Rows of one metric stand together. The value is that of evbus_stat(), in seconds if the name of
- * the statistic says us or ms. */
+/* Rows of one metric must be adjacent. The value comes from evbus_stat(), and is converted to
+ * seconds if the statistic's name ends in _us or _ms. */
 static const struct row {
     const char *metric, *label, *stat, *help;
 } rows[] = {
@@ -95,8 +95,8 @@ static const struct row {
     {"leading", "", "leading", "Subscriptions that lead"},
 };
 
-/* Failures by cause. Where a row above has the sum of all, this is another metric, so that queries
- * of that one still find one value. */
+/* Failures by cause. Where a row above has the total, the breakdown is a separate metric, so that
+ * queries for the total still return a single value. */
 #define BIT(error) (1u << -EVBUS_##error)
 #define GAPS       ((1u << EVB_LOSSES) - 2) /* without EVB_LOSS_NONE */
 _Static_assert((int)EVB_LOSSES <= EVB_CAUSES_MOST && -EVBUS_ESYS < EVB_CAUSES_MOST,
@@ -175,7 +175,7 @@ void evb_metrics_label(char *out, size_t room, const char *name, const char *val
     snprintf(out + at, room - at, "\"");
 }
 
-/* Of several buses with one name, all but the first have a number behind it. */
+/* If several buses have the same name, all but the first get a suffix such as "#2". */
 static void write_bus(struct writer *writer, int at)
 {
     char name[EVB_TYPE_MAX * 2], label[LABEL_MOST];
@@ -229,7 +229,7 @@ static void write_rows(struct writer *writer)
     }
 }
 
-/* The number of failures with this cause, 0 for all that are not listed; -1: no row. */
+/* The number of failures with this cause (cause 0: all unlisted causes); -1: no row. */
 static int64_t read_cause(const evbus *bus, const struct by_cause *by, int cause)
 {
     const _Atomic int64_t *count = bus->metrics.causes[by->of];
@@ -325,7 +325,7 @@ static void write_labelled(struct writer *writer, const struct evb_labelled *of,
     evb_buf_fini(&before);
 }
 
-/* Only of those that are slow: there may be many subscriptions. */
+/* Only slow subscriptions have a value, because there may be many subscriptions. */
 static int64_t read_slow(const evbus_sub *sub, int which, char *label, size_t room)
 {
     (void)which;
@@ -376,7 +376,7 @@ static void write_histogram(struct writer *writer, const char *metric, const cha
     evb_buf_printf(&writer->out, "%lld\n", (long long)count);
 }
 
-/* `only` NULL: all, by their own names. */
+/* `only` NULL: writes all histograms under their own names. */
 static void write_histograms(struct writer *writer, const char *only, const char *name)
 {
     for (size_t i = 0; i < EVB_COUNT(histograms); i++) {
@@ -390,9 +390,9 @@ static void write_histograms(struct writer *writer, const char *only, const char
     }
 }
 
-/* ---- other names ---- */
+/* ---- aliases (metrics.names) ---- */
 
-/* The sum of all rows of a metric. False: there is none. */
+/* The sum of all rows of a metric. False: the metric is unknown. */
 static bool add_metric(const evbus *bus, const char *metric, size_t length, double *sum)
 {
     bool found = false;
@@ -478,7 +478,7 @@ static void remove_metric(struct evb_buf *out, const char *name)
     out->length -= (size_t)(rest - begin);
 }
 
-/* It replaces a built-in metric or an earlier alias with the same name. */
+/* An alias replaces a built-in metric or an earlier alias with the same name. */
 static void write_other(struct writer *writer, const char *name, const char *metrics)
 {
     char help[NAME_MOST * 2 + 20];
@@ -518,7 +518,7 @@ int evb_metrics_check(const evbus_config *config)
                     length, bad);
 }
 
-/* ---- all of it ---- */
+/* ---- the complete text ---- */
 
 char *evbus_metrics_text_many(const evbus *const *buses, int count)
 {
@@ -543,7 +543,7 @@ char *evbus_metrics_text_many(const evbus *const *buses, int count)
     EVB_FEATURES(labelled, feature)
         write_each_labelled(&writer, feature->labelled);
     write_histograms(&writer, NULL, NULL);
-    writer.prefix[0] = '\0'; /* of other names, all of the name is in the settings */
+    writer.prefix[0] = '\0'; /* aliases get no prefix */
     read_names(evb_config_text(buses[0]->config, EVB_CFG_METRICS_NAMES), &bad, write_other,
                &writer);
     char *text = evb_buf_take(&writer.out);

@@ -1,9 +1,9 @@
-/* metrics_text.h - the metrics of a bus as text: what its settings say of them. Any thread. */
+/* metrics_text.h - checks the metrics.* settings and writes Prometheus labels. Any thread. */
 #ifndef EVB_METRICS_TEXT_H
 #define EVB_METRICS_TEXT_H
 #include "config/config.h"
 
-/* metrics.*: 0, or EVBUS_EINVAL with a sentence. */
+/* Checks the metrics.* settings. 0, or EVBUS_EINVAL with its message set. */
 int evb_metrics_check(const evbus_config *config);
 
 /* Writes name="value", escaped for Prometheus. A byte that is not UTF-8 becomes the text \xNN. If

@@ -78,8 +78,8 @@ void evb_caller_attach(struct evb_caller *caller, struct evb_op *op)
     atomic_init(&op->caller, caller);
 }
 
-/* The loop needs the lock to answer, and frees the operation only afterwards. If it has taken
- * op->caller when the time is up, the answer is a moment away, and counts. */
+/* The loop needs the lock to deliver the result, and frees the operation only afterwards. If the
+ * loop has already taken op->caller at the timeout, the result is imminent and is awaited. */
 int evb_caller_wait(struct evb_caller *caller, int timeout_ms)
 {
     int64_t deadline_ms = evb_deadline_ms(timeout_ms);

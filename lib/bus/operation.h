@@ -32,7 +32,7 @@ struct evb_caller {    /* a thread that waits for an operation; on that thread's
     void *value;       /* owned; NULL: none */
     char message[512]; /* of a negative result */
 
-    /* after EVBUS_ETIMEDOUT: what evb_bus_away() said */
+    /* after EVBUS_ETIMEDOUT: the result of evb_bus_away() */
     bool away;
     char why[EVB_FAULT_TEXT];
 };
@@ -51,21 +51,22 @@ struct evb_op { /* the first member of each operation */
     struct evb_caller *_Atomic caller;
 
     /* loop only */
-    struct evb_node node; /* in its owner's list, or alone */
+    struct evb_node node; /* in its owner's list, or unlinked */
     bool finished;
 };
 
 /* A zeroed operation of `size` bytes. NULL: no memory. */
 void *evb_op_new(struct evbus *bus, const struct evb_op_type *type, size_t size);
-void evb_op_free(struct evb_op *op); /* one that was not posted, or has finished */
+void evb_op_free(struct evb_op *op); /* for an unposted or finished operation */
 /* 0: the result follows. Or the error of a bus that refuses calls, and the operation is freed. */
 int evb_op_post(struct evb_op *op);
-/* Posts it and waits: evb_caller_init(), evb_caller_wait() and evb_caller_fini() in one. */
+/* Posts the operation and waits: evb_caller_init(), evb_caller_wait() and evb_caller_fini() in
+ * one. */
 int evb_op_run(struct evb_op *op, struct evb_caller *caller, int timeout_ms);
 /* 0, or why the function `name` cannot wait for Redis on this thread with this timeout. */
 int evb_op_check_timeout(const struct evbus *bus, const char *name, int timeout_ms);
 
-/* The steps of evb_op_run(), for one who posts differently or uses the bus afterwards. */
+/* The steps of evb_op_run(), for a caller that posts differently or uses the bus afterwards. */
 void evb_caller_init(struct evb_caller *caller, struct evbus *bus);
 void evb_caller_attach(struct evb_caller *caller, struct evb_op *op); /* before it is posted */
 /* The result, with its error message; or EVBUS_ETIMEDOUT, whose message is left to the caller. */
@@ -74,7 +75,7 @@ void evb_caller_fini(struct evb_caller *caller);
 
 /* Loop only. */
 bool evb_op_is_abandoned(const struct evb_op *op); /* its caller has timed out */
-/* Takes it out of its list and delivers the result, once. An error's message must be set. */
+/* Unlinks the operation and delivers the result, once. An error's message must be set. */
 void evb_op_finish(struct evb_op *op, int result, void *value);
 void evb_op_end(struct evb_op *op, int result); /* finishes it without a value, and frees it */
 void evb_op_end_all(struct evb_node *list, int result);

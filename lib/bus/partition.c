@@ -1,4 +1,4 @@
-/* partition.c - which partition a type lies in. Any thread. */
+/* partition.c - maps event types to partitions. Any thread. */
 #include "bus/partition.h"
 #include "base/alloc.h"
 #include "base/err.h"
@@ -7,8 +7,8 @@
 #include "redis/topology/slot.h"
 #include <string.h>
 
-/* Hash tags whose slots lie at equal distances, so that masters with equal shares of the slots have
- * equal shares of the partitions. The first is that of a plain server. */
+/* Hash tags with evenly spaced slots, so that masters with equal shares of the slots have equal
+ * shares of the partitions. A server without sharding uses the first tag. */
 const char *const evb_partition_tags[EVB_PARTITIONS_MOST] = {
     "0", "654", "10", "36", "193", "634", "737", "522", "102", "440", "408", "496"};
 
@@ -73,8 +73,8 @@ void evb_partitions_free(struct evb_partition *all)
     evb_free(all);
 }
 
-/* Dead letters lie beside the events of their type: one script settles the one and publishes the
- * other. */
+/* Dead letters share the partition of the original type, because one script settles the event and
+ * publishes its dead letter. */
 static size_t without_suffix(const char *type, size_t length)
 {
     const size_t suffix = sizeof EVB_DEAD_SUFFIX - 1;

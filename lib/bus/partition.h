@@ -1,7 +1,7 @@
 /*
  * partition.h - where events live in Redis: a sharded Cluster has several partitions, which its
- * masters share, and any other topology has one. A type lies in one of them. Each has connections,
- * an outbox, a history and numbers of its own.
+ * masters share, and any other topology has one. Each type belongs to one partition. Each partition
+ * has its own connections, outbox, history and sequence numbers.
  */
 #ifndef EVB_PARTITION_H
 #define EVB_PARTITION_H
@@ -12,35 +12,37 @@
 
 struct evbus;
 
-enum { EVB_PARTITIONS_MOST = EVB_RIDERS }; /* what a sharded Cluster has: recorded there */
+/* The number of partitions of a sharded Cluster, which is also recorded in Redis. */
+enum { EVB_PARTITIONS_MOST = EVB_RIDERS };
 
-extern const char *const evb_partition_tags[EVB_PARTITIONS_MOST]; /* their hash tags */
+extern const char *const evb_partition_tags[EVB_PARTITIONS_MOST]; /* hash tag by partition */
 
-#define EVB_DEAD_SUFFIX    ".dead" /* of the type of dead letters */
-/* Letters that are stored as they are published count from here, which no outbox reaches. */
+#define EVB_DEAD_SUFFIX    ".dead" /* ends the type of a dead letter */
+/* The first sequence number of dead letters that are stored as they are published. No outbox
+ * reaches this number. */
 #define EVB_DEAD_FIRST_SEQ UINT64_C(1000000000000000)
 
 struct evb_partition {
     /* fixed after open */
     struct evbus *bus;    /* borrowed */
-    int number, count;    /* from 0 on, of so many that the bus has */
-    const char *tag;      /* of its keys and channels, static */
-    char *prefix, *inbox; /* owned: of its channels; this node's own channel there */
-    char *all; /* owned: the channel of all its events, for patterns; NULL: Redis has patterns */
+    int number, count;    /* index from 0; the bus's number of partitions */
+    const char *tag;      /* static: the hash tag of keys and channels */
+    char *prefix, *inbox; /* owned: the channel prefix; this node's inbox channel */
+    char *all; /* owned: channel with all events, for patterns; NULL: PSUBSCRIBE is used */
     size_t prefix_length;
 
     struct evb_redis redis;
 
     /* loop only */
-    struct evb_seen seen;      /* what came of its events */
+    struct evb_seen seen;      /* received events, for deduplication */
     uint64_t messages;         /* received */
-    struct evb_last_type type; /* of the last */
+    struct evb_last_type type; /* the last validated type */
     int64_t gap_from_us;       /* Unix time from which events may be missed; 0: none */
     int64_t gap_from_mono_us;  /* the same by the monotonic clock */
-    int64_t unkept_to_us;      /* the end of the last window; INT64_MAX: it is open */
-    int64_t unheard_ms;        /* monotonic: where it had no history yet it reads from there */
-    bool was_ready;            /* with history, once at least */
-    bool heard_unkept;         /* others' events came that no history has */
+    int64_t unkept_to_us;      /* end of the last outage; INT64_MAX: not over yet */
+    int64_t unheard_ms;        /* monotonic: where recovery starts without a position */
+    bool was_ready;            /* has connected with a history at least once */
+    bool heard_unkept;         /* has received unstored events from other buses */
     char gap_reason[160];
 };
 
@@ -56,25 +58,25 @@ struct evb_partition_settings {
     bool sharded; /* of a Cluster: several, with sharded channels */
 };
 
-/* Makes an array of them, without connections. NULL: no memory. */
+/* Creates the array of partitions, without connections. NULL: no memory. */
 struct evb_partition *evb_partitions_new(const struct evb_partition_settings *settings);
-void evb_partitions_free(
-    struct evb_partition *all); /* their connections have ended; NULL is fine */
-/* That of a type. Any thread, like the next ones; `all` is the array. */
+/* The connections must be closed. Accepts NULL. */
+void evb_partitions_free(struct evb_partition *all);
+/* The partition of a type; `all` is the array. Any thread, as are the following functions. */
 struct evb_partition *evb_partition_of(struct evb_partition *all, const char *type, size_t length);
-/* That of all types that the pattern matches; NULL: they may lie in several. */
+/* The partition of all types that the pattern matches; NULL: the types may span several. */
 struct evb_partition *evb_partition_of_pattern(struct evb_partition *all, const char *pattern,
                                                size_t length);
-/* That of a name which is no type's: a leader's, a claim's. */
+/* The partition of a name that is not a type, such as a leader's or a claim's. */
 struct evb_partition *evb_partition_of_name(struct evb_partition *all, const char *name);
-/* The one in which some bus is answered on this channel; NULL: none. */
+/* The partition in which this channel is the inbox of any bus; NULL: not an inbox channel. */
 struct evb_partition *evb_partition_of_inbox(struct evb_partition *all, const char *channel);
-/* Of a set of partitions. */
+/* The partition's bit in a set of partitions. */
 static inline uint64_t evb_partition_bit(const struct evb_partition *part)
 {
     return UINT64_C(1) << part->number;
 }
-/* Can Redis be asked? Any thread. */
+/* Whether the partition is connected and can send commands. Any thread. */
 static inline bool evb_partition_is_ready(const struct evb_partition *part)
 {
     return atomic_load(&part->redis.state) == EVB_REDIS_READY;

@@ -1,5 +1,5 @@
 /*
- * publish.c - the way out, in the order of this file. All of it runs on the publisher's thread.
+ * publish.c - the steps of publishing, in file order. All run on the publisher's thread.
  *
  *   check      the flags, and the event's size and data
  *   reserve    room in the outbox: a refusal changes nothing
@@ -7,7 +7,7 @@
  *              keeps it in redis/outbox/outbox.c and writes it in redis/shard/shard.c
  *   deliver    to the subscribers in this process (deliver.c, local/sub.c)
  *
- * Redis comes first: what a local handler publishes then follows its cause there, too.
+ * Redis comes first: an event that a local handler publishes then follows its cause in Redis, too.
  *
  * With EVBUS_BATCH an event is checked and given to the feature that makes batches, which publishes
  * several as one event.
@@ -76,7 +76,7 @@ static bool can_be_scheduled(const evbus_event *event, int flags)
     return !event->exchange && !(flags & (EVBUS_LOCAL_ONLY | EVBUS_BATCH));
 }
 
-/* A due time that Redis could await has passed only if the server's clock has passed it, too. */
+/* For an event that can be scheduled, the due time must also have passed on the server's clock. */
 static EVB_NOINLINE bool has_passed(const struct evbus *bus, const evbus_event *event, int flags)
 {
     const struct evb_partition *part =
@@ -92,7 +92,8 @@ static inline bool is_later(const struct evbus *bus, const evbus_event *event, i
            (!event->has_time || !has_passed(bus, event, flags));
 }
 
-/* Is it scheduled, or may it replace a scheduled event? None waits under a generated id. */
+/* Whether the event is scheduled or may replace a scheduled event. A newly generated id cannot
+ * match a scheduled event. */
 static bool is_for_later(const evbus_event *event, const struct evb_publish *publish)
 {
     return publish->later || (event->schedule && event->id.ptr && !event->exchange);
@@ -104,7 +105,7 @@ static bool has_own_form(const struct evbus *bus, const evbus_event *event, stru
     return form->time || form->data || form->beside || form->cloud;
 }
 
-/* Redis alone gets it, and subscribers when its time has come. */
+/* A scheduled event goes only to Redis, which delivers it to subscribers when it is due. */
 static EVB_NOINLINE int find_targets_later(const struct evbus *bus, const evbus_event *event,
                                            int flags)
 {
@@ -119,7 +120,7 @@ static EVB_NOINLINE int find_targets_later(const struct evbus *bus, const evbus_
     return EVB_FROM_REDIS;
 }
 
-/* Does Redis check it for a duplicate? Then subscribers in this process get it from Redis, too. */
+/* Whether Redis deduplicates the event. If so, local subscribers also receive it from Redis. */
 static inline bool is_deduplicated(const struct evbus *bus, const evbus_event *event)
 {
     return bus->dedups && event->id.ptr && !event->exchange;
@@ -224,14 +225,14 @@ static void take_job(struct evb_job *job)
     evb_outbox_take(item->outbox, item);
 }
 
-/* On the loop: the event does not go to Redis, and its publisher is told so. */
+/* On the loop: the event does not go to Redis, and the publisher gets its report. */
 static void report_job(struct evb_job *job)
 {
     struct evb_item *item = evb_container(job, struct evb_item, job);
     evb_outbox_report(item->outbox, item);
 }
 
-/* How many events have no report: 0 or 1, or more in a batch. */
+/* The number of events without a report callback: 0 or 1, or more in a batch. */
 static uint32_t count_silent(const struct evb_publish *publish)
 {
     uint32_t batched = extra_of(publish)->silent;
@@ -292,7 +293,7 @@ static struct evb_item *make_item(const struct evbus *bus, evbus_event *event, b
     return item;
 }
 
-/* True: the event goes with the one before it, which the loop has not taken yet. */
+/* True: the event was coalesced with the previous item, which the loop has not taken yet. */
 static bool join(struct evbus *bus, const evbus_event *event, bool local,
                  struct evb_publish *publish)
 {
@@ -349,13 +350,14 @@ void evb_publish_restored(struct evbus *bus, struct evb_item *item)
     evb_loop_post(&bus->loop, &item->job);
 }
 
-/* Is it for the next process if this one ends? Requests and answers are not. */
+/* Whether the next process sends the event from the outbox file. Requests and replies are not
+ * sent. */
 static bool outlives(const evbus_event *event, const struct evb_item *item)
 {
     return !event->exchange && !item->direct;
 }
 
-/* Posts a frozen event. `local`: it is also delivered here. 0, EVBUS_ENOMEM, or EVBUS_EFULL. */
+/* Posts a frozen event. `local`: local subscribers also get it. 0, EVBUS_ENOMEM, or EVBUS_EFULL. */
 static int post(struct evbus *bus, evbus_event *event, bool local, struct evb_publish *publish)
 {
     if (publish->route == EVB_ROUTE_NONE || publish->route == EVB_ROUTE_DROPPED) {
@@ -484,7 +486,7 @@ EVB_HOT int evb_publish_post(struct evbus *bus, evbus_event *event, int targets,
                                            : post_unlogged(bus, event, targets, flags, publish);
 }
 
-/* ---- deliver here ---- */
+/* ---- deliver locally ---- */
 
 /* The hops limit how long handlers that publish to each other keep the bus from closing. */
 static EVB_NOINLINE int post_closing(struct evbus *bus, evbus_event *event, int targets, int flags,
@@ -496,13 +498,13 @@ static EVB_NOINLINE int post_closing(struct evbus *bus, evbus_event *event, int 
         return rc;
     struct evb_text members = {event->type.ptr, event->type.length - (sizeof EVB_BATCH_SUFFIX - 1)};
     uint8_t hops = batch ? evb_bus_type_hops(bus, members, 0) : evb_bus_hops(bus, event);
-    evb_bus_type_hops(bus, event->type, hops); /* before it can come back */
+    evb_bus_type_hops(bus, event->type, hops); /* before the event can return from Redis */
     if ((rc = evb_publish_post(bus, event, targets, flags, publish)) == 0)
         event->hops = hops;
     return rc;
 }
 
-/* `given`: EVB_GIVEN, then the caller's reference is taken, or 0. */
+/* `given` is EVB_GIVEN to take over the caller's reference, or 0. */
 static inline int post_and_deliver(struct evbus *bus, struct evb_thread *thread, evbus_event *event,
                                    int targets, int flags, struct evb_publish *publish,
                                    unsigned given)
@@ -521,13 +523,13 @@ static inline int post_and_deliver(struct evbus *bus, struct evb_thread *thread,
         evb_recent_push(&bus->recent, event);
     unsigned from = publish->kept ? EVB_FROM_KEPT : EVB_FROM_LOCAL;
     if (evb_deliver(bus, thread, event, from | EVB_FROM_SELF | given, NULL) != 0) {
-        evb_count(&bus->metrics, EVB_COUNT_dropped, 1); /* no memory; it is on its way to Redis */
+        evb_count(&bus->metrics, EVB_COUNT_dropped, 1); /* no memory; Redis still gets it */
         return publish->bits;
     }
     return EVBUS_SENT_LOCAL | publish->bits;
 }
 
-/* ---- the whole way ---- */
+/* ---- entry points ---- */
 
 static EVB_NOINLINE int join_batch(struct evbus *bus, evbus_event *event, int flags,
                                    const struct evb_publish *publish)

@@ -1,5 +1,5 @@
 /*
- * publish.h - an event's way out: to Redis and to the subscribers in this process. Any thread,
+ * publish.h - publishes an event to Redis and to the subscribers in this process. Any thread,
  * except where a function says otherwise.
  */
 #ifndef EVB_PUBLISH_H
@@ -14,15 +14,15 @@ enum evb_route {
     EVB_ROUTE_DROPPED  /* the full outbox drops the event; no report */
 };
 
-/* What other parts of the library ask for, besides what a user can. All zero: nothing. */
+/* Publish options that only the library itself uses. All zero: none. */
 struct evb_publish_extra {
-    bool promised;           /* its room was reserved before: no limit refuses the event */
+    bool promised;           /* room was reserved earlier: no limit refuses the event */
     bool must_fit;           /* EVBUS_EFULL where the full outbox would drop the event */
     bool frozen;             /* the event is frozen already */
     size_t report_bytes;     /* memory that the report keeps, besides the event */
     uint32_t silent;         /* of a batch: how many of its events have no report */
-    struct evb_text channel; /* some bus's own, to publish on; ptr NULL: that of the type */
-    int64_t ttl_ms;          /* the event expires after this time or its own; 0: after its own */
+    struct evb_text channel; /* a bus's inbox to publish on; ptr NULL: the type's channel */
+    int64_t ttl_ms;          /* the shorter of this and the event's TTL applies; 0: none */
     struct evb_job *before;  /* posted to the loop right before the event; NULL: none */
 };
 
@@ -33,13 +33,13 @@ struct evb_publish {
     void *user;
     struct evb_publish_extra *extra; /* borrowed; NULL: nothing */
 
-    /* decided on the way */
+    /* set while publishing */
     struct evb_partition *part; /* of the event's type, or of the channel */
     enum evb_route route;
     bool history; /* the caller allows the history to keep the event */
-    bool kept;    /* the history will keep it */
-    bool later;   /* Redis keeps it until its time has come */
-    bool away;    /* outbox.full=off, and Redis is away: the event is dropped for that reason */
+    bool kept;    /* the history will store the event */
+    bool later;   /* a scheduled event: Redis holds it until it is due */
+    bool away;    /* dropped because Redis is unreachable and outbox.full=off */
     size_t size;  /* bytes reserved */
     int bits;     /* EVBUS_SENT_REDIS, EVBUS_SENT_OUTBOX or 0 */
 };
@@ -52,11 +52,12 @@ int evb_publish_check_data(const struct evbus *bus, const evbus_event *event, bo
  * the loop. 0, or EVBUS_EFULL, EVBUS_EAWAY, EVBUS_ENOMEM, EVBUS_EINVAL: nothing happened. */
 int evb_publish_post(struct evbus *bus, evbus_event *event, int targets, int flags,
                      struct evb_publish *publish);
-/* Makes the item of a frozen event a scheduled one or, with `due_ms` 0, one that replaces a
- * scheduled event now. The item has its outbox and `history`. False: no memory. */
+/* Turns a frozen event's item into a scheduled event or, with `due_ms` 0, into an immediate event
+ * that replaces a scheduled one. The item's `outbox` and `history` must be set. False: no
+ * memory. */
 bool evb_publish_schedule(const struct evbus *bus, struct evb_item *item, evbus_event *event,
                           int64_t due_ms);
-/* Posts an item from the outbox file, whatever the limits; owned by the loop from now on. */
+/* Posts an item from the outbox file, regardless of the limits. The loop then owns the item. */
 void evb_publish_restored(struct evbus *bus, struct evb_item *item);
 /* Publishes; counts a refusal. Returns what evbus_publish_event() does. */
 int evb_publish(struct evbus *bus, evbus_event *event, int flags, struct evb_publish *publish);

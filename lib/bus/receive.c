@@ -1,16 +1,16 @@
 /*
- * receive.c - the way in, in the order of this file. All of it runs on the loop.
+ * receive.c - the steps of receiving, in file order. All run on the loop.
  * redis/shard/shard.c brings live messages, redis/history/recovery.c brings entries of the history
  * that the bus had missed.
  *
  *   unfold        a bundle into its events
- *   echo?         an own event was delivered here when it was published
+ *   echo?         the bus's own events were delivered locally when they were published
  *   decode        the envelope
  *   seen before?  Redis sends a copy for each matching subscription, and publishers send again
  *                 after an outage
  *   deliver       to the subscribers in this process (deliver.c, local/sub.c)
  *
- * What cannot be delivered is read from the history later, or told as a gap.
+ * An event that cannot be delivered is read from the history later, or reported as a gap.
  */
 #include "bus/receive.h"
 #include "base/clock.h"
@@ -33,8 +33,8 @@ static bool is_echo(const struct evbus *bus, const struct evb_reply *envelope)
     return evb_codec_is_echo(envelope->text, envelope->length, bus->node, &seq);
 }
 
-/* Returns whether the echo is still to be delivered: subscriptions that follow positions
- * (bus->by_position) get an own event that was to be kept from its echo alone. */
+/* Returns whether the echo must still be delivered: subscriptions that track positions
+ * (bus->by_position) receive the bus's own stored events only through the echo. */
 static bool accept_echo(struct evb_partition *part, const struct evb_reply *channel,
                         const struct evb_reply *payload, uint64_t seq)
 {
@@ -140,8 +140,8 @@ int evb_receive_decode(struct evb_partition *part, const struct evb_reply *chann
 
 /* ---- seen before? ---- */
 
-/* An event without a position from before the end of the last outage must come in order: a late one
- * belongs to the loss that was told. Newer ones may be late, as Redis may refuse them at first. */
+/* An event without a position that predates the end of the last outage must arrive in order: a late
+ * one is part of the reported gap. Newer events may be late, as Redis may refuse them at first. */
 static enum evb_seen_kind kind_of(const struct evb_partition *part, const evbus_event *event)
 {
     if (!evb_position_is_none(event->position))
@@ -168,8 +168,8 @@ static bool is_new(struct evb_partition *part, const evbus_event *event, uint32_
                         now_ms);
 }
 
-/* Many live repeats in a row are logged: a process sends old events again, or uses the name of
- * another node. */
+/* A long run of live duplicates is logged: a process is resending old events, or uses another
+ * node's id. */
 static void drop_repeat(struct evb_partition *part, evbus_event *event, unsigned how)
 {
     struct evbus *bus = part->bus;
@@ -181,8 +181,8 @@ static void drop_repeat(struct evb_partition *part, evbus_event *event, unsigned
     evbus_event_unref(event);
 }
 
-/* Subscriptions that read the history for themselves may lack what the bus has had: a failover
- * takes it from the history before they have read it, and its publisher sends it again. */
+/* A subscription that reads the history itself may lack an event that the bus has seen: a failover
+ * can remove the event before the subscription reads it, and the publisher then resends it. */
 static enum evb_taken offer_repeat(struct evb_partition *part, struct evb_thread *thread,
                                    evbus_event *event, unsigned how, const struct evb_via *only)
 {
@@ -213,8 +213,8 @@ static bool comes_back(struct evbus *bus, evbus_event *event)
     return true;
 }
 
-/* Too late, as after closing. Subscriptions that follow positions note what they miss. Takes the
- * caller's reference. */
+/* Drops an event that arrives while the bus is closing. Subscriptions that track positions record
+ * the missed event. Takes the caller's reference. */
 static void discard(struct evbus *bus, struct evb_thread *thread, evbus_event *event)
 {
     event->repeat = true;
@@ -237,14 +237,14 @@ static int deliver(struct evb_partition *part, struct evb_thread *thread, evbus_
         evbus_event_unref(event);
         return 0;
     }
-    if (bus->recent.limit && !(how & EVB_ECHO)) /* publishing has kept an own event */
+    if (bus->recent.limit && !(how & EVB_ECHO)) /* publish.c has added own events */
         evb_recent_push(&bus->recent, event);
     how |= EVB_FROM_REDIS | EVB_GIVEN | evb_receive_from_self(bus, event);
     how |= evb_position_is_none(event->position) ? 0 : EVB_POSITIONED;
     return evb_deliver(bus, thread, event, how, only);
 }
 
-/* The common end of all ways in. Takes the caller's reference. */
+/* Deduplicates and delivers a live, held or recovered event. Takes the caller's reference. */
 static enum evb_taken deliver_once(struct evb_partition *part, evbus_event *event, unsigned how,
                                    const struct evb_via *only)
 {
@@ -265,7 +265,7 @@ static enum evb_taken deliver_once(struct evb_partition *part, evbus_event *even
         return taken;
     }
     if (seq && part->seen.unnoted && !evb_position_is_none(event->position)) {
-        evbus_event_unref(event); /* the history brings it again */
+        evbus_event_unref(event); /* recovery rereads it from the history */
         return EVB_NO_MEMORY;
     }
     if (seq)
@@ -288,7 +288,7 @@ static void tell_gap(struct evb_partition *part, enum evb_loss cause, const char
     part->redis.recovery.hooks->gap(&gap, part);
 }
 
-/* `sub` is the subscription that has read it; NULL: the gap is one in the event's type. */
+/* `sub` is the subscription that read the event; NULL: the gap is reported for the event's type. */
 static void tell_large(struct evb_partition *part, const struct evb_reply *channel,
                        const struct evb_reply *payload, int64_t at_ms, const evbus_sub *sub)
 {
@@ -305,8 +305,8 @@ static void tell_large(struct evb_partition *part, const struct evb_reply *chann
         tell_gap(part, EVB_LOSS_TOO_LARGE, reason, at_ms, pattern);
 }
 
-/* Redis sends a copy for the channel and for each matching pattern. The first of them, by name,
- * tells the gap. */
+/* Redis sends a copy for the channel and for each matching pattern. Only one copy reports the gap:
+ * the channel's, or else that of the first pattern by name. */
 static bool is_first_copy(struct evb_partition *part, const struct evb_reply *channel,
                           const struct evb_reply *pattern)
 {
@@ -324,8 +324,8 @@ static bool is_first_copy(struct evb_partition *part, const struct evb_reply *ch
     return true;
 }
 
-/* A live message could not be taken. The history is read from there again, or a gap is told.
- * `noted`: recovery has noted the message's position, if it has one. */
+/* Handles a live message that could not be delivered: rereads the history from there, or reports a
+ * gap. `noted`: recovery has recorded the message's position, if it has one. */
 static void miss(struct evb_partition *part, int error, bool noted, const struct evb_reply *channel,
                  const struct evb_reply *payload, const struct evb_reply *pattern)
 {
@@ -346,8 +346,8 @@ static void miss(struct evb_partition *part, int error, bool noted, const struct
 
 /* ---- a live message ---- */
 
-/* Returns whether the event goes on to deliver_once(); *only becomes the one subscription on the
- * wire whose subscribers get this copy. */
+/* Returns whether to pass the event to deliver_once(). Sets *only if this copy is restricted to the
+ * subscribers of one Redis channel or pattern. */
 static bool accept_live(struct evb_partition *part, evbus_event *event,
                         const struct evb_reply *channel, const struct evb_reply *pattern,
                         const struct evb_via **only)
@@ -365,14 +365,14 @@ static bool accept_live(struct evb_partition *part, evbus_event *event,
         evb_count(&bus->metrics, EVB_COUNT_foreign_dropped, 1);
         return false;
     }
-    if (evb_position_is_none(event->position)) /* who sent a request notices its loss */
+    if (evb_position_is_none(event->position)) /* a requester notices a lost request itself */
         part->heard_unkept = part->heard_unkept || !(self || event->exchange);
     else if (evb_recovery_takes(&part->redis.recovery, event))
         return false;
     if (event->seq || event->id.ptr)
         return true;
-    /* Nothing tells a second copy from a second event. So each copy goes only to those who
-     * subscribed by its name. */
+    /* Without a sequence number or id, duplicates cannot be detected. Each copy therefore goes only
+     * to the subscribers of the channel or pattern that it arrived on. */
     *only = evb_interest_of(part, name->text, name->length, pattern != NULL);
     return *only != NULL;
 }
@@ -395,8 +395,8 @@ static void receive_one(struct evb_partition *part, const struct evb_reply *chan
     const struct evbus *bus = part->bus;
     uint64_t seq;
     if (pattern && evb_partition_of_inbox(bus->partition, channel->text))
-        return; /* with an empty channel.prefix a wide pattern also brings replies to others */
-    if (channel == pattern) { /* in a Cluster, where nothing is left of it but its size */
+        return; /* without channel.prefix, a wide pattern also matches other buses' inboxes */
+    if (channel == pattern) { /* in a Cluster: an oversized message, known only by its size */
         char large[EVB_TOO_LARGE];
         evb_receive_too_large(bus, payload, large);
         tell_gap(part, EVB_LOSS_TOO_LARGE, large, evb_recovery_now_ms(&part->redis.recovery), ">");
@@ -413,7 +413,7 @@ static void receive_one(struct evb_partition *part, const struct evb_reply *chan
         receive_event(part, channel, payload, pattern, event, echo);
 }
 
-/* An own bundle of which nothing is to be delivered. */
+/* True if the bundle is this bus's own echo and none of its events needs delivery. */
 static bool is_echo_alone(struct evb_partition *part, const struct evb_reply *channel,
                           const struct evb_reply *payload, const struct evb_bundle *bundle)
 {

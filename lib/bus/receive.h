@@ -1,5 +1,5 @@
 /*
- * receive.h - an event's way in: from Redis to the subscribers in this process. Loop only.
+ * receive.h - delivers events from Redis to the subscribers in this process. Loop only.
  */
 #ifndef EVB_RECEIVE_H
 #define EVB_RECEIVE_H
@@ -7,7 +7,7 @@
 
 /* EVB_FROM_SELF if this bus published the event, else 0. */
 unsigned evb_receive_from_self(const struct evbus *bus, const evbus_event *event);
-/* What came is above event.max.bytes: both numbers. */
+/* Writes the error message for a message that is too large to receive, with its size. */
 enum { EVB_TOO_LARGE = 100 };
 void evb_receive_too_large(const struct evbus *bus, const struct evb_reply *message,
                            char why[EVB_TOO_LARGE]);
@@ -17,8 +17,8 @@ int evb_receive_decode(struct evb_partition *part, const struct evb_reply *chann
                        const struct evb_reply *envelope, evbus_event **event);
 /* At log level debug: a line about an event of another process, on its way to subscribers. */
 void evb_receive_log(struct evbus *bus, const evbus_event *event);
-/* A message on a channel; `pattern` NULL: the channel itself was subscribed. Has the form of struct
- * evb_redis_hooks.message; `part` is the struct evb_partition. */
+/* A message on a channel; `pattern` NULL: the channel itself was subscribed. Has the signature of
+ * struct evb_redis_hooks.message; `part` is the struct evb_partition. */
 void evb_receive_message(const struct evb_reply *channel, const struct evb_reply *payload,
                          const struct evb_reply *pattern, void *part);
 /* A live event that was held back while the history was read. EVB_TAKEN or EVB_NO_MEMORY. */
@@ -28,15 +28,15 @@ enum evb_taken evb_receive_held(struct evb_partition *part, evbus_event *event);
 int evb_receive_decode_entry(struct evb_partition *part, struct evb_position at,
                              const struct evb_reply *channel, const struct evb_reply *envelope,
                              evbus_event **event);
-/* Does the bus read missed events of the partition for this subscription? Some read the history
- * themselves, others do not need it. */
+/* Does the bus read missed events of the partition for this subscription? Some subscriptions read
+ * the history themselves, and others do not need it. */
 bool evb_receive_reads_for(const struct evb_partition *part, const evbus_sub *sub);
 /* An entry of the history that this bus had missed. EVB_TAKEN or EVB_NO_MEMORY. */
 enum evb_taken evb_receive_entry(struct evb_partition *part, struct evb_position at,
                                  const struct evb_reply *channel, const struct evb_reply *envelope);
 /* Decodes an entry for one subscription. *event is the caller's reference, or NULL if the
  * subscription does not get it. Adds EVB_FROM_SELF to *how for an own event. An event that is too
- * large is told as a gap. EVB_TAKEN or EVB_NO_MEMORY. */
+ * large is reported as a gap. EVB_TAKEN or EVB_NO_MEMORY. */
 enum evb_taken evb_receive_entry_for(struct evb_partition *part, const evbus_sub *sub,
                                      struct evb_position at, const struct evb_reply *channel,
                                      const struct evb_reply *envelope, unsigned *how,

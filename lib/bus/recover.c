@@ -1,5 +1,5 @@
-/* recover.c - what an outage cost: has it read from the history (redis/history/recovery.c), or
- * announces that it is lost. Loop only. */
+/* recover.c - recovers the events missed in an outage from the history (redis/history/recovery.c),
+ * or reports them as a gap. Loop only. */
 #include "bus/recover.h"
 #include "base/clock.h"
 #include "base/json_write.h"
@@ -25,7 +25,8 @@ static void write_gap(struct evb_buf *json, int64_t from_us, int64_t to_us,
     evb_buf_char(json, '}');
 }
 
-/* Gaps for whose event there is no memory are merged, and reported later. */
+/* If there is no memory for the evbus.gap event, the gap is merged with others and reported
+ * later. */
 static void tell(struct evbus *bus, int64_t from_us, int64_t to_us, const struct evb_gap *gap)
 {
     struct evb_buf json = {0};
@@ -68,8 +69,9 @@ static void announce(struct evbus *bus, int64_t from_us, int64_t to_us, const st
     tell(bus, from_us, to_us, gap);
 }
 
-/* Both clocks' milliseconds are cut off: it ends no earlier than what was lost. A position to
- * begin with may be another server's, and in the future here. */
+/* The end of the gap, rounded up because both clocks are truncated to milliseconds. The start may
+ * be another server's position and lie in the future, so the end is never earlier than the
+ * start. */
 static int64_t end_us(const struct evb_gap *gap)
 {
     return ((gap->to_ms > gap->from_ms ? gap->to_ms : gap->from_ms) + 1) * 1000;
@@ -103,8 +105,8 @@ void evb_recover_warn_of_eviction(struct evbus *bus, const char *policy)
                 : "waiting jobs and all other data of the bus");
 }
 
-/* The window in which events may be missing began at `from_us`. If the clock was set since, it is
- * as long by that clock as it was before. */
+/* Reports a gap from `from_us` until now. If the wall clock has stepped meanwhile, the gap is
+ * widened to cover the outage by both the old and the new clock. */
 static void announce_window(struct evb_partition *part, int64_t from_us, enum evb_loss cause,
                             const char *reason)
 {
@@ -137,7 +139,7 @@ void evb_recover_lost(struct evb_partition *part, const char *why)
 
 void evb_recover_away(struct evb_partition *part, const char *why)
 {
-    if (!part->gap_from_us) { /* away since it was opened */
+    if (!part->gap_from_us) { /* unreachable since the bus was opened */
         part->unheard_ms = part->bus->opened_ms;
         open_window(part, part->bus->opened_us, part->bus->opened_ms * 1000, why);
     }
@@ -156,7 +158,7 @@ static bool any_sub(const struct evb_partition *part,
     return any;
 }
 
-/* It relies on the bus's recovery, and Redis refuses it at maxmemory. */
+/* The subscription relies on the bus's recovery, and Redis refuses its channel at maxmemory. */
 static bool is_starved(const struct evb_partition *part, const evbus_sub *sub)
 {
     return evb_receive_reads_for(part, sub) && evb_interest_is_starved(sub->entry->via, part);
@@ -173,8 +175,8 @@ bool evb_recover_is_connected(const struct evbus *bus)
     return connected;
 }
 
-/* With history the window is no gap: what is kept will be read. But for events that nobody keeps;
- * whoever has heard such before must expect that it missed some. */
+/* With a history, an outage is not a gap, because stored events are recovered. Unstored events are
+ * the exception: a bus that has received any before must assume that it missed some. */
 void evb_recover_ready(struct evb_partition *part)
 {
     struct evb_redis *redis = &part->redis;
@@ -205,7 +207,7 @@ void evb_recover_ready(struct evb_partition *part)
         evb_recovery_ready(&redis->recovery, any_sub(part, evb_receive_reads_for));
 }
 
-/* ---- what the history brings ---- */
+/* ---- recovery hooks ---- */
 
 static enum evb_taken on_entry(struct evb_position at, const struct evb_reply *channel,
                                const struct evb_reply *envelope, void *user)
@@ -221,7 +223,8 @@ static enum evb_taken on_held(evbus_event *event, void *user)
     return evb_receive_held(user, event);
 }
 
-/* Any gap in the recovery can hide a rollback. One with a pattern is about a single message. */
+/* Any gap in the recovery can hide a rollback. A gap with a pattern concerns only a single
+ * message. */
 static void on_gap(const struct evb_gap *gap, void *user)
 {
     struct evb_partition *part = user;

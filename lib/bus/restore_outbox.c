@@ -28,7 +28,7 @@ static struct evb_text suffix(struct evb_text text, size_t length)
     return (struct evb_text){text.ptr + text.length - length, (uint32_t)length};
 }
 
-/* What follows the first `marker`; NULL: it has none. */
+/* The text after the first `marker`; ptr NULL: no marker. */
 static struct evb_text after(struct evb_text text, const char *marker)
 {
     const char *at = memmem(text.ptr, text.length, marker, strlen(marker));
@@ -96,9 +96,9 @@ static int partition_before(struct evb_text channel, struct evb_text type)
     return 0;
 }
 
-/* In a Cluster a node numbers its events for each partition. One server would take the lower
- * numbers for duplicates, so each partition's events get a node of their own. Every process
- * derives the same one. */
+/* In a Cluster, a node has separate sequence numbers for each partition. A single server would
+ * treat the lower numbers as duplicates, so each partition's events get their own node id. Every
+ * process derives the same id. */
 static void separate(struct evb_item *item, int partition)
 {
     char *node = (char *)evb_item_node(item), text[EVB_NODE_LENGTH + 1] = "";
@@ -107,8 +107,8 @@ static void separate(struct evb_item *item, int partition)
     memcpy(node, text, EVB_NODE_LENGTH);
 }
 
-/* The outbox waits for all answers whenever the node changes, so those of one node stay together.
- * A Cluster keeps no order between partitions either. */
+/* The outbox waits for all replies whenever the node id changes, so each node's events are kept
+ * together. A Cluster does not order events across partitions either. */
 static void release_held(struct restore *restore)
 {
     for (int i = 0; i < EVB_PARTITIONS_MOST; i++)
@@ -186,8 +186,8 @@ static bool restore_dedup_id(struct evb_item *item, struct evb_text envelope, st
     return done;
 }
 
-/* An acknowledged record enters the window, unless it has expired or its mark is in another
- * history. False: it does not. */
+/* Puts an acknowledged record into the failover window. False: the window is disabled, the record
+ * has expired, or its publisher's mark is in another history (`moved`). */
 static bool enter_window(struct evb_item *item, const struct evb_record *record, bool moved)
 {
     int64_t age_ms = evb_clock_us() / 1000 - record->acked_ms;
