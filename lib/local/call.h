@@ -15,8 +15,8 @@ struct evb_call {
     /* written by stages */
     evbus_event *view; /* ref: what the handler gets instead of `event`, or NULL */
     void *claim;       /* borrowed: the claim stage's */
-    bool is_poll;      /* it counts neither as a delivered event nor towards the limit */
-    bool redelivered;  /* it was not handled, and a stage delivers it again */
+    bool is_poll;      /* a poll: counts neither as a delivery nor towards the limit */
+    bool redelivered;  /* the event was not handled, and a stage redelivers it */
     int error;         /* why a stage has not accepted the result; the message is set */
     /* The handler's result, unless a stage knows that the delivery ended in another way. */
     enum evb_answer outcome;
@@ -28,10 +28,10 @@ struct evb_stage {
     void (*end)(struct evb_call *call, const struct evb_result *result);
 };
 
-/* Puts the stage around those that the subscription has, before its first event. Its handler must
+/* Adds an outermost stage, before the subscription's first event. The subscription's handler must
  * be set. 0, or EVBUS_ENOMEM. */
 int evb_sub_add_stage(evbus_sub *sub, const struct evb_stage *stage);
-/* The first stage, if there is a limit. 0, or EVBUS_ENOMEM. */
+/* Adds the stage for limit=, which must be the first stage. 0, or EVBUS_ENOMEM. */
 int evb_sub_set_limit(evbus_sub *sub, int64_t most, void (*leave)(evbus_sub *sub));
 
 /* `call` has `sub` and `event`, and is otherwise zero. True: evb_call_end() must follow. False: a

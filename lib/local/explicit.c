@@ -6,12 +6,12 @@
 #include "base/fork.h"
 #include "local/call.h"
 
-/* One event in flight. The program gets a view of its own, which owns this. */
+/* One event in flight. The program gets its own alias of the event, which owns this struct. */
 struct flight {
     struct evb_delivery delivery;
-    struct evb_call call;       /* with references to its subscription and, until it ends, event */
-    struct evb_lane_item *item; /* borrowed from the lanes, until the call ends */
-    int64_t began_us;           /* monotonic; 0: its duration is not measured */
+    struct evb_call call; /* references the subscription and, until the call ends, the event */
+    struct evb_lane_item *item;      /* borrowed from the lanes, until the call ends */
+    int64_t began_us;                /* monotonic; 0: its duration is not measured */
     const struct evb_tracer *tracer; /* borrowed; NULL: it is not traced */
 
     /* under the subscription's lock */
@@ -89,7 +89,8 @@ static void report_outcome(const struct flight *flight)
                           evb_clock_mono_us() - flight->began_us);
 }
 
-/* The flight is in no list. Returns the error of a stage that has not accepted the result. */
+/* Ends the call of a flight that is in no list. Returns the error of a stage that has not accepted
+ * the result. */
 static int land(struct flight *flight, const struct evb_result *result)
 {
     struct evb_call *call = &flight->call;
@@ -143,7 +144,7 @@ static int complete(evbus_event *event, const struct evb_result *result)
                                              "event was in flight: it counts as returned");
 }
 
-/* The program has released the event. If it has not completed it, groups and claims count an
+/* The program has released the event. If the event was not completed, groups and claims count an
  * attempt, so that such a program cannot get the event for ever. */
 static void gone(struct evb_delivery *delivery)
 {
@@ -178,7 +179,7 @@ static void watch(struct flight *flight, struct evb_thread *thread)
     }
 }
 
-/* Lists the flight, unless the subscription was abandoned meanwhile. */
+/* Adds the flight to `in_flight`, unless the subscription was abandoned meanwhile. */
 static bool take_off(struct flight *flight)
 {
     evbus_sub *sub = flight->call.sub;

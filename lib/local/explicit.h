@@ -10,18 +10,18 @@
 
 struct evb_answered;
 
-/* What a bus knows of the events in flight of all such subscriptions. */
+/* A bus's counters for the events in flight of all ack=explicit subscriptions. */
 struct evb_flights {
-    atomic_int by_hops[EVB_HOPS_MOST + 1]; /* their number, by the event's `hops` */
+    atomic_int by_hops[EVB_HOPS_MOST + 1]; /* events in flight, by the event's `hops` */
     atomic_int working;     /* threads that are taking or completing; the loop outlives them */
     atomic_uint operations; /* how often such work has begun */
-    atomic_bool closing;    /* the bus is: a returned event ends its subscription */
+    atomic_bool closing;    /* the bus is closing: a returned event ends its subscription */
     _Atomic int64_t lost;   /* events without a checkpoint or group that closing has dropped */
 };
 
 struct evb_explicit {
     /* fixed after init */
-    evbus_sub *sub;              /* borrowed: it owns this */
+    evbus_sub *sub;              /* borrowed; owns this struct */
     struct evb_flights *flights; /* borrowed from the subscription's keeper */
 
     /* under the subscription's lock */
@@ -29,13 +29,14 @@ struct evb_explicit {
     bool abandoned; /* evb_explicit_abandon() was called */
 
     /* under the queue's lock */
-    struct evb_node member;    /* in the queue, with a reference, until it has ended */
-    struct evb_node ready;     /* among those that may be able to start an event */
-    struct evb_answered *last; /* ref to its event: the answer that reports its end */
+    struct evb_node member;    /* in the queue, with a reference, until the subscription ends */
+    struct evb_node ready;     /* in the queue's list of subscriptions that may start an event */
+    struct evb_answered *last; /* the answer that reports the end; holds a ref to its event */
 };
 
 /* Makes `sub` such a subscription, with at most `width` events in flight. Takes the lanes, also on
- * failure. ended() is called once when it has ended, without a lock. 0, or EVBUS_ENOMEM. */
+ * failure. ended() is called once when the subscription has ended, without a lock. 0, or
+ * EVBUS_ENOMEM. */
 int evb_explicit_init(evbus_sub *sub, struct evb_lanes *lanes, int width,
                       struct evb_flights *flights, void (*ended)(evbus_sub *sub));
 /* Starts up to `max` events and returns their number, or EVBUS_ENOMEM. Call it between
@@ -43,7 +44,7 @@ int evb_explicit_init(evbus_sub *sub, struct evb_lanes *lanes, int width,
 int evb_explicit_take(evbus_sub *sub, struct evb_thread *thread, evbus_event **events, int max);
 /* Ends the subscription and returns its events in flight; completing them fails from now on. */
 void evb_explicit_abandon(evbus_sub *sub);
-/* Drops the backlog of one that has ended. */
+/* Drops the backlog of a subscription that has ended. */
 void evb_explicit_clear(evbus_sub *sub);
 
 void evb_flights_enter(struct evb_flights *flights);

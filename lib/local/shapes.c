@@ -1,4 +1,4 @@
-/* shapes.c - patterns by the places of their wildcards. Called by the registry, under its lock. */
+/* shapes.c - indexes patterns by wildcard position. Called by the registry, under its lock. */
 #include "local/shapes.h"
 #include "base/alloc.h"
 #include "base/err.h"
@@ -8,9 +8,9 @@
 #include <string.h>
 
 struct shape {
-    struct evb_map_slot slot; /* by its text */
+    struct evb_map_slot slot; /* keyed by `text` */
     struct evb_node node;
-    size_t count; /* of its patterns */
+    size_t count; /* number of patterns with this shape */
     char text[];  /* a pattern without its words: "..*" of "task.done.*" */
 };
 
@@ -79,14 +79,14 @@ void evb_shapes_remove(struct evb_shapes *shapes, const char *pattern, size_t le
         forget(shapes, shape);
 }
 
-/* The pattern of this shape that matches the type; its length, 0: none does. */
+/* Writes the pattern of this shape that matches the type. Returns its length; 0: none matches. */
 static size_t fill(const struct shape *shape, const char *type, size_t length,
                    char pattern[EVB_TYPE_MAX])
 {
     const char *mark = shape->text, *marks_end = mark + shape->slot.length;
     const char *p = type, *end = type + length;
     char *out = pattern;
-    for (;;) { /* both stand at the beginning of a word */
+    for (;;) { /* `mark` and `p` are at the start of a word */
         const char *dot = memchr(p, '.', (size_t)(end - p)), *word_end = dot ? dot : end;
         if (mark < marks_end && *mark == '>') {
             *out++ = '>';
