@@ -1,9 +1,9 @@
 /*
- * inside.c - a Redis inside a test program (evbus_test.h): its connections, its clock, and the
- * faults it is asked for.
+ * inside.c - the in-process Redis for test programs (evbus_test.h): connections, clock and fault
+ * injection.
  *
- * Its own thread serves the connections. The functions of the header tell it what to do and wait
- * until it has seen it.
+ * A server thread serves the connections. The public functions change the server's settings and,
+ * where necessary, wait until that thread has applied them.
  */
 #include "testing/store.h"
 #include <errno.h>
@@ -26,15 +26,15 @@
 #include <unistd.h>
 
 enum {
-    CONNS = 512,           /* those beyond are closed at once */
-    WORDS = 8000,          /* of a request; Lua takes no more */
-    WORD_MOST = 512 << 20, /* bytes; more than that is no request */
-    CHUNK = 65536,         /* read at a time */
-    STEP_LEAST_MS = 20,    /* what is due within so short a time happens together */
-    ROUNDS_MOST = 10000    /* of a service that never comes to rest */
+    CONNS = 512,           /* further connections are closed immediately */
+    WORDS = 8000,          /* arguments per request; Lua's limit */
+    WORD_MOST = 512 << 20, /* bytes per argument; more is a protocol error */
+    CHUNK = 65536,         /* minimum free buffer space for a read */
+    STEP_LEAST_MS = 20,    /* minimum clock step; timers within one step fire together */
+    ROUNDS_MOST = 10000    /* iteration limit for a program that never becomes idle */
 };
 
-struct late { /* bytes whose time has not come */
+struct late { /* a delayed reply or message */
     struct late *next;
     int64_t at_us;
     size_t length;
@@ -42,17 +42,17 @@ struct late { /* bytes whose time has not come */
 
 struct input {
     char *bytes;                /* owned */
-    size_t start, length, room; /* those from start to length are not answered yet */
-    size_t lacks;               /* no whole request is among so many */
+    size_t start, length, room; /* bytes from `start` to `length` are unanswered */
+    size_t lacks;               /* the next request is known to be longer than this */
 };
 
 struct conn {
     unsigned client; /* 0: no connection */
     int fd;
     struct input in;
-    int64_t until_us;     /* then it gets an empty one; 0: it was not tried yet */
-    unsigned turn;        /* who has waited longer has a lower one */
-    struct evbuffer *out; /* first what may go now, `ready` bytes, then what is late */
+    int64_t until_us;     /* when the blocked request times out; 0: not blocked */
+    unsigned turn;        /* lower for a connection that blocked earlier */
+    struct evbuffer *out; /* `ready` bytes to send now, then the delayed bytes */
     size_t ready;
     struct late *late, **late_end;
 };
@@ -63,24 +63,24 @@ struct evbus_test {
     int listener, wake;
     pthread_t thread;
     locale_t locale;
-    /* own thread */
+    /* server thread only */
     struct evb_store *store;
     struct conn conns[CONNS];
-    int used; /* of them: those behind were never connections */
+    int used; /* number of slots in `conns` that have ever been used */
     unsigned clients, turns;
-    bool stored; /* something, since those that wait were looked at */
+    bool stored; /* an event was stored since blocked requests were last retried */
     int state_now;
     /* under lock */
     pthread_mutex_t lock;
     pthread_cond_t settled_more;
-    unsigned asked, settled; /* questions whether it is at rest, and answers */
-    unsigned moved;          /* counts all that came and went */
+    unsigned asked, settled; /* idle checks requested, and completed */
+    unsigned moved;          /* counts accepts, reads, writes and closes */
     int state, lose;
     int64_t delay_us;
     bool stopping;
 };
 
-static _Atomic int64_t ahead_us; /* of the process, as for its buses */
+static _Atomic int64_t ahead_us; /* process-wide clock offset, the same as for the buses */
 
 static int64_t now_us(void *user)
 {
@@ -90,7 +90,7 @@ static int64_t now_us(void *user)
     return (int64_t)now.tv_sec * 1000000 + now.tv_nsec / 1000 + atomic_load(&ahead_us);
 }
 
-/* ---- connections: on the own thread, under lock ---- */
+/* ---- connections: on the server thread, under lock ---- */
 
 static void hang_up(struct evbus_test *redis, struct conn *conn)
 {
@@ -182,7 +182,7 @@ static void write_some(struct evbus_test *redis, struct conn *conn)
     }
 }
 
-/* What is not read yet moves to the front, so that a large request is moved once. */
+/* Unprocessed bytes move to the front first, so that a large request is moved only once. */
 static void read_some(struct evbus_test *redis, struct conn *conn)
 {
     struct input *in = &conn->in;
@@ -233,8 +233,8 @@ static enum found take_number(const char **at, const char *end, char mark, size_
     return p[1] == '\n' ? WHOLE : NONE;
 }
 
-/* An array of texts, as the Redis protocol has it. It stays in `in`, and is looked for again when
- * as much has come as it needs. */
+/* Parses a RESP array of bulk strings, which stays in `in`. An incomplete request is parsed again
+ * once enough bytes have arrived. */
 static enum found find_request(struct input *in, struct request *request)
 {
     const char *first = in->bytes + in->start, *end = in->bytes + in->length, *at = first;
@@ -256,7 +256,8 @@ static enum found find_request(struct input *in, struct request *request)
     return found;
 }
 
-/* Tries the next request. False: there is none yet, it waits, or the connection is gone. */
+/* Runs the next request. False: the request is incomplete or blocked, or the connection is
+ * closed. */
 static bool answer(struct evbus_test *redis, struct conn *conn)
 {
     static const char nothing[] = "*-1\r\n";
@@ -289,7 +290,7 @@ static bool answer(struct evbus_test *redis, struct conn *conn)
     return conn->client != 0;
 }
 
-/* The one that waits next longest. */
+/* The connection that blocked next after `turn`; NULL: none. */
 static struct conn *waiting_after(struct evbus_test *redis, unsigned turn)
 {
     struct conn *first = NULL;
@@ -299,7 +300,7 @@ static struct conn *waiting_after(struct evbus_test *redis, unsigned turn)
     return first;
 }
 
-/* Who waits longest comes first. True: one of them has its answer. */
+/* Retries blocked requests, oldest first. True: at least one was answered. */
 static bool answer_waiting(struct evbus_test *redis)
 {
     bool any = false;
@@ -312,7 +313,7 @@ static bool answer_waiting(struct evbus_test *redis)
     return any;
 }
 
-/* What one client stores may be what others wait for: they get it before the next one asks. */
+/* After a request stores an event, blocked requests are retried before the next request runs. */
 static void answer_all(struct evbus_test *redis)
 {
     bool more;
@@ -330,7 +331,7 @@ static void answer_all(struct evbus_test *redis)
 
 /* ---- the thread ---- */
 
-/* Under lock: in how many ms there is something to send. */
+/* Under lock: milliseconds until the next delayed reply or timeout of a blocked request. */
 static int due_ms(const struct evbus_test *redis)
 {
     int64_t first_us = INT64_MAX, time_us = now_us(NULL);
@@ -373,7 +374,7 @@ static nfds_t watch(const struct evbus_test *redis, struct pollfd polls[CONNS + 
     return count;
 }
 
-/* `known` connections were polled; one may come in addition. */
+/* `known` connections were polled; one more may be accepted. */
 static void work(struct evbus_test *redis, const struct pollfd *polls, int known)
 {
     if (polls[1].revents)
@@ -418,8 +419,8 @@ static void *serve(void *arg)
 
 /* ---- the test's threads ---- */
 
-/* Under lock: waits until the thread has seen what changed and finds nothing to do. Returns how
- * much has moved so far. */
+/* Under lock: waits until the server thread has applied all changes and is idle. Returns the
+ * activity counter `moved`. */
 static unsigned settle_locked(struct evbus_test *redis)
 {
     uint64_t one = 1;
@@ -438,8 +439,8 @@ static unsigned settle(struct evbus_test *redis)
     return moved;
 }
 
-/* Until nothing moves. In how many ms something is due, which was `next_ms` for the buses, or an
- * error. */
+/* Runs the server and the buses until both are idle. `next_ms` is the time until the buses' next
+ * timer. Returns the milliseconds until the next timer of either, or an error. */
 static int settle_all(struct evbus_test *redis, unsigned before, int next_ms)
 {
     unsigned moved;
@@ -461,8 +462,8 @@ struct step {
     unsigned moved;
 };
 
-/* The buses' clocks have moved. What has waited here for long enough is answered before they lose
- * patience. */
+/* The buses' clocks have advanced. The server sends the replies that are now due before the buses
+ * can time out. */
 static void follow(void *user)
 {
     struct step *step = user;
@@ -470,7 +471,7 @@ static void follow(void *user)
     step->moved = settle(step->redis);
 }
 
-/* From one time when something is due to the next. */
+/* Advances the clock in steps, from one due timer to the next. */
 int evbus_test_advance(evbus_test *redis, int64_t ms)
 {
     if (!redis)
@@ -565,7 +566,7 @@ static void release(struct evbus_test *redis)
     errno = error;
 }
 
-/* Signals are the test's own threads' business. */
+/* The server thread blocks all signals, so that the test's own threads receive them. */
 static int start_thread(struct evbus_test *redis)
 {
     sigset_t all, before;
@@ -585,7 +586,7 @@ evbus_test *evbus_test_start(void)
     pthread_cond_init(&redis->settled_more, NULL);
     redis->listener = -1;
     redis->wake = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
-    redis->locale = newlocale(LC_ALL_MASK, "C", NULL); /* Lua reads and sorts by the thread's */
+    redis->locale = newlocale(LC_ALL_MASK, "C", NULL); /* Lua uses the thread's locale */
     struct evb_store_hooks hooks = {.now_us = now_us, .send = send_to, .user = redis};
     if (redis->wake >= 0 && redis->locale && listen_at(redis)) {
         errno = ENOMEM;

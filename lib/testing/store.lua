@@ -1,18 +1,18 @@
--- store.lua - what Redis does with the commands that libevbus and its scripts use, as version 7.0 does it. streams.lua
--- has those of streams.
+-- store.lua - implements the Redis commands that libevbus and its scripts use, with the behaviour of Redis 7.0.
+-- The stream commands are in streams.lua.
 --
--- store.c loads it and calls the two functions that it returns. An answer is a number, a string, false (nothing), a
--- table of answers, {ok = text} or {err = text}: the form that Redis's own scripts know.
+-- store.c loads this file and calls the two functions that it returns. As in Redis scripts, a reply is a number, a
+-- string, false (nil), a table of replies, {ok = text} or {err = text}.
 
 local now_us, send, sha1, add_streams = ...
 
-local commands = {}             -- name -> {least = how many words it takes, run = function}
+local commands = {}             -- name -> {least = minimum argument count, run = function}
 local databases, keys = {}, nil -- keys: of the database in use
-local clients, client = {}, nil -- client: the one that asks
-local channels, patterns = {}, {} -- what is subscribed to -> {client -> true}
+local clients, client = {}, nil -- client: the sender of the current request
+local channels, patterns = {}, {} -- channel or pattern -> {client -> true}
 local scripts = {}              -- SHA-1 -> function
--- The request at work: its time, the same for a whole script; is a script at work; for how long it waits, nil if
--- it does not; and whether it has stored or published an event.
+-- The current request: its time, constant during a script; whether a script is running; its timeout if it blocks,
+-- else nil; and whether it has stored or published an event.
 local request = {now_us = 0, now = 0, in_script = false, wait_ms = nil, stored = false}
 
 local WRONG = 'WRONGTYPE Operation against a key holding the wrong kind of value'
@@ -32,7 +32,7 @@ local function integer(text)
   return tonumber(text)
 end
 
--- The words from words[at] on: `known` says how many values each takes.
+-- Parses the options from words[at] on. `known` maps each option to its number of values.
 local function options(words, at, known)
   local found = {}
   while words[at] do
@@ -158,8 +158,8 @@ command('HLEN', 1, function(key)
   return count
 end)
 
--- Lua's pattern for one of the bytes behind a "[" of a glob, and where the rest of the glob begins. As Redis reads
--- them: bytes have a sign, ranges go both ways, and a set that does not end lasts to the end.
+-- Converts the character class after a glob's "[" to a Lua pattern, and also returns the index where the class ends.
+-- As in Redis, bytes are signed, ranges may be reversed, and an unterminated class extends to the end of the glob.
 local function set_of(glob, at)
   local negated, bytes = string.sub(glob, at, at) == '^', {}
   local function signed(place) return (string.byte(glob, place) + 128) % 256 - 128 end
@@ -182,7 +182,7 @@ local function set_of(glob, at)
   return (negated and '[^' or '[') .. table.concat(bytes) .. ']', at
 end
 
--- The glob as a pattern of Lua's: * ? [a-z] [^a-z], and \ before a byte that stands for itself.
+-- Converts a glob to a Lua pattern. Supports * ? [a-z] [^a-z], and \ to escape a byte.
 local function matcher(glob)
   local at, out = 1, {'^'}
   while at <= #glob do
@@ -203,7 +203,7 @@ local function matcher(glob)
   return table.concat(out) .. '$'
 end
 
--- All at once: Redis, too, takes COUNT for a hint.
+-- Returns all fields at once: COUNT is only a hint in Redis, too.
 command('HSCAN', 2, function(key, _, ...)
   local how, found = options({...}, 1, {MATCH = 1, COUNT = 1}), {}
   local pattern = matcher(how.MATCH and how.MATCH[1] or '*')
@@ -233,7 +233,7 @@ end)
 
 local function list_new() return {first = 1, last = 0} end
 
--- The place of the first item for which is_below(item) is false. It is true for all before that one.
+-- Binary search for the index of the first item for which is_below(item) is false.
 local function find(list, is_below)
   local low, high = list.first, list.last + 1
   while low < high do
@@ -370,7 +370,7 @@ local function wire(reply, out)
     out[#out + 1] = string.format('$%d\r\n', #reply)
     out[#out + 1] = reply
     out[#out + 1] = '\r\n'
-  elseif kind == 'number' then -- what a script returns may be a fraction: Redis cuts it
+  elseif kind == 'number' then -- a script may return a fraction, which Redis truncates
     out[#out + 1] = string.format(':%.0f\r\n', reply < 0 and math.ceil(reply) or math.floor(reply))
   elseif not reply then
     out[#out + 1] = '$-1\r\n'
@@ -554,8 +554,8 @@ end)
 
 local while_listening = {SUBSCRIBE = true, PSUBSCRIBE = true, UNSUBSCRIBE = true, PUNSUBSCRIBE = true, PING = true}
 
--- A client's request: the bytes of the answer, or nil and for how long it waits for one (ms; 0: for ever); and whether
--- it has stored or published an event.
+-- Runs a client's request. Returns the encoded reply, or nil if the request blocks; the timeout of a blocked request
+-- (ms; 0: none); and whether the request has stored or published an event.
 local function answer(id, words)
   client = clients[id] or {id = id, database = 0, count = 0, channels = {}, patterns = {}}
   clients[id] = client

@@ -1,4 +1,4 @@
--- streams.lua - the commands of streams and their groups. store.lua calls it with what both use.
+-- streams.lua - the stream and consumer group commands. store.lua runs this file and passes the shared helpers.
 
 local store = ...
 local command, look, fail, options, integer = store.command, store.look, store.fail, store.options, store.integer
@@ -11,7 +11,7 @@ local MOST = 18446744073709551615
 local NO_KEY = 'ERR The XGROUP subcommand requires the key to exist. Note that for CREATE you may want to use the ' ..
     'MKSTREAM option to create an empty stream automatically.'
 
--- Positions are {ms = , n = }, and so are entries and what a group's members have in hand.
+-- Positions are {ms = , n = }, and stream entries and a group's pending entries have the same fields.
 local function is_before(a, b) return a.ms < b.ms or a.ms == b.ms and a.n < b.n end
 local function text_of(position) return string.format('%.0f-%.0f', position.ms, position.n) end
 local function position(text, n)
@@ -20,7 +20,7 @@ local function position(text, n)
   return {ms = tonumber(ms), n = tonumber(rest) or n}
 end
 
--- Where list[...] from one position to another begins and ends.
+-- The first and last index of the items of `list` between two positions.
 local function span(list, from, till)
   local function edge(text, n)
     if text == '-' then return {ms = 0, n = 0} end
@@ -54,8 +54,8 @@ local function entry_drop(stream, at)
   remove(stream.order, at)
 end
 
--- [MAXLEN|MINID [=|~] edge [LIMIT n]] from words[at] on: a function that does so, and where the next word stands. `~`
--- lets Redis keep more than was asked for; here nothing does.
+-- Parses [MAXLEN|MINID [=|~] edge [LIMIT n]] from words[at] on. Returns a function that trims, and the index of the
+-- next word. `~` lets Redis keep more entries than requested; trimming here is always exact.
 local function trimming(words, at)
   local by = string.upper(words[at] or '')
   if by ~= 'MAXLEN' and by ~= 'MINID' then return nil, at end
@@ -142,9 +142,9 @@ end
 command('XRANGE', 3, function(key, from, till, ...) return range(key, from, till, false, {...}) end)
 command('XREVRANGE', 3, function(key, till, from, ...) return range(key, from, till, true, {...}) end)
 
--- ---- groups of streams ----
+-- ---- consumer groups ----
 
--- A group has its position, what is in the hand of its consumers, sorted, and these by name.
+-- A group has its position, a sorted list of pending entries, and its consumers by name.
 local function group_of(key, name, otherwise)
   local stream = look(key, 'stream')
   local group = stream and stream.groups[name]
@@ -168,7 +168,7 @@ local function let_go(group, at)
   remove(group.held, at)
 end
 
--- How many entries came up to a position: what Redis tells, which does not know it in the midst of deleted ones.
+-- The number of entries added up to a position. As in Redis, the number may be unknown if entries were deleted.
 local function count_up_to(stream, where)
   local length, first = length_of(stream), stream.order[stream.order.first]
   if stream.added == 0 then return 0 end
@@ -198,7 +198,7 @@ local function read_new(stream, group, name, most, no_ack)
     end
     group.top = where
     if not no_ack then
-      local at = find_at(group.held, where) -- XCLAIM with FORCE may have been quicker
+      local at = find_at(group.held, where) -- XCLAIM with FORCE may have added the entry already
       local held = at and group.held[at] or {ms = entry.ms, n = entry.n}
       if not at then insert(group.held, find(group.held, function(item) return is_before(item, held) end), held) end
       hand_over(group, held, name)
@@ -209,7 +209,7 @@ local function read_new(stream, group, name, most, no_ack)
   return reply
 end
 
--- What the consumer has in hand already, behind a position.
+-- The consumer's pending entries after a position.
 local function read_again(stream, group, name, from, most)
   local reply, first, last = {}, span(group.held, '(' .. text_of(position(from, 0)), '+')
   for i = first, last do

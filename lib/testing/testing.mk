@@ -1,5 +1,5 @@
-# libevbus-test.a, a library of its own for the tests of users' programs (evbus_test(3)), and an example of one. Both are
-# built where Lua 5.1 is, which has another name for pkg-config in each distribution.
+# libevbus-test.a, a separate library for testing users' programs (evbus_test(3)), and an example test. Both are built
+# only if Lua 5.1 is installed; its pkg-config name differs between distributions.
 AID_SRC := $(addprefix lib/testing/, store.c inside.c)
 AID_OBJ := $(AID_SRC:%.c=$(B)/%.o) $(B)/gen/store_lua.o
 AID_PROGRAMS := reminders test_reminders
@@ -39,7 +39,7 @@ $(B)/reminders: $(addprefix $(B)/examples/testing/, main.o reminders.o) $(B)/lib
 $(B)/test_reminders: $(addprefix $(B)/examples/testing/, test_reminders.o reminders.o) $(B)/libevbus-test.a $(B)/libevbus.a
 	$(call say,LD)$(CC) $(CFLAGS) $(PROGRAM_LINK) $(LDFLAGS) -o $@ $^ $(LUA_LIBS) $(PKG_LIBS) -pthread
 
-# The tests of all this, and those that use it.
+# Tests of libevbus-test.a, and tests that use it.
 AID_TESTS := $(patsubst tests/unit/testing/%.c,$(B)/%,$(wildcard tests/unit/testing/*.c))
 $(AID_TESTS): $(B)/libevbus-test.a
 $(AID_TESTS): HARNESS += $(B)/libevbus-test.a
