@@ -9,7 +9,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-/* Clocks differ; and members that were cut off come first. */
+/* LATE_MS delays the removal of an expired group: clocks differ, and disconnected members need time
+ * to reconnect first. */
 enum { CHANNELS_MOST = 65536, BYTES_MOST = 16 << 20, LATE_MS = 60000, FORGOTTEN_MOST = 256 };
 enum { PATTERNS_MOST = 256, PATTERN_KEYS = 3 }; /* see feed.lua */
 
@@ -18,8 +19,8 @@ static const char seen_field[] = "(seen)"; /* see downtime.lua */
 static const char *const pattern_keys[PATTERN_KEYS] = {"group", "feed", "line"};
 
 struct groups {           /* of a type */
-    uint64_t call;        /* the last one that they were declared for */
-    size_t count, length; /* of their streams' keys, which are words of a command */
+    uint64_t call;        /* the last script call that declared their keys */
+    size_t count, length; /* number and bytes of their stream keys, encoded in `words` */
     char words[];
 };
 
@@ -85,7 +86,7 @@ void evb_grouped_add_key(const struct evb_grouped *grouped, struct evb_words *ke
     evb_buf_fini(&key);
 }
 
-/* ---- what is known ---- */
+/* ---- the cached registry ---- */
 
 static struct groups *groups_of(const struct evb_grouped *grouped, const struct evb_item *item)
 {
@@ -201,7 +202,7 @@ void evb_grouped_declare(struct evb_grouped *grouped, struct evb_item *const ite
     }
 }
 
-/* False: there is no room for them. `keys` is the caller's. */
+/* Stores a copy of `keys` for the channel. False: a limit was reached, or no memory. */
 static bool put(struct evb_group_types *types, struct evb_text channel,
                 const struct evb_words *keys)
 {
@@ -257,7 +258,8 @@ static bool take_patterns(const struct evb_grouped *grouped, struct evb_group_ty
     return taken;
 }
 
-/* A row of the registry: "group=until group=until". Takes for a group what append.lua does. */
+/* A row of the registry: "group=until group=until". Recognizes groups by the same rule as
+ * append.lua. */
 static bool take_row(const struct evb_grouped *grouped, struct evb_group_types *types,
                      const struct evb_reply *channel, const struct evb_reply *row)
 {
@@ -305,7 +307,7 @@ static void add_group(const struct evb_grouped *grouped, struct evb_group_types 
     evb_buf_fini(words);
 }
 
-/* Pages that are being read may be from before it. */
+/* A scan in progress may predate the group, so the group is added to its result too. */
 void evb_grouped_add(struct evb_grouped *grouped, const char *channel, const char *group)
 {
     add_group(grouped, &grouped->types, channel, group);
@@ -313,8 +315,7 @@ void evb_grouped_add(struct evb_grouped *grouped, const char *channel, const cha
         add_group(grouped, &grouped->next, channel, group);
 }
 
-/* Where there are too many to know, all others make room. They are learned again when they are
- * needed. */
+/* If the cache is full, all other rows are evicted. They are learned again when needed. */
 static void learn(const struct evb_grouped *grouped, struct evb_group_types *types,
                   struct evb_reply *const row[2])
 {
@@ -384,7 +385,7 @@ static void ask_page(struct evb_grouped *grouped, const char *cursor)
 {
     const char *words[] = {"HSCAN", key_of(grouped), cursor, "COUNT", "500", NULL};
     grouped->reading = evb_asks_send(grouped->asks, words, on_page, grouped);
-    evb_link_flush(grouped->asks->link); /* nobody else does before it is READY */
+    evb_link_flush(grouped->asks->link); /* no other code flushes before the link is READY */
 }
 
 static void begin(struct evb_grouped *grouped)
@@ -411,7 +412,7 @@ static void finish(struct evb_grouped *grouped)
     grouped->known = true;
     if (!first)
         return;
-    refill(grouped); /* before its own events, which may trim the history */
+    refill(grouped); /* before this bus's events, which may trim the history */
     grouped->hooks.known(grouped->hooks.user);
 }
 
@@ -452,8 +453,8 @@ static void on_page(const struct evb_reply *reply, void *user)
         return;
     }
     const struct evb_reply *rows = reply->item[1];
-    for (size_t i = 0; i < rows->count;
-         i += 2) /* that without a channel says that there are some */
+    /* A row without a channel only marks that the registry has groups. */
+    for (size_t i = 0; i < rows->count; i += 2)
         if (rows->item[i]->length &&
             !take_row(grouped, &grouped->next, rows->item[i], rows->item[i + 1]))
             grouped->next.all = true;
@@ -501,7 +502,7 @@ static bool forget(struct evb_grouped *grouped, const struct evb_reply *due, boo
     return evb_asks_run(grouped->asks, EVB_SCRIPT_FORGET, &args, fn, grouped);
 }
 
-/* Which groups are due: the next call declares their streams. */
+/* The reply lists the expired groups. The next call declares their streams and removes them. */
 static void on_due(const struct evb_reply *reply, void *user)
 {
     struct evb_grouped *grouped = user;

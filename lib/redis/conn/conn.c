@@ -87,7 +87,7 @@ static void on_down(struct evb_link *link, int error, const char *why, void *use
     evb_conn_fail(user, error, why);
 }
 
-/* Reads first: a loop that was held up must not take the server for silent. */
+/* Reads first, so that a stalled loop does not mistake unread replies for a silent server. */
 static void on_deadline(void *user)
 {
     struct evb_conn *conn = user;

@@ -18,7 +18,7 @@ struct evb_client {
 
     struct evb_login login;
     struct evb_tls tls;
-    const void *sole_reader; /* of the history: the only one that may ask for a large reply now */
+    const void *sole_reader; /* the only history reader that may now request a large reply */
 };
 
 /* Reads the password and the certificates. 0, or an error with its message. */
@@ -48,9 +48,9 @@ struct evb_conn_type { /* a hook may close or reopen the connection */
     enum evb_peer peer;
     void (*ready)(void *user);
     void (*reply)(const struct evb_reply *reply, void *user); /* only while READY */
-    void (*down)(int error, const char *why, void *user);     /* it is CLOSED by then */
+    void (*down)(int error, const char *why, void *user);     /* the state is already CLOSED */
     void (*connected)(void *user);                  /* the handshake begins; may be NULL */
-    void (*refused)(const char *error, void *user); /* an error reply to it; may be NULL */
+    void (*refused)(const char *error, void *user); /* a handshake error reply; may be NULL */
 };
 
 struct evb_conn {
@@ -62,7 +62,7 @@ struct evb_conn {
 
     enum evb_conn_state state;
     int error;                /* of the last failure; 0: none since it was last READY */
-    char why[EVB_FAULT_TEXT]; /* the same */
+    char why[EVB_FAULT_TEXT]; /* the message for `error` */
     struct evb_link link;
     struct evb_server server; /* from the handshake */
     struct evb_hello hello;

@@ -1,4 +1,4 @@
-/* dns.c - names to addresses. Loop only, except lookup_main() and what it calls. */
+/* dns.c - resolves host names. Loop only, except lookup_main() and what it calls. */
 #include "redis/conn/dns.h"
 #include "base/alloc.h"
 #include "base/clock.h"
@@ -15,11 +15,11 @@
 #include <string.h>
 
 enum {
-    STACK_BYTES = 512 * 1024, /* the system's modules for names need more than the least */
-    ABANDONED_MOST = 16,      /* lookups of this process that nobody waits for */
+    STACK_BYTES = 512 * 1024, /* NSS modules need more than the minimum */
+    ABANDONED_MOST = 16,      /* limit of abandoned, unfinished lookups per process */
     PIN_MS = 1000,            /* longest wait for a thread to begin */
-    STUCK_MS = 60000,         /* longer than a resolver tries: another lookup may do better */
-    FRESH_MS = 30000          /* an answer that came while nobody waited is used so long */
+    STUCK_MS = 60000,         /* exceeds resolver timeouts; an older lookup is replaced */
+    FRESH_MS = 30000          /* how long an unclaimed answer may be reused */
 };
 
 struct evb_lookup {
@@ -37,9 +37,9 @@ struct evb_lookup {
     pthread_mutex_t lock;
     /* under lock */
     bool answered, abandoned, posted;
-    struct evb_loop *loop; /* waits for the answer; NULL: none does */
+    struct evb_loop *loop; /* the loop that waits for the answer; NULL: none */
 
-    struct evb_job job;  /* brings the answer to the loop; `posted`: it is in its inbox */
+    struct evb_job job;  /* delivers the answer; `posted`: it is in the loop's inbox */
     struct evb_dns *dns; /* loop only; NULL: the bus has ended */
     char host[];
 };
@@ -47,7 +47,7 @@ struct evb_lookup {
 static atomic_int abandoned_count;
 static pthread_key_t pin; /* a handle of the library itself, closed when the thread has ended */
 
-/* The threads are not there in the child. */
+/* The child process has no lookup threads. */
 static void forked(void)
 {
     atomic_store(&abandoned_count, 0);
@@ -75,8 +75,9 @@ static void lookup_unref(struct evb_lookup *lookup)
 
 /* ---- on the lookup's thread ---- */
 
-/* A plugin with this library inside may be closed while the resolver works: its code stays until
- * the thread has ended. The system closes the handle then, so that nothing returns to here. */
+/* A plugin that contains this library may be unloaded during a lookup, so the thread holds a handle
+ * that keeps the code mapped. The system closes the handle at thread exit, when no code of this
+ * library is left to run. */
 static void pin_code(void)
 {
     Dl_info here;
@@ -110,7 +111,7 @@ static void look_up(struct evb_lookup *lookup)
     lookup->answered_ms = evb_clock_mono_ms();
 }
 
-/* Lock held: it keeps the loop from ending. Posting takes no lock and never waits. */
+/* The caller holds the lock, which keeps the loop alive. Posting takes no lock and never waits. */
 static void post_answer(struct evb_lookup *lookup, struct evb_loop *loop)
 {
     if (lookup->posted)
@@ -208,7 +209,7 @@ static int lookup_start(struct evb_lookup *lookup)
     return rc;
 }
 
-/* Is the last lookup good for this start, too? */
+/* Reuses the previous lookup of this host and port if it is recent and has not failed. */
 static bool wait_again(struct evb_dns *dns, const char *host, int port)
 {
     struct evb_lookup *lookup = dns->lookup;
@@ -261,8 +262,8 @@ void evb_dns_stop(struct evb_dns *dns)
     pthread_mutex_unlock(&dns->lookup->lock);
 }
 
-/* Until then nothing keeps its code loaded. Not for ever: where a plugin's own constructor or
- * destructor called, this thread holds the loader's lock, which the other one needs. */
+/* Waits until the lookup thread has pinned the library's code. The wait is bounded: in a plugin's
+ * constructor or destructor, the calling thread holds the loader's lock, which pin_code() needs. */
 static void await_begin(const struct evb_lookup *lookup)
 {
     int64_t until_ms = evb_clock_mono_ms() + PIN_MS;

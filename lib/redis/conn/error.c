@@ -48,8 +48,9 @@ static const struct row {
     {"*", EVB_ERROR_FATAL, NULL},
 };
 
-/* Skips what is put before an error of a script. 6.2: "ERR Error running script (call to f_1):
- * @user_script:1: @user_script: 1: -OOM ..."; since 7.0, if the script raises it: "ERR OOM ...". */
+/* Skips the prefixes that Redis adds to a script's error. 6.2: "ERR Error running script (call to
+ * f_1): @user_script:1: @user_script: 1: -OOM ..."; since 7.0, if the script raises it: "ERR OOM
+ * ...". */
 static const char *unwrap(const char *error)
 {
     for (int length = 1; length > 0; error += length) {

@@ -35,7 +35,7 @@ enum {
 };
 
 /* The retry policy. After EVB_ERROR_RETRY, a command is sent again in EVB_RETRY_MS or with the next
- * heartbeat. Any other error fails the operation; what cannot fail tries again in
+ * heartbeat. Any other error fails the operation; a background task that cannot fail retries in
  * EVB_RETRY_SLOW_MS, or with its next heartbeat, lease period or connection. A bus that loses the
  * permission for its history treats that as EVB_ERROR_RETRY for EVB_DENIED_HOLD_MS. */
 enum { EVB_RETRY_MS = 100, EVB_RETRY_SLOW_MS = 1000, EVB_DENIED_HOLD_MS = 3000 };

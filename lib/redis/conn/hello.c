@@ -1,4 +1,4 @@
-/* hello.c - signing in. Loop only. */
+/* hello.c - credentials and the connection handshake. Loop only. */
 #include "redis/conn/hello.h"
 #include "base/alloc.h"
 #include "base/clock.h"
@@ -17,8 +17,8 @@
 /* ---- user and password ---- */
 
 enum {
-    PASSWORD_MOST = 65536, /* bytes, of the file too */
-    LOOK_MS = 1000         /* between two looks for a new password, after a refused one */
+    PASSWORD_MOST = 65536, /* bytes; also limits the password file */
+    LOOK_MS = 1000         /* polling interval for a new password after a refusal */
 };
 
 void evb_password_init(struct evb_password *password)
@@ -89,7 +89,7 @@ static ssize_t read_all(int fd, char *out, size_t room)
     return (ssize_t)length;
 }
 
-/* As echo and editors write it: the line's end is not part of it. */
+/* The length without the trailing line break that echo and editors add. */
 static size_t trimmed(const char *text, size_t length)
 {
     if (length && text[length - 1] == '\n')
@@ -104,7 +104,7 @@ static int file_fail(const struct evb_login *login, const char *why)
     return evb_fail(EVBUS_ESYS, "redis.password.file: %s: %s", login->password_file, why);
 }
 
-/* The password in what was read, or an error; *text is owned and may be replaced. */
+/* Converts the file's contents to the password. May replace *text, which the caller owns. */
 static int decode(const struct evb_login *login, char **text, size_t *length)
 {
     if (*length > PASSWORD_MOST)
@@ -122,7 +122,7 @@ static int decode(const struct evb_login *login, char **text, size_t *length)
 /* *password is owned by the caller, who wipes it. 0, or EVBUS_ESYS or EVBUS_ENOMEM. */
 static int read_password(const struct evb_login *login, char **password)
 {
-    int fd = open(login->password_file, O_RDONLY | O_CLOEXEC | O_NONBLOCK); /* no FIFO holds it */
+    int fd = open(login->password_file, O_RDONLY | O_CLOEXEC | O_NONBLOCK); /* a FIFO can block */
     if (fd < 0)
         return file_fail(login, evb_errno_text(errno));
     char *text = evb_calloc(1, PASSWORD_MOST + 2);
@@ -138,7 +138,7 @@ static int read_password(const struct evb_login *login, char **password)
     *password = rc == 0 ? evb_strdup(text) : NULL;
     if (rc == 0 && !*password)
         rc = evb_fail_memory();
-    explicit_bzero(text, used > length ? used : length); /* a mark or UTF-16 has changed it */
+    explicit_bzero(text, used > length ? used : length); /* decoding may change the length */
     evb_free(text);
     return rc;
 }
@@ -216,7 +216,7 @@ const char *evb_login_password(const struct evb_login *login)
     return login->password;
 }
 
-/* Nobody else's wire lies between. */
+/* True for a Unix socket or a loopback address: the traffic does not leave this host. */
 static bool is_here(const struct evb_address *address)
 {
     return address->path || !strncmp(address->host, "127.", 4) || !strcmp(address->host, "::1") ||
@@ -331,7 +331,7 @@ bool evb_ids_exclude(const struct evb_ids *ids, const struct evb_reply *slots)
     return others && ids->added;
 }
 
-/* ---- the first words ---- */
+/* ---- the handshake ---- */
 
 static void say(struct evb_hello *hello, struct evb_link *link, enum evb_hello_step step,
                 const char *const words[])
@@ -376,7 +376,8 @@ void evb_hello_send(struct evb_hello *hello, struct evb_link *link, struct evb_l
     hello->left = hello->count;
 }
 
-/* Redis quotes the words of a command that it does not know, and cuts them off somewhere. */
+/* True if the error may contain the password. Redis quotes the arguments of an unknown command, and
+ * may truncate them. */
 static bool may_repeat(const char *text, const char *secret)
 {
     char name[32];
@@ -511,7 +512,7 @@ int evb_hello_reply(struct evb_hello *hello, const struct evb_reply *reply,
         return evb_role_read(login, reply, server, lacks, why, room);
     if (step == EVB_SAY_SLOTS)
         return check_cluster(login, reply, why, room);
-    if (step == EVB_SAY_NAME) { /* a refused one is only a pity */
+    if (step == EVB_SAY_NAME) { /* the client name is optional */
         if (lacks && evb_reply_is_error(reply, EVB_ERROR_DENIED))
             evb_lacks_tell(lacks, EVB_LACK_NAME, EVB_REMEDY(reply->text, steps[step].right));
         return 0;

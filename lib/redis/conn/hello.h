@@ -1,8 +1,8 @@
 /*
- * hello.h - the first words on a connection: HELLO 2 with AUTH, CLIENT SETNAME, SELECT, and
- * what the server says of itself (redis.io/commands/hello, Redis 6.0 and later). A server without
- * HELLO is asked by AUTH and ROLE. In a Cluster, CLUSTER SLOTS shows whether the server still
- * belongs to it. Loop only.
+ * hello.h - the connection handshake: HELLO 2 with AUTH, CLIENT SETNAME, SELECT, and the server's
+ * version and role (redis.io/commands/hello, Redis 6.0 and later). AUTH and ROLE replace HELLO on a
+ * server that lacks it. In a Cluster, CLUSTER SLOTS shows whether the server is still a member.
+ * Loop only.
  */
 #ifndef EVB_REDIS_HELLO_H
 #define EVB_REDIS_HELLO_H
@@ -40,8 +40,8 @@ bool evb_ids_exclude(const struct evb_ids *ids, const struct evb_reply *slots);
 #define EVB_OTHER_CLUSTER "the address now belongs to another Redis Cluster"
 
 /*
- * user and password of a connection: where the password comes from, and whether it
- * may go there. Loop only.
+ * The credentials of a connection: the sources of the password, and whether it may be sent
+ * unencrypted. Loop only.
  */
 
 struct evb_login {
@@ -49,32 +49,32 @@ struct evb_login {
     const char *username, *password, *password_file, *client_name;
     int database;
     bool plaintext;       /* auth.plaintext: the password may go unencrypted to another host */
-    evbus_password_fn fn; /* of the program; NULL: the texts above count */
+    evbus_password_fn fn; /* the program's; NULL: the settings above apply */
     void *user;
     struct evb_password *shared;   /* borrowed; NULL: the program cannot set one */
     const struct evb_ids *cluster; /* borrowed: the server must be in this Cluster; NULL: any */
 
     char *given; /* owned: the text of `shared` as of `version`; NULL: none */
     unsigned version;
-    char *loaded;        /* owned: what password_file held when it was last read, or fn gave */
+    char *loaded;        /* owned: the password last read from password_file or fn */
     unsigned generation; /* counts the new passwords that evb_login_load() has found */
-    bool warned;         /* that the password goes unencrypted */
+    bool warned;         /* the warning about an unencrypted password was logged */
     bool no_hello;       /* the server does not have HELLO */
 };
 
-/* A refused password that is sent again and again locks accounts and fills logs. */
+/* Retrying a refused password quickly locks accounts and fills logs. */
 enum { EVB_LOGIN_PAUSE_MS = 30000 };
 
 /* Takes a newly set password, or reads the password's file. 0, EVBUS_ESYS or EVBUS_ENOMEM. */
 int evb_login_load(struct evb_login *login);
-/* Calls the program's function, if there is one. 0, or an error with a sentence. */
+/* Calls the program's password function, if there is one. 0, or an error with its message. */
 int evb_login_ask(struct evb_login *login);
-/* Wipes what the function gave. */
+/* Wipes the password that the program's function returned. */
 void evb_login_forget(struct evb_login *login);
 void evb_login_fini(struct evb_login *login);                  /* wipes */
 const char *evb_login_password(const struct evb_login *login); /* "": none */
-/* May the password go there? A password that others on the way can read is warned of once, or
- * refused: EVBUS_EAUTH with a sentence. */
+/* Checks whether the password may be sent to `address`. Sending it to another host without TLS logs
+ * one warning or, with auth.plaintext=no, fails with EVBUS_EAUTH and a message. */
 int evb_login_check(struct evb_login *login, const struct evb_address *address, bool tls,
                     struct evb_log *log);
 
@@ -106,25 +106,25 @@ enum evb_hello_step {
     EVB_HELLO_STEPS
 };
 
-struct evb_hello {           /* one connection's */
-    struct evb_login *login; /* borrowed: what was sent */
+struct evb_hello {           /* the handshake of one connection */
+    struct evb_login *login; /* borrowed: the credentials that were sent */
     enum evb_hello_step said[EVB_HELLO_STEPS];
-    int count, left; /* of those; replies still to come, 0: signed in */
+    int count, left; /* commands sent; replies pending (0: the handshake is complete) */
     char secret[9];  /* the start of the password, to recognize it in a reply; the owner wipes it */
 };
 
 /* Queues the commands. With `checks_cluster`, the server must belong to login->cluster. */
 void evb_hello_send(struct evb_hello *hello, struct evb_link *link, struct evb_login *login,
                     bool checks_cluster);
-/* The next reply: 0, or the error that ends this connection, with a sentence in `why`. `lacks`
- * (may be NULL) is told what is refused and not needed. */
+/* Handles the next handshake reply. Returns 0, or the error that ends this connection, with a
+ * message in `why`. Denied optional commands are reported to `lacks`, which may be NULL. */
 int evb_hello_reply(struct evb_hello *hello, const struct evb_reply *reply,
                     struct evb_server *server, struct evb_lacks *lacks, char *why, size_t room);
-/* Is it that version of Redis, or a later one? True where it tells none. */
+/* True if the server has at least this version, or reports no version. */
 bool evb_server_is(const struct evb_server *server, int major, int minor);
-/* Asks for the role again; the reply is one for evb_role_read(). */
+/* The command that queries the role again; evb_role_read() parses its reply. */
 const char *const *evb_role_words(const struct evb_login *login);
-/* 0, or an error as of evb_hello_reply(). */
+/* Returns 0 or an error, like evb_hello_reply(). */
 int evb_role_read(const struct evb_login *login, const struct evb_reply *reply,
                   struct evb_server *server, struct evb_lacks *lacks, char *why, size_t room);
 

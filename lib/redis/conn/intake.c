@@ -1,13 +1,13 @@
-/* intake.c - whole messages at once, the rest through hiredis. Loop only. */
+/* intake.c - parses complete messages in place, and other replies with hiredis. Loop only. */
 #include "redis/conn/intake.h"
 #include "base/alloc.h"
 #include <string.h>
 
 enum { PIECE = 4 * 1024, WORDS = 4 };
 
-#define NUMBER_MOST 100000000000000000 /* what follows one more digit fits */
+#define NUMBER_MOST 100000000000000000 /* below this, one more digit cannot overflow */
 
-/* ---- where it stands ---- */
+/* ---- parsing in place ---- */
 
 struct message {
     struct evb_reply reply, word[WORDS], *item[WORDS];
@@ -22,7 +22,7 @@ static bool is_number(const char *first, const char *end)
     return end - first == 1 || (end > first && *first != '0');
 }
 
-/* "$<length>\r\n<bytes>\r\n" from *p on, which moves behind it. */
+/* Parses "$<length>\r\n<bytes>\r\n" at *p, and advances *p past it. */
 static enum found read_word(char **p, const char *end, size_t longest, struct evb_reply *word)
 {
     char *at = *p;
@@ -45,8 +45,8 @@ static enum found read_word(char **p, const char *end, size_t longest, struct ev
     return at[length] == '\r' && at[length + 1] == '\n' ? FOUND_WHOLE : FOUND_OTHER;
 }
 
-/* An array of three or four strings: "message", "pmessage", "smessage". Its strings get their NUL
- * in place of the line's end. */
+/* An array of three or four strings: "message", "pmessage", "smessage". Each string is terminated
+ * in place, by a NUL that overwrites its "\r". */
 static enum found read_message(char **p, const char *end, const struct evb_gate *gate,
                                struct message *message)
 {
@@ -85,7 +85,7 @@ static enum found read_message(char **p, const char *end, const struct evb_gate 
     return FOUND_WHOLE;
 }
 
-/* ":<number>\r\n", as PUBLISH is answered. */
+/* Parses ":<number>\r\n", the reply to PUBLISH. */
 static enum found read_number(char **p, const char *end, struct evb_reply *reply)
 {
     char *at = *p + 1;
@@ -101,7 +101,7 @@ static enum found read_number(char **p, const char *end, struct evb_reply *reply
     return FOUND_WHOLE;
 }
 
-/* What begins at *p, if a reply ends there and another begins. */
+/* Parses the reply at *p in place, unless hiredis is in the middle of a reply. */
 static enum found read_here(char **p, const char *end, const struct evb_gate *gate,
                             struct message *message)
 {
@@ -112,10 +112,11 @@ static enum found read_here(char **p, const char *end, const struct evb_gate *ga
     return **p == ':' ? read_number(p, end, &message->reply) : FOUND_OTHER;
 }
 
-/* ---- through the reader ---- */
+/* ---- parsing with hiredis ---- */
 
-/* With each KiB of replies hiredis moves all that is behind it: pieces are small. Among messages,
- * and where a number may end, they end with a line, so that the next reply begins outside. */
+/* How many bytes to feed to hiredis. Pieces are small, because hiredis moves its unparsed input
+ * after each KiB of replies. On a subscribing connection, and where a number may end, a piece stops
+ * at the end of a line, so that the next reply can be parsed in place. */
 static size_t piece(const struct evb_gate *gate, const char *p, size_t length)
 {
     bool lines = gate->pushes || gate->level == 1;
@@ -124,7 +125,7 @@ static size_t piece(const struct evb_gate *gate, const char *p, size_t length)
     return line ? (size_t)(line + 1 - p) : length;
 }
 
-/* ---- both ---- */
+/* ---- entry points ---- */
 
 char *evb_intake_room(struct evb_gate *gate)
 {

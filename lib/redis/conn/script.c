@@ -36,7 +36,7 @@ void evb_scripts_name_master(struct evb_scripts *all, const char *id)
     make_digests(all);
 }
 
-/* How long what follows is: `kind` is '*' for words, '$' for the bytes of one. */
+/* Writes a RESP length: `kind` is '*' for an array, '$' for a bulk string. */
 static void put_length(struct evb_buf *out, char kind, size_t length)
 {
     char text[24], *end = text + sizeof text;

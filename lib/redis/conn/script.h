@@ -1,14 +1,15 @@
 /*
- * script.h - the scripts that run in Redis (redis.io/commands/eval): their digest, their place in a
- * command. Each is a file of redis/scripts/, which begins with its keys, arguments and reply; make
- * puts them into the library. `publish` is the command by which they publish. Loop only.
+ * script.h - the scripts that run in Redis (redis.io/commands/eval): their digests, and the
+ * commands that call them. Each is a file in redis/scripts/ that begins by describing its keys,
+ * arguments and reply; make embeds the files in the library. In a script, `publish` names the
+ * command to publish with. Loop only.
  */
 #ifndef EVB_REDIS_SCRIPT_H
 #define EVB_REDIS_SCRIPT_H
 #include "base/buf.h"
 #include <stdint.h>
 
-#define EVB_GROUP "evbus" /* Redis's own name of the one group of each stream */
+#define EVB_GROUP "evbus" /* the name of the only consumer group of each stream */
 
 /* EVB_SCRIPT_APPEND is redis/scripts/append.lua; embed.awk there reads these lines. */
 enum evb_script {
@@ -52,20 +53,20 @@ enum evb_script {
 enum { EVB_MASTER_LENGTH = 8 };
 
 struct evb_scripts {
-    char head[80];                /* the first line of each: how they publish */
-    char digest[EVB_SCRIPTS][41]; /* "": this build has no SHA1, and the text goes each time */
-    bool no_evalsha;              /* so it does where the server does not have EVALSHA */
+    char head[80];                /* the first line of each script; it defines `publish` */
+    char digest[EVB_SCRIPTS][41]; /* "": no SHA1 in this build; each call sends the text */
+    bool no_evalsha;              /* the server lacks EVALSHA; each call sends the text */
 };
 
 void evb_scripts_init(struct evb_scripts *scripts, bool sharded);
 void evb_scripts_name_master(struct evb_scripts *scripts, const char *id); /* hexadecimal */
-/* EVALSHA or, `whole`, EVAL with the text, which Redis knows then. `args`: how many words follow;
- * the first is the number of keys. */
+/* Begins an EVALSHA command or, if `whole`, an EVAL with the script's text, which Redis then
+ * caches. `args` is the number of words that follow; the first is the number of keys. */
 void evb_script_begin(const struct evb_scripts *scripts, struct evb_buf *out,
                       enum evb_script script, bool whole, size_t args);
 void evb_script_word(struct evb_buf *out, const char *text, size_t length);
 void evb_script_number(struct evb_buf *out, int64_t number);
-/* A number as a text that lives as long as the block. */
+/* Formats a number. The text is valid until the end of the enclosing block. */
 #define EVB_NUMBER(number) evb_number_text((char[24]){0}, number)
 const char *evb_number_text(char out[24], int64_t number);
 

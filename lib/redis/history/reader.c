@@ -1,5 +1,5 @@
 /*
- * reader.c - from a cursor to what is live. Loop only.
+ * reader.c - reads the history from a cursor until it reaches the live events. Loop only.
  *
  * Redis closes a connection without an error if a reply exceeds client-output-buffer-limit. Pages
  * shrink when they are lost repeatedly, and the smallest ones have only the size of a large entry.
@@ -18,7 +18,7 @@
 
 enum { HELD_BYTES = 4 << 20, HELD_EVENTS = 65536, AROUND_MS = 60000 };
 enum {
-    SHRINKS_MOST = 4,      /* a page shrinks to a quarter so many times */
+    SHRINKS_MOST = 4,      /* how many times a page may shrink to a quarter */
     LARGE_BYTES = 8 << 10, /* a shorter envelope fits any usable limit, and is never skipped */
     TRIALS_MOST = 3
 };
@@ -43,7 +43,7 @@ static void drop_held(struct evb_reader *reader)
     reader->overflow = false;
 }
 
-/* ---- asking ---- */
+/* ---- requests ---- */
 
 static void seek(struct evb_reader *reader)
 {
@@ -116,7 +116,7 @@ static void forget_request(struct evb_reader *reader)
     end_request(reader);
 }
 
-/* From the step's own entry on; or what is behind `at`. */
+/* Requests a page. It begins with the step's own entry while seeking, and otherwise after `at`. */
 static void ask(struct evb_reader *reader, enum evb_reader_request request)
 {
     char from[EVB_POSITION_TEXT + 1] = "(";
@@ -149,7 +149,7 @@ void evb_reader_go(struct evb_reader *reader)
     ask(reader, EVB_READER_PAGE);
 }
 
-/* The newest entry that is older than the step, if there is one. */
+/* Requests the newest entry that is older than the step, if there is one. */
 static void probe(struct evb_reader *reader)
 {
     char from[EVB_POSITION_TEXT];
@@ -199,7 +199,7 @@ void evb_reader_stop(struct evb_reader *reader)
     reader->running = reader->reads_all = false;
 }
 
-/* ---- what comes live meanwhile ---- */
+/* ---- live events that arrive during a read ---- */
 
 void evb_reader_hold(struct evb_reader *reader, evbus_event *event)
 {
@@ -217,8 +217,8 @@ void evb_reader_hold(struct evb_reader *reader, evbus_event *event)
         reader->held[reader->held_count++] = evbus_event_ref(event);
 }
 
-/* The page was the last: what came meanwhile is next. Whatever it says of its place, what comes
- * after it is not judged by that. */
+/* After the last page, delivers the live events that were held meanwhile. Each is compared with the
+ * end of the page, so a false position in one event cannot suppress later ones. */
 static void join(struct evb_reader *reader)
 {
     evbus_event **held = reader->held;
@@ -244,7 +244,7 @@ static void join(struct evb_reader *reader)
         reader->hooks->live(reader->user);
         return;
     }
-    seek(reader); /* the others are read */
+    seek(reader); /* the remaining events are read from the history */
     if (taken == EVB_NO_ROOM)
         evb_reader_go(reader);
 }
@@ -253,12 +253,12 @@ void evb_reader_skip(struct evb_reader *reader)
 {
     forget_request(reader);
     reader->run++;
-    if (!reader->inside) /* it was to begin there, wherever that is */
+    if (!reader->inside) /* the starting position was never confirmed */
         reader->at = (struct evb_position){0, 0};
     join(reader);
 }
 
-/* ---- what is lost ---- */
+/* ---- losses ---- */
 
 /* False: a hook stopped the reader. */
 static bool tell_lost(struct evb_reader *reader, const struct evb_lost *lost)
@@ -268,8 +268,8 @@ static bool tell_lost(struct evb_reader *reader, const struct evb_lost *lost)
     return reader->run == run;
 }
 
-/* What the server has in place of what it lost may be older than the last proof, which came from
- * another master: then the entry counts that both have. */
+/* The server time at which a loss begins. After a rollback, the replacement entries may be older
+ * than the last proof, which came from another master, so the last common entry counts. */
 static int64_t lost_since(const struct evb_reader *reader, enum evb_loss loss,
                           struct evb_position at)
 {
@@ -291,9 +291,9 @@ static void read_since(struct evb_reader *reader, enum evb_loss loss, const char
     evb_reader_go(reader);
 }
 
-/* No step is there, so all that is there is read. If it is the same history without its end,
- * reading starts a minute before the oldest step or that end: two masters may have accepted events
- * at the same time. */
+/* No step exists in the history, so the whole history is read. If it is the same history and has
+ * only lost its end, reading starts a minute before the oldest step or that end: two masters may
+ * have accepted events at the same time. */
 static void begin_anew(struct evb_reader *reader, enum evb_loss loss, const char *epoch)
 {
     bool reads = reader->stage == EVB_READER_READS;
@@ -319,9 +319,9 @@ static bool may_have_forked(const struct evb_reader *reader, struct evb_position
            stream->facts.server_ms - at_ms < stream->set.ttl_ms;
 }
 
-/* Is the next entry there, or are some missing? Within a stream the count may have gone back, where
- * Redis was killed in the midst of a call and ran a part of it later: nothing is missing there.
- * False: a hook stopped the reader. */
+/* Reports a loss if entries are missing before `next`. A count that goes back within a stream is no
+ * loss: Redis was killed during a call, and ran a part of the call later. False: a hook stopped the
+ * reader. */
 static bool check_next(struct evb_reader *reader, const struct evb_reply *page,
                        struct evb_position next)
 {
@@ -336,15 +336,15 @@ static bool check_next(struct evb_reader *reader, const struct evb_reply *page,
     lost.loss = evb_loss_between(reader->at, next, (uint64_t)page->item[3]->integer, &lost.count);
     lost.from_ms = lost_since(reader, lost.loss, reader->at);
     lost.to_ms = lost.loss == EVB_LOSS_TRIMMED ? (int64_t)next.ms : 0;
-    if (lost.to_ms && lost.to_ms < lost.from_ms) /* another master had it before the last proof */
+    if (lost.to_ms && lost.to_ms < lost.from_ms) /* the last proof came from another master */
         lost.from_ms = (int64_t)reader->at.ms;
     return tell_lost(reader, &lost);
 }
 
 /* ---- pages ---- */
 
-/* The event of an entry is the one that was heard there: two servers that both took events may have
- * given the same position twice. */
+/* False if the entry holds a different event from the one received at this step. Two masters that
+ * both accepted events may have assigned the same position. */
 static bool is_heard(const struct evb_step *step, const struct evb_reply *channel,
                      const struct evb_reply *envelope)
 {
@@ -371,7 +371,8 @@ static bool is_withheld(const struct evb_reply *page, size_t row)
     return row + 3 == page->count && strcmp(page->item[0]->text, "large") == 0;
 }
 
-/* Does the page begin with the step? Or was that the last, and is let go. */
+/* True if the page begins with the step or, in an empty page, if the step was the last entry and
+ * has been trimmed. */
 static bool has_step(const struct evb_reader *reader, const struct evb_reply *page)
 {
     const struct evb_step *step = &reader->steps[reader->step];
@@ -385,7 +386,8 @@ static bool has_step(const struct evb_reader *reader, const struct evb_reply *pa
            is_heard(step, page->item[EVB_PAGE_HEAD + 1], page->item[EVB_PAGE_HEAD + 2]);
 }
 
-/* What is there since is read. False: a hook stopped the reader. */
+/* Resumes at the step that was found, and reports a rollback if newer steps were not. False: a hook
+ * stopped the reader. */
 static bool begin_at_step(struct evb_reader *reader, const struct evb_reply *page)
 {
     struct evb_position at = reader->steps[reader->step].at;
@@ -393,7 +395,7 @@ static bool begin_at_step(struct evb_reader *reader, const struct evb_reply *pag
     bool again = reader->step > 0;
     if (again && !tell_lost(reader, &lost))
         return false;
-    if (again) { /* what was heard behind it is nowhere, and the proof was another master's */
+    if (again) { /* later steps are lost, and the proof came from another master */
         evb_cursor_move(reader->cursor, at);
         reader->cursor->proven_ms = 0;
         reader->cursor->saved = at; /* most other steps may be gone after the next rollback */
@@ -406,9 +408,9 @@ static bool begin_at_step(struct evb_reader *reader, const struct evb_reply *pag
     return true;
 }
 
-/* Nothing older is there: the step was let go, and those behind it are counted, unless a rollback
- * has removed newer steps. Else it has never been there, or is lost: the next step, or all that
- * there is. */
+/* If no older entry exists, the step was trimmed, and the missing entries after it are counted,
+ * unless a rollback has removed newer steps. Otherwise the step never existed or was lost: the
+ * reader tries the next step, and finally reads the whole history. */
 static void on_probe(struct evb_reader *reader, const struct evb_reply *page)
 {
     if (page->count == EVB_PAGE_HEAD && reader->step > 0) {
@@ -442,7 +444,7 @@ static bool try_large(struct evb_reader *reader, struct evb_position at)
     return true;
 }
 
-/* False: that was all for now. */
+/* Delivers the entries of a page. False: delivery stopped before the end of the page. */
 static bool hand_out(struct evb_reader *reader, const struct evb_reply *page)
 {
     unsigned run = reader->run;
@@ -450,7 +452,7 @@ static bool hand_out(struct evb_reader *reader, const struct evb_reply *page)
         struct evb_position at;
         if (!evb_position_read(page->item[i]->text, page->item[i]->length, &at) ||
             evb_position_compare(at, reader->at) <= 0)
-            continue; /* nothing of ours; or the step */
+            continue; /* not a position, or the step itself */
         const struct evb_reply *envelope = page->item[i + 2];
         struct evb_reply unsent = {.kind = EVB_REPLY_NIL, .text = ""};
         if (is_withheld(page, i)) {
@@ -482,8 +484,8 @@ static bool hand_out(struct evb_reader *reader, const struct evb_reply *page)
     return true;
 }
 
-/* What was there may have gone while nothing of it was read; or something else is there in its
- * place. False: a hook stopped the reader. */
+/* Checks the end of the history: unread entries may have been removed, or replaced by others.
+ * False: a hook stopped the reader. */
 static bool check_end(struct evb_reader *reader, const struct evb_reply *page)
 {
     struct evb_position last;
@@ -545,11 +547,10 @@ static void on_page(const struct evb_reply *reply, void *user)
         note_cut(reader);
     else if (reader->request == EVB_READER_TRIAL)
         reader->failed_trials = 0;
-    if (reader->stage == EVB_READER_PROBES &&
-        (!reply || error)) /* asked once more, from the step */
+    if (reader->stage == EVB_READER_PROBES && (!reply || error)) /* seek again */
         reader->stage = EVB_READER_SEEKS;
     if (!reply || evb_reply_is_error(reply, EVB_ERROR_RETRY) || is_briefly_denied(reader, reply)) {
-        drop_held(reader); /* the next link, or the next fence that is answered, says go */
+        drop_held(reader); /* the next connection or answered barrier resumes reading */
     } else if (error || !evb_stream_is_page(reply)) {
         reader->hooks->failed(error ? reply->text : "no page of entries", reader->user);
     } else if (reader->stage == EVB_READER_PROBES) {

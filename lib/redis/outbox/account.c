@@ -1,4 +1,4 @@
-/* account.c - room for events, and the sums of what was dropped. */
+/* account.c - reserves room for events, and counts dropped events. */
 #include "redis/outbox/account.h"
 #include "base/buf.h"
 #include "base/err.h"
@@ -9,7 +9,7 @@
 
 /* ---- admission ---- */
 
-/* Room for the reports of what an outbox that is full drops, however small it is. */
+/* Minimum room for reports of the events that a full outbox drops, however small the outbox is. */
 enum { REPORTS_AT_LEAST = 1024, REPORT_BYTES_AT_LEAST = 1 << 20 };
 enum { LARGE = 4096 };
 
@@ -38,8 +38,9 @@ static void uncount(struct evb_room *room, int64_t events, size_t size)
     atomic_fetch_sub(&room->bytes, (int64_t)size);
 }
 
-/* Counted first, then looked at: of two that come to room for one, one at least sees the other.
- * What is large is looked at before, too: others would be refused, or evicted, because of it. */
+/* Reserves first and checks afterwards, so that two threads cannot both take the last room. A large
+ * event is also checked beforehand: even a brief reservation could get other events refused or
+ * evicted. */
 static bool count(struct evb_account *account, struct evb_room *room, size_t size,
                   int64_t most_events, int64_t most_bytes)
 {
@@ -100,7 +101,7 @@ void evb_account_init(struct evb_account *account, void (*water)(bool high, void
 
 int64_t evb_account_events(const struct evb_account *account)
 {
-    int64_t reports = atomic_load(&account->reports.events); /* first: some is owed afterwards */
+    int64_t reports = atomic_load(&account->reports.events); /* first: may move to `owed` */
     return reports + atomic_load(&account->owed.events);
 }
 
@@ -143,7 +144,7 @@ int evb_account_fail_full(const struct evb_account *account, size_t size)
                     (long long)evb_account_bytes(account), (long long)account->max_bytes);
 }
 
-/* ---- what was dropped ---- */
+/* ---- dropped events ---- */
 
 void evb_account_lose(struct evb_account *account, int64_t events, int error)
 {

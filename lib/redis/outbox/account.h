@@ -1,6 +1,6 @@
 /*
- * account.h - what a bus owes Redis, against its limits, and what it had to drop. Its outboxes
- * share one account. Any thread, except where it says otherwise.
+ * account.h - the usage of a bus's outboxes against its limits, and the events that it dropped. All
+ * outboxes of a bus share one account. Any thread, unless noted.
  */
 #ifndef EVB_REDIS_ACCOUNT_H
 #define EVB_REDIS_ACCOUNT_H
@@ -16,15 +16,15 @@ struct evb_room {
 
 /* Accepted events that were dropped and not reported yet. */
 struct evb_losses {
-    /* without a report of their own */
+    /* events that have no report callback */
     _Atomic int64_t no_room; /* at the outbox's limit */
     _Atomic int64_t too_old; /* waited longer than outbox.age */
     _Atomic int64_t refused; /* for another reason */
     atomic_int refusal;      /* EVBUS_E* of the last of these */
     _Atomic int64_t limited; /* by a group's backlog limit */
-    atomic_int limit_state;  /* who may access `limit`: see account.c */
+    atomic_int limit_state;  /* guards `limit`: see account.c */
     char limit[200];         /* the message for the first of these */
-    /* all that the end of the bus cut off */
+    /* all events that were pending when the bus closed */
     _Atomic int64_t unsent, unanswered;
 };
 
@@ -32,12 +32,12 @@ struct evb_account {
     /* fixed after init */
     int64_t max_events, max_bytes;
     int full;                             /* EVB_FULL_* */
-    void (*water)(bool high, void *user); /* loop only: 80 % were reached; 50 % are left */
+    void (*water)(bool high, void *user); /* loop only: usage rose to 80 %, or fell to 50 % */
     void *user;
 
-    /* reserved by whatever has no outcome yet */
-    struct evb_room owed;    /* to Redis; for a moment also what is being refused */
-    struct evb_room reports; /* of what does not go to Redis */
+    /* reserved by events that have no outcome yet */
+    struct evb_room owed;    /* events for Redis; briefly also those being refused */
+    struct evb_room reports; /* reports of events that do not go to Redis */
     struct evb_losses lost;
     struct evb_room backlog; /* replaces a limit that is lower: see evb_account_keep_backlog() */
 
@@ -49,38 +49,39 @@ struct evb_account {
 
 void evb_account_init(struct evb_account *account, void (*water)(bool high, void *user),
                       void *user);
-/* What is owed and reports together. */
+/* The sum of `owed` and `reports`. */
 int64_t evb_account_events(const struct evb_account *account);
 int64_t evb_account_bytes(const struct evb_account *account);
 
 /* Reserves room for an event. False: there is none. */
 bool evb_account_admit(struct evb_account *account, size_t size);
-/* Room for a report alone, whatever the policy; false: none. */
+/* Reserves room for a report without an outbox entry, under any policy. False: there is none. */
 bool evb_account_admit_report(struct evb_account *account, size_t size);
-/* Room for what the caller has accounted for before: always granted; of a report alone it is,
- * unless `owed`. */
+/* Reserves room that the caller has already accounted for, so it cannot fail: for an event if
+ * `owed`, otherwise for a report. */
 void evb_account_admit_promised(struct evb_account *account, size_t size, bool owed);
-/* Before the loop starts: what is owed now was accepted under an earlier process's limits. It
- * counts as the limit where it is more, until the outbox has drained to its low-water mark. */
+/* Call before the loop starts. The current backlog was accepted under an earlier process's limits.
+ * If larger, it replaces the limit until the outbox has drained to its low-water mark. */
 void evb_account_keep_backlog(struct evb_account *account);
-/* Of so many reports, `size` bytes in all. */
+/* Releases the room of `count` reports, `size` bytes in total. */
 void evb_account_release_reports(struct evb_account *account, int64_t count, size_t size);
 void evb_account_release(struct evb_account *account, int64_t count, size_t size); /* of events */
 
-/* An event of `size` bytes found no room: EVBUS_EFULL, and the sentence has what waits, the limits
+/* Fails with EVBUS_EFULL for an event of `size` bytes. The message names the backlog, the limits
  * and their settings. */
 int evb_account_fail_full(const struct evb_account *account, size_t size);
-bool evb_account_is_over(const struct evb_account *account); /* more is owed than may be */
+bool evb_account_is_over(const struct evb_account *account); /* the backlog exceeds a limit */
 void evb_account_check_water(struct evb_account *account);   /* loop only */
 
-/* `events` without a report were accepted, and dropped: EVBUS_EFULL, at the limit. */
+/* Counts accepted events without a report that were dropped. `error` is EVBUS_EFULL if the outbox
+ * was full. */
 void evb_account_lose(struct evb_account *account, int64_t events, int error);
 /* The same for events that a group's backlog limit refused, with the message. Loop only. */
 void evb_account_lose_to_limit(struct evb_account *account, int64_t events, const char *message);
-/* 0: nothing was dropped since the last call. Else EVBUS_EFULL, or what else the reason was, and in
- * `text` a sentence with numbers, causes and the settings to change. */
+/* Returns 0 if no event was dropped since the last call. Otherwise returns the code of the cause,
+ * such as EVBUS_EFULL, and writes a message with counts, causes and the settings to change. */
 enum { EVB_LOST_TEXT = 500 };
 int evb_account_lost(struct evb_account *account, char text[EVB_LOST_TEXT]);
-int evb_account_fail_lost(struct evb_account *account); /* the same as the thread's last error */
+int evb_account_fail_lost(struct evb_account *account); /* the same, and sets the last error */
 
 #endif

@@ -1,4 +1,4 @@
-/* item.c - from an event to its encoded form. Any thread; freed on the loop. */
+/* item.c - encodes events for the outbox. Any thread; items are freed on the loop. */
 #include "redis/outbox/item.h"
 #include "base/alloc.h"
 #include "base/clock.h"
@@ -47,13 +47,13 @@ bool evb_item_dedup(struct evb_item *item, struct evb_text id)
     return item->dedup_id != NULL;
 }
 
-/* An item, a gap for the command's head, the envelope, its end. */
+/* The size of the block: the item, a gap for the command's head, the envelope and its end. */
 static size_t room_for(size_t prefix_length, const evbus_event *event, size_t guess)
 {
     return sizeof(struct evb_item) + 64 + prefix_length + event->type.length + guess + 8;
 }
 
-/* Writes in front of `end`, and returns where that begins. */
+/* Writes `bytes` just before `end`, and returns their start. */
 static char *put_before(char *end, const void *bytes, size_t length)
 {
     return memcpy(end - length, bytes, length);
@@ -68,8 +68,9 @@ static char *put_length_before(char *end, size_t length)
     return end;
 }
 
-/* Item and command are one block. The envelope is in `buf` from `gap` on; what stands before it is
- * written backwards, for its length is known only now. False: there was too little room. */
+/* The item and its command share one block. The envelope begins at `gap` in `buf`. The command's
+ * head is written backwards from there, because the envelope's length is known only now. False: the
+ * block is too small. */
 static bool frame(struct evb_item *item, struct evb_buf *buf, size_t gap, struct evb_text prefix,
                   struct evb_text type, bool sharded)
 {
@@ -139,8 +140,8 @@ void evb_item_add_words(const struct evb_item *item, struct evb_buf *out)
 
 /* ---- bundles ---- */
 
-/* What Redis may have had goes alone, for it knows numbers one by one. So does what it has refused,
- * because a group may have room for only some of the events. */
+/* An event that Redis may already have is sent alone, because Redis deduplicates by single numbers.
+ * So is a refused event, because a group may have room for only part of a bundle. */
 static bool may_join(const struct evb_item *item)
 {
     return item->kept && !item->settles && !item->refused && item->sent == EVB_ITEM_SENT &&
@@ -149,7 +150,7 @@ static bool may_join(const struct evb_item *item)
 
 size_t evb_items_bundle(struct evb_item *const items[], size_t count)
 {
-    struct evb_item *first = NULL; /* of the bundle that may go on */
+    struct evb_item *first = NULL; /* of the bundle that can still grow */
     size_t messages = 0, bytes = 0;
     for (size_t i = 0; i < count; i++) {
         struct evb_item *item = items[i];
@@ -206,7 +207,7 @@ void evb_items_add_words(struct evb_item *const items[], size_t count, bool clos
     evb_buf_fini(&text);
 }
 
-/* Another event of the same message, which is on the way as this one is. */
+/* A new item for an event that was coalesced into `like`, with the same sending state. */
 static struct evb_item *copy_with(const struct evb_item *like, const struct evb_buf *envelope)
 {
     bool sharded = !memcmp(like->bytes, sharded_head, sizeof sharded_head - 1);
@@ -238,7 +239,7 @@ static bool split_into(const struct evb_item *item, struct evb_node *others)
     struct evb_item *const items[] = {(struct evb_item *)item};
     evb_buf_init(&envelope);
     fold(items, 1, true, &text);
-    if (!text.failed && !item->seq) /* none yet, and no bundle is without */
+    if (!text.failed && !item->seq) /* not numbered yet, but a bundle needs a number */
         evb_codec_write_seq(text.data + item->envelope.at.seq, 1);
     bool good = !text.failed && evb_bundle_read(&bundle, text.data, text.length) == 1 &&
                 evb_bundle_next(&bundle, &envelope);
@@ -251,7 +252,7 @@ static bool split_into(const struct evb_item *item, struct evb_node *others)
         if (!good)
             break;
         if (item->seq)
-            other->seq = bundle.seq - 1; /* which has moved on */
+            other->seq = bundle.seq - 1; /* bundle.seq is already the next event's */
         other->size = item->size / evb_item_events(item);
         evb_list_push(others, &other->node);
     }

@@ -38,7 +38,7 @@ enum evb_item_state {
 };
 
 struct evb_item {
-    struct evb_job job;   /* its way to the loop */
+    struct evb_job job;   /* posts the item to the loop */
     struct evb_node node; /* in the outbox's sequence */
 
     /* fixed when it is posted */
@@ -46,62 +46,62 @@ struct evb_item {
     struct evb_slot *slot;     /* borrowed: its record in the outbox file (ring.h); NULL: none */
     evbus_event *event;        /* ref; only with a report */
     size_t size;               /* bytes reserved */
-    int64_t accepted_ms;       /* monotonic; from the acknowledgement on, the time of that */
-    int64_t accepted_us;       /* the same exactly; 0: not measured */
+    int64_t accepted_ms;       /* monotonic; once acknowledged, the time of that */
+    int64_t accepted_us;       /* the same in microseconds; 0: not measured */
     evbus_report_fn report;
     evbus_done_fn mark;  /* not NULL: no event, but a flush that waits for all events before it */
     void *user;          /* of `report` or `mark` */
     char *settles;       /* owned: of a scheduled event, its key in Redis, NUL, its id; else NULL */
     char *dedup_id;      /* owned: its id, if Redis is to accept that only once; else NULL */
-    uint32_t silent;     /* events in it without a report: a flush tells of their loss */
-    uint32_t more;       /* events that joined it on its way (tail.h); they are in `rows` */
+    uint32_t silent;     /* its events without a report; a flush reports their loss */
+    uint32_t more;       /* events coalesced into it (tail.h); they are in `rows` */
     struct evb_buf rows; /* owned: see bundle.h; or, without `more`, the word for later.lua */
     int outcome;         /* EVBUS_LOCAL_DONE or EVBUS_EVICTED, if it never enters the outbox */
-    int64_t due_ms;      /* Unix time: Redis keeps it until then, where `settles` says; 0: no */
+    int64_t due_ms;      /* Unix time when it is due (see `settles`); 0: not scheduled */
     int64_t delay_us;    /* 0: none. With one, `due_ms` only identifies the event, */
     int64_t end_boot_us; /* and this is when it is due, on the boot clock */
-    bool history;        /* the history is to keep it */
+    bool history;        /* it is to be stored in the history */
     bool replaces;       /* it is published now, and removes a scheduled event with its id */
-    bool unstored;       /* of a scheduled event: the history is not to keep it when it is due */
-    bool direct;         /* it goes to one bus */
+    bool unstored;       /* a scheduled event that is not stored in the history when due */
+    bool direct;         /* it is addressed to a single bus */
     bool past;           /* an earlier process published it */
     bool follow_up;      /* a job published it: no backlog limit refuses it */
 
-    /* loop only, as those at the end */
+    /* loop only, like the fields at the end */
     bool scripted;  /* its last command was a call of the script, not PUBLISH */
-    bool kept;      /* that call was to keep it in the history */
+    bool kept;      /* that call was to store it in the history */
     bool refused;   /* a call with it was refused: it is not coalesced again */
-    bool again;     /* acknowledged before, and lost by a failover: it has had its report */
-    bool maybe_old; /* so far behind the others that receivers may take it for a repeat */
+    bool again;     /* acknowledged and reported, then lost in a failover */
+    bool maybe_old; /* so late that receivers may mistake it for a duplicate */
 
     /* The PUBLISH or SPUBLISH command in RESP (redis.io/commands/publish), in the item's own
      * memory. A call of the history's script takes channel and envelope from it:
      * evb_item_add_words(). */
     char *bytes;
     size_t length;
-    struct evb_text channel;     /* in `bytes`, as the next two; no NUL behind it */
-    const char *channel_word;    /* where it begins as a word of the command */
+    struct evb_text channel;     /* in `bytes`, like the next two; not NUL-terminated */
+    const char *channel_word;    /* the start of the channel's RESP bulk string */
     char *seq_slot;              /* in the envelope: where evb_codec_write_seq() puts the number */
     struct evb_bundled envelope; /* up to the last "\r\n" */
 
     /* loop only */
-    int64_t expires_ms; /* monotonic; INT64_MAX: its own time to live sets no end */
-    uint64_t seq;       /* 0: not numbered yet; those that joined it have the next ones */
-    uint64_t place;     /* of its record in the outbox file, once that has no slot; 0: none */
+    int64_t expires_ms; /* monotonic; INT64_MAX: the event has no time to live */
+    uint64_t seq;       /* 0: not numbered yet; coalesced events have the next numbers */
+    uint64_t place;     /* offset in the outbox file, once it has no slot; 0: none */
     uint8_t state;      /* enum evb_item_state */
     uint8_t sent;       /* enum evb_item_sent */
     bool plain;         /* its number is out of order among those of calls: PUBLISH only */
     uint32_t call;      /* items in its last command, if it is the first of them; else 0 */
-    uint32_t messages;  /* that these went as, if it is the first of them */
+    uint32_t messages;  /* messages in that command, if it is the first item */
     uint32_t bundle;    /* items in its message, if it is the first of them; else 0 */
-    uint32_t together;  /* events in these; 0 as well */
+    uint32_t together;  /* events in that message, if it is the first item; else 0 */
     union {
-        int64_t receivers; /* EVB_ITEM_STORED: that Redis counted */
-        int64_t acked_ms;  /* in the window: its clock at the acknowledgement (window.h) */
+        int64_t receivers; /* EVB_ITEM_STORED: the count that Redis returned */
+        int64_t acked_ms;  /* in the window: window time when acknowledged (window.h) */
     };
 };
 
-/* In memory of evb_pool_take(): not numbered, no report, no command. */
+/* Initializes memory from evb_pool_take() as an item without number, report or command. */
 void evb_item_init(struct evb_item *item);
 void evb_item_free(struct evb_item *item);
 /* Redis is to accept only one event with its channel and this id. False: no memory. */
@@ -131,7 +131,7 @@ static inline uint64_t evb_item_last_seq(const struct evb_item *item)
 }
 
 static inline size_t evb_item_length(const struct evb_item *item)
-{ /* about what it takes on the wire */
+{ /* its approximate size on the wire */
     return item->length + item->rows.length;
 }
 
@@ -142,7 +142,7 @@ static inline struct evb_text evb_item_envelope(const struct evb_item *item)
 }
 
 static inline const char *evb_item_node(const struct evb_item *item)
-{ /* EVB_NODE_LENGTH bytes: an envelope begins with them */
+{ /* the node id (EVB_NODE_LENGTH bytes), which is the first member of an envelope */
     return item->envelope.text + sizeof "{\"node\":\"" - 1;
 }
 
@@ -157,30 +157,31 @@ static inline bool evb_message_holds(size_t events, size_t bytes)
     return events <= EVB_MESSAGE_EVENTS && bytes <= EVB_MESSAGE_BYTES;
 }
 
-/* Gives an item to each event that joined this one, behind it in its list. False: there is no
- * memory, and nothing has changed. */
+/* Gives each coalesced event its own item, after this one in its list. False: no memory, and
+ * nothing has changed. */
 bool evb_item_split(struct evb_item *item);
 /* Bytes of memory that the item of an event that is not frozen yet will take. */
 size_t evb_item_size(size_t prefix_length, const evbus_event *event);
 /* Adds channel and envelope as two words of a command (RESP bulk strings). The envelope goes
  * without its last brace: the script adds the position to it. */
 void evb_item_add_words(const struct evb_item *item, struct evb_buf *out);
-/* Marks those of a call that can go as one message: each bundle is in item->bundle of its first.
- * The number of messages. */
+/* Groups the items of a call into messages, and returns the number of messages. The first item of
+ * each gets the number of items in `bundle`. */
 size_t evb_items_bundle(struct evb_item *const items[], size_t count);
-/* Can `next` go as one message with `first`, by PUBLISH? Neither was written before. */
+/* True if `next` can share a PUBLISH message with `first`. Neither may have been written before. */
 bool evb_item_joins(struct evb_item *first, struct evb_item *next);
-/* Channel and envelope of a bundle, as two words; its last brace only if it is `closed`. */
+/* Adds the channel and envelope of a bundle as two words, with the last brace only if `closed`. */
 void evb_items_add_words(struct evb_item *const items[], size_t count, bool closed,
                          struct evb_buf *out);
 /* Encodes a frozen event for the channel `prefix` + type, which is `sharded` in a Cluster. NULL: no
  * memory. */
 struct evb_item *evb_item_encode(const char *prefix, size_t prefix_length, bool sharded,
                                  evbus_event *event, bool local, struct evb_form form);
-/* From an envelope that has its number, for the channel `prefix` + `type`. NULL: no memory. */
+/* Builds an item from a numbered envelope, for the channel `prefix` + `type`. NULL: no memory. */
 struct evb_item *evb_item_restore(struct evb_text prefix, struct evb_text type, bool sharded,
                                   struct evb_text envelope);
-/* As evb_item_encode() for a channel of at most EVB_TEXT_MAX bytes, on which buses alone listen. */
+/* As evb_item_encode() for a channel of at most EVB_TEXT_MAX bytes, to which only buses
+ * subscribe. */
 struct evb_item *evb_item_encode_to(struct evb_text channel, bool sharded, evbus_event *event,
                                     bool local);
 

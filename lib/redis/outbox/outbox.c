@@ -106,7 +106,7 @@ static const enum evb_counter outcome_counter[] = {
     [EVBUS_UNKNOWN] = EVB_COUNT_unknown,
 };
 
-/* What a report's error means; NULL: the thread's last error says it. */
+/* The message for a report's error. NULL: the thread's last error already has it. */
 static const char *explain(const struct evb_outbox *outbox, const struct evb_item *item,
                            int outcome, int error)
 {
@@ -144,13 +144,14 @@ static void report(struct evb_outbox *outbox, struct evb_item *item, int outcome
     evb_callback_leave(thread);
 }
 
-/* One whose own time to live has ended is not lost: its publisher said so. */
+/* An event whose own time to live has expired does not count as lost: its publisher set that
+ * limit. */
 static void note_loss(struct evb_outbox *outbox, const struct evb_item *item, int outcome,
                       int error)
 {
     struct evb_losses *lost = &outbox->account->lost;
     if (item->slot && error == EVBUS_ECLOSED)
-        return; /* it is kept */
+        return; /* it stays in the outbox file */
     if (error == EVBUS_ECLOSED) {
         atomic_fetch_add(outcome == EVBUS_FAILED ? &lost->unsent : &lost->unanswered,
                          evb_item_events(item));
@@ -164,7 +165,7 @@ static void note_loss(struct evb_outbox *outbox, const struct evb_item *item, in
     }
 }
 
-/* Publishers on other cores write the account, too: one answer for many events takes it once. */
+/* Publishers on other cores also write the account, so a reply for many events updates it once. */
 static void settle_account(struct evb_outbox *outbox)
 {
     if (outbox->freed_events)
@@ -177,7 +178,7 @@ static void release(struct evb_outbox *outbox, const struct evb_item *item)
 {
     outbox->freed_events += evb_item_events(item);
     outbox->freed_bytes += item->size;
-    if (!outbox->answering || item->report) /* who has the report may publish at once */
+    if (!outbox->answering || item->report) /* the callback may publish at once */
         settle_account(outbox);
 }
 
@@ -267,7 +268,7 @@ static bool is_older(const struct evb_item *item, const struct evb_item *other)
     return item->accepted_ms < other->accepted_ms;
 }
 
-/* Drops the oldest of all outboxes. False: there is none that may go. */
+/* Drops the oldest unsent event of all outboxes. False: there is none. */
 static bool evict(struct evb_account *account)
 {
     struct evb_outbox *from = NULL;
@@ -283,13 +284,13 @@ static bool evict(struct evb_account *account)
     if (!oldest)
         return false;
     if (oldest->more)
-        evb_item_split(oldest); /* without memory for that, all that joined it go with it */
+        evb_item_split(oldest); /* on failure, its coalesced events are dropped too */
     evb_outbox_finish(from, oldest, EVBUS_EVICTED, EVBUS_EFULL, -1);
     evb_outbox_finish_flushes(from);
     return true;
 }
 
-/* What was written may have been executed: it waits for its answer. */
+/* An event that was written may have been executed, so it does not expire. */
 int64_t evb_outbox_end_ms(const struct evb_outbox *outbox, const struct evb_item *item)
 {
     if (item->sent != EVB_ITEM_UNSENT || item->mark)
@@ -344,7 +345,7 @@ void evb_outbox_expire(struct evb_outbox *outbox)
         }
         note_end(outbox, end_ms);
         if (end_ms != INT64_MAX && outbox->with_ttl == 0)
-            break; /* those behind are younger */
+            break; /* later items are younger */
     }
     evb_outbox_finish_flushes(outbox);
 }

@@ -27,16 +27,16 @@
 #include <stdint.h>
 #include <string.h>
 
-/* Hosted servers take 3,999 words behind a script: 13 are there always, an event has seven at most,
- * and each group of the events' types has one. Redis copies an event for each group, so a call with
- * more than a few groups holds only as much as a message. */
+/* Hosted servers accept at most 3,999 arguments for a script: 13 are fixed, an event needs up to
+ * seven, and each group of the events' types needs one. Redis copies an event for each group, so a
+ * call with more than a few groups is limited to the size of one message. */
 enum { EVB_CALL_GROUPS = 3500, EVB_FEW_GROUPS = 8 };
 
-/* While so many commands are unanswered, events gather for a full call: most of what a small one
- * costs is the call. */
+/* With this many commands unanswered, events wait for a full call: the cost of a small call is
+ * mostly overhead. */
 enum { EVB_CALLS_AHEAD = 16 };
 
-enum { EVB_NUMBERS_KNOWN = 65536 }; /* the last ones: by far more than echoes are late */
+enum { EVB_NUMBERS_KNOWN = 65536 }; /* recent numbers; far more than an echo can lag */
 
 /* Each finds the oldest item of a kind without walking the sequence again. */
 enum evb_outbox_cursor {
@@ -53,23 +53,24 @@ struct evb_outbox {
     struct evb_account *account; /* borrowed: the bus's */
     int64_t max_age_ms;
     bool may_resend;
-    int replicas;            /* so many must have an event before it is acknowledged */
+    int replicas;            /* how many must have an event before it is acknowledged */
     bool sharded;            /* of a Cluster: all events go by the script, which patterns need */
-    bool bundles;            /* events that can go as one message do, without the script, too */
+    bool bundles;            /* coalesce events into one message, for PUBLISH too */
     struct evb_spool *spool; /* borrowed: numbers events when they are accepted; NULL: no file */
     struct evb_metrics *metrics;
     struct evb_log *log; /* NULL: silent */
-    /* How many groups does its type have? With any, it goes by the script alone. NULL: none. */
+    /* Counts the groups of the item's type. An event for groups needs the script. NULL: none. */
     size_t (*grouped)(const struct evb_item *item, void *groups);
     void *groups;
-    /* Redis has an event that is due then, on its own clock or on the boot clock. NULL: none. */
+    /* Called when Redis has stored a scheduled event. `due_ms` is on the server's clock or on the
+     * boot clock. May be NULL. */
     void (*scheduled)(struct evb_outbox *outbox, int64_t due_ms, bool on_boot_clock);
 
     /* any thread */
     struct evb_tail tail;
-    uint64_t accepted_seq;    /* under the lock of `spool`: the last number that it gave */
+    uint64_t accepted_seq;    /* under the lock of `spool`: the last number assigned */
     atomic_int up;            /* the link is READY */
-    struct evb_window window; /* acknowledged; gives way to what is owed */
+    struct evb_window window; /* acknowledged events; they yield room to the others */
 
     /* loop only */
     struct evb_node node;  /* among the account's */
@@ -78,29 +79,29 @@ struct evb_outbox {
         *passed[EVB_OUTBOX_CURSORS]; /* no item up to this one is of the cursor's kind */
     size_t refused, stored;          /* items in these states */
     bool checked;                    /* evb_outbox_check() was called on this connection */
-    bool history;                    /* the script can be run: what is to be kept goes by it */
-    bool no_script;                  /* it cannot: what is for groups fails */
+    bool history;                    /* the script can run; events for the history use it */
+    bool no_script;                  /* the script cannot run; events for groups fail */
     size_t pattern_groups;           /* any of them may get the events of a call */
-    bool hold;            /* a call of the script is under way that no other may follow */
-    bool answering;       /* the events of one answer are being finished: */
-    int64_t freed_events; /* of these, not given back to the account yet */
+    bool hold;                       /* a script call is in flight that no other may follow */
+    bool answering;                  /* the events of one reply are being finished */
+    int64_t freed_events;            /* their room, not yet returned to the account */
     size_t freed_bytes;
     int64_t soonest_ms; /* monotonic: nothing expires before; INT64_MAX: nothing expires */
-    int64_t with_ttl;   /* items that bring an end of their own */
+    int64_t with_ttl;   /* items with their own time to live */
     /* The speaker is the publisher whose events are written now. */
     bool past;                                /* it is an earlier process, */
     char speaker[EVB_NODE_LENGTH];            /* with this node id, */
     uint64_t speaker_seq;                     /* and this is the highest number written */
     uint64_t script_seq;                      /* the speaker's highest number in a call */
-    uint64_t seq;                             /* the last given */
+    uint64_t seq;                             /* the last number assigned */
     uint64_t published_seq;                   /* the highest that a PUBLISH was accepted with */
     uint64_t told_seq;                        /* of the last event whose call was answered */
     uint64_t to_keep[EVB_NUMBERS_KNOWN / 64]; /* a bit for each of the last numbers */
     uint64_t written_count, answered_count;   /* commands on this connection */
-    char refusal[600];     /* what the last error to PUBLISH says, and a remedy */
-    int64_t complained_ms; /* monotonic: when one was last logged */
-    int64_t complaints;    /* since then */
-    bool doubtful; /* while a report is given: its event was in flight at a drop, and went again */
+    char refusal[600];                        /* the last error reply to PUBLISH, and a remedy */
+    int64_t complained_ms;                    /* monotonic: when a refusal was last logged */
+    int64_t complaints;                       /* refusals since then */
+    bool doubtful; /* during a report: the event was in flight at a disconnection */
 };
 
 enum evb_admission { EVB_ADMIT, EVB_ADMIT_DROP, EVB_ADMIT_REFUSE, EVB_ADMIT_AWAY };
@@ -109,13 +110,14 @@ void evb_outbox_init(struct evb_outbox *outbox, struct evb_account *account,
                      struct evb_metrics *metrics);
 
 /* Any thread. EVB_ADMIT: room is reserved. EVB_ADMIT_DROP: no room, and the policy drops the new
- * one. EVB_ADMIT_REFUSE: policy reject. EVB_ADMIT_AWAY: policy off, and Redis is away. */
+ * event. EVB_ADMIT_REFUSE: no room, with outbox.full=reject. EVB_ADMIT_AWAY: Redis is disconnected,
+ * with outbox.full=off. */
 enum evb_admission evb_outbox_admit(struct evb_outbox *outbox, size_t size);
 
-/* Both own the item from now on. One that is EVB_ITEM_UNCHECKED enters the window. */
+/* Both functions take ownership of the item. An EVB_ITEM_UNCHECKED item enters the window. */
 void evb_outbox_take(struct evb_outbox *outbox, struct evb_item *item);
 void evb_outbox_report(struct evb_outbox *outbox, struct evb_item *item); /* has its outcome */
-/* Drops from the window what is old, and then the oldest until the rest fits the free room. */
+/* Drops expired events from the window, and then the oldest until the rest fits the free room. */
 void evb_outbox_trim(struct evb_outbox *outbox);
 /* Records in the outbox file where the window of all the account's outboxes begins. */
 void evb_outbox_save_window(struct evb_outbox *outbox);
@@ -129,23 +131,25 @@ static inline bool evb_outbox_settled(const struct evb_outbox *outbox)
 
 /* ---- outbox_write.c: commands ---- */
 
-/* The events of the next command, numbered without a gap and now WRITTEN: for a call of the script,
- * if `scripted`, or for PUBLISH, some in a bundle; 0: none. Expires what is too old. */
+/* Selects the events of the next command, numbers them consecutively and marks them WRITTEN. They
+ * go by a script call if `scripted`, otherwise by PUBLISH, several as a bundle. Returns their
+ * number, which may be 0. Expires events that are too old. */
 size_t evb_outbox_next(struct evb_outbox *outbox, struct evb_item *items[], size_t most);
 /* After a rewind: moves the events that will get new numbers, and the flushes that wait for them,
  * behind those that Redis may have, which keep theirs. Receivers skip a number that falls. */
 void evb_outbox_defer_overtaken(struct evb_outbox *outbox);
-/* Was the event of that number to be kept, whether or not it could be? One of the last. */
+/* True if the event with this recent number was meant for the history, even if it was not
+ * stored. */
 bool evb_outbox_was_to_keep(const struct evb_outbox *outbox, uint64_t seq);
-/* Up to which number the answers to calls have come, when a call that begins with `first` is
- * written. */
+/* The number up to which calls have been answered, for a call that begins with `first`. */
 uint64_t evb_outbox_told(const struct evb_outbox *outbox, const struct evb_item *first);
 
 /* ---- outbox_rewind.c: resending ---- */
 
-/* Queues what was refused. No reply may be pending. */
+/* Queues the refused events again. No reply may be pending. */
 void evb_outbox_retry(struct evb_outbox *outbox);
-/* Queues all that is not acknowledged; without `may_resend`, what Redis may have is UNKNOWN. */
+/* Queues all unacknowledged events again. Without `may_resend`, events that Redis may have end as
+ * UNKNOWN. */
 void evb_outbox_link_lost(struct evb_outbox *outbox);
 /* Before the first event of a connection, the window is checked publisher by publisher. Returns the
  * node id (EVB_NODE_LENGTH bytes, borrowed) whose mark is needed next; NULL: all are checked. */
@@ -156,20 +160,21 @@ int64_t evb_outbox_check(struct evb_outbox *outbox, uint64_t mark, bool moved);
 
 /* ---- outbox_reply.c: replies, which come in the order of the commands ---- */
 
-size_t evb_outbox_oldest_length(struct evb_outbox *outbox); /* that is unanswered; or 0 */
-/* What was answered so far is on enough replicas. */
+size_t evb_outbox_oldest_length(struct evb_outbox *outbox); /* of the oldest unanswered; or 0 */
+/* Records that enough replicas have all the events answered so far. */
 void evb_outbox_secured(struct evb_outbox *outbox);
 /* Is the oldest command a call of the history's script? */
 bool evb_answer_is_call(struct evb_outbox *outbox);
-/* To PUBLISH: the receivers, or an error; those that may pass put it back, until
- * evb_outbox_retry(). False: nothing was written. */
+/* Handles the reply to PUBLISH: the number of receivers, or an error. After a transient error the
+ * events wait for evb_outbox_retry(). False: no command was pending. */
 bool evb_answer_ok(struct evb_outbox *outbox, int64_t receivers);
 bool evb_answer_error(struct evb_outbox *outbox, const char *error);
-/* To a call: a result for each event (append.lua). False: it is none. `*keep` is what forbade
- * Redis to keep an event that it published, NULL: nothing. */
+/* Handles the reply to a script call, which has a result for each event (append.lua). False: the
+ * reply is malformed. `*keep` is the reason why Redis published an event without storing it, or
+ * NULL. */
 bool evb_answer_call(struct evb_outbox *outbox, const struct evb_reply *reply, const char **keep);
-/* A call was refused as a whole and did nothing: its events wait for evb_outbox_retry(). `error`
- * NULL: that is no fault, and not logged. */
+/* A call was refused as a whole and did nothing: its events wait for evb_outbox_retry(). If `error`
+ * is NULL, the refusal is expected and is not logged. */
 void evb_answer_refused(struct evb_outbox *outbox, const char *error);
 
 /* ---- shared by the outbox's files ---- */

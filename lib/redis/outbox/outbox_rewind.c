@@ -10,7 +10,7 @@ static void retry_item(struct evb_outbox *outbox, struct evb_item *item)
 {
     item->state = EVB_ITEM_QUEUED;
     outbox->refused--;
-    outbox->soonest_ms = 0; /* it may expire: the next look tells when */
+    outbox->soonest_ms = 0; /* the item may expire again; force an expiry scan */
 }
 
 void evb_outbox_retry(struct evb_outbox *outbox)

@@ -12,8 +12,8 @@ static bool needs_script(const struct evb_outbox *outbox, const struct evb_item 
            (outbox->grouped && outbox->grouped(item, outbox->groups));
 }
 
-/* Once written, an event goes the same way again: a script does not know what PUBLISH has done, nor
- * the other way round. */
+/* An event that Redis may have is resent by the same route: the script cannot detect a duplicate of
+ * a PUBLISH, or the reverse. */
 static bool by_script(const struct evb_outbox *outbox, const struct evb_item *item)
 {
     if (item->sent == EVB_ITEM_IN_DOUBT || item->plain)
@@ -22,14 +22,14 @@ static bool by_script(const struct evb_outbox *outbox, const struct evb_item *it
            ((outbox->sharded || item->replaces) && !outbox->no_script && !item->direct);
 }
 
-/* True: events that joined the item go with it in one message. */
+/* True if the events coalesced into the item can be sent as one message. */
 static bool goes_whole(const struct evb_outbox *outbox, const struct evb_item *item)
 {
     return item->sent != EVB_ITEM_IN_DOUBT && !item->refused &&
            (!by_script(outbox, item) || (item->history && outbox->history));
 }
 
-/* Gives each of them its own item; without memory for that they are lost. */
+/* Gives each coalesced event its own item. Without memory for that, all of them are lost. */
 static void split(struct evb_outbox *outbox, struct evb_item *item)
 {
     if (evb_item_split(item))
@@ -38,7 +38,7 @@ static void split(struct evb_outbox *outbox, struct evb_item *item)
     evb_outbox_finish(outbox, item, unsure ? EVBUS_UNKNOWN : EVBUS_FAILED, EVBUS_ENOMEM, -1);
 }
 
-/* True: it needs the script, which is denied, and has failed. */
+/* Fails the item and returns true if it needs the script, and the script is denied. */
 static bool is_out_of_reach(struct evb_outbox *outbox, struct evb_item *item)
 {
     if (!outbox->no_script || item->sent == EVB_ITEM_IN_DOUBT || !needs_script(outbox, item))
@@ -52,7 +52,7 @@ static bool is_out_of_reach(struct evb_outbox *outbox, struct evb_item *item)
     return true;
 }
 
-/* True: it is not to be written, and has its outcome. */
+/* Finishes the item and returns true if it has expired. */
 static bool is_over(struct evb_outbox *outbox, struct evb_item *item)
 {
     if (outbox->max_age_ms <= 0 && item->expires_ms == INT64_MAX)
@@ -63,7 +63,8 @@ static bool is_over(struct evb_outbox *outbox, struct evb_item *item)
     return true;
 }
 
-/* The script has gone. What it refused goes by PUBLISH; what it may have done, nobody can ask. */
+/* The script is no longer available. An event that it refused goes by PUBLISH. An event that it may
+ * have executed cannot be checked, and ends as UNKNOWN. */
 static void without_script(struct evb_outbox *outbox, struct evb_item *item)
 {
     if (item->sent == EVB_ITEM_IN_DOUBT)
@@ -72,9 +73,9 @@ static void without_script(struct evb_outbox *outbox, struct evb_item *item)
         item->scripted = false;
 }
 
-/* Was it refused, while a later PUBLISH was accepted? After a reported loss, receivers skip an
- * event outside the history that is older than the last one they had. So it gets a new number,
- * unless its own is in the outbox file. */
+/* True if the event was refused and a later PUBLISH was accepted. After a reported loss, receivers
+ * skip an unstored event that is older than the last one they received. So the event gets a new
+ * number, unless its number is recorded in the outbox file. */
 static bool is_overtaken(const struct evb_outbox *outbox, const struct evb_item *item)
 {
     return item->seq && item->seq < outbox->published_seq && item->sent == EVB_ITEM_UNSENT &&
@@ -86,10 +87,10 @@ static void renumber(struct evb_outbox *outbox, struct evb_item *item)
     item->seq = 0;
     item->scripted = false;
     item->plain = true;
-    outbox->published_seq = outbox->seq + 1; /* those behind it follow */
+    outbox->published_seq = outbox->seq + 1; /* later refused events are renumbered too */
 }
 
-/* Is it a PUBLISH that is to be written again? */
+/* True if the item is queued for PUBLISH, not for the script. */
 static bool is_queued_plain(const struct evb_outbox *outbox, const struct evb_item *item)
 {
     return item->state == EVB_ITEM_QUEUED && !by_script(outbox, item);
@@ -127,7 +128,7 @@ void evb_outbox_defer_overtaken(struct evb_outbox *outbox)
     evb_outbox_reset_cursors(outbox);
 }
 
-/* The next one to write; NULL: none. */
+/* The next item to write; NULL: none. */
 static struct evb_item *peek(struct evb_outbox *outbox)
 {
     struct evb_item *item;
@@ -192,7 +193,7 @@ static bool takes_more(const struct evb_outbox *outbox, struct evb_item *const i
     return count == 0 || items[0]->scripted || outbox->bundles;
 }
 
-/* May it go in one command with those before it? */
+/* True if the item can share a command with `items`. */
 static bool joins(const struct evb_outbox *outbox, struct evb_item *const items[], size_t count,
                   struct evb_item *item)
 {
@@ -207,7 +208,7 @@ static bool joins(const struct evb_outbox *outbox, struct evb_item *const items[
                               evb_item_joins(items[0], item));
 }
 
-/* The groups that it adds to a command with these. */
+/* How many groups the item adds to a command that has `items`. */
 static size_t groups_more(const struct evb_outbox *outbox, struct evb_item *const items[],
                           size_t count, const struct evb_item *item)
 {
@@ -229,7 +230,8 @@ static bool command_holds(const struct evb_outbox *outbox, const struct evb_item
     return evb_message_holds(events, bytes);
 }
 
-/* Is there more to come for a call? The next answer tells to look again. */
+/* True if the queued events should wait for a fuller call. The next reply triggers another
+ * check. */
 static bool gathers(const struct evb_outbox *outbox, size_t most)
 {
     if (outbox->written_count - outbox->answered_count < EVB_CALLS_AHEAD)
@@ -257,8 +259,8 @@ void evb_outbox_speak_for(struct evb_outbox *outbox, const struct evb_item *item
     outbox->told_seq = outbox->speaker_seq = outbox->script_seq = 0;
 }
 
-/* The script keeps the order within one publisher's calls. So the events of one are answered before
- * those of the next one begin. */
+/* The script keeps the order within one publisher's calls. So all events of one publisher must be
+ * answered before those of the next are written. */
 static bool may_speak(struct evb_outbox *outbox, const struct evb_item *item)
 {
     if (evb_outbox_settled(outbox))
@@ -271,7 +273,7 @@ size_t evb_outbox_next(struct evb_outbox *outbox, struct evb_item *items[], size
     struct evb_item *item;
     size_t count = 0, events = 0, bytes = 0, groups = 0;
     if (outbox->refused)
-        return 0; /* those that failed go first, when their pause is over */
+        return 0; /* refused events go first, after their pause */
     while (events < most && takes_more(outbox, items, count) && (item = peek(outbox))) {
         if (count == 0 ? !may_speak(outbox, item) ||
                              (by_script(outbox, item) && (outbox->hold || gathers(outbox, most)))
@@ -298,7 +300,8 @@ size_t evb_outbox_next(struct evb_outbox *outbox, struct evb_item *items[], size
     return count;
 }
 
-/* A call may have been put off, and the one behind it, which had been done before, answered. */
+/* told_seq can be ahead of `first`: a call may have been refused for now, while a later one, which
+ * Redis had executed earlier, was answered. */
 uint64_t evb_outbox_told(const struct evb_outbox *outbox, const struct evb_item *first)
 {
     return outbox->told_seq < first->seq ? outbox->told_seq : first->seq - 1;

@@ -18,7 +18,7 @@ struct evb_spool {
     struct evb_log *log;
     enum evb_spool_sync sync;
     pthread_t syncer;
-    bool syncs; /* that thread runs */
+    bool syncs; /* `syncer` is running */
 
     pthread_mutex_t lock;
     pthread_cond_t changed;
@@ -46,8 +46,8 @@ static int lacks_tag(const struct evb_record *record, struct evb_slot *slot, voi
     return !memmem(record->channel.ptr, record->channel.length, tag, strlen(tag));
 }
 
-/* PATH.N may also be a backup, or the outbox file of another service. 1: it is the file of that
- * partition, 0: it is not, or an error. */
+/* PATH.N may also be a backup, or the outbox file of another service. Returns 1 if it is the file
+ * of that partition, 0 if not, or an error. */
 static int read_part(struct evb_ring *part, const char *path, int number,
                      const struct evb_spool_settings *set)
 {

@@ -36,10 +36,10 @@ struct evb_spool;
 /* Returns 0 and `*spool`, or an error whose message names the file. */
 int evb_spool_open(struct evb_spool **spool, const struct evb_spool_settings *settings,
                    struct evb_log *log);
-/* Records that are not done stay in the file, and all slots end. NULL is fine. */
+/* Records that are not done stay in the file, and all slots are freed. NULL is fine. */
 void evb_spool_close(struct evb_spool *spool);
-/* Before any event is added: calls `fn` for what earlier processes left, oldest first, as
- * evb_ring_each() does. */
+/* Before any event is added: calls `fn` for each record that earlier processes left, oldest first,
+ * as evb_ring_each() does. */
 int evb_spool_each(struct evb_spool *spool, evb_record_fn fn, void *user);
 
 /* Gives the item the number after `*seq` and, if `keep`, writes it to the file. 0: the spool is
@@ -48,12 +48,13 @@ int evb_spool_each(struct evb_spool *spool, evb_record_fn fn, void *user);
 int evb_spool_begin(struct evb_spool *spool, struct evb_item *item, uint64_t *seq, bool keep);
 /* Posts the item, in the order of the numbers, and unlocks. */
 void evb_spool_post(struct evb_spool *spool, struct evb_loop *loop, struct evb_item *item);
-/* The event has its final outcome, and its slot, if any, ends. With `window`, the record stays
- * readable in the failover window; that may be repeated after a resend. Loop only; may lock. */
+/* The event has its final outcome, and its slot, if any, is released. With `window`, the record
+ * stays readable in the failover window; that may be repeated after a resend. Loop only; may
+ * lock. */
 void evb_spool_finish(struct evb_spool *spool, struct evb_item *item, bool window);
-/* The place of the item's record; 0: it has none. Loop only, as the next. */
+/* The logical offset of the item's record; 0: it has none. Loop only, like the next function. */
 uint64_t evb_spool_place(const struct evb_spool *spool, const struct evb_item *item);
-/* Records before that place have left the window. */
+/* Records before this logical offset have left the window. */
 void evb_spool_start_window(struct evb_spool *spool, uint64_t place);
 
 #endif

@@ -1,11 +1,12 @@
-/* tail.c - events join the newest item. Publishers' threads and the loop, under a lock. */
+/* tail.c - coalesces events into the newest item. Publishers' threads and the loop, under a
+ * lock. */
 #include "redis/outbox/tail.h"
 #include "base/clock.h"
 #include <string.h>
 
 enum {
-    JOIN_MS = 20, /* outbox.age counts from the first of them */
-    ROW_MOST = 80 /* bytes of a row beside its data */
+    JOIN_MS = 20, /* outbox.age counts from the item's first event */
+    ROW_MOST = 80 /* maximum bytes of a row, excluding its data */
 };
 
 static const int64_t minute = 60 * INT64_C(1000000);

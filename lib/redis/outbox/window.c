@@ -3,7 +3,7 @@
 #include "base/clock.h"
 
 enum {
-    SILENT_MS = 500, /* a longer time without an answer counts as this one */
+    SILENT_MS = 500, /* a longer silence advances the clock by only this much */
     /* An older restored event is checked once and gets no new window, or a series of short-lived
      * processes would keep it for ever. More than the longest failover.window. */
     RECENT_MS = 90000

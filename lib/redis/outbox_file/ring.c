@@ -27,7 +27,7 @@ static uint64_t lap_end(const struct evb_ring *ring, uint64_t place)
     return place - place % ring->header.room + ring->header.room;
 }
 
-/* Bytes from a place to the next time that the slot is reached. */
+/* Bytes from the logical offset `from` to the slot, going forward around the ring. */
 static uint64_t distance(const struct evb_ring *ring, uint64_t from, const struct evb_slot *slot)
 {
     const uint64_t room = ring->header.room;
@@ -52,7 +52,7 @@ static void release_done(struct evb_ring *ring)
     }
 }
 
-/* The first place from the tail on with `size` free bytes. 0: there is none. */
+/* The first logical offset at or after the tail with `size` free bytes. 0: there is none. */
 static uint64_t find_place(struct evb_ring *ring, uint64_t size)
 {
     const uint64_t room = ring->header.room;
@@ -88,7 +88,7 @@ static void skip(struct evb_ring *ring, struct evb_slot *slot)
     ring->header.skipped = ring->tail;
 }
 
-/* Moves the tail to a place, with fillers over the free space on the way. */
+/* Moves the tail to `place`, and covers the free space on the way with fillers. */
 static int advance(struct evb_ring *ring, uint64_t place)
 {
     const uint64_t skipped = ring->header.skipped;
@@ -120,7 +120,7 @@ int evb_ring_add(struct evb_ring *ring, struct evb_record *record, struct evb_sl
                         size);
     struct evb_slot *made = evb_pool_take(sizeof *made, NULL);
     if (!made || !evb_buf_reserve(&ring->record, size)) {
-        evb_buf_fini(&ring->record); /* a failure would stick */
+        evb_buf_fini(&ring->record); /* clears the buffer's failure flag */
         evb_pool_give(made);
         return evb_fail_memory();
     }

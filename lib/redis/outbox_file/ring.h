@@ -33,22 +33,22 @@ struct evb_ring {
     uint64_t length;               /* of the file, unless it was truncated */
     struct evb_ring_scan scan;     /* from evb_ring_read() until evb_ring_repair() */
 
-    uint64_t tail;                            /* the place after the newest record */
+    uint64_t tail;                            /* the logical offset after the newest record */
     struct evb_node slots;                    /* in the order in which the tail will reach them */
-    uint64_t pending, pending_bytes, skipped; /* of these */
-    struct evb_buf record;                    /* the one that is being read or written */
+    uint64_t pending, pending_bytes, skipped; /* totals of `slots` */
+    struct evb_buf record;                    /* the record that is being read or written */
 
-    struct evb_slot *_Atomic done;       /* still among `slots` */
-    _Atomic uint64_t window, window_end; /* places of the window's records; one thread writes */
+    struct evb_slot *_Atomic done;       /* finished, but still in `slots` */
+    _Atomic uint64_t window, window_end; /* logical offsets of the window; one thread writes */
     atomic_bool version_2;               /* as in `header`, for any thread */
 };
 
 /* Opening takes three steps, of which only the last changes the contents of the file.
- * evb_ring_close() is due after the first, whatever its result. */
+ * evb_ring_close() must be called after the first, whatever its result. */
 
-/* Opens the file and reads its header. EVBUS_EINVAL: it is not ours. */
+/* Opens the file and reads its header. EVBUS_EINVAL: it is not a usable outbox file. */
 int evb_ring_open(struct evb_ring *ring, const char *path, bool create);
-/* Locks it and finds its pending records. `room`: bytes of a new ring. */
+/* Locks the file and finds its pending records. `room`: bytes of a new ring. */
 int evb_ring_read(struct evb_ring *ring, uint64_t room);
 /* Logs and repairs damage, and makes the file private. With `room` it prepares the file for
  * evb_ring_add(); a ring with pending records grows, but does not shrink. */
@@ -57,28 +57,29 @@ void evb_ring_close(struct evb_ring *ring);
 /* Counts a file's pending records without locking or changing it. 0 also if it is unreadable. */
 size_t evb_ring_peek(const char *path);
 
-/* Calls `fn` for each pending record, oldest first, until it returns something other than 0. Those
- * of the window (`acked_ms`) are among them until evb_ring_release() or evb_ring_done(). */
+/* Calls `fn` for each pending record, oldest first, until it returns something other than 0.
+ * Records in the failover window (`acked_ms`) count as pending until evb_ring_release() or
+ * evb_ring_done(). */
 typedef int (*evb_record_fn)(const struct evb_record *record, struct evb_slot *slot, void *user);
 int evb_ring_each(struct evb_ring *ring, evb_record_fn fn, void *user);
 
-/* Writes a record, and sets its place and size. EVBUS_EFULL: the ring or the disk is full. */
+/* Writes a record, and sets its `place` and `size`. EVBUS_EFULL: the ring or the disk is full. */
 int evb_ring_add(struct evb_ring *ring, struct evb_record *record, struct evb_slot **slot);
 /* Marks the record as done. The slot is released even if that fails. Any thread. */
 int evb_ring_done(struct evb_slot *slot);
-/* The same, but the record enters the failover window. Any thread, as the next two. */
+/* The same, but the record enters the failover window. Any thread, like the next two. */
 int evb_ring_ack(struct evb_slot *slot, int64_t unix_ms);
 /* Releases the slot of a record that is in the window already. */
 void evb_ring_release(struct evb_slot *slot);
-/* Records before that place leave the window. */
+/* Records before this logical offset leave the window. */
 int evb_ring_start_window(struct evb_ring *ring, uint64_t place);
 /* Renews the time of a record in the window, unless it was overwritten. */
 int evb_ring_ack_again(struct evb_ring *ring, uint64_t place, int64_t unix_ms);
 uint64_t evb_ring_pending(struct evb_ring *ring);
 /* Returns the file to version 1 if no pending record needs version 2 any more. */
 int evb_ring_lower_version(struct evb_ring *ring);
-/* Updates the header. 1: there is something new to sync, 0: there is not, or an error.
- * `*truncated`: the file was truncated, and its pending records may be gone. */
+/* Updates the header. Returns 1 if there are changes to sync, 0 if not, or an error. `*truncated`:
+ * the file was truncated, and its pending records may be gone. */
 int evb_ring_checkpoint(struct evb_ring *ring, bool *truncated);
 
 /* Shared by ring.c and ring_open.c. */

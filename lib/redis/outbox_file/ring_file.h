@@ -14,13 +14,13 @@ struct evb_file {
     int fd;
 };
 
-/* Opens a regular file. evb_file_close() is due whatever the result. */
+/* Opens a regular file. evb_file_close() must be called whatever the result. */
 int evb_file_open(struct evb_file *file, const char *path, bool create);
 void evb_file_close(struct evb_file *file);     /* zeroed memory is fine */
-int evb_file_lock(const struct evb_file *file); /* EVBUS_EINVAL: another bus has it */
+int evb_file_lock(const struct evb_file *file); /* EVBUS_EINVAL: another bus holds the lock */
 
 int evb_file_length(const struct evb_file *file, uint64_t *length);
-/* What lies past the end of the file reads as zeros. */
+/* Bytes past the end of the file read as zeros. */
 int evb_file_read(const struct evb_file *file, void *bytes, size_t length, uint64_t at);
 /* EVBUS_EFULL: the disk is full. */
 int evb_file_write(const struct evb_file *file, const void *bytes, size_t length, uint64_t at);

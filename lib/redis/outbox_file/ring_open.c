@@ -47,7 +47,7 @@ static int scan_as(struct evb_ring *ring, uint64_t room)
     return evb_ring_scan_file(&ring->file, ring->length, &ring->header, &ring->scan);
 }
 
-/* A power failure or a truncation can take the header. Such a file is ours if it has a valid
+/* A power failure or a truncation can destroy the header. Such a file is ours if it has a valid
  * record, or if it is blank and has exactly the size that we would give it. */
 static int scan_headless(struct evb_ring *ring, uint64_t room)
 {
@@ -62,7 +62,7 @@ static int scan_headless(struct evb_ring *ring, uint64_t room)
     return refuse_foreign(ring);
 }
 
-/* In the order in which the tail will reach them. */
+/* Creates the slots, in the order in which the tail will reach them. */
 static int make_slots(struct evb_ring *ring)
 {
     const struct evb_buf *found = &ring->scan.pending;
@@ -140,7 +140,7 @@ static void report_damage(const struct evb_ring *ring, struct evb_log *log)
                 ring->file.path, ring->scan.damaged, ring->pending - ring->scan.acked);
 }
 
-/* Does a pending record lie there? Gaps can hold those of an earlier lap. */
+/* True if a pending record covers `place`. A gap can contain pending records of an earlier lap. */
 static bool is_taken(const struct evb_ring *ring, uint64_t place)
 {
     const struct evb_buf *found = &ring->scan.pending;
@@ -159,8 +159,8 @@ static bool is_taken(const struct evb_ring *ring, uint64_t place)
     return false;
 }
 
-/* So that the next process does not report the same damage. A filler changes only the start of
- * what it covers. */
+/* Covers the damage, so that the next process does not report the same damage. A filler changes
+ * only the start of what it covers. */
 static int cover_damage(const struct evb_ring *ring)
 {
     const struct evb_ring_scan *scan = &ring->scan;
@@ -206,7 +206,7 @@ static int start_empty(struct evb_ring *ring, uint64_t room, struct evb_log *log
     return 0;
 }
 
-/* Its events are to be sent even if the disk is full, so nothing here is fatal. A header that
+/* The file's events must be sent even if the disk is full, so nothing here is fatal. A header that
  * claims more than both the file and the settings is not allowed to fill the disk. */
 static void continue_ring(struct evb_ring *ring, uint64_t room, struct evb_log *log)
 {

@@ -13,8 +13,8 @@ struct stored_header {
 };
 _Static_assert(sizeof(struct stored_header) == EVB_HEADER_BYTES, "the header has no padding");
 
-/* It is followed by the channel and the body. The body is the envelope; with SCHEDULED it begins
- * with the due time (8 bytes), the key and the id, each text with a NUL. */
+/* A record's header. It is followed by the channel and the body. The body is the envelope; with
+ * SCHEDULED it begins with the due time (8 bytes), the key and the id, each text with a NUL. */
 struct stored_record {
     uint32_t magic, state;
     uint64_t sum; /* from `place` to the end of the body */
@@ -25,8 +25,8 @@ struct stored_record {
 _Static_assert(sizeof(struct stored_record) == 56, "a record has no padding");
 _Static_assert(offsetof(struct stored_record, state) == EVB_RECORD_STATE, "as the header says");
 
-/* With DELAYED, it follows the body. Earlier releases take it for padding, which they may drop, so
- * it has its own checksum. */
+/* With DELAYED, this follows the body. Earlier releases treat it as padding, which they may drop,
+ * so it has its own checksum. */
 struct stored_delay {
     struct evb_record_delay delay;
     uint64_t sum;
@@ -170,7 +170,7 @@ static uint64_t delay_sum(const struct evb_record_delay *delay, const struct evb
     return sum_of((const char *)delay, sizeof *delay) ^ record->seq ^ (uint64_t)record->due_ms;
 }
 
-/* The bytes of a record that have a meaning. */
+/* The length of a record without its padding. */
 static uint64_t used_length(const struct stored_record *stored)
 {
     uint64_t length = sizeof *stored + (uint64_t)stored->channel + stored->body;
@@ -192,7 +192,7 @@ static void take_delay(const char *bytes, struct evb_record *record)
         record->delay = *delay;
 }
 
-/* The outbox reads the node from its start, and the script appends to its end. */
+/* The outbox reads the node id from the start of an envelope, and the script appends to its end. */
 static bool is_envelope(struct evb_text text)
 {
     return text.length > sizeof node_key + EVB_NODE_LENGTH &&

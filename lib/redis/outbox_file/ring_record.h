@@ -2,9 +2,9 @@
  * ring_record.h - the bytes of the outbox file: its header and its records. Pure; any thread.
  *
  * The file is a header of 4096 bytes and a ring of records. Numbers are in the machine's byte
- * order. A record begins at a multiple of 64 bytes and does not wrap. Its `place` grows for ever,
- * starting at the ring's length, and it is stored at that place modulo the length. Each record has
- * a checksum, so damage to one hides no other.
+ * order. A record begins at a multiple of 64 bytes and does not wrap. Its `place` is a logical
+ * offset, which starts at the ring's length and only grows; the record is stored at that offset
+ * modulo the length. Each record has a checksum, so damage to one hides no other.
  */
 #ifndef EVB_REDIS_RING_RECORD_H
 #define EVB_REDIS_RING_RECORD_H
@@ -13,14 +13,14 @@
 
 enum {
     EVB_RING_START = 4096,  /* offset of the ring in the file */
-    EVB_HEADER_BYTES = 64,  /* that are used of the header */
+    EVB_HEADER_BYTES = 64,  /* bytes of the header that are in use */
     EVB_HEADER_WINDOW = 64, /* offset of `window` (64 bits), which is written by itself */
     EVB_RECORD_ALIGN = 64,  /* also the size of the smallest record */
     EVB_RECORD_STATE = 4    /* offset of the state (32 bits) in a record */
 };
 
 /* States of a record. The checksum does not cover them. EVB_RECORD_ACKED has the time of the
- * acknowledgement in its upper bits; version 0.1.0 takes it for done. */
+ * acknowledgement in its upper bits; version 0.1.0 treats it as done. */
 enum { EVB_RECORD_PENDING = 1, EVB_RECORD_DONE = 3, EVB_RECORD_ACKED = 7 };
 
 struct evb_ring_header {
@@ -31,11 +31,11 @@ struct evb_ring_header {
 
     /* Optional, with a checksum of their own: earlier releases neither write nor read them. */
     bool extended;    /* they are present */
-    uint64_t tail;    /* at the last checkpoint: the place after the newest record */
+    uint64_t tail;    /* at the last checkpoint: the logical offset after the newest record */
     uint64_t pending; /* at the last checkpoint: the number of pending records */
-    uint64_t skipped; /* the place at which a pending record was last skipped; 0: never */
+    uint64_t skipped; /* logical offset of the last skip over a pending record; 0: none */
 
-    uint64_t window; /* acknowledged records from this place on are in the failover window */
+    uint64_t window; /* acknowledged records from this offset on are in the failover window */
 };
 
 enum evb_header_kind { EVB_HEADER_OK, EVB_HEADER_FOREIGN, EVB_HEADER_NEWER, EVB_HEADER_DAMAGED };
@@ -59,20 +59,20 @@ struct evb_record { /* texts are borrowed */
     int64_t acked_ms;   /* Unix time, rounded down, in state EVB_RECORD_ACKED; else 0 */
     const char *key;    /* of a scheduled event: where Redis keeps it, */
     const char *id;     /* and under which id */
-    bool history;       /* the history is to keep it */
+    bool history;       /* it is to be stored in the history */
     bool dedup;         /* it was published with publish.dedup and an id of the program's */
-    bool unstored;      /* of a scheduled event: the history is not to keep it when it is due */
+    bool unstored;      /* a scheduled event that is not stored in the history when due */
     bool replaces;      /* it removes a scheduled event with its id */
     struct evb_text channel, envelope;
     struct evb_record_delay delay;
 };
 
-/* What record->size has to be for its event. */
+/* The value that record->size must have for this event. */
 size_t evb_record_size(const struct evb_record *record);
 /* Writes record->size bytes; of a filler only EVB_RECORD_ALIGN. */
 void evb_record_write(char *bytes, const struct evb_record *record);
 
-/* The bytes needed to read what begins with these EVB_RECORD_ALIGN bytes, at offset `at` of a ring
+/* The length of the record that begins with these EVB_RECORD_ALIGN bytes, at offset `at` of a ring
  * of `room` bytes. 0: no valid record begins there. */
 size_t evb_record_length(const char *bytes, uint64_t at, uint64_t room);
 /* Reads evb_record_length() bytes. False: the checksum or the contents are wrong. */
@@ -81,7 +81,7 @@ bool evb_record_read(const char *bytes, struct evb_record *record);
 bool evb_record_is_pending(const char *bytes);
 /* The state of a record that was acknowledged at this Unix time. */
 uint32_t evb_record_acked_state(int64_t unix_ms);
-/* Gives a valid record another place. */
+/* Changes the logical offset of a valid record, and updates its checksum. */
 void evb_record_move(char *bytes, uint64_t place);
 /* Corrects the checksum of evb_record_length() bytes. */
 void evb_record_seal(char *bytes);

@@ -19,11 +19,11 @@ struct neighbor { /* the event next to a gap */
     bool pending;
 };
 
-struct run { /* valid records whose places follow each other */
+struct run { /* valid records with consecutive logical offsets */
     uint64_t place, size;
     struct neighbor first, last;
-    bool pending;  /* one of them is */
-    uint64_t torn; /* records between the previous run and this one */
+    bool pending;  /* at least one record is pending */
+    uint64_t torn; /* torn records between the previous run and this one */
 };
 
 struct scan {
@@ -35,7 +35,7 @@ struct scan {
     uint64_t chunk_at;
     bool blank;          /* the chunk is all zeros, as most of a file usually is */
     struct evb_buf runs; /* struct run, by offset */
-    uint64_t torn;       /* since the last run */
+    uint64_t torn;       /* torn records since the last run */
 };
 
 static size_t run_count(const struct scan *scan)
@@ -114,8 +114,8 @@ static void note_record(struct scan *scan, const struct evb_record *record, bool
     result->any_record = true;
 }
 
-/* Looks at one offset; `*step` leads to the next. A filler is not skipped as a whole: after a
- * power failure it may be older than the records that it seems to cover. */
+/* Examines one offset, and sets `*step` to the distance to the next. A filler is not skipped as a
+ * whole: after a power failure it may be older than the records that it seems to cover. */
 static int visit(struct scan *scan, uint64_t at, uint64_t *step)
 {
     struct evb_record record;
@@ -146,10 +146,10 @@ static int visit(struct scan *scan, uint64_t at, uint64_t *step)
 /* ---- finding gaps ---- */
 
 struct walk {             /* through the last lap, oldest first */
-    uint64_t covered;     /* up to this place */
+    uint64_t covered;     /* the logical offset reached so far */
     struct neighbor last; /* before `covered` */
     bool pending;         /* a pending record was passed */
-    uint64_t torn;        /* records since `covered` */
+    uint64_t torn;        /* torn records since `covered` */
 };
 
 /* How many events a gap held: by the sequence numbers around it, or else by their sizes. */

@@ -1,6 +1,6 @@
 /*
  * ring_scan.h - reads what an earlier process left in the outbox file: the pending records, the
- * place to continue at, and the damage. Writes nothing.
+ * offset to continue at, and the damage. Writes nothing.
  */
 #ifndef EVB_REDIS_RING_SCAN_H
 #define EVB_REDIS_RING_SCAN_H
@@ -12,7 +12,7 @@ struct evb_extent {
 };
 
 struct evb_ring_scan {
-    uint64_t tail;    /* the place after the newest record */
+    uint64_t tail;    /* the logical offset after the newest record */
     uint64_t damaged; /* lost events; an estimate where not even their record headers are left */
     uint64_t acked;   /* how many of `pending` are in the failover window instead */
     bool any_record;  /* a valid one, pending or done */
@@ -24,7 +24,7 @@ struct evb_ring_scan {
     struct evb_buf gaps;    /* parts of the last lap without a valid record */
 };
 
-/* `length` is the file's. 0, or an error; evb_ring_scan_fini() is due in both cases. */
+/* `length` is the file's. 0, or an error; evb_ring_scan_fini() must be called in both cases. */
 int evb_ring_scan_file(const struct evb_file *file, uint64_t length,
                        const struct evb_ring_header *header, struct evb_ring_scan *result);
 void evb_ring_scan_fini(struct evb_ring_scan *result);

@@ -106,7 +106,7 @@ static void on_partitions(const struct evb_reply *reply, void *user)
     }
 }
 
-/* Only a service leaves a permanent key. If Redis refuses that now, a later connection does. */
+/* Only a service leaves a permanent key. If Redis refuses the write, a later connection retries. */
 static void ask_partitions(struct evb_redis *redis)
 {
     const char *key = redis->stream.keys[EVB_KEY_PARTITIONS];
@@ -174,7 +174,7 @@ bool evb_redis_redirect(struct evb_redis *redis, const struct evb_link *link, co
 {
     if (!evb_error_is(error, EVB_ERROR_MOVED))
         return false;
-    if (!redis->set.cluster) /* it had one master before */
+    if (!redis->set.cluster) /* the Cluster had only one master before */
         evb_redis_bar_scripts(redis, "several");
     if (!redis->set.cluster || link != &redis->publisher.link)
         return false;

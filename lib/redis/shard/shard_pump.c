@@ -1,11 +1,11 @@
-/* shard_pump.c - from the outbox to the wire, and to the replicas. Loop only. */
+/* shard_pump.c - writes the outbox's events to Redis, and waits for replicas. Loop only. */
 #include "redis/shard/shard.h"
 #include "base/clock.h"
 #include "base/list.h"
 
 enum { EXPIRY_PAUSE_MS = 10 };
 
-/* PUBLISH or SPUBLISH, as the first of them has it. */
+/* Sends a bundle by PUBLISH or SPUBLISH, whichever its first item uses. */
 static void publish_bundle(struct evb_link *link, struct evb_item *const items[], size_t count)
 {
     struct evb_buf words;
@@ -38,9 +38,9 @@ static void write_command(struct evb_redis *redis, struct evb_item *const items[
     redis->outbox.hold = redis->stream.awaited;
 }
 
-enum { WAIT_MS = 500 }; /* the connection stands still meanwhile */
+enum { WAIT_MS = 500 }; /* WAIT blocks the connection for up to this long */
 
-/* The shards whose events go through this one's connection, itself included. */
+/* Lists the shards that share this shard's publishing connection, including this shard. */
 static size_t sharers(struct evb_redis *redis, struct evb_redis *shards[EVB_RIDERS])
 {
     struct evb_link *links[EVB_RIDERS] = {&redis->publisher.link};
@@ -67,7 +67,7 @@ static void note_missing_replicas(struct evb_redis *redis, const struct evb_repl
                 EVB_REMEDY(reply->text, "wait"));
 }
 
-/* Replies come in order, so all that any shard has had answered was written before the WAIT. */
+/* Replies come in order, so every command answered so far, for any shard, preceded the WAIT. */
 static void on_replicas(const struct evb_reply *reply, void *user)
 {
     struct evb_redis *redis = user, *shards[EVB_RIDERS];

@@ -1,6 +1,5 @@
-/* shard_server.c - what a shard learns of its server before it is ready: what it lacks of the
- * events that were acknowledged, which commands it does not have; and afterwards, whether a refusal
- * has ended. Loop only. */
+/* shard_server.c - a shard's checks of its server: which acknowledged events it has lost (before
+ * the shard is ready), which commands it lacks, and whether a refusal has ended. Loop only. */
 #include "base/clock.h"
 #include "redis/shard/shard.h"
 #include <evbus.h>
@@ -20,7 +19,7 @@ void evb_redis_show_server(const struct evb_redis *redis, char *out, size_t room
 }
 
 /* A publisher's mark: the number of its last event that the server has (append.lua). After an error
- * all its events go again, and the script skips those that it has. */
+ * all its events are resent, and the script skips the duplicates. */
 static void on_mark(const struct evb_reply *reply, void *user)
 {
     struct evb_redis *redis = user;
@@ -150,8 +149,8 @@ void evb_redis_note_refusal(struct evb_redis *redis, const char *error, const ch
     redis->refused_ms = evb_clock_mono_ms();
 }
 
-/* Health names them. A script's error does not: then the server is asked. What the server repeats
- * of the command's words may be long, or secret. */
+/* Records missing commands for the health report. A script's error does not name the command, so
+ * the server is queried. Arguments that the error quotes are wiped: they may be long, or secret. */
 void evb_redis_note_error(struct evb_redis *redis, char *error)
 {
     char name[32], *words_of_it = (char *)evb_error_command(error, name);
@@ -181,9 +180,9 @@ int64_t evb_redis_hold_ms(const struct evb_redis *redis)
     return age_ms > 0 && age_ms / 2 < EVB_DENIED_HOLD_MS ? age_ms / 2 : EVB_DENIED_HOLD_MS;
 }
 
-/* Recovery and the features decide for each connection whether they have the history, so a new
- * connection starts them all. A refusal that no probe has seen may be one that probes cannot see,
- * and may return: each such reconnect doubles the pause before the next. */
+/* Recovery and the features decide for each connection whether they have the history, so
+ * reconnecting restarts them all. A refusal that no probe has seen may be one that probes cannot
+ * see, and may return: each such reconnect doubles the pause before the next. */
 static void on_probe(const struct evb_reply *reply, void *user)
 {
     struct evb_redis *redis = user;

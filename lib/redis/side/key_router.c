@@ -22,7 +22,7 @@ struct evb_key_master {
     struct evb_node queue; /* commands that are not sent yet */
     uint16_t id;
     bool listed;            /* the last CLUSTER SLOTS named it */
-    bool tried;             /* the link was opened for those in `queue` */
+    bool tried;             /* the link was opened for the commands in `queue` */
     char asking_error[200]; /* the reply to the last ASKING; "": it was accepted */
 };
 
@@ -34,7 +34,7 @@ struct evb_key_router {
     struct evb_node masters;
     struct evb_node unrouted; /* commands that wait for CLUSTER SLOTS */
     bool found;               /* that lookup has ended */
-    char why[EVB_FAULT_TEXT]; /* it may have left a slot without a master */
+    char why[EVB_FAULT_TEXT]; /* the error for slots that the lookup left without a master */
     struct evb_retry retry;   /* no lookup soon after a refused password */
     uint16_t last_id;
     uint16_t id_of[EVB_SLOTS]; /* a guess: a wrong master replies with MOVED */
@@ -65,7 +65,7 @@ static struct evb_key_master *master_of_slot(const struct evb_key_router *router
     return NULL;
 }
 
-/* Finds or adds it. Without `exact`, its TLS names may differ. NULL: no memory. */
+/* Finds or adds the master. Without `exact`, its TLS names may differ. NULL: no memory. */
 static struct evb_key_master *master_at(struct evb_key_router *router,
                                         const struct evb_endpoint *at, bool exact)
 {
@@ -133,7 +133,7 @@ static struct evb_key_route *take_first(struct evb_node *queue)
     return route;
 }
 
-/* `master` NULL: it waits for a lookup. */
+/* If `master` is NULL, the command waits for a lookup. */
 static void enqueue(struct evb_key_route *route, struct evb_key_master *master)
 {
     route->master = master;

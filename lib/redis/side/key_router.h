@@ -3,8 +3,8 @@
  * (redis.io/docs/reference/cluster-spec). evbus_claim() uses it in a Cluster without sharding,
  * where its keys have no common hash tag. Loop only.
  *
- * Commands for one key take turns, because one that is redirected or sent again could be overtaken
- * by the next.
+ * Commands for one key are sent one at a time, because one that is redirected or sent again could
+ * be overtaken by the next.
  */
 #ifndef EVB_KEY_ROUTER_H
 #define EVB_KEY_ROUTER_H
@@ -33,14 +33,14 @@ struct evb_key_route {             /* one command, from its first attempt until 
 struct evb_key_router *evb_key_router_new(struct evb_redis *redis); /* NULL: no memory */
 /* Commands that are under way get no answer. Not from within a hook or a reply; NULL is fine. */
 void evb_key_router_free(struct evb_key_router *router);
-/* A hook is called, never from within this call. A route that has not been ended keeps its turn.
- * False: no memory. */
+/* Queues the command; a hook is called later, never from within this call. A route that is sent
+ * again before it has ended stays first for its key. False: no memory. */
 bool evb_key_router_send(struct evb_key_router *router, struct evb_key_route *route,
                          const char *key, const struct evb_route_hooks *hooks);
-/* Takes each outcome: `*error` is the error reply, or NULL. True: the command is redirected, and a
- * hook is called again. If ASKING was denied, `*error` is replaced with that refusal. */
+/* Call for each outcome: `*error` is the error reply, or NULL. True: the command is redirected, and
+ * a hook is called again. If ASKING was denied, `*error` is replaced with that refusal. */
 bool evb_key_route_follow(struct evb_key_route *route, const char **error);
-/* Gives the turn to the next command for the key. Not while the route is in flight. */
+/* Starts the next command for the key. Must not be called while the route is in flight. */
 void evb_key_route_end(struct evb_key_route *route);
 
 #endif

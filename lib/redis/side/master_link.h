@@ -27,10 +27,10 @@ struct evb_master_link {
 int evb_master_link_init(struct evb_master_link *master, struct evb_redis *redis,
                          const struct evb_endpoint *endpoint,
                          void (*changed)(struct evb_master_link *master));
-/* Pending commands get no call. */
+/* The callbacks of pending commands are not called. */
 void evb_master_link_fini(struct evb_master_link *master);
-/* From CLOSED. If it is still CLOSED afterwards, the attempt has failed, or the last one failed a
- * moment ago. */
+/* Call in state CLOSED. If the link is still CLOSED afterwards, the attempt has failed, or the last
+ * one failed a moment ago. */
 void evb_master_link_open(struct evb_master_link *master);
 /* Writes the commands in `asks`, and limits the wait for their replies. */
 void evb_master_link_flush(struct evb_master_link *master);

@@ -8,10 +8,10 @@
 #include <stdio.h>
 
 enum {
-    FRESH_MS = 50,         /* an answer serves those who ask at the same time */
+    FRESH_MS = 50,         /* lookups within this time share one reply */
     ADDRESS_MS = 30000,    /* how long an address from the resolver is kept */
     MEMBERS_MOST = 32,     /* leaves room for seeds and their addresses */
-    FRAME_MOST = 16 << 20, /* of a cluster whose slots are scattered */
+    FRAME_MOST = 16 << 20, /* reply limit; allows for widely scattered slots */
 };
 
 struct evb_cluster_node { /* a node that can be asked for the slots */
@@ -127,8 +127,8 @@ static void notify(struct evb_cluster *cluster, bool failed)
     }
 }
 
-/* The one that has not been asked for longest. A search is the result of a failure, and if that
- * came from one node's stale slots, the same node must not be asked first again. */
+/* The least recently asked node. A search is the result of a failure, and if that came from one
+ * node's stale slots, the same node must not be asked first again. */
 static struct evb_cluster_node *next_node(const struct evb_cluster *cluster)
 {
     struct evb_cluster_node *next = NULL;
@@ -328,7 +328,7 @@ int evb_cluster_explain(const struct evb_cluster *cluster, const struct evb_seat
     return error.code ? error.code : EVBUS_ETIMEDOUT;
 }
 
-/* One that is on its way may be out of date as well: the next failure asks again. */
+/* A reply in flight may be stale too; the next failure then starts another search. */
 void evb_cluster_doubt(struct evb_cluster *cluster)
 {
     cluster->asked_ms = 0;

@@ -21,10 +21,10 @@ struct evb_cluster_settings { /* borrowed texts */
     int64_t connect_timeout_ms;
 };
 
-struct evb_seat { /* one that needs the address of a slot's master */
+struct evb_seat { /* a client that needs the address of a slot's master */
     /* fixed after init */
     int slot;
-    /* The end of evb_cluster_find(); why NULL: the address is known. */
+    /* Completes evb_cluster_find(). If `why` is NULL, the address is known. */
     void (*found)(int error, const char *why, void *user);
     /* Gets every valid reply to CLUSTER SLOTS (cluster_slots.h) before that; may be NULL. */
     void (*slots)(const struct evb_reply *reply, const struct evb_endpoint *asked, void *user);
@@ -36,7 +36,7 @@ struct evb_seat { /* one that needs the address of a slot's master */
     bool waits;                 /* found() is to be called */
 };
 
-enum { EVB_CLUSTER_NODES = 64 }; /* that are known; more need not be asked */
+enum { EVB_CLUSTER_NODES = 64 }; /* maximum number of known nodes; more need not be asked */
 
 struct evb_cluster_node;
 
@@ -50,7 +50,7 @@ struct evb_cluster {
     struct evb_ids ids; /* of the nodes in the replies that were accepted */
     uint64_t turns;     /* how many times a node has been asked */
     struct evb_node seats;
-    int64_t asked_ms; /* monotonic: when the last answer was asked for; 0: it does not count */
+    int64_t asked_ms; /* monotonic: start of the last search; 0: its reply is stale */
 
     /* the current search */
     bool asks;        /* it is under way */
@@ -61,17 +61,17 @@ struct evb_cluster {
     struct evb_timer timer;
 };
 
-/* 0, or an error with its sentence. */
+/* 0, or an error with its message. */
 int evb_cluster_init(struct evb_cluster *cluster, const struct evb_cluster_settings *settings,
                      struct evb_loop *loop, struct evb_log *log, struct evb_metrics *metrics);
 void evb_cluster_fini(struct evb_cluster *cluster); /* zeroed is fine */
 void evb_cluster_join(struct evb_cluster *cluster, struct evb_seat *seat);
-/* 1: seat->host is there; 0: found() follows, never from within this call. */
+/* 1: seat->host is valid; 0: found() follows, never from within this call. */
 int evb_cluster_find(struct evb_cluster *cluster, struct evb_seat *seat);
 /* Why the search has not found the seat's master so far: an error, with its message in `out`. */
 int evb_cluster_explain(const struct evb_cluster *cluster, const struct evb_seat *seat, char *out,
                         size_t room);
-/* What was answered is out of date. */
+/* Marks the last reply as stale, so that the next evb_cluster_find() does not reuse it. */
 void evb_cluster_doubt(struct evb_cluster *cluster);
 
 #endif

@@ -9,7 +9,7 @@
 
 enum { MASTER = 2, METADATA = 3 }; /* positions in a range, in a node */
 
-/* "": it is not a string, or too long for a host. */
+/* Returns "" if the reply is not a string, or is too long for a host. */
 static const char *host_of(const struct evb_reply *reply)
 {
     return evb_reply_fits(reply, "$") && reply->length < EVB_HOST_ROOM ? reply->text : "";

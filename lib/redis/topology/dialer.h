@@ -1,7 +1,8 @@
 /*
  * dialer.h - a connection to a server that knows where the masters are: a Sentinel or a Cluster
  * node. It resolves the host and connects to its first address. The owner treats the other
- * addresses as further servers, because each may be another one with other information. Loop only.
+ * addresses as further servers, because each may be a different server with different information.
+ * Loop only.
  */
 #ifndef EVB_REDIS_DIALER_H
 #define EVB_REDIS_DIALER_H

@@ -1,4 +1,4 @@
-/* sentinel.c - the search for the master, and the watch over it. Loop only. */
+/* sentinel.c - finds the master, and watches for failovers. Loop only. */
 #include "redis/topology/sentinel.h"
 #include "base/alloc.h"
 #include "base/clock.h"
@@ -9,9 +9,9 @@
 
 enum {
     SILENT_MS = 2000,  /* a Sentinel that stops answering for this long is given up */
-    ASK_MS = 500,      /* between two questions to the watched one, */
-    HASTE_MS = 200,    /* or so long while a failover may be near */
-    REFRESH_MS = 10000 /* between two questions for the other Sentinels */
+    ASK_MS = 500,      /* interval for polling the watched Sentinel */
+    HASTE_MS = 200,    /* the same while a failover may be imminent */
+    REFRESH_MS = 10000 /* interval for requesting the list of Sentinels */
 };
 
 /* ---- the list ---- */
@@ -36,7 +36,7 @@ static void forget(struct evb_sentinel *sentinel, int i)
     sentinel->tried = 0;
 }
 
-/* Those that were learned, and that no other Sentinel has named for a while. */
+/* Forgets discovered Sentinels that no other Sentinel has listed recently. */
 static void forget_old(struct evb_sentinel *sentinel)
 {
     int64_t before_ms = evb_clock_mono_ms() - 3 * REFRESH_MS;
@@ -46,7 +46,7 @@ static void forget_old(struct evb_sentinel *sentinel)
             forget(sentinel, i);
 }
 
-/* False: no memory. Without room it is left out. */
+/* False: no memory. If the list is full, the Sentinel is ignored. */
 static bool add(struct evb_sentinel *sentinel, const struct evb_endpoint *at)
 {
     struct evb_sentry *sentry = find(sentinel, &at->host);
@@ -95,12 +95,12 @@ static void search(struct evb_sentinel *sentinel)
     sentinel->error.code = 0;
     evb_timer_set(&sentinel->timer, 0);
     if (sentinel->wanted ||
-        sentinel->all.client.tls.set.verify != EVB_TLS_NONE) /* which is warned of */
+        sentinel->all.client.tls.set.verify != EVB_TLS_NONE) /* logs a warning */
         evb_tls_load(&sentinel->all.client.tls,
                      sentinel->all.client.log); /* if it fails, the old files stay */
 }
 
-/* Begins with the next one that this search has not asked. False: there is none. */
+/* Connects to the next Sentinel that this search has not asked. False: there is none. */
 static bool try_next(struct evb_sentinel *sentinel)
 {
     for (int n = 0; n < sentinel->count; n++) {
@@ -122,8 +122,8 @@ static bool try_next(struct evb_sentinel *sentinel)
     return false;
 }
 
-/* The caller that waits for an answer gets this one and asks again. Without a master, one of an
- * earlier epoch is better than none. */
+/* Reports the failure to the waiting caller, which will retry. The epoch is reset, because a master
+ * of an earlier epoch is better than none. */
 static void tell_failure(struct evb_sentinel *sentinel, int error, const char *why)
 {
     sentinel->wanted = false;
@@ -148,8 +148,8 @@ static int count_addresses(const struct evb_sentinel *sentinel, bool only_behind
     return count;
 }
 
-/* SENTINEL REMOVE and MONITOR restart the epochs at 0. That looks like being behind, so it takes a
- * majority, of which unreachable Sentinels are no part. */
+/* SENTINEL REMOVE and MONITOR restart the epochs at 0. Such Sentinels look outdated, so only a
+ * majority is believed. Unreachable Sentinels do not count towards it. */
 static bool is_configured_anew(const struct evb_sentinel *sentinel)
 {
     int entries = 0, votes = 2 * count_addresses(sentinel, true);
@@ -160,8 +160,8 @@ static bool is_configured_anew(const struct evb_sentinel *sentinel)
             votes > sentinel->count - sentinel->configured);
 }
 
-/* All have failed. The watch tries again by itself, but does not send a password that was refused
- * every second. */
+/* All Sentinels have failed. The watch retries by itself, but pauses longer after a refused
+ * password. */
 static void give_up(struct evb_sentinel *sentinel)
 {
     char why[EVB_FAULT_TEXT];
@@ -186,8 +186,8 @@ static void give_up(struct evb_sentinel *sentinel)
 
 /* ---- the watch ---- */
 
-/* Another one than the watched, for that one may be cut off together with the old master. With each
- * refresh it is the next one, so that all have their say. */
+/* Picks the Sentinel to subscribe to. It avoids the watched one, which may be cut off together with
+ * the old master. Each refresh picks the next, so that all Sentinels are used in turn. */
 static struct evb_sentry *pick_for_ear(struct evb_sentinel *sentinel)
 {
     const struct evb_address *watched = &sentinel->watched->dialer.conn.link.address;
@@ -198,7 +198,7 @@ static struct evb_sentry *pick_for_ear(struct evb_sentinel *sentinel)
         if (sentry == sentinel->watched ||
             (host->port == watched->port && !strcmp(host->name, watched->host)))
             continue;
-        sentinel->next = (i + 1) % sentinel->count; /* another one, if this one fails */
+        sentinel->next = (i + 1) % sentinel->count; /* the next choice if this one fails */
         return sentry;
     }
     return sentinel->watched;
@@ -249,7 +249,7 @@ static void on_timer(void *user)
             evb_link_read(&sentinel->sentry[i]->dialer.conn.link);
     evb_link_read(&sentinel->ear.dialer.conn.link);
     if (!sentinel->on || sentinel->timer.at_ms)
-        return; /* by what was read all is decided */
+        return; /* the replies just read have decided the next step */
     if (!sentinel->searching && sentinel->watched && sentinel->watched->state == EVB_SENTRY_IDLE) {
         keep_ear(sentinel);
         ask_watched(sentinel);
@@ -270,7 +270,7 @@ static void on_timer(void *user)
 
 static void on_other(const struct evb_endpoint *endpoint, void *user)
 {
-    add(user, endpoint); /* without memory it is learned another time */
+    add(user, endpoint); /* without memory, a later refresh adds it */
 }
 
 static void on_address(const struct evb_sentry *resolved, const struct evb_endpoint *endpoint,
@@ -293,7 +293,7 @@ static void on_address(const struct evb_sentry *resolved, const struct evb_endpo
 static void on_down(struct evb_sentry *sentry, int error, const char *why, void *user)
 {
     struct evb_sentinel *sentinel = user;
-    if (sentry == &sentinel->ear) { /* the next question brings it back */
+    if (sentry == &sentinel->ear) { /* the next poll reconnects it */
         sentinel->deaf = error == EVBUS_EDENIED;
         return;
     }
@@ -305,13 +305,13 @@ static void on_down(struct evb_sentry *sentry, int error, const char *why, void 
 
 static void on_hinted(struct evb_sentry *sentry, void *user)
 {
-    evb_sentry_close(sentry); /* it is asked by a new connection, for this one only listens */
+    evb_sentry_close(sentry); /* a subscribed connection cannot query, so reconnect */
     if (evb_sentry_open(sentry, true) != 0)
         evb_sentry_close(sentry);
     evb_sentinel_look(user);
 }
 
-/* This one is watched from now on; the others have been asked for nothing. */
+/* Makes this Sentinel the watched one, and closes the connections to the others. */
 static void watch(struct evb_sentinel *sentinel, struct evb_sentry *sentry, bool shaky)
 {
     if (sentinel->silent)
@@ -327,8 +327,8 @@ static void watch(struct evb_sentinel *sentinel, struct evb_sentry *sentry, bool
     evb_timer_set(&sentinel->timer, sentinel->refresh_ms ? pause_ms : 0);
 }
 
-/* The address that reports show is the connection's: a new master's shows once the old connection
- * is given up. */
+/* Announces the master. Reports show the address of the connection, so a new master is recorded
+ * only after the old connection has been closed. */
 static void hand_out(struct evb_sentinel *sentinel, const char *sentry, bool moved)
 {
     char master[EVB_HOST_ROOM + 10], why[EVB_HOST_ROOM + 60];
@@ -348,8 +348,8 @@ static void hand_out(struct evb_sentinel *sentinel, const char *sentry, bool mov
         sentinel->hooks->found(0, NULL, sentinel->user);
 }
 
-/* While there is a master, only a later epoch brings another one: Sentinels may also know the same
- * one by different names. */
+/* While there is a master, only a later epoch can replace it, because Sentinels may know the same
+ * master by different names. */
 static bool is_behind(const struct evb_sentinel *sentinel, const struct evb_master *master)
 {
     const struct evb_master *last = &sentinel->master;
@@ -357,7 +357,7 @@ static bool is_behind(const struct evb_sentinel *sentinel, const struct evb_mast
            (sentinel->wanted ? master->epoch < last->epoch : master->epoch <= last->epoch);
 }
 
-/* Where no Sentinel tells ids, there is nothing to check. */
+/* True if the Sentinel belongs to this installation. Without known ids, nothing can be checked. */
 static bool admit(struct evb_sentinel *sentinel, struct evb_sentry *sentry, bool same_master)
 {
     sentry->trusted = sentry->trusted || same_master || !sentinel->ids.added ||

@@ -1,11 +1,11 @@
 /*
- * sentinel.h - asks Redis Sentinels where the master is, and goes on asking, so that a failover is
- * noticed while the old master still answers. Called by target.c. Loop only, except what says so.
+ * sentinel.h - asks Redis Sentinels where the master is, and keeps polling, so that a failover is
+ * noticed while the old master still answers. Called by target.c. Loop only, unless noted.
  *
- * One Sentinel is asked twice a second, the watched one; where it does not answer at once, the next
- * one is asked beside it, and the first to answer counts. A second connection, to another one if
- * there is any, brings the news of a failover as it happens. Each configuration of the Sentinels
- * has an epoch: one that names a master of an earlier epoch is behind, and not believed.
+ * One Sentinel, the watched one, is polled twice a second. If it does not answer promptly, the next
+ * is asked too, and the first answer counts. A second connection, to another Sentinel if there is
+ * one, subscribes to failover notifications. Each configuration of the Sentinels has an epoch; a
+ * Sentinel that names a master of an earlier epoch is outdated, and is ignored.
  *
  * The configured hosts define the installation. A learned address may have been reused, so the
  * Sentinel there counts only if it names the current master or lists a Sentinel with a known id.
@@ -25,9 +25,9 @@ struct evb_sentinel_settings { /* borrowed texts */
 };
 
 struct evb_sentinel_hooks {
-    /* The end of evb_sentinel_find(); why NULL: the address is known. */
+    /* Completes evb_sentinel_find(). If `why` is NULL, the address is known. */
     void (*found)(int error, const char *why, void *user);
-    /* There is another master than the one that was found last. */
+    /* The master has changed since it was last found. */
     void (*moved)(const char *why, void *user);
 };
 
@@ -39,41 +39,40 @@ struct evb_sentinel {
 
     struct evb_sentry *sentry[EVB_HOSTS_MOST]; /* owned; the configured ones first */
     int count, configured;
-    int next;                   /* where the search goes on */
-    struct evb_ids ids;         /* of the Sentinels that trusted ones have listed */
-    unsigned tried;             /* bits: those that this search has asked */
-    struct evb_sentry ear;      /* hears of failovers; its host is another one each time */
-    struct evb_sentry *watched; /* NULL: none has answered */
-    struct evb_master master;   /* named last; port 0: none yet */
-    bool on;                    /* from a find to the next stop */
-    bool searching, wanted;     /* an answer is needed; found() is to be called */
-    bool fresh;                 /* `master` is news that evb_sentinel_find() has not handed out */
-    bool deaf;                  /* `ear` may not listen; it is tried again with the next refresh */
-    bool silent;                /* the log knows that none answers */
-    int64_t refresh_ms;         /* monotonic: when the list of Sentinels is asked for again */
+    int next;                      /* index of the next Sentinel to try */
+    struct evb_ids ids;            /* of the Sentinels that trusted ones have listed */
+    unsigned tried;                /* one bit for each Sentinel that this search has asked */
+    struct evb_sentry ear;         /* subscribes to failovers, on each Sentinel in turn */
+    struct evb_sentry *watched;    /* NULL: none has answered */
+    struct evb_master master;      /* named last; port 0: none yet */
+    bool on;                       /* from a find to the next stop */
+    bool searching, wanted;        /* an answer is needed; found() is to be called */
+    bool fresh;                    /* evb_sentinel_find() has not returned the new `master` yet */
+    bool deaf;                     /* `ear` was denied permission; the next refresh retries */
+    bool silent;                   /* the warning that no Sentinel answers was logged */
+    int64_t refresh_ms;            /* monotonic: when the list of Sentinels is asked for again */
     struct evb_search_error error; /* of this search */
     struct evb_timer timer;
 
     /* any thread */
     struct evb_fault asked; /* the Sentinel that answered last; "": none */
-    struct evb_fault named; /* the master that it named; before, the name of the master */
+    struct evb_fault named; /* the master's address; until that is known, its name */
 };
 
-/* NULL: no memory, a wrong host, or a wrong file of TLS, with its sentence. Any thread. */
+/* NULL, with an error message: no memory, an invalid host or an invalid TLS file. Any thread. */
 struct evb_sentinel *evb_sentinel_new(const struct evb_sentinel_settings *settings,
                                       struct evb_loop *loop, struct evb_log *log,
                                       struct evb_metrics *metrics,
                                       const struct evb_sentinel_hooks *hooks, void *user);
 void evb_sentinel_free(struct evb_sentinel *sentinel); /* NULL is fine */
-/* 1: `master` is there; 0: found() follows, never from within this call. */
+/* 1: `master` is valid; 0: found() follows, never from within this call. */
 int evb_sentinel_find(struct evb_sentinel *sentinel);
 /* Why the search has not found the master so far: an error, with its message in `out`. */
 int evb_sentinel_explain(const struct evb_sentinel *sentinel, char *out, size_t room);
 void evb_sentinel_stop_finding(struct evb_sentinel *sentinel); /* found() is not called any more */
-/* The master that was named says that it is none: another Sentinel is to be asked. */
+/* The named server denies being a master, so another Sentinel must be asked. */
 void evb_sentinel_doubt(struct evb_sentinel *sentinel);
-void evb_sentinel_look(
-    struct evb_sentinel *sentinel); /* asks now: something looks like a failover */
-void evb_sentinel_stop(struct evb_sentinel *sentinel); /* closes all, until the next find */
+void evb_sentinel_look(struct evb_sentinel *sentinel); /* polls early: a failover is suspected */
+void evb_sentinel_stop(struct evb_sentinel *sentinel); /* disconnects until the next find */
 
 #endif

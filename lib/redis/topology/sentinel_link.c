@@ -10,7 +10,7 @@ enum { FRAME_MOST = 1 << 20 };
 
 static const char channel[] = "+switch-master";
 
-/* ---- questions ---- */
+/* ---- commands ---- */
 
 static void say(struct evb_sentry *sentry, enum evb_sentry_say what, const char *const words[])
 {
@@ -25,7 +25,7 @@ static void ask(struct evb_sentry *sentry)
     const char *master[] = {"SENTINEL", "MASTER", name, NULL};
     const char *address[] = {"SENTINEL", "GET-MASTER-ADDR-BY-NAME", name, NULL};
     const char *others[] = {"SENTINEL", "SENTINELS", name, NULL};
-    /* In this order an epoch is never newer than the address that it is taken for. */
+    /* In this order, the epoch is never newer than the address that it is paired with. */
     say(sentry, EVB_SENTRY_SAY_MASTER, master);
     if (sentry->asks_others || !sentry->trusted)
         say(sentry, EVB_SENTRY_SAY_OTHERS, others);
@@ -60,7 +60,7 @@ void evb_sentry_ping(struct evb_sentry *sentry)
     evb_link_flush(&sentry->dialer.conn.link);
 }
 
-/* ---- answers ---- */
+/* ---- replies ---- */
 
 static const struct {
     unsigned is;
@@ -74,7 +74,7 @@ static const struct {
     {~0U, "see the Sentinel's log"},
 };
 
-/* Ends the connection. The Sentinel's own words may repeat the command, and with it a password. */
+/* Ends the connection. The Sentinel's error text may quote the command, and with it a password. */
 static void refuse(struct evb_sentry *sentry, const struct evb_reply *reply)
 {
     size_t i = 0;
@@ -89,7 +89,7 @@ static void refuse(struct evb_sentry *sentry, const struct evb_reply *reply)
     evb_link_fail(&sentry->dialer.conn.link, code, why);
 }
 
-/* Of "name", "a", "port", "1", ...; NULL: it is not there. */
+/* The value of `name` in a list of names and values; NULL: it is missing. */
 static const char *field(const struct evb_reply *pairs, const char *name)
 {
     for (size_t i = 0; i + 1 < pairs->count; i += 2)
@@ -146,7 +146,7 @@ static void on_others(struct evb_sentry *sentry, const struct evb_reply *reply)
     }
 }
 
-/* "+switch-master" has "name old-ip old-port new-ip new-port"; other masters are no matter. */
+/* "+switch-master" has "name old-ip old-port new-ip new-port"; other masters are ignored. */
 static void on_push(struct evb_sentry *sentry, const struct evb_reply *reply)
 {
     const char *name = sentry->all->master;
@@ -173,7 +173,7 @@ static void on_reply(const struct evb_reply *reply, void *user)
         return;
     }
     enum evb_sentry_say step = sentry->said[sentry->count - sentry->left--];
-    /* The epoch and the others are optional. Some Sentinels may have no password yet. */
+    /* The epoch and the Sentinel list are optional. Some Sentinels may have no password yet. */
     bool needed = step == EVB_SENTRY_SAY_ADDRESS || step == EVB_SENTRY_SAY_AUTH;
     if (error && needed && !evb_error_is(reply->text, EVB_ERROR_NEEDLESS_LOGIN)) {
         refuse(sentry, reply);

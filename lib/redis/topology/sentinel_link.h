@@ -11,21 +11,22 @@ struct evb_sentry;
 struct evb_master { /* as a Sentinel names it */
     char host[EVB_HOST_ROOM];
     int port;
-    int64_t epoch; /* of the configuration: a higher one replaces it everywhere; -1: not told */
-    bool shaky;    /* the Sentinel does not reach it, or is about to replace it */
+    int64_t epoch; /* of the configuration: the highest wins; -1: not reported */
+    bool shaky;    /* the Sentinel cannot reach the master, or is failing it over */
 };
 
 struct evb_sentry_hooks { /* a hook may close the connection */
     void (*named)(struct evb_sentry *sentry, const struct evb_master *master, void *user);
-    void (*other)(const struct evb_endpoint *endpoint, void *user); /* a trusted one lists it */
-    /* Another address of this one's name. */
+    /* Reports a Sentinel that a trusted one lists. */
+    void (*other)(const struct evb_endpoint *endpoint, void *user);
+    /* Reports another address of this Sentinel's host name. */
     void (*address)(const struct evb_sentry *sentry, const struct evb_endpoint *endpoint,
                     void *user);
     void (*hinted)(struct evb_sentry *sentry, void *user); /* the master has changed */
     void (*down)(struct evb_sentry *sentry, int error, const char *why, void *user);
 };
 
-struct evb_sentries { /* what all of them have in common; borrowed */
+struct evb_sentries { /* shared by all Sentinel connections; borrowed */
     struct evb_client client;
     const char *master; /* its name */
     const struct evb_sentry_hooks *hooks;
@@ -35,9 +36,9 @@ struct evb_sentries { /* what all of them have in common; borrowed */
 enum evb_sentry_state {
     EVB_SENTRY_CLOSED,
     EVB_SENTRY_OPENING,
-    EVB_SENTRY_ASKED,    /* answers are to come */
+    EVB_SENTRY_ASKED,    /* replies are pending */
     EVB_SENTRY_IDLE,     /* it has answered */
-    EVB_SENTRY_LISTENING /* it tells by itself when the master changes */
+    EVB_SENTRY_LISTENING /* subscribed to +switch-master */
 };
 
 enum evb_sentry_say {
@@ -64,22 +65,22 @@ struct evb_sentry {
     struct evb_ids peers; /* the other Sentinels that it has listed on this connection */
     struct evb_dialer dialer;
     enum evb_sentry_say said[EVB_SENTRY_SAYS];
-    int count, left;  /* of those; replies still to come */
+    int count, left;  /* commands sent; replies pending */
     int64_t epoch;    /* of the answer that is being read */
     bool shaky;       /* likewise */
-    bool asks_others; /* with the next question */
+    bool asks_others; /* the next query also requests the list of Sentinels */
 };
 
 /* `sentry` is zeroed. 0, or EVBUS_ENOMEM. evb_dialer_fini() ends it. */
 int evb_sentry_init(struct evb_sentry *sentry, struct evb_sentries *all,
                     const struct evb_endpoint *endpoint);
-/* Connects, signs in and asks: named() or down() follows. Unless `trusted`, it also asks for
- * `peers`. 0, or an error with its sentence. */
+/* Connects, authenticates and queries the master: named() or down() follows. Unless `trusted`, it
+ * also requests `peers`. 0, or an error with its message. */
 int evb_sentry_open(struct evb_sentry *sentry, bool trusted);
 void evb_sentry_close(struct evb_sentry *sentry); /* no hook is called; closed is fine */
 /* From IDLE: named() or down() follows within `timeout_ms`. */
 void evb_sentry_ask(struct evb_sentry *sentry, int64_t timeout_ms);
 void evb_sentry_listen(struct evb_sentry *sentry); /* from IDLE: hinted() from now on */
-void evb_sentry_ping(struct evb_sentry *sentry);   /* LISTENING: something will be heard */
+void evb_sentry_ping(struct evb_sentry *sentry);   /* while LISTENING: checks liveness */
 
 #endif

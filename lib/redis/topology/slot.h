@@ -6,11 +6,11 @@
 
 enum { EVB_SLOTS = 16384 };
 
-/* CRC16 as Redis has it (XMODEM). */
+/* The CRC16 variant that Redis uses (XMODEM). */
 unsigned evb_crc16(const char *text, size_t length);
-/* Of all keys and channels with this hash tag. */
+/* The slot of all keys and channels with this hash tag. */
 int evb_slot_of(const char *tag);
-/* By its hash tag if it has one, else by the whole key. */
+/* The slot of a key: by its hash tag if it has one, else by the whole key. */
 int evb_slot_of_key(const char *key);
 
 #endif

@@ -18,9 +18,9 @@ struct evb_trunk {
     bool subscribes;
     struct evb_conn conn;
     struct evb_link *rider[EVB_RIDERS]; /* borrowed */
-    bool waits[EVB_RIDERS];             /* for its up() */
+    bool waits[EVB_RIDERS];             /* the link's up() is still to be called */
 
-    uint8_t *turns; /* owned ring: whose command the next reply is for */
+    uint8_t *turns; /* owned ring: the sender of each pending command */
     size_t first, count, room;
 };
 
@@ -40,7 +40,7 @@ static int number_of(const struct evb_trunk *trunk, const struct evb_link *link)
     return i;
 }
 
-/* ---- turns ---- */
+/* ---- the order of replies ---- */
 
 static bool grow(struct evb_trunk *trunk)
 {
@@ -88,7 +88,7 @@ static void forget_turns(struct evb_trunk *trunk, int who)
     }
 }
 
-/* ---- what a link does with its trunk ---- */
+/* ---- operations of a link on a shared connection ---- */
 
 static void send(struct evb_link *link, const char *bytes, size_t length)
 {
@@ -127,7 +127,7 @@ static void read_now(struct evb_link *link)
         link->last_read_us = trunk->conn.link.last_read_us;
 }
 
-/* The connection goes with the last of them; its memory with the next round. */
+/* The connection closes when its last link leaves; evb_trunks_uncork() frees it later. */
 static void leave(struct evb_link *link)
 {
     struct evb_trunk *trunk = link->trunk;
@@ -152,7 +152,7 @@ static void give(struct evb_trunk *trunk, int who, const struct evb_reply *reply
     link->hooks->reply(link, reply, link->user);
 }
 
-/* By the hash tag of its channel. */
+/* The index of the link that a channel belongs to, by its hash tag. EVB_RIDERS: none. */
 static int rider_of(const struct evb_trunk *trunk, const struct evb_reply *channel)
 {
     const char *brace = channel->kind == EVB_REPLY_STRING ? strchr(channel->text, '{') : NULL;
@@ -160,7 +160,7 @@ static int rider_of(const struct evb_trunk *trunk, const struct evb_reply *chann
     return tag >= 0 && tag < EVB_TAGS ? trunk->all->rider_of[tag] : EVB_RIDERS;
 }
 
-/* A master that has given a slot away ends the subscriptions to its channels unasked. */
+/* A master that has lost a slot sends an unrequested sunsubscribe for the slot's channels. */
 static bool lost_slot(const struct evb_trunk *trunk, const struct evb_reply *reply)
 {
     bool asked = trunk->count && trunk->turns[trunk->first] & UNSUBSCRIBES;
@@ -248,7 +248,7 @@ bool evb_trunk_is_turn(const struct evb_link *link, int64_t period_ms)
     return evb_clock_mono_ms() / period_ms % count == own;
 }
 
-/* ---- riding ---- */
+/* ---- attaching links ---- */
 
 void evb_trunks_init(struct evb_trunks *all, struct evb_client *client, size_t max_frame)
 {
@@ -284,7 +284,7 @@ static struct evb_trunk *find(const struct evb_trunks *all, bool subscribes,
     return NULL;
 }
 
-/* Connects. NULL: an error, with its sentence. */
+/* Opens a shared connection. NULL: an error, with its message. */
 static struct evb_trunk *trunk_new(struct evb_trunks *all, bool subscribes,
                                    const struct evb_address *address)
 {
