@@ -1,4 +1,4 @@
-/* bundle.c - folds envelopes of codec_write.c into one message, and unfolds such a message. */
+/* bundle.c - coalesces envelopes of codec_write.c into one message, and splits such a message. */
 #include "event/bundle.h"
 #include "base/json.h"
 #include "base/map.h"
@@ -8,9 +8,9 @@
 
 enum {
     TIME = 24,   /* characters of a timestamp */
-    MINUTE = 17, /* of these up to the minute and its colon */
+    MINUTE = 17, /* its characters up to the colon after the minute */
     ID_MOST = 6 * EVB_TEXT_MAX,
-    COMMON_MOST = 4096 /* bytes that each event repeats */
+    COMMON_MOST = 4096 /* limit of the shared part, which each split event repeats */
 };
 
 #define SEQ_MOST UINT64_C(9999999999999999) /* EVB_SEQ_WIDTH digits */
@@ -18,7 +18,7 @@ enum {
 static const char list[] = "\"eventId\":[";
 static const char correlation[] = "\"correlationId\":";
 
-/* ---- texts; each returns NULL if something else is there, or if it is given NULL ---- */
+/* ---- parsers; each returns NULL on a mismatch, or if it is given NULL ---- */
 
 static const char *lead(const char *p, const char *end, const char *text)
 {
@@ -26,14 +26,14 @@ static const char *lead(const char *p, const char *end, const char *text)
     return p && (size_t)(end - p) >= length && !memcmp(p, text, length) ? p + length : NULL;
 }
 
-/* Behind the closing quote of a string without escapes. */
+/* Skips the rest of a string without escapes, including its closing quote. */
 static const char *plain(const char *p, const char *end)
 {
     const char *quote = p ? memchr(p, '"', (size_t)(end - p)) : NULL;
     return quote && !memchr(p, '\\', (size_t)(quote - p)) ? quote + 1 : NULL;
 }
 
-/* A number of at most 9 digits, which something follows. */
+/* Parses a number of at most 9 digits, which must not end the input. */
 static const char *number(const char *p, const char *end, uint32_t *value)
 {
     uint32_t sum = 0;
@@ -46,7 +46,7 @@ static const char *number(const char *p, const char *end, uint32_t *value)
     return p > first && p < most ? p : NULL;
 }
 
-/* From the comma behind eventId's value to what is each event's own. */
+/* Skips the shared members, which follow eventId's value. Sets `*time` to the timestamp. */
 static const char *skip_common(const char *p, const char *end, const char **time)
 {
     uint32_t ttl;
@@ -62,7 +62,7 @@ static const char *skip_common(const char *p, const char *end, const char **time
     return with_source ? plain(with_source, end) : p;
 }
 
-/* ---- folding ---- */
+/* ---- coalescing ---- */
 
 static bool same(const struct evb_bundled *a, uint32_t a_from, const struct evb_bundled *b,
                  uint32_t b_from, uint32_t length)
@@ -105,7 +105,8 @@ static char *put(char *at, const void *bytes, size_t length)
     return (char *)memcpy(at, bytes, length) + length;
 }
 
-/* Writes up to the opening brace behind which `length` bytes and end_row() go; NULL: no memory. */
+/* Writes a row up to its opening brace. The caller adds `length` bytes at the returned pointer, and
+ * calls end_row(). NULL: no memory. */
 static char *begin_row(struct evb_buf *out, struct evb_text id, uint32_t ms, uint32_t length)
 {
     char numbers[24], *end = numbers + sizeof numbers;
@@ -181,9 +182,9 @@ void evb_bundle_end(struct evb_buf *out, const struct evb_bundled *first)
     evb_buf_add(out, first->text + first->at.id_end, first->at.shared - first->at.id_end);
 }
 
-/* ---- unfolding ---- */
+/* ---- splitting ---- */
 
-/* Behind it, or NULL. */
+/* Parses one row and returns its end, or NULL if it is malformed. */
 static const char *read_row(const char *text, const char *p, const char *end,
                             struct evb_bundle_row *row)
 {
@@ -202,7 +203,7 @@ static const char *read_row(const char *text, const char *p, const char *end,
     return own + length;
 }
 
-/* Where the envelope goes on behind seq, or 0. */
+/* The offset of the member after seq; 0: the text is not a bundle. */
 static uint32_t find_body(const char *text, size_t length)
 {
     static const uint32_t places[] = {
@@ -307,8 +308,8 @@ bool evb_bundle_next(struct evb_bundle *bundle, struct evb_buf *out)
 
 /* ---- without envelopes ---- */
 
-/* A string without escapes behind `lead_in`; `p` moves behind its quote. False: it is not there, or
- * has bytes that no text has. */
+/* Parses `lead_in` and a string without escapes, and advances `*p` past the closing quote. False:
+ * the string is missing, too long or not valid text. */
 static bool take_string(const char **p, const char *end, const char *lead_in, struct evb_text *text)
 {
     const char *begin = lead(*p, end, lead_in), *quote = plain(begin, end);
@@ -319,8 +320,8 @@ static bool take_string(const char **p, const char *end, const char *lead_in, st
     return text->length <= EVB_TEXT_MAX && evb_text_good(text->ptr, text->length, false);
 }
 
-/* evb_bundle_read() only locates the part before the list. Is it exactly what a bus writes, in the
- * envelope of each event? */
+/* evb_bundle_read() only locates the part before the list. True if that part is exactly what a bus
+ * would write in the envelope of each event. */
 static bool has_plain_head(const struct evb_bundle *bundle)
 {
     const char *node = bundle->text + sizeof "{\"node\":\"" - 1, *p = node + EVB_NODE_LENGTH;

@@ -2,11 +2,11 @@
  * codec_cloud.c - an event as a CloudEvent 1.0: the CloudEvents specification, and its JSON format.
  * Publisher's thread; codec.c reads them.
  *
- * What the specification has no attribute for stands in extension attributes. Their names have
+ * Fields that the specification does not define become extension attributes. Their names have
  * lower-case letters and digits alone, and their values are texts without control characters,
  * booleans and 32-bit integers. Other attributes of an event go together into one, evbusattrs, as
  * an object inside a string. So do a subject, dataschema or datacontenttype that the specification
- * does not allow. A source that is no URI reference stands as it is in evbussource.
+ * does not allow. A source that is not a URI reference is kept verbatim in evbussource.
  */
 #include "event/codec_cloud.h"
 #include "base/ascii.h"
@@ -76,7 +76,7 @@ static void put_source(struct evb_buf *out, struct evb_text source)
     if (*text)
         put_encoded(out, text);
     else
-        evb_buf_char(out, '/'); /* it may not be empty */
+        evb_buf_char(out, '/'); /* the source must not be empty */
     evb_buf_char(out, '"');
     put_pair(out, EVB_OWN_KEY "source", (struct evb_text){text, (uint32_t)strlen(text)});
 }
@@ -139,7 +139,8 @@ static bool is_content_type_of(const evbus_event *event, const char *text)
     return !data || !event->is_json || *evb_json_space(data, data + event->data.length) == '"';
 }
 
-/* Can it be an attribute of the CloudEvent? The specification gives three names a type. */
+/* True if `attr` is valid as a CloudEvent attribute. The specification restricts the values of
+ * three names. */
 static bool is_attribute(const evbus_event *event, const struct evb_attr *attr)
 {
     const char *name = attr->name.ptr, *value = attr->value.ptr;

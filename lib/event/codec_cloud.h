@@ -6,7 +6,7 @@
 #include "base/buf.h"
 #include "event/event.h"
 
-/* Appends all keys behind the number, without the last brace. */
+/* Appends all members after the sequence number, without the last brace. */
 void evb_cloud_put_body(struct evb_buf *out, const evbus_event *event);
 
 #endif

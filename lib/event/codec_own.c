@@ -1,5 +1,5 @@
-/* codec_own.c - envelopes as codec_write.c makes them, in one pass. Called by codec.c, which reads
- * all others, and has to come to the same result. */
+/* codec_own.c - parses the envelopes of codec_write.c in one pass. Called by codec.c, which parses
+ * all other envelopes; both must give the same result. */
 #include "event/codec_own.h"
 #include "base/json.h"
 #include "event/codec_scan.h"
@@ -11,7 +11,7 @@ enum { TIME = EVB_TIME_TEXT - 1 };
 bool evb_is_node(const char *text)
 {
     unsigned char other = 0;
-    for (int i = 0; i < EVB_NODE_LENGTH; i++) { /* without a way out: all bytes at once */
+    for (int i = 0; i < EVB_NODE_LENGTH; i++) { /* no early exit, so that it vectorizes */
         unsigned char c = (unsigned char)text[i];
         other |= (unsigned char)(c - '0') > 9 && (unsigned char)(c - 'a') > 5;
     }
@@ -54,7 +54,7 @@ static bool take_node(struct envelope *in)
     return lead(in, "\",\"local\":true,\"seq\":") || lead(in, "\",\"local\":false,\"seq\":");
 }
 
-/* Its slot has spaces in front. 0 and what no writer makes are left to the general reader. */
+/* The number is padded with leading spaces. 0 and other formats are left to the general reader. */
 static bool take_seq(struct envelope *in)
 {
     static const char blank[] = "                ";
@@ -85,7 +85,7 @@ static bool take_time(struct envelope *in)
     return true;
 }
 
-/* Data goes on to the last brace, or to the position in front of it. */
+/* The data extends to the last brace, or to the position member before it. */
 static bool take_data(struct envelope *in, bool check)
 {
     static const char key[] = ",\"position\":\"";
@@ -103,7 +103,7 @@ static bool take_data(struct envelope *in, bool check)
     return end > in->p && (!check || evb_json_skip(in->p, end, &why) == end);
 }
 
-/* A NUL takes the place of what stands behind it. */
+/* Terminates the text in place, by overwriting the byte after it. */
 static struct evb_text finish(struct evb_text text)
 {
     if (text.ptr)

@@ -4,7 +4,7 @@
 #include "base/buf.h"
 #include "event/event.h"
 
-#define EVB_SEQ_WIDTH 16 /* digits, padded with spaces: JSON knows no leading zeros */
+#define EVB_SEQ_WIDTH 16 /* digits, padded with spaces: JSON forbids leading zeros */
 
 enum evb_form_time {
     EVB_TIME_TEXT_FORM, /* "2026-01-02T03:04:05.678Z" */
@@ -15,23 +15,23 @@ enum evb_form_time {
 
 enum evb_form_data { EVB_DATA_DATA, EVB_DATA_PAYLOAD, EVB_DATA_METADATA };
 
-/* How an envelope is written; all zeros: as this library has it. Readers understand all forms. */
+/* The format of an envelope; zeroed: the library's default. Readers accept all formats. */
 struct evb_form {
     unsigned char time; /* enum evb_form_time */
-    unsigned char data; /* enum evb_form_data: the key that data stands under */
-    bool beside;        /* attributes stand in the envelope itself, not in attrs */
-    bool cloud;         /* a CloudEvent, unless it is a request; the rest does not count */
+    unsigned char data; /* enum evb_form_data: the key of the data */
+    bool beside;        /* attributes are top-level members, not in attrs */
+    bool cloud;         /* a CloudEvent, unless it is a request; overrides the other fields */
     bool plain_batch;   /* the members of a batch are their data, not envelopes */
 };
 
-/* Where the parts of a written envelope are, counted from its first brace. */
+/* The offsets of the parts of a written envelope, from its first brace. */
 struct evb_layout {
     uint32_t seq;    /* the slot of its number */
-    uint32_t body;   /* where it goes on behind that */
-    uint32_t id_end; /* behind eventId's value; 0: no bundle takes it (bundle.h) */
+    uint32_t body;   /* the member after the number */
+    uint32_t id_end; /* the end of eventId's value; 0: it cannot be coalesced (bundle.h) */
     uint32_t time;   /* of timestamp's value */
-    uint32_t shared; /* where the part with the source ends */
-    uint32_t own;    /* where that begins which is the event's own */
+    uint32_t shared; /* the end of the members that a bundle shares */
+    uint32_t own;    /* the start of the members that are specific to the event */
     uint32_t end;    /* its last brace */
 };
 
@@ -39,13 +39,13 @@ struct evb_layout {
  * end; in a CloudEvent all zeros). `local`: its node has delivered it to its own subscribers. */
 void evb_codec_write(struct evb_buf *out, evbus_event *event, struct evb_form form, bool local,
                      struct evb_layout *layout);
-/* The same as one that goes not to Redis by itself: without node, local and seq. */
+/* The same without node, local and seq, for an event that is not sent to Redis on its own. */
 void evb_codec_write_plain(struct evb_buf *out, evbus_event *event);
-void evb_codec_write_seq(char *slot, uint64_t seq); /* fills up with what the slot begins with */
-size_t evb_codec_size(const evbus_event *event); /* upper guess of what evb_codec_write() appends */
+void evb_codec_write_seq(char *slot, uint64_t seq); /* pads with the slot's first character */
+size_t evb_codec_size(const evbus_event *event);    /* estimated maximum size of the envelope */
 
-/* Is this an envelope that `node` (EVB_NODE_LENGTH bytes) wrote and delivered itself? Looks at the
- * first bytes only. 1 and its seq, or 0. */
+/* Returns 1 and sets `*seq` if `node` (EVB_NODE_LENGTH bytes) wrote this envelope and delivered it
+ * locally, otherwise 0. Examines only the first bytes. */
 int evb_codec_is_echo(const char *text, size_t length, const char *node, uint64_t *seq);
 
 #endif

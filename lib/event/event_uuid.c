@@ -38,7 +38,7 @@ static void draw_uuid(uint64_t ms, char out[EVB_ID_TEXT])
     evb_uuid_write(uuid, out);
 }
 
-/* False: the last group of digits is all f. */
+/* Increments the last group of digits. False: it overflowed. */
 static bool count_on(char uuid[EVB_ID_TEXT])
 {
     for (char *digit = uuid + EVB_ID_TEXT - 2; *digit != '-'; *digit-- = '0')
@@ -49,13 +49,14 @@ static bool count_on(char uuid[EVB_ID_TEXT])
     return false;
 }
 
-/* UUIDv7 (RFC 9562 section 5.7) of the event's time. A thread draws the first of a millisecond and
- * counts on from there (section 6.2, method 2): randomness costs more than all else. */
+/* UUIDv7 (RFC 9562 section 5.7) of the event's time. A thread generates one random id per
+ * millisecond and increments it for further events (section 6.2, method 2), because randomness is
+ * the main cost. */
 void evb_uuid_make(int64_t time_us, char out[EVB_ID_TEXT])
 {
     static _Thread_local struct {
         int64_t ms;
-        unsigned generation; /* of a fork: parent and child must not count alike */
+        unsigned generation; /* fork count: parent and child must not generate the same ids */
         char text[EVB_ID_TEXT];
     } last = {.ms = INT64_MIN};
     int64_t ms = time_us / 1000;
