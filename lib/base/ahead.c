@@ -12,12 +12,12 @@
 #include <limits.h>
 #include <time.h>
 
-enum { PATIENCE_MS = 10000 }; /* with a handler that does not return */
+enum { PATIENCE_MS = 10000 }; /* how long to wait for a handler to return */
 
 struct evb_turn { /* on the stack of a call that waits for the loops; under turn_lock */
     pthread_cond_t ended;
     int left;    /* loops that have not ended their turn */
-    int next_ms; /* until the first timer of the others */
+    int next_ms; /* until the earliest timer of the loops that have finished */
 };
 
 static pthread_mutex_t turn_lock = PTHREAD_MUTEX_INITIALIZER; /* taken after `lock` */
@@ -70,8 +70,9 @@ static void end(struct evb_ahead *ahead)
     pthread_mutex_unlock(&turn_lock);
 }
 
-/* libevent calls it after the sockets that were ready, so an answer that was in time comes before
- * the timer that gives it up; and the second time when all that this led to is written. */
+/* Runs twice per turn. libevent calls it after the ready sockets, so a timely reply is handled
+ * before its timeout fires. The second call ends the turn, after the resulting output is
+ * written. */
 static void follow(void *user)
 {
     struct evb_ahead *ahead = user;
@@ -118,7 +119,8 @@ void evb_ahead_leave(struct evb_ahead *ahead)
     evb_timer_fini(&ahead->timer);
 }
 
-/* A round in progress has not become longer. */
+/* Shifts the start of the current loop iteration, so that the clock step does not count as a
+ * stall. */
 static void shift_round(struct evb_loop *loop, int64_t ms)
 {
     int64_t begun_ms = atomic_load(&loop->begun_ms);
@@ -151,8 +153,8 @@ static void move_clocks(int64_t ms)
     pthread_mutex_unlock(&lock);
 }
 
-/* Both locks held, so that the bus is there. The caller turns its own base, so no call can wait for
- * that. */
+/* Asks a loop for a turn. Both locks are held, which keeps the bus alive. A loop on the program's
+ * own event base is not waited for, because the caller may be the thread that runs it. */
 static void ask(struct evb_ahead *ahead, struct evb_turn *turn)
 {
     if (!atomic_exchange(&ahead->taken, true)) {
@@ -175,7 +177,8 @@ static void forget(const struct evb_turn *turn)
     pthread_mutex_unlock(&lock);
 }
 
-/* In how many ms the first of the buses has something to do: 0 if another thread asks one. */
+/* Runs a turn of every loop. Returns the ms until the earliest timer (0 if another thread is
+ * advancing a bus), or an error. */
 static int turn_loops(void)
 {
     struct evb_turn turn = {.next_ms = INT_MAX};
@@ -196,8 +199,8 @@ static int turn_loops(void)
     return late ? fail_busy() : turn.next_ms;
 }
 
-/* 1: there are workers, and they have come to rest; 0: there are none. Under lock, so that they
- * stay: only the end of a bus waits for it meanwhile. */
+/* Waits until all workers are idle. Returns 1 if there are workers, 0 if not, or an error. Holds
+ * the lock to keep them alive; only a closing bus waits for that lock meanwhile. */
 static int rest_workers(void)
 {
     int some = 0;

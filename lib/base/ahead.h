@@ -14,8 +14,8 @@ struct evb_ahead {        /* of each bus */
     /* fixed after init */
     struct evb_loop *loop;
     struct evb_workers *workers;
-    atomic_bool moved; /* the clock, and the timers have not followed yet */
-    /* one call at a time has these */
+    atomic_bool moved; /* the clock has moved, and the timers have not followed yet */
+    /* owned by one evbus_clock_advance() call at a time */
     atomic_bool taken;
     struct evb_job job;
     struct evb_turn *turn; /* under the turn lock of ahead.c; NULL: no call waits */
@@ -26,7 +26,7 @@ struct evb_ahead {        /* of each bus */
 
 /* 0 or EVBUS_ENOMEM. */
 int evb_ahead_join(struct evb_ahead *ahead, struct evb_loop *loop, struct evb_workers *workers);
-/* When the loop has ended, before its last jobs are run; also if it never joined. */
+/* Call after the loop has ended, before its last jobs run. Safe if the bus never joined. */
 void evb_ahead_leave(struct evb_ahead *ahead);
 
 #endif

@@ -9,15 +9,14 @@
 #include <sys/epoll.h>
 #include <unistd.h>
 
-/* Linux allows no more where nobody raises fs.nr_open. Pages of the table that stay empty cost
- * nothing. */
+/* Linux's limit unless fs.nr_open is raised. Unused pages of the tables cost no memory. */
 enum { FD_MOST = 1 << 20, BITS = 64 };
 
 /* Written in a child before it has a second thread. */
 unsigned evb_fork_count;
 
-static _Atomic uint64_t owned[FD_MOST / BITS], listed[FD_MOST / BITS]; /* a bit a descriptor */
-static atomic_size_t words; /* in use, from the first on */
+static _Atomic uint64_t owned[FD_MOST / BITS], listed[FD_MOST / BITS]; /* one bit per fd */
+static atomic_size_t words; /* number of words in use in each table */
 
 void evb_fork_own(int fd, bool is_listed)
 {
@@ -40,7 +39,7 @@ void evb_fork_disown(int fd)
     atomic_fetch_and(&listed[fd / BITS], ~((uint64_t)1 << fd % BITS));
 }
 
-/* An epoll set without members never has anything to say. */
+/* Replaces the descriptor with an empty epoll set, which never becomes ready. */
 static void replace(int fd)
 {
     int silent = epoll_create1(EPOLL_CLOEXEC);
@@ -50,7 +49,8 @@ static void replace(int fd)
         close(silent);
 }
 
-/* The parent may have had other threads: no lock and no memory, system calls alone. */
+/* The parent may have had other threads, so this uses only system calls: no locks, no
+ * allocation. */
 static void forked(void)
 {
     evb_fork_count++;

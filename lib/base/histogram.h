@@ -1,4 +1,4 @@
-/* histogram.h - how often something took how long, in the form of Prometheus. Any thread. */
+/* histogram.h - histograms of durations, with buckets for Prometheus. Any thread. */
 #ifndef EVB_HISTOGRAM_H
 #define EVB_HISTOGRAM_H
 #include <stdatomic.h>
@@ -7,7 +7,7 @@
 enum { EVB_BUCKETS = 18 };
 
 struct evb_histogram {
-    _Atomic int64_t count[EVB_BUCKETS + 1]; /* up to each bound, and above the last */
+    _Atomic int64_t count[EVB_BUCKETS + 1]; /* per bucket; the last is above all bounds */
     _Atomic int64_t sum_us;
 };
 

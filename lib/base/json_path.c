@@ -8,7 +8,7 @@
 
 #define ESCAPE_MAX 12 /* bytes: a surrogate pair */
 
-/* A name ends at a dot without a backslash. */
+/* A name ends at an unescaped dot. */
 static const char *name_end(const char *name)
 {
     while (*name && *name != '.')
@@ -16,8 +16,8 @@ static const char *name_end(const char *name)
     return name;
 }
 
-/* The element that a name picks; -1: it is no number. As in RFC 6901 section 4, an element has one
- * number: no zeros in front. */
+/* The array index that a name denotes; -1: none. As in RFC 6901 section 4, leading zeros are not
+ * allowed. */
 static int64_t element_number(const char *name, const char *end)
 {
     int64_t number = 0;
@@ -31,7 +31,7 @@ static int64_t element_number(const char *name, const char *end)
     return number;
 }
 
-/* Of the escape or the single byte at `p`. */
+/* The length of the escape sequence or single byte at `p`. */
 static size_t escape_length(const char *p)
 {
     if (p[0] != '\\')
@@ -41,7 +41,7 @@ static size_t escape_length(const char *p)
     return (p[2] == 'd' || p[2] == 'D') && strchr("89abAB", p[3]) ? ESCAPE_MAX : 6;
 }
 
-/* Does the key up to its closing quote say the same as the name? */
+/* True if the key, which ends at `quote`, equals the name after both are unescaped. */
 static bool key_is(const char *key, const char *quote, const char *name, const char *end)
 {
     while (key < quote) {
@@ -73,7 +73,7 @@ static const char *find_member(const char *p, const char *end, const char *name,
     while (*p != '}' && *p != ']') {
         if (object) {
             const char *key = p + 1, *quote = evb_json_string(key, end, &escaped, &why);
-            p = evb_json_space(evb_json_space(quote + 1, end) + 1, end); /* behind the colon */
+            p = evb_json_space(evb_json_space(quote + 1, end) + 1, end); /* after the colon */
             if (key_is(key, quote, name, behind_name))
                 found = p;
         } else if (left-- == 0) {

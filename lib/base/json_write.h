@@ -1,7 +1,7 @@
 /*
  * json_write.h - writes the JSON of reports. Each function adds one value, with the comma before it
  * if it needs one. `name` is the member's name in an object, and NULL in an array or at the top
- * level. A lack of memory shows in the buffer. Pure; any thread.
+ * level. An allocation failure marks the buffer as failed. Pure; any thread.
  */
 #ifndef EVB_JSON_WRITE_H
 #define EVB_JSON_WRITE_H

@@ -1,10 +1,10 @@
-/* map_fold.h - the step of the hash: the product of two words has 128 bits, its halves are folded
- * into one word. So every bit of both words reaches every bit (as wyhash does). */
+/* map_fold.h - the mixing step of the hash: XORs the halves of the 128-bit product of two words, so
+ * that every input bit affects every output bit (as in wyhash). */
 #ifndef EVB_MAP_FOLD_H
 #define EVB_MAP_FOLD_H
 #include <stdint.h>
 
-/* By four products of 32-bit halves, for compilers without a type of 128 bits. */
+/* Uses four products of 32-bit halves, for compilers without a 128-bit type. */
 static inline uint64_t evb_fold_by_halves(uint64_t a, uint64_t b)
 {
     uint64_t a_high = a >> 32, a_low = (uint32_t)a, b_high = b >> 32, b_low = (uint32_t)b;

@@ -1,4 +1,4 @@
-/* timer.c - timers, and the waiting times between tries. On the loop. */
+/* timer.c - timers, and backoff between retries. On the loop. */
 #include "base/timer.h"
 #include "base/alloc.h"
 #include "base/clock.h"
@@ -21,7 +21,7 @@ static void on_event(evutil_socket_t fd, short what, void *arg)
     evb_loop_end(loop);
 }
 
-/* event_free() would look at the base, which may have ended before. */
+/* Allocates the event itself: event_free() would access the base, which may already be freed. */
 int evb_timer_init(struct evb_timer *timer, struct evb_loop *loop, void (*fn)(void *user),
                    void *user)
 {
@@ -93,7 +93,7 @@ static struct timers find_timers(struct evb_loop *loop, struct evb_timer **all, 
     return found;
 }
 
-/* libevent forbids to change timers while it tells them. */
+/* Collects the timers first: libevent forbids changing events while it iterates over them. */
 void evb_timer_follow(struct evb_loop *loop)
 {
     int64_t now_ms = evb_clock_mono_ms();
@@ -118,7 +118,7 @@ int evb_timer_next_ms(struct evb_loop *loop)
     return ms < 0 ? 0 : ms > INT_MAX ? INT_MAX : (int)ms;
 }
 
-/* ---- waiting times between tries ---- */
+/* ---- backoff ---- */
 
 void evb_backoff_init(struct evb_backoff *backoff, int64_t base_ms, int64_t max_ms)
 {
