@@ -8,7 +8,7 @@
 #include <stdint.h>
 #include <string.h>
 
-enum { REPLACED_MOST = 3 }; /* bytes of UTF-8 for two of UTF-16 */
+enum { REPLACED_MOST = 3 }; /* maximum bytes of UTF-8 for one UTF-16 code unit */
 
 static bool is_utf16(const unsigned char *bytes, size_t length, bool *big)
 {
@@ -23,7 +23,8 @@ static uint32_t unit_at(const unsigned char *bytes, bool big)
     return (uint32_t)(big ? bytes[0] << 8 | bytes[1] : bytes[1] << 8 | bytes[0]);
 }
 
-/* The text's end in `out`, or NULL: this is no UTF-16 (RFC 2781 section 2.2), or has a NUL. */
+/* Converts to UTF-8 and returns the end in `out`. NULL: the input is not valid UTF-16 (RFC 2781
+ * section 2.2), or contains a NUL. */
 static char *utf16_read(const unsigned char *bytes, size_t length, bool big, char *out)
 {
     size_t i = unit_at(bytes, big) == 0xfeff ? 2 : 0;

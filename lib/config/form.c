@@ -1,4 +1,4 @@
-/* form.c - the settings wire.* as the form of an envelope. */
+/* form.c - derives the envelope format from the wire.* settings. */
 #include "config/form.h"
 #include <string.h>
 

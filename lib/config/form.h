@@ -1,6 +1,6 @@
 /*
- * form.h - in which form the events of a type are written, by the settings wire.*. Any thread, once
- * the settings do not change any more.
+ * form.h - the envelope format of each event type, from the wire.* settings. Any thread, once the
+ * settings are final.
  */
 #ifndef EVB_CONFIG_FORM_H
 #define EVB_CONFIG_FORM_H
@@ -9,7 +9,7 @@
 
 struct evb_forms {
     const evbus_config *config; /* borrowed */
-    struct evb_form most;       /* of all types that no pattern names */
+    struct evb_form most;       /* for types that match no pattern */
     bool by_type;               /* there are patterns */
 };
 

@@ -9,7 +9,8 @@
 
 static const char separators[] = ", \t";
 
-/* Of "host", "host:port" and "[address]:port": where the host ends, and the port begins or NULL. */
+/* Splits "host", "host:port" or "[address]:port". Sets `*end` to the end of the host, and `*port`
+ * to the start of the port or NULL. */
 static bool split(const char *text, size_t length, const char **end, const char **port)
 {
     const char *colon = memchr(text, ':', length);
@@ -36,8 +37,8 @@ static bool port_read(const char *text, const char *end, int *port)
     return *port >= 1 && *port <= 65535;
 }
 
-/* Hosts are shown in logs and sent to name servers, so nothing else may pass for one: connection
- * strings such as "host,password=..." have the password there. */
+/* Hosts are shown in logs and sent to name servers, so anything else is rejected: a connection
+ * string such as "host,password=..." would leak its password. */
 static bool is_host(const char *text, size_t length)
 {
     const char *zone = memchr(text, '%', length);

@@ -16,9 +16,9 @@ struct evb_host {
 /* One host, with `usual` as its port if it has none. 0, or EVBUS_EINVAL as below. */
 int evb_host_read(const char *label, const char *text, size_t length, int usual,
                   struct evb_host *out);
-/* How many there are, from 0 to EVB_HOSTS_MOST, with `port` where the list has none; or
- * EVBUS_EINVAL with a sentence that begins with `label` and quotes nothing of the list: a
- * password may have got into it. */
+/* Returns the number of hosts, from 0 to EVB_HOSTS_MOST; `port` is the default port. On
+ * EVBUS_EINVAL the message begins with `label` and quotes nothing from the list, which may contain
+ * a password. */
 int evb_hosts_read(const char *label, const char *text, int port,
                    struct evb_host out[EVB_HOSTS_MOST]);
 
