@@ -120,8 +120,8 @@ struct evbus {
     struct evb_closing closing;
     int64_t untold_from_us, untold_to_us; /* gaps for which there was no memory; 0: none */
     bool warned_of_eviction;
-    int64_t complained_ms;                /* when the last bad frame was logged */
-    int64_t complaints;                   /* since then */
+    int64_t complained_ms; /* when the last bad frame was logged */
+    int64_t complaints;    /* since then */
 
     struct evb_password password;   /* of evbus_set_password(); has its own lock */
     struct evb_jobs jobs;           /* has its own lock */

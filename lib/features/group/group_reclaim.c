@@ -8,7 +8,7 @@
 #include <stdio.h>
 #include <string.h>
 
-enum { LOSSES_MOST = 3 }; /* then the entry is taken to be the cause */
+enum { LOSSES_MOST = 3 };      /* then the entry is taken to be the cause */
 enum { MUST_RUN_ALONE = 2 };   /* in the reply of takeover.lua */
 enum { ALONE_MS = 5 * 60000 }; /* a job that hangs must not stop its member for ever */
 

@@ -88,8 +88,8 @@ struct evb_feed {
     struct evb_position at;    /* the group has its events up to here, as of the last reply */
     int64_t checked;           /* the first events in `queue`: they came before the last call */
     enum evb_feed_call call;
-    bool listed;     /* Redis knows that this bus would bring them */
-    bool known;      /* Redis knows from where on the group has events */
+    bool listed;      /* Redis knows that this bus would bring them */
+    bool known;       /* Redis knows from where on the group has events */
     bool had_backlog; /* group_conflict.c: when the group was joined on this connection */
 };
 
@@ -104,8 +104,8 @@ struct evb_group_announcement { /* group_announce.c, and evb_group_enter() */
     enum evb_group_state state;
     int error;
     char why[240];
-    bool paused;              /* by an operator: members start no event */
-    int64_t stood_us;         /* Unix time: when it was last seen to stand; 0: never */
+    bool paused;                   /* by an operator: members start no event */
+    int64_t stood_us;              /* Unix time: when it was last seen to stand; 0: never */
     struct evb_position delivered; /* the group's last delivered entry, as of the last beat */
     struct evb_position newest;    /* the newest entry that this bus knows of */
     struct evb_position lost;      /* the last entry whose loss it has reported */
