@@ -154,11 +154,22 @@ def is_owed(run: Run, event: Event) -> bool:
     return event.kind == "event" and event.at < run.snapshot and (event.id in run.stored or is_promised(event))
 
 
+def has_warned(team: list[Subscription], option: str) -> bool:
+    return any((sub.options["group"], option) in sub.process.conflicts for sub in team)
+
+
+def ordered_groups(run: Run) -> list[list[Subscription]]:
+    """A changed key suspends the order of a group only if a member has warned about it."""
+    keys = [(team, {sub.options.get("key") for sub in team}) for team in teams(run, "group")]
+    return [team for team, used in keys if "attr:k" in used and not (len(used) > 1 and has_warned(team, "key"))]
+
+
 def stream_of(sub: Subscription, event: Event) -> tuple[str, ...]:
     """Events with the same result are delivered in publishing order. An outbox file extends that across restarts."""
     publisher = event.publisher
     source = publisher.role if has_file(publisher) and publisher.role != sub.process.role else publisher.name
-    return source, event.thread, event.type, event.key if sub.options.get("key") == "attr:k" else ""
+    keyed = sub.options.get("key") == "attr:k" or sub.kind == "group"
+    return source, event.thread, event.type, event.key if keyed else ""
 
 
 def teams(run: Run, *kinds: str) -> list[list[Subscription]]:
@@ -179,9 +190,9 @@ def members(team: list[Subscription]) -> list[Process]:
 
 
 def stalls_of(process: Process) -> list[Span]:
-    """Includes the time from its last tick on, if it was killed."""
+    """When it may have been taken for dead. Includes the time from its last tick on, if it was killed."""
     last = process.ticks[-1] if process.ticks else process.started
-    return process.stalls + [(last, process.ended)] * (process.closed == inf)
+    return process.stalls + process.disputes + [(last, process.ended)] * (process.closed == inf)
 
 
 def troubles_of(run: Run, process: Process) -> list[Span]:

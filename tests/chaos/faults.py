@@ -1,14 +1,17 @@
 """Injects the faults of a plan. Each fault is repaired before the next begins; its extras overlap with it."""
 from __future__ import annotations
 
+import re
 import signal
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 
 from fleet import Fleet
 from history import History
-from plan import CONSUMERS, Fault
+from logs import CONFLICT_WARNINGS
+from plan import CONSUMERS, PAID, PATTERN, Fault
+from rules_honesty import warning_ticks
 from servers import HOST, Cluster, Sentinel, Shard, slot_of
 from system import require, wait_for
 
@@ -38,6 +41,12 @@ class Injector:
                 self.sleep(fault.seconds if fault.kind == "stop" else 0)
         elif fault.kind == "process-clock":
             self.fleet.clocks[fault.target].step(fault.step)
+        elif fault.kind == "downtime":
+            self.downtime(fault)
+        elif fault.kind == "redeploy":
+            changes: dict[str, Callable[[Fault], None]] = {
+                "key": self.change_key, "reclaim": self.change_reclaim, "pattern": self.widen_leader}
+            changes[fault.how](fault)
         elif fault.kind == "unsubscribe":
             self.fleet.send(fault.target, "unsubscribe brief")
             return
@@ -73,6 +82,70 @@ class Injector:
         self.fleet.start(role)
         yield
 
+    def downtime(self, fault: Fault) -> None:
+        """The consumers stop first and start last, so jobs wait, and publishers find the groups without members."""
+        def stop(roles: list[str]) -> None:
+            for role in roles:
+                if fault.how == "kill":
+                    self.fleet.kill(role)
+                else:
+                    self.fleet.close(role)
+
+        others = [role for role in self.fleet.children if role not in CONSUMERS]
+        self.journal.write("outage")
+        stop(list(CONSUMERS))
+        self.sleep(fault.seconds)
+        stop(others)
+        self.step_clock(fault.step)
+        self.topology.await_agreement()
+        for role in *others, *CONSUMERS:
+            self.fleet.start(role)
+        self.journal.write("repaired")
+
+    def redeploy(self, role: str, seconds: float, sub: str = "", old: str = "", new: str = "") -> None:
+        """Restarts a role, and replaces a word of one of its subscriptions."""
+        planned = self.fleet.plan.roles[role]
+        planned.commands = [command.replace(old, new) if command.startswith(f"subscribe {sub} ") else command
+                            for command in planned.commands]
+        self.fleet.close(role)
+        self.sleep(seconds)
+        self.fleet.start(role)
+        self.fleet.await_subscriptions(role)
+
+    def await_warning(self, option: str) -> None:
+        """Gives up when conflicts-are-reported can judge the silence."""
+        for _ in range(warning_ticks(self.fleet.plan.roles["c1"].settings) // 5 + 4):
+            if any(re.search(CONFLICT_WARNINGS[option].encode(), self.fleet.log(role)) for role in CONSUMERS):
+                return
+            self.fleet.await_ticks(5)
+            self.sleep(0.01)
+
+    def change_key(self, fault: Fault) -> None:
+        """A rolling deploy, which pauses after the first member."""
+        for index, role in enumerate(self.fleet.plan.subscribers("ordered")):
+            self.redeploy(role, fault.seconds, "ordered", "key=type", "key=attr:k")
+            if index == 0:
+                self.await_warning("key")
+
+    def change_reclaim(self, fault: Fault) -> None:
+        """The deploy of one member is reverted."""
+        settings = self.fleet.plan.roles[fault.target].settings
+        usual, settings["group.reclaim"] = settings["group.reclaim"], "300ms"
+        self.redeploy(fault.target, 0)
+        self.await_warning("group.reclaim")
+        self.sleep(fault.seconds)
+        settings["group.reclaim"] = usual
+        self.redeploy(fault.target, 0)
+
+    def widen_leader(self, fault: Fault) -> None:
+        self.redeploy(fault.target, fault.seconds, "widened", PAID, PATTERN)
+
+    def step_clock(self, seconds: int) -> None:
+        assert self.topology.clock
+        self.journal.write("stepping")
+        self.topology.clock.step(seconds)
+        self.journal.write("stepped", seconds)
+
     def server_fault(self, fault: Fault) -> None:
         shard = self.topology.shard_of(self.topology.partition_of(fault.target))
         with ExitStack() as overlapping:
@@ -85,7 +158,7 @@ class Injector:
             actions = {"failover": self.failover, "maxmemory": self.maxmemory, "disconnect": self.disconnect,
                        "stop-server": self.stop_server, "kill-server": self.restart_server, "lag": self.lag,
                        "restart-server": self.restart_server, "move-slot": self.move_slot,
-                       "switchover": self.switchover, "server-clock": self.step_servers}
+                       "switchover": self.switchover, "server-clock": self.step_servers, "maxclients": self.maxclients}
             with actions[fault.kind](fault, shard):
                 begin_extras()
             self.topology.await_agreement()
@@ -103,13 +176,22 @@ class Injector:
         shard.master.configure("maxmemory", 0)
 
     @contextmanager
+    def maxclients(self, fault: Fault, shard: Shard) -> Iterator[None]:
+        """All masters cut the connections for groups, or all connections of the buses."""
+        command = "xreadgroup" if fault.how == "groups" else ""
+        with ExitStack() as refusals:
+            for each in self.topology.shards:
+                refusals.enter_context(each.master.refusing_clients(command))
+            self.journal.write("refusing")
+            self.sleep(fault.seconds)
+            yield
+            self.journal.write("accepting")
+
+    @contextmanager
     def step_servers(self, fault: Fault, shard: Shard) -> Iterator[None]:
         """A burst follows before the buses know. A step back lasts until the clock has caught up or is corrected."""
         def step(seconds: int) -> None:
-            assert self.topology.clock
-            self.journal.write("stepping")
-            self.topology.clock.step(seconds)
-            self.journal.write("stepped", seconds)
+            self.step_clock(seconds)
             self.fleet.send("p1", f"burst {fault.target}")
 
         step(fault.step)

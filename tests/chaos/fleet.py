@@ -66,14 +66,18 @@ class Fleet:
         if not wait_for(arrived, ANSWER_SECONDS):
             self.journal.write("hung", self.name(role), "never logged", alternatives[0].decode().strip())
 
-    def broadcast(self, command: str) -> None:
-        """Returns when all processes have run the command."""
+    def broadcast(self, command: str, *roles: str) -> None:
+        """Returns when these processes, or all, have run the command."""
         line = f" done {command}\n".encode()
-        before = {role: self.log(role).count(line) for role in self.children}
+        before = {role: self.log(role).count(line) for role in roles or self.children}
         for role in before:
             self.send(role, command)
         for role, count in before.items():
             self.await_line(role, line, count=count + 1)
+
+    def upgraded(self) -> list[str]:
+        """The roles that run the library under test now."""
+        return [role for role in self.children if self.starts[role] > self.plan.roles[role].released_starts]
 
     def await_ticks(self, count: int) -> None:
         for role, before in [(role, self.log(role).count(b" tick ")) for role in self.children]:

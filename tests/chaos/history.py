@@ -2,6 +2,7 @@
 from __future__ import annotations
 
 import json
+from typing import Any
 
 from logs import Journal
 from plan import TYPES
@@ -25,6 +26,11 @@ return keys
 
 def key_of(partition: str) -> str:
     return f"evbus:history:{{{partition}}}"
+
+
+def stored_letters(master: Server, partition: str) -> list[dict[str, Any]]:
+    store = master.call("HGETALL", f"evbus:dead:{{{partition}}}:letters")
+    return [json.loads(text) for field, text in zip(store[::2], store[1::2]) if field.startswith("e ")]
 
 
 class History:
@@ -58,11 +64,11 @@ class History:
         entries = master.call("XRANGE", key_of(partition), "-", "+")
         published = [json.loads(fields[3]) for _, fields in entries if fields[1].endswith(".dead")]
         envelopes = [envelope for envelope in published if envelope["seq"] < FIRST_STORED_LETTER]
-        store = master.call("HGETALL", f"evbus:dead:{{{partition}}}:letters")
-        envelopes += [json.loads(text) for field, text in zip(store[::2], store[1::2]) if field.startswith("e ")]
+        envelopes += stored_letters(master, partition)
         for letter in {envelope["eventId"]: envelope for envelope in envelopes}.values():
             name = f"dead/{letter['attrs']['dead.group']}/{letter['attrs']['dead.id']}"
             self.journal.write("stored", name, letter.get("position", "0-0"))
+            self.journal.write("burier", name, letter.get("source", "-"))
             self.journal.write("letter", name, letter["attrs"]["dead.attempts"], letter["attrs"]["dead.reason"])
 
     def trimmed_to(self, master: Server, partition: str) -> str | None:
@@ -93,6 +99,9 @@ class History:
         for shard in self.topology.shards:
             for description in shard.master.call("EVAL", DESCRIBE_KEYS, 0):
                 self.journal.write("key", *description)
+        for partition in self.partitions:
+            for letter in stored_letters(self.topology.shard_of(partition).master, partition):
+                self.journal.write("dead", letter["attrs"]["dead.group"])
 
     def record_all(self) -> None:
         self.journal.write("snapshot")

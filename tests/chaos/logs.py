@@ -6,8 +6,9 @@ ProcessReader for a process's NAME.log, JournalReader for the file `journal`. Ot
 from __future__ import annotations
 
 import json
+import re
 import time
-from collections import defaultdict
+from collections import Counter, defaultdict
 from dataclasses import dataclass, field
 from datetime import datetime
 from fnmatch import fnmatchcase
@@ -23,6 +24,8 @@ EFULL = -5
 CONNECTED_MODE = 2
 STALL_SECONDS = 0.4  # without a tick; a process ticks ten times a second
 SHARED_KINDS = ("durable", "leader", "group", "claim")
+CONFLICT_WARNINGS = {"key": "members use both key=|the backlog was queued with key=",
+                     "group.reclaim": "members reclaim events after both"}
 
 
 class Journal:
@@ -61,10 +64,16 @@ class Process:
     leader_changes: list[tuple[float, dict[str, Any]]] = field(default_factory=list)
     refusals: list[str] = field(default_factory=list)
     ticks: list[float] = field(default_factory=list)
+    healthy: list[float] = field(default_factory=list)  # the ticks at which the health report said so
     stalls: list[Span] = field(default_factory=list)  # it was stopped, or got no CPU time
     disconnections: list[Span] = field(default_factory=list)
     outbox_peak: int = 0
     statistics: dict[str, int] = field(default_factory=dict)  # after closing
+    metrics: dict[tuple[str, ...], float] = field(default_factory=dict)  # by name and label values, except the bus
+    system_events: int = 0
+    mode_changes: list[float] = field(default_factory=list)  # including those that are too brief for a tick
+    conflicts: set[tuple[str, str]] = field(default_factory=set)  # the groups and options that it has warned about
+    disputes: list[Span] = field(default_factory=list)  # a member with a shorter group.reclaim could take its jobs
 
     @property
     def role(self) -> str:
@@ -112,11 +121,14 @@ class Subscription:
     options: dict[str, str]
     is_queue: bool
     created: float
+    action: str
     confirmed: float = inf
     refused: bool = False
     unsubscribed: float = inf
     dropped: int | None = None
     peak: int = 0
+    outcomes: dict[str, int] = field(default_factory=dict)  # its statistics after closing
+    returns: int = 0  # events that it returned without a call
     calls: list[Call] = field(default_factory=list)
 
     @property
@@ -209,6 +221,7 @@ class Run:
     partitions: dict[str, str] = field(default_factory=dict)  # by type
     stored: dict[str, list[Position]] = field(default_factory=dict)  # the last snapshot of the history, by id
     letters: dict[str, list[tuple[int, str]]] = field(default_factory=dict)  # their attempts and reasons, likewise
+    buriers: dict[str, str] = field(default_factory=dict)  # the process that made each dead letter
     snapshot: float = inf
     operations: list[Operation] = field(default_factory=list)
     offers: dict[str, Offer] = field(default_factory=dict)
@@ -216,6 +229,7 @@ class Run:
     trims: dict[str, list[tuple[float, Position]]] = field(default_factory=lambda: defaultdict(list))
     failovers: list[Failover] = field(default_factory=list)
     outages: list[Span] = field(default_factory=list)  # all faults of servers
+    refusals: list[Span] = field(default_factory=list)  # no member of a group had a connection for reading
     steps: list[Step] = field(default_factory=list)
     healed: float = inf
     probing: float = inf
@@ -224,6 +238,8 @@ class Run:
     idle_rate: int = 0  # commands a second on all masters, before the first event
     final_rates: list[int] = field(default_factory=list)  # the same in each second after the backlog had drained
     keys: list[Key] = field(default_factory=list)  # all that Redis had at the end
+    dead: Counter[str] = field(default_factory=Counter)  # the dead letters of each group at that time
+    figures: list[dict[str, Any]] | None = None  # what evbus_groups_json() returned then
     hangs: list[tuple[Process, str]] = field(default_factory=list)
     corrupt: list[tuple[Process, str]] = field(default_factory=list)
 
@@ -298,6 +314,12 @@ class JournalReader(Reader):
     def on_repaired(self) -> None:
         self.run.outages[-1] = (self.run.outages[-1][0], self.at)
 
+    def on_refusing(self) -> None:
+        self.run.refusals.append((self.at, inf))
+
+    def on_accepting(self) -> None:
+        self.run.refusals[-1] = (self.run.refusals[-1][0], self.at)
+
     def on_stepping(self) -> None:
         self.run.steps.append(Step(self.at, self.at, 0))
 
@@ -337,6 +359,9 @@ class JournalReader(Reader):
     def on_letter(self, name: str, attempts: str, *reason: str) -> None:
         self.run.letters.setdefault(name, []).append((int(attempts), " ".join(reason)))
 
+    def on_burier(self, name: str, process: str) -> None:
+        self.run.buriers[name] = process
+
     def on_stored(self, event_id: str, position: str) -> None:
         self.run.stored.setdefault(event_id, []).append(self.add_position(event_id, position) or (0, 0))
 
@@ -356,7 +381,10 @@ class JournalReader(Reader):
         self.run.final_rates.append(int(commands))
 
     def on_keys(self) -> None:
-        self.run.keys = []
+        self.run.keys, self.run.dead = [], Counter()
+
+    def on_dead(self, group: str) -> None:
+        self.run.dead[group] += 1
 
     def on_key(self, length: str, size: str, ttl_ms: str, *name: str) -> None:
         self.run.keys.append(Key(" ".join(name), int(length), int(size), ttl_ms != "-1"))
@@ -371,7 +399,7 @@ class ProcessReader(Reader):
     def on_setting(self, key: str, value: str) -> None:
         self.process.settings[key] = value
 
-    def on_tick(self, mode: str, outbox_events: str) -> None:
+    def on_tick(self, mode: str, outbox_events: str, healthy: str = "0") -> None:
         process = self.process
         previous = process.ticks[-1] if process.ticks else self.at
         if self.at - previous > STALL_SECONDS:
@@ -380,12 +408,14 @@ class ProcessReader(Reader):
             process.disconnections.append((previous, self.at + 0.1))
         if int(mode) == CONNECTED_MODE:
             process.connected = min(process.connected, self.at)
+        if healthy == "1":
+            process.healthy.append(self.at)
         process.ticks.append(self.at)
         process.outbox_peak = max(process.outbox_peak, int(outbox_events))
 
-    def on_subscribe(self, name: str, pattern: str, _delay_ms: str, _action: str, queue: str, *options: str) -> None:
+    def on_subscribe(self, name: str, pattern: str, _delay_ms: str, action: str, queue: str, *options: str) -> None:
         pairs = dict(word.split("=", 1) for word in (*options, *queue.split(",")) if "=" in word)
-        self.process.subs[name] = Subscription(self.process, name, pattern, pairs, queue != "-", self.at)
+        self.process.subs[name] = Subscription(self.process, name, pattern, pairs, queue != "-", self.at, action)
 
     def on_confirmed(self, name: str) -> None:
         self.process.subs[name].confirmed = self.at
@@ -398,6 +428,24 @@ class ProcessReader(Reader):
 
     def on_counters(self, name: str, dropped: str, peak: str) -> None:
         self.process.subs[name].dropped, self.process.subs[name].peak = int(dropped), int(peak)
+
+    def on_outcomes(self, name: str, delivered: str, failed: str) -> None:
+        self.process.subs[name].outcomes = {"delivered": int(delivered), "failed": int(failed)}
+
+    def on_return(self, name: str, _event_id: str) -> None:
+        self.process.subs[name].returns += 1
+
+    def on_metric(self, sample: str, value: str) -> None:
+        name = sample.partition("{")[0].removeprefix("evbus_")
+        self.process.metrics[(name, *re.findall(r'(?<!bus)="(.*?)"', sample))] = float(value)
+
+    def on_groups(self, *words: str) -> None:
+        self.run.figures = json.loads(" ".join(words)) or []
+
+    def on_log(self, _level: str, *words: str) -> None:
+        for option, warning in CONFLICT_WARNINGS.items():
+            if match := re.search(rf"group (\S+): ({warning})", " ".join(words)):
+                self.process.conflicts.add((match[1], option))
 
     def on_publish(self, event_id: str, kind: str, event_type: str, key: str, thread: str, delay_ms: str) -> None:
         self.run.events[event_id] = Event(event_id, self.process, self.at, kind, event_type, key, thread,
@@ -457,6 +505,9 @@ class ProcessReader(Reader):
         self.run.counted.append((self.process, event_id))
 
     def on_system(self, event_type: str, *words: str) -> None:
+        self.process.system_events += 1
+        if event_type == "evbus.mode":
+            self.process.mode_changes.append(self.at)
         if event_type not in ("evbus.gap", "evbus.leader", "evbus.refused"):
             return
         data = json.loads(" ".join(words))
@@ -479,6 +530,16 @@ class ProcessReader(Reader):
         self.process.closed = self.at if result == "0" else inf
 
 
+def add_disputes(run: Run) -> None:
+    """While the processes differ in group.reclaim, live members may be taken for dead, if a warning says so."""
+    processes = list(run.processes.values())
+    if any(option == "group.reclaim" for process in processes for _, option in process.conflicts):
+        usual = processes[0].settings.get("group.reclaim")
+        spans = [(each.started, each.ended) for each in processes if each.settings.get("group.reclaim") != usual]
+        for process in processes:
+            process.disputes = spans
+
+
 def parse_run(files: dict[str, str]) -> Run:
     """Takes the text of each file by its name. Ignores an unfinished last line."""
     def lines(name: str, *words: str, other: bool = False) -> list[list[str]]:
@@ -495,6 +556,7 @@ def parse_run(files: dict[str, str]) -> Run:
         reader.read(lines(name, "publish", other=True))
         reader.process.errors = files.get(f"{reader.process.name}.err", "")
     JournalReader(run).read(lines("journal", *early, other=True))
+    add_disputes(run)
     run.events = dict(sorted(run.events.items(), key=lambda item: item[1].at))
     run.operations.sort(key=lambda operation: operation.at)
     return run

@@ -6,6 +6,7 @@ from random import Random
 
 TOPOLOGIES = ("single", "sentinel", "cluster", "unsharded")
 FIRST_UNSHARDED_SEED = 10000  # Lower seeds take turns among the first three topologies.
+FIRST_OPERATIONS_SEED = 20000  # Lower seeds, which CI runs, lack the long faults of add_operations().
 PAID, SENT, RELAYED, DUE, QUERY = "order.paid", "order.sent", "order.relayed", "timer.due", "query.price"
 RETRIED, TIMED, OPERATED, LIMITED, OFFERED = "mail.send", "page.render", "row.import", "file.scan", "bill.issue"
 QUOTE = "quote.get"
@@ -57,6 +58,11 @@ class Fault:
         return " ".join(filter(None, words)) + "".join(f" + {extra}" for extra in self.extras)
 
 
+def subscribers(roles: dict[str, Role], sub: str) -> list[str]:
+    return [name for name, role in roles.items()
+            if any(command.startswith(f"subscribe {sub} ") for command in role.commands)]
+
+
 @dataclass
 class Plan:
     seed: int
@@ -65,6 +71,9 @@ class Plan:
     roles: dict[str, Role]
     faults: list[Fault]
     round_trip_ms: int  # of the slow link, if there is one
+
+    def subscribers(self, sub: str) -> list[str]:
+        return subscribers(self.roles, sub)
 
     def __str__(self) -> str:
         lines = [f"seed {self.seed}, {self.topology}: {' '.join(self.features)}"]
@@ -140,6 +149,36 @@ class Planner:
                 role.settings["history.max.bytes"] = str(65536 * (12 if self.topology == "cluster" else 1))
         if "released" not in self.features:  # The release loses events when a clock steps.
             self.add_clock_steps(faults)
+        if self.seed >= FIRST_OPERATIONS_SEED:
+            self.add_operations(faults)
+
+    def add_operations(self, faults: list[Fault]) -> None:
+        def add(fault: Fault) -> None:
+            faults.insert(self.random.randint(1, len(faults)), fault)
+
+        if self.draws("maxclients", 0.3):
+            add(Fault("maxclients", PAID, 4.5, self.pick("groups", "groups", "all")))
+        if "released" in self.features:  # It neither warns about changed options nor keeps a backlog for days.
+            return
+        if "ordered-group" in self.features and self.draws("changed-key", 0.3):
+            for role in self.roles.values():
+                role.commands = [each.replace("key=attr:k", "key=type") if each.startswith("subscribe ordered ")
+                                 else each for each in role.commands]
+            add(Fault("redeploy", seconds=self.seconds(0, 0.6), how="key"))
+        members = subscribers(self.roles, "group")
+        if len(members) > 1 and self.draws("changed-reclaim", 0.3):
+            add(Fault("redeploy", self.pick(*members), 1, "reclaim"))
+        if self.topology != "cluster" and self.draws("widened-leader", 0.25):
+            leader = self.pick(*CONSUMERS)
+            self.subscribe([leader], "widened", PAID, "leader=widened")
+            add(Fault("redeploy", leader, self.seconds(0.3, 1), "pattern"))
+        if members and self.draws("downtime", 0.35):
+            for role in self.roles.values():  # The rules need the history, and the ids in it, to outlast the step.
+                role.settings["history.ttl"] = "30d"
+                if "publish.dedup" in role.settings:
+                    role.settings["publish.dedup"] = "30d"
+            how, days = self.pick("close", "kill"), self.random.choice((3, 10))
+            add(Fault("downtime", seconds=0.7, how=how, step=days * 86400))
 
     def add_clock_steps(self, faults: list[Fault]) -> None:
         if self.draws("server-clock", 0.4):

@@ -19,6 +19,8 @@
  *   resume, pause
  *   burst TYPE    publishes BURST_EVENTS events at once
  *   probe         each flow of events or requests publishes once
+ *   figures       logs the metrics of groups
+ *   groups        logs the figures of all groups in Redis
  *   hurry         handlers no longer sleep, jobs succeed, and operators resume for good
  *   close         also at the end of the input
  */
@@ -78,7 +80,7 @@ static long long now_us(void)
 /* One write for each line, so that threads do not mix their lines and SIGKILL loses none. */
 __attribute__((format(printf, 1, 2))) static void record(const char *format, ...)
 {
-    char line[1024];
+    char line[8192];
     va_list arguments;
     int length = snprintf(line, sizeof line, "%lld ", now_us());
     va_start(arguments, format);
@@ -450,12 +452,22 @@ static void *consume_explicitly(void *user)
 }
 #endif
 
+static bool is_healthy(void)
+{
+    char *report = closing ? NULL : evbus_health_json(bus);
+    bool healthy = report && strstr(report, "\"status\":\"healthy\"");
+    evbus_string_free(report);
+    return healthy;
+}
+
 /* Missing ticks show the rules when this process did not run. */
 static void *tick(void *user)
 {
     (void)user;
     while (!finished) {
-        record("tick %d %lld", evbus_mode(bus), (long long)evbus_stat(bus, "outbox_events"));
+        bool healthy = is_healthy();
+        record("tick %d %lld %d", evbus_mode(bus), (long long)evbus_stat(bus, "outbox_events"),
+               healthy);
         poll(NULL, 0, TICK_MS);
     }
     return NULL;
@@ -500,6 +512,26 @@ static void record_counters(const struct subscription *s)
                                 : evbus_sub_stat(s->sub, "dropped")),
            (long long)(in_queue ? evbus_queue_stat(s->queue, "peak")
                                 : evbus_sub_stat(s->sub, "peak")));
+    record("outcomes %s %lld %lld", s->name, (long long)evbus_sub_stat(s->sub, "delivered"),
+           (long long)evbus_sub_stat(s->sub, "failed"));
+}
+
+/* Logs the samples whose names begin with `prefix`. */
+static void record_metrics(const char *prefix)
+{
+    char *text = evbus_metrics_text(bus), *rest = text;
+    require(text, "reading the metrics");
+    for (const char *line; (line = strsep(&rest, "\n"));)
+        if (!strncmp(line, prefix, strlen(prefix)))
+            record("metric %s", line);
+    evbus_string_free(text);
+}
+
+static void record_groups(void)
+{
+    char *groups = evbus_groups_json(bus, NULL, CLOSE_MS);
+    record("groups %s", groups ? groups : "null");
+    evbus_string_free(groups);
 }
 
 static void unsubscribe(const char *name)
@@ -596,6 +628,10 @@ static bool run_command(void)
         burst(line + used);
     else if (!strcmp(verb, "probe"))
         probe();
+    else if (!strcmp(verb, "figures"))
+        record_metrics("evbus_group_");
+    else if (!strcmp(verb, "groups"))
+        record_groups();
     else if (!strcmp(verb, "hurry"))
         hurried = true;
     else
@@ -652,9 +688,13 @@ int main(int argc, char **argv)
         if (s->queue)
             evbus_queue_free(s->queue);
     }
-    static const char *const statistics[] = {"evicted", "gaps", "outbox_events"};
+    static const char *const statistics[] = {
+        "evicted", "gaps",   "outbox_events", "received",   "replayed",
+        "handled", "failed", "pulled",        "group_dead", "group_deliveries"};
     for (size_t i = 0; i < sizeof statistics / sizeof statistics[0]; i++)
         record("statistic %s %lld", statistics[i], (long long)evbus_stat(bus, statistics[i]));
+    record_metrics("evbus_events_");
+    record_metrics("evbus_group_settled_");
     finished = true;
     pthread_join(ticker, NULL);
     evbus_unsubscribe(system_events);

@@ -6,8 +6,8 @@ from collections.abc import Iterator
 from math import inf
 
 from facts import (CLOCK_TOLERANCE, Finding, calls_of, covers, has_file, has_history, is_loss_excused, is_owed,
-                   is_promised, jumps, may_be_lost, met_setback, overlaps, published_events, retention_passed,
-                   rollback_spans, rollbacks, setbacks, stream_of, survived, teams, was_trimmed)
+                   is_promised, jumps, may_be_lost, met_setback, ordered_groups, overlaps, published_events,
+                   retention_passed, rollback_spans, rollbacks, setbacks, stream_of, survived, teams, was_trimmed)
 from logs import ACKED, EFULL, EVICTED, UNKNOWN, Call, Event, Position, Run, Subscription
 from plan import FORBIDDEN_PATTERN
 
@@ -119,8 +119,7 @@ def may_be_late(run: Run, call: Call, before: Call) -> bool:
 
 def order(run: Run) -> Iterator[Finding]:
     """Events of one thread and type are first delivered in publishing order; in an ordered group, those of one key."""
-    ordered_groups = [team for team in teams(run, "group") if team[0].options.get("key") == "attr:k"]
-    for team in [[sub] for sub in unshared(run)] + teams(run, "durable", "leader") + ordered_groups:
+    for team in [[sub] for sub in unshared(run)] + teams(run, "durable", "leader") + ordered_groups(run):
         seen: set[Event] = set()
         newest: dict[tuple[str, ...], Call] = {}
         for call in calls_of(team):

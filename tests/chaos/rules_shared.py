@@ -5,7 +5,7 @@ from collections import defaultdict
 from collections.abc import Iterator
 from math import inf
 
-from facts import (Finding, calls_of, is_loss_excused, is_owed, jumps, may_be_lost, members, overlaps,
+from facts import (Finding, calls_of, is_loss_excused, is_owed, jumps, may_be_lost, members, ordered_groups, overlaps,
                    rollback_spans, rollbacks, stalls_of, survived, teams, troubles_of, was_trimmed)
 from logs import Call, Event, Run, Subscription
 
@@ -163,7 +163,7 @@ def concurrent_calls(run: Run, calls: list[Call]) -> Iterator[tuple[Call, Call]]
 
 def key_exclusivity(run: Run) -> Iterator[Finding]:
     """An ordered group handles one event of a key at a time, except after a rollback."""
-    for team in teams(run, "group"):
+    for team in ordered_groups(run):
         by_key = defaultdict(list)
         for call in calls_of(team):
             if call.sub.options.get("key") == "attr:k":

@@ -42,7 +42,7 @@ def measure_idle_rate(fleet: Fleet, history: History) -> None:
     history.journal.write("idle_rate", history.topology.count_commands() - before)
 
 
-def await_rest(history: History) -> None:
+def await_rest(fleet: Fleet, history: History) -> None:
     """Handled jobs may still await their acknowledgement or a takeover, so the first second need not be idle."""
     for _ in range(PATIENCE_SECONDS):
         began, before = time.monotonic(), history.topology.count_commands()
@@ -50,6 +50,8 @@ def await_rest(history: History) -> None:
         commands = history.topology.count_commands() - before
         history.journal.write("final_rate", round(commands / (time.monotonic() - began)))
         history.record_keys()
+        fleet.broadcast("groups", min(fleet.upgraded(), key=lambda role: fleet.plan.roles[role].distant))
+        fleet.broadcast("figures")
         if is_at_rest(read_run(history.journal.folder)):
             return
 
@@ -93,14 +95,15 @@ def exercise(fleet: Fleet, history: History) -> None:
     drained = drain(fleet, history, PATIENCE_SECONDS if drained else PATIENCE_SECONDS / 4)
     journal.write("settled")
     if drained:
-        await_rest(history)
+        await_rest(fleet, history)
         hand_over(fleet)
     fleet.close(*fleet.children)
 
 
 def run_plan(plan: Plan, folder: Path, current: Path, released: Path) -> None:
     journal = Journal(folder)
-    topology = TOPOLOGY_CLASSES[plan.topology](folder, "acl" in plan.features, "server-clock" in plan.features)
+    clock_steps = "server-clock" in plan.features or "downtime" in plan.features
+    topology = TOPOLOGY_CLASSES[plan.topology](folder, "acl" in plan.features, clock_steps)
     fleet = Fleet(plan, journal, topology.settings, current, released)
     link = None
     try:

@@ -11,6 +11,7 @@ from faults import Injector
 from history import History
 from logs import parse_run
 from plan import make_plan
+from rules_honesty import METRICS
 from servers import Sentinel
 from verdict import RULES, judge
 
@@ -217,8 +218,85 @@ JOB_CASES: list[tuple[str, list[str], str]] = [
     ("an original is dropped", JOBS + offer("w.1", 3, -2), "published-once"),
 ]
 
+
+def statistic(process: str, name: str, value: int, metric: int | None = None) -> list[str]:
+    family, label = METRICS[name]
+    return [f"{process} 19.5 statistic {name} {value}",
+            f'{process} 19.5 metric evbus_{family}{{bus="b",x="{label}"}} {value if metric is None else metric}']
+
+
+def outcomes(process: str, delivered: int, failed: int) -> list[str]:
+    return [f"{process} 19.5 outcomes jobs {delivered} {failed}", f"{process} 19.5 statistic gaps 0"]
+
+
+def figures(gauge: int | None = 0, **listed: int) -> list[str]:
+    group = {"group": "g", "waiting": 0, "in_hand": 0, "retrying": 0, "dead": 0} | listed
+    return [f"p.1 19 groups {json.dumps([group])}"] + [
+        f'{process} 19 metric evbus_group_{name}_events{{bus="b",group="g",type="t.*"}} {gauge}'
+        for process in ("c.1", "d.1") for name in ("waiting", "in_hand") if gauge is not None]
+
+
+def healthy(process: str, first: int, last: int) -> list[str]:
+    return [f"{process} {tenth / 10 + 0.01} tick 2 0 1" for tenth in range(first * 10, last * 10)]
+
+
+def warning(text: str) -> list[str]:
+    return [f"d.1 2 log 2 d.1: t.*: group g: {text}"]
+
+
+BURIED = FAILED_TWICE + letter(2, "fail p.1:3 in attempt 2") + ["journal 17.1 burier dead/j/p.1:3 w.2",
+                                                                "journal 19 dead j"]
+REFUSED = JOB + ["journal 3.5 refusing", "journal 9 accepting"] + attempt("w.1", 9.5, 1, "succeed")
+SILENT = JOB + attempt("w.1", 30, 1, "succeed") + ["-settled", "journal 31 settled"] + healthy("w.1", 20, 31)
+OTHER_KEY = ["-d.1 1 subscribe group", "d.1 1 subscribe group t.* 0 none - group=g key=type"]
+OVERTAKEN_JOB = OTHER_KEY + ["-group p.1:1", *call("d.1", 4, "group", 1)]
+OTHER_RECLAIM = ["d.1 0 setting group.reclaim 300ms"]
+TAKEN_FROM_A_LIVE_MEMBER = OTHER_RECLAIM + call("d.1", 3.15, "group", 2)
+
+HONESTY_CASES: list[tuple[str, list[str], str]] = [
+    ("true counts", statistic("c.1", "handled", 10) + statistic("c.1", "failed", 0) + statistic("c.1", "received", 2),
+     ""),
+    *((f"{count} {name}", statistic("c.1", name, count), "counts-are-true")
+      for name, count in (("handled", 9), ("handled", 11), ("failed", 1), ("received", 1))),
+    ("a job is not counted as received", FAILED_TWICE + letter(2, "fail p.1:3 in attempt 2") +
+     statistic("w.1", "received", 0), "counts-are-true"),
+    ("a metric differs", statistic("c.1", "handled", 10, 9), "counts-are-true"),
+    ("a counted failure", BURIED + outcomes("w.1", 0, 1), ""),
+    ("a failure counts as handled", BURIED + outcomes("w.1", 1, 0), "counts-are-true"),
+    ("the bus counts it as handled", BURIED + statistic("w.1", "handled", 1), "counts-are-true"),
+    ("an uncounted failure", BURIED + outcomes("w.1", 0, 0), "counts-are-true"),
+    ("closing returns a hung job", HUNG + closed("w.1", 5.2) + attempt("w.2", 5.7, 2, "succeed") +
+     outcomes("w.1", 0, 0), ""),
+    ("a counted letter", BURIED + statistic("w.2", "group_dead", 1), ""),
+    ("an uncounted letter", BURIED + statistic("w.2", "group_dead", 0), "counts-are-true"),
+    ("an outage hides a letter", BURIED + statistic("w.2", "group_dead", 0) + ["w.2 7.15 tick 4 0"], ""),
+    ("another member's letter", BURIED + statistic("w.1", "group_dead", 1), "counts-are-true"),
+    ("true figures", figures(dead=1) + ["journal 19 dead g"], ""),
+    ("an unlisted letter", figures() + ["journal 19 dead g"], "figures-are-true"),
+    ("a listed backlog", figures(waiting=1), "figures-are-true"),
+    ("a backlog in the metrics", figures(8), "figures-are-true"),
+    ("a metric from a slow heartbeat", figures(8) + [f"{name} 0 setting redis.ping.interval 5s"
+                                                     for name in ("c.1", "d.1")], ""),
+    ("a missing metric", figures(None), "figures-are-true"),
+    ("a refused member is healthy", REFUSED + healthy("w.2", 1, 9), "stalled-is-not-healthy"),
+    ("it soon notices", REFUSED + healthy("w.2", 1, 6), ""),
+    ("it has no backlog", JOBS + ["journal 3.5 refusing", "journal 9 accepting"] + healthy("w.2", 1, 9), ""),
+    ("a short silence", JOB + attempt("w.1", 14, 1, "succeed") + healthy("w.2", 1, 19), ""),
+    ("a long silence", SILENT + healthy("w.2", 1, 30), "stalled-is-not-healthy"),
+    ("a stopped server", SILENT + healthy("w.2", 1, 30) + ["journal 5 outage", "journal 15 repaired"], ""),
+    ("a silent change of the key", OTHER_KEY, "conflicts-are-reported"),
+    ("a changed key breaks the order", OVERTAKEN_JOB + closed("d.1", 4.5), "order"),
+    ("a warning about the key", OVERTAKEN_JOB + warning("the backlog was queued with key=type, so"), ""),
+    ("a silent change of group.reclaim", OTHER_RECLAIM, "conflicts-are-reported"),
+    ("it takes a live member's job", TAKEN_FROM_A_LIVE_MEMBER + closed("d.1", 4.5), "work-duplicates key-exclusivity"),
+    ("a warning about group.reclaim", TAKEN_FROM_A_LIVE_MEMBER + warning("members reclaim events after both"), ""),
+    ("a job survives days of downtime", JOB + step(5, 864000) + attempt("w.1", 6, 1, "succeed"), ""),
+    ("a job does not", JOB + step(5, 864000), "group-delivery"),
+]
+
 CASES: list[tuple[str, list[str], str]] = [
     *JOB_CASES,
+    *HONESTY_CASES,
     ("a good run", [], ""),
     ("a missed event", ["-plain p.1:2"], "remote-delivery"),
     ("a killed process misses the rest", ["-plain p.1:2"] + killed("c.1", 9), ""),
@@ -350,7 +428,7 @@ def records_old_masters_trimming() -> bool:
 
 def main() -> bool:
     results = {
-        "every rule has a case": {rule for _, _, rule in CASES} == {"", *RULES},
+        "every rule has a case": {rule for _, _, rules in CASES for rule in rules.split()} == {*RULES},
         "a seed always gives the same plan": all(make_plan(seed) == make_plan(seed) for seed in range(300)),
         "most seeds run no release": sum("released" in make_plan(seed).features for seed in range(300)) < 120,
         "the journal has what the old master trimmed": records_old_masters_trimming(),

@@ -5,6 +5,8 @@ import binascii
 import re
 import signal
 import socket
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from typing import IO, Any
 
@@ -62,14 +64,35 @@ class Server:
         self.responsive = True
         require(f"the server in {self.folder}", lambda: self.call("PING"))
 
-    def call(self, *words: object, readonly: bool = False) -> Any:
-        request = f"*{len(words)}\r\n" + "".join(f"${len(str(word).encode())}\r\n{word}\r\n" for word in words)
-        with socket.create_connection((HOST, self.port), 20) as connection, connection.makefile("rb") as stream:
-            if readonly and "cluster-enabled yes" in self.config:
-                connection.sendall(b"READONLY\r\n")
-                read_reply(stream)
+    @contextmanager
+    def connect(self) -> Iterator[Callable[..., Any]]:
+        """Yields a function that runs commands on one connection."""
+        def call(*words: object) -> Any:
+            request = f"*{len(words)}\r\n" + "".join(f"${len(str(word).encode())}\r\n{word}\r\n" for word in words)
             connection.sendall(request.encode())
             return read_reply(stream)
+
+        with socket.create_connection((HOST, self.port), 20) as connection, connection.makefile("rb") as stream:
+            yield call
+
+    def call(self, *words: object, readonly: bool = False) -> Any:
+        with self.connect() as call:
+            if readonly and "cluster-enabled yes" in self.config:
+                call("READONLY")
+            return call(*words)
+
+    @contextmanager
+    def refusing_clients(self, command: str) -> Iterator[None]:
+        """Refuses new connections, and cuts those of the buses whose last command begins with this text."""
+        with self.connect() as call:
+            limit = call("CONFIG", "GET", "maxclients")[1]
+            call("CONFIG", "SET", "maxclients", 1)
+            self.responsive = False
+            for client in re.findall(rf"^id=(\d+) .* name=\w+\.\d+ .* cmd={command}", call("CLIENT", "LIST"), re.M):
+                call("CLIENT", "KILL", "ID", client)
+            yield
+            call("CONFIG", "SET", "maxclients", limit)
+            self.responsive = True
 
     def info(self, section: str) -> dict[str, str]:
         return dict(line.split(":", 1) for line in self.call("INFO", section).splitlines() if ":" in line)

@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 
 import rules_delivery as delivery
+import rules_honesty as honesty
 import rules_jobs as jobs
 import rules_redis as redis
 import rules_shared as shared
@@ -21,7 +22,7 @@ EVENTUAL_RULES: list[Rule] = [
     delivery.scheduled_once, jobs.job_delivery, jobs.published_once,
 ]
 # Then it waits for these.
-RESTING_RULES: list[Rule] = [redis.returns_to_idle, redis.keys_are_bounded]
+RESTING_RULES: list[Rule] = [redis.returns_to_idle, redis.keys_are_bounded, honesty.figures_are_true]
 
 
 def drains_when_idle(run: Run) -> Iterator[Finding]:
@@ -39,6 +40,7 @@ RULES: dict[str, Rule] = {rule.__name__.replace("_", "-"): rule for rule in [
     shared.checkpoint_duplicates, shared.work_duplicates, shared.key_exclusivity, shared.one_holder,
     shared.fencing_tokens, jobs.retries_keep_their_delay, jobs.attempts_are_counted, jobs.letters_tell_why,
     jobs.hung_jobs_time_out, jobs.pause_holds, jobs.purge_removes_backlog, jobs.limit_is_true, *RESTING_RULES,
+    honesty.counts_are_true, honesty.stalled_is_not_healthy, honesty.conflicts_are_reported,
 ]}
 
 # Known faults of the released library. They excuse a finding that blames a process which runs it, and only where they
