@@ -1,5 +1,5 @@
 /* group.c - the feature group=: members join and leave, and a timer drives their groups. Loop only,
- * except for subscribing and call_member(). */
+ * except for subscribing and the stage around the handler. */
 #include "features/group/group.h"
 #include "base/alloc.h"
 #include "base/clock.h"
@@ -30,7 +30,7 @@ static struct evb_groups *groups_of(const struct evb_partition *part) /* NULL: i
     return evb_group_part_of(part)->groups;
 }
 
-/* ---- its handler ---- */
+/* ---- handler calls ---- */
 
 static struct evb_hold *hold_of(const struct evb_call *call)
 {
@@ -65,7 +65,7 @@ static void end_call(struct evb_call *call, const struct evb_result *result)
         hold->is_expired = true;
     if (result->answer != EVB_ANSWER_NONE) {
         call->error = hold->base.door->answer(call->event, result);
-    } else if (hold->entry.times > 1) { /* others may wait for its end */
+    } else if (hold->entry.times > 1) { /* other takeovers may be waiting for this job */
         atomic_store(&hold->kept, true);
         evb_bus_progress(call->sub->keeper);
     }
@@ -93,7 +93,7 @@ static void group_remove(struct evb_group *group)
     evb_free(group);
 }
 
-/* Without groups. */
+/* `all` must have no groups left. */
 static void groups_free(struct evb_groups *all)
 {
     if (!all)
@@ -143,8 +143,8 @@ static struct evb_groups *groups_new(struct evb_partition *part)
     return NULL;
 }
 
-/* In no list yet; its names are those of a bus like that of `all`. `key`: of one with a pattern.
- * Any thread; NULL: an error with a sentence. */
+/* Creates a group that is in no list yet, with the key names of `all`. `key`: the key= option of a
+ * pattern group. Any thread. Returns NULL and sets the last error on failure. */
 static struct evb_group *group_new(struct evb_groups *all, const char *type, const char *name,
                                    const char *key)
 {
@@ -177,7 +177,7 @@ static struct evb_group *group_new(struct evb_groups *all, const char *type, con
     return NULL;
 }
 
-/* What it has brought in vain. */
+/* Frees what was allocated in advance for joining and has not been used. */
 static void member_drop_made(struct evb_member *member)
 {
     if (member->made)
@@ -196,7 +196,7 @@ static void free_member(struct evb_member *member)
     evb_free(member);
 }
 
-/* `type`: or a pattern. */
+/* Validates the options and makes `sub` a member. `type` may be a pattern. */
 static int plan(evbus_sub *sub, const char *type, const struct evb_sub_options *options,
                 int64_t size)
 {
@@ -244,7 +244,7 @@ static int plan(evbus_sub *sub, const char *type, const struct evb_sub_options *
     return sub->deliver == EVB_DELIVER_QUEUE ? 0 : evb_sub_add_stage(sub, &stage);
 }
 
-/* ---- who waits ---- */
+/* ---- evbus_sub_wait() ---- */
 
 static int wait(evbus_sub *sub, int timeout_ms)
 {
@@ -308,7 +308,7 @@ static int fault(evbus_sub *sub, char why[EVB_REASON_TEXT])
     return EVBUS_ETIMEDOUT;
 }
 
-/* ---- from time to time ---- */
+/* ---- periodic work ---- */
 
 static void beat(struct evb_group *group)
 {
@@ -321,7 +321,8 @@ static void beat(struct evb_group *group)
         evb_scan_beat(group);
 }
 
-/* Something may have been given to a connection of this process that could not bring it. */
+/* Renews the jobs in flight, and scans for entries that Redis delivered on a connection that broke
+ * before they arrived. */
 static void renew(struct evb_group *group)
 {
     struct evb_groups *all = group->all;
@@ -331,7 +332,7 @@ static void renew(struct evb_group *group)
         evb_scan_start(group, idle_ms > all->reclaim_ms / 3 ? idle_ms : all->reclaim_ms / 3);
 }
 
-/* The status report counts recent jobs from the older of these. */
+/* The status report counts recent jobs from the older of the two totals. */
 static void note_totals(struct evb_group *group)
 {
     EVB_LIST_EACH(&group->members, node) {
@@ -361,7 +362,7 @@ void evb_group_on_left(const struct evb_reply *reply, void *user)
         group->presence =
             all->phase != EVB_GROUPS_RUNNING ? EVB_CONSUMER_LEFT : EVB_CONSUMER_PRESENT;
     if (reply)
-        evb_group_go(all); /* who has come meanwhile waits for it */
+        evb_group_go(all); /* a member may have joined meanwhile */
     evb_group_arm(all);
 }
 
@@ -371,8 +372,8 @@ static void say_so(struct evb_group *group)
         group->presence = EVB_CONSUMER_LEAVING;
 }
 
-/* Without members here, and when nothing comes any more: what Redis gave to a consumer that is gone
- * would wait until somebody takes it over. */
+/* Removes the consumer once the group has no local members, jobs or pending reads. An entry that
+ * Redis delivered after the removal would have to wait for a takeover. */
 static void leave(struct evb_group *group)
 {
     if (group->feed && evb_list_empty(&group->members))
@@ -467,9 +468,9 @@ static void send_all(struct evb_job *job)
     evb_bus_unref(part->bus);
 }
 
-/* ---- coming and going ---- */
+/* ---- joining and leaving ---- */
 
-/* The bus's, or the one that the member has brought. */
+/* Returns the bus's existing group, or adds the one that the member has allocated. */
 static struct evb_group *group_of(struct evb_groups *all, struct evb_member *member)
 {
     struct evb_group *made = member->made;
@@ -484,7 +485,7 @@ static struct evb_group *group_of(struct evb_groups *all, struct evb_member *mem
     return made;
 }
 
-/* The job of a new member. */
+/* Runs on the loop for each new member. */
 static void join(struct evb_job *job)
 {
     struct evb_member *member = evb_container(job, struct evb_member, job);
@@ -650,7 +651,7 @@ static bool on_inbox(struct evbus *bus, const struct evb_reply *payload)
     return false;
 }
 
-/* ---- the end ---- */
+/* ---- shutdown ---- */
 
 static void stop(struct evb_groups *all)
 {
@@ -666,7 +667,7 @@ static void stop(struct evb_groups *all)
     evb_group_send_soon(all);
 }
 
-/* No handler runs: the rest is given back. True: Redis has answered, or cannot. */
+/* Requeues the remaining jobs once no handler runs. True: Redis has replied or is unreachable. */
 static bool settle(struct evb_groups *all)
 {
     if (all->phase >= EVB_GROUPS_SETTLING)
@@ -696,7 +697,7 @@ static void end_all(struct evb_groups *all)
     groups_free(all);
 }
 
-/* group=: its events come from the group's stream alone. */
+/* A member receives events only from the group's stream. */
 static int attach(evbus_sub *sub, const struct evb_sub_options *options, const char *pattern)
 {
     const struct evbus *bus = sub->keeper;
@@ -705,7 +706,7 @@ static int attach(evbus_sub *sub, const struct evb_sub_options *options, const c
     if (!bus->wants_redis)
         return evb_fail(EVBUS_ENOTSUP, "subscription option group: groups live in Redis, and this "
                                        "bus has none (redis.url, bus.mode)");
-    if (sub->deliver == EVB_DELIVER_INLINE) /* nothing is published where it is handled */
+    if (sub->deliver == EVB_DELIVER_INLINE) /* jobs arrive on the loop, never from a publisher */
         sub->deliver = EVB_DELIVER_LOOP;
     return plan(sub, pattern, options, options->size);
 }
@@ -721,7 +722,7 @@ static void detach(evbus_sub *sub)
     free_member(evb_member_of(sub));
 }
 
-/* Its events are lost, to a group that has nobody. */
+/* A group has expired without members. Reports its backlog as a gap. */
 static void on_gone(const struct evb_lost_group *group, void *user)
 {
     const struct evb_partition *part = user;

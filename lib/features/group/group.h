@@ -3,8 +3,8 @@
 #define EVB_GROUP_H
 #include "features/group/group_state.h"
 
-void evb_group_on_left(const struct evb_reply *reply, void *group); /* the consumer has gone */
+void evb_group_on_left(const struct evb_reply *reply, void *group); /* of evb_takeover_leave() */
 void evb_group_on_timer(void *groups);
-void evb_group_maybe_done(struct evb_groups *all); /* lets evbus_close() go on, if all is settled */
+void evb_group_maybe_done(struct evb_groups *all); /* resumes evbus_close() if all is settled */
 
 #endif

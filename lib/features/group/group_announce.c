@@ -11,8 +11,8 @@
 #include <evbus.h>
 #include <stdio.h>
 
-enum { BEATS = 4 }; /* of a member, before it is taken for gone */
-/* Redis copies the entries that member.lua examines, so a fast heartbeat does not always ask. */
+enum { BEATS = 4 }; /* a group outlives at least this many missed heartbeats */
+/* Redis copies the entries that member.lua examines, so they are examined at most this often. */
 enum { EXAMINE_MS = 2000 };
 
 /* The reply of member.lua. */

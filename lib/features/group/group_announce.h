@@ -3,11 +3,12 @@
 #define EVB_GROUP_ANNOUNCE_H
 #include "features/group/group_state.h"
 
-/* A pause returns the prefetched events, so that they count as waiting. */
+/* A pause requeues the prefetched events, so that they count as waiting. */
 void evb_group_set_paused(struct evb_group *group, bool paused);
 void evb_group_announce_one(struct evb_group *group);
 void evb_group_announce_all(struct evb_groups *all);
-/* This bus has read the entry, so a Redis that lacks it undelivered was rolled back. */
+/* Records an entry that this bus has read. If Redis later neither has it nor counts it as
+ * delivered, Redis was rolled back. */
 void evb_group_note_entry(struct evb_group *group, const struct evb_reply *entry);
 
 #endif

@@ -41,9 +41,9 @@ static int explain(evbus_event *letter, const evbus_event *event, const struct e
     return rc;
 }
 
-/* Groups of exact types have none that is too long. Of a group with a pattern, an event that cannot
- * be read has no type but the pattern: "_" stands for what no type has. A type that is cut keeps
- * its suffixes. */
+/* Writes the letter's type. Only in a pattern group can it be too long; a truncated type keeps its
+ * suffixes. An unreadable event has the pattern as its type, with "_" for each character that is
+ * invalid in a type. */
 static void write_type(char type[EVB_TYPE_MAX + 1], const char *of)
 {
     size_t suffixes = evb_dead_suffixes(of), length = strlen(of) - suffixes * SUFFIX;

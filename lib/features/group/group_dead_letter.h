@@ -1,4 +1,4 @@
-/* group_dead_letter.h - what becomes of an event that no member could handle. Loop only. */
+/* group_dead_letter.h - creates dead letters for events that no member could handle. Loop only. */
 #ifndef EVB_GROUP_DEAD_LETTER_H
 #define EVB_GROUP_DEAD_LETTER_H
 #include "features/group/group_dead_store.h"
@@ -8,8 +8,9 @@ enum { EVB_DEAD_GENERATIONS = 3 };
 
 /* How many times ".dead" ends a type or pattern, up to EVB_DEAD_GENERATIONS. Any thread. */
 size_t evb_dead_suffixes(const char *type);
-/* Publishes and stores `<type>.dead` in Redis alone, in the step that settles the entry; `fn` gets
- * the outcome. `event` NULL: one that could not be read here. 0, or an error: nothing happened. */
+/* Publishes and stores `<type>.dead`, in Redis only, in the step that settles the entry; `fn` gets
+ * the outcome. `event` is NULL if it could not be read. Returns 0, or an error if nothing was
+ * done. */
 int evb_dead_send(struct evbus *bus, const evbus_event *event, const struct evb_dead *dead,
                   evbus_report_fn fn, void *user);
 

@@ -17,12 +17,12 @@
 struct evb_dead { /* a job that becomes a dead letter; borrowed texts */
     const char *stream, *entry;
     const char *type, *group; /* the group's type or pattern, and its name */
-    const char *line;         /* what waits for its key; NULL: the group has no pattern */
-    const char *key;          /* for which others wait there; "": none do */
+    const char *line;         /* the key of line.lua; NULL: the group has no pattern */
+    const char *key;          /* the job's ordering key; "": none */
     const char *holder;       /* the consumer that must still have the job; NULL: any */
     const char *reason;
     int attempts;
-    bool without_data; /* no member can receive them */
+    bool without_data; /* no member can receive the event's data */
     bool insist;       /* a refused call is repeated for a minute, or until closing */
 };
 

@@ -37,7 +37,7 @@ int64_t evb_group_room(struct evb_group *group)
     return room;
 }
 
-/* Whose turn it is among those with room; NULL: nobody has any. */
+/* Picks a member with room, round-robin; NULL: none has room. */
 static struct evb_member *next_member(struct evb_group *group, bool paced)
 {
     EVB_LIST_EACH(&group->members, node) {
@@ -93,12 +93,12 @@ static void give(struct evb_group *group, struct evb_member *member, struct evb_
         count_given(group, hold->base.attempt);
     } else if (evb_hold_take_back(hold, false)) {
         evb_group_requeue_hold(group, hold, EVB_BACK_UNBEGUN);
-        evb_sub_room(member->sub, 1); /* it tells when there is some */
+        evb_sub_room(member->sub, 1); /* requests a notification when there is room */
         member->full = true;
     }
 }
 
-/* Where the group has a pattern, the type is in the envelope. */
+/* For a pattern group, the type is read from the envelope. */
 static int read_envelope(const struct evb_group *group, const struct evb_reply *envelope,
                          size_t most, evbus_event **event, const char **why)
 {
@@ -107,7 +107,7 @@ static int read_envelope(const struct evb_group *group, const struct evb_reply *
                           EVB_READ_STORED | (type ? 0 : EVB_READ_TYPE), event, why);
 }
 
-/* EVBUS_ETOOBIG: this bus has no room for it. */
+/* EVBUS_ETOOBIG: the event exceeds this bus's size limit. */
 static int decode(struct evb_group *group, const struct evb_reply *envelope, evbus_event **event)
 {
     struct evbus *bus = group->all->bus;
@@ -125,8 +125,8 @@ static int decode(struct evb_group *group, const struct evb_reply *envelope, evb
                          : evb_receive_decode(group->all->part, &channel, envelope, event);
 }
 
-/* Left to members with more room, until it is clear that there are none. Then its letter tells so,
- * without the data. */
+/* Leaves an oversized entry to members with a higher limit. If none has taken it after three times
+ * group.reclaim, it becomes a dead letter without its data. */
 static void refuse(struct evb_group *group, const struct evb_group_hand *hand,
                    const struct evb_group_entry *entry, int attempts)
 {
@@ -149,7 +149,7 @@ static void refuse(struct evb_group *group, const struct evb_group_hand *hand,
     evbus_event_unref(event);
 }
 
-/* Why the member cannot have it; NULL: it can. */
+/* Why the event must become a dead letter instead of going to the member; NULL: it need not. */
 static const char *unfit(const struct evb_member *member, const evbus_event *event, int attempts,
                          char large[100])
 {
@@ -163,7 +163,7 @@ static const char *unfit(const struct evb_member *member, const evbus_event *eve
     return large;
 }
 
-/* The member that has it now; NULL: none. */
+/* Returns the delivery if a member now has the event, else NULL. */
 static struct evb_hold *give_event(struct evb_group *group, const struct evb_group_hand *hand,
                                    evbus_event *event, int attempts, int doubt)
 {
@@ -189,8 +189,9 @@ static bool is_expired(struct evb_group *group, const evbus_event *event)
     return true;
 }
 
-/* Who died with it in hand may not have begun it, if there was more: that is in doubt, and does not
- * count. Later it was given out alone, and who died then died of it: nothing is in doubt. */
+/* The first member that died with this entry may only have prefetched it, so that delivery is in
+ * doubt and does not count as an attempt. After that the job runs alone, so a further death is
+ * attributed to it and all deliveries count. */
 static struct evb_hold *take(struct evb_group *group, const struct evb_group_entry *entry,
                              struct evb_group_hand *hand, bool good)
 {
@@ -212,7 +213,7 @@ static struct evb_hold *take(struct evb_group *group, const struct evb_group_ent
     else if (rc == EVBUS_ENOMEM)
         group->scan.missed = true;
     else
-        evb_group_discard(group, hand); /* no member can handle it; it was counted and told */
+        evb_group_discard(group, hand); /* unreadable; already counted and logged */
     const char *why;
     if (hold && hold->final && hold->timeout_ms) /* a reference would hide a dropped event */
         read_envelope(group, entry->envelope, SIZE_MAX, &hold->copy, &why);

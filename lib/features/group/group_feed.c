@@ -1,10 +1,9 @@
 /*
- * group_feed.c - the events of a group with a pattern. One bus at a time subscribes to the pattern,
- * as a program would, from the place up to which the group has its events, and puts what comes into
- * the group's stream. The script that does so (feed.lua) moves the place in the same step, so that
- * nothing is lost or doubled if this bus ends, and another one goes on from there.
- * Publishers of this version give the group their events themselves (fanout.lua) and move the same
- * position, so this matters for those of other publishers. Loop only.
+ * group_feed.c - feeds a pattern group. One bus at a time, the feeder, subscribes to the pattern
+ * from the group's position, as a program would, and adds the events to the group's stream.
+ * feed.lua advances the position in the same step, so no event is lost or duplicated when another
+ * bus takes over. Current publishers add their events to the group themselves (fanout.lua) and
+ * advance the same position, so feeding matters for the events of other publishers. Loop only.
  */
 #include "features/group/group_feed.h"
 #include "base/alloc.h"
@@ -27,10 +26,10 @@ enum {
 
 static void pump(struct evb_feed *feed);
 
-/* ---- what is brought ---- */
+/* ---- selecting and encoding events ---- */
 
-/* The same in all processes and versions (FNV-1a). Two keys with the same one only wait for each
- * other. */
+/* The hash is the same in all processes and versions (FNV-1a). A collision only makes the events of
+ * two keys wait for each other. */
 void evb_feed_key(const struct evb_feed *feed, const evbus_event *event, char out[EVB_FEED_KEY])
 {
     struct evb_text text;
@@ -43,8 +42,9 @@ void evb_feed_key(const struct evb_feed *feed, const evbus_event *event, char ou
     snprintf(out, EVB_FEED_KEY, "%016llx", (unsigned long long)hash);
 }
 
-/* A pattern has to ask for dead letters: "order.>" would match them too. A group that fails would
- * feed itself with its own, and two such groups each other. patterns.lua has the same rule. */
+/* Only a pattern that ends in ".dead" receives dead letters, although "order.>" matches them too.
+ * Otherwise a failing group would consume its own dead letters, or two such groups each other's.
+ * patterns.lua has the same rule. */
 static bool wants_letter(const struct evb_group *group, const evbus_event *letter)
 {
     const char *pattern = evbus_event_attr(letter, "dead.pattern");
@@ -90,7 +90,7 @@ static bool add(const struct evb_feed *feed, struct evb_words *events, evbus_eve
     return added;
 }
 
-/* ---- asking ---- */
+/* ---- calling feed.lua ---- */
 
 static void close_queue(struct evb_feed *feed)
 {
@@ -124,7 +124,7 @@ static void post_filled(evbus_queue *queue)
         evb_queue_unref(queue);
 }
 
-/* Without success it is tried again with the next beat. */
+/* After a failure, the next heartbeat tries again. */
 static void open_queue(struct evb_feed *feed, const char *at)
 {
     struct evbus *bus = feed->group->all->bus;
@@ -139,7 +139,7 @@ static void open_queue(struct evb_feed *feed, const char *at)
         feed->queue->consumer.user = feed;
         feed->sub = evbus_queue_subscribe(feed->queue, feed->group->type, options, 0);
     }
-    if (feed->sub) { /* it reads from now on, though the job that begins it has yet to run */
+    if (feed->sub) { /* it counts as replaying even before its start job has run */
         atomic_fetch_or(&feed->sub->extra->replaying, evb_partition_bit(feed->group->all->part));
         feed->sub->extra->feeds_group = true;
         return;
@@ -150,8 +150,8 @@ static void open_queue(struct evb_feed *feed, const char *at)
     close_queue(feed);
 }
 
-/* Another bus brings them. If it is late to say so, this one asks when its time is over, and not
- * with the next beat. */
+/* Another bus is the feeder. If that bus is late in renewing its lease, this one calls again when
+ * the lease expires instead of at the next regular heartbeat. */
 static void stand_by(struct evb_feed *feed, int64_t left_ms, bool outdated)
 {
     struct evb_groups *all = feed->group->all;
@@ -178,8 +178,8 @@ static void report_loss(struct evb_group *group, const char *times)
     }
 }
 
-/* {1: this bus brings them, up to where the group has its events, how many wait, how long the other
- * bus may be silent, and perhaps: send no events yet, what was lost} */
+/* The reply: {1 if this bus is the feeder, the group's position, events waiting for their key, ms
+ * left of another feeder's lease[, 1 to pause sending[, times of losses]]} */
 static void take_answer(struct evb_feed *feed, const struct evb_reply *reply, bool outdated)
 {
     struct evb_group *group = feed->group;
@@ -204,7 +204,8 @@ static void take_answer(struct evb_feed *feed, const struct evb_reply *reply, bo
         pump(feed);
 }
 
-/* What is not known to have arrived is read again, from where the group has its events. */
+/* After a failure the queue is closed, so unconfirmed events are read again from the group's
+ * position. */
 static void on_answer(const struct evb_reply *reply, void *user)
 {
     struct evb_group *group = user;
@@ -244,14 +245,15 @@ static void ask(struct evb_feed *feed, const struct evb_words *events, int64_t l
         close_queue(feed);
 }
 
-/* So long does another bus wait for this one. If this one still goes on then, nothing is
- * doubled. */
+/* How long standbys wait for this feeder. Feeding after the lease has expired duplicates
+ * nothing. */
 static int64_t lease_ms(const struct evb_feed *feed)
 {
     return feed->group->all->wire.beat_ms * 3 / 2;
 }
 
-/* The publisher has usually given the group the event. Only a reply to a later call tells. */
+/* The publisher has usually added the event to the group already. Only the reply to a call made
+ * after the event arrived can show that. */
 static bool needs_check(const struct evb_feed *feed)
 {
     return feed->checked <= 0 && evbus_queue_stat(feed->queue, "queued") > 0;
@@ -272,14 +274,15 @@ static void pump(struct evb_feed *feed)
         good = !is_wanted(feed, event) || add(feed, &events, event);
         evbus_event_unref(event);
     }
-    if (!good || rc < 0) /* what was taken is read again; or the bus closes */
+    if (!good || rc < 0) /* dequeued events will be read again; or the bus is closing */
         close_queue(feed);
     else if (events.count > 0 || needs_check(feed))
         ask(feed, &events, lease_ms(feed), "");
     evb_buf_fini(&events.encoded);
 }
 
-/* Up to there this bus has brought all that there is, if it is not about to bring some. */
+/* Writes the position up to which this bus has fed all events; "" if it is unknown or some are
+ * still to be fed. */
 static void write_place(const struct evb_feed *feed, char out[EVB_POSITION_TEXT])
 {
     const struct evb_recovery *recovery = evb_redis_recovery(feed->group->all->redis);
@@ -311,7 +314,7 @@ void evb_feed_notice(struct evb_feed *feed)
     evb_feed_beat(feed);
 }
 
-/* If an answer is to come, it ends here, too. */
+/* If a call is pending, take_answer() resigns when the reply arrives. */
 void evb_feed_stop(struct evb_feed *feed, bool tell)
 {
     close_queue(feed);
@@ -321,7 +324,7 @@ void evb_feed_stop(struct evb_feed *feed, bool tell)
         ask(feed, NULL, 0, "");
 }
 
-/* ---- its memory; any thread ---- */
+/* ---- allocation; any thread ---- */
 
 struct evb_feed *evb_feed_new(struct evb_group *group, const char *key)
 {

@@ -3,10 +3,10 @@
 #define EVB_GROUP_PENDING_H
 #include "features/group/group_state.h"
 
-void evb_group_renew_all(struct evb_group *group); /* so that nobody takes over jobs in flight */
+void evb_group_renew_all(struct evb_group *group); /* prevents the takeover of jobs in flight */
 /* Requeues the pending entries that never reached a member and have been idle for `idle_ms`. */
 void evb_scan_start(struct evb_group *group, int64_t idle_ms);
-/* Stops reading the group until a scan has succeeded, and starts one if the group stands. */
+/* Stops reading the group until a scan has succeeded, and starts one if the group is registered. */
 void evb_scan_require(struct evb_group *group);
 /* One of the entries that the next scan finds may be too large for any reply of Redis. */
 void evb_scan_isolate(struct evb_group *group);

@@ -377,7 +377,8 @@ static void on_down(int error, const char *why, void *user)
 {
     struct evb_groups *all = user;
     (void)why;
-    /* The reply may have exceeded this bus's limit, or client-output-buffer-limit: one by one. */
+    /* The reply may have exceeded this bus's limit or client-output-buffer-limit, so the entries
+     * are then read one at a time. */
     bool is_cut = error == EVBUS_EPARSE || error == EVBUS_ESYS || error == EVBUS_ETLS;
     EVB_LIST_EACH(&all->list, node) {
         struct evb_group *group = evb_group_at(node);

@@ -8,7 +8,7 @@
 #include <stdio.h>
 #include <string.h>
 
-enum { LOSSES_MOST = 3 };      /* then the entry is taken to be the cause */
+enum { LOSSES_MOST = 3 };      /* after this many, the entry is assumed to be the cause */
 enum { MUST_RUN_ALONE = 2 };   /* in the reply of takeover.lua */
 enum { ALONE_MS = 5 * 60000 }; /* a job that hangs must not stop its member for ever */
 
@@ -117,7 +117,7 @@ static void on_fetched(const struct evb_reply *reply, void *user)
     end_step(group, EVB_TAKEOVER_NEEDS_ROOM, reply != NULL); /* there may be more */
 }
 
-/* `found`: {entry, deliveries, ms for which members have had no room for it} */
+/* `found`: {entry id, deliveries, ms for which it has been too large for members} */
 static void fetch(struct evb_group *group, struct evb_reply *const found[])
 {
     struct evb_group_hand *hand = &group->takeover.found;

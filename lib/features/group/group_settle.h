@@ -8,7 +8,7 @@ struct evb_hold *evb_group_track(struct evb_group *group, evbus_event *event,
                                  const struct evb_group_hand *hand, int attempts, int doubt);
 void evb_group_requeue_hold(struct evb_group *group, struct evb_hold *hold,
                             enum evb_group_back how);
-/* Makes it a dead letter; `large`: without its data. */
+/* Makes the job a dead letter; `large`: without its data. */
 void evb_group_bury(struct evb_group *group, struct evb_hold *hold, const evbus_event *event,
                     const char *reason, int attempts, bool large);
 /* The attempt has failed: it is retried or becomes a dead letter. `event` may be NULL. */
@@ -18,8 +18,8 @@ void evb_group_return(struct evb_group *group, const struct evb_group_hand *hand
                       enum evb_group_back how);
 /* Acknowledges an entry that no member can handle. */
 void evb_group_discard(struct evb_group *group, const struct evb_group_hand *hand);
-/* Requeues what a member (NULL: any) has not begun; with `begun`, also what it has not finished.
- * Neither costs an attempt. */
+/* Requeues the jobs that a member (NULL: every member) has not started; with `begun`, also those
+ * that it has not finished. Neither counts as an attempt. */
 void evb_group_give_back(struct evb_group *group, const struct evb_member *only, bool begun);
 void evb_group_send(struct evb_group *group); /* the results collected so far */
 /* After a purge: returns the unstarted jobs up to this entry, which requeue.lua then deletes. */

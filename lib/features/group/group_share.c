@@ -14,14 +14,14 @@
 
 enum {
     ASK_EVERY_MS = 1000, /* for each group, while it has stale jobs */
-    SILENT_BEATS = 2     /* then another member is not counted on */
+    SILENT_BEATS = 2     /* a member that is silent for longer is ignored */
 };
 
 struct tally { /* of a member's jobs */
     int64_t unstarted, stale;
 };
 
-/* One that was taken over from a dead member must stay, to show whether it causes a crash. */
+/* A job taken over from a dead member must stay, to show whether it causes a crash. */
 static bool is_spare(const struct evb_hold *hold, const struct evb_member *member)
 {
     return hold->member == member && hold->entry.times == 1 && !evb_hold_has_begun(hold);

@@ -68,7 +68,8 @@ void evb_group_enter(struct evb_group *group, enum evb_group_state state, int er
         evb_member_show(evb_member_at(node));
 }
 
-/* It stays as it is, and is tried again with the next beat. */
+/* A transient error is only logged; any other marks the group as refused. The next heartbeat tries
+ * again. */
 void evb_group_error(struct evb_group *group, const char *what, const char *error)
 {
     struct evbus *bus = group->all->bus;
@@ -107,7 +108,7 @@ void evb_group_arm(struct evb_groups *all)
     at_ms = all->takeover_at_ms < at_ms ? all->takeover_at_ms : at_ms;
     at_ms = all->due_at_ms < at_ms ? all->due_at_ms : at_ms;
     evb_timer_within(&all->timer, at_ms - evb_clock_mono_ms());
-    if (all->phase >= EVB_GROUPS_SETTLING) /* by a job, for nobody here must find them gone */
+    if (all->phase >= EVB_GROUPS_SETTLING) /* posted, because callers still use the groups */
         evb_group_send_soon(all);
 }
 

@@ -14,19 +14,19 @@
 #include "redis/shard/access.h"
 
 enum {
-    EVB_GROUP_NAME = 64, /* most bytes of a group's name */
+    EVB_GROUP_NAME = 64, /* maximum length of a group's name */
     EVB_GROUP_FROM = 64,
     EVB_GROUP_KEY = 128, /* bytes of key= that are compared */
     EVB_FEED_KEY = 17    /* bytes of a key's text */
 };
 
-enum evb_group_load { /* events */
+enum evb_group_load { /* a group's statistics, in events unless noted */
                       EVB_GROUP_WAITING,
-                      EVB_GROUP_IN_HAND, /* of all members */
+                      EVB_GROUP_IN_HAND, /* in flight, at any member */
                       EVB_GROUP_RETRYING,
                       EVB_GROUP_AGE,     /* of the oldest (ms) */
                       EVB_GROUP_LOST_AT, /* Unix time of the last loss (ms), or 0 */
-                      EVB_GROUP_AGAIN,   /* given to this process, and not for the first time */
+                      EVB_GROUP_AGAIN,   /* redeliveries to this process */
                       EVB_GROUP_DEAD,    /* dead letters of this process */
                       EVB_GROUP_LOADS
 };
@@ -35,37 +35,38 @@ struct evb_member_totals { /* of its subscription's statistics */
     int64_t handled, failed;
 };
 
-struct evb_member { /* a subscription's side */
+struct evb_member { /* the group state of one subscription */
     /* fixed after init */
-    evbus_sub *sub; /* borrowed: it owns this */
-    char *group;    /* owned: its name */
+    evbus_sub *sub; /* borrowed: it owns this struct */
+    char *group;    /* owned: the group's name */
     int64_t retries, size;
-    bool by_hand;       /* a queue's: only evbus_event_ack() counts */
+    bool by_hand;       /* pull queue: only evbus_event_ack() acknowledges */
     int64_t timeout_ms; /* 0: none */
     struct evb_job job;
-    /* owned until it joins: what it brings, if it is the first, so that joining needs no memory */
+    /* Owned until the member joins. Allocated in advance in case it is the first member, so that
+     * joining cannot run out of memory. */
     struct evb_groups *made_all;
     struct evb_group *made;
 
     /* loop only */
     struct evb_group *of; /* NULL: it has not joined, or has left */
-    struct evb_node node; /* in its group, which holds a reference to the subscription then */
+    struct evb_node node; /* in the group's members; the group then holds a reference to `sub` */
     int64_t in_hand;
     int64_t finished; /* jobs in the current period of group_share.c */
-    int64_t pace;     /* replaces `size` while the group is shared; 0: it does not */
+    int64_t pace;     /* replaces `size` while the group has other members; 0: not set */
     bool yields;      /* it has returned jobs in this period */
-    bool full;        /* there was no room for one: when it has answered another */
+    bool full;        /* it refused a job for lack of room; cleared when room may be free */
 
     struct evb_member_totals minute_ago[2]; /* at the last two full minutes, older first */
 
-    bool timed_out;  /* a job has, and none has ended since */
-    bool sheds;      /* its unbegun jobs are about to be returned */
+    bool timed_out;  /* a job has timed out, and none has ended since */
+    bool sheds;      /* its unstarted jobs are about to be requeued */
     atomic_int hung; /* any thread: handler calls that have timed out and still run */
 
-    struct evb_decision decision; /* good: the group stands in Redis, and can be read */
+    struct evb_decision decision; /* good: the group is registered in Redis and can be read */
     bool warned_of_hung;          /* loop only: the log says that all workers hang */
 
-    /* Any thread: what evb_group_load has of the group, as of the last beat; -1: not known. */
+    /* Any thread: indexed by evb_group_load, as of the last heartbeat; -1: unknown. */
     _Atomic int64_t load[EVB_GROUP_LOADS];
 };
 
@@ -75,22 +76,22 @@ enum evb_feed_call {
     EVB_FEED_OUTDATED /* likewise, and the feeding bus may have ended since the call */
 };
 
-/* Of a group with a pattern. One bus at a time brings it the events that their publishers have only
- * stored (group_feed.c). */
+/* The state of a pattern group. One bus at a time, the feeder, copies to the group the events that
+ * their publishers have only stored in the history (group_feed.c). */
 struct evb_feed {
-    struct evb_group *group;   /* borrowed: it owns this */
+    struct evb_group *group;   /* borrowed: it owns this struct */
     char *state, *line;        /* owned: keys in Redis, see feed.lua and line.lua */
-    struct evb_lanes *key;     /* owned: by which its events are in order; NULL: they are in none */
-    struct evbus_queue *queue; /* owned: what is to be brought; NULL: another bus does it */
+    struct evb_lanes *key;     /* owned: extracts the ordering key; NULL: no order */
+    struct evbus_queue *queue; /* owned: events to copy; NULL: this bus is not the feeder */
     struct evbus_sub *sub;     /* owned */
     struct evb_timer pause;    /* runs while Redis takes no events for the group */
     char *option;              /* owned: the text of `key`, for publishers */
     struct evb_position at;    /* the group has its events up to here, as of the last reply */
-    int64_t checked;           /* the first events in `queue`: they came before the last call */
+    int64_t checked;           /* how many events in `queue` arrived before the last call */
     enum evb_feed_call call;
-    bool listed;      /* Redis knows that this bus would bring them */
-    bool known;       /* Redis knows from where on the group has events */
-    bool had_backlog; /* group_conflict.c: when the group was joined on this connection */
+    bool listed;      /* Redis lists this bus as the feeder or a standby */
+    bool known;       /* Redis has the group's position */
+    bool had_backlog; /* group_conflict.c: the stream had entries at the first heartbeat */
 };
 
 enum evb_group_state {
@@ -105,7 +106,7 @@ struct evb_group_announcement { /* group_announce.c, and evb_group_enter() */
     int error;
     char why[240];
     bool paused;                   /* by an operator: members start no event */
-    int64_t stood_us;              /* Unix time: when it was last seen to stand; 0: never */
+    int64_t stood_us;              /* Unix time of the last successful heartbeat; 0: never */
     struct evb_position delivered; /* the group's last delivered entry, as of the last beat */
     struct evb_position newest;    /* the newest entry that this bus knows of */
     struct evb_position lost;      /* the last entry whose loss it has reported */
@@ -185,8 +186,8 @@ enum evb_group_warning {
     EVB_WARNED_RECLAIM = 32,
 };
 
-struct evb_group {        /* a type's and a name's */
-    struct evb_node node; /* among the bus's */
+struct evb_group {        /* one for each pair of type and group name */
+    struct evb_node node; /* in evb_groups.list */
     struct evb_groups *all;
     struct evb_group_name name;
     const char *type;        /* borrowed from `name`; or a pattern */
@@ -207,11 +208,11 @@ struct evb_group {        /* a type's and a name's */
     unsigned warned;     /* evb_group_warning: each is logged once */
     bool has_timeouts;   /* a job with timeout= was delivered */
     int64_t again, dead; /* see evb_group_load */
-    int64_t given_ms;    /* monotonic: what comes now was given to this consumer then, or later */
+    int64_t given_ms;    /* monotonic: earliest time at which Redis delivered the current entry */
 
     struct evb_node hand;                  /* in flight; dead letters */
-    struct evb_node acks, backs;           /* to be told to Redis */
-    struct evb_node told_acks, told_backs; /* told, not answered */
+    struct evb_node acks, backs;           /* results not yet sent */
+    struct evb_node told_acks, told_backs; /* sent; the reply is pending */
 };
 
 enum evb_groups_phase {
@@ -234,13 +235,13 @@ struct evb_groups { /* of a bus, in one partition */
     int64_t reclaim_ms, delay_ms;
     int64_t beat_at_ms, renew_at_ms, takeover_at_ms, due_at_ms; /* monotonic */
     int64_t minute_at_ms;       /* monotonic: when members next note their totals */
-    bool rung;                  /* who reads is about to be woken */
-    int errors;                 /* to reading, in a row */
-    bool read_failed;           /* a command of the latest round did */
+    bool rung;                  /* a wake-up of the blocked read has been sent */
+    int errors;                 /* consecutive read errors */
+    bool read_failed;           /* a command of the latest round failed */
     int64_t block_ms;           /* of the latest round; 0: it does not block */
     int64_t poll_at_ms;         /* monotonic: when a busy round next includes the idle groups */
-    struct evb_hold *trial;     /* borrowed: what a dead member had, and is handled now; or NULL */
-    struct evb_group *reserves; /* a place, for one that may come; NULL: none does */
+    struct evb_hold *trial;     /* borrowed: the taken-over job in flight; or NULL */
+    struct evb_group *reserves; /* the group that has reserved the takeover slot; or NULL */
     int64_t up_ms, down_ms;     /* monotonic: the last connection, and disconnection (0: none) */
     int64_t outage_ms;          /* between those two */
     enum evb_groups_phase phase;
@@ -260,7 +261,7 @@ static inline struct evb_group_part *evb_group_part_of(const struct evb_partitio
     return &parts[part->number];
 }
 
-static inline struct evb_member *evb_member_of(const evbus_sub *sub) /* NULL: of no group */
+static inline struct evb_member *evb_member_of(const evbus_sub *sub) /* NULL: not a member */
 {
     return sub->extra->part[EVB_PART_group];
 }
@@ -287,15 +288,15 @@ bool evb_group_command(struct evb_group *group, const char *const words[], evb_a
 void evb_group_on_reply(const struct evb_reply *reply, void *group);       /* for an unused reply */
 struct evb_group *evb_group_find(struct evb_groups *all, const char *key); /* by stream; or NULL */
 bool evb_group_is_ready(const struct evb_groups *all);
-void evb_member_show(struct evb_member *member); /* its group's state, to evbus_sub_wait() */
+void evb_member_show(struct evb_member *member); /* reports the state to evbus_sub_wait() */
 void evb_group_enter(struct evb_group *group, enum evb_group_state state, int error,
                      const char *why);
 void evb_group_error(struct evb_group *group, const char *what, const char *error);
 /* After the current round of jobs: sends results to Redis, reclaims and reads. */
 void evb_group_send_soon(struct evb_groups *all);
-void evb_group_arm(struct evb_groups *all); /* the timer, for what is due first */
+void evb_group_arm(struct evb_groups *all); /* sets the timer to the earliest deadline */
 void evb_group_wake_at(struct evb_groups *all, int64_t at_ms); /* for the next evb_group_arm() */
-/* Members have jobs: group_share.c measures their pace, in a period that starts unless one runs. */
+/* Starts a period in which group_share.c measures the members' pace, unless one is running. */
 void evb_group_start_period(struct evb_groups *all);
 
 #endif

@@ -37,9 +37,9 @@ struct evb_group_entry { /* borrowed from a reply */
 };
 
 enum evb_group_back { /* how an entry is given back; the numbers are those of the script */
-                      EVB_BACK_UNBEGUN,         /* it was no attempt */
-                      EVB_BACK_FAILED,          /* it was one */
-                      EVB_BACK_TOO_BIG,         /* this bus has no room for it: for one that has */
+                      EVB_BACK_UNBEGUN,         /* does not count as an attempt */
+                      EVB_BACK_FAILED,          /* counts as an attempt */
+                      EVB_BACK_TOO_BIG,         /* left to a member with a higher size limit */
                       EVB_BACK_INHERITED,       /* an earlier process of this name died with it */
                       EVB_BACK_FAILED_DELAYED,  /* as FAILED, and it awaits its retry in Redis */
                       EVB_BACK_UNBEGUN_DELAYED, /* as UNBEGUN, likewise; only if `times` is 1 */

@@ -2,7 +2,7 @@
  * group_timeout.c - fails jobs that exceed timeout=, and keeps other jobs from waiting behind them.
  * A handler cannot be interrupted: it runs on, and its result is ignored. Loop only.
  *
- * Beginning a job does not wake the loop. The loop looks at unbegun jobs once per timeout, which is
+ * Starting a job does not wake the loop. The loop checks unstarted jobs once per timeout, which is
  * always before their deadline.
  */
 #include "features/group/group_timeout.h"
@@ -11,7 +11,7 @@
 #include <evbus.h>
 #include <stdio.h>
 
-/* Its queue does not report when a handler call ends. */
+/* A pull queue does not report when the program has finished with a job. */
 static bool is_pulled(const struct evb_member *member)
 {
     return member->sub->deliver == EVB_DELIVER_QUEUE;
@@ -23,7 +23,7 @@ static bool may_hang(const struct evb_member *member)
     return is_pulled(member) ? member->timed_out : atomic_load(&member->hung) > 0;
 }
 
-/* `given_by_ms`: only those that it got until then. */
+/* Requeues the member's unstarted jobs that it received no later than `given_by_ms`. */
 static void return_unbegun(struct evb_group *group, const struct evb_member *member,
                            int64_t given_by_ms)
 {
@@ -85,7 +85,7 @@ void evb_timeout_tick(struct evb_group *group, int64_t now_ms)
             return_unbegun(group, member, member->sheds ? INT64_MAX : now_ms - member->timeout_ms);
         member->sheds = false;
         if (is_pulled(member) &&
-            evb_member_is_stalled(member)) /* nobody reports an emptied queue */
+            evb_member_is_stalled(member)) /* an emptied queue sends no notice */
             evb_group_wake_at(group->all,
                               now_ms + (member->timeout_ms < 100 ? member->timeout_ms : 100));
     }
