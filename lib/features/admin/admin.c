@@ -1,4 +1,4 @@
-/* admin.c - the way of an operator's call to Redis and back. Loop only, except where noted. */
+/* admin.c - runs administrative calls against Redis. Loop only, except where noted. */
 #include "features/admin/admin.h"
 #include "base/alloc.h"
 #include "base/err.h"
@@ -17,7 +17,7 @@ static struct admins *admins_of(const struct evbus *bus)
     return bus->part[EVB_PART_admin];
 }
 
-/* ---- the end of a call ---- */
+/* ---- completing a call ---- */
 
 static struct evb_admin *admin_of(struct evb_op *op)
 {
@@ -64,7 +64,7 @@ void evb_admin_end_text(struct evb_admin *call, struct evb_buf *text)
     evb_op_free(&call->op);
 }
 
-/* ---- its way ---- */
+/* ---- running a call ---- */
 
 static int away(const struct evb_admin *call)
 {
@@ -139,7 +139,8 @@ static int open_admin(struct evbus *bus)
     return 0;
 }
 
-/* A caller that has left is not to be surprised by what happens now. */
+/* Resends interrupted calls, except those whose caller has timed out and expects no further
+ * effect. */
 static void on_link_up(struct evb_partition *part, int64_t away_us)
 {
     (void)away_us;

@@ -1,5 +1,5 @@
-/* admin_dead.c - putting the events of dead letters back into work, and dropping them. What is sent
- * is written on the caller's thread; the rest runs on the loop. */
+/* admin_dead.c - retries and drops dead letters. The arguments are encoded on the caller's thread;
+ * the rest runs on the loop. */
 #include "base/err.h"
 #include "base/json_write.h"
 #include "base/rand.h"
@@ -20,7 +20,7 @@ static void fini(struct evb_admin *base)
     evb_args_fini(&evb_container(base, struct settle, base)->args);
 }
 
-/* ---- the event as it was ---- */
+/* ---- rebuilding the original event ---- */
 
 static const char *const notes[] = {"dead.reason", "dead.group",    "dead.attempts",
                                     "dead.id",     "dead.position", "dead.time",
@@ -64,8 +64,8 @@ static int take_fields(evbus_event *event, const evbus_event *letter)
     return rc;
 }
 
-/* The envelope, with the position at its end, as a group's stream has it. It has no node: which bus
- * published the event, the letter does not tell. */
+/* Writes the envelope with the position at its end, as in a group's stream. The node is all zeros,
+ * because the letter does not record which bus published the event. */
 static void put_event(struct evb_buf *out, const evbus_event *letter, const char *position)
 {
     size_t length = letter->type.length - strlen(EVB_DEAD_SUFFIX);
@@ -91,7 +91,7 @@ static bool has_data(const evbus_event *letter)
     return letter->data.ptr || !reason || !strstr(reason, "(event.max.bytes");
 }
 
-/* ---- asking ---- */
+/* ---- calling letter.lua ---- */
 
 static bool ask(struct evb_admin *base)
 {
@@ -141,7 +141,7 @@ static int check(const evbus_event *letter, const char *name, bool back)
     return 0;
 }
 
-/* The keys and values that put the event back. */
+/* Adds the keys and values with which letter.lua requeues the event. */
 static void add_retry_args(struct settle *call, const evbus_event *letter)
 {
     struct evb_partition *part = call->base.part;

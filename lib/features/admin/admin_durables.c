@@ -76,7 +76,8 @@ static int malformed(void)
     return evb_fail(EVBUS_EPARSE, "protocol error: malformed reply about durable subscriptions");
 }
 
-/* Does the reply have this shape, which begins with a cursor? Then the call moves on to it. */
+/* Returns whether the reply has this shape, which begins with a cursor, and if so saves the
+ * cursor. */
 static bool take_cursor(struct durables *all, const struct evb_reply *reply, const char *shape)
 {
     if (!evb_reply_fits(reply, shape) || reply->item[0]->length >= sizeof all->cursor)

@@ -1,6 +1,6 @@
-/* admin_groups.c - what the groups of all types, or of some, look like. In each partition it reads
- * the registry of groups, looks at each group, and counts the dead letters. Loop only, except the
- * functions of evbus.h. */
+/* admin_groups.c - reports the statistics of all groups, or of those whose type matches a pattern.
+ * In each partition it reads the registry of groups, queries each group, and counts the dead
+ * letters. Loop only, except the functions of evbus.h. */
 #include "base/alloc.h"
 #include "base/err.h"
 #include "base/json_write.h"
@@ -192,7 +192,7 @@ static bool ask_group(struct groups *all)
     return evb_redis_run(&part->redis, EVB_SCRIPT_GROUP, &args, evb_admin_reply, &all->base);
 }
 
-/* {waiting, in hand, again, retrying, age, member, its entries, silent, ...} */
+/* {waiting, in flight, redelivered, retrying, age, member, its entries, idle ms, ...} */
 static bool take_group(struct groups *all, const struct evb_reply *reply)
 {
     struct row *row = all->rows.row[all->looked++];
