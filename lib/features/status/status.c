@@ -18,8 +18,8 @@
 enum {
     ROUND_REPLIES = 4,
     PAUSE_MS = 100,
-    PAUSE_FACTOR = 10,   /* the pause is at least so many times as long as the round */
-    PAUSE_MOST_MS = 500, /* but the process may just have been descheduled */
+    PAUSE_FACTOR = 10,   /* the pause grows by this multiple of the round's duration */
+    PAUSE_MOST_MS = 500, /* a cap, because the process may just have been descheduled */
     UNCONFIRMED_MOST = 16
 };
 

@@ -203,8 +203,8 @@ static bool ask_channels(struct listing *call)
 }
 
 /* Ends the call if no further report can be expected. Older buses do not receive the request, so
- * nobody waits for them. In a Cluster without sharding, Redis counts and lists only the clients of
- * one node. */
+ * the call does not wait for them. In a Cluster without sharding, Redis counts and lists only the
+ * clients of one node. */
 static void advance(struct listing *call)
 {
     if (call->receivers < 0 || !evb_redis_counts_all(&call->admin.part->redis))

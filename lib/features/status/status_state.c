@@ -1,4 +1,4 @@
-/* status_state.c - what the requester and the responder of status requests share. */
+/* status_state.c - state and helpers shared by the requester and the responder. */
 #include "features/status/status_state.h"
 #include <unistd.h>
 
