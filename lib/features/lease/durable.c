@@ -22,9 +22,9 @@ enum { SAVE_MS = 500, AGAIN_MS = 50 };
 enum evb_durable_state {
     EVB_DURABLE_OPEN, /* not asked yet, or the link is down */
     EVB_DURABLE_ASKED,
-    EVB_DURABLE_GRANTED, /* it holds the name, and Redis does not know yet where it begins */
-    EVB_DURABLE_HELD,    /* and does */
-    EVB_DURABLE_REFUSED  /* another process holds it, or Redis refuses */
+    EVB_DURABLE_GRANTED, /* it holds the lease; Redis has no checkpoint yet */
+    EVB_DURABLE_HELD,    /* it holds the lease, and Redis has a checkpoint */
+    EVB_DURABLE_REFUSED  /* another process holds the lease, or Redis refuses */
 };
 
 struct evb_durable {

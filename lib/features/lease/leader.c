@@ -1,12 +1,12 @@
 /*
- * leader.c - subscriptions with leader=NAME: of all that there are anywhere, only those of the bus
- * that holds the lease on the name get events. No handler call begins without it.
+ * leader.c - subscriptions with leader=NAME. Only those of the bus that holds the lease on the name
+ * receive events, and no handler call begins without the lease.
  *
- * With history the place of what was handled belongs to whoever leads: the next one goes on from
- * there. What a subscription is given belongs to a term, from one beginning at the place to the
- * next: what is left over from an earlier one is handled no more, for it is given again.
+ * With history, the checkpoint belongs to the current leader, and the next leader resumes from it.
+ * Each delivery belongs to a term, which lasts from one start at the checkpoint to the next. Events
+ * left over from an earlier term are not handled, because they are redelivered.
  *
- * Handlers: their threads; turns and places: loop.
+ * Handlers run on their own threads; roles and checkpoints are loop only.
  */
 #include "base/alloc.h"
 #include "base/clock.h"
@@ -121,7 +121,7 @@ static evbus_event *with_token(int64_t token, evbus_event *event)
     return is_current ? evbus_event_ref(event) : view(token, event, event->term);
 }
 
-/* Given by view_in_term(). */
+/* For an event that view_in_term() has returned. */
 static bool begin_in_term(struct evb_call *call)
 {
     evbus_sub *sub = call->sub;
@@ -204,7 +204,7 @@ static void end_call(struct evb_call *call, const struct evb_result *result)
 
 static const struct evb_stage stage = {begin_call, end_call};
 
-/* What its handler gets of a positioned event: with the number, of this term. NULL: no memory. */
+/* The handler's view of a positioned event, with the fencing token and term. NULL: no memory. */
 static evbus_event *view_in_term(evbus_sub *sub, evbus_event *event)
 {
     struct evb_leader *leader = evb_leader_of(sub);

@@ -110,8 +110,8 @@ void evb_lease_ready(struct evb_partition *part, int64_t away_us);
 #define EVB_LEASE_NOTICE "lease " /* begins what is told on the channels of who waits for one */
 /* Somebody left? False: that is no such notice. */
 bool evb_lease_inbox(struct evbus *bus, const struct evb_reply *payload);
-/* The bus closes. SETTLE: no handler begins any more, leases are given back; true: Redis has
- * answered, or cannot. DROP: they end without a word to Redis. */
+/* For closing. SETTLE: no further handler starts, and leases are released; true: Redis has replied
+ * or is unreachable. DROP: leases end without notifying Redis. */
 bool evb_lease_close(struct evbus *bus, enum evb_close_phase phase);
 
 /* ---- for tests ---- */
