@@ -6,7 +6,7 @@
 --        (fanout.lua), or the registry again if the user may not access those; the keys that tags name
 -- ARGV   after       the sequence number that must be done before this call, or 0
 --        first       the sequence number of the first event
---        told        the publisher has the results up to this number
+--        told        the publisher has received the results up to this number
 --        lifetime    of the history's keys and of the mark (ms)
 --        max events, max bytes
 --                    A guest (guest.lua) puts "?" before the lifetime, and before each limit that yields
@@ -16,7 +16,7 @@
 -- reply  {ms, n, result of each message...}; n is the number of the entry before the first one that was
 --        added. A result is
 --          the number of receivers, including groups
---          -1               it was done before, or what it settles is settled
+--          -1               it was processed before, or the job that it settles is already settled
 --          -2               a duplicate (once.lua)
 --          "KEEP <error>"   published, but not stored
 --          "GROUP <error>"  a group did not get it
@@ -27,7 +27,7 @@
 --        Or {"GROUPS", {channel, its groups as the registry has them}...}: streams of these are not
 --        among the keys, and nothing was done. Hosted servers refuse keys that are not declared.
 --        For pattern groups, the channel is "(patterns)". Without any channel, a group may have room for
---        only a part of a bundle, and the events have to come again one by one.
+--        only a part of a bundle, and the events must be resent one by one.
 --
 -- Redis runs all of this text at each call, and a fleet of small publishers sends one event a call. Each table,
 -- function and captured variable costs time, as does each conversion between a number and a string. So the steps
@@ -51,7 +51,7 @@ if stores_any and not may_store(stream) then
   return redis.error_reply('NOPERM events cannot be stored: the user needs +xadd for ' .. stream)
 end
 
--- Find out what was done before.
+-- Read the mark, which shows the events that were already processed.
 local done, mark, refused = read_mark(mark_key, first, events)
 if ARGV[1] ~= mark and ARGV[1] + 0 > done then return redis.error_reply('ORDER an event before these is missing') end
 
@@ -108,9 +108,8 @@ do
   -- with append_publish
 end
 
--- The mark moves last. Redis 7.0, killed while it writes a transaction to its log, runs the part
--- that it had written when it starts a second time. Events that are there twice can be told apart;
--- events that only the mark knows of would be lost.
+-- The mark moves last. If Redis 7.0 is killed while it writes a transaction to its log, it replays the written part
+-- at its second restart. Duplicate events can be detected; events that only the mark records would be lost.
 if not is_full and number > done then move_mark(mark_key, number, first, refused, mark_ms) end
 if n == before and not (failure or is_full) then return reply end
 

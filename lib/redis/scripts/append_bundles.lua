@@ -1,7 +1,7 @@
 -- The part of append.lua for a history that has, or has had, bundles. A bundle is never sent again as one.
 --
--- The state's field `bundled` has the number of the newest event in a bundle, and the surplus: how many more
--- events than entries came since this stream was made. Once the last bundle is trimmed, only the surplus stays:
+-- The state's field `bundled` has the number of the newest event in a bundle, and the surplus: how many more events
+-- than entries were added since this stream was created. Once the last bundle is trimmed, only the surplus stays:
 -- oldest.lua needs it to recognize a deleted stream.
 --
 -- open_bundles(field): after the first write. Returns a table with

@@ -20,7 +20,7 @@ local function find_streams(channel, declared, undeclared)
   if not complete then undeclared[#undeclared + 1], undeclared[#undeclared + 2] = channel, row end
 end
 
--- Returns an error reply if a backlog limit refuses so many events of a message with these tags.
+-- Returns an error reply if a backlog limit refuses `count` events of a message with these tags.
 local function refusal(channel, count, tag)
   if tag and (tag.exempt or tag.settling) then return nil end
   local why = over_limit(streams_of[channel], fan and not (tag and tag.unstored) and fan.groups[channel], count)
@@ -38,7 +38,7 @@ local function start(last, now, is_full)
   return true
 end
 
--- Returns `receivers` plus the groups of the channel that have the message, and why one has not.
+-- Returns `receivers` plus the number of groups that got the message, and the error if a group did not.
 local function give_message(channel, event, position, size, is_stored, receivers)
   local keys, jobs, missed = streams_of[channel], nil, nil
   if size > 1 and keys[1] then

@@ -2,13 +2,13 @@
 --
 -- An entry has c (channel) and e (the envelope as published, with its position). An entry of a bundle has k,
 -- too: how many events are in it. Its position is that of its last event. The state has
---   last                 the last position that was given out
+--   last                 the last position that was assigned
 --   large                the number of the newest event of more than 256 KiB, for read.lua
 --   added, count, parts  see append_memory.lua
 --   bundled              see append_bundles.lua
 --   fanned               see position.lua
 
--- An event is published before it is stored. Since 7.0 Redis can tell beforehand whether it may be.
+-- An event is published before it is stored. Since 7.0, Redis can check the permission to store it beforehand.
 local function may_store(stream)
   if not redis.acl_check_cmd then return true end
   local checked, allowed = pcall(redis.acl_check_cmd, 'XADD', stream, '1-1', 'c', 'e')

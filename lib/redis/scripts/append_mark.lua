@@ -1,14 +1,14 @@
 -- The part of append.lua that keeps a node's mark, by which a resent event is recognized.
 --
--- The mark is the number of the last event that was done, or "number|refused,refused,|why". Refused
--- numbers stay until the publisher has their result: if the reply was lost, the next call gives the same.
--- In a call they are nil, or a table with
+-- The mark is the number of the last processed event, or "number|refused,refused,|why". Refused numbers stay until
+-- the publisher has their result, so that a call repeated after a lost reply returns the same.
+-- Within a call, `refused` is nil or a table with
 --   list     the pieces of their text
 --   why      the latest reason
 --   earlier  the set of this call's numbers that an earlier call refused
 
--- Returns the number of the last event that was done, the mark without the numbers that the publisher has been
--- told of, and the refused numbers.
+-- Returns the number of the last processed event, the mark without the numbers whose results the publisher has
+-- received, and the refused numbers.
 local function read_mark(key, first, events)
   local text = redis.call('GET', key) or '0'
   if text == ARGV[1] or tonumber(text) then return text + 0, text end

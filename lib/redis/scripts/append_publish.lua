@@ -14,7 +14,7 @@ local pattern_channel = publish == 'SPUBLISH' and string.match(ARGV[7], '^[^}]*}
 if pattern_channel and call('PUBSUB', 'SHARDNUMSUB', pattern_channel)[2] == 0 then pattern_channel = nil end
 
 for i = 1, messages do
-  -- Skip what was done before, and what its tags keep from being published.
+  -- Skip messages that were already processed, and those whose tags prevent publishing.
   local channel, body, tag = ARGV[5 + 2 * i], ARGV[6 + 2 * i], tags and tags[i]
   local size, result, position, event, stores, is_published, missed = tag and tag.coalesced or 1
   number = number + size
@@ -54,7 +54,7 @@ for i = 1, messages do
       if size > 1 then bundles.added = bundles.added + size - 1 end
       if #channel + #event > 262144 then call('HSET', state, 'large', n) end
     elseif added then
-      -- It was published with its position, so that position is spent. The events behind it get none.
+      -- The event was published with its position, so that position is used up. Later events of the call get none.
       -- with newest
       failure, last = added.err, newest(position)
       n = tonumber(string.match(last, '%d+$'))

@@ -3,8 +3,8 @@
 --
 --   unstored             the history does not store it
 --   exempt               no backlog limit refuses it
---   coalesced COUNT      it is a bundle of so many events
---   dedup@KEY WINDOW     it is published only once within so many ms (once.lua)
+--   coalesced COUNT      it is a bundle of COUNT events
+--   dedup@KEY WINDOW     it is published only once within WINDOW ms (once.lua)
 --   scheduled@KEY WORD   it is not published, but passed to later.store(); KEY is the first key of schedule.lua
 --   due TIME             when a scheduled event is due, for later.store()
 --   replacing@KEY ID     it cancels the scheduled event with this id; KEY as above
@@ -55,7 +55,7 @@ function all.after(tag, channel, result)
     redis.call('XDEL', group, id)
     if entry and entry[2][8] then free(group, KEYS[tag.ordered_key], entry[2][8]) end
   elseif tag.unstored and all.registry_error then
-    -- It comes this way because its publisher knows that the type has groups. They do not have it.
+    -- The publisher used this script because the type has groups, and those did not get the event.
     return 'GROUP ' .. all.registry_error
   end
   -- An event that is reported as failed leaves its id free, so that the program can try again.

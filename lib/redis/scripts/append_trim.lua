@@ -1,8 +1,8 @@
 -- The part of append.lua that trims the history to its limits.
 --
--- The state's field `parts` is "number:bytes...": what the entries up to that number take, from the number
--- before it on. While the stream has bundles, entries are fewer than events, so the oldest are trimmed by
--- their position. A part then has the time of its position behind a second colon.
+-- The state's field `parts` is "number:bytes...": the memory used by the entries after the previous number, up to
+-- this one. While the stream has bundles, it has fewer entries than events, so the oldest are trimmed by position. A
+-- part then has the time of its position after a second colon.
 --
 -- trim_history() changes `bytes` and `cut` (append_memory.lua).
 
@@ -14,8 +14,8 @@ local function number_before_first()
   return top and string.match(top[1], '%d+$') - (top[2][6] or 1) or n
 end
 
--- Returns the parts behind the number `from`, including the unfinished one, and their total size. The sizes are
--- corrected by what Redis measures, where that takes 20,000 nodes at most, or where something was not counted.
+-- Returns the parts after the number `from`, including the unfinished one, and their total size. The sizes are
+-- corrected with MEMORY USAGE if that visits at most 20,000 nodes, or if some entries were not counted.
 local function read_parts(from)
   local text, parts, total, previous = redis.pcall('HGET', state, 'parts'), {}, 0, from
   local measures = n - from <= 20000
@@ -47,7 +47,7 @@ local function save_parts(from, parts)
   bytes = 0
 end
 
--- Moves the cut so far that the next part fits within the size limit.
+-- Advances `cut` until the next part fits within the size limit.
 local function move_cut(parts, total)
   local excess = total - max_bytes * 31 / 32 + 4096
   for _, part in ipairs(parts) do

@@ -1,7 +1,7 @@
 -- Settles a group's entry, publishes its dead letter and stores the letter, all or nothing.
 --
--- KEYS   the seven of unread.lua, a mark for append.lua, the registry of groups, the group's stream, what waits for
---        its key there (line.lua; else the stream again), streams of the groups that receive the letter...
+-- KEYS   the seven of unread.lua, a mark for append.lua, the registry of groups, the group's stream, its line
+--        (line.lua; else the stream again), streams of the groups that receive the letter...
 -- ARGV   the entry (after ">" in a pattern group), the letter's id, its time (ms), its row, the event's id or "",
 --        "original" if the letter lacks a part of the event, the member that must still have the entry or "",
 --        retention (ms), size limit (see setting() in store.lua), "yes" or "no": does the history keep it, the
@@ -23,7 +23,7 @@ local letter = {id = ARGV[2], time = ARGV[3], row = ARGV[4], event_id = ARGV[5],
 local needs_original, required_owner, given_ttl, given_limit = ARGV[6] ~= '', ARGV[7], ARGV[8], ARGV[9]
 local is_kept, envelope = ARGV[10] == 'yes', ARGV[15]
 
--- The member that has the entry. A failover or a flush may have taken all of the group.
+-- Returns the consumer that has the entry. A failover or a flush may have removed the whole group.
 local function holder()
   local held = redis.pcall('XPENDING', group, 'evbus', entry, entry, 1)
   if held.err and not string.find(held.err, 'NOGROUP', 1, true) then error(held.err, 0) end

@@ -4,7 +4,7 @@
 -- ARGV   the event's channel, its id
 -- reply  1, or 0: no such event waits
 --
--- A caller that waits for replicas gives a receipt, for it repeats the call after a failover. It cannot
+-- A caller that waits for replicas passes a receipt, because it repeats the call after a failover. Such a call cannot
 -- cancel an event that is due, which an earlier master may have published.
 
 -- with schedule, oom

@@ -3,7 +3,7 @@
 -- KEYS   registry, the group's stream, its line (line.lua), its feed state, its retry times
 -- ARGV   channel, group, channel that notifies buses, command, and its arguments:
 --          pause, resume
---          limit    most events, or 0
+--          limit    maximum number of events, or 0
 --          delete   how long a member may be silent before it counts as dead (ms)
 --          purge    the same, and "" or the cursor of the previous call
 -- reply  {result, cursor}. The result is -1 if there is no such group, and -2 if delete finds a live

@@ -1,12 +1,12 @@
--- The place of a durable subscription, and the lease on it.
+-- Saves and reads the checkpoint of a durable subscription, and takes, renews or releases its lease.
 --
--- KEYS   the place
--- ARGV   owner, place or "" (leaves it as it is), its epoch, "stay" or "leave", lease (ms), how long
---        the key is listed (ms), the pattern (only holder.lua reads it)
--- reply  {1, place or "", epoch or ""}, and for a new owner the result of eviction.lua;
+-- KEYS   the subscription's hash
+-- ARGV   owner, checkpoint or "" (unchanged), its epoch, "stay" or "leave", lease (ms), how long the key is listed
+--        (ms), the pattern (only holder.lua reads it)
+-- reply  {1, checkpoint or "", epoch or ""}, and for a new owner the result of eviction.lua;
 --        or {0, owner, ms left} if another owner has the lease
 --
--- The field `length` names the `until` that it belongs to, for older processes renew without it.
+-- The field `length` includes the `until` that it belongs to, because older processes renew without updating it.
 
 -- with clock, oom, lifetime, permitted, eviction
 local key, owner, place, epoch = KEYS[1], ARGV[1], ARGV[2], ARGV[3]

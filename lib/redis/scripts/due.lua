@@ -2,19 +2,20 @@
 --
 -- KEYS   those of append.lua, with a mark that only this script uses; then the four of schedule.lua, and
 --        the stream in which buses of version 0.1.0 hold what they have taken
--- ARGV   the bus's own channel, how many events at most, after how many ms an entry of that stream
---        is overdue, 1 (or at once, if Redis says that its bus has died) or 0, "" or a cursor,
---        the three words of append.lua about retention
--- reply  {in how many ms to call again, or -1: nothing waits; 1 (this bus is the deputy) or 0; how many
---        events are done; cursor; "" or what went wrong with an event; {} or the reply GROUPS of
---        append.lua, and nothing was published; the channel of each event...}
+-- ARGV   the bus's own channel, maximum number of events, after how many ms an entry of that stream is overdue, 1 (it
+--        is also overdue as soon as its bus has died) or 0, "" or a cursor, the three retention arguments of
+--        append.lua
+-- reply  {ms until the next call, or -1: no event is scheduled; 1 (this bus is the deputy) or 0; how many events are
+--        done; cursor; "" or an event's error; {} or the reply GROUPS of append.lua, and nothing was published; the
+--        channel of each event...}
 --
--- An event that this user may not publish stays for another bus. The cursor ("due ticket") then lets the
--- next call go on behind it.
+-- An event that this user may not publish is left for another bus. The cursor ("due ticket") then lets the next call
+-- continue after it.
 --
--- The hash of events has a field "" while there may be something: those who ask in vain need no more
--- permissions than the history does. It names the deputy, one of those who ask in vain, or is 1. All but
--- the deputy may ask seldom: it notices when the bus that is always the first has left.
+-- The hash of events has a field "" while events may be scheduled, so a call that finds none needs no more
+-- permissions than the history does. Its value is 1 or the channel of the deputy, one of the buses whose calls found
+-- nothing due. The others may call rarely, because the deputy notices when the bus that usually publishes the due
+-- events has left.
 
 local base = #KEYS - 4
 local waiting, events, order, details, taken = unpack(KEYS, base)

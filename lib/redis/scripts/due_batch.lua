@@ -9,7 +9,7 @@ end
 local batch = {}
 local function has_room() return budget > 0 and #batch < most end
 
--- `body` is the envelope behind its seq, without its last brace.
+-- `body` is the part of the envelope after its seq, without the last brace.
 local function add(event, channel, rest, body)
   local stored, node, seq = string.match(rest, '^(.) (%x+) (%d+)$')
   local is_cloud = string.find(body, '^"specversion"')

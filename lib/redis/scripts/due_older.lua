@@ -45,7 +45,7 @@ local function adopt(field, due, ticket, rest)
   later.enqueue(field, due, rest)
 end
 
--- Gives tickets to the events that version 0.1.0 has stored. Returns up to which time all have one.
+-- Assigns tickets to the events that version 0.1.0 has stored. Returns the due time up to which all events have one.
 local function adopt_all(rows)
   local before, complete = budget, #rows < 2 * most and now or tonumber(rows[#rows])
   for i = 1, #rows, 2 do

@@ -82,7 +82,7 @@ local function give_events_and_renew(is_listed)
   if not has_events then redis.call('HSET', state, 'heard', listens(me) and 1 or 0) end
 end
 
--- A feeder notices unstored events by itself. Returns their times if the group passed them before this one began.
+-- A feeder notices unstored events by itself. Returns their times if the group passed them before this feeder began.
 local function take_unstored()
   local times, position = string.match(unstored or '', '^(%d+ %d+) (%S+)$')
   if not times or times == saved.unstored or lease <= 0 and saved.by ~= me then return nil end
@@ -132,7 +132,7 @@ local function members_have_work(waiting)
       (tonumber(redis.pcall('MEMORY', 'USAGE', line, 'SAMPLES', 1000)) or math.huge) >= 8388608)
 end
 
--- Redis has lost the group. Its position is for member.lua to set, which knows what it has missed (backfill.lua).
+-- Redis has lost the group. member.lua sets its position, because it knows what the group has missed (backfill.lua).
 if not saved.at and not select(2, other_groups(registry, name, prefix .. pattern)) then return {0, last, 0, lease} end
 
 local is_full = is_oom(redis.pcall('HSETNX', state, 'at', group.at))

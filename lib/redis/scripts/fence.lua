@@ -63,8 +63,8 @@ local function update_unstored(unstored, last)
   return unstored
 end
 
--- Removes some 100,000 entries at a time. Returns the newest expired entry's position once all are gone. Call it only
--- if there is such an entry: otherwise Redis looks through the whole stream for one.
+-- Removes about 100,000 entries at a time. Returns the newest expired entry's position once all are gone. Call it
+-- only if there is such an entry: otherwise Redis searches the whole stream for one.
 local function trim_by_age()
   local limit = whole(now - retention) .. '-0'
   local expired = redis.pcall('XREVRANGE', stream, '(' .. limit, '-', 'COUNT', 1)[1]

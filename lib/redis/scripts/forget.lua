@@ -1,10 +1,9 @@
 -- Removes groups whose members have all gone.
 --
--- KEYS   registry, streams of groups...: those that may be removed, and the other keys of those
---        with a pattern. Without any, the script tells which are due, for the next call
---        to declare them.
--- ARGV   channel that tells publishers, how long a group's end is past before it is removed (ms),
---        the longest time between two calls of a connected bus (ms), and 1 to record only that this bus is connected
+-- KEYS   registry, then the streams of the groups that may be removed, and the other keys of pattern groups. With
+--        only the registry, the script lists the expired groups, so that the next call can declare their keys.
+-- ARGV   channel that notifies publishers, how long a group must have been expired before it is removed (ms), the
+--        longest time between two calls of a connected bus (ms), and 1 to record only that this bus is connected
 -- reply  {channel, group, entries lost or -1 (its stream was gone), channel, ...}; without streams
 --        {channel, group, stream, channel, ...}; 256 groups at most, the rest with the next calls
 

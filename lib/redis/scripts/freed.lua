@@ -1,6 +1,6 @@
--- A member has handled entries with ordering keys. The next events of these keys come.
+-- Acknowledges entries of a pattern group, and moves the next event of each ordering key into the stream.
 --
--- KEYS   stream, what waits for its key (line.lua)
+-- KEYS   stream, line (line.lua)
 -- ARGV   the member, {entry, its field k or ""}...
 -- reply  how many it has settled: another member may have taken the others over. Or -k: the byte budget was
 --        spent after the first k entries, and the rest have to be sent again

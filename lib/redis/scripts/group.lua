@@ -1,13 +1,12 @@
--- What a group has.
+-- Returns the statistics of a group.
 --
--- KEYS   its stream; of a group with a pattern, too, what waits for its key (line.lua)
--- ARGV   for how long a member may be silent before it counts as gone (ms)
--- reply  {entries that wait, entries in the hand of members, entries that were given out before,
---        entries among those that wait that await a retry, age of the oldest entry (ms),
---        member, its entries, for how long it has been silent (ms), member, ...}
+-- KEYS   its stream; for a pattern group also its line (line.lua)
+-- ARGV   how long a member may be silent before it counts as dead (ms)
+-- reply  {waiting entries, entries in flight, redelivered entries, waiting entries that await a retry, age of the
+--        oldest entry (ms), member, its entries, how long it has been silent (ms), member, ...}
 --
--- Only a look at an entry tells whether it was given out before, so that number is of the first
--- 1000 entries, or of those in the first MiB.
+-- Only reading an entry shows whether it was redelivered, so that count covers at most the first 1000 entries or the
+-- first MiB.
 
 -- with budget, consumers, figures
 local key, again, times = KEYS[1], 0, {}

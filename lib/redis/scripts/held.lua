@@ -1,8 +1,8 @@
--- A member still has entries in hand, and no other one is to take them over.
+-- Resets the idle time of a member's entries in flight, so that no other member takes them over.
 --
 -- KEYS   stream
 -- ARGV   the member, entry...
--- reply  those that it has; another member may have taken the others over
+-- reply  the entries that the member still has; another member may have taken the others over
 
 local reply = {}
 for i = 2, #ARGV do

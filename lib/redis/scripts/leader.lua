@@ -9,8 +9,9 @@
 --        (ms; 0: unknown), checkpoints...}, and for a new holder the result of eviction.lua;
 --        or {0, the holder or "", its token, ms to wait}
 --
--- The token outlives the lease, so that it rises. After a flush, the clock and the caller's token replace it, and the
--- previous holder continues. Others that have heard of a holder wait (careful), because its lease may still last.
+-- The token outlives the lease, so that it keeps increasing. After a flush, it is rebuilt from the clock and the
+-- caller's token, and the previous holder continues. Candidates that have seen a holder wait ("careful"), because its
+-- lease may still be valid.
 
 -- with clock, oom, lifetime, permitted, eviction
 local lease, candidates = KEYS[1], KEYS[2]
@@ -23,8 +24,8 @@ local token, renewed_ago = tonumber(row[3] or '0'), now - tonumber(row[4] or now
 
 local function next_token() return math.max(token + 1, now, seen_token + 1) end
 
--- The length of the lease is what lies between `renewed` and `until`. After the clock was set back, the holder may
--- have been gone for that long already, which `renewed` says from then on.
+-- The lease's length is the time from `renewed` to `until`. After the clock was set back, the holder may already have
+-- been gone for that long, so `renewed` is backdated by the length.
 local function correct_for_clock_step()
   left = left + renewed_ago
   redis.call('HSET', lease, 'until', whole(now + left), 'renewed', whole(now - left))
@@ -52,7 +53,7 @@ local function wait_as_candidate()
   return {0, holder, token, mode == 'look' and math.max(left, length) or left}
 end
 
--- Nobody may have seen the term that a rollback lost, so a holder keeps its token only if it renews in time.
+-- A term lost in a rollback may have gone unnoticed, so a holder keeps its token only if it renews in time.
 local function hold_or_release()
   local continues = holder == me or (mode == 'stay' or mode == 'leave') and not existed
   local keeps_token = holder == me and (mode == 'leave' or mode == 'stay' and left > 0)

@@ -1,13 +1,12 @@
--- A key that holds its owner for a time, or the word "done" (features/claim/key_lease.h).
+-- Takes, completes or releases a claim: an expiring key that holds its owner or "done" (features/claim/key_lease.h).
 --
 -- KEYS   the key; or for an event's claim the key of its id, that key's note, and the key of its id and type
--- ARGV   "take" (taken again, it has the whole time anew), "done" or "release", owner, ms; and an event's type
+-- ARGV   "take" (also renews for the full time), "done" or "release", owner, ms; and an event's type
 -- reply  {1, owner or "" (the key was free before), 0}; or, where nothing was done,
 --        {0, owner, ms left} (another owner's) or {2, "done", ms left}
 --
--- Redis itself keeps the end of the key, by the clock that may be set back (see clock.lua). The
--- owner of an event's claim ends with 16 digits; the first six are the length in milliseconds
--- (features/claim/claim_event.c).
+-- Redis expires the key by its own clock, which may be set back (see clock.lua). The owner of an event's claim
+-- ends with 16 hex digits; the first six are the lease's length in milliseconds (features/claim/claim_event.c).
 --
 -- An event's lease is the key of its id and type. Earlier versions know only the key of the id, so
 -- that one is held too, and says "done" as soon as a second type is claimed. The note shows that

@@ -1,4 +1,4 @@
--- Settles a dead letter: puts its event back to the group that failed, or drops it.
+-- Settles a dead letter: requeues its event in the group that failed, or drops it.
 --
 -- KEYS   the seven of unread.lua; to put the event back also the group's stream, the registry and the group's line
 -- ARGV   the letter's id, a name for this call, time to live of the notes (ms), the letter's time (ms) if it was

@@ -1,8 +1,8 @@
 -- The part of append.lua that enforces backlog limits (control.lua).
 --
 -- limit_of(key): the limit of the group with this stream, or false.
--- over_limit(keys, patterns, events): why a group cannot take so many more events, or nil. `keys` are the
--- streams of groups, and `patterns` is a list of pattern groups or nil.
+-- over_limit(keys, patterns, events): why a group cannot take `events` more events, or nil. `keys` are the streams of
+-- groups, and `patterns` is a list of pattern groups or nil.
 
 local limits = {}
 local function limit_of(key)

@@ -1,11 +1,11 @@
--- give(stream, line, key, event, number): the group of this stream gets an event. One with a key waits while
--- the group has another one of that key.
--- free(stream, line, key): it has no such event any more, and gets the next one of the key. Returns the bytes
--- that it copied.
+-- give(stream, line, key, event, number): adds an event to the group with this stream. An event with an ordering key
+-- waits in the line while the stream has another event with that key.
+-- free(stream, line, key): call when the key's event has left the stream. Moves the key's next event into the stream,
+-- and returns the number of bytes copied.
 --
--- `line` is a sorted set whose members all have the score 0, and so stand in the order of their bytes: a key
--- (16 digits) alone while the stream has an event of it; and the events that wait, each as its key, its number
--- (16 digits) and its envelope.
+-- `line` is a sorted set whose members all have the score 0, and so are sorted bytewise. It has a key (16 digits)
+-- alone while the stream has an event with that key; and each waiting event as its key, its number (16 digits) and
+-- its envelope.
 --
 -- Numbers are passed as strings, because Redis would format each as a float.
 

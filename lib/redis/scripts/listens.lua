@@ -1,5 +1,5 @@
--- listens(channel): does a bus listen to its own channel? When a process dies, Redis notices it at once. nil: Redis
--- cannot tell, or this user may not ask.
+-- listens(channel): whether a bus is subscribed to its own channel. Redis notices at once when a process dies.
+-- Returns nil if the command is unavailable or not permitted.
 
 local function listens(channel)
   local checked, allowed, what = true, true, publish == 'SPUBLISH' and 'SHARDNUMSUB' or 'NUMSUB'

@@ -1,4 +1,4 @@
--- Tells which commands the server does not have. It names none itself when a script calls one.
+-- Lists the commands that the server lacks. Its error for an unknown command in a script does not name the command.
 --
 -- ARGV   names of commands
 -- reply  those that are missing

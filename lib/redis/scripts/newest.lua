@@ -1,5 +1,5 @@
--- newest(last): the last position that was given out. The state may not know it: it was deleted, or
--- Redis was killed in the midst of a call and ran only a part of it when it started again.
+-- newest(last): the last position that was assigned. The state may lack it: the state was deleted, or Redis was
+-- killed during a call and replayed only a part of it at its restart.
 -- Needs `stream`.
 
 local function newest(last)

@@ -1,11 +1,11 @@
--- oldest(total, read_only): the position of the oldest event ("": none), how many entries there are
--- (-1: no stream), and how many events came before this stream was made.
+-- oldest(total, read_only): the position of the oldest event ("": none), the number of entries (-1: no stream), and
+-- the number of events before this stream was created.
 --
--- Redis tells a position only together with the event, which may have megabytes, and XINFO STREAM
--- copies the events of both ends. So the answer is noted in the state:
---   oldest  numbers that are not in the stream, position, entries before the stream, last number
--- The note holds until one more number is missing. Even then it is the same stream as long as its
--- first entry was there when the note was written. Each bundle (append_bundles.lua) lacks numbers, too.
+-- Redis returns a position only together with the event, which may have megabytes, and XINFO STREAM copies the events
+-- at both ends. So the result is cached in the state:
+--   oldest  count of numbers that are not in the stream, position, events before the stream, last number
+-- The cached value is valid until that count changes. Even then the stream is the same one if its first entry existed
+-- when the value was written. Bundles (append_bundles.lua) also add to the count.
 -- Needs ids.lua, `stream`, `state` and `note`, the field as it was read.
 
 local function first_of(entry)

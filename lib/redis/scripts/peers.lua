@@ -1,4 +1,4 @@
--- Tells a member with unstarted jobs whether other members could use them.
+-- Reports whether other members could use a member's unstarted jobs.
 --
 -- KEYS   stream
 -- ARGV   the member, how long another one may be silent and still count (ms)

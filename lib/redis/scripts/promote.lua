@@ -61,7 +61,7 @@ local function restart_delays(rank, count)
   return any, #rows == 2 * count
 end
 
--- The first and the last jobs show a step. Those parked since the step sort before the ones that it holds up.
+-- The first and last jobs reveal a clock step. Jobs parked since the step sort before those that it delays.
 local function undo_step_back()
   local stepped, has_more = restart_delays(0, 32)
   if has_more and not stepped then stepped = restart_delays(-32, 32) end

@@ -1,8 +1,8 @@
 -- Reads entries from a position on, or back from it.
 --
 -- KEYS   stream, state
--- ARGV   position to begin with, -1 (back) or 1, position to end with, most entries, most bytes, optionally bus.role
---        and the arguments of filter.lua, and after them the size of the longest envelope to return
+-- ARGV   start position, -1 (back) or 1, end position, maximum entries, maximum bytes, optionally bus.role and the
+--        arguments of filter.lua, and after them the size of the longest envelope to return
 -- reply  {"more" or "end", epoch, last position, entries before this stream was made (only if the first entry is not
 --        the next), position, channel, envelope, position, ...}
 --        Reading back: {"more" or "end", "", the oldest position left out or "0-0", 0, ...}

@@ -1,16 +1,16 @@
--- Gives entries back.
+-- Requeues pending entries of a group.
 --
 -- KEYS   stream; if an entry has a delay or the group a pattern, the due times (parked.lua); with a pattern, the line
 -- ARGV   {entry, how, times, idle}...; and with the second key, the channel that notifies members
---          how    enum evb_group_back; or "(gone)"; or a name that says what there was no room for: "(>1048576)"
---          times  how often it was given out, this time included
---          idle   for how long it is to have been idle (ms) if it stays in hand; with how 4 or 5, its delay
+--          how    enum evb_group_back; or "(gone)"; or a name with the size limit that it exceeded: "(>1048576)"
+--          times  its delivery count, including this delivery
+--          idle   the idle time to set (ms) if it stays pending; with how 4 or 5, its delay
 -- reply  how many were pending, and not given to another member since. Or -k: the byte budget was
 --        spent after the first k entries, and the rest have to be sent again
 --
--- An entry goes to the next reader as a new entry. One that was given out alone, or that its member
--- has no room for, stays in the list of those in hand, for a member that looks for such. It stands
--- there under a name in parentheses, which is no member's and says how much was too little.
+-- Normally an entry is replaced by a new one for the next reader. An entry that must run alone, or that is too large
+-- for its member, stays pending until takeover.lua claims it. Its consumer then has a name in parentheses, which is
+-- no member's: (gone), or the size limit that was too low.
 --
 -- An entry with a delay stays pending, for `(retry)`. Its delivery count keeps the failed attempt, which promote.lua
 -- or the takeover of an older version adds to the entry.

@@ -36,7 +36,7 @@ local function open_schedule(at)
     redis.pcall('HDEL', details, field, '\n' .. field)
   end
 
-  -- Puts it behind all that have the same due time.
+  -- Queues the event after all others with the same due time.
   function later.enqueue(field, due, rest)
     local ticket = string.format('%016.0f', (redis.call('HGET', details, '') or 0) + 1)
     redis.call('HSET', details, '', ticket, field, due .. ' ' .. ticket .. ' ' .. rest)

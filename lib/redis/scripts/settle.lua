@@ -1,4 +1,4 @@
--- Entries are handled.
+-- Acknowledges and deletes entries of a group.
 --
 -- KEYS   stream
 -- ARGV   entry...

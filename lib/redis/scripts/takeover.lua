@@ -1,14 +1,13 @@
--- Claims one entry that no member has claimed for a while. What was given out and is in nobody's
--- hand goes to the next reader. At the end, consumers that have nothing in hand are deleted.
+-- Claims one entry that has been idle for too long. Delivered entries that are pending for no consumer are requeued.
+-- If there is nothing to claim, idle consumers without pending entries are deleted.
 --
 -- KEYS   stream
--- ARGV   idle (ms), "" or where to go on, the consumer or "" (it has no room), a consumer that is
---        to go at once (and nothing else) or "", the grace period (ms; see below) or 0, most
---        bytes of data that the consumer takes, 1 (it can run a job alone now) or 0
--- reply  {entries that go to the next reader, consumers deleted, where to go on or "", 1 (an entry
---        waits for a consumer with room), 2 (the entry must run alone) or 0}, and with an entry its
---        id, how often it was given out, this time included, and for how long members have had no
---        room for it (ms) or 0
+-- ARGV   idle (ms), "" or a cursor, the consumer or "" (it has no room), a consumer to delete at once (then nothing
+--        is claimed or requeued) or "", the grace period (ms; see below) or 0, the consumer's maximum data size
+--        (bytes), 1 (it can run a job alone now) or 0
+-- reply  {entries requeued, consumers deleted, cursor or "", 1 (an entry waits for a consumer with room), 2 (the
+--        entry must run alone) or 0}, and for a claimed entry its id, its delivery count including this delivery, and
+--        how long it has been too large for members (ms) or 0
 --
 -- A member may be silent only because Redis was unreachable. A caller that has been connected for
 -- a while can rule that out, and passes no grace period. For all others, Redis records when one of
@@ -26,9 +25,9 @@ local function named(reply)
   return one
 end
 
--- Entries that were given out and are in nobody's hand: their consumer was deleted by hand, or
--- Redis started with a broken log. Where Redis counts what it has not given out yet, the counts
--- tell whether there are any. Otherwise all that is in hand is gone through.
+-- Requeues delivered entries that are pending for no consumer: their consumer was deleted manually, or Redis started
+-- from a damaged log. If Redis reports the group's lag, the counts show whether there are any. Otherwise all pending
+-- entries are scanned.
 local function lost(at, last)
   local held = redis.call('XPENDING', KEYS[1], 'evbus', at, '+', page)
   for i = 1, #held + 1 do
@@ -46,8 +45,8 @@ local function lost(at, last)
   end
 end
 
--- Where to search for such entries, and whether to go on after one page. If the counts cannot tell
--- and very many are pending, each call searches one page, at a random place.
+-- Returns where to search for such entries, and whether to continue after one page. If the counts are inconclusive
+-- and very many entries are pending, each call searches one page from a random id.
 local function suspect(group)
   local length, last = redis.call('XLEN', KEYS[1]), group['last-delivered-id']
   if from ~= '' then return string.sub(from, 2), true end
@@ -61,7 +60,7 @@ local function suspect(group)
   return string.format('%.0f', first + math.floor(span * redis.call('TIME')[2] / 1000000)), false
 end
 
--- Returns where to go on, if the search is not complete.
+-- Returns a cursor if the search is not complete.
 local function recover_lost()
   if from ~= '' and string.sub(from, 1, 1) ~= '?' then return end
   for _, about in ipairs(redis.call('XINFO', 'GROUPS', KEYS[1])) do

@@ -1,9 +1,9 @@
--- tried(entry, times): how often an entry was given out, and how many of these times are in doubt.
--- anew(entry, all, doubt): replaces the entry by one that the next reader gets, at the cost of `budget`.
+-- tried(entry, times): the entry's total number of deliveries, and how many of these are in doubt.
+-- anew(entry, all, doubt): replaces the entry by a new one for the next reader, and charges `budget`.
 --
--- Redis counts how often an entry was given out. A member that died with the entry among others may
--- never have begun it: that is in doubt and counts as no attempt. Afterwards the entry is given out
--- alone. If a member dies then, the entry is the cause, and nothing is in doubt any more.
+-- Redis counts an entry's deliveries. A member that died with several entries may never have started this one, so
+-- that delivery is in doubt and does not count as an attempt. Afterwards the entry is delivered alone. If a member
+-- dies then, the entry is the cause, and no delivery is in doubt any more.
 
 -- with budget
 local function tried(entry, times)

@@ -1,6 +1,6 @@
--- unfold(id, text, low, high): of a bundle (event/bundle.h) the events with numbers from low to high,
--- {position, envelope} each, as if each had come alone. A text that is no bundle comes back as it is.
--- If the bundle has no position, neither have the envelopes.
+-- unfold(id, text, low, high): splits a bundle (event/bundle.h) and returns its events with numbers from low to high,
+-- each as {position, envelope}, as if published alone. A text that is not a bundle is returned unchanged. If the
+-- bundle has no position, neither have the envelopes.
 
 local function events_of(id, text, low, high)
   local byte, format, match, sub = string.byte, string.format, string.match, string.sub

@@ -57,9 +57,8 @@ local function unread(cursor)
   return '+'
 end
 
--- The id, group and pattern of a letter that an older member published and nobody has settled. Letters that were
--- stored when they were published have sequence numbers of 16 digits. The id precedes everything that the
--- publisher chose.
+-- Returns the id, group and pattern of an unsettled letter that an older member published. Letters that were stored
+-- when they were published have sequence numbers of 16 digits. The id precedes everything that the publisher chose.
 local function foreign_letter(channel, event)
   local group, pattern = letter_of(event, channel)
   group = group and string.match(group, '^[%w._-]+')

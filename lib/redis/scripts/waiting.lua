@@ -1,12 +1,12 @@
--- Reads back the events that wait for their time, the latest first.
+-- Reads scheduled events, the latest due time first.
 --
 -- KEYS   the first two of schedule.lua
--- ARGV   position to begin with or "+", position to end with or "-", most events, most bytes, optionally the
---        arguments of filter.lua
+-- ARGV   start position or "+", end position or "-", maximum events, maximum bytes, optionally the arguments of
+--        filter.lua
 -- reply  {"more" or "end", "", the last position left out or "0-0", 0, position, channel, envelope, position, ...}
 --
--- These positions are an event's time and a number that falls among events of the same time. No event is
--- published with one.
+-- These positions are an event's due time and a number that decreases among events with the same time. No event is
+-- published with such a position.
 
 local filter_at = 5
 -- with rank, filter
