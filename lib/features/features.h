@@ -1,6 +1,6 @@
 /*
  * features.h - the table of features, in the order in which the core calls them. Each row names a
- * `struct evb_feature evb_feature_NAME` and the place of its state: part[EVB_PART_NAME] of a bus
+ * `struct evb_feature evb_feature_NAME` and the slot for its state: part[EVB_PART_NAME] of a bus
  * and, for the first EVB_SUB_PARTS, of a subscription.
  */
 #ifndef EVB_FEATURES_H
