@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # readme.sh LANGUAGE...: does what the README of each package for a language says, line by line, in a clean home with a
 # clone of this repository. Whoever calls it sees to it that the library is found: this runs in a new system, too.
+# README_TREE names another tree, such as a release, whose READMEs are followed with the packages of this one.
 set -eu
 declare -A files=([cpp]=hello.cpp [go]=main.go [lua]=tasks.lua [node]=hello.mjs [python]=hello.py [rust]=src/main.rs)
 home=$(mktemp -d)
@@ -19,7 +20,7 @@ for language; do
     awk -v program="$folder/${files[$language]}" -v commands="$folder/commands" '
         /^```./ { file = seen[$0]++ ? "" : $0 == "```sh" ? commands : program; next }
         /^```/ { file = "" }
-        file { print >file }' "examples/$language/README.md"
+        file { print >file }' "${README_TREE:-.}/examples/$language/README.md"
     said=$(cd "$folder" && HOME=$home bash -e commands 2>"$folder/errors") || cat "$folder/errors"
     if ! grep -qE '^task.created\W+(id\W+)?7\W*$' <<<"$said"; then
         printf 'examples/%s/README.md: its program says:\n%s\n' "$language" "$said"

@@ -12,6 +12,8 @@ STORED_TESTS := $(LATER_RELEASES:%=stored_%)
 UPGRADE_TESTS := $(LATER_RELEASES:%=upgrade_%)
 BINDING_TESTS := $(foreach r,$(LATER_RELEASES),$(LANGUAGES:%=binding_%_$r))
 COMPAT_TESTS := $(BESIDE_TESTS) $(STORED_TESTS) $(UPGRADE_TESTS) $(BINDING_TESTS)
+# Only check-compat runs these: they take minutes, and some released tests need a quiet machine.
+PROGRAM_TESTS := $(BINDING_TESTS:binding_%=programs_%)
 
 $(RB)/%/Makefile:
 	@git cat-file -e $*^{commit} 2>/dev/null || { \
@@ -66,10 +68,11 @@ $(UPGRADE_TESTS:%=$(B)/%): $(B)/upgrade_%: $(addprefix $(B)/tests/compat/release
 		$(B)/libevbus.a $(addprefix $(RB)/%/member-jobs-,released today)
 	$(call say,LD)$(TEST_LINK) -o $@ $(filter %.o %libevbus.a,$^) $(TEST_LIBS)
 
-$(BINDING_TESTS:%=$(B)/%): tests/compat/binding.sh $(LATER_RELEASES:%=$(RB)/%/Makefile) | lib
+$(addprefix $(B)/,$(BINDING_TESTS) $(PROGRAM_TESTS)): tests/compat/released/binding.sh \
+		$(LATER_RELEASES:%=$(RB)/%/Makefile) | lib
 	@ln -sf $(abspath $<) $@
 
 check-compat: | $(AFTER_DEPS)
-	+@$(MAKE_ALL) $(COMPAT_TESTS:%=$(B)/%)
-	@$(BUILT_WITH) tests/run.sh $(COMPAT_TESTS)
+	+@$(MAKE_ALL) $(addprefix $(B)/,$(COMPAT_TESTS) $(PROGRAM_TESTS))
+	@$(BUILT_WITH) EVB_TEST_JOBS=$${EVB_TEST_JOBS-$(CPUS)} tests/run.sh $(COMPAT_TESTS) $(PROGRAM_TESTS)
 .PHONY: check-compat

@@ -1,0 +1,100 @@
+#!/usr/bin/env bash
+# Runs a release's own tests of one binding with the library in B. Called through a link, whose name selects the run:
+#   binding_LANGUAGE_RELEASE   with the binding and the headers of that release
+#   programs_LANGUAGE_RELEASE  with those of this tree; also runs the program of the release's README
+# exceptions.txt lists the tests that must or may fail.
+set -u
+. tests/harness/check.sh
+B=$(realpath "${B:-build}")
+IFS=_ read -r kind language release <<<"${0##*/}"
+exceptions=tests/compat/released/exceptions.txt
+released=$B/released/$release
+work=$released/$kind/$language
+package=$work/examples/$language
+[ "$kind" = binding ] && source=$released || source=$PWD
+
+unset "${!EVBUS_@}" "${!REDIS_@}" PYTHONPATH
+export PKG_CONFIG_PATH=$work LD_LIBRARY_PATH=$B EVBUS_LIBRARY=$B/libevbus.so.0
+
+# Each language sets:
+#   tests    the test files in its package, as a glob
+#   failure  matches the line that reports a failed test, and captures the name
+#   end      matches a line that only a complete run prints
+#   run      runs the tests in the package
+# The tests that compare a package with the header and version of its own tree are left out.
+case $language in
+cpp)
+    tests=test.cpp failure='^TEST CASE: +(.*)' end='^\[doctest\] test cases: +[1-9]'
+    run() {
+        "${CXX:-c++}" -std=c++17 -I. -I"$source/include" test.cpp -L"$B" -levbus -pthread -o test && ./test
+    }
+    ;;
+go)
+    tests='*_test.go' failure='^--- FAIL: ([^ ]+).*' end='^(PASS|FAIL)$'
+    GOCACHE=$(go env GOCACHE) # the README's program runs in another home
+    export GOCACHE GOFLAGS='' GOPROXY=off
+    run() { go test -c -o test . && ./test; }
+    ;;
+lua)
+    tests=spec failure='^not ok [0-9]+ - (.*)' end='^1\.\.[1-9]'
+    run() { busted --lua=luajit --lpath='./?.lua' --output=TAP; }
+    ;;
+node)
+    tests=test failure='^ *not ok [0-9]+ - (.*)' end='^# tests [1-9]'
+    run() { # the timeout also applies to each file as a whole
+        sed -i "s/^test('version, functions/test.skip('version, functions/; /native\.js';$/d" test/local.test.js &&
+            echo '{"type": "module"}' >test/package.json &&
+            npm install --no-save --no-package-lock --no-audit --no-fund --prefer-offline --loglevel=error &&
+            node --test --test-reporter=tap --test-timeout=120000 test/*.test.js
+    }
+    ;;
+python)
+    tests=tests failure='^[A-Z]+: (\w+) \(.*' end='^Ran [1-9]'
+    export PIP_NO_INDEX=1 PIP_DISABLE_PIP_VERSION_CHECK=1
+    run() { rm tests/test_header.py && PYTHONPATH=$PWD python3 -m unittest discover -s tests; }
+    ;;
+rust)
+    tests=evbus/tests failure='^test (.*) \.\.\. FAILED$' end='^test result: .* [1-9][0-9]* passed'
+    [ ! -d ~/.rustup ] || export RUSTUP_HOME=${RUSTUP_HOME:-~/.rustup}
+    run() { CARGO_TARGET_DIR=$work/target cargo test --locked --test bus; }
+    ;;
+esac
+
+assemble() { # the package of $source, with the tests of the release
+    # shellcheck disable=SC2086
+    rm -rf "$work/examples" && mkdir -p "$work/examples" && ln -sfn "$source/include" "$work/include" &&
+        cp -a "$source/examples/$language" "$package" && (cd "$package" && rm -rf $tests) &&
+        (cd "$released/examples/$language" && cp -a --parents $tests "$package") &&
+        printf 'Name: evbus\nDescription: evbus\nVersion: 0\nCflags: -I%s\nLibs: -L%s -levbus\n' \
+            "$source/include" "$B" >"$work/evbus.pc"
+}
+
+listed() { # listed CLASS: the names of its tests for this language and release
+    sed -nE "s/^$1 +$language +([^ ]+,)?$release(,[^ ]+)? +//p" "$exceptions"
+}
+
+run_tests() {
+    local status failures must_fail='' may_fail='' problems
+    (cd "$package" && run) >"$work/log" 2>&1
+    status=$?
+    failures=$(sed -nE "s/$failure/\\1/p" "$work/log")
+    [ "$kind" = binding ] && may_fail=$(listed timing) || must_fail=$(listed differs)
+    problems=$(
+        grep -qE "$end" "$work/log" || echo 'The tests did not run to their end.'
+        [ "$status" = 0 ] || [ -n "$failures" ] || echo "The tests ended with status $status."
+        grep -vxFe "$must_fail" -e "$may_fail" -e '' <<<"$failures" | sed 's/^/Failed: /'
+        grep -vxFe "$failures" -e '' <<<"$must_fail" | sed "s|^|Listed in $exceptions, but did not fail: |"
+    )
+    if [ -n "$problems" ]; then
+        cat "$work/log"
+        echo "$problems"
+        return 1
+    fi
+    grep -xFe "$may_fail" <<<"$failures" | sed -n 's/.\+/SKIPPED: "&" failed, but depends on timing/p'
+}
+
+assemble || exit 1
+check "the $language tests of $release" run_tests
+[ "$kind" = binding ] ||
+    check "the $language program of $release's README" env README_TREE="$released" tests/harness/readme.sh "$language"
+summary
