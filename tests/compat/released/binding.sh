@@ -2,7 +2,7 @@
 # Runs a release's own tests of one binding with the library in B. Called through a link, whose name selects the run:
 #   binding_LANGUAGE_RELEASE   with the binding and the headers of that release
 #   programs_LANGUAGE_RELEASE  with those of this tree; also runs the program of the release's README
-# exceptions.txt lists the tests that must or may fail.
+# exceptions.txt lists the tests that must fail with this tree's bindings.
 set -u
 . tests/harness/check.sh
 B=$(realpath "${B:-build}")
@@ -69,20 +69,20 @@ assemble() { # the package of $source, with the tests of the release
             "$source/include" "$B" >"$work/evbus.pc"
 }
 
-listed() { # listed CLASS: the names of its tests for this language and release
-    sed -nE "s/^$1 +$language +([^ ]+,)?$release(,[^ ]+)? +//p" "$exceptions"
+listed() { # the names of the tests for this language and release
+    sed -nE "s/^$language +([^ ]+,)?$release(,[^ ]+)? +//p" "$exceptions"
 }
 
 run_tests() {
-    local status failures must_fail='' may_fail='' problems
+    local status failures must_fail='' problems
     (cd "$package" && run) >"$work/log" 2>&1
     status=$?
     failures=$(sed -nE "s/$failure/\\1/p" "$work/log")
-    [ "$kind" = binding ] && may_fail=$(listed timing) || must_fail=$(listed differs)
+    [ "$kind" = binding ] || must_fail=$(listed)
     problems=$(
         grep -qE "$end" "$work/log" || echo 'The tests did not run to their end.'
         [ "$status" = 0 ] || [ -n "$failures" ] || echo "The tests ended with status $status."
-        grep -vxFe "$must_fail" -e "$may_fail" -e '' <<<"$failures" | sed 's/^/Failed: /'
+        grep -vxFe "$must_fail" -e '' <<<"$failures" | sed 's/^/Failed: /'
         grep -vxFe "$failures" -e '' <<<"$must_fail" | sed "s|^|Listed in $exceptions, but did not fail: |"
     )
     if [ -n "$problems" ]; then
@@ -90,7 +90,6 @@ run_tests() {
         echo "$problems"
         return 1
     fi
-    grep -xFe "$may_fail" <<<"$failures" | sed -n 's/.\+/SKIPPED: "&" failed, but depends on timing/p'
 }
 
 assemble || exit 1
