@@ -172,7 +172,7 @@ void evb_conn_fail(struct evb_conn *conn, int error, const char *why)
 {
     char text[sizeof conn->why];
     snprintf(text, sizeof text, "%s", why);
-    memcpy(conn->why, text, sizeof text);
+    memcpy(conn->why, text, strlen(text) + 1); /* the stack behind it may hold a password */
     conn->error = error;
     evb_conn_close(conn);
     conn->type->down(error, text, conn->user);

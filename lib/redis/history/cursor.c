@@ -44,7 +44,7 @@ void evb_cursor_set(struct evb_cursor *cursor, const char *epoch, struct evb_pos
     char text[EVB_EPOCH_TEXT]; /* it may be the cursor's own */
     snprintf(text, sizeof text, "%s", epoch);
     *cursor = (struct evb_cursor){.at = at, .origin = at, .exact = true, .known = true};
-    memcpy(cursor->epoch, text, sizeof text);
+    memcpy(cursor->epoch, text, strlen(text) + 1);
 }
 
 void evb_cursor_set_time(struct evb_cursor *cursor, const char *epoch, int64_t server_ms)

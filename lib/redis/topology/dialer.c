@@ -98,5 +98,5 @@ void evb_search_error_note(struct evb_search_error *error, const char *prefix,
     if (error->code && (is_network(code) || !is_network(error->code)))
         return;
     error->code = code;
-    memcpy(error->why, text, sizeof text);
+    memcpy(error->why, text, strlen(text) + 1);
 }
