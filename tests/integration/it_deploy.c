@@ -30,15 +30,16 @@ static void stop(evbus *bus)
     bus_end(bus);
 }
 
-/* The third deploy must not return to the checkpoint of the first. */
+/* Neither the third deploy nor the last, which reverts to an earlier pattern, may return to an old
+ * checkpoint. */
 START_TEST(a_leader_with_a_new_pattern_continues_from_its_checkpoint)
 {
-    static const char *const patterns[] = {"task.new", "task.*", "task.>", "glob:ta*"};
+    static const char *const patterns[] = {"task.new", "task.*", "task.>", "glob:ta*", "task.*"};
     server = server_start(NULL);
     evbus *publisher = server_bus(server, NULL);
     expect_connected(publisher, SOON);
     atomic_store(&handled, 0);
-    for (int i = 0; i < 4; i++) {
+    for (int i = 0; i < 5; i++) {
         evbus *bus = server_bus(server, NULL);
         publish(publisher, "task.new", i > 0 ? 3 : 0);
         subscribe(bus, patterns[i], "leader=scheduler");
@@ -47,6 +48,30 @@ START_TEST(a_leader_with_a_new_pattern_continues_from_its_checkpoint)
         stop(bus);
         ck_assert_int_eq(atomic_load(&handled), 4 * i + 1);
     }
+    bus_end(publisher);
+    server_free(server);
+}
+END_TEST
+
+START_TEST(a_leader_that_returns_to_a_wider_pattern_handles_what_was_left)
+{
+    static const char *const patterns[] = {"task.>", "task.*"};
+    server = server_start(NULL);
+    evbus *publisher = server_bus(server, NULL);
+    expect_connected(publisher, SOON);
+    atomic_store(&handled, 0);
+    for (int i = 0; i < 2; i++) {
+        evbus *bus = server_bus(server, NULL);
+        subscribe(bus, patterns[i], "leader=scheduler");
+        publish(publisher, "task.new.urgent", i);
+        publish(publisher, "task.new", 1);
+        expect_count(&handled, i + 1, SOON);
+        stop(bus);
+    }
+    evbus *bus = server_bus(server, NULL);
+    subscribe(bus, "task.>", "leader=scheduler");
+    expect_count(&handled, 4, SOON); /* the urgent event, and the one after it again */
+    stop(bus);
     bus_end(publisher);
     server_free(server);
 }
@@ -145,6 +170,7 @@ int main(int argc, char **argv)
 {
     Suite *suite = suite_create("deploy");
     suite_add(suite, "leader", a_leader_with_a_new_pattern_continues_from_its_checkpoint, 120);
+    suite_add(suite, "wider", a_leader_that_returns_to_a_wider_pattern_handles_what_was_left, 120);
     suite_add(suite, "overlap", overlapping_groups_of_one_name_are_reported, 120);
     TCase *key = tcase_create("key");
     tcase_set_timeout(key, 120);

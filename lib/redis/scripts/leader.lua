@@ -68,9 +68,10 @@ local function hold_or_release()
     local field, checkpoint = 'place:' .. ARGV[i], continues and ARGV[i + 1] ~= '' and ARGV[i + 1]
     if checkpoint then redis.call('HSET', lease, field, checkpoint) end
     checkpoint = checkpoint or redis.call('HGET', lease, field)
-    if not checkpoint and existed and mode ~= 'leave' then
+    local was_passed_on = not continues and checkpoint == redis.call('HGET', lease, 'inherited:' .. ARGV[i])
+    if (not checkpoint or was_passed_on) and existed and mode ~= 'leave' then
       -- with inherit
-      checkpoint = inherit(ARGV[i])
+      checkpoint = inherit(ARGV[i], checkpoint) or checkpoint
     end
     reply[#reply + 1] = checkpoint or ''
   end
