@@ -19,7 +19,7 @@ static int count_gap(evbus_sub *sub, evbus_event *event, void *cause)
 {
     (void)sub;
     const char *data = evbus_event_data(event, NULL);
-    if (strstr(data, "\"pattern\":\"job\"") && strstr(data, cause))
+    if (strstr(data, "\"pattern\":\"job") && strstr(data, cause))
         atomic_fetch_add(&gaps, 1);
     return 0;
 }
@@ -145,6 +145,33 @@ START_TEST(only_a_rollback_is_reported)
     expect_count(&handled, 4, SOON);
     ck_assert_int_eq(gaps, _i == 0);
     ck_assert(_i == 0 || lost_at(bus) == 0);
+    end(bus);
+}
+END_TEST
+
+/* The first job awaits a retry and blocks the key of the others. Round 1 saves them, and loses
+ * only an event of another type. */
+START_TEST(rollback_of_blocked_jobs_is_reported)
+{
+    begin(NULL);
+    evbus *bus = open_bus("50ms", "rolled-back");
+    join(bus, "job.*", "group=g key=type");
+    publish("job.a", "\"fail\"", 1);
+    expect_metric(bus, "retrying_events", 1);
+    server_command(server, "SAVE");
+    publish("job.a", "1", 3);
+    for (struct wait wait = wait_for(SOON); evbus_stat(bus, "pulled") < 4;) /* by the feeder */
+        ck_assert(wait_more(&wait));
+    if (_i == 1)
+        server_command(server, "SAVE");
+    publish("other", "1", 1);
+    server_kill(server);
+    server_run(server);
+    for (struct wait wait = wait_for(SOON); _i == 0 && !gaps;)
+        ck_assert(wait_more(&wait));
+    publish("job.b", "1", 1);
+    expect_count(&handled, 2, SOON);
+    ck_assert_int_eq(gaps, _i == 0);
     end(bus);
 }
 END_TEST
@@ -368,6 +395,8 @@ int main(int argc, char **argv)
     suite_add(suite, "metrics_count_retries_as_waiting", metrics_count_retries_as_waiting, 60);
     suite_add(suite, "age_is_that_of_the_oldest_job", age_is_that_of_the_oldest_job, 60);
     add_rounds(suite, "only_a_rollback_is_reported", only_a_rollback_is_reported, 2);
+    add_rounds(suite, "rollback_of_blocked_jobs_is_reported", rollback_of_blocked_jobs_is_reported,
+               2);
     suite_add(suite, "backlogs_have_no_expiry", backlogs_have_no_expiry, 60);
     suite_add(suite, "downtime_does_not_count", downtime_does_not_count, 60);
     suite_add(suite, "any_bus_records_that_it_is_connected", any_bus_records_that_it_is_connected,

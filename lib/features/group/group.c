@@ -377,7 +377,7 @@ static void say_so(struct evb_group *group)
 static void leave(struct evb_group *group)
 {
     if (group->feed && evb_list_empty(&group->members))
-        evb_feed_stop(group->feed, true);
+        evb_feed_stop(group->feed);
     if (group->presence == EVB_CONSUMER_PRESENT && evb_list_empty(&group->members) &&
         evb_group_is_empty(group) && !group->asks && evb_group_stop_reading(group))
         say_so(group);
@@ -587,7 +587,7 @@ static void on_link_down(struct evb_partition *part)
         struct evb_group *group = evb_group_at(node);
         group->presence = EVB_CONSUMER_PRESENT;
         if (group->feed)
-            evb_feed_stop(group->feed, false);
+            evb_feed_on_link_down(group->feed);
         evb_group_enter(group, EVB_GROUP_OPEN, 0, NULL);
         evb_scan_require(group);
         evb_takeover_cancel(group);
@@ -662,7 +662,7 @@ static void stop(struct evb_groups *all)
     part_ended(all);
     EVB_LIST_EACH(&all->list, node)
         if (evb_group_at(node)->feed)
-            evb_feed_stop(evb_group_at(node)->feed, true);
+            evb_feed_stop(evb_group_at(node)->feed);
     evb_group_end_reading(all);
     evb_group_send_soon(all);
 }

@@ -55,9 +55,11 @@ void evb_group_note_entry(struct evb_group *group, const struct evb_reply *entry
  * came back with older data. */
 static void report_loss(struct evb_group *group, bool gone)
 {
-    char reason[200] = "Redis lost the newest events of a group";
+    char reason[200] = EVB_GROUP_ROLLED_BACK;
     int64_t now_ms = evb_clock_us() / 1000, from_ms = group->announce.stood_us / 1000;
     group->announce.has_new_loss = true;
+    if (group->feed)
+        evb_feed_on_loss(group->feed);
     if (gone)
         snprintf(reason, sizeof reason,
                  "the group %.64s was gone from Redis, with what waited for it", group->name.group);

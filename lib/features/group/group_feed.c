@@ -59,13 +59,16 @@ static bool is_letter(const evbus_event *event)
     return evb_dead_suffixes(event->type.ptr) > 0 && evbus_event_attr(event, "dead.group");
 }
 
-static bool is_wanted(const struct evb_feed *feed, const evbus_event *event)
+/* Notes the position of an event that belongs to the group. True: the group lacks it. */
+static bool examine(struct evb_feed *feed, const evbus_event *event)
 {
     const char *text = evbus_event_position(event);
     struct evb_position position;
-    return text && event->node.ptr && evb_position_read(text, strlen(text), &position) &&
-           evb_position_compare(position, feed->at) > 0 &&
-           (!is_letter(event) || wants_letter(feed->group, event));
+    if (!text || !event->node.ptr || !evb_position_read(text, strlen(text), &position) ||
+        (is_letter(event) && !wants_letter(feed->group, event)))
+        return false;
+    feed->seen = position;
+    return evb_position_compare(position, feed->at) > 0;
 }
 
 /* Adds the event's position, its key, and its envelope with the position at its end, as groups of
@@ -178,6 +181,21 @@ static void report_loss(struct evb_group *group, const char *times)
     }
 }
 
+/* member.lua examines only the stream, and so misses the events that waited for their key. */
+static void check_for_rollback(struct evb_feed *feed)
+{
+    struct evb_group *group = feed->group;
+    if (evb_position_compare(feed->at, feed->expected) < 0) {
+        group->announce.has_new_loss = true;
+        feed->seen = feed->at;
+        evb_recover_gap(group->all->bus,
+                        &(struct evb_gap){EVB_LOSS_ROLLED_BACK, EVB_GROUP_ROLLED_BACK,
+                                          (int64_t)feed->at.ms, evb_clock_us() / 1000, -1,
+                                          group->type});
+    }
+    feed->expected = (struct evb_position){0};
+}
+
 /* The reply: {1 if this bus is the feeder, the group's position, events waiting for their key, ms
  * left of another feeder's lease[, 1 to pause sending[, times of losses]]} */
 static void take_answer(struct evb_feed *feed, const struct evb_reply *reply, bool outdated)
@@ -185,6 +203,7 @@ static void take_answer(struct evb_feed *feed, const struct evb_reply *reply, bo
     struct evb_group *group = feed->group;
     bool mine = reply->item[0]->integer == 1;
     evb_position_read(reply->item[1]->text, reply->item[1]->length, &feed->at);
+    check_for_rollback(feed);
     if (reply->count == 6)
         report_loss(group, reply->item[5]->text);
     evb_timer_stop(&feed->pause);
@@ -193,7 +212,7 @@ static void take_answer(struct evb_feed *feed, const struct evb_reply *reply, bo
         evb_group_enter(group, group->announce.state, group->announce.error, NULL);
     }
     if (group->all->phase != EVB_GROUPS_RUNNING || evb_list_empty(&group->members))
-        evb_feed_stop(feed, true);
+        evb_feed_stop(feed);
     else if (!mine)
         stand_by(feed, reply->item[3]->integer, outdated);
     else if (reply->count > 4 && reply->item[4]->integer == 1)
@@ -271,7 +290,7 @@ static void pump(struct evb_feed *feed)
     while (good && events.count < 3 * AT_ONCE && events.encoded.length < BYTES_AT_ONCE &&
            !needs_check(feed) && (rc = evbus_queue_next(feed->queue, 0, &event, NULL)) > 0) {
         feed->checked--;
-        good = !is_wanted(feed, event) || add(feed, &events, event);
+        good = !examine(feed, event) || add(feed, &events, event);
         evbus_event_unref(event);
     }
     if (!good || rc < 0) /* dequeued events will be read again; or the bus is closing */
@@ -314,12 +333,23 @@ void evb_feed_notice(struct evb_feed *feed)
     evb_feed_beat(feed);
 }
 
+void evb_feed_on_loss(struct evb_feed *feed)
+{
+    feed->seen = feed->expected = (struct evb_position){0};
+}
+
+void evb_feed_on_link_down(struct evb_feed *feed)
+{
+    feed->expected = evb_position_compare(feed->seen, feed->at) < 0 ? feed->seen : feed->at;
+    feed->listed = false;
+    evb_feed_stop(feed);
+}
+
 /* If a call is pending, take_answer() resigns when the reply arrives. */
-void evb_feed_stop(struct evb_feed *feed, bool tell)
+void evb_feed_stop(struct evb_feed *feed)
 {
     close_queue(feed);
     evb_timer_stop(&feed->pause);
-    feed->listed = feed->listed && tell;
     if (feed->listed && feed->call == EVB_FEED_IDLE && evb_group_is_ready(feed->group->all))
         ask(feed, NULL, 0, "");
 }

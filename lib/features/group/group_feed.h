@@ -3,6 +3,8 @@
 #define EVB_GROUP_FEED_H
 #include "features/group/group_state.h"
 
+#define EVB_GROUP_ROLLED_BACK "Redis lost the newest events of a group"
+
 /* `key`: the key= option (lanes.h); NULL: no order. Returns NULL and sets the last error on
  * failure. Any thread. */
 struct evb_feed *evb_feed_new(struct evb_group *group, const char *key);
@@ -11,7 +13,9 @@ void evb_feed_free(struct evb_feed *feed); /* NULL is fine */
 void evb_feed_key(const struct evb_feed *feed, const evbus_event *event, char out[EVB_FEED_KEY]);
 void evb_feed_beat(struct evb_feed *feed);   /* takes or renews the feeder's lease, or stands by */
 void evb_feed_notice(struct evb_feed *feed); /* the feeder has resigned */
-/* Stops feeding. `tell`: also resigns in Redis, so that a standby takes over at once. */
-void evb_feed_stop(struct evb_feed *feed, bool tell);
+/* This bus stops feeding the group, and a standby takes over at once. */
+void evb_feed_stop(struct evb_feed *feed);
+void evb_feed_on_loss(struct evb_feed *feed); /* the member has reported it, so the feed does not */
+void evb_feed_on_link_down(struct evb_feed *feed);
 
 #endif

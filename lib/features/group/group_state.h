@@ -79,15 +79,17 @@ enum evb_feed_call {
 /* The state of a pattern group. One bus at a time, the feeder, copies to the group the events that
  * their publishers have only stored in the history (group_feed.c). */
 struct evb_feed {
-    struct evb_group *group;   /* borrowed: it owns this struct */
-    char *state, *line;        /* owned: keys in Redis, see feed.lua and line.lua */
-    struct evb_lanes *key;     /* owned: extracts the ordering key; NULL: no order */
-    struct evbus_queue *queue; /* owned: events to copy; NULL: this bus is not the feeder */
-    struct evbus_sub *sub;     /* owned */
-    struct evb_timer pause;    /* runs while Redis takes no events for the group */
-    char *option;              /* owned: the text of `key`, for publishers */
-    struct evb_position at;    /* the group has its events up to here, as of the last reply */
-    int64_t checked;           /* how many events in `queue` arrived before the last call */
+    struct evb_group *group;      /* borrowed: it owns this struct */
+    char *state, *line;           /* owned: keys in Redis, see feed.lua and line.lua */
+    struct evb_lanes *key;        /* owned: extracts the ordering key; NULL: no order */
+    struct evbus_queue *queue;    /* owned: events to copy; NULL: this bus is not the feeder */
+    struct evbus_sub *sub;        /* owned */
+    struct evb_timer pause;       /* runs while Redis takes no events for the group */
+    char *option;                 /* owned: the text of `key`, for publishers */
+    struct evb_position at;       /* the group has its events up to here, as of the last reply */
+    struct evb_position seen;     /* of the group's newest event that came through `queue` */
+    struct evb_position expected; /* Redis had it when the connection broke; none once checked */
+    int64_t checked;              /* how many events in `queue` arrived before the last call */
     enum evb_feed_call call;
     bool listed;      /* Redis lists this bus as the feeder or a standby */
     bool known;       /* Redis has the group's position */
