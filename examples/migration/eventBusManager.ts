@@ -97,6 +97,16 @@ export class EventBusManager {
     }
   }
 
+  /** Rejects if Redis is connected but refuses commands, as at maxmemory. The bus would retry without a limit. */
+  async #watchRefusals(signal: AbortSignal): Promise<never> {
+    for (;;) {
+      await setTimeout(2000, undefined, { signal });
+      const { connected, last_error } = this.bus.health().redis;
+      if (connected && last_error !== null)
+        throw new Error(`the event waits in the outbox: ${last_error}`);
+    }
+  }
+
   /** Resolves when Redis has the event. In an outage, the event waits in the outbox instead. */
   async publish(event: AppEvent, scope: Scope = {}): Promise<void> {
     const {
@@ -117,7 +127,10 @@ export class EventBusManager {
     };
     if (scope.localOnly) return this.bus.publish(type, metadata, options);
     await this.#unlessOutage((signal) =>
-      this.bus.publishConfirmed(type, metadata, { ...options, signal }),
+      Promise.race([
+        this.bus.publishConfirmed(type, metadata, { ...options, signal }),
+        this.#watchRefusals(signal),
+      ]),
     );
     const stored = { ...event, timestamp, correlationId };
     await this.#unlessOutage(async () =>

@@ -234,6 +234,17 @@ class Programs(unittest.TestCase):
         for line in ("waits: false", "handled: 3", "EVBUS_ETOOBIG", r"outage: \[ 3, 2, 1 \]"):
             script.expect(line)
 
+    def test_manager_rejects_a_publish_while_redis_is_full(self) -> None:
+        old = self.old_subscriber("booked")
+        self.redis("config", "set", "maxmemory", "1")
+        code = """
+            await book('B789').catch(({ message }) => console.log('rejected:', message));
+            await manager.bus.flush();"""
+        script = self.script(code, ENABLE_REDIS_EVENTS="true", REDIS_URL=self.url)
+        script.expect("rejected: .*outbox.*out of memory")
+        self.redis("config", "set", "maxmemory", "0")
+        old.expect("B789")
+
     def test_pods_report_metrics_failures_and_outages(self) -> None:
         def errors(pod: Program) -> int:
             name = "aiponge_music_service_event_bus_subscribe_errors_total"
