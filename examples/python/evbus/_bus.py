@@ -20,7 +20,7 @@ from ._event import Event
 from ._group import Group
 from ._handler import Callback, Handler, Spec, Trace
 from ._isolation import on_new_thread
-from ._lib import BusHandle, api, lib
+from ._lib import BusHandle, Code, api, error, lib
 from ._options import Ack, Away, Deliver, Duration, FilePath, Full, Moment, Option, Scope, Settings, When
 from ._options import given, log, option_string
 from ._subscription import Events, Subscription
@@ -346,6 +346,8 @@ class Bus:
         if loop:
             handler.start(bus, loop)
             return handler
+        if bus.closing:  # the library has not been asked yet, and the next `with` would discard the handler
+            raise error(Code.ECLOSED, "the bus is closed")
         if not self._declared:
             timer = threading.Timer(NO_LOOP_WARNING, _warn_without_loop, [self._declared])
             os.register_at_fork(after_in_parent=timer.cancel)  # the loops are then in the children

@@ -231,6 +231,16 @@ class ModuleLevel(WithRedis):
         asyncio.run(session(*always))
         self.assertEqual(bus.mode(), "closed")
 
+    def test_a_closed_bus_refuses_a_coroutine_that_would_subscribe_later(self) -> None:
+        async def handle(event: evbus.Event) -> None:
+            pass
+
+        with self.bus(close_timeout="30s") as bus:
+            pass
+        with self.assertRaises(evbus.Error) as raised:
+            bus.subscribe("a", handle, group="crew")
+        self.assertEqual(raised.exception.code, evbus.Code.ECLOSED)
+
     def test_a_bus_with_an_outbox_file_is_entered_again(self) -> None:
         bus = self.bus(outbox_file=f"{self.redis.folder.name}/outbox", close_timeout="30s")
         for _ in range(2):
