@@ -196,13 +196,20 @@ def is_reported_as_trimmed(run: Run, team: Team, event: Event) -> bool:
 
 
 def most_prefetched(run: Run, team: Team, purge: Operation) -> int:
-    """A purge does not count the prefetched jobs that it removes. A member that knows of a pause has none."""
+    """A purge does not count the jobs in flight that it removes later. A member that knows of a pause has only
+    those that it has started. One that did not leave cleanly keeps its jobs until they are taken over."""
     pauses = [each for each in operations_on(run, team, "pause") if each.at < purge.at]
     most = 0
     for sub in team:
         first, last = paused_for(run, team, pauses[-1], sub) if pauses else (inf, inf)
         is_idle = first < purge.at and purge.done < min(last, sub.process.ended)
-        if not is_idle and sub.created < purge.done and purge.at - RECOVERY_SECONDS < sub.process.ended:
+        left = min(sub.process.closing, sub.process.ended)
+        has_left = sub.process.ended < purge.at - RECOVERY_SECONDS \
+            and is_calm(run, [sub.process], left - RECOVERY_SECONDS, sub.process.ended)
+        if is_idle:
+            most += sum(call.begin < purge.done and not call.succeeded
+                        and (call.end == inf or not was_recorded(run, call)) for call in sub.calls)
+        elif sub.created < purge.done and not has_left:
             most += int(sub.options.get("size", 0))
     return most
 

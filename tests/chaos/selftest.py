@@ -146,6 +146,7 @@ TAKEN_OVER = HUNG + attempt("w.2", 5.7, 2, "abandon") + attempt("w.1", 7.5, 3, "
 BACKLOG = HUNG + publish(4, 4.5)
 LATE_RETRY = attempt("w.2", 9, 2, "succeed")
 PAUSED = JOBS + operate(4, "pause") + publish(3, 5, "job") + operate(8, "resume")
+PREFETCHED = [line + " size=1" * line.startswith("w.1 1 subscribe") for line in JOBS] + publish(3, 4, "job")
 BEHIND_A_RELEASE = [line.replace(" jobs j ", " jobs j.* ").replace(" job j ", " job j.a ") for line in PAUSED
                     if " stored " not in line] + ["journal 0 partition j.a 1", "journal 6 trimmed 1 5500-9",
                                                   "-start d.1", "journal 0 start d.1 released"]
@@ -203,6 +204,8 @@ JOB_CASES: list[tuple[str, list[str], str]] = [
     ("a silent trim beside a release", BEHIND_A_RELEASE, "job-delivery"),
     ("a purge", PAUSED + operate(7, "purge"), ""),
     ("a purge counts too few", PAUSED + operate(7, "purge", 0), "job-delivery"),
+    ("a purge removes the job of a killed member", PREFETCHED + killed("w.1", 4.5) + operate(7, "purge", 0), ""),
+    ("a job of a closed member is lost", PREFETCHED + closed("w.1", 4.5) + operate(7, "purge", 0), "job-delivery"),
     ("a purge counts too many", PAUSED + operate(7, "purge", 2), "purge-removes-backlog"),
     ("a purged job arrives", PAUSED + operate(7, "purge") + attempt("w.1", 9, 1, "succeed"), "purge-removes-backlog"),
     ("a job is lost after a purge", PAUSED + operate(7, "purge") + publish(4, 9, "job"), "job-delivery"),

@@ -313,16 +313,23 @@ START_TEST(a_busy_loop_starts_no_prefetched_jobs_after_a_pause_or_purge)
 }
 END_TEST
 
+#define STREAM "evbus:group:{0}:g:evbus:events:%s"
+
+static bool has_purge_mark(void)
+{
+    char *consumers = server_text(server, "XINFO CONSUMERS " STREAM " evbus", type);
+    bool found = strstr(consumers, "(purged ") != NULL;
+    free(consumers);
+    return found;
+}
+
 /* A consumer that reads and is never heard of again is what a crash leaves behind. */
 START_TEST(purge_removes_the_jobs_of_a_dead_member)
 {
     begin(_i);
     leave();
     ck_assert_int_eq(publish(0, 6), 0);
-    free(server_text(server,
-                     "XREADGROUP GROUP evbus crashed COUNT 2 STREAMS "
-                     "evbus:group:{0}:g:evbus:events:%s >",
-                     type));
+    free(server_text(server, "XREADGROUP GROUP evbus crashed COUNT 2 STREAMS " STREAM " >", type));
     ck_assert_int_eq(evbus_group_purge(admin, type, "g", WAIT), 4);
     evbus *impatient =
         server_bus(server, "group.reclaim", "100ms", "redis.ping.interval", "100ms", NULL);
@@ -333,6 +340,55 @@ START_TEST(purge_removes_the_jobs_of_a_dead_member)
     ck_assert_int_eq(removed, 2);
     bus_end(impatient);
     join(_i);
+    ck_assert_int_eq(publish(30, 3), 0);
+    for (int i = 0; i < 3; i++)
+        ck_assert_int_ge(finish(next()), 30);
+    end();
+}
+END_TEST
+
+/* The member that crashed counts as live for the purge. The successor's grace period is longer
+ * than the life of an unused consumer, so the mark of the purge has to outlast that. */
+START_TEST(takeover_removes_purged_jobs)
+{
+    begin(_i);
+    leave();
+    ck_assert_int_eq(publish(0, 6), 0);
+    free(server_text(server, "XREADGROUP GROUP evbus crashed COUNT 2 STREAMS " STREAM " >", type));
+    ck_assert_int_eq(evbus_group_purge(admin, type, "g", WAIT), 4);
+    ck_assert(has_purge_mark());
+    ck_assert_int_eq(publish(30, 3), 0);
+    worker = server_bus(server, "group.reclaim", "100ms", "redis.ping.interval", "100ms",
+                        "reconnect.backoff.max", "100ms", NULL);
+    queue = evbus_queue_open(worker, "size=4");
+    member = evbus_queue_subscribe(queue, type, kinds[_i].options, 0);
+    for (int seen = 0; seen != 7;) {
+        long number = finish(next());
+        ck_assert_int_ge(number, 30);
+        seen |= 1 << (number - 30);
+    }
+    for (struct wait w = wait_for(SOON); has_purge_mark();)
+        ck_assert(wait_more(&w));
+    expect_field("in_hand", 0);
+    expect_field("waiting", 0);
+    end();
+}
+END_TEST
+
+/* The purge may not publish its notice. A resume makes the member send a heartbeat. */
+START_TEST(heartbeat_reports_a_missed_purge)
+{
+    begin(_i);
+    ck_assert_int_eq(publish(0, 3), 0);
+    expect_field("in_hand", 3);
+    evbus_event *running = next();
+    server_command(server, "ACL SETUSER default -publish");
+    ck_assert_int_eq(evbus_group_purge(admin, type, "g", WAIT), 0);
+    server_command(server, "ACL SETUSER default +publish");
+    ck_assert_int_eq(evbus_group_resume(admin, type, "g", WAIT), 0);
+    expect_field("in_hand", 1);
+    ck_assert_int_eq(field("waiting"), 0);
+    finish(running);
     ck_assert_int_eq(publish(30, 3), 0);
     for (int i = 0; i < 3; i++)
         ck_assert_int_ge(finish(next()), 30);
@@ -561,6 +617,11 @@ int main(int argc, char **argv)
     tcase_set_timeout(dead, 120);
     tcase_add_loop_test(dead, purge_removes_the_jobs_of_a_dead_member, 0, 2);
     suite_add_tcase(suite, dead);
+    TCase *mark = tcase_create("purge_mark");
+    tcase_set_timeout(mark, 120);
+    tcase_add_loop_test(mark, takeover_removes_purged_jobs, 0, 2);
+    tcase_add_loop_test(mark, heartbeat_reports_a_missed_purge, 0, 2);
+    suite_add_tcase(suite, mark);
     TCase *busy = tcase_create("busy");
     tcase_set_timeout(busy, 120);
     tcase_add_loop_test(busy, a_busy_loop_starts_no_prefetched_jobs_after_a_pause_or_purge, 0, 2);

@@ -14,13 +14,19 @@ enum { SOON = 20000 };
 
 static struct server *server;
 static atomic_int handled, gaps;
+static atomic_llong gap_from_ms; /* of the last gap that was counted */
 
 static int count_gap(evbus_sub *sub, evbus_event *event, void *cause)
 {
     (void)sub;
     const char *data = evbus_event_data(event, NULL);
-    if (strstr(data, "\"pattern\":\"job") && strstr(data, cause))
-        atomic_fetch_add(&gaps, 1);
+    if (!strstr(data, "\"pattern\":\"job") || !strstr(data, cause))
+        return 0;
+    struct tm from = {0};
+    const char *fraction = strptime(data, "{\"from\":\"%Y-%m-%dT%H:%M:%S.", &from);
+    ck_assert_ptr_nonnull(fraction);
+    gap_from_ms = timegm(&from) * 1000LL + atoll(fraction);
+    atomic_fetch_add(&gaps, 1);
     return 0;
 }
 
@@ -176,6 +182,36 @@ START_TEST(rollback_of_blocked_jobs_is_reported)
 }
 END_TEST
 
+/* Heartbeats see a waiting job before Redis loses it: in a rollback, or in round 1 with the whole
+ * stream. */
+START_TEST(gap_covers_the_lost_jobs)
+{
+    begin(NULL);
+    evbus *bus = open_bus("50ms", _i ? "flushed" : "rolled-back");
+    join(bus, "job", "group=g");
+    publish("job", "1", 1);
+    expect_stat(bus, "group_acks", 1, SOON);
+    ck_assert_int_eq(evbus_group_pause(bus, "job", "g", SOON), 1);
+    server_command(server, "SAVE");
+    publish("job", "\"fail\"", 1);
+    char *entry = server_text(server, "XRANGE " STREAM " - +");
+    long long stored_ms = atoll(entry);
+    free(entry);
+    for (struct wait wait = wait_for(SOON); metric(bus, "oldest_age_seconds") < 1;)
+        ck_assert(wait_more(&wait));
+    if (_i) {
+        server_command(server, "DEL " STREAM);
+    } else {
+        server_kill(server);
+        server_run(server);
+    }
+    expect_count(&gaps, 1, SOON);
+    ck_assert_int_le(gap_from_ms, stored_ms);
+    ck_assert_int_gt(gap_from_ms, 0);
+    end(bus);
+}
+END_TEST
+
 static void create_group(const char *pattern, const char *options)
 {
     evbus *bus = open_bus("50ms", "");
@@ -288,6 +324,7 @@ START_TEST(deleted_backlog_is_reported)
         join(bus, "job", "group=g");
     }
     expect_count(&gaps, 1, SOON);
+    ck_assert(_i || gap_from_ms == 0); /* the new member cannot know the age of the jobs */
     end(bus);
 }
 END_TEST
@@ -397,6 +434,7 @@ int main(int argc, char **argv)
     add_rounds(suite, "only_a_rollback_is_reported", only_a_rollback_is_reported, 2);
     add_rounds(suite, "rollback_of_blocked_jobs_is_reported", rollback_of_blocked_jobs_is_reported,
                2);
+    add_rounds(suite, "gap_covers_the_lost_jobs", gap_covers_the_lost_jobs, 2);
     suite_add(suite, "backlogs_have_no_expiry", backlogs_have_no_expiry, 60);
     suite_add(suite, "downtime_does_not_count", downtime_does_not_count, 60);
     suite_add(suite, "any_bus_records_that_it_is_connected", any_bus_records_that_it_is_connected,

@@ -30,6 +30,7 @@ enum {
     PAUSED,
     HAS_MORE,
     LOST_AT_MS,
+    PURGED,
     POLICY
 };
 
@@ -53,10 +54,10 @@ void evb_group_note_entry(struct evb_group *group, const struct evb_reply *entry
 
 /* `gone`: the group has lost its backlog, and missed what was published meanwhile. Otherwise Redis
  * came back with older data. */
-static void report_loss(struct evb_group *group, bool gone)
+static void report_loss(struct evb_group *group, bool gone, int64_t from_ms)
 {
     char reason[200] = EVB_GROUP_ROLLED_BACK;
-    int64_t now_ms = evb_clock_us() / 1000, from_ms = group->announce.stood_us / 1000;
+    int64_t now_ms = evb_clock_us() / 1000;
     group->announce.has_new_loss = true;
     if (group->feed)
         evb_feed_on_loss(group->feed);
@@ -65,7 +66,20 @@ static void report_loss(struct evb_group *group, bool gone)
                  "the group %.64s was gone from Redis, with what waited for it", group->name.group);
     evb_recover_gap(group->all->bus,
                     &(struct evb_gap){gone ? EVB_LOSS_FLUSHED : EVB_LOSS_ROLLED_BACK, reason,
-                                      from_ms ? from_ms : now_ms, now_ms, -1, group->type});
+                                      from_ms, now_ms, -1, group->type});
+}
+
+/* A time before the publication of every lost job; 0: unknown. A rollback loses only what came
+ * after the surviving entries, but publishers may have added newer ones since. */
+static int64_t start_of_loss(const struct evb_group_announcement *known,
+                             struct evb_reply *const item[], bool gone)
+{
+    struct evb_position survivor = entry_id(item[NEWEST]);
+    if (evb_position_compare(survivor, known->newest) >= 0)
+        survivor = entry_id(item[DELIVERED]);
+    int64_t from_ms = gone || !survivor.ms ? known->empty_ms : (int64_t)survivor.ms;
+    int64_t beat_ms = known->stood_us / 1000; /* entry ids are ahead after a clock step */
+    return from_ms < beat_ms ? from_ms : beat_ms;
 }
 
 static void check_for_loss(struct evb_group *group, struct evb_reply *const item[])
@@ -77,11 +91,13 @@ static void check_for_loss(struct evb_group *group, struct evb_reply *const item
     /* Two calls that were pending together name the same entry. */
     bool lacks_entry = !evb_position_is_none(lost) && evb_position_compare(lost, known->lost) != 0;
     if (gone || lacks_entry || evb_position_compare(delivered, known->delivered) < 0) {
-        report_loss(group, gone);
+        report_loss(group, gone, start_of_loss(known, item, gone));
         known->lost = lost;
         known->newest = delivered;
     }
     known->delivered = delivered;
+    if (item[WAITING]->integer == 0 && item[PENDING]->integer == 0)
+        known->empty_ms = delivered.ms ? (int64_t)delivered.ms : known->joined_ms;
     note_newest(group, entry_id(item[NEWEST]));
 }
 
@@ -118,6 +134,9 @@ static void stand(struct evb_group *group, const struct evb_reply *reply)
     if (reply->count > POLICY)
         evb_recover_warn_of_eviction(group->all->bus, item[POLICY]->text);
     evb_group_set_paused(group, item[PAUSED]->integer == 1);
+    struct evb_position purged = entry_id(item[PURGED]);
+    if (!evb_position_is_none(purged)) /* the notice may have been missed */
+        evb_group_recall(group, purged);
     check_for_loss(group, item);
     note_load(group, item);
     int64_t waiting = item[WAITING]->integer, pending = item[PENDING]->integer;
@@ -151,7 +170,7 @@ static void on_announced(const struct evb_reply *reply, void *user)
     struct evb_group *group = user;
     if (!reply)
         return;
-    if (evb_reply_fits(reply, "[::$$$::::::::|$]"))
+    if (evb_reply_fits(reply, "[::$$$::::::::$|$]"))
         stand(group, reply);
     else
         evb_group_error(group, "the group",
@@ -171,6 +190,8 @@ static void call_member(struct evb_group *group)
         group->announce.examine_at_ms = now_ms + EXAMINE_MS;
         evb_position_write(group->announce.newest, newest);
     }
+    if (!group->announce.joined_ms)
+        group->announce.joined_ms = evb_clock_us() / 1000;
     struct evb_args args = {0};
     EVB_WORDS(&args.keys, keys[EVB_KEY_GROUPS], name->key, wire->bell);
     if (group->feed)

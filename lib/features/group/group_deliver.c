@@ -195,6 +195,11 @@ static bool is_expired(struct evb_group *group, const evbus_event *event)
 static struct evb_hold *take(struct evb_group *group, const struct evb_group_entry *entry,
                              struct evb_group_hand *hand, bool good)
 {
+    /* The notice of a purge can overtake the reply that brings the entry. */
+    if (group->given_ms <= group->purge.noticed_ms && evb_group_was_purged(group, hand->id)) {
+        evb_group_return(group, hand, EVB_BACK_UNBEGUN);
+        return NULL;
+    }
     if (entry->key) /* the rest of `hand` is zeroed */
         memcpy(hand->key, entry->key, strnlen(entry->key, sizeof hand->key - 1));
     evbus_event *event = NULL;
@@ -231,11 +236,7 @@ size_t evb_group_take(struct evb_group *group, const struct evb_reply *reply)
     if (!entry.id)
         return 0;
     memcpy(hand.id, entry.id, strnlen(entry.id, sizeof hand.id - 1));
-    /* The notice of a purge can overtake the reply to a read. */
-    if (group->given_ms <= group->purge.noticed_ms && evb_group_was_purged(group, hand.id))
-        evb_group_return(group, &hand, EVB_BACK_UNBEGUN);
-    else
-        take(group, &entry, &hand, good);
+    take(group, &entry, &hand, good);
     return good ? entry.envelope->length + entry.envelope->cut : 0;
 }
 

@@ -165,6 +165,8 @@ static bool call_takeover(struct evb_group *group, const char *from, const char 
 {
     struct evb_args args = {0};
     EVB_WORDS(&args.keys, group->name.key);
+    if (group->feed)
+        EVB_WORDS(&args.keys, group->feed->line);
     EVB_WORDS(&args.values, EVB_NUMBER(group->all->reclaim_ms), from, taker, leaver,
               EVB_NUMBER(grace_ms), EVB_NUMBER((int64_t)group->all->wire.max_data),
               alone ? "1" : "0");

@@ -109,6 +109,8 @@ struct evb_group_announcement { /* group_announce.c, and evb_group_enter() */
     char why[240];
     bool paused;                   /* by an operator: members start no event */
     int64_t stood_us;              /* Unix time of the last successful heartbeat; 0: never */
+    int64_t joined_ms;             /* Unix time at which the first heartbeat was sent */
+    int64_t empty_ms;              /* Unix time: the group has no older job; 0: unknown */
     struct evb_position delivered; /* the group's last delivered entry, as of the last beat */
     struct evb_position newest;    /* the newest entry that this bus knows of */
     struct evb_position lost;      /* the last entry whose loss it has reported */

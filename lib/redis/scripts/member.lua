@@ -9,7 +9,8 @@
 -- reply  {1: the group was registered, 1: the stream had no group, the last entry that was delivered, the newest
 --        entry, the entry that the member knows of if Redis has lost it or "0-0", waiting, in flight, retrying,
 --        pending, age (figures.lua), 1: the group is paused, 1: the member is to call again at once, the time of the
---        last loss or 0}, and in a bus's first call the maxmemory-policy if it lets Redis evict keys
+--        last loss or 0, the mark of a purge (purged.lua) or "0-0"}, and in a bus's first call the maxmemory-policy if
+--        it lets Redis evict keys
 --
 -- A group's stream is <registry>:<group>:<channel>, with one Redis consumer group, evbus (EVB_GROUP). Its entries have
 -- e (the envelope) and, after a redelivery, a (deliveries) and d (how many of these are in doubt, see tried.lua).
@@ -30,7 +31,7 @@ local refusal = check_permissions(stream, {
     {publish, publishers, ''}}) or check_commands_exist({'GET', 'SET', 'HMGET', 'HSCAN'})
 if refusal then return refusal end
 
--- with now, oom, registry, ids, consumers, delivered, figures, permitted, persist, downtime, eviction
+-- with now, oom, registry, ids, consumers, delivered, figures, permitted, persist, downtime, eviction, purged
 local paused, _, missed, lost = fields_of_group(name, channel)
 
 -- Returns whether the group was registered. A new group inherits no settings from an expired one of the same name.
@@ -82,5 +83,5 @@ local is_paused, lost_at = unpack(redis.call('HMGET', registry, paused, lost))
 return {existed and 1 or 0, created.err and 0 or 1, delivered, newest,
         is_lost(known_entry, delivered, newest) and known_entry or '0-0',
         counts.waiting, counts.in_flight, counts.retrying, counts.pending, counts.age,
-        is_paused and 1 or 0, has_more and 1 or 0, tonumber(lost_at) or 0,
+        is_paused and 1 or 0, has_more and 1 or 0, tonumber(lost_at) or 0, purge_mark(all) or '0-0',
         is_first_call and evicting_policy() or nil}

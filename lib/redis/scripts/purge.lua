@@ -11,7 +11,7 @@
 -- P and S count down from the stream's length, so that they end however fast events arrive.
 --
 -- Only a live member knows which of its entries it has started. Each step asks members to return the others, and
--- leaves a mark by which requeue.lua deletes them.
+-- leaves a mark by which requeue.lua deletes them, or takeover.lua if the member has died.
 
 -- with budget, line
 local removed = 0
@@ -73,7 +73,8 @@ local function purge_stream(left)
   end
 end
 
--- The mark is a consumer without entries, which takeover.lua deletes in time.
+-- takeover.lua deletes the mark (purged.lua) when it applies to no entry any more. Without NOACK, Redis would neither
+-- replicate nor log the new consumer.
 local function recall_prefetched(all)
   local is_needed = false
   for _, one in ipairs(all) do is_needed = is_needed or is_live(one) and one.pending > 0 end
@@ -82,7 +83,7 @@ local function recall_prefetched(all)
   for _, one in ipairs(all) do
     if string.find(one.name, '^%(purged ') then redis.call('XGROUP', 'DELCONSUMER', stream, 'evbus', one.name) end
   end
-  redis.call('XREADGROUP', 'GROUP', 'evbus', '(purged ' .. newest .. ')', 'COUNT', 1,
+  redis.call('XREADGROUP', 'GROUP', 'evbus', '(purged ' .. newest .. ')', 'COUNT', 1, 'NOACK',
       'STREAMS', stream, '9999999999999-0')
   redis.pcall(publish, buses, 'purged ' .. newest .. ' ' .. stream)
 end

@@ -31,30 +31,17 @@ local function park(id, count, delay)
 end
 
 local purged_up_to
-local function is_purged(id)
-  -- with consumers, ids
-  if purged_up_to == nil then
-    purged_up_to = false
-    for _, one in ipairs(consumers(KEYS[1]) or {}) do
-      purged_up_to = string.match(one.name, '^%(purged (%d+%-%d+)%)$') or purged_up_to
-    end
-  end
-  return purged_up_to and not is_after(id, purged_up_to)
-end
-
-local function delete(id)
-  -- with line
-  local entry = redis.call('XRANGE', KEYS[1], id, id)[1]
-  redis.call('XACK', KEYS[1], 'evbus', id)
-  if not entry then return end
-  redis.call('XDEL', KEYS[1], id)
-  budget = budget - #entry[2][2] - (entry[2][8] and KEYS[3] and free(KEYS[1], KEYS[3], entry[2][8]) or 0)
+local function delete_if_purged(id)
+  -- with consumers, ids, purged
+  if purged_up_to == nil then purged_up_to = purge_mark(consumers(KEYS[1]) or {}) or false end
+  if not purged_up_to or is_after(id, purged_up_to) then return false end
+  budget = budget - delete_purged(KEYS[1], KEYS[3], id)
+  return true
 end
 
 local function give_back(id, how, times, idle)
-  if how == '0' and is_purged(id) then
-    delete(id)
-  elseif how == '4' or how == '5' then
+  if how == '0' and delete_if_purged(id) then return end
+  if how == '4' or how == '5' then
     park(id, how == '4' and times or 0, tonumber(idle))
   elseif how == '1' or (how == '0' and times == 1) then
     local entry = redis.call('XRANGE', KEYS[1], id, id)[1]

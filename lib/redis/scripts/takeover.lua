@@ -1,7 +1,8 @@
 -- Claims one entry that has been idle for too long. Delivered entries that are pending for no consumer are requeued.
 -- If there is nothing to claim, idle consumers without pending entries are deleted.
+-- An entry that was in flight during a purge (purged.lua) is deleted instead of claimed.
 --
--- KEYS   stream
+-- KEYS   stream; with a pattern, the line (line.lua)
 -- ARGV   idle (ms), "" or a cursor, the consumer or "" (it has no room), a consumer to delete at once (then nothing
 --        is claimed or requeued) or "", the grace period (ms; see below) or 0, the consumer's maximum data size
 --        (bytes), 1 (it can run a job alone now) or 0
@@ -14,7 +15,7 @@
 -- them first found a silent member: the consumer (watch) is created then, and its idle time counts.
 -- A member that was silent then, and still is after the grace period, is dead.
 
--- with ids, tried
+-- with ids, tried, purged
 local idle, from, caller, leaving = tonumber(ARGV[1]), ARGV[2], ARGV[3], ARGV[4]
 local grace, most_bytes = tonumber(ARGV[5]), tonumber(ARGV[6])
 local is_alone = ARGV[7] == '1'
@@ -127,9 +128,11 @@ local function restart_idle_times(one)
 end
 
 local function delete_unused(consumers)
-  local count = 0
+  local count, mark = 0, purge_mark(consumers)
+  local needed_mark = mark and redis.call('XPENDING', KEYS[1], 'evbus', '-', mark, 1)[1] and '(purged ' .. mark .. ')'
   for _, one in ipairs(consumers) do
-    if one.pending == 0 and one.name ~= '(watch)' and (one.idle >= 2 * idle or one.name == leaving) then
+    local is_needed = one.pending > 0 or one.name == '(watch)' or one.name == needed_mark
+    if not is_needed and (one.idle >= 2 * idle or one.name == leaving) then
       redis.call('XGROUP', 'DELCONSUMER', KEYS[1], 'evbus', one.name)
       count = count + 1
     end
@@ -142,6 +145,11 @@ local go_on = recover_lost()
 if go_on then return {n, 0, go_on, 0} end
 local consumers, watched = read_consumers()
 local best, too_large = find_overdue(consumers, watched)
+local purged_up_to = best and purge_mark(consumers)
+if purged_up_to and not is_after(best[1], purged_up_to) then
+  delete_purged(KEYS[1], KEYS[2], best[1])
+  return {n, 0, '-', 0}
+end
 if best and caller == '' then return {n, 0, '-', 1} end
 if best then
   local alone = best[4] > 1 -- not after one crash, which affects every prefetched entry

@@ -534,7 +534,7 @@ END_TEST
 #define MEMBER(name, ttl_ms)                                                                       \
     run(EVB_SCRIPT_MEMBER, "3", "g", "g:" name ":a", "bell", "a", name, ttl_ms, "control", "9000", \
         "me", "0-0", "", NULL)
-#define NO_JOBS     "0-0 0-0 0-0 0 0 0 0 0 0 0 0}"
+#define NO_JOBS     "0-0 0-0 0-0 0 0 0 0 0 0 0 0 0-0}"
 #define WITH_GROUPS "7", "s", "t", "m", "l", "g", STREAM, "g:audit:a"
 #define TAGGED(...)                                                                                \
     run(EVB_SCRIPT_APPEND, WITH_GROUPS, "0", "1", "0", "60000", "100", "1000000", __VA_ARGS__, NULL)
