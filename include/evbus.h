@@ -78,7 +78,8 @@ enum {
     EVBUS_LOCAL_ONLY = 1, /* only to subscribers in this process */
     EVBUS_REDIS_ONLY = 2, /* only through Redis, also to subscribers in this process */
     EVBUS_NO_HISTORY = 4, /* not kept in Redis: disconnected subscribers miss it */
-    EVBUS_BATCH = 8       /* with others of its type in one event "<type>.batch" */
+    EVBUS_BATCH = 8,      /* with others of its type in one event "<type>.batch" */
+    EVBUS_FOLLOW_UP = 16  /* a group's job publishes it: no backlog limit refuses it */
 };
 /* modes of a bus */
 enum {

@@ -33,6 +33,9 @@ type Event struct {
 
 	typed  map[string]string // the JSON of attributes that are not strings
 	handle *handle           // nil unless the library's event is still needed
+
+	isJob      bool // a Group has delivered it
+	isFollowUp bool // its cause is a job
 }
 
 // Origin is how an event has arrived.
@@ -112,9 +115,10 @@ func (e *Event) AttrJSON(name string) json.RawMessage {
 	return quoted
 }
 
-// SetCause copies the correlation id and the trace attributes of the event that has caused this one.
+// SetCause copies the correlation id and the trace attributes of the event that has caused this one. If
+// the cause is a Group's job, no backlog limit refuses this event.
 func (e *Event) SetCause(cause *Event) {
-	e.Correlation = cause.Correlation
+	e.Correlation, e.isFollowUp = cause.Correlation, cause.isJob
 	for _, name := range []string{"traceparent", "tracestate"} {
 		if value, ok := cause.Attrs[name]; ok {
 			e.setAttr(name, value, false)

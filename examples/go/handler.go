@@ -198,7 +198,11 @@ func (c *consumer) call(event *Event) {
 	if hook := c.bus.trace.Handle; hook != nil {
 		ctx, traced = hook(ctx, event)
 	}
-	err = c.handler(ctx, event)
+	if c.isGroup {
+		err = runJob(ctx, event, c.handler)
+	} else {
+		err = c.handler(ctx, event)
+	}
 }
 
 // fail completes the event of a failed handler. tenure is the handler's context without the Timeout.

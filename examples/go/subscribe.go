@@ -15,6 +15,7 @@ type Subscription struct {
 	bus     *Bus
 	ctx     context.Context
 	options options
+	isGroup bool
 	queue   *queue // used by one goroutine
 	events  chan *Event
 	done    chan struct{}
@@ -75,7 +76,7 @@ func (s *Subscription) Wait(ctx context.Context) error {
 }
 
 func (b *Bus) newSubscription(ctx context.Context, o options) *Subscription {
-	return &Subscription{bus: b, ctx: ctx, options: o, done: make(chan struct{})}
+	return &Subscription{bus: b, ctx: ctx, options: o, isGroup: o.has("group"), done: make(chan struct{})}
 }
 
 // start subscribes, and calls run in a new goroutine. If the context has ended, the subscription ends instead.
@@ -169,6 +170,7 @@ func (s *Subscription) receive(i int, how completion) *Event {
 	}{}
 	event, raw := &both.event, s.queue.event(i)
 	isRequest, isLetter := s.queue.copyEvent(i, event), event.isLetter()
+	event.isJob = s.isGroup
 	switch {
 	case how == byHolder || isRequest || isLetter:
 		if how == byHolder {

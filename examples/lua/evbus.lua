@@ -95,6 +95,13 @@ local codes = {
 }
 local flags = { local_only = 1, redis_only = 2, no_history = 4, batch = 8 }
 
+-- The coroutines that are in a group's handler. Events that they publish are exempt from backlog limits.
+local FOLLOW_UP, in_job = 16, setmetatable({}, { __mode = "k" })
+
+local function this_coroutine()
+    return coroutine.running() or "main"
+end
+
 local has_cjson, cjson = pcall(require, "cjson")
 
 local evbus = {
@@ -505,7 +512,7 @@ function Bus:publish(event_type, data, options)
     if not event then
         return nil, sum, code
     end
-    return succeeded(lib.evbus_publish_event(self.raw, event, sum))
+    return succeeded(lib.evbus_publish_event(self.raw, event, in_job[this_coroutine()] and sum + FOLLOW_UP or sum))
 end
 
 --- Publishes a request and returns the reply. The options are those of publish(), and timeout.
@@ -608,7 +615,11 @@ function Bus:subscribe(pattern, options, handler)
 end
 
 local function handle(subscription, event)
+    local caller = this_coroutine()
+    local outer = in_job[caller]
+    in_job[caller] = outer or subscription.in_group
     local handled, reason = pcall(subscription.handler, event)
+    in_job[caller] = outer
     if handled then
         lib.evbus_event_ack(event.raw)
         return

@@ -17,6 +17,7 @@ class Delivery {
   /** Among those in flight. */
   index = 0;
   isStarted = false;
+  isInHandler = false;
   isReplied = false;
   isRefused = false;
   isReturned = false;
@@ -64,6 +65,10 @@ class Delivery {
   markCompleted() {
     this.#isCompleted = true;
     this.#cancellation?.stopWatching();
+  }
+
+  get isJob() {
+    return this.#deliveries.isGroup;
   }
 
   /** Whether an acknowledgement by the program has an effect. */
@@ -126,10 +131,11 @@ class Deliveries {
    * @param {((fence: number) => boolean) | undefined} isDeposed for a leader: whether this term has ended
    * @param {() => void} onEmpty called when the last event in flight has ended
    */
-  constructor(bus, { isManual, isRetried, isClaimed, timeout }, isDeposed, onEmpty) {
+  constructor(bus, { isManual, isRetried, isGroup, isClaimed, timeout }, isDeposed, onEmpty) {
     this.bus = bus;
     this.isManual = isManual;
     this.isRetried = isRetried;
+    this.isGroup = isGroup;
     this.isClaimed = isClaimed;
     this.timeout = timeout;
     this.isDeposed = isDeposed;

@@ -42,7 +42,10 @@ export interface EventFields {
   source?: string | undefined;
   /** The same for all events that belong together. Default: the id. */
   correlation?: string | undefined;
-  /** The event that led to this one. Its correlation id and trace are taken over. */
+  /**
+   * The event that led to this one. Its correlation id and trace are taken over. If it is a group's job, no backlog
+   * limit refuses this event.
+   */
   cause?: Pick<Event, 'correlation' | 'attributes'> | undefined;
   /** Default: now. */
   time?: Date | number | undefined;

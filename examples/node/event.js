@@ -41,9 +41,16 @@ function decode(event, json) {
   });
 }
 
+/** Whether a group has delivered the event. @type {(event: unknown) => boolean} */
+let isJob;
+
 /** @implements {Api} */
 class Event {
   #delivery;
+
+  static {
+    isJob = (event) => event instanceof Event && #delivery in event && event.#delivery?.isJob === true;
+  }
 
   /**
    * @param {string} type
@@ -196,4 +203,4 @@ function readEvents(handles, count, deliveries) {
   });
 }
 
-module.exports = { Event, letterHandle, readEvents, toReason };
+module.exports = { Event, isJob, letterHandle, readEvents, toReason };

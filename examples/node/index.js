@@ -5,7 +5,8 @@ const { inspect, types } = require('node:util');
 const { Answers } = require('./answers.js');
 const { closeBus } = require('./closing.js');
 const { fromEnvelope, toEnvelope, toParts } = require('./envelope.js');
-const { Event, letterHandle, readEvents } = require('./event.js');
+const { Event, isJob, letterHandle, readEvents } = require('./event.js');
+const { isInJob } = require('./jobs.js');
 const { ERROR, toLog, WARNING } = require('./log.js');
 const { reword } = require('./messages.js');
 const {
@@ -29,6 +30,7 @@ const { Subscription } = require('./subscription.js');
 const { traceHandler, tracePublish } = require('./tracing.js');
 
 const DUPLICATE = -2;
+const FOLLOW_UP = 16;
 /** @type {string} */
 const version = C.evbus_version();
 
@@ -37,7 +39,7 @@ const version = C.evbus_version();
 /** @param {import('./evbus.js').PublishOptions} options */
 function splitFlags({ localOnly, redisOnly, noHistory, batch, ...fields }) {
   const flags = (localOnly ? 1 : 0) | (redisOnly ? 2 : 0) | (noHistory ? 4 : 0) | (batch ? 8 : 0);
-  return { flags, fields };
+  return { flags: isInJob() || isJob(fields.cause) ? flags | FOLLOW_UP : flags, fields };
 }
 
 /**

@@ -50,6 +50,7 @@ function readOptions({ ack = 'auto', concurrency, ...options }, hasHandler, queu
     limit: options.limit ?? Infinity,
     timeout: fromDuration(timeout) || Infinity,
     isManual,
+    isGroup: has('group'),
     isClaimed: has('claim'),
     isLeader: has('leader'),
     /** The last leader goes on while Redis is unreachable. */

@@ -5,6 +5,7 @@ const { performance } = require('node:perf_hooks');
 const { setImmediate } = require('node:timers/promises');
 const { Deliveries } = require('./delivery.js');
 const { readEvents, toReason } = require('./event.js');
+const { forgetMember, runJob } = require('./jobs.js');
 const { WARNING } = require('./log.js');
 const { C, ECLOSED, EvbusError, text, waitFor } = require('./native.js');
 const { readOptions } = require('./options.js');
@@ -275,10 +276,12 @@ class Subscription {
    * @returns {Promise<void> | void} a promise if the handler has not ended
    */
   #call(handler, event, delivery) {
-    delivery.isStarted = true;
+    delivery.isStarted = delivery.isInHandler = true;
     this.#running++;
     try {
-      const result = handler.handle(event, delivery);
+      const result = this.#options.isGroup
+        ? runJob(this, delivery, () => handler.handle(event, delivery))
+        : handler.handle(event, delivery);
       if (typeof result?.then === 'function')
         return Promise.resolve(result).then(
           () => this.#succeed(delivery),
@@ -293,7 +296,7 @@ class Subscription {
   /** @param {Delivery} delivery */
   #succeed(delivery) {
     if (!this.#options.isManual) this.#deliveries.finish(delivery);
-    this.#endCall();
+    this.#endCall(delivery);
   }
 
   /**
@@ -323,10 +326,12 @@ class Subscription {
         Promise.reject(thrown); // for the process's handler of unhandled rejections
       }
     }
-    this.#endCall();
+    this.#endCall(delivery);
   }
 
-  #endCall() {
+  /** @param {Delivery} delivery */
+  #endCall(delivery) {
+    delivery.isInHandler = false;
     this.#running--;
     this.#wake();
     this.#freeIfIdle();
@@ -377,6 +382,7 @@ class Subscription {
     if (this.#queue.handle === null) return;
     this.#deliveries.flush();
     this.#queue.free();
+    forgetMember(this);
     this.#signal?.removeEventListener('abort', this.#onAbort);
     this.#end();
   }

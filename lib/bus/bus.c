@@ -28,7 +28,6 @@ void evb_bus_unref(void *memory)
         return;
     evb_registry_fini(&bus->registry);
     evb_log_fini(&bus->log);
-    evb_jobs_fini(&bus->jobs);
     evb_password_fini(&bus->password);
     evbus_config_free(bus->config);
     evb_workers_fini(&bus->workers);

@@ -7,7 +7,6 @@
 #include "base/ahead.h"
 #include "base/fork.h"
 #include "base/timer.h"
-#include "bus/follow_up.h"
 #include "bus/partition.h"
 #include "config/form.h"
 #include "local/explicit.h"
@@ -124,7 +123,6 @@ struct evbus {
     int64_t complaints;    /* since then */
 
     struct evb_password password;   /* of evbus_set_password(); has its own lock */
-    struct evb_jobs jobs;           /* has its own lock */
     struct evb_log_early early_log; /* until there is a log function */
 };
 

@@ -474,7 +474,6 @@ static evbus *open_bus(struct event_base *base, const evbus_config *config)
     bus->loop.wake_fd = -1;
     evb_workers_init(&bus->workers);
     pthread_mutex_init(&bus->queues_lock, NULL);
-    evb_jobs_init(&bus->jobs);
     evb_password_init(&bus->password);
     evb_list_init(&bus->queues);
     evb_list_init(&bus->waiters);

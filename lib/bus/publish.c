@@ -23,6 +23,7 @@
 #include "bus/feature.h"
 #include "config/config.h"
 #include "local/accumulator.h"
+#include "local/sub.h"
 #include <string.h>
 
 /* ---- check ---- */
@@ -52,10 +53,11 @@ static inline int targets_of(const struct evbus *bus)
 /* EVB_FROM_LOCAL | EVB_FROM_REDIS, or an error. */
 static EVB_NOINLINE int find_targets_by(const struct evbus *bus, int flags)
 {
-    if (flags & ~(EVBUS_LOCAL_ONLY | EVBUS_REDIS_ONLY | EVBUS_NO_HISTORY | EVBUS_BATCH))
+    if (flags &
+        ~(EVBUS_LOCAL_ONLY | EVBUS_REDIS_ONLY | EVBUS_NO_HISTORY | EVBUS_BATCH | EVBUS_FOLLOW_UP))
         return evb_fail(EVBUS_EINVAL,
                         "publish flags 0x%x: EVBUS_LOCAL_ONLY, EVBUS_REDIS_ONLY, "
-                        "EVBUS_NO_HISTORY, EVBUS_BATCH",
+                        "EVBUS_NO_HISTORY, EVBUS_BATCH, EVBUS_FOLLOW_UP",
                         (unsigned)flags);
     if ((flags & EVBUS_LOCAL_ONLY) && (flags & EVBUS_REDIS_ONLY))
         return evb_fail(EVBUS_EINVAL, "EVBUS_LOCAL_ONLY and EVBUS_REDIS_ONLY exclude each other");
@@ -357,16 +359,35 @@ static bool outlives(const evbus_event *event, const struct evb_item *item)
     return !event->exchange && !item->direct;
 }
 
+/* Whether this thread is in a job's handler, or holds the job that it last took from a queue. */
+static bool thread_has_job(const struct evbus *bus)
+{
+    const struct evb_thread *thread = evb_thread_known;
+    if (!thread)
+        return false;
+    for (const struct evb_handling *call = thread->handling; call; call = call->outer)
+        if (call->bus == bus && evb_event_is_job(call->event))
+            return true;
+    for (int i = 0; i < EVB_PULLED_SLOTS; i++) {
+        const struct evb_pulled *pulled = &thread->pulled[i];
+        if (pulled->is_job && pulled->bus == bus && atomic_load(&pulled->queue) &&
+            atomic_load(&pulled->refs) > 0)
+            return true;
+    }
+    return false;
+}
+
 /* Posts a frozen event. `local`: local subscribers also get it. 0, EVBUS_ENOMEM, or EVBUS_EFULL. */
-static int post(struct evbus *bus, evbus_event *event, bool local, struct evb_publish *publish)
+static int post(struct evbus *bus, evbus_event *event, bool local, int flags,
+                struct evb_publish *publish)
 {
     if (publish->route == EVB_ROUTE_NONE || publish->route == EVB_ROUTE_DROPPED) {
         count_accepted(bus, publish);
         return 0;
     }
     /* Without a report, a job is acknowledged before its handler could learn of a refusal. */
-    bool follow_up =
-        !publish->report && !publish->extra && evb_is_follow_up(bus, &bus->jobs, event);
+    bool follow_up = !publish->report && !publish->extra &&
+                     (flags & EVBUS_FOLLOW_UP || event->follow_up || thread_has_job(bus));
     if (!follow_up && join(bus, event, local, publish))
         return 0;
     struct evb_item *item = make_item(bus, event, local, publish);
@@ -442,7 +463,7 @@ static EVB_NOINLINE int reserve_and_post(struct evbus *bus, evbus_event *event, 
     bool frozen = extra_of(publish)->frozen;
     publish->history = bus->keeps_history && !(flags & EVBUS_NO_HISTORY);
     if (frozen || (rc = freeze(bus, event)) == 0) {
-        if ((rc = post(bus, event, targets & EVB_FROM_LOCAL, publish)) == 0)
+        if ((rc = post(bus, event, targets & EVB_FROM_LOCAL, flags, publish)) == 0)
             return 0;
         if (!frozen)
             evb_event_thaw(event);

@@ -766,6 +766,8 @@ int evbus_event_set_cause(evbus_event *event, const evbus_event *cause)
         if (value)
             error = evbus_event_set_attr(event, trace[i], value);
     }
+    if (!error)
+        event->follow_up = evb_event_is_job(cause);
     return error;
 }
 

@@ -79,6 +79,7 @@ struct evb_delivery { /* what stands behind an event that is given to one subscr
     const struct evb_delivery_door *door;
     int attempt;  /* 1 for the first */
     bool by_hand; /* the next pull does not mean that it is handled */
+    bool is_job;  /* the subscription is a member of a group */
 
     atomic_bool repeats; /* a failure is followed by a group's retry, or the event was returned */
 };
@@ -120,7 +121,8 @@ struct evbus_event {
     bool echo;                    /* of a received one: own, delivered here when published */
     bool bus_source;              /* source was not given, and is the bus's */
     uint8_t schedule;             /* enum evb_schedule */
-    bool cloud;                   /* it was received as a CloudEvent */
+    bool cloud : 1;               /* it was received as a CloudEvent */
+    bool follow_up : 1;           /* its cause is a job */
     uint32_t type_hash;           /* 0: see evb_event_type_hash() */
     uint64_t seq;                 /* of a received event; 0: none */
     struct evb_position position; /* loop only; none without history */
@@ -144,6 +146,11 @@ static inline uint32_t evb_event_type_hash(const evbus_event *event)
 {
     return event->type_hash ? event->type_hash
                             : (uint32_t)evb_hash(event->type.ptr, event->type.length);
+}
+
+static inline bool evb_event_is_job(const evbus_event *event)
+{
+    return event->delivery && event->delivery->is_job;
 }
 
 /* Counts this thread's references to the event that it last took from a queue. */

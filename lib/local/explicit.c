@@ -208,6 +208,7 @@ static bool start(evbus_sub *sub, struct evb_lane_item *item, struct evb_thread 
     }
     flight->delivery = (struct evb_delivery){.door = &door,
                                              .attempt = evbus_event_attempt(item->event),
+                                             .is_job = evb_event_is_job(item->event),
                                              .repeats = !evbus_event_is_last_attempt(item->event)};
     flight->item = item;
     atomic_fetch_add(count_of(flight), 1);

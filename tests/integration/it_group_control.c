@@ -497,17 +497,16 @@ START_TEST(limit_admits_the_follow_ups_of_jobs)
 }
 END_TEST
 
-/* As the language bindings do it: only the correlation id connects the two events. */
-static int publish_caused_by(const evbus_event *cause)
+static int publish_caused_by(const evbus_event *cause, int flags)
 {
     evbus_event *event = job(0);
-    ck_assert_int_eq(evbus_event_set_correlation(event, evbus_event_correlation(cause)), 0);
-    ck_assert_int_gt(evbus_publish_event(admin, event, 0), 0);
+    ck_assert_int_eq(evbus_event_set_cause(event, cause), 0);
+    ck_assert_int_gt(evbus_publish_event(admin, event, flags), 0);
     evbus_event_unref(event);
     return evbus_flush(admin, WAIT);
 }
 
-START_TEST(limit_admits_events_that_a_job_in_flight_has_caused)
+START_TEST(limit_admits_events_that_are_marked_as_follow_ups)
 {
     evbus_event *event, *other = evbus_event_new("step.other");
     begin(_i);
@@ -519,14 +518,12 @@ START_TEST(limit_admits_events_that_a_job_in_flight_has_caused)
     ck_assert_int_eq(evbus_sub_wait(sub, WAIT), 0);
     bus_publish(admin, "step.one", "0");
     ck_assert_int_eq(evbus_queue_next(steps, WAIT, &event, NULL), 1);
-    ck_assert_int_eq(publish_caused_by(event), 0);
+    ck_assert_int_eq(publish_caused_by(event, 0), 0);
     ck_assert_int_eq(publish(0, 1), EVBUS_EFULL);
     ck_assert_int_eq(evbus_event_set_id(other, "other"), 0);
-    ck_assert_int_eq(publish_caused_by(other), EVBUS_EFULL);
+    ck_assert_int_eq(publish_caused_by(other, 0), EVBUS_EFULL);
+    ck_assert_int_eq(publish_caused_by(other, EVBUS_FOLLOW_UP), 0);
     ck_assert_int_eq(evbus_event_ack(event), 0);
-    for (struct wait w = wait_for(SOON); evbus_stat(admin, "group_acks") < 1 && wait_more(&w);)
-        continue;
-    ck_assert_int_eq(publish_caused_by(event), EVBUS_EFULL);
     evbus_event_unref(event);
     evbus_event_unref(other);
     evbus_unsubscribe(sub);
@@ -630,7 +627,7 @@ int main(int argc, char **argv)
     TCase *follow_ups = tcase_create("follow_ups");
     tcase_set_timeout(follow_ups, 120);
     tcase_add_loop_test(follow_ups, limit_admits_the_follow_ups_of_jobs, 0, 2);
-    tcase_add_loop_test(follow_ups, limit_admits_events_that_a_job_in_flight_has_caused, 0, 2);
+    tcase_add_loop_test(follow_ups, limit_admits_events_that_are_marked_as_follow_ups, 0, 2);
     suite_add_tcase(suite, follow_ups);
     suite_add(suite, "queue", operations_answer_through_a_queue, 60);
     suite_add(suite, "letters", retried_letters_go_ahead_of_waiting_jobs, 60);

@@ -242,3 +242,32 @@ test('services and durables are listed, and a stopped durable is deleted', async
   await bus.deleteDurable('audit');
   await assert.rejects(bus.deleteDurable('audit'), { code: 'EVBUS_ENOENT' });
 });
+
+test('a backlog limit admits events that a job causes, but not callbacks that outlive the job', async () => {
+  const bus = await open('shop');
+  const full = bus.subscribe('step.out', { group: 'next' });
+  await full.ready(60_000);
+  full.close();
+  await full.closed;
+  await bus.limitGroup('step.out', 'next', 1);
+  const publish = (options) => (bus.publish('step.out', undefined, options), bus.flush());
+  await publish();
+
+  const looped = bus.subscribe('step.looped', { group: 'crew' });
+  await looped.ready(60_000);
+  bus.publish('step.looped');
+  for await (const job of looped) {
+    await publish({ cause: job });
+    await assert.rejects(publish(), { code: 'EVBUS_EFULL' });
+    looped.close();
+  }
+
+  let late, release;
+  const released = new Promise((resolve) => (release = resolve));
+  const handler = () => void (late ? release() : (late = released.then(() => publish())));
+  await bus.on('step.handled', handler, { group: 'crew' }).ready(60_000);
+  bus.publish('step.handled');
+  bus.publish('step.handled');
+  await released;
+  await assert.rejects(late, { code: 'EVBUS_EFULL' });
+});

@@ -20,6 +20,7 @@ from ._event import Event
 from ._group import Group
 from ._handler import Callback, Handler, Spec, Trace
 from ._isolation import on_new_thread
+from ._jobs import in_job
 from ._lib import BusHandle, Code, api, error, lib
 from ._options import Ack, Away, Deliver, Duration, FilePath, Full, Moment, Option, Scope, Settings, When
 from ._options import given, log, option_string
@@ -40,6 +41,7 @@ class Flag(IntFlag):
     REDIS_ONLY = 2
     NO_HISTORY = 4
     BATCH = 8
+    FOLLOW_UP = 16
 
 
 class Bus:
@@ -232,6 +234,8 @@ class Bus:
         With `delay`, in seconds, Redis keeps the event and publishes it later.
         """
         event = _event(event, data, delay)
+        if in_job():
+            flags = int(flags or 0) | Flag.FOLLOW_UP.value
         if self._trace_publish is None:  # the usual case, which saves two calls
             lib.evbus_publish_event(self.handle, event.handle, flags or 0)
         else:

@@ -80,6 +80,7 @@ class Event:
     _answered = False
     _refused = False
     _completed = False
+    _in_handler = False  # of a job
     _requeued = False
 
     def __init__(

@@ -13,6 +13,7 @@ from typing import Any, Callable, ContextManager, Dict, NamedTuple, Optional, Tu
 
 from ._answer import this_thread
 from ._event import Event
+from ._jobs import enter_job
 from ._lib import EVENT_FN, FREE_FN, BusHandle, Code, Error, api, error, interrupts, lib
 from ._options import SHARED, Options, log, option_string, refuse_resumable
 from ._queue import BATCH
@@ -51,6 +52,7 @@ class Handler(Subscription):
         self.spec = spec
         self._bus = bus
         self._cancelled = False
+        self._in_group = "group" in spec.options
         self._manual = spec.options.get("ack") == "call"
         self._is_pattern = spec.pattern.startswith("glob:") or not {"*", ">"}.isdisjoint(spec.pattern.split("."))
 
@@ -81,6 +83,17 @@ class Handler(Subscription):
 
     def _call(self, event: Event) -> int:
         """Call a plain function. LATER: it has returned a future, or completes the event itself."""
+        if not self._in_group:
+            return self._call_function(event)
+        event._in_handler = True
+        enter_job(event)
+        result = self._call_function(event)
+        event._in_handler = False
+        if result != LATER:
+            event._completed = True
+        return result
+
+    def _call_function(self, event: Event) -> int:
         try:
             if self.spec.trace is None:
                 result = self.spec.function(event)
@@ -178,7 +191,7 @@ class Callback(Handler):
         finally:
             del self.running[call]
             this_thread.handles, this_thread.blocks_bus = outer
-        if result == LATER and "group" not in self.spec.options:  # only groups can defer the result of a callback
+        if result == LATER and not self._in_group:  # only groups can defer the result of a callback
             return FAILED if "claim" in self.spec.options else HANDLED
         return result
 

@@ -23,7 +23,7 @@ PHRASES = {
     "evbus_reply_error": "refuse()",
     **{f"evbus_{name}": f"{name}()" for name in ("close", "flush", "history", "request", "reply", "cancel", "claim")},
     **{f"evbus_event_{name}": f"{name}()" for name in ("ack", "nack", "reject")},
-    **{f"EVBUS_{name}": f"Flag.{name}" for name in ("LOCAL_ONLY", "REDIS_ONLY", "NO_HISTORY", "BATCH")},
+    **{f"EVBUS_{name}": f"Flag.{name}" for name in ("LOCAL_ONLY", "REDIS_ONLY", "NO_HISTORY", "BATCH", "FOLLOW_UP")},
 }
 # Not followed by a manual section, as in evbus_close(3).
 _PHRASE = re.compile(rf"\b({'|'.join(map(re.escape, PHRASES))})(?:_async)?(?:\(\))?(?![\w(])")

@@ -13,6 +13,7 @@ from typing import AsyncIterator, Awaitable, Callable, Dict, Iterator, Optional,
 from ._answer import patient
 from ._event import Event
 from ._isolation import await_in, on_new_thread
+from ._jobs import enter_job
 from ._lib import BusHandle, Code, Error, EventHandle, SubHandle, api, error, lib
 from ._options import Options, log, option_string, refuse_resumable
 from ._queue import BATCH, Queue
@@ -131,6 +132,8 @@ class Events(Subscription):
             return None
         if next(self._taken) == self._limit:
             queue.end()
+        if self._in_group:
+            enter_job(event)
         return event
 
     def __iter__(self) -> Iterator[Event]:

@@ -15,6 +15,7 @@ from typing import List, Optional
 from ._event import Event
 from ._handler import Handler, Spec, refuse_unfinished
 from ._isolation import await_in
+from ._jobs import enter_job
 from ._lib import BusHandle, Code, error, lib
 from ._options import SHARED, Settings, concurrency, option_string, seconds
 from ._queue import BATCH, Batch, Queue
@@ -219,6 +220,9 @@ class _Run:
                 break
             self._calls += 1
             context = handler.context.copy()
+            if handler._in_group:
+                event._in_handler = True
+                context.run(enter_job, event)
             try:
                 await await_in(context, call(event))
                 if handler._manual:
@@ -231,6 +235,10 @@ class _Run:
                 if isinstance(problem, (KeyboardInterrupt, GeneratorExit)) or _is_exit_by_signal(problem):
                     raise
                 context.run(handler._fail, event, problem)
+            finally:
+                if handler._in_group:
+                    event._in_handler = False
+                    event._completed |= not handler._manual
 
     async def _call(self, event: Event) -> None:
         spec = self._handler.spec

@@ -1,7 +1,9 @@
 """Events between processes, through a redis-server that stops and comes back."""
 
 import asyncio
+import contextvars
 import logging
+import queue
 import subprocess
 import unittest
 from typing import Any
@@ -212,6 +214,36 @@ class Group(WithRedis):
         until(lambda: self.settled(bus) == 1)
         with self.assertRaises(evbus.Error):
             job.ack()
+
+    def test_a_limit_admits_follow_ups_until_their_job_ends(self) -> None:
+        bus = self.open()
+        with bus.events("out", group="next") as full:
+            full.wait(30)
+            bus.group("out", "next").pause().result(30)
+            bus.group("out", "next").limit(1).result(30)
+
+        def publish(cause: Any = None) -> None:
+            bus.publish(evbus.Event("out", cause=cause))
+            bus.flush(30)
+
+        publish()
+        with bus.events("looped", group="crew", concurrency=2) as jobs:
+            jobs.wait(30)
+            bus.publish("looped")
+            job = jobs.get(30)
+            publish()
+            contextvars.Context().run(publish, job)
+            self.assertRaisesRegex(evbus.Error, "backlog limit", contextvars.Context().run, publish)
+            job.ack()
+            self.assertRaisesRegex(evbus.Error, "backlog limit", publish)
+
+        calls: "queue.Queue[tuple[contextvars.Context, evbus.Event]]" = queue.Queue()
+        bus.subscribe("handled", lambda job: calls.put((contextvars.copy_context(), job)), group="crew").wait(30)
+        bus.publish("handled")
+        bus.publish("handled")
+        context, job = calls.get(timeout=30)
+        calls.get(timeout=30)  # so the first call has ended
+        self.assertRaisesRegex(evbus.Error, "backlog limit", context.run, publish)
 
 
 if __name__ == "__main__":

@@ -93,8 +93,8 @@ static int add(struct evbus *bus, evbus_event *event, int flags, struct evb_batc
     bool look;
     /* While the bus closes, a batch is due at once: the position of its cause may be saved. */
     int64_t now_ms = evb_clock_mono_ms() - (evb_bus_is_open(bus) ? 0 : batches->open.interval_ms);
-    int rc = evb_accumulator_add(&batches->open, event->type, flags & ~EVBUS_BATCH, member, now_ms,
-                                 &look);
+    flags &= ~(EVBUS_BATCH | EVBUS_FOLLOW_UP);
+    int rc = evb_accumulator_add(&batches->open, event->type, flags, member, now_ms, &look);
     if (look)
         evb_loop_post(&bus->loop, &batches->look);
     return rc;

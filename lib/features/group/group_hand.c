@@ -174,6 +174,7 @@ struct evb_hold *evb_hold_new(struct evbus *bus, evbus_event *event,
     atomic_store(&hold->refs, 2);
     atomic_store(&hold->state, WAITING);
     hold->base.attempt = attempt;
+    hold->base.is_job = true;
     hold->answered = answered;
     event->delivery = &hold->base;
     return hold;

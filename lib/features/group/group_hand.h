@@ -47,7 +47,6 @@ struct evb_hold {
 
     /* loop only */
     struct evb_node node;      /* in a list of its group; alone: nobody waits for it */
-    struct evb_job_mark mark;  /* among the bus's jobs, while it is in a list */
     struct evb_group *group;   /* borrowed, while it is in a list */
     struct evb_member *member; /* borrowed: whom it was given to; NULL: nobody any more */
     bool to_handler;           /* it was not given to a queue */

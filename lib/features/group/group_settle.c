@@ -22,7 +22,6 @@ static void move(struct evb_hold *hold, struct evb_node *list)
 
 static void let_go(struct evb_hold *hold)
 {
-    evb_jobs_remove(&hold->bus->jobs, &hold->mark);
     evb_list_remove(&hold->node);
     evb_hold_unref(hold);
 }
@@ -314,8 +313,6 @@ struct evb_hold *evb_group_track(struct evb_group *group, evbus_event *event,
         group->scan.missed = true;
         return NULL;
     }
-    if (event)
-        evb_jobs_add(&bus->jobs, &hold->mark, event);
     hold->doubt = doubt;
     hold->group = group;
     if (group->feed)

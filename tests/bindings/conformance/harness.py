@@ -224,6 +224,10 @@ class Run:
     def peer(self, *arguments: str) -> Driver:
         return self._start(self._peer, arguments, {})
 
+    def operator(self) -> Driver:
+        """Starts a peer that can administer groups, which the C++ driver cannot."""
+        return self._start(self._peer.parents[1] / "python/driver", (), {})
+
     def finish(self) -> None:
         """Every driver that is still running must shut down cleanly."""
         for driver in self.drivers:

@@ -251,3 +251,26 @@ def polls_reach_the_handler(run: Run) -> None:
     subject.subscribe("s", "task", "poll=20ms", "when=always")
     same({call.type for call in subject.calls("s", 3)}, {"evbus.poll"}, "event types")
     expect(subject.stat("s", "polled") >= 2, "polls are not counted")
+
+
+@scenario("limits")
+def backlog_limit_admits_only_follow_ups(run: Run) -> None:
+    member = run.peer()
+    member.subscribe("s", "out", "group=next")
+    member.close()
+    subject, peer = run.subject(), run.operator()
+    peer.do("connected")
+    peer.do("group", "limit", "out", "next", 1)
+    peer.publish("out", ["first"])
+    subject.subscribe("s", "job", "group=crew")
+    peer.publish("job", numbered(3), "@do=hold,publish")
+    subject.started("s", 1)
+    subject.do("publish", "out", "none", "id=ordinary")
+    answer = subject.answer(subject.send("flush"))
+    expect("backlog limit" in answer[-1], f"a publisher beside a running handler was not limited: {answer}")
+    for id in numbered(3):
+        subject.do("open", id)
+    subject.finished("s", 3)
+    subject.do("flush")
+    peer.subscribe("s", "out", "group=next")
+    same(sorted(peer.started("s", 4)), [*numbered(3), "first"], "the events of the full group")

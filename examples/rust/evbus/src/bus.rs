@@ -81,8 +81,8 @@ impl Bus {
     }
 
     /// Publishes an event with attributes or binary data. `flags` are `EVBUS_LOCAL_ONLY`,
-    /// `EVBUS_REDIS_ONLY`, `EVBUS_NO_HISTORY` and `EVBUS_BATCH` in [`sys`], or 0. Returns
-    /// `EVBUS_SENT_*` bits.
+    /// `EVBUS_REDIS_ONLY`, `EVBUS_NO_HISTORY`, `EVBUS_BATCH` and `EVBUS_FOLLOW_UP` in [`sys`],
+    /// or 0. Returns `EVBUS_SENT_*` bits.
     pub fn send(&self, draft: Draft, flags: i32) -> Result<i32> {
         let event = draft.0?;
         check(unsafe { sys::evbus_publish_event(self.raw(), event.raw(), flags) })

@@ -1,0 +1,51 @@
+package evbus_test
+
+import (
+	"context"
+	"testing"
+
+	"evbus"
+)
+
+func TestFollowUpsPassBacklogLimits(t *testing.T) {
+	t.Parallel()
+	bus := newServer(t).open("shop")
+	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	defer cancel()
+	full, err := bus.Listen(ctx, "out", evbus.Group("next"))
+	must(t, err)
+	must(t, full.Wait(ctx))
+	_, err = bus.PauseGroup(ctx, "out", "next")
+	must(t, err)
+	_, err = bus.LimitGroup(ctx, "out", "next", 1)
+	must(t, err)
+	publish := func(with context.Context, cause *evbus.Event) error {
+		event := &evbus.Event{Type: "out"}
+		event.SetCause(cause)
+		must(t, bus.PublishContext(with, event, 0))
+		return bus.Flush(ctx)
+	}
+	plain := &evbus.Event{}
+	eventually(t, "the group is full", func() bool { return publish(ctx, plain) != nil })
+
+	contexts, jobs := make(chan context.Context, 2), make(chan *evbus.Event)
+	sub, err := bus.Consume(ctx, "job", func(running context.Context, job *evbus.Event) error {
+		contexts <- running
+		select {
+		case jobs <- job:
+		case <-ctx.Done():
+		}
+		return nil
+	}, evbus.Group("crew"), evbus.Workers(1))
+	must(t, err)
+	must(t, sub.Wait(ctx))
+	must(t, bus.Publish("job", 1))
+	must(t, bus.Publish("job", 2))
+	first := take(t, contexts)
+	must(t, publish(first, plain))
+	job := take(t, jobs)
+	take(t, contexts) // so the first handler has ended
+	is(t, publish(first, plain), evbus.ErrFull)
+	must(t, publish(ctx, job))
+	take(t, jobs)
+}
