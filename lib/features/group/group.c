@@ -314,7 +314,8 @@ static void beat(struct evb_group *group)
 {
     EVB_LIST_EACH(&group->members, node)
         evb_member_at(node)->full = false;
-    evb_group_announce_one(group);
+    if (group->announce.calls == 0) /* on a slow Redis, heartbeats would queue without limit */
+        evb_group_announce_one(group);
     if (group->feed && evb_group_stands(group) && !evb_list_empty(&group->members))
         evb_feed_beat(group->feed);
     if (evb_group_stands(group))

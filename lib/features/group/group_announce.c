@@ -168,6 +168,7 @@ static void stand(struct evb_group *group, const struct evb_reply *reply)
 static void on_announced(const struct evb_reply *reply, void *user)
 {
     struct evb_group *group = user;
+    group->announce.calls--;
     if (!reply)
         return;
     if (evb_reply_fits(reply, "[::$$$::::::::$|$]"))
@@ -206,7 +207,7 @@ static void call_member(struct evb_group *group)
                   group->feed ? group->feed->state : keys[EVB_KEY_STREAM]);
         EVB_WORDS(&args.values, name->epoch);
     }
-    evb_group_run(group, EVB_SCRIPT_MEMBER, &args, on_announced);
+    group->announce.calls += evb_group_run(group, EVB_SCRIPT_MEMBER, &args, on_announced);
 }
 
 void evb_group_announce_one(struct evb_group *group)

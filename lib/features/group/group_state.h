@@ -108,6 +108,7 @@ struct evb_group_announcement { /* group_announce.c, and evb_group_enter() */
     int error;
     char why[240];
     bool paused;                   /* by an operator: members start no event */
+    int calls;                     /* unanswered calls of member.lua */
     int64_t stood_us;              /* Unix time of the last successful heartbeat; 0: never */
     int64_t joined_ms;             /* Unix time at which the first heartbeat was sent */
     int64_t empty_ms;              /* Unix time: the group has no older job; 0: unknown */

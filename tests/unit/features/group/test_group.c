@@ -30,6 +30,27 @@ START_TEST(asks)
 }
 END_TEST
 
+/* Otherwise a slow Redis gets heartbeats faster than it answers, and results queue behind them. */
+START_TEST(heartbeat_waits_for_the_previous_one)
+{
+    int ok = 0;
+    evbus_sub *sub = join(&ok);
+    struct evb_group *group = stands();
+    int before = members;
+    for (int i = 0; i < 3; i++) {
+        group->all->beat_at_ms = 0;
+        evb_group_on_timer(group->all);
+    }
+    await_answers(group);
+    ck_assert_int_eq(members, before + 1);
+    group->all->beat_at_ms = 0;
+    evb_group_on_timer(group->all);
+    await_answers(group);
+    ck_assert_int_eq(members, before + 2);
+    evbus_unsubscribe(sub);
+}
+END_TEST
+
 static int gaps;
 
 static int on_gap(evbus_sub *sub, evbus_event *event, void *user)
@@ -725,6 +746,7 @@ int main(void)
     tcase_add_test(all, asks);
     tcase_add_test(all, the_stream_has_gone);
     tcase_add_test(all, the_stream_is_older);
+    tcase_add_test(all, heartbeat_waits_for_the_previous_one);
     tcase_add_loop_test(all, refused, 0, (int)EVB_COUNT(refusals));
     tcase_add_loop_test(all, closes, 0, 2);
     tcase_add_loop_test(all, closes_while_it_reads, 0, (int)EVB_COUNT(last_ones));
