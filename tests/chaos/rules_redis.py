@@ -9,6 +9,7 @@ from logs import Key, Run
 
 HEARTBEAT_COMMANDS = 40  # of one process in one partition, including those in scripts
 UNTRIMMED_EVENTS = 100  # one node of a stream
+CALL_EVENTS = 256  # a history with coalesced events is trimmed in whole calls of append.lua
 # From evbus_protocol(7), without the prefix and the hash tag.
 PERMANENT_KEYS = r"group:\{\}|(group|feed|line):\{\}:.*|later:\{\}.*|history:\{\}:partitions"
 BACKLOG_KEYS = r"(group|retry|line):\{\}:.*|later:\{\}(:order|:taken)?"
@@ -29,7 +30,8 @@ def history_excess(run: Run, key: Key) -> str:
     settings = next(iter(run.processes.values())).settings
     events = int(settings.get("history.max.events", 1000000)) / run.partition_count
     size = int(settings.get("history.max.bytes", 256 << 20)) / run.partition_count
-    if key.length > events * 1.1 + UNTRIMMED_EVENTS:
+    coalesces = any(process.settings.get("publish.coalesce") == "yes" for process in run.processes.values())
+    if key.length > events * 1.1 + UNTRIMMED_EVENTS + CALL_EVENTS * coalesces:
         return f"has {key.length} events; its limit is {events:.0f}"
     return f"takes {key.size} bytes; its limit is {size:.0f}" if key.size > size * 1.1 else ""
 
