@@ -59,7 +59,8 @@ static void forget_publishers(struct evb_progress *progress, uint64_t now_ms)
 {
     EVB_LIST_EACH(&progress->by_age, node) {
         struct publisher *oldest = publisher_of(node);
-        if (progress->publishers.count < EVB_SEEN_NODES && oldest->ms + EVB_SEEN_IDLE_MS > now_ms)
+        bool is_recent = oldest->ms + EVB_SEEN_IDLE_MS > now_ms;
+        if (progress->publishers.count < (is_recent ? EVB_SEEN_NODES : EVB_PROGRESS_PUBLISHERS))
             break;
         evb_list_remove(node);
         evb_map_unlink(&progress->publishers, &oldest->slot);

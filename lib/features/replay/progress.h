@@ -30,6 +30,10 @@
 #include "redis/history/reader.h"
 #include <pthread.h>
 
+/* The latest publishers are remembered however old their events are: after a rollback, reading
+ * resumes several hundred events earlier, which may have been days ago. */
+enum { EVB_PROGRESS_PUBLISHERS = 1024 };
+
 enum evb_progress_state {
     EVB_PROGRESS_PAUSED,      /* another process may hold the lease */
     EVB_PROGRESS_SEEKING,     /* the server has not confirmed the position yet */

@@ -483,12 +483,33 @@ START_TEST(silent_publishers_are_forgotten)
     w = (struct world){.kind = LAGGING};
     publish(0);
     start_process();
-    for (int i = 0; i < PUBLISHERS; i++) {
-        struct entry entry = {{1 + (uint64_t)i * EVB_SEEN_IDLE_MS * 2 / 3, 2}, i, 1};
+    for (int i = 0; i < 2 * EVB_PROGRESS_PUBLISHERS; i++) {
+        char node[EVB_NODE_LENGTH + 1];
+        struct entry entry = {{1 + (uint64_t)i * EVB_SEEN_IDLE_MS, 2}, 0, 1};
         evbus_event event = event_of(entry, EVBUS_ORIGIN_REDIS);
+        snprintf(node, sizeof node, "%016x", (unsigned)i);
+        event.node.ptr = node;
         evb_progress_offer(&w.progress, &event, EVB_PROGRESS_FRESH, count, &delivered);
     }
-    ck_assert_uint_eq(w.progress.publishers.count, 2);
+    ck_assert_uint_eq(w.progress.publishers.count, EVB_PROGRESS_PUBLISHERS);
+    evb_progress_fini(&w.progress);
+}
+END_TEST
+
+START_TEST(rereading_across_a_long_pause_repeats_nothing)
+{
+    int delivered = 0;
+    w = (struct world){.kind = LAGGING};
+    publish(0);
+    start_process();
+    evbus_event before = event_of((struct entry){{1000, 2}, 0, 1}, EVBUS_ORIGIN_REPLAY);
+    evbus_event after =
+        event_of((struct entry){{3 * (uint64_t)EVB_SEEN_IDLE_MS, 3}, 1, 1}, EVBUS_ORIGIN_REPLAY);
+    evb_progress_offer(&w.progress, &before, EVB_PROGRESS_STORED, count, &delivered);
+    evb_progress_offer(&w.progress, &after, EVB_PROGRESS_STORED, count, &delivered);
+    evb_progress_roll_back(&w.progress, (struct evb_position){999, 1});
+    evb_progress_offer(&w.progress, &before, EVB_PROGRESS_STORED, count, &delivered);
+    ck_assert_int_eq(delivered, 2);
     evb_progress_fini(&w.progress);
 }
 END_TEST
@@ -503,6 +524,7 @@ int main(int argc, char **argv)
     tcase_add_test(tests, a_forged_number_hides_nothing);
     tcase_add_test(tests, falling_behind_first_reads_from_that_event);
     tcase_add_test(tests, silent_publishers_are_forgotten);
+    tcase_add_test(tests, rereading_across_a_long_pause_repeats_nothing);
     suite_add_tcase(suite, tests);
     return suite_run(suite, argc, argv);
 }
