@@ -94,10 +94,10 @@ def retention_passed(run: Run, event: Event, by: float) -> bool:
 
 
 def could_resend(run: Run, event: Event, failover: Failover) -> bool:
-    """Whether the publisher lived to reach the new master."""
+    """Whether the publisher lived to reach the new master, and the next failover kept what it sent there."""
     return survived(run, event.publisher) or any(
         later.publisher is event.publisher and later.type == event.type and later.outcome == ACKED
-        and later.at > failover.end for later in run.events.values())
+        and later.at > failover.end and not rollbacks(run, later) for later in run.events.values())
 
 
 def may_be_lost(run: Run, event: Event) -> bool:

@@ -8,7 +8,7 @@ from facts import Finding
 from logs import Key, Run
 
 HEARTBEAT_COMMANDS = 40  # of one process in one partition, including those in scripts
-UNTRIMMED_EVENTS = 100  # one node of a stream
+UNTRIMMED_EVENTS, UNTRIMMED_BYTES = 100, 4096  # one node of a stream
 CALL_EVENTS = 256  # a history with coalesced events is trimmed in whole calls of append.lua
 # From evbus_protocol(7), without the prefix and the hash tag.
 PERMANENT_KEYS = r"group:\{\}|(group|feed|line):\{\}:.*|later:\{\}.*|history:\{\}:partitions"
@@ -33,7 +33,7 @@ def history_excess(run: Run, key: Key) -> str:
     coalesces = any(process.settings.get("publish.coalesce") == "yes" for process in run.processes.values())
     if key.length > events * 1.1 + UNTRIMMED_EVENTS + CALL_EVENTS * coalesces:
         return f"has {key.length} events; its limit is {events:.0f}"
-    return f"takes {key.size} bytes; its limit is {size:.0f}" if key.size > size * 1.1 else ""
+    return f"takes {key.size} bytes; its limit is {size:.0f}" if key.size > size * 1.1 + UNTRIMMED_BYTES else ""
 
 
 def excess(run: Run, key: Key) -> str:

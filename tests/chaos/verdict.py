@@ -55,7 +55,7 @@ RELEASED_FAULTS = {
     "durable-delivery": "a durable subscription that began on an empty history does not report trimming",
     "leader-delivery": "a leader does not report that either, and misses events while a Cluster partition reconnects",
     "group-delivery": "a group misses events that a publisher does not resend, and retention removes dead letters",
-    "checkpoint-duplicates": "a failover repeats events, and rewinds or freezes the checkpoint",
+    "checkpoint-duplicates": "a failover repeats events; it or trimming can rewind or freeze the checkpoint",
     "outcomes-are-reported": "publishing fails in a handler during shutdown, or for a large event in an outbox file",
     "scheduled-once": "a failover can double or undo a scheduled event or its cancellation; order and timing vary",
     "fencing-tokens": "a failover can bring back an older token",
@@ -73,7 +73,7 @@ def can_occur_in_release(run: Run, name: str, finding: Finding) -> bool:
         return finding.circumstance == "refused"
     if finding.circumstance in ("dead letter trimmed", "timing"):
         return True
-    if name in ("durable-delivery", "leader-delivery") and any(run.trims.values()):
+    if name in ("durable-delivery", "leader-delivery", "checkpoint-duplicates") and any(run.trims.values()):
         return True
     return name in RELEASED_FAULTS and bool(run.failovers)
 
