@@ -698,6 +698,17 @@ START_TEST(settles)
 }
 END_TEST
 
+/* Only member.lua gives that stream its expiry. */
+START_TEST(waking_a_reader_creates_no_key)
+{
+    run(EVB_SCRIPT_RING, "1", STREAM, NULL);
+    ck_assert_int_eq(server_command(server, "EXISTS " STREAM), 0);
+    MEMBER("workers", "60000");
+    run(EVB_SCRIPT_RING, "1", STREAM, NULL);
+    ck_assert_int_eq(server_command(server, "XLEN " STREAM), 1);
+}
+END_TEST
+
 #define BACK(entry, how, times)                                                                    \
     run(EVB_SCRIPT_REQUEUE, "1", STREAM, entry, how, times, "60000", NULL)
 #define TAKEOVER(idle, from, who, leaver, patient)                                                 \
@@ -938,6 +949,7 @@ int main(int argc, char **argv)
     tcase_add_test(tests, hands_out);
     tcase_add_test(tests, tells_whom_it_did_not_reach);
     tcase_add_test(tests, settles);
+    tcase_add_test(tests, waking_a_reader_creates_no_key);
     tcase_add_test(tests, gives_back);
     tcase_add_test(tests, takes_over);
     tcase_add_test(tests, runs_alone_after_two_crashes);
