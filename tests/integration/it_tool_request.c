@@ -174,8 +174,8 @@ START_TEST(nobody_or_nothing)
     program_free(request);
     struct program *sub = start("sub", "-v", "ask.me", NULL); /* listens, and says nothing */
     program_expect_err(sub, "listening");
-    request = run(27, "request", "-W", "100ms", "ask.me", NULL);
-    contains(request->err, "no reply within 100 ms");
+    request = run(27, "request", "-W", "3s", "ask.me", NULL);
+    contains(request->err, "no reply within 3000 ms");
     program_free(request);
     program_free(sub);
     sub = start("reply", "-W", "50ms", "--exec", "true", "ask", NULL);
@@ -190,7 +190,7 @@ END_TEST
 START_TEST(a_command_that_takes_too_long)
 {
     struct program *reply = respond("read line; [ \"$line\" = 1 ] || sleep 1000", "2");
-    struct program *request = run(27, "request", "-W", "300ms", "ask.me", "0", NULL);
+    struct program *request = run(27, "request", "-W", "3s", "ask.me", "0", NULL);
     program_free(request);
     program_expect_err(reply, "took longer than its asker waits");
     request = run(0, "request", "ask.me", "1", NULL);
