@@ -1,5 +1,5 @@
 Name:           libevbus
-Version:        0.3.0
+Version:        0.4.0
 Release:        1%{?dist}
 Summary:        Event bus library with in-process and Redis delivery
 License:        MIT
@@ -82,6 +82,9 @@ rm %{buildroot}%{_libdir}/libevbus.a
 %{_mandir}/man5/*
 
 %changelog
+* Sun Dec 27 2026 The libevbus authors <packages@libevbus.invalid> - 0.4.0-1
+- New release
+
 * Sat Dec 26 2026 The libevbus authors <packages@libevbus.invalid> - 0.3.0-1
 - New release
 
