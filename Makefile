@@ -182,7 +182,7 @@ MAKE_ALL = $(MAKE) --no-print-directory $(if $(filter -j%,$(MAKEFLAGS)),,-j$(CPU
 AFTER_DEPS := $(filter deps deps-build deps-all,$(MAKECMDGOALS))
 
 # It keeps for evbus.pc what a static program links besides.
-$(B)/deps.ok: Makefile $(call setting_files,PKG_CONFIG) | $(AFTER_DEPS)
+$(B)/deps.ok: Makefile $(call setting_files,PKG_CONFIG HIREDIS_VERSION) | $(AFTER_DEPS)
 	@lacks=; for need in 'hiredis >= 0.14' $(filter-out hiredis,$(PKGS)); do \
 	$(PKG_CONFIG) --exists "$$need" || lacks="$$lacks, $$need"; done; \
 	[ -z "$$lacks" ] || { echo "libevbus needs$${lacks#,}, which $(PKG_CONFIG) does not find: run \"make deps-build\"." >&2; exit 1; }
@@ -224,15 +224,12 @@ $(B)/$(SO_LINK): $(B)/$(SO)
 $(B)/evbus-ffi.h: include/evbus.h Makefile | $(B)/deps.ok
 	$(call say,GEN)sed '/^#include/d; s/int64_t/long long/g; s/size_t/unsigned long/g' $< | $(CC) -E -P -U__GNUC__ -x c -o $@ -
 
-# Programs that use only the public header, as anybody's would.
-PROGRAM_CFLAGS = $(STD) $(WARN) $(HARDEN) -fPIE -Iinclude $(CPPFLAGS) $(CFLAGS)
+# Programs that use only the public header, as anybody's would. Some also include headers of the library's dependencies.
+PROGRAM_CFLAGS = $(STD) $(WARN) $(HARDEN) -fPIE -Iinclude $(PKG_CFLAGS) $(CPPFLAGS) $(CFLAGS)
 
 $(B)/examples/%.o: examples/%.c Makefile $(COMPILE_SETTINGS) | $(B)/jansson.ok
 	@mkdir -p $(@D)
 	$(call say,CC,$<)$(CC) $(PROGRAM_CFLAGS) $(JSON_CFLAGS) -MMD -MP -c $< -o $@
-
-# evbus doctor speaks to Redis by itself.
-$(B)/examples/tools/evbus/doctor/%.o: PROGRAM_CFLAGS += $(PKG_CFLAGS)
 
 $(B)/evbus: $(TOOL_OBJ) $(B)/libevbus.a
 	$(call say,LD)$(CC) $(CFLAGS) $(PROGRAM_LINK) $(LDFLAGS) -o $@ $^ $(PKG_LIBS) $(JSON_LIBS) $(ICONV_LIBS) -pthread
