@@ -57,7 +57,7 @@ rpm: $(PACKAGES)/$(DIST).tar.gz
 # ABI: each released library is the measure. What is new may be there, what was there must be as it was.
 ABI_OF = $(B)/libevbus.so
 abicheck: $(RELEASES:%=abicheck-%)
-	tests/packaging/symbol_versions.sh $(RB)/$(lastword $(RELEASES))/build/libevbus.so $(ABI_OF)
+	tests/packaging/symbol_versions.sh $(RB)/$(NEWEST_RELEASE)/build/libevbus.so $(ABI_OF)
 
 $(RELEASES:%=abicheck-%): abicheck-%: $(RB)/%/build/libevbus.so $(ABI_OF)
 	abidiff --no-added-syms --headers-dir1 $(RB)/$*/include --headers-dir2 include --drop-private-types $^

@@ -1,7 +1,6 @@
 # The randomized test of everything together; see README.md in this folder.
-# The release whose processes run beside the library under test.
-CHAOS_RELEASE := ca1d585
-CHAOS_PROGRAMS := $(B)/chaos-process $(RB)/$(CHAOS_RELEASE)/chaos-process $(B)/chaos-detour.so \
+# Processes of the newest release run beside the library under test.
+CHAOS_PROGRAMS := $(B)/chaos-process $(RB)/$(NEWEST_RELEASE)/chaos-process $(B)/chaos-detour.so \
 	$(B)/clock_ahead.so
 CHAOS = B=$(B) python3 -B tests/chaos/main.py
 
@@ -9,7 +8,7 @@ $(B)/chaos-process: tests/chaos/process.c $(B)/libevbus.a
 	$(call say,LD)$(CC) $(PROGRAM_CFLAGS) $(PROGRAM_LINK) $(LDFLAGS) -o $@ $^ $(PKG_LIBS) -pthread
 
 $(RB)/%/chaos-process: tests/chaos/process.c $(RB)/%/build/libevbus.so
-	$(call released_member,$(@D)/include,$(@D)/build) -pthread $(if $(filter $(CHAOS_RELEASE),$*),-DRELEASED)
+	$(call released_member,$(@D)/include,$(@D)/build) -pthread $(if $(filter ca1d585,$*),-DRELEASED)
 
 $(B)/chaos-detour.so: tests/chaos/detour.c $(call setting_files,CC)
 	$(call say,LD)$(CC) $(STD) $(WARN) -O1 -fPIC -shared -o $@ $<

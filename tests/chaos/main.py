@@ -19,9 +19,10 @@ from run import run_plan
 from system import BUILD, SetupError, spawn
 from verdict import describe, judge
 
-RELEASED = BUILD / "released/ca1d585/chaos-process"
-PROGRAMS = {"current": BUILD / "chaos-process", "asan": BUILD / "asan/chaos-process", "ca1d585": RELEASED,
-            "b9fba915": BUILD / "released/b9fba915/chaos-process"}
+RELEASES = ("ca1d585", "b9fba915", "91d55a77")
+PROGRAMS = {"current": BUILD / "chaos-process", "asan": BUILD / "asan/chaos-process",
+            **{release: BUILD / "released" / release / "chaos-process" for release in RELEASES}}
+RELEASED = PROGRAMS[RELEASES[-1]]
 SEED_SECONDS = 420
 
 
