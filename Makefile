@@ -199,7 +199,8 @@ $(B)/lib/%.o: lib/%.c Makefile $(LIB_SETTINGS) | $(B)/deps.ok
 	$(call say,CC,$<)$(CC) $(LIB_CFLAGS) -MMD -MP -c $< -o $@
 
 # The scripts that run in Redis become one C file.
-$(B)/gen/scripts.c: lib/redis/scripts/embed.awk lib/redis/conn/script.h $(wildcard lib/redis/scripts/*.lua) Makefile
+$(B)/gen/scripts.c: lib/redis/scripts/embed.awk lib/redis/conn/script.h Makefile \
+		$(wildcard lib/redis/scripts/*/*.lua lib/redis/scripts/*/includes/*.lua)
 	@mkdir -p $(@D)
 	$(call say,GEN)awk -f $< lib/redis/conn/script.h >$@
 

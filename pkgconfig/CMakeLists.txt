@@ -19,7 +19,7 @@ string(REGEX REPLACE "[[*?]" "[\\0]" top_glob "${top}")
 file(GLOB_RECURSE sources CONFIGURE_DEPENDS RELATIVE ${top} ${top_glob}/lib/*.c)
 list(FILTER sources EXCLUDE REGEX ^lib/testing/)
 list(TRANSFORM sources PREPEND ${top}/)
-file(GLOB scripts CONFIGURE_DEPENDS ${top_glob}/lib/redis/scripts/*)
+file(GLOB_RECURSE scripts CONFIGURE_DEPENDS ${top_glob}/lib/redis/scripts/*)
 set(embedded ${CMAKE_CURRENT_BINARY_DIR}/scripts.c)
 add_custom_command(OUTPUT ${embedded} DEPENDS ${scripts} ${top}/lib/redis/conn/script.h WORKING_DIRECTORY ${top}
     COMMAND awk -f lib/redis/scripts/embed.awk lib/redis/conn/script.h > ${embedded} VERBATIM)

@@ -20,7 +20,7 @@ evbus_scripts = custom_target('evbus-scripts',
   output: 'scripts.c',
   capture: true,
   command: [evbus_in_top, 'awk -f lib/redis/scripts/embed.awk lib/redis/conn/script.h'],
-  depend_files: run_command(evbus_in_top, 'printf "../%s " lib/redis/conn/script.h lib/redis/scripts/*',
+  depend_files: run_command(evbus_in_top, 'find lib/redis/conn/script.h lib/redis/scripts -type f | sed s,^,../,',
     check: true).stdout().split())
 
 evbus = static_library('evbus', evbus_sources, evbus_scripts,

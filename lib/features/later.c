@@ -1,7 +1,7 @@
 /*
- * later.c - scheduled events. append.lua stores them in Redis (later.lua), and any bus can publish
- * the due ones by running due.lua. Each bus keeps a timer for the next due time. A bus that finds
- * the events already published backs off in favour of the faster bus. Loop only.
+ * later.c - scheduled events. append.lua stores them in Redis (schedule_store.lua), and any bus can
+ * publish the due ones by running publish_due.lua. Each bus keeps a timer for the next due time. A
+ * bus that finds the events already published backs off in favour of the faster bus. Loop only.
  */
 #include "base/alloc.h"
 #include "base/clock.h"
@@ -13,17 +13,17 @@
 #include <string.h>
 
 enum {
-    AT_ONCE = 128,   /* maximum number of events per call of due.lua */
+    AT_ONCE = 128,   /* maximum number of events per call of publish_due.lua */
     LEASE_MS = 5000, /* how long a bus of version 0.1.0 holds events that it has taken */
     BEHIND_MS = 20,  /* max. backoff after 2 lost races in a row; doubles with each further one */
     MOST_BEHIND = 7, /* limit on `behind`, and thus on the backoff */
-    DEPUTY = 3,      /* the same limit for the deputy, the standby bus that due.lua chooses */
+    DEPUTY = 3,      /* the same for the deputy, the standby bus that publish_due.lua chooses */
     BEATS = 12,      /* heartbeats between polls for unannounced events */
     STEP_MS = 100,   /* a smaller change of the server's clock may be network latency */
     UNDECLARED_MOST = 8 /* calls in a row with undeclared group keys before a pause */
 };
 
-enum { /* the items of due.lua's reply */
+enum { /* the items of publish_due.lua's reply */
        REPLY_WAIT,
        REPLY_DEPUTY,
        REPLY_DONE,
@@ -121,8 +121,8 @@ static void add_values(struct later_part *later, struct evb_words *values)
 
 static void on_due(const struct evb_reply *reply, void *user);
 
-/* A bus without a history may lack permission for scripts, so it runs due.lua only if scheduled
- * events may exist. */
+/* A bus without a history may lack permission for scripts, so it runs publish_due.lua only if
+ * scheduled events may exist. */
 static bool takes_part(const struct later_part *later)
 {
     struct evb_redis *redis = &later->part->redis;

@@ -1,8 +1,8 @@
 /*
  * group_index.h - which groups types have, as publishers know it: read from the registry in Redis
- * (scripts/registry.lua) before the shard is READY and whenever members tell on the channel for
+ * (registry.lua) before the shard is READY and whenever members tell on the channel for
  * it. A call that publishes declares the groups' streams; if the registry has others, the call does
- * nothing, and its answer tells them. The same holds for pattern groups (scripts/patterns.lua).
+ * nothing, and its answer tells them. The same holds for pattern groups (patterns.lua).
  * Loop only.
  */
 #ifndef EVB_REDIS_GROUPED_H
@@ -27,7 +27,7 @@ struct evb_group_types {
     struct evb_map map; /* channel -> its groups (group_index.c), owned */
     size_t bytes;       /* of the groups' streams */
     bool all;           /* there are too many to know: each type may have some */
-    bool scheduled;     /* the registry says that scheduled events wait (later.lua) */
+    bool scheduled;     /* the registry says that scheduled events wait (schedule_store.lua) */
     int64_t soonest_ms; /* Unix time: when the first group is over; INT64_MAX */
     int64_t seen_ms;    /* Unix time: when a bus was last recorded as connected; 0: never */
     /* owned: four strings for each pattern group: how its channels begin, and its three keys */

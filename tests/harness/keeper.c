@@ -353,7 +353,7 @@ static char *on_eval(char **word, int count, void *user)
     static const int by_keys[] = {KEEPER_CURSOR, KEEPER_READ, KEEPER_FENCE};
     char *reply;
     size_t length;
-    if (keys >= 1 && strstr(word[2 + keys], "later:")) /* due.lua: no event is scheduled */
+    if (keys >= 1 && strstr(word[2 + keys], "later:")) /* publish_due.lua: no event is scheduled */
         return strdup("*6\r\n:-1\r\n:0\r\n:0\r\n$0\r\n\r\n$0\r\n\r\n*0\r\n");
     FILE *out = open_memstream(&reply, &length);
     ck_assert(out && keys >= 1 && keys != 4);

@@ -116,7 +116,8 @@ names_differ() {
 }
 
 check 'layering, lengths, who knows hiredis' awk -v src="${order[*]}" -f tests/static/structure.awk "${files[@]}"
-check 'lengths of Lua scripts and functions' awk -f tests/static/lua_lengths.awk lib/redis/scripts/*.lua lib/testing/*.lua
+check 'lengths of Lua scripts and functions' awk -f tests/static/lua_lengths.awk \
+    lib/redis/scripts/*/*.lua lib/redis/scripts/*/includes/*.lua lib/testing/*.lua
 check 'an object uses only symbols of the objects before it' symbols_in_order
 check 'every file of lib/ stands in SRC' sources_listed
 check 'no two of them have the same name' names_differ

@@ -12,7 +12,7 @@
 
 struct settle {
     struct evb_admin base;
-    struct evb_args args;         /* owned: of letter.lua, kept for a repeated call */
+    struct evb_args args;         /* owned: of settle_letter.lua, kept for a repeated call */
     char group[2 * EVB_TYPE_MAX]; /* "GROUP of TYPE", for an error message */
 
     /* while the letter is looked up by its id */
@@ -97,7 +97,7 @@ static bool has_data(const evbus_event *letter)
     return letter->data.ptr || !reason || !strstr(reason, "(event.max.bytes");
 }
 
-/* ---- calling letter.lua ---- */
+/* ---- calling settle_letter.lua ---- */
 
 static bool ask(struct evb_admin *base)
 {
@@ -147,7 +147,7 @@ static int check(const evbus_event *letter, const char *name, bool back)
     return 0;
 }
 
-/* Adds the keys and values with which letter.lua requeues the event. */
+/* Adds the keys and values with which settle_letter.lua requeues the event. */
 static void add_retry_args(struct settle *call, const evbus_event *letter)
 {
     struct evb_partition *part = call->base.part;

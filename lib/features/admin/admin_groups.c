@@ -28,7 +28,7 @@ struct groups {
     char *pattern; /* owned; NULL: all types */
     struct evb_partition *last;
     enum stage stage;
-    char cursor[EVB_POSITION_TEXT + 40]; /* of the registry, or of tally.lua */
+    char cursor[EVB_POSITION_TEXT + 40]; /* of the registry, or of count_letters.lua */
     struct evb_rows rows;                /* by "TYPE\0GROUP" */
     size_t asked;                        /* rows that are complete or requested */
     size_t looked;                       /* rows that are complete except for their dead letters */

@@ -1,6 +1,6 @@
 /*
- * admin_holder.h - the calls of holder.lua, which reads the key of a durable subscription or a
- * leader. Loop only.
+ * admin_holder.h - the calls of control_lease.lua, which reads the key of a durable subscription or
+ * a leader. Loop only.
  */
 #ifndef EVB_ADMIN_HOLDER_H
 #define EVB_ADMIN_HOLDER_H
@@ -15,7 +15,7 @@ struct evb_holder { /* borrowed from the reply */
     struct evb_reply *const *checkpoints; /* each {pattern or "", "position epoch" or ""} */
 };
 
-/* Calls holder.lua in call->part with `mode`: "read", "list" or "delete". The reply goes to
+/* Calls control_lease.lua in call->part with `mode`: "read", "list" or "delete". The reply goes to
  * call->take(). False: no memory. */
 bool evb_holder_ask(struct evb_admin *call, const char *kind, const char *name, const char *mode);
 /* 0, or EVBUS_EPARSE. */

@@ -8,7 +8,7 @@
 #include "redis/shard/access.h"
 #include <string.h>
 
-enum { NO_GROUP = -1, IS_WAITING = -2, IN_FLIGHT = -3 }; /* results of job.lua */
+enum { NO_GROUP = -1, IS_WAITING = -2, IN_FLIGHT = -3 }; /* results of control_job.lua */
 
 struct job_control {
     struct evb_admin base;

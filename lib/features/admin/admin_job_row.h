@@ -23,7 +23,7 @@ struct evb_job_row { /* borrowed texts; NULL or "": none */
     enum evb_job_state state;
     const char *id, *type, *time, *position; /* of the event */
     const char *group, *group_type;
-    const char *place; /* as jobs.lua reports it; or the dead letter's id */
+    const char *place; /* as list_jobs.lua reports it; or the dead letter's id */
     const char *holder, *reason;
     int64_t attempts, due_ms;
 };

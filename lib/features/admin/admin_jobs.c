@@ -322,7 +322,7 @@ static bool ask_scheduled(struct jobs *all)
                               &all->base);
 }
 
-/* See waiting.lua. */
+/* See list_scheduled.lua. */
 static int take_scheduled(struct jobs *all, const struct evb_reply *reply)
 {
     const struct evb_reply *last = reply->item[2];
@@ -368,7 +368,7 @@ static bool ask_group(struct jobs *all)
                          &all->base);
 }
 
-/* See jobs.lua. */
+/* See list_jobs.lua. */
 static int take_group(struct jobs *all, const struct evb_reply *reply)
 {
     const struct group *group = group_at(all, all->index);
@@ -441,7 +441,7 @@ static void add_letter(struct jobs *all, const evbus_event *letter, const char *
     add_row(all, &row);
 }
 
-/* See letters.lua. */
+/* See list_letters.lua. */
 static int take_letters(struct jobs *all, const struct evb_reply *reply)
 {
     add_scanned(all, reply->item[3]);

@@ -1,6 +1,6 @@
 /*
  * key_lease.h - leases: a key in Redis that holds its owner for a time, or the word "done". One
- * script call each (redis/scripts/lease.lua). An owner that takes its lease again has
+ * script call each (redis/scripts/claim/update_claim.lua). An owner that takes its lease again has
  * the whole time anew: so a lease is renewed, and asked for again when a connection broke before
  * the answer, with the same owner. Loop only.
  */
@@ -41,9 +41,9 @@ typedef void (*evb_key_lease_fn)(struct evb_key_lease *lease,
 struct evb_key_lease {
     /* fixed while it is asked for */
     const char *key, *owner; /* borrowed */
-    /* Borrowed. Of an event's claim, whose `key` is that of its id (lease.lua); else NULL. */
+    /* Borrowed. Of an event's claim, whose `key` is its id's (update_claim.lua); else NULL. */
     const char *note_key, *type_key, *type;
-    int64_t ttl_ms;          /* of the call that is asked for next */
+    int64_t ttl_ms; /* of the call that is asked for next */
     evb_key_lease_fn fn;
     struct evb_asks *asks; /* borrowed; the last call's */
 

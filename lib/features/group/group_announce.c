@@ -12,10 +12,10 @@
 #include <stdio.h>
 
 enum { BEATS = 4 }; /* a group outlives at least this many missed heartbeats */
-/* Redis copies the entries that member.lua examines, so they are examined at most this often. */
+/* Redis copies the entries that join.lua examines, so they are examined at most this often. */
 enum { EXAMINE_MS = 2000 };
 
-/* The reply of member.lua. */
+/* The reply of join.lua. */
 enum {
     EXISTED,
     CREATED,

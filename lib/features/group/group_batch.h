@@ -1,7 +1,7 @@
 /*
- * group_batch.h - combines the periodic calls of idle groups into calls of batch.lua, one for up to
- * 100 groups. A call that fails there is repeated by itself, so that its caller gets Redis's own
- * error and no other group is affected. Later commands may therefore overtake it. Loop only.
+ * group_batch.h - combines the periodic calls of idle groups into calls of run_batch.lua, one for
+ * up to 100 groups. A call that fails there is repeated by itself, so that its caller gets Redis's
+ * own error and no other group is affected. Later commands may therefore overtake it. Loop only.
  */
 #ifndef EVB_GROUP_BATCH_H
 #define EVB_GROUP_BATCH_H
@@ -21,8 +21,9 @@ struct evb_batch_caller {
 
 void evb_batcher_init(struct evb_batcher *batcher, struct evb_redis *redis);
 void evb_batcher_fini(struct evb_batcher *batcher); /* discards the pending replies */
-/* Both add a call, and then the first owns the contents of `args`. False: no memory, or batch.lua
- * lacks the script. `words` ends with NULL, and its second item is the command's only key. */
+/* Both add a call, and then the first owns the contents of `args`. False: no memory, or
+ * run_batch.lua lacks the script. `words` ends with NULL, and its second item is the command's only
+ * key. */
 bool evb_batcher_run(struct evb_batcher *batcher, enum evb_script script, struct evb_args *args,
                      struct evb_batch_caller caller);
 bool evb_batcher_command(struct evb_batcher *batcher, const char *const words[],

@@ -1,4 +1,4 @@
-/* group_dead_store.c - calls bury.lua and upkeep.lua. Loop only. */
+/* group_dead_store.c - calls bury.lua and maintain.lua. Loop only. */
 #include "features/group/group_dead_store.h"
 #include "base/alloc.h"
 #include "base/clock.h"

@@ -196,7 +196,7 @@ static void report_loss(struct evb_group *group, const char *times)
     }
 }
 
-/* member.lua examines only the stream, and so misses the events that waited for their key. */
+/* join.lua examines only the stream, and so misses the events that waited for their key. */
 static void check_for_rollback(struct evb_feed *feed)
 {
     struct evb_group *group = feed->group;

@@ -23,7 +23,7 @@ static void on_held(const struct evb_reply *reply, void *user)
     evb_group_on_reply(reply, group);
 }
 
-/* In a pattern group, held.lua leaves out the entries that another member has taken over. */
+/* In a pattern group, renew.lua leaves out the entries that another member has taken over. */
 static void renew(struct evb_group *group, const char *const entry[], size_t count)
 {
     const char *key = group->name.key, *consumer = group->all->wire.consumer;

@@ -1,4 +1,4 @@
-/* group_reclaim.c - takes over the jobs of dead members, with takeover.lua. Loop only. */
+/* group_reclaim.c - takes over the jobs of dead members, with take_over.lua. Loop only. */
 #include "features/group/group_reclaim.h"
 #include "base/clock.h"
 #include "features/group/group_dead_store.h"
@@ -9,7 +9,7 @@
 #include <string.h>
 
 enum { LOSSES_MOST = 3 };      /* after this many, the entry is assumed to be the cause */
-enum { MUST_RUN_ALONE = 2 };   /* in the reply of takeover.lua */
+enum { MUST_RUN_ALONE = 2 };   /* in the reply of take_over.lua */
 enum { ALONE_MS = 5 * 60000 }; /* a job that hangs must not stop its member for ever */
 enum { BATCH_MS = 1000 };      /* a step claims as many jobs as the members finish in this time */
 
@@ -163,7 +163,7 @@ static void fetch(struct evb_group *group, struct evb_reply *const found[], size
     end_step(group, EVB_TAKEOVER_NEEDS_ROOM, true);
 }
 
-/* See takeover.lua. After a failure, the search waits until it is requested again. */
+/* See take_over.lua. After a failure, the search waits until it is requested again. */
 static void on_found(const struct evb_reply *reply, void *user)
 {
     struct evb_group *group = user;

@@ -90,7 +90,7 @@ static void on_requeued(const struct evb_reply *reply, void *user)
     on_told(group, reply, &group->told_backs, &group->backs);
 }
 
-/* freed.lua also releases ordering keys, and skips entries that another member has taken over. */
+/* settle_ordered.lua also releases ordering keys, and skips entries that were taken over. */
 static bool send_acks(struct evb_group *group, struct evb_hold *const hold[], size_t count)
 {
     struct evb_args args = {0};

@@ -94,7 +94,7 @@ static void offer(struct evb_member *member, int64_t fewest)
     member->finished = 0;
 }
 
-/* See peers.lua. */
+/* See check_peers.lua. */
 static void on_peers(const struct evb_reply *reply, void *user)
 {
     struct evb_group *group = user;

@@ -123,7 +123,7 @@ struct evb_group_announcement { /* group_announce.c, and evb_group_enter() */
     char why[240];
     bool paused;                   /* by an operator: members start no event */
     bool is_idle;                  /* the last heartbeat found no job in the group */
-    int calls;                     /* unanswered calls of member.lua */
+    int calls;                     /* unanswered calls of join.lua */
     int64_t stood_us;              /* Unix time of the last successful heartbeat; 0: never */
     int64_t joined_ms;             /* Unix time at which the first heartbeat was sent */
     int64_t empty_ms;              /* Unix time: the group has no older job; 0: unknown */
@@ -169,7 +169,7 @@ struct evb_group_takeover { /* group_reclaim.c */
     bool repeats;                /* the current search may have begun too early */
     char from[EVB_GROUP_FROM];   /* where it continues */
     struct evb_group_hand found; /* the entry that is being fetched; id "": none */
-    int64_t asked_ms;            /* monotonic: the last call of takeover.lua */
+    int64_t asked_ms;            /* monotonic: the last call of take_over.lua */
     char lost_id[EVB_ENTRY_ID];  /* the last entry during whose fetch the connection closed */
     int losses;                  /* how often in a row that happened */
 

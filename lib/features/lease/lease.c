@@ -476,7 +476,7 @@ static void add_checkpoint(struct evb_words *words, struct evb_lease_member *mem
     EVB_WORDS(words, member->leads && member->place(member, text, sizeof text) ? text : "");
 }
 
-/* See redis/scripts/leader.lua. */
+/* See redis/scripts/lease/lead.lua. */
 void evb_lease_question(struct evb_lease *lease, bool leave)
 {
     if (lease->asked || !evb_lease_is_ready(lease))

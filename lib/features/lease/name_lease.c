@@ -1,4 +1,4 @@
-/* name_lease.c - reads the reply of leader.lua. Pure. */
+/* name_lease.c - reads the reply of lead.lua. Pure. */
 #include "features/lease/name_lease.h"
 
 enum { HEAD = 3 }; /* items before the checkpoints */

@@ -1,4 +1,4 @@
-/* name_lease.h - the reply of leader.lua, which takes, renews and releases a lease. Pure. */
+/* name_lease.h - the reply of lead.lua, which takes, renews and releases a lease. Pure. */
 #ifndef EVB_REDIS_LEASE_H
 #define EVB_REDIS_LEASE_H
 #include "redis/conn/resp.h"

@@ -165,8 +165,9 @@ static void call_again(struct evb_asks *asks, struct ask *ask, bool whole)
     evb_link_flush(asks->link); /* no other code flushes during the handshake */
 }
 
-/* Every bus with a history calls fence.lua first. A server that lacks it has probably just started
- * or been promoted, and lacks the others too: trying their digests would waste round trips. */
+/* Every bus with a history calls send_barrier.lua first. A server that lacks it has probably just
+ * started or been promoted, and lacks the others too: trying their digests would waste round
+ * trips. */
 static void expect_empty_cache(struct evb_asks *asks)
 {
     for (int script = 0; script < EVB_SCRIPTS; script++)

@@ -12,45 +12,45 @@
 
 #define EVB_GROUP "evbus" /* the name of the only consumer group of each stream */
 
-/* EVB_SCRIPT_APPEND is redis/scripts/append.lua; embed.awk there reads these lines. */
+/* redis/scripts/embed.awk reads these rows; each comment names a file in that folder. */
 enum evb_script {
-    EVB_SCRIPT_APPEND,
-    EVB_SCRIPT_FENCE,
-    EVB_SCRIPT_READ,
-    EVB_SCRIPT_LATEST,
-    EVB_SCRIPT_CURSOR,
-    EVB_SCRIPT_LEASE,
-    EVB_SCRIPT_LEADER,
-    EVB_SCRIPT_HOLDER,
-    EVB_SCRIPT_MEMBER,
-    EVB_SCRIPT_FETCH,
-    EVB_SCRIPT_SETTLE,
-    EVB_SCRIPT_REQUEUE,
-    EVB_SCRIPT_PROMOTE,
-    EVB_SCRIPT_TAKEOVER,
-    EVB_SCRIPT_PEERS,
-    EVB_SCRIPT_FORGET,
-    EVB_SCRIPT_MISSING,
-    EVB_SCRIPT_LETTERS,
-    EVB_SCRIPT_LETTER,
-    EVB_SCRIPT_BURY,
-    EVB_SCRIPT_UPKEEP,
-    EVB_SCRIPT_TALLY,
-    EVB_SCRIPT_GROUP,
-    EVB_SCRIPT_CONTROL,
-    EVB_SCRIPT_DUE,
-    EVB_SCRIPT_CANCEL,
-    EVB_SCRIPT_WAITING,
-    EVB_SCRIPT_FEED,
-    EVB_SCRIPT_BATCH,
-    EVB_SCRIPT_REFILL,
-    EVB_SCRIPT_FREED,
-    EVB_SCRIPT_HELD,
-    EVB_SCRIPT_RING,
-    EVB_SCRIPT_JOBS,
-    EVB_SCRIPT_JOB,
-    EVB_SCRIPT_SIZES,
-    EVB_SCRIPT_HASTEN,
+    EVB_SCRIPT_APPEND,   /* history/append.lua */
+    EVB_SCRIPT_FENCE,    /* history/send_barrier.lua */
+    EVB_SCRIPT_READ,     /* history/read.lua */
+    EVB_SCRIPT_LATEST,   /* history/list_latest.lua */
+    EVB_SCRIPT_CURSOR,   /* lease/save_checkpoint.lua */
+    EVB_SCRIPT_LEASE,    /* claim/update_claim.lua */
+    EVB_SCRIPT_LEADER,   /* lease/lead.lua */
+    EVB_SCRIPT_HOLDER,   /* lease/control_lease.lua */
+    EVB_SCRIPT_MEMBER,   /* group/join.lua */
+    EVB_SCRIPT_FETCH,    /* group/fetch.lua */
+    EVB_SCRIPT_SETTLE,   /* group/settle.lua */
+    EVB_SCRIPT_REQUEUE,  /* group/requeue.lua */
+    EVB_SCRIPT_PROMOTE,  /* group/promote.lua */
+    EVB_SCRIPT_TAKEOVER, /* group/take_over.lua */
+    EVB_SCRIPT_PEERS,    /* group/check_peers.lua */
+    EVB_SCRIPT_FORGET,   /* group/forget.lua */
+    EVB_SCRIPT_MISSING,  /* server/check_commands.lua */
+    EVB_SCRIPT_LETTERS,  /* dead/list_letters.lua */
+    EVB_SCRIPT_LETTER,   /* dead/settle_letter.lua */
+    EVB_SCRIPT_BURY,     /* dead/bury.lua */
+    EVB_SCRIPT_UPKEEP,   /* dead/maintain.lua */
+    EVB_SCRIPT_TALLY,    /* dead/count_letters.lua */
+    EVB_SCRIPT_GROUP,    /* group/read_stats.lua */
+    EVB_SCRIPT_CONTROL,  /* group/control.lua */
+    EVB_SCRIPT_DUE,      /* schedule/publish_due.lua */
+    EVB_SCRIPT_CANCEL,   /* schedule/cancel.lua */
+    EVB_SCRIPT_WAITING,  /* schedule/list_scheduled.lua */
+    EVB_SCRIPT_FEED,     /* group/feed.lua */
+    EVB_SCRIPT_BATCH,    /* group/run_batch.lua */
+    EVB_SCRIPT_REFILL,   /* group/refill.lua */
+    EVB_SCRIPT_FREED,    /* group/settle_ordered.lua */
+    EVB_SCRIPT_HELD,     /* group/renew.lua */
+    EVB_SCRIPT_RING,     /* group/wake.lua */
+    EVB_SCRIPT_JOBS,     /* group/list_jobs.lua */
+    EVB_SCRIPT_JOB,      /* group/control_job.lua */
+    EVB_SCRIPT_SIZES,    /* group/sum_sizes.lua */
+    EVB_SCRIPT_HASTEN,   /* schedule/hasten.lua */
     EVB_SCRIPTS
 };
 

@@ -16,7 +16,7 @@ enum { DAY_MS = 86400000 };
 enum { BLOCKED_MS = 1000 }; /* refused events are sent again several times within this time */
 enum { GUEST_IDLE_MS = DAY_MS / 2 }; /* guest.lua takes a longer expiry for a service's */
 
-/* The last argument of fence.lua and read.lua; a service leaves it out. */
+/* The last argument of send_barrier.lua and read.lua; a service leaves it out. */
 static const char *const roles[] = {[EVB_ROLE_GUEST] = "guest", [EVB_ROLE_OBSERVER] = "observer"};
 
 static const struct {

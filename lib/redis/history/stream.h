@@ -75,7 +75,7 @@ enum evb_stream_key {
     EVB_KEY_LATER_EVENTS,
     EVB_KEY_LATER_ORDER,
     EVB_KEY_LATER_DETAILS,
-    EVB_KEY_LATER_TAKEN, /* see due.lua */
+    EVB_KEY_LATER_TAKEN, /* see publish_due.lua */
     EVB_KEY_LATER_MARK,
     EVB_KEY_PARTITIONS, /* in a Cluster: how many there are */
     EVB_STREAM_KEYS
@@ -164,13 +164,13 @@ bool evb_stream_fence(struct evb_stream *stream, struct evb_asks *asks, const ch
 /* Takes the facts from its reply. 0: its first item is what PUBLISH returned. Else EVBUS_EPARSE,
  * EVBUS_EAWAY (retry later) or EVBUS_ENOTSUP (it lacks the history now: send a plain fence). */
 int evb_stream_fenced(struct evb_stream *stream, const struct evb_reply *reply);
-struct evb_filter { /* see redis/scripts/filter.lua; borrowed texts, each of which may be NULL */
+struct evb_filter { /* see filter.lua; borrowed texts, each of which may be NULL */
     const char *prefix, *patterns;
     const char *id, *correlation;
     const char *earliest, *latest;
     int longest; /* read.lua returns only the size of a longer envelope; 0: no limit */
 };
-/* Reads entries of the stream: see redis/scripts/read.lua. `filter` may be NULL. */
+/* Reads entries of the stream: see read.lua. `filter` may be NULL. */
 bool evb_stream_read(struct evb_stream *stream, struct evb_asks *asks, const char *from,
                      const char *till, bool back, int64_t most, const struct evb_filter *filter,
                      evb_ask_fn fn, void *user);
@@ -188,10 +188,10 @@ struct evb_letters { /* which dead letters; borrowed texts */
     const struct evb_filter *filter;
     int64_t most; /* letters; 0: as many as fit a page */
 };
-/* Reads back those that are still to be settled, as such a page: see redis/scripts/letters.lua. */
+/* Reads back those that are still to be settled, as such a page: see list_letters.lua. */
 bool evb_stream_letters(struct evb_stream *stream, struct evb_asks *asks,
                         const struct evb_letters *letters, evb_ask_fn fn, void *user);
-/* Reads back those that wait for their time, as such a page: see redis/scripts/waiting.lua. */
+/* Reads back those that wait for their time, as such a page: see list_scheduled.lua. */
 bool evb_stream_waiting(struct evb_stream *stream, struct evb_asks *asks, const char *from,
                         const char *till, int64_t most, const struct evb_filter *filter,
                         evb_ask_fn fn, void *user);

@@ -55,7 +55,7 @@ struct evb_item {
     char *dedup_id;      /* owned: its id, if Redis is to accept that only once; else NULL */
     uint32_t silent;     /* its events without a report; a flush reports their loss */
     uint32_t more;       /* events coalesced into it (tail.h); they are in `rows` */
-    struct evb_buf rows; /* owned: see bundle.h; or, without `more`, the word for later.lua */
+    struct evb_buf rows; /* owned: see bundle.h; without `more`, schedule_store.lua's word */
     int outcome;         /* EVBUS_LOCAL_DONE or EVBUS_EVICTED, if it never enters the outbox */
     int64_t due_ms;      /* Unix time when it is due (see `settles`); 0: not scheduled */
     int64_t delay_us;    /* 0: none. With one, `due_ms` only identifies the event, */

@@ -646,7 +646,8 @@ static bool is_group_notice(const struct evb_redis *redis, const struct evb_repl
     return false;
 }
 
-/* "due MS" is from later.lua. Anything else means that the registry of groups has changed. */
+/* "due MS" is from schedule_store.lua. Anything else means that the registry of groups has
+ * changed. */
 static void on_control(struct evb_redis *redis, const struct evb_reply *payload)
 {
     if (strncmp(payload->text, "due ", 4) != 0) {

@@ -81,7 +81,7 @@ builds_in_part() { # builds_in_part BUILD COPY
         "$1/compile_commands.json" | sort) || return
     mapfile -t objects < <(ninja -C "$1" -t targets all | sed -nE 's/(.*[/_](ascii|scripts)\.c\.o): .*/\1/p')
     [ ${#objects[@]} -ge 2 ] && ninja -C "$1" "${objects[@]}" || return
-    echo 'local changed_script' >>"$2/lib/redis/scripts/append.lua"
+    echo 'local changed_script' >>"$2/lib/redis/scripts/history/append.lua"
     ninja -C "$1" "${objects[@]}" && grep -rq --include=scripts.c changed_script "$1"
 }
 

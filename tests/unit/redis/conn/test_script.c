@@ -704,7 +704,7 @@ START_TEST(settles)
 }
 END_TEST
 
-/* Only member.lua gives that stream its expiry. */
+/* Only join.lua gives that stream its expiry. */
 START_TEST(waking_a_reader_creates_no_key)
 {
     run(EVB_SCRIPT_RING, "1", STREAM, NULL);

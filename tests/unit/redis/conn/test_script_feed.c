@@ -1,5 +1,5 @@
-/* test_script_feed.c - feed.lua gives a group only events of its own history, and freed.lua
- * advances each ordering key once. */
+/* test_script_feed.c - feed.lua gives a group only events of its own history, and
+ * settle_ordered.lua advances each ordering key once. */
 #include "fixtures/script.h"
 
 #define OWN     "{\"node\":\"aaaaaaaaaaaaaaaa\",\"data\":1}"

@@ -1,0 +1,110 @@
+-- Changing the dead-letter store (unread.lua describes its keys).
+--
+--@reads KEYS
+
+--@include dead/includes/unread.lua
+--@include includes/oom.lua
+--@include includes/now.lua
+local order = KEYS[5]
+local function total(field) return tonumber(redis.call('HGET', totals, field) or '') end
+
+local function count(field, more)
+  local sum = (total(field) or 0) + more
+  if sum > 0 then redis.call('HSET', totals, field, whole(sum)) else redis.pcall('HDEL', totals, field) end
+end
+
+-- Saves and returns a setting. A value after "?" applies only if none is saved.
+local function setting(field, given)
+  local value = tonumber(given) or total(field) or tonumber(string.sub(given, 2))
+  redis.call('HSET', totals, field, whole(value))
+  return value
+end
+
+-- `letter` has id, row, channel, position, event_id, envelope, expiry, time (0: imported) and optionally original.
+-- An entry's id is never older than the letter's position, so that queries can stop at a time.
+local function store(letter)
+  local size = #letter.envelope + #(letter.original or '') + #letter.row + #letter.channel + 400
+  local function add(entry, call)
+    return call('XADD', order, entry, 'i', letter.id, 'r', letter.row, 'c', letter.channel,
+                'p', letter.position, 'x', whole(letter.expiry), 'j', letter.event_id)
+  end
+  local is_ahead = (time_of(letter.position) or 0) > now
+  local entry = is_ahead and add(letter.position, redis.pcall)
+  if type(entry) ~= 'string' then entry = add('*', redis.call) end
+  redis.call('HSET', letters, 'e ' .. letter.id, letter.envelope,
+             'i ' .. letter.id, table.concat({entry, size, letter.time, letter.row}, ' '))
+  if letter.original then redis.call('HSET', letters, 'o ' .. letter.id, letter.original) end
+  count('n ' .. letter.row, 1)
+  count('bytes', size)
+end
+
+-- Returns the letter's time and row, or nil if the store does not have it.
+local function remove(id)
+  local entry, size, time, row =
+      string.match(redis.call('HGET', letters, 'i ' .. id) or '', '^(%S+) (%d+) (%d+) (.*)$')
+  if not entry then return nil end
+  redis.call('HDEL', letters, 'i ' .. id, 'e ' .. id, 'o ' .. id)
+  redis.pcall('XDEL', order, entry) -- without this permission, trim() removes the entry later
+  count('n ' .. row, -1)
+  count('bytes', -size)
+  return tonumber(time), row
+end
+
+-- Removes a letter that has a note. `floor` cannot tell that an imported letter was settled, so its note is dated
+-- to last as long as the letter would have.
+local function remove_settled(id, note)
+  if remove(id) ~= 0 then return false end
+  redis.call('HSET', notes, id, whole(now + (total('ttl') or 0)) .. ' ' .. string.match(note, '%S*$'))
+  return true
+end
+
+-- Removes up to 256 of the oldest letters that have expired or exceed the limit; the newest one always fits.
+-- Returns how many it dropped for space, and whether more may have to go.
+local function trim(limit)
+  local dropped = 0
+  for _ = 1, 256 do
+    local oldest = redis.call('XRANGE', order, '-', '+', 'COUNT', 1)[1]
+    local expired = oldest and tonumber(oldest[2][10]) <= now
+    if not expired and (not oldest or (total('bytes') or 0) <= limit or redis.call('XLEN', order) == 1) then
+      return dropped, false
+    end
+    local time, row = remove(oldest[2][2])
+    redis.call('XTRIM', order, 'MINID', whole(time_of(oldest[1])) .. '-' .. whole(number_of(oldest[1]) + 1))
+    if time and time > (total('floor') or math.huge) then redis.call('HSET', totals, 'floor', whole(time)) end
+    if time and not expired then
+      count('x ' .. row, 1)
+      redis.call('HSET', totals, 'u ' .. row, oldest[2][10])
+      dropped = dropped + 1
+    end
+  end
+  return dropped, true
+end
+
+-- Starts a sweep if an older tool has written notes.
+local function notice_notes()
+  if not has_foreign_notes() then return end
+  if total('bytes') then redis.call('HSET', totals, 'sweep', '0') end
+  redis.call('HSET', notes, '', '00')
+end
+
+-- Removes letters that an older tool has settled, before it removes their notes. Returns whether more may follow.
+local function sweep()
+  notice_notes()
+  local cursor = redis.call('HGET', totals, 'sweep')
+  cursor = cursor and scan_hash(redis.pcall, notes, cursor, remove_settled, 'COUNT', 256)
+  if not cursor then return false end
+  if cursor == '0' then redis.call('HDEL', totals, 'sweep') else redis.call('HSET', totals, 'sweep', cursor) end
+  return cursor ~= '0'
+end
+
+-- The keys expire together, and not before the history, whose letters would otherwise be imported again. Older
+-- tools never shorten the life of the notes. An extra minute lets most calls skip the renewal.
+local function keep_alive(ttl)
+  local function left(key) return tonumber(redis.pcall('PTTL', key)) or 0 end
+  ttl = math.max(ttl, left(stream))
+  if left(letters) >= ttl and left(notes) >= ttl then return end
+  ttl = math.max(ttl + 60000, left(totals))
+  redis.pcall('HSETNX', notes, '', '00')
+  redis.pcall('PEXPIRE', notes, whole(math.max(ttl, left(notes))))
+  for _, key in ipairs({order, letters, totals}) do redis.pcall('PEXPIRE', key, whole(ttl)) end
+end

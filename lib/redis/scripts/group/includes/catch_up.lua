@@ -1,0 +1,57 @@
+-- catch_up(group): gives a pattern group the events of the history that append.lua has not given it
+-- (position.lua), as far as the budget goes, and saves its position. Returns whether that has moved.
+--
+-- If the history has lost such events, the group's state gets `lost`: "FROM TO", in ms, which its
+-- next feeder reports. While it has a feeder, that one may still have them in memory.
+--
+-- `stream`, `last`, `large` and `from` (fanned_from) are those of the history.
+--
+--@reads deliver, from, is_after, is_current, large, last, matches, move, now, number_of, save_group, split
+--@reads stream, unfold
+
+--@include includes/budget.lua
+local function note_loss(group, to)
+  if group.till > now and group.till <= now + 600000 then return false end
+  local since = string.match(redis.call('HGET', group.state, 'lost') or group.at, '^%d+')
+  return redis.call('HSET', group.state, 'lost', since .. ' ' .. string.match(to, '^%d+'))
+end
+
+-- Returns false if the group cannot go past this entry yet.
+local function take(group, entry)
+  local id, channel, event, size = entry[1], entry[2][2], entry[2][4] or '', entry[2][6]
+  local ms, n = split(id)
+  local at_ms, at_n = split(group.at)
+  local first = n - (size or 1) + 1
+  if first ~= 1 and first ~= at_n + 1 and (ms ~= at_ms or first > at_n) and
+      not note_loss(group, id) then
+    return false
+  end
+  budget = budget - 512 - #event
+  if not matches(group.prefix, group.pattern, channel) then return move(group, id) end
+  local events = size and unfold(id, event, ms == at_ms and at_n + 1 or 0, n) or {{id, event}}
+  if events[1] then budget = budget - 4096 * #events - 48 * deliver(group, channel, events) end
+  return true
+end
+
+local function read_history(group)
+  while not is_current(group, from) do
+    if budget <= 0 then return end
+    local page = large > number_of(group.at) and 1 or 16
+    local entries = redis.call('XRANGE', stream, '(' .. group.at, '+', 'COUNT', page)
+    if #entries == 0 then
+      if not note_loss(group, is_after(last, group.at) and last or group.skipped) then return end
+      group.skipped = '0-0'
+      break
+    end
+    for _, entry in ipairs(entries) do
+      if budget <= 0 or not take(group, entry) then return end
+    end
+  end
+  if is_after(last, group.at) then move(group, last) end
+end
+
+local function catch_up(group)
+  local at, skipped = group.at, group.skipped
+  pcall(read_history, group)
+  return (group.at ~= at or group.skipped ~= skipped) and pcall(save_group, group)
+end

@@ -1,0 +1,26 @@
+-- discount_downtime(registry, longest): time with no bus connected does not count towards group.ttl. The registry's
+-- field (seen) is the time of the last call, to the second. If more than `longest` ms have passed, every group's end
+-- is postponed by that time.
+--
+-- Call allow_oom() before it.
+--
+--@reads now, whole
+
+local function discount_downtime(registry, longest)
+  local seen = tonumber(redis.call('HGET', registry, '(seen)'))
+  local pause = now - (seen or now)
+  if seen and math.abs(pause) < 1000 then return end
+  local function postpone(till) return '=' .. whole(till + pause) end
+  local rows, cursor = {}, pause > longest and '0'
+  while cursor do
+    local page = redis.pcall('HSCAN', registry, cursor, 'COUNT', 100)
+    if page.err then return end -- left to a bus that has the permission
+    for i = 1, #page[2], 2 do rows[page[2][i]] = page[2][i + 1] end
+    cursor = page[1] ~= '0' and page[1]
+  end
+  for channel, row in pairs(rows) do
+    local postponed, groups = string.gsub(row, '=(%d+)', postpone)
+    if groups > 0 then redis.call('HSET', registry, channel, postponed) end
+  end
+  redis.call('HSET', registry, '(seen)', whole(now))
+end

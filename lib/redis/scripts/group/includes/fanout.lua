@@ -1,0 +1,62 @@
+-- The part of append.lua that gives stored events to pattern groups.
+--
+-- fan_out(registry, list, channels, declared): before the first write. Returns nil if the keys of
+-- a matching group are not declared, or a table with
+--   groups                         channel -> the groups that match it (patterns.lua)
+--   start(fanned, last, now, full) after the first write; the first two are of the history's state
+--   give(channel, event, at, size) for each message that gets a position
+--   finish(last)                   saves the groups' positions, and then `fanned`
+-- A group that is not current, or that Redis refuses an event for, is left to refill.lua.
+-- One with a backlog limit catches up here first, because the limit counts only what the group has.
+--
+--@reads give, limit_of, state, stream, unfold
+
+--@include group/includes/patterns.lua
+local function fan_out(registry, list, channels, declared)
+  local fan, all, from = {groups = {}}, {}, nil
+  for channel in pairs(channels) do fan.groups[channel] = {} end
+  for name, head, prefix, pattern in listed_groups(list) do
+    local group, exists
+    for channel, groups in pairs(fan.groups) do
+      if string.sub(channel, 1, #head) == head and matches(prefix, pattern, channel) then
+        if not group then
+          group = new_group(registry, name, prefix, pattern)
+          if not declared[group.state] then return nil end
+          exists = load_group(registry, group)
+          if exists then all[#all + 1] = group end
+        end
+        if exists then groups[#groups + 1] = group end
+      end
+    end
+  end
+
+  function fan.start(fanned, last, now, full)
+    from = fanned_from(fanned, last)
+    local large
+    --@include group/includes/catch_up.lua
+    for _, group in ipairs(all) do
+      if not full and not is_current(group, from) and limit_of(group.stream) then
+        large = large or tonumber(redis.call('HGET', state, 'large') or 0)
+        catch_up(group)
+      end
+      group.is_current = is_current(group, from)
+    end
+  end
+
+  function fan.give(channel, event, at, size)
+    local events
+    for _, group in ipairs(fan.groups[channel]) do
+      events = events or size > 1 and unfold(at, event, 0, math.huge) or {{at, event}}
+      group.is_current = group.is_current and pcall(deliver, group, channel, events)
+      group.changed, group.skipped = true, group.is_current and '0-0' or at
+    end
+  end
+
+  function fan.finish(last)
+    for _, group in ipairs(all) do
+      if group.changed and not pcall(save_group, group) then from = last end
+    end
+    redis.pcall('HSET', state, 'fanned', from .. ' ' .. last)
+  end
+  return fan
+end

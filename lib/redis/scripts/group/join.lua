@@ -1,0 +1,99 @@
+-- A member's heartbeat: registers its group, creates the group's stream, and reports on it.
+--
+-- KEYS   registry, stream, the member's own stream that wakes it; the line (line.lua) of a pattern group; for
+--        backfill.lua optionally the history's state, and its stream or the state of a pattern group
+-- ARGV   channel, group, how long it lives without members (ms), channel that notifies publishers, time to live of
+--        the member's own stream (ms), the member's name, the newest entry that it knows of or "" (no
+--        entry is examined), "pattern" or "", 1 if it has reported a loss since its last call; for backfill.lua the
+--        epoch of the history in which it last saw the group
+-- reply  {1: the group was registered, 1: the stream had no group, the last entry that was delivered, the newest
+--        entry, the entry that the member knows of if Redis has lost it or "0-0", waiting, in flight, retrying,
+--        pending, age (figures.lua), 1: the group is paused, 1: the member is to call again at once, the time of the
+--        last loss or 0, the mark of a purge (purge_mark.lua) or "0-0"}, and in a bus's first call the maxmemory-policy
+--        if it lets Redis evict keys
+--
+-- A group's stream is <registry>:<group>:<channel>, with one Redis consumer group, evbus (EVB_GROUP). Its entries have
+-- e (the envelope) and, after a redelivery, a (deliveries) and d (how many of these are in doubt, see tried.lua).
+
+local registry, stream, bell = KEYS[1], KEYS[2], KEYS[3]
+local channel, name, lifetime, publishers, bell_ttl, member = ARGV[1], ARGV[2], ARGV[3], ARGV[4], ARGV[5], ARGV[6]
+local known_entry, line, known_epoch = ARGV[7], ARGV[8] == 'pattern' and KEYS[4] or nil, ARGV[10]
+
+-- The second list is what publishers need to reach the group.
+--@include includes/acl.lua
+local refusal = check_permissions(stream, {
+    {'TIME'}, {'HGET', registry, 'f'}, {'HSET', registry, 'f', '1'},
+    {'XGROUP', 'CREATE', stream, 'evbus', '0', 'MKSTREAM'}, {'XGROUP', 'DELCONSUMER', stream, 'evbus', 'c'},
+    {'XREADGROUP', 'GROUP', 'evbus', 'c', 'STREAMS', stream, '>'}, {'XACK', stream, 'evbus', '1-1'},
+    {'XDEL', stream, '1-1'}, {'XADD', stream, '*', 'e', ''}, {'XRANGE', stream, '-', '+'},
+    {'XPENDING', stream, 'evbus'}, {'XCLAIM', stream, 'evbus', 'c', '0', '1-1'},
+    {'XINFO', 'CONSUMERS', stream, 'evbus'}, {'XINFO', 'GROUPS', stream}, {'PEXPIRE', stream, '1'},
+    {publish, publishers, ''}}) or check_commands_exist({'GET', 'SET', 'HMGET', 'HSCAN'})
+if refusal then return refusal end
+
+--@include includes/now.lua
+--@include includes/oom.lua
+--@include group/includes/registry.lua
+--@include includes/ids.lua
+--@include group/includes/consumers.lua
+--@include group/includes/delivered.lua
+--@include group/includes/figures.lua
+--@include includes/permitted.lua
+--@include group/includes/persist.lua
+--@include group/includes/downtime.lua
+--@include includes/eviction.lua
+--@include group/includes/purge_mark.lua
+local paused, _, missed, lost, removed = fields_of_group(name, channel)
+
+-- Returns whether the group was registered. A new group inherits no settings from an expired one of the same name.
+local function register()
+  local groups, existed = other_groups(registry, name, channel)
+  groups[#groups + 1] = name .. '=' .. whole(now + lifetime)
+  redis.call('HSET', registry, '', '1', channel, table.concat(groups, ' '))
+  if not existed then redis.pcall('HDEL', registry, fields_of_group(name, channel)) end
+  return existed
+end
+
+-- Makes Redis record that the member has just read, without taking an entry: none has such an id.
+local function mark_alive()
+  redis.pcall('XREADGROUP', 'GROUP', 'evbus', member, 'COUNT', 1, 'STREAMS', stream, '9999999999999-0')
+end
+
+-- Only control_job.lua deletes an entry before its delivery. Redis has lost any other that the stream lacks.
+local function is_lost(id, delivered, newest)
+  return id ~= '' and id ~= newest and is_after(id, delivered) and not redis.call('XRANGE', stream, id, id)[1] and
+      is_after(id, redis.call('HGET', registry, removed) or '0-0')
+end
+
+local is_full = known_epoch and redis.call('HGET', registry, missed) and
+    is_oom(redis.pcall('HSETNX', registry, '', '1'))
+allow_oom(registry)
+discount_downtime(registry, tonumber(bell_ttl))
+local existed, has_more = register(), false
+-- The group starts at the stream's beginning, because publishers may have been there first.
+local created = redis.pcall('XGROUP', 'CREATE', stream, 'evbus', '0', 'MKSTREAM')
+if created.err and not string.find(created.err, 'BUSYGROUP') then return created end
+if known_epoch then
+  --@include group/includes/backfill.lua
+  if not existed and not created.err then begin_backfill() end
+  has_more = continue_backfill()
+end
+local is_first_call = not redis.pcall('XGROUP', 'CREATE', bell, 'evbus', '$', 'MKSTREAM').err
+redis.call('PEXPIRE', bell, bell_ttl)
+persist(stream)
+if not existed then redis.call(publish, publishers, channel) end
+mark_alive()
+local delivered, pending = last_delivered(stream)
+local all = pending > 0 and consumers(stream) or {}
+if all.err then return all end
+local counts = figures(stream, tonumber((redis.pcall('XLEN', stream))), all, line, known_entry ~= '' and now)
+local last_entry = known_entry ~= '' and counts.waiting ~= 0 and
+    redis.pcall('XREVRANGE', stream, '+', '(' .. delivered, 'COUNT', 1)[1]
+local newest = last_entry and last_entry[1] or delivered
+if ARGV[9] == '1' or existed and not created.err then redis.call('HSET', registry, lost, whole(now)) end
+local is_paused, lost_at = unpack(redis.call('HMGET', registry, paused, lost))
+return {existed and 1 or 0, created.err and 0 or 1, delivered, newest,
+        is_lost(known_entry, delivered, newest) and known_entry or '0-0',
+        counts.waiting, counts.in_flight, counts.retrying, counts.pending, counts.age,
+        is_paused and 1 or 0, has_more and 1 or 0, tonumber(lost_at) or 0, purge_mark(all) or '0-0',
+        is_first_call and evicting_policy() or nil}

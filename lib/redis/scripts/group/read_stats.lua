@@ -1,0 +1,42 @@
+-- Returns the statistics of a group.
+--
+-- KEYS   its stream; for a pattern group also its line (line.lua)
+-- ARGV   how long a member may be silent before it counts as dead (ms)
+-- reply  {waiting entries, entries in flight, redelivered entries, waiting entries that await a retry, age of the
+--        oldest entry (ms), member, its entries, how long it has been silent (ms), member, ...}
+--
+-- Only reading an entry shows whether it was redelivered, so that count covers at most the first 1000 entries or the
+-- first MiB.
+
+--@include includes/budget.lua
+--@include group/includes/consumers.lua
+--@include group/includes/figures.lua
+local key, again, times = KEYS[1], 0, {}
+local all = consumers(key)
+if all and all.err then return all end
+local clock = redis.pcall('TIME') -- only the age needs this permission
+local now = clock[1] and clock[1] * 1000 + math.floor(clock[2] / 1000)
+local counts = figures(key, redis.call('XLEN', key), all or {}, KEYS[2], now)
+local reply = {counts.waiting, counts.in_flight, 0, counts.retrying, counts.age}
+if not all then return reply end
+
+for _, one in ipairs(all) do
+  if one.is_member and (one.pending > 0 or one.idle < tonumber(ARGV[1])) then
+    local n = #reply
+    reply[n + 1], reply[n + 2], reply[n + 3] = one.name, one.pending, one.idle
+  end
+end
+
+for _, one in ipairs(redis.call('XPENDING', key, 'evbus', '-', '+', 1000)) do
+  times[one[1]] = one[4]
+end
+local from = '-'
+for _ = 1, 1000 do
+  local entry = budget > 0 and redis.call('XRANGE', key, from, '+', 'COUNT', 1)[1]
+  if not entry then break end
+  local id, fields = entry[1], entry[2]
+  if tonumber(fields[4] or 0) > 0 or (times[id] or 0) > 1 then again = again + 1 end
+  from, budget = '(' .. id, budget - #fields[2]
+end
+reply[3] = again
+return reply

@@ -1,0 +1,95 @@
+-- Requeues pending entries of a group.
+--
+-- KEYS   stream; if an entry has a delay or the group a pattern, the due times and reasons (parked.lua); with a
+--        pattern, the line
+-- ARGV   {entry, how, times, idle}...; and with the second key, the channel that notifies members
+--          how    enum evb_group_back; or "(gone)"; or a name with the size limit that it exceeded: "(>1048576)".
+--                 After a failure, a space and the reason may follow
+--          times  its delivery count, including this delivery
+--          idle   the idle time to set (ms) if it stays pending; with how 4 or 5, its delay
+-- reply  how many were pending, and not given to another member since. Or -k: the byte budget was
+--        spent after the first k entries, and the rest have to be sent again
+--
+-- Normally an entry is replaced by a new one for the next reader. An entry that must run alone, or that is too large
+-- for its member, stays pending until take_over.lua claims it. Its consumer then has a name in parentheses, which is
+-- no member's: (gone), or the size limit that was too low.
+--
+-- An entry with a delay stays pending, for `(retry)`. Its delivery count keeps the failed attempt, which promote.lua
+-- or the takeover of an older version adds to the entry.
+--
+-- An entry that was in flight during a purge (purge.lua) is deleted, unless it is returned after an attempt.
+
+--@include group/includes/tried.lua
+--@include group/includes/parked.lua
+local n, set, reasons, soonest = 0, KEYS[2], KEYS[3], math.huge
+local before = set and first_due(set)
+
+-- Older versions leave reasons behind. Such reasons are removed when no other job awaits a retry.
+local has_reasons = false
+local function save_reason(id, reason)
+  if not has_reasons and before == math.huge then redis.pcall('PEXPIRE', reasons, 0) end
+  has_reasons = true
+  redis.pcall('HSET', reasons, id, reason)
+end
+
+local function park(id, count, delay, reason)
+  -- The first write needs no memory, so that the rest runs at maxmemory (oom.lua).
+  redis.call('XCLAIM', KEYS[1], 'evbus', RETRY, 0, id, 'RETRYCOUNT', count, 'JUSTID')
+  if not before or type(redis.pcall('ZADD', set, score_of(now + delay, code_of(delay)), id)) ~= 'number' then
+    redis.call('XCLAIM', KEYS[1], 'evbus', RETRY, 0, id, 'IDLE', whole(FAR - delay), 'JUSTID')
+  elseif reason ~= '' then
+    save_reason(id, reason)
+  end
+  soonest = math.min(soonest, delay)
+end
+
+local purged_up_to
+local function delete_if_purged(id)
+  --@include group/includes/consumers.lua
+  --@include includes/ids.lua
+  --@include group/includes/purge_mark.lua
+  if purged_up_to == nil then purged_up_to = purge_mark(consumers(KEYS[1]) or {}) or false end
+  if not purged_up_to or is_after(id, purged_up_to) then return false end
+  budget = budget - delete_purged(KEYS[1], KEYS[4], id)
+  return true
+end
+
+local function give_back(id, word, times, idle)
+  local how, reason = string.match(word, '^(%S*) ?(.*)$')
+  if how == '0' and delete_if_purged(id) then return end
+  if how == '4' or how == '5' then
+    park(id, how == '4' and times or 0, tonumber(idle), reason)
+  elseif how == '1' or (how == '0' and times == 1) then
+    local entry = redis.call('XRANGE', KEYS[1], id, id)[1]
+    redis.call('XACK', KEYS[1], 'evbus', id)
+    if entry then
+      local all, doubt = tried(entry, times - 1)
+      anew(entry, all + how, doubt, how == '1' and reason or nil)
+    end
+  else
+    local above = string.sub(how, 1, 1) == '(' and how
+    redis.call('XCLAIM', KEYS[1], 'evbus', above or '(gone)', 0, id, 'IDLE',
+        idle, 'RETRYCOUNT', how == '3' and times or times - 1, 'JUSTID')
+  end
+end
+
+for i = 1, #ARGV - 3, 4 do
+  if budget <= 0 then
+    n = (1 - i) / 4
+    break
+  end
+  local id, times = ARGV[i], tonumber(ARGV[i + 2])
+  local held = redis.call('XPENDING', KEYS[1], 'evbus', id, id, 1)[1]
+  if held and held[4] == times and held[2] ~= RETRY then
+    n = n + 1
+    give_back(id, ARGV[i + 1], times, ARGV[i + 3])
+  end
+end
+
+if soonest < math.huge then
+  if before then renew_expiry(set, has_reasons and reasons) end
+  if now + soonest < (before or math.huge) then
+    redis.pcall(publish, ARGV[#ARGV], 'retry ' .. whole(soonest) .. ' ' .. KEYS[1])
+  end
+end
+return n

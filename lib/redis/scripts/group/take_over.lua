@@ -1,0 +1,185 @@
+-- Claims entries that have been idle for too long. Delivered entries that are pending for no consumer are requeued.
+-- If there is nothing to claim, idle consumers without pending entries are deleted.
+-- An entry that was in flight during a purge (purge_mark.lua) is deleted instead of claimed.
+--
+-- KEYS   stream; with a pattern, the line (line.lua)
+-- ARGV   idle (ms), "" or a cursor, the consumer or "" (it has no room), a consumer to delete at once (then nothing
+--        is claimed or requeued) or "", the grace period (ms; see below) or 0, the consumer's maximum data size
+--        (bytes), 1 (it can run a job alone now) or 0, the most entries to claim, the consumer's retries
+-- reply  {entries requeued, consumers deleted, cursor or "", 1 (an entry waits for a consumer with room), 2 (the
+--        entry must run alone) or 0}, and for a claimed entry its id, its delivery count including this delivery, and
+--        how long it has been too large for members (ms) or 0; then the ids of further claimed entries
+--
+-- A member may be silent only because Redis was unreachable. A caller that has been connected for
+-- a while can rule that out, and passes no grace period. For all others, Redis records when one of
+-- them first found a silent member: the consumer (watch) is created then, and its idle time counts.
+-- A member that was silent then, and still is after the grace period, is dead.
+
+--@include includes/ids.lua
+--@include group/includes/tried.lua
+--@include group/includes/purge_mark.lua
+local idle, from, caller, leaving = tonumber(ARGV[1]), ARGV[2], ARGV[3], ARGV[4]
+local grace, most_bytes = tonumber(ARGV[5]), tonumber(ARGV[6])
+local is_alone, most, retries = ARGV[7] == '1', tonumber(ARGV[8] or 1), tonumber(ARGV[9] or 0)
+local n, page = 0, 256
+local function named(reply)
+  local one = {}
+  for i = 1, #reply, 2 do one[reply[i]] = reply[i + 1] end
+  return one
+end
+
+-- Requeues delivered entries that are pending for no consumer: their consumer was deleted manually, or Redis started
+-- from a damaged log. If Redis reports the group's lag, the counts show whether there are any. Otherwise all pending
+-- entries are scanned.
+local function lost(at, last)
+  local held = redis.call('XPENDING', KEYS[1], 'evbus', at, '+', page)
+  for i = 1, #held + 1 do
+    if i > page then return at end
+    local till = held[i] and '(' .. held[i][1] or last
+    while true do
+      local entry = redis.call('XRANGE', KEYS[1], at, till, 'COUNT', 1)[1]
+      if not entry then break end
+      redis.call('XACK', KEYS[1], 'evbus', entry[1]) -- lets XADD run at maxmemory (oom.lua)
+      anew(entry, tried(entry, 0))
+      n = n + 1
+      if n >= page or budget <= 0 then return at end
+    end
+    at = till
+  end
+end
+
+-- Returns where to search for such entries, and whether to continue after one page. If the counts are inconclusive
+-- and very many entries are pending, each call searches one page from a random id.
+local function suspect(group)
+  local length, last = redis.call('XLEN', KEYS[1]), group['last-delivered-id']
+  if from ~= '' then return string.sub(from, 2), true end
+  if length == group.pending + (group.lag or 0) then return end
+  if group.lag or group.pending <= 16 * page or
+      not redis.call('XRANGE', KEYS[1], '(' .. last, '+', 'COUNT', 1)[1] then
+    return '-', true
+  end
+  local first = string.match(redis.call('XRANGE', KEYS[1], '-', '+', 'COUNT', 1)[1][1], '^%d+')
+  local span = string.match(last, '^%d+') - first
+  return string.format('%.0f', first + math.floor(span * redis.call('TIME')[2] / 1000000)), false
+end
+
+-- Returns a cursor if the search is not complete.
+local function recover_lost()
+  if from ~= '' and string.sub(from, 1, 1) ~= '?' then return end
+  for _, about in ipairs(redis.call('XINFO', 'GROUPS', KEYS[1])) do
+    local group, at, all = named(about), nil, nil
+    if group.name == 'evbus' then at, all = suspect(group) end
+    at = at and lost(at, group['last-delivered-id'])
+    if at and all then return '?' .. at end
+  end
+end
+
+-- Also returns the idle time of (watch), if that exists.
+local function read_consumers()
+  local all, watched = redis.call('XINFO', 'CONSUMERS', KEYS[1], 'evbus'), nil
+  for i, about in ipairs(all) do
+    all[i] = named(about)
+    if all[i].name == '(watch)' then watched = all[i].idle end
+  end
+  return all, watched
+end
+
+local function oldest(name, unseen)
+  return redis.call('XPENDING', KEYS[1], 'evbus', 'IDLE', string.format('%.0f', unseen), '-', '+', 1,
+      name)[1]
+end
+
+local function restart_watch(watched, is_needed)
+  if watched then redis.call('XGROUP', 'DELCONSUMER', KEYS[1], 'evbus', '(watch)') end
+  if is_needed then -- creates the consumer: no entry has such an id
+    redis.call('XREADGROUP', 'GROUP', 'evbus', '(watch)', 'COUNT', 1, 'STREAMS', KEYS[1], '9999999999999-0')
+  end
+end
+
+-- Returns the oldest entry that may be claimed, and whether it was too large for some members.
+-- Each consumer is searched by itself, so that the entries of (retry) cost nothing. The caller looks
+-- after its own entries (features/group/group_pending.c).
+local function find_overdue(consumers, watched)
+  local best, too_large, silent, still_silent
+  for _, one in ipairs(consumers) do
+    local above = tonumber(string.match(one.name, '^%(>(%d+)%)$'))
+    local held = one.pending > 0 and one.name ~= caller and one.name ~= '(retry)' and
+        oldest(one.name, above and above >= most_bytes and 3 * idle or idle)
+    if held and string.sub(one.name, 1, 1) ~= '(' then
+      local since_watched = watched and oldest(one.name, idle + watched)
+      silent, still_silent = true, still_silent or since_watched
+      if grace > 0 then held = since_watched and watched >= grace and since_watched end
+    end
+    if held and (not best or is_after(best[1], held[1])) then best, too_large = held, above end
+  end
+  if not still_silent then restart_watch(watched, silent and grace > 0) end
+  return best, too_large
+end
+
+-- Redis reports an entry that was delivered before its clock was set back as idle for 0 ms, until
+-- the clock has caught up. Claiming it for the same consumer lets its idle time count from now.
+local function restart_idle_times(one)
+  local held = redis.call('XPENDING', KEYS[1], 'evbus', '-', '+', 1, one.name)
+  if one.idle > 0 and held[1] and held[1][3] > 0 then return end
+  while held[1] do
+    for _, row in ipairs(held) do
+      if row[3] <= 0 then redis.call('XCLAIM', KEYS[1], 'evbus', one.name, 0, row[1], 'JUSTID') end
+    end
+    held = redis.call('XPENDING', KEYS[1], 'evbus', '(' .. held[#held][1], '+', page, one.name)
+  end
+end
+
+-- Claims the entries that follow `first` at its consumer, and adds them to the reply. If the caller crashes too, each
+-- of them must still have an attempt left to run alone, which clears those that were not the cause.
+local function claim_more(first, unseen, reply)
+  local rows = redis.call('XPENDING', KEYS[1], 'evbus', 'IDLE', string.format('%.0f', unseen), first[1], '+', most,
+      first[2])
+  for i, row in ipairs(rows) do
+    local entry = row[4] == 1 and redis.call('XRANGE', KEYS[1], row[1], row[1])[1]
+    budget = budget - (entry and #(entry[2][2] or '') or 0)
+    if not entry or budget <= 0 or (tonumber(entry[2][4]) or 0) + 2 > retries then return end
+    if i > 1 then
+      redis.call('XCLAIM', KEYS[1], 'evbus', caller, 0, row[1], 'RETRYCOUNT', 2, 'JUSTID')
+      reply[#reply + 1] = row[1]
+    end
+  end
+end
+
+local function delete_unused(consumers)
+  local count, mark = 0, purge_mark(consumers)
+  local needed_mark = mark and redis.call('XPENDING', KEYS[1], 'evbus', '-', mark, 1)[1] and '(purged ' .. mark .. ')'
+  for _, one in ipairs(consumers) do
+    local is_needed = one.pending > 0 or one.name == '(watch)' or one.name == needed_mark
+    if not is_needed and (one.idle >= 2 * idle or one.name == leaving) then
+      redis.call('XGROUP', 'DELCONSUMER', KEYS[1], 'evbus', one.name)
+      count = count + 1
+    end
+  end
+  return count
+end
+
+if leaving ~= '' then return {0, delete_unused((read_consumers())), '', 0} end
+local go_on = recover_lost()
+if go_on then return {n, 0, go_on, 0} end
+local consumers, watched = read_consumers()
+local best, too_large = find_overdue(consumers, watched)
+local purged_up_to = best and purge_mark(consumers)
+if purged_up_to and not is_after(best[1], purged_up_to) then
+  delete_purged(KEYS[1], KEYS[2], best[1])
+  return {n, 0, '-', 0}
+end
+if best and caller == '' then return {n, 0, '-', 1} end
+if best then
+  local alone = best[4] > 1 -- not after one crash, which affects every prefetched entry
+  if alone and not is_alone then return {n, 0, '-', 2} end
+  local reply = {n, 0, '-', alone and 2 or 0, best[1], best[4] + 1, too_large and best[3] or 0}
+  if most > 1 and not too_large then
+    claim_more(best, idle + (grace > 0 and best[2] ~= '(gone)' and watched or 0), reply)
+  end
+  redis.call('XCLAIM', KEYS[1], 'evbus', caller, 0, best[1], 'RETRYCOUNT', best[4] + 1, 'JUSTID')
+  return reply
+end
+for _, one in ipairs(consumers) do
+  if one.pending > 0 and one.name ~= '(retry)' then restart_idle_times(one) end
+end
+return {n, delete_unused(consumers), '', 0}

@@ -1,0 +1,120 @@
+-- Publishes messages, adds them to the history and gives them to groups, once each. A message is one
+-- event, or a bundle of coalesced events (event/bundle.h).
+--
+-- KEYS   stream, state, mark of this node, latest of each channel, registry of groups; then, in any order:
+--        the streams of the channels' groups; the three keys of each pattern group that may match
+--        (fanout.lua), or the registry again if the user may not access those; the keys that tags name
+-- ARGV   after       the sequence number that must be done before this call, or 0
+--        first       the sequence number of the first event
+--        told        the publisher has received the results up to this number
+--        lifetime    of the history's keys and of the mark (ms)
+--        max events, max bytes
+--                    A guest (guest.lua) puts "?" before the lifetime, and before each limit that yields
+--                    to a service
+--        {channel, envelope without its last brace}...
+--        and, unless all messages are ordinary, {tag}... (append_tags.lua) and the number of messages
+-- reply  {ms, n, result of each message...}; n is the number of the entry before the first one that was
+--        added. A result is
+--          the number of receivers, including groups
+--          -1               it was processed before, or the job that it settles is already settled
+--          -2               a duplicate (once.lua)
+--          "KEEP <error>"   published, but not stored
+--          "GROUP <error>"  a group did not get it
+--          "LOST <error>"   neither stored nor given to a group
+--          "FULL <message>" refused, because a group has reached its backlog limit (limit.lua)
+--          <error>          why it is refused, or was before
+--        Or the error ORDER: an event before these is missing, and nothing was done.
+--        Or {"GROUPS", {channel, its groups as the registry has them}...}: streams of these are not
+--        among the keys, and nothing was done. Hosted servers refuse keys that are not declared.
+--        For pattern groups, the channel is "(patterns)". Without any channel, a group may have room for
+--        only a part of a bundle, and the events must be resent one by one.
+--
+-- Redis runs all of this text at each call, and a fleet of small publishers sends one event a call. Each table,
+-- function and captured variable costs time, as does each conversion between a number and a string. So the steps
+-- of an ordinary call take parameters or run in place, and all other parts are included where they are needed.
+
+local ARGV, call = ARGV, redis.pcall
+local stream, state, mark_key, latest = KEYS[1], KEYS[2], KEYS[3], KEYS[4]
+--@include history/includes/append_mark.lua
+--@include history/includes/append_history.lua
+--@include history/includes/append_memory.lua
+
+-- Read the arguments. Message i is ARGV[5 + 2 * i] and ARGV[6 + 2 * i].
+local first, messages = ARGV[2] + 0, #ARGV > 8 and tonumber(ARGV[#ARGV])
+local events, stores_any, tags
+if messages then
+  --@include history/includes/append_tags.lua
+  tags, events, stores_any = read_tags()
+else
+  messages = #ARGV / 2 - 3
+  events, stores_any = messages, true
+end
+if stores_any and not may_store(stream) then
+  return redis.error_reply('NOPERM events cannot be stored: the user needs +xadd for ' .. stream)
+end
+
+-- Read the mark, which shows the events that were already processed.
+local done, mark, refused = read_mark(mark_key, first, events)
+if ARGV[1] ~= mark and ARGV[1] + 0 > done then return redis.error_reply('ORDER an event before these is missing') end
+
+-- Find the groups.
+local has_groups, groups = call('HGET', KEYS[5], ''), nil
+if has_groups == '1' then
+  --@include history/includes/append_groups.lua
+  groups = open_groups()
+  if groups.undeclared then return groups.undeclared end
+elseif has_groups and tags then
+  tags.registry_error = has_groups.err
+end
+
+-- Read the history's state. `n` is the number of the position `last`, and `ms` the time of the next ones.
+local fields, last, last_ms, last_n = read_state(stream, state, stores_any)
+local is_counted, bytes, filled, cut = read_memory(fields[2], fields[3], last_n)
+local n, ms, now = last_n + 0, read_clock(last_ms)
+local mark_ms, max_events, max_bytes, extend_lifetime = ARGV[4], ARGV[5], ARGV[6], nil
+if string.byte(mark_ms) == 63 then -- "?"
+  --@include history/includes/append_guest.lua
+  mark_ms, max_events, max_bytes, extend_lifetime = guest_retention()
+end
+
+-- The first write. Redis lets a script that has written run to its end. What may be refused (memory, disk,
+-- replicas, the role of a replica) is therefore refused here, before anything has happened. At maxmemory dead
+-- letters pass, because each replaces an entry. Any other call is refused, but still trims the history to its
+-- limits: that may be the only way to free memory.
+if tags and tags.all_settle then
+  --@include includes/oom.lua
+  allow_oom(state)
+end
+local written, is_full
+if done > 0 and first + events - 1 > done then -- the mark exists and will move: a write without effect is cheaper
+  written = call('SET', mark_key, mark, 'NX')
+else
+  written = call('SET', mark_key, mark, 'PX', mark_ms)
+end
+if written and written.err then
+  --@include includes/oom.lua
+  if not (is_oom(written) and fields[1]) then return written end
+  allow_oom(state)
+  is_full, messages, ms = true, 0, last_ms
+end
+if groups and not groups.start(last, now, is_full) then return {'GROUPS'} end
+local bundles
+if fields[4] or tags and tags.has_bundles then
+  --@include history/includes/append_bundles.lua
+  bundles = open_bundles(fields[4])
+end
+
+-- Publish, give to groups, and store.
+local reply, before, number, failure = {ms, n, -1}, n, first - 1, nil
+do
+  --@include history/includes/append_publish.lua
+end
+
+-- The mark moves last. If Redis 7.0 is killed while it writes a transaction to its log, it replays the written part
+-- at its second restart. Duplicate events can be detected; events that only the mark records would be lost.
+if not is_full and number > done then move_mark(mark_key, number, first, refused, mark_ms) end
+if n == before and not (failure or is_full) then return reply end
+
+-- Trim the history and save its state.
+--@include history/includes/append_save.lua
+return is_full and written or reply

@@ -1,0 +1,84 @@
+-- The part of append.lua that gives events to groups. Their entries have the same e as those of the history,
+-- but one entry for each event of a bundle.
+--
+-- open_groups(): before the first write. Returns a table with `undeclared`, the reply GROUPS, if keys are
+-- missing. Otherwise it has the functions start, refusal, give and finish.
+--
+--@reads ARGV, KEYS, done, events, first, messages, state, stores_any, stream, tags
+
+--@include group/includes/limit.lua
+local registry = KEYS[5]
+local streams_of = {} -- channel -> the streams of its groups
+local fan -- the pattern groups (fanout.lua), or nil
+
+-- Adds the channel to `undeclared` if one of its streams is not among the keys.
+local function find_streams(channel, declared, undeclared)
+  local row, keys, complete = redis.pcall('HGET', registry, channel), {}, true
+  -- The pattern consumes the digits; otherwise each of them would begin a match that backtracks.
+  for name in string.gmatch(type(row) == 'string' and row or '', '([^ =]+)=%d*') do
+    local key = registry .. ':' .. name .. ':' .. channel
+    keys[#keys + 1], complete = key, complete and declared[key]
+  end
+  streams_of[channel] = keys
+  if not complete then undeclared[#undeclared + 1], undeclared[#undeclared + 2] = channel, row end
+end
+
+-- Returns an error reply if a backlog limit refuses `count` events of a message with these tags.
+local function refusal(channel, count, tag)
+  if tag and (tag.exempt or tag.settling) then return nil end
+  local why = over_limit(streams_of[channel], fan and not (tag and tag.unstored) and fan.groups[channel], count)
+  return why and {err = why}
+end
+
+-- After the first write. Returns false if a group may have room for only a part of a bundle.
+local function start(last, now, is_full)
+  if fan then fan.start(redis.call('HGET', state, 'fanned'), last, tonumber(now), is_full) end
+  if is_full or events == messages then return true end
+  for message = 1, messages do
+    local is_bundle = tags[message] and tags[message].coalesced
+    if is_bundle and refusal(ARGV[5 + 2 * message], events) then return false end
+  end
+  return true
+end
+
+-- Returns `receivers` plus the number of groups that got the message, and the error if a group did not.
+local function give_message(channel, event, position, size, is_stored, receivers)
+  local keys, jobs, missed = streams_of[channel], nil, nil
+  if size > 1 and keys[1] then
+    --@include includes/unfold.lua
+    jobs = unfold(position, event, 0, math.huge)
+  end
+  for k = 1, #keys do
+    local problem
+    for i = 1, size do
+      problem = redis.pcall('XADD', keys[k], '*', 'e', jobs and jobs[i][2] or event).err
+      if problem then break end
+    end
+    if problem then missed = problem else receivers = receivers + 1 end
+  end
+  if fan and is_stored then fan.give(channel, event, position, size) end
+  return receivers, missed
+end
+
+local function finish(last)
+  if fan then fan.finish(last) end
+end
+
+local function open_groups()
+  local declared, undeclared = {}, {'GROUPS'}
+  for i = 6, #KEYS do declared[KEYS[i]] = true end
+  local first_new = events > messages and 1 or math.max(1, done - first + 2)
+  for at = 5 + 2 * first_new, 5 + 2 * messages, 2 do
+    if not streams_of[ARGV[at]] then find_streams(ARGV[at], declared, undeclared) end
+  end
+  local patterns = stores_any and not declared[registry] and redis.call('HGET', registry, '(patterns)')
+  if patterns then
+    --@include group/includes/line.lua
+    --@include includes/unfold.lua
+    --@include group/includes/fanout.lua
+    fan = fan_out(registry, patterns, streams_of, declared)
+    if not fan then undeclared[#undeclared + 1], undeclared[#undeclared + 2] = '(patterns)', patterns end
+  end
+  if #undeclared > 1 then return {undeclared = undeclared} end
+  return {start = start, refusal = refusal, give = give_message, finish = finish}
+end

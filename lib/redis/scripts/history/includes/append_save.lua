@@ -1,0 +1,24 @@
+-- The last step of append.lua, which runs in place: it trims the history and saves its state. The limits are checked
+-- after every 16 events and at the end of a part, which is a thirty-second of the size limit or, with bundles, of
+-- either limit.
+--
+--@reads before, bundles, call, done, extend_lifetime, fields, filled, groups, is_counted, is_full, last, latest
+--@reads mark_ms, max_bytes, max_events, ms, n, save_state, state, stream
+--@assigns bytes, cut
+
+if groups then groups.finish(last) end
+local part_ends = not is_counted or bytes >= max_bytes / 32
+if bundles and bundles.exist() then
+  part_ends = part_ends or n - n % math.max(1, math.floor(max_events / 32)) > before
+end
+if part_ends or is_full or n - n % 16 > before then
+  --@include history/includes/append_trim.lua
+  trim_history()
+end
+if bundles then bundles.save(n) end
+save_state(state, last, fields[2], n, bytes, filled, cut)
+if extend_lifetime then
+  extend_lifetime()
+elseif done == 0 then -- a node's first call: the keys must not live for ever if no fence follows
+  for _, key in ipairs({stream, state, latest}) do call('PEXPIRE', key, mark_ms) end
+end

@@ -1,0 +1,15 @@
+-- newest(last): the last position that was assigned. The state may lack it: the state was deleted, or Redis was
+-- killed during a call and replayed only a part of it at its restart.
+--
+--@reads stream
+
+local function newest(last)
+  local from = last and '(' .. last or '-'
+  local behind = redis.pcall('XREVRANGE', stream, '+', from, 'COUNT', 1)[1]
+  if last and not behind then return last end
+  local about = redis.pcall('XINFO', 'STREAM', stream)
+  for i = 1, #about, 2 do
+    if about[i] == 'last-generated-id' then return about[i + 1] end
+  end
+  return behind and behind[1] or '0-0'
+end

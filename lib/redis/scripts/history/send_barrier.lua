@@ -1,0 +1,122 @@
+-- The heartbeat: publishes a barrier message, reports what the history has, and maintains the history.
+--
+-- KEYS   stream, state, latest of each channel
+-- ARGV   channel, message, retention (ms), time to live of idle keys (ms), optional bus.role ("" is a service),
+--        optional age (ms) of the first event that the caller published without storing it
+-- reply  {receivers or why it was refused, epoch, last position, first position or "", length or -1 (no stream),
+--        server's time (ms), entries before this stream was made, position of the newest entry that was trimmed:
+--        its time may be that of the next entry}, a ninth item, 1, if Redis is at maxmemory, and a tenth if the
+--        state has `unstored`
+--
+-- For an observer it writes nothing, and the epoch is "" until another bus has set it. Two more roles change nothing,
+-- and reply 1 or an error: "probe" checks whether the user may keep the history, and "probe-script" only whether it
+-- may run scripts. Both get the other keys of append.lua too, which Redis checks before the script runs.
+
+local stream, state, latest, note = KEYS[1], KEYS[2], KEYS[3], nil
+local channel, message, retention, key_ttl, role, unstored_age = ARGV[1], ARGV[2], ARGV[3], ARGV[4], ARGV[5], ARGV[6]
+if role == 'probe-script' then return 1 end
+
+-- Most writes below ignore errors, so a missing permission would go unnoticed there.
+--@include includes/acl.lua
+local refusal = check_permissions(stream, {
+    {'TIME'}, {'GET', state}, {'SET', state, '1'}, {'HGET', state, 'f'}, {'HMGET', state, 'f'},
+    {'HSET', state, 'f', '1'}, {'HSETNX', state, 'f', '1'}, {'HDEL', state, 'f'}, {'HSCAN', state, '0'},
+    {'PEXPIRE', state, '1'}, {'XADD', stream, '1-1', 'c', 'e'}, {'XLEN', stream}, {'XREVRANGE', stream, '+', '-'},
+    {'XTRIM', stream, 'MAXLEN', '1'}, {'XINFO', 'STREAM', stream}, {'MEMORY', 'USAGE', stream}})
+if refusal then return refusal end
+
+--@include includes/now.lua
+--@include includes/ids.lua
+--@include history/includes/newest.lua
+--@include history/includes/oldest.lua
+--@include history/includes/guest.lua
+--@include includes/oom.lua
+local read_only = role == 'observer'
+local write = read_only and function() end or redis.pcall
+
+local function probe()
+  redis.call('HGET', state, 'epoch')
+  redis.call('XLEN', stream)
+  -- Before 7.0 only an attempt shows it. Redis rejects this id after it has checked the permission.
+  local added = not redis.acl_check_cmd and redis.pcall('XADD', stream, '0-0', 'c', 'e')
+  return added and not string.find(added.err, '0-0', 1, true) and added or 1
+end
+
+-- Returns whether Redis is full, which HSETNX shows. An observer calls that only where it changes nothing.
+local function set_epoch()
+  if read_only and not redis.call('HGET', state, 'epoch') then return false end
+  local epoch = clock[1] .. '.' .. clock[2]
+  local is_full = is_oom(redis.pcall('HSETNX', state, 'epoch', epoch))
+  if is_full and not read_only then
+    allow_oom(state)
+    redis.pcall('HSETNX', state, 'epoch', epoch)
+  end
+  return is_full
+end
+
+-- The field `unstored` is "from to position": between these times (ms) events were published that the history
+-- lacks, and it ended at that position when that was last reported. Returns the field's new value.
+local function update_unstored(unstored, last)
+  local from, to = string.match(unstored or '', '^(%d+) (%d+) ')
+  if to and tonumber(to) < now - retention then
+    unstored, from = nil, nil
+    write('HDEL', state, 'unstored')
+  end
+  if not unstored_age then return unstored end
+  unstored = string.format('%.0f %.0f %s', math.min(tonumber(from or now), now - unstored_age), now, last)
+  write('HSET', state, 'unstored', unstored)
+  return unstored
+end
+
+-- Removes about 100,000 entries at a time. Returns the newest expired entry's position once all are gone. Call it
+-- only if there is such an entry: otherwise Redis searches the whole stream for one.
+local function trim_by_age()
+  local limit = whole(now - retention) .. '-0'
+  local expired = redis.pcall('XREVRANGE', stream, '(' .. limit, '-', 'COUNT', 1)[1]
+  local removed = redis.pcall('XTRIM', stream, 'MINID', '~', limit, 'LIMIT', 100000)
+  if not expired or (tonumber(removed) or 0) >= 50000 then return nil end
+  redis.pcall('XTRIM', stream, 'MINID', limit)
+  redis.pcall('HSET', state, 'gone', expired[1])
+  return expired[1]
+end
+
+-- Forgets channels whose latest event is gone. There may be as many channels as events, so it takes 64 at a time,
+-- and goes on only while many of them are old.
+local function prune_latest(cursor, since)
+  for _ = 1, 64 do
+    local page, old = redis.pcall('HSCAN', latest, cursor, 'COUNT', 64), {}
+    if not page[2] then break end
+    cursor = page[1]
+    for i = 1, #page[2], 2 do
+      if (time_of(page[2][i + 1]) or 0) < since then old[#old + 1] = page[2][i] end
+    end
+    for _, field in ipairs(old) do redis.pcall('HDEL', latest, field) end
+    if cursor == '0' or 4 * #old <= #page[2] then break end
+  end
+  redis.pcall('HSET', state, 'scan', cursor)
+end
+
+local function keep_alive()
+  for _, key in ipairs(KEYS) do write('PEXPIRE', key, key_ttl) end
+end
+
+if role == 'probe' then return probe() end
+local renew_keys = role == 'guest' and select(2, as_guest(key_ttl)) or keep_alive
+local is_full = set_epoch()
+local row = redis.call('HMGET', state, 'epoch', 'last', 'gone', 'oldest', 'scan', 'unstored')
+local epoch, last, gone, cursor = row[1] or '', newest(row[2]), row[3] or '0-0', row[5] or '0'
+note = row[4]
+if last ~= (row[2] or '0-0') then write('HSET', state, 'last', last) end
+local unstored = update_unstored(row[6], last)
+local first, length, begun = oldest(number_of(last), read_only)
+if not read_only and first ~= '' and time_of(first) < now - retention then
+  gone = trim_by_age() or gone
+  first, length, begun = oldest(number_of(last))
+end
+local trimmed = first == '' and number_of(last) or number_of(first) - 1
+if number_of(gone) ~= trimmed then gone = whole(time_of(first) or time_of(last)) .. '-' .. whole(trimmed) end
+if not read_only then prune_latest(cursor, time_of(first) or math.huge) end
+renew_keys()
+local receivers = redis.pcall(publish, channel, message)
+return {type(receivers) == 'table' and receivers.err or receivers, epoch, last, first, length, now, begun, gone,
+        is_full and 1 or unstored and 0 or nil, unstored or nil}

@@ -1,0 +1,34 @@
+-- Reads the key of a durable subscription (save_checkpoint.lua) or a leader (lead.lua), or deletes the former.
+--
+-- KEYS   the key
+-- ARGV   "read", "list" or "delete"
+-- reply  {} if there is no such key; or {now (ms), time unused (ms), owner or "" (its lease has ended),
+--        fencing token or 0, {pattern or "", "position epoch" or ""}...}
+--
+-- "delete" replies as "read" does, and deletes the key unless the reply names an owner. "list" replies {} for a
+-- key that is no longer listed (lifetime.lua).
+
+--@include includes/clock.lua
+--@include lease/includes/lifetime.lua
+local key, known, cursor = KEYS[1], {}, '0'
+repeat
+  local page = redis.pcall('HSCAN', key, cursor, 'COUNT', 512)
+  if page.err then return string.find(page.err, 'WRONGTYPE', 1, true) and {} or page end
+  for i = 1, #page[2], 2 do known[page[2][i]] = page[2][i + 1] end
+  cursor = page[1]
+until cursor == '0'
+if not next(known) then return {} end
+
+local owner = (tonumber(known['until'] or '') or 0) > now and known.owner or ''
+local unused, is_listed = time_unused(key, known.lifetime)
+if ARGV[1] == 'list' and not is_listed then return {} end
+local reply = {now, unused, owner, tonumber(known.fence or '') or 0}
+for field, place in pairs(known) do
+  local pattern = string.match(field, '^place:(.-) %d+$') or string.match(field, '^place:(.*)$')
+  if pattern then reply[#reply + 1] = {pattern, place} end
+end
+if #reply == 4 then
+  reply[5] = {known.pattern or '', known.place and known.place .. ' ' .. (known.epoch or '') or ''}
+end
+if ARGV[1] == 'delete' and owner == '' then redis.call('DEL', key) end
+return reply

@@ -1,0 +1,99 @@
+-- The lease on a leader's name, and the checkpoints that belong to its holder.
+--
+-- KEYS   the lease, the channels of the candidates that wait for its end
+-- ARGV   the caller, "stay" (it holds the lease, as far as it knows), "take", "careful" (takes a lease that was there
+--        before, no new one), "look" (takes none) or "leave", lease (ms), how long the key is listed (ms), the
+--        highest token that the caller has seen, its channel, what candidates receive when the holder leaves,
+--        {name of a checkpoint, its new value or "" (unchanged)}...
+-- reply  {1 (still the holder) or 2 (the new holder), fencing token, how long ago the previous holder renewed it
+--        (ms; 0: unknown), checkpoints...}, and for a new holder the result of eviction.lua;
+--        or {0, the holder or "", its token, ms to wait}
+--
+-- The token outlives the lease, so that it keeps increasing. After a flush, it is rebuilt from the clock and the
+-- caller's token, and the previous holder continues. Candidates that have seen a holder wait ("careful"), because its
+-- lease may still be valid.
+
+--@include includes/clock.lua
+--@include includes/oom.lua
+--@include lease/includes/lifetime.lua
+--@include includes/permitted.lua
+--@include includes/eviction.lua
+local lease, candidates = KEYS[1], KEYS[2]
+local me, mode, length, key_ttl = ARGV[1], ARGV[2], tonumber(ARGV[3]), ARGV[4]
+local seen_token, my_channel, farewell = tonumber(ARGV[5]), ARGV[6], ARGV[7]
+allow_oom(lease)
+local row = redis.call('HMGET', lease, 'owner', 'until', 'fence', 'renewed')
+local holder, left, existed = row[1], tonumber(row[2] or '0') - now, row[3]
+local token, renewed_ago = tonumber(row[3] or '0'), now - tonumber(row[4] or now)
+
+local function next_token() return math.max(token + 1, now, seen_token + 1) end
+
+-- The lease's length is the time from `renewed` to `until`. After the clock was set back, the holder may already have
+-- been gone for that long, so `renewed` is backdated by the length.
+local function correct_for_clock_step()
+  left = left + renewed_ago
+  redis.call('HSET', lease, 'until', whole(now + left), 'renewed', whole(now - left))
+  for _, channel in ipairs(redis.call('ZRANGE', candidates, 0, -1)) do
+    redis.call('ZADD', candidates, now + left + length, channel)
+  end
+end
+
+-- A failover can roll the key back to an earlier term. A caller that has seen a later token raises the stored one,
+-- and the holder reads it with its next renewal.
+local function correct_for_rollback()
+  token = next_token()
+  redis.call('HSET', lease, 'fence', whole(token))
+  if holder == me and (mode == 'look' or mode == 'careful') then -- it knows of a later holder
+    redis.call('HDEL', lease, 'owner', 'until')
+    holder = nil
+  end
+end
+
+local function wait_as_candidate()
+  redis.call('ZREMRANGEBYSCORE', candidates, '-inf', now)
+  redis.call('ZADD', candidates, now + left + length, my_channel)
+  redis.call('PEXPIRE', candidates, left + length)
+  -- After an outage the holder gets a whole lease to return, however little is left of this one.
+  return {0, holder, token, mode == 'look' and math.max(left, length) or left}
+end
+
+-- A term lost in a rollback may have gone unnoticed, so a holder keeps its token only if it renews in time.
+local function hold_or_release()
+  local continues = holder == me or (mode == 'stay' or mode == 'leave') and not existed
+  local keeps_token = holder == me and (mode == 'leave' or mode == 'stay' and left > 0)
+  if not keeps_token then token = next_token() end
+  if mode == 'leave' then
+    redis.call('HDEL', lease, 'owner', 'until')
+  else
+    redis.call('HSET', lease, 'owner', me, 'until', whole(now + length), 'fence', whole(token), 'renewed', whole(now))
+  end
+  local reply = {continues and 1 or 2, token, continues and 0 or renewed_ago}
+  for i = 8, #ARGV, 2 do
+    local field, checkpoint = 'place:' .. ARGV[i], continues and ARGV[i + 1] ~= '' and ARGV[i + 1]
+    if checkpoint then redis.call('HSET', lease, field, checkpoint) end
+    checkpoint = checkpoint or redis.call('HGET', lease, field)
+    local was_passed_on = not continues and checkpoint == redis.call('HGET', lease, 'inherited:' .. ARGV[i])
+    if (not checkpoint or was_passed_on) and existed and mode ~= 'leave' then
+      --@include lease/includes/inherit.lua
+      checkpoint = inherit(ARGV[i], checkpoint) or checkpoint
+    end
+    reply[#reply + 1] = checkpoint or ''
+  end
+  renew_key(lease, key_ttl)
+  if not continues then reply[#reply + 1] = evicting_policy() end
+  return reply
+end
+
+if left > 0 and renewed_ago < 0 then correct_for_clock_step() end
+local rolled_back = existed and (token < seen_token or token == seen_token and mode == 'stay' and holder ~= me)
+if rolled_back then correct_for_rollback() end
+if holder and holder ~= me and left > 0 then return wait_as_candidate() end
+if mode == 'leave' and holder ~= me and existed then return {0, '', token, 0} end
+if mode == 'look' and holder ~= me then return {0, '', token, length} end
+if mode == 'careful' and (rolled_back or not existed) then return {0, '', token, length} end
+local reply = hold_or_release()
+if mode == 'leave' then
+  for _, channel in ipairs(redis.call('ZRANGE', candidates, 0, -1)) do redis.pcall(publish, channel, farewell) end
+  redis.call('DEL', candidates)
+end
+return reply

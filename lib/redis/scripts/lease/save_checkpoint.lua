@@ -1,0 +1,45 @@
+-- Saves and reads the checkpoint of a durable subscription, and takes, renews or releases its lease.
+--
+-- KEYS   the subscription's hash
+-- ARGV   owner, checkpoint or "" (unchanged), its epoch, "stay" or "leave", lease (ms), how long the key is listed
+--        (ms), the pattern (only control_lease.lua reads it)
+-- reply  {1, checkpoint or "", epoch or ""}, and for a new owner the result of eviction.lua;
+--        or {0, owner, ms left} if another owner has the lease
+--
+-- The field `length` includes the `until` that it belongs to, because older processes renew without updating it.
+
+--@include includes/clock.lua
+--@include includes/oom.lua
+--@include lease/includes/lifetime.lua
+--@include includes/permitted.lua
+--@include includes/eviction.lua
+local key, owner, place, epoch = KEYS[1], ARGV[1], ARGV[2], ARGV[3]
+local function lease(holder, length)
+  local ends = whole(now + length)
+  redis.call('HSET', key, 'owner', holder, 'until', ends, 'length', length .. ' ' .. ends)
+end
+
+allow_oom(key)
+local known = redis.call('HMGET', key, 'owner', 'until', 'length', 'place', 'epoch')
+local left = tonumber(known[2] or '0') - now
+if known[1] and known[1] ~= owner and left > 0 then
+  local length, ends = string.match(known[3] or '', '^(%d+) (%d+)$')
+  if ends == known[2] and left > tonumber(length) then
+    left = tonumber(length)
+    lease(known[1], length)
+  end
+  return {0, known[1], whole(left)}
+end
+
+if place ~= '' then
+  redis.call('HSET', key, 'place', place, 'epoch', epoch, 'pattern', ARGV[7] or '')
+else
+  place, epoch = known[4] or '', known[5] or ''
+end
+if ARGV[4] == 'leave' then
+  redis.call('HDEL', key, 'owner', 'until', 'length')
+else
+  lease(owner, ARGV[5])
+end
+renew_key(key, ARGV[6])
+return {1, place, epoch, known[1] ~= owner and evicting_policy() or nil}
