@@ -50,6 +50,12 @@ editable() {
     env/bin/pip install --editable "$folder" && says_hello && env/bin/python -c 'import evbus; print(evbus.__file__)' | grep "^$folder/"
 }
 
+frameworks() { # Debian's python3-django and python3-sqlalchemy are for Debian's python3
+    local python=/usr/bin/python3
+    $python -c 'import django, sqlalchemy' 2>/dev/null || python=python3
+    PYTHONPATH=$folder $python "$folder/tests/frameworks.py"
+}
+
 unit_tests() { # which are over
     cat tests.log
     return $status
@@ -68,6 +74,7 @@ trap 'kill $(jobs -p) 2>/dev/null; rm -rf "$work"' EXIT
 export HOME=$work LD_LIBRARY_PATH=$B PYTHONDONTWRITEBYTECODE=1 PIP_NO_INDEX=1 PIP_DISABLE_PIP_VERSION_CHECK=1
 PYTHONPATH=$folder python3 -m unittest discover -s "$folder/tests" >"$work/tests.log" 2>&1 &
 check 'formatter, linter and type checker' lint
+check 'Django and SQLAlchemy' frameworks
 check 'the program of the README' tests/harness/readme.sh python
 mkdir "$work/examples"
 cp -r "$folder" "$work/examples/"

@@ -53,6 +53,9 @@ class Bus:
     block. `trace_publish` and `trace_handle` take an event and return a context manager, which is entered around
     publishing, where it can call set_attr(), and around each call of a handler.
 
+    With `keep_thread_locals`, what a plain function stores in a threading.local(), such as a database connection,
+    remains for later calls on the same worker thread. By default it is discarded after each call.
+
     Use a bus in `with` or `async with`, or close it; forgotten ones are closed when they are dropped, or at the end of
     the program. In a forked child, a bus connects again when it is first used; see resubscribe().
 
@@ -69,6 +72,7 @@ class Bus:
         password_source: Optional[Callable[[], str]] = None,
         trace_publish: Optional[Trace] = None,
         trace_handle: Optional[Trace] = None,
+        keep_thread_locals: Optional[bool] = False,
         **settings: Optional[Option],
     ) -> None:
         if url is not None:
@@ -77,6 +81,7 @@ class Bus:
         self._settings = Settings(values, config_file, env_prefix, password_source)
         self._trace_publish = trace_publish
         self._trace_handle = trace_handle
+        self._keeps_thread_locals = bool(keep_thread_locals)
         self._declared: List[Tasks] = []  # coroutine handlers that were subscribed without an event loop
         self._inherited: List[Spec] = []  # the handlers of the parent process
         self._permanent: Optional[List[Handler]] = None  # the handlers at the first `with`
@@ -88,6 +93,7 @@ class Bus:
         if self._pid != os.getpid():
             self._settings.set("http.listen", "")  # the parent has the port
         self._handle = self._settings.open()
+        self._handle.keeps_thread_locals = self._keeps_thread_locals
         _closing.close_at_exit(self._handle)
 
     @property
@@ -330,7 +336,7 @@ class Bus:
         unless the subscription has a pattern or its group has a retry left. `timeout` cancels a coroutine.
 
         Context variables that a call sets last for that call, and so does what a plain function stores in a
-        threading.local().
+        threading.local(), unless the bus has `keep_thread_locals`.
 
         A plain function runs on one of the bus's threads, whose number is the setting `workers`; with concurrency=N,
         on N threads of its own. A coroutine function runs on the present event loop. If there is none yet, it starts

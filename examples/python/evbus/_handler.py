@@ -12,7 +12,9 @@ from contextlib import suppress
 from typing import Any, Callable, ContextManager, Dict, NamedTuple, Optional, Tuple
 
 from ._answer import this_thread
+from ._connections import Connections
 from ._event import Event
+from ._isolation import Eraser, local_eraser
 from ._jobs import enter_job
 from ._lib import EVENT_FN, FREE_FN, BusHandle, Code, Error, api, error, interrupts, lib
 from ._options import SHARED, Options, log, option_string, refuse_resumable
@@ -52,6 +54,7 @@ class Handler(Subscription):
         self.spec = spec
         self._bus = bus
         self._cancelled = False
+        self._connections = Connections(spec.pattern)
         self._in_group = "group" in spec.options
         self._manual = spec.options.get("ack") == "call"
         self._is_pattern = spec.pattern.startswith("glob:") or not {"*", ">"}.isdisjoint(spec.pattern.split("."))
@@ -92,6 +95,11 @@ class Handler(Subscription):
         if result != LATER:
             event._completed = True
         return result
+
+    def _discard_locals(self, erase: Eraser) -> None:
+        values = erase()
+        if values:
+            self._connections.release(values)
 
     def _call_function(self, event: Event) -> int:
         try:
@@ -185,9 +193,12 @@ class Callback(Handler):
         this_thread.handles += (bus.value,)
         this_thread.blocks_bus = True
         self.running[call] = self
+        erase_locals = local_eraser() if self.spec.options["deliver"] == "loop" else None
         try:
             # The library's threads have a new Python state for each call. An inline call sees the publisher's.
             result = contextvars.copy_context().run(self._call, Event.received(lib.evbus_event_ref(address), bus))
+            if erase_locals:
+                self._discard_locals(erase_locals)
         finally:
             del self.running[call]
             this_thread.handles, this_thread.blocks_bus = outer

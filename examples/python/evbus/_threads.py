@@ -10,17 +10,15 @@ import threading
 import time
 from collections import deque
 from contextvars import Context
-from typing import Callable, Deque, Dict, Optional, Tuple
+from typing import Deque, Dict, Optional, Tuple
 
 from ._answer import in_handler, this_thread
 from ._event import Event
 from ._handler import LATER, Handler, Spec
-from ._isolation import local_eraser, on_new_thread
+from ._isolation import Eraser, local_eraser, on_new_thread
 from ._lib import BusHandle, lib
 from ._options import Options, Settings, concurrency, log, option_string
 from ._queue import BATCH, Batch, Queue
-
-Eraser = Optional[Callable[[], None]]  # from local_eraser()
 
 TIME_SLICE = 0.01  # seconds after which a batch lets other subscriptions use its thread
 
@@ -33,6 +31,7 @@ class Pool:
         self._active = bus.handlers
         self._unstarted = size
         self._shared = shared
+        self._keeps_locals = bus.keeps_thread_locals
         # An event of the first queue is taken only by a thread that starts it at once. The second one is for batches.
         self._queues = [Queue(bus), Queue(bus)]
         self._poll = select.poll()
@@ -68,11 +67,11 @@ class Pool:
 
     def _work(self) -> None:
         this_thread.handles = (self._address,)
-        erase_locals = local_eraser()
+        erase_locals = list if self._keeps_locals else local_eraser()  # list() erases nothing
         while self._run_next(erase_locals):
             pass
 
-    def _run_next(self, erase_locals: Eraser) -> bool:
+    def _run_next(self, erase_locals: Optional[Eraser]) -> bool:
         with self._turn:
             while not self._ready:
                 if self._ended:
@@ -158,7 +157,7 @@ class Threads(Handler):
                 return False
             return True
 
-    def run(self, batch: Batch, erase_locals: Eraser) -> Optional[Batch]:
+    def run(self, batch: Batch, erase_locals: Optional[Eraser]) -> Optional[Batch]:
         """Handle events for one time slice. The result is the batch that must run next, if any."""
         with self._changed:
             self._running += 1
@@ -182,7 +181,7 @@ class Threads(Handler):
                 self._next.popleft().finish()
                 self._admitted -= 1
 
-    def _call_each(self, batch: Batch, erase_locals: Eraser) -> bool:
+    def _call_each(self, batch: Batch, erase_locals: Optional[Eraser]) -> bool:
         end, late = time.monotonic() + TIME_SLICE, False
         for event in batch.events(self._bus):
             if self._cancelled:
@@ -191,7 +190,7 @@ class Threads(Handler):
                 return False
             if erase_locals:
                 result = Context().run(self._call, event)
-                erase_locals()
+                self._discard_locals(erase_locals)
             else:
                 result = on_new_thread(self._call_as_worker, event)
             if result == LATER:
