@@ -19,6 +19,8 @@ type handle struct {
 	isRequest    bool
 	isCompleting bool // the event needs a completion
 
+	timeout *timeoutContext // of its handler, or nil; set before that starts
+
 	mu         sync.Mutex
 	raw        *C.evbus_event // nil when it is no longer needed
 	isAnswered bool
@@ -98,6 +100,9 @@ func (e *Event) complete(f func(*handle) C.int) error {
 		return &Error{ErrNotFound, e.label() + " was completed before"}
 	}
 	_, err := call(func() C.int { return f(h) })
+	if err == nil && h.timeout != nil {
+		h.timeout.lift()
+	}
 	h.isComplete = true
 	h.releaseIfDone()
 	return err

@@ -24,8 +24,9 @@ import (
 //   - A panic is recovered and counts as an error. With Durable or Leader, where that would skip the event,
 //     it is not recovered.
 //
-// The handler's context ends with ctx, at the Timeout, when a Leader loses its lease or gets a new fencing
-// token, and when the time limit of Close or CloseWithin expires. Until then, closing lets the handler finish.
+// The handler's context ends with ctx, at the Timeout of a job that is not completed, when a Leader loses its lease
+// or gets a new fencing token, and when the time limit of Close or CloseWithin expires. Until then, closing lets the
+// handler finish.
 func (b *Bus) Handle(ctx context.Context, pattern string, handler func(context.Context, *Event) error,
 	opts ...Option) error {
 	_, err := b.Consume(ctx, pattern, handler, opts...)
@@ -173,9 +174,9 @@ func (c *consumer) call(event *Event) {
 	}
 	tenure := ctx
 	if c.timeout > 0 {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, c.timeout)
-		defer cancel()
+		timeout := newTimeoutContext(ctx, c.timeout)
+		defer timeout.end()
+		ctx, event.handle.timeout = timeout, timeout
 	}
 	var traced func(error)
 	defer func() {

@@ -35,6 +35,43 @@ func TestTimeoutCancelsTheHandler(t *testing.T) {
 		[]any{2, true})
 }
 
+func TestTimeoutReachesDerivedContexts(t *testing.T) {
+	bus := newServer(t).open("crew")
+	results := make(chan error, 1)
+	must(t, bus.Handle(background, "job", func(ctx context.Context, _ *evbus.Event) error {
+		derived, cancel := context.WithCancel(ctx)
+		defer cancel()
+		<-derived.Done()
+		results <- derived.Err()
+		return nil
+	}, evbus.Group("crew"), evbus.Retries(0), evbus.Timeout(50*time.Millisecond)))
+	wait(t, bus)
+	publishNumbers(t, bus, "job", 1)
+	is(t, take(t, results), context.DeadlineExceeded)
+}
+
+func TestTimeoutSparesAnAcknowledgedJob(t *testing.T) {
+	t.Parallel()
+	const timeout = 200 * time.Millisecond
+	bus := newServer(t).open("crew")
+	results, contexts := make(chan []any, 1), make(chan context.Context, 1)
+	must(t, bus.Handle(background, "job", func(ctx context.Context, job *evbus.Event) error {
+		if err := job.Ack(); err != nil || ctx.Err() != nil { // a stalled machine has missed the timeout
+			return bus.Publish("job", nil)
+		}
+		_, hasDeadline := ctx.Deadline()
+		time.Sleep(2 * timeout)
+		results <- []any{hasDeadline, ctx.Err()}
+		contexts <- ctx
+		return nil
+	}, evbus.Group("crew"), evbus.Retries(0), evbus.Timeout(timeout)))
+	wait(t, bus)
+	publishNumbers(t, bus, "job", 1)
+	equal(t, take(t, results), []any{false, nil})
+	ctx := take(t, contexts)
+	eventually(t, "the context ends with its handler", func() bool { return ctx.Err() == context.Canceled })
+}
+
 func TestDeadlineFollowsTheOption(t *testing.T) {
 	bus := newServer(t).open("crew")
 	for value, hours := range map[string]int{"60m": 1, "2d": 48} {

@@ -24,8 +24,8 @@ func Group(name string) Option { return Set("group", name) }
 // Retries is how often an event that failed comes again before the group gives it up.
 func Retries(n int) Option { return Set("retries", strconv.Itoa(n)) }
 
-// Timeout fails an event of a Group that is not completed in time. The handler's context has this deadline, and
-// ends when the handler returns.
+// Timeout fails an event of a Group that is not completed in time. The handler's context has this deadline until
+// the event is completed, as by Event.Ack, and ends when the handler returns.
 func Timeout(d time.Duration) Option { return Set("timeout", durationOption(d)) }
 
 // Durable continues where the last subscription with this name has stopped. With several Workers, that
