@@ -397,9 +397,12 @@ export type EventFor<Events, Pattern> = string extends keyof Events
     ? Event
     : EventsOf<Events, Matching<Events, Pattern>>;
 
-type Replied<Events, Pattern> = Pattern extends keyof Events
-  ? ReplyOf<Events[Pattern]> | PromiseLike<ReplyOf<Events[Pattern]>>
-  : unknown;
+// The first condition detects `Untyped`. It omits the pattern, so it is also resolved in a program's generic functions.
+type Replied<Events, Pattern> = [string, 0] extends [keyof Events, 1 & Events[keyof Events]]
+  ? unknown
+  : Pattern extends keyof Events
+    ? ReplyOf<Events[Pattern]> | PromiseLike<ReplyOf<Events[Pattern]>>
+    : unknown;
 
 /** With the option `poll` or `leader`, a subscription also receives "evbus.poll". */
 type Polled<Events, Poll> = string extends keyof Events
@@ -416,7 +419,7 @@ type Polled<Events, Poll> = string extends keyof Events
  * `Events` maps event types to their data, and request types to functions from their data to that of the reply:
  * `{ 'task.created': { id: number }; 'price.of': (item: string) => number }`. Nothing is checked at run time.
  */
-export class Bus<Events extends object = Untyped> {
+export class Bus<Events extends Untyped = Untyped> {
   /** Does not wait for Redis. With settings, the environment is ignored unless `env` is set. */
   constructor(settings?: Settings, options?: BusOptions);
 

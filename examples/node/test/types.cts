@@ -62,6 +62,23 @@ export async function untyped(bus: Bus, type: string, data: unknown) {
   return [wrapper, new Bus({ 'redis.url': process.env.REDIS_URL })];
 }
 
+export function generic<Type extends 'a' | 'b', Reply>(bus: Bus, type: Type, reply: () => Reply) {
+  bus.respond(type, reply);
+  bus.respond(`${type}.later`, async () => reply());
+  bus.publish(type, reply());
+  return bus.request(type, reply());
+}
+
+export function named(bus: InstanceType<typeof Bus>, unknown: unknown) {
+  exactly<Bus>()(bus);
+  bus.publish('shop.open', 1);
+  if (unknown instanceof Bus) unknown.respond('price.of', ({ data }) => data.item);
+}
+
+export function anyMap<Map extends object>(bus: Bus<Map>, plain: Bus<object>) {
+  return new Bus<Map>().metrics(bus, plain);
+}
+
 export class Subclass extends Bus {
   override on(pattern: string, handler: (event: Event) => unknown): Subscription {
     return super.on(pattern, handler);
