@@ -1,6 +1,7 @@
 // subscription.js - a subscription, and the handler or the loops that take its events. The library decides
 // which events may be in flight, and in which order.
 'use strict';
+const { AsyncResource } = require('node:async_hooks');
 const { performance } = require('node:perf_hooks');
 const { setImmediate } = require('node:timers/promises');
 const { Deliveries } = require('./delivery.js');
@@ -245,7 +246,9 @@ class Subscription {
         if (this.handle === null) break;
         if (i > 0 && this.#dropIfExpired(events[i], deliveries[i])) continue;
         if (isManual) this.#deliveries.watch(events[i], deliveries[i]);
-        const call = this.#call(handler, events[i], deliveries[i]);
+        // A scope for each call, so that AsyncLocalStorage.enterWith() does not reach the next one.
+        const scope = new AsyncResource('evbus.handler');
+        const call = scope.runInAsyncScope(this.#call, this, handler, events[i], deliveries[i]);
         if (call && batch) await call;
         if (batch && deliveries[i].isReturned) {
           for (const later of deliveries.slice(i + 1)) this.#deliveries.revoke(later); // keeps the order

@@ -1,5 +1,6 @@
 // local.test.js - one bus, without Redis.
 import assert from 'node:assert/strict';
+import { AsyncLocalStorage } from 'node:async_hooks';
 import { readFileSync } from 'node:fs';
 import { afterEach, beforeEach, test } from 'node:test';
 import { setImmediate, setTimeout } from 'node:timers/promises';
@@ -324,4 +325,22 @@ test('values of another context are recognized, as under Jest', async () => {
   assert.deepEqual((await bus.request('echo', bytes)).data, Buffer.of(1, 2));
   await assert.rejects(bus.request('echo'), { message: 'no' });
   assert.equal(toValue('since', time), '1970-01-01T00:00:00.000Z');
+});
+
+test('each handler call starts with the AsyncLocalStorage state of its subscription', async () => {
+  const tenant = new AsyncLocalStorage();
+  const seen = [];
+  const enter = ({ data }) => {
+    seen.push(tenant.getStore());
+    tenant.enterWith(data);
+  };
+  const handlers = [enter, async (event) => (enter(event), await setImmediate(), enter(event))];
+  for (const [i, handler] of handlers.entries()) {
+    const subscription = tenant.run('shop', () => bus.on(`mail.${i}`, handler, { limit: 2 }));
+    bus.publish(`mail.${i}`, 'first');
+    bus.publish(`mail.${i}`, 'second');
+    await subscription.closed;
+  }
+  tenant.disable();
+  assert.deepEqual(seen, ['shop', 'shop', 'shop', 'first', 'shop', 'second']);
 });
