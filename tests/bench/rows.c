@@ -97,9 +97,11 @@ const struct bench_row bench_rows[] = {
             "traffic_evbus " JOBS COALESCE, 0),
     FLEET("jobs", "jobs, exact group, vs JetStream", JOBS, 1),
     FLEET("ordered", "jobs ordered by 1,000 keys, vs 64 consumers", "jobs=ordered", 0.7),
+    FLEET("chain", "jobs that each publish a follow-up", "jobs=chained", 1),
     FLEET("many.events", "64 publishers, one event in flight each", "publishers=64", 0.85),
     FLEET("many.jobs", "the same, as jobs", "publishers=64 " JOBS, 0.8),
     FLEET("far.jobs", "jobs, 20 ms round trip", "delay=20 " JOBS, 0.8),
+    FLEET("far.chain", "jobs with follow-ups, 20 ms", "delay=20 jobs=chained", 1),
     FLEET("far.claims", "claims, 20 ms, vs JetStream's jobs", "delay=20 jobs=claimed", 0.4),
     FLEET("far.catchup", "durable catching up, 20 ms", "delay=20 backlog=200000", 0.4),
 };

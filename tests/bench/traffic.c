@@ -41,6 +41,8 @@ static struct {
     unsigned char *seen; /* one bit per event */
     int64_t of_key[TRAFFIC_KEYS];
     double *latencies_us; /* of the paced phase */
+    void (*await_follow_ups)(void *user);
+    void *user;
 } receiver;
 
 static void *allocate(size_t count, size_t size)
@@ -71,6 +73,8 @@ const struct traffic *traffic_parse(char **words)
             traffic.jobs = TRAFFIC_CLAIMED;
         else if (!strcmp(*words, "jobs=exact"))
             traffic.jobs = TRAFFIC_EXACT;
+        else if (!strcmp(*words, "jobs=chained"))
+            traffic.jobs = TRAFFIC_CHAINED;
         else if (!strcmp(*words, "jobs=pattern"))
             traffic.jobs = TRAFFIC_PATTERNED;
         else if (!strcmp(*words, "jobs=ordered"))
@@ -87,8 +91,8 @@ const struct traffic *traffic_parse(char **words)
         (traffic.publishers > 1 && traffic.jobs == TRAFFIC_ORDERED))
         probe_fail("use publishers=1..%d; jobs=ordered has one, and backlog= has no jobs",
                    MAX_THREADS);
-    if (traffic.jobs == TRAFFIC_EXACT && traffic.types > 1)
-        probe_fail("jobs=exact has one type: use jobs=pattern");
+    if ((traffic.jobs == TRAFFIC_EXACT || traffic.jobs == TRAFFIC_CHAINED) && traffic.types > 1)
+        probe_fail("jobs=exact and jobs=chained have one type: use jobs=pattern");
     for (int i = 0; i < traffic.types; i++)
         snprintf(types[i], sizeof types[i], "task.kind%d", i);
     return &traffic;
@@ -301,6 +305,8 @@ static double await_receipts(void)
                        (long long)phase->published);
         probe_sleep_ms(1);
     }
+    if (traffic.jobs == TRAFFIC_CHAINED)
+        receiver.await_follow_ups(receiver.user);
     return (double)(phase->published - phase->first);
 }
 
@@ -318,8 +324,10 @@ void traffic_prepare(void)
     phase->start_ns = probe_now_ns();
 }
 
-int64_t traffic_measure(double (*server_cpu_ns)(void))
+int64_t traffic_measure(double (*server_cpu_ns)(void), void (*await_follow_ups)(void *), void *user)
 {
+    receiver.await_follow_ups = await_follow_ups;
+    receiver.user = user;
     if (!traffic.backlog)
         run_phase(traffic.ms / 8, 0);
     double server = server_cpu_ns();

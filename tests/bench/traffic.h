@@ -5,6 +5,8 @@
  *   size=N                       bytes of varied JSON (default 128)
  *   jobs=exact|pattern|ordered   acknowledged jobs; ordered: by TRAFFIC_KEYS keys
  *   jobs=claimed                 events under claim=; for NATS, the same as jobs=exact
+ *   jobs=chained                 as jobs=exact, and each job publishes its data again as a follow-up.
+ *                                The job is acknowledged when the server has confirmed that
  *   delay=MS                     round trip between the receiver and the server (delay.h)
  *   publishers=N                 N connections, each of which awaits every confirmation
  *   backlog=N                    a durable subscription catches up on N stored events. There is one
@@ -26,6 +28,7 @@
 #include <stdint.h>
 
 #define TRAFFIC_PATTERN     "task.*" /* matches all types */
+#define TRAFFIC_FOLLOW_UP   "result.done"
 #define TRAFFIC_KEYS        1000
 #define TRAFFIC_WINDOW      20000 /* most events that are published and not yet received */
 /* Every server retains as much as the default history does. */
@@ -35,6 +38,7 @@
 enum traffic_jobs {
     TRAFFIC_EVENTS,
     TRAFFIC_EXACT,
+    TRAFFIC_CHAINED,
     TRAFFIC_CLAIMED,
     TRAFFIC_PATTERNED,
     TRAFFIC_ORDERED
@@ -61,6 +65,8 @@ void traffic_number(char *data, int64_t number); /* writes the number into such 
 void traffic_begin(const struct traffic_publisher *publisher);
 void traffic_received(const char *data, size_t length); /* on one thread at a time */
 void traffic_prepare(void); /* call it before subscribing: publishes the backlog, if any */
-/* Call it once events can be received. Returns how many were published. */
-int64_t traffic_measure(double (*server_cpu_ns)(void));
+/* Call it once events can be received. Returns how many were published. With jobs=chained, a phase
+ * ends when `await_follow_ups(user)` returns. */
+int64_t traffic_measure(double (*server_cpu_ns)(void), void (*await_follow_ups)(void *),
+                        void *user);
 #endif

@@ -63,6 +63,11 @@ static int try_publish(evbus *bus, const char *type, const char *data, int64_t n
     return result;
 }
 
+static void flush(void *bus)
+{
+    must(evbus_flush(bus, WAIT_MS), "flushing");
+}
+
 /* The outbox can fill within the window: Redis's replies may be read after the events arrive. */
 static void publish(void *bus, const char *type, const char *data, int64_t number)
 {
@@ -71,23 +76,24 @@ static void publish(void *bus, const char *type, const char *data, int64_t numbe
         probe_sleep_ms(1);
     must(result, "publishing");
     if (traffic->publishers > 1)
-        must(evbus_flush(bus, WAIT_MS), "flushing");
+        flush(bus);
 }
 
 static void finish(void *bus, int64_t total)
 {
-    must(evbus_flush(bus, WAIT_MS), "flushing");
+    flush(bus);
     if (evbus_stat(bus, "kept") != keeps * total)
         probe_fail("%lld of %lld events were stored", (long long)evbus_stat(bus, "kept"),
                    (long long)total);
 }
 
-static int on_event(evbus_sub *sub, evbus_event *event, void *user)
+static int on_event(evbus_sub *sub, evbus_event *event, void *bus)
 {
     size_t length;
     const char *data = evbus_event_data(event, &length);
     (void)sub;
-    (void)user;
+    if (traffic->jobs == TRAFFIC_CHAINED)
+        must(evbus_publish(bus, TRAFFIC_FOLLOW_UP, data), "publishing a follow-up");
     traffic_received(data, length);
     return 0;
 }
@@ -108,6 +114,7 @@ int main(int argc, char **argv)
     static const char *const options[] = {
         [TRAFFIC_EVENTS] = "size=100000 bytes=1GiB", /* more than the publisher's window */
         [TRAFFIC_EXACT] = "group=bench",
+        [TRAFFIC_CHAINED] = "group=bench",
         [TRAFFIC_CLAIMED] = "claim=bench",
         [TRAFFIC_PATTERNED] = "group=bench key=none",
         [TRAFFIC_ORDERED] = "group=bench key=attr:customer",
@@ -123,9 +130,11 @@ int main(int argc, char **argv)
     bool exact = traffic->types == 1 && traffic->jobs <= TRAFFIC_CLAIMED;
     evbus_sub *sub = evbus_subscribe(
         bus, exact ? traffic_type(0) : TRAFFIC_PATTERN,
-        traffic->backlog ? "durable=bench from=all" : options[traffic->jobs], on_event, NULL);
+        traffic->backlog ? "durable=bench from=all" : options[traffic->jobs], on_event, bus);
     must(!sub ? -1 : traffic->backlog ? 0 : evbus_sub_wait(sub, WAIT_MS), "subscribing");
-    traffic_measure(resp_server_cpu_ns);
+    int64_t total = traffic_measure(resp_server_cpu_ns, flush, bus);
+    if (traffic->jobs == TRAFFIC_CHAINED)
+        finish(bus, total);
     await_acknowledgements();
     evbus_unsubscribe(sub);
     evbus_free(bus);

@@ -4,7 +4,8 @@
  * JetStream has a memory stream. The publisher is asynchronous and waits for all confirmations at
  * the end. Events go to an ordered consumer, and jobs to a durable queue consumer with explicit
  * acknowledgements. Ordered jobs are divided by key among PARTITIONS consumers, each of which has
- * one job in flight. With history.enabled=no, it is core NATS without a stream.
+ * one job in flight. A chained job publishes asynchronously to a second stream, and is acknowledged
+ * when that is confirmed. With history.enabled=no, it is core NATS without a stream.
  */
 #include "delay.h"
 #include "probe.h"
@@ -16,8 +17,9 @@
 #include <string.h>
 
 #define STREAM     "bench"
-#define UNANSWERED 4000 /* the fastest of 500 to 20,000 */
-#define UNACKED    1000 /* the default; 20,000 costs the server more */
+#define RESULTS    "results" /* the stream of follow-ups */
+#define UNANSWERED 4000      /* the fastest of 500 to 20,000 */
+#define UNACKED    1000      /* the default; 20,000 costs the server more */
 #define PARTITIONS 64
 #define WAIT_MS    30000
 
@@ -28,6 +30,11 @@ struct client {
 
 static const struct traffic *traffic;
 static bool with_stream = true;
+
+static struct { /* the jobs whose follow-ups await confirmation; these come in publishing order */
+    natsMsg *jobs[2 * UNANSWERED];
+    size_t added, confirmed; /* each belongs to one thread */
+} held;
 
 static void must(natsStatus status, const char *what)
 {
@@ -42,6 +49,19 @@ static void on_refused(jsCtx *stream, jsPubAckErr *error, void *user)
     probe_fail("nats: an event was refused: %s", error->ErrText);
 }
 
+static void on_confirmed(jsCtx *stream, natsMsg *follow_up, jsPubAck *confirmation,
+                         jsPubAckErr *error, void *user)
+{
+    if (!confirmation)
+        on_refused(stream, error, user);
+    natsMsg *job = held.jobs[held.confirmed++ % (2 * UNANSWERED)];
+    if (memcmp(natsMsg_GetData(job), natsMsg_GetData(follow_up), (size_t)traffic->size) != 0)
+        probe_fail("nats: a follow-up was confirmed out of order");
+    must(natsMsg_Ack(job, NULL), "acknowledging");
+    natsMsg_Destroy(job);
+    natsMsg_Destroy(follow_up);
+}
+
 static int server_port(void)
 {
     const char *port = getenv("BENCH_NATS_PORT");
@@ -50,7 +70,7 @@ static int server_port(void)
     return atoi(port);
 }
 
-static struct client *dial(int port)
+static struct client *dial(int port, jsPubAckHandler on_answer)
 {
     char url[32];
     jsOptions options;
@@ -67,7 +87,8 @@ static struct client *dial(int port)
     must(jsOptions_Init(&options), "options");
     options.PublishAsync.MaxPending = UNANSWERED;
     options.PublishAsync.StallWait = WAIT_MS;
-    options.PublishAsync.ErrHandler = on_refused;
+    options.PublishAsync.AckHandler = on_answer;
+    options.PublishAsync.ErrHandler = on_answer ? NULL : on_refused;
     if (with_stream)
         must(natsConnection_JetStream(&client->stream, client->connection, &options), "JetStream");
     return client;
@@ -75,7 +96,7 @@ static struct client *dial(int port)
 
 static void *open_publisher(void)
 {
-    return dial(server_port());
+    return dial(server_port(), NULL);
 }
 
 static const char *partition_subject(char subject[32], int partition)
@@ -98,11 +119,10 @@ static void publish(void *user, const char *type, const char *data, int64_t numb
         must(natsConnection_Publish(client->connection, type, data, traffic->size), "publishing");
 }
 
-static void finish(void *user, int64_t total)
+static void flush(void *user)
 {
     struct client *client = user;
     jsPubOptions options;
-    (void)total;
     jsPubOptions_Init(&options);
     options.MaxWait = WAIT_MS;
     if (client->stream)
@@ -111,13 +131,26 @@ static void finish(void *user, int64_t total)
         must(natsConnection_FlushTimeout(client->connection, WAIT_MS), "flushing");
 }
 
+static void finish(void *client, int64_t total)
+{
+    (void)total;
+    flush(client);
+}
+
 static void on_message(natsConnection *connection, natsSubscription *sub, natsMsg *message,
                        void *user)
 {
+    const struct client *client = user;
+    const char *data = natsMsg_GetData(message);
     (void)connection;
     (void)sub;
-    (void)user;
-    traffic_received(natsMsg_GetData(message), (size_t)natsMsg_GetDataLength(message));
+    traffic_received(data, (size_t)natsMsg_GetDataLength(message));
+    if (traffic->jobs == TRAFFIC_CHAINED) {
+        held.jobs[held.added++ % (2 * UNANSWERED)] = message;
+        must(js_PublishAsync(client->stream, TRAFFIC_FOLLOW_UP, data, traffic->size, NULL),
+             "publishing a follow-up");
+        return;
+    }
     if (traffic->jobs)
         must(natsMsg_Ack(message, NULL), "acknowledging");
     natsMsg_Destroy(message);
@@ -128,18 +161,18 @@ static double server_cpu_ns(void)
     return (double)probe_pid_cpu_ns(atoi(getenv("BENCH_NATS_PID")));
 }
 
-static void make_stream(jsCtx *stream)
+static void make_stream(jsCtx *stream, const char *name, const char *subject)
 {
     jsStreamConfig config;
-    const char *subjects[] = {TRAFFIC_PATTERN};
+    const char *subjects[] = {subject};
     jsStreamConfig_Init(&config);
-    config.Name = STREAM;
+    config.Name = name;
     config.Subjects = subjects;
     config.SubjectsLen = 1;
     config.Storage = js_MemoryStorage;
     config.MaxMsgs = TRAFFIC_KEPT_EVENTS;
     config.MaxBytes = TRAFFIC_KEPT_BYTES;
-    js_DeleteStream(stream, STREAM, NULL, NULL); /* left by a run that failed */
+    js_DeleteStream(stream, name, NULL, NULL); /* left by a run that failed */
     must(js_AddStream(NULL, stream, &config, NULL, NULL), "making the stream");
 }
 
@@ -160,7 +193,7 @@ static natsSubscription *subscribe(struct client *client, int partition)
     if (traffic->jobs == TRAFFIC_ORDERED)
         partition_subject(subject, partition);
     if (client->stream)
-        must(js_Subscribe(&sub, client->stream, subject, on_message, NULL, NULL, &options, NULL),
+        must(js_Subscribe(&sub, client->stream, subject, on_message, client, NULL, &options, NULL),
              "subscribing to the stream");
     else
         must(natsConnection_Subscribe(&sub, client->connection, TRAFFIC_PATTERN, on_message, NULL),
@@ -184,14 +217,14 @@ static void await_acknowledgements(natsSubscription *sub)
     probe_fail("nats: not all jobs were acknowledged");
 }
 
-static void end_stream(jsCtx *stream, int64_t total)
+static void end_stream(jsCtx *stream, const char *name, int64_t total)
 {
     jsStreamInfo *info;
-    must(js_GetStreamInfo(&info, stream, STREAM, NULL, NULL), "looking at the stream");
+    must(js_GetStreamInfo(&info, stream, name, NULL, NULL), "looking at the stream");
     if (info->State.LastSeq != (uint64_t)total)
         probe_fail("nats: %d events were stored", (int)info->State.LastSeq);
     jsStreamInfo_Destroy(info);
-    must(js_DeleteStream(stream, STREAM, NULL, NULL), "deleting the stream");
+    must(js_DeleteStream(stream, name, NULL, NULL), "deleting the stream");
 }
 
 int main(int argc, char **argv)
@@ -202,25 +235,30 @@ int main(int argc, char **argv)
         with_stream &= strcmp(argv[i], "history.enabled=no") != 0;
     if (!with_stream && (traffic->jobs || traffic->backlog || traffic->publishers > 1))
         probe_fail("nats: jobs=, backlog= and publishers= need a stream");
+    bool chained = traffic->jobs == TRAFFIC_CHAINED;
     int port = delay_start(server_port(), traffic->delay_ms);
     probe_pin(PROBE_CLIENT_CORE);
     traffic_begin(&publisher);
-    struct client *client = dial(port);
+    struct client *client = dial(port, chained ? on_confirmed : NULL);
     if (with_stream)
-        make_stream(client->stream);
+        make_stream(client->stream, STREAM, TRAFFIC_PATTERN);
+    if (chained)
+        make_stream(client->stream, RESULTS, TRAFFIC_FOLLOW_UP);
     traffic_prepare();
     natsSubscription *subs[PARTITIONS];
     int count = traffic->jobs == TRAFFIC_ORDERED ? PARTITIONS : 1;
     for (int i = 0; i < count; i++)
         subs[i] = subscribe(client, i);
-    int64_t total = traffic_measure(server_cpu_ns);
+    int64_t total = traffic_measure(server_cpu_ns, flush, client);
     for (int i = 0; i < count; i++) {
         if (traffic->jobs)
             await_acknowledgements(subs[i]);
         natsSubscription_Destroy(subs[i]);
     }
     if (with_stream)
-        end_stream(client->stream, total);
+        end_stream(client->stream, STREAM, total);
+    if (chained)
+        end_stream(client->stream, RESULTS, total);
     jsCtx_Destroy(client->stream);
     natsConnection_Destroy(client->connection);
     free(client);
