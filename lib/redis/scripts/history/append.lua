@@ -105,7 +105,7 @@ if fields[4] or tags and tags.has_bundles then
 end
 
 -- Publish, give to groups, and store.
-local reply, before, number, failure = {ms, n, -1}, n, first - 1, nil
+local reply, before, number, failure, new_channels = {ms, n, -1}, n, first - 1, nil, nil
 do
   --@include history/includes/append_publish.lua
 end

@@ -30,6 +30,7 @@ if refusal then return refusal end
 --@include history/includes/newest.lua
 --@include history/includes/oldest.lua
 --@include history/includes/guest.lua
+--@include history/includes/type_index.lua
 --@include includes/oom.lua
 local read_only = role == 'observer'
 local write = read_only and function() end or redis.pcall
@@ -80,22 +81,6 @@ local function trim_by_age()
   return expired[1]
 end
 
--- Forgets channels whose latest event is gone. There may be as many channels as events, so it takes 64 at a time,
--- and goes on only while many of them are old.
-local function prune_latest(cursor, since)
-  for _ = 1, 64 do
-    local page, old = redis.pcall('HSCAN', latest, cursor, 'COUNT', 64), {}
-    if not page[2] then break end
-    cursor = page[1]
-    for i = 1, #page[2], 2 do
-      if (time_of(page[2][i + 1]) or 0) < since then old[#old + 1] = page[2][i] end
-    end
-    for _, field in ipairs(old) do redis.pcall('HDEL', latest, field) end
-    if cursor == '0' or 4 * #old <= #page[2] then break end
-  end
-  redis.pcall('HSET', state, 'scan', cursor)
-end
-
 local function keep_alive()
   for _, key in ipairs(KEYS) do write('PEXPIRE', key, key_ttl) end
 end
@@ -115,7 +100,7 @@ if not read_only and first ~= '' and time_of(first) < now - retention then
 end
 local trimmed = first == '' and number_of(last) or number_of(first) - 1
 if number_of(gone) ~= trimmed then gone = whole(time_of(first) or time_of(last)) .. '-' .. whole(trimmed) end
-if not read_only then prune_latest(cursor, time_of(first) or math.huge) end
+if not read_only then prune_latest(cursor, first) end
 renew_keys()
 local receivers = redis.pcall(publish, channel, message)
 return {type(receivers) == 'table' and receivers.err or receivers, epoch, last, first, length, now, begun, gone,

@@ -274,6 +274,31 @@ START_TEST(out_of_memory)
 }
 END_TEST
 
+/* No barrier runs here. The types of the history's events must all stay. */
+START_TEST(index_of_types_follows_the_history)
+{
+    enum { EVENTS = 3000, MOST = 20 };
+    int per_call = _i ? MOST : 1;
+    for (int n = 1; n <= EVENTS; n += per_call) {
+        char first[12], types[MOST][24];
+        const char *words[12 + 2 * MOST] = {"5", "s",   "t", "m",     "l",   "g",
+                                            "0", first, "0", "60000", "300", "1000000"};
+        snprintf(first, sizeof first, "%d", n);
+        for (int i = 0; i < per_call; i++) {
+            snprintf(types[i], sizeof types[i], "order.%d", n + i);
+            words[12 + 2 * i] = types[i];
+            words[13 + 2 * i] = "{";
+        }
+        ck_assert_int_eq(*run_words(EVB_SCRIPT_APPEND, words, 12 + 2 * (size_t)per_call), '{');
+    }
+    long long length = server_command(server, "XLEN s");
+    ck_assert_int_lt(length, 500);
+    ck_assert_int_le(server_command(server, "HLEN l"), 2 * length + 64);
+    for (long long n = EVENTS - length + 1; n <= EVENTS; n++)
+        ck_assert_int_eq(server_command(server, "HEXISTS l order.%lld", n), 1);
+}
+END_TEST
+
 /* A part of a call that was cut off by a kill: entries are there, and the state does not know. */
 START_TEST(fence_finds_what_the_state_missed)
 {
@@ -993,6 +1018,7 @@ int main(int argc, char **argv)
     tcase_add_test(tests, cannot_keep);
     tcase_add_loop_test(tests, lacks_a_right, 0, (int)EVB_COUNT(denied));
     tcase_add_test(tests, out_of_memory);
+    tcase_add_loop_test(tests, index_of_types_follows_the_history, 0, 2);
     tcase_add_test(tests, fence_finds_what_the_state_missed);
     tcase_add_test(tests, goes_on_behind_what_is_there);
     tcase_add_test(tests, goes_on_behind_what_was_there);

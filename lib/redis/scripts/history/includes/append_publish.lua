@@ -1,12 +1,12 @@
 -- The step of append.lua that publishes each message, gives it to its groups and stores it. It runs in place. It
--- fills `reply` and advances `number`, `n`, `last`, `bytes` and `filled`. It may set `refused`, and `failure`: why
--- Redis refused an entry.
+-- fills `reply` and advances `number`, `n`, `last`, `bytes` and `filled`. It may set `refused`; `failure`: why
+-- Redis refused an entry; and `new_channels`: how many fields it has added to `latest`.
 --
 -- Redis's Lua hashes each byte of each string that it makes, which is a third of the cost of a full
 -- call. So an event is one string as it comes and one as it goes out, and the second is stored.
 --
 --@reads ARGV, call, count_entry, done, events, groups, latest, messages, ms, state, stream, tags
---@assigns bundles, bytes, failure, filled, last, n, number, refused, reply
+--@assigns bundles, bytes, failure, filled, last, n, new_channels, number, refused, reply
 
 local format, type = string.format, type
 local position_format = ms .. (n + events < 2147483647 and '-%d' or '-%.0f') -- as in save_state()
@@ -52,7 +52,11 @@ for i = 1, messages do
         call('XADD', stream, position, 'c', channel, 'e', event, 'k', size))
     if added == position then
       n, last = n + size, position
-      if newest_of then newest_of[channel] = position else call('HSET', latest, channel, position) end
+      if newest_of then
+        newest_of[channel] = position
+      elseif call('HSET', latest, channel, position) == 1 then
+        new_channels = 1
+      end
       bytes, filled = count_entry(bytes, filled, #channel + #event)
       if size > 1 then bundles.added = bundles.added + size - 1 end
       if #channel + #event > 262144 then call('HSET', state, 'large', n) end
@@ -73,5 +77,7 @@ for i = 1, messages do
   reply[i + 2] = result
 end
 if newest_of then
-  for channel, position in pairs(newest_of) do call('HSET', latest, channel, position) end
+  for channel, position in pairs(newest_of) do
+    if call('HSET', latest, channel, position) == 1 then new_channels = (new_channels or 0) + 1 end
+  end
 end

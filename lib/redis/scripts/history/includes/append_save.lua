@@ -3,7 +3,7 @@
 -- either limit.
 --
 --@reads before, bundles, call, done, extend_lifetime, fields, filled, groups, is_counted, is_full, last, latest
---@reads mark_ms, max_bytes, max_events, ms, n, save_state, state, stream
+--@reads mark_ms, max_bytes, max_events, ms, n, new_channels, save_state, state, stream
 --@assigns bytes, cut
 
 if groups then groups.finish(last) end
@@ -14,6 +14,10 @@ end
 if part_ends or is_full or n - n % 16 > before then
   --@include history/includes/append_trim.lua
   trim_history()
+end
+if new_channels then
+  --@include history/includes/type_index.lua
+  count_new_channels(new_channels)
 end
 if bundles then bundles.save(n) end
 save_state(state, last, fields[2], n, bytes, filled, cut)
