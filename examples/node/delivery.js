@@ -216,8 +216,9 @@ class Deliveries {
     const refuses = !isReplied && C.evbus_event_is_last_attempt(handle) === 1;
     if (!refuses && !isRefused) return this.fail(delivery, reason);
     if (refuses) C.evbus_reply_error(this.bus.handle, handle, reason);
-    if (!this.isClaimed) C.evbus_event_reject(handle, reason); // only an acknowledgement ends a claim's retries
-    this.finish(delivery);
+    if (this.isClaimed) return this.finish(delivery); // only an acknowledgement ends a claim's retries
+    if (isRefused) C.evbus_event_reject(handle, reason);
+    this.fail(delivery, reason);
   }
 
   /**

@@ -30,6 +30,7 @@ void evb_op_free(struct evb_op *op)
 {
     if (op->type->fini)
         op->type->fini(op);
+    evb_free(atomic_load(&op->failure));
     evb_free(op);
 }
 
@@ -79,6 +80,15 @@ void evb_caller_attach(struct evb_caller *caller, struct evb_op *op)
     atomic_init(&op->caller, caller);
 }
 
+/* Lock held. An imminent result replaces this one. */
+static void time_out(struct evb_caller *caller)
+{
+    const char *failure = atomic_load(&caller->op->failure);
+    caller->result = failure ? EVBUS_EREMOTE : EVBUS_ETIMEDOUT;
+    if (failure)
+        snprintf(caller->message, sizeof caller->message, "%s", failure);
+}
+
 /* The loop needs the lock to deliver the result, and frees the operation only afterwards. If the
  * loop has already taken op->caller at the timeout, the result is imminent and is awaited. */
 int evb_caller_wait(struct evb_caller *caller, int timeout_ms)
@@ -88,11 +98,13 @@ int evb_caller_wait(struct evb_caller *caller, int timeout_ms)
     pthread_mutex_lock(&caller->lock);
     while (!caller->answered && rc != ETIMEDOUT)
         rc = evb_cond_wait(&caller->cond, &caller->lock, deadline_ms);
+    if (!caller->answered)
+        time_out(caller);
     bool abandoned = !caller->answered && atomic_exchange(&caller->op->caller, NULL);
     while (!caller->answered && !abandoned)
         evb_cond_wait(&caller->cond, &caller->lock, INT64_MAX);
     pthread_mutex_unlock(&caller->lock);
-    rc = abandoned ? EVBUS_ETIMEDOUT : caller->result;
+    rc = caller->result;
     if (rc == EVBUS_ETIMEDOUT)
         caller->away = evb_bus_away(caller->bus, caller->why);
     else if (rc < 0)

@@ -49,6 +49,8 @@ struct evb_op { /* the first member of each operation */
 
     /* atomic: cleared by the result or by the timeout, whichever comes first */
     struct evb_caller *_Atomic caller;
+    /* atomic, owned, set once by the loop: a timeout becomes EVBUS_EREMOTE with this message */
+    char *_Atomic failure;
 
     /* loop only */
     struct evb_node node; /* in its owner's list, or unlinked */

@@ -1,4 +1,5 @@
 /* complete.c - the entry points that complete a delivered event. Any thread. */
+#include "base/clock.h"
 #include "base/err.h"
 #include "event/event.h"
 #include <evbus.h>
@@ -28,11 +29,24 @@ int evbus_event_attempt(const evbus_event *event)
     return event->delivery ? event->delivery->attempt : 1;
 }
 
+/* Once true, it holds for any delay that the handler then chooses: it may refuse the request. */
+static bool is_too_late_to_retry(const evbus_event *event)
+{
+    while (event->base && event->base->delivery) /* ack=explicit wraps the group's delivery */
+        event = event->base;
+    _Atomic int64_t *shared = &event->delivery->retry_by_ms;
+    int64_t by_ms = atomic_load(shared);
+    if (by_ms > 0 && evb_clock_us() / 1000 >= by_ms)
+        atomic_compare_exchange_strong(shared, &by_ms, EVB_RETRY_TOO_LATE);
+    return atomic_load(shared) == EVB_RETRY_TOO_LATE;
+}
+
 int evbus_event_is_last_attempt(const evbus_event *event)
 {
     if (!event)
         return evb_fail_null(EVB_NO_EVENT, "evbus_event_is_last_attempt: no event (NULL)");
-    return !event->delivery || !atomic_load(&event->delivery->repeats);
+    return !event->delivery || !atomic_load(&event->delivery->repeats) ||
+           is_too_late_to_retry(event);
 }
 
 int evbus_event_ack(evbus_event *event)

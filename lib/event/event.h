@@ -50,6 +50,7 @@ struct evb_exchange {            /* of a request or a reply */
     struct evb_text error;       /* of a reply: why there is no answer; ptr NULL: there is one */
     int64_t deadline_ms;         /* of a request: Unix time; INT64_MAX: none */
     int64_t elsewhere_ms; /* other machines are told so much more: see evb_bus_set_deadline() */
+    atomic_bool answered; /* of a request: this process has replied to it or refused it */
 };
 
 enum evb_schedule {
@@ -82,7 +83,12 @@ struct evb_delivery { /* what stands behind an event that is given to one subscr
     bool is_job;  /* the subscription is a member of a group */
 
     atomic_bool repeats; /* a failure is followed by a group's retry, or the event was returned */
+    /* Of a request in a group: the Unix time from which the usual retry would miss its deadline.
+     * Whoever acts on that time first replaces it with EVB_RETRY_*, so that all threads agree. */
+    _Atomic int64_t retry_by_ms;
 };
+
+enum { EVB_RETRY_IN_TIME, EVB_RETRY_TOO_LATE = -1 };
 
 struct evb_delivery_door {                        /* any thread */
     bool (*begin)(struct evb_delivery *delivery); /* false: it was given back, and is nobody's */

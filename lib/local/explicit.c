@@ -206,10 +206,11 @@ static bool start(evbus_sub *sub, struct evb_lane_item *item, struct evb_thread 
         evb_free(flight);
         return had_memory;
     }
+    const struct evb_delivery *inner = item->event->delivery;
     flight->delivery = (struct evb_delivery){.door = &door,
                                              .attempt = evbus_event_attempt(item->event),
                                              .is_job = evb_event_is_job(item->event),
-                                             .repeats = !evbus_event_is_last_attempt(item->event)};
+                                             .repeats = inner && atomic_load(&inner->repeats)};
     flight->item = item;
     atomic_fetch_add(count_of(flight), 1);
     watch(flight, thread);

@@ -148,6 +148,7 @@ class Handler(Subscription):
             reason = str(problem).replace("\0", "?").encode(errors="replace").decode() or reason
         with suppress(BaseException):
             log.error("the handler of %s failed", self.pattern, exc_info=problem)
+        rejects = event._refused  # the handler has refused it, whether or not retries are left
         if event.is_request and not (event._answered or self._is_pattern):  # a pattern's handler only observes
             with suppress(Error):  # the request has expired
                 if api.evbus_event_is_last_attempt(event.handle):
@@ -157,7 +158,7 @@ class Handler(Subscription):
         with suppress(Error):  # it is already completed
             if ends_claim:
                 event.ack()
-            elif event._refused:
+            elif rejects:
                 event.reject(reason)
             else:
                 event.nack(reason=reason)

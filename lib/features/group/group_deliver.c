@@ -228,8 +228,11 @@ static struct evb_hold *take(struct evb_group *group, const struct evb_group_ent
     else
         evb_group_discard(group, hand); /* unreadable; already counted and logged */
     const char *why;
-    if (hold && hold->final && hold->timeout_ms) /* a reference would hide a dropped event */
-        read_envelope(group, entry->envelope, SIZE_MAX, &hold->copy, &why);
+    /* A reference instead of a copy would hide a dropped event. */
+    if (hold && hold->timeout_ms && (hold->final || evb_event_is_request(event)) &&
+        read_envelope(group, entry->envelope, SIZE_MAX, &hold->copy, &why) == 0 &&
+        hold->copy->exchange)
+        evb_bus_take_deadline(group->all->part, hold->copy);
     evbus_event_unref(event);
     evb_group_send_soon(group->all);
     return hold;

@@ -30,12 +30,27 @@ static bool end(struct evb_hold *hold, int from, int to)
 {
     if (!moves(hold, from, to))
         return false;
+    if (outcome_of[to] != EVB_ANSWER_FAILED)
+        atomic_store(&hold->base.retry_by_ms, EVB_RETRY_IN_TIME);
     if (hold->sub) {
         evb_sub_count_outcome(hold->sub, outcome_of[to]);
         evb_sub_unref(hold->sub);
         hold->sub = NULL;
     }
     return true;
+}
+
+/* Decides whether a failed request's retry would be in time, unless that is decided. */
+static void set_delay(struct evb_hold *hold, int64_t delay_ms)
+{
+    int64_t by_ms = atomic_load(&hold->base.retry_by_ms);
+    hold->delay_ms = delay_ms;
+    if (by_ms <= 0)
+        return;
+    int64_t extra_ms = delay_ms < 0 ? 0 : delay_ms - hold->backoff_ms;
+    bool in_time = evb_clock_us() / 1000 + extra_ms < by_ms;
+    atomic_compare_exchange_strong(&hold->base.retry_by_ms, &by_ms,
+                                   in_time ? EVB_RETRY_IN_TIME : EVB_RETRY_TOO_LATE);
 }
 
 static void drop_event(struct evb_hold *hold)
@@ -59,7 +74,7 @@ static bool post(struct evb_hold *hold, enum evb_answer answer, int64_t delay_ms
                  evbus_event *event)
 {
     hold->answer = answer;
-    hold->delay_ms = delay_ms;
+    set_delay(hold, delay_ms);
     hold->event = event && answer == EVB_ANSWER_FAILED ? evbus_event_ref(event) : NULL;
     hold->job.run = run;
     atomic_fetch_add(&hold->refs, 1);
@@ -200,7 +215,7 @@ bool evb_hold_time_out(struct evb_hold *hold, const char *reason)
 {
     if (!end(hold, BEGUN, TIMED_OUT))
         return false;
-    hold->delay_ms = -1;
+    set_delay(hold, -1);
     keep_reason(hold, reason);
     return true;
 }

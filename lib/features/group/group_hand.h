@@ -22,6 +22,7 @@ struct evb_hold {
     struct evb_group_hand entry;
     int doubt;          /* attempts before this one that perhaps never began */
     int64_t timeout_ms; /* 0: none */
+    int64_t backoff_ms; /* the usual delay before a retry */
 
     evbus_sub *sub;  /* ref, until the thread that ends the delivery has counted it; or NULL */
     bool is_expired; /* a request that is acknowledged without a handler call */
@@ -51,15 +52,15 @@ struct evb_hold {
     struct evb_member *member; /* borrowed: whom it was given to; NULL: nobody any more */
     bool to_handler;           /* it was not given to a queue */
     bool final;                /* its member allows no retry after this attempt */
-    evbus_event *copy;        /* ref: for the dead letter if the final attempt times out; or NULL */
-    int64_t given_ms;         /* monotonic; only with a timeout */
-    int64_t asked_ms;         /* monotonic: when Redis was told last that it is in hand */
-    int64_t alone_until_ms;   /* monotonic: its group reads no other job until then; or 0 */
-    int64_t due_ms;           /* monotonic: when its retry is due, if `back` has a delay */
-    enum evb_group_back back; /* how it is given back */
-    bool dead;                /* a dead letter is under way, and settles it */
-    int periods;              /* of group_share.c that ended before it began; at most 2 */
-    bool last;                /* of those that one command to Redis names */
+    evbus_event *copy;         /* ref: for a dead letter or a requester after a timeout; or NULL */
+    int64_t given_ms;          /* monotonic; only with a timeout */
+    int64_t asked_ms;          /* monotonic: when Redis was told last that it is in hand */
+    int64_t alone_until_ms;    /* monotonic: its group reads no other job until then; or 0 */
+    int64_t due_ms;            /* monotonic: when its retry is due, if `back` has a delay */
+    enum evb_group_back back;  /* how it is given back */
+    bool dead;                 /* a dead letter is under way, and settles it */
+    int periods;               /* of group_share.c that ended before it began; at most 2 */
+    bool last;                 /* of those that one command to Redis names */
 };
 
 /* The event's delivery from now on; the caller has the other reference. NULL: no memory. */

@@ -4,10 +4,14 @@
 #include "features/group/group_dead_letter.h"
 #include "features/group/group_feed.h"
 #include "features/group/group_retry.h"
+#include "features/request/request.h"
 #include <evbus.h>
+#include <stdio.h>
 #include <string.h>
 
 enum { LONGEST_DELAY_MS = 3600000, DEAD_AGAIN_MS = 5000 };
+/* What a retry needs besides its delay: requeue.lua, promote.lua, the read and the reply. */
+enum { RETRY_ROUND_TRIPS = 4, RETRY_SLACK_MS = 20 };
 
 static struct evb_hold *first(const struct evb_node *list)
 {
@@ -253,25 +257,53 @@ void evb_group_bury(struct evb_group *group, struct evb_hold *hold, const evbus_
 
 /* ---- answers ---- */
 
-static int64_t delay_of(const struct evb_group *group, const struct evb_hold *hold)
+static int64_t backoff_of(const struct evb_group *group, const struct evb_hold *hold)
 {
-    if (hold->delay_ms >= 0)
-        return hold->delay_ms;
     int64_t delay_ms = group->all->delay_ms;
     for (int i = 1; i < hold->base.attempt && delay_ms < LONGEST_DELAY_MS; i++)
         delay_ms *= 2;
     return delay_ms < LONGEST_DELAY_MS ? delay_ms : LONGEST_DELAY_MS;
 }
 
+static void plan_retry(const struct evb_group *group, struct evb_hold *hold,
+                       const evbus_event *event)
+{
+    hold->backoff_ms = backoff_of(group, hold);
+    if (!evb_event_is_request(event) || event->exchange->deadline_ms == INT64_MAX)
+        return;
+    int64_t transit_ms = RETRY_ROUND_TRIPS * evb_redis_round_trip_us(group->all->redis) / 1000;
+    atomic_store(&hold->base.retry_by_ms,
+                 event->exchange->deadline_ms - hold->backoff_ms - transit_ms - RETRY_SLACK_MS);
+}
+
+static void notify_requester(const struct evb_group *group, const struct evb_hold *hold,
+                             const evbus_event *request, const char *reason)
+{
+    char message[2 * EVB_REASON_MAX];
+    snprintf(message, sizeof message, "group %s gave up after attempt %d: %s", group->name.group,
+             hold->base.attempt, reason);
+    evb_request_failed(hold->bus, request, message);
+}
+
 void evb_group_fail(struct evb_group *group, struct evb_hold *hold, const evbus_event *event)
 {
     bool last = (hold->final || hold->permanent) && !evb_hold_has_lapsed(hold);
     const char *reason = hold->reason ? hold->reason : "its handler failed";
+    bool too_late = atomic_load(&hold->base.retry_by_ms) == EVB_RETRY_TOO_LATE;
     hold->back = EVB_BACK_FAILED;
-    if (last && event)
+    if ((last || too_late) && event && evb_event_is_request(event))
+        notify_requester(group, hold, event, reason);
+    if (last && event) {
         evb_group_bury(group, hold, event, reason, hold->base.attempt, false);
-    else /* without the event, the next member makes the dead letter */
-        retry_after(group, hold, last ? 0 : delay_of(group, hold));
+    } else if (too_late && !last) { /* it ends like a request that has expired */
+        evb_count(&hold->bus->metrics, EVB_COUNT_late_requests, 1);
+        leave_member(hold);
+        move(hold, &group->acks);
+        evb_group_send_soon(group->all);
+    } else { /* without the event, the next member makes the dead letter */
+        int64_t delay_ms = hold->delay_ms < 0 ? hold->backoff_ms : hold->delay_ms;
+        retry_after(group, hold, last ? 0 : delay_ms);
+    }
 }
 
 /* The event was released without a result. Usually the handler meant its 1 as a failure. */
@@ -324,6 +356,8 @@ struct evb_hold *evb_group_track(struct evb_group *group, evbus_event *event,
     }
     hold->doubt = doubt;
     hold->group = group;
+    if (event)
+        plan_retry(group, hold, event);
     if (group->feed)
         atomic_store(&hold->until_ms, group->given_ms + group->all->reclaim_ms);
     evb_list_push(&group->hand, &hold->node);

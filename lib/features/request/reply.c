@@ -6,6 +6,7 @@
 #include "base/err.h"
 #include "bus/publish.h"
 #include "features/request/request.h"
+#include <stdio.h>
 #include <string.h>
 
 struct own_reply { /* on its way to the loop */
@@ -97,10 +98,9 @@ static int keep(evbus_event *reply, struct evb_text *field, const char *text, si
 }
 
 /* The reply is frozen, and nobody's yet. */
-static int address(const evbus_event *request, evbus_event *reply, const char *refusal,
-                   struct made *made)
+static int address(const evbus_event *request, evbus_event *reply, const char *id,
+                   const char *refusal, struct made *made)
 {
-    const char *id = evbus_event_id(request);
     struct evb_text correlation = evb_event_correlation(request);
     struct evb_exchange *exchange = evb_event_exchange(reply);
     if (!exchange)
@@ -132,21 +132,40 @@ static void give_up(evbus_event *reply, const struct made *made)
     evb_event_thaw(reply);
 }
 
-static int answer(struct evbus *bus, const evbus_event *request, evbus_event *reply,
+static int answer(struct evbus *bus, const evbus_event *request, evbus_event *reply, const char *id,
                   const char *refusal, int64_t left_ms)
 {
     struct made made = {reply->exchange, NULL};
     int rc = evb_event_freeze(reply, bus->node, bus->source);
     if (rc != 0)
         return rc;
-    rc = address(request, reply, refusal, &made);
+    rc = address(request, reply, id, refusal, &made);
     if (rc == 0)
         rc = send(bus, request, reply, left_ms);
-    if (rc == 0)
-        evb_count(&bus->metrics, EVB_COUNT_answered, 1);
-    else
+    if (rc != 0)
         give_up(reply, &made);
     return rc;
+}
+
+static int answer_with_error(struct evbus *bus, const evbus_event *request, const char *id,
+                             const char *message, int64_t left_ms)
+{
+    char refusal[EVB_REFUSAL_MAX + 8];
+    size_t length = strnlen(message, sizeof refusal - 1);
+    memcpy(refusal, message, length);
+    evb_refusal_clean(refusal, length);
+    evbus_event *reply = evb_event_make(request->type.ptr, request->type.length, NULL, 0, false);
+    if (!reply)
+        return evbus_last_code();
+    int rc = answer(bus, request, reply, id, refusal, left_ms);
+    evbus_event_unref(reply);
+    return rc;
+}
+
+static void note_answer(struct evbus *bus, const evbus_event *request)
+{
+    evb_count(&bus->metrics, EVB_COUNT_answered, 1);
+    atomic_store(&request->exchange->answered, true);
 }
 
 /* Answers are sent to no other channels than those of askers, whatever a request wants: what this
@@ -179,26 +198,33 @@ int evbus_reply(evbus *bus, const evbus_event *request, evbus_event *reply)
         rc = evb_fail_null(EVB_NO_EVENT, "no reply (NULL): evbus_event_new() makes one");
     if (rc == 0)
         rc = evb_publish_check_data(bus, reply, bus->wants_redis);
-    return rc != 0 ? rc : answer(bus, request, reply, NULL, left_ms);
+    if (rc == 0)
+        rc = answer(bus, request, reply, evbus_event_id(request), NULL, left_ms);
+    if (rc == 0)
+        note_answer(bus, request);
+    return rc;
 }
 
 int evbus_reply_error(evbus *bus, const evbus_event *request, const char *message)
 {
-    char refusal[EVB_REFUSAL_MAX + 8];
     int64_t left_ms;
     int rc = check_request(bus, request, &left_ms);
     if (rc == 0 && (!message || !*message))
         rc = evb_fail(EVBUS_EINVAL, "evbus_reply_error: no message (%s)",
                       message ? "empty" : "NULL");
-    if (rc != 0)
-        return rc;
-    size_t length = strnlen(message, sizeof refusal - 1);
-    memcpy(refusal, message, length);
-    evb_refusal_clean(refusal, length);
-    evbus_event *reply = evb_event_make(request->type.ptr, request->type.length, NULL, 0, false);
-    if (!reply)
-        return evbus_last_code();
-    rc = answer(bus, request, reply, refusal, left_ms);
-    evbus_event_unref(reply);
+    if (rc == 0)
+        rc = answer_with_error(bus, request, evbus_event_id(request), message, left_ms);
+    if (rc == 0)
+        note_answer(bus, request);
     return rc;
+}
+
+void evb_request_failed(struct evbus *bus, const evbus_event *request, const char *message)
+{
+    char id[EVB_TEXT_MAX + 1];
+    int64_t left_ms;
+    if (check_request(bus, request, &left_ms) == 0 && left_ms != INT64_MAX &&
+        !atomic_load(&request->exchange->answered) &&
+        snprintf(id, sizeof id, EVB_FAILED_PREFIX "%s", evbus_event_id(request)) < (int)sizeof id)
+        answer_with_error(bus, request, id, message, left_ms);
 }

@@ -7,6 +7,7 @@
  * is earlier. Its memory lives until both are over, the waiting and the event's report.
  */
 #include "features/request/request.h"
+#include "base/alloc.h"
 #include "base/clock.h"
 #include "base/err.h"
 #include "bus/operation.h"
@@ -115,6 +116,14 @@ static void plan(struct evb_requests *requests)
         evb_timer_within(&requests->due, first->deadline_ms - evb_clock_mono_ms() + 1);
 }
 
+static void expire(struct evb_request *request)
+{
+    const char *failure = atomic_load(&request->op.failure);
+    end(request, NULL,
+        failure ? evb_fail(EVBUS_EREMOTE, "%s", failure)
+                : no_reply(request->op.bus, "before the deadline"));
+}
+
 static void on_due(void *user)
 {
     struct evb_requests *requests = user;
@@ -122,7 +131,7 @@ static void on_due(void *user)
     int64_t now_ms = evb_clock_mono_ms();
     for (int n = 0;
          n < ENDS_A_TURN && (first = requests->pendings.first) && first->deadline_ms <= now_ms; n++)
-        end(request_of(first), NULL, no_reply(request_of(first)->op.bus, "before the deadline"));
+        expire(request_of(first));
     plan(requests);
 }
 
@@ -143,6 +152,20 @@ static void free_requests(struct evbus *bus)
 
 /* ---- replies ---- */
 
+/* False: it is no failure notice. */
+static bool take_failure(struct evbus *bus, const struct evb_exchange *notice)
+{
+    const size_t prefix = sizeof EVB_FAILED_PREFIX - 1;
+    const struct evb_text *id = &notice->in_reply_to;
+    if (!notice->error.ptr || strncmp(id->ptr, EVB_FAILED_PREFIX, prefix) != 0)
+        return false;
+    struct evb_pending *pending =
+        evb_map_get(&evb_requests_of(bus)->pendings.by_id, id->ptr + prefix, id->length - prefix);
+    if (pending && !atomic_load(&request_of(pending)->op.failure))
+        atomic_store(&request_of(pending)->op.failure, evb_strdup(notice->error.ptr));
+    return true;
+}
+
 void evb_request_answered(struct evbus *bus, evbus_event *reply)
 {
     const struct evb_exchange *exchange = reply->exchange;
@@ -150,7 +173,8 @@ void evb_request_answered(struct evbus *bus, evbus_event *reply)
         evb_map_get(&evb_requests_of(bus)->pendings.by_id, exchange->in_reply_to.ptr,
                     exchange->in_reply_to.length);
     if (!pending) {
-        evb_count(&bus->metrics, EVB_COUNT_late_replies, 1);
+        if (!take_failure(bus, exchange))
+            evb_count(&bus->metrics, EVB_COUNT_late_replies, 1);
         return;
     }
     if (bus->recent.limit)

@@ -8,7 +8,9 @@
 #include "base/timer.h"
 #include "features/features.h"
 
-#define EVB_REPLY_TYPE "reply" /* of others' replies that name none */
+#define EVB_REPLY_TYPE    "reply" /* of others' replies that name none */
+/* Before a request's id in a failure notice, so that older requesters take it for a late reply. */
+#define EVB_FAILED_PREFIX "failed:"
 
 struct evb_requests { /* of a bus */
     /* any thread */
@@ -26,5 +28,8 @@ static inline struct evb_requests *evb_requests_of(const struct evbus *bus)
 
 /* A frozen reply to one of this bus's own requests, which may not wait any more. */
 void evb_request_answered(struct evbus *bus, evbus_event *reply);
+/* Tells the requester why a group has given up, unless the request is answered. The requester
+ * reports that at the deadline, because another subscriber may still reply. Best effort. */
+void evb_request_failed(struct evbus *bus, const evbus_event *request, const char *message);
 
 #endif

@@ -1,5 +1,7 @@
 """Handlers that fail, are cancelled, overlap, fall behind, or share work between processes."""
 
+import json
+
 from harness import Run, expect, numbered, same, scenario, settle, until
 
 
@@ -75,6 +77,22 @@ def group_refuses_a_request_on_the_last_attempt(run: Run) -> None:
         same([call.attempt for call in subject.calls(type)], attempts, f"{type}: attempts before the refusal")
         expect("broken q" in answer[2], f"the refusal lacks the error's text: {answer[2]}")
         same(peer.calls(type, 1)[0].attr("dead.attempts"), str(len(attempts)), f"{type}: attempts in all")
+
+
+@scenario("failure")
+def group_refuses_a_request_whose_retry_would_be_late(run: Run) -> None:
+    subject = run.subject("group.retry.delay=1h")
+    subject.do("respond", "s", "ask", "group=crew")
+    subject.do("connected")
+    peer = run.peer()
+    answer = peer.answer(peer.send("request", "ask", "none", "id=q", "@do=fail"))
+    same(answer[:2], ["error", "EREMOTE"], "the request's result")
+    expect("broken q" in answer[2] and "gave up" not in answer[2], f"it is not the handler's refusal: {answer[2]}")
+    subject.close()
+    operator = run.operator()
+    operator.do("connected")
+    (group,) = json.loads(operator.do("groups")[0])
+    same([group[name] for name in ("waiting", "in_hand", "dead")], [0, 0, 0], "waiting, in-flight and dead jobs")
 
 
 @scenario("sharing")

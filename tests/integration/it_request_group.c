@@ -1,0 +1,208 @@
+/* it_request_group.c - requests whose responder is a member of a group, and fails. */
+#include "harness/bus.h"
+#include "harness/suite.h"
+#include "harness/until.h"
+#include <stdio.h>
+#include <string.h>
+
+/* BRIEF is for requests that must reach their deadline, which the handler has long returned by. */
+enum { SOON = 20000, BRIEF = 3000 };
+
+static struct server *server;
+static evbus *service, *caller;
+static atomic_int runs;
+
+struct result {
+    atomic_int ends;
+    int error;
+    char message[200];
+};
+
+static void on_result(evbus_event *reply, int error, void *user)
+{
+    struct result *result = user;
+    result->error = error;
+    snprintf(result->message, sizeof result->message, "%s", reply ? "" : evbus_last_error());
+    atomic_fetch_add(&result->ends, 1);
+}
+
+static void ask(const char *type, int timeout_ms, struct result *result)
+{
+    char options[40];
+    snprintf(options, sizeof options, "timeout=%dms", suite_patience(timeout_ms));
+    evbus_event *request = evbus_event_new(type);
+    ck_assert_int_eq(evbus_request_async(caller, request, options, on_result, result), 0);
+    evbus_event_unref(request);
+}
+
+static void expect_result(struct result *result, int error, const char *message)
+{
+    expect_count(&result->ends, 1, 2 * SOON);
+    ck_assert_msg(result->error == error, "%d: %s", result->error, result->message);
+    ck_assert_str_eq(result->message, message);
+}
+
+static int reply_to(evbus_event *request)
+{
+    evbus_event *reply = evbus_event_new("answer");
+    int rc = evbus_reply(service, request, reply);
+    evbus_event_unref(reply);
+    return rc;
+}
+
+/* The usual retry is too late for every request. */
+static void begin(void)
+{
+    server = server_start(NULL);
+    service = server_bus(server, "group.retry.delay", "1h", NULL);
+    runs = 0;
+}
+
+static void join(const char *type, const char *options, evbus_event_fn fn, void *user)
+{
+    ck_assert_int_eq(evbus_sub_wait(bus_subscribe(service, type, options, fn, user), SOON), 0);
+}
+
+/* After the groups exist, so that it knows them. */
+static void connect_caller(void)
+{
+    caller = server_bus(server, NULL);
+    expect_connected(caller, SOON);
+}
+
+static void end(void)
+{
+    bus_end(caller);
+    bus_end(service);
+    server_free(server);
+}
+
+static void expect_removed(const char *type)
+{
+    for (struct wait wait = wait_for(SOON);
+         server_command(server, "XLEN evbus:group:{0}:g:evbus:events:%s", type) > 0;)
+        ck_assert_msg(wait_more(&wait), "%s is still in its group", type);
+}
+
+static int fail_silently(evbus_sub *sub, evbus_event *request, void *user)
+{
+    (void)sub, (void)request, (void)user;
+    atomic_fetch_add(&runs, 1);
+    return -1;
+}
+
+static int fail_with_reason(evbus_sub *sub, evbus_event *request, void *user)
+{
+    evbus_event_fail(request, -1, "no such item");
+    return fail_silently(sub, request, user);
+}
+
+static int keep(evbus_sub *sub, evbus_event *request, void *kept)
+{
+    (void)sub;
+    atomic_store((evbus_event * _Atomic *)kept, evbus_event_ref(request));
+    return EVBUS_LATER;
+}
+
+START_TEST(failure_replaces_the_timeout)
+{
+    struct result late = {0}, last = {0}, hung = {0}, observed = {0};
+    evbus_event *_Atomic abandoned = NULL, *_Atomic slow = NULL;
+    begin();
+    join("late", "group=g", fail_with_reason, NULL);
+    join("last", "group=g retries=0", fail_with_reason, NULL);
+    join("hung", "group=g timeout=10ms", keep, &abandoned);
+    join("blocking", "group=g", fail_silently, NULL);
+    join("observed", "group=g", fail_silently, NULL);
+    join("observed", NULL, keep, &slow);
+    connect_caller();
+
+    ask("observed", SOON, &observed);
+    ask("late", BRIEF, &late);
+    ask("last", BRIEF, &last);
+    ask("hung", BRIEF, &hung);
+    evbus_event *request = evbus_event_new("blocking");
+    ck_assert_ptr_null(evbus_request(caller, request, suite_patience(BRIEF)));
+    ck_assert_int_eq(evbus_last_code(), EVBUS_EREMOTE);
+    ck_assert_str_eq(evbus_last_error(), "group g gave up after attempt 1: its handler failed");
+    evbus_event_unref(request);
+    expect_result(&late, EVBUS_EREMOTE, "group g gave up after attempt 1: no such item");
+    expect_result(&last, EVBUS_EREMOTE, "group g gave up after attempt 1: no such item");
+    expect_result(&hung, EVBUS_EREMOTE,
+                  "group g gave up after attempt 1: its handler timed out after 10 ms (option "
+                  "timeout)");
+
+    /* A group that only observes the request does not displace a slower responder's reply. */
+    expect_removed("observed");
+    for (struct wait wait = wait_for(SOON); !slow;)
+        ck_assert(wait_more(&wait));
+    ck_assert_int_eq(reply_to(slow), 0);
+    expect_result(&observed, 0, "");
+
+    expect_removed("late");
+    expect_removed("hung");
+    expect_stat(service, "group_dead", 1, SOON);
+    ck_assert_int_eq(evbus_stat(service, "group_dead"), 1);
+    ck_assert_int_eq(evbus_stat(service, "late_requests"), 4);
+    ck_assert_int_eq(evbus_stat(caller, "late_replies"), 0);
+    ck_assert_int_eq(runs, 4);
+    evbus_event_unref(abandoned);
+    evbus_event_unref(slow);
+    end();
+}
+END_TEST
+
+static evbus_event *next(evbus_queue *queue, int attempt)
+{
+    evbus_event *request;
+    ck_assert_int_eq(evbus_queue_next(queue, suite_patience(SOON), &request, NULL), 1);
+    ck_assert_int_eq(evbus_event_attempt(request), attempt);
+    return request;
+}
+
+START_TEST(last_attempt_follows_the_deadline)
+{
+    struct result result = {0};
+    begin();
+    evbus_queue *queue = evbus_queue_open(service, NULL);
+    evbus_sub *sub =
+        evbus_queue_subscribe(queue, "ask", _i ? "group=g ack=explicit" : "group=g ack=call", 0);
+    ck_assert_int_eq(evbus_sub_wait(sub, SOON), 0);
+    connect_caller();
+    ask("ask", SOON, &result);
+
+    evbus_event *request = next(queue, 1); /* a delay that fits */
+    ck_assert_int_eq(evbus_event_nack(request, 1), 0);
+    ck_assert_int_eq(evbus_event_is_last_attempt(request), 0);
+    evbus_event_unref(request);
+
+    request = next(queue, 2);
+    ck_assert_int_eq(evbus_event_is_last_attempt(request), 1);
+    ck_assert_int_eq(evbus_event_return(request), 0);
+    ck_assert_int_eq(evbus_event_is_last_attempt(request), 0);
+    evbus_event_unref(request);
+
+    request = next(queue, 2); /* after this answer, no delay fits */
+    ck_assert_int_eq(evbus_event_is_last_attempt(request), 1);
+    ck_assert_int_eq(evbus_reply_error(service, request, "sold out"), 0);
+    ck_assert_int_eq(evbus_event_nack(request, 0), 0);
+    evbus_event_unref(request);
+    expect_result(&result, EVBUS_EREMOTE, "sold out");
+    expect_removed("ask");
+    ck_assert_int_eq(evbus_stat(service, "group_deliveries"), 3);
+    evbus_unsubscribe(sub);
+    evbus_queue_free(queue);
+    end();
+}
+END_TEST
+
+int main(int argc, char **argv)
+{
+    Suite *suite = suite_create("requests in groups");
+    suite_add(suite, "failure_replaces_the_timeout", failure_replaces_the_timeout, 90);
+    TCase *queues = tcase_create("last_attempt_follows_the_deadline");
+    tcase_set_timeout(queues, 90);
+    tcase_add_loop_test(queues, last_attempt_follows_the_deadline, 0, 2);
+    suite_add_tcase(suite, queues);
+    return suite_run(suite, argc, argv);
+}
