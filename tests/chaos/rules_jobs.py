@@ -99,11 +99,20 @@ def may_be_returned(call: Call) -> bool:
     return call.fate == "abandon" and call.process.closing < call.begin + timeout_of(call.sub) + SEND_SECONDS
 
 
+def was_overtaken(run: Run, call: Call, calls: list[Call]) -> bool:
+    """After a step forward, another member may take a job over and begin it before the member that Redis gave it to
+    first. Each of the two deliveries still has its own number."""
+    return [other.attempt for other in calls].count(call.attempt) == 1 and any(
+        other.attempt > call.attempt and other.begin <= call.begin and other.process is not call.process
+        and overlaps(jumps(run), call.begin - RECLAIM_SECONDS, other.begin) for other in calls)
+
+
 def attempts_are_counted(run: Run) -> Iterator[Finding]:
     """Each delivery counts as one attempt, a clean restart adds none, and a job gets exactly its retries."""
     for team, event, calls in histories(run):
         allowed, problem = int(team[0].options["retries"]) + 1, ""
-        for previous, call in zip([None, *calls], calls):
+        in_turn = [call for call in calls if not was_overtaken(run, call, calls)]
+        for previous, call in zip([None, *in_turn], in_turn):
             since, expected = (previous.begin, previous.attempt + 1) if previous else (event.at, 1)
             least = expected - 1 if previous and may_be_returned(previous) else expected
             if call.attempt > expected and is_calm(run, members(team), since - RECOVERY_SECONDS, call.begin) or \

@@ -143,6 +143,8 @@ HUNG = JOB + attempt("w.1", 5, 1, "hang")
 ABANDONED = JOB + attempt("w.1", 5, 1, "abandon")
 TAKEN_OVER = HUNG + attempt("w.2", 5.7, 2, "abandon") + attempt("w.1", 7.5, 3, "abandon") + \
     [f"-w.2 {tenth / 10} tick" for tenth in range(59, 76)]
+OUT_OF_TURN = JOB + ["journal 5.8 outage", "journal 6.2 repaired"] + attempt("w.2", 6, 2, "succeed") + \
+    attempt("w.1", 6.007, 1, "succeed")
 BACKLOG = HUNG + publish(4, 4.5)
 LATE_RETRY = attempt("w.2", 9, 2, "succeed")
 PAUSED = JOBS + operate(4, "pause") + publish(3, 5, "job") + operate(8, "resume")
@@ -360,6 +362,10 @@ CASES: list[tuple[str, list[str], str]] = [
     ("a step forward ends a lease", step(2.12, 3) + ["-leader p.1:2"] + call("d.1", 2.15, "leader", 2, 8), ""),
     ("a step back ends a lease", step(2.12, -3) + ["-leader p.1:2"] + call("d.1", 2.15, "leader", 2, 8), "one-holder"),
     ("a step forward cuts a delay", FAILED_ONCE + step(6, 3) + attempt("w.2", 6.1, 2, "succeed"), ""),
+    ("a takeover overtakes an attempt", step(5.9, 60) + OUT_OF_TURN, ""),
+    ("it does after a step back", step(5.9, -1) + OUT_OF_TURN, "attempts-are-counted"),
+    ("it does long after a step", step(4.2, 60) + OUT_OF_TURN, "attempts-are-counted"),
+    ("a takeover repeats a number", FAILED_ONCE + step(5.9, 60) + OUT_OF_TURN[len(JOB):], "attempts-are-counted"),
     ("an earlier step cuts a delay", FAILED_ONCE + step(4.2, 3) + attempt("w.2", 6.1, 2, "succeed"),
      "retries-keep-their-delay"),
     ("a scheduled event after a step", SCHEDULED[:-1] + step(1.5, 60) + ["journal 17.1 stored p.1:3 63001-3"], ""),
