@@ -2,9 +2,11 @@
  * stored.c - what one version stores, the other continues with: format 2 in Redis (coalesced
  * entries, pattern groups, scheduled events, the keys of a Cluster) in both directions, and the
  * outbox file of a release. From b9fba915 on, also retries, the dead-letter store, idempotent
- * publishing, an unsharded Cluster and version 2 of the outbox file. The name under which this
- * program is called selects the release: stored_COMMIT.
+ * publishing, an unsharded Cluster and version 2 of the outbox file. From 91d55a77 on, also claims
+ * by type, failure reasons and delays in the outbox file. The name under which this program is
+ * called selects the release: stored_COMMIT.
  */
+#include "harness/clock.h"
 #include "harness/cluster.h"
 #include "harness/stream.h"
 #include "harness/suite.h"
@@ -346,6 +348,80 @@ START_TEST(unsharded_cluster)
 }
 END_TEST
 
+static void claim_orders(struct child *member, const char *kind)
+{
+    start(member, kind, "");
+    tell(member, "sub paid ok order.paid claim=once");
+    tell(member, "sub sent ok order.sent claim=once");
+}
+
+/* Id 1 is handled for both types, id 2 only for one. Id 3 shows that the others have arrived. */
+START_TEST(claims_by_type)
+{
+    struct child first, second;
+    setup(_i % 2, _i / 2);
+    claim_orders(&first, first_kind);
+    tell(&first, "schedule order.paid 1 0");
+    tell(&first, "schedule order.paid 2 0");
+    expect_once(&first, NULL, "paid", 1, 2);
+    tell(&first, "schedule order.sent 1 0");
+    expect_once(&first, NULL, "sent", 1, 1);
+    finish(&first);
+
+    claim_orders(&second, second_kind);
+    for (int n = 1; n <= 3; n++) {
+        tell(&second, "schedule order.paid %d 0", n);
+        tell(&second, "schedule order.sent %d 0", n);
+    }
+    expect_once(&second, NULL, "sent", 2, 3);
+    struct marks paid = await(&second, NULL, "paid", 3, 3);
+    struct marks sent = await(&second, NULL, "sent", 3, 3);
+    ck_assert_int_eq(paid.came[0], 0);
+    ck_assert_int_eq(paid.came[1], 0);
+    ck_assert_int_eq(sent.came[0], 0);
+    finish(&second);
+    teardown();
+}
+END_TEST
+
+static void await_reasons(struct child *member, const char *state, int count)
+{
+    for (struct wait w = wait_for(FAST_MS);;) {
+        const char *page = tell(member, "jobs state=%s", state);
+        int found = 0;
+        for (const char *at = page; (at = strstr(at, "\"reason\":\"no route\"")); at++)
+            found++;
+        if (found == count)
+            return;
+        ck_assert_msg(wait_more(&w), "not %d reasons in %.1000s", count, page);
+    }
+}
+
+/* A reason has its own key during the delay, and is in the job's entry afterwards. */
+START_TEST(failure_reasons)
+{
+    struct child first, second;
+    setup(_i, false);
+    start(&first, first_kind, "group.retry.delay=1h");
+    start(&second, second_kind, "");
+    tell(&first, "sub work explain mail group=senders");
+    tell(&first, "publish mail 1 5 0");
+    await_reasons(&second, "retrying", 5);
+    finish(&first);
+
+    ck_assert_int_eq(make_retries_due(server, "senders:evbus:events:mail", 5), 5);
+    start(&first, first_kind, "");
+    tell(&first, "sub work later mail group=senders");
+    await(&first, NULL, "work", 1, 5);
+    await_reasons(&second, "in_flight", 5);
+    child_kill(&first);
+    tell(&second, "sub work ok mail group=senders");
+    expect_once(&second, NULL, "work", 1, 5);
+    finish(&second);
+    teardown();
+}
+END_TEST
+
 /* ---- the outbox file ---- */
 
 static const struct {
@@ -469,6 +545,33 @@ START_TEST(outbox_file_version_2)
 }
 END_TEST
 
+/* By the publisher's clock, both events would be overdue on this server. */
+START_TEST(outbox_file_delays)
+{
+    struct child writer, reader;
+    char settings[200];
+    snprintf(settings, sizeof settings, "outbox.file=%s/delays-%d", suite_folder(), _i);
+    server = clock_server_start(2 * HOUR_MS / 1000);
+    member_start(&writer, directions[_i][0]);
+    tell(&writer, "offline");
+    tell(&writer, "open redis.path=%s/absent %s %s", suite_folder(), MEMBER_SETTINGS, settings);
+    tell(&writer, "schedule remind 1 %d", HOUR_MS);
+    tell(&writer, "schedule remind 2 1");
+    child_kill(&writer);
+
+    snprintf(address, sizeof address, "redis.path=%s", server->socket);
+    start(&reader, directions[_i][1], settings);
+    tell(&reader, "sub remind ok remind from=all");
+    ck_assert_int_eq(await(&reader, NULL, "remind", 2, 2).came[0], 0);
+    const char *left = strstr(tell(&reader, "jobs state=scheduled id=1"), "\"next_in_ms\":");
+    ck_assert_ptr_nonnull(left);
+    int left_ms = atoi(strchr(left, ':') + 1);
+    ck_assert_msg(abs(left_ms - HOUR_MS) < HOUR_MS / 2, "due in %d ms", left_ms);
+    finish(&reader);
+    teardown();
+}
+END_TEST
+
 static void add(Suite *suite, const char *name, const TTest *test, int count)
 {
     TCase *tcase = tcase_create(name);
@@ -488,10 +591,15 @@ int main(int argc, char **argv)
     add(suite, "pattern_group_takeover", pattern_group_takeover_keeps_key_order, 2);
     add(suite, "cluster_keys", cluster_keys, 2);
     add(suite, "outbox_file", outbox_file, sizeof outboxes / sizeof outboxes[0]);
-    if (release_has_additions()) {
+    if (release_is_at_least("b9fba915")) {
         add(suite, "retries_dead_letters_and_ids", retries_dead_letters_and_ids, 2);
         add(suite, "unsharded_cluster", unsharded_cluster, 2);
         add(suite, "outbox_file_version_2", outbox_file_version_2, 2);
+    }
+    if (release_is_at_least("91d55a77")) {
+        add(suite, "claims_by_type", claims_by_type, 4);
+        add(suite, "failure_reasons", failure_reasons, 2);
+        add(suite, "outbox_file_delays", outbox_file_delays, 2);
     }
     return suite_run(suite, argc, argv);
 }

@@ -8,7 +8,8 @@
  *   rich TYPE                    one event that uses every field
  *   sub TAG MODE PATTERN OPTIONS
  *                                ok handles, fail answers 1, later keeps the event for good,
- *                                reply answers a request with {"n":2 * n}
+ *                                reply answers a request with {"n":2 * n},
+ *                                explain fails with the reason "no route"
  *   marks TAG COUNT              how often 1..COUNT came, a digit each; a space; how many came out
  *                                of order; a space; the highest attribute evbus.fence; a space; data
  *                                of the last one that had no number
@@ -22,6 +23,7 @@
  *   cancel TYPE N                its result
  *   expiring TYPE COUNT          events with a TTL of 1 ms; waits until they have left the outbox
  *   revive TYPE                  retries the dead letters; how many
+ *   jobs QUERY                   the first page, as JSON
  *   close                        ends the bus
  */
 #include <evbus.h>
@@ -98,6 +100,10 @@ static int on_event(evbus_sub *sub, evbus_event *event, void *user)
     pthread_mutex_unlock(&lock);
     if (!strcmp(record->mode, "reply"))
         answer(event);
+#if EVBUS_VERSION_NUMBER >= 0x000300
+    if (!strcmp(record->mode, "explain"))
+        evbus_event_fail(event, -1, "no route");
+#endif
     if (strcmp(record->mode, "later") != 0)
         return !strcmp(record->mode, "fail");
     evbus_event_ref(event); /* never answered: the process ends with it in hand */
@@ -226,6 +232,18 @@ static void revive(const char *type)
 }
 #endif
 
+#if EVBUS_VERSION_NUMBER >= 0x000300
+static void say_jobs(const char *query)
+{
+    char *page = evbus_jobs_json(bus, query, WAIT_MS);
+    if (page)
+        printf("%s\n", page);
+    else
+        say_result(evbus_last_code());
+    evbus_string_free(page);
+}
+#endif
+
 static void subscribe(const char *words)
 {
     char pattern[64] = "";
@@ -333,6 +351,10 @@ int main(void)
             publish_expiring(rest);
         else if (!strcmp(verb, "revive"))
             revive(rest);
+#endif
+#if EVBUS_VERSION_NUMBER >= 0x000300
+        else if (!strcmp(verb, "jobs"))
+            say_jobs(rest);
 #endif
         else if (!strcmp(verb, "close"))
             close_bus();

@@ -17,9 +17,11 @@ const char *members_locate(const char *program)
     return release;
 }
 
-bool release_has_additions(void)
+bool release_is_at_least(const char *commit)
 {
-    return strcmp(release, "8b23cc4") != 0 && strcmp(release, "ca1d585") != 0;
+    static const char in_order[] = "8b23cc4 ca1d585 b9fba915 91d55a77";
+    const char *known = strstr(in_order, release);
+    return !known || known >= strstr(in_order, commit);
 }
 
 const char *tell(struct child *member, const char *format, ...)

@@ -21,8 +21,8 @@ struct marks {
 
 /* `program` is argv[0], which ends with _COMMIT: the release whose members are started. Returns it. */
 const char *members_locate(const char *program);
-/* Whether that release has the formats that evbus_protocol(7) lists since b9fba915. */
-bool release_has_additions(void);
+/* Whether that release is `commit` or a later one. */
+bool release_is_at_least(const char *commit);
 /* One command, one answer; an error ends the test. */
 const char *tell(struct child *member, const char *format, ...);
 /* `kind`, up to a "+": "released", "today", or "carried" (the release's header, today's library).
