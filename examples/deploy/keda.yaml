@@ -1,6 +1,7 @@
 # Scales the Deployment of kubernetes.yaml from zero with KEDA, on the fleet metrics of evbus-gateway. Replace
 # PROMETHEUS-HOST. The fields follow KEDA's documentation; the tests run the query, but not KEDA.
 #
+# Needs KEDA 2.19 or later. In 2.17 and 2.18, the fallback does not start the first worker, which creates the group.
 # Set EVBUS_GROUP_TTL=0 for the workers. Otherwise a group is removed, with its backlog, after a day without members.
 apiVersion: keda.sh/v1alpha1
 kind: ScaledObject
@@ -17,6 +18,7 @@ spec:
   fallback: {failureThreshold: 3, replicas: 1}
   triggers:
     - type: prometheus
+      metricType: AverageValue # the threshold is per worker
       metadata:
         serverAddress: http://PROMETHEUS-HOST:9090
         # max, because each replica of the gateway reports the same group. In-flight jobs count, so that a worker is

@@ -155,6 +155,10 @@ job_becomes_a_dead_letter() {
     "$B/evbus" pub --wait job '{"broken":true}' && until_true grep '^given up' "$work/service.log"
 }
 
+keda_may_fall_back() { # some versions of KEDA reject a fallback if the trigger leaves the metric's type to the default
+    grep -qE '^      metricType: AverageValue\b' $folder/keda.yaml && grep -qE 'KEDA 2\.[0-9]+ or later' $folder/keda.yaml
+}
+
 keda_sees_the_backlog() {
     local query
     query=$(sed -n '/query: >-/,/threshold:/p' $folder/keda.yaml | sed '1d; $d')
@@ -201,6 +205,7 @@ check 'Prometheus understands its configuration and the alerts' promtool check c
 check 'each alert fires on its fault, and none on a healthy bus' promtool test rules tests/packaging/deploy/alerts.yaml
 check 'the alerts name sections and commands that exist' next_steps_exist
 check 'the YAML files can be read' yaml_parses
+check 'keda.yaml names its metric type and its minimum version' keda_may_fall_back
 check 'compose.yaml mounts files that exist' mounted_files_exist
 check 'all variables are settings' settings_exist
 check 'users.acl has the rights of evbus_acl(7)' rights_are_those_of_the_manual
