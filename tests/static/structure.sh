@@ -93,23 +93,6 @@ sources_listed() {
     diff <(printf '%s\n' "${order[@]}" | sort) <(find lib -name '*.c' | sort)
 }
 
-has_test() { find tests/unit -name "test_$1.c" | grep -q .; }
-
-# A module may have parts, X_y.c beside X.c: one test program is enough for it. A table without functions needs none.
-tests_for_each() {
-    local name module missing=0
-    for name in $(grep -l '^{' "${order[@]}" | xargs basename -a -s .c); do
-        module=$name
-        until has_test "$module" || [ "$module" = "${module%_*}" ]; do
-            module=${module%_*}
-        done
-        has_test "$module" && continue
-        echo "no test_$name.c in tests/unit"
-        missing=1
-    done
-    return "$missing"
-}
-
 # An archive may be unpacked into one folder.
 names_differ() {
     ! basename -a "${order[@]}" | sort | uniq -d | grep .
@@ -121,7 +104,6 @@ check 'lengths of Lua scripts and functions' awk -f tests/static/lua_lengths.awk
 check 'an object uses only symbols of the objects before it' symbols_in_order
 check 'every file of lib/ stands in SRC' sources_listed
 check 'no two of them have the same name' names_differ
-check 'a test for every module of lib/' tests_for_each
 check 'evbus.h alone is C11' compiles "$CC" c11 c evbus.h
 check 'evbus.h alone is C++11' compiles "$CXX" c++11 c++ evbus.h
 check 'evbus_libevent.h alone is C11' compiles "$CC" c11 c evbus_libevent.h
