@@ -96,16 +96,6 @@ LIB_CFLAGS = $(STD) $(WARN) $(HARDEN) $(TUNING) $(LTO) -fPIC -fvisibility=hidden
 	-DEVB_VERSION='"$(VERSION)"' $(PKG_CFLAGS) $(CPPFLAGS) $(CFLAGS)
 
 OBJ := $(SRC:%.c=$(B)/%.o) $(B)/gen/scripts.o
-UNIT_SRC := $(wildcard tests/unit/*/test_*.c tests/unit/*/*/test_*.c)
-INTEGRATION_SRC := $(wildcard tests/integration/it_*.c)
-# Those that wait longest start first, so that a run does not end with one of them alone.
-SLOW_LONG := it_faults
-SLOW_UNIT := test_script_trim test_replay_last test_script_cost test_inside test_registry test_script test_sentinel \
-	test_heart test_publish test_codec test_replay test_config
-UNIT := $(notdir $(UNIT_SRC:.c=))
-UNIT := $(filter $(SLOW_UNIT),$(UNIT)) $(filter-out $(SLOW_UNIT),$(UNIT))
-INTEGRATION := $(notdir $(INTEGRATION_SRC:.c=))
-HARNESS := $(patsubst %.c,$(B)/%.o,$(wildcard tests/harness/*.c))
 EXAMPLES := $(patsubst examples/%.c,$(B)/%,$(wildcard examples/*.c))
 TOOL_OBJ := $(patsubst %.c,$(B)/%.o,$(wildcard examples/tools/evbus/*.c examples/tools/evbus/*/*.c))
 GATEWAY_OBJ := $(patsubst %.c,$(B)/%.o,$(wildcard examples/tools/gateway/*.c))
@@ -115,55 +105,27 @@ all: lib $(if $(TOOL_OBJ),$(B)/evbus) $(EXAMPLES) gateway testing $(B)/man.ok
 lib: $(B)/libevbus.a $(B)/$(SO_LINK) $(B)/evbus-ffi.h
 
 help:
-	@echo 'make              the library, the evbus tool, the examples; V=1 shows the commands'
-	@echo 'make gateway      evbus-gateway, where libwebsockets is installed'
-	@echo 'make testing      libevbus-test.a for the tests of your programs, where Lua 5.1 is installed'
-	@echo 'make lib          the library alone; HIREDIS=static: with hiredis inside libevbus.so'
-	@echo 'make deps         what building and testing need, by the system'"'"'s package manager'
-	@echo 'make deps-build   only what building needs: no servers'
-	@echo 'make deps-all     what make deps installs, and what check-all and check-san need'
-	@echo 'make demo         the main job in ten seconds'
-	@echo 'make check        the tests, without the exhaustive sweeps; they start their own Redis servers'
-	@echo 'make check-only ONLY="test_tls manual"  only these test programs'
-	@echo 'make check-flaky  the tests repeatedly beside CPU load, with failure rates: ROUNDS, LOAD, ONLY'
-	@echo 'make check-all    the sweeps; the Redis tests at full length, with ACLs, and under valgrind'
-	@echo 'make check-languages  the tests of the bindings; check-beside: of other event buses and the dashboard'
-	@echo 'make check-structure, check-install, check-manual  the layering, the installation, the examples of the manual'
-	@echo 'make check-unsharded  the tests of the features on a Cluster with cluster.sharding=no'
-	@echo 'make check-servers  the tests with Redis 6.0 to 8, Redict, Valkey 8 and 9, and a table of what passes; each is'
-	@echo '                  brought from its Debian release, nothing is installed; SERVERS="valkey-9" for one'
-	@echo 'make check-hiredis  the tests that depend on hiredis, with the newest one that can be downloaded'
-	@echo 'make check-distros  "make deps demo" and "make deps check" in clean chroots (needs root): DISTROS="12 13",'
-	@echo '                  DISTRO_USERS="root user", DISTRO_TESTS="test_tls ...", DISTRO_CACHE=FOLDER'
-	@echo 'make check-arm64  the unit tests, cross-compiled in a chroot and run under qemu-user (needs root)'
-	@echo 'make PORTABLE=1 check  the tests with the code for macOS and FreeBSD, in build/portable'
-	@echo 'make check-cross  compiles and links for macOS and FreeBSD with zig, which it downloads unless ZIG=PATH'
-	@echo 'make check-musl   the unit tests with musl as the C library'
-	@echo 'make lint         linters on what is new since their baseline; lib/ without warnings'
-	@echo 'make check-san    the tests under ASan+UBSan, then under TSan'
-	@echo 'make check-compat  this tree beside each release: its processes, what it stored, its bindings'
-	@echo 'make fuzz         the parsers under libFuzzer: FUZZ_SECONDS, FUZZ_SEED; FUZZERS=json for one'
-	@echo 'make man          regenerates the guides after a change to man/*.md, man/*.in or lib/config/config_table.h'
-	@echo 'make html         the manual for browsers, in build/html; check-html: its links'
-	@echo 'make chaos        all features together under random faults, judged from logs: SEED, SEEDS, TOPOLOGY, JOBS, WITH'
-	@echo 'make check-chaos  its self-test and a fixed seed for each topology, one with the address sanitizer'
-	@echo 'make soak-scarce  memory, system calls and descriptors run out, everywhere in turn: SCARCE_SEED'
-	@echo 'make bench        speed against peers in one run; BENCH_ROWS=traffic: only end to end; BENCH_JSON=FILE keeps it'
-	@echo 'make bench-check  instructions of the pure paths against a baseline; bench-baseline: renews it'
-	@echo 'make install      into PREFIX (/usr/local) under DESTDIR; LIBDIR, MANDIR, BINDIR, INCLUDEDIR, PKGCONFIGDIR,'
-	@echo '                  CMAKEDIR, DOCDIR for other folders. Keeps the settings of the build, so nothing is recompiled.'
-	@echo 'make install-lib  only the library, its headers, and the files for pkg-config and CMake; needs no jansson'
-	@echo 'make shared       a tool that uses libevbus.so, for distributions; install-shared installs it and the rest'
-	@echo 'make uninstall    removes what install put there; with the same settings'
-	@echo 'make dist         the archive of a release; make deb, make rpm: packages from it (pkgconfig/README.md)'
-	@echo 'make wheel, make npm  packages for Python and Node.js that carry the library; check-carried tests them'
-	@echo 'make abicheck     a comparison with each released library: functions may be added, none may change or go'
-	@echo 'make check-packages  tests of the Debian packages, and of CMake and Meson projects with the library inside'
-	@echo 'make check-packages-all  also in clean systems, with check-containerfile and check-carried-all (needs root)'
-	@echo 'make clean        removes the build folder'
+	@echo 'make               the library, the tool, the examples and the gateway'
+	@echo 'make lib           only the library; HIREDIS=static puts hiredis inside it'
+	@echo 'make deps          installs what building and testing need, from the system'
+	@echo 'make deps-build    only what building needs; deps-all: what all tests need'
+	@echo 'make demo          the main job in ten seconds'
+	@echo 'make check         the tests, which start their own Redis servers'
+	@echo 'make check-only ONLY="test_tls manual"   only these test programs'
+	@echo 'make lint          the linters'
+	@echo 'make man           regenerates the guides; make html: the manual for browsers'
+	@echo 'make install       into PREFIX (/usr/local) under DESTDIR; see also LIBDIR,'
+	@echo '                   BINDIR, INCLUDEDIR, MANDIR, DOCDIR, PKGCONFIGDIR, CMAKEDIR'
+	@echo 'make install-lib   only the library, with headers, pkg-config and CMake files'
+	@echo 'make uninstall     removes what install put there; give it the same variables'
+	@echo 'make clean         removes the build folder'
 	@echo
-	@echo 'B=FOLDER builds there instead of in build/. TUNE=1 tunes for recent x86-64 processors. A change of CC, CFLAGS,'
-	@echo 'CPPFLAGS or LDFLAGS rebuilds what it affects. For cross builds, see pkgconfig/README.md.'
+	@echo 'B=FOLDER builds there instead of in build/. V=1 shows the commands.'
+	@echo 'TUNE=1 tunes for recent x86-64 processors. A change of CC, CFLAGS, CPPFLAGS,'
+	@echo 'LDFLAGS or the version of hiredis rebuilds what it affects.'
+	@echo
+	@echo 'Longer tests, sanitizers, coverage and benchmarks: tests/README.md'
+	@echo 'Packages, cross builds, CMake and Meson:           pkgconfig/README.md'
 
 deps:
 	@./pkgconfig/install-deps.sh
@@ -341,146 +303,10 @@ uninstall:
 	$(REFUSE)rm -f $(foreach f,$(INSTALLED),$(call to,$f))
 	@rmdir $(call to,$(LIBDIR)/cmake/evbus) $(call to,$(DOCDIR)/examples) $(call to,$(DOCDIR)) 2>/dev/null || :
 
-# ---- tests ----
-# There are many of them, and each runs for a moment: to compile and to link them must be quick.
-TEST_FAST = -O0
-TEST_LD = $(eval TEST_LD := $(shell $(CC) -fuse-ld=gold -Wl,--version >/dev/null 2>&1 && echo -fuse-ld=gold))$(TEST_LD)
-TEST_PKG_CFLAGS = $(eval TEST_PKG_CFLAGS := $(shell $(PKG_CONFIG) --cflags check jansson))$(TEST_PKG_CFLAGS)
-TEST_PKG_LIBS = $(eval TEST_PKG_LIBS := $(shell $(PKG_CONFIG) --libs check jansson))$(TEST_PKG_LIBS)
-TEST_CFLAGS = $(STD) $(WARN) -Iinclude -iquote lib -iquote tests $(PKG_CFLAGS) $(TEST_PKG_CFLAGS) $(CPPFLAGS) \
-	$(CFLAGS) $(TEST_FAST) $(if $(TEST_STRIP),-g0)
-TEST_LIBS = $(PKG_LIBS) $(TEST_PKG_LIBS) -pthread
-# Debugging information slows the compiler and the linker. TEST_STRIP= keeps it, as sanitizer builds do.
-TEST_STRIP = $(if $(findstring sanitize,$(CPPFLAGS) $(CFLAGS)),,-Wl$(comma)-S)
-TEST_LINK = $(CC) $(CFLAGS) $(TEST_LD) $(TEST_STRIP) $(LDFLAGS)
-
-$(B)/tests/%.o: tests/%.c $(COMPILE_SETTINGS) | $(B)/jansson.ok
-	@mkdir -p $(@D)
-	$(call say,CC,$<)$(CC) $(TEST_CFLAGS) -MMD -MP -c $< -o $@
-
-$(foreach s,$(UNIT_SRC) $(INTEGRATION_SRC),$(eval $(B)/$(notdir $(s:.c=)): $(B)/$(s:.c=.o)))
-$(UNIT:%=$(B)/%) $(INTEGRATION:%=$(B)/%): $(HARNESS) $(B)/libevbus.a
-	$(call say,LD)$(TEST_LINK) -o $@ $(filter %/$(@F).o %_declared.o,$^) $(HARNESS) $(B)/libevbus.a $(TEST_LIBS)
-
-# These have every script check that it touches only keys that the library declared.
-DECLARED := test_script test_script_trim test_script_letters it_group it_dead it_claim it_leader it_durable it_history_kept it_history_query \
-	it_missing it_replay_last it_group_backlog it_group_retry
-DECLARED += it_dedup it_group_fair it_group_figures
-$(DECLARED:%=$(B)/%): $(B)/gen/scripts_declared.o
-$(B)/gen/scripts_declared.c: tests/harness/declared.lua $(B)/gen/scripts.c
-	$(call say,GEN)awk -v first=$< -f lib/redis/scripts/embed.awk lib/redis/conn/script.h >$@
-
-# Preloaded into other programs, so it is built without sanitizers.
-$(B)/clock_ahead.so: tests/fixtures/clock_ahead.c $(call setting_files,CC)
-	$(call say,LD)$(CC) $(STD) $(WARN) -O1 -fPIC -shared -o $@ $<
-$(B)/it_clock $(B)/it_clock_delay $(B)/it_clock_step: $(B)/clock_ahead.so
-
-TESTS := $(INTEGRATION) $(UNIT)
-
-BUILT_WITH = SRC="$(strip $(SRC))" AID_SRC="$(AID_SRC)" B=$(B) CC="$(CC)" CXX="$(CXX)" CFLAGS="$(CFLAGS)" CPPFLAGS="$(CPPFLAGS)" LDFLAGS="$(LDFLAGS)"
-
-# Exhaustive sweeps (each command, allocation, byte or step in turn), long runs under faults, and the other programs
-# that take the most processor time: check-all runs them.
-SWEEPS := it_denied it_missing it_refused it_scarce it_tls_wire it_tls_bad it_herd it_explicit_random it_faults \
-	it_group_faults it_history_faults it_history_query it_history_filter it_later_failover it_large it_full it_memory \
-	it_history_recovery it_history_gaps it_replay_last it_outbox_restore it_output_limit it_two_masters it_tls_rotate \
-	it_doctor it_slow it_hostile it_guest_exit it_guest_races it_tool_guest it_workers_end test_script_trim \
-	test_script_cost test_replay_last it_failover it_group_backlog it_replay it_outbox it_later
-SWEEP_SCRIPTS := install troubleshooting recipes chaos_rules
-SHORT_TESTS := $(filter-out $(SWEEPS),$(TESTS))
-CHECKS = manual structure runner html_links config5 $(SHORT_TESTS)
-SHORT_RUN = $(BUILT_WITH) EVB_TEST_SCALE=$${EVB_TEST_SCALE-30}
-ONLY_PROGRAMS = all $(if $(filter-out $(TESTS),$(ONLY)),html $(B)/gen/config5) $(addprefix $(B)/,$(filter $(TESTS),$(ONLY)))
-
-check: | $(AFTER_DEPS)
-	@command -v redis-server >/dev/null || { \
-	echo 'The tests start redis-server, which is not installed: run "make deps".' >&2; exit 1; }
-	@echo 'Building the library and its tests; V=1 shows the commands and the output of every test.'
-	+@$(MAKE_ALL) $(if $V,,-s) check-programs
-	@$(SHORT_RUN) tests/run.sh $(CHECKS)
-
-# Some of the programs of `make check`: ONLY='test_tls troubleshooting'.
-check-only: | $(AFTER_DEPS)
-	$(if $(ONLY),,$(error name the test programs, for example: make check-only ONLY='test_tls manual'))
-	+@$(MAKE_ALL) $(if $V,,-s) $(ONLY_PROGRAMS)
-	@$(SHORT_RUN) tests/run.sh $(ONLY)
-
-check-flaky: | $(AFTER_DEPS)
-	+@$(MAKE_ALL) $(if $V,,-s) $(if $(ONLY),$(ONLY_PROGRAMS),check-programs)
-	@$(SHORT_RUN) tests/flaky.sh $(or $(ONLY),$(CHECKS))
-
-# These programs compile and compute more than they wait, so fewer run at a time, and each may take longer.
-LONG_RUN = EVB_TEST_JOBS=$${EVB_TEST_JOBS-$$(($(CPUS) < 8 ? 4 * $(CPUS) : 32))} EVB_TEST_TIMEOUT=$${EVB_TEST_TIMEOUT-600}
-
-# The long form: three times the events, rounds and faults; once more with no other rights in Redis than needed; with the
-# files of examples/deploy/; with the Redis for users' tests; under valgrind; beside processes of the released version and of other event buses; and with
-# the packages for other languages.
-check-all: | $(AFTER_DEPS)
-	+@$(MAKE_ALL) check-programs $(LONG_TESTS:%=$(B)/%) $(B)/bin/redis-server $(B)/beside_others $(B)/beside_dashboard \
-	$(LANGUAGE_TESTS:%=$(B)/%) $(COMPAT_TESTS:%=$(B)/%)
-	@$(BUILT_WITH) $(LONG_RUN) tests/run.sh acl coalesce unsharded inside deploy nginx valgrind beside_others beside_dashboard protocol ffi_header \
-	$(SWEEP_SCRIPTS) $(LANGUAGE_TESTS) $(filter $(SLOW_LONG),$(LONG_TESTS)) $(COMPAT_TESTS) $(filter-out $(SLOW_LONG),$(LONG_TESTS))
-
-# The tests of the features on three masters with cluster.sharding=no. check-all runs a few of them.
-UNSHARDED_TESTS = $(filter it_group% it_dead it_durable it_checkpoint it_leader it_fencing it_claim it_request it_later \
-	it_later_identity,$(INTEGRATION))
-
-check-unsharded: | $(AFTER_DEPS)
-	+@$(MAKE_ALL) -s $(UNSHARDED_TESTS:%=$(B)/%) $(B)/evbus
-	@$(BUILT_WITH) EVB_TEST_UNSHARDED=yes EVB_TEST_SCALE=$${EVB_TEST_SCALE-10} tests/run.sh $(UNSHARDED_TESTS)
-
-# After `make check`, LONG_TESTS='$(SCALING)' is enough: the programs that run only here, or longer here. The others
-# would repeat the same run.
-LONG_TESTS = $(sort $(INTEGRATION) $(SCALING))
-SCALING = $(sort $(SWEEPS) $(notdir $(basename $(shell grep -lE 'scaled\b|suite_rounds|EVB_TEST_SCALE' $(INTEGRATION_SRC) $(UNIT_SRC)))))
-
-check-programs: all html $(B)/gen/config5 $(SHORT_TESTS:%=$(B)/%)
-
-# New and rewritten files by the usual linters; lib/ by two compilers that take warnings for errors.
-lint: | $(B)/jansson.ok
-	+@RELEASED=$(FIRST_RELEASE) B=$(B) LINT_CFLAGS="$(filter-out -W%,$(TEST_CFLAGS)) $(LUA_CFLAGS)" tests/static/lint.sh
-
-check-structure check-install check-manual: check-%: all
-	@$(BUILT_WITH) tests/*/$*.sh
-
-# Everything again, built with sanitizers: memory and undefined behaviour, then data races. SAN_TESTS='$(UNIT)': those
-# of units alone, in a third of the time. -g1 is enough for files and lines in reports, and compiles faster.
-# The second build has the portable code, so that both Linux's code and the portable code run.
-check-san: SAN_GOAL := san-tests
-build-san: SAN_GOAL := san-programs
-check-san build-san: | $(AFTER_DEPS)
-	@command -v clang >/dev/null || { echo 'check-san needs clang and its sanitizers: run "make deps-all".' >&2; exit 1; }
-	+$(MAKE_ALL) $(ASAN_BUILD) $(SAN_GOAL)
-	+$(MAKE_ALL) B=$(B)/tsan PORTABLE=1 CC=clang CFLAGS="-O1 -g -gdwarf-4 -fno-omit-frame-pointer" \
-		LDFLAGS="$(TSAN)" CPPFLAGS="$(TSAN)" $(SAN_GOAL)
-
-ASAN := -fsanitize=address,undefined -fno-sanitize-recover=undefined
-# check-chaos uses the same objects, so it needs the same settings.
-ASAN_BUILD = B=$(B)/asan CC=gcc CFLAGS="-O1 -g1 -fno-omit-frame-pointer" LDFLAGS="$(ASAN)" CPPFLAGS="$(ASAN)"
-TSAN := -fsanitize=thread
-
-SAN_TESTS = $(TESTS)
-
-san-programs: $(SAN_TESTS:%=$(B)/%) $(B)/evbus $(EXAMPLES) gateway testing $(B)/man.ok
-
-san-tests: san-programs
-	@$(BUILT_WITH) ASAN_OPTIONS=detect_leaks=1:abort_on_error=0 TSAN_OPTIONS="exitcode=66 second_deadlock_stack=1 die_after_fork=0" \
-	EVB_TEST_SCALE=$${EVB_TEST_SCALE-20} EVB_TEST_JOBS=$${EVB_TEST_JOBS-$$((2 * $(CPUS)))} tests/run.sh manual $(SAN_TESTS)
-
 include man/html.mk
 include examples/tools/gateway/dashboard/dashboard.mk
 include lib/testing/testing.mk
-include tests/bench/bench.mk
-include tests/compat/interop/beside.mk
-include tests/bindings/languages.mk
-include tests/docs/migration/migration.mk
-include tests/compat/released/released.mk
-include tests/chaos/chaos.mk
-include tests/fuzz/fuzz.mk
-include tests/soak/scarce/scarce.mk
-include tests/variants/servers/servers.mk
-include tests/variants/hiredis/hiredis.mk
-include tests/variants/platforms/platforms.mk
+include tests/tests.mk
 include pkgconfig/packages.mk
 include pkgconfig/carried.mk
 include tests/packaging/packaging.mk
@@ -490,7 +316,7 @@ include tests/packaging/packaging.mk
 $(B)/%.d: ;
 .SECONDARY:
 .DELETE_ON_ERROR:
-.PHONY: all lib gateway gateway-program anew help deps deps-build deps-all man demo install install-lib uninstall check check-only check-flaky check-all check-unsharded check-programs check-san check-structure check-install check-manual lint build-san san-programs san-tests bench clean
+.PHONY: all lib gateway gateway-program anew help deps deps-build deps-all man demo install install-lib uninstall clean
 
 clean:
 	rm -rf $(B)

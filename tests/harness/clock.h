@@ -1,5 +1,5 @@
 /* clock.h - a clock that the test sets, for the programs that it starts (fixtures/clock_ahead.c).
- * The test program must depend on clock_ahead.so in the Makefile. The test's main thread. */
+ * The test program must depend on clock_ahead.so in tests.mk. The test's main thread. */
 #ifndef HARNESS_CLOCK_H
 #define HARNESS_CLOCK_H
 #include "harness/server.h"

@@ -1,4 +1,4 @@
--- Stands before each script of the library in the tests that the Makefile names DECLARED: an error
+-- Stands before each script of the library in the tests that tests.mk names DECLARED: an error
 -- where a script touches a key that is not among KEYS, or gets more words than hosted servers take.
 -- A server of one's own allows both.
 -- luacheck: read globals redis KEYS ARGV, ignore 211/redis

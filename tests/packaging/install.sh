@@ -113,7 +113,7 @@ read_only_tree() {
     local as=() before
     shopt -s nullglob # there may be no page that is built
     mkdir "$tmp/tree" "$tmp/far" &&
-        cp -a --parents Makefile include lib man pkgconfig examples tests/*/*.mk tests/*/*/*.mk "$tmp/tree" &&
+        cp -a --parents Makefile include lib man pkgconfig examples tests/*.mk tests/*/*.mk tests/*/*/*.mk "$tmp/tree" &&
         mkdir "$tmp/tree/build" && cp -a "$B"/{lib,examples,evbus,evbus-ffi.h,libevbus*,deps.ok,lua.name,settings,gen,man*} "$tmp/tree/build" || return
     chmod -R a+rX,a-w "$tmp/tree" && chmod 777 "$tmp/far"
     before=$(find "$tmp/tree" -printf '%p %T@ %m\n' | sort)
@@ -310,6 +310,30 @@ tunes_on_request() {
     flags TUNE= | has_not 'prfchw|memset-strategy' && { [ "$(uname -m)" != x86_64 ] || flags TUNE=1 | has -mprfchw; }
 }
 
+# As with Homebrew, only pkg-config knows where each dependency is: the system's header fails unless the one in the
+# package's prefix has included it. Preprocessing is enough to find out.
+builds_with_own_prefixes() {
+    local top=$tmp/prefixes package header sources=(lib/redis/conn/{resp,tls}.c examples/*.c examples/tools/evbus/{,*/}*.c)
+    while read -r package header; do
+        mkdir -p "$(dirname "$top/$package/$header")" "$(dirname "$top/system/$header")"
+        printf '#define FROM_%s\n#include_next <%s>\n' "$package" "$header" >"$top/$package/$header"
+        printf '#ifndef FROM_%s\n#error not found\n#endif\n#include_next <%s>\n' "$package" "$header" >"$top/system/$header"
+    done <<<'hiredis hiredis/hiredis.h
+        libevent event2/event.h
+        openssl openssl/ssl.h
+        jansson jansson.h
+        libwebsockets libwebsockets.h'
+    cat >"$top/pkg-config" <<END && chmod +x "$top/pkg-config"
+#!/usr/bin/env bash
+[ "\$1" != --cflags ] || printf -- '-I$top/%s ' "\${@:2}"
+exec pkg-config "\$@"
+END
+    [ ! -e "$B/evbus-gateway" ] || sources+=(examples/tools/gateway/*.c)
+    sources=("${sources[@]/%.c/.o}")
+    make -s B="$top/build" CC="$CC" PKG_CONFIG="$top/pkg-config" CPPFLAGS="-isystem $top/system" CFLAGS=-E LTO= HARDEN= \
+        "${sources[@]/#/$top/build/}"
+}
+
 # ---- changed settings ----
 
 planned() { # planned SETTING: the kinds of steps that would run, if all other settings are those of the build
@@ -323,12 +347,21 @@ rebuilds_what_is_affected() {
 }
 
 compilations() { # compilations CFLAGS: how often make compiles one file
-    CFLAGS=$1 make B="$tmp/changed" CC="$CC" LTO= HARDEN= V=1 "$tmp/changed/lib/base/ascii.o" | grep -ce '-c lib/'
+    CFLAGS=$1 make B="$tmp/changed" CC="$CC" LTO= HARDEN= V=1 "$tmp/changed/lib/redis/conn/resp.o" | grep -ce '-c lib/'
 }
 
 rebuilds_once() {
     local flags odd="-DTEXT='\"a, #b\"'"
     same '1 0 1 0 1' "$(for flags in -O0 -O0 "$odd" "$odd" -O0; do compilations "$flags"; done | xargs)"
+}
+
+follows_hiredis() {
+    local release
+    mkdir "$tmp/hiredis" && same '1 0 1 0' "$(for release in 0.14.99 0.14.99 1.99.0 1.99.0; do
+        printf 'Name: hiredis\nDescription: -\nVersion: %s\nCflags: %s\n' "$release" "$(pkg-config --cflags hiredis)" \
+            >"$tmp/hiredis/hiredis.pc"
+        PKG_CONFIG_PATH=$tmp/hiredis compilations -O0
+    done | xargs)"
 }
 
 check 'make install builds nothing' builds_nothing
@@ -365,8 +398,10 @@ check 'libevbus.a defines evb_* and evbus_* only' archived "$prefix/lib/libevbus
 check 'evbus is position-independent' position_independent "$prefix/bin/evbus"
 check 'hardening by default, sanitizers without' hardens
 check 'processor tuning only with TUNE=1' tunes_on_request
+check 'each dependency may have its own prefix' builds_with_own_prefixes
 check 'a changed setting rebuilds what it affects' rebuilds_what_is_affected
 check 'changed flags rebuild once' rebuilds_once
+check 'another version of hiredis rebuilds once' follows_hiredis
 check 'no warning without optimization' compiles CFLAGS=-O0 CPPFLAGS=
 check 'fortification from CPPFLAGS' respects 1 CFLAGS=-O2 CPPFLAGS=-D_FORTIFY_SOURCE=1
 check 'fortification from CFLAGS' respects 2 CFLAGS='-O2 -U_FORTIFY_SOURCE -D_FORTIFY_SOURCE=2' CPPFLAGS=

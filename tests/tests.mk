@@ -1,0 +1,165 @@
+# Builds and runs the tests. README.md in this folder lists the targets.
+UNIT_SRC := $(wildcard tests/unit/*/test_*.c tests/unit/*/*/test_*.c)
+INTEGRATION_SRC := $(wildcard tests/integration/it_*.c)
+# Those that wait longest start first, so that a run does not end with one of them alone.
+SLOW_LONG := it_faults
+SLOW_UNIT := test_script_trim test_replay_last test_script_cost test_inside test_registry test_script test_sentinel \
+	test_heart test_publish test_codec test_replay test_config
+UNIT := $(notdir $(UNIT_SRC:.c=))
+UNIT := $(filter $(SLOW_UNIT),$(UNIT)) $(filter-out $(SLOW_UNIT),$(UNIT))
+INTEGRATION := $(notdir $(INTEGRATION_SRC:.c=))
+HARNESS := $(patsubst %.c,$(B)/%.o,$(wildcard tests/harness/*.c))
+
+# There are many of them, and each runs for a moment: to compile and to link them must be quick.
+TEST_FAST = -O0
+TEST_LD = $(eval TEST_LD := $(shell $(CC) -fuse-ld=gold -Wl,--version >/dev/null 2>&1 && echo -fuse-ld=gold))$(TEST_LD)
+TEST_PKG_CFLAGS = $(eval TEST_PKG_CFLAGS := $(shell $(PKG_CONFIG) --cflags check jansson))$(TEST_PKG_CFLAGS)
+TEST_PKG_LIBS = $(eval TEST_PKG_LIBS := $(shell $(PKG_CONFIG) --libs check jansson))$(TEST_PKG_LIBS)
+TEST_CFLAGS = $(STD) $(WARN) -Iinclude -iquote lib -iquote tests $(PKG_CFLAGS) $(TEST_PKG_CFLAGS) $(CPPFLAGS) \
+	$(CFLAGS) $(TEST_FAST) $(if $(TEST_STRIP),-g0)
+TEST_LIBS = $(PKG_LIBS) $(TEST_PKG_LIBS) -pthread
+# Debugging information slows the compiler and the linker. TEST_STRIP= keeps it, as sanitizer builds do.
+TEST_STRIP = $(if $(findstring sanitize,$(CPPFLAGS) $(CFLAGS)),,-Wl$(comma)-S)
+TEST_LINK = $(CC) $(CFLAGS) $(TEST_LD) $(TEST_STRIP) $(LDFLAGS)
+
+$(B)/tests/%.o: tests/%.c $(COMPILE_SETTINGS) | $(B)/jansson.ok
+	@mkdir -p $(@D)
+	$(call say,CC,$<)$(CC) $(TEST_CFLAGS) -MMD -MP -c $< -o $@
+
+$(foreach s,$(UNIT_SRC) $(INTEGRATION_SRC),$(eval $(B)/$(notdir $(s:.c=)): $(B)/$(s:.c=.o)))
+$(UNIT:%=$(B)/%) $(INTEGRATION:%=$(B)/%): $(HARNESS) $(B)/libevbus.a tests/tests.mk
+	$(call say,LD)$(TEST_LINK) -o $@ $(filter %/$(@F).o %_declared.o,$^) $(HARNESS) $(B)/libevbus.a $(TEST_LIBS)
+
+# These have every script check that it touches only keys that the library declared.
+DECLARED := test_script test_script_trim test_script_letters it_group it_dead it_claim it_leader it_durable it_history_kept it_history_query \
+	it_missing it_replay_last it_group_backlog it_group_retry
+DECLARED += it_dedup it_group_fair it_group_figures
+$(DECLARED:%=$(B)/%): $(B)/gen/scripts_declared.o
+$(B)/gen/scripts_declared.c: tests/harness/declared.lua $(B)/gen/scripts.c
+	$(call say,GEN)awk -v first=$< -f lib/redis/scripts/embed.awk lib/redis/conn/script.h >$@
+
+# Preloaded into other programs, so it is built without sanitizers.
+$(B)/clock_ahead.so: tests/fixtures/clock_ahead.c $(call setting_files,CC)
+	$(call say,LD)$(CC) $(STD) $(WARN) -O1 -fPIC -shared -o $@ $<
+$(B)/it_clock $(B)/it_clock_delay $(B)/it_clock_step: $(B)/clock_ahead.so
+
+TESTS := $(INTEGRATION) $(UNIT)
+
+BUILT_WITH = SRC="$(strip $(SRC))" AID_SRC="$(AID_SRC)" B=$(B) CC="$(CC)" CXX="$(CXX)" CFLAGS="$(CFLAGS)" CPPFLAGS="$(CPPFLAGS)" LDFLAGS="$(LDFLAGS)"
+
+# Exhaustive sweeps (each command, allocation, byte or step in turn), long runs under faults, and the other programs
+# that take the most processor time: check-all runs them.
+SWEEPS := it_denied it_missing it_refused it_scarce it_tls_wire it_tls_bad it_herd it_explicit_random it_faults \
+	it_group_faults it_history_faults it_history_query it_history_filter it_later_failover it_large it_full it_memory \
+	it_history_recovery it_history_gaps it_replay_last it_outbox_restore it_output_limit it_two_masters it_tls_rotate \
+	it_doctor it_slow it_hostile it_guest_exit it_guest_races it_tool_guest it_workers_end test_script_trim \
+	test_script_cost test_replay_last it_failover it_group_backlog it_replay it_outbox it_later
+SWEEP_SCRIPTS := install troubleshooting recipes chaos_rules
+SHORT_TESTS := $(filter-out $(SWEEPS),$(TESTS))
+CHECKS = manual structure runner html_links config5 $(SHORT_TESTS)
+SHORT_RUN = $(BUILT_WITH) EVB_TEST_SCALE=$${EVB_TEST_SCALE-30}
+ONLY_PROGRAMS = all $(if $(filter-out $(TESTS),$(ONLY)),html $(B)/gen/config5) $(addprefix $(B)/,$(filter $(TESTS),$(ONLY)))
+
+check: | $(AFTER_DEPS)
+	@command -v redis-server >/dev/null || { \
+	echo 'The tests start redis-server, which is not installed: run "make deps".' >&2; exit 1; }
+	@echo 'Building the library and its tests; V=1 shows the commands and the output of every test.'
+	+@$(MAKE_ALL) $(if $V,,-s) check-programs
+	@$(SHORT_RUN) tests/run.sh $(CHECKS)
+
+# Some of the programs of `make check`: ONLY='test_tls troubleshooting'.
+check-only: | $(AFTER_DEPS)
+	$(if $(ONLY),,$(error name the test programs, for example: make check-only ONLY='test_tls manual'))
+	+@$(MAKE_ALL) $(if $V,,-s) $(ONLY_PROGRAMS)
+	@$(SHORT_RUN) tests/run.sh $(ONLY)
+
+check-flaky: | $(AFTER_DEPS)
+	+@$(MAKE_ALL) $(if $V,,-s) $(if $(ONLY),$(ONLY_PROGRAMS),check-programs)
+	@$(SHORT_RUN) tests/flaky.sh $(or $(ONLY),$(CHECKS))
+
+# These programs compile and compute more than they wait, so fewer run at a time, and each may take longer.
+LONG_RUN = EVB_TEST_JOBS=$${EVB_TEST_JOBS-$$(($(CPUS) < 8 ? 4 * $(CPUS) : 32))} EVB_TEST_TIMEOUT=$${EVB_TEST_TIMEOUT-600}
+
+# The long form: three times the events, rounds and faults; once more with no other rights in Redis than needed; with the
+# files of examples/deploy/; with the Redis for users' tests; under valgrind; beside processes of each release
+# and of other event buses; and with the packages for other languages.
+check-all: | $(AFTER_DEPS)
+	+@$(MAKE_ALL) check-programs $(LONG_TESTS:%=$(B)/%) $(B)/bin/redis-server $(B)/beside_others $(B)/beside_dashboard \
+	$(LANGUAGE_TESTS:%=$(B)/%) $(COMPAT_TESTS:%=$(B)/%)
+	@$(BUILT_WITH) $(LONG_RUN) tests/run.sh acl coalesce unsharded inside deploy nginx valgrind beside_others beside_dashboard protocol ffi_header \
+	$(SWEEP_SCRIPTS) $(LANGUAGE_TESTS) $(filter $(SLOW_LONG),$(LONG_TESTS)) $(COMPAT_TESTS) $(filter-out $(SLOW_LONG),$(LONG_TESTS))
+
+# What .ci/run leaves out. One after the other, because their tests have deadlines; a failure does not stop the rest.
+RELEASE_CHECKS := check-compat check-packages check-servers
+check-release: | $(AFTER_DEPS)
+	+@failed=; for goal in $(RELEASE_CHECKS); do $(MAKE_ALL) $$goal || failed="$$failed $$goal"; done; \
+	[ -z "$$failed" ] || { echo "failed:$$failed" >&2; exit 1; }
+
+# The tests of the features on three masters with cluster.sharding=no. check-all runs a few of them.
+UNSHARDED_TESTS = $(filter it_group% it_dead it_durable it_checkpoint it_leader it_fencing it_claim it_request it_later \
+	it_later_identity,$(INTEGRATION))
+
+check-unsharded: | $(AFTER_DEPS)
+	+@$(MAKE_ALL) -s $(UNSHARDED_TESTS:%=$(B)/%) $(B)/evbus
+	@$(BUILT_WITH) EVB_TEST_UNSHARDED=yes EVB_TEST_SCALE=$${EVB_TEST_SCALE-10} tests/run.sh $(UNSHARDED_TESTS)
+
+# After `make check`, LONG_TESTS='$(SCALING)' is enough: the programs that run only here, or longer here. The others
+# would repeat the same run.
+LONG_TESTS = $(sort $(INTEGRATION) $(SCALING))
+SCALING = $(sort $(SWEEPS) $(notdir $(basename $(shell grep -lE 'scaled\b|suite_rounds|EVB_TEST_SCALE' $(INTEGRATION_SRC) $(UNIT_SRC)))))
+
+check-programs: all html $(B)/gen/config5 $(SHORT_TESTS:%=$(B)/%)
+
+# New and rewritten files by the usual linters; lib/ by two compilers that take warnings for errors.
+lint: | $(B)/jansson.ok
+	+@RELEASED=$(FIRST_RELEASE) B=$(B) LINT_CFLAGS="$(filter-out -W%,$(TEST_CFLAGS)) $(LUA_CFLAGS)" tests/static/lint.sh
+
+check-structure check-install check-manual: check-%: all
+	@$(BUILT_WITH) tests/*/$*.sh
+
+# Everything again, built with sanitizers: memory and undefined behaviour, then data races. SAN_TESTS='$(UNIT)': those
+# of units alone, in a third of the time. -g1 is enough for files and lines in reports, and compiles faster.
+# The second build has the portable code, so that both Linux's code and the portable code run.
+check-san: SAN_GOAL := san-tests
+build-san: SAN_GOAL := san-programs
+check-san build-san: | $(AFTER_DEPS)
+	@command -v clang >/dev/null || { echo 'check-san needs clang and its sanitizers: run "make deps-all".' >&2; exit 1; }
+	+$(MAKE_ALL) $(ASAN_BUILD) $(SAN_GOAL)
+	+$(MAKE_ALL) B=$(B)/tsan PORTABLE=1 CC=clang CFLAGS="-O1 -g -gdwarf-4 -fno-omit-frame-pointer" \
+		LDFLAGS="$(TSAN)" CPPFLAGS="$(TSAN)" $(SAN_GOAL)
+
+ASAN := -fsanitize=address,undefined -fno-sanitize-recover=undefined
+# check-chaos uses the same objects, so it needs the same settings.
+ASAN_BUILD = B=$(B)/asan CC=gcc CFLAGS="-O1 -g1 -fno-omit-frame-pointer" LDFLAGS="$(ASAN)" CPPFLAGS="$(ASAN)"
+TSAN := -fsanitize=thread
+
+SAN_TESTS = $(TESTS)
+
+san-programs: $(SAN_TESTS:%=$(B)/%) $(B)/evbus $(EXAMPLES) gateway testing $(B)/man.ok
+
+san-tests: san-programs
+	@$(BUILT_WITH) ASAN_OPTIONS=detect_leaks=1:abort_on_error=0 TSAN_OPTIONS="exitcode=66 second_deadlock_stack=1 die_after_fork=0" \
+	EVB_TEST_SCALE=$${EVB_TEST_SCALE-20} EVB_TEST_JOBS=$${EVB_TEST_JOBS-$$((2 * $(CPUS)))} tests/run.sh manual $(SAN_TESTS)
+
+# The lines of lib/ that the unit and integration tests run, or only those of ONLY.
+coverage: | $(AFTER_DEPS)
+	+@$(MAKE_ALL) $(if $V,,-s) B=$(B)/coverage CC=gcc LTO= CPPFLAGS= LDFLAGS= \
+		CFLAGS='-O0 --coverage -fprofile-update=atomic -fprofile-filter-files=^lib/' covered-tests
+
+covered-tests: all $(addprefix $(B)/,$(or $(ONLY),$(TESTS)))
+	@$(SHORT_RUN) $(LONG_RUN) tests/coverage.sh $(or $(ONLY),$(TESTS))
+
+.PHONY: coverage covered-tests check check-only check-flaky check-all check-unsharded check-programs \
+	check-release check-structure check-install check-manual lint check-san build-san san-programs san-tests
+
+include tests/bench/bench.mk
+include tests/compat/interop/beside.mk
+include tests/bindings/languages.mk
+include tests/docs/migration/migration.mk
+include tests/compat/released/released.mk
+include tests/chaos/chaos.mk
+include tests/fuzz/fuzz.mk
+include tests/soak/scarce/scarce.mk
+include tests/variants/servers/servers.mk
+include tests/variants/hiredis/hiredis.mk
+include tests/variants/platforms/platforms.mk
