@@ -28,13 +28,13 @@ jobs:
         with:
           fetch-depth: 0 # the compatibility tests build earlier releases
           persist-credentials: false
-      - name: Run all tests
+      - name: Run the tests
         run: |
           git config --system --add safe.directory "$GITHUB_WORKSPACE"
           .ci/run
 
   macos:
-    runs-on: macos-14
+    runs-on: macos-latest
     timeout-minutes: 20
     steps:
       - uses: actions/checkout@v4
@@ -44,3 +44,5 @@ jobs:
         run: brew install make
       - name: Build and run the demo
         run: gmake deps demo
+      - name: Build everything
+        run: gmake

@@ -11,10 +11,10 @@ RB := $(B)/released
 BESIDE_TESTS := $(RELEASES:%=beside_%)
 STORED_TESTS := $(LATER_RELEASES:%=stored_%)
 UPGRADE_TESTS := $(LATER_RELEASES:%=upgrade_%)
-BINDING_TESTS := $(foreach r,$(LATER_RELEASES),$(LANGUAGES:%=binding_%_$r))
-COMPAT_TESTS := $(BESIDE_TESTS) $(STORED_TESTS) $(UPGRADE_TESTS) $(BINDING_TESTS)
+COMPAT_TESTS := $(BESIDE_TESTS) $(STORED_TESTS) $(UPGRADE_TESTS)
 # Only check-compat runs these: they take minutes, and some released tests need a quiet machine.
-PROGRAM_TESTS := $(BINDING_TESTS:binding_%=programs_%)
+BINDING_TESTS := $(foreach r,$(LATER_RELEASES),$(foreach l,$(LANGUAGES),binding_$l_$r programs_$l_$r))
+NEWEST_BINDING_TESTS := $(filter %_$(NEWEST_RELEASE),$(BINDING_TESTS))
 
 $(RB)/%/Makefile:
 	@git cat-file -e $*^{commit} 2>/dev/null || { \
@@ -69,11 +69,12 @@ $(UPGRADE_TESTS:%=$(B)/%): $(B)/upgrade_%: $(addprefix $(B)/tests/compat/release
 		$(B)/libevbus.a $(addprefix $(RB)/%/member-jobs-,released today)
 	$(call say,LD)$(TEST_LINK) -o $@ $(filter %.o %libevbus.a,$^) $(TEST_LIBS)
 
-$(addprefix $(B)/,$(BINDING_TESTS) $(PROGRAM_TESTS)): tests/compat/released/binding.sh \
-		$(LATER_RELEASES:%=$(RB)/%/Makefile) | lib
+$(BINDING_TESTS:%=$(B)/%): tests/compat/released/binding.sh $(LATER_RELEASES:%=$(RB)/%/Makefile) | lib
 	@ln -sf $(abspath $<) $@
 
+COMPAT_CHOICE = $(or $(ONLY),$(COMPAT_TESTS) $(BINDING_TESTS))
 check-compat: | $(AFTER_DEPS)
-	+@$(MAKE_ALL) $(addprefix $(B)/,$(COMPAT_TESTS) $(PROGRAM_TESTS))
-	@$(BUILT_WITH) EVB_TEST_JOBS=$${EVB_TEST_JOBS-$(CPUS)} tests/run.sh $(COMPAT_TESTS) $(PROGRAM_TESTS)
+	+@$(MAKE_ALL) $(COMPAT_CHOICE:%=$(B)/%)
+	@$(BUILT_WITH) EVB_TEST_JOBS=$${EVB_TEST_JOBS-$(CPUS)} EVB_TEST_TIMEOUT=$${EVB_TEST_TIMEOUT-600} \
+	tests/run.sh $(COMPAT_CHOICE)
 .PHONY: check-compat

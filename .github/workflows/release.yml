@@ -1,0 +1,35 @@
+# What .ci/run leaves out: the binding tests of older releases, the packages, and other servers.
+name: Release checks
+
+on:
+  schedule:
+    - cron: "17 3 * * 1"
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+jobs:
+  linux:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 240
+    # Some tests create namespaces and chroots, and orphaned servers need an init process.
+    container:
+      image: debian:12
+      options: --privileged --init
+    steps:
+      - name: Install git and make
+        run: apt-get update && apt-get install -y --no-install-recommends ca-certificates git make
+      - uses: actions/checkout@v4
+        with:
+          fetch-depth: 0 # the compatibility tests build earlier releases
+          persist-credentials: false
+      - name: Install micromamba, for the servers that Debian lacks
+        uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
+      - name: Run the release checks
+        run: |
+          git config --system --add safe.directory "$GITHUB_WORKSPACE"
+          ./pkgconfig/install-deps.sh --all --packages
+          make check-release
