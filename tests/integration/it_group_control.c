@@ -685,6 +685,52 @@ START_TEST(one_job_is_followed_through_all_states)
 }
 END_TEST
 
+/* Events with one publisher, timestamp and delay share a node. After an outage, receivers take a
+ * lower number than the last of a node for a duplicate, so one that overtakes needs its own. */
+START_TEST(a_scheduled_event_that_is_run_early_changes_its_node)
+{
+    begin(0);
+    int64_t time_us = now_wall_us();
+    for (int i = 0; i < 2; i++) {
+        evbus_event *event = evbus_event_new("job.a");
+        evbus_event_set_id(event, i ? "second" : "first");
+        evbus_event_set_time_us(event, time_us);
+        evbus_event_set_delay(event, HOUR_MS);
+        ck_assert_int_gt(evbus_publish_event(admin, event, 0), 0);
+        evbus_event_unref(event);
+    }
+    ck_assert_int_eq(evbus_flush(admin, WAIT), 0);
+    ck_assert_int_eq(evbus_job_run(admin, column("id=second", "ref"), WAIT), 1);
+    evbus_event *second = next();
+    ck_assert_int_eq(evbus_job_run(admin, column("id=first", "ref"), WAIT), 1);
+    evbus_event *first = next();
+    ck_assert_str_ne(evbus_event_node(first), evbus_event_node(second));
+    evbus_event_unref(first);
+    evbus_event_unref(second);
+    end();
+}
+END_TEST
+
+/* The registry takes several pages of HSCAN. */
+START_TEST(jobs_of_all_groups_are_listed)
+{
+    enum { GROUPS = 1500 };
+    begin(0);
+    server_command(server, "EVAL %s 0 %d",
+                   "for i = 1, ARGV[1] do "
+                   "local stream = 'evbus:group:{0}:g:evbus:events:many.' .. i "
+                   "redis.call('HSET', 'evbus:group:{0}', 'evbus:events:many.' .. i, "
+                   "'g=99999999999999') "
+                   "redis.call('XGROUP', 'CREATE', stream, 'evbus', 0, 'MKSTREAM') "
+                   "redis.call('XADD', stream, '*', 'e', '{\"data\":1}') end",
+                   GROUPS);
+    json_t *all = list_jobs("state=waiting limit=1000");
+    ck_assert_int_eq(json_array_size(all), GROUPS);
+    json_decref(all);
+    end();
+}
+END_TEST
+
 /* With ordering, the stream has a, b and c, and a2, a3 and b2 wait for their keys. */
 START_TEST(removing_jobs_keeps_the_order_and_the_figures)
 {
@@ -811,6 +857,8 @@ int main(int argc, char **argv)
     suite_add_tcase(suite, follow_ups);
     suite_add(suite, "queue", operations_answer_through_a_queue, 60);
     suite_add(suite, "letters", retried_letters_go_ahead_of_waiting_jobs, 60);
+    suite_add(suite, "overtaking", a_scheduled_event_that_is_run_early_changes_its_node, 60);
+    suite_add(suite, "many_groups", jobs_of_all_groups_are_listed, 60);
     suite_add(suite, "jobs_tool", jobs_tool_and_bad_arguments, 60);
     suite_add(suite, "tool", tool_and_bad_arguments, 60);
     return suite_run(suite, argc, argv);

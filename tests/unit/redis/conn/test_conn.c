@@ -94,6 +94,29 @@ START_TEST(a_silent_handshake_or_lookup_times_out)
 }
 END_TEST
 
+static bool has_unread_bytes(void *unused)
+{
+    (void)unused;
+    return poll(&(struct pollfd){event_get_fd(conn.link.readable), POLLIN, 0}, 1, 0) == 1;
+}
+
+/* The loop stalls between polling its sockets and running its timers. */
+START_TEST(a_reply_that_arrives_during_a_stall_is_in_time)
+{
+    open_conn();
+    await_story("ready ");
+    evb_conn_expect(&conn, 1000, 1000);
+    event_del(conn.link.readable);
+    scripted_send(server, SCRIPTED_PUBLISHER, "+OK\r\n", 5);
+    ck_assert(run_until(base, has_unread_bytes, NULL, 500));
+    simtime_pass_ms(5000);
+    evb_timer_stop(&conn.deadline);
+    conn.deadline.fn(conn.deadline.user);
+    ck_assert_str_eq(story, "ready OK ");
+    ck_assert_int_eq(conn.state, EVB_CONN_READY);
+}
+END_TEST
+
 START_TEST(only_a_cluster_node_may_be_a_replica)
 {
     type.peer = _i ? EVB_PEER_NODE : EVB_PEER_MASTER;
@@ -141,6 +164,7 @@ int main(int argc, char **argv)
     tcase_add_test(tests, keeps_its_last_failure_until_it_is_ready);
     tcase_add_test(tests, commands_follow_the_handshake);
     tcase_add_loop_test(tests, a_silent_handshake_or_lookup_times_out, 0, 2);
+    tcase_add_test(tests, a_reply_that_arrives_during_a_stall_is_in_time);
     tcase_add_loop_test(tests, only_a_cluster_node_may_be_a_replica, 0, 2);
     tcase_add_test(tests, a_replaced_password_does_not_pause_its_successor);
     tcase_add_test(tests, a_wiped_password_is_still_hidden_in_errors);

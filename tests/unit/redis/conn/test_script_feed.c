@@ -118,6 +118,15 @@ START_TEST(an_entry_of_another_member_keeps_its_key)
 }
 END_TEST
 
+START_TEST(renewal_leaves_an_entry_to_the_member_that_took_it_over)
+{
+    fill_line("other");
+    ck_assert_str_eq(run(EVB_SCRIPT_HELD, "1", "g", "me", "1-1", "2-1", "3-1", "4-1", NULL),
+                     "{1-1 3-1}");
+    ck_assert_str_eq(run(EVB_SCRIPT_HELD, "1", "g", "other", "2-1", NULL), "{2-1}");
+}
+END_TEST
+
 START_TEST(a_deleted_entry_frees_no_key)
 {
     fill_line("me");
@@ -161,6 +170,7 @@ int main(int argc, char **argv)
     tcase_add_test(tests, an_unregistered_group_gets_no_position);
     tcase_add_test(tests, entries_are_settled_in_any_order);
     tcase_add_test(tests, an_entry_of_another_member_keeps_its_key);
+    tcase_add_test(tests, renewal_leaves_an_entry_to_the_member_that_took_it_over);
     tcase_add_test(tests, a_deleted_entry_frees_no_key);
     tcase_add_test(tests, a_repeated_key_ends_the_call);
     tcase_add_loop_test(tests, a_denied_command_loses_no_waiting_event, 0, 3);
