@@ -40,6 +40,7 @@ struct evb_closing { /* the progress of close.c; loop only */
     uint64_t ping[EVB_PARTITIONS_MOST]; /* the PING that it waits for in each; 0: none */
     unsigned admitted;                  /* the bus's count when the last flush started */
     unsigned operations;                /* of the bus's `flights`, at the last check */
+    int64_t inputs_until_ms; /* monotonic: the end of the wait for inputs; 0: not begun */
     int64_t untaken_ms; /* monotonic: since when their backlog has not moved; 0: it has */
 };
 
@@ -85,6 +86,7 @@ struct evbus {
     struct evb_ahead ahead; /* for tests that move the clock */
     struct evb_registry registry;
     struct evb_recent recent;        /* what history.local.events keeps */
+    struct evb_flows flows;          /* of subscriptions whose events are inputs */
     struct evb_account account;      /* of reports without Redis, too */
     struct evb_partition *partition; /* owned array, also without Redis; fixed after open */
     struct evb_cluster *cluster;     /* owned, fixed after open; NULL: none */

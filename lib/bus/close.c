@@ -17,6 +17,7 @@
 #include "base/wait.h"
 #include "bus/deliver.h"
 #include "bus/feature.h"
+#include "bus/flow_control.h"
 #include "bus/flush.h"
 #include "bus/interest.h"
 #include "bus/operation.h"
@@ -26,6 +27,7 @@
 
 /* A worker's handler may have begun to wait for the loop just before that came to its end. */
 enum { REST_MS = 10 };
+enum { INPUTS_MS = 2000 };
 enum { LOOK_MS = 20 }; /* the longest pause between two checks of a step */
 /* The wait for queue consumers: with a timeout of -1; with 0, where the caller's limit is unknown;
  * and the part of any other timeout that is left for the later steps. */
@@ -197,7 +199,7 @@ static bool has_heard_echo(struct evbus *bus)
 
 static bool refuse_new_work(struct evbus *bus)
 {
-    (void)bus;
+    evb_outbox_begin_closing(&bus->account);
     evb_hazard_barrier(); /* every thread that reads the state from now on sees CLOSING */
     return true;
 }
@@ -295,6 +297,7 @@ static bool finish_work(struct evbus *bus)
     /* A thread that keeps an event for good looks like one that is still working. */
     if (evb_clock_mono_ms() >= atomic_load(&bus->consumers_until_ms))
         refuse_consumers(bus);
+    evb_flow_control_close(bus);
     flights_are_idle(bus); /* features would wait for events that nobody takes */
     unsigned admitted = atomic_load(&bus->admitted);
     evb_hazard_barrier();
@@ -312,6 +315,16 @@ static bool seal(struct evbus *bus)
     return true;
 }
 
+/* After the flush, inputs can only wait for follow-ups on another bus, which may be in an outage.
+ * Those that still wait afterwards stay unacknowledged. */
+static bool inputs_are_settled(struct evbus *bus)
+{
+    int64_t now_ms = evb_clock_mono_ms();
+    if (!bus->closing.inputs_until_ms)
+        bus->closing.inputs_until_ms = now_ms + INPUTS_MS;
+    return atomic_load(&bus->flows.waiting) == 0 || now_ms >= bus->closing.inputs_until_ms;
+}
+
 static bool settle(struct evbus *bus)
 {
     return close_features(bus, EVB_CLOSE_SETTLE);
@@ -319,9 +332,9 @@ static bool settle(struct evbus *bus)
 
 /* Batches of the last flush, and the features' last events such as evbus.leader, reach handlers. */
 static bool (*const steps[])(struct evbus *bus) = {
-    refuse_new_work, announce,         start_flush, is_flushed,  stop_deliveries, ask_for_echo,
-    has_heard_echo,  finish_work,      seal,        start_flush, is_flushed,      handlers_are_idle,
-    settle,          handlers_are_idle};
+    refuse_new_work, announce,          start_flush,        is_flushed, stop_deliveries,
+    ask_for_echo,    has_heard_echo,    finish_work,        seal,       start_flush,
+    is_flushed,      handlers_are_idle, inputs_are_settled, settle,     handlers_are_idle};
 enum { FIRST_FLUSH = 2 };
 
 /* What the finished work has published may come back through Redis, and be more work. */

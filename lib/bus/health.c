@@ -2,6 +2,9 @@
 #include "bus/health.h"
 #include "bus/interest.h"
 #include <stdio.h>
+#include <string.h>
+
+enum { STALLED_MS = 5000 };
 
 static bool is_channel_refused(const evbus_sub *sub)
 {
@@ -39,12 +42,31 @@ int evb_sub_fault(evbus_sub *sub, char why[EVB_REASON_TEXT])
         snprintf(why, EVB_REASON_TEXT, "%.255s: " EVB_WORKERS_HUNG_TEXT, sub->entry->pattern);
         return EVBUS_ETIMEDOUT;
     }
+    if (sub->extra->flow && evb_flow_stalled_ms(sub->extra->flow) >= STALLED_MS) {
+        snprintf(why, EVB_REASON_TEXT,
+                 "%.255s starts no events until Redis accepts those that its handlers published",
+                 sub->entry->pattern);
+        return EVBUS_ETIMEDOUT;
+    }
     EVB_FEATURES(fault, feature) {
         int rc = feature->fault(sub, why);
         if (rc != 0)
             return rc;
     }
     return 0;
+}
+
+/* Continues the reason why Redis accepts no events. */
+static void add_waiting_inputs(const struct evbus *bus, char reason[EVB_REASON_TEXT])
+{
+    size_t length = strlen(reason);
+    int inputs = atomic_load(&bus->flows.waiting);
+    if (inputs > 0)
+        snprintf(
+            reason + length, EVB_REASON_TEXT - length,
+            "; %d handled events stay unacknowledged until Redis accepts the events that their "
+            "handlers published",
+            inputs);
 }
 
 const char *evb_bus_health(const struct evbus *bus, char reason[EVB_REASON_TEXT])
@@ -58,7 +80,10 @@ const char *evb_bus_health(const struct evbus *bus, char reason[EVB_REASON_TEXT]
         char why[EVB_FAULT_TEXT];
         evb_bus_away(bus, why);
         snprintf(reason, EVB_REASON_TEXT, "not connected to Redis (%s)", why);
-    } else if (evb_bus_refusal(bus, reason) == 0) {
+        add_waiting_inputs(bus, reason);
+    } else if (evb_bus_refusal(bus, reason) != 0) {
+        add_waiting_inputs(bus, reason);
+    } else {
         find_sub_fault(bus, reason);
     }
     return !reason[0] ? "healthy" : evbus_ready(bus) ? "degraded" : "unhealthy";

@@ -11,6 +11,7 @@
 #include "bus/close.h"
 #include "bus/deliver.h"
 #include "bus/feature.h"
+#include "bus/flow_control.h"
 #include "bus/interest.h"
 #include "bus/metrics_text.h"
 #include "bus/operation.h"
@@ -47,6 +48,7 @@ static void on_link_down(struct evb_partition *part, const char *why)
 {
     evb_interest_lost(part);
     evb_recover_lost(part, why);
+    evb_flow_control_on_outage(part->bus);
     EVB_FEATURES(link_down, feature)
         feature->link_down(part);
 }
@@ -382,6 +384,7 @@ static int open_partitions(struct evbus *bus)
                                           .inbox = on_inbox};
     bus->hooks.recovery.answers = on_answers;
     evb_account_init(&bus->account, on_water, bus);
+    evb_flow_control_init(bus);
     bus->account.max_events = number(bus, EVB_CFG_OUTBOX_EVENTS);
     bus->account.max_bytes = number(bus, EVB_CFG_OUTBOX_BYTES);
     bus->account.full = (int)number(bus, EVB_CFG_OUTBOX_FULL);

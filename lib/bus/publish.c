@@ -23,7 +23,7 @@
 #include "bus/feature.h"
 #include "config/config.h"
 #include "local/accumulator.h"
-#include "local/sub.h"
+#include "local/follow_up.h"
 #include <string.h>
 
 /* ---- check ---- */
@@ -172,9 +172,38 @@ static int reserve_report(struct evb_account *account, struct evb_publish *publi
     return 0;
 }
 
-static enum evb_admission admit(struct evb_outbox *outbox, const struct evb_publish *publish,
-                                bool up)
+static inline bool has_history(const struct evbus *bus, const evbus_event *event,
+                               const struct evb_publish *publish)
 {
+    return publish->history && !event->exchange &&
+           !evb_patterns_match(bus->exclude, event->type.ptr, event->type.length);
+}
+
+/* The input that is to wait for this event: a reference, or NULL. It does not wait for an event
+ * that the program allows to be lost, or whose outcome the program checks itself. */
+static inline struct evb_input *find_input(const struct evbus *bus, const evbus_event *event,
+                                           const struct evb_publish *publish)
+{
+    struct evb_input *input = evb_input_find(bus, event);
+    if (!input || (!publish->report && !publish->extra && event->ttl_ms <= 0 &&
+                   bus->account.full != EVB_FULL_OFF && has_history(bus, event, publish)))
+        return input;
+    evb_input_unref(input);
+    return NULL;
+}
+
+static bool admit_follow_up(struct evb_account *account, struct evb_publish *publish)
+{
+    const struct evb_flow *flow = publish->input->sub->extra->flow;
+    bool may_exceed = evb_flow_may_exceed(flow, evb_account_share(account, publish->size));
+    publish->reserved = evb_account_admit_follow_up(account, publish->size, may_exceed);
+    return publish->reserved;
+}
+
+static enum evb_admission admit(struct evb_outbox *outbox, struct evb_publish *publish, bool up)
+{
+    if (publish->input && admit_follow_up(outbox->account, publish))
+        return EVB_ADMIT;
     if (!extra_of(publish)->promised || (outbox->account->full == EVB_FULL_OFF && !up))
         return evb_outbox_admit(outbox, publish->size);
     evb_account_admit_promised(outbox->account, publish->size, true);
@@ -214,6 +243,8 @@ static int reserve(struct evbus *bus, const evbus_event *event, int targets,
 
 static void release(struct evbus *bus, const struct evb_publish *publish)
 {
+    if (publish->reserved)
+        atomic_fetch_sub(&bus->account.reserved, evb_account_share(&bus->account, publish->size));
     if (publish->route == EVB_ROUTE_OUTBOX)
         evb_account_release(&bus->account, 1, publish->size);
     else if (publish->route == EVB_ROUTE_REPORT || publish->route == EVB_ROUTE_EVICTED)
@@ -362,22 +393,23 @@ static bool outlives(const evbus_event *event, const struct evb_item *item)
     return !event->exchange && !item->direct;
 }
 
-/* Whether this thread is in a job's handler, or holds the job that it last took from a queue. */
-static bool thread_has_job(const struct evbus *bus)
+/* Passes the reference to the input to the item. An event in the outbox file is safe already. */
+static void follow(struct evbus *bus, struct evb_item *item, struct evb_publish *publish)
 {
-    const struct evb_thread *thread = evb_thread_known;
-    if (!thread)
-        return false;
-    for (const struct evb_handling *call = thread->handling; call; call = call->outer)
-        if (call->bus == bus && evb_event_is_job(call->event))
-            return true;
-    for (int i = 0; i < EVB_PULLED_SLOTS; i++) {
-        const struct evb_pulled *pulled = &thread->pulled[i];
-        if (pulled->is_job && pulled->bus == bus && atomic_load(&pulled->queue) &&
-            atomic_load(&pulled->refs) > 0)
-            return true;
-    }
-    return false;
+    item->input = publish->input;
+    item->share = evb_account_share(&bus->account, publish->size);
+    item->reserved = publish->reserved;
+    item->awaited = !item->reserved || !item->slot;
+    publish->input = NULL;
+    atomic_fetch_add(&bus->account.follow_ups, 1);
+    evb_input_add(item->input, item->share, item->awaited);
+}
+
+static void drop_follow_up(const struct evbus *bus, const struct evb_publish *publish)
+{
+    int64_t share = evb_account_share(&bus->account, publish->size);
+    evb_input_add(publish->input, share, false);
+    evb_input_remove(evb_input_ref(publish->input), share, false, EVB_FATE_EVICTED);
 }
 
 /* Posts a frozen event. `local`: local subscribers also get it. 0, EVBUS_ENOMEM, or EVBUS_EFULL. */
@@ -386,19 +418,21 @@ static int post(struct evbus *bus, evbus_event *event, bool local, int flags,
 {
     if (publish->route == EVB_ROUTE_NONE || publish->route == EVB_ROUTE_DROPPED) {
         count_accepted(bus, publish);
+        if (publish->input)
+            drop_follow_up(bus, publish);
         return 0;
     }
-    /* Without a report, a job is acknowledged before its handler could learn of a refusal. */
+    /* Without a report, the job's handler could not learn of a refusal. */
     bool follow_up = !publish->report && !publish->extra &&
-                     (flags & EVBUS_FOLLOW_UP || event->follow_up || thread_has_job(bus));
-    if (!follow_up && join(bus, event, local, publish))
+                     (flags & EVBUS_FOLLOW_UP || evb_input_is_job(bus, event));
+    bool may_join = !follow_up && !publish->input;
+    if (may_join && join(bus, event, local, publish))
         return 0;
     struct evb_item *item = make_item(bus, event, local, publish);
     if (!item)
         return evb_fail_memory();
     item->outbox = &publish->part->redis.outbox;
-    item->history = publish->history && !event->exchange &&
-                    !evb_patterns_match(bus->exclude, event->type.ptr, event->type.length);
+    item->history = has_history(bus, event, publish);
     publish->kept = item->history && publish->route == EVB_ROUTE_OUTBOX;
     if (publish->route == EVB_ROUTE_OUTBOX && is_for_later(event, publish) &&
         !evb_publish_schedule(bus, item, event, publish->later ? event->time_us / 1000 : 0)) {
@@ -426,13 +460,15 @@ static int post(struct evbus *bus, evbus_event *event, bool local, int flags,
         return rc;
     }
     count_accepted(bus, publish); /* before the loop can count its end */
+    if (publish->input)
+        follow(bus, item, publish);
     if (extra_of(publish)->before)
         evb_loop_post(&bus->loop, extra_of(publish)->before);
     if (numbered)
         evb_spool_post(bus->spool, &bus->loop, item);
     else if (publish->route == EVB_ROUTE_OUTBOX)
         evb_tail_post(&item->outbox->tail, &bus->loop, item,
-                      publish->report || publish->extra || event->schedule || follow_up ? NULL
+                      publish->report || publish->extra || event->schedule || !may_join ? NULL
                                                                                         : event,
                       local, publish->history);
     else
@@ -454,8 +490,8 @@ static inline int freeze(const struct evbus *bus, evbus_event *event)
                                  (struct evb_text){bus->source, bus->source_length});
 }
 
-static EVB_NOINLINE int reserve_and_post(struct evbus *bus, evbus_event *event, int targets,
-                                         int flags, struct evb_publish *publish)
+static inline int reserve_and_post(struct evbus *bus, evbus_event *event, int targets, int flags,
+                                   struct evb_publish *publish)
 {
     publish->part = part_of(bus, event, publish);
     /* A clock may have stepped since the check, which chose the targets. */
@@ -464,7 +500,6 @@ static EVB_NOINLINE int reserve_and_post(struct evbus *bus, evbus_event *event, 
     if (rc != 0)
         return rc;
     bool frozen = extra_of(publish)->frozen;
-    publish->history = bus->keeps_history && !(flags & EVBUS_NO_HISTORY);
     if (frozen || (rc = freeze(bus, event)) == 0) {
         if ((rc = post(bus, event, targets & EVB_FROM_LOCAL, flags, publish)) == 0)
             return 0;
@@ -472,6 +507,16 @@ static EVB_NOINLINE int reserve_and_post(struct evbus *bus, evbus_event *event, 
             evb_event_thaw(event);
     }
     release(bus, publish);
+    return rc;
+}
+
+static EVB_NOINLINE int post_to_loop(struct evbus *bus, evbus_event *event, int targets, int flags,
+                                     struct evb_publish *publish)
+{
+    publish->history = bus->keeps_history && !(flags & EVBUS_NO_HISTORY);
+    publish->input = targets & EVB_FROM_REDIS ? find_input(bus, event, publish) : NULL;
+    int rc = reserve_and_post(bus, event, targets, flags, publish);
+    evb_input_unref(publish->input);
     return rc;
 }
 
@@ -489,7 +534,7 @@ static inline int post_unlogged(struct evbus *bus, evbus_event *event, int targe
                                 struct evb_publish *publish)
 {
     return targets & EVB_FROM_REDIS || publish->report
-               ? reserve_and_post(bus, event, targets, flags, publish)
+               ? post_to_loop(bus, event, targets, flags, publish)
                : freeze(bus, event);
 }
 

@@ -35,7 +35,9 @@ struct evb_publish {
 
     /* set while publishing */
     struct evb_partition *part; /* of the event's type, or of the channel */
+    struct evb_input *input;    /* ref: the event is its follow-up; or NULL */
     enum evb_route route;
+    bool reserved; /* a follow-up for which the outbox has made room */
     bool history; /* the caller allows the history to keep the event */
     bool kept;    /* the history will store the event */
     bool later;   /* a scheduled event: Redis holds it until it is due */

@@ -5,6 +5,7 @@
 #include "base/fork.h"
 #include "base/wait.h"
 #include "bus/feature.h"
+#include "bus/flow_control.h"
 #include "bus/interest.h"
 #include "bus/started.h"
 #include "bus/tell.h"
@@ -157,8 +158,9 @@ static int attach_features(evbus_sub *sub, const struct evb_sub_options *options
         if (rc != 0)
             return rc;
     }
+    rc = evb_flow_control_attach(sub, options);
     evb_sub_trim_extra(sub);
-    return 0;
+    return rc;
 }
 
 static evbus_sub *handler_sub(struct evbus *bus, const struct evb_sub_options *options,

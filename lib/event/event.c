@@ -312,6 +312,7 @@ EVB_HOT void evbus_event_unref(evbus_event *event)
         return;
     if (event->delivery)
         event->delivery->door->gone(event->delivery);
+    evb_input_unref(event->input);
     struct evb_piece *piece = atomic_load_explicit(&event->pieces, memory_order_relaxed);
     while (piece) {
         struct evb_piece *next = piece->next;
@@ -381,19 +382,20 @@ static evbus_event *view_of(evbus_event *base, size_t room)
     view->id = evb_event_id(base);
     view->cloud = base->cloud;
     view->hops = base->hops;
+    view->input = evb_input_ref(evb_event_input(base));
+    view->is_input = base->is_input;
     view->base = evbus_event_ref(base);
     view->size += base->size; /* which it keeps */
     return view;
 }
 
-evbus_event *evb_event_view(evbus_event *base, const char *name, const char *value, uint64_t term)
+evbus_event *evb_event_view(evbus_event *base, const char *name, const char *value)
 {
     evbus_event *view = view_of(base, strlen(value) + 1);
     if (!view || !view_attrs(view, base, name, value)) {
         evbus_event_unref(view);
         return NULL;
     }
-    view->term = term;
     return view;
 }
 
@@ -743,6 +745,21 @@ int evbus_event_set_correlation(evbus_event *event, const char *id)
     return error ? error : field_set(event, &event->correlation, id, strlen(id));
 }
 
+int evbus_event_set_input(evbus_event *event, const evbus_event *input)
+{
+    int error = building(event);
+    if (error)
+        return error;
+    if (!input)
+        return evb_fail(EVBUS_EINVAL, "the input is NULL");
+    if (evb_event_input(input)) {
+        struct evb_input *old = event->input;
+        event->input = evb_input_ref(input->input);
+        evb_input_unref(old);
+    }
+    return 0;
+}
+
 int evbus_event_set_cause(evbus_event *event, const evbus_event *cause)
 {
     static const char *const trace[] = {"traceparent", "tracestate"}; /* W3C Trace Context */
@@ -766,9 +783,7 @@ int evbus_event_set_cause(evbus_event *event, const evbus_event *cause)
         if (value)
             error = evbus_event_set_attr(event, trace[i], value);
     }
-    if (!error)
-        event->follow_up = evb_event_is_job(cause);
-    return error;
+    return error ? error : evbus_event_set_input(event, cause);
 }
 
 /* What evbus_event_field() has found in the old data ends with it. */

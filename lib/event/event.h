@@ -8,6 +8,7 @@
 #include "base/map.h"
 #include "base/thread.h"
 #include "event/event_uuid.h"
+#include "event/input.h"
 #include "event/position.h"
 #include <evbus.h>
 #include <stdatomic.h>
@@ -80,7 +81,6 @@ struct evb_delivery { /* what stands behind an event that is given to one subscr
     const struct evb_delivery_door *door;
     int attempt;  /* 1 for the first */
     bool by_hand; /* the next pull does not mean that it is handled */
-    bool is_job;  /* the subscription is a member of a group */
 
     atomic_bool repeats; /* a failure is followed by a group's retry, or the event was returned */
     /* Of a request in a group: the Unix time from which the usual retry would miss its deadline.
@@ -128,7 +128,7 @@ struct evbus_event {
     bool bus_source;              /* source was not given, and is the bus's */
     uint8_t schedule;             /* enum evb_schedule */
     bool cloud : 1;               /* it was received as a CloudEvent */
-    bool follow_up : 1;           /* its cause is a job */
+    bool is_input : 1;            /* see `input` */
     uint32_t type_hash;           /* 0: see evb_event_type_hash() */
     uint64_t seq;                 /* of a received event; 0: none */
     struct evb_position position; /* loop only; none without history */
@@ -139,7 +139,7 @@ struct evbus_event {
     struct evb_text
         id; /* given or received; ptr NULL: id_text, a UUIDv7 drawn when first asked for */
     struct evb_attr *attrs; /* owned array, in a piece of its own */
-    uint64_t term;          /* of a view: what its receiver counts by; else 0 */
+    struct evb_input *input; /* ref: the one that it is, or else that it follows; or NULL */
     char *spare;            /* what is left of body */
     char node_text[EVB_NODE_LENGTH + 1];
     char id_text[EVB_ID_TEXT];     /* under text_state */
@@ -154,9 +154,10 @@ static inline uint32_t evb_event_type_hash(const evbus_event *event)
                             : (uint32_t)evb_hash(event->type.ptr, event->type.length);
 }
 
-static inline bool evb_event_is_job(const evbus_event *event)
+/* The input that a delivered event is; NULL: its delivery is not acknowledged. */
+static inline struct evb_input *evb_event_input(const evbus_event *event)
 {
-    return event->delivery && event->delivery->is_job;
+    return event->is_input ? event->input : NULL;
 }
 
 /* Counts this thread's references to the event that it last took from a queue. */
@@ -213,7 +214,7 @@ void evb_event_thaw(evbus_event *event);
 void evb_event_set_position(evbus_event *event, struct evb_position position);
 /* A frozen event that shows another one and has one attribute more, or another value of it, while
  * the shared one stays as it is. `name` lives for ever. */
-evbus_event *evb_event_view(evbus_event *base, const char *name, const char *value, uint64_t term);
+evbus_event *evb_event_view(evbus_event *base, const char *name, const char *value);
 /* A frozen event that shows another one as it is, and can have a delivery of its own. */
 evbus_event *evb_event_alias(evbus_event *base);
 

@@ -47,7 +47,8 @@ static bool can_start(const evbus_sub *sub)
     const struct evb_lanes *lanes = sub->lanes;
     if (sub->limit && atomic_load(&sub->limit->done) + lanes->helpers >= sub->limit->most)
         return false;
-    return is_live(sub) && lanes->helpers < lanes->width && evb_lanes_has_ready(lanes);
+    return is_live(sub) && lanes->helpers < lanes->width && evb_lanes_has_ready(lanes) &&
+           evb_flow_allows(sub->extra->flow, lanes->helpers);
 }
 
 /* Frees the item's slot and key. With `again`, the event returns to the backlog. Takes the event's
@@ -209,7 +210,6 @@ static bool start(evbus_sub *sub, struct evb_lane_item *item, struct evb_thread 
     const struct evb_delivery *inner = item->event->delivery;
     flight->delivery = (struct evb_delivery){.door = &door,
                                              .attempt = evbus_event_attempt(item->event),
-                                             .is_job = evb_event_is_job(item->event),
                                              .repeats = inner && atomic_load(&inner->repeats)};
     flight->item = item;
     atomic_fetch_add(count_of(flight), 1);

@@ -8,6 +8,7 @@
 #include "base/wait.h"
 #include "event/seen.h"
 #include "local/explicit.h"
+#include "local/follow_up.h"
 #include <errno.h>
 #include <fcntl.h>
 #include <string.h>
@@ -20,6 +21,7 @@ struct evb_in_hand {
     struct evb_in_hand *next;
     evbus_sub *sub; /* ref */
     uint64_t key;
+    struct evb_input *input; /* ref; or NULL */
     evbus_event *event; /* ref; NULL: `key` is all that is told */
     const struct evb_thread *thread;
     unsigned life; /* of its record */
@@ -53,7 +55,7 @@ static struct evb_in_hand *take_in_hand(evbus_queue *queue, const struct evb_thr
 static void tell_handled(const struct evb_in_hand *one)
 {
     if (!one->event)
-        one->sub->extra->handled(one->sub, one->key);
+        one->sub->extra->handled(one->sub, one->key, one->input);
     else
         one->event->delivery->door->answer(one->event,
                                            &(struct evb_result){.answer = EVB_ANSWER_HANDLED});
@@ -68,6 +70,7 @@ static void queue_settle(evbus_queue *queue, const struct evb_thread *thread)
         if (thread && !is_abandoned(all))
             tell_handled(all);
         evbus_event_unref(all->event);
+        evb_input_unref(all->input);
         evb_sub_unref(all->sub);
         evb_free(all);
     }
@@ -86,6 +89,7 @@ static void queue_remember(evbus_queue *queue, evbus_sub *sub, evbus_event *even
     *one = (struct evb_in_hand){.next = queue->in_hand,
                                 .sub = sub,
                                 .key = evb_seen_key(event),
+                                .input = evb_input_ref(evb_event_input(event)),
                                 .event = kept,
                                 .thread = thread,
                                 .life = atomic_load(&thread->life)};
@@ -156,7 +160,8 @@ bool evb_queue_is_busy(evbus_queue *queue)
             has_consumer = true;
             held = held || atomic_load(&pulled->refs) > 0;
         }
-    bool expected = has_consumer && (queue->fifo.count > 0 || queue->in_hand);
+    bool expected = has_consumer &&
+                    (queue->fifo.count > 0 || queue->in_hand || !evb_list_empty(&queue->parked));
     if (held || !expected || queue->pulled || !queue->active_ms)
         queue->active_ms = now_ms;
     queue->pulled = false;
@@ -185,6 +190,52 @@ static void drop_answers(evbus_queue *queue)
     struct evb_fifo_item item;
     while (take_answers(queue, &item, 1) > 0)
         evbus_event_unref(item.event);
+}
+
+/* ---- flow control; lock held ---- */
+
+/* Sets aside the inputs of blocked subscriptions, so that they do not delay the queue's other
+ * events. Returns the number of remaining items. */
+static int park_blocked(evbus_queue *queue, struct evb_fifo_item *items, int count)
+{
+    int kept = 0;
+    for (int i = 0; i < count; i++) {
+        struct evb_input *input = evb_event_input(items[i].event);
+        struct evb_flow *flow = input ? input->sub->extra->flow : NULL;
+        if (!flow || (!atomic_load(&flow->has_parked) && evb_flow_admits(flow, 0))) {
+            items[kept++] = items[i];
+            continue;
+        }
+        input->event = items[i].event;
+        evb_list_push(&flow->parked, &input->node);
+        if (!atomic_exchange(&flow->has_parked, true))
+            evb_list_push(&queue->parked, &flow->node);
+    }
+    return kept;
+}
+
+/* Takes up to `max` parked events of one subscription: any with `all`, else one that may start. */
+static int take_parked(evbus_queue *queue, struct evb_fifo_item *items, int max, bool all)
+{
+    int n = 0;
+    EVB_LIST_EACH(&queue->parked, node) {
+        struct evb_flow *flow = evb_container(node, struct evb_flow, node);
+        if (!all && !evb_flow_admits(flow, 0))
+            continue;
+        for (; n < max && !evb_list_empty(&flow->parked); n++) {
+            struct evb_input *input = evb_container(flow->parked.next, struct evb_input, node);
+            evb_list_remove(&input->node);
+            items[n] = (struct evb_fifo_item){.event = input->event, .sub = flow->sub};
+        }
+        if (evb_list_empty(&flow->parked)) {
+            evb_list_remove(node);
+            atomic_store(&flow->has_parked, false);
+            queue->starved = true; /* its source has found no room meanwhile */
+        }
+        break;
+    }
+    queue->resumes = n > 0 && !evb_list_empty(&queue->parked);
+    return n;
 }
 
 /* ---- the queue ---- */
@@ -225,6 +276,7 @@ evbus_queue *evb_queue_new(int64_t max_events, int64_t max_bytes, int full)
     evb_list_init(&queue->node);
     evb_list_init(&queue->members);
     evb_list_init(&queue->ready);
+    evb_list_init(&queue->parked);
     queue->fds[0] = queue->fds[1] = -1;
     queue->answers_end = &queue->answers;
     evb_lock_init(&queue->lock);
@@ -299,7 +351,8 @@ static void signal_clear(evbus_queue *queue)
 
 static bool is_empty(const evbus_queue *queue)
 {
-    return queue->fifo.count == 0 && !queue->answers && evb_list_empty(&queue->ready);
+    return queue->fifo.count == 0 && !queue->answers && evb_list_empty(&queue->ready) &&
+           !queue->resumes;
 }
 
 static struct evb_fill fill_of(const evbus_queue *queue)
@@ -435,10 +488,13 @@ static void queue_ready(evbus_queue *queue, evbus_sub *sub)
 {
     struct evb_explicit *explicit = sub->extra->explicit;
     pthread_mutex_lock(&queue->lock);
-    bool is_new = !evb_list_empty(&explicit->member) && evb_list_empty(&explicit->ready);
+    bool is_new = explicit ? !evb_list_empty(&explicit->member) && evb_list_empty(&explicit->ready)
+                           : atomic_load(&sub->extra->flow->has_parked);
     bool filled = is_new && is_empty(queue);
-    if (is_new)
+    if (is_new && explicit)
         evb_list_push(&queue->ready, &explicit->ready);
+    else if (is_new)
+        queue->resumes = true;
     if (filled)
         signal_set(queue);
     pthread_mutex_unlock(&queue->lock);
@@ -518,6 +574,12 @@ void evb_queue_wake(evbus_queue *queue)
     pthread_mutex_unlock(&queue->lock);
 }
 
+static void end_pulls(const evbus_queue *queue)
+{
+    for (struct evb_thread *thread = evb_thread_first(); thread; thread = thread->next)
+        evb_input_end_pull(thread, queue);
+}
+
 void evb_queue_clear(evbus_queue *queue)
 {
     struct evb_fifo_item item;
@@ -529,11 +591,14 @@ void evb_queue_clear(evbus_queue *queue)
         int n = take_answers(queue, &item, 1);
         if (n == 0)
             n = evb_fifo_pop(&queue->fifo, &item, 1);
+        if (n == 0)
+            n = take_parked(queue, &item, 1, true);
         pthread_mutex_unlock(&queue->lock);
         if (n == 0)
-            return;
+            break;
         item_drop(&item);
     }
+    end_pulls(queue);
 }
 
 int evb_queue_join(evbus_queue *queue, evbus_sub *sub)
@@ -704,8 +769,11 @@ static int take_live(evbus_queue *queue, struct evb_fifo_item *items, int max)
         n = take_answers(queue, items, max);
         if (n == 0 && !evb_list_empty(&queue->ready))
             n = take_ready(queue, items);
+        if (n == 0 && queue->resumes)
+            n = keep_live(items, take_parked(queue, items, max, false));
         if (n == 0)
-            n = keep_live(items, evb_fifo_pop(&queue->fifo, items, max));
+            n = keep_live(items,
+                          park_blocked(queue, items, evb_fifo_pop(&queue->fifo, items, max)));
         if (is_empty(queue) && !queue->closed)
             signal_clear(queue);
     }
@@ -776,6 +844,17 @@ static int start_events(evbus_sub *sub, struct evb_thread *thread, evbus_event *
     return n;
 }
 
+/* The queue may have been freed while the thread was pulling. */
+static void note_inputs(evbus_queue *queue, struct evb_thread *thread, evbus_event **events, int n)
+{
+    evb_input_note_pull(thread, events, n);
+    pthread_mutex_lock(&queue->lock);
+    bool freed = queue->freed;
+    pthread_mutex_unlock(&queue->lock);
+    if (freed)
+        evb_input_end_pull(thread, queue);
+}
+
 int evbus_queue_next_many(evbus_queue *queue, int timeout_ms, evbus_event **events, int64_t *tags,
                           int max)
 {
@@ -795,6 +874,8 @@ int evbus_queue_next_many(evbus_queue *queue, int timeout_ms, evbus_event **even
         return EVBUS_ENOMEM;
     if (!atomic_load(&queue->sealed))
         queue_settle(queue, thread);
+    evb_input_end_pull(thread, queue);
+    bool has_inputs = false;
     int64_t deadline_ms = 0;
     int n, most = max < PULL_MOST ? max : PULL_MOST;
     while ((n = pull(queue, thread, timeout_ms, &deadline_ms, items, most)) > 0 && !items->event)
@@ -817,10 +898,13 @@ int evbus_queue_next_many(evbus_queue *queue, int timeout_ms, evbus_event **even
         if (tags)
             tags[i] = items[i].sub->tag;
         evb_sub_count(items[i].sub, thread);
+        has_inputs = has_inputs || events[i]->is_input;
         if (items[i].sub->extra->handled || (events[i]->delivery && !events[i]->delivery->by_hand))
             queue_remember(queue, items[i].sub, events[i], thread);
         evb_sub_unref(items[i].sub);
     }
+    if (has_inputs) /* which keep the queue */
+        note_inputs(queue, thread, events, n);
     return n;
 }
 

@@ -63,6 +63,10 @@ struct evbus_queue {
     struct evb_node members, ready;
     bool members_turn; /* they take turns with `fifo` */
 
+    /* Flow control (flow.h); under lock. */
+    struct evb_node parked; /* the flows that have parked events */
+    bool resumes;           /* one of them may no longer be blocked */
+
     /* For a consumer inside the library, which needs no descriptor. */
     struct {
         /* Fixed before the first subscription; may be NULL. An event has arrived in the empty

@@ -91,6 +91,7 @@ void evb_sub_unref(evbus_sub *sub)
     if (sub->release)
         sub->release(sub);
     evb_free(sub->extra->explicit);
+    evb_free(sub->extra->flow);
     set_extra(sub, NULL);
     evb_free(sub);
 }
@@ -155,6 +156,10 @@ void evb_sub_end(evbus_sub *sub)
     int live = EVB_SUB_LIVE;
     evb_sub_ref(sub);
     atomic_compare_exchange_strong(&sub->state, &live, EVB_SUB_ENDING);
+    if (sub->extra->flow) { /* its backlog must be dropped */
+        atomic_store(&sub->extra->flow->ended, true);
+        evb_flow_resume(sub->extra->flow);
+    }
     if (atomic_load(&sub->state) == EVB_SUB_ENDING)
         try_end(sub);
     evb_sub_unref(sub);
@@ -163,6 +168,11 @@ void evb_sub_end(evbus_sub *sub)
 static bool has_ended(const evbus_sub *sub)
 {
     return atomic_load(&sub->state) == EVB_SUB_ENDED;
+}
+
+bool evb_sub_is_settled(const evbus_sub *sub)
+{
+    return has_ended(sub) && (!sub->extra->flow || atomic_load(&sub->extra->flow->waiting) == 0);
 }
 
 static void wait_until(evbus_sub *sub, int64_t deadline_ms)
@@ -524,6 +534,7 @@ static unsigned call_step(evbus_sub *sub, const struct step *step, struct evb_th
 {
     struct evb_handling handling;
     struct caller by = caller_begin(sub, NULL, thread, &handling);
+    struct evb_flow *flow = sub->extra->flow;
     unsigned done = 0;
     do {
         handling.event = by.event = step->items[done].event;
@@ -533,7 +544,7 @@ static unsigned call_step(evbus_sub *sub, const struct step *step, struct evb_th
             call(sub, &by);
         thread->handling = handling.outer; /* the event may be freed now */
         evbus_event_unref(by.event);
-    } while (++done < step->count && !evb_loop_is_late(sub->loop));
+    } while (++done < step->count && !evb_loop_is_late(sub->loop) && evb_flow_allows(flow, 0));
     caller_end(&by, &handling);
     if (done < step->count) {
         step->chunk->first += done;
@@ -557,15 +568,19 @@ void evb_sub_run_job(struct evb_job *job)
         evb_loop_post(sub->loop, job);
         return;
     }
-    while (turn < DRAIN_A_TURN && (more = next_step(sub, &step))) {
+    bool blocked = false;
+    while (turn < DRAIN_A_TURN && !(blocked = !evb_flow_allows(sub->extra->flow, 0)) &&
+           (more = next_step(sub, &step))) {
         turn += call_step(sub, &step, thread);
         if (evb_loop_is_late(sub->loop))
             break;
     }
-    if (more)
+    if (more && !blocked)
         sub->takes_long = evb_clock_rough_ms() - begun_ms >= LONG_MS * (int64_t)turn;
     evb_sub_flush_count(sub->metrics, thread);
-    if (more)
+    if (blocked)
+        sub->extra->flow->job_parked = true;
+    else if (more)
         evb_loop_post(sub->loop, job);
     else
         evb_sub_unref(sub);
@@ -663,8 +678,9 @@ static struct evb_lane_item *next_item(evbus_sub *sub, struct evb_lane_item *use
     sub->lanes->helpers += more;
     *again =
         used && !evb_list_empty(&sub->lanes->ready) && evb_workers_crowded(sub->lanes->workers);
-    if (!*again && !(item = evb_lanes_take(sub->lanes)))
-        sub->lanes->helpers--;
+    if (!*again && evb_flow_allows(sub->extra->flow, sub->lanes->helpers - 1))
+        item = evb_lanes_take(sub->lanes);
+    sub->lanes->helpers -= !*again && !item;
     unlock_after_taking(sub);
     ask(sub, more);
     return item;
@@ -698,6 +714,61 @@ bool evb_sub_has_hung_workers(const evbus_sub *sub)
     return sub->lanes && sub->lanes->workers && evb_workers_are_hung(sub->lanes->workers);
 }
 
+/* ---- flow control ---- */
+
+static void resume_job(struct evb_job *job)
+{
+    struct evb_flow *flow = evb_container(job, struct evb_flow, job);
+    evbus_sub *sub = flow->sub;
+    atomic_store(&flow->posted, false);
+    atomic_store(&flow->resume_below, 0);
+    if (flow->job_parked)
+        evb_loop_post(sub->loop, &sub->backlog->job);
+    flow->job_parked = false;
+    if (sub->lanes) {
+        struct evb_lanes *lanes = sub->lanes;
+        int workers = 0;
+        pthread_mutex_lock(&sub->lock);
+        while (recruit(lanes, evb_lanes_has_ready(lanes)) && ++workers < lanes->width)
+            continue;
+        pthread_mutex_unlock(&sub->lock);
+        ask(sub, workers);
+    } else if (sub->queue) {
+        sub->door->ready(sub->queue, sub);
+    }
+    sub->roomy(sub->keeper);
+    evb_sub_unref(sub);
+}
+
+static void post_resume(struct evb_flow *flow)
+{
+    evb_sub_ref(flow->sub); /* the job's */
+    if (!flow->all->post(flow->sub->keeper, &flow->job))
+        evb_sub_unref(flow->sub);
+}
+
+int evb_sub_make_flow(evbus_sub *sub, struct evb_flows *all, bool runs_offline)
+{
+    struct evb_flow *flow = sub->extra->flow = evb_alloc(sizeof *flow);
+    if (!flow)
+        return evb_fail_memory();
+    *flow = (struct evb_flow){.all = all,
+                              .sub = sub,
+                              .runs_offline = runs_offline,
+                              .job.run = resume_job,
+                              .post = post_resume};
+    evb_list_init(&flow->parked);
+    evb_list_init(&flow->node);
+    return 0;
+}
+
+/* False: its next events should stay in Redis for now. */
+static bool takes_inputs(const evbus_sub *sub)
+{
+    struct evb_flow *flow = sub->extra->flow;
+    return !flow || (evb_flow_admits(flow, 0) && !atomic_load(&flow->has_parked));
+}
+
 bool evb_sub_put(evbus_sub *sub, evbus_event *event, unsigned how)
 {
     if (sub->hold && !(how & EVB_ALLOWED))
@@ -712,6 +783,8 @@ bool evb_sub_put(evbus_sub *sub, evbus_event *event, unsigned how)
 
 int64_t evb_sub_room(evbus_sub *sub, int64_t most)
 {
+    if (!takes_inputs(sub))
+        return 0;
     if (sub->deliver == EVB_DELIVER_QUEUE)
         return sub->door->room(sub->queue, most);
     pthread_mutex_lock(&sub->lock);
@@ -801,6 +874,8 @@ bool evb_sub_idle(evbus_sub *sub)
 {
     pthread_mutex_lock(&sub->lock);
     bool idle = !sub->scheduled && !(sub->lanes && sub->lanes->workers && sub->lanes->helpers);
+    if (sub->lanes && sub->extra->flow && evb_flow_is_blocked(sub->extra->flow))
+        idle = idle && !evb_lanes_has_ready(sub->lanes);
     pthread_mutex_unlock(&sub->lock);
     return idle;
 }
@@ -813,7 +888,8 @@ static bool may_call_now(evbus_sub *sub, const evbus_event *event, unsigned how,
                          const struct evb_thread *thread)
 {
     if (!(how & EVB_FROM_REDIS) || thread->callbacks || sub->hold ||
-        (event->size <= sub->max_bytes && evb_loop_is_late(sub->loop)))
+        (event->size <= sub->max_bytes &&
+         (evb_loop_is_late(sub->loop) || !evb_flow_allows(sub->extra->flow, 0))))
         return false;
     return !atomic_load_explicit(&sub->scheduled, memory_order_acquire);
 }
@@ -888,6 +964,9 @@ bool evb_sub_offer(evbus_sub *sub, evbus_event *event, unsigned how, struct evb_
 {
     if (!evb_sub_wants(sub, how) || evb_sub_is_spent(sub))
         return true;
+    bool has_backlog = sub->deliver == EVB_DELIVER_LOOP || sub->deliver == EVB_DELIVER_WORKERS;
+    if (!has_backlog && sub->source == EVB_SOURCE_HISTORY && !takes_inputs(sub))
+        return false;
     if (sub->deliver == EVB_DELIVER_INLINE ||
         (sub->deliver == EVB_DELIVER_LOOP && may_call_now(sub, event, how, thread))) {
         sub_call(sub, event, thread);

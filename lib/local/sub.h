@@ -15,6 +15,7 @@
 #include "base/way.h"
 #include "base/workers.h"
 #include "local/fifo.h"
+#include "local/flow.h"
 #include "local/lanes.h"
 #include <evbus.h>
 
@@ -60,7 +61,7 @@ struct evb_sub_queue {                                                        /*
     void (*lag)(evbus_queue *queue, bool on);
     int64_t (*bytes)(evbus_queue *queue); /* its bound */
     void (*ready)(evbus_queue *queue,
-                  evbus_sub *sub); /* with ack=explicit: it can start an event */
+                  evbus_sub *sub); /* with ack=explicit or parked events: it can start one */
 };
 
 struct evb_limit { /* so many handler calls, or events put in the queue: then it ends */
@@ -87,8 +88,10 @@ struct evb_sub_extra { /* what only features need: most subscriptions have none 
     evbus_event_fn handler;
     struct evb_explicit *explicit; /* owned; NULL: it has no ack=explicit */
     void (*ended)(evbus_sub *sub); /* with `explicit`: it has ended; no lock is held */
-    /* With a checkpoint: the event with this evb_seen_key() is handled. Any thread. Else NULL. */
-    void (*handled)(evbus_sub *sub, uint64_t key);
+    struct evb_flow *flow;         /* owned; NULL: its events are no inputs */
+    /* With a checkpoint: the event with this evb_seen_key() and this input (or NULL) is handled.
+     * Any thread. Else NULL. */
+    void (*handled)(evbus_sub *sub, uint64_t key, struct evb_input *input);
     /* The statistic "lag_ms". Any thread. NULL: it never reads the history. */
     int64_t (*lag_ms)(const evbus_sub *sub);
     /* Takes the gaps that it finds in the history, instead of evbus.gap. Loop only; may be NULL. */
@@ -193,6 +196,8 @@ evbus_sub *evb_sub_new(void);
 /* Before and after features are asked what they keep for it. 0, or EVBUS_ENOMEM. */
 int evb_sub_make_extra(evbus_sub *sub);
 void evb_sub_trim_extra(evbus_sub *sub); /* gives it back if nothing is in it */
+/* Its events are inputs: gives it flow control. 0, or EVBUS_ENOMEM. */
+int evb_sub_make_flow(evbus_sub *sub, struct evb_flows *all, bool runs_offline);
 /* EVB_DELIVER_WORKERS: takes the lanes. */
 void evb_sub_set_lanes(evbus_sub *sub, struct evb_lanes *lanes, struct evb_workers *workers);
 void evb_sub_ref(evbus_sub *sub);
@@ -257,7 +262,8 @@ bool evb_sub_is_spent(const evbus_sub *sub); /* as many calls as its limit allow
 bool evb_sub_is_expired(evbus_sub *sub, const evbus_event *event);
 /* Its backlog, including the events that the loop has taken from it and not started. Loop only. */
 int64_t evb_sub_unstarted(evbus_sub *sub);
-bool evb_sub_idle(evbus_sub *sub); /* nothing waits for the loop or a worker */
+bool evb_sub_idle(evbus_sub *sub); /* nothing waits for the loop, a worker or flow control */
+bool evb_sub_is_settled(const evbus_sub *sub); /* it has ended, and no input waits for follow-ups */
 /* With deliver=workers: later events of this key no longer wait for the handler of `event`. */
 void evb_sub_release_key(evbus_sub *sub, const evbus_event *event, uint64_t key);
 

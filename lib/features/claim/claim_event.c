@@ -4,6 +4,7 @@
 #include "base/clock.h"
 #include "event/seen.h"
 #include "local/call.h"
+#include "local/follow_up.h"
 #include <stdio.h>
 
 static void lock(struct evb_claim_sub *claims)
@@ -58,7 +59,7 @@ static bool is_held_back(enum evb_claim_state state) /* and is not in the handle
 
 static bool is_in_hand(enum evb_claim_state state)
 {
-    return state == EVB_CLAIM_ASKED || (state >= EVB_CLAIM_HELD && state <= EVB_CLAIM_ENDED);
+    return state == EVB_CLAIM_ASKED || (state >= EVB_CLAIM_HELD && state <= EVB_CLAIM_AWAITING);
 }
 
 static void count(const struct evb_claim *claim, int n)
@@ -72,6 +73,8 @@ static void count(const struct evb_claim *claim, int n)
         claims->hand_count += n;
     if (claim->state == EVB_CLAIM_ASKED)
         claims->asked_count += n;
+    if (claim->state == EVB_CLAIM_AWAITING)
+        claims->awaiting_count += n;
     if (claim->state == EVB_CLAIM_SETTLING)
         claims->settling_count += n;
 }
@@ -142,6 +145,7 @@ static void claim_free(struct evb_claim *claim)
     if (!claim)
         return;
     evbus_event_unref(claim->event);
+    evbus_event_unref(claim->given);
     evb_free(claim->key);
     evb_free(claim);
 }
@@ -150,7 +154,7 @@ static void claim_free(struct evb_claim *claim)
 static void pass(evbus_sub *sub, uint64_t key)
 {
     if (sub->extra->handled)
-        sub->extra->handled(sub, key);
+        sub->extra->handled(sub, key, NULL);
 }
 
 /* What somebody else has in progress gives way first, then what came first. Lock held. NULL: all
@@ -250,7 +254,7 @@ static struct evb_claim *find_held(struct evb_claim_sub *claims, const evbus_eve
 {
     struct evb_node *node = claims->last_found;
     do {
-        if (node != &claims->in_hand && claim_of(node)->event == event &&
+        if (node != &claims->in_hand && claim_of(node)->given == event &&
             claim_of(node)->state == EVB_CLAIM_HELD)
             return claim_of(claims->last_found = node);
         node = node->next;
@@ -291,6 +295,8 @@ static bool begin_call(struct evb_call *call)
 static void end_call(struct evb_call *call, const struct evb_result *result)
 {
     bool returned = result->answer == EVB_ANSWER_NOT_CALLED;
+    if (!returned)
+        evb_input_close(evb_event_input(call->event));
     call->redelivered =
         atomic_load(&call->sub->state) != EVB_SUB_LIVE || evb_sub_is_spent(call->sub);
     if (call->is_expired && !returned)
@@ -309,11 +315,16 @@ const struct evb_stage evb_claim_stage = {begin_call, end_call};
 bool evb_claim_hand_over(struct evb_claim *claim, int64_t until_ms)
 {
     struct evb_claim_sub *claims = claim->claims;
+    evbus_event *before = claim->given;
+    evbus_event *given = claim->unclaimed ? evbus_event_ref(claim->event)
+                                          : evb_input_alias(claim->event, claims->sub);
     lock(claims);
     claim->until_ms = until_ms;
+    claim->given = given;
     move(claim, EVB_CLAIM_HELD);
     unlock(claims);
-    return evb_sub_put(claims->sub, evbus_event_ref(claim->event), claim->how | EVB_MAY_LAG);
+    evbus_event_unref(before);
+    return given && evb_sub_put(claims->sub, evbus_event_ref(given), claim->how | EVB_MAY_LAG);
 }
 
 bool evb_claim_call_off(struct evb_claim *claim)
@@ -360,9 +371,10 @@ void evb_claim_unpark(struct evb_claim_sub *claims)
 void evb_claim_spend(struct evb_claim *claim)
 {
     lock(claim->claims);
-    evbus_event *event = claim->event;
-    claim->event = NULL;
+    evbus_event *event = claim->event, *given = claim->given;
+    claim->event = claim->given = NULL;
     unlock(claim->claims);
+    evbus_event_unref(given);
     evbus_event_unref(event);
 }
 

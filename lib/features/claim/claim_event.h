@@ -16,14 +16,15 @@ enum { EVB_CLAIM_LATE = 3 };   /* not called either: too little of the lease was
 enum { EVB_CLAIM_EXPIRED = 4 };
 
 enum evb_claim_state {
-    EVB_CLAIM_FRESH,   /* waits to be asked for */
-    EVB_CLAIM_PARKED,  /* waits for Redis to be back */
-    EVB_CLAIM_ASKED,   /* Redis is asked for it */
-    EVB_CLAIM_WAITING, /* somebody else has it: it is looked at again */
-    EVB_CLAIM_HELD,    /* waits for its handler, under the lease */
-    EVB_CLAIM_RUNNING, /* is in its handler */
-    EVB_CLAIM_ENDED,   /* its handler has returned */
-    EVB_CLAIM_SETTLING /* Redis is told: done, or free again */
+    EVB_CLAIM_FRESH,    /* waits to be asked for */
+    EVB_CLAIM_PARKED,   /* waits for Redis to be back */
+    EVB_CLAIM_ASKED,    /* Redis is asked for it */
+    EVB_CLAIM_WAITING,  /* somebody else has it: it is looked at again */
+    EVB_CLAIM_HELD,     /* waits for its handler, under the lease */
+    EVB_CLAIM_RUNNING,  /* is in its handler */
+    EVB_CLAIM_ENDED,    /* its handler has returned */
+    EVB_CLAIM_AWAITING, /* is handled, and waits under the lease for its follow-ups */
+    EVB_CLAIM_SETTLING  /* Redis is told: done, or free again */
 };
 
 /* The lists of SETTLING claims. They are apart so that no step has to search them all. */
@@ -47,6 +48,7 @@ struct evb_claim {
     struct evb_node node;
     enum evb_claim_state state;
     evbus_event *event; /* ref; NULL: spent */
+    evbus_event *given; /* ref: what the handler last got, an input unless `unclaimed`; or NULL */
     int64_t until_ms;   /* the lease holds so long; CLOCK_BOOTTIME, like all times here */
     int rc;             /* ENDED: 0, EVB_CALL_FAILED, EVB_CALL_NONE, or one of the two above */
 
@@ -80,10 +82,10 @@ struct evb_claim_sub {
 
     /* under lock */
     bool posted;                               /* `job` is in the loop's inbox */
-    struct evb_node fresh, parked, in_hand;    /* in_hand: ASKED, HELD, RUNNING, ENDED */
+    struct evb_node fresh, parked, in_hand;    /* in_hand: ASKED, and HELD to AWAITING */
     struct evb_node waiting[EVB_CLAIM_LEVELS]; /* each in the order of due_ms */
     struct evb_node *last_found; /* in `in_hand`: the search for an event starts here */
-    int hand_count, asked_count;
+    int hand_count, asked_count, awaiting_count; /* the first includes the others */
     int64_t settling_count;
 };
 

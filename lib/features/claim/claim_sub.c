@@ -4,6 +4,7 @@
 #include "base/clock.h"
 #include "base/err.h"
 #include "features/claim/claim_event.h"
+#include "local/follow_up.h"
 #include <string.h>
 
 /* The first window, or two for each worker. Other processes can claim the events beyond it. */
@@ -139,6 +140,35 @@ static void settled(struct evb_claim *claim, const struct evb_key_lease_answer *
     retry_or_finish(claim);
 }
 
+/* Without its follow-ups the event is handled again, which does not count as a try. */
+static void finish_awaiting(struct evb_claim *claim, bool safe)
+{
+    evb_input_cancel(claim->given->input);
+    if (!safe) {
+        claim->rc = EVB_CALL_FAILED;
+        claim->tries--;
+    }
+    settle(claim, safe ? EVB_KEY_LEASE_DONE : EVB_KEY_LEASE_RELEASE);
+}
+
+static void on_follow_ups(struct evb_input *input, bool safe)
+{
+    struct evb_claim *claim = input->user;
+    finish_awaiting(claim, safe);
+    evb_claim_post(claim->claims);
+}
+
+static void complete_when_safe(struct evb_claim *claim)
+{
+    struct evb_input *input = evb_event_input(claim->given);
+    if (!evb_input_await(input, on_follow_ups)) {
+        settle(claim, EVB_KEY_LEASE_DONE);
+        return;
+    }
+    input->user = claim;
+    evb_claim_move(claim, EVB_CLAIM_AWAITING);
+}
+
 /* Its handler has returned. */
 static void take_result(struct evb_claim *claim)
 {
@@ -152,7 +182,7 @@ static void take_result(struct evb_claim *claim)
         else /* what is asked for stays until the answer: what waits may give way */
             evb_claim_move(claim, EVB_CLAIM_ASKED);
     } else if (claim->rc == 0) {
-        settle(claim, EVB_KEY_LEASE_DONE);
+        complete_when_safe(claim);
     } else if (claim->unclaimed && claim->lease.verb == EVB_KEY_LEASE_NONE) {
         retry_or_finish(claim);
     } else {
@@ -280,10 +310,13 @@ static void adapt(struct evb_claim_sub *claims)
     evb_prefetch_update(&claims->asking, now_us, trip_us);
 }
 
+/* Claims that wait for their follow-ups do not keep claim.away from applying in an outage. */
 static bool has_room(const struct evb_claim_sub *claims)
 {
-    return claims->hand_count < claims->asking.size &&
-           claims->hand_count - claims->asked_count < claims->handling.size;
+    int count = claims->hand_count;
+    if (!evb_partition_is_ready(claims->part))
+        count -= claims->awaiting_count;
+    return count < claims->asking.size && count - claims->asked_count < claims->handling.size;
 }
 
 static void take_results(struct evb_claim_sub *claims)
@@ -417,9 +450,20 @@ static void end(struct evb_claim_sub *claims)
     }
 }
 
+/* Closing no longer waits for follow-ups. */
+static void release_awaiting(struct evb_claim_sub *claims)
+{
+    EVB_LIST_EACH(&claims->in_hand, node) {
+        struct evb_claim *claim = evb_container(node, struct evb_claim, node);
+        if (evb_claim_state_of(claim) == EVB_CLAIM_AWAITING)
+            finish_awaiting(claim, false);
+    }
+}
+
 /* Nobody will answer any more. */
 static void abandon(struct evb_claim_sub *claims)
 {
+    release_awaiting(claims);
     end(claims);
     for (int list = 0; list < EVB_SETTLE_LISTS; list++)
         EVB_LIST_EACH(&claims->settling[list], node)
@@ -445,6 +489,8 @@ static void go_on(struct evb_claim_sub *claims)
     struct evbus *bus = bus_of(claims);
     int64_t now_ms = evb_clock_boot_ms(), next_ms = INT64_MAX;
     take_results(claims);
+    if (evb_claims_of(bus)->phase == EVB_CLOSE_SETTLE)
+        release_awaiting(claims);
     adapt(claims);
     if (!is_live(claims))
         end(claims);

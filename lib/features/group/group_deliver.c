@@ -5,6 +5,7 @@
 #include "event/codec.h"
 #include "features/group/group_settle.h"
 #include "features/group/group_timeout.h"
+#include "local/follow_up.h"
 #include <stdio.h>
 #include <string.h>
 
@@ -36,6 +37,8 @@ static bool accepts(const struct evb_member *member, int64_t limit)
 int64_t evb_group_room(struct evb_group *group)
 {
     int64_t room = 0;
+    if (group->awaiting >= EVB_PREFETCH_MOST) /* a crash would repeat all of them */
+        return 0;
     EVB_LIST_EACH(&group->members, node) {
         struct evb_member *member = evb_member_at(node);
         int64_t left = prefetch_of(member) - member->in_hand;
@@ -96,7 +99,8 @@ static void give(struct evb_group *group, struct evb_member *member, struct evb_
     evb_prefetch_weigh(&member->window, event->size);
     evb_timeout_watch(hold);
     evb_receive_log(bus, event);
-    if (evb_deliver_offer(bus, member->sub, event, EVB_FROM_GROUP)) {
+    hold->input = evb_input_attach(event, member->sub) ? evb_input_ref(event->input) : NULL;
+    if (hold->input && evb_deliver_offer(bus, member->sub, event, EVB_FROM_GROUP)) {
         count_given(group, hold->base.attempt);
     } else if (evb_hold_take_back(hold, false)) {
         evb_group_requeue_hold(group, hold, EVB_BACK_UNBEGUN);

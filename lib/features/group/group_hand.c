@@ -5,6 +5,7 @@
 #include "base/err.h"
 #include "base/fork.h"
 #include "base/json.h"
+#include "local/follow_up.h"
 #include <string.h>
 
 /* WAITING -> BEGUN, and from either to one of the other states, which are final. */
@@ -30,6 +31,7 @@ static bool end(struct evb_hold *hold, int from, int to)
 {
     if (!moves(hold, from, to))
         return false;
+    evb_input_close(hold->input);
     if (outcome_of[to] != EVB_ANSWER_FAILED)
         atomic_store(&hold->base.retry_by_ms, EVB_RETRY_IN_TIME);
     if (hold->sub) {
@@ -190,7 +192,6 @@ struct evb_hold *evb_hold_new(struct evbus *bus, evbus_event *event,
     atomic_store(&hold->refs, 2);
     atomic_store(&hold->state, WAITING);
     hold->base.attempt = attempt;
-    hold->base.is_job = true;
     hold->answered = answered;
     event->delivery = &hold->base;
     return hold;
@@ -201,6 +202,7 @@ void evb_hold_unref(struct evb_hold *hold)
     if (atomic_fetch_sub(&hold->refs, 1) != 1)
         return;
     evbus_event_unref(hold->copy);
+    evb_input_unref(hold->input);
     evb_free(hold->reason);
     evb_bus_unref(hold->bus);
     evb_free(hold);

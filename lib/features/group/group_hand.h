@@ -24,6 +24,7 @@ struct evb_hold {
     int64_t timeout_ms; /* 0: none */
     int64_t backoff_ms; /* the usual delay before a retry */
 
+    struct evb_input *input; /* ref; set before the member gets it; else NULL */
     evbus_sub *sub;  /* ref, until the thread that ends the delivery has counted it; or NULL */
     bool is_expired; /* a request that is acknowledged without a handler call */
 
@@ -58,6 +59,7 @@ struct evb_hold {
     int64_t alone_until_ms;    /* monotonic: its group reads no other job until then; or 0 */
     int64_t due_ms;            /* monotonic: when its retry is due, if `back` has a delay */
     enum evb_group_back back;  /* how it is given back */
+    bool awaits;               /* it is handled, and waits for its follow-ups */
     bool dead;                 /* a dead letter is under way, and settles it */
     int periods;               /* of group_share.c that ended before it began; at most 2 */
     bool last;                 /* of those that one command to Redis names */

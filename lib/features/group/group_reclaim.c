@@ -66,7 +66,7 @@ bool evb_takeover_is_fetching(const struct evb_group *group, const char *id)
 static bool is_drained(struct evb_group *group)
 {
     struct evb_group_takeover *takeover = &group->takeover;
-    int64_t in_flight = 0, now_ms = evb_clock_mono_ms();
+    int64_t in_flight = group->awaiting, now_ms = evb_clock_mono_ms();
     EVB_LIST_EACH(&group->members, node)
         in_flight += evb_member_at(node)->in_hand;
     if (in_flight < takeover->in_flight)

@@ -5,6 +5,7 @@
 #include "features/group/group_feed.h"
 #include "features/group/group_retry.h"
 #include "features/request/request.h"
+#include "local/follow_up.h"
 #include <evbus.h>
 #include <stdio.h>
 #include <string.h>
@@ -38,15 +39,26 @@ static void end_trial(struct evb_hold *hold)
 }
 
 /* Its place with the member is free. */
-static void leave_member(struct evb_hold *hold)
+static void free_slot(struct evb_hold *hold)
 {
-    end_trial(hold);
     if (!hold->member)
         return;
     hold->member->in_hand--;
     hold->member->finished++;
     hold->member->full = false;
     hold->member = NULL;
+}
+
+/* Nothing but its result remains to be sent. */
+static void leave_member(struct evb_hold *hold)
+{
+    end_trial(hold);
+    free_slot(hold);
+    if (!hold->awaits)
+        return;
+    evb_input_cancel(hold->input);
+    hold->awaits = false;
+    hold->group->awaiting--;
 }
 
 /* ---- telling Redis ---- */
@@ -320,18 +332,48 @@ static void warn_unsettled(struct evb_group *group)
             group->type, group->name.group);
 }
 
+static void acknowledge(struct evb_hold *hold)
+{
+    leave_member(hold);
+    move(hold, &hold->group->acks);
+    evb_group_send_soon(hold->group->all);
+}
+
+static void on_follow_ups(struct evb_input *input, bool safe)
+{
+    struct evb_hold *hold = input->user;
+    if (safe)
+        acknowledge(hold);
+    else
+        evb_group_requeue_hold(hold->group, hold, EVB_BACK_UNBEGUN);
+}
+
+/* A job that waits stays in `hand`, where it is renewed. A trial continues too, so that the next
+ * job that is taken over cannot crash the process before this one is acknowledged. */
+static void acknowledge_when_safe(struct evb_group *group, struct evb_hold *hold)
+{
+    if (!evb_input_await(hold->input, on_follow_ups)) {
+        acknowledge(hold);
+        return;
+    }
+    hold->input->user = hold;
+    hold->awaits = true;
+    group->awaiting++;
+    free_slot(hold);
+    if (group->all->phase >= EVB_GROUPS_SETTLING)
+        evb_group_requeue_hold(group, hold, EVB_BACK_UNBEGUN);
+}
+
 static void on_answer(struct evb_hold *hold)
 {
     struct evb_group *group = hold->group;
-    end_trial(hold);
     if (hold->member) {
         hold->member->timed_out = false;
         evb_prefetch_finish(&hold->member->window, hold->answer != EVB_ANSWER_NOT_CALLED);
     }
     switch (hold->answer) {
     case EVB_ANSWER_HANDLED:
-        leave_member(hold);
-        move(hold, &group->acks);
+        acknowledge_when_safe(group, hold);
         break;
     case EVB_ANSWER_FAILED:
         if (!hold->event && hold->to_handler)
@@ -385,7 +427,7 @@ void evb_group_give_back(struct evb_group *group, const struct evb_member *only,
         struct evb_hold *hold = evb_container(node, struct evb_hold, node);
         if ((only && hold->member != only) || hold->dead)
             continue;
-        if (evb_hold_take_back(hold, begun))
+        if (evb_hold_take_back(hold, begun) || (begun && hold->awaits))
             evb_group_requeue_hold(group, hold, EVB_BACK_UNBEGUN);
         else if (only)
             hold->member = NULL; /* its handler runs on, and answers */

@@ -19,7 +19,7 @@ void evb_group_return(struct evb_group *group, const struct evb_group_hand *hand
 /* Acknowledges an entry that no member can handle. */
 void evb_group_discard(struct evb_group *group, const struct evb_group_hand *hand);
 /* Requeues the jobs that a member (NULL: every member) has not started; with `begun`, also those
- * that it has not finished. Neither counts as an attempt. */
+ * that it has not finished or that wait for follow-ups. None counts as an attempt. */
 void evb_group_give_back(struct evb_group *group, const struct evb_member *only, bool begun);
 void evb_group_send(struct evb_group *group); /* the results collected so far */
 /* After a purge: returns the unstarted jobs up to this entry, which requeue.lua then deletes. */

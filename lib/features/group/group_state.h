@@ -228,6 +228,7 @@ struct evb_group {        /* one for each pair of type and group name */
     struct evb_group_purge purge;
     enum evb_group_presence presence;
 
+    int64_t awaiting;    /* handled jobs in `hand` that wait for their follow-ups */
     int asks;            /* pending commands; see evb_group_run() */
     unsigned warned;     /* evb_group_warning: each is logged once */
     bool has_timeouts;   /* a job with timeout= was delivered */

@@ -85,7 +85,8 @@ static bool begin_call(struct evb_call *call)
 static void end_call(struct evb_call *call, const struct evb_result *result)
 {
     if (result->answer != EVB_ANSWER_NOT_CALLED)
-        call->sub->extra->handled(call->sub, evb_seen_key(call->event));
+        call->sub->extra->handled(call->sub, evb_seen_key(call->event),
+                                  evb_event_input(call->event));
 }
 
 static const struct evb_stage stage = {begin_call, end_call};
@@ -230,7 +231,7 @@ static void leave(struct evb_durable *durable)
 static void look_at(struct evb_durable *durable, bool due)
 {
     char reason[EVB_FAULT_TEXT], why[EVB_FAULT_TEXT + 40];
-    if (atomic_load(&durable->sub->state) == EVB_SUB_ENDED) {
+    if (evb_sub_is_settled(durable->sub)) {
         leave(durable);
     } else if (evb_redis_lacks_history(&durable->part->redis, reason)) {
         snprintf(why, sizeof why, "Redis keeps no history: %s", reason);

@@ -17,6 +17,7 @@
 #include "features/poll.h"
 #include "features/replay/replay.h"
 #include "local/call.h"
+#include "local/follow_up.h"
 #include "redis/shard/access.h"
 #include <stdio.h>
 #include <stdlib.h>
@@ -107,18 +108,24 @@ static void tear(evbus_sub *sub)
         sub->roomy(sub->keeper);
 }
 
-static evbus_event *view(int64_t token, evbus_event *event, uint64_t term)
+/* 0: the event has no position in the history. */
+static uint64_t term_of(const evbus_event *event)
+{
+    return evb_event_input(event) ? event->input->term : 0;
+}
+
+static evbus_event *view(int64_t token, evbus_event *event)
 {
     char fence[24];
     snprintf(fence, sizeof fence, "%lld", (long long)token);
-    return evb_event_view(event, EVB_ATTR_FENCE, fence, term);
+    return evb_event_view(event, EVB_ATTR_FENCE, fence);
 }
 
 /* The token may have increased while the event was queued. A reference; NULL: no memory. */
 static evbus_event *with_token(int64_t token, evbus_event *event)
 {
     bool is_current = strtoll(evbus_event_attr(event, EVB_ATTR_FENCE), NULL, 10) == token;
-    return is_current ? evbus_event_ref(event) : view(token, event, event->term);
+    return is_current ? evbus_event_ref(event) : view(token, event);
 }
 
 /* For an event that view_in_term() has returned. */
@@ -129,7 +136,7 @@ static bool begin_in_term(struct evb_call *call)
     uint64_t key = evb_seen_key(call->event);
     const struct evb_lease *lease = atomic_load(&leader->lease);
     int64_t token = atomic_load(&lease->fence); /* read before the term, so not of a later one */
-    if (call->event->term != atomic_load(&leader->term) || atomic_load(&leader->torn))
+    if (term_of(call->event) != atomic_load(&leader->term) || atomic_load(&leader->torn))
         return not_leading(sub);
     call->view = with_token(token, call->event);
     if (!call->view || !evb_lease_live(lease)) {
@@ -143,7 +150,7 @@ static bool begin_in_term(struct evb_call *call)
         return false;
     if (comes_first(leader, call->event))
         return true;
-    sub->extra->handled(sub, key);
+    sub->extra->handled(sub, key, NULL);
     return false;
 }
 
@@ -160,7 +167,7 @@ static bool begin_now(struct evb_call *call)
     const struct evb_lease *lease = atomic_load(&leader->lease);
     if (!lease || !may_begin(leader, lease))
         return not_leading(sub);
-    call->view = view(atomic_load(&lease->fence), call->event, 0);
+    call->view = view(atomic_load(&lease->fence), call->event);
     if (!call->view) {
         evb_count(sub->metrics, EVB_COUNT_dropped, 1);
         return false;
@@ -170,7 +177,7 @@ static bool begin_now(struct evb_call *call)
 
 static bool begin_call(struct evb_call *call)
 {
-    return call->event->term ? begin_in_term(call) : begin_now(call);
+    return term_of(call->event) ? begin_in_term(call) : begin_now(call);
 }
 
 /* A returned event waits in the backlog again. If its term has ended, it is read from the history.
@@ -186,10 +193,10 @@ static void take_back(struct evb_call *call)
         evb_seen_forget_id(&leader->own, name, length);
         pthread_mutex_unlock(&leader->own_lock);
     }
-    if (!call->event->term)
+    if (!term_of(call->event))
         return;
     evb_progress_return(leader->progress, evb_seen_key(call->event));
-    call->redelivered = call->event->term != atomic_load(&leader->term);
+    call->redelivered = term_of(call->event) != atomic_load(&leader->term);
     if (call->redelivered && atomic_load(&sub->state) == EVB_SUB_LIVE && !evb_sub_is_spent(sub))
         tear(sub);
 }
@@ -198,8 +205,9 @@ static void end_call(struct evb_call *call, const struct evb_result *result)
 {
     if (result->answer == EVB_ANSWER_NOT_CALLED)
         take_back(call);
-    else if (call->event->term)
-        call->sub->extra->handled(call->sub, evb_seen_key(call->event));
+    else if (term_of(call->event))
+        call->sub->extra->handled(call->sub, evb_seen_key(call->event),
+                                  evb_event_input(call->event));
 }
 
 static const struct evb_stage stage = {begin_call, end_call};
@@ -209,7 +217,13 @@ static evbus_event *view_in_term(evbus_sub *sub, evbus_event *event)
 {
     struct evb_leader *leader = evb_leader_of(sub);
     const struct evb_lease *lease = atomic_load(&leader->lease);
-    return view(atomic_load(&lease->fence), event, atomic_load(&leader->term));
+    evbus_event *own = view(atomic_load(&lease->fence), event);
+    if (!own || !evb_input_attach(own, sub)) {
+        evbus_event_unref(own);
+        return NULL;
+    }
+    own->input->term = atomic_load(&leader->term);
+    return own;
 }
 
 /* ---- turns ---- */

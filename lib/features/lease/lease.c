@@ -152,8 +152,7 @@ static void lease_leave(struct evb_lease *lease)
 static bool lease_is_deserted(const struct evb_lease *lease)
 {
     EVB_LIST_EACH(&lease->members, node)
-        if (atomic_load(&evb_container(node, struct evb_lease_member, node)->sub->state) !=
-            EVB_SUB_ENDED)
+        if (!evb_sub_is_settled(evb_container(node, struct evb_lease_member, node)->sub))
             return false;
     return true;
 }
@@ -192,7 +191,7 @@ static bool drop_ended(struct evb_lease *lease)
     char text[EVB_LEASE_PLACE_ROOM];
     EVB_LIST_EACH(&lease->members, node) {
         struct evb_lease_member *member = evb_container(node, struct evb_lease_member, node);
-        if (atomic_load(&member->sub->state) != EVB_SUB_ENDED)
+        if (!evb_sub_is_settled(member->sub))
             continue;
         if (lease->state == EVB_LEASE_LEADS && evb_lease_is_ready(lease) && member->leads &&
             member->place(member, text, sizeof text))
@@ -495,7 +494,7 @@ void evb_lease_question(struct evb_lease *lease, bool leave)
     EVB_LIST_EACH(&lease->members, node) {
         struct evb_lease_member *member = evb_container(node, struct evb_lease_member, node);
         add_checkpoint(&args.values, member);
-        member->over = atomic_load(&member->sub->state) == EVB_SUB_ENDED;
+        member->over = evb_sub_is_settled(member->sub);
         member->asked = (int)lease->asked_count++;
     }
     lease->sent_us = evb_clock_boot_us();

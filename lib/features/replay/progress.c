@@ -249,27 +249,48 @@ void evb_progress_pause(struct evb_progress *progress)
     enter(progress, EVB_PROGRESS_PAUSED);
 }
 
-void evb_progress_recall(struct evb_progress *progress)
+/* Reading continues before this placed event. Lock held. */
+static void reread_from(struct evb_progress *progress, struct pending *first)
 {
     struct evb_cursor *cursor = &progress->cursor;
-    const struct pending *first = NULL;
+    for (struct evb_node *node = &first->node, *next; node != &progress->placed; node = next) {
+        next = node->next;
+        set_placed(progress, pending_of(node), false);
+    }
+    evb_progress_expect_duplicates(progress); /* delivered events will be reread */
+    progress->frontier = first->before;
+    evb_cursor_move(cursor, first->before);
+    cursor->exact = !is_time(first->before);
+    cursor->proven_ms = 0;
+}
+
+void evb_progress_recall(struct evb_progress *progress)
+{
+    struct pending *first = NULL;
     pthread_mutex_lock(&progress->lock);
     EVB_LIST_EACH(&progress->unplaced, node)
         recall(progress, pending_of(node));
-    EVB_LIST_EACH(&progress->placed, node) {
-        struct pending *event = pending_of(node);
-        if (recall(progress, event) && !first)
-            first = event;
-        if (first)
-            set_placed(progress, event, false);
+    EVB_LIST_EACH(&progress->placed, node)
+        if (recall(progress, pending_of(node)) && !first)
+            first = pending_of(node);
+    if (first)
+        reread_from(progress, first);
+    pthread_mutex_unlock(&progress->lock);
+}
+
+/* An unplaced event lies ahead of the cursor already. */
+void evb_progress_redeliver(struct evb_progress *progress, uint64_t key)
+{
+    if (progress->state != EVB_PROGRESS_PAUSED)
+        enter(progress, EVB_PROGRESS_SEEKING);
+    pthread_mutex_lock(&progress->lock);
+    struct pending *event = find_pending(progress, key);
+    if (event) {
+        event->stage = DELIVERED;
+        recall(progress, event);
     }
-    if (first) {
-        evb_progress_expect_duplicates(progress); /* delivered events will be reread */
-        progress->frontier = first->before;
-        evb_cursor_move(cursor, first->before);
-        cursor->exact = !is_time(first->before);
-        cursor->proven_ms = 0;
-    }
+    if (event && event->placed)
+        reread_from(progress, event);
     pthread_mutex_unlock(&progress->lock);
 }
 

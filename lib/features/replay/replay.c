@@ -12,6 +12,7 @@
 #include "bus/metrics_text.h"
 #include "bus/receive.h"
 #include "features/replay/replay_resumable.h"
+#include "local/follow_up.h"
 #include <string.h>
 
 static struct evbus *bus_of(const struct evb_replay *replay)
@@ -55,6 +56,14 @@ struct delivery {
     struct evb_thread *thread; /* of a live event; NULL: it comes from the reader */
 };
 
+/* A reference to what the subscription gets; NULL: no memory. A claim makes its own input. */
+static evbus_event *view_for(const struct evb_replay *replay, evbus_event *event)
+{
+    if (replay->holder->view)
+        return replay->holder->view(replay->sub, event);
+    return replay->sub->hold ? evbus_event_ref(event) : evb_input_alias(event, replay->sub);
+}
+
 static bool deliver(evbus_event *event, void *user)
 {
     const struct delivery *to = user;
@@ -67,11 +76,10 @@ static bool deliver(evbus_event *event, void *user)
         evb_sub_deliver(sub, event, to->how & ~(unsigned)EVB_GIVEN, to->thread);
         return true;
     }
-    const struct evb_replay_holder *holder = replay->holder;
-    evbus_event *view = holder && holder->view ? holder->view(sub, event) : event;
+    evbus_event *view = replay->holder ? view_for(replay, event) : event;
     bool taken = view && (to->thread ? evb_sub_offer(sub, view, to->how, to->thread)
                                      : evb_deliver_offer(sub->keeper, sub, view, to->how));
-    if (view != event)
+    if (replay->holder)
         evbus_event_unref(view);
     return taken;
 }
@@ -102,10 +110,31 @@ static enum evb_taken offer(struct evb_replay *replay, evbus_event *event, unsig
                               &(struct delivery){replay, how, thread});
 }
 
-static void on_handled(evbus_sub *sub, uint64_t key)
+static void complete(evbus_sub *sub, uint64_t key)
 {
     if (evb_progress_complete(&evb_replay_of(sub)->progress, key))
         evb_bus_progress(sub->keeper);
+}
+
+/* If a follow-up is lost, the event stays pending, and the checkpoint stays before it. */
+static void on_follow_ups(struct evb_input *input, bool safe)
+{
+    struct evb_replay *replay = evb_replay_of(input->sub);
+    if (safe) {
+        complete(input->sub, input->key);
+    } else if (!evb_replay_is_over(replay)) {
+        evb_progress_redeliver(&replay->progress, input->key);
+        evb_replay_set_replaying(replay, true);
+        evb_bus_progress(bus_of(replay));
+    }
+}
+
+static void on_handled(evbus_sub *sub, uint64_t key, struct evb_input *input)
+{
+    if (input)
+        input->key = key;
+    if (!evb_input_await(input, on_follow_ups))
+        complete(sub, key);
 }
 
 /* ---- reading ---- */
@@ -401,7 +430,7 @@ static void look(struct evbus *bus)
         if (works && progress->state != EVB_PROGRESS_LIVE)
             advance(replay);
         if (progress->checkpoints
-                ? atomic_load(&replay->sub->state) == EVB_SUB_ENDED
+                ? evb_sub_is_settled(replay->sub)
                 : evb_replay_is_over(replay) || progress->state == EVB_PROGRESS_LIVE)
             let_go(replay);
     }

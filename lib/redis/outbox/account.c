@@ -4,6 +4,7 @@
 #include "base/err.h"
 #include "base/list.h"
 #include "config/config.h"
+#include "local/flow.h"
 #include <evbus.h>
 #include <stdio.h>
 
@@ -58,6 +59,27 @@ bool evb_account_admit(struct evb_account *account, size_t size)
 {
     return count(account, &account->owed, size, with_slack(account, event_limit(account)),
                  with_slack(account, byte_limit(account)));
+}
+
+int64_t evb_account_share(const struct evb_account *account, size_t size)
+{
+    if (size > (uint64_t)account->max_bytes)
+        return EVB_WHOLE_OUTBOX + 1;
+    int64_t by_count = EVB_WHOLE_OUTBOX / account->max_events;
+    int64_t by_size =
+        (int64_t)((double)size / (double)account->max_bytes * (double)EVB_WHOLE_OUTBOX);
+    return by_count > by_size ? by_count : by_size;
+}
+
+bool evb_account_admit_follow_up(struct evb_account *account, size_t size, bool may_exceed)
+{
+    int64_t share = evb_account_share(account, size);
+    if (atomic_fetch_add(&account->reserved, share) + share > EVB_WHOLE_OUTBOX && !may_exceed) {
+        atomic_fetch_sub(&account->reserved, share);
+        return false;
+    }
+    evb_account_admit_promised(account, size, true);
+    return true;
 }
 
 bool evb_account_admit_report(struct evb_account *account, size_t size)

@@ -38,6 +38,8 @@ struct evb_account {
     /* reserved by events that have no outcome yet */
     struct evb_room owed;    /* events for Redis; briefly also those being refused */
     struct evb_room reports; /* reports of events that do not go to Redis */
+    _Atomic int64_t reserved; /* the share of `owed` that follow-ups have reserved (local/flow.h) */
+    _Atomic int64_t follow_ups; /* events in `owed` that follow an input */
     struct evb_losses lost;
     struct evb_room backlog; /* replaces a limit that is lower: see evb_account_keep_backlog() */
 
@@ -45,6 +47,7 @@ struct evb_account {
     struct evb_node outboxes;
     int outbox_count;
     bool high;
+    bool closing; /* follow-ups expire like other events */
 };
 
 void evb_account_init(struct evb_account *account, void (*water)(bool high, void *user),
@@ -55,6 +58,11 @@ int64_t evb_account_bytes(const struct evb_account *account);
 
 /* Reserves room for an event. False: there is none. */
 bool evb_account_admit(struct evb_account *account, size_t size);
+/* The part of the outbox that an event of `size` bytes takes, by the limit that it weighs on more. */
+int64_t evb_account_share(const struct evb_account *account, size_t size);
+/* Reserves room for a follow-up, however many other events there are. False: follow-ups alone fill
+ * the outbox, and `may_exceed` is not set. */
+bool evb_account_admit_follow_up(struct evb_account *account, size_t size, bool may_exceed);
 /* Reserves room for a report without an outbox entry, under any policy. False: there is none. */
 bool evb_account_admit_report(struct evb_account *account, size_t size);
 /* Reserves room that the caller has already accounted for, so it cannot fail: for an event if

@@ -45,6 +45,8 @@ struct evb_item {
     struct evb_outbox *outbox; /* borrowed: for `job` */
     struct evb_slot *slot;     /* borrowed: its record in the outbox file (ring.h); NULL: none */
     evbus_event *event;        /* ref; only with a report */
+    struct evb_input *input;   /* ref: it is a follow-up of this one, until its outcome; or NULL */
+    int64_t share;             /* with `input`: its part of the outbox (local/flow.h) */
     size_t size;               /* bytes reserved */
     int64_t accepted_ms;       /* monotonic; once acknowledged, the time of that */
     int64_t accepted_us;       /* the same in microseconds; 0: not measured */
@@ -66,6 +68,8 @@ struct evb_item {
     bool direct;         /* it is addressed to a single bus */
     bool past;           /* an earlier process published it */
     bool follow_up;      /* a job published it: no backlog limit refuses it */
+    bool reserved;       /* a follow-up that is never evicted */
+    bool awaited;        /* `input` waits for its outcome */
 
     /* loop only, like the fields at the end */
     bool scripted;  /* its last command was a call of the script, not PUBLISH */

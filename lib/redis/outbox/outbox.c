@@ -5,6 +5,7 @@
 #include "base/err.h"
 #include "base/thread.h"
 #include "config/config.h"
+#include "local/follow_up.h"
 
 enum evb_admission evb_outbox_admit(struct evb_outbox *outbox, size_t size)
 {
@@ -194,6 +195,24 @@ static void count_outcome(struct evb_outbox *outbox, const struct evb_item *item
     outbox->with_ttl -= item->expires_ms != INT64_MAX;
 }
 
+/* Repeating the input would not help against a refusal that is final. */
+static enum evb_fate fate_of(int outcome, int error)
+{
+    bool refused = outcome == EVBUS_FAILED && error != EVBUS_ECLOSED && error != EVBUS_ENOMEM;
+    return outcome == EVBUS_ACKED || refused ? EVB_FATE_SETTLED
+           : outcome == EVBUS_EVICTED        ? EVB_FATE_EVICTED
+                                             : EVB_FATE_UNCONFIRMED;
+}
+
+static void release_input(struct evb_outbox *outbox, struct evb_item *item, enum evb_fate fate)
+{
+    if (item->reserved)
+        atomic_fetch_sub(&outbox->account->reserved, item->share);
+    atomic_fetch_sub(&outbox->account->follow_ups, 1);
+    evb_input_remove(item->input, item->share, item->awaited, fate);
+    item->input = NULL;
+}
+
 void evb_outbox_finish(struct evb_outbox *outbox, struct evb_item *item, int outcome, int error,
                        int64_t receivers)
 {
@@ -213,6 +232,8 @@ void evb_outbox_finish(struct evb_outbox *outbox, struct evb_item *item, int out
             outbox->scheduled(outbox, item->delay_us ? item->end_boot_us / 1000 : item->due_ms,
                               item->delay_us != 0);
         release(outbox, item);
+        if (item->input)
+            release_input(outbox, item, fate_of(outcome, error));
     }
     outbox->doubtful = item->sent == EVB_ITEM_IN_DOUBT;
     report(outbox, item, outcome, error, receivers);
@@ -295,7 +316,7 @@ int64_t evb_outbox_end_ms(const struct evb_outbox *outbox, const struct evb_item
 {
     if (item->sent != EVB_ITEM_UNSENT || item->mark)
         return INT64_MAX;
-    bool ages = outbox->max_age_ms > 0 && !item->slot;
+    bool ages = outbox->max_age_ms > 0 && !item->slot && (!item->input || outbox->account->closing);
     int64_t by_age = ages ? item->accepted_ms + outbox->max_age_ms : INT64_MAX;
     return item->expires_ms < by_age ? item->expires_ms : by_age;
 }
@@ -334,8 +355,9 @@ void evb_outbox_expire(struct evb_outbox *outbox)
 {
     int64_t now_ms = evb_clock_mono_ms();
     outbox->soonest_ms = INT64_MAX;
-    evb_outbox_find(outbox, EVB_FIND_UNSENT);
-    EVB_OUTBOX_EACH(outbox, EVB_FIND_UNSENT, node) {
+    enum evb_outbox_cursor from = outbox->account->closing ? EVB_FIND_QUEUED : EVB_FIND_UNSENT;
+    evb_outbox_find(outbox, from);
+    EVB_OUTBOX_EACH(outbox, from, node) {
         struct evb_item *item = evb_item_of(node);
         int64_t end_ms =
             item->state == EVB_ITEM_QUEUED ? evb_outbox_end_ms(outbox, item) : INT64_MAX;
@@ -348,4 +370,13 @@ void evb_outbox_expire(struct evb_outbox *outbox)
             break; /* later items are younger */
     }
     evb_outbox_finish_flushes(outbox);
+}
+
+void evb_outbox_begin_closing(struct evb_account *account)
+{
+    account->closing = true;
+    if (atomic_load(&account->follow_ups) == 0)
+        return;
+    EVB_LIST_EACH(&account->outboxes, node)
+        evb_container(node, struct evb_outbox, node)->soonest_ms = 0; /* forces an expiry scan */
 }

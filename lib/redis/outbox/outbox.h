@@ -44,7 +44,7 @@ enum evb_outbox_cursor {
     EVB_FIND_OWED,    /* not in the window */
     EVB_FIND_WRITTEN, /* valid while a reply is pending */
     EVB_FIND_QUEUED,
-    EVB_FIND_UNSENT, /* queued, and Redis cannot have it */
+    EVB_FIND_UNSENT, /* queued, Redis cannot have it, and it may be evicted */
     EVB_OUTBOX_CURSORS
 };
 
@@ -122,6 +122,8 @@ void evb_outbox_trim(struct evb_outbox *outbox);
 /* Records in the outbox file where the window of all the account's outboxes begins. */
 void evb_outbox_save_window(struct evb_outbox *outbox);
 void evb_outbox_expire(struct evb_outbox *outbox);
+/* The bus is closing: follow-ups expire from now on, in all the account's outboxes. */
+void evb_outbox_begin_closing(struct evb_account *account);
 void evb_outbox_abandon(struct evb_outbox *outbox, int error); /* the bus ends: FAILED or UNKNOWN */
 
 static inline bool evb_outbox_settled(const struct evb_outbox *outbox)
@@ -212,7 +214,7 @@ static inline bool evb_outbox_stops_at(enum evb_outbox_cursor cursor, const stru
     case EVB_FIND_QUEUED:
         return item->state == EVB_ITEM_QUEUED;
     default:
-        return item->state == EVB_ITEM_QUEUED && item->sent == EVB_ITEM_UNSENT;
+        return item->state == EVB_ITEM_QUEUED && item->sent == EVB_ITEM_UNSENT && !item->reserved;
     }
 }
 

@@ -197,15 +197,13 @@ START_TEST(a_view)
     for (int i = 0; names[i]; i++)
         evbus_event_set_attr(event, names[i], "old");
     ck_assert_int_eq(evb_event_freeze(event, "0123456789abcdef", "me"), 0);
-    evbus_event *view = evb_event_view(event, "n", "17", 3),
-                *plain = evb_event_view(event, "x", "", 0);
+    evbus_event *view = evb_event_view(event, "n", "17"), *plain = evb_event_view(event, "x", "");
     ck_assert(view && plain);
     ck_assert_str_eq(evbus_event_attr(view, "n"), "17");
     ck_assert_str_eq(evbus_event_attr(view, "a"), "old");
     ck_assert_int_eq(evbus_event_attr_count(view), 2);
     ck_assert_int_eq(evbus_event_attr_count(plain), 3);
     ck_assert_str_eq(evbus_event_attr(event, "n"), "old");
-    ck_assert_uint_eq(view->term, 3);
     ck_assert_str_eq(evbus_event_id(view), evbus_event_id(event));
     ck_assert_str_eq(evbus_event_type(view), "t.x");
     ck_assert_str_eq(evbus_event_data(view, NULL), "{\"a\":1}");

@@ -188,8 +188,8 @@ START_TEST(views_share)
 {
     evbus_event *event = make(order);
     ck_assert_int_eq(evb_event_freeze(event, NODE, NULL), 0);
-    evbus_event *view = evb_event_view(event, "evbus.fence", "1", 1);
-    evbus_event *further = evb_event_view(view, "evbus.fence", "2", 2);
+    evbus_event *view = evb_event_view(event, "evbus.fence", "1");
+    evbus_event *further = evb_event_view(view, "evbus.fence", "2");
     const char *id = evbus_event_field(further, "task.id");
     ck_assert_str_eq(id, "7");
     ck_assert_ptr_eq(evbus_event_field(view, "task.id"), id);

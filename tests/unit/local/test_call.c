@@ -15,7 +15,7 @@ static void note(char who, int what)
 static bool begin_outer(struct evb_call *call)
 {
     note('o', 4);
-    call->view = evb_event_view(call->event, "seen", "yes", 0);
+    call->view = evb_event_view(call->event, "seen", "yes");
     return true;
 }
 

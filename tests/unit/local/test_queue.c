@@ -439,8 +439,9 @@ static void tell(uint64_t number)
         told[at] = number;
 }
 
-static void on_handled(evbus_sub *one, uint64_t key)
+static void on_handled(evbus_sub *one, uint64_t key, struct evb_input *input)
 {
+    (void)input;
     atomic_fetch_add(&answered_wrong, one != sub);
     tell(key >> 2 & UINT32_MAX); /* the number in its position */
 }

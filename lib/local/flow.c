@@ -1,0 +1,81 @@
+/* flow.c - decides whether a subscription may start another event. Any thread. */
+#include "local/flow.h"
+#include "base/clock.h"
+
+static bool is_exempt(const struct evb_flow *flow)
+{
+    return atomic_load(&flow->ended) ||
+           (flow->runs_offline && atomic_load(flow->all->mode) == EVBUS_MODE_DEGRADED);
+}
+
+/* `pending` can exceed `reserved`: its follow-ups may be in the outbox of another bus. */
+static bool has_room(const struct evb_flow *flow, int64_t pending, int running)
+{
+    int64_t expected = atomic_load(&flow->expected), half = EVB_WHOLE_OUTBOX / 2;
+    if (pending > 0 && (pending >= half || atomic_load(flow->all->reserved) >= half))
+        return false;
+    return expected == 0 || running < (EVB_WHOLE_OUTBOX - pending) / expected;
+}
+
+void evb_flow_resume(struct evb_flow *flow)
+{
+    if (atomic_load(&flow->resume_below) == 0 || atomic_exchange(&flow->posted, true))
+        return;
+    flow->post(flow);
+}
+
+/* The conditions are read again after blocking, because another thread may have changed them before
+ * it could see the block. */
+bool evb_flow_admits(struct evb_flow *flow, int running)
+{
+    int64_t pending = atomic_load(&flow->pending), below = 0;
+    if (has_room(flow, pending, running) || is_exempt(flow))
+        return true;
+    if (pending == 0)
+        return false;
+    if (!atomic_load(&flow->resume_below))
+        atomic_store(&flow->progress_ms, evb_clock_rough_ms());
+    if (atomic_compare_exchange_strong(&flow->resume_below, &below, pending / 2 + 1))
+        below = pending / 2 + 1;
+    if (atomic_load(&flow->pending) < below || is_exempt(flow))
+        evb_flow_resume(flow);
+    return false;
+}
+
+void evb_flow_release(struct evb_flow *flow, int64_t share)
+{
+    int64_t pending = atomic_fetch_sub(&flow->pending, share) - share;
+    int64_t below = atomic_load(&flow->resume_below);
+    if (below)
+        atomic_store(&flow->progress_ms, evb_clock_rough_ms());
+    if (pending < below)
+        evb_flow_resume(flow);
+}
+
+void evb_flow_note_call(struct evb_flow *flow, int64_t output, bool overflowed)
+{
+    enum { NEGLIGIBLE = 4096 }; /* calls for each outbox */
+    int64_t expected = atomic_load(&flow->expected), decayed = expected - expected / 8;
+    if (overflowed && output > expected)
+        atomic_store(&flow->expected, output < EVB_WHOLE_OUTBOX ? output : EVB_WHOLE_OUTBOX);
+    else if (!overflowed && output < decayed)
+        atomic_store(&flow->expected, decayed > EVB_WHOLE_OUTBOX / NEGLIGIBLE ? decayed : 0);
+}
+
+bool evb_flow_may_exceed(const struct evb_flow *flow, int64_t share)
+{
+    return atomic_load(&flow->expected) > 0 &&
+           atomic_load(&flow->pending) + share <= EVB_WHOLE_OUTBOX;
+}
+
+bool evb_flow_is_blocked(const struct evb_flow *flow)
+{
+    return atomic_load(&flow->resume_below) != 0;
+}
+
+int64_t evb_flow_stalled_ms(const struct evb_flow *flow)
+{
+    if (!atomic_load(&flow->resume_below))
+        return 0;
+    return evb_clock_rough_ms() - atomic_load(&flow->progress_ms);
+}

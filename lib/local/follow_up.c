@@ -1,0 +1,293 @@
+/* follow_up.c - counts the follow-ups of inputs, and completes the inputs that wait for them. */
+#include "local/follow_up.h"
+#include "base/alloc.h"
+#include "base/fork.h"
+
+static struct evb_flow *flow_of(const struct evb_input *input)
+{
+    return input->sub->extra->flow;
+}
+
+static bool is_inherited(const struct evb_input *input)
+{
+    return input->sub->generation != evb_fork_generation();
+}
+
+static void input_free(struct evb_input *input)
+{
+    if (is_inherited(input)) /* its locks may have been held at the fork */
+        return;
+    evb_input_unref(atomic_load(&input->batch));
+    evb_sub_unref(input->sub);
+    evb_free(input);
+}
+
+static struct evb_input *input_new(evbus_sub *sub)
+{
+    struct evb_input *input = evb_alloc(sizeof *input);
+    if (!input)
+        return NULL;
+    *input = (struct evb_input){
+        .refs = 1, .free = input_free, .sub = sub, .is_job = sub->source == EVB_SOURCE_GROUP};
+    evb_sub_ref(sub);
+    return input;
+}
+
+bool evb_input_attach(evbus_event *event, evbus_sub *sub)
+{
+    event->input = input_new(sub);
+    event->is_input = event->input != NULL;
+    return event->input != NULL;
+}
+
+evbus_event *evb_input_alias(evbus_event *event, evbus_sub *sub)
+{
+    evbus_event *alias = evb_event_alias(event);
+    if (!alias || !evb_input_attach(alias, sub)) {
+        evbus_event_unref(alias);
+        return NULL;
+    }
+    alias->size = event->size; /* an event that fits the backlog's limit must still fit */
+    return alias;
+}
+
+void evb_input_close(struct evb_input *input)
+{
+    if (input)
+        atomic_store_explicit(&input->closed, true, memory_order_relaxed);
+}
+
+/* ---- waiting ---- */
+
+/* True: `waiter` is posted when the follow-ups of `input` have left the outbox. */
+static bool wait_for(struct evb_input *input, struct evb_input *waiter)
+{
+    if (!input || atomic_load(&input->unsafe) == 0)
+        return false;
+    pthread_mutex_lock(&input->sub->lock);
+    bool waits = atomic_load(&input->unsafe) > 0;
+    if (waits) {
+        waiter->next_waiter = input->waiters;
+        input->waiters = waiter;
+    }
+    pthread_mutex_unlock(&input->sub->lock);
+    return waits;
+}
+
+static bool enlist(struct evb_input *input)
+{
+    return wait_for(input, input) || wait_for(atomic_load(&input->batch), input);
+}
+
+/* The holder of an ended subscription's lease waits for this before it saves the checkpoint. */
+static void stop_waiting(struct evb_input *input)
+{
+    struct evb_flow *flow = flow_of(input);
+    atomic_fetch_sub(&flow->all->waiting, 1);
+    if (atomic_fetch_sub(&flow->waiting, 1) == 1 && atomic_load(&flow->ended))
+        input->sub->roomy(input->sub->keeper);
+    evb_input_unref(input);
+}
+
+static void post(struct evb_input *input)
+{
+    if (!flow_of(input)->all->post(input->sub->keeper, &input->job))
+        stop_waiting(input);
+}
+
+/* Whether all its follow-ups have left the outbox for Redis. */
+static bool is_clear(const struct evb_input *input)
+{
+    return !input || (atomic_load(&input->unsafe) == 0 && !atomic_load(&input->overflowed) &&
+                      !atomic_load(&input->lost));
+}
+
+/* Reports a loss. True: the input must be redelivered. */
+static bool must_repeat(const struct evb_input *input)
+{
+    if (is_clear(input))
+        return false;
+    bool overflowed = atomic_load(&input->overflowed), lost = atomic_load(&input->lost);
+    bool too_much = overflowed && atomic_load(&input->output) > EVB_WHOLE_OUTBOX;
+    if (overflowed || lost)
+        flow_of(input)->all->report(input->sub, too_much     ? EVB_FLOW_TOO_MUCH
+                                                : overflowed ? EVB_FLOW_OVERFLOW
+                                                             : EVB_FLOW_UNCONFIRMED);
+    return lost || (overflowed && !too_much);
+}
+
+static void note_call(const struct evb_input *input)
+{
+    const struct evb_input *batch = atomic_load(&input->batch);
+    const struct evb_input *call = batch && atomic_load(&batch->output) ? batch : input;
+    evb_flow_note_call(flow_of(input), atomic_load(&call->output), atomic_load(&call->overflowed));
+}
+
+static void finish_job(struct evb_job *job)
+{
+    struct evb_input *input = evb_container(job, struct evb_input, job);
+    if (input->done && enlist(input))
+        return;
+    note_call(input);
+    if (input->done)
+        input->done(input, !must_repeat(input) && !must_repeat(atomic_load(&input->batch)));
+    stop_waiting(input);
+}
+
+bool evb_input_await(struct evb_input *input, void (*done)(struct evb_input *input, bool safe))
+{
+    if (!input)
+        return false;
+    evb_input_close(input);
+    if (is_clear(input) && is_clear(atomic_load(&input->batch))) {
+        note_call(input);
+        return false;
+    }
+    input->done = done;
+    input->job.run = finish_job;
+    atomic_fetch_add(&flow_of(input)->waiting, 1);
+    atomic_fetch_add(&flow_of(input)->all->waiting, 1);
+    if (!enlist(evb_input_ref(input)))
+        post(input);
+    return true;
+}
+
+void evb_input_cancel(struct evb_input *input)
+{
+    if (input)
+        input->done = NULL;
+}
+
+/* ---- follow-ups ---- */
+
+static bool is_open(const struct evb_input *input)
+{
+    return input && !atomic_load_explicit(&input->closed, memory_order_relaxed) &&
+           !is_inherited(input);
+}
+
+static struct evb_input *find_pulled(struct evb_thread *thread, const void *bus)
+{
+    struct evb_thread_input *pull = &thread->pull;
+    pthread_mutex_lock(&pull->lock);
+    struct evb_input *input = pull->life == atomic_load(&thread->life) ? pull->input : NULL;
+    input = is_open(input) && input->sub->keeper == bus ? evb_input_ref(input) : NULL;
+    pthread_mutex_unlock(&pull->lock);
+    return input;
+}
+
+struct evb_input *evb_input_find(const void *bus, const evbus_event *event)
+{
+    struct evb_thread *thread = evb_thread_known;
+    if (is_open(event->input))
+        return evb_input_ref(event->input);
+    if (!thread)
+        return NULL;
+    for (const struct evb_handling *call = thread->handling; call; call = call->outer)
+        if (call->bus == bus && is_open(evb_event_input(call->event)))
+            return evb_input_ref(call->event->input);
+    return atomic_load_explicit(&thread->pull.queue, memory_order_relaxed)
+               ? find_pulled(thread, bus)
+               : NULL;
+}
+
+bool evb_input_is_job(const void *bus, const evbus_event *event)
+{
+    const struct evb_thread *thread = evb_thread_known;
+    if (event->input && event->input->is_job)
+        return true;
+    if (!thread)
+        return false;
+    for (const struct evb_handling *call = thread->handling; call; call = call->outer)
+        if (call->bus == bus && evb_event_input(call->event) && call->event->input->is_job)
+            return true;
+    for (int i = 0; i < EVB_PULLED_SLOTS; i++) {
+        const struct evb_pulled *pulled = &thread->pulled[i];
+        if (pulled->is_job && pulled->bus == bus && atomic_load(&pulled->queue) &&
+            atomic_load(&pulled->refs) > 0)
+            return true;
+    }
+    return false;
+}
+
+void evb_input_add(struct evb_input *input, int64_t share, bool awaited)
+{
+    if (atomic_load(&input->output) <= EVB_WHOLE_OUTBOX) /* it only matters up to there */
+        atomic_fetch_add(&input->output, share);
+    atomic_fetch_add(&flow_of(input)->pending, share);
+    if (awaited)
+        atomic_fetch_add(&input->unsafe, 1);
+}
+
+static void post_waiters(struct evb_input *input)
+{
+    struct evb_input *waiter = NULL, *next;
+    pthread_mutex_lock(&input->sub->lock);
+    if (atomic_load(&input->unsafe) == 0) {
+        waiter = input->waiters;
+        input->waiters = NULL;
+    }
+    pthread_mutex_unlock(&input->sub->lock);
+    for (; waiter; waiter = next) {
+        next = waiter->next_waiter;
+        post(waiter);
+    }
+}
+
+void evb_input_remove(struct evb_input *input, int64_t share, bool awaited, enum evb_fate fate)
+{
+    if (fate == EVB_FATE_EVICTED) {
+        atomic_store(&input->overflowed, true);
+        evb_flow_note_call(flow_of(input), atomic_load(&input->output), true);
+    } else if (fate == EVB_FATE_UNCONFIRMED && awaited) {
+        atomic_store(&input->lost, true);
+    }
+    if (awaited && atomic_fetch_sub(&input->unsafe, 1) == 1)
+        post_waiters(input);
+    evb_flow_release(flow_of(input), share);
+    evb_input_unref(input);
+}
+
+/* ---- threads that take inputs from a queue ---- */
+
+/* Replaces the thread's input, unless `only` is set and that is from another queue. Takes the
+ * reference to `input`. */
+static void replace_pull(struct evb_thread *thread, const evbus_queue *only,
+                         struct evb_input *input)
+{
+    struct evb_thread_input *pull = &thread->pull;
+    struct evb_input *old = NULL;
+    pthread_mutex_lock(&pull->lock);
+    if (!only || atomic_load(&pull->queue) == only) {
+        old = pull->input;
+        pull->input = input;
+        pull->life = atomic_load(&thread->life);
+        atomic_store(&pull->queue, input ? input->sub->queue : NULL);
+    }
+    pthread_mutex_unlock(&pull->lock);
+    evb_input_unref(old);
+}
+
+/* Without memory for a batch, only the last input has the thread's follow-ups. */
+void evb_input_note_pull(struct evb_thread *thread, evbus_event *const events[], int count)
+{
+    struct evb_input *last = NULL;
+    int inputs = 0;
+    for (int i = 0; i < count; i++)
+        if (evb_event_input(events[i])) {
+            last = events[i]->input;
+            inputs++;
+        }
+    struct evb_input *batch = inputs > 1 ? input_new(last->sub) : NULL;
+    for (int i = 0; batch && i < count; i++)
+        if (evb_event_input(events[i]))
+            atomic_store(&events[i]->input->batch, evb_input_ref(batch));
+    if (last)
+        replace_pull(thread, NULL, batch ? batch : evb_input_ref(last));
+}
+
+void evb_input_end_pull(struct evb_thread *thread, const evbus_queue *queue)
+{
+    if (atomic_load(&thread->pull.queue) == queue)
+        replace_pull(thread, queue, NULL);
+}
