@@ -41,7 +41,7 @@ struct evb_closing { /* the progress of close.c; loop only */
     unsigned admitted;                  /* the bus's count when the last flush started */
     unsigned operations;                /* of the bus's `flights`, at the last check */
     int64_t inputs_until_ms; /* monotonic: the end of the wait for inputs; 0: not begun */
-    int64_t untaken_ms; /* monotonic: since when their backlog has not moved; 0: it has */
+    int64_t untaken_ms;      /* monotonic: since when their backlog has not moved; 0: it has */
 };
 
 struct evbus {

@@ -38,12 +38,12 @@ struct evb_publish {
     struct evb_input *input;    /* ref: the event is its follow-up; or NULL */
     enum evb_route route;
     bool reserved; /* a follow-up for which the outbox has made room */
-    bool history; /* the caller allows the history to keep the event */
-    bool kept;    /* the history will store the event */
-    bool later;   /* a scheduled event: Redis holds it until it is due */
-    bool away;    /* dropped because Redis is unreachable and outbox.full=off */
-    size_t size;  /* bytes reserved */
-    int bits;     /* EVBUS_SENT_REDIS, EVBUS_SENT_OUTBOX or 0 */
+    bool history;  /* the caller allows the history to keep the event */
+    bool kept;     /* the history will store the event */
+    bool later;    /* a scheduled event: Redis holds it until it is due */
+    bool away;     /* dropped because Redis is unreachable and outbox.full=off */
+    size_t size;   /* bytes reserved */
+    int bits;      /* EVBUS_SENT_REDIS, EVBUS_SENT_OUTBOX or 0 */
 };
 
 /* Checks size and JSON; `serialised`: the data will leave the process. 0, EVBUS_ETOOBIG or

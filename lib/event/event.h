@@ -7,8 +7,8 @@
 #include "base/clock.h"
 #include "base/map.h"
 #include "base/thread.h"
+#include "event/event_input.h"
 #include "event/event_uuid.h"
-#include "event/input.h"
 #include "event/position.h"
 #include <evbus.h>
 #include <stdatomic.h>
@@ -138,9 +138,9 @@ struct evbus_event {
     struct evb_text type, version, source, node, correlation;
     struct evb_text
         id; /* given or received; ptr NULL: id_text, a UUIDv7 drawn when first asked for */
-    struct evb_attr *attrs; /* owned array, in a piece of its own */
+    struct evb_attr *attrs;  /* owned array, in a piece of its own */
     struct evb_input *input; /* ref: the one that it is, or else that it follows; or NULL */
-    char *spare;            /* what is left of body */
+    char *spare;             /* what is left of body */
     char node_text[EVB_NODE_LENGTH + 1];
     char id_text[EVB_ID_TEXT];     /* under text_state */
     char time_text[EVB_TIME_TEXT]; /* under text_state */

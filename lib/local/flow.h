@@ -1,5 +1,5 @@
 /*
- * flow.h - flow control for a subscription whose events are inputs (event/input.h). It starts no
+ * flow.h - flow control for a subscription whose events are inputs (event/event_input.h). It starts no
  * event while its follow-ups wait in an outbox that follow-ups have half filled. A subscription
  * without waiting follow-ups is never blocked, so the last stage of a chain always drains.
  *

@@ -1,11 +1,11 @@
 /*
- * follow_up.h - ties published events to the input (event/input.h) that they were published for,
+ * follow_up.h - ties published events to the input (event/event_input.h) that they were published for,
  * and delays its acknowledgement until they are safe. One mechanism for groups, claims and
  * checkpoints. Any thread, unless noted. Lock: the subscription's.
  */
 #ifndef EVB_FOLLOW_UP_H
 #define EVB_FOLLOW_UP_H
-#include "event/input.h"
+#include "event/event_input.h"
 #include "local/sub.h"
 
 enum evb_fate {                   /* of a follow-up that has left the outbox */

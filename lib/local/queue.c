@@ -22,7 +22,7 @@ struct evb_in_hand {
     evbus_sub *sub; /* ref */
     uint64_t key;
     struct evb_input *input; /* ref; or NULL */
-    evbus_event *event; /* ref; NULL: `key` is all that is told */
+    evbus_event *event;      /* ref; NULL: `key` is all that is told */
     const struct evb_thread *thread;
     unsigned life; /* of its record */
 };
@@ -160,8 +160,8 @@ bool evb_queue_is_busy(evbus_queue *queue)
             has_consumer = true;
             held = held || atomic_load(&pulled->refs) > 0;
         }
-    bool expected = has_consumer &&
-                    (queue->fifo.count > 0 || queue->in_hand || !evb_list_empty(&queue->parked));
+    bool expected = has_consumer && (queue->fifo.count > 0 || queue->in_hand ||
+                                     !evb_list_empty(&queue->parking.flows));
     if (held || !expected || queue->pulled || !queue->active_ms)
         queue->active_ms = now_ms;
     queue->pulled = false;
@@ -190,52 +190,6 @@ static void drop_answers(evbus_queue *queue)
     struct evb_fifo_item item;
     while (take_answers(queue, &item, 1) > 0)
         evbus_event_unref(item.event);
-}
-
-/* ---- flow control; lock held ---- */
-
-/* Sets aside the inputs of blocked subscriptions, so that they do not delay the queue's other
- * events. Returns the number of remaining items. */
-static int park_blocked(evbus_queue *queue, struct evb_fifo_item *items, int count)
-{
-    int kept = 0;
-    for (int i = 0; i < count; i++) {
-        struct evb_input *input = evb_event_input(items[i].event);
-        struct evb_flow *flow = input ? input->sub->extra->flow : NULL;
-        if (!flow || (!atomic_load(&flow->has_parked) && evb_flow_admits(flow, 0))) {
-            items[kept++] = items[i];
-            continue;
-        }
-        input->event = items[i].event;
-        evb_list_push(&flow->parked, &input->node);
-        if (!atomic_exchange(&flow->has_parked, true))
-            evb_list_push(&queue->parked, &flow->node);
-    }
-    return kept;
-}
-
-/* Takes up to `max` parked events of one subscription: any with `all`, else one that may start. */
-static int take_parked(evbus_queue *queue, struct evb_fifo_item *items, int max, bool all)
-{
-    int n = 0;
-    EVB_LIST_EACH(&queue->parked, node) {
-        struct evb_flow *flow = evb_container(node, struct evb_flow, node);
-        if (!all && !evb_flow_admits(flow, 0))
-            continue;
-        for (; n < max && !evb_list_empty(&flow->parked); n++) {
-            struct evb_input *input = evb_container(flow->parked.next, struct evb_input, node);
-            evb_list_remove(&input->node);
-            items[n] = (struct evb_fifo_item){.event = input->event, .sub = flow->sub};
-        }
-        if (evb_list_empty(&flow->parked)) {
-            evb_list_remove(node);
-            atomic_store(&flow->has_parked, false);
-            queue->starved = true; /* its source has found no room meanwhile */
-        }
-        break;
-    }
-    queue->resumes = n > 0 && !evb_list_empty(&queue->parked);
-    return n;
 }
 
 /* ---- the queue ---- */
@@ -276,7 +230,7 @@ evbus_queue *evb_queue_new(int64_t max_events, int64_t max_bytes, int full)
     evb_list_init(&queue->node);
     evb_list_init(&queue->members);
     evb_list_init(&queue->ready);
-    evb_list_init(&queue->parked);
+    evb_list_init(&queue->parking.flows);
     queue->fds[0] = queue->fds[1] = -1;
     queue->answers_end = &queue->answers;
     evb_lock_init(&queue->lock);
@@ -352,7 +306,7 @@ static void signal_clear(evbus_queue *queue)
 static bool is_empty(const evbus_queue *queue)
 {
     return queue->fifo.count == 0 && !queue->answers && evb_list_empty(&queue->ready) &&
-           !queue->resumes;
+           !queue->parking.resumes;
 }
 
 static struct evb_fill fill_of(const evbus_queue *queue)
@@ -494,7 +448,7 @@ static void queue_ready(evbus_queue *queue, evbus_sub *sub)
     if (is_new && explicit)
         evb_list_push(&queue->ready, &explicit->ready);
     else if (is_new)
-        queue->resumes = true;
+        queue->parking.resumes = true;
     if (filled)
         signal_set(queue);
     pthread_mutex_unlock(&queue->lock);
@@ -592,7 +546,7 @@ void evb_queue_clear(evbus_queue *queue)
         if (n == 0)
             n = evb_fifo_pop(&queue->fifo, &item, 1);
         if (n == 0)
-            n = take_parked(queue, &item, 1, true);
+            n = evb_parking_take(&queue->parking, &item, 1, true);
         pthread_mutex_unlock(&queue->lock);
         if (n == 0)
             break;
@@ -769,11 +723,13 @@ static int take_live(evbus_queue *queue, struct evb_fifo_item *items, int max)
         n = take_answers(queue, items, max);
         if (n == 0 && !evb_list_empty(&queue->ready))
             n = take_ready(queue, items);
-        if (n == 0 && queue->resumes)
-            n = keep_live(items, take_parked(queue, items, max, false));
+        if (n == 0 && queue->parking.resumes) {
+            n = keep_live(items, evb_parking_take(&queue->parking, items, max, false));
+            queue->starved = true; /* their source has found no room meanwhile */
+        }
         if (n == 0)
-            n = keep_live(items,
-                          park_blocked(queue, items, evb_fifo_pop(&queue->fifo, items, max)));
+            n = keep_live(items, evb_parking_filter(&queue->parking, items,
+                                                    evb_fifo_pop(&queue->fifo, items, max)));
         if (is_empty(queue) && !queue->closed)
             signal_clear(queue);
     }

@@ -4,6 +4,7 @@
  */
 #ifndef EVB_QUEUE_H
 #define EVB_QUEUE_H
+#include "local/parking.h"
 #include "local/sub.h"
 
 enum { EVB_COME_BACK_MS = 500 }; /* a consumer that has not pulled for so long has stopped */
@@ -63,9 +64,7 @@ struct evbus_queue {
     struct evb_node members, ready;
     bool members_turn; /* they take turns with `fifo` */
 
-    /* Flow control (flow.h); under lock. */
-    struct evb_node parked; /* the flows that have parked events */
-    bool resumes;           /* one of them may no longer be blocked */
+    struct evb_parking parking; /* under lock */
 
     /* For a consumer inside the library, which needs no descriptor. */
     struct {

@@ -714,52 +714,15 @@ bool evb_sub_has_hung_workers(const evbus_sub *sub)
     return sub->lanes && sub->lanes->workers && evb_workers_are_hung(sub->lanes->workers);
 }
 
-/* ---- flow control ---- */
-
-static void resume_job(struct evb_job *job)
+void evb_sub_recruit(evbus_sub *sub)
 {
-    struct evb_flow *flow = evb_container(job, struct evb_flow, job);
-    evbus_sub *sub = flow->sub;
-    atomic_store(&flow->posted, false);
-    atomic_store(&flow->resume_below, 0);
-    if (flow->job_parked)
-        evb_loop_post(sub->loop, &sub->backlog->job);
-    flow->job_parked = false;
-    if (sub->lanes) {
-        struct evb_lanes *lanes = sub->lanes;
-        int workers = 0;
-        pthread_mutex_lock(&sub->lock);
-        while (recruit(lanes, evb_lanes_has_ready(lanes)) && ++workers < lanes->width)
-            continue;
-        pthread_mutex_unlock(&sub->lock);
-        ask(sub, workers);
-    } else if (sub->queue) {
-        sub->door->ready(sub->queue, sub);
-    }
-    sub->roomy(sub->keeper);
-    evb_sub_unref(sub);
-}
-
-static void post_resume(struct evb_flow *flow)
-{
-    evb_sub_ref(flow->sub); /* the job's */
-    if (!flow->all->post(flow->sub->keeper, &flow->job))
-        evb_sub_unref(flow->sub);
-}
-
-int evb_sub_make_flow(evbus_sub *sub, struct evb_flows *all, bool runs_offline)
-{
-    struct evb_flow *flow = sub->extra->flow = evb_alloc(sizeof *flow);
-    if (!flow)
-        return evb_fail_memory();
-    *flow = (struct evb_flow){.all = all,
-                              .sub = sub,
-                              .runs_offline = runs_offline,
-                              .job.run = resume_job,
-                              .post = post_resume};
-    evb_list_init(&flow->parked);
-    evb_list_init(&flow->node);
-    return 0;
+    struct evb_lanes *lanes = sub->lanes;
+    int workers = 0;
+    pthread_mutex_lock(&sub->lock);
+    while (workers < lanes->width && recruit(lanes, evb_lanes_has_ready(lanes)))
+        workers++;
+    pthread_mutex_unlock(&sub->lock);
+    ask(sub, workers);
 }
 
 /* False: its next events should stay in Redis for now. */

@@ -264,6 +264,7 @@ bool evb_sub_is_expired(evbus_sub *sub, const evbus_event *event);
 int64_t evb_sub_unstarted(evbus_sub *sub);
 bool evb_sub_idle(evbus_sub *sub); /* nothing waits for the loop, a worker or flow control */
 bool evb_sub_is_settled(const evbus_sub *sub); /* it has ended, and no input waits for follow-ups */
+void evb_sub_recruit(evbus_sub *sub); /* with lanes: offers the backlog to all workers again */
 /* With deliver=workers: later events of this key no longer wait for the handler of `event`. */
 void evb_sub_release_key(evbus_sub *sub, const evbus_event *event, uint64_t key);
 

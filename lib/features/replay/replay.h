@@ -11,7 +11,7 @@
 /* Hooks of the feature that keeps the checkpoint. They run on the loop, and may be NULL. */
 struct evb_replay_holder {
     void (*begin)(evbus_sub *sub); /* the subscription is registered */
-    /* Returns a reference to the input that the handler gets instead of `event`; NULL: no memory. */
+    /* A reference to the input that the handler gets instead of `event`; NULL: no memory. */
     evbus_event *(*view)(evbus_sub *sub, evbus_event *event);
     bool history_optional; /* a missing history is a gap only once a position is known */
 };

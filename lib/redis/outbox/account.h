@@ -36,8 +36,8 @@ struct evb_account {
     void *user;
 
     /* reserved by events that have no outcome yet */
-    struct evb_room owed;    /* events for Redis; briefly also those being refused */
-    struct evb_room reports; /* reports of events that do not go to Redis */
+    struct evb_room owed;     /* events for Redis; briefly also those being refused */
+    struct evb_room reports;  /* reports of events that do not go to Redis */
     _Atomic int64_t reserved; /* the share of `owed` that follow-ups have reserved (local/flow.h) */
     _Atomic int64_t follow_ups; /* events in `owed` that follow an input */
     struct evb_losses lost;

@@ -1,10 +1,10 @@
 /*
- * input.h - an input: one delivery of a job, a claimed event, or an event of a durable subscription
- * or leader. It is acknowledged only when its follow-ups, the events published for it, are safe.
- * Events refer to inputs; local/follow_up.h has the operations. Any thread.
+ * event_input.h - an input: one delivery of a job, a claimed event, or an event of a durable
+ * subscription or leader. It is acknowledged only when its follow-ups, the events published for it,
+ * are safe. Events refer to inputs; local/follow_up.h has the operations. Any thread.
  */
-#ifndef EVB_INPUT_H
-#define EVB_INPUT_H
+#ifndef EVB_EVENT_INPUT_H
+#define EVB_EVENT_INPUT_H
 #include "base/list.h"
 #include "base/loop.h"
 #include <evbus.h>
