@@ -30,11 +30,13 @@ static int count_gap(evbus_sub *sub, evbus_event *event, void *cause)
     return 0;
 }
 
-/* It counts the gaps of the group that contain `cause`. */
+/* It counts the gaps of the group that contain `cause`. SAVE can block Redis for seconds on a busy
+ * disk, which must not disconnect it: it would miss the events that the tests wait for. */
 static evbus *open_bus(const char *interval, const char *cause)
 {
-    evbus *bus = server_bus(server, "redis.ping.interval", interval, "group.retry.delay", "1h",
-                            "reconnect.backoff.max", "100ms", "failover.window", "0", NULL);
+    evbus *bus = server_bus(server, "redis.ping.interval", interval, "redis.ping.timeout", "1m",
+                            "group.retry.delay", "1h", "reconnect.backoff.max", "100ms",
+                            "failover.window", "0", NULL);
     bus_subscribe(bus, "evbus.gap", NULL, count_gap, (void *)cause);
     expect_connected(bus, SOON);
     return bus;
