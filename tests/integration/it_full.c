@@ -6,6 +6,7 @@
 #include "harness/cluster.h"
 #include "harness/middle.h"
 #include "harness/recorder.h"
+#include "harness/stream.h"
 
 enum { EVENTS = 400, PADDING = 6000 };
 
@@ -522,6 +523,111 @@ START_TEST(member_drains_a_cluster)
 }
 END_TEST
 
+/* ---- chains ---- */
+
+#define JOBS_OF(type) "XLEN evbus:group:{0}:g:evbus:events:" type
+
+struct stage {
+    const char *next; /* the type of each job's follow-up */
+    int padding;
+};
+
+static int publish_next(evbus_sub *sub, evbus_event *event, void *user)
+{
+    const struct stage *stage = user;
+    evbus_event *next = event_numbered(stage->next, 0, event_number(event), stage->padding);
+    int rc = evbus_publish_event(bus, next, 0);
+    (void)sub;
+    evbus_event_unref(next);
+    return rc < 0 ? rc : 0;
+}
+
+static void start_chain(int jobs, const char *coalesce)
+{
+    register_consumer("job.a", "group=g");
+    publish_backlog("job.a", jobs, 0);
+    bus = open_with("publish.coalesce", coalesce);
+    expect_connected(bus, SOON);
+}
+
+static void publish_refused(const char *type)
+{
+    ck_assert_int_gt(publish_numbered(bus, type, 0, EVENTS + 1), 0);
+    expect_logged("history refused");
+}
+
+/* Reads the history's events of a type, which must be those numbered 1 to `count`, in order. */
+static void expect_history(const char *type, int count)
+{
+    evbus *reader = open_with(NULL, NULL);
+    bus_subscribe(reader, type, "from=all", recorder_handle, &seen);
+    expect_received(count);
+    recorder_expect_perfect(&seen, type, 1, &count);
+    bus_end(reader);
+}
+
+/* Bit 0: an ordinary event is ahead in the outbox. Bit 1: events are coalesced. */
+START_TEST(follow_ups_pass_and_ordinary_events_wait)
+{
+    static struct stage stage = {"step.b", 0};
+    int ordinary = _i & 1;
+    register_consumer("step.b", "group=g");
+    start_chain(EVENTS, _i & 2 ? "yes" : "no");
+    set_maxmemory(1);
+    if (ordinary)
+        publish_refused("other");
+    bus_subscribe(bus, "job.a", "group=g", publish_next, &stage);
+    expect_integer(JOBS_OF("step.b"), EVENTS);
+    expect_integer(JOBS_OF("job.a"), 0);
+    ck_assert_int_eq(stream_expect_sound(server, NULL).last, 2 * EVENTS);
+    set_maxmemory(0);
+    ck_assert_int_eq(evbus_flush(bus, suite_patience(SOON)), 0);
+    ck_assert_int_eq(stream_expect_sound(server, NULL).last, 2 * EVENTS + ordinary);
+    expect_history("step.b", EVENTS);
+}
+END_TEST
+
+START_TEST(follow_ups_do_not_overtake_their_type)
+{
+    static struct stage stage = {"step.b", 0};
+    start_chain(10, "no");
+    set_maxmemory(1);
+    publish_refused("step.b");
+    bus_subscribe(bus, "job.a", "group=g", publish_next, &stage);
+    expect_stat(bus, "outbox_events", 11, SOON);
+    expect_heartbeats(3);
+    ck_assert_int_eq(stream_expect_sound(server, NULL).last, 10);
+    set_maxmemory(0);
+    ck_assert_int_eq(evbus_flush(bus, suite_patience(SOON)), 0);
+    ck_assert_int_eq(stream_expect_sound(server, NULL).last, 21);
+}
+END_TEST
+
+static const struct {
+    const char *pattern, *options;
+} second_stages[] = {{"step.b", "group=g"}, {"step.*", "group=g"}, {"step.*", "group=g key=type"}};
+
+/* The second stage starts late, in the same process: its follow-ups are behind the first stage's,
+ * which wait for it. */
+START_TEST(growing_chain_waits_for_its_next_stage)
+{
+    enum { JOBS = 24, BYTES = 512 * 1024, ALLOWED = (8 << 20) / BYTES };
+    static struct stage first = {"step.b", BYTES}, second = {"last.c", 0};
+    set_user("app", "&evbus:events:step.*");
+    register_consumer(second_stages[_i].pattern, second_stages[_i].options);
+    register_consumer("last.c", "group=g");
+    start_chain(JOBS, "no");
+    set_maxmemory(1);
+    bus_subscribe(bus, "job.a", "group=g", publish_next, &first);
+    expect_logged("allowance of the group g: raise maxmemory or run the consumers of");
+    ck_assert_int_eq(stream_expect_sound(server, NULL).last, JOBS + ALLOWED);
+    bus_subscribe(bus, second_stages[_i].pattern, second_stages[_i].options, publish_next, &second);
+    expect_integer(JOBS_OF("last.c"), JOBS);
+    expect_integer(JOBS_OF("job.a"), 0);
+    ck_assert_int_eq(stream_expect_sound(server, NULL).last, 3 * JOBS);
+}
+END_TEST
+
 int main(int argc, char **argv)
 {
     Suite *suite = suite_create("full");
@@ -541,6 +647,15 @@ int main(int argc, char **argv)
     tcase_add_loop_test(tests, log_and_health_name_cause_and_remedy, 0, 2);
     tcase_add_test(tests, observer_reports_it);
     tcase_add_loop_test(tests, subscriptions_miss_nothing, 0, 2);
+
+    tests = tcase_create("chains");
+    suite_add_tcase(suite, tests);
+    tcase_set_timeout(tests, suite_patience(60));
+    tcase_add_checked_fixture(tests, start, stop);
+    tcase_add_loop_test(tests, follow_ups_pass_and_ordinary_events_wait, 0, 4);
+    tcase_add_test(tests, follow_ups_do_not_overtake_their_type);
+    tcase_add_loop_test(tests, growing_chain_waits_for_its_next_stage, 0,
+                        (int)EVB_COUNT(second_stages));
 
     tests = tcase_create("blocked_key");
     suite_add_tcase(suite, tests);

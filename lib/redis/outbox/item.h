@@ -75,6 +75,8 @@ struct evb_item {
     bool scripted;  /* its last command was a call of the script, not PUBLISH */
     bool kept;      /* that call was to store it in the history */
     bool refused;   /* a call with it was refused: it is not coalesced again */
+    bool overdraws; /* its last call could exceed maxmemory (append_overdraft.lua) */
+    bool yields;    /* that call found no allowance left for it: others are tried first */
     bool again;     /* acknowledged and reported, then lost in a failover */
     bool maybe_old; /* so late that receivers may mistake it for a duplicate */
 
@@ -122,6 +124,11 @@ static inline struct evb_item *evb_item_of(const struct evb_node *node)
 static inline bool evb_item_is_in_window(const struct evb_item *item)
 {
     return item->state >= EVB_ITEM_ACKED;
+}
+
+static inline bool evb_item_is_awaited(const struct evb_item *item)
+{
+    return item->input && item->awaited;
 }
 
 static inline uint32_t evb_item_events(const struct evb_item *item)

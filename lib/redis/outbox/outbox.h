@@ -1,7 +1,7 @@
 /*
  * outbox.h - a shard's outgoing events: one sequence in publishing order, bounded in events, bytes
- * and age. An item keeps its position, unless it needs a new number (evb_outbox_defer_overtaken()),
- * and only changes its state (item.h):
+ * and age. An item keeps its position, unless it needs a new number (evb_outbox_defer_overtaken(),
+ * evb_outbox_overtake()), and only changes its state (item.h):
  *
  *     QUEUED -> WRITTEN -> STORED -> ACKED -> UNCHECKED -> ACKED, until the window ends
  *                  `-> REFUSED
@@ -83,6 +83,7 @@ struct evb_outbox {
     bool no_script;                  /* the script cannot run; events for groups fail */
     size_t pattern_groups;           /* any of them may get the events of a call */
     bool hold;                       /* a script call is in flight that no other may follow */
+    bool is_redis_full;              /* calls go one at a time, and awaited follow-ups overdraw */
     bool answering;                  /* the events of one reply are being finished */
     int64_t freed_events;            /* their room, not yet returned to the account */
     size_t freed_bytes;
@@ -145,6 +146,12 @@ void evb_outbox_defer_overtaken(struct evb_outbox *outbox);
 bool evb_outbox_was_to_keep(const struct evb_outbox *outbox, uint64_t seq);
 /* The number up to which calls have been answered, for a call that begins with `first`. */
 uint64_t evb_outbox_told(const struct evb_outbox *outbox, const struct evb_item *first);
+
+/* ---- outbox_overtake.c: a full Redis ---- */
+
+/* Moves awaited follow-ups ahead of the other queued events, except those of the same channel or
+ * subscription. Not with an outbox file, which records the numbers. No reply may be pending. */
+void evb_outbox_overtake(struct evb_outbox *outbox);
 
 /* ---- outbox_rewind.c: resending ---- */
 

@@ -204,11 +204,20 @@ bool evb_answer_call(struct evb_outbox *outbox, const struct evb_reply *reply, c
     if (!item || !read_call_reply(reply, item->messages, &position))
         return false;
     outbox->answered_count++;
+    if (!item->overdraws)
+        outbox->is_redis_full = false;
     for (size_t i = 2; i < reply->count && (item = oldest(outbox)); i++)
         for (size_t left = item->bundle; left > 0 && (item = oldest(outbox)); left--)
             take_result(outbox, item, reply->item[i], &position, keep);
     evb_outbox_finish_flushes(outbox);
     return true;
+}
+
+static bool ends_with_channel(const char *error, const struct evb_item *item)
+{
+    size_t length = strlen(error), own = item->channel.length;
+    return length > own && error[length - own - 1] == ' ' &&
+           !memcmp(error + length - own, item->channel.ptr, own);
 }
 
 void evb_answer_refused(struct evb_outbox *outbox, const char *error)
@@ -219,8 +228,10 @@ void evb_answer_refused(struct evb_outbox *outbox, const char *error)
     if (error) {
         snprintf(outbox->refusal, sizeof outbox->refusal, "history refused: %s", error);
         complain(outbox);
+        outbox->is_redis_full |= evb_error_is(error, EVB_ERROR_OOM);
     }
     for (size_t i = 0; i < count && (item = oldest(outbox)); i++) {
+        item->yields = error && item->overdraws && ends_with_channel(error, item);
         item->refused = true;
         put_off(outbox, item);
     }

@@ -24,6 +24,8 @@ void evb_outbox_retry(struct evb_outbox *outbox)
     outbox->passed[EVB_FIND_QUEUED] = outbox->passed[EVB_FIND_OWED];
     outbox->passed[EVB_FIND_UNSENT] = outbox->passed[EVB_FIND_OWED];
     evb_outbox_defer_overtaken(outbox);
+    if (outbox->is_redis_full && evb_outbox_settled(outbox))
+        evb_outbox_overtake(outbox);
 }
 
 static void rewind_item(struct evb_outbox *outbox, struct evb_item *item)

@@ -160,11 +160,17 @@ bool evb_outbox_was_to_keep(const struct evb_outbox *outbox, uint64_t seq)
     return outbox->to_keep[seq / 64 % EVB_COUNT(outbox->to_keep)] >> seq % 64 & 1;
 }
 
+static bool overdraws(const struct evb_outbox *outbox, const struct evb_item *item)
+{
+    return outbox->is_redis_full && evb_item_is_awaited(item);
+}
+
 static void write_one(struct evb_outbox *outbox, struct evb_item *item)
 {
     item->state = EVB_ITEM_WRITTEN;
     item->scripted = by_script(outbox, item);
     item->kept = item->scripted && item->history && outbox->history;
+    item->overdraws = overdraws(outbox, item);
     item->call = 0;
     item->bundle = 1;
     item->together = evb_item_events(item);
@@ -200,7 +206,7 @@ static bool joins(const struct evb_outbox *outbox, struct evb_item *const items[
     const struct evb_item *last = items[count - 1];
     uint64_t seq = item->seq ? item->seq : outbox->seq + 1;
     if (by_script(outbox, item) != last->scripted || seq != evb_item_last_seq(last) + 1 ||
-        !evb_outbox_speaks_for(outbox, item))
+        !evb_outbox_speaks_for(outbox, item) || overdraws(outbox, item) != last->overdraws)
         return false;
     if (outbox->bundles && last->refused && !item->refused)
         return false; /* a new bundle could get the call refused again */
@@ -249,6 +255,13 @@ static bool gathers(const struct evb_outbox *outbox, size_t most)
     return true;
 }
 
+/* A full Redis would refuse every call behind a refused one, so those are not sent in vain. */
+static bool call_waits(const struct evb_outbox *outbox, size_t most)
+{
+    return outbox->hold || (outbox->is_redis_full && !evb_outbox_settled(outbox)) ||
+           gathers(outbox, most);
+}
+
 void evb_outbox_speak_for(struct evb_outbox *outbox, const struct evb_item *item)
 {
     if (evb_outbox_speaks_for(outbox, item))
@@ -275,9 +288,9 @@ size_t evb_outbox_next(struct evb_outbox *outbox, struct evb_item *items[], size
     if (outbox->refused)
         return 0; /* refused events go first, after their pause */
     while (events < most && takes_more(outbox, items, count) && (item = peek(outbox))) {
-        if (count == 0 ? !may_speak(outbox, item) ||
-                             (by_script(outbox, item) && (outbox->hold || gathers(outbox, most)))
-                       : !joins(outbox, items, count, item))
+        if (count == 0
+                ? !may_speak(outbox, item) || (by_script(outbox, item) && call_waits(outbox, most))
+                : !joins(outbox, items, count, item))
             break;
         size_t more = groups_more(outbox, items, count, item);
         groups += more;

@@ -136,6 +136,8 @@ static bool pump(struct evb_redis *redis)
     redis->outbox.no_script = redis->stream.no_script;
     redis->outbox.pattern_groups = redis->grouped.types.pattern_count;
     redis->outbox.hold = redis->stream.awaited;
+    if (redis->outbox.is_redis_full && !atomic_load(&redis->stream.full))
+        redis->outbox.is_redis_full = false;
     do {
         if (link->stage != EVB_LINK_UP || evb_redis_state(redis) != EVB_REDIS_READY)
             return false;

@@ -23,6 +23,7 @@
 --          "LOST <error>"   neither stored nor given to a group
 --          "FULL <message>" refused, because a group has reached its backlog limit (limit.lua)
 --          <error>          why it is refused, or was before
+--        Or an error OOM. If it is about an allowance (append_overdraft.lua), it ends with the channel.
 --        Or the error ORDER: an event before these is missing, and nothing was done.
 --        Or {"GROUPS", {channel, its groups as the registry has them}...}: streams of these are not
 --        among the keys, and nothing was done. Hosted servers refuse keys that are not declared.
@@ -79,23 +80,19 @@ end
 
 -- The first write. Redis lets a script that has written run to its end. What may be refused (memory, disk,
 -- replicas, the role of a replica) is therefore refused here, before anything has happened. At maxmemory dead
--- letters pass, because each replaces an entry. Any other call is refused, but still trims the history to its
--- limits: that may be the only way to free memory.
-if tags and tags.all_settle then
+-- letters and due events pass, because each replaces an entry.
+if tags and tags.replaces_entries then
   --@include includes/oom.lua
   allow_oom(state)
 end
-local written, is_full
+local written, is_full, is_overdrawn
 if done > 0 and first + events - 1 > done then -- the mark exists and will move: a write without effect is cheaper
   written = call('SET', mark_key, mark, 'NX')
 else
   written = call('SET', mark_key, mark, 'PX', mark_ms)
 end
 if written and written.err then
-  --@include includes/oom.lua
-  if not (is_oom(written) and fields[1]) then return written end
-  allow_oom(state)
-  is_full, messages, ms = true, 0, last_ms
+  --@include history/includes/append_full.lua
 end
 if groups and not groups.start(last, now, is_full) then return {'GROUPS'} end
 local bundles

@@ -1,13 +1,14 @@
 /*
  * test_outbox_rewind.c - an outbox and its file against a simulated server that refuses commands,
  * loses replies and rolls back, while the publisher restarts. In the end the server's history has
- * every event that went by the script, once and in publishing order. EVB_TEST_SEED=<n> repeats one
- * run.
+ * every event that went by the script, once and in publishing order; if the server is sometimes
+ * full, in the order of each channel and subscription. EVB_TEST_SEED=<n> repeats one run.
  */
 #include "base/clock.h"
 #include "config/config.h"
 #include "harness/check.h"
 #include "harness/suite.h"
+#include "local/follow_up.h"
 #include "redis/outbox/outbox.h"
 #include <stdio.h>
 #include <stdlib.h>
@@ -22,6 +23,8 @@ struct event {
     bool scripted; /* its last command was a call */
     bool published;
     int reports;
+    char channel;
+    struct evb_input *input; /* NULL: it is not a follow-up */
 };
 
 struct command {
@@ -33,7 +36,7 @@ struct command {
 static struct {
     int number;
     unsigned seed;
-    bool file, restarts, window, replicas, groups;
+    bool file, restarts, window, replicas, groups, full;
 
     struct event event[STEPS];
     int events, node;
@@ -59,6 +62,12 @@ static struct evb_outbox outbox;
 static struct evb_log quiet;
 static int64_t now_ms;
 static char path[64];
+static struct evb_flow flow;
+static struct evb_sub_extra extra = {.flow = &flow};
+static evbus_sub subs[2] = {{.extra = &extra, .lock = PTHREAD_MUTEX_INITIALIZER},
+                            {.extra = &extra, .lock = PTHREAD_MUTEX_INITIALIZER}};
+static struct evb_input inputs[2]; /* one of each subscription; never completed */
+static int overtakes;
 
 /* These take the place of the C library's. */
 int fdatasync(int fd)
@@ -104,6 +113,18 @@ static bool is_stored(int id)
     return false;
 }
 
+static void check_order(int id)
+{
+    const struct event *event = &run.event[id];
+    for (int i = 0; i < run.length; i++) {
+        const struct event *before = &run.event[run.history[i]];
+        if (run.history[i] < id)
+            continue;
+        MUST(before->input && before->input != event->input && before->channel != event->channel);
+        overtakes++;
+    }
+}
+
 /* As append.lua. False: ORDER. */
 static bool execute(const struct command *command)
 {
@@ -116,7 +137,7 @@ static bool execute(const struct command *command)
         if (command->scripted && run.event[id].seq <= mark) {
             MUST(is_stored(id));
         } else if (command->scripted) {
-            MUST(run.length == 0 || run.history[run.length - 1] < id);
+            check_order(id);
             run.stored_ms[run.length] = now_ms;
             run.history[run.length++] = id;
         }
@@ -161,10 +182,10 @@ static int node_of(const char *text)
     return (int)strtol(text, NULL, 10);
 }
 
-static struct evb_item *make_item(struct evb_text envelope)
+static struct evb_item *make_item(struct evb_text envelope, char channel)
 {
     struct evb_item *item =
-        evb_item_restore((struct evb_text){"", 0}, (struct evb_text){"c", 1}, false, envelope);
+        evb_item_restore((struct evb_text){"", 0}, (struct evb_text){&channel, 1}, false, envelope);
     MUST(item);
     item->seq_slot = strstr(item->envelope.text, "\"seq\":") + strlen("\"seq\":");
     item->accepted_ms = now_ms;
@@ -176,16 +197,29 @@ static int id_of(const struct evb_item *item)
     return (int)strtol(strstr(item->envelope.text, "\"id\":") + strlen("\"id\":"), NULL, 10);
 }
 
+static void follow(struct evb_item *item, struct event *event, int sub)
+{
+    inputs[sub].sub = &subs[sub];
+    atomic_store(&inputs[sub].refs, 2 * STEPS);
+    item->input = event->input = &inputs[sub];
+    item->awaited = true;
+    evb_input_add(item->input, 0, true);
+}
+
 static void publish(void)
 {
+    struct event *event = &run.event[run.events];
     struct evb_loop inbox = {0};
     char text[100];
     int length = snprintf(text, sizeof text, "{\"node\":\"%016d\",\"id\":%d,\"seq\":%20s}",
                           run.node, run.events, "");
-    struct evb_item *item = make_item((struct evb_text){text, (uint32_t)length});
+    event->channel = (char)('a' + (run.full ? dice(6) : 0));
+    struct evb_item *item = make_item((struct evb_text){text, (uint32_t)length}, event->channel);
     item->history = dice(4) > 0;
+    if (run.full && item->history && dice(2))
+        follow(item, event, dice(2));
     item->report = on_report;
-    item->user = &run.event[run.events];
+    item->user = event;
     run.event[run.events++].node = run.node;
     MUST(evb_outbox_admit(&outbox, item->size) == EVB_ADMIT);
     if (outbox.spool) {
@@ -198,7 +232,7 @@ static void publish(void)
 /* As bus/restore_outbox.c. */
 static int restore(const struct evb_record *record, struct evb_slot *slot, void *items)
 {
-    struct evb_item *item = make_item(record->envelope);
+    struct evb_item *item = make_item(record->envelope, 'a');
     item->seq = record->seq;
     item->history = record->history;
     item->past = true;
@@ -303,10 +337,11 @@ static void reply(bool refuses)
         items[i] = &number;
     struct evb_reply all = {
         .kind = EVB_REPLY_ARRAY, .item = items, .count = (size_t)command->count + 2};
+    char error[] = {'O', 'O', 'M', ' ', (char)('a' + (run.full ? dice(6) : 0)), '\0'};
     if (done)
         MUST(evb_answer_call(&outbox, &all, &keep));
     else
-        evb_answer_refused(&outbox, NULL);
+        evb_answer_refused(&outbox, run.full && refuses ? error : NULL);
     run.alone = run.alone || !done;
     outbox.hold = false;
 }
@@ -385,6 +420,7 @@ static void play(int number)
     run.restarts = run.file && number % 16 < 12;
     run.window = number % 3 != 0;
     run.replicas = number & 2;
+    run.full = number % 5 < 2 && !run.restarts;
     run.alone = true;
     unlink(path);
     start_process();
@@ -414,6 +450,7 @@ START_TEST(every_event_is_stored_once_and_in_order)
     evb_log_init(&quiet, "test", EVBUS_LOG_ERROR);
     for (int number = first; number <= (fixed ? first : suite_scaled(RUNS)); number++)
         play(number);
+    ck_assert(fixed || overtakes > 0);
     evb_log_fini(&quiet);
     unlink(path);
 }

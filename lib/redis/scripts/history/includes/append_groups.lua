@@ -2,7 +2,7 @@
 -- but one entry for each event of a bundle.
 --
 -- open_groups(): before the first write. Returns a table with `undeclared`, the reply GROUPS, if keys are
--- missing. Otherwise it has the functions start, refusal, give and finish.
+-- missing. Otherwise it has the functions start, refusal, give and finish, and the tables streams_of and fan.
 --
 --@reads ARGV, KEYS, done, events, first, messages, state, stores_any, stream, tags
 
@@ -80,5 +80,5 @@ local function open_groups()
     if not fan then undeclared[#undeclared + 1], undeclared[#undeclared + 2] = '(patterns)', patterns end
   end
   if #undeclared > 1 then return {undeclared = undeclared} end
-  return {start = start, refusal = refusal, give = give_message, finish = finish}
+  return {start = start, refusal = refusal, give = give_message, finish = finish, streams_of = streams_of, fan = fan}
 end

@@ -12,9 +12,15 @@
 --                        No backlog limit refuses it
 --   ordered@KEY          that group is a pattern group, and this is its line (line.lua)
 --
+-- Two tags of the first message apply to the whole call:
+--
+--   awaited              inputs wait for these follow-ups, which may exceed maxmemory (append_overdraft.lua)
+--   released             they are scheduled events that have become due
+--
 -- read_tags() returns a table, the number of events, and whether any is to be stored. The table has the tags of
 -- each message that has some (NAME -> VALUE and NAME_key -> KEY), and
---   all_settle, has_bundles
+--   has_bundles, is_awaited
+--   replaces_entries                      the messages are dead letters or due events
 --   before(tag, channel, body, number)    returns the result of a message that is not to be published
 --   after(tag, channel, result)           for a message that was published; returns its result
 --   registry_error                        set by append.lua: why the groups could not be looked up
@@ -83,6 +89,7 @@ local function read_tags()
     if tag then tag[name] = value else all[message] = {[name] = value} end
     if key ~= '' then all[message][name .. '_key'] = key + 0 end
   end
-  all.all_settle = settling == messages
+  local head = all[1]
+  if head then all.replaces_entries, all.is_awaited = settling == messages or head.released, head.awaited end
   return all, count, to_store > 0
 end

@@ -32,7 +32,7 @@ local function publish_batch()
     words[#words + 1] = i .. ' exempt' -- it was accepted when it was scheduled
     if not event.stored then words[#words + 1] = i .. ' unstored' end
   end
-  words[#words + 1] = #batch
+  words[#words + 1], words[#words + 2] = '1 released', #batch
   redis.call('PEXPIRE', KEYS[3], 0)
   local results = append({unpack(KEYS, 1, base - 1)}, words)
   redis.call('PEXPIRE', KEYS[3], 0)

@@ -1,0 +1,16 @@
+-- The step of append.lua after Redis has refused its first write. It runs in place. At maxmemory, awaited follow-ups
+-- may pass. Any other call is refused with `written`, but still trims the history to its limits: that may be the only
+-- way to free memory.
+--
+--@reads ARGV, KEYS, cut, done, fields, first, groups, last_ms, state, stream, tags
+--@assigns is_full, is_overdrawn, messages, ms, written
+
+--@include includes/oom.lua
+local is_awaited = tags and tags.is_awaited
+if not (is_oom(written) and (fields[1] or is_awaited)) then return written end
+allow_oom(state)
+if is_awaited then
+  --@include history/includes/append_overdraft.lua
+  written, is_overdrawn = overdraw(), true
+end
+if written then is_full, messages, ms = true, 0, last_ms end

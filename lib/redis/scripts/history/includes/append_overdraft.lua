@@ -1,0 +1,84 @@
+-- The part of append.lua that lets follow-ups exceed maxmemory while their inputs wait for them: acknowledging those
+-- inputs may be the only way to free memory.
+--
+-- Each key that grows has its own allowance, so a stage of a chain that has used up its group's does not stop the next
+-- stage, which drains that group. Entries that leave a key are refunded at the average charge. The state's field
+-- `overdraft` lasts until there is free memory (append_save.lua). Its first line is `cut` (append_memory.lua), and each
+-- further line is "bytes entries length key": what is charged, and the key's length after the last charge.
+--
+-- overdraw(): after allow_oom(). Charges the call and returns nil, or returns the error if an allowance is used up.
+--
+--@reads ARGV, KEYS, cut, done, first, groups, messages, state, stream, tags
+
+--@include includes/permitted.lua
+local HISTORY_BYTES, OTHER_BYTES, EVENT_OVERHEAD = 67108864, 8388608, 256
+
+local function read_accounts()
+  local accounts, text = {}, redis.call('HGET', state, 'overdraft') or ''
+  for bytes, entries, length, name in string.gmatch(text, '\n(%d+) (%d+) (%d+) ([^\n]*)') do
+    accounts[name] = {bytes = bytes + 0, entries = entries + 0, length = length + 0}
+  end
+  -- A history that is being trimmed to its size limit does not grow.
+  if string.match(text, '^%d+') ~= cut then accounts[string.gsub(stream, '\n', '')] = nil end
+  return accounts
+end
+
+local function save_accounts(accounts)
+  local lines = {cut}
+  for name, account in pairs(accounts) do
+    lines[#lines + 1] = string.format('%.0f %.0f %.0f %s', account.bytes, account.entries, account.length, name)
+  end
+  redis.call('HSET', state, 'overdraft', table.concat(lines, '\n'))
+end
+
+-- A target is a stream, a sorted set, or a stream with the line of an ordered group. Returns nil if unknown.
+local function length_of(target)
+  local length = target.stream and tonumber(redis.pcall('XLEN', target.stream))
+  if not target.set or length == 0 then return length end
+  local members = is_permitted('ZCARD', target.set) and tonumber(redis.pcall('ZCARD', target.set))
+  return members and math.max(members, length or 0) or nil
+end
+
+local function refund(account, length)
+  local left = math.max(0, account.entries - math.max(0, account.length - length))
+  account.bytes = length > 0 and left > 0 and account.bytes * left / account.entries or 0
+  account.entries, account.length = length > 0 and left or 0, length
+end
+
+local function targets_of(channel, tag)
+  if tag.scheduled then return {{set = KEYS[tag.scheduled_key], title = 'the scheduled events'}} end
+  local targets = {not tag.unstored and {stream = stream, title = 'the history'} or nil}
+  local function add(key, line)
+    targets[#targets + 1] = {stream = key, set = line, title = 'the group ' .. string.match(key, '[^:]*', #KEYS[5] + 2)}
+  end
+  for _, key in ipairs(groups and groups.streams_of[channel] or {}) do add(key) end
+  for _, group in ipairs(groups and groups.fan and not tag.unstored and groups.fan.groups[channel] or {}) do
+    add(group.stream, group.key ~= 'none' and group.line or nil)
+  end
+  return targets
+end
+
+local function overdraw()
+  local accounts, is_checked, number = read_accounts(), {}, first - 1
+  for i = 1, messages do
+    local channel, tag = ARGV[5 + 2 * i], tags[i] or {}
+    local events = tag.coalesced or 1
+    number = number + events
+    for _, target in ipairs(number > done and targets_of(channel, tag) or {}) do
+      local name, is_history = string.gsub(target.stream or target.set, '\n', ''), target.stream == stream
+      local account = accounts[name] or {bytes = 0, entries = 0, length = 0}
+      if not is_checked[name] then
+        refund(account, length_of(target) or account.length)
+        if account.bytes >= (is_history and HISTORY_BYTES or OTHER_BYTES) then
+          return redis.error_reply('OOM Redis is at maxmemory, and follow-ups have used up the allowance of ' ..
+              target.title .. ': raise maxmemory or run the consumers of ' .. channel)
+        end
+      end
+      local entries = is_history and 1 or events
+      account.bytes = account.bytes + #ARGV[6 + 2 * i] + EVENT_OVERHEAD * entries
+      account.entries, account.length = account.entries + entries, account.length + entries
+      accounts[name], is_checked[name] = account, true
+    end
+  end
+  save_accounts(accounts)
+end

@@ -1,0 +1,136 @@
+/* test_script_overdraft.c - how far append.lua lets awaited follow-ups exceed maxmemory. */
+#include "fixtures/script.h"
+#include "redis/conn/error.h"
+
+enum { MIB = 1 << 20, GROUP_MIB = 8, HISTORY_MIB = 64, CHECKED_EVERY = 16 };
+
+#define GROUP_A "g:one:a"
+#define GROUP_B "g:two:b"
+
+static char large[MIB + 1];
+static const char *history_bytes;
+static int number;
+
+static void set_full(bool full)
+{
+    ck_assert_int_eq(server_command(server, "CONFIG SET maxmemory %d", full), 0);
+}
+
+/* The channels a and b have a group each, and c has none. */
+static void start(void)
+{
+    setup();
+    memset(large, 'x', MIB);
+    history_bytes = "268435456";
+    number = 0;
+    ck_assert_int_eq(server_command(server, "HSET g %s 1 a one=1 b two=1", ""), 3);
+    set_full(true);
+}
+
+/* True if Redis has accepted one event with this tag. Any refusal must be for lack of memory. */
+static bool accepts(const char *channel, const char *body, const char *tag)
+{
+    char first[12];
+    snprintf(first, sizeof first, "%d", ++number);
+    run(EVB_SCRIPT_APPEND, "7", "s", "t", "m", "l", "g", GROUP_A, GROUP_B, "0", first, "0", "60000",
+        "1000", history_bytes, channel, body, tag, "1", NULL);
+    ck_assert_msg(*story == '{' || evb_error_is(story + 1, EVB_ERROR_OOM), "%s", story);
+    return *story == '{';
+}
+
+/* Returns how many of `most` large follow-ups pass. */
+static int fill(const char *channel, int most)
+{
+    int count = 0;
+    while (count < most && accepts(channel, large, "1 awaited"))
+        count++;
+    return count;
+}
+
+START_TEST(only_awaited_follow_ups_pass)
+{
+    ck_assert(!accepts("a", "{", "1 exempt"));
+    ck_assert(accepts("a", "{", "1 awaited"));
+    ck_assert(!accepts("a", "{", "1 exempt"));
+    ck_assert(!accepts("a", "{", NULL));
+    ck_assert_int_eq(server_command(server, "XLEN s"), 1);
+    ck_assert_int_eq(server_command(server, "XLEN " GROUP_A), 1);
+}
+END_TEST
+
+START_TEST(repeated_call_stores_nothing)
+{
+    ck_assert_int_eq(fill("a", GROUP_MIB), GROUP_MIB);
+    number--;
+    ck_assert(accepts("a", large, "1 awaited"));
+    ck_assert_ptr_nonnull(strstr(story, " -1}"));
+    ck_assert_int_eq(server_command(server, "XLEN " GROUP_A), GROUP_MIB);
+}
+END_TEST
+
+START_TEST(each_group_has_its_own_allowance)
+{
+    ck_assert_int_eq(fill("a", 20), GROUP_MIB);
+    ck_assert_ptr_nonnull(strstr(story, "allowance of the group one: "));
+    ck_assert_str_eq(strrchr(story, ' '), " a");
+    ck_assert_int_eq(server_command(server, "XLEN s"), GROUP_MIB);
+    ck_assert_int_eq(fill("b", 20), GROUP_MIB);
+}
+END_TEST
+
+START_TEST(settled_jobs_are_refunded)
+{
+    ck_assert_int_eq(fill("a", 20), GROUP_MIB);
+    ck_assert_int_eq(server_command(server, "XTRIM " GROUP_A " MAXLEN %d", GROUP_MIB - 3), 3);
+    ck_assert_int_eq(fill("a", 20), 3);
+}
+END_TEST
+
+/* A due event is stored at maxmemory too, so it does not show that there is free memory. */
+START_TEST(free_memory_renews_the_allowance)
+{
+    ck_assert_int_eq(fill("a", 20), GROUP_MIB);
+    for (int i = 0; i < CHECKED_EVERY; i++)
+        ck_assert(accepts("c", "{", "1 released"));
+    ck_assert_int_eq(fill("a", 20), 0);
+    set_full(false);
+    for (int i = 0; i < CHECKED_EVERY; i++)
+        ck_assert(accepts("c", "{", NULL));
+    ck_assert_int_eq(server_command(server, "HEXISTS t overdraft"), 0);
+    set_full(true);
+    ck_assert_int_eq(fill("a", 20), GROUP_MIB);
+}
+END_TEST
+
+START_TEST(growing_history_has_an_allowance)
+{
+    ck_assert_int_eq(fill("c", 2 * HISTORY_MIB), HISTORY_MIB);
+    ck_assert_ptr_nonnull(strstr(story, "allowance of the history: "));
+}
+END_TEST
+
+START_TEST(history_at_its_limit_needs_no_allowance)
+{
+    history_bytes = "4194304";
+    ck_assert_int_eq(fill("c", HISTORY_MIB + 8), HISTORY_MIB + 8);
+    ck_assert_int_le(server_command(server, "XLEN s"), 5);
+}
+END_TEST
+
+int main(int argc, char **argv)
+{
+    Suite *suite = suite_create("redis script overdraft");
+    TCase *tests = tcase_create("redis script overdraft");
+
+    suite_add_tcase(suite, tests);
+    tcase_set_timeout(tests, suite_patience(60));
+    tcase_add_checked_fixture(tests, start, teardown);
+    tcase_add_test(tests, only_awaited_follow_ups_pass);
+    tcase_add_test(tests, repeated_call_stores_nothing);
+    tcase_add_test(tests, each_group_has_its_own_allowance);
+    tcase_add_test(tests, settled_jobs_are_refunded);
+    tcase_add_test(tests, free_memory_renews_the_allowance);
+    tcase_add_test(tests, growing_history_has_an_allowance);
+    tcase_add_test(tests, history_at_its_limit_needs_no_allowance);
+    return suite_run(suite, argc, argv);
+}
