@@ -17,7 +17,8 @@
  *   unsub TAG
  *   claim KEY, release KEY       their results
  *   ask TYPE N                   the data of the reply
- *   offline                      from now on open, publish, rich and schedule do not wait for Redis
+ *   offline                      waits until its bus, if any, has noticed that Redis is gone; from
+ *                                now on open, publish, rich and schedule do not wait for Redis
  *   schedule TYPE N DELAY_MS [FLAGS]
  *                                an event with data {"n":N} and the id N; a delay of 0: immediately
  *   cancel TYPE N                its result
@@ -131,6 +132,20 @@ static void say_flushed(int rc)
     say_result(rc < 0 || offline ? rc : evbus_flush(bus, WAIT_MS));
 }
 
+/* Until then the bus writes events to the dead connection, and those never expire. */
+static void go_offline(void)
+{
+    offline = true;
+    for (int ms = 0; bus && evbus_mode(bus) != EVBUS_MODE_DEGRADED; ms++) {
+        if (ms == WAIT_MS) {
+            printf("error the bus is still connected\n");
+            return;
+        }
+        nanosleep(&(struct timespec){.tv_nsec = 1000000}, NULL);
+    }
+    say_result(0);
+}
+
 static void open_bus(char *words)
 {
     evbus_config *config = evbus_config_new();
@@ -213,8 +228,10 @@ static void publish_expiring(const char *words)
     }
     for (int ms = 0; rc >= 0 && evbus_stat(bus, "expired") < expired; ms++) {
         nanosleep(&(struct timespec){.tv_nsec = 1000000}, NULL);
-        if (ms == WAIT_MS)
-            rc = EVBUS_ETIMEDOUT;
+        if (ms == WAIT_MS) {
+            printf("error some of the events did not expire\n");
+            return;
+        }
     }
     say_result(rc);
 }
@@ -341,7 +358,7 @@ int main(void)
         else if (!strcmp(verb, "ask"))
             ask(rest);
         else if (!strcmp(verb, "offline"))
-            say_result(offline = true);
+            go_offline();
 #ifndef FIRST_RELEASE
         else if (!strcmp(verb, "schedule"))
             schedule(rest);
