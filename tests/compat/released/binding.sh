@@ -21,7 +21,7 @@ export PKG_CONFIG_PATH=$work LD_LIBRARY_PATH=$B EVBUS_LIBRARY=$B/libevbus.so.0
 #   failure  matches the line that reports a failed test, and captures the name
 #   end      matches a line that only a complete run prints
 #   run      runs the tests in the package
-# The tests that compare a package with the header and version of its own tree are left out.
+# What compares a package with the sources and version of its own tree, or imports Node's private modules, is left out.
 case $language in
 cpp)
     tests=test.cpp failure='^TEST CASE: +(.*)' end='^\[doctest\] test cases: +[1-9]'
@@ -42,7 +42,8 @@ lua)
 node)
     tests=test failure='^ *not ok [0-9]+ - (.*)' end='^# tests [1-9]'
     run() { # the timeout also applies to each file as a whole
-        sed -i "s/^test('version, functions/test.skip('version, functions/; /native\.js';$/d" test/local.test.js &&
+        sed -i "s/^test('version, functions/test.skip('version, functions/; /native\.js';$/d; /(toValue(/d" \
+            test/local.test.js &&
             echo '{"type": "module"}' >test/package.json &&
             npm install --no-save --no-package-lock --no-audit --no-fund --loglevel=error &&
             node --test --test-reporter=tap --test-timeout=120000 test/*.test.js
@@ -51,7 +52,10 @@ node)
 python)
     tests=tests failure='^[A-Z]+: (\w+) \(.*' end='^Ran [1-9]'
     export PIP_NO_INDEX=1 PIP_DISABLE_PIP_VERSION_CHECK=1
-    run() { rm tests/test_header.py && PYTHONPATH=$PWD python3 -m unittest discover -s tests; }
+    run() {
+        rm tests/test_header.py && sed -i 's/def test_every_option_of_the_library_is_a_keyword/def left_out/' tests/*.py &&
+            PYTHONPATH=$PWD python3 -m unittest discover -s tests
+    }
     ;;
 rust)
     tests=evbus/tests failure='^test (.*) \.\.\. FAILED$' end='^test result: .* [1-9][0-9]* passed'
