@@ -1,7 +1,7 @@
 /* outbox_overtake.c - at maxmemory, moves the follow-ups that inputs wait for ahead of the events
  * that Redis refuses. Loop only. */
 #include "base/map.h"
-#include "event/input.h"
+#include "event/event_input.h"
 #include "redis/outbox/outbox.h"
 
 /* The channels of the items that stay behind, and the subscriptions whose follow-ups they are. Each
