@@ -38,7 +38,7 @@ struct evb_pulled {
     bool is_job;       /* `event` is a group's */
 };
 
-/* The input that a thread last took from a queue (local/follow_up.c). Freeing the queue clears it. */
+/* The input a thread last took from a queue (local/follow_up.c), until that queue is freed. */
 struct evb_thread_input {
     pthread_mutex_t lock;
     const void *_Atomic queue; /* only compared; NULL: there is no input */

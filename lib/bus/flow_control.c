@@ -54,7 +54,7 @@ void evb_flow_control_on_outage(struct evbus *bus)
             evb_flow_resume(walk.sub->extra->flow);
 }
 
-/* Follow-ups in an outbox file, or on another bus, can stay unsent for longer than closing lasts. */
+/* Follow-ups in an outbox file, or on another bus, can stay unsent for longer than closing. */
 void evb_flow_control_close(struct evbus *bus)
 {
     struct evb_walk walk = evb_registry_walk(&bus->registry);

@@ -1,7 +1,7 @@
 /*
- * follow_up.h - ties published events to the input (event/event_input.h) that they were published for,
- * and delays its acknowledgement until they are safe. One mechanism for groups, claims and
- * checkpoints. Any thread, unless noted. Lock: the subscription's.
+ * follow_up.h - ties published events to their input (event/event_input.h), and delays its
+ * acknowledgement until they are safe. One mechanism for groups, claims and checkpoints. Any
+ * thread, unless noted. Lock: the subscription's.
  */
 #ifndef EVB_FOLLOW_UP_H
 #define EVB_FOLLOW_UP_H

@@ -58,7 +58,7 @@ int64_t evb_account_bytes(const struct evb_account *account);
 
 /* Reserves room for an event. False: there is none. */
 bool evb_account_admit(struct evb_account *account, size_t size);
-/* The part of the outbox that an event of `size` bytes takes, by the limit that it weighs on more. */
+/* The part of the outbox that an event of `size` bytes takes, by count or by size. */
 int64_t evb_account_share(const struct evb_account *account, size_t size);
 /* Reserves room for a follow-up, however many other events there are. False: follow-ups alone fill
  * the outbox, and `may_exceed` is not set. */
