@@ -19,9 +19,9 @@ from ._answer import in_handler
 from ._event import Event
 from ._group import Group
 from ._handler import Callback, Handler, Spec, Trace
+from ._inputs import in_job, tie_to_input
 from ._isolation import on_new_thread
 from ._job_list import JobPage, JobState
-from ._jobs import in_job
 from ._lib import BusHandle, Code, api, error, lib
 from ._options import Ack, Away, Deliver, Duration, FilePath, Full, Moment, Option, Scope, Settings, When
 from ._options import given, log, option_string
@@ -235,12 +235,15 @@ class Bus:
         flags: Optional[int] = 0,
         *,
         delay: Union[float, timedelta, None] = None,
+        cause: Optional[Event] = None,
     ) -> None:
         """Publish an event, or a type with data: bytes, or anything that JSON knows. Never waits.
 
-        With `delay`, in seconds, Redis keeps the event and publishes it later.
+        With `delay`, in seconds, Redis keeps the event and publishes it later. `cause` is the event that led to this
+        one. It passes on its correlation id and, on any thread, makes this event its follow-up.
         """
-        event = _event(event, data, delay)
+        event = _event(event, data, delay, cause)
+        tie_to_input(event)
         if in_job():
             flags = int(flags or 0) | Flag.FOLLOW_UP.value
         if self._trace_publish is None:  # the usual case, which saves two calls
@@ -255,15 +258,16 @@ class Bus:
         flags: Optional[int] = 0,
         *,
         delay: Union[float, timedelta, None] = None,
+        cause: Optional[Event] = None,
     ) -> Answer[Report]:
         """Publish an event; the answer is its delivery report."""
-        event = _event(event, data, delay)
+        event = _event(event, data, delay, cause)
         return self._send(event, lambda one: ask(Report._make, api.evbus_publish_report, self.handle, one, flags or 0))
 
     def request(self, event: Union[str, Event], data: object = None, timeout: Optional[float] = None) -> Answer[Event]:
         """Publish a request; its answer is the reply."""
         options = None if timeout is None else f"timeout={round(timeout * 1000)}ms"
-        event = _event(event, data, None)
+        event = _event(event, data, None, None)
         return self._send(event, lambda one: ask(as_event, lib.evbus_request_async, self.handle, one, options))
 
     def on(
@@ -531,11 +535,15 @@ class Bus:
         return str(api.evbus_node(self.handle).decode())
 
 
-def _event(event: Union[str, Event], data: object, delay: Union[float, timedelta, None]) -> Event:
+def _event(
+    event: Union[str, Event], data: object, delay: Union[float, timedelta, None], cause: Optional[Event]
+) -> Event:
     if isinstance(event, str):
         event = Event(event, data)
     if delay is not None:
         event._set_delay(delay)
+    if cause is not None:
+        event._set_cause(cause)
     return event
 
 

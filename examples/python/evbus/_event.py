@@ -5,6 +5,7 @@ from __future__ import annotations
 import copy
 import ctypes
 import struct
+import weakref
 from ctypes import byref, c_void_p
 from datetime import datetime, timedelta, timezone
 from json import JSONDecoder, JSONEncoder
@@ -80,7 +81,9 @@ class Event:
     _answered = False
     _refused = False
     _completed = False
-    _in_handler = False  # of a job
+    _in_handler = False  # of an input
+    _is_job = False
+    _cause: Optional[weakref.ref[Event]] = None
     _requeued = False
 
     def __init__(
@@ -109,7 +112,7 @@ class Event:
             text = text.encode() if isinstance(text, str) else text
             lib.evbus_event_set_json(handle, text, len(text))
         if cause is not None:
-            lib.evbus_event_set_cause(handle, cause.handle)
+            self._set_cause(cause)
         for name, value in zip(TEXTS, (id, version, source, correlation)):
             if value is not None:
                 getattr(lib, f"evbus_event_set_{name}")(handle, value)
@@ -125,6 +128,10 @@ class Event:
             self._set_delay(delay)
         if due is not None:
             self._set_schedule("due", _microseconds(due))
+
+    def _set_cause(self, cause: Event) -> None:
+        lib.evbus_event_set_cause(self.handle, cause.handle)
+        self._cause = weakref.ref(cause)
 
     def _set_delay(self, delay: Union[float, timedelta]) -> None:
         self._set_schedule("delay", round(1000 * (delay.total_seconds() if isinstance(delay, timedelta) else delay)))
@@ -191,7 +198,8 @@ class Event:
         return event
 
     def __getstate__(self) -> Dict[str, Any]:
-        state = {name: value for name, value in vars(self).items() if name not in ("handle", "_bus", "_address")}
+        local = ("handle", "_bus", "_address", "_cause")
+        state = {name: value for name, value in vars(self).items() if name not in local}
         return {**state, "_value": self._record()}
 
     def __setstate__(self, state: Dict[str, Any]) -> None:

@@ -14,8 +14,8 @@ from typing import Any, Callable, ContextManager, Dict, NamedTuple, Optional, Tu
 from ._answer import this_thread
 from ._connections import Connections
 from ._event import Event
+from ._inputs import enter_input
 from ._isolation import Eraser, local_eraser
-from ._jobs import enter_job
 from ._lib import EVENT_FN, FREE_FN, BusHandle, Code, Error, api, error, interrupts, lib
 from ._options import SHARED, Options, log, option_string, refuse_resumable
 from ._queue import BATCH
@@ -56,6 +56,7 @@ class Handler(Subscription):
         self._cancelled = False
         self._connections = Connections(spec.pattern)
         self._in_group = "group" in spec.options
+        self._has_inputs = any(name in spec.options for name in SHARED)
         self._manual = spec.options.get("ack") == "call"
         self._is_pattern = spec.pattern.startswith("glob:") or not {"*", ">"}.isdisjoint(spec.pattern.split("."))
 
@@ -86,10 +87,10 @@ class Handler(Subscription):
 
     def _call(self, event: Event) -> int:
         """Call a plain function. LATER: it has returned a future, or completes the event itself."""
-        if not self._in_group:
+        if not self._has_inputs:
             return self._call_function(event)
         event._in_handler = True
-        enter_job(event)
+        enter_input(event, self._in_group)
         result = self._call_function(event)
         event._in_handler = False
         if result != LATER:

@@ -6,16 +6,17 @@ import asyncio
 import contextvars
 import itertools
 import sys
+import weakref
 from contextlib import suppress
 from ctypes import byref
 from typing import AsyncIterator, Awaitable, Callable, Dict, Iterator, Optional, TypeVar
 
 from ._answer import patient
 from ._event import Event
+from ._inputs import enter_input
 from ._isolation import await_in, on_new_thread
-from ._jobs import enter_job
 from ._lib import BusHandle, Code, Error, EventHandle, SubHandle, api, error, lib
-from ._options import Options, log, option_string, refuse_resumable
+from ._options import SHARED, Options, log, option_string, refuse_resumable
 from ._queue import BATCH, Queue
 
 S = TypeVar("S", bound="Subscription")
@@ -78,6 +79,9 @@ class Events(Subscription):
         self._in_group = "group" in options
         self._explicit = any(name in options for name in EXPLICIT) or options.get("ack") == "explicit"
         self.settles = (self._explicit or self._in_group) and options.get("ack") != "call"
+        self._has_inputs = any(name in options for name in SHARED)
+        self._ends_by_itself = not self.settles and options.get("ack") != "call"  # when the next event is taken
+        self._last: Optional[weakref.ref[Event]] = None
         room: Options = {}
         if self._explicit:
             refuse_resumable(options)
@@ -124,6 +128,7 @@ class Events(Subscription):
 
     def _take(self, queue: Queue, timeout_ms: int) -> Optional[Event]:
         handle = EventHandle()
+        self._finish_last()
         if queue.ended or not lib.evbus_queue_next(queue.handle, timeout_ms, byref(handle), None):
             return None
         event = Event.received(handle, self._bus)
@@ -132,9 +137,16 @@ class Events(Subscription):
             return None
         if next(self._taken) == self._limit:
             queue.end()
-        if self._in_group:
-            enter_job(event)
+        if self._has_inputs:
+            enter_input(event, self._in_group)
+            if self._ends_by_itself:
+                self._last = weakref.ref(event)
         return event
+
+    def _finish_last(self) -> None:
+        last = self._last() if self._last else None
+        if last is not None:
+            last._completed = True
 
     def __iter__(self) -> Iterator[Event]:
         while True:
@@ -177,6 +189,7 @@ class Events(Subscription):
 
     def _leave(self, event: Event, task: Optional[asyncio.Task[object]]) -> None:
         """The loop has ended early. `break` looks like an exception here, so a group counts a failure for both."""
+        self._finish_last()
         if self.settles and not self._in_group:
             with suppress(Error):
                 event.requeue()

@@ -14,10 +14,10 @@ from typing import List, Optional
 
 from ._event import Event
 from ._handler import Handler, Spec, refuse_unfinished
+from ._inputs import enter_input
 from ._isolation import await_in
-from ._jobs import enter_job
 from ._lib import BusHandle, Code, error, lib
-from ._options import SHARED, Settings, concurrency, option_string, seconds
+from ._options import Settings, concurrency, option_string, seconds
 from ._queue import BATCH, Batch, Queue
 from ._subscription import was_cancelled
 
@@ -46,7 +46,7 @@ class Tasks(Handler):
         in_flight = spec.options.get("size", settings.queue_size) if self._manual else 1
         self._options = self._explicit_options({"key": "none", "concurrency": in_flight}, settings.queue_size)
         # Without a loop, a member or leader would hold work that other processes could do.
-        self._needs_loop = any(name in spec.options for name in SHARED)
+        self._needs_loop = self._has_inputs
         self._queue: Optional[Queue] = None
         self._run: Optional[_Run] = None
         self._ended = False  # by its limit, or with the bus
@@ -220,9 +220,9 @@ class _Run:
                 break
             self._calls += 1
             context = handler.context.copy()
-            if handler._in_group:
+            if handler._has_inputs:
                 event._in_handler = True
-                context.run(enter_job, event)
+                context.run(enter_input, event, handler._in_group)
             try:
                 await await_in(context, call(event))
                 if handler._manual:
@@ -236,7 +236,7 @@ class _Run:
                     raise
                 context.run(handler._fail, event, problem)
             finally:
-                if handler._in_group:
+                if handler._has_inputs:
                     event._in_handler = False
                     event._completed |= not handler._manual
 
