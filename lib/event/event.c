@@ -752,7 +752,7 @@ int evbus_event_set_input(evbus_event *event, const evbus_event *input)
         return error;
     if (!input)
         return evb_fail(EVBUS_EINVAL, "the input is NULL");
-    if (evb_event_input(input)) {
+    if (evb_event_input(input) && !(event->input && atomic_load(&input->input->closed))) {
         struct evb_input *old = event->input;
         event->input = evb_input_ref(input->input);
         evb_input_unref(old);

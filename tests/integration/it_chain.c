@@ -283,6 +283,31 @@ START_TEST(job_waits_only_for_its_own_follow_ups)
 }
 END_TEST
 
+START_TEST(completed_cause_does_not_replace_the_input)
+{
+    evbus_event *jobs[2], *next = evbus_event_new("next");
+    target = open_unreachable(NULL, NULL);
+    bus = open_bus(NULL, NULL);
+    queue = evbus_queue_open(bus, NULL);
+    sub = evbus_queue_subscribe(queue, "job", "group=g ack=call", 0);
+    ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), 0);
+    send_inputs(0, 2);
+    for (int i = 0; i < 2; i++)
+        ck_assert_int_eq(evbus_queue_next(queue, suite_patience(SOON), &jobs[i], NULL), 1);
+    ck_assert_int_eq(evbus_event_ack(jobs[0]), 0);
+    ck_assert_int_eq(evbus_event_set_input(next, jobs[1]), 0);
+    ck_assert_int_eq(evbus_event_set_cause(next, jobs[0]), 0);
+    ck_assert_int_ge(evbus_publish_event(target, next, 0), 0);
+    evbus_event_unref(next);
+    ck_assert_int_eq(evbus_events_finish(jobs, 2), 0);
+    server_kill(server);
+    ck_assert(until(health_says, "1 handled events stay unacknowledged", SOON));
+    evbus_unsubscribe(sub);
+    evbus_queue_free(queue);
+    bus_end(bus);
+}
+END_TEST
+
 /* The second call does not fit beside the follow-ups of the first. */
 START_TEST(input_is_redelivered_after_an_overflow)
 {
@@ -536,6 +561,7 @@ int main(int argc, char **argv)
     add(suite, "unsubscribe", unsubscribing_keeps_the_lease_until_follow_ups_are_safe, KINDS);
     add(suite, "lease", waiting_job_neither_times_out_nor_is_taken_over, 1);
     add(suite, "own", job_waits_only_for_its_own_follow_ups, 1);
+    add(suite, "cause", completed_cause_does_not_replace_the_input, 1);
     add(suite, "overflow", input_is_redelivered_after_an_overflow, KINDS);
     add(suite, "close", follow_ups_expire_during_close_and_the_input_stays, 1);
     add(suite, "stops", subscription_stops_while_its_output_waits, WORKERS);
