@@ -1,10 +1,11 @@
 /*
  * detour.c - loaded by LD_PRELOAD, it sends a process's connections for 127.0.0.1 to the same port
- * of 127.0.0.2, where link.py delays them. Unlike a setting, this also covers the addresses that
- * the bus learns from a Sentinel or a Cluster.
+ * of the address in CHAOS_DETOUR, where link.py delays them. Unlike a setting, this also covers the
+ * addresses that the bus learns from a Sentinel or a Cluster.
  */
 #include <arpa/inet.h>
 #include <netinet/in.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/socket.h>
 #include <sys/syscall.h>
@@ -13,10 +14,11 @@
 int connect(int fd, const struct sockaddr *address, socklen_t size)
 {
     struct sockaddr_in detour;
-    if (address->sa_family != AF_INET || size != sizeof detour)
+    const char *entrance = getenv("CHAOS_DETOUR");
+    if (!entrance || address->sa_family != AF_INET || size != sizeof detour)
         return (int)syscall(SYS_connect, fd, address, size);
     memcpy(&detour, address, sizeof detour);
     if (detour.sin_addr.s_addr == htonl(INADDR_LOOPBACK))
-        detour.sin_addr.s_addr = htonl(INADDR_LOOPBACK + 1);
+        detour.sin_addr.s_addr = inet_addr(entrance);
     return (int)syscall(SYS_connect, fd, &detour, size);
 }

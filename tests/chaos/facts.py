@@ -101,16 +101,20 @@ def could_resend(run: Run, event: Event, failover: Failover) -> bool:
         and later.at > failover.end and not rollbacks(run, later) for later in run.events.values())
 
 
-def may_be_lost(run: Run, event: Event) -> bool:
-    """Whether a rollback removed the event while none of the documented protections applied."""
+def is_unprotected(run: Run, event: Event, failover: Failover, stored: float) -> bool:
+    """Whether none of the documented protections applied to an event that the old master stored at that time."""
     settings = event.publisher.settings
     if "publish.replicas" in settings:
         return False
     # A small outbox has no free space for the window.
     window = 0 if "outbox.events" in settings else int(settings.get("failover.window", "3s").rstrip("s"))
-    return any(min(failover.silent, failover.end) - stored > window - WINDOW_MARGIN or not window
-               or not (has_file(event.publisher) or could_resend(run, event, failover))
-               for failover, stored in rollbacks(run, event))
+    return min(failover.silent, failover.end) - stored > window - WINDOW_MARGIN or not window \
+        or not (has_file(event.publisher) or could_resend(run, event, failover))
+
+
+def may_be_lost(run: Run, event: Event) -> bool:
+    """Whether a rollback removed the event while it was unprotected."""
+    return any(is_unprotected(run, event, failover, stored) for failover, stored in rollbacks(run, event))
 
 
 def covers(run: Run, gap: Gap, sub: Subscription, event: Event) -> bool:

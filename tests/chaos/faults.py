@@ -16,6 +16,8 @@ from servers import HOST, Cluster, Sentinel, Shard, slot_of
 from system import require, wait_for
 
 PROCESS_FAULTS = ("kill", "restart", "stop")
+CRASH_FOLLOW_UPS = 40
+BACKLOG_SECONDS = 0.9  # longer than the time between a chain's bursts, or between checkpoints
 LINGER_SECONDS = 2.6  # longer than a bus may stay with an old master
 
 
@@ -39,6 +41,8 @@ class Injector:
         if fault.kind in PROCESS_FAULTS:
             with self.process_fault(fault):
                 self.sleep(fault.seconds if fault.kind == "stop" else 0)
+        elif fault.kind == "crash":
+            self.crash(fault)
         elif fault.kind == "process-clock":
             self.fleet.clocks[fault.target].step(fault.step)
         elif fault.kind == "downtime":
@@ -81,6 +85,38 @@ class Injector:
         self.sleep(fault.seconds)
         self.fleet.start(role)
         yield
+
+    def await_follow_ups(self, role: str) -> None:
+        """Returns in the middle of a burst, unless the worker has no work for three seconds."""
+        before = self.fleet.log(role).count(b" follows ")
+        wait_for(lambda: self.fleet.log(role).count(b" follows ") >= before + CRASH_FOLLOW_UPS, 3, 0.01)
+
+    @contextmanager
+    def backlog_in_full_redis(self, role: str) -> Iterator[None]:
+        """The worker finds inputs in a Redis that accepts their acknowledgements but no ordinary events."""
+        self.journal.write("outage")
+        self.fleet.suspend(role)
+        self.sleep(BACKLOG_SECONDS)
+        for shard in self.topology.shards:
+            shard.master.configure("maxmemory", 1)
+        self.fleet.resume(role)
+        yield
+        for shard in self.topology.shards:
+            shard.master.configure("maxmemory", 0)
+        self.journal.write("repaired")
+
+    def crash(self, fault: Fault) -> None:
+        """Kills a worker whose follow-ups are in its outbox."""
+        role = fault.target
+        if fault.how == "full":
+            with self.backlog_in_full_redis(role):
+                self.sleep(BACKLOG_SECONDS)
+                self.fleet.kill(role)
+        else:
+            self.await_follow_ups(role)
+            self.fleet.kill(role)
+        self.sleep(fault.seconds)
+        self.fleet.start(role)
 
     def downtime(self, fault: Fault) -> None:
         """The consumers stop first and start last, so jobs wait, and publishers find the groups without members."""

@@ -33,10 +33,11 @@ class Fleet:
         return (self.journal.folder / f"{self.name(role)}.log").read_bytes()
 
     def environment(self, role: str) -> dict[str, str]:
-        libraries = ["chaos-detour.so"] * self.plan.roles[role].distant
+        link = self.plan.roles[role].link
+        libraries, variables = (["chaos-detour.so"], {"CHAOS_DETOUR": link.entrance}) if link else ([], {})
         if role in self.clocks:
-            return preloading(*libraries, clocks.LIBRARY) | self.clocks[role].environment
-        return preloading(*libraries)
+            return preloading(*libraries, clocks.LIBRARY) | variables | self.clocks[role].environment
+        return preloading(*libraries) | variables
 
     def start(self, role: str, commands: list[str] | None = None) -> None:
         planned, folder = self.plan.roles[role], self.journal.folder

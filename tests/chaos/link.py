@@ -1,4 +1,7 @@
-"""A slow link: `link.py ROUND_TRIP_MS PORT...` forwards these ports of 127.0.0.2 to 127.0.0.1. See detour.c."""
+"""A slow link: `link.py ENTRANCE ROUND_TRIP_MS BYTES_PER_SECOND PORT...` forwards these ports to 127.0.0.1.
+
+The bandwidth applies to what each connection sends to its server; 0 means no limit. See also detour.c.
+"""
 from __future__ import annotations
 
 import asyncio
@@ -9,19 +12,23 @@ from contextlib import suppress
 from functools import partial
 from pathlib import Path
 
+from plan import Link
 from system import require, spawn
 
-ENTRANCE, EXIT = "127.0.0.2", "127.0.0.1"
+EXIT = "127.0.0.1"
+SLICE_SECONDS = 0.02
 
 
-async def carry(source: asyncio.StreamReader, target: asyncio.StreamWriter, seconds: float) -> None:
-    """Delays the data and its end without limiting the throughput."""
+async def carry(source: asyncio.StreamReader, target: asyncio.StreamWriter, seconds: float, rate: int = 0) -> None:
+    """Delays the data and its end. What exceeds the rate is not read yet, so the sender's buffers fill up."""
     in_transit: asyncio.Queue[tuple[float, bytes]] = asyncio.Queue()
 
     async def receive() -> None:
         with suppress(OSError):
-            while data := await source.read(1 << 20):
+            while data := await source.read(int(rate * SLICE_SECONDS) or 1 << 20):
                 in_transit.put_nowait((time.monotonic() + seconds, data))
+                if rate:
+                    await asyncio.sleep(len(data) / rate)
         in_transit.put_nowait((time.monotonic() + seconds, b""))
 
     async def send() -> None:
@@ -37,28 +44,29 @@ async def carry(source: asyncio.StreamReader, target: asyncio.StreamWriter, seco
     await asyncio.gather(receive(), send())
 
 
-async def forward(port: int, seconds: float, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+async def forward(link: Link, port: int, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
     try:
         server_reader, server_writer = await asyncio.open_connection(EXIT, port)
     except OSError:
         writer.close()
         return
-    await asyncio.gather(carry(reader, server_writer, seconds), carry(server_reader, writer, seconds))
+    seconds = link.round_trip_ms / 2000
+    await asyncio.gather(carry(reader, server_writer, seconds, link.rate), carry(server_reader, writer, seconds))
 
 
-async def serve(round_trip_ms: int, *ports: int) -> None:
-    servers = [await asyncio.start_server(partial(forward, port, round_trip_ms / 2000), ENTRANCE, port)
-               for port in ports]
+async def serve(link: Link, ports: list[int]) -> None:
+    servers = [await asyncio.start_server(partial(forward, link, port), link.entrance, port) for port in ports]
     print("listening", flush=True)
     await asyncio.gather(*(server.serve_forever() for server in servers))
 
 
-def start_link(folder: Path, round_trip_ms: int, ports: list[int]) -> subprocess.Popen[bytes]:
-    with open(folder / "link", "wb") as output:
-        child = spawn([sys.executable, "-B", __file__, *map(str, [round_trip_ms, *ports])], folder, output, output)
-    require("the slow link", lambda: b"listening\n" in (folder / "link").read_bytes())
+def start_link(folder: Path, link: Link, ports: list[int]) -> subprocess.Popen[bytes]:
+    path, arguments = folder / f"link-{link.entrance}", [link.entrance, link.round_trip_ms, link.rate, *ports]
+    with open(path, "wb") as output:
+        child = spawn([sys.executable, "-B", __file__, *map(str, arguments)], folder, output, output)
+    require("the slow link", lambda: b"listening\n" in path.read_bytes())
     return child
 
 
 if __name__ == "__main__":
-    asyncio.run(serve(*map(int, sys.argv[1:])))
+    asyncio.run(serve(Link(sys.argv[1], *map(int, sys.argv[2:4])), [*map(int, sys.argv[4:])]))

@@ -65,7 +65,7 @@ class Process:
     refusals: list[str] = field(default_factory=list)
     ticks: list[float] = field(default_factory=list)
     healthy: list[float] = field(default_factory=list)  # the ticks at which the health report said so
-    stalls: list[Span] = field(default_factory=list)  # it was stopped, or got no CPU time
+    stalls: list[Span] = field(default_factory=list)  # it was stopped, got no CPU time, or could not send
     disconnections: list[Span] = field(default_factory=list)
     outbox_peak: int = 0
     statistics: dict[str, int] = field(default_factory=dict)  # after closing
@@ -85,7 +85,7 @@ class Event:
     id: str
     publisher: Process
     at: float
-    kind: str  # event, job, scheduled or request
+    kind: str  # event, job, scheduled, request or follow-up
     type: str
     key: str
     thread: str
@@ -156,6 +156,7 @@ class Call:
     attempt: int = 0  # only of jobs, like the next two
     fate: str = ""  # succeed, fail, reject, hang or abandon
     delay: float = 0  # until the retry
+    follow_ups: list[Event] = field(default_factory=list)
 
     @property
     def process(self) -> Process:
@@ -189,6 +190,7 @@ class Offer:
 @dataclass
 class Failover:
     cut: float  # from then on, the replica received nothing
+    inspected: float = inf  # the journal may lack the positions that the old master assigned from then on
     silent: float = inf  # the old master was killed or stopped
     promoted: float = inf
     end: float = inf  # the old master could no longer accept events
@@ -330,7 +332,9 @@ class JournalReader(Reader):
         self.run.failovers.append(Failover(self.at))
 
     def on_kept(self, partition: str, position: str) -> None:
-        self.run.failovers[-1].kept[partition] = parse_position(position) or (0, 0)
+        failover = self.run.failovers[-1]
+        failover.kept[partition] = parse_position(position) or (0, 0)
+        failover.inspected = min(failover.inspected, self.at)
 
     def on_unreplicated(self, event_id: str, position: str) -> None:
         self.add_position(event_id, position)
@@ -477,6 +481,10 @@ class ProcessReader(Reader):
         for calls in sub.calls, event.calls, self.running[name, event_id]:
             calls.append(call)
 
+    def on_follows(self, name: str, input_id: str, event_id: str) -> None:
+        if self.running[name, input_id]:
+            self.running[name, input_id][-1].follow_ups.append(self.run.events[event_id])
+
     def on_end(self, name: str, event_id: str, result: str) -> None:
         if self.running[name, event_id]:
             call = self.running[name, event_id].pop(0)
@@ -540,6 +548,19 @@ def add_disputes(run: Run) -> None:
             process.disputes = spans
 
 
+def add_congestion(run: Run) -> None:
+    """While a follow-up waits, so does its input's acknowledgement, and renewals may be behind it on the link."""
+    for event in run.events.values():
+        if event.kind == "follow-up" and event.positions:
+            stalls, stored = event.publisher.stalls, run.time_of(min(event.positions))
+            if stored - event.at <= STALL_SECONDS:
+                continue
+            if stalls and stalls[-1][0] <= event.at <= stalls[-1][1]:
+                stalls[-1] = stalls[-1][0], max(stalls[-1][1], stored)
+            else:
+                stalls.append((event.at, stored))
+
+
 def parse_run(files: dict[str, str]) -> Run:
     """Takes the text of each file by its name. Ignores an unfinished last line."""
     def lines(name: str, *words: str, other: bool = False) -> list[list[str]]:
@@ -557,6 +578,7 @@ def parse_run(files: dict[str, str]) -> Run:
         reader.process.errors = files.get(f"{reader.process.name}.err", "")
     JournalReader(run).read(lines("journal", *early, other=True))
     add_disputes(run)
+    add_congestion(run)
     run.events = dict(sorted(run.events.items(), key=lambda item: item[1].at))
     run.operations.sort(key=lambda operation: operation.at)
     return run

@@ -10,7 +10,10 @@ FIRST_OPERATIONS_SEED = 20000  # Lower seeds, which CI runs, lack the long fault
 PAID, SENT, RELAYED, DUE, QUERY = "order.paid", "order.sent", "order.relayed", "timer.due", "query.price"
 RETRIED, TIMED, OPERATED, LIMITED, OFFERED = "mail.send", "page.render", "row.import", "file.scan", "bill.issue"
 QUOTE = "quote.get"
-TYPES = (PAID, SENT, RELAYED, DUE, QUERY, RETRIED, TIMED, OPERATED, LIMITED, OFFERED, QUOTE)
+# The types of each chain's stages, by the kind of its subscriptions.
+CHAINS = {kind: [f"chain.{kind}.{stage}" for stage in (1, 2, 3)] for kind in ("group", "claim", "durable", "leader")}
+TYPES = (PAID, SENT, RELAYED, DUE, QUERY, RETRIED, TIMED, OPERATED, LIMITED, OFFERED, QUOTE,
+         *(event_type for stages in CHAINS.values() for event_type in stages))
 PATTERN, FORBIDDEN_PATTERN = "order.*", "secret.*"
 JOB_PATTERNS = {RETRIED: "mail.*", OPERATED: "row.*", LIMITED: "file.*"}
 PUBLISHERS, CONSUMERS = ("p1", "p2", "p3"), ("c1", "c2", "c3")
@@ -32,6 +35,18 @@ WIRE_FORMATS = ({"wire.format": "cloudevents"}, {"wire.time": "unix", "wire.data
                 {"wire.attributes": "beside", "wire.time": "unix-float"})
 
 
+@dataclass(frozen=True)
+class Link:
+    """A slow path to all servers."""
+
+    entrance: str  # its address
+    round_trip_ms: int
+    rate: int = 0  # the bytes that a connection can send in a second; 0: no limit
+
+    def __str__(self) -> str:
+        return f"{self.round_trip_ms} ms from Redis" + f", sending {self.rate // 1000} kB/s" * bool(self.rate)
+
+
 @dataclass
 class Role:
     """A process and its successors."""
@@ -39,7 +54,7 @@ class Role:
     settings: dict[str, str]
     commands: list[str] = field(default_factory=list)
     released_starts: int = 0  # how many of its starts use the released library
-    distant: bool = False  # it reaches all servers through the slow link
+    link: Link | None = None
 
 
 @dataclass
@@ -70,7 +85,6 @@ class Plan:
     features: list[str]
     roles: dict[str, Role]
     faults: list[Fault]
-    round_trip_ms: int  # of the slow link, if there is one
 
     def subscribers(self, sub: str) -> list[str]:
         return subscribers(self.roles, sub)
@@ -79,7 +93,7 @@ class Plan:
         lines = [f"seed {self.seed}, {self.topology}: {' '.join(self.features)}"]
         for name, role in self.roles.items():
             release = f" (released library in {role.released_starts} starts)" if role.released_starts else ""
-            note = f" ({self.round_trip_ms} ms from Redis)" if role.distant else release
+            note = f" ({role.link})" if role.link else release
             lines.append(f"  {name}{note}: " + " ".join(f"{key}={value}" for key, value in role.settings.items()))
             lines += [f"      {command}" for command in role.commands]
         return "\n".join(lines + [f"  fault: {fault}" for fault in self.faults])
@@ -97,7 +111,6 @@ class Planner:
         if self.topology == "single" and self.chance(0.12):
             self.features = ["no-history"] + [name for name in self.features if name in WITHOUT_HISTORY]
         self.roles: dict[str, Role] = {}
-        self.round_trip_ms = 0
 
     def chance(self, probability: float) -> bool:
         return self.random.random() < probability
@@ -125,7 +138,7 @@ class Planner:
             self.use_explicit_completion()
         if jobs and "no-history" not in self.features:
             self.extend(faults)
-        return Plan(self.seed, self.topology, self.features, self.roles, faults, self.round_trip_ms)
+        return Plan(self.seed, self.topology, self.features, self.roles, faults)
 
     def draws(self, feature: str, probability: float) -> bool:
         """Starts the feature's own random sequence, so that it does not change the rest of a seed's plan."""
@@ -138,9 +151,9 @@ class Planner:
         if self.draws("group-requests", 0.4):
             self.add_group_requests()
         if self.draws("slow-link", 0.25):
-            self.round_trip_ms = self.random.randint(20, 100)
+            link = Link("127.0.0.2", self.random.randint(20, 100))
             for name in self.upgraded(PUBLISHERS + CONSUMERS, 6):
-                self.roles[name].distant = True
+                self.roles[name].link = link
         # A large event would exceed the limit by itself.
         if {"small-history", "mixed-sizes", "released"} & {*self.features} == {"small-history"} and \
                 self.draws("byte-limit", 0.6):
@@ -151,6 +164,9 @@ class Planner:
             self.add_clock_steps(faults)
         if self.seed >= FIRST_OPERATIONS_SEED:
             self.add_operations(faults)
+        # Their follow-ups would push all other events out of a small history.
+        if "small-history" not in self.features and self.draws("chained", 0.5):
+            self.add_chains(faults)
 
     def add_operations(self, faults: list[Fault]) -> None:
         def add(fault: Fault) -> None:
@@ -353,6 +369,49 @@ class Planner:
                 self.roles[name].commands[-1] = self.explicit_form(self.roles[name].commands[-1])
         requester = self.roles[self.upgraded(PUBLISHERS, 1)[0]]
         requester.commands += [f"flow request {QUOTE} 200 1 0", f"flow urgent {QUOTE} 700 5 0"]
+
+    def add_chain_worker(self, name: str, link: Link | None) -> None:
+        settings = {key: value for key, value in self.roles["c1"].settings.items() if key != "group.consumer"}
+        if self.chance(0.6):
+            settings["group.consumer"] = name
+        if "outbox-file" in self.features and self.chance(0.3):
+            settings.update({"outbox.file": f"{name}.outbox", "outbox.bytes": "16MiB", "outbox.sync": "none"})
+        elif self.chance(0.5):
+            settings["outbox.events"] = "128"
+        if "replicas" in self.features and self.chance(0.7):
+            settings["publish.replicas"] = "1"
+        self.roles[name] = Role(settings, link=link)
+
+    def add_stage(self, name: str, kind: str, event_type: str, action: str) -> None:
+        sub = event_type.replace(".", "-")
+        options, queue = f"{kind}={sub}" + " retries=10" * (kind == "group"), "-"
+        if kind in ("group", "durable") and self.chance(0.3):
+            queue = "size=20"
+        elif self.chance(0.6):
+            options += " deliver=workers" + " key=none" * (kind in ("group", "claim"))
+        self.subscribe([name], sub, event_type, options, 0, action, queue)
+        if "explicit" in self.features and self.chance(0.5):
+            self.roles[name].commands[-1] = self.explicit_form(self.roles[name].commands[-1])
+
+    def add_chains(self, faults: list[Fault]) -> None:
+        """Only w1 has faults of its own, because a claim needs a process that outlives its holder."""
+        link = None
+        if self.chance(0.7):
+            link = Link("127.0.0.3", self.random.randint(2, 20), self.random.randint(250, 500) * 1000)
+        for name in "w1", "w2":
+            self.add_chain_worker(name, link)
+        source = self.roles[self.upgraded(PUBLISHERS, 1)[0]]
+        for kind, stages in CHAINS.items():
+            source.commands.append(f"flow event {stages[0]} 800 4 0")
+            actions = [*self.random.sample(("forward1", "forward3"), 2), "none"]
+            for name in ("w1", "w2") if kind in ("group", "claim") or self.chance(0.3) else ("w1",):
+                for event_type, action in zip(stages, actions):
+                    self.add_stage(name, kind, event_type, action)
+        for fault in faults:
+            if fault.target in TYPES and fault.kind not in ("idle", "maxclients") and self.chance(0.3):
+                fault.extras.append(self.process_fault("w1"))
+        for how in "sending", "full":
+            faults.insert(self.random.randint(1, len(faults)), Fault("crash", "w1", self.seconds(0, 0.6), how))
 
     def add_idempotent_publishers(self, faults: list[Fault]) -> None:
         """Roles of their own, because publish.dedup would apply to all events of a role."""

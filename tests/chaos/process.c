@@ -5,7 +5,8 @@
  * logs.py describes the log. Commands:
  *   subscribe NAME PATTERN DELAY_MS ACTION QUEUE OPTIONS...
  *                 ACTION: none, relay (publish RELAY_TYPE), reply, flaky (fail some events),
- *                 job (fail some with reasons), hang (exceed timeout=) or count (only log the id)
+ *                 job (fail some with reasons), hang (exceed timeout=), count (only log the id) or
+ *                 forwardN (publish N follow-ups, whose type ends in the next digit)
  *                 QUEUE: "-" for a handler, or the options of a queue, separated by commas; with
  *                 ack=explicit, the program's habits instead: return (some events), cancel (return
  *                 events at shutdown), handoff (another thread completes them) or none
@@ -39,9 +40,10 @@
 
 #define RELAY_TYPE "order.relayed"
 
-enum { MAX_SUBS = 40, MAX_FLOWS = 12, KEYS = 5, TICK_MS = 100, CLOSE_MS = 40000 };
+enum { MAX_SUBS = 40, MAX_FLOWS = 16, KEYS = 5, TICK_MS = 100, CLOSE_MS = 40000 };
 enum { POISON_EVERY = 101, FLAKY_EVERY = 13, CANCEL_EVERY = 4 };
 enum { MAX_THREADS = 10, MAX_BATCH = 16, RETURN_EVERY = 23, BURST_EVENTS = 20 };
+enum { FOLLOW_UP_BYTES = 1000 };
 
 struct subscription {
     char name[32], action[16];
@@ -172,19 +174,24 @@ static void on_report(evbus_event *event, int outcome, int error, int64_t receiv
         cancel(event);
 }
 
+static void record_publish(const evbus_event *event, const char *kind, int delay_ms)
+{
+    long thread = syscall(SYS_gettid);
+    record("publish %s %s %s %d %ld %d", evbus_event_id(event), kind, evbus_event_type(event),
+           number_of(event) % KEYS, thread == getpid() ? 0 : thread, delay_ms);
+}
+
 static void publish(const char *kind, const char *type, size_t size)
 {
     evbus_event *event = new_event(type, size);
     int result, number = number_of(event);
     int delay_ms = strcmp(kind, "scheduled") ? 0 : 300 + number * 389 % 2000;
-    long thread = syscall(SYS_gettid);
     const char *timeout = flowing ? "timeout=1s" : "timeout=20s";
     if (!strcmp(kind, "urgent")) {
         kind = "request";
         timeout = "timeout=30ms";
     }
-    record("publish %s %s %s %d %ld %d", evbus_event_id(event), kind, type, number % KEYS,
-           thread == getpid() ? 0 : thread, delay_ms);
+    record_publish(event, kind, delay_ms);
     if (delay_ms)
         evbus_event_set_delay(event, delay_ms);
     if (strcmp(kind, "request") != 0) {
@@ -198,6 +205,22 @@ static void publish(const char *kind, const char *type, size_t size)
     }
     record("published %s %d", evbus_event_id(event), result);
     evbus_event_unref(event);
+}
+
+/* An event with a delivery report would not be a follow-up. Only ack=explicit needs the cause. */
+static void forward(const struct subscription *s, const evbus_event *input)
+{
+    char type[32];
+    int length = snprintf(type, sizeof type, "%s", evbus_event_type(input));
+    type[length - 1]++;
+    for (int left = atoi(s->action + strlen("forward")); left > 0; left--) {
+        evbus_event *event = new_event(type, FOLLOW_UP_BYTES);
+        require(!s->explicit || evbus_event_set_cause(event, input) == 0, "setting the cause");
+        record_publish(event, "follow-up", 0);
+        record("follows %s %s %s", s->name, evbus_event_id(input), evbus_event_id(event));
+        record("published %s %d", evbus_event_id(event), evbus_publish_event(bus, event, 0));
+        evbus_event_unref(event);
+    }
 }
 
 static void reply_to(const evbus_event *request)
@@ -368,6 +391,8 @@ static int on_event(evbus_sub *sub, evbus_event *event, void *user)
         return run_job(s, event);
     if (!strcmp(s->action, "relay") && number % 3 == 0)
         publish("event", RELAY_TYPE, 16);
+    else if (!strncmp(s->action, "forward", strlen("forward")))
+        forward(s, event);
     else if (!strcmp(s->action, "reply"))
         reply_to(event);
     else if (!strcmp(s->action, "flaky"))

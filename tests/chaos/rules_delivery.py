@@ -164,7 +164,7 @@ def outcomes_are_reported(run: Run) -> Iterator[Finding]:
         if not event.accepted:
             if event.result != EFULL or not policy or event.reports:
                 yield Finding(f"{event.id} was refused with {event.result}", [publisher], event, "refused")
-        elif len(event.reports) > 1 or not event.reports and publisher.closed < inf:
+        elif len(event.reports) > 1 or not event.reports and publisher.closed < inf and event.kind != "follow-up":
             problem = f"has {len(event.reports)} reports"
         elif event.outcome == EVICTED and policy.startswith("drop"):
             problem = "was reported as dropped, but Redis has it" if event.id in run.stored else ""
@@ -181,8 +181,9 @@ def counters_agree(run: Run) -> Iterator[Finding]:
     for process in run.processes.values():
         events = [event for event in run.events.values() if event.publisher is process]
         evicted = sum(event.outcome == EVICTED for event in events)
-        # Requests, and due events that a released bus has taken, have no delivery report.
-        unreported = sum(event.kind == "request" and (0, event.id) not in event.replies for event in events)
+        # Follow-ups, requests, and due events that a released bus has taken have no delivery report.
+        unreported = sum(event.kind == "follow-up" or event.kind == "request" and (0, event.id) not in event.replies
+                         for event in events)
         if process.released and process.settings.get("outbox.full") == "drop-oldest":
             unreported += len(published_events(run, "scheduled"))
         for name, count, slack in ("evicted", evicted, unreported), ("gaps", len(process.gaps), 0), \
@@ -353,7 +354,7 @@ def progress(run: Run) -> Iterator[Finding]:
         if survived(run, process) and ticks and overlaps(process.disconnections, ticks[-1] + 0.05, ticks[-1] + 0.05):
             yield Finding(f"{process.name} did not reconnect", [process])
     for event in run.events.values():
-        if not survived(run, event.publisher) or event.at > run.snapshot:
+        if not survived(run, event.publisher) or event.at > run.snapshot or event.kind == "follow-up":
             continue
         if event.kind != "request":
             if event.accepted and not any(at < run.settled for at, _ in event.reports):

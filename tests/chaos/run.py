@@ -50,7 +50,7 @@ def await_rest(fleet: Fleet, history: History) -> None:
         commands = history.topology.count_commands() - before
         history.journal.write("final_rate", round(commands / (time.monotonic() - began)))
         history.record_keys()
-        fleet.broadcast("groups", min(fleet.upgraded(), key=lambda role: fleet.plan.roles[role].distant))
+        fleet.broadcast("groups", min(fleet.upgraded(), key=lambda role: bool(fleet.plan.roles[role].link)))
         fleet.broadcast("figures")
         if is_at_rest(read_run(history.journal.folder)):
             return
@@ -105,16 +105,16 @@ def run_plan(plan: Plan, folder: Path, current: Path, released: Path) -> None:
     clock_steps = "server-clock" in plan.features or "downtime" in plan.features
     topology = TOPOLOGY_CLASSES[plan.topology](folder, "acl" in plan.features, clock_steps)
     fleet = Fleet(plan, journal, topology.settings, current, released)
-    link = None
+    links = []
     try:
         topology.start("+wait" if "replicas" in plan.features else "")
-        if plan.round_trip_ms:
-            link = start_link(folder, plan.round_trip_ms, [server.port for server in topology.servers])
+        for link in {role.link for role in plan.roles.values() if role.link}:
+            links.append(start_link(folder, link, [server.port for server in topology.servers]))
         exercise(fleet, History(topology, journal))
     finally:
         for role in list(fleet.children):
             fleet.kill(role)
         topology.stop()
-        if link:
-            link.kill()
-            link.wait()
+        for child in links:
+            child.kill()
+            child.wait()

@@ -299,9 +299,56 @@ HONESTY_CASES: list[tuple[str, list[str], str]] = [
     ("a job does not", JOB + step(5, 864000), "group-delivery"),
 ]
 
+
+def stages(kind: str) -> list[str]:
+    """w.1 and w.2 share the stages of a chain, whose first event is p.1:3."""
+    return ["journal 0 start w.1 current", "journal 0 start w.2 current", "journal 0 partition k1 1",
+            "journal 0 partition k2 0", "journal 0 partition k3 1",
+            *(line.replace(" event j ", " event k1 ") for line in publish(3, 2.6)),
+            *(line for worker in ("w.1", "w.2") for stage in (1, 2, 3)
+              for line in subscribe(worker, f"chain{stage}", f"{kind}=chain{stage}", f"k{stage}"))]
+
+
+def hop(process: str, at: float, stage: int, event: str, *numbers: int) -> list[str]:
+    """A successful call, with the numbers of its follow-ups."""
+    lines = [f"begin chain{stage} {event} k{stage} - {7 + int(process[-1])} 1"]
+    for number in numbers:
+        lines += [f"publish {process}:{number} follow-up k{stage + 1} 0 0 0",
+                  f"follows chain{stage} {event} {process}:{number}", f"published {process}:{number} 2"]
+    return [f"{process} {at} {line}" for line in [*lines, f"end chain{stage} {event} 0"]]
+
+
+FANNED_OUT = hop("w.1", 3, 1, "p.1:3", 1, 2)
+ONE_BRANCH = FANNED_OUT + hop("w.2", 3.55, 2, "w.1:1", 1) + hop("w.2", 3.7, 3, "w.2:1")
+OTHER_BRANCH = hop("w.2", 3.8, 2, "w.1:2", 2)
+REDELIVERED = hop("w.2", 5, 1, "p.1:3", 3) + hop("w.2", 5.1, 2, "w.2:3", 4) + hop("w.2", 5.2, 3, "w.2:4")
+BROKEN_CHAIN = stages("group") + ONE_BRANCH
+UNDONE = BROKEN_CHAIN + ROLLBACK + ["journal 3.5 unreplicated w.1:2 3000-7"]
+UNCLAIMED = stages("claim") + ONE_BRANCH + ["journal 17.1 stored w.1:2 3000-7"] + killed("w.1", 3.2)
+REPEATED_STAGE = BROKEN_CHAIN + OTHER_BRANCH + hop("w.2", 4, 3, "w.2:2") + REDELIVERED
+
+CHAIN_CASES: list[tuple[str, list[str], str]] = [
+    *(case for kind in ("group", "claim", "durable", "leader") for case in (
+        (f"a {kind} chain", stages(kind) + ONE_BRANCH + OTHER_BRANCH + hop("w.2", 4, 3, "w.2:2"), ""),
+        (f"a {kind} chain misses its last stage", stages(kind) + ONE_BRANCH + OTHER_BRANCH, "chain-delivery"),
+        (f"a kill loses a follow-up of a {kind}", stages(kind) + ONE_BRANCH + killed("w.1", 3.2), "chain-delivery"),
+        (f"a {kind} redelivers its input", stages(kind) + ONE_BRANCH + killed("w.1", 3.2) + REDELIVERED, ""))),
+    ("a chain's dead letter", BROKEN_CHAIN + ["journal 17.1 stored dead/chain2/w.1:2 9000-9"], ""),
+    ("a follow-up is not resent", UNDONE, "chain-delivery"),
+    ("a failover undoes a dead worker's follow-up", UNDONE + killed("w.1", 3.2), ""),
+    ("the same with replicas", UNDONE + killed("w.1", 3.2) + ["w.1 0 setting publish.replicas 1"], "chain-delivery"),
+    ("the old master may have stored it last", BROKEN_CHAIN + ROLLBACK + killed("w.1", 3.58), ""),
+    ("the old master never had it", BROKEN_CHAIN + ROLLBACK + killed("w.1", 3.2), "chain-delivery"),
+    ("a claim has a standby", UNCLAIMED, "chain-delivery"),
+    ("a claim has no standby", UNCLAIMED + killed("w.2", 4), ""),
+    ("a stage repeats its input", REPEATED_STAGE, "work-duplicates"),
+    ("the same on a congested link", REPEATED_STAGE + ["journal 17.1 stored w.1:2 3700-7"], ""),
+]
+
 CASES: list[tuple[str, list[str], str]] = [
     *JOB_CASES,
     *HONESTY_CASES,
+    *CHAIN_CASES,
     ("a good run", [], ""),
     ("a missed event", ["-plain p.1:2"], "remote-delivery"),
     ("a killed process misses the rest", ["-plain p.1:2"] + killed("c.1", 9), ""),
@@ -440,6 +487,7 @@ def main() -> bool:
         "every rule has a case": {rule for _, _, rules in CASES for rule in rules.split()} == {*RULES},
         "a seed always gives the same plan": all(make_plan(seed) == make_plan(seed) for seed in range(300)),
         "most seeds run no release": sum("released" in make_plan(seed).features for seed in range(300)) < 120,
+        "a seed of check-chaos has chains": "chained" in make_plan(21).features,
         "the journal has what the old master trimmed": records_old_masters_trimming(),
     }
     for title, edits, rule in CASES:

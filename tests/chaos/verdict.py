@@ -5,6 +5,7 @@ from collections import Counter
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 
+import rules_chains as chains
 import rules_delivery as delivery
 import rules_honesty as honesty
 import rules_jobs as jobs
@@ -19,7 +20,7 @@ Rule = Callable[[Run], Iterator[Finding]]
 EVENTUAL_RULES: list[Rule] = [
     delivery.progress, delivery.acknowledged_is_kept, delivery.local_delivery, delivery.remote_delivery,
     shared.durable_delivery, shared.leader_delivery, shared.group_delivery, shared.claim_delivery,
-    delivery.scheduled_once, jobs.job_delivery, jobs.published_once,
+    delivery.scheduled_once, jobs.job_delivery, jobs.published_once, chains.chain_delivery,
 ]
 # Then it waits for these.
 RESTING_RULES: list[Rule] = [redis.returns_to_idle, redis.keys_are_bounded, honesty.figures_are_true]
