@@ -23,7 +23,7 @@ RELEASES = ("ca1d585", "b9fba915", "91d55a77")
 PROGRAMS = {"current": BUILD / "chaos-process", "asan": BUILD / "asan/chaos-process",
             **{release: BUILD / "released" / release / "chaos-process" for release in RELEASES}}
 RELEASED = PROGRAMS[RELEASES[-1]]
-SEED_SECONDS = 420
+SEED_SECONDS = 780
 
 
 def report(folder: Path) -> bool:

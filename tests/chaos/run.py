@@ -15,7 +15,7 @@ from verdict import is_at_rest, is_drained
 
 # The longest legitimate silence is a group's takeover after a reconnect, or two heartbeats for a group's feeder.
 PATIENCE_SECONDS = 20
-DRAIN_SECONDS = 120
+DRAIN_SECONDS = 300  # On a slow link, a group that is ordered by type finishes only ten events a second.
 ACTIVITY = (b" end ", b" report ", b" offered ")
 
 
