@@ -988,6 +988,25 @@ START_TEST(token_file_is_read_like_a_settings_file)
 }
 END_TEST
 
+START_TEST(comment_in_place_of_types_is_reported)
+{
+    start("--tokens",
+          write_tokens("operator-1234567 publish # order.* retired-12345678\n"
+                       "operator-2345678 publish > # all\n"
+                       "operator-34567#9 publish\n"),
+          NULL);
+    program_expect_err(gateway, "line 1: the token covers all types");
+    expect_publish("operator-1234567", "salary.set", "201");
+    expect_publish("operator-2345678", "salary.set", "201");
+    write_tokens("\n\n\noperator-1234567 publish\t#order.*\n");
+    program_signal(gateway, SIGHUP);
+    program_expect_err(gateway, "line 4: the token covers all types");
+    static const char *const absent[] = {"line 2", "line 3", "operator-", "retired-"};
+    for (size_t i = 0; i < sizeof absent / sizeof absent[0]; i++)
+        ck_assert_ptr_null(strstr(gateway->err, absent[i]));
+}
+END_TEST
+
 START_TEST(ambiguous_token_lines_are_refused)
 {
     static const char *const lines[][2] = {
@@ -1222,6 +1241,7 @@ int main(int argc, char **argv)
         jobs_are_limited_to_the_types_of_the_token);
     add(suite, "tokens_change_while_it_runs", tokens_change_while_it_runs);
     add(suite, "token_file_is_read_like_a_settings_file", token_file_is_read_like_a_settings_file);
+    add(suite, "comment_in_place_of_types_is_reported", comment_in_place_of_types_is_reported);
     add(suite, "ambiguous_token_lines_are_refused", ambiguous_token_lines_are_refused);
     add(suite, "type_and_event_type_are_synonyms", type_and_event_type_are_synonyms);
     add(suite, "sigterm_ends_a_blocked_start", sigterm_ends_a_blocked_start);

@@ -212,10 +212,22 @@ static int check_repeated(const struct reader *reader, const struct token *token
     return 0;
 }
 
+/* Release 0.2.0 read a comment as types, and so did not let its token cover all. The comment is not
+ * quoted, because it may contain a token. */
+static void warn_of_comment(const struct reader *reader)
+{
+    fprintf(stderr,
+            "evbus-gateway: warning: %s, line %d: the token covers all types, because the words "
+            "after # are a comment; write its types before the #, or > for all\n",
+            reader->path, reader->line);
+}
+
 static int read_line(char *line, int number, void *user)
 {
     struct reader *reader = user;
+    size_t whole = strlen(line);
     *reader = (struct reader){reader->tokens, reader->path, number, 0, evb_line_uncomment(line)};
+    bool has_comment = strlen(reader->rest) < whole;
     size_t size = strlen(reader->rest) + 3;
     const char *text = next_word(reader, NULL);
     if (strlen(text) < TOKEN_LEAST)
@@ -235,6 +247,8 @@ static int read_line(char *line, int number, void *user)
     if (!error)
         error = read_patterns(reader, patterns);
     token->access.patterns = *patterns ? patterns : NULL;
+    if (!error && has_comment && !*patterns)
+        warn_of_comment(reader);
     return error ? error : check_repeated(reader, token);
 }
 
