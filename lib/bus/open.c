@@ -342,6 +342,8 @@ static int open_redis(struct evb_partition *part)
                                      .stream = stream_settings(part),
                                      .recovery = recovery_settings(bus),
                                      .max_frame = max_frame(bus)};
+    set.tls_variable = evb_config_shared_variable(bus->config, EVB_CFG_TLS_ENABLED);
+    set.sentinel_variable = evb_config_shared_variable(bus->config, EVB_CFG_SENTINEL_HOSTS);
     struct evb_outbox *outbox = &part->redis.outbox;
     outbox->scheduled = on_scheduled;
     outbox->max_age_ms = number(bus, EVB_CFG_OUTBOX_AGE);

@@ -748,6 +748,17 @@ static int config_layer(const evbus_config *config, enum evb_cfg id)
     return config->values[id].rank / 2;
 }
 
+const char *evb_config_shared_variable(const evbus_config *config, enum evb_cfg id)
+{
+    const char *origin = config->values[id].origin;
+    int layer = config_layer(config, id);
+    bool is_on = is_text(id) ? evb_config_text(config, id)[0] : evb_config_number(config, id);
+
+    if (!is_on || !origin || layer == EVB_LAYER_FILE)
+        return NULL;
+    return layer == EVB_LAYER_FALLBACK || strncmp(origin, "REDIS_", 6) == 0 ? origin : NULL;
+}
+
 static const char *public_text(const evbus_config *config, enum evb_cfg id)
 {
     const char *text = evb_config_text(config, id);

@@ -35,6 +35,9 @@ const char *evb_config_text(const evbus_config *config, enum evb_cfg id);
 int64_t evb_config_number(const evbus_config *config, enum evb_cfg id);
 bool evb_config_is_set(const evbus_config *config,
                        enum evb_cfg id); /* by anyone, not the default */
+/* The variable that has turned this setting on, if it may be meant for another Redis client, as
+ * REDIS_TLS_ENABLED may. The text is the config's. NULL: it is off, or has another source. */
+const char *evb_config_shared_variable(const evbus_config *config, enum evb_cfg id);
 /* The choice of a setting that may differ by type, for events of this type (NULL: for most). What
  * is not set comes from wire.format. */
 int evb_config_by_type(const evbus_config *config, enum evb_cfg id, const char *type,

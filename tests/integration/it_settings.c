@@ -192,6 +192,47 @@ static void add_loop(Suite *suite, const char *name, const TTest *test)
     suite_add_tcase(suite, tcase);
 }
 
+/* ---- variables that may be meant for another client ---- */
+
+static const struct {
+    const char *name, *value, *named; /* value NULL: the address; named NULL: no variable */
+} switches[] = {
+    {"REDIS_TLS_ENABLED", "true", "(REDIS_TLS_ENABLED turned on TLS)"},
+    {"REDIS_SSL", "1", "(REDIS_SSL turned on TLS)"},
+    {"REDIS_SENTINEL_HOSTS", NULL, "(REDIS_SENTINEL_HOSTS turned on Sentinel)"},
+    {"REDIS_SENTINELS", NULL, "(REDIS_SENTINELS turned on Sentinel)"},
+    {"REDIS_TLS_ENABLED", "false", NULL},
+    {"EVBUS_TLS_ENABLED", "true", NULL},
+};
+
+/* The server is no Sentinel, has no TLS, and refuses the password. */
+START_TEST(failed_connection_names_the_variable)
+{
+    const char *named = switches[_i].named;
+    struct server *server = server_plan(true, "requirepass other");
+    char address[32], *health = NULL;
+    server_run(server);
+    snprintf(address, sizeof address, "127.0.0.1:%d", server->port);
+    setenv(switches[_i].name, switches[_i].value ? switches[_i].value : address, 1);
+    if (switches[_i].value)
+        setenv("REDIS_HOST", address, 1);
+    setenv("REDIS_PASSWORD", "canary-password", 1);
+    setenv("EVBUS_REDIS_CONNECT_TIMEOUT", "300ms", 1);
+    evbus *bus = open_unchecked();
+    struct wait w = wait_for(SOON);
+    do {
+        evbus_string_free(health);
+        health = evbus_health_json(bus);
+    } while (strstr(health, "\"last_error\":null") && wait_more(&w));
+    ck_assert_msg(strstr(health, "\"last_error\":\"") && !strstr(health, "canary") &&
+                      (named ? !!strstr(health, named) : !strstr(health, "turned on")),
+                  "%s", health);
+    evbus_string_free(health);
+    evbus_free(bus);
+    server_free(server);
+}
+END_TEST
+
 int main(int argc, char **argv)
 {
     Suite *suite = suite_create("settings");
@@ -200,5 +241,10 @@ int main(int argc, char **argv)
     add_loop(suite, "misspelt_variables_are_named", misspelt_variables_are_named);
     suite_add(suite, "variables_of_others_are_not", variables_of_others_are_not, 20);
     add_loop(suite, "a_refused_environment_is_told", a_refused_environment_is_told);
+    TCase *variables = tcase_create("failed_connection_names_the_variable");
+    tcase_set_timeout(variables, suite_patience(30));
+    tcase_add_loop_test(variables, failed_connection_names_the_variable, 0,
+                        sizeof switches / sizeof switches[0]);
+    suite_add_tcase(suite, variables);
     return suite_run(suite, argc, argv);
 }

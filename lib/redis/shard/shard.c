@@ -111,6 +111,18 @@ static bool is_connecting(enum evb_redis_state state)
     return state == EVB_REDIS_DIALING || state == EVB_REDIS_HANDSHAKE;
 }
 
+/* Appends the variable's name, which may replace the end of a long text. */
+static void name_variable(const char *feature, const char *variable, char *out, size_t room)
+{
+    if (!variable)
+        return;
+    size_t most = room - strlen(feature) - strlen(variable) - sizeof " ( turned on )";
+    size_t at = strlen(out) < most ? strlen(out) : most;
+    while (at > 0 && (out[at] & 0xc0) == 0x80) /* inside a UTF-8 character */
+        at--;
+    snprintf(out + at, room - at, " (%s turned on %s)", variable, feature);
+}
+
 /* Of several addresses, names the one that failed. */
 static void explain(const struct evb_redis *redis, const char *why, char *out, size_t room)
 {
@@ -118,6 +130,10 @@ static void explain(const struct evb_redis *redis, const char *why, char *out, s
     bool adds =
         is_connecting(evb_redis_state(redis)) && redis->target.count > 1 && !strstr(why, host);
     snprintf(out, room, "%s%s%s", adds ? host : "", adds ? ": " : "", why);
+    if (redis->served[0]) /* the settings have worked before */
+        return;
+    name_variable("Sentinel", redis->set.sentinel_variable, out, room);
+    name_variable("TLS", redis->set.tls_variable, out, room);
 }
 
 /* Each reason is a warning once: the `last` address speaks for all, and one shard for all that

@@ -42,6 +42,8 @@ struct evb_redis_settings { /* borrowed texts live as long as the shard */
     struct evb_sentinel_settings sentinel; /* hosts NULL or "": host and path count */
     struct evb_login login;
     struct evb_tls_settings tls;
+    /* The environment variables that have turned these on, for error messages; or NULL. */
+    const char *tls_variable, *sentinel_variable;
     struct evb_cluster *cluster; /* borrowed; NULL: host, path or Sentinels count */
     struct evb_trunks *trunks;   /* borrowed: shared connections; NULL: it has its own */
     int rider;                   /* on those: its number */

@@ -171,6 +171,32 @@ static void warn_of_settings(struct doctor *doctor)
     evbus_string_free(dump);
 }
 
+/* Keeps the name of the variable that has turned a setting on, if it may be meant for another Redis
+ * client. The dump has each setting's source in the comment at the end of its line. */
+static void keep_variable(const struct doctor *doctor, const char *key, char out[DOCTOR_VARIABLE])
+{
+    char begin[40], *dump = evbus_config_dump(doctor->cli->config);
+    snprintf(begin, sizeof begin, "\n%s ", key);
+    char *line = dump ? strstr(dump, begin) : NULL;
+    if (line) {
+        line[1 + strcspn(line + 1, "\n")] = '\0';
+        const char *comment = strrchr(line, '#');
+        if (comment && strncmp(comment, "# REDIS_", 8) == 0 && getenv(comment + 2))
+            snprintf(out, DOCTOR_VARIABLE, "%s", comment + 2);
+    }
+    evbus_string_free(dump);
+}
+
+/* After a failed connection. */
+static void name_variable(struct doctor *doctor, const char *feature, const char *variable)
+{
+    if (variable[0] && (doctor->status == CLI_DEGRADED || doctor->status == CLI_REFUSED))
+        doctor_say(doctor, "configuration", DOCTOR_WARNING,
+                   "the environment variable %s turned on %s\nIf it is meant for another Redis "
+                   "client, name the server in EVBUS_REDIS_URL",
+                   variable, feature);
+}
+
 /* Reads the environment into a copy first, to print its errors as lines instead of on stderr. */
 static bool read_environment(struct doctor *doctor)
 {
@@ -224,6 +250,10 @@ static bool check_configuration(struct doctor *doctor)
     if (strcmp(evbus_config_get(config, "bus.mode"), "local-only") == 0)
         evbus_config_set(config, "redis.port", evbus_config_get(config, "redis.port"));
     keep_settings(doctor);
+    if (doctor_is_on(doctor, "tls.enabled"))
+        keep_variable(doctor, "tls.enabled", doctor->tls_variable);
+    if (doctor_text(doctor, "sentinel.hosts")[0])
+        keep_variable(doctor, "sentinel.hosts", doctor->sentinel_variable);
     if (strcmp(doctor_text(doctor, "bus.mode"), "local-only") == 0) {
         doctor_say(
             doctor, "configuration", DOCTOR_AWAY,
@@ -360,6 +390,8 @@ static int run(struct cli *cli, int argc, char **argv)
     doctor.rows = json_array();
     wire_init(&doctor.wire, doctor.wait_ms);
     check_all(&doctor);
+    name_variable(&doctor, "Sentinel", doctor.sentinel_variable);
+    name_variable(&doctor, "TLS", doctor.tls_variable);
     if (doctor.bus && doctor.status == CLI_OK)
         check_bus(&doctor);
     evbus_free(doctor.bus);

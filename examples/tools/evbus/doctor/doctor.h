@@ -32,6 +32,8 @@ struct doctor_place {
     char alias[256];  /* the certificate may match this instead; "": none */
 };
 
+enum { DOCTOR_VARIABLE = 64 };
+
 struct doctor {
     struct cli *cli;
     json_t *settings; /* owned: key to value; passwords are masked */
@@ -40,6 +42,8 @@ struct doctor {
     int wait_ms;      /* longest wait for a connection or an answer */
     int status;       /* exit code of the first failure */
     struct doctor_login login, sentinel_login;
+    /* The unprefixed environment variables that have turned these on; "": none. */
+    char tls_variable[DOCTOR_VARIABLE], sentinel_variable[DOCTOR_VARIABLE];
 
     /* the server that is being checked */
     struct wire wire;
@@ -82,6 +86,8 @@ bool doctor_secure(struct doctor *doctor);      /* the part about TLS */
 void doctor_server(struct doctor *doctor);
 void doctor_rights(struct doctor *doctor);
 void doctor_health(struct doctor *doctor); /* memory, persistence, times */
+/* Whether the server may apply the default user's ACL when it loads its append-only file. */
+bool doctor_loads_with_acl(struct doctor *doctor);
 /* The value of a field of INFO; false: none, or INFO is refused. */
 bool doctor_info(struct doctor *doctor, const char *field, char *out, size_t room);
 
