@@ -86,7 +86,7 @@ LONG_RUN = EVB_TEST_JOBS=$${EVB_TEST_JOBS-$$(($(CPUS) < 8 ? 4 * $(CPUS) : 32))} 
 check-all: | $(AFTER_DEPS)
 	+@$(MAKE_ALL) check-programs $(LONG_TESTS:%=$(B)/%) $(B)/bin/redis-server $(B)/beside_others $(B)/beside_dashboard \
 	$(LANGUAGE_TESTS:%=$(B)/%) $(COMPAT_TESTS:%=$(B)/%)
-	@$(BUILT_WITH) $(LONG_RUN) tests/run.sh acl coalesce unsharded inside deploy nginx valgrind beside_others beside_dashboard protocol ffi_header \
+	@$(BUILT_WITH) $(LONG_RUN) tests/run.sh acl coalesce unsharded inside deploy deploy_restart nginx valgrind beside_others beside_dashboard protocol ffi_header \
 	$(SWEEP_SCRIPTS) $(LANGUAGE_TESTS) $(filter $(SLOW_LONG),$(LONG_TESTS)) $(COMPAT_TESTS) $(filter-out $(SLOW_LONG),$(LONG_TESTS))
 
 # What .ci/run leaves out. One after the other, because their tests have deadlines; a failure does not stop the rest.

@@ -201,6 +201,37 @@ START_TEST(one_fault)
 }
 END_TEST
 
+static const struct {
+    const char *default_user, *own_user, *state, *fault, *remedy;
+} loaders[] = {
+    {"", "+@all", "warning", "may not run XADD", "user default off resetpass allkeys"},
+    {"~* +@all -pexpireat", "+@all", "warning", "may not run PEXPIREAT", "ACL file"},
+    {"~other:* +@all", "+@all", "warning", "may not run XADD", "ACL file"},
+    {"~* +@all -flushall", "+@all", "ok", "a restart keeps", ""},
+    {"", "+@all -acl", "hint", "only if the user default", "+acl|dryrun"},
+};
+
+START_TEST(persistence_depends_on_the_default_user)
+{
+    struct server *server = server_start("appendonly yes");
+    char *info = server_text(server, "INFO server");
+    const char *version = strstr(info, "redis_version:") + strlen("redis_version:");
+    bool is_affected = atoi(version) == 7;
+    free(info);
+    if (is_affected) {
+        server_command(server, text_of("ACL SETUSER own on >x ~* &* %s", loaders[_i].own_user));
+        server_command(server, text_of("ACL SETUSER default reset %s", loaders[_i].default_user));
+        struct program *program = RUN(0, "-s", server->socket, "--user", "own", "-a", "x");
+        expect_line(program, "persistence", loaders[_i].state, loaders[_i].fault,
+                    loaders[_i].remedy);
+        program_free(program);
+    } else {
+        suite_skip("needs Redis 7, Valkey or Redict");
+    }
+    server_free(server);
+}
+END_TEST
+
 START_TEST(nothing_wrong)
 {
     struct server *server = server_plan(true, "appendonly yes");
@@ -284,6 +315,22 @@ START_TEST(bad_settings)
     setenv("EVBUS_REDIS_PROT", "1", 1);
     program = RUN(3, "-p", text_of("%d", server_free_port()));
     expect_line(program, "configuration", "warning", "EVBUS_REDIS_PROT", "");
+    program_free(program);
+}
+END_TEST
+
+START_TEST(unprefixed_variables_are_named)
+{
+    const char *address = text_of("127.0.0.1:%d", server_free_port());
+    setenv("REDIS_TLS_ENABLED", "true", 1);
+    setenv("REDIS_SENTINEL_HOSTS", address, 1);
+    struct program *program = RUN(3, "-q");
+    expect_line(program, "configuration", "warning", "REDIS_TLS_ENABLED turned on TLS", "URL");
+    expect_line(program, "configuration", "warning", "REDIS_SENTINEL_HOSTS turned on", "URL");
+    program_free(program);
+    setenv("EVBUS_REDIS_URL", text_of("redis://%s", address), 1);
+    program = RUN(3, "-q");
+    ck_assert_ptr_null(strstr(program->out, "turned on"));
     program_free(program);
 }
 END_TEST
@@ -787,6 +834,12 @@ int main(int argc, char **argv)
     tcase_add_test(tests, cluster_mode_is_named);
     tcase_add_test(tests, bash_completes);
     suite_add_tcase(suite, tests);
+    suite_add(suite, "variables", unprefixed_variables_are_named, 60);
+    TCase *loading = tcase_create("loading");
+    tcase_set_timeout(loading, suite_patience(60));
+    tcase_add_loop_test(loading, persistence_depends_on_the_default_user, 0,
+                        sizeof loaders / sizeof *loaders);
+    suite_add_tcase(suite, loading);
     TCase *replies = tcase_create("malformed");
     tcase_set_timeout(replies, suite_patience(60));
     tcase_add_loop_test(replies, malformed_reply_is_reported, 0,

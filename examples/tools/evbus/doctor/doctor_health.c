@@ -116,11 +116,86 @@ static void check_replicas(struct doctor *doctor)
 
 /* ---- what a restart leaves ---- */
 
+#define DEFAULT_USER "user default off resetpass allkeys allchannels +@all"
+
+/* Commands that Redis writes to the append-only file for the library's scripts; "" is the key. */
+static const char *const logged[][7] = {{"XADD", "", "*", "f", "v"},
+                                        {"XTRIM", "", "MAXLEN", "1"},
+                                        {"XDEL", "", "1"},
+                                        {"XACK", "", "g", "1"},
+                                        {"XCLAIM", "", "g", "c", "0", "1"},
+                                        {"XGROUP", "CREATE", "", "g", "0"},
+                                        {"XGROUP", "SETID", "", "g", "0"},
+                                        {"XGROUP", "CREATECONSUMER", "", "g", "c"},
+                                        {"XGROUP", "DELCONSUMER", "", "g", "c"},
+                                        {"HSET", "", "f", "v"},
+                                        {"HSETNX", "", "f", "v"},
+                                        {"HDEL", "", "f"},
+                                        {"ZADD", "", "1", "m"},
+                                        {"ZREMRANGEBYSCORE", "", "0", "1"},
+                                        {"SET", "", "v"},
+                                        {"PEXPIREAT", "", "1"},
+                                        {"PERSIST", ""},
+                                        {"DEL", ""},
+                                        {"UNLINK", ""},
+                                        {"SELECT", "0"}};
+
+/* DOCTOR_OK: the user default may run the command. DOCTOR_WARNING: it may not. DOCTOR_HINT: the
+ * server does not say. A command that the server lacks cannot be in its file. */
+static enum doctor_state try_as_default(struct doctor *doctor, const char *const *command,
+                                        const char *key)
+{
+    const char *words[3 + sizeof logged[0] / sizeof logged[0][0]] = {"ACL", "DRYRUN", "default"};
+    for (size_t i = 0; command[i]; i++)
+        words[3 + i] = command[i][0] ? command[i] : key;
+    redisReply *reply = wire_ask(&doctor->wire, words);
+    enum doctor_state state = DOCTOR_HINT;
+    if (reply && reply->type == REDIS_REPLY_STRING)
+        state = DOCTOR_WARNING;
+    else if ((reply && reply->type == REDIS_REPLY_STATUS) || reply_is_error(reply, "ERR Command '"))
+        state = DOCTOR_OK;
+    freeReplyObject(reply);
+    return state;
+}
+
+/* A script reaches the append-only file as a transaction. When loading it, some servers skip the
+ * commands that the user default may not run, even if that user is disabled. */
+static void check_loading(struct doctor *doctor)
+{
+    static const char *const prefixes[] = {"key.prefix", "claim.prefix"};
+    size_t count = doctor_loads_with_acl(doctor) ? sizeof logged / sizeof logged[0] : 0;
+    enum doctor_state state = DOCTOR_OK;
+    const char *command = NULL;
+    char key[300];
+    for (size_t i = 0; i < 2 * count && state == DOCTOR_OK; i++) {
+        snprintf(key, sizeof key, "%skey", doctor_text(doctor, prefixes[i / count]));
+        command = logged[i % count][0];
+        state = try_as_default(doctor, logged[i % count], key);
+    }
+    if (state == DOCTOR_OK)
+        doctor_say(doctor, "persistence", state, "appendonly: a restart keeps the history");
+    else if (state == DOCTOR_WARNING)
+        doctor_say(doctor, "persistence", state,
+                   "a restart can lose events and jobs: Redis loads the append-only file as the "
+                   "user default, which may not run %s on the bus's keys\nBefore the next restart, "
+                   "grant that user all permissions in the ACL file; to keep it disabled, write "
+                   "'" DEFAULT_USER "'",
+                   command);
+    else if (doctor->wire.fd >= 0)
+        doctor_say(doctor, "persistence", state,
+                   "appendonly is on, but a restart keeps the data only if the user default has "
+                   "all permissions, and the user %s cannot check that with ACL DRYRUN\nRun "
+                   "'redis-cli acl getuser default' as an administrator, or grant +acl|dryrun",
+                   doctor->user);
+}
+
 static void check_persistence(struct doctor *doctor)
 {
     char aof[16], saved[16], written[16], save[256] = "";
     if (!read_either(doctor, "appendonly", "aof_enabled", aof, sizeof aof)) {
-        say_unchecked(doctor, "persistence", "appendonly", "it must be yes to survive a restart");
+        say_unchecked(doctor, "persistence", "appendonly",
+                      "to survive a restart, it must be yes, and the user default must have all "
+                      "permissions even if it is disabled");
         return;
     }
     bool on = strcmp(aof, "yes") == 0 || strcmp(aof, "1") == 0;
@@ -135,7 +210,7 @@ static void check_persistence(struct doctor *doctor)
             "Redis cannot save its data, and may refuse events (MISCONF)\nSee the server's log: "
             "its disk may be full, or its directory ('dir' in redis.conf) may not be writable");
     else if (on)
-        doctor_say(doctor, "persistence", DOCTOR_OK, "appendonly: a restart keeps the history");
+        check_loading(doctor);
     else if (!doctor_is_on(doctor, "history.enabled"))
         doctor_say(doctor, "persistence", DOCTOR_OK, "off, and not needed with history.enabled=no");
     else

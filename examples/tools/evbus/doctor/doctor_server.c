@@ -63,6 +63,14 @@ static const char *find_kind(struct doctor *doctor)
     return "Redis";
 }
 
+/* Redis 6.2 and 8.8 are known to load the whole file; Valkey 9.1 does not. */
+bool doctor_loads_with_acl(struct doctor *doctor)
+{
+    bool is_redis = strcmp(find_kind(doctor), "Redis") == 0;
+    return !is_redis || !doctor->version[0] ||
+           (is_at_least(doctor->version, 7, 0) && !is_at_least(doctor->version, 8, 8));
+}
+
 static void check_version(struct doctor *doctor)
 {
     const char *kind = find_kind(doctor);
