@@ -148,13 +148,18 @@ static enum evb_seen_kind kind_of(const struct evb_partition *part, const evbus_
     return event->time_us <= part->unkept_to_us ? EVB_SEEN_UNKEPT : EVB_SEEN_OTHER;
 }
 
-/* An id is unique only within its type, or within a CloudEvent's source (CloudEvents 1.0, "id"). */
+/* An id is unique only within its type, or within a CloudEvent's source (CloudEvents 1.0, "id"). A
+ * bare id also needs the same message. */
 static bool is_new_id(struct evb_seen *seen, const evbus_event *event, int64_t now_ms)
 {
-    char name[EVB_SEEN_NAME];
+    char name[EVB_SEEN_NAME], message[EVB_TYPE_MAX + 1 + EVB_DIGEST_TEXT];
     const char *scope = !event->cloud       ? event->type.ptr
                         : event->source.ptr ? event->source.ptr
                                             : evbus_event_attr(event, "source");
+    if (event->has_digest) {
+        snprintf(message, sizeof message, "%s %s", scope, event->digest);
+        scope = message;
+    }
     return evb_seen_id(seen, name, evb_seen_name(event->id.ptr, scope, name), now_ms);
 }
 

@@ -10,6 +10,7 @@
 #include "event/codec_own.h"
 #include "event/codec_scan.h"
 #include "event/match.h"
+#include <stdio.h>
 #include <string.h>
 
 /* Which kinds a slot takes; null stands for absent everywhere but in data. */
@@ -454,11 +455,13 @@ static int take_envelope(struct evb_scan *scan)
         error = take_text(scan, EVB_SLOT_ID, &event->id);
     else
         error = take_other(scan, EVB_SLOT_ID);
+    bool is_bare = event->id.ptr && !scan->cloud;
     error = error ? error : take_text(scan, EVB_SLOT_EVENT_ID, &event->id);
     error = error ? error : take_text(scan, EVB_SLOT_VERSION, &event->version);
     error = error ? error : take_source(scan);
     error = error ? error : take_text(scan, EVB_SLOT_CORRELATION, &event->correlation);
     error = error ? error : take_node(scan);
+    event->has_digest = is_bare && !event->seq && scan->typed;
     error = error ? error : take_position(scan);
     error = error ? error : take_time(scan);
     error = error ? error : take_ttl(scan);
@@ -545,6 +548,15 @@ static int read_plain(struct evb_scan *scan, char *text, size_t length)
     return 0;
 }
 
+/* FNV-1a. Claims store the digest in Redis, so it must be the same in all versions. */
+static void write_digest(const char *text, size_t length, char out[EVB_DIGEST_TEXT])
+{
+    uint64_t hash = UINT64_C(0xcbf29ce484222325);
+    for (size_t i = 0; i < length; i++)
+        hash = (hash ^ (unsigned char)text[i]) * UINT64_C(0x100000001b3);
+    snprintf(out, EVB_DIGEST_TEXT, "%016llx", (unsigned long long)hash);
+}
+
 /* A time where none came, and no more changes. */
 static void finish(evbus_event *event)
 {
@@ -594,6 +606,8 @@ int evb_codec_read(const char *text, size_t length, const char *type, size_t typ
         evbus_event_unref(event);
         return error;
     }
+    if (event->has_digest)
+        write_digest(text, length, event->digest);
     finish(event);
     *out = event;
     *why = NULL;

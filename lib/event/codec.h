@@ -40,6 +40,8 @@ enum {
  * and known ones that do not say here what they say in a bus's envelope, such as a node that is no
  * evbus node's, or a type that is not the channel's.
  *
+ * An event whose id comes from a bare id, without a seq, also gets evb_event_digest().
+ *
  * In a CloudEvent (specversion, id and type) timestamp, ttl, payload, metadata and eventId are
  * extension attributes, unless they are objects or arrays.
  *

@@ -381,6 +381,9 @@ static evbus_event *view_of(evbus_event *base, size_t room)
     view->exchange = base->exchange;
     view->id = evb_event_id(base);
     view->cloud = base->cloud;
+    view->has_digest = base->has_digest;
+    if (base->has_digest)
+        memcpy(view->digest, base->digest, sizeof view->digest);
     view->hops = base->hops;
     view->input = evb_input_ref(evb_event_input(base));
     view->is_input = base->is_input;

@@ -97,6 +97,8 @@ struct evb_delivery_door {                        /* any thread */
     void (*gone)(struct evb_delivery *delivery); /* with its event */
 };
 
+enum { EVB_DIGEST_TEXT = 17 }; /* 16 hexadecimal digits and a NUL */
+
 struct evbus_event {
     /* What every receiver touches: a cache line, with what pool.c puts in front. Fixed once frozen,
      * except refs and pieces. */
@@ -129,6 +131,7 @@ struct evbus_event {
     uint8_t schedule;             /* enum evb_schedule */
     bool cloud : 1;               /* it was received as a CloudEvent */
     bool is_input : 1;            /* see `input` */
+    bool has_digest : 1;          /* see evb_event_digest() */
     uint32_t type_hash;           /* 0: see evb_event_type_hash() */
     uint64_t seq;                 /* of a received event; 0: none */
     struct evb_position position; /* loop only; none without history */
@@ -142,10 +145,21 @@ struct evbus_event {
     struct evb_input *input; /* ref: the one that it is, or else that it follows; or NULL */
     char *spare;             /* what is left of body */
     char node_text[EVB_NODE_LENGTH + 1];
-    char id_text[EVB_ID_TEXT];     /* under text_state */
+    union {
+        char id_text[EVB_ID_TEXT];    /* without `id`; under text_state */
+        char digest[EVB_DIGEST_TEXT]; /* with has_digest, and so with `id` */
+    };
     char time_text[EVB_TIME_TEXT]; /* under text_state */
     char body[];                   /* type, data: what came with the allocation, then spare */
 };
+
+/* Another program's bare `id` may name a record instead of the event. Such an event is identified
+ * by its type, its id and this hash of the message, which is the same in all processes. Other
+ * events have "". */
+static inline const char *evb_event_digest(const struct evbus_event *event)
+{
+    return event->has_digest ? event->digest : "";
+}
 
 /* Half of the type's evb_hash(). Who makes many events of a type knows it already. */
 static inline uint32_t evb_event_type_hash(const evbus_event *event)

@@ -39,7 +39,8 @@ static struct last last = {.lock = PTHREAD_MUTEX_INITIALIZER};
 static void open_with(const char *prefix, const char *foreign)
 {
     server = server_start(NULL);
-    bus = server_bus(server, "channel.prefix", prefix, "wire.foreign", foreign, NULL);
+    bus = server_bus(server, "channel.prefix", prefix, "wire.foreign", foreign,
+                     "history.local.events", "8", NULL);
     evbus_sub *sub = bus_subscribe(bus, ">", NULL, keep, &last);
     expect_connected(bus, SOON);
     ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), 0);
@@ -399,6 +400,87 @@ START_TEST(python_redis_both_ways)
 }
 END_TEST
 
+/* ---- a bare id ---- */
+
+static void send_record(const char *key, int n)
+{
+    char text[120];
+    snprintf(text, sizeof text, "{\"type\":\"update\",%s:42,\"data\":{\"n\":%d}}", key, n);
+    ck_assert_int_gt(server_publish(server, "users", text, strlen(text)), 0);
+}
+
+static const struct {
+    const char *key;
+    int delivered;
+} identities[] = {{"\"id\"", 3},
+                  {"\"eventId\"", 1},
+                  {"\"id\":7,\"event_id\"", 1},
+                  {"\"specversion\":\"1.0\",\"source\":\"s\",\"id\"", 1}};
+
+/* Three different messages, each sent twice, and each received by channel and by pattern. */
+START_TEST(bare_id_suppresses_only_an_identical_message)
+{
+    atomic_int exact = 0;
+    open_with("", "deliver");
+    evbus_sub *sub = bus_subscribe(bus, "users", NULL, handle_count, &exact);
+    ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), 0);
+    for (int n = 0; n < 6; n++)
+        send_record(identities[_i].key, n % 3);
+    expect_stat(bus, "duplicates", 12 - identities[_i].delivered, SOON);
+    expect_count(&exact, identities[_i].delivered, SOON);
+    expect_count(&last.count, identities[_i].delivered, SOON);
+    ck_assert_int_eq(evbus_stat(bus, "received"), identities[_i].delivered);
+    ck_assert_str_eq(evbus_event_id(last.event), "42");
+    evbus_list *list = evbus_history(bus, "type=users", suite_patience(SOON));
+    ck_assert_int_eq(evbus_list_count(list), identities[_i].delivered);
+    evbus_list_free(list);
+    close_all();
+}
+END_TEST
+
+static evbus *open_claimer(atomic_int *handled)
+{
+    evbus *claimer = server_bus(server, "channel.prefix", "", NULL);
+    evbus_sub *sub = bus_subscribe(claimer, "users", "claim=c", handle_count, handled);
+    ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), 0);
+    return claimer;
+}
+
+START_TEST(bare_id_is_claimed_once_for_each_message)
+{
+    atomic_int handled = 0;
+    server = server_start(NULL);
+    evbus *one = open_claimer(&handled), *two = open_claimer(&handled);
+    for (int n = 0; n < 5; n++)
+        send_record("\"id\"", n);
+    expect_count(&handled, 5, SOON);
+    struct wait w = wait_for(SOON);
+    while (evbus_stat(one, "claims_lost") + evbus_stat(two, "claims_lost") < 5)
+        ck_assert(wait_more(&w));
+    bus_end(one);
+    bus_end(two);
+    ck_assert_int_eq(atomic_load(&handled), 5);
+    server_free(server);
+}
+END_TEST
+
+/* Release 0.3.0 claims a bare id by type and id alone, as every release claims an eventId. In a
+ * rolling upgrade, whichever claims first must exclude the other. */
+START_TEST(claims_with_and_without_a_digest_exclude_each_other)
+{
+    atomic_int handled = 0;
+    server = server_start(NULL);
+    evbus *claimer = open_claimer(&handled);
+    send_record(_i ? "\"id\"" : "\"eventId\"", 1);
+    expect_count(&handled, 1, SOON);
+    send_record(_i ? "\"eventId\"" : "\"id\"", 1);
+    expect_stat(claimer, "claims_lost", 1, SOON);
+    bus_end(claimer);
+    ck_assert_int_eq(atomic_load(&handled), 1);
+    server_free(server);
+}
+END_TEST
+
 int main(int argc, char **argv)
 {
     Suite *suite = suite_create("foreign");
@@ -413,5 +495,12 @@ int main(int argc, char **argv)
     suite_add(suite, "redis_cli_publishes", redis_cli_publishes, 30);
     suite_add(suite, "inboxes_are_no_events", inboxes_are_no_events, 30);
     suite_add(suite, "python_redis_both_ways", python_redis_both_ways, 40);
+    TCase *ids = tcase_create("bare_id");
+    tcase_set_timeout(ids, suite_patience(30));
+    tcase_add_loop_test(ids, bare_id_suppresses_only_an_identical_message, 0,
+                        sizeof identities / sizeof identities[0]);
+    tcase_add_test(ids, bare_id_is_claimed_once_for_each_message);
+    tcase_add_loop_test(ids, claims_with_and_without_a_digest_exclude_each_other, 0, 2);
+    suite_add_tcase(suite, ids);
     return suite_run(suite, argc, argv);
 }

@@ -122,8 +122,9 @@ static struct evb_claim *claim_new(struct evb_claim_sub *claims, evbus_event *ev
 {
     struct evbus *bus = claims->sub->keeper;
     struct evb_claim *claim = evb_calloc(1, sizeof *claim);
-    if (!claim || !(claim->key = evb_key_lease_name(&claim->lease, claims->prefix,
-                                                    evbus_event_id(event), event->type.ptr))) {
+    if (!claim ||
+        !(claim->key = evb_key_lease_name(&claim->lease, claims->prefix, evbus_event_id(event),
+                                          event->type.ptr, evb_event_digest(event)))) {
         evb_free(claim);
         return NULL;
     }

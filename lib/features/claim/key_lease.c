@@ -66,7 +66,7 @@ static void put_stem(struct evb_buf *out, const char *key, const char *prefix, c
 }
 
 char *evb_key_lease_name(struct evb_key_lease *lease, const char *prefix, const char *id,
-                         const char *type)
+                         const char *type, const char *digest)
 {
     struct evb_buf keys = {0}, stem = {0};
     evb_buf_text(&keys, prefix);
@@ -80,12 +80,18 @@ char *evb_key_lease_name(struct evb_key_lease *lease, const char *prefix, const 
         evb_buf_add(&keys, stem.data, stem.length);
     }
     evb_buf_text(&keys, type);
+    size_t plain_length = stem.length + strlen(type);
+    if (*digest && !keys.failed)
+        evb_buf_printf(&keys, " %s%c%s%s%c%s%s ", digest, '\0', stem.data, type, '\0', stem.data,
+                       type);
     char *all = evb_buf_take(&keys);
     if (all) {
         lease->key = all;
         lease->note_key = all + note_at;
         lease->type_key = all + type_at;
         lease->type = lease->type_key + stem.length;
+        lease->plain_key = *digest ? lease->type + strlen(lease->type) + 1 : NULL;
+        lease->plain_note_key = *digest ? lease->plain_key + plain_length + 1 : NULL;
     }
     evb_buf_fini(&stem);
     return all;
@@ -103,7 +109,10 @@ bool evb_key_lease_ask(struct evb_asks *asks, struct evb_key_lease *lease,
     EVB_WORDS(&args.keys, lease->key);
     EVB_WORDS(&args.values, verbs[verb], lease->owner, EVB_NUMBER(lease->ttl_ms));
     if (lease->type) {
-        EVB_WORDS(&args.keys, lease->note_key, lease->type_key);
+        EVB_WORDS(&args.keys, lease->note_key);
+        if (lease->plain_key)
+            EVB_WORDS(&args.keys, lease->plain_key, lease->plain_note_key);
+        EVB_WORDS(&args.keys, lease->type_key);
         EVB_WORDS(&args.values, lease->type);
     }
     lease->until_ms = evb_clock_boot_ms() + lease->ttl_ms;

@@ -43,6 +43,8 @@ struct evb_key_lease {
     const char *key, *owner; /* borrowed */
     /* Borrowed. Of an event's claim, whose `key` is its id's (update_claim.lua); else NULL. */
     const char *note_key, *type_key, *type;
+    /* Borrowed. Of an event with a digest, which is then part of `type`; else NULL. */
+    const char *plain_key, *plain_note_key;
     int64_t ttl_ms; /* of the call that is asked for next */
     evb_key_lease_fn fn;
     struct evb_asks *asks; /* borrowed; the last call's */
@@ -53,9 +55,9 @@ struct evb_key_lease {
 };
 
 /* Sets the keys of an event's claim. Returns their memory, which begins with `key` and which the
- * caller frees; NULL: no memory. Any thread. */
+ * caller frees; NULL: no memory. `digest`: evb_event_digest(). Any thread. */
 char *evb_key_lease_name(struct evb_key_lease *lease, const char *prefix, const char *id,
-                         const char *type);
+                         const char *type, const char *digest);
 /* fn(lease, answer) follows for each call that is made; the lease has to live until then. One call
  * at a time is under way: of what is asked for meanwhile only the last counts, and follows. False:
  * the link is not up, and nothing follows. */

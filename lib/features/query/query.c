@@ -13,7 +13,7 @@
 #define SOURCES "both|redis|local"
 
 enum { SPARE = 64 }; /* so many more than the limit are kept before the oldest are let go */
-enum { LIMIT = 50, LIMIT_MAX = 100000, KEY_MAX = EVB_NODE_LENGTH + 1 + EVB_TEXT_MAX };
+enum { LIMIT = 50, LIMIT_MAX = 100000, KEY_MAX = EVB_NODE_LENGTH + EVB_DIGEST_TEXT + EVB_TEXT_MAX };
 
 struct evb_found_item {
     evbus_event *event; /* ref */
@@ -277,13 +277,13 @@ void evb_found_fini(struct evb_found *found)
     *found = (struct evb_found){0};
 }
 
-/* An event is known by its node and its id. True: it has not been there before, or there is no
+/* An event is known by its node, digest and id. True: it has not been there before, or there is no
  * memory to tell. A copy that was is of use where it alone has the position. */
 static bool is_first(struct evb_map *seen, evbus_event *event, bool *failed)
 {
     char key[KEY_MAX + 1];
-    int length = snprintf(key, sizeof key, "%s:%s", event->node.ptr ? event->node.ptr : "",
-                          evbus_event_id(event));
+    int length = snprintf(key, sizeof key, "%s%s:%s", event->node.ptr ? event->node.ptr : "",
+                          evb_event_digest(event), evbus_event_id(event));
     evbus_event *other = evb_map_get(seen, key, (size_t)length);
     if (!other && evb_map_put(seen, key, (size_t)length, event) != 0)
         *failed = true;

@@ -1,6 +1,7 @@
 -- Takes, completes or releases a claim: an expiring key that holds its owner or "done" (features/claim/key_lease.h).
 --
--- KEYS   the key; or for an event's claim the key of its id, that key's note, and the key of its id and type
+-- KEYS   the key; or for an event's claim the key of its id, that key's note, with a digest the plain key and
+--        its note, and the key of its id and type
 -- ARGV   "take" (also renews for the full time), "done" or "release", owner, ms; and an event's type
 -- reply  {1, owner or "" (the key was free before), 0}; or, where nothing was done,
 --        {0, owner, ms left} (another owner's) or {2, "done", ms left}
@@ -12,6 +13,9 @@
 -- that one is held too, and says "done" as soon as a second type is claimed. The note shows that
 -- this version wrote it, by repeating its value; otherwise it stands for all types. After "done "
 -- the note has the first type that was handled, which then needs no key of its own.
+--
+-- The type of an event with a bare id ends with a space and the message's digest. Release 0.3.0 claims such an event
+-- by the plain key, which has no digest, so that key is set to "done". Without its note, it stands for all digests.
 
 local key, verb, owner, ms = KEYS[#KEYS], ARGV[1], ARGV[2], ARGV[3]
 local id_key, note_key, event_type = KEYS[1], KEYS[2], ARGV[4]
@@ -24,6 +28,15 @@ if note_key then
   first_done = of_id == 'done' and note and string.match(note, '^done (.*)$')
   local is_foreign = of_id and not first_done and note ~= of_id and of_id ~= owner
   if first_done == event_type or is_foreign and there ~= 'done' then holder, there = id_key, of_id end
+end
+
+local plain_key, plain_note_key = KEYS[5] and KEYS[3], KEYS[4]
+if plain_key and not there then
+  if first_done == string.match(event_type, '^%S+') then
+    holder, there = id_key, of_id
+  elseif not redis.call('GET', plain_note_key) then
+    holder, there = plain_key, redis.call('GET', plain_key)
+  end
 end
 
 if there and there ~= owner then
@@ -53,6 +66,11 @@ if verb == 'release' then
 end
 
 redis.pcall('PEXPIRE', key, ms) -- lets SET run at maxmemory (oom.lua)
+if plain_key then
+  local lifetime = string.format('%.0f', math.max(redis.call('PTTL', plain_key), tonumber(ms)))
+  redis.call('SET', plain_key, 'done', 'PX', lifetime)
+  redis.call('SET', plain_note_key, '1', 'PX', lifetime)
+end
 if note_key and verb == 'done' and (first_done or '') == '' then
   hold_id('done', 'done ' .. event_type)
   redis.call('DEL', key)
