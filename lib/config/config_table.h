@@ -16,8 +16,10 @@ X(BUS_MODE, "bus.mode", CHOICE, "auto|hybrid|local-only|redis-only", 0, 0, "auto
   "sentinel.* setting is set. yes is the same as hybrid, and no is the same as local-only")
 X(BUS_ROLE, "bus.role", CHOICE, "service|guest|observer", 0, 0, "service", false, "",
   "for tools that share Redis with services. A guest does not apply default history limits to a "
-  "service's history, and never shortens its expiry. An observer is a guest that also does no "
-  "maintenance and publishes no scheduled events, so that reading changes nothing")
+  "service's history, and never shortens its expiry. In a group, it adopts the other members' "
+  "group.ttl, group.reclaim and ordering key unless it has its own. An observer is a guest "
+  "that also does no maintenance and publishes no scheduled events, so that reading changes "
+  "nothing")
 X(KEY_PREFIX, "key.prefix", TEXT, NULL, 0, 128, "evbus:", false, "",
   "prefix of all the library's keys and channels")
 

@@ -4,6 +4,7 @@
 #include "harness/program.h"
 #include "harness/suite.h"
 #include "harness/until.h"
+#include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -395,6 +396,107 @@ START_TEST(outbox_file_stays_with_its_service)
 }
 END_TEST
 
+/* ---- as a member of a group ---- */
+
+#define REGISTRY "evbus:group:{0}"
+
+static evbus *open_worker(const char *pattern, const char *options, const char *key,
+                          const char *value)
+{
+    static atomic_int handled;
+    evbus *bus = server_bus(server, key, value, NULL);
+    evbus_sub *sub = bus_subscribe(bus, pattern, options, handle_count, &handled);
+    ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), 0);
+    return bus;
+}
+
+static void stop_worker(evbus *bus)
+{
+    ck_assert_int_eq(evbus_close(bus, suite_patience(SOON)), 0);
+    bus_end(bus);
+}
+
+static void expect_text(const char *wanted, const char *command)
+{
+    char *text = server_text(server, command);
+    ck_assert_str_eq(text, wanted);
+    free(text);
+}
+
+static const struct {
+    const char *worker, *tool; /* settings */
+    const char *then;          /* a command that changes the registry in between */
+    int hours;                 /* that the group has left afterwards */
+} lifetimes[] = {
+    {"0", "workers=1", "PING", 36500 * 24},
+    {"2h", "workers=1", "PING", 2},
+    {"7d", "workers=1", "HSET " REGISTRY " evbus:events:job a-b=1", 7 * 24}, /* long unused */
+    {"7d", "workers=1", "HDEL " REGISTRY " %s", 7 * 24}, /* the worker was an earlier release */
+    {"2h", "workers=1", "HDEL " REGISTRY " %s", 24},
+    {"0", "group.ttl=3h", "PING", 3},
+};
+
+START_TEST(member_keeps_the_lifetime_of_the_group)
+{
+    stop_worker(open_worker("job", "group=a-b", "group.ttl", lifetimes[_i].worker));
+    RUN("pub", "job", "1");
+    ck_assert_int_ge(server_command(server, lifetimes[_i].then, "(ttl) a-b:evbus:events:job"), 0);
+    RUN("-X", lifetimes[_i].tool, "sub", "--group=a-b", "-C1", "job");
+    char *row = server_text(server, "HGET " REGISTRY " evbus:events:job");
+    long long left_ms = atoll(row + strlen("a-b=")) - now_wall_us() / 1000;
+    ck_assert_int_eq((left_ms + HOUR_MS / 2) / HOUR_MS, lifetimes[_i].hours);
+    free(row);
+}
+END_TEST
+
+/* The keys of a group's state end with this. */
+#define OF_GROUP ":{0}:g:evbus:events:job.*"
+
+static bool is_fed(void *unused)
+{
+    (void)unused;
+    char *at = server_text(server, "HGET evbus:feed" OF_GROUP " at");
+    bool has_all =
+        server_command(server, "EVAL %s 0 %s",
+                       "return #redis.call('XRANGE', '" STREAM "', ARGV[1], '+')", at) == 1;
+    free(at);
+    return has_all;
+}
+
+/* The tool feeds the group with the events of a publisher that may not run ZADD. */
+START_TEST(member_keeps_the_ordering_key)
+{
+    stop_worker(open_worker("job.*", "group=g key=attr:user", "group.reclaim", "10m"));
+    server_command(server, "PERSIST evbus:order" OF_GROUP);
+    server_command(server, "PERSIST evbus:reclaim" OF_GROUP);
+    char *argv[] = {(char *)program_built("evbus"),
+                    "-s",
+                    server->socket,
+                    "sub",
+                    "--group=g",
+                    "--exec",
+                    "sh -c 'echo busy; exec sleep 1000'",
+                    "job.*",
+                    NULL};
+    struct program *tool = program_start(NULL, argv);
+    RUN("pub", "--attr", "user=a", "job.new", "1");
+    program_expect_out(tool, "busy");
+    RUN("pub", "--attr", "user=a", "job.new", "2");
+    server_command(server, "ACL SETUSER limited on >x ~* &* +@all -zadd");
+    RUN("--user", "limited", "-a", "x", "pub", "--attr", "user=a", "job.new", "3");
+    ck_assert(until(is_fed, NULL, SOON));
+    expect_text("attr:user", "HGET evbus:feed" OF_GROUP " key");
+    expect_text("attr:user", "GET evbus:order" OF_GROUP);
+    expect_text("600000", "GET evbus:reclaim" OF_GROUP);
+    ck_assert_int_eq(server_command(server, "XLEN evbus:group" OF_GROUP), 1); /* two wait */
+    program_signal(tool, SIGTERM);
+    ck_assert_int_eq(program_end(tool), 0);
+    ck_assert_ptr_null(strstr(tool->err, "warning"));
+    program_free(tool);
+    RUN("sub", "--group=g", "-C3", "job.*");
+}
+END_TEST
+
 int main(int argc, char **argv)
 {
     Suite *suite = suite_create("tool_guest");
@@ -415,5 +517,12 @@ int main(int argc, char **argv)
     tcase_add_test(tests, bench_has_a_history_of_its_own);
     tcase_add_loop_test(tests, outbox_file_stays_with_its_service, 0, 4);
     suite_add_tcase(suite, tests);
+    TCase *member = tcase_create("member");
+    tcase_add_checked_fixture(member, setup, teardown);
+    tcase_set_timeout(member, suite_patience(60));
+    tcase_add_loop_test(member, member_keeps_the_lifetime_of_the_group, 0,
+                        sizeof lifetimes / sizeof lifetimes[0]);
+    tcase_add_test(member, member_keeps_the_ordering_key);
+    suite_add_tcase(suite, member);
     return suite_run(suite, argc, argv);
 }

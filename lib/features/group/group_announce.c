@@ -195,12 +195,14 @@ static void call_member(struct evb_group *group)
     }
     if (!group->announce.joined_ms)
         group->announce.joined_ms = evb_clock_us() / 1000;
+    char lifetime[24];
+    snprintf(lifetime, sizeof lifetime, "%s%lld", wire->adopts_ttl ? "?" : "",
+             (long long)(wire->ttl_ms > beats_ms ? wire->ttl_ms : beats_ms));
     struct evb_args args = {0};
     EVB_WORDS(&args.keys, keys[EVB_KEY_GROUPS], name->key, wire->bell);
     if (group->feed)
         EVB_WORDS(&args.keys, group->feed->line);
-    EVB_WORDS(&args.values, name->channel, name->group,
-              EVB_NUMBER(wire->ttl_ms > beats_ms ? wire->ttl_ms : beats_ms), wire->control,
+    EVB_WORDS(&args.values, name->channel, name->group, lifetime, wire->control,
               EVB_NUMBER(beats_ms + 60000), wire->consumer, newest, group->feed ? "pattern" : "",
               group->announce.has_new_loss ? "1" : "0");
     group->announce.has_new_loss = false;

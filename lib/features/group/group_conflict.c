@@ -4,16 +4,23 @@
  * With each heartbeat a member writes a value to a key and reads the previous one. Any value but
  * its own was written since its last heartbeat, and so by a process that runs at the same time.
  * What a predecessor left behind is overwritten unread, so a restart causes no warning.
+ *
+ * A guest without a value of its own adopts the group's instead (evb_group_adopts()).
  */
 #include "features/group/group_conflict.h"
 #include "base/alloc.h"
 #include "base/ascii.h"
+#include "base/clock.h"
 #include "event/match.h"
 #include "features/group/group_dead_letter.h"
+#include "local/lanes.h"
 #include <evbus.h>
+#include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 enum { KEPT_BEATS = 4 };
+enum { RECLAIM_LEAST_MS = 100, RECLAIM_MOST_MS = 86400000 }; /* the range of group.reclaim */
 
 void evb_group_compare_key(struct evb_group *group, const char *key)
 {
@@ -113,6 +120,50 @@ static void check_stored_key(struct evb_group *group)
         evb_group_command(group, key, on_stored_key);
 }
 
+static void on_adopted_key(const struct evb_reply *reply, void *user)
+{
+    struct evb_group *group = user;
+    evb_group_on_reply(reply, group);
+    if (!evb_reply_fits(reply, "$") || !strcmp(reply->text, group->key))
+        return;
+    struct evb_lanes *key = evb_lanes_new(reply->text, 1, 1, 0);
+    if (!key) /* the next heartbeat tries again */
+        return;
+    evb_lanes_free(group->feed->key);
+    group->feed->key = key;
+    snprintf(group->key, sizeof group->key, "%s", reply->text);
+}
+
+/* At first, the reply precedes that of feed.lua, and so the feeding of any event. */
+static void adopt_key(struct evb_group *group)
+{
+    const char *words[] = {"HGET", group->feed->state, "key", NULL};
+    evb_group_command(group, words, on_adopted_key);
+}
+
+static void on_adopted_reclaim(const struct evb_reply *reply, void *user)
+{
+    struct evb_group *group = user;
+    struct evb_groups *all = group->all;
+    int64_t reclaim_ms = evb_reply_fits(reply, "$") ? strtoll(reply->text, NULL, 10) : 0;
+    if (reclaim_ms >= RECLAIM_LEAST_MS && reclaim_ms <= RECLAIM_MOST_MS &&
+        reclaim_ms != all->reclaim_ms) {
+        all->reclaim_ms = reclaim_ms;
+        all->renew_at_ms = evb_clock_mono_ms();
+        all->takeover_at_ms = all->renew_at_ms + reclaim_ms / 2;
+    }
+    evb_group_on_reply(reply, group);
+}
+
+static void adopt_reclaim(struct evb_group *group)
+{
+    char *key = evb_group_key(&group->all->wire, &group->name, "reclaim", NULL);
+    const char *words[] = {"GET", key, NULL};
+    if (key)
+        evb_group_command(group, words, on_adopted_reclaim);
+    evb_free(key);
+}
+
 /* Only a pattern that ends in ".dead" receives dead letters. */
 static bool shares_events(const char *type, const char *other)
 {
@@ -148,12 +199,18 @@ void evb_group_check_conflicts(struct evb_group *group, bool first)
     const char *consumer = group->all->wire.consumer, *node = group->all->bus->node;
     if (first && !(group->warned & EVB_WARNED_OVERLAP))
         check_overlap(group);
-    if (first && group->feed && !(group->warned & EVB_WARNED_BACKLOG))
+    bool adopts_key = group->feed && !*group->feed->option;
+    if (adopts_key)
+        adopt_key(group);
+    else if (first && group->feed && !(group->warned & EVB_WARNED_BACKLOG))
         check_stored_key(group);
-    if (group->feed)
+    if (group->feed && !(adopts_key && first))
         exchange(group, "order", NULL, group->key, first ? evb_group_on_reply : on_key);
-    exchange(group, "reclaim", NULL, EVB_NUMBER(group->all->reclaim_ms),
-             first ? evb_group_on_reply : on_reclaim);
+    if (evb_group_adopts(group->all->bus, EVB_CFG_GROUP_RECLAIM))
+        adopt_reclaim(group);
+    else
+        exchange(group, "reclaim", NULL, EVB_NUMBER(group->all->reclaim_ms),
+                 first ? evb_group_on_reply : on_reclaim);
     if (strcmp(consumer, node) != 0)
         exchange(group, "consumer", consumer, node, first ? evb_group_on_reply : on_node);
 }

@@ -98,7 +98,7 @@ struct evb_feed {
     struct evbus_queue *queue;    /* owned: events to copy; NULL: this bus is not the feeder */
     struct evbus_sub *sub;        /* owned */
     struct evb_timer pause;       /* runs while Redis takes no events for the group */
-    char *option;                 /* owned: the text of `key`, for publishers */
+    char *option;                 /* owned: the text of `key`, for publishers; "": adopted */
     struct evb_position at;       /* the group has its events up to here, as of the last reply */
     struct evb_position seen;     /* of the group's newest event that came through `queue` */
     struct evb_position expected; /* Redis had it when the connection broke; none once checked */
@@ -328,5 +328,17 @@ void evb_group_arm(struct evb_groups *all); /* sets the timer to the earliest de
 void evb_group_wake_at(struct evb_groups *all, int64_t at_ms); /* for the next evb_group_arm() */
 /* Starts a period in which group_share.c measures the members' pace, unless one is running. */
 void evb_group_start_period(struct evb_groups *all);
+
+/* A guest (bus.role) must not impose its defaults on a group. Where it has no value of its own, it
+ * adopts the one that other members have stored in Redis. Any thread. */
+static inline bool evb_group_is_guest(const struct evbus *bus)
+{
+    return evb_config_number(bus->config, EVB_CFG_BUS_ROLE) != EVB_ROLE_SERVICE;
+}
+
+static inline bool evb_group_adopts(const struct evbus *bus, enum evb_cfg id)
+{
+    return evb_group_is_guest(bus) && !evb_config_is_set(bus->config, id);
+}
 
 #endif

@@ -16,6 +16,7 @@ struct evb_group_wire { /* a bus's; borrowed texts */
     const char *control, *consumer;
     char *bell;      /* owned: a stream that wakes this bus's reader alone */
     int64_t ttl_ms;  /* of a group without members */
+    bool adopts_ttl; /* see evb_group_adopts() */
     int64_t beat_ms; /* members announce themselves so often */
     size_t max_data; /* most bytes of data that this bus takes */
 };

@@ -4,7 +4,7 @@
 -- KEYS   the group's stream, its state, its line (line.lua), the history's state, the registry, the history's stream
 -- ARGV   the bus's own channel, its lease as the feeder (ms; 0: it resigns), "" or a
 --        position up to which it has sent every event, the group's name, the channel prefix, the pattern, the
---        group's key option, the channel that notifies publishers, {position, key or "", event}...
+--        group's key option or "" (keep it), the channel that notifies publishers, {position, key or "", event}...
 -- reply  {1 if the bus is the feeder or 0, the group's position, how many events wait for their key, what is left of
 --        another feeder's lease (ms)}, and a fifth item, 1, if the bus must send no events until a later call
 --        replies without it. A sixth has losses to report: the two times of `lost` (catch_up.lua) or "0 0", and
@@ -30,6 +30,7 @@ local row = redis.call('HMGET', state, 'at', 'by', 'till', 'heard', 'next', 'orp
                        'key', 'lost', 'unstored')
 local saved = {at = row[1], by = row[2], heard = row[4], next = row[5], orphans = row[6], key = row[9],
                lost = row[10], unstored = row[11]}
+if key_option == '' then key_option = saved.key or 'none' end
 local past = redis.call('HMGET', history_state, 'last', 'fanned', 'unstored')
 local last, fanned, unstored = past[1] or '0-0', past[2], past[3]
 local group, lease_left = {at = saved.at or last, skipped = row[7], base = tonumber(row[8] or 0)}, (row[3] or 0) - now

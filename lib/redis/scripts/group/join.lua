@@ -12,6 +12,8 @@
 --        last loss or 0, the mark of a purge (purge_mark.lua) or "0-0"}, and in a bus's first call the maxmemory-policy
 --        if it lets Redis evict keys
 --
+-- A guest puts "?" before a lifetime that is only its default.
+--
 -- A group's stream is <registry>:<group>:<channel>, with one Redis consumer group, evbus (EVB_GROUP). Its entries have
 -- e (the envelope) and, after a redelivery, a (deliveries) and d (how many of these are in doubt, see tried.lua).
 
@@ -43,14 +45,26 @@ if refusal then return refusal end
 --@include group/includes/downtime.lua
 --@include includes/eviction.lua
 --@include group/includes/purge_mark.lua
-local paused, _, missed, lost, removed = fields_of_group(name, channel)
+local paused, _, missed, lost, removed, ttl = fields_of_group(name, channel)
+
+-- A guest's default yields to the stored group.ttl. Earlier releases store none, so the end is never brought forward.
+local function end_of_group()
+  if tonumber(lifetime) then
+    redis.call('HSET', registry, ttl, lifetime)
+    return now + lifetime
+  end
+  local row = ' ' .. (redis.call('HGET', registry, channel) or '')
+  local till = string.match(row, ' ' .. string.gsub(name, '%p', '%%%0') .. '=(%d+)')
+  local stored = redis.call('HGET', registry, ttl) or string.sub(lifetime, 2)
+  return math.max(tonumber(till or 0), now + stored, now + bell_ttl)
+end
 
 -- Returns whether the group was registered. A new group inherits no settings from an expired one of the same name.
 local function register()
   local groups, existed = other_groups(registry, name, channel)
-  groups[#groups + 1] = name .. '=' .. whole(now + lifetime)
-  redis.call('HSET', registry, '', '1', channel, table.concat(groups, ' '))
   if not existed then redis.pcall('HDEL', registry, fields_of_group(name, channel)) end
+  groups[#groups + 1] = name .. '=' .. whole(end_of_group())
+  redis.call('HSET', registry, '', '1', channel, table.concat(groups, ' '))
   return existed
 end
 
