@@ -661,7 +661,8 @@ END_TEST
 
 START_TEST(exec_ends_with_the_tool)
 {
-    struct program *sub = start(NULL, "sub", "-v", "--exec", "echo $$; sleep 1000", "x", NULL);
+    struct program *sub =
+        start(NULL, "sub", "-v", "--exec", "sh -c 'echo $$; exec sleep 1000'; true", "x", NULL);
     expect_listening(sub);
     program_free(run(0, NULL, "pub", "x", NULL));
     program_expect_out(sub, "\n");
@@ -759,7 +760,7 @@ START_TEST(unhandled_events_are_kept)
     /* The command writes until the pipe is closed. */
     expect_end(start_script("evbus sub $FLAG --exec yes \"$PATTERN\" | head -n 1"), 0, "y\n", "");
     struct program *sub =
-        start(NULL, "sub", flag, "--exec", "echo go; exec sleep 1000", pattern, NULL);
+        start(NULL, "sub", flag, "--exec", "sh -c 'echo go; exec sleep 1000'", pattern, NULL);
     program_expect_out(sub, "go\n");
     program_signal(sub, SIGTERM);
     expect_end(sub, 0, "go\n", "");
@@ -772,6 +773,56 @@ START_TEST(unhandled_events_are_kept)
     }
     expect_end(start_script("evbus sub $FLAG -C2 --format=%d \"$PATTERN\" | sort"), 0, "2\n3\n",
                "");
+}
+END_TEST
+
+/* JOB ends only after a SIGTERM, with the status STATUS. It takes long enough for the tool to exit
+ * first if that does not wait. */
+#define JOB "sh -c \"$JOB\""
+static const struct {
+    const char *command, *status, *out;
+    bool is_handled;
+} signalled[] = {
+    {JOB, "0", "go\nend\n", true},
+    {"cd / && " JOB " 'a|b' 2>&1 || false; echo next", "0", "go\nend\nnext\n", true},
+    {JOB "; echo next", "1", "go\nend\n", false},
+    {"sleep 1000 | " JOB, "0", "go\nend\n", false},
+    {"sleep 1000 & " JOB, "0", "go\nend\n", false},
+    {"true \"$(" JOB " >&3)\"", "0", "go\nend\n", false},
+};
+
+START_TEST(sigterm_waits_for_the_job)
+{
+    char command[200];
+    make_backlog("--group=g", "x.job", "1\n2\n");
+    setenv("JOB",
+           "exec 2>/dev/null; trap 'sleep 0.3; echo end; exit $STATUS' TERM; echo go; while :; do "
+           "sleep 0.05; done",
+           1);
+    setenv("STATUS", signalled[_i].status, 1);
+    snprintf(command, sizeof command, "exec 3>&1; %s", signalled[_i].command);
+    struct program *sub = start(NULL, "sub", "--group=g", "--exec", command, "x.job", NULL);
+    program_expect_out(sub, "go\n");
+    program_signal(sub, SIGTERM);
+    expect_end(sub, 0, signalled[_i].out, "");
+    struct program *groups = run(0, NULL, "groups", "list", "--json", "-W", "30s", NULL);
+    contains(groups->out, signalled[_i].is_handled ? "\"waiting\":1,\"in_hand\":0,"
+                                                   : "\"waiting\":2,\"in_hand\":0,");
+    program_free(groups);
+}
+END_TEST
+
+START_TEST(second_signal_kills_the_job)
+{
+    make_backlog("--group=g", "x.job", "1\n");
+    setenv("JOB", "trap 'echo ignored' TERM; echo go; while :; do sleep 0.05; done", 1);
+    struct program *sub =
+        start(NULL, "sub", "--group=g", "--exec", _i ? "true | " JOB : JOB, "x.job", NULL);
+    program_expect_out(sub, "go\n");
+    program_signal(sub, SIGTERM);
+    program_expect_out(sub, "ignored\n");
+    program_signal(sub, SIGTERM);
+    expect_end(sub, 0, "go\nignored\n", "");
 }
 END_TEST
 
@@ -964,5 +1015,12 @@ int main(int argc, char **argv)
     tcase_add_checked_fixture(kept, start_server, end_server);
     tcase_add_loop_test(kept, unhandled_events_are_kept, 0, sizeof consumers / sizeof consumers[0]);
     suite_add_tcase(suite, kept);
+    TCase *signals = tcase_create("exec_signals");
+    tcase_set_timeout(signals, suite_patience(60));
+    tcase_add_checked_fixture(signals, start_server, end_server);
+    tcase_add_loop_test(signals, sigterm_waits_for_the_job, 0,
+                        sizeof signalled / sizeof signalled[0]);
+    tcase_add_loop_test(signals, second_signal_kills_the_job, 0, 2);
+    suite_add_tcase(suite, signals);
     return suite_run(suite, argc, argv);
 }

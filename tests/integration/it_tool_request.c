@@ -210,7 +210,7 @@ START_TEST(ended_at_work)
 {
     char path[120], command[200];
     snprintf(path, sizeof path, "%s/begun", suite_folder());
-    snprintf(command, sizeof command, "touch %s; exec sleep 1000", path);
+    snprintf(command, sizeof command, "sh -c 'touch %s; exec sleep 1000'", path);
     struct program *reply = respond(command, "2");
     struct program *request = start("request", "-W", "60s", "ask.me", NULL);
     ck_assert(until(is_there, path, 10000));

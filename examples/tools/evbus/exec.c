@@ -17,6 +17,11 @@
 
 enum { FIELDS = 7, FIELD_MAX = 32 << 10 }; /* the kernel limits one variable to 128 KiB */
 enum { SH_NOT_EXECUTABLE = 126, SH_NOT_FOUND = 127 };
+enum { GROUP_POLL_MS = 20 };
+
+/* A shell runs a trap only after its current program has ended. With this one, the program decides
+ * what a forwarded signal means: after status 0 the command continues, otherwise it fails. */
+#define OUTLAST_SIGNALS "trap '[ $? = 0 ] || exit' INT TERM HUP; "
 
 /* A nameless file, at its beginning: a command that does not read it cannot block us, nor can one
  * that writes and is not read. -1 with errno. */
@@ -118,11 +123,38 @@ static void fields_of(evbus_event *event, char *fields[FIELDS + 1])
     fields[at] = NULL;
 }
 
+/* Whether the command has a pipe, a command substitution or a background job. The shell ignores the
+ * status of such a part, so it could report success after a signal has killed it. */
+static bool hides_status(const char *command)
+{
+    char quote = '\0';
+    for (const char *at = command; *at; at++) {
+        bool redirects = at > command && (at[-1] == '>' || at[-1] == '<');
+        if (quote ? *at == quote : *at == '\'' || *at == '"')
+            quote = quote ? '\0' : *at;
+        else if (quote == '\'')
+            continue;
+        else if (*at == '`' || (*at == '$' && at[1] == '('))
+            return true;
+        else if (*at == '\\' && at[1])
+            at++;
+        else if (!quote && !redirects && (*at == '|' || *at == '&')) {
+            if (at[1] != *at)
+                return true;
+            at++;
+        }
+    }
+    return quote != '\0';
+}
+
 /* 0, or an error number. `fds` take the place of its stdin, stdout and stderr, unless they are -1.
  * The child has a process group of its own, so that all of it can be ended. */
 static int start(const char *command, const int fds[3], char *const *env, pid_t *pid)
 {
-    char *const argv[] = {"sh", "-c", (char *)command, NULL};
+    char *script;
+    if (asprintf(&script, "%s%s", hides_status(command) ? "" : OUTLAST_SIGNALS, command) < 0)
+        return ENOMEM;
+    char *const argv[] = {"sh", "-c", script, NULL};
     static const int numbers[] = {SIGINT, SIGTERM, SIGHUP, SIGCHLD, SIGPIPE, SIGXFSZ};
     posix_spawn_file_actions_t actions;
     posix_spawnattr_t attr;
@@ -143,22 +175,26 @@ static int start(const char *command, const int fds[3], char *const *env, pid_t 
     int rc = posix_spawn(pid, "/bin/sh", &actions, &attr, argv, env);
     posix_spawnattr_destroy(&attr);
     posix_spawn_file_actions_destroy(&actions);
+    free(script);
     return rc;
 }
 
-/* At until_ms (cli_now_ms(); -1: never) it is killed, and *late. */
+/* At until_ms (cli_now_ms(); -1: never) it is killed, and *late. If the shell fails after a
+ * forwarded signal, this also waits for its process group, so that a redelivered event does not run
+ * beside the interrupted one. */
 static int wait_for(pid_t pid, int64_t until_ms, bool *late)
 {
     struct pollfd poll_fd = {.fd = signals_fd(), .events = POLLIN};
-    int status = 0;
-    bool told = false;
+    int status = 0, forwarded = 0;
+    bool ended = false;
     for (;;) {
         bool came = signals_drain();
-        if (signals_reap(pid, &status))
+        ended = signals_reap(pid, &status) || ended;
+        if (ended && (forwarded != 1 || *late || status == 0 || kill(-pid, 0) != 0))
             return status;
         if (came && signals_end()) {
-            kill(-pid, told ? SIGKILL : signals_end());
-            told = true;
+            portable_adopt_orphans(); /* an orphan that nobody reaps would stay in the group */
+            kill(-pid, forwarded++ ? SIGKILL : signals_end());
         }
         int64_t left_ms = until_ms < 0 || *late ? -1 : until_ms - cli_now_ms();
         if (until_ms >= 0 && !*late && left_ms <= 0) {
@@ -166,7 +202,7 @@ static int wait_for(pid_t pid, int64_t until_ms, bool *late)
             kill(-pid, SIGKILL);
             left_ms = -1;
         }
-        poll(&poll_fd, 1, left_ms > 1000000 ? 1000000 : (int)left_ms);
+        poll(&poll_fd, 1, ended ? GROUP_POLL_MS : left_ms > 1000000 ? 1000000 : (int)left_ms);
     }
 }
 

@@ -6,6 +6,9 @@
 #include <sys/socket.h>
 #include <time.h>
 #include <unistd.h>
+#ifdef __linux__
+#include <sys/prctl.h>
+#endif
 
 static void set_flags(int fd, int flags)
 {
@@ -28,6 +31,13 @@ int portable_pipe(int fds[2], int flags)
     set_flags(fds[0], flags);
     set_flags(fds[1], flags);
     return 0;
+}
+
+void portable_adopt_orphans(void)
+{
+#ifdef __linux__
+    prctl(PR_SET_CHILD_SUBREAPER, 1UL, 0UL, 0UL, 0UL);
+#endif
 }
 
 static struct timespec to_timespec(int64_t ms)

@@ -16,6 +16,10 @@ int portable_pipe(int fds[2], int flags);
 /* An empty file without a name, closed on exec; in memory, except on macOS. -1 with errno. */
 int portable_nameless_file(void);
 
+/* Makes this process the parent of its descendants when they are orphaned. Only Linux needs it: a
+ * container's first process may not reap them. */
+void portable_adopt_orphans(void);
+
 /* A condition variable whose deadline, in cli_now_ms(), does not follow the wall clock. */
 void portable_cond_init(pthread_cond_t *cond);
 int portable_cond_wait(pthread_cond_t *cond, pthread_mutex_t *lock, int64_t until_ms);

@@ -285,7 +285,7 @@ static void handle(struct sub *sub, evbus_event *event)
     if ((result == EXEC_FAILED || result == EXEC_NOT_STARTED) && sub->status == CLI_OK)
         sub->status = CLI_ERROR;
     sub->cut += result == EXEC_INTERRUPTED;
-    if (++sub->seen == sub->limit || result == EXEC_INTERRUPTED ||
+    if (++sub->seen == sub->limit || result == EXEC_INTERRUPTED || signals_end() ||
         (result == EXEC_NOT_STARTED && consumes))
         stop(sub, CLI_OK);     /* after a write error, output_finish() decides the exit status */
     if (consumes && sub->over) /* first, or completing the event would fetch the next job */
