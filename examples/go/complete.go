@@ -74,6 +74,20 @@ func (h *handle) leaveToBatch() bool {
 	return h.isReturned
 }
 
+// tie makes the outgoing event a follow-up of the handle's event, if that is an unfinished input. h may be nil.
+func (h *handle) tie(outgoing *C.evbus_event) error {
+	if h == nil {
+		return nil
+	}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.raw == nil {
+		return nil
+	}
+	_, err := call(func() C.int { return C.evbus_event_set_input(outgoing, h.raw) })
+	return err
+}
+
 func (h *handle) isLastAttempt() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()

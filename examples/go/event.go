@@ -34,8 +34,8 @@ type Event struct {
 	typed  map[string]string // the JSON of attributes that are not strings
 	handle *handle           // nil unless the library's event is still needed
 
-	isJob      bool // a Group has delivered it
-	isFollowUp bool // its cause is a job
+	isJob bool  // a Group has delivered it
+	cause input // set by SetCause
 }
 
 // Origin is how an event has arrived.
@@ -115,16 +115,19 @@ func (e *Event) AttrJSON(name string) json.RawMessage {
 	return quoted
 }
 
-// SetCause copies the correlation id and the trace attributes of the event that has caused this one. If
-// the cause is a Group's job, no backlog limit refuses this event.
+// SetCause copies the correlation id and the trace attributes of the event that has caused this one. If the
+// cause comes from a Group, Claim, Durable or Leader, this event is its follow-up: publish it before the cause is
+// acknowledged. See "man 7 evbus_languages".
 func (e *Event) SetCause(cause *Event) {
-	e.Correlation, e.isFollowUp = cause.Correlation, cause.isJob
+	e.Correlation, e.cause = cause.Correlation, cause.input()
 	for _, name := range []string{"traceparent", "tracestate"} {
 		if value, ok := cause.Attrs[name]; ok {
 			e.setAttr(name, value, false)
 		}
 	}
 }
+
+func (e *Event) input() input { return input{handle: e.handle, isJob: e.isJob} }
 
 // FencingToken returns the token that a Leader's events carry, or 0: see "man 7 evbus_groups".
 func (e *Event) FencingToken() int64 {

@@ -47,6 +47,7 @@ func (b *Bus) Consume(ctx context.Context, pattern string, handler func(context.
 	c := &consumer{
 		Subscription: b.newSubscription(ctx, o), handler: handler, timeout: o.duration("timeout"),
 		hasCheckpoint: o.has("durable", "leader"), isLeader: o.has("leader"), isPlain: !o.needAck(),
+		hasInputs:  o.has("group", "claim", "durable", "leader"),
 		isObserver: strings.ContainsAny(pattern, "*>") || strings.HasPrefix(pattern, "glob:"),
 	}
 	c.work, c.abandon = context.WithCancel(ctx)
@@ -67,6 +68,7 @@ type consumer struct {
 	handler       func(context.Context, *Event) error
 	timeout       time.Duration // 0: none
 	hasCheckpoint bool
+	hasInputs     bool // acknowledgements wait for follow-ups
 	isLeader      bool
 	isPlain       bool
 	isObserver    bool // it has a pattern, so its failures refuse no requests
@@ -168,6 +170,7 @@ func (c *consumer) call(event *Event) {
 	}
 	// The handler may change the event, so its identity is kept for the completion.
 	same := Event{Type: event.Type, ID: event.ID, handle: event.handle}
+	in := event.input()
 	ctx, err := c.work, errGoexit
 	if c.isLeader {
 		ctx = c.termOf(event.FencingToken())
@@ -199,8 +202,8 @@ func (c *consumer) call(event *Event) {
 	if hook := c.bus.trace.Handle; hook != nil {
 		ctx, traced = hook(ctx, event)
 	}
-	if c.isGroup {
-		err = runJob(ctx, event, c.handler)
+	if c.hasInputs {
+		err = handleInput(ctx, in, event, c.handler)
 	} else {
 		err = c.handler(ctx, event)
 	}

@@ -16,7 +16,7 @@ const (
 	RedisOnly Flags = C.EVBUS_REDIS_ONLY // only through Redis, also to subscribers in this process
 	NoHistory Flags = C.EVBUS_NO_HISTORY // not kept in Redis
 	Batch     Flags = C.EVBUS_BATCH      // with others of its type in one event "<type>.batch"
-	FollowUp  Flags = C.EVBUS_FOLLOW_UP  // a Group's job publishes it: no backlog limit refuses it
+	FollowUp  Flags = C.EVBUS_FOLLOW_UP  // no backlog limit refuses it, as if a Group's job published it
 )
 
 // Publish publishes an event and does not wait. Data is encoded as JSON, except for nil (no data), []byte
@@ -36,12 +36,18 @@ func (b *Bus) PublishEvent(event *Event, flags Flags) error {
 }
 
 // PublishContext is PublishEvent with a context for Trace.Publish. It does not wait either. With the context of
-// a Group's running handler, the event is a FollowUp, as are all that the handler's own goroutine publishes.
+// a running handler of a Group, Claim, Durable or Leader, the event is a follow-up, as are all that the handler's own
+// goroutine publishes: the handled event's acknowledgement takes effect only when its follow-ups are safe.
 func (b *Bus) PublishContext(ctx context.Context, event *Event, flags Flags) error {
-	if event != nil && event.isFollowUp || isInJob(ctx) {
-		flags |= FollowUp
-	}
 	return b.send(ctx, event, func(raw *C.evbus_event) error {
+		for _, in := range [...]input{currentInput(ctx), event.cause} { // the last unfinished one counts
+			if err := in.handle.tie(raw); err != nil {
+				return err
+			}
+			if in.isJob {
+				flags |= FollowUp
+			}
+		}
 		_, err := b.do(func(bus *C.evbus) C.int { return C.evbus_publish_event(bus, raw, C.int(flags)) })
 		return err
 	})
