@@ -71,6 +71,14 @@ class Delivery {
     return this.#deliveries.isGroup;
   }
 
+  /**
+   * Makes an outgoing event a follow-up of this one, if this is an unfinished input.
+   * @param {bigint} event
+   */
+  tie(event) {
+    if (this.handle !== null) check(C.evbus_event_set_input(event, this.handle));
+  }
+
   /** Whether an acknowledgement by the program has an effect. */
   get acceptsAck() {
     return this.#deliveries.isManual || this.#deliveries.isRetried;

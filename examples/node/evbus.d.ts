@@ -43,8 +43,8 @@ export interface EventFields {
   /** The same for all events that belong together. Default: the id. */
   correlation?: string | undefined;
   /**
-   * The event that led to this one. Its correlation id and trace are taken over. If it is a group's job, no backlog
-   * limit refuses this event.
+   * The event that led to this one. Its correlation id and trace are taken over. If it was received from a group,
+   * claim, durable subscription or leader, this event is its follow-up; see evbus_languages(7).
    */
   cause?: Pick<Event, 'correlation' | 'attributes'> | undefined;
   /** Default: now. */

@@ -41,15 +41,15 @@ function decode(event, json) {
   });
 }
 
-/** Whether a group has delivered the event. @type {(event: unknown) => boolean} */
-let isJob;
+/** The delivery of an event that came from a subscription. @type {(event: unknown) => Delivery | undefined} */
+let deliveryOf;
 
 /** @implements {Api} */
 class Event {
   #delivery;
 
   static {
-    isJob = (event) => event instanceof Event && #delivery in event && event.#delivery?.isJob === true;
+    deliveryOf = (event) => (event instanceof Event && #delivery in event ? event.#delivery : undefined);
   }
 
   /**
@@ -203,4 +203,4 @@ function readEvents(handles, count, deliveries) {
   });
 }
 
-module.exports = { Event, isJob, letterHandle, readEvents, toReason };
+module.exports = { deliveryOf, Event, letterHandle, readEvents, toReason };

@@ -5,8 +5,8 @@ const { inspect, types } = require('node:util');
 const { Answers } = require('./answers.js');
 const { closeBus } = require('./closing.js');
 const { fromEnvelope, toEnvelope, toParts } = require('./envelope.js');
-const { Event, isJob, letterHandle, readEvents } = require('./event.js');
-const { isInJob } = require('./jobs.js');
+const { deliveryOf, Event, letterHandle, readEvents } = require('./event.js');
+const { currentInput } = require('./inputs.js');
 const { ERROR, toLog, WARNING } = require('./log.js');
 const { reword } = require('./messages.js');
 const {
@@ -39,7 +39,7 @@ const version = C.evbus_version();
 /** @param {import('./evbus.js').PublishOptions} options */
 function splitFlags({ localOnly, redisOnly, noHistory, batch, ...fields }) {
   const flags = (localOnly ? 1 : 0) | (redisOnly ? 2 : 0) | (noHistory ? 4 : 0) | (batch ? 8 : 0);
-  return { flags: isInJob() || isJob(fields.cause) ? flags | FOLLOW_UP : flags, fields };
+  return { flags, fields };
 }
 
 /**
@@ -151,7 +151,14 @@ class Bus {
   publish(...parts) {
     const [type, data, options] = toParts(...parts);
     const { flags, fields } = splitFlags(options);
-    this.#send(type, data, fields, (event) => check(C.evbus_publish_event(this.handle, event, flags)));
+    const input = currentInput();
+    const cause = deliveryOf(fields.cause);
+    const exemption = input?.isJob || cause?.isJob ? FOLLOW_UP : 0;
+    this.#send(type, data, fields, (event) => {
+      input?.tie(event);
+      cause?.tie(event); // it takes precedence while it is unfinished
+      check(C.evbus_publish_event(this.handle, event, flags | exemption));
+    });
   }
 
   /** @param {Parameters<typeof toParts>} parts */

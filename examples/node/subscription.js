@@ -6,7 +6,7 @@ const { performance } = require('node:perf_hooks');
 const { setImmediate } = require('node:timers/promises');
 const { Deliveries } = require('./delivery.js');
 const { readEvents, toReason } = require('./event.js');
-const { forgetMember, runJob } = require('./jobs.js');
+const { forgetSubscription, handleInput } = require('./inputs.js');
 const { WARNING } = require('./log.js');
 const { C, ECLOSED, EvbusError, text, waitFor } = require('./native.js');
 const { readOptions } = require('./options.js');
@@ -282,8 +282,8 @@ class Subscription {
     delivery.isStarted = delivery.isInHandler = true;
     this.#running++;
     try {
-      const result = this.#options.isGroup
-        ? runJob(this, delivery, () => handler.handle(event, delivery))
+      const result = this.#options.isReliable
+        ? handleInput(this, delivery, () => handler.handle(event, delivery))
         : handler.handle(event, delivery);
       if (typeof result?.then === 'function')
         return Promise.resolve(result).then(
@@ -385,7 +385,7 @@ class Subscription {
     if (this.#queue.handle === null) return;
     this.#deliveries.flush();
     this.#queue.free();
-    forgetMember(this);
+    forgetSubscription(this);
     this.#signal?.removeEventListener('abort', this.#onAbort);
     this.#end();
   }
