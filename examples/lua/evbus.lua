@@ -2,6 +2,7 @@
 -- Functions return nil, a sentence and the name of an EVBUS_ code when they fail. Times are in seconds.
 -- An option, setting or attribute that is cjson.null counts as not given, and so does false as the name of a group,
 -- durable subscription, leader or claim.
+local bit = require("bit")
 local ffi = require("ffi")
 
 -- What is used of evbus-ffi.h, word for word: that file is not on every machine that has the library. Who needs more
@@ -41,6 +42,7 @@ int evbus_event_set_version(evbus_event *event, const char *version);
 int evbus_event_set_source(evbus_event *event, const char *source);
 int evbus_event_set_correlation(evbus_event *event, const char *id);
 int evbus_event_set_cause(evbus_event *event, const evbus_event *cause);
+int evbus_event_set_input(evbus_event *event, const evbus_event *input);
 int evbus_event_set_json(evbus_event *event, const char *json, size_t length);
 int evbus_event_set_bytes(evbus_event *event, const void *bytes, size_t length);
 int evbus_event_set_attr(evbus_event *event, const char *name, const char *value);
@@ -99,6 +101,10 @@ local flags = { local_only = 1, redis_only = 2, no_history = 4, batch = 8 }
 
 -- The coroutines that are in a group's handler. Events that they publish are exempt from backlog limits.
 local FOLLOW_UP, in_job = 16, setmetatable({}, { __mode = "k" })
+
+-- The input of each coroutine: the event whose acknowledgement waits for what the coroutine publishes. That is the
+-- event of its handler, or else the last one that it took with next(). A forgotten event must still be collected.
+local handled_inputs, taken_inputs = setmetatable({}, { __mode = "kv" }), setmetatable({}, { __mode = "kv" })
 
 local function this_coroutine()
     return coroutine.running() or "main"
@@ -275,14 +281,17 @@ local function set_data(raw, data, options)
     return lib.evbus_event_set_json(raw, data, #data)
 end
 
--- The event for C, and its flags.
-local function new_event(event_type, data, options)
+-- The event for C, and its flags. It is a follow-up of `input`, unless its cause is an unfinished input.
+local function new_event(event_type, data, options, input)
     options = given(options)
     local raw = lib.evbus_event_new(text(event_type))
     if raw == nil then
         return failed()
     end
     ffi.gc(raw, lib.evbus_event_unref)
+    if input and lib.evbus_event_set_input(raw, input.raw) < 0 then
+        return failed()
+    end
     local result, sum = set_data(raw, data, options), 0
     for key, value in pairs(options) do
         if result < 0 then
@@ -295,6 +304,7 @@ local function new_event(event_type, data, options)
             result = lib.evbus_event_set_delay(raw, milliseconds(value))
         elseif key == "cause" then
             result = lib.evbus_event_set_cause(raw, value.raw)
+            sum = sum + (value.is_job and FOLLOW_UP or 0)
         elseif key == "attrs" then
             for name, attr in pairs(given(value)) do
                 result = math.min(result, lib.evbus_event_set_attr(raw, text(name), text(attr)))
@@ -365,8 +375,8 @@ function Event.__index(event, name)
     return value
 end
 
-local function received(bus, raw)
-    return setmetatable({ bus = bus, raw = ffi.gc(raw, lib.evbus_event_unref) }, Event)
+local function received(bus, raw, is_job)
+    return setmetatable({ bus = bus, raw = ffi.gc(raw, lib.evbus_event_unref), is_job = is_job }, Event)
 end
 
 --- Tells the group that the event is handled.
@@ -510,11 +520,12 @@ end
 -- bytes=true. Other options: id, source, version, correlation, cause (an event), attrs (a table), ttl, delay, and the
 -- flags.
 function Bus:publish(event_type, data, options)
-    local event, sum, code = new_event(event_type, data, options)
+    local caller = this_coroutine()
+    local event, sum, code = new_event(event_type, data, options, handled_inputs[caller] or taken_inputs[caller])
     if not event then
         return nil, sum, code
     end
-    return succeeded(lib.evbus_publish_event(self.raw, event, in_job[this_coroutine()] and sum + FOLLOW_UP or sum))
+    return succeeded(lib.evbus_publish_event(self.raw, event, bit.bor(sum, in_job[caller] and FOLLOW_UP or 0)))
 end
 
 --- Publishes a request and returns the reply. The options are those of publish(), and timeout.
@@ -613,15 +624,17 @@ function Bus:subscribe(pattern, options, handler)
     return setmetatable({
         bus = self, raw = raw, queue = queue, handler = handler, in_group = options.group, remaining = remaining,
         is_observer = text(pattern):find("[*>]") or text(pattern):find("^glob:"), has_claim = options.claim,
+        has_inputs = options.group or options.claim or options.durable or options.leader,
     }, Subscription)
 end
 
 local function handle(subscription, event)
     local caller = this_coroutine()
-    local outer = in_job[caller]
-    in_job[caller] = outer or subscription.in_group
+    local outer_job, outer_input = in_job[caller], handled_inputs[caller]
+    in_job[caller] = outer_job or subscription.in_group
+    handled_inputs[caller] = subscription.has_inputs and event or outer_input
     local handled, reason = pcall(subscription.handler, event)
-    in_job[caller] = outer
+    in_job[caller], handled_inputs[caller] = outer_job, outer_input
     if handled then
         lib.evbus_event_ack(event.raw)
         return
@@ -648,7 +661,7 @@ function Subscription:run(timeout)
         if not raw and code ~= "ECLOSED" then
             return nil, message, code
         end
-        local event = raw and received(self.bus, raw)
+        local event = raw and received(self.bus, raw, self.in_group)
         self.ended = not event or event.type == "evbus.answer"
         if not self.ended then
             handle(self, event)
@@ -672,6 +685,7 @@ end
 -- After the last event that the option limit allows, it fails with ECLOSED.
 function Subscription:next(timeout)
     local ended = self.remaining <= 0
+    self.unfinished = nil
     local event, message, code = next_event(self.queue, ended and 0 or timeout) -- completes a durable event
     if ended and code == "ETIMEDOUT" then
         return nil, "the subscription has reached its limit", "ECLOSED"
@@ -679,7 +693,12 @@ function Subscription:next(timeout)
         return nil, message, code
     end
     self.remaining = self.remaining - 1
-    return received(self.bus, event)
+    event = received(self.bus, event, self.in_group)
+    if self.has_inputs then
+        taken_inputs[this_coroutine()] = event
+        self.unfinished = not self.in_group and event -- it stays an input until the next call, even if it is forgotten
+    end
+    return event
 end
 
 --- For loops that end when no event comes in time: for event in subscription:events(timeout) do ... end
@@ -710,7 +729,7 @@ function Subscription:close()
     end
     release(lib.evbus_unsubscribe, self.raw)
     release(lib.evbus_queue_free, self.queue)
-    self.raw, self.queue, self.taken = nil, nil, nil
+    self.raw, self.queue, self.taken, self.unfinished = nil, nil, nil, nil
 end
 
 return evbus
