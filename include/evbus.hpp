@@ -203,6 +203,7 @@ public:
     event &set_version(const text &version) { return set(evbus_event_set_version(raw_, version)); }
     event &set_correlation(const text &id) { return set(evbus_event_set_correlation(raw_, id)); }
     event &set_cause(const event &cause) { return set(evbus_event_set_cause(raw_, cause.raw_)); }
+    event &set_input(const event &input) { return set(evbus_event_set_input(raw_, input.raw_)); }
     event &set_ttl(milliseconds ttl) { return set(evbus_event_set_ttl(raw_, ttl.count())); }
     event &set_delay(milliseconds delay) { return set(evbus_event_set_delay(raw_, delay.count())); }
     event &set_time(time_point time)

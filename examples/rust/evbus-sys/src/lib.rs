@@ -250,6 +250,7 @@ extern "C" {
     pub fn evbus_event_set_time_us(event: *mut evbus_event, unix_us: i64) -> c_int;
     pub fn evbus_event_set_correlation(event: *mut evbus_event, id: *const c_char) -> c_int;
     pub fn evbus_event_set_cause(event: *mut evbus_event, cause: *const evbus_event) -> c_int;
+    pub fn evbus_event_set_input(event: *mut evbus_event, input: *const evbus_event) -> c_int;
     pub fn evbus_event_set_json(
         event: *mut evbus_event,
         json: *const c_char,

@@ -237,9 +237,16 @@ impl Draft {
         self.set(|event| Ok(unsafe { sys::evbus_event_set_correlation(event, c(id)?.as_ptr()) }))
     }
 
-    /// Takes over the correlation id and trace attributes of another event.
+    /// Takes over the correlation id and trace attributes of another event, and has the effect of
+    /// [`input`](Draft::input).
     pub fn cause(self, cause: &Event) -> Draft {
         self.set(|event| Ok(unsafe { sys::evbus_event_set_cause(event, cause.raw()) }))
+    }
+
+    /// Makes it a follow-up of an event from a group, claim, durable subscription or leader, whose
+    /// acknowledgement then waits until this event is safe. The handler's own thread need not call it.
+    pub fn input(self, input: &Event) -> Draft {
+        self.set(|event| Ok(unsafe { sys::evbus_event_set_input(event, input.raw()) }))
     }
 
     pub fn time(self, time: SystemTime) -> Draft {
