@@ -4,6 +4,7 @@
 #include <condition_variable>
 #include <csignal>
 #include <cstdlib>
+#include <future>
 #include <iostream>
 #include <mutex>
 #include <set>
@@ -213,6 +214,10 @@ private:
                 return event.reject("rejected " + id);
             else if (step == "publish")
                 bus_.publish(evbus::event("out").set_id(id));
+            else if (step == "delegate")
+                std::async(std::launch::async, [&] {
+                    bus_.publish(evbus::event("out").set_id(id).set_cause(event));
+                }).get();
             else if (step == "reply")
                 bus_.reply(event, with_data("reply", data_of(event)));
         }

@@ -1,6 +1,7 @@
 #!/usr/bin/env node
 // driver.js SETTING... - this package's driver for the conformance suite; its protocol is in
 // tests/bindings/conformance/README.md.
+import { AsyncResource } from 'node:async_hooks';
 import { EventEmitter, once } from 'node:events';
 import { createInterface } from 'node:readline';
 import { Bus, DUPLICATE, RawJson } from '../index.js';
@@ -73,6 +74,7 @@ const bus = open(process.argv.slice(2));
 const subscriptions = new Map();
 const opened = new Set();
 const gates = new EventEmitter().setMaxListeners(0);
+const outside = new AsyncResource('outside of handlers');
 
 async function handle(name, signal, event) {
   const { id } = event;
@@ -83,6 +85,8 @@ async function handle(name, signal, event) {
     if (step === 'fail') throw new Error(`broken ${id}`);
     if (step === 'reject') return event.reject(`rejected ${id}`);
     if (step === 'publish') bus.publish('out', undefined, { id });
+    if (step === 'delegate')
+      outside.runInAsyncScope(() => bus.publish('out', undefined, { id, cause: event }));
     if (step === 'reply') reply = event.data;
   }
   print('end', name, id);

@@ -10,7 +10,7 @@ import signal
 import sys
 import threading
 from collections import defaultdict
-from concurrent.futures import Future
+from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from datetime import datetime, timezone
 from typing import Any, Callable, Coroutine, Iterator, TypeVar
@@ -84,6 +84,9 @@ def steps(name: str, event: evbus.Event) -> Iterator["Future[None]"]:
             return event.reject(f"rejected {event.id}")
         elif step == "publish":
             bus.publish(evbus.Event("out", id=event.id))
+        elif step == "delegate":
+            with ThreadPoolExecutor() as pool:
+                pool.submit(lambda: bus.publish(evbus.Event("out", id=event.id, cause=event))).result()
         elif step == "reply":
             event.reply(event.data)
     say("end", name, event.id)

@@ -14,6 +14,7 @@ CAPABILITIES = {
     "data": "Unchanged data, requests",
     "failure": "Failed handlers",
     "close": "Shutdown, restarts",
+    "chain": "Chains without loss",
     "limits": "Limits, overflow",
     "sharing": "Leaders, claims, polls",
     "history": "History, delay, locks",

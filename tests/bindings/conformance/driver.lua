@@ -152,6 +152,8 @@ local function handle(name, event)
             return assert(event:reject("rejected " .. event.id))
         elseif step == "publish" then
             assert(bus:publish("out", nil, { id = event.id }))
+        elseif step == "delegate" then
+            start(function() assert(bus:publish("out", nil, { id = event.id, cause = event })) end)
         elseif step == "reply" then
             assert(event:reply(event.data, { bytes = not event.is_json }))
         end

@@ -59,6 +59,11 @@ func (d *driver) step(ctx context.Context, step string, event *evbus.Event) erro
 		return event.Reject("rejected " + event.ID)
 	case "publish":
 		return d.bus.PublishEvent(&evbus.Event{Type: "out", ID: event.ID}, 0)
+	case "delegate":
+		out, result := &evbus.Event{Type: "out", ID: event.ID}, make(chan error)
+		out.SetCause(event)
+		go func() { result <- d.bus.PublishEvent(out, 0) }()
+		return <-result
 	case "reply":
 		return reply(event)
 	}

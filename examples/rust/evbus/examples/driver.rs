@@ -134,6 +134,10 @@ impl Driver {
                 "fail" => return Err(format!("broken {id}").into()),
                 "reject" => return Ok(event.reject(&format!("rejected {id}"))?),
                 "publish" => self.bus.send(Draft::new("out").id(id), 0).map(drop)?,
+                "delegate" => {
+                    let send = || self.bus.send(Draft::new("out").id(id).cause(event), 0);
+                    thread::scope(|scope| scope.spawn(send).join().unwrap())?;
+                }
                 "reply" => self.bus.reply(event, draft_of(&["reply", &data_of(event)]))?,
                 _ => {}
             }

@@ -1,0 +1,59 @@
+"""Handlers that publish the next event of a chain."""
+
+import time
+from contextlib import closing
+
+from harness import Run, same, scenario, until
+from proxy import RefusingProxy
+
+KINDS = {
+    "group": ("group=crew",),
+    "claim": ("claim=mailer", "from=all"),
+    "durable": ("durable=d", "from=all"),
+    "leader": ("leader=chief", "from=all"),
+}
+
+# After a crash, a short lease frees names and claims, and a fixed consumer name gets its jobs back at once.
+WORKER = ("lease.ttl=1s", "group.consumer=worker", f"workers={len(KINDS)}")
+
+# Twice the interval between checkpoints. On a slow machine this can hide a fault, but never fails a scenario.
+CHECKPOINT_SECONDS = 1
+
+
+def kill_chain_worker(run: Run, step: str) -> None:
+    """Kills a worker whose handlers have ended, while Redis accepts all its commands except the follow-ups."""
+    peer = run.peer()
+    peer.subscribe("out", "out")
+    with closing(RefusingProxy(run.folder / "proxy.sock", run.server.socket, b'"type":"out"')) as proxy:
+        worker = run.subject(*WORKER, f"redis.path={proxy.path}")
+        for kind, options in KINDS.items():
+            worker.subscribe(kind, kind, *options)
+            peer.publish(kind, [kind], f"@do=hold,{step}")
+        for kind in KINDS:  # all handlers overlap, so each follow-up could be tied to the wrong input
+            worker.started(kind, 1)
+        for kind in KINDS:
+            worker.do("open", kind)
+            worker.finished(kind, 1)
+        until(lambda: proxy.refused, "a follow-up to be refused")
+        time.sleep(CHECKPOINT_SECONDS)
+        worker.kill()
+    same(peer.started("out"), [], "follow-ups that passed the proxy")
+
+    successor = run.subject(*WORKER)
+    for kind, options in KINDS.items():
+        successor.do("open", kind)
+        successor.subscribe(kind, kind, *options)
+    try:
+        peer.wait_for(lambda: set(peer.started("out")) == set(KINDS), "all follow-ups")
+    finally:
+        same(sorted(set(KINDS) - set(peer.started("out"))), [], "lost follow-ups")
+
+
+@scenario("chain")
+def killed_chain_worker_loses_no_follow_up(run: Run) -> None:
+    kill_chain_worker(run, "publish")
+
+
+@scenario("chain")
+def killed_chain_worker_loses_no_follow_up_with_a_cause(run: Run) -> None:
+    kill_chain_worker(run, "delegate")
