@@ -2,12 +2,12 @@
 # headers and symbols of files that stand before it (make check-structure), and it is the order to read them in.
 
 SRC := $(addprefix lib/base/, platform.c platform_fd.c ascii.c err.c alloc.c pool.c clock.c fork.c ending.c rand.c \
-		sha1.c buf.c json.c json_path.c json_write.c log.c map.c \
-		pending.c prefetch.c histogram.c metrics.c thread.c loop.c timer.c wait.c workers.c ahead.c) \
+		sha1.c buf.c json.c json_path.c json_write.c last_resort.c log.c map.c \
+		pending.c prefetch.c histogram.c metrics.c drop.c thread.c loop.c timer.c wait.c workers.c ahead.c) \
 	$(addprefix lib/event/, match.c position.c event_uuid.c event.c codec_scan.c codec_cloud.c codec_write.c codec_own.c \
 		codec.c bundle.c seen.c complete.c pack.c) \
 	$(addprefix lib/config/, acl.c option.c moment.c encoding.c config_lines.c url.c hosts.c config.c form.c config_load.c) \
-	$(addprefix lib/local/, fifo.c accumulator.c recent.c lanes.c flow.c sub.c sub_flow.c \
+	$(addprefix lib/local/, fifo.c accumulator.c recent.c lanes.c flow.c sub.c sub_handle.c sub_flow.c \
 		follow_up.c call.c explicit.c parking.c queue.c shapes.c snapshot.c registry.c) \
 	$(addprefix lib/redis/conn/, resp.c error.c intake.c tls.c socket.c link.c dns.c hello.c fault.c conn.c subs.c script.c args.c asks.c) \
 	$(addprefix lib/redis/topology/, slot.c trunk.c dialer.c cluster_slots.c cluster.c sentinel_link.c sentinel.c target.c) \
@@ -18,7 +18,7 @@ SRC := $(addprefix lib/base/, platform.c platform_fd.c ascii.c err.c alloc.c poo
 	lib/redis/group_index.c \
 	$(addprefix lib/redis/shard/, heart.c shard_cluster.c shard_server.c shard.c shard_pump.c access.c) \
 	$(addprefix lib/redis/side/, blocking.c master_link.c key_router.c) \
-	$(addprefix lib/bus/, partition.c bus.c operation.c sub_options.c flow_control.c feature.c interest.c deliver.c publish.c receive.c recover.c tell.c \
+	$(addprefix lib/bus/, partition.c bus.c drops.c operation.c sub_options.c flow_control.c feature.c interest.c deliver.c publish.c receive.c recover.c tell.c \
 		started.c health.c subscribe.c report.c metrics_text.c connect.c flush.c close.c restore_outbox.c open.c default.c) \
 	$(addprefix lib/features/, features.c poll.c) \
 	$(addprefix lib/features/claim/, key_lease.c key_lease_route.c claim_state.c claim_event.c claim_sub.c claim_key.c claim.c) \

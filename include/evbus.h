@@ -192,7 +192,7 @@ evbus *evbus_open(const evbus_config *config);
 evbus *evbus_default(void);
 /* Graceful shutdown: waits until all events are sent and handled, and disconnects. Meanwhile
  * handlers, and threads that process an event from a queue, can still publish and reply; other
- * callers get EVBUS_ECLOSED.
+ * callers get EVBUS_ECLOSED. Dropped events are logged, but only evbus_flush() fails for them.
  * EVBUS_ETIMEDOUT: closing continues; call again, or evbus_free(). */
 int evbus_close(evbus *bus, int timeout_ms);
 int evbus_close_async(evbus *bus, int timeout_ms, evbus_done_fn fn, void *user);

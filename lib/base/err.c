@@ -18,7 +18,7 @@ static const struct {
     {EVBUS_EINVAL, "invalid", "invalid argument"},
     {EVBUS_ETIMEDOUT, "timeout", "timed out"},
     {EVBUS_EAWAY, "away", "Redis is unreachable"},
-    {EVBUS_EFULL, "full", "full"},
+    {EVBUS_EFULL, "full", "no room in the outbox, a backlog or another limited buffer"},
     {EVBUS_ETOOBIG, "too_big", "too big"},
     {EVBUS_ECLOSED, "closed", "closed"},
     {EVBUS_ENOENT, "not_found", "not found"},

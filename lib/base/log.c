@@ -5,6 +5,7 @@
 #include "base/clock.h"
 #include "base/err.h"
 #include "base/json.h"
+#include "base/last_resort.h"
 #include <stdarg.h>
 #include <stdio.h>
 #include <string.h>
@@ -131,6 +132,18 @@ void evb_log_print(int level, const char *line, void *user)
     evb_time_write(evb_clock_us(), time);
     int length = snprintf(text, sizeof text, "%s %s %s\n", time, levels[level], line);
     (void)!write(STDERR_FILENO, text, (size_t)length);
+}
+
+void evb_log_last_resort(struct evb_log *log, const char *text)
+{
+    char line[EVB_LOG_LINE];
+    if (log->configured || atomic_load(&log->target) || atomic_load(&defaults.target))
+        return;
+    snprintf(line, sizeof line - 1, "libevbus: %s: %.900s", log->name, text);
+    evb_text_tame(line);
+    size_t length = strlen(line);
+    line[length] = '\n';
+    evb_last_resort_write(line, length + 1);
 }
 
 bool evb_log_due(int64_t *last_ms, int64_t interval_ms)

@@ -27,6 +27,7 @@ struct evb_log {
     struct evb_log_target *_Atomic target;
     /* fixed after init */
     int setting;                 /* what level -1 means */
+    bool configured;             /* a log.* setting is given */
     char name[32];               /* the bus, in front of each line */
     struct evb_log_early *early; /* borrowed; NULL: lines without a target are lost */
 };
@@ -43,6 +44,8 @@ void evb_log(struct evb_log *log, int level, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
 /* An evbus_log_fn: writes the line to standard error, with its time and level. */
 void evb_log_print(int level, const char *line, void *user);
+/* Writes a warning to standard error if the program has made no choice about this log. */
+void evb_log_last_resort(struct evb_log *log, const char *text);
 /* Limits a repeated message, so that a lasting fault cannot fill a disk. True if `interval_ms` have
  * passed since it was last true. `*last_ms` starts at 0 and belongs to the calling thread. */
 bool evb_log_due(int64_t *last_ms, int64_t interval_ms);

@@ -20,7 +20,7 @@
     X(leases_gained, "times this bus became a leader")                                             \
     X(leases_lost, "times it lost leadership without resigning")                                   \
     X(pulled, "events taken from queues")                                                          \
-    X(dropped, "events that found a subscription or queue full")                                   \
+    X(dropped, "events dropped on the way to a handler or queue")                                  \
     X(batched, "events that joined a batch")                                                       \
     X(batched_dropped, "batched events whose batch could not be published")                        \
     X(batches_size, "batches closed at batch.events")                                              \
@@ -101,6 +101,8 @@ enum evb_causes {
 
 enum { EVB_CAUSES_MOST = 20, EVB_WATCH_DURATIONS = 1, EVB_WATCH_TRACE = 2 };
 
+struct evb_drop;
+
 struct evb_metrics {
     /* Each event pays for what watches it, so nothing does unless it was asked for. */
     atomic_int watches; /* EVB_WATCH_* bits */
@@ -108,6 +110,8 @@ struct evb_metrics {
         evbus_trace_fn fn;
         void *user;
     } tracer;
+    /* Fixed after open: see drop.h. NULL: drops are only counted. */
+    void (*report_drop)(struct evb_metrics *metrics, const struct evb_drop *drop);
     char apart[64]; /* from what is written for each event */
     struct evb_histogram takes[EVB_DURATIONS];
     _Atomic int64_t causes[EVB_CAUSES][EVB_CAUSES_MOST];

@@ -40,6 +40,7 @@ void evb_bus_unref(void *memory)
     pthread_mutex_destroy(&bus->queues_lock);
     evb_partitions_free(bus->partition);
     evb_free(bus->cluster);
+    evb_free(bus->drops);
     evb_free(bus);
 }
 

@@ -51,6 +51,7 @@ struct evbus {
     atomic_int mode;        /* EVBUS_MODE_* */
     atomic_int free_posted; /* the job of an evbus_free() inside a callback is on its way */
     atomic_int posting;     /* threads that post without a hazard; the loop outlives them */
+    atomic_bool exiting;    /* the process exits, and the time for closing is over */
     atomic_bool warned;     /* the log has what is amiss with the settings */
 
     /* atomic, of closing */
@@ -81,6 +82,7 @@ struct evbus {
 
     struct evb_log log;
     struct evb_metrics metrics;
+    struct evb_drops *drops; /* owned, fixed after open */
     struct evb_loop loop;
     struct evb_workers workers;
     struct evb_ahead ahead; /* for tests that move the clock */
@@ -121,6 +123,7 @@ struct evbus {
     struct evb_closing closing;
     int64_t untold_from_us, untold_to_us; /* gaps for which there was no memory; 0: none */
     bool warned_of_eviction;
+    struct evb_job exit_job; /* of evb_bus_exit() */
     int64_t complained_ms; /* when the last bad frame was logged */
     int64_t complaints;    /* since then */
 

@@ -12,10 +12,12 @@
 #include "bus/close.h"
 #include "base/alloc.h"
 #include "base/clock.h"
+#include "base/drop.h"
 #include "base/err.h"
 #include "base/fork.h"
 #include "base/wait.h"
 #include "bus/deliver.h"
+#include "bus/drops.h"
 #include "bus/feature.h"
 #include "bus/flow_control.h"
 #include "bus/flush.h"
@@ -28,34 +30,23 @@
 /* A worker's handler may have begun to wait for the loop just before that came to its end. */
 enum { REST_MS = 10 };
 enum { INPUTS_MS = 2000 };
+enum { EXIT_MS = 500 }; /* for the loop to report what the end of the process drops */
 enum { LOOK_MS = 20 }; /* the longest pause between two checks of a step */
 /* The wait for queue consumers: with a timeout of -1; with 0, where the caller's limit is unknown;
  * and the part of any other timeout that is left for the later steps. */
 enum { UNLIMITED_MS = 30000, UNKNOWN_MS = 3000, RESERVE_MS = 1000 };
 
-/* With ack=explicit, evb_explicit_clear() counts the backlog when the subscription ends. */
-static int64_t count_unhandled(evbus_sub *sub)
+/* A group's other members get its backlog. With ack=explicit, evb_explicit_clear() reports it. */
+static void drop_unhandled(evbus_sub *sub)
 {
-    bool explicit = sub->extra->explicit != NULL;
-    if (sub->source == EVB_SOURCE_GROUP || (explicit && atomic_load(&sub->state) == EVB_SUB_ENDED))
-        return 0;
+    bool plain = sub->source == EVB_SOURCE_BUS;
+    if (sub->source == EVB_SOURCE_GROUP ||
+        (sub->extra->explicit && (plain || atomic_load(&sub->state) == EVB_SUB_ENDED)))
+        return;
     int64_t count = evb_sub_unstarted(sub);
-    if (sub->source == EVB_SOURCE_BUS && !explicit)
+    if (plain)
         atomic_fetch_add(&sub->dropped, count);
-    return count;
-}
-
-/* What the end drops is told once, with its number. A group's other members get what is its. */
-static void tell_unhandled(struct evbus *bus, evbus_sub *const *subs, size_t count)
-{
-    int64_t waiting = atomic_load(&bus->flights.lost);
-    for (size_t i = 0; i < count; i++)
-        waiting += count_unhandled(subs[i]);
-    if (waiting > 0)
-        evb_log(&bus->log, EVBUS_LOG_WARNING,
-                "%lld events that waited for handlers were dropped: let evbus_close() finish "
-                "before evbus_free(), and keep taking events from queues until it has",
-                (long long)waiting);
+    evb_drop(sub->metrics, &(struct evb_drop){EVB_DROP_UNHANDLED, count, .counted = !plain});
 }
 
 /* A replay stops when closing begins, and the bus's own events cannot overtake it. A bus that has
@@ -66,18 +57,11 @@ static void tell_unread(struct evbus *bus, evbus_sub *sub)
     if (own < 0 || evb_metrics_read(&bus->metrics, EVB_COUNT_published_redis) == 0)
         return;
     atomic_fetch_add(&sub->dropped, own);
+    evb_drop_local(&bus->metrics, EVB_DROP_UNREAD, sub, own);
     evb_log(&bus->log, EVBUS_LOG_WARNING,
             "the subscription to %s was behind the history when the bus closed, and does not "
-            "receive the rest, including at least %lld events of this bus: wait for the events "
-            "before closing, or use durable= to resume later",
-            sub->entry->pattern, (long long)own);
-}
-
-static void tell_lost(struct evbus *bus)
-{
-    char text[EVB_LOST_TEXT];
-    if (evb_account_lost(&bus->account, text) != 0)
-        evb_log(&bus->log, EVBUS_LOG_WARNING, "%s", text);
+            "receive the rest",
+            sub->entry->pattern);
 }
 
 /* False: a feature is busy. */
@@ -109,16 +93,18 @@ static void finish(struct evbus *bus)
             evb_redis_stop(&part->redis);
         evb_outbox_abandon(&part->redis.outbox, EVBUS_ECLOSED);
     }
+    evb_drops_flush(bus); /* while a queue can still carry the log */
     size_t count;
     evbus_sub **subs = evb_registry_close(&bus->registry, &count);
     evb_queues_close(
         bus); /* before their subscriptions end: what waits in them is still to be had */
-    tell_unhandled(bus, subs, count);
     for (size_t i = 0; i < count; i++) {
+        drop_unhandled(subs[i]);
         tell_unread(bus, subs[i]);
         evb_registry_remove(&bus->registry, subs[i]);
         evb_sub_end(subs[i]);
     }
+    evb_drops_flush(bus);
     bus->ended = subs;
     bus->ended_count = count;
     atomic_store(&bus->mode, EVBUS_MODE_CLOSED);
@@ -362,7 +348,6 @@ static void steps_job(struct evb_job *job)
         closing->pause_ms = 0;
     }
     finish(bus);
-    tell_lost(bus);
     evb_timer_stop(&closing->timer);
 }
 
@@ -500,6 +485,24 @@ int evbus_close(evbus *bus, int timeout_ms)
     return rc;
 }
 
+static void exit_job(struct evb_job *job)
+{
+    finish(evb_container(job, struct evbus, exit_job));
+}
+
+void evb_bus_exit(struct evbus *bus, int timeout_ms)
+{
+    if (evbus_close(bus, timeout_ms) == 0)
+        return;
+    evb_log(&bus->log, EVBUS_LOG_WARNING, "at process exit: %s", evbus_last_error());
+    if (atomic_exchange(&bus->exiting, true))
+        return;
+    bus->exit_job.run = exit_job;
+    if (evb_bus_post(bus, &bus->exit_job))
+        evbus_close(bus, EXIT_MS);
+    evb_drops_flush(bus); /* a handler may be holding the loop */
+}
+
 void evb_bus_teardown(struct evbus *bus)
 {
     evb_ahead_leave(&bus->ahead);
@@ -515,7 +518,7 @@ void evb_bus_teardown(struct evbus *bus)
             if (part->redis.loop) /* else opening the bus did not get so far */
                 evb_outbox_abandon(&part->redis.outbox, EVBUS_ECLOSED);
     } while (evb_loop_has_rest(&bus->loop));
-    tell_lost(bus);
+    evb_drops_close(bus);
     for (size_t i = 0; i < bus->ended_count; i++)
         evb_sub_unref(bus->ended[i]);
     evb_free(bus->ended);

@@ -8,5 +8,7 @@ int evb_closing_init(struct evbus *bus); /* at open: 0, or EVBUS_ENOMEM */
 void evb_bus_teardown(struct evbus *bus);
 /* evbus_free(), but for the process's bus being forgotten. */
 void evb_bus_free(struct evbus *bus);
+/* Closes the bus at process exit, and drops and reports what is left after the timeout. */
+void evb_bus_exit(struct evbus *bus, int timeout_ms);
 
 #endif

@@ -46,8 +46,7 @@ static void close_default(void)
     pthread_mutex_unlock(&default_lock);
     if (!mine)
         return;
-    if (evbus_close(bus, (int)evb_config_number(bus->config, EVB_CFG_CLOSE_TIMEOUT)) != 0)
-        evb_log(&bus->log, EVBUS_LOG_WARNING, "at process exit: %s", evbus_last_error());
+    evb_bus_exit(bus, (int)evb_config_number(bus->config, EVB_CFG_CLOSE_TIMEOUT));
     evb_bus_unref(bus);
 }
 

@@ -1,6 +1,7 @@
 /* deliver.c - from an event to its subscribers. Any thread. */
 #include "bus/deliver.h"
 #include "base/alloc.h"
+#include "base/drop.h"
 #include "base/err.h"
 #include "base/fork.h"
 #include <string.h>
@@ -117,14 +118,6 @@ static EVB_NOINLINE int defer(struct evbus *bus, struct evb_thread *thread, evbu
     return 0;
 }
 
-/* Publishing has said that it is delivered. */
-static void drop_later(struct evbus *bus)
-{
-    evb_count(&bus->metrics, EVB_COUNT_dropped, 1);
-    evb_log(&bus->log, EVBUS_LOG_WARNING,
-            "out of memory: an event that a handler published is not delivered locally");
-}
-
 /* Publishing has returned long ago, and its bus may have been freed: what the walk posts must find
  * the loop still there. */
 static void walk_later(struct evb_thread *thread, const struct evb_deferred *later)
@@ -135,7 +128,7 @@ static void walk_later(struct evb_thread *thread, const struct evb_deferred *lat
         atomic_load(&bus->state) == EVB_BUS_CLOSED)
         evbus_event_unref(later->event);
     else if (walk(bus, thread, later->event, later->how, NULL) != 0)
-        drop_later(bus);
+        evb_drop_local(&bus->metrics, EVB_DROP_NO_MEMORY, NULL, 1);
     evb_hazard_release(thread);
 }
 

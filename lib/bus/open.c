@@ -10,6 +10,7 @@
 #include "base/rand.h"
 #include "bus/close.h"
 #include "bus/deliver.h"
+#include "bus/drops.h"
 #include "bus/feature.h"
 #include "bus/flow_control.h"
 #include "bus/interest.h"
@@ -23,14 +24,24 @@
 #include <stdio.h>
 #include <string.h>
 
+/* Each failure is preceded by a warning, so its end has the same level. */
+static void end_outage(struct evbus *bus)
+{
+    int64_t lasted_ms = evb_clock_mono_ms() - atomic_exchange(&bus->away_since_ms, 0);
+    atomic_fetch_add(&bus->away_ms, lasted_ms);
+    if (evb_metrics_read(&bus->metrics, EVB_COUNT_connect_errors) > 0 ||
+        evb_metrics_read(&bus->metrics, EVB_COUNT_disconnects) > 0)
+        evb_log(&bus->log, EVBUS_LOG_WARNING, "redis: connected after an outage of %.1f s",
+                (double)lasted_ms / 1000);
+}
+
 static void set_mode(struct evbus *bus, int mode, const char *why)
 {
     int before = atomic_exchange(&bus->mode, mode);
     if (before == mode)
         return;
     if (before == EVBUS_MODE_DEGRADED)
-        atomic_fetch_add(&bus->away_ms,
-                         evb_clock_mono_ms() - atomic_exchange(&bus->away_since_ms, 0));
+        end_outage(bus);
     if (mode == EVBUS_MODE_DEGRADED)
         atomic_store(&bus->away_since_ms, evb_clock_mono_ms());
     struct evb_buf json = {0};
@@ -435,6 +446,8 @@ static int read_settings(struct evbus *bus, const evbus_config *config)
         return EVBUS_ENOMEM;
     evb_log_init(&bus->log, bus->source, (int)number(bus, EVB_CFG_LOG_LEVEL));
     bus->log.early = &bus->early_log;
+    bus->log.configured = evb_config_is_set(bus->config, EVB_CFG_LOG_LEVEL) ||
+                          evb_config_is_set(bus->config, EVB_CFG_LOG_STDERR);
     if (!number(bus, EVB_CFG_LOG_STDERR) || atomic_load(&bus->log.target))
         return 0;
     return evb_log_set(&bus->log, atomic_load(&bus->log.level), evb_log_print, NULL);
@@ -494,7 +507,7 @@ static evbus *open_bus(struct event_base *base, const evbus_config *config)
     bus->loop.idle = on_idle;
     bus->loop.stalled = on_stalled;
     bus->loop.user = bus;
-    if (evb_ahead_join(&bus->ahead, &bus->loop, &bus->workers) != 0 ||
+    if (evb_ahead_join(&bus->ahead, &bus->loop, &bus->workers) != 0 || evb_drops_open(bus) != 0 ||
         evb_recent_init(&bus->recent, (uint32_t)number(bus, EVB_CFG_HISTORY_LOCAL_EVENTS)) != 0 ||
         open_partitions(bus) != 0 || evb_features_open(bus) != 0 || evb_restore_open(bus) != 0 ||
         evb_closing_init(bus) != 0)

@@ -15,6 +15,7 @@
 #include "bus/publish.h"
 #include "base/alloc.h"
 #include "base/clock.h"
+#include "base/drop.h"
 #include "base/err.h"
 #include "base/fork.h"
 #include "base/json.h"
@@ -274,20 +275,28 @@ static uint32_t count_silent(const struct evb_publish *publish)
     return batched ? batched : !publish->report;
 }
 
+static EVB_NOINLINE void drop_at_once(struct evbus *bus, const evbus_event *event,
+                                      const struct evb_publish *publish)
+{
+    bool silent = count_silent(publish) > 0 && !extra_of(publish)->channel.ptr;
+    if (!publish->away)
+        evb_account_lose(&bus->account, count_silent(publish), EVBUS_EFULL);
+    evb_drop(&bus->metrics,
+             &(struct evb_drop){publish->away ? EVB_DROP_OUTBOX_OFF : EVB_DROP_OUTBOX_FULL, 1,
+                                .reported = !silent, .event = event,
+                                .history = has_history(bus, event, publish)});
+}
+
 /* An event that the full outbox drops counts as accepted and evicted. */
-static void count_accepted(struct evbus *bus, const struct evb_publish *publish)
+static void count_accepted(struct evbus *bus, const evbus_event *event,
+                           const struct evb_publish *publish)
 {
     if (publish->route == EVB_ROUTE_NONE || publish->route == EVB_ROUTE_REPORT)
         return;
-    if (publish->away) {
-        evb_count(&bus->metrics, EVB_COUNT_dropped_away, 1);
-        return;
-    }
-    evb_count(&bus->metrics, EVB_COUNT_published_redis, 1);
-    if (publish->route == EVB_ROUTE_OUTBOX)
-        return;
-    evb_count(&bus->metrics, EVB_COUNT_evicted, 1);
-    evb_account_lose(&bus->account, count_silent(publish), EVBUS_EFULL);
+    if (!publish->away)
+        evb_count(&bus->metrics, EVB_COUNT_published_redis, 1);
+    if (publish->route != EVB_ROUTE_OUTBOX)
+        drop_at_once(bus, event, publish);
 }
 
 /* The shorter time to live counts; 0 and less: none. */
@@ -339,7 +348,7 @@ static bool join(struct evbus *bus, const evbus_event *event, bool local,
     if (!item)
         return false;
     publish->kept = item->history;
-    count_accepted(bus, publish); /* before the loop can count its end */
+    count_accepted(bus, event, publish); /* before the loop can count its end */
     evb_tail_join(tail, event, publish->size);
     return true;
 }
@@ -417,7 +426,7 @@ static int post(struct evbus *bus, evbus_event *event, bool local, int flags,
                 struct evb_publish *publish)
 {
     if (publish->route == EVB_ROUTE_NONE || publish->route == EVB_ROUTE_DROPPED) {
-        count_accepted(bus, publish);
+        count_accepted(bus, event, publish);
         if (publish->input)
             drop_follow_up(bus, publish);
         return 0;
@@ -459,7 +468,7 @@ static int post(struct evbus *bus, evbus_event *event, bool local, int flags,
         evb_item_free(item);
         return rc;
     }
-    count_accepted(bus, publish); /* before the loop can count its end */
+    count_accepted(bus, event, publish); /* before the loop can count its end */
     if (publish->input)
         follow(bus, item, publish);
     if (extra_of(publish)->before)
@@ -592,7 +601,7 @@ static inline int post_and_deliver(struct evbus *bus, struct evb_thread *thread,
         evb_recent_push(&bus->recent, event);
     unsigned from = publish->kept ? EVB_FROM_KEPT : EVB_FROM_LOCAL;
     if (evb_deliver(bus, thread, event, from | EVB_FROM_SELF | given, NULL) != 0) {
-        evb_count(&bus->metrics, EVB_COUNT_dropped, 1); /* no memory; Redis still gets it */
+        evb_drop_local(&bus->metrics, EVB_DROP_NO_MEMORY, NULL, 1); /* Redis still gets it */
         return publish->bits;
     }
     return EVBUS_SENT_LOCAL | publish->bits;

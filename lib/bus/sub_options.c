@@ -138,8 +138,10 @@ static void set_defaults(struct evb_sub_options *options, const struct evbus *bu
 {
     const evbus_config *config = bus->config;
     const struct evb_fifo *fifo = queue ? &queue->fifo : NULL;
+    bool inherits = queue && options->full < 0;
     options->full =
         given_or(options->full, fifo ? fifo->full : evb_config_number(config, EVB_CFG_QUEUE_FULL));
+    options->may_drop = inherits ? queue->may_drop : options->full != EVB_FULL_LAG;
     options->retries = given_or(options->retries, evb_config_number(config, EVB_CFG_GROUP_RETRIES));
     options->ack = given_or(options->ack, EVB_ACK_NEXT);
     options->concurrency = given_or(options->concurrency, 1);

@@ -35,6 +35,7 @@ struct evb_sub_options {
     int64_t poll_ms;                            /* 0: no poll */
 
     int64_t size_most;          /* how far an adaptive window may raise `size` */
+    bool may_drop;              /* the program has chosen a drop policy, here or in the settings */
     bool prefetches;            /* what finds no room stays in Redis, also for its successor */
     struct evb_limits prefetch; /* `size` and `bytes` for such a subscription */
 };

@@ -56,6 +56,7 @@ static evbus_sub *sub_make(struct evbus *bus, const struct evb_sub_options *opti
     sub->deliver = (int)options->deliver;
     sub->scope = scope_bits[options->scope];
     sub->echo = options->echo;
+    sub->may_drop = options->may_drop;
     sub->loop = &bus->loop;
     sub->metrics = &bus->metrics;
     sub->keeper = bus;
@@ -342,7 +343,7 @@ int evbus_unsubscribe(evbus_sub *sub)
     if (sub->limit)
         atomic_store(&sub->limit->let_go, true);
     evb_registry_remove(&bus->registry, sub);
-    evb_sub_end(sub);
+    evb_sub_leave(sub);
     if (!sub->extra->explicit) /* whose events may be in flight on this very thread */
         evb_sub_wait_ended(sub, -1);
     tell_ended(sub);
@@ -364,6 +365,7 @@ evbus_queue *evbus_queue_open(evbus *bus, const char *text)
     if (!queue)
         return evb_none(EVB_NO_QUEUE | EVB_NO_SUB);
     queue->burst = (struct evb_limits){options.size, options.bytes};
+    queue->may_drop = options.may_drop;
     queue->slow_edge = evb_tell_queue;
     queue->roomy = evb_bus_progress;
     queue->metrics = &bus->metrics;
@@ -462,7 +464,7 @@ void evbus_queue_free(evbus_queue *queue)
     for (int i = 0; i < count; i++) {
         if (subs[i]->entry)
             evb_registry_remove(&bus->registry, subs[i]);
-        evb_sub_end(subs[i]);
+        evb_sub_leave(subs[i]);
         tell_ended(subs[i]);
         evb_sub_unref(subs[i]);
     }

@@ -59,30 +59,12 @@ static void log_edge(struct evbus *bus, struct evb_slow *slow, const struct subj
             subject->remedy);
 }
 
-/* The size of a dropped event that is to be logged now, at most one a second; 0: none. */
-static int64_t next_large(struct evb_slow *slow)
-{
-    int64_t size = evb_slow_next_large(slow);
-    return size && evb_log_due(&slow->large_logged_ms, LOG_EVERY_MS) ? size : 0;
-}
-
 /* Reports what has happened to slow->owner, which is a subscription or a queue. */
 static void tell(struct evbus *bus, struct evb_slow *slow,
                  void (*describe)(void *owner, struct subject *subject))
 {
     struct evb_slow_news news;
     struct subject subject;
-    int64_t large = next_large(slow);
-    if (large) {
-        describe(slow->owner, &subject);
-        evb_log(&bus->log, EVBUS_LOG_WARNING,
-                "%s dropped an event that takes %lld bytes of memory, which exceeds bytes=%lld: "
-                "raise that option or queue.bytes",
-                subject.name.failed ? "a subscription" : subject.name.data, (long long)large,
-                (long long)subject.max_bytes);
-        evb_buf_fini(&subject.json);
-        evb_buf_fini(&subject.name);
-    }
     while (evb_slow_next(slow, &news)) {
         describe(slow->owner, &subject);
         log_edge(bus, slow, &subject, &news);

@@ -2,6 +2,7 @@
 #include "local/explicit.h"
 #include "base/alloc.h"
 #include "base/clock.h"
+#include "base/drop.h"
 #include "base/err.h"
 #include "base/fork.h"
 #include "local/call.h"
@@ -313,10 +314,14 @@ void evb_explicit_clear(evbus_sub *sub)
         evb_lanes_done(sub->lanes, item);
     }
     pthread_mutex_unlock(&sub->lock);
-    if (sub->source != EVB_SOURCE_BUS || !atomic_load(&flights->closing))
+    bool unsubscribed = atomic_load(&sub->discards);
+    if (sub->source != EVB_SOURCE_BUS || (!unsubscribed && !atomic_load(&flights->closing)))
         return;
     atomic_fetch_add(&sub->dropped, count);
-    atomic_fetch_add(&flights->lost, count);
+    if (unsubscribed)
+        evb_drop_local(sub->metrics, EVB_DROP_UNSUBSCRIBED, sub, count);
+    else
+        evb_drop_local(sub->metrics, EVB_DROP_UNHANDLED, NULL, count);
 }
 
 void evb_flights_enter(struct evb_flights *flights)

@@ -16,7 +16,6 @@ struct evb_flights {
     atomic_int working;     /* threads that are taking or completing; the loop outlives them */
     atomic_uint operations; /* how often such work has begun */
     atomic_bool closing;    /* the bus is closing: a returned event ends its subscription */
-    _Atomic int64_t lost;   /* events without a checkpoint or group that closing has dropped */
 };
 
 struct evb_explicit {

@@ -133,14 +133,12 @@ bool evb_fill_is_well(const struct evb_fill *fill)
     return fill->events <= fill->max_events / 2 && fill->bytes <= fill->max_bytes / 2;
 }
 
-bool evb_slow_dropped(struct evb_slow *slow, int n, int64_t size, struct evb_fill fill,
+bool evb_slow_dropped(struct evb_slow *slow, int n, struct evb_fill fill,
                       struct evb_metrics *metrics)
 {
-    bool begins = slow->state == EVB_SLOW_NOT, large = size > fill.max_bytes;
-    if (large)
-        slow->large = size;
+    bool begins = slow->state == EVB_SLOW_NOT;
     if (!evb_slow_is(slow) && evb_fill_is_well(&fill))
-        return large; /* an event that is above the bound alone, or for which memory ran out */
+        return false; /* an event that is above the bound alone, or for which memory ran out */
     if (begins) {
         slow->began = (struct evb_slow_edge){fill.events, fill.bytes, evb_clock_rough_ms()};
         slow->dropped = 0;
@@ -152,7 +150,7 @@ bool evb_slow_dropped(struct evb_slow *slow, int n, int64_t size, struct evb_fil
         slow->state = EVB_SLOW_BEGUN;
     }
     slow->dropped += n;
-    return begins || large;
+    return begins;
 }
 
 bool evb_slow_taken(struct evb_slow *slow, struct evb_fill fill)
@@ -184,15 +182,6 @@ bool evb_slow_next(struct evb_slow *slow, struct evb_slow_news *news)
     }
     pthread_mutex_unlock(slow->lock);
     return untold;
-}
-
-int64_t evb_slow_next_large(struct evb_slow *slow)
-{
-    pthread_mutex_lock(slow->lock);
-    int64_t size = slow->large;
-    slow->large = 0;
-    pthread_mutex_unlock(slow->lock);
-    return size;
 }
 
 bool evb_slow_post(struct evb_slow *slow)

@@ -90,11 +90,9 @@ struct evb_slow {
     int lagging; /* subscriptions that read what they missed: it is slow until they have it */
     struct evb_slow_edge began, ended;
     int64_t dropped;
-    int64_t large; /* the size of an unreported event above the byte limit; 0: none */
 
     struct evb_job job;
     int64_t logged_ms;       /* loop only: when a beginning was last logged */
-    int64_t large_logged_ms; /* loop only: when such events were last logged */
     bool log_end;            /* loop only: the end is logged too */
 };
 
@@ -102,9 +100,8 @@ struct evb_slow {
  * memory, and nothing will be told. */
 struct evb_slow *evb_slow_new(void *owner, pthread_mutex_t *lock);
 
-/* Lock held; true: there is an edge to be told when it is released. `fill` is what is left, and
- * `size` that of the event that arrived. */
-bool evb_slow_dropped(struct evb_slow *slow, int n, int64_t size, struct evb_fill fill,
+/* Lock held; true: there is an edge to be told when it is released. `fill` is what is left. */
+bool evb_slow_dropped(struct evb_slow *slow, int n, struct evb_fill fill,
                       struct evb_metrics *metrics);
 bool evb_slow_taken(struct evb_slow *slow, struct evb_fill fill);
 
@@ -123,8 +120,6 @@ static inline bool evb_slow_untold(const struct evb_slow *slow)
 
 /* The telling: on the loop, no lock held. True: there was an edge, and *news is it. */
 bool evb_slow_next(struct evb_slow *slow, struct evb_slow_news *news);
-/* Likewise: the size of a large event that was dropped since the last call; 0: none. */
-int64_t evb_slow_next_large(struct evb_slow *slow);
 /* Any thread. True: the caller posts the job, which begins with evb_slow_unpost(). */
 bool evb_slow_post(struct evb_slow *slow);
 void evb_slow_unpost(struct evb_slow *slow);

@@ -2,6 +2,7 @@
 #include "local/queue.h"
 #include "base/alloc.h"
 #include "base/clock.h"
+#include "base/drop.h"
 #include "base/err.h"
 #include "base/fork.h"
 #include "base/platform_fd.h"
@@ -203,9 +204,18 @@ static void item_release(struct evb_fifo_item *item, bool dropped)
         evb_sub_unref(item->sub);
 }
 
-/* A job returns to its group. */
-static void item_drop(struct evb_fifo_item *item)
+/* A job returns to its group. Lock held. */
+static void item_drop(evbus_queue *queue, struct evb_fifo_item *item)
 {
+    queue->discarded += item->sub && item->sub->source == EVB_SOURCE_BUS;
+    item_release(item, item->sub && item->sub->source != EVB_SOURCE_GROUP);
+}
+
+/* The same without the lock. */
+static void item_discard(struct evb_fifo_item *item)
+{
+    if (item->sub && item->sub->source == EVB_SOURCE_BUS)
+        evb_drop_local(item->sub->metrics, EVB_DROP_UNSUBSCRIBED, item->sub, 1);
     item_release(item, item->sub && item->sub->source != EVB_SOURCE_GROUP);
 }
 
@@ -329,14 +339,13 @@ static bool put(evbus_queue *queue, struct evb_fifo_item item, struct evb_limit 
 }
 
 /* Lock held. True: an edge is to be told. */
-static bool became_slow(evbus_queue *queue, int dropped, int64_t size, unsigned how)
+static bool became_slow(evbus_queue *queue, int dropped, unsigned how)
 {
     if (how & EVB_OF_SLOW && !evb_slow_is(queue->slow))
         return false;
     if (!queue->slow)
         queue->slow = evb_slow_new(queue, &queue->lock);
-    return queue->slow &&
-           evb_slow_dropped(queue->slow, dropped, size, fill_of(queue), queue->metrics);
+    return queue->slow && evb_slow_dropped(queue->slow, dropped, fill_of(queue), queue->metrics);
 }
 
 static void tell_edge(evbus_queue *queue)
@@ -358,7 +367,7 @@ static bool has_room(evbus_queue *queue, const evbus_event *event, bool *edge)
 {
     if (evb_fifo_fits(&queue->fifo, event->size) || event->size > queue->fifo.max_bytes)
         return true;
-    *edge = became_slow(queue, 0, 0, 0);
+    *edge = became_slow(queue, 0, 0);
     return false;
 }
 
@@ -371,7 +380,7 @@ static bool queue_push(evbus_queue *queue, struct evb_fifo_item item, unsigned h
     pthread_mutex_lock(&queue->lock);
     if (queue->freed) { /* what it holds keeps its subscription, and that the queue: for ever */
         pthread_mutex_unlock(&queue->lock);
-        item_drop(&item);
+        item_discard(&item);
         return true;
     }
     if (limit && limit->all_put)
@@ -394,8 +403,9 @@ static bool queue_push(evbus_queue *queue, struct evb_fifo_item item, unsigned h
         pthread_mutex_unlock(&queue->lock);
         return false;
     }
-    bool edge = dropped && became_slow(queue, dropped, size, how);
+    bool edge = dropped && became_slow(queue, dropped, how);
     bool filled = was_empty && queue->fifo.count > 0;
+    int64_t max_bytes = queue->fifo.max_bytes;
     if (filled)
         signal_set(queue);
     pthread_mutex_unlock(&queue->lock);
@@ -404,7 +414,7 @@ static bool queue_push(evbus_queue *queue, struct evb_fifo_item item, unsigned h
     if (filled && queue->consumer.notify)
         queue->consumer.notify(queue);
     if (dropped)
-        evb_count(queue->metrics, EVB_COUNT_dropped, dropped);
+        evb_drop_overflow(queue->metrics, item.sub, dropped, size, max_bytes);
     if (edge)
         tell_edge(queue);
     if (last)
@@ -550,7 +560,7 @@ void evb_queue_clear(evbus_queue *queue)
         pthread_mutex_unlock(&queue->lock);
         if (n == 0)
             break;
-        item_drop(&item);
+        item_discard(&item);
     }
     end_pulls(queue);
 }
@@ -679,14 +689,14 @@ static bool is_wanted(const evbus_sub *sub, evbus_event *event)
 }
 
 /* Those whose subscription ended while they waited are nobody's any more. */
-static int keep_live(struct evb_fifo_item *items, int count)
+static int keep_live(evbus_queue *queue, struct evb_fifo_item *items, int count)
 {
     int kept = 0;
     for (int i = 0; i < count; i++)
         if (is_wanted(items[i].sub, items[i].event))
             items[kept++] = items[i];
         else
-            item_drop(&items[i]);
+            item_drop(queue, &items[i]);
     return kept;
 }
 
@@ -724,12 +734,13 @@ static int take_live(evbus_queue *queue, struct evb_fifo_item *items, int max)
         if (n == 0 && !evb_list_empty(&queue->ready))
             n = take_ready(queue, items);
         if (n == 0 && queue->parking.resumes) {
-            n = keep_live(items, evb_parking_take(&queue->parking, items, max, false));
+            n = keep_live(queue, items, evb_parking_take(&queue->parking, items, max, false));
             queue->starved = true; /* their source has found no room meanwhile */
         }
         if (n == 0)
-            n = keep_live(items, evb_parking_filter(&queue->parking, items,
-                                                    evb_fifo_pop(&queue->fifo, items, max)));
+            n = keep_live(
+                queue, items,
+                evb_parking_filter(&queue->parking, items, evb_fifo_pop(&queue->fifo, items, max)));
         if (is_empty(queue) && !queue->closed)
             signal_clear(queue);
     }
@@ -741,7 +752,14 @@ static int wait_live(evbus_queue *queue, int64_t deadline_ms, struct evb_fifo_it
 {
     int n = 0, rc = 0;
     while (n == 0 && !queue->closed && rc != ETIMEDOUT) {
-        if (queue->starved) { /* it held only withdrawn events, and their source awaits room */
+        if (queue->discarded) {
+            int64_t discarded = queue->discarded;
+            queue->discarded = 0;
+            pthread_mutex_unlock(&queue->lock);
+            evb_drop_local(queue->metrics, EVB_DROP_UNSUBSCRIBED, NULL, discarded);
+            pthread_mutex_lock(&queue->lock);
+        } else if (
+            queue->starved) { /* it held only withdrawn events, and their source awaits room */
             queue->starved = false;
             pthread_mutex_unlock(&queue->lock);
             queue->roomy(queue->keeper);
@@ -778,7 +796,11 @@ static int pull(evbus_queue *queue, struct evb_thread *thread, int timeout_ms, i
     queue->starved = queue->starved && !roomy;
     if (n == 0 && queue->closed)
         n = EVBUS_ECLOSED;
+    int64_t discarded = queue->discarded;
+    queue->discarded = 0;
     pthread_mutex_unlock(&queue->lock);
+    if (discarded)
+        evb_drop_local(queue->metrics, EVB_DROP_UNSUBSCRIBED, NULL, discarded);
     if (edge)
         tell_edge(queue);
     if (roomy)

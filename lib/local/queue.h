@@ -36,6 +36,7 @@ struct evbus_queue {
         evbus_queue *queue); /* one is to be told; no lock is held; NULL: nobody asks */
     /* The limits of `fifo`: `prefetch` until evb_queue_allow_bursts(), and then `burst`. */
     struct evb_limits prefetch, burst;
+    bool may_drop; /* the program has chosen full=drop-* */
 
     /* under lock */
     pthread_mutex_t lock;
@@ -56,6 +57,7 @@ struct evbus_queue {
     int sub_count;
     size_t sub_room;
 
+    int64_t discarded; /* events of ended subscriptions that a pull has dropped and not reported */
     struct evb_slow *slow;       /* owned, under lock; NULL: it has never dropped */
     bool starved;                /* a subscription waits for room */
     void (*roomy)(void *keeper); /* fixed after init: there is some; no lock is held */

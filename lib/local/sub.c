@@ -2,12 +2,12 @@
 #include "local/sub.h"
 #include "base/alloc.h"
 #include "base/clock.h"
+#include "base/drop.h"
 #include "base/err.h"
 #include "base/fork.h"
 #include "base/wait.h"
 #include <errno.h>
 #include <evbus.h>
-#include <string.h>
 
 enum { LOOK_MS = 100 };
 
@@ -165,6 +165,13 @@ void evb_sub_end(evbus_sub *sub)
     evb_sub_unref(sub);
 }
 
+void evb_sub_leave(evbus_sub *sub)
+{
+    if (sub->source == EVB_SOURCE_BUS && atomic_load(&sub->state) == EVB_SUB_LIVE)
+        atomic_store(&sub->discards, true);
+    evb_sub_end(sub);
+}
+
 static bool has_ended(const evbus_sub *sub)
 {
     return atomic_load(&sub->state) == EVB_SUB_ENDED;
@@ -221,7 +228,10 @@ void evb_sub_count_outcome(evbus_sub *sub, enum evb_answer outcome)
 {
     if (outcome == EVB_ANSWER_FAILED) {
         atomic_fetch_add_explicit(&sub->failed, 1, memory_order_relaxed);
-        evb_count(sub->metrics, EVB_COUNT_failed, 1);
+        if (sub->queue) /* the program has declared the failure, and so knows of it */
+            evb_count(sub->metrics, EVB_COUNT_failed, 1);
+        else
+            evb_drop_local(sub->metrics, EVB_DROP_HANDLER_FAILED, sub, 1);
     } else if (outcome == EVB_ANSWER_HANDLED) {
         if (sub->source == EVB_SOURCE_GROUP)
             atomic_fetch_add_explicit(&sub->extra->acked, 1, memory_order_relaxed);
@@ -293,6 +303,12 @@ static inline void caller_end(const struct caller *caller, const struct evb_hand
     evb_hazard_release(caller->thread);
 }
 
+static EVB_NOINLINE void count_skipped(evbus_sub *sub)
+{
+    if (sub->deliver != EVB_DELIVER_INLINE && atomic_load(&sub->discards))
+        evb_drop_local(sub->metrics, EVB_DROP_UNSUBSCRIBED, sub, 1);
+}
+
 /* In place: it is most of what a delivery costs. */
 static inline __attribute__((always_inline)) void call(evbus_sub *sub, const struct caller *by)
 {
@@ -309,6 +325,8 @@ static inline __attribute__((always_inline)) void call(evbus_sub *sub, const str
         } else {
             count_failed(sub, rc);
         }
+    } else {
+        count_skipped(sub);
     }
     evb_hazard_set(thread, by->slot, NULL);
     if (atomic_load(&sub->state) == EVB_SUB_ENDING)
@@ -335,10 +353,13 @@ enum {
     LONG_MS = 2          /* for one event */
 };
 
-static void count_dropped(evbus_sub *sub, int n)
+static void count_dropped(evbus_sub *sub, int n, int64_t size)
 {
     atomic_fetch_add_explicit(&sub->dropped, n, memory_order_relaxed);
-    evb_count(sub->metrics, EVB_COUNT_dropped, n);
+    if (size > 0)
+        evb_drop_overflow(sub->metrics, sub, n, size, evb_sub_max_bytes(sub));
+    else
+        evb_drop_local(sub->metrics, EVB_DROP_UNCLAIMED, sub, n);
 }
 
 struct evb_fill evb_sub_fill(const evbus_sub *sub)
@@ -358,13 +379,13 @@ struct evb_fill evb_sub_fill(const evbus_sub *sub)
 }
 
 /* Lock held. True: an edge is to be told. */
-static bool became_slow(evbus_sub *sub, int dropped, int64_t size, unsigned how)
+static bool became_slow(evbus_sub *sub, int dropped, unsigned how)
 {
     if (how & EVB_OF_SLOW && !evb_slow_is(sub->slow))
         return false;
     if (!sub->slow)
         sub->slow = evb_slow_new(sub, &sub->lock);
-    return sub->slow && evb_slow_dropped(sub->slow, dropped, size, evb_sub_fill(sub), sub->metrics);
+    return sub->slow && evb_slow_dropped(sub->slow, dropped, evb_sub_fill(sub), sub->metrics);
 }
 
 static void tell_edge(evbus_sub *sub)
@@ -387,7 +408,7 @@ static bool has_room(evbus_sub *sub, const evbus_event *event, unsigned how, boo
     bool fits = fill.events < fill.max_events && fill.bytes + event->size <= fill.max_bytes;
     if (how & EVB_ALLOWED || fits || event->size > fill.max_bytes)
         return true;
-    *edge = became_slow(sub, 0, 0, 0);
+    *edge = became_slow(sub, 0, 0);
     return false;
 }
 
@@ -451,14 +472,14 @@ static bool push(evbus_sub *sub, evbus_event *event, unsigned how)
         return refuse(sub, event, edge);
     int dropped = backlog_push(sub, event);
     bool again = comes_again(how, fits, &dropped);
-    edge = dropped && became_slow(sub, dropped, size, how);
+    edge = dropped && became_slow(sub, dropped, how);
     slow_down(sub, how);
     bool schedule = sub->backlog && !sub->scheduled;
     if (schedule)
         sub->scheduled = true;
     pthread_mutex_unlock(&sub->lock);
     if (dropped)
-        count_dropped(sub, dropped);
+        count_dropped(sub, dropped, size);
     if (schedule) {
         evb_sub_ref(sub); /* the job's */
         evb_loop_post(sub->loop, &sub->backlog->job);
@@ -569,10 +590,11 @@ void evb_sub_run_job(struct evb_job *job)
         return;
     }
     bool blocked = false;
-    while (turn < DRAIN_A_TURN && !(blocked = !evb_flow_allows(sub->extra->flow, 0)) &&
-           (more = next_step(sub, &step))) {
+    while ((turn < DRAIN_A_TURN || atomic_load(&sub->discards)) &&
+           !(blocked = !evb_flow_allows(sub->extra->flow, 0)) && (more = next_step(sub, &step))) {
         turn += call_step(sub, &step, thread);
-        if (evb_loop_is_late(sub->loop))
+        /* A discarded backlog is counted at once, so that closing can report it. */
+        if (evb_loop_is_late(sub->loop) && !atomic_load(&sub->discards))
             break;
     }
     if (more && !blocked)
@@ -635,11 +657,11 @@ static bool push_lane(evbus_sub *sub, evbus_event *event, unsigned how)
         return refuse(sub, event, edge);
     int dropped = evb_lanes_push(sub->lanes, event, key, &ready);
     bool again = comes_again(how, fits, &dropped);
-    edge = dropped && became_slow(sub, dropped, size, how);
+    edge = dropped && became_slow(sub, dropped, how);
     bool more = recruit(sub->lanes, ready);
     pthread_mutex_unlock(&sub->lock);
     if (dropped)
-        count_dropped(sub, dropped);
+        count_dropped(sub, dropped, size);
     if (edge)
         tell_edge(sub);
     ask(sub, more);
@@ -810,10 +832,10 @@ void evb_sub_lag(evbus_sub *sub, bool on)
 void evb_sub_held_dropped(evbus_sub *sub, int n, int64_t size, unsigned how)
 {
     pthread_mutex_lock(&sub->lock);
-    bool edge = became_slow(sub, n, size, how);
+    bool edge = became_slow(sub, n, how);
     pthread_mutex_unlock(&sub->lock);
     if (n)
-        count_dropped(sub, n);
+        count_dropped(sub, n, size);
     if (edge)
         tell_edge(sub);
 }
@@ -936,64 +958,4 @@ bool evb_sub_offer(evbus_sub *sub, evbus_event *event, unsigned how, struct evb_
         return true;
     }
     return evb_sub_put(sub, evbus_event_ref(event), (how & ~EVB_GIVEN) | EVB_MAY_LAG);
-}
-
-/* Its lock may have been held when the child began: there it must not be touched. */
-static int check_fork(const evbus_sub *sub)
-{
-    if (sub->generation == evb_fork_generation())
-        return 0;
-    return evb_fail(EVBUS_EFORK, "the subscription belongs to the parent process");
-}
-
-int evbus_sub_on_free(evbus_sub *sub, evbus_free_fn fn)
-{
-    if (!sub || !fn)
-        return evb_fail(EVBUS_EINVAL, "evbus_sub_on_free: needs a subscription and a function");
-    if (check_fork(sub) != 0)
-        return EVBUS_EFORK;
-    pthread_mutex_lock(&sub->lock);
-    bool over = atomic_load(&sub->state) == EVB_SUB_ENDED || sub->freeing;
-    if (!over)
-        sub->on_free = fn;
-    pthread_mutex_unlock(&sub->lock);
-    if (over)
-        fn(sub->user);
-    return 0;
-}
-
-static int64_t peak_of(const evbus_sub *sub)
-{
-    if (sub->lanes)
-        return sub->lanes->peak;
-    return sub->backlog ? sub->backlog->fifo.peak : 0;
-}
-
-int64_t evbus_sub_stat(const evbus_sub *sub, const char *name)
-{
-    if (!sub || !name)
-        return -1;
-    if (check_fork(sub) != 0)
-        return EVBUS_EFORK;
-    if (!strcmp(name, "delivered"))
-        return atomic_load(&sub->delivered_there) + atomic_load(&sub->delivered_elsewhere);
-    if (!strcmp(name, "failed"))
-        return atomic_load(&sub->failed);
-    if (!strcmp(name, "dropped"))
-        return atomic_load(&sub->dropped);
-    if (!strcmp(name, "polled"))
-        return atomic_load(&sub->extra->polled);
-    if (!strcmp(name, "lag_ms"))
-        return sub->extra->lag_ms ? sub->extra->lag_ms(sub) : 0;
-    if (!strcmp(name, "leading"))
-        return atomic_load(&sub->extra->leading);
-    pthread_mutex_t *lock = (pthread_mutex_t *)&sub->lock;
-    pthread_mutex_lock(lock);
-    int64_t queued = evb_sub_fill(sub).events, peak = peak_of(sub);
-    int64_t value = !strcmp(name, "queued") ? queued
-                    : !strcmp(name, "peak") ? peak
-                    : !strcmp(name, "slow") ? evb_slow_is(sub->slow)
-                                            : -1;
-    pthread_mutex_unlock(lock);
-    return value;
 }

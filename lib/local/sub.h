@@ -129,6 +129,7 @@ struct evbus_sub {
     struct evb_thread *_Atomic counting;
     bool echo;
     bool guarded;                /* fn is the library's, and may answer EVB_CALL_NONE */
+    bool may_drop;               /* the program has chosen full=drop-* for its backlog or queue */
     bool by_position;            /* takes own events that are kept from Redis, in their place */
     unsigned generation;         /* of forks */
     struct evb_metrics *metrics; /* borrowed from `keeper` */
@@ -161,6 +162,7 @@ struct evbus_sub {
     struct evb_node node; /* in its entry; under the registry's lock */
     enum evb_source source;
     int full; /* EVB_FULL_* */
+    atomic_bool discards; /* it was unsubscribed, and nothing redelivers its backlog */
     _Atomic int64_t failed, dropped;
     evbus_free_fn on_free; /* under lock */
 
@@ -221,6 +223,7 @@ bool evb_sub_deliver(evbus_sub *sub, evbus_event *event, unsigned how, struct ev
 bool evb_sub_deliver_all(evbus_sub *const subs[], size_t count, evbus_event *event, unsigned how,
                          struct evb_thread *thread);
 void evb_sub_end(evbus_sub *sub); /* no handler starts after it */
+void evb_sub_leave(evbus_sub *sub); /* the same at the program's request: its backlog is dropped */
 /* Lock held: wakes who waits here. */
 void evb_sub_tell(evbus_sub *sub);
 /* Lock held, but while it waits: until told, or for no reason. 0, or ETIMEDOUT. */

@@ -5,6 +5,7 @@
  */
 #include "base/alloc.h"
 #include "base/clock.h"
+#include "base/drop.h"
 #include "base/err.h"
 #include "base/json.h"
 #include "base/rand.h"
@@ -45,7 +46,9 @@ static void on_report(evbus_event *event, int outcome, int error, int64_t receiv
 /* It could not be published: memory ran out, or Redis is away and nothing is kept for it. */
 static void drop(struct evbus *bus, struct evb_batch *batch, uint32_t silent, int rc)
 {
-    evb_count(&bus->metrics, EVB_COUNT_batched_dropped, batch->count);
+    evb_drop(&bus->metrics,
+             &(struct evb_drop){EVB_DROP_BATCH, batch->count, .reported = batch->count - silent,
+                                .detail = evbus_last_error()});
     evb_account_lose(&bus->account, silent, rc);
     struct evb_thread *thread = evb_callback_enter();
     if (rc == EVBUS_EAWAY)

@@ -10,6 +10,7 @@
  */
 #include "base/alloc.h"
 #include "base/clock.h"
+#include "base/drop.h"
 #include "base/err.h"
 #include "base/json_write.h"
 #include "bus/subscribe.h"
@@ -169,7 +170,7 @@ static bool begin_now(struct evb_call *call)
         return not_leading(sub);
     call->view = view(atomic_load(&lease->fence), call->event);
     if (!call->view) {
-        evb_count(sub->metrics, EVB_COUNT_dropped, 1);
+        evb_drop_local(sub->metrics, EVB_DROP_NO_MEMORY, NULL, 1);
         return false;
     }
     return may_begin(leader, lease) ? comes_first(leader, call->event) : not_leading(sub);

@@ -170,7 +170,7 @@ void evb_stream_set_full(struct evb_stream *stream, bool full)
     if (full)
         evb_log(stream->log, EVBUS_LOG_WARNING, "redis: " EVB_FULL_TEXT);
     else
-        evb_log(stream->log, EVBUS_LOG_INFO, "redis: Redis has free memory again");
+        evb_log(stream->log, EVBUS_LOG_WARNING, "redis: Redis has free memory again");
 }
 
 bool evb_stream_is_blocked(const struct evb_stream *stream)

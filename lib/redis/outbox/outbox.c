@@ -2,6 +2,7 @@
  * admission. */
 #include "redis/outbox/outbox.h"
 #include "base/clock.h"
+#include "base/drop.h"
 #include "base/err.h"
 #include "base/thread.h"
 #include "config/config.h"
@@ -101,12 +102,6 @@ void evb_outbox_save_window(struct evb_outbox *outbox)
 
 /* ---- outcomes ---- */
 
-static const enum evb_counter outcome_counter[] = {
-    [EVBUS_ACKED] = EVB_COUNT_acked,     [EVBUS_EXPIRED] = EVB_COUNT_expired,
-    [EVBUS_EVICTED] = EVB_COUNT_evicted, [EVBUS_FAILED] = EVB_COUNT_failed_redis,
-    [EVBUS_UNKNOWN] = EVB_COUNT_unknown,
-};
-
 /* The message for a report's error. NULL: the thread's last error already has it. */
 static const char *explain(const struct evb_outbox *outbox, const struct evb_item *item,
                            int outcome, int error)
@@ -145,25 +140,64 @@ static void report(struct evb_outbox *outbox, struct evb_item *item, int outcome
     evb_callback_leave(thread);
 }
 
-/* An event whose own time to live has expired does not count as lost: its publisher set that
- * limit. */
-static void note_loss(struct evb_outbox *outbox, const struct evb_item *item, int outcome,
-                      int error)
+static enum evb_drop_cause cause_of(const struct evb_outbox *outbox, const struct evb_item *item,
+                                    int outcome, int error)
+{
+    bool ages = outbox->max_age_ms > 0 && !item->slot &&
+                item->expires_ms >= item->accepted_ms + outbox->max_age_ms;
+    switch (outcome) {
+    case EVBUS_EXPIRED:
+        return ages ? EVB_DROP_OUTBOX_AGE : EVB_DROP_OWN_TTL;
+    case EVBUS_EVICTED:
+        return EVB_DROP_OUTBOX_FULL;
+    case EVBUS_FAILED:
+        return error == EVBUS_ECLOSED ? EVB_DROP_UNSENT : EVB_DROP_REFUSED;
+    default:
+        return error == EVBUS_ECLOSED ? EVB_DROP_UNCONFIRMED : EVB_DROP_IN_DOUBT;
+    }
+}
+
+/* Records the loss for evbus_flush(). An event whose own time to live has expired does not count:
+ * its publisher set that limit. */
+static void note_loss(struct evb_outbox *outbox, const struct evb_item *item,
+                      enum evb_drop_cause cause, int error)
 {
     struct evb_losses *lost = &outbox->account->lost;
-    if (item->slot && error == EVBUS_ECLOSED)
-        return; /* it stays in the outbox file */
-    if (error == EVBUS_ECLOSED) {
-        atomic_fetch_add(outcome == EVBUS_FAILED ? &lost->unsent : &lost->unanswered,
-                         evb_item_events(item));
-    } else if (outcome == EVBUS_EXPIRED && outbox->max_age_ms > 0 && !item->slot &&
-               item->expires_ms >= item->accepted_ms + outbox->max_age_ms) {
+    if (item->again)
+        evb_account_lose(outbox->account, evb_item_events(item), error);
+    else if (cause == EVB_DROP_UNSENT)
+        atomic_fetch_add(&lost->unsent, evb_item_events(item));
+    else if (cause == EVB_DROP_UNCONFIRMED)
+        atomic_fetch_add(&lost->unanswered, evb_item_events(item));
+    else if (cause == EVB_DROP_OUTBOX_AGE)
         atomic_fetch_add(&lost->too_old, item->silent);
-    } else if (outcome == EVBUS_FAILED && error == EVBUS_EFULL) {
+    else if (cause == EVB_DROP_REFUSED && error == EVBUS_EFULL)
         evb_account_lose_to_limit(outbox->account, item->silent, outbox->refusal);
-    } else if (outcome == EVBUS_EVICTED || outcome == EVBUS_FAILED) {
+    else if (cause == EVB_DROP_REFUSED || cause == EVB_DROP_OUTBOX_FULL)
         evb_account_lose(outbox->account, item->silent, error);
+}
+
+/* An event that is resent after a failover (`again`) was counted and reported as acknowledged. */
+static void lose(struct evb_outbox *outbox, const struct evb_item *item, int outcome, int error)
+{
+    int64_t events = evb_item_events(item);
+    if (error == EVBUS_ECLOSED && (item->slot || item->again)) { /* the file or Redis may have it */
+        evb_count(outbox->metrics, EVB_COUNT_unknown, item->again ? 0 : events);
+        return;
     }
+    bool silent = item->again || (item->silent > 0 && !item->direct);
+    struct evb_drop drop = {.cause = cause_of(outbox, item, outcome, error),
+                            .events = events,
+                            .reported = silent ? 0 : events,
+                            .counted = item->again,
+                            .item = item,
+                            .history = item->history};
+    if (drop.cause == EVB_DROP_REFUSED)
+        drop.detail = error == EVBUS_ENOMEM ? evbus_strerror(error) : outbox->refusal;
+    else if (drop.cause == EVB_DROP_IN_DOUBT && !outbox->may_resend)
+        drop.detail = "publish.resend=no disables resending";
+    note_loss(outbox, item, drop.cause, error);
+    evb_drop(outbox->metrics, &drop);
 }
 
 /* Publishers on other cores also write the account, so a reply for many events updates it once. */
@@ -183,12 +217,10 @@ static void release(struct evb_outbox *outbox, const struct evb_item *item)
         settle_account(outbox);
 }
 
-static void count_outcome(struct evb_outbox *outbox, const struct evb_item *item, int outcome,
-                          int error)
+static void count_outcome(struct evb_outbox *outbox, const struct evb_item *item, int outcome)
 {
-    if (outcome != EVBUS_ACKED)
-        note_loss(outbox, item, outcome, error);
-    evb_count(outbox->metrics, outcome_counter[outcome], evb_item_events(item));
+    if (outcome == EVBUS_ACKED)
+        evb_count(outbox->metrics, EVB_COUNT_acked, evb_item_events(item));
     if (item->accepted_us && outcome == EVBUS_ACKED)
         evb_histogram_add(&outbox->metrics->takes[EVB_TAKES_PUBLISH],
                           evb_clock_mono_us() - item->accepted_us);
@@ -218,10 +250,10 @@ void evb_outbox_finish(struct evb_outbox *outbox, struct evb_item *item, int out
 {
     bool stays = outcome == EVBUS_ACKED && outbox->window.length_ms > 0 && !item->mark;
     if (!item->mark) {
+        if (outcome != EVBUS_ACKED)
+            lose(outbox, item, outcome, error);
         if (!item->again)
-            count_outcome(outbox, item, outcome, error);
-        else if (outcome != EVBUS_ACKED && error != EVBUS_ECLOSED)
-            evb_account_lose(outbox->account, evb_item_events(item), error);
+            count_outcome(outbox, item, outcome);
         if (receivers == EVBUS_DUPLICATE && !item->again)
             evb_count(outbox->metrics, EVB_COUNT_deduplicated, 1);
         /* First, so that a publisher who gets room in the account finds it in the file, too.

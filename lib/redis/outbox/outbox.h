@@ -101,7 +101,6 @@ struct evb_outbox {
     uint64_t written_count, answered_count;   /* commands on this connection */
     char refusal[600];                        /* the last error reply to PUBLISH, and a remedy */
     int64_t complained_ms;                    /* monotonic: when a refusal was last logged */
-    int64_t complaints;                       /* refusals since then */
     bool doubtful; /* during a report: the event was in flight at a disconnection */
 };
 

@@ -79,14 +79,12 @@ static void note_refusal(struct evb_outbox *outbox, const struct evb_item *item,
     snprintf(outbox->refusal, sizeof outbox->refusal, "PUBLISH refused: %s (%s)", right, error);
 }
 
+/* For a refusal after which the events are resent. A final one is reported as a drop. */
 static void complain(struct evb_outbox *outbox)
 {
-    outbox->complaints++;
-    if (!outbox->log || !evb_log_due(&outbox->complained_ms, 1000))
-        return; /* a line a second: a right that is missing must not fill a disk */
-    evb_log(outbox->log, EVBUS_LOG_WARNING, "redis: %lld x %s", (long long)outbox->complaints,
-            outbox->refusal);
-    outbox->complaints = 0;
+    if (outbox->log && evb_log_due(&outbox->complained_ms, 1000))
+        evb_log(outbox->log, EVBUS_LOG_WARNING, "redis: events wait to be resent: %s",
+                outbox->refusal);
 }
 
 static void fail(struct evb_outbox *outbox, struct evb_item *item, const char *refusal)
@@ -114,7 +112,8 @@ bool evb_answer_error(struct evb_outbox *outbox, const char *error)
         return false;
     outbox->answered_count++;
     note_refusal(outbox, item, error);
-    complain(outbox);
+    if (again)
+        complain(outbox);
     for (size_t left = item->call; left > 0 && (item = oldest(outbox)); left--)
         if (again)
             put_off(outbox, item);
@@ -146,7 +145,6 @@ static void miss(struct evb_outbox *outbox, struct evb_item *item, const char *e
 {
     snprintf(outbox->refusal, sizeof outbox->refusal,
              "published, but a group of its type did not get it: %s", error);
-    complain(outbox);
     fail(outbox, item, error);
 }
 
@@ -165,13 +163,11 @@ static void take_refusal(struct evb_outbox *outbox, struct evb_item *item, const
     }
     if (strncmp(text, "FULL ", 5) == 0) {
         snprintf(outbox->refusal, sizeof outbox->refusal, "%s", text + 5);
-        complain(outbox);
         evb_fail(EVBUS_EFULL, "%s", outbox->refusal); /* for the report */
         evb_outbox_finish(outbox, item, EVBUS_FAILED, EVBUS_EFULL, -1);
         return;
     }
     note_refusal(outbox, item, text);
-    complain(outbox);
     fail(outbox, item, text);
 }
 

@@ -78,6 +78,8 @@ static void on_replicas(const struct evb_reply *reply, void *user)
     bool enough = evb_reply_fits(reply, ":") && reply->integer >= redis->outbox.replicas;
     if (!enough)
         note_missing_replicas(redis, reply);
+    else if (redis->replicas_missing)
+        evb_log(redis->log, EVBUS_LOG_WARNING, "redis: publish.replicas is met again");
     for (size_t i = 0, count = sharers(redis, shards); i < count; i++) {
         shards[i]->replicas_missing = !enough;
         if (enough)

@@ -12,7 +12,8 @@ static void on_ready(void *user)
     blocking->conn.link.gate.max_depth = STREAMS_DEPTH;
     blocking->state = EVB_BLOCKING_IDLE;
     if (blocking->failure[0])
-        evb_log(blocking->conn.client->log, EVBUS_LOG_INFO, "redis: the group connection is open");
+        evb_log(blocking->conn.client->log, EVBUS_LOG_WARNING,
+                "redis: the group connection is open");
     blocking->failure[0] = '\0';
     blocking->hooks->up(blocking->user);
 }

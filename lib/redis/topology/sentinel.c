@@ -315,7 +315,7 @@ static void on_hinted(struct evb_sentry *sentry, void *user)
 static void watch(struct evb_sentinel *sentinel, struct evb_sentry *sentry, bool shaky)
 {
     if (sentinel->silent)
-        evb_log(sentinel->all.client.log, EVBUS_LOG_INFO, "redis: a sentinel answers again");
+        evb_log(sentinel->all.client.log, EVBUS_LOG_WARNING, "redis: a sentinel answers again");
     sentinel->searching = sentinel->silent = false;
     if (sentinel->watched != sentry)
         sentinel->refresh_ms = 0;

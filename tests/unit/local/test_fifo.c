@@ -287,7 +287,7 @@ static struct evb_fill filled(int64_t waiting, int64_t bytes)
 
 static bool drop_some(int n, int64_t waiting, int64_t bytes)
 {
-    return evb_slow_dropped(slow, n, 0, filled(waiting, bytes), &metrics);
+    return evb_slow_dropped(slow, n, filled(waiting, bytes), &metrics);
 }
 
 static bool taken(int64_t waiting, int64_t bytes)

@@ -1,6 +1,7 @@
 /* test_outbox.c - the accounts of what is owed: order, reports, limits, age; who gets room; what is
  * written again. */
 #include "base/alloc.h"
+#include "base/drop.h"
 #include "event/seen.h"
 #include "fixtures/outbox.h"
 #include <pthread.h>
@@ -503,13 +504,13 @@ static const struct {
     {"ERR x", "PUBLISH refused: ERR x"},
 };
 
-static char logged[4000], during[300];
+static char reported[600], during[300];
 
-static void on_log(int level, const char *line, void *user)
+static void on_drop(struct evb_metrics *of, const struct evb_drop *drop)
 {
-    (void)user;
-    ck_assert_int_eq(level, EVBUS_LOG_WARNING);
-    snprintf(logged + strlen(logged), sizeof logged - strlen(logged), "%s\n", line);
+    (void)of;
+    ck_assert_int_eq(drop->cause, EVB_DROP_REFUSED);
+    snprintf(reported, sizeof reported, "%s", drop->detail);
 }
 
 static void note_error(evbus_event *event, int outcome, int error, int64_t receivers, void *user)
@@ -522,25 +523,15 @@ static void note_error(evbus_event *event, int outcome, int error, int64_t recei
     snprintf(during, sizeof during, "%s", evbus_last_error());
 }
 
-/* What is missing stands in the log, a line a second, and is the error while the report runs. */
+/* What is missing is the cause of the drop, and the error while the report runs. */
 START_TEST(refusal_names_the_right)
 {
-    struct evb_log log;
-    evb_log_init(&log, "test", EVBUS_LOG_WARNING);
-    evb_log_set(&log, EVBUS_LOG_WARNING, on_log, NULL);
-    outbox.log = &log;
-    for (int id = 1; id <= 4; id++) {
-        take(id, id);
-        struct evb_item *made = next_item();
-        made->report = note_error;
-        now_ms += id == 4 ? 1000 : 100;
-        ck_assert(evb_answer_error(&outbox, refusals[_i].error));
-        ck_assert_int_eq(strncmp(during, refusals[_i].says, strlen(refusals[_i].says)), 0);
-    }
-    const char *line = strstr(logged, "1 x "), *next = strchr(logged, '\n');
-    ck_assert(line && strstr(line, refusals[_i].says) && strstr(next, "3 x PUBLISH refused"));
-    ck_assert_msg(!strchr(strchr(next + 1, '\n') + 1, '\n'), "%s", logged);
-    evb_log_fini(&log);
+    outbox.metrics->report_drop = on_drop;
+    take(1, 1);
+    next_item()->report = note_error;
+    ck_assert(evb_answer_error(&outbox, refusals[_i].error));
+    ck_assert_int_eq(strncmp(during, refusals[_i].says, strlen(refusals[_i].says)), 0);
+    ck_assert_str_eq(reported, during);
     end("");
 }
 END_TEST

@@ -1,0 +1,63 @@
+/*
+ * drop.h - every accepted event that is dropped passes through evb_drop(), which counts it and
+ * hands it to the bus for reporting (bus/drops.c). Any thread; no lock may be held.
+ */
+#ifndef EVB_DROP_H
+#define EVB_DROP_H
+#include "base/metrics.h"
+#include <stdbool.h>
+
+/* cause, and the statistic that counts it */
+#define EVB_DROP_CAUSES(X)                                                                         \
+    /* on the way to Redis */                                                                      \
+    X(OUTBOX_FULL, evicted)                                                                        \
+    X(OUTBOX_AGE, expired)                                                                         \
+    X(OWN_TTL, expired)                                                                            \
+    X(OUTBOX_OFF, dropped_away)                                                                    \
+    X(REFUSED, failed_redis)                                                                       \
+    X(IN_DOUBT, unknown)                                                                           \
+    X(UNSENT, failed_redis)                                                                        \
+    X(UNCONFIRMED, unknown)                                                                        \
+    X(BATCH, batched_dropped)                                                                      \
+    /* on the way to a handler */                                                                  \
+    X(BACKLOG_FULL, dropped)                                                                       \
+    X(TOO_LARGE, dropped)                                                                          \
+    X(UNCLAIMED, dropped)                                                                          \
+    X(NO_MEMORY, dropped)                                                                          \
+    X(UNSUBSCRIBED, dropped)                                                                       \
+    X(UNHANDLED, dropped)                                                                          \
+    X(UNREAD, dropped)                                                                             \
+    X(HANDLER_FAILED, failed)
+
+#define X(cause, counter) EVB_DROP_##cause,
+enum evb_drop_cause { EVB_DROP_CAUSES(X) EVB_DROP_CAUSE_COUNT };
+#undef X
+
+struct evb_item;
+
+struct evb_drop { /* all pointers are borrowed, and may be NULL */
+    enum evb_drop_cause cause;
+    int64_t events;
+    int64_t reported;   /* those among them whose publisher is notified in another way */
+    bool counted;       /* their outcome is in the statistics already */
+    const char *detail; /* an error message */
+
+    /* On the way to Redis: the outbox entry (on the loop), or else the event that never got one
+     * (on the publisher's thread). A batch that could not be published has neither. */
+    const struct evb_item *item;
+    const evbus_event *event;
+    bool history; /* the history was to store it */
+
+    /* On the way to a handler. */
+    const evbus_sub *sub;
+    int64_t size, max_bytes; /* of the event that arrived at a backlog, and that backlog's limit */
+};
+
+void evb_drop(struct evb_metrics *metrics, const struct evb_drop *drop);
+void evb_drop_local(struct evb_metrics *metrics, enum evb_drop_cause cause, const evbus_sub *sub,
+                    int64_t events);
+/* A backlog that holds `max_bytes` has dropped `events` when one of `size` bytes arrived. */
+void evb_drop_overflow(struct evb_metrics *metrics, const evbus_sub *sub, int64_t events,
+                       int64_t size, int64_t max_bytes);
+
+#endif

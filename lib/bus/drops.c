@@ -1,0 +1,242 @@
+/*
+ * drops.c - the one place that reports dropped events. Any thread adds a drop to the tally of its
+ * cause, and the loop logs each tally at most once a second. A log function therefore never runs
+ * inside the code that drops, and may call back into the bus.
+ */
+#include "bus/drops.h"
+#include "base/alloc.h"
+#include "base/clock.h"
+#include "base/drop.h"
+#include "base/err.h"
+#include "config/config.h"
+#include "local/queue.h"
+#include <stdio.h>
+
+enum { LOG_EVERY_MS = 1000, DETAIL_TEXT = 640 };
+
+/* The thread that moves `detail_state` to BUSY owns `detail`. */
+enum { DETAIL_EMPTY, DETAIL_BUSY, DETAIL_READY };
+
+struct tally {
+    _Atomic int64_t events;    /* not logged yet */
+    _Atomic uintptr_t subject; /* the subscription or queue of the first; 0: none */
+    atomic_bool others;        /* some have another subject */
+    atomic_int detail_state;
+    char detail[DETAIL_TEXT]; /* about the first */
+    int64_t logged_ms;        /* loop only; monotonic */
+};
+
+struct evb_drops {
+    struct evbus *bus;
+    struct evb_job job;
+    struct evb_timer timer;
+    atomic_bool posted;                            /* `job` is in the loop's inbox */
+    struct tally tallies[EVB_DROP_CAUSE_COUNT][2]; /* the second: see is_unexpected() */
+};
+
+/* A line is "N events were " + what + detail + remedy. */
+static const struct {
+    const char *what, *remedy;
+} texts[EVB_DROP_CAUSE_COUNT] = {
+    [EVB_DROP_OUTBOX_FULL] = {"dropped because the outbox was full",
+                              "set publish.wait to slow the publisher down, or raise outbox.events "
+                              "and outbox.bytes"},
+    [EVB_DROP_OUTBOX_AGE] = {"dropped after waiting for Redis longer than outbox.age",
+                             "raise it, or set outbox.file"},
+    [EVB_DROP_OWN_TTL] = {"dropped at the end of the time to live that the publisher had set"},
+    [EVB_DROP_OUTBOX_OFF] = {"dropped because Redis was unreachable",
+                             "outbox.full=off disables buffering"},
+    [EVB_DROP_REFUSED] = {"dropped on the way to Redis"},
+    [EVB_DROP_IN_DOUBT] = {"in flight when the connection broke, and may not have arrived"},
+    [EVB_DROP_UNSENT] =
+        {"dropped unsent when the bus ended",
+         "give evbus_close() more time (close.timeout at exit), or set outbox.file"},
+    [EVB_DROP_UNCONFIRMED] = {"unconfirmed when the bus ended, and may not have arrived",
+                              "give evbus_close() more time (close.timeout at exit), or set "
+                              "outbox.file"},
+    [EVB_DROP_BATCH] = {"dropped with a batch that could not be published"},
+    [EVB_DROP_BACKLOG_FULL] = {"dropped from the full backlog",
+                               "handle events faster, raise size= and bytes= (queue.size, "
+                               "queue.bytes), or set publish.wait for local publishers"},
+    [EVB_DROP_TOO_LARGE] = {"dropped as too large for the backlog",
+                            "raise that option or queue.bytes"},
+    [EVB_DROP_UNCLAIMED] = {"dropped without a claim from the backlog",
+                            "see claim.away in evbus_config(5)"},
+    [EVB_DROP_NO_MEMORY] = {"dropped before local delivery, because memory ran out"},
+    [EVB_DROP_UNSUBSCRIBED] =
+        {"dropped by unsubscribing with a backlog",
+         "to handle a backlog first, call evbus_close() before unsubscribing"},
+    [EVB_DROP_UNHANDLED] = {"dropped",
+                            "let evbus_close() finish before evbus_free(), and keep taking events "
+                            "from queues until it has"},
+    [EVB_DROP_UNREAD] = {"dropped from the unfinished replay",
+                         "wait for the events before closing, or use durable= to resume later"},
+    [EVB_DROP_HANDLER_FAILED] = {"not handled because of a failure in the handler",
+                                 "a handler returns 0 for success, and only group= and claim= "
+                                 "retry a failure"},
+};
+
+/* ---- logging ---- */
+
+static void take_detail(struct tally *tally, char detail[DETAIL_TEXT])
+{
+    int ready = DETAIL_READY;
+    if (!atomic_compare_exchange_strong(&tally->detail_state, &ready, DETAIL_BUSY))
+        return;
+    bool others = atomic_exchange(&tally->others, false);
+    snprintf(detail, DETAIL_TEXT, "%.600s%s", tally->detail, others ? " (and others)" : "");
+    atomic_store(&tally->detail_state, DETAIL_EMPTY);
+}
+
+static void log_tally(struct evb_drops *drops, enum evb_drop_cause cause, bool unexpected)
+{
+    struct tally *tally = &drops->tallies[cause][unexpected];
+    int64_t events = atomic_exchange(&tally->events, 0);
+    if (events == 0)
+        return;
+    char detail[DETAIL_TEXT] = "", text[EVB_LOG_LINE];
+    const char *remedy = texts[cause].remedy;
+    take_detail(tally, detail);
+    snprintf(text, sizeof text, "%lld event%s%s %s %s%s%s%s", (long long)events,
+             events == 1 ? "" : "s", cause == EVB_DROP_UNHANDLED ? " that waited for handlers" : "",
+             events == 1 ? "was" : "were", texts[cause].what, detail, remedy ? ": " : "",
+             remedy ? remedy : "");
+    if (unexpected)
+        evb_log_last_resort(&drops->bus->log, text);
+    evb_log(&drops->bus->log, cause == EVB_DROP_OWN_TTL ? EVBUS_LOG_INFO : EVBUS_LOG_WARNING, "%s",
+            text);
+}
+
+static void log_due(void *user)
+{
+    struct evb_drops *drops = user;
+    for (int i = 0; i < 2 * EVB_DROP_CAUSE_COUNT; i++) {
+        struct tally *tally = &drops->tallies[i / 2][i % 2];
+        if (atomic_load(&tally->events) == 0)
+            continue;
+        if (evb_log_due(&tally->logged_ms, LOG_EVERY_MS))
+            log_tally(drops, (enum evb_drop_cause)(i / 2), i % 2);
+        else if (atomic_load(&drops->bus->state) != EVB_BUS_CLOSED)
+            evb_timer_within(&drops->timer, tally->logged_ms + LOG_EVERY_MS - evb_clock_mono_ms());
+    }
+}
+
+static void log_job(struct evb_job *job)
+{
+    struct evb_drops *drops = evb_container(job, struct evb_drops, job);
+    atomic_store(&drops->posted, false);
+    log_due(drops);
+}
+
+/* ---- tallying ---- */
+
+/* Whether the bus dropped it under a default policy, so that the program cannot know. */
+static bool is_unexpected(const struct evbus *bus, const struct evb_drop *drop)
+{
+    switch (drop->cause) {
+    case EVB_DROP_OUTBOX_FULL:
+        return !evb_config_is_set(bus->config, EVB_CFG_OUTBOX_FULL);
+    case EVB_DROP_BACKLOG_FULL:
+    case EVB_DROP_TOO_LARGE:
+        return !drop->sub->may_drop;
+    case EVB_DROP_UNCLAIMED:
+        return !evb_config_is_set(bus->config, EVB_CFG_CLAIM_AWAY);
+    case EVB_DROP_BATCH:
+        return bus->account.full != EVB_FULL_OFF;
+    case EVB_DROP_UNSENT:
+    case EVB_DROP_UNCONFIRMED:
+        return atomic_load(&bus->exiting); /* else the program has freed the bus */
+    case EVB_DROP_OUTBOX_AGE:
+    case EVB_DROP_REFUSED:
+    case EVB_DROP_NO_MEMORY:
+        return true;
+    default:
+        return false;
+    }
+}
+
+/* Why Redis is not taking events; "" if it is only slow. */
+static void describe_connection(const struct evbus *bus, char detail[DETAIL_TEXT])
+{
+    char why[EVB_FAULT_TEXT] = "";
+    EVB_PARTITIONS(bus, part)
+        if (bus->wants_redis && (evb_fault_read(&part->redis.fault, why, sizeof why) ||
+                                 evb_fault_read(&part->redis.refusal, why, sizeof why))) {
+            snprintf(detail, DETAIL_TEXT, " (Redis: %s)", why);
+            return;
+        }
+}
+
+static void describe(const struct evbus *bus, const struct evb_drop *drop, char detail[DETAIL_TEXT])
+{
+    const evbus_sub *sub = drop->sub;
+    const char *pattern = sub && sub->entry ? sub->entry->pattern : "?";
+    const char *of =
+        sub && sub->deliver == EVB_DELIVER_QUEUE ? "the queue for" : "the subscription to";
+    detail[0] = '\0';
+    if (drop->cause == EVB_DROP_TOO_LARGE)
+        snprintf(detail, DETAIL_TEXT,
+                 " of %s %.300s; one takes %lld bytes of memory, which exceeds bytes=%lld", of,
+                 pattern, (long long)drop->size, (long long)drop->max_bytes);
+    else if (sub)
+        snprintf(detail, DETAIL_TEXT, " of %s %.300s", of, pattern);
+    else if (drop->detail)
+        snprintf(detail, DETAIL_TEXT, ": %.590s", drop->detail);
+    else if (drop->item || drop->event)
+        describe_connection(bus, detail);
+}
+
+/* The detail comes first: the loop looks for it when it finds events. */
+static void add(struct evbus *bus, const struct evb_drop *drop, bool unexpected, int64_t events)
+{
+    struct evb_drops *drops = bus->drops;
+    struct tally *tally = &drops->tallies[drop->cause][unexpected];
+    int empty = DETAIL_EMPTY;
+    if (events == 0)
+        return;
+    if (atomic_compare_exchange_strong(&tally->detail_state, &empty, DETAIL_BUSY)) {
+        atomic_store(&tally->subject, (uintptr_t)drop->sub);
+        describe(bus, drop, tally->detail);
+        atomic_store(&tally->detail_state, DETAIL_READY);
+    } else if (empty == DETAIL_READY && atomic_load(&tally->subject) != (uintptr_t)drop->sub) {
+        atomic_store(&tally->others, true);
+    }
+    if (atomic_fetch_add(&tally->events, events) == 0 && !atomic_exchange(&drops->posted, true))
+        evb_bus_post(bus, &drops->job); /* a closed bus logs the rest when it is freed */
+}
+
+static void on_drop(struct evb_metrics *metrics, const struct evb_drop *drop)
+{
+    struct evbus *bus = evb_container(metrics, struct evbus, metrics);
+    if (bus->generation != evb_fork_generation())
+        return;
+    int64_t unexpected = is_unexpected(bus, drop) ? drop->events - drop->reported : 0;
+    add(bus, drop, true, unexpected);
+    add(bus, drop, false, drop->events - unexpected);
+}
+
+int evb_drops_open(struct evbus *bus)
+{
+    struct evb_drops *drops = bus->drops = evb_calloc(1, sizeof *drops);
+    if (!drops)
+        return evb_fail_memory();
+    drops->bus = bus;
+    drops->job.run = log_job;
+    int rc = evb_timer_init(&drops->timer, &bus->loop, log_due, drops);
+    if (rc == 0)
+        bus->metrics.report_drop = on_drop;
+    return rc;
+}
+
+void evb_drops_flush(struct evbus *bus)
+{
+    for (int i = 0; bus->drops && i < 2 * EVB_DROP_CAUSE_COUNT; i++)
+        log_tally(bus->drops, (enum evb_drop_cause)(i / 2), i % 2);
+}
+
+void evb_drops_close(struct evbus *bus)
+{
+    evb_drops_flush(bus);
+    if (bus->drops)
+        evb_timer_fini(&bus->drops->timer);
+}

@@ -1,0 +1,327 @@
+/* it_loss.c - each way to drop an accepted event has its count and its log line. */
+#include "harness/bus.h"
+#include "harness/suite.h"
+#include "harness/until.h"
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+enum { SOON = 30000 };
+
+static struct server *server;
+static evbus *bus;
+static const char *expected[2]; /* parts of a line */
+static int expected_level = EVBUS_LOG_WARNING;
+static atomic_int lines, events, released; /* matching lines, and the sum of their numbers */
+static atomic_int started;
+
+static void on_log(int level, const char *line, void *user)
+{
+    (void)user;
+    if (level != expected_level || !strstr(line, expected[0]) || !strstr(line, expected[1]))
+        return;
+    atomic_fetch_add(&lines, 1);
+    atomic_fetch_add(&events, (int)strtol(strchr(line, ' '), NULL, 10));
+}
+
+static void watch(evbus *opened, const char *cause, const char *remedy)
+{
+    bus = opened;
+    expected[0] = cause;
+    expected[1] = remedy;
+    ck_assert_int_eq(evbus_set_log(bus, EVBUS_LOG_INFO, on_log, NULL), 0);
+}
+
+static void publish(int count)
+{
+    for (int i = 0; i < count; i++)
+        bus_publish(bus, "t", "1");
+}
+
+/* The bus is still running. */
+static void expect_reported(const char *stat, int count)
+{
+    expect_count(&events, count, SOON);
+    ck_assert_int_eq(atomic_load(&events), count);
+    ck_assert_int_eq(evbus_stat(bus, stat), count);
+}
+
+static void tear_down(void)
+{
+    atomic_store(&released, 1);
+    if (bus)
+        bus_end(bus);
+    if (server)
+        server_free(server);
+}
+
+static int hold(evbus_sub *sub, evbus_event *event, void *user)
+{
+    (void)sub, (void)event, (void)user;
+    atomic_fetch_add(&started, 1);
+    expect_count(&released, 1, SOON);
+    return 0;
+}
+
+/* ---- on the way to Redis ---- */
+
+static const struct {
+    const char *key, *value, *stat, *cause, *remedy;
+    int dropped;
+} outages[] = {
+    {"outbox.full", "drop-oldest", "evicted", "the outbox was full", "outbox.events", 90},
+    {"outbox.full", "drop-newest", "evicted", "the outbox was full", "publish.wait", 90},
+    {"outbox.full", "off", "dropped_away", "Redis was unreachable", "outbox.full=off", 100},
+};
+
+START_TEST(overflow_in_an_outage)
+{
+    server = server_plan(false, NULL);
+    watch(server_bus(server, "outbox.events", "10", outages[_i].key, outages[_i].value, NULL),
+          outages[_i].cause, outages[_i].remedy);
+    publish(100);
+    expect_reported(outages[_i].stat, outages[_i].dropped);
+}
+END_TEST
+
+START_TEST(expiry_is_logged_and_still_fails_a_flush)
+{
+    server = server_plan(false, NULL);
+    watch(server_bus(server, "outbox.age", "50ms", NULL), "longer than outbox.age", "outbox.file");
+    publish(20);
+    expect_reported("expired", 20);
+    ck_assert_int_eq(evbus_flush(bus, suite_patience(SOON)), EVBUS_EFULL);
+    ck_assert_int_eq(strtol(evbus_last_error(), NULL, 10), 20);
+}
+END_TEST
+
+START_TEST(own_time_to_live_is_no_warning)
+{
+    server = server_plan(false, NULL);
+    expected_level = EVBUS_LOG_INFO;
+    watch(server_bus(server, NULL), "1 event was dropped", "time to live");
+    evbus_event *event = evbus_event_new("t");
+    evbus_event_set_ttl(event, 20);
+    ck_assert_int_gt(evbus_publish_event(bus, event, 0), 0);
+    evbus_event_unref(event);
+    expect_reported("expired", 1);
+}
+END_TEST
+
+START_TEST(batch_that_cannot_be_published)
+{
+    server = server_plan(false, NULL);
+    watch(server_bus(server, "outbox.full", "off", "batch.events", "5", NULL), "with a batch",
+          "outbox.full=off");
+    for (int i = 0; i < 5; i++) {
+        evbus_event *event = evbus_event_new("t");
+        ck_assert_int_gt(evbus_publish_event(bus, event, EVBUS_BATCH | EVBUS_REDIS_ONLY), 0);
+        evbus_event_unref(event);
+    }
+    expect_reported("batched_dropped", 5);
+}
+END_TEST
+
+/* The second refusal comes within the rate limit, so only closing can report it in time. */
+START_TEST(refusal_is_reported_before_close_returns)
+{
+    if (server_skip_in_cluster("changes the ACL of one server"))
+        return;
+    server = server_start(NULL);
+    watch(server_bus(server, "history.enabled", "no", NULL), "dropped on the way", "+publish");
+    expect_connected(bus, SOON);
+    server_command(server, "ACL SETUSER default -publish");
+    publish(1);
+    expect_reported("failed_redis", 1);
+    publish(30);
+    ck_assert_int_eq(evbus_close(bus, suite_patience(SOON)), 0);
+    ck_assert_int_eq(atomic_load(&events), 31);
+    ck_assert_int_eq(evbus_stat(bus, "failed_redis"), 31);
+}
+END_TEST
+
+static void send_to_a_stopped_server(const char *cause, const char *remedy)
+{
+    server = server_start(NULL);
+    watch(server_bus(server, "publish.resend", "no", "redis.ping.interval", "1h", NULL), cause,
+          remedy);
+    expect_connected(bus, SOON);
+    publish(1);
+    ck_assert_int_eq(evbus_flush(bus, suite_patience(SOON)), 0);
+    server_stop(server);
+    char json[20001];
+    memset(json, '1', sizeof json);
+    json[sizeof json - 1] = '\0';
+    int64_t sent = evbus_stat(bus, "bytes_out");
+    bus_publish(bus, "t", json);
+    expect_stat(bus, "bytes_out", sent + (int64_t)sizeof json, SOON);
+}
+
+START_TEST(in_flight_at_a_disconnection)
+{
+    if (server_skip_in_cluster("stops one server"))
+        return;
+    send_to_a_stopped_server("in flight when the connection broke", "publish.resend=no");
+    server_kill(server);
+    expect_reported("unknown", 1);
+}
+END_TEST
+
+START_TEST(in_flight_when_the_bus_is_freed)
+{
+    if (server_skip_in_cluster("stops one server"))
+        return;
+    send_to_a_stopped_server("unconfirmed when the bus ended", "evbus_close()");
+    bus_end(bus);
+    bus = NULL;
+    ck_assert_int_eq(atomic_load(&events), 1);
+}
+END_TEST
+
+START_TEST(end_of_an_outage_is_a_warning_too)
+{
+    server = server_plan(false, NULL);
+    watch(server_bus(server, NULL), "connected after an outage", "");
+    expect_stat(bus, "connect_errors", 1, SOON);
+    server_run(server);
+    expect_count(&lines, 1, SOON);
+}
+END_TEST
+
+/* ---- on the way to a handler ---- */
+
+static const char *const deliveries[] = {"size=10", "size=10 deliver=workers"};
+
+START_TEST(full_backlog)
+{
+    watch(bus_with(NULL), "full backlog of the subscription to t", "size=");
+    bus_subscribe(bus, "t", deliveries[_i], hold, NULL);
+    publish(1);
+    expect_count(&started, 1, SOON);
+    publish(1010);
+    atomic_store(&released, 1);
+    expect_reported("dropped", 1000);
+}
+END_TEST
+
+static void on_log_publish(int level, const char *line, void *user)
+{
+    on_log(level, line, user);
+    if (strstr(line, expected[0]) && atomic_load(&lines) == 1)
+        evbus_publish(bus, "t", "1");
+}
+
+/* The log function's own event is dropped as well. */
+START_TEST(full_queue_is_logged_once_a_second)
+{
+    int64_t began_us = now_us();
+    watch(bus_with(NULL), "full backlog of the queue for t", "size=");
+    evbus_set_log(bus, EVBUS_LOG_WARNING, on_log_publish, NULL);
+    evbus_queue *queue = evbus_queue_open(bus, "size=10");
+    evbus_sub *sub = evbus_queue_subscribe(queue, "t", NULL, 0);
+    publish(5010);
+    expect_reported("dropped", 5001);
+    ck_assert_int_le(atomic_load(&lines), 1 + (now_us() - began_us) / 900000);
+    evbus_unsubscribe(sub);
+    evbus_queue_free(queue);
+}
+END_TEST
+
+static int unsubscribe_when_released(evbus_sub *sub, evbus_event *event, void *user)
+{
+    hold(sub, event, user);
+    return evbus_unsubscribe(sub);
+}
+
+START_TEST(unsubscribing_a_handler)
+{
+    watch(bus_with(NULL), "by unsubscribing", "the subscription to t");
+    evbus_subscribe(bus, "t", _i ? "deliver=workers" : NULL, unsubscribe_when_released, NULL);
+    publish(1);
+    expect_count(&started, 1, SOON);
+    publish(50000);
+    atomic_store(&released, 1);
+    ck_assert_int_eq(evbus_close(bus, suite_patience(SOON)), 0);
+    ck_assert_int_eq(atomic_load(&events), 50000);
+    ck_assert_int_eq(evbus_stat(bus, "dropped"), 50000);
+}
+END_TEST
+
+/* Dropped by the next pull, at once, or with the queue. */
+START_TEST(unsubscribing_from_a_queue)
+{
+    evbus_event *event;
+    watch(bus_with(NULL), "by unsubscribing", "evbus_close()");
+    evbus_queue *queue = evbus_queue_open(bus, NULL);
+    evbus_sub *sub = evbus_queue_subscribe(queue, "t", _i == 1 ? "ack=explicit" : NULL, 0);
+    publish(100);
+    evbus_unsubscribe(sub);
+    if (_i == 0)
+        ck_assert_int_eq(evbus_queue_next(queue, 0, &event, NULL), 0);
+    if (_i != 2)
+        expect_reported("dropped", 100);
+    evbus_queue_free(queue);
+    expect_reported("dropped", 100);
+}
+END_TEST
+
+START_TEST(claim_that_cannot_be_taken)
+{
+    server = server_plan(false, NULL);
+    watch(server_bus(server, "claim.away", "skip", NULL), "without a claim", "claim.away");
+    bus_subscribe(bus, "t", "claim=c", handle_count, &started);
+    expect_stat(bus, "connect_errors", 1, SOON);
+    publish(3);
+    expect_reported("dropped", 3);
+}
+END_TEST
+
+static int fail_always(evbus_sub *sub, evbus_event *event, void *user)
+{
+    (void)sub, (void)event, (void)user;
+    return -1;
+}
+
+static const char *const handlers[] = {"deliver=loop", "deliver=inline", "deliver=workers"};
+
+START_TEST(failing_handler)
+{
+    watch(bus_with(NULL), "failure in the handler of the subscription to t", "");
+    bus_subscribe(bus, "t", handlers[_i], fail_always, NULL);
+    publish(200);
+    ck_assert_int_eq(evbus_close(bus, suite_patience(SOON)), 0);
+    expect_reported("failed", 200);
+    ck_assert_int_lt(atomic_load(&lines), 100);
+}
+END_TEST
+
+static void add_loop(Suite *suite, const char *name, const TTest *test, int count)
+{
+    TCase *tests = tcase_create(name);
+    tcase_set_timeout(tests, suite_patience(120));
+    tcase_add_checked_fixture(tests, NULL, tear_down);
+    tcase_add_loop_test(tests, test, 0, count);
+    suite_add_tcase(suite, tests);
+}
+
+#define ADD(suite, test, count) add_loop(suite, #test, test, count)
+
+int main(int argc, char **argv)
+{
+    Suite *suite = suite_create("loss");
+    ADD(suite, overflow_in_an_outage, 3);
+    ADD(suite, expiry_is_logged_and_still_fails_a_flush, 1);
+    ADD(suite, own_time_to_live_is_no_warning, 1);
+    ADD(suite, batch_that_cannot_be_published, 1);
+    ADD(suite, refusal_is_reported_before_close_returns, 1);
+    ADD(suite, in_flight_at_a_disconnection, 1);
+    ADD(suite, in_flight_when_the_bus_is_freed, 1);
+    ADD(suite, end_of_an_outage_is_a_warning_too, 1);
+    ADD(suite, full_backlog, 2);
+    ADD(suite, full_queue_is_logged_once_a_second, 1);
+    ADD(suite, unsubscribing_a_handler, 2);
+    ADD(suite, unsubscribing_from_a_queue, 3);
+    ADD(suite, claim_that_cannot_be_taken, 1);
+    ADD(suite, failing_handler, 3);
+    return suite_run(suite, argc, argv);
+}

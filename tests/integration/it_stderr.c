@@ -1,0 +1,178 @@
+/* it_stderr.c - what a program without a log finds on standard error. Each case runs this program
+ * again, because the library notes descriptor 2 when it is loaded. */
+#include "harness/suite.h"
+#include "harness/until.h"
+#include <fcntl.h>
+#include <signal.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/socket.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+enum { SOON = 30000 };
+
+static const char *self;
+static char output[8192];
+
+/* ---- the program ---- */
+
+static void on_report(evbus_event *event, int outcome, int error, int64_t receivers, void *user)
+{
+    (void)event, (void)outcome, (void)error, (void)receivers, (void)user;
+}
+
+static void overflow_queue(evbus *bus, const char *options)
+{
+    evbus_queue *queue = evbus_queue_open(bus, options);
+    evbus_sub *sub = evbus_queue_subscribe(queue, "t", NULL, 0);
+    for (int i = 0; i < 11; i++)
+        evbus_publish(bus, "t", "1");
+    evbus_unsubscribe(sub);
+    evbus_queue_free(queue);
+}
+
+static void publish_in_an_outage(evbus *bus, bool with_report)
+{
+    struct wait wait = wait_for(SOON);
+    while (evbus_stat(bus, "connect_errors") == 0 && wait_more(&wait))
+        continue;
+    for (int i = 0; i < 11; i++) {
+        evbus_event *event = evbus_event_new("t");
+        if (with_report)
+            evbus_publish_report(bus, event, 0, on_report, NULL);
+        else
+            evbus_publish_event(bus, event, 0);
+        evbus_event_unref(event);
+    }
+}
+
+static int run_program(const char *steps)
+{
+    int flags = fcntl(STDERR_FILENO, F_GETFL);
+    signal(SIGPIPE, SIG_DFL);
+    if (strstr(steps, "default-log"))
+        evbus_set_log(NULL, 0, NULL, NULL);
+    evbus *bus = evbus_default();
+    if (strstr(steps, "own-log"))
+        evbus_set_log(bus, 0, NULL, NULL);
+    if (strstr(steps, "reuse"))
+        dup2(STDOUT_FILENO, STDERR_FILENO);
+    if (strstr(steps, "queue"))
+        overflow_queue(bus, strstr(steps, "size="));
+    else
+        publish_in_an_outage(bus, strstr(steps, "report"));
+    if (!strstr(steps, "exit"))
+        evbus_free(bus);
+    return !bus || (!strstr(steps, "reuse") && flags != fcntl(STDERR_FILENO, F_GETFL));
+}
+
+/* ---- the tests ---- */
+
+/* `setting` is an environment variable, or NULL. */
+static void run(const char *steps, const char *setting, int out, int error)
+{
+    char path[200];
+    snprintf(path, sizeof path, "EVBUS_REDIS_PATH=%s/no-server", suite_folder());
+    char *environment[] = {strstr(steps, "queue") ? "EVBUS_BUS_MODE=local-only" : path,
+                           "EVBUS_CLOSE_TIMEOUT=50ms", (char *)setting, NULL};
+    char *words[] = {(char *)self, "program", (char *)steps, NULL};
+    int status;
+    pid_t pid = fork();
+    if (pid == 0) {
+        dup2(out, STDOUT_FILENO);
+        dup2(error, STDERR_FILENO);
+        execve(self, words, environment);
+        _exit(127);
+    }
+    ck_assert_int_eq(waitpid(pid, &status, 0), pid);
+    ck_assert_int_eq(status, 0);
+}
+
+static void read_output(const int fds[2])
+{
+    close(fds[1]);
+    size_t length = 0;
+    for (ssize_t n; (n = read(fds[0], output + length, sizeof output - 1 - length)) > 0;)
+        length += (size_t)n;
+    close(fds[0]);
+}
+
+static const struct {
+    const char *steps, *setting;
+    const char *line; /* part of the only line; NULL: no output */
+} programs[] = {
+    {"queue size=10", NULL, "1 event was dropped from the full backlog of the queue for t"},
+    {"outbox", "EVBUS_OUTBOX_EVENTS=10",
+     "1 event was dropped because the outbox was full (Redis: "},
+    {"outbox exit", NULL, "11 events were dropped unsent when the bus ended (Redis: "},
+    {"outbox", NULL, NULL},         /* an outage, and freeing */
+    {"queue size=100", NULL, NULL}, /* unsubscribing */
+    {"queue size=10 full=drop-oldest", NULL, NULL},
+    {"queue size=10", "EVBUS_QUEUE_FULL=drop-newest", NULL},
+    {"outbox", "EVBUS_OUTBOX_FULL=off", NULL},
+    {"outbox report", "EVBUS_OUTBOX_EVENTS=10", NULL},
+    {"own-log queue size=10", NULL, NULL},
+    {"default-log queue size=10", NULL, NULL},
+    {"queue size=10", "EVBUS_LOG_STDERR=no", NULL},
+    {"queue size=10", "EVBUS_LOG_LEVEL=warning", NULL},
+};
+
+START_TEST(only_unexpected_drops_are_written)
+{
+    int fds[2];
+    ck_assert_int_eq(pipe(fds), 0);
+    run(programs[_i].steps, programs[_i].setting, STDOUT_FILENO, fds[1]);
+    read_output(fds);
+    if (!programs[_i].line) {
+        ck_assert_str_eq(output, "");
+        return;
+    }
+    ck_assert_msg(strstr(output, programs[_i].line) != NULL, "%s", output);
+    ck_assert_str_eq(strchr(output, '\n'), "\n");
+}
+END_TEST
+
+START_TEST(reused_descriptor_is_left_alone)
+{
+    int data[2];
+    ck_assert_int_eq(pipe(data), 0);
+    run("reuse queue size=10", NULL, data[1], STDERR_FILENO);
+    read_output(data);
+    ck_assert_str_eq(output, "");
+}
+END_TEST
+
+/* A pipe or a socket whose reader has gone, or does not read. */
+START_TEST(unwritable_descriptor_neither_blocks_nor_kills)
+{
+    int fds[2];
+    ck_assert_int_eq(_i % 2 ? socketpair(AF_UNIX, SOCK_STREAM, 0, fds) : pipe(fds), 0);
+    if (_i < 2) {
+        close(fds[0]);
+    } else {
+        fcntl(fds[1], F_SETFL, O_NONBLOCK);
+        while (write(fds[1], output, sizeof output) > 0)
+            continue;
+        fcntl(fds[1], F_SETFL, 0);
+    }
+    run("queue size=10", NULL, STDOUT_FILENO, fds[1]);
+}
+END_TEST
+
+int main(int argc, char **argv)
+{
+    self = argv[0];
+    if (argc == 3 && strcmp(argv[1], "program") == 0)
+        return run_program(argv[2]);
+    Suite *suite = suite_create("stderr");
+    TCase *tests = tcase_create("stderr");
+    tcase_set_timeout(tests, suite_patience(60));
+    tcase_add_loop_test(tests, only_unexpected_drops_are_written, 0,
+                        sizeof programs / sizeof programs[0]);
+    tcase_add_test(tests, reused_descriptor_is_left_alone);
+    tcase_add_loop_test(tests, unwritable_descriptor_neither_blocks_nor_kills, 0, 4);
+    suite_add_tcase(suite, tests);
+    return suite_run(suite, argc, argv);
+}
