@@ -372,9 +372,11 @@ START_TEST(answered_later)
     evbus_event_unref(kept);
     ck_assert_int_eq(atomic_load(&elsewhere), 0);
 
+    /* One at a time, because the handler can keep only one event. */
     for (int n = 2; atomic_load(&given) < 2; n++) {
         publish_numbered(bus, "job", 0, n);
-        nap_us(1000);
+        for (struct wait w = wait_for(SOON); atomic_load(&given) + atomic_load(&elsewhere) < n;)
+            ck_assert_msg(wait_more(&w), "no member received job %d", n);
     }
     ck_assert_int_eq(evbus_close(bus, SOON), 0);
     ck_assert_int_eq(evbus_event_ack(kept), EVBUS_ECLOSED);
