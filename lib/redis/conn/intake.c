@@ -148,7 +148,7 @@ void evb_intake_end(struct evb_gate *gate)
 bool evb_intake(struct evb_gate *gate, struct redisReader *reader, size_t length,
                 evb_reply_fn *take, void *user)
 {
-    struct evb_input *input = gate->input;
+    struct evb_intake *input = gate->input;
     char *room = input->bytes + EVB_INTAKE_REST, *p = room - input->rest, *end = room + length;
     struct message message;
     input->rest = 0;

@@ -14,7 +14,7 @@
  * bundle fits. */
 enum { EVB_INTAKE_REST = 80 * 1024 };
 
-struct evb_input {
+struct evb_intake {
     size_t rest; /* length of an incomplete message, which ends where the next read begins */
     char bytes[EVB_INTAKE_REST + EVB_INTAKE]; /* reads go to the last EVB_INTAKE bytes */
 };

@@ -42,7 +42,7 @@ enum {
 /* False: the connection may be gone, with gate and reader. */
 typedef bool evb_reply_fn(const struct evb_reply *reply, void *user);
 
-struct evb_input;
+struct evb_intake;
 
 struct evb_gate {
     bool pushes;        /* a subscribing connection: arrays are pushes of a known shape */
@@ -55,7 +55,7 @@ struct evb_gate {
     size_t frame_bytes; /* kept of the frame that is being read */
     size_t skip;        /* bytes still to come of a string that is cut: not for the reader */
     size_t cut;         /* length of that string, for the reply that stands for it */
-    struct evb_input *input;       /* owned by intake.c: what came last; NULL: nothing yet */
+    struct evb_intake *input;      /* owned by intake.c: what came last; NULL: nothing yet */
     size_t used;                   /* in the newest block */
     struct evb_arena_block *block; /* owned, newest first */
 };
