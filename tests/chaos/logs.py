@@ -26,6 +26,7 @@ STALL_SECONDS = 0.4  # without a tick; a process ticks ten times a second
 SHARED_KINDS = ("durable", "leader", "group", "claim")
 CONFLICT_WARNINGS = {"key": "members use both key=|the backlog was queued with key=",
                      "group.reclaim": "members reclaim events after both"}
+OVERFLOW_WARNING = r"(\S+): \d+ events? will be redelivered, .* overflowed the outbox"
 
 
 class Journal:
@@ -73,6 +74,7 @@ class Process:
     system_events: int = 0
     mode_changes: list[float] = field(default_factory=list)  # including those that are too brief for a tick
     conflicts: set[tuple[str, str]] = field(default_factory=set)  # the groups and options that it has warned about
+    overflows: set[str] = field(default_factory=set)  # the patterns whose follow-ups overflowed its outbox
     disputes: list[Span] = field(default_factory=list)  # a member with a shorter group.reclaim could take its jobs
 
     @property
@@ -450,6 +452,8 @@ class ProcessReader(Reader):
         for option, warning in CONFLICT_WARNINGS.items():
             if match := re.search(rf"group (\S+): ({warning})", " ".join(words)):
                 self.process.conflicts.add((match[1], option))
+        if match := re.search(OVERFLOW_WARNING, " ".join(words)):
+            self.process.overflows.add(match[1])
 
     def on_publish(self, event_id: str, kind: str, event_type: str, key: str, thread: str, delay_ms: str) -> None:
         self.run.events[event_id] = Event(event_id, self.process, self.at, kind, event_type, key, thread,

@@ -317,6 +317,7 @@ def memory_is_bounded(run: Run) -> Iterator[Finding]:
         limit = int(process.settings.get("outbox.events", 100000))
         # With drop-oldest, publishers may add an eighth until the loop has dropped the oldest.
         slack = limit // 8 if process.settings.get("outbox.full", "drop-oldest") == "drop-oldest" else 0
+        slack += limit * len(process.overflows)  # Each such subscription may then fill the outbox by itself.
         if process.outbox_peak > limit + slack + due:
             yield Finding(f"the outbox of {process.name} held {process.outbox_peak} events", [process])
 

@@ -76,12 +76,17 @@ def group_delivery(run: Run) -> Iterator[Finding]:
                           event, circumstance)
 
 
-def repeated_calls(team: list[Subscription]) -> Iterator[tuple[Call, Call]]:
+def has_overflowed(run: Run, call: Call) -> bool:
+    """Whether the outbox dropped one of its follow-ups, and its process announced a redelivery."""
+    return call.sub.pattern in call.process.overflows and any(each.id not in run.stored for each in call.follow_ups)
+
+
+def repeated_calls(run: Run, team: list[Subscription]) -> Iterator[tuple[Call, Call]]:
     """Each call for an event that an earlier call had not failed, with that call."""
     latest: dict[Event, Call] = {}
     for call in calls_of(team):
         previous = latest.get(call.event)
-        if previous and (previous.succeeded or previous.end > call.begin):
+        if previous and (previous.succeeded and not has_overflowed(run, previous) or previous.end > call.begin):
             yield previous, call
         latest[call.event] = call
 
@@ -132,7 +137,7 @@ def checkpoint_problem(run: Run, team: list[Subscription], previous: Call, call:
 def checkpoint_duplicates(run: Run) -> Iterator[Finding]:
     """A durable subscription or leader repeats only what a previous holder could not save in its checkpoint."""
     for team in teams(run, "durable", "leader"):
-        for previous, call in repeated_calls(team):
+        for previous, call in repeated_calls(run, team):
             if problem := checkpoint_problem(run, team, previous, call):
                 blamed = [sub.process for sub in team if sub.created < call.begin]
                 yield Finding(f"{call.sub} received {call.event.id} again {problem}", blamed, call.event)
@@ -141,7 +146,7 @@ def checkpoint_duplicates(run: Run) -> Iterator[Finding]:
 def work_duplicates(run: Run) -> Iterator[Finding]:
     """A group or claim repeats an event only after a rollback, or if its process died, stalled or lost Redis."""
     for team in teams(run, "group", "claim"):
-        for previous, call in repeated_calls(team):
+        for previous, call in repeated_calls(run, team):
             first, last = previous.begin - PREFETCH_SECONDS, min(call.begin, previous.end + PREFETCH_SECONDS)
             troubles = troubles_of(run, previous.process) + call.process.stalls
             if not rollbacks(run, call.event) and not overlaps(troubles, first, last):
@@ -177,7 +182,7 @@ def key_exclusivity(run: Run) -> Iterator[Finding]:
 def one_holder(run: Run) -> Iterator[Finding]:
     """One process at a time leads, or holds the claim on an event, except after a rollback."""
     exclusive = [calls_of(team) for team in teams(run, "leader")]
-    exclusive += [list(pair) for team in teams(run, "claim") for pair in repeated_calls(team)]
+    exclusive += [list(pair) for team in teams(run, "claim") for pair in repeated_calls(run, team)]
     for calls in exclusive:
         for other, call in concurrent_calls(run, calls):
             yield Finding(f"{call.sub} began {call.event.id} while {other.sub} handled {other.event.id}",

@@ -326,6 +326,7 @@ BROKEN_CHAIN = stages("group") + ONE_BRANCH
 UNDONE = BROKEN_CHAIN + ROLLBACK + ["journal 3.5 unreplicated w.1:2 3000-7"]
 UNCLAIMED = stages("claim") + ONE_BRANCH + ["journal 17.1 stored w.1:2 3000-7"] + killed("w.1", 3.2)
 REPEATED_STAGE = BROKEN_CHAIN + OTHER_BRANCH + hop("w.2", 4, 3, "w.2:2") + REDELIVERED
+OVERFLOW = ["w.1 3.1 log 2 w.1: k1: 1 events will be redelivered, because their follow-ups overflowed the outbox"]
 
 CHAIN_CASES: list[tuple[str, list[str], str]] = [
     *(case for kind in ("group", "claim", "durable", "leader") for case in (
@@ -342,7 +343,11 @@ CHAIN_CASES: list[tuple[str, list[str], str]] = [
     ("a claim has a standby", UNCLAIMED, "chain-delivery"),
     ("a claim has no standby", UNCLAIMED + killed("w.2", 4), ""),
     ("a stage repeats its input", REPEATED_STAGE, "work-duplicates"),
-    ("the same on a congested link", REPEATED_STAGE + ["journal 17.1 stored w.1:2 3700-7"], ""),
+    ("the same after an overflow", REPEATED_STAGE + OVERFLOW, ""),
+    ("an overflow of other calls", REPEATED_STAGE + OVERFLOW +
+     ["journal 17.1 stored w.1:1 3000-6", "journal 17.1 stored w.1:2 3000-7"], "work-duplicates"),
+    ("an overflow without a redelivery", BROKEN_CHAIN + OVERFLOW, "chain-delivery"),
+    ("a repeat on a congested link", REPEATED_STAGE + ["journal 17.1 stored w.1:2 3700-7"], ""),
 ]
 
 CASES: list[tuple[str, list[str], str]] = [
