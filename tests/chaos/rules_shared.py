@@ -7,7 +7,7 @@ from math import inf
 
 from facts import (Finding, calls_of, is_loss_excused, is_owed, jumps, may_be_lost, members, ordered_groups, overlaps,
                    rollback_spans, rollbacks, stalls_of, survived, teams, troubles_of, was_trimmed)
-from logs import Call, Event, Run, Subscription
+from logs import Call, Event, Run, Span, Subscription
 
 CHECKPOINT_TICKS = 25  # five times as long as saving a checkpoint should take
 PREFETCH_SECONDS = 3  # how long a process may work on what it had fetched before a fault
@@ -112,6 +112,14 @@ def saveable_from(run: Run, call: Call) -> float:
                 and run.time_of(later.position) > rolled_back), default=inf)
 
 
+def without_lease(sub: Subscription) -> list[Span]:
+    """When a leader had lost its lease, other than by closing."""
+    changes = [(at, change["change"]) for at, change in sub.process.leader_changes
+               if change["name"] == sub.options.get("leader")]
+    return [(at, min((later for later, then in changes if later > at and then == "gained"), default=inf))
+            for at, change in changes if change == "lost" and at < sub.process.closing]
+
+
 def checkpoint_problem(run: Run, team: list[Subscription], previous: Call, call: Call) -> str:
     holder, replaced = previous.process, superseded(team, previous)
     if call.process is holder and replaced > call.begin:
@@ -126,6 +134,8 @@ def checkpoint_problem(run: Run, team: list[Subscription], previous: Call, call:
             and previous.end < gap.at < call.begin for gap in call.process.gaps):
         return ""  # evbus_groups(7): the checkpoint was on another master, and a rollback removed its position.
     saveable, troubles = saveable_from(run, previous), troubles_of(run, holder)
+    if overlaps(rollback_spans(run), previous.begin, call.begin):  # Saving the checkpoint again needs the lease.
+        troubles += without_lease(previous.sub)
     if saveable < holder.closed < inf and holder.closing < replaced and \
             not overlaps(troubles, holder.closing - 1, holder.closed):
         return f"after {holder.name} had closed cleanly"

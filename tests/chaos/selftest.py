@@ -103,6 +103,8 @@ OVERTAKEN = ["-plain p.1:2", "p.1 0 setting outbox.file f", *killed("p.1", 3.05)
 SKIPPED = [gap(2.5, 3.1, "trimmed", at=3.3)]
 # The new master has p.1:1, which the subscription has reported as trimmed, until long after the failover.
 TRIMMED_LATER = ["-plain p.1:1", gap(1, 2.5, "trimmed", at=3.8), *ROLLBACK, "journal 4.6 trimmed 0 2000-1", *TRIMMED]
+LEADER_REPEATS = ["journal 2.15 cut", "journal 3.6 silent", "journal 4 replaced kill"] + \
+    closed("c.1", 8) + call("d.1", 9, "leader", 1, 8)
 
 
 def publish(number: int, at: float, kind: str = "event", report: str = "") -> list[str]:
@@ -454,6 +456,8 @@ CASES: list[tuple[str, list[str], str]] = [
     ("a repeat after a kill", killed("c.1", 3.6) + call("d.1", 9, "durable", 2), ""),
     ("a repeat long after a checkpoint", killed("c.1", 8) + call("d.1", 9, "durable", 2), "checkpoint-duplicates"),
     ("a repeat after closing", closed("c.1", 3.5) + call("d.1", 9, "durable", 2), "checkpoint-duplicates"),
+    ("a leader had its lease after a rollback", LEADER_REPEATS, "checkpoint-duplicates"),
+    ("a leader could not save again", LEADER_REPEATS + [gained(3.9, 7, "lost")], ""),
     ("a group repeats", call("d.1", 5, "group", 2), "work-duplicates"),
     ("a group repeats after a kill", killed("c.1", 3.6) + call("d.1", 5, "group", 2), ""),
     ("one key in two members", ["-group p.1:2"] + call("d.1", 2.15, "group", 2), "key-exclusivity"),
