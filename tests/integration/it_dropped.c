@@ -89,8 +89,22 @@ START_TEST(closing_reports_an_unfinished_replay)
     take(replays[_i].taken);
     close_bus();
     ck_assert_int_eq(evbus_sub_stat(sub, "dropped"), replays[_i].dropped);
+    ck_assert_int_eq(evbus_stat(bus, "dropped"), replays[_i].dropped);
     if (!replays[_i].taken) /* else it may or may not have seen the end of the history */
         ck_assert_int_eq(atomic_load(&logged), replays[_i].warnings);
+}
+END_TEST
+
+START_TEST(unread_events_are_logged_with_their_number)
+{
+    open_bus("10 events were dropped from the unfinished replay", NULL, NULL);
+    evbus *other = server_bus(server, NULL);
+    publish(other, 5, "1");
+    bus_end(other);
+    subscribe_queue("size=1", "from=all");
+    publish(bus, 10, "2");
+    close_bus();
+    ck_assert_int_eq(atomic_load(&logged), 1);
 }
 END_TEST
 
@@ -280,6 +294,7 @@ int main(int argc, char **argv)
 {
     Suite *suite = suite_create("dropped");
     ADD_LOOP(suite, closing_reports_an_unfinished_replay, replays);
+    ADD(suite, unread_events_are_logged_with_their_number);
     ADD(suite, own_events_that_were_replayed_are_not_counted);
     ADD_LOOP(suite, prefetch_takes_an_event_above_its_default, large);
     ADD_LOOP(suite, event_above_bytes_is_logged, small);

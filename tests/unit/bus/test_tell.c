@@ -192,6 +192,32 @@ START_TEST(no_memory)
 }
 END_TEST
 
+static void on_memory_line(int level, const char *line, void *user)
+{
+    (void)level;
+    *(int *)user +=
+        strstr(line, "1 event was dropped before local delivery, because memory") != NULL;
+}
+
+/* The first event of a type needs memory for the list of its subscribers. */
+START_TEST(drop_for_lack_of_memory_is_logged)
+{
+    int lines = 0;
+    bus = open_on(false, NULL);
+    evbus_set_log(bus, EVBUS_LOG_WARNING, on_memory_line, &lines);
+    evbus_sub *sub = evbus_subscribe(bus, "t", "deliver=inline", ignore, NULL);
+    evbus_event *event = evbus_event_new("t");
+    failing_at(0, false);
+    ck_assert_int_eq(evbus_publish_event(bus, event, 0), 0);
+    ck_assert(failing_off());
+    turn();
+    ck_assert_int_eq(evbus_stat(bus, "dropped"), 1);
+    ck_assert_int_eq(lines, 1);
+    evbus_event_unref(event);
+    evbus_unsubscribe(sub);
+}
+END_TEST
+
 /* Each takes what is told of the other, and has room for one: still there is an end to it. */
 START_TEST(telling_makes_nobody_slow)
 {
@@ -298,6 +324,7 @@ int main(void)
     tcase_add_loop_test(tests, after_the_bus, 0, 2);
     tcase_add_test(tests, the_log);
     tcase_add_test(tests, no_memory);
+    tcase_add_test(tests, drop_for_lack_of_memory_is_logged);
     tcase_add_loop_test(tests, telling_makes_nobody_slow, 0, 2);
     tcase_add_test(tests, its_own_news);
     tcase_add_test(tests, told_between_the_handlers_of_a_turn);
