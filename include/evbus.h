@@ -79,7 +79,8 @@ enum {
     EVBUS_REDIS_ONLY = 2, /* only through Redis, also to subscribers in this process */
     EVBUS_NO_HISTORY = 4, /* not kept in Redis: disconnected subscribers miss it */
     EVBUS_BATCH = 8,      /* with others of its type in one event "<type>.batch" */
-    EVBUS_FOLLOW_UP = 16  /* a group's job publishes it: no backlog limit refuses it */
+    EVBUS_FOLLOW_UP = 16, /* a group's job publishes it: no backlog limit refuses it */
+    EVBUS_NO_WAIT = 32    /* EVBUS_EFULL at once, where publish.wait would wait for room */
 };
 /* modes of a bus */
 enum {

@@ -13,6 +13,7 @@ void evb_metrics_init(struct evb_metrics *metrics)
     atomic_init(&metrics->watches, 0);
     metrics->tracer = (struct evb_tracer){0};
     metrics->report_drop = NULL;
+    atomic_init(&metrics->full_backlogs, 0);
     for (int i = 0; i < EVB_DURATIONS; i++)
         evb_histogram_init(&metrics->takes[i]);
     for (int i = 0; i < EVB_CAUSES; i++)

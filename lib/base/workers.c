@@ -65,9 +65,12 @@ static void run_all(struct evb_workers *workers)
     }
 }
 
+static _Thread_local const struct evb_workers *own_pool;
+
 static void *worker_main(void *arg)
 {
     struct evb_workers *workers = arg;
+    own_pool = workers;
     bool good = evb_thread_self() != NULL;
     pthread_mutex_lock(&workers->lock);
     workers->arrived++;
@@ -211,6 +214,11 @@ bool evb_workers_crowded(const struct evb_workers *workers)
 }
 
 /* Writes once a second, because all workers share the cache line. */
+bool evb_workers_are_here(const struct evb_workers *workers)
+{
+    return own_pool == workers;
+}
+
 void evb_workers_note_progress(struct evb_workers *workers)
 {
     int64_t now_ms = evb_clock_rough_ms() / 1000 * 1000;

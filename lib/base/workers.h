@@ -60,6 +60,7 @@ int evb_workers_start(struct evb_workers *workers, const char *name);
 bool evb_workers_ask(struct evb_workers *workers, struct evb_work *work);
 /* Other work waits for a worker: who runs some should come to a stop and ask again. */
 bool evb_workers_crowded(const struct evb_workers *workers);
+bool evb_workers_are_here(const struct evb_workers *workers); /* this thread is one of them */
 /* For work that makes several calls in one run: the next call begins. */
 void evb_workers_note_progress(struct evb_workers *workers);
 /* All workers are busy, and none has begun a call for EVB_WORKERS_HUNG_MS. */

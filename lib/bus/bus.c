@@ -33,6 +33,8 @@ void evb_bus_unref(void *memory)
     evb_registry_fini(&bus->registry);
     evb_log_fini(&bus->log);
     evb_password_fini(&bus->password);
+    pthread_cond_destroy(&bus->backpressure.room);
+    pthread_mutex_destroy(&bus->backpressure.lock);
     evbus_config_free(bus->config);
     evb_workers_fini(&bus->workers);
     for (int i = 0; i < EVB_PARTS_MOST; i++)

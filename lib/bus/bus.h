@@ -44,6 +44,14 @@ struct evb_closing { /* the progress of close.c; loop only */
     int64_t untaken_ms;      /* monotonic: since when their backlog has not moved; 0: it has */
 };
 
+struct evb_backpressure { /* of backpressure.c */
+    int wait_ms;          /* fixed after open: publish.wait */
+    atomic_int workers;   /* that wait for a backlog which needs a worker */
+    pthread_mutex_t lock;
+    pthread_cond_t room;
+    atomic_uint wakes; /* written under lock */
+};
+
 struct evbus {
     atomic_int
         refs; /* the handle, the loop's teardown, subscriptions, queues, deferred deliveries */
@@ -127,6 +135,7 @@ struct evbus {
     int64_t complained_ms; /* when the last bad frame was logged */
     int64_t complaints;    /* since then */
 
+    struct evb_backpressure backpressure;
     struct evb_password password;   /* of evbus_set_password(); has its own lock */
     struct evb_log_early early_log; /* until there is a log function */
 };

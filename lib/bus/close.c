@@ -16,6 +16,7 @@
 #include "base/err.h"
 #include "base/fork.h"
 #include "base/wait.h"
+#include "bus/backpressure.h"
 #include "bus/deliver.h"
 #include "bus/drops.h"
 #include "bus/feature.h"
@@ -109,6 +110,7 @@ static void finish(struct evbus *bus)
     bus->ended_count = count;
     atomic_store(&bus->mode, EVBUS_MODE_CLOSED);
     atomic_store(&bus->state, EVB_BUS_CLOSED);
+    evb_backpressure_wake(bus);
     evb_log(&bus->log, EVBUS_LOG_INFO, "closed");
     evb_op_end_all(&bus->waiters, EVBUS_ECLOSED);
     close_features(bus, EVB_CLOSE_DROP);
@@ -434,6 +436,7 @@ static int close_with(struct evbus *bus, int timeout_ms, struct evb_caller *call
     evb_loop_post(&bus->loop, &closer->op.job);
     if (atomic_compare_exchange_strong(&bus->state, &open, EVB_BUS_CLOSING))
         evb_loop_post(&bus->loop, &bus->closing.job);
+    evb_backpressure_wake(bus);
     atomic_fetch_sub(&bus->posting, 1);
     return 0;
 }

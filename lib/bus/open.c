@@ -8,6 +8,8 @@
 #include "base/fork.h"
 #include "base/json_write.h"
 #include "base/rand.h"
+#include "base/wait.h"
+#include "bus/backpressure.h"
 #include "bus/close.h"
 #include "bus/deliver.h"
 #include "bus/drops.h"
@@ -167,7 +169,10 @@ static void on_water(bool high, void *user)
     evb_json_integer(&json, "bytes", atomic_load(&account->owed.bytes));
     evb_json_integer(&json, "bytes_limit", account->max_bytes);
     evb_buf_char(&json, '}');
-    evb_log(&bus->log, high ? EVBUS_LOG_WARNING : EVBUS_LOG_INFO, "outbox %s: %s",
+    if (!high)
+        evb_backpressure_wake(bus);
+    bool warns = high && !bus->backpressure.wait_ms;
+    evb_log(&bus->log, warns ? EVBUS_LOG_WARNING : EVBUS_LOG_INFO, "outbox %s: %s",
             high ? "high" : "low", json.failed ? "no memory for details" : json.data);
     evb_deliver_system(bus, "evbus.outbox", &json);
 }
@@ -401,6 +406,8 @@ static int open_partitions(struct evbus *bus)
     bus->account.max_events = number(bus, EVB_CFG_OUTBOX_EVENTS);
     bus->account.max_bytes = number(bus, EVB_CFG_OUTBOX_BYTES);
     bus->account.full = (int)number(bus, EVB_CFG_OUTBOX_FULL);
+    if (bus->backpressure.wait_ms && bus->account.full != EVB_FULL_OFF)
+        bus->account.full = EVB_FULL_REJECT; /* nothing may evict what a publisher has waited for */
     int error = open_cluster(bus);
     if (error != 0)
         return error;
@@ -433,6 +440,7 @@ static int read_settings(struct evbus *bus, const evbus_config *config)
     bus->max_data = (size_t)number(bus, EVB_CFG_EVENT_MAX_BYTES);
     bus->check = (int)number(bus, EVB_CFG_EVENT_CHECK);
     bus->workers.count = (int)number(bus, EVB_CFG_WORKERS);
+    bus->backpressure.wait_ms = (int)number(bus, EVB_CFG_PUBLISH_WAIT);
     bus->take_foreign = number(bus, EVB_CFG_WIRE_FOREIGN) == 0;
     bus->wants_redis = evb_config_wants_redis(bus->config);
     bus->redis_only = bus->wants_redis && number(bus, EVB_CFG_BUS_MODE) == EVB_MODE_REDIS;
@@ -493,6 +501,8 @@ static evbus *open_bus(struct event_base *base, const evbus_config *config)
     evb_workers_init(&bus->workers);
     pthread_mutex_init(&bus->queues_lock, NULL);
     evb_password_init(&bus->password);
+    pthread_mutex_init(&bus->backpressure.lock, NULL);
+    evb_cond_init(&bus->backpressure.room);
     evb_list_init(&bus->queues);
     evb_list_init(&bus->waiters);
     evb_list_init(&bus->closers);

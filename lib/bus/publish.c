@@ -2,6 +2,7 @@
  * publish.c - the steps of publishing, in file order. All run on the publisher's thread.
  *
  *   check      the flags, and the event's size and data
+ *   wait       with publish.wait, until there is room (backpressure.c)
  *   reserve    room in the outbox: a refusal changes nothing
  *   hand over  the event is frozen, encoded (redis/outbox/item.c) and posted to the loop, which
  *              keeps it in redis/outbox/outbox.c and writes it in redis/shard/shard.c
@@ -20,6 +21,7 @@
 #include "base/fork.h"
 #include "base/json.h"
 #include "base/pool.h"
+#include "bus/backpressure.h"
 #include "bus/deliver.h"
 #include "bus/feature.h"
 #include "config/config.h"
@@ -54,11 +56,11 @@ static inline int targets_of(const struct evbus *bus)
 /* EVB_FROM_LOCAL | EVB_FROM_REDIS, or an error. */
 static EVB_NOINLINE int find_targets_by(const struct evbus *bus, int flags)
 {
-    if (flags &
-        ~(EVBUS_LOCAL_ONLY | EVBUS_REDIS_ONLY | EVBUS_NO_HISTORY | EVBUS_BATCH | EVBUS_FOLLOW_UP))
+    if (flags & ~(EVBUS_LOCAL_ONLY | EVBUS_REDIS_ONLY | EVBUS_NO_HISTORY | EVBUS_BATCH |
+                  EVBUS_FOLLOW_UP | EVBUS_NO_WAIT))
         return evb_fail(EVBUS_EINVAL,
                         "publish flags 0x%x: EVBUS_LOCAL_ONLY, EVBUS_REDIS_ONLY, "
-                        "EVBUS_NO_HISTORY, EVBUS_BATCH, EVBUS_FOLLOW_UP",
+                        "EVBUS_NO_HISTORY, EVBUS_BATCH, EVBUS_FOLLOW_UP, EVBUS_NO_WAIT",
                         (unsigned)flags);
     if ((flags & EVBUS_LOCAL_ONLY) && (flags & EVBUS_REDIS_ONLY))
         return evb_fail(EVBUS_EINVAL, "EVBUS_LOCAL_ONLY and EVBUS_REDIS_ONLY exclude each other");
@@ -205,7 +207,8 @@ static enum evb_admission admit(struct evb_outbox *outbox, struct evb_publish *p
 {
     if (publish->input && admit_follow_up(outbox->account, publish))
         return EVB_ADMIT;
-    if (!extra_of(publish)->promised || (outbox->account->full == EVB_FULL_OFF && !up))
+    bool promised = extra_of(publish)->promised || publish->has_room;
+    if (!promised || (outbox->account->full == EVB_FULL_OFF && !up))
         return evb_outbox_admit(outbox, publish->size);
     evb_account_admit_promised(outbox->account, publish->size, true);
     return EVB_ADMIT;
@@ -233,7 +236,8 @@ static int reserve(struct evbus *bus, const evbus_event *event, int targets,
         publish->bits = up ? EVBUS_SENT_REDIS : EVBUS_SENT_OUTBOX;
         return 0;
     }
-    if (answer == EVB_ADMIT_REFUSE || (answer == EVB_ADMIT_DROP && extra->must_fit))
+    if (answer == EVB_ADMIT_REFUSE ||
+        (answer == EVB_ADMIT_DROP && (extra->must_fit || bus->backpressure.wait_ms)))
         return evb_account_fail_full(&bus->account, publish->size);
     publish->away = answer == EVB_ADMIT_AWAY;
     if (publish->away && !(targets & EVB_FROM_LOCAL))
@@ -600,7 +604,7 @@ static inline int post_and_deliver(struct evbus *bus, struct evb_thread *thread,
     if (bus->recent.limit)
         evb_recent_push(&bus->recent, event);
     unsigned from = publish->kept ? EVB_FROM_KEPT : EVB_FROM_LOCAL;
-    if (evb_deliver(bus, thread, event, from | EVB_FROM_SELF | given, NULL) != 0) {
+    if (evb_deliver(bus, thread, event, from | EVB_FROM_SELF | given | publish->how, NULL) != 0) {
         evb_drop_local(&bus->metrics, EVB_DROP_NO_MEMORY, NULL, 1); /* Redis still gets it */
         return publish->bits;
     }
@@ -615,31 +619,12 @@ static EVB_NOINLINE int join_batch(struct evbus *bus, evbus_event *event, int fl
     if (!evb_bus_is_open(bus) && evb_bus_admits(bus))
         evb_bus_type_hops(bus, event->type, evb_bus_hops(bus, event));
     EVB_FEATURES(batch, feature) {
-        int rc = feature->batch(bus, event, flags, publish->report, publish->user);
+        int rc = feature->batch(bus, event, flags & ~EVBUS_NO_WAIT, publish->report, publish->user);
         if (rc > 0 && evb_log_takes_events(&bus->log))
             log_published(bus, event, rc);
         return rc;
     }
     return evb_fail(EVBUS_ENOTSUP, "EVBUS_BATCH: this library has no batches");
-}
-
-/* Holds bus->state while an event may be posted: evbus_close() waits for that, so that every
- * accepted event has its report before closing ends. */
-static EVB_HOT int publish_held(struct evbus *bus, evbus_event *event, int flags,
-                                struct evb_publish *publish, unsigned given)
-{
-    struct evb_thread *thread = evb_thread_self();
-    int targets = thread ? check_event(bus, thread, event, flags) : EVBUS_ENOMEM;
-    if (targets < 0) {
-        evb_deliver_give_back(event, given);
-        return targets;
-    }
-    evb_hazard_hold(thread, &bus->state);
-    int rc = flags & EVBUS_BATCH
-                 ? join_batch(bus, event, flags, publish)
-                 : post_and_deliver(bus, thread, event, targets, flags, publish, given);
-    evb_hazard_release(thread);
-    return rc;
 }
 
 /* Cold: not inlined, so that a call that succeeds pays nothing. */
@@ -652,13 +637,112 @@ __attribute__((cold)) static int count_refusal(evbus *bus, int rc)
     return rc;
 }
 
+/* Holds bus->state while an event may be posted: evbus_close() waits for that, so that every
+ * accepted event has its report before closing ends. */
+static inline __attribute__((always_inline)) int
+publish_checked(struct evbus *bus, struct evb_thread *thread, evbus_event *event, int targets,
+                int flags, struct evb_publish *publish, unsigned given)
+{
+    evb_hazard_hold(thread, &bus->state);
+    int rc = flags & EVBUS_BATCH
+                 ? join_batch(bus, event, flags, publish)
+                 : post_and_deliver(bus, thread, event, targets, flags, publish, given);
+    evb_hazard_release(thread);
+    return rc;
+}
+
+/* Follow-ups have room of their own, however many other events the outbox holds. */
+static bool has_follow_up_room(const struct evbus *bus, const evbus_event *event,
+                               const struct evb_publish *publish, size_t size)
+{
+    struct evb_input *input = find_input(bus, event, publish);
+    if (!input)
+        return false;
+    int64_t share = evb_account_share(&bus->account, size);
+    bool has_room = atomic_load(&bus->account.reserved) + share <= EVB_WHOLE_OUTBOX ||
+                    evb_flow_may_exceed(input->sub->extra->flow, share);
+    evb_input_unref(input);
+    return has_room;
+}
+
+/* The bytes that the event must find free in the outbox; 0: none. */
+static size_t outbox_demand(const struct evbus *bus, const evbus_event *event,
+                            const struct evb_publish *publish)
+{
+    const struct evb_partition *part = part_of(bus, event, publish);
+    size_t size = evb_item_size(part->prefix_length, event) + (publish->report ? event->size : 0);
+    bool away = bus->account.full == EVB_FULL_OFF && !atomic_load(&part->redis.outbox.up);
+    return away || has_follow_up_room(bus, event, publish, size) ? 0 : size;
+}
+
+static inline struct evb_demand demand_of(const struct evbus *bus, const evbus_event *event,
+                                          int targets, int flags, struct evb_publish *publish)
+{
+    struct evb_demand demand = {.event = event};
+    bool remote = targets & EVB_FROM_REDIS;
+    if (flags & EVBUS_BATCH || (publish->report && !remote))
+        demand.report_size = event->size;
+    if (flags & EVBUS_BATCH)
+        return demand;
+    publish->history = remote && bus->keeps_history && !(flags & EVBUS_NO_HISTORY);
+    if (remote)
+        demand.outbox_size = outbox_demand(bus, event, publish);
+    if (targets & EVB_FROM_LOCAL)
+        demand.how =
+            EVB_FROM_SELF | (has_history(bus, event, publish) ? EVB_FROM_KEPT : EVB_FROM_LOCAL);
+    return demand;
+}
+
+/* The bus may be freed during the wait, so a refusal is counted before the reference goes. A caller
+ * with EVBUS_NO_WAIT is expected to try again. */
+static EVB_NOINLINE int publish_waiting(struct evbus *bus, struct evb_thread *thread,
+                                        evbus_event *event, int targets, int flags,
+                                        struct evb_publish *publish, unsigned given)
+{
+    struct evb_demand demand = demand_of(bus, event, targets, flags, publish);
+    bool clear = evb_backpressure_is_clear(bus, &demand), may_wait = !(flags & EVBUS_NO_WAIT);
+    int rc = 0;
+    publish->has_room = true;
+    publish->how = EVB_ADMITTED;
+    if (!clear) {
+        evb_bus_ref(bus);
+        rc = evb_backpressure_wait(bus, thread, &demand, may_wait);
+    }
+    if (rc == 0)
+        rc = publish_checked(bus, thread, event, targets, flags, publish, given);
+    else
+        evb_deliver_give_back(event, given);
+    if (clear)
+        return rc;
+    if (rc < 0 && (may_wait || rc != EVBUS_EFULL))
+        count_refusal(bus, rc);
+    publish->counted = true;
+    evb_bus_unref(bus);
+    return rc;
+}
+
+/* Requests, which have `extra`, never wait for room. */
+static EVB_HOT int publish_held(struct evbus *bus, evbus_event *event, int flags,
+                                struct evb_publish *publish, unsigned given)
+{
+    struct evb_thread *thread = evb_thread_self();
+    int targets = thread ? check_event(bus, thread, event, flags) : EVBUS_ENOMEM;
+    if (targets < 0) {
+        evb_deliver_give_back(event, given);
+        return targets;
+    }
+    if (__builtin_expect(bus->backpressure.wait_ms, 0) && !publish->extra)
+        return publish_waiting(bus, thread, event, targets, flags, publish, given);
+    return publish_checked(bus, thread, event, targets, flags, publish, given);
+}
+
 static EVB_NOINLINE int publish_traced(struct evbus *bus, evbus_event *event, int flags,
                                        struct evb_publish *publish)
 {
-    const struct evb_tracer *tracer = &bus->metrics.tracer;
-    tracer->fn(EVBUS_TRACE_PUBLISH, event, 0, tracer->user);
+    const struct evb_tracer tracer = bus->metrics.tracer; /* the bus may be freed meanwhile */
+    tracer.fn(EVBUS_TRACE_PUBLISH, event, 0, tracer.user);
     int rc = publish_held(bus, event, flags, publish, 0);
-    tracer->fn(EVBUS_TRACE_PUBLISHED, event, rc, tracer->user);
+    tracer.fn(EVBUS_TRACE_PUBLISHED, event, rc, tracer.user);
     return rc;
 }
 
@@ -671,7 +755,7 @@ int evb_publish(struct evbus *bus, evbus_event *event, int flags, struct evb_pub
         rc = evb_metrics_watches(&bus->metrics) & EVB_WATCH_TRACE
                  ? publish_traced(bus, event, flags, publish)
                  : publish_held(bus, event, flags, publish, 0);
-    return rc < 0 ? count_refusal(bus, rc) : rc;
+    return rc < 0 && !publish->counted ? count_refusal(bus, rc) : rc;
 }
 
 int evb_publish_batch(struct evbus *bus, evbus_event *event, int flags, struct evb_publish *publish)
@@ -721,7 +805,7 @@ EVB_WHOLE int evbus_publish(evbus *bus, const char *type, const char *json)
     event->type_hash = length == thread->type.length ? thread->type.hash : 0;
     struct evb_publish publish = {0};
     rc = publish_held(bus, event, 0, &publish, EVB_GIVEN);
-    return rc < 0 ? count_refusal(bus, rc) : rc;
+    return rc < 0 && !publish.counted ? count_refusal(bus, rc) : rc;
 }
 
 int evbus_publish_event(evbus *bus, evbus_event *event, int flags)

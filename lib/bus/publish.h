@@ -42,6 +42,9 @@ struct evb_publish {
     bool kept;     /* the history will store the event */
     bool later;    /* a scheduled event: Redis holds it until it is due */
     bool away;     /* dropped because Redis is unreachable and outbox.full=off */
+    bool has_room; /* publish.wait has found room in the outbox: no limit refuses it */
+    bool counted;  /* its refusal needs no counting any more */
+    uint16_t how;  /* EVB_ADMITTED, or 0 */
     size_t size;   /* bytes reserved */
     int bits;      /* EVBUS_SENT_REDIS, EVBUS_SENT_OUTBOX or 0 */
 };

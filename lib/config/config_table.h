@@ -140,6 +140,9 @@ X(OUTBOX_FILE, "outbox.file", TEXT, NULL, 0, 4096, "", false, "",
 X(OUTBOX_SYNC, "outbox.sync", CHOICE, "none|interval|always", 0, 0, "interval", false, "",
   "when outbox.file is synced to survive a power failure: within a second (interval), or before "
   "publishing returns (always). The file always survives a process crash")
+X(PUBLISH_WAIT, "publish.wait", DURATION, NULL, 0, 86400000, "0", false, "",
+  "how long publishing waits for room in the outbox and in local backlogs before it fails with "
+  "EVBUS_EFULL; see evbus_delivery(7). 0: it never waits, and the overflow policies apply")
 X(PUBLISH_RESEND, "publish.resend", BOOL, NULL, 0, 0, "yes", false, "",
   "no: events in flight when the connection breaks are reported as EVBUS_UNKNOWN and not resent")
 

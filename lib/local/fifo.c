@@ -81,6 +81,18 @@ int evb_fifo_push(struct evb_fifo *fifo, struct evb_fifo_item item)
     return dropped;
 }
 
+int evb_fifo_append(struct evb_fifo *fifo, struct evb_fifo_item item)
+{
+    struct evb_chunk *chunk = newest(fifo);
+    if (chunk) {
+        append(fifo, chunk, item, item.event->size);
+        return 0;
+    }
+    fifo->drop(&item);
+    fifo->dropped++;
+    return 1;
+}
+
 int evb_fifo_pop(struct evb_fifo *fifo, struct evb_fifo_item *items, int max)
 {
     int n = 0;
@@ -131,6 +143,20 @@ struct evb_slow *evb_slow_new(void *owner, pthread_mutex_t *lock)
 bool evb_fill_is_well(const struct evb_fill *fill)
 {
     return fill->events <= fill->max_events / 2 && fill->bytes <= fill->max_bytes / 2;
+}
+
+bool evb_fill_mark(bool *marked, const struct evb_fill *fill, struct evb_metrics *metrics)
+{
+    bool full = fill->events >= fill->max_events || fill->bytes >= fill->max_bytes;
+    if (full != *marked)
+        atomic_fetch_add(&metrics->full_backlogs, full ? 1 : -1);
+    return *marked = full;
+}
+
+void evb_fill_unmark(bool marked, struct evb_metrics *metrics)
+{
+    if (marked)
+        atomic_fetch_sub(&metrics->full_backlogs, 1);
 }
 
 bool evb_slow_dropped(struct evb_slow *slow, int n, struct evb_fill fill,

@@ -43,6 +43,8 @@ void evb_fifo_fini(struct evb_fifo *fifo); /* drops what waits, uncounted */
 /* Takes the references of `item`, whatever happens: it waits, or it or older ones were dropped to
  * keep the bound. Answers how many were dropped. */
 int evb_fifo_push(struct evb_fifo *fifo, struct evb_fifo_item item);
+/* The same regardless of the bounds: the item is dropped only for lack of memory. */
+int evb_fifo_append(struct evb_fifo *fifo, struct evb_fifo_item item);
 bool evb_fifo_fits(const struct evb_fifo *fifo, int64_t size);
 int evb_fifo_pop(struct evb_fifo *fifo, struct evb_fifo_item *items, int max); /* how many */
 /* The oldest chunk with its items, now the caller's until it goes back by evb_fifo_give(); NULL:
@@ -107,6 +109,10 @@ bool evb_slow_taken(struct evb_slow *slow, struct evb_fill fill);
 
 /* Is there room to go on? Pure. */
 bool evb_fill_is_well(const struct evb_fill *fill);
+/* For publish.wait: sets *marked to whether the backlog is full, and returns it. While no backlog
+ * of a bus is marked, publishers need not look at any. Lock held. */
+bool evb_fill_mark(bool *marked, const struct evb_fill *fill, struct evb_metrics *metrics);
+void evb_fill_unmark(bool marked, struct evb_metrics *metrics); /* when the backlog is freed */
 /* `slow` may be NULL here. */
 static inline bool evb_slow_is(const struct evb_slow *slow)
 {

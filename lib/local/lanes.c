@@ -310,24 +310,34 @@ static bool append(struct evb_lanes *lanes, struct evb_lane_item *item)
     return true;
 }
 
+/* Returns the number of dropped events: 1 without an item. */
+static inline int enter(struct evb_lanes *lanes, struct evb_lane_item *item, evbus_event *event,
+                        uint64_t key, bool *ready)
+{
+    *ready = false;
+    if (!item) {
+        evbus_event_unref(event);
+        return 1;
+    }
+    item->event = event;
+    item->key = key;
+    *ready = append(lanes, item) && !lanes->alone;
+    return 0;
+}
+
 int evb_lanes_push(struct evb_lanes *lanes, evbus_event *event, uint64_t key, bool *ready)
 {
     int64_t size = event->size;
-    struct evb_lane_item *item = NULL;
     int dropped = 0;
-    *ready = false;
     if (lanes->full == EVB_FULL_DROP_OLDEST && size <= lanes->max_bytes)
         for (; !fits(lanes, size) && lanes->count > 0; dropped++)
             drop_oldest(lanes);
-    if (fits(lanes, size) && (item = item_new(lanes))) {
-        item->event = event;
-        item->key = key;
-        *ready = append(lanes, item) && !lanes->alone;
-    } else {
-        evbus_event_unref(event);
-        dropped++;
-    }
-    return dropped;
+    return dropped + enter(lanes, fits(lanes, size) ? item_new(lanes) : NULL, event, key, ready);
+}
+
+int evb_lanes_append(struct evb_lanes *lanes, evbus_event *event, uint64_t key, bool *ready)
+{
+    return enter(lanes, item_new(lanes), event, key, ready);
 }
 
 bool evb_lanes_push_alone(struct evb_lanes *lanes, evbus_event *event)

@@ -65,6 +65,8 @@ uint64_t evb_lanes_key(const struct evb_lanes *lanes, const evbus_event *event);
 /* Takes the reference: the event waits, or it or older ones were dropped to keep the bound.
  * Answers how many were dropped; *ready: one more can be taken than before. */
 int evb_lanes_push(struct evb_lanes *lanes, evbus_event *event, uint64_t key, bool *ready);
+/* The same regardless of the bounds: the event is dropped only for lack of memory. */
+int evb_lanes_append(struct evb_lanes *lanes, evbus_event *event, uint64_t key, bool *ready);
 /* Where nothing waits or is in hand: it is taken next, and all that comes waits until it is done.
  * It has no part in the bounds, and is never dropped for others. Takes the reference; false: no
  * memory. */

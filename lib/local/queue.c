@@ -285,6 +285,7 @@ void evb_queue_unref(evbus_queue *queue)
     if (atomic_fetch_sub(&queue->refs, 1) != 1)
         return;
     forget_pulled(queue);
+    evb_fill_unmark(queue->is_full, queue->metrics);
     evb_fifo_fini(&queue->fifo);
     drop_answers(queue);
     evb_queue_drop(queue);
@@ -325,14 +326,35 @@ static struct evb_fill fill_of(const evbus_queue *queue)
     return (struct evb_fill){fifo->count, fifo->bytes, fifo->max_events, fifo->max_bytes};
 }
 
+static bool mark_full(evbus_queue *queue)
+{
+    struct evb_fill fill = fill_of(queue);
+    bool full = evb_fill_mark(&queue->is_full, &fill, queue->metrics);
+    queue->starved = queue->starved || full;
+    return full;
+}
+
+bool evb_queue_is_full(evbus_queue *queue)
+{
+    pthread_mutex_lock(&queue->lock);
+    bool full = mark_full(queue);
+    pthread_mutex_unlock(&queue->lock);
+    return full;
+}
+
 /* Into the queue, unless it is evicted right now; its limit (NULL: none) counts it. True: that was
  * the last one. Lock held. */
 static bool put(evbus_queue *queue, struct evb_fifo_item item, struct evb_limit *limit,
-                int *dropped)
+                unsigned how, int *dropped)
 {
     if (limit)
         limit->put++;
-    *dropped = evb_fifo_push(&queue->fifo, item);
+    if (evb_sub_admits(item.sub, how)) {
+        *dropped = evb_fifo_append(&queue->fifo, item);
+        mark_full(queue);
+    } else {
+        *dropped = evb_fifo_push(&queue->fifo, item);
+    }
     if (limit)
         limit->all_put = limit->put >= limit->most;
     return limit && limit->all_put;
@@ -394,7 +416,7 @@ static bool queue_push(evbus_queue *queue, struct evb_fifo_item item, unsigned h
     int64_t size = item.event->size;
     bool was_empty = is_empty(queue), fits = size <= queue->fifo.max_bytes;
     int dropped;
-    bool last = put(queue, item, limit, &dropped);
+    bool last = put(queue, item, limit, how, &dropped);
     if (dropped && fits && how & EVB_MAY_LAG) { /* for want of memory alone: it comes again */
         if (limit)
             limit->put--, limit->all_put = false;

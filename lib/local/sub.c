@@ -84,6 +84,7 @@ void evb_sub_unref(evbus_sub *sub)
     if (sub->backlog)
         evb_fifo_fini(&sub->backlog->fifo);
     evb_free(sub->backlog);
+    evb_fill_unmark(sub->is_full, sub->metrics);
     evb_lanes_free(sub->lanes);
     evb_free(sub->slow);
     evb_free(sub->limit);
@@ -378,6 +379,14 @@ struct evb_fill evb_sub_fill(const evbus_sub *sub)
     return fill;
 }
 
+bool evb_sub_mark_full(evbus_sub *sub)
+{
+    struct evb_fill fill = evb_sub_fill(sub);
+    bool full = evb_fill_mark(&sub->is_full, &fill, sub->metrics);
+    sub->starved = sub->starved || full;
+    return full;
+}
+
 /* Lock held. True: an edge is to be told. */
 static bool became_slow(evbus_sub *sub, int dropped, unsigned how)
 {
@@ -460,6 +469,15 @@ static int backlog_push(evbus_sub *sub, evbus_event *event)
     return 1;
 }
 
+static int backlog_append(evbus_sub *sub, evbus_event *event)
+{
+    if (!evb_sub_backlog(sub))
+        return backlog_push(sub, event);
+    int dropped = evb_fifo_append(&sub->backlog->fifo, (struct evb_fifo_item){.event = event});
+    evb_sub_mark_full(sub);
+    return dropped;
+}
+
 /* As evb_sub_put(). */
 static bool push(evbus_sub *sub, evbus_event *event, unsigned how)
 {
@@ -470,7 +488,7 @@ static bool push(evbus_sub *sub, evbus_event *event, unsigned how)
         return refuse(sub, event, false);
     if (how & EVB_MAY_LAG && !has_room(sub, event, how, &edge))
         return refuse(sub, event, edge);
-    int dropped = backlog_push(sub, event);
+    int dropped = evb_sub_admits(sub, how) ? backlog_append(sub, event) : backlog_push(sub, event);
     bool again = comes_again(how, fits, &dropped);
     edge = dropped && became_slow(sub, dropped, how);
     slow_down(sub, how);
@@ -655,7 +673,13 @@ static bool push_lane(evbus_sub *sub, evbus_event *event, unsigned how)
     pthread_mutex_lock(&sub->lock);
     if (how & EVB_MAY_LAG && !has_room(sub, event, how, &edge))
         return refuse(sub, event, edge);
-    int dropped = evb_lanes_push(sub->lanes, event, key, &ready);
+    int dropped;
+    if (evb_sub_admits(sub, how)) {
+        dropped = evb_lanes_append(sub->lanes, event, key, &ready);
+        evb_sub_mark_full(sub);
+    } else {
+        dropped = evb_lanes_push(sub->lanes, event, key, &ready);
+    }
     bool again = comes_again(how, fits, &dropped);
     edge = dropped && became_slow(sub, dropped, how);
     bool more = recruit(sub->lanes, ready);

@@ -33,7 +33,8 @@ enum {
     EVB_MAY_LAG = 512,     /* where there is no room, the history brings it again */
     EVB_ALLOWED = 1024,    /* hold() has let it go on */
     EVB_FROM_GROUP = 2048, /* given to this subscription alone */
-    EVB_WHEN_IDLE = 4096   /* only where nothing runs or waits; and nothing runs beside it */
+    EVB_WHEN_IDLE = 4096,  /* only where nothing runs or waits; and nothing runs beside it */
+    EVB_ADMITTED = 8192    /* publish.wait has found room for it: see evb_sub_admits() */
 };
 /* What the fn of those with `guarded` answers, but for 0. */
 enum {
@@ -173,6 +174,7 @@ struct evbus_sub {
     bool freeing;          /* a thread calls on_free, before ENDED */
     atomic_bool scheduled; /* the backlog's job is in the loop's inbox; read without the lock */
     bool starved;          /* evb_sub_room() found no room: roomy() is due */
+    bool is_full;          /* see evb_fill_mark() */
     bool takes_long; /* loop only: its handler did, when last more waited than a turn was for */
     struct evb_sub_backlog *backlog; /* owned; NULL: nothing has waited yet */
     struct evb_slow *slow;           /* owned; NULL: it has never dropped */
@@ -277,6 +279,13 @@ void evb_sub_release_key(evbus_sub *sub, const evbus_event *event, uint64_t key)
  * and queues), or it was dropped (EVB_ALLOWED, EVB_WHEN_IDLE). */
 bool evb_sub_put(evbus_sub *sub, evbus_event *event, unsigned how);
 struct evb_fill evb_sub_fill(const evbus_sub *sub); /* lock held */
+/* Whether the event enters the backlog even beyond its limits. */
+static inline bool evb_sub_admits(const evbus_sub *sub, unsigned how)
+{
+    return how & EVB_ADMITTED && !sub->may_drop;
+}
+/* Call it after such an event. True: the backlog is full, and roomy() will follow. Lock held. */
+bool evb_sub_mark_full(evbus_sub *sub);
 /* For hold(), without the lock: so many of what it keeps, or was to keep, were dropped (0: there
  * was no room, and they come again), when an event of `size` bytes arrived (0: none did); it keeps
  * less than before. */

@@ -182,8 +182,10 @@ static bool make_room(struct evb_claim_sub *claims, int64_t size, unsigned how,
     const evbus_sub *sub = claims->sub;
     const struct evbus *bus = sub->keeper;
     struct evb_claim *old;
-    if (atomic_load(&bus->state) >= EVB_BUS_SEALED || size > evb_sub_fill(sub).max_bytes)
+    if (atomic_load(&bus->state) >= EVB_BUS_SEALED)
         return false;
+    if (evb_sub_admits(sub, how) || size > evb_sub_fill(sub).max_bytes)
+        return evb_sub_admits(sub, how);
     bool evicts = sub->full == EVB_FULL_DROP_OLDEST && !(how & EVB_MAY_LAG);
     while (!fits(sub, size) && evicts && (old = oldest(claims))) {
         leave(old);
@@ -227,6 +229,8 @@ bool evb_claim_hold(evbus_sub *sub, evbus_event *event, unsigned how)
     if (good) {
         enter(claim, EVB_CLAIM_FRESH, &claims->fresh);
         note_peak(sub);
+        if (evb_sub_admits(sub, how))
+            evb_sub_mark_full(sub);
         mine = wants_post(claims);
     } else if (claim) {
         evb_list_push(&gone, &claim->node);

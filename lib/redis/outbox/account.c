@@ -55,6 +55,26 @@ static bool count(struct evb_account *account, struct evb_room *room, size_t siz
     return false;
 }
 
+/* By how much reports may exceed `limit`. */
+static int64_t headroom(int64_t limit, int64_t at_least)
+{
+    return limit / 8 < at_least ? at_least : limit / 8;
+}
+
+bool evb_account_has_room(const struct evb_account *account, size_t size)
+{
+    return evb_account_events(account) < event_limit(account) &&
+           evb_account_bytes(account) + (int64_t)size <= byte_limit(account);
+}
+
+bool evb_account_has_report_room(const struct evb_account *account, size_t size)
+{
+    int64_t events = event_limit(account) + headroom(account->max_events, REPORTS_AT_LEAST) / 2;
+    int64_t bytes = byte_limit(account) + headroom(account->max_bytes, REPORT_BYTES_AT_LEAST) / 2;
+    return evb_account_events(account) < events &&
+           evb_account_bytes(account) + (int64_t)size <= bytes;
+}
+
 bool evb_account_admit(struct evb_account *account, size_t size)
 {
     return count(account, &account->owed, size, with_slack(account, event_limit(account)),
@@ -84,9 +104,8 @@ bool evb_account_admit_follow_up(struct evb_account *account, size_t size, bool 
 
 bool evb_account_admit_report(struct evb_account *account, size_t size)
 {
-    int64_t more_events = account->max_events / 8, more_bytes = account->max_bytes / 8;
-    more_events = more_events < REPORTS_AT_LEAST ? REPORTS_AT_LEAST : more_events;
-    more_bytes = more_bytes < REPORT_BYTES_AT_LEAST ? REPORT_BYTES_AT_LEAST : more_bytes;
+    int64_t more_events = headroom(account->max_events, REPORTS_AT_LEAST);
+    int64_t more_bytes = headroom(account->max_bytes, REPORT_BYTES_AT_LEAST);
     return count(account, &account->reports, size, event_limit(account) + more_events,
                  byte_limit(account) + more_bytes);
 }

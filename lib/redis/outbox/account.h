@@ -56,6 +56,9 @@ void evb_account_init(struct evb_account *account, void (*water)(bool high, void
 int64_t evb_account_events(const struct evb_account *account);
 int64_t evb_account_bytes(const struct evb_account *account);
 
+/* Whether an event would fit now; and the same for a report, with a margin for other threads. */
+bool evb_account_has_room(const struct evb_account *account, size_t size);
+bool evb_account_has_report_room(const struct evb_account *account, size_t size);
 /* Reserves room for an event. False: there is none. */
 bool evb_account_admit(struct evb_account *account, size_t size);
 /* The part of the outbox that an event of `size` bytes takes, by count or by size. */

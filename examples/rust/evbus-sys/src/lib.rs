@@ -56,6 +56,7 @@ pub const EVBUS_REDIS_ONLY: c_int = 2;
 pub const EVBUS_NO_HISTORY: c_int = 4;
 pub const EVBUS_BATCH: c_int = 8;
 pub const EVBUS_FOLLOW_UP: c_int = 16;
+pub const EVBUS_NO_WAIT: c_int = 32;
 
 pub const EVBUS_MODE_CLOSED: c_int = 0;
 pub const EVBUS_MODE_LOCAL_ONLY: c_int = 1;

@@ -1,0 +1,166 @@
+/* backpressure.c - finds what holds a publisher up, and waits for it. Any thread. Lock: a leaf. */
+#include "bus/backpressure.h"
+#include "base/err.h"
+#include "base/wait.h"
+#include "local/queue.h"
+#include <stdio.h>
+
+/* Publishers are woken when half of the room is free. They find less than that by looking. */
+enum { LOOK_MS = 20 };
+
+struct obstacle {
+    bool found;
+    bool needs_worker;   /* only a worker can remove it */
+    const char *endless; /* why waiting cannot remove it; NULL: it can */
+    char name[300];
+};
+
+static bool fits_account(const struct evb_account *account, const struct evb_demand *demand)
+{
+    return (!demand->outbox_size || evb_account_has_room(account, demand->outbox_size)) &&
+           (!demand->report_size || evb_account_has_report_room(account, demand->report_size));
+}
+
+/* Whether this thread runs the subscription's handler, or takes events from its queue. */
+static bool is_consumer(const struct evb_thread *thread, const evbus_sub *sub)
+{
+    for (unsigned i = 0; i < thread->hazards; i++)
+        if (atomic_load(&thread->hazard[i]) == sub)
+            return true;
+    for (int i = 0; sub->queue && i < EVB_PULLED_SLOTS; i++)
+        if (atomic_load(&thread->pulled[i].queue) == sub->queue)
+            return true;
+    return false;
+}
+
+static bool holds_up(evbus_sub *sub, unsigned how)
+{
+    if (sub->may_drop || sub->deliver == EVB_DELIVER_INLINE || !evb_sub_wants(sub, how) ||
+        atomic_load(&sub->state) != EVB_SUB_LIVE || evb_sub_is_spent(sub))
+        return false;
+    if (sub->deliver == EVB_DELIVER_QUEUE)
+        return evb_queue_is_full(sub->queue);
+    pthread_mutex_lock(&sub->lock);
+    bool full = evb_sub_mark_full(sub);
+    pthread_mutex_unlock(&sub->lock);
+    return full;
+}
+
+/* Without memory for the snapshot, delivery fails as well, and reports that. */
+static void find_backlog(struct evbus *bus, struct evb_thread *thread,
+                         const struct evb_demand *demand, struct obstacle *obstacle)
+{
+    const struct evb_snapshot *snapshot = evb_registry_snapshot(
+        &bus->registry, thread, demand->event->type.ptr, demand->event->type.length);
+    if (!snapshot)
+        return;
+    for (size_t i = 0; i < snapshot->count && !obstacle->endless; i++) {
+        evbus_sub *sub = snapshot->subs[i];
+        if (!holds_up(sub, demand->how))
+            continue;
+        obstacle->found = true;
+        obstacle->needs_worker = obstacle->needs_worker || (sub->lanes && sub->lanes->workers);
+        if (is_consumer(thread, sub))
+            obstacle->endless = "this thread is its consumer";
+        snprintf(obstacle->name, sizeof obstacle->name,
+                 "the backlog of the subscription to %.200s (size=, bytes=)", sub->entry->pattern);
+    }
+    evb_hazard_release(thread);
+}
+
+/* 0, or the error of a bus that takes no more events. */
+static int find_obstacle(struct evbus *bus, struct evb_thread *thread,
+                         const struct evb_demand *demand, struct obstacle *obstacle)
+{
+    obstacle->found = obstacle->needs_worker = false;
+    obstacle->endless = NULL;
+    evb_hazard_hold(thread, &bus->state); /* the registry outlives it */
+    int rc = evb_bus_check(bus, false);
+    if (rc == 0 && demand->how && atomic_load(&bus->metrics.full_backlogs) > 0)
+        find_backlog(bus, thread, demand, obstacle);
+    evb_hazard_release(thread);
+    if (rc != 0 || obstacle->endless || fits_account(&bus->account, demand))
+        return rc;
+    obstacle->found = true;
+    if (demand->outbox_size > (uint64_t)bus->account.max_bytes)
+        obstacle->endless = "the event is larger than that";
+    snprintf(obstacle->name, sizeof obstacle->name,
+             "the outbox (outbox.events=%lld, outbox.bytes=%lld)",
+             (long long)bus->account.max_events, (long long)bus->account.max_bytes);
+    return 0;
+}
+
+/* Returns at once if there was a wake-up since `wakes` was read. */
+static void pause_until(struct evb_backpressure *backpressure, unsigned wakes, int64_t deadline_ms)
+{
+    int64_t look_ms = evb_deadline_ms(LOOK_MS);
+    pthread_mutex_lock(&backpressure->lock);
+    if (atomic_load(&backpressure->wakes) == wakes)
+        evb_cond_wait(&backpressure->room, &backpressure->lock,
+                      look_ms < deadline_ms ? look_ms : deadline_ms);
+    pthread_mutex_unlock(&backpressure->lock);
+}
+
+/* False: all workers would be waiting for a worker. */
+static bool pause_for(struct evbus *bus, const struct obstacle *obstacle, unsigned wakes,
+                      int64_t deadline_ms)
+{
+    struct evb_backpressure *backpressure = &bus->backpressure;
+    int worker = obstacle->needs_worker && evb_workers_are_here(&bus->workers), cancel;
+    bool may = atomic_fetch_add(&backpressure->workers, worker) + 1 < bus->workers.count || !worker;
+    pthread_setcancelstate(PTHREAD_CANCEL_DISABLE, &cancel);
+    if (may)
+        pause_until(backpressure, wakes, deadline_ms);
+    pthread_setcancelstate(cancel, &cancel);
+    atomic_fetch_sub(&backpressure->workers, worker);
+    return may;
+}
+
+static int fail_late(const struct evbus *bus, const struct obstacle *obstacle)
+{
+    char why[EVB_FAULT_TEXT];
+    bool away = evb_bus_away(bus, why);
+    return evb_fail(EVBUS_EFULL, "no room in %s after publish.wait=%dms%s%s", obstacle->name,
+                    bus->backpressure.wait_ms, away ? "; Redis is unreachable: " : "",
+                    away ? why : "");
+}
+
+bool evb_backpressure_is_clear(const struct evbus *bus, const struct evb_demand *demand)
+{
+    return (!demand->how || atomic_load(&bus->metrics.full_backlogs) == 0) &&
+           fits_account(&bus->account, demand);
+}
+
+int evb_backpressure_wait(struct evbus *bus, struct evb_thread *thread,
+                          const struct evb_demand *demand, bool may_wait)
+{
+    struct obstacle obstacle;
+    for (int64_t deadline_ms = 0;;) {
+        unsigned wakes = atomic_load(&bus->backpressure.wakes);
+        int rc = find_obstacle(bus, thread, demand, &obstacle);
+        if (rc != 0 || !obstacle.found)
+            return rc;
+        if (!may_wait)
+            return evb_fail(EVBUS_EFULL, "no room in %s", obstacle.name);
+        if (!obstacle.endless && evb_loop_is_here(&bus->loop))
+            obstacle.endless = "this thread is the bus's loop";
+        if (deadline_ms && evb_time_left_ms(deadline_ms) == 0)
+            return fail_late(bus, &obstacle);
+        deadline_ms = deadline_ms ? deadline_ms : evb_deadline_ms(bus->backpressure.wait_ms);
+        if (obstacle.endless || !pause_for(bus, &obstacle, wakes, deadline_ms))
+            return evb_fail(EVBUS_EFULL, "no room in %s, and waiting cannot help: %s",
+                            obstacle.name,
+                            obstacle.endless ? obstacle.endless : "no other worker is free");
+    }
+}
+
+void evb_backpressure_wake(struct evbus *bus)
+{
+    struct evb_backpressure *backpressure = &bus->backpressure;
+    if (backpressure->wait_ms == 0)
+        return;
+    pthread_mutex_lock(&backpressure->lock);
+    atomic_fetch_add(&backpressure->wakes, 1);
+    pthread_mutex_unlock(&backpressure->lock);
+    pthread_cond_broadcast(&backpressure->room);
+}

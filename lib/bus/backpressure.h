@@ -1,0 +1,26 @@
+/*
+ * backpressure.h - publish.wait: a publisher waits until its event finds room in the outbox and in
+ * the local backlogs. Any thread.
+ *
+ * Nothing is reserved. An event that has found room is admitted whatever happens meanwhile, so each
+ * publishing thread can exceed a limit by one event.
+ */
+#ifndef EVB_BACKPRESSURE_H
+#define EVB_BACKPRESSURE_H
+#include "bus/bus.h"
+
+struct evb_demand { /* what one event needs */
+    const evbus_event *event;
+    unsigned how;       /* how it is delivered locally (local/sub.h); 0: it is not */
+    size_t outbox_size; /* bytes in the outbox; 0: none */
+    size_t report_size; /* bytes as a report or a member of a batch; 0: none */
+};
+
+/* A quick check. False: evb_backpressure_wait() has to decide. */
+bool evb_backpressure_is_clear(const struct evbus *bus, const struct evb_demand *demand);
+/* 0, EVBUS_EFULL, or EVBUS_ECLOSED. The caller has a reference to the bus. */
+int evb_backpressure_wait(struct evbus *bus, struct evb_thread *thread,
+                          const struct evb_demand *demand, bool may_wait);
+void evb_backpressure_wake(struct evbus *bus); /* there may be room, or the bus is closing */
+
+#endif
