@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import contextvars
 import json
 import math
 import os
 import signal
 import threading
+import time
 from datetime import timedelta
 from enum import IntFlag
 from typing import Any, Callable, Dict, List, Literal, NoReturn, Optional, TypeVar, Union
@@ -22,7 +24,7 @@ from ._handler import Callback, Handler, Spec, Trace
 from ._inputs import in_job, tie_to_input
 from ._isolation import on_new_thread
 from ._job_list import JobPage, JobState
-from ._lib import BusHandle, Code, api, error, lib
+from ._lib import BusHandle, Code, Error, api, error, lib
 from ._options import Ack, Away, Deliver, Duration, FilePath, Full, Moment, Option, Scope, Settings, When
 from ._options import given, log, option_string
 from ._subscription import Events, Subscription
@@ -32,6 +34,7 @@ from ._threads import Threads
 H = TypeVar("H", bound=Callable[[Event], object])
 T = TypeVar("T")
 
+ROOM_POLL = 0.005  # seconds between two attempts of apublish()
 NO_LOOP_WARNING = 5.0  # seconds after which a coroutine handler without an event loop is reported
 
 
@@ -43,6 +46,7 @@ class Flag(IntFlag):
     NO_HISTORY = 4
     BATCH = 8
     FOLLOW_UP = 16
+    NO_WAIT = 32
 
 
 class Bus:
@@ -237,7 +241,10 @@ class Bus:
         delay: Union[float, timedelta, None] = None,
         cause: Optional[Event] = None,
     ) -> None:
-        """Publish an event, or a type with data: bytes, or anything that JSON knows. Never waits.
+        """Publish an event, or a type with data: bytes, or anything that JSON knows.
+
+        It waits only with the setting publish_wait, for room, and lets other threads run meanwhile. It never blocks an
+        event loop: there, a lack of room raises at once, and apublish() waits.
 
         With `delay`, in seconds, Redis keeps the event and publishes it later. `cause` is the event that led to this
         one. It passes on its correlation id and, on any thread, makes this event its follow-up.
@@ -246,10 +253,36 @@ class Bus:
         tie_to_input(event)
         if in_job():
             flags = int(flags or 0) | Flag.FOLLOW_UP.value
+        if self._handle.publish_wait and running_loop():
+            flags = int(flags or 0) | Flag.NO_WAIT.value
         if self._trace_publish is None:  # the usual case, which saves two calls
             lib.evbus_publish_event(self.handle, event.handle, flags or 0)
         else:
             self._send(event, lambda one: int(lib.evbus_publish_event(self.handle, one, flags or 0)))
+
+    async def apublish(
+        self,
+        event: Union[str, Event],
+        data: object = None,
+        flags: Optional[int] = 0,
+        *,
+        delay: Union[float, timedelta, None] = None,
+        cause: Optional[Event] = None,
+    ) -> None:
+        """publish() for asyncio: waits for room for up to the setting publish_wait, while the event loop runs."""
+        event = _event(event, data, delay, cause)
+        tie_to_input(event)
+        flags = int(flags or 0) | Flag.NO_WAIT.value | (Flag.FOLLOW_UP.value if in_job() else 0)
+        deadline = time.monotonic() + self._handle.publish_wait
+        with self._trace_publish(event) if self._trace_publish else contextlib.nullcontext():
+            while True:
+                try:
+                    lib.evbus_publish_event(self.handle, event.handle, flags)
+                    return
+                except Error as refusal:
+                    if refusal.code != Code.EFULL or time.monotonic() >= deadline:
+                        raise
+                await asyncio.sleep(ROOM_POLL)
 
     def publish_report(
         self,
@@ -262,6 +295,8 @@ class Bus:
     ) -> Answer[Report]:
         """Publish an event; the answer is its delivery report."""
         event = _event(event, data, delay, cause)
+        if self._handle.publish_wait and running_loop():
+            flags = int(flags or 0) | Flag.NO_WAIT.value
         return self._send(event, lambda one: ask(Report._make, api.evbus_publish_report, self.handle, one, flags or 0))
 
     def request(self, event: Union[str, Event], data: object = None, timeout: Optional[float] = None) -> Answer[Event]:

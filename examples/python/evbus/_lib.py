@@ -114,6 +114,7 @@ class BusHandle(Handle):
     closing = False
     lock: threading.RLock  # held to begin closing
     close_timeout = 0.0
+    publish_wait = 0.0
     keeps_thread_locals = False
     handlers: Set[Any]  # the subscriptions that may still call a handler
     pool: Any = None  # the threads that plain handlers share

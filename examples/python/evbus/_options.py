@@ -113,6 +113,7 @@ class Settings:
         bus: BusHandle = lib.evbus_open(self._config)
         bus.pid = os.getpid()
         bus.close_timeout = seconds(self.get("close.timeout"))
+        bus.publish_wait = seconds(self.get("publish.wait"))
         bus.lock = threading.RLock()
         bus.handlers = set()
         bus.password_source = self._password_source
