@@ -432,6 +432,16 @@ export class Bus<Events extends Untyped = Untyped> {
   publish(event: Event, options?: DeliveryOptions): void;
 
   /**
+   * Like publish(), but waits for room for up to the setting publish.wait, as publishConfirmed() does. With that
+   * setting, publish() throws EVBUS_EFULL at once. Await each call to keep events in order.
+   */
+  publishWaiting<Type extends TypeIn<Events>>(
+    type: Type,
+    ...rest: Sent<Events, Type, PublishOptions>
+  ): Promise<void>;
+  publishWaiting(event: Event, options?: DeliveryOptions): Promise<void>;
+
+  /**
    * Publishes an event and waits until Redis has it. Fulfilled with the number of connections and groups that got it, or
    * -1 if that is unknown, or DUPLICATE; rejected if the event was dropped.
    */

@@ -24,13 +24,14 @@ const {
   waitFor,
 } = require('./native.js');
 const { openBus } = require('./open.js');
-const { RawJson, sendEvent } = require('./outgoing.js');
+const { RawJson, sendEvent, whenRoom } = require('./outgoing.js');
 const { buses } = require('./owned.js');
 const { Subscription } = require('./subscription.js');
 const { traceHandler, tracePublish } = require('./tracing.js');
 
 const DUPLICATE = -2;
 const FOLLOW_UP = 16;
+const NO_WAIT = 32; // the library must never block the event loop
 /** @type {string} */
 const version = C.evbus_version();
 
@@ -38,7 +39,7 @@ const version = C.evbus_version();
 
 /** @param {import('./evbus.js').PublishOptions} options */
 function splitFlags({ localOnly, redisOnly, noHistory, batch, ...fields }) {
-  const flags = (localOnly ? 1 : 0) | (redisOnly ? 2 : 0) | (noHistory ? 4 : 0) | (batch ? 8 : 0);
+  const flags = (localOnly ? 1 : 0) | (redisOnly ? 2 : 0) | (noHistory ? 4 : 0) | (batch ? 8 : 0) | NO_WAIT;
   return { flags, fields };
 }
 
@@ -97,6 +98,7 @@ class Bus {
   #answers;
   #tracer;
   #settings;
+  #publishWaitMs;
   /** @type {import('./subscription.js').Host} */
   #host;
   /** @type {Set<InstanceType<typeof Subscription>>} */
@@ -115,7 +117,10 @@ class Bus {
     const { env, file, logger, tracer, ...unknown } = options;
     for (const [name] of givenEntries(unknown)) throw new TypeError(`there is no option "${name}"`);
     const log = toLog(logger);
-    const { handle, dump, queueSize, logsToStderr, logsWarnings } = openBus(settings, { env, file });
+    const { handle, dump, queueSize, logsToStderr, logsWarnings, publishWaitMs } = openBus(settings, {
+      env,
+      file,
+    });
     try {
       this.#answers = new Answers(handle);
     } catch (error) {
@@ -124,6 +129,7 @@ class Bus {
     }
     this.#handle = handle;
     this.#settings = dump;
+    this.#publishWaitMs = publishWaitMs;
     this.#tracer = tracer;
     this.#host = { bus: this, log, queueSize, isClosing: false };
     atExit.add(this.#exit);
@@ -149,15 +155,29 @@ class Bus {
 
   /** @param {Parameters<typeof toParts>} parts */
   publish(...parts) {
+    this.#publish(parts, (_, attempt) => attempt());
+  }
+
+  /** @param {Parameters<typeof toParts>} parts */
+  async publishWaiting(...parts) {
+    await this.#publish(parts, (event, attempt) => whenRoom(event, this.#publishWaitMs, attempt));
+  }
+
+  /**
+   * @template T
+   * @param {Parameters<typeof toParts>} parts
+   * @param {(event: bigint, attempt: () => void) => T} run
+   */
+  #publish(parts, run) {
     const [type, data, options] = toParts(...parts);
     const { flags, fields } = splitFlags(options);
     const input = currentInput();
     const cause = deliveryOf(fields.cause);
     const exemption = input?.isJob || cause?.isJob ? FOLLOW_UP : 0;
-    this.#send(type, data, fields, (event) => {
+    return this.#send(type, data, fields, (event) => {
       input?.tie(event);
       cause?.tie(event); // it takes precedence while it is unfinished
-      check(C.evbus_publish_event(this.handle, event, flags | exemption));
+      return run(event, () => void check(C.evbus_publish_event(this.handle, event, flags | exemption)));
     });
   }
 
@@ -167,9 +187,10 @@ class Bus {
     const { signal, ...options } = /** @type {import('./evbus.js').ConfirmOptions} */ (all);
     checkSignal(signal);
     const { flags, fields } = splitFlags(options);
-    return this.#send(type, data, fields, (event) =>
-      this.#answers.ask('evbus_queue_publish', [event, flags], receiversOf, signal),
-    );
+    return this.#send(type, data, fields, (event) => {
+      const attempt = () => this.#answers.ask('evbus_queue_publish', [event, flags], receiversOf, signal);
+      return this.#publishWaitMs ? whenRoom(event, this.#publishWaitMs, attempt, signal) : attempt();
+    });
   }
 
   /** @type {Api['request']} */

@@ -3,6 +3,19 @@
 const { C, check, givenEntries, takeText, text, toValue } = require('./native.js');
 const { buses } = require('./owned.js');
 
+/** @type {Record<string, number>} */
+const UNIT_MS = {
+  '': 1,
+  ms: 1,
+  s: 1000,
+  m: 60_000,
+  h: 3_600_000,
+  d: 86_400_000,
+};
+
+/** @param {string} duration one that the library has accepted */
+const durationMs = (duration) => parseInt(duration) * UNIT_MS[duration.replace(/[\d\s]/g, '').toLowerCase()];
+
 /**
  * @param {import('./evbus.js').Settings | undefined} settings
  * @param {Pick<import('./evbus.js').BusOptions, 'env' | 'file'>} sources
@@ -22,6 +35,7 @@ function openBus(settings, { env = !settings, file }) {
       queueSize: /^queue\.size .*# default$/m.test(dump)
         ? undefined
         : Number(C.evbus_config_get(config, 'queue.size')),
+      publishWaitMs: durationMs(C.evbus_config_get(config, 'publish.wait')),
       handle: buses.open(config),
     };
   } finally {
