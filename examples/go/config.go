@@ -49,6 +49,7 @@ func (c Config) Open() (*Bus, error) {
 			C.set_password_source(config, C.uintptr_t(bus.password))
 		}
 		bus.queueSize = C.GoString(C.evbus_config_get(config, text("queue.size")))
+		bus.publishWait = settingDuration(C.GoString(C.evbus_config_get(config, text("publish.wait"))))
 		return made(func() bool { bus.raw = C.evbus_open(config); return bus.raw != nil })
 	})
 	if err == nil {

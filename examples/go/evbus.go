@@ -19,14 +19,15 @@ import (
 
 // Bus publishes events and delivers them. All its methods may be called from any goroutine.
 type Bus struct {
-	trace     Trace
-	queueSize string     // the setting queue.size
-	password  cgo.Handle // of Config.Password, or 0
-	answers   *answers
-	closing   chan struct{}  // closed with mu held
-	abandoned chan struct{}  // closed when closing has failed, and no longer waits for handlers
-	closeOnce sync.Once      // later callers of Close wait for the first
-	handlers  sync.WaitGroup // subscriptions with a handler that have not ended
+	trace       Trace
+	queueSize   string        // the setting queue.size
+	publishWait time.Duration // the setting publish.wait
+	password    cgo.Handle    // of Config.Password, or 0
+	answers     *answers
+	closing     chan struct{}  // closed with mu held
+	abandoned   chan struct{}  // closed when closing has failed, and no longer waits for handlers
+	closeOnce   sync.Once      // later callers of Close wait for the first
+	handlers    sync.WaitGroup // subscriptions with a handler that have not ended
 
 	plainCalls int32 // atomic: running handlers whose events cannot be redelivered
 

@@ -5,6 +5,9 @@ import "C"
 
 import (
 	"context"
+	"errors"
+	"strconv"
+	"strings"
 	"time"
 )
 
@@ -19,7 +22,8 @@ const (
 	FollowUp  Flags = C.EVBUS_FOLLOW_UP  // no backlog limit refuses it, as if a Group's job published it
 )
 
-// Publish publishes an event and does not wait. Data is encoded as JSON, except for nil (no data), []byte
+// Publish publishes an event. It waits only with the setting publish.wait, for room.
+// Data is encoded as JSON, except for nil (no data), []byte
 // (binary data) and json.RawMessage (JSON already). While Redis is unreachable, the event is buffered and
 // sent later: see Flush.
 func (b *Bus) Publish(eventType string, data any) error {
@@ -35,7 +39,7 @@ func (b *Bus) PublishEvent(event *Event, flags Flags) error {
 	return b.PublishContext(context.Background(), event, flags)
 }
 
-// PublishContext is PublishEvent with a context for Trace.Publish. It does not wait either. With the context of
+// PublishContext is PublishEvent with a context for Trace.Publish. It also ends a wait for room. With the context of
 // a running handler of a Group, Claim, Durable or Leader, the event is a follow-up, as are all that the handler's own
 // goroutine publishes: the handled event's acknowledgement takes effect only when its follow-ups are safe.
 func (b *Bus) PublishContext(ctx context.Context, event *Event, flags Flags) error {
@@ -48,9 +52,42 @@ func (b *Bus) PublishContext(ctx context.Context, event *Event, flags Flags) err
 				flags |= FollowUp
 			}
 		}
-		_, err := b.do(func(bus *C.evbus) C.int { return C.evbus_publish_event(bus, raw, C.int(flags)) })
-		return err
+		return b.whenRoom(ctx, func() error {
+			_, err := b.do(func(bus *C.evbus) C.int {
+				return C.evbus_publish_event(bus, raw, C.int(flags)|C.EVBUS_NO_WAIT)
+			})
+			return err
+		})
 	})
+}
+
+// whenRoom repeats attempt for up to publish.wait while the bus has no room. The library cannot do the waiting: it
+// recognizes a deadlock by the calling thread, which goroutines share.
+func (b *Bus) whenRoom(ctx context.Context, attempt func() error) error {
+	err := attempt()
+	if err == nil || b.publishWait == 0 {
+		return err
+	}
+	for deadline := time.Now().Add(b.publishWait); errors.Is(err, ErrFull) && time.Now().Before(deadline); {
+		select {
+		case <-ctx.Done():
+			return ended(ctx, "there was no room before the context's deadline")
+		case <-time.After(2 * time.Millisecond):
+			err = attempt()
+		}
+	}
+	return err
+}
+
+// settingDuration parses a duration that the library has accepted.
+func settingDuration(value string) time.Duration {
+	units := map[string]time.Duration{
+		"": time.Millisecond, "ms": time.Millisecond, "s": time.Second, "m": time.Minute, "h": time.Hour,
+		"d": 24 * time.Hour,
+	}
+	unit := strings.TrimLeft(value, "0123456789")
+	number, _ := strconv.Atoi(strings.TrimSuffix(value, unit))
+	return time.Duration(number) * units[strings.ToLower(strings.TrimSpace(unit))]
 }
 
 // send calls publish with the event in the library's form, unless ctx has ended.
@@ -92,11 +129,21 @@ type Report struct {
 // event is still sent.
 func (b *Bus) PublishReport(ctx context.Context, event *Event, flags Flags) (Report, error) {
 	var got answer
-	err := b.send(ctx, event, func(raw *C.evbus_event) (err error) {
-		got, err = b.ask(ctx, func(queue *C.evbus_queue, tag C.int64_t) C.int {
-			return C.evbus_queue_publish(queue, raw, C.int(flags), tag)
+	err := b.send(ctx, event, func(raw *C.evbus_event) error {
+		var lost error // of an event that was accepted, and must not be published again
+		refused := b.whenRoom(ctx, func() (err error) {
+			got, err = b.ask(ctx, func(queue *C.evbus_queue, tag C.int64_t) C.int {
+				return C.evbus_queue_publish(queue, raw, C.int(flags)|C.EVBUS_NO_WAIT, tag)
+			})
+			if len(got.events) > 0 {
+				lost, err = err, nil
+			}
+			return err
 		})
-		return err
+		if refused != nil {
+			return refused
+		}
+		return lost
 	})
 	if len(got.events) == 0 {
 		return Report{Receivers: -1}, err
