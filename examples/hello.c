@@ -1,4 +1,4 @@
-/* hello.c - one subscriber, one event, no Redis. */
+/* hello.c - one subscriber and one event. Redis is optional. */
 #include <evbus.h>
 #include <stdio.h>
 
@@ -11,11 +11,14 @@ static int on_task(evbus_sub *sub, evbus_event *event, void *user)
 
 int main(void)
 {
-    evbus *bus = evbus_open(NULL);
+    evbus *bus = evbus_default(); /* reads EVBUS_REDIS_URL and other settings */
     evbus_sub *sub = evbus_subscribe(bus, "task.*", NULL, on_task, NULL);
-    int rc = evbus_publish(bus, "task.created", "{\"id\":7}");
-    evbus_close(bus, 1000); /* waits until the handler has run */
+    int failed = !sub || evbus_publish(bus, "task.created", "{\"id\":7}") < 0 ||
+                 evbus_flush(bus, 3000) < 0 || /* waits for Redis, if there is one */
+                 evbus_close(bus, 3000) < 0;   /* waits for the handler */
+    if (failed)
+        fprintf(stderr, "%s\n", evbus_last_error());
     evbus_unsubscribe(sub);
     evbus_free(bus);
-    return rc < 0;
+    return failed;
 }

@@ -25,8 +25,7 @@ has log 'ready to accept connections'
 export EVBUS_REDIS_URL="unix://$work/redis"
 evbus sub -v 'task.*' >heard 2>&1 &
 has heard listening
-sed -i 's/evbus_open(NULL)/evbus_default()/' hello.c
-eval "$build" >default
+./hello >default
 has heard '"id":7'
 redis-cli -s "$work/redis" publish evbus:events:task.update '{"progress":50}' >/dev/null
 has heard '"progress":50'
