@@ -1,14 +1,16 @@
 /*
- * ask.c - a responder and an asker. "ask serve" answers until its standard input ends; "ask TEXT"
- * asks it from another process, through the Redis that EVBUS_REDIS_URL names. "ask" alone does both
- * by itself, and needs no Redis.
+ * ask.c - request-reply. The first two forms use the Redis that EVBUS_REDIS_URL names.
+ *
+ *   ask serve      answers requests until its standard input ends
+ *   ask TEXT...    sends each text as a request, and prints the reply
+ *   ask            does both in one process, without Redis
  */
 #include <ctype.h>
 #include <evbus.h>
 #include <stdio.h>
 #include <string.h>
 
-/* Answers text.upper by the same text in capitals, and refuses what is no text. */
+/* Replies to text.upper with the text in capitals, or with an error if it is empty or too long. */
 static int on_request(evbus_sub *sub, evbus_event *request, void *user)
 {
     evbus *bus = user;
@@ -17,7 +19,7 @@ static int on_request(evbus_sub *sub, evbus_event *request, void *user)
     const char *data = evbus_event_data(request, &length);
     (void)sub;
     if (evbus_event_deadline_ms(request) == 0)
-        return 0; /* an event that nobody waits for */
+        return 0; /* a plain event, not a request */
     if (length == 0 || length > sizeof text)
         return evbus_reply_error(bus, request, length ? "too long a text" : "no text");
     for (size_t i = 0; i < length; i++)
@@ -30,12 +32,12 @@ static int on_request(evbus_sub *sub, evbus_event *request, void *user)
     return rc;
 }
 
-/* With the reply, or with why there is none. */
+/* Sends a request, and prints the reply or the error. */
 static int ask(evbus *bus, const char *text)
 {
     evbus_event *request = evbus_event_new("text.upper");
-    evbus_event_set_bytes(request, text, strlen(text));
-    evbus_event *reply = evbus_request(bus, request, 5000);
+    int rc = evbus_event_set_bytes(request, text, strlen(text));
+    evbus_event *reply = rc < 0 ? NULL : evbus_request(bus, request, 5000);
     if (reply)
         printf("%s\n", evbus_event_data(reply, NULL));
     else

@@ -1,7 +1,7 @@
 /*
  * failover.c - Redis Sentinels replace the master, and no event is lost. Run it twice: each process
- * publishes ten numbered events a second, looks whether those of the other one come without a hole,
- * and prints what its bus tells about itself.
+ * publishes ten numbered events a second, checks that none of the other's numbers is missing, and
+ * prints its bus's mode changes and gaps.
  *
  *     export EVBUS_SENTINEL_HOSTS=10.0.0.1,10.0.0.2,10.0.0.3
  *     ./failover & ./failover
@@ -24,7 +24,7 @@ static int on_tick(evbus_sub *sub, evbus_event *event, void *user)
     return 0;
 }
 
-/* evbus.mode: the master is gone, or there again, and why. evbus.gap: what may have been missed. */
+/* evbus.mode reports a lost or restored connection, and evbus.gap events that may be lost. */
 static int on_news(evbus_sub *sub, evbus_event *event, void *user)
 {
     (void)sub, (void)user;

@@ -1,12 +1,14 @@
 /*
- * replay.c - events that were published before this program began. Alone it prints all that the
- * history in Redis has; with a FILE it notes there how far it came, and goes on behind that when it
- * is started again. It ends when nothing has come for a second. EVBUS_REDIS_URL names the Redis.
+ * replay.c - prints the events in the history of the Redis that EVBUS_REDIS_URL names, and exits
+ * after a second without events.
+ *
+ *   replay         starts at the oldest event
+ *   replay FILE    saves its position in FILE, and resumes after that position on the next run
  */
 #include <evbus.h>
 #include <stdio.h>
 
-/* Behind what was noted, or from the oldest event on. */
+/* Starts after the saved position, or at the oldest event if there is none. */
 static void where_to_begin(const char *path, char *option, size_t room)
 {
     char position[64];
@@ -18,11 +20,11 @@ static void where_to_begin(const char *path, char *option, size_t room)
         fclose(file);
 }
 
-/* When the event is handled: if the program ends before it is noted, it comes again. */
+/* Saves the position of a handled event. After a crash before this, the event is repeated. */
 static void note(const char *path, const char *position)
 {
     char fresh[4096];
-    if (!path || !position) /* an event that nobody keeps has none */
+    if (!path || !position) /* an event that is not in the history has no position */
         return;
     snprintf(fresh, sizeof fresh, "%s.new", path);
     FILE *file = fopen(fresh, "w");
@@ -40,7 +42,7 @@ int main(int argc, char **argv)
     evbus *bus = evbus_config_load_env(config, NULL) == 0 ? evbus_open(config) : NULL;
     evbus_queue *queue = evbus_queue_open(bus, "full=lag"); /* bounded, and loses nothing */
     where_to_begin(path, option, sizeof option);
-    evbus_sub *gaps = evbus_queue_subscribe(queue, "evbus.gap", NULL, 0); /* what is gone */
+    evbus_sub *gaps = evbus_queue_subscribe(queue, "evbus.gap", NULL, 0); /* reports lost events */
     evbus_sub *sub = evbus_queue_subscribe(queue, ">", option, 0);
     int rc = gaps && sub && evbus_wait_connected(bus, 5000) == 0 ? 0 : 1;
     if (rc != 0)

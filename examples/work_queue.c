@@ -3,12 +3,12 @@
  *
  *   work_queue work          does jobs until it gets SIGTERM; start as many as you like, one first
  *   work_queue work crash    the same, but dies in the middle of its third job
- *   work_queue submit N      publishes N jobs; the fourth is one that nobody can do
+ *   work_queue submit N      publishes N jobs; the fourth always fails
  *
- * EVBUS_REDIS_URL names the Redis. What a crashed process had in hand goes to the others when
- * EVBUS_GROUP_RECLAIM (60s) is over, one at a time: a job that crashes each process that tries it
- * is given up, and no other one with it. A job may come twice, if its process died between doing it
- * and saying so: do it in a way that bears that (note evbus_event_id() with the effect, say).
+ * EVBUS_REDIS_URL names the Redis. Other workers take over a crashed worker's jobs after
+ * EVBUS_GROUP_RECLAIM (60s). A job that crashes every worker becomes a dead letter. A job is
+ * redelivered if its worker dies before acknowledging it, so the handler must be idempotent: for
+ * example, store evbus_event_id() with the result, and skip known ids.
  */
 #include <evbus.h>
 #include <signal.h>
