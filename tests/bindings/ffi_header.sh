@@ -4,6 +4,7 @@ set -u
 B=${B:-build}
 header=$B/evbus-ffi.h
 . tests/harness/check.sh
+. tests/harness/markdown.sh
 
 declared() { grep -v '^ \*' include/evbus.h | grep -oE '\bevbus_[a-z0-9_]+\(' | grep -v '_fn($' | LC_ALL=C sort -u | tr -d '('; }
 
@@ -34,7 +35,14 @@ END
 
 by_bindgen() { bindgen "$header" | sed -nE 's/.*pub fn (evbus_[a-z0-9_]+)\(.*/\1/p; s/.*pub fn (evbus_[a-z0-9_]+)$/\1/p' | LC_ALL=C sort | diff - <(declared); }
 
+minimal_program() {
+    local page=man/evbus_languages.7.md said
+    said=$(fenced "$page" lua | env -i PATH="$PATH" LD_LIBRARY_PATH="$B" luajit - "$header") &&
+        [ -n "$said" ] && diff <(fenced "$page" text) - <<<"$said"
+}
+
 check 'LuaJIT reads evbus-ffi.h' by_luajit
 check 'cffi reads evbus-ffi.h' by_cffi
 check 'bindgen reads evbus-ffi.h' by_bindgen
+check 'the minimal program of evbus_languages(7)' minimal_program
 summary
