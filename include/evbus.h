@@ -11,10 +11,10 @@
  *    long as its object. A `char *` result must be released with evbus_string_free().
  *  - Handles are valid until the caller releases them, even if the bus was closed or freed before.
  *  - Any function may be called from any thread and any handler. Functions that wait take
- *    `timeout_ms` (-1: no limit; 0: do not wait, but evbus_request() needs a timeout above 0). On
- *    the bus's own loop they cannot wait and fail with EVBUS_EDEADLK; use their `_async` forms
- *    there. Inside a handler, closing and unsubscribing only start; evbus_sub_on_free() reports
- *    the end of a subscription.
+ *    `timeout_ms` (-1: no limit; 0: do not wait, which evbus_request() refuses). On the bus's own
+ *    loop they fail with EVBUS_EDEADLK; use their `_async` forms there, and system events in place
+ *    of evbus_wait_connected() and evbus_sub_wait(). Inside a handler, closing and unsubscribing
+ *    only start; evbus_sub_on_free() reports the end of a subscription.
  *  - Options are one string of "key=value" pairs, or NULL for the defaults. Values with spaces are
  *    quoted as in SQL ('it''s'); use evbus_quote() for text from outside. Unknown keys and bad
  *    values fail with EVBUS_EINVAL.

@@ -106,8 +106,8 @@ X(CHANNEL_PREFIX, "channel.prefix", TEXT, NULL, 0, 255, "<key.prefix>events:", f
   "prefix of channel names, followed by the event type; empty: the type alone")
 X(WIRE_FORMAT, "wire.format", BY_TYPE, "evbus|cloudevents|zkp|zazzle|rishi|aiponge", 0, 4096,
   "evbus", false, "",
-  "format of published messages; zkp, zazzle, rishi and aiponge match four existing systems, and "
-  "also set key.prefix and channel.prefix")
+  "format of published messages; zkp, zazzle, rishi and aiponge are presets of the wire settings "
+  "and prefixes, listed in evbus_migration(7)")
 X(WIRE_TIME, "wire.time", BY_TYPE, "rfc3339|unix|unix-ms|unix-float", 0, 4096, "rfc3339", false, "",
   "timestamp format; unix: whole seconds")
 X(WIRE_DATA, "wire.data", BY_TYPE, "data|payload|metadata", 0, 4096, "data", false, "",
@@ -214,11 +214,11 @@ X(RECOVERY_MAX_TIME, "recovery.max.time", DURATION, NULL, 1, 86400000, "60s", fa
   "maximum duration of a recovery")
 
 X(QUEUE_SIZE, "queue.size", INT, NULL, 1, 100000000, "1000", false, "",
-  "maximum number of queued events; while it is unset, the limit is 100000, and the default "
-  "applies only to what groups, durable subscriptions and leaders prefetch")
+  "maximum number of queued events. Unset, it is 100000, but 1000 for groups, durable "
+  "subscriptions and leaders, which only prefetch. Any value that you set, even 1000, limits both")
 X(QUEUE_BYTES, "queue.bytes", SIZE, NULL, 1, 1099511627776, "4MiB", false, "",
-  "maximum memory for queued events; while it is unset, the limit is 64MiB, and the default "
-  "applies only to what groups, durable subscriptions and leaders prefetch")
+  "maximum memory for queued events. Unset, it is 64MiB, but 4MiB for groups, durable "
+  "subscriptions and leaders, which only prefetch. Any value that you set, even 4MiB, limits both")
 X(QUEUE_FULL, "queue.full", CHOICE, "drop-oldest|drop-newest|lag", 0, 0, "lag", false, "",
   "overflow policy; lag: events from other processes are read from the history later, or without "
   "history as drop-oldest")
@@ -254,7 +254,7 @@ X(HEALTH_REQUIRE_REDIS, "health.require.redis", BOOL, NULL, 0, 0, "no", false, "
 X(CLOSE_TIMEOUT, "close.timeout", DURATION, NULL, 0, 3600000, "5s", false, "",
   "time limit for closing the bus of evbus_default() at process exit")
 X(LOG_LEVEL, "log.level", CHOICE, "none|error|warning|info|debug", 0, 0, "warning", false,
-  "LOG_LEVEL", "minimum level that is logged")
+  "LOG_LEVEL", "minimum level that is logged; the log also needs log.stderr or evbus_set_log()")
 X(LOG_STDERR, "log.stderr", BOOL, NULL, 0, 0, "no", false, "",
   "log to standard error unless the program calls evbus_set_log(). Without that call and any "
   "log.* setting, only events that a default policy drops are reported there")
