@@ -3,6 +3,7 @@
 #include "base/alloc.h"
 #include "base/clock.h"
 #include "base/pool.h"
+#include "base/way.h"
 #include "config/config.h"
 
 void evb_fifo_init(struct evb_fifo *fifo, int64_t max_events, int64_t max_bytes, int full,
@@ -63,7 +64,7 @@ static bool push_fitting(struct evb_fifo *fifo, struct evb_fifo_item item, int64
     return chunk != NULL;
 }
 
-int evb_fifo_push(struct evb_fifo *fifo, struct evb_fifo_item item)
+static EVB_NOINLINE int push_slowly(struct evb_fifo *fifo, struct evb_fifo_item item)
 {
     int64_t size = item.event->size;
     int dropped = 0;
@@ -79,6 +80,16 @@ int evb_fifo_push(struct evb_fifo *fifo, struct evb_fifo_item item)
     }
     fifo->dropped += dropped;
     return dropped;
+}
+
+int evb_fifo_push(struct evb_fifo *fifo, struct evb_fifo_item item)
+{
+    struct evb_chunk *chunk = fifo->newest;
+    int64_t size = item.event->size;
+    if (!chunk || chunk->end == EVB_CHUNK_ITEMS || !evb_fifo_fits(fifo, size))
+        return push_slowly(fifo, item);
+    append(fifo, chunk, item, size);
+    return 0;
 }
 
 int evb_fifo_append(struct evb_fifo *fifo, struct evb_fifo_item item)

@@ -469,7 +469,7 @@ static int backlog_push(evbus_sub *sub, evbus_event *event)
     return 1;
 }
 
-static int backlog_append(evbus_sub *sub, evbus_event *event)
+static EVB_NOINLINE int backlog_append(evbus_sub *sub, evbus_event *event)
 {
     if (!evb_sub_backlog(sub))
         return backlog_push(sub, event);
@@ -489,7 +489,7 @@ static bool push(evbus_sub *sub, evbus_event *event, unsigned how)
     if (how & EVB_MAY_LAG && !has_room(sub, event, how, &edge))
         return refuse(sub, event, edge);
     int dropped = evb_sub_admits(sub, how) ? backlog_append(sub, event) : backlog_push(sub, event);
-    bool again = comes_again(how, fits, &dropped);
+    bool again = __builtin_expect(dropped, 0) && comes_again(how, fits, &dropped);
     edge = dropped && became_slow(sub, dropped, how);
     slow_down(sub, how);
     bool schedule = sub->backlog && !sub->scheduled;
@@ -665,7 +665,7 @@ static bool push_alone(evbus_sub *sub, evbus_event *event)
 
 /* As many workers as have something to do are asked for, at most all: each takes one event after
  * the other until none is left whose key is free. As evb_sub_put(). */
-static bool push_lane(evbus_sub *sub, evbus_event *event, unsigned how)
+static EVB_NOINLINE bool push_lane(evbus_sub *sub, evbus_event *event, unsigned how)
 {
     uint64_t key = evb_lanes_key(sub->lanes, event);
     int64_t size = event->size;
@@ -680,7 +680,7 @@ static bool push_lane(evbus_sub *sub, evbus_event *event, unsigned how)
     } else {
         dropped = evb_lanes_push(sub->lanes, event, key, &ready);
     }
-    bool again = comes_again(how, fits, &dropped);
+    bool again = __builtin_expect(dropped, 0) && comes_again(how, fits, &dropped);
     edge = dropped && became_slow(sub, dropped, how);
     bool more = recruit(sub->lanes, ready);
     pthread_mutex_unlock(&sub->lock);
