@@ -4,9 +4,9 @@
 # forgotten. Needs root, and the packages systemd-container and redis-server.
 set -euE
 
-commands() { # commands HEADING: those of README.md below it, and without one those at the beginning
+commands() { # commands HEADING: the blocks without a language in that section of README.md; "": its beginning
     awk -v heading="## $1" 'BEGIN { on = heading == "## " } /^## / { on = $0 == heading }
-        /^```/ { code = !code; next } on && code' examples/deploy/README.md
+        /^```/ { inside = !inside; code = inside && $0 == "```"; next } on && code' examples/deploy/README.md
 }
 
 sudo() { "$@"; }
