@@ -1,8 +1,8 @@
 /* last_resort.c - a write to standard error that cannot harm the host. Any thread. */
 #include "base/last_resort.h"
 #include "base/list.h"
+#include "base/platform_fd.h"
 #include <errno.h>
-#include <fcntl.h>
 #include <poll.h>
 #include <pthread.h>
 #include <signal.h>
@@ -44,7 +44,7 @@ static void write_at_once(int fd, const char *text, size_t length)
         return;
     }
     bool reopens = S_ISFIFO(loaded.st_mode) || isatty(fd);
-    int own = reopens ? open("/proc/self/fd/2", O_WRONLY | O_NONBLOCK | O_NOCTTY | O_CLOEXEC) : -1;
+    int own = reopens ? evb_fd_reopen_nonblocking(fd) : -1;
     (void)!write(own >= 0 && is_same_file(own) ? own : fd, text, length);
     if (own >= 0)
         close(own);

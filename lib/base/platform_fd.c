@@ -1,5 +1,6 @@
 /* platform_fd.c - descriptors on Linux, macOS and FreeBSD. Any thread. */
 #include "base/platform_fd.h"
+#include <fcntl.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
 #include <stdio.h>
@@ -14,6 +15,18 @@ void evb_fd_acknowledge_quickly(int fd)
     setsockopt(fd, IPPROTO_TCP, TCP_QUICKACK, &one, sizeof one);
 #else
     (void)fd;
+#endif
+}
+
+int evb_fd_reopen_nonblocking(int fd)
+{
+#if EVB_LINUX
+    char path[32];
+    snprintf(path, sizeof path, "/proc/self/fd/%d", fd);
+    return open(path, O_WRONLY | O_NONBLOCK | O_NOCTTY | O_CLOEXEC);
+#else
+    (void)fd;
+    return -1;
 #endif
 }
 

@@ -243,12 +243,6 @@ void evb_sub_count_outcome(evbus_sub *sub, enum evb_answer outcome)
     }
 }
 
-int64_t evb_sub_handled(const evbus_sub *sub)
-{
-    return sub->source == EVB_SOURCE_GROUP ? atomic_load(&sub->extra->acked)
-                                           : evbus_sub_stat(sub, "delivered");
-}
-
 /* `rc` is not 0. A group counts a job when it ends, which need not be when its handler returns. */
 static EVB_NOINLINE void count_failed(evbus_sub *sub, int rc)
 {

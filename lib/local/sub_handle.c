@@ -1,4 +1,4 @@
-/* sub_handle.c - the public calls that need only a subscription's handle. Any thread. */
+/* sub_handle.c - a subscription's statistics, and its free function. Any thread. */
 #include "base/err.h"
 #include "base/fork.h"
 #include "local/sub.h"
@@ -62,4 +62,10 @@ int64_t evbus_sub_stat(const evbus_sub *sub, const char *name)
                                             : -1;
     pthread_mutex_unlock(lock);
     return value;
+}
+
+int64_t evb_sub_handled(const evbus_sub *sub)
+{
+    return sub->source == EVB_SOURCE_GROUP ? atomic_load(&sub->extra->acked)
+                                           : evbus_sub_stat(sub, "delivered");
 }
