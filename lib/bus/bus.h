@@ -128,6 +128,7 @@ struct evbus {
     bool left_out;                     /* there was no memory for one of them */
     struct evb_node waiters;           /* operations that wait for the connection */
     struct evb_node closers;           /* and for the end of closing */
+    struct evb_node deferred;          /* and for the first connection attempt */
     struct evb_closing closing;
     int64_t untold_from_us, untold_to_us; /* gaps for which there was no memory; 0: none */
     bool warned_of_eviction;

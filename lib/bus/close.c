@@ -87,6 +87,9 @@ static void finish(struct evbus *bus)
     if (atomic_load(&bus->state) == EVB_BUS_CLOSED)
         return;
     atomic_store(&bus->flights.closing, true);
+    if (!evb_list_empty(&bus->deferred))
+        evb_op_end_all(&bus->deferred,
+                       evb_fail(EVBUS_ECLOSED, "the bus was closed before it had connected"));
     close_features(bus, EVB_CLOSE_FAIL); /* the bus is what they lack, not the link */
     evb_outbox_save_window(&bus->partition->redis.outbox);
     EVB_PARTITIONS(bus, part) {

@@ -109,6 +109,10 @@ static void on_redis_state(enum evb_redis_state from, enum evb_redis_state to, c
             set_mode(bus, bus->redis_only ? EVBUS_MODE_REDIS_ONLY : EVBUS_MODE_HYBRID, why);
         on_link_up(part);
     }
+    if (to == EVB_REDIS_READY || to == EVB_REDIS_BACKOFF) {
+        part->has_tried = true;
+        evb_op_start_deferred(bus);
+    }
 }
 
 /* `refusal` NULL: Redis confirmed it. */
@@ -506,6 +510,7 @@ static evbus *open_bus(struct event_base *base, const evbus_config *config)
     evb_list_init(&bus->queues);
     evb_list_init(&bus->waiters);
     evb_list_init(&bus->closers);
+    evb_list_init(&bus->deferred);
     evb_metrics_init(&bus->metrics);
     if (read_settings(bus, config) != 0 ||
         evb_registry_init(&bus->registry, bus->wants_redis, evb_interest_changed, bus) != 0)

@@ -6,10 +6,25 @@
 #include <errno.h>
 #include <stdio.h>
 
+#define STILL_CONNECTING "Redis is unreachable so far: the first connection attempt has not ended"
+
+static bool is_first_attempt(const struct evbus *bus)
+{
+    bool first = false;
+    EVB_PARTITIONS(bus, part)
+        first = first || !part->has_tried;
+    return first && atomic_load(&bus->state) != EVB_BUS_CLOSED;
+}
+
 static void start_job(struct evb_job *job)
 {
     struct evb_op *op = evb_container(job, struct evb_op, job);
-    op->type->start(op);
+    if (op->needs_redis && is_first_attempt(op->bus)) {
+        evb_list_push(&op->bus->deferred, &op->node);
+        atomic_store(&op->deferred, true);
+    } else {
+        op->type->start(op);
+    }
 }
 
 void *evb_op_new(struct evbus *bus, const struct evb_op_type *type, size_t size)
@@ -85,6 +100,10 @@ static void time_out(struct evb_caller *caller)
 {
     const char *failure = atomic_load(&caller->op->failure);
     caller->result = failure ? EVBUS_EREMOTE : EVBUS_ETIMEDOUT;
+    if (atomic_exchange(&caller->op->deferred, false)) { /* it will never start */
+        failure = STILL_CONNECTING;
+        caller->result = EVBUS_EAWAY;
+    }
     if (failure)
         snprintf(caller->message, sizeof caller->message, "%s", failure);
 }
@@ -120,6 +139,18 @@ void evb_caller_fini(struct evb_caller *caller)
 }
 
 /* ---- the loop ---- */
+
+void evb_op_start_deferred(struct evbus *bus)
+{
+    while (!evb_list_empty(&bus->deferred) && !is_first_attempt(bus)) {
+        struct evb_op *op = evb_container(bus->deferred.next, struct evb_op, node);
+        evb_list_remove(&op->node);
+        if (atomic_exchange(&op->deferred, false))
+            op->type->start(op);
+        else
+            evb_op_end(op, evb_fail(EVBUS_EAWAY, STILL_CONNECTING));
+    }
+}
 
 bool evb_op_is_abandoned(const struct evb_op *op)
 {

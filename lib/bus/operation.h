@@ -46,11 +46,14 @@ struct evb_op { /* the first member of each operation */
     evbus_done_fn done; /* NULL: none */
     void *user;
     bool has_caller;
+    bool needs_redis; /* it starts only when the first connection attempt has ended */
 
     /* atomic: cleared by the result or by the timeout, whichever comes first */
     struct evb_caller *_Atomic caller;
     /* atomic, owned, set once by the loop: a timeout becomes EVBUS_EREMOTE with this message */
     char *_Atomic failure;
+    /* atomic: it waits for that attempt; cleared by its start or the timeout, whichever is first */
+    atomic_bool deferred;
 
     /* loop only */
     struct evb_node node; /* in its owner's list, or unlinked */
@@ -76,6 +79,8 @@ int evb_caller_wait(struct evb_caller *caller, int timeout_ms);
 void evb_caller_fini(struct evb_caller *caller);
 
 /* Loop only. */
+/* Starts the operations that have waited, once each partition has connected or failed to. */
+void evb_op_start_deferred(struct evbus *bus);
 bool evb_op_is_abandoned(const struct evb_op *op); /* its caller has timed out */
 /* Unlinks the operation and delivers the result, once. An error's message must be set. */
 void evb_op_finish(struct evb_op *op, int result, void *value);

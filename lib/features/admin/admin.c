@@ -186,6 +186,7 @@ void *evb_admin_new(struct evbus *bus, size_t size)
     struct evb_admin *call = evb_op_new(bus, &type, size);
     if (!call)
         return NULL;
+    call->op.needs_redis = true;
     call->part = bus->partition;
     if (atomic_fetch_add(&admins_of(bus)->count, 1) < CALLS_MOST)
         return call;

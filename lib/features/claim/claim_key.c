@@ -378,6 +378,7 @@ static struct call *claim_new(struct evbus *bus, const char *key, int64_t ttl_ms
     struct call *call = call_new(bus, EVB_KEY_LEASE_TAKE, key);
     if (!call)
         return NULL;
+    call->op.needs_redis = true;
     call->lease.ttl_ms = ttl_ms ? ttl_ms : evb_config_number(bus->config, EVB_CFG_CLAIM_TTL);
     int rc = atomic_load(&evb_claims_of(bus)->calling) > CALLS_MOST
                  ? evb_fail(EVBUS_EFULL, "%d claims wait for their answers", CALLS_MOST)

@@ -480,6 +480,7 @@ static int choose_sources(struct evb_history *history)
                         no_redis);
     history->in_ring = !no_ring;
     history->asks_both = !no_ring && !no_redis;
+    history->op.needs_redis = !no_redis;
     return 0;
 }
 
