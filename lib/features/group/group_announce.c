@@ -201,14 +201,14 @@ static void call_member(struct evb_group *group)
     struct evb_args args = {0};
     EVB_WORDS(&args.keys, keys[EVB_KEY_GROUPS], name->key, wire->bell);
     if (group->feed)
-        EVB_WORDS(&args.keys, group->feed->line);
+        EVB_WORDS(&args.keys, group->feed->line, keys[EVB_KEY_STATE], group->feed->state);
     EVB_WORDS(&args.values, name->channel, name->group, lifetime, wire->control,
               EVB_NUMBER(beats_ms + 60000), wire->consumer, newest, group->feed ? "pattern" : "",
               group->announce.has_new_loss ? "1" : "0");
     group->announce.has_new_loss = false;
     if (name->epoch[0] && evb_stream_is_on(wire->stream)) { /* a lost group can be refilled */
-        EVB_WORDS(&args.keys, keys[EVB_KEY_STATE],
-                  group->feed ? group->feed->state : keys[EVB_KEY_STREAM]);
+        if (!group->feed)
+            EVB_WORDS(&args.keys, keys[EVB_KEY_STATE], keys[EVB_KEY_STREAM]);
         EVB_WORDS(&args.values, name->epoch);
     }
     group->announce.calls += evb_group_run(group, EVB_SCRIPT_MEMBER, &args, on_announced);

@@ -96,7 +96,7 @@ local function take_unstored()
   local times, position = string.match(unstored or '', '^(%d+ %d+) (%S+)$')
   if not times or times == saved.unstored or lease <= 0 and saved.by ~= me then return nil end
   redis.call('HSET', state, 'unstored', times)
-  return saved.at and saved.by ~= me and is_after(group.at, position) and times
+  return saved.by and saved.by ~= me and is_after(group.at, position) and times
 end
 
 -- Adds this bus to the standbys or removes it. A feeder that resigns notifies the first standby that listens.

@@ -1,7 +1,7 @@
 -- A member's heartbeat: registers its group, creates the group's stream, and reports on it.
 --
--- KEYS   registry, stream, the member's own stream that wakes it; the line (line.lua) of a pattern group; for
---        backfill.lua optionally the history's state, and its stream or the state of a pattern group
+-- KEYS   registry, stream, the member's own stream that wakes it; for a pattern group its line (line.lua), the
+--        history's state and its own state; for another, optionally the history's state and stream (backfill.lua)
 -- ARGV   channel, group, how long it lives without members (ms), channel that notifies publishers, time to live of
 --        the member's own stream (ms), the member's name, the newest entry that it knows of or "" (no
 --        entry is examined), "pattern" or "", 1 if it has reported a loss since its last call; for backfill.lua the
@@ -92,6 +92,8 @@ if known_epoch then
   if not existed and not created.err then begin_backfill() end
   has_more = continue_backfill()
 end
+-- A new pattern group starts here, and not at the first call of feed.lua: the member's own events may precede that.
+if line and not existed then redis.pcall('HSETNX', KEYS[6], 'at', redis.pcall('HGET', KEYS[5], 'last') or '0-0') end
 local is_first_call = not redis.pcall('XGROUP', 'CREATE', bell, 'evbus', '$', 'MKSTREAM').err
 redis.call('PEXPIRE', bell, bell_ttl)
 persist(stream)
