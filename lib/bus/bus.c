@@ -151,16 +151,14 @@ int evb_bus_may_wait(const struct evbus *bus, const char *call, int timeout_ms)
 
 void evb_bus_warn(struct evbus *bus)
 {
-    const char *refused = evb_config_warning(bus->config, EVB_WARNING_REFUSED);
     if (!evb_log_takes(&bus->log, EVBUS_LOG_WARNING) || atomic_exchange(&bus->warned, true))
         return;
-    if (refused)
-        evb_log(&bus->log, EVBUS_LOG_WARNING, "the environment's settings are ignored: %s",
-                refused);
-    for (int i = EVB_WARNING_REFUSED + 1; i < EVB_WARNING_COUNT; i++) {
+    for (int i = 0; i < EVB_WARNING_COUNT; i++) {
         const char *warning = evb_config_warning(bus->config, (enum evb_cfg_warning)i);
         if (warning)
-            evb_log(&bus->log, EVBUS_LOG_WARNING, "%s", warning);
+            evb_log(&bus->log, EVBUS_LOG_WARNING, "%s%s",
+                    i == EVB_WARNING_REFUSED ? "the environment's settings are ignored: " : "",
+                    warning);
     }
 }
 

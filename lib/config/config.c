@@ -689,36 +689,6 @@ void evbus_config_free(evbus_config *config)
     evb_free(config);
 }
 
-static int set(evbus_config *config, const char *key, const char *value)
-{
-    struct evb_cfg_source source = {EVB_LAYER_CODE, key, "set"};
-    evbus_config *draft;
-    int id;
-
-    if (!config || !key || !value)
-        return evb_fail(EVBUS_EINVAL, "evbus_config_set: %s is NULL",
-                        !config ? "config"
-                        : !key  ? "key"
-                                : "value");
-    id = evb_config_find("", key);
-    if (id < 0)
-        return id;
-    draft = evb_config_copy(config);
-    if (!draft)
-        return EVBUS_ENOMEM;
-    return evb_config_commit(config, draft,
-                             evb_config_assign(draft, (enum evb_cfg)id, &source, value));
-}
-
-int evbus_config_set(evbus_config *config, const char *key, const char *value)
-{
-    int error = set(config, key, value);
-
-    if (error)
-        evb_none(EVB_NO_HANDLE); /* there may be no bus because of it */
-    return error;
-}
-
 int evbus_config_set_password_source(evbus_config *config, evbus_password_fn fn, void *user)
 {
     if (!config) {

@@ -53,6 +53,8 @@ evbus_config *evb_config_copy(const evbus_config *config); /* NULL: all defaults
 const char *evb_config_ignored(const evbus_config *config, int index);
 /* What is no error and yet to be told to whoever opens a bus with these settings. */
 enum evb_cfg_warning {
+    EVB_WARNING_SET,     /* evbus_config_set() has failed */
+    EVB_WARNING_FILE,    /* evbus_config_load_file() has */
     EVB_WARNING_REFUSED, /* the environment was, and its settings are not in effect */
     EVB_WARNING_UNKNOWN, /* variables of EVBUS_ that are no settings */
     EVB_WARNING_SHARED,  /* keys that others' buses may use as well */

@@ -1,5 +1,5 @@
 /*
- * config_load.c - settings from the environment and from files. Called by the user and by
+ * config_load.c - settings from code, the environment and files. Called by the user and by
  * evbus_default(), on their thread. A load is one piece: an error changes nothing.
  */
 #include "base/alloc.h"
@@ -459,11 +459,56 @@ static int load_file(evbus_config *config, const char *path)
                              evb_lines_read(path, "a settings file", FILE_MAX, line_load, &file));
 }
 
+/* Keeps the last error as a warning about the setting or file `name`, until a call with the same
+ * name succeeds. Returns `error`. */
+static int note_result(evbus_config *config, enum evb_cfg_warning which, const char *name,
+                           int error)
+{
+    char shown[EVB_SHOWN], head[EVB_SHOWN + 40];
+    struct evb_buf text = {0};
+    if (error)
+        evb_none(EVB_NO_HANDLE); /* there may be no bus because of it */
+    if (!config || !name)
+        return error;
+    evb_shown(shown, name, strlen(name));
+    snprintf(head, sizeof head, "the %s \"%s\" is ignored: ",
+             which == EVB_WARNING_FILE ? "settings file" : "setting", shown);
+    const char *old = evb_config_warning(config, which);
+    if (old && strncmp(old, head, strlen(head)) != 0)
+        return error; /* the first mistake stays */
+    if (error)
+        evb_buf_printf(&text, "%s%s", head, evbus_last_error());
+    evb_config_warn(config, which, error ? evb_buf_take(&text) : NULL);
+    return error;
+}
+
 int evbus_config_load_file(evbus_config *config, const char *path)
 {
-    int error = load_file(config, path);
+    return note_result(config, EVB_WARNING_FILE, path, load_file(config, path));
+}
 
-    if (error)
-        evb_none(EVB_NO_HANDLE);
-    return error;
+static int set(evbus_config *config, const char *key, const char *value)
+{
+    struct evb_cfg_source source = {EVB_LAYER_CODE, key, "set"};
+    evbus_config *draft;
+    int id;
+
+    if (!config || !key || !value)
+        return evb_fail(EVBUS_EINVAL, "evbus_config_set: %s is NULL",
+                        !config ? "config"
+                        : !key  ? "key"
+                                : "value");
+    id = evb_config_find("", key);
+    if (id < 0)
+        return id;
+    draft = evb_config_copy(config);
+    if (!draft)
+        return EVBUS_ENOMEM;
+    return evb_config_commit(config, draft,
+                             evb_config_assign(draft, (enum evb_cfg)id, &source, value));
+}
+
+int evbus_config_set(evbus_config *config, const char *key, const char *value)
+{
+    return note_result(config, EVB_WARNING_SET, key, set(config, key, value));
 }
