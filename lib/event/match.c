@@ -10,6 +10,7 @@
 
 #define GLOB_MARK   "glob:"
 #define MARK_LENGTH (sizeof GLOB_MARK - 1)
+#define MQTT_HINT   "; for MQTT's a/+/b/#, separate the words with dots and write a.*.b.>"
 
 static bool is_glob(const char *pattern, size_t length)
 {
@@ -31,10 +32,11 @@ static int length_check(const char *what, size_t length)
     return 0;
 }
 
-static int byte_fail(const char *what, const char *text, size_t at)
+static int byte_fail(const char *what, const char *text, size_t at, const char *hint)
 {
-    return evb_fail(EVBUS_EINVAL, "%s: byte 0x%02x at offset %zu is none of A-Z a-z 0-9 . _ - : /",
-                    what, (unsigned char)text[at], at);
+    return evb_fail(EVBUS_EINVAL,
+                    "%s: byte 0x%02x at offset %zu is none of A-Z a-z 0-9 . _ - : /%s", what,
+                    (unsigned char)text[at], at, hint);
 }
 
 /* Byte by byte: 0, or what is wrong. */
@@ -42,7 +44,7 @@ static int type_check_slowly(const char *type, size_t length)
 {
     for (size_t i = 0; i < length; i++) {
         if (!is_type_byte(type[i]))
-            return byte_fail("event type", type, i);
+            return byte_fail("event type", type, i, "");
         if (type[i] == '.' && (i == 0 || type[i - 1] == '.' || i + 1 == length))
             return evb_fail(EVBUS_EINVAL, "event type has an empty word at offset %zu", i);
     }
@@ -107,7 +109,8 @@ static int word_check(const char *pattern, size_t start, size_t end, bool last)
                             "begin with " GLOB_MARK,
                             pattern[i], i, pattern[i] == '>' ? ", the last one" : "");
         if (!is_type_byte(pattern[i]))
-            return byte_fail("pattern", pattern, i);
+            return byte_fail("pattern", pattern, i,
+                             pattern[i] == '+' || pattern[i] == '#' ? MQTT_HINT : "");
     }
     return 0;
 }
