@@ -189,6 +189,8 @@ const char *evbus_config_help(int index);
 /* Opens a bus with a thread of its own. NULL: the default settings, without Redis. Does not wait
  * for Redis and succeeds even if Redis is unreachable. */
 evbus *evbus_open(const evbus_config *config);
+/* The same for a Redis URL and further settings, "bus.name=shop outbox.age=10m" (or NULL). */
+evbus *evbus_open_url(const char *url, const char *settings);
 /* The shared bus of the process, opened from the environment by the first call, closed at exit. */
 evbus *evbus_default(void);
 /* Graceful shutdown: waits until all events are sent and handled, and disconnects. Meanwhile
@@ -348,6 +350,10 @@ const char *evbus_event_attr_name(const evbus_event *event, int index);
  * escapes, all other values as they stand. Valid as long as the event; NULL: no such field, or
  * null. */
 const char *evbus_event_field(const evbus_event *event, const char *path);
+/* Such a field as a number, in any locale. 0; or EVBUS_ENOENT (no such field, or null),
+ * EVBUS_EPARSE (not such a number) or EVBUS_ETOOBIG, and *value is unchanged. */
+int evbus_event_field_int(const evbus_event *event, const char *path, int64_t *value);
+int evbus_event_field_double(const evbus_event *event, const char *path, double *value);
 const char *evbus_event_timestamp(const evbus_event *event); /* RFC 3339, UTC, in milliseconds */
 int64_t evbus_event_time_us(const evbus_event *event);
 int64_t evbus_event_ttl(const evbus_event *event);

@@ -22,6 +22,7 @@
 #include "bus/recover.h"
 #include "bus/restore_outbox.h"
 #include "bus/started.h"
+#include "config/option.h"
 #include <evbus_libevent.h>
 #include <stdio.h>
 #include <string.h>
@@ -545,6 +546,36 @@ fail_early:
 evbus *evbus_open(const evbus_config *config)
 {
     return open_bus(NULL, config);
+}
+
+struct url_settings {
+    evbus_config *config;
+    bool given[EVB_CFG_COUNT];
+};
+
+static int set_once(const char *key, const char *value, void *user)
+{
+    struct url_settings *settings = user;
+    int id = evb_config_find("", key);
+    if (id < 0)
+        return id;
+    if (settings->given[id])
+        return evb_fail(EVBUS_EINVAL, "evbus_open_url: setting %s: is given twice", key);
+    settings->given[id] = true;
+    return evbus_config_set(settings->config, key, value);
+}
+
+evbus *evbus_open_url(const char *url, const char *settings)
+{
+    struct url_settings all = {.config = url ? evbus_config_new() : NULL};
+    evbus *bus = NULL;
+    if (!url)
+        evb_fail(EVBUS_EINVAL, "evbus_open_url: no URL (NULL): pass \"\" for a bus without Redis");
+    if (all.config && set_once("redis.url", url, &all) == 0 &&
+        evb_option_each("evbus_open_url: setting", settings, set_once, &all) == 0)
+        bus = open_bus(NULL, all.config);
+    evbus_config_free(all.config);
+    return bus ? bus : evb_none(EVB_NO_HANDLE);
 }
 
 evbus *evbus_open_on(struct event_base *base, const evbus_config *config)

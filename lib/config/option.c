@@ -463,6 +463,34 @@ int evb_option_parse(const char *what, const char *text, const struct evb_option
     return error;
 }
 
+int evb_option_each(const char *what, const char *text,
+                    int (*fn)(const char *key, const char *value, void *user), void *user)
+{
+    char key[EVB_SHOWN], label[EVB_SHOWN + 80], *value = NULL;
+    int error = 0;
+
+    for (const char *p = text; p && !error;) {
+        while (is_space(*p))
+            p++;
+        size_t length = word_length(p, "='");
+        if (!*p)
+            break;
+        if (p[length] != '=')
+            return evb_fail(EVBUS_EINVAL,
+                            "%s at offset %td has no value; write key=value, and quote a value "
+                            "with spaces as 'a b'",
+                            what, p - text);
+        evb_shown(key, p, length);
+        snprintf(label, sizeof label, "%s %s", what, key);
+        p = value_take(label, p + length + 1, &value);
+        if (!p)
+            return evbus_last_code();
+        error = fn(key, value, user);
+        evb_wipe_free(value);
+    }
+    return error;
+}
+
 int evb_value_read(enum evb_value_kind kind, const char *choices, const char *text, int64_t *out)
 {
     int64_t n;

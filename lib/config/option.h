@@ -30,6 +30,11 @@ struct evb_option { /* one row; a table ends with a NULL name */
  * then no out has changed. `what` begins the sentence: "subscription option". */
 int evb_option_parse(const char *what, const char *text, const struct evb_option *table);
 
+/* The same syntax without a table: calls `fn` for each pair, until one returns an error. Errors
+ * in the syntax quote nothing but keys, because the text may contain secrets. */
+int evb_option_each(const char *what, const char *text,
+                    int (*fn)(const char *key, const char *value, void *user), void *user);
+
 /* One value by its kind. 0, or EVBUS_EINVAL; the sentence is the caller's. */
 int evb_value_read(enum evb_value_kind kind, const char *choices, const char *text, int64_t *out);
 /* The same against a row's bounds too; 0, or EVBUS_EINVAL with a sentence that begins with `label`

@@ -162,6 +162,7 @@ extern "C" {
 
     // bus
     pub fn evbus_open(config: *const evbus_config) -> *mut evbus;
+    pub fn evbus_open_url(url: *const c_char, settings: *const c_char) -> *mut evbus;
     pub fn evbus_default() -> *mut evbus;
     pub fn evbus_close(bus: *mut evbus, timeout_ms: c_int) -> c_int;
     pub fn evbus_close_async(
@@ -292,6 +293,16 @@ extern "C" {
     pub fn evbus_event_attr_count(event: *const evbus_event) -> c_int;
     pub fn evbus_event_attr_name(event: *const evbus_event, index: c_int) -> *const c_char;
     pub fn evbus_event_field(event: *const evbus_event, path: *const c_char) -> *const c_char;
+    pub fn evbus_event_field_int(
+        event: *const evbus_event,
+        path: *const c_char,
+        value: *mut i64,
+    ) -> c_int;
+    pub fn evbus_event_field_double(
+        event: *const evbus_event,
+        path: *const c_char,
+        value: *mut f64,
+    ) -> c_int;
     pub fn evbus_event_timestamp(event: *const evbus_event) -> *const c_char;
     pub fn evbus_event_time_us(event: *const evbus_event) -> i64;
     pub fn evbus_event_ttl(event: *const evbus_event) -> i64;
