@@ -175,8 +175,21 @@ bool evb_recover_is_connected(const struct evbus *bus)
     return connected;
 }
 
+/* The bus's own history.exclude covers types that the subscription receives live. Groups get them
+ * in spite of an outage, or never. */
+static bool expects_unstored(const struct evb_partition *part, const evbus_sub *sub)
+{
+    const char *pattern = sub->entry->pattern;
+    if (!(atomic_load(&sub->scope) & EVB_FROM_REDIS) || sub->extra->feeds_group ||
+        !evb_patterns_may_overlap(part->bus->exclude, pattern))
+        return false;
+    const struct evb_partition *own =
+        evb_partition_of_pattern(part->bus->partition, pattern, strlen(pattern));
+    return !own || own == part;
+}
+
 /* With a history, an outage is not a gap, because stored events are recovered. Unstored events are
- * the exception: a bus that has received any before must assume that it missed some. */
+ * the exception: a bus that has received or expects any must assume that it missed some. */
 void evb_recover_ready(struct evb_partition *part)
 {
     struct evb_redis *redis = &part->redis;
@@ -194,13 +207,15 @@ void evb_recover_ready(struct evb_partition *part)
     }
     bool since_opened = !part->was_ready;
     bool recovers = evb_recovery_knows(&redis->recovery) || since_opened;
+    bool unstored =
+        part->heard_unkept || (from_us && part->bus->exclude[0] && any_sub(part, expects_unstored));
     part->was_ready = true;
     if (from_us && !recovers)
         announce_window(part, from_us, EVB_LOSS_OUTAGE, part->gap_reason);
-    else if (from_us && part->heard_unkept)
+    else if (from_us && unstored)
         announce_window(part, from_us, EVB_LOSS_UNKEPT,
                         "the connection was down, and not all events are stored in the history");
-    if (part->heard_unkept) /* that gap covers them */
+    if (unstored) /* that gap covers them */
         redis->recovery.reader.unstored_ms = redis->stream.facts.unstored.to_ms;
     evb_recovery_place(&redis->recovery, from_us && since_opened ? part->unheard_ms : 0);
     if (!evb_subs_are_deaf(&redis->subs)) /* else the outage lasts until the next connection */

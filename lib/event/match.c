@@ -6,6 +6,7 @@
 #include "base/err.h"
 #include "base/way.h"
 #include <evbus.h>
+#include <stdio.h>
 #include <string.h>
 
 #define GLOB_MARK   "glob:"
@@ -325,6 +326,38 @@ bool evb_patterns_match(const char *list, const char *type, size_t length)
         if (evb_pattern_matches(p, word, type, length))
             return true;
         p += word;
+    }
+    return false;
+}
+
+/* What all types of a pattern begin with: returns the length of that at *head. */
+static size_t literal_head(const char *pattern, const char **head)
+{
+    bool glob = is_glob(pattern, strlen(pattern));
+    *head = pattern + (glob ? MARK_LENGTH : 0);
+    return strcspn(*head, glob ? "*?[\\" : "*>");
+}
+
+static bool may_overlap(const char *a, const char *b)
+{
+    const char *a_head, *b_head;
+    size_t a_length = literal_head(a, &a_head), b_length = literal_head(b, &b_head);
+    if (evb_type_is_system(a_head, a_length) || evb_type_is_system(b_head, b_length))
+        return false;
+    if ((a_head == a && b_head == b) || !a_head[a_length] || !b_head[b_length])
+        return evb_patterns_overlap(a, b);
+    return memcmp(a_head, b_head, a_length < b_length ? a_length : b_length) == 0;
+}
+
+bool evb_patterns_may_overlap(const char *list, const char *pattern)
+{
+    char one[MARK_LENGTH + EVB_TYPE_MAX + 1];
+    for (const char *p = list + strspn(list, " "); *p; p += strspn(p, " ")) {
+        size_t length = strcspn(p, " ");
+        snprintf(one, sizeof one, "%.*s", (int)length, p);
+        if (may_overlap(one, pattern))
+            return true;
+        p += length;
     }
     return false;
 }

@@ -50,6 +50,9 @@ bool evb_patterns_overlap(const char *a, const char *b);
 /* Patterns separated by spaces: 0, or EVBUS_EINVAL with a sentence; does one of them match? */
 int evb_patterns_check(const char *list);
 bool evb_patterns_match(const char *list, const char *type, size_t length);
+/* Whether one of them and `pattern` may match a common type that is not a system event's. With a
+ * glob, true can be wrong, but not false. */
+bool evb_patterns_may_overlap(const char *list, const char *pattern);
 /* Redis's glob (redis.io/commands/psubscribe): ? * [a-z] [^a] backslash. No recursion. */
 bool evb_glob_matches(const char *glob, size_t glob_length, const char *text, size_t length);
 /* Adds a glob that matches exactly `text`. */

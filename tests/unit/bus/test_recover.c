@@ -304,8 +304,10 @@ END_TEST
 /* Its own events that are not kept are no such sign. */
 START_TEST(own_are_not_unkept)
 {
-    connect_here("history.exclude", "a");
-    ck_assert_int_gt(evbus_publish(bus, "a", NULL), 0);
+    connect_here("history.enabled", "yes");
+    evbus_event *event = evbus_event_new("a");
+    ck_assert_int_gt(evbus_publish_event(bus, event, EVBUS_NO_HISTORY), 0);
+    evbus_event_unref(event);
     ck_assert_int_eq(evbus_publish(bus, "end", NULL), EVBUS_SENT_LOCAL | EVBUS_SENT_REDIS);
     char both[] = "a end ";
     await(both);
