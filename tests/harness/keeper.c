@@ -32,7 +32,7 @@ struct keeper {
     long long fence;
     struct {
         bool forgotten; /* at first, another process has loaded all scripts */
-        char *bytes; /* owned; NULL: it is run */
+        char *bytes;    /* owned; NULL: it is run */
         int times, count;
         void (*after)(void *user);
         void *user;
@@ -278,6 +278,7 @@ static void read_on(struct keeper *keeper, FILE *out, char **word)
     }
 }
 
+/* Words from the last key on. */
 static void cursor(struct keeper *keeper, FILE *out, char **word)
 {
     bool leaves = !strcmp(word[4], "leave");
@@ -295,7 +296,7 @@ static void cursor(struct keeper *keeper, FILE *out, char **word)
     put_word(out, "%s", keeper->place_epoch);
 }
 
-/* Words from the first key on: keys, owner, mode, ttl, idle, above, channel, notice, places. */
+/* Words from the second key on: keys, owner, mode, ttl, idle, above, channel, notice, places. */
 static void lease(struct keeper *keeper, FILE *out, char **word, int count)
 {
     bool mine = !strcmp(keeper->leader, word[2]), leaves = !strcmp(word[3], "leave");
@@ -337,9 +338,9 @@ static void run(struct keeper *keeper, FILE *out, int script, char **word, int c
     if (script == KEEPER_APPEND)
         append(keeper, out, word + 3, count - 3);
     else if (script == KEEPER_CURSOR)
-        cursor(keeper, out, word + 3);
+        cursor(keeper, out, word + 4);
     else if (script == KEEPER_LEASE)
-        lease(keeper, out, word + 3, count - 3);
+        lease(keeper, out, word + 4, count - 4);
     else if (script == KEEPER_FENCE)
         fence(keeper, out, word + 3);
     else
@@ -350,16 +351,19 @@ static char *on_eval(char **word, int count, void *user)
 {
     struct keeper *keeper = user;
     int keys = atoi(word[2]);
-    static const int by_keys[] = {KEEPER_CURSOR, KEEPER_READ, KEEPER_FENCE};
     char *reply;
     size_t length;
     if (keys >= 1 && strstr(word[2 + keys], "later:")) /* publish_due.lua: no event is scheduled */
         return strdup("*6\r\n:-1\r\n:0\r\n:0\r\n$0\r\n\r\n$0\r\n\r\n*0\r\n");
+    if (keys == 1) /* record_drops.lua */
+        return strdup(":1\r\n");
     FILE *out = open_memstream(&reply, &length);
-    ck_assert(out && keys >= 1 && keys != 4);
-    int script = strstr(word[3], "leader:") ? KEEPER_LEASE
-                 : keys > 4                 ? KEEPER_APPEND
-                                            : by_keys[keys - 1];
+    ck_assert(out && keys >= 2 && keys != 4);
+    int script = strstr(word[3], "leader:")    ? KEEPER_LEASE
+                 : strstr(word[3], "durable:") ? KEEPER_CURSOR
+                 : keys > 4                    ? KEEPER_APPEND
+                 : keys == 2                   ? KEEPER_READ
+                                               : KEEPER_FENCE;
     note(keeper, script, word, count);
     if (keeper->script[script].bytes) {
         fputs(keeper->script[script].bytes, out);

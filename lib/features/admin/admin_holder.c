@@ -18,6 +18,8 @@ bool evb_holder_ask(struct evb_admin *call, const char *kind, const char *name, 
     evb_words_bytes(&args.keys, key.data, key.length);
     args.keys.encoded.failed |= key.failed;
     evb_buf_fini(&key);
+    if (strcmp(mode, "delete") == 0)
+        EVB_WORDS(&args.keys, evb_redis_key(redis, EVB_KEY_CHECKPOINTS));
     EVB_WORDS(&args.values, mode);
     return evb_redis_run(redis, EVB_SCRIPT_HOLDER, &args, evb_admin_reply, call);
 }

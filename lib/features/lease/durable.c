@@ -144,6 +144,8 @@ static void hold(struct evb_durable *durable, const struct evb_reply *reply)
     durable->until_ms = durable->sent_ms + lease_ms(durable);
     enter(durable, placed ? EVB_DURABLE_HELD : EVB_DURABLE_GRANTED, NULL);
     evb_timer_within(&durable->timer, lease_ms(durable) / 3);
+    if (!placed)
+        evb_replay_note_no_checkpoint(durable->sub, reply->item[1]->text);
     evb_progress_resume(durable->progress, placed ? &saved : NULL);
     if (paused || !placed)
         evb_bus_progress(bus_of(durable));
@@ -193,7 +195,7 @@ static void ask(struct evb_durable *durable, bool leave)
     if (evb_progress_checkpoint(durable->progress, &handled))
         evb_position_write(handled, place);
     struct evb_args args = {0};
-    EVB_WORDS(&args.keys, durable->key);
+    EVB_WORDS(&args.keys, durable->key, evb_redis_key(redis, EVB_KEY_CHECKPOINTS));
     EVB_WORDS(&args.values, durable->owner, place,
               place[0] ? evb_redis_stream(redis)->facts.epoch : "", leave ? "leave" : "stay",
               EVB_NUMBER(lease_ms(durable)),

@@ -301,6 +301,8 @@ static void lead(struct evb_leader *leader, const char *text)
     if (!leader->progress)
         return;
     bool paused = leader->progress->state == EVB_PROGRESS_PAUSED;
+    if (text && !known)
+        evb_replay_note_no_checkpoint(leader->member.sub, text);
     evb_progress_resume(leader->progress, known ? &saved : NULL);
     if (paused || (!leader->placed && evb_progress_has_checkpoint(leader->progress)))
         evb_bus_progress(bus_of(leader));

@@ -486,7 +486,8 @@ void evb_lease_question(struct evb_lease *lease, bool leave)
                        : lease->above > 0 && !lease->waited ? "careful"
                                                             : "take";
     struct evb_args args = {0};
-    EVB_WORDS(&args.keys, lease->key, lease->waiting);
+    EVB_WORDS(&args.keys, lease->key, lease->waiting,
+              evb_redis_key(&lease->part->redis, EVB_KEY_CHECKPOINTS));
     EVB_WORDS(&args.values, lease->bus->node, mode, EVB_NUMBER(lease_ttl_ms(lease)),
               EVB_NUMBER(evb_lease_key_ms(evb_redis_stream(&lease->part->redis)->idle_ms)),
               EVB_NUMBER(lease->above), lease->part->inbox, lease->notice);

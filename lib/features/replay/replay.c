@@ -13,6 +13,7 @@
 #include "bus/receive.h"
 #include "features/replay/replay_resumable.h"
 #include "local/follow_up.h"
+#include <stdlib.h>
 #include <string.h>
 
 static struct evbus *bus_of(const struct evb_replay *replay)
@@ -330,11 +331,17 @@ static const struct evb_progress_hooks progress_hooks = {stop_reading, has_bus_e
 
 static void seek(struct evb_replay *replay)
 {
+    static const char evicted[] = "Redis has evicted the checkpoint, so the subscription starts as "
+                                  "a new one: set maxmemory-policy to noeviction";
     struct evb_progress *progress = &replay->progress;
     bool asked = !progress->cursor.known;
     if (asked)
         evb_progress_start(progress,
                            &(struct evb_checkpoint){evb_replay_start_position(replay), ""});
+    if (asked && replay->evicted) /* otherwise it continues from its own position */
+        evb_replay_report_gap(replay, (struct evb_gap){EVB_LOSS_EVICTED, evicted,
+                                                       replay->evicted_ms, 0, -1, NULL});
+    replay->evicted = false;
     if (replay->bookmark && asked)
         evb_resumable_check_start(replay);
     if (progress->checkpoints && (!asked || replay->from.kind == EVB_MOMENT_NOW))
@@ -694,6 +701,17 @@ struct evb_progress *evb_replay_attach_paused(evbus_sub *sub, const struct evb_s
     sub->source = EVB_SOURCE_HISTORY;
     sub->extra->handled = on_handled;
     return &evb_replay_of(sub)->progress;
+}
+
+void evb_replay_note_no_checkpoint(const evbus_sub *sub, const char *text)
+{
+    static const char mark[] = "evicted:";
+    struct evb_replay *replay = evb_replay_of(sub);
+    if (strncmp(text, mark, sizeof mark - 1) != 0)
+        return;
+    int64_t ms = strtoll(text + sizeof mark - 1, NULL, 10);
+    replay->evicted = true;
+    replay->evicted_ms = ms > 0 && ms <= evb_replay_facts(replay)->server_ms ? ms : 0;
 }
 
 struct evb_position evb_replay_position(const evbus_sub *sub)

@@ -27,6 +27,8 @@ struct evb_replay {
     bool discarded;   /* first replay only: the closing bus has discarded an event */
     bool polls;       /* the channel is refused at maxmemory, so the history is polled */
     bool blind;       /* no history to resume from: live events are delivered untracked */
+    bool evicted;     /* Redis has evicted the checkpoint, */
+    int64_t evicted_ms; /* which had reached at least this server time */
     struct evb_progress progress;
     struct evb_reader reader;
     int64_t size, size_most; /* fixed after init: the backlog's limit, and how far it may grow */

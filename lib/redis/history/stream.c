@@ -39,6 +39,7 @@ static const struct {
     [EVB_KEY_LATER_TAKEN] = {"later", ":taken"},
     [EVB_KEY_LATER_MARK] = {"later", ":mark"},
     [EVB_KEY_PARTITIONS] = {"history", ":partitions"},
+    [EVB_KEY_CHECKPOINTS] = {"history", ":checkpoints"},
 };
 
 int evb_stream_init(struct evb_stream *stream, const struct evb_stream_settings *settings,

@@ -78,6 +78,7 @@ enum evb_stream_key {
     EVB_KEY_LATER_TAKEN, /* see publish_due.lua */
     EVB_KEY_LATER_MARK,
     EVB_KEY_PARTITIONS, /* in a Cluster: how many there are */
+    EVB_KEY_CHECKPOINTS, /* see witness.lua */
     EVB_STREAM_KEYS
 };
 

@@ -1,6 +1,6 @@
 -- Reads the key of a durable subscription (save_checkpoint.lua) or a leader (lead.lua), or deletes the former.
 --
--- KEYS   the key
+-- KEYS   the key; for "delete" also the hash of witness.lua
 -- ARGV   "read", "list" or "delete"
 -- reply  {} if there is no such key; or {now (ms), time unused (ms), owner or "" (its lease has ended),
 --        fencing token or 0, {pattern or "", "position epoch" or ""}...}
@@ -17,9 +17,11 @@ repeat
   for i = 1, #page[2], 2 do known[page[2][i]] = page[2][i + 1] end
   cursor = page[1]
 until cursor == '0'
-if not next(known) then return {} end
 
 local owner = (tonumber(known['until'] or '') or 0) > now and known.owner or ''
+if ARGV[1] == 'delete' and owner == '' then redis.pcall('HDEL', KEYS[2], key) end
+if not next(known) then return {} end
+
 local unused, is_listed = time_unused(key, known.lifetime)
 if ARGV[1] == 'list' and not is_listed then return {} end
 local reply = {now, unused, owner, tonumber(known.fence or '') or 0}

@@ -1,12 +1,13 @@
 -- The lease on a leader's name, and the checkpoints that belong to its holder.
 --
--- KEYS   the lease, the channels of the candidates that wait for its end
+-- KEYS   the lease, the channels of the candidates that wait for its end, the hash of witness.lua
 -- ARGV   the caller, "stay" (it holds the lease, as far as it knows), "take", "careful" (takes a lease that was there
 --        before, no new one), "look" (takes none) or "leave", lease (ms), how long the key is listed (ms), the
 --        highest token that the caller has seen, its channel, what candidates receive when the holder leaves,
 --        {name of a checkpoint, its new value or "" (unchanged)}...
 -- reply  {1 (still the holder) or 2 (the new holder), fencing token, how long ago the previous holder renewed it
---        (ms; 0: unknown), checkpoints...}, and for a new holder the result of eviction.lua;
+--        (ms; 0: unknown), checkpoints (if missing, see witness.lua)...}, and for a new holder the result of
+--        eviction.lua;
 --        or {0, the holder or "", its token, ms to wait}
 --
 -- The token outlives the lease, so that it keeps increasing. After a flush, it is rebuilt from the clock and the
@@ -18,6 +19,7 @@
 --@include lease/includes/lifetime.lua
 --@include includes/permitted.lua
 --@include includes/eviction.lua
+--@include lease/includes/witness.lua
 local lease, candidates = KEYS[1], KEYS[2]
 local me, mode, length, key_ttl = ARGV[1], ARGV[2], tonumber(ARGV[3]), ARGV[4]
 local seen_token, my_channel, farewell = tonumber(ARGV[5]), ARGV[6], ARGV[7]
@@ -68,19 +70,25 @@ local function hold_or_release()
     redis.call('HSET', lease, 'owner', me, 'until', whole(now + length), 'fence', whole(token), 'renewed', whole(now))
   end
   local reply = {continues and 1 or 2, token, continues and 0 or renewed_ago}
+  local is_change, oldest = not continues or mode == 'leave', nil
   for i = 8, #ARGV, 2 do
     local field, checkpoint = 'place:' .. ARGV[i], continues and ARGV[i + 1] ~= '' and ARGV[i + 1]
-    if checkpoint then redis.call('HSET', lease, field, checkpoint) end
+    if checkpoint and redis.call('HSET', lease, field, checkpoint) == 1 then is_change = true end
     checkpoint = checkpoint or redis.call('HGET', lease, field)
     local was_passed_on = not continues and checkpoint == redis.call('HGET', lease, 'inherited:' .. ARGV[i])
     if (not checkpoint or was_passed_on) and existed and mode ~= 'leave' then
       --@include lease/includes/inherit.lua
       checkpoint = inherit(ARGV[i], checkpoint) or checkpoint
     end
-    reply[#reply + 1] = checkpoint or ''
+    if checkpoint and (not oldest or checkpoint < oldest) then oldest = checkpoint end
+    reply[#reply + 1] = checkpoint or not existed and missing_checkpoint(lease) or ''
   end
   renew_key(lease, key_ttl)
-  if not continues then reply[#reply + 1] = evicting_policy() end
+  if is_change then
+    local policy = evicting_policy()
+    if oldest then add_witness(lease, oldest, key_ttl, policy) end
+    if not continues then reply[#reply + 1] = policy or nil end
+  end
   return reply
 end
 

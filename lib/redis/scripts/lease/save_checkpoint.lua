@@ -1,9 +1,9 @@
 -- Saves and reads the checkpoint of a durable subscription, and takes, renews or releases its lease.
 --
--- KEYS   the subscription's hash
+-- KEYS   the subscription's hash, the hash of witness.lua
 -- ARGV   owner, checkpoint or "" (unchanged), its epoch, "stay" or "leave", lease (ms), how long the key is listed
 --        (ms), the pattern (only control_lease.lua reads it)
--- reply  {1, checkpoint or "", epoch or ""}, and for a new owner the result of eviction.lua;
+-- reply  {1, checkpoint or the result of witness.lua, epoch or ""}, and for a new owner the result of eviction.lua;
 --        or {0, owner, ms left} if another owner has the lease
 --
 -- The field `length` includes the `until` that it belongs to, because older processes renew without updating it.
@@ -13,6 +13,7 @@
 --@include lease/includes/lifetime.lua
 --@include includes/permitted.lua
 --@include includes/eviction.lua
+--@include lease/includes/witness.lua
 local key, owner, place, epoch = KEYS[1], ARGV[1], ARGV[2], ARGV[3]
 local function lease(holder, length)
   local ends = whole(now + length)
@@ -42,4 +43,9 @@ else
   lease(owner, ARGV[5])
 end
 renew_key(key, ARGV[6])
-return {1, place, epoch, known[1] ~= owner and evicting_policy() or nil}
+local is_new_owner, policy = known[1] ~= owner, nil
+if is_new_owner or ARGV[4] == 'leave' or place ~= '' and not known[4] then
+  policy = evicting_policy()
+  if place ~= '' then add_witness(key, place, ARGV[6], policy) end
+end
+return {1, place ~= '' and place or missing_checkpoint(key), epoch, is_new_owner and policy or nil}

@@ -106,7 +106,8 @@ START_TEST(keeps_its_place)
     await(third);
     expect("t1 t2 t3 ");
     await_said(at_3);
-    snprintf(owner, sizeof owner, " 1 evbus:durable:{0}:d %s-", evbus_node(bus));
+    snprintf(owner, sizeof owner, " 2 evbus:durable:{0}:d evbus:history:{0}:checkpoints %s-",
+             evbus_node(bus));
     await_said(owner);
     ck_assert_int_eq(evbus_sub_wait(sub, 0), 0);
 }

@@ -149,12 +149,12 @@ END_TEST
 
 START_TEST(takes_and_renews)
 {
-    char words[200];
+    char words[240];
     hold();
     ck_assert_int_eq(evbus_sub_wait(sub, 0), EVBUS_ETIMEDOUT);
     snprintf(words, sizeof words,
-             " 2 evbus:leader:{0}:c evbus:leader-waiting:{0}:c %s take 1000 604800000 0 "
-             "evbus:inbox:%s lease c t ",
+             " 3 evbus:leader:{0}:c evbus:leader-waiting:{0}:c evbus:history:{0}:checkpoints "
+             "%s take 1000 604800000 0 evbus:inbox:%s lease c t ",
              evbus_node(bus), evbus_node(bus));
     await_said(words);
     await_answer(0); /* not before Redis knows where it begins */

@@ -9,8 +9,8 @@ enum { DAY_MS = 86400000 };
 
 /* "a" asks for 60 s, with one place. */
 #define LEASE(owner, mode, above, place)                                                           \
-    run(EVB_SCRIPT_LEADER, "2", "lease", "waiting", owner, mode, "60000", "86400000", above,       \
-        "inbox:" owner, "gone", "t.*", place, NULL)
+    run(EVB_SCRIPT_LEADER, "3", "lease", "waiting", "witnesses", owner, mode, "60000", "86400000", \
+        above, "inbox:" owner, "gone", "t.*", place, NULL)
 
 static int64_t server_ms(void)
 {
@@ -182,8 +182,8 @@ START_TEST(rollback_raises_the_token)
     LEASE("a", "take", "0", "");
     server_command(server, "HSET lease fence 7");
     const char *reply =
-        run(EVB_SCRIPT_LEADER, "2", "lease", "waiting", rollbacks[_i].caller, rollbacks[_i].mode,
-            "60000", "86400000", rollbacks[_i].seen, "inbox", "gone", NULL);
+        run(EVB_SCRIPT_LEADER, "3", "lease", "waiting", "witnesses", rollbacks[_i].caller,
+            rollbacks[_i].mode, "60000", "86400000", rollbacks[_i].seen, "inbox", "gone", NULL);
     ck_assert_msg(!strncmp(reply, rollbacks[_i].reply, strlen(rollbacks[_i].reply)), "%s", reply);
 }
 END_TEST
@@ -222,7 +222,7 @@ START_TEST(leader_of_the_future)
 END_TEST
 
 #define CURSOR(owner, ms)                                                                          \
-    run(EVB_SCRIPT_CURSOR, "1", "place", owner, "", "", "stay", ms, "86400000", NULL)
+    run(EVB_SCRIPT_CURSOR, "2", "place", "witnesses", owner, "", "", "stay", ms, "86400000", NULL)
 
 START_TEST(place_of_the_future)
 {

@@ -518,10 +518,10 @@ END_TEST
 /* ---- names ---- */
 
 #define CURSOR(owner, place, how)                                                                  \
-    run(EVB_SCRIPT_CURSOR, "1", "d", owner, place, "E", how, "60000", "60000", NULL)
+    run(EVB_SCRIPT_CURSOR, "2", "d", "witnesses", owner, place, "E", how, "60000", "60000", NULL)
 #define LEADER(owner, how, place)                                                                  \
-    run(EVB_SCRIPT_LEADER, "2", "name", "waiting", owner, how, "60000", "90000", "0", owner,       \
-        "gone", "job", place, NULL)
+    run(EVB_SCRIPT_LEADER, "3", "name", "waiting", "witnesses", owner, how, "60000", "90000", "0", \
+        owner, "gone", "job", place, NULL)
 
 static void expect_begin(const char *reply, const char *begin)
 {

@@ -1,0 +1,35 @@
+-- Redis can evict a key with checkpoints, which would then look like a new name. So a hash without expiry, which the
+-- volatile-* policies spare, has a field for each such key: "TIME END", the time of an earlier checkpoint and when the
+-- key would have expired. The field "" holds the cursor for removing old fields. All of this is optional.
+--
+-- add_witness(key, checkpoint, listed_ms, policy): `policy` is the result of eviction.lua. Where that rules eviction
+-- out, the key gets no field.
+-- missing_checkpoint(key): what to reply for a checkpoint that does not exist: "evicted:TIME", or "" for a new name.
+--
+--@reads GRACE, KEYS, now, whole
+
+local witnesses = KEYS[#KEYS]
+
+local function time_in(witness)
+  local time, ends = string.match(type(witness) == 'string' and witness or '', '^(%d+) (%d+)$')
+  return time and tonumber(ends) > now and time
+end
+
+local function prune_witnesses()
+  local page = redis.pcall('HSCAN', witnesses, redis.call('HGET', witnesses, '') or '0', 'COUNT', 16)
+  for i = 1, page.err and 0 or #page[2], 2 do
+    if not time_in(page[2][i + 1]) then redis.call('HDEL', witnesses, page[2][i]) end
+  end
+  if not page.err and page[1] ~= '0' then redis.call('HSET', witnesses, '', page[1]) end
+end
+
+local function add_witness(key, checkpoint, listed_ms, policy)
+  if policy == false then return redis.pcall('HDEL', witnesses, key) end
+  local witness = (string.match(checkpoint, '^%d+') or '0') .. ' ' .. whole(now + listed_ms + GRACE)
+  if redis.pcall('HSET', witnesses, key, witness) == 1 then prune_witnesses() end
+end
+
+local function missing_checkpoint(key)
+  local time = time_in(redis.pcall('HGET', witnesses, key))
+  return time and 'evicted:' .. time or ''
+end
