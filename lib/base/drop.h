@@ -46,7 +46,9 @@ struct evb_drop { /* all pointers are borrowed, and may be NULL */
      * (on the publisher's thread). A batch that could not be published has neither. */
     const struct evb_item *item;
     const evbus_event *event;
-    bool history; /* the history was to store it */
+    bool local;       /* `event` was delivered within the process */
+    bool has_input;   /* `event` is a follow-up */
+    const char *type; /* of such a batch */
 
     /* On the way to a handler. */
     const evbus_sub *sub;

@@ -13,7 +13,7 @@
 #include "local/recent.h"
 #include "local/registry.h"
 
-enum { EVB_PARTS_MOST = 16 }; /* features */
+enum { EVB_PARTS_MOST = 20 }; /* features */
 enum {                        /* in this order; close.c has the steps */
        EVB_BUS_OPEN,
        EVB_BUS_CLOSING,  /* only work in progress may use the bus */
@@ -133,8 +133,8 @@ struct evbus {
     int64_t untold_from_us, untold_to_us; /* gaps for which there was no memory; 0: none */
     bool warned_of_eviction;
     struct evb_job exit_job; /* of evb_bus_exit() */
-    int64_t complained_ms; /* when the last bad frame was logged */
-    int64_t complaints;    /* since then */
+    int64_t complained_ms;   /* when the last bad frame was logged */
+    int64_t complaints;      /* since then */
 
     struct evb_backpressure backpressure;
     struct evb_password password;   /* of evbus_set_password(); has its own lock */

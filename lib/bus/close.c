@@ -32,7 +32,7 @@
 enum { REST_MS = 10 };
 enum { INPUTS_MS = 2000 };
 enum { EXIT_MS = 500 }; /* for the loop to report what the end of the process drops */
-enum { LOOK_MS = 20 }; /* the longest pause between two checks of a step */
+enum { LOOK_MS = 20 };  /* the longest pause between two checks of a step */
 /* The wait for queue consumers: with a timeout of -1; with 0, where the caller's limit is unknown;
  * and the part of any other timeout that is left for the later steps. */
 enum { UNLIMITED_MS = 30000, UNKNOWN_MS = 3000, RESERVE_MS = 1000 };

@@ -8,6 +8,7 @@
 #include "base/clock.h"
 #include "base/drop.h"
 #include "base/err.h"
+#include "bus/feature.h"
 #include "config/config.h"
 #include "local/queue.h"
 #include <stdio.h>
@@ -205,6 +206,47 @@ static void add(struct evbus *bus, const struct evb_drop *drop, bool unexpected,
         evb_bus_post(bus, &drops->job); /* a closed bus logs the rest when it is freed */
 }
 
+/* ---- losses that subscribers must learn of ---- */
+
+static void lose(struct evbus *bus, struct evb_text type, int64_t accepted_ms, bool local)
+{
+    EVB_FEATURES(lost, feature)
+        feature->lost(bus, type, accepted_ms, local);
+}
+
+/* A lost follow-up is published again when its input is redelivered. If that input is acknowledged
+ * after an overflow instead, flow_control.c reports the loss. */
+static bool is_final(const struct evb_item *item, enum evb_drop_cause cause)
+{
+    return !item->input || cause == EVB_DROP_REFUSED ||
+           (cause != EVB_DROP_OUTBOX_FULL && !item->awaited);
+}
+
+static void lose_item(struct evbus *bus, const struct evb_item *item, enum evb_drop_cause cause)
+{
+    const struct evb_partition *part =
+        evb_container(item->outbox, struct evb_partition, redis.outbox);
+    struct evb_text type = {item->channel.ptr + part->prefix_length,
+                            item->channel.length - (uint32_t)part->prefix_length};
+    if (!item->has_ttl && !item->direct && is_final(item, cause))
+        lose(bus, type, item->accepted_ms, item->local);
+}
+
+/* Leaves out events whose publisher has allowed for the loss, or is notified of it. */
+static void note_remote_loss(struct evbus *bus, const struct evb_drop *drop)
+{
+    const evbus_event *event = drop->event;
+    if (drop->events == drop->reported || drop->cause == EVB_DROP_OWN_TTL)
+        return;
+    if (drop->item)
+        lose_item(bus, drop->item, drop->cause);
+    else if (event && event->ttl_ms <= 0 && !event->exchange && !drop->has_input)
+        lose(bus, event->type, evb_clock_mono_ms(), drop->local);
+    else if (drop->type)
+        lose(bus, (struct evb_text){drop->type, (uint32_t)strlen(drop->type)},
+             evb_clock_mono_ms() - evb_config_number(bus->config, EVB_CFG_BATCH_INTERVAL), false);
+}
+
 static void on_drop(struct evb_metrics *metrics, const struct evb_drop *drop)
 {
     struct evbus *bus = evb_container(metrics, struct evbus, metrics);
@@ -213,6 +255,7 @@ static void on_drop(struct evb_metrics *metrics, const struct evb_drop *drop)
     int64_t unexpected = is_unexpected(bus, drop) ? drop->events - drop->reported : 0;
     add(bus, drop, true, unexpected);
     add(bus, drop, false, drop->events - unexpected);
+    note_remote_loss(bus, drop);
 }
 
 int evb_drops_open(struct evbus *bus)

@@ -2,6 +2,7 @@
 #include "bus/flow_control.h"
 #include "base/alloc.h"
 #include "base/err.h"
+#include "bus/feature.h"
 #include "config/config.h"
 
 enum { REPORT_EVERY_MS = 1000, CLOSE_STALLED_MS = 2000 };
@@ -19,6 +20,9 @@ static void report(evbus_sub *sub, enum evb_flow_loss loss)
                               "would not help. Raise outbox.events or outbox.bytes"};
     struct evbus *bus = sub->keeper;
     struct evb_flow *flow = sub->extra->flow;
+    EVB_FEATURES(lost, feature)
+        if (loss == EVB_FLOW_TOO_MUCH) /* their types and times are no longer known */
+            feature->lost(bus, (struct evb_text){">", 1}, sub->created_ms, false);
     flow->unreported[loss]++;
     if (!evb_log_due(&flow->reported_ms[loss], REPORT_EVERY_MS))
         return;

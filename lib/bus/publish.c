@@ -287,8 +287,8 @@ static EVB_NOINLINE void drop_at_once(struct evbus *bus, const evbus_event *even
         evb_account_lose(&bus->account, count_silent(publish), EVBUS_EFULL);
     evb_drop(&bus->metrics,
              &(struct evb_drop){publish->away ? EVB_DROP_OUTBOX_OFF : EVB_DROP_OUTBOX_FULL, 1,
-                                .reported = !silent, .event = event,
-                                .history = has_history(bus, event, publish)});
+                                .reported = !silent, .event = event, .local = publish->local,
+                                .has_input = publish->input != NULL});
 }
 
 /* An event that the full outbox drops counts as accepted and evicted. */
@@ -429,6 +429,7 @@ static void drop_follow_up(const struct evbus *bus, const struct evb_publish *pu
 static int post(struct evbus *bus, evbus_event *event, bool local, int flags,
                 struct evb_publish *publish)
 {
+    publish->local = local;
     if (publish->route == EVB_ROUTE_NONE || publish->route == EVB_ROUTE_DROPPED) {
         count_accepted(bus, event, publish);
         if (publish->input)
@@ -452,6 +453,8 @@ static int post(struct evbus *bus, evbus_event *event, bool local, int flags,
         evb_item_free(item);
         return evb_fail_memory();
     }
+    item->local = local;
+    item->has_ttl = event->ttl_ms > 0 || event->exchange;
     item->follow_up = follow_up;
     item->size = publish->size;
     item->silent = count_silent(publish);

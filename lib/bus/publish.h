@@ -40,6 +40,7 @@ struct evb_publish {
     bool reserved; /* a follow-up for which the outbox has made room */
     bool history;  /* the caller allows the history to keep the event */
     bool kept;     /* the history will store the event */
+    bool local;    /* local subscribers also get the event */
     bool later;    /* a scheduled event: Redis holds it until it is due */
     bool away;     /* dropped because Redis is unreachable and outbox.full=off */
     bool has_room; /* publish.wait has found room in the outbox: no limit refuses it */

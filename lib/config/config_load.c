@@ -462,7 +462,7 @@ static int load_file(evbus_config *config, const char *path)
 /* Keeps the last error as a warning about the setting or file `name`, until a call with the same
  * name succeeds. Returns `error`. */
 static int note_result(evbus_config *config, enum evb_cfg_warning which, const char *name,
-                           int error)
+                       int error)
 {
     char shown[EVB_SHOWN], head[EVB_SHOWN + 40];
     struct evb_buf text = {0};
@@ -471,8 +471,9 @@ static int note_result(evbus_config *config, enum evb_cfg_warning which, const c
     if (!config || !name)
         return error;
     evb_shown(shown, name, strlen(name));
-    snprintf(head, sizeof head, "the %s \"%s\" is ignored: ",
-             which == EVB_WARNING_FILE ? "settings file" : "setting", shown);
+    snprintf(head, sizeof head,
+             "the %s \"%s\" is ignored: ", which == EVB_WARNING_FILE ? "settings file" : "setting",
+             shown);
     const char *old = evb_config_warning(config, which);
     if (old && strncmp(old, head, strlen(head)) != 0)
         return error; /* the first mistake stays */

@@ -23,7 +23,9 @@
     ROW(admin)                                                                                     \
     ROW(queue_answer)                                                                              \
     ROW(queue_log)                                                                                 \
-    ROW(http)
+    ROW(http)                                                                                      \
+    ROW(history_drops)                                                                             \
+    ROW(history_gaps)
 
 #define ROW(name) EVB_PART_##name,
 enum evb_part { EVB_FEATURE_TABLE(ROW) EVB_PARTS };

@@ -100,6 +100,9 @@ struct evb_sub_extra { /* what only features need: most subscriptions have none 
     /* With from= and no saved position: how many of the bus's own events it is known to lack; -1:
      * it is not behind. Loop only; may be NULL. */
     int64_t (*unread)(const evbus_sub *sub);
+    /* Loop only: it catches up on the time before its creation, so the drops that publishers have
+     * recorded since this server time concern it (drop_gap.h); 0: it does not. */
+    int64_t drops_since_ms;
     bool feeds_group;           /* loop only: it is the internal reader of a pattern group */
     _Atomic uint64_t replaying; /* bits: partitions whose history it reads for itself now */
     _Atomic int64_t polled;
@@ -162,7 +165,7 @@ struct evbus_sub {
     bool (*take)(evbus_sub *sub, evbus_event *event, unsigned how, struct evb_thread *thread);
     struct evb_node node; /* in its entry; under the registry's lock */
     enum evb_source source;
-    int full; /* EVB_FULL_* */
+    int full;             /* EVB_FULL_* */
     atomic_bool discards; /* it was unsubscribed, and nothing redelivers its backlog */
     _Atomic int64_t failed, dropped;
     evbus_free_fn on_free; /* under lock */
@@ -224,7 +227,7 @@ bool evb_sub_deliver(evbus_sub *sub, evbus_event *event, unsigned how, struct ev
 /* To one after the other; the reference goes to the last. */
 bool evb_sub_deliver_all(evbus_sub *const subs[], size_t count, evbus_event *event, unsigned how,
                          struct evb_thread *thread);
-void evb_sub_end(evbus_sub *sub); /* no handler starts after it */
+void evb_sub_end(evbus_sub *sub);   /* no handler starts after it */
 void evb_sub_leave(evbus_sub *sub); /* the same at the program's request: its backlog is dropped */
 /* Lock held: wakes who waits here. */
 void evb_sub_tell(evbus_sub *sub);

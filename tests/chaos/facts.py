@@ -118,7 +118,7 @@ def may_be_lost(run: Run, event: Event) -> bool:
 
 
 def covers(run: Run, gap: Gap, sub: Subscription, event: Event) -> bool:
-    if gap.pattern not in (None, sub.pattern, event.type):
+    if gap.cause == "dropped" or gap.pattern not in (None, sub.pattern, event.type):  # The former never reached Redis.
         return False
     times = [run.time_of(position) for position in event.positions]
     if not has_history(sub.process):  # It went out between the publish call and the report.

@@ -207,10 +207,13 @@ def rollbacks_are_reported(run: Run) -> Iterator[Finding]:
 def gaps_have_a_cause(run: Run) -> Iterator[Finding]:
     """A gap names something that happened."""
     first_outage = min((begin for begin, _ in run.outages), default=inf)
+    may_drop = any("outbox.events" in process.settings or process.statistics.get("failed_redis")
+                   for process in run.processes.values() if not process.released)
     for process in run.processes.values():
         for gap in process.gaps:
             # "outage" also covers the time before the first connection.
-            possible = {"trimmed": any(run.trims.values()), "rolled-back": first_outage < gap.at, "outage": True}
+            possible = {"trimmed": any(run.trims.values()), "rolled-back": first_outage < gap.at, "outage": True,
+                        "dropped": may_drop}
             if not possible.get(gap.cause):
                 yield Finding(f"{process.name} reported a gap with the cause {gap.cause}", [process])
 

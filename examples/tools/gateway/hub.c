@@ -206,7 +206,8 @@ static void on_gap(struct hub *hub, const evbus_event *event)
     const char *pattern = evbus_event_field(event, "pattern");
     const char *cause = evbus_event_field(event, "cause");
     const char *json = evbus_event_data(event, NULL);
-    bool is_type = cause && (strcmp(cause, "too-large") == 0 || strcmp(cause, "memory") == 0);
+    bool is_type = cause && (strcmp(cause, "too-large") == 0 || strcmp(cause, "memory") == 0 ||
+                             strcmp(cause, "dropped") == 0);
     for (struct client *client = hub->gateway->clients; client; client = client->next) {
         const struct interest *at = client->interests;
         while (at && !concerns(at->topic->source ? at->topic->source : at->topic, pattern, is_type))

@@ -46,9 +46,13 @@ static void on_report(evbus_event *event, int outcome, int error, int64_t receiv
 /* It could not be published: memory ran out, or Redis is away and nothing is kept for it. */
 static void drop(struct evbus *bus, struct evb_batch *batch, uint32_t silent, int rc)
 {
+    struct evb_text members = evb_batch_type(batch);
+    char type[EVB_TYPE_MAX + sizeof EVB_BATCH_SUFFIX];
+    snprintf(type, sizeof type, "%.*s" EVB_BATCH_SUFFIX, (int)members.length, members.ptr);
     evb_drop(&bus->metrics,
              &(struct evb_drop){EVB_DROP_BATCH, batch->count, .reported = batch->count - silent,
-                                .detail = evbus_last_error()});
+                                .detail = evbus_last_error(),
+                                .type = batch->flags & EVBUS_LOCAL_ONLY ? NULL : type});
     evb_account_lose(&bus->account, silent, rc);
     struct evb_thread *thread = evb_callback_enter();
     if (rc == EVBUS_EAWAY)

@@ -15,13 +15,13 @@ struct call { /* evbus_claim() or evbus_release() on its way */
     struct evb_key_lease lease;
     struct evb_lease_route route;
     enum evb_key_lease_verb verb;
-    bool held_before;      /* by this bus, when it was won */
-    bool late;             /* RELEASE: of what was won when nobody waited any more */
-    bool unreachable;      /* the master of its key was, at the last attempt */
-    int64_t until_ms;      /* RELEASE: what it held ends by itself then. CLOCK_BOOTTIME */
-    int64_t give_up_ms;    /* its answer was lost: asked again until then; 0: it was not */
-    int64_t again_ms;      /* an attempt has failed, and the next is due then; 0: none is */
-    const char *name;      /* the key without its prefix */
+    bool held_before;   /* by this bus, when it was won */
+    bool late;          /* RELEASE: of what was won when nobody waited any more */
+    bool unreachable;   /* the master of its key was, at the last attempt */
+    int64_t until_ms;   /* RELEASE: what it held ends by itself then. CLOCK_BOOTTIME */
+    int64_t give_up_ms; /* its answer was lost: asked again until then; 0: it was not */
+    int64_t again_ms;   /* an attempt has failed, and the next is due then; 0: none is */
+    const char *name;   /* the key without its prefix */
     char key[];
 };
 

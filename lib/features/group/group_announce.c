@@ -2,6 +2,7 @@
 #include "features/group/group_announce.h"
 #include "base/clock.h"
 #include "bus/recover.h"
+#include "features/dropped/drop_gap.h"
 #include "features/group/group_conflict.h"
 #include "features/group/group_feed.h"
 #include "features/group/group_pending.h"
@@ -143,6 +144,9 @@ static void stand(struct evb_group *group, const struct evb_reply *reply)
     bool has_unread = waiting < 0 || waiting + item[IN_FLIGHT]->integer > pending;
     if (pending > 0) /* jobs that await a retry are pending, too */
         evb_retry_expect(group, 0);
+    if (!group->announce.stood_us && item[EXISTED]->integer && !evb_list_empty(&group->members))
+        evb_drop_gap_catch_up(group->all->part, evb_member_at(group->members.next)->sub,
+                              (struct evb_position){entry_id(item[DELIVERED]).ms, 1});
     group->announce.stood_us = evb_clock_us();
     memcpy(group->name.epoch, group->all->wire.stream->facts.epoch, sizeof group->name.epoch);
     evb_grouped_add(evb_redis_groups(group->all->redis), group->name.channel, group->name.group);

@@ -11,6 +11,7 @@
 #include "bus/deliver.h"
 #include "bus/metrics_text.h"
 #include "bus/receive.h"
+#include "features/dropped/drop_gap.h"
 #include "features/replay/replay_resumable.h"
 #include "local/follow_up.h"
 #include <stdlib.h>
@@ -339,13 +340,17 @@ static void seek(struct evb_replay *replay)
         evb_progress_start(progress,
                            &(struct evb_checkpoint){evb_replay_start_position(replay), ""});
     if (asked && replay->evicted) /* otherwise it continues from its own position */
-        evb_replay_report_gap(replay, (struct evb_gap){EVB_LOSS_EVICTED, evicted,
-                                                       replay->evicted_ms, 0, -1, NULL});
+        evb_replay_report_gap(
+            replay, (struct evb_gap){EVB_LOSS_EVICTED, evicted, replay->evicted_ms, 0, -1, NULL});
     replay->evicted = false;
     if (replay->bookmark && asked)
         evb_resumable_check_start(replay);
     if (progress->checkpoints && (!asked || replay->from.kind == EVB_MOMENT_NOW))
         evb_replay_check_time(replay);
+    if (replay->planned && !replay->has_sought && (!asked || replay->from.kind != EVB_MOMENT_NOW) &&
+        (progress->checkpoints || !replay->latest))
+        evb_drop_gap_catch_up(replay->part, replay->sub, progress->cursor.at);
+    replay->has_sought = true;
     if (progress->checkpoints && asked)
         evb_bus_progress(bus_of(replay)); /* there is a first checkpoint to save */
     read_on(replay);

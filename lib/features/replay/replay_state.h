@@ -22,12 +22,13 @@ struct evb_replay {
     const struct evb_replay_holder *holder; /* fixed after init; NULL: no checkpoint */
     bool planned;                           /* fixed after init; starts in the history, not live */
     bool lags;                              /* the lag was reported with evb_sub_lag() */
-    bool awaits_time; /* from=AGE: waits for the barrier that gives the server's time */
-    bool starts_live; /* resumable from now without a readable history; not a gap */
-    bool discarded;   /* first replay only: the closing bus has discarded an event */
-    bool polls;       /* the channel is refused at maxmemory, so the history is polled */
-    bool blind;       /* no history to resume from: live events are delivered untracked */
-    bool evicted;     /* Redis has evicted the checkpoint, */
+    bool awaits_time;   /* from=AGE: waits for the barrier that gives the server's time */
+    bool starts_live;   /* resumable from now without a readable history; not a gap */
+    bool discarded;     /* first replay only: the closing bus has discarded an event */
+    bool polls;         /* the channel is refused at maxmemory, so the history is polled */
+    bool blind;         /* no history to resume from: live events are delivered untracked */
+    bool has_sought;    /* it has begun to read the history at least once */
+    bool evicted;       /* Redis has evicted the checkpoint, */
     int64_t evicted_ms; /* which had reached at least this server time */
     struct evb_progress progress;
     struct evb_reader reader;

@@ -51,6 +51,7 @@ enum evb_script {
     EVB_SCRIPT_JOB,      /* group/control_job.lua */
     EVB_SCRIPT_SIZES,    /* group/sum_sizes.lua */
     EVB_SCRIPT_HASTEN,   /* schedule/hasten.lua */
+    EVB_SCRIPT_DROPS,    /* history/record_drops.lua */
     EVB_SCRIPTS
 };
 

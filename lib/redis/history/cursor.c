@@ -28,6 +28,8 @@ static const struct {
                                    "without storing them (see its log)"},
     [EVB_LOSS_OUTAGE] = {"outage", NULL},
     [EVB_LOSS_GROUP] = {"group", NULL},
+    [EVB_LOSS_DROPPED] = {"dropped", "a publisher dropped events before they reached Redis (see "
+                                     "its log)"},
 };
 
 const char *evb_loss_name(enum evb_loss loss)

@@ -28,6 +28,7 @@ enum evb_loss {
     EVB_LOSS_UNKEPT,  /* events were published without being stored */
     EVB_LOSS_OUTAGE,  /* an outage without history */
     EVB_LOSS_GROUP,   /* a group had no member for group.ttl */
+    EVB_LOSS_DROPPED, /* a publisher dropped events before they reached Redis */
     EVB_LOSSES
 };
 

@@ -408,11 +408,11 @@ static struct evb_unstored read_unstored(const char *text)
 }
 
 /* {receivers or text, epoch, last, first or "", length, server's time, begun, gone[, full[,
- * unstored]]} */
+ * unstored[, dropped]]]} */
 static bool read_facts(struct evb_stream_facts *facts, const struct evb_reply *reply)
 {
     struct evb_reply **item = reply->item;
-    if (!evb_reply_fits(reply, "[:+++:::+|:+]") && !evb_reply_fits(reply, "[++++:::+|:+]"))
+    if (!evb_reply_fits(reply, "[:+++:::+|:+:]") && !evb_reply_fits(reply, "[++++:::+|:+:]"))
         return false;
     bool full = reply->count > 8 && item[8]->integer == 1;
     if ((reply->count == 9 && !full) || item[1]->length >= sizeof facts->epoch)
@@ -420,8 +420,10 @@ static bool read_facts(struct evb_stream_facts *facts, const struct evb_reply *r
     memset(facts, 0, sizeof *facts);
     memcpy(facts->epoch, item[1]->text, item[1]->length);
     facts->full = full;
-    if (reply->count == 10)
+    if (reply->count >= 10)
         facts->unstored = read_unstored(item[9]->text);
+    if (reply->count == 11)
+        facts->dropped_ms = item[10]->integer;
     facts->length = item[4]->integer;
     facts->server_ms = item[5]->integer;
     facts->begun = (uint64_t)item[6]->integer;

@@ -57,6 +57,7 @@ struct evb_stream_facts { /* what a fence tells, as of its place among all that 
     int64_t asked_ms; /* monotonic: when it was asked; 0: not known */
     bool full;        /* Redis was at maxmemory */
     struct evb_unstored unstored;
+    int64_t dropped_ms; /* the newest stamp of record_drops.lua; 0: none */
 };
 
 enum evb_stream_key {
@@ -77,7 +78,7 @@ enum evb_stream_key {
     EVB_KEY_LATER_DETAILS,
     EVB_KEY_LATER_TAKEN, /* see publish_due.lua */
     EVB_KEY_LATER_MARK,
-    EVB_KEY_PARTITIONS, /* in a Cluster: how many there are */
+    EVB_KEY_PARTITIONS,  /* in a Cluster: how many there are */
     EVB_KEY_CHECKPOINTS, /* see witness.lua */
     EVB_STREAM_KEYS
 };

@@ -220,6 +220,7 @@ static struct evb_item *copy_with(const struct evb_item *like, const struct evb_
     item->silent = 1;
     item->accepted_ms = like->accepted_ms;
     item->history = like->history;
+    item->local = like->local;
     item->scripted = like->scripted;
     item->kept = like->kept;
     item->sent = like->sent;

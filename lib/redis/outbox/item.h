@@ -63,6 +63,8 @@ struct evb_item {
     int64_t delay_us;    /* 0: none. With one, `due_ms` only identifies the event, */
     int64_t end_boot_us; /* and this is when it is due, on the boot clock */
     bool history;        /* it is to be stored in the history */
+    bool local;          /* it was delivered within the process */
+    bool has_ttl;        /* its publisher allows it to expire */
     bool replaces;       /* it is published now, and removes a scheduled event with its id */
     bool unstored;       /* a scheduled event that is not stored in the history when due */
     bool direct;         /* it is addressed to a single bus */

@@ -190,8 +190,7 @@ static void lose(struct evb_outbox *outbox, const struct evb_item *item, int out
                             .events = events,
                             .reported = silent ? 0 : events,
                             .counted = item->again,
-                            .item = item,
-                            .history = item->history};
+                            .item = item};
     if (drop.cause == EVB_DROP_REFUSED)
         drop.detail = error == EVBUS_ENOMEM ? evbus_strerror(error) : outbox->refusal;
     else if (drop.cause == EVB_DROP_IN_DOUBT && !outbox->may_resend)

@@ -5,8 +5,8 @@
 --        optional age (ms) of the first event that the caller published without storing it
 -- reply  {receivers or why it was refused, epoch, last position, first position or "", length or -1 (no stream),
 --        server's time (ms), entries before this stream was made, position of the newest entry that was trimmed:
---        its time may be that of the next entry}, a ninth item, 1, if Redis is at maxmemory, and a tenth if the
---        state has `unstored`
+--        its time may be that of the next entry}, a ninth item, 1, if Redis is at maxmemory, a tenth if the state
+--        has `unstored`, and an eleventh with the newest stamp in `dropped` (record_drops.lua)
 --
 -- For an observer it writes nothing, and the epoch is "" until another bus has set it. Two more roles change nothing,
 -- and reply 1 or an error: "probe" checks whether the user may keep the history, and "probe-script" only whether it
@@ -69,6 +69,12 @@ local function update_unstored(unstored, last)
   return unstored
 end
 
+local function newest_drop(dropped)
+  local stamp = tonumber(string.match(dropped or '', '^%d+') or '')
+  if not dropped or stamp and stamp >= now - retention and stamp < 1e14 then return stamp end
+  write('HDEL', state, 'dropped')
+end
+
 -- Removes about 100,000 entries at a time. Returns the newest expired entry's position once all are gone. Call it
 -- only if there is such an entry: otherwise Redis searches the whole stream for one.
 local function trim_by_age()
@@ -88,11 +94,12 @@ end
 if role == 'probe' then return probe() end
 local renew_keys = role == 'guest' and select(2, as_guest(key_ttl)) or keep_alive
 local is_full = set_epoch()
-local row = redis.call('HMGET', state, 'epoch', 'last', 'gone', 'oldest', 'scan', 'unstored')
+local row = redis.call('HMGET', state, 'epoch', 'last', 'gone', 'oldest', 'scan', 'unstored', 'dropped')
 local epoch, last, gone, cursor = row[1] or '', newest(row[2]), row[3] or '0-0', row[5] or '0'
 note = row[4]
 if last ~= (row[2] or '0-0') then write('HSET', state, 'last', last) end
-local unstored = update_unstored(row[6], last)
+local dropped = newest_drop(row[7])
+local unstored = update_unstored(row[6], last) or dropped and ''
 local first, length, begun = oldest(number_of(last), read_only)
 if not read_only and first ~= '' and time_of(first) < now - retention then
   gone = trim_by_age() or gone
@@ -104,4 +111,4 @@ if not read_only then prune_latest(cursor, first) end
 renew_keys()
 local receivers = redis.pcall(publish, channel, message)
 return {type(receivers) == 'table' and receivers.err or receivers, epoch, last, first, length, now, begun, gone,
-        is_full and 1 or unstored and 0 or nil, unstored or nil}
+        is_full and 1 or unstored and 0 or nil, unstored or nil, dropped}

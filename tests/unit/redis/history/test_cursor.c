@@ -125,7 +125,7 @@ START_TEST(names)
 {
     static const char *const want[] = {"none",    "trimmed",     "evicted", /* by evb_loss */
                                        "flushed", "rolled-back", "too-large", "limit", "memory",
-                                       "refused", "unkept",      "outage",    "group"};
+                                       "refused", "unkept",      "outage",    "group", "dropped"};
     ck_assert_int_eq((int)EVB_COUNT(want), EVB_LOSSES);
     for (int loss = EVB_LOSS_NONE; loss < EVB_LOSSES; loss++)
         ck_assert_str_eq(evb_loss_name((enum evb_loss)loss), want[loss]);

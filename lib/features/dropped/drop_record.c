@@ -1,0 +1,209 @@
+/*
+ * drop_record.c - records in Redis which types this bus has dropped on their way there
+ * (record_drops.lua), so that subscribers can report a gap (drop_gap.c). Any thread notes a drop;
+ * the loop sends the notes when the bus has the history, at most once a second.
+ */
+#include "base/alloc.h"
+#include "base/clock.h"
+#include "base/err.h"
+#include "features/features.h"
+#include "redis/shard/access.h"
+#include <string.h>
+
+enum { NOTES_MOST = 16, SEND_EVERY_MS = 1000 };
+
+struct note {
+    char pattern[EVB_TYPE_MAX + 1]; /* a type, or what several have in common */
+    size_t length;
+    int64_t first_ms, last_ms; /* monotonic: the first event was accepted; the last was dropped */
+    bool local;                /* all of the events were delivered within the process */
+    bool sent;                 /* the last call covers all of them */
+};
+
+struct notes {                  /* of a partition */
+    struct evb_partition *part; /* fixed after init, borrowed */
+
+    /* under lock (a leaf) */
+    pthread_mutex_t lock;
+    atomic_int count; /* also read without the lock */
+    struct note note[NOTES_MOST];
+
+    /* loop only */
+    bool asked;      /* a call is pending */
+    bool closed;     /* closing has made its one call */
+    int64_t next_ms; /* monotonic: the earliest time for another */
+};
+
+/* An array with an element for each partition; NULL: the bus has no history. */
+static struct notes **notes_of(const struct evbus *bus)
+{
+    return bus->part[EVB_PART_history_drops];
+}
+
+/* ---- noting ---- */
+
+/* The length of the words, with their dots, with which both begin. */
+static size_t common_head(const struct note *note, struct evb_text type)
+{
+    size_t head = 0;
+    for (size_t i = 0; i < note->length && i < type.length && note->pattern[i] == type.ptr[i]; i++)
+        if (type.ptr[i] == '.')
+            head = i + 1;
+    return head;
+}
+
+/* Returns a note that covers the type. If there is no room for a new one, the closest is widened.
+ * Lock held. */
+static struct note *note_for(struct notes *notes, struct evb_text type)
+{
+    struct note *closest = notes->note, *end = notes->note + notes->count;
+    for (struct note *note = notes->note; note < end; note++)
+        if (evb_pattern_matches(note->pattern, note->length, type.ptr, type.length))
+            return note;
+    if (notes->count < NOTES_MOST) {
+        *end = (struct note){.length = type.length, .first_ms = INT64_MAX, .local = true};
+        memcpy(end->pattern, type.ptr, type.length);
+        notes->count++;
+        return end;
+    }
+    for (struct note *note = notes->note; note < end; note++)
+        if (common_head(note, type) > common_head(closest, type))
+            closest = note;
+    closest->length = common_head(closest, type) + 1;
+    memcpy(closest->pattern + closest->length - 1, ">", 2);
+    return closest;
+}
+
+static void add(struct notes *notes, struct evb_text type, int64_t accepted_ms, bool local)
+{
+    pthread_mutex_lock(&notes->lock);
+    bool is_first = notes->count == 0;
+    struct note *note = note_for(notes, type);
+    note->first_ms = accepted_ms < note->first_ms ? accepted_ms : note->first_ms;
+    note->last_ms = evb_clock_mono_ms();
+    note->local = note->local && local;
+    note->sent = false;
+    pthread_mutex_unlock(&notes->lock);
+    if (is_first)
+        evb_bus_progress(notes->part->bus);
+}
+
+static void on_lost(struct evbus *bus, struct evb_text type, int64_t accepted_ms, bool local)
+{
+    struct notes *all = *notes_of(bus);
+    if (!all || type.length > EVB_TYPE_MAX)
+        return;
+    const struct evb_partition *own = evb_partition_of(bus->partition, type.ptr, type.length);
+    EVB_PARTITIONS(bus, part)
+        if (part == own || *type.ptr == '>')
+            add(&all[part->number], type, accepted_ms, local);
+}
+
+/* ---- sending ---- */
+
+static void forget_sent(struct notes *notes)
+{
+    pthread_mutex_lock(&notes->lock);
+    for (int i = notes->count - 1; i >= 0; i--)
+        if (notes->note[i].sent)
+            notes->note[i] = notes->note[--notes->count];
+    pthread_mutex_unlock(&notes->lock);
+}
+
+/* After an error, a later heartbeat sends the notes again. */
+static void on_recorded(const struct evb_reply *reply, void *user)
+{
+    struct notes *notes = user;
+    notes->asked = false;
+    if (evb_reply_fits(reply, ":") && reply->integer == 1)
+        forget_sent(notes);
+    if (!reply)
+        notes->next_ms = 0;
+    if (!evb_bus_is_open(notes->part->bus))
+        evb_bus_close_again(notes->part->bus);
+}
+
+static bool can_send(struct notes *notes)
+{
+    return notes->count > 0 && !notes->asked && evb_partition_is_ready(notes->part) &&
+           evb_redis_has_history(&notes->part->redis);
+}
+
+static void send_notes(struct notes *notes)
+{
+    struct evb_redis *redis = &notes->part->redis;
+    struct evb_args args = {0};
+    EVB_WORDS(&args.keys, evb_redis_key(redis, EVB_KEY_STATE));
+    EVB_WORDS(&args.values, EVB_NUMBER(evb_redis_stream(redis)->set.ttl_ms));
+    pthread_mutex_lock(&notes->lock);
+    int64_t now_ms = evb_clock_mono_ms();
+    for (struct note *note = notes->note; note < notes->note + notes->count; note++) {
+        EVB_WORDS(&args.values, EVB_NUMBER(now_ms - note->first_ms),
+                  EVB_NUMBER(now_ms - note->last_ms), note->local ? notes->part->bus->node : "-",
+                  note->pattern);
+        note->sent = true;
+    }
+    pthread_mutex_unlock(&notes->lock);
+    notes->next_ms = now_ms + SEND_EVERY_MS;
+    notes->asked = evb_redis_run(redis, EVB_SCRIPT_DROPS, &args, on_recorded, notes);
+}
+
+static void look(struct evbus *bus)
+{
+    struct notes *all = *notes_of(bus);
+    for (int i = 0; all && i < bus->partition->count; i++)
+        if (can_send(&all[i]) && evb_clock_mono_ms() >= all[i].next_ms)
+            send_notes(&all[i]);
+}
+
+static void on_link_up(struct evb_partition *part, int64_t away_us)
+{
+    (void)away_us;
+    look(part->bus);
+}
+
+static bool close_notes(struct evbus *bus, enum evb_close_phase phase)
+{
+    struct notes *all = *notes_of(bus);
+    bool done = true;
+    for (int i = 0; all && phase == EVB_CLOSE_SETTLE && i < bus->partition->count; i++) {
+        if (!all[i].closed && can_send(&all[i])) {
+            all[i].closed = true;
+            send_notes(&all[i]);
+        }
+        done = done && !all[i].asked;
+    }
+    return done;
+}
+
+static int open_notes(struct evbus *bus)
+{
+    if (!bus->keeps_history)
+        return 0;
+    struct notes *all = *notes_of(bus) = evb_calloc((size_t)bus->partition->count, sizeof *all);
+    if (!all)
+        return evb_fail_memory();
+    EVB_PARTITIONS(bus, part) {
+        all[part->number].part = part;
+        pthread_mutex_init(&all[part->number].lock, NULL);
+    }
+    return 0;
+}
+
+static void free_notes(struct evbus *bus)
+{
+    struct notes *all = *notes_of(bus);
+    for (int i = 0; all && i < bus->partition->count; i++)
+        pthread_mutex_destroy(&all[i].lock);
+    evb_free(all);
+    *notes_of(bus) = NULL;
+}
+
+const struct evb_feature evb_feature_history_drops = {.state = sizeof(struct notes *),
+                                                      .open = open_notes,
+                                                      .free = free_notes,
+                                                      .link_up = on_link_up,
+                                                      .heartbeat = look,
+                                                      .progress = look,
+                                                      .lost = on_lost,
+                                                      .close = close_notes};

@@ -1,0 +1,430 @@
+/* it_silent_gaps.c - losses that leave no hole in the history are reported as gaps too: events that
+ * a publisher drops, events that are never stored, and evicted checkpoints. */
+#include "fixtures/acl.h"
+
+#define STATE     "evbus:history:{0}:state"
+#define WITNESSES "evbus:history:{0}:checkpoints"
+
+/* Both users have only the permissions that the first release asked for. */
+static void add_user(const char *name)
+{
+    set_user(name, "on >secret resetkeys resetchannels &evbus:events:* &evbus:inbox:* -@all "
+                   "+publish +subscribe +psubscribe +unsubscribe +punsubscribe +hello +ping "
+                   "+select +client|setname ~evbus:* +hscan +eval +evalsha +time +get +set");
+    set_user(name, "&evbus:events:t.*"); /* Redis compares patterns literally */
+    set_user(name, "+pexpire +hget +hset +hsetnx +hmget +hdel +xadd +xlen +xrange +xrevrange "
+                   "+xtrim +xinfo|stream +memory|usage +pttl +del +zadd +zrange +zremrangebyscore");
+    set_user(name, "+xreadgroup +xack +xdel +xclaim +xpending +xgroup|create +xgroup|delconsumer "
+                   "+xinfo|consumers +xinfo|groups");
+}
+
+struct peer {
+    evbus *bus;
+    const char *user;
+    atomic_int events;
+    pthread_mutex_t lock;
+    char gaps[2048]; /* under lock: "CAUSE PATTERN," for each */
+};
+
+static struct peer publisher, subscriber;
+
+static int on_gap(evbus_sub *sub, evbus_event *event, void *user)
+{
+    struct peer *peer = user;
+    const char *pattern = evbus_event_field(event, "pattern");
+    (void)sub;
+    pthread_mutex_lock(&peer->lock);
+    size_t at = strlen(peer->gaps);
+    snprintf(peer->gaps + at, sizeof peer->gaps - at, "%s %s,", evbus_event_field(event, "cause"),
+             pattern ? pattern : "all");
+    pthread_mutex_unlock(&peer->lock);
+    return 0;
+}
+
+/* It reconnects only on request. */
+static void open_peer(struct peer *peer, const char *user, const char *key, const char *value)
+{
+    *peer = (struct peer){.user = user, .lock = PTHREAD_MUTEX_INITIALIZER};
+    peer->bus = server_bus(server, "redis.username", user, "redis.password", "secret",
+                           "redis.ping.interval", "50ms", "redis.ping.timeout", "60s",
+                           "reconnect.max.retries", "0", key, value, NULL);
+    bus_subscribe(peer->bus, "evbus.gap", NULL, on_gap, peer);
+    expect_connected(peer->bus, SOON);
+}
+
+static void close_peer(struct peer *peer)
+{
+    ck_assert_int_eq(evbus_close(peer->bus, suite_patience(SOON)), 0);
+    bus_end(peer->bus);
+}
+
+static void subscribe(struct peer *peer, const char *pattern, const char *options)
+{
+    expect_subscribed(bus_subscribe(peer->bus, pattern, options, handle_count, &peer->events),
+                      NULL);
+}
+
+static void cut(struct peer *peer)
+{
+    server_command(server, "CLIENT KILL USER %s", peer->user);
+    expect_mode(peer->bus, EVBUS_MODE_DEGRADED, SOON);
+}
+
+static void reconnect(struct peer *peer)
+{
+    ck_assert_int_eq(evbus_reconnect(peer->bus), 0);
+    expect_connected(peer->bus, SOON);
+}
+
+/* With `whole`, there are no others. */
+static void expect_gaps(struct peer *peer, const char *want, bool whole)
+{
+    char got[sizeof peer->gaps];
+    struct wait wait = wait_for(SOON);
+    do {
+        pthread_mutex_lock(&peer->lock);
+        memcpy(got, peer->gaps, sizeof got);
+        pthread_mutex_unlock(&peer->lock);
+    } while (!strstr(got, want) && wait_more(&wait));
+    ck_assert_msg(whole ? !strcmp(got, want) : !!strstr(got, want), "%s, not %s", got, want);
+}
+
+static bool is_recorded(void *type)
+{
+    char *text = server_text(server, "HGET " STATE " dropped");
+    bool found = strstr(text, type) != NULL;
+    free(text);
+    return found;
+}
+
+static void expire(const char *type)
+{
+    int64_t before = evbus_stat(publisher.bus, "expired");
+    bus_publish(publisher.bus, type, "1");
+    expect_stat(publisher.bus, "expired", before + 1, SOON);
+}
+
+static void lose(char *type)
+{
+    cut(&publisher);
+    expire(type);
+    reconnect(&publisher);
+    ck_assert(until(is_recorded, type, SOON));
+}
+
+/* Causes a last gap, which follows any other, and compares all of them. */
+static void expect_only(struct peer *peer, const char *want)
+{
+    static int number;
+    char type[20], all[200];
+    snprintf(type, sizeof type, "end.%d", ++number);
+    subscribe(peer, type, NULL);
+    struct peer own = {0};
+    open_peer(&own, "last", "outbox.full", "off");
+    cut(&own);
+    bus_publish(own.bus, type, "1");
+    reconnect(&own);
+    close_peer(&own);
+    snprintf(all, sizeof all, "%sdropped %s,", want, type);
+    expect_gaps(peer, all, true);
+}
+
+static void start(const char *key, const char *value)
+{
+    server = server_start(NULL);
+    add_user("pub");
+    add_user("sub");
+    add_user("last");
+    open_peer(&publisher, "pub", key, value);
+    open_peer(&subscriber, "sub", NULL, NULL);
+}
+
+static void stop(void)
+{
+    bus_end(publisher.bus);
+    bus_end(subscriber.bus);
+    server_free(server);
+}
+
+/* ---- events that a publisher drops ---- */
+
+static const char *const kinds[] = {NULL, "durable=d", "leader=l", "group=g"};
+enum { KINDS = sizeof kinds / sizeof *kinds };
+
+START_TEST(expiry_is_a_gap_for_matching_subscribers)
+{
+    start("outbox.age", "20ms");
+    subscribe(&publisher, "t.a", NULL);
+    subscribe(&subscriber, "t.*", kinds[_i]);
+    lose("other.a");
+    lose("t.a");
+    expect_only(&subscriber, "dropped t.a,");
+    expect_only(&publisher, ""); /* it has delivered the event locally */
+    stop();
+}
+END_TEST
+
+START_TEST(overflow_is_a_gap)
+{
+    static const char *const policies[] = {"drop-oldest", "drop-newest"};
+    start(NULL, NULL);
+    bus_end(publisher.bus);
+    publisher.bus = server_bus(server, "redis.username", "pub", "redis.password", "secret",
+                               "reconnect.max.retries", "0", "outbox.events", "4", "outbox.full",
+                               policies[_i], NULL);
+    expect_connected(publisher.bus, SOON);
+    subscribe(&subscriber, "t.a", NULL);
+    cut(&publisher);
+    for (int i = 0; i < 100; i++)
+        ck_assert_int_ne(evbus_publish(publisher.bus, "t.a", "1"), 0);
+    expect_stat(publisher.bus, "evicted", 90, SOON);
+    reconnect(&publisher);
+    expect_gaps(&subscriber, "dropped t.a,", false);
+    stop();
+}
+END_TEST
+
+START_TEST(reconnecting_subscriber_gets_the_gap)
+{
+    start("outbox.age", "20ms");
+    subscribe(&subscriber, "t.a", NULL);
+    cut(&subscriber);
+    lose("t.a");
+    reconnect(&subscriber);
+    expect_gaps(&subscriber, "dropped t.a,", true);
+    cut(&subscriber);
+    reconnect(&subscriber);
+    expect_only(&subscriber, "dropped t.a,");
+    stop();
+}
+END_TEST
+
+/* Writes a record of a loss half a minute ago. */
+static void plant_record(void)
+{
+    char line[100];
+    long long now_ms = now_wall_us() / 1000;
+    snprintf(line, sizeof line, "%lld %lld %lld - t.a\n", now_ms, now_ms - 31000, now_ms - 30000);
+    ck_assert_int_eq(server_command(server, "HSET " STATE " dropped %s", line), 1);
+}
+
+START_TEST(restarted_subscriber_gets_the_gap)
+{
+    start(NULL, NULL);
+    subscribe(&subscriber, "t.*", kinds[_i]);
+    close_peer(&subscriber);
+    plant_record();
+    open_peer(&subscriber, "sub", NULL, NULL);
+    subscribe(&subscriber, "t.*", kinds[_i]);
+    expect_only(&subscriber, kinds[_i] ? "dropped t.*," : "");
+    stop();
+}
+END_TEST
+
+START_TEST(new_subscriber_gets_no_gap)
+{
+    start(NULL, NULL);
+    plant_record();
+    subscribe(&subscriber, "t.*", kinds[_i]);
+    expect_only(&subscriber, "");
+    stop();
+}
+END_TEST
+
+START_TEST(own_ttl_or_report_is_no_gap)
+{
+    start("outbox.age", "20ms");
+    subscribe(&subscriber, "t.*", NULL);
+    cut(&publisher);
+    for (int i = 0; i < 3; i++) {
+        evbus_event *event = evbus_event_new("t.a");
+        if (i > 0) /* shorter and longer than outbox.age */
+            evbus_event_set_ttl(event, i == 1 ? 1 : 60000);
+        ck_assert_int_gt(i > 0 ? evbus_publish_event(publisher.bus, event, 0)
+                               : evbus_publish_report(publisher.bus, event, 0, on_report, NULL),
+                         0);
+        evbus_event_unref(event);
+    }
+    expect_stat(publisher.bus, "expired", 3, SOON);
+    reconnect(&publisher);
+    close_peer(&publisher);
+    publisher.bus = NULL;
+    expect_only(&subscriber, "");
+    stop();
+}
+END_TEST
+
+static int publish_follow_ups(evbus_sub *sub, evbus_event *event, void *count)
+{
+    (void)sub, (void)event;
+    for (int i = 0; i < *(int *)count; i++)
+        evbus_publish(publisher.bus, "t.a", "1");
+    return 0;
+}
+
+/* The job is not redelivered, because it would overflow the outbox again. */
+START_TEST(follow_ups_beyond_the_outbox_are_a_gap)
+{
+    static int count = 100;
+    start("outbox.events", "4");
+    subscribe(&subscriber, "t.a", NULL);
+    expect_subscribed(
+        bus_subscribe(publisher.bus, "job", "group=g deliver=loop", publish_follow_ups, &count),
+        NULL);
+    bus_publish(subscriber.bus, "job", "1");
+    expect_gaps(&subscriber, "dropped all,", true);
+    stop();
+}
+END_TEST
+
+START_TEST(record_is_bounded_and_covers_every_type)
+{
+    char type[40];
+    start("outbox.full", "off");
+    subscribe(&subscriber, "r0.t99", NULL);
+    cut(&subscriber);
+    for (int round = 0; round < 4; round++) {
+        cut(&publisher);
+        for (int i = 0; i < 100; i++) {
+            snprintf(type, sizeof type, "r%d.t%d", round, i);
+            bus_publish(publisher.bus, type, "1");
+        }
+        reconnect(&publisher);
+        snprintf(type, sizeof type, " r%d.>", round);
+        ck_assert(until(is_recorded, type, SOON));
+    }
+    ck_assert_int_lt(server_command(server, "HSTRLEN " STATE " dropped"), 32 * 70);
+    reconnect(&subscriber);
+    expect_gaps(&subscriber, "dropped all,", false);
+    stop();
+}
+END_TEST
+
+START_TEST(malformed_or_old_record_is_replaced)
+{
+    static const char *const texts[] = {"junk", "99999999999999999999 1 2 - t.a\n",
+                                        "3 1 2 - t.a\n"};
+    start("outbox.age", "20ms");
+    subscribe(&subscriber, "t.*", NULL);
+    server_command(server, "HSET " STATE " dropped %s", texts[_i]);
+    lose("t.b");
+    expect_only(&subscriber, "dropped t.b,");
+    ck_assert(!is_recorded("t.a"));
+    stop();
+}
+END_TEST
+
+/* ---- events that are not stored ---- */
+
+START_TEST(outage_is_a_gap_for_excluded_types)
+{
+    start(NULL, NULL);
+    bus_end(subscriber.bus);
+    open_peer(&subscriber, "sub", "history.exclude", "cache.*");
+    subscribe(&subscriber, "t.a", NULL);
+    cut(&subscriber);
+    reconnect(&subscriber);
+    subscribe(&subscriber, "cache.drop", NULL);
+    cut(&subscriber);
+    reconnect(&subscriber);
+    expect_only(&subscriber, "unkept all,");
+    stop();
+}
+END_TEST
+
+/* ---- checkpoints ---- */
+
+static const char *const holders[][2] = {{"durable=d", "evbus:durable:{0}:d"},
+                                         {"leader=l", "evbus:leader:{0}:l"}};
+
+static void run_holder(const char *options, const char *gaps)
+{
+    open_peer(&subscriber, "sub", NULL, NULL);
+    subscribe(&subscriber, "t.a", options);
+    expect_only(&subscriber, gaps);
+    close_peer(&subscriber);
+    subscriber.bus = NULL;
+}
+
+/* Redis evicts every key that has an expiry. */
+START_TEST(evicted_checkpoint_is_a_gap)
+{
+    start(NULL, NULL);
+    bus_end(subscriber.bus);
+    bus_end(publisher.bus);
+    publisher.bus = NULL;
+    set_user("sub", "+info");
+    server_command(server, "CONFIG SET maxmemory-policy volatile-lru");
+    server_command(server, "CONFIG SET maxmemory 1gb");
+    run_holder(holders[_i][0], "");
+    server_command(server, "CONFIG SET maxmemory 1");
+    struct wait wait = wait_for(SOON);
+    while (server_command(server, "DBSIZE") > 1 && wait_more(&wait))
+        ;
+    ck_assert_int_eq(server_command(server, "EXISTS %s", holders[_i][1]), 0);
+    server_command(server, "CONFIG SET maxmemory 1gb");
+    run_holder(holders[_i][0], "evicted t.a,");
+    run_holder(holders[_i][0], "");
+    stop();
+}
+END_TEST
+
+/* Without INFO, eviction cannot be ruled out. */
+START_TEST(deleted_durable_is_no_gap)
+{
+    start(NULL, NULL);
+    bus_end(subscriber.bus);
+    run_holder("durable=d", "");
+    ck_assert_int_eq(server_command(server, "HLEN " WITNESSES), 1);
+    ck_assert_int_eq(evbus_durable_delete(publisher.bus, "d", suite_patience(SOON)), 1);
+    set_user("sub", "+info");
+    run_holder("durable=d", "");
+    ck_assert_int_eq(server_command(server, "EXISTS " WITNESSES), 0);
+    ck_assert_int_eq(server_command(server, "DEL evbus:durable:{0}:d"), 1);
+    run_holder("durable=d", "");
+    stop();
+}
+END_TEST
+
+START_TEST(running_holder_restores_its_checkpoint)
+{
+    start(NULL, NULL);
+    server_command(server, "HSET " WITNESSES " expired %s", "1 2");
+    subscribe(&subscriber, "t.a", holders[_i][0]);
+    ck_assert_int_eq(server_command(server, "HEXISTS " WITNESSES " expired"), 0);
+    cut(&subscriber);
+    ck_assert_int_eq(server_command(server, "DEL %s", holders[_i][1]), 1);
+    bus_publish(publisher.bus, "t.a", "1");
+    reconnect(&subscriber);
+    expect_count(&subscriber.events, 1, SOON);
+    expect_only(&subscriber, "");
+    stop();
+}
+END_TEST
+
+static void add(Suite *suite, const char *name, const TTest *test, int rounds)
+{
+    TCase *tests = tcase_create(name);
+    tcase_set_timeout(tests, suite_patience(60));
+    tcase_add_loop_test(tests, test, 0, rounds);
+    suite_add_tcase(suite, tests);
+}
+
+int main(int argc, char **argv)
+{
+    Suite *suite = suite_create("silent_gaps");
+    add(suite, "expiry", expiry_is_a_gap_for_matching_subscribers, KINDS);
+    add(suite, "overflow", overflow_is_a_gap, 2);
+    add(suite, "reconnecting", reconnecting_subscriber_gets_the_gap, 1);
+    add(suite, "restarted", restarted_subscriber_gets_the_gap, KINDS);
+    add(suite, "new", new_subscriber_gets_no_gap, KINDS);
+    add(suite, "own_ttl_or_report", own_ttl_or_report_is_no_gap, 1);
+    add(suite, "follow_ups", follow_ups_beyond_the_outbox_are_a_gap, 1);
+    add(suite, "bounded", record_is_bounded_and_covers_every_type, 1);
+    add(suite, "malformed", malformed_or_old_record_is_replaced, 3);
+    add(suite, "excluded", outage_is_a_gap_for_excluded_types, 1);
+    add(suite, "evicted", evicted_checkpoint_is_a_gap, 2);
+    add(suite, "deleted", deleted_durable_is_no_gap, 1);
+    add(suite, "running_holder", running_holder_restores_its_checkpoint, 2);
+    return suite_run(suite, argc, argv);
+}
