@@ -1,122 +1,164 @@
 /*
- * cache_invalidation.c - every process has a cache. When a template changes, all drop it at once;
- * one of them, whichever claims the event first, fetches it anew and hands it to all. Reads
- *   drop ID   the template has changed: config.template.invalidated
- *   get ID    prints what the cache has
- * EVBUS_REDIS_URL names the Redis; without one the process is alone, and all works the same.
+ * cache_invalidation.c - a cache in every process that stays correct across Redis outages. Reads
+ * these commands from standard input:
+ *   drop ID   announces that the template has changed in the database
+ *   get ID    prints the template, from the cache if possible
+ * EVBUS_REDIS_URL names the Redis. Without one, the process works alone.
  *
- * Locks of other software, SET <prefix><event id> 1 NX EX 300, are honoured when claim.prefix is
- * theirs: EVBUS_CLAIM_PREFIX=aiponge:locks:
+ * - Events only remove entries, and values come only from the database. So the order of events
+ *   does not matter, and neither do duplicates.
+ * - evbus.gap empties the cache, because any invalidation may have been lost.
+ * - While Redis is unreachable, invalidations do not arrive, so entries expire after a second.
+ * - Every entry expires eventually, because a publisher can crash before it sends its event.
+ *
+ * One process also claims each change, for work that is needed only once. To honour the locks of
+ * other software (SET <prefix><event id> 1 NX EX 300), set EVBUS_CLAIM_PREFIX to its prefix.
  */
+#ifndef _GNU_SOURCE
+#define _GNU_SOURCE
+#endif
 #include <evbus_jansson.h>
 #include <pthread.h>
+#include <stdbool.h>
 #include <stdio.h>
 #include <string.h>
+#include <time.h>
 
-enum { ROOM = 500, TEXT = 200 };
+enum { ROOM = 500, MAX_AGE_MS = 300000, OFFLINE_MAX_AGE_MS = 1000 };
+
+struct entry {
+    char id[64], text[200]; /* id "": unused */
+    int64_t loaded_ms;
+    bool loaded_offline;
+};
 
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
-static struct {
-    char id[64], text[TEXT];
-} cache[ROOM];
+static struct entry cache[ROOM];
+static unsigned long invalidations;
 
-/* text NULL: drops it. */
-static void cache_put(const char *id, const char *text)
+static int64_t now_ms(void)
 {
-    int at = -1;
+    struct timespec now;
+    clock_gettime(CLOCK_MONOTONIC, &now);
+    return (int64_t)now.tv_sec * 1000 + now.tv_nsec / 1000000;
+}
+
+/* Stands for a slow query. */
+static void query_database(struct entry *entry)
+{
+    struct timespec now;
+    struct tm utc;
+    char seconds[32];
+    clock_gettime(CLOCK_REALTIME, &now);
+    strftime(seconds, sizeof seconds, "%Y-%m-%dT%H:%M:%S", gmtime_r(&now.tv_sec, &utc));
+    snprintf(entry->text, sizeof entry->text, "as of %s.%03ldZ", seconds, now.tv_nsec / 1000000);
+}
+
+static struct entry *slot_of(const char *id)
+{
+    size_t hash = 0;
+    while (*id)
+        hash = hash * 31 + (unsigned char)*id++;
+    return &cache[hash % ROOM];
+}
+
+/* id NULL: removes all entries. */
+static void invalidate(const char *id)
+{
     pthread_mutex_lock(&lock);
-    for (int i = 0; i < ROOM; i++)
-        if (!strcmp(cache[i].id, id))
-            at = i;
-        else if (at < 0 && !cache[i].id[0] && text)
-            at = i;
-    if (at >= 0) {
-        snprintf(cache[at].id, sizeof cache[at].id, "%s", text ? id : "");
-        snprintf(cache[at].text, TEXT, "%s", text ? text : "");
-    }
+    if (id)
+        slot_of(id)->id[0] = '\0';
+    else
+        memset(cache, 0, sizeof cache);
+    invalidations++;
     pthread_mutex_unlock(&lock);
 }
 
-static void cache_print(const char *id)
+static struct entry get(const evbus *bus, const char *id)
 {
+    bool offline = evbus_mode(bus) == EVBUS_MODE_DEGRADED;
     pthread_mutex_lock(&lock);
-    for (int i = 0; i < ROOM; i++)
-        if (!strcmp(cache[i].id, id))
-            printf("%s: %s\n", id, cache[i].text);
+    struct entry entry = *slot_of(id);
+    unsigned long before = invalidations;
     pthread_mutex_unlock(&lock);
+    int64_t max_age_ms = offline || entry.loaded_offline ? OFFLINE_MAX_AGE_MS : MAX_AGE_MS;
+    if (strcmp(entry.id, id) == 0 && now_ms() - entry.loaded_ms < max_age_ms)
+        return entry;
+
+    entry = (struct entry){.loaded_ms = now_ms(), .loaded_offline = offline};
+    snprintf(entry.id, sizeof entry.id, "%s", id);
+    query_database(&entry);
+    pthread_mutex_lock(&lock);
+    if (invalidations == before) /* otherwise the result may already be out of date */
+        *slot_of(id) = entry;
+    pthread_mutex_unlock(&lock);
+    return entry;
 }
 
-/* The data is {"templateId":...,"text":...}. */
-static int publish(evbus *bus, const char *type, const char *id, const char *text)
+static int publish(evbus *bus, const char *type, const char *id)
 {
-    return evbus_jansson_publish_new(bus, type,
-                                     json_pack("{s:s, s:s*}", "templateId", id, "text", text));
+    return evbus_jansson_publish_new(bus, type, json_pack("{s:s}", "templateId", id));
 }
 
-/* Everywhere, in this process before the publish call returns: dropping twice does no harm. */
-static int on_invalidated(evbus_sub *sub, evbus_event *event, void *user)
+/* Runs in every process; in the publisher's, before the publish call returns. A gap has no
+ * templateId, so it removes all entries. */
+static int on_change(evbus_sub *sub, evbus_event *event, void *user)
 {
     const char *id = evbus_event_field(event, "templateId");
-    (void)sub, (void)user;
-    if (id)
-        cache_put(id, NULL);
+    (void)sub;
+    invalidate(id);
+    printf("%s %s\n", (const char *)user, id ? id : "all");
     return 0;
 }
 
-/* In one process, under a claim: if this one dies half-way, or fails, another one does it. */
-static int on_refill(evbus_sub *sub, evbus_event *event, void *user)
+/* Runs in one process. If that process fails or dies, another one takes over. */
+static int on_refill(evbus_sub *sub, evbus_event *event, void *bus)
 {
     const char *id = evbus_event_field(event, "templateId");
-    char text[TEXT];
     (void)sub;
     if (!id)
-        return -1;
-    snprintf(text, sizeof text, "as of %s", evbus_event_timestamp(event)); /* the slow query */
-    printf("refilling %s\n", id);
-    int rc = publish(user, "config.template.loaded", id, text);
+        return 0;
+    printf("refilling %s\n", id); /* for example, render the template and store the result */
+    int rc = publish(bus, "config.template.loaded", id);
     return rc < 0 ? rc : 0;
 }
 
-static int on_loaded(evbus_sub *sub, evbus_event *event, void *user)
+static evbus *open_bus(void)
 {
-    const char *id = evbus_event_field(event, "templateId");
-    const char *text = evbus_event_field(event, "text");
-    (void)sub, (void)user;
-    if (id && text) {
-        cache_put(id, text);
-        printf("loaded %s\n", id);
-    }
-    return 0;
+    evbus_config *config = evbus_config_new();
+    bool loaded = evbus_config_set(config, "log.stderr", "yes") == 0 &&
+                  evbus_config_load_env(config, NULL) == 0;
+    evbus *bus = loaded ? evbus_open(config) : NULL;
+    evbus_config_free(config);
+    return bus;
 }
 
 int main(void)
 {
     char line[100], id[64];
-    evbus_config *config = evbus_config_new();
     setvbuf(stdout, NULL, _IOLBF, 0);
-    evbus *bus =
-        evbus_config_set(config, "workers", "1") == 0 && evbus_config_load_env(config, NULL) == 0
-            ? evbus_open(config)
-            : NULL; /* the calls below fail then, and the first error stays */
+    evbus *bus = open_bus(); /* if it is NULL, subscribing fails and the first error stays */
     evbus_sub *subs[] = {
-        evbus_subscribe(bus, "config.template.invalidated", "deliver=inline", on_invalidated, bus),
+        evbus_subscribe(bus, "evbus.gap", "deliver=inline", on_change, "dropped"),
+        evbus_subscribe(bus, "config.template.invalidated", "deliver=inline", on_change, "dropped"),
+        evbus_subscribe(bus, "config.template.loaded", "deliver=inline", on_change, "loaded"),
         evbus_subscribe(bus, "config.template.invalidated", "claim=refill deliver=workers",
-                        on_refill, bus),
-        evbus_subscribe(bus, "config.template.loaded", "deliver=inline", on_loaded, bus)};
-    int rc = subs[0] && subs[1] && subs[2] && evbus_sub_wait(subs[2], 5000) == 0 ? 0 : 1;
-    if (rc == 0)
+                        on_refill, bus)};
+    bool failed = !subs[0] || !subs[1] || !subs[2] || !subs[3];
+    if (!failed) {
+        evbus_wait_connected(bus, 2000); /* the cache also works if this times out */
         printf("ready\n");
-    else
-        fprintf(stderr, "%s\n", evbus_last_error());
-    while (rc == 0 && fgets(line, sizeof line, stdin))
+    }
+    while (!failed && fgets(line, sizeof line, stdin))
         if (sscanf(line, "drop %63s", id) == 1)
-            rc = publish(bus, "config.template.invalidated", id, NULL) < 0;
+            failed = publish(bus, "config.template.invalidated", id) < 0;
         else if (sscanf(line, "get %63s", id) == 1)
-            cache_print(id);
+            printf("%s: %s\n", id, get(bus, id).text);
+    if (failed)
+        fprintf(stderr, "%s\n", evbus_last_error());
     evbus_close(bus, 5000);
     for (size_t i = 0; i < sizeof subs / sizeof subs[0]; i++)
         evbus_unsubscribe(subs[i]);
     evbus_free(bus);
-    evbus_config_free(config);
-    return rc;
+    return failed;
 }
