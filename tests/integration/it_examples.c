@@ -259,6 +259,39 @@ START_TEST(cache_invalidation)
 }
 END_TEST
 
+/* It starts without Redis, and a gap empties its cache. */
+START_TEST(cache_invalidation_in_outages)
+{
+    struct server *server = server_plan(false, NULL);
+    struct child child;
+    char first[100];
+    setenv("EVBUS_REDIS_PATH", server->socket, 1);
+    setenv("EVBUS_LOG_STDERR", "no", 1);
+    setenv("EVBUS_RECONNECT_BACKOFF_MAX", "200ms", 1);
+    setenv("EVBUS_HISTORY_ENABLED", "no", 1); /* each outage is a gap */
+    child_start(&child, (const char *const[]){program_built("cache_invalidation"), NULL});
+    until_line(&child, "ready", "");
+    for (int round = 0; round < 2; round++) {
+        fputs("get welcome\n", child.to);
+        fflush(child.to);
+        until_line(&child, "welcome: as of ", "");
+        if (round > 0)
+            ck_assert_str_ne(child.line, first);
+        snprintf(first, sizeof first, "%s", child.line);
+        if (round > 0)
+            server_kill(server);
+        server_run(server);
+        until_line(&child, "dropped all", "");
+    }
+    fputs("get welcome\n", child.to);
+    fflush(child.to);
+    until_line(&child, "welcome: as of ", "");
+    ck_assert_str_ne(child.line, first);
+    ck_assert_int_eq(child_wait(&child), 0);
+    server_free(server);
+}
+END_TEST
+
 START_TEST(cache_invalidation_alone)
 {
     struct child child;
@@ -578,6 +611,7 @@ int main(int argc, char **argv)
     suite_add(suite, "ask_another_process", ask_another_process, 30);
     suite_add(suite, "ask_without_redis", ask_without_redis, 30);
     suite_add(suite, "cache_invalidation", cache_invalidation, 60);
+    suite_add(suite, "cache_invalidation_in_outages", cache_invalidation_in_outages, 60);
     suite_add(suite, "cache_invalidation_alone", cache_invalidation_alone, 30);
     suite_add(suite, "work_queue", work_queue, 60);
     suite_add(suite, "failover", failover, 60);

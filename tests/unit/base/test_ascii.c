@@ -83,6 +83,17 @@ START_TEST(log_has_decimal_points)
 }
 END_TEST
 
+START_TEST(fields_have_decimal_points)
+{
+    double value = 0;
+    evbus_event *event = evbus_event_new("t");
+    ck_assert_int_eq(evbus_event_set_json(event, "[12.5]", 6), 0);
+    ck_assert_int_eq(evbus_event_field_double(event, "0", &value), 0);
+    ck_assert(value == 12.5);
+    evbus_event_unref(event);
+}
+END_TEST
+
 START_TEST(settings_and_options_ignore_case)
 {
     evbus *bus = bus_with("log.level", "INFO", "log.level", "CRITICAL", "bus.mode", "HYBRID",
@@ -114,6 +125,7 @@ int main(int argc, char **argv)
     tcase_set_timeout(tests, suite_patience(60));
     tcase_add_test(tests, reports_have_decimal_points);
     tcase_add_test(tests, log_has_decimal_points);
+    tcase_add_test(tests, fields_have_decimal_points);
     tcase_add_test(tests, settings_and_options_ignore_case);
     tcase_add_test(tests, envelope_keys_and_commands_ignore_case);
     suite_add_tcase(suite, tests);

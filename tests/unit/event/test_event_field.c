@@ -427,6 +427,58 @@ START_TEST(against_jansson)
 }
 END_TEST
 
+/* ---- as numbers ---- */
+
+static const struct {
+    const char *json;
+    int whole_error, real_error;
+    int64_t whole;
+    double real;
+} numbers[] = {
+    {"12", 0, 0, 12, 12},
+    {"-0.00", 0, 0, 0, 0},
+    {"0e-999999999999999999999", 0, 0, 0, 0},
+    {"\"-12\"", 0, 0, -12, -12},
+    {"120.0", 0, 0, 120, 120},
+    {"1.25E+3", 0, 0, 1250, 1250},
+    {"1200e-2", 0, 0, 12, 12},
+    {"9007199254740993", 0, 0, 9007199254740993, 9007199254740992.0},
+    {"-9223372036854775808", 0, 0, INT64_MIN, -9223372036854775808.0},
+    {"9223372036854775808", EVBUS_ETOOBIG, 0, 7, 9223372036854775808.0},
+    {"1e19", EVBUS_ETOOBIG, 0, 7, 1e19},
+    {"1e999999999999999999999", EVBUS_ETOOBIG, EVBUS_ETOOBIG, 7, 7},
+    {"-12.5", EVBUS_EPARSE, 0, 7, -12.5},
+    {"0.125", EVBUS_EPARSE, 0, 7, 0.125},
+    {"null", EVBUS_ENOENT, EVBUS_ENOENT, 7, 7},
+    {"true", EVBUS_EPARSE, EVBUS_EPARSE, 7, 7},
+    {"[1]", EVBUS_EPARSE, EVBUS_EPARSE, 7, 7},
+    {"\"\"", EVBUS_EPARSE, EVBUS_EPARSE, 7, 7},
+    {"\"12,5\"", EVBUS_EPARSE, EVBUS_EPARSE, 7, 7},
+    {"\"0x10\"", EVBUS_EPARSE, EVBUS_EPARSE, 7, 7},
+    {"nan", EVBUS_EPARSE, EVBUS_EPARSE, 7, 7},
+};
+
+START_TEST(as_number)
+{
+    char json[100];
+    int64_t whole = 7;
+    double real = 7;
+    evbus_event *event = evbus_event_new("t");
+    snprintf(json, sizeof json, "{\"a\":{\"n\":%s}}", numbers[_i].json);
+    ck_assert_int_eq(evbus_event_field_int(event, "a.n", &whole), EVBUS_ENOENT);
+    ck_assert_int_eq(evbus_event_set_json(event, json, strlen(json)), 0);
+    ck_assert_int_eq(evbus_event_field_int(event, "a.n", &whole), numbers[_i].whole_error);
+    ck_assert_int_eq(evbus_event_field_double(event, "a.n", &real), numbers[_i].real_error);
+    ck_assert_int_eq(whole, numbers[_i].whole);
+    ck_assert(real == numbers[_i].real);
+    ck_assert_int_eq(evbus_event_field_int(NULL, "a", &whole), EVBUS_EINVAL);
+    ck_assert_int_eq(evbus_event_field_int(event, "", &whole), EVBUS_EINVAL);
+    ck_assert_int_eq(evbus_event_field_double(event, NULL, &real), EVBUS_EINVAL);
+    ck_assert_int_eq(evbus_event_field_double(event, "a", NULL), EVBUS_EINVAL);
+    evbus_event_unref(event);
+}
+END_TEST
+
 int main(void)
 {
     Suite *suite = suite_create("event_field");
@@ -434,6 +486,7 @@ int main(void)
     tcase_add_checked_fixture(tests, big_setup, NULL);
     tcase_add_loop_test(tests, answer, 0, (int)EVB_COUNT(answers));
     tcase_add_loop_test(tests, refusal, 0, (int)EVB_COUNT(refusals));
+    tcase_add_loop_test(tests, as_number, 0, (int)EVB_COUNT(numbers));
     tcase_add_test(tests, no_event_no_json);
     tcase_add_test(tests, nested);
     tcase_add_test(tests, asked_again);

@@ -415,6 +415,30 @@ START_TEST(patterns_overlap)
 }
 END_TEST
 
+START_TEST(mqtt_wildcards_get_a_hint)
+{
+    ck_assert_int_eq(evb_pattern_check("a/#", 3), EVBUS_EINVAL);
+    ck_assert_ptr_nonnull(strstr(evbus_last_error(), "MQTT"));
+    ck_assert_int_eq(evb_pattern_check("a.+.b", 5), EVBUS_EINVAL);
+    ck_assert_ptr_nonnull(strstr(evbus_last_error(), "MQTT"));
+    ck_assert_int_eq(evb_pattern_check("a b", 3), EVBUS_EINVAL);
+    ck_assert_ptr_null(strstr(evbus_last_error(), "MQTT"));
+}
+END_TEST
+
+START_TEST(lists_may_overlap)
+{
+    ck_assert(evb_patterns_may_overlap("x a.*", "*.b"));
+    ck_assert(evb_patterns_may_overlap("glob:*.debug", "a.*"));
+    ck_assert(evb_patterns_may_overlap("a.b", "glob:a*"));
+    ck_assert(!evb_patterns_may_overlap("glob:*.debug", "a.b"));
+    ck_assert(!evb_patterns_may_overlap("glob:b*", "a.*"));
+    ck_assert(!evb_patterns_may_overlap("a.* b", "a.b.>"));
+    ck_assert(!evb_patterns_may_overlap(">", "evbus.gap"));
+    ck_assert(!evb_patterns_may_overlap("", ">"));
+}
+END_TEST
+
 int main(void)
 {
     Suite *suite = suite_create("match");
@@ -432,6 +456,8 @@ int main(void)
     tcase_add_loop_test(tests, pattern_matches, 0, (int)EVB_COUNT(matches));
     tcase_add_loop_test(tests, glob_matches, 0, (int)EVB_COUNT(globs));
     tcase_add_test(tests, patterns_overlap);
+    tcase_add_test(tests, lists_may_overlap);
+    tcase_add_test(tests, mqtt_wildcards_get_a_hint);
     tcase_add_test(tests, glob_edges);
     tcase_add_test(tests, glob_hostile);
     tcase_add_loop_test(tests, pattern_wire, 0, (int)EVB_COUNT(wires));
