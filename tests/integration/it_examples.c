@@ -250,11 +250,11 @@ START_TEST(cache_invalidation)
         fflush(child[i].to);
         until_line(&child[i], "welcome: as of ", "");
     }
+    for (int i = 0; i < PROCESSES; i++)
+        ck_assert_int_eq(child_wait(&child[i]), 0);
     ck_assert_int_eq(
         server_command(server, "EVAL %s 0", "return #redis.call('KEYS', 'aiponge:locks:refill:*')"),
         2); /* the claim of one event, and its note */
-    for (int i = 0; i < PROCESSES; i++)
-        ck_assert_int_eq(child_wait(&child[i]), 0);
     server_free(server);
 }
 END_TEST
