@@ -135,8 +135,8 @@ static inline void evb_wake_close(int read_fd, int write_fd)
 /* Makes TCP acknowledge what arrives next without a delay, where the system has such an option. */
 void evb_fd_acknowledge_quickly(int fd);
 
-/* Opens the pipe or terminal of `fd` again for nonblocking writes, so that the flags of `fd` stay as
- * they are. -1: the system or the permissions do not allow that. */
+/* Opens a pipe or terminal again for nonblocking writes, leaving the flags of `fd` unchanged.
+ * -1: the system or the permissions do not allow that. */
 int evb_fd_reopen_nonblocking(int fd);
 
 /* A descriptor that never becomes readable or writable. Async-signal-safe. Except on Linux, a
