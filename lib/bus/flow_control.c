@@ -17,7 +17,10 @@ static void report(evbus_sub *sub, enum evb_flow_loss loss)
                               "outbox.bytes, or run fewer handlers at once",
         [EVB_FLOW_TOO_MUCH] = "are acknowledged although events that their handlers published were "
                               "dropped: one call published more than the outbox holds, so a retry "
-                              "would not help. Raise outbox.events or outbox.bytes"};
+                              "would not help. Raise outbox.events or outbox.bytes",
+        [EVB_FLOW_PREMATURE] = "counted as handled while another thread still held them, so a "
+                               "crash can lose them and their follow-ups: take the events of a "
+                               "durable subscription on one thread, or use ack=explicit"};
     struct evbus *bus = sub->keeper;
     struct evb_flow *flow = sub->extra->flow;
     EVB_FEATURES(lost, feature)
@@ -64,7 +67,8 @@ void evb_flow_control_close(struct evbus *bus)
     struct evb_walk walk = evb_registry_walk(&bus->registry);
     while (evb_walk_next(&walk)) {
         const struct evb_flow *flow = walk.sub->extra->flow;
-        if (!flow || atomic_load(&flow->ended) || evb_flow_stalled_ms(flow) < CLOSE_STALLED_MS)
+        if (!flow || atomic_load(&flow->ended) || !evb_flow_is_blocked(flow) ||
+            evb_flow_stalled_ms(flow) < CLOSE_STALLED_MS)
             continue;
         evb_log(&bus->log, EVBUS_LOG_WARNING,
                 "%s: closing leaves %lld unstarted events to other processes, because Redis is not "

@@ -25,6 +25,26 @@ static void find_sub_fault(const struct evbus *bus, char reason[EVB_REASON_TEXT]
         snprintf(reason, EVB_REASON_TEXT, "%s", evbus_strerror(EVBUS_ENOMEM));
 }
 
+/* False: it does not wait for follow-ups. */
+static bool describe_waiting(const evbus_sub *sub, char text[EVB_REASON_TEXT])
+{
+    const struct evb_flow *flow = sub->extra->flow;
+    int inputs = flow ? atomic_load(&flow->waiting) : 0;
+    if (flow && evb_flow_is_blocked(flow))
+        snprintf(text, EVB_REASON_TEXT,
+                 "%.255s starts no events until Redis accepts those that its handlers published",
+                 sub->entry->pattern);
+    else if (inputs > 0)
+        snprintf(
+            text, EVB_REASON_TEXT,
+            "%.255s: %d handled events stay unacknowledged until Redis accepts the events that "
+            "their handlers published",
+            sub->entry->pattern, inputs);
+    else
+        return false;
+    return true;
+}
+
 int evb_sub_fault(evbus_sub *sub, char why[EVB_REASON_TEXT])
 {
     why[0] = '\0';
@@ -42,12 +62,9 @@ int evb_sub_fault(evbus_sub *sub, char why[EVB_REASON_TEXT])
         snprintf(why, EVB_REASON_TEXT, "%.255s: " EVB_WORKERS_HUNG_TEXT, sub->entry->pattern);
         return EVBUS_ETIMEDOUT;
     }
-    if (sub->extra->flow && evb_flow_stalled_ms(sub->extra->flow) >= STALLED_MS) {
-        snprintf(why, EVB_REASON_TEXT,
-                 "%.255s starts no events until Redis accepts those that its handlers published",
-                 sub->entry->pattern);
+    if (sub->extra->flow && evb_flow_stalled_ms(sub->extra->flow) >= STALLED_MS &&
+        describe_waiting(sub, why))
         return EVBUS_ETIMEDOUT;
-    }
     EVB_FEATURES(fault, feature) {
         int rc = feature->fault(sub, why);
         if (rc != 0)
@@ -56,17 +73,15 @@ int evb_sub_fault(evbus_sub *sub, char why[EVB_REASON_TEXT])
     return 0;
 }
 
-/* Continues the reason why Redis accepts no events. */
-static void add_waiting_inputs(const struct evbus *bus, char reason[EVB_REASON_TEXT])
+/* Continues the reason why Redis accepts no events with the first subscription that this delays. */
+static void add_waiting(const struct evbus *bus, char reason[EVB_REASON_TEXT])
 {
+    struct evb_walk walk = evb_registry_walk(&bus->registry);
+    char text[EVB_REASON_TEXT] = "";
     size_t length = strlen(reason);
-    int inputs = atomic_load(&bus->flows.waiting);
-    if (inputs > 0)
-        snprintf(
-            reason + length, EVB_REASON_TEXT - length,
-            "; %d handled events stay unacknowledged until Redis accepts the events that their "
-            "handlers published",
-            inputs);
+    while (evb_walk_next(&walk))
+        if (!text[0] && describe_waiting(walk.sub, text))
+            snprintf(reason + length, EVB_REASON_TEXT - length, "; %.400s", text);
 }
 
 const char *evb_bus_health(const struct evbus *bus, char reason[EVB_REASON_TEXT])
@@ -80,9 +95,9 @@ const char *evb_bus_health(const struct evbus *bus, char reason[EVB_REASON_TEXT]
         char why[EVB_FAULT_TEXT];
         evb_bus_away(bus, why);
         snprintf(reason, EVB_REASON_TEXT, "not connected to Redis (%s)", why);
-        add_waiting_inputs(bus, reason);
+        add_waiting(bus, reason);
     } else if (evb_bus_refusal(bus, reason) != 0) {
-        add_waiting_inputs(bus, reason);
+        add_waiting(bus, reason);
     } else {
         find_sub_fault(bus, reason);
     }

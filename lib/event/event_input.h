@@ -25,6 +25,7 @@ struct evb_input {
     atomic_bool closed;     /* it is completed: later events are not its follow-ups */
     atomic_bool overflowed; /* the full outbox has dropped a follow-up */
     atomic_bool lost;       /* a follow-up has ended unconfirmed for another reason */
+    atomic_bool premature;  /* a pull has completed it while another thread was handling it */
     atomic_int unsafe;      /* follow-ups that it has to wait for */
     _Atomic int64_t output; /* the outbox share of all its follow-ups (local/flow.h) */
     /* Ref, or NULL. It has the follow-ups of a thread that took several inputs in one call. */

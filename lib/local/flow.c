@@ -33,8 +33,6 @@ bool evb_flow_admits(struct evb_flow *flow, int running)
         return true;
     if (pending == 0)
         return false;
-    if (!atomic_load(&flow->resume_below))
-        atomic_store(&flow->progress_ms, evb_clock_rough_ms());
     if (atomic_compare_exchange_strong(&flow->resume_below, &below, pending / 2 + 1))
         below = pending / 2 + 1;
     if (atomic_load(&flow->pending) < below || is_exempt(flow))
@@ -42,13 +40,18 @@ bool evb_flow_admits(struct evb_flow *flow, int running)
     return false;
 }
 
+void evb_flow_add(struct evb_flow *flow, int64_t share)
+{
+    if (atomic_load(&flow->pending) == 0)
+        atomic_store(&flow->progress_ms, evb_clock_rough_ms());
+    atomic_fetch_add(&flow->pending, share);
+}
+
 void evb_flow_release(struct evb_flow *flow, int64_t share)
 {
     int64_t pending = atomic_fetch_sub(&flow->pending, share) - share;
-    int64_t below = atomic_load(&flow->resume_below);
-    if (below)
-        atomic_store(&flow->progress_ms, evb_clock_rough_ms());
-    if (pending < below)
+    atomic_store_explicit(&flow->progress_ms, evb_clock_rough_ms(), memory_order_relaxed);
+    if (pending < atomic_load(&flow->resume_below))
         evb_flow_resume(flow);
 }
 
@@ -75,7 +78,7 @@ bool evb_flow_is_blocked(const struct evb_flow *flow)
 
 int64_t evb_flow_stalled_ms(const struct evb_flow *flow)
 {
-    if (!atomic_load(&flow->resume_below))
+    if (atomic_load(&flow->pending) == 0)
         return 0;
     return evb_clock_rough_ms() - atomic_load(&flow->progress_ms);
 }

@@ -20,6 +20,7 @@ enum evb_flow_loss {
     EVB_FLOW_UNCONFIRMED, /* the input is redelivered */
     EVB_FLOW_OVERFLOW,    /* likewise: calls that ran together have overflowed the outbox */
     EVB_FLOW_TOO_MUCH,    /* its call alone overflows the outbox, so it is not redelivered */
+    EVB_FLOW_PREMATURE,   /* it was completed before its handling ended */
     EVB_FLOW_LOSSES
 };
 
@@ -44,7 +45,7 @@ struct evb_flow {
     /* atomic */
     _Atomic int64_t pending;      /* share of its follow-ups that are in an outbox */
     _Atomic int64_t resume_below; /* blocked until `pending` is less; 0: not blocked */
-    _Atomic int64_t progress_ms;  /* while blocked, monotonic: when `pending` last fell */
+    _Atomic int64_t progress_ms;  /* monotonic: when `pending` last fell, or rose from 0 */
     _Atomic int64_t expected;     /* after an overflow, the output of one call; else 0 */
     atomic_int waiting;           /* completed inputs that wait for their follow-ups */
     atomic_bool posted;           /* `job` is in the loop's inbox */
@@ -72,6 +73,7 @@ static inline bool evb_flow_allows(struct evb_flow *flow, int running) /* NULL a
     return !flow || evb_flow_admits(flow, running);
 }
 
+void evb_flow_add(struct evb_flow *flow, int64_t share);     /* a follow-up enters the outbox */
 void evb_flow_release(struct evb_flow *flow, int64_t share); /* a follow-up has left the outbox */
 /* Records the output of a finished call. After an overflow, only as many calls run together as the
  * outbox has room for. */
@@ -80,7 +82,7 @@ void evb_flow_note_call(struct evb_flow *flow, int64_t output, bool overflowed);
  * that has overflowed succeed when it is repeated. */
 bool evb_flow_may_exceed(const struct evb_flow *flow, int64_t share);
 bool evb_flow_is_blocked(const struct evb_flow *flow);
-/* For how long it has been blocked with no follow-up leaving the outbox; 0: it is not blocked. */
+/* For how long none of its follow-ups has left the outbox; 0: it has none there. */
 int64_t evb_flow_stalled_ms(const struct evb_flow *flow);
 
 #endif

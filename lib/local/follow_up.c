@@ -129,6 +129,8 @@ static void finish_job(struct evb_job *job)
     if (input->done && enlist(input))
         return;
     note_call(input);
+    if (atomic_load(&input->premature))
+        flow_of(input)->all->report(input->sub, EVB_FLOW_PREMATURE);
     if (input->done)
         input->done(input, !must_repeat(input) && !must_repeat(atomic_load(&input->batch)));
     stop_waiting(input);
@@ -139,7 +141,8 @@ bool evb_input_await(struct evb_input *input, void (*done)(struct evb_input *inp
     if (!input)
         return false;
     evb_input_close(input);
-    if (is_clear(input) && is_clear(atomic_load(&input->batch))) {
+    if (is_clear(input) && is_clear(atomic_load(&input->batch)) &&
+        !atomic_load(&input->premature)) {
         note_call(input);
         return false;
     }
@@ -214,7 +217,7 @@ void evb_input_add(struct evb_input *input, int64_t share, bool awaited)
 {
     if (atomic_load(&input->output) <= EVB_WHOLE_OUTBOX) /* it only matters up to there */
         atomic_fetch_add(&input->output, share);
-    atomic_fetch_add(&flow_of(input)->pending, share);
+    evb_flow_add(flow_of(input), share);
     if (awaited)
         atomic_fetch_add(&input->unsafe, 1);
 }

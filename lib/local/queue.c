@@ -53,8 +53,21 @@ static struct evb_in_hand *take_in_hand(evbus_queue *queue, const struct evb_thr
     return all;
 }
 
+/* A thread that polls may be an event loop or a coroutine that has moved to another thread. */
+static bool is_held_elsewhere(const struct evb_in_hand *one)
+{
+    for (int i = 0; one->thread != evb_thread_known && i < EVB_PULLED_SLOTS; i++) {
+        const struct evb_pulled *pulled = &one->thread->pulled[i];
+        if (atomic_load(&pulled->queue) == one->sub->queue)
+            return !atomic_load(&pulled->polled) && atomic_load(&pulled->refs) > 0;
+    }
+    return false;
+}
+
 static void tell_handled(const struct evb_in_hand *one)
 {
+    if (!one->event && one->input && is_held_elsewhere(one))
+        atomic_store(&one->input->premature, true);
     if (!one->event)
         one->sub->extra->handled(one->sub, one->key, one->input);
     else

@@ -246,6 +246,40 @@ START_TEST(unsubscribing_keeps_the_lease_until_follow_ups_are_safe)
 }
 END_TEST
 
+START_TEST(successor_in_the_same_process_waits_for_the_checkpoint)
+{
+    static const char *const holders[] = {"durable=d", "leader=l"};
+    target = open_unreachable(NULL, NULL);
+    start(&(struct worker){holders[_i], 0}, open_bus("lease.ttl", "10m"));
+    send_inputs(0, 3);
+    expect_count(&calls, 3, SOON);
+    evbus_unsubscribe(sub);
+    sub = evbus_subscribe(bus, "job", holders[_i], handle, NULL);
+    send_inputs(3, 4);
+    ck_assert(!until_count(&calls, 4, 100));
+    server_run(far);
+    ck_assert_msg(evbus_sub_wait(sub, suite_patience(SOON)) == 0, "%s", evbus_last_error());
+    expect_count(&calls_of[3], 1, SOON);
+    stop();
+    expect_each(4, 1);
+}
+END_TEST
+
+/* Far more inputs than the first window. */
+START_TEST(waiting_inputs_leave_the_window)
+{
+    target = open_unreachable(NULL, NULL);
+    start(&(struct worker){kinds[_i], 0}, open_bus(NULL, NULL));
+    for (int i = 0; i < 250; i += 10) { /* slowly, so that the window does not grow */
+        send_inputs(i, i + 10);
+        expect_count(&calls, i + 10, SOON);
+    }
+    server_run(far);
+    expect_stat(target, "acked", 250, SOON);
+    stop();
+}
+END_TEST
+
 START_TEST(waiting_job_neither_times_out_nor_is_taken_over)
 {
     target = open_unreachable("outbox.age", "50ms");
@@ -277,6 +311,7 @@ START_TEST(job_waits_only_for_its_own_follow_ups)
     start(workers, open_bus(NULL, NULL));
     send_inputs(0, 5);
     expect_stat(bus, "group_acks", 4, SOON);
+    ck_assert(until(health_says, "job: 1 handled events stay unacknowledged", SOON));
     server_run(far);
     expect_stat(bus, "group_acks", 5, SOON);
     stop();
@@ -418,6 +453,35 @@ START_TEST(blocked_subscription_does_not_block_its_queue)
 }
 END_TEST
 
+static void *pull_once(void *unused)
+{
+    evbus_event *event;
+    ck_assert_int_eq(evbus_queue_next(queue, suite_patience(SOON), &event, NULL), 1);
+    evbus_event_unref(event);
+    return unused;
+}
+
+START_TEST(second_consumer_of_a_durable_queue_gets_a_warning)
+{
+    evbus_event *event;
+    bus = open_bus(NULL, NULL);
+    warning = "on one thread, or use ack=explicit";
+    ck_assert_int_eq(evbus_set_log(bus, EVBUS_LOG_WARNING, on_log, NULL), 0);
+    queue = evbus_queue_open(bus, NULL);
+    sub = evbus_queue_subscribe(queue, "job", "durable=d", 0);
+    ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), 0);
+    send_inputs(0, 2);
+    ck_assert_int_eq(evbus_queue_next(queue, suite_patience(SOON), &event, NULL), 1);
+    ck_assert_int_eq(pthread_create(&consumer, NULL, pull_once, NULL), 0);
+    pthread_join(consumer, NULL);
+    expect_count(&warnings, 1, SOON);
+    evbus_event_unref(event);
+    evbus_unsubscribe(sub);
+    evbus_queue_free(queue);
+    bus_end(bus);
+}
+END_TEST
+
 static const char *const policies[] = {"drop-oldest", "drop-newest", "reject"};
 
 START_TEST(flood_neither_stops_jobs_nor_evicts_their_follow_ups)
@@ -449,7 +513,6 @@ START_TEST(outage_fallback_is_not_blocked)
     expect_count(&calls, 1, SOON);
     server_kill(server);
     expect_mode(bus, EVBUS_MODE_DEGRADED, SOON);
-    ck_assert(until(health_says, "1 handled events stay unacknowledged", SOON));
     for (int i = 0; i < 100; i++)
         bus_publish(bus, "job", "1");
     expect_count(&calls, 101, SOON);
@@ -559,6 +622,8 @@ int main(int argc, char **argv)
     add(suite, "unsent", input_with_unsent_follow_ups_is_redelivered, KINDS);
     add(suite, "unnamed", handler_and_consumer_need_not_name_the_input, WORKERS);
     add(suite, "unsubscribe", unsubscribing_keeps_the_lease_until_follow_ups_are_safe, KINDS);
+    add(suite, "successor", successor_in_the_same_process_waits_for_the_checkpoint, 2);
+    add(suite, "window", waiting_inputs_leave_the_window, 2);
     add(suite, "lease", waiting_job_neither_times_out_nor_is_taken_over, 1);
     add(suite, "own", job_waits_only_for_its_own_follow_ups, 1);
     add(suite, "cause", completed_cause_does_not_replace_the_input, 1);
@@ -567,6 +632,7 @@ int main(int argc, char **argv)
     add(suite, "stops", subscription_stops_while_its_output_waits, WORKERS);
     add(suite, "stalled", blocked_subscription_is_degraded_and_does_not_hold_up_closing, 1);
     add(suite, "queue", blocked_subscription_does_not_block_its_queue, 1);
+    add(suite, "threads", second_consumer_of_a_durable_queue_gets_a_warning, 1);
     add(suite, "flood", flood_neither_stops_jobs_nor_evicts_their_follow_ups, 3);
     add(suite, "fallback", outage_fallback_is_not_blocked, 2);
     add(suite, "uncovered", job_does_not_wait_for_uncovered_events, 5);

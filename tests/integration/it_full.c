@@ -587,19 +587,35 @@ START_TEST(follow_ups_pass_and_ordinary_events_wait)
 }
 END_TEST
 
-START_TEST(follow_ups_do_not_overtake_their_type)
+START_TEST(follow_ups_push_earlier_events_of_their_type)
 {
     static struct stage stage = {"step.b", 0};
     start_chain(10, "no");
     set_maxmemory(1);
+    publish_refused("other");
     publish_refused("step.b");
     bus_subscribe(bus, "job.a", "group=g", publish_next, &stage);
-    expect_stat(bus, "outbox_events", 11, SOON);
-    expect_heartbeats(3);
-    ck_assert_int_eq(stream_expect_sound(server, NULL).last, 10);
+    expect_integer(JOBS_OF("job.a"), 0);
+    ck_assert_int_eq(stream_expect_sound(server, NULL).last, 21);
     set_maxmemory(0);
     ck_assert_int_eq(evbus_flush(bus, suite_patience(SOON)), 0);
-    ck_assert_int_eq(stream_expect_sound(server, NULL).last, 21);
+    ck_assert_int_eq(stream_expect_sound(server, NULL).last, 22);
+}
+END_TEST
+
+/* The jobs do not wait for these, but flow control does. */
+START_TEST(follow_ups_in_the_outbox_file_pass)
+{
+    static struct stage stage = {"step.b", 0};
+    char path[200];
+    snprintf(path, sizeof path, "%s/outbox", server->folder);
+    register_consumer("job.a", "group=g");
+    publish_backlog("job.a", 10, 0);
+    bus = open_with("outbox.file", path);
+    expect_connected(bus, SOON);
+    set_maxmemory(1);
+    bus_subscribe(bus, "job.a", "group=g", publish_next, &stage);
+    expect_stat(bus, "acked", 10, SOON);
 }
 END_TEST
 
@@ -653,7 +669,8 @@ int main(int argc, char **argv)
     tcase_set_timeout(tests, suite_patience(60));
     tcase_add_checked_fixture(tests, start, stop);
     tcase_add_loop_test(tests, follow_ups_pass_and_ordinary_events_wait, 0, 4);
-    tcase_add_test(tests, follow_ups_do_not_overtake_their_type);
+    tcase_add_test(tests, follow_ups_push_earlier_events_of_their_type);
+    tcase_add_test(tests, follow_ups_in_the_outbox_file_pass);
     tcase_add_loop_test(tests, growing_chain_waits_for_its_next_stage, 0,
                         (int)EVB_COUNT(second_stages));
 

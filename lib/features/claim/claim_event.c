@@ -59,7 +59,7 @@ static bool is_held_back(enum evb_claim_state state) /* and is not in the handle
 
 static bool is_in_hand(enum evb_claim_state state)
 {
-    return state == EVB_CLAIM_ASKED || (state >= EVB_CLAIM_HELD && state <= EVB_CLAIM_AWAITING);
+    return state == EVB_CLAIM_ASKED || (state >= EVB_CLAIM_HELD && state <= EVB_CLAIM_ENDED);
 }
 
 static void count(const struct evb_claim *claim, int n)
@@ -73,8 +73,10 @@ static void count(const struct evb_claim *claim, int n)
         claims->hand_count += n;
     if (claim->state == EVB_CLAIM_ASKED)
         claims->asked_count += n;
-    if (claim->state == EVB_CLAIM_AWAITING)
+    if (claim->state == EVB_CLAIM_AWAITING) {
         claims->awaiting_count += n;
+        claims->awaiting_bytes += n * (int64_t)claim->event->size;
+    }
     if (claim->state == EVB_CLAIM_SETTLING)
         claims->settling_count += n;
 }

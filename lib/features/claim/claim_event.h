@@ -85,7 +85,8 @@ struct evb_claim_sub {
     struct evb_node fresh, parked, in_hand;    /* in_hand: ASKED, and HELD to AWAITING */
     struct evb_node waiting[EVB_CLAIM_LEVELS]; /* each in the order of due_ms */
     struct evb_node *last_found; /* in `in_hand`: the search for an event starts here */
-    int hand_count, asked_count, awaiting_count; /* the first includes the others */
+    int hand_count, asked_count; /* the first includes the second, but no AWAITING claims */
+    int64_t awaiting_count, awaiting_bytes;
     int64_t settling_count;
 };
 

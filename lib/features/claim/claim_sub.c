@@ -310,13 +310,15 @@ static void adapt(struct evb_claim_sub *claims)
     evb_prefetch_update(&claims->asking, now_us, trip_us);
 }
 
-/* Claims that wait for their follow-ups do not keep claim.away from applying in an outage. */
+/* Claims that wait for their follow-ups keep their events, so they have a limit of their own. It
+ * does not keep claim.away from applying in an outage. */
 static bool has_room(const struct evb_claim_sub *claims)
 {
-    int count = claims->hand_count;
-    if (!evb_partition_is_ready(claims->part))
-        count -= claims->awaiting_count;
-    return count < claims->asking.size && count - claims->asked_count < claims->handling.size;
+    bool too_many_wait = claims->awaiting_count >= EVB_PREFETCH_MOST ||
+                         claims->awaiting_bytes >= evb_sub_max_bytes(claims->sub);
+    return claims->hand_count < claims->asking.size &&
+           claims->hand_count - claims->asked_count < claims->handling.size &&
+           !(too_many_wait && evb_partition_is_ready(claims->part));
 }
 
 static void take_results(struct evb_claim_sub *claims)

@@ -230,6 +230,19 @@ static void leave(struct evb_durable *durable)
         let_go(durable);
 }
 
+/* An ended subscription of this bus keeps the lease until its follow-ups are safe. */
+static bool has_predecessor(const struct evb_durable *durable)
+{
+    for (struct evb_node *node = durables_of(bus_of(durable))->next; node != &durable->node;
+         node = node->next) {
+        const struct evb_durable *other = evb_container(node, struct evb_durable, node);
+        if (atomic_load(&other->sub->state) == EVB_SUB_ENDED && !other->leaving &&
+            !strcmp(other->key, durable->key))
+            return true;
+    }
+    return false;
+}
+
 static void look_at(struct evb_durable *durable, bool due)
 {
     char reason[EVB_FAULT_TEXT], why[EVB_FAULT_TEXT + 40];
@@ -240,7 +253,8 @@ static void look_at(struct evb_durable *durable, bool due)
         if (durable->state != EVB_DURABLE_REFUSED) /* it gets live events, without a checkpoint */
             enter(durable, EVB_DURABLE_REFUSED, why);
         evb_timer_within(&durable->timer, lease_ms(durable) / 3); /* the history may return */
-    } else if (!is_ready(durable) || durable->leaving) {
+    } else if (!is_ready(durable) || durable->leaving ||
+               (durable->state == EVB_DURABLE_OPEN && has_predecessor(durable))) {
         return;
     } else if (durable->state == EVB_DURABLE_OPEN ||
                (due && (durable->state != EVB_DURABLE_ASKED || durable->asked == 0))) {

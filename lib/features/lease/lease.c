@@ -475,6 +475,19 @@ static void add_checkpoint(struct evb_words *words, struct evb_lease_member *mem
     EVB_WORDS(words, member->leads && member->place(member, text, sizeof text) ? text : "");
 }
 
+/* Whether its checkpoint still belongs to an ended member whose follow-ups are not safe yet. */
+static bool has_predecessor(const struct evb_lease *lease, const struct evb_lease_member *member)
+{
+    for (struct evb_node *node = lease->members.next; node != &member->node; node = node->next) {
+        const struct evb_lease_member *other = evb_container(node, struct evb_lease_member, node);
+        if (other->number == member->number && atomic_load(&other->sub->state) == EVB_SUB_ENDED &&
+            !evb_sub_is_settled(other->sub) &&
+            !strcmp(other->sub->entry->pattern, member->sub->entry->pattern))
+            return true;
+    }
+    return false;
+}
+
 /* See redis/scripts/lease/lead.lua. */
 void evb_lease_question(struct evb_lease *lease, bool leave)
 {
@@ -491,9 +504,14 @@ void evb_lease_question(struct evb_lease *lease, bool leave)
     EVB_WORDS(&args.values, lease->bus->node, mode, EVB_NUMBER(lease_ttl_ms(lease)),
               EVB_NUMBER(evb_lease_key_ms(evb_redis_stream(&lease->part->redis)->idle_ms)),
               EVB_NUMBER(lease->above), lease->part->inbox, lease->notice);
-    lease->asked_count = 0;
+    lease->asked_count = lease->deferred_count = 0;
     EVB_LIST_EACH(&lease->members, node) {
         struct evb_lease_member *member = evb_container(node, struct evb_lease_member, node);
+        if (!member->leads && has_predecessor(lease, member)) {
+            member->asked = -1;
+            lease->deferred_count++;
+            continue;
+        }
         add_checkpoint(&args.values, member);
         member->over = evb_sub_is_settled(member->sub);
         member->asked = (int)lease->asked_count++;
@@ -562,7 +580,8 @@ static void on_held(struct evb_lease *lease, const struct evb_lease_answer *answ
     }
     hold(lease, answer, until_us);
     evb_lease_arm_holder(lease);
-    bool all = lease->asked_count == lease->member_count; /* nobody joined meanwhile */
+    /* Nobody has joined meanwhile. */
+    bool all = lease->asked_count + lease->deferred_count == lease->member_count;
     drop_over(lease);
     lease_look_at(lease, !all);
 }

@@ -60,6 +60,7 @@ struct evb_lease {
     /* loop only */
     struct evb_node node, members;
     size_t member_count, asked_count;
+    size_t deferred_count; /* members that the last question left out */
     struct evb_timer timer;
     enum evb_lease_state state;
     bool asked, leaving;              /* a question, the last one, is under way */

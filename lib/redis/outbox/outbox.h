@@ -83,7 +83,7 @@ struct evb_outbox {
     bool no_script;                  /* the script cannot run; events for groups fail */
     size_t pattern_groups;           /* any of them may get the events of a call */
     bool hold;                       /* a script call is in flight that no other may follow */
-    bool is_redis_full;              /* calls go one at a time, and awaited follow-ups overdraw */
+    bool is_redis_full;              /* calls go one at a time, and follow-ups overdraw */
     bool answering;                  /* the events of one reply are being finished */
     int64_t freed_events;            /* their room, not yet returned to the account */
     size_t freed_bytes;
@@ -148,7 +148,7 @@ uint64_t evb_outbox_told(const struct evb_outbox *outbox, const struct evb_item 
 
 /* ---- outbox_overtake.c: a full Redis ---- */
 
-/* Moves awaited follow-ups ahead of the other queued events, except those of the same channel or
+/* Moves awaited follow-ups ahead of the other queued events, keeping the order of each channel and
  * subscription. Not with an outbox file, which records the numbers. No reply may be pending. */
 void evb_outbox_overtake(struct evb_outbox *outbox);
 

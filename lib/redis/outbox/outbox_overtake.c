@@ -13,9 +13,10 @@ struct blocked {
 
 static bool may_overtake(const struct blocked *blocked, const struct evb_item *item)
 {
-    return evb_item_is_awaited(item) && !item->yields &&
+    return (evb_item_is_awaited(item) || item->pushed) && !item->yields &&
            !evb_map_get(&blocked->channels, item->channel.ptr, item->channel.length) &&
-           !evb_map_get(&blocked->subs, (const char *)&item->input->sub, sizeof(void *));
+           !(item->input &&
+             evb_map_get(&blocked->subs, (const char *)&item->input->sub, sizeof(void *)));
 }
 
 static void add(struct blocked *blocked, struct evb_map *map, const char *key, size_t length)
@@ -54,6 +55,23 @@ static struct evb_node *find_range(struct evb_outbox *outbox, struct evb_node **
     return last;
 }
 
+/* Marks the events that precede a follow-up on its channel. Without memory, the follow-up waits. */
+static void push_predecessors(struct evb_node *before, struct evb_node *last)
+{
+    struct evb_map channels;
+    evb_map_init(&channels);
+    for (struct evb_node *node = last; node != before; node = node->prev) {
+        struct evb_item *item = evb_item_of(node);
+        if (item->state != EVB_ITEM_QUEUED)
+            continue;
+        if (evb_map_get(&channels, item->channel.ptr, item->channel.length))
+            item->pushed = true;
+        else if (evb_item_is_awaited(item))
+            (void)evb_map_put(&channels, item->channel.ptr, item->channel.length, item);
+    }
+    evb_map_fini(&channels, NULL);
+}
+
 /* Numbers must rise in the order of writing. Redis has never accepted these. */
 static void clear_numbers(struct evb_outbox *outbox, struct evb_node *before)
 {
@@ -70,6 +88,7 @@ void evb_outbox_overtake(struct evb_outbox *outbox)
     struct blocked blocked = {.failed = false};
     struct evb_node *end = last->next, *first_blocked = NULL;
     bool moved = false;
+    push_predecessors(before, last);
     evb_map_init(&blocked.channels);
     evb_map_init(&blocked.subs);
     for (struct evb_node *node = before->next, *next; node != end && !blocked.failed; node = next) {

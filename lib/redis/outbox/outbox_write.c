@@ -160,9 +160,10 @@ bool evb_outbox_was_to_keep(const struct evb_outbox *outbox, uint64_t seq)
     return outbox->to_keep[seq / 64 % EVB_COUNT(outbox->to_keep)] >> seq % 64 & 1;
 }
 
+/* Also a follow-up in the outbox file, because flow control stops its subscription. */
 static bool overdraws(const struct evb_outbox *outbox, const struct evb_item *item)
 {
-    return outbox->is_redis_full && evb_item_is_awaited(item);
+    return outbox->is_redis_full && (item->input || item->pushed);
 }
 
 static void write_one(struct evb_outbox *outbox, struct evb_item *item)
