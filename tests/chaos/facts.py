@@ -18,7 +18,6 @@ class Finding:
     text: str
     blamed: list[Process]  # whose library may be at fault
     event: Event | None = None
-    circumstance: str = ""  # selects a known fault of the release
 
 
 def overlaps(spans: Iterable[Span], first: float, last: float) -> bool:

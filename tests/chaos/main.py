@@ -35,8 +35,6 @@ def report(folder: Path) -> bool:
     print("FAIL" if verdict.broken else "ok  ", f"{plan.split(':')[0]}: {len(run.events)} events,",
           f"{rolled_back} rolled back, {sum(len(sub.calls) for sub in run.subs)} deliveries, {seconds:.0f} s",
           *verdict.broken)
-    for reason, count in verdict.tolerated.items():
-        print(f"     {count} times: {reason}")
     if verdict.broken:
         print(plan, *describe(run, verdict), sep="\n")
     return not verdict.broken

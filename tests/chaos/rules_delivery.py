@@ -163,7 +163,7 @@ def outcomes_are_reported(run: Run) -> Iterator[Finding]:
             continue
         if not event.accepted:
             if event.result != EFULL or not policy or event.reports:
-                yield Finding(f"{event.id} was refused with {event.result}", [publisher], event, "refused")
+                yield Finding(f"{event.id} was refused with {event.result}", [publisher], event)
         elif len(event.reports) > 1 or not event.reports and publisher.closed < inf and event.kind != "follow-up":
             problem = f"has {len(event.reports)} reports"
         elif event.outcome == EVICTED and policy.startswith("drop"):
@@ -284,7 +284,7 @@ def scheduled_once(run: Run) -> Iterator[Finding]:
     steady = [event for event in events if event.id in run.stored and not overlaps(
         jumps(run) + setbacks(run), event.at, max([event.returned, *(at for at, _ in event.reports)]) + event.delay)]
     for event, problem in scheduled_mistimed(run, steady):
-        yield Finding(f"{event.id} {problem}", everyone, event, "timing")
+        yield Finding(f"{event.id} {problem}", everyone, event)
 
 
 def requests_complete_once(run: Run) -> Iterator[Finding]:

@@ -5,8 +5,8 @@ from collections import Counter, defaultdict
 from collections.abc import Iterator
 from math import inf
 
-from facts import (CLOCK_TOLERANCE, Finding, calls_of, covers, has_file, jumps, may_be_lost, members, met_setback,
-                   overlaps, rollback_spans, rollbacks, stalls_of, survived, teams, troubles_of, was_trimmed)
+from facts import (CLOCK_TOLERANCE, Finding, calls_of, has_file, jumps, may_be_lost, members, met_setback,
+                   overlaps, rollback_spans, rollbacks, stalls_of, survived, teams, troubles_of)
 from logs import ACKED, Call, Event, Offer, Operation, Process, Run, Span, Subscription
 
 Team = list[Subscription]
@@ -198,13 +198,6 @@ def purge_end(purge: Operation) -> float:
     return purge.done if purge.result >= 0 else min(purge.done, purge.process.ended) + 2 * RECOVERY_SECONDS
 
 
-def is_reported_as_trimmed(run: Run, team: Team, event: Event) -> bool:
-    """Behind an event of a released publisher, the jobs of a pattern group wait in the history."""
-    has_release = any(process.released for process in run.processes.values())
-    return has_release and team[0].pattern.endswith("*") and was_trimmed(run, event) and any(
-        gap.cause == "trimmed" and covers(run, gap, sub, event) for sub in team for gap in sub.process.gaps)
-
-
 def most_prefetched(run: Run, team: Team, purge: Operation) -> int:
     """A purge does not count the jobs in flight that it removes later. A member that knows of a pause has only
     those that it has started. One that did not leave cleanly keeps its jobs until they are taken over."""
@@ -231,12 +224,7 @@ def job_delivery(run: Run) -> Iterator[Finding]:
         # A purge that a fault interrupts may not count all that it removed.
         uncounted = max((purge_end(purge) for purge in purges if purge.result < 0
                          or not is_calm(run, [purge.process], purge.at, purge.done)), default=0)
-        missing = []
-        for event in unfinished_jobs(run, team):
-            if event.at > uncounted and is_reported_as_trimmed(run, team, event):
-                yield Finding(f"{team[0].name} lacks {event.id}", members(team), event, "backlog trimmed")
-            elif event.at > uncounted:
-                missing.append(event)
+        missing = [event for event in unfinished_jobs(run, team) if event.at > uncounted]
         removed = [(purge.done, max(purge.result, 0) + most_prefetched(run, team, purge)) for purge in purges]
         for index, event in enumerate(missing):
             purged = sum(count for done, count in removed if done > event.at)

@@ -6,13 +6,12 @@ from collections.abc import Iterator
 from math import inf
 
 from facts import (Finding, calls_of, is_loss_excused, is_owed, jumps, may_be_lost, members, ordered_groups, overlaps,
-                   rollback_spans, rollbacks, stalls_of, survived, teams, troubles_of, was_trimmed)
+                   rollback_spans, rollbacks, stalls_of, survived, teams, troubles_of)
 from logs import Call, Event, Run, Span, Subscription
 
 CHECKPOINT_TICKS = 25  # five times as long as saving a checkpoint should take
 PREFETCH_SECONDS = 3  # how long a process may work on what it had fetched before a fault
 REREAD_SECONDS = 60  # before a checkpoint whose position is gone
-ATTEMPTS = 4  # retries=3
 
 
 def dead_letters(run: Run, team: list[Subscription], event: Event) -> int:
@@ -24,10 +23,6 @@ def unhandled_events(run: Run, team: list[Subscription], since: float) -> Iterat
     for event in run.events.values():
         if event not in handled and event.at > since and team[0].matches(event) and is_owed(run, event):
             yield event
-
-
-def failures(team: list[Subscription], event: Event) -> int:
-    return sum(call.sub in team and call.end < inf and not call.succeeded for call in event.calls)
 
 
 def at_least_once(run: Run, kind: str) -> Iterator[Finding]:
@@ -60,20 +55,13 @@ def group_delivery(run: Run) -> Iterator[Finding]:
     """A group keeps each event until it is handled or becomes one dead letter."""
     for team in teams(run, "group"):
         for event in unhandled_events(run, team, min(sub.confirmed for sub in team)):
-            letters, failed = dead_letters(run, team, event), failures(team, event)
+            letters = dead_letters(run, team, event)
             if letters == 1 or event.id not in run.stored and may_be_lost(run, event):
                 continue
             if letters > 1 and any(failover.end > event.at for failover in run.failovers):
                 continue  # A rollback can bring back a settled event.
-            circumstance = ""
-            if not letters and was_trimmed(run, event):
-                if failed >= ATTEMPTS - 1:
-                    circumstance = "dead letter trimmed"
-                elif team[0].pattern.endswith("*") and not failed:
-                    circumstance = "backlog trimmed"
             yield Finding(f"{team[0].name} never handled {event.id}, which has {letters} dead letters",
-                          members(team) + ([] if circumstance == "dead letter trimmed" else [event.publisher]),
-                          event, circumstance)
+                          members(team) + [event.publisher], event)
 
 
 def has_overflowed(run: Run, call: Call) -> bool:

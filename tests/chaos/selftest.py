@@ -151,9 +151,6 @@ BACKLOG = HUNG + publish(4, 4.5)
 LATE_RETRY = attempt("w.2", 9, 2, "succeed")
 PAUSED = JOBS + operate(4, "pause") + publish(3, 5, "job") + operate(8, "resume")
 PREFETCHED = [line + " size=1" * line.startswith("w.1 1 subscribe") for line in JOBS] + publish(3, 4, "job")
-BEHIND_A_RELEASE = [line.replace(" jobs j ", " jobs j.* ").replace(" job j ", " job j.a ") for line in PAUSED
-                    if " stored " not in line] + ["journal 0 partition j.a 1", "journal 6 trimmed 1 5500-9",
-                                                  "-start d.1", "journal 0 start d.1 released"]
 SET_BACK = ["d.1 2.5 subscribe new t.* 0 none -", "d.1 3.5 confirmed new", *step(3.4, -2),
             *call("d.1", 4, "new", 1), *call("d.1", 4.2, "new", 2)]
 FULL = JOBS + operate(2, "limit") + publish(3, 4, "job") + attempt("w.1", 4.1, 1, "succeed", seconds=2)
@@ -204,8 +201,6 @@ JOB_CASES: list[tuple[str, list[str], str]] = [
     ("a missed notice", PAUSED + attempt("w.1", 6, 1, "succeed") + ["w.1 4.05 tick 4 0"], ""),
     ("a reconnect ends a pause", PAUSED + attempt("w.1", 6, 1, "succeed") + ["w.1 5.55 tick 4 0"], "pause-holds"),
     ("an ignored resume", PAUSED, "job-delivery"),
-    ("a reported trim beside a release", BEHIND_A_RELEASE + ["w.1" + gap(4, 5.5, "trimmed", pattern="j.*")[3:]], ""),
-    ("a silent trim beside a release", BEHIND_A_RELEASE, "job-delivery"),
     ("a purge", PAUSED + operate(7, "purge"), ""),
     ("a purge counts too few", PAUSED + operate(7, "purge", 0), "job-delivery"),
     ("a purge removes the job of a killed member", PREFETCHED + killed("w.1", 4.5) + operate(7, "purge", 0), ""),
@@ -379,8 +374,7 @@ CASES: list[tuple[str, list[str], str]] = [
     ("a silent rollback", SILENTLY_LOST + NO_WINDOW, "rollbacks-are-reported"),
     ("an event missed in a silent rollback", SILENTLY_LOST + NO_WINDOW + ["-plain p.1:2"], "remote-delivery"),
     ("an event missed in a reported rollback", LOST + NO_WINDOW + ["-plain p.1:2"], ""),
-    ("a known fault of the release", LOST + ["-start p.1", "journal 0 start p.1 released"], ""),
-    ("the release is not to blame", LOST + ["-start d.1", "journal 0 start d.1 released"], "acknowledged-is-kept"),
+    ("a loss in the release", LOST + ["-start p.1", "journal 0 start p.1 released"], "acknowledged-is-kept"),
     ("a missed local event", subscribe("p.1", "local") + call("p.1", 2.1, "local", 1), "local-delivery"),
     ("a duplicate", call("c.1", 5, "plain", 2), "no-duplicates"),
     ("a late event", ["-plain p.1:1"] + call("c.1", 5, "plain", 1), "order"),
@@ -451,7 +445,6 @@ CASES: list[tuple[str, list[str], str]] = [
     *((f"a {kind} misses an event", [f"-{kind} p.1:2"], f"{kind}-delivery") for kind in list(SUBSCRIPTIONS)[1:]),
     ("a dead letter", ["-group p.1:2", "journal 17.1 stored dead/g/p.1:2 4000-3"], ""),
     ("a pattern group's trimmed backlog", ["-group p.1:1"] + TRIMMED, "group-delivery"),
-    ("the same beside a release", ["-group p.1:1", "-start p.1", "journal 0 start p.1 released"] + TRIMMED, ""),
     ("a running durable repeats", ROLLBACK + call("c.1", 5, "durable", 2), "checkpoint-duplicates"),
     ("a repeat after a kill", killed("c.1", 3.6) + call("d.1", 9, "durable", 2), ""),
     ("a repeat long after a checkpoint", killed("c.1", 8) + call("d.1", 9, "durable", 2), "checkpoint-duplicates"),

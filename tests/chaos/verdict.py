@@ -1,7 +1,6 @@
-"""The list of rules, the failures that are tolerated, and the report on a run."""
+"""The list of rules, and the report on a run."""
 from __future__ import annotations
 
-from collections import Counter
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 
@@ -44,51 +43,14 @@ RULES: dict[str, Rule] = {rule.__name__.replace("_", "-"): rule for rule in [
     honesty.counts_are_true, honesty.stalled_is_not_healthy, honesty.conflicts_are_reported,
 ]}
 
-# Known faults of the released library. They excuse a finding that blames a process which runs it, and only where they
-# can occur: see can_occur_in_release().
-RELEASED_FAULTS = {
-    "acknowledged-is-kept": "refused and restored events, and those of a previous process, are not resent",
-    "remote-delivery": "a slow subscription skips events after a failover",
-    "no-duplicates": "slow subscriptions repeat events after a failover",
-    "rollbacks-are-reported": "a gap begins after the first event that was rolled back",
-    "order": "a slow subscription receives resent events from before it began",
-    "nothing-from-before": "a slow subscription rereads the history from before it began",
-    "durable-delivery": "a durable subscription that began on an empty history does not report trimming",
-    "leader-delivery": "a leader does not report that either, and misses events while a Cluster partition reconnects",
-    "group-delivery": "a group misses events that a publisher does not resend, and retention removes dead letters",
-    "checkpoint-duplicates": "a failover repeats events; it or trimming can rewind or freeze the checkpoint",
-    "outcomes-are-reported": "publishing fails in a handler during shutdown, or for a large event in an outbox file",
-    "scheduled-once": "a failover can double or undo a scheduled event or its cancellation; order and timing vary",
-    "fencing-tokens": "a failover can bring back an older token",
-}
-
 
 @dataclass
 class Verdict:
     broken: dict[str, list[Finding]] = field(default_factory=dict)
-    tolerated: Counter[str] = field(default_factory=Counter)
-
-
-def can_occur_in_release(run: Run, name: str, finding: Finding) -> bool:
-    if name == "outcomes-are-reported":
-        return finding.circumstance == "refused"
-    if finding.circumstance in ("dead letter trimmed", "timing"):
-        return True
-    if name in ("durable-delivery", "leader-delivery", "checkpoint-duplicates") and any(run.trims.values()):
-        return True
-    return name in RELEASED_FAULTS and bool(run.failovers)
-
-
-def excuse(run: Run, name: str, finding: Finding) -> str:
-    if finding.circumstance == "backlog trimmed" and any(process.released for process in run.processes.values()):
-        return f"known fault of the release in {name}: a pattern group's backlog waits in the history"
-    if can_occur_in_release(run, name, finding) and any(process.released for process in finding.blamed):
-        return f"known fault of the release in {name}: {RELEASED_FAULTS[name]}"
-    return ""
 
 
 def all_hold(run: Run, rules: list[Rule]) -> bool:
-    return all(excuse(run, name, finding) for name, rule in RULES.items() if rule in rules for finding in rule(run))
+    return not any(True for rule in rules for _ in rule(run))
 
 
 def is_drained(run: Run) -> bool:
@@ -103,10 +65,7 @@ def judge(run: Run) -> Verdict:
     verdict = Verdict()
     for name, rule in RULES.items():
         for finding in rule(run):
-            if reason := excuse(run, name, finding):
-                verdict.tolerated[reason] += 1
-            else:
-                verdict.broken.setdefault(name, []).append(finding)
+            verdict.broken.setdefault(name, []).append(finding)
     return verdict
 
 
@@ -130,7 +89,8 @@ def describe(run: Run, verdict: Verdict) -> list[str]:
         lines.append(f"BROKEN {name} ({len(findings)} times): {RULES[name].__doc__}")
         for index in sorted({0, len(findings) // 2, len(findings) - 1}):
             finding = findings[index]
-            lines.append(f"    {finding.text}")
+            released = any(process.released for process in finding.blamed)
+            lines.append(f"    {finding.text}" + (" (a released process took part)" if released else ""))
             if finding.event:
                 lines += [f"        {step}" for step in story(run, finding.event, finding.text)]
     return lines
