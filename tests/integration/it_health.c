@@ -103,7 +103,7 @@ START_TEST(refused_group_connection_degrades)
     expect_healthy(sub);
     bus_publish(bus, "job", NULL);
     expect_count(&handled, 1, SOON);
-    ck_assert_int_eq(atomic_load(&warnings), 1);
+    ck_assert_int_eq(atomic_load(&warnings), 2); /* the failure, and its end */
     end();
 }
 END_TEST
