@@ -425,6 +425,17 @@ static void drop_follow_up(const struct evbus *bus, const struct evb_publish *pu
     evb_input_remove(evb_input_ref(publish->input), share, false, EVB_FATE_EVICTED);
 }
 
+static inline void set_times(struct evbus *bus, struct evb_item *item, const evbus_event *event,
+                             const struct evb_publish *publish)
+{
+    item->accepted_ms = evb_clock_rough_ms();
+    if (evb_metrics_watches(&bus->metrics) & EVB_WATCH_DURATIONS &&
+        evb_thread_samples(evb_thread_self()))
+        item->accepted_us = evb_clock_mono_us();
+    item->has_ttl = event->ttl_ms > 0 || event->exchange;
+    set_expiry(item, event->ttl_ms, extra_of(publish)->ttl_ms);
+}
+
 /* Posts a frozen event. `local`: local subscribers also get it. 0, EVBUS_ENOMEM, or EVBUS_EFULL. */
 static int post(struct evbus *bus, evbus_event *event, bool local, int flags,
                 struct evb_publish *publish)
@@ -454,18 +465,13 @@ static int post(struct evbus *bus, evbus_event *event, bool local, int flags,
         return evb_fail_memory();
     }
     item->local = local;
-    item->has_ttl = event->ttl_ms > 0 || event->exchange;
     item->follow_up = follow_up;
     item->size = publish->size;
     item->silent = count_silent(publish);
     item->report = publish->report;
     item->user = publish->user;
     item->event = publish->report ? evbus_event_ref(event) : NULL;
-    item->accepted_ms = evb_clock_rough_ms();
-    if (evb_metrics_watches(&bus->metrics) & EVB_WATCH_DURATIONS &&
-        evb_thread_samples(evb_thread_self()))
-        item->accepted_us = evb_clock_mono_us();
-    set_expiry(item, event->ttl_ms, extra_of(publish)->ttl_ms);
+    set_times(bus, item, event, publish);
     item->outcome = publish->route == EVB_ROUTE_REPORT ? EVBUS_LOCAL_DONE : EVBUS_EVICTED;
     item->job.run = publish->route != EVB_ROUTE_OUTBOX ? report_job : take_job;
     bool numbered = bus->spool && publish->route == EVB_ROUTE_OUTBOX;
