@@ -4,6 +4,7 @@
 #include <locale.h>
 #include <stdint.h>
 #include <stdio.h>
+#include <stdlib.h>
 
 bool evb_ascii_equal(const char *a, const char *b)
 {
@@ -34,4 +35,12 @@ int evb_ascii_format(char *out, size_t room, const char *format, ...)
     int length = evb_ascii_vformat(out, room, format, args);
     va_end(args);
     return length;
+}
+
+double evb_ascii_to_double(const char *text)
+{
+    locale_t before = uselocale(evb_c_locale());
+    double value = strtod(text, NULL);
+    uselocale(before);
+    return value;
 }

@@ -40,5 +40,7 @@ int evb_ascii_vformat(char *out, size_t room, const char *format, va_list args)
     __attribute__((format(printf, 3, 0)));
 int evb_ascii_format(char *out, size_t room, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
+/* Reads a floating-point number in the locale "C". */
+double evb_ascii_to_double(const char *text);
 
 #endif

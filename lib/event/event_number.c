@@ -1,4 +1,5 @@
 /* event_number.c - reads a field of JSON data as a number, whatever the locale. Any thread. */
+#include "base/ascii.h"
 #include "base/err.h"
 #include "base/json.h"
 #include "base/json_path.h"
@@ -43,7 +44,7 @@ static int find(const evbus_event *event, const char *path, struct evb_text *num
     return 0;
 }
 
-/* The decimal point is all that the locale changes in a JSON number, so it is taken out. */
+/* Takes the decimal point out, so that an integer can be read without rounding. */
 static void split(struct evb_text number, struct decimal *out)
 {
     memcpy(out->digits, number.ptr, number.length);
@@ -107,7 +108,7 @@ int evbus_event_field_double(const evbus_event *event, const char *path, double 
     if (rc != 0)
         return rc;
     snprintf(text, sizeof text, "%se%ld", number.digits, number.exponent);
-    double real = strtod(text, NULL);
+    double real = evb_ascii_to_double(text);
     if (isinf(real))
         return evb_fail(EVBUS_ETOOBIG, "the field %.200s does not fit a double", path);
     *value = real;

@@ -51,7 +51,8 @@ nothing_forbidden() { # what a library has no business calling
 }
 
 nothing_by_locale() { # base/ascii.h has what to use instead
-    ! grep -nE '(^|[^_[:alnum:]>.])(strn?casecmp|strcasestr|tolower|toupper|isalpha|isalnum|strtod|strtof|atof|strftime)\(' "${files[@]}"
+    ! grep -nE '(^|[^_[:alnum:]>.])(strn?casecmp|strcasestr|tolower|toupper|isalpha|isalnum|strtod|strtof|atof|strftime)\(' "${files[@]}" |
+        grep -v '^lib/base/ascii.c:.*strtod'
 }
 
 # What Linux has and macOS or FreeBSD lacks, outside comments. `make check-cross` finds what this list misses.
