@@ -250,11 +250,11 @@ START_TEST(refused_among_others)
     keep(3, 3);
     take(4, 4);
     ck_assert_str_eq(commands(9), "[1:1] 2:2 [3:3] 4:4 ");
-    evb_answer_refused(&outbox, "OOM x");
+    evb_answer_refused(&outbox, "BUSY x");
     ck_assert(!evb_answer_is_call(&outbox));
-    ck_assert(evb_answer_error(&outbox, "OOM x"));
+    ck_assert(evb_answer_error(&outbox, "BUSY x"));
     ck_assert(evb_answer_is_call(&outbox));
-    evb_answer_refused(&outbox, "OOM x");
+    evb_answer_refused(&outbox, "BUSY x");
     ck_assert(evb_answer_ok(&outbox, 1));
     expect("a4 ");
     evb_outbox_retry(&outbox);

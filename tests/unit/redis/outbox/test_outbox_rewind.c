@@ -113,6 +113,15 @@ static bool is_stored(int id)
     return false;
 }
 
+static bool precedes_follow_up(int id)
+{
+    for (int later = id + 1; later < (int)EVB_COUNT(run.event); later++)
+        if (run.event[later].input && run.event[later].channel == run.event[id].channel)
+            return true;
+    return false;
+}
+
+/* Only follow-ups, and the events ahead of them on their channel, overtake others. */
 static void check_order(int id)
 {
     const struct event *event = &run.event[id];
@@ -120,7 +129,8 @@ static void check_order(int id)
         const struct event *before = &run.event[run.history[i]];
         if (run.history[i] < id)
             continue;
-        MUST(before->input && before->input != event->input && before->channel != event->channel);
+        MUST(before->input ? before->input != event->input : precedes_follow_up(run.history[i]));
+        MUST(before->channel != event->channel);
         overtakes++;
     }
 }
