@@ -213,12 +213,12 @@ bool evb_workers_crowded(const struct evb_workers *workers)
     return atomic_load_explicit(&workers->waiting, memory_order_relaxed) > 0;
 }
 
-/* Writes once a second, because all workers share the cache line. */
 bool evb_workers_are_here(const struct evb_workers *workers)
 {
     return own_pool == workers;
 }
 
+/* Writes once a second, because all workers share the cache line. */
 void evb_workers_note_progress(struct evb_workers *workers)
 {
     int64_t now_ms = evb_clock_rough_ms() / 1000 * 1000;

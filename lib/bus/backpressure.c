@@ -138,6 +138,8 @@ int evb_backpressure_wait(struct evbus *bus, struct evb_thread *thread,
     for (int64_t deadline_ms = 0;;) {
         unsigned wakes = atomic_load(&bus->backpressure.wakes);
         int rc = find_obstacle(bus, thread, demand, &obstacle);
+        if (rc == 0 && deadline_ms && atomic_load(&bus->backpressure.ended))
+            return evb_fail(EVBUS_ECLOSED, "the bus was closed while publishing waited for room");
         if (rc != 0 || !obstacle.found)
             return rc;
         if (!may_wait)

@@ -46,6 +46,7 @@ struct evb_closing { /* the progress of close.c; loop only */
 
 struct evb_backpressure { /* of backpressure.c */
     int wait_ms;          /* fixed after open: publish.wait */
+    atomic_bool ended;    /* the bus is discarding its events, which makes no usable room */
     atomic_int workers;   /* that wait for a backlog which needs a worker */
     pthread_mutex_t lock;
     pthread_cond_t room;

@@ -87,6 +87,7 @@ static void finish(struct evbus *bus)
     if (atomic_load(&bus->state) == EVB_BUS_CLOSED)
         return;
     atomic_store(&bus->flights.closing, true);
+    atomic_store(&bus->backpressure.ended, true);
     if (!evb_list_empty(&bus->deferred))
         evb_op_end_all(&bus->deferred,
                        evb_fail(EVBUS_ECLOSED, "the bus was closed before it had connected"));

@@ -44,26 +44,28 @@ static const struct {
                               "and outbox.bytes"},
     [EVB_DROP_OUTBOX_AGE] = {"dropped after waiting for Redis longer than outbox.age",
                              "raise it, or set outbox.file"},
-    [EVB_DROP_OWN_TTL] = {"dropped at the end of the time to live that the publisher had set"},
+    [EVB_DROP_OWN_TTL] = {"dropped at the end of the time to live that the publisher had set",
+                          NULL},
     [EVB_DROP_OUTBOX_OFF] = {"dropped because Redis was unreachable",
                              "outbox.full=off disables buffering"},
-    [EVB_DROP_REFUSED] = {"dropped on the way to Redis"},
-    [EVB_DROP_IN_DOUBT] = {"in flight when the connection broke, and may not have arrived"},
+    [EVB_DROP_REFUSED] = {"dropped on the way to Redis", NULL},
+    [EVB_DROP_IN_DOUBT] = {"in flight when the connection broke, and may not have arrived", NULL},
     [EVB_DROP_UNSENT] =
         {"dropped unsent when the bus ended",
          "give evbus_close() more time (close.timeout at exit), or set outbox.file"},
     [EVB_DROP_UNCONFIRMED] = {"unconfirmed when the bus ended, and may not have arrived",
                               "give evbus_close() more time (close.timeout at exit), or set "
                               "outbox.file"},
-    [EVB_DROP_BATCH] = {"dropped with a batch that could not be published"},
+    [EVB_DROP_BATCH] = {"dropped with a batch that could not be published", NULL},
     [EVB_DROP_BACKLOG_FULL] = {"dropped from the full backlog",
                                "handle events faster, raise size= and bytes= (queue.size, "
                                "queue.bytes), or set publish.wait for local publishers"},
     [EVB_DROP_TOO_LARGE] = {"dropped as too large for the backlog",
                             "raise that option or queue.bytes"},
-    [EVB_DROP_UNCLAIMED] = {"dropped without a claim from the backlog",
-                            "see claim.away in evbus_config(5)"},
-    [EVB_DROP_NO_MEMORY] = {"dropped before local delivery, because memory ran out"},
+    [EVB_DROP_UNCLAIMED] = {"dropped while waiting for a claim or a retry in the backlog",
+                            "Redis was unreachable or refused the claim (see claim.away), or the "
+                            "bus closed first"},
+    [EVB_DROP_NO_MEMORY] = {"dropped before local delivery, because memory ran out", NULL},
     [EVB_DROP_UNSUBSCRIBED] =
         {"dropped by unsubscribing with a backlog",
          "to handle a backlog first, call evbus_close() before unsubscribing"},
@@ -73,8 +75,8 @@ static const struct {
     [EVB_DROP_UNREAD] = {"dropped from the unfinished replay",
                          "wait for the events before closing, or use durable= to resume later"},
     [EVB_DROP_HANDLER_FAILED] = {"not handled because of a failure in the handler",
-                                 "a handler returns 0 for success, and only group= and claim= "
-                                 "retry a failure"},
+                                 "group= and claim= retry such an event, and other subscriptions "
+                                 "skip it. A handler returns 0 for success"},
 };
 
 /* ---- logging ---- */
@@ -252,9 +254,10 @@ static void on_drop(struct evb_metrics *metrics, const struct evb_drop *drop)
     struct evbus *bus = evb_container(metrics, struct evbus, metrics);
     if (bus->generation != evb_fork_generation())
         return;
-    int64_t unexpected = is_unexpected(bus, drop) ? drop->events - drop->reported : 0;
+    int64_t events = drop->batched ? drop->batched : drop->events;
+    int64_t unexpected = is_unexpected(bus, drop) ? events - drop->reported : 0;
     add(bus, drop, true, unexpected);
-    add(bus, drop, false, drop->events - unexpected);
+    add(bus, drop, false, events - unexpected);
     note_remote_loss(bus, drop);
 }
 

@@ -287,7 +287,8 @@ static EVB_NOINLINE void drop_at_once(struct evbus *bus, const evbus_event *even
         evb_account_lose(&bus->account, count_silent(publish), EVBUS_EFULL);
     evb_drop(&bus->metrics,
              &(struct evb_drop){publish->away ? EVB_DROP_OUTBOX_OFF : EVB_DROP_OUTBOX_FULL, 1,
-                                .reported = !silent, .event = event, .local = publish->local,
+                                .reported = !silent, .batched = extra_of(publish)->silent,
+                                .event = event, .local = publish->local,
                                 .has_input = publish->input != NULL});
 }
 

@@ -122,6 +122,19 @@ START_TEST(batch_that_cannot_be_published)
 }
 END_TEST
 
+START_TEST(expired_batch_counts_its_events)
+{
+    server = server_plan(false, NULL);
+    watch(server_bus(server, "outbox.age", "50ms", "batch.events", "5", NULL), "outbox.age", "");
+    for (int i = 0; i < 5; i++) {
+        evbus_event *event = evbus_event_new("t");
+        ck_assert_int_gt(evbus_publish_event(bus, event, EVBUS_BATCH), 0);
+        evbus_event_unref(event);
+    }
+    expect_count(&events, 5, SOON);
+}
+END_TEST
+
 /* The second refusal comes within the rate limit, so only closing can report it in time. */
 START_TEST(refusal_is_reported_before_close_returns)
 {
@@ -268,7 +281,7 @@ END_TEST
 START_TEST(claim_that_cannot_be_taken)
 {
     server = server_plan(false, NULL);
-    watch(server_bus(server, "claim.away", "skip", NULL), "without a claim", "claim.away");
+    watch(server_bus(server, "claim.away", "skip", NULL), "waiting for a claim", "claim.away");
     bus_subscribe(bus, "t", "claim=c", handle_count, &started);
     expect_stat(bus, "connect_errors", 1, SOON);
     publish(3);
@@ -313,6 +326,7 @@ int main(int argc, char **argv)
     ADD(suite, expiry_is_logged_and_still_fails_a_flush, 1);
     ADD(suite, own_time_to_live_is_no_warning, 1);
     ADD(suite, batch_that_cannot_be_published, 1);
+    ADD(suite, expired_batch_counts_its_events, 1);
     ADD(suite, refusal_is_reported_before_close_returns, 1);
     ADD(suite, in_flight_at_a_disconnection, 1);
     ADD(suite, in_flight_when_the_bus_is_freed, 1);

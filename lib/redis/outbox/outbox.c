@@ -190,6 +190,7 @@ static void lose(struct evb_outbox *outbox, const struct evb_item *item, int out
                             .events = events,
                             .reported = silent ? 0 : events,
                             .counted = item->again,
+                            .batched = item->silent > events ? item->silent : 0,
                             .item = item};
     if (drop.cause == EVB_DROP_REFUSED)
         drop.detail = error == EVBUS_ENOMEM ? evbus_strerror(error) : outbox->refusal;
