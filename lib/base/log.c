@@ -134,10 +134,15 @@ void evb_log_print(int level, const char *line, void *user)
     (void)!write(STDERR_FILENO, text, (size_t)length);
 }
 
+bool evb_log_is_unchosen(struct evb_log *log)
+{
+    return !log->configured && !atomic_load(&log->target) && !atomic_load(&defaults.target);
+}
+
 void evb_log_last_resort(struct evb_log *log, const char *text)
 {
     char line[EVB_LOG_LINE];
-    if (log->configured || atomic_load(&log->target) || atomic_load(&defaults.target))
+    if (!evb_log_is_unchosen(log))
         return;
     snprintf(line, sizeof line - 1, "libevbus: %s: %.900s", log->name, text);
     evb_text_tame(line);

@@ -44,7 +44,8 @@ void evb_log(struct evb_log *log, int level, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
 /* An evbus_log_fn: writes the line to standard error, with its time and level. */
 void evb_log_print(int level, const char *line, void *user);
-/* Writes a warning to standard error if the program has made no choice about this log. */
+bool evb_log_is_unchosen(struct evb_log *log); /* the program has made no choice about this log */
+/* Writes a warning to standard error in that case. */
 void evb_log_last_resort(struct evb_log *log, const char *text);
 /* Limits a repeated message, so that a lasting fault cannot fill a disk. True if `interval_ms` have
  * passed since it was last true. `*last_ms` starts at 0 and belongs to the calling thread. */

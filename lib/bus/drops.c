@@ -32,6 +32,7 @@ struct evb_drops {
     struct evb_job job;
     struct evb_timer timer;
     atomic_bool posted;                            /* `job` is in the loop's inbox */
+    atomic_bool has_written;                       /* to standard error */
     struct tally tallies[EVB_DROP_CAUSE_COUNT][2]; /* the second: see is_unexpected() */
 };
 
@@ -149,6 +150,8 @@ static bool is_unexpected(const struct evbus *bus, const struct evb_drop *drop)
     case EVB_DROP_UNSENT:
     case EVB_DROP_UNCONFIRMED:
         return atomic_load(&bus->exiting); /* else the program has freed the bus */
+    case EVB_DROP_UNREAD:
+        return atomic_load(&bus->state) == EVB_BUS_SEALED || atomic_load(&bus->exiting);
     case EVB_DROP_OUTBOX_AGE:
     case EVB_DROP_REFUSED:
     case EVB_DROP_NO_MEMORY:
@@ -204,7 +207,11 @@ static void add(struct evbus *bus, const struct evb_drop *drop, bool unexpected,
     } else if (empty == DETAIL_READY && atomic_load(&tally->subject) != (uintptr_t)drop->sub) {
         atomic_store(&tally->others, true);
     }
-    if (atomic_fetch_add(&tally->events, events) == 0 && !atomic_exchange(&drops->posted, true))
+    bool is_first = atomic_fetch_add(&tally->events, events) == 0;
+    if (is_first && unexpected && evb_bus_is_open(bus) && evb_log_is_unchosen(&bus->log) &&
+        !atomic_exchange(&drops->has_written, true))
+        log_tally(drops, drop->cause, true); /* a short program may exit before the loop runs */
+    if (is_first && !atomic_exchange(&drops->posted, true))
         evb_bus_post(bus, &drops->job); /* a closed bus logs the rest when it is freed */
 }
 

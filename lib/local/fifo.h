@@ -94,8 +94,8 @@ struct evb_slow {
     int64_t dropped;
 
     struct evb_job job;
-    int64_t logged_ms;       /* loop only: when a beginning was last logged */
-    bool log_end;            /* loop only: the end is logged too */
+    int64_t logged_ms; /* loop only: when a beginning was last logged */
+    bool log_end;      /* loop only: the end is logged too */
 };
 
 /* Made when its owner drops for the first time: most never do. evb_free() releases it. NULL: no

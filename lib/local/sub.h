@@ -97,8 +97,8 @@ struct evb_sub_extra { /* what only features need: most subscriptions have none 
     int64_t (*lag_ms)(const evbus_sub *sub);
     /* Takes the gaps that it finds in the history, instead of evbus.gap. Loop only; may be NULL. */
     void (*missed)(const evbus_sub *sub, const struct evb_gap *gap);
-    /* With from= and no saved position: how many of the bus's own events it is known to lack; -1:
-     * it is not behind. Loop only; may be NULL. */
+    /* With from= or full=lag: how many of the bus's own events it is known to lack; -1: it is not
+     * behind. Loop only; may be NULL. */
     int64_t (*unread)(const evbus_sub *sub);
     /* Loop only: it catches up on the time before its creation, so the drops that publishers have
      * recorded since this server time concern it (drop_gap.h); 0: it does not. */

@@ -108,6 +108,17 @@ START_TEST(unread_events_are_logged_with_their_number)
 }
 END_TEST
 
+START_TEST(own_events_that_a_lagging_subscription_lacks_are_counted)
+{
+    open_bus("9 events were dropped from the unfinished replay", "bus.mode", "redis-only");
+    subscribe_queue("size=1", NULL);
+    publish(bus, 10, "2");
+    close_bus();
+    ck_assert_int_eq(evbus_sub_stat(sub, "dropped"), 9);
+    ck_assert_int_eq(atomic_load(&logged), 1);
+}
+END_TEST
+
 START_TEST(own_events_that_were_replayed_are_not_counted)
 {
     evbus_event *event;
@@ -295,6 +306,7 @@ int main(int argc, char **argv)
     Suite *suite = suite_create("dropped");
     ADD_LOOP(suite, closing_reports_an_unfinished_replay, replays);
     ADD(suite, unread_events_are_logged_with_their_number);
+    ADD(suite, own_events_that_a_lagging_subscription_lacks_are_counted);
     ADD(suite, own_events_that_were_replayed_are_not_counted);
     ADD_LOOP(suite, prefetch_takes_an_event_above_its_default, large);
     ADD_LOOP(suite, event_above_bytes_is_logged, small);

@@ -63,6 +63,8 @@ static int run_program(const char *steps)
         overflow_queue(bus, strstr(steps, "size="));
     else
         publish_in_an_outage(bus, strstr(steps, "report"));
+    if (strstr(steps, "abort"))
+        _exit(0);
     if (!strstr(steps, "exit"))
         evbus_free(bus);
     return !bus || (!strstr(steps, "reuse") && flags != fcntl(STDERR_FILENO, F_GETFL));
@@ -104,6 +106,7 @@ static const struct {
     const char *line; /* part of the only line; NULL: no output */
 } programs[] = {
     {"queue size=10", NULL, "1 event was dropped from the full backlog of the queue for t"},
+    {"abort queue size=10", NULL, "1 event was dropped from the full backlog"},
     {"outbox", "EVBUS_OUTBOX_EVENTS=10",
      "1 event was dropped because the outbox was full (Redis: "},
     {"outbox exit", NULL, "11 events were dropped unsent when the bus ended (Redis: "},

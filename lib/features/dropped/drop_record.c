@@ -162,6 +162,16 @@ static void on_link_up(struct evb_partition *part, int64_t away_us)
     look(part->bus);
 }
 
+/* The program may free the bus right after a flush. */
+static bool flush_notes(struct evbus *bus)
+{
+    struct notes *all = *notes_of(bus);
+    for (int i = 0; all && i < bus->partition->count; i++)
+        all[i].next_ms = 0;
+    look(bus);
+    return false;
+}
+
 static bool close_notes(struct evbus *bus, enum evb_close_phase phase)
 {
     struct notes *all = *notes_of(bus);
@@ -206,4 +216,5 @@ const struct evb_feature evb_feature_history_drops = {.state = sizeof(struct not
                                                       .heartbeat = look,
                                                       .progress = look,
                                                       .lost = on_lost,
+                                                      .flush = flush_notes,
                                                       .close = close_notes};

@@ -736,13 +736,15 @@ static int attach(evbus_sub *sub, const struct evb_sub_options *options, const c
     int rc = evb_replay_read_from(sub, options, &from);
     if (rc != 0)
         return rc;
+    if (from.kind == EVB_MOMENT_NOW && !may_lag(sub, options))
+        return 0;
+    sub->extra->unread = unread;
     if (from.kind == EVB_MOMENT_NOW)
-        return may_lag(sub, options) ? prepare(sub, part, &from, EVB_PROGRESS_LIVE) : 0;
+        return prepare(sub, part, &from, EVB_PROGRESS_LIVE);
     if ((rc = prepare(sub, part, &from, EVB_PROGRESS_SEEKING)) != 0)
         return rc;
     if (options->scope == EVB_SCOPE_BOTH)
         use_positions(bus, sub);
-    sub->extra->unread = unread;
     return 0;
 }
 
