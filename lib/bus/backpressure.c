@@ -116,6 +116,18 @@ static bool pause_for(struct evbus *bus, const struct obstacle *obstacle, unsign
     return may;
 }
 
+/* The bindings for Python and Node.js, which wait by themselves, read the reason after "; ". */
+static int fail_at_once(const struct evbus *bus, const struct obstacle *obstacle)
+{
+    char why[EVB_FAULT_TEXT];
+    if (obstacle->endless)
+        return evb_fail(EVBUS_EFULL, "no room in %s; %s", obstacle->name, obstacle->endless);
+    if (evb_bus_away(bus, why))
+        return evb_fail(EVBUS_EFULL, "no room in %s; Redis is unreachable: %s", obstacle->name,
+                        why);
+    return evb_fail(EVBUS_EFULL, "no room in %s", obstacle->name);
+}
+
 static int fail_late(const struct evbus *bus, const struct obstacle *obstacle)
 {
     char why[EVB_FAULT_TEXT];
@@ -143,7 +155,7 @@ int evb_backpressure_wait(struct evbus *bus, struct evb_thread *thread,
         if (rc != 0 || !obstacle.found)
             return rc;
         if (!may_wait)
-            return evb_fail(EVBUS_EFULL, "no room in %s", obstacle.name);
+            return fail_at_once(bus, &obstacle);
         if (!obstacle.endless && evb_loop_is_here(&bus->loop))
             obstacle.endless = "this thread is the bus's loop";
         if (deadline_ms && evb_time_left_ms(deadline_ms) == 0)
