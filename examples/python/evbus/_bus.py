@@ -10,7 +10,6 @@ import math
 import os
 import signal
 import threading
-import time
 from datetime import timedelta
 from enum import IntFlag
 from typing import Any, Callable, Dict, List, Literal, NoReturn, Optional, TypeVar, Union
@@ -24,9 +23,10 @@ from ._handler import Callback, Handler, Spec, Trace
 from ._inputs import in_job, tie_to_input
 from ._isolation import on_new_thread
 from ._job_list import JobPage, JobState
-from ._lib import BusHandle, Code, Error, api, error, lib
+from ._lib import BusHandle, Code, api, error, lib
 from ._options import Ack, Away, Deliver, Duration, FilePath, Full, Moment, Option, Scope, Settings, When
 from ._options import given, log, option_string
+from ._room import Waiters, when_room
 from ._subscription import Events, Subscription
 from ._tasks import Tasks, is_coroutine_function, running_loop
 from ._threads import Threads
@@ -34,7 +34,6 @@ from ._threads import Threads
 H = TypeVar("H", bound=Callable[[Event], object])
 T = TypeVar("T")
 
-ROOM_POLL = 0.005  # seconds between two attempts of apublish()
 NO_LOOP_WARNING = 5.0  # seconds after which a coroutine handler without an event loop is reported
 
 
@@ -89,6 +88,7 @@ class Bus:
         self._declared: List[Tasks] = []  # coroutine handlers that were subscribed without an event loop
         self._inherited: List[Spec] = []  # the handlers of the parent process
         self._permanent: Optional[List[Handler]] = None  # the handlers at the first `with`
+        self._waiters = Waiters()
         self._depth = 0  # of `with` blocks
         self._pid = os.getpid()
         self._open()
@@ -232,6 +232,18 @@ class Bus:
         with self._trace_publish(event):
             return send(event.handle)
 
+    def _send_waiting(self, event: Event, flags: int, send: Callable[[Any, int], T]) -> T:
+        """_send() with the setting publish_wait."""
+        if running_loop():
+            return self._send(event, lambda one: send(one, flags | Flag.NO_WAIT.value))
+        if flags & Flag.NO_WAIT.value or threading.current_thread() is not threading.main_thread():
+            return self._send(event, lambda one: send(one, flags))
+        flags |= Flag.NO_WAIT.value  # Ctrl-C cannot interrupt a call of the library
+        return self._send(event, lambda one: when_room(self._handle.publish_wait, lambda: send(one, flags)))
+
+    def _publish(self, event: Any, flags: int) -> None:
+        lib.evbus_publish_event(self.handle, event, flags)
+
     def publish(
         self,
         event: Union[str, Event],
@@ -253,9 +265,9 @@ class Bus:
         tie_to_input(event)
         if in_job():
             flags = int(flags or 0) | Flag.FOLLOW_UP.value
-        if self._handle.publish_wait and running_loop():
-            flags = int(flags or 0) | Flag.NO_WAIT.value
-        if self._trace_publish is None:  # the usual case, which saves two calls
+        if self._handle.publish_wait:
+            self._send_waiting(event, int(flags or 0), self._publish)
+        elif self._trace_publish is None:  # the usual case, which saves two calls
             lib.evbus_publish_event(self.handle, event.handle, flags or 0)
         else:
             self._send(event, lambda one: int(lib.evbus_publish_event(self.handle, one, flags or 0)))
@@ -269,20 +281,19 @@ class Bus:
         delay: Union[float, timedelta, None] = None,
         cause: Optional[Event] = None,
     ) -> None:
-        """publish() for asyncio: waits for room for up to the setting publish_wait, while the event loop runs."""
+        """publish() for asyncio: waits for room for up to the setting publish_wait, while the event loop runs.
+
+        Concurrent calls with the same type and flags publish in the order in which they started.
+        """
         event = _event(event, data, delay, cause)
         tie_to_input(event)
-        flags = int(flags or 0) | Flag.NO_WAIT.value | (Flag.FOLLOW_UP.value if in_job() else 0)
-        deadline = time.monotonic() + self._handle.publish_wait
+        bits = int(flags or 0) | Flag.NO_WAIT.value | (Flag.FOLLOW_UP.value if in_job() else 0)
+        handle, seconds = event.handle, self._handle.publish_wait
         with self._trace_publish(event) if self._trace_publish else contextlib.nullcontext():
-            while True:
-                try:
-                    lib.evbus_publish_event(self.handle, event.handle, flags)
-                    return
-                except Error as refusal:
-                    if refusal.code != Code.EFULL or time.monotonic() >= deadline:
-                        raise
-                await asyncio.sleep(ROOM_POLL)
+            if not seconds:
+                return self._publish(handle, bits)
+            type = lib.evbus_event_type(handle)
+            await self._waiters.when_room(seconds, type, bits, lambda: self._publish(handle, bits))
 
     def publish_report(
         self,
@@ -295,9 +306,13 @@ class Bus:
     ) -> Answer[Report]:
         """Publish an event; the answer is its delivery report."""
         event = _event(event, data, delay, cause)
-        if self._handle.publish_wait and running_loop():
-            flags = int(flags or 0) | Flag.NO_WAIT.value
-        return self._send(event, lambda one: ask(Report._make, api.evbus_publish_report, self.handle, one, flags or 0))
+
+        def send(one: Any, bits: int) -> Answer[Report]:
+            return ask(Report._make, api.evbus_publish_report, self.handle, one, bits)
+
+        if self._handle.publish_wait:
+            return self._send_waiting(event, int(flags or 0), send)
+        return self._send(event, lambda one: send(one, flags or 0))
 
     def request(self, event: Union[str, Event], data: object = None, timeout: Optional[float] = None) -> Answer[Event]:
         """Publish a request; its answer is the reply."""

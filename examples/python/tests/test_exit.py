@@ -275,12 +275,15 @@ class Interrupt(WithRedis):
 
     def test_in_all_that_waits(self) -> None:
         silent = "bus.subscribe('silent', lambda event: None)\n"
+        full = "bus = evbus.Bus('', publish_wait='10m', close_timeout='1ms')\nheld = bus.events('n', size=1)\n"
         for waiting in (
             "bus.events('n').get()",
             "for event in bus.events('n'): pass",
             silent + "bus.request('silent', timeout=60).result()",
             silent + "with bus: time.sleep(60)",
             "evbus.Bus('unix:///nonexistent').wait()",
+            full + "while True: bus.publish('n')",
+            full + "while True: bus.publish_report('n')",
         ):
             with self.subTest(waiting):
                 self.check(waiting)
