@@ -38,10 +38,31 @@ class Answers {
    * @param {AbortSignal} [signal] ends the wait, but not the call
    */
   async ask(name, parameters, read, signal) {
+    return this.start(name, parameters, read, signal);
+  }
+
+  /**
+   * Like ask(), but throws if the library refuses the call.
+   * @template T
+   * @param {string} name
+   * @param {unknown[]} parameters
+   * @param {(answer: bigint) => T | Promise<T>} read
+   * @param {AbortSignal} [signal]
+   */
+  start(name, parameters, read, signal) {
     if (this.#queue.handle === null) throw new EvbusError(ECLOSED, 'the bus is closed');
     const tag = ++this.#tag;
     check(C[name](this.#queue.handle, ...parameters, tag));
-    const answer = await this.#wait(tag, signal);
+    return this.#wait(tag, signal).then((answer) => this.#read(name, answer, read));
+  }
+
+  /**
+   * @template T
+   * @param {string} name
+   * @param {bigint} answer
+   * @param {(answer: bigint) => T | Promise<T>} read
+   */
+  async #read(name, answer, read) {
     try {
       const error = C.evbus_answer_error(answer);
       if (error === 0) return await read(answer);

@@ -433,7 +433,8 @@ export class Bus<Events extends Untyped = Untyped> {
 
   /**
    * Like publish(), but waits for room for up to the setting publish.wait, as publishConfirmed() does. With that
-   * setting, publish() throws EVBUS_EFULL at once. Await each call to keep events in order.
+   * setting, publish() throws EVBUS_EFULL at once. Concurrent calls with the same type and delivery
+   * options publish in the order in which they were made.
    */
   publishWaiting<Type extends TypeIn<Events>>(
     type: Type,

@@ -24,8 +24,9 @@ const {
   waitFor,
 } = require('./native.js');
 const { openBus } = require('./open.js');
-const { RawJson, sendEvent, whenRoom } = require('./outgoing.js');
+const { RawJson, sendEvent } = require('./outgoing.js');
 const { buses } = require('./owned.js');
+const { Waiters } = require('./room.js');
 const { Subscription } = require('./subscription.js');
 const { traceHandler, tracePublish } = require('./tracing.js');
 
@@ -98,7 +99,7 @@ class Bus {
   #answers;
   #tracer;
   #settings;
-  #publishWaitMs;
+  #waiters;
   /** @type {import('./subscription.js').Host} */
   #host;
   /** @type {Set<InstanceType<typeof Subscription>>} */
@@ -129,7 +130,7 @@ class Bus {
     }
     this.#handle = handle;
     this.#settings = dump;
-    this.#publishWaitMs = publishWaitMs;
+    this.#waiters = new Waiters(publishWaitMs);
     this.#tracer = tracer;
     this.#host = { bus: this, log, queueSize, isClosing: false };
     atExit.add(this.#exit);
@@ -160,13 +161,13 @@ class Bus {
 
   /** @param {Parameters<typeof toParts>} parts */
   async publishWaiting(...parts) {
-    await this.#publish(parts, (event, attempt) => whenRoom(event, this.#publishWaitMs, attempt));
+    await this.#publish(parts, (call, attempt) => this.#waiters.whenRoom(call, attempt));
   }
 
   /**
    * @template T
    * @param {Parameters<typeof toParts>} parts
-   * @param {(event: bigint, attempt: () => void) => T} run
+   * @param {(call: { event: bigint, type: string, flags: number }, attempt: () => void) => T} run
    */
   #publish(parts, run) {
     const [type, data, options] = toParts(...parts);
@@ -177,7 +178,8 @@ class Bus {
     return this.#send(type, data, fields, (event) => {
       input?.tie(event);
       cause?.tie(event); // it takes precedence while it is unfinished
-      return run(event, () => void check(C.evbus_publish_event(this.handle, event, flags | exemption)));
+      const call = { event, type, flags: flags | exemption };
+      return run(call, () => void check(C.evbus_publish_event(this.handle, event, call.flags)));
     });
   }
 
@@ -188,8 +190,8 @@ class Bus {
     checkSignal(signal);
     const { flags, fields } = splitFlags(options);
     return this.#send(type, data, fields, (event) => {
-      const attempt = () => this.#answers.ask('evbus_queue_publish', [event, flags], receiversOf, signal);
-      return this.#publishWaitMs ? whenRoom(event, this.#publishWaitMs, attempt, signal) : attempt();
+      const attempt = () => this.#answers.start('evbus_queue_publish', [event, flags], receiversOf, signal);
+      return this.#waiters.whenRoom({ event, type, flags, signal }, attempt);
     });
   }
 

@@ -1,11 +1,7 @@
 // outgoing.js - makes the library's events from a program's data and options.
 'use strict';
-const { performance } = require('node:perf_hooks');
-const { setTimeout } = require('node:timers/promises');
 const { inspect, types } = require('node:util');
-const { C, check, EvbusError, givenEntries, text, toMs } = require('./native.js');
-
-const ROOM_POLL_MS = 5;
+const { C, check, givenEntries, text, toMs } = require('./native.js');
 
 class RawJson {
   /** @param {string | Uint8Array} json */
@@ -88,36 +84,4 @@ function sendEvent(type, data, fields, send) {
   }
 }
 
-/**
- * Repeats `attempt` for up to `waitMs` while the bus has no room for the event.
- * @template T
- * @param {bigint} event
- * @param {number} waitMs
- * @param {() => T | Promise<T>} attempt
- * @param {AbortSignal} [signal]
- */
-async function whenRoom(event, waitMs, attempt, signal) {
-  const deadline = performance.now() + waitMs;
-  C.evbus_event_ref(event);
-  try {
-    for (;;) {
-      try {
-        return await attempt();
-      } catch (error) {
-        const isRefused =
-          error instanceof EvbusError && error.code === 'EVBUS_EFULL' && !('outcome' in error);
-        if (!isRefused || performance.now() >= deadline) throw error;
-      }
-      await setTimeout(ROOM_POLL_MS);
-      signal?.throwIfAborted();
-    }
-  } finally {
-    C.evbus_event_unref(event);
-  }
-}
-
-module.exports = {
-  RawJson,
-  sendEvent,
-  whenRoom,
-};
+module.exports = { RawJson, sendEvent };
