@@ -10,8 +10,8 @@ from logs import Key, Run
 HEARTBEAT_COMMANDS = 40  # of one process in one partition, including those in scripts
 UNTRIMMED_EVENTS, UNTRIMMED_BYTES = 100, 4096  # one node of a stream
 CALL_EVENTS = 256  # a history with coalesced events is trimmed in whole calls of append.lua
-# From evbus_protocol(7), without the prefix and the hash tag.
-PERMANENT_KEYS = r"group:\{\}|(group|feed|line):\{\}:.*|later:\{\}.*|history:\{\}:partitions"
+# From lib/redis/scripts/DATA.md, without the prefix and the hash tag.
+PERMANENT_KEYS = r"group:\{\}|(group|feed|line):\{\}:.*|later:\{\}.*|history:\{\}:(partitions|checkpoints)"
 BACKLOG_KEYS = r"(group|retry|line):\{\}:.*|later:\{\}(:order|:taken)?"
 
 
