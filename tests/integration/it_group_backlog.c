@@ -264,6 +264,7 @@ START_TEST(the_limit_holds_beside_publishers_without_fan_out)
     ck_assert_int_eq(server_command(server, "ZCARD " LINE), 7);
     close_bus(limited);
     close_bus(bus);
+    server_command(server, "HDEL " HISTORY ":state dropped"); /* the gaps of the refused events */
     ck_assert_int_eq(consume(7), 0);
     server_free(server);
 }
