@@ -645,11 +645,18 @@ static void ask(evbus_sub *sub, int workers)
     }
 }
 
+/* Lock held. No consumer would remove an event from the backlog, and an input there would keep its
+ * subscription alive. */
+static bool is_cleared(const evbus_sub *sub)
+{
+    return !sub->lanes->workers && has_ended(sub);
+}
+
 /* As evb_sub_put(). */
 static bool push_alone(evbus_sub *sub, evbus_event *event)
 {
     pthread_mutex_lock(&sub->lock);
-    if (sub->lanes->helpers || evb_lanes_has_ready(sub->lanes))
+    if (sub->lanes->helpers || evb_lanes_has_ready(sub->lanes) || is_cleared(sub))
         return refuse(sub, event, false);
     bool ready = recruit(sub->lanes, evb_lanes_push_alone(sub->lanes, event));
     pthread_mutex_unlock(&sub->lock);
@@ -665,6 +672,11 @@ static EVB_NOINLINE bool push_lane(evbus_sub *sub, evbus_event *event, unsigned 
     int64_t size = event->size;
     bool ready, edge = false, fits = size <= sub->lanes->max_bytes;
     pthread_mutex_lock(&sub->lock);
+    if (is_cleared(sub)) {
+        refuse(sub, event, false);
+        count_skipped(sub);
+        return true;
+    }
     if (how & EVB_MAY_LAG && !has_room(sub, event, how, &edge))
         return refuse(sub, event, edge);
     int dropped;
