@@ -36,17 +36,12 @@ static void post(struct evb_claim_sub *claims)
     evb_loop_post(claims->sub->loop, &claims->job);
 }
 
-bool evb_claim_wants_post(struct evb_claim_sub *claims)
+void evb_claim_post(struct evb_claim_sub *claims)
 {
     lock(claims);
     bool mine = wants_post(claims);
     unlock(claims);
-    return mine;
-}
-
-void evb_claim_post(struct evb_claim_sub *claims)
-{
-    if (evb_claim_wants_post(claims))
+    if (mine)
         post(claims);
 }
 

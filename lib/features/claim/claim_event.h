@@ -98,8 +98,7 @@ static inline struct evb_claim_sub *evb_claim_sub_of(const evbus_sub *sub) /* NU
 /* Any thread. */
 bool evb_claim_hold(evbus_sub *sub, evbus_event *event, unsigned how); /* for sub->hold */
 extern const struct evb_stage evb_claim_stage;                         /* around the handler */
-bool evb_claim_wants_post(struct evb_claim_sub *claims); /* true: the caller must post `job` */
-void evb_claim_post(struct evb_claim_sub *claims);       /* posts `job`, unless it is posted */
+void evb_claim_post(struct evb_claim_sub *claims); /* posts `job`, unless it is posted */
 
 /* Loop only. */
 /* Makes it HELD until `until_ms`, and queues the event for the handler. False: no room or no

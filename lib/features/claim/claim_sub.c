@@ -601,14 +601,17 @@ int evb_claim_sub_attach(evbus_sub *sub, const struct evb_sub_options *options, 
                 options->claim);
 }
 
-/* Its claims are given back at once, not when they next come up. */
+/* Its claims are given back at once, not when they next come up. On a closed bus the job must not
+ * be marked as posted, because a call that is still ending needs to post it. */
 void evb_claim_sub_ended(evbus_sub *sub)
 {
-    if (!evb_claim_sub_of(sub) || !evb_claim_wants_post(evb_claim_sub_of(sub)))
+    struct evbus *bus = sub->keeper;
+    if (!evb_claim_sub_of(sub))
         return;
-    evb_sub_ref(sub); /* the job's */
-    if (!evb_bus_post(sub->keeper, &evb_claim_sub_of(sub)->job))
-        evb_sub_unref(sub);
+    atomic_fetch_add(&bus->posting, 1);
+    if (atomic_load(&bus->state) != EVB_BUS_CLOSED)
+        evb_claim_post(evb_claim_sub_of(sub));
+    atomic_fetch_sub(&bus->posting, 1);
 }
 
 void evb_claim_sub_detach(evbus_sub *sub)
