@@ -7,6 +7,7 @@
 #include "base/fork.h"
 #include "base/platform_fd.h"
 #include "base/wait.h"
+#include "event/match.h"
 #include "event/seen.h"
 #include "local/explicit.h"
 #include "local/follow_up.h"
@@ -217,17 +218,24 @@ static void item_release(struct evb_fifo_item *item, bool dropped)
         evb_sub_unref(item->sub);
 }
 
+/* Whether discarding it is a loss. System events are often still waiting when a program ends. */
+static bool is_loss(const struct evb_fifo_item *item)
+{
+    return item->sub && item->sub->source == EVB_SOURCE_BUS &&
+           !evb_type_is_system(item->event->type.ptr, item->event->type.length);
+}
+
 /* A job returns to its group. Lock held. */
 static void item_drop(evbus_queue *queue, struct evb_fifo_item *item)
 {
-    queue->discarded += item->sub && item->sub->source == EVB_SOURCE_BUS;
+    queue->discarded += is_loss(item);
     item_release(item, item->sub && item->sub->source != EVB_SOURCE_GROUP);
 }
 
 /* The same without the lock. */
 static void item_discard(struct evb_fifo_item *item)
 {
-    if (item->sub && item->sub->source == EVB_SOURCE_BUS)
+    if (is_loss(item))
         evb_drop_local(item->sub->metrics, EVB_DROP_UNSUBSCRIBED, item->sub, 1);
     item_release(item, item->sub && item->sub->source != EVB_SOURCE_GROUP);
 }

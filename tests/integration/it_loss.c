@@ -2,6 +2,7 @@
 #include "harness/bus.h"
 #include "harness/suite.h"
 #include "harness/until.h"
+#include <poll.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -278,6 +279,23 @@ START_TEST(unsubscribing_from_a_queue)
 }
 END_TEST
 
+START_TEST(system_events_left_in_a_queue_are_no_loss)
+{
+    watch(bus_with(NULL), "full backlog of the queue for t", "size=");
+    evbus_queue *system = evbus_queue_open(bus, NULL), *small = evbus_queue_open(bus, "size=1");
+    evbus_sub *notices = evbus_queue_subscribe(system, "evbus.>", NULL, 0);
+    evbus_sub *sub = evbus_queue_subscribe(small, "t", NULL, 0);
+    publish(3);
+    struct pollfd slow = {.fd = evbus_queue_fd(system), .events = POLLIN};
+    ck_assert_int_eq(poll(&slow, 1, suite_patience(SOON)), 1);
+    evbus_unsubscribe(notices);
+    evbus_queue_free(system);
+    expect_reported("dropped", 2);
+    evbus_unsubscribe(sub);
+    evbus_queue_free(small);
+}
+END_TEST
+
 START_TEST(claim_that_cannot_be_taken)
 {
     server = server_plan(false, NULL);
@@ -335,6 +353,7 @@ int main(int argc, char **argv)
     ADD(suite, full_queue_is_logged_once_a_second, 1);
     ADD(suite, unsubscribing_a_handler, 2);
     ADD(suite, unsubscribing_from_a_queue, 3);
+    ADD(suite, system_events_left_in_a_queue_are_no_loss, 1);
     ADD(suite, claim_that_cannot_be_taken, 1);
     ADD(suite, failing_handler, 3);
     return suite_run(suite, argc, argv);

@@ -491,7 +491,7 @@ START_TEST(member_keeps_the_ordering_key)
     ck_assert_int_eq(server_command(server, "XLEN evbus:group" OF_GROUP), 1); /* two wait */
     program_signal(tool, SIGTERM);
     ck_assert_int_eq(program_end(tool), 0);
-    ck_assert_ptr_null(strstr(tool->err, "warning"));
+    ck_assert_msg(!strstr(tool->err, "warning"), "%s", tool->err);
     program_free(tool);
     RUN("sub", "--group=g", "-C3", "job.*");
 }
