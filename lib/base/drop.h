@@ -41,7 +41,7 @@ struct evb_drop { /* all pointers are borrowed, and may be NULL */
     int64_t reported;   /* those among them whose publisher is notified in another way */
     bool counted;       /* their outcome is in the statistics already */
     const char *detail; /* an error message */
-    int64_t batched;    /* the event is a batch with so many events that have no report; else 0 */
+    int64_t batched;    /* for a batch: the number of its events that have no report; else 0 */
 
     /* On the way to Redis: the outbox entry (on the loop), or else the event that never got one
      * (on the publisher's thread). A batch that could not be published has neither. */
