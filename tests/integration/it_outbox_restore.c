@@ -360,6 +360,8 @@ START_TEST(unanswered_events_do_not_block_drop_oldest)
     evbus *bus = server_bus(server, "outbox.file", file, "outbox.bytes", "64KiB", "outbox.events",
                             "16", NULL);
     expect_connected(bus, SOON);
+    publish(bus, 1, 1, 1); /* so that the scripts' bytes cannot pass for those of the next event */
+    ck_assert_int_eq(evbus_flush(bus, suite_patience(SOON)), 0);
     server_stop(server);
     int64_t written = evbus_stat(bus, "bytes_out");
     publish(bus, 0, 1, 1);
