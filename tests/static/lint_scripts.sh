@@ -50,10 +50,10 @@ awk -v folder="$folder" -- '
 cd ../../.. || exit 1
 
 # warnings ARGUMENT...: runs luacheck, and fails only if luacheck itself does. script.c puts `publish` and `master`
-# before each script.
+# before each script. embed.awk resolves and checks the names of fields.
 warnings() {
     luacheck --no-color --formatter plain --codes --std lua51 \
-        --read-globals redis bit cjson publish master table.unpack "$@"
+        --read-globals redis bit cjson publish master table.unpack HISTORY STATE JOB LETTER INBOX "$@"
     [ $? -le 2 ]
 }
 

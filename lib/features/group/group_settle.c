@@ -126,6 +126,13 @@ static bool send_acks(struct evb_group *group, struct evb_hold *const hold[], si
     return evb_group_run(group, ordered ? EVB_SCRIPT_FREED : EVB_SCRIPT_SETTLE, &args, on_settled);
 }
 
+/* The argument `how` of requeue.lua. */
+static const char *const back_words[] = {
+    [EVB_BACK_UNBEGUN] = "unstarted",         [EVB_BACK_FAILED] = "failed",
+    [EVB_BACK_INHERITED] = "inherited",       [EVB_BACK_FAILED_DELAYED] = "retry",
+    [EVB_BACK_UNBEGUN_DELAYED] = "postponed", [EVB_BACK_UNREAD] = "(gone)",
+};
+
 static bool has_reason(const struct evb_hold *hold)
 {
     return (hold->back == EVB_BACK_FAILED || hold->back == EVB_BACK_FAILED_DELAYED) && hold->reason;
@@ -146,12 +153,10 @@ static bool send_backs(struct evb_group *group, struct evb_hold *const hold[], s
         EVB_WORDS(&args.values, entry->id);
         if (hold[i]->back == EVB_BACK_TOO_BIG)
             evb_words_printf(&args.values, "(>%zu)", wire->max_data);
-        else if (hold[i]->back == EVB_BACK_UNREAD)
-            EVB_WORDS(&args.values, "(gone)");
         else if (has_reason(hold[i]))
-            evb_words_printf(&args.values, "%d %s", (int)hold[i]->back, hold[i]->reason);
+            evb_words_printf(&args.values, "%s %s", back_words[hold[i]->back], hold[i]->reason);
         else
-            EVB_WORDS(&args.values, EVB_NUMBER(hold[i]->back));
+            EVB_WORDS(&args.values, back_words[hold[i]->back]);
         EVB_WORDS(&args.values, EVB_NUMBER(entry->times),
                   EVB_NUMBER(entry->idle_ms ? entry->idle_ms : group->all->reclaim_ms));
     }

@@ -38,7 +38,7 @@ struct evb_group_entry { /* borrowed from a reply */
     int doubt;    /* of these, perhaps not begun: its member died with others in hand, too */
 };
 
-enum evb_group_back { /* how an entry is given back; the numbers are those of the script */
+enum evb_group_back {                           /* how an entry is given back (requeue.lua) */
                       EVB_BACK_UNBEGUN,         /* does not count as an attempt */
                       EVB_BACK_FAILED,          /* counts as an attempt */
                       EVB_BACK_TOO_BIG,         /* left to a member with a higher size limit */

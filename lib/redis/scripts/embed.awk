@@ -1,8 +1,23 @@
 # Makes the C file that holds the scripts. Each row of enum evb_script names its file in a comment. A line
 # "--@include FILE" stands for that file. Comments on lines of their own, indentation and empty lines are not sent to
-# Redis.
+# Redis. An index such as [JOB.key] becomes the number that BEGIN gives it.
 # usage: awk [-v first=FILE.lua] -f lib/redis/scripts/embed.awk lib/redis/conn/script.h >scripts.c
 # first: stands before each script (tests)
+function layout(structure, names,    list, i) {
+    for (i = split(names, list, " "); i > 0; i--)
+        position[structure "." list[i]] = i
+}
+function resolve(file, line,    name) {
+    while (match(line, /[A-Z][A-Z]+\.[a-z_]+/)) {
+        name = substr(line, RSTART, RLENGTH)
+        if (!(name in position)) {
+            print file ": embed.awk has no field " name >"/dev/stderr"
+            exit 1
+        }
+        line = substr(line, 1, RSTART - 1) position[name] substr(line, RSTART + RLENGTH)
+    }
+    return line
+}
 function add(file,    line, found) {
     while ((found = (getline line <file)) > 0) {
         sub(/^[ \t]+/, "", line)
@@ -10,7 +25,7 @@ function add(file,    line, found) {
             add(folder line)
         } else if (line != "" && line !~ /^--/) {
             gsub(/["\\]/, "\\\\&", line)
-            printf "\n\"%s\\n\"", line
+            printf "\n\"%s\\n\"", resolve(file, line)
         }
     }
     close(file)
@@ -20,6 +35,13 @@ function add(file,    line, found) {
     }
 }
 BEGIN {
+    # A stream entry is {id, {name, value, ...}}; the stored names are in parentheses here. Released versions read
+    # by position, so new fields go at the end.
+    layout("HISTORY", "(c) channel (e) event (k) count")
+    layout("JOB", "(e) event (a) deliveries reason in_doubt (k) key") # reason: the name "d" or "d REASON"
+    layout("LETTER", "(i) id (r) row (c) channel (p) position (x) expiry (j) event_id")
+    layout("INBOX", "(c) channel (e) event") # scheduled events of version 0.1.0
+    layout("STATE", "last added count bundled") # the HMGET of append_history.lua
     folder = "lib/redis/scripts/"
     print "#include \"redis/conn/script.h\"\nconst char *const evb_script_texts[EVB_SCRIPTS] = {"
 }

@@ -32,7 +32,7 @@ end
 
 local function read_original(limit)
   local found = redis.call('XRANGE', group, entry, entry)[1]
-  return found and #found[2][2] <= limit / 4 and found[2][2] or nil
+  return found and #found[2][JOB.event] <= limit / 4 and found[2][JOB.event] or nil
 end
 
 -- All members share the mark, and each call takes its next number.

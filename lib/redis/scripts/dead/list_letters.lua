@@ -45,12 +45,15 @@ for _ = 1, 16 do
   local entries = redis.call('XREVRANGE', order, from, till, 'COUNT', 128)
   for _, entry in ipairs(entries) do
     local fields = entry[2]
-    local letter = fields[2]
+    local letter = fields[LETTER.id]
     reply[3], reply[4] = entry[1], reply[4] + 1
-    if (id == '' or letter == id or fields[12] == id or fields[12] == string.match(id, '^([^"\\]*)["\\]')) and
-        is_wanted(string.match(fields[4], ' (%S+)$'), fields[6]) and not redis.call('HGET', notes, letter) then
+    if (id == '' or letter == id or fields[LETTER.event_id] == id or
+        fields[LETTER.event_id] == string.match(id, '^([^"\\]*)["\\]')) and
+        is_wanted(string.match(fields[LETTER.row], ' (%S+)$'), fields[LETTER.channel]) and
+        not redis.call('HGET', notes, letter) then
       local event = redis.call('HGET', letters, 'e ' .. letter)
-      if event then add(fields[8] ~= '' and fields[8] or entry[1], fields[6], event) end
+      local position = fields[LETTER.position]
+      if event then add(position ~= '' and position or entry[1], fields[LETTER.channel], event) end
       budget = budget - #(event or '') - 1024
     end
     if budget <= 0 then break end

@@ -23,8 +23,9 @@ local channel, group, event_id, position, envelope, key = ARGV[5], ARGV[6], ARGV
 -- The history may still have the event as it was published.
 local function find_event()
   local entry = position ~= '' and redis.call('XRANGE', stream, position, position)[1]
-  local is_same = entry and entry[2][2] == channel and string.find(entry[2][4], '"' .. event_id .. '"', 1, true)
-  return is_same and entry[2][4] or redis.call('HGET', letters, 'o ' .. id) or envelope
+  local is_same = entry and entry[2][HISTORY.channel] == channel and
+      string.find(entry[2][HISTORY.event], '"' .. event_id .. '"', 1, true)
+  return is_same and entry[2][HISTORY.event] or redis.call('HGET', letters, 'o ' .. id) or envelope
 end
 
 local function put_back(event)

@@ -5,12 +5,11 @@
 -- reply  {the fewest entries that another member has in flight or -1: there is no other,
 --        1 (the stream has entries that were not delivered yet) or 0}
 
+--@include group/includes/consumers.lua
 local fewest, pending = -1, 0
-for _, about in ipairs(redis.call('XINFO', 'CONSUMERS', KEYS[1], 'evbus')) do
-  local one = {}
-  for i = 1, #about, 2 do one[about[i]] = about[i + 1] end
+for _, one in ipairs(consumers(KEYS[1], redis.call)) do
   pending = pending + one.pending
-  if one.name ~= ARGV[1] and string.sub(one.name, 1, 1) ~= '(' and one.idle < tonumber(ARGV[2]) and
+  if one.name ~= ARGV[1] and one.is_member and one.idle < tonumber(ARGV[2]) and
       (fewest < 0 or one.pending < fewest) then
     fewest = one.pending
   end

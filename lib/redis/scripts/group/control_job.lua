@@ -67,7 +67,7 @@ end
 
 local function from_stream()
   local entry = redis.call('XRANGE', stream, place, place)[1]
-  if not entry or not is_the_job(entry[2][2]) then return 0 end
+  if not entry or not is_the_job(entry[2][JOB.event]) then return 0 end
   local delivered = last_delivered(stream)
   local held = delivered and redis.call('XPENDING', stream, 'evbus', place, place, 1)[1]
   local holder = held and held[2] or '()'
@@ -83,7 +83,7 @@ local function from_stream()
   if command == 'run' then return -2 end
   if held then redis.call('XACK', stream, 'evbus', place) elseif delivered then skip_undelivered(delivered) end
   redis.call('XDEL', stream, place)
-  if entry[2][8] then free(stream, line, entry[2][8]) end
+  if entry[2][JOB.key] then free(stream, line, entry[2][JOB.key]) end
   return 1
 end
 

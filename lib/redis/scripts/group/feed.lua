@@ -66,9 +66,9 @@ local function is_stored_here(position, event)
   local next_number = not entry and number_of(last) + 1
   if entry then
     local entry_ms, entry_n = split(entry[1])
-    next_number = entry_n - (entry[2][6] or 1) + 1
+    next_number = entry_n - (entry[2][HISTORY.count] or 1) + 1
     if ms == entry_ms and n >= next_number then
-      return not event or string.sub(event, 1, 25) == string.sub(entry[2][4] or '', 1, 25)
+      return not event or string.sub(event, 1, 25) == string.sub(entry[2][HISTORY.event] or '', 1, 25)
     end
     first = first or redis.call('XRANGE', history, '-', '+', 'COUNT', 1)[1][1]
   end

@@ -14,7 +14,7 @@ while left > 0 and budget > 0 do
   local page = reply[1][2]
   for i = 1, #page do
     entries[count + i] = page[i]
-    budget = budget - #(page[i][2][2] or '')
+    budget = budget - #(page[i][2][JOB.event] or '')
   end
   count, left = count + #page, left - asked
 end

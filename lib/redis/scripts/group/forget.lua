@@ -37,7 +37,7 @@ repeat
   cursor = some[1]
   for i = 1, #some[2], 2 do
     local channel, left, some_go = some[2][i], {}, false
-    for name, till in string.gmatch(some[2][i + 1], '([^ =]+)=(%d+)') do
+    for name, till in groups_in(some[2][i + 1]) do
       local key = registry .. ':' .. name .. ':' .. channel
       if tonumber(till) < cutoff and #reply < most and (looks or declared[key]) then
         some_go = not looks

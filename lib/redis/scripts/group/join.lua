@@ -48,24 +48,22 @@ if refusal then return refusal end
 local paused, _, missed, lost, removed, ttl = fields_of_group(name, channel)
 
 -- A guest's default yields to the stored group.ttl. Earlier releases store none, so the end is never brought forward.
-local function end_of_group()
+local function end_of_group(till)
   if tonumber(lifetime) then
     redis.call('HSET', registry, ttl, lifetime)
     return now + lifetime
   end
-  local row = ' ' .. (redis.call('HGET', registry, channel) or '')
-  local till = string.match(row, ' ' .. string.gsub(name, '%p', '%%%0') .. '=(%d+)')
   local stored = redis.call('HGET', registry, ttl) or string.sub(lifetime, 2)
   return math.max(tonumber(till or 0), now + stored, now + bell_ttl)
 end
 
 -- Returns whether the group was registered. A new group inherits no settings from an expired one of the same name.
 local function register()
-  local groups, existed = other_groups(registry, name, channel)
-  if not existed then redis.pcall('HDEL', registry, fields_of_group(name, channel)) end
-  groups[#groups + 1] = name .. '=' .. whole(end_of_group())
+  local groups, till = other_groups(registry, name, channel)
+  if not till then redis.pcall('HDEL', registry, fields_of_group(name, channel)) end
+  groups[#groups + 1] = name .. '=' .. whole(end_of_group(till))
   redis.call('HSET', registry, '', '1', channel, table.concat(groups, ' '))
-  return existed
+  return till ~= false
 end
 
 -- Makes Redis record that the member has just read, without taking an entry: none has such an id.

@@ -36,10 +36,11 @@ local function state_of(held)
 end
 
 local function reason_of(id, fields, held)
-  local state, attempts, doubt = state_of(held), tonumber(fields[4] or 0), tonumber(fields[6] or 0)
+  local state = state_of(held)
+  local attempts, doubt = tonumber(fields[JOB.deliveries] or 0), tonumber(fields[JOB.in_doubt] or 0)
   if state == 'retrying' and held[4] > 0 then return redis.call('HGET', KEYS[3], id) or FAILED end
   if state == 'in_flight' and held[4] > 1 then return DIED end
-  return string.match(fields[5] or '', '^d (.*)$') or attempts > doubt and FAILED or doubt > 0 and DIED or ''
+  return string.match(fields[JOB.reason] or '', '^d (.*)$') or attempts > doubt and FAILED or doubt > 0 and DIED or ''
 end
 
 local function due_time(held)
@@ -60,13 +61,14 @@ local function position_of(event) return string.match(string.sub(event, -64), '"
 
 local delivered = redis.call('XLEN', stream) > 0 and last_delivered(stream)
 local function add_entry(id, fields, held)
-  local head = select_event(fields[2])
+  local head = select_event(fields[JOB.event])
   if not head then return end
   held = held or delivered and not is_after(id, delivered) and redis.call('XPENDING', stream, 'evbus', id, id, 1)[1]
   local state = state_of(held)
-  reply[#reply + 1] = {id, state, state == 'in_flight' and held[2] or '', (fields[4] or 0) + (held and held[4] or 0),
+  reply[#reply + 1] = {id, state, state == 'in_flight' and held[2] or '',
+                       (fields[JOB.deliveries] or 0) + (held and held[4] or 0),
                        reason_of(id, fields, held), state == 'retrying' and due_time(held) or 0,
-                       position_of(fields[2]), head}
+                       position_of(fields[JOB.event]), head}
 end
 
 -- Each stage continues after `at`, which may be "". It returns where it stopped, or nil at its end.
@@ -95,7 +97,7 @@ function stages.S(at)
       at, reply[2] = entry[1], reply[2] + 1
     end
     if #entries < count then return nil end
-    count = batch_after(#entries[count][2][2])
+    count = batch_after(#entries[count][2][JOB.event])
   end
 end
 

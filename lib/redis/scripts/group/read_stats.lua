@@ -35,8 +35,8 @@ for _ = 1, 1000 do
   local entry = budget > 0 and redis.call('XRANGE', key, from, '+', 'COUNT', 1)[1]
   if not entry then break end
   local id, fields = entry[1], entry[2]
-  if tonumber(fields[4] or 0) > 0 or (times[id] or 0) > 1 then again = again + 1 end
-  from, budget = '(' .. id, budget - #fields[2]
+  if tonumber(fields[JOB.deliveries] or 0) > 0 or (times[id] or 0) > 1 then again = again + 1 end
+  from, budget = '(' .. id, budget - #fields[JOB.event]
 end
 reply[3] = again
 return reply

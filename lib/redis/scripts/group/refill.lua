@@ -6,6 +6,7 @@
 -- reply  {1 if the budget was spent and there is more to do, else 0; how many groups are listed}
 
 --@include group/includes/line.lua
+--@include group/includes/registry_row.lua
 --@include group/includes/patterns.lua
 --@include includes/unfold.lua
 local registry, stream = KEYS[1], KEYS[2]

@@ -3,10 +3,11 @@
 -- KEYS   stream; if an entry has a delay or the group a pattern, the due times and reasons (parked.lua); with a
 --        pattern, the line
 -- ARGV   {entry, how, times, idle}...; and with the second key, the channel that notifies members
---          how    enum evb_group_back; or "(gone)"; or a name with the size limit that it exceeded: "(>1048576)".
---                 After a failure, a space and the reason may follow
+--          how    "unstarted" or "failed"; the same with a delay: "postponed" or "retry"; "inherited" (an earlier
+--                 process of this name died with it); "(gone)"; or the size limit that it exceeded: "(>1048576)".
+--                 After "failed" and "retry", a space and the reason may follow
 --          times  its delivery count, including this delivery
---          idle   the idle time to set (ms) if it stays pending; with how 4 or 5, its delay
+--          idle   the idle time to set (ms) if it stays pending; or its delay
 -- reply  how many were pending, and not given to another member since. Or -k: the byte budget was
 --        spent after the first k entries, and the rest have to be sent again
 --
@@ -56,20 +57,20 @@ end
 
 local function give_back(id, word, times, idle)
   local how, reason = string.match(word, '^(%S*) ?(.*)$')
-  if how == '0' and delete_if_purged(id) then return end
-  if how == '4' or how == '5' then
-    park(id, how == '4' and times or 0, tonumber(idle), reason)
-  elseif how == '1' or (how == '0' and times == 1) then
+  if how == 'unstarted' and delete_if_purged(id) then return end
+  if how == 'retry' or how == 'postponed' then
+    park(id, how == 'retry' and times or 0, tonumber(idle), reason)
+  elseif how == 'failed' or (how == 'unstarted' and times == 1) then
     local entry = redis.call('XRANGE', KEYS[1], id, id)[1]
     redis.call('XACK', KEYS[1], 'evbus', id)
     if entry then
       local all, doubt = tried(entry, times - 1)
-      anew(entry, all + how, doubt, how == '1' and reason or nil)
+      anew(entry, how == 'failed' and all + 1 or all, doubt, how == 'failed' and reason or nil)
     end
   else
     local above = string.sub(how, 1, 1) == '(' and how
     redis.call('XCLAIM', KEYS[1], 'evbus', above or '(gone)', 0, id, 'IDLE',
-        idle, 'RETRYCOUNT', how == '3' and times or times - 1, 'JUSTID')
+        idle, 'RETRYCOUNT', how == 'inherited' and times or times - 1, 'JUSTID')
   end
 end
 

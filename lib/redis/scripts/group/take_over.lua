@@ -18,15 +18,12 @@
 --@include includes/ids.lua
 --@include group/includes/tried.lua
 --@include group/includes/purge_mark.lua
+--@include group/includes/consumers.lua
+--@include group/includes/delivered.lua
 local idle, from, caller, leaving = tonumber(ARGV[1]), ARGV[2], ARGV[3], ARGV[4]
 local grace, most_bytes = tonumber(ARGV[5]), tonumber(ARGV[6])
 local is_alone, most, retries = ARGV[7] == '1', tonumber(ARGV[8] or 1), tonumber(ARGV[9] or 0)
 local n, page = 0, 256
-local function named(reply)
-  local one = {}
-  for i = 1, #reply, 2 do one[reply[i]] = reply[i + 1] end
-  return one
-end
 
 -- Requeues delivered entries that are pending for no consumer: their consumer was deleted manually, or Redis started
 -- from a damaged log. If Redis reports the group's lag, the counts show whether there are any. Otherwise all pending
@@ -66,20 +63,18 @@ end
 -- Returns a cursor if the search is not complete.
 local function recover_lost()
   if from ~= '' and string.sub(from, 1, 1) ~= '?' then return end
-  for _, about in ipairs(redis.call('XINFO', 'GROUPS', KEYS[1])) do
-    local group, at, all = named(about), nil, nil
-    if group.name == 'evbus' then at, all = suspect(group) end
-    at = at and lost(at, group['last-delivered-id'])
-    if at and all then return '?' .. at end
-  end
+  local group = group_info(KEYS[1])
+  if not group.name then return end
+  local at, all = suspect(group)
+  at = at and lost(at, group['last-delivered-id'])
+  if at and all then return '?' .. at end
 end
 
 -- Also returns the idle time of (watch), if that exists.
 local function read_consumers()
-  local all, watched = redis.call('XINFO', 'CONSUMERS', KEYS[1], 'evbus'), nil
-  for i, about in ipairs(all) do
-    all[i] = named(about)
-    if all[i].name == '(watch)' then watched = all[i].idle end
+  local all, watched = consumers(KEYS[1], redis.call), nil
+  for _, one in ipairs(all) do
+    if one.name == '(watch)' then watched = one.idle end
   end
   return all, watched
 end
@@ -99,13 +94,13 @@ end
 -- Returns the oldest entry that may be claimed, and whether it was too large for some members.
 -- Each consumer is searched by itself, so that the entries of (retry) cost nothing. The caller looks
 -- after its own entries (features/group/group_pending.c).
-local function find_overdue(consumers, watched)
+local function find_overdue(holders, watched)
   local best, too_large, silent, still_silent
-  for _, one in ipairs(consumers) do
+  for _, one in ipairs(holders) do
     local above = tonumber(string.match(one.name, '^%(>(%d+)%)$'))
     local held = one.pending > 0 and one.name ~= caller and one.name ~= '(retry)' and
         oldest(one.name, above and above >= most_bytes and 3 * idle or idle)
-    if held and string.sub(one.name, 1, 1) ~= '(' then
+    if held and one.is_member then
       local since_watched = watched and oldest(one.name, idle + watched)
       silent, still_silent = true, still_silent or since_watched
       if grace > 0 then held = since_watched and watched >= grace and since_watched end
@@ -136,8 +131,8 @@ local function claim_more(first, unseen, reply)
       first[2])
   for i, row in ipairs(rows) do
     local entry = row[4] == 1 and redis.call('XRANGE', KEYS[1], row[1], row[1])[1]
-    budget = budget - (entry and #(entry[2][2] or '') or 0)
-    if not entry or budget <= 0 or (tonumber(entry[2][4]) or 0) + 2 > retries then return end
+    budget = budget - (entry and #(entry[2][JOB.event] or '') or 0)
+    if not entry or budget <= 0 or (tonumber(entry[2][JOB.deliveries]) or 0) + 2 > retries then return end
     if i > 1 then
       redis.call('XCLAIM', KEYS[1], 'evbus', caller, 0, row[1], 'RETRYCOUNT', 2, 'JUSTID')
       reply[#reply + 1] = row[1]
@@ -145,10 +140,10 @@ local function claim_more(first, unseen, reply)
   end
 end
 
-local function delete_unused(consumers)
-  local count, mark = 0, purge_mark(consumers)
+local function delete_unused(holders)
+  local count, mark = 0, purge_mark(holders)
   local needed_mark = mark and redis.call('XPENDING', KEYS[1], 'evbus', '-', mark, 1)[1] and '(purged ' .. mark .. ')'
-  for _, one in ipairs(consumers) do
+  for _, one in ipairs(holders) do
     local is_needed = one.pending > 0 or one.name == '(watch)' or one.name == needed_mark
     if not is_needed and (one.idle >= 2 * idle or one.name == leaving) then
       redis.call('XGROUP', 'DELCONSUMER', KEYS[1], 'evbus', one.name)
@@ -161,9 +156,9 @@ end
 if leaving ~= '' then return {0, delete_unused((read_consumers())), '', 0} end
 local go_on = recover_lost()
 if go_on then return {n, 0, go_on, 0} end
-local consumers, watched = read_consumers()
-local best, too_large = find_overdue(consumers, watched)
-local purged_up_to = best and purge_mark(consumers)
+local holders, watched = read_consumers()
+local best, too_large = find_overdue(holders, watched)
+local purged_up_to = best and purge_mark(holders)
 if purged_up_to and not is_after(best[1], purged_up_to) then
   delete_purged(KEYS[1], KEYS[2], best[1])
   return {n, 0, '-', 0}
@@ -179,7 +174,7 @@ if best then
   redis.call('XCLAIM', KEYS[1], 'evbus', caller, 0, best[1], 'RETRYCOUNT', best[4] + 1, 'JUSTID')
   return reply
 end
-for _, one in ipairs(consumers) do
+for _, one in ipairs(holders) do
   if one.pending > 0 and one.name ~= '(retry)' then restart_idle_times(one) end
 end
-return {n, delete_unused(consumers), '', 0}
+return {n, delete_unused(holders), '', 0}

@@ -70,7 +70,7 @@ end
 
 -- Read the history's state. `n` is the number of the position `last`, and `ms` the time of the next ones.
 local fields, last, last_ms, last_n = read_state(stream, state, stores_any)
-local is_counted, bytes, filled, cut = read_memory(fields[2], fields[3], last_n)
+local is_counted, bytes, filled, cut = read_memory(fields[STATE.added], fields[STATE.count], last_n)
 local n, ms, now = last_n + 0, read_clock(last_ms)
 local mark_ms, max_events, max_bytes, extend_lifetime = ARGV[4], ARGV[5], ARGV[6], nil
 if string.byte(mark_ms) == 63 then -- "?"
@@ -96,9 +96,9 @@ if written and written.err then
 end
 if groups and not groups.start(last, now, is_full) then return {'GROUPS'} end
 local bundles
-if fields[4] or tags and tags.has_bundles then
+if fields[STATE.bundled] or tags and tags.has_bundles then
   --@include history/includes/append_bundles.lua
-  bundles = open_bundles(fields[4])
+  bundles = open_bundles(fields[STATE.bundled])
 end
 
 -- Publish, give to groups, and store.

@@ -44,8 +44,8 @@ end
 -- The events of a bundle that lie between the positions, at most as many as are asked for; and whether
 -- there are more. All events of a bundle have the time of its entry.
 local function events_in(entry)
-  local id, event = entry[1], entry[2][4] or ''
-  local low, high = number_of(id) - entry[2][6] + 1, number_of(id)
+  local id, event = entry[1], entry[2][HISTORY.event] or ''
+  local low, high = number_of(id) - entry[2][HISTORY.count] + 1, number_of(id)
   local function number_in(edge, inside)
     local open, ms, n = string.match(edge, '^(%(?)(%d+)%-(%d+)$')
     local later = ms and inside * (time_of(id) - ms)
@@ -65,18 +65,19 @@ end
 
 local function is_wanted(entry)
   if not back and seen == 0 and string.sub(from, 1, 1) ~= '(' then return true end
-  return (entry[2][2] or '') ~= '' and wants_channel(entry[2][2]) and wants_text(entry[2][4] or '')
+  return (entry[2][HISTORY.channel] or '') ~= '' and wants_channel(entry[2][HISTORY.channel]) and
+      wants_text(entry[2][HISTORY.event] or '')
 end
 
 local run_end -- the last row's number, if that row is of events left out
 local function leave_out(entry)
-  spend(entry[2][2] or '', entry[2][4] or '')
+  spend(entry[2][HISTORY.channel] or '', entry[2][HISTORY.event] or '')
   if back then
     reply[3] = first_of(entry)
     return true
   end
   local number = number_of(entry[1])
-  if run_end ~= number - (entry[2][6] or 1) then
+  if run_end ~= number - (entry[2][HISTORY.count] or 1) then
     reply[at + 2], reply[at + 3], at = '', first_of(entry), at + 3
   end
   reply[at - 2], run_end = entry[1], number
@@ -98,14 +99,14 @@ end
 local function add_events(entry)
   local fields = entry[2]
   run_end = nil
-  if not fields[6] then
-    add_event(entry[1], fields[2] or '', fields[4] or '')
+  if not fields[HISTORY.count] then
+    add_event(entry[1], fields[HISTORY.channel] or '', fields[HISTORY.event] or '')
     return true
   end
   local events, more = events_in(entry)
   for i = back and #events or 1, back and 1 or #events, back and -1 or 1 do
     if room <= 0 and not back then return false end
-    add_event(events[i][1], fields[2] or '', events[i][2])
+    add_event(events[i][1], fields[HISTORY.channel] or '', events[i][2])
   end
   return not more
 end
@@ -114,7 +115,7 @@ end
 local function read_enclosing_bundle()
   if not (string.find(bundled, ' ') and string.find(from, '%d')) then return false end
   local entry = redis.pcall('XRANGE', stream, '(' .. string.gsub(from, '%(', ''), '+', 'COUNT', 1)[1]
-  if entry and entry[2][6] and is_wanted(entry) then add_events(entry) end
+  if entry and entry[2][HISTORY.count] and is_wanted(entry) then add_events(entry) end
   return most <= 0
 end
 

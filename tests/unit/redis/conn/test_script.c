@@ -785,17 +785,17 @@ START_TEST(gives_back)
     publish_one("1");
     char first[64], second[64];
     snprintf(first, sizeof first, "%s", take("one"));
-    ck_assert_str_eq(BACK(first, "1", "2"), "0");
-    ck_assert_str_eq(BACK(first, "1", "1"), "1");
-    ck_assert_str_eq(BACK(first, "1", "1"), "0");
+    ck_assert_str_eq(BACK(first, "failed", "2"), "0");
+    ck_assert_str_eq(BACK(first, "failed", "1"), "1");
+    ck_assert_str_eq(BACK(first, "failed", "1"), "0");
     snprintf(second, sizeof second, "%s", take("two"));
     ck_assert_str_ne(first, second);
     ck_assert_msg(strstr(story, " a 1 d 0"), "%s", story);
-    ck_assert_str_eq(BACK(second, "0", "1"), "1");
+    ck_assert_str_eq(BACK(second, "unstarted", "1"), "1");
     snprintf(first, sizeof first, "%s", take("two"));
     ck_assert_msg(strstr(story, " a 1 d 0"), "%s", story);
     ck_assert_str_eq(run(EVB_SCRIPT_SETTLE, "1", STREAM, first, NULL), "1");
-    ck_assert_str_eq(BACK(first, "1", "1"), "0");
+    ck_assert_str_eq(BACK(first, "failed", "1"), "0");
     ck_assert_int_eq(server_command(server, "XLEN " STREAM), 0);
 }
 END_TEST
@@ -815,10 +815,10 @@ START_TEST(takes_over)
     ck_assert_str_eq(TAKEOVER("0", "", "one", "", "60000"), "{0 0  0}"); /* they may come back */
     snprintf(want, sizeof want, "{0 0 - 0 %s 2 0}", id);
     ck_assert_str_eq(TAKEOVER("0", "", "one", "", "0"), want);
-    ck_assert_str_eq(BACK(id, "0", "2"), "1"); /* it was not begun after all */
+    ck_assert_str_eq(BACK(id, "unstarted", "2"), "1"); /* it was not begun after all */
     ck_assert_str_eq(TAKEOVER("60000", "", "two", "", "60000"), want);
     ck_assert_str_eq(TAKEOVER("60000", "", "", "one", "0"), "{0 1  0}");
-    ck_assert_str_eq(BACK(id, "1", "2"), "1");
+    ck_assert_str_eq(BACK(id, "failed", "2"), "1");
     ck_assert_ptr_nonnull(take("three"));
     ck_assert_msg(strstr(story, " a 2 d 1"), "%s", story);
     ck_assert_str_eq(TAKEOVER("60000", "", "", "three", "0"), "{0 0  0}");
@@ -864,7 +864,7 @@ START_TEST(surviving_a_job_clears_it_of_crashes)
     publish_one("1");
     snprintf(id, sizeof id, "%s", take("dead"));
     free(server_text(server, "XCLAIM " STREAM " evbus one 0 %s RETRYCOUNT 3 JUSTID", id));
-    ck_assert_str_eq(BACK(id, "1", "3"), "1");
+    ck_assert_str_eq(BACK(id, "failed", "3"), "1");
     ck_assert_ptr_nonnull(take("one"));
     ck_assert_msg(strstr(story, " a 3 d 2"), "%s", story);
 }

@@ -91,10 +91,10 @@ static void fill_line(void)
 START_TEST(requeued_entries)
 {
     deliver_all();
-    ck_assert_str_eq(run(EVB_SCRIPT_REQUEUE, "1", "g", "1-1", "1", "1", "0", "2-1", "1", "1", "0",
-                         "3-1", "1", "1", "0", NULL),
+    ck_assert_str_eq(run(EVB_SCRIPT_REQUEUE, "1", "g", "1-1", "failed", "1", "0", "2-1", "failed",
+                         "1", "0", "3-1", "failed", "1", "0", NULL),
                      "-2");
-    ck_assert_str_eq(run(EVB_SCRIPT_REQUEUE, "1", "g", "3-1", "1", "1", "0", NULL), "1");
+    ck_assert_str_eq(run(EVB_SCRIPT_REQUEUE, "1", "g", "3-1", "failed", "1", "0", NULL), "1");
 }
 END_TEST
 

@@ -64,16 +64,16 @@ local function trim(limit)
   local dropped = 0
   for _ = 1, 256 do
     local oldest = redis.call('XRANGE', order, '-', '+', 'COUNT', 1)[1]
-    local expired = oldest and tonumber(oldest[2][10]) <= now
+    local expired = oldest and tonumber(oldest[2][LETTER.expiry]) <= now
     if not expired and (not oldest or (total('bytes') or 0) <= limit or redis.call('XLEN', order) == 1) then
       return dropped, false
     end
-    local time, row = remove(oldest[2][2])
+    local time, row = remove(oldest[2][LETTER.id])
     redis.call('XTRIM', order, 'MINID', whole(time_of(oldest[1])) .. '-' .. whole(number_of(oldest[1]) + 1))
     if time and time > (total('floor') or math.huge) then redis.call('HSET', totals, 'floor', whole(time)) end
     if time and not expired then
       count('x ' .. row, 1)
-      redis.call('HSET', totals, 'u ' .. row, oldest[2][10])
+      redis.call('HSET', totals, 'u ' .. row, oldest[2][LETTER.expiry])
       dropped = dropped + 1
     end
   end

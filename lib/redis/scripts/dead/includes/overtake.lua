@@ -15,7 +15,7 @@
 local MOST_ENTRIES, READER = 1000, '(overtake)'
 
 local function position_of(entry)
-  return string.match(string.sub(entry[2][2], -64), '"position":"(%d+%-%d+)"}$')
+  return string.match(string.sub(entry[2][JOB.event], -64), '"position":"(%d+%-%d+)"}$')
 end
 
 -- Returns the number of undelivered entries and the one with this key, or nothing.
@@ -25,7 +25,7 @@ local function find_undelivered(stream, key)
   for count = 0, MOST_ENTRIES do
     local entry = redis.call('XRANGE', stream, '(' .. id, '+', 'COUNT', 1)[1]
     if not entry then return count, found end
-    id, found, budget = entry[1], entry[2][8] == key and entry or found, budget - #entry[2][2]
+    id, found, budget = entry[1], entry[2][JOB.key] == key and entry or found, budget - #entry[2][JOB.event]
     if budget <= 0 then return end
   end
 end
@@ -42,14 +42,14 @@ end
 
 local function overtake(stream, line, key, position)
   local count, newer = find_undelivered(stream, key)
-  local newer_position = newer and newer[2][4] == '0' and position_of(newer)
+  local newer_position = newer and newer[2][JOB.deliveries] == '0' and position_of(newer)
   if not (newer_position and is_after(newer_position, position) and may_move_entries(stream, line)) then return end
   local read = redis.pcall('XREADGROUP', 'GROUP', 'evbus', READER, 'COUNT', count, 'STREAMS', stream, '>')
   if not read or not read[1] then return end
   local unpack = table.unpack or unpack -- Lua 5.4, which some servers have, or 5.1
   for _, entry in ipairs(read[1][2]) do
     if entry[1] == newer[1] then
-      give(stream, line, key, entry[2][2], number_of(newer_position))
+      give(stream, line, key, entry[2][JOB.event], number_of(newer_position))
       free(stream, line, key)
     else
       redis.call('XADD', stream, '*', unpack(entry[2]))

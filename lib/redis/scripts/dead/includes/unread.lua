@@ -88,8 +88,8 @@ local function scan(command, from, till, take)
   repeat
     local entries = redis.call(command, stream, from, till, 'COUNT', page)
     for _, entry in ipairs(entries) do
-      local event = entry[2][4] or ''
-      take(entry[1], entry[2][2] or '', event)
+      local event = entry[2][HISTORY.event] or ''
+      take(entry[1], entry[2][HISTORY.channel] or '', event)
       last, seen, budget = entry[1], seen + 1, budget - #event - 64
       if budget <= 0 then return last, true end
     end

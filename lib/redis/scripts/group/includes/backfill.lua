@@ -23,10 +23,10 @@ local function begin_backfill()
 end
 
 local function copy(entry)
-  local id, event = entry[1], entry[2][4] or ''
+  local id, event = entry[1], entry[2][HISTORY.event] or ''
   budget = budget - 512 - #event
-  if entry[2][2] ~= channel then return end
-  for _, one in ipairs(entry[2][6] and unfold(id, event, 0, math.huge) or {{id, event}}) do
+  if entry[2][HISTORY.channel] ~= channel then return end
+  for _, one in ipairs(entry[2][HISTORY.count] and unfold(id, event, 0, math.huge) or {{id, event}}) do
     redis.call('XADD', stream, '*', 'e', one[2])
     budget = budget - 512
   end

@@ -18,7 +18,8 @@ end
 
 -- Returns false if the group cannot go past this entry yet.
 local function take(group, entry)
-  local id, channel, event, size = entry[1], entry[2][2], entry[2][4] or '', entry[2][6]
+  local id, channel = entry[1], entry[2][HISTORY.channel]
+  local event, size = entry[2][HISTORY.event] or '', entry[2][HISTORY.count]
   local ms, n = split(id)
   local at_ms, at_n = split(group.at)
   local first = n - (size or 1) + 1

@@ -1,10 +1,16 @@
--- last_delivered(stream): the id of the last entry that the stream's group has read, and the number of its pending
--- entries.
+-- group_info(stream): what XINFO GROUPS reports about the stream's group; {} if there is none.
+-- last_delivered(stream): the id of the last entry that the group has read, and the number of its pending entries.
+
+local function group_info(stream)
+  --@include includes/xinfo.lua
+  for _, about in ipairs(redis.call('XINFO', 'GROUPS', stream)) do
+    local info = by_name(about)
+    if info.name == 'evbus' then return info end
+  end
+  return {}
+end
 
 local function last_delivered(stream)
-  local info = {}
-  for _, about in ipairs(redis.call('XINFO', 'GROUPS', stream)) do
-    for i = 1, about[2] == 'evbus' and #about or 0, 2 do info[about[i]] = about[i + 1] end
-  end
+  local info = group_info(stream)
   return info['last-delivered-id'], info.pending
 end

@@ -4,13 +4,12 @@
 --
 -- Call allow_oom() before it.
 --
---@reads now, whole
+--@reads groups_in, now, whole
 
 local function discount_downtime(registry, longest)
   local seen = tonumber(redis.call('HGET', registry, '(seen)'))
   local pause = now - (seen or now)
   if seen and math.abs(pause) < 1000 then return end
-  local function postpone(till) return '=' .. whole(till + pause) end
   local rows, cursor = {}, pause > longest and '0'
   while cursor do
     local page = redis.pcall('HSCAN', registry, cursor, 'COUNT', 100)
@@ -19,8 +18,9 @@ local function discount_downtime(registry, longest)
     cursor = page[1] ~= '0' and page[1]
   end
   for channel, row in pairs(rows) do
-    local postponed, groups = string.gsub(row, '=(%d+)', postpone)
-    if groups > 0 then redis.call('HSET', registry, channel, postponed) end
+    local postponed = {}
+    for name, till in groups_in(row) do postponed[#postponed + 1] = name .. '=' .. whole(till + pause) end
+    if postponed[1] then redis.call('HSET', registry, channel, table.concat(postponed, ' ')) end
   end
   redis.call('HSET', registry, '(seen)', whole(now))
 end

@@ -9,7 +9,7 @@
 -- A group that is not current, or that Redis refuses an event for, is left to refill.lua.
 -- One with a backlog limit catches up here first, because the limit counts only what the group has.
 --
---@reads give, limit_of, state, stream, unfold
+--@reads give, has_group, limit_of, state, stream, unfold
 
 --@include group/includes/patterns.lua
 local function fan_out(registry, list, channels, declared)

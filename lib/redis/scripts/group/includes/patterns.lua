@@ -4,7 +4,7 @@
 -- for a group. Besides what position.lua describes, a group's state has its `key` option, and
 -- `ttl`, the expiry that older publishers give its line.
 --
---@reads give
+--@reads give, has_group
 
 --@include group/includes/position.lua
 --@include includes/envelope.lua
@@ -23,11 +23,11 @@ end
 
 -- Returns false if the group has been removed.
 local function load_group(registry, group)
-  local row = ' ' .. (redis.call('HGET', registry, group.channel) or '')
+  local row = redis.call('HGET', registry, group.channel) or ''
   local known = redis.pcall('HMGET', group.state, 'at', 'skipped', 'base', 'key', 'till')
   group.at, group.skipped, group.base = known[1], known[2], tonumber(known[3] or 0)
   group.key, group.till = known[4], tonumber(known[5] or 0)
-  return group.at and group.key and string.find(row, ' ' .. group.name .. '=', 1, true) or false
+  return group.at and group.key and has_group(row, group.name) or false
 end
 
 local function save_group(group)

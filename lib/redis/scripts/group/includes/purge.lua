@@ -28,8 +28,8 @@ local function remove_member(set, member)
 end
 local function remove_entry(entry)
   redis.call('XDEL', stream, entry[1])
-  if entry[2][8] then budget = budget - 1024 - free(stream, line, entry[2][8]) end
-  budget, removed = budget - #entry[2][2], removed + 1
+  if entry[2][JOB.key] then budget = budget - 1024 - free(stream, line, entry[2][JOB.key]) end
+  budget, removed = budget - #entry[2][JOB.event], removed + 1
 end
 
 -- A key stays in the line until its entry leaves the stream.

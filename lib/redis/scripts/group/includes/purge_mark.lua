@@ -16,5 +16,5 @@ local function delete_purged(stream, line, id)
   redis.call('XACK', stream, 'evbus', id)
   if not entry then return 0 end
   redis.call('XDEL', stream, id)
-  return #entry[2][2] + (entry[2][8] and line and free(stream, line, entry[2][8]) or 0)
+  return #entry[2][JOB.event] + (entry[2][JOB.key] and line and free(stream, line, entry[2][JOB.key]) or 0)
 end

@@ -1,6 +1,8 @@
 -- The registry of groups is a hash: channel -> "group=until group=until" (ms of the server's time), and "" -> "1".
 -- The values of its other fields have no "=", so that no reader takes them for groups.
 
+--@include group/includes/registry_row.lua
+
 -- The fields for a group's pause and backlog limit (control.lua), the events that it missed (backfill.lua), the
 -- time of its last loss (join.lua), the newest entry that was removed before its delivery (control_job.lua), and its
 -- group.ttl (join.lua).
@@ -10,11 +12,11 @@ local function fields_of_group(name, channel)
          '(removed) ' .. suffix, '(ttl) ' .. suffix
 end
 
--- Returns "group=until" of each other group of the channel, and whether this group is registered.
+-- Returns "group=until" of each other group of the channel, and this group's end, or false if it is not registered.
 local function other_groups(registry, name, channel)
-  local others, exists = {}, false
-  for row, other in string.gmatch(redis.call('HGET', registry, channel) or '', '(([^ =]+)=%d+)') do
-    if other == name then exists = true else others[#others + 1] = row end
+  local others, own_end = {}, false
+  for other, till in groups_in(redis.call('HGET', registry, channel) or '') do
+    if other == name then own_end = till else others[#others + 1] = other .. '=' .. till end
   end
-  return others, exists
+  return others, own_end
 end

@@ -11,17 +11,17 @@
 
 --@include includes/budget.lua
 local function tried(entry, times)
-  local all, doubt = entry[2][4] or 0, entry[2][6] or 0
+  local all, doubt = entry[2][JOB.deliveries] or 0, entry[2][JOB.in_doubt] or 0
   return all + times, doubt + math.max(times, 0)
 end
 local function anew(entry, all, doubt, reason)
-  local key = entry[2][8] -- line.lua
-  local d = reason == '' and 'd' or reason and 'd ' .. reason or entry[2][5] or 'd'
+  local key = entry[2][JOB.key] -- line.lua
+  local d = reason == '' and 'd' or reason and 'd ' .. reason or entry[2][JOB.reason] or 'd'
   if key then
-    redis.call('XADD', KEYS[1], '*', 'e', entry[2][2], 'a', all, d, doubt, 'k', key)
+    redis.call('XADD', KEYS[1], '*', 'e', entry[2][JOB.event], 'a', all, d, doubt, 'k', key)
   else
-    redis.call('XADD', KEYS[1], '*', 'e', entry[2][2], 'a', all, d, doubt)
+    redis.call('XADD', KEYS[1], '*', 'e', entry[2][JOB.event], 'a', all, d, doubt)
   end
   redis.call('XDEL', KEYS[1], entry[1])
-  budget = budget - #entry[2][2]
+  budget = budget - #entry[2][JOB.event]
 end

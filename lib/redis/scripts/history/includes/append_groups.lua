@@ -7,6 +7,7 @@
 --@reads ARGV, KEYS, done, events, first, messages, state, stores_any, stream, tags
 
 --@include group/includes/limit.lua
+--@include group/includes/registry_row.lua
 local registry = KEYS[5]
 local streams_of = {} -- channel -> the streams of its groups
 local fan -- the pattern groups (fanout.lua), or nil
@@ -14,8 +15,7 @@ local fan -- the pattern groups (fanout.lua), or nil
 -- Adds the channel to `undeclared` if one of its streams is not among the keys.
 local function find_streams(channel, declared, undeclared)
   local row, keys, complete = redis.pcall('HGET', registry, channel), {}, true
-  -- The pattern consumes the digits; otherwise each of them would begin a match that backtracks.
-  for name in string.gmatch(type(row) == 'string' and row or '', '([^ =]+)=%d*') do
+  for name in groups_in(type(row) == 'string' and row or '') do
     local key = registry .. ':' .. name .. ':' .. channel
     keys[#keys + 1], complete = key, complete and declared[key]
   end

@@ -22,7 +22,7 @@ end
 -- on a connection checks the position against the stream.
 local function read_state(stream, state, stores_any)
   local fields = redis.call('HMGET', state, 'last', 'added', 'count', 'bundled')
-  local last = fields[1]
+  local last = fields[STATE.last]
   if stores_any and (ARGV[1] == '0' or not last) then
     --@include history/includes/newest.lua
     last = newest(last)

@@ -22,7 +22,7 @@ if new_channels then
   count_new_channels(new_channels)
 end
 if bundles then bundles.save(n) end
-save_state(state, last, fields[2], n, bytes, filled, cut)
+save_state(state, last, fields[STATE.added], n, bytes, filled, cut)
 if extend_lifetime then
   extend_lifetime()
 elseif done == 0 then -- a node's first call: the keys must not live for ever if no fence follows

@@ -61,7 +61,7 @@ function all.after(tag, channel, result)
     local entry = tag.ordered and redis.call('XRANGE', group, id, id)[1]
     redis.call('XACK', group, 'evbus', id)
     redis.call('XDEL', group, id)
-    if entry and entry[2][8] then free(group, KEYS[tag.ordered_key], entry[2][8]) end
+    if entry and entry[2][JOB.key] then free(group, KEYS[tag.ordered_key], entry[2][JOB.key]) end
   elseif tag.unstored and all.registry_error then
     -- The publisher used this script because the type has groups, and those did not get the event.
     return 'GROUP ' .. all.registry_error

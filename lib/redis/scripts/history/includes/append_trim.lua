@@ -14,7 +14,7 @@ local has_bundles = bundles and bundles.exist()
 local function number_before_first()
   if not has_bundles then return n - (tonumber(redis.pcall('XLEN', stream)) or 0) end
   local top = redis.pcall('XRANGE', stream, '-', '+', 'COUNT', '1')[1]
-  return top and string.match(top[1], '%d+$') - (top[2][6] or 1) or n
+  return top and string.match(top[1], '%d+$') - (top[2][HISTORY.count] or 1) or n
 end
 
 -- Returns the parts after the number `from`, including the unfinished one, and their total size. The sizes are

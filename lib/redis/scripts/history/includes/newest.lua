@@ -7,9 +7,6 @@ local function newest(last)
   local from = last and '(' .. last or '-'
   local behind = redis.pcall('XREVRANGE', stream, '+', from, 'COUNT', 1)[1]
   if last and not behind then return last end
-  local about = redis.pcall('XINFO', 'STREAM', stream)
-  for i = 1, #about, 2 do
-    if about[i] == 'last-generated-id' then return about[i + 1] end
-  end
-  return behind and behind[1] or '0-0'
+  --@include includes/xinfo.lua
+  return by_name(redis.pcall('XINFO', 'STREAM', stream))['last-generated-id'] or behind and behind[1] or '0-0'
 end

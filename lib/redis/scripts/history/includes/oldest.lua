@@ -12,8 +12,8 @@
 --@assigns note
 
 local function first_of(entry)
-  if entry[1] == '' or not entry[2][6] then return entry[1] end
-  return string.format('%.0f-%.0f', time_of(entry[1]), number_of(entry[1]) - entry[2][6] + 1)
+  if entry[1] == '' or not entry[2][HISTORY.count] then return entry[1] end
+  return string.format('%.0f-%.0f', time_of(entry[1]), number_of(entry[1]) - entry[2][HISTORY.count] + 1)
 end
 local function oldest(total, read_only)
   local length = tonumber(redis.pcall('XLEN', stream)) or 0
@@ -24,8 +24,8 @@ local function oldest(total, read_only)
   local top = length > 0 and upto
   top = top and redis.pcall('XRANGE', stream, '-', '+', 'COUNT', 1)[1]
   if not top or number_of(top[1]) > tonumber(upto) then
-    local about, info = redis.pcall('XINFO', 'STREAM', stream), {}
-    for i = 1, #about, 2 do info[about[i]] = about[i + 1] end
+    --@include includes/xinfo.lua
+    local info = by_name(redis.pcall('XINFO', 'STREAM', stream))
     top, length = info['first-entry'] or {''}, info['length'] or -1
     local bundled = redis.pcall('HGET', state, 'bundled')
     local more = info['length'] and type(bundled) == 'string' and string.match(bundled, '%d+$') or 0

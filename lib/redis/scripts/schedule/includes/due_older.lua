@@ -24,8 +24,8 @@ local function add_abandoned()
     if has_room() and (row[3] >= lease or ARGV[4] == '1' and listens(row[2]) == false) then
       local entry = redis.call('XRANGE', taken, row[1], row[1] == '-' and '+' or row[1], 'COUNT', 1)[1]
       if entry then
-        local body = string.sub(entry[2][4], 2, -2)
-        add({entry = entry[1]}, entry[2][2], default_details('', entry[1]), body)
+        local body = string.sub(entry[2][INBOX.event], 2, -2)
+        add({entry = entry[1]}, entry[2][INBOX.channel], default_details('', entry[1]), body)
       end
     end
   end
