@@ -4,6 +4,7 @@
 enum {
     PERIOD_LEAST_US = 10000,     /* a shorter period would measure single bursts */
     ROUND_TRIP_MOST_US = 250000, /* so that a window holds at most a second of work */
+    HOLD_US = EVB_PREFETCH_HOLD_MS * 1000,
     CEILING_US = 60000000
 };
 
@@ -32,6 +33,7 @@ void evb_prefetch_weigh(struct evb_prefetch *window, int64_t bytes)
 void evb_prefetch_finish(struct evb_prefetch *window, int64_t count)
 {
     window->finished += count;
+    window->held_finished += count;
 }
 
 static int64_t upper_limit(const struct evb_prefetch *window, int64_t now_us)
@@ -57,6 +59,21 @@ int64_t evb_prefetch_update(struct evb_prefetch *window, int64_t now_us, int64_t
         }
     }
     return window->size = max(min(size, most), window->least);
+}
+
+int64_t evb_prefetch_excess(struct evb_prefetch *window, int64_t now_us, int64_t unstarted)
+{
+    int64_t elapsed_us = now_us - window->held_since_us, kept = unstarted;
+    if (unstarted > window->least && window->held_since_us) {
+        if (elapsed_us < HOLD_US)
+            return 0;
+        int64_t pace = max(window->held_finished * HOLD_US / elapsed_us, window->least);
+        window->size = min(window->size, pace);
+        kept = min(unstarted, pace);
+    }
+    window->held_since_us = kept > window->least ? now_us : 0;
+    window->held_finished = 0;
+    return unstarted - kept;
 }
 
 void evb_prefetch_cut(struct evb_prefetch *window, int64_t now_us)

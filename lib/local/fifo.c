@@ -139,6 +139,42 @@ void evb_fifo_give(struct evb_chunk *chunk)
     evb_pool_give(chunk);
 }
 
+int64_t evb_chunk_withdraw(struct evb_chunk *taken, const struct evb_withdrawal *which)
+{
+    uint32_t end = taken->end;
+    taken->end = taken->first;
+    for (uint32_t i = taken->first; i < end; i++) {
+        struct evb_fifo_item item = taken->items[i];
+        if ((item.sub && item.sub != which->sub) || !which->selects(item.event, which->user)) {
+            taken->items[taken->end++] = item;
+            continue;
+        }
+        taken->bytes -= item.event->size;
+        evbus_event_unref(item.event);
+    }
+    return end - taken->end;
+}
+
+int64_t evb_fifo_withdraw(struct evb_fifo *fifo, const struct evb_withdrawal *which)
+{
+    int64_t count = 0;
+    fifo->newest = NULL;
+    fifo->bytes = 0;
+    for (struct evb_chunk **link = &fifo->oldest, *chunk; (chunk = *link);) {
+        count += evb_chunk_withdraw(chunk, which);
+        fifo->bytes += chunk->bytes;
+        if (chunk->first < chunk->end) {
+            fifo->newest = chunk;
+            link = &chunk->next;
+        } else {
+            *link = chunk->next;
+            evb_fifo_give(chunk);
+        }
+    }
+    fifo->count -= count;
+    return count;
+}
+
 /* ---- the edges of slowness ---- */
 
 struct evb_slow *evb_slow_new(void *owner, pthread_mutex_t *lock)

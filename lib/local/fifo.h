@@ -37,6 +37,13 @@ struct evb_fifo {
     int64_t peak, dropped;
 };
 
+/* Selects the events to remove from a backlog; see evb_sub_withdraw(). */
+struct evb_withdrawal {
+    evbus_sub *sub; /* whose events; the caller has a reference */
+    bool (*selects)(evbus_event *event, void *user);
+    void *user;
+};
+
 void evb_fifo_init(struct evb_fifo *fifo, int64_t max_events, int64_t max_bytes, int full,
                    void (*drop)(struct evb_fifo_item *item));
 void evb_fifo_fini(struct evb_fifo *fifo); /* drops what waits, uncounted */
@@ -51,6 +58,10 @@ int evb_fifo_pop(struct evb_fifo *fifo, struct evb_fifo_item *items, int max); /
  * empty. */
 struct evb_chunk *evb_fifo_take(struct evb_fifo *fifo);
 void evb_fifo_give(struct evb_chunk *chunk); /* its items are used up; needs no lock; or NULL */
+/* Both release the selected events, which do not count as dropped, and return their number. The
+ * items' references to the subscription pass to the caller. */
+int64_t evb_fifo_withdraw(struct evb_fifo *fifo, const struct evb_withdrawal *which);
+int64_t evb_chunk_withdraw(struct evb_chunk *taken, const struct evb_withdrawal *which);
 
 /*
  * is a subscription or a queue slow? It is from the first event that finds no room, until

@@ -259,10 +259,9 @@ static void leave(struct evb_lanes *lanes, struct evb_lane_item *item)
     lanes->bytes -= item->event->size;
 }
 
-/* The oldest of all is the first of its key, or stands behind one that is in hand. */
-static void drop_oldest(struct evb_lanes *lanes)
+/* A waiting item is ready, or follows another one of its key. */
+static void drop(struct evb_lanes *lanes, struct evb_lane_item *item)
 {
-    struct evb_lane_item *item = evb_container(lanes->ages.next, struct evb_lane_item, age);
     leave(lanes, item);
     if (!evb_list_empty(&item->ready)) {
         struct evb_lane_item *next = succeed(lanes, item);
@@ -270,10 +269,12 @@ static void drop_oldest(struct evb_lanes *lanes)
             evb_list_insert(&item->ready, &next->ready);
         evb_list_remove(&item->ready);
     } else {
-        struct evb_lane_item *first = *find(lanes, item->key);
-        first->behind = item->behind;
+        struct evb_lane_item *first = *find(lanes, item->key), *before = first;
+        while (before->behind != item)
+            before = before->behind;
+        before->behind = item->behind;
         if (first->last == item)
-            first->last = first;
+            first->last = before;
     }
     evbus_event_unref(item->event);
     item_free(lanes, item);
@@ -331,7 +332,7 @@ int evb_lanes_push(struct evb_lanes *lanes, evbus_event *event, uint64_t key, bo
     int dropped = 0;
     if (lanes->full == EVB_FULL_DROP_OLDEST && size <= lanes->max_bytes)
         for (; !fits(lanes, size) && lanes->count > 0; dropped++)
-            drop_oldest(lanes);
+            drop(lanes, evb_container(lanes->ages.next, struct evb_lane_item, age));
     return dropped + enter(lanes, fits(lanes, size) ? item_new(lanes) : NULL, event, key, ready);
 }
 
@@ -420,4 +421,16 @@ bool evb_lanes_done(struct evb_lanes *lanes, struct evb_lane_item *item)
         lanes->alone = NULL;
     shrink(lanes);
     return alone && lanes->ready.next != lanes->ready.prev;
+}
+
+int64_t evb_lanes_withdraw(struct evb_lanes *lanes, const struct evb_withdrawal *which)
+{
+    int64_t before = lanes->count;
+    EVB_LIST_EACH(&lanes->ages, node) {
+        struct evb_lane_item *item = evb_container(node, struct evb_lane_item, age);
+        if (which->selects(item->event, which->user))
+            drop(lanes, item);
+    }
+    shrink(lanes);
+    return before - lanes->count;
 }

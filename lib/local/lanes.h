@@ -11,6 +11,7 @@
 #include "base/list.h"
 #include "base/workers.h"
 #include "event/event.h"
+#include "local/fifo.h"
 
 struct evb_lane_item {
     evbus_event *event;    /* ref */
@@ -83,5 +84,7 @@ bool evb_lanes_put_back(struct evb_lanes *lanes, struct evb_lane_item *item);
 bool evb_lanes_release(struct evb_lanes *lanes, const evbus_event *event, uint64_t key);
 /* True: several can be taken that could not before. */
 bool evb_lanes_done(struct evb_lanes *lanes, struct evb_lane_item *item);
+/* As evb_fifo_withdraw(). Events in flight and `alone` stay. */
+int64_t evb_lanes_withdraw(struct evb_lanes *lanes, const struct evb_withdrawal *which);
 
 #endif

@@ -19,6 +19,14 @@ int evb_parking_filter(struct evb_parking *parking, struct evb_fifo_item *items,
     return kept;
 }
 
+static void unlist_if_empty(struct evb_flow *flow)
+{
+    if (!evb_list_empty(&flow->parked))
+        return;
+    evb_list_remove(&flow->node);
+    atomic_store(&flow->has_parked, false);
+}
+
 int evb_parking_take(struct evb_parking *parking, struct evb_fifo_item *items, int max, bool all)
 {
     int n = 0;
@@ -31,12 +39,27 @@ int evb_parking_take(struct evb_parking *parking, struct evb_fifo_item *items, i
             evb_list_remove(&input->node);
             items[n] = (struct evb_fifo_item){.event = input->event, .sub = flow->sub};
         }
-        if (evb_list_empty(&flow->parked)) {
-            evb_list_remove(node);
-            atomic_store(&flow->has_parked, false);
-        }
+        unlist_if_empty(flow);
         break;
     }
     parking->resumes = n > 0 && !evb_list_empty(&parking->flows);
     return n;
+}
+
+int64_t evb_parking_withdraw(const struct evb_withdrawal *which)
+{
+    struct evb_flow *flow = which->sub->extra->flow;
+    int64_t count = 0;
+    if (!flow)
+        return 0;
+    EVB_LIST_EACH(&flow->parked, node) {
+        evbus_event *event = evb_container(node, struct evb_input, node)->event;
+        if (!which->selects(event, which->user))
+            continue;
+        evb_list_remove(node);
+        evbus_event_unref(event);
+        count++;
+    }
+    unlist_if_empty(flow);
+    return count;
 }

@@ -15,5 +15,7 @@ struct evb_parking {
 int evb_parking_filter(struct evb_parking *parking, struct evb_fifo_item *items, int count);
 /* Takes up to `max` events of one subscription: of any with `all`, else of one that may start. */
 int evb_parking_take(struct evb_parking *parking, struct evb_fifo_item *items, int max, bool all);
+/* As evb_fifo_withdraw(). */
+int64_t evb_parking_withdraw(const struct evb_withdrawal *which);
 
 #endif

@@ -509,8 +509,32 @@ static void queue_ready(evbus_queue *queue, evbus_sub *sub)
         pthread_cond_broadcast(&queue->filled);
 }
 
-const struct evb_sub_queue evb_queue_door = {queue_push, queue_room, queue_lag, queue_bytes,
-                                             queue_ready};
+static int64_t queue_withdraw(evbus_queue *queue, const struct evb_withdrawal *which)
+{
+    struct evb_limit *limit = which->sub->limit;
+    pthread_mutex_lock(&queue->lock);
+    int64_t count = evb_parking_withdraw(which);
+    count += evb_fifo_withdraw(&queue->fifo, which);
+    if (limit && !limit->all_put)
+        limit->put -= count;
+    if (count > 0 && is_empty(queue) && !queue->closed && !queue->woken)
+        signal_clear(queue);
+    struct evb_fill fill = fill_of(queue);
+    bool edge = queue->slow && evb_slow_taken(queue->slow, fill);
+    bool roomy = queue->starved && evb_fill_is_well(&fill);
+    queue->starved = queue->starved && !roomy;
+    pthread_mutex_unlock(&queue->lock);
+    for (int64_t i = 0; i < count; i++)
+        evb_sub_unref(which->sub);
+    if (edge)
+        tell_edge(queue);
+    if (roomy)
+        queue->roomy(queue->keeper);
+    return count;
+}
+
+const struct evb_sub_queue evb_queue_door = {queue_push,  queue_room,  queue_lag,
+                                             queue_bytes, queue_ready, queue_withdraw};
 
 void evb_queue_answer(evbus_queue *queue, struct evb_answered *answer)
 {

@@ -885,6 +885,30 @@ int64_t evb_sub_unstarted(evbus_sub *sub)
     return count;
 }
 
+static int64_t backlog_withdraw(struct evb_sub_backlog *backlog, const struct evb_withdrawal *which)
+{
+    int64_t count = backlog->rest ? evb_chunk_withdraw(backlog->rest, which) : 0;
+    if (backlog->rest && backlog->rest->first == backlog->rest->end) {
+        evb_fifo_give(backlog->rest);
+        backlog->rest = NULL;
+    }
+    return count + evb_fifo_withdraw(&backlog->fifo, which);
+}
+
+int64_t evb_sub_withdraw(evbus_sub *sub, bool (*selects)(evbus_event *event, void *user),
+                         void *user)
+{
+    const struct evb_withdrawal which = {sub, selects, user};
+    if (sub->deliver == EVB_DELIVER_QUEUE)
+        return sub->door->withdraw(sub->queue, &which);
+    pthread_mutex_lock(&sub->lock);
+    int64_t count = sub->lanes     ? evb_lanes_withdraw(sub->lanes, &which)
+                    : sub->backlog ? backlog_withdraw(sub->backlog, &which)
+                                   : 0;
+    unlock_after_taking(sub);
+    return count;
+}
+
 bool evb_sub_idle(evbus_sub *sub)
 {
     pthread_mutex_lock(&sub->lock);

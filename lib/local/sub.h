@@ -63,6 +63,7 @@ struct evb_sub_queue {                                                        /*
     int64_t (*bytes)(evbus_queue *queue); /* its bound */
     void (*ready)(evbus_queue *queue,
                   evbus_sub *sub); /* with ack=explicit or parked events: it can start one */
+    int64_t (*withdraw)(evbus_queue *queue, const struct evb_withdrawal *which);
 };
 
 struct evb_limit { /* so many handler calls, or events put in the queue: then it ends */
@@ -270,6 +271,12 @@ bool evb_sub_is_spent(const evbus_sub *sub); /* as many calls as its limit allow
 bool evb_sub_is_expired(evbus_sub *sub, const evbus_event *event);
 /* Its backlog, including the events that the loop has taken from it and not started. Loop only. */
 int64_t evb_sub_unstarted(evbus_sub *sub);
+/* Removes unstarted events from its backlog or queue, because their source takes them back. They do
+ * not count as dropped. `selects` sees each event once, oldest first, under the backlog's lock, where
+ * the selected ones are also released. It sees neither what hold() keeps nor an event that a thread
+ * has just taken. Returns the number of removed events. Loop only. */
+int64_t evb_sub_withdraw(evbus_sub *sub, bool (*selects)(evbus_event *event, void *user),
+                         void *user);
 bool evb_sub_idle(evbus_sub *sub); /* nothing waits for the loop, a worker or flow control */
 bool evb_sub_is_settled(const evbus_sub *sub); /* it has ended, and no input waits for follow-ups */
 void evb_sub_recruit(evbus_sub *sub); /* with lanes: offers the backlog to all workers again */

@@ -88,6 +88,27 @@ START_TEST(a_lost_connection_lowers_the_limit_for_a_minute)
 }
 END_TEST
 
+static int64_t excess_after(int64_t ms, int64_t finished, int64_t unstarted)
+{
+    now_us += ms * 1000;
+    evb_prefetch_finish(&window, finished);
+    return evb_prefetch_excess(&window, now_us, unstarted);
+}
+
+START_TEST(excess_is_what_the_handler_cannot_start_soon)
+{
+    begin(EVB_PREFETCH_MOST, INT64_MAX);
+    work(3, FAR_US, 0);
+    ck_assert_int_eq(excess_after(0, 0, 4000), 0);
+    ck_assert_int_eq(excess_after(1999, 0, 4000), 0); /* a short stall */
+    ck_assert_int_eq(excess_after(1, 4000, 4000), 0);
+    ck_assert_int_eq(excess_after(4000, 1000, 4000), 3500);
+    ck_assert_int_eq(window.size, 500);
+    ck_assert_int_eq(excess_after(2000, 0, 500), 500 - LEAST);
+    ck_assert_int_eq(excess_after(60000, 0, 4000), 0); /* idle time does not count */
+}
+END_TEST
+
 int main(void)
 {
     Suite *suite = suite_create("prefetch");
@@ -98,5 +119,6 @@ int main(void)
     tcase_add_test(tests, shrinks_after_four_round_trips_of_slow_work);
     tcase_add_test(tests, large_events_limit_the_size);
     tcase_add_test(tests, a_lost_connection_lowers_the_limit_for_a_minute);
+    tcase_add_test(tests, excess_is_what_the_handler_cannot_start_soon);
     return unit_run(suite);
 }

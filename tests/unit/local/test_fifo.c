@@ -138,6 +138,32 @@ START_TEST(many_at_once)
 }
 END_TEST
 
+static bool is_in_range(evbus_event *event, void *user)
+{
+    const int *range = user;
+    return event->size - base >= range[0] && event->size - base < range[1];
+}
+
+START_TEST(withdraws_any_range)
+{
+    for (int from = 0; from < KINDS; from += 5)
+        for (int to = from; to <= KINDS; to += 5) {
+            struct evb_fifo fifo;
+            struct evb_withdrawal which = {NULL, is_in_range, (int[]){from, to}};
+            evb_fifo_init(&fifo, 100, 1 << 20, EVB_FULL_DROP_OLDEST, drop);
+            for (int kind = 0; kind < KINDS; kind++)
+                push(&fifo, kind);
+            ck_assert_int_eq(evb_fifo_withdraw(&fifo, &which), to - from);
+            push(&fifo, 0);
+            for (int kind = 0; kind <= KINDS; kind++)
+                if (kind < from || kind >= to)
+                    ck_assert_int_eq(pop(&fifo), kind % KINDS);
+            ck_assert(fifo.count == 0 && fifo.bytes == 0 && fifo.dropped == 0 && drops == 0);
+            evb_fifo_fini(&fifo);
+        }
+}
+END_TEST
+
 /* A whole chunk in one step, mixed with single ones, keeps order and accounts. */
 START_TEST(by_the_chunk)
 {
@@ -427,6 +453,7 @@ int main(void)
     tcase_add_loop_test(tests, policies, 0, (int)EVB_COUNT(cases));
     tcase_add_test(tests, end_drops_uncounted);
     tcase_add_test(tests, many_at_once);
+    tcase_add_test(tests, withdraws_any_range);
     tcase_add_test(tests, by_the_chunk);
     tcase_add_loop_test(tests, as_the_model_does, 0, 40);
     tcase_add_test(tests, memory_runs_out);

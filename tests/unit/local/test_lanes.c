@@ -426,6 +426,39 @@ START_TEST(no_memory)
 }
 END_TEST
 
+static bool is_in_mask(evbus_event *event, void *mask)
+{
+    return *(const int *)mask >> event->seq & 1;
+}
+
+/* Every subset of two keys' events, while the first event is in flight. */
+START_TEST(withdraws_from_any_place_of_a_key)
+{
+    for (int mask = 0; mask < 1 << 9; mask += 4) {
+        struct evb_lane_item *item;
+        int seen = mask, last[2] = {0, 0};
+        open_lanes("type", 100, EVB_FULL_DROP_OLDEST);
+        for (int n = 1; n <= 8; n++)
+            push(n, (uint64_t)n % 2);
+        ck_assert_int_eq(take(&item), 1);
+        int64_t count =
+            evb_lanes_withdraw(lanes, &(struct evb_withdrawal){NULL, is_in_mask, &mask});
+        ck_assert_int_eq(count, __builtin_popcount((unsigned)mask));
+        push(9, 1);
+        push(10, 0);
+        for (int n = 1; n; n = take(&item)) {
+            ck_assert_int_gt(n, last[n % 2]);
+            last[n % 2] = n;
+            seen ^= 1 << n;
+            done(item);
+        }
+        ck_assert_int_eq(seen, (1 << 11) - 2);
+        ck_assert_int_eq(lanes->bytes, 0);
+        close_lanes();
+    }
+}
+END_TEST
+
 int main(void)
 {
     Suite *suite = suite_create("lanes");
@@ -442,5 +475,6 @@ int main(void)
     tcase_add_loop_test(tests, as_the_model, 0, 6);
     tcase_add_test(tests, alone);
     tcase_add_test(tests, no_memory);
+    tcase_add_test(tests, withdraws_from_any_place_of_a_key);
     return unit_run(suite);
 }

@@ -798,7 +798,7 @@ static void door_lag(evbus_queue *queue, bool on)
     tell("lag:%d ", on);
 }
 
-static const struct evb_sub_queue told_door = {door_put, door_room, door_lag, NULL, NULL};
+static const struct evb_sub_queue told_door = {.put = door_put, .room = door_room, .lag = door_lag};
 
 /* Where nothing waits in front there is room for all. */
 START_TEST(room_for_all)
