@@ -813,35 +813,11 @@ int64_t evb_sub_room(evbus_sub *sub, int64_t most)
     return room < most ? room : most;
 }
 
-int64_t evb_sub_free_slots(evbus_sub *sub, int64_t most)
-{
-    if (sub->deliver == EVB_DELIVER_QUEUE)
-        return sub->door->room(sub->queue, most);
-    pthread_mutex_lock(&sub->lock);
-    struct evb_fill fill = evb_sub_fill(sub);
-    pthread_mutex_unlock(&sub->lock);
-    return fill.max_events - fill.events < most ? fill.max_events - fill.events : most;
-}
-
 int64_t evb_sub_max_bytes(const evbus_sub *sub)
 {
     return sub->lanes   ? sub->lanes->max_bytes
            : sub->queue ? sub->door->bytes(sub->queue)
                         : sub->max_bytes;
-}
-
-void evb_sub_resize(evbus_sub *sub, int64_t events)
-{
-    if (sub->deliver == EVB_DELIVER_QUEUE || events == sub->max_events)
-        return;
-    pthread_mutex_lock(&sub->lock);
-    int64_t length = evb_sub_fill(sub).events;
-    sub->max_events = events > length ? events : length;
-    if (sub->lanes)
-        sub->lanes->max_events = sub->max_events;
-    if (sub->backlog)
-        sub->backlog->fifo.max_events = sub->max_events;
-    pthread_mutex_unlock(&sub->lock);
 }
 
 void evb_sub_lag(evbus_sub *sub, bool on)
@@ -874,49 +850,6 @@ void evb_sub_held_less(evbus_sub *sub)
 {
     pthread_mutex_lock(&sub->lock);
     unlock_after_taking(sub);
-}
-
-int64_t evb_sub_unstarted(evbus_sub *sub)
-{
-    pthread_mutex_lock(&sub->lock);
-    const struct evb_chunk *rest = sub->backlog ? sub->backlog->rest : NULL;
-    int64_t count = evb_sub_fill(sub).events + (rest ? rest->end - rest->first : 0);
-    pthread_mutex_unlock(&sub->lock);
-    return count;
-}
-
-static int64_t backlog_withdraw(struct evb_sub_backlog *backlog, const struct evb_withdrawal *which)
-{
-    int64_t count = backlog->rest ? evb_chunk_withdraw(backlog->rest, which) : 0;
-    if (backlog->rest && backlog->rest->first == backlog->rest->end) {
-        evb_fifo_give(backlog->rest);
-        backlog->rest = NULL;
-    }
-    return count + evb_fifo_withdraw(&backlog->fifo, which);
-}
-
-int64_t evb_sub_withdraw(evbus_sub *sub, bool (*selects)(evbus_event *event, void *user),
-                         void *user)
-{
-    const struct evb_withdrawal which = {sub, selects, user};
-    if (sub->deliver == EVB_DELIVER_QUEUE)
-        return sub->door->withdraw(sub->queue, &which);
-    pthread_mutex_lock(&sub->lock);
-    int64_t count = sub->lanes     ? evb_lanes_withdraw(sub->lanes, &which)
-                    : sub->backlog ? backlog_withdraw(sub->backlog, &which)
-                                   : 0;
-    unlock_after_taking(sub);
-    return count;
-}
-
-bool evb_sub_idle(evbus_sub *sub)
-{
-    pthread_mutex_lock(&sub->lock);
-    bool idle = !sub->scheduled && !(sub->lanes && sub->lanes->workers && sub->lanes->helpers);
-    if (sub->lanes && sub->extra->flow && evb_flow_is_blocked(sub->extra->flow))
-        idle = idle && !evb_lanes_has_ready(sub->lanes);
-    pthread_mutex_unlock(&sub->lock);
-    return idle;
 }
 
 /* ---- delivering ---- */
