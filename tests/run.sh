@@ -2,6 +2,7 @@
 # Runs test programs: B=build tests/run.sh NAME... Each is build/NAME, a Check program, or a script,
 # tests/*/NAME.sh, that prints "N passed, N failed" (tests/harness/check.sh). A line "SKIPPED: TEST: REASON"
 # is a skipped test. A program that crashes, hangs or reports nothing counts as one failed test.
+# NAME/CASE runs one case of a Check program.
 #
 # Prints one line for each program, then the output of those that failed, the skipped tests, the first
 # failures once more (for a log that is cut to its end), and the totals.
@@ -25,7 +26,8 @@ names=("$@") # a name may be there several times, so its index identifies a run
 bad=()
 
 run() { # run INDEX, in a shell of its own: saves its output, status and milliseconds
-    local program=$B/${names[$1]} start pid status
+    local program=$B/${names[$1]%/*} start pid status
+    [[ ${names[$1]} != */* ]] || export CK_RUN_CASE=${names[$1]#*/}
     start=$(date +%s%N)
     [ -e "$program" ] || program=$(compgen -G "tests/*/${names[$1]}.sh")
     timeout --kill-after=10 "$limit" ${EVB_TEST_EMULATOR:+"$EVB_TEST_EMULATOR"} "$program" </dev/null >"$logs/$1" 2>&1 &
@@ -113,10 +115,10 @@ for index in "${bad[@]}"; do
     failed_names+=" ${names[index]}"
 done
 for index in "${!names[@]}"; do
-    sed -n "s/^SKIPPED: /skipped: ${names[index]}: /p" "$logs/$index"
+    sed -n "s|^SKIPPED: |skipped: ${names[index]}: |p" "$logs/$index"
 done
 for index in "${bad[@]}"; do
-    grep -aE '^[^ ]+:[0-9]+:[FE]:|^FAIL' "$logs/$index" | head -n 5 | cut -c 1-300 | sed "s/^/${names[index]}: /"
+    grep -aE '^[^ ]+:[0-9]+:[FE]:|^FAIL' "$logs/$index" | head -n 5 | cut -c 1-300 | sed "s|^|${names[index]}: |"
 done
 [ -z "$failed_names" ] || echo "failed:$failed_names"
 echo "$passed passed, $failed failed, $skipped skipped"

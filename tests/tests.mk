@@ -56,9 +56,14 @@ SWEEPS := it_denied it_missing it_refused it_scarce it_tls_wire it_tls_bad it_he
 	test_script_cost test_replay_last it_failover it_group_backlog it_replay it_outbox it_later
 SWEEP_SCRIPTS := install troubleshooting recipes chaos_rules
 SHORT_TESTS := $(filter-out $(SWEEPS),$(TESTS))
-CHECKS = manual structure runner html_links config5 $(SHORT_TESTS)
+# `make check` runs one short case of these sweeps.
+SAMPLES := it_failover/what_the_replicas_lack it_outbox/drop_oldest_keeps_exactly_the_newest it_replay/from_a_position \
+	it_later/after_a_restart_of_all
+programs_of = $(foreach name,$1,$(firstword $(subst /, ,$(name))))
+CHECKS = manual structure runner html_links config5 $(SAMPLES) $(SHORT_TESTS)
 SHORT_RUN = $(BUILT_WITH) EVB_TEST_SCALE=$${EVB_TEST_SCALE-30}
-ONLY_PROGRAMS = all $(if $(filter-out $(TESTS),$(ONLY)),html $(B)/gen/config5) $(addprefix $(B)/,$(filter $(TESTS),$(ONLY)))
+ONLY_PROGRAMS = all $(if $(filter-out $(TESTS),$(ONLY)),html $(B)/gen/config5) \
+	$(addprefix $(B)/,$(filter $(TESTS),$(call programs_of,$(ONLY))))
 
 check: | $(AFTER_DEPS)
 	@command -v redis-server >/dev/null || { \
@@ -108,7 +113,7 @@ check-unsharded: | $(AFTER_DEPS)
 LONG_TESTS = $(sort $(INTEGRATION) $(SCALING))
 SCALING = $(sort $(SWEEPS) $(notdir $(basename $(shell grep -lE 'scaled\b|suite_rounds|EVB_TEST_SCALE' $(INTEGRATION_SRC) $(UNIT_SRC)))))
 
-check-programs: all html $(B)/gen/config5 $(SHORT_TESTS:%=$(B)/%)
+check-programs: all html $(B)/gen/config5 $(addprefix $(B)/,$(SHORT_TESTS) $(call programs_of,$(SAMPLES)))
 
 # New and rewritten files by the usual linters; lib/ by two compilers that take warnings for errors.
 lint: | $(B)/jansson.ok

@@ -292,7 +292,7 @@ int main(int argc, char **argv)
     suite_add_tcase(suite, tests);
     tcase_set_timeout(tests, 120);
     tcase_add_loop_test(tests, from_all, 0, 3);
-    tcase_add_test(tests, from_a_position);
+    suite_add(suite, "from_a_position", from_a_position, 40);
     tcase_add_test(tests, from_a_time);
     tcase_add_test(tests, lags_on_workers);
     tcase_add_test(tests, lags_in_a_queue);

@@ -75,6 +75,12 @@ failed: hangs
 0 passed, 1 failed, 0 skipped
 END
 
+program cases "printenv CK_RUN_CASE | grep -qx one && echo '1 passed, 0 failed'"
+check 'NAME/CASE selects a case' reports 0 cases/one <<'END'
+ok cases/one 1 passed
+1 passed, 0 failed, 0 skipped
+END
+
 program sometimes "mkdir $work/once || exec echo '1 passed, 0 failed'" 'echo "a.c:1:F:a:b:0: wrong"' \
     'echo "a.c:1:F:a:b:1: wrong"' 'exit 1'
 rates() {
