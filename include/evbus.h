@@ -321,7 +321,8 @@ int evbus_event_set_time_us(evbus_event *event, int64_t unix_us);
 int evbus_event_set_correlation(evbus_event *event, const char *id); /* default: the event's id */
 /* Takes over the correlation id and trace attributes of `cause`, and sets it as the input. */
 int evbus_event_set_cause(evbus_event *event, const evbus_event *cause);
-/* The delivered event `input` is acknowledged only when `event` is safe. */
+/* The delivered event `input` is acknowledged only when `event` is safe. With correlation.inherit,
+ * it is also the cause; NULL: `event` inherits nothing. */
 int evbus_event_set_input(evbus_event *event, const evbus_event *input);
 int evbus_event_set_json(evbus_event *event, const char *json, size_t length);
 int evbus_event_set_bytes(evbus_event *event, const void *bytes, size_t length);

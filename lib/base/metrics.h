@@ -99,7 +99,9 @@ enum evb_causes {
     EVB_CAUSES
 };
 
-enum { EVB_CAUSES_MOST = 20, EVB_WATCH_DURATIONS = 1, EVB_WATCH_TRACE = 2 };
+enum { EVB_CAUSES_MOST = 20 };
+/* Optional work for each event. The bits share a word, so that hot paths need one test for all. */
+enum { EVB_WATCH_DURATIONS = 1, EVB_WATCH_TRACE = 2, EVB_WATCH_INHERIT = 4 };
 
 struct evb_drop;
 
@@ -113,7 +115,7 @@ struct evb_metrics {
     /* Fixed after open: see drop.h. NULL: drops are only counted. */
     void (*report_drop)(struct evb_metrics *metrics, const struct evb_drop *drop);
     atomic_int full_backlogs; /* marked by evb_fill_mark() (local/fifo.h) */
-    char apart[64]; /* from what is written for each event */
+    char apart[64];           /* from what is written for each event */
     struct evb_histogram takes[EVB_DURATIONS];
     _Atomic int64_t causes[EVB_CAUSES][EVB_CAUSES_MOST];
     struct {

@@ -15,6 +15,7 @@
 #define EVB_HAZARDS 9
 enum { EVB_PULLED_SLOTS = 8 };
 
+struct evb_cause;
 struct evb_deferred;
 struct evb_handling;
 struct evb_input;
@@ -44,6 +45,7 @@ struct evb_thread_input {
     const void *_Atomic queue; /* only compared; NULL: there is no input */
     struct evb_input *input;   /* ref */
     unsigned life;             /* of the record when the input was taken */
+    struct evb_cause *causes;  /* owned: one for each queue, newest first (local/cause.c) */
 };
 
 struct evb_thread {

@@ -451,6 +451,8 @@ static int read_settings(struct evbus *bus, const evbus_config *config)
     bus->redis_only = bus->wants_redis && number(bus, EVB_CFG_BUS_MODE) == EVB_MODE_REDIS;
     bus->keeps_history = bus->wants_redis && number(bus, EVB_CFG_HISTORY_ENABLED);
     bus->dedups = bus->wants_redis && number(bus, EVB_CFG_PUBLISH_DEDUP) > 0;
+    if (number(bus, EVB_CFG_CORRELATION_INHERIT))
+        atomic_fetch_or(&bus->metrics.watches, EVB_WATCH_INHERIT);
     bus->exclude = text(bus, EVB_CFG_HISTORY_EXCLUDE);
     evb_forms_init(&bus->forms, bus->config);
     bus->sharded = uses_cluster(bus) && number(bus, EVB_CFG_CLUSTER_SHARDING);

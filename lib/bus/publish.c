@@ -26,6 +26,7 @@
 #include "bus/feature.h"
 #include "config/config.h"
 #include "local/accumulator.h"
+#include "local/cause.h"
 #include "local/follow_up.h"
 #include <string.h>
 
@@ -746,8 +747,8 @@ static EVB_HOT int publish_held(struct evbus *bus, evbus_event *event, int flags
     return publish_checked(bus, thread, event, targets, flags, publish, given);
 }
 
-static EVB_NOINLINE int publish_traced(struct evbus *bus, evbus_event *event, int flags,
-                                       struct evb_publish *publish)
+static int publish_traced(struct evbus *bus, evbus_event *event, int flags,
+                          struct evb_publish *publish)
 {
     const struct evb_tracer tracer = bus->metrics.tracer; /* the bus may be freed meanwhile */
     tracer.fn(EVBUS_TRACE_PUBLISH, event, 0, tracer.user);
@@ -756,15 +757,35 @@ static EVB_NOINLINE int publish_traced(struct evbus *bus, evbus_event *event, in
     return rc;
 }
 
+int evb_publish_inherit(const struct evbus *bus, evbus_event *event)
+{
+    return evb_metrics_watches(&bus->metrics) & EVB_WATCH_INHERIT ? evb_cause_apply(event) : 0;
+}
+
+static inline bool is_watched(const struct evbus *bus)
+{
+    return evb_metrics_watches(&bus->metrics) & (EVB_WATCH_TRACE | EVB_WATCH_INHERIT);
+}
+
+static EVB_NOINLINE int publish_watched(struct evbus *bus, evbus_event *event, int flags,
+                                        struct evb_publish *publish)
+{
+    int rc = evb_publish_inherit(bus, event);
+    if (rc != 0)
+        return rc;
+    return evb_metrics_watches(&bus->metrics) & EVB_WATCH_TRACE
+               ? publish_traced(bus, event, flags, publish)
+               : publish_held(bus, event, flags, publish, 0);
+}
+
 int evb_publish(struct evbus *bus, evbus_event *event, int flags, struct evb_publish *publish)
 {
     int rc = evb_bus_check(bus, false);
     if (rc == 0 && !event)
         rc = evb_fail_null(EVB_NO_EVENT, "no event (NULL): evbus_event_new() makes one");
     else if (rc == 0)
-        rc = evb_metrics_watches(&bus->metrics) & EVB_WATCH_TRACE
-                 ? publish_traced(bus, event, flags, publish)
-                 : publish_held(bus, event, flags, publish, 0);
+        rc = is_watched(bus) ? publish_watched(bus, event, flags, publish)
+                             : publish_held(bus, event, flags, publish, 0);
     return rc < 0 && !publish->counted ? count_refusal(bus, rc) : rc;
 }
 
@@ -790,7 +811,7 @@ static int check_type(struct evb_thread *thread, const char *type, size_t length
     return rc;
 }
 
-/* The program's tracer may add attributes. */
+/* The event's cause and the program's tracer may add attributes. */
 static EVB_NOINLINE int publish_shown(struct evbus *bus, evbus_event *event)
 {
     int rc = evbus_publish_event(bus, event, 0);
@@ -809,7 +830,7 @@ EVB_WHOLE int evbus_publish(evbus *bus, const char *type, const char *json)
         rc == 0 ? evb_event_make(type, length, json, json ? strlen(json) : 0, true) : NULL;
     if (!event)
         return count_refusal(bus, rc == 0 ? evbus_last_code() : rc);
-    if (evb_metrics_watches(&bus->metrics) & EVB_WATCH_TRACE)
+    if (is_watched(bus))
         return publish_shown(bus, event);
     atomic_store_explicit(&event->frozen, EVB_EVENT_PRIVATE, memory_order_relaxed);
     event->type_hash = length == thread->type.length ? thread->type.hash : 0;

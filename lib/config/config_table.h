@@ -155,6 +155,10 @@ X(PUBLISH_DEDUP, "publish.dedup", DURATION, NULL, 0, 2592000000, "0", false, "",
 X(PUBLISH_REPLICAS, "publish.replicas", INT, NULL, 0, 100, "0", false, "",
   "replicas that must have an event before it counts as acknowledged and leaves the outbox; 0: "
   "the master alone")
+
+X(CORRELATION_INHERIT, "correlation.inherit", BOOL, NULL, 0, 0, "no", false, "",
+  "yes: an event or request that is published while an event is being handled inherits its "
+  "correlation id, unless the program sets a cause or a correlation id; see evbus_delivery(7)")
 X(FAILOVER_WINDOW, "failover.window", DURATION, NULL, 0, 60000, "3s", false, "",
   "how long acknowledged events are kept, to resend those that a new master lacks. It applies to "
   "Sentinel and Cluster, with publish.resend=yes. 0 disables it")

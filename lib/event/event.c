@@ -748,45 +748,15 @@ int evbus_event_set_correlation(evbus_event *event, const char *id)
     return error ? error : field_set(event, &event->correlation, id, strlen(id));
 }
 
-int evbus_event_set_input(evbus_event *event, const evbus_event *input)
+int evb_event_check_building(const evbus_event *event)
 {
-    int error = building(event);
-    if (error)
-        return error;
-    if (!input)
-        return evb_fail(EVBUS_EINVAL, "the input is NULL");
-    if (evb_event_input(input) && !(event->input && atomic_load(&input->input->closed))) {
-        struct evb_input *old = event->input;
-        event->input = evb_input_ref(input->input);
-        evb_input_unref(old);
-    }
-    return 0;
+    return building(event);
 }
 
-int evbus_event_set_cause(evbus_event *event, const evbus_event *cause)
+int evb_event_copy_correlation(evbus_event *to, const evbus_event *from)
 {
-    static const char *const trace[] = {"traceparent", "tracestate"}; /* W3C Trace Context */
-    int error = building(event);
-    if (error)
-        return error;
-    if (!cause)
-        return evb_fail(EVBUS_EINVAL, "the cause is NULL");
-    struct evb_text correlation = evb_event_correlation(cause);
-    if (!correlation.length)
-        return evb_fail(EVBUS_EINVAL, "the cause is not published yet and has no id");
-    uint32_t more = 0;
-    for (size_t i = 0; i < sizeof trace / sizeof trace[0]; i++)
-        more += evbus_event_attr(cause, trace[i]) && !evbus_event_attr(event, trace[i]);
-    if (event->attr_count + more > EVB_ATTR_MAX)
-        return evb_fail(EVBUS_EFULL, "an event has at most %d attributes: no room for the trace",
-                        EVB_ATTR_MAX);
-    error = field_set(event, &event->correlation, correlation.ptr, correlation.length);
-    for (size_t i = 0; i < sizeof trace / sizeof trace[0] && !error; i++) {
-        const char *value = evbus_event_attr(cause, trace[i]);
-        if (value)
-            error = evbus_event_set_attr(event, trace[i], value);
-    }
-    return error ? error : evbus_event_set_input(event, cause);
+    struct evb_text id = evb_event_correlation(from);
+    return field_set(to, &to->correlation, id.ptr, id.length);
 }
 
 /* What evbus_event_field() has found in the old data ends with it. */

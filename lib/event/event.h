@@ -127,8 +127,10 @@ struct evbus_event {
     uint32_t spare_room; /* bytes at `spare` */
     uint16_t attr_count, attr_room;
     bool echo;                    /* of a received one: own, delivered here when published */
-    bool bus_source;              /* source was not given, and is the bus's */
+    atomic_bool heritable;        /* not fixed: a bus with correlation.inherit has delivered it */
     uint8_t schedule;             /* enum evb_schedule */
+    bool bus_source : 1;          /* source was not given, and is the bus's */
+    bool names_input : 1;         /* evbus_event_set_input() was called for it */
     bool cloud : 1;               /* it was received as a CloudEvent */
     bool is_input : 1;            /* see `input` */
     bool has_digest : 1;          /* see evb_event_digest() */
@@ -210,6 +212,8 @@ int64_t evb_event_time_left_ms(const evbus_event *event);
 struct evb_text evb_event_id(const evbus_event *event); /* no length and "" while it has none */
 /* The correlation, or the id; no length and "" when there is neither yet. */
 struct evb_text evb_event_correlation(const evbus_event *event);
+int evb_event_copy_correlation(evbus_event *to, const evbus_event *from); /* 0, or EVBUS_E* */
+int evb_event_check_building(const evbus_event *event); /* an error if it is NULL or published */
 
 /* Takes time, source and node for what was not given, once. EVBUS_EINVAL: published before.
  * `node` has EVB_NODE_LENGTH bytes; `source` (no length: none) is copied. Loses a race:

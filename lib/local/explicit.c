@@ -1,6 +1,7 @@
 /* explicit.c - events that the program takes and completes. Any thread. */
 #include "local/explicit.h"
 #include "base/alloc.h"
+#include "event/event_cause.h"
 #include "base/clock.h"
 #include "base/drop.h"
 #include "base/err.h"
@@ -175,6 +176,8 @@ static void watch(struct flight *flight, struct evb_thread *thread)
         flight->began_us = evb_clock_mono_us();
         evb_time_delivery(metrics, flight->call.event);
     }
+    if (watches & EVB_WATCH_INHERIT)
+        evb_event_mark_cause(flight->call.event);
     if (watches & EVB_WATCH_TRACE) {
         flight->tracer = &metrics->tracer;
         flight->tracer->fn(EVBUS_TRACE_HANDLE, flight->call.event, 0, flight->tracer->user);

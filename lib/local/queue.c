@@ -1,6 +1,7 @@
 /* queue.c - the pull queue. Pushed on any thread (evb_sub_deliver), pulled on any thread. */
 #include "local/queue.h"
 #include "base/alloc.h"
+#include "event/event_cause.h"
 #include "base/clock.h"
 #include "base/drop.h"
 #include "base/err.h"
@@ -8,7 +9,8 @@
 #include "base/platform_fd.h"
 #include "base/wait.h"
 #include "event/match.h"
-#include "event/seen.h"
+#include "local/queue_pending.h"
+#include "local/cause.h"
 #include "local/explicit.h"
 #include "local/follow_up.h"
 #include <errno.h>
@@ -17,99 +19,9 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-/* ---- pulled, not handled yet ---- */
-
-struct evb_in_hand {
-    struct evb_in_hand *next;
-    evbus_sub *sub; /* ref */
-    uint64_t key;
-    struct evb_input *input; /* ref; or NULL */
-    evbus_event *event;      /* ref; NULL: `key` is all that is told */
-    const struct evb_thread *thread;
-    unsigned life; /* of its record */
-};
-
-/* Who pulled it has ended, and never says that it is handled: it comes again. */
-static bool is_abandoned(const struct evb_in_hand *one)
+static inline struct evb_pending_list pending_of(evbus_queue *queue)
 {
-    return one->event && atomic_load(&one->thread->life) != one->life;
-}
-
-/* Of deliveries to groups, only those that this thread has pulled, or one that has ended (NULL:
- * all). */
-static struct evb_in_hand *take_in_hand(evbus_queue *queue, const struct evb_thread *thread)
-{
-    struct evb_in_hand *all = NULL, **link = &queue->in_hand, *one;
-    pthread_mutex_lock(&queue->lock);
-    while ((one = *link)) {
-        if (thread && one->event && one->thread != thread && !is_abandoned(one)) {
-            link = &one->next;
-            continue;
-        }
-        *link = one->next;
-        one->next = all;
-        all = one;
-    }
-    pthread_mutex_unlock(&queue->lock);
-    return all;
-}
-
-/* A thread that polls may be an event loop or a coroutine that has moved to another thread. */
-static bool is_held_elsewhere(const struct evb_in_hand *one)
-{
-    for (int i = 0; one->thread != evb_thread_known && i < EVB_PULLED_SLOTS; i++) {
-        const struct evb_pulled *pulled = &one->thread->pulled[i];
-        if (atomic_load(&pulled->queue) == one->sub->queue)
-            return !atomic_load(&pulled->polled) && atomic_load(&pulled->refs) > 0;
-    }
-    return false;
-}
-
-static void tell_handled(const struct evb_in_hand *one)
-{
-    if (!one->event && one->input && is_held_elsewhere(one))
-        atomic_store(&one->input->premature, true);
-    if (!one->event)
-        one->sub->extra->handled(one->sub, one->key, one->input);
-    else
-        one->event->delivery->door->answer(one->event,
-                                           &(struct evb_result){.answer = EVB_ANSWER_HANDLED});
-}
-
-/* What this thread has pulled is handled; thread NULL: it is not, and comes again. */
-static void queue_settle(evbus_queue *queue, const struct evb_thread *thread)
-{
-    struct evb_in_hand *next, *all = take_in_hand(queue, thread);
-    for (; all; all = next) {
-        next = all->next;
-        if (thread && !is_abandoned(all))
-            tell_handled(all);
-        evbus_event_unref(all->event);
-        evb_input_unref(all->input);
-        evb_sub_unref(all->sub);
-        evb_free(all);
-    }
-}
-
-/* It was pulled. Without memory for it the event counts as not handled. */
-static void queue_remember(evbus_queue *queue, evbus_sub *sub, evbus_event *event,
-                           const struct evb_thread *thread)
-{
-    struct evb_in_hand *one = evb_alloc(sizeof *one);
-    if (!one)
-        return;
-    evb_sub_ref(sub);
-    evbus_event *kept = event->delivery ? evbus_event_ref(event) : NULL;
-    pthread_mutex_lock(&queue->lock);
-    *one = (struct evb_in_hand){.next = queue->in_hand,
-                                .sub = sub,
-                                .key = evb_seen_key(event),
-                                .input = evb_input_ref(evb_event_input(event)),
-                                .event = kept,
-                                .thread = thread,
-                                .life = atomic_load(&thread->life)};
-    queue->in_hand = one;
-    pthread_mutex_unlock(&queue->lock);
+    return (struct evb_pending_list){&queue->lock, &queue->in_hand};
 }
 
 /* ---- work in progress, which closing the bus waits for ---- */
@@ -607,14 +519,16 @@ void evb_queue_wake(evbus_queue *queue)
 
 static void end_pulls(const evbus_queue *queue)
 {
-    for (struct evb_thread *thread = evb_thread_first(); thread; thread = thread->next)
+    for (struct evb_thread *thread = evb_thread_first(); thread; thread = thread->next) {
         evb_input_end_pull(thread, queue);
+        evb_cause_end_pull(thread, queue);
+    }
 }
 
 void evb_queue_clear(evbus_queue *queue)
 {
     struct evb_fifo_item item;
-    queue_settle(queue, NULL);
+    evb_queue_settle(pending_of(queue), NULL);
     for (;;) {
         pthread_mutex_lock(&queue->lock);
         queue->freed = true;
@@ -809,14 +723,36 @@ static int start_events(evbus_sub *sub, struct evb_thread *thread, evbus_event *
 }
 
 /* The queue may have been freed while the thread was pulling. */
-static void note_inputs(evbus_queue *queue, struct evb_thread *thread, evbus_event **events, int n)
+static bool is_freed(evbus_queue *queue)
 {
-    evb_input_note_pull(thread, events, n);
     pthread_mutex_lock(&queue->lock);
     bool freed = queue->freed;
     pthread_mutex_unlock(&queue->lock);
-    if (freed)
+    return freed;
+}
+
+static void note_inputs(evbus_queue *queue, struct evb_thread *thread, evbus_event **events, int n)
+{
+    evb_input_note_pull(thread, events, n);
+    if (is_freed(queue))
         evb_input_end_pull(thread, queue);
+}
+
+/* After a pull of several events, it is unknown which of them the thread is handling. */
+static EVB_NOINLINE void watch_pulled(evbus_queue *queue, struct evb_thread *thread,
+                                      const struct evb_fifo_item *item, bool alone)
+{
+    int watches = evb_metrics_watches(item->sub->metrics);
+    if (watches & EVB_WATCH_DURATIONS && evb_thread_samples(thread))
+        evb_time_delivery(item->sub->metrics, item->event);
+    if (!(watches & EVB_WATCH_INHERIT))
+        return;
+    evb_event_mark_cause(item->event);
+    if (!alone)
+        return;
+    evb_cause_note_pull(thread, queue, item->event);
+    if (is_freed(queue))
+        evb_cause_end_pull(thread, queue);
 }
 
 int evbus_queue_next_many(evbus_queue *queue, int timeout_ms, evbus_event **events, int64_t *tags,
@@ -837,8 +773,10 @@ int evbus_queue_next_many(evbus_queue *queue, int timeout_ms, evbus_event **even
     if (!thread)
         return EVBUS_ENOMEM;
     if (!atomic_load(&queue->sealed))
-        queue_settle(queue, thread);
+        evb_queue_settle(pending_of(queue), thread);
     evb_input_end_pull(thread, queue);
+    if (evb_metrics_watches(queue->metrics) & EVB_WATCH_INHERIT)
+        evb_cause_end_pull(thread, queue);
     bool has_inputs = false;
     int64_t deadline_ms = 0;
     int n, most = max < PULL_MOST ? max : PULL_MOST;
@@ -856,15 +794,14 @@ int evbus_queue_next_many(evbus_queue *queue, int timeout_ms, evbus_event **even
                 tags[i] = evb_container(events[i]->delivery, struct evb_answered, delivery)->tag;
             continue;
         }
-        if (evb_metrics_watches(items[i].sub->metrics) & EVB_WATCH_DURATIONS &&
-            evb_thread_samples(thread))
-            evb_time_delivery(items[i].sub->metrics, events[i]);
+        if (evb_metrics_watches(items[i].sub->metrics))
+            watch_pulled(queue, thread, &items[i], n == 1);
         if (tags)
             tags[i] = items[i].sub->tag;
         evb_sub_count(items[i].sub, thread);
         has_inputs = has_inputs || events[i]->is_input;
         if (items[i].sub->extra->handled || (events[i]->delivery && !events[i]->delivery->by_hand))
-            queue_remember(queue, items[i].sub, events[i], thread);
+            evb_queue_remember(pending_of(queue), items[i].sub, events[i], thread);
         evb_sub_unref(items[i].sub);
     }
     if (has_inputs) /* which keep the queue */

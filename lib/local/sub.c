@@ -1,6 +1,7 @@
 /* sub.c - delivery to one subscription, what waits for its handler, and its end. Any thread. */
 #include "local/sub.h"
 #include "base/alloc.h"
+#include "event/event_cause.h"
 #include "base/clock.h"
 #include "base/drop.h"
 #include "base/err.h"
@@ -260,6 +261,8 @@ static EVB_NOINLINE int call_watched(evbus_sub *sub, evbus_event *event, struct 
     int64_t began_us = timed ? evb_clock_mono_us() : 0;
     if (timed)
         evb_time_delivery(metrics, event);
+    if (watches & EVB_WATCH_INHERIT)
+        evb_event_mark_cause(event);
     if (tracer)
         tracer->fn(EVBUS_TRACE_HANDLE, event, 0, tracer->user);
     int rc = sub->fn(sub, event, sub->user);

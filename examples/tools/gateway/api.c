@@ -169,6 +169,8 @@ static void publish(struct request *request, json_t *body)
         return;
     }
     evbus_event *event = evbus_event_new(type);
+    if (event) /* the events that this thread holds for clients are not its cause */
+        evbus_event_set_input(event, NULL);
     if (event && !fill_event(request, event, body)) {
         evbus_event_unref(event);
         return;

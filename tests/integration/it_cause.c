@@ -1,0 +1,255 @@
+/* it_cause.c - correlation.inherit: which events get the ids of the event being handled. */
+#include "harness/bus.h"
+#include "harness/suite.h"
+#include <pthread.h>
+#include <stdio.h>
+#include <string.h>
+
+enum { SOON = 20000 };
+#define TRACE "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"
+
+static struct server *server;
+static evbus *bus;
+static evbus_queue *outputs, *inputs;
+
+static evbus_queue *queue_of(const char *pattern, const char *options)
+{
+    evbus_queue *queue = evbus_queue_open(bus, NULL);
+    evbus_sub *sub = evbus_queue_subscribe(queue, pattern, options, 0);
+    ck_assert_msg(sub && evbus_sub_wait(sub, SOON) == 0, "%s", evbus_last_error());
+    return queue;
+}
+
+static void start(const char *inherit)
+{
+    server = server_start(NULL);
+    bus = server_bus(server, "correlation.inherit", inherit, NULL);
+    outputs = queue_of("out", NULL);
+    inputs = NULL;
+}
+
+static void tear_down(void)
+{
+    evbus_queue_free(inputs);
+    evbus_queue_free(outputs);
+    bus_end(bus);
+    server_free(server);
+}
+
+static evbus_event *take(evbus_queue *queue)
+{
+    evbus_event *event;
+    ck_assert_int_eq(evbus_queue_next(queue, SOON, &event, NULL), 1);
+    return event;
+}
+
+static void publish(evbus_event *event)
+{
+    ck_assert_int_gt(evbus_publish_event(bus, event, 0), 0);
+    evbus_event_unref(event);
+}
+
+static void send_input(const char *correlation)
+{
+    evbus_event *event = evbus_event_new("in");
+    ck_assert_int_eq(evbus_event_set_correlation(event, correlation), 0);
+    ck_assert_int_eq(evbus_event_set_attr(event, "traceparent", TRACE), 0);
+    publish(event);
+}
+
+/* `correlation` NULL: the event starts a new flow. */
+static void expect_output(const char *correlation, const char *trace)
+{
+    evbus_event *event = take(outputs);
+    ck_assert_str_eq(evbus_event_correlation(event),
+                     correlation ? correlation : evbus_event_id(event));
+    ck_assert_pstr_eq(evbus_event_attr(event, "traceparent"), trace);
+    evbus_event_unref(event);
+}
+
+static void expect_inherited(const char *correlation)
+{
+    bus_publish(bus, "out", NULL);
+    expect_output(correlation, correlation ? TRACE : NULL);
+}
+
+static void on_reply(evbus_event *reply, int error, void *user)
+{
+    (void)error, (void)reply, (void)user;
+}
+
+static int publish_and_request(evbus_sub *sub, evbus_event *event, void *user)
+{
+    (void)sub, (void)event, (void)user;
+    evbus_event *request = evbus_event_new("out");
+    evbus_publish(bus, "out", NULL);
+    evbus_request_async(bus, request, "timeout=20s", on_reply, NULL);
+    evbus_event_unref(request);
+    return 0;
+}
+
+static void handle(const char *pattern, const char *options)
+{
+    evbus_sub *sub = bus_subscribe(bus, pattern, options, publish_and_request, NULL);
+    ck_assert_int_eq(evbus_sub_wait(sub, SOON), 0);
+}
+
+static const char *const kinds[] = {"",
+                                    "group=g",
+                                    "claim=c",
+                                    "durable=d from=all",
+                                    "leader=l from=all",
+                                    "deliver=inline",
+                                    "deliver=workers"};
+enum { QUEUE_KINDS = 2, KINDS = sizeof kinds / sizeof *kinds };
+
+START_TEST(handlers_pass_on_the_ids)
+{
+    start("yes");
+    handle("in", kinds[_i]);
+    send_input("flow");
+    expect_output("flow", TRACE);
+    expect_output("flow", TRACE);
+    expect_inherited(NULL);
+}
+END_TEST
+
+START_TEST(nothing_is_inherited_without_the_setting)
+{
+    start("no");
+    handle("in", "group=g");
+    send_input("flow");
+    expect_output(NULL, NULL);
+    expect_output(NULL, NULL);
+}
+END_TEST
+
+START_TEST(polls_are_no_causes)
+{
+    start("yes");
+    handle("in", "poll=100ms when=always");
+    expect_output(NULL, NULL);
+}
+END_TEST
+
+START_TEST(pulled_event_is_the_cause_until_it_is_finished)
+{
+    start("yes");
+    inputs = queue_of("in", kinds[_i]);
+    send_input("first");
+    send_input("second");
+    evbus_event *first = take(inputs), *none;
+    expect_inherited("first");
+    expect_inherited("first"); /* after an event of another queue */
+    evbus_event *second = take(inputs);
+    expect_inherited("second");
+    evbus_event_unref(second);
+    expect_inherited(_i ? "second" : NULL); /* the next pull completes a job */
+    ck_assert_int_eq(evbus_queue_next(inputs, 0, &none, NULL), 0);
+    expect_inherited(NULL);
+    evbus_event_unref(first);
+}
+END_TEST
+
+/* With ack=explicit, and after a pull of several events. */
+START_TEST(input_names_one_of_several_events)
+{
+    evbus_event *taken[2], *event = evbus_event_new("out");
+    start("yes");
+    inputs = queue_of("in", _i ? "ack=explicit concurrency=2 key=none" : "");
+    send_input("first");
+    send_input("second");
+    ck_assert_int_eq(evbus_queue_next_many(inputs, SOON, taken, NULL, 2), 2);
+    expect_inherited(NULL);
+    ck_assert_int_eq(evbus_event_set_input(event, taken[0]), 0);
+    publish(event);
+    expect_output("first", TRACE);
+    evbus_events_finish(taken, 2);
+}
+END_TEST
+
+START_TEST(program_takes_precedence)
+{
+    start("yes");
+    inputs = queue_of("in", NULL);
+    send_input("flow");
+    evbus_event *input = take(inputs), *cause = evbus_event_new("other"), *event;
+    ck_assert_int_eq(evbus_event_set_correlation(event = evbus_event_new("out"), "own"), 0);
+    publish(event);
+    expect_output("own", NULL);
+    ck_assert_int_eq(evbus_event_set_id(cause, "other"), 0);
+    ck_assert_int_eq(evbus_event_set_cause(event = evbus_event_new("out"), cause), 0);
+    publish(event);
+    expect_output("other", NULL);
+    ck_assert_int_eq(evbus_event_set_input(event = evbus_event_new("out"), NULL), 0);
+    publish(event);
+    expect_output(NULL, NULL);
+    ck_assert_int_eq(evbus_event_set_attr(event = evbus_event_new("out"), "traceparent", "own"), 0);
+    publish(event);
+    expect_output("flow", "own");
+    evbus_event_unref(cause);
+    evbus_event_unref(input);
+}
+END_TEST
+
+START_TEST(event_without_room_for_the_trace_is_published)
+{
+    start("yes");
+    inputs = queue_of("in", NULL);
+    send_input("flow");
+    evbus_event *input = take(inputs), *event = evbus_event_new("out");
+    char name[16] = "a";
+    for (int i = 0; evbus_event_set_attr(event, name, "") == 0; i++)
+        snprintf(name, sizeof name, "a%d", i);
+    publish(event);
+    expect_output("flow", NULL);
+    evbus_event_unref(input);
+}
+END_TEST
+
+static void *take_input(void *unused)
+{
+    (void)unused;
+    return take(inputs);
+}
+
+static void *publish_output(void *unused)
+{
+    evbus_publish(bus, "out", NULL);
+    return unused;
+}
+
+/* The second thread reuses the library's record of the first. */
+START_TEST(other_threads_inherit_nothing)
+{
+    pthread_t thread;
+    void *job;
+    start("yes");
+    inputs = queue_of("in", "group=g");
+    send_input("flow");
+    ck_assert_int_eq(pthread_create(&thread, NULL, take_input, NULL), 0);
+    pthread_join(thread, &job);
+    ck_assert_int_eq(pthread_create(&thread, NULL, publish_output, NULL), 0);
+    pthread_join(thread, NULL);
+    expect_output(NULL, NULL);
+    evbus_event_unref(job);
+}
+END_TEST
+
+int main(int argc, char **argv)
+{
+    Suite *suite = suite_create("cause");
+    TCase *tests = tcase_create("inherit");
+    tcase_add_checked_fixture(tests, NULL, tear_down);
+    tcase_set_timeout(tests, suite_patience(60));
+    tcase_add_loop_test(tests, handlers_pass_on_the_ids, 0, KINDS);
+    tcase_add_test(tests, nothing_is_inherited_without_the_setting);
+    tcase_add_test(tests, polls_are_no_causes);
+    tcase_add_loop_test(tests, pulled_event_is_the_cause_until_it_is_finished, 0, QUEUE_KINDS);
+    tcase_add_loop_test(tests, input_names_one_of_several_events, 0, 2);
+    tcase_add_test(tests, program_takes_precedence);
+    tcase_add_test(tests, event_without_room_for_the_trace_is_published);
+    tcase_add_test(tests, other_threads_inherit_nothing);
+    suite_add_tcase(suite, tests);
+    return suite_run(suite, argc, argv);
+}
