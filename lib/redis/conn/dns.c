@@ -97,6 +97,20 @@ static bool to_address(const struct addrinfo *info, int port, struct evb_address
                        NI_NUMERICHOST) == 0;
 }
 
+/* Alternates between the resolver's preferred family and the other one (RFC 8305, section 4). */
+static void keep_addresses(struct evb_lookup *lookup, const struct addrinfo *list)
+{
+    const struct addrinfo *next[2] = {list, list};
+    for (int other = 0; (next[0] || next[1]) && lookup->count < EVB_ADDRESSES; other = !other) {
+        const struct addrinfo *at = next[other];
+        while (at && (at->ai_family != list->ai_family) != other)
+            at = at->ai_next;
+        if (at)
+            lookup->count += to_address(at, lookup->port, &lookup->addresses[lookup->count]);
+        next[other] = at ? at->ai_next : NULL;
+    }
+}
+
 static void look_up(struct evb_lookup *lookup)
 {
     struct addrinfo hints = {.ai_socktype = SOCK_STREAM}, *list = NULL;
@@ -105,11 +119,10 @@ static void look_up(struct evb_lookup *lookup)
                       : rc == EAI_SYSTEM ? evb_errno_text(errno)
                                          : gai_strerror(rc);
     snprintf(lookup->why, sizeof lookup->why, "%s", why);
-    for (struct addrinfo *i = rc == 0 ? list : NULL; i && lookup->count < EVB_ADDRESSES;
-         i = i->ai_next)
-        lookup->count += to_address(i, lookup->port, &lookup->addresses[lookup->count]);
-    if (rc == 0)
+    if (rc == 0) {
+        keep_addresses(lookup, list);
         freeaddrinfo(list);
+    }
     lookup->answered_ms = evb_clock_mono_ms();
 }
 

@@ -164,6 +164,11 @@ static bool want_write(struct evb_link *link, bool on)
     return false;
 }
 
+bool evb_link_is_dialing(const struct evb_link *link)
+{
+    return link->door ? link->door->is_dialing(link) : link->stage == EVB_LINK_CONNECTING;
+}
+
 size_t evb_link_backlog(const struct evb_link *link)
 {
     if (link->door)

@@ -25,7 +25,7 @@ enum evb_link_stage { EVB_LINK_CLOSED, EVB_LINK_CONNECTING, EVB_LINK_SECURING, E
 
 struct evb_link;
 
-struct evb_link_hooks { /* a hook may close the link */
+struct evb_link_hooks { /* a hook may close the link, and up() may then free it */
     void (*up)(struct evb_link *link, void *user);
     void (*reply)(struct evb_link *link, const struct evb_reply *reply, void *user);
     /* Once for each evb_link_open() that answered 0 and was not closed by the owner. */
@@ -39,6 +39,7 @@ struct evb_link_door { /* what a link does that shares a connection (trunk.c) */
     uint64_t (*delivered)(const struct evb_link *link);
     void (*read)(struct evb_link *link);
     void (*leave)(struct evb_link *link);
+    bool (*is_dialing)(const struct evb_link *link);
 };
 
 struct evb_link {
@@ -80,6 +81,8 @@ void evb_link_init(struct evb_link *link, struct evb_loop *loop, struct evb_metr
 int evb_link_open(struct evb_link *link, const struct evb_address *address,
                   const struct evb_tls *tls);
 void evb_link_close(struct evb_link *link); /* no hook is called; closed is fine */
+/* True while it waits for the TCP connection. */
+bool evb_link_is_dialing(const struct evb_link *link);
 void evb_link_send(struct evb_link *link, const char *bytes, size_t length);
 /* If the buffer ran out of memory, the link fails at its next read or write instead. */
 void evb_link_send_buf(struct evb_link *link, const struct evb_buf *commands);

@@ -228,6 +228,8 @@ static void dial(struct evb_redis *redis)
     int rc = redis->set.trunks ? ride(redis, address) : connect_pair(redis, address);
     if (rc != 0)
         evb_redis_lose(redis, rc, evbus_last_error());
+    else
+        evb_target_race(&redis->target, &redis->publisher.link);
 }
 
 void evb_redis_found(const char *why, void *user)
@@ -742,6 +744,7 @@ static void subscriber_reply(const struct evb_reply *reply, void *user)
 
 static void begin_handshake(struct evb_redis *redis)
 {
+    evb_race_stop(&redis->target.race);
     evb_redis_enter(redis, EVB_REDIS_HANDSHAKE, "connected");
     redis->asked_missing = redis->asked_barred = false;
     redis->cluster = EVB_CLUSTER_NONE;

@@ -9,6 +9,8 @@ static void dial(struct evb_master_link *master)
     int rc = evb_conn_open(&master->conn, evb_target_now(&master->target));
     if (rc != 0)
         evb_conn_fail(&master->conn, rc, evbus_last_error());
+    else
+        evb_target_race(&master->target, &master->conn.link);
 }
 
 static void on_found(const char *why, void *user)

@@ -30,18 +30,36 @@ static int dial(struct evb_dialer *dialer, struct evb_address address)
     return evb_conn_open(&dialer->conn, &address);
 }
 
+static void report(struct evb_dialer *dialer, const struct evb_address *address)
+{
+    struct evb_endpoint other = dialer->endpoint;
+    snprintf(other.host.name, sizeof other.host.name, "%s", address->host);
+    dialer->address(&other, dialer->conn.user);
+}
+
+/* The overtaken address may be only slow, and the one server that knows the master. */
+static void on_overtaken(int index, const struct evb_address *winner, void *user)
+{
+    struct evb_dialer *dialer = user;
+    (void)index;
+    report(dialer, &dialer->conn.link.address);
+    int rc = dial(dialer, *winner);
+    if (rc != 0)
+        evb_conn_fail(&dialer->conn, rc, evbus_last_error());
+}
+
 static void on_resolved(const struct evb_address *addresses, int count, const char *why, void *user)
 {
     struct evb_dialer *dialer = user;
-    struct evb_endpoint other = dialer->endpoint;
     char text[EVB_FAULT_TEXT];
-    for (int i = 1; i < count; i++) {
-        snprintf(other.host.name, sizeof other.host.name, "%s", addresses[i].host);
-        dialer->address(&other, dialer->conn.user);
-    }
+    for (int i = 1; i < count; i++)
+        report(dialer, &addresses[i]);
     int rc = count ? dial(dialer, addresses[0]) : EVBUS_ENOENT;
-    if (rc == 0)
+    if (rc == 0) {
+        evb_race_start(&dialer->race, &dialer->conn.link, addresses + 1, count - 1, on_overtaken,
+                       dialer);
         return;
+    }
     snprintf(text, sizeof text, "%s%s",
              count ? "" : "cannot resolve its name: ", count ? evbus_last_error() : why);
     evb_conn_fail(&dialer->conn, rc, text);
@@ -57,6 +75,7 @@ void evb_dialer_init(struct evb_dialer *dialer, const struct evb_endpoint *endpo
 
 void evb_dialer_fini(struct evb_dialer *dialer)
 {
+    evb_race_stop(&dialer->race);
     evb_conn_fini(&dialer->conn);
     evb_dns_fini(&dialer->dns);
 }
@@ -75,6 +94,7 @@ int evb_dialer_open(struct evb_dialer *dialer)
 
 void evb_dialer_close(struct evb_dialer *dialer)
 {
+    evb_race_stop(&dialer->race);
     evb_dns_stop(&dialer->dns);
     evb_conn_close(&dialer->conn);
 }

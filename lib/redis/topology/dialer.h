@@ -1,19 +1,16 @@
 /*
  * dialer.h - a connection to a server that knows where the masters are: a Sentinel or a Cluster
- * node. It resolves the host and connects to its first address. The owner treats the other
- * addresses as further servers, because each may be a different server with different information.
- * Loop only.
+ * node. It resolves the host and connects to the first address that answers. The owner treats the
+ * other addresses as further servers, because each may be a different server with different
+ * information. Loop only.
  */
 #ifndef EVB_REDIS_DIALER_H
 #define EVB_REDIS_DIALER_H
 #include "config/hosts.h"
 #include "redis/conn/conn.h"
-#include "redis/conn/dns.h"
+#include "redis/conn/race.h"
 
-enum {
-    EVB_DIAL_STEP_MS = 250, /* without a reply for this long, the next server is asked too */
-    EVB_RESOLVED_MS = 10000 /* for this long after a lookup, an address counts as configured */
-};
+enum { EVB_RESOLVED_MS = 10000 }; /* so long after a lookup, an address counts as configured */
 
 struct evb_endpoint {
     struct evb_host host;
@@ -27,6 +24,7 @@ struct evb_dialer {
     struct evb_endpoint endpoint; /* fixed while it is open */
     evb_address_fn address;       /* fixed after init */
     struct evb_dns dns;
+    struct evb_race *race;
     struct evb_conn conn; /* its down() also reports a failed lookup, and must close the dialer */
 };
 

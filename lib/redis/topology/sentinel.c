@@ -186,6 +186,14 @@ static void give_up(struct evb_sentinel *sentinel)
 
 /* ---- the watch ---- */
 
+/* An address of a name that no Sentinel has listed and that has never connected: it may be dead. */
+static bool is_unconfirmed(const struct evb_sentry *sentry)
+{
+    const struct evb_endpoint *at = &sentry->dialer.endpoint;
+    return strcmp(at->host.name, at->names.server) != 0 && !at->names.alias[0] &&
+           !sentry->dialer.conn.link.last_read_us;
+}
+
 /* Picks the Sentinel to subscribe to. It avoids the watched one, which may be cut off together with
  * the old master. Each refresh picks the next, so that all Sentinels are used in turn. */
 static struct evb_sentry *pick_for_ear(struct evb_sentinel *sentinel)
@@ -195,7 +203,7 @@ static struct evb_sentry *pick_for_ear(struct evb_sentinel *sentinel)
         int i = (sentinel->next + n) % sentinel->count;
         struct evb_sentry *sentry = sentinel->sentry[i];
         const struct evb_host *host = &sentry->dialer.endpoint.host;
-        if (sentry == sentinel->watched ||
+        if (sentry == sentinel->watched || is_unconfirmed(sentry) ||
             (host->port == watched->port && !strcmp(host->name, watched->host)))
             continue;
         sentinel->next = (i + 1) % sentinel->count; /* the next choice if this one fails */

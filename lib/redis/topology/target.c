@@ -146,6 +146,7 @@ bool evb_target_is_known(const struct evb_target *target)
 
 int evb_target_find(struct evb_target *target)
 {
+    target->has_won = false;
     target->index = 0;
     if (target->sentinel)
         return evb_sentinel_find(target->sentinel) == 1 ? find_named(target) : 0;
@@ -163,8 +164,26 @@ const struct evb_address *evb_target_now(const struct evb_target *target)
     return &target->addresses[target->index];
 }
 
+/* The overtaken addresses stay in the list, because the winner may be a replica. */
+static void on_overtaken(int index, const struct evb_address *winner, void *user)
+{
+    struct evb_target *target = user;
+    struct evb_address *now = &target->addresses[target->index];
+    memmove(now + 1, now, (size_t)(index + 1) * sizeof *now);
+    *now = *winner;
+    target->has_won = true;
+    target->found(NULL, target->user);
+}
+
+void evb_target_race(struct evb_target *target, const struct evb_link *link)
+{
+    int later = target->has_won ? 0 : target->count - target->index - 1;
+    evb_race_start(&target->race, link, evb_target_now(target) + 1, later, on_overtaken, target);
+}
+
 bool evb_target_next(struct evb_target *target)
 {
+    target->has_won = false;
     if (target->index + 1 >= target->count)
         return false;
     target->index++;
@@ -173,11 +192,13 @@ bool evb_target_next(struct evb_target *target)
 
 void evb_target_end(struct evb_target *target)
 {
+    evb_race_stop(&target->race);
     target->count = target->index + 1;
 }
 
 void evb_target_stop(struct evb_target *target)
 {
+    evb_race_stop(&target->race);
     evb_dns_stop(&target->dns);
     target->seat.waits = false;
     if (target->sentinel)
@@ -186,6 +207,7 @@ void evb_target_stop(struct evb_target *target)
 
 void evb_target_fini(struct evb_target *target)
 {
+    evb_race_stop(&target->race);
     evb_dns_fini(&target->dns);
     evb_sentinel_free(target->sentinel);
     target->sentinel = NULL;

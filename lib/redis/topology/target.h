@@ -25,7 +25,9 @@ struct evb_target {
     struct evb_dns dns;
     struct evb_address addresses[EVB_ADDRESSES];
     int count, index;
-    int error; /* of found() with a reason */
+    struct evb_race *race;
+    bool has_won; /* the current address has won a race, and needs no other */
+    int error;    /* of found() with a reason */
 };
 
 void evb_target_init(struct evb_target *target, struct evb_loop *loop, const char *host,
@@ -43,6 +45,9 @@ bool evb_target_is_known(const struct evb_target *target); /* needs no lookup */
 /* 1: evb_target_now() is there; 0: found() follows; or an error with its sentence. */
 int evb_target_find(struct evb_target *target);
 const struct evb_address *evb_target_now(const struct evb_target *target);
+/* `link` is dialing evb_target_now(). If a later address connects first, it moves in front of that
+ * one, and found() is called again. evb_race_stop() on `race` prevents that. */
+void evb_target_race(struct evb_target *target, const struct evb_link *link);
 bool evb_target_next(struct evb_target *target); /* false: that was the last address */
 void evb_target_end(struct evb_target *target);  /* the next ones are not tried */
 void evb_target_stop(struct evb_target *target); /* found() is not called any more */

@@ -139,7 +139,13 @@ static void leave(struct evb_link *link)
         evb_conn_close(&trunk->conn);
 }
 
-static const struct evb_link_door door = {send, backlog, flush, delivered, read_now, leave};
+static bool is_dialing(const struct evb_link *link)
+{
+    return evb_link_is_dialing(&link->trunk->conn.link);
+}
+
+static const struct evb_link_door door = {send,     backlog, flush,     delivered,
+                                          read_now, leave,   is_dialing};
 
 /* ---- replies ---- */
 
