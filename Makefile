@@ -10,7 +10,7 @@ SRC := $(addprefix lib/base/, platform.c platform_fd.c ascii.c err.c alloc.c poo
 	$(addprefix lib/config/, acl.c option.c moment.c encoding.c config_lines.c url.c hosts.c config.c form.c config_load.c) \
 	$(addprefix lib/local/, fifo.c accumulator.c recent.c lanes.c flow.c sub.c sub_backlog.c sub_handle.c sub_flow.c \
 		follow_up.c cause.c call.c explicit.c parking.c queue_pending.c queue.c queue_subs.c shapes.c snapshot.c registry.c) \
-	$(addprefix lib/redis/conn/, resp.c error.c intake.c tls.c socket.c link.c dns.c race.c \
+	$(addprefix lib/redis/conn/, resp.c error.c intake.c tls.c memory.c socket.c link.c dns.c race.c \
 		hello.c fault.c conn.c subs.c script.c args.c asks.c) \
 	$(addprefix lib/redis/topology/, slot.c trunk.c dialer.c cluster_slots.c cluster.c sentinel_link.c sentinel.c target.c) \
 	$(addprefix lib/redis/outbox_file/, ring_record.c ring_file.c ring_scan.c ring.c ring_open.c) \
@@ -202,7 +202,7 @@ $(B)/evbus: $(TOOL_OBJ) $(B)/libevbus.a
 	$(call say,LD)$(CC) $(CFLAGS) $(PROGRAM_LINK) $(LDFLAGS) -o $@ $^ $(PKG_LIBS) $(JSON_LIBS) $(ICONV_LIBS) -pthread
 
 $(EXAMPLES): $(B)/%: $(B)/examples/%.o $(B)/libevbus.a
-	$(call say,LD)$(CC) $(CFLAGS) $(PROGRAM_LINK) $(LDFLAGS) -o $@ $^ $(PKG_LIBS) $(JSON_LIBS) -pthread
+	$(call say,LD)$(CC) $(CFLAGS) $(PROGRAM_LINK) $(LDFLAGS) -o $@ $< $(STORE_LINK) $(B)/libevbus.a $(PKG_LIBS) $(JSON_LIBS) -pthread
 
 # The gateway is optional: it is built where libwebsockets is.
 gateway: $(B)/libevbus.a | $(B)/jansson.ok
@@ -262,7 +262,7 @@ CMAKE_FILES := evbus-config.cmake evbus-config-version.cmake
 MAN = $(eval MAN := $(shell ls man/*.[1-9] $(B)/man/*.[1-9] 2>/dev/null))$(MAN)
 MAN_SECTIONS = $(sort $(patsubst .%,%,$(suffix $(MAN))))
 INSTALLED = $(BINDIR)/evbus $(BINDIR)/evbus-gateway $(addprefix $(INCLUDEDIR)/,$(notdir $(HEADERS)) evbus_test.h) \
-	$(addprefix $(LIBDIR)/,libevbus.a libevbus-test.a $(SO_LINK) $(SONAME) $(SO)) \
+	$(addprefix $(LIBDIR)/,libevbus.a libevbus-test.a $(MODULE) $(SO_LINK) $(SONAME) $(SO)) \
 	$(addprefix $(PKGCONFIGDIR)/,evbus.pc evbus-test.pc) $(addprefix $(CMAKEDIR)/,$(CMAKE_FILES)) \
 	$(foreach n,$(MAN_SECTIONS),$(addprefix $(MANDIR)/man$n/,$(notdir $(filter %.$n,$(MAN))))) \
 	$(patsubst %,$(DOCDIR)/%,$(wildcard examples/*.c))
@@ -293,19 +293,22 @@ install-lib: lib
 	$(foreach f,$(CMAKE_FILES),$(call install_template,$f,$(CMAKEDIR),$(CMAKE_VALUES)) &&) :
 
 # The optional parts are installed if they have been built.
-install: $(B)/evbus $(B)/man.ok $(wildcard $(B)/evbus-gateway $(B)/libevbus-test.a) install-lib
+install: $(B)/evbus $(B)/man.ok $(wildcard $(B)/evbus-gateway) install-lib
 	$(call make_folders,$(sort $(dir $(INSTALLED))))
 	$(INSTALL) -m 755 $(B)/evbus $(wildcard $(B)/evbus-gateway) $(call to,$(BINDIR))
 	$(INSTALL) -m 644 include/evbus_test.h $(call to,$(INCLUDEDIR))
 	[ ! -e $(B)/libevbus-test.a ] || { $(INSTALL) -m 644 $(B)/libevbus-test.a $(call to,$(LIBDIR)) && \
-	$(call install_template,evbus-test.pc,$(PKGCONFIGDIR),$(PC_VALUES) -e "s|@LUA@|$$(cat $(B)/lua.name)|"); }
+	$(call install_template,evbus-test.pc,$(PKGCONFIGDIR),$(PC_VALUES) -e "s|@LUA@|$$(cat $(B)/lua.name)|" \
+		-e 's|@MODULE_REQUIRE@|$(MODULE_REQUIRE)|'); }
+	[ ! -e $(B)/$(MODULE) ] || $(INSTALL) -m 755 $(B)/$(MODULE) $(call to,$(LIBDIR)/$(MODULE))
 	$(foreach n,$(MAN_SECTIONS),$(INSTALL) -m 644 $(filter %.$n,$(MAN)) $(call to,$(MANDIR)/man$n) &&) :
 	$(INSTALL) -m 644 $(wildcard examples/*.c) $(call to,$(DOCDIR)/examples)
 
 # Of folders, those that are libevbus's alone.
 uninstall:
 	$(REFUSE)rm -f $(foreach f,$(INSTALLED),$(call to,$f))
-	@rmdir $(call to,$(LIBDIR)/cmake/evbus) $(call to,$(DOCDIR)/examples) $(call to,$(DOCDIR)) 2>/dev/null || :
+	@rmdir $(call to,$(LIBDIR)/cmake/evbus) $(call to,$(LIBDIR)/$(dir $(MODULE))) \
+		$(call to,$(DOCDIR)/examples) $(call to,$(DOCDIR)) 2>/dev/null || :
 
 include man/html.mk
 include examples/tools/gateway/dashboard/dashboard.mk

@@ -1,6 +1,6 @@
 /*
  * evbus_test.h - an in-process Redis for tests, with simulated outages and time. See "man
- * evbus_test". Link with the flags of "pkg-config --libs evbus-test".
+ * evbus_test". For the evbus_test_*() functions, link with "pkg-config --libs evbus-test".
  */
 #ifndef EVBUS_TEST_H
 #define EVBUS_TEST_H
@@ -36,6 +36,15 @@ void evbus_test_lose_answers(evbus_test *redis, int count);
  * waits until they have done the work that is due and are idle. With 0, it only waits. Do not call
  * it in a handler. Returns 0 or EVBUS_E*. */
 int evbus_test_advance(evbus_test *redis, int64_t ms);
+
+/* In libevbus itself: the same controls for the store with the URL memory:// or memory://NAME. See
+ * "man evbus_memory". They return 0 or EVBUS_E*. */
+int evbus_memory_set(const char *url, int state);
+int evbus_memory_delay(const char *url, int64_t ms);
+int evbus_memory_lose_answers(const char *url, int count);
+int evbus_memory_advance(int64_t ms); /* all stores and all buses of the process */
+/* Frees the store, with its data, connections and faults. Its next user finds it empty. */
+int evbus_memory_reset(const char *url);
 
 /* In libevbus itself, for tests with other servers: advances the clocks of all buses in the process,
  * calls moved(user) unless it is NULL, and waits until the buses have done the work that is due.

@@ -5,7 +5,7 @@ PACKAGES := $(B)/packages
 # ---- programs that use the installed libevbus.so, where `make install` has them hold the library ----
 shared: lib $(B)/shared/evbus $(B)/man.ok
 	+@! $(PKG_CONFIG) --exists libwebsockets || $(MAKE) --no-print-directory $(B)/shared/evbus-gateway
-	+@$(if $(LUA),$(MAKE) --no-print-directory $(B)/libevbus-test.a,:)
+	+@$(if $(LUA),$(MAKE) --no-print-directory $(B)/libevbus-test.a $(B)/$(MODULE),:)
 
 # The gateway calls private functions, so it always contains the library.
 $(B)/shared/evbus-gateway: $(B)/evbus-gateway

@@ -15,7 +15,12 @@ PLATFORM_CFLAGS := $(if $(filter 1,$(PORTABLE)),-DEVB_PORTABLE)
 # SO: the shared library's file. SONAME: the name that programs load. SO_LINK: the name that -levbus finds.
 # LIB_LINK links the library, PROGRAM_LINK a program.
 # $(call name_installed,FILE): the command that completes FILE, the installed copy of SO.
+# MODULE: the store of memory://, relative to the library's folder. MODULE_LINK links it, and MODULE_REQUIRE makes a
+# static program take it from libevbus-test.a.
+MODULE := evbus-$(VERSION)/memory.so
 ifeq ($(SYSTEM),macos)
+MODULE_LINK := -bundle
+MODULE_REQUIRE := -Wl,-u,_evbus_memory_module
 SO := libevbus.$(VERSION).dylib
 SONAME := libevbus.0.dylib
 SO_LINK := libevbus.dylib
@@ -44,6 +49,8 @@ PROGRAM_LINK := $(LINK) -pie
 DEFS_linux := -Wl,-z,defs
 LIB_LINK := $(LINK) $(DEFS_$(SYSTEM)) -Wl,-z,nodelete -shared \
 	-Wl,-soname,$(SONAME) -Wl,--version-script=lib/libevbus.map
+MODULE_LINK := $(LINK) -shared -Wl,--exclude-libs,ALL
+MODULE_REQUIRE := -Wl,-u,evbus_memory_module
 name_installed = :
 # FreeBSD's libc has iconv(3). Without this, the header of the GNU libiconv package would rename the functions.
 PLATFORM_CFLAGS += $(if $(filter freebsd,$(SYSTEM)),-DLIBICONV_PLUG)

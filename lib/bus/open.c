@@ -23,6 +23,8 @@
 #include "bus/restore_outbox.h"
 #include "bus/started.h"
 #include "config/option.h"
+#include "config/url.h"
+#include "redis/conn/memory.h"
 #include <evbus_libevent.h>
 #include <stdio.h>
 #include <string.h>
@@ -398,6 +400,11 @@ static int open_cluster(struct evbus *bus)
     return evb_cluster_init(bus->cluster, &set, &bus->loop, &bus->log, &bus->metrics);
 }
 
+static bool uses_memory(const struct evbus *bus)
+{
+    return bus->wants_redis && evb_url_is_memory(text(bus, EVB_CFG_REDIS_PATH));
+}
+
 static int open_partitions(struct evbus *bus)
 {
     bus->hooks = (struct evb_redis_hooks){.state = on_redis_state,
@@ -414,6 +421,8 @@ static int open_partitions(struct evbus *bus)
     if (bus->backpressure.wait_ms && bus->account.full != EVB_FULL_OFF)
         bus->account.full = EVB_FULL_REJECT; /* nothing may evict what a publisher has waited for */
     int error = open_cluster(bus);
+    if (error == 0 && uses_memory(bus))
+        error = evb_memory_open(text(bus, EVB_CFG_REDIS_PATH), &bus->log);
     if (error != 0)
         return error;
     EVB_PARTITIONS(bus, part) {
@@ -484,6 +493,8 @@ static void start_job(struct evb_job *job)
     const char *ignored;
     evb_bus_warn(bus);
     check_format(bus);
+    if (uses_memory(bus))
+        evb_bus_advise(bus, evb_memory_advice());
     for (int i = 0; (ignored = evb_config_ignored(bus->config, i)); i++)
         evb_log(&bus->log, EVBUS_LOG_INFO, "%s", ignored);
     evb_started_announce(bus);

@@ -116,9 +116,8 @@ static EVB_NOINLINE int find_targets_later(const struct evbus *bus, const evbus_
                                            int flags)
 {
     if (!bus->wants_redis)
-        return evb_fail(
-            EVBUS_ENOTSUP,
-            "scheduled events are stored in Redis, and this bus has none: set redis.url");
+        return evb_fail(EVBUS_ENOTSUP, "scheduled events are stored in Redis, and this bus has "
+                                       "none: set redis.url (memory:// for development and tests)");
     if (!can_be_scheduled(event, flags))
         return evb_fail(EVBUS_EINVAL, "%s cannot be scheduled",
                         event->exchange            ? "a request"

@@ -5,6 +5,7 @@
 #include "bus/feature.h"
 #include "bus/health.h"
 #include "bus/subscribe.h"
+#include "config/url.h"
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -280,7 +281,8 @@ static void find_address(const struct evbus *bus, char *address, char *sentinel,
     } else if (bus->cluster) {
         snprintf(address, room, "%s", evb_config_text(bus->config, EVB_CFG_CLUSTER_NODES));
     } else if (bus->wants_redis && redis->set.path[0]) {
-        snprintf(address, room, "unix:%s", redis->set.path);
+        snprintf(address, room, "%s%s",
+                 evb_url_is_memory(redis->set.path) ? "" : "unix:", redis->set.path);
     } else if (bus->wants_redis) {
         snprintf(address, room, "%s:%d", redis->set.host, redis->set.port);
     }

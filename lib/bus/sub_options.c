@@ -287,10 +287,11 @@ int evb_sub_options_may_read(const struct evb_sub_options *options, const struct
 {
     const char *what = options->durable ? "durable" : options->resumable ? "resumable" : "from";
     if (!bus->keeps_history)
-        return evb_fail(EVBUS_ENOTSUP,
-                        "subscription option %s: this bus has no history (redis.url, "
-                        "history.enabled)",
-                        what);
+        return evb_fail(
+            EVBUS_ENOTSUP,
+            "subscription option %s: this bus has no history (redis.url, "
+            "history.enabled)%s",
+            what, bus->wants_redis ? "" : "; for development and tests, use the URL memory://");
     if (options->scope == EVB_SCOPE_LOCAL)
         return evb_fail(EVBUS_EINVAL,
                         "subscription option %s with scope=local: the history is in Redis", what);

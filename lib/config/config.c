@@ -247,7 +247,8 @@ static int text_assign(evbus_config *config, enum evb_cfg id, const char *label,
 
     if (!error && id == EVB_CFG_REDIS_HOST)
         return host_assign(config, label, origin, rank, text);
-    if (!error && id == EVB_CFG_REDIS_PATH && strstr(text, "://")) /* it may hold a password */
+    if (!error && id == EVB_CFG_REDIS_PATH && !evb_url_is_memory(text) &&
+        strstr(text, "://")) /* it may hold a password */
         error = evb_fail(EVBUS_EINVAL, "%s: a path has no \"://\"; put a URL in redis.url", label);
     if (!error && (id == EVB_CFG_SENTINEL_HOSTS || id == EVB_CFG_CLUSTER_NODES))
         error = hosts_check(label, text);
@@ -836,6 +837,8 @@ static int tls_check(const evbus_config *config)
     bool sentinels = evb_config_text(config, EVB_CFG_SENTINEL_HOSTS)[0];
     bool cluster = evb_config_text(config, EVB_CFG_CLUSTER_NODES)[0];
 
+    if (on && evb_url_is_memory(evb_config_text(config, EVB_CFG_REDIS_PATH)))
+        return evb_fail(EVBUS_EINVAL, "memory:// has no TLS: set tls.enabled=no");
     if (on && !sentinels && !cluster && evb_config_text(config, EVB_CFG_REDIS_PATH)[0])
         return evb_fail(EVBUS_EINVAL, "tls.enabled with redis.path: Redis has no TLS on a Unix "
                                       "socket; name a host, or set tls.enabled=no");

@@ -25,6 +25,7 @@ X(KEY_PREFIX, "key.prefix", TEXT, NULL, 0, 128, "evbus:", false, "",
 
 X(REDIS_URL, "redis.url", TEXT, NULL, 0, 4096, "", false, "REDIS_URL",
   "redis[s]://[user:password@]host[:port][/db], unix://[user:password@]/path[?db=n], "
+  "memory://[name] (in this process, for development and tests), "
   "redis[s]-sentinel://[user:password@]host[:port][,host...]/master[/db] or "
   "redis[s]-cluster://[user:password@]host[:port][,host...]; missing parts take their defaults, "
   "not values of lower precedence")

@@ -11,7 +11,8 @@
 #include <stddef.h>
 #include <string.h>
 
-#define MASK "****"
+#define MASK   "****"
+#define MEMORY "memory://"
 
 enum place { HOST, SOCKET, SENTINELS, CLUSTER };
 
@@ -360,6 +361,27 @@ static int parts_take(const char *label, const struct scheme *scheme, const char
     return *tail ? query_take(label, scheme, tail + 1, url, shown) : 0;
 }
 
+bool evb_url_is_memory(const char *text)
+{
+    static const char allowed[] =
+        "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-";
+    if (!text || strncmp(text, MEMORY, strlen(MEMORY)) != 0)
+        return false;
+    const char *name = text + strlen(MEMORY);
+    size_t length = strspn(name, allowed);
+    return length <= 64 && !name[length];
+}
+
+static int memory_take(const char *label, const char *text, struct evb_url *url)
+{
+    if (!evb_url_is_memory(text))
+        return evb_fail(EVBUS_EINVAL, "%s: " EVB_URL_MEMORY_SYNTAX, label);
+    if ((url->path = evb_strdup(text)) && (url->shown = evb_strdup(text)))
+        return 0;
+    evb_url_fini(url);
+    return evb_fail_memory();
+}
+
 int evb_url_parse(const char *label, const char *text, struct evb_url *url)
 {
     const struct scheme *scheme = NULL;
@@ -367,6 +389,8 @@ int evb_url_parse(const char *label, const char *text, struct evb_url *url)
     int error;
 
     *url = (struct evb_url){.port = -1, .db = -1};
+    if (evb_ascii_equal_n(text, MEMORY, strlen("memory:")))
+        return memory_take(label, text, url);
     for (size_t i = 0; i < EVB_COUNT(schemes); i++)
         if (evb_ascii_equal_n(text, schemes[i].mark, strlen(schemes[i].mark)))
             scheme = &schemes[i];

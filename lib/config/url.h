@@ -16,7 +16,7 @@ enum {                        /* what a URL's parameters ask for */
 
 struct evb_url {     /* texts owned, percent-decoded; NULL or -1: the URL does not say */
     char *host;      /* without brackets */
-    char *path;      /* of a Unix socket */
+    char *path;      /* of a Unix socket, or "memory://NAME" */
     char *sentinels; /* "h1:26379,h2" */
     char *nodes;     /* of a Cluster: the same */
     char *master;    /* its name there */
@@ -35,5 +35,10 @@ struct evb_url {     /* texts owned, percent-decoded; NULL or -1: the URL does n
  * with `label` and quotes nothing of the URL: in a bad one a password may stand anywhere. */
 int evb_url_parse(const char *label, const char *text, struct evb_url *url);
 void evb_url_fini(struct evb_url *url); /* wipes */
+
+#define EVB_URL_MEMORY_SYNTAX                                                                      \
+    "the URL of an in-process store is memory:// or memory://NAME, with up to 64 letters, "        \
+    "digits, '.', '_' and '-'"
+bool evb_url_is_memory(const char *text); /* it has that syntax; accepts NULL */
 
 #endif

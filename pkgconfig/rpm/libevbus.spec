@@ -26,11 +26,20 @@ from a history in Redis, and reports any loss.
 %package devel
 Summary:        Development files for libevbus
 Requires:       %{name}%{?_isa} = %{version}-%{release}
+Recommends:     %{name}-memory
 Suggests:       pkgconfig(jansson)
 
 %description devel
 This package contains the headers, manual pages and examples for developing
 programs that use libevbus, and a static library for testing them.
+
+%package memory
+Summary:        In-process store for libevbus
+Requires:       %{name}%{?_isa} = %{version}-%{release}
+
+%description memory
+With this module and the URL memory://, programs that use libevbus have all its
+features without a Redis server. It is for development and tests.
 
 %package -n evbus-tools
 Summary:        Command-line tool and HTTP gateway for libevbus
@@ -74,6 +83,9 @@ rm %{buildroot}%{_libdir}/libevbus.a
 %{_libdir}/pkgconfig/evbus*.pc
 %{_mandir}/man3/*
 %{_mandir}/man7/*
+
+%files memory
+%{_libdir}/evbus-%{version}
 
 %files -n evbus-tools
 %license COPYING

@@ -187,7 +187,7 @@ read -ra compile <<<"$CC ${CPPFLAGS-} ${CFLAGS--O1} $(pkg-config --cflags $packa
 # The quicker linker, and without what only a debugger reads.
 gold=$($CC -fuse-ld=gold -Wl,--version >/dev/null 2>&1 && echo '-fuse-ld=gold -Wl,-S')
 # shellcheck disable=SC2046,SC2086
-read -ra link <<<"$B/libevbus-test.a $B/libevbus.a $gold ${LDFLAGS-} $(pkg-config --libs $packages $(cat "$B/lua.name"))"
+read -ra link <<<"-Wl,-u,evbus_memory_module $B/libevbus-test.a $B/libevbus.a $gold ${LDFLAGS-} $(pkg-config --libs $packages $(cat "$B/lua.name"))"
 
 unpack() { # unpack PAGE FOLDER: program N and the blocks behind it as FOLDER/N/1.c, 2, 3
     awk -v folder="$2" '

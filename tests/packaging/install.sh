@@ -37,6 +37,7 @@ expected() { # expected LIBDIR, under a prefix
     {
         printf '%s\n' bin/evbus include/evbus{.h,_jansson.h,_libevent.h,_test.h,-ffi.h,.hpp} "$1"/pkgconfig/evbus{,-test}.pc \
             "$1"/libevbus{-test.a,.a,.so,.so.0,.so."$version"} "$1"/cmake/evbus/evbus-config{,-version}.cmake
+        echo "$1/evbus-$version/memory.so"
         [ ! -e "$B/evbus-gateway" ] || echo bin/evbus-gateway
         for file in $(pages); do echo "share/man/man${file##*.}/${file##*/}"; done
         for file in examples/*.c; do echo "share/doc/libevbus/$file"; done
@@ -78,7 +79,7 @@ rebuilds_optional_parts() {
 
 installs_only_the_library() {
     make_only install-lib PREFIX="$tmp/lib-only" &&
-        same "$(expected lib | grep -vE '^(bin|share)/|[-_]test')" "$(files "$tmp/lib-only")" &&
+        same "$(expected lib | grep -vE '^(bin|share)/|[-_]test|memory.so')" "$(files "$tmp/lib-only")" &&
         make -n B="$tmp/none" LTO= install-lib >"$tmp/commands" && has_not '(-l|exists )jansson' "$tmp/commands"
 }
 

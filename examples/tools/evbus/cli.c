@@ -436,6 +436,11 @@ static int check_for_urls(const struct cli *cli, const struct cli_command *comma
     return CLI_OK;
 }
 
+bool cli_uses_memory(const struct cli *cli)
+{
+    return !strncmp(evbus_config_get(cli->config, "redis.path"), "memory://", strlen("memory://"));
+}
+
 int cli_parse(struct cli *cli, const struct cli_command *command, int argc, char **argv,
               cli_flag_fn take, void *state)
 {
@@ -466,6 +471,10 @@ int cli_parse(struct cli *cli, const struct cli_command *command, int argc, char
         rc = cli->status = check_for_urls(cli, command);
     if (rc == 0 && command && command->connects)
         rc = cli->status = cli_settle(cli);
+    if (rc == 0 && command && command->connects && cli_uses_memory(cli)) {
+        cli_error(CLI_MEMORY_REFUSAL);
+        rc = cli->status = CLI_ERROR;
+    }
     return rc == 0 ? 0 : -1;
 }
 

@@ -71,6 +71,10 @@ int cli_parse(struct cli *cli, const struct cli_command *command, int argc, char
 /* Adds the environment to what the flags said, as cli_parse() does for a command that connects. 0,
  * or an exit code after cli_error(). */
 int cli_settle(struct cli *cli);
+bool cli_uses_memory(const struct cli *cli);
+#define CLI_MEMORY_REFUSAL                                                                         \
+    "a memory:// store exists only inside the process that uses it, so this tool cannot reach "    \
+    "it: give the program and the tool the URL of a Redis server"
 /* Another default than the library's. 0, or EVBUS_E*. */
 int cli_default(struct cli *cli, const char *key, const char *value);
 void cli_help_flags(const struct cli_flag *flags);

@@ -719,7 +719,8 @@ static int attach(evbus_sub *sub, const struct evb_sub_options *options, const c
         return 0;
     if (!bus->wants_redis)
         return evb_fail(EVBUS_ENOTSUP, "subscription option group: groups live in Redis, and this "
-                                       "bus has none (redis.url, bus.mode)");
+                                       "bus has none (redis.url, bus.mode); for development and "
+                                       "tests, use the URL memory://");
     if (sub->deliver == EVB_DELIVER_INLINE) /* jobs arrive on the loop, never from a publisher */
         sub->deliver = EVB_DELIVER_LOOP;
     return plan(sub, pattern, options);

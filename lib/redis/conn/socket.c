@@ -2,6 +2,8 @@
 #include "redis/conn/socket.h"
 #include "base/err.h"
 #include "base/platform_fd.h"
+#include "config/url.h"
+#include "redis/conn/memory.h"
 #include <errno.h>
 #include <evbus.h>
 #include <netdb.h>
@@ -59,6 +61,8 @@ void evb_socket_why(const struct evb_address *address, int error, char *out, siz
 
 int evb_socket_open(const char *label, const struct evb_address *address)
 {
+    if (evb_url_is_memory(address->path))
+        return evb_memory_connect(label, address->path);
     union name name = {0};
     int one = 1;
     socklen_t length = address->path ? name_path(address->path, &name) : name_host(address, &name);

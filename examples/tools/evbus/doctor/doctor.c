@@ -212,7 +212,9 @@ static bool read_environment(struct doctor *doctor)
         doctor_say(doctor, "configuration", DOCTOR_WRONG,
                    "%s\nCorrect the variable; 'evbus config' lists all settings",
                    evbus_last_error());
-    return good;
+    else if (cli_uses_memory(cli))
+        doctor_say(doctor, "configuration", DOCTOR_WRONG, "%s", CLI_MEMORY_REFUSAL);
+    return good && !cli_uses_memory(cli);
 }
 
 static void name_target(const struct doctor *doctor, char *out, size_t room)

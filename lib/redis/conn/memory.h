@@ -1,0 +1,13 @@
+/* memory.h - loads the in-process stores of memory://, and connects to them. Any thread. */
+#ifndef EVB_REDIS_MEMORY_H
+#define EVB_REDIS_MEMORY_H
+#include "base/log.h"
+
+/* Starts the store unless it is running. 0, or an error with its message. */
+int evb_memory_open(const char *url, struct evb_log *log);
+/* What the log and the health report say about a bus that uses a store. */
+const char *evb_memory_advice(void);
+/* A connected socket, or an error with its message. */
+int evb_memory_connect(const char *label, const char *url);
+
+#endif

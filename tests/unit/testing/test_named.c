@@ -1,0 +1,218 @@
+/* test_named.c - buses with the URL memory://. */
+#include "harness/bus.h"
+#include "harness/suite.h"
+#include <evbus_test.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/socket.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#define URL                     "memory://shop"
+#define EXPECT_TEXT(text, part) ck_assert_msg(strstr(text, part), "%s", text)
+
+static evbus *bus;
+static atomic_int handled, warnings;
+
+static void advance(int64_t ms)
+{
+    ck_assert_msg(evbus_memory_advance(ms) == 0, "%s", evbus_last_error());
+}
+
+static void setup(void)
+{
+    handled = warnings = 0;
+    bus = bus_with("redis.url", URL, NULL);
+    advance(0);
+    ck_assert_int_eq(evbus_mode(bus), EVBUS_MODE_HYBRID);
+}
+
+static void teardown(void)
+{
+    bus_end(bus);
+    ck_assert_int_eq(evbus_memory_reset(URL), 0);
+    ck_assert_int_eq(evbus_memory_reset("memory://"), 0);
+}
+
+/* Through a new bus. */
+static int stored(const char *url, const char *query)
+{
+    evbus *reader = evbus_open_url(url, NULL);
+    evbus_list *list = evbus_history(reader, query, -1);
+    int count = list ? (int)evbus_list_count(list) : -1;
+    evbus_list_free(list);
+    evbus_free(reader);
+    return count;
+}
+
+static void publish(void)
+{
+    bus_publish(bus, "order.paid", "{}");
+    advance(0);
+}
+
+static int fail_job(evbus_sub *sub, evbus_event *event, void *user)
+{
+    handle_count(sub, event, user);
+    return -1;
+}
+
+static void count_warning(int level, const char *line, void *part)
+{
+    warnings += level == EVBUS_LOG_WARNING && strstr(line, part);
+}
+
+START_TEST(job_is_retried_and_becomes_a_dead_letter)
+{
+    bus_subscribe(bus, "order.paid", "group=g retries=3 deliver=workers", fail_job, &handled);
+    publish();
+    advance(30000);
+    ck_assert_int_eq(handled, 4);
+    ck_assert_int_eq(stored(URL, "type=order.paid dead=yes"), 1);
+}
+END_TEST
+
+START_TEST(store_is_shared_by_name_until_reset)
+{
+    publish();
+    bus_end(bus);
+    bus = bus_with("redis.url", "memory://", NULL);
+    ck_assert_int_eq(stored(URL, ""), 1);
+    ck_assert_int_eq(stored("memory://", ""), 0);
+    ck_assert_int_eq(evbus_memory_reset(URL), 0);
+    ck_assert_int_eq(stored(URL, ""), 0);
+}
+END_TEST
+
+START_TEST(open_bus_survives_a_reset)
+{
+    ck_assert_int_eq(evbus_memory_reset(URL), 0);
+    advance(5000);
+    ck_assert_int_eq(evbus_stat(bus, "disconnects"), 1);
+    publish();
+    ck_assert_int_eq(stored(URL, ""), 1);
+}
+END_TEST
+
+START_TEST(outage_affects_one_store_and_loses_nothing)
+{
+    evbus *other = bus_with("redis.url", "memory://", NULL);
+    ck_assert_int_eq(evbus_memory_set(URL, _i), 0);
+    publish();
+    advance(15000);
+    ck_assert_int_eq(evbus_mode(bus), EVBUS_MODE_DEGRADED);
+    ck_assert_int_eq(evbus_mode(other), EVBUS_MODE_HYBRID);
+    ck_assert_int_eq(evbus_memory_set(URL, EVBUS_TEST_SERVES), 0);
+    advance(10000);
+    ck_assert_int_eq(stored(URL, ""), 1);
+    bus_end(other);
+}
+END_TEST
+
+START_TEST(lost_and_late_replies_disconnect)
+{
+    ck_assert_int_eq(evbus_memory_lose_answers(URL, 1), 0);
+    publish();
+    advance(5000);
+    ck_assert_int_eq(evbus_stat(bus, "disconnects"), 1);
+    ck_assert_int_eq(stored(URL, ""), 1);
+    ck_assert_int_eq(evbus_memory_delay(URL, 60000), 0);
+    advance(15000);
+    ck_assert_int_eq(evbus_mode(bus), EVBUS_MODE_DEGRADED);
+}
+END_TEST
+
+START_TEST(log_and_health_say_that_nothing_persists)
+{
+    evbus_set_log(bus, EVBUS_LOG_WARNING, count_warning, "nothing persists");
+    advance(0);
+    ck_assert_int_eq(warnings, 1);
+    char *health = evbus_health_json(bus);
+    EXPECT_TEXT(health, "\"address\":\"" URL "\"");
+    EXPECT_TEXT(health, "nothing persists");
+    EXPECT_TEXT(health, "\"status\":\"healthy\"");
+    evbus_string_free(health);
+}
+END_TEST
+
+START_TEST(nothing_listens)
+{
+    for (int fd = 3; fd < 256; fd++) {
+        int listens = 0;
+        getsockopt(fd, SOL_SOCKET, SO_ACCEPTCONN, &listens, &(socklen_t){sizeof listens});
+        ck_assert(!listens);
+    }
+}
+END_TEST
+
+START_TEST(forked_child_gets_an_empty_store_and_a_warning)
+{
+    int status;
+    if (!suite_forks_whole()) {
+        suite_skip("a forked child cannot start threads under this sanitizer");
+        return;
+    }
+    publish();
+    pid_t child = fork();
+    if (child == 0) {
+        evbus_set_log(NULL, EVBUS_LOG_WARNING, count_warning, "began with an empty store");
+        bool right = stored(URL, "") == 0 && warnings == 1;
+        execlp(right ? "true" : "false", "child", NULL); /* avoids a leak check */
+        _exit(2);
+    }
+    ck_assert_int_eq(waitpid(child, &status, 0), child);
+    ck_assert_int_eq(status, 0);
+    ck_assert_int_eq(stored(URL, ""), 1);
+}
+END_TEST
+
+START_TEST(bus_without_url_names_memory)
+{
+    evbus *local = evbus_open_url("", NULL);
+    static const char *const options[] = {"group=g", "durable=d", "from=all"};
+    ck_assert_ptr_null(evbus_subscribe(local, "a", options[_i], handle_count, &handled));
+    EXPECT_TEXT(evbus_last_error(), "memory://");
+    evbus_free(local);
+}
+END_TEST
+
+START_TEST(bad_arguments_are_refused)
+{
+    static const char *const urls[] = {"memory:", "memory://a/0", "memory://u:secret@a",
+                                       "memory://a b", "memory://?db=1"};
+    for (size_t i = 0; i < sizeof urls / sizeof urls[0]; i++) {
+        ck_assert_ptr_null(evbus_open_url(urls[i], NULL));
+        EXPECT_TEXT(evbus_last_error(), "memory://NAME");
+        ck_assert_ptr_null(strstr(evbus_last_error(), "secret"));
+        ck_assert_int_eq(evbus_memory_reset(urls[i]), EVBUS_EINVAL);
+    }
+    ck_assert_ptr_null(evbus_open_url(URL, "tls.enabled=yes"));
+    EXPECT_TEXT(evbus_last_error(), "memory:// has no TLS");
+    ck_assert_int_eq(evbus_memory_set(NULL, EVBUS_TEST_AWAY), EVBUS_EINVAL);
+    ck_assert_int_eq(evbus_memory_set(URL, 3), EVBUS_EINVAL);
+    ck_assert_int_eq(evbus_memory_delay(URL, INT64_MAX), EVBUS_EINVAL);
+    ck_assert_int_eq(evbus_memory_advance(-1), EVBUS_EINVAL);
+}
+END_TEST
+
+int main(int argc, char **argv)
+{
+    Suite *suite = suite_create("memory://");
+    TCase *tests = tcase_create("named");
+    tcase_set_timeout(tests, suite_patience(60));
+    tcase_add_checked_fixture(tests, setup, teardown);
+    tcase_add_test(tests, job_is_retried_and_becomes_a_dead_letter);
+    tcase_add_test(tests, store_is_shared_by_name_until_reset);
+    tcase_add_test(tests, open_bus_survives_a_reset);
+    tcase_add_loop_test(tests, outage_affects_one_store_and_loses_nothing, EVBUS_TEST_AWAY,
+                        EVBUS_TEST_SILENT + 1);
+    tcase_add_test(tests, lost_and_late_replies_disconnect);
+    tcase_add_test(tests, log_and_health_say_that_nothing_persists);
+    tcase_add_test(tests, nothing_listens);
+    tcase_add_test(tests, forked_child_gets_an_empty_store_and_a_warning);
+    tcase_add_loop_test(tests, bus_without_url_names_memory, 0, 3);
+    tcase_add_test(tests, bad_arguments_are_refused);
+    suite_add_tcase(suite, tests);
+    return suite_run(suite, argc, argv);
+}
