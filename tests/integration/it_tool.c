@@ -535,7 +535,7 @@ START_TEST(refused)
     program_free(program);
     program = run(4, NULL, "-a", "pw", "--user", "bob", "pub", "no.x", NULL);
     contains(program->err,
-             "not confirmed by Redis; first error: permission denied by Redis (failed)");
+             "not confirmed by Redis; first error: PUBLISH refused: the user needs ");
     program_free(program);
     program_free(run(0, NULL, "-a", "pw", "--user", "bob", "pub", "ok.x", NULL));
 }

@@ -53,6 +53,7 @@ struct pub {
     int64_t in_flight, lost;      /* under lock */
     int outcome, error;           /* under lock: the last report's */
     int lost_outcome, lost_error; /* under lock: of the first event that was lost */
+    char lost_message[512];
     int64_t receivers;            /* under lock */
 };
 
@@ -144,6 +145,7 @@ static void on_report(evbus_event *event, int outcome, int error, int64_t receiv
     if (outcome != EVBUS_ACKED && outcome != EVBUS_LOCAL_DONE && pub->lost++ == 0) {
         pub->lost_outcome = outcome;
         pub->lost_error = error;
+        snprintf(pub->lost_message, sizeof pub->lost_message, "%s", evbus_last_error());
     }
     pthread_cond_signal(&pub->changed);
     pthread_mutex_unlock(&pub->lock);
@@ -452,7 +454,7 @@ static int finish(struct pub *pub, int status)
     if (pub->lost == 0)
         return pub->status;
     cli_error("%" PRId64 " of %" PRId64 " events were not confirmed by Redis; first error: %s (%s)",
-              pub->lost, pub->published, evbus_strerror(pub->lost_error),
+              pub->lost, pub->published, pub->lost_message,
               outcome_name(pub->lost_outcome));
     return pub->lost_error == EVBUS_EDENIED ? CLI_REFUSED : CLI_ERROR;
 }

@@ -198,26 +198,31 @@ void evb_account_lose(struct evb_account *account, int64_t events, int error)
 }
 
 /* The loop writes the message while it is EMPTY; the thread that moves it to TAKEN reads it. */
-enum { LIMIT_EMPTY, LIMIT_WRITTEN, LIMIT_TAKEN };
+enum { MESSAGE_EMPTY, MESSAGE_WRITTEN, MESSAGE_TAKEN };
 
-void evb_account_lose_to_limit(struct evb_account *account, int64_t events, const char *message)
+void evb_account_lose_refused(struct evb_account *account, int64_t events, int error,
+                              const char *message)
 {
     struct evb_losses *lost = &account->lost;
-    if (events > 0 && atomic_load(&lost->limit_state) == LIMIT_EMPTY) {
-        snprintf(lost->limit, sizeof lost->limit, "%.199s", message);
-        atomic_store(&lost->limit_state, LIMIT_WRITTEN);
+    struct evb_loss_message *why = error == EVBUS_EFULL ? &lost->why_limited : &lost->why_refused;
+    if (events > 0 && atomic_load(&why->state) == MESSAGE_EMPTY) {
+        snprintf(why->text, sizeof why->text, "%.199s", message);
+        atomic_store(&why->state, MESSAGE_WRITTEN);
     }
-    atomic_fetch_add(&lost->limited, events);
+    if (error == EVBUS_EFULL)
+        atomic_fetch_add(&lost->limited, events);
+    else
+        evb_account_lose(account, events, error);
 }
 
-static const char *take_limit_message(struct evb_losses *lost, char *out)
+static const char *take_message(struct evb_loss_message *why, int64_t events, char *out,
+                                const char *otherwise)
 {
-    int written = LIMIT_WRITTEN;
-    if (atomic_load(&lost->limited) == 0 ||
-        !atomic_compare_exchange_strong(&lost->limit_state, &written, LIMIT_TAKEN))
-        return "a group has reached its backlog limit";
-    snprintf(out, sizeof lost->limit, "%s", lost->limit);
-    atomic_store(&lost->limit_state, LIMIT_EMPTY);
+    int written = MESSAGE_WRITTEN;
+    if (events == 0 || !atomic_compare_exchange_strong(&why->state, &written, MESSAGE_TAKEN))
+        return otherwise;
+    snprintf(out, sizeof why->text, "%s", why->text);
+    atomic_store(&why->state, MESSAGE_EMPTY);
     return out;
 }
 
@@ -225,7 +230,7 @@ int evb_account_lost(struct evb_account *account, char text[EVB_LOST_TEXT])
 {
     struct evb_losses *lost = &account->lost;
     const int refusal = atomic_load(&lost->refusal);
-    char limit[sizeof lost->limit];
+    char refused[sizeof lost->why_refused.text], limited[sizeof refused];
     const struct {
         _Atomic int64_t *events;
         const char *cause, *more;
@@ -234,8 +239,14 @@ int evb_account_lost(struct evb_account *account, char text[EVB_LOST_TEXT])
         {&lost->no_room, "found no room in the outbox",
          " (raise outbox.events or outbox.bytes, or set outbox.full=reject)", EVBUS_EFULL},
         {&lost->too_old, "waited for Redis longer than outbox.age", "", EVBUS_EFULL},
-        {&lost->refused, "were refused: ", evbus_strerror(refusal), refusal},
-        {&lost->limited, "were refused: ", take_limit_message(lost, limit), EVBUS_EFULL},
+        {&lost->refused, "were refused: ",
+         take_message(&lost->why_refused, atomic_load(&lost->refused), refused,
+                      evbus_strerror(refusal)),
+         refusal},
+        {&lost->limited, "were refused: ",
+         take_message(&lost->why_limited, atomic_load(&lost->limited), limited,
+                      "a group has reached its backlog limit"),
+         EVBUS_EFULL},
         {&lost->unsent, "were unsent when the bus closed", "", EVBUS_ECLOSED},
         {&lost->unanswered, "were unconfirmed when the bus closed, and may have arrived", "",
          EVBUS_ECLOSED},

@@ -14,6 +14,12 @@ struct evb_room {
     _Atomic int64_t events, bytes;
 };
 
+/* The error message for the first of some lost events. */
+struct evb_loss_message {
+    atomic_int state; /* guards `text`: see account.c */
+    char text[200];
+};
+
 /* Accepted events that were dropped and not reported yet. */
 struct evb_losses {
     /* events that have no report callback */
@@ -22,8 +28,7 @@ struct evb_losses {
     _Atomic int64_t refused; /* for another reason */
     atomic_int refusal;      /* EVBUS_E* of the last of these */
     _Atomic int64_t limited; /* by a group's backlog limit */
-    atomic_int limit_state;  /* guards `limit`: see account.c */
-    char limit[200];         /* the message for the first of these */
+    struct evb_loss_message why_refused, why_limited;
     /* all events that were pending when the bus closed */
     _Atomic int64_t unsent, unanswered;
 };
@@ -87,8 +92,9 @@ void evb_account_check_water(struct evb_account *account);   /* loop only */
 /* Counts accepted events without a report that were dropped. `error` is EVBUS_EFULL if the outbox
  * was full. */
 void evb_account_lose(struct evb_account *account, int64_t events, int error);
-/* The same for events that a group's backlog limit refused, with the message. Loop only. */
-void evb_account_lose_to_limit(struct evb_account *account, int64_t events, const char *message);
+/* The same for events that Redis refused (EVBUS_EFULL: a group's backlog limit). Loop only. */
+void evb_account_lose_refused(struct evb_account *account, int64_t events, int error,
+                              const char *message);
 /* Returns 0 if no event was dropped since the last call. Otherwise returns the code of the cause,
  * such as EVBUS_EFULL, and writes a message with counts, causes and the settings to change. */
 enum { EVB_LOST_TEXT = 500 };

@@ -171,8 +171,8 @@ static void note_loss(struct evb_outbox *outbox, const struct evb_item *item,
         atomic_fetch_add(&lost->unanswered, evb_item_events(item));
     else if (cause == EVB_DROP_OUTBOX_AGE)
         atomic_fetch_add(&lost->too_old, item->silent);
-    else if (cause == EVB_DROP_REFUSED && error == EVBUS_EFULL)
-        evb_account_lose_to_limit(outbox->account, item->silent, outbox->refusal);
+    else if (cause == EVB_DROP_REFUSED && error != EVBUS_ENOMEM)
+        evb_account_lose_refused(outbox->account, item->silent, error, outbox->refusal);
     else if (cause == EVB_DROP_REFUSED || cause == EVB_DROP_OUTBOX_FULL)
         evb_account_lose(outbox->account, item->silent, error);
 }

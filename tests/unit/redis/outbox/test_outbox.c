@@ -180,7 +180,8 @@ START_TEST(tells_what_was_dropped)
     ck_assert_ptr_nonnull(next_item());
     ck_assert(evb_answer_error(&outbox, "NOPERM no"));
     ck_assert_int_eq(evb_account_lost(&account, text), EVBUS_EDENIED);
-    ck_assert_str_eq(text, "1 events were dropped: 1 were refused: permission denied by Redis");
+    ck_assert_str_eq(text, "1 events were dropped: 1 were refused: PUBLISH refused: the user needs "
+                           "+publish and &c (NOPERM no)");
     now_ms += 1000;
     evb_outbox_expire(&outbox); /* 15, one of which ends by itself */
     ck_assert_int_eq(evb_account_lost(&account, text), EVBUS_EFULL);
