@@ -77,23 +77,33 @@ static int both(evbus *bus, char **unused)
     return failed;
 }
 
+static evbus *open_bus(int with_environment)
+{
+    evbus_config *config = evbus_config_new();
+    int failed = evbus_config_set(config, "log.stderr", "yes") < 0 ||
+                 evbus_config_set(config, "correlation.inherit", "yes") < 0 ||
+                 (with_environment && evbus_config_load_env(config, NULL) < 0);
+    evbus *bus = failed ? NULL : evbus_open(config);
+    evbus_config_free(config);
+    return bus;
+}
+
 int main(int argc, char **argv)
 {
     int (*work)(evbus * bus, char **texts) = argc == 1                       ? both
                                              : strcmp(argv[1], "serve") == 0 ? serve
                                                                              : ask_all;
-    evbus_config *config = evbus_config_new();
-    evbus *bus = NULL;
-    if (work == both || evbus_config_load_env(config, NULL) == 0)
-        bus = evbus_open(config);
-    evbus_config_free(config);
+    evbus *bus = open_bus(work != both);
     if (!bus || (work != both && evbus_wait_connected(bus, 5000) != 0)) {
         fprintf(stderr, "%s\n", evbus_last_error());
         evbus_free(bus);
         return 1;
     }
     int failed = work(bus, argv + 1);
-    evbus_close(bus, 1000); /* the last answer is sent */
+    if (evbus_close(bus, 5000) < 0) { /* sends the last reply */
+        fprintf(stderr, "%s\n", evbus_last_error());
+        failed = 1;
+    }
     evbus_free(bus);
     return failed;
 }

@@ -43,6 +43,17 @@ static int on_batch(evbus_sub *sub, evbus_event *batch, void *user)
     return 0;
 }
 
+static evbus *open_bus(void)
+{
+    evbus_config *config = evbus_config_new();
+    int failed = evbus_config_set(config, "log.stderr", "yes") < 0 ||
+                 evbus_config_set(config, "correlation.inherit", "yes") < 0 ||
+                 evbus_config_load_env(config, NULL) < 0;
+    evbus *bus = failed ? NULL : evbus_open(config);
+    evbus_config_free(config);
+    return bus;
+}
+
 int main(void)
 {
     static const char *const requests[][2] = {{"alice", "login"},
@@ -50,8 +61,7 @@ int main(void)
                                               {"alice", "song.play"},
                                               {"alice", "song.stop"},
                                               {"bob", "logout"}};
-    evbus_config *config = evbus_config_new();
-    evbus *bus = evbus_config_load_env(config, NULL) == 0 ? evbus_open(config) : NULL;
+    evbus *bus = open_bus();
     evbus_sub *sub =
         bus ? evbus_subscribe(bus, "analytics.events.batch", NULL, on_batch, NULL) : NULL;
     int rc = sub ? 0 : 1;
@@ -63,6 +73,5 @@ int main(void)
     }
     evbus_unsubscribe(sub);
     evbus_free(bus);
-    evbus_config_free(config);
     return rc;
 }

@@ -126,9 +126,10 @@ static int on_refill(evbus_sub *sub, evbus_event *event, void *bus)
 static evbus *open_bus(void)
 {
     evbus_config *config = evbus_config_new();
-    bool loaded = evbus_config_set(config, "log.stderr", "yes") == 0 &&
-                  evbus_config_load_env(config, NULL) == 0;
-    evbus *bus = loaded ? evbus_open(config) : NULL;
+    int failed = evbus_config_set(config, "log.stderr", "yes") < 0 ||
+                 evbus_config_set(config, "correlation.inherit", "yes") < 0 ||
+                 evbus_config_load_env(config, NULL) < 0;
+    evbus *bus = failed ? NULL : evbus_open(config);
     evbus_config_free(config);
     return bus;
 }
@@ -154,9 +155,9 @@ int main(void)
             failed = publish(bus, "config.template.invalidated", id) < 0;
         else if (sscanf(line, "get %63s", id) == 1)
             printf("%s: %s\n", id, get(bus, id).text);
+    failed = failed || evbus_close(bus, 5000) < 0;
     if (failed)
         fprintf(stderr, "%s\n", evbus_last_error());
-    evbus_close(bus, 5000);
     for (size_t i = 0; i < sizeof subs / sizeof subs[0]; i++)
         evbus_unsubscribe(subs[i]);
     evbus_free(bus);

@@ -46,25 +46,34 @@ static int publish_ticks(evbus *bus, long count)
     return rc < 0 ? rc : evbus_flush(bus, 10000); /* until Redis has acknowledged all */
 }
 
+static evbus *open_bus(void)
+{
+    evbus_config *config = evbus_config_new();
+    int failed = evbus_config_set(config, "log.stderr", "yes") < 0 ||
+                 evbus_config_set(config, "correlation.inherit", "yes") < 0 ||
+                 evbus_config_load_env(config, NULL) < 0;
+    evbus *bus = failed ? NULL : evbus_open(config);
+    evbus_config_free(config);
+    return bus;
+}
+
 int main(int argc, char **argv)
 {
     long last = 0, count = argc > 1 ? strtol(argv[1], NULL, 10) : 600;
-    evbus_config *config = evbus_config_new();
     setvbuf(stdout, NULL, _IOLBF, 0);
-    evbus *bus = evbus_config_load_env(config, NULL) == 0 ? evbus_open(config) : NULL;
+    evbus *bus = open_bus();
     evbus_sub *subs[] = {evbus_subscribe(bus, "evbus.mode", NULL, on_news, NULL),
                          evbus_subscribe(bus, "evbus.gap", NULL, on_news, NULL),
                          evbus_subscribe(bus, "demo.tick", "echo=no", on_tick, &last)};
     int rc = subs[0] && subs[1] && subs[2] ? publish_ticks(bus, count) : -1;
+    rc = rc < 0 ? rc : evbus_close(bus, 5000);
     if (rc < 0)
         fprintf(stderr, "%s\n", evbus_last_error());
     else
         printf("published %ld, acknowledged %lld, failovers %lld\n", count,
                (long long)evbus_stat(bus, "acked"), (long long)evbus_stat(bus, "failovers"));
-    evbus_close(bus, 1000);
     for (size_t i = 0; i < sizeof subs / sizeof subs[0]; i++)
         evbus_unsubscribe(subs[i]);
     evbus_free(bus);
-    evbus_config_free(config);
     return rc < 0;
 }

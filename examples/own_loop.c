@@ -13,7 +13,7 @@ struct app {
     evbus *bus;
     evbus_sub *sub;
     struct event *timer;
-    int ticks;
+    int ticks, failed;
 };
 
 static int on_tick(evbus_sub *sub, evbus_event *event, void *user)
@@ -23,10 +23,18 @@ static int on_tick(evbus_sub *sub, evbus_event *event, void *user)
     return 0;
 }
 
+static void fail(struct app *app)
+{
+    fprintf(stderr, "%s\n", evbus_last_error());
+    app->failed = 1;
+    event_base_loopbreak(app->base);
+}
+
 static void on_closed(int result, void *user)
 {
     struct app *app = user;
     printf("closed: %s\n", evbus_strerror(result));
+    app->failed = result < 0;
     event_base_loopbreak(app->base);
 }
 
@@ -37,19 +45,31 @@ static void on_timer(evutil_socket_t fd, short what, void *user)
     (void)fd, (void)what;
     if (app->ticks == TICKS) {
         event_del(app->timer);
-        evbus_close_async(app->bus, 1000, on_closed,
-                          app); /* evbus_close() would wait for this loop */
+        /* evbus_close() would wait for this loop. */
+        if (evbus_close_async(app->bus, 1000, on_closed, app) < 0)
+            fail(app);
         return;
     }
     snprintf(json, sizeof json, "{\"n\":%d}", ++app->ticks);
-    evbus_publish(app->bus, "clock.tick", json);
+    if (evbus_publish(app->bus, "clock.tick", json) < 0)
+        fail(app);
+}
+
+static evbus *open_bus(struct event_base *base)
+{
+    evbus_config *config = evbus_config_new();
+    int failed = evbus_config_set(config, "log.stderr", "yes") < 0 ||
+                 evbus_config_set(config, "correlation.inherit", "yes") < 0;
+    evbus *bus = failed ? NULL : evbus_open_on(base, config);
+    evbus_config_free(config);
+    return bus;
 }
 
 int main(void)
 {
     struct timeval period = {.tv_usec = 50000};
     struct app app = {.base = event_base_new()};
-    app.bus = evbus_open_on(app.base, NULL);
+    app.bus = open_bus(app.base);
     app.sub = evbus_subscribe(app.bus, "clock.>", NULL, on_tick, NULL);
     app.timer = event_new(app.base, -1, EV_PERSIST, on_timer, &app);
     if (!app.sub || !app.timer) {
@@ -62,5 +82,5 @@ int main(void)
     evbus_free(app.bus);
     event_free(app.timer);
     event_base_free(app.base);
-    return 0;
+    return app.failed;
 }

@@ -68,21 +68,30 @@ static void serve(evbus *bus, evbus_queue *queue)
     }
 }
 
-int main(void)
+static evbus *open_bus(void)
 {
     evbus_config *config = evbus_config_new();
-    evbus *bus = evbus_config_load_env(config, NULL) == 0 ? evbus_open(config) : NULL;
+    int failed = evbus_config_set(config, "log.stderr", "yes") < 0 ||
+                 evbus_config_set(config, "correlation.inherit", "yes") < 0 ||
+                 evbus_config_load_env(config, NULL) < 0;
+    evbus *bus = failed ? NULL : evbus_open(config);
+    evbus_config_free(config);
+    return bus;
+}
+
+int main(void)
+{
+    evbus *bus = open_bus();
     evbus_queue *queue = evbus_queue_open(bus, "size=10000 full=drop-oldest");
     evbus_sub *sub = evbus_queue_subscribe(queue, ">", NULL, 0);
-    int rc = sub ? 0 : 1;
     if (sub)
         serve(bus, queue);
-    if (!sub || evbus_flush(bus, 2000) < 0) /* no bus, or not all that was accepted got to Redis */
+    int rc = !sub || evbus_flush(bus, 2000) < 0; /* fails unless Redis has all events */
+    if (rc)
         fprintf(stderr, "%s\n", evbus_last_error());
     print_waiting(queue);
     evbus_unsubscribe(sub);
     evbus_queue_free(queue);
     evbus_free(bus);
-    evbus_config_free(config);
     return rc;
 }

@@ -332,9 +332,9 @@ static pid_t start(const struct role *role, const char *name)
     if (pid != 0)
         return pid;
     evbus_config *config = evbus_config_new();
-    evbus_config_set(config, "bus.name", name);
-    evbus_config_set(config, "reconnect.backoff.max", "100ms"); /* what is late is late by this */
-    if (evbus_config_set(config, "redis.path", demo.socket) != 0)
+    if (evbus_config_set(config, "bus.name", name) != 0 ||
+        evbus_config_set(config, "reconnect.backoff.max", "100ms") != 0 ||
+        evbus_config_set(config, "redis.path", demo.socket) != 0)
         fprintf(stderr, "%s\n", evbus_last_error());
     else
         exit(role->run(config));
@@ -437,8 +437,9 @@ static int serve(const struct role *role, const char *path)
 {
     evbus_config *config = evbus_config_new();
     int status = 1;
-    evbus_config_set(config, "log.stderr", "yes");
-    if (evbus_config_load_env(config, role->prefix) != 0)
+    if (evbus_config_set(config, "log.stderr", "yes") != 0 ||
+        evbus_config_set(config, "correlation.inherit", "yes") != 0 ||
+        evbus_config_load_env(config, role->prefix) != 0)
         fprintf(stderr, "%s\n", evbus_last_error());
     else if (open_database(path))
         status = role->run(config);

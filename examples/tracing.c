@@ -82,11 +82,8 @@ static void on_step(int step, evbus_event *event, int result, void *user)
 
 static int on_order(evbus_sub *sub, evbus_event *order, void *bus)
 {
-    evbus_event *invoice = evbus_event_new("invoice.created");
-    (void)sub;
-    evbus_event_set_cause(invoice, order); /* the correlation id, and the trace */
-    int rc = evbus_publish_event(bus, invoice, 0);
-    evbus_event_unref(invoice);
+    (void)sub, (void)order;
+    int rc = evbus_publish(bus, "invoice.created", NULL); /* inherits the order's correlation id */
     return rc < 0 ? rc : 0;
 }
 
@@ -96,17 +93,29 @@ static int on_invoice(evbus_sub *sub, evbus_event *invoice, void *user)
     return 0;
 }
 
+static evbus *open_bus(void)
+{
+    evbus_config *config = evbus_config_new();
+    int failed = evbus_config_set(config, "log.stderr", "yes") < 0 ||
+                 evbus_config_set(config, "correlation.inherit", "yes") < 0;
+    evbus *bus = failed ? NULL : evbus_open(config);
+    evbus_config_free(config);
+    return bus;
+}
+
 int main(void)
 {
-    evbus *bus = evbus_open(NULL);
+    evbus *bus = open_bus();
     if (evbus_set_trace(bus, on_step, NULL) < 0) {
         fprintf(stderr, "%s\n", evbus_last_error());
         return 1;
     }
     evbus_sub *orders = evbus_subscribe(bus, "order.paid", "deliver=inline", on_order, bus);
     evbus_sub *invoices = evbus_subscribe(bus, "invoice.*", "deliver=inline", on_invoice, NULL);
-    int rc = evbus_publish(bus, "order.paid", "{\"id\":7}");
-    evbus_close(bus, 1000);
+    int rc = orders && invoices ? evbus_publish(bus, "order.paid", "{\"id\":7}") : -1;
+    rc = rc < 0 ? rc : evbus_close(bus, 5000);
+    if (rc < 0)
+        fprintf(stderr, "%s\n", evbus_last_error());
     evbus_unsubscribe(orders);
     evbus_unsubscribe(invoices);
     evbus_free(bus);

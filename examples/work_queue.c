@@ -59,7 +59,7 @@ static int work(evbus *bus)
         sigaddset(&ends, SIGTERM);
         sigaddset(&ends, SIGINT);
         sigwait(&ends, &number);
-        evbus_close(bus, 10000); /* what it has not begun goes to the others at once */
+        rc = evbus_close(bus, 10000); /* hands unstarted jobs to the other workers */
     }
     evbus_unsubscribe(jobs);
     evbus_unsubscribe(letters);
@@ -77,6 +77,17 @@ static int submit(evbus *bus, int count)
     return rc < 0 ? rc : evbus_flush(bus, 10000);
 }
 
+static evbus *open_bus(void)
+{
+    evbus_config *config = evbus_config_new();
+    int failed = evbus_config_set(config, "log.stderr", "yes") < 0 ||
+                 evbus_config_set(config, "correlation.inherit", "yes") < 0 ||
+                 evbus_config_load_env(config, NULL) < 0;
+    evbus *bus = failed ? NULL : evbus_open(config);
+    evbus_config_free(config);
+    return bus;
+}
+
 int main(int argc, char **argv)
 {
     sigset_t ends;
@@ -84,8 +95,7 @@ int main(int argc, char **argv)
     sigaddset(&ends, SIGTERM);
     sigaddset(&ends, SIGINT);
     sigprocmask(SIG_BLOCK, &ends, NULL); /* work() waits for them */
-    evbus_config *config = evbus_config_new();
-    evbus *bus = evbus_config_load_env(config, NULL) == 0 ? evbus_open(config) : NULL;
+    evbus *bus = open_bus();
     int rc = bus ? 0 : -1;
     if (rc == 0 && argc > 1 && !strcmp(argv[1], "work")) {
         crash_at = argc > 2 ? 3 : 0;
@@ -96,6 +106,5 @@ int main(int argc, char **argv)
     if (rc < 0)
         fprintf(stderr, "%s\n", evbus_last_error());
     evbus_free(bus);
-    evbus_config_free(config);
     return rc < 0;
 }

@@ -33,6 +33,7 @@ services:
       EVBUS_REDIS_HOST: redis
       EVBUS_REDIS_USERNAME: app
       EVBUS_REDIS_PASSWORD_FILE: /run/secrets/redis-password
+      EVBUS_CORRELATION_INHERIT: "yes" # events that a handler publishes keep the correlation id
       EVBUS_LOG_STDERR: "yes" # outages, dropped events and failing handlers
       # Only the containers of this file reach the port: it is not published.
       EVBUS_HTTP_LISTEN: 0.0.0.0:9101

@@ -42,6 +42,7 @@ spec:
             - {name: EVBUS_REDIS_USERNAME, value: app}
             # The bus reads the file for each connection, so a new password needs no restart.
             - {name: EVBUS_REDIS_PASSWORD_FILE, value: /run/secrets/evbus/redis-password}
+            - {name: EVBUS_CORRELATION_INHERIT, value: "yes"} # events that a handler publishes keep the correlation id
             - {name: EVBUS_LOG_STDERR, value: "yes"} # outages, dropped events and failing handlers
             - {name: EVBUS_HTTP_LISTEN, value: "0.0.0.0:9101"}
           ports:

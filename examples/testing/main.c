@@ -12,8 +12,10 @@ int main(void)
     sigaddset(&ends, SIGINT);
     sigprocmask(SIG_BLOCK, &ends, NULL); /* before the bus starts its thread */
     evbus_config *config = evbus_config_new();
-    struct reminders *reminders =
-        evbus_config_load_env(config, NULL) == 0 ? reminders_open(config) : NULL;
+    int failed = evbus_config_set(config, "log.stderr", "yes") < 0 ||
+                 evbus_config_set(config, "correlation.inherit", "yes") < 0 ||
+                 evbus_config_load_env(config, NULL) < 0;
+    struct reminders *reminders = failed ? NULL : reminders_open(config);
     evbus_config_free(config);
     if (!reminders) {
         fprintf(stderr, "%s\n", evbus_last_error());

@@ -23,10 +23,10 @@ static int on_filled(evbus_sub *sub, evbus_event *event, void *user)
     size_t length;
     const char *data = evbus_event_data(event, &length);
     (void)sub;
-    evbus_event_set_id(reminder, evbus_event_field(event, "basket"));
-    evbus_event_set_json(reminder, data, length);
-    evbus_event_set_delay(reminder, HOUR_MS);
-    int sent = evbus_publish_event(reminders->bus, reminder, 0);
+    int sent = evbus_event_set_id(reminder, evbus_event_field(event, "basket"));
+    sent = sent < 0 ? sent : evbus_event_set_json(reminder, data, length);
+    sent = sent < 0 ? sent : evbus_event_set_delay(reminder, HOUR_MS);
+    sent = sent < 0 ? sent : evbus_publish_event(reminders->bus, reminder, 0);
     evbus_event_unref(reminder);
     return sent < 0 ? sent : 0; /* failed: the group gets the event again */
 }

@@ -221,7 +221,7 @@ run() { # run FOLDER WANTED [VARIABLE=VALUE]
     env -i PATH="$PATH" TMPDIR="$tmp" ${ASAN_OPTIONS+ASAN_OPTIONS="$ASAN_OPTIONS"} \
         ${TSAN_OPTIONS+TSAN_OPTIONS="$TSAN_OPTIONS"} "${@:3}" \
         timeout --kill-after=5 "$limit" "$1/program" >"$1/out" 2>"$1/err" </dev/null || status=$?
-    if [ "$status" != 0 ] || [ -s "$1/err" ]; then
+    if [ "$status" != 0 ] || grep -qvE '^[0-9T:.-]+Z warning ' "$1/err"; then # a program may turn its log on
         echo "${3-without Redis}: exit $status" && head -n 40 "$1/err"
     fi
     compare "$1/$2" "$1/out"
@@ -311,7 +311,7 @@ check 'links of the guides lead somewhere' links_exist
 check 'the roff form of the guides is up to date' man/roff.sh --check
 check 'pages have their sections' sections_there
 
-mapfile -t with_programs < <(ls man/*.3; grep -l '^#include <evbus' man/*.7.md)
+mapfile -t with_programs < <(ls man/*.3; grep -l '^#include <evbus' man/evbus_*.7.md) # not the tutorial
 start_redis
 check 'a redis-server for the examples' redis-cli -s "$tmp/redis" ping
 try_all
