@@ -21,14 +21,15 @@ SRC := $(addprefix lib/base/, platform.c platform_fd.c ascii.c err.c alloc.c poo
 	$(addprefix lib/redis/shard/, heart.c shard_cluster.c shard_server.c shard.c shard_pump.c access.c) \
 	$(addprefix lib/redis/side/, blocking.c master_link.c key_router.c) \
 	$(addprefix lib/bus/, partition.c bus.c backpressure.c operation.c sub_options.c feature.c drops.c flow_control.c interest.c deliver.c publish.c receive.c recover.c tell.c \
-		started.c health.c subscribe.c report.c metrics_text.c connect.c flush.c close.c restore_outbox.c open.c default.c) \
+		started.c watchdog.c health.c subscribe.c report.c metrics_text.c connect.c flush.c close.c \
+		restore_outbox.c open.c default.c) \
 	$(addprefix lib/features/, features.c poll.c) \
 	$(addprefix lib/features/dropped/, drop_record.c drop_gap.c) \
 	$(addprefix lib/features/claim/, key_lease.c key_lease_route.c claim_state.c claim_event.c claim_sub.c claim_key.c claim.c) \
 	$(addprefix lib/features/batch/, batch_join.c batch.c) \
 	$(addprefix lib/features/replay/, progress.c replay_last.c bookmark.c start.c replay_state.c \
 		replay_resumable.c replay.c) \
-	$(addprefix lib/features/lease/, name_lease.c durable.c lease.c leader.c) \
+	$(addprefix lib/features/lease/, name_lease.c hand_over.c durable.c lease.c leader.c) \
 	$(addprefix lib/features/request/, request.c reply.c) \
 	$(addprefix lib/features/query/, query.c history.c) \
 	$(addprefix lib/features/group/, group_stream.c group_batch.c group_dead_store.c \

@@ -36,7 +36,7 @@ struct evb_closing { /* the progress of close.c; loop only */
     struct evb_timer timer;
     bool paused;                        /* a step waits for `timer`, or for evb_bus_close_again() */
     int pause_ms;                       /* before the step is tried again */
-    int flushes;                        /* started, and without their result */
+    unsigned flushes, flushed;          /* started; finished, which they do in order */
     uint64_t ping[EVB_PARTITIONS_MOST]; /* the PING that it waits for in each; 0: none */
     unsigned admitted;                  /* the bus's count when the last flush started */
     unsigned operations;                /* of the bus's `flights`, at the last check */
@@ -65,6 +65,7 @@ struct evbus {
 
     /* atomic, of closing */
     atomic_uint admitted;               /* calls that were admitted since it began */
+    _Atomic int64_t closing_since_ms;   /* monotonic */
     atomic_bool consumers_refused;      /* the wait for queue consumers is over */
     _Atomic int64_t flights_until_ms;   /* monotonic: the end of the wait for `flights` */
     struct evb_flights flights;         /* of subscriptions with ack=explicit */
@@ -133,6 +134,7 @@ struct evbus {
     struct evb_closing closing;
     int64_t untold_from_us, untold_to_us; /* gaps for which there was no memory; 0: none */
     bool warned_of_eviction;
+    int64_t watch_at_ms;     /* monotonic: when evb_bus_watch() is due; 0: never called */
     struct evb_job exit_job; /* of evb_bus_exit() */
     int64_t complained_ms;   /* when the last bad frame was logged */
     int64_t complaints;      /* since then */

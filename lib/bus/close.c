@@ -7,7 +7,8 @@
  *   SEALED     every call is refused; a flush of what that work published; phase SETTLE
  *   finish()   phase FAIL, Redis is left, every subscription ends, CLOSED, phase DROP
  * Leases are released after the second flush, so that what the next holder publishes follows what
- * this one did. evbus_free() begins with finish().
+ * this one did. If DRAINING takes long, a holder that has finished hands over earlier, after a
+ * flush of its own. evbus_free() begins with finish().
  */
 #include "bus/close.h"
 #include "base/alloc.h"
@@ -31,8 +32,9 @@
 /* A worker's handler may have begun to wait for the loop just before that came to its end. */
 enum { REST_MS = 10 };
 enum { INPUTS_MS = 2000 };
-enum { EXIT_MS = 500 }; /* for the loop to report what the end of the process drops */
-enum { LOOK_MS = 20 };  /* the longest pause between two checks of a step */
+enum { HAND_OVER_MS = 1000 }; /* a shorter close releases all leases together */
+enum { EXIT_MS = 500 };       /* for the loop to report what the end of the process drops */
+enum { LOOK_MS = 20 };        /* the longest pause between two checks of a step */
 /* The wait for queue consumers: with a timeout of -1; with 0, where the caller's limit is unknown;
  * and the part of any other timeout that is left for the later steps. */
 enum { UNLIMITED_MS = 30000, UNKNOWN_MS = 3000, RESERVE_MS = 1000 };
@@ -133,14 +135,14 @@ static void on_flushed(int result, void *user)
 {
     struct evbus *bus = user;
     (void)result;
-    bus->closing.flushes--;
+    bus->closing.flushed++;
     evb_bus_close_again(bus);
 }
 
 /* With outbox.file, what an unreachable Redis cannot take is left to the next process. */
 static bool is_flushed(struct evbus *bus)
 {
-    return bus->closing.flushes == 0 ||
+    return bus->closing.flushed == bus->closing.flushes ||
            (bus->spool && atomic_load(&bus->mode) == EVBUS_MODE_DEGRADED);
 }
 
@@ -153,6 +155,13 @@ static bool start_flush(struct evbus *bus)
     bus->closing.admitted = admitted;
     bus->closing.flushes += evb_flush(bus, on_flushed, bus) == 0;
     return true;
+}
+
+bool evb_bus_close_flush(struct evbus *bus, unsigned *flush)
+{
+    if (!*flush && evb_flush(bus, on_flushed, bus) == 0)
+        *flush = ++bus->closing.flushes;
+    return *flush && bus->closing.flushed >= *flush;
 }
 
 /* Do subscriptions without a saved position receive this bus's own events through Redis? */
@@ -293,6 +302,9 @@ static bool finish_work(struct evbus *bus)
     flights_are_idle(bus); /* features would wait for events that nobody takes */
     unsigned admitted = atomic_load(&bus->admitted);
     evb_hazard_barrier();
+    if (evb_clock_mono_ms() - atomic_load(&bus->closing_since_ms) >= HAND_OVER_MS)
+        EVB_FEATURES(hand_over, feature)
+            feature->hand_over(bus);
     return close_features(bus, EVB_CLOSE_CALLS) && has_no_publisher(bus) && !evb_hazard_held(bus) &&
            handlers_are_idle(bus) &&
            (atomic_load(&bus->consumers_refused) || !evb_queues_any(bus, wake_queue)) &&
@@ -430,6 +442,8 @@ static int close_with(struct evbus *bus, int timeout_ms, struct evb_caller *call
         evb_caller_attach(caller, &closer->op);
     if (evb_thread_known) /* it cannot wait for itself */
         evb_thread_forget_pulled(evb_thread_known, bus);
+    if (evb_bus_is_open(bus))
+        atomic_store(&bus->closing_since_ms, evb_clock_mono_ms());
     if (timeout_ms != 0 || evb_bus_is_open(bus)) {
         int64_t until_ms = evb_clock_mono_ms() + consumers_ms(timeout_ms);
         atomic_store(&bus->consumers_until_ms, until_ms);

@@ -67,6 +67,9 @@ struct evb_feature {
     /* False (only in CALLS and SETTLE): the feature is still busy. All close() hooks are called
      * again after a short pause, or as soon as a feature calls evb_bus_close_again(). */
     bool (*close)(struct evbus *bus, enum evb_close_phase phase);
+    /* Called repeatedly while the phase CALLS takes long: releases the leases of subscriptions that
+     * have finished. */
+    void (*hand_over)(struct evbus *bus);
     /* Any thread: writes a JSON value, which health shows under the feature's `name`. */
     void (*health)(const struct evbus *bus, struct evb_buf *out);
     const char *name;
@@ -101,5 +104,7 @@ void evb_features_free(struct evbus *bus);
 void evb_bus_progress(void *bus);
 /* Resumes closing. A feature whose close() returned false calls this when it is done. */
 void evb_bus_close_again(struct evbus *bus);
+/* For hand_over(): starts a flush if *flush is 0. True: that flush has finished. */
+bool evb_bus_close_flush(struct evbus *bus, unsigned *flush);
 
 #endif

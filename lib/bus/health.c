@@ -1,10 +1,12 @@
 /* health.c - decides whether a bus is healthy. Any thread. */
 #include "bus/health.h"
+#include "base/clock.h"
 #include "bus/interest.h"
+#include "bus/watchdog.h"
 #include <stdio.h>
 #include <string.h>
 
-enum { STALLED_MS = 5000 };
+enum { STALLED_MS = 5000, SAMPLE_MS = 1000, SAMPLE_COST_RATIO = 200, SAMPLE_MOST_MS = 10000 };
 
 static bool is_channel_refused(const evbus_sub *sub)
 {
@@ -14,13 +16,14 @@ static bool is_channel_refused(const evbus_sub *sub)
     return refused;
 }
 
-/* Names the first subscription that cannot receive. */
+/* Names the first subscription that cannot receive or has stalled. The watchdog samples all. */
 static void find_sub_fault(const struct evbus *bus, char reason[EVB_REASON_TEXT])
 {
     struct evb_walk walk = evb_registry_walk(&bus->registry);
+    char why[EVB_REASON_TEXT];
     while (evb_walk_next(&walk))
-        if (!reason[0])
-            evb_sub_fault(walk.sub, reason);
+        if ((evb_sub_fault(walk.sub, why) != 0 || evb_watchdog_check(walk.sub, why)) && !reason[0])
+            snprintf(reason, EVB_REASON_TEXT, "%s", why);
     if (walk.failed)
         snprintf(reason, EVB_REASON_TEXT, "%s", evbus_strerror(EVBUS_ENOMEM));
 }
@@ -102,6 +105,17 @@ const char *evb_bus_health(const struct evbus *bus, char reason[EVB_REASON_TEXT]
         find_sub_fault(bus, reason);
     }
     return !reason[0] ? "healthy" : evbus_ready(bus) ? "degraded" : "unhealthy";
+}
+
+/* A bus with very many subscriptions samples them less often. */
+void evb_bus_watch(struct evbus *bus)
+{
+    char reason[EVB_REASON_TEXT] = "";
+    int64_t began_ms = evb_clock_mono_ms();
+    if (bus->watch_at_ms && atomic_load(&bus->state) != EVB_BUS_CLOSED)
+        find_sub_fault(bus, reason);
+    int64_t ms = SAMPLE_MS + (evb_clock_mono_ms() - began_ms) * SAMPLE_COST_RATIO;
+    bus->watch_at_ms = began_ms + (ms < SAMPLE_MOST_MS ? ms : SAMPLE_MOST_MS);
 }
 
 int evb_bus_refusal(const struct evbus *bus, char why[EVB_FAULT_TEXT])

@@ -9,6 +9,8 @@
 int evb_sub_fault(evbus_sub *sub, char why[EVB_REASON_TEXT]);
 /* "healthy", "degraded" or "unhealthy". `reason` is "" if and only if the bus is healthy. */
 const char *evb_bus_health(const struct evbus *bus, char reason[EVB_REASON_TEXT]);
+/* Lets the watchdog sample all subscriptions, and sets `watch_at_ms`. Loop only. */
+void evb_bus_watch(struct evbus *bus);
 /* An error, with its message in `why`, if a connected Redis is full or refuses a command that the
  * bus retries. Otherwise 0, and `why` is "". */
 int evb_bus_refusal(const struct evbus *bus, char why[EVB_FAULT_TEXT]);

@@ -15,6 +15,7 @@
 #include "bus/drops.h"
 #include "bus/feature.h"
 #include "bus/flow_control.h"
+#include "bus/health.h"
 #include "bus/interest.h"
 #include "bus/metrics_text.h"
 #include "bus/operation.h"
@@ -210,6 +211,8 @@ static bool on_idle(void *user)
     struct evbus *bus = user;
     evb_interest_retry(bus);
     evb_recover_retry(bus);
+    if (atomic_load_explicit(&bus->loop.begun_ms, memory_order_relaxed) > bus->watch_at_ms)
+        evb_bus_watch(bus);
     bool wrote = false;
     if (!bus->wants_redis)
         return false;

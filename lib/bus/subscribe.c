@@ -154,6 +154,7 @@ static int attach_features(evbus_sub *sub, const struct evb_sub_options *options
         rc = evb_sub_make_extra(sub);
     if (rc != 0)
         return rc;
+    sub->extra->timeout_ms = options->timeout_ms;
     EVB_FEATURES(attach, feature) {
         rc = feature->attach(sub, options, pattern);
         if (rc != 0)

@@ -97,6 +97,49 @@ bool evb_queue_is_busy(evbus_queue *queue)
     return busy;
 }
 
+/* ---- load; the static functions need the lock ---- */
+
+/* Programs need not take system events. The search is bounded, because it delays publishers. */
+static bool is_near_head(const evbus_queue *queue, const evbus_sub *sub)
+{
+    enum { CHUNKS = 8 };
+    const struct evb_chunk *chunk = queue->fifo.oldest;
+    for (int n = 0; chunk && n < CHUNKS; chunk = chunk->next, n++)
+        for (uint32_t i = chunk->first; i < chunk->end; i++) {
+            const struct evb_text *type = &chunk->items[i].event->type;
+            if (chunk->items[i].sub == sub && !evb_type_is_system(type->ptr, type->length))
+                return true;
+        }
+    return false;
+}
+
+static bool is_free_consumer(const evbus_queue *queue, const struct evb_thread *thread)
+{
+    if (evb_queue_is_pending(queue->in_hand, NULL, thread))
+        return false;
+    for (int i = 0; i < EVB_PULLED_SLOTS; i++)
+        if (atomic_load(&thread->pulled[i].queue) == queue)
+            return !atomic_load(&thread->pulled[i].polled) || thread == queue->poller;
+    return false;
+}
+
+/* With full=drop-*, a plain subscription's queue may be a buffer that is seldom read. */
+struct evb_load evb_queue_load(evbus_queue *queue, const evbus_sub *sub)
+{
+    struct evb_load load = {0};
+    if (queue->consumer.notify || (sub->may_drop && sub->source == EVB_SOURCE_BUS))
+        return load;
+    pthread_mutex_lock(&queue->lock);
+    load.backlog = is_near_head(queue, sub) ? queue->fifo.count : 0;
+    load.is_running = evb_queue_is_pending(queue->in_hand, sub, NULL);
+    load.is_saturated = load.is_running;
+    for (const struct evb_thread *thread = evb_thread_first(); thread && load.is_saturated;
+         thread = thread->next)
+        load.is_saturated = !is_free_consumer(queue, thread);
+    pthread_mutex_unlock(&queue->lock);
+    return load;
+}
+
 /* ---- answers ---- */
 
 /* Up to `max`, as items without a subscription. Lock held. */

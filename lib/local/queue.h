@@ -99,6 +99,9 @@ void evb_queue_clear(evbus_queue *queue); /* drops what waits, and what still co
 /* Whether a consumer holds an event that it took, or is expected to come back for what is left to
  * take or to acknowledge. Call it repeatedly: one that stays away is given up. */
 bool evb_queue_is_busy(evbus_queue *queue);
+/* The load of one of its subscriptions. The backlog is the queue's, if the subscription has an
+ * event near its head. */
+struct evb_load evb_queue_load(evbus_queue *queue, const evbus_sub *sub);
 /* If the next pull would acknowledge an event, makes the descriptor readable once. */
 void evb_queue_wake(evbus_queue *queue);
 /* Any thread: takes the event's reference. */

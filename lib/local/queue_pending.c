@@ -94,3 +94,12 @@ void evb_queue_remember(struct evb_pending_list list, evbus_sub *sub, evbus_even
     *list.first = one;
     pthread_mutex_unlock(list.lock);
 }
+
+bool evb_queue_is_pending(const struct evb_in_hand *first, const evbus_sub *sub,
+                          const struct evb_thread *thread)
+{
+    for (const struct evb_in_hand *one = first; one; one = one->next)
+        if (one->sub == sub || one->thread == thread)
+            return true;
+    return false;
+}

@@ -13,5 +13,8 @@ void evb_queue_settle(struct evb_pending_list list, const struct evb_thread *thr
 /* Adds a pulled event. Without memory, the event counts as not handled. */
 void evb_queue_remember(struct evb_pending_list list, evbus_sub *sub, evbus_event *event,
                         const struct evb_thread *thread);
+/* Whether the list has an event of this subscription or of this thread. Needs the list's lock. */
+bool evb_queue_is_pending(const struct evb_in_hand *first, const evbus_sub *sub,
+                          const struct evb_thread *thread);
 
 #endif

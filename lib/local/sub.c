@@ -88,6 +88,7 @@ void evb_sub_unref(evbus_sub *sub)
     evb_fill_unmark(sub->is_full, sub->metrics);
     evb_lanes_free(sub->lanes);
     evb_free(sub->slow);
+    evb_free(sub->watch);
     evb_free(sub->limit);
     pthread_mutex_destroy(&sub->lock);
     if (sub->release)

@@ -55,6 +55,7 @@ enum evb_source {                 /* who brings what the bus's own reading of th
 struct evb_entry;
 struct evb_explicit;
 struct evb_stage;
+struct evb_watch;
 
 struct evb_sub_queue {                                                        /* queue.c's side */
     bool (*put)(evbus_queue *queue, struct evb_fifo_item item, unsigned how); /* false: no room */
@@ -91,6 +92,7 @@ struct evb_sub_extra { /* what only features need: most subscriptions have none 
     struct evb_explicit *explicit; /* owned; NULL: it has no ack=explicit */
     void (*ended)(evbus_sub *sub); /* with `explicit`: it has ended; no lock is held */
     struct evb_flow *flow;         /* owned; NULL: its events are no inputs */
+    int64_t timeout_ms;            /* the option timeout; 0: none */
     /* With a checkpoint: the event with this evb_seen_key() and this input (or NULL) is handled.
      * Any thread. Else NULL. */
     void (*handled)(evbus_sub *sub, uint64_t key, struct evb_input *input);
@@ -182,7 +184,14 @@ struct evbus_sub {
     bool takes_long; /* loop only: its handler did, when last more waited than a turn was for */
     struct evb_sub_backlog *backlog; /* owned; NULL: nothing has waited yet */
     struct evb_slow *slow;           /* owned; NULL: it has never dropped */
+    struct evb_watch *watch;         /* owned; NULL: the watchdog has never seen it busy */
     struct evb_sub_waiter *waiters;  /* borrowed: of evb_sub_wait() */
+};
+
+struct evb_load { /* what a subscription has to do at one moment */
+    int64_t backlog;
+    bool is_running;   /* an event has started and not finished */
+    bool is_saturated; /* and no further one could start */
 };
 
 /* The event whose handlers a thread is calling; on that thread's stack. */

@@ -10,6 +10,7 @@
 #include "bus/recover.h"
 #include "bus/subscribe.h"
 #include "features/features.h"
+#include "features/lease/hand_over.h"
 #include "features/lease/name_lease.h"
 #include "features/replay/replay.h"
 #include "redis/shard/access.h"
@@ -39,6 +40,7 @@ struct evb_durable {
     struct evb_timer timer;
     bool leaving;     /* the last word to Redis is under way */
     int asked;        /* questions without their answer, the last word included */
+    unsigned flush;   /* see evb_bus_close_flush() */
     int64_t sent_ms;  /* CLOCK_BOOTTIME: when it asked */
     int64_t until_ms; /* and what was granted lasts so long */
     enum evb_durable_state state;
@@ -76,10 +78,7 @@ static void enter(struct evb_durable *durable, enum evb_durable_state state, con
 
 static bool begin_call(struct evb_call *call)
 {
-    struct evb_durable *durable = durable_of(call->sub);
-    return !call->sub->extra->explicit ||
-           evb_progress_admit(durable->progress, evb_seen_key(call->event),
-                              !evb_bus_is_open(bus_of(durable)));
+    return evb_hand_over_admits(call->sub, call->event);
 }
 
 static void end_call(struct evb_call *call, const struct evb_result *result)
@@ -374,6 +373,17 @@ static bool close_all(struct evbus *bus, enum evb_close_phase phase)
     return phase != EVB_CLOSE_SETTLE || have_left(bus);
 }
 
+static void hand_over(struct evbus *bus)
+{
+    EVB_LIST_EACH(durables_of(bus), node) {
+        struct evb_durable *durable = evb_container(node, struct evb_durable, node);
+        if (!is_ready(durable) || !evb_hand_over_is_finished(durable->sub))
+            durable->flush = 0;
+        else if (evb_bus_close_flush(bus, &durable->flush))
+            leave(durable);
+    }
+}
+
 static int wait_ready(evbus_sub *sub, int timeout_ms)
 {
     struct evb_durable *durable = durable_of(sub);
@@ -414,6 +424,7 @@ const struct evb_feature evb_feature_durable = {.state = sizeof(struct evb_node)
                                                 .heartbeat = look,
                                                 .progress = look,
                                                 .close = close_all,
+                                                .hand_over = hand_over,
                                                 .attach = attach,
                                                 .wait = wait_ready,
                                                 .fault = fault,

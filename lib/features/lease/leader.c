@@ -14,6 +14,7 @@
 #include "base/err.h"
 #include "base/json_write.h"
 #include "bus/subscribe.h"
+#include "features/lease/hand_over.h"
 #include "features/lease/lease.h"
 #include "features/poll.h"
 #include "features/replay/replay.h"
@@ -47,6 +48,7 @@ struct evb_leader {
     _Atomic uint64_t term;           /* of what is given now; never 0 */
     atomic_bool torn;                /* one of this term was let go: so is all behind it */
     atomic_bool remembers;           /* `own` is there */
+    atomic_bool has_unstored;        /* it has handled an event that is not in the history */
 
     /* under own_lock (a leaf) */
     pthread_mutex_t own_lock;
@@ -144,10 +146,7 @@ static bool begin_in_term(struct evb_call *call)
         tear(sub);
         return not_leading(sub);
     }
-    if (sub->extra->explicit &&
-        !evb_progress_admit(leader->progress, key, !evb_bus_is_open(bus_of(leader))))
-        return false;
-    if (!evb_progress_begin(leader->progress, key))
+    if (!evb_hand_over_admits(sub, call->event) || !evb_progress_begin(leader->progress, key))
         return false;
     if (comes_first(leader, call->event))
         return true;
@@ -168,6 +167,8 @@ static bool begin_now(struct evb_call *call)
     const struct evb_lease *lease = atomic_load(&leader->lease);
     if (!lease || !may_begin(leader, lease))
         return not_leading(sub);
+    if (!evb_poll_is(call->event) && evb_bus_is_ready(bus_of(leader)))
+        atomic_store(&leader->has_unstored, true);
     call->view = view(atomic_load(&lease->fence), call->event);
     if (!call->view) {
         evb_drop_local(sub->metrics, EVB_DROP_NO_MEMORY, NULL, 1);
@@ -466,6 +467,29 @@ static void start(evbus_sub *sub)
         evb_sub_unref(sub);
 }
 
+/* Other handlers may still publish events that are not stored, which no successor could read. */
+static bool needs_lease(struct evb_lease *lease)
+{
+    EVB_LIST_EACH(&lease->members, node) {
+        struct evb_leader *leader = leader_of(evb_container(node, struct evb_lease_member, node));
+        if (!reads(leader) || atomic_load(&leader->has_unstored) ||
+            !evb_hand_over_is_finished(leader->member.sub))
+            return true;
+    }
+    return false;
+}
+
+static void hand_over(struct evbus *bus)
+{
+    EVB_LIST_EACH(evb_leases_of(bus), node) {
+        struct evb_lease *lease = evb_container(node, struct evb_lease, node);
+        if (!evb_lease_is_ready(lease) || (lease->holds && needs_lease(lease)))
+            lease->flush = 0;
+        else if (evb_bus_close_flush(bus, &lease->flush))
+            evb_lease_release(lease);
+    }
+}
+
 static int wait_ready(evbus_sub *sub, int timeout_ms)
 {
     struct evb_leader *leader = evb_leader_of(sub);
@@ -526,6 +550,7 @@ const struct evb_feature evb_feature_leader = {.name = "leader",
                                                .progress = look,
                                                .inbox = evb_lease_inbox,
                                                .close = evb_lease_close,
+                                               .hand_over = hand_over,
                                                .attach = attach,
                                                .start = start,
                                                .wait = wait_ready,

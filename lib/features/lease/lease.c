@@ -385,16 +385,20 @@ void evb_lease_joined(struct evb_lease *lease, struct evb_lease_member *member)
     lease_look_at(lease, lease->state == EVB_LEASE_LEADS);
 }
 
+void evb_lease_release(struct evb_lease *lease)
+{
+    lease->closing = true;
+    lease_leave(lease);
+}
+
 bool evb_lease_close(struct evbus *bus, enum evb_close_phase phase)
 {
     EVB_LIST_EACH(evb_leases_of(bus), node) {
         struct evb_lease *lease = evb_container(node, struct evb_lease, node);
-        if (phase == EVB_CLOSE_SETTLE) {
-            lease->closing = true;
-            lease_leave(lease);
-        } else if (phase == EVB_CLOSE_DROP) {
+        if (phase == EVB_CLOSE_SETTLE)
+            evb_lease_release(lease);
+        else if (phase == EVB_CLOSE_DROP)
             lease_let_go(lease);
-        }
     }
     return phase != EVB_CLOSE_SETTLE || evb_list_empty(evb_leases_of(bus));
 }

@@ -71,6 +71,7 @@ struct evb_lease {
     bool looks;                       /* after an outage: who held it before comes first */
     bool waited;                      /* whoever held what was flushed has ended */
     bool told;                        /* that it was gained, and not yet that it was lost */
+    unsigned flush;                   /* see evb_bus_close_flush() */
     int64_t sent_us;                  /* CLOCK_BOOTTIME: when the question went out */
     int64_t above;                    /* the highest number heard of */
     int64_t before_us;                /* Unix time: the holder before it was there; 0: not known */
@@ -111,6 +112,8 @@ void evb_lease_ready(struct evb_partition *part, int64_t away_us);
 #define EVB_LEASE_NOTICE "lease " /* begins what is told on the channels of who waits for one */
 /* Somebody left? False: that is no such notice. */
 bool evb_lease_inbox(struct evbus *bus, const struct evb_reply *payload);
+/* For closing: saves the checkpoints and gives up the lease for good. May free it. */
+void evb_lease_release(struct evb_lease *lease);
 /* For closing. SETTLE: no further handler starts, and leases are released; true: Redis has replied
  * or is unreachable. DROP: leases end without notifying Redis. */
 bool evb_lease_close(struct evbus *bus, enum evb_close_phase phase);

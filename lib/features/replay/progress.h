@@ -93,7 +93,7 @@ struct evb_progress {
     struct evb_node unplaced;     /* pending events without a position */
     struct evb_position frontier; /* events up to here are delivered or skipped */
     struct evb_position admitted; /* of the newest event that evb_progress_admit() has accepted */
-    bool closing;                 /* evb_progress_admit() was called on a closing bus */
+    bool closing;                 /* evb_progress_admit() was called with `closing` */
     bool moved;                   /* a completion has moved the checkpoint since it was read */
 };
 
@@ -163,7 +163,7 @@ enum evb_taken evb_progress_offer(struct evb_progress *progress, evbus_event *ev
                                   bool (*deliver)(evbus_event *event, void *user), void *user);
 /* The entry that was read at this position is not for the subscription. */
 void evb_progress_skip(struct evb_progress *progress, struct evb_position at);
-/* With ack=explicit: whether the event with this evb_seen_key() may start. Once the bus is closing,
+/* Whether the event with this evb_seen_key() may start. After a call with `closing`,
  * the backlog stays in Redis, except for events before one that has started: the next process would
  * repeat that one. Any thread. */
 bool evb_progress_admit(struct evb_progress *progress, uint64_t key, bool closing);

@@ -34,6 +34,7 @@ struct evb_replay {
     struct evb_reader reader;
     int64_t size, size_most; /* fixed after init: the backlog's limit, and how far it may grow */
     int64_t unstarted;       /* the backlog's length when the page size was last adapted */
+    _Atomic int64_t started_closing; /* any thread: events started since the bus began to close */
     /* Shared by the subscription's replays, and owned by the first. NULL: not resumable. */
     struct evb_bookmark *bookmark;
     struct evb_last *latest;     /* owned; fixed after init; NULL: not from=last */

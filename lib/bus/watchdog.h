@@ -1,0 +1,23 @@
+/*
+ * watchdog.h - finds subscriptions that have stalled or are far behind, and logs them. It compares
+ * samples of their counters, so a delivery costs nothing. Health checks take the samples, and so
+ * does the loop when it is awake anyway; a health check works even while a handler blocks the loop.
+ * Any thread.
+ */
+#ifndef EVB_WATCHDOG_H
+#define EVB_WATCHDOG_H
+#include "bus/feature.h"
+
+struct evb_watch {     /* under its subscription's lock; times are monotonic */
+    int64_t finished;  /* events, at the last sample */
+    int64_t since_ms;  /* it has had work and finished none since then; 0: it has no work */
+    int64_t period_ms; /* when the measurement of its rate began; 0: its backlog is short */
+    int64_t period_finished;
+    bool warned_stalled, warned_behind;
+};
+
+/* Takes a sample. True, with `why` set: the subscription has had work and finished none for its
+ * timeout=, or else for EVB_WORKERS_HUNG_MS. */
+bool evb_watchdog_check(evbus_sub *sub, char why[EVB_REASON_TEXT]);
+
+#endif

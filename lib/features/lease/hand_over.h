@@ -1,0 +1,15 @@
+/*
+ * hand_over.h - decides what the subscription of a lease holder still does while its bus closes,
+ * and when it no longer needs the lease.
+ */
+#ifndef EVB_HAND_OVER_H
+#define EVB_HAND_OVER_H
+#include "bus/feature.h"
+
+/* Whether the handler may start this event. If not, the event stays in Redis for the next holder.
+ * Any thread. */
+bool evb_hand_over_admits(evbus_sub *sub, const evbus_event *event);
+/* The subscription has no backlog, no running handler and no follow-ups to wait for. Loop only. */
+bool evb_hand_over_is_finished(evbus_sub *sub);
+
+#endif

@@ -1,0 +1,331 @@
+/* it_backlog.c - handlers that slow down or hang: health, the log, and what other processes get. */
+#include "bus/watchdog.h"
+#include "harness/bus.h"
+#include "harness/suite.h"
+#include "harness/until.h"
+#include <limits.h>
+#include <pthread.h>
+#include <string.h>
+
+enum { SOON = 20000 };
+
+static struct server *server;
+static evbus *bus, *peer;
+static evbus_queue *queue;
+static pthread_t consumer;
+static atomic_int started, allowed, handled_by_peer, stall_warnings, behind_warnings;
+
+static void on_log(int level, const char *line, void *user)
+{
+    (void)user;
+    stall_warnings += level == EVBUS_LOG_WARNING && strstr(line, "has finished none");
+    behind_warnings += level == EVBUS_LOG_WARNING && strstr(line, "is far behind");
+}
+
+static void begin(void)
+{
+    server = server_start(NULL);
+    bus =
+        server_bus(server, "workers", "2", "redis.ping.interval", "100ms", "lease.ttl", "1h", NULL);
+    peer = server_bus(server, NULL);
+    evbus_set_log(bus, EVBUS_LOG_WARNING, on_log, NULL);
+    expect_connected(bus, SOON);
+    expect_connected(peer, SOON);
+}
+
+static void finish_closing(void)
+{
+    allowed = INT_MAX;
+    ck_assert_msg(evbus_close(bus, suite_patience(SOON)) == 0, "%s", evbus_last_error());
+}
+
+static void end(void)
+{
+    finish_closing();
+    if (queue) {
+        pthread_join(consumer, NULL);
+        evbus_queue_free(queue);
+    }
+    bus_end(bus);
+    bus_end(peer);
+    server_free(server);
+}
+
+/* The n-th call returns when `allowed` reaches n. */
+static int hang(evbus_sub *sub, evbus_event *event, void *user)
+{
+    (void)sub, (void)event, (void)user;
+    until_count(&allowed, ++started, 4 * SOON);
+    return 0;
+}
+
+static void *consume(void *acknowledges)
+{
+    for (evbus_event *event; evbus_queue_next(queue, -1, &event, NULL) == 1;) {
+        if (strcmp(evbus_event_type(event), "job") == 0)
+            hang(NULL, event, NULL);
+        if (acknowledges)
+            evbus_event_ack(event);
+        evbus_event_unref(event);
+    }
+    return NULL;
+}
+
+static evbus_sub *confirmed(evbus_sub *sub)
+{
+    ck_assert_msg(evbus_sub_wait(sub, suite_patience(SOON)) == 0, "%s", evbus_last_error());
+    return sub;
+}
+
+struct kind {
+    const char *options;
+    bool pulls;
+};
+
+static evbus_sub *subscribe(const struct kind *kind)
+{
+    if (!kind->pulls)
+        return confirmed(bus_subscribe(bus, "job", kind->options, hang, NULL));
+    queue = evbus_queue_open(bus, NULL);
+    ck_assert_int_eq(pthread_create(&consumer, NULL, consume, strstr(kind->options, "ack=")), 0);
+    return confirmed(evbus_queue_subscribe(queue, "job", kind->options, 0));
+}
+
+static void end_with(evbus_sub *sub)
+{
+    end();
+    if (queue)
+        evbus_unsubscribe(sub);
+}
+
+static void publish(const char *type, int count)
+{
+    for (int i = 0; i < count; i++)
+        bus_publish(peer, type, NULL);
+    ck_assert_int_eq(evbus_flush(peer, suite_patience(SOON)), 0);
+}
+
+/* ---- health ---- */
+
+/* Fifteen minutes pass for the watchdog alone. */
+static void age(evbus_sub *sub)
+{
+    pthread_mutex_lock(&sub->lock);
+    if (sub->watch && sub->watch->since_ms)
+        sub->watch->since_ms -= EVB_WORKERS_HUNG_MS + 1;
+    pthread_mutex_unlock(&sub->lock);
+}
+
+static bool is_stalled(void *user)
+{
+    evbus_sub *sub = user;
+    if (!sub->extra->timeout_ms)
+        age(sub);
+    char *report = evbus_health_json(bus);
+    bool found = strstr(report, "\"degraded\"") && strstr(report, "job has finished none");
+    evbus_string_free(report);
+    return found;
+}
+
+static const struct kind stalling[] = {
+    {"group=g timeout=50ms", false},
+    {"group=g timeout=50ms", true},
+    {"group=g timeout=50ms ack=call", true},
+    {"group=g timeout=50ms ack=explicit", true},
+    {"group=g deliver=workers", false},
+    {"", false},
+    {"", true},
+    {"deliver=workers", false},
+    {"durable=d", true},
+    {"leader=l ack=explicit", true},
+    {"claim=c deliver=workers", false},
+};
+
+START_TEST(stalled_subscription_degrades_health)
+{
+    begin();
+    evbus_sub *sub = subscribe(&stalling[_i]);
+    for (int i = 0; i < 3; i++)
+        ck_assert(!is_stalled(sub));
+    publish("job", 5);
+    expect_count(&started, 1, SOON);
+    if (sub->extra->timeout_ms && sub->queue)
+        expect_stat(bus, "failed", 1, SOON);
+    ck_assert(until(is_stalled, sub, SOON));
+    expect_count(&stall_warnings, 1, SOON);
+    ck_assert_int_eq(evbus_ready(bus), 1);
+    allowed = INT_MAX;
+    expect_stat(bus, "healthy", 1, SOON);
+    end_with(sub);
+}
+END_TEST
+
+START_TEST(one_finished_event_restores_health)
+{
+    begin();
+    evbus_sub *sub = subscribe(&(struct kind){"deliver=workers", false});
+    publish("job", 5);
+    ck_assert(until(is_stalled, sub, SOON));
+    allowed = 1;
+    expect_count(&started, 2, SOON);
+    ck_assert_int_eq(evbus_stat(bus, "healthy"), 1);
+    end();
+}
+END_TEST
+
+static int retry_in_an_hour(evbus_sub *sub, evbus_event *event, void *user)
+{
+    (void)sub, (void)user;
+    return evbus_event_fail(event, 3600000, "no database");
+}
+
+START_TEST(retry_delay_and_standby_are_not_work)
+{
+    begin();
+    confirmed(bus_subscribe(peer, "job", "leader=l", handle_count, &handled_by_peer));
+    evbus_sub *standby = subscribe(&(struct kind){"leader=l", false});
+    evbus_sub *member = confirmed(bus_subscribe(bus, "job", "group=g", retry_in_an_hour, NULL));
+    publish("job", 5);
+    expect_stat(bus, "failed", 5, SOON);
+    ck_assert_int_eq(evbus_flush(bus, suite_patience(SOON)), 0); /* the handler has returned */
+    for (int i = 0; i < 3; i++)
+        ck_assert(!is_stalled(standby) && !is_stalled(member));
+    end();
+}
+END_TEST
+
+START_TEST(plain_subscription_warns_when_far_behind)
+{
+    begin();
+    evbus_sub *sub = subscribe(&(struct kind){_i ? "" : "deliver=workers", _i});
+    publish("job", 1100);
+    expect_count(&behind_warnings, 1, SOON);
+    expect_stat(bus, "queued", 1099, SOON);
+    ck_assert_int_eq(evbus_stat(bus, "healthy"), 1);
+    end_with(sub);
+    ck_assert_int_eq(started, 1100);
+    ck_assert_int_eq(behind_warnings, 1);
+}
+END_TEST
+
+/* ---- closing ---- */
+
+static atomic_int other_started, other_allowed;
+
+static int keep_bus_open(evbus_sub *sub, evbus_event *event, void *user)
+{
+    (void)sub, (void)event, (void)user;
+    other_started = 1;
+    until_count(&other_allowed, 1, 4 * SOON);
+    return 0;
+}
+
+static void begin_long_close(void)
+{
+    bus_subscribe(bus, "other", "deliver=workers", keep_bus_open, NULL);
+    bus_publish(bus, "other", NULL);
+    expect_count(&other_started, 1, SOON);
+    ck_assert_int_eq(evbus_close(bus, 0), EVBUS_ETIMEDOUT);
+    bus->consumers_until_ms = INT64_MAX;
+    bus->closing_since_ms -= 60000;
+}
+
+static bool peer_gets_lease(void *options)
+{
+    evbus_sub *sub = bus_subscribe(peer, "job", options, handle_count, &handled_by_peer);
+    bool holds = evbus_sub_wait(sub, suite_patience(SOON)) == 0 &&
+                 (!strstr(options, "leader") || evbus_sub_stat(sub, "leading") > 0);
+    if (!holds)
+        bus_unsubscribe(sub);
+    return holds;
+}
+
+static const struct kind holders[] = {
+    {"leader=l deliver=workers", false},
+    {"leader=l ack=explicit", true},
+    {"durable=l deliver=workers", false},
+    {"durable=l claim=c deliver=workers", false},
+    {"durable=l", true},
+};
+
+START_TEST(lease_is_released_when_its_own_work_is_done)
+{
+    char *options = strstr(holders[_i].options, "leader") ? "leader=l" : "durable=l";
+    begin();
+    evbus_sub *sub = subscribe(&holders[_i]);
+    publish("job", 1);
+    expect_count(&started, 1, SOON);
+    begin_long_close();
+    ck_assert(!until(peer_gets_lease, options, 100));
+    allowed = 1;
+    ck_assert(until(peer_gets_lease, options, SOON));
+    publish("job", 3);
+    expect_count(&handled_by_peer, 3, SOON);
+    other_allowed = 1;
+    end_with(sub);
+    ck_assert_int_eq(handled_by_peer, 3);
+}
+END_TEST
+
+START_TEST(leader_of_local_events_keeps_its_lease)
+{
+    begin();
+    subscribe(&(struct kind){"leader=l scope=local", false});
+    begin_long_close();
+    ck_assert(!until(peer_gets_lease, "leader=l", 200));
+    other_allowed = 1;
+    end();
+}
+END_TEST
+
+static evbus_sub *growing;
+
+/* As after fast catching up from a distant server. Runs on the loop. */
+static int grow_backlog(evbus_sub *sub, evbus_event *event, void *grown)
+{
+    evb_sub_resize(growing, 4096);
+    return handle_count(sub, event, grown);
+}
+
+START_TEST(close_leaves_a_grown_backlog_to_the_successor)
+{
+    enum { EVENTS = 1500, FIRST_SIZE = 1000 };
+    static atomic_int grown;
+    begin();
+    growing = subscribe(&holders[_i ? 2 : 0]);
+    for (struct wait wait = wait_for(SOON); growing->extra->replaying;)
+        ck_assert(wait_more(&wait));
+    bus_subscribe(bus, "grow", NULL, grow_backlog, &grown);
+    bus_publish(bus, "grow", NULL);
+    expect_count(&grown, 1, SOON);
+    publish("job", EVENTS);
+    expect_count(&started, 1, SOON);
+    expect_stat(bus, "queued", EVENTS - 1, SOON);
+    begin_long_close();
+    other_allowed = 1;
+    finish_closing();
+    ck_assert_int_eq(started, 1 + FIRST_SIZE);
+    ck_assert(until(peer_gets_lease, _i ? "durable=l" : "leader=l", SOON));
+    expect_count(&handled_by_peer, EVENTS - started, SOON);
+    end();
+    ck_assert_int_eq(started + handled_by_peer, EVENTS);
+}
+END_TEST
+
+int main(int argc, char **argv)
+{
+    Suite *suite = suite_create("backlog");
+    TCase *tests = tcase_create("backlog");
+    tcase_set_timeout(tests, suite_patience(120));
+    tcase_add_loop_test(tests, stalled_subscription_degrades_health, 0,
+                        sizeof stalling / sizeof *stalling);
+    tcase_add_test(tests, one_finished_event_restores_health);
+    tcase_add_test(tests, retry_delay_and_standby_are_not_work);
+    tcase_add_loop_test(tests, plain_subscription_warns_when_far_behind, 0, 2);
+    tcase_add_loop_test(tests, lease_is_released_when_its_own_work_is_done, 0,
+                        sizeof holders / sizeof *holders);
+    tcase_add_test(tests, leader_of_local_events_keeps_its_lease);
+    tcase_add_loop_test(tests, close_leaves_a_grown_backlog_to_the_successor, 0, 2);
+    suite_add_tcase(suite, tests);
+    return suite_run(suite, argc, argv);
+}
