@@ -1,10 +1,13 @@
 /* it_backlog.c - handlers that slow down or hang: health, the log, and what other processes get. */
 #include "bus/watchdog.h"
+#include "features/claim/claim_event.h"
 #include "harness/bus.h"
 #include "harness/suite.h"
 #include "harness/until.h"
 #include <limits.h>
 #include <pthread.h>
+#include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 enum { SOON = 20000 };
@@ -100,8 +103,11 @@ static void end_with(evbus_sub *sub)
 
 static void publish(const char *type, int count)
 {
-    for (int i = 0; i < count; i++)
-        bus_publish(peer, type, NULL);
+    for (int i = 0; i < count; i++) {
+        char number[16];
+        snprintf(number, sizeof number, "%d", i);
+        bus_publish(peer, type, number);
+    }
     ck_assert_int_eq(evbus_flush(peer, suite_patience(SOON)), 0);
 }
 
@@ -312,6 +318,80 @@ START_TEST(close_leaves_a_grown_backlog_to_the_successor)
 }
 END_TEST
 
+/* ---- claims ---- */
+
+enum { CLAIMS = 300, FIRST_WINDOW = 64 };
+
+/* Runs on the loop. */
+static int set_window(evbus_sub *sub, evbus_event *event, void *claims_user)
+{
+    struct evb_claim_sub *claims = claims_user;
+    (void)sub;
+    claims->handling.least = claims->asking.least = atoi(evbus_event_data(event, NULL));
+    evb_claim_post(claims);
+    return 0;
+}
+
+/* As if the handler had been fast, and Redis distant. */
+static void fill_large_window(evbus_sub *sub)
+{
+    bus_subscribe(bus, "window", NULL, set_window, evb_claim_sub_of(sub));
+    bus_publish(bus, "window", "4096");
+    publish("job", CLAIMS);
+    expect_stat(bus, "claims_won", CLAIMS, SOON);
+    bus_publish(bus, "window", "64");
+}
+
+START_TEST(hung_claimer_releases_its_excess)
+{
+    begin();
+    evbus_sub *sub =
+        subscribe(&(struct kind){_i ? "claim=c ack=explicit" : "claim=c deliver=workers", _i});
+    fill_large_window(sub);
+    bus_subscribe(peer, "job", "claim=c from=all", handle_count, &handled_by_peer);
+    expect_count(&handled_by_peer, CLAIMS - FIRST_WINDOW, SOON);
+    finish_closing();
+    ck_assert_int_eq(started, FIRST_WINDOW);
+    ck_assert_int_eq(evbus_stat(bus, "dropped") + evbus_stat(bus, "claims_lapsed"), 0);
+    end_with(sub);
+    ck_assert_int_eq(handled_by_peer, CLAIMS - FIRST_WINDOW);
+}
+END_TEST
+
+static int hang_in_order(evbus_sub *sub, evbus_event *event, void *user)
+{
+    ck_assert_int_eq(atoi(evbus_event_data(event, NULL)), started);
+    return hang(sub, event, user);
+}
+
+static bool has_released_excess(void *user)
+{
+    evbus_sub *sub = user;
+    pthread_mutex_lock(&sub->lock);
+    bool has = sub->lanes->count == FIRST_WINDOW - 1;
+    pthread_mutex_unlock(&sub->lock);
+    return has;
+}
+
+/* Redis answers the releases; the bus is closing; it reconnects. */
+START_TEST(sole_claimer_handles_released_events_in_order)
+{
+    begin();
+    evbus_sub *sub =
+        confirmed(bus_subscribe(bus, "job", "claim=c deliver=workers", hang_in_order, NULL));
+    fill_large_window(sub);
+    if (_i == 1)
+        ck_assert_int_eq(evbus_close(bus, 0), EVBUS_ETIMEDOUT);
+    ck_assert(until(has_released_excess, sub, SOON));
+    if (_i == 2)
+        ck_assert_int_eq(evbus_reconnect(bus), 0);
+    allowed = INT_MAX;
+    expect_count(&started, CLAIMS, SOON);
+    ck_assert_int_eq(evbus_stat(bus, "dropped") + evbus_stat(bus, "claims_lapsed"), 0);
+    end();
+}
+END_TEST
+
 int main(int argc, char **argv)
 {
     Suite *suite = suite_create("backlog");
@@ -326,6 +406,8 @@ int main(int argc, char **argv)
                         sizeof holders / sizeof *holders);
     tcase_add_test(tests, leader_of_local_events_keeps_its_lease);
     tcase_add_loop_test(tests, close_leaves_a_grown_backlog_to_the_successor, 0, 2);
+    tcase_add_loop_test(tests, hung_claimer_releases_its_excess, 0, 2);
+    tcase_add_loop_test(tests, sole_claimer_handles_released_events_in_order, 0, 3);
     suite_add_tcase(suite, tests);
     return suite_run(suite, argc, argv);
 }

@@ -337,7 +337,20 @@ bool evb_claim_call_off(struct evb_claim *claim)
     if (held)
         move(claim, EVB_CLAIM_SETTLING);
     unlock(claims);
+    if (held && claim->given && !claim->unclaimed)
+        evb_input_close(evb_event_input(claim->given));
     return held;
+}
+
+static bool is_called_off(evbus_event *event, void *sub)
+{
+    const struct evb_input *input = evb_event_input(event);
+    return input && input->sub == sub && atomic_load(&input->closed);
+}
+
+void evb_claim_withdraw(struct evb_claim_sub *claims)
+{
+    evb_sub_withdraw(claims->sub, is_called_off, claims->sub);
 }
 
 /* ---- changes that the loop makes ---- */

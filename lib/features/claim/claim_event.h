@@ -61,6 +61,7 @@ struct evb_claim {
     bool asked;                   /* it may be ours, whatever was answered */
     bool unclaimed;               /* handled without, for Redis was away */
     bool seen;                    /* somebody else had it in progress */
+    bool returned;                /* SETTLING: released unstarted; it becomes FRESH again */
     bool lapsed;
     int level, tries;
 };
@@ -72,9 +73,10 @@ struct evb_claim_sub {
     char *prefix;               /* owned: of its keys */
     int64_t away, lease_ms, keep_ms;
 
-    struct evb_job job;    /* takes a reference to the subscription with it */
-    struct evb_node node;  /* loop only: among the bus's, which holds a reference then */
-    int64_t complained_ms; /* loop only */
+    struct evb_job job;     /* takes a reference to the subscription with it */
+    struct evb_node node;   /* loop only: among the bus's, which holds a reference then */
+    int64_t complained_ms;  /* loop only */
+    int64_t returned_count; /* loop only: claims that are `returned` */
     struct evb_node settling[EVB_SETTLE_LISTS]; /* loop only */
     /* Loop only. `handling` limits the claims that are won. `asking` limits all in flight, and also
      * counts lost claims, so that a bus that loses most of them still keeps up. */
@@ -106,6 +108,8 @@ void evb_claim_post(struct evb_claim_sub *claims); /* posts `job`, unless it is 
 bool evb_claim_hand_over(struct evb_claim *claim, int64_t until_ms);
 /* Cancels the call of its handler. True: it was HELD, and is now SETTLING. */
 bool evb_claim_call_off(struct evb_claim *claim);
+/* Removes the events of cancelled calls from the backlog. */
+void evb_claim_withdraw(struct evb_claim_sub *claims);
 void evb_claim_move(struct evb_claim *claim, enum evb_claim_state state);
 void evb_claim_move_back(struct evb_claim *claim);   /* FRESH, before all that came later */
 void evb_claim_unpark(struct evb_claim_sub *claims); /* PARKED become FRESH, before the others */

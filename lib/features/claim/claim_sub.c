@@ -13,6 +13,7 @@ enum { FIRST_MS = 40 };                 /* looked at again after 40, 80, ... 512
 enum { PASSING_LEVEL = 3 };             /* when Redis will not right now: 320 ms */
 enum { TRIES_MOST = 3, TRY_LEVEL = 4 }; /* of one event whose handler fails: after 1.3, 2.6 s */
 enum { COMPLAIN_MS = 1000 };
+enum { PACE_MS = 250 }; /* between two checks of a window that has grown */
 
 static struct evb_claim_sub *sub_of(const struct evb_node *node)
 {
@@ -123,9 +124,22 @@ static void retry_or_finish(struct evb_claim *claim)
         evb_claim_finish(claim, claim->rc != EVB_CALL_NONE);
 }
 
+/* The event stays in the backlog, because no other process may have it. If the release has failed,
+ * the claim expires. */
+static void finish_returning(struct evb_claim *claim)
+{
+    claim->returned = false;
+    claim->claims->returned_count--;
+    evb_claim_move_back(claim);
+}
+
 static void settled(struct evb_claim *claim, const struct evb_key_lease_answer *answer)
 {
     bool ours = answer->result == EVB_KEY_LEASE_OK && !answer->was_free;
+    if (claim->returned) {
+        finish_returning(claim);
+        return;
+    }
     if (answer->result == EVB_KEY_LEASE_PASSES) {
         claim->due_ms = evb_clock_boot_ms() + EVB_RETRY_MS;
         move_settling(claim, EVB_SETTLE_RETRY);
@@ -297,7 +311,7 @@ static void on_lease(struct evb_key_lease *lease, const struct evb_key_lease_ans
     else if (state == EVB_CLAIM_SETTLING && answer->verb == claim->want)
         settled(claim, answer);
     else
-        renewed(claim, answer, state >= EVB_CLAIM_RUNNING);
+        renewed(claim, answer, state >= EVB_CLAIM_RUNNING && !claim->returned);
 }
 
 /* ---- what can go on ---- */
@@ -310,13 +324,48 @@ static void adapt(struct evb_claim_sub *claims)
     evb_prefetch_update(&claims->asking, now_us, trip_us);
 }
 
+/* Releases the newest claims that the handler cannot start soon. To keep the order, no later event
+ * is claimed meanwhile. */
+static void return_excess(struct evb_claim_sub *claims, int64_t now_ms, int64_t *next_ms)
+{
+    if (claims->hand_count > claims->handling.least && now_ms + PACE_MS < *next_ms)
+        *next_ms = now_ms + PACE_MS;
+    int64_t excess = evb_prefetch_excess(&claims->handling, evb_clock_mono_us(),
+                                         claims->asked_count ? 0 : claims->hand_count);
+    if (excess == 0)
+        return;
+    for (struct evb_node *node = claims->in_hand.prev; node != &claims->in_hand && excess > 0;) {
+        struct evb_claim *claim = evb_container(node, struct evb_claim, node);
+        node = node->prev;
+        if (claim->unclaimed || !evb_claim_call_off(claim))
+            continue;
+        claim->returned = true;
+        claims->returned_count++;
+        settle(claim, EVB_KEY_LEASE_RELEASE);
+        excess--;
+    }
+    evb_claim_withdraw(claims);
+}
+
+/* Redis is unreachable, so releases cannot be sent. */
+static void cancel_returning(struct evb_claim_sub *claims)
+{
+    EVB_LIST_EACH(&claims->settling[EVB_SETTLE_UNSENT], node) {
+        struct evb_claim *claim = evb_container(node, struct evb_claim, node);
+        if (claims->returned_count == 0)
+            return;
+        if (claim->returned)
+            finish_returning(claim);
+    }
+}
+
 /* Claims that wait for their follow-ups keep their events, so they have a limit of their own. It
  * does not keep claim.away from applying in an outage. */
 static bool has_room(const struct evb_claim_sub *claims)
 {
     bool too_many_wait = claims->awaiting_count >= EVB_PREFETCH_MOST ||
                          claims->awaiting_bytes >= evb_sub_max_bytes(claims->sub);
-    return claims->hand_count < claims->asking.size &&
+    return claims->returned_count == 0 && claims->hand_count < claims->asking.size &&
            claims->hand_count - claims->asked_count < claims->handling.size &&
            !(too_many_wait && evb_partition_is_ready(claims->part));
 }
@@ -481,7 +530,8 @@ bool evb_claim_sub_busy(const struct evb_node *node, enum evb_close_phase phase)
 {
     struct evb_claim_sub *claims = sub_of(node);
     bool settled = evb_claim_is_empty(claims) || !evb_partition_is_ready(claims->part);
-    return phase == EVB_CLOSE_CALLS ? evb_claim_holds_back(claims) : !settled;
+    return phase == EVB_CLOSE_CALLS ? evb_claim_holds_back(claims) || claims->returned_count > 0
+                                    : !settled;
 }
 
 /* ---- looking ---- */
@@ -497,11 +547,13 @@ static void go_on(struct evb_claim_sub *claims)
     if (!is_live(claims))
         end(claims);
     if (evb_partition_is_ready(claims->part)) {
+        return_excess(claims, now_ms, &next_ms);
         settle_due(claims, EVB_SETTLE_RETRY, now_ms, &next_ms);
         settle_due(claims, EVB_SETTLE_UNSENT, now_ms, &next_ms);
         ask_more(claims, now_ms);
         renew_all(claims, now_ms, &next_ms);
     } else {
+        cancel_returning(claims);
         go_by_setting(claims, now_ms);
     }
     int64_t due_ms = evb_claim_next_due_ms(claims);
