@@ -60,7 +60,7 @@ SHORT_TESTS := $(filter-out $(SWEEPS),$(TESTS))
 SAMPLES := it_failover/what_the_replicas_lack it_outbox/drop_oldest_keeps_exactly_the_newest it_replay/from_a_position \
 	it_later/after_a_restart_of_all
 programs_of = $(foreach name,$1,$(firstword $(subst /, ,$(name))))
-CHECKS = manual structure runner html_links config5 $(SAMPLES) $(SHORT_TESTS)
+CHECKS = manual tutorial structure runner html_links config5 $(SAMPLES) $(SHORT_TESTS)
 SHORT_RUN = $(BUILT_WITH) EVB_TEST_SCALE=$${EVB_TEST_SCALE-30}
 ONLY_PROGRAMS = all $(if $(filter-out $(TESTS),$(ONLY)),html $(B)/gen/config5) \
 	$(addprefix $(B)/,$(filter $(TESTS),$(call programs_of,$(ONLY))))

@@ -1,0 +1,70 @@
+#!/usr/bin/env bash
+# Follows the tutorial, evbus(7), block by block, on a free port. A block whose first line names a file is saved, a diff
+# is applied, `sh` is run, and the lines of `text` must then appear in the output. B is the build folder; CC, CPPFLAGS,
+# CFLAGS and LDFLAGS are those of the library.
+set -u
+top=$PWD
+build=$(cd "${B:-build}" && pwd) || exit 1
+work=$(mktemp -d) || exit 1
+trap 'exec 2>/dev/null; kill -9 $(jobs -p); wait; rm -rf "$work"' EXIT
+trap 'exit 1' HUP INT TERM
+unset "${!EVBUS_@}" "${!REDIS_@}"
+. tests/harness/check.sh
+. tests/harness/servers.sh
+
+# The build folder stands in for an installation.
+export PATH=$build:$PATH LD_LIBRARY_PATH=$build${LD_LIBRARY_PATH:+:$LD_LIBRARY_PATH} PKG_CONFIG_PATH=$work
+printf '%s\n' 'Name: evbus' 'Description: the build' 'Version: 0' "Cflags: -I$top/include" "Libs: -L$build -levbus" \
+    >"$work/evbus.pc"
+# shellcheck disable=SC2086
+cc() { command ${CC:-cc} ${CPPFLAGS-} ${CFLAGS-} -Wall -Wextra -Werror "$@" ${LDFLAGS-}; }
+
+apply() { # apply DIFF: of one line
+    local old new file text
+    old=$(sed -n 's/^-//p' "$1") new=$(sed -n 's/^+//p' "$1")
+    file=$(grep -lxF "$old" ./*.c) && text=$(<"$file") && echo "${text/"$old"/"$new"}" >"$file"
+}
+
+run() { # run COMMANDS: in this shell, which keeps their variables and jobs
+    status=0
+    : >output
+    trap 'status=1' ERR
+    eval "$1" >>output 2>&1
+    trap - ERR
+}
+
+printed() { # printed TEXT; a query is repeated, because it may have come before the service had finished
+    local line
+    while read -r line; do
+        grep -q -e "${line//.../.*}" output && continue
+        [[ ! $commands =~ ^evbus.*\ (history|list) ]] || run "$commands"
+        return 1
+    done <"$1"
+}
+
+or_output() { "$@" || ! cat output; }
+
+mkdir "$work/blocks" && cd "$work" || exit 1
+sed -n "s/6390/$(free_ports 1)/; /^## Step 1/,/^## Production/p" "$top/man/evbus.7.md" |
+    awk '/^```/ { file = file ? "" : sprintf("blocks/%02d.%s", ++n, substr($0, 4)); next } file { print >file }'
+for block in blocks/*; do
+    read -r first <"$block"
+    if [[ $first =~ ^(/\*|#)\ ([a-z]+\.[a-z]+) ]]; then
+        cp "$block" "${BASH_REMATCH[2]}"
+        continue
+    fi
+    case $block in
+    *.diff) check "the change of $first" apply "$block" ;;
+    *.text) check "the output $first" or_output until_true printed "$block" ;;
+    *.sh)
+        commands=$(<"$block")
+        run "$commands"
+        check "$commands" or_output test "$status" = 0
+        ;;
+    *) check "$block is a file, a diff, commands or output" false ;;
+    esac
+    [ -z "${V-}" ] || [[ $block != *.text ]] || cat output
+    [ "$failed" = 0 ] || break
+done
+check 'no process is left running' test -z "$(jobs -rp)"
+summary
