@@ -7,7 +7,7 @@
 
 int evb_client_load(struct evb_client *client)
 {
-    int rc = evb_login_load(&client->login);
+    int rc = evb_login_refresh(&client->login, client->log);
     return rc == 0 ? evb_tls_load(&client->tls, client->log) : rc;
 }
 
@@ -64,6 +64,8 @@ static void continue_handshake(struct evb_conn *conn, const struct evb_reply *re
     if (rc == EVBUS_EAWAY && conn->type->peer == EVB_PEER_NODE &&
         !strcmp(conn->server.role, "replica"))
         rc = 0;
+    if (rc == EVBUS_EAUTH && conn->generation == conn->client->login.generation)
+        evb_login_refused(&conn->client->login);
     if (rc == EVBUS_EAUTH && conn->generation != conn->client->login.generation)
         rc = EVBUS_EAWAY; /* the password has changed since, and the new one needs no pause */
     if (rc != 0)

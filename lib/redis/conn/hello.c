@@ -7,20 +7,13 @@
 #include "base/map.h"
 #include "base/platform.h"
 #include "base/thread.h"
-#include "config/encoding.h"
-#include <errno.h>
 #include <evbus.h>
-#include <fcntl.h>
 #include <stdio.h>
 #include <string.h>
-#include <unistd.h>
 
 /* ---- user and password ---- */
 
-enum {
-    PASSWORD_MOST = 65536, /* bytes; also limits the password file */
-    LOOK_MS = 1000         /* polling interval for a new password after a refusal */
-};
+enum { LOOK_MS = 1000 }; /* polling interval for a new password after a refusal */
 
 void evb_password_init(struct evb_password *password)
 {
@@ -36,7 +29,7 @@ void evb_password_fini(struct evb_password *password)
 
 int evb_password_set(struct evb_password *password, const char *text)
 {
-    if (text && (!text[0] || strlen(text) > PASSWORD_MOST))
+    if (text && (!text[0] || strlen(text) > EVB_PASSWORD_MOST))
         return evb_fail(EVBUS_EINVAL, "evbus_set_password: a password has 1 byte to 64 KiB; "
                                       "NULL restores the one of the settings");
     char *copy = text ? evb_strdup(text) : NULL;
@@ -74,89 +67,36 @@ static int take_given(struct evb_login *login)
     return 0;
 }
 
-static ssize_t read_all(int fd, char *out, size_t room)
+static bool uses_file(const struct evb_login *login)
 {
-    size_t length = 0;
-    while (length < room) {
-        ssize_t n = read(fd, out + length, room - length);
-        if (n < 0 && errno == EINTR)
-            continue;
-        if (n < 0)
-            return -1;
-        if (n == 0)
-            break;
-        length += (size_t)n;
-    }
-    return (ssize_t)length;
-}
-
-/* The length without the trailing line break that echo and editors add. */
-static size_t trimmed(const char *text, size_t length)
-{
-    if (length && text[length - 1] == '\n')
-        length--;
-    if (length && text[length - 1] == '\r')
-        length--;
-    return length;
-}
-
-static int file_fail(const struct evb_login *login, const char *why)
-{
-    return evb_fail(EVBUS_ESYS, "redis.password.file: %s: %s", login->password_file, why);
-}
-
-/* Converts the file's contents to the password. May replace *text, which the caller owns. */
-static int decode(const struct evb_login *login, char **text, size_t *length)
-{
-    if (*length > PASSWORD_MOST)
-        return file_fail(login, "larger than 64 KiB, which is too large for a password");
-    int rc = evb_utf8_from_file(login->password_file, text, length);
-    if (rc == EVBUS_ENOMEM)
-        return rc;
-    if (rc != 0)
-        return file_fail(login, "holds a NUL byte, or broken UTF-16: save it as text in UTF-8");
-    size_t end = trimmed(*text, *length);
-    (*text)[end] = '\0';
-    return end ? 0 : file_fail(login, "empty");
-}
-
-/* *password is owned by the caller, who wipes it. 0, or EVBUS_ESYS or EVBUS_ENOMEM. */
-static int read_password(const struct evb_login *login, char **password)
-{
-    int fd = open(login->password_file, O_RDONLY | O_CLOEXEC | O_NONBLOCK); /* a FIFO can block */
-    if (fd < 0)
-        return file_fail(login, evb_errno_text(errno));
-    char *text = evb_calloc(1, PASSWORD_MOST + 2);
-    if (!text) {
-        close(fd);
-        return evb_fail_memory();
-    }
-    ssize_t got = read_all(fd, text, PASSWORD_MOST + 1);
-    int error = errno;
-    close(fd);
-    size_t length = got > 0 ? (size_t)got : 0, used = length;
-    int rc = got < 0 ? file_fail(login, evb_errno_text(error)) : decode(login, &text, &length);
-    *password = rc == 0 ? evb_strdup(text) : NULL;
-    if (rc == 0 && !*password)
-        rc = evb_fail_memory();
-    evb_wipe(text, used > length ? used : length); /* decoding may change the length */
-    evb_free(text);
-    return rc;
+    return !login->given && !login->fn && login->password_file[0];
 }
 
 int evb_login_load(struct evb_login *login)
 {
-    char *password = NULL;
     int rc = has_new_given(login) ? take_given(login) : 0;
-    if (rc != 0 || login->given || login->fn || !login->password_file[0])
+    if (rc != 0 || !uses_file(login))
         return rc;
-    rc = read_password(login, &password);
-    if (rc != 0)
-        return rc;
-    login->generation += !login->loaded || strcmp(password, login->loaded) != 0;
-    evb_wipe_free(login->loaded);
-    login->loaded = password;
-    return 0;
+    rc = evb_password_file_read(&login->file, login->password_file);
+    login->generation += rc == 1;
+    return rc < 0 ? rc : 0;
+}
+
+int evb_login_refresh(struct evb_login *login, struct evb_log *log)
+{
+    int rc = evb_login_load(login);
+    bool stale = rc == EVBUS_ESYS && login->file.trimmed;
+    if (stale && !login->stale)
+        evb_log(log, EVBUS_LOG_WARNING, "redis: %s: the previous password stays in use",
+                evbus_last_error());
+    login->stale = stale;
+    return stale ? 0 : rc;
+}
+
+void evb_login_refused(struct evb_login *login)
+{
+    if (uses_file(login))
+        login->generation += evb_password_file_refused(&login->file, EVB_LOGIN_PAUSE_MS);
 }
 
 static int check_given(const char *password, int result)
@@ -164,7 +104,7 @@ static int check_given(const char *password, int result)
     if (result < 0)
         return evb_fail(EVBUS_ENOENT,
                         "the program's password function has none now (it returned %d)", result);
-    if (result > PASSWORD_MOST || password[PASSWORD_MOST])
+    if (result > EVB_PASSWORD_MOST || password[EVB_PASSWORD_MOST])
         return evb_fail(EVBUS_ETOOBIG,
                         "the program's password function gave one that is larger than 64 KiB");
     if (!password[0])
@@ -177,25 +117,23 @@ int evb_login_ask(struct evb_login *login)
     if (!login->fn || login->given)
         return 0;
     struct evb_thread *thread = evb_thread_self();
-    char *text = thread ? evb_calloc(1, PASSWORD_MOST + 1) : NULL;
+    char *text = thread ? evb_calloc(1, EVB_PASSWORD_MOST + 1) : NULL;
     if (!text)
         return evb_fail_memory();
     thread->callbacks++;
-    int result = login->fn(text, PASSWORD_MOST + 1, login->user);
+    int result = login->fn(text, EVB_PASSWORD_MOST + 1, login->user);
     thread->callbacks--;
     int rc = check_given(text, result);
     evb_login_forget(login);
     if (rc == 0 && !(login->loaded = evb_strdup(text)))
         rc = evb_fail_memory();
-    evb_wipe(text, PASSWORD_MOST + 1);
+    evb_wipe(text, EVB_PASSWORD_MOST + 1);
     evb_free(text);
     return rc;
 }
 
 void evb_login_forget(struct evb_login *login)
 {
-    if (!login->fn)
-        return;
     evb_wipe_free(login->loaded);
     login->loaded = NULL;
 }
@@ -206,15 +144,16 @@ void evb_login_fini(struct evb_login *login)
     evb_wipe_free(login->given);
     login->loaded = login->given = NULL;
     login->version = 0;
+    evb_password_file_fini(&login->file);
 }
 
 const char *evb_login_password(const struct evb_login *login)
 {
     if (login->given)
         return login->given;
-    if (login->fn || login->password_file[0])
+    if (login->fn)
         return login->loaded ? login->loaded : "";
-    return login->password;
+    return uses_file(login) ? evb_password_file_text(&login->file) : login->password;
 }
 
 /* True for a Unix socket or a loopback address: the traffic does not leave this host. */
@@ -398,11 +337,13 @@ static int refused(const struct evb_login *login, enum evb_hello_step step, cons
 {
     int code = evb_error_code(reply->text);
     bool hide = code != EVBUS_EAUTH && may_repeat(reply->text, secret);
-    const char *remedy = code == EVBUS_EAUTH && login->given
-                             ? "check redis.username and evbus_set_password()"
-                         : login->fn && code == EVBUS_EAUTH
-                             ? "check redis.username and the program's password function"
-                             : EVB_REMEDY(reply->text, steps[step].right);
+    const char *remedy =
+        code == EVBUS_EAUTH && login->given ? "check redis.username and evbus_set_password()"
+        : login->fn && code == EVBUS_EAUTH
+            ? "check redis.username and the program's password function"
+        : login->stale && code == EVBUS_EAUTH
+            ? "check redis.username and redis.password.file, which cannot be reread"
+            : EVB_REMEDY(reply->text, steps[step].right);
     snprintf(why, room, "%s refused (%s): %s", steps[step].name, remedy,
              hide ? "the server's message is hidden, because it may contain the password"
                   : reply->text);

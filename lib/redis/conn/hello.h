@@ -9,6 +9,7 @@
 #include "base/log.h"
 #include "redis/conn/error.h"
 #include "redis/conn/link.h"
+#include "redis/conn/password_file.h"
 #include <evbus.h>
 #include <pthread.h>
 
@@ -56,7 +57,9 @@ struct evb_login {
 
     char *given; /* owned: the text of `shared` as of `version`; NULL: none */
     unsigned version;
-    char *loaded;        /* owned: the password last read from password_file or fn */
+    char *loaded; /* owned: the result of fn, until evb_login_forget() */
+    struct evb_password_file file;
+    bool stale;          /* the file could not be reread, and the log has said so */
     unsigned generation; /* counts the new passwords that evb_login_load() has found */
     bool warned;         /* the warning about an unencrypted password was logged */
     bool no_hello;       /* the server does not have HELLO */
@@ -67,6 +70,10 @@ enum { EVB_LOGIN_PAUSE_MS = 30000 };
 
 /* Takes a newly set password, or reads the password's file. 0, EVBUS_ESYS or EVBUS_ENOMEM. */
 int evb_login_load(struct evb_login *login);
+/* The same, but if the file has become unusable, its last password stays, with one warning. */
+int evb_login_refresh(struct evb_login *login, struct evb_log *log);
+/* Redis has refused the current password. If there is another to try, `generation` changes. */
+void evb_login_refused(struct evb_login *login);
 /* Calls the program's password function, if there is one. 0, or an error with its message. */
 int evb_login_ask(struct evb_login *login);
 /* Wipes the password that the program's function returned. */

@@ -1,5 +1,6 @@
 /* tls.c - OpenSSL 3 on a non-blocking socket. Loop only. */
 #include "redis/conn/tls.h"
+#include "base/alloc.h"
 #include "base/ending.h"
 #include "base/err.h"
 #include "base/list.h"
@@ -13,7 +14,6 @@
 #include <stdio.h>
 #include <string.h>
 #include <sys/socket.h>
-#include <unistd.h>
 
 #define TOO_LATE "the process is exiting"
 
@@ -379,45 +379,7 @@ int evb_tls_handshake(struct evb_io *io, char *why, size_t room)
     return rc;
 }
 
-/* ---- the files ---- */
-
-static int file_fail(const char *key, const char *path)
-{
-    unsigned long first = ERR_peek_error(), last = ERR_peek_last_error();
-    const char *reason = ERR_SYSTEM_ERROR(first) ? evb_errno_text(ERR_GET_REASON(first))
-                                                 : ERR_reason_error_string(last);
-    return evb_fail(EVBUS_ETLS, "%s: %s: %s", key, path, reason ? reason : "not usable");
-}
-
-static int load_trust(SSL_CTX *context, const struct evb_tls_settings *set)
-{
-    if (set->ca_file[0] && SSL_CTX_load_verify_file(context, set->ca_file) != 1)
-        return file_fail("tls.ca.file", set->ca_file);
-    if (set->ca_dir[0] && access(set->ca_dir, R_OK | X_OK) != 0)
-        return evb_fail(EVBUS_ETLS, "tls.ca.dir: %s: %s", set->ca_dir, evb_errno_text(errno));
-    if (set->ca_dir[0] && SSL_CTX_load_verify_dir(context, set->ca_dir) != 1)
-        return file_fail("tls.ca.dir", set->ca_dir);
-    if (!set->ca_file[0] && !set->ca_dir[0] && set->verify != EVB_TLS_NONE &&
-        SSL_CTX_set_default_verify_paths(context) != 1)
-        return file_fail("the system's trusted certificates", X509_get_default_cert_file());
-    return 0;
-}
-
-static int load_own(SSL_CTX *context, const struct evb_tls_settings *set)
-{
-    if (!set->cert_file[0])
-        return 0;
-    if (SSL_CTX_use_certificate_chain_file(context, set->cert_file) != 1)
-        return file_fail("tls.cert.file", set->cert_file);
-    /* Loading compares the key only with a certificate of the same algorithm. */
-    bool loaded = SSL_CTX_use_PrivateKey_file(context, set->key_file, SSL_FILETYPE_PEM) == 1;
-    if (loaded && SSL_CTX_check_private_key(context) == 1)
-        return 0;
-    if (loaded || ERR_GET_REASON(ERR_peek_last_error()) == X509_R_KEY_VALUES_MISMATCH)
-        return evb_fail(EVBUS_ETLS, "tls.key.file: %s is not the key of tls.cert.file %s",
-                        set->key_file, set->cert_file);
-    return file_fail("tls.key.file", set->key_file);
-}
+/* ---- the context ---- */
 
 /* A key with a passphrase must not make the library ask the terminal for it. */
 static int no_passphrase(char *out, int room, int writing, void *user)
@@ -429,12 +391,12 @@ static int no_passphrase(char *out, int room, int writing, void *user)
     return -1;
 }
 
-static int make_context(const struct evb_tls_settings *set, SSL_CTX **out)
+static SSL_CTX *make_context(const struct evb_tls_settings *set)
 {
     static const int versions[] = {[EVB_TLS_1_2] = TLS1_2_VERSION, [EVB_TLS_1_3] = TLS1_3_VERSION};
     SSL_CTX *context = SSL_CTX_new(TLS_client_method());
     if (!context)
-        return evb_fail_memory();
+        return NULL;
     SSL_CTX_set_min_proto_version(context, versions[set->min_version]);
     SSL_CTX_set_options(context, SSL_OP_NO_RENEGOTIATION | SSL_OP_NO_COMPRESSION);
     SSL_CTX_set_mode(context, SSL_MODE_ENABLE_PARTIAL_WRITE | SSL_MODE_ACCEPT_MOVING_WRITE_BUFFER |
@@ -442,51 +404,7 @@ static int make_context(const struct evb_tls_settings *set, SSL_CTX **out)
     SSL_CTX_set_verify(context, set->verify == EVB_TLS_NONE ? SSL_VERIFY_NONE : SSL_VERIFY_PEER,
                        on_verdict);
     SSL_CTX_set_default_passwd_cb(context, no_passphrase);
-    int rc = load_trust(context, set);
-    if (rc == 0)
-        rc = load_own(context, set);
-    ERR_clear_error();
-    if (rc == 0)
-        *out = context;
-    else
-        SSL_CTX_free(context);
-    return rc;
-}
-
-/* True: a file is another one than before. */
-static bool look_at_files(struct evb_tls *tls)
-{
-    const char *const paths[EVB_TLS_FILES] = {tls->set.ca_file, tls->set.cert_file,
-                                              tls->set.key_file};
-    bool changed = false;
-    for (int i = 0; i < EVB_TLS_FILES; i++) {
-        struct stat now = {0}, *seen = &tls->seen[i];
-        if (paths[i][0])
-            (void)stat(paths[i], &now);
-        changed = changed || now.st_ino != seen->st_ino || now.st_size != seen->st_size ||
-                  now.st_dev != seen->st_dev ||
-                  evb_platform_modified(&now).tv_sec != evb_platform_modified(seen).tv_sec ||
-                  evb_platform_modified(&now).tv_nsec != evb_platform_modified(seen).tv_nsec;
-        *seen = now;
-    }
-    return changed;
-}
-
-static int load(struct evb_tls *tls)
-{
-    SSL_CTX *context = NULL;
-    if (!method)
-        return evb_fail_memory();
-    if (!look_at_files(tls) && tls->context)
-        return 0;
-    int rc = make_context(&tls->set, &context);
-    if (rc != 0) {
-        memset(tls->seen, 0, sizeof tls->seen); /* perhaps half of a rotation: look again */
-        return rc;
-    }
-    SSL_CTX_free(tls->context);
-    tls->context = context;
-    return 0;
+    return context;
 }
 
 int evb_tls_load(struct evb_tls *tls, struct evb_log *log)
@@ -500,17 +418,15 @@ int evb_tls_load(struct evb_tls *tls, struct evb_log *log)
                 "the network can read the password and all events");
     if (!evb_ending_enter())
         return evb_fail(EVBUS_ECLOSED, TOO_LATE);
-    int rc = load(tls);
+    int rc = method ? evb_tls_files_load(tls, make_context, log) : evb_fail_memory();
     evb_ending_leave();
-    if (rc == 0 || !tls->context)
-        return rc;
-    evb_log(log, EVBUS_LOG_WARNING, "redis: %s: the previous certificates stay in use",
-            evbus_last_error());
-    return 0;
+    return rc;
 }
 
 void evb_tls_fini(struct evb_tls *tls)
 {
+    evb_free(tls->bundle);
+    tls->bundle = NULL;
     if (!tls->context || !evb_ending_enter())
         return;
     SSL_CTX_free(tls->context);

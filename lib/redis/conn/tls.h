@@ -5,17 +5,11 @@
  */
 #ifndef EVB_REDIS_TLS_H
 #define EVB_REDIS_TLS_H
-#include "base/log.h"
+#include "redis/conn/tls_files.h"
 #include <stdbool.h>
 #include <stddef.h>
-#include <sys/stat.h>
 #include <sys/types.h>
 
-enum { EVB_TLS_FULL, EVB_TLS_CA, EVB_TLS_NONE }; /* tls.verify */
-enum { EVB_TLS_1_2, EVB_TLS_1_3 };               /* tls.min.version */
-enum { EVB_TLS_FILES = 3 };                      /* CA, certificate, key */
-
-struct ssl_ctx_st;
 struct ssl_st;
 
 enum evb_io_error { EVB_IO_OK, EVB_IO_CLOSED, EVB_IO_SYSTEM, EVB_IO_TLS };
@@ -32,19 +26,6 @@ struct evb_io { /* a socket, with or without TLS */
     const struct evb_tls_names *names; /* borrowed until the handshake ends; may be NULL */
     enum evb_io_error error;           /* of the last read or write that failed */
     char why[128];
-};
-
-struct evb_tls_settings { /* borrowed texts, "" for none */
-    bool enabled;
-    int verify, min_version;
-    const char *ca_file, *ca_dir, *cert_file, *key_file;
-    const char *server_name; /* as evb_tls_names.server; "": the connection has names */
-};
-
-struct evb_tls {                     /* starts zeroed, except for `set` */
-    struct evb_tls_settings set;     /* fixed after init */
-    struct ssl_ctx_st *context;      /* owned; NULL: not loaded */
-    struct stat seen[EVB_TLS_FILES]; /* the files that it was made from */
 };
 
 void evb_tls_fini(struct evb_tls *tls);

@@ -73,9 +73,16 @@ START_TEST(file_holds_it)
     write_file("\xff\xfep\0\xe4\0\r\0\n\0", 10);
     ck_assert_int_eq(evb_login_load(&login), 0);
     ck_assert_str_eq(evb_login_password(&login), "p\xc3\xa4");
-    write_file("two words \n\n", 12); /* one line's end is the file's, all else the password's */
+    write_file("two words \n\n", 12);
     ck_assert_int_eq(evb_login_load(&login), 0);
-    ck_assert_str_eq(evb_login_password(&login), "two words \n");
+    ck_assert_str_eq(evb_login_password(&login), "two words ");
+    unsigned generation = login.generation;
+    for (int i = 0; i < 4; i++) { /* only the first refusal leads to another attempt at once */
+        evb_login_refused(&login);
+        ck_assert_int_eq(evb_login_load(&login), 0);
+        ck_assert_str_eq(evb_login_password(&login), i == 0 ? "two words \n" : "two words ");
+        ck_assert_uint_eq(login.generation, generation + 1);
+    }
     evb_login_fini(&login);
     login = login_of("direct", "");
     ck_assert_int_eq(evb_login_load(&login), 0);

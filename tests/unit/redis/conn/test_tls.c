@@ -125,6 +125,15 @@ START_TEST(files_change)
     ck_assert_int_eq(rename(next.key, own.key), 0);
     ck_assert_int_eq(evb_tls_load(&tls, &logger), 0);
     ck_assert_ptr_ne(tls.context, first);
+
+    STACK_OF(X509) *chain = NULL;
+    cert_append(own.cert, ca.cert); /* renewed for the same key, which is now unreadable */
+    ck_assert_int_eq(remove(own.key), 0);
+    ck_assert_int_eq(evb_tls_load(&tls, &logger), 0);
+    ck_assert_ptr_nonnull(strstr(lines, "the previous key stays in use"));
+    SSL_CTX_get0_chain_certs(tls.context, &chain);
+    ck_assert_int_eq(sk_X509_num(chain), 1);
+    ck_assert_int_eq(SSL_CTX_check_private_key(tls.context), 1);
     evb_tls_fini(&tls);
 }
 END_TEST
