@@ -35,7 +35,7 @@ SRC := $(addprefix lib/base/, platform.c platform_fd.c ascii.c err.c alloc.c poo
 	$(addprefix lib/features/group/, group_stream.c group_batch.c group_dead_store.c \
 		group_dead_letter.c group_hand.c group_state.c \
 		group_feed.c \
-		group_retry.c group_settle.c group_timeout.c group_deliver.c group_reclaim.c \
+		group_retry.c group_settle.c group_timeout.c group_trial.c group_deliver.c group_reclaim.c \
 		group_pending.c group_conflict.c group_announce.c group_read.c group_share.c \
 		group.c) \
 	$(addprefix lib/features/admin/, admin.c admin_control.c admin_job_row.c admin_dead.c admin_rows.c \

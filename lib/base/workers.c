@@ -31,11 +31,31 @@ void evb_workers_fini(struct evb_workers *workers)
 
 /* ---- the threads ---- */
 
+/* Lock held. */
+static bool must_wait(const struct evb_workers *workers)
+{
+    return evb_list_empty(&workers->queue) ||
+           (workers->reserved.owner && workers->busy + 1 >= workers->count);
+}
+
+/* Lock held, except during the call. */
+static void notify_owner(struct evb_workers *workers)
+{
+    void (*notify)(void *user) = workers->reserved.notify;
+    void *user = workers->reserved.user;
+    workers->reserved.notify = NULL;
+    pthread_mutex_unlock(&workers->lock);
+    notify(user);
+    pthread_mutex_lock(&workers->lock);
+}
+
 /* The next work, or NULL: leave. One whose work is wanted by more goes behind the others, so that
  * each has its turn. Lock held. */
 static struct evb_work *next_work(struct evb_workers *workers)
 {
-    while (evb_list_empty(&workers->queue) && workers->state == EVB_WORKERS_RUNNING) {
+    if (workers->reserved.notify)
+        notify_owner(workers);
+    while (must_wait(workers) && workers->state == EVB_WORKERS_RUNNING) {
         workers->sleeping++;
         pthread_cond_wait(&workers->wanted, &workers->lock);
         workers->sleeping--;
@@ -208,9 +228,52 @@ bool evb_workers_ask(struct evb_workers *workers, struct evb_work *work)
     return taken;
 }
 
+bool evb_workers_reserve(struct evb_workers *workers, const void *owner, void (*notify)(void *user),
+                         void *user)
+{
+    pthread_mutex_lock(&workers->lock);
+    if (!workers->reserved.owner) {
+        workers->reserved.owner = owner;
+        atomic_fetch_add_explicit(&workers->waiting, 1, memory_order_relaxed);
+    }
+    bool is_owner = workers->reserved.owner == owner, is_free = workers->busy < workers->count;
+    if (is_owner) {
+        workers->reserved.notify = is_free ? NULL : notify;
+        workers->reserved.user = user;
+    }
+    pthread_mutex_unlock(&workers->lock);
+    return is_owner && is_free;
+}
+
+void evb_workers_release(struct evb_workers *workers, const void *owner, struct evb_work *first)
+{
+    pthread_mutex_lock(&workers->lock);
+    bool is_owner = workers->reserved.owner == owner;
+    if (is_owner) {
+        workers->reserved.owner = NULL;
+        workers->reserved.notify = NULL;
+        atomic_fetch_sub_explicit(&workers->waiting, 1, memory_order_relaxed);
+    }
+    if (is_owner && first && first->asked > 0) {
+        evb_list_remove(&first->node);
+        evb_list_insert(workers->queue.next, &first->node);
+    }
+    pthread_mutex_unlock(&workers->lock);
+    if (is_owner)
+        pthread_cond_broadcast(&workers->wanted);
+}
+
 bool evb_workers_crowded(const struct evb_workers *workers)
 {
     return atomic_load_explicit(&workers->waiting, memory_order_relaxed) > 0;
+}
+
+bool evb_workers_delay(struct evb_workers *workers, const struct evb_work *work)
+{
+    pthread_mutex_lock(&workers->lock);
+    bool is_delayed = work->asked > 0 && workers->busy == workers->count;
+    pthread_mutex_unlock(&workers->lock);
+    return is_delayed;
 }
 
 bool evb_workers_are_here(const struct evb_workers *workers)

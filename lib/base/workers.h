@@ -43,10 +43,15 @@ struct evb_workers {
     int alive;             /* threads that have not left */
     void (*gone)(void *user);
     void *user;
+    struct {
+        const void *owner;          /* only compared; NULL: no thread is reserved */
+        void (*notify)(void *user); /* NULL: the owner knows that the thread is free */
+        void *user;
+    } reserved;
 
     pthread_t *threads; /* owned; the starter's, then fixed */
     int thread_count;   /* of them */
-    atomic_int waiting; /* works asked for and not begun */
+    atomic_int waiting; /* works asked for and not begun, and a reservation */
 
     _Atomic int64_t progress_ms; /* monotonic, within a second: when a worker last began a call */
 };
@@ -58,8 +63,16 @@ int evb_workers_start(struct evb_workers *workers, const char *name);
 /* One more worker is to run work->run(work); several may at a time. False: they are leaving, and
  * nobody will. */
 bool evb_workers_ask(struct evb_workers *workers, struct evb_work *work);
+/* Keeps one thread free of work. True: it is free now. Otherwise another owner has the reservation,
+ * or the next free thread calls notify(user). */
+bool evb_workers_reserve(struct evb_workers *workers, const void *owner, void (*notify)(void *user),
+                         void *user);
+/* Ends the owner's reservation, if any. If `first` (may be NULL) is asked for, it runs next. */
+void evb_workers_release(struct evb_workers *workers, const void *owner, struct evb_work *first);
 /* Other work waits for a worker: who runs some should come to a stop and ask again. */
 bool evb_workers_crowded(const struct evb_workers *workers);
+/* The work is asked for, and all threads are busy. */
+bool evb_workers_delay(struct evb_workers *workers, const struct evb_work *work);
 bool evb_workers_are_here(const struct evb_workers *workers); /* this thread is one of them */
 /* For work that makes several calls in one run: the next call begins. */
 void evb_workers_note_progress(struct evb_workers *workers);

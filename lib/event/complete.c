@@ -29,12 +29,24 @@ int evbus_event_attempt(const evbus_event *event)
     return event->delivery ? event->delivery->attempt : 1;
 }
 
-/* Once true, it holds for any delay that the handler then chooses: it may refuse the request. */
-static bool is_too_late_to_retry(const evbus_event *event)
+static struct evb_delivery *innermost(const evbus_event *event)
 {
     while (event->base && event->base->delivery) /* ack=explicit wraps the group's delivery */
         event = event->base;
-    _Atomic int64_t *shared = &event->delivery->retry_by_ms;
+    return event->delivery;
+}
+
+static bool report_last_run(const evbus_event *event)
+{
+    char state = EVB_LAST_IF_CRASH;
+    atomic_compare_exchange_strong(&innermost(event)->last_run, &state, EVB_LAST_REPORTED);
+    return state != EVB_LAST_NO;
+}
+
+/* Once true, it holds for any delay that the handler then chooses: it may refuse the request. */
+static bool is_too_late_to_retry(const evbus_event *event)
+{
+    _Atomic int64_t *shared = &innermost(event)->retry_by_ms;
     int64_t by_ms = atomic_load(shared);
     if (by_ms > 0 && evb_clock_us() / 1000 >= by_ms)
         atomic_compare_exchange_strong(shared, &by_ms, EVB_RETRY_TOO_LATE);
@@ -46,7 +58,7 @@ int evbus_event_is_last_attempt(const evbus_event *event)
     if (!event)
         return evb_fail_null(EVB_NO_EVENT, "evbus_event_is_last_attempt: no event (NULL)");
     return !event->delivery || !atomic_load(&event->delivery->repeats) ||
-           is_too_late_to_retry(event);
+           is_too_late_to_retry(event) || report_last_run(event);
 }
 
 int evbus_event_ack(evbus_event *event)

@@ -82,10 +82,17 @@ struct evb_delivery { /* what stands behind an event that is given to one subscr
     int attempt;  /* 1 for the first */
     bool by_hand; /* the next pull does not mean that it is handled */
 
-    atomic_bool repeats; /* a failure is followed by a group's retry, or the event was returned */
+    atomic_bool repeats;  /* a failure is followed by a group's retry, or the event was returned */
+    atomic_char last_run; /* EVB_LAST_* */
     /* Of a request in a group: the Unix time from which the usual retry would miss its deadline.
      * Whoever acts on that time first replaces it with EVB_RETRY_*, so that all threads agree. */
     _Atomic int64_t retry_by_ms;
+};
+
+enum {
+    EVB_LAST_NO,
+    EVB_LAST_IF_CRASH, /* a crash would make the job a dead letter; a failure would not */
+    EVB_LAST_REPORTED  /* the program was told that it is the last attempt, so a failure is final */
 };
 
 enum { EVB_RETRY_IN_TIME, EVB_RETRY_TOO_LATE = -1 };

@@ -109,6 +109,11 @@ uint64_t evb_lanes_key(const struct evb_lanes *lanes, const evbus_event *event)
     return text.length ? evb_hash(text.ptr, text.length) : 0;
 }
 
+bool evb_lanes_order_types(const struct evb_lanes *lanes)
+{
+    return lanes->key_of == of_type || lanes->key_of == of_all;
+}
+
 /* ---- memory ---- */
 
 static struct evb_lane_item *item_new(struct evb_lanes *lanes)
@@ -209,6 +214,11 @@ static struct evb_lane_item **find(const struct evb_lanes *lanes, uint64_t key)
     while (*link && (*link)->key != key)
         link = &(*link)->in_bucket;
     return link;
+}
+
+bool evb_lanes_has_key(const struct evb_lanes *lanes, uint64_t key)
+{
+    return *find(lanes, key) != NULL;
 }
 
 /* Without memory the chains grow longer instead. */

@@ -63,6 +63,8 @@ void evb_lanes_ignore_keys(struct evb_lanes *lanes);
 bool evb_lanes_key_text(const struct evb_lanes *lanes, const evbus_event *event,
                         struct evb_text *text);
 uint64_t evb_lanes_key(const struct evb_lanes *lanes, const evbus_event *event);
+bool evb_lanes_order_types(const struct evb_lanes *lanes); /* all events of a type have one key */
+bool evb_lanes_has_key(const struct evb_lanes *lanes, uint64_t key); /* waiting or in flight */
 /* Takes the reference: the event waits, or it or older ones were dropped to keep the bound.
  * Answers how many were dropped; *ready: one more can be taken than before. */
 int evb_lanes_push(struct evb_lanes *lanes, evbus_event *event, uint64_t key, bool *ready);

@@ -550,14 +550,26 @@ void evb_queue_release(evbus_queue *queue)
     end_unless_held(queue, false, 1);
 }
 
-void evb_queue_wake(evbus_queue *queue)
+static void wake(evbus_queue *queue, bool probes)
 {
     pthread_mutex_lock(&queue->lock);
-    if (queue->in_hand && is_empty(queue) && !queue->woken) {
+    if (probes)
+        queue->demand = EVB_QUEUE_PROBED;
+    if ((probes || queue->in_hand) && is_empty(queue) && !queue->woken) {
         queue->woken = true;
         signal_set(queue);
     }
     pthread_mutex_unlock(&queue->lock);
+}
+
+void evb_queue_wake(evbus_queue *queue)
+{
+    wake(queue, false);
+}
+
+void evb_queue_probe(evbus_queue *queue)
+{
+    wake(queue, true);
 }
 
 static void end_pulls(const evbus_queue *queue)
@@ -730,9 +742,12 @@ static int pull(evbus_queue *queue, struct evb_thread *thread, int timeout_ms, i
     if (waits) { /* it may be freed meanwhile */
         evb_queue_ref(queue);
         *deadline_ms = *deadline_ms ? *deadline_ms : evb_deadline_ms(timeout_ms);
+        queue->sleepers++;
         n = wait_live(queue, *deadline_ms, items, max);
+        queue->sleepers--;
         note_pulled(queue, thread, items, n);
     }
+    queue->demand = n == 0 ? EVB_QUEUE_AWAITED : EVB_QUEUE_UNKNOWN;
     bool edge = queue->slow && evb_slow_taken(queue->slow, fill_of(queue));
     struct evb_fill fill = fill_of(queue);
     bool roomy = queue->starved && evb_fill_is_well(&fill);

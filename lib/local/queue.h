@@ -18,6 +18,12 @@ struct evb_answered {
     int64_t tag;
 };
 
+enum evb_queue_consumer {
+    EVB_QUEUE_UNKNOWN,
+    EVB_QUEUE_AWAITED, /* a pull is waiting, or the last one found nothing */
+    EVB_QUEUE_PROBED   /* there has been no pull since evb_queue_probe() */
+};
+
 struct evbus_queue {
     atomic_int refs; /* the handle, its subscriptions, and questions without an answer */
 
@@ -56,6 +62,9 @@ struct evbus_queue {
     evbus_sub **subs;  /* owned array of refs: what evbus_queue_free() ends */
     int sub_count;
     size_t sub_room;
+
+    int sleepers;                   /* pulls that wait */
+    enum evb_queue_consumer demand; /* while there are none */
 
     int64_t discarded; /* events of ended subscriptions that a pull has dropped and not reported */
     struct evb_slow *slow;       /* owned, under lock; NULL: it has never dropped */
@@ -104,6 +113,9 @@ bool evb_queue_is_busy(evbus_queue *queue);
 struct evb_load evb_queue_load(evbus_queue *queue, const evbus_sub *sub);
 /* If the next pull would acknowledge an event, makes the descriptor readable once. */
 void evb_queue_wake(evbus_queue *queue);
+/* Makes the descriptor readable once, to find out whether a consumer still pulls. */
+void evb_queue_probe(evbus_queue *queue);
+enum evb_queue_consumer evb_queue_consumer(evbus_queue *queue);
 /* Any thread: takes the event's reference. */
 void evb_queue_answer(evbus_queue *queue, struct evb_answered *answer);
 /* Adds a subscription with ack=explicit, which keeps the queue open until evb_queue_part(). 0, or

@@ -1,8 +1,18 @@
-/* queue_subs.c - the subscriptions of a pull queue. Any thread. */
+/* queue_subs.c - the subscriptions and consumers of a pull queue. Any thread. */
 #include "base/alloc.h"
 #include "base/err.h"
 #include "local/explicit.h"
 #include "local/queue.h"
+
+enum evb_queue_consumer evb_queue_consumer(evbus_queue *queue)
+{
+    pthread_mutex_lock(&queue->lock);
+    enum evb_queue_consumer demand = queue->sleepers > 0 ? EVB_QUEUE_AWAITED : queue->demand;
+    if (demand == EVB_QUEUE_AWAITED && queue->fifo.count > 0)
+        demand = EVB_QUEUE_UNKNOWN;
+    pthread_mutex_unlock(&queue->lock);
+    return demand;
+}
 
 bool evb_queue_has_ready(evbus_queue *queue)
 {

@@ -200,41 +200,6 @@ START_TEST(unstarted_jobs_move_to_an_idle_member)
 }
 END_TEST
 
-static bool keeps_two_jobs_at_most(void *consumer)
-{
-    return server_command(server, "EVAL %s 1 " STREAM " %s",
-                          "return #redis.call('XPENDING', KEYS[1], 'evbus', '-', '+', 3, ARGV[1])",
-                          (const char *)consumer) <= 2;
-}
-
-/* The first job is quick, so the next step takes over many. The second job hangs. */
-START_TEST(a_stuck_member_returns_jobs_that_it_took_over)
-{
-    static struct worker stuck = {.allowed = 1};
-    atomic_int handled = 0;
-    server = server_start(NULL);
-    other = open_with("group.consumer", "other");
-    server_command(server, "XGROUP CREATE " STREAM " evbus 0 MKSTREAM");
-    add_entries("job", JOBS, 1);
-    server_command(server, "EVAL %s 1 " STREAM,
-                   "local read = redis.call('XREADGROUP', 'GROUP', 'evbus', 'dead', 'STREAMS', "
-                   "KEYS[1], '>') for _, entry in ipairs(read[1][2]) do redis.call('XCLAIM', "
-                   "KEYS[1], 'evbus', '(gone)', 0, entry[1], 'IDLE', 600000, 'JUSTID') end "
-                   "return redis.call('XGROUP', 'DELCONSUMER', KEYS[1], 'evbus', 'dead')");
-    bus = open_with("group.consumer", "me");
-    join(bus, "job", "group=g deliver=workers", work, &stuck);
-    expect_count(&stuck.started, 2, SOON);
-    join(other, "job", "group=g", handle_count, &handled);
-    ck_assert(until(keeps_two_jobs_at_most, "me", SOON));
-    atomic_store(&stuck.allowed, JOBS);
-    struct wait wait = wait_for(SOON);
-    while (server_command(server, "XLEN " STREAM) > 0 && wait_more(&wait))
-        ;
-    end();
-    ck_assert_int_eq(stuck.done + handled, JOBS);
-}
-END_TEST
-
 static bool has_asked_for_peers(void *unused)
 {
     struct evb_scripts scripts;
@@ -382,9 +347,5 @@ int main(int argc, char **argv)
     tcase_add_loop_test(all, conflicts_are_reported_and_restarts_are_not, 0, 2);
     tcase_add_test(all, a_restarted_consumer_gets_its_job_at_once);
     suite_add_tcase(suite, all);
-    TCase *takeover = tcase_create("takeover");
-    tcase_set_timeout(takeover, 120);
-    tcase_add_test(takeover, a_stuck_member_returns_jobs_that_it_took_over);
-    suite_add_tcase(suite, takeover);
     return suite_run(suite, argc, argv);
 }

@@ -16,11 +16,13 @@
 #include "features/group/group_settle.h"
 #include "features/group/group_share.h"
 #include "features/group/group_timeout.h"
+#include "features/group/group_trial.h"
 #include "local/call.h"
 #include "local/queue.h"
 #include <evbus.h>
 #include <event2/event.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 /* ---- members ---- */
@@ -87,6 +89,8 @@ static int check_name(const char *group)
 
 static void group_remove(struct evb_group *group)
 {
+    if (group->trial.drains)
+        evb_workers_release(&group->all->bus->workers, group, NULL);
     evb_group_drop_all(group);
     evb_list_remove(&group->node);
     evb_feed_free(group->feed);
@@ -122,6 +126,7 @@ static struct evb_groups *groups_new(struct evb_partition *part)
     all->redis = redis;
     all->read = evb_group_go;
     evb_list_init(&all->list);
+    evb_list_init(&all->suspects);
     evb_batcher_init(&all->batcher, redis);
     all->reclaim_ms = evb_config_number(bus->config, EVB_CFG_GROUP_RECLAIM);
     all->delay_ms = evb_config_number(bus->config, EVB_CFG_GROUP_RETRY_DELAY);
@@ -466,7 +471,7 @@ static void send_all(struct evb_job *job)
     if (all) {
         EVB_LIST_EACH(&all->list, node) {
             struct evb_group *group = evb_group_at(node);
-            if ((group->announce.paused || evb_takeover_blocks_reading(group)) &&
+            if ((group->announce.paused || evb_trial_blocks_reading(group)) &&
                 all->phase == EVB_GROUPS_RUNNING)
                 evb_group_stop_reading(group);
             evb_group_send(group);
@@ -542,7 +547,12 @@ static void start(evbus_sub *sub)
 
 static void leave_group(struct evb_group *group, struct evb_member *member)
 {
-    evb_group_give_back(group, member, false);
+    evb_member_give_back(member, 0);
+    EVB_LIST_EACH(&group->hand, node) {
+        struct evb_hold *hold = evb_container(node, struct evb_hold, node);
+        if (hold->member == member)
+            hold->member = NULL; /* its handler continues, and reports a result */
+    }
     evb_list_remove(&member->node);
     member->of = NULL;
     evb_sub_unref(member->sub);
@@ -611,6 +621,19 @@ static void on_link_down(struct evb_partition *part)
 
 /* ---- notices ---- */
 
+/* A wait of 0 announces returned jobs that need a takeover. */
+static void on_retry(struct evb_groups *all, const char *text)
+{
+    char *stream;
+    int64_t wait_ms = strtoll(text, &stream, 10);
+    struct evb_group *group = *stream == ' ' ? evb_group_find(all, stream + 1) : NULL;
+    if (!group || wait_ms < 0)
+        return;
+    if (wait_ms == 0)
+        evb_takeover_request(group);
+    evb_retry_expect(group, wait_ms);
+}
+
 static void on_feed(struct evb_groups *all, const char *stream)
 {
     struct evb_group *group = evb_group_find(all, stream);
@@ -647,7 +670,7 @@ static bool on_inbox(struct evbus *bus, const struct evb_reply *payload)
         const char *word;
         void (*fn)(struct evb_groups *all, const char *rest);
     } notices[] = {
-        {"retry ", evb_retry_notice}, /* MS STREAM, from requeue.lua */
+        {"retry ", on_retry},         /* MS STREAM, from requeue.lua */
         {"feed ", on_feed},           /* STREAM, from feed.lua */
         {"paused ", on_paused},       /* STREAM, from control.lua */
         {"pause ", on_pause_changed}, /* likewise */
@@ -674,9 +697,11 @@ static void stop(struct evb_groups *all)
         EVB_LIST_EACH(&evb_group_at(node)->members, at)
             evb_sub_end(evb_member_at(at)->sub);
     part_ended(all);
-    EVB_LIST_EACH(&all->list, node)
+    EVB_LIST_EACH(&all->list, node) {
+        evb_takeover_cancel(evb_group_at(node));
         if (evb_group_at(node)->feed)
             evb_feed_stop(evb_group_at(node)->feed);
+    }
     evb_group_end_reading(all);
     evb_group_send_soon(all);
 }
@@ -687,7 +712,7 @@ static bool settle(struct evb_groups *all)
     if (all->phase >= EVB_GROUPS_SETTLING)
         return all->phase == EVB_GROUPS_SETTLED;
     EVB_LIST_EACH(&all->list, node) {
-        evb_group_give_back(evb_group_at(node), NULL, true);
+        evb_group_give_back(evb_group_at(node), true);
         evb_group_send(evb_group_at(node));
     }
     all->phase = EVB_GROUPS_SETTLING;

@@ -125,7 +125,7 @@ void evb_group_set_paused(struct evb_group *group, bool paused)
     evb_log(&group->all->bus->log, EVBUS_LOG_INFO, "%s: group %s is %s", group->type,
             group->name.group, paused ? "paused" : "resumed");
     if (paused)
-        evb_group_give_back(group, NULL, false);
+        evb_group_give_back(group, false);
     evb_group_send_soon(group->all);
 }
 

@@ -5,12 +5,15 @@
 #include "event/codec.h"
 #include "features/group/group_settle.h"
 #include "features/group/group_timeout.h"
+#include "features/group/group_trial.h"
 #include "local/follow_up.h"
 #include <stdio.h>
 #include <string.h>
 
 static int64_t prefetch_of(const struct evb_member *member)
 {
+    if (evb_member_is_stalled(member))
+        return 0;
     bool is_paced = member->pace > 0 && member->of->share.state == EVB_SHARE_WITH_PEERS;
     return is_paced && member->pace < member->size ? member->pace : member->size;
 }
@@ -28,12 +31,6 @@ int64_t evb_group_adapt(struct evb_group *group, int64_t now_us)
     return total;
 }
 
-static bool accepts(const struct evb_member *member, int64_t limit)
-{
-    return !member->of->announce.paused && !member->full && member->in_hand < limit &&
-           atomic_load(&member->sub->state) == EVB_SUB_LIVE && !evb_member_is_stalled(member);
-}
-
 int64_t evb_group_room(struct evb_group *group)
 {
     int64_t room = 0;
@@ -41,8 +38,8 @@ int64_t evb_group_room(struct evb_group *group)
         return 0;
     EVB_LIST_EACH(&group->members, node) {
         struct evb_member *member = evb_member_at(node);
-        int64_t left = prefetch_of(member) - member->in_hand;
-        if (!accepts(member, prefetch_of(member)) || evb_sub_is_spent(member->sub))
+        int64_t prefetch = prefetch_of(member), left = prefetch - member->in_hand;
+        if (!evb_member_accepts(member, prefetch) || evb_sub_is_spent(member->sub))
             continue;
         const struct evb_limit *limit = member->sub->limit;
         if (limit && limit->most - atomic_load(&limit->done) - member->in_hand < left)
@@ -58,7 +55,7 @@ static struct evb_member *next_member(struct evb_group *group, bool paced)
 {
     EVB_LIST_EACH(&group->members, node) {
         struct evb_member *member = evb_member_at(node);
-        if (!accepts(member, paced ? prefetch_of(member) : member->size))
+        if (!evb_member_accepts(member, paced ? prefetch_of(member) : member->size))
             continue;
         evb_list_remove(node);
         evb_list_push(&group->members, node);
@@ -84,6 +81,14 @@ static void count_given(struct evb_group *group, int attempt)
     group->again += attempt > 1;
 }
 
+/* A member that died with a job may only have prefetched it, so one death does not count as an
+ * attempt. After two, both count. If the process then survives the job, it was not the cause, and
+ * the deaths are recorded as being in doubt (tried.lua). */
+static int used_attempts(int failures, int deaths)
+{
+    return deaths > 1 ? failures + deaths : failures;
+}
+
 static void give(struct evb_group *group, struct evb_member *member, struct evb_hold *hold,
                  evbus_event *event)
 {
@@ -93,7 +98,10 @@ static void give(struct evb_group *group, struct evb_member *member, struct evb_
     evb_sub_ref(hold->sub);
     hold->base.by_hand = member->by_hand;
     hold->to_handler = !member->sub->queue;
-    hold->final = hold->base.attempt - hold->doubt > member->retries;
+    int failures = hold->base.attempt - hold->doubt - 1;
+    hold->final = failures >= member->retries;
+    if (used_attempts(failures, hold->entry.times) > member->retries)
+        atomic_store(&hold->base.last_run, EVB_LAST_IF_CRASH);
     atomic_store(&hold->base.repeats, !hold->final);
     member->in_hand++;
     evb_prefetch_weigh(&member->window, event->size);
@@ -178,9 +186,10 @@ static const char *unfit(const struct evb_member *member, const evbus_event *eve
 static struct evb_hold *give_event(struct evb_group *group, const struct evb_group_hand *hand,
                                    evbus_event *event, int attempts, int doubt)
 {
-    struct evb_member *member = choose(group);
+    bool is_trial = hand->times > 1 && group->takeover.need >= EVB_NEEDS_THREAD;
+    struct evb_member *member = is_trial ? evb_trial_choose(group, event) : choose(group);
     char large[100];
-    int counted = hand->times > 2 ? attempts : attempts - doubt; /* see take() */
+    int counted = used_attempts(attempts - doubt, hand->times - 1);
     const char *reason = member ? unfit(member, event, counted, large) : NULL;
     struct evb_hold *hold = NULL;
     if (!member)
@@ -201,9 +210,6 @@ static bool is_expired(struct evb_group *group, const evbus_event *event)
     return true;
 }
 
-/* A member that died with this entry may only have prefetched it, so that delivery is in doubt and
- * does not count as an attempt. After two deaths all deliveries count, and the job runs alone. If
- * the process survives that run, the job was not the cause, and the deaths remain in doubt. */
 static struct evb_hold *take(struct evb_group *group, const struct evb_group_entry *entry,
                              struct evb_group_hand *hand, bool good)
 {
@@ -233,7 +239,7 @@ static struct evb_hold *take(struct evb_group *group, const struct evb_group_ent
         evb_group_discard(group, hand); /* unreadable; already counted and logged */
     const char *why;
     /* A reference instead of a copy would hide a dropped event. */
-    if (hold && hold->timeout_ms && (hold->final || evb_event_is_request(event)) &&
+    if (hold && hold->timeout_ms && (hold->final || deaths > 0 || evb_event_is_request(event)) &&
         read_envelope(group, entry->envelope, SIZE_MAX, &hold->copy, &why) == 0 &&
         hold->copy->exchange)
         evb_bus_take_deadline(group->all->part, hold->copy);
@@ -264,6 +270,8 @@ void evb_group_inherit(struct evb_group *group, const struct evb_group_hand *han
         return; /* it stays pending, and is found again */
     group->given_ms = group->takeover.asked_ms;
     bool good = reply->count == 1 && evb_group_entry_read(&entry, reply->item[0]);
-    group->all->trial = take(group, &entry, &own, good);
+    struct evb_hold *hold = take(group, &entry, &own, good);
+    if (hold)
+        evb_trial_note(hold, group->takeover.need);
     evb_group_start_period(group->all);
 }

@@ -32,8 +32,13 @@ static bool end(struct evb_hold *hold, int from, int to)
     if (!moves(hold, from, to))
         return false;
     evb_input_close(hold->input);
-    if (outcome_of[to] != EVB_ANSWER_FAILED)
+    if (outcome_of[to] != EVB_ANSWER_FAILED) {
         atomic_store(&hold->base.retry_by_ms, EVB_RETRY_IN_TIME);
+        atomic_store_explicit(&hold->base.last_run, EVB_LAST_NO, memory_order_relaxed);
+    } else {
+        char unreported = EVB_LAST_IF_CRASH;
+        atomic_compare_exchange_strong(&hold->base.last_run, &unreported, EVB_LAST_NO);
+    }
     if (hold->sub) {
         evb_sub_count_outcome(hold->sub, outcome_of[to]);
         evb_sub_unref(hold->sub);
@@ -176,6 +181,7 @@ struct evb_hold *evb_hold_of(struct evbus *bus, const struct evb_group_hand *ent
     atomic_init(&hold->state, TAKEN_BACK);
     atomic_init(&hold->until_ms, INT64_MAX);
     evb_list_init(&hold->node);
+    evb_list_init(&hold->suspect);
     evb_bus_ref(bus);
     hold->bus = bus;
     hold->base.door = &door;
@@ -211,6 +217,17 @@ void evb_hold_unref(struct evb_hold *hold)
 bool evb_hold_take_back(struct evb_hold *hold, bool begun)
 {
     return end(hold, WAITING, TAKEN_BACK) || (begun && end(hold, BEGUN, TAKEN_BACK));
+}
+
+static bool is_taken_back(evbus_event *event, void *unused)
+{
+    (void)unused;
+    return event->delivery && atomic_load(&hold_of(event->delivery)->state) == TAKEN_BACK;
+}
+
+void evb_hold_withdraw(evbus_sub *sub)
+{
+    evb_sub_withdraw(sub, is_taken_back, NULL);
 }
 
 bool evb_hold_time_out(struct evb_hold *hold, const char *reason)

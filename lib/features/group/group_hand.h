@@ -54,9 +54,9 @@ struct evb_hold {
     bool to_handler;           /* it was not given to a queue */
     bool final;                /* its member allows no retry after this attempt */
     evbus_event *copy;         /* ref: for a dead letter or a requester after a timeout; or NULL */
-    int64_t given_ms;          /* monotonic; only with a timeout */
+    struct evb_node suspect;   /* in evb_groups.suspects, or alone */
+    int64_t taken_ms;          /* monotonic: when it was taken over */
     int64_t asked_ms;          /* monotonic: when Redis was told last that it is in hand */
-    int64_t alone_until_ms;    /* monotonic: its group reads no other job until then; or 0 */
     int64_t due_ms;            /* monotonic: when its retry is due, if `back` has a delay */
     enum evb_group_back back;  /* how it is given back */
     bool awaits;               /* it is handled, and waits for its follow-ups */
@@ -75,6 +75,7 @@ void evb_hold_unref(struct evb_hold *hold); /* any thread */
 /* Takes it back from who has not begun, or, `begun` too, not answered: no answer counts any more.
  * False: the answer is there, or on its way. */
 bool evb_hold_take_back(struct evb_hold *hold, bool begun);
+void evb_hold_withdraw(evbus_sub *sub); /* removes such jobs from a member's backlog or queue */
 /* Like taking it back, for one that has begun and is to count as failed. */
 bool evb_hold_time_out(struct evb_hold *hold, const char *reason);
 bool evb_hold_has_begun(const struct evb_hold *hold);

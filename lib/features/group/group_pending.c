@@ -109,7 +109,7 @@ static void read_own(struct evb_group *group, const struct evb_reply *reply)
     if (how != EVB_BACK_UNBEGUN && reply->count > 0)
         evb_takeover_request(group);
     if (how == EVB_BACK_INHERITED && reply->count > 0) /* the next new job may crash it again */
-        evb_takeover_drain(group);
+        group->trial.drains = true;
     group->all->read(group->all);
 }
 

@@ -12,6 +12,7 @@
 #include "features/group/group_deliver.h"
 #include "features/group/group_pending.h"
 #include "features/group/group_reclaim.h"
+#include "features/group/group_trial.h"
 #include <evbus.h>
 #include <string.h>
 
@@ -63,12 +64,9 @@ static bool may_read(struct evb_group *group)
 /* What a dead member had comes first: slots are kept for it. */
 static int64_t room_to_read(struct evb_group *group)
 {
-    struct evb_groups *all = group->all;
-    int64_t kept = all->reserves ? (all->reserves == group ? group->takeover.batch : 0)
-                                 : group->takeover.state == EVB_TAKEOVER_NEEDS_ROOM && !all->trial;
-    if (!may_read(group) || evb_takeover_blocks_reading(group))
+    if (!may_read(group) || evb_trial_blocks_reading(group))
         return 0;
-    return evb_group_room(group) - kept;
+    return evb_group_room(group) - evb_takeover_slots(group);
 }
 
 /* How many entries to ask for; 0: none. */
@@ -373,7 +371,7 @@ static void end_round(struct evb_groups *all, bool empty)
         else if (is_listed(group) && !has_backlog(group))
             group->read.state = EVB_READ_BACKLOG;
         backlog = backlog || (is_listed(group) && has_backlog(group));
-        drains = drains || group->takeover.drains; /* its takeover waits for this read */
+        drains = drains || group->trial.drains; /* its takeover waits for this read */
     }
     if (!all->read_failed)
         all->errors = empty && soon ? all->errors + 1 : 0; /* the server does not block */

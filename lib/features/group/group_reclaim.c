@@ -4,14 +4,12 @@
 #include "features/group/group_dead_store.h"
 #include "features/group/group_deliver.h"
 #include "features/group/group_settle.h"
+#include "features/group/group_trial.h"
 #include <evbus.h>
 #include <stdio.h>
 #include <string.h>
 
-enum { LOSSES_MOST = 3 };      /* after this many, the entry is assumed to be the cause */
-enum { MUST_RUN_ALONE = 2 };   /* in the reply of take_over.lua */
-enum { ALONE_MS = 5 * 60000 }; /* a job that hangs must not stop its member for ever */
-enum { BATCH_MS = 1000 };      /* a step claims as many jobs as the members finish in this time */
+enum { LOSSES_MOST = 3 }; /* after this many, the entry is assumed to be the cause */
 
 void evb_takeover_request(struct evb_group *group)
 {
@@ -26,31 +24,24 @@ void evb_takeover_request(struct evb_group *group)
 void evb_takeover_cancel(struct evb_group *group)
 {
     group->takeover.state = EVB_TAKEOVER_IDLE;
-    group->takeover.drains = false;
+    evb_trial_release(group);
 }
 
-void evb_takeover_drain(struct evb_group *group)
+static bool waits_for_room(const struct evb_group *group)
 {
-    if (group->takeover.drains)
-        return;
-    group->takeover.drains = true;
-    group->takeover.in_flight = INT64_MAX;
-    evb_group_send_soon(group->all); /* ends the current read */
+    return group->takeover.state == EVB_TAKEOVER_WAITING && group->takeover.need < EVB_NEEDS_THREAD;
 }
 
-static void stop_draining(struct evb_group *group)
+static bool waits_for_trial(const struct evb_group *group)
 {
-    if (group->takeover.drains)
-        evb_group_send_soon(group->all); /* resumes reading */
-    group->takeover.drains = false;
+    return group->takeover.state == EVB_TAKEOVER_WAITING && !waits_for_room(group);
 }
 
-bool evb_takeover_blocks_reading(const struct evb_group *group)
+int64_t evb_takeover_slots(const struct evb_group *group)
 {
-    const struct evb_hold *trial = group->all->trial;
-    if (!trial)
-        return group->takeover.drains;
-    return trial->group == group && evb_clock_mono_ms() < trial->alone_until_ms;
+    if (group->all->reserves == group)
+        return group->takeover.batch;
+    return waits_for_room(group) && !evb_trial_is_running(group);
 }
 
 bool evb_takeover_is_fetching(const struct evb_group *group, const char *id)
@@ -60,20 +51,6 @@ bool evb_takeover_is_fetching(const struct evb_group *group, const char *id)
         if (!strcmp(all->fetched_next[i], id))
             return true;
     return !strcmp(group->takeover.found.id, id);
-}
-
-/* Whether the group has no job in flight here, or none has finished for group.reclaim. */
-static bool is_drained(struct evb_group *group)
-{
-    struct evb_group_takeover *takeover = &group->takeover;
-    int64_t in_flight = group->awaiting, now_ms = evb_clock_mono_ms();
-    EVB_LIST_EACH(&group->members, node)
-        in_flight += evb_member_at(node)->in_hand;
-    if (in_flight < takeover->in_flight)
-        takeover->drain_until_ms = now_ms + group->all->reclaim_ms;
-    takeover->in_flight = in_flight;
-    bool reads = group->all->link.state == EVB_BLOCKING_READING && group->read.asked > 0;
-    return (!reads && in_flight == 0) || now_ms >= takeover->drain_until_ms;
 }
 
 /* The slots reserved for a takeover are now free, or hold the events. */
@@ -86,10 +63,14 @@ static void end_step(struct evb_group *group, enum evb_takeover_state next, bool
         evb_takeover_request(group);
     if (next == EVB_TAKEOVER_IDLE && connected)
         group->takeover.was_cut = false;
-    if (all->reserves == group && group->takeover.batch > 1)
-        evb_group_send_soon(all); /* the reader may use the remaining slots */
-    if (all->reserves == group)
+    if (group->takeover.state == EVB_TAKEOVER_IDLE || waits_for_room(group)) {
+        group->trial.key_until_ms = 0;
+        evb_trial_release(group);
+    }
+    if (all->reserves == group) {
         all->reserves = NULL;
+        evb_group_send_soon(all); /* the reader may use the remaining slots */
+    }
     if (connected)
         evb_group_reclaim(all);
     evb_group_arm(all);
@@ -125,15 +106,15 @@ static void on_fetched(const struct evb_reply *reply, void *user)
     if (reply) {
         group->takeover.losses = 0;
         evb_group_inherit(group, &group->takeover.found, reply);
-        if (all->trial && group->takeover.drains)
-            all->trial->alone_until_ms = evb_clock_mono_ms() + ALONE_MS;
+        evb_list_remove(&group->node); /* groups take turns */
+        evb_list_push(&all->list, &group->node);
     } else if (all->phase == EVB_GROUPS_RUNNING) {
         note_loss(group);
     }
     if (all->next_at < all->next_count)
         memcpy(group->takeover.found.id, all->fetched_next[all->next_at++], EVB_ENTRY_ID);
     else
-        end_step(group, EVB_TAKEOVER_NEEDS_ROOM, reply != NULL); /* there may be more */
+        end_step(group, EVB_TAKEOVER_WAITING, reply != NULL); /* there may be more */
 }
 
 static bool request_entry(struct evb_group *group, const char *id)
@@ -160,7 +141,7 @@ static void fetch(struct evb_group *group, struct evb_reply *const found[], size
             snprintf(all->fetched_next[all->next_count++], EVB_ENTRY_ID, "%s", found[3 + i]->text);
         return;
     }
-    end_step(group, EVB_TAKEOVER_NEEDS_ROOM, true);
+    end_step(group, EVB_TAKEOVER_WAITING, true);
 }
 
 /* See take_over.lua. After a failure, the search waits until it is requested again. */
@@ -170,11 +151,9 @@ static void on_found(const struct evb_reply *reply, void *user)
     struct evbus *bus = group->all->bus;
     size_t claimed = evb_reply_fits(reply, "[::$:$::*$]") ? reply->count - 6 : 0;
     bool valid = claimed || evb_reply_fits(reply, "[::$:]");
-    group->takeover.claimed = claimed && reply->item[5]->integer == 2 ? (int64_t)claimed : 0;
-    if (valid && reply->item[3]->integer == MUST_RUN_ALONE)
-        evb_takeover_drain(group);
-    else
-        stop_draining(group);
+    int64_t need = valid ? reply->item[3]->integer : 0;
+    group->takeover.need =
+        need > 0 && need <= EVB_NEEDS_ISOLATION ? (enum evb_takeover_need)need : EVB_NEEDS_NOTHING;
     if (!valid) {
         end_step(group, EVB_TAKEOVER_IDLE, reply != NULL);
         return;
@@ -188,8 +167,8 @@ static void on_found(const struct evb_reply *reply, void *user)
                 group->name.group, (long long)count);
     if (claimed)
         fetch(group, reply->item + 4, claimed - 1);
-    else if (reply->item[3]->integer)
-        end_step(group, EVB_TAKEOVER_NEEDS_ROOM, true);
+    else if (group->takeover.need)
+        end_step(group, EVB_TAKEOVER_WAITING, true);
     else
         end_step(group, *group->takeover.from ? EVB_TAKEOVER_DUE : EVB_TAKEOVER_IDLE, true);
 }
@@ -203,17 +182,6 @@ static int64_t fewest_retries(const struct evb_group *group)
     return fewest;
 }
 
-/* How many entries the next step should claim. The previous step, whose last job has finished,
- * shows the members' pace, so a slow member leaves the rest to others. */
-static int64_t next_batch(const struct evb_group *group)
-{
-    const struct evb_group_takeover *takeover = &group->takeover;
-    int64_t batch = takeover->claimed * BATCH_MS / (evb_clock_mono_ms() - takeover->asked_ms + 1);
-    if (batch < 1 || takeover->was_cut || fewest_retries(group) < 2)
-        return 1;
-    return batch < EVB_TAKEOVER_MOST ? batch : EVB_TAKEOVER_MOST;
-}
-
 /* The slots of the batch that no pending read will fill, but at least one. */
 static int64_t free_slots(struct evb_group *group, int64_t batch)
 {
@@ -223,23 +191,23 @@ static int64_t free_slots(struct evb_group *group, int64_t batch)
     return room < 1 ? 1 : room < batch ? room : batch;
 }
 
-static bool call_takeover(struct evb_group *group, const char *from, const char *taker,
-                          const char *leaver, int64_t grace_ms, bool alone, int64_t most,
+static bool call_takeover(struct evb_group *group, const char *from, const char *leaver,
+                          int64_t grace_ms, enum evb_takeover_need offer, int64_t most,
                           evb_ask_fn fn)
 {
     struct evb_args args = {0};
     EVB_WORDS(&args.keys, group->name.key);
     if (group->feed)
         EVB_WORDS(&args.keys, group->feed->line);
-    EVB_WORDS(&args.values, EVB_NUMBER(group->all->reclaim_ms), from, taker, leaver,
-              EVB_NUMBER(grace_ms), EVB_NUMBER((int64_t)group->all->wire.max_data),
-              alone ? "1" : "0", EVB_NUMBER(most), EVB_NUMBER(fewest_retries(group)));
+    EVB_WORDS(&args.values, EVB_NUMBER(group->all->reclaim_ms), from, group->all->wire.consumer,
+              leaver, EVB_NUMBER(grace_ms), EVB_NUMBER((int64_t)group->all->wire.max_data),
+              EVB_NUMBER(offer), EVB_NUMBER(most), EVB_NUMBER(fewest_retries(group)));
     return evb_group_run(group, EVB_SCRIPT_TAKEOVER, &args, fn);
 }
 
 bool evb_takeover_leave(struct evb_group *group, evb_ask_fn fn)
 {
-    return call_takeover(group, "", "", group->all->wire.consumer, 0, false, 0, fn);
+    return call_takeover(group, "", group->all->wire.consumer, 0, EVB_NEEDS_NOTHING, 0, fn);
 }
 
 /* After an outage, silent members get this long to reconnect. Time in which this process could not
@@ -250,33 +218,58 @@ static int64_t grace_ms(const struct evb_groups *all)
     return evb_clock_mono_ms() - all->up_ms < period_ms ? period_ms + all->outage_ms : 0;
 }
 
-static void search(struct evb_group *group)
+/* Claims entries that need no more than `offer`. Most searches find none, so the first step keeps
+ * only one slot from the reader. */
+static void search(struct evb_group *group, enum evb_takeover_need offer)
 {
-    struct evb_groups *all = group->all;
     struct evb_group_takeover *takeover = &group->takeover;
-    bool needs_room = takeover->state == EVB_TAKEOVER_NEEDS_ROOM;
-    if ((takeover->state != EVB_TAKEOVER_DUE && !needs_room) || !evb_group_stands(group) ||
-        all->phase != EVB_GROUPS_RUNNING)
+    takeover->batch = waits_for_room(group) && !takeover->was_cut ? EVB_TAKEOVER_MOST : 1;
+    if (!call_takeover(group, takeover->from, "", grace_ms(group->all), offer,
+                       free_slots(group, takeover->batch), on_found)) {
+        evb_trial_release(group);
         return;
-    bool room = !all->trial && !all->reserves && evb_group_room(group) > 0;
-    const char *taker = room ? all->wire.consumer : "";
-    bool alone = room && takeover->drains && is_drained(group);
-    if (needs_room && (!room || (takeover->drains && !alone)))
-        return;
-    takeover->batch = next_batch(group);
-    if (!call_takeover(group, takeover->from, taker, "", grace_ms(all), alone,
-                       free_slots(group, takeover->batch), on_found))
-        return;
+    }
     takeover->state = EVB_TAKEOVER_RUNNING;
     takeover->asked_ms = evb_clock_mono_ms();
-    if (room)
-        all->reserves = group;
+    if (offer != EVB_NEEDS_NOTHING)
+        group->all->reserves = group;
 }
 
+static void take_ordinary(struct evb_group *group)
+{
+    bool is_due = group->takeover.state == EVB_TAKEOVER_DUE;
+    if (!is_due && !waits_for_room(group))
+        return;
+    if (!evb_group_stands(group))
+        evb_trial_release(group);
+    else if (!group->all->reserves && !evb_trial_is_running(group) && evb_group_room(group) > 0)
+        search(group, EVB_NEEDS_ROOM);
+    else if (is_due)
+        search(group, EVB_NEEDS_NOTHING);
+}
+
+static void take_trial(struct evb_group *group, bool may_claim)
+{
+    bool has_room = evb_group_stands(group) && evb_group_room(group) > 0;
+    if (evb_trial_prepare(group, has_room) && may_claim)
+        search(group, group->takeover.need);
+}
+
+/* A trial waits for all searches, because they may bring other suspects. */
 void evb_group_reclaim(struct evb_groups *all)
 {
-    if (all->trial && atomic_load(&all->trial->kept))
-        all->trial = NULL;
+    bool searches = false, has_trials = false;
+    if (all->phase != EVB_GROUPS_RUNNING)
+        return;
+    EVB_LIST_EACH(&all->list, node) {
+        struct evb_group *group = evb_group_at(node);
+        take_ordinary(group);
+        searches = searches || group->takeover.state == EVB_TAKEOVER_RUNNING;
+        has_trials = has_trials || waits_for_trial(group);
+    }
+    if (!has_trials)
+        return;
     EVB_LIST_EACH(&all->list, node)
-        search(evb_group_at(node));
+        if (waits_for_trial(evb_group_at(node)))
+            take_trial(evb_group_at(node), !searches && !all->reserves);
 }

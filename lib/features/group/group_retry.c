@@ -5,7 +5,6 @@
  */
 #include "features/group/group_retry.h"
 #include "base/clock.h"
-#include <stdlib.h>
 
 enum { LEAST_WAIT_MS = 10 }; /* retries that are due close together share a call */
 
@@ -50,13 +49,4 @@ void evb_retry_tick(struct evb_group *group, int64_t now_ms)
     EVB_WORDS(&args.keys, group->name.key, group->name.retry, group->name.reasons);
     if (evb_group_run(group, EVB_SCRIPT_PROMOTE, &args, on_promoted))
         group->retries.state = EVB_RETRIES_PROMOTING;
-}
-
-void evb_retry_notice(struct evb_groups *all, const char *text)
-{
-    char *stream;
-    int64_t wait_ms = strtoll(text, &stream, 10);
-    struct evb_group *group = *stream == ' ' ? evb_group_find(all, stream + 1) : NULL;
-    if (group && wait_ms >= 0)
-        evb_retry_expect(group, wait_ms);
 }

@@ -6,7 +6,5 @@
 void evb_retry_expect(struct evb_group *group, int64_t wait_ms); /* a retry is due in `wait_ms` */
 /* From the timer: calls promote.lua if it is time, or sets evb_groups.due_at_ms. */
 void evb_retry_tick(struct evb_group *group, int64_t now_ms);
-/* `text`: "MS STREAM", from requeue.lua. */
-void evb_retry_notice(struct evb_groups *all, const char *text);
 
 #endif

@@ -34,8 +34,11 @@ static void let_go(struct evb_hold *hold)
 /* The process has survived it: the next one may come. */
 static void end_trial(struct evb_hold *hold)
 {
-    if (hold->group && hold->group->all->trial == hold)
-        hold->group->all->trial = NULL;
+    if (!hold->taken_ms)
+        return;
+    evb_list_remove(&hold->suspect);
+    if (hold->group->trial.hold == hold)
+        hold->group->trial.hold = NULL;
 }
 
 /* Its place with the member is free. */
@@ -161,10 +164,9 @@ static bool send_backs(struct evb_group *group, struct evb_hold *const hold[], s
                   EVB_NUMBER(entry->idle_ms ? entry->idle_ms : group->all->reclaim_ms));
     }
     EVB_WORDS(&args.keys, group->name.key);
-    if (delays || group->feed) {
+    EVB_WORDS(&args.values, wire->control);
+    if (delays || group->feed)
         EVB_WORDS(&args.keys, group->name.retry, group->name.reasons);
-        EVB_WORDS(&args.values, wire->control);
-    }
     if (group->feed)
         EVB_WORDS(&args.keys, group->feed->line);
     return evb_group_run(group, EVB_SCRIPT_REQUEUE, &args, on_requeued);
@@ -209,8 +211,8 @@ static void retry_after(struct evb_group *group, struct evb_hold *hold, int64_t 
     enum evb_group_back how = hold->back;
     if (delay_ms > 0 && how == EVB_BACK_FAILED)
         how = EVB_BACK_FAILED_DELAYED;
-    else if (delay_ms > 0 && hold->entry.times == 1)
-        how = EVB_BACK_UNBEGUN_DELAYED;
+    else if (delay_ms > 0)
+        how = hold->entry.times == 1 ? EVB_BACK_UNBEGUN_DELAYED : EVB_BACK_UNREAD;
     hold->due_ms = evb_clock_mono_ms() + delay_ms;
     evb_group_requeue_hold(group, hold, how);
 }
@@ -247,6 +249,7 @@ void evb_group_bury(struct evb_group *group, struct evb_hold *hold, const evbus_
                     const char *reason, int attempts, bool large)
 {
     char key[EVB_FEED_KEY] = "";
+    bool must_own = *hold->entry.key || evb_hold_has_lapsed(hold);
     if (group->feed && event)
         evb_feed_key(group->feed, event, key);
     struct evb_dead dead = {.group = group->name.group,
@@ -255,7 +258,7 @@ void evb_group_bury(struct evb_group *group, struct evb_hold *hold, const evbus_
                             .stream = group->name.key,
                             .entry = hold->entry.id,
                             .line = group->feed ? group->feed->line : NULL,
-                            .holder = *hold->entry.key ? group->all->wire.consumer : NULL,
+                            .holder = must_own ? group->all->wire.consumer : NULL,
                             .type = group->type,
                             .key = key,
                             .without_data = large,
@@ -304,7 +307,8 @@ static void notify_requester(const struct evb_group *group, const struct evb_hol
 
 void evb_group_fail(struct evb_group *group, struct evb_hold *hold, const evbus_event *event)
 {
-    bool last = (hold->final || hold->permanent) && !evb_hold_has_lapsed(hold);
+    bool last =
+        hold->final || hold->permanent || atomic_load(&hold->base.last_run) == EVB_LAST_REPORTED;
     const char *reason = hold->reason ? hold->reason : "its handler failed";
     bool too_late = atomic_load(&hold->base.retry_by_ms) == EVB_RETRY_TOO_LATE;
     hold->back = EVB_BACK_FAILED;
@@ -426,17 +430,31 @@ void evb_group_discard(struct evb_group *group, const struct evb_group_hand *han
         move(hold, &group->acks);
 }
 
-void evb_group_give_back(struct evb_group *group, const struct evb_member *only, bool begun)
+static void withdraw_returned(const struct evb_group *group)
+{
+    EVB_LIST_EACH(&group->members, node)
+        evb_hold_withdraw(evb_member_at(node)->sub);
+}
+
+void evb_member_give_back(struct evb_member *member, int64_t keep)
+{
+    EVB_LIST_EACH(&member->of->hand, node) {
+        struct evb_hold *hold = evb_container(node, struct evb_hold, node);
+        if (hold->member == member && !evb_hold_has_begun(hold) && keep-- <= 0 &&
+            evb_hold_take_back(hold, false))
+            evb_group_requeue_hold(member->of, hold, EVB_BACK_UNBEGUN);
+    }
+    evb_hold_withdraw(member->sub);
+}
+
+void evb_group_give_back(struct evb_group *group, bool begun)
 {
     EVB_LIST_EACH(&group->hand, node) {
         struct evb_hold *hold = evb_container(node, struct evb_hold, node);
-        if ((only && hold->member != only) || hold->dead)
-            continue;
-        if (evb_hold_take_back(hold, begun) || (begun && hold->awaits))
+        if (!hold->dead && (evb_hold_take_back(hold, begun) || (begun && hold->awaits)))
             evb_group_requeue_hold(group, hold, EVB_BACK_UNBEGUN);
-        else if (only)
-            hold->member = NULL; /* its handler runs on, and answers */
     }
+    withdraw_returned(group);
 }
 
 bool evb_group_was_purged(const struct evb_group *group, const char *id)
@@ -455,6 +473,7 @@ void evb_group_recall(struct evb_group *group, struct evb_position newest)
             evb_hold_take_back(hold, false))
             evb_group_requeue_hold(group, hold, EVB_BACK_UNBEGUN);
     }
+    withdraw_returned(group);
 }
 
 bool evb_group_is_empty(const struct evb_group *group)

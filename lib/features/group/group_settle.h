@@ -18,9 +18,12 @@ void evb_group_return(struct evb_group *group, const struct evb_group_hand *hand
                       enum evb_group_back how);
 /* Acknowledges an entry that no member can handle. */
 void evb_group_discard(struct evb_group *group, const struct evb_group_hand *hand);
-/* Requeues the jobs that a member (NULL: every member) has not started; with `begun`, also those
- * that it has not finished or that wait for follow-ups. None counts as an attempt. */
-void evb_group_give_back(struct evb_group *group, const struct evb_member *only, bool begun);
+/* Requeues the member's unstarted jobs except the oldest `keep`. They leave its backlog, and none
+ * counts as an attempt. */
+void evb_member_give_back(struct evb_member *member, int64_t keep);
+/* The same for all unstarted jobs; with `begun`, also for those that are not finished or that wait
+ * for follow-ups. */
+void evb_group_give_back(struct evb_group *group, bool begun);
 void evb_group_send(struct evb_group *group); /* the results collected so far */
 /* After a purge: returns the unstarted jobs up to this entry, which requeue.lua then deletes. */
 void evb_group_recall(struct evb_group *group, struct evb_position newest);

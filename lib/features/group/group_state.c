@@ -1,6 +1,7 @@
 /* group_state.c - the state of a group, and the timer and the job that drive it. Loop only. */
 #include "features/group/group_state.h"
 #include "base/clock.h"
+#include "local/queue.h"
 #include <evbus.h>
 #include <stdio.h>
 #include <string.h>
@@ -60,6 +61,27 @@ struct evb_group *evb_group_find(struct evb_groups *all, const char *key)
 bool evb_group_is_ready(const struct evb_groups *all)
 {
     return evb_partition_is_ready(all->part);
+}
+
+/* A pull queue does not report when the program has finished with a job that has timed out. */
+bool evb_member_is_stalled(const struct evb_member *member)
+{
+    const evbus_sub *sub = member->sub;
+    if (sub->deliver == EVB_DELIVER_QUEUE)
+        return member->timed_out && (evbus_queue_stat(sub->queue, "queued") > 0 ||
+                                     evb_queue_consumer(sub->queue) == EVB_QUEUE_PROBED);
+    int hung = atomic_load(&member->hung);
+    const struct evb_lanes *lanes = sub->lanes;
+    if (hung <= 0 || !lanes)
+        return false;
+    return hung >= lanes->width ||
+           (member->timed_out && lanes->workers && evb_workers_delay(lanes->workers, &lanes->work));
+}
+
+bool evb_member_accepts(const struct evb_member *member, int64_t limit)
+{
+    return !member->of->announce.paused && !member->full && member->in_hand < limit &&
+           atomic_load(&member->sub->state) == EVB_SUB_LIVE;
 }
 
 void evb_member_show(struct evb_member *member)

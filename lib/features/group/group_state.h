@@ -66,7 +66,7 @@ struct evb_member { /* the group state of one subscription */
     struct evb_member_totals minute_ago[2]; /* at the last two full minutes, older first */
 
     bool timed_out;  /* a job has timed out, and none has ended since */
-    bool sheds;      /* its unstarted jobs are about to be requeued */
+    int stalls;      /* consecutive periods of group_share.c that found it stalled */
     atomic_int hung; /* any thread: handler calls that have timed out and still run */
 
     struct evb_decision decision; /* good: the group is registered in Redis and can be read */
@@ -156,15 +156,22 @@ struct evb_group_scan { /* group_pending.c: for pending entries that never reach
     bool missed;              /* any file: an entry was not tracked, so the next heartbeat scans */
 };
 
+enum evb_takeover_need { /* of a job that waits for a takeover; the numbers are take_over.lua's */
+                         EVB_NEEDS_NOTHING,
+                         EVB_NEEDS_ROOM,     /* it is ordinary work */
+                         EVB_NEEDS_THREAD,   /* it runs as a trial (group_trial.h) */
+                         EVB_NEEDS_ISOLATION /* likewise, and beside no other job of its group */
+};
+
 struct evb_group_takeover { /* group_reclaim.c */
     enum evb_takeover_state {
         EVB_TAKEOVER_IDLE,
         EVB_TAKEOVER_DUE,
-        EVB_TAKEOVER_NEEDS_ROOM, /* an entry probably waits for a member with room */
-        EVB_TAKEOVER_RUNNING     /* a reply is pending */
+        EVB_TAKEOVER_WAITING, /* an entry probably waits for `need` */
+        EVB_TAKEOVER_RUNNING  /* a reply is pending */
     } state;
+    enum evb_takeover_need need; /* as of the last reply */
     int64_t batch;               /* how many entries the latest step asked for */
-    int64_t claimed;             /* how many it got, if more may be taken in bulk; else 0 */
     bool was_cut;                /* a fetch was lost, so this search continues singly */
     bool repeats;                /* the current search may have begun too early */
     char from[EVB_GROUP_FROM];   /* where it continues */
@@ -172,9 +179,14 @@ struct evb_group_takeover { /* group_reclaim.c */
     int64_t asked_ms;            /* monotonic: the last call of take_over.lua */
     char lost_id[EVB_ENTRY_ID];  /* the last entry during whose fetch the connection closed */
     int losses;                  /* how often in a row that happened */
+};
 
-    /* The next job must run alone, so nothing is read while the jobs in flight finish. */
-    bool drains;
+struct evb_group_trial {    /* group_trial.c */
+    struct evb_hold *hold;  /* borrowed: the trial in flight; or NULL */
+    bool is_alone;          /* nothing is read beside it */
+    bool drains;            /* nothing is read until the next one has started */
+    uint64_t key;           /* the busy lane that the next one waits for */
+    int64_t key_until_ms;   /* monotonic: reading then resumes; 0: it waits for no lane */
     int64_t in_flight;      /* of this process, at the last check */
     int64_t drain_until_ms; /* monotonic: unless one finishes, the job then runs beside them */
 };
@@ -223,6 +235,7 @@ struct evb_group {        /* one for each pair of type and group name */
     struct evb_group_reading read;
     struct evb_group_scan scan;
     struct evb_group_takeover takeover;
+    struct evb_group_trial trial;
     struct evb_group_retries retries;
     struct evb_group_sharing share;
     struct evb_group_purge purge;
@@ -267,7 +280,7 @@ struct evb_groups { /* of a bus, in one partition */
     bool read_failed;           /* a command of the latest round failed */
     int64_t block_ms;           /* of the latest round; 0: it does not block */
     int64_t poll_at_ms;         /* monotonic: when a busy round next includes the idle groups */
-    struct evb_hold *trial;     /* borrowed: the last taken-over job, while in flight; or NULL */
+    struct evb_node suspects;   /* jobs in flight that have been in a crash */
     struct evb_group *reserves; /* the group that has reserved slots for a takeover; or NULL */
     char fetched_next[EVB_TAKEOVER_MOST - 1][EVB_ENTRY_ID]; /* ids that follow its takeover.found */
     size_t next_at, next_count;
@@ -318,6 +331,9 @@ bool evb_group_command(struct evb_group *group, const char *const words[], evb_a
 void evb_group_on_reply(const struct evb_reply *reply, void *group);       /* for an unused reply */
 struct evb_group *evb_group_find(struct evb_groups *all, const char *key); /* by stream; or NULL */
 bool evb_group_is_ready(const struct evb_groups *all);
+/* A new job would wait behind one that has timed out. */
+bool evb_member_is_stalled(const struct evb_member *member);
+bool evb_member_accepts(const struct evb_member *member, int64_t limit); /* of jobs in flight */
 void evb_member_show(struct evb_member *member); /* reports the state to evbus_sub_wait() */
 void evb_group_enter(struct evb_group *group, enum evb_group_state state, int error,
                      const char *why);

@@ -45,7 +45,7 @@ enum evb_group_back {                           /* how an entry is given back (r
                       EVB_BACK_INHERITED,       /* an earlier process of this name died with it */
                       EVB_BACK_FAILED_DELAYED,  /* as FAILED, and it awaits its retry in Redis */
                       EVB_BACK_UNBEGUN_DELAYED, /* as UNBEGUN, likewise; only if `times` is 1 */
-                      EVB_BACK_UNREAD /* its reply was lost: a takeover fetches it alone */
+                      EVB_BACK_UNREAD /* it waits for the next takeover, as after a lost reply */
 };
 
 static inline bool evb_back_is_delayed(enum evb_group_back how)

@@ -6,7 +6,5 @@
 void evb_timeout_watch(struct evb_hold *hold); /* call before offering the job to its member */
 /* From the timer: fails overdue jobs, and sets evb_groups.due_at_ms for the others. */
 void evb_timeout_tick(struct evb_group *group, int64_t now_ms);
-/* A new job would wait behind one that has timed out. */
-bool evb_member_is_stalled(const struct evb_member *member);
 
 #endif

@@ -2,7 +2,7 @@
 --
 -- KEYS   stream; if an entry has a delay or the group a pattern, the due times and reasons (parked.lua); with a
 --        pattern, the line
--- ARGV   {entry, how, times, idle}...; and with the second key, the channel that notifies members
+-- ARGV   {entry, how, times, idle}..., the channel that notifies members
 --          how    "unstarted" or "failed"; the same with a delay: "postponed" or "retry"; "inherited" (an earlier
 --                 process of this name died with it); "(gone)"; or the size limit that it exceeded: "(>1048576)".
 --                 After "failed" and "retry", a space and the reason may follow
@@ -11,9 +11,9 @@
 -- reply  how many were pending, and not given to another member since. Or -k: the byte budget was
 --        spent after the first k entries, and the rest have to be sent again
 --
--- Normally an entry is replaced by a new one for the next reader. An entry that must run alone, or that is too large
+-- Normally an entry is replaced by a new one for the next reader. An entry that was in a crash, or that is too large
 -- for its member, stays pending until take_over.lua claims it. Its consumer then has a name in parentheses, which is
--- no member's: (gone), or the size limit that was too low.
+-- no member's: (gone), or the size limit that was too low. The notice "retry 0" announces unstarted ones.
 --
 -- An entry with a delay stays pending, for `(retry)`. Its delivery count keeps the failed attempt, which promote.lua
 -- or the takeover of an older version adds to the entry.
@@ -55,6 +55,7 @@ local function delete_if_purged(id)
   return true
 end
 
+local needs_takeover = false
 local function give_back(id, word, times, idle)
   local how, reason = string.match(word, '^(%S*) ?(.*)$')
   if how == 'unstarted' and delete_if_purged(id) then return end
@@ -71,6 +72,7 @@ local function give_back(id, word, times, idle)
     local above = string.sub(how, 1, 1) == '(' and how
     redis.call('XCLAIM', KEYS[1], 'evbus', above or '(gone)', 0, id, 'IDLE',
         idle, 'RETRYCOUNT', how == 'inherited' and times or times - 1, 'JUSTID')
+    needs_takeover = needs_takeover or how == 'unstarted'
   end
 end
 
@@ -93,4 +95,5 @@ if soonest < math.huge then
     redis.pcall(publish, ARGV[#ARGV], 'retry ' .. whole(soonest) .. ' ' .. KEYS[1])
   end
 end
+if needs_takeover then redis.pcall(publish, ARGV[#ARGV], 'retry 0 ' .. KEYS[1]) end
 return n

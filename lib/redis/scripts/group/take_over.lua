@@ -3,12 +3,17 @@
 -- An entry that was in flight during a purge (purge_mark.lua) is deleted instead of claimed.
 --
 -- KEYS   stream; with a pattern, the line (line.lua)
--- ARGV   idle (ms), "" or a cursor, the consumer or "" (it has no room), a consumer to delete at once (then nothing
---        is claimed or requeued) or "", the grace period (ms; see below) or 0, the consumer's maximum data size
---        (bytes), 1 (it can run a job alone now) or 0, the most entries to claim, the consumer's retries
--- reply  {entries requeued, consumers deleted, cursor or "", 1 (an entry waits for a consumer with room), 2 (the
---        entry must run alone) or 0}, and for a claimed entry its id, its delivery count including this delivery, and
---        how long it has been too large for members (ms) or 0; then the ids of further claimed entries
+-- ARGV   idle (ms), "" or a cursor, the consumer, a consumer to delete at once (then nothing is claimed or requeued)
+--        or "", the grace period (ms; see below) or 0, the consumer's maximum data size (bytes), the highest need that
+--        it can meet now or 0, the most entries to claim, the consumer's retries
+-- reply  {entries requeued, consumers deleted, cursor or "", the need of the next entry or 0}, and if that entry was
+--        claimed its id, its delivery count including this delivery, and how long it has been too large for members
+--        (ms) or 0; then the ids of further claimed entries
+--
+-- Needs (enum evb_takeover_need):
+--   ROOM       after one crash, with two retries left: after another crash it could still run alone. These go first
+--   THREAD     after one crash, with fewer retries: another crash makes it a dead letter, so it must start at once
+--   ISOLATION  after several crashes: it runs alone, which shows whether it is the cause
 --
 -- A member may be silent only because Redis was unreachable. A caller that has been connected for
 -- a while can rule that out, and passes no grace period. For all others, Redis records when one of
@@ -22,7 +27,8 @@
 --@include group/includes/delivered.lua
 local idle, from, caller, leaving = tonumber(ARGV[1]), ARGV[2], ARGV[3], ARGV[4]
 local grace, most_bytes = tonumber(ARGV[5]), tonumber(ARGV[6])
-local is_alone, most, retries = ARGV[7] == '1', tonumber(ARGV[8] or 1), tonumber(ARGV[9] or 0)
+local offer, most, retries = tonumber(ARGV[7]), tonumber(ARGV[8] or 1), tonumber(ARGV[9] or 0)
+local ROOM, THREAD, ISOLATION = 1, 2, 3
 local n, page = 0, 256
 
 -- Requeues delivered entries that are pending for no consumer: their consumer was deleted manually, or Redis started
@@ -91,7 +97,8 @@ local function restart_watch(watched, is_needed)
   end
 end
 
--- Returns the oldest entry that may be claimed, and whether it was too large for some members.
+-- Returns the oldest entry that may be claimed, and whether it was too large for some members. Consumers with
+-- jobs of dead members get `overdue`: the idle time from which those may be claimed.
 -- Each consumer is searched by itself, so that the entries of (retry) cost nothing. The caller looks
 -- after its own entries (features/group/group_pending.c).
 local function find_overdue(holders, watched)
@@ -105,6 +112,7 @@ local function find_overdue(holders, watched)
       silent, still_silent = true, still_silent or since_watched
       if grace > 0 then held = since_watched and watched >= grace and since_watched end
     end
+    one.overdue = held and not above and idle + (grace > 0 and one.is_member and watched or 0)
     if held and (not best or is_after(best[1], held[1])) then best, too_large = held, above end
   end
   if not still_silent then restart_watch(watched, silent and grace > 0) end
@@ -124,20 +132,36 @@ local function restart_idle_times(one)
   end
 end
 
--- Claims the entries that follow `first` at its consumer, and adds them to the reply. If the caller crashes too, each
--- of them must still have an attempt left to run alone, which clears those that were not the cause.
-local function claim_more(first, unseen, reply)
-  local rows = redis.call('XPENDING', KEYS[1], 'evbus', 'IDLE', string.format('%.0f', unseen), first[1], '+', most,
-      first[2])
-  for i, row in ipairs(rows) do
-    local entry = row[4] == 1 and redis.call('XRANGE', KEYS[1], row[1], row[1])[1]
-    budget = budget - (entry and #(entry[2][JOB.event] or '') or 0)
-    if not entry or budget <= 0 or (tonumber(entry[2][JOB.deliveries]) or 0) + 2 > retries then return end
-    if i > 1 then
-      redis.call('XCLAIM', KEYS[1], 'evbus', caller, 0, row[1], 'RETRYCOUNT', 2, 'JUSTID')
-      reply[#reply + 1] = row[1]
+local function has_two_retries(id)
+  local entry = redis.call('XRANGE', KEYS[1], id, id)[1]
+  local job = entry and entry[2] or {}
+  budget = budget - #(job[JOB.event] or '')
+  return (tonumber(job[JOB.deliveries]) or 0) - (tonumber(job[JOB.in_doubt]) or 0) + 2 <= retries
+end
+
+-- Returns the ids of overdue entries that only need room, oldest first.
+local function find_ordinary(holders)
+  local candidates, ids = {}, {}
+  for _, one in ipairs(holders) do
+    local unseen = one.overdue and string.format('%.0f', one.overdue)
+    local rows = unseen and redis.call('XPENDING', KEYS[1], 'evbus', 'IDLE', unseen, '-', '+', page, one.name)
+    for _, row in ipairs(rows or {}) do
+      if row[4] == 1 then candidates[#candidates + 1] = row[1] end
     end
+    if #candidates >= page then break end
   end
+  table.sort(candidates, function(a, b) return is_after(b, a) end)
+  for _, id in ipairs(candidates) do
+    if has_two_retries(id) then ids[#ids + 1] = id end
+    if #ids >= most or budget <= 0 then break end
+  end
+  return ids
+end
+
+local function claim(need, ids, times, too_large_ms)
+  if need > offer then return {n, 0, '-', need} end
+  for _, id in ipairs(ids) do redis.call('XCLAIM', KEYS[1], 'evbus', caller, 0, id, 'RETRYCOUNT', times, 'JUSTID') end
+  return {n, 0, '-', need, ids[1], times, too_large_ms, unpack(ids, 2)}
 end
 
 local function delete_unused(holders)
@@ -163,16 +187,12 @@ if purged_up_to and not is_after(best[1], purged_up_to) then
   delete_purged(KEYS[1], KEYS[2], best[1])
   return {n, 0, '-', 0}
 end
-if best and caller == '' then return {n, 0, '-', 1} end
 if best then
-  local alone = best[4] > 1 -- not after one crash, which affects every prefetched entry
-  if alone and not is_alone then return {n, 0, '-', 2} end
-  local reply = {n, 0, '-', alone and 2 or 0, best[1], best[4] + 1, too_large and best[3] or 0}
-  if most > 1 and not too_large then
-    claim_more(best, idle + (grace > 0 and best[2] ~= '(gone)' and watched or 0), reply)
-  end
-  redis.call('XCLAIM', KEYS[1], 'evbus', caller, 0, best[1], 'RETRYCOUNT', best[4] + 1, 'JUSTID')
-  return reply
+  local crashes = best[4]
+  local ordinary = crashes > 0 and retries >= 2 and find_ordinary(holders) or {}
+  if ordinary[1] then return claim(ROOM, ordinary, 2, 0) end
+  local need = crashes == 0 and ROOM or crashes == 1 and THREAD or ISOLATION
+  return claim(need, {best[1]}, crashes + 1, too_large and best[3] or 0)
 end
 for _, one in ipairs(holders) do
   if one.pending > 0 and one.name ~= '(retry)' then restart_idle_times(one) end

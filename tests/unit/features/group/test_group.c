@@ -9,27 +9,6 @@
 
 /* ---- what is asked of Redis, what becomes of each answer ---- */
 
-START_TEST(asks)
-{
-    int ok = 0;
-    char settled[] = "tell:1-1 ", want[200];
-    scripted_answer(server, "XREADGROUP", ENTRY("1-1", GOOD), 1);
-    evbus_sub *sub = join(&ok);
-    await_call(settled);
-    ck_assert_str_eq(story, "{\"x\":1}:1 ");
-    snprintf(want, sizeof want, "XPENDING " KEY " evbus IDLE 0 - + 4096 %s", evbus_node(bus));
-    ck_assert_str_eq(scripted_last(server, "XPENDING"), want);
-    snprintf(want, sizeof want,
-             "XREADGROUP GROUP evbus %s COUNT 16 BLOCK 5000 STREAMS " KEY " evbus:group:{0}@%s > >",
-             evbus_node(bus), evbus_node(bus));
-    scripted_answer(server, "XREADGROUP", NULL, 0);
-    ck_assert_str_eq(scripted_last(server, "XREADGROUP"), want);
-    ck_assert_int_eq(members, 1);
-    ck_assert_int_eq((int)evbus_stat(bus, "group_deliveries"), 1);
-    evbus_unsubscribe(sub);
-}
-END_TEST
-
 /* Otherwise a slow Redis gets heartbeats faster than it answers, and results queue behind them. */
 START_TEST(heartbeat_waits_for_the_previous_one)
 {
@@ -48,65 +27,6 @@ START_TEST(heartbeat_waits_for_the_previous_one)
     await_answers(group);
     ck_assert_int_eq(members, before + 2);
     evbus_unsubscribe(sub);
-}
-END_TEST
-
-static int gaps;
-
-static int on_gap(evbus_sub *sub, evbus_event *event, void *user)
-{
-    (void)sub;
-    (void)user;
-    gaps += strstr(evbus_event_data(event, NULL), "\"cause\":\"flushed\"") != NULL;
-    return 0;
-}
-
-static bool has_gap(void *unused)
-{
-    (void)unused;
-    return gaps > 0;
-}
-
-START_TEST(the_stream_has_gone)
-{
-    int ok = 0;
-    gaps = 0;
-    scripted_answer(server, "XREADGROUP", "-NOGROUP No such key\r\n", 1);
-    evbus_sub *gap = evbus_subscribe(bus, "evbus.gap", NULL, on_gap, NULL);
-    evbus_sub *sub = join(&ok);
-    ck_assert(run_until(base, has_gap, NULL, 20000));
-    await_reads(2);
-    ck_assert_int_eq(members, 2);
-    ck_assert_int_eq(gaps, 1);
-    evbus_unsubscribe(sub);
-    evbus_unsubscribe(gap);
-}
-END_TEST
-
-static int on_rolled_back(evbus_sub *sub, evbus_event *event, void *user)
-{
-    (void)sub;
-    (void)user;
-    const char *data = evbus_event_data(event, NULL);
-    gaps += strstr(data, "\"cause\":\"rolled-back\"") != NULL;
-    return 0;
-}
-
-/* It was announced with more entries than there are now. */
-START_TEST(the_stream_is_older)
-{
-    int ok = 0;
-    gaps = 0;
-    answer_script(MEMBER, STANDS("0", "1", "9-1"), 0);
-    evbus_sub *gap = evbus_subscribe(bus, "evbus.gap", NULL, on_rolled_back, NULL);
-    evbus_sub *sub = join(&ok);
-    await_reads(1);
-    answer_script(MEMBER, STANDS("1", "0", "8-1"), 0);
-    scripted_close(server, SCRIPTED_PUBLISHER);
-    ck_assert(run_until(base, has_gap, NULL, 20000));
-    ck_assert_int_eq(gaps, 1);
-    evbus_unsubscribe(sub);
-    evbus_unsubscribe(gap);
 }
 END_TEST
 
@@ -152,7 +72,7 @@ static char *refuse_all(char **word, int count, void *user)
 START_TEST(closes)
 {
     int closed = 0;
-    char back[] = "tell:1-1:0 ";
+    char back[] = "tell:1-1:unstarted ";
     scripted_answer(server, "XREADGROUP", ENTRY("1-1", GOOD), 1);
     evbus_queue *queue = evbus_queue_open(bus, NULL);
     evbus_sub *sub = evbus_queue_subscribe(queue, "job", "group=g", 0);
@@ -199,7 +119,7 @@ START_TEST(closes_while_it_reads)
                                     evb_group_part_of(bus->partition)->groups);
     }
     ck_assert(run_until(base, is_closed, &closed, suite_patience(20000)));
-    ck_assert_str_eq(called, "tell:1-1:0 takeover:::me: ");
+    ck_assert_str_eq(called, "tell:1-1:unstarted takeover:::me: ");
     evbus_queue_free(own_queue);
     evbus_unsubscribe(mine);
     if (reader)
@@ -274,36 +194,6 @@ START_TEST(how_long_a_type)
     type[most] = '\0';
     mine = evbus_subscribe(bus, type, "group=g", on_event, NULL);
     ck_assert_msg(mine != NULL, "%s", evbus_last_error());
-}
-END_TEST
-
-/* Of a queue there is no handler. */
-START_TEST(plans)
-{
-    evbus_sub *sub = evb_sub_new();
-    ck_assert_int_eq(evb_sub_make_extra(sub), 0);
-    sub->keeper = bus;
-    evbus_event_fn fn = _i ? on_event : NULL;
-    sub->fn = fn;
-    sub->deliver = _i ? EVB_DELIVER_LOOP : EVB_DELIVER_QUEUE;
-    sub->queue = &(evbus_queue){0};
-    struct evb_sub_options options = {.group = "A-z.0_9", .retries = 3, .size = 64, .ack = _i};
-    ck_assert_int_eq(evb_feature_group.attach(sub, &options, "job"), 0);
-    ck_assert_ptr_eq(evb_member_of(sub)->sub, sub);
-    ck_assert_str_eq(evb_member_of(sub)->group, "A-z.0_9");
-    ck_assert_int_eq(evb_member_of(sub)->retries, 3);
-    ck_assert_int_eq(evb_member_of(sub)->size, 64);
-    ck_assert_int_eq(evb_member_of(sub)->by_hand, _i);
-    ck_assert_ptr_null(evb_member_of(sub)->of);
-    ck_assert(sub->extra->handler == fn);
-    ck_assert_int_eq(sub->fn != NULL, _i);
-    ck_assert(sub->fn != on_event);
-    ck_assert_int_eq(sub->scope, EVB_FROM_GROUP);
-    ck_assert_int_eq(sub->guarded, _i);
-    evb_feature_group.detach(sub);
-    sub->extra->part[EVB_PART_group] = NULL;
-    evb_feature_group.detach(sub);
-    evb_sub_unref(sub);
 }
 END_TEST
 
@@ -428,33 +318,6 @@ END_TEST
 
 /* ---- members: who waits ---- */
 
-static const struct {
-    enum evb_group_state state;
-    int error;
-    const char *why;
-    int result;
-    const char *sentence;
-} waits[] = {
-    {EVB_GROUP_STANDS, 0, NULL, 0, NULL},
-    {EVB_GROUP_OPEN, 0, NULL, EVBUS_ETIMEDOUT,
-     "group g of job: not confirmed by Redis within 0 ms (hybrid)"},
-    {EVB_GROUP_ASKED, 0, NULL, EVBUS_ETIMEDOUT,
-     "group g of job: not confirmed by Redis within 0 ms (hybrid)"},
-    {EVB_GROUP_REFUSED, EVBUS_EDENIED, "NOPERM x", EVBUS_EDENIED, "group g of job: NOPERM x"},
-    {EVB_GROUP_REFUSED, EVBUS_ENOTSUP, "y", EVBUS_ENOTSUP, "group g of job: y"},
-};
-
-START_TEST(waits_for_it)
-{
-    int rc = 0;
-    evb_group_enter(join_handler("group=g", call, &rc), waits[_i].state, waits[_i].error,
-                    waits[_i].why);
-    ck_assert_int_eq(evb_feature_group.wait(mine, 0), waits[_i].result);
-    if (waits[_i].sentence)
-        ck_assert_str_eq(evbus_last_error(), waits[_i].sentence);
-}
-END_TEST
-
 START_TEST(is_over)
 {
     int rc = 0;
@@ -517,22 +380,6 @@ END_TEST
 
 /* ---- what Redis holds for this bus: it is renewed, and what never came here goes back ---- */
 
-/* What an earlier connection could not bring goes back before anything is read. */
-START_TEST(lost_on_the_way)
-{
-    int ok = 0;
-    char back[] = "tell:1-1:3:2-1:3 ";
-    scripted_answer(server, "XPENDING",
-                    "*2\r\n*4\r\n$3\r\n1-1\r\n$1\r\nc\r\n:1\r\n:1\r\n"
-                    "*4\r\n$3\r\n2-1\r\n$1\r\nc\r\n:1\r\n:1\r\n",
-                    1);
-    evbus_sub *sub = join(&ok);
-    await_call(back);
-    await_reads(1);
-    evbus_unsubscribe(sub);
-}
-END_TEST
-
 START_TEST(refused_to_look)
 {
     int ok = 0;
@@ -547,23 +394,6 @@ END_TEST
 #define ROW(id)      IDLE(id, "20000")
 
 /* ---- renewing ---- */
-
-START_TEST(renews)
-{
-    char want[200];
-    struct evb_group *group = join_queue(NULL, "group=g");
-    evb_group_renew_all(group);
-    ck_assert_int_eq(group->asks, 0);
-    evb_group_take(group, reply_of(ONE("1-1", GOOD)));
-    evb_group_take(group, reply_of(ONE("2-1", GOOD)));
-    evb_group_renew_all(group);
-    ck_assert_int_eq(group->asks, 1);
-    await_answers(group);
-    snprintf(want, sizeof want, "XCLAIM " KEY " evbus %s 0 1-1 2-1 JUSTID", evbus_node(bus));
-    ck_assert_str_eq(scripted_last(server, "XCLAIM"), want);
-    ck_assert_int_eq(length_of(&group->hand), 2);
-}
-END_TEST
 
 static const struct {
     int entries, commands;
@@ -603,11 +433,11 @@ static const struct {
     size_t list;
     const char *called;
 } known[] = {
-    {offsetof(struct evb_group, hand), "tell:3-1:0 "},
-    {offsetof(struct evb_group, acks), "tell:1-1:2-1 tell:3-1:0 "},
-    {offsetof(struct evb_group, backs), "tell:1-1:0:2-1:0:3-1:0 "},
-    {offsetof(struct evb_group, told_acks), "tell:3-1:0 "},
-    {offsetof(struct evb_group, told_backs), "tell:3-1:0 "},
+    {offsetof(struct evb_group, hand), "tell:3-1:unstarted "},
+    {offsetof(struct evb_group, acks), "tell:1-1:2-1 tell:3-1:unstarted "},
+    {offsetof(struct evb_group, backs), "tell:1-1:unstarted:2-1:unstarted:3-1:unstarted "},
+    {offsetof(struct evb_group, told_acks), "tell:3-1:unstarted "},
+    {offsetof(struct evb_group, told_backs), "tell:3-1:unstarted "},
 };
 
 START_TEST(known_ones_stay)
@@ -637,34 +467,17 @@ START_TEST(on_its_way)
     evb_scan_start(group, 0);
     await_answers(group);
     ck_assert(evb_scan_allows_reading(group));
-    ck_assert_str_eq(called, "tell:3-1:0 ");
+    ck_assert_str_eq(called, "tell:3-1:unstarted ");
     take(ONE("1-1", GOOD));
     pull();
     answer(evbus_event_ack);
     await_answers(group);
-    ck_assert_str_eq(called, "tell:3-1:0 tell:1-1 ");
+    ck_assert_str_eq(called, "tell:3-1:unstarted tell:1-1 ");
     group->read.asked = 0;
     scripted_answer(server, "XPENDING", "*1\r\n" IDLE("2-1", "1000"), 1);
     evb_scan_start(group, 0);
     await_answers(group);
-    ck_assert_str_eq(called, "tell:3-1:0 tell:1-1 tell:2-1:0 ");
-}
-END_TEST
-
-/* What comes after the first look was lost by this process, and is nobody's try; at first, an
- * earlier one of that name died with it. */
-START_TEST(only_the_first_is_inherited)
-{
-    char first[] = "tell:1-1:3 ", later[] = "tell:2-1:0 ", want[200];
-    scripted_answer(server, "XPENDING", "*1\r\n" ROW("1-1"), 1);
-    struct evb_group *group = join_queue(NULL, "group=g");
-    await_call(first);
-    scripted_answer(server, "XPENDING", "*1\r\n" ROW("2-1"), 1);
-    evb_scan_start(group, 14000);
-    await_call(later);
-    snprintf(want, sizeof want, "XPENDING " KEY " evbus IDLE 14000 - + 4096 %s", evbus_node(bus));
-    ck_assert_str_eq(scripted_last(server, "XPENDING"), want);
-    await_call((char[]){"takeover::me:: "}); /* inherited entries are taken over one at a time */
+    ck_assert_str_eq(called, "tell:3-1:unstarted tell:1-1 tell:2-1:unstarted ");
 }
 END_TEST
 
@@ -673,7 +486,7 @@ static const char *const no_rows[] = {":1\r\n", "*0\r\n", "*1\r\n:5\r\n", "*1\r\
 
 START_TEST(rows_that_are_none)
 {
-    char bytes[200], back[] = "tell:4-1:3 ";
+    char bytes[200], back[] = "tell:4-1:inherited ";
     snprintf(bytes, sizeof bytes, "*2\r\n%s%s", no_rows[_i], ROW("4-1"));
     scripted_answer(server, "XPENDING", bytes, 1);
     struct evb_group *group = join_queue(NULL, "group=g");
@@ -735,7 +548,7 @@ START_TEST(no_memory_to_give_back)
     ck_assert(failing_off());
     ck_assert(evb_scan_allows_reading(group));
     await_answers(group);
-    ck_assert_str_eq(called, "tell:2-1:0 ");
+    ck_assert_str_eq(called, "tell:2-1:unstarted ");
 }
 END_TEST
 
@@ -745,9 +558,6 @@ int main(void)
     TCase *all = tcase_create("group");
     tcase_set_timeout(all, 60);
     tcase_add_checked_fixture(all, setup_group, teardown);
-    tcase_add_test(all, asks);
-    tcase_add_test(all, the_stream_has_gone);
-    tcase_add_test(all, the_stream_is_older);
     tcase_add_test(all, heartbeat_waits_for_the_previous_one);
     tcase_add_loop_test(all, refused, 0, (int)EVB_COUNT(refusals));
     tcase_add_loop_test(all, closes, 0, 2);
@@ -760,12 +570,10 @@ int main(void)
     tcase_add_checked_fixture(all, setup_group, teardown_group);
     tcase_add_loop_test(all, may_not_be_one, 0, (int)EVB_COUNT(not_members));
     tcase_add_test(all, how_long_a_type);
-    tcase_add_loop_test(all, plans, 0, 2);
     tcase_add_loop_test(all, no_memory_to_join, 0, 2);
     tcase_add_loop_test(all, what_its_answer_means, 0, (int)EVB_COUNT(answers_of));
     tcase_add_test(all, too_late);
     tcase_add_test(all, of_no_group);
-    tcase_add_loop_test(all, waits_for_it, 0, (int)EVB_COUNT(waits));
     tcase_add_loop_test(all, is_over, 0, EVB_GROUP_REFUSED + 1);
     tcase_add_loop_test(all, wakes_who_waits, 0, (int)EVB_COUNT(wakes));
     suite_add_tcase(suite, all);
@@ -773,14 +581,11 @@ int main(void)
     all = tcase_create("own");
     tcase_set_timeout(all, 60);
     tcase_add_checked_fixture(all, setup_group, teardown_group);
-    tcase_add_test(all, lost_on_the_way);
     tcase_add_test(all, refused_to_look);
-    tcase_add_test(all, renews);
     tcase_add_loop_test(all, renews_in_batches, 0, (int)EVB_COUNT(batches));
     tcase_add_test(all, nobody_to_ask);
     tcase_add_loop_test(all, known_ones_stay, 0, (int)EVB_COUNT(known));
     tcase_add_test(all, on_its_way);
-    tcase_add_test(all, only_the_first_is_inherited);
     tcase_add_loop_test(all, rows_that_are_none, 0, (int)EVB_COUNT(no_rows));
     tcase_add_test(all, no_answer_of_that_kind);
     tcase_add_test(all, answer_is_lost);

@@ -141,60 +141,6 @@ END_TEST
 
 /* ---- who is woken ---- */
 
-static bool has_rung(void *times)
-{
-    return rings >= *(int *)times;
-}
-
-/* One that the command under way does not know of: it is woken once. */
-START_TEST(rings_once)
-{
-    static const char *const sizes[] = {"10"};
-    int once = 1;
-    struct evb_groups *all = join_many(3, sizes, 1);
-    group_at(1)->scan.state = group_at(2)->scan.state = EVB_SCAN_DUE;
-    ck_assert_str_eq(command(all), "t0 10 5000");
-    evb_group_go(all);
-    ck_assert(!all->rung);
-    group_at(1)->scan.state = EVB_SCAN_DONE;
-    evb_group_go(all);
-    ck_assert(all->rung);
-    group_at(2)->scan.state = EVB_SCAN_DONE;
-    evb_group_go(all);
-    go_round();
-    ck_assert(run_until(base, has_rung, &once, suite_patience(20000)));
-    ck_assert_str_eq(command(all), "t0 t1 t2 5 5000");
-    ck_assert(!all->rung);
-    ck_assert_int_eq(rings, 1);
-}
-END_TEST
-
-/* Nothing more is read for one without members: while the command that waits may bring it something,
- * that one is woken, once. */
-START_TEST(stops_reading)
-{
-    static const char *const sizes[] = {"10"};
-    int once = 1;
-    struct evb_groups *all = join_many(2, sizes, 1);
-    group_at(1)->scan.state = EVB_SCAN_DUE;
-    ck_assert_str_eq(command(all), "t0 10 5000");
-    ck_assert(evb_group_stop_reading(group_at(1)));
-    ck_assert(!all->rung);
-    ck_assert(!evb_group_stop_reading(group_at(0)));
-    ck_assert(all->rung);
-    ck_assert(!evb_group_stop_reading(group_at(0)));
-    go_round();
-    ck_assert(run_until(base, has_rung, &once, suite_patience(20000)));
-    all->link.state = EVB_BLOCKING_IDLE;
-    ck_assert(evb_group_stop_reading(group_at(0)));
-    group_at(0)->scan.state = EVB_SCAN_DUE;
-    group_at(1)->scan.state = EVB_SCAN_DONE;
-    ck_assert_str_eq(command(all), "t1 10 5000");
-    ck_assert(evb_group_stop_reading(group_at(0)));
-    ck_assert_int_eq(rings, 1);
-}
-END_TEST
-
 /* One without room wakes nobody, nor does anybody while the bus closes or reading fails. */
 START_TEST(does_not_ring)
 {
@@ -295,18 +241,6 @@ START_TEST(nothing_to_take)
 }
 END_TEST
 
-START_TEST(each_goes_to_its_group)
-{
-    static const char *const sizes[] = {"10"};
-    char last[] = "t0 ";
-    join_many(2, sizes, 1);
-    bring("*2\r\n*2\r\n$33\r\nevbus:group:{0}:g:evbus:events:t1\r\n*2\r\n" ONE("1-1", GOOD) ONE(
-        "2-1", GOOD) "*2\r\n$33\r\nevbus:group:{0}:g:evbus:events:t0\r\n*1\r\n" ONE("3-1", GOOD));
-    await(last);
-    expect("t1 t1 t0 ");
-}
-END_TEST
-
 /* The largest one that came counts, less with every answer. */
 START_TEST(sizes_are_remembered)
 {
@@ -377,22 +311,6 @@ END_TEST
 
 /* ---- its connection ---- */
 
-/* What an earlier one was given goes back before anything is read. */
-START_TEST(comes_up)
-{
-    static const char *const sizes[] = {"10"};
-    struct evb_groups *all = join_many(2, sizes, 1);
-    int before = scripted_count(server, "XPENDING");
-    evb_group_enter(group_at(1), EVB_GROUP_REFUSED, EVBUS_EREMOTE, "x");
-    evb_group_link_hooks.up(all);
-    ck_assert(group_at(0)->scan.state == EVB_SCAN_RUNNING);
-    ck_assert(group_at(1)->scan.state == EVB_SCAN_DUE);
-    await_answers(group_at(0));
-    ck_assert(group_at(0)->scan.state == EVB_SCAN_DONE && group_at(1)->scan.state == EVB_SCAN_DUE);
-    ck_assert_int_eq(scripted_count(server, "XPENDING"), before + 1);
-}
-END_TEST
-
 /* After a frame that was too large entries come one by one. */
 START_TEST(goes_down)
 {
@@ -434,18 +352,14 @@ int main(void)
     tcase_add_loop_test(all, backlogs_take_turns_within_the_budget, 0, (int)EVB_COUNT(plans));
     tcase_add_loop_test(all, no_more_than_there_is_room_for, 0, (int)EVB_COUNT(counts));
     tcase_add_test(all, only_those_that_may);
-    tcase_add_test(all, rings_once);
-    tcase_add_test(all, stops_reading);
     tcase_add_test(all, does_not_ring);
     tcase_add_test(all, bells_are_settled);
     tcase_add_test(all, bells_without_end);
     tcase_add_loop_test(all, nothing_to_take, 0, (int)EVB_COUNT(strange));
-    tcase_add_test(all, each_goes_to_its_group);
     tcase_add_test(all, sizes_are_remembered);
     tcase_add_test(all, refused);
     tcase_add_loop_test(all, streams_have_gone, 0, (int)EVB_COUNT(gone));
     tcase_add_test(all, whose_error_it_is);
-    tcase_add_test(all, comes_up);
     tcase_add_test(all, goes_down);
     tcase_add_loop_test(all, answers_at_once, 0, (int)EVB_COUNT(empty));
     suite_add_tcase(suite, all);

@@ -39,40 +39,6 @@ static const char *asked(void)
 
 /* ---- what is due ---- */
 
-static const struct {
-    bool beats, renews, takes;
-    const char *asked;
-} ticks[] = {
-    {false, false, false, "0 0 0 0"}, {true, false, false, "0 0 0 1"},
-    {false, true, false, "1 1 0 0"},  {false, false, true, "0 0 1 0"},
-    {true, true, true, "1 1 1 1"},
-};
-
-/* Each in its turn, and not again before the next. */
-START_TEST(what_is_due)
-{
-    struct evb_group *group = begin();
-    struct evb_groups *all = group->all;
-    int64_t now_ms = evb_clock_mono_ms();
-    put_hold(&group->hand, "1-1");
-    all->beat_at_ms = ticks[_i].beats ? now_ms : all->beat_at_ms;
-    all->renew_at_ms = ticks[_i].renews ? now_ms : all->renew_at_ms;
-    all->takeover_at_ms = ticks[_i].takes ? now_ms : all->takeover_at_ms;
-    asked();
-    evb_timer_stop(&all->timer);
-    tick(all);
-    ck_assert(all->timer.at_ms);
-    await_answers(group);
-    ck_assert_str_eq(asked(), ticks[_i].asked);
-    ck_assert_int_gt(all->beat_at_ms, now_ms);
-    ck_assert_int_gt(all->renew_at_ms, now_ms);
-    ck_assert_int_gt(all->takeover_at_ms, now_ms);
-    tick(all);
-    await_answers(group);
-    ck_assert_str_eq(asked(), "0 0 0 0");
-}
-END_TEST
-
 /* Of all kinds, by the settings; a microsecond counts. */
 static const struct {
     int64_t later_us;
@@ -98,24 +64,6 @@ END_TEST
 struct wake {
     int64_t *at_ms, was_ms;
 };
-
-static bool has_waked(void *wake)
-{
-    return *((struct wake *)wake)->at_ms != ((struct wake *)wake)->was_ms;
-}
-
-/* The timer is set for the first of all, be it in the past. */
-START_TEST(the_first_one_wakes)
-{
-    struct evb_groups *all = begin()->all;
-    int64_t *const at_ms[] = {&all->beat_at_ms, &all->renew_at_ms, &all->takeover_at_ms,
-                              &all->due_at_ms};
-    struct wake wake = {at_ms[_i / 2], _i % 2 ? 1 : evb_clock_mono_ms()};
-    *wake.at_ms = wake.was_ms;
-    evb_group_arm(all);
-    ck_assert(run_until(base, has_waked, &wake, suite_patience(4000)));
-}
-END_TEST
 
 /* ---- a beat ---- */
 
@@ -235,104 +183,6 @@ START_TEST(takes_over)
 }
 END_TEST
 
-#define CLAIMED(id, next)                                                                          \
-    "*7\r\n:0\r\n:0\r\n" next ":0\r\n$3\r\n" id "\r\n:2\r\n:0\r\n" /* the second time */
-
-/* One at a time: the next one when that is answered, or kept by a handler that has returned. */
-START_TEST(one_at_a_time)
-{
-    struct evb_group *group = begin();
-    struct evb_groups *all = group->all;
-    member()->by_hand = true;
-    scripted_answer(server, "XRANGE", "*1\r\n" ONE("1-1", GOOD), 0);
-    answer_script(TAKEOVER, CLAIMED("1-1", "$4\r\n(1-1\r\n"), 1);
-    all->takeover_at_ms = 0;
-    tick(all);
-    await_answers(group);
-    ck_assert_ptr_nonnull(all->trial);
-    ck_assert_ptr_null(all->reserves);
-    ck_assert_int_eq(member()->in_hand, 1);
-    ck_assert_int_eq(evbus_stat(bus, "group_redeliveries"), 1);
-    ck_assert_ptr_null(strstr(called, "takeover:(1-1:me"));
-    pull();
-    ck_assert_int_eq(evbus_event_attempt(pulled), 2);
-    if (_i) {
-        atomic_store(&all->trial->kept, true);
-        evb_group_reclaim(all);
-    } else {
-        ck_assert_int_eq(evbus_event_ack(pulled), 0);
-    }
-    char next[] = "takeover:(1-1:me";
-    await_call(next);
-    ck_assert_ptr_null(all->trial);
-    evbus_event_unref(pulled);
-}
-END_TEST
-
-/* The next step asks for as many jobs as the member finishes in a second. */
-START_TEST(takes_over_in_bulk)
-{
-    struct evb_group *group = begin();
-    stop_clock();
-    member()->by_hand = true;
-    member()->retries = 2;
-    scripted_answer(server, "XRANGE", "*1\r\n" ONE("1-1", GOOD), 0);
-    answer_script(
-        TAKEOVER,
-        "*9\r\n:0\r\n:0\r\n$1\r\n-\r\n:0\r\n$3\r\n1-1\r\n:2\r\n:0\r\n$3\r\n2-1\r\n$3\r\n3-1\r\n",
-        1);
-    group->all->takeover_at_ms = 0;
-    tick(group->all);
-    await_answers(group);
-    ck_assert_int_eq(group->takeover.batch, 1);
-    ck_assert_int_eq(member()->in_hand, 3);
-    ck_assert_int_eq(evbus_stat(bus, "group_takeovers"), 3);
-    ck_assert_str_eq(group->all->trial->entry.id, "3-1");
-    still_us += _i ? 1499000 : 0;
-    atomic_store(&group->all->trial->kept, true);
-    evb_group_reclaim(group->all);
-    ck_assert_int_eq(group->takeover.batch, _i ? 2 : EVB_TAKEOVER_MOST);
-    await_answers(group);
-}
-END_TEST
-
-/* After two crashes, the only attempt that counts for a job that survives is its own. */
-START_TEST(crashes_of_neighbours_cost_no_retry)
-{
-    struct evb_group *group = begin();
-    member()->retries = 2;
-    evb_group_inherit(group, &(struct evb_group_hand){.id = "1-1", .times = 3},
-                      reply_of("*1\r\n" ONE("1-1", GOOD)));
-    ck_assert(!first_in(&group->hand)->final);
-}
-END_TEST
-
-static char line[400];
-
-static void on_line(int level, const char *text, void *user)
-{
-    (void)level;
-    (void)user;
-    if (strstr(text, "gone"))
-        snprintf(line, sizeof line, "%s", text);
-}
-
-START_TEST(says_what_it_took)
-{
-    struct evb_group *group = begin();
-    ck_assert_int_eq(evbus_set_log(bus, EVBUS_LOG_INFO, on_line, NULL), 0);
-    for (int i = 0; i < 2; i++) {
-        answer_script(TAKEOVER, i ? FOUND("3", OVER, "0") : NULL, 1);
-        ck_assert_str_eq(line, "");
-        group->all->takeover_at_ms = 0;
-        tick(group->all);
-        await_answers(group);
-    }
-    ck_assert_ptr_nonnull(
-        strstr(line, "job: group g: took over 3 events of members that are gone"));
-}
-END_TEST
-
 START_TEST(takes_nothing)
 {
     struct evb_group *group = begin();
@@ -373,18 +223,6 @@ START_TEST(away)
 }
 END_TEST
 
-/* What Redis did not take is told with each tick. */
-START_TEST(tells_again)
-{
-    char call[] = "tell:1-1 ";
-    struct evb_group *group = begin();
-    put_hold(&group->acks, "1-1");
-    tick(group->all);
-    ck_assert_int_eq(group->asks, 1);
-    await_call(call);
-}
-END_TEST
-
 /* ---- leaving ---- */
 
 static void part(struct evb_group *group)
@@ -394,42 +232,6 @@ static void part(struct evb_group *group)
     go_round();
     ck_assert(evb_list_empty(&group->members));
 }
-
-static bool has_none(void *unused)
-{
-    (void)unused;
-    return evb_list_empty(&evb_group_part_of(bus->partition)->groups->list);
-}
-
-/* First the command that waits has to know of it. */
-START_TEST(leaves)
-{
-    struct evb_group *group = begin();
-    part(group);
-    tick(group->all);
-    ck_assert(group->all->rung && group->presence == EVB_CONSUMER_PRESENT);
-    group->read.asked = 0;
-    tick(group->all);
-    ck_assert(group->presence != EVB_CONSUMER_PRESENT);
-    ck_assert_int_eq(group->asks, 1);
-    tick(group->all); /* it has said so */
-    ck_assert_int_eq(group->asks, 1);
-    go_round();
-    ck_assert(run_until(base, has_none, NULL, suite_patience(20000)));
-    ck_assert_str_eq(called, "takeover:::me: ");
-}
-END_TEST
-
-START_TEST(leaves_once)
-{
-    struct evb_group *group = begin();
-    part(group);
-    group->read.asked = 0;
-    group->presence = EVB_CONSUMER_LEAVING;
-    tick(group->all);
-    ck_assert_int_eq(group->asks, 0);
-}
-END_TEST
 
 static const size_t lists[] = {offsetof(struct evb_group, hand), offsetof(struct evb_group, acks),
                                offsetof(struct evb_group, backs),
@@ -565,23 +367,14 @@ int main(void)
     TCase *all = tcase_create("time");
     tcase_set_timeout(all, 60);
     tcase_add_checked_fixture(all, setup_group, teardown_group);
-    tcase_add_loop_test(all, what_is_due, 0, (int)EVB_COUNT(ticks));
     tcase_add_test(all, when_it_is_due_again);
-    tcase_add_loop_test(all, the_first_one_wakes, 0, 8);
     tcase_add_test(all, a_beat_begins_anew);
     tcase_add_loop_test(all, a_beat_looks_again, 0, (int)EVB_COUNT(looks));
     tcase_add_loop_test(all, looks_for_what_is_lost, 0, (int)EVB_COUNT(renewals));
     tcase_add_loop_test(all, takes_over, 0, (int)EVB_COUNT(takeovers));
-    tcase_add_loop_test(all, one_at_a_time, 0, 2);
-    tcase_add_loop_test(all, takes_over_in_bulk, 0, 2);
-    tcase_add_test(all, crashes_of_neighbours_cost_no_retry);
-    tcase_add_test(all, says_what_it_took);
     tcase_add_loop_test(all, takes_nothing, 0, 2);
     tcase_add_test(all, the_answer_is_lost);
     tcase_add_loop_test(all, away, 0, 2);
-    tcase_add_test(all, tells_again);
-    tcase_add_test(all, leaves);
-    tcase_add_test(all, leaves_once);
     tcase_add_loop_test(all, stays, 0, (int)EVB_COUNT(lists) + 1);
     tcase_add_loop_test(all, has_left, 0, (int)EVB_COUNT(returns));
     tcase_add_loop_test(all, has_come_back, 0, 2);

@@ -741,9 +741,10 @@ START_TEST(waking_a_reader_creates_no_key)
 END_TEST
 
 #define BACK(entry, how, times)                                                                    \
-    run(EVB_SCRIPT_REQUEUE, "1", STREAM, entry, how, times, "60000", NULL)
+    run(EVB_SCRIPT_REQUEUE, "1", STREAM, entry, how, times, "60000", "control", NULL)
 #define TAKEOVER(idle, from, who, leaver, patient)                                                 \
-    run(EVB_SCRIPT_TAKEOVER, "1", STREAM, idle, from, who, leaver, patient, "1000", "0", NULL)
+    run(EVB_SCRIPT_TAKEOVER, "1", STREAM, idle, from, who, leaver, patient, "1000",                \
+        *(who) ? "2" : "0", NULL)
 
 /* As an entry of its own, with what it had; never one that is settled, or another one's since. */
 static const char *remove_job(const char *entry, const char *silence_ms)
@@ -811,9 +812,9 @@ START_TEST(takes_over)
     snprintf(id, sizeof id, "%s", take("dead"));
     ck_assert_ptr_nonnull(take("dead"));
     ck_assert_str_eq(TAKEOVER("60000", "", "one", "", "0"), "{0 0  0}");
-    ck_assert_str_eq(TAKEOVER("0", "", "", "", "0"), "{0 0 - 1}");       /* it has no room */
+    ck_assert_str_eq(TAKEOVER("0", "", "", "", "0"), "{0 0 - 2}");       /* it has no room */
     ck_assert_str_eq(TAKEOVER("0", "", "one", "", "60000"), "{0 0  0}"); /* they may come back */
-    snprintf(want, sizeof want, "{0 0 - 0 %s 2 0}", id);
+    snprintf(want, sizeof want, "{0 0 - 2 %s 2 0}", id);
     ck_assert_str_eq(TAKEOVER("0", "", "one", "", "0"), want);
     ck_assert_str_eq(BACK(id, "unstarted", "2"), "1"); /* it was not begun after all */
     ck_assert_str_eq(TAKEOVER("60000", "", "two", "", "60000"), want);
@@ -832,17 +833,17 @@ START_TEST(runs_alone_after_two_crashes)
     MEMBER("workers", "60000");
     publish_one("1");
     snprintf(id, sizeof id, "%s", take("dead"));
-    snprintf(want, sizeof want, "{0 0 - 0 %s 2 0}", id);
+    snprintf(want, sizeof want, "{0 0 - 2 %s 2 0}", id);
     ck_assert_str_eq(TAKEOVER("0", "", "dead-too", "", "0"), want);
-    ck_assert_str_eq(TAKEOVER("0", "", "one", "", "0"), "{0 0 - 2}");
-    snprintf(want, sizeof want, "{0 0 - 2 %s 3 0}", id);
+    ck_assert_str_eq(TAKEOVER("0", "", "one", "", "0"), "{0 0 - 3}");
+    snprintf(want, sizeof want, "{0 0 - 3 %s 3 0}", id);
     ck_assert_str_eq(
-        run(EVB_SCRIPT_TAKEOVER, "1", STREAM, "0", "", "one", "", "0", "1000", "1", NULL), want);
+        run(EVB_SCRIPT_TAKEOVER, "1", STREAM, "0", "", "one", "", "0", "1000", "3", NULL), want);
 }
 END_TEST
 
 #define TAKE_MANY(who, most, retries)                                                              \
-    run(EVB_SCRIPT_TAKEOVER, "1", STREAM, "0", "", who, "", "0", "1000", "0", most, retries, NULL)
+    run(EVB_SCRIPT_TAKEOVER, "1", STREAM, "0", "", who, "", "0", "1000", "1", most, retries, NULL)
 
 START_TEST(takes_over_in_bulk_after_one_crash)
 {
@@ -850,10 +851,10 @@ START_TEST(takes_over_in_bulk_after_one_crash)
     for (int n = 1; n <= 7; n++)
         server_command(server, "XADD " STREAM " %d-1 e {} a %d d 0", n, n == 6);
     free(server_text(server, "XREADGROUP GROUP evbus dead STREAMS " STREAM " >"));
-    ck_assert_str_eq(TAKE_MANY("one", "9", "1"), "{0 0 - 0 1-1 2 0}"); /* it could not run alone */
-    ck_assert_str_eq(TAKE_MANY("one", "2", "2"), "{0 0 - 0 2-1 2 0 3-1}");
-    ck_assert_str_eq(TAKE_MANY("one", "9", "2"), "{0 0 - 0 4-1 2 0 5-1}"); /* nor could 6-1 */
-    ck_assert_str_eq(TAKE_MANY("two", "9", "2"), "{0 0 - 2}");
+    ck_assert_str_eq(TAKE_MANY("one", "9", "1"), "{0 0 - 2}"); /* it could not run alone */
+    ck_assert_str_eq(TAKE_MANY("one", "3", "2"), "{0 0 - 1 1-1 2 0 2-1 3-1}");
+    ck_assert_str_eq(TAKE_MANY("one", "9", "2"), "{0 0 - 1 4-1 2 0 5-1 7-1}"); /* nor could 6-1 */
+    ck_assert_str_eq(TAKE_MANY("two", "9", "2"), "{0 0 - 3}");
 }
 END_TEST
 

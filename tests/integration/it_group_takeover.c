@@ -1,0 +1,334 @@
+/* it_group_takeover.c - the jobs of dead, slow and hung members go to threads that can run them. */
+#include "features/group/group_state.h"
+#include "harness/bus.h"
+#include "harness/suite.h"
+#include "harness/until.h"
+#include <poll.h>
+#include <stdlib.h>
+#include <string.h>
+
+enum { SOON = 15000, ALL = 1000000 };
+
+#define STREAM "evbus:group:{0}:g:evbus:events:"
+#define WIDE   "group=g deliver=workers key=none "
+
+struct worker {
+    atomic_int allowed, started, done;
+};
+
+static struct server *server;
+static evbus *bus, *other;
+static struct worker first, second;
+static atomic_int handled;
+
+/* No periodic search for dead members falls into a test. */
+static evbus *open_bus(const char *consumer, const char *workers)
+{
+    evbus *opened = server_bus(server, "group.consumer", consumer, "workers", workers,
+                               "group.reclaim", "20m", "group.retry.delay", "0", NULL);
+    expect_connected(opened, SOON);
+    return opened;
+}
+
+static void setup(void)
+{
+    server = server_start(NULL);
+    bus = open_bus("me", "4");
+    other = open_bus("other", "1");
+}
+
+static void teardown(void)
+{
+    first.allowed = second.allowed = ALL;
+    bus_end(bus);
+    bus_end(other);
+    server_free(server);
+    first = second = (struct worker){0};
+    handled = 0;
+}
+
+/* Finishes only as many jobs as it is allowed to. */
+static int work(evbus_sub *sub, evbus_event *event, void *user)
+{
+    struct worker *worker = user;
+    until_count(&worker->allowed, ++worker->started, 4 * SOON);
+    return handle_count(sub, event, &worker->done);
+}
+
+static evbus_sub *join(evbus *of, const char *type, const char *options, evbus_event_fn fn,
+                       void *user)
+{
+    evbus_sub *sub = bus_subscribe(of, type, options, fn, user);
+    ck_assert_int_eq(evbus_sub_wait(sub, SOON), 0);
+    return sub;
+}
+
+/* Adds jobs in one step. After `crashes`, they wait for a takeover, and members are notified. */
+static void add_jobs(const char *type, int count, int crashes)
+{
+    static const char script[] =
+        "redis.pcall('XGROUP', 'CREATE', KEYS[1], 'evbus', 0, 'MKSTREAM') "
+        "for _ = 1, ARGV[1] do local id = redis.call('XADD', KEYS[1], '*', 'e', '{}') "
+        "if ARGV[2] ~= '0' then "
+        "redis.call('XREADGROUP', 'GROUP', 'evbus', '(gone)', 'STREAMS', KEYS[1], '>') "
+        "redis.call('XCLAIM', KEYS[1], 'evbus', '(gone)', 0, id, 'IDLE', 3600000, "
+        "'RETRYCOUNT', ARGV[2], 'JUSTID') "
+        "redis.call('PUBLISH', ARGV[3], 'retry 0 ' .. KEYS[1]) end end return 1";
+    ck_assert_int_eq(server_command(server, "EVAL %s 1 " STREAM "%s %d %d %s", script, type, count,
+                                    crashes, evb_redis_groups(&bus->partition->redis)->control),
+                     1);
+}
+
+static long long held_by(const char *consumer)
+{
+    return server_command(
+        server, "EVAL %s 1 " STREAM "job %s",
+        "return #redis.call('XPENDING', KEYS[1], 'evbus', '-', '+', 9999, ARGV[1])", consumer);
+}
+
+static void expect_held(const char *consumer, int count)
+{
+    for (struct wait w = wait_for(SOON); held_by(consumer) != count && wait_more(&w);)
+        continue;
+    ck_assert_int_eq(held_by(consumer), count);
+}
+
+/* Another group's takeover completes, so earlier searches have had their replies. */
+static void take_over_elsewhere(evbus *of)
+{
+    add_jobs("elsewhere", 3, 1);
+    join(of, "elsewhere", "group=g", handle_count, &handled);
+    expect_count(&handled, 3, SOON);
+}
+
+/* ---- takeover ---- */
+
+START_TEST(takeover_uses_all_threads_and_members)
+{
+    add_jobs("job", 20, 1);
+    evbus_sub *sub = join(bus, "job", WIDE "retries=2", work, &first);
+    expect_count(&first.started, 4, SOON);
+    expect_stat(bus, "group_takeovers", 20, SOON);
+    join(other, "job", "group=g", handle_count, &handled);
+    expect_count(&handled, 16, SOON);
+    ck_assert_int_eq(evbus_sub_stat(sub, "queued"), 0);
+}
+END_TEST
+
+static const struct {
+    const char *options;
+    int crashes;
+} trials[] = {{WIDE "retries=1", 1}, {WIDE "retries=2", 2}};
+
+START_TEST(trials_run_singly_and_stop_no_other_group)
+{
+    add_jobs("job", 3, trials[_i].crashes);
+    join(bus, "job", trials[_i].options, work, &first);
+    expect_count(&first.started, 1, SOON);
+    take_over_elsewhere(bus);
+    ck_assert_int_eq(held_by("me"), 1);
+    first.allowed = ALL;
+    expect_count(&first.done, 3, SOON);
+}
+END_TEST
+
+/* Another group occupies the only worker, and has a backlog. */
+START_TEST(trial_is_claimed_for_the_next_free_thread)
+{
+    add_jobs("busy", 10, 0);
+    join(other, "busy", WIDE, work, &second);
+    expect_count(&second.started, 1, SOON);
+    add_jobs("job", 1, trials[_i].crashes);
+    join(other, "job", trials[_i].options, work, &first);
+    bool is_reserved = false;
+    for (struct wait w = wait_for(SOON); !is_reserved && wait_more(&w);) {
+        pthread_mutex_lock(&other->workers.lock);
+        is_reserved = other->workers.reserved.owner != NULL;
+        pthread_mutex_unlock(&other->workers.lock);
+    }
+    ck_assert_int_eq(held_by("(gone)"), 1);
+    second.allowed = 1;
+    expect_count(&first.started, 1, SOON);
+    first.allowed = second.allowed = ALL;
+    expect_count(&second.done, 10, SOON);
+}
+END_TEST
+
+START_TEST(trial_waits_in_redis_for_its_key)
+{
+    add_jobs("job", 1, 0);
+    join(bus, "job",
+         _i ? "group=g retries=1 deliver=workers key=attr:k" : "group=g retries=1 deliver=workers",
+         work, &first);
+    expect_count(&first.started, 1, SOON);
+    add_jobs("job", 1, 1);
+    expect_stat(bus, "group_takeovers", _i, SOON); /* to read the attribute */
+    take_over_elsewhere(bus);
+    expect_held("(gone)", 1);
+    ck_assert_int_eq(evbus_stat(bus, "group_takeovers"), 3 + _i);
+    first.allowed = ALL;
+    expect_count(&first.done, 2, SOON);
+}
+END_TEST
+
+static const struct {
+    const char *options;
+    int crashes;
+    bool asks, is_last;
+} last_runs[] = {
+    {"group=g ack=call retries=1", 1, true, true},
+    {"group=g ack=call retries=2", 1, true, false},
+    {"group=g ack=explicit retries=2", 2, true, true},
+    {"group=g ack=call retries=2", 2, false, false}, /* it was not the cause of the crashes */
+    {"group=g ack=call retries=3", 2, true, false},
+};
+
+START_TEST(last_attempt_includes_crashes)
+{
+    evbus_event *event;
+    add_jobs("job", 1, last_runs[_i].crashes);
+    evbus_queue *queue = evbus_queue_open(bus, NULL);
+    evbus_sub *sub = evbus_queue_subscribe(queue, "job", last_runs[_i].options, 0);
+    ck_assert_int_eq(evbus_queue_next(queue, suite_patience(SOON), &event, NULL), 1);
+    if (last_runs[_i].asks)
+        ck_assert_int_eq(evbus_event_is_last_attempt(event), last_runs[_i].is_last);
+    ck_assert_int_eq(evbus_event_nack(event, 0), 0);
+    ck_assert_int_eq(evbus_event_is_last_attempt(event), last_runs[_i].is_last);
+    evbus_event_unref(event);
+    if (last_runs[_i].is_last)
+        expect_stat(bus, "group_dead", 1, SOON);
+    else
+        expect_stat(bus, "group_deliveries", 2, SOON);
+    evbus_unsubscribe(sub);
+    evbus_queue_free(queue);
+}
+END_TEST
+
+/* ---- returning jobs ---- */
+
+/* On the loop: the member's size becomes that of a default window that has grown. */
+static int make_adaptive(evbus_sub *sub, evbus_event *event, void *member_sub)
+{
+    struct evb_member *member = evb_member_of(member_sub);
+    member->size_least = member->window.least;
+    return handle_count(sub, event, &handled);
+}
+
+/* The other member is busy too, and the group has a backlog. */
+START_TEST(hung_member_returns_its_grown_window)
+{
+    add_jobs("job", 1000, 0);
+    evbus_sub *sub = join(bus, "job", WIDE "size=400", work, &first);
+    expect_stat(bus, "group_deliveries", 200, SOON);
+    join(other, "job", WIDE "size=1", work, &second);
+    expect_count(&second.started, 1, SOON);
+    bus_subscribe(bus, "adapt", NULL, make_adaptive, sub);
+    bus_publish(bus, "adapt", "{}");
+    expect_held("me", 4 + 64);
+    ck_assert_int_eq(evbus_sub_stat(sub, "queued"), 64);
+    first.allowed = ALL;
+    expect_count(&first.done, 999, SOON);
+    ck_assert_int_eq(evbus_stat(bus, "group_redeliveries") + evbus_stat(bus, "dropped"), 0);
+}
+END_TEST
+
+START_TEST(unstarted_jobs_move_to_a_partly_busy_member)
+{
+    bus_end(other);
+    other = open_bus("other", "4");
+    add_jobs("job", 6, 0);
+    join(bus, "job", WIDE "size=6", work, &first);
+    expect_held("me", 6);
+    add_jobs("job", 1, 0);
+    join(other, "job", WIDE, work, &second);
+    expect_count(&second.started, 3, SOON);
+}
+END_TEST
+
+START_TEST(timeout_returns_jobs_if_other_groups_have_the_other_threads)
+{
+    add_jobs("busy", 3, 0);
+    join(bus, "busy", WIDE, work, &second);
+    expect_count(&second.started, 3, SOON);
+    add_jobs("job", 5, 0);
+    join(bus, "job", WIDE "timeout=100ms", work, &first);
+    expect_count(&first.started, 1, SOON);
+    expect_held("me", 0);
+    second.allowed = ALL;
+    expect_count(&first.started, 2, SOON);
+}
+END_TEST
+
+static int hang_once(evbus_sub *sub, evbus_event *event, void *user)
+{
+    return first.started ? handle_count(sub, event, user) : work(sub, event, &first);
+}
+
+START_TEST(timeout_returns_nothing_while_threads_are_free)
+{
+    add_jobs("job", 20, 0);
+    join(bus, "job", "group=g deliver=workers retries=0 timeout=300ms", hang_once, &handled);
+    expect_count(&handled, 19, SOON);
+    ck_assert_int_eq(evbus_stat(bus, "group_deliveries"), 20);
+}
+END_TEST
+
+START_TEST(hung_queue_is_emptied_until_its_consumer_returns)
+{
+    evbus_event *event;
+    add_jobs("job", 5, 0);
+    evbus_queue *queue = evbus_queue_open(bus, NULL);
+    evbus_sub *sub = evbus_queue_subscribe(queue, "job", "group=g timeout=50ms", 0);
+    struct pollfd ready = {.fd = evbus_queue_fd(queue), .events = POLLIN};
+    expect_stat(bus, "group_deliveries", 5, SOON);
+    ck_assert_int_eq(evbus_queue_next(queue, 0, &event, NULL), 1);
+    expect_held("me", 0);
+    ck_assert_int_eq(evbus_queue_stat(queue, "queued"), 0);
+    evbus_event_unref(event);
+    do
+        ck_assert_int_eq(poll(&ready, 1, suite_patience(SOON)), 1);
+    while (evbus_queue_next(queue, 0, &event, NULL) == 0);
+    evbus_event_unref(event);
+    evbus_unsubscribe(sub);
+    evbus_queue_free(queue);
+}
+END_TEST
+
+/* As after a stall of the process during which no other member has taken the job over. */
+static int reject_after_lapse(evbus_sub *sub, evbus_event *event, void *user)
+{
+    if (evbus_event_attempt(event) == 1)
+        evb_container(event->delivery, struct evb_hold, base)->until_ms = 1;
+    evbus_event_reject(event, "invalid");
+    return handle_count(sub, event, user);
+}
+
+START_TEST(rejection_counts_unless_the_job_was_taken_over)
+{
+    join(bus, "job.*", _i ? "group=g key=type" : "group=g", reject_after_lapse, &handled);
+    bus_publish(bus, "job.a", "{}");
+    expect_stat(bus, "group_dead", 1, SOON);
+    ck_assert_int_eq(handled, 1);
+}
+END_TEST
+
+int main(int argc, char **argv)
+{
+    Suite *suite = suite_create("group takeover");
+    TCase *all = tcase_create("takeover");
+    tcase_set_timeout(all, 120);
+    tcase_add_checked_fixture(all, setup, teardown);
+    tcase_add_test(all, takeover_uses_all_threads_and_members);
+    tcase_add_loop_test(all, trials_run_singly_and_stop_no_other_group, 0, EVB_COUNT(trials));
+    tcase_add_loop_test(all, trial_is_claimed_for_the_next_free_thread, 0, EVB_COUNT(trials));
+    tcase_add_loop_test(all, trial_waits_in_redis_for_its_key, 0, 2);
+    tcase_add_loop_test(all, last_attempt_includes_crashes, 0, EVB_COUNT(last_runs));
+    tcase_add_test(all, hung_member_returns_its_grown_window);
+    tcase_add_test(all, unstarted_jobs_move_to_a_partly_busy_member);
+    tcase_add_test(all, timeout_returns_jobs_if_other_groups_have_the_other_threads);
+    tcase_add_test(all, timeout_returns_nothing_while_threads_are_free);
+    tcase_add_test(all, hung_queue_is_emptied_until_its_consumer_returns);
+    tcase_add_loop_test(all, rejection_counts_unless_the_job_was_taken_over, 0, 2);
+    suite_add_tcase(suite, all);
+    return suite_run(suite, argc, argv);
+}
