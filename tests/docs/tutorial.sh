@@ -60,6 +60,7 @@ for block in blocks/*; do
         commands=$(<"$block")
         run "$commands"
         check "$commands" or_output test "$status" = 0
+        [[ $commands != *doctor ]] || check 'doctor logs nothing' or_output test -z "$(grep 'Z warning evbus' output)"
         ;;
     *) check "$block is a file, a diff, commands or output" false ;;
     esac
