@@ -96,6 +96,8 @@ evbus::event event_of(const words &line)
         const auto [key, value] = cut(line[i], '=');
         if (key == "id")
             event.set_id(value);
+        else if (key == "correlation")
+            event.set_correlation(value);
         else if (key == "delay")
             event.set_delay(evbus::milliseconds(std::stoll(value)));
         else if (key.back() == ':')

@@ -50,6 +50,7 @@ func (c Config) Open() (*Bus, error) {
 		}
 		bus.queueSize = C.GoString(C.evbus_config_get(config, text("queue.size")))
 		bus.publishWait = settingDuration(C.GoString(C.evbus_config_get(config, text("publish.wait"))))
+		bus.inherits = settingIsOn(C.GoString(C.evbus_config_get(config, text("correlation.inherit"))))
 		return made(func() bool { bus.raw = C.evbus_open(config); return bus.raw != nil })
 	})
 	if err == nil {

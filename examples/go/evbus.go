@@ -22,6 +22,7 @@ type Bus struct {
 	trace       Trace
 	queueSize   string        // the setting queue.size
 	publishWait time.Duration // the setting publish.wait
+	inherits    bool          // the setting correlation.inherit
 	password    cgo.Handle    // of Config.Password, or 0
 	answers     *answers
 	closing     chan struct{}  // closed with mu held

@@ -120,7 +120,7 @@ func (e *Event) AttrJSON(name string) json.RawMessage {
 // acknowledged. See "man 7 evbus_languages".
 func (e *Event) SetCause(cause *Event) {
 	e.Correlation, e.cause = cause.Correlation, cause.input()
-	for _, name := range []string{"traceparent", "tracestate"} {
+	for _, name := range traceAttrs {
 		if value, ok := cause.Attrs[name]; ok {
 			e.setAttr(name, value, false)
 		}

@@ -171,6 +171,9 @@ func (c *consumer) call(event *Event) {
 	// The handler may change the event, so its identity is kept for the completion.
 	same := Event{Type: event.Type, ID: event.ID, handle: event.handle}
 	in := event.input()
+	if c.bus.inherits {
+		in.ids = event.causeIDs()
+	}
 	ctx, err := c.work, errGoexit
 	if c.isLeader {
 		ctx = c.termOf(event.FencingToken())
@@ -202,7 +205,7 @@ func (c *consumer) call(event *Event) {
 	if hook := c.bus.trace.Handle; hook != nil {
 		ctx, traced = hook(ctx, event)
 	}
-	if c.hasInputs {
+	if c.hasInputs || c.bus.inherits {
 		err = handleInput(ctx, in, event, c.handler)
 	} else {
 		err = c.handler(ctx, event)

@@ -16,8 +16,9 @@ import (
 
 // input is an event whose acknowledgement waits for its follow-ups.
 type input struct {
-	handle *handle // nil: there is no input
-	isJob  bool    // its follow-ups are exempt from backlog limits, even once it is completed
+	handle *handle   // nil: there is no input
+	ids    *causeIDs // with correlation.inherit, for which the events of all handlers are tracked; or nil
+	isJob  bool      // its follow-ups are exempt from backlog limits, even once it is completed
 }
 
 // inputContext is the context of an input's handler. Goroutines can keep it after the handler has ended.

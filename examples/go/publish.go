@@ -90,6 +90,12 @@ func settingDuration(value string) time.Duration {
 	return time.Duration(number) * units[strings.ToLower(strings.TrimSpace(unit))]
 }
 
+// settingIsOn parses a boolean that the library has accepted.
+func settingIsOn(value string) bool {
+	value = strings.ToLower(value)
+	return value == "yes" || value == "on" || value == "true" || value == "1"
+}
+
 // send calls publish with the event in the library's form, unless ctx has ended.
 func (b *Bus) send(ctx context.Context, event *Event, publish func(*C.evbus_event) error) error {
 	if ctx.Err() != nil {
@@ -101,6 +107,9 @@ func (b *Bus) send(ctx context.Context, event *Event, publish func(*C.evbus_even
 			return err
 		}
 		defer C.evbus_event_unref(raw)
+		if b.inherits {
+			currentInput(ctx).ids.passOn(event, raw)
+		}
 		return publish(raw)
 	})
 }

@@ -106,6 +106,10 @@ local FOLLOW_UP, in_job = 16, setmetatable({}, { __mode = "k" })
 -- event of its handler, or else the last one that it took with next(). A forgotten event must still be collected.
 local handled_inputs, taken_inputs = setmetatable({}, { __mode = "kv" }), setmetatable({}, { __mode = "kv" })
 
+-- The same for the events of any subscription, which are causes with the setting correlation.inherit. The values of
+-- taken_causes are the subscriptions' `latest`.
+local handled_causes, taken_causes = setmetatable({}, { __mode = "kv" }), setmetatable({}, { __mode = "kv" })
+
 local function this_coroutine()
     return coroutine.running() or "main"
 end
@@ -281,6 +285,22 @@ local function set_data(raw, data, options)
     return lib.evbus_event_set_json(raw, data, #data)
 end
 
+-- The event that this coroutine is handling, or nil.
+local function current_cause()
+    local caller = this_coroutine()
+    local taken = taken_causes[caller]
+    return handled_causes[caller] or taken and taken[1]
+end
+
+-- The library takes the cause from the first call, and the input from the last unfinished one. Without the first, it
+-- would take the thread's event, which may be another coroutine's.
+local function set_inputs(raw, input, cause)
+    local current = current_cause()
+    local result = lib.evbus_event_set_input(raw, current and current.raw)
+    result = result == 0 and input and lib.evbus_event_set_input(raw, input.raw) or result
+    return result == 0 and cause and lib.evbus_event_set_input(raw, cause.raw) or result
+end
+
 -- The event for C, and its flags. It is a follow-up of `input`, unless its cause is an unfinished input.
 local function new_event(event_type, data, options, input)
     options = given(options)
@@ -289,9 +309,6 @@ local function new_event(event_type, data, options, input)
         return failed()
     end
     ffi.gc(raw, lib.evbus_event_unref)
-    if input and lib.evbus_event_set_input(raw, input.raw) < 0 then
-        return failed()
-    end
     local result, sum = set_data(raw, data, options), 0
     for key, value in pairs(options) do
         if result < 0 then
@@ -315,7 +332,7 @@ local function new_event(event_type, data, options, input)
             error(("events have no option %q"):format(key), 0)
         end
     end
-    if result < 0 then
+    if result < 0 or set_inputs(raw, input, options.cause) < 0 then
         return failed()
     end
     return raw, sum
@@ -625,16 +642,18 @@ function Bus:subscribe(pattern, options, handler)
         bus = self, raw = raw, queue = queue, handler = handler, in_group = options.group, remaining = remaining,
         is_observer = text(pattern):find("[*>]") or text(pattern):find("^glob:"), has_claim = options.claim,
         has_inputs = options.group or options.claim or options.durable or options.leader,
+        latest = setmetatable({}, { __mode = "v" }), -- holds the event of the last next(), until the following one
     }, Subscription)
 end
 
 local function handle(subscription, event)
     local caller = this_coroutine()
-    local outer_job, outer_input = in_job[caller], handled_inputs[caller]
+    local outer_job, outer_input, outer_cause = in_job[caller], handled_inputs[caller], handled_causes[caller]
+    handled_causes[caller] = event
     in_job[caller] = outer_job or subscription.in_group
     handled_inputs[caller] = subscription.has_inputs and event or outer_input
     local handled, reason = pcall(subscription.handler, event)
-    in_job[caller], handled_inputs[caller] = outer_job, outer_input
+    in_job[caller], handled_inputs[caller], handled_causes[caller] = outer_job, outer_input, outer_cause
     if handled then
         lib.evbus_event_ack(event.raw)
         return
@@ -685,7 +704,7 @@ end
 -- After the last event that the option limit allows, it fails with ECLOSED.
 function Subscription:next(timeout)
     local ended = self.remaining <= 0
-    self.unfinished = nil
+    self.unfinished, self.latest[1] = nil, nil
     local event, message, code = next_event(self.queue, ended and 0 or timeout) -- completes a durable event
     if ended and code == "ETIMEDOUT" then
         return nil, "the subscription has reached its limit", "ECLOSED"
@@ -696,8 +715,9 @@ function Subscription:next(timeout)
     event = received(self.bus, event, self.in_group)
     if self.has_inputs then
         taken_inputs[this_coroutine()] = event
-        self.unfinished = not self.in_group and event -- it stays an input until the next call, even if it is forgotten
     end
+    self.unfinished = not self.in_group and event -- it is being handled until the next call, even if it is forgotten
+    self.latest[1], taken_causes[this_coroutine()] = event, self.latest
     return event
 end
 
@@ -729,7 +749,7 @@ function Subscription:close()
     end
     release(lib.evbus_unsubscribe, self.raw)
     release(lib.evbus_queue_free, self.queue)
-    self.raw, self.queue, self.taken, self.unfinished = nil, nil, nil, nil
+    self.raw, self.queue, self.taken, self.unfinished, self.latest[1] = nil, nil, nil, nil, nil
 end
 
 return evbus

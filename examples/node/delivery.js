@@ -23,6 +23,8 @@ class Delivery {
   isReturned = false;
   /** Shutdown has taken it from the program, whose result is then ignored. */
   isRevoked = false;
+  /** @type {import('./outgoing.js').CauseIds | undefined} */
+  ids;
 
   /**
    * @param {bigint} handle

@@ -118,10 +118,8 @@ class Bus {
     const { env, file, logger, tracer, ...unknown } = options;
     for (const [name] of givenEntries(unknown)) throw new TypeError(`there is no option "${name}"`);
     const log = toLog(logger);
-    const { handle, dump, queueSize, logsToStderr, logsWarnings, publishWaitMs } = openBus(settings, {
-      env,
-      file,
-    });
+    const opened = openBus(settings, { env, file });
+    const { handle, dump, queueSize, inherits, logsToStderr, logsWarnings, publishWaitMs } = opened;
     try {
       this.#answers = new Answers(handle);
     } catch (error) {
@@ -132,7 +130,7 @@ class Bus {
     this.#settings = dump;
     this.#waiters = new Waiters(publishWaitMs);
     this.#tracer = tracer;
-    this.#host = { bus: this, log, queueSize, isClosing: false };
+    this.#host = { bus: this, log, queueSize, inherits, isClosing: false };
     atExit.add(this.#exit);
     if (logger !== undefined || !logsToStderr) this.#answers.logTo(log);
     if (
@@ -427,7 +425,8 @@ class Bus {
    * @param {(event: bigint) => T} send
    */
   #send(type, data, fields, send) {
-    return tracePublish(this.#tracer, type, fields, (traced) => sendEvent(type, data, traced, send));
+    const ids = this.#host.inherits ? currentInput()?.ids : undefined;
+    return tracePublish(this.#tracer, type, fields, (traced) => sendEvent(type, data, traced, send, ids));
   }
 
   /**

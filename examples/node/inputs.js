@@ -1,5 +1,6 @@
 // inputs.js - the input whose handler is running: an event of a group, claim, durable subscription or leader.
 // Its acknowledgement waits for the events that the handler publishes.
+// With the setting correlation.inherit, the events of all handlers are tracked.
 'use strict';
 const { AsyncLocalStorage } = require('node:async_hooks');
 

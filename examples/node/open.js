@@ -28,14 +28,16 @@ function openBus(settings, { env = !settings, file }) {
     for (const [key, value] of givenEntries(settings))
       check(C.evbus_config_set(config, text('a setting', key), toValue(key, value)));
     const dump = takeText(C.evbus_config_dump(config));
+    const isOn = (/** @type {string} */ key) => /^(yes|on|true|1)$/i.test(C.evbus_config_get(config, key));
     return {
       dump,
-      logsToStderr: C.evbus_config_get(config, 'log.stderr') === 'yes',
+      logsToStderr: isOn('log.stderr'),
       logsWarnings: !['none', 'error'].includes(C.evbus_config_get(config, 'log.level')),
       queueSize: /^queue\.size .*# default$/m.test(dump)
         ? undefined
         : Number(C.evbus_config_get(config, 'queue.size')),
       publishWaitMs: durationMs(C.evbus_config_get(config, 'publish.wait')),
+      inherits: isOn('correlation.inherit'),
       handle: buses.open(config),
     };
   } finally {

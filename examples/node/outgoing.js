@@ -61,6 +61,31 @@ function setData(event, data) {
   return C.evbus_event_set_json(event, bytes, bytes.length);
 }
 
+/** @typedef {{ correlation: string, traceparent: unknown, tracestate: unknown }} CauseIds */
+
+/**
+ * What a handler's event passes on with correlation.inherit. It is a copy, because an early ack() releases the event.
+ * @param {import('./evbus.js').Event} event
+ * @returns {CauseIds | undefined}
+ */
+function causeIds({ type, correlation, attributes: { traceparent, tracestate } }) {
+  return type.startsWith('evbus.') ? undefined : { correlation, traceparent, tracestate };
+}
+
+/**
+ * As in C, an attribute that does not fit is left out.
+ * @param {bigint} event
+ * @param {import('./evbus.js').EventFields} fields
+ * @param {CauseIds} ids
+ */
+function inherit(event, fields, { correlation, ...trace }) {
+  if (fields.cause !== undefined || fields.correlation !== undefined) return;
+  C.evbus_event_set_correlation(event, correlation);
+  if (fields.attributes?.traceparent !== undefined) return;
+  for (const [name, value] of givenEntries(trace))
+    C.evbus_event_set_attr_json(event, name, JSON.stringify(value));
+}
+
 /**
  * Makes an event for the library and has it sent by `send`.
  * @template T
@@ -68,8 +93,9 @@ function setData(event, data) {
  * @param {unknown} data
  * @param {import('./evbus.js').EventFields} fields
  * @param {(event: bigint) => T} send
+ * @param {CauseIds} [ids] of the event being handled
  */
-function sendEvent(type, data, fields, send) {
+function sendEvent(type, data, fields, send, ids) {
   const event = check(C.evbus_event_new(text('the type', type)));
   try {
     if (data !== undefined) check(setData(event, data));
@@ -78,10 +104,11 @@ function sendEvent(type, data, fields, send) {
       if (!Object.hasOwn(setters, name)) throw new TypeError(`there is no option "${name}"`);
       check(setters[name](event, value));
     }
+    if (ids) inherit(event, fields, ids);
     return send(event);
   } finally {
     C.evbus_event_unref(event);
   }
 }
 
-module.exports = { RawJson, sendEvent };
+module.exports = { causeIds, RawJson, sendEvent };

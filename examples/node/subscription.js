@@ -10,6 +10,7 @@ const { forgetSubscription, handleInput } = require('./inputs.js');
 const { WARNING } = require('./log.js');
 const { C, ECLOSED, EvbusError, text, waitFor } = require('./native.js');
 const { readOptions } = require('./options.js');
+const { causeIds } = require('./outgoing.js');
 const { subscriptions } = require('./owned.js');
 const { Queue, taken } = require('./queue.js');
 
@@ -20,6 +21,7 @@ const { Queue, taken } = require('./queue.js');
  * @typedef {object} Host what a subscription needs from its bus
  * @property {Pick<import('./evbus.js').Bus, 'handle' | 'mode' | 'stats'>} bus
  * @property {number | undefined} queueSize the setting queue.size, if it is set
+ * @property {boolean} inherits the setting correlation.inherit
  * @property {boolean} isClosing
  * @property {(level: number, line: string) => void} log
  */
@@ -282,7 +284,9 @@ class Subscription {
     delivery.isStarted = delivery.isInHandler = true;
     this.#running++;
     try {
-      const result = this.#options.isReliable
+      if (this.#host.inherits) delivery.ids = causeIds(event);
+      const isTracked = this.#options.isReliable || this.#host.inherits;
+      const result = isTracked
         ? handleInput(this, delivery, () => handler.handle(event, delivery))
         : handler.handle(event, delivery);
       if (typeof result?.then === 'function')

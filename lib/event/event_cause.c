@@ -43,13 +43,14 @@ int evbus_event_set_input(evbus_event *event, const evbus_event *input)
     int error = evb_event_check_building(event);
     if (error)
         return error;
+    bool inherits = !event->names_input && evb_event_is_cause(input);
     event->names_input = true;
     if (input && evb_event_input(input) && !(event->input && atomic_load(&input->input->closed))) {
         struct evb_input *old = event->input;
         event->input = evb_input_ref(input->input);
         evb_input_unref(old);
     }
-    return evb_event_is_cause(input) ? evb_event_inherit(event, input) : 0;
+    return inherits ? evb_event_inherit(event, input) : 0;
 }
 
 int evbus_event_set_cause(evbus_event *event, const evbus_event *cause)

@@ -55,6 +55,23 @@ describe("a bus without Redis", function()
         assert.are.same({ "shop", { paid = "false" } }, { event.source, event.attrs })
     end)
 
+    it("passes on a loop's correlation id in its own coroutine", function()
+        local own = assert(evbus.open({ ["correlation.inherit"] = "yes" }))
+        local inputs, outputs = assert(own:subscribe("in")), assert(own:subscribe("out"))
+        assert(own:publish("in", 1, { id = "flow" }))
+        for _ in inputs:events(0) do
+            collectgarbage()
+            assert(own:publish("out"))
+            assert(own:publish("out", 1, { correlation = "own" }))
+            assert(coroutine.wrap(own.publish)(own, "out", 1, { id = "bystander" }))
+        end
+        assert(own:publish("out", 1, { id = "after" }))
+        for _, expected in ipairs({ "flow", "own", "bystander", "after" }) do
+            assert.are.equal(expected, outputs:next(0).correlation)
+        end
+        own:close()
+    end)
+
     it("names no C function in its messages", function()
         local away = assert(evbus.open({ ["redis.url"] = "unix://" .. socket .. ".gone", ["log.stderr"] = "no" }))
         assert(away:publish("a", 1))

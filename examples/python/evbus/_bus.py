@@ -20,7 +20,7 @@ from ._answer import in_handler
 from ._event import Event
 from ._group import Group
 from ._handler import Callback, Handler, Spec, Trace
-from ._inputs import in_job, tie_to_input
+from ._inputs import in_job, inherit, tie_to_input
 from ._isolation import on_new_thread
 from ._job_list import JobPage, JobState
 from ._lib import BusHandle, Code, api, error, lib
@@ -261,7 +261,7 @@ class Bus:
         With `delay`, in seconds, Redis keeps the event and publishes it later. `cause` is the event that led to this
         one. It passes on its correlation id and, on any thread, makes this event its follow-up.
         """
-        event = _event(event, data, delay, cause)
+        event = _event(self._handle, event, data, delay, cause)
         tie_to_input(event)
         if in_job():
             flags = int(flags or 0) | Flag.FOLLOW_UP.value
@@ -285,7 +285,7 @@ class Bus:
 
         Concurrent calls with the same type and flags publish in the order in which they started.
         """
-        event = _event(event, data, delay, cause)
+        event = _event(self._handle, event, data, delay, cause)
         tie_to_input(event)
         bits = int(flags or 0) | Flag.NO_WAIT.value | (Flag.FOLLOW_UP.value if in_job() else 0)
         handle, seconds = event.handle, self._handle.publish_wait
@@ -305,7 +305,7 @@ class Bus:
         cause: Optional[Event] = None,
     ) -> Answer[Report]:
         """Publish an event; the answer is its delivery report."""
-        event = _event(event, data, delay, cause)
+        event = _event(self._handle, event, data, delay, cause)
 
         def send(one: Any, bits: int) -> Answer[Report]:
             return ask(Report._make, api.evbus_publish_report, self.handle, one, bits)
@@ -314,10 +314,17 @@ class Bus:
             return self._send_waiting(event, int(flags or 0), send)
         return self._send(event, lambda one: send(one, flags or 0))
 
-    def request(self, event: Union[str, Event], data: object = None, timeout: Optional[float] = None) -> Answer[Event]:
+    def request(
+        self,
+        event: Union[str, Event],
+        data: object = None,
+        timeout: Optional[float] = None,
+        *,
+        cause: Optional[Event] = None,
+    ) -> Answer[Event]:
         """Publish a request; its answer is the reply."""
         options = None if timeout is None else f"timeout={round(timeout * 1000)}ms"
-        event = _event(event, data, None, None)
+        event = _event(self._handle, event, data, None, cause)
         return self._send(event, lambda one: ask(as_event, lib.evbus_request_async, self.handle, one, options))
 
     def on(
@@ -586,7 +593,11 @@ class Bus:
 
 
 def _event(
-    event: Union[str, Event], data: object, delay: Union[float, timedelta, None], cause: Optional[Event]
+    bus: BusHandle,
+    event: Union[str, Event],
+    data: object,
+    delay: Union[float, timedelta, None],
+    cause: Optional[Event],
 ) -> Event:
     if isinstance(event, str):
         event = Event(event, data)
@@ -594,6 +605,8 @@ def _event(
         event._set_delay(delay)
     if cause is not None:
         event._set_cause(cause)
+    if bus.inherits:
+        inherit(event)
     return event
 
 

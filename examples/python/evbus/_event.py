@@ -81,7 +81,8 @@ class Event:
     _answered = False
     _refused = False
     _completed = False
-    _in_handler = False  # of an input
+    _in_handler = False  # of an event that _inputs.py tracks
+    _is_input = False
     _is_job = False
     _cause: Optional[weakref.ref[Event]] = None
     _requeued = False

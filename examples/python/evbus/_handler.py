@@ -14,7 +14,7 @@ from typing import Any, Callable, ContextManager, Dict, NamedTuple, Optional, Tu
 from ._answer import this_thread
 from ._connections import Connections
 from ._event import Event
-from ._inputs import enter_input
+from ._inputs import enter_event
 from ._isolation import Eraser, local_eraser
 from ._lib import EVENT_FN, FREE_FN, BusHandle, Code, Error, api, error, interrupts, lib
 from ._options import SHARED, Options, log, option_string, refuse_resumable
@@ -57,6 +57,7 @@ class Handler(Subscription):
         self._connections = Connections(spec.pattern)
         self._in_group = "group" in spec.options
         self._has_inputs = any(name in spec.options for name in SHARED)
+        self._is_tracked = self._has_inputs or bus.inherits
         self._manual = spec.options.get("ack") == "call"
         self._is_pattern = spec.pattern.startswith("glob:") or not {"*", ">"}.isdisjoint(spec.pattern.split("."))
 
@@ -87,10 +88,10 @@ class Handler(Subscription):
 
     def _call(self, event: Event) -> int:
         """Call a plain function. LATER: it has returned a future, or completes the event itself."""
-        if not self._has_inputs:
+        if not self._is_tracked:
             return self._call_function(event)
         event._in_handler = True
-        enter_input(event, self._in_group)
+        enter_event(event, self._has_inputs, self._in_group)
         result = self._call_function(event)
         event._in_handler = False
         if result != LATER:

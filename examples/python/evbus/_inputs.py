@@ -1,6 +1,7 @@
 """The inputs that the current context works on: events of a group, a claim, a durable subscription or a leader.
 
 An event that the context publishes is a follow-up of its newest unfinished input, whose acknowledgement waits for it.
+With the setting correlation.inherit, all handled events are tracked, and the newest is the cause.
 """
 
 from __future__ import annotations
@@ -21,16 +22,23 @@ def _is_running(reference: weakref.ref[Event]) -> bool:
     return event is not None and (event._in_handler or not event._completed)
 
 
-def enter_input(event: Event, is_job: bool) -> None:
+def enter_event(event: Event, is_input: bool, is_job: bool) -> None:
     """The current context and its later copies work on the event until it is completed and its handler has ended."""
-    event._is_job = is_job
+    event._is_input, event._is_job = is_input, is_job
     _inputs.set((*filter(_is_running, _inputs.get()), weakref.ref(event)))
+
+
+def inherit(event: Event) -> None:
+    """Name the cause even if there is none: the library would take the thread's event, which may be another task's."""
+    reference = next(filter(_is_running, reversed(_inputs.get())), None)
+    current = reference() if reference else None
+    api.evbus_event_set_input(event.handle, current.handle if current else None)
 
 
 def tie_to_input(event: Event) -> None:
     for reference in reversed(_inputs.get()):
         current = reference()
-        if current is not None and not current._completed:
+        if current is not None and current._is_input and not current._completed:
             api.evbus_event_set_input(event.handle, current.handle)
             cause = event._cause() if event._cause else None
             if cause is not None and not cause._completed:  # it takes precedence if it is an input

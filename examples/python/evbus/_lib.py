@@ -115,6 +115,7 @@ class BusHandle(Handle):
     lock: threading.RLock  # held to begin closing
     close_timeout = 0.0
     publish_wait = 0.0
+    inherits = False  # the setting correlation.inherit
     keeps_thread_locals = False
     handlers: Set[Any]  # the subscriptions that may still call a handler
     pool: Any = None  # the threads that plain handlers share

@@ -114,6 +114,7 @@ class Settings:
         bus.pid = os.getpid()
         bus.close_timeout = seconds(self.get("close.timeout"))
         bus.publish_wait = seconds(self.get("publish.wait"))
+        bus.inherits = self.get("correlation.inherit").lower() in ("yes", "on", "true", "1")
         bus.lock = threading.RLock()
         bus.handlers = set()
         bus.password_source = self._password_source

@@ -13,7 +13,7 @@ from typing import AsyncIterator, Awaitable, Callable, Dict, Iterator, Optional,
 
 from ._answer import patient
 from ._event import Event
-from ._inputs import enter_input
+from ._inputs import enter_event
 from ._isolation import await_in, on_new_thread
 from ._lib import BusHandle, Code, Error, EventHandle, SubHandle, api, error, lib
 from ._options import SHARED, Options, log, option_string, refuse_resumable
@@ -106,6 +106,8 @@ class Events(Subscription):
     def cancel(self) -> None:
         """End it. Loops over it end, too, and events that wait are dropped."""
         super().cancel()
+        if not self._has_inputs:
+            self._finish_last()
         queue, self._queue = self._queue, None
         if queue:
             queue.end()
@@ -137,8 +139,8 @@ class Events(Subscription):
             return None
         if next(self._taken) == self._limit:
             queue.end()
-        if self._has_inputs:
-            enter_input(event, self._in_group)
+        if self._has_inputs or self._bus.inherits:
+            enter_event(event, self._has_inputs, self._in_group)
             if self._ends_by_itself:
                 self._last = weakref.ref(event)
         return event

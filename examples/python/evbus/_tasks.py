@@ -14,7 +14,7 @@ from typing import List, Optional
 
 from ._event import Event
 from ._handler import Handler, Spec, refuse_unfinished
-from ._inputs import enter_input
+from ._inputs import enter_event
 from ._isolation import await_in
 from ._lib import BusHandle, Code, error, lib
 from ._options import Settings, concurrency, option_string, seconds
@@ -220,9 +220,9 @@ class _Run:
                 break
             self._calls += 1
             context = handler.context.copy()
-            if handler._has_inputs:
+            if handler._is_tracked:
                 event._in_handler = True
-                context.run(enter_input, event, handler._in_group)
+                context.run(enter_event, event, handler._has_inputs, handler._in_group)
             try:
                 await await_in(context, call(event))
                 if handler._manual:
@@ -236,7 +236,7 @@ class _Run:
                     raise
                 context.run(handler._fail, event, problem)
             finally:
-                if handler._has_inputs:
+                if handler._is_tracked:
                     event._in_handler = False
                     event._completed |= not handler._manual
 

@@ -15,6 +15,7 @@ CAPABILITIES = {
     "failure": "Failed handlers",
     "close": "Shutdown, restarts",
     "chain": "Chains without loss",
+    "cause": "Inherited correlation ids",
     "limits": "Limits, overflow",
     "sharing": "Leaders, claims, polls",
     "history": "History, delay, locks",

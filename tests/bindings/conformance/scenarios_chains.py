@@ -2,6 +2,7 @@
 
 import time
 from contextlib import closing
+from typing import Dict, List, Tuple
 
 from harness import Run, same, scenario, until
 from proxy import RefusingProxy
@@ -57,3 +58,32 @@ def killed_chain_worker_loses_no_follow_up(run: Run) -> None:
 @scenario("chain")
 def killed_chain_worker_loses_no_follow_up_with_a_cause(run: Run) -> None:
     kill_chain_worker(run, "delegate")
+
+
+def publish_in_handlers(run: Run, *settings: str) -> Dict[str, Tuple[List[str], str]]:
+    """For each kind of subscription: the outputs with its event's correlation id, and its output's traceparent."""
+    kinds = {"plain": (), **KINDS}
+    peer, worker = run.peer(), run.subject(f"workers={len(kinds)}", *settings)
+    peer.subscribe("out", "out")
+    for kind, options in kinds.items():
+        worker.subscribe(kind, kind, *options)
+        peer.publish(kind, [kind], "@do=hold,publish", f"correlation=flow-{kind}", f"@traceparent={kind}")
+    for kind in kinds:  # all handlers overlap, so each output could get the wrong cause
+        worker.started(kind, 1)
+    worker.publish("out", ["bystander"])
+    for kind in kinds:
+        worker.do("open", kind)
+    traces = {call.id: call.attr("traceparent") for call in peer.calls("out", len(kinds) + 1)}
+    return {kind: (peer.do("history", "type=out", f"correlation=flow-{kind}"), traces[kind]) for kind in kinds}
+
+
+@scenario("cause")
+def handlers_pass_on_their_correlation_ids(run: Run) -> None:
+    for kind, found in publish_in_handlers(run, "correlation.inherit=True").items():
+        same(found, ([kind], kind), f"the flow and trace of {kind}")
+
+
+@scenario("cause")
+def correlation_ids_are_not_inherited_by_default(run: Run) -> None:
+    for kind, found in publish_in_handlers(run).items():
+        same(found, ([], ""), f"the flow and trace of {kind}")

@@ -84,7 +84,7 @@ impl Bus {
     /// `EVBUS_REDIS_ONLY`, `EVBUS_NO_HISTORY`, `EVBUS_BATCH` and `EVBUS_FOLLOW_UP` in [`sys`],
     /// or 0. Returns `EVBUS_SENT_*` bits.
     pub fn send(&self, draft: Draft, flags: i32) -> Result<i32> {
-        let event = draft.0?;
+        let event = draft.finish()?;
         check(unsafe { sys::evbus_publish_event(self.raw(), event.raw(), flags) })
     }
 
@@ -127,13 +127,13 @@ impl Bus {
 
     /// Waits for the reply. Inside a handler, only with `deliver=workers`.
     pub fn request(&self, request: Draft, timeout: Duration) -> Result<Event> {
-        let event = request.0?;
+        let event = request.finish()?;
         let reply = made(unsafe { sys::evbus_request(self.raw(), event.raw(), ms(timeout)) })?;
         Ok(unsafe { Event::from_raw(reply) })
     }
 
     pub fn reply(&self, request: &Event, reply: Draft) -> Result<()> {
-        let reply = reply.0?;
+        let reply = reply.finish()?;
         check(unsafe { sys::evbus_reply(self.raw(), request.raw(), reply.raw()) }).map(drop)
     }
 

@@ -180,17 +180,30 @@ impl fmt::Debug for Event {
 /// # Ok::<(), evbus::Error>(())
 /// ```
 #[must_use = "nothing is published yet"]
-pub struct Draft(pub(crate) Result<Event>);
+pub struct Draft {
+    event: Result<Event>,
+    has_input: bool,
+}
 
 impl Draft {
     pub fn new(kind: &str) -> Draft {
         let event = c(kind).and_then(|kind| made(unsafe { sys::evbus_event_new(kind.as_ptr()) }));
-        Draft(event.map(Event))
+        Draft { event: event.map(Event), has_input: false }
+    }
+
+    /// The event to publish. Unless it has an input, it gets that of the current [`Event::scope`].
+    pub(crate) fn finish(self) -> Result<Event> {
+        let input = crate::scope::current();
+        if self.has_input || input.is_null() {
+            return self.event;
+        }
+        // SAFETY: the scope holds its event while it is polled.
+        self.set(|event| Ok(unsafe { sys::evbus_event_set_input(event, input) })).event
     }
 
     fn set(self, set: impl FnOnce(*mut sys::evbus_event) -> Result<c_int>) -> Draft {
         let set = |event: Event| set(event.raw()).and_then(check).map(|_| event);
-        Draft(self.0.and_then(set))
+        Draft { event: self.event.and_then(set), ..self }
     }
 
     pub fn json(self, json: &str) -> Draft {
@@ -239,13 +252,16 @@ impl Draft {
 
     /// Takes over the correlation id and trace attributes of another event, and has the effect of
     /// [`input`](Draft::input).
-    pub fn cause(self, cause: &Event) -> Draft {
+    pub fn cause(mut self, cause: &Event) -> Draft {
+        self.has_input = true;
         self.set(|event| Ok(unsafe { sys::evbus_event_set_cause(event, cause.raw()) }))
     }
 
     /// Makes it a follow-up of an event from a group, claim, durable subscription or leader, whose
     /// acknowledgement then waits until this event is safe. The handler's own thread need not call it.
-    pub fn input(self, input: &Event) -> Draft {
+    /// With the setting `correlation.inherit`, the input is also the cause.
+    pub fn input(mut self, input: &Event) -> Draft {
+        self.has_input = true;
         self.set(|event| Ok(unsafe { sys::evbus_event_set_input(event, input.raw()) }))
     }
 

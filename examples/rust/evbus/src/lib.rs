@@ -17,6 +17,7 @@ mod error;
 mod event;
 mod queue;
 mod reason;
+mod scope;
 mod subscription;
 
 pub use bus::{quote, Bus};
@@ -24,4 +25,5 @@ pub use error::{Error, Result};
 pub use evbus_sys as sys;
 pub use event::{Draft, Event};
 pub use queue::{Events, Queue};
+pub use scope::Scope;
 pub use subscription::{Handled, Outcome, Subscription};

@@ -327,3 +327,46 @@ fn messages_name_the_functions_of_the_crate() -> Result<(), Error> {
     assert!(late.contains("call again, or drop the bus"), "{late}");
     Ok(())
 }
+
+#[test]
+fn interleaved_tasks_keep_their_causes() -> Result<(), Error> {
+    use std::future::Future;
+    use std::pin::Pin;
+    use std::task::{Context, Poll, Wake, Waker};
+
+    struct Yield(bool);
+    impl Future for Yield {
+        type Output = ();
+        fn poll(mut self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<()> {
+            if std::mem::replace(&mut self.0, true) {
+                return Poll::Ready(());
+            }
+            Poll::Pending
+        }
+    }
+    impl Wake for Yield {
+        fn wake(self: Arc<Self>) {}
+    }
+
+    let bus = Bus::open([("bus.mode", "local-only"), ("correlation.inherit", "yes")])?;
+    let (inputs, outputs) = (bus.queue("")?, bus.queue("")?);
+    let _in = inputs.subscribe("in", "ack=explicit concurrency=2 key=none")?;
+    let _out = outputs.subscribe("out", "")?;
+    let mut tasks = Vec::new();
+    for id in ["a", "b"] {
+        bus.send(Draft::new("in").id(id), 0)?;
+        tasks.push(inputs.next(LONG)?.unwrap().scope(async {
+            Yield(false).await;
+            bus.publish("out", None).unwrap();
+        }));
+    }
+    let waker = Waker::from(Arc::new(Yield(false)));
+    for i in [0, 1, 0, 1] {
+        let _ = Pin::new(&mut tasks[i]).poll(&mut Context::from_waker(&waker));
+    }
+    bus.send(Draft::new("out").id("outside"), 0)?;
+    for id in ["a", "b", "outside"] {
+        assert_eq!(outputs.next(LONG)?.unwrap().correlation(), id);
+    }
+    Ok(())
+}

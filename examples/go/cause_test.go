@@ -1,0 +1,33 @@
+package evbus_test
+
+import (
+	"context"
+	"testing"
+
+	"evbus"
+)
+
+func TestEveryCallInheritsUnlessItHasItsOwnIDs(t *testing.T) {
+	bus := open(t, map[string]string{"correlation.inherit": "yes"})
+	seen := make(chan string, 9)
+	must(t, bus.Handle(background, "out", func(_ context.Context, event *evbus.Event) error {
+		seen <- event.Correlation + "/" + event.Attrs["traceparent"]
+		if event.IsRequest() {
+			return event.Reply(nil)
+		}
+		return nil
+	}))
+	must(t, bus.Handle(background, "in", func(ctx context.Context, event *evbus.Event) error {
+		_, _ = bus.PublishReport(background, &evbus.Event{Type: "out"}, 0)
+		done := make(chan error)
+		go func() { _, err := bus.Request(ctx, "out", nil); done <- err }()
+		<-done
+		_ = event.Ack()
+		_ = bus.Publish("out", nil)
+		return bus.PublishEvent(&evbus.Event{Type: "out", Correlation: "own"}, 0)
+	}))
+	must(t, bus.PublishEvent(&evbus.Event{Type: "in", ID: "flow", Attrs: map[string]string{"traceparent": "t"}}, 0))
+	for _, expected := range []string{"flow/t", "flow/t", "flow/t", "own/"} {
+		equal(t, take(t, seen), expected)
+	}
+}

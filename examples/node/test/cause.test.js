@@ -1,0 +1,31 @@
+// cause.test.js - the setting correlation.inherit.
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { setImmediate } from 'node:timers/promises';
+import { Bus } from '../index.js';
+
+test('every call inherits unless it has its own ids', async () => {
+  const bus = new Bus({ 'correlation.inherit': true });
+  /** @type {string[]} */
+  const seen = [];
+  bus.on('out', (event) => seen.push(`${event.correlation} ${event.attributes.traceparent ?? '-'}`));
+  bus.respond('out', () => 1);
+  await new Promise((resolve, reject) => {
+    /** @param {import('../evbus.js').Event} event */
+    const handle = async (event) => {
+      await setImmediate();
+      await bus.publishWaiting('out');
+      await bus.publishConfirmed('out');
+      await bus.request('out', 1, { timeout: 60000 });
+      event.ack();
+      bus.publish('out');
+      bus.publish('out', 1, { attributes: { traceparent: 'own' } });
+      bus.publish('out', 1, { correlation: 'own' });
+      bus.publish('out', 1, { cause: { correlation: 'other', attributes: {} } });
+    };
+    bus.on('in', (event) => handle(event).then(resolve, reject), { ack: 'manual' });
+    bus.publish('in', 1, { id: 'flow', attributes: { traceparent: 'trace' } });
+  });
+  await bus.close();
+  assert.deepEqual(seen, [...Array(4).fill('flow trace'), 'flow own', 'own -', 'other -']);
+});

@@ -1,0 +1,69 @@
+"""The setting correlation.inherit."""
+
+import asyncio
+import unittest
+
+import evbus
+
+
+class Causes(unittest.TestCase):
+    def setUp(self) -> None:
+        self.bus = evbus.Bus(correlation_inherit=True)
+        self.addCleanup(self.bus.close)
+        self.outputs = self.bus.events("out")
+        self.addCleanup(self.outputs.cancel)
+
+    def expect(self, *correlations: str) -> None:
+        for correlation in correlations:
+            event = self.outputs.get(60)
+            if event.deadline:
+                event.reply()
+            self.assertEqual(event.correlation, correlation)
+
+    def test_every_call_inherits_unless_it_has_its_own_ids(self) -> None:
+        async def handle(event: evbus.Event) -> None:
+            await asyncio.sleep(0)
+            await self.bus.apublish("out")
+            await self.bus.publish_report("out")
+            await asyncio.to_thread(self.bus.publish, "out")
+            self.bus.request("out", timeout=60)
+            event.ack()
+            self.bus.publish("out")
+            self.bus.publish(evbus.Event("out", correlation="own"))
+            self.bus.request("out", timeout=60, cause=evbus.Event("other", id="other"))
+
+        async def main() -> None:
+            self.bus.subscribe("in", handle)
+            self.bus.publish(evbus.Event("in", id="flow"))
+            await asyncio.to_thread(self.expect, *["flow"] * 5, "own", "other")
+
+        asyncio.run(main())
+
+    def test_a_loop_is_the_cause_only_in_its_own_task(self) -> None:
+        async def bystander() -> None:
+            self.bus.publish(evbus.Event("out", id="bystander"))
+
+        async def main() -> None:
+            with self.bus.events("in") as events:
+                self.bus.publish(evbus.Event("in", id="flow"))
+                other = asyncio.create_task(bystander())
+                async for _event in events:
+                    await other
+                    self.bus.publish("out")
+                    break
+                self.bus.publish(evbus.Event("out", id="after"))
+
+        asyncio.run(main())
+        self.expect("bystander", "flow", "after")
+
+    def test_get_is_the_cause_until_the_subscription_ends(self) -> None:
+        with self.bus.events("in") as events:
+            self.bus.publish("in")
+            event = events.get(60)
+            self.bus.publish("out")
+        self.bus.publish(evbus.Event("out", id="after"))
+        self.expect(event.id, "after")
+
+
+if __name__ == "__main__":
+    unittest.main()
