@@ -11,6 +11,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <strings.h>
+#include <strings.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -515,6 +516,27 @@ int cli_duration(const char *text, int64_t least_ms, int64_t most_ms, int64_t *m
     else if (*ms > most_ms)
         cli_error("\"%s\" is too long: the maximum is %lldh", text, (long long)most_ms / 3600000);
     return *ms >= least_ms && *ms <= most_ms ? 0 : -1;
+}
+
+int64_t cli_bytes(const char *setting)
+{
+    static const struct {
+        const char *unit;
+        int64_t bytes;
+    } units[] = {{"kB", 1000},     {"KiB", 1 << 10},   {"MB", 1000000},
+                 {"MiB", 1 << 20}, {"GB", 1000000000}, {"GiB", 1 << 30}};
+    char *unit;
+    long long number = strtoll(setting, &unit, 10);
+    for (size_t i = 0; i < sizeof units / sizeof units[0]; i++)
+        if (strcmp(unit, units[i].unit) == 0)
+            return number * units[i].bytes;
+    return number;
+}
+
+bool cli_is_on(const char *setting)
+{
+    return !strcasecmp(setting, "yes") || !strcasecmp(setting, "on") ||
+           !strcasecmp(setting, "true") || !strcmp(setting, "1");
 }
 
 int64_t cli_now_ms(void)

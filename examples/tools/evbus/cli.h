@@ -97,8 +97,10 @@ int cli_confirm(const char *command, const char *format, ...) __attribute__((for
 
 /* "250ms" "2s" "5m" "1h" "2d"; a bare number is seconds, "0.5" too. 0, or -1 after cli_error(). */
 int cli_duration(const char *text, int64_t least_ms, int64_t most_ms, int64_t *ms);
-int64_t cli_number(const char *text); /* a whole number from 0, or -1 */
-int64_t cli_now_ms(void);             /* monotonic */
+int64_t cli_number(const char *text);   /* a whole number from 0, or -1 */
+int64_t cli_bytes(const char *setting); /* a size that the library has accepted */
+bool cli_is_on(const char *setting);    /* any spelling of "yes" */
+int64_t cli_now_ms(void);               /* monotonic */
 
 /* Sets bus.role, and drops the settings that name a service's own resources. 0, or EVBUS_E*. */
 int cli_leave_services_alone(struct cli *cli);

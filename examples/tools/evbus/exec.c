@@ -15,7 +15,8 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-enum { FIELDS = 7, FIELD_MAX = 32 << 10 }; /* the kernel limits one variable to 128 KiB */
+enum { BASIC_FIELDS = 7, FIELDS = 10 };
+enum { FIELD_MAX = 32 << 10 }; /* the kernel limits one variable to 128 KiB */
 enum { SH_NOT_EXECUTABLE = 126, SH_NOT_FOUND = 127 };
 enum { GROUP_POLL_MS = 20 };
 
@@ -99,7 +100,7 @@ static char **environment(char *const *fields)
 }
 
 /* Fills fields[] with owned texts and a NULL behind; a value that is too long is on stdin only. */
-static void fields_of(evbus_event *event, char *fields[FIELDS + 1])
+static void fields_of(evbus_event *event, bool inherits, char *fields[FIELDS + 1])
 {
     const struct {
         const char *name, *value;
@@ -111,9 +112,12 @@ static void fields_of(evbus_event *event, char *fields[FIELDS + 1])
         {"EVBUS_TIMESTAMP", evbus_event_timestamp(event)},
         {"EVBUS_NODE", evbus_event_node(event)},
         {"EVBUS_ORIGIN", print_origin(event)},
+        {"EVBUS_CORRELATION_INHERIT", "yes"},
+        {"EVBUS_TRACEPARENT", evbus_event_attr(event, "traceparent")},
+        {"EVBUS_TRACESTATE", evbus_event_attr(event, "tracestate")},
     };
     size_t at = 0;
-    for (size_t i = 0; i < FIELDS; i++) {
+    for (size_t i = 0; i < (inherits ? FIELDS : BASIC_FIELDS); i++) {
         const char *value = all[i].value ? all[i].value : "";
         if (strlen(value) > FIELD_MAX)
             value = "";
@@ -207,15 +211,15 @@ static int wait_for(pid_t pid, int64_t until_ms, bool *late)
 }
 
 /* Closes fds[0]. 0 and how it ended, or -1 after a sentence. */
-static int run(const char *command, evbus_event *event, const int fds[3], int64_t until_ms,
-               int *status, bool *late)
+static int run(const struct exec_command *command, evbus_event *event, const int fds[3],
+               int64_t until_ms, int *status, bool *late)
 {
     char *fields[FIELDS + 1];
     pid_t pid = -1;
     output_flush();
-    fields_of(event, fields);
+    fields_of(event, command->inherits, fields);
     char **env = environment(fields);
-    int rc = fds[0] < 0 || !env ? ENOMEM : start(command, fds, env, &pid);
+    int rc = fds[0] < 0 || !env ? ENOMEM : start(command->text, fds, env, &pid);
     if (fds[0] >= 0)
         close(fds[0]);
     free(env);
@@ -229,18 +233,23 @@ static int run(const char *command, evbus_event *event, const int fds[3], int64_
     return 0;
 }
 
-enum exec_result exec_event(const char *command, evbus_event *event, char reason[EXEC_REASON])
+enum exec_result exec_event(const struct exec_command *command, evbus_event *event,
+                            char reason[EXEC_REASON])
 {
     const int fds[3] = {envelope_of(event), -1, -1};
     bool late = false;
     int status;
-    if (run(command, event, fds, -1, &status, &late) != 0)
+    int64_t until_ms = command->timeout_ms ? cli_now_ms() + command->timeout_ms : -1;
+    if (run(command, event, fds, until_ms, &status, &late) != 0)
         return EXEC_NOT_STARTED;
     if (WIFEXITED(status) && WEXITSTATUS(status) == 0)
         return EXEC_DONE;
     if (!signals_pause(-1, 0))
         return EXEC_INTERRUPTED;
-    if (WIFSIGNALED(status))
+    if (late)
+        snprintf(reason, EXEC_REASON, "the command timed out after %g s and was killed",
+                 (double)command->timeout_ms / 1000);
+    else if (WIFSIGNALED(status))
         snprintf(reason, EXEC_REASON, "the command was killed by signal %d (%s)", WTERMSIG(status),
                  strsignal(WTERMSIG(status)));
     else
@@ -250,7 +259,7 @@ enum exec_result exec_event(const char *command, evbus_event *event, char reason
     return code == SH_NOT_EXECUTABLE || code == SH_NOT_FOUND ? EXEC_MISSING : EXEC_FAILED;
 }
 
-int exec_answer(const char *command, evbus_event *event, int64_t until_ms,
+int exec_answer(const struct exec_command *command, evbus_event *event, int64_t until_ms,
                 struct exec_answer *answer)
 {
     const int fds[3] = {data_of(event), file_with("", 0), file_with("", 0)};

@@ -7,6 +7,12 @@
 #include <stddef.h>
 #include <stdint.h>
 
+struct exec_command {
+    const char *text;
+    int64_t timeout_ms; /* of exec_event(), which then kills it and fails; 0: none */
+    bool inherits;      /* it also gets correlation.inherit and the trace context (cause.h) */
+};
+
 /*
  * Runs `command` by sh -c. The event comes as data only: its envelope on stdin, its fields in
  * EVBUS_TYPE, EVBUS_ID, EVBUS_SOURCE, EVBUS_CORRELATION, EVBUS_TIMESTAMP, EVBUS_NODE and
@@ -21,7 +27,8 @@ enum exec_result {
     EXEC_NOT_STARTED
 };
 enum { EXEC_REASON = 128 };
-enum exec_result exec_event(const char *command, evbus_event *event, char reason[EXEC_REASON]);
+enum exec_result exec_event(const struct exec_command *command, evbus_event *event,
+                            char reason[EXEC_REASON]);
 
 struct exec_answer {
     int status;    /* its exit code, or 128 and the signal that ended it */
@@ -33,7 +40,7 @@ struct exec_answer {
 
 /* The same with the data alone on stdin, and what it writes kept. It is killed at until_ms
  * (cli_now_ms(); -1: never). 0, or -1 after a sentence on stderr. */
-int exec_answer(const char *command, evbus_event *event, int64_t until_ms,
+int exec_answer(const struct exec_command *command, evbus_event *event, int64_t until_ms,
                 struct exec_answer *answer);
 void exec_answer_free(struct exec_answer *answer);
 

@@ -9,11 +9,16 @@
 #include <jansson.h>
 #include <stdlib.h>
 #include <string.h>
+#include <poll.h>
+#include <sys/ioctl.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #define MARK "\xef\xbb\xbf" /* the byte-order mark in UTF-8 */
 
 enum { READ_MAX = 512 << 20 };
+enum { SLACK = 4096 }; /* read beyond a data limit, for line ends: the library checks exactly */
+enum reading { READ_DONE, READ_TOO_LONG, READ_FAILED };
 
 struct input {
     struct portable_reader reader; /* first: the functions receive its address */
@@ -160,36 +165,64 @@ bool input_open(struct input_file *input, const char *path, bool bytes)
     return input->file || fail(input);
 }
 
+/* Reads up to the byte `end` (EOF: the end of the input), which is left out. */
+static enum reading read_until(struct input_file *input, int end)
+{
+    size_t limit = input->data_limit ? input->data_limit + SLACK : READ_MAX;
+    for (input->length = 0; input->length <= limit; input->length++) {
+        if (input->length == input->room) {
+            size_t room = input->room < limit / 2 ? 2 * input->room + SLACK : limit + 1;
+            char *more = realloc(input->text, room);
+            if (!more)
+                return READ_FAILED;
+            input->text = more;
+            input->room = room;
+        }
+        int c = getc_unlocked(input->file);
+        if (c == end || c == EOF) {
+            input->text[input->length] = '\0';
+            return ferror(input->file) ? READ_FAILED : READ_DONE;
+        }
+        input->text[input->length] = (char)c;
+    }
+    return READ_TOO_LONG;
+}
+
+static bool fail_too_long(struct input_file *input)
+{
+    char where[32] = "";
+    if (input->line)
+        snprintf(where, sizeof where, ", line %" PRId64, input->line);
+    if (input->data_limit)
+        cli_error("%s%s: the data is too large: event.max.bytes allows %zu%s", input->name, where,
+                  input->data_limit, input->line ? "" : "; -l publishes one event per line");
+    else
+        cli_error("%s%s: more than %d MiB: split it", input->name, where, READ_MAX >> 20);
+    input->failed = true;
+    return false;
+}
+
 bool input_line(struct input_file *input)
 {
-    ssize_t length = getline(&input->text, &input->room, input->file);
-    input->line++;
-    if (ferror(input->file) || (length < 0 && !feof(input->file))) /* ENOMEM sets neither flag */
+    enum reading result;
+    for (input->line++; (result = read_until(input, '\n')) == READ_TOO_LONG; input->line++) {
+        fail_too_long(input);
+        for (int c = 0; c != '\n' && c != EOF;)
+            c = getc_unlocked(input->file);
+    }
+    if (result == READ_FAILED)
         return fail(input);
-    if (length < 0)
+    if (input->length == 0 && feof(input->file))
         return false;
-    while (length > 0 && (input->text[length - 1] == '\n' || input->text[length - 1] == '\r'))
-        input->text[--length] = '\0';
-    input->length = (size_t)length;
+    while (input->length > 0 && input->text[input->length - 1] == '\r')
+        input->text[--input->length] = '\0';
     return true;
 }
 
 bool input_all(struct input_file *input)
 {
-    input->length = 0;
-    for (size_t room = 1 << 16; room <= READ_MAX; room *= 2) {
-        char *more = realloc(input->text, room + 1);
-        if (!more)
-            return fail(input);
-        input->text = more;
-        input->room = room + 1;
-        input->length += fread(more + input->length, 1, room - input->length, input->file);
-        more[input->length] = '\0';
-        if (input->length < room)
-            return !ferror(input->file) || fail(input);
-    }
-    errno = EFBIG;
-    return fail(input);
+    enum reading result = read_until(input, EOF);
+    return result == READ_DONE || (result == READ_FAILED ? fail(input) : fail_too_long(input));
 }
 
 void input_close(struct input_file *input)
@@ -197,6 +230,23 @@ void input_close(struct input_file *input)
     if (input->file && input->file != stdin)
         fclose(input->file);
     free(input->text);
+}
+
+/* Supervisors and ssh leave an idle pipe open, so an empty one counts only at a terminal, where it
+ * means a slow producer. The nameless file that --exec gives to every command does not count. */
+bool input_is_piped(void)
+{
+    struct stat info;
+    int waiting = 0;
+    if (fstat(STDIN_FILENO, &info) != 0 || S_ISCHR(info.st_mode))
+        return false;
+    if (S_ISREG(info.st_mode))
+        return (info.st_nlink > 0 || !getenv("EVBUS_ID")) &&
+               lseek(STDIN_FILENO, 0, SEEK_CUR) < info.st_size;
+    bool is_idle = poll(&(struct pollfd){.fd = STDIN_FILENO, .events = POLLIN}, 1, 0) == 0;
+    if (is_idle)
+        return S_ISFIFO(info.st_mode) && isatty(STDERR_FILENO);
+    return ioctl(STDIN_FILENO, FIONREAD, &waiting) == 0 && waiting > 0;
 }
 
 bool input_is_blank(const char *line)

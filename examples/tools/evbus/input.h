@@ -10,7 +10,8 @@ struct input_file {
     const char *name; /* for messages */
     char *text;       /* owned: what was read last, followed by a NUL */
     size_t length, room;
-    int64_t line; /* the number of the line in `text`; 0: the input is not read by lines */
+    int64_t line;      /* the number of the line in `text`; 0: the input is not read by lines */
+    size_t data_limit; /* event.max.bytes, if each text is the data of one event; else 0 */
     bool failed;
 };
 
@@ -19,11 +20,14 @@ struct input_file {
  * waits for more. This function and the next two report their errors on stderr. */
 bool input_open(struct input_file *input, const char *path, bool bytes);
 /* Reads the next line, without its line end, into input->text. False: the input has ended, or
- * input->failed is set. */
+ * cannot be read. A line that is too long is skipped. Errors set input->failed. */
 bool input_line(struct input_file *input);
 /* Reads the rest of the input into input->text. False: input->failed is set. */
 bool input_all(struct input_file *input);
 void input_close(struct input_file *input);
+
+/* Whether somebody is sending data to standard input. It neither reads nor waits. */
+bool input_is_piped(void);
 
 bool input_is_blank(const char *line);
 

@@ -1,6 +1,7 @@
 /* pub.c - evbus pub: publishes, and waits until Redis has answered. Main thread; reports on the
  * loop. */
 #include "attrs.h"
+#include "cause.h"
 #include "cli.h"
 #include "envelopes.h"
 #include "input.h"
@@ -247,6 +248,8 @@ static evbus_event *build(struct pub *pub, const char *data, size_t length)
         rc = evbus_event_set_delay(event, pub->delay_ms);
     if (rc == 0)
         rc = attrs_set(&pub->attrs, event);
+    if (rc == 0 && !pub->correlation && !pub->envelope)
+        cause_apply(pub->cli, event);
     if (rc == 0)
         return event;
     evbus_event_unref(event);
@@ -426,6 +429,8 @@ static int publish_input(struct pub *pub, const char *data)
     int rc = CLI_OK;
     if (!input_open(&input, pub->file, pub->bytes))
         return CLI_ERROR;
+    if (!pub->envelope) /* one text may hold many envelopes */
+        input.data_limit = (size_t)cli_bytes(evbus_config_get(pub->cli->config, "event.max.bytes"));
     bool reads_stdin = pub->file ? strcmp(pub->file, "-") == 0 : pub->lines;
     if (!reads_stdin || !isatty(STDIN_FILENO)) /* else it would overwrite what is typed */
         progress_begin(pub->cli, pub->wait ? PROGRESS_ROWS : PROGRESS_CHANGE, "publishing",
@@ -508,6 +513,9 @@ static int run(struct cli *cli, int argc, char **argv)
     if (status == CLI_OK)
         status = publish_input(&pub, cli->count == 2 ? input_begin(cli->words[1]) : NULL);
     status = finish(&pub, status);
+    if (pub.published > 0 && cli->count == 1 && !pub.file && !pub.lines && input_is_piped())
+        cli_note(cli, "the event has no data, because standard input was not read: use --file - or "
+                      "-l to publish it, or </dev/null to ignore it");
     pthread_cond_destroy(&pub.changed);
     pthread_mutex_destroy(&pub.lock);
     return status;

@@ -2,9 +2,10 @@
 #ifndef REPLY_H
 #define REPLY_H
 #include "cli.h"
+#include "exec.h"
 
 struct reply {
-    const char *command;
+    const struct exec_command *command;
     const char *type; /* of the replies */
     bool bytes;       /* what the command writes is no JSON */
 };

@@ -1,5 +1,6 @@
 /* request.c - evbus request: asks, and prints the answer. Main thread. */
 #include "attrs.h"
+#include "cause.h"
 #include "cli.h"
 #include "input.h"
 #include "output.h"
@@ -112,6 +113,8 @@ static int run(struct cli *cli, int argc, char **argv)
     evbus_event *event = build(&request, cli->words[0], data);
     if (!event)
         return cli_usage("request", "%s", evbus_last_error());
+    if (!request.correlation)
+        cause_apply(cli, event);
     evbus *bus = cli_open(cli);
     int status = bus ? ask(cli, &request, bus, event) : cli->status;
     evbus_event_unref(event);

@@ -1,5 +1,6 @@
 /* sub.c - evbus sub: prints events, or runs a command for each; evbus tail: prints some, from an
  * earlier one on; evbus reply: answers requests. Main thread, pulling from a queue. */
+#include "cause.h"
 #include "cli.h"
 #include "consumer.h"
 #include "exec.h"
@@ -18,6 +19,7 @@
 enum { TAG_EVENT, TAG_SYSTEM };
 enum {
     FLAG_EXEC = CLI_OWN,
+    FLAG_JOB_TIMEOUT,
     FLAG_FORMAT,
     FLAG_GROUP,
     FLAG_ORDER_BY,
@@ -36,7 +38,8 @@ struct sub {
     evbus *bus;
     evbus_queue *queue;  /* owned */
     evbus_sub **handles; /* owned array, NULL behind */
-    const char *command, *format;
+    struct exec_command command;
+    const char *format;
     const char *since, *grep, *correlation; /* NULL: not asked for */
     int64_t limit, wait_ms;                 /* -1: none */
     bool answers;                           /* evbus reply */
@@ -59,6 +62,7 @@ static const struct cli_flag flags[] = {
     {'C', "count", "N", "exit after N events", NULL},
     {'W', "timeout", "TIME", "exit with status 27 after this time", NULL},
     {FLAG_EXEC, "exec", "CMD", "run the shell command CMD for each event", NULL},
+    {FLAG_JOB_TIMEOUT, "job-timeout", "TIME", "kill CMD and fail its event after this time", NULL},
     {FLAG_FORMAT, "format", "TEXT", "print each event in this format", NULL},
     {FLAG_GROUP, "group", "NAME", "join this consumer group", NULL},
     {FLAG_ORDER_BY, "order-by", "KEY", "ordering key of a pattern group, such as attr:user", NULL},
@@ -97,8 +101,10 @@ static int take(void *state, int letter, char *value)
     case 'W':
         return cli_duration(value, 0, INT64_MAX, &sub->wait_ms);
     case FLAG_EXEC:
-        sub->command = value;
+        sub->command.text = value;
         break;
+    case FLAG_JOB_TIMEOUT:
+        return cli_duration(value, 1, INT32_MAX, &sub->command.timeout_ms);
     case FLAG_GROUP:
         sub->consumer.group = value;
         break;
@@ -264,7 +270,7 @@ static void complete(struct sub *sub, evbus_event *event, enum exec_result resul
 /* A durable subscription has no retries, so a missing program would skip its whole backlog. */
 static enum exec_result execute(const struct sub *sub, evbus_event *event, char reason[EXEC_REASON])
 {
-    enum exec_result result = exec_event(sub->command, event, reason);
+    enum exec_result result = exec_event(&sub->command, event, reason);
     if (result != EXEC_MISSING)
         return result;
     if (!sub->consumer.durable)
@@ -281,7 +287,7 @@ static void handle(struct sub *sub, evbus_event *event)
     if (sub->answers)
         result = reply_event(sub->cli, sub->bus, &sub->reply, event) == 0 ? EXEC_DONE : EXEC_FAILED;
     else
-        result = sub->command ? execute(sub, event, reason) : print(sub, event);
+        result = sub->command.text ? execute(sub, event, reason) : print(sub, event);
     if ((result == EXEC_FAILED || result == EXEC_NOT_STARTED) && sub->status == CLI_OK)
         sub->status = CLI_ERROR;
     sub->cut += result == EXEC_INTERRUPTED;
@@ -412,7 +418,7 @@ static int subscribe(struct sub *sub)
     if (!sub->handles[0])
         return fail(CLI_ERROR);
     bool consumes = consumer_is_set(&sub->consumer);
-    char *option = consumes ? consumer_options(&sub->consumer, !sub->command && sub->limit < 0)
+    char *option = consumes ? consumer_options(&sub->consumer, !sub->command.text && sub->limit < 0)
                             : from_option(sub->since);
     int status = CLI_OK;
     if ((consumes || sub->since) && !option) {
@@ -441,9 +447,9 @@ static void tear_down(struct sub *sub)
 
 static int check_reply(struct sub *sub)
 {
-    if (!sub->command)
+    if (!sub->command.text)
         return cli_usage("reply", "reply requires --exec CMD, the command that writes the reply");
-    sub->reply.command = sub->command;
+    sub->reply.command = &sub->command;
     sub->reply.type = sub->reply.type ? sub->reply.type : "reply";
     evbus_event *probe = evbus_event_new(sub->reply.type);
     if (!probe)
@@ -462,9 +468,12 @@ static int follow(struct cli *cli, const struct cli_command *command, int argc, 
     if (cli->count < 1 && command != &cli_tail)
         return cli_usage(command->name, "%s requires a PATTERN, such as 'task.*'%s", command->name,
                          sub.answers ? "" : " or '>'");
+    if (sub.command.timeout_ms && !sub.command.text)
+        return cli_usage("sub", "--job-timeout requires --exec");
+    sub.command.inherits = cause_is_inherited(cli);
     if (sub.answers && check_reply(&sub) != CLI_OK)
         return CLI_USAGE;
-    if (consumer_check(&sub.consumer, cli, sub.command) != CLI_OK)
+    if (consumer_check(&sub.consumer, cli, sub.command.text) != CLI_OK)
         return CLI_USAGE;
     cli->logs_warnings = consumer_is_set(&sub.consumer); /* such as members that disagree */
     if (signals_init() != 0) {
@@ -481,7 +490,7 @@ static int follow(struct cli *cli, const struct cli_command *command, int argc, 
         sub.status = cli_connect(sub.bus, 0);
     if (sub.status == CLI_OK)
         loop(&sub);
-    if (sub.command && sub.over && !consumer_is_set(&sub.consumer))
+    if (sub.command.text && sub.over && !consumer_is_set(&sub.consumer))
         tell_left(&sub);
     tear_down(&sub);
     return sub.status;

@@ -114,11 +114,7 @@ const char *doctor_text(const struct doctor *doctor, const char *key)
 
 bool doctor_is_on(const struct doctor *doctor, const char *key)
 {
-    static const char *const words[] = {"yes", "on", "true", "1"};
-    for (size_t i = 0; i < sizeof words / sizeof words[0]; i++)
-        if (strcasecmp(doctor_text(doctor, key), words[i]) == 0)
-            return true;
-    return false;
+    return cli_is_on(doctor_text(doctor, key));
 }
 
 bool doctor_is_sharded(const struct doctor *doctor)
@@ -128,17 +124,7 @@ bool doctor_is_sharded(const struct doctor *doctor)
 
 int64_t doctor_bytes(const struct doctor *doctor, const char *key)
 {
-    static const struct {
-        const char *unit;
-        int64_t bytes;
-    } units[] = {{"kB", 1000},     {"KiB", 1 << 10},   {"MB", 1000000},
-                 {"MiB", 1 << 20}, {"GB", 1000000000}, {"GiB", 1 << 30}};
-    char *unit;
-    long long number = strtoll(doctor_text(doctor, key), &unit, 10);
-    for (size_t i = 0; i < sizeof units / sizeof units[0]; i++)
-        if (strcmp(unit, units[i].unit) == 0)
-            return number * units[i].bytes;
-    return number;
+    return cli_bytes(doctor_text(doctor, key));
 }
 
 /* doctor_login_read() changes them. */

@@ -1,0 +1,138 @@
+/* it_tool_pipes.c - evbus pub and --exec in shell scripts: causes, timeouts and standard input. */
+#include "harness/program.h"
+#include "harness/server.h"
+#include "harness/suite.h"
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+static struct server *server;
+
+static void set_up(void)
+{
+    char tool[1024];
+    server = server_start(NULL);
+    snprintf(tool, sizeof tool, "%s -s %s", program_built("evbus"), server->socket);
+    setenv("E", tool, 1);
+}
+
+static void tear_down(void)
+{
+    server_free(server);
+}
+
+static struct program *start(const char *script)
+{
+    return program_start(NULL, (char *[]){"sh", "-c", (char *)script, NULL});
+}
+
+/* `out` and `err` are parts of its output; `err` NULL: there is no message. */
+static void expect_end(struct program *program, int status, const char *out, const char *err)
+{
+    ck_assert_msg(program_end(program) == status && strstr(program->out, out) &&
+                      (err ? strstr(program->err, err) != NULL : !program->err[0]),
+                  "status %d; out: %.900s; err: %.900s", program->status, program->out,
+                  program->err);
+    program_free(program);
+}
+
+static void expect(const char *script, int status, const char *out, const char *err)
+{
+    expect_end(start(script), status, out, err);
+}
+
+static struct program *start_listener(const char *script)
+{
+    struct program *program = start(script);
+    program_expect_err(program, "listening");
+    return program;
+}
+
+static const struct {
+    const char *options, *command, *correlation;
+} causes[] = {
+    {"-X correlation.inherit=true", "$E pub --id new out", "flow trace"},
+    {"-X correlation.inherit=yes --group g", "$E pub out", "flow trace"},
+    {"-X correlation.inherit=yes", "$E pub --attr traceparent=own out", "flow own"},
+    {"-X correlation.inherit=yes", "$E pub --correlation own out", "own "},
+    {"-X correlation.inherit=yes", "EVBUS_TYPE=evbus.gap $E pub --id new out", "new "},
+    {"", "$E pub --id new out", "new "},
+};
+
+START_TEST(command_inherits_from_its_event)
+{
+    char text[256];
+    struct program *next =
+        start_listener("exec $E sub -v -C 1 -X correlation.inherit=yes "
+                       "--exec 'echo \"<$EVBUS_CORRELATION $EVBUS_TRACEPARENT>\"' out");
+    snprintf(text, sizeof text, "exec $E sub -v -C 1 %s --exec 'echo \"<$({ %s; } 2>&1)>\"' in",
+             causes[_i].options, causes[_i].command);
+    struct program *worker = start_listener(text);
+    expect("$E pub --correlation flow --attr traceparent=trace in", 0, "", NULL);
+    expect_end(worker, 0, "<>", ""); /* no warning about its variables or the envelope on stdin */
+    snprintf(text, sizeof text, "<%s>", causes[_i].correlation);
+    expect_end(next, 0, text, "");
+}
+END_TEST
+
+START_TEST(request_inherits_from_its_event)
+{
+    struct program *last =
+        start_listener("exec $E reply -v -C 1 --exec 'echo $EVBUS_CORRELATION' b");
+    struct program *first = start_listener(
+        "exec $E reply -v -C 1 -X correlation.inherit=yes --exec '$E request -W 60 b' a");
+    expect("$E request -W 60 --correlation flow a", 0, "flow", NULL);
+    expect_end(first, 0, "", "");
+    expect_end(last, 0, "", "");
+}
+END_TEST
+
+START_TEST(job_that_times_out_is_retried_and_dead_lettered)
+{
+    struct program *worker =
+        start_listener("exec $E sub -v -C 2 --group g -X group.retries=1 -X group.retry.delay=10ms "
+                       "--job-timeout 100ms --exec 'sleep 600 | cat' job");
+    expect("$E pub job", 0, "", NULL);
+    expect_end(worker, 1, "", "timed out after 0.1 s");
+    expect("$E dead list --json", 0, "timed out after 0.1 s", "");
+    expect("$E sub --job-timeout 1 job", 2, "", "requires --exec");
+}
+END_TEST
+
+/* The producer is left with most of its data. */
+START_TEST(reading_stops_at_the_size_limit)
+{
+    expect("{ head -c 20000000 /dev/zero || echo stopped >&2; } | $E pub --bytes --file - a", 1, "",
+           "stopped");
+    expect("$E pub --bytes --file /dev/zero a", 1, "", "event.max.bytes allows 1048576");
+    expect("head -c 2097152 /dev/zero | $E pub -X event.max.bytes=2MiB --bytes --file - a", 0, "",
+           NULL);
+    expect(
+        "printf '1\\n%020000d\\n3' 2 | $E pub -X event.max.bytes=1kB -l --wait a | grep -c acked",
+        0, "2", "line 2: the data is too large");
+}
+END_TEST
+
+START_TEST(ignored_input_is_reported_and_left)
+{
+    expect("printf '1\\nrest' | { read -r first; $E pub a; cat; }", 0, "rest", "--file -");
+    expect("$E pub a </bin/sh", 0, "", "--file -");
+    expect("printf '1\\n2\\n' | while read -r n; do $E pub a $n; done", 0, "", NULL);
+    expect("$E pub a </dev/null && : | $E pub a", 0, "", NULL);
+}
+END_TEST
+
+int main(int argc, char **argv)
+{
+    Suite *suite = suite_create("tool, pipes");
+    TCase *tests = tcase_create("pipes");
+    tcase_add_checked_fixture(tests, set_up, tear_down);
+    tcase_set_timeout(tests, suite_patience(60));
+    tcase_add_loop_test(tests, command_inherits_from_its_event, 0, sizeof causes / sizeof *causes);
+    tcase_add_test(tests, request_inherits_from_its_event);
+    tcase_add_test(tests, job_that_times_out_is_retried_and_dead_lettered);
+    tcase_add_test(tests, reading_stops_at_the_size_limit);
+    tcase_add_test(tests, ignored_input_is_reported_and_left);
+    suite_add_tcase(suite, tests);
+    return suite_run(suite, argc, argv);
+}
