@@ -11,12 +11,15 @@ enum { SOON = 20000 };
 static struct server *server;
 static evbus *bus;
 static evbus_queue *outputs, *inputs;
+static evbus_sub *subs[2]; /* of the queues */
+static int sub_count;
 
 static evbus_queue *queue_of(const char *pattern, const char *options)
 {
     evbus_queue *queue = evbus_queue_open(bus, NULL);
     evbus_sub *sub = evbus_queue_subscribe(queue, pattern, options, 0);
     ck_assert_msg(sub && evbus_sub_wait(sub, SOON) == 0, "%s", evbus_last_error());
+    subs[sub_count++] = sub;
     return queue;
 }
 
@@ -30,6 +33,8 @@ static void start(const char *inherit)
 
 static void tear_down(void)
 {
+    while (sub_count > 0)
+        evbus_unsubscribe(subs[--sub_count]);
     evbus_queue_free(inputs);
     evbus_queue_free(outputs);
     bus_end(bus);

@@ -55,7 +55,7 @@ struct pub {
     int outcome, error;           /* under lock: the last report's */
     int lost_outcome, lost_error; /* under lock: of the first event that was lost */
     char lost_message[512];
-    int64_t receivers;            /* under lock */
+    int64_t receivers; /* under lock */
 };
 
 static const struct cli_flag flags[] = {
@@ -459,8 +459,7 @@ static int finish(struct pub *pub, int status)
     if (pub->lost == 0)
         return pub->status;
     cli_error("%" PRId64 " of %" PRId64 " events were not confirmed by Redis; first error: %s (%s)",
-              pub->lost, pub->published, pub->lost_message,
-              outcome_name(pub->lost_outcome));
+              pub->lost, pub->published, pub->lost_message, outcome_name(pub->lost_outcome));
     return pub->lost_error == EVBUS_EDENIED ? CLI_REFUSED : CLI_ERROR;
 }
 

@@ -62,7 +62,7 @@ def killed_chain_worker_loses_no_follow_up_with_a_cause(run: Run) -> None:
 
 def publish_in_handlers(run: Run, *settings: str) -> Dict[str, Tuple[List[str], str]]:
     """For each kind of subscription: the outputs with its event's correlation id, and its output's traceparent."""
-    kinds = {"plain": (), **KINDS}
+    kinds: Dict[str, Tuple[str, ...]] = {"plain": (), **KINDS}
     peer, worker = run.peer(), run.subject(f"workers={len(kinds)}", *settings)
     peer.subscribe("out", "out")
     for kind, options in kinds.items():
