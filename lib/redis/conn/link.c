@@ -14,7 +14,11 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-#define TLS_PORT " (does this port speak TLS? Then use rediss:// or tls.enabled)"
+#define TLS_PORT   " (does this port speak TLS? Then use rediss:// or tls.enabled)"
+#define NO_BACKEND " (no reply: " EVB_PROXY_HINT ")"
+#define NO_BACKEND_OR_TLS                                                                          \
+    " (no reply: " EVB_PROXY_HINT                                                                  \
+    "; else use rediss:// if the port requires it; 'evbus doctor' finds out which)"
 
 enum {
     READS_A_TURN = 16, /* then others have their turn */
@@ -91,6 +95,7 @@ static void hang_up(int fd)
 void evb_link_close(struct evb_link *link)
 {
     link->epoch++;
+    link->has_worked = link->has_worked || (link->heard && !link->gate.error);
     if (link->door) {
         link->door->leave(link);
         link->door = NULL;
@@ -126,23 +131,35 @@ void evb_link_fail(struct evb_link *link, int error, const char *why)
 /* To a plaintext Redis a ClientHello is a line whose end it waits for. */
 const char *evb_link_silence(const struct evb_link *link)
 {
-    return link->stage == EVB_LINK_SECURING
-               ? ": no answer to TLS (does this port speak TLS? Else use redis://)"
-               : "";
+    if (link->stage != EVB_LINK_SECURING)
+        return "";
+    return link->has_worked ? NO_BACKEND
+                            : ": no answer to TLS (" EVB_PROXY_HINT
+                              "; else use redis:// if the port does not speak TLS)";
+}
+
+/* A proxy without a server closes the connection without a byte, and so does a TLS port that gets
+ * plaintext. */
+static const char *likely_cause(const struct evb_link *link)
+{
+    if (link->gate.error)
+        return !link->io.ssl && evb_gate_saw_tls(&link->gate) ? TLS_PORT : "";
+    if (link->heard || link->io.error == EVB_IO_TLS)
+        return "";
+    return link->io.ssl || link->has_worked || link->address.path ? NO_BACKEND : NO_BACKEND_OR_TLS;
 }
 
 static void fail_from_io(struct evb_link *link)
 {
-    char why[240];
+    char why[280];
     bool memory = link->gate.error == evb_gate_no_memory;
     bool protocol = !memory && link->gate.error;
     bool tls = link->io.error == EVB_IO_TLS;
-    bool wrong_port = !link->io.ssl && (protocol ? evb_gate_saw_tls(&link->gate) : !link->heard);
     snprintf(why, sizeof why, "%s%s%s", protocol ? "protocol error: " : "",
              link->gate.error                  ? link->gate.error
              : link->io.error == EVB_IO_CLOSED ? "closed by the server"
                                                : link->io.why,
-             wrong_port ? TLS_PORT : "");
+             likely_cause(link));
     evb_link_fail(link,
                   memory     ? EVBUS_ENOMEM
                   : protocol ? EVBUS_EPARSE
@@ -368,7 +385,7 @@ static void become_up(struct evb_link *link)
 
 static void secure(struct evb_link *link)
 {
-    char why[200];
+    char why[240];
     int rc = evb_tls_handshake(&link->io, why, sizeof why);
     if (rc == 1)
         become_up(link);

@@ -67,6 +67,7 @@ struct evb_link {
     bool writable_added;
     bool held;            /* set by the owner, for this opening: nothing is written yet */
     bool heard;           /* a byte came */
+    bool has_worked;      /* an earlier opening got a reply, so the choice of TLS is right */
     bool handing_out;     /* a reply, to the hook */
     bool secret;          /* what waits to be written may hold a password */
     unsigned epoch;       /* counts openings: tells whether a hook closed or reopened it */

@@ -15,7 +15,8 @@
 #include <string.h>
 #include <sys/socket.h>
 
-#define TOO_LATE "the process is exiting"
+#define NAME_ROOT "name the root CA in tls.ca.file"
+#define TOO_LATE  "the process is exiting"
 
 /* ---- the socket below: OpenSSL's own would raise SIGPIPE ---- */
 
@@ -85,8 +86,11 @@ static const struct {
     {X509_V_ERR_CERT_HAS_EXPIRED, "renew it on the server; is this machine's clock right?"},
     {X509_V_ERR_CERT_NOT_YET_VALID, "is this machine's clock right?"},
     {X509_V_ERR_DEPTH_ZERO_SELF_SIGNED_CERT, "name it, or its issuer, in tls.ca.file"},
-    {X509_V_ERR_SELF_SIGNED_CERT_IN_CHAIN, "name its issuer in tls.ca.file"},
-    {X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT_LOCALLY, "name its issuer in tls.ca.file"},
+    {X509_V_ERR_SELF_SIGNED_CERT_IN_CHAIN, NAME_ROOT},
+    {X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT,
+     "an intermediate CA alone is not trusted: add its root CA to tls.ca.file"},
+    {X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT_LOCALLY,
+     NAME_ROOT "; the server must send any intermediate CA with its certificate"},
     {X509_V_ERR_UNABLE_TO_VERIFY_LEAF_SIGNATURE, "name its issuer in tls.ca.file"},
     {X509_V_ERR_CERT_SIGNATURE_FAILURE,
      "tls.ca.file has another issuer of that name: name the right one"},
@@ -158,6 +162,8 @@ static const char *verdict_remedy(SSL *ssl)
     long verdict = SSL_get_verify_result(ssl);
     if (verdict == X509_V_ERR_CERT_HAS_EXPIRED && SSL_get_app_data(ssl))
         return "that of an issuer: renew it, in tls.ca.file or on the server";
+    if (verdict == X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT_LOCALLY && SSL_get_app_data(ssl))
+        return "its intermediate CA is not trusted: " NAME_ROOT;
     for (size_t i = 0; i < EVB_COUNT(verdicts); i++)
         if (verdicts[i].code == verdict)
             return verdicts[i].remedy;
@@ -203,7 +209,7 @@ static bool explain(SSL *ssl, int result, bool shaking_hands, char *why, size_t 
         what = evb_errno_text(error);
     }
     if (cut && shaking_hands)
-        remedy = "does this port speak TLS? If it does, see the server's log; else use redis://";
+        remedy = "see the server's log";
     snprintf(why, room, "TLS: %s%s%s%s%s", refused ? "the server's certificate is refused: " : "",
              what ? what : "failed", remedy ? " (" : "", remedy ? remedy : "", remedy ? ")" : "");
     return cut;
@@ -371,8 +377,10 @@ int evb_tls_handshake(struct evb_io *io, char *why, size_t room)
         SSL_set_read_ahead(ssl, 1); /* many short records at once: Redis has one for some replies */
     } else if (must_wait(ssl, rc)) {
         rc = 0;
+    } else if (explain(ssl, rc, true, why, room) && BIO_number_read(SSL_get_rbio(ssl)) == 0) {
+        snprintf(why, room, "closed by the server (no reply: " EVB_PROXY_HINT ")");
+        rc = EVBUS_ESYS;
     } else {
-        explain(ssl, rc, true, why, room);
         rc = EVBUS_ETLS;
     }
     evb_ending_leave();

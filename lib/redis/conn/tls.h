@@ -10,6 +10,8 @@
 #include <stddef.h>
 #include <sys/types.h>
 
+#define EVB_PROXY_HINT "if this is a proxy, its Redis may be down"
+
 struct ssl_st;
 
 enum evb_io_error { EVB_IO_OK, EVB_IO_CLOSED, EVB_IO_SYSTEM, EVB_IO_TLS };
@@ -37,7 +39,8 @@ int evb_tls_load(struct evb_tls *tls, struct evb_log *log);
 int evb_tls_attach(const struct evb_tls *tls, struct evb_io *io);
 /* Frees what evb_tls_attach() made; with `bye` the peer is told of the end, if there is room. */
 void evb_tls_detach(struct evb_io *io, bool bye);
-/* One step: 1: done, and verified; 0: more is to come; EVBUS_ETLS with a sentence in `why`. */
+/* One step: 1: done, and verified; 0: more is to come; EVBUS_ETLS with a sentence in `why`,
+ * or EVBUS_ESYS if the peer closed the connection without sending anything. */
 int evb_tls_handshake(struct evb_io *io, char *why, size_t room);
 /* How many bytes, 0: none now; or -1, and `io` says why. */
 ssize_t evb_tls_read(struct evb_io *io, char *bytes, size_t room);

@@ -157,20 +157,33 @@ static void warn_of_settings(struct doctor *doctor)
     evbus_string_free(dump);
 }
 
-/* Keeps the name of the variable that has turned a setting on, if it may be meant for another Redis
- * client. The dump has each setting's source in the comment at the end of its line. */
-static void keep_variable(const struct doctor *doctor, const char *key, char out[DOCTOR_VARIABLE])
+/* The dump has each setting's source in the comment at the end of its line. */
+static void find_source(const struct doctor *doctor, const char *key, char out[DOCTOR_VARIABLE])
 {
     char begin[40], *dump = evbus_config_dump(doctor->cli->config);
     snprintf(begin, sizeof begin, "\n%s ", key);
     char *line = dump ? strstr(dump, begin) : NULL;
-    if (line) {
+    if (line)
         line[1 + strcspn(line + 1, "\n")] = '\0';
-        const char *comment = strrchr(line, '#');
-        if (comment && strncmp(comment, "# REDIS_", 8) == 0 && getenv(comment + 2))
-            snprintf(out, DOCTOR_VARIABLE, "%s", comment + 2);
-    }
+    const char *comment = line ? strrchr(line, '#') : NULL;
+    snprintf(out, DOCTOR_VARIABLE, "%s", comment && comment[1] ? comment + 2 : "");
     evbus_string_free(dump);
+}
+
+static bool is_explicit(const struct doctor *doctor, const char *key)
+{
+    char source[DOCTOR_VARIABLE];
+    find_source(doctor, key, source);
+    return strcmp(source, "default") != 0;
+}
+
+/* Keeps the name of the variable that has turned a setting on, if it may be meant for another Redis
+ * client. */
+static void keep_variable(const struct doctor *doctor, const char *key, char out[DOCTOR_VARIABLE])
+{
+    find_source(doctor, key, out);
+    if (strncmp(out, "REDIS_", 6) != 0 || !getenv(out))
+        out[0] = '\0';
 }
 
 /* After a failed connection. */
@@ -238,6 +251,8 @@ static bool check_configuration(struct doctor *doctor)
     if (strcmp(evbus_config_get(config, "bus.mode"), "local-only") == 0)
         evbus_config_set(config, "redis.port", evbus_config_get(config, "redis.port"));
     keep_settings(doctor);
+    doctor_environment(doctor);
+    doctor->has_window = is_explicit(doctor, "failover.window");
     if (doctor_is_on(doctor, "tls.enabled"))
         keep_variable(doctor, "tls.enabled", doctor->tls_variable);
     if (doctor_text(doctor, "sentinel.hosts")[0])

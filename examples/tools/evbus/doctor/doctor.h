@@ -27,7 +27,7 @@ struct doctor_place {
     char host[256]; /* "": the socket's path counts */
     int port;
     const char *path; /* borrowed */
-    int address;      /* the first address of the host to try, from 1; 0: not selected */
+    char address[80]; /* the selected address of the host; "": the first that answers */
     char server[256]; /* sent as SNI, and verified; "": the host */
     char alias[256];  /* the certificate may match this instead; "": none */
 };
@@ -44,6 +44,7 @@ struct doctor {
     struct doctor_login login, sentinel_login;
     /* The unprefixed environment variables that have turned these on; "": none. */
     char tls_variable[DOCTOR_VARIABLE], sentinel_variable[DOCTOR_VARIABLE];
+    bool has_window; /* failover.window is set explicitly */
 
     /* the server that is being checked */
     struct wire wire;
@@ -68,6 +69,10 @@ bool doctor_is_on(const struct doctor *doctor, const char *key);
 bool doctor_is_sharded(const struct doctor *doctor);
 int64_t doctor_bytes(const struct doctor *doctor, const char *key);
 
+/* Warns of variables that look like Redis settings and that no bus reads. It replaces `environ`
+ * for a moment, so no other thread may run. */
+void doctor_environment(struct doctor *doctor);
+
 /* Finds out how a bus with these settings signs in. Changes cli->config. 0, or an EVBUS_E*. */
 int doctor_login_read(struct doctor *doctor, bool sentinels, struct doctor_login *out);
 void doctor_login_fini(struct doctor_login *login);
@@ -81,6 +86,8 @@ void doctor_select_address(struct doctor *doctor, struct doctor_place *place,
                            const struct doctor_login *login, bool (*suits)(struct doctor *doctor));
 void doctor_reach_again(struct doctor *doctor); /* the same server, by a new connection */
 bool doctor_secure(struct doctor *doctor);      /* the part about TLS */
+/* Reports a peer that accepts connections and never replies. */
+void doctor_say_no_backend(struct doctor *doctor);
 
 /* Everything about a server that is signed in. */
 void doctor_server(struct doctor *doctor);

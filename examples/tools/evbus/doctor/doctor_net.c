@@ -97,27 +97,44 @@ static bool connect_path(struct doctor *doctor, const char *path)
     return error == 0;
 }
 
-/* Tries the addresses in turn, like a bus. */
+static void show_peer(const struct wire *wire, char *out, size_t room)
+{
+    struct addrinfo peer = {.ai_addr = (struct sockaddr *)&wire->peer,
+                            .ai_addrlen = wire->peer_length};
+    show_address(&peer, out, room);
+}
+
+/* Records in doctor->place which address has answered. */
 static bool connect_host(struct doctor *doctor, const struct doctor_place *place)
 {
-    struct addrinfo *found = find_name(doctor, place);
-    char address[80];
-    int error = -1, first = 0, number = 0;
-    for (const struct addrinfo *i = found; i && error; i = i->ai_next) {
-        if (++number < place->address)
-            continue;
-        error = wire_connect(&doctor->wire, i->ai_addr, i->ai_addrlen);
-        first = first ? first : error;
-        show_address(i, address, sizeof address);
+    struct addrinfo *found = find_name(doctor, place), *selected = found;
+    char address[sizeof place->address];
+    if (!found)
+        return false;
+    for (; selected; selected = selected->ai_next) {
+        show_address(selected, address, sizeof address);
+        if (strcmp(address, place->address) == 0)
+            break;
     }
-    if (found && error)
-        say_fault(doctor, first);
-    else if (found)
-        doctor_say(doctor, "tcp", DOCTOR_OK, "port %d of %s accepts connections", place->port,
-                   address);
-    if (found)
-        freeaddrinfo(found);
-    return error == 0;
+    int error = selected ? wire_connect(&doctor->wire, selected->ai_addr, selected->ai_addrlen)
+                         : wire_connect_any(&doctor->wire, found);
+    freeaddrinfo(found);
+    if (error) {
+        say_fault(doctor, error);
+        return false;
+    }
+    show_peer(&doctor->wire, doctor->place.address, sizeof doctor->place.address);
+    doctor_say(doctor, "tcp", DOCTOR_OK, "port %d of %s accepts connections", place->port,
+               doctor->place.address);
+    return true;
+}
+
+void doctor_say_no_backend(struct doctor *doctor)
+{
+    doctor_say(doctor, "login", DOCTOR_AWAY,
+               "%s accepts connections, but sends no reply\nIf it is a proxy, its Redis may be "
+               "down: check the proxy's backends. Otherwise see the server's log",
+               doctor->at);
 }
 
 /* ---- login ---- */
@@ -152,11 +169,16 @@ static const struct {
 /* With TLS 1.3, a server that wants a certificate of this side says so after the handshake. */
 static void say_no_answer(struct doctor *doctor, bool secured)
 {
-    const char *why = doctor->wire.why;
+    const char *why = doctor->wire.why, *host = doctor->place.host;
     if (strstr(why, "certificate") || strstr(why, "unknown ca"))
         doctor_say(doctor, "login", DOCTOR_REFUSED,
                    "%s\nSet tls.cert.file and tls.key.file to a certificate that the server trusts",
                    why);
+    else if (!secured && host[0] && !doctor->wire.heard && wire_peer_answers(&doctor->wire, host))
+        doctor_say(doctor, "login", DOCTOR_AWAY,
+                   "%s, because this port uses TLS\nSet tls.enabled=yes, or use rediss://", why);
+    else if (!doctor->wire.heard && strncmp(why, "TLS: ", 5) != 0)
+        doctor_say_no_backend(doctor);
     else if (secured)
         doctor_say(doctor, "login", DOCTOR_AWAY,
                    "%s\nCheck that this is a Redis port, and see the server's log", why);
@@ -318,16 +340,23 @@ void doctor_select_address(struct doctor *doctor, struct doctor_place *place,
                            const struct doctor_login *login, bool (*suits)(struct doctor *doctor))
 {
     struct doctor_place trial = *place;
-    int count = 0;
+    char fastest[sizeof place->address] = "";
+    bool done = false;
     doctor->silent = true;
-    struct addrinfo *found = place->host[0] ? find_name(doctor, place) : NULL;
-    for (const struct addrinfo *i = found; i; i = i->ai_next)
-        count++;
+    struct addrinfo *found = place->host[0] && !place->address[0] ? find_name(doctor, place) : NULL;
+    if (found && found->ai_next) {
+        done = doctor_reach(doctor, &trial, login) && suits(doctor);
+        memcpy(fastest, doctor->place.address, sizeof fastest);
+    }
+    for (const struct addrinfo *i = found; i && fastest[0] && !done; i = i->ai_next) {
+        show_address(i, trial.address, sizeof trial.address);
+        done = strcmp(trial.address, fastest) != 0 && doctor_reach(doctor, &trial, login) &&
+               suits(doctor);
+    }
+    if (done)
+        memcpy(place->address, doctor->place.address, sizeof place->address);
     if (found)
         freeaddrinfo(found);
-    for (trial.address = 1; count > 1 && trial.address <= count && !place->address; trial.address++)
-        if (doctor_reach(doctor, &trial, login) && suits(doctor))
-            place->address = trial.address;
     doctor->silent = false;
 }
 

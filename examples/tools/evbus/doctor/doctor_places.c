@@ -244,7 +244,8 @@ static struct doctor_place read_node(const struct doctor *doctor, const redisRep
     struct doctor_place master = {.port = (int)node->element[1]->integer};
     if (strcmp(host, "?") == 0 && metadata(node, "ip")[0])
         host = metadata(node, "ip");
-    master.address = host[0] ? 0 : doctor->place.address;
+    if (!host[0])
+        memcpy(master.address, doctor->place.address, sizeof master.address);
     snprintf(master.host, sizeof master.host, "%s", host[0] ? host : doctor->place.host);
     snprintf(master.alias, sizeof master.alias, "%s", metadata(node, "hostname"));
     return master;

@@ -151,6 +151,32 @@ static void check_role(struct doctor *doctor)
         doctor_say(doctor, "role", DOCTOR_OK, "master");
 }
 
+/* Without INFO, from ROLE: {"master", offset, {replica...}}. */
+static bool has_replicas(struct doctor *doctor)
+{
+    char count[16];
+    if (doctor_info(doctor, "connected_slaves", count, sizeof count))
+        return atoi(count) > 0;
+    redisReply *reply = WIRE_ASK(&doctor->wire, "ROLE");
+    bool has = reply && reply->elements > 2 && reply->element[2]->elements > 0;
+    freeReplyObject(reply);
+    return has;
+}
+
+/* With a single address, failover.window applies only if it is set. */
+static void check_failover(struct doctor *doctor)
+{
+    if (doctor->has_window || !doctor_is_on(doctor, "publish.resend") ||
+        doctor_text(doctor, "sentinel.hosts")[0] || doctor_text(doctor, "cluster.nodes")[0] ||
+        strcmp(doctor->role, "master") != 0 || !has_replicas(doctor))
+        return;
+    doctor_say(doctor, "failover", DOCTOR_WARNING,
+               "this master has replicas, and a failover behind its address can lose acknowledged "
+               "events\nSet failover.window=%s in the publishers, so that they resend what the new "
+               "master lacks",
+               doctor_text(doctor, "failover.window"));
+}
+
 /* ---- a node of a Redis Cluster ---- */
 
 static void check_cluster(struct doctor *doctor)
@@ -208,6 +234,7 @@ void doctor_server(struct doctor *doctor)
     check_role(doctor);
     if (strcmp(doctor->mode, "sentinel") == 0)
         return;
+    check_failover(doctor);
     check_cluster(doctor);
     doctor_rights(doctor);
     doctor_health(doctor);

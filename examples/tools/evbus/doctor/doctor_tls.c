@@ -22,9 +22,12 @@ static const struct {
     {X509_V_ERR_IP_ADDRESS_MISMATCH,
      "Connect with a name from the certificate, or set tls.server.name to that name"},
     {X509_V_ERR_DEPTH_ZERO_SELF_SIGNED_CERT, "Set tls.ca.file to a copy of this certificate"},
-    {X509_V_ERR_SELF_SIGNED_CERT_IN_CHAIN, "Set tls.ca.file to the certificate of its issuer"},
+    {X509_V_ERR_SELF_SIGNED_CERT_IN_CHAIN, "Set tls.ca.file to the certificate of its root CA"},
+    {X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT,
+     "An intermediate CA alone is not trusted: add its root CA to tls.ca.file"},
     {X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT_LOCALLY,
-     "Set tls.ca.file to the certificate of its issuer"},
+     "Set tls.ca.file to the certificate of its root CA. The server must send any intermediate CA: "
+     "append it to 'tls-cert-file' of redis.conf"},
     {X509_V_ERR_UNABLE_TO_VERIFY_LEAF_SIGNATURE,
      "Set tls.ca.file to the certificate of its issuer"},
     {X509_V_ERR_CERT_SIGNATURE_FAILURE,
@@ -149,6 +152,9 @@ static void say_verdict(struct doctor *doctor, SSL *ssl, int code, const char *n
             remedy = verdicts[i].remedy;
             known = true;
         }
+    if (code == X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT_LOCALLY &&
+        sk_X509_num(SSL_get0_verified_chain(ssl)) > 1)
+        remedy = "Its intermediate CA is not trusted: set tls.ca.file to the root CA's certificate";
     list_names(ssl, names, sizeof names);
     if (named)
         doctor_say(doctor, "tls", DOCTOR_REFUSED,
@@ -243,8 +249,11 @@ bool doctor_secure(struct doctor *doctor)
     ERR_clear_error();
     errno = 0;
     bool done = SSL_connect(ssl) == 1;
-    if (!done)
-        say_failure(doctor, errno);
+    int error = errno;
+    if (!done && BIO_number_read(SSL_get_rbio(ssl)) == 0 && !wire_peer_answers(&doctor->wire, NULL))
+        doctor_say_no_backend(doctor);
+    else if (!done)
+        say_failure(doctor, error);
     else
         done = judge(doctor, ssl, &found, name);
     SSL_set_app_data(ssl, NULL);

@@ -13,6 +13,7 @@
 #include <unistd.h>
 
 enum { WORDS_MOST = 32, ELEMENTS_MOST = 65536, DEPTH_MOST = 8, REPLY_MIB = 8 };
+enum { ATTEMPTS_MOST = 8, STEP_MS = 250 };
 
 #if HIREDIS_MAJOR >= 1
 typedef size_t element_count;
@@ -55,6 +56,7 @@ void wire_take(struct wire *wire, int fd)
     setsockopt(fd, SOL_SOCKET, SO_RCVTIMEO, &limit, sizeof limit);
     setsockopt(fd, SOL_SOCKET, SO_SNDTIMEO, &limit, sizeof limit);
     wire->fd = fd;
+    wire->heard = false;
     wire->reader = redisReaderCreate();
     if (!wire->reader)
         return;
@@ -63,36 +65,130 @@ void wire_take(struct wire *wire, int fd)
     wire->reader->fn = &limited;
 }
 
-/* connect(2): a socket that becomes writable has SO_ERROR to tell. */
-static int await_connect(int fd, int wait_ms)
+/* ---- connecting ---- */
+
+struct attempts {
+    struct pollfd sockets[ATTEMPTS_MOST]; /* fd -1: it has ended */
+    const struct addrinfo *addresses[ATTEMPTS_MOST];
+    int count, started, pending;
+    int error; /* of the first address */
+};
+
+/* Alternates between the first address's family and the other one (RFC 8305, section 4). */
+static void order_addresses(struct attempts *all, const struct addrinfo *list)
 {
-    struct pollfd wait = {.fd = fd, .events = POLLOUT};
-    int error = 0, ready;
-    socklen_t length = sizeof error;
-    do
-        ready = poll(&wait, 1, wait_ms);
-    while (ready < 0 && errno == EINTR);
-    if (ready <= 0)
-        return ready == 0 ? ETIMEDOUT : errno;
-    return getsockopt(fd, SOL_SOCKET, SO_ERROR, &error, &length) == 0 ? error : errno;
+    const struct addrinfo *next[2] = {list, list};
+    for (int other = 0; (next[0] || next[1]) && all->count < ATTEMPTS_MOST; other = !other) {
+        const struct addrinfo *at = next[other];
+        while (at && (at->ai_family != list->ai_family) != other)
+            at = at->ai_next;
+        if (at)
+            all->addresses[all->count++] = at;
+        next[other] = at ? at->ai_next : NULL;
+    }
+}
+
+static void fail_attempt(struct attempts *all, int i, int error)
+{
+    if (all->sockets[i].fd >= 0)
+        close(all->sockets[i].fd);
+    all->sockets[i].fd = -1;
+    all->pending--;
+    all->error = i == 0 ? error : all->error;
+}
+
+static void start_attempt(struct attempts *all)
+{
+    int i = all->started++;
+    const struct addrinfo *to = all->addresses[i];
+    int fd = portable_socket(to->ai_family, O_NONBLOCK);
+    all->sockets[i] = (struct pollfd){.fd = fd, .events = POLLOUT};
+    all->pending++;
+    if (fd < 0 || (connect(fd, to->ai_addr, to->ai_addrlen) != 0 && errno != EINPROGRESS))
+        fail_attempt(all, i, errno);
+}
+
+/* After poll(): the attempt that has connected, with its socket now blocking; -1: none. */
+static int find_winner(struct attempts *all)
+{
+    for (int i = 0; i < all->started; i++) {
+        int fd = all->sockets[i].fd, error = 0;
+        socklen_t length = sizeof error;
+        if (!all->sockets[i].revents)
+            continue;
+        if (getsockopt(fd, SOL_SOCKET, SO_ERROR, &error, &length) != 0 ||
+            fcntl(fd, F_SETFL, fcntl(fd, F_GETFL) & ~O_NONBLOCK) != 0)
+            error = errno;
+        if (error == 0)
+            return i;
+        fail_attempt(all, i, error);
+    }
+    return -1;
+}
+
+int wire_connect_any(struct wire *wire, const struct addrinfo *list)
+{
+    struct attempts all = {.error = ETIMEDOUT};
+    int winner = -1;
+    order_addresses(&all, list);
+    while (winner < 0 && (all.started < all.count || all.pending)) {
+        if (all.started < all.count)
+            start_attempt(&all);
+        bool last = all.started == all.count;
+        int wait_ms = last ? wire->wait_ms : STEP_MS;
+        int ready = all.pending ? poll(all.sockets, (nfds_t)all.started, wait_ms) : 0;
+        if (ready > 0)
+            winner = find_winner(&all);
+        else if (last && (ready == 0 || errno != EINTR))
+            break;
+    }
+    for (int i = 0; i < all.started; i++)
+        if (i != winner && all.sockets[i].fd >= 0)
+            close(all.sockets[i].fd);
+    if (winner < 0)
+        return all.error;
+    wire_take(wire, all.sockets[winner].fd);
+    wire->peer_length = all.addresses[winner]->ai_addrlen;
+    memcpy(&wire->peer, all.addresses[winner]->ai_addr, wire->peer_length);
+    return 0;
 }
 
 int wire_connect(struct wire *wire, const struct sockaddr *address, socklen_t length)
 {
-    int fd = portable_socket(address->sa_family, O_NONBLOCK);
-    if (fd < 0)
-        return errno;
-    int error = connect(fd, address, length) == 0 ? 0 : errno;
-    if (error == EINPROGRESS)
-        error = await_connect(fd, wire->wait_ms);
-    if (error == 0 && fcntl(fd, F_SETFL, fcntl(fd, F_GETFL) & ~O_NONBLOCK) != 0)
-        error = errno;
-    if (error == 0)
-        wire_take(wire, fd);
-    else
-        close(fd);
-    return error;
+    struct addrinfo only = {.ai_family = address->sa_family,
+                            .ai_addr = (struct sockaddr *)address,
+                            .ai_addrlen = length};
+    return wire_connect_any(wire, &only);
 }
+
+static bool answers_tls(int fd, const char *name)
+{
+    SSL_CTX *context = SSL_CTX_new(TLS_client_method());
+    SSL *ssl = context ? SSL_new(context) : NULL;
+    if (ssl)
+        SSL_set_tlsext_host_name(ssl, name); /* a proxy may route by it */
+    bool answers = ssl && SSL_set_fd(ssl, fd) == 1 &&
+                   (SSL_connect(ssl) == 1 || BIO_number_read(SSL_get_rbio(ssl)) > 0);
+    SSL_free(ssl);
+    SSL_CTX_free(context);
+    return answers;
+}
+
+bool wire_peer_answers(const struct wire *wire, const char *tls_name)
+{
+    struct wire probe;
+    wire_init(&probe, wire->wait_ms);
+    if (wire_connect(&probe, (const struct sockaddr *)&wire->peer, wire->peer_length) != 0)
+        return false;
+    if (tls_name)
+        probe.heard = answers_tls(probe.fd, tls_name);
+    else
+        freeReplyObject(WIRE_ASK(&probe, "PING"));
+    wire_close(&probe);
+    return probe.heard;
+}
+
+/* ---- commands ---- */
 
 /* The system's or OpenSSL's reason for what failed last; `done` 0: the peer has hung up. */
 static void explain(struct wire *wire, ssize_t done)
@@ -156,6 +252,7 @@ redisReply *wire_read(struct wire *wire)
         errno = 0;
         ssize_t n = wire->ssl ? SSL_read(wire->ssl, bytes, sizeof bytes)
                               : recv(wire->fd, bytes, sizeof bytes, 0);
+        wire->heard = wire->heard || n > 0;
         received += n > 0 ? (size_t)n : 0;
         if (n > 0)
             redisReaderFeed(wire->reader, bytes, (size_t)n);

@@ -5,6 +5,7 @@
 #ifndef DOCTOR_WIRE_H
 #define DOCTOR_WIRE_H
 #include <hiredis/hiredis.h>
+#include <netdb.h>
 #include <stdbool.h>
 #include <sys/socket.h>
 
@@ -13,6 +14,9 @@ struct wire {
     struct ssl_st *ssl; /* owned; NULL: without TLS */
     redisReader *reader;
     int wait_ms;
+    struct sockaddr_storage peer; /* of the last connection */
+    socklen_t peer_length;
+    bool heard;    /* that connection has delivered a byte */
     char why[200]; /* of the last failure */
 };
 
@@ -20,6 +24,11 @@ void wire_init(struct wire *wire, int wait_ms);
 void wire_close(struct wire *wire);
 /* 0, or errno of the failure. */
 int wire_connect(struct wire *wire, const struct sockaddr *address, socklen_t length);
+/* The same for the first of several addresses that answers. Attempts overlap, as those of a bus. */
+int wire_connect_any(struct wire *wire, const struct addrinfo *list);
+/* Whether a new connection to the same peer gets any reply to a TLS ClientHello for `tls_name` or,
+ * with NULL, to a plaintext PING. No credentials are sent. */
+bool wire_peer_answers(const struct wire *wire, const char *tls_name);
 void wire_take(struct wire *wire, int fd); /* a connection that exists */
 /* The next reply; NULL: none came, wire->why has the reason, and the connection is closed. */
 redisReply *wire_read(struct wire *wire);

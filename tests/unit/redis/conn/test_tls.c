@@ -282,7 +282,7 @@ static const struct {
      EVB_TLS_FULL,
      0,
      TLS1_3_VERSION,
-     "name its issuer in tls.ca.file"},
+     "name the root CA in tls.ca.file"},
     {"for clients",
      "redis.test",
      {.alt = "DNS:redis.test", .usage = "clientAuth"},
