@@ -21,7 +21,7 @@ SRC := $(addprefix lib/base/, platform.c platform_fd.c ascii.c err.c alloc.c poo
 	$(addprefix lib/redis/shard/, heart.c shard_cluster.c shard_server.c shard.c shard_pump.c access.c) \
 	$(addprefix lib/redis/side/, blocking.c master_link.c key_router.c) \
 	$(addprefix lib/bus/, partition.c bus.c backpressure.c operation.c sub_options.c feature.c drops.c flow_control.c interest.c deliver.c publish.c receive.c recover.c tell.c \
-		started.c watchdog.c health.c subscribe.c report.c metrics_text.c connect.c flush.c close.c \
+		started.c watch.c watchdog.c health.c subscribe.c report.c metrics_text.c connect.c flush.c close.c \
 		restore_outbox.c open.c default.c) \
 	$(addprefix lib/features/, features.c poll.c) \
 	$(addprefix lib/features/dropped/, drop_record.c drop_gap.c) \
@@ -257,12 +257,12 @@ CMAKEDIR ?= $(LIBDIR)/cmake/evbus
 MANDIR ?= $(PREFIX)/share/man
 DOCDIR ?= $(PREFIX)/share/doc/libevbus
 
-HEADERS := include/evbus.h include/evbus_jansson.h include/evbus_libevent.h $(B)/evbus-ffi.h include/evbus.hpp
+HEADERS := include/evbus.h include/evbus_test.h include/evbus_jansson.h include/evbus_libevent.h $(B)/evbus-ffi.h include/evbus.hpp
 CMAKE_FILES := evbus-config.cmake evbus-config-version.cmake
 # Pages may be built, too; make's own wildcard would not see those of this run.
 MAN = $(eval MAN := $(shell ls man/*.[1-9] $(B)/man/*.[1-9] 2>/dev/null))$(MAN)
 MAN_SECTIONS = $(sort $(patsubst .%,%,$(suffix $(MAN))))
-INSTALLED = $(BINDIR)/evbus $(BINDIR)/evbus-gateway $(addprefix $(INCLUDEDIR)/,$(notdir $(HEADERS)) evbus_test.h) \
+INSTALLED = $(BINDIR)/evbus $(BINDIR)/evbus-gateway $(addprefix $(INCLUDEDIR)/,$(notdir $(HEADERS))) \
 	$(addprefix $(LIBDIR)/,libevbus.a libevbus-test.a $(MODULE) $(SO_LINK) $(SONAME) $(SO)) \
 	$(addprefix $(PKGCONFIGDIR)/,evbus.pc evbus-test.pc) $(addprefix $(CMAKEDIR)/,$(CMAKE_FILES)) \
 	$(foreach n,$(MAN_SECTIONS),$(addprefix $(MANDIR)/man$n/,$(notdir $(filter %.$n,$(MAN))))) \
@@ -297,7 +297,6 @@ install-lib: lib
 install: $(B)/evbus $(B)/man.ok $(wildcard $(B)/evbus-gateway) install-lib
 	$(call make_folders,$(sort $(dir $(INSTALLED))))
 	$(INSTALL) -m 755 $(B)/evbus $(wildcard $(B)/evbus-gateway) $(call to,$(BINDIR))
-	$(INSTALL) -m 644 include/evbus_test.h $(call to,$(INCLUDEDIR))
 	[ ! -e $(B)/libevbus-test.a ] || { $(INSTALL) -m 644 $(B)/libevbus-test.a $(call to,$(LIBDIR)) && \
 	$(call install_template,evbus-test.pc,$(PKGCONFIGDIR),$(PC_VALUES) -e "s|@LUA@|$$(cat $(B)/lua.name)|" \
 		-e 's|@MODULE_REQUIRE@|$(MODULE_REQUIRE)|'); }

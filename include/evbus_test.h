@@ -4,6 +4,7 @@
  */
 #ifndef EVBUS_TEST_H
 #define EVBUS_TEST_H
+#include "evbus.h"
 #include <stdint.h>
 #ifdef __cplusplus
 extern "C" {
@@ -45,6 +46,9 @@ int evbus_memory_lose_answers(const char *url, int count);
 int evbus_memory_advance(int64_t ms); /* all stores and all buses of the process */
 /* Frees the store, with its data, connections and faults. Its next user finds it empty. */
 int evbus_memory_reset(const char *url);
+/* For bindings: whether evbus_memory_advance() waits until another thread has taken and completed
+ * the events of this subscription, which must have ack=explicit. */
+int evbus_memory_watch(evbus_sub *sub, int on);
 
 /* In libevbus itself, for tests with other servers: advances the clocks of all buses in the process,
  * calls moved(user) unless it is NULL, and waits until the buses have done the work that is due.

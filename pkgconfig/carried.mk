@@ -11,6 +11,7 @@ ARCHIVE_hiredis = $(call archive_of,hiredis,libhiredis.a)
 ARCHIVE_libevent = $(call archive_of,libevent,libevent.a)
 LICENCE_hiredis = $(call licence_of,hiredis,libhiredis-dev)
 LICENCE_libevent = $(call licence_of,libevent,libevent-dev)
+LICENCE_lua = $(call licence_of,lua51,liblua5.1-0-dev)
 carried_file = $(or $($1_$2),$(error The package needs $3 of $2, which is not installed: run "make deps", or set $1_$2=FILE))
 
 $(B)/carried/%.a: pkgconfig/carried.mk $(call setting_files,CC OBJCOPY PKG_CONFIG) | $(B)/deps.ok
@@ -37,15 +38,21 @@ $(CARRIED)/libevbus.so: $(CARRY:%=$(B)/carried/%.a) $(B)/carried/carried.o $(OBJ
 # An update of the system's archives must reach the next package.
 $(foreach name,$(CARRY),$(eval $(B)/carried/$(name).a: $(if $(filter wheel npm check-carried%,$(MAKECMDGOALS)),$(ARCHIVE_$(name)))))
 
-carried: $(CARRIED)/libevbus.so
+$(CARRIED)/$(MODULE): $(B)/$(MODULE)
+	@mkdir -p $(@D)
+	$(if $(LUA_ARCHIVE),@cp $(call carried_file,LICENCE,lua,the licence) $(CARRIED)/LICENSE.lua)
+	$(call say,GEN)$(OBJCOPY) --strip-unneeded $< $@
+
+# For pip, which also builds on machines without Lua.
+carried: $(CARRIED)/libevbus.so $(if $(HAS_LUA),$(CARRIED)/$(MODULE))
 	@:
 
-wheel: $(CARRIED)/libevbus.so
+wheel: $(CARRIED)/libevbus.so $(CARRIED)/$(MODULE)
 	@mkdir -p $(PACKAGES)
 	@$(PYTHON) -B examples/python/build_wheel.py $(CARRIED) $(PACKAGES)
 
 # npm refuses the package on another system, processor or C library.
-npm: $(CARRIED)/libevbus.so
+npm: $(CARRIED)/libevbus.so $(CARRIED)/$(MODULE)
 	@rm -rf $(B)/carried/npm && mkdir -p $(B)/carried/npm $(PACKAGES)
 	@tar -C examples/node --exclude=node_modules -cf - . | tar -C $(B)/carried/npm -xf -
 	@cp -r $(CARRIED) $(B)/carried/npm/libs && cp COPYING $(B)/carried/npm/LICENSE

@@ -1,6 +1,7 @@
 package evbus
 
 // #include <evbus.h>
+// #include <evbus_test.h>
 import "C"
 
 import (
@@ -108,6 +109,7 @@ func (s *Subscription) start(pattern string, run func()) error {
 		}
 		if s.events == nil {
 			s.bus.handlers.Add(1)
+			C.evbus_memory_watch(s.raw, 1)
 		}
 		go s.stopWithContext()
 		go func() {

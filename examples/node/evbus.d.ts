@@ -566,6 +566,27 @@ export class Bus<Events extends Untyped = Untyped> {
 /** The result of publishConfirmed() for an event that the setting publish.dedup has dropped. */
 export const DUPLICATE: -2;
 
+/** An in-process store for tests, with simulated outages and time. See evbus_memory(3). */
+export class TestStore {
+  /** A new, empty store, or the one with this memory:// URL. */
+  constructor(url?: string);
+  /** For the setting redis.url, or EVBUS_REDIS_URL. */
+  readonly url: string;
+  /** Advances the time of all stores and buses of the process, and waits for the handlers that become due. */
+  advance(ms: number): Promise<void>;
+  /** Waits until all due events are delivered and their handlers have ended. */
+  idle(): Promise<void>;
+  /** Until restore(), connections fail, or with `silent` get no replies. The data stays. */
+  outage(options?: { silent?: boolean }): void;
+  restore(): void;
+  /** Delays everything that the store sends. */
+  delay(ms: number): void;
+  /** Runs the next `count` commands that publish, but disconnects instead of replying. */
+  loseAnswers(count: number): void;
+  /** Frees the store and its data. Close its buses first. */
+  close(): void;
+}
+
 /** The version of the library. */
 export const version: string;
 

@@ -28,6 +28,7 @@ const { RawJson, sendEvent } = require('./outgoing.js');
 const { buses } = require('./owned.js');
 const { Waiters } = require('./room.js');
 const { Subscription } = require('./subscription.js');
+const { TestStore } = require('./testing.js');
 const { traceHandler, tracePublish } = require('./tracing.js');
 
 const DUPLICATE = -2;
@@ -460,4 +461,4 @@ class Bus {
 }
 
 // Node.js finds the names for `import` by parsing this statement, so it must stay a plain list.
-module.exports = { Bus, DUPLICATE, EvbusError, Event, fromEnvelope, RawJson, toEnvelope, version };
+module.exports = { Bus, DUPLICATE, EvbusError, Event, fromEnvelope, RawJson, TestStore, toEnvelope, version };

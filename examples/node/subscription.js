@@ -13,6 +13,7 @@ const { readOptions } = require('./options.js');
 const { causeIds } = require('./outgoing.js');
 const { subscriptions } = require('./owned.js');
 const { Queue, taken } = require('./queue.js');
+const { watch } = require('./testing.js');
 
 /** @typedef {import('./evbus.js').Subscription} Api */
 /** @typedef {InstanceType<typeof import('./delivery.js').Delivery>} Delivery */
@@ -240,6 +241,7 @@ class Subscription {
   async #serve(handler) {
     const { batch, concurrency, isManual } = this.#options;
     this.#hasConsumer = true;
+    watch(this.handle, 1);
     await null; // the handler may use what on() returns
     while (this.handle !== null) {
       const { events, deliveries } = await this.#take(batch ?? concurrency);

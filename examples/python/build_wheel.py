@@ -24,7 +24,7 @@ from typing import Dict, Mapping, Optional
 
 HERE = Path(__file__).resolve().parent
 TOP = HERE.parent.parent
-SOURCES = [*sorted(HERE.glob("evbus/**/*.py")), HERE / "evbus/py.typed"]
+SOURCES = [*sorted(HERE.glob("evbus/**/*.py")), HERE / "evbus/py.typed", HERE / "pytest_evbus.py"]
 PROJECT = dict(re.findall(r'^([\w-]+) = "(.*)"$', (HERE / "pyproject.toml").read_text(), re.MULTILINE))
 NAME = "{name}-{version}".format(**PROJECT)
 METADATA = (
@@ -59,6 +59,7 @@ def _pack(folder: str, files: Files, platform: str = "any") -> str:
     description = f"Wheel-Version: 1.0\nGenerator: evbus\nRoot-Is-Purelib: {pure}\nTag: {tag}\n"
     files[f"{NAME}.dist-info/METADATA"] = METADATA
     files[f"{NAME}.dist-info/WHEEL"] = description.encode()
+    files[f"{NAME}.dist-info/entry_points.txt"] = b"[pytest11]\nevbus = pytest_evbus\n"
     record = f"{NAME}.dist-info/RECORD"
     lines = []
     for name, content in files.items():
@@ -81,7 +82,8 @@ def _pack_with_library(folder: str, libs: Path) -> str:
         ctypes.CDLL(str(libs.resolve() / "libevbus.so"))  # proves that PLATFORM is the library's, too
     except OSError as problem:
         raise NotBuilt(f"this Python cannot load the compiled library: {problem}") from None
-    files = {f"evbus/libs/{path.name}": path.read_bytes() for path in sorted(libs.iterdir())}
+    paths = sorted(filter(Path.is_file, libs.rglob("*")))
+    files = {f"evbus/libs/{path.relative_to(libs)}": path.read_bytes() for path in paths}
     files[f"{NAME}.dist-info/LICENSE"] = (TOP / "COPYING").read_bytes()
     return _pack(folder, {**_sources(), **files}, PLATFORM)
 
@@ -109,7 +111,7 @@ def _compile(build: str) -> str:
         _make(build)
         return "with hiredis and libevent"
     except NotBuilt:  # some distributions have no static libraries
-        _make(build, "CARRY=")
+        _make(build, "CARRY=", "LUA_ARCHIVE=")
         return "which uses the system's hiredis and libevent"
 
 

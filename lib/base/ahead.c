@@ -11,6 +11,7 @@
 #include <evbus.h>
 #include <evbus_test.h>
 #include <limits.h>
+#include <poll.h>
 #include <time.h>
 
 enum { PATIENCE_MS = 10000 }; /* how long to wait for a handler to return */
@@ -231,4 +232,37 @@ int evbus_clock_advance(int64_t ms, void (*moved)(void *user), void *user)
         moved(user);
     int next_ms = turn_loops(), rc = next_ms < 0 ? next_ms : rest_workers();
     return rc > 0 ? turn_loops() /* what they have published */ : rc < 0 ? rc : next_ms;
+}
+
+static struct evb_consumers inspect_consumers(void)
+{
+    struct evb_consumers sum = {0};
+    pthread_mutex_lock(&lock);
+    EVB_LIST_EACH(&buses, node)
+        bus_of(node)->inspect(bus_of(node), &sum);
+    pthread_mutex_unlock(&lock);
+    return sum;
+}
+
+/* Polls, so that completing an event need not signal anything. */
+static int await_consumers(void)
+{
+    int64_t deadline_ms = evb_deadline_ms(PATIENCE_MS);
+    while (inspect_consumers().busy) {
+        if (evb_time_left_ms(deadline_ms) == 0)
+            return fail_busy();
+        poll(NULL, 0, 1);
+    }
+    return 0;
+}
+
+int evb_ahead_advance_all(int64_t ms, void (*moved)(void *user), void *user)
+{
+    if (evb_thread_in_callback()) /* fails, without the lock that another caller may hold */
+        return evbus_clock_advance(ms, moved, user);
+    struct evb_consumers before = inspect_consumers();
+    int next_ms = evbus_clock_advance(ms, moved, user);
+    struct evb_consumers after = inspect_consumers();
+    bool idle = !before.busy && !after.busy && before.operations == after.operations;
+    return next_ms < 0 || idle ? next_ms : await_consumers();
 }

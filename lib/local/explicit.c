@@ -256,6 +256,14 @@ int evb_explicit_take(evbus_sub *sub, struct evb_thread *thread, evbus_event **e
     return count > 0 || has_memory ? count : evb_fail_memory();
 }
 
+bool evb_explicit_is_busy(evbus_sub *sub)
+{
+    pthread_mutex_lock(&sub->lock);
+    bool busy = sub->lanes->helpers > 0 || can_start(sub);
+    pthread_mutex_unlock(&sub->lock);
+    return busy;
+}
+
 /* ---- beginning and end ---- */
 
 int evb_explicit_init(evbus_sub *sub, struct evb_lanes *lanes, int width,

@@ -23,6 +23,8 @@ struct evb_explicit {
     evbus_sub *sub;              /* borrowed; owns this struct */
     struct evb_flights *flights; /* borrowed from the subscription's keeper */
 
+    atomic_bool watched; /* evbus_memory_watch() */
+
     /* under the subscription's lock */
     struct evb_node in_flight;
     bool abandoned; /* evb_explicit_abandon() was called */
@@ -41,6 +43,8 @@ int evb_explicit_init(evbus_sub *sub, struct evb_lanes *lanes, int width,
 /* Starts up to `max` events and returns their number, or EVBUS_ENOMEM. Call it between
  * evb_flights_enter() and evb_flights_leave(). */
 int evb_explicit_take(evbus_sub *sub, struct evb_thread *thread, evbus_event **events, int max);
+/* Whether it has an event in flight, or can start one. */
+bool evb_explicit_is_busy(evbus_sub *sub);
 /* Ends the subscription and returns its events in flight; completing them fails from now on. */
 void evb_explicit_abandon(evbus_sub *sub);
 /* Drops the backlog of a subscription that has ended. */

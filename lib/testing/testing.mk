@@ -5,6 +5,8 @@ AID_OBJ := $(AID_SRC:%.c=$(B)/%.o) $(B)/gen/store_lua.o $(B)/lib/testing/sha1.o
 AID_PROGRAMS := reminders test_reminders
 find_lua = $(shell for name in lua5.1 lua-5.1 lua51 luajit; do ! $(PKG_CONFIG) --exists $$name 2>/dev/null || { echo $$name; break; }; done)
 LUA = $(eval LUA := $(find_lua))$(LUA)
+# When make starts, which may be before `make deps`.
+HAS_LUA := $(find_lua)
 LUA_CFLAGS = $(eval LUA_CFLAGS := $(shell $(PKG_CONFIG) --cflags $(LUA)))$(LUA_CFLAGS)
 LUA_LIBS = $(eval LUA_LIBS := $(shell $(PKG_CONFIG) --libs $(LUA)))$(LUA_LIBS)
 
@@ -36,7 +38,7 @@ $(B)/$(MODULE): $(filter-out %/inside.o,$(AID_OBJ)) $(call setting_files,OBJCOPY
 		$(if $(LUA_ARCHIVE),$(B)/gen/lua.a -lm,$(LUA_LIBS)) -pthread
 
 # The examples contain libevbus.a, so they link the store.
-ifneq ($(find_lua),)
+ifdef HAS_LUA
 $(EXAMPLES): $(B)/libevbus-test.a
 $(EXAMPLES): STORE_LINK = $(MODULE_REQUIRE) $(B)/libevbus-test.a $(LUA_LIBS)
 install: $(B)/$(MODULE) $(B)/libevbus-test.a

@@ -23,7 +23,7 @@ formatted() {
     [ -z "$(gofmt -l "$package")" ] || { gofmt -d "$package" && return 1; }
 }
 
-race() { in_package go test -race -count=1 -parallel 4 .; }
+race() { in_package go test -race -count=1 -parallel 4 . ./evbustest; }
 
 lint() {
     local status=0
@@ -37,7 +37,7 @@ case ${1-} in
 build | lint | race) "$1" ;;
 '')
     check 'gofmt, go vet, staticcheck' lint
-    check 'the tests of the package' in_package go test -count=1 -parallel 4 .
+    check 'the tests of the package' in_package go test -count=1 -parallel 4 . ./evbustest
     check 'the same under the race detector' race
     check 'the program of the README' env GOCACHE="$(go env GOCACHE)" tests/harness/readme.sh go
     summary

@@ -7,7 +7,7 @@ DRIVERS := $(LANGUAGES:%=$(B)/languages/%/driver)
 $(DRIVERS): $(B)/languages/%/driver: tests/bindings/%.sh lib
 	$(call say,DRIVER,$*)B=$(B) $< build
 
-$(LANGUAGES:%=$(B)/language_%): $(B)/language_%: tests/bindings/%.sh | lib
+$(LANGUAGES:%=$(B)/language_%): $(B)/language_%: tests/bindings/%.sh | lib $(B)/$(MODULE)
 	@ln -sf $(abspath $<) $@
 
 $(B)/conformance: tests/bindings/conformance/run.py | $(DRIVERS)

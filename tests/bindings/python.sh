@@ -29,7 +29,7 @@ lint() (
     bad=0
     black --quiet --check --diff . || bad=1
     flake8 --max-line-length=119 . || bad=1
-    mypy --cache-dir="$B/languages/mypy" evbus build_wheel.py || bad=1
+    mypy --cache-dir="$B/languages/mypy" evbus build_wheel.py pytest_evbus.py || bad=1
     MYPYPATH=tests mypy --cache-dir="$B/languages/mypy" --follow-imports=silent --no-warn-return-any tests/*.py || bad=1
     exit $bad
 )
@@ -56,6 +56,11 @@ frameworks() { # Debian's python3-django and python3-sqlalchemy are for Debian's
     PYTHONPATH=$folder $python "$folder/tests/frameworks.py"
 }
 
+readme_test() { # Debian's python3-pytest is for Debian's python3
+    tests/harness/readme_test.sh python >"$work/test_jobs.py" &&
+        PYTHONPATH=$folder /usr/bin/python3 -m pytest -q -p pytest_evbus "$work/test_jobs.py"
+}
+
 unit_tests() { # which are over
     cat tests.log
     return $status
@@ -75,6 +80,8 @@ export HOME=$work LD_LIBRARY_PATH=$B PYTHONDONTWRITEBYTECODE=1 PIP_NO_INDEX=1 PI
 PYTHONPATH=$folder python3 -m unittest discover -s "$folder/tests" >"$work/tests.log" 2>&1 &
 check 'formatter, linter and type checker' lint
 check 'Django and SQLAlchemy' frameworks
+check 'evbus.testing' env PYTHONPATH="$folder" python3 "$folder/tests/simulated.py"
+check 'the test of the README' readme_test
 check 'the program of the README' tests/harness/readme.sh python
 mkdir "$work/examples"
 cp -r "$folder" "$work/examples/"

@@ -47,7 +47,8 @@ install_both() {
 has_licences() {
     local folder
     for folder in "$app"/{,node_modules/}evbus/libs; do
-        grep -q 'Salvatore Sanfilippo' "$folder/LICENSE.hiredis" && grep -q 'Niels Provos' "$folder/LICENSE.libevent" || return
+        grep -q 'Salvatore Sanfilippo' "$folder/LICENSE.hiredis" && grep -q 'Niels Provos' "$folder/LICENSE.libevent" &&
+            grep -q PUC-Rio "$folder/LICENSE.lua" || return
     done
     cmp COPYING "$app/evbus-$VERSION.dist-info/LICENSE" && cmp COPYING "$app/node_modules/evbus/LICENSE"
 }
@@ -63,6 +64,11 @@ needs_little() {
 
 both_say_hello() { # both_say_hello VARIABLE=VALUE...
     says_hello env "$@" python3 "$app/hello.py" && says_hello env "$@" node "$app/hello.mjs"
+}
+
+readme_tests_pass() {
+    tests/harness/readme_test.sh python >"$app/test_jobs.py" && tests/harness/readme_test.sh node >"$app/jobs.test.mjs" &&
+        (cd "$app" && /usr/bin/python3 -m pytest -q test_jobs.py && node --test jobs.test.mjs)
 }
 
 both_fail_with() { # both_fail_with PATTERN VARIABLE=VALUE...
@@ -136,7 +142,8 @@ assemble_root() {
 
 run_in() { # run_in ROOT PYTHON: which has no compiler, and no library but those that the packages carry
     ! find "$1" -name 'libevbus.so.*' -o -name 'libevent*.so*' -o -name 'libhiredis*.so*' -o -name cc1 | grep . &&
-        says_hello chroot_run "$1" "$2" /app/hello.py && says_hello chroot_run "$1" node /app/hello.mjs
+        says_hello chroot_run "$1" "$2" /app/hello.py && says_hello chroot_run "$1" node /app/hello.mjs &&
+        chroot_run "$1" "$2" -c 'import sys; sys.path.append("/app"); import evbus; evbus.Bus("memory://").wait(60)'
 }
 
 run_in_assembled_root() { assemble_root && run_in "$work/root" python; }
@@ -166,6 +173,7 @@ check 'EVBUS_LIBRARY is preferred to it; a missing library is reported' \
     both_fail_with '/no/library cannot be loaded.*Install libevbus' EVBUS_LIBRARY=/no/library
 check 'a library that is too old is reported' \
     both_fail_with 'is version 0.1.0, which is too old.*Install libevbus 0.4.0 or later' EVBUS_LIBRARY="$impostor"
+check 'the tests of the READMEs pass without Redis' readme_tests_pass
 start_redis
 check 'TLS works, with other copies of hiredis and libevent in the process' reach_redis_with_tls LD_PRELOAD="$impostor"
 check "Vercel's tracer finds the library" survives_tracing

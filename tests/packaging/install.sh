@@ -79,7 +79,7 @@ rebuilds_optional_parts() {
 
 installs_only_the_library() {
     make_only install-lib PREFIX="$tmp/lib-only" &&
-        same "$(expected lib | grep -vE '^(bin|share)/|[-_]test|memory.so')" "$(files "$tmp/lib-only")" &&
+        same "$(expected lib | grep -vE '^(bin|share)/|-test|memory.so')" "$(files "$tmp/lib-only")" &&
         make -n B="$tmp/none" LTO= install-lib >"$tmp/commands" && has_not '(-l|exists )jansson' "$tmp/commands"
 }
 

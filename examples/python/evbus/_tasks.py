@@ -17,6 +17,7 @@ from ._handler import Handler, Spec, refuse_unfinished
 from ._inputs import enter_event
 from ._isolation import await_in
 from ._lib import BusHandle, Code, error, lib
+from ._memory import memory
 from ._options import Settings, concurrency, option_string, seconds
 from ._queue import BATCH, Batch, Queue
 from ._subscription import was_cancelled
@@ -80,8 +81,15 @@ class Tasks(Handler):
             self.attach(bus)
         if self._run is None and not self._ended:
             self._run = _Run(self, self._subscribe(), loop)
+            self._watch(True)
             self.has_started = True
             bus.handlers.add(self)
+
+    def _watch(self, on: bool) -> None:
+        """Tests wait for its events only while it has an event loop."""
+        handle = self._handle
+        if handle:
+            memory.evbus_memory_watch(handle, on)
 
     def _interrupt(self, run: _Run) -> None:
         """The event loop is ending. A declared subscription keeps collecting events for the next one."""
@@ -97,6 +105,7 @@ class Tasks(Handler):
             self._interrupt(run)
         if self._ended or self._handle is None:
             self._queue = None
+        self._watch(False)
         self._bus.handlers.discard(self)
         self._run = None
 

@@ -17,6 +17,7 @@ from ._event import Event
 from ._handler import LATER, Handler, Spec
 from ._isolation import Eraser, local_eraser, on_new_thread
 from ._lib import BusHandle, lib
+from ._memory import memory
 from ._options import Options, Settings, concurrency, log, option_string
 from ._queue import BATCH, Batch, Queue
 
@@ -51,6 +52,7 @@ class Pool:
         self._active.add(handler)
         try:
             handler._handle = lib.evbus_queue_subscribe(queue.handle, handler.pattern, option_string(options), tag)
+            memory.evbus_memory_watch(handler._handle, True)
             while self._unstarted > 0:
                 threading.Thread(target=self._work, name="evbus-worker", daemon=True).start()
                 self._unstarted -= 1

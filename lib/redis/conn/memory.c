@@ -1,5 +1,6 @@
 /* memory.c - see memory.h. Also the evbus_memory_*() functions of evbus_test.h. */
 #include "redis/conn/memory.h"
+#include "base/ahead.h"
 #include "base/clock.h"
 #include "base/err.h"
 #include "base/fork.h"
@@ -15,7 +16,7 @@
 
 #define MODULE_FILE "evbus-" EVB_VERSION "/memory.so"
 
-static const struct evb_memory_host host = {evb_clock_us, evbus_clock_advance, evb_fork_own,
+static const struct evb_memory_host host = {evb_clock_us, evb_ahead_advance_all, evb_fork_own,
                                             evb_fork_disown};
 
 static char library_folder[PATH_MAX]; /* "": libevbus is linked statically */

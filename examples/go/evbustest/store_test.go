@@ -1,0 +1,70 @@
+package evbustest_test
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"time"
+
+	"evbus"
+	"evbus/evbustest"
+)
+
+func TestScheduledJobIsRetried(t *testing.T) {
+	store := evbustest.NewStore(t) // sets EVBUS_REDIS_URL
+	bus, err := evbus.Open(nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer bus.Close()
+	attempts := 0
+	_ = bus.Handle(context.Background(), "invoice.due", func(context.Context, *evbus.Event) error {
+		if attempts++; attempts == 1 {
+			return errors.New("the mail server is down")
+		}
+		return nil
+	}, evbus.Group("mail"))
+	_ = bus.PublishEvent(&evbus.Event{Type: "invoice.due", Delay: time.Minute}, 0)
+	if store.Advance(30 * time.Second); attempts != 0 {
+		t.Fatal("the job ran early")
+	}
+	if store.Advance(40 * time.Second); attempts != 2 {
+		t.Fatalf("%d attempts", attempts)
+	}
+}
+
+func TestJobsSurviveFaults(t *testing.T) {
+	for name, fault := range map[string]func(*evbustest.Store){
+		"outage":  (*evbustest.Store).Outage,
+		"silence": (*evbustest.Store).Silence,
+		"delay":   func(s *evbustest.Store) { s.Delay(time.Minute) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			store := evbustest.NewStore(t)
+			bus, err := evbus.Open(nil)
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer bus.Close()
+			handled := 0
+			_ = bus.Handle(context.Background(), "job", func(context.Context, *evbus.Event) error {
+				time.Sleep(200 * time.Millisecond)
+				handled++
+				return nil
+			}, evbus.Group("g"))
+			_, _ = bus.Subscribe(context.Background(), "job") // nothing reads it
+			store.Idle()
+			fault(store)
+			store.Advance(15 * time.Second)
+			_ = bus.Publish("job", 1)
+			if store.Idle(); bus.Mode() != "degraded" || handled != 0 {
+				t.Fatalf("%s, %d handled", bus.Mode(), handled)
+			}
+			store.Restore()
+			store.Delay(0)
+			if store.Advance(15 * time.Second); handled != 1 {
+				t.Fatalf("%d handled", handled)
+			}
+		})
+	}
+}

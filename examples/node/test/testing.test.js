@@ -1,0 +1,60 @@
+// testing.test.js - TestStore.
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { setTimeout } from 'node:timers/promises';
+import { Bus, TestStore } from '../index.js';
+import { recorder } from './helpers.js';
+
+function open(t) {
+  const store = new TestStore();
+  const bus = new Bus({ 'redis.url': store.url }, { logger: recorder() });
+  t.after(() => bus.close().finally(() => store.close()));
+  return { store, bus, seen: [] };
+}
+
+test('advance() runs all retries of a slow handler, and ignores an unread subscription', async (t) => {
+  const { store, bus, seen } = open(t);
+  async function fail({ attempt }) {
+    await setTimeout(30);
+    seen.push(attempt);
+    throw new Error('broken');
+  }
+  bus.on('job', fail, { group: 'g', retries: 2 });
+  bus.subscribe('job');
+  bus.publish('job', 1);
+  await store.advance(20_000);
+  assert.deepEqual(seen, [1, 2, 3]);
+});
+
+for (const silent of [false, true])
+  test(`jobs wait out an outage (silent: ${silent})`, async (t) => {
+    const { store, bus, seen } = open(t);
+    bus.on('job', ({ data }) => seen.push(data), { group: 'g' });
+    await store.idle();
+    store.outage({ silent });
+    await store.advance(15_000);
+    bus.publish('job', 1);
+    await store.idle();
+    assert.deepEqual([bus.mode, seen], ['degraded', []]);
+    store.restore();
+    await store.advance(10_000);
+    assert.deepEqual(seen, [1]);
+  });
+
+test('lost and late replies disconnect', async (t) => {
+  const { store, bus } = open(t);
+  await store.idle();
+  store.loseAnswers(1);
+  bus.publish('task', 1);
+  await store.advance(5000);
+  assert.equal(bus.stats().disconnects, 1);
+  store.delay(60_000);
+  await store.advance(15_000);
+  assert.equal(bus.mode, 'degraded');
+});
+
+test('bad arguments are refused', async (t) => {
+  const { store } = open(t);
+  assert.throws(() => new TestStore('shop'), { code: 'EVBUS_EINVAL' });
+  for (const ms of [-1, '1h', undefined]) await assert.rejects(store.advance(ms), RangeError);
+});

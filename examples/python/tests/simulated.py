@@ -1,0 +1,92 @@
+"""evbus.testing. These tests advance the clock of all buses, so they need a process of their own."""
+
+import asyncio
+import time
+import unittest
+from datetime import timedelta
+
+import evbus
+from evbus.testing import Store
+
+
+class Controls(unittest.TestCase):
+    def setUp(self) -> None:
+        self.store = Store()
+        self.addCleanup(self.store.close)
+        self.bus = evbus.Bus(self.store.url, log_level="error")
+        self.addCleanup(self.bus.close)
+        self.seen: list[object] = []
+
+    def test_idle_waits_for_a_chain_of_slow_handlers(self) -> None:
+        def step(event: evbus.Event) -> None:
+            time.sleep(0.03)
+            self.seen.append(event.data)
+            if event.data < 3:
+                self.bus.publish("step", event.data + 1)
+
+        self.bus.subscribe("step", step, group="g")
+        with self.bus.events("step", concurrency=1):  # nothing reads it
+            self.bus.publish("step", 1)
+            self.store.idle()
+        self.assertEqual(self.seen, [1, 2, 3])
+
+    def test_advance_runs_all_retries_of_a_coroutine(self) -> None:
+        async def fail(event: evbus.Event) -> None:
+            await asyncio.sleep(0.03)
+            self.seen.append(event.attempt)
+            event.nack()
+
+        async def main() -> None:
+            self.bus.subscribe("job", fail, group="g", retries=2)
+            self.bus.publish("job", 1)
+            self.assertRaisesRegex(evbus.Error, "aadvance", self.store.idle)
+            await self.store.aadvance(timedelta(seconds=20))
+
+        asyncio.run(main())
+        self.assertEqual(self.seen, [1, 2, 3])
+
+    def test_idle_ignores_a_coroutine_whose_loop_has_ended(self) -> None:
+        async def handle(event: evbus.Event) -> None:
+            self.seen.append(event.data)
+
+        async def main() -> None:
+            self.bus.publish("task", 1)
+            await self.store.aidle()
+
+        self.bus.subscribe("task", handle)
+        asyncio.run(main())
+        self.bus.publish("task", 2)
+        self.store.idle()
+        asyncio.run(main())
+        self.assertEqual(self.seen, [1, 2, 1])
+
+    def test_jobs_wait_out_an_outage(self) -> None:
+        self.bus.subscribe("job", lambda event: self.seen.append(event.data), group="g")
+        self.store.idle()
+        for silent in (False, True):
+            self.seen.clear()
+            with self.store.outage(silent=silent):
+                self.store.advance(15)
+                self.bus.publish("job", 1)
+                self.store.idle()
+                self.assertEqual((self.bus.mode(), self.seen), ("degraded", []))
+            self.store.advance(10)
+            self.assertEqual(self.seen, [1])
+
+    def test_lost_and_late_replies(self) -> None:
+        self.store.idle()
+        self.store.lose_answers(1)
+        self.bus.publish("task", 1)
+        self.store.advance(5)
+        self.assertEqual(self.bus.stats()["disconnects"], 1)
+        self.store.delay(60)
+        self.store.advance(15)
+        self.assertEqual(self.bus.mode(), "degraded")
+
+    def test_bad_arguments(self) -> None:
+        self.assertRaisesRegex(evbus.Error, "memory://NAME", Store, "shop")
+        self.assertRaisesRegex(evbus.Error, "negative", self.store.advance, -1)
+
+
+if __name__ == "__main__":
+    unittest.main()
