@@ -30,5 +30,6 @@ void evb_store_free(struct evb_store *store);
 bool evb_store_ask(struct evb_store *store, unsigned client, const char *const *words,
                    const size_t *lengths, size_t count, struct evb_said *answer);
 void evb_store_gone(struct evb_store *store, unsigned client); /* that client's subscriptions end */
+struct lua_State *evb_store_interpreter(struct evb_store *store); /* for measurements */
 
 #endif

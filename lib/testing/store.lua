@@ -4,7 +4,8 @@
 -- store.c loads this file and calls the two functions that it returns. As in Redis scripts, a reply is a number, a
 -- string, false (nil), a table of replies, {ok = text} or {err = text}.
 
-local now_us, send, sha1, add_streams = ...
+local now_us, send, sha1, add_streams, load_list = ...
+local list_new, find, insert, remove = load_list()
 
 local commands = {}             -- name -> {least = minimum argument count, run = function}
 local databases, keys = {}, nil -- keys: of the database in use
@@ -56,6 +57,20 @@ local function look(key, kind)
   return entry
 end
 
+-- Frees expired keys that nothing reads again. The interval, in commands, grows with the number of keys, so the cost
+-- per command is constant.
+local until_sweep = 0
+local function sweep_if_due()
+  until_sweep = until_sweep - 1
+  if until_sweep > 0 then return end
+  until_sweep = 256
+  for _, database in pairs(databases) do
+    for key, entry in pairs(database) do
+      if entry.till and entry.till <= request.now then database[key] = nil else until_sweep = until_sweep + 1 end
+    end
+  end
+end
+
 local function expire(key, ms)
   local entry = look(key)
   if not entry then return 0 end
@@ -81,6 +96,11 @@ command('EXISTS', 1, function(key) return look(key) and 1 or 0 end)
 command('TYPE', 1, function(key) return {ok = (look(key) or {kind = 'none'}).kind} end)
 command('PEXPIRE', 2, function(key, ms) return expire(key, integer(ms)) end)
 command('EXPIRE', 2, function(key, seconds) return expire(key, 1000 * integer(seconds)) end)
+command('PERSIST', 1, function(key)
+  if time_left(key) < 0 then return 0 end
+  keys[key].till = nil
+  return 1
+end)
 command('PTTL', 1, time_left)
 command('TTL', 1, function(key)
   local left = time_left(key)
@@ -116,22 +136,27 @@ end)
 
 -- ---- hashes ----
 
-local function fields_of(key)
-  local entry = look(key, 'hash')
-  return entry and entry.fields or {}
+-- A hash has its values in `fields`. For HSCAN, `names` is an array of the fields, and `slots` has their indices.
+local function hash_of(key)
+  return look(key, 'hash') or {kind = 'hash', fields = {}, names = {}, slots = {}}
 end
+local function fields_of(key) return hash_of(key).fields end
 local function hash_set(key, words)
-  local entry, added = look(key, 'hash'), 0
+  local hash = hash_of(key)
+  local before = #hash.names
   if #words % 2 == 1 then fail("ERR wrong number of arguments for 'hset' command") end
-  if not entry then
-    entry = {kind = 'hash', fields = {}}
-    keys[key] = entry
-  end
   for i = 1, #words, 2 do
-    if not entry.fields[words[i]] then added = added + 1 end
-    entry.fields[words[i]] = words[i + 1]
+    local field, slot = words[i], #hash.names + 1
+    if not hash.fields[field] then hash.names[slot], hash.slots[field] = field, slot end
+    hash.fields[field] = words[i + 1]
   end
-  return added
+  keys[key] = hash
+  return #hash.names - before
+end
+local function hash_delete(hash, field)
+  local slot, last = hash.slots[field], hash.names[#hash.names]
+  hash.names[slot], hash.slots[last] = last, slot
+  hash.names[#hash.names], hash.slots[field], hash.fields[field] = nil, nil, nil
 end
 
 command('HSET', 3, function(key, ...) return hash_set(key, {...}) end)
@@ -145,18 +170,15 @@ command('HMGET', 2, function(key, ...)
   return reply
 end)
 command('HDEL', 2, function(key, ...)
-  local fields, count = fields_of(key), 0
+  local hash = hash_of(key)
+  local before = #hash.names
   for _, field in ipairs({...}) do
-    if fields[field] then fields[field], count = nil, count + 1 end
+    if hash.fields[field] then hash_delete(hash, field) end
   end
-  if count > 0 and not next(fields) then keys[key] = nil end
-  return count
+  if #hash.names == 0 then keys[key] = nil end
+  return before - #hash.names
 end)
-command('HLEN', 1, function(key)
-  local count = 0
-  for _ in pairs(fields_of(key)) do count = count + 1 end
-  return count
-end)
+command('HLEN', 1, function(key) return #hash_of(key).names end)
 
 -- Converts the character class after a glob's "[" to a Lua pattern, and also returns the index where the class ends.
 -- As in Redis, bytes are signed, ranges may be reversed, and an unterminated class extends to the end of the glob.
@@ -203,19 +225,23 @@ local function matcher(glob)
   return table.concat(out) .. '$'
 end
 
--- Returns all fields at once: COUNT is only a hint in Redis, too.
-command('HSCAN', 2, function(key, _, ...)
-  local how, found = options({...}, 1, {MATCH = 1, COUNT = 1}), {}
+-- The cursor counts down. Deleting moves fields only to lower slots, so a scan misses none. As in Redis, a small hash
+-- is returned whole.
+command('HSCAN', 2, function(key, cursor, ...)
+  local how, hash, found = options({...}, 1, {MATCH = 1, COUNT = 1}), hash_of(key), {}
   local pattern = matcher(how.MATCH and how.MATCH[1] or '*')
-  for field, value in pairs(fields_of(key)) do
+  local last = cursor == '0' and #hash.names or math.min(integer(cursor), #hash.names)
+  local left = #hash.names <= 128 and 0 or math.max(0, last - (how.COUNT and integer(how.COUNT[1]) or 10))
+  for slot = left + 1, last do
+    local field = hash.names[slot]
     if string.find(field, pattern) then
       found[#found + 1] = field
-      found[#found + 1] = value
+      found[#found + 1] = hash.fields[field]
     end
   end
-  return {'0', found}
+  return {tostring(left), found}
 end)
-command('HGETALL', 1, function(key) return commands.HSCAN.run(key, '0')[2] end)
+command('HGETALL', 1, function(key) return commands.HSCAN.run(key, '0', 'COUNT', '2147483647')[2] end)
 command('KEYS', 1, function(glob)
   local found, pattern = {}, matcher(glob)
   for key in pairs(keys) do
@@ -228,33 +254,6 @@ command('SCAN', 1, function(_, ...)
   local how = options({...}, 1, {MATCH = 1, COUNT = 1})
   return {'0', commands.KEYS.run(how.MATCH and how.MATCH[1] or '*')}
 end)
-
--- ---- sorted lists: list[first] to list[last], changed mostly at the ends ----
-
-local function list_new() return {first = 1, last = 0} end
-
--- Binary search for the index of the first item for which is_below(item) is false.
-local function find(list, is_below)
-  local low, high = list.first, list.last + 1
-  while low < high do
-    local middle = math.floor((low + high) / 2)
-    if is_below(list[middle]) then low = middle + 1 else high = middle end
-  end
-  return low
-end
-local function insert(list, at, item)
-  for i = list.last, at, -1 do list[i + 1] = list[i] end
-  list[at], list.last = item, list.last + 1
-end
-local function remove(list, at)
-  if at - list.first < list.last - at then
-    for i = at, list.first + 1, -1 do list[i] = list[i - 1] end
-    list[list.first], list.first = nil, list.first + 1
-  else
-    for i = at, list.last - 1 do list[i] = list[i + 1] end
-    list[list.last], list.last = nil, list.last - 1
-  end
-end
 
 -- ---- sorted sets ----
 
@@ -286,7 +285,7 @@ command('ZADD', 3, function(key, ...)
       set.scores[member] = score
     end
   end
-  if next(set.scores) then keys[key] = set end
+  if set.order.last > 0 then keys[key] = set end
   return count
 end)
 command('ZSCORE', 2, function(key, member)
@@ -347,9 +346,7 @@ command('ZREMRANGEBYSCORE', 3, function(key, low, high)
   local set = look(key, 'zset')
   if not set then return 0 end
   local first, last = edges(set.order, low, high, 'score')
-  for _ = first, last do
-    set_drop(key, set, (edges(set.order, low, high, 'score')))
-  end
+  for at = last, first, -1 do set_drop(key, set, at) end
   return math.max(0, last - first + 1)
 end)
 
@@ -470,7 +467,9 @@ end)
 command('AUTH', 1, function() return OK end)
 command('CLIENT', 1, function(verb) return string.upper(verb) == 'ID' and client.id or OK end)
 command('ROLE', 0, function() return {'master', 0, {}} end)
-command('INFO', 0, function() return '# Server\r\nredis_version:7.0.15\r\nredis_mode:standalone\r\n' end)
+command('INFO', 0, function()
+  return '# Server\r\nredis_version:7.0.15\r\nredis_mode:standalone\r\n# Memory\r\nmaxmemory:0\r\n'
+end)
 command('WAIT', 2, function() return 0 end)
 command('MEMORY', 2, function(_, key)
   local entry = look(key)
@@ -484,11 +483,12 @@ local function run(words)
   local known = commands[name]
   if not known then
     fail(request.in_script and 'ERR Unknown Redis command called from script' or
-        string.format("ERR unknown command '%s': the Redis inside this test has those that libevbus uses", words[1]))
+        string.format("ERR unknown command '%s': the in-process store has only those that libevbus uses", words[1]))
   end
   if #words <= known.least then
     fail(string.format("ERR wrong number of arguments for '%s' command", string.lower(name)))
   end
+  sweep_if_due()
   return known.run(unpack(words, 2))
 end
 local function run_safely(words)

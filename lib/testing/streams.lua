@@ -214,7 +214,8 @@ local function read_again(stream, group, name, from, most)
   local reply, first, last = {}, span(group.held, '(' .. text_of(position(from, 0)), '+')
   for i = first, last do
     local held = group.held[i]
-    if held.owner == name and #reply < most then
+    if #reply >= most then break end
+    if held.owner == name then
       local at = find_at(stream.order, held)
       if at then held.time, held.count = request.now, held.count + 1 end
       reply[#reply + 1] = at and told(stream.order[at]) or {text_of(held), false}

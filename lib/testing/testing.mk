@@ -49,9 +49,9 @@ $(B)/libevbus-test.a: $(filter-out %/lua_stdio.o,$(AID_OBJ))
 	@rm -f $@
 	$(call say,AR)$(AR) rcs $@ $^
 
-$(B)/gen/store_lua.c: lib/testing/store.lua lib/testing/streams.lua lib/testing/testing.mk
+$(B)/gen/store_lua.c: $(wildcard lib/testing/*.lua) lib/testing/testing.mk
 	@mkdir -p $(@D)
-	$(call say,GEN)for name in store streams; do printf 'extern const char evb_%s_lua[];\nconst char evb_%s_lua[] =\n' $$name $$name; \
+	$(call say,GEN)for name in store streams list; do printf 'extern const char evb_%s_lua[];\nconst char evb_%s_lua[] =\n' $$name $$name; \
 	sed 's/[\\"]/\\&/g; s/.*/"&\\n"/; $$s/$$/;/' lib/testing/$$name.lua; done >$@
 
 $(B)/gen/store_lua.o: $(B)/gen/store_lua.c $(LIB_SETTINGS)
@@ -67,6 +67,7 @@ $(B)/test_reminders: $(addprefix $(B)/examples/testing/, test_reminders.o remind
 AID_TESTS := $(patsubst tests/unit/testing/%.c,$(B)/%,$(wildcard tests/unit/testing/*.c))
 $(AID_TESTS): $(B)/libevbus-test.a
 $(AID_TESTS): HARNESS += $(MODULE_REQUIRE) $(B)/libevbus-test.a
+$(B)/tests/unit/testing/test_store_cost.o: TEST_CFLAGS += $(LUA_CFLAGS)
 $(AID_TESTS): TEST_LIBS += $(LUA_LIBS)
 
 $(B)/bin/redis-server: $(B)/tests/variants/inside/redis-server.o $(B)/libevbus-test.a $(B)/libevbus.a

@@ -1,6 +1,6 @@
 # The bindings of examples/: each with its own language's tools, then all of them in the conformance suite.
 LANGUAGES := $(patsubst tests/bindings/%.sh,%,$(filter-out %/ffi_header.sh,$(wildcard tests/bindings/*.sh)))
-LANGUAGE_TESTS := conformance $(LANGUAGES:%=language_%)
+LANGUAGE_TESTS := conformance conformance_memory $(LANGUAGES:%=language_%)
 DRIVERS := $(LANGUAGES:%=$(B)/languages/%/driver)
 
 # These always run; each language's tools decide what is out of date.
@@ -12,6 +12,9 @@ $(LANGUAGES:%=$(B)/language_%): $(B)/language_%: tests/bindings/%.sh | lib $(B)/
 
 $(B)/conformance: tests/bindings/conformance/run.py | $(DRIVERS)
 	@ln -sf $(abspath $<) $@
+
+$(B)/conformance_memory: | $(B)/conformance $(B)/bin/redis-server
+	@printf '#!/bin/sh\nexec "$${0%%_memory}" --memory "$$@"\n' >$@ && chmod +x $@
 
 check-languages: | $(AFTER_DEPS)
 	+@$(MAKE_ALL) $(LANGUAGE_TESTS:%=$(B)/%)

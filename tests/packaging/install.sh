@@ -6,6 +6,7 @@ B=$(realpath "${B:-build}")
 CC=${CC:-cc}
 CXX=${CXX:-c++}
 . tests/harness/check.sh
+. tests/harness/markdown.sh
 unset MAKEFLAGS MFLAGS MAKEOVERRIDES MAKELEVEL
 unset DESTDIR PREFIX BINDIR INCLUDEDIR LIBDIR PKGCONFIGDIR CMAKEDIR MANDIR DOCDIR PKG_CONFIG_PATH LD_LIBRARY_PATH
 
@@ -197,6 +198,37 @@ tests_a_service() { # with what is installed, and the flags that pkg-config has 
         same 'Dear customer, basket anna is still waiting.' "$(LD_LIBRARY_PATH=$prefix/lib timeout 100 "$tmp/service")"
 }
 
+# The manual's worker, with a job that always fails.
+worker_in_memory() { # worker_in_memory LINK_OPTION...
+    fenced <(sed -n '/^## A worker with retries/,/^It prints/p' man/evbus_recipes.7.md) c |
+        sed 's/evbus_event_attempt(job) == 1/job/; s/sigwait(&stop, &number);/number = print_dead(bus); (void)number;/' >"$tmp/worker.c" &&
+        $CC -pthread -I"$prefix/include" -include tests/packaging/install/dead.h "$tmp/worker.c" "$@" -o "$tmp/worker" || return
+    EVBUS_REDIS_URL=memory:// LD_LIBRARY_PATH=$prefix/lib timeout 100 "$tmp/worker" >"$tmp/worker.out" 2>&1
+    cat "$tmp/worker.out"
+    grep -q 'attempt 4' "$tmp/worker.out" && grep -qx 'dead letters: 1' "$tmp/worker.out"
+}
+
+memory_in_static_program() {
+    local -x PKG_CONFIG_PATH=$prefix/lib/pkgconfig
+    # shellcheck disable=SC2046
+    worker_in_memory -static $(pkg-config --static --libs evbus-test) &&
+        ! worker_in_memory -static $(pkg-config --static --libs evbus) && grep 'libs evbus-test' "$tmp/worker.out"
+}
+
+memory_with_foreign_lua() { # the program exports functions with Lua's names
+    printf 'void %s(void) { __builtin_trap(); }\n' luaL_newstate lua_settop lua_pcall >"$tmp/lua.c" &&
+        worker_in_memory -rdynamic "$tmp/lua.c" -L"$prefix/lib" -levbus
+}
+
+memory_without_module() {
+    local prefix=$tmp/lib-only
+    ! worker_in_memory -L"$prefix/lib" -levbus && grep 'package libevbus-memory' "$tmp/worker.out"
+}
+
+tool_refuses_memory() {
+    ! "$prefix/bin/evbus" "$@" --url memory:// >"$tmp/refusal" 2>&1 && grep 'only inside the process' "$tmp/refusal"
+}
+
 unloads() { # dlclose() does not take the code away from under a running bus
     # shellcheck disable=SC2046
     $CC -std=c11 -D_GNU_SOURCE -Wall -Wextra -pthread tests/packaging/install/unload.c -o "$tmp/unload" \
@@ -380,12 +412,18 @@ check 'evbus.pc needs no other .pc file' stands_alone
 programs shared archive
 if has_static_dependencies; then
     programs static
+    check 'memory:// in a static program' memory_in_static_program
 else
     skip 'programs linked with -static' "libevbus's dependencies are not all here as archives"
 fi
 check 'cache_invalidation.c, with evbus_jansson.h' example shared cache_invalidation ready
 check 'the tool runs' same "evbus $version" "$("$prefix/bin/evbus" --version)"
 check 'a test of a service, with libevbus-test' tests_a_service
+check "memory:// runs the manual's worker" worker_in_memory -L"$prefix/lib" -levbus
+check 'memory:// in a program with its own Lua' memory_with_foreign_lua
+check 'memory:// without the module names the package' memory_without_module
+check 'evbus groups refuses memory://' tool_refuses_memory groups
+check 'so does evbus doctor' tool_refuses_memory doctor
 check 'dlclose() while a bus runs' unloads
 check 'dlclose() of a plugin with the archive inside' closes_a_plugin
 for elf in lib/libevbus.so bin/evbus; do

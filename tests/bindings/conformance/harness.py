@@ -46,12 +46,14 @@ def settle() -> None:
 
 
 class Server:
-    """A Redis server on a Unix socket."""
+    """A Redis server, or a program that stands in for one, on a Unix socket."""
 
-    def __init__(self, folder: Path) -> None:
+    def __init__(self, folder: Path, program: str) -> None:
         self.socket = folder / "redis.sock"
-        command = ["redis-server", "--port", "0", "--unixsocket", str(self.socket), "--save", "", "--dir", str(folder)]
-        self.process = subprocess.Popen(command, stdout=subprocess.DEVNULL)
+        config = folder / "redis.conf"
+        config.write_text(f'port 0\nunixsocket {self.socket}\nsave ""\ndir {folder}\n')
+        environment = {**os.environ, "TMPDIR": str(folder)}
+        self.process = subprocess.Popen([program, str(config)], stdout=subprocess.DEVNULL, env=environment)
 
     def wait(self) -> None:
         until(self.socket.exists, "redis-server")

@@ -22,6 +22,8 @@ from harness import SCENARIOS, Failure, Run, Scenario, Server, expect, same  # n
 HERE = Path(__file__).resolve().parent
 PAGE = HERE.parents[2] / "man/evbus_languages.7.md"
 DRIVERS = Path(os.environ.get("B", "build")).resolve() / "languages"
+STORE = DRIVERS.parent / "bin/redis-server"  # the store of memory://, on a socket for several processes
+NEED_ACLS = ("log", "password", "reconnect")  # capabilities whose scenarios log in as a user
 JOBS = 8  # scenarios mostly wait
 
 
@@ -92,6 +94,8 @@ def compare_table(missing: Dict[str, Set[str]], update: bool) -> None:
 def run_all(suite: Suite, pool: ThreadPoolExecutor, options: argparse.Namespace) -> None:
     missing: Dict[str, Set[str]] = {}
     work = []
+    if options.memory:
+        print(f"not run, because the store has no ACLs: {' '.join(NEED_ACLS)}")
     for language in options.languages or LANGUAGES:
         missing[language] = set(CAPABILITIES)
         for program in (DRIVERS / language / "driver", *sorted((DRIVERS / language).glob("driver-*"))):
@@ -99,7 +103,7 @@ def run_all(suite: Suite, pool: ThreadPoolExecutor, options: argparse.Namespace)
             for capability, scenario in SCENARIOS:
                 if capability not in lacks:
                     missing[language].discard(capability)
-                    if options.k in scenario.__name__:
+                    if options.k in scenario.__name__ and not (options.memory and capability in NEED_ACLS):
                         work.append(pool.submit(suite.run, program, scenario))
     for job in work:
         job.result()
@@ -117,6 +121,7 @@ def main() -> int:
     parser.add_argument("languages", nargs="*", metavar="LANGUAGE", help=f"of {', '.join(LANGUAGES)}; default: all")
     parser.add_argument("-k", default="", metavar="TEXT", help="only scenarios whose name contains this")
     parser.add_argument("--update", action="store_true", help=f"rewrite the table in {PAGE.name}")
+    parser.add_argument("--memory", action="store_true", help="use the store of memory:// instead of Redis")
     options = parser.parse_args()
     if options.update and (options.languages or options.k):
         parser.error("--update needs all languages and scenarios")
@@ -128,7 +133,7 @@ def main() -> int:
         del os.environ[name]
 
     with tempfile.TemporaryDirectory(prefix="evbus-") as folder, ThreadPoolExecutor(JOBS) as pool:
-        suite = Suite(Server(Path(folder)), Path(folder))
+        suite = Suite(Server(Path(folder), str(STORE) if options.memory else "redis-server"), Path(folder))
         try:
             for number in (signal.SIGINT, signal.SIGTERM):
                 signal.signal(number, suite.interrupt)

@@ -328,9 +328,8 @@ START_TEST(other_clients)
     freeReplyObject(reply);
     reply = redisCommand(client, "LPUSH list one");
     ck_assert_int_eq(reply->type, REDIS_REPLY_ERROR);
-    ck_assert_str_eq(reply->str,
-                     "ERR unknown command 'LPUSH': the Redis inside this test has those "
-                     "that libevbus uses");
+    ck_assert_str_eq(reply->str, "ERR unknown command 'LPUSH': the in-process store has only those "
+                                 "that libevbus uses");
     freeReplyObject(reply);
     signal(SIGPIPE, SIG_IGN);
     ck_assert_int_eq(write(client->fd, "$5\r\nwords\r\n", 11), 11); /* no list: it hangs up */

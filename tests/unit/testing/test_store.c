@@ -24,6 +24,11 @@ static const char *const forms[] = {
     "TYPE x%k",
     "PEXPIRE h%k 0",
     "~PEXPIRE h%k 100000",
+    "PERSIST h%k",
+    "UNLINK k%k",
+    "ZSCORE z%k %f",
+    "=SCAN 0 MATCH z* COUNT 1000",
+    "PUBSUB CHANNELS",
     "~PTTL h%k",
     "~TTL k%k",
     "HSET h%k %f %v",
@@ -259,8 +264,7 @@ static bool same(redisReply *one, redisReply *other, char how)
     for (size_t i = 0; i < one->elements; i++)
         if (!same(one->element[i], other->element[i], how))
             return false;
-    return one->elements > 0 || one->len == other->len || one->type == REDIS_REPLY_NIL ||
-           memcmp(one->str, other->str, one->len) == 0;
+    return one->len == other->len && (one->len == 0 || memcmp(one->str, other->str, one->len) == 0);
 }
 
 static void print(const redisReply *reply, char *out, size_t room)
@@ -311,6 +315,28 @@ static void send_nothing(unsigned client, const char *bytes, size_t length, void
     (void)client, (void)bytes, (void)length, (void)user;
 }
 
+/* Collections that need several pages, and three levels of list.lua. ARGV[1] is the seed. */
+static void compare_large_collections(void)
+{
+    static const char script[] =
+        "local seed, out, cursor, call = ARGV[1] + 1, {}, '0', redis.call "
+        "local function roll() seed = seed * 16807 % 2147483647 return seed % 9000 + 1 end "
+        "for i = 1, 6000 do call('ZADD', 'Z', roll(), roll()) call('HSET', 'H', roll(), i) end "
+        "for i = 1, 300 do local at = roll() "
+        "  out[i] = {call('ZREMRANGEBYSCORE', 'Z', at, at + i), call('ZADD', 'Z', roll(), at), "
+        "    call('ZRANGE', 'Z', at % 500, at % 500 + 3), call('HDEL', 'H', at)} end "
+        "repeat local page = call('HSCAN', 'H', cursor, 'COUNT', 50) cursor = page[1] "
+        "  for i = 1, #page[2], 2 do "
+        "    if page[2][i + 1] % 2 == 0 then call('HDEL', 'H', page[2][i]) end end "
+        "until cursor == '0' "
+        "return {out, call('HLEN', 'H'), call('ZRANGE', 'Z', 0, -1, 'WITHSCORES')}";
+    static struct line line;
+    fill(&line, "EVAL script 0 %n%n%n%n%n%n");
+    line.words[1] = script;
+    line.lengths[1] = strlen(script);
+    compare(&line, ' ', -1);
+}
+
 START_TEST(answers_as_redis_does)
 {
     started = time(NULL);
@@ -342,6 +368,7 @@ START_TEST(answers_as_redis_does)
         fill(&line, form + (how != ' '));
         compare(&line, how, i);
     }
+    compare_large_collections();
     redisFree(real);
     evb_store_free(inside);
     server_free(server);
