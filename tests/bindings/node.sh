@@ -24,7 +24,7 @@ build() { # another test may be using it: what has not changed stays as it is
 lint() {
     # shellcheck disable=SC2016
     build && install_once "$here" tests/bindings/node.sh "${tools[@]}" &&
-        sed -n '/^```js$/,/^```$/{//!p}' examples/node/README.md >"$here/evbus/readme.mts" &&
+        sed -n '/^```js$/,/^```$/{//!p}; /^```$/q' examples/node/README.md >"$here/evbus/readme.mts" &&
         (cd "$here/evbus" && PATH=$here/node_modules/.bin:$PATH && prettier --check . && eslint . && tsc)
 }
 
