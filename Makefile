@@ -39,7 +39,7 @@ SRC := $(addprefix lib/base/, platform.c platform_fd.c ascii.c err.c alloc.c poo
 		group_pending.c group_conflict.c group_announce.c group_read.c group_share.c \
 		group.c) \
 	$(addprefix lib/features/admin/, admin.c admin_control.c admin_job_row.c admin_dead.c admin_rows.c \
-		admin_groups.c admin_holder.c admin_durables.c admin_scheduled.c admin_jobs.c \
+		admin_registry.c admin_groups.c admin_holder.c admin_durables.c admin_scheduled.c admin_jobs.c \
 		admin_cancel.c admin_job_control.c) \
 	$(addprefix lib/features/status/, status_state.c status_parse.c status_report.c status_list.c status.c) \
 	$(addprefix lib/features/http/, http_server.c http.c) \

@@ -3,6 +3,7 @@
 #include "base/alloc.h"
 #include "base/err.h"
 #include "redis/shard/access.h"
+#include <string.h>
 
 enum { CALLS_MOST = 10000 };
 enum { PENDING_MOST = 256 }; /* commands of one call; events wait behind them */
@@ -119,6 +120,13 @@ void evb_admin_reply(const struct evb_reply *reply, void *user)
 bool evb_admin_is_given_up(const struct evb_admin *call)
 {
     return evb_op_is_abandoned(&call->op);
+}
+
+const char *evb_admin_type_of(const struct evb_admin *call, const char *channel)
+{
+    size_t length = call->part->prefix_length;
+    return strncmp(channel, call->part->prefix, length) == 0 && channel[length] ? channel + length
+                                                                                : NULL;
 }
 
 static int closed(void)

@@ -46,6 +46,8 @@ int64_t evb_admin_silence_ms(const struct evb_admin *call);
 /* Loop only. */
 void evb_admin_reply(const struct evb_reply *reply, void *call); /* an evb_ask_fn */
 bool evb_admin_is_given_up(const struct evb_admin *call);        /* its caller has timed out */
+/* The type of a channel of call->part. NULL: the channel has another prefix. */
+const char *evb_admin_type_of(const struct evb_admin *call, const char *channel);
 /* Runs ask() in call->part if no reply is pending, and then while has_more() is true. */
 void evb_admin_go(struct evb_admin *call);
 /* Report the result and free the call. The buffer is emptied. */

@@ -248,7 +248,7 @@ static int find_letter(struct settle *call, const struct evb_reply *page)
     int rc = 0;
     snprintf(type, sizeof type, "%s%s", call->type, EVB_DEAD_SUFFIX);
     for (size_t i = EVB_PAGE_HEAD; i < page->count && rc == 0; i += 3) {
-        const char *its_type = evb_job_type_of(call->base.part, page->item[i + 1]);
+        const char *its_type = evb_admin_type_of(&call->base, page->item[i + 1]->text);
         evbus_event *letter = NULL;
         if (its_type && strcmp(its_type, type) == 0)
             rc = evb_job_decode(page->item[i + 2], type, true, &letter);

@@ -5,7 +5,7 @@
 #include "base/err.h"
 #include "base/json_write.h"
 #include "event/match.h"
-#include "features/admin/admin.h"
+#include "features/admin/admin_registry.h"
 #include "features/admin/admin_rows.h"
 #include "redis/shard/access.h"
 #include <stdio.h>
@@ -28,10 +28,11 @@ struct groups {
     char *pattern; /* owned; NULL: all types */
     struct evb_partition *last;
     enum stage stage;
-    char cursor[EVB_POSITION_TEXT + 40]; /* of the registry, or of count_letters.lua */
-    struct evb_rows rows;                /* by "TYPE\0GROUP" */
-    size_t asked;                        /* rows that are complete or requested */
-    size_t looked;                       /* rows that are complete except for their dead letters */
+    char cursor[EVB_POSITION_TEXT + 40]; /* of count_letters.lua */
+    struct evb_group_scan registry;
+    struct evb_rows rows; /* by "TYPE\0GROUP" */
+    size_t asked;         /* rows that are complete or requested */
+    size_t looked;        /* rows that are complete except for their dead letters */
 };
 
 static struct groups *groups_of(struct evb_admin *base)
@@ -55,17 +56,13 @@ static void fini(struct evb_admin *base)
 
 /* ---- rows ---- */
 
-/* Finds the row of a group, or adds it. *row is NULL if the channel's type is not asked for.
+/* Finds the row of a group, or adds it. *row is NULL if the type is NULL or not asked for.
  * False: no memory. */
-static bool find_row(struct groups *all, const char *channel, const char *group,
-                     size_t group_length, struct row **row)
+static bool find_row(struct groups *all, const char *type, const char *group, size_t group_length,
+                     struct row **row)
 {
-    const struct evb_partition *part = all->base.part;
+    size_t length = type ? strlen(type) : 0;
     *row = NULL;
-    if (strncmp(channel, part->prefix, part->prefix_length) != 0)
-        return true;
-    const char *type = channel + part->prefix_length;
-    size_t length = strlen(type);
     if (!length ||
         (all->pattern && !evb_pattern_matches(all->pattern, strlen(all->pattern), type, length)))
         return true;
@@ -124,58 +121,34 @@ static void end(struct groups *all)
 static void enter(struct groups *all, enum stage stage)
 {
     all->stage = stage;
-    snprintf(all->cursor, sizeof all->cursor, "%s", stage == LETTERS ? "" : "0");
+    all->cursor[0] = '\0';
 }
 
-/* The registry's fields "(paused) GROUP:CHANNEL", "(limit) ..." and "(lost) ...". False: no
- * memory. */
-static bool take_setting(struct groups *all, const char *field, const char *value)
+static bool take_record(struct evb_admin *base, const struct evb_group_record *record)
 {
-    bool pauses = strncmp(field, "(paused) ", 9) == 0, is_loss = strncmp(field, "(lost) ", 7) == 0;
-    const char *colon = strchr(field, ':');
-    if (!colon || (!pauses && !is_loss && strncmp(field, "(limit) ", 8) != 0))
-        return true;
-    const char *group = strchr(field, ' ') + 1;
     struct row *row;
-    bool good = find_row(all, colon + 1, group, (size_t)(colon - group), &row);
-    if (row && pauses)
-        row->paused = true;
-    else if (row && is_loss)
-        row->lost_at_ms = strtoll(value, NULL, 10);
-    else if (row)
-        row->limit = strtoll(value, NULL, 10);
-    return good;
+    bool good = find_row(groups_of(base), record->type, record->name, record->name_length, &row);
+    if (!row)
+        return good;
+    row->exists |= record->kind == EVB_GROUP_RECORD_EXISTS;
+    row->paused |= record->kind == EVB_GROUP_RECORD_PAUSED;
+    if (record->kind == EVB_GROUP_RECORD_LIMIT)
+        row->limit = record->value;
+    if (record->kind == EVB_GROUP_RECORD_LOST)
+        row->lost_at_ms = record->value;
+    return true;
 }
 
 static bool ask_registry(struct groups *all)
 {
-    struct evb_redis *redis = &all->base.part->redis;
-    if (all->base.interrupted)
-        enter(all, REGISTRY);
-    const char *words[] = {
-        "HSCAN", evb_redis_key(redis, EVB_KEY_GROUPS), all->cursor, "COUNT", "512", NULL};
-    return evb_redis_send(redis, words, evb_admin_reply, &all->base);
+    return evb_group_scan_ask(&all->registry, &all->base);
 }
 
-/* {cursor, {channel, "group=until group=until", ...}} */
 static bool take_registry(struct groups *all, const struct evb_reply *reply)
 {
-    const struct evb_reply *fields = reply->item[1];
-    for (size_t i = 0; i < fields->count; i += 2) {
-        const char *channel = fields->item[i]->text, *at = fields->item[i + 1]->text;
-        if (!take_setting(all, channel, at))
-            return false;
-        for (size_t name; (name = strcspn(at, "=")) && at[name]; at += strspn(at, " ")) {
-            struct row *row;
-            if (!find_row(all, channel, at, name, &row))
-                return false;
-            if (row)
-                row->exists = true;
-            at += strcspn(at, " ");
-        }
-    }
-    snprintf(all->cursor, sizeof all->cursor, "%s", reply->item[0]->text);
-    if (!strcmp(all->cursor, "0"))
+    if (!evb_group_scan_take(&all->registry, &all->base, reply, take_record))
+        return false;
+    if (!all->registry.cursor[0])
         enter(all, GROUPS);
     return true;
 }
@@ -231,7 +204,8 @@ static bool take_letters(struct groups *all, const struct evb_reply *reply)
     for (size_t i = 1; i < reply->count; i++) {
         struct evb_reply *const *item = reply->item[i]->item;
         struct row *row;
-        if (!find_row(all, item[0]->text, item[1]->text, item[1]->length, &row))
+        if (!find_row(all, evb_admin_type_of(&all->base, item[0]->text), item[1]->text,
+                      item[1]->length, &row))
             return false;
         if (row) {
             row->dead += item[2]->integer;
@@ -252,7 +226,7 @@ static const struct {
     bool (*ask)(struct groups *all);
     const char *shape;
     bool (*take)(struct groups *all, const struct evb_reply *reply); /* false: no memory */
-} stages[] = {[REGISTRY] = {ask_registry, "[$[*$$]]", take_registry},
+} stages[] = {[REGISTRY] = {ask_registry, EVB_GROUP_SCAN_SHAPE, take_registry},
               [GROUPS] = {ask_group, "[:::::*$::]", take_group},
               [LETTERS] = {ask_letters, "[$*[$$::]]", take_letters}};
 

@@ -98,13 +98,6 @@ const char *evb_job_state_name(enum evb_job_state state)
     return names[state];
 }
 
-const char *evb_job_type_of(const struct evb_partition *part, const struct evb_reply *channel)
-{
-    bool is_ours = channel->length > part->prefix_length &&
-                   memcmp(channel->text, part->prefix, part->prefix_length) == 0;
-    return is_ours ? channel->text + part->prefix_length : NULL;
-}
-
 /* In every format, the correlation id follows the id, type and time, and precedes the rest. */
 static const char *end_of_head(const char *envelope)
 {

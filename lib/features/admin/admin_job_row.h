@@ -28,8 +28,6 @@ struct evb_job_row { /* borrowed texts; NULL or "": none */
     int64_t attempts, due_ms;
 };
 
-/* The type of a channel. NULL: the channel has another prefix. */
-const char *evb_job_type_of(const struct evb_partition *part, const struct evb_reply *channel);
 /* Decodes an envelope. Unless `whole`, it may be truncated, and the event has neither attributes
  * nor data. `type` NULL: the envelope's. 0 (*event is NULL if it is unreadable) or EVBUS_ENOMEM. */
 int evb_job_decode(const struct evb_reply *envelope, const char *type, bool whole,

@@ -8,8 +8,8 @@
 #include "base/err.h"
 #include "base/json_write.h"
 #include "config/option.h"
-#include "features/admin/admin.h"
 #include "features/admin/admin_job_row.h"
+#include "features/admin/admin_registry.h"
 #include "features/admin/admin_rows.h"
 #include "features/query/query.h"
 #include "redis/shard/access.h"
@@ -53,7 +53,7 @@ struct jobs {
     char place[PLACE_ROOM]; /* where the stage continues; "": at its beginning */
     int64_t scanned, total; /* total -1: not counted */
     enum stage resumed;     /* the stage that follows REGISTRY */
-    char scan[32];          /* the cursor of HSCAN */
+    struct evb_group_scan registry;
     struct evb_rows groups; /* of this partition, by "TYPE\0GROUP" */
     struct evb_buf out;
     int64_t count; /* of jobs in `out` */
@@ -108,7 +108,6 @@ static void enter(struct jobs *all, struct evb_partition *part, enum stage stage
     all->resumed = stage;
     all->index = 0;
     all->place[0] = '\0';
-    snprintf(all->scan, sizeof all->scan, "0");
 }
 
 /* Leaves the current group or stage. */
@@ -145,19 +144,16 @@ static int set_place(struct jobs *all, const char *text)
 
 static bool ask_registry(struct jobs *all)
 {
-    struct evb_redis *redis = &all->base.part->redis;
-    if (all->base.interrupted)
-        snprintf(all->scan, sizeof all->scan, "0");
-    const char *words[] = {"HSCAN", evb_redis_key(redis, EVB_KEY_GROUPS), all->scan, "COUNT", "512",
-                           NULL};
-    return evb_redis_send(redis, words, evb_admin_reply, &all->base);
+    return evb_group_scan_ask(&all->registry, &all->base);
 }
 
-/* False: no memory. */
-static bool add_group(struct jobs *all, const char *type, const char *name, size_t name_length)
+static bool add_group(struct evb_admin *base, const struct evb_group_record *record)
 {
-    const char *wanted = all->query.group;
-    size_t length = strlen(type);
+    if (record->kind != EVB_GROUP_RECORD_EXISTS)
+        return true;
+    struct jobs *all = jobs_of(base);
+    const char *wanted = all->query.group, *type = record->type, *name = record->name;
+    size_t length = strlen(type), name_length = record->name_length;
     bool is_pattern = evb_pattern_check(type, length) != EVB_PATTERN_EXACT;
     if ((wanted && (strlen(wanted) != name_length || memcmp(wanted, name, name_length) != 0)) ||
         (!is_pattern && !evb_query_wants_type(&all->query, type, length)))
@@ -206,21 +202,11 @@ static void find_resumed_group(struct jobs *all)
     all->place[0] = '\0';
 }
 
-/* {cursor, {channel, "group=until group=until", ...}} */
 static int take_registry(struct jobs *all, const struct evb_reply *reply)
 {
-    const struct evb_reply *fields = reply->item[1];
-    for (size_t i = 0; i < fields->count; i += 2) {
-        const char *type = evb_job_type_of(all->base.part, fields->item[i]);
-        const char *at = fields->item[i + 1]->text;
-        for (size_t name; type && (name = strcspn(at, "=")) && at[name]; at += strspn(at, " ")) {
-            if (!add_group(all, type, at, name))
-                return evb_fail_memory();
-            at += strcspn(at, " ");
-        }
-    }
-    snprintf(all->scan, sizeof all->scan, "%s", reply->item[0]->text);
-    if (strcmp(all->scan, "0") != 0)
+    if (!evb_group_scan_take(&all->registry, &all->base, reply, add_group))
+        return evb_fail_memory();
+    if (all->registry.cursor[0])
         return 0;
     if (all->groups.count)
         qsort(all->groups.row, all->groups.count, sizeof *all->groups.row, by_name);
@@ -336,7 +322,7 @@ static int take_scheduled(struct jobs *all, const struct evb_reply *reply)
             has_more = true;
             break;
         }
-        const char *type = evb_job_type_of(all->base.part, reply->item[i + 1]);
+        const char *type = evb_admin_type_of(&all->base, reply->item[i + 1]->text);
         struct evb_job_row row = {.state = EVB_JOB_SCHEDULED,
                                   .due_ms = strtoll(reply->item[i]->text, NULL, 10)};
         rc = type ? add_event(all, &row, reply->item[i + 2], type) : 0;
@@ -446,7 +432,7 @@ static int take_letters(struct jobs *all, const struct evb_reply *reply)
 {
     add_scanned(all, reply->item[3]);
     for (size_t i = EVB_PAGE_HEAD; i < reply->count; i += 3) {
-        const char *type = evb_job_type_of(all->base.part, reply->item[i + 1]);
+        const char *type = evb_admin_type_of(&all->base, reply->item[i + 1]->text);
         evbus_event *letter;
         if (!type)
             continue;
@@ -467,7 +453,7 @@ static const struct {
     bool (*ask)(struct jobs *all);
     const char *shape;
     int (*take)(struct jobs *all, const struct evb_reply *reply); /* 0, or an error */
-} stages[] = {[REGISTRY] = {ask_registry, "[$[*$$]]", take_registry},
+} stages[] = {[REGISTRY] = {ask_registry, EVB_GROUP_SCAN_SHAPE, take_registry},
               [SIZES] = {ask_sizes, ":", take_sizes},
               [SCHEDULED] = {ask_scheduled, "[$$$:*$$$]", take_scheduled},
               [GROUPS] = {ask_group, "[$:*[$$$:$:$$]]", take_group},
