@@ -29,6 +29,9 @@ type JobQuery struct {
 	ID     string
 	Limit  int    // default 100
 	Cursor string // from the previous page of the same query
+
+	Correlation string
+	Data        bool // fills in each job's Envelope
 }
 
 // Job is a consumer group's copy of an event, or a scheduled event: see "man 3 evbus_jobs_json". Fields that do
@@ -48,6 +51,9 @@ type Job struct {
 	NextInMS  int64    `json:"next_in_ms"`
 	Blocked   bool     `json:"blocked"`
 	Ref       string   `json:"ref"` // for RunJob and RemoveJob
+
+	Correlation string `json:"correlation"`
+	Envelope    string `json:"envelope,omitempty"` // JSON text
 }
 
 // JobPage is one page of jobs. More may follow, even after an empty page, until Cursor is empty.
@@ -55,11 +61,15 @@ type JobPage struct {
 	Jobs    []Job  `json:"jobs"`
 	Cursor  string `json:"cursor"`
 	Scanned int64  `json:"scanned"`
-	Total   int64  `json:"total"` // only for a query with an ID
+	Total   int64  `json:"total"` // only for a query with an ID or Correlation
 }
 
 func (q JobQuery) options() options {
 	given := options{"type": q.Type, "group": q.Group, "state": string(q.State), "id": q.ID, "cursor": q.Cursor}
+	given["correlation"] = q.Correlation
+	if q.Data {
+		given["data"] = "yes"
+	}
 	for key, value := range given {
 		if value == "" {
 			delete(given, key)

@@ -172,6 +172,9 @@ export interface JobQuery {
   group?: string;
   state?: JobState;
   id?: string;
+  correlation?: string;
+  /** Adds each job's envelope. */
+  data?: boolean;
   limit?: number;
   /** From the previous page of the same query. */
   cursor?: string;
@@ -193,6 +196,9 @@ export interface Job {
   next_in_ms: number | null;
   blocked: boolean;
   ref: string;
+  correlation?: string | null;
+  /** JSON text; only for a query with `data`. */
+  envelope?: string;
 }
 
 /** More jobs may follow, even after an empty page, until `cursor` is null. */

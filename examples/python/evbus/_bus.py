@@ -504,9 +504,12 @@ class Bus:
         id: Optional[str] = None,
         limit: Optional[int] = None,
         cursor: Optional[str] = None,
+        correlation: Optional[str] = None,
+        data: Optional[bool] = None,
     ) -> Answer[JobPage]:
         """One page of jobs; see evbus_jobs_json(3). Pass its cursor to get the next page, until that is None."""
         query = {"type": type, "group": group, "state": state, "id": id, "limit": limit, "cursor": cursor}
+        query.update(correlation=correlation, data=data)
         options = option_string({name: value for name, value in query.items() if value is not None})
         return ask(json.loads, api.evbus_jobs_json_async, self.handle, options)
 

@@ -5,7 +5,12 @@ from typing import List, Literal, Optional, TypedDict
 JobState = Literal["waiting", "in_flight", "retrying", "dead", "scheduled"]
 
 
-class Job(TypedDict):
+class _JobEvent(TypedDict, total=False):
+    correlation: Optional[str]
+    envelope: str  # JSON text; only with data=True
+
+
+class Job(_JobEvent):
     """A consumer group's copy of an event, or a scheduled event."""
 
     id: str

@@ -18,12 +18,20 @@ static struct request *request_of(const struct job *job)
     return job->error ? NULL : request;
 }
 
+static bool may_see_events(const struct request *request)
+{
+    return request->pass.access.scopes & SCOPE_HISTORY;
+}
+
 static void on_page(struct job *job)
 {
     struct request *request = request_of(job);
     json_t *page = request ? json_loads(job->text, JSON_ALLOW_NUL, NULL) : NULL;
     if (request) {
-        fleet_keep_covered(json_object_get(page, "jobs"), "type", &request->pass.access);
+        json_t *jobs = json_object_get(page, "jobs");
+        size_t count = fleet_keep_covered(jobs, "type", &request->pass.access);
+        for (size_t i = 0; i < count && !may_see_events(request); i++)
+            json_object_del(json_array_get(jobs, i), "correlation");
         request_answer_json_take(request, 200, page);
     }
     job_free(job);
@@ -76,7 +84,16 @@ static void wait_for(struct request *request, struct job *job)
 
 void jobs_list(struct request *request)
 {
-    static const char *const names[] = {"type", "group", "state", "id", "limit", "cursor", NULL};
+    static const char *const names[] = {"type",   "group",       "state", "id", "limit",
+                                        "cursor", "correlation", "data",  NULL};
+    char value[TEXT_ROOM];
+    if (!may_see_events(request) &&
+        (request_parameter(request, "data", value, sizeof value) ||
+         request_parameter(request, "correlation", value, sizeof value))) {
+        request_refuse(request, 403,
+                       "for event data and correlation ids, the token needs the scope \"history\"");
+        return;
+    }
     char *query = query_of(request, "", names);
     struct job *job = query ? job_new(request->gateway, request, on_page) : NULL;
     if (job)

@@ -52,6 +52,15 @@ static void put_text(struct evb_buf *out, const char *name, const char *text)
     evb_json_text(out, name, is_given(text) ? text : NULL);
 }
 
+/* As a string, so that parsing a page neither rounds the data's numbers nor fails on them. */
+static void put_envelope(struct evb_buf *out, const evbus_event *event)
+{
+    char *envelope = evbus_event_to_json(event);
+    put_text(out, "envelope", envelope);
+    out->failed |= !envelope && evbus_last_code() == EVBUS_ENOMEM;
+    evb_free(envelope);
+}
+
 /* The time from `from_ms` to `to_ms`, or null if either is 0. */
 static void put_span(struct evb_buf *out, const char *name, int64_t from_ms, int64_t to_ms)
 {
@@ -103,7 +112,13 @@ static const char *end_of_head(const char *envelope)
 {
     const char *own = strstr(envelope, ",\"correlationId\":");
     const char *cloud = strstr(envelope, ",\"correlationid\":");
-    return own && (!cloud || own < cloud) ? own : cloud;
+    const char *member = own && (!cloud || own < cloud) ? own : cloud;
+    const char *at = member ? strchr(member, ':') + 1 : "";
+    if (*at++ != '"')
+        return member;
+    while (*at && *at != '"')
+        at += at[0] == '\\' && at[1] ? 2 : 1;
+    return *at ? at + 1 : member;
 }
 
 int evb_job_decode(const struct evb_reply *envelope, const char *type, bool whole,
@@ -147,6 +162,9 @@ void evb_job_row_write(struct evb_buf *out, const struct evb_job_row *row, int64
     put_span(out, "next_in_ms", now_ms, row->due_ms);
     evb_json_bool(out, "blocked", row->state == EVB_JOB_WAITING && !strchr(row->place, '-'));
     put_ref(out, row);
+    put_text(out, "correlation", row->correlation);
+    if (row->whole)
+        put_envelope(out, row->whole);
     evb_buf_char(out, '}');
 }
 

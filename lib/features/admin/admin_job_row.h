@@ -16,12 +16,14 @@ enum evb_job_state {
 };
 const char *evb_job_state_name(enum evb_job_state state); /* EVB_JOB_ANY: "" */
 
-/* An envelope's id, type and time are within this many bytes. */
+/* An envelope's id, type, time and correlation id are within this many bytes. */
 enum { EVB_JOB_HEAD = 8192 };
 
 struct evb_job_row { /* borrowed texts; NULL or "": none */
     enum evb_job_state state;
     const char *id, *type, *time, *position; /* of the event */
+    const char *correlation;
+    const evbus_event *whole; /* its envelope is written; for a dead job, the letter */
     const char *group, *group_type;
     const char *place; /* as list_jobs.lua reports it; or the dead letter's id */
     const char *holder, *reason;

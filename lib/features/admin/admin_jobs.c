@@ -21,9 +21,10 @@
 enum {
     LIMIT = 100,
     LIMIT_MAX = 1000,
-    PAGE_MS = 250,      /* a page ends with the first reply after this time */
-    CALL_MOST = 256,    /* jobs that one script call returns */
-    COUNTED_MOST = 256, /* groups that one script call counts */
+    PAGE_MS = 250,        /* a page ends with the first reply after this time */
+    PAGE_BYTES = 1 << 20, /* or after this size */
+    CALL_MOST = 256,      /* jobs that one script call returns */
+    COUNTED_MOST = 256,   /* groups that one script call counts */
     PLACE_ROOM = 48
 };
 
@@ -40,9 +41,10 @@ struct jobs {
     struct evb_admin base;
 
     /* fixed after init */
-    struct evb_query query; /* its pattern, group, id and limit */
+    struct evb_query query; /* its pattern, group, id, correlation and limit */
     struct evb_query_hints hints;
     int64_t state; /* enum evb_job_state */
+    int64_t with_data, only_counts;
     struct evb_partition *first, *last;
     int64_t end_ms; /* monotonic */
 
@@ -252,6 +254,8 @@ static int take_sizes(struct jobs *all, const struct evb_reply *reply)
         return 0;
     if (all->base.part < all->last)
         enter(all, all->base.part + 1, SIZES);
+    else if (all->only_counts)
+        all->stage = DONE;
     else
         enter(all, all->first, SCHEDULED);
     return 0;
@@ -271,6 +275,17 @@ static int64_t room_of(const struct jobs *all)
     return left < CALL_MOST ? left : CALL_MOST;
 }
 
+/* The length at which Redis truncates envelopes. */
+static int64_t longest_of(const struct jobs *all)
+{
+    return EVB_JOB_HEAD + (all->with_data ? (int64_t)all->base.op.bus->max_data : 0);
+}
+
+static bool is_search(const struct jobs *all)
+{
+    return all->query.id || all->query.correlation;
+}
+
 static void add_scanned(struct jobs *all, const struct evb_reply *count)
 {
     all->scanned += count->integer > 0 && count->integer <= INT32_MAX ? count->integer : 0;
@@ -281,14 +296,19 @@ static void add_scanned(struct jobs *all, const struct evb_reply *count)
 static int add_event(struct jobs *all, struct evb_job_row *row, const struct evb_reply *envelope,
                      const char *type)
 {
-    evbus_event *event;
-    int rc = evb_job_decode(envelope, type, false, &event);
+    evbus_event *event = NULL;
+    bool is_whole = all->with_data && (int64_t)envelope->length < longest_of(all);
+    int rc = is_whole ? evb_job_decode(envelope, type, true, &event) : 0;
+    row->whole = event;
+    if (rc == 0 && !event)
+        rc = evb_job_decode(envelope, type, false, &event);
+    row->correlation = event ? evbus_event_correlation(event) : NULL;
     row->type = event ? evbus_event_type(event) : type ? type : row->group_type;
     row->id = event ? evbus_event_id(event) : NULL;
     row->time = event ? evbus_event_timestamp(event) : NULL;
     struct evb_query query = all->query;
     query.group = NULL; /* that would select dead letters */
-    if (rc == 0 && (event ? evb_query_wants(&query, event, NULL) : !query.id))
+    if (rc == 0 && (event ? evb_query_wants(&query, event, NULL) : !is_search(all)))
         add_row(all, row);
     evbus_event_unref(event);
     return rc;
@@ -300,8 +320,9 @@ static bool ask_scheduled(struct jobs *all)
     const struct evb_filter filter = {.prefix = part->prefix,
                                       .patterns = all->query.pattern,
                                       .id = all->hints.id,
-                                      .longest = EVB_JOB_HEAD};
-    bool is_filtered = all->query.pattern || all->query.id;
+                                      .correlation = all->hints.correlation,
+                                      .longest = longest_of(all)};
+    bool is_filtered = all->query.pattern || is_search(all);
     return evb_stream_waiting(evb_redis_stream(&part->redis), evb_redis_commands(&part->redis),
                               all->place[0] ? all->place : "-", "+",
                               is_filtered ? CALL_MOST : room_of(all), &filter, evb_admin_reply,
@@ -348,8 +369,8 @@ static bool ask_group(struct jobs *all)
     if (group->is_pattern)
         add_key(all, &args, group, "line");
     EVB_WORDS(&args.values, evb_job_state_name((enum evb_job_state)all->state), all->place,
-              EVB_NUMBER(room_of(all)), EVB_NUMBER(EVB_JOB_HEAD), "", pattern ? pattern : "",
-              all->hints.id);
+              EVB_NUMBER(room_of(all)), EVB_NUMBER(longest_of(all)), "", pattern ? pattern : "",
+              all->hints.id, all->hints.correlation);
     return evb_redis_run(&all->base.part->redis, EVB_SCRIPT_JOBS, &args, evb_admin_reply,
                          &all->base);
 }
@@ -394,7 +415,9 @@ static bool ask_letters(struct jobs *all)
         .till = "-",
         .group = all->query.group ? all->query.group : "",
         .id = all->query.id ? all->query.id : "",
-        .filter = &(struct evb_filter){.prefix = part->prefix, .patterns = all->query.pattern},
+        .filter = &(struct evb_filter){.prefix = part->prefix,
+                                       .patterns = all->query.pattern,
+                                       .correlation = all->hints.correlation},
         .most = room_of(all)};
     return evb_stream_letters(evb_redis_stream(&part->redis), evb_redis_commands(&part->redis),
                               &letters, evb_admin_reply, &all->base);
@@ -416,6 +439,8 @@ static void add_letter(struct jobs *all, const evbus_event *letter, const char *
         const char *attempts = evbus_event_attr(letter, "dead.attempts");
         const char *pattern = evbus_event_attr(letter, "dead.pattern");
         row.id = evbus_event_attr(letter, "dead.id");
+        row.correlation = evbus_event_correlation(letter);
+        row.whole = all->with_data ? letter : NULL;
         row.time = evbus_event_attr(letter, "dead.time");
         row.position = evbus_event_attr(letter, "dead.position");
         row.group = evbus_event_attr(letter, "dead.group");
@@ -488,7 +513,7 @@ static void take(struct evb_admin *base, const struct evb_reply *reply)
         return;
     }
     skip_unselected(all);
-    if (all->stage == DONE || all->count >= all->query.limit ||
+    if (all->stage == DONE || all->count >= all->query.limit || all->out.length >= PAGE_BYTES ||
         (has_read && evb_clock_mono_ms() >= all->end_ms))
         end(all);
     else
@@ -544,13 +569,19 @@ static int start(struct jobs *all, const char *cursor)
     if (all->query.group && all->state == EVB_JOB_SCHEDULED)
         return evb_fail(EVBUS_EINVAL, "job query state=scheduled: a scheduled event has no group "
                                       "until it is due: leave out group");
+    if (all->only_counts &&
+        (all->state != EVB_JOB_SCHEDULED || pattern || is_search(all) || cursor))
+        return evb_fail(EVBUS_EINVAL,
+                        "job query count=yes: it requires state=scheduled and no other filter; "
+                        "evbus_groups_json() counts the jobs of groups");
     struct evb_partition *part =
         pattern ? evb_partition_of_pattern(parts, pattern, strlen(pattern)) : NULL;
     all->first = part ? part : parts;
     all->last = part ? part : parts + parts->count - 1;
-    all->total = all->query.id ? 0 : -1;
+    bool counts = is_search(all) || all->only_counts;
+    all->total = counts ? 0 : -1;
     if (!cursor)
-        enter(all, all->first, all->query.id ? SIZES : SCHEDULED);
+        enter(all, all->first, counts ? SIZES : SCHEDULED);
     else if (!resume(all, cursor))
         return evb_fail(EVBUS_EINVAL, "job query cursor: use the cursor of the previous page, with "
                                       "the same other options");
@@ -582,6 +613,9 @@ static struct evb_admin *jobs_new(struct evbus *bus, const char *text)
         {"group", EVB_VALUE_TEXT, NULL, 1, EVB_TEXT_MAX, &all->query.group},
         {"state", EVB_VALUE_CHOICE, EVB_JOB_STATES, 0, 0, &all->state},
         {"id", EVB_VALUE_TEXT, NULL, 1, EVB_TEXT_MAX, &all->query.id},
+        {"correlation", EVB_VALUE_TEXT, NULL, 1, EVB_TEXT_MAX, &all->query.correlation},
+        {"data", EVB_VALUE_BOOL, NULL, 0, 0, &all->with_data},
+        {"count", EVB_VALUE_BOOL, NULL, 0, 0, &all->only_counts},
         {"limit", EVB_VALUE_INT, NULL, 1, LIMIT_MAX, &all->query.limit},
         {"cursor", EVB_VALUE_TEXT, NULL, 1, 256, &cursor},
         {NULL, EVB_VALUE_TEXT, NULL, 0, 0, NULL}};

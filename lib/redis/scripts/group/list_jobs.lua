@@ -119,7 +119,7 @@ function stages.L(at)
 end
 
 local plan = wanted == '' and 'S' or wanted == 'waiting' and 'PS' or 'P'
-if plan ~= 'P' then plan = filter.id and 'L' .. plan or plan .. 'L' end
+if plan ~= 'P' then plan = (filter.id or filter.correlation) and 'L' .. plan or plan .. 'L' end
 local first, at = string.match(ARGV[2], '^(.?)(.*)$')
 for stage in string.gmatch(string.match(plan, first .. '.*') or '', '.') do
   at = stages[stage](at or '')
