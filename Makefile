@@ -2,7 +2,7 @@
 # headers and symbols of files that stand before it (make check-structure), and it is the order to read them in.
 
 SRC := $(addprefix lib/base/, platform.c platform_fd.c ascii.c err.c alloc.c pool.c clock.c fork.c ending.c rand.c \
-		sha1.c buf.c json.c json_path.c json_write.c last_resort.c log.c map.c \
+		sha1.c buf.c plain_text.c json.c json_path.c json_write.c last_resort.c log.c map.c \
 		pending.c prefetch.c histogram.c metrics.c drop.c thread.c loop.c timer.c wait.c workers.c ahead.c) \
 	$(addprefix lib/event/, match.c position.c event_uuid.c event.c event_cause.c event_number.c \
 		codec_scan.c codec_cloud.c codec_write.c codec_own.c \
@@ -39,7 +39,7 @@ SRC := $(addprefix lib/base/, platform.c platform_fd.c ascii.c err.c alloc.c poo
 		group_pending.c group_conflict.c group_announce.c group_read.c group_share.c \
 		group.c) \
 	$(addprefix lib/features/admin/, admin.c admin_control.c admin_job_row.c admin_dead.c admin_rows.c \
-		admin_registry.c admin_groups.c admin_holder.c admin_durables.c admin_scheduled.c admin_jobs.c \
+		admin_registry.c admin_groups.c admin_holder.c admin_durables.c admin_jobs.c \
 		admin_cancel.c admin_job_control.c) \
 	$(addprefix lib/features/status/, status_state.c status_parse.c status_report.c status_list.c status.c) \
 	$(addprefix lib/features/http/, http_server.c http.c) \
@@ -215,8 +215,6 @@ gateway-program: $(B)/evbus-gateway
 WEB_CFLAGS = $(eval WEB_CFLAGS := $(shell $(PKG_CONFIG) --cflags libwebsockets))$(WEB_CFLAGS)
 WEB_LIBS = $(eval WEB_LIBS := $(shell $(PKG_CONFIG) --libs libwebsockets))$(WEB_LIBS)
 $(GATEWAY_OBJ): PROGRAM_CFLAGS += $(WEB_CFLAGS)
-# These files of the gateway also use private functions of the static library.
-$(patsubst %,$(B)/examples/tools/gateway/%.o,tokens fleet fleet_metrics): PROGRAM_CFLAGS += -iquote lib
 
 $(B)/evbus-gateway: $(GATEWAY_OBJ) $(B)/libevbus.a
 	$(call say,LD)$(CC) $(CFLAGS) $(PROGRAM_LINK) $(LDFLAGS) -o $@ $^ $(PKG_LIBS) $(JSON_LIBS) $(WEB_LIBS) -pthread

@@ -273,6 +273,7 @@ int evbus_sub_on_free(evbus_sub *sub, evbus_free_fn fn);
 /* Waits until Redis has confirmed the subscription. EVBUS_EDENIED: Redis refused it. */
 int evbus_sub_wait(evbus_sub *sub, int timeout_ms);
 const char *evbus_sub_pattern(const evbus_sub *sub);
+int evbus_pattern_matches(const char *pattern, const char *type); /* 1, 0 or EVBUS_EINVAL */
 /* With resumable=yes: which of the positions in evbus.position an event of this type replaces,
  * counted from 0. There are several only for a pattern in a sharded Cluster. */
 int evbus_sub_partition(const evbus_sub *sub, const char *type);

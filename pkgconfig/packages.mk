@@ -7,14 +7,13 @@ shared: lib $(B)/shared/evbus $(B)/man.ok
 	+@! $(PKG_CONFIG) --exists libwebsockets || $(MAKE) --no-print-directory $(B)/shared/evbus-gateway
 	+@$(if $(LUA),$(MAKE) --no-print-directory $(B)/libevbus-test.a $(B)/$(MODULE),:)
 
-# The gateway calls private functions, so it always contains the library.
-$(B)/shared/evbus-gateway: $(B)/evbus-gateway
-	@mkdir -p $(@D) && cp $< $@
-
-$(B)/shared/evbus: $(TOOL_OBJ) $(B)/$(SO_LINK)
+$(B)/shared/evbus: $(TOOL_OBJ)
+$(B)/shared/evbus-gateway: $(GATEWAY_OBJ) $(DASHBOARD_OBJ) $(B)/lib/base/plain_text.o
+$(B)/shared/evbus-gateway: MORE_LIBS = $(WEB_LIBS)
+$(B)/shared/evbus $(B)/shared/evbus-gateway: $(B)/$(SO_LINK)
 	@mkdir -p $(@D)
 	$(call say,LD)$(CC) $(CFLAGS) $(PROGRAM_LINK) $(LDFLAGS) -o $@ $(filter %.o,$^) -L$(B) -levbus \
-		$(SO_LIBS) $(JSON_LIBS) $(ICONV_LIBS) -pthread
+		$(SO_LIBS) $(JSON_LIBS) $(ICONV_LIBS) $(MORE_LIBS) -pthread
 
 install-shared: shared install
 	$(INSTALL) -m 755 $(B)/shared/* $(call to,$(BINDIR))

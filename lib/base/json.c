@@ -4,6 +4,7 @@
 #include "base/ascii.h"
 #include "base/platform.h"
 #include "base/way.h"
+#include "base/plain_text.h"
 #include <stdint.h>
 #include <string.h>
 #ifdef __SSE2__ /* every x86_64 */
@@ -396,16 +397,6 @@ void evb_text_tame(char *text)
         else
             p += length - 1;
     }
-}
-
-size_t evb_text_write_point(char *out, uint32_t point)
-{
-    static const unsigned char leads[] = {0, 0, 0xc0, 0xe0, 0xf0};
-    size_t length = point < 0x80 ? 1 : point < 0x800 ? 2 : point < 0x10000 ? 3 : 4;
-    for (size_t i = length - 1; i; i--, point >>= 6)
-        out[i] = (char)(0x80 | (point & 0x3f));
-    out[0] = (char)(leads[length] | point);
-    return length;
 }
 
 /* One escape at *p, checked before; *p goes behind it. */

@@ -34,8 +34,6 @@ static inline const char *evb_json_space(const char *p, const char *end)
 bool evb_text_good(const char *text, size_t length, bool lines);
 /* The length of the UTF-8 character at `text`, which is not at its end; 0: it is invalid. */
 size_t evb_text_step(const char *text);
-/* Writes a code point below 0x110000 as UTF-8, and returns the number of bytes. */
-size_t evb_text_write_point(char *out, uint32_t point);
 /* Makes foreign words fit for a line on a terminal: control characters, U+0080 to U+009F among
  * them, and bytes that are no UTF-8 become question marks. */
 void evb_text_tame(char *text);

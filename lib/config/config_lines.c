@@ -1,4 +1,4 @@
-/* config_lines.c - line ends, blanks and comments of text files. */
+/* config_lines.c - reads a text file of limited size. */
 #include "config/config_lines.h"
 #include "base/alloc.h"
 #include "base/err.h"
@@ -9,31 +9,6 @@
 #include <fcntl.h>
 #include <string.h>
 #include <unistd.h>
-
-/* Ends the line at its \n, \r\n or \r. Returns the next line, or NULL if there is none. */
-static char *line_end(char *text)
-{
-    char *end = text + strcspn(text, "\r\n"), *next = end + strspn(end, "\r");
-
-    if (!*end)
-        return NULL;
-    next = *next == '\n' ? next + 1 : end + 1;
-    *end = '\0';
-    return next;
-}
-
-static int split(char *text, evb_line_fn take, void *user)
-{
-    int number = 1, error = 0;
-
-    for (char *next; text && !error; text = next, number++) {
-        next = line_end(text);
-        text = evb_line_trim(text);
-        if (*text && *text != '#')
-            error = take(text, number, user);
-    }
-    return error;
-}
 
 /* Reads up to `room` bytes. */
 static int file_read(const char *path, char *text, size_t room, size_t *length)
@@ -66,31 +41,8 @@ int evb_lines_read(const char *path, const char *kind, size_t most, evb_line_fn 
     if (!error)
         error = evb_utf8_from_file(path, &text, &length);
     if (!error)
-        error = split(text, take, user);
+        error = evb_lines_split(text, take, user);
     evb_wipe(text, length);
     evb_free(text);
     return error;
-}
-
-char *evb_line_trim(char *text)
-{
-    size_t length, blank;
-
-    while ((blank = evb_blank_at(text)))
-        text += blank;
-    length = strlen(text);
-    while ((blank = evb_blank_before(text, length)))
-        length -= blank;
-    text[length] = '\0';
-    return text;
-}
-
-char *evb_line_uncomment(char *text)
-{
-    for (char *p = text; *p; p++)
-        if (*p == '#' && (p == text || evb_blank_before(text, (size_t)(p - text)))) {
-            *p = '\0';
-            break;
-        }
-    return evb_line_trim(text);
 }

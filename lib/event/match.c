@@ -379,3 +379,11 @@ void evb_pattern_wire(struct evb_buf *out, const char *prefix, const char *patte
     for (size_t i = 0; i < length; i++)
         evb_buf_char(out, pattern[i] == '>' ? '*' : pattern[i]);
 }
+
+int evbus_pattern_matches(const char *pattern, const char *type)
+{
+    if (!pattern || !type)
+        return evb_fail(EVBUS_EINVAL, "evbus_pattern_matches: the pattern or the type is NULL");
+    int kind = evb_pattern_check(pattern, strlen(pattern));
+    return kind < 0 ? kind : evb_pattern_matches(pattern, strlen(pattern), type, strlen(type));
+}

@@ -79,6 +79,19 @@ features_use_access() {
     ! grep -rnE '(^|[^_[:alnum:]]|>)redis->|part(s\[[^]]*\])?->redis\.' lib/features
 }
 
+# Packages link the programs with libevbus.so. The gateway has its own copy of plain_text.o, which must stand alone.
+programs_use_public_api() {
+    local private='\b(evb|EVB)_\w+' folders
+    folders=$(basename -a lib/*/ | paste -sd '|')
+    ! {
+        grep -rnE --include='*.[ch]' "^#include [\"<](.*/lib/|($folders)/)" examples/tools examples/*.c |
+            grep -v '^examples/tools/gateway/.*/plain_text\.h"$'
+        grep -rnoE --include='*.[ch]' "$private" examples/tools examples/*.c |
+            grep -vwFf <(grep -oE "$private" lib/base/plain_text.h)
+        nm -u "$B/lib/base/plain_text.o" | grep evb
+    } | grep .
+}
+
 lint_manual() { # style remarks are about pages that are not installed yet
     ! mandoc -Tlint -W warning man/*.[0-9] 2>&1 | grep .
 }
@@ -122,5 +135,6 @@ check 'no call that depends on the locale' nothing_by_locale
 check 'only base/platform* names calls that macOS or FreeBSD lacks' platform_calls_in_one_place
 check 'only redis/conn/error.c interprets the text of errors' errors_classified_once
 check 'features use a shard only through redis/shard/access.h' features_use_access
+check 'the tool, the gateway and the examples use only the public API' programs_use_public_api
 check 'the manual is lint-clean' lint_manual
 summary

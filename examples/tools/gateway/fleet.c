@@ -5,7 +5,6 @@
  * result for a short time. Each response is then reduced to the types that its token covers.
  */
 #include "fleet.h"
-#include "features/admin/admin_scheduled.h"
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -340,7 +339,8 @@ static bool start(struct gateway *gateway, struct result *result)
     if (!job)
         return false;
     if (result->kind == FLEET_SCHEDULED_COUNT)
-        return job_started(job, evb_scheduled_json_async(gateway->bus, job_on_text, job));
+        return job_started(job, evbus_jobs_json_async(gateway->bus, "state=scheduled count=yes",
+                                                      job_on_text, job));
     if (result->kind == FLEET_DURABLES)
         return job_started(job, evbus_durables_json_async(gateway->bus, job_on_text, job));
     return job_started(job,

@@ -6,7 +6,6 @@
  */
 #include "fleet_metrics.h"
 #include "api.h"
-#include "bus/metrics_text.h"
 #include "fleet.h"
 #include <stdio.h>
 #include <stdlib.h>
@@ -15,7 +14,6 @@
 enum {
     WAIT_MS = 5000,
     STALE_MS = 60000, /* an older query has probably been interrupted by an outage */
-    LABEL_ROOM = 2048,
     LABELS_MAX = 3
 };
 
@@ -98,7 +96,7 @@ static const struct metric {
      "Age of the oldest event after the checkpoint", "position"},
     {DURABLES, "durable_trimmed", "trimmed", flag,
      "Whether the history has lost events after the checkpoint", "position"},
-    {SCHEDULED, "scheduled_events", "events", number, "Scheduled events of all types", NULL}};
+    {SCHEDULED, "scheduled_events", "total", number, "Scheduled events of all types", NULL}};
 
 /* ---- a scrape ---- */
 
@@ -141,18 +139,28 @@ static void write_head(const struct writer *writer, const char *name, const char
             help, writer->prefix, name);
 }
 
+/* The value comes from JSON, so it is valid UTF-8. */
+static void write_label(FILE *out, const char *name, const char *value)
+{
+    fprintf(out, "%s=\"", name);
+    for (; value && *value; value++) {
+        if (strchr("\"\\\n", *value))
+            putc('\\', out);
+        putc(*value == '\n' ? 'n' : *value, out);
+    }
+    putc('"', out);
+}
+
 static void write_sample(const struct writer *writer, const struct metric *metric,
                          const json_t *row, double value)
 {
     const char *const *names = sources[metric->source].labels;
     fprintf(writer->out, "%s_fleet_%s", writer->prefix, metric->name);
     for (int i = 0; names[i]; i++) {
-        char label[LABEL_ROOM];
-        const char *text = json_string_value(json_object_get(row, names[i]));
-        evb_metrics_label(label, sizeof label, names[i], text ? text : "");
-        fprintf(writer->out, "%s%s%s", i ? "," : "{", label, names[i + 1] ? "" : "}");
+        putc(i ? ',' : '{', writer->out);
+        write_label(writer->out, names[i], json_string_value(json_object_get(row, names[i])));
     }
-    fprintf(writer->out, " %.15g\n", value);
+    fprintf(writer->out, "%s %.15g\n", names[0] ? "}" : "", value);
 }
 
 static bool have_same_labels(const struct source *source, const json_t *row, const json_t *other)
@@ -242,6 +250,13 @@ static void on_overdue(struct request *request)
     scrape_end((struct scrape *)request->job);
 }
 
+/* An object is a single row. NULL: no memory. */
+static json_t *rows_of(const char *text)
+{
+    json_t *json = json_loads(text, JSON_ALLOW_NUL, NULL);
+    return json_is_object(json) ? json_pack("[o]", json) : json;
+}
+
 static void on_read(void *owner, const struct fleet_answer *answer)
 {
     struct reading *reading = owner;
@@ -251,7 +266,7 @@ static void on_read(void *owner, const struct fleet_answer *answer)
     reading->started_ms = answer->started_ms;
     if (!reason && now_ms() - answer->started_ms > STALE_MS)
         reason = "the figures are more than a minute old";
-    if (!reason && !(reading->rows = json_loads(answer->text, JSON_ALLOW_NUL, NULL)))
+    if (!reason && !(reading->rows = rows_of(answer->text)))
         reason = "out of memory";
     log_change((int)(reading - scrape->readings), reason);
     if (--scrape->pending == 0)

@@ -1,9 +1,6 @@
 /* tokens.c - the file of tokens, and whether a pattern lies within another one. */
 #include "tokens.h"
-#include "base/err.h"
-#include "config/encoding.h"
-#include "config/config_lines.h"
-#include "event/match.h"
+#include "secret_file.h"
 #include <evbus.h>
 #include <stdarg.h>
 #include <libwebsockets.h>
@@ -12,7 +9,7 @@
 #include <string.h>
 #include <strings.h>
 
-enum { TOKEN_LEAST = 16, FILE_MOST = 16 << 20 };
+enum { TOKEN_LEAST = 16 };
 
 struct token {
     struct token *next;
@@ -97,7 +94,7 @@ static __attribute__((format(printf, 2, 3))) int refuse(const struct reader *rea
     va_start(values, format);
     vsnprintf(why, sizeof why, format, values);
     va_end(values);
-    return evb_fail(EVBUS_EINVAL, "%s, line %d: %s", reader->path, reader->line, why);
+    return secret_file_fail(reader->path, ", line %d: %s", reader->line, why);
 }
 
 /* A long word may be a token. */
@@ -172,8 +169,7 @@ static int check_pattern(const struct reader *reader, const char *pattern, bool 
                       "\"%s\" looks like a comment or an exclusion: begin a comment with #, or put "
                       "a type of that name in quotes",
                       shown(pattern));
-    int kind = evb_pattern_check(pattern, strlen(pattern));
-    if (kind < 0 || kind == EVB_PATTERN_GLOB)
+    if (evbus_pattern_matches(pattern, "") < 0 || strncmp(pattern, "glob:", 5) == 0)
         return refuse(reader,
                       "word %d (\"%s\") is not a type or pattern such as order.created, order.* or "
                       "order.>; a comment begins with a space and #",
@@ -256,13 +252,13 @@ struct tokens *tokens_load(const char *path, struct tokens *previous)
 {
     struct reader reader = {.tokens = calloc(1, sizeof *reader.tokens), .path = path};
     if (!reader.tokens) {
-        evb_fail_memory();
+        evbus_set_error(EVBUS_ENOMEM, "out of memory");
         return NULL;
     }
-    int error = evb_lines_read(path, "a token file", FILE_MOST, read_line, &reader);
+    int error = secret_file_read(path, read_line, &reader);
     if (!error && !reader.tokens->first)
-        error = evb_fail(EVBUS_EINVAL,
-                         "%s: there is no token: write lines \"TOKEN SCOPE,... PATTERN...\"", path);
+        error = secret_file_fail(path,
+                                 ": there is no token: write lines \"TOKEN SCOPE,... PATTERN...\"");
     if (error) {
         tokens_free(reader.tokens);
         return NULL;

@@ -131,6 +131,7 @@ extern "C" {
     pub fn evbus_last_code() -> c_int;
     pub fn evbus_set_error(code: c_int, message: *const c_char) -> c_int;
     pub fn evbus_string_free(text: *mut c_char);
+    pub fn evbus_pattern_matches(pattern: *const c_char, type_: *const c_char) -> c_int;
     pub fn evbus_quote(text: *const c_char) -> *mut c_char;
     pub fn evbus_set_allocator(
         alloc: Option<unsafe extern "C" fn(usize) -> *mut c_void>,
