@@ -249,6 +249,8 @@ export interface HistoryQuery {
   group?: string | undefined;
   /** Events that were published with a delay and still wait, instead of past ones. */
   waiting?: boolean | undefined;
+  /** Use 'position' to page with `until`. */
+  order?: 'time' | 'position' | undefined;
 }
 
 /** JSON text that is published as it stands, as data or as an attribute. */

@@ -30,6 +30,7 @@
     X(slow, "times a subscription or queue became slow")                                           \
     X(dropped_away, "events not kept for Redis: outbox.full=off while it was unreachable")         \
     X(replayed, "events read from the history")                                                    \
+    X(query_pages, "pages that Redis has searched for history queries")                            \
     X(echoes, "own events that came back and were dropped")                                        \
     X(duplicates, "events dropped because they had been delivered")                                \
     X(forged, "messages with this bus's node id that it never sent")                               \

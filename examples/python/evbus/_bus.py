@@ -470,6 +470,7 @@ class Bus:
         dead: Optional[bool] = None,
         group: Optional[str] = None,
         waiting: Optional[bool] = None,
+        order: Optional[Literal["time", "position"]] = None,
         **unknown: NoReturn,
     ) -> Answer[List[Event]]:
         """Past events, newest first; the query is that of evbus_history(3): limit=10, since="1h", dead=True, ..."""

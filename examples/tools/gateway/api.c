@@ -207,7 +207,7 @@ void api_publish(struct request *request)
 /* ---- GET /api/events/history ---- */
 
 struct search {
-    char type[NAME_MOST + 2], source[8], since[40], until[40], correlation[512];
+    char type[NAME_MOST + 2], source[8], since[40], until[40], correlation[512], order[16];
     int limit;
 };
 
@@ -218,6 +218,7 @@ static bool read_search(struct request *request, struct search *search)
     *search = (struct search){.limit = 50, .source = "both"};
     request_parameter(request, "eventType", search->type, sizeof search->type);
     request_parameter(request, "source", search->source, sizeof search->source);
+    request_parameter(request, "order", search->order, sizeof search->order);
     request_parameter(request, "since", search->since, sizeof search->since);
     request_parameter(request, "until", search->until, sizeof search->until);
     request_parameter(request, "correlationId", search->correlation, sizeof search->correlation);
@@ -363,6 +364,7 @@ static char *search_query(const struct search *search)
     fprintf(out, "limit=%d source=%s", search->limit, search->source);
     bool is_whole =
         print_option(out, "type", search->type[0] ? search->type : ">") &&
+        (!search->order[0] || print_option(out, "order", search->order)) &&
         (!search->since[0] || print_option(out, "since", search->since)) &&
         (!search->until[0] || print_option(out, "until", search->until)) &&
         (!search->correlation[0] || print_option(out, "correlation", search->correlation));
@@ -383,8 +385,10 @@ void api_history(struct request *request)
     }
     /* While Redis is away, this process may still know something. */
     bool is_away = strcmp(search.source, "both") == 0 && !is_connected(request->gateway->bus);
-    if (is_away)
+    if (is_away) {
         strcpy(search.source, "local");
+        search.order[0] = '\0';
+    }
     char *query = search_query(&search);
     if (!query) {
         request_refuse(request, 503, "out of memory");
@@ -393,7 +397,7 @@ void api_history(struct request *request)
     struct job *job = gateway_ask_history(request->gateway, query, request, on_history);
     free(query);
     if (job)
-        request_wait(request, job);
+        request_wait_for_search(request, job);
     else
         request_refuse_error(request, evbus_last_code(), evbus_last_error());
 }

@@ -402,7 +402,9 @@ static void serve(struct request *request, enum fleet_kind kind, const char *que
 {
     struct result *result = find_or_start(request->gateway, kind, query);
     struct job *waiter = result && result->is_pending ? add_waiter(result, NULL, request) : NULL;
-    if (waiter)
+    if (waiter && query)
+        request_wait_for_search(request, waiter);
+    else if (waiter)
         request_wait(request, waiter);
     else if (result && !result->is_pending)
         respond(request, result);

@@ -152,6 +152,21 @@ void request_wait(struct request *request, struct job *job)
     request_wait_until(request, job, ANSWER_S * 1000, refuse_overdue);
 }
 
+/* Queries take turns, so the progress of any of them counts. */
+static void check_search(struct request *request)
+{
+    if (evbus_stat(request->gateway->bus, "query_pages") == request->query_pages)
+        refuse_overdue(request);
+    else
+        request_wait_for_search(request, request->job);
+}
+
+void request_wait_for_search(struct request *request, struct job *job)
+{
+    request->query_pages = evbus_stat(request->gateway->bus, "query_pages");
+    request_wait_until(request, job, ANSWER_S * 1000, check_search);
+}
+
 /* Whether a connection has sent more than was asked for, such as its next request. libwebsockets
  * 4.1 loses its place in such a body, and then looks at it for ever. */
 static bool has_sent_ahead(struct lws *wsi)

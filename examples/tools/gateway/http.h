@@ -34,6 +34,7 @@ struct request {
     size_t body_length, body_room;
     struct job *job; /* borrowed: what it waits for */
     void (*overdue)(struct request *request);
+    int64_t query_pages; /* that statistic at the last check of a search */
     /* the answer */
     int status; /* 0: none yet */
     const char *type;
@@ -59,6 +60,8 @@ void request_wait(struct request *request, struct job *job);
 /* The same with a shorter time limit, after which `overdue` answers and detaches the job. */
 void request_wait_until(struct request *request, struct job *job, int ms,
                         void (*overdue)(struct request *request));
+/* It waits for a history query for as long as Redis keeps answering. */
+void request_wait_for_search(struct request *request, struct job *job);
 /* A parameter of the URL; NULL: it is not there. "type" and "eventType" stand in for each other. */
 const char *request_parameter(struct request *request, const char *name, char *value, size_t room);
 

@@ -76,7 +76,9 @@ static char *query_of(struct request *request, const char *start, const char *co
 
 static void wait_for(struct request *request, struct job *job)
 {
-    if (job)
+    if (job && job->done == on_events)
+        request_wait_for_search(request, job);
+    else if (job)
         request_wait(request, job);
     else
         request_refuse_error(request, evbus_last_code(), evbus_last_error());

@@ -20,6 +20,7 @@ struct evb_redis_page {         /* the next page to read */
     struct evb_partition *part; /* borrowed */
     const struct evb_partition *last_part;
     struct evb_position from; /* read backwards from here; 0-0: from the newest entry */
+    int64_t origin_ms;        /* nothing older can match; 0: unknown */
     bool stored;              /* dead letters: reading the store, which follows the history */
 };
 
@@ -266,6 +267,9 @@ static int take(struct evb_history *history, const struct evb_reply *const entry
     int rc = waits || unkept
                  ? evb_receive_decode(history->redis.part, entry[1], entry[2], &event)
                  : evb_receive_decode_entry(history->redis.part, at, entry[1], entry[2], &event);
+    int64_t origin_ms = event ? evb_query_origin_ms(&history->query, event) : 0;
+    if (origin_ms)
+        history->redis.origin_ms = origin_ms < moment.ms ? origin_ms : moment.ms;
     if (event && unkept)
         event->origin = EVBUS_ORIGIN_REPLAY;
     return event                ? history_take(history, event, waits ? NULL : &moment)
@@ -308,6 +312,7 @@ static int take_page(struct evb_history *history, const struct evb_reply *reply)
         older = true;
     }
     return !older || strcmp(reply->item[0]->text, "more") != 0 ||
+           (int64_t)at.ms < history->redis.origin_ms - NEWEST_SKEW_MS ||
            evb_found_has(&history->found, history->query.limit,
                          ((int64_t)at.ms + NEWEST_SKEW_MS) * 1000);
 }
@@ -340,6 +345,7 @@ static void on_page(const struct evb_reply *reply, void *user)
     } else if (!evb_stream_is_page(reply)) {
         rc = refused(history, "the reply is not a page of entries");
     } else {
+        evb_count(&bus->metrics, EVB_COUNT_query_pages, 1);
         rc = take_page(history, reply);
     }
     history_page(history, rc < 0 ? rc : 0, rc == 1 && !go_to_next(history));
@@ -478,8 +484,9 @@ static int choose_sources(struct evb_history *history)
     if (no_ring && no_redis)
         return evb_fail(EVBUS_ENOTSUP, "%s%s%s", no_ring, *no_ring && *no_redis ? "; " : "",
                         no_redis);
-    history->in_ring = !no_ring;
-    history->asks_both = !no_ring && !no_redis;
+    history->found.by_position = history->query.order == EVB_QUERY_BY_POSITION && !no_redis;
+    history->in_ring = !no_ring && !history->found.by_position;
+    history->asks_both = history->in_ring && !no_redis;
     history->op.needs_redis = !no_redis;
     return 0;
 }

@@ -17,6 +17,7 @@ enum { LIMIT = 50, LIMIT_MAX = 100000, KEY_MAX = EVB_NODE_LENGTH + EVB_DIGEST_TE
 
 struct evb_found_item {
     evbus_event *event; /* ref */
+    struct evb_position at; /* none: it is ordered by its timestamp */
     size_t number;      /* in the order of being found */
 };
 
@@ -66,6 +67,10 @@ static int check_place(struct evb_query *query)
     if (query->dead && query->source == EVB_SOURCE_LOCAL)
         return evb_fail(EVBUS_EINVAL, "history query dead=yes: dead letters are in Redis: leave "
                                       "out source=local");
+    if (query->order == EVB_QUERY_BY_POSITION &&
+        (query->dead || query->waiting || query->source == EVB_SOURCE_LOCAL))
+        return evb_fail(EVBUS_EINVAL, "history query order=position: it applies to the history in "
+                                      "Redis: leave out dead, waiting and source=local");
     if (query->dead || query->waiting)
         query->source = EVB_SOURCE_REDIS;
     return 0;
@@ -86,6 +91,7 @@ int evb_query_read(struct evb_query *query, const char *text)
         {"dead", EVB_VALUE_BOOL, NULL, 0, 0, &query->dead},
         {"group", EVB_VALUE_TEXT, NULL, 1, EVB_TEXT_MAX, &query->group},
         {"waiting", EVB_VALUE_BOOL, NULL, 0, 0, &query->waiting},
+        {"order", EVB_VALUE_CHOICE, "time|position", 0, 0, &query->order},
         {"source", EVB_VALUE_CHOICE, SOURCES, 0, 0, &query->source},
         {NULL, EVB_VALUE_TEXT, NULL, 0, 0, NULL}};
     int rc = evb_option_parse("history query", text, table);
@@ -207,12 +213,28 @@ bool evb_query_wants(const struct evb_query *query, const evbus_event *event,
     return has_names(query, event);
 }
 
+/* A UUIDv7 begins with 48 bits of Unix time (RFC 9562 section 5.7). */
+int64_t evb_query_origin_ms(const struct evb_query *query, const evbus_event *event)
+{
+    static const char form[] = "xxxxxxxx-xxxx-7xxx-xxxx-xxxxxxxxxxxx";
+    const char *id = query->id ? query->id : query->correlation;
+    if (!id || query->dead || query->waiting || !is_text(evb_event_id(event).ptr, id) ||
+        strlen(id) != strlen(form))
+        return 0;
+    for (size_t i = 0; form[i]; i++)
+        if (form[i] == 'x' ? !strchr("0123456789abcdef", id[i]) : id[i] != form[i])
+            return 0;
+    int64_t ms = strtoll(id, NULL, 16) << 16 | strtoll(id + 9, NULL, 16);
+    return ms == event->time_us / 1000 ? ms : 0; /* otherwise the id may have been reused */
+}
+
 /* ---- what was found ---- */
 
 static int newest_first(const void *a, const void *b)
 {
     const struct evb_found_item *x = a, *y = b;
-    return compare(y->event->time_us, x->number, x->event->time_us, y->number);
+    int order = evb_position_compare(y->at, x->at);
+    return order ? order : compare(y->event->time_us, x->number, x->event->time_us, y->number);
 }
 
 /* Lets go what is beyond the newest `limit` of this source. */
@@ -242,7 +264,8 @@ int evb_found_add(struct evb_found *found, evbus_event *event, int64_t limit)
         return evb_fail_memory();
     }
     found->items = items;
-    found->items[found->count++] = (struct evb_found_item){event, found->number++};
+    struct evb_position at = found->by_position ? event->position : (struct evb_position){0, 0};
+    found->items[found->count++] = (struct evb_found_item){event, at, found->number++};
     found->bytes += event->size;
     bool heavy = found->bytes > 2 * (int64_t)EVB_FOUND_BYTES;
     if (heavy || found->count - found->first >= most + most / 2 + SPARE)
@@ -264,6 +287,8 @@ void evb_found_next(struct evb_found *found)
 bool evb_found_has(struct evb_found *found, int64_t limit, int64_t time_us)
 {
     size_t most = (size_t)limit, count = found->count - found->first;
+    if (found->by_position) /* a source returns them in this order */
+        return count >= most;
     if (count >= most && (!found->full || count > most + most / 8))
         cut(found, most);
     return found->full && found->oldest_us > time_us;

@@ -12,7 +12,10 @@
 
 enum evb_query_source { EVB_SOURCE_BOTH, EVB_SOURCE_REDIS, EVB_SOURCE_LOCAL };
 
+enum evb_query_order { EVB_QUERY_BY_TIME, EVB_QUERY_BY_POSITION };
+
 struct evb_query {
+    int64_t order;  /* enum evb_query_order */
     int64_t source; /* enum evb_query_source */
     int64_t limit;
     char *pattern, *correlation; /* owned; NULL: all */
@@ -36,6 +39,10 @@ bool evb_query_wants(const struct evb_query *query, const evbus_event *event,
 /* The part of it that needs no event. */
 bool evb_query_wants_type(const struct evb_query *query, const char *type, size_t length);
 
+/* If the query is for this event's id, as an id or a correlation id, and that id contains the time
+ * at which it was generated: that time. Otherwise 0. */
+int64_t evb_query_origin_ms(const struct evb_query *query, const evbus_event *event);
+
 enum { EVB_HINT_TEXT = 65 };
 struct evb_query_hints { /* what the envelope of every match has; "": anything */
     char id[EVB_HINT_TEXT], correlation[EVB_HINT_TEXT];  /* texts that it contains */
@@ -46,6 +53,7 @@ void evb_query_hints(const struct evb_query *query, struct evb_query_hints *hint
 struct evb_found {                /* zeroed: nothing */
     struct evb_found_item *items; /* owned */
     size_t count, room;
+    bool by_position;  /* "newest" refers to positions, not to timestamps */
     size_t first;      /* where this source's begin */
     size_t number;     /* of the next one */
     int64_t bytes;     /* of memory that the events hold */
