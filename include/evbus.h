@@ -485,6 +485,9 @@ int evbus_job_remove(evbus *bus, const char *ref, int timeout_ms);
  */
 int evbus_durables_json_async(evbus *bus, evbus_text_fn fn, void *user);
 char *evbus_durables_json(evbus *bus, int timeout_ms);
+/* The same for monitoring: it does not wait for a scan of a large database. */
+int evbus_durables_quick_json_async(evbus *bus, evbus_text_fn fn, void *user);
+char *evbus_durables_quick_json(evbus *bus, int timeout_ms);
 /* Deletes the checkpoint of a durable subscription, and returns 1. EVBUS_ENOENT: there is none.
  * EVBUS_EREMOTE: a process holds its lease. */
 int evbus_durable_delete_async(evbus *bus, const char *name, evbus_done_fn fn, void *user);

@@ -375,11 +375,12 @@ START_TEST(deleted_durable_is_no_gap)
     start(NULL, NULL);
     bus_end(subscriber.bus);
     run_holder("durable=d", "");
-    ck_assert_int_eq(server_command(server, "HLEN " WITNESSES), 1);
+    ck_assert_int_eq(server_command(server, "HEXISTS " WITNESSES " evbus:durable:{0}:d"), 1);
     ck_assert_int_eq(evbus_durable_delete(publisher.bus, "d", suite_patience(SOON)), 1);
+    ck_assert_int_eq(server_command(server, "EXISTS " WITNESSES), 0);
     set_user("sub", "+info");
     run_holder("durable=d", "");
-    ck_assert_int_eq(server_command(server, "EXISTS " WITNESSES), 0);
+    ck_assert_int_eq(server_command(server, "HEXISTS " WITNESSES " evbus:durable:{0}:d"), 0);
     ck_assert_int_eq(server_command(server, "DEL evbus:durable:{0}:d"), 1);
     run_holder("durable=d", "");
     stop();

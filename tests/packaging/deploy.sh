@@ -109,7 +109,7 @@ as_admin() {
 
 start_gateway() {
     openssl rand -hex 16 >"$work/token"
-    echo "$(<"$work/token") admin" >"$work/tokens"
+    echo "$(<"$work/token") metrics" >"$work/tokens"
     as_admin "$B/evbus-gateway" --quiet --listen "$gateway" --tokens "$work/tokens" 2>"$work/gateway.log" &
 }
 

@@ -341,6 +341,8 @@ static bool start(struct gateway *gateway, struct result *result)
     if (result->kind == FLEET_SCHEDULED_COUNT)
         return job_started(job, evbus_jobs_json_async(gateway->bus, "state=scheduled count=yes",
                                                       job_on_text, job));
+    if (result->kind == FLEET_DURABLES_QUICK)
+        return job_started(job, evbus_durables_quick_json_async(gateway->bus, job_on_text, job));
     if (result->kind == FLEET_DURABLES)
         return job_started(job, evbus_durables_json_async(gateway->bus, job_on_text, job));
     return job_started(job,
@@ -455,7 +457,9 @@ void fleet_groups(struct request *request)
 
 void fleet_durables(struct request *request)
 {
-    serve(request, FLEET_DURABLES, NULL);
+    char quick[8] = "";
+    request_parameter(request, "quick", quick, sizeof quick);
+    serve(request, strcmp(quick, "yes") == 0 ? FLEET_DURABLES_QUICK : FLEET_DURABLES, NULL);
 }
 
 void fleet_dead(struct request *request)

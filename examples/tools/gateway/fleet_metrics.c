@@ -26,7 +26,7 @@ static const struct source {
     const char *labels[LABELS_MAX + 1]; /* members of a row; ends with NULL */
 } sources[SOURCES] = {
     [GROUPS] = {"groups", FLEET_GROUPS, "type", {"group", "type"}},
-    [DURABLES] = {"durables", FLEET_DURABLES, "pattern", {"kind", "name", "pattern"}},
+    [DURABLES] = {"durables", FLEET_DURABLES_QUICK, "pattern", {"kind", "name", "pattern"}},
     [SCHEDULED] = {"scheduled", FLEET_SCHEDULED_COUNT, "type", {NULL}}};
 
 /* ---- values: each function reads a member of a row, and returns a negative number if unknown ---- */

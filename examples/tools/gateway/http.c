@@ -51,7 +51,7 @@ static const struct route routes[] = {
     {"/fleet/durables", LWSHUMETH_GET, SCOPE_ADMIN, fleet_durables},
     {"/fleet/dead", LWSHUMETH_GET, SCOPE_ADMIN, fleet_dead},
     {"/fleet/scheduled", LWSHUMETH_GET, SCOPE_ADMIN, fleet_scheduled},
-    {"/fleet/metrics", LWSHUMETH_GET, SCOPE_ADMIN, fleet_metrics},
+    {"/fleet/metrics", LWSHUMETH_GET, SCOPE_METRICS, fleet_metrics},
     {"/fleet/jobs", LWSHUMETH_GET, SCOPE_ADMIN, jobs_list},
     {"/fleet/jobs/history", LWSHUMETH_GET, SCOPE_ADMIN, jobs_history},
     {"/fleet/jobs/run", LWSHUMETH_POST, SCOPE_ADMIN, action_run_job},
@@ -71,7 +71,7 @@ static const struct route routes[] = {
     {"/health/live", LWSHUMETH_GET, SCOPE_NONE, api_live},
     {"/health/ready", LWSHUMETH_GET, SCOPE_NONE, api_ready},
     {"/groups", LWSHUMETH_GET, SCOPE_ADMIN, api_groups},
-    {"/metrics", LWSHUMETH_GET, SCOPE_ADMIN, api_metrics},
+    {"/metrics", LWSHUMETH_GET, SCOPE_METRICS, api_metrics},
     {"/stats", LWSHUMETH_GET, SCOPE_ADMIN, api_stats},
 };
 enum { ROUTES = sizeof routes / sizeof routes[0] };

@@ -30,6 +30,7 @@ static const struct {
 } scopes[] = {{"publish", SCOPE_PUBLISH},
               {"read", SCOPE_READ},
               {"history", SCOPE_HISTORY},
+              {"metrics", SCOPE_METRICS},
               {"admin", SCOPE_ADMIN}};
 
 enum { SCOPES = sizeof scopes / sizeof scopes[0] };
@@ -140,10 +141,12 @@ static int read_scopes(struct reader *reader, struct access *access)
         if (!find_scope(word))
             return refuse(reader,
                           "\"%s\" is no scope: after the token, write one or more of "
-                          "publish,read,history,admin, then a space and the types",
+                          "publish,read,history,metrics,admin, then a space and the types",
                           shown(word));
         access->scopes |= find_scope(word);
     }
+    if (access->scopes & SCOPE_ADMIN)
+        access->scopes |= SCOPE_METRICS;
     return 0;
 }
 
@@ -159,7 +162,8 @@ static char *unquote(char *word)
 
 static int check_pattern(const struct reader *reader, const char *pattern, bool is_quoted)
 {
-    if (!is_quoted && find_scope(pattern))
+    /* Files for release 0.3.0 may have "metrics" as a type. */
+    if (!is_quoted && find_scope(pattern) && find_scope(pattern) != SCOPE_METRICS)
         return refuse(reader,
                       "\"%s\" is a scope among the types: join scopes with commas, or write '%s' "
                       "for a type of that name",

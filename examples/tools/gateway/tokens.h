@@ -13,8 +13,9 @@ enum scope {
     SCOPE_PUBLISH = 1,
     SCOPE_READ = 2,
     SCOPE_HISTORY = 4,
-    SCOPE_ADMIN = 8, /* health, statistics, and the bus's own events */
-    SCOPE_ALL = 15
+    SCOPE_ADMIN = 8,    /* health, statistics, and the bus's own events */
+    SCOPE_METRICS = 16, /* included in admin */
+    SCOPE_ALL = 31
 };
 
 struct access {

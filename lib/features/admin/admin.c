@@ -12,11 +12,17 @@ struct admins {       /* of a bus */
     atomic_int count; /* calls that are not freed */
     /* loop only */
     struct evb_node calls;
+    struct evb_admin_scan scan;
 };
 
 static struct admins *admins_of(const struct evbus *bus)
 {
     return bus->part[EVB_PART_admin];
+}
+
+struct evb_admin_scan *evb_admin_scan_of(const struct evb_admin *call)
+{
+    return &admins_of(call->op.bus)->scan;
 }
 
 /* ---- completing a call ---- */
@@ -172,6 +178,8 @@ static bool close_admin(struct evbus *bus, enum evb_close_phase phase)
     const struct evb_node *calls = &admins_of(bus)->calls;
     while (phase == EVB_CLOSE_FAIL && !evb_list_empty(calls))
         evb_admin_end(evb_container(calls->next, struct evb_admin, op.node), closed());
+    if (phase == EVB_CLOSE_FAIL)
+        evb_buf_fini(&admins_of(bus)->scan.keys);
     return true;
 }
 

@@ -29,6 +29,12 @@ struct evb_admin { /* the first member of each call */
     bool interrupted; /* the last reply was lost: a SCAN cursor may be that of another server */
 };
 
+struct evb_admin_scan {  /* a bus's last background scan for durables and leaders; loop only */
+    struct evb_buf keys; /* owned; each ends with a NUL */
+    int64_t next_ms;     /* monotonic: no scan starts before this */
+};
+struct evb_admin_scan *evb_admin_scan_of(const struct evb_admin *call);
+
 /* Allocates a zeroed call of `size` bytes. Returns NULL and sets the last error on failure. */
 void *evb_admin_new(struct evbus *bus, size_t size);
 void evb_admin_free(struct evb_admin *call); /* for a call that was not posted */

@@ -3,13 +3,16 @@
  * except the functions of evbus.h. Each stage is a series of short commands in each partition,
  * pipelined unless they follow a cursor:
  *
- *   KEYS     SCAN finds the keys, once on each master: nothing else records their names
+ *   INDEX    a quick listing reads the index of keys (witness.lua), which older versions omit
+ *   KEYS     SCAN finds the keys, once on each master. In a large database, a quick listing leaves
+ *            that to a background call, and uses the keys that the last one found
  *   HOLDERS  reads each key
  *   LAGS     reads the first history entry after each checkpoint
  *   TYPES    reads the latest position of each type. A checkpoint also lags behind events of other
  *            types, which is no lag if none of its own follows it
  */
 #include "base/alloc.h"
+#include "base/clock.h"
 #include "base/err.h"
 #include "base/json_write.h"
 #include "features/admin/admin_holder.h"
@@ -19,6 +22,9 @@
 #include <string.h>
 
 #define SCAN_COUNT "2000" /* keys per command: a few milliseconds */
+#define INDEX_MARK "index "
+
+enum { QUICK_SCANS = 2 /* commands per master */, SCAN_INTERVAL_MS = 600000 };
 
 static const char *const kinds[] = {"durable", "leader"};
 
@@ -38,11 +44,15 @@ struct row {                    /* one checkpoint; a leader has one for each sub
     char name[];
 };
 
-enum stage { KEYS, HOLDERS, LAGS, TYPES, DONE };
+enum mode { COMPLETE, QUICK, BACKGROUND };
+enum stage { INDEX, KEYS, HOLDERS, LAGS, TYPES, DONE };
 
 struct durables {
     struct evb_admin base;
+    enum mode mode;
     enum stage stage;
+    int scans;            /* replies to SCAN in this partition */
+    struct evb_buf keys;  /* that a background call has found */
     size_t next, asked;   /* the row of the next reply, and of the next command */
     bool scanned;         /* the cursor has reached its end in this partition */
     char cursor[24];      /* of SCAN or HSCAN */
@@ -57,7 +67,10 @@ static struct durables *durables_of(struct evb_admin *base)
 static void fini(struct evb_admin *base)
 {
     evb_rows_fini(&durables_of(base)->rows, evb_free);
+    evb_buf_fini(&durables_of(base)->keys);
 }
+
+static struct evb_admin *durables_new(evbus *bus, enum mode mode);
 
 /* `key` may be NULL. Returns NULL without memory. */
 static struct row *add_row(struct durables *all, const char *key, const char *kind,
@@ -130,12 +143,76 @@ static bool take_key(struct durables *all, const char *key)
     return good;
 }
 
+/* After a failure, the next quick listing scans again, and so reports a lasting error. */
+static void on_scanned(int result, void *user)
+{
+    struct evb_admin_scan *scan = user;
+    scan->next_ms = result < 0 ? 0 : evb_clock_mono_ms() + SCAN_INTERVAL_MS;
+}
+
+static bool may_scan(const struct durables *all)
+{
+    return all->mode != QUICK || evb_clock_mono_ms() >= evb_admin_scan_of(&all->base)->next_ms;
+}
+
+static int scan_in_background(struct durables *all)
+{
+    struct evb_admin_scan *scan = evb_admin_scan_of(&all->base);
+    int rc = evb_admin_post(durables_new(all->base.op.bus, BACKGROUND), __func__, on_scanned, scan);
+    if (rc == 0)
+        scan->next_ms = INT64_MAX;
+    return rc;
+}
+
+static void end_scan(struct durables *all)
+{
+    struct evb_admin_scan *scan = evb_admin_scan_of(&all->base);
+    evb_buf_fini(&scan->keys);
+    scan->keys = all->keys;
+    all->keys = (struct evb_buf){0};
+    evb_admin_end(&all->base, 0);
+}
+
 static int take_keys(struct durables *all, const struct evb_reply *reply)
 {
     if (!take_cursor(all, reply, "[$[*$]]"))
         return malformed();
-    for (size_t i = 0; i < reply->item[1]->count; i++)
-        if (!take_key(all, reply->item[1]->item[i]->text))
+    for (size_t i = 0; i < reply->item[1]->count; i++) {
+        const char *key = reply->item[1]->item[i]->text;
+        if (all->mode == BACKGROUND)
+            evb_buf_add(&all->keys, key, strlen(key) + 1);
+        if (all->mode == BACKGROUND ? all->keys.failed : !take_key(all, key))
+            return evb_fail_memory();
+    }
+    bool is_large = !all->scanned && ++all->scans >= QUICK_SCANS;
+    return all->mode == QUICK && is_large && may_scan(all) ? scan_in_background(all) : 0;
+}
+
+/* ---- INDEX ---- */
+
+static bool ask_index(struct durables *all)
+{
+    struct evb_redis *redis = &all->base.part->redis;
+    const char *words[] = {
+        "HSCAN", evb_redis_key(redis, EVB_KEY_CHECKPOINTS), all->cursor, "COUNT", "512", NULL};
+    return evb_redis_send(redis, words, evb_admin_reply, &all->base);
+}
+
+static int take_index(struct durables *all, const struct evb_reply *reply)
+{
+    const struct evb_buf *keys = &evb_admin_scan_of(&all->base)->keys;
+    if (!take_cursor(all, reply, "[$[*$$]]"))
+        return malformed();
+    for (size_t i = 0; i < reply->item[1]->count; i += 2) {
+        const char *field = reply->item[1]->item[i]->text;
+        if (strncmp(field, INDEX_MARK, strlen(INDEX_MARK)) == 0 &&
+            !take_key(all, field + strlen(INDEX_MARK)))
+            return evb_fail_memory();
+    }
+    if (!all->scanned || all->base.part->number > 0)
+        return 0;
+    for (size_t at = 0; at < keys->length; at += strlen(keys->data + at) + 1)
+        if (!take_key(all, keys->data + at))
             return evb_fail_memory();
     return 0;
 }
@@ -322,7 +399,8 @@ static const struct {
     bool by_row; /* else it follows a cursor */
     bool (*ask)(struct durables *all);
     int (*take)(struct durables *all, const struct evb_reply *reply);
-} stages[] = {[KEYS] = {false, ask_keys, take_keys},
+} stages[] = {[INDEX] = {false, ask_index, take_index},
+              [KEYS] = {false, ask_keys, take_keys},
               [HOLDERS] = {true, ask_holder, take_holder},
               [LAGS] = {true, ask_lag, take_lag},
               [TYPES] = {false, ask_types, take_types}};
@@ -342,8 +420,11 @@ static bool has_work(struct durables *all)
 {
     if (stages[all->stage].by_row)
         return find_row(all, &all->next);
-    return !all->scanned && (all->stage == KEYS ? is_first_on_its_master(all->base.part)
-                                                : has_doubts(all, all->base.part));
+    if (all->scanned)
+        return false;
+    if (all->stage == KEYS)
+        return may_scan(all) && is_first_on_its_master(all->base.part);
+    return all->stage == INDEX || has_doubts(all, all->base.part);
 }
 
 static void advance(struct durables *all)
@@ -355,8 +436,12 @@ static void advance(struct durables *all)
         all->stage += is_last;
         all->next = 0;
         all->scanned = false;
+        all->scans = 0;
+        memcpy(all->cursor, "0", 2);
     }
-    if (all->stage == DONE)
+    if (all->stage == DONE && all->mode == BACKGROUND)
+        end_scan(all);
+    else if (all->stage == DONE)
         end(all);
     else
         evb_admin_go(base);
@@ -391,12 +476,14 @@ static void take(struct evb_admin *base, const struct evb_reply *reply)
 /* ---- any thread ---- */
 
 /* NULL: an error. */
-static struct evb_admin *durables_new(evbus *bus)
+static struct evb_admin *durables_new(evbus *bus, enum mode mode)
 {
     struct durables *all = evb_admin_new(bus, sizeof *all);
     if (!all)
         return NULL;
     memcpy(all->cursor, "0", 2);
+    all->mode = mode;
+    all->stage = mode == QUICK ? INDEX : KEYS;
     all->base.fini = fini;
     all->base.ask = ask;
     all->base.has_more = has_more;
@@ -408,12 +495,24 @@ static struct evb_admin *durables_new(evbus *bus)
 
 int evbus_durables_json_async(evbus *bus, evbus_text_fn fn, void *user)
 {
-    return evb_admin_post_text(durables_new(bus), __func__, fn, user);
+    return evb_admin_post_text(durables_new(bus, COMPLETE), __func__, fn, user);
 }
 
 char *evbus_durables_json(evbus *bus, int timeout_ms)
 {
     char *text = NULL;
-    evb_admin_wait(durables_new(bus), __func__, timeout_ms, &text);
+    evb_admin_wait(durables_new(bus, COMPLETE), __func__, timeout_ms, &text);
+    return text;
+}
+
+int evbus_durables_quick_json_async(evbus *bus, evbus_text_fn fn, void *user)
+{
+    return evb_admin_post_text(durables_new(bus, QUICK), __func__, fn, user);
+}
+
+char *evbus_durables_quick_json(evbus *bus, int timeout_ms)
+{
+    char *text = NULL;
+    evb_admin_wait(durables_new(bus, QUICK), __func__, timeout_ms, &text);
     return text;
 }

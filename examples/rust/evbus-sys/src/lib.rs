@@ -509,6 +509,12 @@ extern "C" {
         user: *mut c_void,
     ) -> c_int;
     pub fn evbus_durables_json(bus: *mut evbus, timeout_ms: c_int) -> *mut c_char;
+    pub fn evbus_durables_quick_json_async(
+        bus: *mut evbus,
+        fn_: evbus_text_fn,
+        user: *mut c_void,
+    ) -> c_int;
+    pub fn evbus_durables_quick_json(bus: *mut evbus, timeout_ms: c_int) -> *mut c_char;
     pub fn evbus_durable_delete_async(
         bus: *mut evbus,
         name: *const c_char,

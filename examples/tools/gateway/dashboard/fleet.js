@@ -138,7 +138,7 @@ const recorders = {
 export async function load(name) {
     const one = fleet[name];
     const number = ++one.asked;
-    const answer = await ask(`fleet/${name}`).catch((error) => error);
+    const answer = await ask(`fleet/${name}${name === 'durables' ? '?quick=yes' : ''}`).catch((error) => error);
     if (number < one.shown)
         return;
     const old = one.data;

@@ -19,7 +19,7 @@ repeat
 until cursor == '0'
 
 local owner = (tonumber(known['until'] or '') or 0) > now and known.owner or ''
-if ARGV[1] == 'delete' and owner == '' then redis.pcall('HDEL', KEYS[2], key) end
+if ARGV[1] == 'delete' and owner == '' then redis.pcall('HDEL', KEYS[2], key, 'index ' .. key) end
 if not next(known) then return {} end
 
 local unused, is_listed = time_unused(key, known.lifetime)

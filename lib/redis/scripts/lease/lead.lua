@@ -85,6 +85,7 @@ local function hold_or_release()
   end
   renew_key(lease, key_ttl)
   if is_change then
+    add_to_index(lease, key_ttl)
     local policy = evicting_policy()
     if oldest then add_witness(lease, oldest, key_ttl, policy) end
     if not continues then reply[#reply + 1] = policy or nil end

@@ -45,6 +45,7 @@ end
 renew_key(key, ARGV[6])
 local is_new_owner, policy = known[1] ~= owner, nil
 if is_new_owner or ARGV[4] == 'leave' or place ~= '' and not known[4] then
+  add_to_index(key, ARGV[6])
   policy = evicting_policy()
   if place ~= '' then add_witness(key, place, ARGV[6], policy) end
 end

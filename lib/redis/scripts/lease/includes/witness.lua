@@ -4,6 +4,7 @@
 --
 -- add_witness(key, checkpoint, listed_ms, policy): `policy` is the result of eviction.lua. Where that rules eviction
 -- out, the key gets no field.
+-- add_to_index(key, listed_ms): adds the field "index KEY" under any policy, so that listings need no SCAN.
 -- missing_checkpoint(key): what to reply for a checkpoint that does not exist: "evicted:TIME", or "" for a new name.
 --
 --@reads GRACE, KEYS, now, whole
@@ -28,6 +29,8 @@ local function add_witness(key, checkpoint, listed_ms, policy)
   local witness = (string.match(checkpoint, '^%d+') or '0') .. ' ' .. whole(now + listed_ms + GRACE)
   if redis.pcall('HSET', witnesses, key, witness) == 1 then prune_witnesses() end
 end
+
+local function add_to_index(key, listed_ms) add_witness('index ' .. key, '0', listed_ms) end
 
 local function missing_checkpoint(key)
   local time = time_in(redis.pcall('HGET', witnesses, key))
