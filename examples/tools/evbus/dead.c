@@ -3,6 +3,7 @@
 #include "cli.h"
 #include "print.h"
 #include "progress.h"
+#include "search.h"
 #include "signals.h"
 #include <jansson.h>
 #include <stdio.h>
@@ -69,11 +70,9 @@ static evbus_list *find(const struct dead *dead, const char *id, const char *lim
     put_option(out, "group", dead->group);
     put_option(out, "since", dead->since);
     put_option(out, "limit", dead->limit ? dead->limit : limit);
-    progress_begin(dead->cli, dead->cli->inspects ? PROGRESS_QUERY : PROGRESS_CHANGE,
-                   "reading dead letters", 0);
+    const struct search search = {dead->cli, dead->bus, (int)dead->wait_ms};
     evbus_list *list =
-        fclose(out) == 0 ? evbus_history(dead->bus, query, (int)dead->wait_ms) : NULL;
-    progress_end();
+        search_history(&search, fclose(out) == 0 ? query : NULL, "reading dead letters");
     free(query);
     return list;
 }

@@ -1,7 +1,7 @@
 /* history.c - evbus history: events that were, or the trace of one correlation id. Main thread. */
 #include "cli.h"
 #include "print.h"
-#include "progress.h"
+#include "search.h"
 #include "trace.h"
 #include <stdio.h>
 #include <stdlib.h>
@@ -16,12 +16,14 @@ enum {
     FLAG_TRACE,
     FLAG_FILE,
     FLAG_ID,
+    FLAG_ORDER,
     FLAG_WAITING
 };
 enum { LIMIT = 50 /* where none is given */ };
+enum { TRACE_JOBS = 100000, SERVICES_MS = 1000 };
 
 struct history {
-    const char *type, *limit, *since, *until, *correlation, *trace, *file, *id;
+    const char *type, *limit, *since, *until, *correlation, *trace, *file, *id, *order;
     int64_t wait_ms;
     bool waiting;
 };
@@ -31,12 +33,13 @@ static const struct cli_flag flags[] = {
     {FLAG_LIMIT, "limit", "N", "print the newest N events (default 50)", NULL},
     {FLAG_SINCE, "since", "WHEN", "select events from WHEN on", NULL},
     {FLAG_UNTIL, "until", "WHEN", "select events up to WHEN", NULL},
+    {FLAG_ORDER, "order", "ORDER", "time (default), or position to page with --until", NULL},
     {FLAG_ID, "id", "ID", "select the event with this ID", NULL},
     {FLAG_CORRELATION, "correlation", "ID", "select events with this correlation ID", NULL},
-    {FLAG_TRACE, "trace", "ID", "print a timeline of one correlation ID", NULL},
+    {FLAG_TRACE, "trace", "ID", "print the events and jobs of a correlation ID as a tree", NULL},
     {FLAG_FILE, "file", "FILE", "with --trace: read saved --json output (- for stdin)", NULL},
     {FLAG_WAITING, "waiting", NULL, "list scheduled events instead of past events", NULL},
-    {'W', "timeout", "TIME", "time to wait for Redis and for the reply (default 5s)", NULL},
+    {'W', "timeout", "TIME", "time to wait for Redis and for each reply (default 5s)", NULL},
     {0, NULL, NULL, NULL, NULL},
 };
 
@@ -45,7 +48,7 @@ static int take(void *state, int letter, char *value)
     struct history *history = state;
     const char **const texts[] = {&history->type,  &history->limit,       &history->since,
                                   &history->until, &history->correlation, &history->trace,
-                                  &history->file,  &history->id};
+                                  &history->file,  &history->id,          &history->order};
     if (letter == FLAG_WAITING) {
         history->waiting = true;
         return 0;
@@ -57,42 +60,16 @@ static int take(void *state, int letter, char *value)
     return cli_duration(value, 0, INT32_MAX, &history->wait_ms);
 }
 
-/* Adds key='value' to the query; NULL values are not given. */
-static void put_option(FILE *out, const char *key, const char *value)
-{
-    char *quoted = value ? evbus_quote(value) : NULL;
-    if (quoted)
-        fprintf(out, " %s=%s", key, quoted);
-    evbus_string_free(quoted);
-}
-
 /* A process that has just begun has no events of its own: Redis is asked. */
 static char *query_text(const struct history *history)
 {
-    char *text = NULL;
-    size_t length;
-    FILE *out = open_memstream(&text, &length);
-    if (!out)
-        return NULL;
-    fputs(history->waiting ? "waiting=yes" : "source=redis", out);
-    put_option(out, "id", history->id);
-    put_option(out, "type", history->type);
-    put_option(out, "limit", history->trace && !history->limit ? "100000" : history->limit);
-    put_option(out, "since", history->since);
-    put_option(out, "until", history->until);
-    put_option(out, "correlation", history->trace ? history->trace : history->correlation);
-    if (fclose(out) == 0)
-        return text;
-    free(text);
-    return NULL;
-}
-
-static void print_trace(const struct cli *cli, evbus_event **events, int count)
-{
-    if (!cli->json)
-        trace_print(stdout, events, count, print_width());
-    for (int i = 0; cli->json && i < count; i++)
-        print_json(stdout, events[i]);
+    const char *limit = history->trace && !history->limit ? "100000" : history->limit;
+    const char *correlation = history->trace ? history->trace : history->correlation;
+    return search_query(history->waiting ? "waiting=yes" : "source=redis",
+                        (const char *const[]){"id", history->id, "type", history->type, "limit",
+                                              limit, "since", history->since, "until",
+                                              history->until, "correlation", correlation, "order",
+                                              history->order, NULL});
 }
 
 static int nothing(const struct cli *cli, const struct history *history)
@@ -109,62 +86,110 @@ static int nothing(const struct cli *cli, const struct history *history)
     return CLI_OK;
 }
 
-/* Oldest first, as a trace or a log is read. */
+/* Oldest first, as a log is read. */
 static int print_list(const struct cli *cli, const struct history *history, const evbus_list *list)
 {
     int count = evbus_list_count(list);
-    evbus_event **events = calloc((size_t)count + 1, sizeof *events);
-    if (!events) {
+    for (int i = count - 1; i >= 0; i--) {
+        if (cli->json)
+            print_json(stdout, evbus_list_at(list, i));
+        else
+            print_line(stdout, evbus_list_at(list, i), cli->colour);
+    }
+    if (count == LIMIT && !history->limit)
+        cli_note(cli, "showing the newest %d: raise --limit for more", count);
+    return count ? CLI_OK : nothing(cli, history);
+}
+
+static int print_flow(const struct cli *cli, const struct history *history, struct flow *flow,
+                      const json_t *services)
+{
+    if (flow->failed) {
         cli_error("out of memory");
         return CLI_ERROR;
     }
-    for (int i = 0; i < count; i++)
-        events[i] = evbus_list_at(list, count - 1 - i);
-    if (history->trace)
-        print_trace(cli, events, count);
-    for (int i = 0; !history->trace && i < count; i++) {
-        if (cli->json)
-            print_json(stdout, events[i]);
-        else
-            print_line(stdout, events[i], cli->colour);
-    }
-    free(events);
-    if (count == LIMIT && !history->limit && !history->trace)
-        cli_note(cli, "showing the newest %d: raise --limit for more", count);
-    return count ? CLI_OK : nothing(cli, history);
+    if (flow->count == 0)
+        return nothing(cli, history);
+    flow_arrange(flow, services);
+    if (!cli->json)
+        trace_print(stdout, flow, print_width());
+    for (size_t i = 0; cli->json && i < flow->count; i++)
+        print_json(stdout, flow->steps[i].event);
+    return CLI_OK;
+}
+
+struct tracing {
+    struct flow flow;
+    bool is_partial; /* flags exclude events, which their jobs must not add again */
+};
+
+static bool take_job(json_t *job, void *user)
+{
+    struct tracing *tracing = user;
+    flow_add_job(&tracing->flow, job, !tracing->is_partial);
+    return !tracing->flow.failed;
+}
+
+/* A user who may read only the history still gets the events. */
+static void add_jobs(const struct search *search, const struct history *history,
+                     struct tracing *tracing)
+{
+    char *query = search_query("data=yes", (const char *const[]){"correlation", history->trace,
+                                                                 "type", history->type, NULL});
+    int64_t count = search_jobs(search, query, TRACE_JOBS, take_job, tracing);
+    if (count < 0)
+        cli_note(search->cli, "the trace may lack jobs: %s", evbus_last_error());
+    else if (count > TRACE_JOBS)
+        cli_note(search->cli, "the trace has only the first %d jobs", TRACE_JOBS);
+    free(query);
+}
+
+static int trace_list(const struct search *search, const struct history *history,
+                      const evbus_list *list)
+{
+    struct tracing tracing = {.is_partial = history->since || history->until || history->id ||
+                                            history->limit || history->waiting};
+    for (int i = evbus_list_count(list) - 1; i >= 0; i--)
+        flow_add_event(&tracing.flow, evbus_list_at(list, i), NULL);
+    if (!search->cli->json)
+        add_jobs(search, history, &tracing);
+    bool needs_causes = !search->cli->json && tracing.flow.count > 1;
+    char *text = needs_causes ? evbus_services_json(search->bus, SERVICES_MS) : NULL;
+    json_t *fleet = text ? json_loads(text, 0, NULL) : NULL;
+    int status =
+        print_flow(search->cli, history, &tracing.flow, json_object_get(fleet, "services"));
+    json_decref(fleet);
+    evbus_string_free(text);
+    flow_fini(&tracing.flow);
+    return status;
 }
 
 /* Asked without waiting first: a query that is wrong needs no Redis to say so. */
 static int ask(const struct cli *cli, const struct history *history, evbus *bus, const char *query)
 {
+    const struct search search = {cli, bus, (int)history->wait_ms};
     evbus_list *list = evbus_history(bus, query, 0);
     if (!list && evbus_last_code() == EVBUS_ETIMEDOUT) {
         int status = cli_connect(bus, history->wait_ms);
         if (status != CLI_OK)
             return status;
-        progress_begin(cli, PROGRESS_QUERY, "reading the history", 0);
-        list = evbus_history(bus, query, (int)history->wait_ms);
-        progress_end();
+        list = search_history(&search, query, "reading the history");
     }
     if (!list)
         return cli_fail();
-    int status = print_list(cli, history, list);
+    int status =
+        history->trace ? trace_list(&search, history, list) : print_list(cli, history, list);
     evbus_list_free(list);
     return status;
 }
 
 static int trace_file(const struct cli *cli, const struct history *history)
 {
-    evbus_event **events;
-    int bad, count = trace_read(history->file, history->trace, &events, &bad);
-    if (count > 0)
-        print_trace(cli, events, count);
-    else if (count == 0)
-        nothing(cli, history);
-    for (int i = 0; i < count; i++)
-        evbus_event_unref(events[i]);
-    free(events);
-    return count < 0 || bad ? CLI_ERROR : CLI_OK;
+    struct flow flow = {0};
+    int bad = trace_read(history->file, history->trace, &flow);
+    int status = bad < 0 ? CLI_ERROR : print_flow(cli, history, &flow, NULL);
+    flow_fini(&flow);
+    return bad ? CLI_ERROR : status;
 }
 
 static int run(struct cli *cli, int argc, char **argv)

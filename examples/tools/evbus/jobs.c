@@ -2,21 +2,22 @@
 #include "cli.h"
 #include "output.h"
 #include "print.h"
-#include "progress.h"
+#include "search.h"
 #include "table.h"
+#include <errno.h>
 #include <jansson.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <time.h>
 
-enum { FLAG_TYPE = CLI_OWN, FLAG_GROUP, FLAG_STATE, FLAG_ID, FLAG_LIMIT };
-enum { CONNECT_MS = 5000, HISTORY_MS = 60000, LIMIT = 50, PAGE = 1000, TIME_ROOM = 40 };
+enum { FLAG_TYPE = CLI_OWN, FLAG_GROUP, FLAG_STATE, FLAG_ID, FLAG_CORRELATION, FLAG_LIMIT };
+enum { CONNECT_MS = 5000, LIMIT = 50, TIME_ROOM = 40 };
 
 struct jobs {
-    const char *type, *group, *state, *id;
+    const char *type, *group, *state, *id, *correlation;
     int64_t limit;
-    int64_t wait_ms; /* 0: not given */
+    int64_t wait_ms;
     const struct cli *cli;
     evbus *bus;
 };
@@ -26,6 +27,7 @@ static const struct cli_flag flags[] = {
     {FLAG_GROUP, "group", "NAME", "select by consumer group", NULL},
     {FLAG_STATE, "state", "STATE", "waiting, in_flight, retrying, dead or scheduled", NULL},
     {FLAG_ID, "id", "ID", "search for the jobs of the event with this ID", NULL},
+    {FLAG_CORRELATION, "correlation", "ID", "search for the jobs with this correlation ID", NULL},
     {FLAG_LIMIT, "limit", "N", "list at most N jobs (default 50)", NULL},
     {'W', "timeout", "TIME", "time to wait for Redis and for each reply (default 5s)", NULL},
     {0, NULL, NULL, NULL, NULL},
@@ -34,7 +36,8 @@ static const struct cli_flag flags[] = {
 static int take(void *state, int letter, char *value)
 {
     struct jobs *jobs = state;
-    const char **const texts[] = {&jobs->type, &jobs->group, &jobs->state, &jobs->id};
+    const char **const texts[] = {&jobs->type, &jobs->group, &jobs->state, &jobs->id,
+                                  &jobs->correlation};
     if (letter == 'W')
         return cli_duration(value, 1, INT32_MAX, &jobs->wait_ms);
     if (letter != FLAG_LIMIT) {
@@ -47,11 +50,6 @@ static int take(void *state, int letter, char *value)
     return -1;
 }
 
-static int wait_ms(const struct jobs *jobs, int otherwise_ms)
-{
-    return jobs->wait_ms ? (int)jobs->wait_ms : otherwise_ms;
-}
-
 static const char *text_of(const json_t *job, const char *key)
 {
     const char *text = json_string_value(json_object_get(job, key));
@@ -60,66 +58,48 @@ static const char *text_of(const json_t *job, const char *key)
 
 /* ---- finding ---- */
 
-/* `start`, followed by the names and values of a list that ends with a NULL name. NULL values are
- * left out. NULL: no memory, for cli_fail(). */
-static char *query_of(const char *start, const char *const *options)
+static bool collect(json_t *job, void *found)
 {
-    char *query = NULL;
-    size_t length;
-    FILE *out = open_memstream(&query, &length);
-    bool is_whole = out && fputs(start, out) >= 0;
-    for (; is_whole && *options; options += 2) {
-        char *quoted = options[1] ? evbus_quote(options[1]) : NULL;
-        is_whole = !options[1] || (quoted && fprintf(out, " %s=%s", options[0], quoted) > 0);
-        evbus_string_free(quoted);
+    if (json_array_append(found, job) == 0)
+        return true;
+    output_fail(ENOMEM);
+    return false;
+}
+
+/* The envelope is inserted as text, so that its numbers keep their digits. */
+static bool print_job(json_t *job, void *unused)
+{
+    json_t *envelope = json_incref(json_object_get(job, "envelope"));
+    json_object_del(job, "envelope");
+    char *members = json_dumps(job, JSON_COMPACT | JSON_EMBED), *line;
+    bool is_built =
+        members && asprintf(&line, "{%s,\"event\":%s}", members,
+                            json_is_string(envelope) ? json_string_value(envelope) : "null") >= 0;
+    (void)unused;
+    if (is_built) {
+        print_json_text(stdout, line);
+        free(line);
+    } else {
+        output_fail(ENOMEM);
     }
-    if (out && fclose(out) == 0 && is_whole)
-        return query;
-    free(query);
-    evbus_set_error(EVBUS_ENOMEM, "out of memory");
-    return NULL;
+    free(members);
+    json_decref(envelope);
+    return is_built && !ferror(stdout);
 }
 
-/* NULL: an error, for cli_fail(). */
-static json_t *read_page(const struct jobs *jobs, const char *cursor, int64_t most)
+/* Adds the jobs to `found`, except that a JSON listing prints them instead. See search_jobs(). */
+static int64_t find(const struct jobs *jobs, json_t *found)
 {
-    char limit[32];
-    snprintf(limit, sizeof limit, "limit=%d", most < PAGE ? (int)most : PAGE);
-    char *query =
-        query_of(limit, (const char *const[]){"type", jobs->type, "group", jobs->group, "state",
-                                              jobs->state, "id", jobs->id, "cursor", cursor, NULL});
-    char *text = query ? evbus_jobs_json(jobs->bus, query, wait_ms(jobs, CONNECT_MS)) : NULL;
-    json_t *page = text ? json_loads(text, JSON_ALLOW_NUL, NULL) : NULL;
-    if (text && !page)
-        evbus_set_error(EVBUS_ENOMEM, "out of memory");
-    evbus_string_free(text);
+    const struct cli *cli = jobs->cli;
+    char *query = search_query(cli->inspects && (cli->json || jobs->id) ? "data=yes" : "",
+                               (const char *const[]){"type", jobs->type, "group", jobs->group,
+                                                     "state", jobs->state, "id", jobs->id,
+                                                     "correlation", jobs->correlation, NULL});
+    int64_t count =
+        search_jobs(&(struct search){cli, jobs->bus, (int)jobs->wait_ms}, query, jobs->limit,
+                    cli->inspects && cli->json ? print_job : collect, found);
     free(query);
-    return page;
-}
-
-/* Reads one job more than the limit, which shows that there are more. NULL: an error, for
- * cli_fail(). */
-static json_t *find(const struct jobs *jobs)
-{
-    json_t *found = json_array(), *page = NULL;
-    const char *cursor = NULL;
-    do {
-        json_t *next = read_page(jobs, cursor, jobs->limit - (int64_t)json_array_size(found) + 1);
-        if (!next || json_array_extend(found, json_object_get(next, "jobs")) != 0) {
-            json_decref(found);
-            found = NULL;
-        }
-        if (!page)
-            progress_begin(jobs->cli, jobs->cli->inspects ? PROGRESS_QUERY : PROGRESS_CHANGE,
-                           "searching", json_integer_value(json_object_get(next, "total")));
-        progress_set(json_integer_value(json_object_get(next, "scanned")));
-        json_decref(page);
-        page = next;
-        cursor = json_string_value(json_object_get(page, "cursor"));
-    } while (found && cursor && (int64_t)json_array_size(found) <= jobs->limit);
-    progress_end();
-    json_decref(page);
-    return found;
+    return count;
 }
 
 /* ---- a job that is in no queue ---- */
@@ -159,17 +139,16 @@ static void print_finished(const struct jobs *jobs, const evbus_event *event)
 /* Only a search of all groups and states shows that a job is in no queue. */
 static int report_absence(const struct jobs *jobs)
 {
-    if (jobs->group || jobs->state || !jobs->cli->inspects) {
+    if (jobs->group || jobs->state || jobs->correlation || !jobs->cli->inspects) {
         cli_error("no selected job has the ID %s: evbus jobs --id ID searches all queues and the "
                   "history",
                   jobs->id);
         return CLI_ERROR;
     }
-    char *query = query_of("source=redis limit=1",
-                           (const char *const[]){"type", jobs->type, "id", jobs->id, NULL});
-    progress_begin(jobs->cli, PROGRESS_QUERY, "searching the history", 0);
-    evbus_list *list = query ? evbus_history(jobs->bus, query, wait_ms(jobs, HISTORY_MS)) : NULL;
-    progress_end();
+    char *query = search_query("source=redis order=position limit=1",
+                               (const char *const[]){"type", jobs->type, "id", jobs->id, NULL});
+    evbus_list *list = search_history(&(struct search){jobs->cli, jobs->bus, (int)jobs->wait_ms},
+                                      query, "searching the history");
     free(query);
     if (!list) {
         cli_error("%s is not in any queue, and the history could not be searched", jobs->id);
@@ -218,22 +197,33 @@ static void print_table(const json_t *found)
     table_print(table, "", "llllrrrll");
 }
 
-static void print_list(const struct jobs *jobs, json_t *found)
+/* The groups' copies of one event are printed once. */
+static void print_events(const json_t *found)
 {
-    bool has_more = (int64_t)json_array_size(found) > jobs->limit;
-    if (has_more)
-        json_array_remove(found, json_array_size(found) - 1);
-    for (size_t i = 0; jobs->cli->json && i < json_array_size(found); i++)
-        print_json_take(stdout, json_incref(json_array_get(found, i)));
-    if (!jobs->cli->json && json_array_size(found))
+    const char *previous = "";
+    for (size_t i = 0; i < json_array_size(found); i++) {
+        const char *envelope = text_of(json_array_get(found, i), "envelope");
+        evbus_event *event = evbus_event_from_json(envelope, strlen(envelope));
+        if (event && strcmp(envelope, previous) != 0)
+            print_format(stdout, "\n%t from %s, correlation ID %c\n%d", event);
+        evbus_event_unref(event);
+        previous = envelope;
+    }
+}
+
+static void print_list(const struct jobs *jobs, const json_t *found, int64_t count)
+{
+    if (json_array_size(found))
         print_table(found);
+    if (jobs->id)
+        print_events(found);
     output_flush();
-    if (has_more)
+    if (count > jobs->limit)
         cli_note(jobs->cli,
                  "these are the first %lld jobs: raise --limit, or select with --type, "
                  "--group or --state",
                  (long long)jobs->limit);
-    else if (!json_array_size(found))
+    else if (count == 0)
         cli_note(jobs->cli, "no jobs");
 }
 
@@ -266,7 +256,7 @@ static int change(const struct jobs *jobs, const json_t *found, bool runs)
                          "--state (evbus jobs --id ID lists them)",
                          json_array_size(found), jobs->id);
     int rc = (runs ? evbus_job_run : evbus_job_remove)(jobs->bus, text_of(job, "ref"),
-                                                       wait_ms(jobs, CONNECT_MS));
+                                                       (int)jobs->wait_ms);
     if (rc < 0)
         return cli_fail();
     if (rc == 0) {
@@ -308,16 +298,17 @@ static int check(const struct cli *cli, struct jobs *jobs, const char *verb)
 
 static int go(const struct jobs *jobs, const char *verb)
 {
-    int status = cli_connect(jobs->bus, wait_ms(jobs, CONNECT_MS));
+    int status = cli_connect(jobs->bus, (int)jobs->wait_ms);
     if (status != CLI_OK)
         return status;
-    json_t *found = find(jobs);
-    if (!found)
-        return cli_fail();
-    if (jobs->id && !json_array_size(found))
+    json_t *found = json_array();
+    int64_t count = find(jobs, found);
+    if (count < 0)
+        status = cli_fail();
+    else if (jobs->id && count == 0)
         status = report_absence(jobs);
     else if (jobs->cli->inspects)
-        print_list(jobs, found);
+        print_list(jobs, found, count);
     else
         status = change(jobs, found, strcmp(verb, "run") == 0);
     json_decref(found);
@@ -326,7 +317,7 @@ static int go(const struct jobs *jobs, const char *verb)
 
 static int run(struct cli *cli, int argc, char **argv)
 {
-    struct jobs jobs = {.cli = cli};
+    struct jobs jobs = {.cli = cli, .wait_ms = CONNECT_MS};
     if (cli_parse(cli, &cli_jobs, argc, argv, take, &jobs) != 0)
         return cli->status;
     const char *verb = cli->count ? cli->words[0] : "list";

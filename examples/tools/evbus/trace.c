@@ -3,31 +3,18 @@
 #include "cli.h"
 #include "input.h"
 #include "print.h"
+#include "table.h"
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
 
-enum { LANES = 8, LANE_INDENT = 2, SOURCE_WIDTH = 12, LEFT_WIDTH = 10 + 1 + 11 + 2 };
-
-struct lanes { /* sources in the order of their first event; what comes later shares the last */
-    const char *source[LANES]; /* borrowed from the events */
-    int count;
-};
-
-static int lane_of(struct lanes *lanes, const char *source)
-{
-    for (int i = 0; i < lanes->count; i++)
-        if (strcmp(lanes->source[i], source) == 0)
-            return i;
-    if (lanes->count == LANES)
-        return LANES - 1;
-    lanes->source[lanes->count] = source;
-    return lanes->count++;
-}
+enum { DEPTH_MOST = 8, INDENT = 2, SOURCE_WIDTH = 12, LEFT_WIDTH = 10 + 1 + 11 + 2 };
 
 /* "12.3 ms", "1.250 s", "2m03s", "1h02m" */
 static void span_text(char *out, size_t room, const char *sign, int64_t us)
 {
+    sign = us < 0 ? "-" : sign; /* the publishers' clocks differ */
+    us = llabs(us);
     int64_t seconds = us / 1000000;
     if (us < 1000000)
         snprintf(out, room, "%s%.1f ms", sign, (double)us / 1000);
@@ -40,53 +27,82 @@ static void span_text(char *out, size_t room, const char *sign, int64_t us)
                  seconds / 60 % 60);
 }
 
-void trace_print(FILE *out, evbus_event **events, int count, int width)
+static void print_member(FILE *out, const char *label, const json_t *job, const char *key)
 {
-    struct lanes lanes = {.count = 0};
-    char since_first[32], since_last[32];
-    if (count == 0)
+    const char *text = json_string_value(json_object_get(job, key));
+    if (!text)
         return;
-    int64_t first_us = evbus_event_time_us(events[0]), last_us = first_us;
-    print_format(out, "%c from %T on", events[0]);
-    for (int i = 0; i < count; i++) {
-        int64_t us = evbus_event_time_us(events[i]);
-        int indent = LANE_INDENT * lane_of(&lanes, evbus_event_source(events[i]));
-        span_text(since_first, sizeof since_first, "", us - first_us);
-        span_text(since_last, sizeof since_last, "+", us - last_us);
-        last_us = us;
-        fprintf(out, "%10s %11s  ", since_first, i ? since_last : "");
-        print_cut(out, "%s", events[i], SOURCE_WIDTH, true);
-        fprintf(out, " %*s", indent, "");
-        print_cut(out, "%t %d", events[i], width - LEFT_WIDTH - SOURCE_WIDTH - 1 - indent, false);
-        putc('\n', out);
-    }
+    fputs(label, out);
+    print_text(out, text);
 }
 
-/* ---- envelopes in a file ---- */
-
-/* Behind those that are not later: what was written down is nearly in order. */
-static bool add(evbus_event ***events, int count, evbus_event *event)
+/* Never cut, because this is what explains a stuck flow. */
+static void print_job(FILE *out, const json_t *job)
 {
-    int at = count;
-    if ((count & (count - 1)) == 0) { /* full at each power of two */
-        size_t room = count ? (size_t)count * 2 : 1;
-        evbus_event **more = realloc(*events, room * sizeof *more);
-        if (!more)
-            return false;
-        *events = more;
-    }
-    for (; at > 0 && evbus_event_time_us((*events)[at - 1]) > evbus_event_time_us(event); at--)
-        (*events)[at] = (*events)[at - 1];
-    (*events)[at] = event;
-    return true;
+    long long attempts = json_integer_value(json_object_get(job, "attempts"));
+    const json_t *next = json_object_get(job, "next_in_ms");
+    char duration[TABLE_DURATION];
+    fprintf(out, "%*s", LEFT_WIDTH, "");
+    print_member(out, "=> ", job, "state");
+    if (json_is_true(json_object_get(job, "blocked")))
+        fputs(" for its key", out);
+    print_member(out, " in group ", job, "group");
+    print_member(out, " at ", job, "holder");
+    if (attempts > 0)
+        fprintf(out, ", %lld attempt%s", attempts, attempts == 1 ? "" : "s");
+    table_format_duration(duration, json_integer_value(next));
+    if (json_is_integer(next))
+        fprintf(out, ", due in %s", duration);
+    if (json_is_string(json_object_get(job, "reason")))
+        fprintf(out, "\n%*s", LEFT_WIDTH, "");
+    print_member(out, "   last failure: ", job, "reason");
+    putc('\n', out);
 }
 
-int trace_read(const char *path, const char *correlation, evbus_event ***events, int *bad)
+static void print_step(FILE *out, const struct flow_step *step, int64_t first_us, int depth,
+                       int width)
+{
+    char since_first[32], since_cause[32] = "";
+    int64_t us = evbus_event_time_us(step->event);
+    int indent = INDENT * (depth < DEPTH_MOST ? depth : DEPTH_MOST);
+    span_text(since_first, sizeof since_first, "", us - first_us);
+    if (step->cause)
+        span_text(since_cause, sizeof since_cause, "+",
+                  us - evbus_event_time_us(step->cause->event));
+    fprintf(out, "%10s %11s  ", since_first, since_cause);
+    print_cut(out, "%s", step->event, SOURCE_WIDTH, true);
+    fprintf(out, " %*s", indent, depth ? "\\ " : "");
+    print_cut(out, "%t %d", step->event, width - LEFT_WIDTH - SOURCE_WIDTH - 1 - indent, false);
+    putc('\n', out);
+    for (size_t i = 0; i < json_array_size(step->jobs); i++)
+        print_job(out, json_array_get(step->jobs, i));
+}
+
+/* Depth first, without recursion: a chain can have any length. */
+static const struct flow_step *step_after(const struct flow_step *step, int *depth)
+{
+    if (step->first_effect) {
+        ++*depth;
+        return step->first_effect;
+    }
+    for (; step->cause && !step->sibling; step = step->cause)
+        --*depth;
+    return step->sibling;
+}
+
+void trace_print(FILE *out, const struct flow *flow, int width)
+{
+    int64_t first_us = evbus_event_time_us(flow->steps->event);
+    int depth = 0;
+    print_format(out, "%c from %T on", flow->steps->event);
+    for (const struct flow_step *step = flow->steps; step; step = step_after(step, &depth))
+        print_step(out, step, first_us, depth, width);
+}
+
+int trace_read(const char *path, const char *correlation, struct flow *flow)
 {
     struct input_file input;
-    int count = 0;
-    *events = NULL;
-    *bad = 0;
+    int bad = 0;
     bool is_open = input_open(&input, path, false);
     while (is_open && input_line(&input)) {
         if (input_is_blank(input.text))
@@ -95,19 +111,12 @@ int trace_read(const char *path, const char *correlation, evbus_event ***events,
         if (!event) {
             cli_error("line %" PRId64 ": %s%s", input.line, evbus_last_error(),
                       input_remedy(input.text, input.length));
-            ++*bad;
-        } else if (strcmp(evbus_event_correlation(event), correlation) != 0) {
-            evbus_event_unref(event);
-        } else if (add(events, count, event)) {
-            count++;
-        } else {
-            cli_error("line %" PRId64 ": out of memory", input.line);
-            evbus_event_unref(event);
-            ++*bad;
+            bad++;
+        } else if (strcmp(evbus_event_correlation(event), correlation) == 0) {
+            flow_add_event(flow, event, input.text);
         }
+        evbus_event_unref(event);
     }
     input_close(&input);
-    while (input.failed && count > 0)
-        evbus_event_unref((*events)[--count]);
-    return input.failed ? -1 : count;
+    return input.failed ? -1 : bad;
 }

@@ -1,15 +1,13 @@
-/* trace.h - the events of one correlation id as a story: oldest first, a column for each source.
- * Main thread. */
+/* trace.h - prints a flow, and reads one from a file. Main thread. */
 #ifndef TRACE_H
 #define TRACE_H
-#include <evbus.h>
+#include "flow.h"
 #include <stdio.h>
 
-/* They are given oldest first. `width`: columns that a line may have. */
-void trace_print(FILE *out, evbus_event **events, int count, int width);
-/* Those with this correlation id among the envelopes in a file, one a line ("-": standard input),
- * oldest first; the references and the array are the caller's. How many, or -1 after an error; *bad counts lines
- * that are no envelope, each told on stderr. */
-int trace_read(const char *path, const char *correlation, evbus_event ***events, int *bad);
+/* The flow is arranged and not empty. An event's line has at most `width` columns. */
+void trace_print(FILE *out, const struct flow *flow, int width);
+/* Adds the events with this correlation id from a file with one envelope per line ("-": standard
+ * input). Returns the number of invalid lines, or -1 if the file is unreadable; it reports both. */
+int trace_read(const char *path, const char *correlation, struct flow *flow);
 
 #endif
