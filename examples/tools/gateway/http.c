@@ -43,6 +43,8 @@ static const struct route routes[] = {
     {"/dashboard/dead.js", LWSHUMETH_GET, SCOPE_NONE, dashboard_file},
     {"/dashboard/jobs.js", LWSHUMETH_GET, SCOPE_NONE, dashboard_file},
     {"/dashboard/search.js", LWSHUMETH_GET, SCOPE_NONE, dashboard_file},
+    {"/dashboard/flow.js", LWSHUMETH_GET, SCOPE_NONE, dashboard_file},
+    {"/dashboard/trace.js", LWSHUMETH_GET, SCOPE_NONE, dashboard_file},
     {"/dashboard/verdict.js", LWSHUMETH_GET, SCOPE_NONE, dashboard_file},
     {"/dashboard/view.js", LWSHUMETH_GET, SCOPE_NONE, dashboard_file},
     {"/dashboard/state", LWSHUMETH_GET, SCOPE_ADMIN, dashboard_state},

@@ -1,14 +1,13 @@
-// events.js - live events, the history, the way of an event through the services, and publishing.
-import { ask, exact, token, whyNotLive } from './gateway.js';
-import { byId, count, make, milliseconds, plural, readTime, say, time } from './text.js';
+// events.js - live events, the history, and publishing.
+import { ask, exact, token, UNLIMITED, whyNotLive } from './gateway.js';
+import { byId, count, make, plural, readTime, say, time } from './text.js';
+import { link } from './view.js';
 
 const SHOWN = 100;
-const KEPT = 1000; // for the filter by text, and for ways while Redis is away
+const KEPT = 1000; // for the filter by text, and for traces while Redis is away
 const KEPT_LENGTH = 16 * 1024 * 1024; // characters
 const SHOW_EVERY_MS = 250;
 const AGAIN_MS = 2000;
-const TRAIL_MOST = 1000;
-const TRAIL_BEFORE_MS = 3600000; // the history is read back to so long before the event
 
 const correlationOf = (event) => String(event.correlationId ?? event.eventId ?? '');
 const shorten = (id) => (id.length > 16 ? `…${id.slice(-12)}` : id);
@@ -16,7 +15,7 @@ const shorten = (id) => (id.length > 16 ? `…${id.slice(-12)}` : id);
 // ---- one event ----
 
 // The key of the data depends on wire.data.
-function dataText(event) {
+export function dataText(event) {
     const key = ['data', 'payload', 'metadata'].find((name) => name in event);
     if ('dataBase64' in event)
         return `binary data: ${event.dataBase64}`;
@@ -33,12 +32,13 @@ function dataOf(event, ...more) {
 // One Tab stop a row: the keyboard finds the second button in the details.
 function eventRow(event) {
     const id = correlationOf(event);
+    const onclick = () => { location.hash = link('trace', '', { id }).hash; };
     const wayButton = (text, tabIndex) =>
-        make('button', { type: 'button', title: id, tabIndex, onclick: () => showTrail(id, event) }, text);
+        make('button', { type: 'button', title: id, tabIndex, onclick }, text);
     const way = wayButton(shorten(id), -1);
-    way.setAttribute('aria-label', `Show the timeline of ${id}`);
+    way.setAttribute('aria-label', `Show the trace of ${id}`);
     return make('li', {}, make('time', {}, time(event.timestamp)), make('strong', {}, String(event.type)),
-        make('span', {}, String(event.source ?? '')), way, dataOf(event, wayButton('Show timeline', 0)));
+        make('span', {}, String(event.source ?? '')), way, dataOf(event, wayButton('Show trace', 0)));
 }
 
 // ---- live ----
@@ -141,13 +141,13 @@ function pause() {
 // ---- history ----
 
 async function find(parameters) {
-    const query = new URLSearchParams(Object.entries(parameters).filter(([, value]) => value));
-    const { events, metadata } = await ask(`api/events/history?${query}`, {}, exact);
+    const query = new URLSearchParams(Object.entries({ ...parameters, order: 'position' }).filter(([, value]) => value));
+    const { events, metadata } = await ask(`api/events/history?${query}`, UNLIMITED, exact);
     return { events: events.filter(Boolean), metadata };
 }
 
 let past = null; // what was searched last, and found
-const idOf = (event) => event.eventId ?? event.position;
+const idOf = (event) => `${event.eventId} ${event.position}`; // an id can be published again
 const momentOf = (event) => event.position ?? event.timestamp;
 
 function reachText({ redisAvailable, memorySince }) {
@@ -210,56 +210,18 @@ async function showOlder() {
     rows[0]?.querySelector('summary').focus();
 }
 
-// ---- the way of an event ----
+// ---- for traces ----
 
-function trailRow(event, begin, length) {
-    const after = Date.parse(event.timestamp) - begin || 0;
-    const mark = make('i');
-    mark.style.left = `${length > 0 ? (100 * after) / length : 0}%`;
-    return make('li', {}, make('time', { title: time(event.timestamp) }, `+ ${milliseconds(after)}`),
-        make('span', {}, String(event.source ?? 'unknown service')), make('strong', {}, String(event.type)),
-        make('div', { ariaHidden: 'true' }, mark), dataOf(event));
-}
-
-function drawTrail(id, events, note) {
-    const times = events.map((event) => Date.parse(event.timestamp)).filter(Number.isFinite);
-    const begin = Math.min(...times);
-    const length = Math.max(...times) - begin;
-    const services = new Set(events.map((event) => event.source)).size;
-    say('trail-what', times.length ? `${plural(events.length, 'event')} of ${plural(services, 'service')} in ` +
-        `${milliseconds(length)}, starting at ${time(begin)}, by the clocks of the services. ` +
-        `Correlation id: ${id}. ${note}` : `No event has the correlation id ${id}. ${note}`);
-    byId('trail-events').replaceChildren(...events.map((event) => trailRow(event, begin, length)));
-}
+/** @type {(id: string) => any[]} */
+export const seenWith = (id) => live.seen.filter((event) => correlationOf(event) === id);
 
 // A token that does not cover all types covers those that are followed.
-async function findTrail(id, { timestamp }) {
-    const since = new Date((Date.parse(timestamp) || Date.now()) - TRAIL_BEFORE_MS).toISOString();
-    const parameters = { correlationId: id, since, limit: TRAIL_MOST };
-    try {
-        return (await find(parameters)).events;
-    } catch (error) {
-        if (error.status !== 403)
-            throw error;
-        return (await find({ ...parameters, eventType: live.type })).events;
-    }
-}
-
-// From the history, and what this page has seen itself.
-async function showTrail(id, clicked) {
-    let note = '';
-    byId('trail-events').replaceChildren();
-    say('trail-what', 'Searching …');
-    if (!byId('trail').open)
-        byId('trail').showModal();
-    const past = await findTrail(id, clicked).catch((error) => {
-        note = `Only events that this page has seen: ${error.message}.`;
-        return [];
-    });
-    const all = new Map([...past.reverse(), ...live.seen.filter((event) => correlationOf(event) === id)]
-        .map((event) => [event.eventId ?? event, event]));
-    const events = [...all.values()].sort((a, b) => Date.parse(a.timestamp) - Date.parse(b.timestamp));
-    drawTrail(id, events, past.length === TRAIL_MOST ? `Only the latest ${count(TRAIL_MOST)} are shown.` : note);
+/** @type {(correlationId: string, limit: number) => Promise<{ events: any[], warning: string }>} */
+export async function findCorrelated(correlationId, limit) {
+    const { events, metadata } = await find({ correlationId, limit }).catch((error) =>
+        (error.status === 403 ? find({ correlationId, limit, eventType: live.type }) : Promise.reject(error)));
+    const isCut = events.length === limit || metadata.truncated;
+    return { events, warning: reachText(metadata) + (isCut ? `Only the latest ${count(events.length)} events are shown.` : '') };
 }
 
 // ---- publishing ----

@@ -2,6 +2,7 @@
 import { byId, say } from './text.js';
 
 const PATIENCE_MS = 10000; // longer than the gateway waits for Redis
+export const UNLIMITED = { signal: null }; // options for a search, which lasts as long as Redis answers
 const KEY = 'evbus-token';
 let asking = null;
 
@@ -52,7 +53,7 @@ export function exact(key, value, context) {
 export async function ask(path, options = {}, reviver = undefined) {
     const used = token();
     const headers = used ? { Authorization: `Bearer ${used}` } : {};
-    const response = await fetch(path, { ...options, headers, signal: AbortSignal.timeout(PATIENCE_MS) });
+    const response = await fetch(path, { signal: AbortSignal.timeout(PATIENCE_MS), ...options, headers });
     if (response.ok)
         return JSON.parse(await response.text(), reviver);
     const why = await reason(response);

@@ -2,7 +2,7 @@
 import { showDeadGroups, showReasons } from './dead.js';
 import { allServices, fleet, groupText, nameOf, placeholder } from './fleet.js';
 import { exact } from './gateway.js';
-import { get, MOST, reload, searchFor } from './search.js';
+import { MOST, reload, scan, searchFor } from './search.js';
 import { byId, count, duration, make, say, shorten, time } from './text.js';
 import { act, badge, button, confirm, facts, link, note, numeric, patch, post, render, route, soft, sum, table, wordsOf }
     from './view.js';
@@ -74,15 +74,16 @@ const envelopes = new WeakMap();
 
 /** @type {(job: Job) => Promise<Element>} */
 async function loadEnvelope({ state, id, ref, type, group, group_type: groupType }) {
-    // Several dead jobs can have one id. The reference has the id of this job's own letter.
+    // Several jobs can have one id. The reference of a dead one has the id of its own letter.
     const letter = /^\S+ letter='?([^' ]+)/.exec(ref)?.[1];
-    const [found] = (await get(state, { id: letter ?? id, type: groupType ?? type, group })).events;
-    if (!found)
-        return note('The event is no longer stored.');
-    const stored = facts([['Publisher', found.source], ['Failed at', state === 'dead' && time(found.time)]]);
-    if (!found.envelope)
-        return make('div', {}, stored, note('To see the event data, the token needs the scope "history".'));
+    const { jobs } = await scan({ state, type: !groupType || groupType === type ? type : undefined, group, id: letter ?? id,
+        data: 'yes' }, MOST, (page) => !page.jobs.some((job) => job.ref === ref));
+    const found = jobs.find((job) => job.ref === ref);
+    if (!found?.envelope)
+        return note(found ? 'The event is too large to show.' : 'The job has moved or finished.');
     const { data, ...others } = JSON.parse(found.envelope, exact);
+    const stored = facts([['Publisher', others.attrs?.['dead.source'] ?? others.source],
+        ['Failed at', state === 'dead' && time(others.timestamp)]]);
     return make('div', {}, stored, make('pre', { tabIndex: 0 }, JSON.stringify({ data, ...others }, null, 2)));
 }
 
@@ -98,20 +99,24 @@ function envelopeOf(job) {
     return envelopes.get(job).cloneNode(true);
 }
 
-/** @type {(job: Job) => any[]} The gateway returns the envelopes only of dead letters and scheduled events. */
+/** @type {(job: Job) => any[]} */
 const detailsOf = (job) => [
     facts([['Group', job.group && `${job.group} (${job.group_type})`],
+        ['Correlation id', job.correlation && link('trace', job.correlation, { id: job.correlation })],
         ['Published at', job.state !== 'scheduled' && job.time && time(job.time)], ['Last failure', job.reason]]),
-    job.id && ['dead', 'scheduled'].includes(job.state) && envelopeOf(job),
+    job.id && envelopeOf(job),
 ];
 
 // ---- the table ----
 
 /** @type {(job: Job) => number} Negative if the job is overdue. */
-const dueInMs = (job) => (job.next_in_ms > 0 ? job.next_in_ms + job.loadedAt : job.next_at_ms ?? NaN) - Date.now();
+export const dueInMs = (job) => (job.next_in_ms > 0 ? job.next_in_ms + job.loadedAt : job.next_at_ms ?? NaN) - Date.now();
 
 /** @type {(ms: number) => string} */
 const dueText = (ms) => (ms < -1000 ? `${duration(-ms)} overdue` : duration(ms));
+
+/** @type {(job: Job) => Element} */
+export const stateBadge = (job) => badge(states[job.state].level ?? '', states[job.state].name);
 
 /** @type {Record<string, Column>} */
 const columns = {
@@ -119,7 +124,7 @@ const columns = {
         soft(job.id ? link('jobs', job.id, { id: job.id }) : 'The event cannot be decoded.')]],
     type: ['Type', (job) => job.type],
     group: ['Group', (job) => job.group, 'name'],
-    state: ['State', (job) => badge(states[job.state].level ?? '', states[job.state].name), 'wide bare'],
+    state: ['State', stateBadge, 'wide bare'],
     holder: ['Holder', (job) => job.holder && nameOf(job.holder), 'wide'],
     reason: ['Last failure', (job) => shorten(job.reason ?? ''), 'wide reason'],
     age: numeric('Age', (job) => (job.age_ms ?? NaN) + Date.now() - job.loadedAt, duration),

@@ -8,6 +8,7 @@ import { showDead, showJobs, showScheduled } from './jobs.js';
 import { showFleet, showTypes } from './services.js';
 import { gatewayMode, isAway, show, showRedis, showSlow } from './status.js';
 import { byId, count, duration, make, say, time } from './text.js';
+import { showTrace } from './trace.js';
 import { showVerdict } from './verdict.js';
 import { report, route, sum } from './view.js';
 
@@ -21,7 +22,7 @@ let isRefused = false;
 // ---- views ----
 
 const views = { fleet: showFleet, types: showTypes, groups: showGroups, durables: showDurables, jobs: showJobs,
-    dead: showDead, scheduled: showScheduled, events: showEvents, gateway: showSlow };
+    dead: showDead, scheduled: showScheduled, events: showEvents, trace: showTrace, gateway: showSlow };
 
 const currentView = () => (Object.hasOwn(views, route().name) ? route().name : 'fleet');
 

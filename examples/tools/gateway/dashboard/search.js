@@ -1,5 +1,5 @@
 // search.js - loads the jobs that a view lists, page by page, and reloads them while the view is shown.
-import { ask } from './gateway.js';
+import { ask, UNLIMITED } from './gateway.js';
 import { hasWords, render } from './view.js';
 
 const REST_MS = 2000; // before a search is repeated, for each page that it has read
@@ -11,8 +11,9 @@ export const MOST = 1000; // the gateway's limit for a page
 /**
  * @typedef {{ id: string, type: string, state: string, group: ?string, group_type: ?string, time: ?string,
  *     age_ms: ?number, attempts: number, holder: ?string, reason: ?string, next_at_ms: ?number, next_in_ms: ?number,
- *     blocked: boolean, ref: string, loadedAt: number }} Job
- * @typedef {{ state?: string, type?: string, group?: string, id?: string, words?: string[], dueInMs?: number }} Query
+ *     blocked: boolean, ref: string, correlation?: ?string, envelope?: string, loadedAt: number }} Job
+ * @typedef {{ state?: string, type?: string, group?: string, id?: string, words?: string[], dueInMs?: number,
+ *     correlation?: string, data?: 'yes' }} Query
  * @typedef {{ jobs: Job[], more: boolean, pages: number, history?: any[] | Error }} Result
  * @typedef {{ query: Query, limit: number, data: ?Result, error: string, progress: ?{ scanned: number, total: ?number },
  *     at: number, restMs: number, run: number, isDue: boolean }} Search
@@ -23,7 +24,8 @@ let current = null;
 
 /** @type {(path: string, parameters: Record<string, any>) => Promise<any>} */
 export const get = (path, parameters) =>
-    ask(`fleet/${path}?${new URLSearchParams(Object.entries(parameters).filter(([, value]) => value))}`);
+    ask(`fleet/${path}?${new URLSearchParams(Object.entries(parameters).filter(([, value]) => value))}`,
+        path === 'jobs' ? {} : UNLIMITED);
 
 /** @type {(job: Job, query: Query) => boolean} The gateway does not check these conditions. */
 function isWanted(job, { type, group, words = [], dueInMs }) {
@@ -32,15 +34,15 @@ function isWanted(job, { type, group, words = [], dueInMs }) {
 }
 
 /** @type {(query: Query, limit: number, onPage: (page: any) => boolean) => Promise<Result>} `onPage` can stop the scan. */
-async function scan(query, limit, onPage) {
-    const { state, type, group, id, words, dueInMs } = query;
+export async function scan(query, limit, onPage) {
+    const { state, type, group, id, correlation, data, words, dueInMs } = query;
     const size = words?.length || dueInMs ? MOST : Math.min(MOST, limit + 1);
     const jobs = new Map();
     let page;
     let pages = 0;
     do {
         pages++;
-        page = await get('jobs', { state, type, group, id, limit: size, cursor: page?.cursor });
+        page = await get('jobs', { state, type, group, id, correlation, data, limit: size, cursor: page?.cursor });
         page.jobs.filter((job) => isWanted(job, query)).forEach((job) => jobs.set(job.ref, { ...job, loadedAt: Date.now() }));
     } while (page.cursor && jobs.size <= limit && onPage(page));
     return { jobs: [...jobs.values()].slice(0, limit), more: jobs.size > limit, pages };
