@@ -71,9 +71,11 @@ static void publish(const char *type, int count)
     ck_assert_int_eq(evbus_flush(admin, WAIT), 0);
 }
 
+static char *(*listing)(evbus *bus, int timeout_ms) = evbus_durables_json;
+
 static size_t list(void)
 {
-    char *text = evbus_durables_json(admin, WAIT);
+    char *text = listing(admin, WAIT);
     ck_assert_msg(text, "%s", evbus_last_error());
     json_decref(rows);
     rows = json_loads(text, 0, NULL);
@@ -112,6 +114,9 @@ START_TEST(lists_holders_and_lags_and_deletes_only_released_names)
     subscribe(worker, "order.paid", "durable=audit");
     subscribe(worker, "order.paid", "leader=boss");
     subscribe(worker, "tick", "leader=boss");
+    listing = evbus_durables_quick_json;
+    ck_assert_uint_eq(list(), 3);
+    listing = evbus_durables_json;
     ck_assert_uint_eq(list(), 3);
     ck_assert_str_eq(text(0, "name"), "audit");
     ck_assert_str_eq(text(1, "kind"), "leader");
@@ -200,6 +205,27 @@ START_TEST(finds_keys_of_version_0_1_among_many_others)
     ck_assert_ptr_null(evbus_durables_json(admin, WAIT));
     expect_error(evbus_last_code(), EVBUS_EDENIED, "+scan");
     ck_assert_int_eq(evbus_durable_delete(admin, "old", WAIT), 1);
+    end();
+}
+END_TEST
+
+START_TEST(quick_listing_scans_a_large_database_once)
+{
+    begin(STANDALONE);
+    listing = evbus_durables_quick_json;
+    server_command(server, "HSET a[b]*:durable:{0}:old place 1-2");
+    ck_assert_uint_eq(list(), 1);
+    server_command(server, "EVAL %s 0", "for i = 1, 30000 do redis.call('SET', 'k' .. i, 1) end");
+    list(); /* starts the scan */
+    for (struct wait wait = wait_for(15000); list() == 0;)
+        ck_assert(wait_more(&wait));
+    server_command(server, "ACL SETUSER default -scan");
+    subscribe(admin, "tick", "durable=audit");
+    subscribe(admin, "tick", "leader=boss");
+    ck_assert_uint_eq(list(), 3);
+    ck_assert_int_eq(evbus_durable_delete(admin, "old", WAIT), 1);
+    ck_assert_uint_eq(list(), 2);
+    listing = evbus_durables_json;
     end();
 }
 END_TEST
@@ -313,6 +339,7 @@ int main(int argc, char **argv)
     suite_add(suite, "tool", tool_lists_and_deletes, 60);
     suite_add(suite, "cancel", tool_cancels_a_scheduled_event, 60);
     suite_add(suite, "rare", other_types_are_no_lag, 60);
+    suite_add(suite, "quick", quick_listing_scans_a_large_database_once, 60);
     suite_add(suite, "old", finds_keys_of_version_0_1_among_many_others, 60);
     return suite_run(suite, argc, argv);
 }

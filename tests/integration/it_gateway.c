@@ -913,7 +913,7 @@ START_TEST(fleet_metrics_need_no_worker)
     ck_assert_msg(!strstr(limited, "secret") && !strstr(limited, "chief") &&
                       !strstr(limited, "\nevbus_fleet_scheduled"),
                   "%.3000s", limited);
-    answers(curl("/fleet/metrics", BEARER("reader-123456789"), NULL), "403", "admin");
+    answers(curl("/fleet/metrics", BEARER("reader-123456789"), NULL), "403", "metrics");
     server_kill(server);
     ck_assert_ptr_null(strstr(await_metrics("operator-1234567", SOURCES_UP(0, 0, 0)), "mailers"));
 }
@@ -1025,6 +1025,19 @@ START_TEST(ambiguous_token_lines_are_refused)
         snprintf(text, sizeof text, "# tokens\r\noperator-1234567 %s\n", lines[i][0]);
         refuses_to_start(lines[i][1], "--tokens", write_tokens(text), NULL);
     }
+}
+END_TEST
+
+START_TEST(scope_metrics_only_scrapes)
+{
+    start("--tokens", write_tokens("prometheus-123456 metrics\nsensor-123456789 publish metrics\n"),
+          NULL);
+#define SCRAPER BEARER("prometheus-123456")
+    answers(curl("/fleet/metrics", SCRAPER, NULL), "200", "evbus_fleet_up");
+    answers(curl("/metrics", SCRAPER, NULL), "200", "evbus_");
+    answers(curl("/fleet/jobs", SCRAPER, NULL), "403", "lacks the scope");
+    answers(curl("/fleet/groups/purge", SCRAPER, "-d", "{}", NULL), "403", "lacks the scope");
+    answers(curl("/metrics", BEARER("sensor-123456789"), NULL), "403", "lacks the scope");
 }
 END_TEST
 
@@ -1244,6 +1257,7 @@ int main(int argc, char **argv)
     add(suite, "comment_in_place_of_types_is_reported", comment_in_place_of_types_is_reported);
     add(suite, "ambiguous_token_lines_are_refused", ambiguous_token_lines_are_refused);
     add(suite, "type_and_event_type_are_synonyms", type_and_event_type_are_synonyms);
+    add(suite, "scope_metrics_only_scrapes", scope_metrics_only_scrapes);
     add(suite, "sigterm_ends_a_blocked_start", sigterm_ends_a_blocked_start);
     add(suite, "does_not_start_unsafely", does_not_start_unsafely);
     add(suite, "listens_on_its_address_alone", listens_on_its_address_alone);

@@ -318,11 +318,58 @@ START_TEST(rights)
 }
 END_TEST
 
+/* Entry n is stored in second n. */
+static void store(int n, const char *id, const char *correlation, int second, int padding)
+{
+    char *envelope;
+    ck_assert_int_gt(asprintf(&envelope,
+                              "{\"eventId\":\"%s\",\"type\":\"t\",\"correlationId\":\"%s\","
+                              "\"timestamp\":\"1970-01-01T00:00:%02d.000Z\",%*s\"data\":%d}",
+                              id, correlation, second, padding, "", n),
+                     0);
+    server_command(server, "XADD evbus:history:{0} %d000-%d c evbus:events:t e %s", n, n, envelope);
+    free(envelope);
+}
+
+START_TEST(pages_by_position_ignore_timestamps)
+{
+    begin("10");
+    for (int n = 1; n <= 9; n++)
+        store(n, "x", "c", 50 - n, 0);
+    expect_numbers(asker, "", 9, 1, -1);
+    expect_numbers(writer, "order=position limit=5", 5, 9, 1);
+    expect_numbers(writer, "order=position limit=5 until=5000-5", 5, 5, 1);
+    ck_assert_ptr_null(evbus_history(asker, "order=position dead=yes", SOON));
+    ck_assert_int_eq(evbus_last_code(), EVBUS_EINVAL);
+    end();
+}
+END_TEST
+
+#define ID_OF_SECOND_20 "00000000-4e20-7000-8000-000000000000"
+
+START_TEST(search_ends_where_its_id_was_generated)
+{
+    begin("0");
+    for (int n = 1; n < 20; n++)
+        store(n, "other", "other", n, 400000);
+    store(20, ID_OF_SECOND_20, ID_OF_SECOND_20, 20, 0);
+    store(21, "chosen", ID_OF_SECOND_20, 21, 0);
+    expect_numbers(asker, "correlation=" ID_OF_SECOND_20, 2, 21, 1);
+    expect_numbers(asker, "id=" ID_OF_SECOND_20, 1, 20, 1);
+    ck_assert_int_eq(evbus_stat(asker, "query_pages"), 2);
+    expect_numbers(asker, "id=chosen", 1, 21, 1); /* it may have been used before */
+    ck_assert_int_gt(evbus_stat(asker, "query_pages"), 6);
+    end();
+}
+END_TEST
+
 int main(int argc, char **argv)
 {
     Suite *suite = suite_create("history queries");
     suite_add(suite, "ten_thousand", ten_thousand, 60);
     suite_add(suite, "queries_leave_subscriptions_alone", queries_leave_subscriptions_alone, 60);
+    suite_add(suite, "position", pages_by_position_ignore_timestamps, 60);
+    suite_add(suite, "origin", search_ends_where_its_id_was_generated, 60);
     suite_add(suite, "stopped", stopped, 60);
     suite_add(suite, "cut", cut, 60);
     suite_add(suite, "closing", closing, 60);

@@ -1,7 +1,9 @@
 /* it_tool_history.c - evbus history and evbus tail, run as a user would. */
+#include "harness/bus.h"
 #include "harness/program.h"
 #include "harness/server.h"
 #include "harness/suite.h"
+#include "harness/until.h"
 #include <jansson.h>
 #include <stdarg.h>
 #include <stdio.h>
@@ -91,17 +93,29 @@ START_TEST(trace)
         program->out,
         "c-1 from 2026-01-02T03:04:05.000Z on\n"
         "    0.0 ms              shop         order.new {\"items\":[\"a long list of thin...\n"
-        "   12.0 ms    +12.0 ms  billing-s...   order.charged 7\n"
-        "   1.512 s    +1.500 s  störe            order.packed \"\"\n"
-        "     1h02m      +1h01m  shop         order.shipped \"\\u00fc\"\n"
-        "     1h02m   +488.0 ms  shop         b null\n"
-        "     1h02m     +0.0 ms  shop         a 1\n");
+        "   12.0 ms    +12.0 ms  billing-s... \\ order.charged 7\n"
+        "   1.512 s    +1.500 s  störe          \\ order.packed \"\"\n"
+        "     1h02m      +1h01m  shop             \\ order.shipped \"\\u00fc\"\n"
+        "     1h02m      +1h01m  shop             \\ b null\n"
+        "     1h02m      +1h01m  shop             \\ a 1\n");
     ck_assert_str_eq(program->err, "");
     for (char *p = program->out, *end; *p; p = end + 1) {
         end = strchr(p, '\n');
         ck_assert_msg(end - p <= WIDTH + 1, /* a byte more than columns */ "wider than %d: %.*s",
                       WIDTH, (int)(end - p), p);
     }
+    program_free(program);
+}
+END_TEST
+
+START_TEST(trace_follows_positions)
+{
+    struct program *program =
+        run(0,
+            LINE("2", "b", "2026-01-02T03:04:00.000Z", "late", "c", "2,\"position\":\"5-10\"")
+                LINE("1", "a", "2026-01-02T03:04:05.000Z", "shop", "c", "1,\"position\":\"5-9\""),
+            "history", "--trace", "c", "--file", "-", NULL);
+    contains(program->out, "a 1\n  -5.000 s    -5.000 s  late         \\ b 2\n");
     program_free(program);
 }
 END_TEST
@@ -151,8 +165,8 @@ START_TEST(trace_of_much)
     contains(program->err, "line 3: ");
     ck_assert_ptr_null(strstr(program->err, "line 2: "));
     contains(program->out, "  s0           t 1\n");
-    contains(program->out, "  s7                         t 1\n");
-    contains(program->out, "  s11                        t 1\n");
+    contains(program->out, "  s7                       \\ t 1\n");
+    contains(program->out, "  s11                        \\ t 1\n");
     program_free(program);
     program = run(0, log_text, "history", "--trace", "c", "--file", "-", NULL);
     contains(program->err, "no events with the correlation id \"c\"");
@@ -291,8 +305,8 @@ START_TEST(stored)
     }
     struct program *program = run(0, NULL, "history", "--trace", "c-7", NULL);
     ck_assert_str_eq(told(program->out, "  s"),
-                     "  shop         order.new 1|  store            order.packed 4|");
-    contains(program->out, "  billing        order.charged 2\n");
+                     "  shop         order.new 1|  store          \\ order.packed 4|");
+    contains(program->out, "  billing      \\ order.charged 2\n");
     program_free(program);
     program = run(0, NULL, "history", "--json", "--type", "*.packed", NULL);
     contains(program->out, "\"source\":\"store\"");
@@ -301,6 +315,83 @@ START_TEST(stored)
     program = run(1, NULL, "-X", "history.enabled=no", "history", NULL);
     contains(program->err, "no history is stored in Redis: history.enabled=no");
     program_free(program);
+}
+END_TEST
+
+static int decline(evbus_sub *sub, evbus_event *event, void *user)
+{
+    (void)sub;
+    (void)user;
+    evbus_event_reject(event, "card declined");
+    return 0;
+}
+
+static int fail_job(evbus_sub *sub, evbus_event *event, void *user)
+{
+    (void)sub;
+    (void)event;
+    (void)user;
+    return -1;
+}
+
+static evbus *start_service(const char *name, const char *options, evbus_event_fn fn)
+{
+    evbus *bus = server_bus(server, "bus.name", name, "group.retry.delay", "1h", NULL);
+    evbus_sub *sub = bus_subscribe(bus, "order.new", options, fn, NULL);
+    ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(20000)), 0);
+    return bus;
+}
+
+static void await_job(evbus *bus, const char *query)
+{
+    struct wait wait = wait_for(20000);
+    for (bool is_there = false; !is_there;) {
+        ck_assert_msg(wait_more(&wait), "no job with %s", query);
+        char *page = evbus_jobs_json(bus, query, suite_patience(20000));
+        is_there = page && strstr(page, "\"ref\"");
+        evbus_string_free(page);
+    }
+}
+
+#define FLOW        "c \"7\\"
+#define LONG_NUMBER "123456789012345678901234567890"
+
+START_TEST(trace_shows_branches_and_jobs)
+{
+    evbus *billing = start_service("billing", "group=bills", decline);
+    evbus *store = start_service("store", "group=stock", fail_job);
+    publish_as("shop", "order.new", LONG_NUMBER, FLOW);
+    await_job(store, "state=dead");
+    await_job(store, "state=retrying");
+    publish_as("billing", "order.unpaid", "2", FLOW);
+    publish_as("store", "order.held", "3", FLOW);
+    publish_as("shop", "order.new", "\"unrelated\"", FLOW "8");
+    program_free(run(0, NULL, "pub", "--delay=1h", "--correlation", FLOW, "remind", "4", NULL));
+    struct program *program = run(0, NULL, "history", "-W", "30s", "--trace", FLOW, NULL);
+    contains(program->out,
+             LONG_NUMBER "\n                        => retrying in group stock, 1 attempt,");
+    contains(program->out, "=> dead in group bills");
+    contains(program->out, "last failure: card declined\n");
+    contains(program->out, "billing      \\ order.unpaid 2\n");
+    contains(program->out, "store        \\ order.held 3\n");
+    contains(program->out, "remind 4\n                        => scheduled, due in ");
+    ck_assert_ptr_null(strstr(program->out, "unrelated"));
+    program_free(program);
+
+    program = run(0, NULL, "jobs", "--correlation", FLOW, "--state=retrying", "--json", NULL);
+    contains(program->out, "\"data\":" LONG_NUMBER);
+    ck_assert_str_eq(strchr(program->out, '\n'), "\n");
+    program_free(program);
+    program = run(0, NULL, "jobs", "--correlation", FLOW, NULL);
+    contains(program->out, "retrying");
+    program_free(program);
+
+    server_command(server, "XTRIM evbus:history:{0} MAXLEN 0");
+    program = run(0, NULL, "history", "--trace", FLOW, NULL);
+    contains(program->out, "order.new " LONG_NUMBER "\n                        => retrying");
+    program_free(program);
+    bus_end(billing);
+    bus_end(store);
 }
 END_TEST
 
@@ -340,6 +431,7 @@ int main(int argc, char **argv)
     tcase_set_timeout(offline, 60);
     tcase_add_test(offline, trace);
     tcase_add_test(offline, trace_of_an_edited_log);
+    tcase_add_test(offline, trace_follows_positions);
     tcase_add_test(offline, trace_as_json);
     tcase_add_test(offline, trace_of_much);
     tcase_add_test(offline, wrong_command_lines);
@@ -349,6 +441,7 @@ int main(int argc, char **argv)
     tcase_add_checked_fixture(live, start_server, end_server);
     tcase_add_test(live, tail_picks);
     tcase_add_test(live, stored);
+    tcase_add_test(live, trace_shows_branches_and_jobs);
     tcase_add_test(live, refused);
     tcase_add_test(live, more_than_the_newest);
     suite_add_tcase(suite, live);

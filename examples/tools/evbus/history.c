@@ -20,7 +20,7 @@ enum {
     FLAG_WAITING
 };
 enum { LIMIT = 50 /* where none is given */ };
-enum { TRACE_JOBS = 100000, SERVICES_MS = 1000 };
+enum { TRACE_JOBS = 100000, SERVICES_SHARE = 5 /* silent services cost this fraction of -W */ };
 
 struct history {
     const char *type, *limit, *since, *until, *correlation, *trace, *file, *id, *order;
@@ -154,7 +154,8 @@ static int trace_list(const struct search *search, const struct history *history
     if (!search->cli->json)
         add_jobs(search, history, &tracing);
     bool needs_causes = !search->cli->json && tracing.flow.count > 1;
-    char *text = needs_causes ? evbus_services_json(search->bus, SERVICES_MS) : NULL;
+    int services_ms = search->wait_ms / SERVICES_SHARE;
+    char *text = needs_causes ? evbus_services_json(search->bus, services_ms) : NULL;
     json_t *fleet = text ? json_loads(text, 0, NULL) : NULL;
     int status =
         print_flow(search->cli, history, &tracing.flow, json_object_get(fleet, "services"));

@@ -200,18 +200,18 @@ async function showsTheWay() {
     await page.click('#search button');
     await shows('#history-what', /^1 event, /);
     await page.click('#history-events button');
-    await shows('#trail-what', '3 events of 3 services in');
-    equal(await texts('#trail-events strong'), ['order.created', 'order.paid', 'order.shipped']);
-    equal(await texts('#trail-events li > span'), ['evbus-gateway', 'payment', 'warehouse']);
+    await shows('#trace-what', '3 events of 3 services,');
+    equal(await texts('#trace-events strong'), ['order.created', 'order.paid', 'order.shipped']);
+    equal(await texts('#trace-events .step span'), ['evbus-gateway', 'payment', 'warehouse']);
     await fitsAt(400);
-    await page.keyboard.press('Escape');
+    await view('events');
     await page.focus('#history-events summary');
     await page.keyboard.press('Enter');
-    await shows('#history-events details button', 'Show timeline');
+    await shows('#history-events details button', 'Show trace');
     await page.keyboard.press('Tab');
     await page.keyboard.press('Enter');
-    await shows('#trail-what', '3 events of 3 services in');
-    await page.keyboard.press('Escape');
+    await shows('#trace-what', '3 events of 3 services,');
+    await view('events');
 }
 
 async function search(type, since) {
@@ -482,7 +482,14 @@ async function followsAJobById() {
     await page.click('#confirm-yes');
     await row(/Awaiting retryreports.*its handler failed.*s1\d+ (min|h)/);
     await fitsAt(400);
-    await areAccessible('jobs', 'scheduled');
+    await press(/^report\.build/);
+    await shows('#jobs-list pre', '"data": 1');
+    await page.click('#jobs-list .details a');
+    await shows('#trace-events li', /^report\.build.*Awaiting retry group reports, 1 attempt, due in .*its handler failed/);
+    await fitsAt(400);
+    await areAccessible('jobs', 'scheduled', 'trace');
+    await page.click('#trace-events a');
+    await press(/^report\.build/);
     await press(/^Run now report/);
     await row(/Deadreports.*its handler failed.*s2–Retry/);
     services.reports.kill('SIGINT');
@@ -552,7 +559,9 @@ async function limitsTokens() {
     const [{ id }] = (await as('admin', 'dead'))[1].events;
     const group = { type: 'invoice.*', group: 'billing' };
     equal(JSON.stringify(await as('admin', `dead?id=${id}`)).includes('secret'), false);
-    for (const path of ['services', 'groups', 'durables', 'dead', `dead?id=${id}`, 'scheduled']) {
+    equal(/secret|correlation/.test(JSON.stringify(await as('admin', 'jobs?state=dead'))), false);
+    equal([(await as('admin', 'jobs?data=yes'))[0], (await as('admin', 'jobs?correlation=x'))[0]], [403, 403]);
+    for (const path of ['services', 'groups', 'durables', 'jobs?state=dead&data=yes', 'dead', `dead?id=${id}`, 'scheduled']) {
         const [status, answer] = await as('mail', path);
         equal([path, status, /invoice|billing|cron|page\./.test(JSON.stringify(answer))], [path, 200, false]);
         equal((await as('user', path))[0], 403);
