@@ -412,7 +412,7 @@ int evbus_reply_error(evbus *bus, const evbus_event *request, const char *messag
 /*
  * ---- history ----
  * query: type=PATTERN limit=50 since=10m until=2026-01-02T03:04:05Z correlation=ID
- *        source=both|redis|local id=ID dead=no|yes group=NAME waiting=no|yes
+ *        source=both|redis|local id=ID dead=no|yes group=NAME waiting=no|yes order=time|position
  * since and until take an age, a time, a position or now; since also takes all. source=local are
  * the events that this process keeps (setting history.local.events). dead=yes finds the
  * dead letters of events of this type that were neither retried nor dropped, group=NAME those of
@@ -466,7 +466,7 @@ int evbus_group_limit(evbus *bus, const char *type, const char *group, int64_t e
 /*
  * ---- jobs: see "man evbus_jobs_json" ----
  * query: type=PATTERN group=NAME state=waiting|in_flight|retrying|dead|scheduled id=ID limit=100
- *        cursor=CURSOR
+ *        cursor=CURSOR correlation=ID data=no|yes count=no|yes
  * A JSON object with one page of jobs. More may follow, even after an empty page, until its
  * "cursor" is null.
  */

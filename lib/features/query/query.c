@@ -11,6 +11,7 @@
 #include <string.h>
 
 #define SOURCES "both|redis|local"
+#define ORDERS  "time|position"
 
 enum { SPARE = 64 }; /* so many more than the limit are kept before the oldest are let go */
 enum { LIMIT = 50, LIMIT_MAX = 100000, KEY_MAX = EVB_NODE_LENGTH + EVB_DIGEST_TEXT + EVB_TEXT_MAX };
@@ -91,7 +92,7 @@ int evb_query_read(struct evb_query *query, const char *text)
         {"dead", EVB_VALUE_BOOL, NULL, 0, 0, &query->dead},
         {"group", EVB_VALUE_TEXT, NULL, 1, EVB_TEXT_MAX, &query->group},
         {"waiting", EVB_VALUE_BOOL, NULL, 0, 0, &query->waiting},
-        {"order", EVB_VALUE_CHOICE, "time|position", 0, 0, &query->order},
+        {"order", EVB_VALUE_CHOICE, ORDERS, 0, 0, &query->order},
         {"source", EVB_VALUE_CHOICE, SOURCES, 0, 0, &query->source},
         {NULL, EVB_VALUE_TEXT, NULL, 0, 0, NULL}};
     int rc = evb_option_parse("history query", text, table);
