@@ -4,8 +4,8 @@ import js from '@eslint/js';
 const readable = (...names) => Object.fromEntries(names.map((name) => [name, 'readonly']));
 const globals = readable('Buffer', 'console', 'process', 'setTimeout', 'URL');
 const page = readable('AbortController', 'AbortSignal', 'document', 'Event', 'fetch', 'localStorage', 'location',
-    'matchMedia', 'performance', 'sessionStorage', 'setInterval', 'setTimeout', 'URL', 'URLSearchParams', 'WebSocket',
-    'window');
+    'clearTimeout', 'matchMedia', 'performance', 'sessionStorage', 'setInterval', 'setTimeout', 'URL', 'URLSearchParams',
+    'WebSocket', 'window');
 
 export default [
     js.configs.recommended,
