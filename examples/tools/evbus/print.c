@@ -285,6 +285,7 @@ void print_watched(FILE *out, evbus_event *event, int width, bool colour)
 void print_json_text(FILE *out, const char *json)
 {
     const unsigned char *p = (const unsigned char *)json, *end = p + strlen(json);
+    flockfile(out);
     for (size_t size; p < end; p += size ? size : 1) {
         size = wide(p, (size_t)(end - p));
         if (size > 0)
@@ -296,9 +297,10 @@ void print_json_text(FILE *out, const char *json)
         else if (*p == 0x7f)
             fputs("\\u007f", out);
         else
-            putc(*p < ' ' ? ' ' : *p, out);
+            putc_unlocked(*p < ' ' ? ' ' : *p, out);
     }
     putc('\n', out);
+    funlockfile(out);
 }
 
 void print_json(FILE *out, evbus_event *event)
