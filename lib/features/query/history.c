@@ -176,7 +176,7 @@ static bool read_between(struct evb_history *history, const char *from, const ch
     struct evb_query_hints hints;
     evb_query_hints(query, &hints);
     const struct evb_filter filter = {part->prefix,   query->pattern, hints.id, hints.correlation,
-                                      hints.earliest, hints.latest,   0};
+                                      hints.earliest, hints.latest,   0,        0};
     const struct evb_letters letters = {.stored = history->redis.stored,
                                         .from = from,
                                         .till = till,

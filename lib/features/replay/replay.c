@@ -220,7 +220,8 @@ static int64_t page_size(struct evb_replay *replay)
     replay->unstarted = unstarted;
     replay->reader.page.max_bytes = evb_sub_max_bytes(replay->sub);
     int64_t page = evb_reader_page_size(&replay->reader);
-    fit_backlog(replay, page);
+    int64_t in_flight = replay->reader.pipeline.entries;
+    fit_backlog(replay, in_flight && unstarted + in_flight > page ? unstarted + in_flight : page);
     int64_t slots = evb_sub_free_slots(replay->sub, page); /* for a handler that slows down */
     return slots > EVB_READER_PAGE_LEAST ? slots : EVB_READER_PAGE_LEAST;
 }

@@ -1,6 +1,10 @@
 /*
  * reader.c - reads the history from a cursor until it reaches the live events. Loop only.
  *
+ * From a distant server, several pages are in flight. Each is requested by the number of the entry
+ * that the previous one should end with, and repeats that entry. If it does not connect to what was
+ * delivered, the pipeline is discarded, and a single page finds out why.
+ *
  * Redis closes a connection without an error if a reply exceeds client-output-buffer-limit. Pages
  * shrink when they are lost repeatedly, and the smallest ones have only the size of a large entry.
  * That entry is then requested alone (a trial), and skipped if the connection closes each time.
@@ -24,6 +28,7 @@ enum {
 };
 
 static void on_page(const struct evb_reply *reply, void *user);
+static void on_pipelined(const struct evb_reply *reply, void *user);
 
 void evb_reader_init(struct evb_reader *reader, struct evb_stream *stream, struct evb_asks *asks,
                      struct evb_cursor *cursor, const struct evb_reader_hooks *hooks, void *user)
@@ -90,6 +95,7 @@ static void note_cut(struct evb_reader *reader)
         reader->failed_trials++;
     else if (reader->request != EVB_READER_PAGE)
         reader->failed_trials = 0;
+    reader->budget = 0;
     evb_prefetch_cut(&reader->page, evb_clock_mono_us());
     bool is_stuck = evb_position_compare(reader->cut_at, reader->cursor->at) == 0;
     reader->cuts = is_stuck ? reader->cuts + 1 : 1;
@@ -110,8 +116,17 @@ static void end_request(struct evb_reader *reader)
         *reader->stream->sole_reader = NULL;
 }
 
+static void forget_pipeline(struct evb_reader *reader)
+{
+    if (reader->pipeline.count > 0)
+        evb_asks_forget(reader->asks, &reader->pipeline);
+    reader->pipeline.entries = reader->pipeline.count = 0;
+    evb_timer_fini(&reader->spacer);
+}
+
 static void forget_request(struct evb_reader *reader)
 {
+    forget_pipeline(reader);
     if (!reader->asked)
         return;
     evb_asks_forget(reader->asks, reader);
@@ -122,6 +137,8 @@ static void forget_request(struct evb_reader *reader)
 static void ask(struct evb_reader *reader, enum evb_reader_request request)
 {
     char from[EVB_POSITION_TEXT + 1] = "(";
+    if (!reader->asked)
+        forget_pipeline(reader);
     int64_t room = reader->running && !reader->asked ? reader->hooks->room(reader->user) : 0;
     if (room <= 0)
         return;
@@ -137,10 +154,13 @@ static void ask(struct evb_reader *reader, enum evb_reader_request request)
     bool trial = reader->request == EVB_READER_TRIAL;
     bool small = reader->request == EVB_READER_BARRIER || (!trial && needs_small_page(reader));
     filter.longest = small ? LARGE_BYTES : 0;
-    reader->asked =
-        evb_stream_read_page(reader->stream, reader->asks, from + seeks, trial ? 1 : room + seeks,
-                             EVB_PAGE_BYTES >> 2 * (small ? SHRINKS_MOST : reader->shrinks),
-                             reader->filter || small ? &filter : NULL, on_page, reader);
+    if (!reader->budget)
+        reader->budget = evb_pacing_first_budget(reader->asks->count);
+    filter.reply_bytes = reader->budget;
+    reader->sent_us = evb_clock_mono_us();
+    reader->asked = evb_stream_read_page(
+        reader->stream, reader->asks, from + seeks, trial ? 1 : room + seeks,
+        EVB_PAGE_BYTES >> 2 * (small ? SHRINKS_MOST : reader->shrinks), &filter, on_page, reader);
     if (reader->asked && reader->request != EVB_READER_PAGE)
         *reader->stream->sole_reader = reader;
     evb_buf_fini(&patterns);
@@ -248,6 +268,7 @@ static void join(struct evb_reader *reader)
     if (taken == EVB_TAKEN) {
         reader->running = false;
         reader->cuts = reader->shrinks = reader->failed_trials = 0;
+        reader->pipeline = (struct evb_pipeline){0};
         reader->hooks->live(reader->user);
         return;
     }
@@ -263,6 +284,102 @@ void evb_reader_skip(struct evb_reader *reader)
     if (!reader->inside) /* the starting position was never confirmed */
         reader->at = (struct evb_position){0, 0};
     join(reader);
+}
+
+/* ---- pacing ---- */
+
+struct page_size {
+    int64_t bytes;  /* as read.lua counts them */
+    int64_t events; /* not counting those left out */
+};
+
+static struct page_size size_of(const struct evb_reply *page)
+{
+    enum { ROW_BYTES = 64 };
+    struct page_size size = {0, 0};
+    for (size_t i = EVB_PAGE_HEAD; i < page->count; i += 3) {
+        size.bytes += (int64_t)(page->item[i + 1]->length + page->item[i + 2]->length) + ROW_BYTES;
+        size.events += page->item[i + 1]->length > 0;
+    }
+    return size;
+}
+
+static void note_transfer(struct evb_reader *reader, int64_t bytes, int64_t sent_us)
+{
+    struct evb_transfer transfer = {
+        .bytes = bytes,
+        .took_us = evb_clock_mono_us() - sent_us - reader->asks->round_trip_us,
+        .blocked_us = evb_loop_longest_ms(reader->asks->link->loop) * 1000};
+    reader->budget = evb_pacing_next_budget(reader->budget, &transfer);
+}
+
+static bool ask_pipelined(struct evb_reader *reader, int64_t entries)
+{
+    struct evb_pipeline *pipeline = &reader->pipeline;
+    char from[EVB_POSITION_TEXT + 1] = "#";
+    struct evb_buf patterns;
+    struct evb_filter filter = {0};
+    bool is_current = make_filter(reader, &patterns, &filter) == reader->filter;
+    filter.reply_bytes = reader->budget / EVB_PIPELINE_DEPTH;
+    evb_position_write((struct evb_position){reader->at.ms, pipeline->end}, from + 1);
+    bool sent = is_current && evb_stream_read_page(reader->stream, reader->asks, from, entries + 1,
+                                                   EVB_PAGE_BYTES, &filter, on_pipelined, pipeline);
+    evb_buf_fini(&patterns);
+    if (!sent)
+        return false;
+    drop_held(reader);
+    reader->request = EVB_READER_PAGE;
+    evb_pipeline_push(pipeline, entries, evb_clock_mono_us());
+    return true;
+}
+
+static void on_spacer(void *user);
+
+static void fill_pipeline(struct evb_reader *reader)
+{
+    struct evb_pipeline *pipeline = &reader->pipeline;
+    if (reader->shrinks || needs_small_page(reader))
+        return;
+    int64_t room = reader->hooks->room(reader->user), wait_ms = 0;
+    int64_t entries = evb_pipeline_page(room, reader->budget, pipeline->entry_bytes);
+    bool more =
+        entries > 0 && (pipeline->count > 0 || pipeline->end + (uint64_t)room < pipeline->last);
+    while (more && pipeline->count < EVB_PIPELINE_DEPTH && pipeline->entries + entries <= room &&
+           pipeline->end <= pipeline->last) {
+        wait_ms = evb_pipeline_wait_ms(pipeline, evb_clock_mono_us(), reader->asks->round_trip_us);
+        more = wait_ms == 0 && ask_pipelined(reader, entries);
+    }
+    if (wait_ms > 0 &&
+        (reader->spacer.event ||
+         evb_timer_init(&reader->spacer, reader->asks->link->loop, on_spacer, reader) == 0))
+        evb_timer_set(&reader->spacer, wait_ms);
+}
+
+static void on_spacer(void *user)
+{
+    struct evb_reader *reader = user;
+    if (reader->asked && reader->pipeline.count > 0)
+        fill_pipeline(reader);
+}
+
+/* `page` has just advanced the reader by `span` entries. If the filter has left out most of them,
+ * single pages are faster, because they count only what they return. */
+static void read_on(struct evb_reader *reader, const struct evb_reply *page, uint64_t span)
+{
+    struct evb_pipeline *pipeline = &reader->pipeline;
+    struct page_size size = size_of(page);
+    struct evb_position last;
+    if (pipeline->rest > 0) {
+        pipeline->rest--;
+    } else if (2 * (uint64_t)size.events > span &&
+               evb_position_read(page->item[2]->text, page->item[2]->length, &last)) {
+        pipeline->last = last.n;
+        pipeline->entry_bytes = size.bytes / size.events;
+        pipeline->end = pipeline->count > 0 ? pipeline->end : reader->at.n;
+        fill_pipeline(reader);
+    }
+    reader->asked = pipeline->count > 0;
+    evb_reader_go(reader);
 }
 
 /* ---- losses ---- */
@@ -526,14 +643,17 @@ static void take_page(struct evb_reader *reader, const struct evb_reply *page)
         return;
     }
     snprintf(reader->cursor->epoch, sizeof reader->cursor->epoch, "%s", page->item[1]->text);
-    bool last = strcmp(page->item[0]->text, "end") == 0;
+    bool last = strcmp(page->item[0]->text, "end") == 0 && reader->pipeline.count == 0;
+    uint64_t before = reader->at.n;
     if ((seeks && !begin_at_step(reader, page)) || !hand_out(reader, page) ||
         (last && !check_end(reader, page)))
         return;
-    if (last && !reader->overflow)
+    if (last && !reader->overflow) {
+        forget_pipeline(reader);
         join(reader);
-    else
-        evb_reader_go(reader);
+    } else {
+        read_on(reader, page, reader->at.n - before);
+    }
 }
 
 /* A permission that the user had may return in a moment, and skipping cannot be undone. */
@@ -568,6 +688,35 @@ static void on_page(const struct evb_reply *reply, void *user)
         reader->reads_all = true; /* frequent changes must not stall it */
         evb_reader_go(reader);
     } else {
+        note_transfer(reader, size_of(reply).bytes, reader->sent_us);
         take_page(reader, reply);
+    }
+}
+
+static bool connects(const struct evb_reader *reader, const struct evb_reply *page)
+{
+    if (!evb_stream_is_page(page) || page->count == EVB_PAGE_HEAD || is_another(reader, page))
+        return false;
+    const struct evb_reply *first = page->item[EVB_PAGE_HEAD];
+    struct evb_position at;
+    return evb_position_read(first->text, first->length, &at) &&
+           evb_position_compare(at, reader->at) <= 0;
+}
+
+static void on_pipelined(const struct evb_reply *reply, void *user)
+{
+    struct evb_reader *reader = evb_container(user, struct evb_reader, pipeline);
+    struct evb_pipelined request = evb_pipeline_pop(&reader->pipeline);
+    bool is_awaited = reader->asked;
+    end_request(reader);
+    if (!reply) {
+        forget_pipeline(reader);
+        on_page(NULL, reader);
+    } else if (is_awaited && connects(reader, reply) && !is_outdated(reader)) {
+        note_transfer(reader, size_of(reply).bytes * request.place, request.sent_us);
+        take_page(reader, reply);
+    } else {
+        evb_pipeline_miss(&reader->pipeline);
+        evb_reader_go(reader);
     }
 }

@@ -11,7 +11,9 @@
 #ifndef EVB_REDIS_READER_H
 #define EVB_REDIS_READER_H
 #include "base/prefetch.h"
+#include "base/timer.h"
 #include "redis/history/cursor.h"
+#include "redis/history/pacing.h"
 
 enum { EVB_READER_PAGE_LEAST = 256 }; /* entries */
 
@@ -41,7 +43,7 @@ struct evb_reader_hooks { /* each may stop the reader, or start it elsewhere */
     enum evb_taken (*entry)(struct evb_position at, const struct evb_reply *channel,
                             const struct evb_reply *envelope, void *user);
     enum evb_taken (*held)(evbus_event *event, void *user); /* that was held back; borrowed */
-    /* How many entries may come next; 0: none until evb_reader_go(). */
+    /* How many entries may come next, including those in flight; 0: none until evb_reader_go(). */
     int64_t (*room)(void *user);
     void (*lost)(const struct evb_lost *lost, void *user); /* it goes on with what there is */
     void (*live)(void *user);                              /* from now on what arrives is next */
@@ -71,6 +73,10 @@ struct evb_reader {
     void *user;
 
     struct evb_prefetch page; /* counts the entries that are taken as finished */
+    int64_t budget;           /* bytes that may be in flight; 0: not chosen yet */
+    int64_t sent_us;          /* monotonic: of the last request outside the pipeline */
+    struct evb_pipeline pipeline;
+    struct evb_timer spacer; /* for the next pipelined request; initialized on demand */
     enum evb_reader_stage stage;
     struct evb_step steps[EVB_STEPS]; /* to begin at, the newest first */
     size_t step_count, step;

@@ -470,8 +470,10 @@ static bool run_filtered(struct evb_asks *asks, enum evb_script script, struct e
                                filter->correlation, filter->earliest, filter->latest};
         for (size_t i = 0; i < EVB_COUNT(words); i++)
             EVB_WORDS(&args->values, words[i] ? words[i] : "");
-        if (filter->longest)
+        if (filter->longest || filter->reply_bytes)
             EVB_WORDS(&args->values, EVB_NUMBER(filter->longest));
+        if (filter->reply_bytes)
+            EVB_WORDS(&args->values, EVB_NUMBER(filter->reply_bytes));
     }
     return evb_asks_run(asks, script, args, fn, user);
 }

@@ -170,7 +170,8 @@ struct evb_filter { /* see filter.lua; borrowed texts, each of which may be NULL
     const char *prefix, *patterns;
     const char *id, *correlation;
     const char *earliest, *latest;
-    int longest; /* read.lua returns only the size of a longer envelope; 0: no limit */
+    int longest;         /* read.lua returns only the size of a longer envelope; 0: no limit */
+    int64_t reply_bytes; /* read.lua ends a page with the entry that reaches this; 0: no limit */
 };
 /* Reads entries of the stream: see read.lua. `filter` may be NULL. */
 bool evb_stream_read(struct evb_stream *stream, struct evb_asks *asks, const char *from,

@@ -2,7 +2,11 @@
 --
 -- KEYS   stream, state
 -- ARGV   start position, -1 (back) or 1, end position, maximum entries, maximum bytes, optionally bus.role and the
---        arguments of filter.lua, and after them the size of the longest envelope to return
+--        arguments of filter.lua, and after them the size of the longest envelope to return (0: any) and the
+--        maximum bytes to return
+--        Reading forward, the start "#ms-number" is the event with that number, stored at that time or later. Events
+--        that are left out then count as entries too, so the caller knows where the page ends before it arrives. If
+--        the event cannot be found cheaply, the page is empty.
 -- reply  {"more" or "end", epoch, last position, entries before this stream was made (only if the first entry is not
 --        the next), position, channel, envelope, position, ...}
 --        Reading back: {"more" or "end", "", the oldest position left out or "0-0", 0, ...}
@@ -18,6 +22,7 @@ local stream, state, note = KEYS[1], KEYS[2], nil
 local from, back, till = ARGV[1], tonumber(ARGV[2]) < 0, ARGV[3]
 local most, room, read_only, filter_at = tonumber(ARGV[4]), tonumber(ARGV[5]), ARGV[6] == 'observer', 7
 local longest, has_withheld = tonumber(ARGV[filter_at + 6] or 0), false
+local reply_room, by_number = tonumber(ARGV[filter_at + 7] or room), string.sub(from, 1, 1) == '#'
 --@include includes/ids.lua
 --@include history/includes/oldest.lua
 --@include includes/unfold.lua
@@ -61,6 +66,7 @@ end
 local function spend(channel, event)
   local size = #channel + #event + 64
   room, spent = room - size, spent + size
+  return size
 end
 
 local function is_wanted(entry)
@@ -81,6 +87,7 @@ local function leave_out(entry)
     reply[at + 2], reply[at + 3], at = '', first_of(entry), at + 3
   end
   reply[at - 2], run_end = entry[1], number
+  if by_number then most = most - (entry[2][HISTORY.count] or 1) end
   return true
 end
 
@@ -92,7 +99,8 @@ local function add_event(position, channel, event)
   else
     reply[3] = position
   end
-  spend(channel, event)
+  reply_room = reply_room - spend(channel, event)
+  if reply_room <= 0 then room = 0 end
 end
 
 -- Returns false if there is no room for more.
@@ -136,6 +144,25 @@ local function read_pages()
   end
 end
 
+-- A binary search over the time. Returns the position of the event with this number, or nil.
+local function find_number(low_ms, number)
+  local high_ms, found = time_of(last), nil
+  while low_ms <= high_ms do
+    local ms = math.floor((low_ms + high_ms) / 2)
+    local entry = redis.call('XRANGE', stream, string.format('%.0f-%.0f', ms, number), '+', 'COUNT', 1)[1]
+    if entry and number_of(entry[1]) < number then
+      low_ms = ms + 1
+    else
+      high_ms, found = ms - 1, entry and string.format('%.0f-%.0f', time_of(entry[1]), number)
+    end
+  end
+  return found
+end
+
+if by_number then
+  from = newest_large <= before and find_number(split(from))
+  if not from then return {'more', epoch, last, 0} end
+end
 if back and read_enclosing_bundle() or read_pages() then reply[1] = 'more' end
 if has_withheld then reply[1] = 'large' end
 local next_number = reply[5] and number_of(reply[reply[6] == '' and 7 or 5]) or total + 1

@@ -308,7 +308,7 @@ START_TEST(to_the_end)
     ck_assert_int_eq(keeper_count(keeper, KEEPER_READ), 6);
     ck_assert_str_eq(keeper_last(keeper, KEEPER_READ),
                      "EVALSHA 2 evbus:history:{0} evbus:history:{0}:state (1000005-5 1 + 2 "
-                     "1048576 ");
+                     "1048576        0 131072");
 }
 END_TEST
 

@@ -1,0 +1,139 @@
+/* it_catch_up.c - reading the history with several pages in flight, and within a budget of
+ * bytes. */
+#include "features/replay/replay_state.h"
+#include "harness/bus.h"
+#include "harness/suite.h"
+#include "harness/until.h"
+#include <stdio.h>
+#include <stdlib.h>
+
+enum { SOON = 30000, EVENTS = 4000, HALF = EVENTS / 2, WINDOW = 400 };
+
+enum scenario {
+    PLAIN,
+    COALESCED,
+    OTHER_TYPES,
+    COALESCED_OTHER_TYPES,
+    SPACED,
+    LIVE_EVENTS,
+    RECONNECT,
+    SCRIPT_FLUSH,
+    LARGER_EVENTS, /* these two make the pipeline miss */
+    HUGE_EVENT,
+    SCENARIOS
+};
+
+static struct server *server;
+static evbus *bus, *publisher;
+static enum scenario scenario;
+static atomic_int handled, gaps, deepest, misses, resumed, pages;
+
+static void publish(int from, int to)
+{
+    static char data[300100];
+    for (int n = from; n < to; n++) {
+        int padding = scenario == LARGER_EVENTS && n > HALF && n < HALF + 200 ? 6000
+                      : scenario == HUGE_EVENT && n == HALF / 2               ? 300000
+                                                                              : 0;
+        snprintf(data, sizeof data, "[%d,\"%*s\"]", n, padding, "");
+        bus_publish(publisher, "row", data);
+        if ((scenario == OTHER_TYPES || scenario == COALESCED_OTHER_TYPES) && n % 31 == 0)
+            for (int i = 0; i < 9; i++)
+                bus_publish(publisher, "other", NULL);
+    }
+    ck_assert_int_eq(evbus_flush(publisher, suite_patience(SOON)), 0);
+}
+
+static void begin(evbus_event_fn handler)
+{
+    bool coalesces = scenario == COALESCED || scenario == COALESCED_OTHER_TYPES;
+    server = server_start(NULL);
+    publisher = server_bus(server, coalesces ? "publish.coalesce" : NULL, "yes", NULL);
+    bus = server_bus(server, NULL);
+    expect_connected(publisher, SOON);
+    publish(0, EVENTS);
+    bus_subscribe(bus, "evbus.gap", NULL, handle_count, &gaps);
+    bus_subscribe(bus, "row", "durable=d from=all deliver=inline", handler, NULL);
+}
+
+static void end(void)
+{
+    ck_assert_int_eq(gaps, 0);
+    bus_end(bus);
+    bus_end(publisher);
+    server_free(server);
+}
+
+/* Runs on the loop, and fixes the window and the budget as for a distant server. */
+static int handle_in_order(evbus_sub *sub, evbus_event *event, void *user)
+{
+    struct evb_reader *reader = &evb_replay_of(sub)->reader;
+    (void)user;
+    ck_assert_int_eq(atoi(evbus_event_data(event, NULL) + 1), handled);
+    reader->page.least = reader->page.most = WINDOW;
+    reader->budget = 1 << 20;
+    reader->asks->round_trip_us = scenario == SPACED ? 20000 : 1;
+    if (reader->pipeline.count > deepest)
+        deepest = reader->pipeline.count;
+    if (reader->pipeline.misses > misses)
+        misses = reader->pipeline.misses;
+    if (++handled == HALF)
+        until_count(&resumed, 1, SOON);
+    return 0;
+}
+
+START_TEST(pipelined_pages_deliver_each_event_once_in_order)
+{
+    scenario = (enum scenario)_i;
+    int total = scenario == LIVE_EVENTS ? 2 * EVENTS : EVENTS;
+    begin(handle_in_order);
+    expect_count(&handled, HALF, SOON);
+    if (scenario == RECONNECT)
+        ck_assert_int_eq(evbus_reconnect(bus), 0);
+    if (scenario == SCRIPT_FLUSH)
+        ck_assert_int_eq(server_command(server, "SCRIPT FLUSH"), 0);
+    resumed = 1;
+    for (int n = EVENTS; n < total; n += 20)
+        publish(n, n + 20);
+    expect_count(&handled, total, SOON);
+    publish(total, total + 1);
+    expect_count(&handled, total + 1, SOON);
+    if (scenario != SPACED) /* one more page is being delivered */
+        ck_assert_int_eq(deepest, EVB_PIPELINE_DEPTH - 1);
+    if (scenario <= OTHER_TYPES || scenario >= LARGER_EVENTS)
+        ck_assert_int_eq(misses > 0, scenario >= LARGER_EVENTS);
+    end();
+}
+END_TEST
+
+static int count_pages(evbus_sub *sub, evbus_event *event, void *user)
+{
+    static int64_t sent_us;
+    struct evb_reader *reader = &evb_replay_of(sub)->reader;
+    (void)user;
+    reader->budget = 4096;
+    pages += reader->sent_us != sent_us;
+    sent_us = reader->sent_us;
+    return handle_count(sub, event, &handled);
+}
+
+/* An entry has more than 200 bytes. */
+START_TEST(pages_stay_within_the_budget)
+{
+    begin(count_pages);
+    expect_count(&handled, EVENTS, SOON);
+    ck_assert_int_ge(pages, (EVENTS - EVB_READER_PAGE_LEAST) / (4096 / 200 + 1));
+    end();
+}
+END_TEST
+
+int main(int argc, char **argv)
+{
+    Suite *suite = suite_create("catch_up");
+    TCase *tests = tcase_create("catch_up");
+    tcase_set_timeout(tests, suite_patience(120));
+    tcase_add_loop_test(tests, pipelined_pages_deliver_each_event_once_in_order, 0, SCENARIOS);
+    tcase_add_test(tests, pages_stay_within_the_budget);
+    suite_add_tcase(suite, tests);
+    return suite_run(suite, argc, argv);
+}

@@ -1,0 +1,81 @@
+/* test_pacing.c - the budgets of history readers on a simulated link. */
+#include "redis/history/pacing.h"
+#include "harness/suite.h"
+
+enum { READERS_MOST = 40, THIN = 125000 }; /* bytes per second */
+
+static int64_t budgets[READERS_MOST];
+
+/* For how long a command waits behind one page of each reader. */
+static int64_t delay_ms(int readers, int64_t rate)
+{
+    int64_t bytes = 0;
+    for (int i = 0; i < readers; i++)
+        bytes += budgets[i];
+    return bytes * 1000 / rate;
+}
+
+static void read_pages(int readers, int64_t rate)
+{
+    int64_t took_us = delay_ms(readers, rate) * 1000;
+    for (int i = 0; i < readers; i++)
+        budgets[i] =
+            evb_pacing_next_budget(budgets[i], &(struct evb_transfer){budgets[i], took_us, 0});
+}
+
+static const struct {
+    int readers, first_ms, steady_ms;
+} shares[] = {{1, 1100, 260}, {4, 2500, 300}, {READERS_MOST, 5000, 1500}};
+
+START_TEST(readers_share_a_thin_link)
+{
+    int readers = shares[_i].readers;
+    for (int i = 0; i < readers; i++)
+        budgets[i] = evb_pacing_first_budget((size_t)i);
+    ck_assert_int_le(delay_ms(readers, THIN), shares[_i].first_ms);
+    for (int round = 0; round < 10; round++) {
+        read_pages(readers, THIN);
+        ck_assert_int_le(delay_ms(readers, THIN), shares[_i].steady_ms);
+        ck_assert_int_ge(delay_ms(readers, THIN), EVB_PACING_MS * 9 / 10);
+    }
+}
+END_TEST
+
+START_TEST(budget_follows_the_link)
+{
+    budgets[0] = evb_pacing_first_budget(0);
+    read_pages(1, 1000 * THIN);
+    ck_assert_int_ge(budgets[0], 1 << 20);
+    read_pages(1, THIN);
+    ck_assert_int_le(delay_ms(1, THIN), EVB_PACING_MS);
+}
+END_TEST
+
+START_TEST(short_page_or_blocked_loop_keeps_the_budget)
+{
+    const struct evb_transfer transfers[] = {{100, 30000, 0}, {100000, 5000000, 4900000}};
+    ck_assert_int_eq(evb_pacing_next_budget(1 << 20, &transfers[_i]), 1 << 20);
+}
+END_TEST
+
+START_TEST(requests_are_spread_over_the_round_trip)
+{
+    struct evb_pipeline pipeline = {0};
+    ck_assert_int_eq(evb_pipeline_wait_ms(&pipeline, 1000, 20000), 0);
+    evb_pipeline_push(&pipeline, 100, 1000);
+    ck_assert_int_eq(evb_pipeline_wait_ms(&pipeline, 2000, 20000), 3);
+    ck_assert_int_eq(evb_pipeline_wait_ms(&pipeline, 9000, 20000), 0);
+}
+END_TEST
+
+int main(int argc, char **argv)
+{
+    Suite *suite = suite_create("pacing");
+    TCase *tests = tcase_create("pacing");
+    tcase_add_loop_test(tests, readers_share_a_thin_link, 0, sizeof shares / sizeof *shares);
+    tcase_add_test(tests, budget_follows_the_link);
+    tcase_add_loop_test(tests, short_page_or_blocked_loop_keeps_the_budget, 0, 2);
+    tcase_add_test(tests, requests_are_spread_over_the_round_trip);
+    suite_add_tcase(suite, tests);
+    return suite_run(suite, argc, argv);
+}
