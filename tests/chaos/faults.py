@@ -10,8 +10,9 @@ from contextlib import ExitStack, contextmanager
 from fleet import Fleet
 from history import History
 from logs import CONFLICT_WARNINGS
-from plan import CONSUMERS, PAID, PATTERN, Fault
+from plan import CONSUMERS, PAID, PATTERN, SHARED, SHARERS, Fault
 from rules_honesty import warning_ticks
+from rules_jobs import RECOVERY_SECONDS
 from servers import HOST, Cluster, Sentinel, Shard, slot_of
 from system import require, wait_for
 
@@ -45,6 +46,8 @@ class Injector:
             self.crash(fault)
         elif fault.kind == "process-clock":
             self.fleet.clocks[fault.target].step(fault.step)
+        elif fault.kind == "slowdown":
+            self.slow_down(fault)
         elif fault.kind == "downtime":
             self.downtime(fault)
         elif fault.kind == "redeploy":
@@ -117,6 +120,23 @@ class Injector:
             self.fleet.kill(role)
         self.sleep(fault.seconds)
         self.fleet.start(role)
+
+    def slow_down(self, fault: Fault) -> None:
+        """One member prefetches part of a burst that it cannot handle. The other must take it."""
+        victim, peer = SHARERS
+        self.sleep(RECOVERY_SECONDS)
+        self.fleet.send(victim, f"slow {3000 if fault.how == 'slow' else 600000}")
+        self.fleet.send(peer, "slow 600")
+        for _ in range(4):
+            self.fleet.send(peer, f"burst {SHARED}")
+        if fault.how == "kill":
+            self.sleep(0.15)  # before it returns its jobs
+            self.fleet.kill(victim)
+        self.sleep(fault.seconds)
+        if fault.how == "kill":
+            self.fleet.start(victim)
+        for role in SHARERS:
+            self.fleet.send(role, "slow 0")
 
     def downtime(self, fault: Fault) -> None:
         """The consumers stop first and start last, so jobs wait, and publishers find the groups without members."""

@@ -9,14 +9,15 @@ FIRST_UNSHARDED_SEED = 10000  # Lower seeds take turns among the first three top
 FIRST_OPERATIONS_SEED = 20000  # Lower seeds, which CI runs, lack the long faults of add_operations().
 PAID, SENT, RELAYED, DUE, QUERY = "order.paid", "order.sent", "order.relayed", "timer.due", "query.price"
 RETRIED, TIMED, OPERATED, LIMITED, OFFERED = "mail.send", "page.render", "row.import", "file.scan", "bill.issue"
-QUOTE = "quote.get"
+QUOTE, SHARED = "quote.get", "image.resize"
 # The types of each chain's stages, by the kind of its subscriptions.
 CHAINS = {kind: [f"chain.{kind}.{stage}" for stage in (1, 2, 3)] for kind in ("group", "claim", "durable", "leader")}
-TYPES = (PAID, SENT, RELAYED, DUE, QUERY, RETRIED, TIMED, OPERATED, LIMITED, OFFERED, QUOTE,
+TYPES = (PAID, SENT, RELAYED, DUE, QUERY, RETRIED, TIMED, OPERATED, LIMITED, OFFERED, QUOTE, SHARED,
          *(event_type for stages in CHAINS.values() for event_type in stages))
 PATTERN, FORBIDDEN_PATTERN = "order.*", "secret.*"
 JOB_PATTERNS = {RETRIED: "mail.*", OPERATED: "row.*", LIMITED: "file.*"}
 PUBLISHERS, CONSUMERS = ("p1", "p2", "p3"), ("c1", "c2", "c3")
+SHARERS = ("s1", "s2")
 FAULT_SECONDS = 8
 
 # The probability of each feature.
@@ -167,6 +168,8 @@ class Planner:
         # Their follow-ups would push all other events out of a small history.
         if "small-history" not in self.features and self.draws("chained", 0.5):
             self.add_chains(faults)
+        if self.seed >= FIRST_OPERATIONS_SEED and "small-history" not in self.features and self.draws("slowdown", 0.4):
+            self.add_slowdown(faults)
 
     def add_operations(self, faults: list[Fault]) -> None:
         def add(fault: Fault) -> None:
@@ -412,6 +415,20 @@ class Planner:
                 fault.extras.append(self.process_fault("w1"))
         for how in "sending", "full":
             faults.insert(self.random.randint(1, len(faults)), Fault("crash", "w1", self.seconds(0, 0.6), how))
+
+    def add_slowdown(self, faults: list[Fault]) -> None:
+        """Roles of their own, because hung handlers would stop the other subscriptions of a role."""
+        for name in SHARERS:
+            settings = {key: value for key, value in self.roles["c1"].settings.items() if key != "group.consumer"}
+            self.roles[name] = Role(settings | {"workers": "4"})
+            options, queue = "deliver=workers", "-"
+            if "explicit" in self.features and self.chance(0.5):
+                options, queue = "ack=explicit concurrency=4", "none"
+            self.subscribe([name], "sharing", SHARED, f"group=sharing retries=10 key=none {options}", 10, "share",
+                           queue)
+        self.roles[SHARERS[1]].commands.append(f"flow event {SHARED} 2000 1 0")
+        how = self.pick("slow", "hang", "kill")
+        faults.insert(self.random.randint(1, len(faults)), Fault("slowdown", seconds=12, how=how))
 
     def add_idempotent_publishers(self, faults: list[Fault]) -> None:
         """Roles of their own, because publish.dedup would apply to all events of a role."""

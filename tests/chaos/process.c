@@ -5,7 +5,8 @@
  * logs.py describes the log. Commands:
  *   subscribe NAME PATTERN DELAY_MS ACTION QUEUE OPTIONS...
  *                 ACTION: none, relay (publish RELAY_TYPE), reply, flaky (fail some events),
- *                 job (fail some with reasons), hang (exceed timeout=), count (only log the id) or
+ *                 job (fail some with reasons), hang (exceed timeout=), count (only log the id),
+ *                 share (obey "slow") or
  *                 forwardN (publish N follow-ups, whose type ends in the next digit)
  *                 QUEUE: "-" for a handler, or the options of a queue, separated by commas; with
  *                 ack=explicit, the program's habits instead: return (some events), cancel (return
@@ -22,6 +23,7 @@
  *   probe         each flow of events or requests publishes once
  *   figures       logs the metrics of groups
  *   groups        logs the figures of all groups in Redis
+ *   slow MS       handlers with the action share take this long, including those that run
  *   hurry         handlers no longer sleep, jobs succeed, and operators resume for good
  *   close         also at the end of the input
  */
@@ -69,7 +71,7 @@ static struct subscription subs[MAX_SUBS];
 static struct flow flows[MAX_FLOWS];
 static int sub_count, flow_count;
 static bool flowing;
-static atomic_int last_number;
+static atomic_int last_number, slow_ms;
 static atomic_bool hurried, closing, finished;
 
 static long long now_us(void)
@@ -371,6 +373,12 @@ static void run_operators(void)
 #define run_operators()     ((void)0)
 #endif
 
+static void work_slowly(void)
+{
+    for (long long began_us = now_us(); now_us() - began_us < slow_ms * 1000LL;)
+        poll(NULL, 0, 20);
+}
+
 static int on_event(evbus_sub *sub, evbus_event *event, void *user)
 {
     const struct subscription *s = user;
@@ -393,6 +401,8 @@ static int on_event(evbus_sub *sub, evbus_event *event, void *user)
         publish("event", RELAY_TYPE, 16);
     else if (!strncmp(s->action, "forward", strlen("forward")))
         forward(s, event);
+    else if (!strcmp(s->action, "share"))
+        work_slowly();
     else if (!strcmp(s->action, "reply"))
         reply_to(event);
     else if (!strcmp(s->action, "flaky"))
@@ -657,6 +667,8 @@ static bool run_command(void)
         record_metrics("evbus_group_");
     else if (!strcmp(verb, "groups"))
         record_groups();
+    else if (!strcmp(verb, "slow"))
+        slow_ms = atoi(line + used);
     else if (!strcmp(verb, "hurry"))
         hurried = true;
     else

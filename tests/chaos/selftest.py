@@ -347,10 +347,22 @@ CHAIN_CASES: list[tuple[str, list[str], str]] = [
     ("a repeat on a congested link", REPEATED_STAGE + ["journal 17.1 stored w.1:2 3700-7"], ""),
 ]
 
+SHARING = [line.replace(" none - ", " share - concurrency=1 ") for line in JOB]
+LATE_START = SHARING + attempt("w.2", 9, 1, "succeed")
+SHARING_CASES: list[tuple[str, list[str], str]] = [
+    ("a job waits briefly", SHARING + attempt("w.2", 7, 1, "succeed"), ""),
+    ("a job waits beside idle members", LATE_START, "no-idling-beside-work"),
+    ("a job waits for a busy member",
+     LATE_START + closed("w.1", 3) + publish(4, 4.1) + attempt("w.2", 4.2, 1, "succeed", 4, 4), ""),
+    ("a job waits for a takeover", LATE_START + killed("w.1", 4.2), ""),
+    ("a slow takeover", SHARING + killed("w.1", 4.2) + attempt("w.2", 14.5, 2, "succeed"), "no-idling-beside-work"),
+]
+
 CASES: list[tuple[str, list[str], str]] = [
     *JOB_CASES,
     *HONESTY_CASES,
     *CHAIN_CASES,
+    *SHARING_CASES,
     ("a good run", [], ""),
     ("a missed event", ["-plain p.1:2"], "remote-delivery"),
     ("a killed process misses the rest", ["-plain p.1:2"] + killed("c.1", 9), ""),
