@@ -20,7 +20,7 @@ since_released() { # since_released PATTERN...: what git takes for a new file, o
 tidy() {
     printf '%s\n' "${sources[@]}" | xargs -P "$(pkgconfig/cpus.sh)" -I{} sh -c \
         "clang-tidy --quiet --warnings-as-errors='*' --checks='${tidy_checks//$'\n'/}' {} -- \
-         $LINT_CFLAGS $tidy_budget -DEVB_VERSION=0 2>&1 |
+         $LINT_CFLAGS $tidy_budget -DEVB_VERSION='\"0\"' 2>&1 |
          grep -vE '^[0-9]+ warnings? (generated|treated as errors?)' | grep . && exit 1 || exit 0"
 }
 
