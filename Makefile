@@ -224,11 +224,12 @@ $(B)/gen/config5: man/config5.c $(B)/libevbus.a Makefile
 	@mkdir -p $(@D)
 	$(call say,LD)$(CC) $(LIB_CFLAGS) $(PROGRAM_LINK) $(LDFLAGS) -MMD -MP -MT $@ -MF $@.d -o $@ $< $(B)/libevbus.a $(PKG_LIBS) -pthread
 
-# The roff form of the guides is committed: only this target needs pandoc.
+# The roff form of the guides and the Markdown form of the C reference are committed: only this target needs pandoc.
 man: $(B)/gen/config5
 	$(B)/gen/config5 man/evbus_config.5.in >$(B)/evbus_config.5.md
 	mv $(B)/evbus_config.5.md man/evbus_config.5.md
 	@man/roff.sh
+	@man/markdown.sh
 
 demo: | $(AFTER_DEPS)
 	+@$(MAKE_ALL) $(B)/evbus

@@ -44,8 +44,8 @@ static void put_word(const char *word, int length)
     if (word[0] == '\'')
         printf("`%.*s`", length - 2, word + 1);
     else if (strncmp(word, "evbus", 5) == 0 && name == length - 3)
-        printf("[%.*s](%.*s.%c%s)", length, word, name, word, word[name + 1],
-               word[name + 1] == '3' ? "" : ".md");
+        printf("[%.*s](%s%.*s.%c.md)", length, word, word[name + 1] == '3' ? "api/" : "", name,
+               word, word[name + 1]);
     else
         printf(is_code(word, length) ? "`%.*s`" : "%.*s", length, word);
 }

@@ -80,7 +80,7 @@ headings() { # an item for each, without those that most pages have, and without
 
 # shellcheck disable=SC2016
 pages() { # README.md's table
-    sed -nE '/^\| \[.*\(man\//{ s/&/\&amp;/g; s/</\&lt;/g
+    sed -nE '/^\| \[.*\(man\//{ s/man\/api/man/g; s/&/\&amp;/g; s/</\&lt;/g
         s/\[`?([^]`]*)`?\]\(man\/([^)]*\.[1-9])(\.md)?\)/<a href="\2.html">\1<\/a>/g; s/`([^`]*)`/<code>\1<\/code>/g
         s/^\| (.*) \| (.*) \|$/<dt>\1<\/dt><dd>\2<\/dd>/p; }' ../README.md
 }

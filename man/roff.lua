@@ -47,7 +47,7 @@ end
 
 local function link(element)
     local text, target = stringify(element.content), element.target
-    local name, section = target:match("^([%w_-]+)%.(%d)")
+    local name, section = target:gsub("^api/", ""):match("^([%w_-]+)%.(%d)")
     if name then
         local page = { bold(name), pandoc.Str("(" .. section .. ")") }
         if text == name .. "(" .. section .. ")" then

@@ -148,10 +148,10 @@ references_exist() {
 
 links_exist() { # in the guides, as a forge follows them
     local page target file bad=0
-    for page in man/*.md; do
+    for page in man/*.md man/api/*.md; do
         while read -r target; do
-            file=man/${target%%#*}
-            [ "$file" != man/ ] || file=$page
+            file=${page%/*}/${target%%#*}
+            [[ $file != */ ]] || file=$page
             if [ ! -e "$file" ] || [ -e "$file.md" ] ||
                 { [[ $target == *#* ]] && ! anchors "$file" | grep -qxF -e "${target#*#}"; }; then
                 echo "$page: $target"
@@ -160,6 +160,10 @@ links_exist() { # in the guides, as a forge follows them
         done < <(prose "$page" | grep -oE '\]\([^) ]+\)' | sed 's/^](//; s/)$//' | grep -vE '^https?:')
     done
     return "$bad"
+}
+
+no_links_to_roff() {
+    ! grep -rnoE --include='*.md' '\]\([^):]*evbus[a-z_-]*\.[1357][)#]' ./*.md examples lib man pkgconfig tests
 }
 
 sections_there() {
@@ -309,6 +313,8 @@ check 'metrics are those that Prometheus gets' metrics_agree
 check 'pages referred to exist' references_exist
 check 'links of the guides lead somewhere' links_exist
 check 'the roff form of the guides is up to date' man/roff.sh --check
+check 'the Markdown form of the C reference is up to date' man/markdown.sh --check
+check 'no link leads to roff; link to man/api/NAME.3.md' no_links_to_roff
 check 'pages have their sections' sections_there
 
 mapfile -t with_programs < <(ls man/*.3; grep -l '^#include <evbus' man/evbus_*.7.md) # not the tutorial
