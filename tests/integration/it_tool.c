@@ -534,8 +534,7 @@ START_TEST(refused)
     contains(program->err, "Redis refused no.x");
     program_free(program);
     program = run(4, NULL, "-a", "pw", "--user", "bob", "pub", "no.x", NULL);
-    contains(program->err,
-             "not confirmed by Redis; first error: PUBLISH refused: the user needs ");
+    contains(program->err, "not confirmed by Redis; first error: PUBLISH refused: the user needs ");
     program_free(program);
     program_free(run(0, NULL, "-a", "pw", "--user", "bob", "pub", "ok.x", NULL));
 }

@@ -115,7 +115,7 @@ static int redirect(struct doctor *doctor, bool sentinels, int port)
         {"redis.connect.timeout", "5s", false},
         {"tls.verify", "none", false},
         {"log.stderr", "no", false}, /* its warnings would be about this port, not about Redis */
-        {"tls.enabled", "no", tls}, /* explicit: other settings of TLS are valid then */
+        {"tls.enabled", "no", tls},  /* explicit: other settings of TLS are valid then */
     };
     for (size_t i = 0; i < sizeof settings / sizeof settings[0]; i++) {
         int rc = settings[i].skip
