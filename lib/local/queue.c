@@ -136,6 +136,8 @@ struct evb_load evb_queue_load(evbus_queue *queue, const evbus_sub *sub)
     for (const struct evb_thread *thread = evb_thread_first(); thread && load.is_saturated;
          thread = thread->next)
         load.is_saturated = !is_free_consumer(queue, thread);
+    if (queue->demand == EVB_QUEUE_PROBED && sub->extra->timeout_ms) /* jobs were taken back */
+        load.is_running = load.is_saturated = true;
     pthread_mutex_unlock(&queue->lock);
     return load;
 }

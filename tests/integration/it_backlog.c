@@ -155,8 +155,11 @@ START_TEST(stalled_subscription_degrades_health)
         ck_assert(!is_stalled(sub));
     publish("job", 5);
     expect_count(&started, 1, SOON);
-    if (sub->extra->timeout_ms && sub->queue)
+    if (sub->extra->timeout_ms && sub->queue) { /* the other jobs return to the group */
         expect_stat(bus, "failed", 1, SOON);
+        for (struct wait wait = wait_for(SOON); evbus_queue_stat(queue, "queued") > 0;)
+            ck_assert(wait_more(&wait));
+    }
     ck_assert(until(is_stalled, sub, SOON));
     expect_count(&stall_warnings, 1, SOON);
     ck_assert_int_eq(evbus_ready(bus), 1);
