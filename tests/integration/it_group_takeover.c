@@ -261,6 +261,7 @@ END_TEST
 
 static int hang_once(evbus_sub *sub, evbus_event *event, void *user)
 {
+    nap_us(5000); /* so that the backlog outlasts the handling of the timeout */
     return first.started ? handle_count(sub, event, user) : work(sub, event, &first);
 }
 
