@@ -16,6 +16,7 @@
     X(OUTBOX_OFF, dropped_away)                                                                    \
     X(REFUSED, failed_redis)                                                                       \
     X(IN_DOUBT, unknown)                                                                           \
+    X(DEMOTED, unknown)                                                                            \
     X(UNSENT, failed_redis)                                                                        \
     X(UNCONFIRMED, unknown)                                                                        \
     X(BATCH, batched_dropped)                                                                      \
@@ -50,6 +51,7 @@ struct evb_drop { /* all pointers are borrowed, and may be NULL */
     bool local;       /* `event` was delivered within the process */
     bool has_input;   /* `event` is a follow-up */
     const char *type; /* of such a batch */
+    int64_t since_ms; /* monotonic: events of any type since then, which have left the outbox */
 
     /* On the way to a handler. */
     const evbus_sub *sub;

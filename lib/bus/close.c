@@ -25,6 +25,7 @@
 #include "bus/flush.h"
 #include "bus/interest.h"
 #include "bus/operation.h"
+#include "bus/rollback.h"
 #include "bus/subscribe.h"
 #include "local/queue.h"
 #include <sched.h>
@@ -209,6 +210,8 @@ static bool announce(struct evbus *bus)
 {
     if (!has_no_publisher(bus))
         return false;
+    EVB_PARTITIONS(bus, part)
+        evb_rollback_decide(part);
     evb_deliver_system(bus, "evbus.stopping", NULL);
     return close_features(bus, EVB_CLOSE_STOP);
 }
@@ -546,8 +549,10 @@ void evb_bus_teardown(struct evbus *bus)
     bus->ended = NULL;
     bus->ended_count = 0;
     evb_interest_fini(bus);
-    EVB_PARTITIONS(bus, part)
+    EVB_PARTITIONS(bus, part) {
         evb_redis_fini(&part->redis);
+        evb_rollback_fini(part);
+    }
     evb_spool_close(bus->spool);
     if (bus->cluster)
         evb_cluster_fini(bus->cluster);

@@ -51,6 +51,9 @@ static const struct {
                              "outbox.full=off disables buffering"},
     [EVB_DROP_REFUSED] = {"dropped on the way to Redis", NULL},
     [EVB_DROP_IN_DOUBT] = {"in flight when the connection broke, and may not have arrived", NULL},
+    [EVB_DROP_DEMOTED] = {"published without history as the server became a replica, and may not "
+                          "have reached the new master's subscribers",
+                          "failover.window resends such events, with publish.resend=yes"},
     [EVB_DROP_UNSENT] =
         {"dropped unsent when the bus ended",
          "give evbus_close() more time (close.timeout at exit), or set outbox.file"},
@@ -154,6 +157,7 @@ static bool is_unexpected(const struct evbus *bus, const struct evb_drop *drop)
         return atomic_load(&bus->state) == EVB_BUS_SEALED || atomic_load(&bus->exiting);
     case EVB_DROP_OUTBOX_AGE:
     case EVB_DROP_REFUSED:
+    case EVB_DROP_DEMOTED:
     case EVB_DROP_NO_MEMORY:
         return true;
     default:
@@ -251,6 +255,8 @@ static void note_remote_loss(struct evbus *bus, const struct evb_drop *drop)
         lose_item(bus, drop->item, drop->cause);
     else if (event && event->ttl_ms <= 0 && !event->exchange && !drop->has_input)
         lose(bus, event->type, evb_clock_mono_ms(), drop->local);
+    else if (drop->since_ms)
+        lose(bus, (struct evb_text){">", 1}, drop->since_ms, !bus->redis_only);
     else if (drop->type)
         lose(bus, (struct evb_text){drop->type, (uint32_t)strlen(drop->type)},
              evb_clock_mono_ms() - evb_config_number(bus->config, EVB_CFG_BATCH_INTERVAL), false);

@@ -22,6 +22,7 @@
 #include "bus/receive.h"
 #include "bus/recover.h"
 #include "bus/restore_outbox.h"
+#include "bus/rollback.h"
 #include "bus/started.h"
 #include "config/option.h"
 #include "bus/watch.h"
@@ -65,6 +66,7 @@ static void set_mode(struct evbus *bus, int mode, const char *why)
 static void on_link_down(struct evb_partition *part, const char *why)
 {
     evb_interest_lost(part);
+    evb_rollback_decide(part);
     evb_recover_lost(part, why);
     evb_flow_control_on_outage(part->bus);
     EVB_FEATURES(link_down, feature)
@@ -75,6 +77,8 @@ static void on_link_up(struct evb_partition *part)
 {
     struct evbus *bus = part->bus;
     int64_t away_us = part->gap_from_us;
+    if (!part->was_ready)
+        evb_receipts_begin(&part->receipts, part->redis.stream.facts.last);
     evb_recover_ready(part);
     EVB_FEATURES(link_up, feature)
         feature->link_up(part, away_us);
@@ -105,9 +109,13 @@ static void on_redis_state(enum evb_redis_state from, enum evb_redis_state to, c
         if (to != EVB_REDIS_CLOSING)
             set_mode(bus, EVBUS_MODE_DEGRADED, why);
     }
+    if (to == EVB_REDIS_HANDSHAKE)
+        evb_receipts_connect(&part->receipts, evb_clock_mono_ms());
     /* A handshake that fails may have confirmed subscriptions, even if another address is next. */
     if (to == EVB_REDIS_BACKOFF || (from == EVB_REDIS_HANDSHAKE && to == EVB_REDIS_DIALING))
         evb_recover_away(part, why);
+    else if (to == EVB_REDIS_DIALING && from != EVB_REDIS_OFF)
+        evb_recover_dialing(part);
     if (to == EVB_REDIS_READY) {
         evb_count(&bus->metrics, EVB_COUNT_connects, is_whole(part));
         if (evb_bus_is_ready(bus))
@@ -200,6 +208,13 @@ static void on_answers(void *user)
     evb_recover_unstored(part);
     EVB_FEATURES(heartbeat, feature)
         feature->heartbeat(part->bus);
+}
+
+static void on_rolled_back(const struct evb_gap *gap, struct evb_position resume, void *user)
+{
+    struct evb_partition *part = user;
+    evb_seen_lost(&part->seen, EVB_SEEN_KEPT, evb_clock_mono_ms());
+    evb_rollback_report(part, gap, resume);
 }
 
 static struct evb_partition *of_turn(const struct evbus *bus, int i)
@@ -380,7 +395,9 @@ static int open_redis(struct evb_partition *part)
         outbox->bundles && !text(bus, EVB_CFG_OUTBOX_FILE)[0]; /* or all are singled out
                                                                               again after a crash */
     outbox->replicas = (int)number(bus, EVB_CFG_PUBLISH_REPLICAS);
-    if ((text(bus, EVB_CFG_SENTINEL_HOSTS)[0] || bus->cluster) && outbox->may_resend)
+    bool fails_over = text(bus, EVB_CFG_SENTINEL_HOSTS)[0] || bus->cluster ||
+                      evb_config_is_set(bus->config, EVB_CFG_FAILOVER_WINDOW);
+    if (fails_over && outbox->may_resend)
         outbox->window.length_ms = number(bus, EVB_CFG_FAILOVER_WINDOW);
     int rc = evb_redis_init(&part->redis, &set, &part->bus->loop, &part->bus->log,
                             &part->bus->metrics, &bus->hooks, part);
@@ -417,6 +434,7 @@ static int open_partitions(struct evbus *bus)
                                           .recovery = evb_recover_hooks,
                                           .inbox = on_inbox};
     bus->hooks.recovery.answers = on_answers;
+    bus->hooks.recovery.rolled_back = on_rolled_back;
     evb_account_init(&bus->account, on_water, bus);
     evb_flow_control_init(bus);
     bus->account.max_events = number(bus, EVB_CFG_OUTBOX_EVENTS);
@@ -434,6 +452,8 @@ static int open_partitions(struct evbus *bus)
                                number(bus, EVB_CFG_DEDUP_AGE));
         if (rc == 0)
             rc = open_redis(part);
+        if (rc == 0)
+            rc = evb_rollback_init(part);
         if (rc != 0)
             return rc;
     }

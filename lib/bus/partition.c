@@ -44,6 +44,7 @@ struct evb_partition *evb_partitions_new(const struct evb_partition_settings *se
         all[i].number = i;
         all[i].count = count;
         all[i].tag = evb_partition_tags[i];
+        evb_list_init(&all[i].rollbacks);
         evb_fault_init(&all[i].redis.fault);
         evb_fault_init(&all[i].redis.no_history);
         evb_fault_init(&all[i].redis.refusal);

@@ -8,6 +8,7 @@
 #include "config/config.h"
 #include "event/match.h"
 #include "event/seen.h"
+#include "redis/history/receipts.h"
 #include "redis/shard/shard.h"
 
 struct evbus;
@@ -45,6 +46,9 @@ struct evb_partition {
     bool was_ready;            /* has connected with a history at least once */
     bool heard_unkept;         /* has received unstored events from other buses */
     char gap_reason[160];
+    struct evb_receipts receipts;
+    struct evb_node rollbacks; /* gaps that wait for resent events (rollback.c) */
+    struct evb_timer rollback_timer;
 };
 
 /* EVB_PARTITIONS(bus, part) statement: for each partition of the bus. */

@@ -46,8 +46,11 @@ static bool accept_echo(struct evb_partition *part, const struct evb_reply *chan
         return false;
     }
     evb_count(&bus->metrics, EVB_COUNT_echoes, 1);
-    if (evb_codec_position(payload->text, payload->length, &position))
-        evb_recovery_saw(&part->redis.recovery, position, evb_print(bus->node, seq));
+    if (evb_codec_position(payload->text, payload->length, &position)) {
+        uint64_t print = evb_print(bus->node, seq);
+        evb_receipts_add(&part->receipts, position, print);
+        evb_recovery_saw(&part->redis.recovery, position, print);
+    }
     return atomic_load(&bus->by_position) && evb_outbox_was_to_keep(&part->redis.outbox, seq);
 }
 
@@ -369,10 +372,13 @@ static bool accept_live(struct evb_partition *part, evbus_event *event,
         evb_count(&bus->metrics, EVB_COUNT_foreign_dropped, 1);
         return false;
     }
-    if (evb_position_is_none(event->position)) /* a requester notices a lost request itself */
+    if (evb_position_is_none(event->position)) { /* a requester notices a lost request itself */
         part->heard_unkept = part->heard_unkept || !(self || event->exchange);
-    else if (evb_recovery_takes(&part->redis.recovery, event))
-        return false;
+    } else {
+        evb_receipts_add(&part->receipts, event->position, evb_seen_print(event));
+        if (evb_recovery_takes(&part->redis.recovery, event))
+            return false;
+    }
     if (event->seq || event->id.ptr)
         return true;
     /* Without a sequence number or id, duplicates cannot be detected. Each copy therefore goes only
@@ -498,6 +504,7 @@ int evb_receive_decode_entry(struct evb_partition *part, struct evb_position at,
     if (*event) {
         (*event)->origin = EVBUS_ORIGIN_REPLAY;
         evb_event_set_position(*event, at);
+        evb_receipts_add(&part->receipts, at, evb_seen_print(*event));
     }
     return rc == EVBUS_EPARSE ? 0 : rc;
 }
@@ -532,10 +539,13 @@ enum evb_taken evb_receive_entry(struct evb_partition *part, struct evb_position
                                  const struct evb_reply *channel, const struct evb_reply *envelope)
 {
     struct evbus *bus = part->bus;
-    bool echo = is_echo(bus, envelope);
+    uint64_t seq;
+    bool echo = evb_codec_is_echo(envelope->text, envelope->length, bus->node, &seq);
     evbus_event *event;
-    if (echo && !atomic_load(&bus->by_position))
+    if (echo && !atomic_load(&bus->by_position)) {
+        evb_receipts_add(&part->receipts, at, evb_print(bus->node, seq));
         return EVB_TAKEN;
+    }
     int rc = evb_receive_decode_entry(part, at, channel, envelope, &event);
     if (rc == EVBUS_ETOOBIG && is_wanted(part, channel))
         tell_large(part, channel, envelope, (int64_t)at.ms, NULL);

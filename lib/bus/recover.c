@@ -147,6 +147,14 @@ void evb_recover_away(struct evb_partition *part, const char *why)
         evb_recovery_away(&part->redis.recovery);
 }
 
+void evb_recover_dialing(struct evb_partition *part)
+{
+    if (part->has_tried || evb_clock_mono_ms() - part->bus->opened_ms < EVB_DIAL_STEP_MS - 10)
+        return; /* the margin allows for a coarse timer */
+    part->unheard_ms = part->bus->opened_ms;
+    evb_recovery_away(&part->redis.recovery);
+}
+
 /* Whether `test` is true of any subscription. Without memory: yes. */
 static bool any_sub(const struct evb_partition *part,
                     bool (*test)(const struct evb_partition *part, const evbus_sub *sub))
@@ -217,7 +225,7 @@ void evb_recover_ready(struct evb_partition *part)
                         "the connection was down, and not all events are stored in the history");
     if (unstored) /* that gap covers them */
         redis->recovery.reader.unstored_ms = redis->stream.facts.unstored.to_ms;
-    evb_recovery_place(&redis->recovery, from_us && since_opened ? part->unheard_ms : 0);
+    evb_recovery_place(&redis->recovery, since_opened ? part->unheard_ms : 0);
     if (!evb_subs_are_deaf(&redis->subs)) /* else the outage lasts until the next connection */
         evb_recovery_ready(&redis->recovery, any_sub(part, evb_receive_reads_for));
 }
@@ -282,9 +290,9 @@ static int64_t room(int64_t most, void *user)
     return most;
 }
 
-/* open.c adds `answers`. */
+/* open.c adds `answers` and `rolled_back`. */
 const struct evb_recovery_hooks evb_recover_hooks = {on_entry, on_held, on_gap, on_live,
-                                                     NULL,     wants,   room};
+                                                     NULL,     wants,   room,   NULL};
 
 /* A group with a pattern is fed from the history. */
 static bool depends_on_history(const struct evb_partition *part, const evbus_sub *sub)

@@ -17,6 +17,9 @@ void evb_recover_warn_of_eviction(struct evbus *bus, const char *policy);
 void evb_recover_retry(struct evbus *bus); /* what there was no memory to announce */
 void evb_recover_lost(struct evb_partition *part, const char *why); /* the link went down */
 void evb_recover_away(struct evb_partition *part, const char *why); /* an attempt failed */
+/* It dials after a lookup or another address. If a silent address may have delayed the first
+ * connection, the stored events since opening are recovered. That delay is no outage. */
+void evb_recover_dialing(struct evb_partition *part);
 void evb_recover_ready(struct evb_partition *part);                 /* the link is up */
 /* After a fence: announces events that a publisher has newly reported as not stored, if a
  * subscription reads the history. */

@@ -42,7 +42,8 @@ X(REDIS_USERNAME, "redis.username", TEXT, NULL, 0, 1024, "", false, "REDIS_USERN
 X(REDIS_PASSWORD, "redis.password", TEXT, NULL, 0, 65535, "", true, "REDIS_PASSWORD REDISCLI_AUTH",
   "password; empty: none")
 X(REDIS_CONNECT_TIMEOUT, "redis.connect.timeout", DURATION, NULL, 1, 3600000, "5s", false, "",
-  "timeout for the DNS lookup, and again for connecting, TLS and authentication")
+  "timeout for the DNS lookup, again for connecting, TLS and authentication, and again after each "
+  "subscription that Redis confirms")
 X(REDIS_PING_INTERVAL, "redis.ping.interval", DURATION, NULL, 1, 3600000, "5s", false, "",
   "interval between heartbeats")
 X(REDIS_PING_TIMEOUT, "redis.ping.timeout", DURATION, NULL, 1, 3600000, "2s", false, "",
@@ -162,7 +163,8 @@ X(CORRELATION_INHERIT, "correlation.inherit", BOOL, NULL, 0, 0, "no", false, "",
   "correlation id, unless the program sets a cause or a correlation id; see evbus_delivery(7)")
 X(FAILOVER_WINDOW, "failover.window", DURATION, NULL, 0, 60000, "3s", false, "",
   "how long acknowledged events are kept, to resend those that a new master lacks. It applies to "
-  "Sentinel and Cluster, with publish.resend=yes. 0 disables it")
+  "Sentinel and Cluster, and to a single address only if it is set. It needs publish.resend=yes. 0 "
+  "disables it")
 X(BATCH_EVENTS, "batch.events", INT, NULL, 1, 100000, "100", false, "EVENT_BUS_BATCH_SIZE",
   "number of events that fills a batch")
 X(BATCH_BYTES, "batch.bytes", SIZE, NULL, 1024, 268435456, "256KiB", false, "",

@@ -100,6 +100,24 @@ START_TEST(dead_addresses_are_overtaken)
 }
 END_TEST
 
+START_TEST(subscriber_recovers_what_a_dead_address_delayed)
+{
+    atomic_int received = 0;
+    struct server *server = start_server(NULL);
+    evbus *publisher = server_bus(server, NULL);
+    expect_connected(publisher, SOON);
+    drop_packets(2, server->port);
+    evbus *bus = open_bus("redis://a21.test", server->port, "yes");
+    bus_subscribe(bus, "t", NULL, handle_count, &received);
+    bus_publish(publisher, "t", "{}");
+    expect_count(&received, 1, SOON);
+    ck_assert_int_eq(evbus_stat(bus, "gaps"), 0);
+    bus_end(bus);
+    bus_end(publisher);
+    server_free(server);
+}
+END_TEST
+
 START_TEST(search_continues_after_a_replica_wins)
 {
     struct server *server = start_server(NULL), *replica = start_replica(3, server->port);
@@ -223,6 +241,7 @@ int main(int argc, char **argv)
     Suite *suite = suite_create("addresses");
 #define ADD(test) suite_add(suite, #test, test, 90)
     ADD(dead_addresses_are_overtaken);
+    ADD(subscriber_recovers_what_a_dead_address_delayed);
     ADD(search_continues_after_a_replica_wins);
     ADD(overtaken_address_is_tried_again);
     ADD(closing_ends_all_attempts);

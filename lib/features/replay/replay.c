@@ -161,8 +161,7 @@ static void on_lost(const struct evb_lost *lost, void *user)
         evb_progress_roll_back(&replay->progress, lost->resume);
     else
         evb_progress_expect_duplicates(&replay->progress); /* trimming can hide a rollback */
-    evb_replay_report_gap(
-        replay, (struct evb_gap){lost->loss, NULL, lost->from_ms, lost->to_ms, lost->count, NULL});
+    evb_replay_report_lost(replay, lost);
     evb_bus_progress(bus_of(replay));
 }
 

@@ -2,6 +2,7 @@
 #include "features/replay/replay_state.h"
 #include "bus/interest.h"
 #include "bus/recover.h"
+#include "bus/rollback.h"
 #include "features/replay/start.h"
 
 bool evb_replay_is_over(const struct evb_replay *replay)
@@ -42,15 +43,34 @@ struct evb_position evb_replay_start_position(const struct evb_replay *replay)
     return evb_start_position(&from, replay->sub->created_ms, evb_replay_recovery(replay));
 }
 
-void evb_replay_report_gap(struct evb_replay *replay, struct evb_gap gap)
+static struct evb_gap with_defaults(const struct evb_replay *replay, struct evb_gap gap)
 {
     gap.reason = gap.reason ? gap.reason : evb_loss_words(gap.cause);
     gap.to_ms = gap.to_ms ? gap.to_ms : evb_recovery_now_ms(evb_replay_recovery(replay));
     gap.pattern = replay->sub->entry->pattern;
+    return gap;
+}
+
+void evb_replay_report_gap(struct evb_replay *replay, struct evb_gap gap)
+{
+    gap = with_defaults(replay, gap);
     if (replay->sub->extra->missed)
         replay->sub->extra->missed(replay->sub, &gap);
     else
         evb_recover_gap(replay->sub->keeper, &gap);
+}
+
+/* A resumable subscription gets its gap before any later position. One that is newer than the
+ * connection starts from a position that another subscription has reached. */
+void evb_replay_report_lost(struct evb_replay *replay, const struct evb_lost *lost)
+{
+    struct evb_gap gap = with_defaults(
+        replay, (struct evb_gap){lost->loss, NULL, lost->from_ms, lost->to_ms, lost->count, NULL});
+    if (lost->loss == EVB_LOSS_ROLLED_BACK && !replay->sub->extra->missed &&
+        replay->sub->created_ms < replay->part->receipts.connected_ms)
+        evb_rollback_report(replay->part, &gap, lost->resume);
+    else
+        evb_replay_report_gap(replay, gap);
 }
 
 void evb_replay_report_unread(struct evb_replay *replay, enum evb_loss cause, const char *why,

@@ -91,6 +91,8 @@ void evb_replay_activate(struct evb_replay *replay);
 struct evb_position evb_replay_start_position(const struct evb_replay *replay);
 /* Reports a gap. `reason` defaults to the standard text of the cause, and `to_ms` to now. */
 void evb_replay_report_gap(struct evb_replay *replay, struct evb_gap gap);
+/* Reports what the reader has found. The gap of a rollback may wait: see bus/rollback.h. */
+void evb_replay_report_lost(struct evb_replay *replay, const struct evb_lost *lost);
 /* Reports a gap from the read position until `to_ms` (0: now). `why` NULL: the standard text. */
 void evb_replay_report_unread(struct evb_replay *replay, enum evb_loss cause, const char *why,
                               int64_t to_ms);

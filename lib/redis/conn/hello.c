@@ -388,6 +388,8 @@ static int read_hello(const struct evb_reply *reply, struct evb_server *server, 
             copy(server->role, sizeof server->role, reply->item[i + 1]);
         else if (!strcmp(key, "mode"))
             copy(server->mode, sizeof server->mode, reply->item[i + 1]);
+        else if (!strcmp(key, "id") && evb_reply_fits(reply->item[i + 1], ":"))
+            server->client_id = reply->item[i + 1]->integer;
     }
     return check_role(server, why, room);
 }

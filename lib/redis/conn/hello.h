@@ -99,8 +99,9 @@ int64_t evb_retry_wait_ms(const struct evb_retry *retry, struct evb_login *login
 
 struct evb_server {
     char version[32];
-    char role[16]; /* "master", "replica" */
-    char mode[16]; /* "standalone", "sentinel", "cluster" */
+    char role[16];     /* "master", "replica" */
+    char mode[16];     /* "standalone", "sentinel", "cluster" */
+    int64_t client_id; /* of this connection; 0: unknown */
 };
 
 enum evb_hello_step {

@@ -130,8 +130,10 @@ static size_t piece(const struct evb_gate *gate, const char *p, size_t length)
 
 char *evb_intake_room(struct evb_gate *gate)
 {
-    if (!gate->input && (gate->input = evb_alloc(sizeof *gate->input)))
-        gate->input->rest = 0;
+    if (!gate->input && (gate->input = evb_alloc(sizeof *gate->input))) {
+        gate->input->rest = gate->input->unread = 0;
+        gate->input->paused = false;
+    }
     if (!gate->input)
         gate->error = evb_gate_no_memory;
     return gate->input ? gate->input->bytes + EVB_INTAKE_REST : NULL;
@@ -166,6 +168,11 @@ bool evb_intake(struct evb_gate *gate, struct redisReader *reader, size_t length
             if (!evb_gate_feed(gate, reader, p, size, take, user))
                 return false;
             p += size;
+            if (input->paused) {
+                input->unread = (size_t)(end - p);
+                memmove(room, p, input->unread);
+                break;
+            }
         }
     }
     return !gate->error;

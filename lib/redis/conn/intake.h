@@ -15,7 +15,9 @@
 enum { EVB_INTAKE_REST = 80 * 1024 };
 
 struct evb_intake {
-    size_t rest; /* length of an incomplete message, which ends where the next read begins */
+    size_t rest;   /* length of an incomplete message, which ends where the next read begins */
+    bool paused;   /* set by take(), for a reply that hiredis has parsed: no further one follows */
+    size_t unread; /* bytes that a pause has left where the next read begins */
     char bytes[EVB_INTAKE_REST + EVB_INTAKE]; /* reads go to the last EVB_INTAKE bytes */
 };
 

@@ -266,6 +266,8 @@ static bool take_in(struct evb_link *link, size_t length)
 static ssize_t receive(struct evb_link *link)
 {
     char *room = evb_intake_room(&link->gate);
+    if (evb_link_is_paused(link))
+        return 0;
     return !room          ? -1
            : link->io.ssl ? evb_tls_read(&link->io, room, EVB_INTAKE)
                           : plain_result(&link->io, recv(link->io.fd, room, EVB_INTAKE, 0));
@@ -289,6 +291,8 @@ static bool read_once(struct evb_link *link)
 /* What TLS holds decrypted, no socket tells; and what it has to write itself waits for room. */
 static void read_on(struct evb_link *link)
 {
+    if (evb_link_is_paused(link))
+        return;
     if (evb_tls_has_pending(&link->io))
         event_active(link->readable, EV_READ, 0);
     if (evb_tls_wants_write(&link->io))
@@ -313,6 +317,30 @@ void evb_link_read(struct evb_link *link)
     if (link->epoch == epoch && link->reader && link->gate.error)
         fail_from_io(link);
     else if (link->epoch == epoch && link->stage == EVB_LINK_UP && link->io.ssl)
+        read_on(link);
+}
+
+bool evb_link_is_paused(const struct evb_link *link)
+{
+    return link->gate.input && link->gate.input->paused;
+}
+
+void evb_link_pause(struct evb_link *link)
+{
+    link->gate.input->paused = true;
+    if (event_del(link->readable) != 0)
+        evb_link_fail(link, EVBUS_ENOMEM, evb_gate_no_memory);
+}
+
+void evb_link_resume(struct evb_link *link)
+{
+    if (!evb_link_is_paused(link))
+        return;
+    link->gate.input->paused = false;
+    link->last_read_us = evb_clock_mono_us();
+    if (event_add(link->readable, NULL) != 0)
+        evb_link_fail(link, EVBUS_ENOMEM, evb_gate_no_memory);
+    else if (take_in(link, link->gate.input->unread) && link->io.ssl)
         read_on(link);
 }
 

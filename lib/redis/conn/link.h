@@ -94,6 +94,11 @@ void evb_link_flush(struct evb_link *link);
 uint64_t evb_link_delivered(const struct evb_link *link);
 /* What is there now, a turn's worth: before a deadline judges. */
 void evb_link_read(struct evb_link *link);
+/* From the hook `reply` of a subscribing connection that is not shared, for a reply other than a
+ * message: nothing more is read until evb_link_resume(). Both may fail the link. */
+void evb_link_pause(struct evb_link *link);
+void evb_link_resume(struct evb_link *link); /* does nothing unless it is paused */
+bool evb_link_is_paused(const struct evb_link *link);
 /* Appends a command in RESP; the words end with NULL. */
 void evb_link_command(struct evb_link *link, const char *const *words);
 void evb_link_fail(struct evb_link *link, int error, const char *why); /* down() at once */

@@ -6,6 +6,7 @@
 #include <string.h>
 
 enum { CLOCK_SLACK_MS = 1000 };
+enum { TWO_MASTERS_MS = 60000 }; /* how long an old master may have stayed one after a failover */
 
 /* One slow subscription must not stop the recovery for all, so it only keeps the pages small. */
 static int64_t page_room(void *user)
@@ -92,8 +93,15 @@ static enum evb_taken on_held(evbus_event *event, void *user)
 static void on_lost(const struct evb_lost *lost, void *user)
 {
     struct evb_recovery *recovery = user;
-    tell_gap(recovery, lost->loss, evb_loss_words(lost->loss), lost->from_ms,
-             lost->to_ms ? lost->to_ms : evb_recovery_now_ms(recovery), lost->count);
+    int64_t to_ms = lost->to_ms ? lost->to_ms : evb_recovery_now_ms(recovery);
+    struct evb_gap gap = {lost->loss, evb_loss_words(lost->loss), lost->from_ms, to_ms, lost->count,
+                          NULL};
+    if (lost->loss != EVB_LOSS_ROLLED_BACK || !recovery->hooks->rolled_back) {
+        tell_gap(recovery, gap.cause, gap.reason, gap.from_ms, gap.to_ms, gap.count);
+        return;
+    }
+    recovery->gaps++;
+    recovery->hooks->rolled_back(&gap, lost->resume, recovery->user);
 }
 
 static void on_live(void *user)
@@ -272,6 +280,15 @@ void evb_recovery_lost(struct evb_recovery *recovery)
     recovery->waiting = recovery->waiting || recovery->cursor.known;
     recovery->noted = (struct evb_position){0, 0};
     memset(recovery->cursor.fresh, 0, sizeof recovery->cursor.fresh); /* the next proof is later */
+}
+
+void evb_recovery_doubt(struct evb_recovery *recovery, const char *reason)
+{
+    const struct evb_cursor *cursor = &recovery->cursor;
+    if (cursor->known && evb_position_compare(cursor->last[0].at, cursor->at) > 0)
+        tell_gap(recovery, EVB_LOSS_ROLLED_BACK, reason,
+                 evb_cursor_time(cursor, cursor->at) - TWO_MASTERS_MS,
+                 evb_recovery_now_ms(recovery), -1);
 }
 
 void evb_recovery_forget(struct evb_recovery *recovery)

@@ -26,6 +26,8 @@ struct evb_recovery_hooks {
     evb_wants_fn wants;          /* may be NULL */
     /* How many events fit into all backlogs, at most `most`. May be NULL. */
     int64_t (*room)(int64_t most, void *user);
+    /* Takes the place of gap() for a rollback after `resume`. May be NULL. */
+    void (*rolled_back)(const struct evb_gap *gap, struct evb_position resume, void *user);
 };
 
 struct evb_recovery_settings {
@@ -75,6 +77,8 @@ void evb_recovery_forget(struct evb_recovery *recovery); /* this connection has 
 void evb_recovery_away(struct evb_recovery *recovery);
 void evb_recovery_proven(struct evb_recovery *recovery); /* a fence came back */
 void evb_recovery_facts(struct evb_recovery *recovery);  /* its facts came */
+/* The events since the last barrier may have overtaken others: reports a gap if there were any. */
+void evb_recovery_doubt(struct evb_recovery *recovery, const char *reason);
 /* A positioned event arrived: true if it is held back, or will be read. */
 bool evb_recovery_takes(struct evb_recovery *recovery, evbus_event *event);
 /* One that needs no delivery, or has it behind it; `print`: evb_print(). */

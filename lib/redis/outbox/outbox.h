@@ -101,7 +101,9 @@ struct evb_outbox {
     uint64_t written_count, answered_count;   /* commands on this connection */
     char refusal[600];                        /* the last error reply to PUBLISH, and a remedy */
     int64_t complained_ms;                    /* monotonic: when a refusal was last logged */
-    bool doubtful; /* during a report: the event was in flight at a disconnection */
+    int64_t confirmed_ms; /* monotonic: when the server last said that it is the master */
+    int64_t unconfirmed;  /* events that it has accepted by a plain PUBLISH since then */
+    bool doubtful;        /* during a report: the event was in flight at a disconnection */
 };
 
 enum evb_admission { EVB_ADMIT, EVB_ADMIT_DROP, EVB_ADMIT_REFUSE, EVB_ADMIT_AWAY };
@@ -165,6 +167,9 @@ const char *evb_outbox_unchecked(struct evb_outbox *outbox);
 /* Queues that publisher's events which the server lacks: those above its `mark` (0: it has none),
  * and those without a mark if the server is another one (`moved`). Returns how many. */
 int64_t evb_outbox_check(struct evb_outbox *outbox, uint64_t mark, bool moved);
+void evb_outbox_confirm_master(struct evb_outbox *outbox);
+/* The server has become a replica: reports the `unconfirmed` events that cannot be resent. */
+void evb_outbox_doubt_master(struct evb_outbox *outbox);
 
 /* ---- outbox_reply.c: replies, which come in the order of the commands ---- */
 
@@ -200,6 +205,12 @@ int64_t evb_outbox_end_ms(const struct evb_outbox *outbox, const struct evb_item
 void evb_outbox_reset_cursors(struct evb_outbox *outbox);
 /* Makes the item's publisher the speaker. No reply may be pending. */
 void evb_outbox_speak_for(struct evb_outbox *outbox, const struct evb_item *item);
+
+/* Its share of `unconfirmed`. Replies and events with a time to live may be lost unreported. */
+static inline int64_t evb_outbox_at_risk(const struct evb_item *item)
+{
+    return item->direct || item->has_ttl ? 0 : evb_item_events(item);
+}
 
 static inline bool evb_outbox_speaks_for(const struct evb_outbox *outbox,
                                          const struct evb_item *item)

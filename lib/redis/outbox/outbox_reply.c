@@ -57,11 +57,13 @@ bool evb_answer_ok(struct evb_outbox *outbox, int64_t receivers)
     outbox->answering = true;
     if (item->seq > outbox->published_seq)
         outbox->published_seq = item->seq;
-    for (size_t left = item->call; left > 0 && (item = oldest(outbox)); left--)
+    for (size_t left = item->call; left > 0 && (item = oldest(outbox)); left--) {
+        outbox->unconfirmed += evb_outbox_at_risk(item);
         if (item->maybe_old)
             evb_outbox_finish(outbox, item, EVBUS_UNKNOWN, EVBUS_EAWAY, receivers);
         else
             acknowledge(outbox, item, receivers);
+    }
     evb_outbox_finish_flushes(outbox);
     return true;
 }

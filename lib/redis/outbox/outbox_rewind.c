@@ -1,6 +1,7 @@
 /* outbox_rewind.c - resending: events that Redis may lack are queued again, where they are in the
  * sequence. Loop only. */
 #include "base/clock.h"
+#include "base/drop.h"
 #include "redis/outbox/outbox.h"
 
 /* A mark lives for at least a day after its last event (stream.c). Half allows for clock skew. */
@@ -99,4 +100,24 @@ int64_t evb_outbox_check(struct evb_outbox *outbox, uint64_t mark, bool moved)
     outbox->checked = true;
     evb_outbox_reset_cursors(outbox);
     return lacking;
+}
+
+void evb_outbox_confirm_master(struct evb_outbox *outbox)
+{
+    outbox->confirmed_ms = evb_clock_rough_ms();
+    outbox->unconfirmed = 0;
+}
+
+/* The accepted events that the outbox still holds are the newest. */
+void evb_outbox_doubt_master(struct evb_outbox *outbox)
+{
+    struct evb_drop drop = {EVB_DROP_DEMOTED, outbox->unconfirmed, .counted = true,
+                            .since_ms = outbox->confirmed_ms};
+    EVB_LIST_EACH(&outbox->items, node) {
+        const struct evb_item *item = evb_item_of(node);
+        if (!item->scripted && (item->state == EVB_ITEM_ACKED || item->state == EVB_ITEM_STORED))
+            drop.events -= evb_outbox_at_risk(item);
+    }
+    outbox->unconfirmed = 0;
+    evb_drop(outbox->metrics, &drop);
 }

@@ -139,7 +139,7 @@ enum evb_verdict evb_heart_judge(struct evb_heart *heart, const struct evb_link 
     const struct evb_link *links[] = {publisher, subs->link};
     const struct evb_fence *fence = &heart->fence;
     for (size_t i = 0; i < EVB_COUNT(links); i++) {
-        if (links[i]->last_read_us >= heart->beat_us)
+        if (links[i]->last_read_us >= heart->beat_us || evb_link_is_paused(links[i]))
             continue;
         uint64_t before = heart->delivered;
         if (i == 0 && (heart->delivered = evb_link_delivered(publisher)) > before)

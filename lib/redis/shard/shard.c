@@ -318,11 +318,7 @@ static void maybe_ready(struct evb_redis *redis)
     }
     if (!evb_grouped_is_known(&redis->grouped) || !evb_redis_restore(redis))
         return;
-    char server[sizeof redis->served];
-    evb_redis_show_server(redis, server, sizeof server);
-    if (redis->served[0] && strcmp(server, redis->served) != 0)
-        redis->stream.moved_ms = redis->stream.facts.server_ms;
-    memcpy(redis->served, server, sizeof server);
+    evb_redis_adopt_server(redis);
     evb_backoff_works(&redis->backoff);
     atomic_store(&redis->attempts, 0);
     evb_fault_set(&redis->fault, 0, "");
@@ -474,8 +470,7 @@ static void on_role(const struct evb_reply *reply, void *user)
     /* Before READY, the server may lack the window. One that refuses writes may be cut off. */
     if (evb_redis_state(redis) == EVB_REDIS_READY && !redis->refused_ms)
         evb_window_hear(&redis->outbox.window);
-    int rc =
-        evb_role_read(&redis->client->login, reply, &redis->server, &redis->lacks, why, sizeof why);
+    int rc = evb_redis_read_role(redis, reply, why);
     if (rc != 0 && redis->set.trunks)
         lose_server(redis, rc, why);
     else
@@ -571,8 +566,10 @@ static void publisher_reply(const struct evb_reply *reply, void *user)
         redis->refused_ms = 0; /* a retry would have been refused by now */
         evb_fault_set(&redis->refusal, 0, "");
     }
-    if (evb_reply_is_error(reply, EVB_ERROR_REPLICA))
+    if (evb_reply_is_error(reply, EVB_ERROR_REPLICA)) {
         evb_target_doubt(&redis->target, false);
+        evb_redis_check_role(redis);
+    }
     if (evb_asks_expects(&redis->asks, outbox->answered_count)) {
         evb_asks_answer(&redis->asks, reply);
         return;
@@ -718,16 +715,16 @@ static void subscriber_reply(const struct evb_reply *reply, void *user)
     struct evb_redis *redis = user;
     char why[EVB_FAULT_TEXT];
     int rc = 0;
-    if (reply->kind == EVB_REPLY_ERROR &&
-        !evb_redis_redirect(redis, &redis->subscriber.link, reply->text))
-        evb_redis_note_error(redis, (char *)reply->text);
     if (evb_reply_is_message(reply) || (redis->subs.sharded && evb_reply_is_smessage(reply))) {
         on_message(redis, reply->item[1], reply->item[2]);
     } else if (evb_reply_is_pmessage(reply)) {
         if (strcmp(reply->item[2]->text, redis->set.inbox) != 0 &&
             !is_control(redis, reply->item[2]->text))
             on_event(redis, reply->item[2], reply->item[3], reply->item[1]);
-    } else {
+    } else if (!evb_redis_take_tracking(redis, reply)) {
+        if (reply->kind == EVB_REPLY_ERROR &&
+            !evb_redis_redirect(redis, &redis->subscriber.link, reply->text))
+            evb_redis_note_error(redis, (char *)reply->text);
         rc = evb_subs_reply(&redis->subs, reply, why, sizeof why);
         if (rc == EVBUS_EAWAY) /* before it is READY no heartbeat asks again */
             rc = evb_redis_state(redis) == EVB_REDIS_READY ? 0 : EVBUS_EREMOTE;
@@ -783,7 +780,11 @@ static void on_logged_in(struct evb_redis *redis, struct evb_conn *conn)
     }
     if (conn == &redis->subscriber) {
         conn->link.gate.pushes = true;
+        evb_redis_track_flushes(redis);
         evb_subs_start(&redis->subs, &conn->link);
+    } else {
+        evb_redis_identify(redis);
+        evb_link_flush(&conn->link);
     }
     maybe_ready(redis);
 }
@@ -807,10 +808,18 @@ static const struct evb_conn_type subscriber_type = {
     "subscriber",    EVB_PEER_MASTER, subscriber_ready, subscriber_reply,
     lose_subscriber, on_connected,    on_refused};
 
+static bool is_subscribing(const struct evb_redis *redis)
+{
+    return evb_redis_state(redis) == EVB_REDIS_HANDSHAKE &&
+           redis->publisher.state == EVB_CONN_READY && !redis->heart.fence.sent_us;
+}
+
 /* A topic was confirmed or refused; this node's own inbox is no business of anybody else. */
 static void on_decided(const struct evb_topic *topic, void *user)
 {
     struct evb_redis *redis = user;
+    if (is_subscribing(redis)) /* the timeout limits silence, not a long list on a slow link */
+        evb_timer_set(&redis->timer, redis->set.connect_timeout_ms);
     if (is_control(redis, topic->name)) {
         char right[EVB_RIGHT_TEXT];
         if (redis->grouped.deaf && topic->state == EVB_TOPIC_LIVE)

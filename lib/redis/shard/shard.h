@@ -127,8 +127,14 @@ struct evb_redis {
         enum { EVB_PROBE_NONE, EVB_PROBE_FIRST, EVB_PROBE_SECOND } pending;
         int skip, pause; /* heartbeats without a probe: from now on; after the next reconnect */
     } probe;             /* see evb_redis_probe() */
-    bool asks_mark;      /* see evb_redis_restore() */
-    char served[EVB_HOST_ROOM + 10]; /* the address of the last server that was ready; "": none */
+    struct {
+        enum { EVB_TRACKING_OFF, EVB_TRACKING_ASKED, EVB_TRACKING_ON } tracking;
+        int checks;   /* in flight, besides those of heartbeats */
+        bool demoted; /* the last server that was ready has become a replica */
+        char id[41];  /* the server's run_id; "": unknown */
+    } role;
+    bool asks_mark;                  /* see evb_redis_restore() */
+    char served[EVB_HOST_ROOM + 10]; /* address or run_id of the last ready server; "": none */
     bool asked_missing;              /* on this connection, which commands scripts do not find */
     bool asked_barred;               /* likewise, which ones they may not call */
     size_t barred_replies;           /* to that so far */
@@ -191,6 +197,18 @@ bool evb_redis_accepts(const struct evb_redis *redis, struct evb_reply *payload)
 /* Do the receiver counts of Redis cover all subscribers, not only those of one node? */
 bool evb_redis_counts_all(const struct evb_redis *redis);
 
+/* shard_role.c. Takes the reply to HELLO or ROLE: 0, or an error that ends the connections. */
+int evb_redis_read_role(struct evb_redis *redis, const struct evb_reply *reply,
+                        char why[EVB_FAULT_TEXT]);
+void evb_redis_check_role(struct evb_redis *redis);    /* before the next heartbeat */
+void evb_redis_guard_publish(struct evb_redis *redis); /* before events are written */
+void evb_redis_track_flushes(struct evb_redis *redis); /* before the first SUBSCRIBE */
+/* True: this was the reply to that, or a flush notice. */
+bool evb_redis_take_tracking(struct evb_redis *redis, const struct evb_reply *reply);
+void evb_redis_identify(struct evb_redis *redis);        /* the publisher has logged in */
+bool evb_redis_has_moved(const struct evb_redis *redis); /* to another server than `served` */
+void evb_redis_adopt_server(struct evb_redis *redis);    /* it becomes `served` */
+
 /* shard_server.c: what it learns of its server. The first is false until that is known. */
 bool evb_redis_restore(struct evb_redis *redis); /* what it lacks goes again */
 void evb_redis_note_error(struct evb_redis *redis, char *error);
@@ -199,6 +217,5 @@ void evb_redis_note_barred(struct evb_redis *redis, const char *text);
 void evb_redis_note_refusal(struct evb_redis *redis, const char *error, const char *command);
 int64_t evb_redis_hold_ms(const struct evb_redis *redis); /* see evb_stream.hold_ms */
 void evb_redis_probe(struct evb_redis *redis); /* with each heartbeat: has a refusal ended? */
-void evb_redis_show_server(const struct evb_redis *redis, char *out, size_t room);
 
 #endif

@@ -143,6 +143,7 @@ static bool pump(struct evb_redis *redis)
     do {
         if (link->stage != EVB_LINK_UP || evb_redis_state(redis) != EVB_REDIS_READY)
             return false;
+        evb_redis_guard_publish(redis);
         while (evb_link_backlog(link) < EVB_LINK_FULL && (count = next_command(redis, items)))
             write_command(redis, items, count);
         evb_link_flush(link);

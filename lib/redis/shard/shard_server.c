@@ -10,26 +10,15 @@
 
 /* ---- what a failover has lost ---- */
 
-void evb_redis_show_server(const struct evb_redis *redis, char *out, size_t room)
-{
-    const struct evb_address *address = evb_target_now(&redis->target);
-    if (address->path)
-        snprintf(out, room, "%s", address->path);
-    else
-        evb_host_show(address->host, address->port, out, room);
-}
-
 /* A publisher's mark: the number of its last event that the server has (append.lua). After an error
  * all its events are resent, and the script skips the duplicates. */
 static void on_mark(const struct evb_reply *reply, void *user)
 {
     struct evb_redis *redis = user;
-    char server[sizeof redis->served];
     if (!reply)
         return;
     uint64_t mark = evb_reply_fits(reply, "$") ? strtoull(reply->text, NULL, 10) : 0;
-    evb_redis_show_server(redis, server, sizeof server);
-    int64_t events = evb_outbox_check(&redis->outbox, mark, strcmp(server, redis->served) != 0);
+    int64_t events = evb_outbox_check(&redis->outbox, mark, evb_redis_has_moved(redis));
     if (events > 0)
         evb_log(redis->log, EVBUS_LOG_INFO,
                 "redis: %lld events that the last master had acknowledged are resent",

@@ -45,6 +45,7 @@ static const struct right {
     {"+hello", EVENTS, "HELLO 2", SPARE},
     {"+ping", COMFORT, "PING", SPARE},
     {"+client|setname", COMFORT, "CLIENT SETNAME evbus-doctor", SPARE},
+    {"+client|tracking", COMFORT, "CLIENT TRACKING OFF", SPARE},
     {"+select", EVENTS, "SELECT N", 0},
     {"+publish", EVENTS, "PUBLISH I -", 0},
     {"+hscan", COMFORT, "HSCAN G 0", 0},

@@ -538,7 +538,7 @@ static const struct late_start {
     {"yes", BEFORE_BARRIER, 3, false, "gap:rolled-back:-1 ", NULL},
     {"yes", BEFORE_BARRIER, 3, false, "gap:rolled-back:-1 ", "localhost"},
     {"yes", BEFORE_BARRIER, 0, false, "", NULL},
-    {"yes", AFTER_BARRIER, 1, false, "gap:rolled-back:-1 ", NULL},
+    {"yes", AFTER_BARRIER, 1, false, "", NULL}, /* the lost event is resent */
     {"yes", AFTER_BARRIER, 0, false, "", NULL},
     {"yes", CONNECTED, 3, true, "gap:trimmed:1 ", NULL},
     {"no", CONNECTED, 3, false, "gap:outage:-1 ", NULL},

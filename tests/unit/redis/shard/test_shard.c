@@ -107,6 +107,35 @@ START_TEST(handshake_takes_too_long)
 }
 END_TEST
 
+static void confirm_next_pattern(const char *name)
+{
+    char reply[100];
+    snprintf(reply, sizeof reply, "*3\r\n$10\r\npsubscribe\r\n$1\r\n%s\r\n:2\r\n", name);
+    scripted_send(server, SCRIPTED_SUBSCRIBER, reply, strlen(reply));
+}
+
+/* Each confirmation comes within the timeout, but all together take longer. */
+START_TEST(connect_timeout_limits_only_silence_while_subscribing)
+{
+    static const char *const names[] = {"a", "b", "c", "d", "e"};
+    set.connect_timeout_ms = 1000;
+    scripted_answer(server, "PSUBSCRIBE", "", 0);
+    ck_assert_int_eq(open_redis(), 0);
+    want(names[0], true);
+    start();
+    for (size_t i = 1; i < EVB_COUNT(names); i++) {
+        run_for(base, 400);
+        want(names[i], true);
+        confirm_next_pattern(names[i - 1]);
+    }
+    if (_i)
+        confirm_next_pattern("e");
+    await(_i ? EVB_REDIS_READY : EVB_REDIS_BACKOFF);
+    ck_assert_str_eq(story, _i ? "dialing handshake +a +b +c +d +e ready "
+                               : "dialing handshake +a +b +c +d backoff ");
+}
+END_TEST
+
 START_TEST(no_right_to_the_inbox)
 {
     scripted_answer(server, _i ? "PUBLISH" : "SUBSCRIBE", "-NOPERM x\r\n", 1);
@@ -543,6 +572,7 @@ int main(void)
     tcase_add_loop_test(tests, handshake_fails, 0, (int)EVB_COUNT(handshakes));
     tcase_add_loop_test(tests, handshake_takes_too_long, 0, 4);
     tcase_add_loop_test(tests, no_right_to_the_inbox, 0, 2);
+    tcase_add_loop_test(tests, connect_timeout_limits_only_silence_while_subscribing, 0, 2);
     tcase_add_test(tests, refused_for_now);
     tcase_add_loop_test(tests, answer_out_of_the_blue, 0, 6);
     tcase_add_loop_test(tests, answered_before_a_drop, 0, (int)EVB_COUNT(unread));

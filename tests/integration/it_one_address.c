@@ -1,0 +1,282 @@
+/* it_one_address.c - failovers behind one address, which is a symbolic link here: as with a proxy,
+ * moving it leaves open connections alone. */
+#include "harness/bus.h"
+#include "harness/recorder.h"
+#include "harness/stream.h"
+#include "harness/suite.h"
+#include "harness/until.h"
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+enum { SOON = 20000, BUSES = 4 };
+
+static struct server *old, *new;
+static char address[120];
+static evbus *buses[BUSES];
+static int bus_count;
+static struct recorder seen;
+
+struct matches {
+    const char *text;
+    atomic_int count;
+};
+
+static int count_gap(evbus_sub *sub, evbus_event *event, void *user)
+{
+    struct matches *gaps = user;
+    (void)sub;
+    gaps->count += strstr(evbus_event_data(event, NULL), gaps->text) != NULL;
+    return 0;
+}
+
+static void lead_to(const struct server *server)
+{
+    char next[130];
+    snprintf(next, sizeof next, "%s+", address);
+    ck_assert_int_eq(symlink(server->socket, next), 0);
+    ck_assert_int_eq(rename(next, address), 0);
+}
+
+static bool is_linked(void *replica)
+{
+    char *info = server_text(replica, "INFO replication");
+    bool linked = info && strstr(info, "master_link_status:up");
+    free(info);
+    return linked;
+}
+
+static bool is_replicated(void *unused)
+{
+    (void)unused;
+    return stream_length(new) == stream_length(old);
+}
+
+static void follow(struct server *replica, const struct server *master)
+{
+    ck_assert_int_ge(server_command(replica, "REPLICAOF 127.0.0.1 %d", master->port), 0);
+    ck_assert(until(is_linked, replica, SOON));
+}
+
+static void begin(void)
+{
+    old = server_plan(true, "repl-diskless-sync no");
+    new = server_plan(true, "repl-diskless-sync no");
+    server_run(old);
+    server_run(new);
+    snprintf(address, sizeof address, "%s/master", suite_folder());
+    lead_to(old);
+    follow(new, old);
+    recorder_init(&seen);
+}
+
+static void end(void)
+{
+    while (bus_count > 0)
+        bus_end(buses[--bus_count]);
+    server_free(old);
+    server_free(new);
+    recorder_fini(&seen);
+    unlink(address);
+}
+
+/* No heartbeat comes to its help, unless the setting asks for them. */
+static evbus *open_bus(const char *key, const char *value)
+{
+    evbus *bus = bus_with("redis.path", address, "redis.ping.interval", "1h", "redis.ping.timeout",
+                          "30s", "reconnect.backoff", "1ms", "reconnect.backoff.max", "10ms",
+                          "history.exclude", "live", key, value, NULL);
+    expect_connected(bus, SOON);
+    return buses[bus_count++] = bus;
+}
+
+static void record(evbus *bus, const char *type, const char *options)
+{
+    evbus_sub *sub = bus_subscribe(bus, type, options, recorder_handle, &seen);
+    ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), 0);
+}
+
+static void publish(evbus *bus, const char *type, int publisher, int first, int last)
+{
+    for (int n = first; n <= last; n++)
+        ck_assert_int_gt(publish_numbered(bus, type, publisher, n), 0);
+    ck_assert_int_eq(evbus_flush(bus, suite_patience(SOON)), 0);
+}
+
+static void await_event(int publisher, int number)
+{
+    struct wait wait = wait_for(SOON);
+    while (!recorder_has(&seen, publisher, number) && wait_more(&wait))
+        ;
+    ck_assert_msg(recorder_has(&seen, publisher, number), "event %d has not arrived", number);
+}
+
+/* A write that the new master lacks rules out a partial resynchronization. */
+static void promote(void)
+{
+    ck_assert(until(is_replicated, NULL, SOON));
+    ck_assert_int_ge(server_command(new, "REPLICAOF NO ONE"), 0);
+    ck_assert_int_ge(server_command(old, "SET unreplicated 1"), 0);
+    lead_to(new);
+}
+
+/* Events 11 to 20 reach the old master in a snapshot, and it relays the next ten. */
+static void relay_after_snapshot(void)
+{
+    publish(open_bus(NULL, NULL), "t", 0, 1, 10);
+    await_event(0, 10);
+    promote();
+    evbus *publisher = open_bus(NULL, NULL);
+    publish(publisher, "t", 0, 11, 20);
+    follow(old, new);
+    publish(publisher, "t", 0, 21, 30);
+    await_event(0, 30);
+}
+
+static const char *const kinds[] = {NULL, "from=all", "durable=d", "leader=l"};
+
+START_TEST(relayed_events_skip_nothing)
+{
+    record(open_bus(NULL, NULL), "t", kinds[_i]);
+    relay_after_snapshot();
+    recorder_expect_perfect(&seen, "the subscriber", 1, (int[]){30});
+}
+END_TEST
+
+START_TEST(without_tracking_a_gap_names_the_permission)
+{
+    static struct matches gaps = {.text = "+client|tracking"};
+    ck_assert_int_ge(server_command(old, "ACL SETUSER default -client"), 0);
+    evbus *bus = open_bus(NULL, NULL);
+    bus_subscribe(bus, "evbus.gap", NULL, count_gap, &gaps);
+    record(bus, "t", NULL);
+    relay_after_snapshot();
+    publish(bus, "other", 1, 1, 1); /* the replica refuses it */
+    expect_count(&gaps.count, 1, SOON);
+}
+END_TEST
+
+START_TEST(flushing_another_database_disturbs_nothing)
+{
+    evbus *bus = open_bus("redis.db", "1"), *publisher = open_bus("redis.db", "1");
+    record(bus, "live", NULL);
+    for (int n = 1; n <= 2000; n++) {
+        ck_assert_int_gt(publish_numbered(publisher, "live", 0, n), 0);
+        if (n % 100 == 50)
+            ck_assert_int_ge(server_command(old, "FLUSHDB"), 0);
+    }
+    await_event(0, 2000);
+    recorder_expect_perfect(&seen, "the subscriber", 1, (int[]){2000});
+    ck_assert_int_eq(evbus_stat(bus, "disconnects"), 0);
+}
+END_TEST
+
+START_TEST(unstored_event_for_a_replica_is_resent_or_unknown)
+{
+    ck_assert_int_ge(server_command(old, "ACL SETUSER default -client"), 0); /* no flush notice */
+    evbus *publisher = open_bus("publish.resend", _i ? "yes" : "no");
+    promote();
+    record(open_bus(NULL, NULL), "live", NULL);
+    follow(old, new);
+    nap_us(300000); /* the role of the handshake counts for 250 ms */
+    publish(publisher, "live", 0, 1, 1);
+    publish(publisher, "live", 0, 2, 2);
+    await_event(0, 2);
+    ck_assert_int_eq(recorder_has(&seen, 0, 1), _i);
+    ck_assert_int_eq(evbus_stat(publisher, "unknown"), !_i);
+}
+END_TEST
+
+START_TEST(unstored_events_before_a_demotion_are_reported)
+{
+    static struct matches gaps = {.text = "\"dropped\""};
+    evbus *publisher = open_bus(NULL, NULL);
+    promote();
+    evbus *bus = open_bus("redis.ping.interval", "50ms");
+    bus_subscribe(bus, "evbus.gap", NULL, count_gap, &gaps);
+    record(bus, "live", NULL);
+    publish(publisher, "live", 0, 1, 5);
+    follow(old, new);
+    expect_count(&gaps.count, 1, SOON);
+}
+END_TEST
+
+START_TEST(explicit_window_resends)
+{
+    const char *type = _i ? "live" : "t";
+    evbus *publisher = open_bus("failover.window", "60s");
+    promote();
+    record(open_bus(NULL, NULL), type, NULL);
+    publish(publisher, type, 0, 1, 10);
+    server_kill(old);
+    await_event(0, 10);
+    recorder_expect_perfect(&seen, "the subscriber", 1, (int[]){10});
+}
+END_TEST
+
+START_TEST(window_resends_nothing_to_the_same_server)
+{
+    evbus *publisher = open_bus("failover.window", "60s");
+    publish(publisher, "live", 0, 1, 10);
+    ck_assert_int_gt(server_command(old, "CLIENT KILL TYPE pubsub"), 0);
+    expect_stat(publisher, "connects", 2, SOON);
+    publish(publisher, "live", 0, 11, 11);
+    ck_assert_int_eq(evbus_stat(publisher, "resent"), 0);
+}
+END_TEST
+
+/* The subscriber receives events of two publishers that the new master lacks. Returns the number
+ * of its gaps. Closing reports those that still wait. */
+static int64_t gaps_after_rollback(const char *options, const char *second_window)
+{
+    evbus *bus = open_bus("redis.ping.interval", "50ms");
+    evbus *first = open_bus("failover.window", "60s");
+    evbus *second = open_bus("failover.window", second_window);
+    record(bus, "t", options);
+    publish(first, "t", 0, 1, 10);
+    await_event(0, 10);
+    promote();
+    publish(second, "t", 1, 1, 5);
+    publish(first, "t", 0, 11, 20);
+    await_event(0, 20);
+    server_kill(old);
+    publish(first, "t", 0, 21, 21);
+    publish(second, "t", 1, 6, 6);
+    await_event(0, 21);
+    await_event(1, 6);
+    recorder_expect_perfect(&seen, "the subscriber", 2, (int[]){21, 6});
+    ck_assert_int_eq(evbus_close(bus, suite_patience(SOON)), 0);
+    return evbus_stat(bus, "gaps");
+}
+
+START_TEST(resent_events_fill_a_rollback)
+{
+    ck_assert_int_eq(gaps_after_rollback(kinds[_i], "60s"), 0);
+}
+END_TEST
+
+START_TEST(partly_filled_rollback_is_a_gap)
+{
+    ck_assert_int_gt(gaps_after_rollback(kinds[_i], "0"), 0);
+}
+END_TEST
+
+int main(int argc, char **argv)
+{
+    Suite *suite = suite_create("one_address");
+    TCase *tcase = tcase_create("one_address");
+    tcase_set_timeout(tcase, suite_patience(60));
+    tcase_add_checked_fixture(tcase, begin, end);
+    tcase_add_loop_test(tcase, relayed_events_skip_nothing, 0, 4);
+    tcase_add_test(tcase, without_tracking_a_gap_names_the_permission);
+    tcase_add_test(tcase, flushing_another_database_disturbs_nothing);
+    tcase_add_loop_test(tcase, unstored_event_for_a_replica_is_resent_or_unknown, 0, 2);
+    tcase_add_test(tcase, unstored_events_before_a_demotion_are_reported);
+    tcase_add_loop_test(tcase, explicit_window_resends, 0, 2);
+    tcase_add_test(tcase, window_resends_nothing_to_the_same_server);
+    tcase_add_loop_test(tcase, resent_events_fill_a_rollback, 0, 4);
+    tcase_add_loop_test(tcase, partly_filled_rollback_is_a_gap, 0, 4);
+    suite_add_tcase(suite, tcase);
+    return suite_run(suite, argc, argv);
+}
