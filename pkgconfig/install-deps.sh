@@ -131,6 +131,7 @@ find_missing() {
 		need flake8 command -v flake8
 		need valgrind command -v valgrind
 		need nginx command -v nginx
+		need haproxy command -v haproxy
 		need musl-tools command -v musl-gcc
 		need prometheus command -v promtool
 		need python3-yaml imports_yaml
@@ -183,7 +184,7 @@ find_missing() {
 other_system() {
 	heavy="clang clang-tools-extra compiler-rt pandoc shellcheck flake8 valgrind nodejs npm" # what --all adds
 	redigo=", and github.com/gomodule/redigo in GOPATH"
-	heavy="$heavy chromium nginx"
+	heavy="$heavy chromium nginx haproxy"
 	if command -v dnf; then
 		build="dnf install gcc make pkgconf-pkg-config libevent-devel jansson-devel openssl-devel hiredis-devel"
 		build="$build compat-lua-devel libwebsockets-devel"
@@ -205,7 +206,7 @@ other_system() {
 		build="a C compiler, make, pkg-config, libevent, jansson, OpenSSL, hiredis >= $hiredis_min, Lua 5.1, libwebsockets"
 		light="(for the tests: a C++ compiler, check, curl, SQLite, Redis with Sentinel, Python 3 with redis-py, mandoc)"
 		heavy="(and clang with its sanitizers, clang-format and clang-tidy, shellcheck, flake8, valgrind,"
-		heavy="$heavy pandoc, node, npm, Chromium, nginx, Prometheus, PyYAML, and Go with redigo)"
+		heavy="$heavy pandoc, node, npm, Chromium, nginx, HAProxy, Prometheus, PyYAML, and Go with redigo)"
 	fi >/dev/null
 	$tests || light=
 	$all || heavy=
@@ -259,7 +260,7 @@ install_packages() {
 	step "installing $*" apt_get install "$@"
 	for package; do
 		case $package in
-		redis-server | redis-sentinel | nats-server | prometheus | nginx)
+		redis-server | redis-sentinel | nats-server | prometheus | nginx | haproxy)
 			step "keeping $package, which is new, from starting at boot" disable_service "$package"
 			;;
 		esac

@@ -11,10 +11,11 @@ from fleet import Fleet
 from history import History
 from logs import CONFLICT_WARNINGS
 from plan import CONSUMERS, PAID, PATTERN, SHARED, SHARERS, Fault
+from proxy import Proxy
 from rules_honesty import warning_ticks
 from rules_jobs import RECOVERY_SECONDS
-from servers import HOST, Cluster, Sentinel, Shard, slot_of
-from system import require, wait_for
+from servers import HOST, Cluster, Replicated, Server, Shard, slot_of
+from system import wait_for
 
 PROCESS_FAULTS = ("kill", "restart", "stop")
 CRASH_FOLLOW_UPS = 40
@@ -288,15 +289,16 @@ class Injector:
 
     @contextmanager
     def switchover(self, fault: Fault, shard: Shard) -> Iterator[None]:
-        """The Cluster's coordinated failover, which loses nothing."""
-        def promoted() -> bool:
-            if shard.replica.call("ROLE")[0] != "master":
-                shard.replica.call("CLUSTER", "FAILOVER")
-            return wait_for(lambda: shard.replica.call("ROLE")[0] == "master", 7)
-
         yield
-        require("CLUSTER FAILOVER", promoted)
+        self.topology.switch_over(shard)
+        self.cut_connections(fault, shard.master)
         shard.master, shard.replica = shard.replica, shard.master
+
+    def cut_connections(self, fault: Fault, old: Server) -> None:
+        for extra in fault.extras:
+            if extra.kind == "cut-connections":
+                assert isinstance(self.topology, Proxy)
+                self.topology.cut_connections(old, extra.how)
 
     @contextmanager
     def move_slot(self, fault: Fault, source: Shard) -> Iterator[None]:
@@ -381,12 +383,14 @@ class Injector:
             self.journal.write("silent")
             self.sleep(fault.seconds)
         self.topology.promote(shard)
-        self.journal.write("promoted")
+        if not isinstance(self.topology, Proxy):  # which announces nothing
+            self.journal.write("promoted")
         shard.allow_replication()
         shard.master, shard.replica = shard.replica, old
         if fault.how != "kill":
             old.resume()
-            if isinstance(self.topology, Sentinel):  # The old master accepts events until it is demoted.
+            self.cut_connections(fault, old)
+            if isinstance(self.topology, Replicated):
                 linger = any(extra.kind == "linger" for extra in fault.extras)
                 self.sleep(LINGER_SECONDS if linger else fault.seconds / 2)
                 self.history.record_old_master(old, "0", kept["0"])

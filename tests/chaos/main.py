@@ -14,7 +14,7 @@ from pathlib import Path
 
 from facts import rollbacks
 from logs import read_run
-from plan import FIRST_UNSHARDED_SEED, TOPOLOGIES, make_plan, topology_of
+from plan import FIRST_PROXY_SEED, TOPOLOGIES, make_plan, topology_of
 from run import run_plan
 from system import BUILD, SetupError, spawn
 from verdict import describe, judge
@@ -104,7 +104,7 @@ def choose_seeds(given: list[int] | None, count: int | None, topology: str | Non
         if topology and any(topology_of(seed) != topology for seed in given):
             sys.exit("The seed determines the topology: leave out TOPOLOGY, or add SEEDS to start at this seed.")
         return given
-    first = given[0] if given else random.randrange(FIRST_UNSHARDED_SEED, 10**8)
+    first = given[0] if given else random.randrange(FIRST_PROXY_SEED, 10**9, len(TOPOLOGIES))
     seeds = (seed for seed in itertools.count(first) if topology in (None, topology_of(seed)))
     return list(itertools.islice(seeds, count or len(TOPOLOGIES)))
 
@@ -118,7 +118,7 @@ def positive(text: str) -> int:
 def main() -> bool:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--seed", type=int, nargs="+", help="these seeds; with --seeds, the first one")
-    parser.add_argument("--seeds", type=positive, help="how many (default: 4 random ones)")
+    parser.add_argument("--seeds", type=positive, help="how many (default: 5 random ones)")
     parser.add_argument("--topology", choices=TOPOLOGIES)
     parser.add_argument("--jobs", type=positive, default=3, help="seeds that run at a time")
     parser.add_argument("--with", dest="library", choices=PROGRAMS, default="current", help="the library under test")

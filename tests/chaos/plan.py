@@ -4,8 +4,9 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from random import Random
 
-TOPOLOGIES = ("single", "sentinel", "cluster", "unsharded")
+TOPOLOGIES = ("single", "sentinel", "cluster", "unsharded", "proxy")
 FIRST_UNSHARDED_SEED = 10000  # Lower seeds take turns among the first three topologies.
+FIRST_PROXY_SEED = 10 ** 8  # Lower seeds lack the last one.
 FIRST_OPERATIONS_SEED = 20000  # Lower seeds, which CI runs, lack the long faults of add_operations().
 PAID, SENT, RELAYED, DUE, QUERY = "order.paid", "order.sent", "order.relayed", "timer.due", "query.price"
 RETRIED, TIMED, OPERATED, LIMITED, OFFERED = "mail.send", "page.render", "row.import", "file.scan", "bill.issue"
@@ -101,13 +102,16 @@ class Plan:
 
 
 def topology_of(seed: int) -> str:
-    return TOPOLOGIES[seed % (3 if seed < FIRST_UNSHARDED_SEED else len(TOPOLOGIES))]
+    if seed >= FIRST_PROXY_SEED:  # The order rotates, or EXPLICIT_SEEDS would always meet the same topologies.
+        return TOPOLOGIES[(seed + seed // len(TOPOLOGIES)) % len(TOPOLOGIES)]
+    return TOPOLOGIES[seed % (3 if seed < FIRST_UNSHARDED_SEED else 4)]
 
 
 class Planner:
     def __init__(self, seed: int) -> None:
         self.seed, self.random, self.topology = seed, Random(seed), topology_of(seed)
-        impossible = {"single": "replicas", "cluster": "ordered-group", "unsharded": "released"}.get(self.topology)
+        impossible = {"single": "replicas", "cluster": "ordered-group", "unsharded": "released",
+                      "proxy": "released"}.get(self.topology)
         self.features = [name for name, p in FEATURES.items() if self.chance(p) and name != impossible]
         if self.topology == "single" and self.chance(0.12):
             self.features = ["no-history"] + [name for name in self.features if name in WITHOUT_HISTORY]
@@ -468,6 +472,11 @@ class Planner:
         kind = self.pick("kill", "restart", "stop")
         return Fault(kind, self.pick(*names), self.seconds(0.8, 2.5) if kind == "stop" else self.seconds(0, 0.6))
 
+    def cut_connections(self, fault: Fault) -> None:
+        """A proxy may leave the connections to the old master open."""
+        if fault.how != "kill" and self.chance(0.75):
+            fault.extras.append(Fault("cut-connections", how=self.pick("all", "publishers", "publishers")))
+
     def failover(self) -> Fault:
         fault = Fault("failover", self.pick(PAID, SENT), self.seconds(0.2, 1.6),
                       self.pick("kill", "kill", "stop", "planned"), self.seconds(0.5, 1.4) if self.chance(0.85) else 0)
@@ -486,12 +495,16 @@ class Planner:
             fault.extras.append(Fault("idle"))
         if self.topology == "sentinel" and fault.how == "planned" and self.chance(0.4):
             fault.extras.append(Fault("linger"))
+        if self.topology == "proxy":
+            fault.how = self.pick("kill", "stop", "planned", "planned")
+            self.cut_connections(fault)
         return fault
 
     def other_fault(self) -> Fault:
         kinds = ["process"] * 4 + ["maxmemory", "idle", "disconnect", "disconnect", "stop-server"] + {
             "single": ["kill-server", "kill-server", "restart-server", "restart-server", "process"],
             "sentinel": ["lag"],
+            "proxy": ["lag", "switchover", "switchover", "switchover"],
             "cluster": ["lag", "move-slot", "move-slot", "move-slot", "move-slot", "switchover"],
         }["cluster" if self.topology == "unsharded" else self.topology]
         kind = self.pick(*kinds)
@@ -504,6 +517,8 @@ class Planner:
             fault.extras.append(Fault("stop", self.pick(*CONSUMERS)))
         elif kind != "idle" and self.chance(0.5):
             fault.extras.append(self.process_fault(*PUBLISHERS, *CONSUMERS, *CONSUMERS))
+        if self.topology == "proxy" and kind == "switchover":
+            self.cut_connections(fault)
         return fault
 
     def faults(self) -> list[Fault]:

@@ -10,9 +10,12 @@ from history import History
 from link import start_link
 from logs import Journal, read_run
 from plan import CONSUMERS, Plan
-from servers import TOPOLOGY_CLASSES
+from proxy import Proxy
+from servers import Cluster, Sentinel, Topology, Unsharded
 from verdict import is_at_rest, is_drained
 
+TOPOLOGY_CLASSES = {"single": Topology, "sentinel": Sentinel, "cluster": Cluster, "unsharded": Unsharded,
+                    "proxy": Proxy}
 # The longest legitimate silence is a group's takeover after a reconnect, or two heartbeats for a group's feeder.
 PATIENCE_SECONDS = 20
 DRAIN_SECONDS = 300  # On a slow link, a group that is ordered by type finishes only ten events a second.
@@ -109,7 +112,7 @@ def run_plan(plan: Plan, folder: Path, current: Path, released: Path) -> None:
     try:
         topology.start("+wait" if "replicas" in plan.features else "")
         for link in {role.link for role in plan.roles.values() if role.link}:
-            links.append(start_link(folder, link, [server.port for server in topology.servers]))
+            links.append(start_link(folder, link, topology.client_ports()))
         exercise(fleet, History(topology, journal))
     finally:
         for role in list(fleet.children):

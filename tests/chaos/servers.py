@@ -1,4 +1,4 @@
-"""Redis servers and the four topologies. Only the test starts failovers, so a busy machine causes none."""
+"""Redis servers and their topologies. Only the test starts failovers, so a busy machine causes none."""
 from __future__ import annotations
 
 import binascii
@@ -12,7 +12,7 @@ from typing import IO, Any
 
 import clocks
 from plan import JOB_PATTERNS, PATTERN
-from system import Ports, preloading, require, spawn
+from system import Ports, preloading, require, spawn, wait_for
 
 HOST = "127.0.0.1"
 PARTITION_TAGS = "0 654 10 36 193 634 737 522 102 440 408 496".split()  # evbus_protocol(7)
@@ -169,6 +169,9 @@ class Topology:
         for server in self.servers:
             server.end()
 
+    def client_ports(self) -> list[int]:
+        return [server.port for server in self.servers]
+
     def count_commands(self) -> int:
         return sum(int(shard.master.info("stats")["total_commands_processed"]) for shard in self.shards)
 
@@ -182,6 +185,10 @@ class Topology:
         """Makes the replica the master, whatever it lacks."""
         raise NotImplementedError
 
+    def switch_over(self, shard: Shard) -> None:
+        """A coordinated failover, which loses nothing."""
+        raise NotImplementedError
+
     def rejoin(self, shard: Shard) -> None:
         """Makes the old master, which may be dead, a replica."""
         raise NotImplementedError
@@ -190,11 +197,32 @@ class Topology:
         """Waits until all servers know their roles and each other's."""
 
 
-class Sentinel(Topology):
-    def start(self, wait_permission: str) -> None:
+class Replicated(Topology):
+    """A master and one replica. After a failover, the old master accepts events until it is demoted."""
+
+    def add_pair(self, wait_permission: str) -> tuple[Server, Server]:
         master, replica = (self.add_server(*REPLICATION, permissions=wait_permission) for _ in range(2))
         replica.call("REPLICAOF", HOST, master.port)
         self.shards = [Shard(master, replica)]
+        return master, replica
+
+    def demote(self, shard: Shard) -> None:
+        shard.replica.call("REPLICAOF", HOST, shard.master.port)
+
+    def rejoin(self, shard: Shard) -> None:
+        if shard.replica.child.poll() is None:
+            self.demote(shard)
+        else:
+            (shard.replica.folder / "dump.rdb").unlink(missing_ok=True)
+            shard.replica.start(f"replicaof {HOST} {shard.master.port}")
+
+    def await_agreement(self) -> None:
+        self.shards[0].await_replication()
+
+
+class Sentinel(Replicated):
+    def start(self, wait_permission: str) -> None:
+        master, replica = self.add_pair(wait_permission)
         config = [f"sentinel monitor mymaster {HOST} {master.port} 1",
                   "sentinel down-after-milliseconds mymaster 600000",
                   f"sentinel known-replica mymaster {HOST} {replica.port}"]
@@ -211,16 +239,9 @@ class Sentinel(Topology):
         require("the Sentinel to name the new master", lambda: self.sentinel.call(
             "SENTINEL", "GET-MASTER-ADDR-BY-NAME", "mymaster") == [HOST, str(shard.replica.port)])
 
-    def rejoin(self, shard: Shard) -> None:
-        if shard.replica.child.poll() is None:
-            shard.replica.call("REPLICAOF", HOST, shard.master.port)
-            shard.replica.disconnect_clients()
-        else:
-            (shard.replica.folder / "dump.rdb").unlink(missing_ok=True)
-            shard.replica.start(f"replicaof {HOST} {shard.master.port}")
-
-    def await_agreement(self) -> None:
-        self.shards[0].await_replication()
+    def demote(self, shard: Shard) -> None:
+        super().demote(shard)
+        shard.replica.disconnect_clients()
 
 
 def slot_of(partition: str) -> int:
@@ -265,6 +286,14 @@ class Cluster(Topology):
     def promote(self, shard: Shard) -> None:
         shard.replica.call("CLUSTER", "FAILOVER", "TAKEOVER")
 
+    def switch_over(self, shard: Shard) -> None:
+        def promoted() -> bool:
+            if shard.replica.call("ROLE")[0] != "master":
+                shard.replica.call("CLUSTER", "FAILOVER")
+            return wait_for(lambda: shard.replica.call("ROLE")[0] == "master", 7)
+
+        require("CLUSTER FAILOVER", promoted)
+
     def rejoin(self, shard: Shard) -> None:
         if shard.replica.child.poll() is not None:
             (shard.replica.folder / "dump.rdb").unlink(missing_ok=True)
@@ -292,6 +321,3 @@ class Unsharded(Cluster):
 
     def partition_of(self, event_type: str) -> str:
         return "0"
-
-
-TOPOLOGY_CLASSES = {"single": Topology, "sentinel": Sentinel, "cluster": Cluster, "unsharded": Unsharded}
