@@ -191,6 +191,9 @@ X(GROUP_RECLAIM, "group.reclaim", DURATION, NULL, 100, 86400000, "60s", false, "
   "a member that is silent for this long is considered dead, and others take over its events")
 X(GROUP_RETRIES, "group.retries", INT, NULL, 0, 1000000, "5", false, "",
   "redeliveries of a failed event before it becomes a dead letter")
+X(GROUP_COUNT_CRASHES, "group.count.crashes", BOOL, NULL, 0, 0, "no", false, "",
+  "yes: evbus_event_is_last_attempt() is also true if another crash would make the event a dead "
+  "letter; once it has reported that, a failure is final too")
 X(GROUP_RETRY_DELAY, "group.retry.delay", DURATION, NULL, 0, 86400000, "1s", false, "",
   "delay before a failed event is redelivered; it doubles each time, up to an hour")
 X(GROUP_DEAD_TTL, "group.dead.ttl", DURATION, NULL, 1000, 31536000000, "14d", false, "",

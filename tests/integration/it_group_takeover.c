@@ -175,17 +175,26 @@ static const struct {
     const char *options;
     int crashes;
     bool asks, is_last;
+    const char *counts_crashes;
 } last_runs[] = {
-    {"group=g ack=call retries=1", 1, true, true},
-    {"group=g ack=call retries=2", 1, true, false},
-    {"group=g ack=explicit retries=2", 2, true, true},
-    {"group=g ack=call retries=2", 2, false, false}, /* it was not the cause of the crashes */
-    {"group=g ack=call retries=3", 2, true, false},
+    {"group=g ack=call retries=1", 1, true, true, "yes"},
+    {"group=g ack=call retries=2", 1, true, false, "yes"},
+    {"group=g ack=explicit retries=2", 2, true, true, "yes"},
+    {"group=g ack=call retries=2", 2, false, false,
+     "yes"}, /* it was not the cause of the crashes */
+    {"group=g ack=call retries=3", 2, true, false, "yes"},
+    {"group=g ack=call retries=1", 1, true, false, NULL}, /* by default, it keeps its retry */
 };
 
 START_TEST(last_attempt_includes_crashes)
 {
     evbus_event *event;
+    if (last_runs[_i].counts_crashes) {
+        bus_end(bus);
+        bus = server_bus(server, "group.reclaim", "20m", "group.retry.delay", "0",
+                         "group.count.crashes", last_runs[_i].counts_crashes, NULL);
+        expect_connected(bus, SOON);
+    }
     add_jobs("job", 1, last_runs[_i].crashes);
     evbus_queue *queue = evbus_queue_open(bus, NULL);
     evbus_sub *sub = evbus_queue_subscribe(queue, "job", last_runs[_i].options, 0);

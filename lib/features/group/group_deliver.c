@@ -100,7 +100,8 @@ static void give(struct evb_group *group, struct evb_member *member, struct evb_
     hold->to_handler = !member->sub->queue;
     int failures = hold->base.attempt - hold->doubt - 1;
     hold->final = failures >= member->retries;
-    if (used_attempts(failures, hold->entry.times) > member->retries)
+    if (used_attempts(failures, hold->entry.times) > member->retries &&
+        evb_config_number(bus->config, EVB_CFG_GROUP_COUNT_CRASHES))
         atomic_store(&hold->base.last_run, EVB_LAST_IF_CRASH);
     atomic_store(&hold->base.repeats, !hold->final);
     member->in_hand++;
