@@ -3,6 +3,7 @@
 #include "base/clock.h"
 #include "base/err.h"
 #include "bus/publish.h"
+#include "config/url.h"
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -298,7 +299,10 @@ int evb_restore_open(struct evbus *bus)
         .tag_count = EVB_PARTITIONS_MOST};
     if (!set.path[0])
         return 0;
-    if (!bus->wants_redis) {
+    /* An in-process store would acknowledge the file's events, and lose them at exit. */
+    if (!bus->wants_redis || evb_url_is_memory(evb_config_text(bus->config, EVB_CFG_REDIS_PATH))) {
+        EVB_PARTITIONS(bus, part)
+            part->redis.outbox.max_age_ms = 0; /* as with the file */
         size_t left = evb_ring_peek(set.path);
         if (left)
             evb_log(&bus->log, EVBUS_LOG_WARNING,

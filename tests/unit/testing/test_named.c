@@ -136,6 +136,31 @@ START_TEST(log_and_health_say_that_nothing_persists)
 }
 END_TEST
 
+START_TEST(outbox_file_keeps_its_events_for_redis)
+{
+    char file[200], absent[200];
+    snprintf(file, sizeof file, "%s/outbox", suite_folder());
+    snprintf(absent, sizeof absent, "unix://%s/absent", suite_folder());
+    evbus *other = bus_with("redis.url", absent, "outbox.file", file, "outbox.bytes", "4MiB", NULL);
+    bus_publish(other, "order.paid", "{}");
+    bus_end(other);
+    for (int run = 1; run <= 2; run++) {
+        other = bus_with("redis.url", URL, "outbox.file", file, "outbox.bytes", "4MiB", NULL);
+        evbus_set_log(other, EVBUS_LOG_WARNING, count_warning, "they stay in the file");
+        ck_assert_int_eq(evbus_memory_set(URL, EVBUS_TEST_AWAY), 0);
+        advance(0);
+        bus_publish(other, "order.new", "{}");
+        advance(70000); /* longer than outbox.age */
+        ck_assert_int_eq(evbus_memory_set(URL, EVBUS_TEST_SERVES), 0);
+        advance(10000);
+        bus_end(other);
+        ck_assert_int_eq(stored(URL, "type=order.paid"), 0);
+        ck_assert_int_eq(stored(URL, "type=order.new"), run);
+        ck_assert_int_eq(warnings, run);
+    }
+}
+END_TEST
+
 START_TEST(nothing_listens)
 {
     for (int fd = 3; fd < 256; fd++) {
@@ -209,6 +234,7 @@ int main(int argc, char **argv)
                         EVBUS_TEST_SILENT + 1);
     tcase_add_test(tests, lost_and_late_replies_disconnect);
     tcase_add_test(tests, log_and_health_say_that_nothing_persists);
+    tcase_add_test(tests, outbox_file_keeps_its_events_for_redis);
     tcase_add_test(tests, nothing_listens);
     tcase_add_test(tests, forked_child_gets_an_empty_store_and_a_warning);
     tcase_add_loop_test(tests, bus_without_url_names_memory, 0, 3);
