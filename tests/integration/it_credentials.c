@@ -1,5 +1,6 @@
 /* it_credentials.c - reconnecting after password and certificate files change or vanish. */
 #include "harness/bus.h"
+#include "harness/cluster.h"
 #include "harness/suite.h"
 #include "harness/until.h"
 #include <fcntl.h>
@@ -152,6 +153,34 @@ START_TEST(password_may_end_in_a_line_break)
 }
 END_TEST
 
+START_TEST(line_break_needs_no_retry)
+{
+    start_with_password("first\n");
+    write_password("first\n\n");
+    bus = server_bus(server, "redis.username", "app", "redis.password.file", "password",
+                     "reconnect.max.retries", "0", NULL);
+    expect_connected(bus, SOON);
+    ck_assert_int_eq(evbus_stat(bus, "connect_errors"), 0);
+    end();
+}
+END_TEST
+
+START_TEST(line_break_needs_no_retry_in_a_cluster)
+{
+    struct cluster cluster;
+    cluster_start(&cluster, 1, false);
+    server = cluster.node[0];
+    require_password("first\n");
+    begin();
+    write_password("first\n\n");
+    bus = bus_with("redis.url", cluster.url, "redis.username", "app", "redis.password.file",
+                   "password", "reconnect.max.retries", "0", NULL);
+    expect_connected(bus, SOON);
+    bus_end(bus);
+    cluster_free(&cluster);
+}
+END_TEST
+
 /* ---- certificates ---- */
 
 static struct cert ca, client;
@@ -269,6 +298,8 @@ int main(int argc, char **argv)
     ADD(password_from_a_pipe);
     ADD(blank_lines_are_ignored);
     ADD(password_may_end_in_a_line_break);
+    ADD(line_break_needs_no_retry);
+    ADD(line_break_needs_no_retry_in_a_cluster);
     ADD(default_bundle_changes_and_vanishes);
     ADD(ca_directory_changes);
     ADD(ca_changes_while_the_key_is_unreadable);

@@ -55,6 +55,21 @@ static void on_up(struct evb_link *link, void *user)
         become_ready(conn);
 }
 
+bool evb_conn_has_untried_password(const struct evb_conn *conn)
+{
+    const struct evb_login *login = &conn->client->login;
+    return login->file.uses_whole && conn->generation != login->generation;
+}
+
+static void reopen(struct evb_conn *conn)
+{
+    struct evb_address address = conn->link.address;
+    evb_conn_close(conn);
+    int rc = evb_conn_open(conn, &address);
+    if (rc != 0)
+        evb_conn_fail(conn, rc, evbus_last_error());
+}
+
 static void continue_handshake(struct evb_conn *conn, const struct evb_reply *reply)
 {
     char why[EVB_FAULT_TEXT];
@@ -68,7 +83,10 @@ static void continue_handshake(struct evb_conn *conn, const struct evb_reply *re
         evb_login_refused(&conn->client->login);
     if (rc == EVBUS_EAUTH && conn->generation != conn->client->login.generation)
         rc = EVBUS_EAWAY; /* the password has changed since, and the new one needs no pause */
-    if (rc != 0)
+    if (rc == EVBUS_EAWAY && conn->type->peer == EVB_PEER_NODE &&
+        evb_conn_has_untried_password(conn))
+        reopen(conn); /* a shard does this for both of its connections */
+    else if (rc != 0)
         evb_conn_fail(conn, rc, why);
     else if (conn->hello.left == 0)
         become_ready(conn);

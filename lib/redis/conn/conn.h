@@ -93,5 +93,7 @@ void evb_conn_expect(struct evb_conn *conn, int64_t ms, int64_t silence_ms);
 void evb_conn_answered(struct evb_conn *conn);
 /* What an open connection is waiting for, as an error message. */
 void evb_conn_explain(const struct evb_conn *conn, char *out, size_t room);
+/* Since it dialed, the blank lines of the password file have become part of the password. */
+bool evb_conn_has_untried_password(const struct evb_conn *conn);
 
 #endif

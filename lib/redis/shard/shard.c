@@ -151,6 +151,12 @@ static void log_loss(struct evb_redis *redis, enum evb_redis_state was, bool las
         snprintf(told, EVB_FAULT_TEXT, "%s", text);
 }
 
+static bool has_untried_password(const struct evb_redis *redis, int error)
+{
+    return error == EVBUS_EAWAY && evb_redis_state(redis) == EVB_REDIS_HANDSHAKE && !redis->moves &&
+           !redis->set.trunks && evb_conn_has_untried_password(&redis->publisher);
+}
+
 void evb_redis_lose(struct evb_redis *redis, int error, const char *why)
 {
     enum evb_redis_state was = evb_redis_state(redis);
@@ -158,6 +164,11 @@ void evb_redis_lose(struct evb_redis *redis, int error, const char *why)
     explain(redis, why, text, sizeof text); /* `why` may stand in a reply that is freed below */
     if (was == EVB_REDIS_OFF || was == EVB_REDIS_BACKOFF || was == EVB_REDIS_CLOSING)
         return;
+    if (has_untried_password(redis, error)) { /* the attempt has not failed yet */
+        hang_up(redis);
+        dial(redis);
+        return;
+    }
     evb_fault_set(&redis->fault, error, text);
     if (error == EVBUS_EAWAY && !redis->moves)
         evb_target_doubt(&redis->target, true);
