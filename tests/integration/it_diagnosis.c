@@ -196,6 +196,27 @@ START_TEST(doctor_recommends_a_failover_window)
 }
 END_TEST
 
+START_TEST(doctor_tries_the_blank_lines_of_a_password_file)
+{
+    char path[200];
+    struct server *server = start_server(NULL);
+    snprintf(path, sizeof path, "%s/password", server->folder);
+    FILE *file = fopen(path, "we");
+    fputs("secret\n\n", file);
+    fclose(file);
+    setenv("EVBUS_REDIS_PASSWORD_FILE", path, 1);
+    set_url("redis", server->port);
+    static const char *const rules[] = {">secret", ">secret\n", ">other"};
+    for (int i = 0; i < 3; i++) {
+        ck_assert_int_eq(
+            server_command(server, "ACL SETUSER app on ~* &* +@all resetpass %s", rules[i]), 0);
+        run_doctor(i < 2 ? 0 : REFUSED, "--user", "app");
+    }
+    unsetenv("EVBUS_REDIS_PASSWORD_FILE");
+    server_free(server);
+}
+END_TEST
+
 int main(int argc, char **argv)
 {
     Suite *suite = suite_create("diagnosis");
@@ -206,5 +227,6 @@ int main(int argc, char **argv)
     ADD(intermediate_ca);
     ADD(doctor_names_ignored_variables);
     ADD(doctor_recommends_a_failover_window);
+    ADD(doctor_tries_the_blank_lines_of_a_password_file);
     return suite_run(suite, argc, argv);
 }

@@ -21,6 +21,7 @@ enum doctor_state {
 struct doctor_login {         /* how a bus signs in there */
     struct redisReply *words; /* owned: the command with the password; NULL: there is none */
     bool tls;
+    struct redisReply *second; /* owned: the command that follows a refusal, or NULL */
 };
 
 struct doctor_place {

@@ -71,8 +71,25 @@ static bool take_connection(struct wire *wire, int listener, bool *tls)
     return !*tls || accept_tls(wire);
 }
 
+static void free_command(redisReply *command)
+{
+    for (size_t i = 0; command && i < command->elements; i++)
+        OPENSSL_cleanse(command->element[i]->str, command->element[i]->len);
+    freeReplyObject(command);
+}
+
+/* Returns when the bus has hung up. */
+static void refuse(struct wire *wire)
+{
+    static const char error[] = "-WRONGPASS invalid username-password pair\r\n";
+    bool sent = wire->ssl ? SSL_write(wire->ssl, error, sizeof error - 1) > 0
+                          : write(wire->fd, error, sizeof error - 1) > 0;
+    for (redisReply *command; sent && (command = wire_read(wire));)
+        free_command(command);
+}
+
 /* The first command. A bus has two connections, and sends nothing until TLS is up on both. */
-static redisReply *take_command(int listener, bool *tls)
+static redisReply *take_command(int listener, bool *tls, bool refuses)
 {
     struct wire wires[2];
     redisReply *command = NULL;
@@ -89,6 +106,8 @@ static redisReply *take_command(int listener, bool *tls)
         else if (good)
             good = (command = wire_read(&wires[0])) != NULL;
     }
+    if (command && refuses)
+        refuse(&wires[0]);
     wire_close(&wires[0]);
     wire_close(&wires[1]);
     return command;
@@ -138,6 +157,18 @@ static bool is_login(const redisReply *command)
            strcmp(command->element[0]->str, "AUTH") == 0;
 }
 
+/* After a refusal, a bus tries the blank lines that end a password file as part of the password.
+ * Without any, its attempt fails. */
+static redisReply *take_second_command(evbus *bus, int listener)
+{
+    struct pollfd ready = {.fd = listener, .events = POLLIN};
+    bool tls;
+    for (int ms = 0; ms < BUS_MS && evbus_stat(bus, "connect_errors") == 0; ms += 10)
+        if (poll(&ready, 1, 10) > 0)
+            return take_command(listener, &tls, false);
+    return NULL;
+}
+
 int doctor_login_read(struct doctor *doctor, bool sentinels, struct doctor_login *out)
 {
     int port = 0, listener = open_port(&port);
@@ -145,8 +176,11 @@ int doctor_login_read(struct doctor *doctor, bool sentinels, struct doctor_login
     evbus *bus = rc == 0 ? evbus_open(doctor->cli->config) : NULL;
     if (rc == 0 && !bus)
         rc = evbus_last_code();
+    bool has_file = !sentinels && doctor_text(doctor, "redis.password.file")[0];
     if (bus)
-        out->words = take_command(listener, &out->tls);
+        out->words = take_command(listener, &out->tls, has_file);
+    if (out->words && has_file)
+        out->second = take_second_command(bus, listener);
     if (bus && !out->words)
         rc = EVBUS_ETIMEDOUT;
     if (listener >= 0)
@@ -159,8 +193,7 @@ int doctor_login_read(struct doctor *doctor, bool sentinels, struct doctor_login
 
 void doctor_login_fini(struct doctor_login *login)
 {
-    for (size_t i = 0; login->words && i < login->words->elements; i++)
-        OPENSSL_cleanse(login->words->element[i]->str, login->words->element[i]->len);
-    freeReplyObject(login->words);
-    login->words = NULL;
+    free_command(login->words);
+    free_command(login->second);
+    login->words = login->second = NULL;
 }

@@ -259,7 +259,7 @@ static redisReply *sign_in_plainly(struct doctor *doctor, const struct doctor_lo
     return WIRE_ASK(&doctor->wire, "AUTH", user, password);
 }
 
-static redisReply *say_login(struct doctor *doctor, const struct doctor_login *login)
+static redisReply *try_login(struct doctor *doctor, const struct doctor_login *login)
 {
     const char *words[8] = {"PING"};
     for (size_t i = 0; i < 7 && word_of(login, i); i++)
@@ -269,6 +269,16 @@ static redisReply *say_login(struct doctor *doctor, const struct doctor_login *l
         return reply;
     freeReplyObject(reply);
     return sign_in_plainly(doctor, login);
+}
+
+static redisReply *say_login(struct doctor *doctor, const struct doctor_login *login)
+{
+    redisReply *reply = try_login(doctor, login);
+    if (!login->second || !reply || reply->type != REDIS_REPLY_ERROR ||
+        strncmp(reply->str, "WRONGPASS", strlen("WRONGPASS")) != 0)
+        return reply;
+    freeReplyObject(reply);
+    return try_login(doctor, &(struct doctor_login){.words = login->second});
 }
 
 /* Does the password cross a network unencrypted? */
