@@ -40,6 +40,7 @@ struct evb_closing { /* the progress of close.c; loop only */
     uint64_t ping[EVB_PARTITIONS_MOST]; /* the PING that it waits for in each; 0: none */
     unsigned admitted;                  /* the bus's count when the last flush started */
     unsigned operations;                /* of the bus's `flights`, at the last check */
+    int64_t master_until_ms; /* monotonic: the end of the wait for the master; 0: there is none */
     int64_t inputs_until_ms; /* monotonic: the end of the wait for inputs; 0: not begun */
     int64_t untaken_ms;      /* monotonic: since when their backlog has not moved; 0: it has */
 };

@@ -32,7 +32,7 @@
 
 /* A worker's handler may have begun to wait for the loop just before that came to its end. */
 enum { REST_MS = 10 };
-enum { INPUTS_MS = 2000 };
+enum { INPUTS_MS = 2000, MASTER_MS = 1000 };
 enum { HAND_OVER_MS = 1000 }; /* a shorter close releases all leases together */
 enum { EXIT_MS = 500 };       /* for the loop to report what the end of the process drops */
 enum { LOOK_MS = 20 };        /* the longest pause between two checks of a step */
@@ -322,6 +322,29 @@ static bool seal(struct evbus *bus)
     return true;
 }
 
+/* The failover window ends with the bus, and behind one address nothing announces a failover. */
+static bool ask_for_master(struct evbus *bus)
+{
+    if (!bus->spool && evb_redis_check_window(&bus->partition->redis))
+        bus->closing.master_until_ms = evb_clock_mono_ms() + MASTER_MS;
+    return true;
+}
+
+static bool has_master(struct evbus *bus)
+{
+    const struct evb_redis *redis = &bus->partition->redis;
+    if (!bus->closing.master_until_ms || (redis->role.checks == 0 && !redis->role.demoted))
+        return true;
+    if (evb_clock_mono_ms() < bus->closing.master_until_ms)
+        return false;
+    if (redis->role.demoted)
+        evb_log(&bus->log, EVBUS_LOG_WARNING,
+                "closing during a failover: the new master may lack up to %lld acknowledged "
+                "events; with outbox.file, the next process would resend them",
+                (long long)atomic_load(&redis->outbox.window.events));
+    return true;
+}
+
 /* After the flush, inputs can only wait for follow-ups on another bus, which may be in an outage.
  * Those that still wait afterwards stay unacknowledged. */
 static bool inputs_are_settled(struct evbus *bus)
@@ -339,9 +362,12 @@ static bool settle(struct evbus *bus)
 
 /* Batches of the last flush, and the features' last events such as evbus.leader, reach handlers. */
 static bool (*const steps[])(struct evbus *bus) = {
-    refuse_new_work, announce,          start_flush,        is_flushed, stop_deliveries,
-    ask_for_echo,    has_heard_echo,    finish_work,        seal,       start_flush,
-    is_flushed,      handlers_are_idle, inputs_are_settled, settle,     handlers_are_idle};
+    refuse_new_work, announce,          start_flush,
+    is_flushed,      stop_deliveries,   ask_for_echo,
+    has_heard_echo,  finish_work,       seal,
+    ask_for_master,  has_master,        start_flush,
+    is_flushed,      handlers_are_idle, inputs_are_settled,
+    settle,          handlers_are_idle};
 enum { FIRST_FLUSH = 2 };
 
 /* What the finished work has published may come back through Redis, and be more work. */

@@ -215,6 +215,30 @@ START_TEST(explicit_window_resends)
 }
 END_TEST
 
+static void count_line(int level, const char *line, void *user)
+{
+    struct matches *lines = user;
+    (void)level;
+    lines->count += strstr(line, lines->text) != NULL;
+}
+
+/* In the second case, the address still leads to the demoted master. */
+START_TEST(closing_resends_the_window_or_warns)
+{
+    static struct matches warnings = {.text = "may lack up to 10 acknowledged"};
+    ck_assert_int_ge(server_command(old, "ACL SETUSER default -client"), 0); /* no flush notice */
+    evbus *publisher = open_bus("failover.window", "60s");
+    evbus_set_log(publisher, EVBUS_LOG_WARNING, count_line, &warnings);
+    promote();
+    publish(publisher, "t", 0, 1, 10);
+    follow(old, new);
+    lead_to(_i ? old : new);
+    ck_assert_int_eq(evbus_close(publisher, suite_patience(SOON)), 0);
+    ck_assert_int_eq(stream_length(new), _i ? 0 : 10);
+    ck_assert_int_eq(warnings.count, _i);
+}
+END_TEST
+
 START_TEST(window_resends_nothing_to_the_same_server)
 {
     evbus *publisher = open_bus("failover.window", "60s");
@@ -274,6 +298,7 @@ int main(int argc, char **argv)
     tcase_add_loop_test(tcase, unstored_event_for_a_replica_is_resent_or_unknown, 0, 2);
     tcase_add_test(tcase, unstored_events_before_a_demotion_are_reported);
     tcase_add_loop_test(tcase, explicit_window_resends, 0, 2);
+    tcase_add_loop_test(tcase, closing_resends_the_window_or_warns, 0, 2);
     tcase_add_test(tcase, window_resends_nothing_to_the_same_server);
     tcase_add_loop_test(tcase, resent_events_fill_a_rollback, 0, 4);
     tcase_add_loop_test(tcase, partly_filled_rollback_is_a_gap, 0, 4);

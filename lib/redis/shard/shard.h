@@ -205,6 +205,8 @@ void evb_redis_guard_publish(struct evb_redis *redis); /* before events are writ
 void evb_redis_track_flushes(struct evb_redis *redis); /* before the first SUBSCRIBE */
 /* True: this was the reply to that, or a flush notice. */
 bool evb_redis_take_tracking(struct evb_redis *redis, const struct evb_reply *reply);
+/* Checks the role if the failover window of a single address holds events. False: it has none. */
+bool evb_redis_check_window(struct evb_redis *redis);
 void evb_redis_identify(struct evb_redis *redis);        /* the publisher has logged in */
 bool evb_redis_has_moved(const struct evb_redis *redis); /* to another server than `served` */
 void evb_redis_adopt_server(struct evb_redis *redis);    /* it becomes `served` */

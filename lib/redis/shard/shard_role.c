@@ -25,6 +25,11 @@ static bool is_cluster_node(const struct evb_redis *redis)
     return redis->set.cluster || !strcmp(redis->server.mode, "cluster");
 }
 
+static bool has_one_address(const struct evb_redis *redis)
+{
+    return !redis->set.cluster && !redis->target.sentinel;
+}
+
 /* ---- checking the role ---- */
 
 static void on_demoted(struct evb_redis *redis)
@@ -94,6 +99,14 @@ void evb_redis_guard_publish(struct evb_redis *redis)
         evb_redis_check_role(redis);
 }
 
+bool evb_redis_check_window(struct evb_redis *redis)
+{
+    if (atomic_load(&redis->outbox.window.events) == 0 || !has_one_address(redis))
+        return false;
+    evb_redis_check_role(redis);
+    return true;
+}
+
 /* ---- flush notices ---- */
 
 /* With RESP2, notices go to the subscribing connection that REDIRECT names. This one reads no key,
@@ -147,7 +160,7 @@ void evb_redis_identify(struct evb_redis *redis)
     static const char *const words[] = {"INFO", "server", NULL};
     redis->role.id[0] = '\0';
     evb_outbox_confirm_master(&redis->outbox);
-    if (redis->outbox.window.length_ms > 0 && !redis->set.cluster && !redis->target.sentinel)
+    if (redis->outbox.window.length_ms > 0 && has_one_address(redis))
         evb_asks_send(&redis->asks, words, on_info, redis);
 }
 
