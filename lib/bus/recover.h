@@ -20,7 +20,7 @@ void evb_recover_away(struct evb_partition *part, const char *why); /* an attemp
 /* It dials after a lookup or another address. If a silent address may have delayed the first
  * connection, the stored events since opening are recovered. That delay is no outage. */
 void evb_recover_dialing(struct evb_partition *part);
-void evb_recover_ready(struct evb_partition *part);                 /* the link is up */
+void evb_recover_ready(struct evb_partition *part); /* the link is up */
 /* After a fence: announces events that a publisher has newly reported as not stored, if a
  * subscription reads the history. */
 void evb_recover_unstored(struct evb_partition *part);
