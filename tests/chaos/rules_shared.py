@@ -193,7 +193,8 @@ def fencing_tokens(run: Run) -> Iterator[Finding]:
         owners: dict[int, Subscription] = {}
         highest = 0
         for call in calls_of(team):
-            late = overlaps(stalls_of(call.process) + rollback_spans(run, inf), call.begin - 0.2, call.begin)
+            unaware = stalls_of(call.process) + rollback_spans(run, inf) + jumps(run, PREFETCH_SECONDS)
+            late = overlaps(unaware, call.begin - 0.2, call.begin)
             if not call.fence or owners.setdefault(call.fence, call.sub) is not call.sub or \
                     call.fence < highest and not late:
                 yield Finding(f"{call.sub} had the token {call.fence} after {highest}", members(team), call.event)
