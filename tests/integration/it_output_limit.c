@@ -56,6 +56,7 @@ START_TEST(replay_reads_smaller_pages)
     expect_received(EVENTS);
     recorder_expect_perfect(&seen, "the subscriber", 1, (int[]){EVENTS});
     ck_assert_int_gt(evbus_stat(bus, "disconnects"), 0);
+    ck_assert_int_le(evbus_stat(bus, "disconnects"), 4); /* not one for every few events */
     end();
 }
 END_TEST

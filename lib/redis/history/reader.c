@@ -16,6 +16,7 @@
 #include "base/map.h"
 #include "event/codec.h"
 #include "event/event.h"
+#include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -95,7 +96,7 @@ static void note_cut(struct evb_reader *reader)
         reader->failed_trials++;
     else if (reader->request != EVB_READER_PAGE)
         reader->failed_trials = 0;
-    reader->budget = 0;
+    reader->pipeline.rest = INT_MAX; /* several replies could exceed the limit together */
     evb_prefetch_cut(&reader->page, evb_clock_mono_us());
     bool is_stuck = evb_position_compare(reader->cut_at, reader->cursor->at) == 0;
     reader->cuts = is_stuck ? reader->cuts + 1 : 1;
