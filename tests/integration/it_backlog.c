@@ -11,6 +11,7 @@
 #include <string.h>
 
 enum { SOON = 20000 };
+enum { FIRST_WINDOW = 64 }; /* of claims */
 
 static struct server *server;
 static evbus *bus, *peer;
@@ -301,7 +302,7 @@ START_TEST(close_leaves_a_grown_backlog_to_the_successor)
     enum { EVENTS = 1500, FIRST_SIZE = 1000 };
     static atomic_int grown;
     begin();
-    growing = subscribe(&holders[_i ? 2 : 0]);
+    growing = subscribe(&holders[_i ? _i + 1 : 0]);
     for (struct wait wait = wait_for(SOON); growing->extra->replaying;)
         ck_assert(wait_more(&wait));
     bus_subscribe(bus, "grow", NULL, grow_backlog, &grown);
@@ -310,10 +311,11 @@ START_TEST(close_leaves_a_grown_backlog_to_the_successor)
     publish("job", EVENTS);
     expect_count(&started, 1, SOON);
     expect_stat(bus, "queued", EVENTS - 1, SOON);
+    int held = _i == 2 ? FIRST_WINDOW : 1;
     begin_long_close();
     other_allowed = 1;
     finish_closing();
-    ck_assert_int_eq(started, 1 + FIRST_SIZE);
+    ck_assert_int_eq(started, held + FIRST_SIZE);
     ck_assert(until(peer_gets_lease, _i ? "durable=l" : "leader=l", SOON));
     expect_count(&handled_by_peer, EVENTS - started, SOON);
     end();
@@ -323,7 +325,7 @@ END_TEST
 
 /* ---- claims ---- */
 
-enum { CLAIMS = 300, FIRST_WINDOW = 64 };
+enum { CLAIMS = 300 };
 
 /* Runs on the loop. */
 static int set_window(evbus_sub *sub, evbus_event *event, void *claims_user)
@@ -408,7 +410,7 @@ int main(int argc, char **argv)
     tcase_add_loop_test(tests, lease_is_released_when_its_own_work_is_done, 0,
                         sizeof holders / sizeof *holders);
     tcase_add_test(tests, leader_of_local_events_keeps_its_lease);
-    tcase_add_loop_test(tests, close_leaves_a_grown_backlog_to_the_successor, 0, 2);
+    tcase_add_loop_test(tests, close_leaves_a_grown_backlog_to_the_successor, 0, 3);
     tcase_add_loop_test(tests, hung_claimer_releases_its_excess, 0, 2);
     tcase_add_loop_test(tests, sole_claimer_handles_released_events_in_order, 0, 3);
     suite_add_tcase(suite, tests);

@@ -72,6 +72,9 @@ struct evb_claim_sub {
     struct evb_partition *part; /* borrowed: of its type */
     char *prefix;               /* owned: of its keys */
     int64_t away, lease_ms, keep_ms;
+    /* With durable=, while the bus closes: whether an unclaimed event stays in Redis for the next
+     * process. Otherwise NULL. */
+    bool (*leaves)(evbus_sub *sub, uint64_t progress_key);
 
     struct evb_job job;     /* takes a reference to the subscription with it */
     struct evb_node node;   /* loop only: among the bus's, which holds a reference then */

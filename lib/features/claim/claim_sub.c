@@ -443,13 +443,23 @@ static struct evb_claim *take_next(struct evb_claim_sub *claims, int64_t now_ms)
     return claim ? claim : evb_claim_take(claims, &claims->fresh, EVB_CLAIM_ASKED);
 }
 
+static bool is_left_to_successor(const struct evb_claim *claim)
+{
+    const struct evb_claim_sub *claims = claim->claims;
+    return claims->leaves && is_closing(claims) && claim->lease.verb == EVB_KEY_LEASE_NONE &&
+           claims->leaves(claims->sub, claim->progress_key);
+}
+
 static void ask_more(struct evb_claim_sub *claims, int64_t now_ms)
 {
     struct evb_claim *claim;
     bool asks = true;
     evb_claim_unpark(claims);
     while (asks && evb_partition_is_ready(claims->part) && (claim = take_next(claims, now_ms)))
-        asks = ask_for(claim);
+        if (is_left_to_successor(claim))
+            evb_claim_finish(claim, false);
+        else
+            asks = ask_for(claim);
 }
 
 /* Redis is away. What others publish, and what may be ours already, is asked for later. */

@@ -326,6 +326,7 @@ static int plan(evbus_sub *sub, struct evb_partition *part, const char *name,
     if (!durable->key || !durable->owner ||
         evb_timer_init(&durable->timer, &bus->loop, on_timer, durable) != 0)
         return evb_fail_memory(); /* the subscription frees it */
+    evb_hand_over_limit_claims(sub);
     /* Claims, and queues without ack=explicit, report what is handled themselves. */
     bool reports = sub->extra->part[EVB_PART_claim] || sub->deliver == EVB_DELIVER_QUEUE;
     return reports ? 0 : evb_sub_add_stage(sub, &stage);

@@ -25,6 +25,20 @@ bool evb_hand_over_admits(evbus_sub *sub, const evbus_event *event)
     return evb_progress_admit(&replay->progress, evb_seen_key(event), stops);
 }
 
+static bool leaves_unclaimed(evbus_sub *sub, uint64_t key)
+{
+    struct evb_replay *replay = evb_replay_of(sub);
+    return replay->size_most > replay->size && has_done_its_share(replay) &&
+           !evb_progress_admit(&replay->progress, key, true);
+}
+
+void evb_hand_over_limit_claims(evbus_sub *sub)
+{
+    struct evb_claim_sub *claims = evb_claim_sub_of(sub);
+    if (claims)
+        claims->leaves = leaves_unclaimed;
+}
+
 static bool has_events(evbus_sub *sub)
 {
     if (sub->deliver == EVB_DELIVER_QUEUE)

@@ -9,6 +9,8 @@
 /* Whether the handler may start this event. If not, the event stays in Redis for the next holder.
  * Any thread. */
 bool evb_hand_over_admits(evbus_sub *sub, const evbus_event *event);
+/* With claim=, the limit applies before an event is claimed. Call it while attaching. */
+void evb_hand_over_limit_claims(evbus_sub *sub);
 /* The subscription has no backlog, no running handler and no follow-ups to wait for. Loop only. */
 bool evb_hand_over_is_finished(evbus_sub *sub);
 
