@@ -18,12 +18,13 @@ for language; do
     folder=$home/programs/$language
     mkdir -p "$folder/src"
     awk -v program="$folder/${files[$language]}" -v commands="$folder/commands" '
-        /^```./ { file = seen[$0]++ ? "" : $0 == "```sh" ? commands : program; next }
+        /^```./ { file = $0 == "```sh" ? commands : program; if (seen[file]++) file = ""; next }
         /^```/ { file = "" }
         file { print >file }' "${README_TREE:-.}/examples/$language/README.md"
-    said=$(cd "$folder" && HOME=$home bash -e commands 2>"$folder/errors") || cat "$folder/errors"
-    if ! grep -qE '^task.created\W+(id\W+)?7\W*$' <<<"$said"; then
+    if ! said=$(cd "$folder" && HOME=$home bash -e commands 2>"$folder/errors") ||
+        ! grep -qE '^task.created\W+(id\W+)?7\W*$' <<<"$said"; then
         printf 'examples/%s/README.md: its program says:\n%s\n' "$language" "$said"
+        cat "$folder/errors"
         false
     fi
 done
