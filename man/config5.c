@@ -108,7 +108,10 @@ static void put_setting(const struct row *row)
     put_sentence(help);
     if (row->secret)
         puts("Masked in all output.");
-    printf(*row->def ? "\nDefault: `%s`. Values: " : "\nDefault: empty%s. Values: ", row->def);
+    if (strstr(help, "Unset, it is "))
+        printf("\nDefault: unset, reported as `%s`. Values: ", row->def);
+    else
+        printf(*row->def ? "\nDefault: `%s`. Values: " : "\nDefault: empty%s. Values: ", row->def);
     put_values(&row->option);
     printf(". `EVBUS_");
     for (const char *p = key; *p; p++)

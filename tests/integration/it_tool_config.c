@@ -141,6 +141,18 @@ START_TEST(table_as_json)
 }
 END_TEST
 
+START_TEST(unset_queue_limits_show_both_values)
+{
+    struct program *program = run(0, "config", "queue.size", NULL);
+    contains(program->out, "now          1000 for prefetching, otherwise 100000  # default\n");
+    program_free(program);
+    program = run(0, "config", "-X", "queue.bytes=4MiB", "queue.bytes", NULL);
+    contains(program->out, "default      4MiB for prefetching, otherwise 64MiB\n");
+    contains(program->out, "now          4MiB  # set\n");
+    program_free(program);
+}
+END_TEST
+
 START_TEST(one_setting)
 {
     setenv("EVBUS_OUTBOX_AGE", "5m", 1);
@@ -376,6 +388,8 @@ int main(int argc, char **argv)
     suite_add(suite, "table_has_every_setting", table_has_every_setting, 20);
     suite_add(suite, "table_as_json", table_as_json, 20);
     suite_add(suite, "one_setting", one_setting, 20);
+    suite_add(suite, "unset_queue_limits_show_both_values", unset_queue_limits_show_both_values,
+              20);
     suite_add(suite, "dump_names_origins", dump_names_origins, 20);
     suite_add(suite, "dump_with_a_prefix", dump_with_a_prefix, 20);
     suite_add(suite, "dump_masks_secrets", dump_masks_secrets, 20);

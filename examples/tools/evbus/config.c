@@ -166,6 +166,18 @@ static const char *shown(const char *value)
     return *value ? value : "(none)";
 }
 
+/* The reported default of queue.size and queue.bytes is only their prefetch limit. Their help has
+ * the general one. Returns what to print after the default, or "" for other settings. */
+static const char *qualify_default(int index, char out[RULE_ROOM])
+{
+    char general[32];
+    const char *unset = strstr(evbus_config_help(index), "Unset, ");
+    if (!unset || sscanf(unset, "Unset, it is %31[^,]", general) != 1)
+        return "";
+    snprintf(out, RULE_ROOM, " for prefetching, otherwise %s", general);
+    return out;
+}
+
 static int print_table(const struct cli *cli)
 {
     char variable[NAME_ROOM];
@@ -204,10 +216,13 @@ static int print_setting(struct cli *cli, int index)
     name_values(key, rule);
     printf("%s\n", key);
     print_wrapped(name_help(index));
-    printf("values       %s\ndefault      %s\nenvironment  %s\n", rule,
-           shown(evbus_config_default(index)), variable);
+    char text[RULE_ROOM];
+    const char *qualifier = qualify_default(index, text);
+    printf("values       %s\ndefault      %s%s\nenvironment  %s\n", rule,
+           shown(evbus_config_default(index)), qualifier, variable);
     if (origin)
-        printf("now          %s  # %s\n", shown(evbus_config_get(cli->config, key)), origin);
+        printf("now          %s%s  # %s\n", shown(evbus_config_get(cli->config, key)),
+               strcmp(origin, "default") == 0 ? qualifier : "", origin);
     free(origin);
     return status;
 }
