@@ -1085,6 +1085,7 @@ START_TEST(does_not_start_unsafely)
     refuses_to_start("both --cert and --key", "--cert", "file", NULL);
     refuses_to_start("unknown option --nothing", "--nothing", NULL);
     refuses_to_start("from 1 to", "--clients", "0", NULL);
+    refuses_to_start("the URL of a Redis server", "--url", "memory://", NULL);
 }
 END_TEST
 

@@ -272,6 +272,12 @@ static void say_where(const struct settings *settings, int port)
 static bool start(struct gateway *gateway)
 {
     struct settings *settings = &gateway->settings;
+    const char *path = evbus_config_get(settings->config, "redis.path");
+    if (strncmp(path, "memory://", strlen("memory://")) == 0) {
+        say("a memory:// store exists only inside the process that uses it, so the gateway cannot "
+            "reach it: give the program and the gateway the URL of a Redis server");
+        return false;
+    }
     if (settings->tokens) {
         mask_signal(SIG_BLOCK, SIGHUP);
         gateway->tokens = tokens_load(settings->tokens, NULL);
