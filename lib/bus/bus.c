@@ -3,6 +3,7 @@
 #include "base/alloc.h"
 #include "base/clock.h"
 #include "base/err.h"
+#include "base/plural.h"
 #include <stdio.h>
 #include <string.h>
 
@@ -205,8 +206,8 @@ void evb_bus_complain(struct evbus *bus, enum evb_counter counter, const char *c
     bus->complaints++;
     if (!evb_log_due(&bus->complained_ms, 1000))
         return; /* a line a second: a hostile peer must not fill a disk */
-    evb_log(&bus->log, EVBUS_LOG_WARNING, "%lld bad messages, the last on %.200s: %s",
-            (long long)bus->complaints, channel, why);
+    evb_log(&bus->log, EVBUS_LOG_WARNING, "%lld bad %s on %.200s: %s", (long long)bus->complaints,
+            evb_plural(bus->complaints, "message", "messages, the last"), channel, why);
     bus->complaints = 0;
 }
 

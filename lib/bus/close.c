@@ -16,6 +16,7 @@
 #include "base/drop.h"
 #include "base/err.h"
 #include "base/fork.h"
+#include "base/plural.h"
 #include "base/wait.h"
 #include "bus/backpressure.h"
 #include "bus/deliver.h"
@@ -430,8 +431,9 @@ static void on_closer_timeout(void *user)
     struct evbus *bus = closer->op.bus;
     char why[EVB_FAULT_TEXT];
     evb_bus_away(bus, why);
-    evb_fail(EVBUS_ETIMEDOUT, "still closing after %d ms: %lld events wait for Redis (%s)",
-             closer->timeout_ms, (long long)evb_account_events(&bus->account), why);
+    long long unsent = evb_account_events(&bus->account);
+    evb_fail(EVBUS_ETIMEDOUT, "still closing after %d ms: %lld %s for Redis (%s)",
+             closer->timeout_ms, unsent, evb_plural(unsent, "event waits", "events wait"), why);
     evb_op_end(&closer->op, EVBUS_ETIMEDOUT);
 }
 
@@ -524,13 +526,15 @@ int evbus_close(evbus *bus, int timeout_ms)
     rc = close_with(bus, timeout_ms, &caller, NULL, NULL);
     if (rc == 0)
         rc = evb_caller_wait(&caller, timeout_ms);
-    if (rc == EVBUS_ETIMEDOUT)
+    if (rc == EVBUS_ETIMEDOUT) {
+        long long unsent = atomic_load(&bus->account.owed.events);
         evb_fail(rc,
-                 "still closing after %d ms: %lld events wait for Redis, or a handler is still "
+                 "still closing after %d ms: %lld %s for Redis, or a handler is still "
                  "running; call again, or evbus_free() (%s)",
-                 timeout_ms, (long long)atomic_load(&bus->account.owed.events), caller.why);
-    else if (rc == 0)
+                 timeout_ms, unsent, evb_plural(unsent, "event waits", "events wait"), caller.why);
+    } else if (rc == 0) {
         rc = wait_handlers(bus, deadline_ms);
+    }
     evb_caller_fini(&caller);
     return rc;
 }

@@ -8,6 +8,7 @@
 #include "base/clock.h"
 #include "base/drop.h"
 #include "base/err.h"
+#include "base/plural.h"
 #include "bus/feature.h"
 #include "config/config.h"
 #include "local/queue.h"
@@ -105,8 +106,9 @@ static void log_tally(struct evb_drops *drops, enum evb_drop_cause cause, bool u
     const char *remedy = texts[cause].remedy;
     take_detail(tally, detail);
     snprintf(text, sizeof text, "%lld event%s%s %s %s%s%s%s", (long long)events,
-             events == 1 ? "" : "s", cause == EVB_DROP_UNHANDLED ? " that waited for handlers" : "",
-             events == 1 ? "was" : "were", texts[cause].what, detail, remedy ? ": " : "",
+             evb_plural(events, "", "s"),
+             cause == EVB_DROP_UNHANDLED ? " that waited for handlers" : "",
+             evb_plural(events, "was", "were"), texts[cause].what, detail, remedy ? ": " : "",
              remedy ? remedy : "");
     if (unexpected)
         evb_log_last_resort(&drops->bus->log, text);

@@ -2,6 +2,7 @@
 #include "bus/flow_control.h"
 #include "base/alloc.h"
 #include "base/err.h"
+#include "base/plural.h"
 #include "bus/feature.h"
 #include "config/config.h"
 
@@ -11,15 +12,15 @@ static void report(evbus_sub *sub, enum evb_flow_loss loss)
 {
     static const char *const text[] = {
         [EVB_FLOW_UNCONFIRMED] = "will be redelivered, because Redis has not confirmed the events "
-                                 "that their handlers published",
-        [EVB_FLOW_OVERFLOW] = "will be redelivered, because the events that their handlers "
+                                 "that the handlers published",
+        [EVB_FLOW_OVERFLOW] = "will be redelivered, because the events that the handlers "
                               "published together overflowed the outbox: raise outbox.events or "
                               "outbox.bytes, or run fewer handlers at once",
-        [EVB_FLOW_TOO_MUCH] = "are acknowledged although events that their handlers published were "
+        [EVB_FLOW_TOO_MUCH] = "will be acknowledged although some follow-ups were "
                               "dropped: one call published more than the outbox holds, so a retry "
                               "would not help. Raise outbox.events or outbox.bytes",
-        [EVB_FLOW_PREMATURE] = "counted as handled while another thread still held them, so a "
-                               "crash can lose them and their follow-ups: take the events of a "
+        [EVB_FLOW_PREMATURE] = "counted as handled while still held by another thread, so a "
+                               "crash can lose work and its follow-ups: take the events of a "
                                "durable subscription on one thread, or use ack=explicit"};
     struct evbus *bus = sub->keeper;
     struct evb_flow *flow = sub->extra->flow;
@@ -29,8 +30,9 @@ static void report(evbus_sub *sub, enum evb_flow_loss loss)
     flow->unreported[loss]++;
     if (!evb_log_due(&flow->reported_ms[loss], REPORT_EVERY_MS))
         return;
-    evb_log(&bus->log, EVBUS_LOG_WARNING, "%s: %lld events %s", sub->entry->pattern,
-            (long long)flow->unreported[loss], text[loss]);
+    evb_log(&bus->log, EVBUS_LOG_WARNING, "%s: %lld %s %s", sub->entry->pattern,
+            (long long)flow->unreported[loss],
+            evb_plural(flow->unreported[loss], "event", "events"), text[loss]);
     flow->unreported[loss] = 0;
 }
 
@@ -70,10 +72,11 @@ void evb_flow_control_close(struct evbus *bus)
         if (!flow || atomic_load(&flow->ended) || !evb_flow_is_blocked(flow) ||
             evb_flow_stalled_ms(flow) < CLOSE_STALLED_MS)
             continue;
+        long long left = evb_sub_unstarted(walk.sub);
         evb_log(&bus->log, EVBUS_LOG_WARNING,
-                "%s: closing leaves %lld unstarted events to other processes, because Redis is not "
+                "%s: closing leaves %lld unstarted %s to other processes, because Redis is not "
                 "accepting the events that the handlers published",
-                walk.sub->entry->pattern, (long long)evb_sub_unstarted(walk.sub));
+                walk.sub->entry->pattern, left, evb_plural(left, "event", "events"));
         evb_sub_end(walk.sub);
     }
 }

@@ -1,6 +1,7 @@
 /* flush.c - waiting until all accepted events have their outcome. Any thread; jobs: loop. */
 #include "bus/flush.h"
 #include "base/err.h"
+#include "base/plural.h"
 #include "base/pool.h"
 #include "bus/feature.h"
 #include "bus/operation.h"
@@ -112,13 +113,16 @@ int evbus_flush(evbus *bus, int timeout_ms)
     evb_bus_ref(bus); /* a callback may free the bus meanwhile */
     struct flush *flush = flush_new(bus, NULL, NULL);
     rc = flush ? evb_op_run(&flush->op, &caller, timeout_ms) : EVBUS_ENOMEM;
-    if (rc == 0)
+    if (rc == 0) {
         rc = evb_account_fail_lost(&bus->account);
-    else if (rc == EVBUS_ETIMEDOUT)
-        evb_fail(rc, "%lld events still wait for Redis after %d ms (%s)",
-                 (long long)atomic_load(&bus->account.owed.events), timeout_ms, caller.why);
-    else if (rc == EVBUS_ECLOSED)
+    } else if (rc == EVBUS_ETIMEDOUT) {
+        long long unsent = atomic_load(&bus->account.owed.events);
+        evb_fail(rc, "%lld %s for Redis after %d ms (%s)", unsent,
+                 evb_plural(unsent, "event still waits", "events still wait"), timeout_ms,
+                 caller.why);
+    } else if (rc == EVBUS_ECLOSED) {
         evb_fail(rc, "the bus was closed before all events were sent");
+    }
     evb_bus_unref(bus);
     return rc;
 }

@@ -1,6 +1,7 @@
 /* health.c - decides whether a bus is healthy. Any thread. */
 #include "bus/health.h"
 #include "base/clock.h"
+#include "base/plural.h"
 #include "bus/interest.h"
 #include "bus/watchdog.h"
 #include <stdio.h>
@@ -38,11 +39,10 @@ static bool describe_waiting(const evbus_sub *sub, char text[EVB_REASON_TEXT])
                  "%.255s starts no events until Redis accepts those that its handlers published",
                  sub->entry->pattern);
     else if (inputs > 0)
-        snprintf(
-            text, EVB_REASON_TEXT,
-            "%.255s: %d handled events stay unacknowledged until Redis accepts the events that "
-            "their handlers published",
-            sub->entry->pattern, inputs);
+        snprintf(text, EVB_REASON_TEXT,
+                 "%.255s: %d handled %s unacknowledged until Redis accepts the events that "
+                 "the handlers published",
+                 sub->entry->pattern, inputs, evb_plural(inputs, "event stays", "events stay"));
     else
         return false;
     return true;

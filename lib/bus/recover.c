@@ -3,6 +3,7 @@
 #include "bus/recover.h"
 #include "base/clock.h"
 #include "base/json_write.h"
+#include "base/plural.h"
 #include "bus/deliver.h"
 #include "bus/interest.h"
 #include "bus/receive.h"
@@ -261,8 +262,9 @@ static void on_live(void *user)
     struct evb_partition *part = user;
     struct evb_recovery *recovery = &part->redis.recovery;
     if (recovery->entries)
-        evb_log(&part->bus->log, EVBUS_LOG_INFO, "recovered: %lld events read from the history",
-                (long long)recovery->entries);
+        evb_log(&part->bus->log, EVBUS_LOG_INFO, "recovered: %lld %s read from the history",
+                (long long)recovery->entries,
+                evb_plural((int64_t)recovery->entries, "event", "events"));
     recovery->entries = 0;
 }
 

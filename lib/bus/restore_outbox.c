@@ -2,6 +2,7 @@
 #include "bus/restore_outbox.h"
 #include "base/clock.h"
 #include "base/err.h"
+#include "base/plural.h"
 #include "bus/publish.h"
 #include "config/url.h"
 #include <stdio.h>
@@ -250,17 +251,19 @@ static void report(const struct restore *restore, const char *path)
 {
     struct evb_log *log = &restore->bus->log;
     if (restore->count)
-        evb_log(log, EVBUS_LOG_INFO, "%s: %zu events of an earlier process are sent first", path,
-                restore->count);
+        evb_log(log, EVBUS_LOG_INFO, "%s: %zu %s of an earlier process will be sent first", path,
+                restore->count, evb_plural((int64_t)restore->count, "event", "events"));
     if (restore->moved)
         evb_log(log, EVBUS_LOG_WARNING,
-                "%s: %zu events were published with another key.prefix, channel.prefix or "
-                "topology: they are sent by the current settings",
-                path, restore->moved);
+                "%s: %zu %s published with another key.prefix, channel.prefix or "
+                "topology: the current settings apply",
+                path, restore->moved,
+                evb_plural((int64_t)restore->moved, "event was", "events were"));
     if (restore->unreadable)
         evb_log(log, EVBUS_LOG_WARNING,
-                "%s: %zu events are damaged and cannot be sent: their type is unknown", path,
-                restore->unreadable);
+                "%s: %zu %s damaged and cannot be sent: the type is unknown", path,
+                restore->unreadable,
+                evb_plural((int64_t)restore->unreadable, "event is", "events are"));
 }
 
 static int restore_all(struct evbus *bus, const char *path)
@@ -306,9 +309,9 @@ int evb_restore_open(struct evbus *bus)
         size_t left = evb_ring_peek(set.path);
         if (left)
             evb_log(&bus->log, EVBUS_LOG_WARNING,
-                    "%s: %zu events are not sent by this bus, which does not use Redis (bus.mode, "
-                    "redis.url): they stay in the file",
-                    set.path, left);
+                    "%s: %zu %s not sent by this bus, which does not use Redis (bus.mode, "
+                    "redis.url): nothing is removed from the file",
+                    set.path, left, evb_plural((int64_t)left, "event is", "events are"));
         return 0;
     }
     int error = evb_spool_open(&bus->spool, &set, &bus->log);

@@ -1,6 +1,7 @@
 /* tell.c - evbus.slow and evbus.slow_end. Edges come on any thread; they are told on the loop. */
 #include "bus/tell.h"
 #include "base/json_write.h"
+#include "base/plural.h"
 #include "local/queue.h"
 
 enum { NAMED = 8 /* subscriptions of a queue, at most */, LOG_EVERY_MS = 1000 };
@@ -143,7 +144,7 @@ static void name_queue(evbus_queue *queue, struct subject *subject)
     }
     evb_buf_char(&subject->json, ']');
     evb_json_integer(&subject->json, "subscriptions", live);
-    evb_buf_printf(&subject->name, " (%d subscription%s)", live, live == 1 ? "" : "s");
+    evb_buf_printf(&subject->name, " (%d subscription%s)", live, evb_plural(live, "", "s"));
 }
 
 static void describe_queue(void *owner, struct subject *subject)

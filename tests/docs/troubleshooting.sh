@@ -199,7 +199,7 @@ with_redis() {
     end_sub
     start_sub -v -s "$work/a" -X queue.size=5 -X queue.full=drop-oldest sub --exec 'sleep 0.3' 'task.*'
     run 0 sh -c "seq 40 | '$B/evbus' -s '$work/a' pub -l task.done"
-    until_true grep -q 'events dropped' "$work/sub"
+    until_true grep -qE 'events? dropped' "$work/sub"
     end_sub
     kill -STOP "$server"
     run 3 "$B/evbus" -s "$work/a" -X redis.connect.timeout=500ms pub -W 900ms task.created

@@ -311,7 +311,7 @@ START_TEST(job_waits_only_for_its_own_follow_ups)
     start(workers, open_bus(NULL, NULL));
     send_inputs(0, 5);
     expect_stat(bus, "group_acks", 4, SOON);
-    ck_assert(until(health_says, "job: 1 handled events stay unacknowledged", SOON));
+    ck_assert(until(health_says, "job: 1 handled event stays unacknowledged", SOON));
     server_run(far);
     expect_stat(bus, "group_acks", 5, SOON);
     stop();
@@ -336,7 +336,7 @@ START_TEST(completed_cause_does_not_replace_the_input)
     evbus_event_unref(next);
     ck_assert_int_eq(evbus_events_finish(jobs, 2), 0);
     server_kill(server);
-    ck_assert(until(health_says, "1 handled events stay unacknowledged", SOON));
+    ck_assert(until(health_says, "1 handled event stays unacknowledged", SOON));
     evbus_unsubscribe(sub);
     evbus_queue_free(queue);
     bus_end(bus);
@@ -416,7 +416,7 @@ START_TEST(blocked_subscription_is_degraded_and_does_not_hold_up_closing)
     struct worker kind = {"durable=d", 0};
     target = open_unreachable("outbox.events", "8");
     fan_out = 5;
-    warning = "unstarted events to other processes";
+    warning = "to other processes, because Redis is not accepting";
     start(&kind, open_bus(NULL, NULL));
     send_inputs(0, 3);
     ck_assert(until(health_says, "job starts no events until Redis accepts", SOON));

@@ -437,7 +437,7 @@ START_TEST(limit_refuses_events_and_reports_them)
     leave();
     ck_assert_int_eq(evbus_group_limit(admin, type, "g", 5, WAIT), 1);
     ck_assert_int_eq(field("limit"), 5);
-    expect_error(publish(0, 8), EVBUS_EFULL, "3 were refused: the group g of job.");
+    expect_error(publish(0, 8), EVBUS_EFULL, "3 refused: the group g of job.");
     evbus_event *event = job(8);
     ck_assert_int_gt(evbus_publish_report(admin, event, 0, on_report, &refused), 0);
     evbus_event_unref(event);
@@ -553,7 +553,7 @@ START_TEST(limit_admits_acknowledged_events_after_a_failover)
     server_command(cluster.node[0], "CLIENT KILL TYPE normal");
     expect_stat(admin, "connects", connects + 1, SOON);
     expect_connected(admin, SOON);
-    expect_error(publish(3, 1), EVBUS_EFULL, "1 events were dropped");
+    expect_error(publish(3, 1), EVBUS_EFULL, "1 event was dropped");
     ck_assert_int_eq(field("waiting"), 3);
     end();
 }

@@ -260,8 +260,8 @@ static void settle_all(const struct cli *cli, const struct dead *dead, struct ta
     progress_begin(cli, PROGRESS_ROWS, tally->back ? "retrying" : "dropping", count);
     for (int i = count - 1; i >= 0; i--) {
         if (!signals_pause(-1, 0)) {
-            cli_error("the output was closed or has failed: stopped with %d dead letters left",
-                      i + 1);
+            cli_error("the output was closed or has failed: stopped with %d dead letter%s left",
+                      i + 1, i == 0 ? "" : "s");
             tally->status = CLI_ERROR;
             break;
         }

@@ -158,12 +158,12 @@ static int give_up(struct pub *pub, int64_t waiting)
     char why[512];
     int status = cli_why_away(pub->bus, why, sizeof why);
     if (evbus_mode(pub->bus) != EVBUS_MODE_DEGRADED) {
-        cli_error("%" PRId64 " events unconfirmed after %g s: %s", waiting,
-                  (double)pub->wait_ms / 1000, why);
+        cli_error("%" PRId64 " event%s unconfirmed after %g s: %s", waiting,
+                  waiting == 1 ? "" : "s", (double)pub->wait_ms / 1000, why);
         return CLI_TIMEOUT;
     }
-    cli_error("%" PRId64 " events may not have been published, because Redis is unreachable: %s",
-              waiting, why);
+    cli_error("%" PRId64 " event%s may not have been published, because Redis is unreachable: %s",
+              waiting, waiting == 1 ? "" : "s", why);
     return status;
 }
 
@@ -347,8 +347,8 @@ static int publish(struct pub *pub, const char *data, size_t length, int64_t lin
     if (rc != CLI_OK)
         return rc;
     if (!pause_between(pub)) {
-        cli_error("the output was closed or has failed: stopped after %" PRId64 " events",
-                  pub->published);
+        cli_error("the output was closed or has failed: stopped after %" PRId64 " event%s",
+                  pub->published, pub->published == 1 ? "" : "s");
         return CLI_ERROR;
     }
     evbus_event *event = build(pub, data, length);

@@ -336,9 +336,9 @@ static void drain(struct sub *sub)
     int64_t dropped = evbus_queue_stat(sub->queue, "dropped");
     if (dropped > sub->dropped)
         cli_note(sub->cli,
-                 "%" PRId64 " events dropped because they arrive faster than they are handled: "
+                 "%" PRId64 " event%s dropped because the backlog is full: "
                  "raise queue.size, or set queue.full=lag",
-                 dropped - sub->dropped);
+                 dropped - sub->dropped, dropped - sub->dropped == 1 ? "" : "s");
     sub->dropped = dropped;
 }
 
@@ -367,12 +367,12 @@ static void on_timeout(struct sub *sub)
 {
     char why[512];
     if (sub->listening || evbus_wait_connected(sub->bus, 0) == 0) {
-        cli_note(sub->cli, "%" PRId64 " events within %g s", sub->seen,
+        cli_note(sub->cli, "%" PRId64 " event%s within %g s", sub->seen, sub->seen == 1 ? "" : "s",
                  (double)sub->wait_ms / 1000);
     } else {
         cli_why_away(sub->bus, why, sizeof why);
-        cli_note(sub->cli, "%" PRId64 " events within %g s; Redis is unreachable: %s", sub->seen,
-                 (double)sub->wait_ms / 1000, why);
+        cli_note(sub->cli, "%" PRId64 " event%s within %g s; Redis is unreachable: %s", sub->seen,
+                 sub->seen == 1 ? "" : "s", (double)sub->wait_ms / 1000, why);
     }
     stop(sub, CLI_TIMEOUT);
 }

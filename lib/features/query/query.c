@@ -3,6 +3,7 @@
 #include "base/alloc.h"
 #include "base/err.h"
 #include "base/map.h"
+#include "base/plural.h"
 #include "bus/partition.h"
 #include "config/option.h"
 #include "event/match.h"
@@ -17,9 +18,9 @@ enum { SPARE = 64 }; /* so many more than the limit are kept before the oldest a
 enum { LIMIT = 50, LIMIT_MAX = 100000, KEY_MAX = EVB_NODE_LENGTH + EVB_DIGEST_TEXT + EVB_TEXT_MAX };
 
 struct evb_found_item {
-    evbus_event *event; /* ref */
+    evbus_event *event;     /* ref */
     struct evb_position at; /* none: it is ordered by its timestamp */
-    size_t number;      /* in the order of being found */
+    size_t number;          /* in the order of being found */
 };
 
 struct evbus_list {
@@ -363,7 +364,8 @@ evbus_event *evbus_list_at(const evbus_list *list, int index)
     if (list && index >= 0 && index < list->count)
         return list->events[index];
     if (list)
-        evb_fail(EVBUS_EINVAL, "the list has %d events, none at %d", list->count, index);
+        evb_fail(EVBUS_EINVAL, "the list has %d %s, none at %d", list->count,
+                 evb_plural(list->count, "event", "events"), index);
     else
         evb_fail_null(EVB_NO_LIST, "evbus_list_at: no list (NULL)");
     return NULL;

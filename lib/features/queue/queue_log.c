@@ -1,6 +1,7 @@
 /* queue_log.c - delivers a bus's log lines as answers in a queue, for programs that cannot take
  * callbacks on foreign threads. Any thread. Lock: the sink's (a leaf). */
 #include "base/err.h"
+#include "base/plural.h"
 #include "features/features.h"
 #include "features/queue/queue_answer.h"
 #include "local/queue.h"
@@ -30,8 +31,8 @@ static void send_line(struct evbus *bus, evbus_queue *queue, int64_t tag, int le
     if (dropped > 0) {
         char notice[160];
         snprintf(notice, sizeof notice,
-                 "%s: %lld log lines were dropped: read the queue more often, or lower log.level",
-                 bus->log.name, (long long)dropped);
+                 "%s: %lld log %s dropped: read the queue more often, or lower log.level",
+                 bus->log.name, (long long)dropped, evb_plural(dropped, "line was", "lines were"));
         if (evb_queue_notify(queue, tag, EVBUS_LOG_WARNING, notice, &sink->unread))
             dropped = 0;
     }

@@ -3,6 +3,7 @@
 #include "base/buf.h"
 #include "base/err.h"
 #include "base/list.h"
+#include "base/plural.h"
 #include "config/config.h"
 #include "local/flow.h"
 #include <evbus.h>
@@ -239,16 +240,16 @@ int evb_account_lost(struct evb_account *account, char text[EVB_LOST_TEXT])
         {&lost->no_room, "found no room in the outbox",
          " (raise outbox.events or outbox.bytes, or set outbox.full=reject)", EVBUS_EFULL},
         {&lost->too_old, "waited for Redis longer than outbox.age", "", EVBUS_EFULL},
-        {&lost->refused, "were refused: ",
+        {&lost->refused, "refused: ",
          take_message(&lost->why_refused, atomic_load(&lost->refused), refused,
                       evbus_strerror(refusal)),
          refusal},
-        {&lost->limited, "were refused: ",
+        {&lost->limited, "refused: ",
          take_message(&lost->why_limited, atomic_load(&lost->limited), limited,
                       "a group has reached its backlog limit"),
          EVBUS_EFULL},
-        {&lost->unsent, "were unsent when the bus closed", "", EVBUS_ECLOSED},
-        {&lost->unanswered, "were unconfirmed when the bus closed, and may have arrived", "",
+        {&lost->unsent, "unsent when the bus closed", "", EVBUS_ECLOSED},
+        {&lost->unanswered, "unconfirmed when the bus closed, and may have arrived", "",
          EVBUS_ECLOSED},
     };
     char causes[EVB_LOST_TEXT - 50] = "";
@@ -264,7 +265,8 @@ int evb_account_lost(struct evb_account *account, char text[EVB_LOST_TEXT])
         all += events;
         code = code ? code : rows[i].code;
     }
-    snprintf(text, EVB_LOST_TEXT, "%lld events were dropped: %s", (long long)all, causes);
+    snprintf(text, EVB_LOST_TEXT, "%lld %s dropped: %s", (long long)all,
+             evb_plural(all, "event was", "events were"), causes);
     return code;
 }
 

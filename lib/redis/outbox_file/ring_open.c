@@ -1,4 +1,5 @@
 /* ring_open.c - recognizes, creates, repairs and closes an outbox file. One thread at a time. */
+#include "base/plural.h"
 #include "redis/outbox_file/ring.h"
 #include "base/alloc.h"
 #include "base/err.h"
@@ -135,9 +136,11 @@ static void report_damage(const struct evb_ring *ring, struct evb_log *log)
                 ring->file.path, ring->length, whole);
     if (ring->scan.damaged)
         evb_log(log, EVBUS_LOG_WARNING,
-                "%s: about %" PRIu64 " events are damaged and cannot be sent, %" PRIu64
-                " are intact (did the machine lose power?)",
-                ring->file.path, ring->scan.damaged, ring->pending - ring->scan.acked);
+                "%s: about %" PRIu64 " %s damaged and cannot be sent, %" PRIu64
+                " intact (did the machine lose power?)",
+                ring->file.path, ring->scan.damaged,
+                evb_plural((int64_t)ring->scan.damaged, "event is", "events are"),
+                ring->pending - ring->scan.acked);
 }
 
 /* True if a pending record covers `place`. A gap can contain pending records of an earlier lap. */

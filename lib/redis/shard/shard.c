@@ -1,6 +1,7 @@
 /* shard.c - a shard at work: its two connections, readiness, heartbeat, replies. Loop only. */
 #include "redis/shard/shard.h"
 #include "base/clock.h"
+#include "base/plural.h"
 #include "base/rand.h"
 #include "redis/outbox/outbox.h"
 #include <evbus.h>
@@ -97,8 +98,9 @@ static void back_off(struct evb_redis *redis, int error, const char *why)
     if (!redis->moves && redis->set.max_retries >= 0 &&
         redis->backoff.attempts >= redis->set.max_retries) {
         evb_log(redis->log, EVBUS_LOG_ERROR,
-                "redis: gave up after %d failures (%s): local only until evbus_reconnect()",
-                redis->backoff.attempts + 1, why);
+                "redis: gave up after %d %s (%s): local only until evbus_reconnect()",
+                redis->backoff.attempts + 1,
+                evb_plural(redis->backoff.attempts + 1, "failure", "failures"), why);
         atomic_store(&redis->retry_at_ms, 0);
         evb_redis_enter(redis, EVB_REDIS_OFF, why);
         return;

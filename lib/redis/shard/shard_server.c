@@ -2,6 +2,7 @@
  * the shard is ready), which commands it lacks, and whether a refusal has ended. Loop only. */
 #include "base/clock.h"
 #include "base/platform.h"
+#include "base/plural.h"
 #include "redis/shard/shard.h"
 #include <evbus.h>
 #include <stdio.h>
@@ -21,8 +22,8 @@ static void on_mark(const struct evb_reply *reply, void *user)
     int64_t events = evb_outbox_check(&redis->outbox, mark, evb_redis_has_moved(redis));
     if (events > 0)
         evb_log(redis->log, EVBUS_LOG_INFO,
-                "redis: %lld events that the last master had acknowledged are resent",
-                (long long)events);
+                "redis: %lld %s that the last master had acknowledged will be resent",
+                (long long)events, evb_plural((int64_t)events, "event", "events"));
     redis->asks_mark = false;
     redis->proceed(redis, 0, NULL);
 }

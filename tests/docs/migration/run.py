@@ -285,9 +285,9 @@ class Programs(unittest.TestCase):
         )
         pod.expect("listening on")
         pod.stop()
-        pod.expect('"level":"error".*events wait for Redis')
+        pod.expect('"level":"error".*events? waits? for Redis')
         self.assertEqual(script.process.wait(PATIENCE), 0, script.output())
-        script.expect("events wait for Redis(.|\n)*shut down")
+        script.expect("events? waits? for Redis(.|\n)*shut down")
 
     def start_cluster(self) -> List[int]:
         """The ports of three masters, and of a replica of the last, which has the bus's slot."""

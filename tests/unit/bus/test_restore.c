@@ -58,7 +58,7 @@ START_TEST(record_is_addressed_by_current_settings)
         ck_assert_mem_eq(evb_item_node(item), row->node, EVB_NODE_LENGTH);
         ck_assert(item->seq == 1 && item->history && item->sent == EVB_ITEM_UNSENT);
     } else {
-        expect_logged("1 events are damaged");
+        expect_logged("1 event is damaged");
     }
     evbus_free(bus);
     event_base_free(base);

@@ -146,7 +146,7 @@ START_TEST(outbox_file_keeps_its_events_for_redis)
     bus_end(other);
     for (int run = 1; run <= 2; run++) {
         other = bus_with("redis.url", URL, "outbox.file", file, "outbox.bytes", "4MiB", NULL);
-        evbus_set_log(other, EVBUS_LOG_WARNING, count_warning, "they stay in the file");
+        evbus_set_log(other, EVBUS_LOG_WARNING, count_warning, "nothing is removed from the file");
         ck_assert_int_eq(evbus_memory_set(URL, EVBUS_TEST_AWAY), 0);
         advance(0);
         bus_publish(other, "order.new", "{}");

@@ -362,7 +362,7 @@ START_TEST(list_doors)
     ck_assert_int_eq(evbus_last_code(), EVBUS_EINVAL);
     ck_assert_ptr_null(evbus_list_at(list, -1));
     ck_assert_ptr_null(evbus_list_at(list, 1));
-    ck_assert(strstr(evbus_last_error(), "1 events, none at 1") != NULL);
+    ck_assert(strstr(evbus_last_error(), "1 event, none at 1") != NULL);
     ck_assert_ptr_nonnull(evbus_list_at(list, 0));
     evbus_list_free(list);
     evbus_list_free(NULL);

@@ -180,7 +180,7 @@ START_TEST(tells_what_was_dropped)
     ck_assert_ptr_nonnull(next_item());
     ck_assert(evb_answer_error(&outbox, "NOPERM no"));
     ck_assert_int_eq(evb_account_lost(&account, text), EVBUS_EDENIED);
-    ck_assert_str_eq(text, "1 events were dropped: 1 were refused: PUBLISH refused: the user needs "
+    ck_assert_str_eq(text, "1 event was dropped: 1 refused: PUBLISH refused: the user needs "
                            "+publish and &c (NOPERM no)");
     now_ms += 1000;
     evb_outbox_expire(&outbox); /* 15, one of which ends by itself */
@@ -191,7 +191,7 @@ START_TEST(tells_what_was_dropped)
     story[0] = '\0';
     end("u20 f21 ");
     ck_assert_int_eq(evb_account_lost(&account, text), EVBUS_ECLOSED);
-    ck_assert_str_eq(text, "2 events were dropped: 1 were unsent when the bus closed, 1 were "
+    ck_assert_str_eq(text, "2 events were dropped: 1 unsent when the bus closed, 1 "
                            "unconfirmed when the bus closed, and may have arrived");
 }
 END_TEST

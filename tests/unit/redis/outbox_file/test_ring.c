@@ -245,7 +245,7 @@ START_TEST(one_damaged_byte_loses_one_record)
         evb_ring_close(&ring);
         ck_assert_msg(numbers == 13 || numbers == 123, "byte %d: %d", at, numbers);
         if (numbers == 13)
-            expect_logged("about 1 events are damaged");
+            expect_logged("about 1 event is damaged");
         file_put(path, good, sizeof good, 0);
     }
 }
@@ -373,7 +373,7 @@ START_TEST(short_scheduled_record_is_damaged)
     evb_record_seal(bytes);
     file_put(path, bytes, SIZE, HEAD);
     expect_pending(0);
-    expect_logged("about 1 events are damaged");
+    expect_logged("about 1 event is damaged");
 }
 END_TEST
 
