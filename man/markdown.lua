@@ -64,7 +64,8 @@ local function synopsis(blocks)
     local lines = pandoc.List()
     pandoc.walk_block(pandoc.Div(blocks), {
         Para = function(block)
-            lines:insert((stringify(block):gsub("%s+", " "):gsub("^ ", ""):gsub("%* ", "*")))
+            local text = stringify(block):gsub("%s+", " "):gsub("^ ", ""):gsub("%* ", "*")
+            lines:insert((text:gsub(" #include", "\n#include")))
         end,
         CodeBlock = function(block)
             lines:insert("\n" .. block.text .. "\n")
