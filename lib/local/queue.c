@@ -552,26 +552,38 @@ void evb_queue_release(evbus_queue *queue)
     end_unless_held(queue, false, 1);
 }
 
-static void wake(evbus_queue *queue, bool probes)
+/* Lock held. */
+static void wake(evbus_queue *queue)
 {
-    pthread_mutex_lock(&queue->lock);
-    if (probes)
-        queue->demand = EVB_QUEUE_PROBED;
-    if ((probes || queue->in_hand) && is_empty(queue) && !queue->woken) {
+    if (is_empty(queue) && !queue->woken) {
         queue->woken = true;
         signal_set(queue);
     }
-    pthread_mutex_unlock(&queue->lock);
 }
 
 void evb_queue_wake(evbus_queue *queue)
 {
-    wake(queue, false);
+    pthread_mutex_lock(&queue->lock);
+    if (queue->in_hand)
+        wake(queue);
+    pthread_mutex_unlock(&queue->lock);
 }
 
 void evb_queue_probe(evbus_queue *queue)
 {
-    wake(queue, true);
+    pthread_mutex_lock(&queue->lock);
+    queue->demand = EVB_QUEUE_PROBED;
+    wake(queue);
+    pthread_mutex_unlock(&queue->lock);
+}
+
+void evb_queue_invite(evbus_queue *queue)
+{
+    pthread_mutex_lock(&queue->lock);
+    queue->is_invited = queue->sleepers == 0;
+    if (queue->is_invited)
+        wake(queue);
+    pthread_mutex_unlock(&queue->lock);
 }
 
 static void end_pulls(const evbus_queue *queue)
@@ -738,6 +750,8 @@ static int pull(evbus_queue *queue, struct evb_thread *thread, int timeout_ms, i
         signal_clear(queue);
     if (timeout_ms == 0 || queue->poller == thread)
         queue->poller = timeout_ms == 0 ? thread : NULL;
+    queue->starved = queue->starved || queue->is_invited;
+    queue->is_invited = false;
     int n = take_live(queue, items, max);
     note_pulled(queue, thread, items, n);
     bool waits = n == 0 && timeout_ms != 0;
@@ -884,7 +898,7 @@ static int fd_of(evbus_queue *queue, const char *name)
     pthread_mutex_lock(&queue->lock);
     if (queue->fds[0] < 0) {
         rc = evb_fd_socket_pair(queue->fds);
-        if (rc == 0 && (!is_empty(queue) || queue->closed))
+        if (rc == 0 && (!is_empty(queue) || queue->closed || queue->woken))
             signal_set(queue);
     }
     int fd = queue->fds[0];

@@ -65,6 +65,7 @@ struct evbus_queue {
 
     int sleepers;                   /* pulls that wait */
     enum evb_queue_consumer demand; /* while there are none */
+    bool is_invited;                /* there has been no pull since evb_queue_invite() */
 
     int64_t discarded; /* events of ended subscriptions that a pull has dropped and not reported */
     struct evb_slow *slow;       /* owned, under lock; NULL: it has never dropped */
@@ -115,6 +116,9 @@ struct evb_load evb_queue_load(evbus_queue *queue, const evbus_sub *sub);
 void evb_queue_wake(evbus_queue *queue);
 /* Makes the descriptor readable once, to find out whether a consumer still pulls. */
 void evb_queue_probe(evbus_queue *queue);
+/* Likewise, but the consumer does not count as hung meanwhile. Its next pull calls roomy(). */
+void evb_queue_invite(evbus_queue *queue);
+bool evb_queue_has_responded(evbus_queue *queue); /* a pull was waiting, or has begun since */
 enum evb_queue_consumer evb_queue_consumer(evbus_queue *queue);
 /* Any thread: takes the event's reference. */
 void evb_queue_answer(evbus_queue *queue, struct evb_answered *answer);

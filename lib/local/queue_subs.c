@@ -8,10 +8,18 @@ enum evb_queue_consumer evb_queue_consumer(evbus_queue *queue)
 {
     pthread_mutex_lock(&queue->lock);
     enum evb_queue_consumer demand = queue->sleepers > 0 ? EVB_QUEUE_AWAITED : queue->demand;
-    if (demand == EVB_QUEUE_AWAITED && queue->fifo.count > 0)
+    if (demand == EVB_QUEUE_AWAITED && (queue->fifo.count > 0 || !evb_list_empty(&queue->ready)))
         demand = EVB_QUEUE_UNKNOWN;
     pthread_mutex_unlock(&queue->lock);
     return demand;
+}
+
+bool evb_queue_has_responded(evbus_queue *queue)
+{
+    pthread_mutex_lock(&queue->lock);
+    bool has_responded = !queue->is_invited;
+    pthread_mutex_unlock(&queue->lock);
+    return has_responded;
 }
 
 bool evb_queue_has_ready(evbus_queue *queue)

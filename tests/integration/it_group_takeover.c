@@ -171,6 +171,75 @@ START_TEST(trial_waits_in_redis_for_its_key)
 }
 END_TEST
 
+/* As an event loop does: it pulls only when the descriptor is readable. */
+static evbus_event *poll_next(evbus_queue *queue)
+{
+    evbus_event *event;
+    struct pollfd ready = {.fd = evbus_queue_fd(queue), .events = POLLIN};
+    do
+        ck_assert_int_eq(poll(&ready, 1, suite_patience(SOON)), 1);
+    while (evbus_queue_next(queue, 0, &event, NULL) == 0);
+    return event;
+}
+
+static const char *const pulled_trials[] = {"group=g retries=1", "group=g retries=1 ack=explicit"};
+
+/* The consumer is busy with an event of the same queue, or of another one. */
+START_TEST(trial_waits_in_redis_for_a_busy_consumer)
+{
+    evbus_event *event;
+    evbus_queue *queue = evbus_queue_open(bus, NULL), *beside = evbus_queue_open(bus, NULL);
+    evbus_queue *busy = _i < 2 ? queue : beside;
+    evbus_sub *plain = evbus_queue_subscribe(busy, "busy", NULL, 0);
+    ck_assert_int_eq(evbus_queue_next(queue, 0, &event, NULL), 0);
+    bus_publish(bus, "busy", "{}");
+    event = poll_next(busy);
+    add_jobs("job", 1, 1);
+    evbus_sub *sub = evbus_queue_subscribe(queue, "job", pulled_trials[_i % 2], 0);
+    struct pollfd ready = {.fd = evbus_queue_fd(queue), .events = POLLIN};
+    ck_assert_int_eq(poll(&ready, 1, suite_patience(SOON)), 1);
+    take_over_elsewhere(bus);
+    ck_assert_int_eq(held_by("(gone)"), 1);
+    evbus_event_unref(event);
+    event = poll_next(queue);
+    ck_assert_int_eq(evbus_event_attempt(event), 2);
+    evbus_event_unref(event);
+    evbus_unsubscribe(plain);
+    evbus_unsubscribe(sub);
+    evbus_queue_free(queue);
+    evbus_queue_free(beside);
+}
+END_TEST
+
+/* New jobs run while the trial waits, and the trial runs after group.reclaim. */
+START_TEST(consumer_that_is_never_idle_gets_its_jobs)
+{
+    int attempt = 0, expected = _i < 2 ? 1 : 2;
+    if (expected == 2) {
+        bus_end(bus);
+        bus = server_bus(server, "group.reclaim", "1s", NULL);
+        expect_connected(bus, SOON);
+    }
+    evbus_queue *queue = evbus_queue_open(bus, NULL);
+    evbus_sub *plain = evbus_queue_subscribe(queue, "busy", NULL, 0);
+    add_jobs("job", 1, 1);
+    evbus_sub *sub = evbus_queue_subscribe(queue, "job", pulled_trials[_i % 2], 0);
+    struct pollfd ready = {.fd = evbus_queue_fd(queue), .events = POLLIN};
+    ck_assert_int_eq(poll(&ready, 1, suite_patience(SOON)), 1);
+    add_jobs("job", expected == 1, 0);
+    for (struct wait w = wait_for(SOON); !attempt && wait_more(&w);) {
+        bus_publish(bus, "busy", "{}");
+        evbus_event *event = poll_next(queue);
+        attempt = strcmp(evbus_event_type(event), "job") ? 0 : evbus_event_attempt(event);
+        evbus_event_unref(event);
+    }
+    ck_assert_int_eq(attempt, expected);
+    evbus_unsubscribe(plain);
+    evbus_unsubscribe(sub);
+    evbus_queue_free(queue);
+}
+END_TEST
+
 static const struct {
     const char *options;
     int crashes;
@@ -295,10 +364,31 @@ START_TEST(hung_queue_is_emptied_until_its_consumer_returns)
     expect_held("me", 0);
     ck_assert_int_eq(evbus_queue_stat(queue, "queued"), 0);
     evbus_event_unref(event);
-    do
-        ck_assert_int_eq(poll(&ready, 1, suite_patience(SOON)), 1);
-    while (evbus_queue_next(queue, 0, &event, NULL) == 0);
-    evbus_event_unref(event);
+    ck_assert_int_eq(poll(&ready, 1, suite_patience(SOON)), 1);
+    evbus_event_unref(poll_next(queue));
+    evbus_unsubscribe(sub);
+    evbus_queue_free(queue);
+}
+END_TEST
+
+START_TEST(returned_jobs_do_not_stay_parked)
+{
+    evbus_event *event;
+    add_jobs("job", 5, 0);
+    evbus_queue *queue = evbus_queue_open(bus, NULL);
+    evbus_sub *sub = evbus_queue_subscribe(queue, "job", "group=g", 0);
+    struct evb_flow *flow = sub->extra->flow;
+    expect_stat(bus, "group_deliveries", 5, SOON);
+    evb_flow_add(flow, EVB_WHOLE_OUTBOX); /* as if its follow-ups had filled the outbox */
+    ck_assert_int_eq(evbus_queue_next(queue, 0, &event, NULL), 0);
+    ck_assert(flow->has_parked);
+    join(other, "job", "group=g limit=5", handle_count, &handled);
+    expect_count(&handled, 5, SOON);
+    ck_assert(!flow->has_parked);
+    evb_flow_release(flow, EVB_WHOLE_OUTBOX);
+    add_jobs("job", 1, 0);
+    evbus_event_unref(poll_next(queue));
+    ck_assert_int_eq(evbus_stat(other, "group_redeliveries") + evbus_sub_stat(sub, "dropped"), 0);
     evbus_unsubscribe(sub);
     evbus_queue_free(queue);
 }
@@ -332,12 +422,15 @@ int main(int argc, char **argv)
     tcase_add_loop_test(all, trials_run_singly_and_stop_no_other_group, 0, EVB_COUNT(trials));
     tcase_add_loop_test(all, trial_is_claimed_for_the_next_free_thread, 0, EVB_COUNT(trials));
     tcase_add_loop_test(all, trial_waits_in_redis_for_its_key, 0, 2);
+    tcase_add_loop_test(all, trial_waits_in_redis_for_a_busy_consumer, 0, 4);
+    tcase_add_loop_test(all, consumer_that_is_never_idle_gets_its_jobs, 0, 4);
     tcase_add_loop_test(all, last_attempt_includes_crashes, 0, EVB_COUNT(last_runs));
     tcase_add_test(all, hung_member_returns_its_grown_window);
     tcase_add_test(all, unstarted_jobs_move_to_a_partly_busy_member);
     tcase_add_test(all, timeout_returns_jobs_if_other_groups_have_the_other_threads);
     tcase_add_test(all, timeout_returns_nothing_while_threads_are_free);
     tcase_add_test(all, hung_queue_is_emptied_until_its_consumer_returns);
+    tcase_add_test(all, returned_jobs_do_not_stay_parked);
     tcase_add_loop_test(all, rejection_counts_unless_the_job_was_taken_over, 0, 2);
     suite_add_tcase(suite, all);
     return suite_run(suite, argc, argv);

@@ -64,7 +64,7 @@ static void end_step(struct evb_group *group, enum evb_takeover_state next, bool
     if (next == EVB_TAKEOVER_IDLE && connected)
         group->takeover.was_cut = false;
     if (group->takeover.state == EVB_TAKEOVER_IDLE || waits_for_room(group)) {
-        group->trial.key_until_ms = 0;
+        group->trial.key_until_ms = group->trial.waits_ms = 0;
         evb_trial_release(group);
     }
     if (all->reserves == group) {

@@ -63,6 +63,8 @@ struct evb_member { /* the group state of one subscription */
     bool yields;      /* it has returned jobs in this period */
     bool full;        /* it refused a job for lack of room; cleared when room may be free */
 
+    int64_t invited_ms; /* monotonic: since when a trial needs only its queue's consumer; or 0 */
+
     struct evb_member_totals minute_ago[2]; /* at the last two full minutes, older first */
 
     bool timed_out;  /* a job has timed out, and none has ended since */
@@ -187,6 +189,7 @@ struct evb_group_trial {    /* group_trial.c */
     bool drains;            /* nothing is read until the next one has started */
     uint64_t key;           /* the busy lane that the next one waits for */
     int64_t key_until_ms;   /* monotonic: reading then resumes; 0: it waits for no lane */
+    int64_t waits_ms;       /* monotonic: since when trials have found no idle consumer; or 0 */
     int64_t in_flight;      /* of this process, at the last check */
     int64_t drain_until_ms; /* monotonic: unless one finishes, the job then runs beside them */
 };

@@ -4,6 +4,7 @@
 #include "local/queue.h"
 
 enum { SUSPECT_MS = 5 * 60000 }; /* a job that hangs must not stop its member for ever */
+enum { PULL_MS = 100 };          /* an idle consumer is expected to pull within this time */
 
 /* The process has survived a job whose handler has returned. */
 static bool is_suspect(const struct evb_hold *hold, int64_t limit_ms)
@@ -55,16 +56,53 @@ static bool is_free(const struct evb_member *member, const uint64_t *key)
     return is_next && !is_blocked;
 }
 
+static bool is_idle(evbus_queue *queue)
+{
+    return evb_queue_has_responded(queue) && evb_queue_consumer(queue) == EVB_QUEUE_AWAITED;
+}
+
+/* A queue's consumer may be busy with anything, so only a new pull that finds nothing shows that it
+ * is idle. Unlike a worker, it cannot be reserved, so the wait has limits. */
+static bool has_consumer(struct evb_member *member)
+{
+    struct evb_group_trial *trial = &member->of->trial;
+    evbus_queue *queue = member->sub->queue;
+    int64_t now_ms = evb_clock_mono_ms();
+    if (!trial->waits_ms)
+        trial->waits_ms = now_ms;
+    if (!member->invited_ms) {
+        member->invited_ms = now_ms;
+        evb_queue_invite(queue);
+    }
+    int64_t limit_ms = evb_queue_has_responded(queue) ? member->of->all->reclaim_ms : SUSPECT_MS;
+    if (is_idle(queue) || now_ms - trial->waits_ms >= limit_ms)
+        return true;
+    evb_queue_invite(queue);
+    return false;
+}
+
 static struct evb_member *find_free(const struct evb_group *group)
 {
     const struct evb_group_trial *trial = &group->trial;
     EVB_LIST_EACH(&group->members, node) {
         struct evb_member *member = evb_member_at(node);
-        if (evb_member_accepts(member, member->size) && !evb_member_is_stalled(member) &&
-            is_free(member, trial->key_until_ms ? &trial->key : NULL))
+        if (!evb_member_accepts(member, member->size) || evb_member_is_stalled(member) ||
+            !is_free(member, trial->key_until_ms ? &trial->key : NULL))
+            member->invited_ms = 0;
+        else if (!member->sub->queue || has_consumer(member))
             return member;
     }
     return NULL;
+}
+
+/* One busy key, or a consumer's other work, must not stop the group's new jobs for long. */
+static bool has_waited_enough(const struct evb_group *group)
+{
+    int64_t now_ms = evb_clock_mono_ms();
+    EVB_LIST_EACH(&group->members, node)
+        if (evb_member_at(node)->invited_ms && now_ms - evb_member_at(node)->invited_ms >= PULL_MS)
+            return true;
+    return group->trial.key_until_ms && now_ms >= group->trial.key_until_ms;
 }
 
 static struct evb_work *work_of(const struct evb_member *member) /* NULL: it has no workers */
@@ -88,16 +126,13 @@ bool evb_trial_is_running(const struct evb_group *group)
 bool evb_trial_prepare(struct evb_group *group, bool has_room)
 {
     struct evb_groups *all = group->all;
-    const struct evb_group_trial *trial = &group->trial;
     evb_group_start_period(all); /* not every condition below notifies the loop */
     if (has_suspects(group)) {
         evb_trial_release(group);
         return false;
     }
     const struct evb_member *member = find_free(group);
-    /* One busy key must not stop the others for long. */
-    stop_reading(group,
-                 member || !trial->key_until_ms || evb_clock_mono_ms() < trial->key_until_ms);
+    stop_reading(group, member || !has_waited_enough(group));
     bool reads = all->link.state == EVB_BLOCKING_READING && group->read.asked > 0;
     bool alone = group->takeover.need == EVB_NEEDS_ISOLATION;
     if ((alone && !is_drained(group)) || !has_room || !member || reads) {
@@ -115,6 +150,8 @@ struct evb_member *evb_trial_choose(struct evb_group *group, const evbus_event *
     struct evb_group_trial *trial = &group->trial;
     struct evb_member *member = find_free(group);
     trial->key_until_ms = 0;
+    if (member && (!member->sub->queue || is_idle(member->sub->queue)))
+        trial->waits_ms = 0;
     if (!member || !member->sub->lanes)
         return member;
     trial->key = evb_lanes_key(member->sub->lanes, event);
@@ -139,6 +176,8 @@ void evb_trial_note(struct evb_hold *hold, enum evb_takeover_need need)
 
 void evb_trial_release(struct evb_group *group)
 {
+    EVB_LIST_EACH(&group->members, node)
+        evb_member_at(node)->invited_ms = 0;
     if (!group->trial.drains)
         return;
     evb_workers_release(&group->all->bus->workers, group, NULL);
