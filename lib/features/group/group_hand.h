@@ -60,7 +60,6 @@ struct evb_hold {
     int64_t due_ms;            /* monotonic: when its retry is due, if `back` has a delay */
     enum evb_group_back back;  /* how it is given back */
     bool awaits;               /* it is handled, and waits for its follow-ups */
-    bool dead;                 /* a dead letter is under way, and settles it */
     int periods;               /* of group_share.c that ended before it began; at most 2 */
     bool last;                 /* of those that one command to Redis names */
 };

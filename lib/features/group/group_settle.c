@@ -238,7 +238,6 @@ static void on_dead(evbus_event *event, int outcome, int error, int64_t receiver
                 evbus_event_type(event),
                 error == EVBUS_ENOENT ? "another member has taken the job over"
                                       : evbus_strerror(error));
-        hold->dead = false;
         retry_after(group, hold, DEAD_AGAIN_MS);
     }
     evb_hold_unref(hold);
@@ -264,14 +263,12 @@ void evb_group_bury(struct evb_group *group, struct evb_hold *hold, const evbus_
                             .without_data = large,
                             .insist = hold->permanent || hold->reason};
     leave_member(hold);
-    hold->dead = true;
     atomic_fetch_add(&hold->refs, 1); /* the report's */
     if (evb_dead_send(hold->bus, event, &dead, on_dead, hold) == 0)
         return;
     evb_log(&hold->bus->log, EVBUS_LOG_WARNING, "%s: the dead letter cannot be stored yet: %s",
             group->type, evbus_last_error());
     evb_hold_unref(hold);
-    hold->dead = false;
     retry_after(group, hold, DEAD_AGAIN_MS);
 }
 
@@ -305,6 +302,13 @@ static void notify_requester(const struct evb_group *group, const struct evb_hol
     evb_request_failed(hold->bus, request, message);
 }
 
+static void acknowledge(struct evb_hold *hold)
+{
+    leave_member(hold);
+    move(hold, &hold->group->acks);
+    evb_group_send_soon(hold->group->all);
+}
+
 void evb_group_fail(struct evb_group *group, struct evb_hold *hold, const evbus_event *event)
 {
     bool last =
@@ -318,9 +322,7 @@ void evb_group_fail(struct evb_group *group, struct evb_hold *hold, const evbus_
         evb_group_bury(group, hold, event, reason, hold->base.attempt, false);
     } else if (too_late && !last) { /* it ends like a request that has expired */
         evb_count(&hold->bus->metrics, EVB_COUNT_late_requests, 1);
-        leave_member(hold);
-        move(hold, &group->acks);
-        evb_group_send_soon(group->all);
+        acknowledge(hold);
     } else { /* without the event, the next member makes the dead letter */
         int64_t delay_ms = hold->delay_ms < 0 ? hold->backoff_ms : hold->delay_ms;
         retry_after(group, hold, last ? 0 : delay_ms);
@@ -339,13 +341,6 @@ static void warn_unsettled(struct evb_group *group)
             "(evbus_publish() is positive on success), or keep the event with evbus_event_ref() "
             "until evbus_event_ack()",
             group->type, group->name.group);
-}
-
-static void acknowledge(struct evb_hold *hold)
-{
-    leave_member(hold);
-    move(hold, &hold->group->acks);
-    evb_group_send_soon(hold->group->all);
 }
 
 static void on_follow_ups(struct evb_input *input, bool safe)
@@ -451,7 +446,7 @@ void evb_group_give_back(struct evb_group *group, bool begun)
 {
     EVB_LIST_EACH(&group->hand, node) {
         struct evb_hold *hold = evb_container(node, struct evb_hold, node);
-        if (!hold->dead && (evb_hold_take_back(hold, begun) || (begun && hold->awaits)))
+        if (evb_hold_take_back(hold, begun) || (begun && hold->awaits))
             evb_group_requeue_hold(group, hold, EVB_BACK_UNBEGUN);
     }
     withdraw_returned(group);
@@ -469,8 +464,7 @@ void evb_group_recall(struct evb_group *group, struct evb_position newest)
     group->purge = (struct evb_group_purge){newest, evb_clock_mono_ms()};
     EVB_LIST_EACH(&group->hand, node) {
         struct evb_hold *hold = evb_container(node, struct evb_hold, node);
-        if (!hold->dead && evb_group_was_purged(group, hold->entry.id) &&
-            evb_hold_take_back(hold, false))
+        if (evb_group_was_purged(group, hold->entry.id) && evb_hold_take_back(hold, false))
             evb_group_requeue_hold(group, hold, EVB_BACK_UNBEGUN);
     }
     withdraw_returned(group);

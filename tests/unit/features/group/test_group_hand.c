@@ -265,7 +265,7 @@ START_TEST(dies)
     char want[100];
     struct evb_group *group = die(_i);
     live += mine->lanes != NULL; /* a thread's record stays */
-    ck_assert(first_in(&group->hand)->dead);
+    ck_assert_ptr_null(first_in(&group->hand)->member);
     go_round();
     ck_assert(run_until(base, has_died, NULL, suite_patience(20000)));
     ck_assert(evb_group_is_empty(group));
