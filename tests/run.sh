@@ -118,7 +118,7 @@ for index in "${!names[@]}"; do
     sed -n "s|^SKIPPED: |skipped: ${names[index]}: |p" "$logs/$index"
 done
 for index in "${bad[@]}"; do
-    grep -aE '^[^ ]+:[0-9]+:[FE]:|^FAIL' "$logs/$index" | head -n 5 | cut -c 1-300 | sed "s|^|${names[index]}: |"
+    grep -aE '^[^ ]+:[0-9]+:[FES]:|^FAIL' "$logs/$index" | head -n 5 | cut -c 1-300 | sed "s|^|${names[index]}: |"
 done
 [ -z "$failed_names" ] || echo "failed:$failed_names"
 echo "$passed passed, $failed failed, $skipped skipped"

@@ -100,11 +100,16 @@ int server_free_port(void)
     ck_abort_msg("no port is free from %d to %d", FIRST_PORT, FIRST_PORT + PORTS - 1);
 }
 
-/* EVB_TEST_REDIS: the major version. Redis 6 has no guard of DEBUG, and does not start with one. */
+bool server_is_redis_6(void)
+{
+    const char *version = getenv("EVB_TEST_REDIS"); /* the major version */
+    return version && atoi(version) == 6;
+}
+
+/* Redis 6 has no guard of DEBUG, and does not start with one. */
 static const char *debug_line(void)
 {
-    const char *version = getenv("EVB_TEST_REDIS");
-    return version && atoi(version) == 6 ? "" : "enable-debug-command local\n";
+    return server_is_redis_6() ? "" : "enable-debug-command local\n";
 }
 
 static void write_config(const struct server *server, const char *lines)

@@ -57,4 +57,6 @@ void server_be_calm(struct server *server);
 long long server_publish(struct server *server, const char *channel, const void *bytes,
                          size_t length);
 
+bool server_is_redis_6(void); /* true only under tests/run.sh */
+
 #endif

@@ -39,7 +39,8 @@ static void start(void)
 static void stop(void)
 {
     bus_end(bus);
-    expect_nothing_denied();
+    if (!server_is_redis_6()) /* its scripts can find out about INFO only by trying it */
+        expect_nothing_denied();
     server_free(server);
     recorder_fini(&seen);
 }

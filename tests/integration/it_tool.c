@@ -566,7 +566,8 @@ END_TEST
 static void start_guarded_server(void)
 {
     server = server_start("requirepass sesame\nuser guest on nopass +@all ~* &*\n"
-                          "user bob on >pw +@all -@dangerous ~* &evbus:events:ok.* &evbus:inbox:*");
+                          "user bob on >pw +@all -@dangerous ~* resetchannels "
+                          "&evbus:events:ok.* &evbus:inbox:*");
 }
 
 START_TEST(secrets_stay_secret)

@@ -22,7 +22,7 @@ function add(check, words,    i) {
 }
 /^== [^ :]+$/ { program = $2 }
 /^== [^ ]+: stopped after / { add(substr($2, 1, length($2) - 1) "/", "stopped after " $5 " s") }
-match($0, /^[^ ]+:[0-9]+:[FE]:[^:]*:[^:]+:[0-9]+: /) {
+match($0, /^[^ ]+:[0-9]+:[FES]:[^:]*:[^:]+:[0-9]+: /) {
     words = substr($0, RLENGTH + 1)
     split($0, part, ":")
     add(program "/" part[5] ":" part[6], words)
