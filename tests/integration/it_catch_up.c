@@ -26,7 +26,7 @@ enum scenario {
 static struct server *server;
 static evbus *bus, *publisher;
 static enum scenario scenario;
-static atomic_int handled, gaps, deepest, misses, resumed, pages;
+static atomic_int handled, gaps, deepest, misses, resumed, pages, shrunk;
 
 static void publish(int from, int to)
 {
@@ -112,8 +112,8 @@ static int count_pages(evbus_sub *sub, evbus_event *event, void *user)
     struct evb_reader *reader = &evb_replay_of(sub)->reader;
     (void)user;
     reader->budget = 4096;
-    pages += reader->sent_us != sent_us;
-    sent_us = reader->sent_us;
+    pages += reader->sent.at_us != sent_us;
+    sent_us = reader->sent.at_us;
     return handle_count(sub, event, &handled);
 }
 
@@ -127,6 +127,30 @@ START_TEST(pages_stay_within_the_budget)
 }
 END_TEST
 
+/* Each page after the first begins to arrive 400 ms late, and then at full speed. */
+static int delay_pages(evbus_sub *sub, evbus_event *event, void *user)
+{
+    static int64_t sent_us, budget;
+    struct evb_reader *reader = &evb_replay_of(sub)->reader;
+    (void)user;
+    if (reader->sent.at_us != sent_us && ++pages <= 5) {
+        shrunk += reader->budget < budget;
+        budget = reader->budget;
+        ck_assert_int_eq(server_command(server, "CLIENT PAUSE 400"), 0);
+    }
+    sent_us = reader->sent.at_us;
+    return handle_count(sub, event, &handled);
+}
+
+START_TEST(risen_latency_does_not_shrink_the_pages)
+{
+    begin(delay_pages);
+    expect_count(&handled, EVENTS, SOON);
+    ck_assert_int_le(shrunk, 1); /* a busy machine can interrupt a transfer */
+    end();
+}
+END_TEST
+
 int main(int argc, char **argv)
 {
     Suite *suite = suite_create("catch_up");
@@ -134,6 +158,7 @@ int main(int argc, char **argv)
     tcase_set_timeout(tests, suite_patience(120));
     tcase_add_loop_test(tests, pipelined_pages_deliver_each_event_once_in_order, 0, SCENARIOS);
     tcase_add_test(tests, pages_stay_within_the_budget);
+    tcase_add_test(tests, risen_latency_does_not_shrink_the_pages);
     suite_add_tcase(suite, tests);
     return suite_run(suite, argc, argv);
 }

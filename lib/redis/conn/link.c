@@ -282,7 +282,10 @@ static bool read_once(struct evb_link *link)
     if (got <= 0)
         return false;
     link->heard = true;
-    link->last_read_us = evb_clock_mono_us();
+    int64_t now_us = evb_clock_mono_us();
+    if (link->gate.level > 1)
+        link->receiving_us += now_us - link->last_read_us;
+    link->last_read_us = now_us;
     evb_count(link->metrics, EVB_COUNT_bytes_in, (int64_t)got);
     return take_in(link, (size_t)got) &&
            (link->io.ssl || got == EVB_INTAKE); /* TLS has records of any size */
@@ -389,6 +392,11 @@ void evb_link_flush(struct evb_link *link)
     drop_written(link, (size_t)n);
     evb_count(link->metrics, EVB_COUNT_bytes_out, n);
     want_write(link, out->length > 0 && !(link->io.ssl && evb_tls_wants_read(&link->io)));
+}
+
+int64_t evb_link_receiving_us(const struct evb_link *link)
+{
+    return link->door ? link->door->receiving_us(link) : link->receiving_us;
 }
 
 uint64_t evb_link_delivered(const struct evb_link *link)

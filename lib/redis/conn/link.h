@@ -37,6 +37,7 @@ struct evb_link_door { /* what a link does that shares a connection (trunk.c) */
     size_t (*backlog)(const struct evb_link *link);
     void (*flush)(struct evb_link *link);
     uint64_t (*delivered)(const struct evb_link *link);
+    int64_t (*receiving_us)(const struct evb_link *link);
     void (*read)(struct evb_link *link);
     void (*leave)(struct evb_link *link);
     bool (*is_dialing)(const struct evb_link *link);
@@ -72,6 +73,7 @@ struct evb_link {
     bool secret;          /* what waits to be written may hold a password */
     unsigned epoch;       /* counts openings: tells whether a hook closed or reopened it */
     int64_t last_read_us; /* monotonic */
+    int64_t receiving_us; /* see evb_link_receiving_us() */
 };
 
 void evb_link_init(struct evb_link *link, struct evb_loop *loop, struct evb_metrics *metrics,
@@ -92,6 +94,8 @@ void evb_link_flush(struct evb_link *link);
 /* Bytes that have reached the peer since the link is up: more each time while one large command is
  * on its way. */
 uint64_t evb_link_delivered(const struct evb_link *link);
+/* The total time for which an array reply had begun to arrive and was incomplete. */
+int64_t evb_link_receiving_us(const struct evb_link *link);
 /* What is there now, a turn's worth: before a deadline judges. */
 void evb_link_read(struct evb_link *link);
 /* From the hook `reply` of a subscribing connection that is not shared, for a reply other than a

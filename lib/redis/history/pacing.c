@@ -3,8 +3,9 @@
 #include <string.h>
 
 enum { LEAST_BYTES = 4 << 10, FIRST_BYTES = 128 << 10, MOST_BYTES = 5 << 19 };
-enum { TARGET_US = EVB_PACING_MS * 1000 };
-enum { GROWTH = 16 }; /* a traffic shaper lets a short burst pass at full speed */
+enum { TARGET_US = EVB_PACING_MS * 1000, TARGET_MOST_US = 1500000 };
+enum { TARGET_TRIPS = 4 }; /* single pages then leave the link idle for a fifth of the time */
+enum { GROWTH = 16 };      /* a traffic shaper lets a short burst pass at full speed */
 enum { PAGE_LEAST = 64, DOUBLINGS_MOST = 8 };
 
 static int64_t min(int64_t a, int64_t b)
@@ -22,13 +23,22 @@ int64_t evb_pacing_first_budget(size_t pending)
     return max(FIRST_BYTES / (int64_t)(pending + 1), LEAST_BYTES);
 }
 
+/* The transfer time has two bounds. All time beyond the round trip is too much if the latency has
+ * risen, so it must not shrink the budget. The time spent receiving is too little if a reply comes
+ * in few pieces, so it can at most double the budget. */
 int64_t evb_pacing_next_budget(int64_t budget, const struct evb_transfer *transfer)
 {
-    int64_t least_us = transfer->took_us - transfer->blocked_us;
-    if (least_us > TARGET_US)
-        return max(min(transfer->bytes * TARGET_US / least_us, budget), LEAST_BYTES);
-    int64_t proven = transfer->bytes * TARGET_US / max(transfer->took_us, TARGET_US / GROWTH);
-    return min(max(proven, budget), MOST_BYTES);
+    int64_t most_us = transfer->took_us - transfer->round_trip_us;
+    int64_t least_us = min(transfer->receiving_us, most_us);
+    int64_t latency_us =
+        max(transfer->took_us - least_us - transfer->blocked_us, transfer->round_trip_us);
+    int64_t target_us = min(max(TARGET_TRIPS * latency_us, TARGET_US), TARGET_MOST_US);
+    int64_t scaled = transfer->bytes * target_us, unblocked_us = least_us - transfer->blocked_us;
+    if (unblocked_us > target_us)
+        return max(min(scaled / unblocked_us, budget), LEAST_BYTES);
+    int64_t proven = scaled / max(most_us, target_us / GROWTH);
+    int64_t likely = scaled / max(least_us, target_us / 2);
+    return min(max(max(proven, likely), budget), MOST_BYTES);
 }
 
 /* A page that reaches its limit in bytes spoils those behind it, so a quarter stays free. */
@@ -45,14 +55,14 @@ int64_t evb_pipeline_wait_ms(const struct evb_pipeline *pipeline, int64_t now_us
     if (pipeline->count == 0)
         return 0;
     int64_t due_us =
-        pipeline->pages[pipeline->count - 1].sent_us + round_trip_us / (EVB_PIPELINE_DEPTH + 1);
+        pipeline->pages[pipeline->count - 1].sent.at_us + round_trip_us / (EVB_PIPELINE_DEPTH + 1);
     return max(due_us - now_us, 0) / 1000;
 }
 
-void evb_pipeline_push(struct evb_pipeline *pipeline, int64_t entries, int64_t now_us)
+void evb_pipeline_push(struct evb_pipeline *pipeline, int64_t entries, struct evb_sent sent)
 {
     int place = ++pipeline->count;
-    pipeline->pages[place - 1] = (struct evb_pipelined){now_us, entries, place};
+    pipeline->pages[place - 1] = (struct evb_pipelined){sent, entries, place};
     pipeline->entries += entries;
     pipeline->end += (uint64_t)entries;
 }

@@ -1,7 +1,8 @@
 /*
  * pacing.h - how much of the history a reader has in flight. Pages share the connection with leases
- * and heartbeats, so a reader requests only the bytes that arrive in EVB_PACING_MS. Time spent
- * behind other readers' pages counts too, which divides the link among them. No I/O; loop only.
+ * and heartbeats, so a reader requests only the bytes that arrive in EVB_PACING_MS, or in a few
+ * round trips if that is longer. Time spent behind other readers' pages counts too, which divides
+ * the link among them. No I/O; loop only.
  */
 #ifndef EVB_REDIS_PACING_H
 #define EVB_REDIS_PACING_H
@@ -10,10 +11,17 @@
 
 enum { EVB_PACING_MS = 250, EVB_PIPELINE_DEPTH = 4 };
 
-struct evb_transfer {   /* of one reply */
-    int64_t bytes;      /* including the reader's replies that were ahead of it */
-    int64_t took_us;    /* beyond the round trip */
-    int64_t blocked_us; /* how much of that time handlers may have blocked the loop */
+struct evb_transfer {      /* of one reply */
+    int64_t bytes;         /* including the reader's replies that were ahead of it */
+    int64_t took_us;       /* since the request */
+    int64_t blocked_us;    /* how much of that time handlers may have blocked the loop */
+    int64_t receiving_us;  /* how much of it replies were arriving */
+    int64_t round_trip_us; /* the shortest on this connection */
+};
+
+struct evb_sent {         /* when a page was requested */
+    int64_t at_us;        /* monotonic */
+    int64_t receiving_us; /* evb_link_receiving_us() */
 };
 
 /* The budget in bytes before the first measurement, behind `pending` other commands. */
@@ -22,7 +30,7 @@ int64_t evb_pacing_next_budget(int64_t budget, const struct evb_transfer *transf
 
 struct evb_pipeline { /* consecutive pages that are in flight together */
     struct evb_pipelined {
-        int64_t sent_us; /* monotonic */
+        struct evb_sent sent;
         int64_t entries;
         int place; /* in the pipeline when it was sent, from 1 */
     } pages[EVB_PIPELINE_DEPTH];
@@ -43,7 +51,7 @@ int64_t evb_pipeline_page(int64_t room, int64_t budget, int64_t entry_bytes);
  * transfer. */
 int64_t evb_pipeline_wait_ms(const struct evb_pipeline *pipeline, int64_t now_us,
                              int64_t round_trip_us);
-void evb_pipeline_push(struct evb_pipeline *pipeline, int64_t entries, int64_t now_us);
+void evb_pipeline_push(struct evb_pipeline *pipeline, int64_t entries, struct evb_sent sent);
 struct evb_pipelined evb_pipeline_pop(struct evb_pipeline *pipeline);
 /* A page was useless. Each miss doubles the rest, which bounds the wasted transfer. */
 void evb_pipeline_miss(struct evb_pipeline *pipeline);

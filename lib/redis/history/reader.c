@@ -52,6 +52,11 @@ static void drop_held(struct evb_reader *reader)
 
 /* ---- requests ---- */
 
+static struct evb_sent sent_now(const struct evb_reader *reader)
+{
+    return (struct evb_sent){evb_clock_mono_us(), evb_link_receiving_us(reader->asks->link)};
+}
+
 static void seek(struct evb_reader *reader)
 {
     reader->step_count = evb_cursor_steps(reader->cursor, reader->steps);
@@ -158,7 +163,7 @@ static void ask(struct evb_reader *reader, enum evb_reader_request request)
     if (!reader->budget)
         reader->budget = evb_pacing_first_budget(reader->asks->count);
     filter.reply_bytes = reader->budget;
-    reader->sent_us = evb_clock_mono_us();
+    reader->sent = sent_now(reader);
     reader->asked = evb_stream_read_page(
         reader->stream, reader->asks, from + seeks, trial ? 1 : room + seeks,
         EVB_PAGE_BYTES >> 2 * (small ? SHRINKS_MOST : reader->shrinks), &filter, on_page, reader);
@@ -305,12 +310,15 @@ static struct page_size size_of(const struct evb_reply *page)
     return size;
 }
 
-static void note_transfer(struct evb_reader *reader, int64_t bytes, int64_t sent_us)
+static void note_transfer(struct evb_reader *reader, int64_t bytes, struct evb_sent sent)
 {
-    struct evb_transfer transfer = {
-        .bytes = bytes,
-        .took_us = evb_clock_mono_us() - sent_us - reader->asks->round_trip_us,
-        .blocked_us = evb_loop_longest_ms(reader->asks->link->loop) * 1000};
+    struct evb_sent now = sent_now(reader);
+    struct evb_transfer transfer = {.bytes = bytes,
+                                    .took_us = now.at_us - sent.at_us,
+                                    .receiving_us = now.receiving_us - sent.receiving_us,
+                                    .round_trip_us = reader->asks->round_trip_us,
+                                    .blocked_us =
+                                        evb_loop_longest_ms(reader->asks->link->loop) * 1000};
     reader->budget = evb_pacing_next_budget(reader->budget, &transfer);
 }
 
@@ -330,7 +338,7 @@ static bool ask_pipelined(struct evb_reader *reader, int64_t entries)
         return false;
     drop_held(reader);
     reader->request = EVB_READER_PAGE;
-    evb_pipeline_push(pipeline, entries, evb_clock_mono_us());
+    evb_pipeline_push(pipeline, entries, sent_now(reader));
     return true;
 }
 
@@ -689,7 +697,7 @@ static void on_page(const struct evb_reply *reply, void *user)
         reader->reads_all = true; /* frequent changes must not stall it */
         evb_reader_go(reader);
     } else {
-        note_transfer(reader, size_of(reply).bytes, reader->sent_us);
+        note_transfer(reader, size_of(reply).bytes, reader->sent);
         take_page(reader, reply);
     }
 }
@@ -714,7 +722,7 @@ static void on_pipelined(const struct evb_reply *reply, void *user)
         forget_pipeline(reader);
         on_page(NULL, reader);
     } else if (is_awaited && connects(reader, reply) && !is_outdated(reader)) {
-        note_transfer(reader, size_of(reply).bytes * request.place, request.sent_us);
+        note_transfer(reader, size_of(reply).bytes * request.place, request.sent);
         take_page(reader, reply);
     } else {
         evb_pipeline_miss(&reader->pipeline);

@@ -74,7 +74,7 @@ struct evb_reader {
 
     struct evb_prefetch page; /* counts the entries that are taken as finished */
     int64_t budget;           /* bytes that may be in flight; 0: not chosen yet */
-    int64_t sent_us;          /* monotonic: of the last request outside the pipeline */
+    struct evb_sent sent;     /* of the last request outside the pipeline */
     struct evb_pipeline pipeline;
     struct evb_timer spacer; /* for the next pipelined request; initialized on demand */
     enum evb_reader_stage stage;

@@ -118,6 +118,11 @@ static uint64_t delivered(const struct evb_link *link)
     return evb_link_delivered(&link->trunk->conn.link);
 }
 
+static int64_t receiving_us(const struct evb_link *link)
+{
+    return evb_link_receiving_us(&link->trunk->conn.link);
+}
+
 static void read_now(struct evb_link *link)
 {
     struct evb_trunk *trunk = link->trunk;
@@ -144,8 +149,8 @@ static bool is_dialing(const struct evb_link *link)
     return evb_link_is_dialing(&link->trunk->conn.link);
 }
 
-static const struct evb_link_door door = {send,     backlog, flush,     delivered,
-                                          read_now, leave,   is_dialing};
+static const struct evb_link_door door = {send,         backlog,  flush, delivered,
+                                          receiving_us, read_now, leave, is_dialing};
 
 /* ---- replies ---- */
 

@@ -19,8 +19,8 @@ static void read_pages(int readers, int64_t rate)
 {
     int64_t took_us = delay_ms(readers, rate) * 1000;
     for (int i = 0; i < readers; i++)
-        budgets[i] =
-            evb_pacing_next_budget(budgets[i], &(struct evb_transfer){budgets[i], took_us, 0});
+        budgets[i] = evb_pacing_next_budget(
+            budgets[i], &(struct evb_transfer){budgets[i], took_us, 0, took_us, 0});
 }
 
 static const struct {
@@ -51,9 +51,28 @@ START_TEST(budget_follows_the_link)
 }
 END_TEST
 
+/* The connection's shortest round trip is accurate; or the latency has risen since. */
+START_TEST(distant_thin_link_is_mostly_busy)
+{
+    enum { LATENCY_US = 300000 };
+    int64_t budget = 4096, transfer_us = 0;
+    for (int round = 0; round < 10; round++) {
+        transfer_us = budget * 1000000 / THIN;
+        ck_assert_int_le(transfer_us, 1500000);
+        struct evb_transfer transfer = {.bytes = budget,
+                                        .took_us = LATENCY_US + transfer_us,
+                                        .receiving_us = transfer_us,
+                                        .round_trip_us = _i ? 1000 : LATENCY_US};
+        budget = evb_pacing_next_budget(budget, &transfer);
+    }
+    ck_assert_int_ge(transfer_us, 3 * LATENCY_US);
+}
+END_TEST
+
 START_TEST(short_page_or_blocked_loop_keeps_the_budget)
 {
-    const struct evb_transfer transfers[] = {{100, 30000, 0}, {100000, 5000000, 4900000}};
+    const struct evb_transfer transfers[] = {{100, 30000, 0, 30000, 0},
+                                             {100000, 5000000, 4900000, 5000000, 0}};
     ck_assert_int_eq(evb_pacing_next_budget(1 << 20, &transfers[_i]), 1 << 20);
 }
 END_TEST
@@ -62,7 +81,7 @@ START_TEST(requests_are_spread_over_the_round_trip)
 {
     struct evb_pipeline pipeline = {0};
     ck_assert_int_eq(evb_pipeline_wait_ms(&pipeline, 1000, 20000), 0);
-    evb_pipeline_push(&pipeline, 100, 1000);
+    evb_pipeline_push(&pipeline, 100, (struct evb_sent){1000, 0});
     ck_assert_int_eq(evb_pipeline_wait_ms(&pipeline, 2000, 20000), 3);
     ck_assert_int_eq(evb_pipeline_wait_ms(&pipeline, 9000, 20000), 0);
 }
@@ -74,6 +93,7 @@ int main(int argc, char **argv)
     TCase *tests = tcase_create("pacing");
     tcase_add_loop_test(tests, readers_share_a_thin_link, 0, sizeof shares / sizeof *shares);
     tcase_add_test(tests, budget_follows_the_link);
+    tcase_add_loop_test(tests, distant_thin_link_is_mostly_busy, 0, 2);
     tcase_add_loop_test(tests, short_page_or_blocked_loop_keeps_the_budget, 0, 2);
     tcase_add_test(tests, requests_are_spread_over_the_round_trip);
     suite_add_tcase(suite, tests);
