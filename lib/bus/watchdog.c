@@ -27,14 +27,21 @@ static struct evb_load handler_load(evbus_sub *sub)
     return load;
 }
 
+/* A job that has timed out is no progress, even if its handler returns later. */
+static int64_t count_finished(const evbus_sub *sub)
+{
+    if (sub->source == EVB_SOURCE_GROUP && sub->extra->timeout_ms)
+        return atomic_load(&sub->extra->in_time);
+    return evbus_sub_stat(sub, "delivered") + atomic_load(&sub->failed);
+}
+
 static struct sample take_sample(evbus_sub *sub)
 {
     struct sample sample = {.load = sub->deliver == EVB_DELIVER_QUEUE
                                         ? evb_queue_load(sub->queue, sub)
                                         : handler_load(sub),
                             .now_ms = evb_clock_mono_ms()};
-    sample.finished = evbus_sub_stat(sub, "delivered") + atomic_load(&sub->failed) +
-                      atomic_load(&sub->extra->polled);
+    sample.finished = count_finished(sub) + atomic_load(&sub->extra->polled);
     if (sample.load.is_running && !sub->lanes && !sub->queue)
         sample.blocking_ms = evb_loop_lag_ms(sub->loop);
     return sample;

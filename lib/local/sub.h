@@ -110,6 +110,7 @@ struct evb_sub_extra { /* what only features need: most subscriptions have none 
     _Atomic uint64_t replaying; /* bits: partitions whose history it reads for itself now */
     _Atomic int64_t polled;
     _Atomic int64_t acked;           /* in a group: acknowledged jobs */
+    _Atomic int64_t in_time;         /* with a timeout: jobs that succeeded or failed before it */
     _Atomic int64_t leading;         /* its fencing number while it leads; 0: it does not */
     int64_t held_events, held_bytes; /* under the subscription's lock: what hold() keeps; its bounds
                                         are size and bytes */

@@ -1,4 +1,5 @@
 /* it_backlog.c - handlers that slow down or hang: health, the log, and what other processes get. */
+#include "base/clock.h"
 #include "bus/watchdog.h"
 #include "features/claim/claim_event.h"
 #include "harness/bus.h"
@@ -179,6 +180,39 @@ START_TEST(one_finished_event_restores_health)
     allowed = 1;
     expect_count(&started, 2, SOON);
     ck_assert_int_eq(evbus_stat(bus, "healthy"), 1);
+    end();
+}
+END_TEST
+
+static int overrun(evbus_sub *sub, evbus_event *event, void *user)
+{
+    (void)event, (void)user;
+    for (int n = ++started; evbus_sub_stat(sub, "failed") < n && allowed < n;)
+        nap_us(1000);
+    return 0;
+}
+
+static bool has_stalled_for_several_timeouts(void *user)
+{
+    evbus_sub *sub = user;
+    if (!is_stalled(sub))
+        return false;
+    pthread_mutex_lock(&sub->lock);
+    int64_t since_ms = sub->watch->since_ms;
+    pthread_mutex_unlock(&sub->lock);
+    return since_ms && evb_clock_mono_ms() - since_ms > 10 * sub->extra->timeout_ms;
+}
+
+/* The handler returns as soon as its job has timed out, as a cancelled coroutine does. */
+START_TEST(timeouts_are_not_progress)
+{
+    begin();
+    evbus_sub *sub =
+        confirmed(bus_subscribe(bus, "job", "group=g timeout=50ms deliver=workers", overrun, NULL));
+    publish("job", 500);
+    ck_assert(until(has_stalled_for_several_timeouts, sub, SOON));
+    allowed = INT_MAX;
+    expect_stat(bus, "healthy", 1, SOON);
     end();
 }
 END_TEST
@@ -405,6 +439,7 @@ int main(int argc, char **argv)
     tcase_add_loop_test(tests, stalled_subscription_degrades_health, 0,
                         sizeof stalling / sizeof *stalling);
     tcase_add_test(tests, one_finished_event_restores_health);
+    tcase_add_test(tests, timeouts_are_not_progress);
     tcase_add_test(tests, retry_delay_and_standby_are_not_work);
     tcase_add_loop_test(tests, plain_subscription_warns_when_far_behind, 0, 2);
     tcase_add_loop_test(tests, lease_is_released_when_its_own_work_is_done, 0,

@@ -40,6 +40,8 @@ static bool end(struct evb_hold *hold, int from, int to)
         atomic_compare_exchange_strong(&hold->base.last_run, &unreported, EVB_LAST_NO);
     }
     if (hold->sub) {
+        if (hold->timeout_ms && (to == HANDLED || to == FAILED || to == DISCARDED))
+            atomic_fetch_add_explicit(&hold->sub->extra->in_time, 1, memory_order_relaxed);
         evb_sub_count_outcome(hold->sub, outcome_of[to]);
         evb_sub_unref(hold->sub);
         hold->sub = NULL;
