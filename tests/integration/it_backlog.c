@@ -311,6 +311,21 @@ START_TEST(lease_is_released_when_its_own_work_is_done)
 }
 END_TEST
 
+/* The lease would last for an hour. */
+START_TEST(durable_standby_takes_a_released_lease)
+{
+    begin();
+    subscribe(&(struct kind){"durable=d", false});
+    evbus_sub *standby =
+        bus_subscribe(peer, "job", "durable=d from=all", handle_count, &handled_by_peer);
+    ck_assert_int_eq(evbus_sub_wait(standby, suite_patience(SOON)), EVBUS_EDENIED);
+    finish_closing();
+    publish("job", 3);
+    expect_count(&handled_by_peer, 3, SOON);
+    end();
+}
+END_TEST
+
 START_TEST(leader_of_local_events_keeps_its_lease)
 {
     begin();
@@ -444,6 +459,7 @@ int main(int argc, char **argv)
     tcase_add_loop_test(tests, plain_subscription_warns_when_far_behind, 0, 2);
     tcase_add_loop_test(tests, lease_is_released_when_its_own_work_is_done, 0,
                         sizeof holders / sizeof *holders);
+    tcase_add_test(tests, durable_standby_takes_a_released_lease);
     tcase_add_test(tests, leader_of_local_events_keeps_its_lease);
     tcase_add_loop_test(tests, close_leaves_a_grown_backlog_to_the_successor, 0, 3);
     tcase_add_loop_test(tests, hung_claimer_releases_its_excess, 0, 2);

@@ -19,6 +19,7 @@
 #include <string.h>
 
 enum { SAVE_MS = 500, AGAIN_MS = 50 };
+enum { STANDBY_MS = 1000 }; /* a holder does not announce that it has released its lease */
 
 enum evb_durable_state {
     EVB_DURABLE_OPEN, /* not asked yet, or the link is down */
@@ -182,7 +183,8 @@ static void on_answer(const struct evb_reply *reply, void *user)
     } else {
         snprintf(why, sizeof why, "the name is in use by %.64s, whose lease lasts another %.20s ms",
                  reply->item[1]->text, reply->item[2]->text);
-        refuse(durable, why, strtoll(reply->item[2]->text, NULL, 10) + AGAIN_MS);
+        int64_t left_ms = strtoll(reply->item[2]->text, NULL, 10);
+        refuse(durable, why, left_ms < STANDBY_MS ? left_ms + AGAIN_MS : STANDBY_MS);
     }
 }
 
