@@ -108,10 +108,23 @@ START_TEST(takeover_uses_all_threads_and_members)
     add_jobs("job", 20, 1);
     evbus_sub *sub = join(bus, "job", WIDE "retries=2", work, &first);
     expect_count(&first.started, 4, SOON);
-    expect_stat(bus, "group_takeovers", 20, SOON);
+    expect_held("me", 8);
     join(other, "job", "group=g", handle_count, &handled);
     expect_count(&handled, 16, SOON);
     ck_assert_int_eq(evbus_sub_stat(sub, "queued"), 0);
+}
+END_TEST
+
+/* After another crash, each job that it holds would have to run alone. */
+START_TEST(sole_member_takes_over_only_what_it_starts_soon)
+{
+    add_jobs("job", 60, 1);
+    join(bus, "job", WIDE, work, &first);
+    expect_count(&first.started, 4, SOON);
+    take_over_elsewhere(bus);
+    ck_assert_int_le(held_by("me"), 8);
+    first.allowed = ALL;
+    expect_count(&first.done, 60, SOON);
 }
 END_TEST
 
@@ -419,6 +432,7 @@ int main(int argc, char **argv)
     tcase_set_timeout(all, 120);
     tcase_add_checked_fixture(all, setup, teardown);
     tcase_add_test(all, takeover_uses_all_threads_and_members);
+    tcase_add_test(all, sole_member_takes_over_only_what_it_starts_soon);
     tcase_add_loop_test(all, trials_run_singly_and_stop_no_other_group, 0, EVB_COUNT(trials));
     tcase_add_loop_test(all, trial_is_claimed_for_the_next_free_thread, 0, EVB_COUNT(trials));
     tcase_add_loop_test(all, trial_waits_in_redis_for_its_key, 0, 2);

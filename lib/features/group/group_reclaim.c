@@ -188,6 +188,8 @@ static int64_t free_slots(struct evb_group *group, int64_t batch)
     int64_t room = evb_group_room(group);
     if (group->all->link.state == EVB_BLOCKING_READING && group->read.asked > 0)
         room -= group->read.asked - group->read.received;
+    int64_t suspects = evb_trial_suspect_room(group);
+    room = suspects < room ? suspects : room;
     return room < 1 ? 1 : room < batch ? room : batch;
 }
 
@@ -242,7 +244,8 @@ static void take_ordinary(struct evb_group *group)
         return;
     if (!evb_group_stands(group))
         evb_trial_release(group);
-    else if (!group->all->reserves && !evb_trial_is_running(group) && evb_group_room(group) > 0)
+    else if (!group->all->reserves && !evb_trial_is_running(group) && evb_group_room(group) > 0 &&
+             evb_trial_suspect_room(group) > 0)
         search(group, EVB_NEEDS_ROOM);
     else if (is_due)
         search(group, EVB_NEEDS_NOTHING);

@@ -2,9 +2,11 @@
 #include "features/group/group_trial.h"
 #include "base/clock.h"
 #include "local/queue.h"
+#include <evbus.h>
 
 enum { SUSPECT_MS = 5 * 60000 }; /* a job that hangs must not stop its member for ever */
 enum { PULL_MS = 100 };          /* an idle consumer is expected to pull within this time */
+enum { AHEAD = 4 };              /* unstarted suspects that any member may hold */
 
 /* The process has survived a job whose handler has returned. */
 static bool is_suspect(const struct evb_hold *hold, int64_t limit_ms)
@@ -118,6 +120,25 @@ static void stop_reading(struct evb_group *group, bool stops)
     group->trial.drains = stops;
 }
 
+/* With peers, jobs that do not start soon go to them (group_share.c). */
+int64_t evb_trial_suspect_room(const struct evb_group *group)
+{
+    int64_t room = 0;
+    if (group->share.state == EVB_SHARE_WITH_PEERS)
+        return EVB_TAKEOVER_MOST;
+    EVB_LIST_EACH(&group->members, node) {
+        const struct evb_member *member = evb_member_at(node);
+        const struct evb_lanes *lanes = member->sub->lanes;
+        room += member->finished + (lanes && lanes->width > AHEAD ? lanes->width : AHEAD);
+    }
+    EVB_LIST_EACH(&group->all->suspects, node) {
+        const struct evb_hold *hold = evb_container(node, struct evb_hold, suspect);
+        room -= hold->group == group && !evb_hold_has_begun(hold) &&
+                is_suspect(hold, group->all->reclaim_ms);
+    }
+    return room;
+}
+
 bool evb_trial_is_running(const struct evb_group *group)
 {
     return group->trial.hold && is_suspect(group->trial.hold, SUSPECT_MS);
@@ -171,6 +192,11 @@ void evb_trial_note(struct evb_hold *hold, enum evb_takeover_need need)
         return;
     group->trial.hold = hold;
     group->trial.is_alone = need == EVB_NEEDS_ISOLATION;
+    if (group->trial.is_alone)
+        evb_log(&hold->bus->log, EVBUS_LOG_WARNING,
+                "%s: group %s: job %s was in flight during several crashes, and runs alone: this "
+                "process takes no other jobs of the group until it ends, for at most five minutes",
+                group->type, group->name.group, hold->entry.id);
     evb_workers_release(&group->all->bus->workers, group, work_of(hold->member));
 }
 

@@ -7,6 +7,9 @@
 #define EVB_GROUP_TRIAL_H
 #include "features/group/group_state.h"
 
+/* How many more suspects the group may take as ordinary work. After another crash, each would run
+ * alone, even if it had not started. May be negative. */
+int64_t evb_trial_suspect_room(const struct evb_group *group);
 bool evb_trial_is_running(const struct evb_group *group);
 /* Stops reading the group and reserves a worker, as far as necessary. Call it repeatedly; true: the
  * job can be claimed now. */
