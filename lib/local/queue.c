@@ -175,10 +175,11 @@ static void item_release(struct evb_fifo_item *item, bool dropped)
         evb_sub_unref(item->sub);
 }
 
-/* Whether discarding it is a loss. System events are often still waiting when a program ends. */
+/* Whether discarding it is a loss. System events are often still waiting when a program ends, and
+ * the feeder of a pattern group reads its events again. */
 static bool is_loss(const struct evb_fifo_item *item)
 {
-    return item->sub && item->sub->source == EVB_SOURCE_BUS &&
+    return item->sub && item->sub->source == EVB_SOURCE_BUS && !item->sub->extra->feeds_group &&
            !evb_type_is_system(item->event->type.ptr, item->event->type.length);
 }
 

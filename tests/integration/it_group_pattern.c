@@ -549,6 +549,34 @@ START_TEST(refused)
 }
 END_TEST
 
+/* Runs on the loop, before Redis has answered the feeder's check of these events. */
+static int leave_group(evbus_sub *sub, evbus_event *event, void *leaver)
+{
+    static int calls;
+    (void)sub, (void)event;
+    if (++calls == 10)
+        bus_unsubscribe(leaver);
+    return 0;
+}
+
+START_TEST(backlog_of_a_feeder_is_not_counted_as_dropped)
+{
+    static atomic_int handled;
+    begin();
+    evbus_sub *leaver = member(bus, "order.*", "group=g", handle_count, &handled);
+    publish(other, "order.paid", 0, 0);
+    expect_count(&handled, 1, SOON);
+    member(bus, "order.*", "deliver=inline", leave_group, leaver);
+    for (int i = 1; i < 500; i++)
+        publish(other, "order.paid", 0, i);
+    member(other, "order.*", "group=g", handle_count, &handled);
+    expect_count(&handled, 500, SOON);
+    ck_assert_int_eq(evbus_close(bus, SOON), 0);
+    ck_assert_int_eq(evbus_stat(bus, "dropped"), 0);
+    end();
+}
+END_TEST
+
 int main(int argc, char **argv)
 {
     Suite *suite = suite_create("groups with patterns");
@@ -569,5 +597,6 @@ int main(int argc, char **argv)
     suite_add(suite, "nothing_is_passed_over", nothing_is_passed_over, 60);
     suite_add(suite, "an_event_comes_as_it_was", an_event_comes_as_it_was, 60);
     suite_add(suite, "beside_groups_of_exact_types", beside_groups_of_exact_types, 60);
+    suite_add(suite, "busy_feeder", backlog_of_a_feeder_is_not_counted_as_dropped, 60);
     return suite_run(suite, argc, argv);
 }
