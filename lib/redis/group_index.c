@@ -260,8 +260,21 @@ static bool take_patterns(const struct evb_grouped *grouped, struct evb_group_ty
     return taken;
 }
 
-/* A row of the registry: "group=until group=until". Recognizes groups by the same rule as
- * append.lua. */
+/* Recognizes groups by the same rule as append.lua. */
+bool evb_group_row_next(const char **row, struct evb_registered_group *group)
+{
+    while (**row) {
+        const char *name = *row;
+        size_t length = strcspn(name, " =");
+        *row += length + (name[length] != '\0');
+        if (length > 0 && name[length] == '=') {
+            *group = (struct evb_registered_group){name, length, strtoll(*row, NULL, 10)};
+            return true;
+        }
+    }
+    return false;
+}
+
 static bool take_row(const struct evb_grouped *grouped, struct evb_group_types *types,
                      const struct evb_reply *channel, const struct evb_reply *row)
 {
@@ -272,18 +285,12 @@ static bool take_row(const struct evb_grouped *grouped, struct evb_group_types *
         types->seen_ms = strtoll(row->text, NULL, 10);
     struct evb_text type = {channel->text, (uint32_t)channel->length};
     struct evb_words keys = {0};
-    const char *name = row->text, *end = row->text + row->length;
-    for (const char *at = name; at < end; at++) {
-        if (*at != ' ' && *at != '=')
-            continue;
-        if (*at == '=' && at > name) {
-            int64_t until_ms = strtoll(at + 1, NULL, 10);
-            if (until_ms < types->soonest_ms)
-                types->soonest_ms = until_ms;
-            evb_words_printf(&keys, "%s:%.*s:%s", key_of(grouped), (int)(at - name), name,
-                             type.ptr);
-        }
-        name = at + 1;
+    struct evb_registered_group group;
+    for (const char *rest = row->text; evb_group_row_next(&rest, &group);) {
+        if (group.until_ms < types->soonest_ms)
+            types->soonest_ms = group.until_ms;
+        evb_words_printf(&keys, "%s:%.*s:%s", key_of(grouped), (int)group.name_length, group.name,
+                         type.ptr);
     }
     bool taken = keys.count == 0 || put(types, type, &keys);
     evb_buf_fini(&keys.encoded);

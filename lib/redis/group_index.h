@@ -86,4 +86,14 @@ void evb_grouped_add_key(const struct evb_grouped *grouped, struct evb_words *ke
 void evb_grouped_declare(struct evb_grouped *grouped, struct evb_item *const items[], size_t count,
                          struct evb_words *keys);
 
+struct evb_registered_group {
+    const char *name; /* borrowed, and not terminated */
+    size_t name_length;
+    int64_t until_ms; /* the server's time */
+};
+
+/* Reads the next group of a registry value, "GROUP=UNTIL GROUP=UNTIL ...", and advances `row`.
+ * False: there is none. */
+bool evb_group_row_next(const char **row, struct evb_registered_group *group);
+
 #endif

@@ -1,5 +1,6 @@
 /* admin_registry.c - pages through the registry of groups and parses its fields. */
 #include "features/admin/admin_registry.h"
+#include "redis/group_index.h"
 #include "redis/shard/access.h"
 #include <stdio.h>
 #include <stdlib.h>
@@ -28,16 +29,15 @@ static bool take_setting(struct evb_admin *call, const char *field, const char *
     return true;
 }
 
-/* The value is "GROUP=UNTIL GROUP=UNTIL ...". */
 static bool take_groups(struct evb_admin *call, const char *channel, const char *at,
                         evb_group_record_fn fn)
 {
     const char *type = evb_admin_type_of(call, channel);
-    for (size_t length; type && (length = strcspn(at, "=")) && at[length]; at += strspn(at, " ")) {
-        if (!fn(call, &(struct evb_group_record){EVB_GROUP_RECORD_EXISTS, type, at, length, 0}))
+    struct evb_registered_group group;
+    while (type && evb_group_row_next(&at, &group))
+        if (!fn(call, &(struct evb_group_record){EVB_GROUP_RECORD_EXISTS, type, group.name,
+                                                 group.name_length, 0}))
             return false;
-        at += strcspn(at, " ");
-    }
     return true;
 }
 
