@@ -28,6 +28,7 @@
     X(UNSUBSCRIBED, dropped)                                                                       \
     X(UNHANDLED, dropped)                                                                          \
     X(UNREAD, dropped)                                                                             \
+    X(JOB_RETRIED, failed)                                                                         \
     X(HANDLER_FAILED, failed)
 
 #define X(cause, counter) EVB_DROP_##cause,

@@ -79,6 +79,7 @@ static const struct {
                             "from queues until it has"},
     [EVB_DROP_UNREAD] = {"dropped from the unfinished replay",
                          "wait for the events before closing, or use durable= to resume later"},
+    [EVB_DROP_JOB_RETRIED] = {"left for a retry after a failure in the handler", NULL},
     [EVB_DROP_HANDLER_FAILED] = {"not handled because of a failure in the handler",
                                  "group= and claim= retry such an event, and other subscriptions "
                                  "skip it. A handler returns 0 for success"},
@@ -112,8 +113,8 @@ static void log_tally(struct evb_drops *drops, enum evb_drop_cause cause, bool u
              remedy ? remedy : "");
     if (unexpected)
         evb_log_last_resort(&drops->bus->log, text);
-    evb_log(&drops->bus->log, cause == EVB_DROP_OWN_TTL ? EVBUS_LOG_INFO : EVBUS_LOG_WARNING, "%s",
-            text);
+    bool is_routine = cause == EVB_DROP_OWN_TTL || cause == EVB_DROP_JOB_RETRIED;
+    evb_log(&drops->bus->log, is_routine ? EVBUS_LOG_INFO : EVBUS_LOG_WARNING, "%s", text);
 }
 
 static void log_due(void *user)

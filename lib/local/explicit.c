@@ -83,7 +83,7 @@ static void report_outcome(const struct flight *flight)
     struct evb_metrics *metrics = sub->metrics;
     bool failed = outcome == EVB_ANSWER_FAILED, called = outcome != EVB_ANSWER_NOT_CALLED;
     if (sub->source != EVB_SOURCE_GROUP && (failed || !flight->call.is_poll))
-        evb_sub_count_outcome(sub, outcome);
+        evb_sub_count_outcome(sub, outcome, false);
     if (flight->tracer)
         flight->tracer->fn(EVBUS_TRACE_HANDLED, flight->call.event, called ? -failed : EVBUS_ENOENT,
                            flight->tracer->user);

@@ -227,14 +227,15 @@ void evb_sub_count_shared(evbus_sub *sub, struct evb_thread *thread)
         atomic_fetch_add_explicit(&sub->delivered_elsewhere, 1, memory_order_relaxed);
 }
 
-void evb_sub_count_outcome(evbus_sub *sub, enum evb_answer outcome)
+void evb_sub_count_outcome(evbus_sub *sub, enum evb_answer outcome, bool is_routine)
 {
     if (outcome == EVB_ANSWER_FAILED) {
         atomic_fetch_add_explicit(&sub->failed, 1, memory_order_relaxed);
         if (sub->queue) /* the program has declared the failure, and so knows of it */
             evb_count(sub->metrics, EVB_COUNT_failed, 1);
         else
-            evb_drop_local(sub->metrics, EVB_DROP_HANDLER_FAILED, sub, 1);
+            evb_drop_local(sub->metrics,
+                           is_routine ? EVB_DROP_JOB_RETRIED : EVB_DROP_HANDLER_FAILED, sub, 1);
     } else if (outcome == EVB_ANSWER_HANDLED) {
         if (sub->source == EVB_SOURCE_GROUP)
             atomic_fetch_add_explicit(&sub->extra->acked, 1, memory_order_relaxed);
@@ -249,7 +250,7 @@ void evb_sub_count_outcome(evbus_sub *sub, enum evb_answer outcome)
 static EVB_NOINLINE void count_failed(evbus_sub *sub, int rc)
 {
     if (sub->source != EVB_SOURCE_GROUP && !(sub->guarded && rc == EVB_CALL_NONE))
-        evb_sub_count_outcome(sub, EVB_ANSWER_FAILED);
+        evb_sub_count_outcome(sub, EVB_ANSWER_FAILED, false);
 }
 
 /* Where the library's own fn has answered that the handler was not called, no duration counts. */

@@ -326,6 +326,35 @@ START_TEST(failing_handler)
 }
 END_TEST
 
+static int reject(evbus_sub *sub, evbus_event *event, void *user)
+{
+    (void)sub, (void)user;
+    return evbus_event_reject(event, "invalid");
+}
+
+static const struct {
+    const char *options;
+    evbus_event_fn handler;
+    int failures, level, logged;
+} jobs[] = {{"group=g retries=4", fail_always, 5, EVBUS_LOG_INFO, 2},
+            {"group=g retries=4", fail_always, 5, EVBUS_LOG_WARNING, 3},
+            {"group=g retries=0", fail_always, 1, EVBUS_LOG_WARNING, 1},
+            {"group=g retries=4", reject, 1, EVBUS_LOG_WARNING, 1}};
+
+START_TEST(job_warns_when_it_keeps_failing_or_has_no_retry)
+{
+    server = server_start(NULL);
+    expected_level = jobs[_i].level;
+    watch(server_bus(server, "group.retry.delay", "0", NULL), "failure in the handler", "");
+    evbus_sub *sub = bus_subscribe(bus, "t", jobs[_i].options, jobs[_i].handler, NULL);
+    ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), 0);
+    publish(1);
+    expect_stat(bus, "failed", jobs[_i].failures, SOON);
+    ck_assert_int_eq(evbus_close(bus, suite_patience(SOON)), 0);
+    ck_assert_int_eq(events, jobs[_i].logged);
+}
+END_TEST
+
 static void add_loop(Suite *suite, const char *name, const TTest *test, int count)
 {
     TCase *tests = tcase_create(name);
@@ -356,5 +385,6 @@ int main(int argc, char **argv)
     ADD(suite, system_events_left_in_a_queue_are_no_loss, 1);
     ADD(suite, claim_that_cannot_be_taken, 1);
     ADD(suite, failing_handler, 3);
+    ADD(suite, job_warns_when_it_keeps_failing_or_has_no_retry, 4);
     return suite_run(suite, argc, argv);
 }

@@ -9,12 +9,24 @@
 #include <string.h>
 
 /* WAITING -> BEGUN, and from either to one of the other states, which are final. */
-enum { WAITING, BEGUN, HANDLED, FAILED, RETURNED, DISCARDED, TAKEN_BACK, TIMED_OUT, STATES };
+enum {
+    WAITING,
+    BEGUN,
+    HANDLED,
+    FAILED,
+    REJECTED,
+    RETURNED,
+    DISCARDED,
+    TAKEN_BACK,
+    TIMED_OUT,
+    STATES
+};
 
 static const enum evb_answer outcome_of[STATES] = {
     [HANDLED] = EVB_ANSWER_HANDLED,       [FAILED] = EVB_ANSWER_FAILED,
     [RETURNED] = EVB_ANSWER_NOT_CALLED,   [DISCARDED] = EVB_ANSWER_NOT_CALLED,
-    [TAKEN_BACK] = EVB_ANSWER_NOT_CALLED, [TIMED_OUT] = EVB_ANSWER_FAILED};
+    [TAKEN_BACK] = EVB_ANSWER_NOT_CALLED, [TIMED_OUT] = EVB_ANSWER_FAILED,
+    [REJECTED] = EVB_ANSWER_FAILED};
 
 static struct evb_hold *hold_of(struct evb_delivery *delivery)
 {
@@ -24,6 +36,13 @@ static struct evb_hold *hold_of(struct evb_delivery *delivery)
 static bool moves(struct evb_hold *hold, int from, int to)
 {
     return atomic_compare_exchange_strong(&hold->state, &from, to);
+}
+
+/* Retries are there for brief faults, so only a job that keeps failing deserves a warning. */
+static bool is_early_attempt(const struct evb_hold *hold)
+{
+    return hold->base.attempt <= 2 && !hold->final &&
+           atomic_load(&hold->base.last_run) != EVB_LAST_REPORTED;
 }
 
 /* Every delivery ends here, once. False: it is not in the state `from`. */
@@ -40,9 +59,10 @@ static bool end(struct evb_hold *hold, int from, int to)
         atomic_compare_exchange_strong(&hold->base.last_run, &unreported, EVB_LAST_NO);
     }
     if (hold->sub) {
-        if (hold->timeout_ms && (to == HANDLED || to == FAILED || to == DISCARDED))
+        if (hold->timeout_ms &&
+            (to == HANDLED || to == FAILED || to == REJECTED || to == DISCARDED))
             atomic_fetch_add_explicit(&hold->sub->extra->in_time, 1, memory_order_relaxed);
-        evb_sub_count_outcome(hold->sub, outcome_of[to]);
+        evb_sub_count_outcome(hold->sub, outcome_of[to], to == FAILED && is_early_attempt(hold));
         evb_sub_unref(hold->sub);
         hold->sub = NULL;
     }
@@ -140,7 +160,7 @@ static int conclude(evbus_event *event, const struct evb_result *result)
     if (is_overdue(hold) || atomic_load(&hold->state) == TIMED_OUT)
         return evb_fail(EVBUS_ENOENT,
                         "the event has timed out (option timeout): it counts as failed");
-    int state = result->answer == EVB_ANSWER_FAILED       ? FAILED
+    int state = result->answer == EVB_ANSWER_FAILED       ? (result->permanent ? REJECTED : FAILED)
                 : result->answer == EVB_ANSWER_NOT_CALLED ? RETURNED
                 : hold->is_expired                        ? DISCARDED
                                                           : HANDLED;
