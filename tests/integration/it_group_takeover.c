@@ -145,6 +145,32 @@ START_TEST(trials_run_singly_and_stop_no_other_group)
 }
 END_TEST
 
+static int hang_first(evbus_sub *sub, evbus_event *event, void *user)
+{
+    return first.started ? handle_count(sub, event, user) : work(sub, event, &first);
+}
+
+/* Runs on the loop. */
+static int age_trial(evbus_sub *sub, evbus_event *event, void *user)
+{
+    const evbus_sub *worker = user;
+    const struct evb_member *member = worker->extra->part[EVB_PART_group];
+    (void)sub, (void)event;
+    member->of->trial.hold->taken_ms -= 300000;
+    return 0;
+}
+
+START_TEST(hung_trial_delays_the_others_only_once)
+{
+    add_jobs("job", 4, 2);
+    bus_subscribe(bus, "age", NULL, age_trial, join(bus, "job", WIDE, hang_first, &handled));
+    expect_count(&first.started, 1, SOON);
+    bus_publish(bus, "age", NULL);
+    add_jobs("job", 2, 0);
+    expect_count(&handled, 5, SOON);
+}
+END_TEST
+
 /* Another group occupies the only worker, and has a backlog. */
 START_TEST(trial_is_claimed_for_the_next_free_thread)
 {
@@ -434,6 +460,7 @@ int main(int argc, char **argv)
     tcase_add_test(all, takeover_uses_all_threads_and_members);
     tcase_add_test(all, sole_member_takes_over_only_what_it_starts_soon);
     tcase_add_loop_test(all, trials_run_singly_and_stop_no_other_group, 0, EVB_COUNT(trials));
+    tcase_add_test(all, hung_trial_delays_the_others_only_once);
     tcase_add_loop_test(all, trial_is_claimed_for_the_next_free_thread, 0, EVB_COUNT(trials));
     tcase_add_loop_test(all, trial_waits_in_redis_for_its_key, 0, 2);
     tcase_add_loop_test(all, trial_waits_in_redis_for_a_busy_consumer, 0, 4);

@@ -32,10 +32,14 @@ static bool is_drained(struct evb_group *group)
     int64_t in_flight = group->awaiting, now_ms = evb_clock_mono_ms();
     EVB_LIST_EACH(&group->members, node)
         in_flight += evb_member_at(node)->in_hand;
+    EVB_LIST_EACH(&group->all->suspects, node) { /* a hung one has had its time */
+        const struct evb_hold *hold = evb_container(node, struct evb_hold, suspect);
+        in_flight -= hold->group == group && hold->member && now_ms - hold->taken_ms >= SUSPECT_MS;
+    }
     if (in_flight != trial->in_flight)
         trial->drain_until_ms = now_ms + group->all->reclaim_ms;
     trial->in_flight = in_flight;
-    return in_flight == 0 || now_ms >= trial->drain_until_ms;
+    return in_flight <= 0 || now_ms >= trial->drain_until_ms;
 }
 
 /* Whether a new job would be the member's next one. `key`: that of its lane; NULL: unknown. */
