@@ -59,6 +59,8 @@ abicheck: $(RELEASES:%=abicheck-%)
 	tests/packaging/symbol_versions.sh $(RB)/$(NEWEST_RELEASE)/build/libevbus.so $(ABI_OF)
 
 $(RELEASES:%=abicheck-%): abicheck-%: $(RB)/%/build/libevbus.so $(ABI_OF)
+	@command -v abidiff >/dev/null || { \
+	echo 'abicheck needs abidiff: run "pkgconfig/install-deps.sh --packages".' >&2; exit 1; }
 	abidiff --no-added-syms --headers-dir1 $(RB)/$*/include --headers-dir2 include --drop-private-types $^
 
 # ---- tests ----
