@@ -296,7 +296,8 @@ static bool handlers_are_idle(struct evbus *bus)
 
 /* Work that is checked late could publish to a subscription that was checked early. The checks
  * therefore count only if no publish was under way before them, and none was admitted meanwhile. A
- * publisher holds the bus while it calls inline handlers. */
+ * publisher holds the bus while it calls inline handlers. Features are checked twice, because a
+ * call that has just ended may have returned its event to one. */
 static bool finish_work(struct evbus *bus)
 {
     /* A thread that keeps an event for good looks like one that is still working. */
@@ -309,10 +310,10 @@ static bool finish_work(struct evbus *bus)
     if (evb_clock_mono_ms() - atomic_load(&bus->closing_since_ms) >= HAND_OVER_MS)
         EVB_FEATURES(hand_over, feature)
             feature->hand_over(bus);
-    return close_features(bus, EVB_CLOSE_CALLS) && has_no_publisher(bus) && !evb_hazard_held(bus) &&
-           handlers_are_idle(bus) &&
+    bool is_quiet = has_no_publisher(bus) && !evb_hazard_held(bus);
+    return close_features(bus, EVB_CLOSE_CALLS) && is_quiet && handlers_are_idle(bus) &&
            (atomic_load(&bus->consumers_refused) || !evb_queues_any(bus, wake_queue)) &&
-           admitted == atomic_load(&bus->admitted);
+           close_features(bus, EVB_CLOSE_CALLS) && admitted == atomic_load(&bus->admitted);
 }
 
 static bool seal(struct evbus *bus)

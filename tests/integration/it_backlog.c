@@ -446,6 +446,42 @@ START_TEST(sole_claimer_handles_released_events_in_order)
 }
 END_TEST
 
+static int publish_when_draining(evbus_sub *sub, evbus_event *event, void *user)
+{
+    (void)sub, (void)event, (void)user;
+    for (struct wait wait = wait_for(SOON); bus->state != EVB_BUS_DRAINING;)
+        ck_assert(wait_more(&wait));
+    return evbus_publish(bus, "second", NULL) < 0;
+}
+
+/* Runs on the loop, so that closing looks for work before the loop has seen the new event. */
+static int publish_behind_closing(evbus_sub *sub, evbus_event *event, void *user)
+{
+    (void)sub, (void)event, (void)user;
+    while (!evb_workers_wait_idle(&bus->workers, 0))
+        nap_us(10);
+    evb_bus_close_again(bus);
+    return evbus_publish(bus, "job", NULL) < 0;
+}
+
+static int publish_result(evbus_sub *sub, evbus_event *event, void *accepted)
+{
+    return evbus_publish(bus, "result", NULL) < 0 || handle_count(sub, event, accepted);
+}
+
+START_TEST(claim_that_arrives_during_close_can_publish)
+{
+    static atomic_int accepted;
+    begin();
+    bus_subscribe(bus, "first", "deliver=workers", publish_when_draining, NULL);
+    bus_subscribe(bus, "second", NULL, publish_behind_closing, NULL);
+    confirmed(bus_subscribe(bus, "job", "claim=c", publish_result, &accepted));
+    bus_publish(bus, "first", NULL);
+    end();
+    ck_assert_int_eq(accepted, 1);
+}
+END_TEST
+
 int main(int argc, char **argv)
 {
     Suite *suite = suite_create("backlog");
@@ -465,5 +501,6 @@ int main(int argc, char **argv)
     tcase_add_loop_test(tests, hung_claimer_releases_its_excess, 0, 2);
     tcase_add_loop_test(tests, sole_claimer_handles_released_events_in_order, 0, 3);
     suite_add_tcase(suite, tests);
+    suite_add(suite, "claim_during_close", claim_that_arrives_during_close_can_publish, 60);
     return suite_run(suite, argc, argv);
 }

@@ -2,6 +2,7 @@
  * only. */
 #include "base/alloc.h"
 #include "base/err.h"
+#include "features/claim/claim_event.h"
 #include "features/claim/claim_key.h"
 #include "features/claim/claim_sub.h"
 
@@ -46,6 +47,17 @@ static void free_claims(struct evbus *bus)
     pthread_mutex_destroy(&claims->lock);
 }
 
+/* A subscription joins the list only when the loop has seen its first event. */
+static void look_at_unlisted(struct evbus *bus)
+{
+    struct evb_walk walk = evb_registry_walk(&bus->registry);
+    while (evb_walk_next(&walk)) {
+        struct evb_claim_sub *claims = evb_claim_sub_of(walk.sub);
+        if (claims && evb_list_empty(&claims->node) && evb_claim_holds_back(claims))
+            evb_claim_sub_look(&claims->node);
+    }
+}
+
 static bool close_claims(struct evbus *bus, enum evb_close_phase phase)
 {
     struct evb_claims *claims = evb_claims_of(bus);
@@ -57,6 +69,7 @@ static bool close_claims(struct evbus *bus, enum evb_close_phase phase)
         atomic_load(&bus->state) == EVB_BUS_CLOSED)
         return true;
     claims->phase = phase;
+    look_at_unlisted(bus);
     EVB_LIST_EACH(&claims->subs, node)
         evb_claim_sub_look(node);
     return !is_busy(bus, phase);
