@@ -20,14 +20,6 @@ struct rollback {
     char pattern[];   /* of `gap` */
 };
 
-/* The gap also stands for entries that the new master has trimmed before they could be read. */
-static enum evb_refill check(const struct evb_partition *part, struct evb_position resume)
-{
-    if (evb_loss_since(resume, &part->redis.stream.facts) != EVB_LOSS_NONE)
-        return EVB_REFILL_UNKNOWN;
-    return evb_receipts_check(&part->receipts, resume);
-}
-
 /* Subscriptions mostly resume at the same position, and then share one check. */
 static void decide(struct evb_partition *part, int64_t now_ms)
 {
@@ -36,7 +28,7 @@ static void decide(struct evb_partition *part, int64_t now_ms)
     EVB_LIST_EACH(&part->rollbacks, node) {
         struct rollback *rollback = evb_container(node, struct rollback, node);
         if (evb_position_compare(checked, rollback->resume) != 0)
-            refill = check(part, rollback->resume);
+            refill = evb_receipts_check(&part->receipts, rollback->resume);
         checked = rollback->resume;
         if (refill == EVB_REFILL_PENDING && now_ms < rollback->until_ms)
             continue;
@@ -78,17 +70,18 @@ void evb_rollback_fini(struct evb_partition *part)
 }
 
 void evb_rollback_report(struct evb_partition *part, const struct evb_gap *gap,
-                         struct evb_position resume)
+                         const struct evb_lost *lost)
 {
     size_t size = gap->pattern ? strlen(gap->pattern) + 1 : 0;
-    bool may_fill = evb_bus_is_open(part->bus) && check(part, resume) != EVB_REFILL_UNKNOWN;
+    bool may_fill = evb_bus_is_open(part->bus) && lost->is_anchored &&
+                    evb_receipts_check(&part->receipts, lost->resume) != EVB_REFILL_UNKNOWN;
     struct rollback *rollback = may_fill ? evb_alloc(sizeof *rollback + size) : NULL;
     if (!rollback) {
         evb_recover_gap(part->bus, gap);
         return;
     }
     rollback->gap = *gap;
-    rollback->resume = resume;
+    rollback->resume = lost->resume;
     rollback->until_ms = evb_clock_mono_ms() + WAIT_MS;
     if (gap->pattern)
         rollback->gap.pattern = memcpy(rollback->pattern, gap->pattern, size);

@@ -9,9 +9,9 @@
 
 int evb_rollback_init(struct evb_partition *part); /* 0, or EVBUS_ENOMEM */
 void evb_rollback_fini(struct evb_partition *part);
-/* Redis has lost entries after `resume`, where reading continues. The gap's reason is static. */
+/* Redis has lost entries after lost->resume. The gap's reason is static. */
 void evb_rollback_report(struct evb_partition *part, const struct evb_gap *gap,
-                         struct evb_position resume);
+                         const struct evb_lost *lost);
 /* Ends the wait: the connection is lost, or the bus is closing. */
 void evb_rollback_decide(struct evb_partition *part);
 

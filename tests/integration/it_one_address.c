@@ -202,6 +202,50 @@ START_TEST(unstored_events_before_a_demotion_are_reported)
 }
 END_TEST
 
+static atomic_int released;
+
+static int stop_at_29(evbus_sub *sub, evbus_event *event, void *recorder)
+{
+    recorder_handle(sub, event, recorder);
+    if (recorder_has(recorder, 0, 29))
+        until_count(&released, 1, 4 * SOON);
+    return 0;
+}
+
+/* All that the subscriber had seen is resent. Before it reads on, the new master trims one of the
+ * events that only it had. The naps order the positions of the two masters. */
+START_TEST(resent_events_do_not_hide_trimmed_ones)
+{
+    static struct matches gaps = {.text = "\"pattern\":\"t\""};
+    static atomic_int live;
+    evbus *publisher = open_bus("failover.window", "60s"), *bus = open_bus(NULL, NULL);
+    bus_subscribe(bus, "evbus.gap", NULL, count_gap, &gaps);
+    bus_subscribe(bus, "t", NULL, handle_count, &live);
+    evbus_sub *sub = bus_subscribe(bus, "t", "from=all size=1 deliver=workers", stop_at_29, &seen);
+    for (int n = 1; n <= 30; n++) {
+        if (n == 3)
+            promote();
+        if (n == 28)
+            publish(open_bus(NULL, NULL), "t", 1, 1, 2);
+        nap_us(2000);
+        publish(publisher, "t", 0, n, n);
+        await_event(0, n < 30 ? n : 29);
+        nap_us(2000);
+    }
+    for (struct wait wait = wait_for(SOON); evbus_sub_stat(sub, "queued") == 0;)
+        ck_assert(wait_more(&wait));
+    server_kill(old);
+    publish(publisher, "t", 0, 31, 31);
+    expect_count(&live, 33, SOON);
+    ck_assert_int_eq(
+        server_command(new, "XTRIM " STREAM_KEY " MAXLEN %d", (int)stream_length(new) - 3), 3);
+    released = 1;
+    await_event(0, 31);
+    ck_assert(!recorder_has(&seen, 1, 1));
+    expect_count(&gaps.count, 1, SOON);
+}
+END_TEST
+
 START_TEST(explicit_window_resends)
 {
     const char *type = _i ? "live" : "t";
@@ -298,6 +342,7 @@ int main(int argc, char **argv)
     tcase_add_loop_test(tcase, unstored_event_for_a_replica_is_resent_or_unknown, 0, 2);
     tcase_add_test(tcase, unstored_events_before_a_demotion_are_reported);
     tcase_add_loop_test(tcase, explicit_window_resends, 0, 2);
+    tcase_add_loop_test(tcase, resent_events_do_not_hide_trimmed_ones, 0, 1);
     tcase_add_loop_test(tcase, closing_resends_the_window_or_warns, 0, 2);
     tcase_add_test(tcase, window_resends_nothing_to_the_same_server);
     tcase_add_loop_test(tcase, resent_events_fill_a_rollback, 0, 4);

@@ -68,7 +68,7 @@ void evb_replay_report_lost(struct evb_replay *replay, const struct evb_lost *lo
         replay, (struct evb_gap){lost->loss, NULL, lost->from_ms, lost->to_ms, lost->count, NULL});
     if (lost->loss == EVB_LOSS_ROLLED_BACK && !replay->sub->extra->missed &&
         replay->sub->created_ms < replay->part->receipts.connected_ms)
-        evb_rollback_report(replay->part, &gap, lost->resume);
+        evb_rollback_report(replay->part, &gap, lost);
     else
         evb_replay_report_gap(replay, gap);
 }

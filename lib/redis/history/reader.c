@@ -205,8 +205,8 @@ static bool check_unstored(struct evb_reader *reader)
     bool ahead = cursor->exact ? evb_position_compare(cursor->at, unstored->at) <= 0
                                : (int64_t)cursor->at.ms <= unstored->to_ms;
     bool is_new = unstored->to_ms && unstored->to_ms != reader->unstored_ms;
-    struct evb_lost lost = {EVB_LOSS_UNKEPT, facts->epoch, unstored->from_ms,
-                            unstored->to_ms, -1,           cursor->at};
+    struct evb_lost lost = {EVB_LOSS_UNKEPT, facts->epoch, unstored->from_ms, unstored->to_ms, -1,
+                            cursor->at,      false};
     reader->unstored_ms = unstored->to_ms;
     return !ahead || !is_new || tell_lost(reader, &lost);
 }
@@ -416,11 +416,16 @@ static void read_since(struct evb_reader *reader, enum evb_loss loss, const char
 {
     char text[EVB_EPOCH_TEXT];
     snprintf(text, sizeof text, "%s", epoch);
-    struct evb_lost lost = {loss, text, lost_since(reader, loss, from), 0, -1, {since_ms, 0}};
+    const struct evb_stream_facts *facts = &reader->stream->facts;
+    bool is_whole = loss == EVB_LOSS_ROLLED_BACK && since_ms > 0 && facts->first.n == 1 &&
+                    facts->first.ms >= since_ms;
+    struct evb_lost lost = {loss,          text,    lost_since(reader, loss, from), 0, -1,
+                            {since_ms, 0}, is_whole};
     if (!tell_lost(reader, &lost))
         return;
     evb_cursor_set_time(reader->cursor, text, (int64_t)since_ms);
     seek(reader);
+    reader->exact = is_whole; /* then entry 1 must follow */
     evb_reader_go(reader);
 }
 
@@ -524,7 +529,8 @@ static bool has_step(const struct evb_reader *reader, const struct evb_reply *pa
 static bool begin_at_step(struct evb_reader *reader, const struct evb_reply *page)
 {
     struct evb_position at = reader->steps[reader->step].at;
-    struct evb_lost lost = {EVB_LOSS_ROLLED_BACK, page->item[1]->text, (int64_t)at.ms, 0, -1, at};
+    struct evb_lost lost = {
+        EVB_LOSS_ROLLED_BACK, page->item[1]->text, (int64_t)at.ms, 0, -1, at, true};
     bool again = reader->step > 0;
     if (again && !tell_lost(reader, &lost))
         return false;

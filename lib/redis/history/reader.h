@@ -24,6 +24,9 @@ struct evb_lost { /* between what was handed out and what is there */
     int64_t to_ms;              /* 0: nothing that is left bounds it */
     int64_t count;              /* at most so many entries of all types; -1: not known */
     struct evb_position resume; /* reading continues after this position */
+    /* A rollback: the number of the next entry is known, so later losses get their own report.
+     * Otherwise this one also stands for entries that are trimmed before they are read. */
+    bool is_anchored;
 };
 
 enum evb_taken {

@@ -101,7 +101,7 @@ static void on_lost(const struct evb_lost *lost, void *user)
         return;
     }
     recovery->gaps++;
-    recovery->hooks->rolled_back(&gap, lost->resume, recovery->user);
+    recovery->hooks->rolled_back(&gap, lost, recovery->user);
 }
 
 static void on_live(void *user)

@@ -26,8 +26,8 @@ struct evb_recovery_hooks {
     evb_wants_fn wants;          /* may be NULL */
     /* How many events fit into all backlogs, at most `most`. May be NULL. */
     int64_t (*room)(int64_t most, void *user);
-    /* Takes the place of gap() for a rollback after `resume`. May be NULL. */
-    void (*rolled_back)(const struct evb_gap *gap, struct evb_position resume, void *user);
+    /* Takes the place of gap() for a rollback. May be NULL. */
+    void (*rolled_back)(const struct evb_gap *gap, const struct evb_lost *lost, void *user);
 };
 
 struct evb_recovery_settings {
