@@ -338,6 +338,7 @@ static struct evb_stream_settings stream_settings(const struct evb_partition *pa
         .node = bus->node,
         .tag = part->tag,
         .ttl_ms = number(bus, EVB_CFG_HISTORY_TTL),
+        .lease_ms = number(bus, EVB_CFG_LEASE_TTL),
         .max_events = share(part, EVB_CFG_HISTORY_MAX_EVENTS),
         .max_bytes = share(part, EVB_CFG_HISTORY_MAX_BYTES),
         .dedup_ms = number(bus, EVB_CFG_PUBLISH_DEDUP),

@@ -26,19 +26,32 @@ int64_t evb_pacing_first_budget(size_t pending)
 /* The transfer time has two bounds. All time beyond the round trip is too much if the latency has
  * risen, so it must not shrink the budget. The time spent receiving is too little if a reply comes
  * in few pieces, so it can at most double the budget. */
-int64_t evb_pacing_next_budget(int64_t budget, const struct evb_transfer *transfer)
+static int64_t fit_link(int64_t budget, const struct evb_transfer *transfer, int64_t lease_us)
 {
     int64_t most_us = transfer->took_us - transfer->round_trip_us;
     int64_t least_us = min(transfer->receiving_us, most_us);
     int64_t latency_us =
         max(transfer->took_us - least_us - transfer->blocked_us, transfer->round_trip_us);
-    int64_t target_us = min(max(TARGET_TRIPS * latency_us, TARGET_US), TARGET_MOST_US);
+    int64_t target_us =
+        max(min(TARGET_TRIPS * latency_us, min(lease_us / 6, TARGET_MOST_US)), TARGET_US);
     int64_t scaled = transfer->bytes * target_us, unblocked_us = least_us - transfer->blocked_us;
     if (unblocked_us > target_us)
         return max(min(scaled / unblocked_us, budget), LEAST_BYTES);
     int64_t proven = scaled / max(most_us, target_us / GROWTH);
     int64_t likely = scaled / max(least_us, target_us / 2);
     return min(max(max(proven, likely), budget), MOST_BYTES);
+}
+
+/* A delay that endangers leases may also come from the server or a proxy. Whatever its cause, it
+ * shrinks large pages. */
+int64_t evb_pacing_next_budget(int64_t budget, const struct evb_transfer *transfer,
+                               int64_t lease_ms)
+{
+    int64_t next = fit_link(budget, transfer, lease_ms * 1000);
+    int64_t late_us = transfer->took_us - transfer->round_trip_us - transfer->blocked_us;
+    if (late_us <= lease_ms * 1000 / 3)
+        return next;
+    return min(next, max(transfer->bytes * TARGET_US / late_us, FIRST_BYTES / 2));
 }
 
 /* A page that reaches its limit in bytes spoils those behind it, so a quarter stays free. */

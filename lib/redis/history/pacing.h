@@ -26,7 +26,8 @@ struct evb_sent {         /* when a page was requested */
 
 /* The budget in bytes before the first measurement, behind `pending` other commands. */
 int64_t evb_pacing_first_budget(size_t pending);
-int64_t evb_pacing_next_budget(int64_t budget, const struct evb_transfer *transfer);
+int64_t evb_pacing_next_budget(int64_t budget, const struct evb_transfer *transfer,
+                               int64_t lease_ms);
 
 struct evb_pipeline { /* consecutive pages that are in flight together */
     struct evb_pipelined {

@@ -319,7 +319,8 @@ static void note_transfer(struct evb_reader *reader, int64_t bytes, struct evb_s
                                     .round_trip_us = reader->asks->round_trip_us,
                                     .blocked_us =
                                         evb_loop_longest_ms(reader->asks->link->loop) * 1000};
-    reader->budget = evb_pacing_next_budget(reader->budget, &transfer);
+    reader->budget =
+        evb_pacing_next_budget(reader->budget, &transfer, reader->stream->set.lease_ms);
 }
 
 static bool ask_pipelined(struct evb_reader *reader, int64_t entries)

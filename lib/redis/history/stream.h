@@ -34,6 +34,7 @@ struct evb_stream_settings {       /* borrowed texts live as long as the shard *
     const char *key_prefix, *node; /* key_prefix NULL: without Redis, no keys */
     const char *tag;               /* of its keys, which lie in one slot of a Cluster; NULL: "0" */
     int64_t ttl_ms, max_events, max_bytes;
+    int64_t lease_ms;                          /* lease.ttl, which pages must not endanger */
     int64_t dedup_ms;                          /* publish.dedup */
     int role;                                  /* EVB_ROLE_* */
     bool ttl_given, events_given, bytes_given; /* false: that limit is only the default */

@@ -3,6 +3,7 @@
 #include "harness/suite.h"
 
 enum { READERS_MOST = 40, THIN = 125000 }; /* bytes per second */
+enum { LEASE_MS = 10000 };
 
 static int64_t budgets[READERS_MOST];
 
@@ -20,7 +21,7 @@ static void read_pages(int readers, int64_t rate)
     int64_t took_us = delay_ms(readers, rate) * 1000;
     for (int i = 0; i < readers; i++)
         budgets[i] = evb_pacing_next_budget(
-            budgets[i], &(struct evb_transfer){budgets[i], took_us, 0, took_us, 0});
+            budgets[i], &(struct evb_transfer){budgets[i], took_us, 0, took_us, 0}, LEASE_MS);
 }
 
 static const struct {
@@ -63,9 +64,21 @@ START_TEST(distant_thin_link_is_mostly_busy)
                                         .took_us = LATENCY_US + transfer_us,
                                         .receiving_us = transfer_us,
                                         .round_trip_us = _i ? 1000 : LATENCY_US};
-        budget = evb_pacing_next_budget(budget, &transfer);
+        budget = evb_pacing_next_budget(budget, &transfer, LEASE_MS);
     }
     ck_assert_int_ge(transfer_us, 3 * LATENCY_US);
+}
+END_TEST
+
+/* The link is thin; or a proxy delays each page and then delivers it in one piece. */
+START_TEST(short_lease_limits_the_pages)
+{
+    struct evb_transfer transfer = {.bytes = 900000,
+                                    .took_us = 1200000,
+                                    .receiving_us = _i ? 0 : 900000,
+                                    .round_trip_us = 300000};
+    ck_assert_int_ge(evb_pacing_next_budget(900000, &transfer, LEASE_MS), 900000);
+    ck_assert_int_eq(evb_pacing_next_budget(900000, &transfer, 1000), 250000);
 }
 END_TEST
 
@@ -73,7 +86,7 @@ START_TEST(short_page_or_blocked_loop_keeps_the_budget)
 {
     const struct evb_transfer transfers[] = {{100, 30000, 0, 30000, 0},
                                              {100000, 5000000, 4900000, 5000000, 0}};
-    ck_assert_int_eq(evb_pacing_next_budget(1 << 20, &transfers[_i]), 1 << 20);
+    ck_assert_int_eq(evb_pacing_next_budget(1 << 20, &transfers[_i], LEASE_MS), 1 << 20);
 }
 END_TEST
 
@@ -94,6 +107,7 @@ int main(int argc, char **argv)
     tcase_add_loop_test(tests, readers_share_a_thin_link, 0, sizeof shares / sizeof *shares);
     tcase_add_test(tests, budget_follows_the_link);
     tcase_add_loop_test(tests, distant_thin_link_is_mostly_busy, 0, 2);
+    tcase_add_loop_test(tests, short_lease_limits_the_pages, 0, 2);
     tcase_add_loop_test(tests, short_page_or_blocked_loop_keeps_the_budget, 0, 2);
     tcase_add_test(tests, requests_are_spread_over_the_round_trip);
     suite_add_tcase(suite, tests);
