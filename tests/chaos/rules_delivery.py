@@ -321,6 +321,9 @@ def memory_is_bounded(run: Run) -> Iterator[Finding]:
         # With drop-oldest, publishers may add an eighth until the loop has dropped the oldest.
         slack = limit // 8 if process.settings.get("outbox.full", "drop-oldest") == "drop-oldest" else 0
         slack += limit * len(process.overflows)  # Each such subscription may then fill the outbox by itself.
+        if rollback_spans(run) and any(event.kind == "follow-up" and event.publisher is process
+                                       for event in run.events.values()):
+            slack += limit  # Follow-ups cannot evict a failover window that is being resent.
         if process.outbox_peak > limit + slack + due:
             yield Finding(f"the outbox of {process.name} held {process.outbox_peak} events", [process])
 
