@@ -100,6 +100,13 @@ def could_resend(run: Run, event: Event, failover: Failover) -> bool:
         and later.at > failover.end and not rollbacks(run, later) for later in run.events.values())
 
 
+def resumed_seconds(event: Event, failover: Failover) -> float:
+    """For how long a stopped master acknowledged this publisher's events again. The window advances meanwhile."""
+    times = [at for other in failover.stale if other.publisher is event.publisher
+             for at, _ in other.reports if failover.silent < at < failover.end]
+    return max(times, default=0) - min(times, default=0)
+
+
 def is_unprotected(run: Run, event: Event, failover: Failover, stored: float) -> bool:
     """Whether none of the documented protections applied to an event that the old master stored at that time."""
     settings = event.publisher.settings
@@ -107,8 +114,9 @@ def is_unprotected(run: Run, event: Event, failover: Failover, stored: float) ->
         return False
     # A small outbox has no free space for the window.
     window = 0 if "outbox.events" in settings else int(settings.get("failover.window", "3s").rstrip("s"))
-    return min(failover.silent, failover.end) - stored > window - WINDOW_MARGIN or not window \
-        or not (has_file(event.publisher) or could_resend(run, event, failover))
+    left = window - WINDOW_MARGIN - (min(failover.silent, failover.end) - stored)
+    return left < 0 or not window or not (has_file(event.publisher) or could_resend(run, event, failover)) \
+        or left < failover.end - failover.silent and left < resumed_seconds(event, failover)
 
 
 def may_be_lost(run: Run, event: Event) -> bool:
