@@ -362,6 +362,8 @@ START_TEST(close_leaves_a_grown_backlog_to_the_successor)
     expect_stat(bus, "queued", EVENTS - 1, SOON);
     int held = _i == 2 ? FIRST_WINDOW : 1;
     begin_long_close();
+    for (struct wait wait = wait_for(SOON); evb_claims_of(bus)->phase != EVB_CLOSE_CALLS;)
+        ck_assert(wait_more(&wait));
     other_allowed = 1;
     finish_closing();
     ck_assert_int_eq(started, held + FIRST_SIZE);

@@ -246,10 +246,11 @@ START_TEST(channels_without_a_type)
     int count = (int)(sizeof channels / sizeof channels[0]);
     open_with("", "deliver");
     evbus_set_log(bus, EVBUS_LOG_WARNING, look_for_the_channel, &told);
-    for (int i = 0; i < count; i++)
+    for (int i = 0; i < count; i++) {
         ck_assert_int_eq(server_publish(server, channels[i], "hello", 5), 1);
+        expect_count(&told, 1, SOON); /* a later message must not replace the first in the line */
+    }
     expect_stat(bus, "decode_errors", count, SOON);
-    expect_count(&told, 1, SOON);
     ck_assert_int_eq(atomic_load(&last.count), 0);
     close_all();
 }

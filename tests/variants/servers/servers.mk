@@ -3,7 +3,7 @@ SERVER_TESTS = $(basename $(notdir $(shell grep -lE '(server|sentinels)_(start|p
 	$(INTEGRATION_SRC) $(UNIT_SRC))))
 
 check-servers: | $(AFTER_DEPS)
-	+@$(MAKE_ALL) -s $(SERVER_TESTS:%=$(B)/%) $(B)/evbus $(EXAMPLES)
+	+@$(MAKE_ALL) -s $(SERVER_TESTS:%=$(B)/%) all
 	@$(BUILT_WITH) EVB_TEST_SCALE=$${EVB_TEST_SCALE-10} tests/variants/servers.sh $(SERVER_TESTS)
 
 .PHONY: check-servers
