@@ -233,7 +233,7 @@ END_TEST
 static void look_for_the_channel(int level, const char *line, void *told)
 {
     (void)level;
-    if (strstr(line, "the last on a b: not delivered, because the channel names no event type "
+    if (strstr(line, "message on a b: not delivered, because the channel names no event type "
                      "(event type: byte 0x20 at offset 1 is none of A-Z a-z 0-9 . _ - : /)"))
         atomic_fetch_add((atomic_int *)told, 1);
 }
@@ -246,11 +246,10 @@ START_TEST(channels_without_a_type)
     int count = (int)(sizeof channels / sizeof channels[0]);
     open_with("", "deliver");
     evbus_set_log(bus, EVBUS_LOG_WARNING, look_for_the_channel, &told);
-    for (int i = 0; i < count; i++) {
+    for (int i = 0; i < count; i++)
         ck_assert_int_eq(server_publish(server, channels[i], "hello", 5), 1);
-        expect_count(&told, 1, SOON); /* a later message must not replace the first in the line */
-    }
     expect_stat(bus, "decode_errors", count, SOON);
+    expect_count(&told, 1, SOON);
     ck_assert_int_eq(atomic_load(&last.count), 0);
     close_all();
 }

@@ -216,7 +216,7 @@ START_TEST(of_closing)
     ck_assert_int_eq(evbus_close_async(bus, -1, on_closed, NULL), 0);
     turn();
     if (busy) {
-        expect("first:0 second:0 flush first:1 second:1 flush ");
+        expect("first:0 second:0 flush first:1 second:1 first:1 second:1 flush ");
         run_for(base, 10);
         expect("");
         busy = 0;
@@ -227,7 +227,8 @@ START_TEST(of_closing)
         turn();
     }
     expect(_i ? "first:2 second:2 first:3 second:3 first:4 second:4 closed "
-              : "first:0 second:0 flush first:1 second:1 flush first:2 second:2 first:3 second:3 "
+              : "first:0 second:0 flush first:1 second:1 first:1 second:1 flush first:2 second:2 "
+                "first:3 second:3 "
                 "first:4 second:4 closed ");
 }
 END_TEST

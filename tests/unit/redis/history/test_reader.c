@@ -296,6 +296,7 @@ END_TEST
 
 START_TEST(to_the_end)
 {
+    redis.stream.set.lease_ms = 10000;
     read_from(0, false);
     expect_quiet("live ");
     happen("p5");
