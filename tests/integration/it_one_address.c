@@ -220,7 +220,7 @@ START_TEST(resent_events_do_not_hide_trimmed_ones)
     static atomic_int live;
     evbus *publisher = open_bus("failover.window", "60s"), *bus = open_bus(NULL, NULL);
     bus_subscribe(bus, "evbus.gap", NULL, count_gap, &gaps);
-    bus_subscribe(bus, "t", NULL, handle_count, &live);
+    ck_assert_int_eq(evbus_sub_wait(bus_subscribe(bus, "t", NULL, handle_count, &live), SOON), 0);
     evbus_sub *sub = bus_subscribe(bus, "t", "from=all size=1 deliver=workers", stop_at_29, &seen);
     for (int n = 1; n <= 30; n++) {
         if (n == 3)
