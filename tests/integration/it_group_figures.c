@@ -432,12 +432,15 @@ static long long calls_of(const char *command)
     return calls;
 }
 
-/* Each heartbeat of a group runs XREADGROUP once. Unbatched, it also takes at least one call. */
-static void expect_few_calls(void)
+/* Each heartbeat of a group runs XREADGROUP once. Unbatched, it also takes at least one call.
+ * Meanwhile, Redis stalls repeatedly for `stall_ms`. */
+static void expect_few_calls(int stall_ms)
 {
     long long beats = calls_of("xreadgroup"), calls = calls_of("evalsha") + calls_of("eval");
-    for (struct wait wait = wait_for(SOON); calls_of("xreadgroup") < beats + 6 * IDLE_GROUPS;)
+    for (struct wait wait = wait_for(SOON); calls_of("xreadgroup") < beats + 6 * IDLE_GROUPS;) {
         ck_assert(wait_more(&wait));
+        ck_assert_int_eq(server_command(server, "CLIENT PAUSE %d", stall_ms), 0);
+    }
     calls = calls_of("evalsha") + calls_of("eval") - calls;
     ck_assert_int_lt(2 * calls, calls_of("xreadgroup") - beats);
 }
@@ -474,7 +477,7 @@ START_TEST(idle_groups_share_calls_but_not_errors)
     for (int i = 0; i < IDLE_GROUPS; i++)
         ck_assert_int_eq(evbus_sub_wait(subs[i], SOON), 0);
     expect_heartbeat(bus, 1111);
-    expect_few_calls();
+    expect_few_calls(_i ? 0 : 400); /* longer than the period of the takeover check */
 
     ck_assert_int_eq(server_command(server, _i ? "ACL SETUSER app resetkeys ~*[^Z]"
                                                : "SET " REGISTRY ":g:evbus:events:job.*.Z x"),
@@ -485,7 +488,7 @@ START_TEST(idle_groups_share_calls_but_not_errors)
     ck_assert_msg(strstr(evbus_last_error(), _i ? "NOPERM" : "WRONGTYPE"), "%s",
                   evbus_last_error());
     expect_heartbeat(bus, 2222);
-    expect_few_calls();
+    expect_few_calls(0);
     end(bus);
 }
 END_TEST

@@ -426,7 +426,7 @@ void evb_group_on_timer(void *groups)
         if (renews)
             renew(group);
         if (takes)
-            evb_takeover_request(group);
+            evb_takeover_tick(group);
         leave(group);
     }
     if (evb_group_is_ready(all))

@@ -21,6 +21,13 @@ void evb_takeover_request(struct evb_group *group)
     takeover->state = EVB_TAKEOVER_DUE;
 }
 
+/* Repeated searches are not batched, so those of idle groups would add load to a slow Redis. */
+void evb_takeover_tick(struct evb_group *group)
+{
+    if (!group->announce.is_idle || group->takeover.state != EVB_TAKEOVER_RUNNING)
+        evb_takeover_request(group);
+}
+
 void evb_takeover_cancel(struct evb_group *group)
 {
     group->takeover.state = EVB_TAKEOVER_IDLE;

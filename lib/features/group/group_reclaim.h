@@ -5,6 +5,7 @@
 
 /* Dead members may have left jobs: the next evb_group_reclaim() checks. */
 void evb_takeover_request(struct evb_group *group);
+void evb_takeover_tick(struct evb_group *group); /* the periodic request */
 void evb_takeover_cancel(
     struct evb_group *group); /* the connection is lost, or the bus is closing */
 /* Removes this consumer from the group, unless it has pending entries. False: not sent. */
