@@ -217,7 +217,8 @@ START_TEST(handler_and_consumer_need_not_name_the_input)
 {
     if (strstr(workers[_i].options, "explicit") == NULL)
         publish = publish_plain;
-    start(&workers[_i], target = open_bus("outbox.events", "20"));
+    /* Calls start until it is half full, so the other half must hold the output of four inputs. */
+    start(&workers[_i], target = open_bus("outbox.events", "32"));
     fan_out = 3;
     send_inputs(0, 200);
     expect_count(&calls, 200, SOON);
