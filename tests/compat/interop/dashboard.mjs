@@ -343,7 +343,8 @@ async function answersTheOperatorsQuestions() {
     await shows('#types-list tr', /^page\.viewed[\d,]+shop/);
     await shows('#types-list tr', 'billing (group billing)');
     await view('durables');
-    await shows('#durables-list tr', /^auditinvoice\.\*.*1\d\d/);
+    await shows('#durables-list tr', /^auditinvoice\.\*/);
+    await shows('#durables-list .trend', /^[\d,]{3,}$/); // the lag is above 100, and grows with each page.viewed
     await shows('#leaders-list tr', /Elected<b>cron<\/b> \(/);
     await fitsAt(400);
     await view('dead');
