@@ -224,11 +224,13 @@ X(RECOVERY_MAX_TIME, "recovery.max.time", DURATION, NULL, 1, 86400000, "60s", fa
   "maximum duration of a recovery")
 
 X(QUEUE_SIZE, "queue.size", INT, NULL, 1, 100000000, "1000", false, "",
-  "maximum number of queued events. Unset, it is 100000, but 1000 for groups, durable "
-  "subscriptions and leaders, which only prefetch. Any value that you set, even 1000, limits both")
+  "maximum number of queued events. Unset, it is 100000, but groups, durable subscriptions and "
+  "leaders prefetch fewer; see evbus_subscribe(3). Any value that you set, even 1000, applies to "
+  "every kind of subscription")
 X(QUEUE_BYTES, "queue.bytes", SIZE, NULL, 1, 1099511627776, "4MiB", false, "",
   "maximum memory for queued events. Unset, it is 64MiB, but 4MiB for groups, durable "
-  "subscriptions and leaders, which only prefetch. Any value that you set, even 4MiB, limits both")
+  "subscriptions and leaders, which only prefetch. Any value that you set, even 4MiB, applies "
+  "to every kind of subscription")
 X(QUEUE_FULL, "queue.full", CHOICE, "drop-oldest|drop-newest|lag", 0, 0, "lag", false, "",
   "overflow policy; lag: events from other processes are read from the history later, or without "
   "history as drop-oldest")
