@@ -412,9 +412,45 @@ void evb_grouped_read(struct evb_grouped *grouped)
         begin(grouped);
 }
 
+/* Counts the streams of `old` that `now` lacks, and sets `key` to one of them. */
+static size_t count_missing(const struct groups *old, const struct groups *now,
+                            struct evb_text *key)
+{
+    size_t missing = 0;
+    for (const char *word = old->words, *end; word < old->words + old->length; word = end) {
+        char *line_end;
+        size_t length = strtoul(word + 1, &line_end, 10); /* "$LENGTH\r\nKEY\r\n" */
+        end = line_end + length + 4;
+        if (now && memmem(now->words, now->length, word, (size_t)(end - word)))
+            continue;
+        *key = (struct evb_text){line_end + 2, (uint32_t)length};
+        missing++;
+    }
+    return missing;
+}
+
+/* If no member runs while Redis loses a group, only the other buses know that it existed. */
+static void warn_of_missing(const struct evb_grouped *grouped)
+{
+    struct evb_text key = {0};
+    size_t missing = 0, head = strlen(key_of(grouped)) + 1;
+    EVB_MAP_EACH(&grouped->types.map, slot) {
+        const struct groups *now = evb_map_get(&grouped->next.map, slot->key, slot->length);
+        missing += count_missing(slot->value, now, &key);
+    }
+    if (missing)
+        evb_log(grouped->hooks.lacks->log, EVBUS_LOG_WARNING,
+                "redis: the server no longer has group %.*s (missing groups: %zu): it lost data, "
+                "or the group was removed. Running members recreate their group; a group without "
+                "any misses all events until one starts",
+                (int)(key.length - head), key.ptr + head, missing);
+}
+
 static void finish(struct evb_grouped *grouped)
 {
     bool first = !grouped->known;
+    if (first && !grouped->next.all)
+        warn_of_missing(grouped);
     forget_types(&grouped->types);
     grouped->types = grouped->next;
     grouped->next = (struct evb_group_types){.soonest_ms = INT64_MAX};

@@ -420,6 +420,39 @@ START_TEST(checkpoint_outlives_the_history)
 }
 END_TEST
 
+static void count_missing(int level, const char *line, void *lines)
+{
+    if (level != EVBUS_LOG_WARNING || !strstr(line, "no longer has"))
+        return;
+    ck_assert_msg(strstr(line, "group lost:evbus:events:job") && strstr(line, "groups: 1)"), "%s",
+                  line);
+    atomic_fetch_add((atomic_int *)lines, 1);
+}
+
+/* No member runs, so only the publisher can notice. The second restart loses no group. */
+START_TEST(publisher_reports_a_lost_group)
+{
+    static atomic_int lines;
+    begin(NULL);
+    evbus *member = open_bus("1s", "");
+    join(member, "job", "group=kept");
+    ck_assert_int_eq(server_command(server, "SAVE"), 0);
+    join(member, _i ? "job.*" : "job", "group=lost");
+    bus_end(member);
+    evbus *publisher = open_bus("1s", "");
+    evbus_set_log(publisher, EVBUS_LOG_WARNING, count_missing, &lines);
+    for (int restarts = 1; restarts <= 2; restarts++) {
+        server_kill(server);
+        expect_stat(publisher, "connected", 0, SOON);
+        server_run(server);
+        expect_connected(publisher, SOON);
+        expect_count(&lines, 1, SOON);
+    }
+    end(publisher);
+    ck_assert_int_eq(lines, 1);
+}
+END_TEST
+
 enum { IDLE_GROUPS = 30 };
 
 static long long calls_of(const char *command)
@@ -510,6 +543,7 @@ int main(int argc, char **argv)
     add_rounds(suite, "rollback_of_blocked_jobs_is_reported", rollback_of_blocked_jobs_is_reported,
                2);
     add_rounds(suite, "gap_covers_the_lost_jobs", gap_covers_the_lost_jobs, 2);
+    add_rounds(suite, "publisher_reports_a_lost_group", publisher_reports_a_lost_group, 2);
     suite_add(suite, "backlogs_have_no_expiry", backlogs_have_no_expiry, 60);
     suite_add(suite, "downtime_does_not_count", downtime_does_not_count, 60);
     suite_add(suite, "any_bus_records_that_it_is_connected", any_bus_records_that_it_is_connected,
