@@ -341,6 +341,52 @@ START_TEST(closed_amid_publishing)
 }
 END_TEST
 
+/* ---- wire.batch ---- */
+
+static void add_to_batch(const char *type, const char *json)
+{
+    evbus_event *event = evbus_event_new(type);
+    if (json)
+        ck_assert_int_eq(evbus_event_set_json(event, json, strlen(json)), 0);
+    ck_assert_int_eq(evbus_publish_event(bus, event, EVBUS_BATCH), EVBUS_SENT_BATCH);
+    evbus_event_unref(event);
+}
+
+static void expect_batch(evbus_queue *queue, const char *part, bool has_id)
+{
+    evbus_event *batch;
+    ck_assert_int_eq(evbus_flush(bus, suite_patience(SOON)), 0);
+    ck_assert_int_eq(evbus_queue_next(queue, suite_patience(SOON), &batch, NULL), 1);
+    const char *text = evbus_event_data(batch, NULL);
+    json_t *data = json_loads(text, JSON_REJECT_DUPLICATES, NULL);
+    ck_assert_msg(data && strstr(text, part), "%s", text);
+    ck_assert_uint_eq(json_string_length(json_object_get(data, "batchId")), has_id ? 36 : 0);
+    json_decref(data);
+    evbus_event_unref(batch);
+}
+
+START_TEST(members_are_bare_data_for_the_chosen_types)
+{
+    bus = bus_with("wire.batch", "page.viewed.batch=data", "batch.interval", "10m", NULL);
+    evbus_queue *queue = evbus_queue_open(bus, NULL);
+    evbus_sub *sub = evbus_queue_subscribe(queue, "page.*.batch", NULL, 0);
+    add_to_batch("page.viewed", "{\"n\":1}");
+    add_to_batch("page.viewed", NULL);
+    expect_batch(queue, "\"events\":[{\"n\":1},null]", true);
+    add_to_batch("page.left", "{\"n\":1}");
+    expect_batch(queue, "\"type\":\"page.left\"", false);
+
+    evbus_event *bytes = evbus_event_new("page.viewed");
+    ck_assert_int_eq(evbus_event_set_bytes(bytes, "\xff", 1), 0);
+    ck_assert_int_eq(evbus_publish_event(bus, bytes, EVBUS_BATCH), EVBUS_EINVAL);
+    ck_assert_msg(strstr(evbus_last_error(), "wire.batch=data"), "%s", evbus_last_error());
+    evbus_event_unref(bytes);
+    evbus_unsubscribe(sub);
+    evbus_queue_free(queue);
+    bus_end(bus);
+}
+END_TEST
+
 int main(int argc, char **argv)
 {
     Suite *suite = suite_create("batch");
@@ -360,5 +406,6 @@ int main(int argc, char **argv)
         tcase_add_loop_test(tests, cases[i].test, 0, cases[i].loops);
         suite_add_tcase(suite, tests);
     }
+    suite_add(suite, "bare_data", members_are_bare_data_for_the_chosen_types, 60);
     return suite_run(suite, argc, argv);
 }

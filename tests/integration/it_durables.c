@@ -320,6 +320,30 @@ START_TEST(statistic_shows_the_lag_until_it_has_caught_up)
 }
 END_TEST
 
+START_TEST(lists_and_deletes_through_a_queue)
+{
+    evbus_event *answer;
+    begin(STANDALONE);
+    evbus *holder = open_bus();
+    subscribe(holder, "order.*", "durable=audit");
+    ck_assert_int_eq(evbus_close(holder, WAIT), 0);
+    bus_end(holder);
+    evbus_queue *answers = evbus_queue_open(admin, NULL);
+    ck_assert_int_eq(evbus_queue_durables_json(answers, 1), 0);
+    ck_assert_int_eq(evbus_queue_next(answers, WAIT, &answer, NULL), 1);
+    ck_assert_msg(strstr(evbus_answer_text(answer), "\"audit\""), "%s", evbus_answer_text(answer));
+    evbus_event_unref(answer);
+    expect_error(evbus_queue_durable_delete(answers, "", 2), EVBUS_EINVAL, "has 1 to");
+    ck_assert_int_eq(evbus_queue_durable_delete(answers, "audit", 3), 0);
+    ck_assert_int_eq(evbus_queue_next(answers, WAIT, &answer, NULL), 1);
+    ck_assert_int_eq(evbus_answer_error(answer), 0);
+    evbus_event_unref(answer);
+    ck_assert_uint_eq(list(), 0);
+    evbus_queue_free(answers);
+    end();
+}
+END_TEST
+
 int main(int argc, char **argv)
 {
     Suite *suite = suite_create("durables");
@@ -341,5 +365,6 @@ int main(int argc, char **argv)
     suite_add(suite, "rare", other_types_are_no_lag, 60);
     suite_add(suite, "quick", quick_listing_scans_a_large_database_once, 60);
     suite_add(suite, "old", finds_keys_of_version_0_1_among_many_others, 60);
+    suite_add(suite, "queue", lists_and_deletes_through_a_queue, 60);
     return suite_run(suite, argc, argv);
 }

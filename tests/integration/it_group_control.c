@@ -577,11 +577,12 @@ static void expect_tool(char *verb, char *group, char *more, int status, const c
     program_free(tool);
 }
 
-/* Takes all pages of a query. */
-static json_t *list_jobs(const char *query)
+/* Takes all pages of a query after the cursor `start`, which may be empty. */
+static json_t *list_jobs(const char *query, const char *start)
 {
     json_t *all = json_array();
-    char options[400], cursor[200] = "";
+    char options[400], cursor[200];
+    snprintf(cursor, sizeof cursor, "%s", start);
     do {
         snprintf(options, sizeof options, "%s%s%s", query, *cursor ? " cursor=" : "", cursor);
         char *text = evbus_jobs_json(admin, options, WAIT);
@@ -600,7 +601,7 @@ static json_t *list_jobs(const char *query)
 static const char *column(const char *query, const char *name)
 {
     static char text[1000];
-    json_t *all = list_jobs(query);
+    json_t *all = list_jobs(query, "");
     text[0] = '\0';
     for (size_t i = 0, used = 0; i < json_array_size(all); i++, used = strlen(text)) {
         json_t *value = json_object_get(json_array_get(all, i), name);
@@ -724,7 +725,7 @@ START_TEST(jobs_of_all_groups_are_listed)
                    "redis.call('XGROUP', 'CREATE', stream, 'evbus', 0, 'MKSTREAM') "
                    "redis.call('XADD', stream, '*', 'e', '{\"data\":1}') end",
                    GROUPS);
-    json_t *all = list_jobs("state=waiting limit=1000");
+    json_t *all = list_jobs("state=waiting limit=1000", "");
     ck_assert_int_eq(json_array_size(all), GROUPS);
     json_decref(all);
     end();
@@ -762,6 +763,75 @@ START_TEST(removing_jobs_keeps_the_order_and_the_figures)
     if (server)
         ck_assert_int_eq(server_command(server, "EXISTS evbus:reason:{0}:g:evbus:events:%s", type),
                          0);
+    end();
+}
+END_TEST
+
+START_TEST(job_operations_answer_through_a_queue)
+{
+    evbus_event *answer;
+    begin(0);
+    evbus_queue *answers = evbus_queue_open(admin, NULL);
+    publish_job("a", "k", HOUR_MS);
+    publish_job("b", "k", 2 * HOUR_MS);
+    publish_job("c", "k", 3 * HOUR_MS);
+    expect_column("type=job.a limit=1", "id", "a b c ");
+    ck_assert_int_eq(result_of(answers, evbus_queue_cancel(answers, type, "a", 1)), 1);
+    ck_assert_int_eq(result_of(answers, evbus_queue_job_remove(answers, column("id=b", "ref"), 1)),
+                     1);
+    ck_assert_int_eq(evbus_queue_jobs_json(answers, "state=scheduled count=yes", 1), 0);
+    ck_assert_int_eq(evbus_queue_next(answers, WAIT, &answer, NULL), 1);
+    ck_assert_msg(strstr(evbus_answer_text(answer), "\"total\":1}"), "%s",
+                  evbus_answer_text(answer));
+    evbus_event_unref(answer);
+    ck_assert_int_eq(result_of(answers, evbus_queue_job_run(answers, column("id=c", "ref"), 1)), 1);
+    ack_next("c");
+    evbus_queue_free(answers);
+    end();
+}
+END_TEST
+
+static void create_group(const char *options)
+{
+    evbus *bus = open_bus();
+    atomic_int handled = 0;
+    ck_assert_int_eq(
+        evbus_sub_wait(bus_subscribe(bus, type, options, handle_count, &handled), WAIT), 0);
+    ck_assert_int_eq(evbus_close(bus, WAIT), 0);
+    bus_end(bus);
+}
+
+/* `expected` has "GROUP:ID " for each waiting job after the cursor. */
+static void expect_rest(const char *cursor, const char *expected)
+{
+    char text[100] = "";
+    json_t *all = list_jobs("state=waiting limit=1", cursor);
+    for (size_t i = 0, used = 0; i < json_array_size(all); i++, used = strlen(text))
+        snprintf(text + used, sizeof text - used, "%s:%s ",
+                 json_string_value(json_object_get(json_array_get(all, i), "group")),
+                 json_string_value(json_object_get(json_array_get(all, i), "id")));
+    json_decref(all);
+    ck_assert_str_eq(text, expected);
+}
+
+START_TEST(job_cursor_survives_new_and_deleted_groups)
+{
+    begin(0);
+    leave();
+    create_group("group=h");
+    publish_job("a", "k", 0);
+    publish_job("b", "k", 0);
+    char *text = evbus_jobs_json(admin, "state=waiting limit=1", WAIT);
+    json_t *page = json_loads(text, 0, NULL);
+    const char *cursor = json_string_value(json_object_get(page, "cursor"));
+    ck_assert_ptr_nonnull(cursor);
+    create_group("group=f");
+    expect_rest(cursor, "g:b h:a h:b ");
+    ck_assert_int_ge(evbus_group_delete(admin, type, "f", WAIT), 0);
+    ck_assert_int_ge(evbus_group_delete(admin, type, "g", WAIT), 0);
+    expect_rest(cursor, "h:a h:b ");
+    json_decref(page);
+    evbus_string_free(text);
     end();
 }
 END_TEST
@@ -859,6 +929,8 @@ int main(int argc, char **argv)
     suite_add(suite, "letters", retried_letters_go_ahead_of_waiting_jobs, 60);
     suite_add(suite, "overtaking", a_scheduled_event_that_is_run_early_changes_its_node, 60);
     suite_add(suite, "many_groups", jobs_of_all_groups_are_listed, 60);
+    suite_add(suite, "jobs_queue", job_operations_answer_through_a_queue, 60);
+    suite_add(suite, "cursor", job_cursor_survives_new_and_deleted_groups, 60);
     suite_add(suite, "jobs_tool", jobs_tool_and_bad_arguments, 60);
     suite_add(suite, "tool", tool_and_bad_arguments, 60);
     return suite_run(suite, argc, argv);

@@ -7,9 +7,11 @@
 #include "harness/until.h"
 #include <dlfcn.h>
 #include <evbus.h>
+#include <evbus_test.h>
 #include <pthread.h>
 #include <stdatomic.h>
 #include <stdio.h>
+#include <string.h>
 #include <unistd.h>
 
 enum { SOON = 10000, SLACK_KIB = 1024 };
@@ -17,6 +19,8 @@ enum { SOON = 10000, SLACK_KIB = 1024 };
 static struct library {
     void *handle;
     evbus *(*open)(const evbus_config *config);
+    evbus *(*open_url)(const char *url, const char *options);
+    const char *(*last_error)(void);
     evbus *(*process)(void);
     int (*publish)(evbus *bus, const char *type, const char *json);
     evbus_sub *(*subscribe)(evbus *bus, const char *pattern, const char *options, evbus_event_fn fn,
@@ -32,16 +36,23 @@ static void take(void *function, const char *name)
     *(void **)function = found;
 }
 
-static void load(void)
+static void load_from(const char *path)
 {
-    lib.handle = dlopen(program_built("libevbus.so"), RTLD_NOW | RTLD_LOCAL);
+    lib.handle = dlopen(path, RTLD_NOW | RTLD_LOCAL);
     ck_assert_msg(lib.handle, "%s", dlerror());
     take(&lib.open, "evbus_open");
+    take(&lib.open_url, "evbus_open_url");
+    take(&lib.last_error, "evbus_last_error");
     take(&lib.process, "evbus_default");
     take(&lib.publish, "evbus_publish");
     take(&lib.subscribe, "evbus_subscribe");
     take(&lib.unsubscribe, "evbus_unsubscribe");
     take(&lib.free, "evbus_free");
+}
+
+static void load(void)
+{
+    load_from(program_built("libevbus.so"));
 }
 
 /* A sanitizer's run time cannot be loaded later: make check-san builds no shared library. */
@@ -155,11 +166,68 @@ START_TEST(closed_in_use)
 }
 END_TEST
 
+/* ---- the module for memory:// ---- */
+
+START_TEST(store_is_loaded_from_beside_the_library)
+{
+    int (*claim)(evbus * bus, const char *key, int64_t ttl_ms, int timeout_ms);
+    int (*reset)(const char *url);
+    if (!is_built())
+        return;
+    load();
+    take(&claim, "evbus_claim");
+    take(&reset, "evbus_memory_reset");
+    for (int i = 0; i < 2; i++) {
+        evbus *bus = lib.open_url("memory://", NULL);
+        ck_assert_msg(bus, "%s", lib.last_error());
+        ck_assert_int_eq(claim(bus, "k", 3600000, suite_patience(SOON)), i == 0);
+        lib.free(bus);
+    }
+    ck_assert_int_eq(reset("memory://"), 0);
+    ck_assert_int_eq(dlclose(lib.handle), 0);
+}
+END_TEST
+
+START_TEST(missing_store_names_its_package)
+{
+    char path[200];
+    if (!is_built())
+        return;
+    snprintf(path, sizeof path, "%s/libevbus.so", suite_folder());
+    struct program *copy =
+        program_start(NULL, (char *[]){"cp", (char *)program_built("libevbus.so"), path, NULL});
+    ck_assert_int_eq(program_end(copy), 0);
+    program_free(copy);
+    load_from(path);
+    ck_assert_ptr_null(lib.open_url("memory://", NULL));
+    ck_assert_msg(strstr(lib.last_error(), "install the package libevbus-memory") &&
+                      strstr(lib.last_error(), "/memory.so"),
+                  "%s", lib.last_error());
+    ck_assert_int_eq(dlclose(lib.handle), 0);
+}
+END_TEST
+
+/* This program contains libevbus.a, but not libevbus-test.a. */
+START_TEST(static_program_is_told_to_link_the_store)
+{
+    ck_assert_ptr_null(evbus_open_url("memory://", NULL));
+    ck_assert_int_eq(evbus_last_code(), EVBUS_ENOTSUP);
+    ck_assert_msg(strstr(evbus_last_error(), "--static --libs evbus-test"), "%s",
+                  evbus_last_error());
+    ck_assert_int_eq(evbus_memory_set("memory://", EVBUS_TEST_AWAY), EVBUS_ENOTSUP);
+    ck_assert_int_eq(evbus_memory_advance(0), EVBUS_ENOTSUP);
+    ck_assert_int_eq(evbus_memory_reset("memory://"), EVBUS_ENOTSUP);
+}
+END_TEST
+
 int main(int argc, char **argv)
 {
     Suite *suite = suite_create("guest dl");
     suite_add(suite, "again_and_again", again_and_again, 60);
     suite_add(suite, "a_thread_ends_after_it", a_thread_ends_after_it, 30);
     suite_add(suite, "closed_in_use", closed_in_use, 30);
+    suite_add(suite, "store", store_is_loaded_from_beside_the_library, 60);
+    suite_add(suite, "missing_store", missing_store_names_its_package, 60);
+    suite_add(suite, "static_store", static_program_is_told_to_link_the_store, 60);
     return suite_run(suite, argc, argv);
 }

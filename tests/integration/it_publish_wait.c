@@ -181,6 +181,34 @@ START_TEST(explicit_policy_never_holds_up)
 }
 END_TEST
 
+START_TEST(event_larger_than_the_outbox_fails_at_once)
+{
+    static const char bytes[128 * 1024];
+    server = server_plan(false, NULL);
+    bus = server_bus(server, "publish.wait", "10m", "outbox.bytes", "64KiB", NULL);
+    evbus_event *event = evbus_event_new("t");
+    ck_assert_int_eq(evbus_event_set_bytes(event, bytes, sizeof bytes), 0);
+    expect_full(evbus_publish_event(bus, event, _i ? EVBUS_NO_WAIT : 0), "the event is larger");
+    evbus_event_unref(event);
+}
+END_TEST
+
+START_TEST(batches_are_refused_before_any_is_dropped)
+{
+    int rc, accepted = 0;
+    server = server_plan(false, NULL);
+    bus = server_bus(server, "publish.wait", "10m", "outbox.events", "2", "batch.interval", "10m",
+                     "batch.events", "10000", NULL);
+    expect_mode(bus, EVBUS_MODE_DEGRADED, SOON);
+    while ((rc = publish_with(EVBUS_BATCH | EVBUS_NO_WAIT)) == EVBUS_SENT_BATCH)
+        ck_assert_int_lt(++accepted, 10000);
+    expect_full(rc, "no room in the outbox");
+    expect_full(rc, "; Redis is unreachable");
+    ck_assert_int_ge(accepted, 2);
+    ck_assert_int_eq(evbus_stat(bus, "batch_events"), accepted);
+}
+END_TEST
+
 START_TEST(no_wait_fails_at_once)
 {
     bus = bus_with("publish.wait", "10m", NULL);
@@ -290,6 +318,8 @@ int main(int argc, char **argv)
     ADD(suite, full_backlog_fails_after_the_wait, 1);
     ADD(suite, full_outbox_fails_after_the_wait, 1);
     ADD(suite, explicit_policy_never_holds_up, 2);
+    ADD(suite, event_larger_than_the_outbox_fails_at_once, 2);
+    ADD(suite, batches_are_refused_before_any_is_dropped, 1);
     ADD(suite, no_wait_fails_at_once, 1);
     ADD(suite, handler_that_would_deadlock_fails_at_once, 3);
     ADD(suite, consumer_of_the_full_queue_fails_at_once, 1);

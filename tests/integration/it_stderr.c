@@ -7,11 +7,12 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/resource.h>
 #include <sys/socket.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
-enum { SOON = 30000 };
+enum { SOON = 30000, FILE_LIMIT = 1 << 20 };
 
 static const char *self;
 static char output[8192];
@@ -52,6 +53,9 @@ static int run_program(const char *steps)
 {
     int flags = fcntl(STDERR_FILENO, F_GETFL);
     signal(SIGPIPE, SIG_DFL);
+    signal(SIGXFSZ, SIG_DFL);
+    if (strstr(steps, "file-limit"))
+        setrlimit(RLIMIT_FSIZE, &(struct rlimit){FILE_LIMIT, FILE_LIMIT});
     if (strstr(steps, "default-log"))
         evbus_set_log(NULL, 0, NULL, NULL);
     evbus *bus = evbus_default();
@@ -164,6 +168,28 @@ START_TEST(unwritable_descriptor_neither_blocks_nor_kills)
 }
 END_TEST
 
+/* As under systemd. */
+START_TEST(socket_gets_the_line)
+{
+    int fds[2];
+    ck_assert_int_eq(socketpair(AF_UNIX, SOCK_STREAM, 0, fds), 0);
+    run("queue size=10", NULL, STDOUT_FILENO, fds[1]);
+    read_output(fds);
+    ck_assert_msg(strstr(output, "1 event was dropped") != NULL, "%s", output);
+}
+END_TEST
+
+START_TEST(file_at_its_size_limit_does_not_kill)
+{
+    FILE *file = tmpfile();
+    ck_assert_ptr_nonnull(file);
+    ck_assert_int_eq(lseek(fileno(file), FILE_LIMIT, SEEK_SET), FILE_LIMIT);
+    run("file-limit queue size=10", NULL, STDOUT_FILENO, fileno(file));
+    ck_assert_int_eq(lseek(fileno(file), 0, SEEK_END), 0);
+    fclose(file);
+}
+END_TEST
+
 int main(int argc, char **argv)
 {
     self = argv[0];
@@ -176,6 +202,8 @@ int main(int argc, char **argv)
                         sizeof programs / sizeof programs[0]);
     tcase_add_test(tests, reused_descriptor_is_left_alone);
     tcase_add_loop_test(tests, unwritable_descriptor_neither_blocks_nor_kills, 0, 4);
+    tcase_add_test(tests, socket_gets_the_line);
+    tcase_add_test(tests, file_at_its_size_limit_does_not_kill);
     suite_add_tcase(suite, tests);
     return suite_run(suite, argc, argv);
 }

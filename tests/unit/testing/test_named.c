@@ -1,7 +1,9 @@
 /* test_named.c - buses with the URL memory://. */
 #include "harness/bus.h"
 #include "harness/suite.h"
+#include "harness/until.h"
 #include <evbus_test.h>
+#include <pthread.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -202,6 +204,66 @@ START_TEST(bus_without_url_names_memory)
 }
 END_TEST
 
+/* Without renewal, a prefetched job could not start, and a running one would be taken over. */
+START_TEST(pattern_group_keeps_its_jobs_beyond_the_reclaim_time)
+{
+    evbus *slow = bus_with("redis.url", URL, "group.reclaim", "30s", NULL);
+    evbus_queue *queue = evbus_queue_open(slow, NULL);
+    evbus_sub *sub = evbus_queue_subscribe(queue, "order.*", "group=g ack=call key=type", 0);
+    evbus_event *job;
+    advance(1000);
+    publish();
+    advance(50000);
+    ck_assert_int_eq(evbus_queue_next(queue, 0, &job, NULL), 1);
+    ck_assert_int_eq(evbus_event_attempt(job), 1);
+
+    evbus *idle = bus_with("redis.url", URL, "group.reclaim", "30s", NULL);
+    bus_subscribe(idle, "order.*", "group=g key=type", handle_count, &handled);
+    advance(50000);
+    ck_assert_int_eq(handled, 0);
+    ck_assert_int_eq(evbus_event_ack(job), 0);
+    evbus_event_unref(job);
+    evbus_unsubscribe(sub);
+    evbus_queue_free(queue);
+    bus_end(slow);
+    bus_end(idle);
+}
+END_TEST
+
+static void *consume_slowly(void *queue)
+{
+    evbus_event *event;
+    nap_us(100000);
+    ck_assert_int_eq(evbus_queue_next(queue, -1, &event, NULL), 1);
+    nap_us(20000);
+    handled++;
+    ck_assert_int_eq(evbus_event_ack(event), 0);
+    evbus_event_unref(event);
+    return NULL;
+}
+
+START_TEST(advance_waits_only_for_watched_consumers)
+{
+    pthread_t consumer;
+    evbus_queue *queue = evbus_queue_open(bus, NULL);
+    evbus_sub *sub = evbus_queue_subscribe(queue, "order.paid", "ack=explicit", 0);
+    publish(); /* returns although nothing takes the event */
+    ck_assert_int_eq(evbus_memory_watch(sub, 1), 0);
+    ck_assert_int_eq(pthread_create(&consumer, NULL, consume_slowly, queue), 0);
+    advance(0);
+    ck_assert_int_eq(handled, 1);
+    pthread_join(consumer, NULL);
+    ck_assert_int_eq(evbus_memory_watch(sub, 0), 0);
+    publish();
+    evbus_unsubscribe(sub);
+    evbus_queue_free(queue);
+
+    sub = bus_subscribe(bus, "order.paid", NULL, handle_count, &handled);
+    ck_assert_int_eq(evbus_memory_watch(sub, 1), EVBUS_EINVAL);
+    EXPECT_TEXT(evbus_last_error(), "ack=explicit");
+}
+END_TEST
+
 START_TEST(bad_arguments_are_refused)
 {
     static const char *const urls[] = {"memory:", "memory://a/0", "memory://u:secret@a",
@@ -238,6 +300,8 @@ int main(int argc, char **argv)
     tcase_add_test(tests, nothing_listens);
     tcase_add_test(tests, forked_child_gets_an_empty_store_and_a_warning);
     tcase_add_loop_test(tests, bus_without_url_names_memory, 0, 3);
+    tcase_add_test(tests, pattern_group_keeps_its_jobs_beyond_the_reclaim_time);
+    tcase_add_test(tests, advance_waits_only_for_watched_consumers);
     tcase_add_test(tests, bad_arguments_are_refused);
     suite_add_tcase(suite, tests);
     return suite_run(suite, argc, argv);

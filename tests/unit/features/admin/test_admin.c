@@ -312,6 +312,46 @@ START_TEST(without_memory)
 }
 END_TEST
 
+static void expect_refusal(int rc, int code, const char *text)
+{
+    ck_assert_msg(rc == code && strstr(evbus_last_error(), text), "%d: %s", rc, evbus_last_error());
+}
+
+START_TEST(bad_job_queries_and_cancellations_say_why)
+{
+    static const char *const queries[][2] = {
+        {"state=scheduled group=g", "leave out group"},
+        {"count=yes", "requires state=scheduled"},
+        {"state=scheduled count=yes id=a", "no other filter"},
+        {"cursor=next", "cursor of the previous page"},
+        {"cursor=9.3.0.0.0.0.", "cursor of the previous page"}, /* of a Cluster */
+    };
+    for (size_t i = 0; i < EVB_COUNT(queries); i++)
+        expect_refusal(evbus_jobs_json_async(bus, queries[i][0], on_text, NULL), EVBUS_EINVAL,
+                       queries[i][1]);
+    expect_refusal(evbus_cancel_async(bus, NULL, "a", on_done, NULL), EVBUS_EINVAL, "no type");
+    expect_refusal(evbus_cancel_async(bus, "job", NULL, on_done, NULL), EVBUS_EINVAL, "no id");
+    expect_refusal(evbus_cancel_async(bus, "", "a", on_done, NULL), EVBUS_EINVAL, "type");
+    turn();
+    expect("");
+}
+END_TEST
+
+START_TEST(malformed_listing_is_an_error)
+{
+    char space[] = " ";
+    scripted_answer(server, "HSCAN", "*1\r\n:1\r\n", 0);
+    scripted_answer(server, "SCAN", "*1\r\n:1\r\n", 0);
+    int rc = _i == 0   ? evbus_jobs_json_async(bus, "", on_text, NULL)
+             : _i == 1 ? evbus_groups_json_async(bus, NULL, on_text, NULL)
+                       : evbus_durables_json_async(bus, on_text, NULL);
+    ck_assert_int_eq(rc, 0);
+    await(space);
+    expect("-9 ");
+    ck_assert_msg(strstr(why, "malformed reply"), "%s", why);
+}
+END_TEST
+
 int main(void)
 {
     Suite *suite = suite_create("admin");
@@ -328,6 +368,8 @@ int main(void)
     tcase_add_loop_test(tests, scan_restarts_on_a_new_connection, 0, 2);
     tcase_add_loop_test(tests, rows_are_pipelined, 0, NO_ROWS);
     tcase_add_loop_test(tests, without_memory, 0, 2);
+    tcase_add_test(tests, bad_job_queries_and_cancellations_say_why);
+    tcase_add_loop_test(tests, malformed_listing_is_an_error, 0, 3);
     suite_add_tcase(suite, tests);
     return run(suite);
 }
