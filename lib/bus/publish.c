@@ -237,8 +237,10 @@ static int reserve(struct evbus *bus, const evbus_event *event, int targets,
         return 0;
     }
     if (answer == EVB_ADMIT_REFUSE ||
-        (answer == EVB_ADMIT_DROP && (extra->must_fit || bus->backpressure.wait_ms)))
+        (answer == EVB_ADMIT_DROP && (extra->must_fit || bus->backpressure.wait_ms))) {
+        evb_input_refuse(publish->input, evb_account_share(&bus->account, publish->size));
         return evb_account_fail_full(&bus->account, publish->size);
+    }
     publish->away = answer == EVB_ADMIT_AWAY;
     if (publish->away && !(targets & EVB_FROM_LOCAL))
         return evb_fail(EVBUS_EAWAY,
@@ -717,6 +719,11 @@ static EVB_NOINLINE int publish_waiting(struct evbus *bus, struct evb_thread *th
     if (!clear) {
         evb_bus_ref(bus);
         rc = evb_backpressure_wait(bus, thread, &demand, may_wait);
+    }
+    if (rc == EVBUS_EFULL && demand.outbox_size) {
+        struct evb_input *input = find_input(bus, event, publish);
+        evb_input_refuse(input, evb_account_share(&bus->account, demand.outbox_size));
+        evb_input_unref(input);
     }
     if (rc == 0)
         rc = publish_checked(bus, thread, event, targets, flags, publish, given);

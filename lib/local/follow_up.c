@@ -237,18 +237,39 @@ static void post_waiters(struct evb_input *input)
     }
 }
 
+static void note_overflow(struct evb_input *input)
+{
+    atomic_store(&input->overflowed, true);
+    evb_flow_note_call(flow_of(input), atomic_load(&input->output), true);
+}
+
 void evb_input_remove(struct evb_input *input, int64_t share, bool awaited, enum evb_fate fate)
 {
-    if (fate == EVB_FATE_EVICTED) {
-        atomic_store(&input->overflowed, true);
-        evb_flow_note_call(flow_of(input), atomic_load(&input->output), true);
-    } else if (fate == EVB_FATE_UNCONFIRMED && awaited) {
+    if (fate == EVB_FATE_EVICTED)
+        note_overflow(input);
+    else if (fate == EVB_FATE_UNCONFIRMED && awaited)
         atomic_store(&input->lost, true);
-    }
     if (awaited && atomic_fetch_sub(&input->unsafe, 1) == 1)
         post_waiters(input);
     evb_flow_release(flow_of(input), share);
     evb_input_unref(input);
+}
+
+void evb_input_refuse(struct evb_input *input, int64_t share)
+{
+    if (input)
+        atomic_store(&input->refused, share);
+}
+
+void evb_input_note_result(struct evb_input *input, const struct evb_result *result)
+{
+    if (result->answer != EVB_ANSWER_FAILED || result->permanent || !input)
+        return;
+    int64_t refused = atomic_load(&input->refused), output = atomic_load(&input->output) + refused;
+    if (refused == 0 || output > EVB_WHOLE_OUTBOX) /* alone, it would overflow again */
+        return;
+    atomic_store(&input->output, output);
+    note_overflow(input);
 }
 
 /* ---- threads that take inputs from a queue ---- */

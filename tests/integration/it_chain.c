@@ -41,6 +41,19 @@ enum { WORKERS = sizeof workers / sizeof *workers };
 static const char *const kinds[] = {"group=g", "claim=c from=all", "durable=d", "leader=l"};
 enum { KINDS = sizeof kinds / sizeof *kinds };
 
+static const struct refusal {
+    const char *options, *key, *value;
+    int result; /* of the handler whose follow-up the outbox refuses */
+    int calls;
+} refusals[] = {
+    {"durable=d", "outbox.full", "reject", -1, 2},
+    {"durable=d deliver=workers", "publish.wait", "1ms", -1, 2},
+    {"leader=l", "outbox.full", "reject", -1, 2},
+    {"durable=d", "outbox.full", "reject", 0, 1}, /* it has dealt with the refusal */
+};
+enum { REFUSALS = sizeof refusals / sizeof *refusals };
+
+static const struct refusal *refusal; /* NULL: publishing must succeed */
 static struct server *server, *far;
 static evbus *bus, *target; /* `target` gets the follow-ups, and may be `bus` */
 static evbus_sub *sub;
@@ -76,11 +89,13 @@ static int publish_for(evbus_event *input)
 static int handle(evbus_sub *of, evbus_event *input, void *user)
 {
     (void)of, (void)user;
-    for (int i = 0; i < fan_out; i++)
-        ck_assert_int_ge(publish(input), 0);
+    int rc = 0;
+    for (int i = 0; i < fan_out && rc >= 0; i++)
+        rc = publish(input);
+    ck_assert_msg(rc >= 0 || (rc == EVBUS_EFULL && refusal), "%s", evbus_last_error());
     atomic_fetch_add(&calls_of[strtol(evbus_event_data(input, NULL), NULL, 10)], 1);
     atomic_fetch_add(&calls, 1);
-    return 0;
+    return rc < 0 ? refusal->result : 0;
 }
 
 static void *consume(void *unused)
@@ -184,6 +199,7 @@ static void set_up(void)
     fan_out = 1;
     publish = publish_for;
     warning = NULL;
+    refusal = NULL;
     calls = warnings = 0;
     for (int i = 0; i < INPUTS_MOST; i++)
         calls_of[i] = 0;
@@ -366,6 +382,45 @@ START_TEST(input_is_redelivered_after_an_overflow)
     restart(&kind, 2);
     ck_assert_int_eq(calls_of[0], 1);
     ck_assert_int_eq(calls_of[1], 2);
+}
+END_TEST
+
+/* The same with an outbox that refuses events. These subscriptions retry no other failure. */
+START_TEST(input_is_redelivered_if_a_refusal_fails_its_handler)
+{
+    refusal = &refusals[_i];
+    struct worker kind = {refusal->options, 0};
+    far = server_plan(false, "");
+    target = server_bus(far, "bus.mode", "hybrid", "reconnect.backoff.max", "100ms",
+                        "outbox.events", "20", refusal->key, refusal->value, NULL);
+    fan_out = 9;
+    start(&kind, open_bus(NULL, NULL));
+    send_inputs(0, 1);
+    expect_count(&calls, 1, SOON);
+    fan_out = 15;
+    send_inputs(1, 2);
+    expect_count(&calls, 2, SOON);
+    server_run(far);
+    expect_stat(target, "acked", 20 + 15 * (refusal->calls - 1), SOON);
+    stop();
+    restart(&kind, 2);
+    ck_assert_int_eq(calls_of[0], 1);
+    ck_assert_int_eq(calls_of[1], refusal->calls);
+}
+END_TEST
+
+START_TEST(refused_call_that_alone_overflows_is_not_repeated)
+{
+    refusal = refusals;
+    struct worker kind = {refusal->options, 0};
+    fan_out = 50;
+    target = server_bus(server, "outbox.events", "20", refusal->key, refusal->value, NULL);
+    start(&kind, target);
+    send_inputs(0, 1);
+    expect_stat(bus, "failed", 1, SOON);
+    stop();
+    restart(&kind, 1);
+    expect_each(1, 1);
 }
 END_TEST
 
@@ -629,6 +684,8 @@ int main(int argc, char **argv)
     add(suite, "own", job_waits_only_for_its_own_follow_ups, 1);
     add(suite, "cause", completed_cause_does_not_replace_the_input, 1);
     add(suite, "overflow", input_is_redelivered_after_an_overflow, KINDS);
+    add(suite, "refusal", input_is_redelivered_if_a_refusal_fails_its_handler, REFUSALS);
+    add(suite, "refusal_alone", refused_call_that_alone_overflows_is_not_repeated, 1);
     add(suite, "close", follow_ups_expire_during_close_and_the_input_stays, 1);
     add(suite, "stops", subscription_stops_while_its_output_waits, WORKERS);
     add(suite, "stalled", blocked_subscription_is_degraded_and_does_not_hold_up_closing, 1);
