@@ -633,6 +633,47 @@ START_TEST(job_does_not_wait_for_an_event_in_the_outbox_file)
 }
 END_TEST
 
+static int publish_large(evbus_event *input)
+{
+    static const char bytes[6000];
+    evbus_event *next = evbus_event_new("next");
+    ck_assert_int_eq(evbus_event_set_bytes(next, bytes, sizeof bytes), 0);
+    ck_assert_int_eq(input ? evbus_event_set_input(next, input) : 0, 0);
+    int rc = evbus_publish_event(target, next, 0);
+    evbus_event_unref(next);
+    return rc;
+}
+
+/* Other events fill the outbox, and the file has only an eighth more. Round 1: Redis stays down. */
+START_TEST(input_waits_for_follow_ups_that_the_file_cannot_hold)
+{
+    struct worker kind = {"durable=d", 0};
+    char path[200];
+    int others = 0;
+    snprintf(path, sizeof path, "%s/outbox", server->folder);
+    far = server_plan(false, "");
+    target = server_bus(far, "bus.mode", "hybrid", "reconnect.backoff.max", "100ms", "outbox.file",
+                        path, "outbox.bytes", "1MiB", "outbox.full", "reject", NULL);
+    while (publish_large(NULL) >= 0)
+        others++;
+    publish = publish_large;
+    fan_out = 80;
+    start(&kind, open_bus(NULL, NULL));
+    send_inputs(0, 1);
+    expect_count(&calls, 1, SOON);
+    if (_i == 0) {
+        server_run(far);
+        expect_stat(target, "acked", others + fan_out, SOON);
+    }
+    fan_out = 0;
+    ck_assert_int_eq(evbus_close(target, suite_patience(SOON)), 0);
+    expect_count(&calls, 1 + _i, SOON);
+    stop();
+    restart(&kind, 1);
+    expect_each(1, 1 + _i);
+}
+END_TEST
+
 START_TEST(job_is_not_repeated_when_redis_refuses_its_follow_up)
 {
     target = open_unreachable(NULL, NULL);
@@ -695,6 +736,7 @@ int main(int argc, char **argv)
     add(suite, "fallback", outage_fallback_is_not_blocked, 2);
     add(suite, "uncovered", job_does_not_wait_for_uncovered_events, 5);
     add(suite, "file", job_does_not_wait_for_an_event_in_the_outbox_file, 1);
+    add(suite, "full_file", input_waits_for_follow_ups_that_the_file_cannot_hold, 2);
     add(suite, "refused", job_is_not_repeated_when_redis_refuses_its_follow_up, 1);
     add(suite, "alone", call_that_alone_overflows_is_reported_and_not_repeated, KINDS);
     return suite_run(suite, argc, argv);
