@@ -133,8 +133,8 @@ bool evb_redis_take_tracking(struct evb_redis *redis, const struct evb_reply *re
                     "that becomes a replica and keeps its connections can cause a gap");
         return true;
     }
-    /* The channel has the server's name: __redis__:invalidate, __redict__:invalidate. */
-    if (!evb_reply_fits(reply, "[$$_]") || !strstr(reply->item[1]->text, "__:invalidate"))
+    /* The channel is __redis__:invalidate, or __redict__:invalidat (sic) with Redict 7.3. */
+    if (!evb_reply_fits(reply, "[$$_]") || !strstr(reply->item[1]->text, "__:invalid"))
         return false;
     if (ask_role(redis))
         evb_link_pause(&redis->subscriber.link);
