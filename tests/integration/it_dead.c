@@ -260,13 +260,14 @@ START_TEST(answer_is_lost)
     struct member bad = {0};
     atomic_int result = 0;
     begin("workers", "0");
-    evbus *quick = server_bus(server, "redis.ping.interval", "200ms", "redis.ping.timeout", "200ms",
-                              "reconnect.backoff.max", "100ms", NULL);
-    expect_connected(quick, SOON);
     join(bus, "job", "group=bad retries=0", &bad);
     evbus_event_unref(publish(bus, "job", 0));
     evbus_event *letter = letter_of("dead=yes", 1);
     atomic_store(&bad.good, 1);
+    /* It must still be connected when the call starts. */
+    evbus *quick = server_bus(server, "redis.ping.interval", "200ms", "redis.ping.timeout", "2s",
+                              "reconnect.backoff.max", "100ms", NULL);
+    expect_connected(quick, SOON);
     server_stop(server);
     ck_assert_int_eq(evbus_dead_retry_async(quick, letter, note_result, &result), 0);
     expect_mode(quick, EVBUS_MODE_DEGRADED, SOON);
