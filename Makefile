@@ -73,7 +73,7 @@ include pkgconfig/platform.mk
 WARN := -Wall -Wextra -Wshadow -Wstrict-prototypes -Wmissing-prototypes -Wformat=2 -Wvla
 # Hardening is what the compiler has nothing to say against, given the flags of whoever builds: fortification needs
 # optimization, and theirs counts. Asked once, when the first recipe needs it. Sanitizers have their own checks.
-takes = $(shell said=$$($(CC) $1 $(CPPFLAGS) $(CFLAGS) -include stdlib.h -x c -c /dev/null -o /dev/null 2>&1) && \
+takes = $(shell said=$$($(CC) $1 $(CPPFLAGS) $(CFLAGS:--coverage=) -include stdlib.h -x c -c /dev/null -o /dev/null 2>&1) && \
 	! echo "$$said" | grep -q -e '$(patsubst -D%,%,$(firstword $(subst =, ,$1)))' && echo $1)
 HARDEN_ALL = $(or $(call takes,-D_FORTIFY_SOURCE=3),$(call takes,-D_FORTIFY_SOURCE=2)) \
 	$(foreach f,$(HARDEN_STACK),$(call takes,$f))
