@@ -27,11 +27,13 @@ static struct evb_load handler_load(evbus_sub *sub)
     return load;
 }
 
-/* A job that has timed out is no progress, even if its handler returns later. */
+/* A job is progress when it is settled in time, not when its handler returns. */
 static int64_t count_finished(const evbus_sub *sub)
 {
     if (sub->source == EVB_SOURCE_GROUP && sub->extra->timeout_ms)
         return atomic_load(&sub->extra->in_time);
+    if (sub->source == EVB_SOURCE_GROUP)
+        return atomic_load(&sub->extra->acked) + atomic_load(&sub->failed);
     return evbus_sub_stat(sub, "delivered") + atomic_load(&sub->failed);
 }
 
@@ -91,12 +93,24 @@ static double update_rate(struct evb_watch *watch, const struct sample *sample)
 
 static const char *cause_of(const evbus_sub *sub, const struct sample *sample)
 {
+    if (!has_work(sub, sample))
+        return "the program has not settled the jobs that it kept (evbus_event_ack())";
     if (sub->queue)
         return sample->load.is_running ? "the program has not finished the events that it took"
                                        : "the program does not take them from the queue";
     if (sub->lanes)
         return "its handler hangs, or other handlers occupy the workers";
     return sample->load.is_running ? "its handler blocks the loop" : "the loop is blocked";
+}
+
+void evb_watchdog_note_jobs(evbus_sub *sub, bool has_open_job)
+{
+    pthread_mutex_lock(&sub->lock);
+    if (has_open_job && !sub->watch)
+        sub->watch = evb_calloc(1, sizeof *sub->watch);
+    if (sub->watch)
+        sub->watch->has_open_job = has_open_job;
+    pthread_mutex_unlock(&sub->lock);
 }
 
 bool evb_watchdog_check(evbus_sub *sub, char why[EVB_REASON_TEXT])
@@ -113,7 +127,9 @@ bool evb_watchdog_check(evbus_sub *sub, char why[EVB_REASON_TEXT])
     if (is_busy && !sub->watch)
         sub->watch = evb_calloc(1, sizeof *sub->watch);
     struct evb_watch *watch = sub->watch ? sub->watch : &unsaved;
-    int64_t stalled_ms = update_stall(watch, &sample, is_busy);
+    if (sample.finished != watch->finished)
+        watch->has_open_job = false;
+    int64_t stalled_ms = update_stall(watch, &sample, is_busy || watch->has_open_job);
     double rate = update_rate(watch, &sample);
     bool is_stalled = stalled_ms > limit_ms, is_new = is_stalled && !watch->warned_stalled;
     watch->warned_stalled = is_stalled;

@@ -13,11 +13,16 @@ struct evb_watch {     /* under its subscription's lock; times are monotonic */
     int64_t since_ms;  /* it has had work and finished none since then; 0: it has no work */
     int64_t period_ms; /* when the measurement of its rate began; 0: its backlog is short */
     int64_t period_finished;
+    bool has_open_job; /* see evb_watchdog_note_jobs() */
     bool warned_stalled, warned_behind;
 };
 
 /* Takes a sample. True, with `why` set: the subscription has had work and finished none for its
  * timeout=, or else for EVB_WORKERS_HUNG_MS. */
 bool evb_watchdog_check(evbus_sub *sub, char why[EVB_REASON_TEXT]);
+
+/* Records whether a group member has a job that has begun and is not settled, which need not occupy
+ * a thread (EVBUS_LATER). This holds until the next call, or until the member finishes a job. */
+void evb_watchdog_note_jobs(evbus_sub *sub, bool has_open_job);
 
 #endif

@@ -238,6 +238,74 @@ START_TEST(retry_delay_and_standby_are_not_work)
 }
 END_TEST
 
+static evbus_event *_Atomic kept[2];
+
+static int keep(evbus_sub *sub, evbus_event *event, void *user)
+{
+    (void)sub, (void)user;
+    kept[started] = evbus_event_ref(event);
+    started++;
+    return EVBUS_LATER;
+}
+
+static void keep_next_job(evbus_queue *from)
+{
+    int count = started + 1;
+    evbus_event *event;
+    publish("job", 1);
+    if (from) {
+        ck_assert_int_eq(evbus_queue_next(from, suite_patience(SOON), &event, NULL), 1);
+        kept[started++] = event;
+    }
+    expect_count(&started, count, SOON);
+    ck_assert_int_eq(evbus_flush(bus, suite_patience(SOON)), 0);
+}
+
+static bool has_no_work(void *sub)
+{
+    int stalls = 0;
+    for (int i = 0; i < 3; i++)
+        stalls += is_stalled(sub);
+    return stalls == 0;
+}
+
+static const struct kind keeping[] = {
+    {"group=g", false},
+    {"group=g deliver=workers", false},
+    {"group=g ack=call", true},
+    {"group=g ack=explicit concurrency=2 key=none", true},
+};
+
+START_TEST(unsettled_job_degrades_health)
+{
+    begin();
+    const char *options = keeping[_i].options;
+    evbus_queue *from = keeping[_i].pulls ? evbus_queue_open(bus, NULL) : NULL;
+    evbus_sub *sub = confirmed(from ? evbus_queue_subscribe(from, "job", options, 0)
+                                    : bus_subscribe(bus, "job", options, keep, NULL));
+    keep_next_job(from);
+    ck_assert(until(is_stalled, sub, SOON));
+    expect_count(&stall_warnings, 1, SOON);
+    keep_next_job(from);
+    ck_assert(until(is_stalled, sub, SOON));
+    ck_assert_int_eq(evbus_event_ack(kept[0]), 0);
+    expect_stat(bus, "healthy", 1, SOON);
+    ck_assert(until(is_stalled, sub, SOON));
+    ck_assert_int_eq(evbus_event_fail(kept[1], 3600000, "no database"), 0);
+    evbus_event_unref(kept[0]);
+    evbus_event_unref(kept[1]);
+    evbus_event *none;
+    ck_assert(!from || evbus_queue_next(from, 0, &none, NULL) == 0);
+    ck_assert(until(has_no_work, sub, SOON));
+    ck_assert(!until(is_stalled, sub, 300));
+    if (from) {
+        evbus_unsubscribe(sub);
+        evbus_queue_free(from);
+    }
+    end();
+}
+END_TEST
+
 START_TEST(plain_subscription_warns_when_far_behind)
 {
     begin();
@@ -503,6 +571,11 @@ int main(int argc, char **argv)
     tcase_add_loop_test(tests, hung_claimer_releases_its_excess, 0, 2);
     tcase_add_loop_test(tests, sole_claimer_handles_released_events_in_order, 0, 3);
     suite_add_tcase(suite, tests);
+    TCase *unsettled = tcase_create("unsettled");
+    tcase_set_timeout(unsettled, suite_patience(120));
+    tcase_add_loop_test(unsettled, unsettled_job_degrades_health, 0,
+                        sizeof keeping / sizeof *keeping);
+    suite_add_tcase(suite, unsettled);
     suite_add(suite, "claim_during_close", claim_that_arrives_during_close_can_publish, 60);
     return suite_run(suite, argc, argv);
 }

@@ -6,6 +6,7 @@
 #include "base/err.h"
 #include "bus/metrics_text.h"
 #include "bus/recover.h"
+#include "bus/watchdog.h"
 #include "features/group/group_announce.h"
 #include "features/group/group_conflict.h"
 #include "features/group/group_feed.h"
@@ -306,6 +307,27 @@ static void warn_of_hung(const struct evb_group *group)
     }
 }
 
+static bool has_open_job(const struct evb_member *member)
+{
+    EVB_LIST_EACH(&member->of->hand, node) {
+        const struct evb_hold *hold = evb_container(node, struct evb_hold, node);
+        if (hold->member == member && evb_hold_has_begun(hold) &&
+            evb_hold_outcome(hold) == EVB_ANSWER_NONE)
+            return true;
+    }
+    return false;
+}
+
+/* With timeout=, an unsettled job fails and returns to the group. */
+static void note_open_jobs(const struct evb_group *group)
+{
+    EVB_LIST_EACH(&group->members, node) {
+        const struct evb_member *member = evb_member_at(node);
+        if (!member->timeout_ms)
+            evb_watchdog_note_jobs(member->sub, has_open_job(member));
+    }
+}
+
 static int fault(evbus_sub *sub, char why[EVB_REASON_TEXT])
 {
     const struct evb_member *member = evb_member_of(sub);
@@ -415,6 +437,8 @@ void evb_group_on_timer(void *groups)
         struct evb_group *group = evb_group_at(node);
         evb_timeout_tick(group, now_ms);
         warn_of_hung(group);
+        if (beats)
+            note_open_jobs(group);
         if (notes)
             note_totals(group);
         evb_retry_tick(group, now_ms);
