@@ -196,10 +196,38 @@ START_TEST(last_attempt_follows_the_deadline)
 }
 END_TEST
 
+static int answer(evbus_sub *sub, evbus_event *request, void *user)
+{
+    (void)sub, (void)user;
+    atomic_fetch_add(&runs, 1);
+    return reply_to(request);
+}
+
+/* The caller reads an empty registry, and gets no notice of the group. */
+START_TEST(request_reaches_an_unknown_group)
+{
+    struct result found = {0}, missing = {0};
+    begin();
+    join("new", "group=g", answer, NULL);
+    ck_assert_int_eq(server_command(server, "RENAME evbus:group:{0} evbus:hidden:{0}"), 0);
+    connect_caller();
+    ck_assert_int_eq(server_command(server, "RENAME evbus:hidden:{0} evbus:group:{0}"), 0);
+    ask("new", SOON, &found);
+    expect_result(&found, 0, "");
+    ask("other", SOON, &missing);
+    expect_result(&missing, EVBUS_ENORESPONDER, "no responder subscribes to other");
+    expect_removed("new");
+    ck_assert_int_eq(runs, 1);
+    ck_assert_int_eq(evbus_stat(caller, "requests"), 2);
+    end();
+}
+END_TEST
+
 int main(int argc, char **argv)
 {
     Suite *suite = suite_create("requests in groups");
     suite_add(suite, "failure_replaces_the_timeout", failure_replaces_the_timeout, 90);
+    suite_add(suite, "request_reaches_an_unknown_group", request_reaches_an_unknown_group, 90);
     TCase *queues = tcase_create("last_attempt_follows_the_deadline");
     tcase_set_timeout(queues, 90);
     tcase_add_loop_test(queues, last_attempt_follows_the_deadline, 0, 2);

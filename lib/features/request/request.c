@@ -31,9 +31,11 @@ struct evb_request {
     bool here; /* somebody in this process takes it */
 
     /* loop only */
-    uint64_t changes; /* of the channels, when it came */
-    bool listed;      /* it is in the table */
-    bool reported;    /* the event's report was given */
+    uint64_t changes;   /* of the channels, when it came */
+    bool listed;        /* it is in the table */
+    bool reported;      /* the event's report was given */
+    bool looked_up;     /* its type was looked up in the registry of groups */
+    evbus_event *event; /* ref, during that lookup */
     char id[];
 };
 
@@ -227,6 +229,11 @@ static bool on_inbox(struct evbus *bus, const struct evb_reply *payload)
 
 /* ---- what the event's report tells ---- */
 
+static int no_responder(const evbus_event *event)
+{
+    return evb_fail(EVBUS_ENORESPONDER, "no responder subscribes to %s", event->type.ptr);
+}
+
 /* Nobody has it for certain: what this bus's own channels and patterns count for does not take it,
  * or somebody in this process would. Where these have just changed, or it was sent before and
  * somebody may have heard it then, nobody knows. */
@@ -249,7 +256,7 @@ static int judge_receivers(const struct evb_request *request, const evbus_event 
         (receivers == 0 ||
          (known && receivers <= evb_subs_matching(subs, channel, length) +
                                     (all ? evb_subs_matching(subs, all, strlen(all)) : 0))))
-        return evb_fail(EVBUS_ENORESPONDER, "no responder subscribes to %s", event->type.ptr);
+        return no_responder(event);
     if (!evb_redis_has_inbox(redis))
         return evb_fail(EVBUS_EDENIED,
                         "no reply can come: Redis refuses this bus its own channel %s",
@@ -285,15 +292,70 @@ static int judge(const struct evb_request *request, const evbus_event *event, in
     }
 }
 
-static void on_report(evbus_event *event, int outcome, int error, int64_t receivers, void *user)
+static void finish_sending(struct evb_request *request, int rc)
 {
-    struct evb_request *request = user;
-    int rc = request->op.finished ? 0 : judge(request, event, outcome, error, receivers);
     request->reported = true;
     if (request->op.finished)
         evb_op_free(&request->op);
     else if (rc != 0)
         end(request, NULL, rc);
+}
+
+static void on_report(evbus_event *event, int outcome, int error, int64_t receivers, void *user);
+
+/* Sends it only to Redis. While the registry is being read, the script finds the groups itself. */
+static int resend(struct evb_request *request, evbus_event *event)
+{
+    struct evbus *bus = request->op.bus;
+    struct evb_publish_extra extra = {.frozen = true};
+    struct evb_publish publish = {.report = on_report, .user = request, .extra = &extra};
+    if (!evb_bus_is_open(bus))
+        return closed();
+    if (request->pending.deadline_ms != INT64_MAX) {
+        extra.ttl_ms = request->pending.deadline_ms - evb_clock_mono_ms();
+        if (extra.ttl_ms <= 0)
+            return no_reply(bus, "before the deadline");
+    }
+    evb_grouped_read(evb_redis_groups(&request->part->redis));
+    return evb_publish_post(bus, event, EVB_FROM_REDIS | (bus->redis_only ? 0 : EVB_FROM_LOCAL),
+                            EVBUS_NO_HISTORY, &publish);
+}
+
+static void on_groups(const struct evb_reply *reply, void *user)
+{
+    struct evb_request *request = user;
+    evbus_event *event = request->event;
+    bool has_groups = reply && reply->kind == EVB_REPLY_STRING;
+    request->event = NULL;
+    int rc = has_groups && !request->op.finished ? resend(request, event) : no_responder(event);
+    if (rc != 0)
+        finish_sending(request, rc);
+    evbus_event_unref(event);
+}
+
+/* The notice of a new group may not have arrived yet, and PUBLISH does not reach groups. A bus with
+ * the history has the permission for HGET. True: on_groups() follows. */
+static bool look_up_groups(struct evb_request *request, evbus_event *event)
+{
+    struct evb_redis *redis = &request->part->redis;
+    char channel[2 * EVB_TYPE_MAX + 1];
+    if (request->looked_up || !evb_bus_is_open(request->op.bus) || !evb_redis_has_history(redis))
+        return false;
+    snprintf(channel, sizeof channel, "%s%s", request->part->prefix, event->type.ptr);
+    const char *words[] = {"HGET", evb_redis_key(redis, EVB_KEY_GROUPS), channel, NULL};
+    request->event = evbus_event_ref(event);
+    request->looked_up = true;
+    if (!evb_redis_send(redis, words, on_groups, request))
+        on_groups(NULL, request);
+    return true;
+}
+
+static void on_report(evbus_event *event, int outcome, int error, int64_t receivers, void *user)
+{
+    struct evb_request *request = user;
+    int rc = request->op.finished ? 0 : judge(request, event, outcome, error, receivers);
+    if (rc != EVBUS_ENORESPONDER || outcome != EVBUS_ACKED || !look_up_groups(request, event))
+        finish_sending(request, rc);
 }
 
 static void start(struct evb_op *op)
