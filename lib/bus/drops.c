@@ -16,6 +16,9 @@
 
 enum { LOG_EVERY_MS = 1000, DETAIL_TEXT = 640 };
 
+/* Each cause has a line. So has the last failure of a job, whose `detail` names the job. */
+enum { DEAD_LETTER = EVB_DROP_CAUSE_COUNT, LINES };
+
 /* The thread that moves `detail_state` to BUSY owns `detail`. */
 enum { DETAIL_EMPTY, DETAIL_BUSY, DETAIL_READY };
 
@@ -32,15 +35,15 @@ struct evb_drops {
     struct evbus *bus;
     struct evb_job job;
     struct evb_timer timer;
-    atomic_bool posted;                            /* `job` is in the loop's inbox */
-    atomic_bool has_written;                       /* to standard error */
-    struct tally tallies[EVB_DROP_CAUSE_COUNT][2]; /* the second: see is_unexpected() */
+    atomic_bool posted;             /* `job` is in the loop's inbox */
+    atomic_bool has_written;        /* to standard error */
+    struct tally tallies[LINES][2]; /* the second: see is_unexpected() */
 };
 
 /* A line is "N events were " + what + detail + remedy. */
 static const struct {
     const char *what, *remedy;
-} texts[EVB_DROP_CAUSE_COUNT] = {
+} texts[LINES] = {
     [EVB_DROP_OUTBOX_FULL] = {"dropped because the outbox was full",
                               "set publish.wait to slow the publisher down, or raise outbox.events "
                               "and outbox.bytes"},
@@ -83,6 +86,9 @@ static const struct {
     [EVB_DROP_HANDLER_FAILED] = {"not handled because of a failure in the handler",
                                  "group= and claim= retry such an event, and other subscriptions "
                                  "skip it. A handler returns 0 for success"},
+    [DEAD_LETTER] =
+        {"not handled because of a failure in the handler",
+         "no retry follows, and such a job becomes a dead letter; see `evbus dead list`"},
 };
 
 /* ---- logging ---- */
@@ -97,7 +103,7 @@ static void take_detail(struct tally *tally, char detail[DETAIL_TEXT])
     atomic_store(&tally->detail_state, DETAIL_EMPTY);
 }
 
-static void log_tally(struct evb_drops *drops, enum evb_drop_cause cause, bool unexpected)
+static void log_tally(struct evb_drops *drops, int cause, bool unexpected)
 {
     struct tally *tally = &drops->tallies[cause][unexpected];
     int64_t events = atomic_exchange(&tally->events, 0);
@@ -120,12 +126,12 @@ static void log_tally(struct evb_drops *drops, enum evb_drop_cause cause, bool u
 static void log_due(void *user)
 {
     struct evb_drops *drops = user;
-    for (int i = 0; i < 2 * EVB_DROP_CAUSE_COUNT; i++) {
+    for (int i = 0; i < 2 * LINES; i++) {
         struct tally *tally = &drops->tallies[i / 2][i % 2];
         if (atomic_load(&tally->events) == 0)
             continue;
         if (evb_log_due(&tally->logged_ms, LOG_EVERY_MS))
-            log_tally(drops, (enum evb_drop_cause)(i / 2), i % 2);
+            log_tally(drops, i / 2, i % 2);
         else if (atomic_load(&drops->bus->state) != EVB_BUS_CLOSED)
             evb_timer_within(&drops->timer, tally->logged_ms + LOG_EVERY_MS - evb_clock_mono_ms());
     }
@@ -180,6 +186,11 @@ static void describe_connection(const struct evbus *bus, char detail[DETAIL_TEXT
         }
 }
 
+static int line_of(const struct evb_drop *drop)
+{
+    return drop->cause == EVB_DROP_HANDLER_FAILED && drop->detail ? DEAD_LETTER : (int)drop->cause;
+}
+
 static void describe(const struct evbus *bus, const struct evb_drop *drop, char detail[DETAIL_TEXT])
 {
     const evbus_sub *sub = drop->sub;
@@ -191,6 +202,8 @@ static void describe(const struct evbus *bus, const struct evb_drop *drop, char 
         snprintf(detail, DETAIL_TEXT,
                  " of %s %.300s; one takes %lld bytes of memory, which exceeds bytes=%lld", of,
                  pattern, (long long)drop->size, (long long)drop->max_bytes);
+    else if (line_of(drop) == DEAD_LETTER)
+        snprintf(detail, DETAIL_TEXT, " of %s %.300s (%.240s)", of, pattern, drop->detail);
     else if (sub)
         snprintf(detail, DETAIL_TEXT, " of %s %.300s", of, pattern);
     else if (drop->detail)
@@ -203,7 +216,7 @@ static void describe(const struct evbus *bus, const struct evb_drop *drop, char 
 static void add(struct evbus *bus, const struct evb_drop *drop, bool unexpected, int64_t events)
 {
     struct evb_drops *drops = bus->drops;
-    struct tally *tally = &drops->tallies[drop->cause][unexpected];
+    struct tally *tally = &drops->tallies[line_of(drop)][unexpected];
     int empty = DETAIL_EMPTY;
     if (events == 0)
         return;
@@ -217,7 +230,7 @@ static void add(struct evbus *bus, const struct evb_drop *drop, bool unexpected,
     bool is_first = atomic_fetch_add(&tally->events, events) == 0;
     if (is_first && unexpected && evb_bus_is_open(bus) && evb_log_is_unchosen(&bus->log) &&
         !atomic_exchange(&drops->has_written, true))
-        log_tally(drops, drop->cause, true); /* a short program may exit before the loop runs */
+        log_tally(drops, line_of(drop), true); /* a short program may exit before the loop runs */
     if (is_first && !atomic_exchange(&drops->posted, true))
         evb_bus_post(bus, &drops->job); /* a closed bus logs the rest when it is freed */
 }
@@ -292,8 +305,8 @@ int evb_drops_open(struct evbus *bus)
 
 void evb_drops_flush(struct evbus *bus)
 {
-    for (int i = 0; bus->drops && i < 2 * EVB_DROP_CAUSE_COUNT; i++)
-        log_tally(bus->drops, (enum evb_drop_cause)(i / 2), i % 2);
+    for (int i = 0; bus->drops && i < 2 * LINES; i++)
+        log_tally(bus->drops, i / 2, i % 2);
 }
 
 void evb_drops_close(struct evbus *bus)

@@ -355,6 +355,23 @@ START_TEST(job_warns_when_it_keeps_failing_or_has_no_retry)
 }
 END_TEST
 
+START_TEST(last_failure_names_the_dead_letter)
+{
+    server = server_start(NULL);
+    watch(server_bus(server, "group.retry.delay", "0", NULL), "to t (group g, job order-7)",
+          "becomes a dead letter; see `evbus dead list`");
+    evbus_sub *sub = bus_subscribe(bus, "t", jobs[_i + 1].options, jobs[_i + 1].handler, NULL);
+    ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), 0);
+    evbus_event *job = evbus_event_new("t");
+    ck_assert_int_eq(evbus_event_set_id(job, "order-7"), 0);
+    ck_assert_int_gt(evbus_publish_event(bus, job, 0), 0);
+    evbus_event_unref(job);
+    expect_stat(bus, "group_dead", 1, SOON);
+    ck_assert_int_eq(evbus_close(bus, suite_patience(SOON)), 0);
+    ck_assert_int_eq(events, 1);
+}
+END_TEST
+
 static void add_loop(Suite *suite, const char *name, const TTest *test, int count)
 {
     TCase *tests = tcase_create(name);
@@ -385,6 +402,7 @@ int main(int argc, char **argv)
     ADD(suite, system_events_left_in_a_queue_are_no_loss, 1);
     ADD(suite, claim_that_cannot_be_taken, 1);
     ADD(suite, failing_handler, 3);
+    ADD(suite, last_failure_names_the_dead_letter, 3);
     ADD(suite, job_warns_when_it_keeps_failing_or_has_no_retry, 4);
     return suite_run(suite, argc, argv);
 }

@@ -96,6 +96,7 @@ static void give(struct evb_group *group, struct evb_member *member, struct evb_
     hold->member = member;
     hold->sub = member->sub;
     evb_sub_ref(hold->sub);
+    hold->group_name = member->group;
     hold->base.by_hand = member->by_hand;
     hold->to_handler = !member->sub->queue;
     int failures = hold->base.attempt - hold->doubt - 1;

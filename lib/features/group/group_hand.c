@@ -2,10 +2,12 @@
 #include "features/group/group_hand.h"
 #include "base/alloc.h"
 #include "base/clock.h"
+#include "base/drop.h"
 #include "base/err.h"
 #include "base/fork.h"
 #include "base/json.h"
 #include "local/follow_up.h"
+#include <stdio.h>
 #include <string.h>
 
 /* WAITING -> BEGUN, and from either to one of the other states, which are final. */
@@ -39,14 +41,27 @@ static bool moves(struct evb_hold *hold, int from, int to)
 }
 
 /* Retries are there for brief faults, so only a job that keeps failing deserves a warning. */
-static bool is_early_attempt(const struct evb_hold *hold)
+static void count_end(const struct evb_hold *hold, int state, const evbus_event *event)
 {
-    return hold->base.attempt <= 2 && !hold->final &&
-           atomic_load(&hold->base.last_run) != EVB_LAST_REPORTED;
+    evbus_sub *sub = hold->sub;
+    bool is_last =
+        hold->final || state == REJECTED || atomic_load(&hold->base.last_run) == EVB_LAST_REPORTED;
+    if (outcome_of[state] != EVB_ANSWER_FAILED || !is_last || sub->queue) {
+        evb_sub_count_outcome(sub, outcome_of[state], state == FAILED && hold->base.attempt <= 2);
+        return;
+    }
+    char job[240];
+    const char *id = event ? evbus_event_id(event) : NULL;
+    snprintf(job, sizeof job, "group %.64s%s%.128s", hold->group_name, id ? ", job " : "",
+             id ? id : "");
+    atomic_fetch_add_explicit(&sub->failed, 1, memory_order_relaxed);
+    evb_drop(sub->metrics,
+             &(struct evb_drop){
+                 .cause = EVB_DROP_HANDLER_FAILED, .events = 1, .detail = job, .sub = sub});
 }
 
-/* Every delivery ends here, once. False: it is not in the state `from`. */
-static bool end(struct evb_hold *hold, int from, int to)
+/* Every delivery ends here, once. `event` may be NULL. False: it is not in the state `from`. */
+static bool end(struct evb_hold *hold, int from, int to, const evbus_event *event)
 {
     if (!moves(hold, from, to))
         return false;
@@ -62,7 +77,7 @@ static bool end(struct evb_hold *hold, int from, int to)
         if (hold->timeout_ms &&
             (to == HANDLED || to == FAILED || to == REJECTED || to == DISCARDED))
             atomic_fetch_add_explicit(&hold->sub->extra->in_time, 1, memory_order_relaxed);
-        evb_sub_count_outcome(hold->sub, outcome_of[to], to == FAILED && is_early_attempt(hold));
+        count_end(hold, to, event);
         evb_sub_unref(hold->sub);
         hold->sub = NULL;
     }
@@ -164,7 +179,7 @@ static int conclude(evbus_event *event, const struct evb_result *result)
                 : result->answer == EVB_ANSWER_NOT_CALLED ? RETURNED
                 : hold->is_expired                        ? DISCARDED
                                                           : HANDLED;
-    if (!end(hold, BEGUN, state) && !end(hold, WAITING, state))
+    if (!end(hold, BEGUN, state, event) && !end(hold, WAITING, state, event))
         return evb_fail(EVBUS_ENOENT,
                         atomic_load(&hold->state) == TAKEN_BACK
                             ? "the event was returned to its group: another member gets it"
@@ -182,9 +197,9 @@ static void gone(struct evb_delivery *delivery)
     struct evb_hold *hold = hold_of(delivery);
     if (hold->bus->generation != evb_fork_generation())
         return;
-    if (end(hold, WAITING, RETURNED))
+    if (end(hold, WAITING, RETURNED, NULL))
         post(hold, EVB_ANSWER_NOT_CALLED, 0, NULL);
-    else if (!is_overdue(hold) && end(hold, BEGUN, FAILED))
+    else if (!is_overdue(hold) && end(hold, BEGUN, FAILED, NULL))
         post(hold, EVB_ANSWER_FAILED, -1, NULL);
     evb_hold_unref(hold);
 }
@@ -238,7 +253,7 @@ void evb_hold_unref(struct evb_hold *hold)
 
 bool evb_hold_take_back(struct evb_hold *hold, bool begun)
 {
-    return end(hold, WAITING, TAKEN_BACK) || (begun && end(hold, BEGUN, TAKEN_BACK));
+    return end(hold, WAITING, TAKEN_BACK, NULL) || (begun && end(hold, BEGUN, TAKEN_BACK, NULL));
 }
 
 static bool is_taken_back(evbus_event *event, void *unused)
@@ -254,7 +269,7 @@ void evb_hold_withdraw(evbus_sub *sub)
 
 bool evb_hold_time_out(struct evb_hold *hold, const char *reason)
 {
-    if (!end(hold, BEGUN, TIMED_OUT))
+    if (!end(hold, BEGUN, TIMED_OUT, hold->copy))
         return false;
     set_delay(hold, -1);
     keep_reason(hold, reason);
