@@ -27,7 +27,7 @@ struct evb_log {
     struct evb_log_target *_Atomic target;
     /* fixed after init */
     int setting;                 /* what level -1 means */
-    bool configured;             /* a log.* setting is given */
+    bool configured;             /* log.stderr is given, or log.level excludes warnings */
     char name[32];               /* the bus, in front of each line */
     struct evb_log_early *early; /* borrowed; NULL: lines without a target are lost */
 };

@@ -495,7 +495,7 @@ static int read_settings(struct evbus *bus, const evbus_config *config)
         return EVBUS_ENOMEM;
     evb_log_init(&bus->log, bus->source, (int)number(bus, EVB_CFG_LOG_LEVEL));
     bus->log.early = &bus->early_log;
-    bus->log.configured = evb_config_is_set(bus->config, EVB_CFG_LOG_LEVEL) ||
+    bus->log.configured = number(bus, EVB_CFG_LOG_LEVEL) < EVBUS_LOG_WARNING ||
                           evb_config_is_set(bus->config, EVB_CFG_LOG_STDERR);
     if (!number(bus, EVB_CFG_LOG_STDERR) || atomic_load(&bus->log.target))
         return 0;

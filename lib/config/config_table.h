@@ -268,5 +268,6 @@ X(CLOSE_TIMEOUT, "close.timeout", DURATION, NULL, 0, 3600000, "5s", false, "",
 X(LOG_LEVEL, "log.level", CHOICE, "none|error|warning|info|debug", 0, 0, "warning", false,
   "LOG_LEVEL", "minimum level that is logged; the log also needs log.stderr or evbus_set_log()")
 X(LOG_STDERR, "log.stderr", BOOL, NULL, 0, 0, "no", false, "",
-  "log to standard error unless the program calls evbus_set_log(). Without that call and any "
-  "log.* setting, only events that a default policy drops are reported there")
+  "log to standard error unless the program calls evbus_set_log(). Without that call and this "
+  "setting, only events that a default policy drops are reported there, unless log.level is none "
+  "or error")

@@ -123,7 +123,12 @@ static const struct {
     {"own-log queue size=10", NULL, NULL},
     {"default-log queue size=10", NULL, NULL},
     {"queue size=10", "EVBUS_LOG_STDERR=no", NULL},
-    {"queue size=10", "EVBUS_LOG_LEVEL=warning", NULL},
+    {"queue size=10", "EVBUS_LOG_LEVEL=none", NULL},
+    {"queue size=10", "EVBUS_LOG_LEVEL=error", NULL},
+    {"queue size=10", "LOG_LEVEL=silent", NULL},
+    {"queue size=10", "EVBUS_LOG_LEVEL=warning", "1 event was dropped"},
+    {"queue size=10", "EVBUS_LOG_LEVEL=debug", "1 event was dropped"},
+    {"queue size=10", "LOG_LEVEL=info", "1 event was dropped"},
 };
 
 START_TEST(only_unexpected_drops_are_written)
