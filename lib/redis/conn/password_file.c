@@ -20,10 +20,24 @@ static int file_fail(const char *path, const char *why)
     return evb_fail(EVBUS_ESYS, "redis.password.file: %s: %s", path, why);
 }
 
+/* False: the time is up. */
+static bool await_input(int fd, int64_t until_ms)
+{
+    int ready;
+    do {
+        int64_t left_ms = until_ms - evb_clock_mono_ms();
+        ready = left_ms > 0 ? poll(&(struct pollfd){fd, POLLIN, 0}, 1, (int)left_ms) : 0;
+    } while (ready < 0 && errno == EINTR);
+    return ready != 0;
+}
+
 /* Reads up to one byte more than a password may have. NULL, or the reason for the failure. */
-static const char *read_all(int fd, int wait_ms, char *out, size_t *length)
+static const char *read_all(int fd, bool is_pipe, int wait_ms, char *out, size_t *length)
 {
     int64_t until_ms = evb_clock_mono_ms() + wait_ms;
+    /* Until a writer opens a FIFO, read() reports its end, but poll() waits. */
+    if (is_pipe && wait_ms > 0 && !await_input(fd, until_ms))
+        return "nothing was written to the pipe in time";
     while (*length <= EVB_PASSWORD_MOST) {
         ssize_t n = read(fd, out + *length, EVB_PASSWORD_MOST + 1 - *length);
         if (n == 0)
@@ -31,8 +45,7 @@ static const char *read_all(int fd, int wait_ms, char *out, size_t *length)
         if (n > 0) {
             *length += (size_t)n;
         } else if (errno == EAGAIN) {
-            int64_t left_ms = until_ms - evb_clock_mono_ms();
-            if (left_ms <= 0 || poll(&(struct pollfd){fd, POLLIN, 0}, 1, (int)left_ms) == 0)
+            if (!await_input(fd, until_ms))
                 return "its writer has not closed it in time";
         } else if (errno != EINTR) {
             return evb_errno_text(errno);
@@ -87,14 +100,15 @@ static int read_open(struct evb_password_file *file, const char *path, int fd)
     char *text = evb_calloc(1, EVB_PASSWORD_MOST + 2);
     if (!text)
         return evb_fail_memory();
-    const char *why = read_all(fd, file->trimmed ? 0 : WRITER_MS, text, &length);
+    bool is_pipe = fstat(fd, &status) == 0 && S_ISFIFO(status.st_mode);
+    const char *why = read_all(fd, is_pipe, file->trimmed ? 0 : WRITER_MS, text, &length);
     size_t raw_length = length;
     int rc = why ? file_fail(path, why) : evb_utf8_from_file(path, &text, &length);
     if (rc == EVBUS_EINVAL)
         rc = file_fail(path, "holds a NUL byte, or broken UTF-16: save it as text in UTF-8");
     if (rc == 0) {
         cut_line_break(text, length);
-        rc = keep(file, path, text, fstat(fd, &status) == 0 && S_ISFIFO(status.st_mode));
+        rc = keep(file, path, text, is_pipe);
     }
     evb_wipe(text, raw_length > length ? raw_length : length); /* decoding may change the length */
     evb_free(text);

@@ -5,7 +5,10 @@
 #include "fixtures/unit.h"
 #include "redis/conn/hello.h"
 #include <evbus.h>
+#include <fcntl.h>
 #include <malloc.h>
+#include <poll.h>
+#include <pthread.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -133,6 +136,49 @@ static int64_t fixed_us(void)
 {
     return now_ms * 1000;
 }
+
+static void *write_late(void *text)
+{
+    poll(NULL, 0, 100); /* the result is the same if the reader is later still */
+    write_file(text, strlen(text));
+    return NULL;
+}
+
+START_TEST(fifo_waits_for_its_writer)
+{
+    char *text = _i ? "" : "late";
+    struct evb_login login = login_of("", path);
+    pthread_t writer;
+    remove(path);
+    ck_assert_int_eq(mkfifo(path, 0600), 0);
+    ck_assert_int_eq(pthread_create(&writer, NULL, write_late, text), 0);
+    ck_assert_int_eq(evb_login_load(&login), *text ? 0 : EVBUS_ESYS);
+    ck_assert(*text || strstr(evbus_last_error(), ": empty"));
+    ck_assert_str_eq(evb_login_password(&login), text);
+    int reader = open(path, O_RDONLY | O_NONBLOCK | O_CLOEXEC); /* releases a blocked writer */
+    pthread_join(writer, NULL);
+    close(reader);
+    evb_login_fini(&login);
+}
+END_TEST
+
+static int64_t racing_us(void)
+{
+    now_ms += 9999;
+    return fixed_us();
+}
+
+START_TEST(fifo_without_a_writer_times_out)
+{
+    struct evb_login login = login_of("", path);
+    remove(path);
+    ck_assert_int_eq(mkfifo(path, 0600), 0);
+    evb_clock_set(NULL, racing_us);
+    ck_assert_int_eq(evb_login_load(&login), EVBUS_ESYS);
+    ck_assert_ptr_nonnull(strstr(evbus_last_error(), "nothing was written to the pipe in time"));
+    evb_login_fini(&login);
+}
+END_TEST
 
 /* After a refusal: the file is looked at each second, and what cannot be read is no other one. */
 START_TEST(another_one)
@@ -341,6 +387,8 @@ int main(void)
     tcase_add_checked_fixture(tests, setup, teardown);
     tcase_add_test(tests, file_holds_it);
     tcase_add_test(tests, file_is_no_good);
+    tcase_add_loop_test(tests, fifo_waits_for_its_writer, 0, 2);
+    tcase_add_test(tests, fifo_without_a_writer_times_out);
     tcase_add_test(tests, another_one);
     tcase_add_test(tests, function_hands_it_out);
     tcase_add_loop_test(tests, where_it_may_go, 0, (int)EVB_COUNT(ways));
