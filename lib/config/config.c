@@ -11,6 +11,7 @@
 #include "base/platform.h"
 #include "config/encoding.h"
 #include "config/hosts.h"
+#include "config/mistakes.h"
 #include "config/option.h"
 #include "config/url.h"
 #include "event/match.h"
@@ -96,6 +97,7 @@ struct evbus_config {
     struct value values[EVB_CFG_COUNT];
     char *channels, *claims; /* owned; channel.prefix and claim.prefix when they are not given */
     char *warnings[EVB_WARNING_COUNT]; /* owned; NULL: none */
+    struct evb_mistake *mistakes;      /* owned: for EVB_WARNING_SET and EVB_WARNING_FILE */
     evbus_password_fn password_fn;     /* NULL: the settings have the password */
     void *password_user;               /* borrowed: its argument */
 };
@@ -600,6 +602,8 @@ const char *evb_config_warning(const evbus_config *config, enum evb_cfg_warning 
         return verify_warning(config);
     if (which == EVB_WARNING_MASTER)
         return master_warning(config);
+    if (which == EVB_WARNING_SET || which == EVB_WARNING_FILE)
+        return evb_mistakes_first(config->mistakes, (int)which);
     if (which != EVB_WARNING_SHARED)
         return config->warnings[which];
     return parted ? "channel.prefix without key.prefix: the history, groups and leaders are shared "
@@ -614,11 +618,18 @@ void evb_config_warn(evbus_config *config, enum evb_cfg_warning which, char *tex
     config->warnings[which] = text;
 }
 
+struct evb_mistake **evb_config_mistakes(evbus_config *config)
+{
+    return &config->mistakes;
+}
+
 /* False: no memory. */
 static bool copy_into(evbus_config *copy, const evbus_config *config)
 {
     copy->password_fn = config->password_fn;
     copy->password_user = config->password_user;
+    if (!evb_mistakes_copy(&copy->mistakes, config->mistakes))
+        return false;
     for (int i = 0; i < EVB_WARNING_COUNT; i++)
         if (config->warnings[i] && !(copy->warnings[i] = evb_strdup(config->warnings[i])))
             return false;
@@ -687,6 +698,7 @@ void evbus_config_free(evbus_config *config)
     evb_free(config->claims);
     for (int i = 0; i < EVB_WARNING_COUNT; i++)
         evb_free(config->warnings[i]);
+    evb_mistakes_free(config->mistakes);
     evb_free(config);
 }
 

@@ -95,5 +95,6 @@ int evb_config_assign(evbus_config *draft, enum evb_cfg id, const struct evb_cfg
 int evb_config_commit(evbus_config *config, evbus_config *draft, int error);
 void evb_config_warn(evbus_config *config, enum evb_cfg_warning which,
                      char *text); /* takes it; NULL: none */
+struct evb_mistake **evb_config_mistakes(evbus_config *config);
 
 #endif

@@ -11,6 +11,7 @@
 #include "base/platform.h"
 #include "config/config.h"
 #include "config/config_lines.h"
+#include "config/mistakes.h"
 #include "config/option.h"
 #include <stdio.h>
 #include <stdlib.h>
@@ -465,7 +466,6 @@ static int note_result(evbus_config *config, enum evb_cfg_warning which, const c
                        int error)
 {
     char shown[EVB_SHOWN], head[EVB_SHOWN + 40];
-    struct evb_buf text = {0};
     if (error)
         evb_none(EVB_NO_HANDLE); /* there may be no bus because of it */
     if (!config || !name)
@@ -474,12 +474,8 @@ static int note_result(evbus_config *config, enum evb_cfg_warning which, const c
     snprintf(head, sizeof head,
              "the %s \"%s\" is ignored: ", which == EVB_WARNING_FILE ? "settings file" : "setting",
              shown);
-    const char *old = evb_config_warning(config, which);
-    if (old && strncmp(old, head, strlen(head)) != 0)
-        return error; /* the first mistake stays */
-    if (error)
-        evb_buf_printf(&text, "%s%s", head, evbus_last_error());
-    evb_config_warn(config, which, error ? evb_buf_take(&text) : NULL);
+    evb_mistakes_note(evb_config_mistakes(config), (int)which, head,
+                      error ? evbus_last_error() : NULL);
     return error;
 }
 

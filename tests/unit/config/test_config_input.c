@@ -288,6 +288,28 @@ START_TEST(possible_password_is_masked)
 }
 END_TEST
 
+static void expect_ignored(const char *key)
+{
+    evbus_config *copy = evb_config_copy(config); /* as a bus does */
+    const char *warning = evb_config_warning(copy, EVB_WARNING_SET);
+    ck_assert_msg(key ? warning && strstr(warning, key) : !warning, "%s", warning ? warning : "");
+    evbus_config_free(copy);
+}
+
+START_TEST(failed_setting_is_a_warning_until_corrected)
+{
+    static const char *const keys[] = {"queue.size", "outbox.events", "redis.port", "queue.size"};
+    for (size_t i = 0; i < EVB_COUNT(keys); i++)
+        ck_assert_int_eq(evbus_config_set(config, keys[i], "many"), EVBUS_EINVAL);
+    ck_assert_int_eq(evbus_config_set(config, "outbox.events", "100"), 0);
+    expect_ignored("queue.size");
+    ck_assert_int_eq(evbus_config_set(config, "queue.size", "100"), 0);
+    expect_ignored("redis.port");
+    ck_assert_int_eq(evbus_config_set(config, "redis.port", "100"), 0);
+    expect_ignored(NULL);
+}
+END_TEST
+
 int main(int argc, char **argv)
 {
     Suite *suite = suite_create("config_input");
@@ -305,6 +327,7 @@ int main(int argc, char **argv)
     tcase_add_loop_test(tests, bad_input_is_refused_without_showing_a_password, 0,
                         (int)EVB_COUNT(bad));
     tcase_add_loop_test(tests, possible_password_is_masked, 0, (int)EVB_COUNT(masked));
+    tcase_add_test(tests, failed_setting_is_a_warning_until_corrected);
     suite_add_tcase(suite, tests);
     return suite_run(suite, argc, argv);
 }
