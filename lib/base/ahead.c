@@ -138,8 +138,8 @@ static struct evb_ahead *bus_of(struct evb_node *node)
 static int fail_busy(void)
 {
     return evb_fail(EVBUS_ETIMEDOUT,
-                    "evbus_clock_advance: a handler has not returned for %d ms: does it wait for "
-                    "this thread?",
+                    "cannot advance the clocks: a handler has not returned for %d ms: does it "
+                    "wait for this thread?",
                     PATIENCE_MS);
 }
 
@@ -223,9 +223,8 @@ int evbus_clock_advance(int64_t ms, void (*moved)(void *user), void *user)
         return evb_fail(EVBUS_EINVAL, "evbus_clock_advance: %lld ms: the time must not be negative",
                         (long long)ms);
     if (evb_thread_in_callback())
-        return evb_fail(
-            EVBUS_EDEADLK,
-            "evbus_clock_advance: cannot be called from a handler, because it waits for handlers");
+        return evb_fail(EVBUS_EDEADLK,
+                        "a handler cannot advance the clocks, because that waits for handlers");
     if (ms > 0)
         move_clocks(ms);
     if (moved)

@@ -144,10 +144,10 @@ END_TEST
 START_TEST(unset_queue_limits_show_both_values)
 {
     struct program *program = run(0, "config", "queue.size", NULL);
-    contains(program->out, "now          1000 for prefetching, otherwise 100000  # default\n");
+    contains(program->out, "now          100000, but less for prefetching  # default\n");
     program_free(program);
     program = run(0, "config", "-X", "queue.bytes=4MiB", "queue.bytes", NULL);
-    contains(program->out, "default      4MiB for prefetching, otherwise 64MiB\n");
+    contains(program->out, "default      64MiB, but less for prefetching\n");
     contains(program->out, "now          4MiB  # set\n");
     program_free(program);
 }

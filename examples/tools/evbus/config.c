@@ -167,14 +167,14 @@ static const char *shown(const char *value)
 }
 
 /* The reported default of queue.size and queue.bytes is only their prefetch limit. Their help has
- * the general one. Returns what to print after the default, or "" for other settings. */
-static const char *qualify_default(int index, char out[RULE_ROOM])
+ * the general one. Returns what to print as the default, or NULL for other settings. */
+static const char *describe_unset(int index, char out[RULE_ROOM])
 {
     char general[32];
     const char *unset = strstr(evbus_config_help(index), "Unset, ");
     if (!unset || sscanf(unset, "Unset, it is %31[^,]", general) != 1)
-        return "";
-    snprintf(out, RULE_ROOM, " for prefetching, otherwise %s", general);
+        return NULL;
+    snprintf(out, RULE_ROOM, "%s, but less for prefetching", general);
     return out;
 }
 
@@ -217,12 +217,14 @@ static int print_setting(struct cli *cli, int index)
     printf("%s\n", key);
     print_wrapped(name_help(index));
     char text[RULE_ROOM];
-    const char *qualifier = qualify_default(index, text);
-    printf("values       %s\ndefault      %s%s\nenvironment  %s\n", rule,
-           shown(evbus_config_default(index)), qualifier, variable);
+    const char *unset = describe_unset(index, text);
+    printf("values       %s\ndefault      %s\nenvironment  %s\n", rule,
+           unset ? unset : shown(evbus_config_default(index)), variable);
     if (origin)
-        printf("now          %s%s  # %s\n", shown(evbus_config_get(cli->config, key)),
-               strcmp(origin, "default") == 0 ? qualifier : "", origin);
+        printf("now          %s  # %s\n",
+               unset && strcmp(origin, "default") == 0 ? unset
+                                                       : shown(evbus_config_get(cli->config, key)),
+               origin);
     free(origin);
     return status;
 }

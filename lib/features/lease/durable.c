@@ -183,7 +183,9 @@ static void on_answer(const struct evb_reply *reply, void *user)
     } else if (reply->item[0]->integer == 1) {
         hold(durable, reply);
     } else {
-        snprintf(why, sizeof why, "the name is in use by %.64s, whose lease lasts another %.20s ms",
+        snprintf(why, sizeof why,
+                 "the name is in use by %.64s, whose lease lasts another %.20s ms; "
+                 "stay subscribed to take over when it ends",
                  reply->item[1]->text, reply->item[2]->text);
         int64_t left_ms = strtoll(reply->item[2]->text, NULL, 10);
         refuse(durable, why, left_ms < STANDBY_MS ? left_ms + AGAIN_MS : STANDBY_MS);

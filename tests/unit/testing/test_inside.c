@@ -239,7 +239,9 @@ static atomic_int refused;
 static int impatient(evbus_sub *sub, evbus_event *event, void *user)
 {
     (void)sub, (void)event, (void)user;
-    atomic_store(&refused, evbus_test_advance(redis, 1));
+    int rc = evbus_test_advance(redis, 1);
+    ck_assert_ptr_null(strstr(evbus_last_error(), "evbus_clock_advance")); /* it was not called */
+    atomic_store(&refused, rc);
     return 0;
 }
 

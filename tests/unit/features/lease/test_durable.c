@@ -175,7 +175,8 @@ static const struct {
     const char *reply, *says;
 } refusals[] = {
     {"*3\r\n:0\r\n$5\r\nother\r\n$2\r\n20\r\n",
-     "durable: the name is in use by other, whose lease lasts another 20 ms"},
+     "durable: the name is in use by other, whose lease lasts another 20 ms; "
+     "stay subscribed to take over when it ends"},
     {"-NOPERM this user\r\n", "durable: NOPERM this user"},
     {"*1\r\n:1\r\n", "durable: malformed reply of the script"},
     {"*3\r\n:1\r\n$1\r\nx\r\n:1\r\n", "durable: malformed reply of the script"},
