@@ -60,8 +60,8 @@ static inline int evb_replay_count(const struct evb_replay *all)
 
 #define EVB_REPLAY_EACH(sub, replay)                                                               \
     for (struct evb_replay *replay = evb_replay_of(sub),                                           \
-                           *replay##_end = replay + evb_replay_count(replay);                      \
-         replay < replay##_end; replay++)
+                           *replay##_end = replay ? replay + evb_replay_count(replay) : NULL;      \
+         replay != replay##_end; replay++)
 
 /* The list of replays that have checkpoints or are not LIVE. */
 static inline struct evb_node *evb_replays_of(const struct evbus *bus)
