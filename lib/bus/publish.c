@@ -214,6 +214,12 @@ static enum evb_admission admit(struct evb_outbox *outbox, struct evb_publish *p
     return EVB_ADMIT;
 }
 
+static void note_refusal(const struct evbus *bus, struct evb_input *input, size_t size)
+{
+    if (input)
+        evb_input_refuse(input, evb_account_share(&bus->account, size));
+}
+
 /* Sets the route. 0, or an error: nothing is reserved. */
 static int reserve(struct evbus *bus, const evbus_event *event, int targets,
                    struct evb_publish *publish)
@@ -238,7 +244,7 @@ static int reserve(struct evbus *bus, const evbus_event *event, int targets,
     }
     if (answer == EVB_ADMIT_REFUSE ||
         (answer == EVB_ADMIT_DROP && (extra->must_fit || bus->backpressure.wait_ms))) {
-        evb_input_refuse(publish->input, evb_account_share(&bus->account, publish->size));
+        note_refusal(bus, publish->input, publish->size);
         return evb_account_fail_full(&bus->account, publish->size);
     }
     publish->away = answer == EVB_ADMIT_AWAY;
@@ -724,7 +730,7 @@ static EVB_NOINLINE int publish_waiting(struct evbus *bus, struct evb_thread *th
     }
     if (rc == EVBUS_EFULL && demand.outbox_size) {
         struct evb_input *input = find_input(bus, event, publish);
-        evb_input_refuse(input, evb_account_share(&bus->account, demand.outbox_size));
+        note_refusal(bus, input, demand.outbox_size);
         evb_input_unref(input);
     }
     if (rc == 0)

@@ -257,8 +257,7 @@ void evb_input_remove(struct evb_input *input, int64_t share, bool awaited, enum
 
 void evb_input_refuse(struct evb_input *input, int64_t share)
 {
-    if (input)
-        atomic_store(&input->refused, share);
+    atomic_store(&input->refused, share);
 }
 
 void evb_input_note_result(struct evb_input *input, const struct evb_result *result)

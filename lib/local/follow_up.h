@@ -35,7 +35,7 @@ bool evb_input_is_job(const void *bus, const evbus_event *event);
 void evb_input_add(struct evb_input *input, int64_t share, bool awaited);
 /* It has left the outbox. Releases the caller's reference. */
 void evb_input_remove(struct evb_input *input, int64_t share, bool awaited, enum evb_fate fate);
-/* The full outbox has refused a follow-up, and the program knows. NULL is fine. */
+/* The full outbox has refused a follow-up, and the program knows. */
 void evb_input_refuse(struct evb_input *input, int64_t share);
 /* For subscriptions without retries, before evb_input_await(): a failure after such a refusal
  * counts as an overflow, so that the input is redelivered. NULL is fine. */
