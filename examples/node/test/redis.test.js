@@ -102,12 +102,15 @@ test('a job that is being done when the bus closes is finished and does not come
   const seen = [];
   let finish;
   const finished = new Promise((resolve) => (finish = resolve));
+  let hasBegun = false;
   const slow = async ({ data }) => {
+    hasBegun = true;
     await finished;
     seen.push(data);
   };
   await first.on('wash', slow, { group: 'washers' }).ready();
   for (const n of [1, 2, 3]) await second.publishConfirmed('wash', n);
+  await until(() => hasBegun);
   const others = collect(second, 'wash', 2, { group: 'washers' });
   const closed = first.close();
   finish();

@@ -41,9 +41,15 @@ lua)
     ;;
 node)
     tests=test failure='^ *not ok [0-9]+ - (.*)' end='^# tests [1-9]'
+    # One test assumes that a job starts within three round trips, which a busy machine does not ensure.
+    await_job="/^test('a job that is being done when the bus closes/,/^});/ {
+        s/let finish;/& let begin; const begun = new Promise((resolve) => (begin = resolve));/
+        s/await finished;/begin(); &/
+        s/const others =/await begun; &/
+    }"
     run() { # the timeout also applies to each file as a whole
         sed -i "s/^test('version, functions/test.skip('version, functions/; /native\.js';$/d; /(toValue(/d" \
-            test/local.test.js &&
+            test/local.test.js && sed -i "$await_job" test/redis.test.js &&
             echo '{"type": "module"}' >test/package.json &&
             npm install --no-save --no-package-lock --no-audit --no-fund --loglevel=error &&
             node --test --test-reporter=tap --test-timeout=120000 test/*.test.js
