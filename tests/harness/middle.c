@@ -2,6 +2,7 @@
 #include "harness/middle.h"
 #include <arpa/inet.h>
 #include "harness/check.h"
+#include "harness/suite.h"
 #include "harness/until.h"
 #include <netinet/in.h>
 #include <netinet/tcp.h>
@@ -94,7 +95,7 @@ static bool put(int fd, const unsigned char *bytes, size_t length, size_t at_onc
         size_t part = length - sent < at_once ? length - sent : at_once;
         ssize_t n = send(fd, bytes + sent, part, MSG_NOSIGNAL);
         if (n <= 0)
-            return false; /* gone, or it takes nothing for two seconds */
+            return false; /* gone, or the send timed out */
         sent += (size_t)n;
     }
     return true;
@@ -290,9 +291,9 @@ static int dial(const struct middle_act *act)
     return -1;
 }
 
-static void be_quick(int fd)
+static void be_quick(int fd, int send_timeout_s)
 {
-    struct timeval patience = {.tv_sec = 2};
+    struct timeval patience = {.tv_sec = send_timeout_s};
     int on = 1;
     setsockopt(fd, SOL_SOCKET, SO_SNDTIMEO, &patience, sizeof patience);
     setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &on, sizeof on);
@@ -309,10 +310,10 @@ static void take_client(struct middle *middle)
     }
     struct pair *pair = &middle->pairs[slot];
     *pair = (struct pair){.bus = fd, .server = -1, .act = middle->acts[middle->accepted++ % 2]};
-    be_quick(fd);
+    be_quick(fd, 2);
     if (pair->act.path || pair->act.port) {
         pair->server = dial(&pair->act);
-        be_quick(pair->server);
+        be_quick(pair->server, suite_patience(10)); /* a starved server is not a broken link */
     }
     if (pair->act.kind == MIDDLE_TLS && (pair->ssl = tls_new(&pair->act))) {
         pair->in = BIO_new(BIO_s_mem());
