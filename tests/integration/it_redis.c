@@ -436,9 +436,14 @@ START_TEST(large_events)
         ck_assert_int_eq(evbus_publish_event(one, event, 0), BOTH);
         evbus_event_unref(event);
     }
-    struct wait wait = wait_for(SOON);
-    while (recorder_received(&recorder) < count && wait_more(&wait))
-        ;
+    /* Redis needs much CPU time for each event, so each has its own deadline. */
+    for (int n = 1; n <= count; n++)
+        expect_stat(one, "acked", n, SOON);
+    for (int n = 1; n <= count; n++)
+        for (struct wait wait = wait_for(SOON); recorder_received(&recorder) < n;)
+            ck_assert_msg(wait_more(&wait), "event %d is missing: %lld gaps, %lld disconnects", n,
+                          (long long)evbus_stat(two, "gaps"),
+                          (long long)evbus_stat(two, "disconnects"));
     recorder_expect_perfect(&recorder, "events of 8 MiB", 1, &count);
     close_two();
     recorder_fini(&recorder);
@@ -460,6 +465,6 @@ int main(int argc, char **argv)
     suite_add(suite, "close_flushes", close_flushes, 30);
     suite_add(suite, "zero_looks_once", zero_looks_once, 30);
     suite_add(suite, "redis_only_bus", redis_only_bus, 30);
-    suite_add(suite, "large_events", large_events, 30);
+    suite_add(suite, "large_events", large_events, 90);
     return suite_run(suite, argc, argv);
 }
