@@ -10,7 +10,12 @@
  * types' latest were is still known. */
 START_TEST(trimmed)
 {
-    open_two(NULL);
+    /* A heartbeat would remove the trimmed types from the index. */
+    server = server_start(NULL);
+    from = server_bus(server, "redis.ping.interval", "10m", NULL);
+    to = server_bus(server, "workers", "2", "redis.ping.interval", "10m", NULL);
+    expect_connected(from, SOON);
+    expect_connected(to, SOON);
     publish_and_flush(from, 10, 1, 1);
     char *ids = server_text(server, "XRANGE evbus:history:{0} - + COUNT 6");
     char sixth[64] = "";
