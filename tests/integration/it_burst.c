@@ -244,6 +244,7 @@ START_TEST(window_adapts_to_a_distant_server)
     ck_assert_int_eq(evbus_sub_wait(bus_subscribe(first, "row", "group=g", handle_count, &begun),
                                     suite_patience(SOON)),
                      0);
+    ck_assert_int_eq(evbus_close(first, suite_patience(SOON)), 0);
     bus_end(first); /* the group now collects jobs */
     expect_connected(bus, SOON);
     publish(bus, FAST, NULL);

@@ -197,6 +197,7 @@ START_TEST(a_limit_counts_single_events)
     enum { LIMIT = 5 };
     open_two("yes");
     join(_i, recorder_handle, &seen);
+    ck_assert_int_eq(evbus_close(to, suite_patience(SOON)), 0);
     bus_end(to); /* without a member, the backlog only grows */
     to = server_bus(server, NULL);
     expect_connected(to, SOON);

@@ -244,6 +244,7 @@ START_TEST(slow_job_is_not_blamed_for_its_neighbours)
     evbus_sub *first = bus_subscribe(bus, "job", "group=g", handle_count, &none);
     ck_assert_int_eq(evbus_sub_wait(first, SOON), 0);
     bus_unsubscribe(first);
+    ck_assert_int_eq(evbus_close(bus, suite_patience(SOON)), 0);
     bus_end(bus); /* it no longer reads */
     bus = server_bus(server, "bus.mode", "hybrid", NULL);
     expect_connected(bus, SOON);

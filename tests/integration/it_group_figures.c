@@ -218,6 +218,7 @@ static void create_group(const char *pattern, const char *options)
 {
     evbus *bus = open_bus("50ms", "");
     join(bus, pattern, options);
+    ck_assert_int_eq(evbus_close(bus, suite_patience(SOON)), 0);
     bus_end(bus);
 }
 

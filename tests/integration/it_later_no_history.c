@@ -75,7 +75,9 @@ END_TEST
 START_TEST(bus_that_starts_later_publishes)
 {
     begin();
-    bus_end(start_worker());
+    evbus *first = start_worker();
+    ck_assert_int_eq(evbus_close(first, suite_patience(SOON)), 0);
+    bus_end(first);
     evbus *publisher = open_bus("no", "observer");
     schedule(publisher);
     bus_end(publisher);

@@ -129,6 +129,7 @@ START_TEST(an_oversized_event_is_stored_beside_its_letter)
     join(bus, "job");
     publish_bytes(large, "job", 2000);
     expect_stat(bus, "group_dead", 1, 2 * SOON);
+    ck_assert_int_eq(evbus_close(bus, suite_patience(SOON)), 0);
     bus_end(bus);
     bus = large;
     server_command(server, "XTRIM evbus:history:{0} MAXLEN 0");
