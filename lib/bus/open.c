@@ -210,11 +210,11 @@ static void on_answers(void *user)
         feature->heartbeat(part->bus);
 }
 
-static void on_rolled_back(const struct evb_gap *gap, const struct evb_lost *lost, void *user)
+static bool on_rolled_back(const struct evb_gap *gap, const struct evb_lost *lost, void *user)
 {
     struct evb_partition *part = user;
     evb_seen_lost(&part->seen, EVB_SEEN_KEPT, evb_clock_mono_ms());
-    evb_rollback_report(part, gap, lost);
+    return evb_rollback_report(part, gap, lost);
 }
 
 static struct evb_partition *of_turn(const struct evbus *bus, int i)

@@ -20,6 +20,15 @@ struct rollback {
     char pattern[];   /* of `gap` */
 };
 
+static void conclude(struct evb_partition *part, const struct evb_gap *gap, enum evb_refill refill)
+{
+    if (refill == EVB_REFILL_COMPLETE)
+        evb_log(&part->bus->log, EVBUS_LOG_INFO,
+                "redis: publishers have resent the events that a rollback had removed");
+    else
+        evb_recover_gap(part->bus, gap);
+}
+
 /* Subscriptions mostly resume at the same position, and then share one check. */
 static void decide(struct evb_partition *part, int64_t now_ms)
 {
@@ -33,11 +42,7 @@ static void decide(struct evb_partition *part, int64_t now_ms)
         if (refill == EVB_REFILL_PENDING && now_ms < rollback->until_ms)
             continue;
         evb_list_remove(node);
-        if (refill == EVB_REFILL_COMPLETE)
-            evb_log(&part->bus->log, EVBUS_LOG_INFO,
-                    "redis: publishers have resent the events that a rollback had removed");
-        else
-            evb_recover_gap(part->bus, &rollback->gap);
+        conclude(part, &rollback->gap, refill);
         evb_free(rollback);
     }
     if (evb_list_empty(&part->rollbacks))
@@ -69,16 +74,17 @@ void evb_rollback_fini(struct evb_partition *part)
     evb_receipts_fini(&part->receipts);
 }
 
-void evb_rollback_report(struct evb_partition *part, const struct evb_gap *gap,
+bool evb_rollback_report(struct evb_partition *part, const struct evb_gap *gap,
                          const struct evb_lost *lost)
 {
     size_t size = gap->pattern ? strlen(gap->pattern) + 1 : 0;
-    bool may_fill = evb_bus_is_open(part->bus) && lost->is_anchored &&
-                    evb_receipts_check(&part->receipts, lost->resume) != EVB_REFILL_UNKNOWN;
+    enum evb_refill refill =
+        lost->is_anchored ? evb_receipts_check(&part->receipts, lost->resume) : EVB_REFILL_UNKNOWN;
+    bool may_fill = refill == EVB_REFILL_PENDING && evb_bus_is_open(part->bus);
     struct rollback *rollback = may_fill ? evb_alloc(sizeof *rollback + size) : NULL;
     if (!rollback) {
-        evb_recover_gap(part->bus, gap);
-        return;
+        conclude(part, gap, refill);
+        return false;
     }
     rollback->gap = *gap;
     rollback->resume = lost->resume;
@@ -87,6 +93,7 @@ void evb_rollback_report(struct evb_partition *part, const struct evb_gap *gap,
         rollback->gap.pattern = memcpy(rollback->pattern, gap->pattern, size);
     evb_list_push(&part->rollbacks, &rollback->node);
     evb_timer_within(&part->rollback_timer, LOOK_MS);
+    return true;
 }
 
 void evb_rollback_decide(struct evb_partition *part)

@@ -9,8 +9,8 @@
 
 int evb_rollback_init(struct evb_partition *part); /* 0, or EVBUS_ENOMEM */
 void evb_rollback_fini(struct evb_partition *part);
-/* Redis has lost entries after lost->resume. The gap's reason is static. */
-void evb_rollback_report(struct evb_partition *part, const struct evb_gap *gap,
+/* Redis has lost entries after lost->resume. The gap's reason is static. True: the gap waits. */
+bool evb_rollback_report(struct evb_partition *part, const struct evb_gap *gap,
                          const struct evb_lost *lost);
 /* Ends the wait: the connection is lost, or the bus is closing. */
 void evb_rollback_decide(struct evb_partition *part);

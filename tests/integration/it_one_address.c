@@ -294,6 +294,14 @@ START_TEST(window_resends_nothing_to_the_same_server)
 }
 END_TEST
 
+/* A bus holds live events back until it has read the history. */
+static void await_recovery(evbus *bus, evbus *publisher)
+{
+    record(bus, "mark", NULL);
+    publish(publisher, "mark", 2, 1, 1);
+    await_event(2, 1);
+}
+
 /* The subscriber receives events of two publishers that the new master lacks. Returns the number
  * of its gaps. Closing reports those that still wait. */
 static int64_t gaps_after_rollback(const char *options, const char *second_window)
@@ -314,6 +322,7 @@ static int64_t gaps_after_rollback(const char *options, const char *second_windo
     await_event(0, 21);
     await_event(1, 6);
     recorder_expect_perfect(&seen, "the subscriber", 2, (int[]){21, 6});
+    await_recovery(bus, first);
     ck_assert_int_eq(evbus_close(bus, suite_patience(SOON)), 0);
     return evbus_stat(bus, "gaps");
 }
@@ -321,6 +330,28 @@ static int64_t gaps_after_rollback(const char *options, const char *second_windo
 START_TEST(resent_events_fill_a_rollback)
 {
     ck_assert_int_eq(gaps_after_rollback(kinds[_i], "60s"), 0);
+}
+END_TEST
+
+/* The subscription resumes after event 10. The bus knows no such position, and has no subscription
+ * to recover events for. */
+START_TEST(resent_events_fill_a_rollback_during_a_replay)
+{
+    evbus *bus = open_bus(NULL, NULL);
+    evbus *publisher = open_bus("failover.window", "60s");
+    publish(publisher, "t", 0, 1, 10);
+    record(bus, "t", "from=all");
+    await_event(0, 10);
+    promote();
+    publish(publisher, "t", 0, 11, 20);
+    await_event(0, 20);
+    server_kill(old);
+    publish(publisher, "t", 0, 21, 21);
+    await_event(0, 21);
+    await_recovery(bus, publisher);
+    ck_assert_int_eq(evbus_close(bus, suite_patience(SOON)), 0);
+    recorder_expect_perfect(&seen, "the subscriber", 3, (int[]){21, 0, 1});
+    ck_assert_int_eq(evbus_stat(bus, "gaps"), 0);
 }
 END_TEST
 
@@ -346,6 +377,7 @@ int main(int argc, char **argv)
     tcase_add_loop_test(tcase, closing_resends_the_window_or_warns, 0, 2);
     tcase_add_test(tcase, window_resends_nothing_to_the_same_server);
     tcase_add_loop_test(tcase, resent_events_fill_a_rollback, 0, 4);
+    tcase_add_test(tcase, resent_events_fill_a_rollback_during_a_replay);
     tcase_add_loop_test(tcase, partly_filled_rollback_is_a_gap, 0, 4);
     suite_add_tcase(suite, tcase);
     return suite_run(suite, argc, argv);

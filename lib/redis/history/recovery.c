@@ -101,7 +101,8 @@ static void on_lost(const struct evb_lost *lost, void *user)
         return;
     }
     recovery->gaps++;
-    recovery->hooks->rolled_back(&gap, lost, recovery->user);
+    if (recovery->hooks->rolled_back(&gap, lost, recovery->user))
+        recovery->only_verifies = false;
 }
 
 static void on_live(void *user)

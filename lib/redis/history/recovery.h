@@ -26,8 +26,9 @@ struct evb_recovery_hooks {
     evb_wants_fn wants;          /* may be NULL */
     /* How many events fit into all backlogs, at most `most`. May be NULL. */
     int64_t (*room)(int64_t most, void *user);
-    /* Takes the place of gap() for a rollback. May be NULL. */
-    void (*rolled_back)(const struct evb_gap *gap, const struct evb_lost *lost, void *user);
+    /* Takes the place of gap() for a rollback. True: the entries after lost->resume must be read,
+     * because they may show that nothing was lost. May be NULL. */
+    bool (*rolled_back)(const struct evb_gap *gap, const struct evb_lost *lost, void *user);
 };
 
 struct evb_recovery_settings {
