@@ -246,6 +246,45 @@ START_TEST(on_a_slow_server)
 }
 END_TEST
 
+static bool has_read_5_mib(void *unused)
+{
+    (void)unused;
+    char *info = server_text(server, "INFO stats");
+    const char *field = info ? strstr(info, "total_net_input_bytes:") : NULL;
+    bool has = field && atoll(strchr(field, ':') + 1) >= 5LL * MIB;
+    free(info);
+    return has;
+}
+
+/* The upload alone takes longer than the time that Redis is given for the event. */
+START_TEST(on_a_slow_server_behind_a_slow_link)
+{
+    enum { SIZE = 6 * MIB };
+    static char data[SIZE + 1];
+    char port[16];
+    server = server_start(NULL);
+    struct middle *middle = middle_start();
+    struct middle_act slow = {.path = server->socket, .pause_us = 24000, .forget = true};
+    middle_become(middle, &slow, NULL);
+    snprintf(port, sizeof port, "%d", middle_port(middle));
+    from = bus_with("redis.host", "127.0.0.1", "redis.port", port, "event.max.bytes", "32MiB",
+                    "redis.ping.timeout", "1s", NULL);
+    expect_connected(from, SOON);
+    memset(data, 'x', SIZE);
+    data[0] = data[SIZE - 1] = '"';
+    ck_assert_int_gt(bus_publish(from, "t.large", data), 0);
+    ck_assert(until(has_read_5_mib, NULL, SOON));
+    server_stop(server);
+    nap_us(2500000); /* the fault itself */
+    server_continue(server);
+    expect_stat(from, "acked", 1, SOON);
+    ck_assert_int_eq(evbus_stat(from, "disconnects"), 0);
+    bus_end(from);
+    middle_free(middle);
+    server_free(server);
+}
+END_TEST
+
 int main(int argc, char **argv)
 {
     Suite *suite = suite_create("large");
@@ -255,5 +294,6 @@ int main(int argc, char **argv)
     add_loop(suite, "begins_before_it", begins_before_it, 2);
     suite_add(suite, "over_a_slow_link", over_a_slow_link, 90);
     suite_add(suite, "on_a_slow_server", on_a_slow_server, 90);
+    suite_add(suite, "both_slow", on_a_slow_server_behind_a_slow_link, 90);
     return suite_run(suite, argc, argv);
 }

@@ -136,14 +136,18 @@ bool evb_heart_arrived(struct evb_heart *heart, const struct evb_reply *payload)
 enum evb_verdict evb_heart_judge(struct evb_heart *heart, const struct evb_link *publisher,
                                  const struct evb_subs *subs, char *why, size_t room)
 {
+    enum { UPLOAD_BYTES = 16384 }; /* the kernel of a hung server still accepts small writes */
     const struct evb_link *links[] = {publisher, subs->link};
     const struct evb_fence *fence = &heart->fence;
     for (size_t i = 0; i < EVB_COUNT(links); i++) {
         if (links[i]->last_read_us >= heart->beat_us || evb_link_is_paused(links[i]))
             continue;
         uint64_t before = heart->delivered;
-        if (i == 0 && (heart->delivered = evb_link_delivered(publisher)) > before)
+        if (i == 0 && (heart->delivered = evb_link_delivered(publisher)) > before) {
+            if (heart->delivered - before >= UPLOAD_BYTES)
+                heart->upload_us = evb_clock_mono_us();
             return EVB_BUSY;
+        }
         snprintf(why, room, "%s connection: no answer for %lld ms", links[i]->name,
                  (long long)(evb_clock_mono_us() - links[i]->last_read_us) / 1000);
         return EVB_DEAD;

@@ -38,6 +38,7 @@ struct evb_heart {
     int64_t beat_us;    /* monotonic: when the last heartbeat went out */
     int64_t rtt_us;     /* -1: unknown */
     uint64_t delivered; /* to the publisher's peer when it was judged last */
+    int64_t upload_us;  /* monotonic: when a large command was last seen to advance */
     int probes;         /* sent and not answered yet */
     bool wants_time;    /* the next barrier is needed soon, for the server's time */
 };

@@ -426,12 +426,13 @@ void evb_redis_read_time(struct evb_redis *redis)
     beat(redis);
 }
 
-/* Redis may be at a large event, which it is given a second a MiB for. Otherwise the event would go
- * again and again, and everything behind it would wait for ever. */
+/* After the upload of a large event, Redis gets one second per MiB to process it. Otherwise the
+ * event could be resent for ever, and block all later ones. */
 static bool is_at_large(struct evb_redis *redis)
 {
     int64_t large_ms = (int64_t)(evb_outbox_oldest_length(&redis->outbox) >> 20) * 1000;
-    int64_t silent_us = evb_clock_mono_us() - redis->publisher.link.last_read_us;
+    int64_t read_us = redis->publisher.link.last_read_us, upload_us = redis->heart.upload_us;
+    int64_t silent_us = evb_clock_mono_us() - (read_us > upload_us ? read_us : upload_us);
     return large_ms > 0 && silent_us < (redis->set.ping_timeout_ms + large_ms) * 1000;
 }
 
