@@ -1,6 +1,7 @@
 /* group_reclaim.c - takes over the jobs of dead members, with take_over.lua. Loop only. */
 #include "features/group/group_reclaim.h"
 #include "base/clock.h"
+#include "base/plural.h"
 #include "features/group/group_dead_store.h"
 #include "features/group/group_deliver.h"
 #include "features/group/group_settle.h"
@@ -170,8 +171,8 @@ static void on_found(const struct evb_reply *reply, void *user)
     evb_count(&bus->metrics, EVB_COUNT_group_takeovers, count);
     if (count)
         evb_log(&bus->log, EVBUS_LOG_INFO,
-                "%s: group %s: took over %lld events of members that are gone", group->type,
-                group->name.group, (long long)count);
+                "%s: group %s: took over %lld %s of members that are gone", group->type,
+                group->name.group, (long long)count, evb_plural((int64_t)count, "event", "events"));
     if (claimed)
         fetch(group, reply->item + 4, claimed - 1);
     else if (group->takeover.need)

@@ -1,6 +1,7 @@
 /* group_settle.c - collects the results of jobs and sends them to Redis in batches. Loop only. */
 #include "features/group/group_settle.h"
 #include "base/clock.h"
+#include "base/plural.h"
 #include "features/group/group_dead_letter.h"
 #include "features/group/group_feed.h"
 #include "features/group/group_retry.h"
@@ -500,9 +501,9 @@ void evb_group_drop_all(struct evb_group *group)
     long long unheard = length(&group->acks) + length(&group->told_acks);
     if (unheard)
         evb_log(&group->all->bus->log, EVBUS_LOG_WARNING,
-                "%s: group %s: the acknowledgements of %lld events did not reach Redis: they are "
-                "delivered again",
-                group->type, group->name.group, unheard);
+                "%s: group %s: Redis has not received the acknowledgement of %lld %s, which will "
+                "be delivered again",
+                group->type, group->name.group, unheard, evb_plural(unheard, "event", "events"));
     drop_list(&group->hand);
     drop_list(&group->acks);
     drop_list(&group->backs);
