@@ -1,6 +1,7 @@
 /* it_clock_step.c - the server's clock steps while buses are connected. */
 #include "harness/bus.h"
 #include "harness/clock.h"
+#include "harness/listener.h"
 #include "harness/recorder.h"
 #include "harness/stream.h"
 #include "harness/suite.h"
@@ -194,6 +195,79 @@ START_TEST(a_start_after_a_step_forward_omits_earlier_events)
 }
 END_TEST
 
+/* ---- gaps ---- */
+
+static const struct {
+    const char *command, *cause;
+} losses[] = {{"DEBUG RELOAD NOSAVE", "rolled-back"}, {"FLUSHALL", "flushed"}};
+
+START_TEST(a_gap_covers_the_events_before_a_step_back)
+{
+    struct listener listener;
+    begin();
+    listener_open(&listener, server, "t.n", "redis.ping.interval", "1h", NULL);
+    publish(10);
+    ck_assert_int_eq(server_command(server, "SAVE"), 0);
+    publish(1);
+    listener_expect(&listener, 0, sent);
+    listener_cut(&listener);
+    nap_us(20000); /* the next events have a later time than any that it has received */
+    int64_t lost_ms = clock_server_ms(server);
+    publish(10);
+    ck_assert_msg(server_command(server, losses[_i].command) == 0, "%s", server_error());
+    clock_server_set(server, -STEP_S);
+    listener_back(&listener);
+    listener_expect_gap(&listener, losses[_i].cause, lost_ms * 1000, lost_ms * 1000);
+    listener_close(&listener);
+    end();
+}
+END_TEST
+
+static int note_gap_end(evbus_sub *sub, evbus_event *event, void *user)
+{
+    (void)sub;
+    json_t *json = json_loads(evbus_event_data(event, NULL), 0, NULL);
+    if (strstr(json_string_value(json_object_get(json, "reason")), "of a group"))
+        atomic_store((_Atomic int64_t *)user, gap_read(json).to_us);
+    json_decref(json);
+    return 0;
+}
+
+static int count_and_hold(evbus_sub *sub, evbus_event *event, void *user)
+{
+    handle_count(sub, event, user);
+    return record_when_released(sub, event, &seen);
+}
+
+/* The rollback removes jobs that wait for the key of the first one. */
+START_TEST(the_gap_of_an_ordered_group_ends_by_the_clock_of_the_server)
+{
+    static _Atomic int64_t end_us;
+    static atomic_int started;
+    begin();
+    clock_server_set(server, STEP_S);
+    reconnect();
+    bus_subscribe(to, "evbus.gap", NULL, note_gap_end, (void *)&end_us);
+    evbus_sub *sub =
+        bus_subscribe(to, "t.*", "group=g key=type deliver=workers", count_and_hold, &started);
+    ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), 0);
+    publish(1);
+    expect_count(&started, 1, SOON);
+    ck_assert_int_eq(server_command(server, "SAVE"), 0);
+    nap_us(20000); /* the next events have a later time */
+    int64_t lost_ms = clock_server_ms(server);
+    publish(3);
+    expect_stat(to, "pulled", 4, SOON);
+    ck_assert_int_eq(evbus_close(from, suite_patience(SOON)), 0);
+    server_kill(server);
+    server_run(server);
+    for (struct wait wait = wait_for(SOON); !atomic_load(&end_us);)
+        ck_assert(wait_more(&wait));
+    ck_assert_int_ge(atomic_load(&end_us), lost_ms * 1000);
+    end();
+}
+END_TEST
+
 /* ---- lag figures ---- */
 
 static bool lags(void *sub)
@@ -235,6 +309,8 @@ int main(int argc, char **argv)
     add_loop(suite, "checkpoint", the_checkpoint_passes_a_step, 1);
     add_loop(suite, "start_back", a_start_after_a_step_back_misses_nothing, 6);
     add_loop(suite, "start_forward", a_start_after_a_step_forward_omits_earlier_events, 1);
+    add_loop(suite, "gap", a_gap_covers_the_events_before_a_step_back, 2);
+    add_loop(suite, "group_gap", the_gap_of_an_ordered_group_ends_by_the_clock_of_the_server, 1);
     add_loop(suite, "lag", lag_ignores_a_step, 2);
     return suite_run(suite, argc, argv);
 }

@@ -203,10 +203,10 @@ static void check_for_rollback(struct evb_feed *feed)
     if (evb_position_compare(feed->at, feed->expected) < 0) {
         group->announce.has_new_loss = true;
         feed->seen = feed->at;
+        int64_t to_ms = evb_recovery_gap_end_ms(evb_redis_recovery(group->all->redis));
         evb_recover_gap(group->all->bus,
                         &(struct evb_gap){EVB_LOSS_ROLLED_BACK, EVB_GROUP_ROLLED_BACK,
-                                          (int64_t)feed->at.ms, evb_clock_us() / 1000, -1,
-                                          group->type});
+                                          (int64_t)feed->at.ms, to_ms, -1, group->type});
     }
     feed->expected = (struct evb_position){0};
 }

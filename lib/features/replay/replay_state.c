@@ -46,7 +46,7 @@ struct evb_position evb_replay_start_position(const struct evb_replay *replay)
 static struct evb_gap with_defaults(const struct evb_replay *replay, struct evb_gap gap)
 {
     gap.reason = gap.reason ? gap.reason : evb_loss_words(gap.cause);
-    gap.to_ms = gap.to_ms ? gap.to_ms : evb_recovery_now_ms(evb_replay_recovery(replay));
+    gap.to_ms = gap.to_ms ? gap.to_ms : evb_recovery_gap_end_ms(evb_replay_recovery(replay));
     gap.pattern = replay->sub->entry->pattern;
     return gap;
 }

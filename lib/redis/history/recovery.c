@@ -36,6 +36,11 @@ int64_t evb_recovery_now_ms(const struct evb_recovery *recovery)
     return evb_server_clock_now_ms(&recovery->clock);
 }
 
+int64_t evb_recovery_gap_end_ms(const struct evb_recovery *recovery)
+{
+    return evb_server_clock_latest_ms(&recovery->clock);
+}
+
 static void skip_rest(struct evb_recovery *recovery)
 {
     recovery->gaps++;
@@ -48,7 +53,7 @@ static void give_up(struct evb_recovery *recovery, struct evb_position from, enu
                     const char *reason)
 {
     tell_gap(recovery, cause, reason, evb_cursor_time(&recovery->cursor, from),
-             evb_recovery_now_ms(recovery), -1);
+             evb_recovery_gap_end_ms(recovery), -1);
     skip_rest(recovery);
 }
 
@@ -93,7 +98,7 @@ static enum evb_taken on_held(evbus_event *event, void *user)
 static void on_lost(const struct evb_lost *lost, void *user)
 {
     struct evb_recovery *recovery = user;
-    int64_t to_ms = lost->to_ms ? lost->to_ms : evb_recovery_now_ms(recovery);
+    int64_t to_ms = lost->to_ms ? lost->to_ms : evb_recovery_gap_end_ms(recovery);
     struct evb_gap gap = {lost->loss, evb_loss_words(lost->loss), lost->from_ms, to_ms, lost->count,
                           NULL};
     if (lost->loss != EVB_LOSS_ROLLED_BACK || !recovery->hooks->rolled_back) {
@@ -245,7 +250,8 @@ static void read_missed(struct evb_recovery *recovery)
     enum evb_loss loss = cursor->exact ? EVB_LOSS_NONE : evb_loss_since(cursor->at, facts);
     if (loss != EVB_LOSS_NONE)
         tell_gap(recovery, loss, evb_loss_words(loss), evb_cursor_time(cursor, cursor->at),
-                 facts->length > 0 ? (int64_t)facts->first.ms : facts->server_ms, -1);
+                 facts->length > 0 ? (int64_t)facts->first.ms : evb_recovery_gap_end_ms(recovery),
+                 -1);
     start(recovery);
 }
 
@@ -289,7 +295,7 @@ void evb_recovery_doubt(struct evb_recovery *recovery, const char *reason)
     if (cursor->known && evb_position_compare(cursor->last[0].at, cursor->at) > 0)
         tell_gap(recovery, EVB_LOSS_ROLLED_BACK, reason,
                  evb_cursor_time(cursor, cursor->at) - TWO_MASTERS_MS,
-                 evb_recovery_now_ms(recovery), -1);
+                 evb_recovery_gap_end_ms(recovery), -1);
 }
 
 void evb_recovery_forget(struct evb_recovery *recovery)

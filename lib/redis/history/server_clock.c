@@ -89,6 +89,9 @@ void evb_server_clock_update(struct evb_server_clock *clock, int64_t server_ms, 
     struct evb_clock_sample sample = {last, server_ms, asked_ms, now_us / 1000, 0};
     sample.offset_ms = clamp(clock->count ? clock->samples[clock->count - 1].offset_ms : INT64_MAX,
                              least_offset_ms(&sample), most_offset_ms(&sample));
+    if (clock->count &&
+        most_offset_ms(&sample) < least_offset_ms(&clock->samples[clock->count - 1]))
+        atomic_store(&clock->peak_ms, evb_server_clock_latest_ms(clock));
     atomic_store(&clock->boot_offset_ms, most_offset_ms(&sample) - suspended_ms);
     pthread_mutex_lock(&clock->lock);
     roll_back(clock, last);
@@ -120,6 +123,12 @@ int64_t evb_server_clock_now_ms(const struct evb_server_clock *clock)
 {
     int64_t offset_ms = atomic_load(&clock->boot_offset_ms);
     return offset_ms ? evb_clock_boot_ms() + offset_ms : evb_clock_us() / 1000;
+}
+
+int64_t evb_server_clock_latest_ms(const struct evb_server_clock *clock)
+{
+    int64_t now_ms = evb_server_clock_now_ms(clock), peak_ms = atomic_load(&clock->peak_ms);
+    return now_ms > peak_ms ? now_ms : peak_ms;
 }
 
 int64_t evb_server_clock_ahead_ms(const struct evb_server_clock *clock)

@@ -22,6 +22,8 @@ struct evb_clock_sample {          /* of one barrier */
 struct evb_server_clock {
     /* atomic: the server's time minus the boot clock, never too low; 0: unknown */
     _Atomic int64_t boot_offset_ms;
+    /* atomic: the latest time that the server can have shown before a step back; 0: no such step */
+    _Atomic int64_t peak_ms;
 
     /* under lock (a leaf), which the loop needs only for writing */
     pthread_mutex_t lock;
@@ -45,6 +47,8 @@ struct evb_position evb_server_clock_reached(const struct evb_server_clock *cloc
 
 /* The server's time, never too early; this machine's if it is unknown. */
 int64_t evb_server_clock_now_ms(const struct evb_server_clock *clock);
+/* The same, but a step back does not lower it. */
+int64_t evb_server_clock_latest_ms(const struct evb_server_clock *clock);
 /* How far this machine's Unix time is ahead of the server's. 0: they agree, or it is unknown. */
 int64_t evb_server_clock_ahead_ms(const struct evb_server_clock *clock);
 /* How long ago the event at this position was stored. After a step, the time in a position does not
