@@ -4,6 +4,7 @@
 #include "base/plural.h"
 #include "bus/interest.h"
 #include "bus/watchdog.h"
+#include "redis/outbox/spool.h"
 #include <stdio.h>
 #include <string.h>
 
@@ -101,7 +102,7 @@ const char *evb_bus_health(const struct evbus *bus, char reason[EVB_REASON_TEXT]
         add_waiting(bus, reason);
     } else if (evb_bus_refusal(bus, reason) != 0) {
         add_waiting(bus, reason);
-    } else {
+    } else if (evb_spool_fault(bus->spool, reason) == 0) {
         find_sub_fault(bus, reason);
     }
     return !reason[0] ? "healthy" : evbus_ready(bus) ? "degraded" : "unhealthy";
@@ -114,6 +115,7 @@ void evb_bus_watch(struct evbus *bus)
     int64_t began_ms = evb_clock_mono_ms();
     if (bus->watch_at_ms && atomic_load(&bus->state) != EVB_BUS_CLOSED)
         find_sub_fault(bus, reason);
+    evb_spool_report(bus->spool);
     int64_t ms = SAMPLE_MS + (evb_clock_mono_ms() - began_ms) * SAMPLE_COST_RATIO;
     bus->watch_at_ms = began_ms + (ms < SAMPLE_MOST_MS ? ms : SAMPLE_MOST_MS);
 }

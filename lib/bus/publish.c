@@ -486,7 +486,7 @@ static int post(struct evbus *bus, evbus_event *event, bool local, int flags,
     bool numbered = bus->spool && publish->route == EVB_ROUTE_OUTBOX;
     uint64_t *seq = &item->outbox->accepted_seq;
     int rc = numbered ? evb_spool_begin(bus->spool, item, seq, outlives(event, item)) : 0;
-    if (rc == EVBUS_EFULL && publish->input) /* the input waits for it, as without a file */
+    if (rc != 0 && publish->input) /* the input waits for it, as without a file */
         rc = evb_spool_begin(bus->spool, item, seq, false);
     if (rc != 0) {
         evb_item_free(item);

@@ -10,9 +10,11 @@
 #include "harness/suite.h"
 #include "harness/until.h"
 #include <pthread.h>
+#include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/resource.h>
 
 enum { SOON = 20000, INPUTS_MOST = 256, PULL_MOST = 4 };
 
@@ -633,11 +635,14 @@ START_TEST(job_does_not_wait_for_an_event_in_the_outbox_file)
 }
 END_TEST
 
+enum { FILE_LIMIT = 300000 };
+static size_t large_size = 6000;
+
 static int publish_large(evbus_event *input)
 {
-    static const char bytes[6000];
+    static const char bytes[FILE_LIMIT];
     evbus_event *next = evbus_event_new("next");
-    ck_assert_int_eq(evbus_event_set_bytes(next, bytes, sizeof bytes), 0);
+    ck_assert_int_eq(evbus_event_set_bytes(next, bytes, large_size), 0);
     ck_assert_int_eq(input ? evbus_event_set_input(next, input) : 0, 0);
     int rc = evbus_publish_event(target, next, 0);
     evbus_event_unref(next);
@@ -671,6 +676,35 @@ START_TEST(input_waits_for_follow_ups_that_the_file_cannot_hold)
     stop();
     restart(&kind, 1);
     expect_each(1, 1 + _i);
+}
+END_TEST
+
+/* Writes beyond the size limit fail, as on a broken disk. */
+START_TEST(unwritable_file_loses_no_follow_up_and_is_reported)
+{
+    struct worker kind = {"durable=d", 0};
+    struct rlimit usual;
+    char path[200];
+    snprintf(path, sizeof path, "%s/outbox", server->folder);
+    target =
+        server_bus(server, "bus.mode", "hybrid", "outbox.file", path, "outbox.bytes", "4MiB", NULL);
+    warning = "Check the disk";
+    publish = publish_large;
+    large_size = FILE_LIMIT;
+    fan_out = 3;
+    start(&kind, target);
+    signal(SIGXFSZ, SIG_IGN);
+    getrlimit(RLIMIT_FSIZE, &usual);
+    ck_assert_int_eq(setrlimit(RLIMIT_FSIZE, &(struct rlimit){FILE_LIMIT, usual.rlim_max}), 0);
+    send_inputs(0, 1);
+    expect_stat(target, "acked", fan_out, SOON);
+    ck_assert_int_eq(publish_large(NULL), EVBUS_ESYS);
+    ck_assert(health_says("degraded") && health_says("cannot write"));
+    expect_count(&warnings, 1, SOON);
+    ck_assert_int_eq(setrlimit(RLIMIT_FSIZE, &usual), 0);
+    ck_assert_int_gt(publish_large(NULL), 0);
+    ck_assert(!health_says("cannot write"));
+    stop();
 }
 END_TEST
 
@@ -737,6 +771,7 @@ int main(int argc, char **argv)
     add(suite, "uncovered", job_does_not_wait_for_uncovered_events, 5);
     add(suite, "file", job_does_not_wait_for_an_event_in_the_outbox_file, 1);
     add(suite, "full_file", input_waits_for_follow_ups_that_the_file_cannot_hold, 2);
+    add(suite, "unwritable", unwritable_file_loses_no_follow_up_and_is_reported, 1);
     add(suite, "refused", job_is_not_repeated_when_redis_refuses_its_follow_up, 1);
     add(suite, "alone", call_that_alone_overflows_is_reported_and_not_repeated, KINDS);
     return suite_run(suite, argc, argv);

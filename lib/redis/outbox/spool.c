@@ -11,7 +11,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-enum { SYNC_MS = 1000 };
+enum { SYNC_MS = 1000, REPORT_EVERY_MS = 60000 };
 
 struct evb_spool {
     /* fixed after open */
@@ -32,7 +32,10 @@ struct evb_spool {
         char message[512];
     } commit;
 
+    struct evb_fault fault; /* why the last record could not be written; set under the lock */
+
     /* loop only */
+    int64_t reported_ms;
     bool failing; /* the last record could not be marked as done */
     int part_count;
     struct evb_ring parts[]; /* files of an earlier release that have events */
@@ -207,6 +210,7 @@ static void spool_free(struct evb_spool *spool)
     evb_ring_close(&spool->ring);
     pthread_cond_destroy(&spool->changed);
     pthread_mutex_destroy(&spool->lock);
+    evb_fault_fini(&spool->fault);
     evb_free(spool);
 }
 
@@ -221,6 +225,7 @@ int evb_spool_open(struct evb_spool **out, const struct evb_spool_settings *sett
     spool->log = log;
     spool->sync = set.sync;
     evb_lock_init(&spool->lock);
+    evb_fault_init(&spool->fault);
     evb_cond_init(&spool->changed);
     set.room = (set.room + EVB_RING_START - 1) / EVB_RING_START * EVB_RING_START;
     int error = evb_ring_open(&spool->ring, set.path, true);
@@ -259,7 +264,7 @@ int evb_spool_each(struct evb_spool *spool, evb_record_fn fn, void *user)
 
 /* ---- events ---- */
 
-static int add(struct evb_spool *spool, struct evb_item *item)
+static int add(struct evb_spool *spool, struct evb_item *item, bool *had_room)
 {
     struct evb_record record = {.seq = item->seq,
                                 .due_ms = item->due_ms,
@@ -278,7 +283,9 @@ static int add(struct evb_spool *spool, struct evb_item *item)
     if (item->delay_us)
         record.delay =
             (struct evb_record_delay){item->delay_us, item->end_boot_us, evb_clock_boot_id()};
-    return evb_ring_add(&spool->ring, &record, &item->slot);
+    int error = evb_ring_add(&spool->ring, &record, &item->slot);
+    *had_room = record.place != 0;
+    return error;
 }
 
 int evb_spool_begin(struct evb_spool *spool, struct evb_item *item, uint64_t *seq, bool keep)
@@ -289,15 +296,32 @@ int evb_spool_begin(struct evb_spool *spool, struct evb_item *item, uint64_t *se
     pthread_mutex_lock(&spool->lock);
     item->seq = *seq + 1;
     evb_codec_write_seq(item->seq_slot, item->seq);
-    int error = keep ? add(spool, item) : 0;
+    bool had_room = false;
+    int error = keep ? add(spool, item, &had_room) : 0;
     if (!error)
         ++*seq;
     if (!error && spool->sync == EVB_SPOOL_ALWAYS)
         error = commit(spool, item);
+    if (had_room && error != EVBUS_ENOMEM && error != spool->fault.code)
+        evb_fault_set(&spool->fault, error, error ? evbus_last_error() : "");
     if (error)
         pthread_mutex_unlock(&spool->lock);
     pthread_setcancelstate(cancel, &cancel);
     return error;
+}
+
+int evb_spool_fault(struct evb_spool *spool, char why[EVB_FAULT_TEXT])
+{
+    return spool ? evb_fault_read(&spool->fault, why, EVB_FAULT_TEXT) : 0;
+}
+
+void evb_spool_report(struct evb_spool *spool)
+{
+    char why[EVB_FAULT_TEXT];
+    if (evb_spool_fault(spool, why) != 0 && evb_log_due(&spool->reported_ms, REPORT_EVERY_MS))
+        evb_log(spool->log, EVBUS_LOG_ERROR,
+                "%s; publishing fails, except for follow-ups. Check the disk, or move outbox.file",
+                why);
 }
 
 void evb_spool_post(struct evb_spool *spool, struct evb_loop *loop, struct evb_item *item)

@@ -12,6 +12,7 @@
 #ifndef EVB_REDIS_SPOOL_H
 #define EVB_REDIS_SPOOL_H
 #include "base/log.h"
+#include "redis/conn/fault.h"
 #include "redis/outbox/item.h"
 #include "redis/outbox_file/ring.h"
 #include <pthread.h>
@@ -46,6 +47,10 @@ int evb_spool_each(struct evb_spool *spool, evb_record_fn fn, void *user);
  * locked, and evb_spool_post() has to follow. After an error the event is not in the file; a failed
  * sync (EVB_SPOOL_ALWAYS) leaves its number unused. Any thread. */
 int evb_spool_begin(struct evb_spool *spool, struct evb_item *item, uint64_t *seq, bool keep);
+/* 0, or the error of the disk when the last record was added. NULL is fine. Any thread. */
+int evb_spool_fault(struct evb_spool *spool, char why[EVB_FAULT_TEXT]);
+/* Logs that error, at most once a minute. NULL is fine. Loop only. */
+void evb_spool_report(struct evb_spool *spool);
 /* Posts the item, in the order of the numbers, and unlocks. */
 void evb_spool_post(struct evb_spool *spool, struct evb_loop *loop, struct evb_item *item);
 /* The event has its final outcome, and its slot, if any, is released. With `window`, the record
