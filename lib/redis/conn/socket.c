@@ -59,12 +59,22 @@ void evb_socket_why(const struct evb_address *address, int error, char *out, siz
                  address->port, why);
 }
 
+/* Lease renewals wait behind all unsent bytes, and the kernel would accept several MiB. The limit
+ * does not count bytes in flight, so it does not slow a distant connection. */
+static void limit_delays(int fd)
+{
+    setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &(int){1}, sizeof(int));
+#ifdef TCP_NOTSENT_LOWAT
+    enum { UNSENT_BYTES = 256 * 1024 };
+    setsockopt(fd, IPPROTO_TCP, TCP_NOTSENT_LOWAT, &(int){UNSENT_BYTES}, sizeof(int));
+#endif
+}
+
 int evb_socket_open(const char *label, const struct evb_address *address)
 {
     if (evb_url_is_memory(address->path))
         return evb_memory_connect(label, address->path);
     union name name = {0};
-    int one = 1;
     socklen_t length = address->path ? name_path(address->path, &name) : name_host(address, &name);
     if (length == 0)
         return evb_fail(EVBUS_EINVAL, "%s: %s is not an address", label,
@@ -73,7 +83,7 @@ int evb_socket_open(const char *label, const struct evb_address *address)
     if (fd < 0)
         return evb_fail(EVBUS_ESYS, "%s: socket: %s", label, evb_errno_text(errno));
     if (!address->path)
-        setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &one, sizeof one);
+        limit_delays(fd);
     if (connect(fd, &name.any, length) == 0 || errno == EINPROGRESS)
         return fd;
     char why[240];

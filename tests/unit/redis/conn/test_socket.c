@@ -9,6 +9,7 @@
 #include <poll.h>
 #include <errno.h>
 #include <stdio.h>
+#include <sys/ioctl.h>
 #include <sys/socket.h>
 #include <sys/un.h>
 #include <unistd.h>
@@ -86,6 +87,25 @@ START_TEST(tcp)
 }
 END_TEST
 
+START_TEST(less_than_a_mib_waits_for_a_slow_peer)
+{
+    static const char bytes[16384];
+    struct evb_address address;
+    int listener = listen_on(AF_INET, &address), fd = evb_socket_open("x", &address);
+    ck_assert_int_eq(outcome(fd), 0);
+    ssize_t total = 0;
+    for (ssize_t written; (written = write(fd, bytes, sizeof bytes)) > 0;)
+        total += written;
+    ck_assert_int_eq(errno, EAGAIN);
+    int peer = accept(listener, NULL, NULL), arrived = 0;
+    ck_assert_int_eq(ioctl(peer, FIONREAD, &arrived), 0);
+    ck_assert_int_lt(total - arrived, 1 << 20);
+    close(peer);
+    close(fd);
+    close(listener);
+}
+END_TEST
+
 START_TEST(unix_socket)
 {
     struct sockaddr_un name = {.sun_family = AF_UNIX};
@@ -134,6 +154,7 @@ int main(void)
     Suite *suite = suite_create("redis_socket");
     TCase *tests = unit_case(suite, "redis_socket");
     tcase_add_loop_test(tests, tcp, 0, 2);
+    tcase_add_test(tests, less_than_a_mib_waits_for_a_slow_peer);
     tcase_add_test(tests, unix_socket);
     tcase_add_test(tests, no_address);
     return unit_run(suite);
