@@ -83,9 +83,10 @@ static const struct {
     [EVB_DROP_UNREAD] = {"dropped from the unfinished replay",
                          "wait for the events before closing, or use durable= to resume later"},
     [EVB_DROP_JOB_RETRIED] = {"left for a retry after a failure in the handler", NULL},
-    [EVB_DROP_HANDLER_FAILED] = {"not handled because of a failure in the handler",
-                                 "group= and claim= retry such an event, and other subscriptions "
-                                 "skip it. A handler returns 0 for success"},
+    [EVB_DROP_HANDLER_FAILED] =
+        {"not handled because of a failure in the handler",
+         "group= and claim= retry such an event, and other subscriptions "
+         "skip it unless it is logged as redelivered. A handler returns 0 for success"},
     [DEAD_LETTER] =
         {"not handled because of a failure in the handler",
          "no retry follows, and such a job becomes a dead letter; see `evbus dead list`"},

@@ -189,8 +189,13 @@ static void on_water(bool high, void *user)
     if (!high)
         evb_backpressure_wake(bus);
     bool warns = high && !bus->backpressure.wait_ms;
-    evb_log(&bus->log, warns ? EVBUS_LOG_WARNING : EVBUS_LOG_INFO, "outbox %s: %s",
-            high ? "high" : "low", json.failed ? "no memory for details" : json.data);
+    evb_log(&bus->log, warns ? EVBUS_LOG_WARNING : EVBUS_LOG_INFO,
+            "outbox %s: %lld of %lld events, %lld of %lld bytes%s", high ? "high" : "low",
+            (long long)atomic_load(&account->owed.events), (long long)account->max_events,
+            (long long)atomic_load(&account->owed.bytes), (long long)account->max_bytes,
+            warns ? "; Redis is unreachable or slower than the publishers. Raise outbox.events or "
+                    "outbox.bytes, or set publish.wait"
+                  : "");
     evb_deliver_system(bus, "evbus.outbox", &json);
 }
 

@@ -3,7 +3,8 @@
 #define EVB_GROUP_FEED_H
 #include "features/group/group_state.h"
 
-#define EVB_GROUP_ROLLED_BACK "Redis lost the newest events of a group"
+#define EVB_GROUP_ROLLED_BACK                                                                      \
+    "Redis lost the newest events of a group (failover, or a restart with older data)"
 
 /* `key`: the key= option (lanes.h); NULL: no order. Returns NULL and sets the last error on
  * failure. Any thread. */
