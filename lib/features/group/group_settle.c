@@ -501,8 +501,8 @@ void evb_group_drop_all(struct evb_group *group)
     long long unheard = length(&group->acks) + length(&group->told_acks);
     if (unheard)
         evb_log(&group->all->bus->log, EVBUS_LOG_WARNING,
-                "%s: group %s: Redis has not received the acknowledgement of %lld %s, which will "
-                "be delivered again",
+                "%s: group %s: %lld %s will be redelivered, because the acknowledgement "
+                "did not reach Redis",
                 group->type, group->name.group, unheard, evb_plural(unheard, "event", "events"));
     drop_list(&group->hand);
     drop_list(&group->acks);
