@@ -18,6 +18,15 @@ void evb_fd_acknowledge_quickly(int fd)
 #endif
 }
 
+void evb_fd_limit_unsent(int fd, int bytes)
+{
+#ifdef TCP_NOTSENT_LOWAT
+    setsockopt(fd, IPPROTO_TCP, TCP_NOTSENT_LOWAT, &bytes, sizeof bytes);
+#else
+    (void)fd, (void)bytes;
+#endif
+}
+
 int evb_fd_reopen_nonblocking(int fd)
 {
 #if EVB_LINUX

@@ -135,6 +135,9 @@ static inline void evb_wake_close(int read_fd, int write_fd)
 /* Makes TCP acknowledge what arrives next without a delay, where the system has such an option. */
 void evb_fd_acknowledge_quickly(int fd);
 
+/* Limits the bytes that TCP accepts before it can send them, where the system has that option. */
+void evb_fd_limit_unsent(int fd, int bytes);
+
 /* Opens a pipe or terminal again for nonblocking writes, leaving the flags of `fd` unchanged.
  * -1: the system or the permissions do not allow that. */
 int evb_fd_reopen_nonblocking(int fd);

@@ -63,11 +63,9 @@ void evb_socket_why(const struct evb_address *address, int error, char *out, siz
  * does not count bytes in flight, so it does not slow a distant connection. */
 static void limit_delays(int fd)
 {
-    setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &(int){1}, sizeof(int));
-#ifdef TCP_NOTSENT_LOWAT
     enum { UNSENT_BYTES = 256 * 1024 };
-    setsockopt(fd, IPPROTO_TCP, TCP_NOTSENT_LOWAT, &(int){UNSENT_BYTES}, sizeof(int));
-#endif
+    setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &(int){1}, sizeof(int));
+    evb_fd_limit_unsent(fd, UNSENT_BYTES);
 }
 
 int evb_socket_open(const char *label, const struct evb_address *address)
