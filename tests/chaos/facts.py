@@ -100,11 +100,17 @@ def could_resend(run: Run, event: Event, failover: Failover) -> bool:
         and later.at > failover.end and not rollbacks(run, later) for later in run.events.values())
 
 
-def resumed_seconds(event: Event, failover: Failover) -> float:
+def resumed_seconds(run: Run, event: Event, failover: Failover) -> float:
     """For how long a stopped master acknowledged this publisher's events again. The window advances meanwhile."""
     times = [at for other in failover.stale if other.publisher is event.publisher
              for at, _ in other.reports if failover.silent < at < failover.end]
-    return max(times, default=0) - min(times, default=0)
+    if not times:
+        return 0
+    # The stale entries are listed before the demotion. Later replies on the same connection are that master's too.
+    last_listed = max(times)
+    until = min([failover.end, *(at for at in event.publisher.mode_changes if at > last_listed)])
+    return max(at for other in run.events.values() if other.publisher is event.publisher
+               for at, _ in other.reports if at < until) - min(times)
 
 
 def is_unprotected(run: Run, event: Event, failover: Failover, stored: float) -> bool:
@@ -116,7 +122,7 @@ def is_unprotected(run: Run, event: Event, failover: Failover, stored: float) ->
     window = 0 if "outbox.events" in settings else int(settings.get("failover.window", "3s").rstrip("s"))
     left = window - WINDOW_MARGIN - (min(failover.silent, failover.end) - stored)
     return left < 0 or not window or not (has_file(event.publisher) or could_resend(run, event, failover)) \
-        or left < failover.end - failover.silent and left < resumed_seconds(event, failover)
+        or left < failover.end - failover.silent and left < resumed_seconds(run, event, failover)
 
 
 def may_be_lost(run: Run, event: Event) -> bool:
