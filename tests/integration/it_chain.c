@@ -337,6 +337,22 @@ START_TEST(job_waits_only_for_its_own_follow_ups)
 }
 END_TEST
 
+/* Health reports the wait after five seconds, in which no other job may start. */
+START_TEST(waiting_jobs_count_towards_size)
+{
+    target = open_unreachable(NULL, NULL);
+    struct worker kind = {"group=g size=3", 0};
+    start(&kind, open_bus(NULL, NULL));
+    send_inputs(0, 10);
+    ck_assert(until(health_says, "handled events stay unacknowledged", SOON));
+    ck_assert_int_eq(calls, 3);
+    server_run(far);
+    expect_stat(bus, "group_acks", 10, SOON);
+    stop();
+    expect_each(10, 1);
+}
+END_TEST
+
 START_TEST(completed_cause_does_not_replace_the_input)
 {
     evbus_event *jobs[2], *next = evbus_event_new("next");
@@ -772,6 +788,7 @@ int main(int argc, char **argv)
     add(suite, "file", job_does_not_wait_for_an_event_in_the_outbox_file, 1);
     add(suite, "full_file", input_waits_for_follow_ups_that_the_file_cannot_hold, 2);
     add(suite, "unwritable", unwritable_file_loses_no_follow_up_and_is_reported, 1);
+    add(suite, "size", waiting_jobs_count_towards_size, 1);
     add(suite, "refused", job_is_not_repeated_when_redis_refuses_its_follow_up, 1);
     add(suite, "alone", call_that_alone_overflows_is_reported_and_not_repeated, KINDS);
     return suite_run(suite, argc, argv);

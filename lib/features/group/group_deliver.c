@@ -31,11 +31,22 @@ int64_t evb_group_adapt(struct evb_group *group, int64_t now_us)
     return total;
 }
 
+/* A crash also repeats the jobs that wait for follow-ups, so they count towards the largest
+ * size that the members allow. */
+static int64_t room_in_flight(const struct evb_group *group)
+{
+    int64_t room = -group->awaiting;
+    EVB_LIST_EACH(&group->members, node) {
+        const struct evb_member *member = evb_member_at(node);
+        int64_t most = member->size > member->window.most ? member->size : member->window.most;
+        room += most > member->in_hand ? most - member->in_hand : 0;
+    }
+    return room > 0 ? room : 0;
+}
+
 int64_t evb_group_room(struct evb_group *group)
 {
-    int64_t room = 0;
-    if (group->awaiting >= EVB_PREFETCH_MOST) /* a crash would repeat all of them */
-        return 0;
+    int64_t room = 0, most = room_in_flight(group);
     EVB_LIST_EACH(&group->members, node) {
         struct evb_member *member = evb_member_at(node);
         int64_t prefetch = prefetch_of(member), left = prefetch - member->in_hand;
@@ -47,7 +58,7 @@ int64_t evb_group_room(struct evb_group *group)
         left = left > 0 ? evb_sub_room(member->sub, left) : 0;
         room += left > 0 ? left : 0;
     }
-    return room;
+    return room < most ? room : most;
 }
 
 /* Picks a member with room, round-robin; NULL: none has room. */
