@@ -164,13 +164,21 @@ static const struct evb_publish_extra *extra_of(const struct evb_publish *publis
     return publish->extra ? publish->extra : &nothing;
 }
 
-static int reserve_report(struct evb_account *account, struct evb_publish *publish,
-                          enum evb_route with_report, enum evb_route without)
+static int reserve_report(struct evb_account *account, struct evb_publish *publish)
 {
-    publish->route = publish->report ? with_report : without;
+    publish->route = publish->report ? EVB_ROUTE_REPORT : EVB_ROUTE_NONE;
     if (publish->report && extra_of(publish)->promised)
         evb_account_admit_promised(account, publish->size, false);
     else if (publish->report && !evb_account_admit_report(account, publish->size))
+        return evb_account_fail_full(account, publish->size);
+    return 0;
+}
+
+static int reserve_drop(struct evb_account *account, struct evb_publish *publish)
+{
+    publish->route = publish->report ? EVB_ROUTE_EVICTED : EVB_ROUTE_DROPPED;
+    if (publish->report &&
+        !evb_account_admit_dropped(account, publish->size, extra_of(publish)->promised))
         return evb_account_fail_full(account, publish->size);
     return 0;
 }
@@ -230,7 +238,7 @@ static int reserve(struct evbus *bus, const evbus_event *event, int targets,
     size_t report_bytes = (publish->report ? event->size : 0) + extra->report_bytes;
     publish->size = evb_pool_room(sizeof(struct evb_item)) + report_bytes;
     if (!(targets & EVB_FROM_REDIS))
-        return reserve_report(&bus->account, publish, EVB_ROUTE_REPORT, EVB_ROUTE_NONE);
+        return reserve_report(&bus->account, publish);
     size_t prefix_length =
         extra->channel.ptr ? extra->channel.length : publish->part->prefix_length;
     publish->size = evb_item_size(prefix_length, event) + report_bytes;
@@ -251,7 +259,7 @@ static int reserve(struct evbus *bus, const evbus_event *event, int targets,
     if (publish->away && !(targets & EVB_FROM_LOCAL))
         return evb_fail(EVBUS_EAWAY,
                         "Redis is unreachable, and outbox.full=off disables buffering");
-    return reserve_report(&bus->account, publish, EVB_ROUTE_EVICTED, EVB_ROUTE_DROPPED);
+    return reserve_drop(&bus->account, publish);
 }
 
 static void release(struct evbus *bus, const struct evb_publish *publish)
@@ -260,8 +268,10 @@ static void release(struct evbus *bus, const struct evb_publish *publish)
         atomic_fetch_sub(&bus->account.reserved, evb_account_share(&bus->account, publish->size));
     if (publish->route == EVB_ROUTE_OUTBOX)
         evb_account_release(&bus->account, 1, publish->size);
-    else if (publish->route == EVB_ROUTE_REPORT || publish->route == EVB_ROUTE_EVICTED)
+    else if (publish->route == EVB_ROUTE_REPORT)
         evb_account_release_reports(&bus->account, 1, publish->size);
+    else if (publish->route == EVB_ROUTE_EVICTED)
+        evb_account_release_dropped(&bus->account, publish->size);
 }
 
 /* ---- hand over to the loop ---- */

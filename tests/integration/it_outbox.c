@@ -144,6 +144,55 @@ START_TEST(drop_newest_keeps_the_oldest)
 }
 END_TEST
 
+static void publish_until_acked(int n);
+
+static void on_flood_report(evbus_event *event, int outcome, int error, int64_t receivers,
+                            void *user)
+{
+    if (outcome == EVBUS_ACKED)
+        on_report(event, outcome, error, receivers, user);
+    else
+        publish_until_acked(event_number(event));
+}
+
+static void publish_until_acked(int n)
+{
+    evbus_event *event = event_numbered("t", 0, n, 0);
+    if (evbus_publish_report(bus, event, 0, on_flood_report, NULL) <= 0)
+        ck_abort_msg("%s", evbus_last_error());
+    evbus_event_unref(event);
+}
+
+static int start_flood(evbus_sub *sub, evbus_event *start, void *count)
+{
+    (void)sub;
+    (void)start;
+    for (int n = 1; n <= *(const int *)count; n++)
+        publish_until_acked(n);
+    return 0;
+}
+
+static const struct {
+    const char *full;
+    int events;
+} floods[] = {{"drop-oldest", LIMIT + 1}, {"drop-oldest", 3 * LIMIT}, {"drop-newest", 3 * LIMIT}};
+
+/* Replacing each dropped event at once models a publisher that is always ahead of the loop. */
+START_TEST(sends_during_a_flood)
+{
+    int events = floods[_i].events;
+    open_away(floods[_i].full, "redis.db", "0");
+    bus_subscribe(bus, "start", "deliver=loop", start_flood, &events);
+    come_back();
+    ck_assert_int_gt(evbus_publish(bus, "start", NULL), 0);
+    expect_count(&reports, events, SOON);
+    expect_outcomes(1, events, EVBUS_ACKED);
+    expect_accounts(bus);
+    bus_end(bus);
+    server_free(server);
+}
+END_TEST
+
 START_TEST(reject_says_so)
 {
     open_away("reject", "redis.db", "0");
@@ -589,6 +638,10 @@ int main(int argc, char **argv)
     suite_add(suite, "drop_oldest_keeps_exactly_the_newest", drop_oldest_keeps_exactly_the_newest,
               40);
     suite_add(suite, "drop_newest_keeps_the_oldest", drop_newest_keeps_the_oldest, 30);
+    TCase *flood = tcase_create("sends_during_a_flood");
+    tcase_set_timeout(flood, suite_patience(30));
+    tcase_add_loop_test(flood, sends_during_a_flood, 0, sizeof floods / sizeof floods[0]);
+    suite_add_tcase(suite, flood);
     suite_add(suite, "reject_says_so", reject_says_so, 30);
     suite_add(suite, "off_keeps_nothing", off_keeps_nothing, 30);
     suite_add(suite, "limit_of_bytes", limit_of_bytes, 40);

@@ -34,10 +34,30 @@ static int64_t with_slack(const struct evb_account *account, int64_t limit)
     return account->full == EVB_FULL_DROP_OLDEST ? limit + limit / 8 : limit;
 }
 
+static int64_t kept_events(const struct evb_account *account)
+{
+    int64_t reports = atomic_load(&account->reports.events); /* first: may move to `owed` */
+    return reports + atomic_load(&account->owed.events);
+}
+
+static int64_t kept_bytes(const struct evb_account *account)
+{
+    int64_t reports = atomic_load(&account->reports.bytes);
+    return reports + atomic_load(&account->owed.bytes);
+}
+
 static void uncount(struct evb_room *room, int64_t events, size_t size)
 {
     atomic_fetch_sub(&room->events, events);
     atomic_fetch_sub(&room->bytes, (int64_t)size);
+}
+
+static bool is_within(const struct evb_account *account, const struct evb_room *room,
+                      int64_t most_events, int64_t most_bytes)
+{
+    if (room == &account->owed)
+        return kept_events(account) <= most_events && kept_bytes(account) <= most_bytes;
+    return evb_account_events(account) <= most_events && evb_account_bytes(account) <= most_bytes;
 }
 
 /* Reserves first and checks afterwards, so that two threads cannot both take the last room. A large
@@ -46,11 +66,11 @@ static void uncount(struct evb_room *room, int64_t events, size_t size)
 static bool count(struct evb_account *account, struct evb_room *room, size_t size,
                   int64_t most_events, int64_t most_bytes)
 {
-    if (size > LARGE && evb_account_bytes(account) > most_bytes - (int64_t)size)
+    if (size > LARGE && !is_within(account, room, INT64_MAX, most_bytes - (int64_t)size))
         return false;
     atomic_fetch_add(&room->events, 1);
     atomic_fetch_add(&room->bytes, (int64_t)size);
-    if (evb_account_events(account) <= most_events && evb_account_bytes(account) <= most_bytes)
+    if (is_within(account, room, most_events, most_bytes))
         return true;
     uncount(room, 1, size);
     return false;
@@ -64,8 +84,8 @@ static int64_t headroom(int64_t limit, int64_t at_least)
 
 bool evb_account_has_room(const struct evb_account *account, size_t size)
 {
-    return evb_account_events(account) < event_limit(account) &&
-           evb_account_bytes(account) + (int64_t)size <= byte_limit(account);
+    return kept_events(account) < event_limit(account) &&
+           kept_bytes(account) + (int64_t)size <= byte_limit(account);
 }
 
 bool evb_account_has_report_room(const struct evb_account *account, size_t size)
@@ -103,12 +123,28 @@ bool evb_account_admit_follow_up(struct evb_account *account, size_t size, bool 
     return true;
 }
 
-bool evb_account_admit_report(struct evb_account *account, size_t size)
+static bool count_report(struct evb_account *account, struct evb_room *room, size_t size)
 {
     int64_t more_events = headroom(account->max_events, REPORTS_AT_LEAST);
     int64_t more_bytes = headroom(account->max_bytes, REPORT_BYTES_AT_LEAST);
-    return count(account, &account->reports, size, event_limit(account) + more_events,
+    return count(account, room, size, event_limit(account) + more_events,
                  byte_limit(account) + more_bytes);
+}
+
+bool evb_account_admit_report(struct evb_account *account, size_t size)
+{
+    return count_report(account, &account->reports, size);
+}
+
+bool evb_account_admit_dropped(struct evb_account *account, size_t size, bool promised)
+{
+    return promised ? count(account, &account->dropped, size, INT64_MAX, INT64_MAX)
+                    : count_report(account, &account->dropped, size);
+}
+
+void evb_account_release_dropped(struct evb_account *account, size_t size)
+{
+    uncount(&account->dropped, 1, size);
 }
 
 void evb_account_admit_promised(struct evb_account *account, size_t size, bool owed)
@@ -143,20 +179,18 @@ void evb_account_init(struct evb_account *account, void (*water)(bool high, void
 
 int64_t evb_account_events(const struct evb_account *account)
 {
-    int64_t reports = atomic_load(&account->reports.events); /* first: may move to `owed` */
-    return reports + atomic_load(&account->owed.events);
+    return kept_events(account) + atomic_load(&account->dropped.events);
 }
 
 int64_t evb_account_bytes(const struct evb_account *account)
 {
-    int64_t reports = atomic_load(&account->reports.bytes);
-    return reports + atomic_load(&account->owed.bytes);
+    return kept_bytes(account) + atomic_load(&account->dropped.bytes);
 }
 
 bool evb_account_is_over(const struct evb_account *account)
 {
-    return atomic_load(&account->owed.events) > event_limit(account) ||
-           atomic_load(&account->owed.bytes) > byte_limit(account);
+    return account->taken_events > event_limit(account) ||
+           account->taken_bytes > byte_limit(account);
 }
 
 void evb_account_check_water(struct evb_account *account)

@@ -43,6 +43,7 @@ struct evb_account {
     /* reserved by events that have no outcome yet */
     struct evb_room owed;     /* events for Redis; briefly also those being refused */
     struct evb_room reports;  /* reports of events that do not go to Redis */
+    struct evb_room dropped;  /* reports of events that found no room */
     _Atomic int64_t reserved; /* the share of `owed` that follow-ups have reserved (local/flow.h) */
     _Atomic int64_t follow_ups; /* events in `owed` that follow an input */
     struct evb_losses lost;
@@ -51,13 +52,14 @@ struct evb_account {
     /* loop only */
     struct evb_node outboxes;
     int outbox_count;
+    int64_t taken_events, taken_bytes; /* the part of `owed` that has left the loop's inbox */
     bool high;
     bool closing; /* follow-ups expire like other events */
 };
 
 void evb_account_init(struct evb_account *account, void (*water)(bool high, void *user),
                       void *user);
-/* The sum of `owed` and `reports`. */
+/* The sum of `owed`, `reports` and `dropped`. */
 int64_t evb_account_events(const struct evb_account *account);
 int64_t evb_account_bytes(const struct evb_account *account);
 
@@ -73,6 +75,10 @@ int64_t evb_account_share(const struct evb_account *account, size_t size);
 bool evb_account_admit_follow_up(struct evb_account *account, size_t size, bool may_exceed);
 /* Reserves room for a report without an outbox entry, under any policy. False: there is none. */
 bool evb_account_admit_report(struct evb_account *account, size_t size);
+/* The same for the report of a dropped event. It takes no room from events: in a flood, each report
+ * would otherwise cause the next drop, and nothing would be sent. */
+bool evb_account_admit_dropped(struct evb_account *account, size_t size, bool promised);
+void evb_account_release_dropped(struct evb_account *account, size_t size);
 /* Reserves room that the caller has already accounted for, so it cannot fail: for an event if
  * `owed`, otherwise for a report. */
 void evb_account_admit_promised(struct evb_account *account, size_t size, bool owed);
@@ -86,7 +92,9 @@ void evb_account_release(struct evb_account *account, int64_t count, size_t size
 /* Fails with EVBUS_EFULL for an event of `size` bytes. The message names the backlog, the limits
  * and their settings. */
 int evb_account_fail_full(const struct evb_account *account, size_t size);
-bool evb_account_is_over(const struct evb_account *account); /* the backlog exceeds a limit */
+/* Whether the events that the loop has taken exceed a limit. If its inbox counted, a loop that is
+ * slower than the publishers would evict every event on arrival. Loop only. */
+bool evb_account_is_over(const struct evb_account *account);
 void evb_account_check_water(struct evb_account *account);   /* loop only */
 
 /* Counts accepted events without a report that were dropped. `error` is EVBUS_EFULL if the outbox

@@ -211,6 +211,7 @@ static void settle_account(struct evb_outbox *outbox)
 
 static void release(struct evb_outbox *outbox, const struct evb_item *item)
 {
+    evb_outbox_count_taken(outbox, item, -1);
     outbox->freed_events += evb_item_events(item);
     outbox->freed_bytes += item->size;
     if (!outbox->answering || item->report) /* the callback may publish at once */
@@ -293,7 +294,10 @@ void evb_outbox_finish_flushes(struct evb_outbox *outbox)
 
 void evb_outbox_report(struct evb_outbox *outbox, struct evb_item *item)
 {
-    evb_account_release_reports(outbox->account, 1, item->size);
+    if (item->outcome == EVBUS_EVICTED)
+        evb_account_release_dropped(outbox->account, item->size);
+    else
+        evb_account_release_reports(outbox->account, 1, item->size);
     report(outbox, item, item->outcome, item->outcome == EVBUS_EVICTED ? EVBUS_EFULL : 0, -1);
     evb_item_free(item);
 }
@@ -373,6 +377,7 @@ void evb_outbox_take(struct evb_outbox *outbox, struct evb_item *item)
         evb_outbox_finish_flushes(outbox);
         return;
     }
+    evb_outbox_count_taken(outbox, item, 1);
     outbox->with_ttl += item->expires_ms != INT64_MAX;
     note_end(outbox, evb_outbox_end_ms(outbox, item));
     if (atomic_load_explicit(&outbox->window.events, memory_order_relaxed))

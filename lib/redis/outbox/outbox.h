@@ -206,6 +206,14 @@ void evb_outbox_reset_cursors(struct evb_outbox *outbox);
 /* Makes the item's publisher the speaker. No reply may be pending. */
 void evb_outbox_speak_for(struct evb_outbox *outbox, const struct evb_item *item);
 
+/* `sign` is 1 when the item becomes owed in the sequence, and -1 when it gets its outcome. */
+static inline void evb_outbox_count_taken(struct evb_outbox *outbox, const struct evb_item *item,
+                                          int64_t sign)
+{
+    outbox->account->taken_events += sign * evb_item_events(item);
+    outbox->account->taken_bytes += sign * (int64_t)item->size;
+}
+
 /* Its share of `unconfirmed`. Replies and events with a time to live may be lost unreported. */
 static inline int64_t evb_outbox_at_risk(const struct evb_item *item)
 {

@@ -77,6 +77,7 @@ static void requeue(struct evb_outbox *outbox, struct evb_item *item)
     item->state = EVB_ITEM_QUEUED;
     item->sent = EVB_ITEM_IN_DOUBT;
     item->again = true;
+    evb_outbox_count_taken(outbox, item, 1);
     for (uint32_t i = 0; i < evb_item_events(item); i++)
         evb_account_admit_promised(outbox->account, i ? 0 : item->size, true);
 }

@@ -114,9 +114,11 @@ START_TEST(promised)
         ck_assert_int_eq(publish.route == EVB_ROUTE_OUTBOX, rows[_i].targets & REDIS && !off);
         ck_assert_int_eq(evb_account_events(&bus->account), events + 1);
         ck_assert_int_ge(evb_account_bytes(&bus->account), bytes + 1000);
-        ck_assert_int_eq(atomic_load(&bus->account.reports.events), report);
+        ck_assert_int_eq(evb_account_events(&bus->account) - atomic_load(&bus->account.owed.events),
+                         report);
         turn();
-        ck_assert_int_eq(atomic_load(&bus->account.reports.events), 0);
+        ck_assert_int_eq(evb_account_events(&bus->account) - atomic_load(&bus->account.owed.events),
+                         0);
     } else {
         ck_assert_int_eq(evb_account_events(&bus->account), events);
     }

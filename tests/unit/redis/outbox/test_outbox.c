@@ -35,7 +35,8 @@ START_TEST(reports)
     for (int id = 1; id <= 2; id++) {
         struct evb_item *made = item(id, 10);
         made->outcome = id % 2 ? EVBUS_LOCAL_DONE : EVBUS_EVICTED;
-        ck_assert(evb_account_admit_report(&account, 10));
+        ck_assert(id % 2 ? evb_account_admit_report(&account, 10)
+                         : evb_account_admit_dropped(&account, 10, false));
         evb_outbox_report(&outbox, made);
         ck_assert_int_eq(last_error, id % 2 ? 0 : EVBUS_EFULL);
         ck_assert_int_eq(last_receivers, -1);

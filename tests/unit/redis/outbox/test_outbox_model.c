@@ -403,6 +403,7 @@ static void check(void)
     for (int i = 0; i < game.count; i++)
         owed += !game.entry[i].mark && game.entry[i].fate == OWED;
     MUST(atomic_load(&account.owed.events) == owed);
+    MUST(account.taken_events == owed && account.taken_bytes == atomic_load(&account.owed.bytes));
     MUST(game.accepted == owed + reported);
     MUST(evb_outbox_settled(&outbox) == (game.wire_count == 0));
     MUST(evb_metrics_read(&metrics, EVB_COUNT_acked) == game.outcomes[EVBUS_ACKED]);

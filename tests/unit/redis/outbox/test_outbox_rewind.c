@@ -287,6 +287,7 @@ static void start_process(void)
 static void end_process(void)
 {
     evb_outbox_abandon(&outbox, EVBUS_ECLOSED);
+    MUST(account.taken_events == 0 && account.taken_bytes == 0);
     evb_spool_close(outbox.spool);
     MUST(evb_account_events(&account) == 0 && evb_account_bytes(&account) == 0);
     MUST(atomic_load(&outbox.window.events) == 0 && atomic_load(&outbox.window.bytes) == 0);
