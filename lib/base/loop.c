@@ -15,7 +15,7 @@
 enum {
     JOBS_A_ROUND = 4096,
     ROUNDS_A_TURN = 16, /* then sockets and timers get their turn */
-    LATE_MS = 20,       /* or after this time, if a job asks or a round was full */
+    LATE_MS = 20,       /* or when so much time has gone, if a job asks */
     QUICK_US = 50,      /* a sleep so short cost whoever ended it more than it was worth */
     QUICK_SLEEPS = 16,  /* so many in a row: the loop lingers before the next */
     LINGER_US = 5,      /* about what a sleep costs */
@@ -59,14 +59,11 @@ static bool take_inbox(struct evb_loop *loop)
 /* True: something was written to Redis. */
 static bool run_jobs(struct evb_loop *loop)
 {
-    int n = 0;
-    for (; n < JOBS_A_ROUND && !loop->late && (loop->pending || take_inbox(loop)); n++) {
+    for (int n = 0; n < JOBS_A_ROUND && !loop->late && (loop->pending || take_inbox(loop)); n++) {
         struct evb_job *job = loop->pending;
         loop->pending = job->next;
         job->run(job);
     }
-    if (n == JOBS_A_ROUND)
-        evb_loop_is_late(loop); /* short jobs do not check, but they add up */
     return loop->idle && loop->idle(loop->user);
 }
 

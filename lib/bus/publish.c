@@ -276,18 +276,29 @@ static void release(struct evbus *bus, const struct evb_publish *publish)
 
 /* ---- hand over to the loop ---- */
 
+/* Only replies free room in a full outbox, so a flood of drops must not keep the loop from them. */
+static void yield_if_full(struct evb_account *account)
+{
+    if (account->high)
+        evb_loop_is_late(&evb_container(account, struct evbus, account)->loop);
+}
+
 /* On the loop: the event goes to Redis. */
 static void take_job(struct evb_job *job)
 {
     struct evb_item *item = evb_container(job, struct evb_item, job);
+    struct evb_account *account = item->outbox->account;
     evb_outbox_take(item->outbox, item);
+    yield_if_full(account);
 }
 
 /* On the loop: the event does not go to Redis, and the publisher gets its report. */
 static void report_job(struct evb_job *job)
 {
     struct evb_item *item = evb_container(job, struct evb_item, job);
+    struct evb_account *account = item->outbox->account;
     evb_outbox_report(item->outbox, item);
+    yield_if_full(account);
 }
 
 /* The number of events without a report callback: 0 or 1, or more in a batch. */

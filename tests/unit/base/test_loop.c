@@ -779,29 +779,6 @@ START_TEST(a_job_that_asks_leaves_room)
 }
 END_TEST
 
-static void flood(struct evb_job *job)
-{
-    atomic_fetch_add(&stall_clock_us, 10);
-    evb_loop_post(&loop, job);
-}
-
-START_TEST(a_flood_of_short_jobs_leaves_room)
-{
-    struct evb_job job = {.run = flood};
-    atomic_store(&stall_clock_us, 7000000);
-    evb_clock_set(NULL, stall_clock);
-    struct event_base *base = event_base_new();
-    ck_assert_int_eq(evb_loop_init(&loop, base), 0);
-    evb_loop_post(&loop, &job);
-    event_base_loop(base, EVLOOP_ONCE | EVLOOP_NONBLOCK);
-    ck_assert_int_ge(evb_loop_longest_ms(&loop), 20);
-    ck_assert_int_le(evb_loop_longest_ms(&loop), 50);
-    evb_clock_set(NULL, NULL);
-    evb_loop_fini(&loop);
-    event_base_free(base);
-}
-END_TEST
-
 int main(void)
 {
     Suite *suite = suite_create("loop");
@@ -829,7 +806,6 @@ int main(void)
     tests = unit_case(suite, "stall");
     tcase_add_test(tests, a_stall_is_told_once);
     tcase_add_test(tests, a_job_that_asks_leaves_room);
-    tcase_add_test(tests, a_flood_of_short_jobs_leaves_room);
     tcase_add_test(tests, others_see_it_meanwhile);
     return unit_run(suite);
 }

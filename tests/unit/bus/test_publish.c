@@ -1,5 +1,6 @@
 /* test_publish.c - the way out: what is accepted, what becomes of an event for Redis, in which
  * order handlers get events. */
+#include "base/clock.h"
 #include "base/list.h"
 #include "bus/publish.h"
 #include "fixtures/bus.h"
@@ -443,6 +444,47 @@ START_TEST(no_memory_anywhere)
 }
 END_TEST
 
+static _Atomic int64_t slow_clock_us;
+
+static int64_t slow_clock(void)
+{
+    return slow_clock_us;
+}
+
+static void report_slowly(evbus_event *event, int outcome, int error, int64_t receivers,
+                          void *count)
+{
+    (void)event;
+    (void)outcome;
+    (void)error;
+    (void)receivers;
+    ++*(int *)count;
+    slow_clock_us += 1000;
+}
+
+START_TEST(drops_leave_time_for_sockets)
+{
+    int reported = 0;
+    slow_clock_us = evb_clock_mono_us();
+    evb_clock_set(NULL, slow_clock);
+    scripted_listen(server, false);
+    bus = open_on(true, "outbox.full", _i ? "drop-newest" : "drop-oldest", "outbox.events", "800",
+                  NULL);
+    for (int n = 0; n < 900; n++) {
+        evbus_event *event = evbus_event_new("t");
+        ck_assert_int_gt(evbus_publish_report(bus, event, 0, report_slowly, &reported), 0);
+        evbus_event_unref(event);
+    }
+    while (evb_loop_has_rest(&bus->loop))
+        turn();
+    ck_assert_int_eq(reported, 100);
+    ck_assert_int_eq(evb_loop_longest_ms(&bus->loop), 20);
+    evb_clock_set(NULL, NULL);
+    evbus_free(bus);
+    bus = NULL;
+}
+END_TEST
+
 int main(void)
 {
     Suite *suite = suite_create("publish");
@@ -456,6 +498,7 @@ int main(void)
     tcase_add_loop_test(tests, must_fit, 0, (int)EVB_COUNT(rows));
     tcase_add_test(tests, off_while_redis_is_there);
     tcase_add_test(tests, with_extras);
+    tcase_add_loop_test(tests, drops_leave_time_for_sockets, 0, 2);
     tcase_add_loop_test(tests, no_memory, 3, 5);
     tcase_add_test(tests, effects_follow_their_causes);
     tcase_add_loop_test(tests, too_many_effects, 0, 2);
