@@ -95,7 +95,7 @@ int evb_account_fail_full(const struct evb_account *account, size_t size);
 /* Whether the events that the loop has taken exceed a limit. If its inbox counted, a loop that is
  * slower than the publishers would evict every event on arrival. Loop only. */
 bool evb_account_is_over(const struct evb_account *account);
-void evb_account_check_water(struct evb_account *account);   /* loop only */
+void evb_account_check_water(struct evb_account *account); /* loop only */
 
 /* Counts accepted events without a report that were dropped. `error` is EVBUS_EFULL if the outbox
  * was full. */
