@@ -1,9 +1,11 @@
 #!/usr/bin/env bash
-# Repeats test programs beside CPU load, and prints how often each test failed: B=build tests/flaky.sh NAME...
+# Repeats test programs beside CPU load and with pauses, and prints how often each test failed: B=build tests/flaky.sh NAME...
 # Called by `make check-flaky`. The variables of run.sh apply, and runs of one program may overlap.
 #
 # ROUNDS  runs of each program (5)
 # LOAD    busy loops beside them (one for each CPU)
+# PAUSE   seconds for which all of their processes are stopped now and then (1.2; 0: never)
+# EVERY   the longest time between two pauses, in seconds (3)
 set -u
 rounds=${ROUNDS:-5}
 load=${LOAD:-$(pkgconfig/cpus.sh)}
@@ -11,6 +13,7 @@ load=${LOAD:-$(pkgconfig/cpus.sh)}
     echo 'check-flaky: ROUNDS must be a positive number, and LOAD a number.' >&2
     exit 2
 }
+pause=${PAUSE:-1.2}
 log=${B:-build}/flaky.log
 loops=() runs=()
 trap '[ ${#loops[@]} = 0 ] || kill "${loops[@]}"' EXIT
@@ -22,8 +25,8 @@ done
 for ((i = 0; i < rounds; i++)); do
     runs+=("$@")
 done
-echo "$rounds runs of $# programs beside $load busy loops; the whole output is in $log"
-tests/run.sh "${runs[@]}" | tee "$log" | grep --line-buffered '^FAIL '
+echo "$rounds runs of $# programs beside $load busy loops, with pauses of $pause s; the whole output is in $log"
+tests/pauses.py --pause "$pause" --every "${EVERY:-3}" tests/run.sh "${runs[@]}" | tee "$log" | grep --line-buffered '^FAIL '
 status=${PIPESTATUS[0]}
 
 # Check prints FILE:LINE:F:CASE:TEST:INDEX: MESSAGE. A test counts once for each run of its program.

@@ -64,6 +64,9 @@ SAMPLES := it_failover/what_the_replicas_lack it_outbox/drop_oldest_keeps_exactl
 programs_of = $(foreach name,$1,$(firstword $(subst /, ,$(name))))
 CHECKS = manual tutorial structure runner html_links config5 $(SAMPLES) $(SHORT_TESTS)
 SHORT_RUN = $(BUILT_WITH) EVB_TEST_SCALE=$${EVB_TEST_SCALE-30}
+# Cases whose subject is real time have a tag (harness/suite.h). check-realtime runs them.
+NO_REALTIME := CK_EXCLUDE_TAGS=realtime
+REALTIME = $(notdir $(basename $(shell grep -lE 'suite_(add_)?realtime' $(INTEGRATION_SRC) $(UNIT_SRC))))
 ONLY_PROGRAMS = all $(if $(filter-out $(TESTS),$(ONLY)),html $(B)/gen/config5) \
 	$(addprefix $(B)/,$(filter $(TESTS),$(call programs_of,$(ONLY))))
 
@@ -72,7 +75,7 @@ check: | $(AFTER_DEPS)
 	echo 'The tests start redis-server, which is not installed: run "make deps".' >&2; exit 1; }
 	@echo 'Building the library and its tests; V=1 shows the commands and the output of every test.'
 	+@$(MAKE_ALL) $(if $V,,-s) check-programs
-	@$(SHORT_RUN) tests/run.sh $(CHECKS)
+	@$(SHORT_RUN) $(NO_REALTIME) tests/run.sh $(CHECKS)
 
 # Some of the programs of `make check`: ONLY='test_tls troubleshooting'.
 check-only: | $(AFTER_DEPS)
@@ -82,7 +85,11 @@ check-only: | $(AFTER_DEPS)
 
 check-flaky: | $(AFTER_DEPS)
 	+@$(MAKE_ALL) $(if $V,,-s) $(if $(ONLY),$(ONLY_PROGRAMS),check-programs)
-	@$(SHORT_RUN) tests/flaky.sh $(or $(ONLY),$(CHECKS))
+	@$(SHORT_RUN) $(NO_REALTIME) tests/flaky.sh $(or $(ONLY),$(CHECKS))
+
+check-realtime: | $(AFTER_DEPS)
+	+@$(MAKE_ALL) $(if $V,,-s) all $(addprefix $(B)/,$(call programs_of,$(or $(ONLY),$(REALTIME))))
+	@$(BUILT_WITH) CK_INCLUDE_TAGS=realtime EVB_TEST_JOBS=$${EVB_TEST_JOBS-$(CPUS)} tests/run.sh $(or $(ONLY),$(REALTIME))
 
 # These programs compile and compute more than they wait, so fewer run at a time, and each may take longer.
 LONG_RUN = EVB_TEST_JOBS=$${EVB_TEST_JOBS-$$(($(CPUS) < 8 ? 4 * $(CPUS) : 32))} EVB_TEST_TIMEOUT=$${EVB_TEST_TIMEOUT-600}
@@ -93,8 +100,9 @@ LONG_RUN = EVB_TEST_JOBS=$${EVB_TEST_JOBS-$$(($(CPUS) < 8 ? 4 * $(CPUS) : 32))} 
 check-all: | $(AFTER_DEPS)
 	+@$(MAKE_ALL) check-programs $(LONG_TESTS:%=$(B)/%) $(B)/bin/redis-server $(B)/beside_others $(B)/beside_dashboard \
 	$(LANGUAGE_TESTS:%=$(B)/%) $(COMPAT_TESTS:%=$(B)/%)
-	@$(BUILT_WITH) $(LONG_RUN) tests/run.sh acl coalesce unsharded inside deploy deploy_restart nginx valgrind beside_others beside_dashboard protocol ffi_header \
+	@$(BUILT_WITH) $(LONG_RUN) $(NO_REALTIME) tests/run.sh acl coalesce unsharded inside deploy deploy_restart nginx valgrind beside_others beside_dashboard protocol ffi_header \
 	$(SWEEP_SCRIPTS) $(LANGUAGE_TESTS) $(filter $(SLOW_LONG),$(LONG_TESTS)) $(COMPAT_TESTS) $(filter-out $(SLOW_LONG),$(LONG_TESTS))
+	+@$(MAKE_ALL) check-realtime
 
 # What .ci/run leaves out. One after the other, because their tests have deadlines; a failure does not stop the rest.
 RELEASE_CHECKS := check-compat check-packages check-servers
@@ -156,7 +164,7 @@ coverage: | $(AFTER_DEPS)
 covered-tests: all $(addprefix $(B)/,$(or $(ONLY),$(TESTS)))
 	@$(SHORT_RUN) $(LONG_RUN) tests/coverage.sh $(or $(ONLY),$(TESTS))
 
-.PHONY: coverage covered-tests check check-only check-flaky check-all check-unsharded check-programs \
+.PHONY: coverage covered-tests check check-only check-flaky check-realtime check-all check-unsharded check-programs \
 	check-release check-structure check-install check-manual lint check-san build-san san-programs san-tests
 
 include tests/bench/bench.mk

@@ -30,9 +30,23 @@ static evbus *open_and_free(evbus_config *config)
     return bus;
 }
 
+/* No assertion: the other processes of a test call it too. */
+evbus_config *patient_config(void)
+{
+    static const char *const timeouts[] = {"redis.connect.timeout", "redis.ping.timeout",
+                                           "request.timeout", "close.timeout"};
+    evbus_config *config = evbus_config_new();
+    for (size_t i = 0; config && i < sizeof timeouts / sizeof timeouts[0]; i++)
+        if (evbus_config_set(config, timeouts[i], "30s") != 0) {
+            evbus_config_free(config);
+            return NULL;
+        }
+    return config;
+}
+
 static evbus_config *config_for(struct server *server, va_list args)
 {
-    evbus_config *config = evbus_config_new();
+    evbus_config *config = patient_config();
     ck_assert_ptr_nonnull(config);
     if (server->others[0]) {
         ck_assert_int_eq(evbus_config_set(config, "redis.url", server->url), 0);
@@ -66,7 +80,7 @@ evbus *server_bus(struct server *server, ...)
 
 evbus *bus_with(const char *key, ...)
 {
-    evbus_config *config = evbus_config_new();
+    evbus_config *config = patient_config();
     va_list args;
     ck_assert_ptr_nonnull(config);
     va_start(args, key);

@@ -8,6 +8,10 @@
 #include "harness/server.h"
 #include <evbus.h>
 
+/* New settings in which redis.connect.timeout, redis.ping.timeout, request.timeout and
+ * close.timeout are 30 seconds. All buses of this file start from them; a test of one of these
+ * timers sets its own value. The caller frees. */
+evbus_config *patient_config(void);
 /* Settings that lead to this server's socket, and more pairs of key, value; ends with NULL.
  * EVB_TEST_COALESCE in the environment: with publish.coalesce=yes. */
 evbus_config *server_config(struct server *server, ...); /* the caller frees */

@@ -1,5 +1,6 @@
 /* leader_member.c - both sides of a process that may lead. */
 #include "harness/leader_member.h"
+#include "harness/bus.h"
 #include "harness/recorder.h"
 #include "harness/suite.h"
 #include "harness/until.h"
@@ -145,7 +146,7 @@ static bool subscribe(void)
 
 static bool come_up(char **argv)
 {
-    evbus_config *config = evbus_config_new();
+    evbus_config *config = patient_config();
     self.book = open(argv[0], O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0600);
     self.pattern = argv[1];
     self.options = argv[2];

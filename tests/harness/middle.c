@@ -313,7 +313,7 @@ static void take_client(struct middle *middle)
     be_quick(fd, 2);
     if (pair->act.path || pair->act.port) {
         pair->server = dial(&pair->act);
-        be_quick(pair->server, suite_patience(10)); /* a starved server is not a broken link */
+        be_quick(pair->server, suite_stretched(10)); /* a starved server is not a broken link */
     }
     if (pair->act.kind == MIDDLE_TLS && (pair->ssl = tls_new(&pair->act))) {
         pair->in = BIO_new(BIO_s_mem());

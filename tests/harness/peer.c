@@ -1,5 +1,6 @@
 /* peer.c - both sides of the other process. */
 #include "harness/peer.h"
+#include "harness/bus.h"
 #include "harness/child.h"
 #include "harness/process.h"
 #include "harness/recorder.h"
@@ -136,7 +137,7 @@ static void log_line(int level, const char *line, void *user)
 
 static void do_open(char *rest)
 {
-    evbus_config *config = evbus_config_new();
+    evbus_config *config = patient_config();
     char *state = NULL;
     int rc = config ? 0 : EVBUS_ENOMEM;
     for (char *word = strtok_r(rest, " ", &state); word && rc == 0;

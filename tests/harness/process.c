@@ -1,7 +1,10 @@
 /* process.c - reads /proc/self. */
 #include "harness/process.h"
+#include "harness/check.h"
+#include "harness/until.h"
 #include <dirent.h>
 #include <fcntl.h>
+#include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -45,15 +48,32 @@ int process_threads(void)
     return (int)status_value("Threads:");
 }
 
-static bool sleeps(const char *thread)
+/* The letter of proc(5), or 0 if the process or thread is gone. */
+static char state_in(const char *path)
 {
-    char path[300], line[256] = "";
-    snprintf(path, sizeof path, "/proc/self/task/%s/stat", thread);
+    char line[256] = "";
     FILE *file = fopen(path, "re");
     const char *state = file && fgets(line, sizeof line, file) ? strrchr(line, ')') : NULL;
     if (file)
         fclose(file);
-    return !state || state[2] == 'S';
+    return state ? state[2] : 0;
+}
+
+static bool sleeps(const char *thread)
+{
+    char path[300];
+    snprintf(path, sizeof path, "/proc/self/task/%s/stat", thread);
+    char state = state_in(path);
+    return !state || state == 'S';
+}
+
+/* The signal is repeated, because the end of a pause of the whole test cancels a pending one. */
+void process_suspend(pid_t pid)
+{
+    char path[40];
+    snprintf(path, sizeof path, "/proc/%d/stat", (int)pid);
+    for (struct wait wait = wait_for(10000); state_in(path) != 'T';)
+        ck_assert_msg(kill(pid, SIGSTOP) == 0 && wait_more(&wait), "process %d does not stop", pid);
 }
 
 bool process_others_sleep(void *unused)

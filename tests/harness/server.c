@@ -1,5 +1,6 @@
 /* server.c - a redis-server of the test's own. */
 #include "harness/server.h"
+#include "harness/process.h"
 #include "harness/suite.h"
 #include "harness/until.h"
 #include <arpa/inet.h>
@@ -318,22 +319,27 @@ void server_kill(struct server *server)
     server->pid = 0;
 }
 
-static void signal_nodes(struct server *server, int number)
+static void for_each_node(struct server *server, void (*act)(pid_t pid))
 {
-    ck_assert_int_eq(kill(server->pid, number), 0);
+    act(server->pid);
     for (int i = 0; i < 2; i++)
         if (server->others[i] && server->others[i]->pid)
-            ck_assert_int_eq(kill(server->others[i]->pid, number), 0);
+            act(server->others[i]->pid);
+}
+
+static void resume(pid_t pid)
+{
+    ck_assert_int_eq(kill(pid, SIGCONT), 0);
 }
 
 void server_stop(struct server *server)
 {
-    signal_nodes(server, SIGSTOP);
+    for_each_node(server, process_suspend);
 }
 
 void server_continue(struct server *server)
 {
-    signal_nodes(server, SIGCONT);
+    for_each_node(server, resume);
 }
 
 /* With EVB_TEST_ACL no command may have been denied. */

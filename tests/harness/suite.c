@@ -76,9 +76,15 @@ int suite_number(const char *name, int least, int most, int otherwise)
     return value >= least && value <= most ? (int)value : otherwise;
 }
 
-int suite_patience(int ms)
+int suite_stretched(int ms)
 {
     return ms * (SLOWNESS + 2);
+}
+
+int suite_patience(int ms)
+{
+    enum { LEAST_MS = 30000 };
+    return suite_stretched(ms) > LEAST_MS ? suite_stretched(ms) : LEAST_MS;
 }
 
 int suite_promise(int ms)
@@ -98,12 +104,36 @@ bool suite_forks_whole(void)
     return SANITIZED != 2;
 }
 
-void suite_add(Suite *suite, const char *name, const TTest *test, int seconds)
+/* Longer than suite_patience(), so that a wait fails first, with its own message. */
+void suite_set_timeout(TCase *tcase, int seconds)
+{
+    enum { LEAST_SECONDS = 40 };
+    tcase_set_timeout(tcase, suite_stretched(seconds > LEAST_SECONDS ? seconds : LEAST_SECONDS));
+}
+
+TCase *suite_realtime(TCase *tcase)
+{
+    tcase_set_tags(tcase, "realtime");
+    return tcase;
+}
+
+static TCase *add_case(Suite *suite, const char *name, const TTest *test, int seconds)
 {
     TCase *tcase = tcase_create(name);
-    tcase_set_timeout(tcase, suite_patience(seconds));
+    suite_set_timeout(tcase, seconds);
     tcase_add_test(tcase, test);
     suite_add_tcase(suite, tcase);
+    return tcase;
+}
+
+void suite_add(Suite *suite, const char *name, const TTest *test, int seconds)
+{
+    add_case(suite, name, test, seconds);
+}
+
+void suite_add_realtime(Suite *suite, const char *name, const TTest *test, int seconds)
+{
+    suite_realtime(add_case(suite, name, test, seconds));
 }
 
 /* tests/run.sh counts these lines. Unbuffered, because the caller may end with _exit(). */

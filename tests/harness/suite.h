@@ -9,6 +9,12 @@
 
 /* One test in a case of its own, so that its time limit is its own. */
 void suite_add(Suite *suite, const char *name, const TTest *test, int seconds);
+/* The time limit of each test in a case. It only guards against hanging. */
+void suite_set_timeout(TCase *tcase, int seconds);
+/* Tags a case whose verdict depends on how promptly processes run. `make check` leaves it out, and
+ * `make check-all` runs it with little beside it. Returns the case. */
+TCase *suite_realtime(TCase *tcase);
+void suite_add_realtime(Suite *suite, const char *name, const TTest *test, int seconds);
 /* Runs the suite; or, called as "<program> peer", is the other process (peer.h). main()'s result.
  */
 int suite_run(Suite *suite, int argc, char **argv);
@@ -28,10 +34,11 @@ unsigned suite_seed(const char *what);
 int suite_number(const char *name, int least, int most, int otherwise);
 /* The seed in a variable of the environment, else suite_seed(what). */
 unsigned suite_seed_in(const char *name, const char *what);
-/* A deadline that only guards against hanging: long enough for a busy machine, longer under a
- * sanitizer. */
+/* A deadline that must not expire: suite_stretched(ms), and at least 30 seconds. */
 int suite_patience(int ms);
-/* A time that the library promises: longer where the processors are busy with other things, too. */
+/* A time that is meant to pass: three times as long, and longer under a sanitizer. */
+int suite_stretched(int ms);
+/* A time that the library promises, extended by the machine's load. For real-time cases only. */
 int suite_promise(int ms);
 bool suite_sanitized(void); /* memory figures mean nothing */
 bool suite_forks_whole(

@@ -39,10 +39,20 @@ void nap_us(int64_t us)
     nanosleep(&span, NULL);
 }
 
-struct wait wait_for(int ms)
+static struct wait span_of(int ms)
 {
     int64_t now = now_us();
-    return (struct wait){now, now + (int64_t)suite_patience(ms) * 1000};
+    return (struct wait){now, now + (int64_t)ms * 1000};
+}
+
+struct wait wait_for(int ms)
+{
+    return span_of(suite_patience(ms));
+}
+
+struct wait watch_for(int ms)
+{
+    return span_of(suite_stretched(ms));
 }
 
 /* Who has waited long looks less often: other tests need the processor. */
@@ -56,21 +66,39 @@ bool wait_more(struct wait *wait)
     return true;
 }
 
-bool until(bool (*condition)(void *arg), void *arg, int ms)
+static bool poll_condition(bool (*condition)(void *arg), void *arg, struct wait wait)
 {
-    struct wait wait = wait_for(ms);
     bool met;
     while (!(met = condition(arg)) && wait_more(&wait))
         ;
     return met;
 }
 
-bool until_count(atomic_int *count, int at_least, int ms)
+static bool poll_count(atomic_int *count, int at_least, struct wait wait)
 {
-    struct wait wait = wait_for(ms);
     while (atomic_load(count) < at_least && wait_more(&wait))
         ;
     return atomic_load(count) >= at_least;
+}
+
+bool until(bool (*condition)(void *arg), void *arg, int ms)
+{
+    return poll_condition(condition, arg, wait_for(ms));
+}
+
+bool until_count(atomic_int *count, int at_least, int ms)
+{
+    return poll_count(count, at_least, wait_for(ms));
+}
+
+bool watch_until(bool (*condition)(void *arg), void *arg, int ms)
+{
+    return poll_condition(condition, arg, watch_for(ms));
+}
+
+bool watch_count(atomic_int *count, int at_least, int ms)
+{
+    return poll_count(count, at_least, watch_for(ms));
 }
 
 void expect_count(atomic_int *count, int at_least, int ms)

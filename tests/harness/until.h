@@ -1,6 +1,7 @@
 /*
  * until.h - waiting for a condition with a deadline, never for time to pass. The expect_ forms end
- * the test with what was there instead. All times are multiplied by suite_patience().
+ * the test with what was there instead. Deadlines are extended by suite_patience(), so none
+ * is below 30 seconds. The watch_ forms are for time that is meant to run out.
  */
 #ifndef HARNESS_UNTIL_H
 #define HARNESS_UNTIL_H
@@ -22,6 +23,12 @@ bool wait_more(struct wait *wait); /* a moment later: true, or false when the ti
 
 bool until(bool (*condition)(void *arg), void *arg, int ms);
 bool until_count(atomic_int *count, int at_least, int ms);
+
+/* These give up after suite_stretched(ms): to see that something does not happen, or to pace a
+ * retry. A pause can end them early, so no test may fail because the time ran out. */
+struct wait watch_for(int ms);
+bool watch_until(bool (*condition)(void *arg), void *arg, int ms);
+bool watch_count(atomic_int *count, int at_least, int ms);
 
 void expect_count(atomic_int *count, int at_least, int ms);
 void expect_mode(evbus *bus, int mode, int ms);

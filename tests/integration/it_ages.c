@@ -126,7 +126,7 @@ int main(int argc, char **argv)
 {
     Suite *suite = suite_create("ages");
     TCase *tcase = tcase_create("ages");
-    tcase_set_timeout(tcase, suite_patience(40));
+    suite_set_timeout(tcase, 40);
     tcase_add_loop_test(tcase, nothing_is_left_out, 0, 9);
     tcase_add_loop_test(tcase, nor_is_too_much_read, 0, 3);
     tcase_add_loop_test(tcase, queries_count_the_same, 0, 3);

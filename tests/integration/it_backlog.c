@@ -297,7 +297,7 @@ START_TEST(unsettled_job_degrades_health)
     evbus_event *none;
     ck_assert(!from || evbus_queue_next(from, 0, &none, NULL) == 0);
     ck_assert(until(has_no_work, sub, SOON));
-    ck_assert(!until(is_stalled, sub, 300));
+    ck_assert(!watch_until(is_stalled, sub, 300));
     if (from) {
         evbus_unsubscribe(sub);
         evbus_queue_free(from);
@@ -368,7 +368,7 @@ START_TEST(lease_is_released_when_its_own_work_is_done)
     publish("job", 1);
     expect_count(&started, 1, SOON);
     begin_long_close();
-    ck_assert(!until(peer_gets_lease, options, 100));
+    ck_assert(!watch_until(peer_gets_lease, options, 100));
     allowed = 1;
     ck_assert(until(peer_gets_lease, options, SOON));
     publish("job", 3);
@@ -399,7 +399,7 @@ START_TEST(leader_of_local_events_keeps_its_lease)
     begin();
     subscribe(&(struct kind){"leader=l scope=local", false});
     begin_long_close();
-    ck_assert(!until(peer_gets_lease, "leader=l", 200));
+    ck_assert(!watch_until(peer_gets_lease, "leader=l", 200));
     other_allowed = 1;
     end();
 }
@@ -556,7 +556,7 @@ int main(int argc, char **argv)
 {
     Suite *suite = suite_create("backlog");
     TCase *tests = tcase_create("backlog");
-    tcase_set_timeout(tests, suite_patience(120));
+    suite_set_timeout(tests, 120);
     tcase_add_loop_test(tests, stalled_subscription_degrades_health, 0,
                         sizeof stalling / sizeof *stalling);
     tcase_add_test(tests, one_finished_event_restores_health);
@@ -572,7 +572,7 @@ int main(int argc, char **argv)
     tcase_add_loop_test(tests, sole_claimer_handles_released_events_in_order, 0, 3);
     suite_add_tcase(suite, tests);
     TCase *unsettled = tcase_create("unsettled");
-    tcase_set_timeout(unsettled, suite_patience(120));
+    suite_set_timeout(unsettled, 120);
     tcase_add_loop_test(unsettled, unsettled_job_degrades_health, 0,
                         sizeof keeping / sizeof *keeping);
     suite_add_tcase(suite, unsettled);

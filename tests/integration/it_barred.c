@@ -58,7 +58,7 @@ int main(int argc, char **argv)
 {
     Suite *suite = suite_create("barred");
     TCase *tests = tcase_create("barred");
-    tcase_set_timeout(tests, suite_patience(60));
+    suite_set_timeout(tests, 60);
     tcase_add_loop_test(tests, log_and_health_name_the_command, 0, (int)EVB_COUNT(commands));
     suite_add_tcase(suite, tests);
     return suite_run(suite, argc, argv);

@@ -402,7 +402,7 @@ int main(int argc, char **argv)
                  {"closed_amid_publishing", closed_amid_publishing, 2}};
     for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
         TCase *tests = tcase_create(cases[i].name);
-        tcase_set_timeout(tests, suite_patience(60));
+        suite_set_timeout(tests, 60);
         tcase_add_loop_test(tests, cases[i].test, 0, cases[i].loops);
         suite_add_tcase(suite, tests);
     }

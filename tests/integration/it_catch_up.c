@@ -155,7 +155,7 @@ int main(int argc, char **argv)
 {
     Suite *suite = suite_create("catch_up");
     TCase *tests = tcase_create("catch_up");
-    tcase_set_timeout(tests, suite_patience(120));
+    suite_set_timeout(tests, 120);
     tcase_add_loop_test(tests, pipelined_pages_deliver_each_event_once_in_order, 0, SCENARIOS);
     tcase_add_test(tests, pages_stay_within_the_budget);
     tcase_add_test(tests, risen_latency_does_not_shrink_the_pages);

@@ -246,7 +246,7 @@ int main(int argc, char **argv)
     Suite *suite = suite_create("cause");
     TCase *tests = tcase_create("inherit");
     tcase_add_checked_fixture(tests, NULL, tear_down);
-    tcase_set_timeout(tests, suite_patience(60));
+    suite_set_timeout(tests, 60);
     tcase_add_loop_test(tests, handlers_pass_on_the_ids, 0, KINDS);
     tcase_add_test(tests, nothing_is_inherited_without_the_setting);
     tcase_add_test(tests, polls_are_no_causes);

@@ -275,7 +275,7 @@ START_TEST(successor_in_the_same_process_waits_for_the_checkpoint)
     evbus_unsubscribe(sub);
     sub = evbus_subscribe(bus, "job", holders[_i], handle, NULL);
     send_inputs(3, 4);
-    ck_assert(!until_count(&calls, 4, 100));
+    ck_assert(!watch_count(&calls, 4, 100));
     server_run(far);
     ck_assert_msg(evbus_sub_wait(sub, suite_patience(SOON)) == 0, "%s", evbus_last_error());
     expect_count(&calls_of[3], 1, SOON);
@@ -307,7 +307,7 @@ START_TEST(waiting_job_neither_times_out_nor_is_taken_over)
     expect_count(&calls, 1, SOON);
     evbus *peer = open_bus("group.reclaim", "1s");
     bus_subscribe(peer, "job", "group=g", handle, NULL);
-    ck_assert(!until_count(&calls, 2, 2500));
+    ck_assert(!watch_count(&calls, 2, 2500));
     ck_assert_int_eq(evbus_stat(bus, "group_acks"), 0);
     server_run(far);
     expect_stat(bus, "group_acks", 1, SOON);
@@ -464,7 +464,7 @@ END_TEST
 static int settle_calls(void)
 {
     for (int before = -1;; before = calls)
-        if (!until_count(&calls, calls + 1, 100) && before == calls)
+        if (!watch_count(&calls, calls + 1, 100) && before == calls)
             return before;
 }
 
@@ -758,7 +758,7 @@ static void add(Suite *suite, const char *name, const TTest *test, int count)
 {
     TCase *one = tcase_create(name);
     tcase_add_checked_fixture(one, set_up, tear_down);
-    tcase_set_timeout(one, suite_patience(60));
+    suite_set_timeout(one, 60);
     tcase_add_loop_test(one, test, 0, count);
     suite_add_tcase(suite, one);
 }

@@ -133,7 +133,7 @@ int main(int argc, char **argv)
 {
     Suite *suite = suite_create("checkpoint");
     TCase *tests = tcase_create("checkpoint");
-    tcase_set_timeout(tests, suite_patience(60));
+    suite_set_timeout(tests, 60);
     tcase_add_checked_fixture(tests, begin, end);
     tcase_add_test(tests, a_leader_subscribes_again_at_once);
     tcase_add_test(tests, a_leader_closes_after_a_flush);

@@ -249,12 +249,12 @@ int main(int argc, char **argv)
         return be_elsewhere(argv[1], argv[2], argv[3]);
     Suite *suite = suite_create("clock");
     TCase *leases = tcase_create("leases");
-    tcase_set_timeout(leases, suite_patience(60));
+    suite_set_timeout(leases, 60);
     tcase_add_loop_test(leases, server_set_back, 0, KINDS);
     tcase_add_loop_test(leases, taken_over_since, 0, 2);
     suite_add_tcase(suite, leases);
     TCase *exchanges = tcase_create("requests");
-    tcase_set_timeout(exchanges, suite_patience(60));
+    suite_set_timeout(exchanges, 60);
     tcase_add_loop_test(exchanges, requests, 0, 4);
     suite_add_tcase(suite, exchanges);
     return suite_run(suite, argc, argv);

@@ -108,7 +108,7 @@ static void warm_up(evbus *bus[NODES])
             struct wait wait = wait_for(SOON);
             do
                 bus_publish(bus[from], type, "{}");
-            while (!until_count(&came[to][from], 1, 50) && wait_more(&wait));
+            while (!watch_count(&came[to][from], 1, 50) && wait_more(&wait));
             ck_assert_int_gt(atomic_load(&came[to][from]), 0);
             bus_unsubscribe(sub);
         }

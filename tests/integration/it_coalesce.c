@@ -316,17 +316,17 @@ int main(int argc, char **argv)
 {
     Suite *suite = suite_create("coalesce");
     TCase *both = tcase_create("as_if_each_had_come_alone");
-    tcase_set_timeout(both, suite_patience(60));
+    suite_set_timeout(both, 60);
     tcase_add_loop_test(both, as_if_each_had_come_alone, 0, 2);
     suite_add_tcase(suite, both);
     TCase *threads = tcase_create("threads_beside_each_other");
-    tcase_set_timeout(threads, suite_patience(60));
+    suite_set_timeout(threads, 60);
     tcase_add_loop_test(threads, threads_beside_each_other, 0, 2);
     suite_add_tcase(suite, threads);
     suite_add(suite, "own_events", own_events, 60);
     suite_add(suite, "a_report_each", a_report_each, 60);
     TCase *jobs = tcase_create("groups");
-    tcase_set_timeout(jobs, suite_patience(60));
+    suite_set_timeout(jobs, 60);
     tcase_add_loop_test(jobs, a_job_for_each_event, 0, 3);
     tcase_add_loop_test(jobs, a_limit_counts_single_events, 0, 3);
     tcase_add_loop_test(jobs, resent_jobs_are_stored_once, 0, 3);

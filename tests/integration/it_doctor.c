@@ -816,7 +816,7 @@ int main(int argc, char **argv)
 {
     Suite *suite = suite_create("doctor");
     TCase *tests = tcase_create("doctor");
-    tcase_set_timeout(tests, suite_patience(60));
+    suite_set_timeout(tests, 60);
     tcase_add_loop_test(tests, one_fault, 0, sizeof faults / sizeof faults[0]);
     tcase_add_test(tests, nothing_wrong);
     tcase_add_test(tests, no_server);
@@ -836,17 +836,17 @@ int main(int argc, char **argv)
     suite_add_tcase(suite, tests);
     suite_add(suite, "variables", unprefixed_variables_are_named, 60);
     TCase *loading = tcase_create("loading");
-    tcase_set_timeout(loading, suite_patience(60));
+    suite_set_timeout(loading, 60);
     tcase_add_loop_test(loading, persistence_depends_on_the_default_user, 0,
                         sizeof loaders / sizeof *loaders);
     suite_add_tcase(suite, loading);
     TCase *replies = tcase_create("malformed");
-    tcase_set_timeout(replies, suite_patience(60));
+    suite_set_timeout(replies, 60);
     tcase_add_loop_test(replies, malformed_reply_is_reported, 0,
                         sizeof malformed / sizeof *malformed);
     suite_add_tcase(suite, replies);
     TCase *majority = tcase_create("majority");
-    tcase_set_timeout(majority, suite_patience(60));
+    suite_set_timeout(majority, 60);
     tcase_add_loop_test(majority, sentinel_minority_is_blamed, 0, 2);
     tcase_add_test(majority, seed_of_another_cluster_is_blamed);
     suite_add_tcase(suite, majority);

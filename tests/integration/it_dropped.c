@@ -292,7 +292,7 @@ END_TEST
 static void add_loop(Suite *suite, const char *name, const TTest *test, size_t count)
 {
     TCase *tests = tcase_create(name);
-    tcase_set_timeout(tests, suite_patience(120));
+    suite_set_timeout(tests, 120);
     tcase_add_checked_fixture(tests, NULL, tear_down);
     tcase_add_loop_test(tests, test, 0, (int)count);
     suite_add_tcase(suite, tests);

@@ -234,7 +234,7 @@ END_TEST
 static void add_both(Suite *suite, const char *name, const TTest *test, int seconds)
 {
     TCase *tcase = tcase_create(name);
-    tcase_set_timeout(tcase, suite_patience(seconds));
+    suite_set_timeout(tcase, seconds);
     tcase_add_loop_test(tcase, test, 0, 2);
     suite_add_tcase(suite, tcase);
 }

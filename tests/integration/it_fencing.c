@@ -185,7 +185,7 @@ int main(int argc, char **argv)
 {
     Suite *suite = suite_create("fencing");
     TCase *tests = tcase_create("fencing");
-    tcase_set_timeout(tests, suite_patience(60));
+    suite_set_timeout(tests, 60);
     tcase_add_checked_fixture(tests, begin, end);
     tcase_add_loop_test(tests, rollback_names_this_bus_again, 0, 2);
     tcase_add_test(tests, rollback_to_an_earlier_term_of_the_leader);

@@ -65,7 +65,7 @@ START_TEST(call_that_times_out_never_starts)
 {
     static atomic_int done;
     open_on_stopped_server();
-    int rc = evbus_claim(bus, "early", 60000, suite_patience(100));
+    int rc = evbus_claim(bus, "early", 60000, suite_stretched(100));
     ck_assert(rc == EVBUS_EAWAY || rc == EVBUS_ETIMEDOUT); /* the latter: the loop was slower */
     ck_assert_int_eq(evbus_claim_async(bus, "late", 60000, on_done, &done), 0);
     await_loop();

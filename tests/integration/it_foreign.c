@@ -496,7 +496,7 @@ int main(int argc, char **argv)
     suite_add(suite, "inboxes_are_no_events", inboxes_are_no_events, 30);
     suite_add(suite, "python_redis_both_ways", python_redis_both_ways, 40);
     TCase *ids = tcase_create("bare_id");
-    tcase_set_timeout(ids, suite_patience(30));
+    suite_set_timeout(ids, 30);
     tcase_add_loop_test(ids, bare_id_suppresses_only_an_identical_message, 0,
                         sizeof identities / sizeof identities[0]);
     tcase_add_test(ids, bare_id_is_claimed_once_for_each_message);

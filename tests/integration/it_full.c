@@ -19,7 +19,7 @@ static struct recorder seen;
 static evbus *open_with(const char *key, const char *value)
 {
     char timeout[16];
-    snprintf(timeout, sizeof timeout, "%dms", suite_patience(SOON / 4));
+    snprintf(timeout, sizeof timeout, "%dms", suite_stretched(SOON / 4));
     evbus_set_log(NULL, EVBUS_LOG_INFO, on_log, NULL);
     return server_bus(server, "redis.username", "app", "redis.password", "secret",
                       "redis.ping.interval", "100ms", "redis.ping.timeout", timeout,
@@ -650,7 +650,7 @@ int main(int argc, char **argv)
     Suite *suite = suite_create("full");
     TCase *tests = tcase_create("full");
     suite_add_tcase(suite, tests);
-    tcase_set_timeout(tests, suite_patience(60));
+    suite_set_timeout(tests, 60);
     tcase_add_checked_fixture(tests, start, stop);
     tcase_add_loop_test(tests, consumer_starts_and_drains, 0, (int)EVB_COUNT(consumers));
     tcase_add_test(tests, acknowledging_frees_memory);
@@ -667,7 +667,7 @@ int main(int argc, char **argv)
 
     tests = tcase_create("chains");
     suite_add_tcase(suite, tests);
-    tcase_set_timeout(tests, suite_patience(60));
+    suite_set_timeout(tests, 60);
     tcase_add_checked_fixture(tests, start, stop);
     tcase_add_loop_test(tests, follow_ups_pass_and_ordinary_events_wait, 0, 4);
     tcase_add_test(tests, follow_ups_push_earlier_events_of_their_type);
@@ -677,14 +677,14 @@ int main(int argc, char **argv)
 
     tests = tcase_create("blocked_key");
     suite_add_tcase(suite, tests);
-    tcase_set_timeout(tests, suite_patience(60));
+    suite_set_timeout(tests, 60);
     tcase_add_checked_fixture(tests, start, stop);
     tcase_add_test(tests, blocked_key_does_not_stop_the_others);
     tcase_add_test(tests, copies_behind_a_blocked_key_are_limited);
 
     tests = tcase_create("refused_subscriptions");
     suite_add_tcase(suite, tests);
-    tcase_set_timeout(tests, suite_patience(60));
+    suite_set_timeout(tests, 60);
     tcase_add_checked_fixture(tests, start, stop);
     tcase_add_loop_test(tests, reconnecting_without_subscriptions_loses_nothing, 0,
                         (int)EVB_COUNT(subscribers));
@@ -693,7 +693,7 @@ int main(int argc, char **argv)
 
     tests = tcase_create("member_drains_a_cluster");
     suite_add_tcase(suite, tests);
-    tcase_set_timeout(tests, suite_patience(60));
+    suite_set_timeout(tests, 60);
     tcase_add_checked_fixture(tests, start, stop);
     tcase_add_test(tests, member_drains_a_cluster);
     return suite_run(suite, argc, argv);

@@ -1214,7 +1214,7 @@ END_TEST
 static void add(Suite *suite, const char *name, const TTest *test)
 {
     TCase *tcase = tcase_create(name);
-    tcase_set_timeout(tcase, suite_patience(60));
+    suite_set_timeout(tcase, 60);
     tcase_add_checked_fixture(tcase, set_up, tear_down);
     tcase_add_test(tcase, test);
     suite_add_tcase(suite, tcase);

@@ -611,7 +611,7 @@ END_TEST
 static void add(Suite *suite, const TTest *test, int variants)
 {
     TCase *tcase = tcase_create(test->name);
-    tcase_set_timeout(tcase, suite_patience(60));
+    suite_set_timeout(tcase, 60);
     tcase_add_loop_test(tcase, test, 0, variants);
     suite_add_tcase(suite, tcase);
 }

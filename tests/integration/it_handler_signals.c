@@ -103,7 +103,7 @@ int main(int argc, char **argv)
 {
     Suite *suite = suite_create("signals of a handler's programs");
     TCase *tests = tcase_create("program_has_no_blocked_signals");
-    tcase_set_timeout(tests, suite_patience(60));
+    suite_set_timeout(tests, 60);
     tcase_add_loop_test(tests, program_has_no_blocked_signals, 0, 2 * WAYS);
     suite_add_tcase(suite, tests);
     return suite_run(suite, argc, argv);

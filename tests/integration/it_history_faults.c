@@ -410,7 +410,7 @@ static evbus *open_behind(struct middle *middle)
  * to go in fuller calls: no reason to wait for them. */
 static int executed(int before, int burst)
 {
-    struct wait wait = wait_for(200);
+    struct wait wait = watch_for(200);
     while (stream_length(server) < before + burst && wait_more(&wait))
         ;
     return stream_length(server) - before;
@@ -464,7 +464,7 @@ int main(int argc, char **argv)
 {
     Suite *suite = suite_create("history_faults");
     TCase *all = tcase_create("under_traffic");
-    tcase_set_timeout(all, suite_patience(60));
+    suite_set_timeout(all, 60);
     tcase_add_loop_test(all, under_traffic, 0, sizeof troubles / sizeof troubles[0]);
     suite_add_tcase(suite, all);
     suite_add(suite, "scripts_come_and_go", scripts_come_and_go, 60);

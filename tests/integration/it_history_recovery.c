@@ -435,14 +435,14 @@ int main(int argc, char **argv)
     suite_add(suite, "subscribed_while_away", subscribed_while_away, 40);
     suite_add(suite, "opened_while_away", opened_while_away, 40);
     TCase *brief = tcase_create("opened_while_away_from_a_short_history");
-    tcase_set_timeout(brief, suite_patience(40));
+    suite_set_timeout(brief, 40);
     tcase_add_loop_test(brief, opened_while_away_from_a_short_history, 0, 2);
     suite_add_tcase(suite, brief);
     suite_add(suite, "own_events_once", own_events_once, 40);
     suite_add(suite, "own_events_once_beside_a_reader", own_events_once_beside_a_reader, 40);
     suite_add(suite, "memory_is_bounded", memory_is_bounded, 90);
     TCase *nobody = tcase_create("nobody_needs_it");
-    tcase_set_timeout(nobody, suite_patience(60));
+    suite_set_timeout(nobody, 60);
     tcase_add_loop_test(nobody, nobody_needs_it, 0, 5);
     suite_add_tcase(suite, nobody);
     return suite_run(suite, argc, argv);

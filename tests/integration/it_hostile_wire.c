@@ -48,7 +48,7 @@ static void expect_next_good(void)
     expect_connected(bus, SOON);
     while (atomic_load(&seen) == before && wait_more(&wait)) {
         rude_message(rude, "evbus:events:t", "{\"data\":1}", 10);
-        until_count(&seen, before + 1, 30);
+        watch_count(&seen, before + 1, 30);
     }
     ck_assert_msg(atomic_load(&seen) > before, "no good event any more: %s",
                   evbus_mode_name(evbus_mode(bus)));

@@ -51,7 +51,7 @@ int main(int argc, char **argv)
     Suite *suite = suite_create("http");
     TCase *tests = tcase_create("http");
     tcase_add_checked_fixture(tests, setup, teardown);
-    tcase_set_timeout(tests, suite_patience(60));
+    suite_set_timeout(tests, 60);
     tcase_add_loop_test(tests, outage, 0, 2);
     suite_add_tcase(suite, tests);
     return suite_run(suite, argc, argv);

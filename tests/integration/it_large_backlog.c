@@ -120,7 +120,7 @@ int main(int argc, char **argv)
     Suite *suite = suite_create("large backlog");
     TCase *tests = tcase_create("large backlog");
     suite_add_tcase(suite, tests);
-    tcase_set_timeout(tests, suite_patience(90));
+    suite_set_timeout(tests, 90);
     tcase_add_checked_fixture(tests, start, stop);
     tcase_add_test(tests, scheduled_events_due_together);
     tcase_add_test(tests, large_events_behind_many_small_ones);

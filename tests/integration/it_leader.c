@@ -407,8 +407,8 @@ int main(int argc, char **argv)
         return status;
     Suite *suite = suite_create("leader");
     TCase *tests = tcase_create("leader"), *away = tcase_create("away");
-    tcase_set_timeout(tests, suite_patience(120));
-    tcase_set_timeout(away, suite_patience(120));
+    suite_set_timeout(tests, 120);
+    suite_set_timeout(away, 120);
     tcase_add_loop_test(tests, one_handles, 0, 3);
     tcase_add_loop_test(tests, killed, 0, 3);
     tcase_add_test(tests, clean_end);

@@ -172,7 +172,7 @@ END_TEST
 static void add(Suite *suite, const char *name, const TTest *test, int rows)
 {
     TCase *tests = tcase_create(name);
-    tcase_set_timeout(tests, suite_patience(30));
+    suite_set_timeout(tests, 30);
     tcase_add_loop_test(tests, test, 0, rows);
     suite_add_tcase(suite, tests);
 }

@@ -215,11 +215,11 @@ int main(int argc, char **argv)
 {
     Suite *suite = suite_create("memory");
     TCase *away = tcase_create("server_away");
-    tcase_set_timeout(away, suite_patience(40));
+    suite_set_timeout(away, 40);
     tcase_add_loop_test(away, server_away, 0, 2);
     suite_add_tcase(suite, away);
     TCase *batched = tcase_create("batched_while_away");
-    tcase_set_timeout(batched, suite_patience(40));
+    suite_set_timeout(batched, 40);
     tcase_add_loop_test(batched, batched_while_away, 0, 2);
     suite_add_tcase(suite, batched);
     suite_add(suite, "server_stopped", server_stopped, 60);

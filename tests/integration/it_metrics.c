@@ -125,14 +125,14 @@ int main(int argc, char **argv)
     Suite *suite = suite_create("metrics of failures");
     TCase *tests = tcase_create("metrics of failures");
     tcase_add_checked_fixture(tests, setup, teardown);
-    tcase_set_timeout(tests, suite_patience(60));
+    suite_set_timeout(tests, 60);
     tcase_add_test(tests, gap);
     tcase_add_loop_test(tests, disconnect, 0, 2);
     tcase_add_test(tests, refused_publish);
     tcase_add_test(tests, group_labels_are_escaped);
     suite_add_tcase(suite, tests);
     TCase *sharded = tcase_create("in a cluster");
-    tcase_set_timeout(sharded, suite_patience(120));
+    suite_set_timeout(sharded, 120);
     tcase_add_test(sharded, disconnect_in_a_cluster);
     suite_add_tcase(suite, sharded);
     return suite_run(suite, argc, argv);

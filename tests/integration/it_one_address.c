@@ -365,7 +365,7 @@ int main(int argc, char **argv)
 {
     Suite *suite = suite_create("one_address");
     TCase *tcase = tcase_create("one_address");
-    tcase_set_timeout(tcase, suite_patience(60));
+    suite_set_timeout(tcase, 60);
     tcase_add_checked_fixture(tcase, begin, end);
     tcase_add_loop_test(tcase, relayed_events_skip_nothing, 0, 4);
     tcase_add_test(tcase, without_tracking_a_gap_names_the_permission);

@@ -626,7 +626,7 @@ END_TEST
 static void add_both(Suite *suite, const char *name, const TTest *test)
 {
     TCase *tcase = tcase_create(name);
-    tcase_set_timeout(tcase, suite_patience(40));
+    suite_set_timeout(tcase, 40);
     tcase_add_loop_test(tcase, test, 0, 2);
     suite_add_tcase(suite, tcase);
 }
@@ -639,7 +639,7 @@ int main(int argc, char **argv)
               40);
     suite_add(suite, "drop_newest_keeps_the_oldest", drop_newest_keeps_the_oldest, 30);
     TCase *flood = tcase_create("sends_during_a_flood");
-    tcase_set_timeout(flood, suite_patience(30));
+    suite_set_timeout(flood, 30);
     tcase_add_loop_test(flood, sends_during_a_flood, 0, sizeof floods / sizeof floods[0]);
     suite_add_tcase(suite, flood);
     suite_add(suite, "reject_says_so", reject_says_so, 30);
@@ -653,12 +653,12 @@ int main(int argc, char **argv)
     suite_add(suite, "refused_unseen", refused_unseen, 30);
     suite_add(suite, "freed_with_a_full_outbox", freed_with_a_full_outbox, 30);
     TCase *flush = tcase_create("flush_tells_what_was_dropped");
-    tcase_set_timeout(flush, suite_patience(40));
+    suite_set_timeout(flush, 40);
     tcase_add_loop_test(flush, flush_tells_what_was_dropped, 0, 4);
     suite_add_tcase(suite, flush);
     suite_add(suite, "flush_tells_what_became_too_old", flush_tells_what_became_too_old, 30);
     add_both(suite, "the_end_tells_what_it_drops", the_end_tells_what_it_drops);
-    tcase_set_timeout(policies, suite_patience(60));
+    suite_set_timeout(policies, 60);
     tcase_add_loop_test(policies, accounts_of_every_policy, 0, 8);
     suite_add_tcase(suite, policies);
     return suite_run(suite, argc, argv);

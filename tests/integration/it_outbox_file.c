@@ -258,7 +258,7 @@ int main(int argc, char **argv)
     Suite *suite = suite_create("outbox file");
     suite_add(suite, "killed_again_and_again", killed_again_and_again, 3600);
     TCase *closed = tcase_create("closed_in_an_outage");
-    tcase_set_timeout(closed, suite_patience(60));
+    suite_set_timeout(closed, 60);
     tcase_add_loop_test(closed, closed_in_an_outage, 0, 2);
     suite_add_tcase(suite, closed);
     suite_add(suite, "published_later", published_later, 60);

@@ -410,7 +410,7 @@ END_TEST
 static void add(Suite *suite, const TTest *test, int loops)
 {
     TCase *tests = tcase_create(test->name);
-    tcase_set_timeout(tests, suite_patience(90));
+    suite_set_timeout(tests, 90);
     tcase_add_checked_fixture(tests, begin, end);
     tcase_add_loop_test(tests, test, 0, loops);
     suite_add_tcase(suite, tests);

@@ -110,7 +110,7 @@ int main(int argc, char **argv)
 {
     Suite *suite = suite_create("outbox sync");
     TCase *tests = tcase_create("failed_sync_fails_the_publish");
-    tcase_set_timeout(tests, suite_patience(60));
+    suite_set_timeout(tests, 60);
     tcase_add_loop_test(tests, failed_sync_fails_the_publish, 0, 2);
     suite_add_tcase(suite, tests);
     suite_add(suite, "only_accepted_events_are_sent", only_accepted_events_are_sent, 60);

@@ -255,7 +255,7 @@ int main(int argc, char **argv)
         return status;
     Suite *suite = suite_create("poll");
     TCase *tests = tcase_create("poll");
-    tcase_set_timeout(tests, suite_patience(60));
+    suite_set_timeout(tests, 60);
     tcase_add_loop_test(tests, away_and_back, 0, 4);
     tcase_add_test(tests, always);
     tcase_add_loop_test(tests, busy, 0, 3);

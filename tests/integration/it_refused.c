@@ -52,7 +52,7 @@ static void expect_handled(const char *options, int n)
     int before = atomic_load(&handled);
     do
         publish_from_outside();
-    while (!until_count(&handled, before + 1, 30) && wait_more(&wait));
+    while (!watch_count(&handled, before + 1, 30) && wait_more(&wait));
     ck_assert_msg(atomic_load(&handled) > before, "%s, %d: not handled", options, n);
 }
 
@@ -115,7 +115,7 @@ START_TEST(while_events_come)
         if (for_good)
             nap_us(WHILE_US); /* the fault itself */
         else
-            until_count(&handled, before + 1, 30);
+            watch_count(&handled, before + 1, 30);
         failed = failing_off();
         expect_handled(kinds[_i / 2], n);
         if (!failed)
@@ -158,7 +158,7 @@ static int reply(evbus_sub *sub, evbus_event *request, void *user)
 static int request(void)
 {
     evbus_event *question = evbus_event_new("ask");
-    evbus_event *answer = question ? evbus_request(bus, question, suite_patience(70)) : NULL;
+    evbus_event *answer = question ? evbus_request(bus, question, suite_stretched(70)) : NULL;
     int rc = answer ? 1 : evbus_last_code();
     evbus_event_unref(question);
     evbus_event_unref(answer);
@@ -204,7 +204,7 @@ int main(int argc, char **argv)
 {
     Suite *suite = suite_create("refused");
     TCase *tests = tcase_create("refused");
-    tcase_set_timeout(tests, suite_patience(120));
+    suite_set_timeout(tests, 120);
     tcase_add_loop_test(tests, while_it_begins, 0, 6);
     tcase_add_loop_test(tests, while_events_come, 0, 6);
     tcase_add_loop_test(tests, to_the_end, 0, 3);

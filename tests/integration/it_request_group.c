@@ -29,7 +29,7 @@ static void on_result(evbus_event *reply, int error, void *user)
 static void ask(const char *type, int timeout_ms, struct result *result)
 {
     char options[40];
-    snprintf(options, sizeof options, "timeout=%dms", suite_patience(timeout_ms));
+    snprintf(options, sizeof options, "timeout=%dms", suite_stretched(timeout_ms));
     evbus_event *request = evbus_event_new(type);
     ck_assert_int_eq(evbus_request_async(caller, request, options, on_result, result), 0);
     evbus_event_unref(request);
@@ -122,7 +122,7 @@ START_TEST(failure_replaces_the_timeout)
     ask("last", BRIEF, &last);
     ask("hung", BRIEF, &hung);
     evbus_event *request = evbus_event_new("blocking");
-    ck_assert_ptr_null(evbus_request(caller, request, suite_patience(BRIEF)));
+    ck_assert_ptr_null(evbus_request(caller, request, suite_stretched(BRIEF)));
     ck_assert_int_eq(evbus_last_code(), EVBUS_EREMOTE);
     ck_assert_str_eq(evbus_last_error(), "group g gave up after attempt 1: its handler failed");
     evbus_event_unref(request);

@@ -128,7 +128,7 @@ int main(int argc, char **argv)
 {
     Suite *suite = suite_create("restart empty");
     TCase *tests = tcase_create("jobs_from_the_outbox_reach_the_group");
-    tcase_set_timeout(tests, suite_patience(90));
+    suite_set_timeout(tests, 90);
     tcase_add_loop_test(tests, jobs_from_the_outbox_reach_the_group, 0,
                         sizeof cases / sizeof cases[0]);
     suite_add_tcase(suite, tests);

@@ -90,7 +90,7 @@ int main(int argc, char **argv)
 {
     Suite *suite = suite_create("reused address");
     TCase *tests = tcase_create("reused address");
-    tcase_set_timeout(tests, suite_patience(90));
+    suite_set_timeout(tests, 90);
     tcase_add_loop_test(tests, node_of_another_cluster_is_refused, 0, 2);
     tcase_add_loop_test(tests, recreated_cluster_is_followed, 0, 2);
     suite_add_tcase(suite, tests);

@@ -39,7 +39,7 @@ END_TEST
 static void add(Suite *suite, const char *name, const TTest *test)
 {
     TCase *tests = tcase_create(name);
-    tcase_set_timeout(tests, suite_patience(200));
+    suite_set_timeout(tests, 200);
     tcase_add_unchecked_fixture(tests, scarce_learn, NULL);
     tcase_add_test(tests, test);
     suite_add_tcase(suite, tests);

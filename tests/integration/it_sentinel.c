@@ -286,7 +286,7 @@ int main(int argc, char **argv)
 {
     Suite *suite = suite_create("sentinel");
     TCase *tcase = tcase_create("sentinel");
-    tcase_set_timeout(tcase, suite_patience(60));
+    suite_set_timeout(tcase, 60);
     tcase_add_test(tcase, finds_the_master);
     tcase_add_loop_test(tcase, follows_the_master, 0, 3);
     tcase_add_test(tcase, a_sentinel_sleeps);

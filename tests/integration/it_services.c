@@ -232,7 +232,7 @@ int main(int argc, char **argv)
     Suite *suite = suite_create("services");
     TCase *tests = tcase_create("services");
     tcase_add_checked_fixture(tests, setup, teardown);
-    tcase_set_timeout(tests, suite_patience(60));
+    suite_set_timeout(tests, 60);
     tcase_add_test(tests, scheduler);
     tcase_add_test(tests, three_pods);
     suite_add_tcase(suite, tests);

@@ -187,7 +187,7 @@ END_TEST
 static void add_loop(Suite *suite, const char *name, const TTest *test)
 {
     TCase *tcase = tcase_create(name);
-    tcase_set_timeout(tcase, suite_patience(20));
+    suite_set_timeout(tcase, 20);
     tcase_add_loop_test(tcase, test, 0, 2);
     suite_add_tcase(suite, tcase);
 }
@@ -242,7 +242,7 @@ int main(int argc, char **argv)
     suite_add(suite, "variables_of_others_are_not", variables_of_others_are_not, 20);
     add_loop(suite, "a_refused_environment_is_told", a_refused_environment_is_told);
     TCase *variables = tcase_create("failed_connection_names_the_variable");
-    tcase_set_timeout(variables, suite_patience(30));
+    suite_set_timeout(variables, 30);
     tcase_add_loop_test(variables, failed_connection_names_the_variable, 0,
                         sizeof switches / sizeof switches[0]);
     suite_add_tcase(suite, variables);

@@ -76,7 +76,7 @@ static void work_into_close(void)
 {
     atomic_fetch_add(&started, 1);
     ck_assert(until(is_closing, NULL, SOON));
-    for (struct wait wait = wait_for(100); evbus_mode(bus) != EVBUS_MODE_CLOSED;)
+    for (struct wait wait = watch_for(100); evbus_mode(bus) != EVBUS_MODE_CLOSED;)
         if (!wait_more(&wait))
             return;
 }

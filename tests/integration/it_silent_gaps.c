@@ -406,7 +406,7 @@ END_TEST
 static void add(Suite *suite, const char *name, const TTest *test, int rounds)
 {
     TCase *tests = tcase_create(name);
-    tcase_set_timeout(tests, suite_patience(60));
+    suite_set_timeout(tests, 60);
     tcase_add_loop_test(tests, test, 0, rounds);
     suite_add_tcase(suite, tests);
 }

@@ -147,7 +147,7 @@ START_TEST(unsharded_cluster_includes_buses_on_other_nodes)
     }
     evbus *tool = connected(
         bus_with("redis.url", cluster.url, "cluster.sharding", "no", "bus.name", "tool", NULL));
-    json_t *list = list_of(tool, suite_patience(SILENT_MS));
+    json_t *list = list_of(tool, suite_stretched(SILENT_MS));
     expect_json(list, "complete/", "false");
     ck_assert_ptr_nonnull(strstr(json_string_value(at(list, "note/")), "other nodes"));
     expect_json(list, "services/0/name/", "\"attached\"");

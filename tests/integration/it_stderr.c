@@ -202,7 +202,7 @@ int main(int argc, char **argv)
         return run_program(argv[2]);
     Suite *suite = suite_create("stderr");
     TCase *tests = tcase_create("stderr");
-    tcase_set_timeout(tests, suite_patience(60));
+    suite_set_timeout(tests, 60);
     tcase_add_loop_test(tests, only_unexpected_drops_are_written, 0,
                         sizeof programs / sizeof programs[0]);
     tcase_add_test(tests, reused_descriptor_is_left_alone);

@@ -387,7 +387,7 @@ int main(int argc, char **argv)
 {
     Suite *suite = suite_create("tls");
     TCase *tests = tcase_create("tls");
-    tcase_set_timeout(tests, suite_patience(40));
+    suite_set_timeout(tests, 40);
     tcase_add_checked_fixture(tests, setup, NULL);
     tcase_add_loop_test(tests, let_in, 0, sizeof ways / sizeof ways[0]);
     tcase_add_loop_test(tests, kept_out, 0, sizeof refusals / sizeof refusals[0]);

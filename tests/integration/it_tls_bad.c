@@ -142,7 +142,7 @@ static void open_bus(bool named, int timeout_ms)
 {
     char url[64], timeout[32];
     snprintf(url, sizeof url, "rediss://127.0.0.1:%d", middle_port(middle));
-    snprintf(timeout, sizeof timeout, "%dms", suite_patience(timeout_ms ? timeout_ms : SOON));
+    snprintf(timeout, sizeof timeout, "%dms", suite_stretched(timeout_ms ? timeout_ms : SOON));
     evbus_set_log(NULL, EVBUS_LOG_DEBUG, on_log, NULL);
     bus = bus_with("redis.url", url, "redis.password", CANARY, "tls.ca.file", trust,
                    "tls.server.name", named ? "redis.test" : "", "redis.connect.timeout", timeout,
@@ -306,7 +306,7 @@ int main(int argc, char **argv)
 {
     Suite *suite = suite_create("tls_bad");
     TCase *tests = tcase_create("tls_bad");
-    tcase_set_timeout(tests, suite_patience(40));
+    suite_set_timeout(tests, 40);
     tcase_add_loop_test(tests, bad_server, 0, sizeof bads / sizeof bads[0]);
     tcase_add_test(tests, good_once);
     tcase_add_loop_test(tests, no_way_back_to_plaintext, 0, 2);

@@ -281,7 +281,7 @@ int main(int argc, char **argv)
 {
     Suite *suite = suite_create("tls_wire");
     TCase *tests = tcase_create("tls_wire");
-    tcase_set_timeout(tests, suite_patience(40));
+    suite_set_timeout(tests, 40);
     tcase_add_checked_fixture(tests, setup, teardown);
     tcase_add_loop_test(tests, trouble, 0, sizeof troubles / sizeof troubles[0]);
     tcase_add_test(tests, byte_by_byte);

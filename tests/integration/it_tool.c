@@ -967,7 +967,7 @@ static void plain_environment(void)
 static void add(Suite *suite, const char *name, const TTest *test, SFun setup)
 {
     TCase *tcase = tcase_create(name);
-    tcase_set_timeout(tcase, suite_patience(60));
+    suite_set_timeout(tcase, 60);
     tcase_add_checked_fixture(tcase, setup, setup ? end_server : NULL);
     tcase_add_test(tcase, test);
     suite_add_tcase(suite, tcase);
@@ -1011,12 +1011,12 @@ int main(int argc, char **argv)
         start_server);
     add(suite, "works_as_pid_1", works_as_pid_1, start_server);
     TCase *kept = tcase_create("unhandled_events_are_kept");
-    tcase_set_timeout(kept, suite_patience(60));
+    suite_set_timeout(kept, 60);
     tcase_add_checked_fixture(kept, start_server, end_server);
     tcase_add_loop_test(kept, unhandled_events_are_kept, 0, sizeof consumers / sizeof consumers[0]);
     suite_add_tcase(suite, kept);
     TCase *signals = tcase_create("exec_signals");
-    tcase_set_timeout(signals, suite_patience(60));
+    suite_set_timeout(signals, 60);
     tcase_add_checked_fixture(signals, start_server, end_server);
     tcase_add_loop_test(signals, sigterm_waits_for_the_job, 0,
                         sizeof signalled / sizeof signalled[0]);

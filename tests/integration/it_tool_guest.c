@@ -502,7 +502,7 @@ int main(int argc, char **argv)
     Suite *suite = suite_create("tool_guest");
     TCase *tests = tcase_create("guest");
     tcase_add_checked_fixture(tests, setup, teardown);
-    tcase_set_timeout(tests, suite_patience(60));
+    suite_set_timeout(tests, 60);
     tcase_add_loop_test(tests, inspecting_changes_nothing, 0, 2);
     tcase_add_test(tests, inspecting_creates_no_keys);
     tcase_add_test(tests, tail_changes_nothing_at_heartbeats);
@@ -519,7 +519,7 @@ int main(int argc, char **argv)
     suite_add_tcase(suite, tests);
     TCase *member = tcase_create("member");
     tcase_add_checked_fixture(member, setup, teardown);
-    tcase_set_timeout(member, suite_patience(60));
+    suite_set_timeout(member, 60);
     tcase_add_loop_test(member, member_keeps_the_lifetime_of_the_group, 0,
                         sizeof lifetimes / sizeof lifetimes[0]);
     tcase_add_test(member, member_keeps_the_ordering_key);

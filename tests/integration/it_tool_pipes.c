@@ -127,7 +127,7 @@ int main(int argc, char **argv)
     Suite *suite = suite_create("tool, pipes");
     TCase *tests = tcase_create("pipes");
     tcase_add_checked_fixture(tests, set_up, tear_down);
-    tcase_set_timeout(tests, suite_patience(60));
+    suite_set_timeout(tests, 60);
     tcase_add_loop_test(tests, command_inherits_from_its_event, 0, sizeof causes / sizeof *causes);
     tcase_add_test(tests, request_inherits_from_its_event);
     tcase_add_test(tests, job_that_times_out_is_retried_and_dead_lettered);

@@ -262,7 +262,7 @@ static void add(Suite *suite, const char *name, const TTest *test, bool with_ser
     TCase *tc = tcase_create(name);
     if (with_server)
         tcase_add_checked_fixture(tc, start_server, end_server);
-    tcase_set_timeout(tc, suite_patience(60000) / 1000.0);
+    suite_set_timeout(tc, 60);
     tcase_add_test(tc, test);
     suite_add_tcase(suite, tc);
 }

@@ -157,7 +157,7 @@ int main(int argc, char **argv)
     Suite *suite = suite_create("tool: stats");
     TCase *tests = tcase_create("stats");
     tcase_add_checked_fixture(tests, setup, teardown);
-    tcase_set_timeout(tests, suite_patience(60));
+    suite_set_timeout(tests, 60);
     tcase_add_test(tests, stats);
     tcase_add_test(tests, bench);
     tcase_add_loop_test(tests, tail_on_a_terminal, 0, 2);

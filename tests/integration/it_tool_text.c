@@ -150,7 +150,7 @@ int main(int argc, char **argv)
     Suite *suite = suite_create("tool_text");
     TCase *tests = tcase_create("text");
     tcase_add_checked_fixture(tests, setup, teardown);
-    tcase_set_timeout(tests, suite_patience(60));
+    suite_set_timeout(tests, 60);
     tcase_add_test(tests, dead_letters_are_escaped);
     tcase_add_test(tests, group_names_are_escaped);
     tcase_add_test(tests, messages_escape_invalid_utf8);

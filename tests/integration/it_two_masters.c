@@ -158,7 +158,7 @@ int main(int argc, char **argv)
 {
     Suite *suite = suite_create("two_masters");
     TCase *tcase = tcase_create("two_masters");
-    tcase_set_timeout(tcase, suite_patience(60));
+    suite_set_timeout(tcase, 60);
     tcase_add_loop_test(tcase, what_only_the_new_one_has, 0, 20);
     suite_add_tcase(suite, tcase);
     return suite_run(suite, argc, argv);

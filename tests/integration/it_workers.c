@@ -450,7 +450,7 @@ int main(int argc, char **argv)
 {
     Suite *suite = suite_create("workers");
     TCase *loops = tcase_create("loops");
-    tcase_set_timeout(loops, suite_patience(60));
+    suite_set_timeout(loops, 60);
     tcase_add_loop_test(loops, order_of_each_key, 0, sizeof key_options / sizeof key_options[0]);
     tcase_add_loop_test(loops, different_keys_meet, 0, BY_TYPE + 2);
     tcase_add_loop_test(loops, one_key_never_meets_itself, 0, 2);
@@ -465,7 +465,7 @@ int main(int argc, char **argv)
     suite_add(suite, "accounts_under_load", accounts_under_load, 60);
     suite_add(suite, "nobody_waits_for_stuck_handlers", nobody_waits_for_stuck_handlers, 20);
     TCase *defaults = tcase_create("threads_by_default");
-    tcase_set_timeout(defaults, suite_patience(30));
+    suite_set_timeout(defaults, 30);
     tcase_add_loop_test(defaults, threads_by_default, 0, 2);
     suite_add_tcase(suite, defaults);
     suite_add(suite, "one_worker_for_a_group", one_worker_for_a_group, 30);

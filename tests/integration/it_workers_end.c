@@ -390,7 +390,7 @@ int main(int argc, char **argv)
 {
     Suite *suite = suite_create("workers' end");
     TCase *loops = tcase_create("loops");
-    tcase_set_timeout(loops, suite_patience(60));
+    suite_set_timeout(loops, 60);
     tcase_add_loop_test(loops, none_runs_after_the_end, 0, WAYS);
     tcase_add_loop_test(loops, closed_and_freed_inside, 0, 2);
     tcase_add_loop_test(loops, on_the_callers_loop, 0, 2);

@@ -259,7 +259,7 @@ int main(int argc, char **argv)
 {
     Suite *suite = suite_create("workers' handlers");
     TCase *memory = tcase_create("memory");
-    tcase_set_timeout(memory, suite_patience(60));
+    suite_set_timeout(memory, 60);
     tcase_add_loop_test(memory, memory_that_runs_out, 0, 2);
     suite_add_tcase(suite, memory);
     suite_add(suite, "publishes", publishes, 20);

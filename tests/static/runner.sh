@@ -84,7 +84,7 @@ END
 program sometimes "mkdir $work/once || exec echo '1 passed, 0 failed'" 'echo "a.c:1:F:a:b:0: wrong"' \
     'echo "a.c:1:F:a:b:1: wrong"' 'exit 1'
 rates() {
-    ! B=$work ROUNDS=4 LOAD=1 tests/flaky.sh passes sometimes crashes >"$work/output" && diff - <(grep % "$work/output")
+    ! B=$work ROUNDS=4 LOAD=1 PAUSE=0.05 EVERY=0.2 tests/flaky.sh passes sometimes crashes >"$work/output" && diff - <(grep % "$work/output")
 }
 check 'flaky.sh prints the failure rate of each test' rates <<'END'
 100 %  4 of 4  crashes

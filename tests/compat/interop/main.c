@@ -543,7 +543,7 @@ END_TEST
 static void add(Suite *suite, const char *name, const TTest *test, int systems_count)
 {
     TCase *tcase = tcase_create(name);
-    tcase_set_timeout(tcase, suite_patience(60));
+    suite_set_timeout(tcase, 60);
     tcase_add_loop_test(tcase, test, 0, systems_count);
     suite_add_tcase(suite, tcase);
 }

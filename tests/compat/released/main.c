@@ -269,7 +269,7 @@ END_TEST
 static void add(Suite *suite, const char *name, const TTest *test)
 {
     TCase *tcase = tcase_create(name);
-    tcase_set_timeout(tcase, suite_patience(60));
+    suite_set_timeout(tcase, 60);
     tcase_add_loop_test(tcase, test, 0, PAIRS);
     suite_add_tcase(suite, tcase);
 }

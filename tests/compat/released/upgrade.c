@@ -243,7 +243,7 @@ int main(int argc, char **argv)
     members_locate(argv[0]);
     Suite *suite = suite_create("a rolling upgrade and the way back");
     TCase *tcase = tcase_create("rolling");
-    tcase_set_timeout(tcase, suite_patience(90));
+    suite_set_timeout(tcase, 90);
     tcase_add_loop_test(tcase, rolling, 0, 2);
     suite_add_tcase(suite, tcase);
     return suite_run(suite, argc, argv);

@@ -136,7 +136,7 @@ static bool again(const char *what, int64_t since_us)
     int64_t took_us = now_us() - since_us;
     if (is_for_good() && atomic_load(&play.round->shortage.refused))
         return false;
-    int64_t most_us = suite_patience(play.patient ? SCENE_BACK_MS : 500) * INT64_C(1000);
+    int64_t most_us = suite_stretched(play.patient ? SCENE_BACK_MS : 500) * INT64_C(1000);
     if (!evbus_last_code() || !evbus_last_error()[0])
         complain("%s failed without a sentence (code %d)", what, evbus_last_code());
     if (took_us > SHORT_MS * 1000)
@@ -435,7 +435,7 @@ static void expect_new(void)
 {
     int deaf = KINDS;
     struct before before = look_before();
-    struct wait wait = wait_for(play.patient ? SCENE_BACK_MS : 1000);
+    struct wait wait = watch_for(play.patient ? SCENE_BACK_MS : 1000);
     doing("waiting for new events");
     while (deaf && wait_more(&wait)) {
         site_host(true);
@@ -507,7 +507,7 @@ static bool lacks_some(void)
 static void expect_all(void)
 {
     static const char *const who[] = {"another process's", "own"};
-    struct wait wait = wait_for(play.patient ? SCENE_BACK_MS : 1000);
+    struct wait wait = watch_for(play.patient ? SCENE_BACK_MS : 1000);
     int first = 0, count;
     doing("waiting for all events");
     while (lacks_some() && wait_more(&wait))

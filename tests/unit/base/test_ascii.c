@@ -122,7 +122,7 @@ int main(int argc, char **argv)
     TCase *tests = tcase_create("ascii");
     tcase_add_unchecked_fixture(tests, compile_locale, NULL);
     tcase_add_checked_fixture(tests, use_locale, expect_locale_unchanged);
-    tcase_set_timeout(tests, suite_patience(60));
+    suite_set_timeout(tests, 60);
     tcase_add_test(tests, reports_have_decimal_points);
     tcase_add_test(tests, log_has_decimal_points);
     tcase_add_test(tests, fields_have_decimal_points);

@@ -211,7 +211,7 @@ int main(int argc, char **argv)
     Suite *suite = suite_create("timer");
     TCase *tests = tcase_create("timer");
     tcase_add_checked_fixture(tests, setup, teardown);
-    tcase_set_timeout(tests, suite_patience(30));
+    suite_set_timeout(tests, 30);
     tcase_add_test(tests, at_the_first_time);
     tcase_add_test(tests, stopped);
     tcase_add_test(tests, no_memory);

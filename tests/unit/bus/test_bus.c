@@ -308,7 +308,7 @@ int main(void)
     TCase *tests = tcase_create("bus");
 
     suite_add_tcase(suite, tests);
-    tcase_set_timeout(tests, suite_patience(60));
+    suite_set_timeout(tests, 60);
     tcase_add_checked_fixture(tests, setup, teardown);
     tcase_add_test(tests, library);
     tcase_add_test(tests, mode_names);

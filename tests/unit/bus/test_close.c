@@ -354,7 +354,7 @@ int main(void)
     TCase *tests = tcase_create("close");
 
     suite_add_tcase(suite, tests);
-    tcase_set_timeout(tests, suite_patience(60));
+    suite_set_timeout(tests, 60);
     tcase_add_checked_fixture(tests, setup, teardown);
     tcase_add_loop_test(tests, closes_once_and_for_all, 0, 2);
     tcase_add_loop_test(tests, close_takes_too_long, 0, 2);

@@ -27,7 +27,7 @@ int main(void)
     TCase *tests = tcase_create("connect");
 
     suite_add_tcase(suite, tests);
-    tcase_set_timeout(tests, suite_patience(60));
+    suite_set_timeout(tests, 60);
     tcase_add_checked_fixture(tests, setup, teardown);
     tcase_add_test(tests, calls_need_a_bus_with_redis);
     tcase_add_test(tests, wait_on_the_loop_needs_timeout_zero);

@@ -220,7 +220,7 @@ static int publish_there(evbus_sub *sub, evbus_event *event, void *other)
 static int free_and_wait(evbus_sub *sub, evbus_event *event, void *user)
 {
     evbus *other = user;
-    struct wait wait = wait_for(50);
+    struct wait wait = watch_for(50);
     (void)sub;
     (void)event;
     evbus_free(other);

@@ -99,7 +99,7 @@ int main(void)
     TCase *tests = tcase_create("flush");
 
     suite_add_tcase(suite, tests);
-    tcase_set_timeout(tests, suite_patience(60));
+    suite_set_timeout(tests, 60);
     tcase_add_checked_fixture(tests, setup_two_threads, teardown);
     tcase_add_loop_test(tests, flush_is_in_order, 0, 2);
     tcase_add_loop_test(tests, callback_frees_the_bus_before_the_call_returns, 0, 2);

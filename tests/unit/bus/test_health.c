@@ -30,7 +30,7 @@ int main(void)
     Suite *suite = suite_create("health");
     TCase *tests = tcase_create("health");
     suite_add_tcase(suite, tests);
-    tcase_set_timeout(tests, suite_patience(60));
+    suite_set_timeout(tests, 60);
     tcase_add_checked_fixture(tests, setup, teardown);
     tcase_add_loop_test(tests, healthy_bus_has_no_reason, 0, 2);
     tcase_add_loop_test(tests, unreachable_redis_is_the_reason, 0, 2);

@@ -197,7 +197,7 @@ int main(void)
     TCase *tests = tcase_create("interest");
 
     suite_add_tcase(suite, tests);
-    tcase_set_timeout(tests, suite_patience(60));
+    suite_set_timeout(tests, 60);
     tcase_add_checked_fixture(tests, setup, teardown);
     tcase_add_loop_test(tests, on_the_wire, 0, (int)EVB_COUNT(wires));
     tcase_add_test(tests, shared);

@@ -300,7 +300,7 @@ int main(void)
     TCase *tests = tcase_create("open");
 
     suite_add_tcase(suite, tests);
-    tcase_set_timeout(tests, suite_patience(60));
+    suite_set_timeout(tests, 60);
     tcase_add_checked_fixture(tests, setup, teardown);
     tcase_add_loop_test(tests, says_what_happens, 0, 2);
     tcase_add_test(tests, tells_the_outbox);

@@ -166,7 +166,7 @@ int main(void)
     TCase *tests = tcase_create("operation");
 
     suite_add_tcase(suite, tests);
-    tcase_set_timeout(tests, suite_patience(60));
+    suite_set_timeout(tests, 60);
     tcase_add_checked_fixture(tests, setup_two_threads, teardown);
     tcase_add_test(tests, callbacks_run_on_the_loop_in_order);
     tcase_add_test(tests, closed_bus_refuses_and_frees);

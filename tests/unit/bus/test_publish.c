@@ -491,7 +491,7 @@ int main(void)
     TCase *tests = tcase_create("publish");
 
     suite_add_tcase(suite, tests);
-    tcase_set_timeout(tests, suite_patience(60));
+    suite_set_timeout(tests, 60);
     tcase_add_checked_fixture(tests, setup, teardown);
     tcase_add_loop_test(tests, posted, 0, (int)EVB_COUNT(rows));
     tcase_add_loop_test(tests, promised, 0, (int)EVB_COUNT(rows));

@@ -455,7 +455,7 @@ int main(int argc, char **argv)
     TCase *tests = tcase_create("recover");
 
     suite_add_tcase(suite, tests);
-    tcase_set_timeout(tests, suite_patience(60));
+    suite_set_timeout(tests, 60);
     tcase_add_checked_fixture(tests, start, end);
     tcase_add_test(tests, nothing_is_lost);
     tcase_add_loop_test(tests, announced_once, 0, (int)EVB_COUNT(losses));

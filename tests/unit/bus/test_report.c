@@ -203,7 +203,7 @@ int main(void)
     TCase *tests = tcase_create("report");
 
     suite_add_tcase(suite, tests);
-    tcase_set_timeout(tests, suite_patience(60));
+    suite_set_timeout(tests, 60);
     tcase_add_checked_fixture(tests, setup, teardown);
     tcase_add_loop_test(tests, healthy, 0, 2);
     tcase_add_loop_test(tests, away, 0, 2);

@@ -26,7 +26,7 @@ int main(int argc, char **argv)
 {
     Suite *suite = suite_create("rollback");
     TCase *tcase = tcase_create("rollback");
-    tcase_set_timeout(tcase, suite_patience(60));
+    suite_set_timeout(tcase, 60);
     tcase_add_loop_test(tcase, a_closing_bus_reports_only_what_was_not_resent, 0, 2);
     suite_add_tcase(suite, tcase);
     return suite_run(suite, argc, argv);

@@ -179,7 +179,7 @@ int main(void)
     TCase *tests = tcase_create("sub_options");
 
     suite_add_tcase(suite, tests);
-    tcase_set_timeout(tests, suite_patience(60));
+    suite_set_timeout(tests, 60);
     tcase_add_checked_fixture(tests, setup, teardown);
     tcase_add_test(tests, doors);
     tcase_add_loop_test(tests, refuses, 0, (int)EVB_COUNT(refused));

@@ -315,7 +315,7 @@ int main(int argc, char **argv)
     Suite *suite = suite_create("config_input");
     TCase *tests = tcase_create("config_input");
     tcase_add_checked_fixture(tests, setup, teardown);
-    tcase_set_timeout(tests, suite_patience(60));
+    suite_set_timeout(tests, 60);
     tcase_add_loop_test(tests, unusable_foreign_variable_is_a_warning, 0,
                         2 * (int)EVB_COUNT(foreign));
     tcase_add_test(tests, default_bus_opens_and_logs_the_warning);

@@ -160,7 +160,7 @@ int main(void)
 {
     Suite *suite = suite_create("poll");
     TCase *tests = tcase_create("poll");
-    tcase_set_timeout(tests, suite_patience(60));
+    suite_set_timeout(tests, 60);
     tcase_add_checked_fixture(tests, begin, end);
     tcase_add_loop_test(tests, away, 0, (int)EVB_COUNT(ways));
     tcase_add_loop_test(tests, counts_failures, 1, 4);

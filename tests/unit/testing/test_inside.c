@@ -405,7 +405,7 @@ int main(int argc, char **argv)
 {
     Suite *suite = suite_create("a Redis inside the test");
     TCase *tests = tcase_create("inside");
-    tcase_set_timeout(tests, suite_patience(60));
+    suite_set_timeout(tests, 60);
     tcase_add_checked_fixture(tests, setup, teardown);
     tcase_add_test(tests, services_are_listed);
     tcase_add_test(tests, an_outage);

@@ -287,7 +287,7 @@ int main(int argc, char **argv)
 {
     Suite *suite = suite_create("memory://");
     TCase *tests = tcase_create("named");
-    tcase_set_timeout(tests, suite_patience(60));
+    suite_set_timeout(tests, 60);
     tcase_add_checked_fixture(tests, setup, teardown);
     tcase_add_test(tests, job_is_retried_and_becomes_a_dead_letter);
     tcase_add_test(tests, store_is_shared_by_name_until_reset);

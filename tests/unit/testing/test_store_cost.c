@@ -73,7 +73,7 @@ int main(int argc, char **argv)
 {
     Suite *suite = suite_create("the cost of the store");
     TCase *tests = tcase_create("cost");
-    tcase_set_timeout(tests, suite_patience(60));
+    suite_set_timeout(tests, 60);
     tcase_add_loop_test(tests, ten_times_the_data_takes_about_ten_times_the_work, 0, 4);
     tcase_add_loop_test(tests, expired_and_trimmed_data_is_freed, 0, 2);
     suite_add_tcase(suite, tests);

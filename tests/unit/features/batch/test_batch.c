@@ -596,7 +596,7 @@ int main(void)
     Suite *suite = suite_create("batch");
     TCase *tests = tcase_create("batch");
     suite_add_tcase(suite, tests);
-    tcase_set_timeout(tests, suite_patience(60));
+    suite_set_timeout(tests, 60);
     tcase_add_checked_fixture(tests, setup, teardown);
     tcase_add_test(tests, whole_envelopes);
     tcase_add_test(tests, by_number);
@@ -616,7 +616,7 @@ int main(void)
 
     tests = tcase_create("batch_join");
     suite_add_tcase(suite, tests);
-    tcase_set_timeout(tests, suite_patience(60));
+    suite_set_timeout(tests, 60);
     tcase_add_checked_fixture(tests, setup, teardown);
     tcase_add_loop_test(tests, too_deep_for_a_batch, 0, 2);
     tcase_add_test(tests, type_too_long);

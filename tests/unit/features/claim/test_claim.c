@@ -149,7 +149,7 @@ int main(void)
     Suite *suite = suite_create("claim");
     TCase *tests = tcase_create("claim");
     suite_add_tcase(suite, tests);
-    tcase_set_timeout(tests, suite_patience(60));
+    suite_set_timeout(tests, 60);
     tcase_add_checked_fixture(tests, begin, NULL);
     tcase_add_checked_fixture(tests, claim, finish);
     tcase_add_test(tests, close_settles);

@@ -638,7 +638,7 @@ int main(void)
     Suite *suite = suite_create("claim_event");
     TCase *tests = tcase_create("claim_event");
     suite_add_tcase(suite, tests);
-    tcase_set_timeout(tests, suite_patience(60));
+    suite_set_timeout(tests, 60);
     tcase_add_loop_test(tests, bounded, 0, (int)EVB_COUNT(bounds));
     tcase_add_test(tests, others_give_way);
     tcase_add_test(tests, slow);
@@ -647,7 +647,7 @@ int main(void)
     tests = tcase_create("answers");
     TCase *workers = tcase_create("workers"), *alone = tcase_create("alone");
     suite_add_tcase(suite, tests);
-    tcase_set_timeout(tests, suite_patience(60));
+    suite_set_timeout(tests, 60);
     tcase_add_checked_fixture(tests, begin_live, finish);
     tcase_add_test(tests, wins);
     tcase_add_test(tests, done_elsewhere);
@@ -660,7 +660,7 @@ int main(void)
     tcase_add_test(tests, done_is_sent_again_after_busy);
     tcase_add_test(tests, won_without_memory);
     suite_add_tcase(suite, workers);
-    tcase_set_timeout(workers, suite_patience(60));
+    suite_set_timeout(workers, 60);
     tcase_add_checked_fixture(workers, begin_working, end_working);
     tcase_add_test(workers, renewed);
     tcase_add_test(workers, lapsed);
@@ -668,7 +668,7 @@ int main(void)
     tcase_add_test(workers, claimed_when_calm);
     tcase_add_test(workers, ends);
     suite_add_tcase(suite, alone);
-    tcase_set_timeout(alone, suite_patience(60));
+    suite_set_timeout(alone, 60);
     tcase_add_loop_test(alone, away, 0, (int)EVB_COUNT(aways));
     tcase_add_loop_test(alone, refused, 0, (int)EVB_COUNT(aways));
     tcase_add_test(alone, doors);

@@ -276,7 +276,7 @@ int main(void)
     Suite *suite = suite_create("claim_key");
     TCase *tests = tcase_create("claim_key");
     suite_add_tcase(suite, tests);
-    tcase_set_timeout(tests, suite_patience(60));
+    suite_set_timeout(tests, 60);
     tcase_add_checked_fixture(tests, begin_with_thread, end);
     tcase_add_test(tests, one_at_a_time);
     tcase_add_test(tests, runs_out);

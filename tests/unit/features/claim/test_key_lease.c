@@ -133,7 +133,7 @@ int main(void)
     Suite *suite = suite_create("redis_claim");
     TCase *tests = tcase_create("redis_claim");
     suite_add_tcase(suite, tests);
-    tcase_set_timeout(tests, suite_patience(60));
+    suite_set_timeout(tests, 60);
     tcase_add_checked_fixture(tests, begin_lease, end);
     tcase_add_test(tests, life);
     tcase_add_loop_test(tests, answers_mean, 0, (int)EVB_COUNT(replies));

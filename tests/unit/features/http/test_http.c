@@ -77,7 +77,7 @@ END_TEST
 
 static int socket_new(void)
 {
-    struct timeval limit = {.tv_sec = suite_patience(20)};
+    struct timeval limit = {.tv_sec = suite_patience(20000) / 1000};
     int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
     ck_assert_int_eq(setsockopt(fd, SOL_SOCKET, SO_RCVTIMEO, &limit, sizeof limit), 0);
     return fd;
@@ -353,7 +353,7 @@ int main(int argc, char **argv)
     Suite *suite = suite_create("http");
     TCase *tests = tcase_create("http");
     tcase_add_checked_fixture(tests, setup, NULL);
-    tcase_set_timeout(tests, suite_patience(60));
+    suite_set_timeout(tests, 60);
     tcase_add_test(tests, pages);
     tcase_add_test(tests, refused);
     tcase_add_test(tests, head_has_headers_and_no_body);

@@ -481,7 +481,7 @@ int main(void)
     TCase *tests = tcase_create("durable");
 
     suite_add_tcase(suite, tests);
-    tcase_set_timeout(tests, suite_patience(60));
+    suite_set_timeout(tests, 60);
     tcase_add_checked_fixture(tests, begin, end);
     tcase_add_test(tests, keeps_its_place);
     tcase_add_loop_test(tests, goes_on, 0, (int)EVB_COUNT(places));

@@ -474,7 +474,7 @@ int main(void)
 {
     Suite *suite = suite_create("leader");
     TCase *tests = tcase_create("leader");
-    tcase_set_timeout(tests, suite_patience(60));
+    suite_set_timeout(tests, 60);
     tcase_add_checked_fixture(tests, begin, end);
     tcase_add_loop_test(tests, goes_on, 0, (int)EVB_COUNT(places));
     tcase_add_test(tests, keeps_where_it_begins);

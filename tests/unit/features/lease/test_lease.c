@@ -672,7 +672,7 @@ int main(void)
     tcase_add_test(tests, no_memory_to_ask);
 
     tests = tcase_create("lease tell");
-    tcase_set_timeout(tests, suite_patience(60));
+    suite_set_timeout(tests, 60);
     tcase_add_checked_fixture(tests, begin_lease, end_lease);
     tcase_add_loop_test(tests, of_each_change, 0, (int)EVB_COUNT(changes_told));
     tcase_add_test(tests, logged);

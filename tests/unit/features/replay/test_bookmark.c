@@ -256,7 +256,7 @@ int main(int argc, char **argv)
 {
     Suite *suite = suite_create("bookmark");
     TCase *tcase = tcase_create("bookmark");
-    tcase_set_timeout(tcase, suite_patience(60));
+    suite_set_timeout(tcase, 60);
     tcase_add_checked_fixture(tcase, set_up, tear_down);
     tcase_add_test(tcase, position_comes_first_and_follows_other_types);
     tcase_add_test(tcase, gap_keeps_its_order_in_a_full_queue);

@@ -519,7 +519,7 @@ int main(int argc, char **argv)
     Suite *suite = suite_create("progress");
     TCase *tests = tcase_create("progress");
     tcase_add_checked_fixture(tests, failing_install, NULL);
-    tcase_set_timeout(tests, suite_patience(60));
+    suite_set_timeout(tests, 60);
     tcase_add_loop_test(tests, no_loss_no_duplicate_and_a_safe_checkpoint, 0, KINDS);
     tcase_add_test(tests, a_forged_number_hides_nothing);
     tcase_add_test(tests, falling_behind_first_reads_from_that_event);

@@ -698,7 +698,7 @@ int main(void)
     TCase *tests = tcase_create("replay");
 
     suite_add_tcase(suite, tests);
-    tcase_set_timeout(tests, suite_patience(60));
+    suite_set_timeout(tests, 60);
     tcase_add_checked_fixture(tests, begin, end);
     tcase_add_loop_test(tests, refused, 0, (int)EVB_COUNT(refusals));
     tcase_add_loop_test(tests, then_live, 0, (int)EVB_COUNT(places));

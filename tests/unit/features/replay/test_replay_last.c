@@ -328,7 +328,7 @@ int main(int argc, char **argv)
     Suite *suite = suite_create("replay_last");
     TCase *tests = tcase_create("replay_last");
     suite_add_tcase(suite, tests);
-    tcase_set_timeout(tests, suite_patience(80));
+    suite_set_timeout(tests, 80);
     tcase_add_loop_test(tests, trimmed, 0, 2);
     tcase_add_test(tests, refused);
     tcase_add_loop_test(tests, busy, 0, 2);

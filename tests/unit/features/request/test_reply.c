@@ -273,7 +273,7 @@ START_TEST(waits_as_long_as_its_asker)
     char rest[100];
     evbus_sub *sub = open_listening(NULL, NULL);
     snprintf(rest, sizeof rest, "\"replyTo\":\"evbus:inbox:me\",\"deadline\":%lld",
-             (long long)evb_clock_us() / 1000 + suite_patience(400));
+             (long long)evb_clock_us() / 1000 + suite_stretched(400));
     be_asked(rest);
     scripted_listen(server, false);
     scripted_close(server, SCRIPTED_PUBLISHER | SCRIPTED_SUBSCRIBER);
@@ -281,7 +281,7 @@ START_TEST(waits_as_long_as_its_asker)
     ck_assert_int_eq(reply_with("done", NULL), 0);
     turn();
     ck_assert_int_eq(stat_of("outbox_events"), 1);
-    run_for(base, suite_patience(400) + 100);
+    run_for(base, suite_stretched(400) + 100);
     ck_assert_int_eq(stat_of("outbox_events"), 0);
     ck_assert_int_eq(stat_of("expired"), 1);
     let_go();

@@ -191,7 +191,7 @@ int main(int argc, char **argv)
     TCase *tests = tcase_create("hiredis internals");
 
     suite_add_tcase(suite, tests);
-    tcase_set_timeout(tests, suite_patience(10));
+    suite_set_timeout(tests, 10);
     tcase_add_checked_fixture(tests, setup, teardown);
     tcase_add_test(tests, layout_matches_header);
     tcase_add_loop_test(tests, incomplete_item_stays_in_buffer, 0, (int)EVB_COUNT(partial));

@@ -1006,7 +1006,7 @@ int main(int argc, char **argv)
     Suite *suite = suite_create("redis script");
     TCase *tests = tcase_create("redis script");
     suite_add_tcase(suite, tests);
-    tcase_set_timeout(tests, suite_patience(30));
+    suite_set_timeout(tests, 30);
     tcase_add_checked_fixture(tests, setup, teardown);
     tcase_add_test(tests, digests);
     tcase_add_test(tests, sha1_agrees_with_redis);

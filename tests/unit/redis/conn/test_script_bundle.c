@@ -273,7 +273,7 @@ int main(int argc, char **argv)
     Suite *suite = suite_create("script_bundle");
     TCase *tc = tcase_create("script_bundle");
     tcase_add_checked_fixture(tc, setup, teardown);
-    tcase_set_timeout(tc, suite_patience(60));
+    suite_set_timeout(tc, 60);
     tcase_add_test(tc, one_entry);
     tcase_add_test(tc, read_from_any_place);
     tcase_add_test(tc, read_back);

@@ -187,7 +187,7 @@ int main(int argc, char **argv)
     Suite *suite = suite_create("redis script bytes");
     TCase *tests = tcase_create("redis script bytes");
     suite_add_tcase(suite, tests);
-    tcase_set_timeout(tests, suite_patience(60));
+    suite_set_timeout(tests, 60);
     tcase_add_checked_fixture(tests, setup, teardown);
     tcase_add_test(tests, due_events);
     tcase_add_loop_test(tests, due_events_of_another_bus, 0, 2);

@@ -222,7 +222,7 @@ int main(int argc, char **argv)
     TCase *tests = tcase_create("redis script cost");
 
     suite_add_tcase(suite, tests);
-    tcase_set_timeout(tests, suite_patience(60));
+    suite_set_timeout(tests, 60);
     tcase_add_checked_fixture(tests, setup, teardown);
     tcase_add_test(tests, many_entries);
     tcase_add_test(tests, large_entries);

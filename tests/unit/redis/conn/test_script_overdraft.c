@@ -123,7 +123,7 @@ int main(int argc, char **argv)
     TCase *tests = tcase_create("redis script overdraft");
 
     suite_add_tcase(suite, tests);
-    tcase_set_timeout(tests, suite_patience(60));
+    suite_set_timeout(tests, 60);
     tcase_add_checked_fixture(tests, start, teardown);
     tcase_add_test(tests, only_awaited_follow_ups_pass);
     tcase_add_test(tests, repeated_call_stores_nothing);

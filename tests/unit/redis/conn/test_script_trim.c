@@ -286,7 +286,7 @@ int main(int argc, char **argv)
     int all = (int)EVB_COUNT(mixtures), mixture_count = MIN(all, suite_scaled(all));
 
     suite_add_tcase(suite, tests);
-    tcase_set_timeout(tests, suite_patience(30));
+    suite_set_timeout(tests, 30);
     tcase_add_checked_fixture(tests, setup, teardown);
     tcase_add_test(tests, trims);
     tcase_add_loop_test(tests, trims_by_bytes, 0, (int)EVB_COUNT(sizes));
