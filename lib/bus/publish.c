@@ -440,12 +440,11 @@ static bool outlives(const evbus_event *event, const struct evb_item *item)
 static void follow(struct evbus *bus, struct evb_item *item, struct evb_publish *publish)
 {
     item->input = publish->input;
-    item->share = evb_account_share(&bus->account, publish->size);
     item->reserved = publish->reserved;
     item->awaited = !item->reserved || !item->slot;
     publish->input = NULL;
     atomic_fetch_add(&bus->account.follow_ups, 1);
-    evb_input_add(item->input, item->share, item->awaited);
+    evb_input_add(item->input, evb_account_share(&bus->account, item->size), item->awaited);
 }
 
 static void drop_follow_up(const struct evbus *bus, const struct evb_publish *publish)

@@ -46,7 +46,6 @@ struct evb_item {
     struct evb_slot *slot;     /* borrowed: its record in the outbox file (ring.h); NULL: none */
     evbus_event *event;        /* ref; only with a report */
     struct evb_input *input;   /* ref: it is a follow-up of this one, until its outcome; or NULL */
-    int64_t share;             /* with `input`: its part of the outbox (local/flow.h) */
     size_t size;               /* bytes reserved */
     int64_t accepted_ms;       /* monotonic; once acknowledged, the time of that */
     int64_t accepted_us;       /* the same in microseconds; 0: not measured */
@@ -58,10 +57,10 @@ struct evb_item {
     uint32_t silent;     /* its events without a report; a flush reports their loss */
     uint32_t more;       /* events coalesced into it (tail.h); they are in `rows` */
     struct evb_buf rows; /* owned: see bundle.h; without `more`, schedule_store.lua's word */
-    int outcome;         /* EVBUS_LOCAL_DONE or EVBUS_EVICTED, if it never enters the outbox */
     int64_t due_ms;      /* Unix time when it is due (see `settles`); 0: not scheduled */
     int64_t delay_us;    /* 0: none. With one, `due_ms` only identifies the event, */
     int64_t end_boot_us; /* and this is when it is due, on the boot clock */
+    uint8_t outcome;     /* EVBUS_LOCAL_DONE or EVBUS_EVICTED, if it never enters the outbox */
     bool history;        /* it is to be stored in the history */
     bool local;          /* it was delivered within the process */
     bool has_ttl;        /* its publisher allows it to expire */
@@ -74,6 +73,9 @@ struct evb_item {
     bool awaited;        /* `input` waits for its outcome */
 
     /* loop only, like the fields at the end */
+    uint8_t state;  /* enum evb_item_state */
+    uint8_t sent;   /* enum evb_item_sent */
+    bool plain;     /* its number is out of order among those of calls: PUBLISH only */
     bool scripted;  /* its last command was a call of the script, not PUBLISH */
     bool kept;      /* that call was to store it in the history */
     bool refused;   /* a call with it was refused: it is not coalesced again */
@@ -97,9 +99,6 @@ struct evb_item {
     int64_t expires_ms; /* monotonic; INT64_MAX: the event has no time to live */
     uint64_t seq;       /* 0: not numbered yet; coalesced events have the next numbers */
     uint64_t place;     /* offset in the outbox file, once it has no slot; 0: none */
-    uint8_t state;      /* enum evb_item_state */
-    uint8_t sent;       /* enum evb_item_sent */
-    bool plain;         /* its number is out of order among those of calls: PUBLISH only */
     uint32_t call;      /* items in its last command, if it is the first of them; else 0 */
     uint32_t messages;  /* messages in that command, if it is the first item */
     uint32_t bundle;    /* items in its message, if it is the first of them; else 0 */
@@ -109,6 +108,9 @@ struct evb_item {
         int64_t acked_ms;  /* in the window: window time when acknowledged (window.h) */
     };
 };
+
+_Static_assert(sizeof(struct evb_item) <= 352,
+               "outbox.bytes counts the item: with a larger one, the outbox holds fewer events");
 
 /* Initializes memory from evb_pool_take() as an item without number, report or command. */
 void evb_item_init(struct evb_item *item);

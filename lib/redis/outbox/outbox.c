@@ -239,10 +239,11 @@ static enum evb_fate fate_of(int outcome, int error)
 
 static void release_input(struct evb_outbox *outbox, struct evb_item *item, enum evb_fate fate)
 {
+    int64_t share = evb_account_share(outbox->account, item->size);
     if (item->reserved)
-        atomic_fetch_sub(&outbox->account->reserved, item->share);
+        atomic_fetch_sub(&outbox->account->reserved, share);
     atomic_fetch_sub(&outbox->account->follow_ups, 1);
-    evb_input_remove(item->input, item->share, item->awaited, fate);
+    evb_input_remove(item->input, share, item->awaited, fate);
     item->input = NULL;
 }
 
