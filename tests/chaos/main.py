@@ -19,7 +19,7 @@ from run import run_plan
 from system import BUILD, SetupError, spawn
 from verdict import describe, judge
 
-RELEASES = ("ca1d585", "b9fba915", "91d55a77")
+RELEASES = ("ca1d585", "b9fba915", "91d55a77", "41ab2322")
 PROGRAMS = {"current": BUILD / "chaos-process", "asan": BUILD / "asan/chaos-process",
             **{release: BUILD / "released" / release / "chaos-process" for release in RELEASES}}
 RELEASED = PROGRAMS[RELEASES[-1]]

@@ -3,7 +3,7 @@
  * entries, pattern groups, scheduled events, the keys of a Cluster) in both directions, and the
  * outbox file of a release. From b9fba915 on, also retries, the dead-letter store, idempotent
  * publishing, an unsharded Cluster and version 2 of the outbox file. From 91d55a77 on, also claims
- * by type, failure reasons and delays in the outbox file. The name under which this program is
+ * by type, failure reasons and delays in the outbox file. From 41ab2322 on, also publishers' losses, the checkpoint index and claims by digest. The name under which this program is
  * called selects the release: stored_COMMIT.
  */
 #include "harness/clock.h"
@@ -572,6 +572,89 @@ START_TEST(outbox_file_delays)
 }
 END_TEST
 
+/* ---- the additions of 0.4.0 ---- */
+
+/* The subscriber is not running while the publisher's outbox overflows. */
+START_TEST(losses_of_a_publisher)
+{
+    struct child publisher, subscriber;
+    setup(_i, false);
+    start(&publisher, first_kind, "outbox.events=5");
+    start(&subscriber, second_kind, "");
+    tell(&subscriber, "sub saved ok task durable=reports");
+    tell(&publisher, "publish task 1 1 0");
+    expect_once(&subscriber, NULL, "saved", 1, 1);
+    finish(&subscriber);
+    set_running(false);
+    tell(&publisher, "offline");
+    tell(&publisher, "publish task 2 40 0");
+    set_running(true);
+    await_count(server, "HEXISTS " STREAM_KEY ":state dropped", 1);
+    child_kill(&publisher);
+
+    start(&subscriber, second_kind, "");
+    tell(&subscriber, "sub gap ok evbus.gap");
+    tell(&subscriber, "sub saved ok task durable=reports");
+    const char *gap = await_last(&subscriber, "gap");
+    ck_assert_msg(strstr(gap, "\"cause\":\"dropped\"") != NULL, "%s", gap);
+    finish(&subscriber);
+    teardown();
+}
+END_TEST
+
+/* The listing also scans, so the index is checked in Redis. */
+START_TEST(checkpoint_index)
+{
+    struct child first, second;
+    setup(_i, false);
+    start(&first, first_kind, "");
+    tell(&first, "sub saved ok task durable=reports");
+    tell(&first, "sub lead ok task leader=chief");
+    tell(&first, "publish task 1 3 0");
+    await(&first, NULL, "saved", 1, 3);
+    await(&first, NULL, "lead", 1, 3);
+    finish(&first);
+
+    char *index = server_text(server, "HKEYS " STREAM_KEY ":checkpoints");
+    ck_assert_msg(strstr(index, "index evbus:durable:{0}:reports\n") &&
+                      strstr(index, "index evbus:leader:{0}:chief\n"),
+                  "%s", index);
+    free(index);
+    start(&second, second_kind, "");
+    const char *list = tell(&second, "durables");
+    ck_assert_msg(strstr(list, "\"reports\"") && strstr(list, "\"chief\""), "%s", list);
+    finish(&second);
+    teardown();
+}
+END_TEST
+
+static void publish_record(int n)
+{
+    char message[100];
+    int length = snprintf(message, sizeof message,
+                          "{\"type\":\"order.paid\",\"id\":\"record-7\",\"data\":{\"n\":%d}}", n);
+    ck_assert_int_ge(server_publish(server, "evbus:events:order.paid", message, (size_t)length), 1);
+}
+
+/* Messages of another program share an id. Only the one that was handled stays claimed. */
+START_TEST(claims_by_digest)
+{
+    struct child first, second;
+    setup(_i, false);
+    claim_orders(&first, first_kind);
+    publish_record(1);
+    expect_once(&first, NULL, "paid", 1, 1);
+    finish(&first);
+
+    claim_orders(&second, second_kind);
+    publish_record(1);
+    publish_record(2);
+    ck_assert_int_eq(await(&second, NULL, "paid", 2, 2).came[0], 0);
+    finish(&second);
+    teardown();
+}
+END_TEST
+
 static void add(Suite *suite, const char *name, const TTest *test, int count)
 {
     TCase *tcase = tcase_create(name);
@@ -600,6 +683,11 @@ int main(int argc, char **argv)
         add(suite, "claims_by_type", claims_by_type, 4);
         add(suite, "failure_reasons", failure_reasons, 2);
         add(suite, "outbox_file_delays", outbox_file_delays, 2);
+    }
+    if (release_is_at_least("41ab2322")) {
+        add(suite, "losses_of_a_publisher", losses_of_a_publisher, 2);
+        add(suite, "checkpoint_index", checkpoint_index, 2);
+        add(suite, "claims_by_digest", claims_by_digest, 2);
     }
     return suite_run(suite, argc, argv);
 }

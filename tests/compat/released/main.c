@@ -266,6 +266,29 @@ START_TEST(batch)
 }
 END_TEST
 
+/* With each size up to the largest pooled block, and some above it. */
+START_TEST(outbox_holds_as_many_events)
+{
+    struct child m[2];
+    for (int i = 0; i < 2; i++) {
+        member_start(&m[i], pairs[0][i]);
+        tell(&m[i], "offline");
+        tell(&m[i], "open redis.path=%s/absent bus.name=member outbox.age=1h event.check=never",
+             suite_folder());
+    }
+    for (int size = 1; size < 500000; size += size < 3200 ? 1 : size) {
+        for (int report = 0; report < 2; report++) {
+            int then = atoi(tell(&m[0], "cost %d %d", size, report));
+            int now = atoi(tell(&m[1], "cost %d %d", size, report));
+            ck_assert_msg(now > size && now <= then, "%d bytes of data%s take %d bytes, not %d",
+                          size, report ? " with a report" : "", now, then);
+        }
+    }
+    child_kill(&m[0]);
+    child_kill(&m[1]);
+}
+END_TEST
+
 static void add(Suite *suite, const char *name, const TTest *test)
 {
     TCase *tcase = tcase_create(name);
@@ -289,5 +312,7 @@ int main(int argc, char **argv)
     add(suite, "leader", leader);
     add(suite, "request", request);
     add(suite, "batch", batch);
+    if (release_is_at_least("91d55a77"))
+        suite_add(suite, "outbox_capacity", outbox_holds_as_many_events, 60);
     return suite_run(suite, argc, argv);
 }

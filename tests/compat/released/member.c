@@ -25,6 +25,8 @@
  *   expiring TYPE COUNT          events with a TTL of 1 ms; waits until they have left the outbox
  *   revive TYPE                  retries the dead letters; how many
  *   jobs QUERY                   the first page, as JSON
+ *   durables                     the durable subscriptions and leaders in the index, as JSON
+ *   cost SIZE REPORT             the outbox bytes that one more event with so much data takes
  *   close                        ends the bus
  */
 #include <evbus.h>
@@ -250,9 +252,8 @@ static void revive(const char *type)
 #endif
 
 #if EVBUS_VERSION_NUMBER >= 0x000300
-static void say_jobs(const char *query)
+static void say_json(char *page)
 {
-    char *page = evbus_jobs_json(bus, query, WAIT_MS);
     if (page)
         printf("%s\n", page);
     else
@@ -260,6 +261,27 @@ static void say_jobs(const char *query)
     evbus_string_free(page);
 }
 #endif
+
+static void ignore_report(evbus_event *event, int outcome, int error, int64_t receivers, void *user)
+{
+    (void)event, (void)outcome, (void)error, (void)receivers, (void)user;
+}
+
+static void say_cost(const char *words)
+{
+    int size = 0, report = 0;
+    sscanf(words, "%d %d", &size, &report);
+    char *text = malloc((size_t)size);
+    evbus_event *event = evbus_event_new("tick");
+    int64_t before = evbus_stat(bus, "outbox_bytes");
+    memset(text, '1', (size_t)size);
+    evbus_event_set_json(event, text, (size_t)size);
+    int rc = report ? evbus_publish_report(bus, event, 0, ignore_report, NULL)
+                    : evbus_publish_event(bus, event, 0);
+    say_result(rc < 0 ? rc : (int)(evbus_stat(bus, "outbox_bytes") - before));
+    evbus_event_unref(event);
+    free(text);
+}
 
 static void subscribe(const char *words)
 {
@@ -357,6 +379,8 @@ int main(void)
             say_result(evbus_release(bus, rest));
         else if (!strcmp(verb, "ask"))
             ask(rest);
+        else if (!strcmp(verb, "cost"))
+            say_cost(rest);
         else if (!strcmp(verb, "offline"))
             go_offline();
 #ifndef FIRST_RELEASE
@@ -371,7 +395,11 @@ int main(void)
 #endif
 #if EVBUS_VERSION_NUMBER >= 0x000300
         else if (!strcmp(verb, "jobs"))
-            say_jobs(rest);
+            say_json(evbus_jobs_json(bus, rest, WAIT_MS));
+#endif
+#if EVBUS_VERSION_NUMBER >= 0x000400
+        else if (!strcmp(verb, "durables"))
+            say_json(evbus_durables_quick_json(bus, WAIT_MS));
 #endif
         else if (!strcmp(verb, "close"))
             close_bus();

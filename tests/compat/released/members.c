@@ -19,7 +19,7 @@ const char *members_locate(const char *program)
 
 bool release_is_at_least(const char *commit)
 {
-    static const char in_order[] = "8b23cc4 ca1d585 b9fba915 91d55a77";
+    static const char in_order[] = "8b23cc4 ca1d585 b9fba915 91d55a77 41ab2322";
     const char *known = strstr(in_order, release);
     return !known || known >= strstr(in_order, commit);
 }

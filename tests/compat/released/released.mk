@@ -1,6 +1,6 @@
 # Compatibility with the releases, each of which is built from the repository's history. A commit that is added to
 # RELEASES gets all tests here and `make abicheck`.
-RELEASES := 8b23cc4 ca1d585 b9fba915 91d55a77
+RELEASES := 8b23cc4 ca1d585 b9fba915 91d55a77 41ab2322
 # The baseline of the linters. It has no format 2, no outbox file and no bindings.
 FIRST_RELEASE := $(firstword $(RELEASES))
 LATER_RELEASES := $(filter-out $(FIRST_RELEASE),$(RELEASES))
