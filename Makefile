@@ -12,7 +12,7 @@ SRC := $(addprefix lib/base/, platform.c platform_fd.c ascii.c err.c alloc.c poo
 	$(addprefix lib/local/, fifo.c accumulator.c recent.c lanes.c flow.c sub.c sub_backlog.c sub_handle.c sub_flow.c \
 		follow_up.c cause.c call.c explicit.c parking.c queue_pending.c queue.c queue_subs.c shapes.c snapshot.c registry.c) \
 	$(addprefix lib/redis/conn/, resp.c error.c intake.c tls_files.c tls.c memory.c socket.c link.c dns.c race.c \
-		password_file.c hello.c fault.c conn.c subs.c script.c args.c asks.c) \
+		password_file.c hello.c fault.c conn.c subs.c script.c args.c denial.c asks.c) \
 	$(addprefix lib/redis/topology/, slot.c trunk.c dialer.c cluster_slots.c cluster.c sentinel_link.c sentinel.c target.c) \
 	$(addprefix lib/redis/outbox_file/, ring_record.c ring_file.c ring_scan.c ring.c ring_open.c) \
 	$(addprefix lib/redis/outbox/, item.c window.c account.c tail.c spool.c type_counts.c outbox.c \

@@ -57,8 +57,9 @@ static bool ask(struct evb_admin *base)
     for (size_t i = 0; i < EVB_COUNT(kinds); i++)
         evb_grouped_add_key(groups, &args.keys, kinds[i], call->group, prefix, call->type);
     evb_words_printf(&args.values, "%s%s", prefix, call->type);
+    bool is_exact = evb_pattern_check(call->type, strlen(call->type)) == EVB_PATTERN_EXACT;
     EVB_WORDS(&args.values, call->group, groups->control, commands[call->command].word,
-              EVB_NUMBER(call->argument), call->cursor);
+              EVB_NUMBER(call->argument), call->cursor, is_exact ? "" : "pattern");
     call->sent++;
     return evb_redis_run(redis, EVB_SCRIPT_CONTROL, &args, evb_admin_reply, base);
 }

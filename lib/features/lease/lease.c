@@ -263,7 +263,7 @@ static void lose_link(struct evb_lease *lease)
 {
     lease->asked = false;
     lease->holds = lease->holds && !lease->leaving;
-    lease->leaving = false;
+    lease->leaving = lease->own_keys_only = false;
     if (lease->closing || lease_is_deserted(lease)) {
         lease_let_go(lease);
         return;
@@ -503,8 +503,9 @@ void evb_lease_question(struct evb_lease *lease, bool leave)
                        : lease->above > 0 && !lease->waited ? "careful"
                                                             : "take";
     struct evb_args args = {0};
-    EVB_WORDS(&args.keys, lease->key, lease->waiting,
-              evb_redis_key(&lease->part->redis, EVB_KEY_CHECKPOINTS));
+    EVB_WORDS(&args.keys, lease->key, lease->waiting);
+    if (!lease->own_keys_only)
+        EVB_WORDS(&args.keys, evb_redis_key(&lease->part->redis, EVB_KEY_CHECKPOINTS));
     EVB_WORDS(&args.values, lease->bus->node, mode, EVB_NUMBER(lease_ttl_ms(lease)),
               EVB_NUMBER(evb_lease_key_ms(evb_redis_stream(&lease->part->redis)->idle_ms)),
               EVB_NUMBER(lease->above), lease->part->inbox, lease->notice);
@@ -649,7 +650,14 @@ static void lease_answered(const struct evb_reply *reply, void *user)
     if (!reply)
         return; /* evb_lease_lost() follows */
     bool error = reply->kind == EVB_REPLY_ERROR;
-    if (lease->leaving) {
+    /* The key of witness.lua is optional, but Redis checks it before it runs the script. If the call
+     * is denied without it too, it was not the cause, and the next attempt has it again. */
+    bool key_denied = evb_reply_is_error(reply, EVB_ERROR_KEY);
+    if (key_denied)
+        lease->own_keys_only = !lease->own_keys_only;
+    if (key_denied && lease->own_keys_only) {
+        evb_lease_question(lease, lease->leaving);
+    } else if (lease->leaving) {
         on_left(lease);
     } else if (error || !evb_lease_read(reply, lease->asked_count, &answer)) {
         on_refused(lease, error ? reply->text : "malformed reply of the script");

@@ -71,6 +71,7 @@ struct evb_lease {
     bool looks;                       /* after an outage: who held it before comes first */
     bool waited;                      /* whoever held what was flushed has ended */
     bool told;                        /* that it was gained, and not yet that it was lost */
+    bool own_keys_only;               /* the ACL denies the key of witness.lua */
     unsigned flush;                   /* see evb_bus_close_flush() */
     int64_t sent_us;                  /* CLOCK_BOOTTIME: when the question went out */
     int64_t above;                    /* the highest number heard of */

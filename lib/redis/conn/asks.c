@@ -2,6 +2,7 @@
 #include "redis/conn/asks.h"
 #include "base/alloc.h"
 #include "base/clock.h"
+#include "redis/conn/denial.h"
 #include <string.h>
 
 struct ask {
@@ -192,6 +193,15 @@ void evb_asks_answer(struct evb_asks *asks, const struct evb_reply *reply)
     if (reply && ask->fn && ask->command.data && ((unknown && !ask->gave_up) || ask->follows)) {
         call_again(asks, ask, error && !ask->loaded);
         return;
+    }
+    char denial[EVB_DENIAL_TEXT];
+    struct evb_reply named;
+    if (error && ask->command.data) {
+        named = *reply;
+        named.text =
+            evb_denial_of_call(reply->text, ask->script, ask->command.data + ask->head, denial);
+        named.length = strlen(named.text);
+        reply = &named;
     }
     evb_ask_fn fn = ask->fn;
     void *user = ask->user;

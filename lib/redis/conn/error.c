@@ -5,6 +5,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+enum { KEY = EVB_ERROR_PERMISSION | EVB_ERROR_NOT_RUN | EVB_ERROR_KEY };
+
 /* The first match counts. A row matches whole words at the start or, after '*', any part. */
 static const struct row {
     const char *text;
@@ -25,9 +27,12 @@ static const struct row {
     {"OOM", EVB_ERROR_OOM, "raise maxmemory"},
     {"NOPERM events cannot be stored", /* append.lua */
      EVB_ERROR_PERMISSION | EVB_ERROR_NOT_RUN | EVB_ERROR_NO_STORE, NULL},
+    {"NOPERM this user has no permissions to access one of the keys", KEY, NULL}, /* up to 7.0 */
+    {"NOPERM No permissions to access a key", KEY, NULL},
+    {EVB_KEY_DENIED, KEY, NULL},
     {"NOPERM", EVB_ERROR_PERMISSION | EVB_ERROR_NOT_RUN, NULL},
     {"The user executing the script", EVB_ERROR_PERMISSION, NULL}, /* up to 7.0 */
-    {"ACL failure in script", EVB_ERROR_PERMISSION, NULL},
+    {EVB_COMMAND_DENIED, EVB_ERROR_PERMISSION, NULL},
     {"NOAUTH", EVB_ERROR_FATAL | EVB_ERROR_NO_LOGIN, "set redis.password"},
     {"WRONGPASS", EVB_ERROR_FATAL | EVB_ERROR_BAD_LOGIN, "check redis.username and redis.password"},
     {"NOSCRIPT", EVB_ERROR_FATAL | EVB_ERROR_NO_SCRIPT, NULL},
@@ -127,6 +132,15 @@ const char *evb_error_command(const char *error, char name[32])
         name[length] = evb_ascii_upper(at[length + 1]);
     name[length] = '\0';
     return strstr(error, ", with args");
+}
+
+/* 6.2: "... @user_script:4: ... The user executing the script can't run this command or subcommand";
+ * 7.0 has the line at the end. */
+long evb_error_denied_line(const char *error)
+{
+    static const char mark[] = "@user_script:";
+    const char *at = strstr(error, "script can't run this command") ? strstr(error, mark) : NULL;
+    return at ? strtol(at + sizeof mark - 1, NULL, 10) : 0;
 }
 
 bool evb_error_wants_script(const char *error)

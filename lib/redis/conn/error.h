@@ -28,6 +28,7 @@ enum {
     EVB_ERROR_NOT_RUN = 1 << 16,  /* denied before the script has done anything */
     EVB_ERROR_NO_STORE = 1 << 17, /* the script runs, but may not store events */
     EVB_ERROR_BARRED = 1 << 18,   /* the server has the command, but not for scripts */
+    EVB_ERROR_KEY = 1 << 19,      /* one of the command's keys is denied */
 
     EVB_ERROR_LOGIN = EVB_ERROR_NO_LOGIN | EVB_ERROR_BAD_LOGIN,
     EVB_ERROR_DENIED = EVB_ERROR_PERMISSION | EVB_ERROR_MISSING, /* until an operator acts */
@@ -40,6 +41,10 @@ enum {
  * permission for its history treats that as EVB_ERROR_RETRY for EVB_DENIED_HOLD_MS. */
 enum { EVB_RETRY_MS = 100, EVB_RETRY_SLOW_MS = 1000, EVB_DENIED_HOLD_MS = 3000 };
 
+/* How the errors of denial.h begin. */
+#define EVB_KEY_DENIED     "NOPERM a key is denied"
+#define EVB_COMMAND_DENIED "ACL failure in script"
+
 bool evb_error_is(const char *error, unsigned any_of);
 bool evb_reply_is_error(const struct evb_reply *reply, unsigned any_of); /* accepts NULL */
 int evb_error_code(const char *error);                                   /* EVBUS_E* */
@@ -49,6 +54,8 @@ enum evb_right evb_error_right(const char *error); /* what EVB_ERROR_DENIED is a
 const char *evb_error_remedy(const char *error, const char *command, char out[EVB_RIGHT_TEXT]);
 /* Sets `name` to the missing command, or "". Returns where the server quotes its arguments. */
 const char *evb_error_command(const char *error, char name[32]);
+/* The line on which a script was denied a command that the error does not name; otherwise 0. */
+long evb_error_denied_line(const char *error);
 bool evb_error_wants_script(const char *error); /* EVALSHA failed, and EVAL would not */
 /* Where EVB_ERROR_REDIRECT points; an empty name means the same host. False: it names no server. */
 bool evb_error_address(const char *error, struct evb_host *out);

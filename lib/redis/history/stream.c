@@ -111,6 +111,7 @@ void evb_stream_link_up(struct evb_stream *stream)
 {
     stream->alone = true;
     stream->awaited = stream->told = stream->no_script = stream->needs_text = false;
+    stream->refusal[0] = '\0';
     stream->undeclared = 0;
     stream->call_denied_ms = stream->fence_denied_ms = 0;
     if (stream->set.enabled)
@@ -360,7 +361,10 @@ bool evb_stream_refused(struct evb_stream *stream, const char *error)
         !stream->call_denied_ms; /* it may concern EVALSHA alone: EVAL follows at once */
     if (was_allowed(stream, error) && holds_on(stream, &stream->call_denied_ms))
         return is_first;
-    stream->no_script = stream->no_script || !evb_error_is(error, EVB_ERROR_NO_STORE);
+    if (!stream->no_script && !evb_error_is(error, EVB_ERROR_NO_STORE)) {
+        stream->no_script = true;
+        snprintf(stream->refusal, sizeof stream->refusal, "%s", error);
+    }
     evb_stream_lacks(stream, error);
     return true;
 }

@@ -102,6 +102,7 @@ struct evb_stream {
     bool awaited;      /* such a call is under way */
     bool needs_text;   /* the next call includes the script's text */
     bool no_script;    /* it cannot be run at all */
+    char refusal[200]; /* the error that showed that; "": another cause */
     uint64_t sent_seq; /* of the last event in a call */
     int undeclared;    /* calls in a row that lacked streams of groups */
     struct evb_stream_facts facts;

@@ -81,6 +81,7 @@ struct evb_outbox {
     bool checked;                    /* evb_outbox_check() was called on this connection */
     bool history;                    /* the script can run; events for the history use it */
     bool no_script;                  /* the script cannot run; events for groups fail */
+    const char *script_refusal;      /* borrowed, with `no_script`: Redis's error, or "" */
     size_t pattern_groups;           /* any of them may get the events of a call */
     bool hold;                       /* a script call is in flight that no other may follow */
     bool is_redis_full;              /* calls go one at a time, and follow-ups overdraw */

@@ -142,11 +142,13 @@ static bool read_call_reply(const struct evb_reply *reply, size_t count,
     return true;
 }
 
-/* It was published, but a group of its type has not got it. */
+/* It was published, but a group of its type has not got it; or it was to be scheduled. */
 static void miss(struct evb_outbox *outbox, struct evb_item *item, const char *error)
 {
-    snprintf(outbox->refusal, sizeof outbox->refusal,
-             "published, but a group of its type did not get it: %s", error);
+    snprintf(outbox->refusal, sizeof outbox->refusal, "%s: %s",
+             item->due_ms ? "the scheduled event was not stored"
+                          : "published, but a group of its type did not get it",
+             error);
     fail(outbox, item, error);
 }
 

@@ -43,10 +43,12 @@ static bool is_out_of_reach(struct evb_outbox *outbox, struct evb_item *item)
 {
     if (!outbox->no_script || item->sent == EVB_ITEM_IN_DOUBT || !needs_script(outbox, item))
         return false;
-    snprintf(outbox->refusal, sizeof outbox->refusal,
-             "%s: the user needs +eval +evalsha and what evbus_acl(7) lists",
-             item->dedup_id ? "publish.dedup needs the library's script"
-                            : "its type has groups, which only the library's script reaches");
+    snprintf(outbox->refusal, sizeof outbox->refusal, "%s needs the library's script: %s",
+             item->settles    ? "a scheduled event"
+             : item->dedup_id ? "publish.dedup"
+                              : "a type with groups",
+             *outbox->script_refusal ? outbox->script_refusal
+                                     : "the user needs +eval +evalsha and what evbus_acl(7) lists");
     evb_fail(EVBUS_EDENIED, "%s", outbox->refusal);
     evb_outbox_finish(outbox, item, EVBUS_FAILED, EVBUS_EDENIED, -1);
     return true;

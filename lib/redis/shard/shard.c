@@ -3,6 +3,7 @@
 #include "base/clock.h"
 #include "base/plural.h"
 #include "base/rand.h"
+#include "redis/conn/denial.h"
 #include "redis/outbox/outbox.h"
 #include <evbus.h>
 #include <stdio.h>
@@ -535,11 +536,14 @@ static bool on_call(struct evb_redis *redis, const struct evb_reply *reply)
         /* It was sent behind one whose types had other groups, which is no fault. */
         bool follows =
             redis->stream.undeclared && evb_error_is(reply->text, EVB_ERROR_OUT_OF_ORDER);
-        redis->pause_ms = evb_stream_refused(&redis->stream, reply->text) ? 0 : EVB_RETRY_MS;
-        if (evb_error_wants_script(reply->text))
+        char denial[EVB_DENIAL_TEXT];
+        const char *error = evb_denial_of_script(reply->text, EVB_SCRIPT_APPEND,
+                                                 redis->set.stream.key_prefix, denial);
+        redis->pause_ms = evb_stream_refused(&redis->stream, error) ? 0 : EVB_RETRY_MS;
+        if (evb_error_wants_script(error))
             evb_answer_no_script(&redis->outbox);
         else
-            evb_answer_refused(&redis->outbox, follows ? NULL : reply->text);
+            evb_answer_refused(&redis->outbox, follows ? NULL : error);
     } else if (denied || evb_grouped_learn(&redis->grouped, reply)) {
         redis->pause_ms = evb_stream_undeclared(&redis->stream) ? 0 : EVB_RETRY_MS;
         evb_answer_refused(&redis->outbox, NULL);

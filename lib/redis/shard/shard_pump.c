@@ -136,6 +136,7 @@ static bool pump(struct evb_redis *redis)
     size_t count = 0;
     redis->outbox.history = evb_stream_is_on(&redis->stream);
     redis->outbox.no_script = redis->stream.no_script;
+    redis->outbox.script_refusal = redis->stream.refusal;
     redis->outbox.pattern_groups = redis->grouped.types.pattern_count;
     redis->outbox.hold = redis->stream.awaited;
     if (redis->outbox.is_redis_full && !atomic_load(&redis->stream.full))

@@ -5,7 +5,7 @@
 --          pause, resume
 --          limit    maximum number of events, or 0
 --          delete   how long a member may be silent before it counts as dead (ms)
---          purge    the same, and "" or the cursor of the previous call
+--          purge    the same, "" or the cursor of the previous call, and "pattern" or ""
 -- reply  {result, cursor}. The result is -1 if there is no such group, and -2 if delete finds a live
 --        member, whose name replaces the cursor. Otherwise it is the number of events removed, or
 --        1 if a setting changed. The cursor is "" unless purge must be called again.
@@ -54,5 +54,6 @@ if command ~= 'delete' and command ~= 'purge' then return set_paused(command == 
 local all = consumers(stream)
 if all and all.err then error(all.err, 0) end
 if command == 'delete' then return delete(all or {}, others) end
+local is_pattern = ARGV[7] == 'pattern'
 --@include group/includes/purge.lua
 return purge(ARGV[6], all)

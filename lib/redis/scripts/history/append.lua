@@ -65,7 +65,8 @@ if has_groups == '1' then
   groups = open_groups()
   if groups.undeclared then return groups.undeclared end
 elseif has_groups and tags then
-  tags.registry_error = has_groups.err
+  --@include includes/denied.lua
+  tags.registry_error = has_groups.err and name_denial(has_groups.err, 'hget')
 end
 
 -- Read the history's state. `n` is the number of the position `last`, and `ms` the time of the next ones.

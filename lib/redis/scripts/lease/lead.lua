@@ -1,6 +1,6 @@
 -- The lease on a leader's name, and the checkpoints that belong to its holder.
 --
--- KEYS   the lease, the channels of the candidates that wait for its end, the hash of witness.lua
+-- KEYS   the lease, the channels of the candidates that wait for its end, optionally the hash of witness.lua
 -- ARGV   the caller, "stay" (it holds the lease, as far as it knows), "take", "careful" (takes a lease that was there
 --        before, no new one), "look" (takes none) or "leave", lease (ms), how long the key is listed (ms), the
 --        highest token that the caller has seen, its channel, what candidates receive when the holder leaves,
@@ -19,8 +19,8 @@
 --@include lease/includes/lifetime.lua
 --@include includes/permitted.lua
 --@include includes/eviction.lua
+local lease, candidates, witnesses = KEYS[1], KEYS[2], KEYS[3]
 --@include lease/includes/witness.lua
-local lease, candidates = KEYS[1], KEYS[2]
 local me, mode, length, key_ttl = ARGV[1], ARGV[2], tonumber(ARGV[3]), ARGV[4]
 local seen_token, my_channel, farewell = tonumber(ARGV[5]), ARGV[6], ARGV[7]
 allow_oom(lease)

@@ -13,8 +13,8 @@
 --@include lease/includes/lifetime.lua
 --@include includes/permitted.lua
 --@include includes/eviction.lua
+local key, witnesses, owner, place, epoch = KEYS[1], KEYS[2], ARGV[1], ARGV[2], ARGV[3]
 --@include lease/includes/witness.lua
-local key, owner, place, epoch = KEYS[1], ARGV[1], ARGV[2], ARGV[3]
 local function lease(holder, length)
   local ends = whole(now + length)
   redis.call('HSET', key, 'owner', holder, 'until', ends, 'length', length .. ' ' .. ends)

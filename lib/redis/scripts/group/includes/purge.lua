@@ -13,7 +13,7 @@
 -- Only a live member knows which of its entries it has started. Each step asks members to return the others, and
 -- leaves a mark by which requeue.lua deletes them, or take_over.lua if the member has died.
 --
---@reads buses, is_live, line, reasons, retries, stream
+--@reads buses, is_live, is_pattern, line, reasons, retries, stream
 
 --@include includes/budget.lua
 --@include group/includes/line.lua
@@ -22,9 +22,9 @@ local function has_budget(cost)
   budget = budget - cost
   return budget + cost > 0
 end
-local function remove_member(set, member)
-  redis.call('ZADD', set, -1, member)
-  redis.call('ZREMRANGEBYSCORE', set, -1, -1)
+local function remove_member(set, member, call)
+  call('ZADD', set, -1, member)
+  call('ZREMRANGEBYSCORE', set, -1, -1)
 end
 local function remove_entry(entry)
   redis.call('XDEL', stream, entry[1])
@@ -39,7 +39,7 @@ local function purge_line(from)
     if not one then return nil end
     from = '(' .. string.sub(one, 1, 16)
     if #one > 16 then
-      remove_member(line, one)
+      remove_member(line, one, redis.call)
       budget, removed = budget - #one, removed + 1
     end
   end
@@ -55,7 +55,7 @@ local function purge_pending(left, all)
       if not has_budget(2048) then return left end
       local entry = redis.call('XRANGE', stream, row[1], row[1])[1]
       redis.call('XACK', stream, 'evbus', row[1])
-      remove_member(retries, row[1])
+      remove_member(retries, row[1], redis.pcall) -- members of an exact type may lack the permission
       redis.pcall('HDEL', reasons, row[1])
       if entry then remove_entry(entry) end
       left = left - (entry and 1 or 0)
@@ -97,7 +97,7 @@ local function purge(cursor, all)
   if not all and redis.call('XLEN', stream) == 0 then return {0, ''} end
   if not all then redis.call('XGROUP', 'CREATE', stream, 'evbus', '0') end
   if stage == 'L' then
-    at = purge_line(at)
+    at = is_pattern and purge_line(at)
     if not at then stage, at = 'P', redis.call('XLEN', stream) end
   end
   if stage == 'P' then

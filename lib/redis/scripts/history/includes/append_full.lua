@@ -7,7 +7,11 @@
 
 --@include includes/oom.lua
 local is_awaited = tags and tags.is_awaited
-if not (is_oom(written) and (fields[STATE.last] or is_awaited)) then return written end
+if not (is_oom(written) and (fields[STATE.last] or is_awaited)) then
+  --@include includes/denied.lua
+  written.err = name_denial(written.err, 'set')
+  return written
+end
 allow_oom(state)
 if is_awaited then
   --@include history/includes/append_overdraft.lua

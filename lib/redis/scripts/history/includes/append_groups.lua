@@ -54,7 +54,12 @@ local function give_message(channel, event, position, size, is_stored, receivers
       problem = redis.pcall('XADD', keys[k], '*', 'e', jobs and jobs[i][2] or event).err
       if problem then break end
     end
-    if problem then missed = problem else receivers = receivers + 1 end
+    if problem then
+      --@include includes/denied.lua
+      missed = name_denial(problem, 'xadd')
+    else
+      receivers = receivers + 1
+    end
   end
   if fan and is_stored then fan.give(channel, event, position, size) end
   return receivers, missed

@@ -40,7 +40,10 @@ function all.before(tag, channel, body, number)
     --@include schedule/includes/schedule_store.lua
     local stored, problem = pcall(open_later(tag.scheduled_key).store, channel, body, number, tag.due, tag.scheduled)
     if stored and tag.accept then tag.accept() end
-    return stored and 0 or 'LOST ' .. (type(problem) == 'table' and problem.err or problem)
+    if stored then return 0 end
+    --@include includes/denied.lua
+    problem = type(problem) == 'table' and problem.err or problem
+    return 'LOST ' .. name_denial(problem, 'time +hget +hset +hsetnx +hdel +zadd')
   end
   if tag.settling then
     local pending = redis.pcall('XPENDING', KEYS[tag.settling_key], 'evbus', tag.settling, tag.settling, '1')

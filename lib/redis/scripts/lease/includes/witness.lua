@@ -7,9 +7,9 @@
 -- add_to_index(key, listed_ms): adds the field "index KEY" under any policy, so that listings need no SCAN.
 -- missing_checkpoint(key): what to reply for a checkpoint that does not exist: "evicted:TIME", or "" for a new name.
 --
---@reads GRACE, KEYS, now, whole
-
-local witnesses = KEYS[#KEYS]
+-- `witnesses` is the hash's key, or nil if the user may not access it.
+--
+--@reads GRACE, now, whole, witnesses
 
 local function time_in(witness)
   local time, ends = string.match(type(witness) == 'string' and witness or '', '^(%d+) (%d+)$')
@@ -25,6 +25,7 @@ local function prune_witnesses()
 end
 
 local function add_witness(key, checkpoint, listed_ms, policy)
+  if not witnesses then return end
   if policy == false then return redis.pcall('HDEL', witnesses, key) end
   local witness = (string.match(checkpoint, '^%d+') or '0') .. ' ' .. whole(now + listed_ms + GRACE)
   if redis.pcall('HSET', witnesses, key, witness) == 1 then prune_witnesses() end
@@ -33,6 +34,6 @@ end
 local function add_to_index(key, listed_ms) add_witness('index ' .. key, '0', listed_ms) end
 
 local function missing_checkpoint(key)
-  local time = time_in(redis.pcall('HGET', witnesses, key))
+  local time = witnesses and time_in(redis.pcall('HGET', witnesses, key))
   return time and 'evicted:' .. time or ''
 end
