@@ -14,7 +14,9 @@
 #include <poll.h>
 #include <time.h>
 
-enum { PATIENCE_MS = 10000 }; /* how long to wait for a handler to return */
+/* How long to wait for a handler to return. The time is counted in slices, so that a pause of the
+ * whole process uses only one. */
+enum { PATIENCE_MS = 10000, SLICE_MS = 100, SLICES = PATIENCE_MS / SLICE_MS };
 
 struct evb_turn { /* on the stack of a call that waits for the loops; under turn_lock */
     pthread_cond_t ended;
@@ -190,15 +192,24 @@ static int turn_loops(void)
     EVB_LIST_EACH(&buses, node)
         ask(bus_of(node), &turn);
     pthread_mutex_unlock(&lock);
-    int rc = 0;
-    while (turn.left > 0 && rc != ETIMEDOUT)
-        rc = evb_cond_wait(&turn.ended, &turn_lock, evb_deadline_ms(PATIENCE_MS));
+    for (int slices = 0; turn.left > 0 && slices < SLICES;) {
+        int rc = evb_cond_wait(&turn.ended, &turn_lock, evb_deadline_ms(SLICE_MS));
+        slices = rc == ETIMEDOUT ? slices + 1 : 0;
+    }
     bool late = turn.left > 0;
     pthread_mutex_unlock(&turn_lock);
     if (late)
         forget(&turn);
     pthread_cond_destroy(&turn.ended);
     return late ? fail_busy() : turn.next_ms;
+}
+
+static bool await_workers(struct evb_workers *workers)
+{
+    for (int slices = 0; slices < SLICES; slices++)
+        if (evb_workers_wait_idle(workers, SLICE_MS))
+            return true;
+    return false;
 }
 
 /* Waits until all workers are idle. Returns 1 if there are workers, 0 if not, or an error. Holds
@@ -210,7 +221,7 @@ static int rest_workers(void)
     pthread_mutex_lock(&lock);
     EVB_LIST_EACH(&buses, node)
         if (idle && evb_workers_running(bus_of(node)->workers) > 0) {
-            idle = evb_workers_wait_idle(bus_of(node)->workers, PATIENCE_MS);
+            idle = await_workers(bus_of(node)->workers);
             some = 1;
         }
     pthread_mutex_unlock(&lock);
@@ -246,13 +257,13 @@ static struct evb_consumers inspect_consumers(void)
 /* Polls, so that completing an event need not signal anything. */
 static int await_consumers(void)
 {
-    int64_t deadline_ms = evb_deadline_ms(PATIENCE_MS);
-    while (inspect_consumers().busy) {
-        if (evb_time_left_ms(deadline_ms) == 0)
-            return fail_busy();
-        poll(NULL, 0, 1);
-    }
-    return 0;
+    for (int slices = 0; slices < SLICES; slices++)
+        for (int64_t end_ms = evb_deadline_ms(SLICE_MS); evb_time_left_ms(end_ms) > 0;) {
+            if (!inspect_consumers().busy)
+                return 0;
+            poll(NULL, 0, 1);
+        }
+    return fail_busy();
 }
 
 int evb_ahead_advance_all(int64_t ms, void (*moved)(void *user), void *user)

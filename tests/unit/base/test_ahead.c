@@ -7,6 +7,7 @@
 #include <evbus.h>
 #include <evbus_test.h>
 #include <limits.h>
+#include <sys/syscall.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -107,6 +108,93 @@ START_TEST(a_child_has_none)
 }
 END_TEST
 
+static _Thread_local bool pauses_at_next_read;
+static atomic_int paused, handled;
+
+/* Returns a time that is long past, as if the process had been stopped right after the call. */
+int clock_gettime(clockid_t id, struct timespec *now)
+{
+    int rc = (int)syscall(SYS_clock_gettime, id, now);
+    if (pauses_at_next_read) {
+        pauses_at_next_read = false;
+        now->tv_sec = now->tv_sec > 20 ? now->tv_sec - 20 : 0;
+        atomic_store(&paused, 1);
+    }
+    return rc;
+}
+
+static void pause_soon(void *unused)
+{
+    (void)unused;
+    pauses_at_next_read = true;
+}
+
+static void *handle(void *unused)
+{
+    await_count(&paused, 1);
+    nap_us(20000);
+    atomic_store(&handled, 1);
+    return unused;
+}
+
+static void handle_on_loop(struct evb_job *job)
+{
+    handle(job);
+}
+
+static void handle_on_worker(struct evb_work *work)
+{
+    handle(work);
+}
+
+static void inspect_consumer(struct evb_ahead *bus, struct evb_consumers *sum)
+{
+    (void)bus;
+    sum->busy = !atomic_load(&handled);
+}
+
+START_TEST(pause_is_not_blamed_on_a_loop)
+{
+    struct evb_loop own;
+    struct evb_ahead other = {0};
+    struct evb_job job = {.run = handle_on_loop};
+    ck_assert_int_eq(evb_loop_init(&own, NULL), 0);
+    ck_assert_int_eq(evb_ahead_join(&other, &own, &workers), 0);
+    ck_assert_int_eq(evb_loop_start(&own, "test"), 0);
+    evb_loop_post(&own, &job);
+    ck_assert_int_ge(evbus_clock_advance(0, pause_soon, NULL), 0);
+    ck_assert(atomic_load(&handled));
+    evb_loop_stop(&own);
+    evb_loop_join(&own);
+    evb_ahead_leave(&other);
+    evb_loop_fini(&own);
+}
+END_TEST
+
+START_TEST(pause_is_not_blamed_on_a_worker)
+{
+    struct evb_work work = {.run = handle_on_worker};
+    evb_list_init(&work.node);
+    workers.count = 1;
+    ck_assert_int_eq(evb_workers_start(&workers, "test"), 0);
+    ck_assert(evb_workers_ask(&workers, &work));
+    ck_assert_int_ge(evbus_clock_advance(0, pause_soon, NULL), 0);
+    ck_assert(atomic_load(&handled));
+    evb_workers_leave(&workers, NULL, NULL);
+    evb_workers_join(&workers);
+}
+END_TEST
+
+START_TEST(pause_is_not_blamed_on_a_consumer)
+{
+    ahead.inspect = inspect_consumer;
+    pthread_t consumer = thread_start(handle, NULL);
+    ck_assert_int_ge(evb_ahead_advance_all(0, pause_soon, NULL), 0);
+    ck_assert(atomic_load(&handled));
+    thread_join(consumer);
+}
+END_TEST
+
 int main(void)
 {
     Suite *suite = suite_create("ahead");
@@ -117,5 +205,8 @@ int main(void)
     tcase_add_test(tests, refuses);
     tcase_add_test(tests, without_memory);
     tcase_add_test(tests, a_child_has_none);
+    tcase_add_test(tests, pause_is_not_blamed_on_a_loop);
+    tcase_add_test(tests, pause_is_not_blamed_on_a_worker);
+    tcase_add_test(tests, pause_is_not_blamed_on_a_consumer);
     return unit_run(suite);
 }
