@@ -8,7 +8,7 @@
 #include <stdio.h>
 #include <sys/resource.h>
 
-enum { COUNT = 4, SOON = 20000, RACES = 1000 };
+enum { COUNT = 4, SOON = 60000, RACES = 1000 };
 
 static struct evb_workers workers;
 

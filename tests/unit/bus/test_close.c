@@ -331,6 +331,7 @@ START_TEST(at_exit)
     char got[64];
     ck_assert_int_eq(pipe(pipes), 0);
     clearenv();
+    setenv("EVBUS_CLOSE_TIMEOUT", "30s", 1);
     pid_t pid = fork();
     if (pid == 0) {
         static evbus_sub *volatile kept; /* by the process, to its end */

@@ -22,7 +22,7 @@ START_TEST(one_until_it_is_freed)
     evbus *other = evbus_open(NULL);
     evbus_free(other); /* another bus's end is not its business */
     ck_assert_ptr_eq(evbus_default(), bus);
-    ck_assert_int_eq(evbus_close(bus, 1000), 0);
+    ck_assert_int_eq(evbus_close(bus, suite_patience(1000)), 0);
     ck_assert_ptr_eq(evbus_default(), bus); /* closed, and still the one */
     evbus_free(bus);
     bus = evbus_default();

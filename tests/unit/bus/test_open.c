@@ -2,6 +2,7 @@
  * its link changes. */
 #include "base/list.h"
 #include "fixtures/bus.h"
+#include "harness/server.h"
 #include "harness/until.h"
 #include <dirent.h>
 #include <dlfcn.h>
@@ -201,10 +202,12 @@ static bool is_given_back(void *fds)
 START_TEST(freed_on_the_way_up)
 {
     static const char *const hosts[] = {"127.0.0.1", "localhost", "no.such.host.example"};
+    char port[8];
+    snprintf(port, sizeof port, "%d", server_free_port());
     lookups = 0;
     for (int turns = 0; turns < 12; turns++) {
         int fds = entries("/proc/self/fd");
-        bus = _i < 3 ? open_on(false, "redis.host", hosts[_i], "redis.port", "1", NULL)
+        bus = _i < 3 ? open_on(false, "redis.host", hosts[_i], "redis.port", port, NULL)
                      : open_on(true, NULL);
         ck_assert_ptr_nonnull(bus);
         evbus_sub *sub = subscribe("t", NULL, "");

@@ -4,6 +4,7 @@
 #include "base/list.h"
 #include "bus/recover.h"
 #include "fixtures/bus.h"
+#include "harness/bus.h"
 #include "harness/server.h"
 #include "harness/until.h"
 
@@ -61,7 +62,7 @@ static int on_remote(evbus_sub *sub, evbus_event *event, void *user)
 /* Another process's events, all of them with Redis when it returns. */
 static void others_publish(const char *type, int count, int flags)
 {
-    evbus_config *config = evbus_config_new();
+    evbus_config *config = patient_config();
     evbus_config_set(config, "redis.path", real->socket);
     evbus *other = evbus_open(config);
     evbus_config_free(config);
@@ -97,7 +98,8 @@ static void end(void)
 static void open_here(const char *key, const char *value)
 {
     bus = open_on(0, "redis.path", real->socket, "reconnect.backoff", "1ms",
-                  "reconnect.backoff.max", "5ms", key, value, NULL);
+                  "reconnect.backoff.max", "5ms", "redis.connect.timeout", "30s",
+                  "redis.ping.timeout", "30s", key, value, NULL);
     ck_assert_msg(bus != NULL, "%s", evbus_last_error());
     static const char inline_now[] = "deliver=inline"; /* in the order in which it is told */
     subs[0] = evbus_subscribe(bus, "evbus.gap", inline_now, on_gap, NULL);

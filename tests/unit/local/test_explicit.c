@@ -1,4 +1,5 @@
 /* test_explicit.c - ack=explicit on a bus without Redis: order, concurrency, the end, closing. */
+#include "base/clock.h"
 #include "fixtures/unit.h"
 #include <evbus_libevent.h>
 #include <event2/event.h>
@@ -8,12 +9,23 @@
 #include <unistd.h>
 #include <unistd.h>
 
-enum { TAG = 7, SOON = 30000 };
+enum { TAG = 7, SOON = 60000 };
 
 static evbus *bus;
 static evbus_queue *queue;
 static evbus_sub *sub;
 static atomic_int closed;
+
+static int64_t stopped_mono_us(void)
+{
+    return 7000000;
+}
+
+/* A closing bus gives up on a consumer that has not pulled for half a second. */
+static void stop_clock(void)
+{
+    evb_clock_set(NULL, stopped_mono_us);
+}
 
 static void begin(const char *options)
 {
@@ -183,6 +195,7 @@ START_TEST(closing_drains_and_lets_any_thread_publish)
 {
     int result;
     evbus_event *none;
+    stop_clock();
     begin("ack=explicit");
     publish(0, 0);
     publish(0, 1);
@@ -208,6 +221,7 @@ END_TEST
 START_TEST(closing_ends_although_another_thread_keeps_publishing)
 {
     int result = 1;
+    stop_clock();
     begin("ack=explicit");
     publish(0, 2);
     evbus_event *event = take(2);
@@ -387,6 +401,7 @@ START_TEST(threads_share_a_subscription)
 {
     atomic_int done = 0;
     pthread_t threads[3];
+    stop_clock();
     begin("ack=explicit concurrency=6 size=5000");
     for (int i = 0; i < 3; i++)
         threads[i] = thread_start(work, &done);

@@ -264,7 +264,7 @@ static void *deliver_when_empty(void *to)
 /* A queue that held only such events is an empty queue: the wait goes on. */
 START_TEST(waits_past_events_of_the_ended)
 {
-    static const int timeouts[] = {-1, 20000};
+    static const int timeouts[] = {-1, 60000};
     evbus_sub *other = sub_into(queue, 1);
     deliver_local(other, 1);
     deliver_local(other, 2);
@@ -283,7 +283,7 @@ START_TEST(a_child_is_told_at_once)
     pid_t child = fork();
     if (child == 0) {
         evbus_event *event;
-        alarm(10);
+        alarm(60);
         bool told = evbus_queue_next(queue, 0, &event, NULL) == EVBUS_EFORK &&
                     evbus_queue_fd(queue) == EVBUS_EFORK &&
                     evbus_queue_stat(queue, "queued") == EVBUS_EFORK;

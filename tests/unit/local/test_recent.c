@@ -205,10 +205,10 @@ START_TEST(readers_beside_writers)
         ids[i] = i;
         threads[i] = thread_start(write_many, &ids[i]);
     }
-    while (atomic_load(&writing) > 0) {
+    do {
         ck_assert_int_le(read_all(), ROOM * EVB_METRIC_SHARDS);
         rounds++;
-    }
+    } while (atomic_load(&writing) > 0);
     for (int i = 0; i < WRITERS; i++)
         thread_join(threads[i]);
     ck_assert_int_gt(rounds, 0);

@@ -660,6 +660,7 @@ START_TEST(publishing_while_others_end)
         writers[i] = thread_start(subscribe_and_leave, NULL);
     for (int i = 0; i < WRITERS; i++)
         thread_join(writers[i]);
+    await_count(&looked, 1);
     atomic_store(&over, true);
     for (int i = 0; i < THREADS; i++)
         thread_join(publishers[i]);

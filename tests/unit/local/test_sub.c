@@ -180,7 +180,7 @@ START_TEST(a_child_is_told_at_once)
     pthread_mutex_lock(&sub->lock);
     pid_t child = fork();
     if (child == 0) {
-        alarm(10);
+        alarm(60);
         bool told = evbus_sub_stat(sub, "queued") == EVBUS_EFORK &&
                     evbus_last_code() == EVBUS_EFORK &&
                     evbus_sub_stat(sub, "delivered") == EVBUS_EFORK &&

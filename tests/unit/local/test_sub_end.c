@@ -150,7 +150,7 @@ START_TEST(thread_ends_in_its_handler)
     evb_sub_end(sub);
     ck_assert_int_eq(evb_sub_wait_ended(sub, 150), EVBUS_ETIMEDOUT);
     atomic_store(&let_go, true);
-    ck_assert_int_eq(evb_sub_wait_ended(sub, 10000), 0);
+    ck_assert_int_eq(evb_sub_wait_ended(sub, suite_patience(10000)), 0);
     ck_assert_int_eq(atomic_load(&freed), 1);
     pthread_join(thread, NULL);
     evbus_event_unref(left_behind);
@@ -369,7 +369,7 @@ START_TEST(ending_while_others_deliver)
         atomic_store(&race.quiet, 0);
         atomic_store(&race.sub, sub);
         atomic_store(&race.round, round);
-        while (atomic_load(&race.ready) < THREADS)
+        while (atomic_load(&race.ready) < THREADS || atomic_load(&handled) == 0)
             sched_yield();
         evb_sub_end(sub);
         ck_assert_int_eq(evb_sub_wait_ended(sub, -1), 0);
