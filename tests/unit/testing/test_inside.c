@@ -24,18 +24,24 @@ static evbus_config *config;
 static evbus *shop, *office;
 static atomic_int got;
 
-static void setup(void)
+static void open_buses(void)
 {
-    redis = evbus_test_start();
-    ck_assert_ptr_nonnull(redis);
-    config = evbus_config_new();
-    ck_assert_int_eq(evbus_config_set(config, "redis.url", evbus_test_url(redis)), 0);
     shop = evbus_open(config);
     office = evbus_open(config);
     bus_subscribe(office, "order.>", NULL, handle_count, &got);
     ck_assert_int_eq(evbus_test_advance(redis, 0), 0);
     ck_assert_int_eq(evbus_mode(shop), EVBUS_MODE_HYBRID);
     ck_assert_int_eq(evbus_mode(office), EVBUS_MODE_HYBRID);
+}
+
+static void setup(void)
+{
+    redis = evbus_test_start();
+    ck_assert_ptr_nonnull(redis);
+    config = patient_config(); /* real time passes, too */
+    ck_assert_int_eq(evbus_config_set(config, "outbox.age", "3m"), 0);
+    ck_assert_int_eq(evbus_config_set(config, "redis.url", evbus_test_url(redis)), 0);
+    open_buses();
 }
 
 static void teardown(void)
@@ -138,16 +144,16 @@ START_TEST(an_outage)
 }
 END_TEST
 
-/* outbox.age is a minute. */
+/* outbox.age is three minutes. */
 START_TEST(an_outage_that_is_too_long)
 {
     evbus_test_set(redis, EVBUS_TEST_AWAY);
     pass(0); /* events written before the bus notices may have arrived, and do not expire */
     ck_assert_int_eq(evbus_mode(shop), EVBUS_MODE_DEGRADED);
     publish(2);
-    pass(50 * SECOND_MS);
+    pass(2 * MINUTE_MS);
     publish(1);
-    pass(20 * SECOND_MS);
+    pass(70 * SECOND_MS);
     ck_assert_int_eq(evbus_stat(shop, "expired"), 2);
     evbus_test_set(redis, EVBUS_TEST_SERVES);
     pass(10 * SECOND_MS);
@@ -161,10 +167,10 @@ START_TEST(a_network_that_is_cut)
     pass(SECOND_MS);
     ck_assert_int_eq(evbus_mode(shop), EVBUS_MODE_HYBRID); /* it cannot know yet */
     publish(1);
-    pass(20 * SECOND_MS);
+    pass(70 * SECOND_MS); /* more than twice redis.ping.timeout */
     ck_assert_int_eq(evbus_mode(shop), EVBUS_MODE_DEGRADED);
     evbus_test_set(redis, EVBUS_TEST_SERVES);
-    pass(20 * SECOND_MS);
+    pass(40 * SECOND_MS);
     ck_assert_int_eq(evbus_mode(shop), EVBUS_MODE_HYBRID);
     ck_assert_int_eq(atomic_load(&got), 1);
 }
@@ -186,15 +192,20 @@ END_TEST
 
 START_TEST(a_slow_network)
 {
+    bus_end(shop);
+    bus_end(office);
+    ck_assert_int_eq(evbus_config_set(config, "redis.ping.interval", "10m"), 0);
+    ck_assert_int_eq(evbus_config_set(config, "redis.ping.timeout", "10m"), 0);
+    open_buses();
     publish(1); /* loading the script can take a round trip */
     pass(0);
-    evbus_test_delay(redis, 4000); /* real time passes, too */
+    evbus_test_delay(redis, 40 * SECOND_MS);
     publish(1);
     pass(0);
     pass(200);
     ck_assert_int_eq(atomic_load(&got), 1);
     ck_assert_int_eq(evbus_stat(shop, "acked"), 1);
-    pass(3900);
+    pass(39900);
     ck_assert_int_eq(atomic_load(&got), 2);
     ck_assert_int_eq(evbus_stat(shop, "acked"), 2);
     evbus_test_delay(redis, 0);

@@ -25,7 +25,7 @@ static void advance(int64_t ms)
 static void setup(void)
 {
     handled = warnings = 0;
-    bus = bus_with("redis.url", URL, NULL);
+    bus = bus_with("redis.url", URL, "outbox.age", "3m", NULL);
     advance(0);
     ck_assert_int_eq(evbus_mode(bus), EVBUS_MODE_HYBRID);
 }
@@ -40,7 +40,7 @@ static void teardown(void)
 /* Through a new bus. */
 static int stored(const char *url, const char *query)
 {
-    evbus *reader = evbus_open_url(url, NULL);
+    evbus *reader = evbus_open_url(url, "redis.connect.timeout=30s redis.ping.timeout=30s");
     evbus_list *list = evbus_history(reader, query, -1);
     int count = list ? (int)evbus_list_count(list) : -1;
     evbus_list_free(list);
@@ -102,11 +102,11 @@ START_TEST(outage_affects_one_store_and_loses_nothing)
     evbus *other = bus_with("redis.url", "memory://", NULL);
     ck_assert_int_eq(evbus_memory_set(URL, _i), 0);
     publish();
-    advance(15000);
+    advance(70000); /* more than twice redis.ping.timeout */
     ck_assert_int_eq(evbus_mode(bus), EVBUS_MODE_DEGRADED);
     ck_assert_int_eq(evbus_mode(other), EVBUS_MODE_HYBRID);
     ck_assert_int_eq(evbus_memory_set(URL, EVBUS_TEST_SERVES), 0);
-    advance(10000);
+    advance(40000);
     ck_assert_int_eq(stored(URL, ""), 1);
     bus_end(other);
 }
@@ -119,8 +119,8 @@ START_TEST(lost_and_late_replies_disconnect)
     advance(5000);
     ck_assert_int_eq(evbus_stat(bus, "disconnects"), 1);
     ck_assert_int_eq(stored(URL, ""), 1);
-    ck_assert_int_eq(evbus_memory_delay(URL, 60000), 0);
-    advance(15000);
+    ck_assert_int_eq(evbus_memory_delay(URL, 600000), 0);
+    advance(70000);
     ck_assert_int_eq(evbus_mode(bus), EVBUS_MODE_DEGRADED);
 }
 END_TEST
@@ -207,19 +207,19 @@ END_TEST
 /* Without renewal, a prefetched job could not start, and a running one would be taken over. */
 START_TEST(pattern_group_keeps_its_jobs_beyond_the_reclaim_time)
 {
-    evbus *slow = bus_with("redis.url", URL, "group.reclaim", "30s", NULL);
+    evbus *slow = bus_with("redis.url", URL, "group.reclaim", "60s", NULL);
     evbus_queue *queue = evbus_queue_open(slow, NULL);
     evbus_sub *sub = evbus_queue_subscribe(queue, "order.*", "group=g ack=call key=type", 0);
     evbus_event *job;
     advance(1000);
     publish();
-    advance(50000);
+    advance(100000);
     ck_assert_int_eq(evbus_queue_next(queue, 0, &job, NULL), 1);
     ck_assert_int_eq(evbus_event_attempt(job), 1);
 
-    evbus *idle = bus_with("redis.url", URL, "group.reclaim", "30s", NULL);
+    evbus *idle = bus_with("redis.url", URL, "group.reclaim", "60s", NULL);
     bus_subscribe(idle, "order.*", "group=g key=type", handle_count, &handled);
-    advance(50000);
+    advance(100000);
     ck_assert_int_eq(handled, 0);
     ck_assert_int_eq(evbus_event_ack(job), 0);
     evbus_event_unref(job);
