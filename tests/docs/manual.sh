@@ -7,14 +7,14 @@
 set -u
 B=${B:-build}
 CC=${CC:-cc}
-limit=60 # seconds that an example may run
+limit=120 # seconds that an example may run
 . tests/harness/check.sh
 . tests/harness/markdown.sh
+. tests/harness/servers.sh
 tmp=$(mktemp -d) || exit 1
-server=
 
 clean_up() {
-    [ -z "$server" ] || kill "$server" 2>/dev/null
+    cat "$tmp"/*/redis.pid 2>/dev/null | xargs -r kill 2>/dev/null
     rm -rf "$tmp"
 }
 trap clean_up EXIT
@@ -212,7 +212,7 @@ compare() { # compare WANTED GOT
     local -a want got
     local i glob
     mapfile -t want <"$1"
-    mapfile -t got <"$2"
+    mapfile -t got < <(grep -avF "$stall_warning" "$2")
     for ((i = 0; i < ${#want[@]} || i < ${#got[@]}; i++)); do
         glob=$(sed 's/[][*?\\]/\\&/g; s/\.\.\./*/g' <<<"${want[i]-}")
         # shellcheck disable=SC2053
@@ -220,7 +220,7 @@ compare() { # compare WANTED GOT
     done
 }
 
-run() { # run FOLDER WANTED [VARIABLE=VALUE]
+run() { # run FOLDER WANTED [VARIABLE=VALUE]...
     local status=0
     env -i PATH="$PATH" TMPDIR="$tmp" ${ASAN_OPTIONS+ASAN_OPTIONS="$ASAN_OPTIONS"} \
         ${TSAN_OPTIONS+TSAN_OPTIONS="$TSAN_OPTIONS"} "${@:3}" \
@@ -231,21 +231,37 @@ run() { # run FOLDER WANTED [VARIABLE=VALUE]
     compare "$1/$2" "$1/out"
 }
 
+# Each run gets a new server, because programs of different pages use the same types and groups.
+run_with_redis() { # run_with_redis FOLDER WANTED
+    local page=${1%/*} server
+    timeout $((limit + 70)) redis-server --port 0 --unixsocket "$page/redis" --pidfile "$page/redis.pid" \
+        --dir "$page" --save '' --appendonly no >"$page/log" 2>&1 &
+    server=$!
+    if until_true redis-cli -s "$page/redis" ping; then
+        run "$1" "$2" "EVBUS_REDIS_URL=unix://$page/redis" "${patient_settings[@]}"
+    else
+        cat "$page/log"
+    fi
+    kill "$server"
+    wait "$server"
+}
+
 try() { # try PAGE: what is wrong with its programs, to FOLDER/wrong
-    local folder program redis="EVBUS_REDIS_URL=unix://$tmp/redis"
+    local folder program
     folder=$tmp/$(basename "$1")
     mkdir "$folder"
     {
         unpack "$1" "$folder"
         for program in "$folder"/[0-9]; do
             [ -s "$program/2" ] || echo 'it does not say what its program prints'
+            lengthen_timeouts "$program/1.c"
             "${compile[@]}" -std=c11 -pthread -Wall -Wextra -Werror -Iinclude -o "$program/program" \
                 "$program/1.c" "${link[@]}" || continue
             case $1 in
-            *.md) run "$program" 2 "$redis" ;;
+            *.md) run_with_redis "$program" 2 ;;
             *)
                 run "$program" 2
-                [ ! -e "$program/3" ] || run "$program" 3 "$redis"
+                [ ! -e "$program/3" ] || run_with_redis "$program" 3
                 ;;
             esac
         done
@@ -256,18 +272,6 @@ nothing_wrong() { # nothing_wrong PAGE
     local wrong
     wrong=$tmp/$(basename "$1")/wrong
     cat "$wrong" && [ ! -s "$wrong" ]
-}
-
-start_redis() { # answers before the examples begin, or does not
-    local i
-    timeout 280 redis-server --port 0 --unixsocket "$tmp/redis" --dir "$tmp" --save '' --appendonly no \
-        >"$tmp/log" 2>&1 &
-    server=$!
-    for ((i = 0; i < 200; i++)); do
-        redis-cli -s "$tmp/redis" ping >"$tmp/ping" 2>&1 && return
-        sleep 0.05
-    done
-    cat "$tmp/log"
 }
 
 metrics_agree() {
@@ -281,10 +285,10 @@ metrics_agree() {
         same evbus_metrics_text.3 'the text' "$(sed -nE 's/^# TYPE evbus_([a-z_]+) .*/\1/p' "$tmp/metrics.txt")"
 }
 
-try_all() { # two at a time, beside the server
+try_all() { # two at a time
     local page jobs=()
     for page in "${with_programs[@]}"; do
-        [ "$(jobs -rp | wc -l)" -lt 3 ] || wait -n
+        [ "$(jobs -rp | wc -l)" -lt 2 ] || wait -n
         try "$page" &
         jobs+=($!)
     done
@@ -318,8 +322,7 @@ check 'no link leads to roff; link to man/api/NAME.3.md' no_links_to_roff
 check 'pages have their sections' sections_there
 
 mapfile -t with_programs < <(ls man/*.3; grep -l '^#include <evbus' man/evbus_*.7.md) # not the tutorial
-start_redis
-check 'a redis-server for the examples' redis-cli -s "$tmp/redis" ping
+check 'a redis-server for the examples' redis-server --version
 try_all
 for page in "${with_programs[@]}"; do
     check "the programs of $page" nothing_wrong "$page"

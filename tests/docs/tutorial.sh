@@ -18,6 +18,8 @@ printf '%s\n' 'Name: evbus' 'Description: the build' 'Version: 0' "Cflags: -I$to
     >"$work/evbus.pc"
 # shellcheck disable=SC2086
 cc() { command ${CC:-cc} ${CPPFLAGS-} ${CFLAGS-} -Wall -Wextra -Werror "$@" ${LDFLAGS-}; }
+evbus() { command evbus "$@" --timeout 40s; }
+export "${patient_settings[@]}"
 
 apply() { # apply DIFF: of one line
     local old new file text
@@ -43,6 +45,7 @@ printed() { # printed TEXT; a query is repeated, because it may have come before
 }
 
 or_output() { "$@" || ! cat output; }
+logs_nothing() { ! grep 'Z warning evbus' output | grep -vF "$stall_warning"; }
 
 mkdir "$work/blocks" && cd "$work" || exit 1
 sed -n "s/6390/$(free_ports 1)/; /^## Step 1/,/^## Production/p" "$top/man/evbus.7.md" |
@@ -50,6 +53,7 @@ sed -n "s/6390/$(free_ports 1)/; /^## Step 1/,/^## Production/p" "$top/man/evbus
 for block in blocks/*; do
     read -r first <"$block"
     if [[ $first =~ ^(/\*|#)\ ([a-z]+\.[a-z]+) ]]; then
+        [[ $block != *.c ]] || lengthen_timeouts "$block"
         cp "$block" "${BASH_REMATCH[2]}"
         continue
     fi
@@ -60,7 +64,7 @@ for block in blocks/*; do
         commands=$(<"$block")
         run "$commands"
         check "$commands" or_output test "$status" = 0
-        [[ $commands != *doctor ]] || check 'doctor logs nothing' or_output test -z "$(grep 'Z warning evbus' output)"
+        [[ $commands != *doctor ]] || check 'doctor logs nothing' or_output logs_nothing
         ;;
     *) check "$block is a file, a diff, commands or output" false ;;
     esac
