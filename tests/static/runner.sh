@@ -1,7 +1,9 @@
 #!/usr/bin/env bash
-# What tests/run.sh and tests/flaky.sh print and count, with scripts in place of test programs; the number of CPUs.
+# What tests/run.sh and tests/flaky.sh print and count, with scripts in place of test programs; what tests/pauses.py
+# stops; the number of CPUs.
 set -u
 . tests/harness/check.sh
+. tests/harness/servers.sh
 work=$(mktemp -d) || exit 1
 trap 'rm -rf "$work"' EXIT
 unset V
@@ -90,6 +92,30 @@ check 'flaky.sh prints the failure rate of each test' rates <<'END'
 100 %  4 of 4  crashes
  25 %  1 of 4  sometimes:b
 END
+
+is_stopped() { grep -q '^State:.T' "/proc/$1/status"; }
+is_running() { grep -q '^State:.[RSD]' "/proc/$1/status"; }
+# It repeats its signal, which a pause cancels if it is still pending.
+# shellcheck disable=SC2016
+program family "$(declare -f is_stopped)" "mkfifo $work/pid" "(sleep 300 & echo \$! >$work/pid; wait) &" \
+    "read -r grandchild <$work/pid" 'sleep 300 & stopped=$!' \
+    'until is_stopped $stopped; do kill -STOP $stopped; sleep 0.01; done' "echo \$grandchild \$stopped >$work/pids" \
+    "while [ -s $work/pids ]; do sleep 0.05; done" 'kill -KILL $grandchild $stopped' 'exit 7'
+pauses() {
+    local pauser grandchild stopped result status
+    tests/pauses.py --pause 0.15 --every 0.3 "$work/family" &
+    pauser=$!
+    until_true test -s "$work/pids" && read -r grandchild stopped <"$work/pids" &&
+        until_true is_running "$grandchild" && until_true is_stopped "$grandchild" &&
+        until_true is_running "$grandchild" && until_true is_stopped "$grandchild" &&
+        until_true is_running "$grandchild" && { is_stopped "$stopped" || ! echo 'a stopped process was resumed'; }
+    result=$?
+    rm -f "$work/pids"
+    wait "$pauser"
+    status=$?
+    [ "$result" = 0 ] && { [ "$status" = 7 ] || ! echo "exit status $status, not 7"; }
+}
+check "pauses.py stops a grandchild, resumes no stopped process, and returns the command's status" pauses
 
 cpus() { # cpus EXPECTED SHOWN CGROUP [FILE CONTENT]...: nproc(1) takes its result from OMP_NUM_THREADS
     local root expected=$1 shown=$2 found
