@@ -1,4 +1,5 @@
 /* test_inside.c - the Redis inside test programs: what its faults and its clock do to buses. */
+#include "base/clock.h"
 #include "harness/bus.h"
 #include "harness/check.h"
 #include "harness/suite.h"
@@ -214,13 +215,15 @@ END_TEST
 
 START_TEST(an_hour)
 {
+    int64_t almost_ms = evb_clock_mono_ms() + INT64_C(58) * MINUTE_MS;
     evbus_event *event = evbus_event_new("order.late");
     ck_assert_int_eq(evbus_event_set_delay(event, 60 * MINUTE_MS), 0);
     ck_assert_int_gt(evbus_publish_event(shop, event, 0), 0);
     evbus_event_unref(event);
-    pass(59 * MINUTE_MS);
+    while (evb_clock_mono_ms() < almost_ms) /* this clock includes the real time that passes */
+        pass(MINUTE_MS);
     ck_assert_int_eq(atomic_load(&got), 0);
-    pass(2 * MINUTE_MS);
+    pass(3 * MINUTE_MS);
     ck_assert_int_eq(atomic_load(&got), 1);
     ck_assert_int_eq(evbus_stat(shop, "disconnects"), 0);
 }
