@@ -167,7 +167,16 @@ static const struct {
      NULL},
 };
 
-static void take_away(int i)
+static bool has_barrier(int i)
+{
+    for (int n = 0; n < 2 && rows[i].log[n]; n++)
+        if (strstr(rows[i].log[n], "checks only the connection"))
+            return false;
+    return true;
+}
+
+/* `beats`: also waits for two heartbeats. */
+static void take_away(int i, bool beats)
 {
     atomic_int exact = 0, pattern = 0, ok = 0;
     make_user("app");
@@ -195,7 +204,7 @@ static void take_away(int i)
     bus_unsubscribe(all);
     int left = atomic_load(&exact) + atomic_load(&pattern);       /* from here on none comes */
     server_publish(server, "evbus:events:t", "{\"data\":1}", 10); /* nobody's any more */
-    expect_heartbeats(2);
+    expect_heartbeats(beats ? 2 : 0);
     for (int n = 0; n < 2 && rows[i].log[n]; n++)
         expect_logged(rows[i].log[n]);
     ck_assert_int_eq(atomic_load(&exact) + atomic_load(&pattern), left);
@@ -208,7 +217,18 @@ START_TEST(one_right_less)
 {
     server = server_start(NULL);
     for (int i = 0; i < (int)(sizeof rows / sizeof rows[0]); i++)
-        take_away(i);
+        take_away(i, has_barrier(i));
+    server_free(server);
+}
+END_TEST
+
+START_TEST(connection_outlasts_the_ping_timeout_without_a_barrier)
+{
+    server = server_start(NULL);
+    ping_timeout_ms = suite_stretched(300);
+    for (int i = 0; i < (int)(sizeof rows / sizeof rows[0]); i++)
+        if (!has_barrier(i))
+            take_away(i, true);
     server_free(server);
 }
 END_TEST
@@ -264,6 +284,7 @@ END_TEST
 START_TEST(the_inbox_is_granted)
 {
     begin("app");
+    ping_timeout_ms = suite_stretched(300);
     set_user("app", "resetchannels &evbus:events:* -ping");
     bus = open_as("app", "bus.name", "inbox");
     expect_logged("&evbus:inbox:*; without it");
@@ -326,8 +347,7 @@ START_TEST(the_program_has_the_password)
 {
     atomic_int asked = 0;
     begin("app");
-    evbus_config *config = evbus_config_new();
-    ck_assert_int_eq(evbus_config_set(config, "redis.path", server->socket), 0);
+    evbus_config *config = server_config(server, NULL);
     ck_assert_int_eq(evbus_config_set(config, "redis.username", "app"), 0);
     ck_assert_int_eq(evbus_config_set(config, "redis.password", "unused"), 0);
     ck_assert_int_eq(evbus_config_set_password_source(config, hand_out, &asked), 0);
@@ -386,9 +406,11 @@ int main(int argc, char **argv)
     suite_add(suite, "the_roles_of_the_manual", the_roles_of_the_manual, 40);
     suite_add(suite, "own_prefixes", own_prefixes, 40);
     suite_add(suite, "one_right_less", one_right_less, 90);
+    suite_add_realtime(suite, "without_a_barrier",
+                       connection_outlasts_the_ping_timeout_without_a_barrier, 90);
     suite_add(suite, "no_right_to_select", no_right_to_select, 40);
     suite_add(suite, "a_channel_is_taken_and_granted", a_channel_is_taken_and_granted, 40);
-    suite_add(suite, "the_inbox_is_granted", the_inbox_is_granted, 40);
+    suite_add_realtime(suite, "the_inbox_is_granted", the_inbox_is_granted, 40);
     suite_add(suite, "the_password_changes", the_password_changes, 40);
     suite_add(suite, "the_program_has_the_password", the_program_has_the_password, 40);
     suite_add(suite, "set_password_ends_the_pause_after_a_rejection",

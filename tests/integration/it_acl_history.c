@@ -102,7 +102,7 @@ START_TEST(history_off)
     expect_heartbeats(3);
     expect_published("task.done", NULL);
     expect_count(&seen, 4, SOON);
-    ck_assert_ptr_null(evbus_history(bus, "source=redis", 1000));
+    ck_assert_ptr_null(evbus_history(bus, "source=redis", suite_patience(SOON)));
     ck_assert_int_eq(evbus_last_code(), EVBUS_ENOTSUP);
     ck_assert_msg(!strstr(logged.text, "no history"), "%s", logged.text);
     ck_assert_int_eq(server_command(server, "DBSIZE"), 0);

@@ -284,6 +284,7 @@ static void add(Suite *suite, const char *name, const TTest *test, int count)
 
 int main(int argc, char **argv)
 {
+    ping_timeout_ms = suite_stretched(300);
     Suite *suite = suite_create("restored permissions");
     add(suite, "brief", events_wait_for_a_brief_denial, 3);
     add(suite, "lasting", events_are_published_after_a_lasting_denial, 1);

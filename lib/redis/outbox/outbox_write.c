@@ -43,12 +43,11 @@ static bool is_out_of_reach(struct evb_outbox *outbox, struct evb_item *item)
 {
     if (!outbox->no_script || item->sent == EVB_ITEM_IN_DOUBT || !needs_script(outbox, item))
         return false;
-    snprintf(outbox->refusal, sizeof outbox->refusal, "%s needs the library's script: %s",
+    snprintf(outbox->refusal, sizeof outbox->refusal, "%s needs scripts (+eval +evalsha): %s",
              item->settles    ? "a scheduled event"
              : item->dedup_id ? "publish.dedup"
                               : "a type with groups",
-             *outbox->script_refusal ? outbox->script_refusal
-                                     : "the user needs +eval +evalsha and what evbus_acl(7) lists");
+             *outbox->script_refusal ? outbox->script_refusal : "see evbus_acl(7)");
     evb_fail(EVBUS_EDENIED, "%s", outbox->refusal);
     evb_outbox_finish(outbox, item, EVBUS_FAILED, EVBUS_EDENIED, -1);
     return true;
