@@ -43,9 +43,42 @@ void process_peak_reset(void)
         close(fd);
 }
 
+/* False also if the thread is gone. */
+static bool is_alive(const char *thread)
+{
+    enum { PF_EXITING = 4 };
+    char path[300], line[256] = "";
+    unsigned flags = PF_EXITING;
+    snprintf(path, sizeof path, "/proc/self/task/%s/stat", thread);
+    FILE *file = fopen(path, "re");
+    const char *rest = file && fgets(line, sizeof line, file) ? strrchr(line, ')') : NULL;
+    if (file)
+        fclose(file);
+    return rest && sscanf(rest, ") %*c %*d %*d %*d %*d %*d %u", &flags) == 1 &&
+           !(flags & PF_EXITING);
+}
+
+/* -1: the process has no descriptors left to find out. */
+static int count_alive(void)
+{
+    int count = 0;
+    DIR *folder = opendir("/proc/self/task");
+    if (!folder)
+        return -1;
+    for (struct dirent *entry; (entry = readdir(folder));)
+        count += entry->d_name[0] != '.' && is_alive(entry->d_name);
+    closedir(folder);
+    return count > 0 ? count : -1;
+}
+
+/* pthread_join() returns before the kernel has removed the thread, so this waits for that. */
 int process_threads(void)
 {
-    return (int)status_value("Threads:");
+    for (struct wait wait = wait_for(10000);;) {
+        int alive = count_alive(), listed = (int)status_value("Threads:");
+        if (alive < 0 || alive == listed || !wait_more(&wait))
+            return listed;
+    }
 }
 
 /* The letter of proc(5), or 0 if the process or thread is gone. */
