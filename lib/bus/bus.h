@@ -42,7 +42,9 @@ struct evb_closing { /* the progress of close.c; loop only */
     unsigned operations;                /* of the bus's `flights`, at the last check */
     int64_t master_until_ms; /* monotonic: the end of the wait for the master; 0: there is none */
     int64_t inputs_until_ms; /* monotonic: the end of the wait for inputs; 0: not begun */
-    int64_t untaken_ms;      /* monotonic: since when their backlog has not moved; 0: it has */
+    int64_t checked_ms;      /* monotonic: when the steps last ran */
+    int64_t running_ms;      /* a clock that leaves out the time for which the loop did not run */
+    int64_t untaken_ms;      /* on that clock: since when their backlog has not moved; 0: it has */
 };
 
 struct evb_backpressure { /* of backpressure.c */

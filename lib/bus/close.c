@@ -37,6 +37,7 @@ enum { INPUTS_MS = 2000, MASTER_MS = 1000 };
 enum { HAND_OVER_MS = 1000 }; /* a shorter close releases all leases together */
 enum { EXIT_MS = 500 };       /* for the loop to report what the end of the process drops */
 enum { LOOK_MS = 20 };        /* the longest pause between two checks of a step */
+enum { GAP_MOST_MS = 100 };   /* a longer gap between two checks counts as only this much */
 /* The wait for queue consumers: with a timeout of -1; with 0, where the caller's limit is unknown;
  * and the part of any other timeout that is left for the later steps. */
 enum { UNLIMITED_MS = 30000, UNKNOWN_MS = 3000, RESERVE_MS = 1000 };
@@ -217,10 +218,16 @@ static bool announce(struct evbus *bus)
     return close_features(bus, EVB_CLOSE_STOP);
 }
 
+static bool is_busy(evbus_queue *queue)
+{
+    const struct evbus *bus = queue->keeper;
+    return evb_queue_is_busy(queue, bus->closing.running_ms);
+}
+
 static bool wake_queue(evbus_queue *queue)
 {
     evb_queue_wake(queue);
-    return evb_queue_is_busy(queue);
+    return is_busy(queue);
 }
 
 static bool stop_deliveries(struct evbus *bus)
@@ -232,7 +239,7 @@ static bool stop_deliveries(struct evbus *bus)
 static bool seal_queue(evbus_queue *queue)
 {
     atomic_store(&queue->sealed, true);
-    return evb_queue_is_busy(queue);
+    return is_busy(queue);
 }
 
 /* The queues first: an event whose follow-up is refused must not be acknowledged. */
@@ -263,7 +270,6 @@ static bool flights_are_idle(struct evbus *bus)
 {
     struct evb_flights *flights = &bus->flights;
     struct evb_closing *closing = &bus->closing;
-    int64_t now_ms = evb_clock_mono_ms();
     unsigned operations = atomic_load(&flights->operations);
     bool working = atomic_load(&flights->working) > 0, in_flight = evb_flights_hops(flights) >= 0;
     bool ready = evb_queues_any(bus, evb_queue_has_ready);
@@ -271,15 +277,16 @@ static bool flights_are_idle(struct evbus *bus)
     if (working || in_flight || !ready || operations != closing->operations)
         closing->untaken_ms = 0;
     else if (!closing->untaken_ms)
-        closing->untaken_ms = now_ms;
+        closing->untaken_ms = closing->running_ms;
     closing->operations = operations;
-    if ((in_flight || ready) && now_ms >= atomic_load(&bus->flights_until_ms)) {
+    if ((in_flight || ready) && evb_clock_mono_ms() >= atomic_load(&bus->flights_until_ms)) {
         if (in_flight)
             evb_log(&bus->log, EVBUS_LOG_WARNING,
                     "closing no longer waits for events in flight, which count as returned: "
                     "complete them sooner, or close with a longer timeout");
         evb_queues_any(bus, abandon_all);
-    } else if (closing->untaken_ms && now_ms - closing->untaken_ms >= EVB_COME_BACK_MS) {
+    } else if (closing->untaken_ms &&
+               closing->running_ms - closing->untaken_ms >= EVB_COME_BACK_MS) {
         evb_queues_any(bus, abandon_ready);
     }
     return !working && !in_flight && !ready;
@@ -381,11 +388,20 @@ static size_t next_step(struct evbus *bus)
     return again ? FIRST_FLUSH : closing->step + 1;
 }
 
+/* A consumer has not stopped if the whole process was suspended or throttled. */
+static void count_running_time(struct evb_closing *closing)
+{
+    int64_t now_ms = evb_clock_mono_ms(), gap_ms = now_ms - closing->checked_ms;
+    closing->running_ms += closing->running_ms && gap_ms < GAP_MOST_MS ? gap_ms : GAP_MOST_MS;
+    closing->checked_ms = now_ms;
+}
+
 /* Runs when closing begins, after evb_bus_close_again(), and at growing intervals in between. */
 static void steps_job(struct evb_job *job)
 {
     struct evbus *bus = evb_container(job, struct evbus, closing.job);
     struct evb_closing *closing = &bus->closing;
+    count_running_time(closing);
     while (closing->step < EVB_COUNT(steps) && atomic_load(&bus->state) != EVB_BUS_CLOSED) {
         if (!steps[closing->step](bus)) {
             closing->pause_ms += closing->pause_ms < LOOK_MS;

@@ -2,7 +2,6 @@
 #include "local/queue.h"
 #include "base/alloc.h"
 #include "event/event_cause.h"
-#include "base/clock.h"
 #include "base/drop.h"
 #include "base/err.h"
 #include "base/fork.h"
@@ -73,10 +72,9 @@ static void forget_pulled(const evbus_queue *queue)
 
 /* Threads that pull with a timeout of 0 count as one consumer: an event loop or a coroutine may
  * come back on another thread. */
-bool evb_queue_is_busy(evbus_queue *queue)
+bool evb_queue_is_busy(evbus_queue *queue, int64_t now_ms)
 {
     bool has_consumer = false, held = false;
-    int64_t now_ms = evb_clock_mono_ms();
     pthread_mutex_lock(&queue->lock);
     for (const struct evb_thread *thread = evb_thread_first(); thread; thread = thread->next)
         for (int i = 0; i < EVB_PULLED_SLOTS; i++) {

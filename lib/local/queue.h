@@ -58,8 +58,8 @@ struct evbus_queue {
     bool woken;  /* the descriptor was made readable without an event */
     const struct evb_thread *poller; /* the last thread that pulled with a timeout of 0 */
     bool pulled;                     /* an event was, since evb_queue_is_busy() */
-    int64_t active_ms; /* monotonic: when that last found no consumer overdue; 0: never asked */
-    evbus_sub **subs;  /* owned array of refs: what evbus_queue_free() ends */
+    int64_t active_ms;               /* when that last found no consumer overdue; 0: never asked */
+    evbus_sub **subs;                /* owned array of refs: what evbus_queue_free() ends */
     int sub_count;
     size_t sub_room;
 
@@ -107,8 +107,9 @@ bool evb_queue_hold(evbus_queue *queue);          /* false: its bus is closed al
 void evb_queue_release(evbus_queue *queue);
 void evb_queue_clear(evbus_queue *queue); /* drops what waits, and what still comes */
 /* Whether a consumer holds an event that it took, or is expected to come back for what is left to
- * take or to acknowledge. Call it repeatedly: one that stays away is given up. */
-bool evb_queue_is_busy(evbus_queue *queue);
+ * take or to acknowledge. Call it repeatedly: one that stays away is given up. `now_ms` is
+ * positive, and may be of any monotonic clock. */
+bool evb_queue_is_busy(evbus_queue *queue, int64_t now_ms);
 /* The load of one of its subscriptions. The backlog is the queue's, if the subscription has an
  * event near its head. */
 struct evb_load evb_queue_load(evbus_queue *queue, const evbus_sub *sub);

@@ -1,7 +1,10 @@
 /* it_shutdown.c - graceful shutdown: work that has started can finish, and nothing else starts. */
+#include "base/clock.h"
 #include "harness/bus.h"
 #include "harness/suite.h"
 #include "harness/until.h"
+#include <evbus_libevent.h>
+#include <event2/event.h>
 #include <poll.h>
 #include <pthread.h>
 #include <stdio.h>
@@ -609,6 +612,64 @@ START_TEST(idle_consumer_does_not_make_close_fail)
 }
 END_TEST
 
+static atomic_llong clock_us;
+
+static int64_t read_clock(void)
+{
+    return clock_us;
+}
+
+static void run_briefly(struct event_base *base)
+{
+    event_base_loopexit(base, &(struct timeval){.tv_usec = 50000});
+    event_base_dispatch(base);
+}
+
+static void forward_next(bool explicit)
+{
+    evbus_event *event;
+    ck_assert_int_eq(evbus_queue_next(queue, 0, &event, NULL), 1);
+    ck_assert_str_eq(evbus_event_type(event), "input");
+    bus_publish(bus, "result", evbus_event_data(event, NULL));
+    if (explicit)
+        ck_assert_int_eq(evbus_event_ack(event), 0);
+    evbus_event_unref(event);
+}
+
+static void on_closed(int result, void *user)
+{
+    (void)user;
+    ck_assert_int_eq(result, 0);
+    atomic_store(&done, 1);
+}
+
+/* The whole process is suspended for five seconds while its consumer is between two events. */
+START_TEST(suspended_consumer_has_not_stopped)
+{
+    struct event_base *base = event_base_new();
+    clock_us = now_us();
+    evb_clock_set(NULL, read_clock);
+    bus = evbus_open_on(base, NULL);
+    queue = evbus_queue_open(bus, NULL);
+    evbus_sub *sub = evbus_queue_subscribe(queue, "input", _i ? "ack=explicit" : NULL, 0);
+    bus_subscribe(bus, "result", NULL, on_result, NULL);
+    publish_input(bus, "input", 2);
+    forward_next(_i);
+    ck_assert_int_eq(evbus_close_async(bus, SOON, on_closed, NULL), 0);
+    run_briefly(base);
+    clock_us += 5000000;
+    run_briefly(base);
+    forward_next(_i);
+    for (struct wait wait = wait_for(SOON); !done; run_briefly(base))
+        ck_assert(wait_more(&wait));
+    ck_assert_int_eq(results, 2);
+    evbus_unsubscribe(sub);
+    evbus_queue_free(queue);
+    bus_end(bus);
+    event_base_free(base);
+}
+END_TEST
+
 static void *keep_one_and_publish(void *unused)
 {
     evbus_event *event;
@@ -766,6 +827,7 @@ int main(int argc, char **argv)
                         2 * sizeof cycles / sizeof *cycles);
     tcase_add_test(tests, consumer_that_publishes_to_itself_does_not_block_close);
     tcase_add_loop_test(tests, idle_consumer_does_not_make_close_fail, 0, 3);
+    tcase_add_loop_test(tests, suspended_consumer_has_not_stopped, 0, 2);
     tcase_add_test(tests, consumer_that_never_stops_publishing_is_refused);
     tcase_add_test(tests, polling_consumer_is_woken_to_finish);
     tcase_add_test(tests, handler_of_another_bus_is_refused);
