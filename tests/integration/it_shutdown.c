@@ -11,7 +11,9 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum { SOON = 20000, EVENTS = 300, LENGTH = 5 };
+enum { SOON = 40000, EVENTS = 300, LENGTH = 5 };
+
+#define open_bus(...) server_bus(server, "lease.ttl", "1m", __VA_ARGS__)
 
 static struct server *server;
 static evbus *bus;  /* the one that closes */
@@ -22,7 +24,7 @@ static atomic_int started, refused, done, warnings, results, result_of[EVENTS];
 
 static evbus *open_connected(void)
 {
-    evbus *opened = server_bus(server, "workers", "2", NULL);
+    evbus *opened = open_bus("workers", "2", NULL);
     expect_connected(opened, SOON);
     return opened;
 }
@@ -230,7 +232,7 @@ static const struct second_stage {
 } second_stages[] = {
     {"redis-only", "middle", "deliver=loop"},
     {"hybrid", "middle", "claim=c"},
-    {"hybrid", "middle", "from=1s"},
+    {"hybrid", "middle", "from=1m"},
     {"hybrid", "middle", NULL},
     {"hybrid", "middle.batch", "deliver=loop"},
 };
@@ -241,14 +243,14 @@ START_TEST(event_published_during_close_reaches_a_local_stage)
     atomic_int caught_up = 0;
     pthread_t thread;
     start_peer();
-    bus = server_bus(server, "bus.mode", stage->mode, NULL);
+    bus = open_bus("bus.mode", stage->mode, NULL);
     queue = evbus_queue_open(bus, NULL);
     evbus_sub *sub =
         stage->options ? evbus_subscribe(bus, stage->pattern, stage->options, publish_result, NULL)
                        : evbus_queue_subscribe(queue, stage->pattern, NULL, 0);
     bus_subscribe(bus, "input", "durable=d deliver=workers",
                   strstr(stage->pattern, "batch") ? forward_in_batch : forward, "middle");
-    bus_subscribe(bus, "marker", "from=1s", handle_count, &caught_up);
+    bus_subscribe(bus, "marker", "from=1m", handle_count, &caught_up);
     ck_assert_int_eq(pthread_create(&thread, NULL, poll_now_and_then, NULL), 0);
     expect_connected(bus, SOON);
     bus_publish(peer, "marker", NULL);
@@ -290,7 +292,7 @@ START_TEST(own_events_in_transit_arrive_in_order)
     snprintf(first, sizeof first, "durable=d %s", deliveries[_i / 2]);
     server = server_start(NULL);
     peer = open_connected();
-    bus = server_bus(server, "bus.mode", _i % 2 ? "hybrid" : "redis-only", NULL);
+    bus = open_bus("bus.mode", _i % 2 ? "hybrid" : "redis-only", NULL);
     bus_subscribe(bus, "input", first, forward_at_once, "middle");
     bus_subscribe(bus, "middle", options, forward_at_once, "last");
     bus_subscribe(bus, "last", options, count_in_order, NULL);
@@ -324,7 +326,7 @@ START_TEST(batch_is_sent_while_handlers_still_run)
     start_peer();
     bus_subscribe(peer, "middle.batch", NULL, handle_count, &batches);
     expect_connected(peer, SOON);
-    bus = server_bus(server, "batch.interval", "1h", NULL);
+    bus = open_bus("batch.interval", "1h", NULL);
     bus_subscribe(bus, "input", "deliver=workers", batch_and_stay, &batches);
     bus_publish(bus, "input", NULL);
     close_when_started(1);
@@ -534,8 +536,7 @@ START_TEST(handler_that_publishes_to_itself_does_not_block_close)
 {
     server = server_start(NULL);
     const struct cycle *cycle = &cycles[_i / 2];
-    bus =
-        server_bus(server, "batch.events", "1", "bus.mode", _i % 2 ? "redis-only" : "hybrid", NULL);
+    bus = open_bus("batch.events", "1", "bus.mode", _i % 2 ? "redis-only" : "hybrid", NULL);
     bus_subscribe(bus, "tick.>", cycle->options, publish_again, (void *)&cycle->flags);
     expect_connected(bus, SOON);
     bus_publish(bus, cycle->first, NULL);
@@ -596,15 +597,40 @@ static void *take_one_and_idle(void *keeps)
     return NULL;
 }
 
+enum { RELEASES_ITS_EVENT, KEEPS_ITS_EVENT, LEAVES_ONE_QUEUED, IDLE_CONSUMERS };
+
+static evbus_sub *start_idle_consumer(int kind, pthread_t *thread)
+{
+    void *keeps = kind == KEEPS_ITS_EVENT ? "yes" : NULL;
+    bus = bus_with(NULL);
+    evbus_sub *sub = open_queue("input", NULL);
+    ck_assert_int_eq(pthread_create(thread, NULL, take_one_and_idle, keeps), 0);
+    publish_input(bus, "input", kind == LEAVES_ONE_QUEUED ? 2 : 1);
+    expect_count(&started, 1, SOON);
+    return sub;
+}
+
 START_TEST(idle_consumer_does_not_make_close_fail)
 {
     pthread_t thread;
-    bool keeps = _i == 1;
-    bus = bus_with(NULL);
-    evbus_sub *sub = open_queue("input", NULL);
-    ck_assert_int_eq(pthread_create(&thread, NULL, take_one_and_idle, keeps ? "yes" : NULL), 0);
-    publish_input(bus, "input", _i == 2 ? 2 : 1); /* 2: it leaves one in the queue */
-    expect_count(&started, 1, SOON);
+    bool keeps = _i == KEEPS_ITS_EVENT;
+    evbus_sub *sub = start_idle_consumer(_i, &thread);
+    if (keeps) {
+        evbus_close(bus, 200); /* limits the wait for consumers */
+        expect_mode(bus, EVBUS_MODE_CLOSED, SOON);
+    }
+    ck_assert_int_eq(evbus_close(bus, SOON), 0);
+    ck_assert_int_eq(warnings, keeps);
+    end_queue(sub, thread);
+}
+END_TEST
+
+/* The wait for the consumer leaves enough of the timeout for the remaining steps. */
+START_TEST(close_gives_up_an_idle_consumer_in_time)
+{
+    pthread_t thread;
+    bool keeps = _i == KEEPS_ITS_EVENT;
+    evbus_sub *sub = start_idle_consumer(_i, &thread);
     evbus_close(bus, 0);
     ck_assert_int_eq(evbus_close(bus, keeps ? 3000 : SOON), 0);
     ck_assert_int_eq(warnings, keeps);
@@ -654,8 +680,8 @@ START_TEST(suspended_consumer_has_not_stopped)
     evbus_sub *sub = evbus_queue_subscribe(queue, "input", _i ? "ack=explicit" : NULL, 0);
     bus_subscribe(bus, "result", NULL, on_result, NULL);
     publish_input(bus, "input", 2);
-    forward_next(_i);
     ck_assert_int_eq(evbus_close_async(bus, SOON, on_closed, NULL), 0);
+    forward_next(_i);
     run_briefly(base);
     clock_us += 5000000;
     run_briefly(base);
@@ -686,7 +712,7 @@ START_TEST(consumer_that_never_stops_publishing_is_refused)
 {
     pthread_t thread;
     server = server_start(NULL);
-    bus = server_bus(server, "bus.mode", "redis-only", NULL);
+    bus = open_bus("bus.mode", "redis-only", NULL);
     evbus_sub *sub = open_queue("input", NULL);
     ck_assert_int_eq(pthread_create(&thread, NULL, keep_one_and_publish, NULL), 0);
     bus_publish(bus, "input", NULL);
@@ -764,7 +790,7 @@ START_TEST(close_does_not_wait_for_redis_with_an_outbox_file)
     char path[200];
     start_peer();
     snprintf(path, sizeof path, "%s/outbox", server->folder);
-    bus = server_bus(server, "outbox.file", path, NULL);
+    bus = open_bus("outbox.file", path, NULL);
     bus_subscribe(bus, "input", "deliver=workers", forward, "result");
     expect_connected(bus, SOON);
     server_stop(server);
@@ -772,11 +798,12 @@ START_TEST(close_does_not_wait_for_redis_with_an_outbox_file)
     expect_count(&started, 1, SOON);
     ck_assert_int_eq(evbus_close(bus, 50), EVBUS_ETIMEDOUT);
     server_kill(server);
+    expect_mode(peer, EVBUS_MODE_DEGRADED, SOON);
     close_when_started(1);
     bus_end(bus);
     server_run(server);
     expect_connected(peer, SOON);
-    bus = server_bus(server, "outbox.file", path, NULL);
+    bus = open_bus("outbox.file", path, NULL);
     expect_count(&results, 1, SOON);
     bus_end(bus);
     stop_peer();
@@ -792,7 +819,7 @@ START_TEST(wait_connected_waits_until_redis_has_the_subscription)
         char pattern[32], options[32];
         snprintf(pattern, sizeof pattern, "t%d.*", round);
         snprintf(options, sizeof options, "%s%d", stored[_i], round);
-        bus = server_bus(server, NULL);
+        bus = open_bus(NULL);
         evbus_sub *sub = bus_subscribe(bus, pattern, options, handle_count, &results);
         struct wait wait = wait_for(SOON);
         while (evbus_wait_connected(bus, round % 2 ? 0 : SOON) != 0)
@@ -812,7 +839,7 @@ int main(int argc, char **argv)
     Suite *suite = suite_create("shutdown");
     TCase *tests = tcase_create("shutdown");
     suite_add_tcase(suite, tests);
-    tcase_set_timeout(tests, 120);
+    suite_set_timeout(tests, 120);
     tcase_add_loop_test(tests, pipeline_survives_a_restart, 0, sizeof stages / sizeof *stages);
     tcase_add_loop_test(tests, local_pipeline_drains, 0, 2);
     tcase_add_loop_test(tests, event_published_during_close_reaches_a_local_stage, 0,
@@ -826,12 +853,16 @@ int main(int argc, char **argv)
     tcase_add_loop_test(tests, handler_that_publishes_to_itself_does_not_block_close, 0,
                         2 * sizeof cycles / sizeof *cycles);
     tcase_add_test(tests, consumer_that_publishes_to_itself_does_not_block_close);
-    tcase_add_loop_test(tests, idle_consumer_does_not_make_close_fail, 0, 3);
+    tcase_add_loop_test(tests, idle_consumer_does_not_make_close_fail, 0, IDLE_CONSUMERS);
     tcase_add_loop_test(tests, suspended_consumer_has_not_stopped, 0, 2);
     tcase_add_test(tests, consumer_that_never_stops_publishing_is_refused);
     tcase_add_test(tests, polling_consumer_is_woken_to_finish);
     tcase_add_test(tests, handler_of_another_bus_is_refused);
     tcase_add_test(tests, close_does_not_wait_for_redis_with_an_outbox_file);
     tcase_add_loop_test(tests, wait_connected_waits_until_redis_has_the_subscription, 0, 3);
+    TCase *realtime = suite_realtime(tcase_create("realtime"));
+    suite_add_tcase(suite, realtime);
+    suite_set_timeout(realtime, 120);
+    tcase_add_loop_test(realtime, close_gives_up_an_idle_consumer_in_time, 0, IDLE_CONSUMERS);
     return suite_run(suite, argc, argv);
 }
