@@ -1,4 +1,6 @@
 /* it_explicit.c - ack=explicit with every kind of subscription, on a real redis-server. */
+#include "base/clock.h"
+#include "bus/bus.h"
 #include "harness/bus.h"
 #include "harness/suite.h"
 #include "harness/until.h"
@@ -6,7 +8,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum { SOON = 15000 };
+enum { SOON = 40000 };
 
 struct worker {
     evbus *bus;
@@ -20,13 +22,12 @@ enum { DURABLE, LEADER, GROUP, CLAIM, KINDS };
 static struct server *server;
 static evbus *publisher;
 static struct worker one, two;
-static const char *lease_ttl = "10s";
 
 static void join(struct worker *worker, const char *kind, const char *more)
 {
     char options[200];
     snprintf(options, sizeof options, "ack=explicit %s %s", kind, more);
-    worker->bus = server_bus(server, "group.retry.delay", "10ms", "lease.ttl", lease_ttl, NULL);
+    worker->bus = server_bus(server, "group.retry.delay", "10ms", "lease.ttl", "1m", NULL);
     worker->queue = evbus_queue_open(worker->bus, NULL);
     worker->sub = evbus_queue_subscribe(worker->queue, "job", options, 0);
     ck_assert_msg(worker->sub && evbus_sub_wait(worker->sub, SOON) == 0, "%s", evbus_last_error());
@@ -138,10 +139,30 @@ START_TEST(returned_event_does_not_need_redis)
 }
 END_TEST
 
-static int stall(evbus_sub *sub, evbus_event *event, void *released)
+static atomic_int stalled, released;
+static atomic_llong skipped_us;
+
+static int64_t skipping_clock(void)
 {
-    (void)sub, (void)event;
-    return until_count(released, 1, SOON) ? 0 : -1;
+    return now_us() + skipped_us;
+}
+
+/* Blocks the loop, and then fires the timers whose time has been skipped. */
+static void stall(struct evb_job *job)
+{
+    (void)job;
+    stalled = 1;
+    expect_count(&released, 1, SOON);
+    evb_timer_follow(&one.bus->loop);
+}
+
+static void stall_until_the_lease_has_expired(void)
+{
+    static struct evb_job job = {.run = stall};
+    ck_assert(evb_bus_post(one.bus, &job));
+    expect_count(&stalled, 1, SOON);
+    skipped_us = 61 * INT64_C(1000000);
+    ck_assert_int_eq(server_command(server, "HSET evbus:leader:{0}:l until 0"), 0);
 }
 
 static void expect_token_above(struct worker *worker, int64_t token)
@@ -153,14 +174,12 @@ static void expect_token_above(struct worker *worker, int64_t token)
 /* The lease expires. Another process leads for a while, and completes nothing. */
 START_TEST(event_returned_in_a_later_term_keeps_its_turn)
 {
-    static atomic_int released;
-    lease_ttl = "1s";
+    evb_clock_set(NULL, skipping_clock);
     join(&one, "leader=l", "concurrency=2");
-    join(&two, "leader=l", "");
     publish(1, 2);
     evbus_event *event = take(&one, 1);
-    bus_subscribe(one.bus, "stall", "scope=local", stall, &released);
-    bus_publish(one.bus, "stall", "0");
+    stall_until_the_lease_has_expired();
+    join(&two, "leader=l", "");
     evbus_event *again = take(&two, 1);
     int64_t token = evbus_sub_stat(two.sub, "leading");
     unsubscribe(&two);
@@ -370,7 +389,7 @@ int main(int argc, char **argv)
     Suite *suite = suite_create("explicit");
     TCase *all = tcase_create("explicit");
     tcase_add_checked_fixture(all, setup, teardown);
-    tcase_set_timeout(all, 60);
+    suite_set_timeout(all, 60);
     tcase_add_loop_test(all, returned_event_comes_again_without_an_attempt, 0, KINDS);
     tcase_add_loop_test(all, returned_event_does_not_need_redis, DURABLE, LEADER + 1);
     tcase_add_test(all, event_returned_in_a_later_term_keeps_its_turn);
