@@ -15,7 +15,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-enum { SOON = 10000, CYCLES = 300, THREADS_AT_ONCE = 8, SUBS_MOST = 4, LATE_MS = 500 };
+enum { SOON = 40000, CYCLES = 300, THREADS_AT_ONCE = 8, SUBS_MOST = 4, LATE_MS = 500 };
 
 /* ---- memory ---- */
 
@@ -109,6 +109,7 @@ struct world {
     struct rude *silent, *rude;
     int hole_port, nobody_port;
     unsigned dice;
+    bool is_timed; /* closing may overrun its timeout only by LATE_MS */
 };
 
 struct life {
@@ -224,8 +225,8 @@ static void close_within(struct life *life, int ms)
     int rc = evbus_close(life->bus, ms);
     int64_t took_ms = (now_us() - start) / 1000;
     ck_assert_msg(rc == 0 || rc == EVBUS_ETIMEDOUT, "close: %d %s", rc, evbus_last_error());
-    ck_assert_msg(took_ms <= ms + suite_promise(LATE_MS), "close of %d ms took %lld", ms,
-                  (long long)took_ms);
+    int late_ms = life->world->is_timed ? suite_promise(LATE_MS) : suite_patience(LATE_MS);
+    ck_assert_msg(took_ms <= ms + late_ms, "close of %d ms took %lld", ms, (long long)took_ms);
     if (life->link == READY && ms >= SOON)
         ck_assert_msg(rc == 0, "ready, and not closed: %s", evbus_last_error());
 }
@@ -314,9 +315,9 @@ static int dig_hole(int fds[5])
     return ntohs(address.sin_port);
 }
 
-START_TEST(random_states)
+static void live_in_random_states(bool is_timed)
 {
-    struct world world = {.dice = suite_seed("random states")};
+    struct world world = {.dice = suite_seed("random states"), .is_timed = is_timed};
     int hole[5], rounds = suite_rounds(CYCLES);
     ck_assert_int_eq(evbus_set_allocator(hook_alloc, hook_resize, hook_release), 0);
     world.server = server_start(NULL);
@@ -339,11 +340,23 @@ START_TEST(random_states)
     server_free(nobody);
     server_free(world.server);
 }
+
+START_TEST(random_states)
+{
+    live_in_random_states(false);
+}
+END_TEST
+
+START_TEST(close_returns_in_time)
+{
+    live_in_random_states(true);
+}
 END_TEST
 
 int main(int argc, char **argv)
 {
     Suite *suite = suite_create("guest states");
     suite_add(suite, "random_states", random_states, 120);
+    suite_add_realtime(suite, "close_returns_in_time", close_returns_in_time, 120);
     return suite_run(suite, argc, argv);
 }

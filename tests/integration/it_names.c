@@ -27,6 +27,9 @@
 
 enum { SOON = 10000, TYPE_A = 1, TYPE_AAAA = 28 };
 
+/* With these options, the resolver waits 150 seconds for an answer. */
+#define PATIENT_RESOLVER "nameserver 127.0.0.1\noptions timeout:30 attempts:5\n"
+
 /* ---- the name server ---- */
 
 static struct {
@@ -204,13 +207,13 @@ static void fill_and_free(void *memory)
  * the test. */
 START_TEST(answers_apart)
 {
-    if (!move_in("nameserver 127.0.0.1\n"))
+    if (!move_in(PATIENT_RESOLVER))
         return;
     atomic_store(&names.late_ms, 3300);
     evbus_set_allocator(malloc, realloc, fill_and_free);
     event_set_mem_functions(malloc, realloc, fill_and_free);
     struct server *server = server_there();
-    evbus *bus = bus_by_name("redis.example", server, "10s");
+    evbus *bus = bus_by_name("redis.example", server, "1m");
     expect_connected(bus, SOON);
     bus_end(bus);
     server_free(server);
@@ -247,11 +250,11 @@ END_TEST
 
 START_TEST(truncated_answers)
 {
-    if (!move_in("nameserver 127.0.0.1\n"))
+    if (!move_in(PATIENT_RESOLVER))
         return;
     atomic_store(&names.truncates, true);
     struct server *server = server_there();
-    evbus *bus = bus_by_name("redis.example", server, "5s");
+    evbus *bus = bus_by_name("redis.example", server, "1m");
     expect_connected(bus, SOON);
     bus_end(bus);
     server_free(server);
@@ -272,9 +275,9 @@ static void expect_reason(evbus *bus, const char *reason)
 
 START_TEST(the_reason_names_the_lookup)
 {
-    if (!move_in("nameserver 127.0.0.1\n"))
+    if (!move_in(PATIENT_RESOLVER))
         return;
-    evbus *bus = bus_by_name("typo.example", NULL, "5s");
+    evbus *bus = bus_by_name("typo.example", NULL, "1m");
     expect_reason(bus, "cannot resolve typo.example: Name or service not known");
     bus_end(bus);
     atomic_store(&names.silent, true);
@@ -286,7 +289,7 @@ END_TEST
 
 START_TEST(the_reason_names_the_address)
 {
-    evbus *bus = bus_by_name("127.0.0.1", NULL, "5s");
+    evbus *bus = bus_by_name("127.0.0.1", NULL, "1m");
     expect_reason(bus, " connection: 127.0.0.1:1: Connection refused");
     bus_end(bus);
     bus = bus_with("redis.path", "/nowhere/redis.sock", NULL);
@@ -295,20 +298,20 @@ START_TEST(the_reason_names_the_address)
 }
 END_TEST
 
-/* Nothing waits for a resolver that takes ten seconds: not publishing, closing, freeing, the end of
+/* Nothing waits for a resolver that does not answer: not publishing, closing, freeing, the end of
  * the process. */
-START_TEST(nothing_waits_for_it)
+static void expect_no_wait(int limit_ms)
 {
     static evbus *bus;
     int status;
-    if (!move_in("nameserver 127.0.0.1\n"))
+    if (!move_in(PATIENT_RESOLVER))
         return;
     atomic_store(&names.silent, true);
     ck_assert(until(process_others_sleep, NULL, SOON));
     int64_t before_us = now_us();
     pid_t pid = fork();
     if (pid == 0) {
-        bus = bus_by_name("redis.example", NULL, "5s");
+        bus = bus_by_name("redis.example", NULL, "1m");
         bus_publish(bus, "t", "{}");
         exit(0);
     }
@@ -316,14 +319,25 @@ START_TEST(nothing_waits_for_it)
     ck_assert_int_eq(status, 0);
     for (int i = 0; i < 10; i++) {
         int asked = atomic_load(&names.asked);
-        bus = bus_by_name("redis.example", NULL, "5s");
+        bus = bus_by_name("redis.example", NULL, "1m");
         if (i % 2)
             until_count(&names.asked, asked + 1, SOON);
         bus_publish(bus, "t", "{}");
         bus_end(bus);
     }
     int64_t took_ms = (now_us() - before_us) / 1000;
-    ck_assert_msg(took_ms < suite_promise(5000), "it took %lld ms", (long long)took_ms);
+    ck_assert_msg(took_ms < limit_ms, "it took %lld ms", (long long)took_ms);
+}
+
+START_TEST(nothing_waits_for_it)
+{
+    expect_no_wait(45000); /* less than the timeouts of the bus and of the resolver */
+}
+END_TEST
+
+START_TEST(nothing_is_delayed_by_it)
+{
+    expect_no_wait(suite_promise(5000));
 }
 END_TEST
 
@@ -336,5 +350,6 @@ int main(int argc, char **argv)
     suite_add(suite, "the_reason_names_the_lookup", the_reason_names_the_lookup, 60);
     suite_add(suite, "the_reason_names_the_address", the_reason_names_the_address, 60);
     suite_add(suite, "nothing_waits_for_it", nothing_waits_for_it, 60);
+    suite_add_realtime(suite, "nothing_is_delayed_by_it", nothing_is_delayed_by_it, 60);
     return suite_run(suite, argc, argv);
 }
