@@ -5,7 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 
-enum { SOON = 20000 };
+enum { SOON = 30000 };
 #define TRACE "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"
 
 static struct server *server;
@@ -26,7 +26,7 @@ static evbus_queue *queue_of(const char *pattern, const char *options)
 static void start(const char *inherit)
 {
     server = server_start(NULL);
-    bus = server_bus(server, "correlation.inherit", inherit, NULL);
+    bus = server_bus(server, "correlation.inherit", inherit, "lease.ttl", "1m", NULL);
     outputs = queue_of("out", NULL);
     inputs = NULL;
 }
@@ -88,7 +88,7 @@ static int publish_and_request(evbus_sub *sub, evbus_event *event, void *user)
     (void)sub, (void)event, (void)user;
     evbus_event *request = evbus_event_new("out");
     evbus_publish(bus, "out", NULL);
-    evbus_request_async(bus, request, "timeout=20s", on_reply, NULL);
+    evbus_request_async(bus, request, "timeout=1m", on_reply, NULL);
     evbus_event_unref(request);
     return 0;
 }

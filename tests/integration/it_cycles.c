@@ -20,11 +20,12 @@ static struct account look(void)
     return (struct account){process_fds(), process_threads(), process_rss_kib()};
 }
 
-/* A detached loop may need a moment to be gone after a free from inside; here everything is joined.
- */
+/* The scripted server runs in this process, and may accept a connection after its bus is gone. */
 static void expect_even(const char *what, struct account before, int cycles)
 {
     struct account after = look();
+    for (struct wait wait = wait_for(SOON); after.fds != before.fds && wait_more(&wait);)
+        after = look();
     printf("figure: %s: %d cycles: fds %+d, threads %+d, RSS %+ld KiB\n", what, cycles,
            after.fds - before.fds, after.threads - before.threads, after.rss_kib - before.rss_kib);
     ck_assert_int_eq(after.fds, before.fds);
@@ -36,11 +37,13 @@ static void expect_even(const char *what, struct account before, int cycles)
 static void repeat(const char *what, int cycles, void (*cycle)(int round, void *user), void *user)
 {
     struct account before = {0, 0, 0};
+    int fds = process_fds();
     for (int i = 0; i < WARM_UP + cycles; i++) {
         if (i == WARM_UP)
             before = look();
         cycle(i, user);
     }
+    before.fds = fds;
     expect_even(what, before, cycles);
 }
 

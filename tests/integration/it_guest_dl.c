@@ -178,7 +178,7 @@ START_TEST(store_is_loaded_from_beside_the_library)
     take(&claim, "evbus_claim");
     take(&reset, "evbus_memory_reset");
     for (int i = 0; i < 2; i++) {
-        evbus *bus = lib.open_url("memory://", NULL);
+        evbus *bus = lib.open_url("memory://", "redis.connect.timeout=30s redis.ping.timeout=30s");
         ck_assert_msg(bus, "%s", lib.last_error());
         ck_assert_int_eq(claim(bus, "k", 3600000, suite_patience(SOON)), i == 0);
         lib.free(bus);

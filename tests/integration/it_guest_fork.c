@@ -15,7 +15,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-enum { SOON = 10000, PUBLISHERS = 3, CHILD_SECONDS = 5 };
+enum { SOON = 30000, PUBLISHERS = 3, CHILD_SECONDS = 60 };
 
 /* What the parent has, all of it in use. */
 static struct {
@@ -68,6 +68,8 @@ static void start_parent(void)
     for (intptr_t i = 0; i < PUBLISHERS; i++)
         pthread_create(&parent.publisher[i], NULL, publish_numbers, (void *)i);
     pthread_create(&parent.puller, NULL, pull, NULL);
+    for (int i = 0; i < PUBLISHERS; i++)
+        expect_count(&parent.published[i], 1, SOON);
 }
 
 /* The parent's traffic went on: nothing lost, doubled, reordered, and the link never dropped. */
@@ -151,7 +153,7 @@ static int live_on(int round)
     NEED(until_count(&seen, 2, SOON));
     NEED(evbus_unsubscribe(loop_sub) == 0 && evbus_unsubscribe(inline_sub) == 0);
     if (round % 8 == 0) { /* and one on the parent's Redis */
-        evbus_config *config = evbus_config_new();
+        evbus_config *config = patient_config();
         evbus_config_set(config, "redis.path", parent.server->socket);
         evbus *other = evbus_open(config);
         evbus_config_free(config);
@@ -198,7 +200,7 @@ static void expect_good_end(pid_t pid, int round)
 {
     char stat[128], where[128];
     int status = 0, got;
-    struct wait wait = wait_for(2000 * CHILD_SECONDS);
+    struct wait wait = wait_for(500 * CHILD_SECONDS); /* longer than that: see suite_patience() */
     ck_assert_int_gt(pid, 0);
     while ((got = waitpid(pid, &status, WNOHANG)) == 0 && wait_more(&wait))
         ;
@@ -436,11 +438,13 @@ START_TEST(on_a_base_of_the_hosts)
         _exit(bad ? bad : atomic_load(&seen));
     }
     int status = -1;
-    for (int n = 0; waitpid(pid, &status, WNOHANG) == 0; n++) {
+    do {
         server_publish(server, "evbus:events:t", "{\"data\":1}", 10);
         run_base(10);
-    }
+    } while (waitpid(pid, &status, WNOHANG) == 0);
     ck_assert_int_eq(status, 0);
+    for (wait = wait_for(SOON); atomic_load(&seen) == 0 && wait_more(&wait);)
+        run_base(10);
     ck_assert_int_gt(atomic_load(&seen), 0);
     ck_assert_int_eq(evbus_stat(bus, "disconnects"), 0);
     ck_assert_int_eq(evbus_mode(bus), EVBUS_MODE_HYBRID);

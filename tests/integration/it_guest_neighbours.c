@@ -59,6 +59,8 @@ static void start_traffic(void)
     bus_subscribe(traffic.bus, "n", "size=1000000 bytes=1GiB", recorder_handle, &traffic.loop);
     for (intptr_t i = 0; i < PUBLISHERS; i++)
         pthread_create(&traffic.threads[i], NULL, publish_numbers, (void *)i);
+    for (int i = 0; i < PUBLISHERS; i++)
+        expect_count(&traffic.published[i], 1, SOON);
 }
 
 static void end_traffic(void)
@@ -86,7 +88,8 @@ static bool has_pinged(void *server)
     long calls = row ? strtol(row + strlen("cmdstat_hello:calls="), NULL, 10) : 0;
     free(text);
     jump();
-    return calls >= 12; /* two on connecting, one with each heartbeat */
+    return calls >= 12 /* two on connecting, one with each heartbeat */
+           && atomic_load(&jumps) >= 10;
 }
 
 static void on_report(evbus_event *event, int outcome, int error, int64_t receivers, void *user)
@@ -124,8 +127,8 @@ START_TEST(the_wall_clock_jumps)
     expect_mode(traffic.bus, EVBUS_MODE_DEGRADED, SOON);
     evbus_event *event = evbus_event_new("short");
     evbus_event_set_ttl(event, 50);
-    ck_assert_int_gt(evbus_publish_report(traffic.bus, event, 0, on_report, &outcome), 0);
     int64_t start = now_us();
+    ck_assert_int_gt(evbus_publish_report(traffic.bus, event, 0, on_report, &outcome), 0);
     ck_assert(until(expired, &outcome, SOON));
     ck_assert_int_ge(now_us() - start, 40000);
     server_run(server);

@@ -226,7 +226,7 @@ static void write_file(char *path, size_t room, const char *key, const char *val
 static evbus_config *settings(enum way way, int port)
 {
     char url[128], number[16], path[200];
-    evbus_config *config = evbus_config_new();
+    evbus_config *config = patient_config();
     snprintf(url, sizeof url, "redis://:%s@127.0.0.1:%d", ENCODED, port);
     snprintf(number, sizeof number, "%d", port);
     bool is_url = way == BY_URL || way == BY_FILE_URL || way == BY_ENV_URL;

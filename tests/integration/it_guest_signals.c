@@ -288,6 +288,9 @@ START_TEST(in_a_storm)
         ck_assert_int_eq(evbus_close(other, suite_patience(SOON)), 0);
         bus_end(other);
     }
+    expect_count(&caught, suite_scaled(20) * 50 + 1, SOON); /* pending signals are merged */
+    for (int i = 0; i < PUBLISHERS; i++)
+        expect_count(&storm.published[i], 1, SOON);
     setitimer(ITIMER_REAL, &never, NULL);
     expect_storm_passed();
     printf("figure: a storm: %d signals caught\n", atomic_load(&caught));
@@ -319,7 +322,7 @@ START_TEST(no_sigpipe)
 {
     struct event_base *base = event_base_new();
     struct scripted *server = scripted_start(base);
-    evbus_config *config = evbus_config_new();
+    evbus_config *config = patient_config();
     handle(SIGPIPE, SIG_DFL);
     evbus_config_set(config, "redis.path", scripted_path(server));
     evbus_config_set(config, "reconnect.backoff", "1ms");
@@ -392,8 +395,10 @@ START_TEST(descriptors_close_on_exec)
     expect_cloexec(before, 10, "connected");
     server_kill(server);
     expect_mode(bus, EVBUS_MODE_DEGRADED, SOON);
+    expect_mode(by_name, EVBUS_MODE_DEGRADED, SOON);
     server_run(server);
     expect_connected(bus, SOON);
+    expect_connected(by_name, SOON); /* it opens and closes descriptors until then */
     expect_cloexec(before, 8, "connected again");
     evbus_queue_free(queue);
     bus_end(by_name);

@@ -333,7 +333,8 @@ static int close_inside(evbus_sub *sub, evbus_event *event, void *user)
     if (closer->free_too)
         evbus_free(closer->bus);
     else
-        ck_assert_int_eq(evbus_close_async(closer->bus, 5000, on_closed, closer), 0);
+        ck_assert_int_eq(evbus_close_async(closer->bus, suite_patience(SOON), on_closed, closer),
+                         0);
     return 0;
 }
 
@@ -485,6 +486,8 @@ static void on_warning(int level, const char *line, void *user)
     struct backlog *backlog = user;
     const char *text = strchr(line, ' ');
     (void)level;
+    if (strstr(line, "held the loop") || strstr(line, "is far behind"))
+        return; /* these follow a pause of the process */
     if (!strstr(line, "closed")) {
         ck_assert_msg(sscanf(text, "%d events that waited for handlers", &backlog->dropped) == 1,
                       "%s", line);

@@ -120,7 +120,7 @@ static void open_all(void)
     published = evbus_event_new("t");
     ck_assert_int_eq(evbus_publish_event(bus, published, 0), EVBUS_SENT_LOCAL);
     sub = bus_subscribe(bus, "t", "deliver=inline", handle_count, &calls);
-    ck_assert_int_eq(evbus_close(closed, SOON), 0);
+    ck_assert_int_eq(evbus_close(closed, suite_patience(SOON)), 0);
     memset(big, '1', sizeof big - 1);
 }
 

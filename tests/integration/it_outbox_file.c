@@ -39,7 +39,7 @@ static struct counters *map_counters(const char *path)
 static int publish_until_killed(char **words)
 {
     struct counters *counters = map_counters(words[4]);
-    evbus_config *config = evbus_config_new();
+    evbus_config *config = patient_config();
     evbus_config_set(config, "redis.path", words[2]);
     evbus_config_set(config, "outbox.file", words[3]);
     evbus_config_set(config, "outbox.full", "reject");

@@ -163,6 +163,7 @@ START_TEST(full_outbox_fails_after_the_wait)
 {
     server = server_plan(false, NULL);
     bus = server_bus(server, "publish.wait", "50ms", "outbox.events", "2", NULL);
+    expect_mode(bus, EVBUS_MODE_DEGRADED, SOON);
     bus_subscribe(bus, "t", "deliver=inline", handle_count, &handled);
     fill(2);
     expect_full(evbus_publish(bus, "t", "1"), "Redis is unreachable");

@@ -108,6 +108,15 @@ static struct peer *start_peer(const char *settings)
     return peer;
 }
 
+/* A reply is counted after it has been sent. */
+static void expect_answered(struct peer *peer, int count)
+{
+    struct wait wait = wait_for(SOON);
+    while (atoi(peer_ask(peer, "stat answered")) < count && wait_more(&wait))
+        continue;
+    ck_assert_int_eq(atoi(peer_ask(peer, "stat answered")), count);
+}
+
 static void start(void)
 {
     server = server_start(NULL);
@@ -149,7 +158,7 @@ START_TEST(across)
     ck_assert_int_eq(evbus_event_origin(reply), EVBUS_ORIGIN_REDIS);
     evbus_event_unref(reply);
     evbus_event_unref(event);
-    ck_assert_int_eq(atoi(peer_ask(peer, "stat answered")), 2);
+    expect_answered(peer, 2);
     ck_assert_int_eq(evbus_stat(bus, "late_replies"), 0);
     /* nothing of it is kept */
     bus_publish(bus, "kept", "1");
@@ -170,7 +179,7 @@ START_TEST(no_gap_for_requests)
     ask(bus, 1, NULL, &asked[0]);
     expect_end(&asked[0], 0);
     ck_assert_int_ge(server_command(server, "CLIENT KILL TYPE pubsub"), 2);
-    expect_connected(bus, SOON);
+    expect_stat(bus, "connects", 2, SOON);
     struct wait wait = wait_for(SOON);
     while (atoi(peer_ask(peer, "stat connects")) < 2 && wait_more(&wait))
         continue;
@@ -224,12 +233,26 @@ START_TEST(ten_thousand_in_flight)
     ck_assert_int_eq(judge(asked, FLIGHT), FLIGHT);
     ck_assert_int_eq(evbus_stat(bus, "replies"), FLIGHT);
     ck_assert_int_eq(evbus_stat(bus, "late_replies"), 0);
-    ck_assert_int_eq(atoi(peer_ask(peer, "stat answered")), FLIGHT);
+    expect_answered(peer, FLIGHT);
     peer_stop(peer);
     end();
     free(asked);
 }
 END_TEST
+
+/* A bus reports that it is connected until it notices a cut, so each makes a round trip first. */
+static void expect_reconnected(struct peer *peer)
+{
+    atomic_int markers = 0;
+    bus_publish(bus, "round.trip", NULL);
+    ck_assert_int_eq(evbus_flush(bus, suite_patience(SOON)), 0);
+    evbus_sub *sub = bus_subscribe(bus, "marker", NULL, handle_count, &markers);
+    expect_connected(bus, SOON);
+    peer_ask(peer, "publish marker 1");
+    expect_count(&markers, 1, SOON);
+    peer_ask(peer, "connected %d", suite_patience(SOON));
+    bus_unsubscribe(sub);
+}
 
 /* Both connections of both sides are cut, again and again: each request has one end. */
 START_TEST(ten_thousand_and_cuts)
@@ -252,8 +275,7 @@ START_TEST(ten_thousand_and_cuts)
            cuts, answered, (long long)evbus_stat(bus, "late_replies"),
            (long long)evbus_stat(bus, "request_timeouts"));
     ck_assert_int_eq(evbus_stat(bus, "requests_pending"), 0);
-    expect_connected(bus, SOON);
-    peer_ask(peer, "connected %d", suite_patience(SOON));
+    expect_reconnected(peer);
     struct asked after = {0};
     ask(bus, 1, NULL, &after); /* and it goes on */
     expect_end(&after, 0);
@@ -274,6 +296,7 @@ START_TEST(responder_dies)
     peer_ask(peer, "connected %d", suite_patience(SOON));
     ask(bus, 1, "timeout=400ms", &silent[0]);
     ask(bus, 2, "timeout=60s", &silent[1]);
+    ck_assert_int_eq(evbus_flush(bus, suite_patience(SOON)), 0);
     expect_end(&silent[0], EVBUS_ETIMEDOUT);
     peer_kill(peer);
     struct wait wait = wait_for(SOON);
@@ -299,10 +322,10 @@ START_TEST(while_redis_is_away)
     bus_unsubscribe(sub);
     ask(bus, 2, "timeout=50ms", &late);
     expect_end(&late, EVBUS_ETIMEDOUT);
+    expect_stat(bus, "expired", 1, SOON);
     ask(bus, 3, unheard_options(), &waits);
     server_run(server);
     expect_unheard(&waits); /* sent, and nobody there */
-    expect_stat(bus, "expired", 1, SOON);
     end();
 }
 END_TEST

@@ -3,6 +3,7 @@
 #include "harness/bus.h"
 #include "harness/suite.h"
 #include "harness/until.h"
+#include <pthread.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -13,9 +14,12 @@ static char lines[8000]; /* of the log, one behind the other; by the loop and by
 
 static void on_line(int level, const char *line, void *user)
 {
-    size_t at = strlen(lines);
+    static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
     (void)user;
+    pthread_mutex_lock(&lock); /* after a pause, the loop may warn at any time */
+    size_t at = strlen(lines);
     snprintf(lines + at, sizeof lines - at, "%d %s\n", level, line);
+    pthread_mutex_unlock(&lock);
 }
 
 static void on_done(int result, void *user)

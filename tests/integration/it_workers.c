@@ -16,6 +16,7 @@ enum { SOON = 5000, PUBLISHERS = 2, KEYS = 50, EVENTS = 20000 };
 struct watch { /* what the handlers saw; the highest number by key and publisher */
     atomic_int calls, wrong, overlaps, inside[KEYS], highest[KEYS][PUBLISHERS];
     atomic_int together, most; /* handlers that run at a time */
+    bool needs_company;        /* the first handler waits until a second one runs */
 };
 
 static int watch_order(evbus_sub *sub, evbus_event *event, void *user)
@@ -31,6 +32,8 @@ static int watch_order(evbus_sub *sub, evbus_event *event, void *user)
         atomic_fetch_add(&watch->overlaps, 1);
     if (atomic_exchange(&watch->highest[key][from], number) >= number)
         atomic_fetch_add(&watch->wrong, 1);
+    if (watch->needs_company && atomic_load(&watch->most) < 2)
+        expect_count(&watch->most, 2, SOON);
     if (number % 8 == 0)
         sched_yield(); /* others may come in now, if anything lets them */
     atomic_fetch_sub(&watch->inside[key], 1);
@@ -110,7 +113,7 @@ static void expect_order(struct watch *watch, evbus_sub *sub, int events)
 
 START_TEST(order_of_each_key)
 {
-    static struct watch watch;
+    static struct watch watch = {.needs_company = true};
     int events = suite_scaled(EVENTS);
     evbus *bus = bus_with("workers", "4", NULL);
     evbus_sub *sub = bus_subscribe(bus, "t.*", key_options[_i], watch_order, &watch);
@@ -122,7 +125,7 @@ END_TEST
 
 START_TEST(order_of_each_key_from_redis)
 {
-    static struct watch watch;
+    static struct watch watch = {.needs_company = true};
     int events = suite_scaled(EVENTS / 2);
     struct server *server = server_start(NULL);
     evbus *bus = server_bus(server, "workers", "4", NULL),
@@ -228,7 +231,7 @@ static int wait_at_gate(evbus_sub *sub, evbus_event *event, void *user)
     (void)event;
     (void)user;
     atomic_fetch_add(&gate_calls, 1);
-    until_count(&gate_open, 1, 2 * SOON);
+    until_count(&gate_open, 1, 4 * SOON);
     return 0;
 }
 
@@ -243,6 +246,7 @@ START_TEST(others_go_past_a_slow_key)
     for (int i = 0; i < 500; i++)
         bus_publish(bus, i % 2 ? "u.a" : "u.b", NULL);
     expect_count(&calls, 500, SOON);
+    expect_count(&gate_calls, 1, SOON);
     ck_assert_int_eq(atomic_load(&gate_calls), 1);
     ck_assert_int_eq(evbus_sub_stat(sub, "queued"), 99);
     atomic_store(&gate_open, 1);
@@ -388,6 +392,7 @@ START_TEST(nobody_waits_for_stuck_handlers)
     }
     expect_count(&remote, 1000, SOON); /* the reader went on */
     ck_assert_int_eq(evbus_flush(bus, suite_patience(SOON)), 0);
+    expect_count(&gate_calls, 2, SOON);
     ck_assert_int_eq(atomic_load(&gate_calls), 2);
     atomic_store(&gate_open, 1);
     bus_end(bus);

@@ -235,15 +235,31 @@ static void subscribe_poorly(evbus *bus, long n, bool for_good, atomic_int *call
         ck_assert_int_eq(evbus_unsubscribe(sub), 0);
 }
 
+static int meet(evbus_sub *sub, evbus_event *event, void *calls)
+{
+    handle_count(sub, event, calls);
+    expect_count(calls, WORKERS, SOON);
+    return 0;
+}
+
+/* The library keeps a record for each thread that has run at the same time, and reuses it. */
+static void allocate_thread_records(void)
+{
+    atomic_int calls = 0;
+    evbus *bus = two_workers();
+    bus_subscribe(bus, "t", PARALLEL, meet, &calls);
+    for (int i = 0; i < WORKERS; i++)
+        bus_publish(bus, "t", NULL);
+    ck_assert_int_eq(evbus_close(bus, suite_patience(SOON)), 0);
+    bus_end(bus);
+}
+
 /* Each allocation of subscribing and publishing fails, once or for good: an error or a drop, and
  * nothing is left when the bus is gone. */
 START_TEST(memory_that_runs_out)
 {
     failing_install();
-    evbus *warm = bus_with("workers", "2", NULL); /* threads' records stay, and are used again */
-    bus_unsubscribe(bus_subscribe(warm, "t", "deliver=workers", handle_count, NULL));
-    bus_publish(warm, "t", NULL);
-    bus_end(warm);
+    allocate_thread_records();
     for (long n = 0; n < 40; n++) {
         atomic_int calls = 0;
         long live = failing_live();
