@@ -1,11 +1,11 @@
 /* bus.c - buses of tests. */
 #include "harness/bus.h"
+#include "config/config.h"
 #include "harness/check.h"
 #include <jansson.h>
 #include <stdarg.h>
 #include <stdatomic.h>
 #include <stdlib.h>
-#include <string.h>
 
 enum { SUBS_MOST = 256 };
 
@@ -90,20 +90,22 @@ static evbus_config *with_pairs(evbus_config *config, const char *key, va_list a
     return config;
 }
 
-/* Any redis.* setting, even a timeout, makes a bus connect, by default to 127.0.0.1:6379. */
+/* Any redis.* setting turns Redis on, so a local bus must not start from patient_config(). */
 evbus *bus_with(const char *key, ...)
 {
+    evbus_config *config = evbus_config_new();
     va_list args;
+    ck_assert_int_eq(evbus_config_set(config, "request.timeout", "30s"), 0);
+    ck_assert_int_eq(evbus_config_set(config, "close.timeout", "30s"), 0);
     va_start(args, key);
-    evbus_config *config = with_pairs(evbus_config_new(), key, args);
+    with_pairs(config, key, args);
     va_end(args);
-    bool local = strcmp(evbus_config_get(config, "bus.mode"), "local-only") == 0;
-    evbus_config_free(config);
-    va_start(args, key);
-    config = with_pairs(patient_config(), key, args);
-    va_end(args);
-    if (local)
-        ck_assert_int_eq(evbus_config_set(config, "bus.mode", "local-only"), 0);
+    if (evb_config_wants_redis(config)) {
+        evbus_config_free(config);
+        va_start(args, key);
+        config = with_pairs(patient_config(), key, args);
+        va_end(args);
+    }
     return open_and_free(config);
 }
 
