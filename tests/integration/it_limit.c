@@ -112,7 +112,7 @@ START_TEST(all_ends_at_once)
     for (int round = suite_rounds(300); round > 0; round--) {
         struct watch watch = {0};
         pthread_t threads[3];
-        evbus *bus = bus_with("workers", "2", NULL);
+        evbus *bus = bus_with("bus.mode", "local-only", "workers", "2", NULL);
         strcpy(type, "t");
         evbus_sub *sub = limited(bus, options[_i], &watch);
         bus_forget(sub);
@@ -154,7 +154,7 @@ START_TEST(closing_waits_for_its_end)
 {
     atomic_int calls = 0;
     pthread_t publisher;
-    evbus *bus = bus_with("workers", "1", NULL);
+    evbus *bus = bus_with("bus.mode", "local-only", "workers", "1", NULL);
     evbus_sub *sub = bus_subscribe(
         bus, "t", _i ? "limit=1 deliver=workers" : "limit=1 deliver=inline", handle_count, &calls);
     ck_assert_int_eq(evbus_sub_on_free(sub, end_slowly), 0);
