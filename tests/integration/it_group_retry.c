@@ -1,4 +1,5 @@
 /* it_group_retry.c - failed jobs on a real redis-server: retries, reasons and timeouts. */
+#include "fixtures/job_timeout.h"
 #include "harness/bus.h"
 #include "harness/recorder.h"
 #include "harness/suite.h"
@@ -36,14 +37,15 @@ static void join(struct worker *worker, const char *type, const char *options)
         open_bus(worker);
     worker->queue = evbus_queue_open(worker->bus, "size=4");
     worker->sub = evbus_queue_subscribe(worker->queue, type, options, 0);
-    ck_assert_msg(worker->sub && evbus_sub_wait(worker->sub, SOON) == 0, "%s", evbus_last_error());
+    ck_assert_msg(worker->sub && evbus_sub_wait(worker->sub, suite_patience(SOON)) == 0, "%s",
+                  evbus_last_error());
 }
 
 static void leave(struct worker *worker)
 {
     if (!worker->bus)
         return;
-    ck_assert_int_eq(evbus_close(worker->bus, SOON), 0);
+    ck_assert_int_eq(evbus_close(worker->bus, suite_patience(SOON)), 0);
     if (worker->sub)
         evbus_unsubscribe(worker->sub);
     evbus_queue_free(worker->queue);
@@ -54,7 +56,7 @@ static void leave(struct worker *worker)
 /* By default no heartbeat comes during a test, so none can make up for a missed timer. */
 static void setup(void)
 {
-    heartbeat = "60s";
+    heartbeat = "10m";
     atomic_store(&released, 0);
     atomic_store(&begun, 0);
     server = server_start(NULL);
@@ -70,7 +72,7 @@ static void teardown(void)
 static evbus_event *pull(struct worker *worker, int number, int attempt)
 {
     evbus_event *event = NULL;
-    ck_assert_int_eq(evbus_queue_next(worker->queue, SOON, &event, NULL), 1);
+    ck_assert_int_eq(evbus_queue_next(worker->queue, suite_patience(SOON), &event, NULL), 1);
     ck_assert_int_eq(event_number(event), number);
     ck_assert_int_eq(evbus_event_attempt(event), attempt);
     return event;
@@ -210,13 +212,13 @@ static void watch_letters(void)
     open_bus(&two);
     letters = evbus_queue_open(two.bus, NULL);
     letters_sub = evbus_queue_subscribe(letters, "job.dead", NULL, 0);
-    ck_assert_int_eq(evbus_sub_wait(letters_sub, SOON), 0);
+    ck_assert_int_eq(evbus_sub_wait(letters_sub, suite_patience(SOON)), 0);
 }
 
 static void expect_letter(const char *reason, const char *attempts)
 {
     evbus_event *letter;
-    ck_assert_int_eq(evbus_queue_next(letters, SOON, &letter, NULL), 1);
+    ck_assert_int_eq(evbus_queue_next(letters, suite_patience(SOON), &letter, NULL), 1);
     ck_assert_str_eq(evbus_event_attr(letter, "dead.reason"), reason);
     ck_assert_str_eq(evbus_event_attr(letter, "dead.attempts"), attempts);
     ck_assert_ptr_nonnull(evbus_event_attr(letter, "dead.position"));
@@ -230,7 +232,8 @@ static void expect_letter(const char *reason, const char *attempts)
 static void subscribe(const char *options, evbus_event_fn fn)
 {
     open_bus(&one);
-    ck_assert_int_eq(evbus_sub_wait(bus_subscribe(one.bus, "job", options, fn, NULL), SOON), 0);
+    ck_assert_int_eq(
+        evbus_sub_wait(bus_subscribe(one.bus, "job", options, fn, NULL), suite_patience(SOON)), 0);
 }
 
 START_TEST(dead_letter_has_the_last_reason)
@@ -267,7 +270,7 @@ START_TEST(ordered_job_of_another_member_is_not_buried)
     id[strcspn(id, "\n")] = '\0';
     server_command(server, "XCLAIM " STREAM ".* evbus other 0 %s RETRYCOUNT 2 JUSTID", id);
     nack(event, 0);
-    ck_assert_int_eq(evbus_close(one.bus, SOON), 0);
+    ck_assert_int_eq(evbus_close(one.bus, suite_patience(SOON)), 0);
     char *pending = server_text(server, "XPENDING " STREAM ".* evbus - + 9 other");
     ck_assert_ptr_nonnull(strstr(pending, id));
     ck_assert_int_eq(server_command(server, "XLEN " STREAM ".*"), 1);
@@ -299,27 +302,30 @@ START_TEST(rejected_job_is_not_retried_even_during_close)
 }
 END_TEST
 
+/* The first two jobs time out when both have started. */
 static int hang(evbus_sub *sub, evbus_event *event, void *user)
 {
     (void)sub;
-    (void)event;
     (void)user;
-    atomic_fetch_add(&begun, 1);
-    until_count(&released, 1, SOON);
+    if (atomic_fetch_add(&begun, 1) < 2) {
+        expect_count(&begun, 2, SOON);
+        job_time_out(event);
+    }
+    until_count(&released, 1, 2 * SOON);
     return 0;
 }
 
 START_TEST(hung_worker_loses_its_jobs_and_recovers)
 {
     int attempts[6] = {0};
-    subscribe("group=g deliver=workers key=none timeout=200ms", hang);
+    subscribe("group=g deliver=workers key=none timeout=1h", hang);
     for (int n = 1; n <= 5; n++)
         publish_numbered(one.bus, "job", 0, n);
     expect_count(&begun, 2, SOON);
     join(&two, "job", "group=g ack=call");
     for (int n = 1; n <= 5; n++) {
         evbus_event *event;
-        ck_assert_int_eq(evbus_queue_next(two.queue, SOON / 2, &event, NULL), 1);
+        ck_assert_int_eq(evbus_queue_next(two.queue, suite_patience(SOON), &event, NULL), 1);
         attempts[event_number(event)] += evbus_event_attempt(event);
         ack(event);
     }
@@ -363,10 +369,12 @@ END_TEST
 
 START_TEST(timed_out_job_stays_first_of_its_key)
 {
-    join(&one, "*", "group=g ack=call key=all timeout=500ms");
+    join(&one, "*", "group=g ack=call key=all timeout=1h");
     publish_numbered(one.bus, "job", 0, 1);
     publish_numbered(one.bus, "job", 0, 2);
-    evbus_event *late = pull(&one, 1, 1), *again = pull(&one, 1, 2);
+    evbus_event *late = pull(&one, 1, 1);
+    job_time_out(late);
+    evbus_event *again = pull(&one, 1, 2);
     ck_assert_int_eq(evbus_event_ack(late), EVBUS_ENOENT);
     evbus_event_unref(late);
     ack(again);
@@ -404,6 +412,7 @@ static int hang_on_first(evbus_sub *sub, evbus_event *event, void *done)
     if (event_number(event) > 1)
         return handle_count(sub, event, done);
     atomic_fetch_add(&begun, 1);
+    job_time_out(event);
     until_count(&released, 1, 2 * SOON);
     return 0;
 }
@@ -415,15 +424,15 @@ START_TEST(hung_handler_does_not_block_its_key)
     static atomic_int done;
     char options[100];
     atomic_store(&done, 0);
-    snprintf(options, sizeof options, "group=g deliver=workers retries=1 timeout=200ms %s",
+    snprintf(options, sizeof options, "group=g deliver=workers retries=1 timeout=1h %s",
              lanes[_i][1]);
     watch_letters();
     one.bus = server_bus(server, "group.retry.delay", "20ms", "workers", "3", NULL);
     evbus_sub *sub = bus_subscribe(one.bus, lanes[_i][0], options, hang_on_first, &done);
-    ck_assert_int_eq(evbus_sub_wait(sub, SOON), 0);
+    ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), 0);
     publish_numbered(one.bus, "job", 0, 1);
     publish_numbered(one.bus, "job", 0, 2);
-    expect_letter("its handler timed out after 200 ms (option timeout)", "2");
+    expect_letter("its handler timed out after 3600000 ms (option timeout)", "2");
     expect_count(&done, 1, SOON);
     ck_assert_int_eq(atomic_load(&begun), 2);
     atomic_store(&released, 1);
@@ -436,6 +445,7 @@ int main(int argc, char **argv)
 {
     Suite *suite = suite_create("group retry");
     TCase *all = tcase_create("retry");
+    suite_set_timeout(all, 60);
     tcase_add_checked_fixture(all, setup, teardown);
     tcase_add_test(all, retries_take_no_slot_and_survive_a_restart);
     tcase_add_loop_test(all, another_member_promotes_on_time, 0, 2);

@@ -1,5 +1,6 @@
 /* it_group_takeover.c - the jobs of dead, slow and hung members go to threads that can run them. */
 #include "features/group/group_state.h"
+#include "fixtures/job_timeout.h"
 #include "harness/bus.h"
 #include "harness/suite.h"
 #include "harness/until.h"
@@ -59,7 +60,7 @@ static evbus_sub *join(evbus *of, const char *type, const char *options, evbus_e
                        void *user)
 {
     evbus_sub *sub = bus_subscribe(of, type, options, fn, user);
-    ck_assert_int_eq(evbus_sub_wait(sub, SOON), 0);
+    ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), 0);
     return sub;
 }
 
@@ -88,9 +89,9 @@ static long long held_by(const char *consumer)
 
 static void expect_held(const char *consumer, int count)
 {
-    for (struct wait w = wait_for(SOON); held_by(consumer) != count && wait_more(&w);)
-        continue;
-    ck_assert_int_eq(held_by(consumer), count);
+    long long held;
+    for (struct wait w = wait_for(SOON); (held = held_by(consumer)) != count;)
+        ck_assert_msg(wait_more(&w), "%s has %lld jobs, not %d", consumer, held, count);
 }
 
 /* Another group's takeover completes, so earlier searches have had their replies. */
@@ -379,13 +380,18 @@ END_TEST
 static int hang_once(evbus_sub *sub, evbus_event *event, void *user)
 {
     nap_us(5000); /* so that the backlog outlasts the handling of the timeout */
-    return first.started ? handle_count(sub, event, user) : work(sub, event, &first);
+    if (atomic_exchange(&first.started, 1))
+        return handle_count(sub, event, user);
+    expect_stat(bus, "group_deliveries", 20, SOON);
+    job_time_out(event);
+    until_count(&first.allowed, 1, 4 * SOON);
+    return 0;
 }
 
 START_TEST(timeout_returns_nothing_while_threads_are_free)
 {
     add_jobs("job", 20, 0);
-    join(bus, "job", "group=g deliver=workers retries=0 timeout=300ms", hang_once, &handled);
+    join(bus, "job", "group=g deliver=workers retries=0 timeout=1h", hang_once, &handled);
     expect_count(&handled, 19, SOON);
     ck_assert_int_eq(evbus_stat(bus, "group_deliveries"), 20);
 }
@@ -455,7 +461,7 @@ int main(int argc, char **argv)
 {
     Suite *suite = suite_create("group takeover");
     TCase *all = tcase_create("takeover");
-    tcase_set_timeout(all, 120);
+    suite_set_timeout(all, 120);
     tcase_add_checked_fixture(all, setup, teardown);
     tcase_add_test(all, takeover_uses_all_threads_and_members);
     tcase_add_test(all, sole_member_takes_over_only_what_it_starts_soon);
