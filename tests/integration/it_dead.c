@@ -5,6 +5,7 @@
 #include "harness/sentinel.h"
 #include "harness/suite.h"
 #include "harness/until.h"
+#include <evbus_test.h>
 #include <jansson.h>
 #include <pthread.h>
 #include <stdio.h>
@@ -171,6 +172,8 @@ START_TEST(put_back_as_it_was)
     ck_assert_int_eq(evbus_dead_retry(other, letter, suite_patience(SOON)), 0);
     ck_assert_int_eq(evbus_dead_drop(bus, letter, suite_patience(SOON)), 0);
     ck_assert_int_eq(evbus_flush(bus, suite_patience(SOON)), 0);
+    expect_count(&good.handled, 1, SOON);
+    expect_count(&plain, 1, SOON);
     ck_assert_int_eq(atomic_load(&bad.handled), 1);
     ck_assert_int_eq(atomic_load(&good.handled), 1);
     ck_assert_int_eq(atomic_load(&plain), 1);
@@ -264,13 +267,15 @@ START_TEST(answer_is_lost)
     evbus_event_unref(publish(bus, "job", 0));
     evbus_event *letter = letter_of("dead=yes", 1);
     atomic_store(&bad.good, 1);
-    /* It must still be connected when the call starts. */
-    evbus *quick = server_bus(server, "redis.ping.interval", "200ms", "redis.ping.timeout", "2s",
-                              "reconnect.backoff.max", "100ms", NULL);
+    evbus *quick = server_bus(server, "reconnect.backoff.max", "100ms", NULL);
     expect_connected(quick, SOON);
     server_stop(server);
     ck_assert_int_eq(evbus_dead_retry_async(quick, letter, note_result, &result), 0);
-    expect_mode(quick, EVBUS_MODE_DEGRADED, SOON);
+    evbus_clock_advance(0, NULL, NULL); /* the call is sent */
+    for (struct wait w = wait_for(SOON); evbus_mode(quick) != EVBUS_MODE_DEGRADED;) {
+        ck_assert(wait_more(&w));
+        evbus_clock_advance(10000, NULL, NULL); /* towards redis.ping.timeout */
+    }
     ck_assert_int_eq(atomic_load(&result), 0);
     server_continue(server);
     for (struct wait w = wait_for(SOON); !atomic_load(&result) && wait_more(&w);)
@@ -295,16 +300,14 @@ START_TEST(through_a_failover)
     if (server_skip_in_cluster("it needs Sentinels"))
         return;
     sentinels_start(&all, SENTINELS_MANUAL);
-    bus = bus_with("sentinel.hosts", all.hosts, "workers", "0", "redis.ping.interval", "500ms",
-                   "redis.ping.timeout", "500ms", NULL);
-    other = bus_with("sentinel.hosts", all.hosts, "redis.ping.interval", "500ms",
-                     "redis.ping.timeout", "500ms", NULL);
+    bus = bus_with("sentinel.hosts", all.hosts, "workers", "0", NULL);
+    other = bus_with("sentinel.hosts", all.hosts, NULL);
     expect_connected(bus, SOON);
     expect_connected(other, SOON);
     join(bus, "job", "group=bad retries=0", &bad);
     evbus_event_unref(publish(bus, "job", 0));
     evbus_event *letter = letter_of("dead=yes", 1);
-    ck_assert_int_eq(server_command(all.data[0], "WAIT 2 %d", SOON), 2);
+    ck_assert_int_eq(server_command(all.data[0], "WAIT 2 %d", suite_patience(SOON)), 2);
     atomic_store(&bad.good, 1);
     server_stop(all.data[0]);
     ck_assert_int_eq(evbus_dead_retry_async(other, letter, note_result, &result), 0);
@@ -500,7 +503,7 @@ int main(int argc, char **argv)
 {
     Suite *suite = suite_create("dead");
     TCase *put_back = tcase_create("put_back_as_it_was");
-    tcase_set_timeout(put_back, 60);
+    suite_set_timeout(put_back, 60);
     tcase_add_loop_test(put_back, put_back_as_it_was, 0, sizeof ways / sizeof ways[0]);
     suite_add_tcase(suite, put_back);
     suite_add(suite, "dies_again", dies_again, 60);

@@ -2,11 +2,13 @@
 #include "harness/bus.h"
 #include "harness/suite.h"
 #include "harness/until.h"
+#include <evbus_test.h>
+#include <pthread.h>
 #include <stdio.h>
 #include <string.h>
 
-/* BRIEF is for requests that must reach their deadline, which the handler has long returned by. */
-enum { SOON = 20000, BRIEF = 3000 };
+/* A request reaches its deadline only if the test advances the clock. */
+enum { SOON = 20000, DEADLINE_MS = 600000 };
 
 static struct server *server;
 static evbus *service, *caller;
@@ -26,13 +28,27 @@ static void on_result(evbus_event *reply, int error, void *user)
     atomic_fetch_add(&result->ends, 1);
 }
 
-static void ask(const char *type, int timeout_ms, struct result *result)
+static void ask(const char *type, struct result *result)
 {
     char options[40];
-    snprintf(options, sizeof options, "timeout=%dms", suite_stretched(timeout_ms));
+    snprintf(options, sizeof options, "timeout=%dms", DEADLINE_MS);
     evbus_event *request = evbus_event_new(type);
     ck_assert_int_eq(evbus_request_async(caller, request, options, on_result, result), 0);
     evbus_event_unref(request);
+}
+
+static void ask_and_wait(const char *type, int timeout_ms, struct result *result)
+{
+    evbus_event *request = evbus_event_new(type);
+    ck_assert_ptr_null(evbus_request(caller, request, timeout_ms));
+    on_result(NULL, evbus_last_code(), result);
+    evbus_event_unref(request);
+}
+
+static void *ask_on_thread(void *result)
+{
+    ask_and_wait("blocking", DEADLINE_MS, result);
+    return NULL;
 }
 
 static void expect_result(struct result *result, int error, const char *message)
@@ -60,13 +76,14 @@ static void begin(void)
 
 static void join(const char *type, const char *options, evbus_event_fn fn, void *user)
 {
-    ck_assert_int_eq(evbus_sub_wait(bus_subscribe(service, type, options, fn, user), SOON), 0);
+    ck_assert_int_eq(
+        evbus_sub_wait(bus_subscribe(service, type, options, fn, user), suite_patience(SOON)), 0);
 }
 
 /* After the groups exist, so that it knows them. */
 static void connect_caller(void)
 {
-    caller = server_bus(server, NULL);
+    caller = server_bus(server, "redis.ping.timeout", "1h", NULL); /* outlasts DEADLINE_MS */
     expect_connected(caller, SOON);
 }
 
@@ -106,7 +123,8 @@ static int keep(evbus_sub *sub, evbus_event *request, void *kept)
 
 START_TEST(failure_replaces_the_timeout)
 {
-    struct result late = {0}, last = {0}, hung = {0}, observed = {0};
+    struct result late = {0}, last = {0}, hung = {0}, blocking = {0}, observed = {0};
+    pthread_t thread;
     evbus_event *_Atomic abandoned = NULL, *_Atomic slow = NULL;
     begin();
     join("late", "group=g", fail_with_reason, NULL);
@@ -117,37 +135,53 @@ START_TEST(failure_replaces_the_timeout)
     join("observed", NULL, keep, &slow);
     connect_caller();
 
-    ask("observed", SOON, &observed);
-    ask("late", BRIEF, &late);
-    ask("last", BRIEF, &last);
-    ask("hung", BRIEF, &hung);
-    evbus_event *request = evbus_event_new("blocking");
-    ck_assert_ptr_null(evbus_request(caller, request, suite_stretched(BRIEF)));
-    ck_assert_int_eq(evbus_last_code(), EVBUS_EREMOTE);
-    ck_assert_str_eq(evbus_last_error(), "group g gave up after attempt 1: its handler failed");
-    evbus_event_unref(request);
-    expect_result(&late, EVBUS_EREMOTE, "group g gave up after attempt 1: no such item");
-    expect_result(&last, EVBUS_EREMOTE, "group g gave up after attempt 1: no such item");
-    expect_result(&hung, EVBUS_EREMOTE,
-                  "group g gave up after attempt 1: its handler timed out after 10 ms (option "
-                  "timeout)");
+    ask("observed", &observed);
+    ask("late", &late);
+    ask("last", &last);
+    ask("hung", &hung);
+    ck_assert_int_eq(pthread_create(&thread, NULL, ask_on_thread, &blocking), 0);
+    expect_stat(service, "late_requests", 4, SOON);
+    expect_stat(service, "group_dead", 1, SOON);
+    ck_assert_int_eq(evbus_flush(service, suite_patience(SOON)), 0);
 
-    /* A group that only observes the request does not displace a slower responder's reply. */
+    /* A group that only observes the request does not displace a slower responder's reply. That
+     * reply also shows that the caller has received all failure notices. */
     expect_removed("observed");
     for (struct wait wait = wait_for(SOON); !slow;)
         ck_assert(wait_more(&wait));
     ck_assert_int_eq(reply_to(slow), 0);
     expect_result(&observed, 0, "");
 
+    evbus_clock_advance(DEADLINE_MS + 1, NULL, NULL);
+    expect_result(&blocking, EVBUS_EREMOTE, "group g gave up after attempt 1: its handler failed");
+    pthread_join(thread, NULL);
+    expect_result(&late, EVBUS_EREMOTE, "group g gave up after attempt 1: no such item");
+    expect_result(&last, EVBUS_EREMOTE, "group g gave up after attempt 1: no such item");
+    expect_result(&hung, EVBUS_EREMOTE,
+                  "group g gave up after attempt 1: its handler timed out after 10 ms (option "
+                  "timeout)");
+
     expect_removed("late");
     expect_removed("hung");
-    expect_stat(service, "group_dead", 1, SOON);
     ck_assert_int_eq(evbus_stat(service, "group_dead"), 1);
     ck_assert_int_eq(evbus_stat(service, "late_requests"), 4);
     ck_assert_int_eq(evbus_stat(caller, "late_replies"), 0);
     ck_assert_int_eq(runs, 4);
     evbus_event_unref(abandoned);
     evbus_event_unref(slow);
+    end();
+}
+END_TEST
+
+/* In real time the calling thread's own wait ends first, and no clock advance can cause that. */
+START_TEST(failure_replaces_the_timeout_of_a_waiting_thread)
+{
+    struct result result = {0};
+    begin();
+    join("blocking", "group=g", fail_silently, NULL);
+    connect_caller();
+    ask_and_wait("blocking", suite_stretched(2000), &result);
+    expect_result(&result, EVBUS_EREMOTE, "group g gave up after attempt 1: its handler failed");
     end();
 }
 END_TEST
@@ -167,9 +201,9 @@ START_TEST(last_attempt_follows_the_deadline)
     evbus_queue *queue = evbus_queue_open(service, NULL);
     evbus_sub *sub =
         evbus_queue_subscribe(queue, "ask", _i ? "group=g ack=explicit" : "group=g ack=call", 0);
-    ck_assert_int_eq(evbus_sub_wait(sub, SOON), 0);
+    ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), 0);
     connect_caller();
-    ask("ask", SOON, &result);
+    ask("ask", &result);
 
     evbus_event *request = next(queue, 1); /* a delay that fits */
     ck_assert_int_eq(evbus_event_nack(request, 1), 0);
@@ -212,9 +246,9 @@ START_TEST(request_reaches_an_unknown_group)
     ck_assert_int_eq(server_command(server, "RENAME evbus:group:{0} evbus:hidden:{0}"), 0);
     connect_caller();
     ck_assert_int_eq(server_command(server, "RENAME evbus:hidden:{0} evbus:group:{0}"), 0);
-    ask("new", SOON, &found);
+    ask("new", &found);
     expect_result(&found, 0, "");
-    ask("other", SOON, &missing);
+    ask("other", &missing);
     expect_result(&missing, EVBUS_ENORESPONDER, "no responder subscribes to other");
     expect_removed("new");
     ck_assert_int_eq(runs, 1);
@@ -228,8 +262,9 @@ int main(int argc, char **argv)
     Suite *suite = suite_create("requests in groups");
     suite_add(suite, "failure_replaces_the_timeout", failure_replaces_the_timeout, 90);
     suite_add(suite, "request_reaches_an_unknown_group", request_reaches_an_unknown_group, 90);
+    suite_add_realtime(suite, "realtime", failure_replaces_the_timeout_of_a_waiting_thread, 90);
     TCase *queues = tcase_create("last_attempt_follows_the_deadline");
-    tcase_set_timeout(queues, 90);
+    suite_set_timeout(queues, 90);
     tcase_add_loop_test(queues, last_attempt_follows_the_deadline, 0, 2);
     suite_add_tcase(suite, queues);
     return suite_run(suite, argc, argv);
