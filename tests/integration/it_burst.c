@@ -143,7 +143,7 @@ START_TEST(queue_prefetches_no_burst)
 {
     enum { EVENTS = 3 * PREFETCH };
     struct server *server = server_start(NULL);
-    evbus *bus = server_bus(server, NULL);
+    evbus *bus = server_bus(server, "lease.ttl", "10m", NULL);
     evbus_queue *queue = evbus_queue_open(bus, NULL);
     evbus_sub *other =
         prefetching[_i].shared ? evbus_queue_subscribe(queue, "other", NULL, 0) : NULL;
@@ -239,7 +239,7 @@ static int simulate_distance(evbus_sub *sub, evbus_event *event, void *user)
 START_TEST(window_adapts_to_a_distant_server)
 {
     struct server *server = server_start(NULL);
-    evbus *bus = server_bus(server, "redis.ping.interval", "60s", NULL);
+    evbus *bus = server_bus(server, "redis.ping.interval", "60s", "lease.ttl", "10m", NULL);
     evbus *first = server_bus(server, NULL);
     ck_assert_int_eq(evbus_sub_wait(bus_subscribe(first, "row", "group=g", handle_count, &begun),
                                     suite_patience(SOON)),

@@ -147,7 +147,8 @@ static void stop(void)
 
 static evbus *open_bus(const char *key, const char *value)
 {
-    return server_bus(server, "bus.mode", "hybrid", "workers", "4", key, value, NULL);
+    return server_bus(server, "bus.mode", "hybrid", "workers", "4", "lease.ttl", "1m", key, value,
+                      NULL);
 }
 
 static evbus *open_unreachable(const char *key, const char *value)

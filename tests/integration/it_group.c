@@ -45,7 +45,7 @@ static void end(void)
 static evbus_sub *member(evbus *of, const char *options, evbus_event_fn fn, void *user)
 {
     evbus_sub *sub = bus_subscribe(of, "job", options, fn, user);
-    int rc = evbus_sub_wait(sub, SOON);
+    int rc = evbus_sub_wait(sub, suite_patience(SOON));
     ck_assert_msg(rc == 0, "%s", evbus_last_error());
     return sub;
 }
@@ -152,6 +152,7 @@ START_TEST(beside_others)
     expect_count(&first, 100, SOON);
     expect_count(&second, 100, SOON);
     expect_count(&plain, 100, SOON);
+    expect_count(&away, 100, SOON);
     expect_drained();
     ck_assert_int_eq(atomic_load(&first), 100);
     ck_assert_int_eq(atomic_load(&second), 100);
@@ -166,7 +167,7 @@ END_TEST
 static evbus_event *next_of(evbus_queue *queue)
 {
     evbus_event *event = NULL;
-    ck_assert_int_eq(evbus_queue_next(queue, SOON, &event, NULL), 1);
+    ck_assert_int_eq(evbus_queue_next(queue, suite_patience(SOON), &event, NULL), 1);
     return event;
 }
 
@@ -175,10 +176,10 @@ START_TEST(pulled)
     begin("workers", "0");
     evbus_queue *queue = evbus_queue_open(bus, "size=2");
     evbus_sub *sub = evbus_queue_subscribe(queue, "job", "group=g", 7);
-    ck_assert_int_eq(evbus_sub_wait(sub, SOON), 0);
+    ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), 0);
     for (int n = 1; n <= 5; n++)
         publish_numbered(other, "job", 0, n);
-    ck_assert_int_eq(evbus_flush(other, SOON), 0);
+    ck_assert_int_eq(evbus_flush(other, suite_patience(SOON)), 0);
     for (int n = 1; n <= 5; n++) {
         evbus_event *event = next_of(queue);
         ck_assert_int_eq(event_number(event), n);
@@ -211,7 +212,7 @@ START_TEST(pulled_and_answered_by_hand)
     begin("workers", "0");
     evbus_queue *queue = evbus_queue_open(bus, NULL);
     evbus_sub *sub = evbus_queue_subscribe(queue, "job", "group=g ack=call", 0);
-    ck_assert_int_eq(evbus_sub_wait(sub, SOON), 0);
+    ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), 0);
     for (int n = 1; n <= 2; n++)
         publish_numbered(other, "job", 0, n);
     evbus_event *first = next_of(queue), *second = next_of(queue), *none;
@@ -272,6 +273,7 @@ START_TEST(dead_letters)
     evbus_event_set_attr(event, "userId", "u7");
     ck_assert_int_gt(evbus_publish_event(other, event, 0), 0);
     expect_count(&letters, 1, SOON);
+    expect_stat(bus, "group_dead", 1, SOON);
     expect_drained();
     ck_assert_int_eq(atomic_load(&attempts), 4);
     ck_assert_str_eq(evbus_event_data(letter, NULL), "{\"x\":1}");
@@ -358,7 +360,7 @@ START_TEST(answered_later)
     server = server_start(NULL);
     bus = open_quick("group.reclaim", "1s");
     other = open_quick(NULL, NULL);
-    evbus_sub *mine = member(bus, "group=g", later, &given);
+    member(bus, "group=g", later, &given);
     publish_numbered(bus, "job", 0, 1);
     expect_count(&given, 1, SOON);
     member(other, "group=g", handle_count, &elsewhere);
@@ -372,16 +374,21 @@ START_TEST(answered_later)
     evbus_event_unref(kept);
     ck_assert_int_eq(atomic_load(&elsewhere), 0);
 
+    /* With the short group.reclaim, it could take over a job that the other member is handling. */
+    ck_assert_int_eq(evbus_close(bus, suite_patience(SOON)), 0);
+    bus_end(bus);
+    bus = open_quick(NULL, NULL);
+    member(bus, "group=g", later, &given);
+
     /* One at a time, because the handler can keep only one event. */
     for (int n = 2; atomic_load(&given) < 2; n++) {
         publish_numbered(bus, "job", 0, n);
         for (struct wait w = wait_for(SOON); atomic_load(&given) + atomic_load(&elsewhere) < n;)
             ck_assert_msg(wait_more(&w), "no member received job %d", n);
     }
-    ck_assert_int_eq(evbus_close(bus, SOON), 0);
+    ck_assert_int_eq(evbus_close(bus, suite_patience(SOON)), 0);
     ck_assert_int_eq(evbus_event_ack(kept), EVBUS_ECLOSED);
     expect_drained(); /* the other has it, and all that came after it */
-    (void)mine;
     bus_end(bus);
     ck_assert_int_eq(evbus_event_nack(kept, 0), EVBUS_ECLOSED);
     evbus_event_unref(kept);
@@ -392,24 +399,18 @@ END_TEST
 
 /* ---- giving back ---- */
 
+static atomic_int started, moved;
+
+/* Runs until its member has left and the other member has handled the remaining jobs. */
 static int block(evbus_sub *sub, evbus_event *event, void *user)
 {
-    (void)sub;
     (void)event;
-    atomic_int *state = user; /* 1: in it; 2: to go on */
-    int idle = 0;
-    if (!atomic_compare_exchange_strong(state, &idle, 1))
-        return 0;
-    for (struct wait w = wait_for(SOON); atomic_load(state) == 1 && wait_more(&w);)
-        continue;
+    (void)user;
+    atomic_fetch_add(&started, 1);
+    for (struct wait w = wait_for(SOON); evbus_sub_wait(sub, 0) == 0;)
+        ck_assert(wait_more(&w));
+    expect_count(&moved, 9, SOON);
     return 0;
-}
-
-static void *let_go(void *state)
-{
-    nap_us(300000);
-    atomic_store((atomic_int *)state, 2);
-    return NULL;
 }
 
 /* Nothing comes from the dead while a test runs. */
@@ -424,27 +425,24 @@ static evbus *open_patient(void)
 /* What no handler has begun goes to others at once; who runs, finishes and is acknowledged. */
 START_TEST(gives_back)
 {
-    atomic_int state = 0, elsewhere = 0;
-    pthread_t thread;
+    started = moved = 0;
     server = server_start(NULL);
     bus = open_patient();
     other = open_patient();
-    evbus_sub *sub = bus_subscribe(bus, "job", "group=g deliver=workers size=1000", block, &state);
-    ck_assert_int_eq(evbus_sub_wait(sub, SOON), 0);
+    evbus_sub *sub = bus_subscribe(bus, "job", "group=g deliver=workers size=1000", block, NULL);
+    ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), 0);
     for (int n = 1; n <= 10; n++)
         publish_numbered(other, "job", 0, n);
-    expect_count(&state, 1, SOON);
+    expect_count(&started, 1, SOON);
     expect_stat(bus, "group_deliveries", 10, SOON);
-    member(other, "group=g", handle_count, &elsewhere);
-    ck_assert_int_eq(pthread_create(&thread, NULL, let_go, &state), 0);
+    member(other, "group=g", handle_count, &moved);
     if (_i == 0)
         bus_unsubscribe(sub);
     else
-        ck_assert_int_eq(evbus_close(bus, SOON), 0);
-    expect_count(&elsewhere, 9, SOON);
+        ck_assert_int_eq(evbus_close(bus, suite_patience(SOON)), 0);
     expect_drained();
-    pthread_join(thread, NULL);
-    ck_assert_int_eq(atomic_load(&elsewhere), 9);
+    ck_assert_int_eq(atomic_load(&started), 1);
+    ck_assert_int_eq(atomic_load(&moved), 9);
     ck_assert_int_eq(evbus_stat(other, "group_redeliveries"), 0); /* it was nobody's try */
     end();
 }
@@ -744,7 +742,7 @@ int main(int argc, char **argv)
 {
     Suite *suite = suite_create("group");
     TCase *loop = tcase_create("each_event_to_one_member");
-    tcase_set_timeout(loop, 60);
+    suite_set_timeout(loop, 60);
     tcase_add_loop_test(loop, each_event_to_one_member, 0, (int)(sizeof ways / sizeof ways[0]));
     suite_add_tcase(suite, loop);
     suite_add(suite, "beside_others", beside_others, 40);
@@ -756,7 +754,7 @@ int main(int argc, char **argv)
               40);
     suite_add(suite, "answered_later", answered_later, 40);
     TCase *back = tcase_create("gives_back");
-    tcase_set_timeout(back, 120);
+    suite_set_timeout(back, 120);
     tcase_add_loop_test(back, gives_back, 0, 2);
     tcase_add_test(back, closes_at_once);
     suite_add_tcase(suite, back);

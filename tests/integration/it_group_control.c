@@ -130,9 +130,9 @@ static long long field(const char *name)
 
 static void expect_field(const char *name, long long value)
 {
-    for (struct wait w = wait_for(SOON); field(name) != value && wait_more(&w);)
-        continue;
-    ck_assert_msg(field(name) == value, "%s is %lld, not %lld", name, field(name), value);
+    long long actual;
+    for (struct wait w = wait_for(SOON); (actual = field(name)) != value;)
+        ck_assert_msg(wait_more(&w), "%s is %lld, not %lld", name, actual, value);
 }
 
 static void expect_error(int rc, int code, const char *text)
@@ -238,6 +238,9 @@ START_TEST(purge_spares_jobs_in_flight_and_frees_keys)
     ck_assert_int_eq(evbus_event_nack(failed, 600000), 0);
     evbus_event_unref(failed);
     ck_assert_int_eq(publish(2, 1500), 0);
+    /* Otherwise the figure below could date from before the member's next read. */
+    for (struct wait w = wait_for(SOON); evbus_queue_stat(queue, "queued") == 0;)
+        ck_assert(wait_more(&w));
     ck_assert_int_eq(evbus_group_pause(admin, type, "g", WAIT), 1);
     expect_field("in_hand", 1);
     ck_assert_int_eq(evbus_group_purge(admin, type, "g", WAIT), 1501);
@@ -541,7 +544,8 @@ START_TEST(limit_admits_acknowledged_events_after_a_failover)
     cluster_start(&cluster, 1, false);
     join(0);
     leave();
-    admin = open_bus();
+    admin = bus_with("redis.url", cluster.url, "failover.window", "60s", SETTINGS);
+    expect_connected(admin, SOON);
     ck_assert_int_eq(publish(0, 3), 0);
     ck_assert_int_eq(evbus_group_limit(admin, type, "g", 1, WAIT), 1);
     ck_assert_int_eq(evbus_group_purge(admin, type, "g", WAIT), 3);
@@ -559,22 +563,22 @@ START_TEST(limit_admits_acknowledged_events_after_a_failover)
 }
 END_TEST
 
-static void expect_tool(char *verb, char *group, char *more, int status, const char *text)
+static void expect_command(char *command, char *const words[4], int status, const char *text)
 {
-    char *argv[] = {(char *)program_built("evbus"),
-                    "-u",
-                    server->url,
-                    "groups",
-                    verb,
-                    "job.a",
-                    group,
-                    more,
-                    NULL};
+    char *argv[11] = {(char *)program_built("evbus"), "-u", server->url, command, "-W", "60s"};
+    memcpy(argv + 6, words, 4 * sizeof *words);
     setenv("EVBUS_CLUSTER_SHARDING", server_sharding(), 1);
+    setenv("EVBUS_REDIS_CONNECT_TIMEOUT", "30s", 1);
+    setenv("EVBUS_REDIS_PING_TIMEOUT", "30s", 1);
     struct program *tool = program_start("", argv);
     ck_assert_int_eq(program_end(tool), status);
     (status ? program_expect_err : program_expect_out)(tool, text);
     program_free(tool);
+}
+
+static void expect_tool(char *verb, char *group, char *more, int status, const char *text)
+{
+    expect_command("groups", (char *[4]){verb, "job.a", group, more}, status, text);
 }
 
 /* Takes all pages of a query after the cursor `start`, which may be empty. */
@@ -814,6 +818,24 @@ static void expect_rest(const char *cursor, const char *expected)
     ck_assert_str_eq(text, expected);
 }
 
+/* A page also ends when its time is up, so empty ones may precede it. The caller frees. */
+static json_t *page_with_first_job(void)
+{
+    char options[400] = "state=waiting limit=1";
+    for (;;) {
+        char *text = evbus_jobs_json(admin, options, WAIT);
+        ck_assert_msg(text != NULL, "%s", evbus_last_error());
+        json_t *page = json_loads(text, 0, NULL);
+        evbus_string_free(text);
+        const char *cursor = json_string_value(json_object_get(page, "cursor"));
+        ck_assert_ptr_nonnull(cursor);
+        if (json_array_size(json_object_get(page, "jobs")) > 0)
+            return page;
+        snprintf(options, sizeof options, "state=waiting limit=1 cursor=%s", cursor);
+        json_decref(page);
+    }
+}
+
 START_TEST(job_cursor_survives_new_and_deleted_groups)
 {
     begin(0);
@@ -821,29 +843,21 @@ START_TEST(job_cursor_survives_new_and_deleted_groups)
     create_group("group=h");
     publish_job("a", "k", 0);
     publish_job("b", "k", 0);
-    char *text = evbus_jobs_json(admin, "state=waiting limit=1", WAIT);
-    json_t *page = json_loads(text, 0, NULL);
+    json_t *page = page_with_first_job();
     const char *cursor = json_string_value(json_object_get(page, "cursor"));
-    ck_assert_ptr_nonnull(cursor);
     create_group("group=f");
     expect_rest(cursor, "g:b h:a h:b ");
     ck_assert_int_ge(evbus_group_delete(admin, type, "f", WAIT), 0);
     ck_assert_int_ge(evbus_group_delete(admin, type, "g", WAIT), 0);
     expect_rest(cursor, "h:a h:b ");
     json_decref(page);
-    evbus_string_free(text);
     end();
 }
 END_TEST
 
 static void expect_jobs_tool(char *first, char *second, int status, const char *text)
 {
-    char *argv[] = {(char *)program_built("evbus"), "-u", server->url, "jobs", first, second, NULL};
-    setenv("EVBUS_CLUSTER_SHARDING", server_sharding(), 1);
-    struct program *tool = program_start("", argv);
-    ck_assert_int_eq(program_end(tool), status);
-    (status ? program_expect_err : program_expect_out)(tool, text);
-    program_free(tool);
+    expect_command("jobs", (char *[4]){first, second}, status, text);
 }
 
 START_TEST(jobs_tool_and_bad_arguments)
@@ -902,26 +916,26 @@ int main(int argc, char **argv)
                                           removing_jobs_keeps_the_order_and_the_figures};
     for (size_t i = 0; i < sizeof for_each_kind / sizeof for_each_kind[0]; i++) {
         TCase *one = tcase_create(for_each_kind[i]->name);
-        tcase_set_timeout(one, 120);
+        suite_set_timeout(one, 120);
         tcase_add_loop_test(one, for_each_kind[i], 0, sizeof kinds / sizeof kinds[0]);
         suite_add_tcase(suite, one);
     }
     TCase *dead = tcase_create("dead_member");
-    tcase_set_timeout(dead, 120);
+    suite_set_timeout(dead, 120);
     tcase_add_loop_test(dead, purge_removes_the_jobs_of_a_dead_member, 0, 2);
     suite_add_tcase(suite, dead);
     TCase *mark = tcase_create("purge_mark");
-    tcase_set_timeout(mark, 120);
+    suite_set_timeout(mark, 120);
     tcase_add_loop_test(mark, takeover_removes_purged_jobs, 0, 2);
     tcase_add_loop_test(mark, heartbeat_reports_a_missed_purge, 0, 2);
     suite_add_tcase(suite, mark);
     TCase *busy = tcase_create("busy");
-    tcase_set_timeout(busy, 120);
+    suite_set_timeout(busy, 120);
     tcase_add_loop_test(busy, a_busy_loop_starts_no_prefetched_jobs_after_a_pause_or_purge, 0, 2);
     suite_add_tcase(suite, busy);
     suite_add(suite, "failover", limit_admits_acknowledged_events_after_a_failover, 120);
     TCase *follow_ups = tcase_create("follow_ups");
-    tcase_set_timeout(follow_ups, 120);
+    suite_set_timeout(follow_ups, 120);
     tcase_add_loop_test(follow_ups, limit_admits_the_follow_ups_of_jobs, 0, 2);
     tcase_add_loop_test(follow_ups, limit_admits_events_that_are_marked_as_follow_ups, 0, 2);
     suite_add_tcase(suite, follow_ups);

@@ -40,7 +40,7 @@ static evbus_sub *join(evbus *of, const char *type, const char *options, evbus_e
                        void *user)
 {
     evbus_sub *sub = bus_subscribe(of, type, options, fn, user);
-    ck_assert_int_eq(evbus_sub_wait(sub, SOON), 0);
+    ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), 0);
     return sub;
 }
 
@@ -82,7 +82,7 @@ START_TEST(idle_groups_do_not_slow_a_busy_one)
         subs[i] = evbus_subscribe(bus, type, "group=g", handle_count, &handled);
     }
     for (int i = 0; i < crowds[_i].groups; i++)
-        ck_assert_int_eq(evbus_sub_wait(subs[i], SOON), 0);
+        ck_assert_int_eq(evbus_sub_wait(subs[i], suite_patience(SOON)), 0);
     add_entries("t2", crowds[_i].large, 1000000);
     expect_count(&handled, crowds[_i].large, SOON);
     add_entries("t1", 320, 1);
@@ -177,19 +177,20 @@ static void publish_jobs(int from, int to)
         snprintf(json, sizeof json, "{\"n\":%d}", n);
         bus_publish(bus, "job", json);
     }
-    ck_assert_int_eq(evbus_flush(bus, SOON), 0);
+    ck_assert_int_eq(evbus_flush(bus, suite_patience(SOON)), 0);
 }
 
 START_TEST(unstarted_jobs_move_to_an_idle_member)
 {
     static struct worker stuck, idle = {.allowed = JOBS};
     server = server_start(NULL);
-    bus = open_with("redis.ping.interval", "20s"); /* its read stays blocked */
-    other = open_with("redis.ping.interval", "20s");
+    bus = open_with("redis.ping.interval", "10m"); /* its read stays blocked */
+    other = open_with("redis.ping.interval", "10m");
     join(bus, "job", "group=g deliver=workers", work, &stuck);
     publish_jobs(1, JOBS);
     expect_stat(bus, "group_deliveries", JOBS, SOON);
-    join(_i ? bus : other, "job", "group=g deliver=workers", work, &idle);
+    /* On the loop: jobs that wait for a delayed worker thread would be offered back. */
+    join(_i ? bus : other, "job", "group=g", work, &idle);
     expect_count(&idle.done, JOBS - 1, SOON);
     ck_assert_int_eq(idle.number[0], 2);
     for (int i = 0; i < JOBS - 1; i++)
@@ -313,7 +314,6 @@ START_TEST(conflicts_are_reported_and_restarts_are_not)
 }
 END_TEST
 
-/* The default group.reclaim is longer than the test waits. */
 START_TEST(a_restarted_consumer_gets_its_job_at_once)
 {
     atomic_int handled = 0;
@@ -321,11 +321,9 @@ START_TEST(a_restarted_consumer_gets_its_job_at_once)
     server_command(server, "XGROUP CREATE " STREAM " evbus 0 MKSTREAM");
     add_entries("job", 1, 1);
     server_command(server, "XREADGROUP GROUP evbus me STREAMS " STREAM " >");
-    bus = open_with("group.consumer", "me");
+    bus = server_bus(server, "group.consumer", "me", "group.reclaim", "1h", NULL);
     join(bus, "job", "group=g", handle_count, &handled);
-    struct wait wait = {now_us(), now_us() + 20000000};
-    while (!handled && wait_more(&wait))
-        ;
+    expect_count(&handled, 1, SOON);
     ck_assert_int_eq(handled, 1);
     bus_end(bus);
     server_free(server);
@@ -336,7 +334,7 @@ int main(int argc, char **argv)
 {
     Suite *suite = suite_create("group fair");
     TCase *all = tcase_create("fair");
-    tcase_set_timeout(all, 90);
+    suite_set_timeout(all, 90);
     tcase_add_loop_test(all, idle_groups_do_not_slow_a_busy_one, 0, 2);
     tcase_add_test(all, a_backlog_is_read_in_whole_prefetches);
     tcase_add_test(all, backlogs_do_not_starve_a_quiet_group);

@@ -36,7 +36,7 @@ static evbus *open_bus(const char *interval, const char *cause)
 {
     evbus *bus = server_bus(server, "redis.ping.interval", interval, "redis.ping.timeout", "1m",
                             "group.retry.delay", "1h", "reconnect.backoff.max", "100ms",
-                            "failover.window", "0", NULL);
+                            "failover.window", "0", "lease.ttl", "1m", NULL);
     bus_subscribe(bus, "evbus.gap", NULL, count_gap, (void *)cause);
     expect_connected(bus, SOON);
     return bus;
@@ -52,7 +52,9 @@ static int handle(evbus_sub *sub, evbus_event *event, void *user)
 
 static void join(evbus *bus, const char *pattern, const char *options)
 {
-    ck_assert_int_eq(evbus_sub_wait(bus_subscribe(bus, pattern, options, handle, NULL), SOON), 0);
+    ck_assert_int_eq(
+        evbus_sub_wait(bus_subscribe(bus, pattern, options, handle, NULL), suite_patience(SOON)),
+        0);
 }
 
 static void publish(const char *type, const char *json, int count)
@@ -61,7 +63,7 @@ static void publish(const char *type, const char *json, int count)
     expect_connected(bus, SOON);
     while (count--)
         ck_assert_int_gt(bus_publish(bus, type, json), 0);
-    ck_assert_int_eq(evbus_flush(bus, SOON), 0);
+    ck_assert_int_eq(evbus_flush(bus, suite_patience(SOON)), 0);
     bus_end(bus);
 }
 
@@ -103,10 +105,11 @@ START_TEST(metrics_count_retries_as_waiting)
     publish("job", "\"fail\"", 2);
     publish("job", "1", 1);
     expect_count(&handled, 3, SOON);
+    expect_stat(bus, "group_acks", 1, SOON);
     expect_metric(bus, "waiting_events", 2);
     expect_metric(bus, "retrying_events", 2);
     expect_metric(bus, "in_hand_events", 0);
-    char *groups = evbus_groups_json(bus, NULL, SOON);
+    char *groups = evbus_groups_json(bus, NULL, suite_patience(SOON));
     ck_assert_msg(groups && strstr(groups, "\"waiting\":2,\"in_hand\":0,"), "%s", groups);
     evbus_string_free(groups);
     end(bus);
@@ -126,7 +129,7 @@ END_TEST
 
 static long long lost_at(evbus *bus)
 {
-    char *groups = evbus_groups_json(bus, NULL, SOON);
+    char *groups = evbus_groups_json(bus, NULL, suite_patience(SOON));
     const char *field = groups ? strstr(groups, "\"lost_at_ms\":") : NULL;
     ck_assert_ptr_nonnull(field);
     long long seconds = atoll(strchr(field, ':') + 1) / 1000;
@@ -193,7 +196,7 @@ START_TEST(gap_covers_the_lost_jobs)
     join(bus, "job", "group=g");
     publish("job", "1", 1);
     expect_stat(bus, "group_acks", 1, SOON);
-    ck_assert_int_eq(evbus_group_pause(bus, "job", "g", SOON), 1);
+    ck_assert_int_eq(evbus_group_pause(bus, "job", "g", suite_patience(SOON)), 1);
     server_command(server, "SAVE");
     publish("job", "\"fail\"", 1);
     char *entry = server_text(server, "XRANGE " STREAM " - +");
@@ -390,7 +393,7 @@ static void age_key(const char *key, long long days)
 
 static void expect_in_names(evbus *bus, const char *text)
 {
-    char *names = evbus_durables_json(bus, SOON);
+    char *names = evbus_durables_json(bus, suite_patience(SOON));
     ck_assert_msg(names && strstr(names, text), "%s", names);
     evbus_string_free(names);
 }
@@ -401,11 +404,11 @@ START_TEST(checkpoint_outlives_the_history)
     const char *key = _i ? "evbus:leader:{0}:n" : "evbus:durable:{0}:n";
     const char *option = _i ? "leader=n" : "durable=n";
     begin(NULL);
-    evbus *bus = server_bus(server, "history.ttl", "30d", NULL);
+    evbus *bus = server_bus(server, "history.ttl", "30d", "lease.ttl", "1m", NULL);
     join(bus, "job", option);
     publish("job", "1", 1);
     expect_count(&handled, 1, SOON);
-    ck_assert_int_eq(evbus_close(bus, SOON), 0);
+    ck_assert_int_eq(evbus_close(bus, suite_patience(SOON)), 0);
     bus_end(bus);
     publish("job", "2", 1);
 
@@ -444,7 +447,7 @@ START_TEST(publisher_reports_a_lost_group)
     evbus_set_log(publisher, EVBUS_LOG_WARNING, count_missing, &lines);
     for (int restarts = 1; restarts <= 2; restarts++) {
         server_kill(server);
-        expect_stat(publisher, "connected", 0, SOON);
+        expect_stat(publisher, "disconnects", restarts, SOON);
         server_run(server);
         expect_connected(publisher, SOON);
         expect_count(&lines, 1, SOON);
@@ -509,7 +512,7 @@ START_TEST(idle_groups_share_calls_but_not_errors)
         subs[i] = bus_subscribe(bus, type, "group=g", handle, NULL);
     }
     for (int i = 0; i < IDLE_GROUPS; i++)
-        ck_assert_int_eq(evbus_sub_wait(subs[i], SOON), 0);
+        ck_assert_int_eq(evbus_sub_wait(subs[i], suite_patience(SOON)), 0);
     expect_heartbeat(bus, 1111);
     expect_few_calls(_i ? 0 : 400); /* longer than the period of the takeover check */
 
@@ -530,7 +533,7 @@ END_TEST
 static void add_rounds(Suite *suite, const char *name, const TTest *test, int rounds)
 {
     TCase *all = tcase_create(name);
-    tcase_set_timeout(all, 60);
+    suite_set_timeout(all, 60);
     tcase_add_loop_test(all, test, 0, rounds);
     suite_add_tcase(suite, all);
 }

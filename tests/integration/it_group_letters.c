@@ -278,7 +278,7 @@ END_TEST
 static void add(Suite *suite, const char *name, const TTest *test, int count)
 {
     TCase *tests = tcase_create(name);
-    tcase_set_timeout(tests, 120);
+    suite_set_timeout(tests, 120);
     tcase_add_loop_test(tests, test, 0, count);
     suite_add_tcase(suite, tests);
 }

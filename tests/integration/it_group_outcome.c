@@ -189,7 +189,7 @@ int main(int argc, char **argv)
 {
     Suite *suite = suite_create("group outcome");
     TCase *counts = tcase_create("counts");
-    tcase_set_timeout(counts, 60);
+    suite_set_timeout(counts, 60);
     tcase_add_loop_test(counts, handler_outcome_is_counted_once, 0,
                         (int)(sizeof endings / sizeof endings[0]));
     tcase_add_loop_test(counts, queue_failure_is_counted_once, 0,

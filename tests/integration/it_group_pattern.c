@@ -47,7 +47,7 @@ static evbus_sub *member(evbus *of, const char *pattern, const char *options, ev
                          void *user)
 {
     evbus_sub *sub = bus_subscribe(of, pattern, options, fn, user);
-    ck_assert_msg(evbus_sub_wait(sub, SOON) == 0, "%s", evbus_last_error());
+    ck_assert_msg(evbus_sub_wait(sub, suite_patience(SOON)) == 0, "%s", evbus_last_error());
     return sub;
 }
 
@@ -169,15 +169,20 @@ static int fail_first(evbus_sub *sub, evbus_event *event, void *failures)
 /* Others go on meanwhile, those of its key wait. */
 START_TEST(a_failure_holds_back_its_key)
 {
+    static const char options[] = "group=g key=attr:customer retries=5";
     atomic_int failures = 2;
     story[0] = '\0';
     atomic_store(&told, 0);
     begin();
-    member(bus, "order.*", "group=g key=attr:customer retries=5", fail_first, &failures);
+    evbus *creator = open_quick();
+    member(creator, "order.*", options, fail_first, &failures);
+    ck_assert_int_eq(evbus_close(creator, suite_patience(SOON)), 0);
+    bus_end(creator);
     for (int n = 1; n <= 3; n++)
         publish(other, "order.new", 1, n);
     publish(other, "order.new", 2, 1);
-    ck_assert_int_eq(evbus_flush(other, SOON), 0);
+    ck_assert_int_eq(evbus_flush(other, suite_patience(SOON)), 0);
+    member(bus, "order.*", options, fail_first, &failures); /* no retry can precede 2.1 */
     expect_count(&told, 6, SOON);
     ck_assert_str_eq(story, "1.1! 2.1 1.1! 1.1 1.2 1.3 ");
     expect_drained();
@@ -195,17 +200,18 @@ START_TEST(a_dead_letter_frees_its_key)
     member(bus, "order.>", "group=g key=attr:customer retries=1", fail_first, &failures);
     publish(other, "order.new", 1, 1);
     publish(other, "order.new", 1, 2);
-    ck_assert_int_eq(evbus_flush(other, SOON), 0);
+    ck_assert_int_eq(evbus_flush(other, suite_patience(SOON)), 0);
     expect_count(&told, 3, SOON);
     ck_assert_str_eq(story, "1.1! 1.1! 1.2 ");
-    evbus_list *dead = evbus_history(other, "dead=yes group=g", SOON);
+    evbus_list *dead = evbus_history(other, "dead=yes group=g", suite_patience(SOON));
     ck_assert_msg(dead && evbus_list_count(dead) == 1, "%s", evbus_last_error());
     const evbus_event *letter = evbus_list_at(dead, 0);
     ck_assert_str_eq(evbus_event_type(letter), "order.new.dead");
     ck_assert_str_eq(evbus_event_attr(letter, "dead.pattern"), "order.>");
     ck_assert_str_eq(evbus_event_attr(letter, "customer"), "1");
     atomic_store(&failures, 0);
-    ck_assert_msg(evbus_dead_retry(other, letter, SOON) == 1, "%s", evbus_last_error());
+    ck_assert_msg(evbus_dead_retry(other, letter, suite_patience(SOON)) == 1, "%s",
+                  evbus_last_error());
     expect_count(&told, 4, SOON);
     ck_assert_str_eq(story, "1.1! 1.1! 1.2 1.1 ");
     evbus_list_free(dead);
@@ -224,7 +230,7 @@ static bool find_second_letter(void *out)
 {
     evbus_list **dead = out;
     evbus_list_free(*dead);
-    *dead = evbus_history(other, "dead=yes type=order.new.dead", SOON);
+    *dead = evbus_history(other, "dead=yes type=order.new.dead", suite_patience(SOON));
     return *dead && evbus_list_count(*dead) == 1;
 }
 
@@ -242,7 +248,8 @@ START_TEST(a_failed_letter_returns_to_the_group_that_failed_it)
     ck_assert_ptr_null(evbus_event_attr(letter, "dead.pattern"));
     ck_assert_ptr_null(evbus_event_attr(letter, "dead.key"));
     ck_assert_str_eq(evbus_event_attr(letter, "customer"), "1");
-    ck_assert_msg(evbus_dead_retry(other, letter, SOON) == 1, "%s", evbus_last_error());
+    ck_assert_msg(evbus_dead_retry(other, letter, suite_patience(SOON)) == 1, "%s",
+                  evbus_last_error());
     expect_count(&letters, 2, SOON);
     ck_assert_int_eq(atomic_load(&jobs), 1);
     evbus_list_free(dead);
@@ -290,10 +297,10 @@ START_TEST(a_letter_put_back_waits_for_its_key)
     for (int n = 1; n <= 3; n++)
         publish(other, "order.new", 1, n);
     expect_count(&told, 2, SOON);
-    evbus_list *dead = evbus_history(other, "dead=yes group=g", SOON);
+    evbus_list *dead = evbus_history(other, "dead=yes group=g", suite_patience(SOON));
     ck_assert_msg(dead && evbus_list_count(dead) == 1, "%s", evbus_last_error());
     atomic_store(&mended, 1);
-    ck_assert_msg(evbus_dead_retry(other, evbus_list_at(dead, 0), SOON) == 1, "%s",
+    ck_assert_msg(evbus_dead_retry(other, evbus_list_at(dead, 0), suite_patience(SOON)) == 1, "%s",
                   evbus_last_error());
     publish(other, "order.new", 2, 1);
     expect_count(&told, 3, SOON);
@@ -331,7 +338,7 @@ static bool find_letter(void *out)
 {
     evbus_list **dead = out;
     evbus_list_free(*dead);
-    *dead = evbus_history(other, "dead=yes", SOON);
+    *dead = evbus_history(other, "dead=yes", suite_patience(SOON));
     return *dead && evbus_list_count(*dead) == 1;
 }
 
@@ -349,7 +356,7 @@ START_TEST(a_retried_event_keeps_its_position)
         const evbus_event *letter = evbus_list_at(dead, 0);
         ck_assert_pstr_eq(evbus_event_attr(letter, "dead.position"), rounds.position);
         if (round < 3)
-            ck_assert_int_eq(evbus_dead_retry(other, letter, SOON), 1);
+            ck_assert_int_eq(evbus_dead_retry(other, letter, suite_patience(SOON)), 1);
     }
     evbus_list_free(dead);
     end();
@@ -369,7 +376,7 @@ START_TEST(another_bus_goes_on)
     bus_unsubscribe(first); /* the group stands, without members */
     for (int n = 0; n < 10; n++)
         bus_publish(other, "order.new", "{}");
-    ck_assert_int_eq(evbus_flush(other, SOON), 0);
+    ck_assert_int_eq(evbus_flush(other, suite_patience(SOON)), 0);
     member(other, "order.*", "group=g", handle_count, &count);
     expect_count(&count, 11, SOON);
     for (int round = 0; round < 3; round++) {
@@ -426,29 +433,52 @@ static bool has_other_feeder(void *former)
     return differs;
 }
 
-/* Publishes only afterwards: until Redis notices the death, it may give a job to the dead member,
- * which then keeps it for group.reclaim. */
-START_TEST(a_killed_bus_is_replaced_soon)
+static bool server_lists_listeners(void)
+{
+    return server_command(server, "PUBSUB NUMSUB x") >= 0;
+}
+
+/* Kills the feeder, and returns the milliseconds until another bus has replaced it. Publishes only
+ * afterwards: until Redis notices the death, it may give a job to the dead member, which then keeps
+ * it for group.reclaim. */
+static double replace_feeder(const char *its_settings, const char *interval, bool ends_lease)
 {
     atomic_int count = 0;
-    server = server_start(servers[_i]);
-    int most_ms = server_command(server, "PUBSUB NUMSUB x") < 0 ? 6000 : 4000;
-    struct peer *first = peer_start(server, "redis.ping.interval=4s");
+    struct peer *first = peer_start(server, its_settings);
     peer_ask(first, "record order.* group=g");
-    peer_ask(first, "waited %d", SOON);
-    bus = server_bus(server, "redis.ping.interval", "4s", NULL);
+    peer_ask(first, "waited %d", suite_patience(SOON));
+    bus = server_bus(server, "redis.ping.interval", interval, NULL);
     member(bus, "order.*", "group=g", handle_count, &count);
     char *feeder = server_text(server, "HGET " FEED " by");
     peer_kill(first);
     int64_t since_us = now_us();
+    if (ends_lease)
+        server_command(server, "HSET " FEED " till 1");
     ck_assert(until(has_other_feeder, feeder, SOON));
     double took_ms = (double)(now_us() - since_us) / 1000;
-    printf("figure: another bus goes on %.0f ms after the death of the first\n", took_ms);
-    ck_assert_double_lt(took_ms, most_ms + suite_promise(500));
     free(feeder);
     bus_publish(bus, "order.new", "{}");
     expect_count(&count, 1, SOON);
     bus_end(bus);
+    return took_ms;
+}
+
+/* The feeder's lease outlasts the test, unless the test ends it. */
+START_TEST(a_killed_bus_is_replaced)
+{
+    server = server_start(servers[_i]);
+    replace_feeder("redis.ping.interval=5m", "100ms", !server_lists_listeners());
+    server_free(server);
+}
+END_TEST
+
+START_TEST(a_killed_bus_is_replaced_soon)
+{
+    server = server_start(servers[_i]);
+    int most_ms = server_lists_listeners() ? 4000 : 6000;
+    double took_ms = replace_feeder("redis.ping.interval=4s", "4s", false);
+    printf("figure: another bus goes on %.0f ms after the death of the first\n", took_ms);
+    ck_assert_double_lt(took_ms, most_ms + suite_promise(500));
     server_free(server);
 }
 END_TEST
@@ -463,11 +493,11 @@ START_TEST(nothing_is_passed_over)
     for (int round = 1; round <= rounds; round++) {
         for (int n = 0; n < each; n++)
             bus_publish(other, "order.new", "{}");
-        ck_assert_int_eq(evbus_flush(other, SOON), 0);
+        ck_assert_int_eq(evbus_flush(other, suite_patience(SOON)), 0);
         evbus *next = server_bus(server, "redis.ping.interval", "1ms", "bus.mode", "hybrid", NULL);
         bus_subscribe(next, "order.*", "group=g", handle_count, &count);
         expect_count(&count, round * each, SOON);
-        ck_assert_int_eq(evbus_close(next, SOON), 0);
+        ck_assert_int_eq(evbus_close(next, suite_patience(SOON)), 0);
         bus_end(next);
     }
     ck_assert_int_eq(atomic_load(&count), rounds * each);
@@ -480,16 +510,17 @@ START_TEST(an_event_comes_as_it_was)
 {
     begin();
     bus_publish(other, "order.new", "{\"n\":0}");
-    ck_assert_int_eq(evbus_flush(other, SOON), 0);
+    ck_assert_int_eq(evbus_flush(other, suite_patience(SOON)), 0);
     evbus_queue *queue = evbus_queue_open(bus, NULL);
     evbus_sub *sub = evbus_queue_subscribe(queue, "order.*", "group=g key=source ack=call", 0);
-    ck_assert_msg(sub && evbus_sub_wait(sub, SOON) == 0, "%s", evbus_last_error());
+    ck_assert_msg(sub && evbus_sub_wait(sub, suite_patience(SOON)) == 0, "%s", evbus_last_error());
     evbus_event *event = evbus_event_new("order.new"), *got = NULL;
     evbus_event_set_json(event, "{\"n\": 1}", 8);
     evbus_event_set_attr_json(event, "size", "7");
     evbus_event_set_correlation(event, "it's");
     ck_assert_int_gt(evbus_publish_event(other, event, 0), 0);
-    ck_assert_msg(evbus_queue_next(queue, SOON, &got, NULL) == 1, "%s", evbus_last_error());
+    ck_assert_msg(evbus_queue_next(queue, suite_patience(SOON), &got, NULL) == 1, "%s",
+                  evbus_last_error());
     ck_assert_str_eq(evbus_event_type(got), "order.new");
     ck_assert_str_eq(evbus_event_data(got, NULL), "{\"n\": 1}");
     ck_assert_str_eq(evbus_event_attr(got, "size"), "7");
@@ -522,7 +553,7 @@ START_TEST(beside_groups_of_exact_types)
     expect_count(&exact, 50, SOON);
     expect_count(&pattern, 100, SOON);
     expect_count(&all, 100, SOON);
-    char *groups = evbus_groups_json(other, NULL, SOON);
+    char *groups = evbus_groups_json(other, NULL, suite_patience(SOON));
     ck_assert_msg(groups && strstr(groups, "{\"type\":\"order.*\",\"group\":\"g\""), "%s", groups);
     evbus_string_free(groups);
     end();
@@ -571,7 +602,7 @@ START_TEST(backlog_of_a_feeder_is_not_counted_as_dropped)
         publish(other, "order.paid", 0, i);
     member(other, "order.*", "group=g", handle_count, &handled);
     expect_count(&handled, 500, SOON);
-    ck_assert_int_eq(evbus_close(bus, SOON), 0);
+    ck_assert_int_eq(evbus_close(bus, suite_patience(SOON)), 0);
     ck_assert_int_eq(evbus_stat(bus, "dropped"), 0);
     end();
 }
@@ -581,11 +612,15 @@ int main(int argc, char **argv)
 {
     Suite *suite = suite_create("groups with patterns");
     TCase *loops = tcase_create("each_event_to_one_member");
-    tcase_set_timeout(loops, 60);
+    suite_set_timeout(loops, 60);
     tcase_add_loop_test(loops, each_event_to_one_member, 0, (int)(sizeof ways / sizeof ways[0]));
     tcase_add_loop_test(loops, refused, 0, 4);
-    tcase_add_loop_test(loops, a_killed_bus_is_replaced_soon, 0, 2);
+    tcase_add_loop_test(loops, a_killed_bus_is_replaced, 0, 2);
     suite_add_tcase(suite, loops);
+    TCase *realtime = suite_realtime(tcase_create("realtime"));
+    suite_set_timeout(realtime, 60);
+    tcase_add_loop_test(realtime, a_killed_bus_is_replaced_soon, 0, 2);
+    suite_add_tcase(suite, realtime);
     suite_add(suite, "a_failure_holds_back_its_key", a_failure_holds_back_its_key, 60);
     suite_add(suite, "a_dead_letter_frees_its_key", a_dead_letter_frees_its_key, 60);
     suite_add(suite, "a_letter_put_back_waits_for_its_key", a_letter_put_back_waits_for_its_key,
