@@ -206,6 +206,11 @@ static bool has_asked_for_peers(void *unused)
     struct evb_scripts scripts;
     (void)unused;
     evb_scripts_init(&scripts, false);
+    if (server->others[0]) { /* in a Cluster, scripts contain the master's id */
+        char *id = server_text(server, "CLUSTER MYID");
+        evb_scripts_name_master(&scripts, id);
+        free(id);
+    }
     char *cached =
         server_text(server, "SCRIPT EXISTS %s", evb_script_digest(&scripts, EVB_SCRIPT_PEERS));
     bool asked = strchr(cached, '1');
