@@ -1,10 +1,13 @@
-/* test_http.c - http.listen: the pages, and what is refused. */
+/* test_http.c - http.listen: the pages, and what is refused. In simulated time, so that a pause of
+ * the process cannot make a connection idle. */
+#include "fixtures/simtime.h"
 #include "harness/bus.h"
 #include "harness/http.h"
 #include "harness/suite.h"
 #include "harness/until.h"
 #include <arpa/inet.h>
 #include <dirent.h>
+#include <errno.h>
 #include <evbus_libevent.h>
 #include <event2/event.h>
 #include <signal.h>
@@ -21,13 +24,20 @@ static int port;
 
 static void setup(void)
 {
+    simtime_start();
+    simtime_stop_skipping();
     port = server_free_port();
     snprintf(listen_at, sizeof listen_at, "127.0.0.1:%d", port);
 }
 
+static evbus *open_bus(void)
+{
+    return bus_with("bus.mode", "local-only", "http.listen", listen_at, NULL);
+}
+
 START_TEST(pages)
 {
-    evbus *bus = bus_with("http.listen", listen_at, NULL);
+    evbus *bus = open_bus();
     http_expect(port, "GET /health", "200 OK", "\"status\":\"healthy\"");
     http_expect(port, "GET /health/live?x=1", "200 OK", "{\"live\":true}");
     http_expect(port, "GET /health/ready", "200 OK", "\"ready\":true");
@@ -99,8 +109,10 @@ static const char *read_all(int fd)
     static char text[4096];
     size_t length = 0;
     ssize_t n;
-    while ((n = read(fd, text + length, sizeof text - 1 - length)) > 0)
-        length += (size_t)n;
+    do { /* with SO_RCVTIMEO, read() fails with EINTR when a stopped process continues */
+        n = read(fd, text + length, sizeof text - 1 - length);
+        length += n > 0 ? (size_t)n : 0;
+    } while (n > 0 || (n < 0 && errno == EINTR));
     ck_assert_int_eq(n, 0);
     text[length] = '\0';
     close(fd);
@@ -137,7 +149,7 @@ static void run_turns(struct event_base *base, int count)
 
 START_TEST(head_has_headers_and_no_body)
 {
-    evbus *bus = bus_with("http.listen", listen_at, NULL);
+    evbus *bus = open_bus();
     const char *text =
         read_all(connect_and_send(socket_new(), "HEAD /health/live HTTP/1.0\r\n\r\n"));
     ck_assert_str_eq(strstr(text, "\r\n\r\n"), "\r\n\r\n");
@@ -161,7 +173,7 @@ static const struct {
 
 START_TEST(request_line_decides_the_status)
 {
-    evbus *bus = bus_with("http.listen", listen_at, NULL);
+    evbus *bus = open_bus();
     const char *text = read_all(connect_and_send(socket_new(), requests[_i].request));
     ck_assert_msg(strstr(text, requests[_i].status) == text + 8, "%s", text);
     bus_end(bus);
@@ -172,7 +184,7 @@ START_TEST(oversized_headers_are_refused)
 {
     static char request[20000] = "GET /health HTTP/1.1\r\nCookie: ";
     memset(request + strlen(request), 'x', sizeof request - 1 - strlen(request));
-    evbus *bus = bus_with("http.listen", listen_at, NULL);
+    evbus *bus = open_bus();
     ck_assert_ptr_nonnull(strstr(read_all(connect_and_send(socket_new(), request)), " 431 "));
     bus_end(bus);
 }
@@ -203,7 +215,7 @@ START_TEST(idle_connections_are_bounded_and_do_not_block_probes)
 {
     enum { IDLE = 80 };
     int idle[IDLE];
-    evbus *bus = bus_with("http.listen", listen_at, NULL);
+    evbus *bus = open_bus();
     int before = count_descriptors();
     for (int i = 0; i < IDLE; i++)
         idle[i] = connect_and_send(socket_new(), i % 2 ? "" : "GET /hea");
@@ -219,7 +231,7 @@ START_TEST(more_clients_than_slots_are_all_answered)
 {
     enum { CLIENTS = 80 };
     int fd[CLIENTS];
-    evbus *bus = bus_with("http.listen", listen_at, NULL);
+    evbus *bus = open_bus();
     for (int i = 0; i < CLIENTS; i++)
         fd[i] = connect_and_send(socket_new(), LIVE);
     for (int i = 0; i < CLIENTS; i++)
@@ -248,7 +260,7 @@ START_TEST(lack_of_descriptors_is_logged_once_and_ends)
 {
     struct rlimit before, none;
     event_set_log_callback(on_libevent_log);
-    evbus *bus = bus_with("http.listen", listen_at, NULL);
+    evbus *bus = open_bus();
     ck_assert_int_eq(evbus_set_log(bus, EVBUS_LOG_WARNING, on_log, NULL), 0);
     int fd = socket_new();
     ck_assert_int_eq(getrlimit(RLIMIT_NOFILE, &before), 0);
@@ -287,7 +299,7 @@ START_TEST(forked_child_does_not_keep_connections_open)
 {
     int hold[2];
     char byte;
-    evbus *bus = bus_with("http.listen", listen_at, NULL);
+    evbus *bus = open_bus();
     int fd = connect_and_send(socket_new(), "");
     http_expect(port, "GET /health/live", "200 OK", "true"); /* so the first one is accepted */
     ck_assert_int_eq(pipe(hold), 0);
@@ -323,7 +335,7 @@ static int handle_slowly(evbus_sub *sub, evbus_event *event, void *user)
     if (!answered_at && call > PROBE_CALL && recv(probe, &byte, 1, MSG_DONTWAIT | MSG_PEEK) == 1)
         answered_at = call;
     if (call >= SLOW_CALL && !answered_at)
-        nap_us(40000);
+        simtime_pass_ms(40);
     return 0;
 }
 

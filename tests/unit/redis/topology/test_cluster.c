@@ -3,8 +3,10 @@
 #include "base/err.h"
 #include "base/list.h"
 #include "base/thread.h"
+#include "fixtures/simtime.h"
 #include "harness/check.h"
 #include "harness/scripted.h"
+#include "harness/server.h"
 #include <event2/event.h>
 #include <evbus.h>
 #include <stdio.h>
@@ -55,7 +57,7 @@ static void open_cluster(const char *before)
 static void setup(void)
 {
     ck_assert_ptr_nonnull(evb_thread_self());
-    base = event_base_new();
+    base = simtime_base_new();
     ck_assert_int_eq(evb_loop_init(&loop, base), 0);
     evb_log_init(&evb_test_log, "test", 0);
     evb_metrics_init(&metrics);
@@ -97,7 +99,9 @@ START_TEST(names_masters)
                     "*2\r\n" RANGE(0, 8191, NODE("$0\r\n\r\n", 7001))
                         RANGE(8192, 16383, NODE("$6\r\nh.test\r\n", 7002)),
                     0);
-    open_cluster("127.0.0.1:1,");
+    char unreachable[24];
+    snprintf(unreachable, sizeof unreachable, "127.0.0.1:%d,", server_free_port());
+    open_cluster(unreachable);
     ask_both();
     ck_assert_int_eq(error, 0);
     ck_assert_str_eq(seat[0].host.name, "127.0.0.1");

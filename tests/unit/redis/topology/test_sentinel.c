@@ -5,10 +5,9 @@
 #include "base/err.h"
 #include "base/list.h"
 #include "base/thread.h"
+#include "fixtures/simtime.h"
 #include "fixtures/unit.h"
 #include "harness/scripted.h"
-#include "harness/suite.h"
-#include "harness/until.h"
 #include "redis/topology/sentinel.h"
 #include <event2/event.h>
 #include <stdio.h>
@@ -79,7 +78,7 @@ static void setup(void)
     ck_assert_ptr_nonnull(evb_thread_self());
     story[0] = last_why[0] = hosts[0] = '\0';
     code = 0;
-    base = event_base_new();
+    base = simtime_base_new();
     ck_assert_int_eq(evb_loop_init(&loop, base), 0);
     evb_log_init(&log_, "test", EVBUS_LOG_DEBUG);
     evb_log_set(&log_, EVBUS_LOG_DEBUG, on_log, NULL);
@@ -185,7 +184,7 @@ START_TEST(the_first_is_silent)
     int64_t since_ms = evb_clock_mono_ms();
     begin();
     ck_assert_int_gt(scripted_count(server[1], "SENTINEL"), 0);
-    ck_assert_int_le(evb_clock_mono_ms() - since_ms, suite_promise(1000));
+    ck_assert_int_le(evb_clock_mono_ms() - since_ms, 1000);
 }
 END_TEST
 
@@ -473,9 +472,9 @@ START_TEST(second_connection_ignores_another_installation)
     take_down(2);
     begin();
     story[0] = '\0';
-    struct wait wait = wait_for(SOON);
+    int64_t until_ms = evb_clock_mono_ms() + 3 * SOON;
     while (!asked_thrice(server[1])) {
-        ck_assert(wait_more(&wait));
+        ck_assert_int_lt(evb_clock_mono_ms(), until_ms);
         scripted_close(server[0], SCRIPTED_SUBSCRIBER);
         run_for(base, 10);
     }

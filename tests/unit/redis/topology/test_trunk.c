@@ -1,6 +1,7 @@
 /* test_trunk.c - two links on one connection: each gets the replies to its own commands. */
 #include "redis/topology/trunk.h"
 #include "base/thread.h"
+#include "fixtures/simtime.h"
 #include "harness/check.h"
 #include "harness/scripted.h"
 #include <event2/event.h>
@@ -64,7 +65,7 @@ static void setup(void)
                                            .plaintext = true};
     static const struct evb_tls_settings tls = {.ca_file = "", .server_name = ""};
     ck_assert_ptr_nonnull(evb_thread_self());
-    base = event_base_new();
+    base = simtime_base_new();
     ck_assert_int_eq(evb_loop_init(&loop, base), 0);
     evb_log_init(&evb_test_log, "test", 0);
     evb_metrics_init(&metrics);
