@@ -19,6 +19,13 @@ static int64_t server_ms(void)
                           "return t[1] * 1000 + math.floor(t[2] / 1000)");
 }
 
+/* The least that is left now of a lifetime that began after since_ms. Redis expires keys by a cached
+ * clock, hence the extra second. */
+static int64_t least_left(int64_t length_ms, int64_t since_ms)
+{
+    return length_ms - (server_ms() - since_ms) - 1000;
+}
+
 /* "{2 1763712345678 0 5-5 e}": which, and the number behind it. */
 static int outcome(const char *reply, int64_t *fence)
 {
@@ -53,7 +60,7 @@ END_TEST
 
 START_TEST(others)
 {
-    int64_t fence, other;
+    int64_t since_ms = server_ms(), fence, other;
     char owner[20] = "";
     outcome(LEASE("a", "take", "0", ""), &fence);
     LEASE("a", "stay", "0", "5-5 e");
@@ -62,7 +69,7 @@ START_TEST(others)
     ck_assert_int_eq(sscanf(reply, "{0 %19s %" SCNd64 " %" SCNd64, owner, &other, &left), 3);
     ck_assert_str_eq(owner, "a");
     ck_assert_int_eq(other, fence);
-    ck_assert_int_gt(left, 50000);
+    ck_assert_int_ge(left, least_left(60000, since_ms));
     ck_assert_int_le(left, 60000);
     ck_assert_str_eq(ask("HGET lease %s", "place:t.*"), "5-5 e");
     ck_assert_str_eq(ask("ZRANGE waiting 0 -1%s", ""), "inbox:b\n");
@@ -200,6 +207,12 @@ static void expect_left(const char *reply, int64_t least, int64_t most)
     ck_assert_msg(!strncmp(reply, "{0 a", 4) && left >= least && left <= most, "%s", reply);
 }
 
+/* The same for a lifetime that began after since_ms. */
+static void expect_rest(const char *reply, int64_t length_ms, int64_t since_ms)
+{
+    expect_left(reply, least_left(length_ms, since_ms), length_ms);
+}
+
 START_TEST(leader_of_the_future)
 {
     int64_t then_ms = server_ms() + HOUR_MS;
@@ -212,12 +225,12 @@ START_TEST(leader_of_the_future)
     ck_assert_int_le(dead_ms, server_ms() + 90000);
     int64_t renewed_ms = atoll(ask("HGET lease %s", "renewed"));
     ck_assert_int_le(renewed_ms, server_ms() - 30000);
-    int64_t fence;
+    int64_t since_ms = server_ms(), fence;
     server_command(server, "HSET lease until %lld",
                    (long long)server_ms() + HOUR_MS); /* one who holds it goes on */
     server_command(server, "HSET lease renewed %lld", (long long)server_ms() + HOUR_MS - 30000);
     ck_assert_int_eq(outcome(LEASE("a", "stay", "0", ""), &fence), EVB_LEASE_GOES_ON);
-    expect_left(LEASE("b", "take", "0", ""), 50000, 60000);
+    expect_rest(LEASE("b", "take", "0", ""), 60000, since_ms);
 }
 END_TEST
 
@@ -233,9 +246,10 @@ START_TEST(place_of_the_future)
     server_command(server, "HSET place until %s length %s", length + 6, length);
     expect_left(CURSOR("b", "1000"), 30000, 30000);
     expect_left(CURSOR("b", "1000"), 0, 30000);
+    int64_t since_ms = server_ms();
     server_command(server, "HSET place until %lld",
-                   (long long)server_ms() + 90000); /* by an older process: not known */
-    expect_left(CURSOR("b", "1000"), 80000, 90000);
+                   (long long)since_ms + 90000); /* by an older process: not known */
+    expect_rest(CURSOR("b", "1000"), 90000, since_ms);
 }
 END_TEST
 
@@ -248,10 +262,11 @@ START_TEST(claim_of_the_future)
     expect_left(CLAIM("b", "1000"), 30000, 30000);
     expect_left(CLAIM("b", "1000"), 0, 30000);
     ck_assert_str_eq(ask("GET %s", "k"), event);
+    int64_t since_ms = server_ms();
     server_command(server, "SET k a123456789012345-1 PX 90000"); /* by an older process */
-    expect_left(CLAIM("b", "1000"), 80000, 90000);
+    expect_rest(CLAIM("b", "1000"), 90000, since_ms);
     server_command(server, "SET k a123456789012345 PX 90000"); /* by evbus_claim() */
-    expect_left(CLAIM("b", "1000"), 80000, 90000);
+    expect_rest(CLAIM("b", "1000"), 90000, since_ms);
 }
 END_TEST
 

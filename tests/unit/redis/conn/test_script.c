@@ -496,16 +496,16 @@ END_TEST
 
 START_TEST(lease)
 {
-    ck_assert_str_eq(LEASE("take", "a", "5000"), "{1  0}");
-    ck_assert_str_eq(LEASE("take", "a", "6000"), "{1 a 0}");
-    ck_assert_int_gt(server_command(server, "PTTL k"), 5000);
-    ck_assert_int_eq(strncmp(LEASE("take", "b", "9000"), "{0 a ", 5), 0);
-    ck_assert_int_gt(strtol(story + 5, NULL, 10), 5000);
-    ck_assert_int_eq(strncmp(LEASE("done", "b", "9000"), "{0 a ", 5), 0);
-    ck_assert_int_eq(strncmp(LEASE("release", "b", "9000"), "{0 a ", 5), 0);
+    ck_assert_str_eq(LEASE("take", "a", "100000"), "{1  0}");
+    ck_assert_str_eq(LEASE("take", "a", "200000"), "{1 a 0}");
+    ck_assert_int_gt(server_command(server, "PTTL k"), 100000);
+    ck_assert_int_eq(strncmp(LEASE("take", "b", "300000"), "{0 a ", 5), 0);
+    ck_assert_int_gt(strtol(story + 5, NULL, 10), 100000);
+    ck_assert_int_eq(strncmp(LEASE("done", "b", "300000"), "{0 a ", 5), 0);
+    ck_assert_int_eq(strncmp(LEASE("release", "b", "300000"), "{0 a ", 5), 0);
     ck_assert_str_eq(LEASE("release", "a", "0"), "{1 a 0}");
     ck_assert_int_eq(server_command(server, "EXISTS k"), 0);
-    ck_assert_str_eq(LEASE("done", "a", "9000"), "{1  0}");
+    ck_assert_str_eq(LEASE("done", "a", "300000"), "{1  0}");
     ck_assert_int_eq(strncmp(LEASE("take", "b", "1"), "{2 done ", 8), 0);
     server_command(server, "SET k 1");
     ck_assert_str_eq(LEASE("take", "b", "1"), "{0 1 -1}");
@@ -563,8 +563,8 @@ END_TEST
 
 /* A member of the group on channel a. */
 #define MEMBER(name, ttl_ms)                                                                       \
-    run(EVB_SCRIPT_MEMBER, "3", "g", "g:" name ":a", "bell", "a", name, ttl_ms, "control", "9000", \
-        "me", "0-0", "", NULL)
+    run(EVB_SCRIPT_MEMBER, "3", "g", "g:" name ":a", "bell", "a", name, ttl_ms, "control",         \
+        "90000", "me", "0-0", "", NULL)
 #define NO_JOBS     "0-0 0-0 0-0 0 0 0 0 0 0 0 0 0-0}"
 #define WITH_GROUPS "7", "s", "t", "m", "l", "g", STREAM, "g:audit:a"
 #define TAGGED(...)                                                                                \
@@ -764,7 +764,7 @@ START_TEST(a_removed_job_is_no_loss)
     else
         server_command(server, "XDEL " STREAM " 3-1");
     const char *reply = run(EVB_SCRIPT_MEMBER, "3", "g", STREAM, "bell", "a", "workers", "60000",
-                            "control", "9000", "me", "3-1", "", NULL);
+                            "control", "90000", "me", "3-1", "", NULL);
     ck_assert_ptr_eq(strstr(reply, _i == 0 ? "{1 0 0-0 2-1 0-0 2 " : "{1 0 0-0 2-1 3-1 2 "), reply);
 }
 END_TEST
@@ -871,6 +871,15 @@ START_TEST(surviving_a_job_clears_it_of_crashes)
 }
 END_TEST
 
+/* The entry was claimed, and has been too large for the minute that BACK() set after since_us. */
+static void expect_too_large_for_a_minute(const char *reply, int64_t since_us)
+{
+    long long ms = 0;
+    ck_assert_msg(sscanf(reply, "{0 0 - %*d %*s 1 %lld}", &ms) == 1, "%s", reply);
+    ck_assert_int_ge(ms, 60000);
+    ck_assert_int_le(ms, 60000 + (now_us() - since_us) / 1000 + 1000);
+}
+
 /* What a member has no room for, another one with as little does not take, until it is clear that
  * none has more. */
 START_TEST(too_large_for_some)
@@ -879,11 +888,12 @@ START_TEST(too_large_for_some)
     MEMBER("workers", "60000");
     publish_one("1");
     snprintf(id, sizeof id, "%s", take("one"));
+    int64_t since_us = now_us();
     ck_assert_str_eq(BACK(id, "(>1000)", "1"), "1");
     ck_assert_str_eq(TAKEOVER("60000", "", "two", "", "0"), "{0 0  0}");
-    ck_assert_ptr_nonnull(strstr(TAKEOVER("20000", "", "two", "", "0"), " 1 6")); /* for so long */
+    expect_too_large_for_a_minute(TAKEOVER("20000", "", "two", "", "0"), since_us);
     ck_assert_str_eq(BACK(id, "(>999)", "1"), "1");
-    ck_assert_ptr_nonnull(strstr(TAKEOVER("60000", "", "two", "", "1"), " 1 6"));
+    expect_too_large_for_a_minute(TAKEOVER("60000", "", "two", "", "1"), since_us);
 }
 END_TEST
 

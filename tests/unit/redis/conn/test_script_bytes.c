@@ -145,7 +145,7 @@ END_TEST
 START_TEST(keys_of_a_deleted_stream)
 {
     static const char keys[] = "'g', 'f', 'l', 't', 'r', 's'";
-    static const char args[] = "'me', '9000', '', 'name', 'p:', 'a.*', 'type', 'control'";
+    static const char args[] = "'me', '90000', '', 'name', 'p:', 'a.*', 'type', 'control'";
     fill_line();
     server_command(server, "HSET f at 0-0");
     for (int freed = 0; freed < EVENTS; freed += PER_CALL) {

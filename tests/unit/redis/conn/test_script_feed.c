@@ -5,7 +5,7 @@
 #define OWN     "{\"node\":\"aaaaaaaaaaaaaaaa\",\"data\":1}"
 #define FOREIGN "{\"node\":\"bbbbbbbbbbbbbbbb\",\"data\":1}"
 #define FEED(upto, ...)                                                                            \
-    run(EVB_SCRIPT_FEED, "6", "g", "f", "l", "t", "r", "s", "me", "9000", upto, "name",            \
+    run(EVB_SCRIPT_FEED, "6", "g", "f", "l", "t", "r", "s", "me", "90000", upto, "name",           \
         "p:", "a.*", "none", "control", __VA_ARGS__)
 
 /* The group is at 100-10. The history has lost 11 and 12, and has 13 and a bundle of 14 to 16. */

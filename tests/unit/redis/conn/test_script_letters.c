@@ -13,7 +13,7 @@
     "\\\"}\",\"data\":{\"eventId\":\"no\"}}"
 
 #define KEYS         "d", "s", "t", "latest", "order", "letters", "totals"
-#define DROP(id, by) run(EVB_SCRIPT_LETTER, "7", KEYS, id, by, "60000", "0", NULL)
+#define DROP(id, by) run(EVB_SCRIPT_LETTER, "7", KEYS, id, by, "600000", "0", NULL)
 #define UPKEEP()     run(EVB_SCRIPT_UPKEEP, "7", KEYS, "p:", "?9000000000000", "?1000000", NULL)
 #define TALLY()      run(EVB_SCRIPT_TALLY, "7", KEYS, "p:", "", NULL)
 
@@ -159,7 +159,7 @@ START_TEST(notes_are_tidied_up)
     ck_assert_int_eq(server_command(server, "HEXISTS d a"), 0);
     ck_assert_int_eq(server_command(server, "HEXISTS d b"), 1);
     ck_assert_int_eq(server_command(server, "HEXISTS d c"), 1);
-    ck_assert_int_gt(server_command(server, "PTTL d"), 50000);
+    ck_assert_int_gt(server_command(server, "PTTL d"), 500000);
     server_command(server, "PEXPIRE s 900000");
     DROP("d", "x");
     ck_assert_int_gt(server_command(server, "PTTL d"), 800000);
