@@ -34,8 +34,7 @@ static void join(evbus *member, const char *type)
 
 static void open_bus(const char *key, const char *value)
 {
-    bus = server_bus(server, "redis.ping.interval", "200ms", "group.reclaim", "100ms", key, value,
-                     NULL);
+    bus = server_bus(server, "redis.ping.interval", "200ms", key, value, NULL);
     expect_connected(bus, SOON);
 }
 
@@ -125,7 +124,10 @@ END_TEST
 START_TEST(an_oversized_event_is_stored_beside_its_letter)
 {
     evbus *large = server_bus(server, NULL);
-    open_bus("event.max.bytes", "1KiB");
+    /* The job is buried after three times group.reclaim. */
+    bus = server_bus(server, "redis.ping.interval", "200ms", "group.reclaim", "100ms",
+                     "event.max.bytes", "1KiB", NULL);
+    expect_connected(bus, SOON);
     join(bus, "job");
     publish_bytes(large, "job", 2000);
     expect_stat(bus, "group_dead", 1, 2 * SOON);
@@ -181,7 +183,7 @@ END_TEST
 START_TEST(burying_overtakes_refused_events)
 {
     evbus_event *job;
-    open_bus("group.reclaim", "60s");
+    open_bus(NULL, NULL);
     evbus_queue *queue = evbus_queue_open(bus, NULL);
     evbus_sub *sub = evbus_queue_subscribe(queue, "job.*", "group=g retries=0 ack=call", 0);
     ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), 0);
@@ -260,7 +262,7 @@ int main(int argc, char **argv)
     Suite *suite = suite_create("group_dead_store");
     TCase *tests = tcase_create("store");
     tcase_add_checked_fixture(tests, setup, teardown);
-    tcase_set_timeout(tests, 60);
+    suite_set_timeout(tests, 60);
     tcase_add_loop_test(tests, letters_outlast_the_history, 0, sizeof groups / sizeof groups[0]);
     tcase_add_test(tests, an_oversized_event_is_stored_beside_its_letter);
     tcase_add_test(tests, drops_for_space_are_reported);

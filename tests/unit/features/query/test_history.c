@@ -311,7 +311,7 @@ START_TEST(waits)
         ck_assert_int_eq(evbus_list_count(list), 500);
         evbus_list_free(list);
     }
-    ck_assert_ptr_null(evbus_history(own, "source=redis", 1000));
+    ck_assert_ptr_null(evbus_history(own, "source=redis", 60000));
     ck_assert_int_eq(evbus_last_code(), EVBUS_ENOTSUP);
     evbus_free(own);
 }

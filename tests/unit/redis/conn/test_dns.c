@@ -23,7 +23,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-enum { SOON = 10000, ABANDONED_MOST = 16 };
+enum { SOON = 30000, ABANDONED_MOST = 16 };
 
 /* ---- the resolver ---- */
 

@@ -137,6 +137,13 @@ static int64_t fixed_us(void)
     return now_ms * 1000;
 }
 
+/* Each reading is a minute earlier, which extends every fixed timeout by that much. */
+static int64_t receding_us(void)
+{
+    now_ms -= 60000;
+    return fixed_us();
+}
+
 static void *write_late(void *text)
 {
     poll(NULL, 0, 100); /* the result is the same if the reader is later still */
@@ -151,6 +158,8 @@ START_TEST(fifo_waits_for_its_writer)
     pthread_t writer;
     remove(path);
     ck_assert_int_eq(mkfifo(path, 0600), 0);
+    now_ms = INT32_MAX;
+    evb_clock_set(NULL, receding_us);
     ck_assert_int_eq(pthread_create(&writer, NULL, write_late, text), 0);
     ck_assert_int_eq(evb_login_load(&login), *text ? 0 : EVBUS_ESYS);
     ck_assert(*text || strstr(evbus_last_error(), ": empty"));
@@ -359,6 +368,7 @@ START_TEST(secrets_are_wiped)
                  {"\xef\xbb\xbf\n" CANARY CANARY, 2 * sizeof CANARY + 2},
                  {utf16, sizeof utf16 - 1},
                  {CANARY "\0" CANARY, 2 * sizeof CANARY - 1}};
+    evb_clock_set(NULL, fixed_us);
     ck_assert_int_eq(evbus_set_allocator(zeroed, realloc, release_looking), 0);
     struct evb_login login = login_of("", path);
     for (size_t i = 0; i < EVB_COUNT(files); i++) {

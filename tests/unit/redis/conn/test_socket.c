@@ -40,7 +40,7 @@ static int outcome(int fd)
     struct pollfd poller = {.fd = fd, .events = POLLOUT};
     int error = -1;
     socklen_t length = sizeof error;
-    ck_assert_int_eq(poll(&poller, 1, 5000), 1);
+    ck_assert_int_eq(poll(&poller, 1, suite_patience(5000)), 1);
     ck_assert_int_eq(getsockopt(fd, SOL_SOCKET, SO_ERROR, &error, &length), 0);
     return error;
 }

@@ -2,6 +2,7 @@
  * becomes two connections. */
 #include "fixtures/pair.h"
 #include "harness/failing_hiredis.h"
+#include "harness/server.h"
 #include <unistd.h>
 
 /* ---- up and down ---- */
@@ -314,13 +315,13 @@ START_TEST(found_nowhere)
 }
 END_TEST
 
-/* By the resolver. Port 1 has nobody who listens. */
+/* By the resolver, which rejects a name with empty labels without waiting for a name server. */
 static const struct {
     const char *host, *story;
     int error;
 } names[] = {
     {"localhost", "resolving dialing ", EVBUS_ESYS},
-    {"no such name", "resolving backoff ", EVBUS_ENOENT},
+    {"no..such..name", "resolving backoff ", EVBUS_ENOENT},
     {"127.0.0.1", "dialing backoff ", EVBUS_ESYS}, /* no name */
 };
 
@@ -328,6 +329,7 @@ START_TEST(a_name)
 {
     set.path = "";
     set.host = names[_i].host;
+    set.port = server_free_port();
     simtime_stop_skipping();
     set.backoff_ms = set.backoff_max_ms = 1000000000;
     ck_assert_int_eq(open_redis(), 0);
@@ -378,7 +380,7 @@ static const struct {
 } obstacles[] = {
     {"x", NULL, "", "/nowhere/password", NULL, EVBUS_ESYS, "redis.password.file", true},
     {"x", NULL, "", "", "/nowhere/ca.crt", EVBUS_ETLS, "/nowhere/ca.crt", true},
-    {"192.0.2.1", "", "secret", "", NULL, EVBUS_EAUTH, "auth.plaintext=no", false},
+    {"0.0.0.0", "", "secret", "", NULL, EVBUS_EAUTH, "auth.plaintext=no", false},
     {"0.0.0.0", "", "secret", "", "", EVBUS_ESYS, "refused", false}, /* by who does not listen */
     {"x", "/nowhere/socket", "", "", NULL, EVBUS_ESYS, "No such file", false},
 };
@@ -387,6 +389,7 @@ START_TEST(dials_in_vain)
 {
     const char *ca_file = obstacles[_i].ca_file;
     set.host = obstacles[_i].host;
+    set.port = server_free_port();
     set.path = obstacles[_i].path ? obstacles[_i].path : set.path;
     set.login.password = obstacles[_i].password;
     set.login.password_file = obstacles[_i].password_file;
