@@ -74,6 +74,11 @@ END_TEST
 START_TEST(busy)
 {
     open_two(NULL);
+    bus_end(to);
+    /* After a refused heartbeat, the next one waits for redis.ping.timeout. */
+    to = server_bus(server, "workers", "2", "redis.ping.interval", "300ms", "redis.ping.timeout",
+                    "2s", NULL);
+    expect_connected(to, SOON);
     publish_and_flush(from, 3, 1, 2);
     bus_subscribe(to, "evbus.gap", NULL, on_gap, NULL);
     evbus_sub *first = bus_subscribe(to, "t.*", "scope=redis", handle_count, &heard);
