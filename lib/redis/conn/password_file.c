@@ -20,13 +20,13 @@ static int file_fail(const char *path, const char *why)
     return evb_fail(EVBUS_ESYS, "redis.password.file: %s: %s", path, why);
 }
 
-/* False: the time is up. */
+/* False: the time is up, and there is no input. */
 static bool await_input(int fd, int64_t until_ms)
 {
     int ready;
     do {
         int64_t left_ms = until_ms - evb_clock_mono_ms();
-        ready = left_ms > 0 ? poll(&(struct pollfd){fd, POLLIN, 0}, 1, (int)left_ms) : 0;
+        ready = poll(&(struct pollfd){fd, POLLIN, 0}, 1, left_ms > 0 ? (int)left_ms : 0);
     } while (ready < 0 && errno == EINTR);
     return ready != 0;
 }

@@ -189,6 +189,29 @@ START_TEST(fifo_without_a_writer_times_out)
 }
 END_TEST
 
+static int64_t paused_us(void)
+{
+    now_ms += 60000;
+    return fixed_us();
+}
+
+START_TEST(pipe_is_read_after_a_pause_beyond_the_timeout)
+{
+    char name[32];
+    int ends[2];
+    ck_assert_int_eq(pipe(ends), 0);
+    ck_assert_int_eq(write(ends[1], "ready", 5), 5);
+    close(ends[1]);
+    snprintf(name, sizeof name, "/dev/fd/%d", ends[0]);
+    struct evb_login login = login_of("", name);
+    evb_clock_set(NULL, paused_us);
+    ck_assert_msg(evb_login_load(&login) == 0, "%s", evbus_last_error());
+    ck_assert_str_eq(evb_login_password(&login), "ready");
+    evb_login_fini(&login);
+    close(ends[0]);
+}
+END_TEST
+
 /* After a refusal: the file is looked at each second, and what cannot be read is no other one. */
 START_TEST(another_one)
 {
@@ -399,6 +422,7 @@ int main(void)
     tcase_add_test(tests, file_is_no_good);
     tcase_add_loop_test(tests, fifo_waits_for_its_writer, 0, 2);
     tcase_add_test(tests, fifo_without_a_writer_times_out);
+    tcase_add_test(tests, pipe_is_read_after_a_pause_beyond_the_timeout);
     tcase_add_test(tests, another_one);
     tcase_add_test(tests, function_hands_it_out);
     tcase_add_loop_test(tests, where_it_may_go, 0, (int)EVB_COUNT(ways));
