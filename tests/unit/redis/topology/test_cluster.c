@@ -122,7 +122,8 @@ static const struct {
     {"-ERR This instance has cluster support disabled\r\n", EVBUS_ENOTSUP,
      "not a node of a Redis Cluster"},
     {"-NOPERM no right\r\n", EVBUS_EDENIED, "NOPERM"},
-    {"*1\r\n" RANGE(100, 16383, NODE("$1\r\nh\r\n", 7001)), 0, ""},
+    /* The search goes on at this node. Its name fails without waiting for a name server. */
+    {"*1\r\n" RANGE(100, 16383, NODE("$4\r\nh..h\r\n", 7001)), 0, ""},
     {"*0\r\n", EVBUS_EAWAY, "no master of the cluster has slot 9000"},
     {"+OK\r\n", EVBUS_EPARSE, "protocol error"},
     {"*1\r\n*1\r\n:1\r\n", EVBUS_EPARSE, "protocol error"},
