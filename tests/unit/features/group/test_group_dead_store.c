@@ -189,10 +189,10 @@ START_TEST(burying_overtakes_refused_events)
     ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), 0);
     bus_publish(bus, "job.a", "1");
     bus_publish(bus, "job.a", "2");
-    ck_assert_int_eq(evbus_queue_next(queue, suite_patience(SOON), &job, NULL), 1);
     ck_assert_int_eq(evbus_flush(bus, suite_patience(SOON)), 0);
     server_command(server, "CONFIG SET maxmemory 1");
-    bus_publish(bus, "refused", "{}");
+    bus_publish(bus, "refused", "{}"); /* before the pull: a follow-up would pass maxmemory */
+    ck_assert_int_eq(evbus_queue_next(queue, suite_patience(SOON), &job, NULL), 1);
     ck_assert_int_eq(evbus_event_nack(job, 0), 0);
     evbus_event_unref(job);
     ck_assert_int_eq(evbus_queue_next(queue, suite_patience(SOON), &job, NULL), 1);
