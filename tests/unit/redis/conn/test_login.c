@@ -137,6 +137,13 @@ static int64_t fixed_us(void)
     return now_ms * 1000;
 }
 
+/* Each reading is a minute earlier, which extends every fixed timeout by that much. */
+static int64_t receding_us(void)
+{
+    now_ms -= 60000;
+    return fixed_us();
+}
+
 static void *write_late(void *text)
 {
     poll(NULL, 0, 100); /* the result is the same if the reader is later still */
@@ -151,6 +158,8 @@ START_TEST(fifo_waits_for_its_writer)
     pthread_t writer;
     remove(path);
     ck_assert_int_eq(mkfifo(path, 0600), 0);
+    now_ms = INT32_MAX;
+    evb_clock_set(NULL, receding_us);
     ck_assert_int_eq(pthread_create(&writer, NULL, write_late, text), 0);
     ck_assert_int_eq(evb_login_load(&login), *text ? 0 : EVBUS_ESYS);
     ck_assert(*text || strstr(evbus_last_error(), ": empty"));
@@ -177,6 +186,29 @@ START_TEST(fifo_without_a_writer_times_out)
     ck_assert_int_eq(evb_login_load(&login), EVBUS_ESYS);
     ck_assert_ptr_nonnull(strstr(evbus_last_error(), "nothing was written to the pipe in time"));
     evb_login_fini(&login);
+}
+END_TEST
+
+static int64_t paused_us(void)
+{
+    now_ms += 60000;
+    return fixed_us();
+}
+
+START_TEST(pipe_is_read_after_a_pause_beyond_the_timeout)
+{
+    char name[32];
+    int ends[2];
+    ck_assert_int_eq(pipe(ends), 0);
+    ck_assert_int_eq(write(ends[1], "ready", 5), 5);
+    close(ends[1]);
+    snprintf(name, sizeof name, "/dev/fd/%d", ends[0]);
+    struct evb_login login = login_of("", name);
+    evb_clock_set(NULL, paused_us);
+    ck_assert_msg(evb_login_load(&login) == 0, "%s", evbus_last_error());
+    ck_assert_str_eq(evb_login_password(&login), "ready");
+    evb_login_fini(&login);
+    close(ends[0]);
 }
 END_TEST
 
@@ -359,6 +391,7 @@ START_TEST(secrets_are_wiped)
                  {"\xef\xbb\xbf\n" CANARY CANARY, 2 * sizeof CANARY + 2},
                  {utf16, sizeof utf16 - 1},
                  {CANARY "\0" CANARY, 2 * sizeof CANARY - 1}};
+    evb_clock_set(NULL, fixed_us);
     ck_assert_int_eq(evbus_set_allocator(zeroed, realloc, release_looking), 0);
     struct evb_login login = login_of("", path);
     for (size_t i = 0; i < EVB_COUNT(files); i++) {
@@ -389,6 +422,7 @@ int main(void)
     tcase_add_test(tests, file_is_no_good);
     tcase_add_loop_test(tests, fifo_waits_for_its_writer, 0, 2);
     tcase_add_test(tests, fifo_without_a_writer_times_out);
+    tcase_add_test(tests, pipe_is_read_after_a_pause_beyond_the_timeout);
     tcase_add_test(tests, another_one);
     tcase_add_test(tests, function_hands_it_out);
     tcase_add_loop_test(tests, where_it_may_go, 0, (int)EVB_COUNT(ways));
