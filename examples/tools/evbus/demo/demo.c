@@ -75,6 +75,11 @@ static int64_t acked(const struct watch *watch)
 
 /* ---- what is waited for ---- */
 
+static bool has_tried_to_connect(const struct watch *watch)
+{
+    return evbus_stat(watch->bus, "connect_errors") > 0;
+}
+
 static bool is_connected(const struct watch *watch)
 {
     return watch->connected;
@@ -90,6 +95,17 @@ static bool is_peer_ready(const struct watch *watch)
     return watch->peer_ready;
 }
 
+static bool have_both_a_gap(const struct watch *watch)
+{
+    return watch->gap_count > 0 && watch->peer_gaps > 0;
+}
+
+/* Ticks arrive in order, so no earlier one is still in flight. */
+static bool has_latest_tick(const struct watch *watch)
+{
+    return watch->tick_came[watch->tick_sent] || watch->tick_sent == TICKS_MAX - 1;
+}
+
 static bool has_report(const struct watch *watch)
 {
     return watch->peer_reported;
@@ -100,17 +116,18 @@ static bool has_report(const struct watch *watch)
 static int await_all(struct demo *demo, bool peer)
 {
     struct watch *watch = &demo->watch;
-    int64_t end_ms = cli_now_ms() + 5000;
+    int64_t end_ms = cli_now_ms() + DEMO_TIMEOUT_MS;
     while (watch->local.received < demo->published ||
            (peer && (watch->remote.received < demo->published || acked(watch) < demo->published))) {
         if (cli_now_ms() > end_ms) {
-            cli_error("timed out after 5 s waiting for all events to arrive");
+            cli_error("timed out after %d s waiting for all events to arrive",
+                      DEMO_TIMEOUT_MS / 1000);
             return -1;
         }
         watch->peer_reported = false;
         if (peer && write(demo->peer.to, "report\n", 7) != 7)
             return -1;
-        if (peer && watch_until(watch, has_report, 2000, "the second process reports") != 0)
+        if (peer && watch_until(watch, has_report, "the second process reports") != 0)
             return -1;
         if (watch_pump(watch, 20) != 0)
             return -1;
@@ -134,7 +151,8 @@ static int without_redis(struct demo *demo)
         cli_error("%s", evbus_last_error());
         return -1;
     }
-    if (watch_pump(watch, 200) != 0)
+    if (watch_until(watch, has_tried_to_connect, "the bus has tried to connect") != 0 ||
+        watch_pump(watch, 200) != 0)
         return -1;
     cli_why_away(watch->bus, why, sizeof why);
     say(watch, "bus", "open, mode %s: %s", evbus_mode_name(evbus_mode(watch->bus)), why);
@@ -154,12 +172,12 @@ static int redis_comes(struct demo *demo)
         return -1;
     say(watch, "redis", "redis-server started, pid %d, on a private socket", (int)demo->server.pid);
     if (peer_start(&demo->peer, demo->watch.cli->program, demo->server.socket) != 0 ||
-        watch_until(watch, is_peer_ready, 6000, "the second process is connected") != 0)
+        watch_until(watch, is_peer_ready, "the second process is connected") != 0)
         return -1;
     say(watch, "peer", "process %d subscribes to demo.> and publishes ten ticks a second",
         (int)demo->peer.pid);
     if (server_open_door(&demo->server) != 0 ||
-        watch_until(watch, is_connected, 5000, "this bus is connected") != 0 ||
+        watch_until(watch, is_connected, "this bus is connected") != 0 ||
         await_all(demo, true) != 0)
         return -1;
     say(watch, "outbox",
@@ -190,7 +208,7 @@ static int redis_dies(struct demo *demo)
     server_kill(&demo->server);
     server_close_door(&demo->server);
     if (publish(demo, AWAY, 2000, "outbox", outbox, AWAY) != 0 ||
-        watch_until(watch, is_away, 8000, "the bus notices the outage") != 0 ||
+        watch_until(watch, is_away, "the bus notices the outage") != 0 ||
         await_all(demo, false) != 0)
         return -1;
     say(watch, "publish", "%d more, none blocked: the local subscriber received all %" PRId64, AWAY,
@@ -206,13 +224,13 @@ static int redis_returns(struct demo *demo)
     if (server_start(&demo->server) != 0)
         return -1;
     say(watch, "redis", "redis-server started, pid %d, empty", (int)demo->server.pid);
-    if (watch_until(watch, is_peer_ready, 8000, "the second process has reconnected") != 0)
+    if (watch_until(watch, is_peer_ready, "the second process has reconnected") != 0)
         return -1;
     /* Otherwise it depends on luck who is back first, and this version keeps nothing for a
      * subscriber. */
     say(watch, "peer", "has reconnected; the demo now lets this bus reconnect");
     if (server_open_door(&demo->server) != 0 ||
-        watch_until(watch, is_connected, 8000, "this bus has reconnected") != 0 ||
+        watch_until(watch, is_connected, "this bus has reconnected") != 0 ||
         await_all(demo, true) != 0)
         return -1;
     say(watch, "outbox", "empty: the peer received the %d events from the outage", AWAY);
@@ -260,9 +278,10 @@ static int bill(struct demo *demo)
 {
     struct watch *watch = &demo->watch;
     const struct numbered *here = &watch->local, *there = &watch->remote;
-    int64_t sent = watch->tick_sent;
-    if (watch_pump(watch, 300) != 0) /* ticks on their way */
+    if (watch_until(watch, have_both_a_gap, "both processes have reported a gap") != 0 ||
+        watch_until(watch, has_latest_tick, "the latest tick has arrived") != 0)
         return -1;
+    int64_t sent = watch->tick_sent;
     struct ticks ticks = count_ticks(watch, sent);
     int64_t lost = atomic_load(&watch->lost);
     say_title(watch, 6, "Summary");
@@ -285,8 +304,7 @@ static int bill(struct demo *demo)
                   "the peer received every event once and in order, across the outage");
     good &= check(watch, ticks.silent == 0 && watch->tick_doubles == 0,
                   "every missed tick is inside the reported gap: no silent loss");
-    good &=
-        check(watch, watch->gap_count > 0 && watch->peer_gaps > 0, "both processes reported a gap");
+    good &= check(watch, have_both_a_gap(watch), "both processes reported a gap");
     return good ? 0 : -1;
 }
 

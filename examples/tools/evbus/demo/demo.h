@@ -9,6 +9,9 @@
 #include <stdatomic.h>
 #include <sys/types.h>
 
+/* The limit of every wait. It only ends a demo that hangs, so a busy machine must not reach it. */
+enum { DEMO_TIMEOUT_MS = 60000 };
+
 /* ---- a redis-server of our own: no TCP port, nothing on disk but a socket and a log ---- */
 
 struct server {
@@ -80,9 +83,8 @@ struct watch {
 void numbered_see(struct numbered *numbered, int64_t number);
 /* Looks at everything for up to `ms`. 0, or -1: a signal came or the peer is gone. */
 int watch_pump(struct watch *watch, int64_t ms);
-/* Until done(watch), at most `ms`; -1 after a sentence that says what did not come. */
-int watch_until(struct watch *watch, bool (*done)(const struct watch *watch), int64_t ms,
-                const char *what);
+/* Until done(watch), at most DEMO_TIMEOUT_MS; -1 after a sentence that says what did not come. */
+int watch_until(struct watch *watch, bool (*done)(const struct watch *watch), const char *what);
 
 void say_title(struct watch *watch, int number, const char *text);
 void say(struct watch *watch, const char *label, const char *format, ...)

@@ -17,15 +17,19 @@
 #include <time.h>
 #include <unistd.h>
 
-enum { TICK_MS = 100, CONNECT_MS = 5000 };
+enum { TICK_MS = 100 };
 
 evbus *demo_open(const char *name, const char *socket)
 {
-    /* Half a second at most between attempts: nobody likes to wait in a demo. */
+    /* Half a second at most between attempts: nobody likes to wait in a demo. The outages
+     * close the socket, so a timeout could only report a pause of the machine as another one. */
     const char *const pairs[][2] = {{"bus.name", name},
                                     {"bus.mode", "hybrid"},
                                     {"redis.path", socket},
                                     {"reconnect.backoff.max", "500ms"},
+                                    {"redis.connect.timeout", "60s"},
+                                    {"redis.ping.timeout", "60s"},
+                                    {"outbox.age", "1h"},
                                     {"log.level", "none"}};
     evbus_config *config = evbus_config_new();
     evbus *bus = NULL;
@@ -138,7 +142,7 @@ static void serve(struct self *self)
         int64_t left_ms = next_ms - cli_now_ms();
         if (left_ms <= 0) {
             tick(self);
-            next_ms += TICK_MS;
+            next_ms = cli_now_ms() + TICK_MS; /* no burst after a pause */
             continue;
         }
         fflush(stdout);
@@ -163,7 +167,7 @@ static int run(struct cli *cli, int argc, char **argv)
     self.queue = evbus_queue_open(self.bus, "size=100000 bytes=64MiB");
     self.demo = evbus_queue_subscribe(self.queue, "demo.>", NULL, TAG_DEMO);
     self.system = evbus_queue_subscribe(self.queue, "evbus.>", NULL, TAG_SYSTEM);
-    if (!self.demo || !self.system || evbus_wait_connected(self.bus, CONNECT_MS) != 0) {
+    if (!self.demo || !self.system || evbus_wait_connected(self.bus, DEMO_TIMEOUT_MS) != 0) {
         cli_error("second process: %s", evbus_last_error());
         return CLI_ERROR;
     }

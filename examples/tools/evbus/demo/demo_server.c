@@ -13,8 +13,6 @@
 #include <time.h>
 #include <unistd.h>
 
-enum { START_MS = 5000 };
-
 static bool find_in_path(const char *name, char *out, size_t room)
 {
     const char *path = getenv("PATH");
@@ -144,7 +142,7 @@ static void say_last_line(const struct server *server)
 int server_start(struct server *server)
 {
     char program[512];
-    int64_t end_ms = cli_now_ms() + START_MS;
+    int64_t end_ms = cli_now_ms() + DEMO_TIMEOUT_MS;
     const struct timespec pause = {.tv_nsec = 10000000};
     if (!find_program(program, sizeof program))
         return -1;

@@ -218,14 +218,13 @@ int watch_pump(struct watch *watch, int64_t ms)
     return 0;
 }
 
-int watch_until(struct watch *watch, bool (*done)(const struct watch *watch), int64_t ms,
-                const char *what)
+int watch_until(struct watch *watch, bool (*done)(const struct watch *watch), const char *what)
 {
-    int64_t end_ms = cli_now_ms() + ms;
+    int64_t end_ms = cli_now_ms() + DEMO_TIMEOUT_MS;
     while (!done(watch)) {
         if (cli_now_ms() >= end_ms) {
             clear_live(watch);
-            cli_error("timed out after %g s waiting until %s", (double)ms / 1000, what);
+            cli_error("timed out after %d s waiting until %s", DEMO_TIMEOUT_MS / 1000, what);
             return -1;
         }
         if (look(watch, 10) != 0)
