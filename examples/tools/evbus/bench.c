@@ -167,7 +167,7 @@ static int isolate(struct cli *cli)
 
 static int prepare(struct cli *cli, struct bench *bench)
 {
-    enum { CONNECT_MS = 5000 };
+    int connect_ms = cli_setting_ms(cli, "redis.connect.timeout");
     snprintf(bench->type, sizeof bench->type, "bench.p%d", (int)getpid());
     bench->data = malloc((size_t)bench->size + 40);
     bench->took_us = calloc((size_t)bench->events, sizeof *bench->took_us);
@@ -185,13 +185,13 @@ static int prepare(struct cli *cli, struct bench *bench)
     bench->from = bench->to ? cli_open(cli) : NULL;
     if (!bench->from)
         return cli->status;
-    int status = cli_connect(bench->to, CONNECT_MS);
+    int status = cli_connect(bench->to, connect_ms);
     if (status == CLI_OK)
-        status = cli_connect(bench->from, CONNECT_MS);
+        status = cli_connect(bench->from, connect_ms);
     if (status != CLI_OK)
         return status;
     bench->sub = evbus_subscribe(bench->to, bench->type, "size=100000 bytes=1GiB", on_event, bench);
-    if (bench->sub && evbus_sub_wait(bench->sub, CONNECT_MS) == 0)
+    if (bench->sub && evbus_sub_wait(bench->sub, connect_ms) == 0)
         return CLI_OK;
     cli_error("%s", evbus_last_error());
     return CLI_ERROR;

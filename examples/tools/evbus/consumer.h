@@ -17,6 +17,6 @@ int consumer_check(const struct consumer *consumer, const struct cli *cli, const
 char *consumer_options(const struct consumer *consumer, bool prefetches);
 /* Closes the bus after its subscriptions have ended, and waits until Redis has the results. CLI_OK,
  * or the exit status after a message. */
-int consumer_close(evbus *bus);
+int consumer_close(const struct cli *cli, evbus *bus);
 
 #endif

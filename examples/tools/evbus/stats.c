@@ -14,7 +14,7 @@
 #include <sys/time.h>
 #include <unistd.h>
 
-enum { FLAG_PROMETHEUS = CLI_OWN, FLAG_WATCH, ANSWER_MOST = 16 << 20, PATIENCE_S = 3 };
+enum { FLAG_PROMETHEUS = CLI_OWN, FLAG_WATCH, ANSWER_MOST = 16 << 20 };
 
 static const struct cli_flag flags[] = {
     {FLAG_WATCH, "watch", NULL, "refresh every second and show rates", NULL},
@@ -40,10 +40,19 @@ static int take(void *state, int letter, char *value)
 
 /* ---- one question ---- */
 
-static int dial(const char *address)
+/* A call on a socket with a timeout fails with EINTR when the process is stopped and continued. */
+static int connect_to(int fd, const struct addrinfo *to)
+{
+    int rc;
+    while ((rc = connect(fd, to->ai_addr, to->ai_addrlen)) != 0 && errno == EINTR)
+        continue;
+    return rc != 0 && errno == EISCONN ? 0 : rc;
+}
+
+static int dial(const char *address, int timeout_ms)
 {
     struct addrinfo hints = {.ai_socktype = SOCK_STREAM}, *found = NULL;
-    struct timeval patience = {.tv_sec = PATIENCE_S};
+    struct timeval patience = {.tv_sec = timeout_ms / 1000, .tv_usec = timeout_ms % 1000 * 1000};
     const char *colon = strrchr(address, ':');
     char host[256];
     int fd = -1;
@@ -62,7 +71,7 @@ static int dial(const char *address)
         fd = portable_socket(at->ai_family, 0);
         if (fd >= 0)
             setsockopt(fd, SOL_SOCKET, SO_SNDTIMEO, &patience, sizeof patience);
-        if (fd >= 0 && connect(fd, at->ai_addr, at->ai_addrlen) != 0) {
+        if (fd >= 0 && connect_to(fd, at) != 0) {
             int error = errno;
             close(fd);
             fd = -1;
@@ -93,7 +102,8 @@ static char *read_all(int fd)
             text = more;
             room *= 2;
         }
-        n = read(fd, text + length, room - length);
+        while ((n = read(fd, text + length, room - length)) < 0 && errno == EINTR)
+            continue;
         length += n > 0 ? (size_t)n : 0;
     }
     if (text && n == 0) {
@@ -105,10 +115,10 @@ static char *read_all(int fd)
 }
 
 /* The page's text; the caller frees. NULL: said on stderr. */
-static char *fetch(const char *address, const char *path)
+static char *fetch(const char *address, const char *path, int timeout_ms)
 {
     char request[400];
-    int fd = dial(address);
+    int fd = dial(address, timeout_ms);
     if (fd < 0)
         return NULL;
     int length =
@@ -216,7 +226,8 @@ static void print_readable(struct stats *stats, json_t *now)
 
 static int look(struct cli *cli, struct stats *stats)
 {
-    char *text = fetch(stats->address, stats->prometheus ? "/metrics" : "/stats");
+    char *text = fetch(stats->address, stats->prometheus ? "/metrics" : "/stats",
+                       cli_setting_ms(cli, "request.timeout"));
     if (!text)
         return CLI_DEGRADED;
     json_t *now = stats->prometheus || cli->json ? NULL : json_loads(text, 0, NULL);

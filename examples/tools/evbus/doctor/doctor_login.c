@@ -67,7 +67,9 @@ static bool take_connection(struct wire *wire, int listener, bool *tls)
     if (fd < 0)
         return false;
     wire_take(wire, fd);
-    *tls = recv(fd, &first, 1, MSG_PEEK) == 1 && first == FIRST_BYTE_OF_TLS;
+    while (recv(fd, &first, 1, MSG_PEEK) < 0 && errno == EINTR)
+        continue;
+    *tls = first == FIRST_BYTE_OF_TLS;
     return !*tls || accept_tls(wire);
 }
 
@@ -89,18 +91,18 @@ static void refuse(struct wire *wire)
 }
 
 /* The first command. A bus has two connections, and sends nothing until TLS is up on both. */
-static redisReply *take_command(int listener, bool *tls, bool refuses)
+static redisReply *take_command(int listener, bool *tls, bool refuses, int wait_ms)
 {
     struct wire wires[2];
     redisReply *command = NULL;
     int count = 0;
     bool good = true;
-    wire_init(&wires[0], BUS_MS);
-    wire_init(&wires[1], BUS_MS);
+    wire_init(&wires[0], wait_ms);
+    wire_init(&wires[1], wait_ms);
     while (good && !command) {
         struct pollfd ready[] = {{.fd = wires[0].fd, .events = POLLIN},
                                  {.fd = count < 2 ? listener : -1, .events = POLLIN}};
-        good = poll(ready, 2, BUS_MS) > 0;
+        good = poll(ready, 2, wait_ms) > 0;
         if (good && ready[1].revents)
             good = take_connection(&wires[count++], listener, tls);
         else if (good)
@@ -115,13 +117,19 @@ static redisReply *take_command(int listener, bool *tls, bool refuses)
 
 /* ---- the bus ---- */
 
+static int bus_timeout_ms(const struct doctor *doctor)
+{
+    return doctor->wait_ms > BUS_MS ? doctor->wait_ms : BUS_MS;
+}
+
 /* Makes that port the server, and clears the settings that name others. */
 static int redirect(struct doctor *doctor, bool sentinels, int port)
 {
-    char number[16], address[32];
+    char number[16], address[32], timeout[16];
     bool tls = doctor_is_on(doctor, "tls.enabled");
     snprintf(number, sizeof number, "%d", port);
     snprintf(address, sizeof address, "127.0.0.1:%d", port);
+    snprintf(timeout, sizeof timeout, "%dms", bus_timeout_ms(doctor));
     const struct {
         const char *key, *value;
         bool skip;
@@ -131,7 +139,7 @@ static int redirect(struct doctor *doctor, bool sentinels, int port)
         {"sentinel.hosts", sentinels ? address : "", false},
         {"redis.host", "127.0.0.1", sentinels},
         {"redis.port", number, sentinels},
-        {"redis.connect.timeout", "5s", false},
+        {"redis.connect.timeout", timeout, false},
         {"tls.verify", "none", false},
         {"log.stderr", "no", false}, /* its warnings would be about this port, not about Redis */
         {"tls.enabled", "no", tls},  /* explicit: other settings of TLS are valid then */
@@ -159,13 +167,13 @@ static bool is_login(const redisReply *command)
 
 /* After a refusal, a bus tries the blank lines that end a password file as part of the password.
  * Without any, its attempt fails. */
-static redisReply *take_second_command(evbus *bus, int listener)
+static redisReply *take_second_command(evbus *bus, int listener, int wait_ms)
 {
     struct pollfd ready = {.fd = listener, .events = POLLIN};
     bool tls;
-    for (int ms = 0; ms < BUS_MS && evbus_stat(bus, "connect_errors") == 0; ms += 10)
+    for (int ms = 0; ms < wait_ms && evbus_stat(bus, "connect_errors") == 0; ms += 10)
         if (poll(&ready, 1, 10) > 0)
-            return take_command(listener, &tls, false);
+            return take_command(listener, &tls, false, wait_ms);
     return NULL;
 }
 
@@ -178,9 +186,9 @@ int doctor_login_read(struct doctor *doctor, bool sentinels, struct doctor_login
         rc = evbus_last_code();
     bool has_file = !sentinels && doctor_text(doctor, "redis.password.file")[0];
     if (bus)
-        out->words = take_command(listener, &out->tls, has_file);
+        out->words = take_command(listener, &out->tls, has_file, bus_timeout_ms(doctor));
     if (out->words && has_file)
-        out->second = take_second_command(bus, listener);
+        out->second = take_second_command(bus, listener, bus_timeout_ms(doctor));
     if (bus && !out->words)
         rc = EVBUS_ETIMEDOUT;
     if (listener >= 0)

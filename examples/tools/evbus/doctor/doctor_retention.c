@@ -51,6 +51,8 @@ void doctor_retention(struct doctor *doctor)
 {
     static const char *const keys[] = {"history.ttl", "history.max.events", "history.max.bytes"};
     int wait_ms = doctor->wait_ms < WAIT_MS ? doctor->wait_ms : WAIT_MS;
+    if (wait_ms < doctor->wait_ms / 2) /* a silent service costs the whole wait */
+        wait_ms = doctor->wait_ms / 2;
     char *text = evbus_services_json(doctor->bus, wait_ms);
     if (!text) {
         doctor_say(doctor, "retention", DOCTOR_HINT, "could not be compared: %s",

@@ -247,8 +247,7 @@ bool doctor_secure(struct doctor *doctor)
     SSL_set_app_data(ssl, &found);
     SSL_set_fd(ssl, doctor->wire.fd);
     ERR_clear_error();
-    errno = 0;
-    bool done = SSL_connect(ssl) == 1;
+    bool done = wire_handshake(ssl);
     int error = errno;
     if (!done && BIO_number_read(SSL_get_rbio(ssl)) == 0 && !wire_peer_answers(&doctor->wire, NULL))
         doctor_say_no_backend(doctor);

@@ -161,6 +161,16 @@ int wire_connect(struct wire *wire, const struct sockaddr *address, socklen_t le
     return wire_connect_any(wire, &only);
 }
 
+bool wire_handshake(SSL *ssl)
+{
+    int rc;
+    do {
+        errno = 0;
+        rc = SSL_connect(ssl);
+    } while (rc != 1 && errno == EINTR);
+    return rc == 1;
+}
+
 static bool answers_tls(int fd, const char *name)
 {
     SSL_CTX *context = SSL_CTX_new(TLS_client_method());
@@ -168,7 +178,7 @@ static bool answers_tls(int fd, const char *name)
     if (ssl)
         SSL_set_tlsext_host_name(ssl, name); /* a proxy may route by it */
     bool answers = ssl && SSL_set_fd(ssl, fd) == 1 &&
-                   (SSL_connect(ssl) == 1 || BIO_number_read(SSL_get_rbio(ssl)) > 0);
+                   (wire_handshake(ssl) || BIO_number_read(SSL_get_rbio(ssl)) > 0);
     SSL_free(ssl);
     SSL_CTX_free(context);
     return answers;
