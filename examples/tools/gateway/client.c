@@ -7,6 +7,7 @@
 #include "client.h"
 #include <netinet/in.h>
 #include <netinet/tcp.h>
+#include <poll.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -278,12 +279,20 @@ bool client_has_room(const struct client *client)
            client->bytes < (size_t)settings->queue_bytes / 2;
 }
 
+/* If its socket has room, a client is waiting for the gateway, which may have been paused. */
+static bool is_socket_full(const struct client *client)
+{
+    struct pollfd socket = {.fd = lws_get_socket_fd(client->wsi), .events = POLLOUT};
+    return poll(&socket, 1, 0) == 0;
+}
+
 void clients_check(struct gateway *gateway)
 {
     int64_t now = now_ms();
     int usual = gateway->settings.queue_events;
     for (struct client *client = gateway->clients; client; client = client->next) {
-        if (client->count > 0 && now - client->waiting_since_ms > gateway->settings.slow_ms)
+        if (client->count > 0 && now - client->waiting_since_ms > gateway->settings.slow_ms &&
+            is_socket_full(client))
             cut_slow(client);
         else if (!client->closing && is_over(client, NULL, 1, 1) && !keeps_up(client, now))
             trim(client, NULL);
